@@ -258,7 +258,7 @@ bench-memory: ## the memory use of the service, a restore and recover.html with 
 bench-phone: ## the memory use of an app's backup of 2 GB, the upload for 100 new messages, and the cost of 60 nights (ARGS="-phone.scale 0.1")
 	@.ci/need sqlite3
 	go test -timeout 0 -run '^$$' -bench Phone -benchtime 1x ./appbackup -args $(ARGS)
-	go test -count=1 -timeout 0 -v -run '^TestNightsAreCheap$$' ./appbackup -args -phone.nights $(ARGS)
+	go test -count=1 -timeout 0 -v -run '^TestNightlyRequestCount$$' ./appbackup -args -phone.nights $(ARGS)
 
 .PHONY: bench-vault
 bench-vault: ## recoveries, guesses, an app with 100,000 users, 200,000 abandoned accounts, and a start with a million accounts (ARGS="-users 5000")
@@ -302,7 +302,7 @@ stored-target: need-reader $(TOOLS)/minio ## write testdata/releases/VERSION, on
 pictures: need-full ## save screenshots of the web UI and the wizard in .cache/pictures: wide and narrow, light and dark
 	mkdir -p .cache/pictures
 	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
-		-run 'TestBrowser$$|TestFamily|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./web
+		-run 'TestBrowser$$|TestOverviewDuringAttack|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./web
 
 .PHONY: recording
 recording: need-demo ## record docs/images/recovery.svg from a real session

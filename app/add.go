@@ -47,7 +47,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 	onlyThisFolder.Folders = []config.Folder{folder}
 	complete, err := onlyThisFolder.Completed("/")
 	if err != nil {
-		return wrongArgument(err)
+		return asUsageError(err)
 	}
 
 	withDefaults := complete.Folders[0]
@@ -57,7 +57,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 	var notes problem.List
 	if len(folder.Command) == 0 && folder.Before == "" {
 		missing, notes = setup.WithApps(ctx, m.Settings, folder)
-	} else if _, err := folderAt(m.Settings, withDefaults.Path); err == nil {
+	} else if _, err := lookupFolder(m.Settings, withDefaults.Path); err == nil {
 		missing = nil
 	}
 
@@ -69,7 +69,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 	}
 	switch {
 	case len(missing) == 0 && len(gaps) > 0:
-		return a.conclude("", withDefaults.Name+" is already backed up, but:", gaps)
+		return a.reportOutcome("", withDefaults.Name+" is already backed up, but:", gaps)
 	case len(missing) == 0:
 		return errhint.Do(Usagef("%s is %w", folder.Path, ErrAlreadyAdded), "", action.ShowStatus)
 	}
@@ -83,7 +83,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 		a.Done("Test run: %s in %s.", human.Size(size), took.Round(time.Second))
 	}
 
-	if err := config.Add(a.ConfigFile, &config.User{Folders: missing}); err != nil {
+	if err := config.Add(a.ConfigFile, &config.Settings{Folders: missing}); err != nil {
 		return err
 	}
 	if err := a.ReloadService(ctx, m.Settings); err != nil {
@@ -92,15 +92,15 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 
 	// The folder itself may not be among the new entries: it was there already, or a dump has replaced it.
 	if missing[0].Path == folder.Path {
-		a.noteOverlap(m.Settings, withDefaults)
-		a.tellProblems(machine.SharesLeftOut(append(slices.Clone(m.Settings.Folders), withDefaults)))
+		a.warnOfOverlap(m.Settings, withDefaults)
+		a.tellProblems(machine.OmittedShares(append(slices.Clone(m.Settings.Folders), withDefaults)))
 		added := withDefaults.Name + " will be backed up from now on."
 		var tryIt advice.Hint
 		if next := setup.NextRun(withDefaults, time.Now()); !next.IsZero() {
-			added = "Next: " + shownTime(next) + "."
+			added = "Next: " + formatTime(next) + "."
 			tryIt = advice.Do("To try it now", action.BackUp.For(config.FolderName(withDefaults.Path)))
 		}
-		err = a.conclude(added, added, gaps, tryIt...)
+		err = a.reportOutcome(added, added, gaps, tryIt...)
 	} else if len(gaps) > 0 {
 		err = a.ReportGaps(gaps)
 	}
@@ -114,7 +114,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 
 // chooseSource fills in folder from the arguments of "coffer add". Normally args holds a single path. If the --as
 // flag gives a name, args is instead a command, whose output is backed up under that name.
-func chooseSource(settings *config.User, args []string, as string, folder *config.Folder) error {
+func chooseSource(settings *config.Settings, args []string, as string, folder *config.Folder) error {
 	switch {
 	case as != "" && len(args) > 0:
 		folder.Path = config.FolderName(Absolute(as))
@@ -135,13 +135,13 @@ func chooseSource(settings *config.User, args []string, as string, folder *confi
 	folder.Path = defaults.Path
 	folder.Exclude = append(defaults.Exclude, folder.Exclude...)
 	folder.ExcludeCaches = defaults.ExcludeCaches
-	return settings.Apart(path)
+	return settings.CheckNotOwnDir(path)
 }
 
-// noteOverlap warns if a new folder overlaps a configured one, so that files would be backed up twice. Overlap is
+// warnOfOverlap warns if a new folder overlaps a configured one, so that files would be backed up twice. Overlap is
 // allowed because the two may exclude different files. A network share mounted inside a folder does not count, since
-// that folder's backup skips it.
-func (a *App) noteOverlap(u *config.User, folder config.Folder) {
+// that folder's backup does not enter it.
+func (a *App) warnOfOverlap(cfg *config.Settings, folder config.Folder) {
 	// warn reports whether inner is in outer, even if it prints nothing.
 	warn := func(inner, outer config.Folder) bool {
 		_, in := config.Within(outer.Path, inner.Path)
@@ -156,7 +156,7 @@ func (a *App) noteOverlap(u *config.User, folder config.Folder) {
 		return in
 	}
 
-	for _, f := range u.Folders {
+	for _, f := range cfg.Folders {
 		if f.OnDisk() && folder.OnDisk() && !warn(folder, f) {
 			warn(f, folder)
 		}
@@ -165,7 +165,7 @@ func (a *App) noteOverlap(u *config.User, folder config.Folder) {
 
 // RemoveFolder removes a folder from the configuration. Its snapshots are kept.
 func (a *App) RemoveFolder(ctx context.Context, m *machine.Machine, path string) error {
-	f, err := folderAt(m.Settings, path)
+	f, err := lookupFolder(m.Settings, path)
 	if err != nil {
 		return err
 	}
@@ -189,14 +189,14 @@ func (a *App) RemoveFolder(ctx context.Context, m *machine.Machine, path string)
 	return nil
 }
 
-// folderAround returns the innermost configured folder that contains path. ok is false if there is none or path does
+// enclosingFolder returns the innermost configured folder that contains path. ok is false if there is none or path does
 // not exist.
-func folderAround(u *config.User, path string) (around config.Folder, ok bool) {
+func enclosingFolder(cfg *config.Settings, path string) (around config.Folder, ok bool) {
 	if _, err := os.Lstat(path); err != nil {
 		return around, false
 	}
 
-	for _, f := range u.Folders {
+	for _, f := range cfg.Folders {
 		if _, in := config.Within(f.Path, path); in && f.OnDisk() && len(f.Path) > len(around.Path) {
 			around, ok = f, true
 		}
@@ -204,12 +204,12 @@ func folderAround(u *config.User, path string) (around config.Folder, ok bool) {
 	return around, ok
 }
 
-// folderAt returns the configured folder with the given name or path.
-func folderAt(u *config.User, path string) (config.Folder, error) {
-	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == path || f.Path == Absolute(path) })
+// lookupFolder returns the configured folder with the given name or path.
+func lookupFolder(cfg *config.Settings, path string) (config.Folder, error) {
+	i := slices.IndexFunc(cfg.Folders, func(f config.Folder) bool { return f.Name == path || f.Path == Absolute(path) })
 	if i < 0 {
 		return config.Folder{}, errhint.Do(Usagef(`"%s" is not in the list of folders`, path), "",
 			action.ShowFullStatus)
 	}
-	return u.Folders[i], nil
+	return cfg.Folders[i], nil
 }

@@ -39,11 +39,11 @@ type App struct {
 	// NewMeter returns a display for the progress of long work. If it is nil, Frontend shows the progress.
 	NewMeter func(name string) Meter
 
-	holds       *machine.Holds    // the disks that a flow has used; nil in a command
-	visiting    bool              // the machine is not set up, and neither it nor a target may change
-	leaving     bool              // the overview follows, unless a next step makes the user stop at a last screen
-	rewind      time.Time         // if not zero, versioned buckets are read as they were then
-	vaults      getkey.Vaults     // outlasts Back to the welcome screen, so that the same password costs only one try
-	planned     *config.User      // the settings that a running setup will write
-	namedOwners []report.NewOwner // the changes of ownership that have been reported
+	diskHolds       *machine.DiskHolds // the disks that a flow has used; nil in a command
+	readOnly        bool               // this is a read-only session, so neither the machine nor a target may change
+	overviewFollows bool               // the overview comes next, unless a suggested step adds a result screen
+	asOf            time.Time          // if not zero, versioned buckets are read as they were then
+	vaults          getkey.Recoveries  // outlasts Back to the welcome screen, so that the same password costs only one try
+	plannedSettings *config.Settings   // the settings that a running setup will write
+	reportedOwners  []report.NewOwner  // the changes of ownership that have been reported
 }

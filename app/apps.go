@@ -14,7 +14,7 @@ import (
 	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/apps"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 )
 
@@ -23,8 +23,8 @@ import (
 //
 // A system-wide setup also offers dumps for servers outside those folders. If it cannot prompt, it only warns about
 // these servers.
-func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.User) error {
-	chosen := config.User{Folders: slices.Clone(settings.Folders)}
+func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.Settings) error {
+	chosen := config.Settings{Folders: slices.Clone(settings.Folders)}
 	for i, folder := range chosen.Folders {
 		chosen.Folders[i].Path = Absolute(folder.Path)
 	}
@@ -36,7 +36,7 @@ func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.
 
 	for _, s := range apps.Undumped(ctx, &searched) {
 		if !f.Yes && a.Interactive {
-			wanted, err := a.yes(ctx, "Save a dump each night", "Copy only its files", fmt.Sprintf("Save a dump of your %s server each night?\n"+
+			wanted, err := a.confirm(ctx, "Save a dump each night", "Copy only its files", fmt.Sprintf("Save a dump of your %s server each night?\n"+
 				"It runs in %s. Copies of its files may not work.", s.Name, config.FolderName(s.Dir)))
 			if err != nil {
 				return err
@@ -50,7 +50,7 @@ func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.
 			continue
 		}
 
-		a.working("Testing the dump")
+		a.showStatus("Testing the dump")
 		var notes problem.List
 		dump, works := setup.TryDump(ctx, settings, s, nil, &notes)
 		if !works {
@@ -63,22 +63,22 @@ func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.
 	return nil
 }
 
-// noteHowToLoadDumps tells the user how to get their databases back after restoring path. Restoring files does not
+// suggestLoadingDumps tells the user how to get their databases back after restoring path. Restoring files does not
 // repopulate a database, so it suggests a command for each database server under path. The command loads the newest
 // dump as of the given time.
-func (a *App) noteHowToLoadDumps(
-	ctx context.Context, m *machine.Machine, h *history.History, path string, until time.Time,
+func (a *App) suggestLoadingDumps(
+	ctx context.Context, m *machine.Machine, cat *catalog.Catalog, path string, until time.Time,
 ) {
 	for _, f := range m.Settings.Folders {
-		s, ok := apps.Of(f)
+		s, ok := apps.ServerOf(f)
 		_, inside := config.Within(path, s.Dir)
 		restoresServer := ok && (inside || path == f.Path)
 		if !restoresServer {
 			continue
 		}
 
-		v, err := h.At(ctx, f.Path, until)
-		if err != nil || !v.Backup.IsStream() {
+		v, err := cat.At(ctx, f.Path, until)
+		if err != nil || !v.Snapshot.IsStream() {
 			// At that time, the server's files were backed up instead of a dump. Anyone may have written a file with
 			// the dump's name.
 			continue
@@ -86,8 +86,8 @@ func (a *App) noteHowToLoadDumps(
 
 		// Select the snapshot by ID, because the service may dump the new, empty server in the meantime.
 		a.tell(ask.Warning, fmt.Sprintf("The %s server of %s needs the dump of %s. Start only %s, then:", s.Name,
-			config.FolderName(s.Dir), shownTime(v.Time), cmp.Or(s.Container, "the server")),
+			config.FolderName(s.Dir), formatTime(v.Time), cmp.Or(s.Container, "the server")),
 			advice.Do("",
-				action.LoadDumpOf.For(config.FolderName(f.Path), v.Backup.ID).With(h.Options()...).KeepSudo()))
+				action.LoadDumpOf.For(config.FolderName(f.Path), v.Snapshot.ID).With(cat.Options()...).KeepSudo()))
 	}
 }

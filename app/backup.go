@@ -26,8 +26,8 @@ import (
 	"coffer/upstream"
 )
 
-// Saved is the result of backing up one folder to one target.
-type Saved struct {
+// BackupFolderResult is the result of backing up one folder to one target.
+type BackupFolderResult struct {
 	Folder string         `json:"folder"`
 	Target string         `json:"target,omitempty"` // empty: all targets
 	Backup string         `json:"backup,omitempty"` // ID of the backup
@@ -41,7 +41,7 @@ type Saved struct {
 // BackupResult is the output of "backup --json".
 type BackupResult struct {
 	Outcome
-	Backups []Saved `json:"backups"`
+	Backups []BackupFolderResult `json:"backups"`
 
 	Previews []BackupPreview `json:"previews,omitempty"` // only with --dry-run
 }
@@ -57,11 +57,11 @@ func (a *App) Backup(
 	}
 
 	// Naming a path confirms that the output of its command may be much smaller than last time.
-	q.Shrunk = len(paths) > 0
+	q.AllowShrunk = len(paths) > 0
 
-	results, err := a.backupByService(ctx, m.Settings, folders, q)
+	results, err := a.backupInService(ctx, m.Settings, folders, q)
 	if errors.Is(err, service.ErrNotRunning) {
-		results, err = a.backupHere(ctx, m, folders, q)
+		results, err = a.backupInProcess(ctx, m, folders, q)
 	}
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (a *App) Backup(
 // tellOpenProblems shows the machine's problems after a backup of the given folders, for users who never look at the
 // status. It leaves out those of other folders, and those that the backup's own report has covered.
 func (a *App) tellOpenProblems(m *machine.Machine, folders []config.Folder) {
-	reported := []problem.Kind{problem.Ransomware, problem.MassDeletion, problem.MissingDisk, checkup.KindDiffered}
+	reported := []problem.Kind{problem.Ransomware, problem.MassDeletion, problem.MissingDisk, checkup.KindSilentChange}
 	a.tellProblems(slices.DeleteFunc(new(checkup.Monitor).Problems(m).Ranked(), func(p problem.Problem) bool {
 		backedUp := slices.ContainsFunc(folders, func(f config.Folder) bool { return f.Name == p.Folder })
 		return slices.Contains(reported, p.Kind) || (p.Folder != "" && !backedUp)
@@ -91,24 +91,24 @@ func (a *App) tellOpenProblems(m *machine.Machine, folders []config.Folder) {
 
 // chosenFolders maps paths to configured backup folders. A path selects the folder that it belongs to, plus any
 // configured folders below the path. With no paths, all folders are returned.
-func chosenFolders(u *config.User, paths []string) ([]config.Folder, error) {
-	if len(u.Folders) == 0 {
+func chosenFolders(cfg *config.Settings, paths []string) ([]config.Folder, error) {
+	if len(cfg.Folders) == 0 {
 		return nil, errhint.Do(Usagef("no folder is backed up yet"), "", action.AddFolder)
 	}
 	if len(paths) == 0 {
-		return u.Folders, nil
+		return cfg.Folders, nil
 	}
 
 	var all []config.Folder
 	for _, p := range paths {
-		f, err := folderAt(u, p)
+		f, err := lookupFolder(cfg, p)
 		if err != nil {
 			var ok bool
-			if f, ok = folderAround(u, Absolute(p)); !ok {
+			if f, ok = enclosingFolder(cfg, Absolute(p)); !ok {
 				return nil, errhint.Do(err, "", action.AddFolder.For(config.FolderName(Absolute(p))))
 			}
 		}
-		for _, chosen := range append([]config.Folder{f}, foldersInside(u, Absolute(p))...) {
+		for _, chosen := range append([]config.Folder{f}, foldersInside(cfg, Absolute(p))...) {
 			if !slices.ContainsFunc(all, func(o config.Folder) bool { return o.Name == chosen.Name }) {
 				all = append(all, chosen)
 			}
@@ -118,17 +118,17 @@ func chosenFolders(u *config.User, paths []string) ([]config.Folder, error) {
 }
 
 // foldersInside returns the configured folders that lie inside path. Buckets and command output are not included.
-func foldersInside(u *config.User, path string) []config.Folder {
-	return slices.DeleteFunc(slices.Clone(u.Folders), func(f config.Folder) bool {
+func foldersInside(cfg *config.Settings, path string) []config.Folder {
+	return slices.DeleteFunc(slices.Clone(cfg.Folders), func(f config.Folder) bool {
 		_, inside := config.Within(path, f.Path)
 		return !inside || !f.OnDisk()
 	})
 }
 
-// backupByService asks the service to run the backups and shows their progress.
-func (a *App) backupByService(
-	ctx context.Context, u *config.User, folders []config.Folder, q daemon.BackupRequest,
-) ([]Saved, error) {
+// backupInService asks the service to run the backups and shows their progress.
+func (a *App) backupInService(
+	ctx context.Context, cfg *config.Settings, folders []config.Folder, q daemon.BackupRequest,
+) ([]BackupFolderResult, error) {
 	for _, f := range folders {
 		q.Folders = append(q.Folders, f.Name)
 	}
@@ -140,7 +140,7 @@ func (a *App) backupByService(
 	// If the service sends no event for a second, tell the user that this backup has to wait.
 	waiting := time.AfterFunc(time.Second, func() { a.note("Another backup is running. This one is next.") })
 	defer waiting.Stop()
-	events, err := service.NewClient(u.Control).Backup(ctx, q, func(e daemon.Event) {
+	events, err := service.NewClient(cfg.Control).Backup(ctx, q, func(e daemon.Event) {
 		waiting.Stop()
 		switch {
 		case e.Kind == daemon.Progress && e.Progress != nil && (current == "" || current == e.Folder):
@@ -156,13 +156,13 @@ func (a *App) backupByService(
 	meter.Stop()
 
 	if err != nil && ctx.Err() != nil {
-		a.tell(ask.Aside, "The service will continue this backup.",
+		a.tell(ask.Commentary, "The service will continue this backup.",
 			advice.Do("To stop it", action.Pause))
 	}
 
-	var all []Saved
+	var all []BackupFolderResult
 	for _, e := range events {
-		s := Saved{
+		s := BackupFolderResult{
 			Folder: e.Folder,
 			Target: e.Target,
 			Backup: e.Snapshot,
@@ -184,41 +184,41 @@ func (a *App) backupByService(
 // interruptGrace is how long an interrupted backup may take to save its progress.
 const interruptGrace = 30 * time.Second
 
-// backupHere backs up each folder to each target without the service, and records the results for the
+// backupInProcess backs up each folder to each target without the service, and records the results for the
 // status. Failed backups are included in the results; an error is returned only if ctx is done.
-func (a *App) backupHere(
+func (a *App) backupInProcess(
 	ctx context.Context, m *machine.Machine, folders []config.Folder, q daemon.BackupRequest,
-) ([]Saved, error) {
+) ([]BackupFolderResult, error) {
 	// This process does not see exclusions that are added from now on, so a purge has to wait for all of its backups.
 	for _, t := range m.Targets() {
-		defer machine.AnnounceBackup(t)()
+		defer machine.MarkBackupRunning(t)()
 	}
 
 	type saveFunc func(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
-	var all []Saved
+	var all []BackupFolderResult
 
 	// run saves all folders to one target, and adds the results to all. name is the target's name in these results.
 	run := func(t *machine.Target, name string, save saveFunc) {
 		for _, f := range folders {
 			o := m.BackupOptions(f)
 			q.Apply(f, &o)
-			began := time.Now()
+			started := time.Now()
 			meter := a.meter(f.Name)
 			o.Progress = meter.Update
-			o.Grace = interruptGrace
+			o.StopTimeout = interruptGrace
 			s, report, err := save(ctx, f, o)
 			meter.Stop()
 			if ctx.Err() != nil {
 				return
 			}
 			if name == t.Name {
-				a.record(daemon.Attempt{Target: t, Folder: f.Name, Began: began, Snapshot: s, Report: report, Err: t.Explain(err)})
+				a.recordBackup(daemon.Attempt{Target: t, Folder: f.Name, StartedAt: started, Snapshot: s, Report: report, Err: t.Explain(err)})
 			}
 			if errors.Is(err, disk.ErrNotMounted) {
-				err = fmt.Errorf("%s is not backed up to %q: %w", f.Name, name, t.Away())
+				err = fmt.Errorf("%s is not backed up to %q: %w", f.Name, name, t.UnpluggedError())
 			}
 
-			result := Saved{Folder: f.Name, Target: name, Took: time.Since(began), err: err}
+			result := BackupFolderResult{Folder: f.Name, Target: name, Took: time.Since(started), err: err}
 			if err != nil {
 				result.Error = err.Error()
 			} else {
@@ -238,16 +238,18 @@ func (a *App) backupHere(
 
 	// After a key rotation, the first backups with the new key run last, because they may take days.
 	for _, t := range m.Targets() {
-		away := func(s Saved) bool { return s.Target == t.Name && errors.Is(s.err, upstream.ErrUnavailable) }
-		if t.BackupKeys().NeedsNewBackups() && !slices.ContainsFunc(all, away) {
+		offline := func(s BackupFolderResult) bool {
+			return s.Target == t.Name && errors.Is(s.err, upstream.ErrUnavailable)
+		}
+		if t.BackupKeys().Rotating() && !slices.ContainsFunc(all, offline) {
 			run(t, machine.NewKeyName(t.Name), t.BackupWithNewKey)
 		}
 	}
 	return all, ctx.Err()
 }
 
-// record saves the outcome of a backup for the status. The backup itself is unaffected if that fails.
-func (a *App) record(attempt daemon.Attempt) {
+// recordBackup saves the outcome of a backup for the status. The backup itself is unaffected if that fails.
+func (a *App) recordBackup(attempt daemon.Attempt) {
 	if err := daemon.RecordBackup(attempt); err != nil {
 		a.note("The status will not know of this backup: %v.", err)
 	}
@@ -269,18 +271,18 @@ func sharesLast(targets []*machine.Target) []*machine.Target {
 // reportBackups shows the result of each backup, followed by their warnings without duplicates. It returns the error
 // of the first failed backup. If none failed but some lack files, it returns an error that marks the result as
 // incomplete.
-func (a *App) reportBackups(results []Saved) (*BackupResult, error) {
+func (a *App) reportBackups(results []BackupFolderResult) (*BackupResult, error) {
 	var failed, incomplete error
-	var warnings, remarks []ask.Message
+	var warnings, notes []ask.Message
 	var all, notices []report.Gap
 	for i, r := range results {
 		// Only a backup that has omitted files for lack of space has both an error and a report.
 		if r.err != nil && r.Report != nil {
 			gaps := append([]report.Gap{{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: machine.FullHint}},
-				gapsOf(r.Report)...)
+				backupGaps(r.Report)...)
 			all = append(all, gaps...)
 			notices = append(notices, r.Report.Notices...)
-			incomplete = cmp.Or(a.conclude("", fmt.Sprintf("%s is partly backed up to %q.", r.Folder, r.Target), gaps), incomplete)
+			incomplete = cmp.Or(a.reportOutcome("", fmt.Sprintf("%s is partly backed up to %q.", r.Folder, r.Target), gaps), incomplete)
 			continue
 		}
 		if r.err != nil {
@@ -296,32 +298,32 @@ func (a *App) reportBackups(results []Saved) (*BackupResult, error) {
 			continue
 		}
 
-		warnings = append(warnings, warningsOf(r.Report)...)
-		remarks = append(remarks, remarksOf(r.Report)...)
+		warnings = append(warnings, backupWarnings(r.Report)...)
+		notes = append(notes, backupNotes(r.Report)...)
 		notices = append(notices, r.Report.Notices...)
-		gaps := gapsOf(r.Report)
+		gaps := backupGaps(r.Report)
 		all = append(all, gaps...)
 
 		// A folder's gaps repeat for each target, so list them only for the last.
-		repeated := func(later Saved) bool {
-			return later.Report != nil && slices.EqualFunc(gapsOf(later.Report), gaps, report.Gap.Equal)
+		repeated := func(later BackupFolderResult) bool {
+			return later.Report != nil && slices.EqualFunc(backupGaps(later.Report), gaps, report.Gap.Equal)
 		}
 		if len(gaps) > 0 && slices.ContainsFunc(results[i+1:], repeated) {
 			a.say("%s", r.summary())
 			continue
 		}
-		incomplete = cmp.Or(a.conclude(r.summary(), r.summary(), gaps), incomplete)
+		incomplete = cmp.Or(a.reportOutcome(r.summary(), r.summary(), gaps), incomplete)
 	}
 
 	// Each target reports the same paths.
 	a.tellNotices(notices)
-	list(a, ask.Distinct(warnings), a.Frontend.Tell)
-	list(a, ask.Distinct(remarks), a.Frontend.Tell)
+	tellEach(a, ask.Distinct(warnings), a.Frontend.Tell)
+	tellEach(a, ask.Distinct(notes), a.Frontend.Tell)
 	return &BackupResult{Outcome: OutcomeOf(all), Backups: results}, cmp.Or(failed, incomplete)
 }
 
 // summary returns a one-line description of a successful backup: its folder, size and changed files.
-func (s Saved) summary() string {
+func (s BackupFolderResult) summary() string {
 	to := ""
 	if s.Target != "" {
 		to = fmt.Sprintf(" to %q", s.Target)
@@ -331,25 +333,25 @@ func (s Saved) summary() string {
 		s.Folder, to, human.Count(r.Files, "file"), human.Size(r.Bytes), human.Count(r.New+r.Changed, "file"))
 }
 
-// gapsOf returns the files that a backup could not read.
-func gapsOf(r *report.Report) (gaps []report.Gap) {
+// backupGaps returns the files that a backup could not read.
+func backupGaps(r *report.Report) (gaps []report.Gap) {
 	for _, f := range r.Failed {
-		gaps = append(gaps, report.Gap{Kind: report.NotRead, Text: config.FolderName(f.Path) + ": " + f.Err, Hint: UnreadHint(f)})
+		gaps = append(gaps, report.Gap{Kind: report.NotRead, Text: config.FolderName(f.Path) + ": " + f.Err, Hint: UnreadableHint(f)})
 	}
 	return gaps
 }
 
-// UnreadHint returns what the user can do about a path that a backup could not read. It is empty for most causes.
-func UnreadHint(f report.FileError) advice.Hint {
+// UnreadableHint returns what the user can do about a path that a backup could not read. It is empty for most causes.
+func UnreadableHint(f report.FileError) advice.Hint {
 	if f.Cause == report.CauseNotMounted {
 		return report.MissingDiskHint(config.FolderName(f.Path))
 	}
 	return nil
 }
 
-// warningsOf returns the warnings that do not make a backup incomplete: data lost on the target, files that changed
+// backupWarnings returns the warnings that do not make a backup incomplete: data lost on the target, files that changed
 // without a new size or timestamp, busy databases and unreadable attributes.
-func warningsOf(r *report.Report) (notes []ask.Message) {
+func backupWarnings(r *report.Report) (notes []ask.Message) {
 	warn := func(text string) { notes = append(notes, ask.Message{Tone: ask.Warning, Text: text}) }
 
 	if r.LostPacks > 0 {
@@ -359,25 +361,25 @@ func warningsOf(r *report.Report) (notes []ask.Message) {
 			Hint: advice.Do("This backup has saved your files again, but older ones may be damaged", action.Repair),
 		})
 	}
-	for _, path := range r.Differed {
+	for _, path := range r.SilentlyChanged {
 		warn(config.FolderName(path) + " changed but kept its size and timestamp. The new content was saved.")
 	}
 	for _, b := range r.Busy {
 		has := "Its copy in the backup may be damaged."
 		if !b.Version.IsZero() {
-			has = "The backup has its version from " + shownTime(b.Version) + "."
+			has = "The backup has its version from " + formatTime(b.Version) + "."
 		}
 		warn(config.FolderName(b.Path) + " is constantly changing. " + has)
 	}
 	return append(notes, fileWarnings(r.Warnings)...)
 }
 
-// remarksOf lists what a backup deliberately skipped.
-func remarksOf(r *report.Report) (notes []ask.Message) {
-	add := func(text string) { notes = append(notes, ask.Message{Tone: ask.Aside, Text: text}) }
+// backupNotes lists what a backup deliberately excluded.
+func backupNotes(r *report.Report) (notes []ask.Message) {
+	add := func(text string) { notes = append(notes, ask.Message{Tone: ask.Commentary, Text: text}) }
 
-	for _, path := range r.LeftOut {
-		add("Newly left out: " + config.FolderName(path))
+	for _, path := range r.Excluded {
+		add("Newly excluded: " + config.FolderName(path))
 	}
 	if r.InCloud > 0 {
 		add("Only in the cloud, so not backed up: " + human.Count(r.InCloud, "file"))

@@ -8,16 +8,16 @@ import (
 	"coffer/test/testfiles"
 )
 
-// A backup names its warnings once for all targets, and only the first file of each kind.
+// A backup reports its warnings once for all targets, and only the first file of each kind.
 func TestBackupShowsWarnings(t *testing.T) {
 	const changed = "changed while being read"
 	r := &report.Report{Warnings: []report.FileError{{Path: "/vm/a.img", Err: changed}, {Path: "/vm/b.img", Err: changed}}}
 
-	u := new(person)
+	u := new(scriptedUser)
 	a := &App{Frontend: u}
-	_, err := a.reportBackups([]Saved{{Target: "one", Report: r}, {Target: "two", Report: r}})
+	_, err := a.reportBackups([]BackupFolderResult{{Target: "one", Report: r}, {Target: "two", Report: r}})
 	testfiles.Must(t, err)
-	if strings.Count(u.heard(), "! /vm/a.img and 1 more: "+changed+"\n") != 1 {
-		t.Error(u.heard())
+	if strings.Count(u.transcript(), "! /vm/a.img and 1 more: "+changed+"\n") != 1 {
+		t.Error(u.transcript())
 	}
 }

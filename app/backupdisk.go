@@ -30,16 +30,16 @@ type diskAnswer struct {
 	asked     bool
 	elsewhere bool           // the disks that are plugged in may not have the backups
 	target    *config.Target // a typed path or address
-	typed     string         // see [getkey.Dialog.Typed]
+	typed     string         // see [getkey.Dialog.FirstAnswer]
 }
 
 // Answer values for the disk question. Each prefix is followed by a name, a UUID, a folder or the typed text.
 const (
-	foundPrefix     = "found:"
-	unmountedPrefix = "unmounted:"
-	closedPrefix    = "closed:"
-	keyPrefix       = "key:"
-	notOnDisk       = "elsewhere"
+	foundPrefix      = "found:"
+	unmountedPrefix  = "unmounted:"
+	unreadablePrefix = "closed:"
+	keyPrefix        = "key:"
+	notOnDisk        = "elsewhere"
 )
 
 // askDisk asks the user which disk holds their backups, and stores the reply in *got. It skips the question if a
@@ -54,49 +54,49 @@ func (a *App) askDisk(ctx context.Context, f *RecoverOptions, got *diskAnswer) e
 	if targetIsNamed || keyIsNamed || !a.Interactive {
 		return nil
 	}
-	found, closed, err := setup.FindOnDisks()
+	found, unreadable, err := setup.FindOnDisks()
 	if err != nil {
 		return err
 	}
 
 	// Once the question was asked, Back must show it again, even if a disk is plugged in now.
-	if len(found) > 0 && len(closed) == 0 && !got.asked {
+	if len(found) > 0 && len(unreadable) == 0 && !got.asked {
 		return nil
 	}
 
-	var closedFolder string
+	var unreadableFolder string
 	q := ask.Question{
 		Title:    "Which disk has your backups?",
 		Choices:  func() []ask.Choice { return listBackupDisks(ctx) },
-		Shortcut: typedAtDisks,
+		Shortcut: parseDiskShortcut,
 	}
 	q.Check = func(answer ask.Answer) (err error) {
 		*got = diskAnswer{asked: true, elsewhere: answer[0] == notOnDisk}
-		closedFolder = ""
+		unreadableFolder = ""
 
 		kind, rest, _ := strings.Cut(answer[0], ":")
 		switch kind + ":" {
 		case keyPrefix:
 			got.typed = rest
-		case closedPrefix:
-			closedFolder = rest
+		case unreadablePrefix:
+			unreadableFolder = rest
 		case unmountedPrefix:
-			closedFolder, err = mountBackups(ctx, rest)
+			unreadableFolder, err = mountBackups(ctx, rest)
 		case typedPrefix:
 			got.target = new(config.Target)
-			*got.target, err = answeredTarget(rest)
+			*got.target, err = parseTypedTarget(rest)
 		}
 		return err
 	}
-	if _, err := a.question(ctx, q); err != nil {
+	if _, err := a.ask(ctx, q); err != nil {
 		return err
 	}
 
 	switch {
-	case closedFolder != "":
-		return a.askTakeOver(ctx, closedFolder)
+	case unreadableFolder != "":
+		return a.askTakeOwnership(ctx, unreadableFolder)
 	case got.target != nil && isBucket(*got.target):
-		return a.askKeys(ctx, *got.target, func(t config.Target) error {
+		return a.askAccessKey(ctx, *got.target, func(t config.Target) error {
 			got.target = &t
 			return nil
 		})
@@ -104,14 +104,14 @@ func (a *App) askDisk(ctx context.Context, f *RecoverOptions, got *diskAnswer) e
 	return nil
 }
 
-// typedAtDisks interprets text that the user typed instead of selecting a disk from the menu. It accepts a path, a
+// parseDiskShortcut interprets text that the user typed instead of selecting a disk from the menu. It accepts a path, a
 // storage address, or the start of a paper key or recovery card. Keys and cards never contain a slash, which tells
 // them apart from paths. It is an [ask.Question.Shortcut].
-func typedAtDisks(line string) (value string, ok bool) {
+func parseDiskShortcut(line string) (value string, ok bool) {
 	if strings.ContainsAny(line, `/\`) || strings.HasPrefix(line, "rclone:") {
 		return typedPrefix + line, true
 	}
-	return keyPrefix + line, getkey.MayBeginKey(line)
+	return keyPrefix + line, getkey.MayStartKey(line)
 }
 
 // listBackupDisks returns the disks that are plugged in now, and that may have backups.
@@ -120,15 +120,15 @@ func listBackupDisks(ctx context.Context) (all []ask.Choice) {
 		all = append(all, ask.Choice{Value: value, Name: name, Detail: detail, Icon: "disk"})
 	}
 
-	found, closed, err := setup.FindOnDisks()
+	found, unreadable, err := setup.FindOnDisks()
 	for _, t := range slices.CompactFunc(slices.Clone(found), setup.SameStorage) {
 		add(foundPrefix+t.Disk, t.Name, "It has backups.")
 	}
 	if len(all) == 1 {
 		all[0].Suggested = true
 	}
-	for _, c := range closed {
-		add(closedPrefix+c.Folder, c.Label, fmt.Sprintf("Its folder %q belongs to another user.", filepath.Base(c.Folder)))
+	for _, c := range unreadable {
+		add(unreadablePrefix+c.Folder, c.Label, fmt.Sprintf("Its folder %q belongs to another user.", filepath.Base(c.Folder)))
 	}
 
 	// Without udisks, coffer finds only mounted disks.
@@ -148,38 +148,38 @@ func listBackupDisks(ctx context.Context) (all []ask.Choice) {
 
 // mountBackups mounts a disk and fails if it holds no backups. If the current user has no permission to read them, it
 // returns their folder so that the caller can offer to take ownership.
-func mountBackups(ctx context.Context, uuid string) (closedFolder string, err error) {
+func mountBackups(ctx context.Context, uuid string) (unreadableFolder string, err error) {
 	d, err := setup.Mount(ctx, uuid)
 	if err != nil {
 		return "", err
 	}
-	found, closed, err := setup.FindOnDisks()
+	found, unreadable, err := setup.FindOnDisks()
 	if err != nil {
 		return "", err
 	}
 
 	isReadable := slices.ContainsFunc(found, func(t config.Target) bool { return t.Disk == d.UUID })
-	closed = slices.DeleteFunc(closed, func(c setup.Closed) bool { return c.UUID != d.UUID })
+	unreadable = slices.DeleteFunc(unreadable, func(c setup.UnreadableFolder) bool { return c.UUID != d.UUID })
 	switch {
-	case len(closed) == 0 && isReadable:
+	case len(unreadable) == 0 && isReadable:
 		return "", nil
-	case len(closed) == 0:
+	case len(unreadable) == 0:
 		return "", errhint.With(fmt.Errorf("%q has no backups", d.Label), "Plug in another disk.")
-	case len(closed) == 1 && !isReadable:
-		return closed[0].Folder, nil
+	case len(unreadable) == 1 && !isReadable:
+		return unreadable[0].Folder, nil
 	}
 	return "", errhint.With(fmt.Errorf("%q has the backups of several users", d.Label), "Choose yours from the list.")
 }
 
-// askTakeOver helps the user take ownership of a folder on a disk, which is often needed because their user ID
-// differs on a new computer, and returns once the folder is readable. It shows the command and offers to run it if
+// askTakeOwnership helps the user take ownership of a folder on a disk, which is often needed because their user ID
+// differs on a new machine, and returns once the folder is readable. It shows the command and offers to run it if
 // the desktop can prompt for an administrator's password.
-func (a *App) askTakeOver(ctx context.Context, folder string) error {
-	command := takeOverCommand(folder)
+func (a *App) askTakeOwnership(ctx context.Context, folder string) error {
+	command := takeOwnershipCommand(folder)
 	what := "all files in " + folder
-	top := unreadableTop(folder)
-	if top != "" {
-		command = fmt.Sprintf("sudo chown %d %s && %s", os.Getuid(), human.ShellWord(top), command)
+	root := unreadableRoot(folder)
+	if root != "" {
+		command = fmt.Sprintf("sudo chown %d %s && %s", os.Getuid(), human.ShellWord(root), command)
 		what += ", and of the top folder of the disk"
 	}
 
@@ -194,34 +194,34 @@ func (a *App) askTakeOver(ctx context.Context, folder string) error {
 		})
 	}
 
-	_, err := a.question(ctx, ask.Question{
+	_, err := a.ask(ctx, ask.Question{
 		Title: "The backups belong to another user",
 		Text: "This often happens on a new computer. " +
 			"To open them, you must become the owner of " + what + ". Do not " +
 			"continue if another computer or person still backs up to this disk, because those backups would stop.",
-		Choices: ask.Among(choices...),
+		Choices: ask.FixedChoices(choices...),
 		Check: func(answer ask.Answer) error {
 			if answer[0] != byHand.Value {
-				a.working("Changing the owner of the backups")
-				if err := chownAsRoot(ctx, folder, top); err != nil {
+				a.showStatus("Changing the owner of the backups")
+				if err := chownAsRoot(ctx, folder, root); err != nil {
 					return errhint.With(err, "Try again, or go back to choose another disk.")
 				}
 			}
 			_, err := os.ReadDir(folder)
-			return explainClosed(folder, err)
+			return explainPermission(folder, err)
 		},
 	})
 	return err
 }
 
-// unreadableTop checks whether the user may read the root of a backup disk, which is the parent of folder. It returns
+// unreadableRoot checks whether the user may read the root of a backup disk, which is the parent of folder. It returns
 // the root's path if permission is denied, and "" otherwise. On Windows it always returns "".
-func unreadableTop(folder string) string {
-	top := filepath.Dir(folder)
-	if _, err := os.ReadDir(top); !errors.Is(err, fs.ErrPermission) || runtime.GOOS == "windows" {
+func unreadableRoot(folder string) string {
+	root := filepath.Dir(folder)
+	if _, err := os.ReadDir(root); !errors.Is(err, fs.ErrPermission) || runtime.GOOS == "windows" {
 		return ""
 	}
-	return top
+	return root
 }
 
 // chownScript makes user $1 the owner of $2, recursively, and of the directory $3 itself. It first checks that $2
@@ -233,10 +233,10 @@ test -z "$3" || chown -h -- "$1" "$3"`
 
 // chownAsRoot makes the current user the owner of the backups in the given folder. If top != "", it changes the owner
 // of that directory too. It uses polkit, which prompts for authorization in its own window.
-func chownAsRoot(ctx context.Context, folder, top string) error {
+func chownAsRoot(ctx context.Context, folder, root string) error {
 	owner := strconv.Itoa(os.Getuid())
 	cmd := exec.CommandContext(ctx, "pkexec", "--disable-internal-agent",
-		"sh", "-c", chownScript, "sh", owner, folder, top)
+		"sh", "-c", chownScript, "sh", owner, folder, root)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		reason, _, _ := bytes.Cut(out, []byte("\n"))
 		return fmt.Errorf("changing the owner of %s: %w. %s", folder, err, reason)

@@ -39,14 +39,14 @@ func (a *App) PreviewBackup(ctx context.Context, m *machine.Machine, paths []str
 				return nil, ctx.Err()
 			}
 			if err != nil {
-				gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("comparing %s with %q: %w", f.Name, t.Name, err)))
+				gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("comparing %s with %q: %w", f.Name, t.Name, err)))
 				continue
 			}
 
 			p := BackupPreview{Folder: f.Name, Target: t.Name, Preview: found}
 			a.reportBackupPreview(p)
 			previews = append(previews, p)
-			gaps = append(gaps, gapsOf(&report.Report{Failed: p.Failed})...)
+			gaps = append(gaps, backupGaps(&report.Report{Failed: p.Failed})...)
 		}
 	}
 

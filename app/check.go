@@ -41,11 +41,11 @@ const parityLimit = 20 * time.Second
 // CheckResult is the output of "check" with --json.
 type CheckResult struct {
 	Outcome
-	Targets []Checked `json:"targets"`
+	Targets []CheckTargetResult `json:"targets"`
 }
 
-// Checked is the result of checking one target.
-type Checked struct {
+// CheckTargetResult is the result of checking one target.
+type CheckTargetResult struct {
 	Target      string                    `json:"target"`
 	Report      *maintenance.CheckReport  `json:"report,omitempty"`
 	Repaired    *maintenance.RepairReport `json:"repaired,omitempty"`     // with --repair
@@ -68,10 +68,10 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 		return nil, Usagef("--give-up needs --repair")
 	}
 
-	all := []Checked{}
+	all := []CheckTargetResult{}
 	var failures []error
 	for _, t := range targets {
-		began := time.Now()
+		started := time.Now()
 		earlierFailures := len(failures)
 
 		// A disk may be read-only, so the check goes on after an error.
@@ -82,10 +82,10 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 		repos, err := t.Repositories().Writable(ctx)
 		if errors.Is(err, upstream.ErrUnavailable) && t.Unplugged() {
 			err = errhint.Reword(disk.ErrNotMounted,
-				fmt.Sprintf("%q was not checked because it %s", t.Name, whyUnreachable(t)))
+				fmt.Sprintf("%q was not checked because it %s", t.Name, offlineReason(t)))
 		}
 		if err != nil {
-			all = append(all, Checked{Target: t.Name, Error: err.Error()})
+			all = append(all, CheckTargetResult{Target: t.Name, Error: err.Error()})
 			failures = append(failures, err)
 		}
 
@@ -94,7 +94,7 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 			c, err := a.checkRepository(ctx, m, t, repo, f)
 
 			// Check the objects once: at the endpoint's target, together with the repository that is in use.
-			if s3 := m.Settings.S3; s3.Listen != "" && s3.Target == t.Name && repo.InUse {
+			if s3 := m.Settings.S3; s3.Listen != "" && s3.Target == t.Name && repo.Active {
 				damage, lost := a.checkObjects(ctx, m, f)
 				c.LostObjects = damage.Lost
 				c.ForeignFiles = damage.Foreign
@@ -107,35 +107,35 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 			if c.Report != nil {
 				checked = append(checked, repo)
 			}
-			c.Degraded = t.Parity().RepairedSince(began)
+			c.Degraded = t.Parity().RepairedSince(started)
 			all = append(all, c)
 		}
 		if !f.Quick && len(failures) == earlierFailures {
-			a.noteIntact(ctx, t)
+			a.markIntact(ctx, t)
 		}
-		t.Parity().Complete(ctx, checked, parityLimit)
-		if t.Parity().RepairedSince(began) {
+		t.Parity().CatchUp(ctx, checked, parityLimit)
+		if t.Parity().RepairedSince(started) {
 			a.tellProblems(problem.List{t.Parity().Degraded()})
 		}
 	}
 
 	// If the check has a result, each part that is damaged or unchecked is a gap in it.
 	err = errors.Join(failures...)
-	hasResult := slices.ContainsFunc(all, func(c Checked) bool { return c.Report != nil })
+	hasResult := slices.ContainsFunc(all, func(c CheckTargetResult) bool { return c.Report != nil })
 	if err != nil && hasResult && ctx.Err() == nil {
 		var gaps []report.Gap
 		for _, failure := range failures {
-			gaps = append(gaps, gapOf(report.Failed, failure))
+			gaps = append(gaps, gapFromError(report.Failed, failure))
 		}
 		err = a.ReportGaps(gaps)
 	}
-	return &CheckResult{Outcome: outcomeAfter(err), Targets: all}, err
+	return &CheckResult{Outcome: outcomeFromError(err), Targets: all}, err
 }
 
-// noteIntact records that t has passed a full check, so that the damage that the service's tasks have found there is no
+// markIntact records that t has passed a full check, so that the damage that the service's tasks have found there is no
 // longer reported.
-func (a *App) noteIntact(ctx context.Context, t *machine.Target) {
-	err := service.NewClient(t.Machine.Settings.Control).NoteIntact(ctx, t.Name)
+func (a *App) markIntact(ctx context.Context, t *machine.Target) {
+	err := service.NewClient(t.Machine.Settings.Control).MarkIntact(ctx, t.Name)
 	if errors.Is(err, service.ErrNotRunning) {
 		err = daemon.RecordIntact(t)
 	}
@@ -161,7 +161,7 @@ func (a *App) awaitMaintenanceLock(ctx context.Context, m *machine.Machine) (rel
 			return release, nil
 		}
 		if first {
-			a.tell(ask.Aside, "Waiting for another check or prune.",
+			a.tell(ask.Commentary, "Waiting for another check or prune.",
 				advice.Do("If the service is running it, you can stop it by pausing all backups for an hour", action.Pause).
 					Do("To resume sooner", action.Resume))
 		}
@@ -178,10 +178,10 @@ func (a *App) awaitMaintenanceLock(ctx context.Context, m *machine.Machine) (rel
 // damage, and [snapshot.ErrRollback] if the only problem is that backups have disappeared.
 func (a *App) checkRepository(
 	ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *CheckOptions,
-) (result Checked, err error) {
+) (result CheckTargetResult, err error) {
 	result.Target = repo.Name
 	if f.Accept {
-		repo.Accept()
+		repo.AcceptLoss()
 	}
 	release, err := a.awaitMaintenanceLock(ctx, m)
 	if err != nil {
@@ -189,7 +189,7 @@ func (a *App) checkRepository(
 	}
 	defer release()
 
-	stopParity := t.Parity().Follow(ctx)
+	stopParity := t.Parity().ProtectInBackground(ctx)
 	defer stopParity()
 
 	meter := a.meter(repo.Name)
@@ -198,7 +198,7 @@ func (a *App) checkRepository(
 		repaired, err = repo.Repair(ctx, maintenance.RepairOptions{
 			ReadData: !f.Quick,
 			GiveUp:   f.GiveUp,
-			Others:   m.Others(ctx, t),
+			Others:   m.RepairSources(ctx, t),
 			Progress: meter.Update,
 		})
 		result.Repaired = &repaired
@@ -227,7 +227,7 @@ func (a *App) checkRepository(
 		a.reportRepair(result.Repaired)
 
 		// Say nothing about an empty repository that is no longer in use.
-		if repo.InUse || report.Snapshots > 0 {
+		if repo.Active || report.Snapshots > 0 {
 			a.Done("%q is intact: %s, %s read.",
 				repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
 		}
@@ -250,10 +250,10 @@ func (a *App) reportRepair(r *maintenance.RepairReport) {
 		return
 	}
 
-	repaired := len(r.Indexes) + len(r.Again) + len(r.Cached)
+	repaired := len(r.Indexes) + len(r.DamagedPacks) + len(r.FromCache)
 	switch {
-	case len(r.GivenUp) > 0:
-		a.say("Gave up on the lost files of %s.", human.Count(len(r.GivenUp), "backup"))
+	case len(r.Salvaged) > 0:
+		a.say("Gave up on the lost files of %s.", human.Count(len(r.Salvaged), "backup"))
 	case repaired > 0:
 		a.Done("Repaired %s.", human.Count(repaired, "damaged file"))
 	}
@@ -262,12 +262,12 @@ func (a *App) reportRepair(r *maintenance.RepairReport) {
 // reportDamage lists the damaged objects, and then every path that cannot be restored.
 func (a *App) reportDamage(problems []maintenance.ObjectProblem, brief bool) {
 	if !brief {
-		list(a, problems, func(p maintenance.ObjectProblem) { a.warn("%s: %s", p.Object, p.Err) })
+		tellEach(a, problems, func(p maintenance.ObjectProblem) { a.warn("%s: %s", p.Object, p.Err) })
 	}
 
 	backups := make(map[string]string) // by path
 	for _, p := range problems {
-		for _, touch := range p.Touches {
+		for _, touch := range p.Affected {
 			backups[touch.Path] = touch.Snapshot
 		}
 	}
@@ -301,8 +301,8 @@ func (a *App) checkObjects(ctx context.Context, m *machine.Machine, f *CheckOpti
 		return damage, nil
 	}
 
-	list(a, damage.Lost, func(name string) { a.warn("%q is lost or damaged", name) })
-	list(a, damage.Foreign, func(name string) { a.warn("The file %q is damaged or not from coffer", name) })
+	tellEach(a, damage.Lost, func(name string) { a.warn("%q is lost or damaged", name) })
+	tellEach(a, damage.Foreign, func(name string) { a.warn("The file %q is damaged or not from coffer", name) })
 	return damage, errhint.Advise(errObjectsLost,
 		advice.Do("Upload them again, or restore them from a backup of their bucket", action.Restore.For("/s3/BUCKET")).
 			Do("To delete them", action.GiveUpDamaged))

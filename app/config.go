@@ -22,8 +22,8 @@ import (
 // KeyGaps checks that the backup key can be loaded from the configured state directory, as the service requires. It
 // returns the problem, or nil. The check runs locally because a changed state directory can also change the socket path
 // used to reach the service.
-func KeyGaps(u *config.User) []report.Gap {
-	_, err := keyring.Load(u.StateDir)
+func KeyGaps(cfg *config.Settings) []report.Gap {
+	_, err := keyring.Load(cfg.StateDir)
 	if err == nil {
 		return nil
 	}
@@ -34,12 +34,12 @@ func KeyGaps(u *config.User) []report.Gap {
 	}}
 }
 
-// concludeTest shows the outcome of testing a valid configuration, including which test notifications were delivered.
+// reportSettingsTest shows the outcome of testing a valid configuration, including which test notifications were delivered.
 // The gaps argument lists problems found earlier. It returns an error if there are such problems or a delivery failed.
-func (a *App) concludeTest(told []notify.Delivery, gaps []report.Gap) error {
+func (a *App) reportSettingsTest(deliveries []notify.Delivery, gaps []report.Gap) error {
 	result := config.FolderName(a.ConfigFile) + " is valid."
 	var details advice.Hint
-	for _, d := range told {
+	for _, d := range deliveries {
 		if d.Error == "" {
 			details = details.Say("A test notification was sent to: " + d.Channel)
 			continue
@@ -51,51 +51,51 @@ func (a *App) concludeTest(told []notify.Delivery, gaps []report.Gap) error {
 		})
 	}
 
-	if len(told) == 0 {
+	if len(deliveries) == 0 {
 		details = advice.Say("Nobody is notified of problems because [notify] lists no recipient and there is no " +
 			"desktop.")
 	}
-	return a.conclude(result, result, gaps, details...)
+	return a.reportOutcome(result, result, gaps, details...)
 }
 
 // TestSettings validates the configuration, makes the service reload it, and sends a test notification.
 func (a *App) TestSettings(ctx context.Context) error {
-	u, err := config.LoadUser(a.ConfigFile)
+	cfg, err := config.Load(a.ConfigFile)
 	if err != nil {
 		return a.ExplainSettings(err)
 	}
-	if err := u.S3.Check(); err != nil {
+	if err := cfg.S3.Check(); err != nil {
 		return errhint.Do(err, "Backups continue, but the S3 endpoint is not running. Correct it", action.EditSettings)
 	}
 
-	if err := a.ReloadService(ctx, u); err != nil {
+	if err := a.ReloadService(ctx, cfg); err != nil {
 		return errhint.Do(err, "See why", action.ShowStatus)
 	}
 
 	// Test from within the service, which may see different files and networks than this process.
-	told, err := service.NewClient(u.Control).TestNotify(ctx)
+	deliveries, err := service.NewClient(cfg.Control).TestNotify(ctx)
 	switch {
 	case errors.Is(err, service.ErrNotRunning):
 		a.say("The service is not running, so this command tests the notifications itself.")
-		told = notify.Test(ctx, u)
+		deliveries = notify.Test(ctx, cfg)
 	case err != nil:
 		return err
 	}
-	return a.concludeTest(told, a.settingsGaps(ctx, u))
+	return a.reportSettingsTest(deliveries, a.settingsGaps(ctx, cfg))
 }
 
-// settingsGaps returns the reasons why backups would fail with the valid settings u: a key that cannot be loaded, or a
+// settingsGaps returns the reasons why backups would fail with the valid settings cfg: a key that cannot be loaded, or a
 // storage class that a bucket refuses. Only a write tests the latter, because providers have classes of their own.
-func (a *App) settingsGaps(ctx context.Context, u *config.User) []report.Gap {
+func (a *App) settingsGaps(ctx context.Context, cfg *config.Settings) []report.Gap {
 	hasClass := func(t config.Target) bool { return t.StorageClass != "" }
-	gaps := KeyGaps(u)
-	if len(gaps) > 0 || !slices.ContainsFunc(u.Targets, hasClass) {
+	gaps := KeyGaps(cfg)
+	if len(gaps) > 0 || !slices.ContainsFunc(cfg.Targets, hasClass) {
 		return gaps
 	}
 
 	m, err := a.Open()
 	if err != nil {
-		return []report.Gap{gapOf(report.Failed, err)}
+		return []report.Gap{gapFromError(report.Failed, err)}
 	}
 	for _, t := range m.Targets() {
 		if !hasClass(t.Target) {
@@ -104,7 +104,7 @@ func (a *App) settingsGaps(ctx context.Context, u *config.User) []report.Gap {
 		_, err := machine.Probe(ctx, t.Backend())
 		switch {
 		case errors.Is(err, upstream.ErrUnavailable):
-			gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("the storage class of %q could not be tested: %w", t.Name, err)))
+			gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("the storage class of %q could not be tested: %w", t.Name, err)))
 		case err != nil && !errors.Is(err, machine.ErrCannotDelete):
 			err = fmt.Errorf("%q did not accept a test object of the storage class %q: %w", t.Name, t.StorageClass, err)
 			hint := errhint.Of(err).Or(advice.Do("Check storage_class", action.EditSettings))

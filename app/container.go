@@ -23,7 +23,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
@@ -208,7 +208,7 @@ func (a *App) ApplyContainerSettings(ctx context.Context, c containerSettings) (
 	if err := sheet.RecordKey(m.Settings.StateDir, sheet.KeyPage(c.key, m.Settings.Targets)); err != nil {
 		return nil, err
 	}
-	if m, err = a.openEndpointToContainers(m, c); err != nil {
+	if m, err = a.enableContainerEndpoint(m, c); err != nil {
 		return nil, err
 	}
 	if !isNew {
@@ -226,10 +226,10 @@ func (a *App) ApplyContainerSettings(ctx context.Context, c containerSettings) (
 
 // containerTarget returns the target configuration for location, saving the access key if it is a bucket.
 func (a *App) containerTarget(ctx context.Context, location string) (config.Target, error) {
-	const asks = false
-	t, err := a.newTarget(ctx, location, config.Lock{}, asks)
+	const mayPrompt = false
+	t, err := a.newTarget(ctx, location, config.Lock{}, mayPrompt)
 	switch {
-	case errors.Is(err, setup.ErrMissing):
+	case errors.Is(err, setup.ErrNoFolder):
 		return t, errhint.With(err,
 			"Mount a folder from the host there, for example with: docker run -v /mnt/disk:"+location)
 	case err == nil && t.URL == "" && a.inVolume(location):
@@ -267,9 +267,9 @@ func (a *App) addContainerTarget(ctx context.Context, m *machine.Machine, locati
 	return a.OpenToWrite()
 }
 
-// openEndpointToContainers enables the S3 endpoint and sets the secret of the bucket's access key. It returns the
+// enableContainerEndpoint enables the S3 endpoint and sets the secret of the bucket's access key. It returns the
 // machine with the new configuration.
-func (a *App) openEndpointToContainers(m *machine.Machine, c containerSettings) (*machine.Machine, error) {
+func (a *App) enableContainerEndpoint(m *machine.Machine, c containerSettings) (*machine.Machine, error) {
 	hasKey, err := hasBucketKey(&m.Settings.S3, c.Bucket)
 	if err != nil {
 		return nil, err
@@ -278,10 +278,10 @@ func (a *App) openEndpointToContainers(m *machine.Machine, c containerSettings) 
 	// Other containers arrive through the network interface of this one, so they look like other machines. The
 	// container's network and its published ports decide who can connect.
 	if m.Settings.S3.Listen == "" {
-		err := config.Edit(a.ConfigFile, func(u *config.User) {
-			u.S3.Listen = net.JoinHostPort("0.0.0.0", portOf(config.DefaultS3Listen))
-			u.S3.Target = m.Settings.S3.Target
-			u.S3.AllowPlain = true
+		err := config.Edit(a.ConfigFile, func(cfg *config.Settings) {
+			cfg.S3.Listen = net.JoinHostPort("0.0.0.0", portOf(config.DefaultS3Listen))
+			cfg.S3.Target = m.Settings.S3.Target
+			cfg.S3.AllowPlain = true
 		})
 		if err != nil {
 			return nil, err
@@ -311,8 +311,8 @@ func (a *App) setUpContainer(ctx context.Context, c containerSettings) error {
 		}
 		all = append(all, t)
 
-		// An unreachable target must be an error, or the container might start over and serve an empty bucket.
-		_, err = a.lookAt(ctx, t, c.key)
+		// An offline target must be an error, or the container might start over and serve an empty bucket.
+		_, err = a.inspectTarget(ctx, t, c.key)
 		switch {
 		case err == nil:
 			used = append(used, t)
@@ -325,7 +325,7 @@ func (a *App) setUpContainer(ctx context.Context, c containerSettings) error {
 
 	if len(used) > 0 {
 		// A target may be set up, and have no backup yet. Then there is nothing to recover.
-		if err := a.recoverContainer(ctx, c, used, empty); !errors.Is(err, history.ErrNoBackups) {
+		if err := a.recoverContainer(ctx, c, used, empty); !errors.Is(err, catalog.ErrNoBackups) {
 			return err
 		}
 		if err := c.checkEmpty(empty); err != nil {
@@ -334,7 +334,7 @@ func (a *App) setUpContainer(ctx context.Context, c containerSettings) error {
 	}
 
 	// The setup takes only the first target. The caller adds the others.
-	settings := &config.User{Host: containerHost, Targets: all[:1]}
+	settings := &config.Settings{Host: containerHost, Targets: all[:1]}
 	paper := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
 	_, err := setup.Create(ctx, a.ConfigFile, settings, c.key, paper)
 	return err
@@ -350,21 +350,21 @@ func (a *App) recoverContainer(
 		targets[i].Name = fmt.Sprintf("%s %d", targets[i].Name, i+1)
 	}
 
-	s := new(search)
-	if err := a.openRecovery(ctx, new(RecoverOptions), s, &config.User{Targets: targets}, []seal.Key{c.key}); err != nil {
+	s := new(backupSearch)
+	if err := a.openRecovery(ctx, new(RecoverOptions), s, &config.Settings{Targets: targets}, []seal.Key{c.key}); err != nil {
 		return err
 	}
 
 	// There is nobody to ask, so never use a snapshot with a replaced key, which an attacker may have forged.
 	refuse := errors.New("the last backup has a key that was replaced")
-	s.ChooseLater = func(_, _ *snapshot.Snapshot) (bool, error) { return false, nil }
-	s.TrustOld = func(*snapshot.Snapshot) error {
+	s.ConfirmUntrusted = func(_, _ *snapshot.Snapshot) (bool, error) { return false, nil }
+	s.ConfirmOldKey = func(*snapshot.Snapshot) error {
 		return errhint.Do(refuse, "If it is yours", action.RecoverContainer)
 	}
 
 	chosen, err := a.chooseMachine(ctx, s, &RecoverOptions{From: containerHost})
 	if err != nil {
-		return errhint.With(err, "These backups belong to another machine. Give the container its own targets.")
+		return errhint.With(err, "These backups belong to another computer. Give the container its own targets.")
 	}
 	if err := c.checkEmpty(empty); err != nil {
 		return err

@@ -17,28 +17,28 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
-// Dismissed is the output of "dismiss --json".
-type Dismissed struct {
+// DismissResult is the output of "dismiss --json".
+type DismissResult struct {
 	Folders []string `json:"folders"` // that had something to dismiss
 }
 
-func (d *Dismissed) add(folder string) {
+func (d *DismissResult) add(folder string) {
 	if !slices.Contains(d.Folders, folder) {
 		d.Folders = append(d.Folders, folder)
 	}
 }
 
 // Dismiss closes the ransomware alerts of the folders at paths, or of all folders.
-func (a *App) Dismiss(m *machine.Machine, paths []string) (*Dismissed, error) {
+func (a *App) Dismiss(m *machine.Machine, paths []string) (*DismissResult, error) {
 	folders, err := chosenFolders(m.Settings, paths)
 	if err != nil {
 		return nil, err
 	}
 
-	var result Dismissed
+	var result DismissResult
 	for _, f := range folders {
 		wasOpen, err := m.Journal().Dismiss(f.Name)
 		if err != nil {
@@ -57,7 +57,7 @@ func (a *App) Dismiss(m *machine.Machine, paths []string) (*Dismissed, error) {
 
 // GiveUpDisk stops waiting for the disk that was mounted at path. That amounts to deleting its files, so it asks first
 // unless yes is set.
-func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, yes bool) (*Dismissed, error) {
+func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, yes bool) (*DismissResult, error) {
 	path = Absolute(path)
 	name := config.FolderName(path)
 	folders := slices.DeleteFunc(slices.Clone(m.Settings.Folders), func(f config.Folder) bool { return !m.ExpectsDisk(f, path) })
@@ -67,14 +67,14 @@ func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, y
 	case !yes && !a.Interactive:
 		return nil, Usagef("missing --yes")
 	case !yes:
-		sure, err := a.sure(ctx, "Give up the disk", "Keep waiting for it", fmt.Sprintf("Give up the disk at %s?\n"+
+		sure, err := a.confirmRisky(ctx, "Give up the disk", "Keep waiting for it", fmt.Sprintf("Give up the disk at %s?\n"+
 			"Its files then count as deleted, so they can be restored only until the existing backups expire.", name))
 		if err != nil || !sure {
-			return new(Dismissed), err
+			return new(DismissResult), err
 		}
 	}
 
-	var result Dismissed
+	var result DismissResult
 	for _, f := range folders {
 		if err := m.GiveUpDisk(f, path); err != nil {
 			return nil, fmt.Errorf("giving up the disk at %s: %w", name, err)
@@ -87,42 +87,42 @@ func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, y
 
 // IgnoreUnrestored declines the previous machines' backups of the given paths, or all of them, so that they are no longer
 // reported. They can still be restored.
-func (a *App) IgnoreUnrestored(ctx context.Context, m *machine.Machine, paths []string) (*Dismissed, error) {
-	declined, err := history.Decline(ctx, m, func(u history.Unrestored) bool {
+func (a *App) IgnoreUnrestored(ctx context.Context, m *machine.Machine, paths []string) (*DismissResult, error) {
+	declined, err := catalog.Decline(ctx, m, func(u catalog.Unrestored) bool {
 		// A folder inside the path is a question of its own.
 		return len(paths) == 0 || slices.ContainsFunc(paths, func(path string) bool {
-			return choose.Within(u.Other.Covers(), Absolute(path)) && choose.Within(Absolute(path), u.Path)
+			return choose.Within(u.Other.LocalPath(), Absolute(path)) && choose.Within(Absolute(path), u.Path)
 		})
 	})
 	if err != nil {
-		return nil, fmt.Errorf("declining the backups of your previous machine: %w", err)
+		return nil, fmt.Errorf("declining the backups of your previous computer: %w", err)
 	}
 
-	var result Dismissed
+	var result DismissResult
 	for _, u := range declined {
 		result.add(u.Other.Source)
 		a.Done("The backup of %s from %s is no longer reported. It can still be restored.",
-			config.FolderName(u.Path), shownTime(u.Time))
+			config.FolderName(u.Path), formatTime(u.Time))
 	}
 	if len(declined) == 0 {
-		a.say("No backup of a previous machine is waiting to be restored.")
+		a.say("No backup of a previous computer is waiting to be restored.")
 	}
 	return &result, nil
 }
 
 // fillUnrestored restores the missing files of path from the backup of a previous machine that the status reports.
 func (a *App) fillUnrestored(ctx context.Context, m *machine.Machine, path string) error {
-	all, err := history.FindUnrestored(ctx, m)
+	all, err := catalog.FindUnrestored(ctx, m)
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(all, func(u history.Unrestored) bool { return u.Path == Absolute(path) && !u.Running })
+	i := slices.IndexFunc(all, func(u catalog.Unrestored) bool { return u.Path == Absolute(path) && !u.StillRunning })
 	if i < 0 {
-		a.say("No backup of a previous machine is waiting to be restored.")
+		a.say("No backup of a previous computer is waiting to be restored.")
 		return nil
 	}
 
-	q := RestoreRequest{Paths: []string{path}, From: history.From{Until: all[i].Fill().ID}}
+	q := RestoreRequest{Paths: []string{path}, From: catalog.Query{UntilID: all[i].FillSource().ID}}
 	q.Options.Missing = true
 	_, err = a.Restore(ctx, m, q)
 	return err
@@ -130,29 +130,29 @@ func (a *App) fillUnrestored(ctx context.Context, m *machine.Machine, path strin
 
 // KeepBothMachines records that the machine which m has replaced stays in use, so that its backups are never reported
 // again. It also stops the pings that m has inherited, which would hide an outage of that machine from its monitor.
-func (a *App) KeepBothMachines(ctx context.Context, m *machine.Machine) (*Dismissed, error) {
-	other, err := history.LastOfPredecessors(ctx, m)
+func (a *App) KeepBothMachines(ctx context.Context, m *machine.Machine) (*DismissResult, error) {
+	other, err := catalog.LastOfPredecessors(ctx, m)
 	if err != nil {
 		return nil, err
 	}
 	if other == nil {
-		return nil, Usagef("this machine has not replaced another one")
+		return nil, Usagef("this computer has not replaced another one")
 	}
 
 	// The pings stop first, so that a failure cannot leave them on without the warning. After a fork, nothing tells which
 	// machine is the original.
-	if m.Memory().Self().Succession.Forked(other) {
-		a.warn("If both machines ping the same monitor, change that on one of them.")
+	if m.LocalState().Placeholder().Succession.Forked(other) {
+		a.warn("If both computers ping the same monitor, change that on one of them.")
 	} else if err := a.stopInheritedPings(ctx, m, other); err != nil {
 		return nil, err
 	}
-	err = m.Memory().Settle("", func(settled snapshot.Succession) snapshot.Succession { return settled.Without(other.History) })
+	err = m.LocalState().Settle("", func(settled snapshot.Succession) snapshot.Succession { return settled.WithDeclined(other.MachineID) })
 	if err != nil {
-		return nil, fmt.Errorf("recording that both machines are in use: %w", err)
+		return nil, fmt.Errorf("recording that both computers are in use: %w", err)
 	}
 
-	a.tell(ask.Success, fmt.Sprintf("This machine no longer reports the backups of the other one, %q.", other.Host), nil)
-	return &Dismissed{Folders: other.Sources}, nil
+	a.tell(ask.Success, fmt.Sprintf("This computer no longer reports the backups of the other one, %q.", other.Host), nil)
+	return &DismissResult{Folders: other.Sources}, nil
 }
 
 // stopInheritedPings removes the monitors from the settings that the machine which made other may ping too.
@@ -174,7 +174,7 @@ func (a *App) stopInheritedPings(ctx context.Context, m *machine.Machine, other 
 		return nil
 	}
 
-	err := config.Edit(a.ConfigFile, func(u *config.User) {
+	err := config.Edit(a.ConfigFile, func(u *config.Settings) {
 		if whole {
 			u.Notify.PingFile = ""
 		}
@@ -187,13 +187,13 @@ func (a *App) stopInheritedPings(ctx context.Context, m *machine.Machine, other 
 	if err != nil {
 		return err
 	}
-	a.tell(ask.Warning, "This machine no longer pings the monitor of the other one.",
+	a.tell(ask.Warning, "This computer no longer pings the monitor of the other one.",
 		advice.Do("To give it a monitor of its own", action.AddPing))
 	return a.ReloadService(ctx, m.Settings)
 }
 
 // dismissFlow returns the flow for one of the functions above.
-func dismissFlow(configFile string, dismiss func(*App, context.Context, *machine.Machine) (*Dismissed, error)) ask.Flow {
+func dismissFlow(configFile string, dismiss func(*App, context.Context, *machine.Machine) (*DismissResult, error)) ask.Flow {
 	return Flow(configFile, func(a *App, ctx context.Context) error {
 		m, err := a.OpenToWrite()
 		if err != nil {
@@ -205,19 +205,19 @@ func dismissFlow(configFile string, dismiss func(*App, context.Context, *machine
 }
 
 func giveUpDiskFlow(configFile, path string) ask.Flow {
-	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*Dismissed, error) {
+	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*DismissResult, error) {
 		return a.GiveUpDisk(ctx, m, path, false)
 	})
 }
 
 func ignoreUnrestoredFlow(configFile, path string) ask.Flow {
-	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*Dismissed, error) {
+	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*DismissResult, error) {
 		return a.IgnoreUnrestored(ctx, m, []string{path})
 	})
 }
 
 func fillUnrestoredFlow(configFile, path string) ask.Flow {
-	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*Dismissed, error) {
+	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*DismissResult, error) {
 		return nil, a.fillUnrestored(ctx, m, path)
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/service"
@@ -34,17 +34,17 @@ type Cause int
 
 // The causes of errors.
 const (
-	Failed      Cause = iota // none of the others
-	BadRequest               // the options are wrong or incomplete
-	Incomplete               // the result has gaps
-	NoBackups                // there are no backups, or this machine is not set up
-	WrongKey                 // the password or the paper key is wrong
-	NoVault                  // too few vault servers are responding
-	Destroyed                // the vault has destroyed its key
-	Damaged                  // backups are damaged
-	Temporary                // a target is not responding
-	BadSettings              // the settings are invalid
-	Interrupted              // the context was cancelled
+	Failed       Cause = iota // none of the others
+	BadRequest                // the options are wrong or incomplete
+	Incomplete                // the result has gaps
+	NoBackups                 // there are no backups, or this machine is not set up
+	WrongKey                  // the password or the paper key is wrong
+	VaultOffline              // too few vault servers are online
+	KeyDestroyed              // the vault has destroyed its key
+	Damaged                   // backups are damaged
+	Temporary                 // a target is offline
+	BadSettings               // the settings are invalid
+	Interrupted               // the context was cancelled
 )
 
 // ErrIncomplete means that some files failed. The command has already listed them.
@@ -71,28 +71,28 @@ var causes = []struct {
 	{ErrIncomplete, Incomplete, nil},
 	{report.ErrNeverSaved, Incomplete, advice.Do("If it still exists, make it readable. Then", action.BackUp)},
 	{snapshot.ErrRollback, Damaged, advice.Do("Is it the right disk? To accept the loss", action.AcceptLoss)},
-	{client.ErrSpent, Destroyed,
+	{client.ErrSpent, KeyDestroyed,
 		advice.Do("The paper key still opens the backups", action.Recover.With(action.PaperKey("FILE")))},
-	{client.ErrLost, Destroyed,
+	{client.ErrKeyLost, KeyDestroyed,
 		advice.Do("The paper key still opens the backups", action.Recover.With(action.PaperKey("FILE")))},
-	{client.ErrNoAnswer, NoVault, advice.Say("Try again later, or use the paper key.")},
-	{client.ErrCard, WrongKey, advice.Say("Compare the line with your card. No try was counted.")},
+	{client.ErrOffline, VaultOffline, advice.Say("Try again later, or use the paper key.")},
+	{client.ErrUnknownCard, WrongKey, advice.Say("Compare the line with your card. No try was counted.")},
 	{client.ErrOldCard, WrongKey, advice.Say("Use the newer card, or the paper key. No try was counted.")},
-	{client.ErrNone, Failed, advice.Do("", action.SetPassword)},
-	{client.ErrNewer, Failed, advice.Do("Use the password of that machine, or set one again", action.SetPassword)},
+	{client.ErrNoPassword, Failed, advice.Do("", action.SetPassword)},
+	{client.ErrConcurrentChange, Failed, advice.Do("Use the password of that computer, or set one again", action.SetPassword)},
 	{protocol.ErrCode, BadRequest, advice.Say("Compare it with your invitation, pairing code or card.")},
-	{client.ErrCode, Failed, advice.Do("Ask your friend for a new invitation. For your own server", action.StartServer).
+	{client.ErrUnknownCode, Failed, advice.Do("Ask your friend for a new invitation. For your own server", action.StartServer).
 		Do("If this is your card", action.Recover)},
-	{client.ErrUsed, Failed,
+	{client.ErrInvitationUsed, Failed,
 		advice.Do("If you have used it on a computer that is lost, get your backups back", action.Recover)},
 	{client.ErrNoVault, Failed, advice.Do("", action.JoinVault)},
 	{client.ErrNotAdmitted, Failed, advice.Do("Ask for one, and type it here", action.JoinVault)},
 	{client.ErrOtherVault, Failed, advice.Do("To leave your vault for this one, run instead", action.JoinOtherVault)},
-	{client.ErrTaken, Failed,
+	{client.ErrServerTaken, Failed,
 		advice.Do("If it is yours, and your computer is lost, get your backups back", action.Recover).
 			Do("Otherwise, destroy its keys and start over. On the server", action.DestroyServer.And(action.StartServer))},
 	{client.ErrFriendCode, WrongKey, nil},
-	{client.ErrNoVote, Failed, advice.Do("", action.ShowFriends)},
+	{client.ErrNotMember, Failed, advice.Do("", action.ShowFriends)},
 	{service.ErrNotRunning, Failed, StartServiceHint()},
 	{service.ErrNotOwner, Failed, advice.Say("Run coffer as the user who runs the service.")},
 	{client.ErrWrongPassword, WrongKey, advice.Say("No try was counted.")},
@@ -102,17 +102,17 @@ var causes = []struct {
 	{restic.ErrNotExist, NoBackups, advice.Say(`Use the folder that contains "config".`)},
 	{restic.ErrCorrupt, Damaged, advice.Do("", action.Shell("restic check"))},
 	{machine.ErrNoTarget, BadRequest, advice.Do("", action.ListTargets)},
-	{history.ErrSeveral, BadRequest, nil},
-	{history.ErrNoMachine, NoBackups, nil},
-	{history.ErrNamesake, NoBackups, nil},
-	{history.ErrNoBackups, NoBackups, advice.Do("", action.BackUp)},
+	{catalog.ErrAmbiguousHost, BadRequest, nil},
+	{catalog.ErrNoMachine, NoBackups, nil},
+	{catalog.ErrSameHostName, NoBackups, nil},
+	{catalog.ErrNoBackups, NoBackups, advice.Do("", action.BackUp)},
 	{snapshot.ErrNoSnapshot, BadRequest, advice.Do("List the backups with their IDs", action.ShowHistory)},
-	{setup.ErrMissing, BadRequest, nil},
+	{setup.ErrNoFolder, BadRequest, nil},
 	{setup.ErrSetUp, Failed, advice.Do("", action.ShowStatus)},
 	{machine.ErrOtherTarget, Failed,
 		advice.Do("Plug in the right disk. To use both, give each its own path", action.AddTarget.For("PLACE"))},
 	{machine.ErrCloudFolder, BadRequest, nil},
-	{machine.ErrOthersBackups, WrongKey,
+	{machine.ErrForeignBackups, WrongKey,
 		advice.Do("Get them back", action.Recover).Say("Or choose another folder or bucket.")},
 	{keyring.ErrNotSetUp, NoBackups,
 		advice.Sayf("Start with %s, or get your backups with %s.", action.Setup, action.Recover)},
@@ -126,7 +126,7 @@ var causes = []struct {
 		advice.Say("Mount it. If it is meant to be empty, set allow_unmounted = true for the folder.")},
 	{backup.ErrBusy, Failed, advice.Do("Try again when it has finished", action.ShowStatus)},
 	{upstream.ErrDamaged, Damaged, advice.Do("", action.Repair)},
-	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.").Say(report.StayUnplugged)},
+	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.").Say(report.KeepUnpluggedAdvice)},
 	{upstream.ErrUnavailable, Temporary,
 		advice.Say("Check the network and the address, or plug the disk in. Then try again.")},
 	{upstream.ErrFull, Failed, machine.FullHint},
@@ -135,19 +135,19 @@ var causes = []struct {
 // Explain returns the cause of err, and the remedy that tells the user what to do. A hint in err takes precedence
 // over the general remedy.
 func Explain(err error) (cause Cause, remedy advice.Hint) {
-	wrong, wrongPassword := errors.AsType[*client.WrongPassword](err)
+	wrong, wrongPassword := errors.AsType[*client.WrongPasswordError](err)
 	cause = Failed
 	switch {
 	case is[UsageError](err):
 		cause = BadRequest
-	case wrongPassword && wrong.Left <= 0:
-		cause = Destroyed
+	case wrongPassword && wrong.TriesLeft <= 0:
+		cause = KeyDestroyed
 		remedy = advice.Say("That was the last try, so the vault destroys its key. " +
 			"The paper key still opens the backups.")
 	case wrongPassword:
 		cause = WrongKey
-	case is[*client.Unreachable](err):
-		cause, remedy = NoVault, advice.Say("Try again later, or use the paper key.")
+	case is[*client.QuorumError](err):
+		cause, remedy = VaultOffline, advice.Say("Try again later, or use the paper key.")
 	case is[*config.Error](err):
 		cause, remedy = BadSettings, advice.Do("", action.Shell("man coffer.toml"))
 	default:
@@ -170,11 +170,11 @@ var noKeyHint = advice.Do("If state_dir is wrong, correct it", action.EditSettin
 func (a *App) ExplainSettings(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if err := a.BelongsToOthers(); err != nil {
+		if err := a.CheckAccount(); err != nil {
 			return err
 		}
 		return errhint.Reword(keyring.ErrNotSetUp,
-			"this machine is not set up: there is no "+config.FolderName(a.ConfigFile))
+			"this computer is not set up: there is no "+config.FolderName(a.ConfigFile))
 	case is[*config.Error](err):
 		return errhint.Advise(err,
 			advice.Do("Correct it", action.EditSettings).
@@ -185,28 +185,28 @@ func (a *App) ExplainSettings(err error) error {
 	return err
 }
 
-// BelongsToOthers returns an error with advice if coffer is being run from the wrong account: by root although an
+// CheckAccount returns an error with advice if coffer is being run from the wrong account: by root although an
 // ordinary user set it up, or by an ordinary user although root set it up. Call it only if the current user has no
 // configuration.
-func (a *App) BelongsToOthers() error {
+func (a *App) CheckAccount() error {
 	if names := usersWithBackups(); a.ConfigFile == config.SystemFile && len(names) > 0 {
 		err := errhint.Reword(keyring.ErrNotSetUp,
-			"the backups of this machine belong to "+human.And(names)+", not to root")
+			"the backups of this computer belong to "+human.And(names)+", not to root")
 		return errhint.Do(err, "Run the command as that user, without sudo. Or", action.AsUser.For(names[0]))
 	}
 
 	// The opposite case: root has set coffer up, and an ordinary user runs it.
-	if _, err := os.Stat(config.SystemFile); errors.Is(err, fs.ErrPermission) && a.ConfigFile == config.UsualFile() {
-		err = errhint.Reword(keyring.ErrNotSetUp, "the backups of this machine belong to root")
+	if _, err := os.Stat(config.SystemFile); errors.Is(err, fs.ErrPermission) && a.ConfigFile == config.DefaultFile() {
+		err = errhint.Reword(keyring.ErrNotSetUp, "the backups of this computer belong to root")
 		return errhint.Do(err, "Run the command with sudo. For backups of your own", action.Setup)
 	}
 	return nil
 }
 
-// wrongArgument converts a validation error in a configuration that has not been saved yet to a [UsageError].
-func wrongArgument(err error) error {
-	if mistake, ok := errors.AsType[*config.Error](err); ok {
-		return UsageError{mistake.Err}
+// asUsageError converts a validation error in a configuration that has not been saved yet to a [UsageError].
+func asUsageError(err error) error {
+	if configErr, ok := errors.AsType[*config.Error](err); ok {
+		return UsageError{configErr.Err}
 	}
 	return err
 }

@@ -95,25 +95,25 @@ func Offers(configFile string) []ask.Offer {
 		},
 		{
 			ID:      "give up disk",
-			Actions: []action.Action{action.GiveUpDisk},
+			Actions: []action.Action{action.DismissMissingDisk},
 			Button:  "Give up the disk",
 			ForArg:  func(path string) ask.Flow { return giveUpDiskFlow(configFile, path) },
 		},
 		{
 			ID:      "fill unrestored",
-			Actions: []action.Action{action.FillUnrestored},
+			Actions: []action.Action{action.RestoreUnrestored},
 			Button:  "Get the missing files",
 			ForArg:  func(path string) ask.Flow { return fillUnrestoredFlow(configFile, path) },
 		},
 		{
 			ID:      "ignore unrestored",
-			Actions: []action.Action{action.IgnoreUnrestored},
+			Actions: []action.Action{action.DismissUnrestored},
 			Button:  "Ignore that backup",
 			ForArg:  func(path string) ask.Flow { return ignoreUnrestoredFlow(configFile, path) },
 		},
 		{
 			ID:      "keep both",
-			Actions: []action.Action{action.KeepBothMachines},
+			Actions: []action.Action{action.DismissBothInUse},
 			Button:  "Keep using both",
 			Flow:    dismissFlow(configFile, (*App).KeepBothMachines),
 		},
@@ -162,7 +162,7 @@ func (a *App) checkFlow(ctx context.Context) error {
 		return err
 	}
 
-	chosen, err := a.pick(ctx, "Check your backups", "Connect all your backup disks first. "+report.StayUnplugged,
+	chosen, err := a.pick(ctx, "Check your backups", "Connect all your backup disks first. "+report.KeepUnpluggedAdvice,
 		ask.Choice{Value: "quick", Name: "Quick check", Detail: "Makes sure that nothing is missing.", Icon: "search"},
 		ask.Choice{Value: "full", Name: "Full check", Detail: "Reads all data, which can take hours.", Icon: "shield"},
 		ask.Choice{Value: "repair", Name: "Full check and repair", Detail: "Also fixes damage where possible.", Icon: "restore"})
@@ -174,9 +174,9 @@ func (a *App) checkFlow(ctx context.Context) error {
 	cause, _ := Explain(err)
 	switch {
 	case err == nil && chosen == "quick":
-		return a.conclude("Nothing is missing from your backups.", "", nil)
+		return a.reportOutcome("Nothing is missing from your backups.", "", nil)
 	case err == nil:
-		return a.conclude("Your backups are intact.", "", nil)
+		return a.reportOutcome("Your backups are intact.", "", nil)
 	case cause == Damaged:
 		a.tell(ask.Partial, "Some backups are damaged.", nil)
 	case cause == Incomplete:

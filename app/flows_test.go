@@ -23,46 +23,46 @@ import (
 	"coffer/test/testvault"
 )
 
-// setUp answers the questions of the setup on a new computer, and makes a first backup. It returns the folder of the
+// setUp answers the questions of the setup on a new machine, and makes a first backup. It returns the folder of the
 // target, and the notepad with the key.
-func setUp(t *testing.T) (c *computer, place string, key *notepad) {
-	c, place, key = newComputer(t), t.TempDir(), new(notepad)
+func setUp(t *testing.T) (c *testMachine, targetDir string, key *notepad) {
+	c, targetDir, key = newTestMachine(t), t.TempDir(), new(notepad)
 	testfiles.Write(t, c.home, "docs/letter", "")
 	answers := key.with(map[string]answer{
-		"What should coffer back up?": picks("Only some folders"),
-		"Which folders?":              enters(filepath.Join(c.home, "docs")),
-		whereTo:                       picks("A folder"),
-		"A folder":                    enters(place),
+		"What should coffer back up?": pickChoice("Only some folders"),
+		"Which folders?":              enterText(filepath.Join(c.home, "docs")),
+		targetQuestion:                pickChoice("A folder"),
+		"A folder":                    enterText(targetDir),
 	})
 
 	// Nothing can start the service here, which the setup must not call a success.
-	result := c.run(ask.ErrGaps, answers, func(a *App, ctx context.Context) error {
+	result := c.run(ask.ErrIncomplete, answers, func(a *App, ctx context.Context) error {
 		_, err := a.Setup(ctx, new(SetupOptions))
 		return err
 	})
 	if result.Headline != "" || !result.Offers(service.Command("start")) {
 		t.Fatalf("got %+v", result)
 	}
-	c.saves("Dear Anna")
-	return c, place, key
+	c.saveLetter("Dear Anna")
+	return c, targetDir, key
 }
 
-// recoverFrom runs the recovery on a new computer. answers add to those of a person who was not robbed.
-func recoverFrom(t *testing.T, place string, want error, answers map[string]answer) (*computer, ask.Result) {
-	all := map[string]answer{"stolen?": picks("No"), "Put your files back": picks("Yes")}
+// recoverFrom runs the recovery on a new machine. answers add to those of a user whose machine was not stolen.
+func recoverFrom(t *testing.T, targetDir string, want error, answers map[string]answer) (*testMachine, ask.Result) {
+	all := map[string]answer{"stolen?": pickChoice("No"), "Put your files back": pickChoice("Yes")}
 	maps.Copy(all, answers)
-	c := newComputer(t)
+	c := newTestMachine(t)
 	return c, c.run(want, all, func(a *App, ctx context.Context) error {
-		_, err := a.Recover(ctx, &RecoverOptions{Target: place})
+		_, err := a.Recover(ctx, &RecoverOptions{Target: targetDir})
 		return err
 	})
 }
 
 func withSheet(key *notepad) map[string]answer {
-	return map[string]answer{"How can you open": picks("My recovery sheet"), "Type the key": enters(key.lines...)}
+	return map[string]answer{"How can you open": pickChoice("My recovery sheet"), "Type the key": enterText(key.lines...)}
 }
 
-func hasHeadline(t *testing.T, r ask.Result, want string) {
+func checkHeadline(t *testing.T, r ask.Result, want string) {
 	t.Helper()
 	if r.Headline != want {
 		t.Errorf("the headline is %q, want %q: %+v", r.Headline, want, r)
@@ -70,18 +70,18 @@ func hasHeadline(t *testing.T, r ask.Result, want string) {
 }
 
 func TestSetupAndRecovery(t *testing.T) {
-	_, place, key := setUp(t)
-	c, result := recoverFrom(t, place, nil, withSheet(key))
-	hasHeadline(t, result, "Your files are back.")
-	c.has("Dear Anna")
+	_, targetDir, key := setUp(t)
+	c, result := recoverFrom(t, targetDir, nil, withSheet(key))
+	checkHeadline(t, result, "Your files are back.")
+	c.checkLetter("Dear Anna")
 }
 
 func TestRecoveryWithoutFilesSuggestsRestore(t *testing.T) {
-	_, place, key := setUp(t)
+	_, targetDir, key := setUp(t)
 	answers := withSheet(key)
-	answers["Put your files back"] = picks("No")
-	c, result := recoverFrom(t, place, nil, answers)
-	hasHeadline(t, result, "Your settings are back.")
+	answers["Put your files back"] = pickChoice("No")
+	c, result := recoverFrom(t, targetDir, nil, answers)
+	checkHeadline(t, result, "Your settings are back.")
 	if !result.Next.Offers(action.Restore) {
 		t.Errorf("the next steps are %q", result.Next)
 	}
@@ -89,88 +89,88 @@ func TestRecoveryWithoutFilesSuggestsRestore(t *testing.T) {
 	a := c.unattended()
 	_, err := a.Restore(t.Context(), c.open(), RestoreRequest{Paths: []string{filepath.Join(c.home, "docs")}})
 	testfiles.Must(t, err)
-	c.has("Dear Anna")
+	c.checkLetter("Dear Anna")
 }
 
-// A user who stops at the new key has their files, and learns how to shut the thief out.
+// A user who stops at the new key has their files, and learns how to lock the attacker out.
 func TestRecoveryAfterTheftStoppedAtNewKey(t *testing.T) {
-	_, place, key := setUp(t)
+	_, targetDir, key := setUp(t)
 	answers := withSheet(key)
-	answers["stolen?"] = picks("Yes")
-	answers["When did you last have it?"] = enters(time.Now().AddDate(0, 0, 1).Format(time.DateOnly), "")
-	answers["Make your recovery sheet"] = cancels
+	answers["stolen?"] = pickChoice("Yes")
+	answers["When did you last have it?"] = enterText(time.Now().AddDate(0, 0, 1).Format(time.DateOnly), "")
+	answers["Make your recovery sheet"] = cancelFlow
 
-	c, result := recoverFrom(t, place, context.Canceled, answers)
-	c.has("Dear Anna")
+	c, result := recoverFrom(t, targetDir, context.Canceled, answers)
+	c.checkLetter("Dear Anna")
 	if !result.Offers(action.EnterNewKey) {
 		t.Fatalf("got %+v", result)
 	}
 
 	next := new(notepad)
 	result = c.run(nil, next.with(nil), (*App).enterKeyFlow)
-	hasHeadline(t, result, "Your new key is ready.")
+	checkHeadline(t, result, "Your new key is ready.")
 	if got := keyring.Paper(c.open().Ring.Key()); !slices.Equal(got[:], next.lines) || slices.Equal(next.lines, key.lines) {
 		t.Error("the machine does not use the key on the new sheet")
 	}
 }
 
 func TestReplacedKeyOpensNewBackups(t *testing.T) {
-	c, place, _ := setUp(t)
+	c, targetDir, _ := setUp(t)
 	next := new(notepad)
-	answers := next.with(map[string]answer{"Make a new key?": picks("Yes")})
+	answers := next.with(map[string]answer{"Make a new key?": pickChoice("Yes")})
 	result := c.run(nil, answers, func(a *App, ctx context.Context) error {
 		_, err := a.ReplaceKey(ctx, c.open(), new(ReplaceKeyOptions))
 		return err
 	})
-	hasHeadline(t, result, "Your new key is ready.")
+	checkHeadline(t, result, "Your new key is ready.")
 	if result.Next.Offers(action.ForgetOldKey) {
 		t.Errorf("the next steps suggest deleting the older backups: %q", result.Next)
 	}
 
-	c.saves("Dear Ben")
-	c, _ = recoverFrom(t, place, nil, withSheet(next))
-	c.has("Dear Ben")
+	c.saveLetter("Dear Ben")
+	c, _ = recoverFrom(t, targetDir, nil, withSheet(next))
+	c.checkLetter("Dear Ben")
 }
 
 func TestInvitationLeadsToRecoveryWithPassword(t *testing.T) {
 	need.Slow(t)
 	const password = "correct-horse-and-a-stapler"
 	vault := testvault.New(t, 3)
-	c, place, _ := setUp(t)
+	c, targetDir, _ := setUp(t)
 
 	// The disk holds the card, so there is nothing to print.
 	c.run(nil, map[string]answer{
-		"Enter your invitation": enters(vault.Invite()),
-		"Choose a password":     enters(password, password),
+		"Enter your invitation": enterText(vault.Invite()),
+		"Choose a password":     enterText(password, password),
 	}, (*App).joinFlow)
 	if found := sheet.Problems(c.open()); len(found) > 0 {
 		t.Errorf("the status says %v", found)
 	}
 
 	tries := func(typed string) map[string]answer {
-		return map[string]answer{"Your password": picks("Check that I remember"), "Do you remember": enters(typed)}
+		return map[string]answer{"Your password": pickChoice("Check that I remember"), "Do you remember": enterText(typed)}
 	}
-	hasHeadline(t, c.run(nil, tries(password), (*App).passwordFlow), "Correct.")
-	err := Flow(c.file, (*App).passwordFlow)(t.Context(), &person{t: t, answers: tries("wrong")})
+	checkHeadline(t, c.run(nil, tries(password), (*App).passwordFlow), "Correct.")
+	err := Flow(c.file, (*App).passwordFlow)(t.Context(), &scriptedUser{t: t, answers: tries("wrong")})
 	if cause, _ := Explain(err); cause != WrongKey {
 		t.Errorf("a wrong password gives %v", err)
 	}
 
-	c, _ = recoverFrom(t, place, nil, map[string]answer{
-		"How can you open":   picks("My password"),
-		"Type your password": enters(password),
+	c, _ = recoverFrom(t, targetDir, nil, map[string]answer{
+		"How can you open":   pickChoice("My password"),
+		"Type your password": enterText(password),
 	})
-	c.has("Dear Anna")
+	c.checkLetter("Dear Anna")
 }
 
 func TestAddedTargetReplacesFirst(t *testing.T) {
 	c, first, key := setUp(t)
 	second := filepath.Join(t.TempDir(), "second")
 	testfiles.Must(t, os.Mkdir(second, 0o700))
-	answers := map[string]answer{whereTo: picks("A folder"), "A folder": enters(second), "sheet": picks("Not now")}
-	hasHeadline(t, c.run(nil, answers, (*App).targetAddFlow), `Backups now also go to "second".`)
+	answers := map[string]answer{targetQuestion: pickChoice("A folder"), "A folder": enterText(second), "sheet": pickChoice("Not now")}
+	checkHeadline(t, c.run(nil, answers, (*App).targetAddFlow), `Backups now also go to "second".`)
 
-	c.saves("Dear Ben")
+	c.saveLetter("Dear Ben")
 	testfiles.Must(t, c.unattended().RemoveTarget(t.Context(), c.open(), c.open().Targets()[0].Name))
 	err := c.unattended().RemoveTarget(t.Context(), c.open(), "second")
 	if cause, hint := Explain(err); cause != BadRequest || !hint.Offers(action.AddTarget) {
@@ -178,9 +178,9 @@ func TestAddedTargetReplacesFirst(t *testing.T) {
 	}
 
 	testfiles.Must(t, os.RemoveAll(first))
-	c.saves("Dear Clara")
+	c.saveLetter("Dear Clara")
 	c, _ = recoverFrom(t, second, nil, withSheet(key))
-	c.has("Dear Clara")
+	c.checkLetter("Dear Clara")
 }
 
 // Making the sheets needs an exFAT disk, so cmd/coffer tests that part.
@@ -194,8 +194,8 @@ func TestHeirSheetsWorkUntilRemoved(t *testing.T) {
 
 	number := kit.Sheet(m.Ring.Key(), 2).Number(1)
 	result := c.run(nil, map[string]answer{
-		"Sheets for your family": picks("still has their sheet"),
-		"Ask for number 1":       enters(number),
+		"Sheets for your family": pickChoice("still has their sheet"),
+		"Ask for number 1":       enterText(number),
 	}, (*App).heirsFlow)
 	if !strings.HasPrefix(result.Headline, "This is Clara's sheet") {
 		t.Errorf("got %+v", result)

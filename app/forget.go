@@ -17,14 +17,14 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
+	"coffer/machine/catalog"
 	"coffer/machine/checkup"
-	"coffer/machine/history"
 	"coffer/machine/room"
 	"coffer/upstream"
 )
 
 type ForgetOptions struct {
-	From    history.From
+	From    catalog.Query
 	FreeNow bool
 	DryRun  bool
 	Undo    bool
@@ -35,15 +35,15 @@ type ForgetOptions struct {
 // ForgetResult is the output of "forget" with --json.
 type ForgetResult struct {
 	Outcome
-	Targets []Forgotten `json:"targets"`
+	Targets []ForgetTargetResult `json:"targets"`
 }
 
-// Forgotten is the result of "forget" at one target.
-type Forgotten struct {
-	Target  string            `json:"target"`
-	Deleted []history.Changed `json:"deleted"`
-	Kept    int               `json:"kept"`
-	Freed   int64             `json:"freed"` // bytes
+// ForgetTargetResult is the result of "forget" at one target.
+type ForgetTargetResult struct {
+	Target  string              `json:"target"`
+	Deleted []catalog.ChangeSet `json:"deleted"`
+	Kept    int                 `json:"kept"`
+	Freed   int64               `json:"freed"` // bytes
 
 	// Loss is set if the retention policy would have kept some of the deleted backups.
 	Loss *room.Loss `json:"loss,omitempty"`
@@ -69,17 +69,17 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 		}
 	}
 
-	all := []Forgotten{}
+	all := []ForgetTargetResult{}
 	var unknown, failed error
 	var without []string // targets that do not have these backups
 	for _, t := range targets {
-		result, err := a.forgetAt(ctx, t, ids, f)
+		result, err := a.forgetInTarget(ctx, t, ids, f)
 		switch {
 		case errors.Is(err, snapshot.ErrNoSnapshot):
 			unknown = err
 			without = append(without, t.Name)
 		case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
-			text := fmt.Sprintf("nothing was deleted from %q because it %s", t.Name, whyUnreachable(t))
+			text := fmt.Sprintf("nothing was deleted from %q because it %s", t.Name, offlineReason(t))
 			failed = errors.Join(failed, errhint.Reword(disk.ErrNotMounted, text))
 		case err != nil:
 			// One target does not stop the others.
@@ -106,12 +106,12 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 				advice.Do("List them", action.ShowHistory.With(action.Target(name))))
 		}
 	}
-	return &ForgetResult{Outcome: outcomeAfter(failed), Targets: all}, failed
+	return &ForgetResult{Outcome: outcomeFromError(failed), Targets: all}, failed
 }
 
-// forgetAt runs [App.Forget] on one target and reports the result. With --now, it also prunes and, if the target is
+// forgetInTarget runs [App.Forget] on one target and reports the result. With --now, it also prunes and, if the target is
 // full, suggests further deletions.
-func (a *App) forgetAt(ctx context.Context, t *machine.Target, ids []string, f *ForgetOptions) (r Forgotten, err error) {
+func (a *App) forgetInTarget(ctx context.Context, t *machine.Target, ids []string, f *ForgetOptions) (r ForgetTargetResult, err error) {
 	repos, err := t.Repositories().Writable(ctx)
 	if err != nil {
 		return r, err
@@ -123,13 +123,13 @@ func (a *App) forgetAt(ctx context.Context, t *machine.Target, ids []string, f *
 	case len(ids) > 0:
 		// The IDs belong to one repository.
 		for _, repo := range repos {
-			if err = a.forgetIn(ctx, t, repo, ids, f, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
+			if err = a.forgetInRepo(ctx, t, repo, ids, f, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
 				break
 			}
 		}
 	default:
 		for _, repo := range repos {
-			err = errors.Join(err, a.excuseRetired(repo, a.forgetIn(ctx, t, repo, nil, f, &r)))
+			err = errors.Join(err, a.tolerateNewerFormat(repo, a.forgetInRepo(ctx, t, repo, nil, f, &r)))
 		}
 	}
 	r.Target = t.Name
@@ -141,7 +141,7 @@ func (a *App) forgetAt(ctx context.Context, t *machine.Target, ids []string, f *
 	if f.DryRun {
 		verb = "would be deleted"
 		for _, d := range r.Deleted {
-			a.say("%s  %s", shownTime(d.Time), d.Folder)
+			a.say("%s  %s", formatTime(d.Time), d.Folder)
 		}
 	}
 
@@ -165,38 +165,38 @@ func (a *App) forgetAt(ctx context.Context, t *machine.Target, ids []string, f *
 		a.tellProblems(checkup.Bucket(ctx, t))
 	}
 	if f.FreeNow && len(ids) == 0 && t.Space().Full() {
-		a.next(advice.Do(fmt.Sprintf("%q was full at the last backup. If you need more space", t.Name),
+		a.suggest(advice.Do(fmt.Sprintf("%q was full at the last backup. If you need more space", t.Name),
 			action.MakeRoom.For(t.Name)))
 	}
 	return r, err
 }
 
-// excuseRetired downgrades a "newer format" error to a warning if repo's key is no longer in use. It returns nil in
+// tolerateNewerFormat downgrades a "newer format" error to a warning if repo's key is no longer in use. It returns nil in
 // that case, and err otherwise. This keeps an attacker with the old key from blocking the command by faking a newer
 // format.
-func (a *App) excuseRetired(repo *machine.Repository, err error) error {
+func (a *App) tolerateNewerFormat(repo *machine.Repository, err error) error {
 	if repo.Retired() && errors.Is(err, report.ErrVersion) {
-		a.warn("%q was skipped because it has backups from a newer coffer.", repo.Name)
+		a.warn("%q was left alone because it has backups from a newer coffer.", repo.Name)
 		return nil
 	}
 	return err
 }
 
-// pruned counts the bytes of the packs that a prune has deleted, and of the copies that it had to make first.
-type pruned struct {
+// pruneTotals counts the bytes of the packs that a prune has deleted, and of the copies that it had to make first.
+type pruneTotals struct {
 	deleted, copied int64
 	unerased        bool // data of deleted snapshots may remain; see [maintenance.PruneOptions.Erase]
 }
 
-func (p pruned) gain() int64 { return p.deleted - p.copied }
+func (p pruneTotals) net() int64 { return p.deleted - p.copied }
 
 // pruneNow immediately frees the space of deleted snapshots in repos. It returns the bytes freed, even on error. Of
 // the options, only Erase is used.
 func (a *App) pruneNow(
 	ctx context.Context, t *machine.Target, repos []*machine.Repository, o maintenance.PruneOptions,
-) (freed pruned, err error) {
-	o.Now = true
-	o.SpareDeleted = true
+) (freed pruneTotals, err error) {
+	o.Immediate = true
+	o.ProtectDeleted = true
 	for _, repo := range repos {
 		release, err := a.awaitMaintenanceLock(ctx, t.Machine)
 		if err != nil {
@@ -218,7 +218,7 @@ func (a *App) pruneNow(
 		if deleted := checkup.DeletedBackups(t); errors.Is(err, maintenance.ErrDeleted) && len(deleted) > 0 {
 			err = errhint.Advise(maintenance.ErrDeleted, advice.Say(deleted[0].Text).Then(deleted[0].Hint))
 		}
-		if a.excuseRetired(repo, err) != nil {
+		if a.tolerateNewerFormat(repo, err) != nil {
 			return freed, repo.Explain(err)
 		}
 		freed.deleted += report.RemovedBytes
@@ -227,19 +227,19 @@ func (a *App) pruneNow(
 	return freed, nil
 }
 
-// retention returns the options for a dry run of m's retention policy on the snapshots of host, or on those of m if host
-// is empty. If the Keep field of the result is empty, no snapshot expires.
-func retention(ctx context.Context, m *machine.Machine, host string) snapshot.ForgetOptions {
-	return snapshot.ForgetOptions{Keep: machine.Keep(m.Settings.Keep), Host: host, Pins: m.Pins(ctx), DryRun: true}
+// retentionOptions returns the options for a dry run of m's retention policy on the snapshots of host, or on
+// those of m if host is empty. If the Keep field of the result is empty, no snapshot expires.
+func retentionOptions(ctx context.Context, m *machine.Machine, host string) snapshot.ForgetOptions {
+	return snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), Host: host, Pins: m.Pins(ctx), DryRun: true}
 }
 
-// forgetIn deletes snapshots in one repository, or undeletes them with --undo, and adds the result to r.
-func (a *App) forgetIn(
-	ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string, f *ForgetOptions, r *Forgotten,
+// forgetInRepo deletes snapshots in one repository, or undeletes them with --undo, and adds the result to r.
+func (a *App) forgetInRepo(
+	ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string, f *ForgetOptions, r *ForgetTargetResult,
 ) error {
 	if f.Undo {
 		back, err := repo.Unforget(ctx, ids)
-		if lost, _ := repo.Deleted(); len(ids) == 0 && len(lost) > 0 {
+		if lost, _ := repo.DeletedByOthers(); len(ids) == 0 && len(lost) > 0 {
 			gone := fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup"))
 			err = errhint.Do(errors.Join(gone, err), "To accept the loss", action.AcceptDeletion)
 		}
@@ -249,16 +249,16 @@ func (a *App) forgetIn(
 
 		var gaps []report.Gap
 		if err != nil {
-			gaps = append(gaps, gapOf(report.Failed, err))
+			gaps = append(gaps, gapFromError(report.Failed, err))
 		}
 		again := fmt.Sprintf("%s at %q again.", isOrAre(len(back), "backup"), repo.Name)
-		return a.conclude(again, again, gaps)
+		return a.reportOutcome(again, again, gaps)
 	}
 
 	// Without IDs, apply the retention policy. An empty policy keeps everything.
 	o := snapshot.ForgetOptions{IDs: ids, DryRun: true}
 	if len(ids) == 0 {
-		if o = retention(ctx, t.Machine, f.From.Host); o.Keep.Empty() {
+		if o = retentionOptions(ctx, t.Machine, f.From.Host); o.Keep.Empty() {
 			return nil
 		}
 	}
@@ -267,7 +267,7 @@ func (a *App) forgetIn(
 		return repo.Explain(err)
 	}
 
-	unexpired, err := withoutExpired(ctx, t.Machine, repo, report.Removed)
+	unexpired, err := filterUnexpired(ctx, t.Machine, repo, report.Removed)
 	switch {
 	case err != nil:
 		return repo.Explain(err)
@@ -291,22 +291,22 @@ func (a *App) forgetIn(
 
 	// The other machine will notice that its backups are gone, and warn its user.
 	if others := len(report.Removed) - len(repo.Own(report.Removed)); others > 0 && !f.DryRun && f.From.Host != "" {
-		a.next(advice.Do(f.From.Host+" will report this. To dismiss the report there", action.AcceptDeletion))
+		a.suggest(advice.Do(f.From.Host+" will report this. To dismiss the report there", action.AcceptDeletion))
 	}
 	for _, s := range report.Removed {
-		r.Deleted = append(r.Deleted, history.Describe(s))
+		r.Deleted = append(r.Deleted, catalog.Summarize(s))
 	}
 	return nil
 }
 
-// withoutExpired returns those of the snapshots in repo that m's retention policy would not delete.
-func withoutExpired(
+// filterUnexpired returns those of the snapshots in repo that m's retention policy would not delete.
+func filterUnexpired(
 	ctx context.Context, m *machine.Machine, repo *machine.Repository, all []*snapshot.Snapshot,
 ) ([]*snapshot.Snapshot, error) {
 	if len(all) == 0 {
 		return nil, nil
 	}
-	expired, err := m.Expire(ctx, repo, snapshot.ForgetOptions{Keep: machine.Keep(m.Settings.Keep), DryRun: true})
+	expired, err := m.Expire(ctx, repo, snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), DryRun: true})
 	return slices.DeleteFunc(slices.Clone(all), func(s *snapshot.Snapshot) bool {
 		return slices.ContainsFunc(expired, func(x *snapshot.Snapshot) bool { return x.ID == s.ID })
 	}), err
@@ -317,11 +317,11 @@ func withoutExpired(
 func (a *App) confirmForget(
 	ctx context.Context, t *machine.Target, title string, snapshots []*snapshot.Snapshot, f *ForgetOptions,
 ) (*room.Loss, error) {
-	loss, err := room.Lost(ctx, t, room.Deletion{Snapshots: snapshots})
+	loss, err := room.AssessLoss(ctx, t, room.Deletion{Snapshots: snapshots})
 	if err != nil {
 		return nil, err
 	}
-	d := deletion{title: title, losses: []targetLoss{{t.Name, loss}}, notes: namesOf(snapshots)}
+	d := deletion{title: title, losses: []targetLoss{{t.Name, loss}}, notes: describeTags(snapshots)}
 	if len(t.Machine.Alerts()) > 0 {
 		d.notes = append(d.notes, "A ransomware alert is open, so these backups may have the only intact copies of your files.")
 	}
@@ -331,8 +331,8 @@ func (a *App) confirmForget(
 // forgetOldKey deletes the snapshots on t that are encrypted with an old key and have been superseded by snapshots
 // with the new key. It asks for confirmation unless f.Yes is set, and then explains which old snapshots were kept and
 // why.
-func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOptions) (r Forgotten, err error) {
-	old, err := history.FindOld(ctx, t, f.From.Host)
+func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOptions) (r ForgetTargetResult, err error) {
+	old, err := catalog.FindOldKeySnapshots(ctx, t, f.From.Host)
 	if err != nil {
 		return r, err
 	}
@@ -348,7 +348,7 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 		}
 	}
 	switch {
-	case len(old.Replaced)+len(old.Only)+len(old.LastCopies)+old.Named+old.Pinned == 0 && f.From.Host == "":
+	case len(old.Replaced)+len(old.Unreplaced)+len(old.LastCopies)+old.Tagged+old.Pinned == 0 && f.From.Host == "":
 		a.say("%q has no backups with an old key.", t.Name)
 	case len(old.Replaced) == 0:
 		a.say("Nothing was deleted from %q.", t.Name)
@@ -364,36 +364,36 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 	}
 
 	for _, s := range old.Replaced {
-		r.Deleted = append(r.Deleted, history.Describe(s))
+		r.Deleted = append(r.Deleted, catalog.Summarize(s))
 	}
-	for host, n := range old.Only {
+	for host, n := range old.Unreplaced {
 		r.Kept += n
 		if !t.BackupKeys().UsesNewest() {
-			a.pending("Kept: %s of %q, because %q does not have the new key yet.", human.Count(n, "backup"), host,
+			a.tellPending("Kept: %s of %q, because %q does not have the new key yet.", human.Count(n, "backup"), host,
 				t.Name)
 			continue
 		}
-		a.pending("Kept on %q: %s of %q, which has not saved these folders with the new key.", t.Name,
+		a.tellPending("Kept on %q: %s of %q, which has not saved these folders with the new key.", t.Name,
 			human.Count(n, "backup"), host)
-		a.next(advice.Do("If that machine is gone and you have its files back",
+		a.suggest(advice.Do("If that computer is gone and you have its files back",
 			action.ForgetOldKey.With(action.From(host))))
 	}
 
 	r.Kept += len(old.LastCopies)
 	for _, c := range old.LastCopies {
-		a.pending("Kept: the backup from %s, which has the last copy of %s.",
-			shownTime(c.Snapshot.Time), config.FolderName(c.Path))
-		a.next(advice.Do("If you no longer need that", action.Forget.For(c.Snapshot.ID)))
+		a.tellPending("Kept: the backup from %s, which has the last copy of %s.",
+			formatTime(c.Snapshot.Time), config.FolderName(c.Path))
+		a.suggest(advice.Do("If you no longer need that", action.Forget.For(c.Snapshot.ID)))
 	}
-	r.Kept += old.Named
-	if old.Named > 0 {
-		a.pending("Kept: %s that you have named.", human.Count(old.Named, "backup"))
+	r.Kept += old.Tagged
+	if old.Tagged > 0 {
+		a.tellPending("Kept: %s that you have named.", human.Count(old.Tagged, "backup"))
 	}
 	r.Kept += old.Pinned
 	if old.Pinned > 0 {
-		a.pending("Kept: %s that you may need to recover deleted, encrypted or unmounted files.",
+		a.tellPending("Kept: %s that you may need to recover deleted, encrypted or unmounted files.",
 			human.Count(old.Pinned, "backup"))
-		a.next(advice.Do("To delete them too", action.Forget).
+		a.suggest(advice.Do("To delete them too", action.Forget).
 			Do("The IDs are in", action.ShowHistory))
 	}
 	return r, nil

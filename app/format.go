@@ -18,8 +18,8 @@ func isOrAre(n int, thing string) string {
 	return human.Count(n, thing) + " are"
 }
 
-// shownTime formats a time relative to now, for example "today 18:40".
-func shownTime(t time.Time) string { return human.When(t, time.Now()) }
+// formatTime formats a time relative to now, for example "today 18:40".
+func formatTime(t time.Time) string { return human.When(t, time.Now()) }
 
 // shellPath quotes a path so that it can be pasted into a shell.
 func shellPath(path string) string { return human.ShellPath(config.FolderName(path)) }
@@ -30,10 +30,10 @@ func portOf(address string) string {
 	return port
 }
 
-// whyUnreachable says why a target cannot be reached. t may be nil.
-func whyUnreachable(t *machine.Target) string {
+// offlineReason says why a target cannot be reached. t may be nil.
+func offlineReason(t *machine.Target) string {
 	if t != nil && t.Unplugged() {
-		return "is " + disk.Absence(disk.AnyLocked())
+		return "is " + disk.OfflineReason(disk.AnyLocked())
 	}
-	return "did not respond"
+	return "is offline"
 }

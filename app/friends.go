@@ -42,7 +42,7 @@ func vaultState(r *client.Report, found problem.List) (*VaultState, error) {
 	case r != nil:
 		return &VaultState{Report: r, Checks: found}, nil
 	case len(found) > 0:
-		return nil, errorOf(found[0])
+		return nil, problemError(found[0])
 	}
 	return nil, client.ErrNoVault
 }
@@ -56,8 +56,8 @@ func (a *App) reportVault(state *VaultState, err error) (*VaultState, error) {
 	return state, err
 }
 
-// errorOf converts a failed check to an error, with its fix as the hint.
-func errorOf(f problem.Problem) error { return errhint.Advise(errors.New(f.Text), f.Hint) }
+// problemError converts a failed check to an error, with its fix as the hint.
+func problemError(f problem.Problem) error { return errhint.Advise(errors.New(f.Text), f.Hint) }
 
 // VaultMessage converts a finding about the vault to a message. It drops any advice to run "coffer friends", because
 // that command would only show the same finding again.
@@ -104,7 +104,7 @@ func (a *App) JoinVault(ctx context.Context, m *machine.Machine, f *PasswordOpti
 	}
 
 	if f.joined.Password == nil && (a.Interactive || f.File != "") {
-		if err := a.newPasswordFor(ctx, m, f); err != nil {
+		if err := a.setNewPassword(ctx, m, f); err != nil {
 			return nil, err
 		}
 	}
@@ -117,7 +117,7 @@ func (a *App) JoinVault(ctx context.Context, m *machine.Machine, f *PasswordOpti
 
 // askInvitation prompts for an invitation to a vault until joining succeeds. The user cannot go back to earlier
 // questions afterwards, because an invitation works only once.
-func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool) (j *client.Joined, err error) {
+func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool) (j *client.JoinResult, err error) {
 	q := ask.Question{
 		Title: "Enter your invitation",
 		Text: "A password needs a coffer server, which stops anyone from guessing it. " +
@@ -126,11 +126,11 @@ func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool
 		Button: "Use the invitation",
 	}
 	q.Check = func(answer ask.Answer) (err error) {
-		a.working("Contacting the server")
+		a.showStatus("Contacting the server")
 		j, err = a.useInvitation(ctx, v, answer[0], newVault)
 		return err
 	}
-	if _, err := a.question(ctx, q); err != nil {
+	if _, err := a.ask(ctx, q); err != nil {
 		return nil, err
 	}
 
@@ -139,7 +139,7 @@ func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool
 }
 
 // readInvitation is like [App.useInvitation] but reads the invitation from file, where "-" is standard input.
-func (a *App) readInvitation(ctx context.Context, v *client.Client, file string, newVault bool) (*client.Joined, error) {
+func (a *App) readInvitation(ctx context.Context, v *client.Client, file string, newVault bool) (*client.JoinResult, error) {
 	line, err := a.ReadSecret(file)
 	if err != nil {
 		return nil, err
@@ -150,7 +150,7 @@ func (a *App) readInvitation(ctx context.Context, v *client.Client, file string,
 // useInvitation joins a vault with the invitation in text (an address and a code) and reports the result. If this
 // machine already has a vault, text may instead be just a server's new address. newVault permits switching to a
 // different vault.
-func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, newVault bool) (*client.Joined, error) {
+func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, newVault bool) (*client.JoinResult, error) {
 	_, codeErr := protocol.ParseCode(text)
 	text = strings.TrimSpace(text)
 	onlyAddress := text != "" && !strings.Contains(text, " ") && codeErr != nil
@@ -159,7 +159,7 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 			return nil, err
 		}
 		r, err := v.Check(ctx)
-		return &client.Joined{Report: r}, err
+		return &client.JoinResult{Report: r}, err
 	}
 
 	if codeErr == nil && v.Joined() {
@@ -176,7 +176,7 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 	switch {
 	case is[*net.OpError](err):
 		return nil, errhint.With(err, "Is the server on? If it is in another home, "+
-			"that router must forward TCP port "+linePort(line)+" to it.\n"+
+			"that router must forward TCP port "+invitationPort(line)+" to it.\n"+
 			"Then type the same address and code again.")
 	case err != nil:
 		return nil, err
@@ -186,24 +186,24 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 				"This command checks that no password needs it", action.DestroyServer))
 	// The user has a password in this vault already, and needs no greeting.
 	case j.Password != nil:
-	case j.Own:
-		a.Done("%s", checkup.Protection(j.Report))
+	case j.OwnServer:
+		a.Done("%s", checkup.DescribeProtection(j.Report))
 	default:
-		a.Done("Hello %s. %s", j.Name, checkup.Protection(j.Report))
-		if j.Server == "" && !a.leaving {
-			a.next(advice.Do("Do you have a server, too? Enter its code later", action.JoinVault))
+		a.Done("Hello %s. %s", j.Name, checkup.DescribeProtection(j.Report))
+		if j.Server == "" && !a.overviewFollows {
+			a.suggest(advice.Do("Do you have a server, too? Enter its code later", action.JoinVault))
 		}
 	}
 
 	vaultHasOthers := !j.IsMember || len(j.Friends) > 1
-	if j.Own && vaultHasOthers {
-		a.pending("Your friends must reach this server. In your router, forward TCP port %s to it.", linePort(line))
+	if j.OwnServer && vaultHasOthers {
+		a.tellPending("Your friends must reach this server. In your router, forward TCP port %s to it.", invitationPort(line))
 	}
 	return j, nil
 }
 
-// linePort returns the port of the first address in an invitation.
-func linePort(line client.Card) string {
+// invitationPort returns the port of the first address in an invitation.
+func invitationPort(line client.Card) string {
 	first, _, _ := strings.Cut(line.Address, ",")
 	address, _ := protocol.HostPort(first)
 	return portOf(address)
@@ -245,8 +245,8 @@ func (a *App) Invite(ctx context.Context, m *machine.Machine, name string) (*Inv
 	a.say("Each server needs its own home and owner. " +
 		"Whoever has a card and most of the servers can try passwords without a limit.")
 	a.say("Send %s this invitation, to a number or address that you know. It works once, until %s:\n    %s",
-		i.Name, i.Expires.Format("2 January"), i.Access)
-	return &Invitation{i.Name, i.Access.String(), i.Expires.UTC()}, nil
+		i.Name, i.Expires.Format("2 January"), i.Credential)
+	return &Invitation{i.Name, i.Credential.String(), i.Expires.UTC()}, nil
 }
 
 // addressOrBlank validates a field for the optional address of a server.
@@ -264,7 +264,7 @@ func (a *App) inviteFlow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.working("Contacting your server")
+	a.showStatus("Contacting your server")
 	state, err := CheckVault(ctx, m)
 	if errors.Is(err, client.ErrNoVault) || (err == nil && !state.IsMember) {
 		return errhint.With(errors.New("only someone with a coffer server can invite people"),
@@ -276,7 +276,7 @@ func (a *App) inviteFlow(ctx context.Context) error {
 
 	var i *client.Invitation
 	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		name, err := a.question(ctx, ask.Question{
+		name, err := a.ask(ctx, ask.Question{
 			Title: "Who do you want to invite?",
 			Text: "They can then protect their own backups with a password. Your server never sees their files or their password. " +
 				"They still have to trust you, because with their disk and the only server you could try passwords without a limit.",
@@ -287,7 +287,7 @@ func (a *App) inviteFlow(ctx context.Context) error {
 			return err
 		}
 		i, err = a.invite(ctx, m, name.First(), func() (string, error) {
-			address, err := a.question(ctx, ask.Question{
+			address, err := a.ask(ctx, ask.Question{
 				Title: fmt.Sprintf("How does %s reach your server?", name.First()),
 				Text: "Leave this empty if you live in the same home. Otherwise, enter the server's name in a private network " +
 					"such as Tailscale, or the public address of a router that forwards port " + protocol.DefaultPort + " to it.",
@@ -302,11 +302,11 @@ func (a *App) inviteFlow(ctx context.Context) error {
 		return err
 	}
 
-	_, err = a.question(ctx, ask.Question{
+	_, err = a.ask(ctx, ask.Question{
 		Title: fmt.Sprintf("Send %s this invitation", i.Name),
 		Text: fmt.Sprintf("Use a number or address that you know. %s enters it under \"Add a password\". It works once, until %s.",
 			i.Name, i.Expires.Format("2 January")),
-		Secret: []ask.Line{{Label: "Invitation", Text: i.Access.String()}},
+		Secret: []ask.Line{{Label: "Invitation", Text: i.Credential.String()}},
 		Button: "I have sent it",
 	})
 	if err != nil {
@@ -329,14 +329,14 @@ func (a *App) invite(
 		a.warn("%s is already a friend. If most friends vote for it, whoever uses this invitation replaces them.",
 			i.Name)
 	}
-	if i.EndsVote {
+	if i.CancelsVote {
 		a.warn("This invitation takes back your vote for %s. Enter the confirmation code again when %s has used it.",
 			i.Name, i.Name)
 	}
 
 	// The number of invitations is limited, so warn before they run out.
-	if i.Left < 10 {
-		a.warn("You can make %s after this one. Used and expired ones count, too.", human.Count(i.Left, "invitation"))
+	if i.InvitationsLeft < 10 {
+		a.warn("You can make %s after this one. Used and expired ones count, too.", human.Count(i.InvitationsLeft, "invitation"))
 	}
 	return i, nil
 }
@@ -354,20 +354,20 @@ func (a *App) ConfirmFriend(ctx context.Context, m *machine.Machine, name string
 	if err != nil {
 		return nil, err
 	}
-	code, err := a.friendCode(ctx, name)
+	code, err := a.readFriendCode(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 
 	_, err = v.Confirm(ctx, name, code)
 	switch {
-	case is[*client.OtherCode](err):
+	case is[*client.OtherInviteeError](err):
 		return nil, errhint.With(err, "Ask for "+name+"'s confirmation code again. "+
 			"If it is the same, your invitations were mixed up.\nThen invite both again.")
 	case errors.Is(err, client.ErrFriendCode):
 		return nil, errhint.Advise(err,
 			advice.Sayf("Is it the confirmation code that %q shows on %s's computer? If not, try again. Otherwise:",
-				action.ShowFriends, name).Then(checkup.InviteAgain(before, name)))
+				action.ShowFriends, name).Then(checkup.InviteAgainHint(before, name)))
 	case err != nil:
 		return nil, err
 	}
@@ -390,15 +390,15 @@ func (a *App) ConfirmFriend(ctx context.Context, m *machine.Machine, name string
 // from phoning that person for a confirmation code that cannot be used.
 func candidateName(r *client.Report, name string) (string, error) {
 	if !r.IsMember {
-		return "", client.ErrNoVote
+		return "", client.ErrNotMember
 	}
-	answers := func(f client.Friend) bool { return f.Silent.IsZero() }
-	if !slices.ContainsFunc(r.Friends, answers) {
-		silent := &client.Unreachable{Needed: 1, Effect: "Nothing has changed."}
+	online := func(f client.Friend) bool { return f.OfflineSince.IsZero() }
+	if !slices.ContainsFunc(r.Friends, online) {
+		offline := &client.QuorumError{Needed: 1, Effect: "Nothing has changed."}
 		for _, f := range r.Friends {
-			silent.Missing = append(silent.Missing, f.Name)
+			offline.Missing = append(offline.Missing, f.Name)
 		}
-		return "", errhint.Advise(silent, advice.Say("Try again later.").Then(checkup.SeeFriends))
+		return "", errhint.Advise(offline, advice.Say("Try again later.").Then(checkup.SeeFriendsHint))
 	}
 
 	invite := action.InviteFriend.For(name)
@@ -413,14 +413,14 @@ func candidateName(r *client.Report, name string) (string, error) {
 	}
 
 	switch line := r.Invitations[at]; {
-	case line.Users == 0:
+	case line.Redeemers == 0:
 		err := fmt.Errorf("nobody has used your latest invitation for %s", line.Name)
 		return "", errhint.With(err,
 			fmt.Sprintf("%s must first type it into %q or %q.", line.Name, action.Setup, action.JoinVault))
-	case line.Users > 1:
+	case line.Redeemers > 1:
 		return "", errhint.Advise(fmt.Errorf("two people have used your invitation for %s", line.Name),
-			checkup.InviteAgain(r, line.Name))
-	case !line.Server:
+			checkup.InviteAgainHint(r, line.Name))
+	case !line.HasServer:
 		err := fmt.Errorf("%s has no server, so no vote is needed", line.Name)
 		return "", errhint.With(err,
 			fmt.Sprintf("With a server, %s types its pairing code into %q to get a confirmation code.",
@@ -430,9 +430,9 @@ func candidateName(r *client.Report, name string) (string, error) {
 	}
 }
 
-// friendCode reads the named person's confirmation code from a prompt or standard input. There is no option to skip
+// readFriendCode reads the named person's confirmation code from a prompt or standard input. There is no option to skip
 // it.
-func (a *App) friendCode(ctx context.Context, name string) (code protocol.Code, err error) {
+func (a *App) readFriendCode(ctx context.Context, name string) (code protocol.Code, err error) {
 	parse := func(typed string) (err error) {
 		code, err = protocol.ParseCode(typed)
 		if err != nil {
@@ -458,9 +458,9 @@ func (a *App) friendCode(ctx context.Context, name string) (code protocol.Code, 
 	return code, err
 }
 
-// confirmStranding asks for confirmation if removing the named friend's server would make other users' passwords
+// confirmBreakingPasswords asks for confirmation if removing the named friend's server would make other users' passwords
 // unusable, and returns an error unless it is given.
-func (a *App) confirmStranding(ctx context.Context, v *client.Client, name string) error {
+func (a *App) confirmBreakingPasswords(ctx context.Context, v *client.Client, name string) error {
 	stranded, err := v.StrandedByRemoval(ctx, name)
 	if err != nil || stranded == 0 {
 		return err
@@ -471,7 +471,7 @@ func (a *App) confirmStranding(ctx context.Context, v *client.Client, name strin
 	if !a.Interactive {
 		return errhint.With(errors.New(risk), "To confirm this, repeat the command in a terminal.")
 	}
-	sure, err := a.sure(ctx, "Vote for the removal", "Keep the friend", "Vote for the removal anyway?\nThe servers say that "+risk+".")
+	sure, err := a.confirmRisky(ctx, "Vote for the removal", "Keep the friend", "Vote for the removal anyway?\nThe servers say that "+risk+".")
 	if err == nil && !sure {
 		return errors.New("nothing was changed")
 	}
@@ -483,7 +483,7 @@ func (a *App) confirmStranding(ctx context.Context, v *client.Client, name strin
 func (a *App) RemoveFriend(ctx context.Context, m *machine.Machine, name string) (*VaultState, error) {
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
-	if err := a.confirmStranding(ctx, v, name); err != nil {
+	if err := a.confirmBreakingPasswords(ctx, v, name); err != nil {
 		return nil, err
 	}
 	name, err := v.Remove(ctx, name)

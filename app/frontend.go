@@ -11,32 +11,32 @@ import (
 	"coffer/upstream"
 )
 
-// question asks q through the front end.
-func (a *App) question(ctx context.Context, q ask.Question) (ask.Answer, error) {
+// ask asks q through the front end.
+func (a *App) ask(ctx context.Context, q ask.Question) (ask.Answer, error) {
 	return ask.Ask(ctx, a.Frontend, q)
 }
 
 // pick asks the user to select one of choices and returns its value.
 func (a *App) pick(ctx context.Context, title, text string, choices ...ask.Choice) (string, error) {
-	answer, err := a.question(ctx, ask.Question{Title: title, Text: text, Choices: ask.Among(choices...)})
+	answer, err := a.ask(ctx, ask.Question{Title: title, Text: text, Choices: ask.FixedChoices(choices...)})
 	return answer.First(), err
 }
 
 // askField asks a question with a single input field. title may be empty.
 func (a *App) askField(ctx context.Context, title string, field ask.Field) (string, error) {
-	answer, err := a.question(ctx, ask.Question{Title: title, Fields: []ask.Field{field}})
+	answer, err := a.ask(ctx, ask.Question{Title: title, Fields: []ask.Field{field}})
 	return answer.First(), err
 }
 
-// yes asks whether to take a step, and suggests taking it. The first line of question is the title, and further lines
+// confirm asks whether to take a step, and suggests taking it. The first line of question is the title, and further lines
 // are the text. accept and decline are the labels of an [ask.Decision].
-func (a *App) yes(ctx context.Context, accept, decline, question string) (bool, error) {
+func (a *App) confirm(ctx context.Context, accept, decline, question string) (bool, error) {
 	title, text, _ := strings.Cut(question, "\n")
 	return ask.Decide(ctx, a.Frontend, ask.Decision{Title: title, Text: text, Accept: accept, Decline: decline})
 }
 
-// sure is like [App.yes], but suggests declining because the step is risky.
-func (a *App) sure(ctx context.Context, accept, decline, question string) (bool, error) {
+// confirmRisky is like [App.confirm], but suggests declining because the step is risky.
+func (a *App) confirmRisky(ctx context.Context, accept, decline, question string) (bool, error) {
 	title, text, _ := strings.Cut(question, "\n")
 	return ask.Decide(ctx, a.Frontend, ask.Decision{Title: title, Text: text, Accept: accept, Decline: decline, Risky: true})
 }
@@ -55,30 +55,30 @@ func required(text string) error {
 	return nil
 }
 
-// working displays a status message for a slow step, which stays until the next question.
-func (a *App) working(what string) { a.Frontend.Progress(ask.Work{What: what}) }
+// showStatus displays a status message for a slow step, which stays until the next question.
+func (a *App) showStatus(what string) { a.Frontend.Progress(ask.Work{What: what}) }
 
 // Flow wraps an operation as an interactive flow that can run on any front end.
 func Flow(configFile string, do func(*App, context.Context) error) ask.Flow {
 	return func(ctx context.Context, f ask.Frontend) error {
-		a := &App{ConfigFile: configFile, Frontend: explainingFrontend{f}, Interactive: true, holds: new(machine.Holds)}
-		defer a.holds.Release()
+		a := &App{ConfigFile: configFile, Frontend: explainingFrontend{f}, Interactive: true, diskHolds: new(machine.DiskHolds)}
+		defer a.diskHolds.Release()
 
 		reportChangedSettings := a.WatchSettings()
 		err := do(a, upstream.LongTask(ctx))
 		reportChangedSettings()
 
-		return resultFor(err)
+		return flowError(err)
 	}
 }
 
-// resultFor prepares an operation's error for display, adding advice for the user. It drops errors that only mark the
-// result as incomplete, since [App.conclude] has already shown them. If those were the only errors, it returns
-// [ask.ErrGaps].
-func resultFor(err error) error {
+// flowError prepares an operation's error for display, adding advice for the user. It drops errors that only mark the
+// result as incomplete, since [App.reportOutcome] has already shown them. If those were the only errors, it returns
+// [ask.ErrIncomplete].
+func flowError(err error) error {
 	gaps, failures := SplitGaps(err)
 	if len(gaps) > 0 && len(failures) == 0 {
-		return ask.ErrGaps
+		return ask.ErrIncomplete
 	}
 	return WithRemedy(errors.Join(failures...))
 }

@@ -83,34 +83,34 @@ func (a *App) MakeHeirSheets(ctx context.Context, m *machine.Machine, output str
 		return err
 	}
 
-	named := m.Settings.Heirs
+	heirs := m.Settings.Heirs
 	var method keyring.Method
 	askNames := func(ctx context.Context) error {
 		if !a.Interactive {
 			return nil
 		}
-		return a.askHeirs(ctx, &named, disks)
+		return a.askHeirs(ctx, &heirs, disks)
 	}
 
 	// The steps run askNames and then give, and Back repeats them. The kit is made only once, so a sheet that was
 	// printed before Back keeps valid numbers.
 	kit := keyring.NewKit(key)
-	give := func(ctx context.Context) error {
+	issue := func(ctx context.Context) error {
 		method = m.Ring.Profile().With(keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: kit}).Heirs()
-		return a.giveSheets(ctx, m, named, method, []int{1, 2, 3}, output)
+		return a.issueHeirSheets(ctx, m, heirs, method, []int{1, 2, 3}, output)
 	}
-	if err := ask.Steps(ctx, ask.Step{Name: "People", Run: askNames}, ask.Step{Name: "Sheets", Run: give}); err != nil {
+	if err := ask.Steps(ctx, ask.Step{Name: "People", Run: askNames}, ask.Step{Name: "Sheets", Run: issue}); err != nil {
 		return err
 	}
 
 	ask.DisableBack(ctx)
-	a.working("Preparing your disks")
+	a.showStatus("Preparing your disks")
 	letter, err := m.WriteLetter()
 	if err != nil {
 		a.warn("The letter to your family was not written: %v", err)
 		letter = ""
 	}
-	if err := m.SetHeirs(ctx, named, method); err != nil {
+	if err := m.SetHeirs(ctx, heirs, method); err != nil {
 		return err
 	}
 
@@ -119,12 +119,12 @@ func (a *App) MakeHeirSheets(ctx context.Context, m *machine.Machine, output str
 	if letter != "" {
 		next = next.Say("Your family needs more than photos. Answer the questions in " + config.FolderName(letter))
 	}
-	return a.heirsChanged(ctx, m, "The sheets are ready.", next)
+	return a.finishHeirsChange(ctx, m, "The sheets are ready.", next)
 }
 
-// heirsChanged finishes a change to the recovery sheets held by the user's heirs. It reloads the service and shows the
+// finishHeirsChange finishes a change to the recovery sheets held by the user's heirs. It reloads the service and shows the
 // given success message and next steps. It returns an error if a backup target has not received the change.
-func (a *App) heirsChanged(ctx context.Context, m *machine.Machine, done string, next advice.Hint) error {
+func (a *App) finishHeirsChange(ctx context.Context, m *machine.Machine, done string, next advice.Hint) error {
 	if err := a.ReloadService(ctx, m.Settings); err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (a *App) heirsChanged(ctx context.Context, m *machine.Machine, done string,
 			others = append(others, f)
 		}
 	}
-	incomplete := a.conclude(done, done, gaps, next...)
+	incomplete := a.reportOutcome(done, done, gaps, next...)
 
 	a.tellProblems(others)
 	return incomplete
@@ -164,7 +164,7 @@ func (a *App) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 	next := *h
 
 	// Pad the list to three people so that each field has a slot.
-	next.People = append(slices.Clone(h.People), "", "", "")[:keyring.Heirs]
+	next.People = append(slices.Clone(h.People), "", "", "")[:keyring.HeirCount]
 	fields := []struct {
 		label  string
 		answer *string
@@ -188,7 +188,7 @@ func (a *App) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 		}})
 	}
 
-	answer, err := a.question(ctx, q)
+	answer, err := a.ask(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -199,15 +199,15 @@ func (a *App) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 	return nil
 }
 
-// giveSheets produces printable recovery sheets for the selected heirs, who are numbered from 1. It saves them in the
+// issueHeirSheets produces printable recovery sheets for the selected heirs, who are numbered from 1. It saves them in the
 // output directory or, if none is given, has the user print them. Each sheet is a separate PDF, so that two never share
 // a piece of paper.
-func (a *App) giveSheets(
-	ctx context.Context, m *machine.Machine, named config.Heirs, method keyring.Method, people []int, output string,
+func (a *App) issueHeirSheets(
+	ctx context.Context, m *machine.Machine, heirs config.Heirs, method keyring.Method, people []int, output string,
 ) (err error) {
 	key := m.Ring.Key()
 	switch {
-	case len(named.People) == 0:
+	case len(heirs.People) == 0:
 		return errhint.Do(Usagef("the settings contain no names for the sheets"),
 			"Fill in owner, people and place under [heirs]", action.EditSettings)
 	case output == "" && !a.Interactive:
@@ -215,7 +215,7 @@ func (a *App) giveSheets(
 	}
 
 	// The sheets list the folders on the disks that contain the backups.
-	page := sheet.HeirPage{Owner: named.Owner, People: named.People, Place: named.Place, Made: method.Since}
+	page := sheet.HeirPage{Owner: heirs.Owner, People: heirs.People, Place: heirs.Place, Date: method.Since}
 	for _, t := range m.Targets() {
 		if t.Disk != "" && t.Path != "." && t.Path != "" && !slices.Contains(page.Folders, t.Path) {
 			page.Folders = append(page.Folders, t.Path)
@@ -235,12 +235,12 @@ func (a *App) giveSheets(
 			strings.Join(words, " "))
 	}
 	if output != "" {
-		return a.writeSheets(m, output, files)
+		return a.writeHeirSheets(m, output, files)
 	}
 
 	// The owner types one number from the first sheet, which shows that the print is readable.
 	first := people[0]
-	number := ask.Field{Label: "Number 1 from " + named.Names()[first-1] + "'s sheet", Kind: ask.Code}
+	number := ask.Field{Label: "Number 1 from " + heirs.Names()[first-1] + "'s sheet", Kind: ask.Code}
 	number.Check = func(typed string) error {
 		var s keyring.HeirSheet
 		if err := s.Set(1, typed); err != nil {
@@ -252,13 +252,13 @@ func (a *App) giveSheets(
 		return nil
 	}
 	return ask.Steps(ctx, ask.Step{
-		Run: func(ctx context.Context) error { return a.printSheets(ctx, m, files, number) },
+		Run: func(ctx context.Context) error { return a.printOrSaveHeirSheets(ctx, m, files, number) },
 	})
 }
 
-// printSheets lets the user either print the heirs' sheets or save them in a folder. After printing, the user must
+// printOrSaveHeirSheets lets the user either print the heirs' sheets or save them in a folder. After printing, the user must
 // copy a number from the paper into the given input field, to confirm that the printout is readable.
-func (a *App) printSheets(ctx context.Context, m *machine.Machine, files []ask.Paper, number ask.Field) error {
+func (a *App) printOrSaveHeirSheets(ctx context.Context, m *machine.Machine, files []ask.Paper, number ask.Field) error {
 	sheets := human.Count(len(files), "sheet")
 	chosen, err := a.pick(ctx, "Make "+sheets, "Each sheet needs its own piece of paper.",
 		ask.Choice{Value: "print", Name: "Print here", Prints: true},
@@ -275,20 +275,20 @@ func (a *App) printSheets(ctx context.Context, m *machine.Machine, files []ask.P
 	}
 	if chosen == "save" {
 		q = ask.Question{
-			Title:  "Where should the PDF files go?",
-			Text:   "Choose a folder that is not backed up, for example on a USB stick.",
-			Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder, Check: required}},
-			Grants: "A sheet for your family was saved",
-			Check:  func(answer ask.Answer) error { return a.writeSheets(m, Absolute(answer[0]), files) },
+			Title:       "Where should the PDF files go?",
+			Text:        "Choose a folder that is not backed up, for example on a USB stick.",
+			Fields:      []ask.Field{{Label: "Folder", Kind: ask.Folder, Check: required}},
+			AccessEvent: "A sheet for your family was saved",
+			Check:       func(answer ask.Answer) error { return a.writeHeirSheets(m, Absolute(answer[0]), files) },
 		}
 	}
-	_, err = a.question(ctx, q)
+	_, err = a.ask(ctx, q)
 	return err
 }
 
-// writeSheets writes the heirs' sheets to dir as PDF files. Because any two sheets unlock the backups, it refuses a
+// writeHeirSheets writes the heirs' sheets to dir as PDF files. Because any two sheets unlock the backups, it refuses a
 // directory that is backed up, is inside a target or is on a target's disk.
-func (a *App) writeSheets(m *machine.Machine, dir string, files []ask.Paper) error {
+func (a *App) writeHeirSheets(m *machine.Machine, dir string, files []ask.Paper) error {
 	// PaperKeyPath checks a file, so give it an example. It also resolves the links in dir.
 	probe, err := PaperKeyPath(m.Settings, filepath.Join(dir, "Sheet.pdf"))
 	if err != nil {
@@ -296,7 +296,7 @@ func (a *App) writeSheets(m *machine.Machine, dir string, files []ask.Paper) err
 	}
 	dir = filepath.Dir(probe)
 	for _, t := range m.Targets() {
-		if !t.Answers() {
+		if !t.Online() {
 			continue
 		}
 
@@ -332,7 +332,7 @@ func (a *App) PrintHeirSheets(ctx context.Context, m *machine.Machine, name stri
 	}
 
 	var people []int
-	for i := range keyring.Heirs {
+	for i := range keyring.HeirCount {
 		byNumber := name == fmt.Sprint(i+1)
 		byName := i < len(names) && strings.EqualFold(name, names[i])
 		if all || byNumber || byName {
@@ -344,10 +344,10 @@ func (a *App) PrintHeirSheets(ctx context.Context, m *machine.Machine, name stri
 			fmt.Sprintf("Specify one of %s, or the number of a sheet, or use --all.", human.And(names)))
 	}
 
-	if err := a.giveSheets(ctx, m, m.Settings.Heirs, method, people, output); err != nil {
+	if err := a.issueHeirSheets(ctx, m, m.Settings.Heirs, method, people, output); err != nil {
 		return err
 	}
-	a.next(advice.Do("If a stranger may have the lost sheet", action.ReplaceHeirSheets))
+	a.suggest(advice.Do("If a stranger may have the lost sheet", action.ReplaceHeirSheets))
 	return nil
 }
 
@@ -371,7 +371,7 @@ func (a *App) TryHeirSheet(ctx context.Context, m *machine.Machine, number strin
 			whose = names[s.Person()-1] + "'s sheet"
 		}
 		a.Done("This is %s, and it works. Also ask whether all nine numbers are still readable.", whose)
-		return m.RememberAsked(s.Person(), now())
+		return m.RecordHeirConfirmation(s.Person(), now())
 	}
 
 	switch {
@@ -380,7 +380,7 @@ func (a *App) TryHeirSheet(ctx context.Context, m *machine.Machine, number strin
 	case number != "":
 		err = try(number)
 	case a.Interactive:
-		_, err = a.question(ctx, ask.Question{
+		_, err = a.ask(ctx, ask.Question{
 			Title:  "Ask for number 1 on the sheet",
 			Text:   "Call the person. This number is not secret.",
 			Fields: []ask.Field{{Label: "Number 1", Kind: ask.Code}},
@@ -406,5 +406,5 @@ func (a *App) RemoveHeirSheets(ctx context.Context, m *machine.Machine) error {
 	}
 	next := advice.Say("Destroy at least two of them, because they still open an older copy of a disk.").
 		Do("If you cannot", action.ReplaceKey)
-	return a.heirsChanged(ctx, m, "The sheets are removed.", next)
+	return a.finishHeirsChange(ctx, m, "The sheets are removed.", next)
 }

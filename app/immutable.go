@@ -51,7 +51,7 @@ func complianceLock(days int) config.Lock {
 
 // offerLock offers to make the backups on t immutable, if t is a bucket that supports object lock. The boolean says
 // whether it may prompt. If not, it only mentions the option, because locking costs storage and cannot be undone.
-func (a *App) offerLock(ctx context.Context, t *machine.Target, asks bool) error {
+func (a *App) offerLock(ctx context.Context, t *machine.Target, mayPrompt bool) error {
 	if !isBucket(t.Target) {
 		return nil
 	}
@@ -68,12 +68,12 @@ func (a *App) offerLock(ctx context.Context, t *machine.Target, asks bool) error
 		return err
 	}
 
-	if !asks {
+	if !mayPrompt {
 		a.tell(ask.Info, fmt.Sprintf("%q supports object lock.", t.Name),
 			advice.Do("To protect its backups from malware", action.LockTarget.For(t.Name, strconv.Itoa(defaultLockDays))))
 		return nil
 	}
-	yes, err := a.yes(ctx, "Lock the backups", "Leave them unlocked", fmt.Sprintf("Protect these backups from malware?\n"+
+	yes, err := a.confirm(ctx, "Lock the backups", "Leave them unlocked", fmt.Sprintf("Protect these backups from malware?\n"+
 		"%q can lock each backup for %d days. During that time the provider refuses to delete it, even for you, and you pay for its space.",
 		t.Name, defaultLockDays))
 	if err != nil || !yes {
@@ -111,9 +111,9 @@ func (a *App) LockTarget(ctx context.Context, m *machine.Machine, name string, d
 		return errhint.With(err, "Nothing was changed. The access key needs the permission s3:PutObjectRetention.")
 	}
 
-	err = config.Edit(a.ConfigFile, func(u *config.User) {
-		if i := slices.IndexFunc(u.Targets, func(c config.Target) bool { return c.Name == t.Name }); i >= 0 {
-			u.Targets[i].Lock = locked.Lock
+	err = config.Edit(a.ConfigFile, func(cfg *config.Settings) {
+		if i := slices.IndexFunc(cfg.Targets, func(c config.Target) bool { return c.Name == t.Name }); i >= 0 {
+			cfg.Targets[i].Lock = locked.Lock
 		}
 	})
 	if err != nil {
@@ -135,7 +135,7 @@ func (a *App) LockTarget(ctx context.Context, m *machine.Machine, name string, d
 
 // lockAll applies the configured object lock to a bucket's existing backups.
 func (a *App) lockAll(ctx context.Context, t *machine.Target) error {
-	a.working("Locking your backups")
+	a.showStatus("Locking your backups")
 	until, err := t.Immutability().Renew(ctx)
 	if err != nil {
 		err = fmt.Errorf("not all backups are locked: %w", t.Explain(err))
@@ -168,7 +168,7 @@ func (a *App) supplyAccessKey(ctx context.Context, f *RecoverOptions, t *config.
 	switch {
 	case keys == nil:
 		return false, nil
-	case a.visiting:
+	case a.readOnly:
 		t.Keys = keys
 		return true, nil
 	}
@@ -180,7 +180,7 @@ func (a *App) supplyAccessKey(ctx context.Context, f *RecoverOptions, t *config.
 func (a *App) askMissingKey(ctx context.Context, f *RecoverOptions, t config.Target) (*config.AccessKeys, error) {
 	try := func(access, secret string) error {
 		t.Keys = &config.AccessKeys{Access: access, Secret: strings.TrimSpace(secret)}
-		whole, err := (&config.User{Targets: []config.Target{t}}).Completed(filepath.Dir(a.ConfigFile))
+		whole, err := (&config.Settings{Targets: []config.Target{t}}).Completed(filepath.Dir(a.ConfigFile))
 		if err != nil {
 			return err
 		}
@@ -194,31 +194,31 @@ func (a *App) askMissingKey(ctx context.Context, f *RecoverOptions, t config.Tar
 	// The environment has a key for at most one provider, so a failure is no surprise. The web UI must not use the
 	// environment of the service.
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if !f.asks && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" && try(access, secret) == nil {
+	if !f.mayPrompt && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" && try(access, secret) == nil {
 		return t.Keys, nil
 	}
-	if !f.asks {
+	if !f.mayPrompt {
 		return nil, nil
 	}
 
-	yes, err := a.yes(ctx, "Enter an access key", "Continue without it", fmt.Sprintf("Do you have an access key for %q?\n"+
+	yes, err := a.confirm(ctx, "Enter an access key", "Continue without it", fmt.Sprintf("Do you have an access key for %q?\n"+
 		"There may be backups at %s. If that address is yours, your provider can give you a new key.", t.Name, t.URL))
 	if err != nil || !yes {
 		return nil, err
 	}
 
-	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: keyFields}
+	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: accessKeyFields}
 	q.Check = func(answer ask.Answer) error { return try(answer[0], answer[1]) }
-	if _, err := a.question(ctx, q); err != nil {
+	if _, err := a.ask(ctx, q); err != nil {
 		return nil, err
 	}
 	return t.Keys, nil
 }
 
-// suggestRewind adds advice about --rewind to an error that malware could have caused, since a versioned bucket can
+// suggestAsOf adds advice about --as-of to an error that malware could have caused, since a versioned bucket can
 // still be read as it was before the attack.
-func (a *App) suggestRewind(ctx context.Context, t config.Target, err error) error {
-	hint := advice.Do("If malware has attacked this bucket, read it as it was before", action.Recover.With(action.Rewind("TIME")))
+func (a *App) suggestAsOf(ctx context.Context, t config.Target, err error) error {
+	hint := advice.Do("If malware has attacked this bucket, read it as it was before", action.Recover.With(action.AsOf("TIME")))
 	if !t.AsOf.IsZero() {
 		hint = advice.Say("The bucket is read as it was at that time, so check the time, and use the key that was valid then.")
 	}

@@ -19,7 +19,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/restic"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 )
 
@@ -29,7 +29,7 @@ func (a *App) ImportCoffer(ctx context.Context, m *machine.Machine, location, pa
 	if err != nil {
 		return err
 	}
-	from, err := targetAt(location)
+	from, err := parseTarget(location)
 	if err != nil {
 		return err
 	}
@@ -38,8 +38,8 @@ func (a *App) ImportCoffer(ctx context.Context, m *machine.Machine, location, pa
 		return err
 	}
 
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (history.Copied, error) {
-		return history.Copy(ctx, repos, to, forgotten, progress)
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (catalog.CopyResult, error) {
+		return catalog.Copy(ctx, repos, to, forgotten, progress)
 	})
 }
 
@@ -47,7 +47,7 @@ func (a *App) ImportCoffer(ctx context.Context, m *machine.Machine, location, pa
 // repository that uses the newest key. It continues past a target that cannot be opened, but stops if run returns an
 // error.
 func (a *App) importTo(
-	ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (history.Copied, error),
+	ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (catalog.CopyResult, error),
 ) error {
 	var failed error
 	for _, t := range m.Targets() {
@@ -66,15 +66,15 @@ func (a *App) importTo(
 		}
 
 		imported := fmt.Sprintf("Imported %s to %q; %d were already there.",
-			human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
-		failed = errors.Join(failed, a.conclude(imported, imported, copyGaps(r)))
+			human.Count(len(r.Snapshots), "backup"), t.Name, r.Existing)
+		failed = errors.Join(failed, a.reportOutcome(imported, imported, copyGaps(r)))
 		a.noteOtherMachines(repo, r.Snapshots)
 	}
 	return failed
 }
 
 // copyGaps describes the snapshots that a copy or import skipped or left incomplete.
-func copyGaps(r history.Copied) (gaps []report.Gap) {
+func copyGaps(r catalog.CopyResult) (gaps []report.Gap) {
 	for _, f := range r.Failed {
 		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: config.FolderName(f.Path) + ": " + f.Err})
 	}
@@ -84,11 +84,11 @@ func copyGaps(r history.Copied) (gaps []report.Gap) {
 		text := fmt.Sprintf("Not copied: %s that arrived after the theft.", human.Count(r.AfterTheft, "backup"))
 		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: text, Hint: keepOriginals})
 	}
-	if r.Doubtful > 0 {
+	if r.Untrusted > 0 {
 		gaps = append(gaps, report.Gap{
 			Kind: report.Failed,
 			Text: fmt.Sprintf("Not copied: %s with an older key, but later than a backup with a newer key.",
-				human.Count(r.Doubtful, "backup")),
+				human.Count(r.Untrusted, "backup")),
 			Hint: keepOriginals,
 		})
 	}
@@ -109,7 +109,7 @@ func (a *App) noteOtherMachines(repo *backup.Repo, imported []*snapshot.Snapshot
 	for _, s := range imported {
 		if !slices.Contains(own, s) && !slices.Contains(hosts, s.Host) {
 			hosts = append(hosts, s.Host)
-			a.next(advice.Do("To see the backups of "+human.ShellWord(s.Host),
+			a.suggest(advice.Do("To see the backups of "+human.ShellWord(s.Host),
 				action.ShowHistory.With(action.From(s.Host))))
 		}
 	}
@@ -123,7 +123,7 @@ func (a *App) ImportRestic(ctx context.Context, m *machine.Machine, location, pa
 	}
 
 	passwordFile = cmp.Or(passwordFile, os.Getenv("RESTIC_PASSWORD_FILE"))
-	password, err := a.password(ctx, passwordFile, "Password for the restic repository")
+	password, err := a.readPassword(ctx, passwordFile, "Password for the restic repository")
 	if err != nil {
 		return err
 	}
@@ -132,9 +132,9 @@ func (a *App) ImportRestic(ctx context.Context, m *machine.Machine, location, pa
 		return err
 	}
 
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (history.Copied, error) {
-		imported, err := backup.ImportRestic(ctx, from, to.Catalog, config.FolderName, progress)
-		return history.Copied{ImportReport: imported}, err
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (catalog.CopyResult, error) {
+		imported, err := backup.ImportRestic(ctx, from, to.Manager, config.FolderName, progress)
+		return catalog.CopyResult{ImportReport: imported}, err
 	})
 }
 

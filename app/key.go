@@ -20,7 +20,7 @@ import (
 
 // WriteKeyPage writes the page with the key to a new PDF file.
 func (a *App) WriteKeyPage(m *machine.Machine, output string) error {
-	page := keyScreens(m.Settings, m.Ring.Key())
+	page := newKeyPage(m.Settings, m.Ring.Key())
 	pdf, err := page.pdf()
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func (a *App) WriteKeyPage(m *machine.Machine, output string) error {
 	if err := durable.WriteFile(file, pdf, 0o600); err != nil {
 		return err
 	}
-	if err := sheet.RecordKey(m.Settings.StateDir, page.facts); err != nil {
+	if err := sheet.RecordKey(m.Settings.StateDir, page.content); err != nil {
 		return err
 	}
 	if err := AddPaperMethod(m); err != nil {
@@ -45,7 +45,7 @@ func (a *App) WriteKeyPage(m *machine.Machine, output string) error {
 
 	a.Done("%s opens everything. Print it, then delete the file.", output)
 	if gaps := page.unprintableNote(); gaps != "" {
-		a.next(advice.Say(gaps))
+		a.suggest(advice.Say(gaps))
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (a *App) TryKey(ctx context.Context, m *machine.Machine, file string) (err 
 		return err
 	}
 
-	if err := sheet.RecordKeyAlone(m.Settings.StateDir, own[0]); err != nil {
+	if err := sheet.RecordKeyWithoutTargets(m.Settings.StateDir, own[0]); err != nil {
 		return err
 	}
 	if err := AddPaperMethod(m); err != nil {
@@ -85,7 +85,7 @@ func (a *App) tryKeyFile(own []seal.Key, file string) error {
 	if err != nil {
 		return err
 	}
-	return judgePaper(slices.IndexFunc(own, written.Equal))
+	return checkKeyAge(slices.IndexFunc(own, written.Equal))
 }
 
 // tryKeyLine prompts for a randomly chosen line of the paper key until the answer matches the newest key, own[0].
@@ -97,10 +97,10 @@ func (a *App) tryKeyLine(ctx context.Context, own []seal.Key) error {
 		if err != nil {
 			return err
 		}
-		return judgePaper(slices.IndexFunc(own, func(key seal.Key) bool { return hasLine(key, n, part) }))
+		return checkKeyAge(slices.IndexFunc(own, func(key seal.Key) bool { return hasLine(key, n, part) }))
 	}
 
-	_, err := a.question(ctx, ask.Question{
+	_, err := a.ask(ctx, ask.Question{
 		Title:  "Check your recovery sheet",
 		Text:   "Fetch the page with your key, and type this line from it.",
 		Fields: []ask.Field{field},
@@ -108,9 +108,9 @@ func (a *App) tryKeyLine(ctx context.Context, own []seal.Key) error {
 	return err
 }
 
-// judgePaper returns an error unless the user's printed key is the current backup key. The argument is 0 for the
+// checkKeyAge returns an error unless the user's printed key is the current backup key. The argument is 0 for the
 // current key, positive for an older key and -1 for an unknown one.
-func judgePaper(age int) error {
+func checkKeyAge(age int) error {
 	switch {
 	case age > 0:
 		return errhint.Do(errors.New("this is an old paper key"),

@@ -18,8 +18,8 @@ import (
 	"coffer/keyring"
 	"coffer/keyring/getkey"
 	"coffer/machine"
+	"coffer/machine/catalog"
 	"coffer/machine/checkup"
-	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/upstream"
@@ -43,17 +43,17 @@ type ReplaceKeyResult struct {
 // shows any new recovery card and offers to re-encrypt the S3 objects. If f names a paper key or password file, it asks
 // no questions.
 func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptions) (*ReplaceKeyResult, error) {
-	asks := f.PaperKey == "" && f.Password.File == ""
+	mayPrompt := f.PaperKey == "" && f.Password.File == ""
 	switch {
-	case asks && !a.Interactive:
-		return nil, errhint.Do(Usagef("what should open the backups if this machine is lost?"),
+	case mayPrompt && !a.Interactive:
+		return nil, errhint.Do(Usagef("what should open the backups if this computer is lost?"),
 			"", action.ReplaceKey.With(action.PaperKey("FILE")))
 	case f.PaperKey != "" && a.hasPaperKey(f.PaperKey, m.Ring.Key()):
 		// An earlier run was interrupted after the switch.
 		err := a.syncKeyToTargets(ctx, m,
 			f.PaperKey+" contains the key that is in use. For another new key, choose a new file.")
 		err = errors.Join(err, a.ReloadService(ctx, m.Settings))
-		return &ReplaceKeyResult{Outcome: outcomeAfter(err), Problems: checkup.Keys(m)}, err
+		return &ReplaceKeyResult{Outcome: outcomeFromError(err), Problems: checkup.Keys(m)}, err
 	case f.PaperKey != "":
 		if _, err := PaperKeyPath(m.Settings, f.PaperKey); err != nil {
 			return nil, err
@@ -61,7 +61,7 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 	}
 
 	a.explainNewKey(ctx, m)
-	if asks {
+	if mayPrompt {
 		a.say("Did someone only see your recovery sheet? " +
 			"They also need access to one of your backup disks or places.")
 		a.detail("If they have none, you can keep your key.")
@@ -69,9 +69,9 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 			a.detail("But with it, they could also act as you among the friends who protect your password.")
 			a.detail("This only ends when most of them have invited your new key and entered its confirmation code.")
 		}
-		decide := a.sure
+		decide := a.confirmRisky
 		if wasAttacked(m) {
-			decide = a.yes
+			decide = a.confirm
 		}
 		sure, err := decide(ctx, "Make a new key", "Keep my key", "Make a new key?\n"+
 			"Do this after ransomware or a theft. You will print a new recovery sheet.")
@@ -84,23 +84,23 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 		}
 	}
 
-	// newKey may fail after the switch. Then the remaining steps must still run.
+	// rotateKey may fail after the switch. Then the remaining steps must still run.
 	old := m.Ring.Key()
-	err := a.newKey(ctx, m, f)
+	err := a.rotateKey(ctx, m, f)
 	if m.Ring.Key().Equal(old) {
 		return nil, err
 	}
 
 	err = errors.Join(err, a.ReloadService(ctx, m.Settings))
-	err = errors.Join(err, a.showCard(ctx, &f.Password, m))
-	if asks && ctx.Err() == nil {
+	err = errors.Join(err, a.presentNewCard(ctx, &f.Password, m))
+	if mayPrompt && ctx.Err() == nil {
 		err = errors.Join(err, a.offerMove(ctx, m))
 	}
-	answer := ReplaceKeyResult{Outcome: outcomeAfter(err), Problems: append(checkup.Keys(m), checkup.Vote(m)...)}
+	result := ReplaceKeyResult{Outcome: outcomeFromError(err), Problems: append(checkup.Keys(m), checkup.VaultVote(m)...)}
 	if f.Password.registration != nil {
-		answer.Card = f.Password.registration.Card.String()
+		result.Card = f.Password.registration.Card.String()
 	}
-	return &answer, err
+	return &result, err
 }
 
 // wasAttacked reports whether a rewind has closed a ransomware alert. It only selects the suggested answer, so an
@@ -115,8 +115,8 @@ func wasAttacked(m *machine.Machine) bool {
 // explainNewKey says what a new key costs, and what it does not protect.
 func (a *App) explainNewKey(ctx context.Context, m *machine.Machine) {
 	var size int64
-	if h, err := history.Open(ctx, m, history.From{Wait: ServiceTimeout}); err == nil {
-		_, size, _ = h.Main.Newest()
+	if cat, err := catalog.Open(ctx, m, catalog.Query{Wait: ServiceTimeout}); err == nil {
+		_, size, _ = cat.Primary.Totals()
 	}
 	a.say("A new key needs a complete new backup of %s in each place.", human.Size(size))
 
@@ -127,16 +127,16 @@ func (a *App) explainNewKey(ctx context.Context, m *machine.Machine) {
 		}
 		switch t.Kind() {
 		case "server":
-			a.warn("Was a machine stolen? First revoke its access to %q, or whoever has it can delete your backups.",
+			a.warn("Was a computer stolen? First revoke its access to %q, or whoever has it can delete your backups.",
 				t.Name)
 		case "bucket":
 			a.tell(ask.Warning,
-				fmt.Sprintf("Was a machine stolen? First delete the access keys of %q at your provider.", t.Name),
+				fmt.Sprintf("Was a computer stolen? First delete the access keys of %q at your provider.", t.Name),
 				advice.Do("Then enter new ones", action.EditTarget.For(t.Name)))
 		default:
 			switch room, err := t.Space().Fits(ctx, size); {
 			case err != nil || room:
-			case t.State().Using == seal.ID{}:
+			case t.State().ActiveRepo == seal.ID{}:
 				// After a recovery, a machine does not go back to an older key.
 				a.warn("%q has no room for backups with the new key. Add a larger disk.", t.Name)
 			default:
@@ -150,10 +150,10 @@ func (a *App) explainNewKey(ctx context.Context, m *machine.Machine) {
 	}
 }
 
-// newKey generates a backup key, has the user print it or protect it with a password, and makes it the current key.
+// rotateKey generates a backup key, has the user print it or protect it with a password, and makes it the current key.
 // It also updates the targets and stores any new recovery card on the backup disks. If the key has changed, the
-// caller must call [App.showCard], even if newKey returned an error.
-func (a *App) newKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptions) error {
+// caller must call [App.presentNewCard], even if rotateKey returned an error.
+func (a *App) rotateKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptions) error {
 	next, err := m.Ring.Next()
 	if err != nil {
 		return err
@@ -178,15 +178,15 @@ func (a *App) newKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptio
 	// therefore not a suggestion.
 	steps = steps.Say("The older backups are kept.")
 	incomplete := a.syncKeyToTargets(ctx, m, "Your new key is ready.", steps...)
-	return errors.Join(incomplete, a.storeCardOrRecovery(ctx, &f.Password, m), a.noteOldVote(m))
+	return errors.Join(incomplete, a.saveVaultCredentials(ctx, &f.Password, m), a.warnOfOldVote(m))
 }
 
-// noteOldVote warns, after a key rotation, if the old key can still vote in the user's name. Such votes decide who
+// warnOfOldVote warns, after a key rotation, if the old key can still vote in the user's name. Such votes decide who
 // belongs to the vault, the group of servers that protects passwords. It returns an error if the check fails.
-func (a *App) noteOldVote(m *machine.Machine) error {
-	found := checkup.Vote(m)
+func (a *App) warnOfOldVote(m *machine.Machine) error {
+	found := checkup.VaultVote(m)
 	if len(found) > 0 && found[0].Severity == problem.Error {
-		return errorOf(found[0])
+		return problemError(found[0])
 	}
 	a.tellVaultProblems(found)
 	return nil
@@ -204,13 +204,13 @@ func (a *App) syncKeyToTargets(ctx context.Context, m *machine.Machine, done str
 		case errors.Is(err, upstream.ErrUnavailable):
 			offline = append(offline, t)
 		case err != nil:
-			gaps = append(gaps, gapOf(report.Failed, err))
+			gaps = append(gaps, gapFromError(report.Failed, err))
 		}
 	}
 
-	incomplete := a.conclude(done, done, gaps, next...)
+	incomplete := a.reportOutcome(done, done, gaps, next...)
 	for _, t := range offline {
-		a.pending("%q %s. Until its next backup, only the old key opens it.", t.Name, whyUnreachable(t))
+		a.tellPending("%q %s. Until its next backup, only the old key opens it.", t.Name, offlineReason(t))
 	}
 	a.tellProblems(checkup.Keys(m))
 	return incomplete
@@ -221,17 +221,17 @@ func (a *App) syncKeyToTargets(ctx context.Context, m *machine.Machine, done str
 func (a *App) protectNextKey(
 	ctx context.Context, f *ReplaceKeyOptions, m *machine.Machine, next seal.Key,
 ) (methods []keyring.Method, err error) {
-	asks := f.PaperKey == "" && f.Password.File == ""
+	mayPrompt := f.PaperKey == "" && f.Password.File == ""
 	before := m.Ring.Profile()
 	own := m.Ring.State().Own
 
-	asksPassword := asks && before.Has(keyring.MethodPassword) && keyring.Vault(m.Settings.StateDir).Joined()
+	asksPassword := mayPrompt && before.Has(keyring.MethodPassword) && keyring.Vault(m.Settings.StateDir).Joined()
 	if f.Password.File != "" || asksPassword {
-		if asks {
+		if mayPrompt {
 			a.say("The new key needs a different password, because each card has its own ten tries.")
 		}
 		method, err := a.protectWithPassword(ctx, &f.Password, m.Settings, append([]seal.Key{next}, own...)...)
-		if away := new(client.Unreachable); errors.As(err, &away) {
+		if offline := new(client.QuorumError); errors.As(err, &offline) {
 			return nil, errhint.Do(err, "Try again later, or use a paper key now",
 				action.ReplaceKey.With(action.PaperKey("FILE")))
 		}
@@ -244,12 +244,12 @@ func (a *App) protectNextKey(
 	switch {
 	case f.PaperKey != "":
 		if err = a.writePaperKey(f.PaperKey, m.Settings, next); err == nil {
-			a.warn("%s opens everything. Move it off this machine.", f.PaperKey)
+			a.warn("%s opens everything. Move it off this computer.", f.PaperKey)
 		}
-	case asks:
-		a.say("Keep no file or photo of the new paper on this machine. " +
+	case mayPrompt:
+		a.say("Keep no file or photo of the new paper on this computer. " +
 			"It could end up in a backup with the old key.")
-		_, err = a.giveKeyPage(ctx, m.Settings, next, "")
+		_, err = a.issueKeyPage(ctx, m.Settings, next, "")
 	default:
 		return methods, nil
 	}
@@ -265,19 +265,19 @@ func (a *App) enterKey(ctx context.Context, f *RecoverOptions) error {
 	switch {
 	case errors.Is(err, keyring.ErrNotSetUp):
 		moveAway := action.Shell(fmt.Sprintf("mv %s %[1]s.old", shellPath(a.ConfigFile)))
-		return errhint.Advise(errors.New("this machine has its settings, but its key is lost"),
+		return errhint.Advise(errors.New("this computer has its settings, but its key is lost"),
 			advice.Say("Start over. Your files stay as they are:").Do("", moveAway.And(action.RecoverSettings)))
 	case err != nil:
 		return err
-	case f.Rewind != "":
-		return errhint.Do(Usagef("--rewind is for a new machine, and this one is set up"),
-			"To get older files back", action.RestoreAsOf)
-	case !f.HasKey() && !m.Ring.State().Outdated() && len(m.Ring.State().Next) > 0 && f.asks:
-		return a.finishNewKey(ctx, m)
+	case f.AsOf != "":
+		return errhint.Do(Usagef("--as-of is for a new computer, and this one is set up"),
+			"To get older files back", action.RestoreAt)
+	case !f.HasKey() && !m.Ring.State().Outdated() && len(m.Ring.State().Next) > 0 && f.mayPrompt:
+		return a.finishKeyRotation(ctx, m)
 	case !f.HasKey() && !m.Ring.State().Outdated():
-		return errhint.Advise(errors.New("this machine is set up and has its key"),
+		return errhint.Advise(errors.New("this computer is set up and has its key"),
 			advice.Do("To get files back", action.Restore).
-				Do("To type the paper key of another machine", action.Recover.With(action.PaperKey("-"))))
+				Do("To type the paper key of another computer", action.Recover.With(action.PaperKey("-"))))
 	}
 
 	key, p, err := a.askOtherKey(ctx, f, m)
@@ -286,19 +286,19 @@ func (a *App) enterKey(ctx context.Context, f *RecoverOptions) error {
 	}
 
 	// The ring's profile describes its newest key. If that is not the entered key, the machine has kept its own.
-	if !m.Ring.Profile().Describes(key) {
-		a.tell(ask.Done, "This machine can also read the backups"+p.Of()+". It keeps its own key.",
-			advice.Do("To give both machines the same key", action.ReplaceKey).
+	if !m.Ring.Profile().MatchesKey(key) {
+		a.tell(ask.Done, "This computer can also read the backups"+p.OfHost()+". It keeps its own key.",
+			advice.Do("To give both computers the same key", action.ReplaceKey).
 				Say(fmt.Sprintf("Then run %q on the other one.", action.Recover)))
 		return a.ReloadService(ctx, m.Settings)
 	}
 
 	unrecorded := recordUsedPage(m, f, nil)
-	incomplete := a.syncKeyToTargets(ctx, m, "This machine has the new key, too.")
-	err = errors.Join(unrecorded, incomplete, a.storeCardOrRecovery(ctx, &f.Password, m))
+	incomplete := a.syncKeyToTargets(ctx, m, "This computer has the new key, too.")
+	err = errors.Join(unrecorded, incomplete, a.saveVaultCredentials(ctx, &f.Password, m))
 	err = errors.Join(err, a.ReloadService(ctx, m.Settings))
 	f.Password.yes = f.Yes
-	return errors.Join(err, a.showCard(ctx, &f.Password, m))
+	return errors.Join(err, a.presentNewCard(ctx, &f.Password, m))
 }
 
 // askOtherKey obtains a backup key that this machine does not have yet, from the options or by prompting, and adds it
@@ -310,7 +310,7 @@ func (a *App) askOtherKey(ctx context.Context, f *RecoverOptions, m *machine.Mac
 	var entered bool
 	enter := func(typed seal.Key) (err error) {
 		if slices.ContainsFunc(m.Ring.State().Own, typed.Equal) {
-			err := errors.New("this machine is set up and already has this key")
+			err := errors.New("this computer is set up and already has this key")
 			return errhint.Do(err, "To get files back", action.Restore)
 		}
 		key = typed
@@ -320,9 +320,9 @@ func (a *App) askOtherKey(ctx context.Context, f *RecoverOptions, m *machine.Mac
 	}
 
 	// Ignore a failing target, since there are other unlock methods.
-	public, _ := setup.Look(ctx, m.Settings.Targets[0])
+	public, _ := setup.ReadPublic(ctx, m.Settings.Targets[0])
 	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		keys, err := a.getKeys(ctx, f, &getkey.Dialog{Public: public, Opens: enter})
+		keys, err := a.getKeys(ctx, f, &getkey.Dialog{Public: public, Verify: enter})
 		if err != nil || entered {
 			return err
 		}

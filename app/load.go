@@ -15,12 +15,12 @@ import (
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/apps"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // LoadDump loads a backed-up database dump into its server, asking for confirmation unless yes is set.
 func (a *App) LoadDump(
-	ctx context.Context, m *machine.Machine, path string, from history.From, until time.Time, yes bool,
+	ctx context.Context, m *machine.Machine, path string, from catalog.Query, until time.Time, yes bool,
 ) error {
 	server, path, err := dumpAt(m.Settings, path)
 	if err != nil {
@@ -30,27 +30,27 @@ func (a *App) LoadDump(
 		return err
 	}
 
-	h, err := a.OpenHistory(ctx, m, from)
+	cat, err := a.OpenCatalog(ctx, m, from)
 	if err != nil {
 		return err
 	}
-	plan, err := h.Plan(ctx, history.RestoreOptions{Path: path, At: until, To: "-"})
+	plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: path, At: until, To: "-"})
 	if err != nil {
-		return ExplainNotBackedUp(ctx, h, path, until, err)
+		return ExplainNotBackedUp(ctx, cat, path, until, err)
 	}
 	if yes && len(plan.Gaps) > 0 {
 		return errhint.With(fmt.Errorf("this may not be the newest dump: %s",
 			strings.TrimSuffix(plan.Gaps[0].Text, ".")),
-			"Nothing was changed. To load it anyway, omit --yes or select its backup with --at ID.")
+			"Nothing was changed. To load it anyway, run this without --yes or select its backup with --at ID.")
 	}
 
-	part := plan.Parts[0]
-	if !part.Backup.IsStream() {
+	entry := plan.Entries[0]
+	if !entry.Snapshot.IsStream() {
 		return errhint.Advise(fmt.Errorf("in the backup of %s, %s is not a dump that coffer made, "+
-			"but a file that someone put there", shownTime(part.Time), config.FolderName(path)),
+			"but a file that someone put there", formatTime(entry.Time), config.FolderName(path)),
 			advice.Do("Nothing was changed. To read the file", action.PipeFile.For(config.FolderName(path), "less")))
 	}
-	dump, err := part.Repo().ReadFile(ctx, part.Backup, part.Inside)
+	dump, err := entry.Repo().ReadFile(ctx, entry.Snapshot, entry.SnapshotPath)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (a *App) LoadDump(
 	if err != nil {
 		return err
 	}
-	what := fmt.Sprintf("the dump of %s (%s)", shownTime(part.Time), human.Size(dump.Size()))
+	what := fmt.Sprintf("the dump of %s (%s)", formatTime(entry.Time), human.Size(dump.Size()))
 	if !yes {
 		question := fmt.Sprintf("Load %s into %s?\n"+
 			"The server runs it with full rights, including any code that a database user has stored.\n"+
@@ -75,7 +75,7 @@ func (a *App) LoadDump(
 	a.note("Checking and loading %s.", what)
 	err = server.Load(ctx, dump)
 	if errors.Is(err, apps.ErrUnrestricted) {
-		printDump := action.PrintFileOf.For(config.FolderName(path), part.Backup.ID).With(h.Options()...)
+		printDump := action.PrintFileOf.For(config.FolderName(path), entry.Snapshot.ID).With(cat.Options()...)
 		return errhint.Advise(err, advice.Do("Nothing was changed. If you trust the database's users, pass it to psql yourself",
 			action.Shell(printDump.String()+" | "+server.ClientLine())))
 	}
@@ -87,14 +87,14 @@ func (a *App) LoadDump(
 		return err
 	}
 	done := human.Sentence(name + " has loaded " + what)
-	return a.conclude(done, done, plan.Gaps)
+	return a.reportOutcome(done, done, plan.Gaps)
 }
 
 // identifyServer contacts the database server that a dump would be loaded into and returns its display name. If the
 // dump came from a different server, it prints a warning or, under --yes, returns an error.
 func (a *App) identifyServer(ctx context.Context, server apps.Server, yes bool) (string, error) {
 	// In a read-only session, the configuration could have been written by anyone with the key.
-	if a.visiting && !yes {
+	if a.readOnly && !yes {
 		question := fmt.Sprintf("Do you trust this command from the backup?\n%q\n"+
 			"coffer runs a part of it to reach the server.", server.Dump().Command)
 		if err := a.confirmLoad(ctx, "Run the command", question); err != nil {
@@ -108,7 +108,7 @@ func (a *App) identifyServer(ctx context.Context, server apps.Server, yes bool) 
 		return "", errhint.With(err, "Start it and try again. Nothing was changed.")
 	case other && yes:
 		return "", errhint.With(fmt.Errorf("the dump is from %s, but %s answers", server.Dir, name),
-			"Nothing was changed. To load it there, omit --yes.")
+			"Nothing was changed. To load it there, run this without --yes.")
 	case other:
 		a.warn("The dump is from another server, in %s.", server.Dir)
 	}
@@ -117,25 +117,25 @@ func (a *App) identifyServer(ctx context.Context, server apps.Server, yes bool) 
 
 // requireApproved returns an error if the command of the dump at path came from a stolen machine and has not been
 // approved. A read-only session has no settings to edit, so it asks in [App.identifyServer] instead.
-func (a *App) requireApproved(u *config.User, path string, yes bool) error {
-	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Path == path })
-	switch err := u.Folders[i].CheckApproved(); {
-	case err == nil, a.visiting && !yes:
+func (a *App) requireApproved(cfg *config.Settings, path string, yes bool) error {
+	i := slices.IndexFunc(cfg.Folders, func(f config.Folder) bool { return f.Path == path })
+	switch err := cfg.Folders[i].CheckApproved(); {
+	case err == nil, a.readOnly && !yes:
 		return nil
-	case a.visiting:
-		return errhint.With(errors.New("the command that reaches the server may be forged"), "To read it first, omit --yes.")
+	case a.readOnly:
+		return errhint.With(errors.New("the command that reaches the server may be forged"), "To read it first, run this without --yes.")
 	default:
-		return errhint.Advise(fmt.Errorf("you have not approved the command of %s", u.Folders[i].Name), errhint.Of(err))
+		return errhint.Advise(fmt.Errorf("you have not approved the command of %s", cfg.Folders[i].Name), errhint.Of(err))
 	}
 }
 
 // confirmLoad returns an error unless the user agrees.
 func (a *App) confirmLoad(ctx context.Context, accept, question string) error {
 	if !a.Interactive {
-		return errhint.With(Usagef("the dump would replace the data in the server"), "Run the command in a terminal. "+scriptAnswer)
+		return errhint.With(Usagef("the dump would replace the data in the server"), "Run the command in a terminal. "+yesFlagHint)
 	}
 
-	sure, err := a.sure(ctx, accept, "Change nothing", question)
+	sure, err := a.confirmRisky(ctx, accept, "Change nothing", question)
 	if err == nil && !sure {
 		return errors.New("nothing was changed")
 	}
@@ -144,10 +144,10 @@ func (a *App) confirmLoad(ctx context.Context, accept, question string) error {
 
 // dumpAt returns the configured database server and dump for path, which is either the dump or the server's data
 // directory.
-func dumpAt(u *config.User, path string) (s apps.Server, dump string, err error) {
+func dumpAt(cfg *config.Settings, path string) (s apps.Server, dump string, err error) {
 	remedy := advice.Do("For the output of your own command", action.PipeFile.For(config.FolderName(path)))
-	for _, f := range u.Folders {
-		s, isDump := apps.Of(f)
+	for _, f := range cfg.Folders {
+		s, isDump := apps.ServerOf(f)
 		if !isDump {
 			continue
 		}

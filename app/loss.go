@@ -14,9 +14,9 @@ import (
 
 var errDeclined = errhint.Reword(context.Canceled, "nothing was deleted")
 
-// scriptAnswer follows the advice to run a command in a terminal. No command that coffer suggests contains --yes, because
+// yesFlagHint follows the advice to run a command in a terminal. No command that coffer suggests contains --yes, because
 // whoever pastes it would never see the question.
-const scriptAnswer = "A script can answer with --yes."
+const yesFlagHint = "A script can answer with --yes."
 
 // deletion explains to the user what is about to be deleted.
 type deletion struct {
@@ -49,8 +49,8 @@ func (d deletion) lines() (lines []string) {
 	return lines
 }
 
-// parts returns the explanation as the web UI shows it.
-func (d deletion) parts() *ask.Deletion {
+// details returns the explanation as the web UI shows it.
+func (d deletion) details() *ask.Deletion {
 	parts := &ask.Deletion{Effect: d.effect, Rewrites: d.rewrites}
 	for _, l := range d.losses {
 		add := func(files room.Files, permanent bool, title, text string) {
@@ -60,7 +60,7 @@ func (d deletion) parts() *ask.Deletion {
 			text = fmt.Sprintf(text, l.target, human.Size(files.Bytes))
 			loss := ask.Loss{Title: title, Text: text, Count: files.Count, Permanent: permanent}
 			for i, path := range files.Examples {
-				loss.Examples = append(loss.Examples, ask.File{Path: path, Saved: files.Saved[i]})
+				loss.Examples = append(loss.Examples, ask.File{Path: path, Saved: files.SnapshotTimes[i]})
 			}
 			parts.Losses = append(parts.Losses, loss)
 		}
@@ -110,7 +110,7 @@ func (a *App) confirmDeletion(ctx context.Context, yes bool, d deletion) error {
 		return nil
 	case !a.Interactive:
 		return errhint.With(Usagef("nothing was deleted, because this needs your confirmation"),
-			"Run the command in a terminal. "+scriptAnswer)
+			"Run the command in a terminal. "+yesFlagHint)
 	}
 
 	sure, err := ask.Decide(ctx, a.Frontend, ask.Decision{
@@ -118,7 +118,7 @@ func (a *App) confirmDeletion(ctx context.Context, yes bool, d deletion) error {
 		Text:     strings.Join(lines, "\n") + "\nSay no if you see files that you did not delete or change yourself.",
 		Accept:   d.button(),
 		Decline:  "Keep my backups",
-		Deletion: d.parts(),
+		Deletion: d.details(),
 	})
 	if err == nil && !sure {
 		return errDeclined
@@ -138,7 +138,7 @@ type lostFiles struct {
 	text string
 }
 
-func partsOf(l room.Loss) (parts []lostFiles) {
+func lossCategories(l room.Loss) (parts []lostFiles) {
 	add := func(files room.Files, noun, rest string) {
 		if files.Count > 0 {
 			parts = append(parts, lostFiles{files, fmt.Sprintf("%s %s (%s)", human.Count(files.Count, noun), rest, human.Size(files.Bytes))})
@@ -157,8 +157,8 @@ func describeLoss(target string, l room.Loss) []string {
 	}
 
 	lines := []string{fmt.Sprintf("%q can then no longer restore:", target)}
-	for _, part := range partsOf(l) {
-		lines = append(lines, "• "+part.text+": "+examplesOf(part.Examples, part.Count))
+	for _, part := range lossCategories(l) {
+		lines = append(lines, "• "+part.text+": "+listExamples(part.Examples, part.Count))
 	}
 	if l.Unknown {
 		lines = append(lines, "• any files in the parts of these backups that cannot be read now")
@@ -172,7 +172,7 @@ func describeLoss(target string, l room.Loss) []string {
 // summarizeLoss describes a loss in one sentence.
 func summarizeLoss(l room.Loss) string {
 	var texts []string
-	for _, part := range partsOf(l) {
+	for _, part := range lossCategories(l) {
 		texts = append(texts, part.text)
 	}
 	if l.Unknown {
@@ -184,7 +184,7 @@ func summarizeLoss(l room.Loss) string {
 	return "You lose the backups of " + human.And(texts) + "."
 }
 
-// briefLoss describes a loss in a few words. It returns a warning if this computer has no copy of what is lost, and
+// briefLoss describes a loss in a few words. It returns a warning if this machine has no copy of what is lost, and
 // otherwise a remark.
 func briefLoss(l room.Loss) (warning, remark string) {
 	switch {
@@ -200,8 +200,8 @@ func briefLoss(l room.Loss) (warning, remark string) {
 	return "", "No file's content is lost."
 }
 
-// examplesOf lists paths, with an ellipsis if there are more in all.
-func examplesOf(paths []string, all int) string {
+// listExamples lists paths, with an ellipsis if there are more in all.
+func listExamples(paths []string, all int) string {
 	var names []string
 	for _, path := range paths {
 		names = append(names, human.Line(config.FolderName(path)))

@@ -16,14 +16,14 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/room"
 	"coffer/test/testfiles"
 )
 
-// backedUp returns a computer whose folder "docs" is backed up to one target.
-func backedUp(t *testing.T) *computer {
-	c := newComputer(t)
+// newBackedUpMachine returns a computer whose folder "docs" is backed up to one target.
+func newBackedUpMachine(t *testing.T) *testMachine {
+	c := newTestMachine(t)
 	c.write("letter", "dear")
 	o := &SetupOptions{Yes: true, Folders: []string{c.doc("")}, Target: t.TempDir(), PaperKey: filepath.Join(t.TempDir(), "key")}
 	_, err := c.unattended().Setup(t.Context(), o)
@@ -31,14 +31,14 @@ func backedUp(t *testing.T) *computer {
 	return c
 }
 
-func (c *computer) doc(name string) string { return filepath.Join(c.home, "docs", name) }
+func (c *testMachine) doc(name string) string { return filepath.Join(c.home, "docs", name) }
 
-func (c *computer) write(name, text string) { testfiles.Write(c.t, c.doc(""), name, text) }
+func (c *testMachine) write(name, text string) { testfiles.Write(c.t, c.doc(""), name, text) }
 
-func (c *computer) remove(name string) { testfiles.Must(c.t, os.RemoveAll(c.doc(name))) }
+func (c *testMachine) remove(name string) { testfiles.Must(c.t, os.RemoveAll(c.doc(name))) }
 
-// backsUp makes a backup, and returns the newest snapshot.
-func (c *computer) backsUp() *snapshot.Snapshot {
+// backUp makes a backup, and returns the newest snapshot.
+func (c *testMachine) backUp() *snapshot.Snapshot {
 	c.t.Helper()
 	_, err := c.unattended().Backup(c.t.Context(), c.open(), nil, daemon.BackupRequest{})
 	testfiles.Must(c.t, err)
@@ -46,35 +46,35 @@ func (c *computer) backsUp() *snapshot.Snapshot {
 	return all[len(all)-1]
 }
 
-func (c *computer) repository() *machine.Repository {
+func (c *testMachine) repository() *machine.Repository {
 	c.t.Helper()
 	repos, err := c.open().Targets()[0].Repositories().All(c.t.Context())
 	testfiles.Must(c.t, err)
 	return repos[0]
 }
 
-func (c *computer) snapshots() []*snapshot.Snapshot {
+func (c *testMachine) snapshots() []*snapshot.Snapshot {
 	c.t.Helper()
 	all, err := c.repository().Snapshots(c.t.Context())
 	testfiles.Must(c.t, err)
 	return all
 }
 
-// tells runs an operation without a terminal, and returns its messages.
-func (c *computer) tells(do func(*App, context.Context, *machine.Machine) error) (string, error) {
-	p := &person{t: c.t}
+// runUnattended runs an operation without a terminal, and returns its messages.
+func (c *testMachine) runUnattended(do func(*App, context.Context, *machine.Machine) error) (string, error) {
+	p := &scriptedUser{t: c.t}
 	err := do(&App{ConfigFile: c.file, Frontend: p}, c.t.Context(), c.open())
-	return p.heard(), err
+	return p.transcript(), err
 }
 
-func (c *computer) purges(name string) (string, error) {
-	return c.tells(func(a *App, ctx context.Context, m *machine.Machine) error {
+func (c *testMachine) purge(name string) (string, error) {
+	return c.runUnattended(func(a *App, ctx context.Context, m *machine.Machine) error {
 		return a.Purge(ctx, m, c.doc(name), PurgeOptions{Yes: true})
 	})
 }
 
 // packBytes returns the size of the packs on the target.
-func (c *computer) packBytes() (sum int64) {
+func (c *testMachine) packBytes() (sum int64) {
 	testfiles.Must(c.t, filepath.Walk(c.open().Targets()[0].Path, func(path string, info fs.FileInfo, err error) error {
 		if err == nil && !info.IsDir() && strings.Contains(filepath.ToSlash(path), "/packs/") {
 			sum += info.Size()
@@ -84,8 +84,8 @@ func (c *computer) packBytes() (sum int64) {
 	return sum
 }
 
-// noise returns n random bytes, which depend only on the seed. No file format starts with the first one.
-func noise(seed, n int) string {
+// randomBytes returns n random bytes, which depend only on the seed. No file format starts with the first one.
+func randomBytes(seed, n int) string {
 	data := make([]byte, n)
 	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}).Read(data)
 	data[0] = 0xfe
@@ -102,16 +102,16 @@ func wantText(t *testing.T, got string, want ...string) {
 }
 
 func TestLoss(t *testing.T) {
-	c := backedUp(t)
+	c := newBackedUpMachine(t)
 	for _, name := range []string{"deleted", "emptied", "edited", "moved", "same"} {
 		c.write("old/"+name, "the text of "+name)
 	}
-	first := c.backsUp()
+	first := c.backUp()
 	c.remove("old/deleted")
 	c.write("old/emptied", "")
 	c.write("old/edited", "new")
 	testfiles.Must(t, os.Rename(c.doc("old/moved"), c.doc("moved")))
-	second := c.backsUp()
+	second := c.backUp()
 
 	for _, test := range []struct {
 		room.Deletion
@@ -128,7 +128,7 @@ func TestLoss(t *testing.T) {
 		{room.Deletion{Path: c.doc("moved")}, ""},
 		{room.Deletion{Snapshots: []*snapshot.Snapshot{{ID: "unreadable"}}}, "• any files in the parts of these backups that cannot be read now"},
 	} {
-		loss, err := room.Lost(t.Context(), c.open().Targets()[0], test.Deletion)
+		loss, err := room.AssessLoss(t.Context(), c.open().Targets()[0], test.Deletion)
 		testfiles.Must(t, err)
 		if got := filepath.ToSlash(strings.Join(describeLoss("Disk", loss)[1:], "\n")); got != test.want {
 			t.Errorf("got\n%s\nwant\n%s", got, test.want)
@@ -137,11 +137,11 @@ func TestLoss(t *testing.T) {
 }
 
 func TestForgetAsksFirst(t *testing.T) {
-	c := backedUp(t)
+	c := newBackedUpMachine(t)
 	c.write("photo", "the only copy")
-	id := c.backsUp().ID
+	id := c.backUp().ID
 	c.remove("photo")
-	c.backsUp()
+	c.backUp()
 	before := len(c.snapshots())
 
 	forget := func(a *App, ctx context.Context) error {
@@ -159,21 +159,21 @@ func TestForgetAsksFirst(t *testing.T) {
 		t.Fatal("the backup was deleted without consent")
 	}
 
-	c.run(nil, map[string]answer{"Delete 1 backup": picks("Yes")}, forget)
+	c.run(nil, map[string]answer{"Delete 1 backup": pickChoice("Yes")}, forget)
 	if len(c.snapshots()) != before-1 {
 		t.Error("the backup was not deleted")
 	}
 }
 
-func TestPurgeNamesEarlierPath(t *testing.T) {
-	c := backedUp(t)
+func TestPurgeReportsEarlierPath(t *testing.T) {
+	c := newBackedUpMachine(t)
 	c.write("downloaded", "secret")
 	c.write("copy", "secret")
-	c.backsUp()
+	c.backUp()
 	testfiles.Must(t, os.Rename(c.doc("downloaded"), c.doc("passwords")))
-	c.backsUp()
+	c.backUp()
 
-	got, err := c.purges("passwords")
+	got, err := c.purge("passwords")
 	if gaps, rest := SplitGaps(err); len(gaps) != 1 || len(rest) > 0 || !gaps[0].Hint.Offers(action.Purge) {
 		t.Fatalf("%v after\n%s", err, got)
 	}
@@ -184,17 +184,17 @@ func TestPurgeNamesEarlierPath(t *testing.T) {
 func TestPurgeErasesData(t *testing.T) {
 	const size = 40 << 10
 	for _, interrupted := range []bool{false, true} {
-		c := backedUp(t)
-		c.write("secret", noise(1, size))
-		c.write("video", noise(2, 10*size))
-		c.backsUp()
+		c := newBackedUpMachine(t)
+		c.write("secret", randomBytes(1, size))
+		c.write("video", randomBytes(2, 10*size))
+		c.backUp()
 		c.remove("secret")
 		before := c.packBytes()
 		if interrupted {
-			c.startsPurge("secret")
+			c.startPurge("secret")
 		}
 
-		got, err := c.purges("secret")
+		got, err := c.purge("secret")
 		if after := c.packBytes(); err != nil || after > before-size/2 {
 			t.Errorf("interrupted %v: %v, and the packs went from %d to %d bytes after\n%s", interrupted, err, before, after, got)
 		}
@@ -203,8 +203,8 @@ func TestPurgeErasesData(t *testing.T) {
 	}
 }
 
-// startsPurge rewrites the snapshots like a purge that is interrupted before its prune.
-func (c *computer) startsPurge(name string) {
+// startPurge rewrites the snapshots like a purge that is interrupted before its prune.
+func (c *testMachine) startPurge(name string) {
 	repo := c.repository()
 	found, err := room.Find(c.t.Context(), repo, c.doc(name))
 	testfiles.Must(c.t, err)
@@ -212,13 +212,13 @@ func (c *computer) startsPurge(name string) {
 	testfiles.Must(c.t, err)
 }
 
-func TestRoomLeadsWithWhatLosesNothing(t *testing.T) {
+func TestRoomListsLosslessChoicesFirst(t *testing.T) {
 	const size = 200 << 10
-	c := backedUp(t)
-	c.write("photos/a", noise(1, size))
-	c.write("videos/a", noise(2, size))
-	c.backsUp()
-	c.startsPurge("videos")
+	c := newBackedUpMachine(t)
+	c.write("photos/a", randomBytes(1, size))
+	c.write("videos/a", randomBytes(2, size))
+	c.backUp()
+	c.startPurge("videos")
 	before := c.packBytes()
 
 	takesFirst := map[string]answer{"Make room": func(s ask.Screen) (ask.Answer, error) {
@@ -237,23 +237,23 @@ func TestRoomLeadsWithWhatLosesNothing(t *testing.T) {
 }
 
 func TestAdviceSurvivesNewIDs(t *testing.T) {
-	c := backedUp(t)
+	c := newBackedUpMachine(t)
 	for i := range 20 {
 		c.write(fmt.Sprint("photos/", i), fmt.Sprint("photo ", i))
 	}
 	c.write("video", "large")
-	c.backsUp()
+	c.backUp()
 	c.remove("photos")
 	c.remove("video")
-	c.backsUp()
+	c.backUp()
 
-	_, err := c.purges("video")
+	_, err := c.purge("video")
 	testfiles.Must(t, err)
-	_, err = history.Open(t.Context(), c.open(), history.From{Until: c.open().Deletions()[0].Before.ID})
+	_, err = catalog.Open(t.Context(), c.open(), catalog.Query{UntilID: c.open().Deletions()[0].Before.ID})
 	testfiles.Must(t, err)
 
 	testfiles.Must(t, c.unattended().MoveTarget(t.Context(), c.open(), MoveOptions{Location: t.TempDir()}))
-	q := RestoreRequest{Paths: []string{c.doc("photos")}, From: history.From{Until: c.open().Deletions()[0].Before.ID}}
+	q := RestoreRequest{Paths: []string{c.doc("photos")}, From: catalog.Query{UntilID: c.open().Deletions()[0].Before.ID}}
 	_, err = c.unattended().Restore(t.Context(), c.open(), q)
 	testfiles.Must(t, err)
 	if got, err := os.ReadFile(c.doc("photos/7")); string(got) != "photo 7" {
@@ -262,11 +262,11 @@ func TestAdviceSurvivesNewIDs(t *testing.T) {
 }
 
 // The command that room recommends deletes no more than the service would.
-func TestForgetSparesRemovedFolder(t *testing.T) {
-	c := backedUp(t)
+func TestForgetKeepsRemovedFolder(t *testing.T) {
+	c := newBackedUpMachine(t)
 	for _, text := range []string{"first", "second"} {
 		c.write("letter", text)
-		c.backsUp()
+		c.backUp()
 	}
 	before := len(c.snapshots())
 

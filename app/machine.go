@@ -21,13 +21,13 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/service"
 )
 
 // Open loads this machine's configuration and key.
 func (a *App) Open() (*machine.Machine, error) {
-	m, err := machine.Open(a.ConfigFile, machine.Options{Holds: a.holds})
+	m, err := machine.Open(a.ConfigFile, machine.Options{Holds: a.diskHolds})
 	return m, a.ExplainSettings(err)
 }
 
@@ -74,50 +74,50 @@ func usersWithBackups() (names []string) {
 	return names
 }
 
-// OpenHistory lists the snapshots on m's targets, restricted to the given selection.
-func (a *App) OpenHistory(ctx context.Context, m *machine.Machine, from history.From) (*history.History, error) {
+// OpenCatalog lists the snapshots on m's targets, restricted to the given selection.
+func (a *App) OpenCatalog(ctx context.Context, m *machine.Machine, from catalog.Query) (*catalog.Catalog, error) {
 	if otherOwner(m.Settings.StateDir) != "" {
 		// The cache stays off, because root's files in it would stop the owner's backups.
 		m.Settings.CacheDir = ""
 	}
-	if m.Visit != nil {
+	if m.ReadOnly != nil {
 		// A read-only session has no cache to fall back on if a target is slow.
 		from.Wait = 0
 	}
-	h, err := history.Open(ctx, m, from)
+	cat, err := catalog.Open(ctx, m, from)
 	if errors.Is(err, disk.ErrNotMounted) {
-		err = explainAway(m, from.Target, err)
+		err = explainUnplugged(m, from.Target, err)
 	}
-	return h, err
+	return cat, err
 }
 
-// ExplainNotBackedUp improves a [history.ErrNotBackedUp] error from looking up path as of the given time. The new
+// ExplainNotBackedUp improves a [catalog.ErrNotBackedUp] error from looking up path as of the given time. The new
 // error says whether path was first backed up after that time, or had already been deleted or excluded. If no
 // snapshot contains path, it suggests where to look. Other errors are returned unchanged.
-func ExplainNotBackedUp(ctx context.Context, h *history.History, path string, until time.Time, err error) error {
-	if !errors.Is(err, history.ErrNotBackedUp) {
+func ExplainNotBackedUp(ctx context.Context, cat *catalog.Catalog, path string, until time.Time, err error) error {
+	if !errors.Is(err, catalog.ErrNotBackedUp) {
 		return err
 	}
 
 	// The versions only explain err, so their own error does not matter.
-	all, _ := h.Versions(ctx, path)
+	all, _ := cat.Versions(ctx, path)
 	if len(all) == 0 {
-		return errhint.Advise(err, whereToLook(h, path))
+		return errhint.Advise(err, notFoundHint(cat, path))
 	}
 	if first := all[len(all)-1].Time; first.After(until) {
-		err = fmt.Errorf("%s: the first backup is from %s", config.FolderName(path), shownTime(first))
+		err = fmt.Errorf("%s: the first backup is from %s", config.FolderName(path), formatTime(first))
 	} else {
-		err = fmt.Errorf("%s was deleted or left out before that time", config.FolderName(path))
+		err = fmt.Errorf("%s was deleted or excluded before that time", config.FolderName(path))
 	}
-	return errhint.Do(err, "List its versions", action.Find.For(config.FolderName(path)).With(h.Options()...))
+	return errhint.Do(err, "List its versions", action.Find.For(config.FolderName(path)).With(cat.Options()...))
 }
 
-// whereToLook returns advice for a path that was not found on any reachable target.
-func whereToLook(h *history.History, path string) advice.Hint {
+// notFoundHint returns advice for a path that was not found on any reachable target.
+func notFoundHint(cat *catalog.Catalog, path string) advice.Hint {
 	var inside []string
-	for _, b := range h.Present(time.Time{}) {
-		if choose.Within(path, b.Covers()) {
-			inside = append(inside, shellPath(b.Covers()))
+	for _, b := range cat.Current(time.Time{}) {
+		if choose.Within(path, b.LocalPath()) {
+			inside = append(inside, shellPath(b.LocalPath()))
 		}
 	}
 	if len(inside) > 0 {
@@ -126,15 +126,15 @@ func whereToLook(h *history.History, path string) advice.Hint {
 	}
 
 	var hint advice.Hint
-	for _, name := range h.Offline() {
-		hint = hint.Say(fmt.Sprintf("%q is not responding and may have it.", name))
+	for _, name := range cat.Offline() {
+		hint = hint.Say(fmt.Sprintf("%q is offline and may have it.", name))
 	}
-	return hint.Do("Search by name", action.Find.For(filepath.Base(path)).With(h.Options()...))
+	return hint.Do("Search by name", action.Find.For(filepath.Base(path)).With(cat.Options()...))
 }
 
-// explainAway tells the user which disks to plug in. If all targets are unplugged disks, it returns an error that names
+// explainUnplugged tells the user which disks to plug in. If all targets are unplugged disks, it returns an error that names
 // them. Otherwise it returns err. If a target name is given, only that target is considered.
-func explainAway(m *machine.Machine, target string, err error) error {
+func explainUnplugged(m *machine.Machine, target string, err error) error {
 	targets := m.Targets()
 	if t, e := m.Target(target); e == nil {
 		targets = []*machine.Target{t}
@@ -147,7 +147,7 @@ func explainAway(m *machine.Machine, target string, err error) error {
 		names = append(names, strconv.Quote(t.Name))
 	}
 	return errhint.Reword(disk.ErrNotMounted,
-		"the backups are on "+strings.Join(names, " and ")+", "+disk.Absence(disk.AnyLocked()))
+		"the backups are on "+strings.Join(names, " and ")+", "+disk.OfflineReason(disk.AnyLocked()))
 }
 
 // Absolute makes a path from the command line absolute. An empty path stays empty.
@@ -170,11 +170,11 @@ func Absolute(path string) string {
 const ServiceTimeout = 5 * time.Second
 
 // ReloadService makes the service, if it is running, reload its configuration.
-func (a *App) ReloadService(ctx context.Context, u *config.User) error {
+func (a *App) ReloadService(ctx context.Context, cfg *config.Settings) error {
 	ctx, cancel := context.WithTimeout(ctx, ServiceTimeout)
 	defer cancel()
 
-	now, err := service.NewClient(u.Control).ReloadSettings(ctx)
+	now, err := service.NewClient(cfg.Control).ReloadSettings(ctx)
 	switch {
 	case errors.Is(err, service.ErrNotRunning):
 		return nil
@@ -197,7 +197,7 @@ func (a *App) WatchSettings() func() {
 	before, _ := os.ReadFile(file)
 	return func() {
 		after, _ := os.ReadFile(file)
-		if file != config.UsualFile() && !bytes.Equal(before, after) {
+		if file != config.DefaultFile() && !bytes.Equal(before, after) {
 			a.note("  Changed %s.", config.FolderName(file))
 		}
 	}

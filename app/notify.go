@@ -30,7 +30,7 @@ func (a *App) SetReceiver(ctx context.Context, m *machine.Machine, r notify.Rece
 	}
 
 	secret := path.Join(machine.SecretsFolder, r.Name+".url")
-	if err := a.saveAddress(ctx, m, secret, address, func(u *config.User) { *r.File(&u.Notify) = secret }); err != nil {
+	if err := a.saveAddress(ctx, m, secret, address, func(cfg *config.Settings) { *r.File(&cfg.Notify) = secret }); err != nil {
 		return err
 	}
 	a.Done("The server accepted a test message. From now on, the service reports problems there.")
@@ -42,7 +42,7 @@ func (a *App) SetReceiver(ctx context.Context, m *machine.Machine, r notify.Rece
 func (a *App) AddPing(ctx context.Context, m *machine.Machine, folder, file string) error {
 	name := "everything"
 	secret := path.Join(machine.SecretsFolder, "ping-machine.url")
-	use := func(u *config.User) { u.Notify.PingFile = secret }
+	use := func(cfg *config.Settings) { cfg.Notify.PingFile = secret }
 	if folder != "" {
 		folders, err := chosenFolders(m.Settings, []string{folder})
 		if err != nil {
@@ -52,10 +52,10 @@ func (a *App) AddPing(ctx context.Context, m *machine.Machine, folder, file stri
 		// The named folder comes before the folders inside it.
 		name = folders[0].Name
 		secret = path.Join(machine.SecretsFolder, fmt.Sprintf("ping-%.4x.url", sha256.Sum256([]byte(name))))
-		use = func(u *config.User) {
-			for i, f := range u.Folders {
+		use = func(cfg *config.Settings) {
+			for i, f := range cfg.Folders {
 				if f.Name == name {
-					u.Folders[i].PingFile = secret
+					cfg.Folders[i].PingFile = secret
 				}
 			}
 		}
@@ -94,7 +94,7 @@ func (a *App) readAddress(ctx context.Context, file, example string) (address st
 // saveAddress stores a confidential URL in its own file, updates the configuration and reloads the service. The
 // parameter named secret is the file's relative path. The callback must edit the configuration to refer to that file.
 func (a *App) saveAddress(
-	ctx context.Context, m *machine.Machine, secret, address string, use func(*config.User),
+	ctx context.Context, m *machine.Machine, secret, address string, use func(*config.Settings),
 ) error {
 	if err := machine.SaveSecret(m.File, secret, address); err != nil {
 		return fmt.Errorf("saving the address: %w", err)

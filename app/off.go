@@ -53,5 +53,5 @@ func TurnOff(ctx context.Context, m *machine.Machine, endWork func() error) erro
 	if err := endWork(); err != nil {
 		return err
 	}
-	return m.Off()
+	return m.TurnOff()
 }

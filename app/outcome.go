@@ -31,7 +31,7 @@ func (e *gapsError) Unwrap() error {
 	return ErrIncomplete
 }
 
-// SplitGaps splits err into gaps (reasons why a result is incomplete) and other errors. [App.conclude] has already
+// SplitGaps splits err into gaps (reasons why a result is incomplete) and other errors. [App.reportOutcome] has already
 // shown the gaps to the user. SplitGaps looks inside errors created by [errors.Join].
 func SplitGaps(err error) (gaps []report.Gap, rest []error) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok && is[*gapsError](err) {
@@ -52,19 +52,19 @@ func SplitGaps(err error) (gaps []report.Gap, rest []error) {
 	return nil, rest
 }
 
-// outcomeAfter returns the [Outcome] of a command that ended with err. A failed step is listed as one more reason why
+// outcomeFromError returns the [Outcome] of a command that ended with err. A failed step is listed as one more reason why
 // the result is incomplete.
-func outcomeAfter(err error) Outcome {
+func outcomeFromError(err error) Outcome {
 	gaps, rest := SplitGaps(err)
 	for _, failure := range rest {
-		gaps = append(gaps, gapOf(report.Failed, failure))
+		gaps = append(gaps, gapFromError(report.Failed, failure))
 	}
 	return OutcomeOf(gaps)
 }
 
-// gapOf converts err to a [report.Gap] of the given kind. If err indicates damage or a newer format, the kind is
+// gapFromError converts err to a [report.Gap] of the given kind. If err indicates damage or a newer format, the kind is
 // [report.Damage] or [report.NewerFormat] instead.
-func gapOf(kind report.GapKind, err error) report.Gap {
+func gapFromError(kind report.GapKind, err error) report.Gap {
 	cause, remedy := Explain(err)
 	if cause == Damaged {
 		kind = report.Damage

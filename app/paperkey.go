@@ -31,7 +31,7 @@ func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 // writePaperKey saves the backup key and the list of targets to a printable text file. It records that the owner now
 // has an up-to-date copy of both. An existing file is an error unless it holds the same key, as it may after an
 // interrupted run.
-func (a *App) writePaperKey(file string, settings *config.User, key seal.Key) error {
+func (a *App) writePaperKey(file string, settings *config.Settings, key seal.Key) error {
 	file, err := PaperKeyPath(settings, file)
 	if err != nil {
 		return err
@@ -55,7 +55,7 @@ func (a *App) writePaperKey(file string, settings *config.User, key seal.Key) er
 // PaperKeyPath checks that a paper key may be written to file, and returns the absolute path with symlinks in its
 // directory resolved. It refuses a location that is backed up, because anyone with an older key could then read the
 // new key from the backup.
-func PaperKeyPath(settings *config.User, file string) (string, error) {
+func PaperKeyPath(settings *config.Settings, file string) (string, error) {
 	// Resolve only the folder, because the file may not exist yet. The dot makes an empty folder the current one.
 	dir, name := filepath.Split(file)
 	dir, err := safepath.Resolve(dir + ".")
@@ -76,7 +76,7 @@ func PaperKeyPath(settings *config.User, file string) (string, error) {
 
 	// Test the path both with and without its links resolved.
 	real := filepath.Join(dir, name)
-	folder := cmp.Or(machine.BackedUpIn(settings, real), machine.BackedUpIn(settings, Absolute(file)))
+	folder := cmp.Or(machine.FolderContaining(settings, real), machine.FolderContaining(settings, Absolute(file)))
 	if folder != "" {
 		err := Usagef("the paper key must not be in a backup, and %s is in the backups of %s", file, folder)
 		return "", errhint.With(err, "Choose a file in another place, for example on a USB stick.")
@@ -129,10 +129,10 @@ const maxSecret = 64 << 10
 // allowed.
 func (a *App) MayHoldKey(path string) bool {
 	// During a setup, there is no settings file yet.
-	settings := a.planned
+	settings := a.plannedSettings
 	if settings == nil {
 		var err error
-		if settings, err = config.LoadUser(a.ConfigFile); err != nil {
+		if settings, err = config.Load(a.ConfigFile); err != nil {
 			return false
 		}
 	}

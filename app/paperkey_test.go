@@ -12,11 +12,11 @@ func TestNoPaperInBackups(t *testing.T) {
 	home := t.TempDir()
 	a := &App{ConfigFile: filepath.Join(home, "coffer.toml")}
 	for dir, want := range map[string]bool{home: false, t.TempDir(): true} {
-		a.planned = nil
+		a.plannedSettings = nil
 		if a.MayHoldKey(filepath.Join(dir, "coffer")) {
 			t.Error("without settings, the terminal opens papers")
 		}
-		a.planned = &config.User{Folders: []config.Folder{{Name: "home", Path: home}}}
+		a.plannedSettings = &config.Settings{Folders: []config.Folder{{Name: "home", Path: home}}}
 		if got := a.MayHoldKey(filepath.Join(dir, "coffer")); got != want {
 			t.Errorf("in %s: got %v, want %v", dir, got, want)
 		}

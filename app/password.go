@@ -33,11 +33,11 @@ type PasswordOptions struct {
 	yes      bool   // the command has --yes
 
 	// Each result is nil until its step has run.
-	joined       *client.Joined       // the result of joining a vault
-	recovery     *client.Recovery     // the vault of the card in a recovery
-	recovered    *client.Recovered    // the answer of that vault to the right password
-	registration *client.Registration // the result of setting a new password
-	renewed      *client.Card         // replaces a card that somebody else has used
+	joined       *client.JoinResult     // the result of joining a vault
+	recovery     *client.Recovery       // the vault of the card in a recovery
+	recovered    *client.RecoveryResult // the answer of that vault to the right password
+	registration *client.Registration   // the result of setting a new password
+	renewed      *client.Card           // replaces a card that somebody else has used
 }
 
 // newCard returns the recovery card created during this operation, or nil if there is none.
@@ -55,7 +55,7 @@ func (a *App) passwordFlow(ctx context.Context) error {
 		return err
 	}
 	if !m.Ring.Profile().Has(keyring.MethodPassword) {
-		return a.newPasswordFor(ctx, m, new(PasswordOptions))
+		return a.setNewPassword(ctx, m, new(PasswordOptions))
 	}
 
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
@@ -72,12 +72,12 @@ func (a *App) passwordFlow(ctx context.Context) error {
 		case chosen == "try":
 			return a.TryPassword(ctx, m, "")
 		case chosen == "change":
-			return a.newPasswordFor(ctx, m, new(PasswordOptions))
+			return a.setNewPassword(ctx, m, new(PasswordOptions))
 		case chosen == "card":
-			return a.giveCard(ctx, m, sameCard)
+			return a.issueCard(ctx, m, sameCard)
 		}
 
-		sure, err := a.sure(ctx, "Make a new card", "Keep my card", "Make a new card?\n"+
+		sure, err := a.confirmRisky(ctx, "Make a new card", "Keep my card", "Make a new card?\n"+
 			"Do this if someone else has your card. The old card stops working immediately.")
 		if err != nil {
 			return err
@@ -86,35 +86,35 @@ func (a *App) passwordFlow(ctx context.Context) error {
 			return ask.ErrBack
 		}
 		ask.DisableBack(ctx)
-		return a.giveCard(ctx, m, renewCard)
+		return a.issueCard(ctx, m, renewCard)
 	}})
 }
 
 // SetPassword protects m's backup key with a new password. The result includes the recovery card, which the user needs
 // along with the password to get the key back.
 func (a *App) SetPassword(ctx context.Context, m *machine.Machine, f *PasswordOptions) (*client.Registration, error) {
-	err := a.newPasswordFor(ctx, m, f)
+	err := a.setNewPassword(ctx, m, f)
 	return f.registration, err
 }
 
-// newPasswordFor sets a new password on a machine that is already set up, and updates its targets. A password works
+// setNewPassword sets a new password on a machine that is already set up, and updates its targets. A password works
 // only together with a recovery card, so it also saves the card on the backup disks and shows it to the user.
-func (a *App) newPasswordFor(ctx context.Context, m *machine.Machine, f *PasswordOptions) error {
+func (a *App) setNewPassword(ctx context.Context, m *machine.Machine, f *PasswordOptions) error {
 	isFirst := !m.Ring.Profile().Has(keyring.MethodPassword)
 	method, err := a.protectWithPassword(ctx, f, m.Settings, m.Ring.State().Own...)
 	if err != nil {
 		return err
 	}
-	if err := m.AddMethod(ctx, method); err != nil {
+	if err := m.AddUnlockMethod(ctx, method); err != nil {
 		a.warn("%s", human.Sentence(err.Error()))
 	}
-	if err := a.storeCardOrRecovery(ctx, f, m); err != nil {
+	if err := a.saveVaultCredentials(ctx, f, m); err != nil {
 		return err
 	}
 
 	switch stale := sheet.Check(m).Card; {
-	// showCard reports the result together with the card.
-	case !a.asksAboutCard(f), stale == sheet.NewCard:
+	// presentNewCard reports the result together with the card.
+	case !a.promptsForCard(f), stale == sheet.NewCard:
 	case stale == "" && isFirst:
 		a.Done("Your password is ready. With it and your backup disk, you can get your files back.")
 	case stale == "":
@@ -122,14 +122,14 @@ func (a *App) newPasswordFor(ctx context.Context, m *machine.Machine, f *Passwor
 	default:
 		a.Done("Your new password is ready.")
 	}
-	return a.showCard(ctx, f, m)
+	return a.presentNewCard(ctx, f, m)
 }
 
 // protectWithPassword obtains a new password and has the vault servers protect the backup key with it. It joins a vault
 // first if necessary. The first key is the one to protect; the rest are the user's older keys. The resulting recovery
-// card is kept in f for [App.showCard].
+// card is kept in f for [App.presentNewCard].
 func (a *App) protectWithPassword(
-	ctx context.Context, f *PasswordOptions, settings *config.User, keys ...seal.Key,
+	ctx context.Context, f *PasswordOptions, settings *config.Settings, keys ...seal.Key,
 ) (method keyring.Method, err error) {
 	v := keyring.Vault(settings.StateDir, keys...)
 	switch {
@@ -148,10 +148,10 @@ func (a *App) protectWithPassword(
 
 	// With a threshold of 1, a single server protects the password.
 	singleServer := f.joined != nil && f.joined.Threshold == 1
-	password, err := a.newPassword(ctx, f.File, singleServer, func(password string) error {
-		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {
+	password, err := a.readNewPassword(ctx, f.File, singleServer, func(password string) error {
+		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).ComparePassword(password) == nil {
 			return errhint.With(errors.New("this is the password of your old key"), "Choose another one. "+
-				"Anyone who steals your machine can find out the old one, so change it wherever else you use it.")
+				"Anyone who steals your computer can find out the old one, so change it wherever else you use it.")
 		}
 		return strength.Check(password, client.NormalizePassword, settings.Host, userName())
 	})
@@ -160,55 +160,55 @@ func (a *App) protectWithPassword(
 	}
 
 	ask.DisableBack(ctx)
-	a.working("Protecting your key with the password")
+	a.showStatus("Protecting your key with the password")
 	const needSpareServer, acceptNoSpareServer = false, true
 	f.registration, err = v.Register(ctx, password, needSpareServer)
 
 	// If enough servers answer, but none to spare, the user may accept this risk.
-	var missing *client.Unreachable
-	if errors.As(err, &missing) && missing.Enough && a.Interactive {
+	var missing *client.QuorumError
+	if errors.As(err, &missing) && missing.NoSpare && a.Interactive {
 		a.note("%s", human.Sentence(err.Error()))
-		yes, e := a.yes(ctx, "Set the password now", "Try again later", "Continue without them?\nUntil they are back, no other server may fail.")
+		yes, e := a.confirm(ctx, "Set the password now", "Try again later", "Continue without them?\nUntil they are back, no other server may fail.")
 		if e != nil || !yes {
 			return method, errors.Join(err, e)
 		}
 		f.registration, err = v.Register(ctx, password, acceptNoSpareServer)
 	}
 	if errors.As(err, &missing) {
-		err = errhint.Advise(err, advice.Say("Try again later.").Then(checkup.SeeFriends))
+		err = errhint.Advise(err, advice.Say("Try again later.").Then(checkup.SeeFriendsHint))
 	}
 	if err != nil {
 		return method, err
 	}
 
 	if len(f.registration.Missing) > 0 {
-		a.warn("No answer from: %s. coffer will send them the new password when they are back.",
+		a.warn("Offline: %s. coffer will send them the new password when they are back.",
 			strings.Join(f.registration.Missing, ", "))
 	}
 	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
 
-// storeCardOrRecovery saves the credentials that result from setting or using a password.
+// saveVaultCredentials saves the credentials that result from setting or using a password.
 //
 // After a password was set, it writes the recovery card to the backup disks. After a recovery by password, it saves the
 // vault credentials needed to renew the password. In that case it also replaces the card if someone else has used it to
 // guess passwords.
 //
-// Call it only after switching to the key that the password protects, then call [App.showCard].
-func (a *App) storeCardOrRecovery(ctx context.Context, f *PasswordOptions, m *machine.Machine) error {
+// Call it only after switching to the key that the password protects, then call [App.presentNewCard].
+func (a *App) saveVaultCredentials(ctx context.Context, f *PasswordOptions, m *machine.Machine) error {
 	if f.registration != nil {
 		// The password works despite an error here, and the hourly check will retry.
-		if err := m.KeepCard(ctx, f.registration.Card); err != nil {
+		if err := m.StoreCard(ctx, f.registration.Card); err != nil {
 			a.warn("%s", human.Sentence(err.Error()))
 		}
-		a.tellProblems(m.OldCards(f.registration.Card))
+		a.tellProblems(m.OutdatedCards(f.registration.Card))
 		return nil
 	}
 	if f.recovered == nil {
 		return nil
 	}
 
-	if err := f.recovery.Save(m.VaultClient()); err != nil || !f.recovered.Strangers {
+	if err := f.recovery.Save(m.VaultClient()); err != nil || !f.recovered.ForeignGuesses {
 		return err
 	}
 	card, err := m.Card(ctx, renewCard)
@@ -219,25 +219,25 @@ func (a *App) storeCardOrRecovery(ctx context.Context, f *PasswordOptions, m *ma
 	return nil
 }
 
-// asksAboutCard reports whether a new recovery card should be presented interactively, as a page to print and
+// promptsForCard reports whether a new recovery card should be presented interactively, as a page to print and
 // confirm. If no user is present or flags supply the answers, the card is written to the output as a line of text
 // instead.
-func (a *App) asksAboutCard(f *PasswordOptions) bool {
+func (a *App) promptsForCard(f *PasswordOptions) bool {
 	return a.Interactive && f.File == "" && f.Vault == "" && !f.yes
 }
 
-// showCard presents the recovery card that the current operation created, if any, and records that the owner has it.
+// presentNewCard presents the recovery card that the current operation created, if any, and records that the owner has it.
 // Call it last, because the user may abort the operation when asked to print the card.
-func (a *App) showCard(ctx context.Context, f *PasswordOptions, m *machine.Machine) error {
+func (a *App) presentNewCard(ctx context.Context, f *PasswordOptions, m *machine.Machine) error {
 	var err error
-	if a.asksAboutCard(f) {
+	if a.promptsForCard(f) {
 		if f.renewed != nil {
 			a.say("Because of those tries, you have a new card. The old one no longer works.")
 		}
 		err = a.completeSheet(ctx, m, f.newCard())
 		isOnline := func(t *machine.Target) bool { return t.URL != "" }
 		if card := f.newCard(); err == nil && card != nil && m.DiskHoldsCard(*card) && slices.ContainsFunc(m.Targets(), isOnline) {
-			a.next(advice.Do("To use your password even if your backup disk is lost, print your card", action.PrintSheet))
+			a.suggest(advice.Do("To use your password even if your backup disk is lost, print your card", action.PrintSheet))
 		}
 	} else if card := f.newCard(); card != nil {
 		a.reportNewCard(f, m.Settings)
@@ -250,16 +250,16 @@ func (a *App) showCard(ctx context.Context, f *PasswordOptions, m *machine.Machi
 		}
 	}
 
-	// The user has just begun a vault with only one server.
-	if err == nil && f.registration != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 && !a.leaving {
-		a.next(advice.Do("With the servers of two friends, one server may fail. To invite one", action.InviteFriend))
+	// The user has just created a vault with only one server.
+	if err == nil && f.registration != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 && !a.overviewFollows {
+		a.suggest(advice.Do("With the servers of two friends, one server may fail. To invite one", action.InviteFriend))
 	}
 	return err
 }
 
 // reportNewCard prints the new recovery card as text, with advice on storing it. Only the CLI uses this method. The
 // caller must ensure that there is a new card, meaning that f.newCard returns non-nil.
-func (a *App) reportNewCard(f *PasswordOptions, settings *config.User) {
+func (a *App) reportNewCard(f *PasswordOptions, settings *config.Settings) {
 	if f.registration == nil {
 		a.Done("Because of those tries, you have a new card. The old one no longer works:")
 		a.detail("%s", *f.renewed)
@@ -267,14 +267,14 @@ func (a *App) reportNewCard(f *PasswordOptions, settings *config.User) {
 	}
 
 	a.Done("Your card:   %s", f.registration.Card)
-	onDisk := func(t config.Target) bool { return machine.IsLocal(t) && !settings.Vault.CardApart }
+	onDisk := func(t config.Target) bool { return machine.IsLocal(t) && !settings.Vault.SeparateCard }
 	if slices.ContainsFunc(settings.Targets, onDisk) {
 		a.detail("It is stored on your disks too, so a disk and your password are enough. " +
 			"Without the disk, you need the card:")
 		a.detail("keep it with your passport. " +
 			"It opens nothing by itself, but anyone who finds it can use up your ten tries.")
 	} else {
-		a.next(advice.Say("You need it together with your password, so keep it with your passport.").
+		a.suggest(advice.Say("You need it together with your password, so keep it with your passport.").
 			Say("It opens nothing by itself, but anyone who finds it can use up your ten tries."))
 	}
 }
@@ -288,10 +288,10 @@ const (
 // fetchCard asks the vault servers for the user's recovery card. If renew is set, they issue a new card and the old one
 // stops working.
 func (a *App) fetchCard(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
-	a.working("Asking the servers for your card")
+	a.showStatus("Asking the servers for your card")
 	card, err := m.Card(ctx, renew)
 	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
-		err = errors.New("this machine does not know the card, because it was set up with the paper key")
+		err = errors.New("this computer does not know the card, because it was set up with the paper key")
 		return card, errhint.Do(err, "Your card and password still work. To find your vault again", action.JoinVault)
 	}
 	if errors.Is(err, client.ErrSpent) {
@@ -312,34 +312,34 @@ func (a *App) ShowCard(ctx context.Context, m *machine.Machine, renew bool) (cli
 	}
 
 	a.say("Your card:   %s", card)
-	a.tellProblems(m.OldCards(card))
+	a.tellProblems(m.OutdatedCards(card))
 
 	return card, sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, card))
 }
 
-// giveCard fetches the user's recovery card and has them put it on paper and verify the copy. If renew is set, it first
+// issueCard fetches the user's recovery card and has them put it on paper and verify the copy. If renew is set, it first
 // issues a new card. It is the interactive form of [App.ShowCard].
-func (a *App) giveCard(ctx context.Context, m *machine.Machine, renew bool) error {
+func (a *App) issueCard(ctx context.Context, m *machine.Machine, renew bool) error {
 	card, err := a.fetchCard(ctx, m, renew)
 	if err != nil {
 		return err
 	}
 
-	a.tellProblems(m.OldCards(card))
+	a.tellProblems(m.OutdatedCards(card))
 	if renew {
 		return a.completeSheet(ctx, m, &card)
 	}
-	_, err = a.giveCardPage(ctx, m, card, sheet.Check(m).Card)
+	_, err = a.issueCardPage(ctx, m, card, sheet.Check(m).Card)
 	return err
 }
 
-// newPassword reads a password from the given file or prompts for it twice, and calls check to validate it. If only a
+// readNewPassword reads a password from the given file or prompts for it twice, and calls check to validate it. If only a
 // single server will protect the password, the prompt suggests a strong password.
-func (a *App) newPassword(
+func (a *App) readNewPassword(
 	ctx context.Context, file string, singleServer bool, check func(string) error,
 ) (string, error) {
 	if file != "" || !a.Interactive {
-		password, err := a.password(ctx, file, "")
+		password, err := a.readPassword(ctx, file, "")
 		if err != nil {
 			return "", err
 		}
@@ -354,8 +354,8 @@ func (a *App) newPassword(
 			{Label: "New password", Kind: ask.Hidden, Check: check},
 			{Label: "Again", Kind: ask.Hidden},
 		},
-		Button: "Set the password",
-		Grants: "A new password was chosen",
+		Button:      "Set the password",
+		AccessEvent: "A new password was chosen",
 		Check: func(answer ask.Answer) error {
 			if answer[0] != answer[1] {
 				return errors.New("the passwords do not match")
@@ -368,12 +368,12 @@ func (a *App) newPassword(
 		q.Text = "As your password, use these six words, which nobody can guess."
 		q.Secret = []ask.Line{{Label: "Six words", Text: strings.Join(diceware.MustGenerate(6), " ")}}
 	}
-	answer, err := a.question(ctx, q)
+	answer, err := a.ask(ctx, q)
 	return answer.First(), err
 }
 
-// password reads a password from a file. Without a file, it asks for the password with this label.
-func (a *App) password(ctx context.Context, file, label string) (string, error) {
+// readPassword reads a password from a file. Without a file, it asks for the password with this label.
+func (a *App) readPassword(ctx context.Context, file, label string) (string, error) {
 	switch {
 	case file != "":
 		return a.ReadSecret(file)
@@ -387,10 +387,10 @@ func (a *App) password(ctx context.Context, file, label string) (string, error) 
 // guess.
 func (a *App) passwordToTry(ctx context.Context, file string) (string, error) {
 	if file != "" || !a.Interactive {
-		return a.password(ctx, file, "")
+		return a.readPassword(ctx, file, "")
 	}
 
-	answer, err := a.question(ctx, ask.Question{
+	answer, err := a.ask(ctx, ask.Question{
 		Title:  "Do you remember your password?",
 		Fields: []ask.Field{{Label: "Password", Kind: ask.Hidden, Check: required}},
 		Button: "Check the password",
@@ -408,8 +408,8 @@ func (a *App) TryPassword(ctx context.Context, m *machine.Machine, file string) 
 
 	// Do not allow cancellation, since the servers would count an interrupted attempt as a wrong guess.
 	ask.DisableBack(ctx)
-	a.working("Checking the password")
-	if err := m.VaultClient().Try(context.WithoutCancel(ctx), password); err != nil {
+	a.showStatus("Checking the password")
+	if err := m.VaultClient().VerifyPassword(context.WithoutCancel(ctx), password); err != nil {
 		return err
 	}
 	a.Done("Correct.")

@@ -13,25 +13,25 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // PreviewRestore lists what [App.Restore] would change. It marks the outcome as incomplete if the restore would miss
 // files, or would be blocked by a lack of space or by files in use.
 func (a *App) PreviewRestore(ctx context.Context, m *machine.Machine, q RestoreRequest) (*RestoreResult, error) {
-	h, paths, err := a.ListPaths(ctx, m, q)
+	cat, paths, err := a.ResolvePaths(ctx, m, q)
 	if err != nil {
 		return nil, err
 	}
 	o := q.Options
 	o.To = Absolute(o.To)
 
-	var all []history.Preview
+	var all []catalog.Preview
 	var gaps []report.Gap
 	for _, o.Path = range paths {
-		p, err := h.Preview(ctx, o)
+		p, err := cat.Preview(ctx, o)
 		if err != nil {
-			return nil, ExplainNotBackedUp(ctx, h, o.Path, o.At, err)
+			return nil, ExplainNotBackedUp(ctx, cat, o.Path, o.At, err)
 		}
 
 		a.reportPreview(p, o)
@@ -46,46 +46,46 @@ func (a *App) PreviewRestore(ctx context.Context, m *machine.Machine, q RestoreR
 }
 
 // reportPreview lists the files that the restore o would change, followed by their totals.
-func (a *App) reportPreview(p history.Preview, o history.RestoreOptions) {
+func (a *App) reportPreview(p catalog.Preview, o catalog.RestoreOptions) {
 	if p.Time.IsZero() {
 		// The path is a system folder of another machine, as a gap explains.
 		return
 	}
 
-	a.say("%s, as of %s:", config.FolderName(p.Path), shownTime(p.Time))
+	a.say("%s, as of %s:", config.FolderName(p.Path), formatTime(p.Time))
 	a.reportFileSet("write", p.Missing)
 	if o.Missing {
-		a.reportFileSet("leave out", p.Withheld)
+		a.reportFileSet("not restored", p.Skipped)
 		a.say("%s would be written, %s.", human.Count(p.Missing.Count, "missing file"), human.Size(p.Missing.Bytes))
 		a.reportDiffering(p.Differing)
 		return
 	}
 
-	a.reportFileSet("write", p.Withheld)
+	a.reportFileSet("write", p.Skipped)
 	a.reportFileSet("replace", p.Differing)
 	a.reportFileSet("move away", p.Extra)
-	a.say("%s would be written and %d replaced, %s.", human.Count(p.Missing.Count+p.Withheld.Count, "missing file"),
-		p.Differing.Count, human.Size(p.Missing.Bytes+p.Withheld.Bytes+p.Differing.Bytes))
+	a.say("%s would be written and %d replaced, %s.", human.Count(p.Missing.Count+p.Skipped.Count, "missing file"),
+		p.Differing.Count, human.Size(p.Missing.Bytes+p.Skipped.Bytes+p.Differing.Bytes))
 	if o.Exact {
 		a.say("%s would move to Replaced.", human.Count(p.Extra.Count, "other file"))
 	}
-	if p.Later.Count > 0 {
-		a.say("Later versions of %s would be put in a separate folder.", human.Count(p.Later.Count, "file"))
+	if p.LaterWork.Count > 0 {
+		a.say("Later versions of %s would be put in a separate folder.", human.Count(p.LaterWork.Count, "file"))
 	}
 }
 
 // reportFileSet lists the first files of a set, each after the action that applies to it.
-func (a *App) reportFileSet(action string, set history.FileSet) {
+func (a *App) reportFileSet(action string, set catalog.FileSet) {
 	for _, path := range set.Paths[:min(len(set.Paths), maxListed)] {
-		a.detail("%-9s  %s", action, config.FolderName(path))
+		a.detail("%-12s  %s", action, config.FolderName(path))
 	}
 	if more := set.Count - maxListed; more > 0 {
-		a.detail("%-9s  ... and %d more", action, more)
+		a.detail("%-12s  ... and %d more", action, more)
 	}
 }
 
 // reportDiffering tells the user how many files differ from the backup but are not overwritten by "restore --missing".
-func (a *App) reportDiffering(set history.FileSet) {
+func (a *App) reportDiffering(set catalog.FileSet) {
 	if set.Count > 0 {
 		a.detail("%s different from the backup. --missing replaces nothing; --exact does.",
 			isOrAre(set.Count, "existing file"))
@@ -94,20 +94,20 @@ func (a *App) reportDiffering(set history.FileSet) {
 
 // missingSummary returns the two possible final messages of "restore --missing": one for a complete restore and one for
 // an incomplete restore.
-func missingSummary(name string, r history.Restored) (done, partly string) {
-	written := r.Before.Missing.Count
+func missingSummary(name string, r catalog.RestoreResult) (done, partly string) {
+	written := r.Comparison.Missing.Count
 	switch {
 	case written == 0:
-		return fmt.Sprintf("No file that %s had %s is missing.", name, shownTime(r.Time)), "Nothing was restored."
+		return fmt.Sprintf("No file that %s had %s is missing.", name, formatTime(r.Time)), "Nothing was restored."
 	case len(r.Failed) > 0:
-		return "", fmt.Sprintf("Not all missing files of %s are back, as of %s.", name, shownTime(r.Time))
+		return "", fmt.Sprintf("Not all missing files of %s are back, as of %s.", name, formatTime(r.Time))
 	}
-	back := fmt.Sprintf("%s back in %s, as of %s", isOrAre(written, "missing file"), name, shownTime(r.Time))
+	back := fmt.Sprintf("%s back in %s, as of %s", isOrAre(written, "missing file"), name, formatTime(r.Time))
 	return back + ".", back + ", but:"
 }
 
 // obstacleGaps describes what blocks a restore (too little space or files in use) and how to resolve it.
-func obstacleGaps(o history.Obstacles) []report.Gap {
+func obstacleGaps(o catalog.Obstacles) []report.Gap {
 	var gaps []report.Gap
 	for _, s := range o.Shortages {
 		gaps = append(gaps, report.Gap{Kind: report.Blocked, Text: s.String(), Hint: shortageHint(s)})
@@ -123,7 +123,7 @@ func obstacleGaps(o history.Obstacles) []report.Gap {
 }
 
 // shortageHint says how to get past a lack of space, starting with what loses nothing.
-func shortageHint(s history.Shortage) advice.Hint {
+func shortageHint(s catalog.Shortage) advice.Hint {
 	switch {
 	case s.MakeRoomHelps():
 		return advice.Say("Add --make-room to delete encrypted files that the backups also have, instead of keeping them twice.")
@@ -134,21 +134,21 @@ func shortageHint(s history.Shortage) advice.Hint {
 	return advice.Say("Free some space, or restore to another disk with --to.")
 }
 
-// explainBlocked adds a hint to a [history.BlockedError], listing what blocks the restore. It returns other errors
-// unchanged. withRoom is the same rewind with --make-room, or the zero action if it cannot be named.
-func explainBlocked(err error, withRoom action.Action) error {
-	blocked, ok := errors.AsType[*history.BlockedError](err)
+// explainBlocked adds a hint to a [catalog.BlockedError], listing what blocks the restore. It returns other errors
+// unchanged. makeRoom is the same rewind with --make-room, or the zero action if it cannot be named.
+func explainBlocked(err error, makeRoom action.Action) error {
+	blocked, ok := errors.AsType[*catalog.BlockedError](err)
 	if !ok {
 		return err
 	}
 
 	var hint advice.Hint
-	remains := func(s history.Shortage) bool { return !s.MakeRoomHelps() }
-	if len(blocked.InUse) == 0 && !withRoom.IsZero() && !slices.ContainsFunc(blocked.Shortages, remains) {
+	remains := func(s catalog.Shortage) bool { return !s.MakeRoomHelps() }
+	if len(blocked.InUse) == 0 && !makeRoom.IsZero() && !slices.ContainsFunc(blocked.Shortages, remains) {
 		for _, s := range blocked.Shortages {
 			hint = hint.Say(s.String())
 		}
-		return errhint.Advise(err, hint.Do("To delete encrypted files that the backups also have, instead of keeping them twice", withRoom))
+		return errhint.Advise(err, hint.Do("To delete encrypted files that the backups also have, instead of keeping them twice", makeRoom))
 	}
 
 	for _, g := range obstacleGaps(blocked.Obstacles) {

@@ -22,7 +22,7 @@ import (
 	"coffer/internal/ignore"
 	"coffer/internal/sleep"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/room"
 	"coffer/upstream"
 )
@@ -30,11 +30,11 @@ import (
 // PurgeOptions are the flags of "purge".
 type PurgeOptions struct {
 	Target  string // empty: all targets
-	Exclude bool   // also leave the path out of future backups
+	Exclude bool   // also exclude the path from future backups
 	Yes     bool
 
-	forRoom bool  // the user wants space, and does not mind if the content stays under other names
-	frees   int64 // about how many bytes the purge frees; 0 if unknown
+	forRoom    bool  // the user wants space, and does not mind if the content stays under other names
+	freedBytes int64 // about how many bytes the purge frees; 0 if unknown
 }
 
 // Purge removes a file or folder from all snapshots made by this machine or by the machines that it replaced, and
@@ -58,15 +58,15 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		return err
 	}
 
-	a.working("Looking through your backups")
-	holders, where, gaps := findHolders(ctx, targets, path)
+	a.showStatus("Looking through your backups")
+	holders, where, gaps := targetsContaining(ctx, targets, path)
 	if len(holders) == 0 && len(gaps) == 0 {
-		return fmt.Errorf("%s: %w", name, history.ErrNotBackedUp)
+		return fmt.Errorf("%s: %w", name, catalog.ErrNotBackedUp)
 	}
 	if len(holders) == 0 {
-		return a.conclude("", "Nothing was removed.", gaps)
+		return a.reportOutcome("", "Nothing was removed.", gaps)
 	}
-	others, err := otherNames(ctx, holders, path)
+	others, err := duplicatePaths(ctx, holders, path)
 	if err != nil {
 		return err
 	}
@@ -96,10 +96,10 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 	defer a.relink(ctx, m)
 	var purged []*machine.Target
 	for _, t := range holders {
-		a.working("Removing " + name)
-		unerased, err := a.purgeAt(ctx, t, path)
+		a.showStatus("Removing " + name)
+		unerased, err := a.purgeInTarget(ctx, t, path)
 		if err != nil {
-			gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("%q still holds data of %s: %w", t.Name, name, err)))
+			gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("%q still holds data of %s: %w", t.Name, name, err)))
 			continue
 		}
 		if unerased {
@@ -110,18 +110,18 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		gaps = append(gaps, retainedVersions(ctx, t, name)...)
 	}
 	if len(purged) == len(holders) {
-		gaps = append(gaps, savedAgain(ctx, targets, path)...)
+		gaps = append(gaps, reappearedGaps(ctx, targets, path)...)
 	}
 
-	gaps = append(gaps, a.reportOtherNames(m, others, o)...)
+	gaps = append(gaps, a.reportDuplicatePaths(m, others, o)...)
 
 	// This comes last because it starts backups.
 	for _, t := range purged {
-		if err := a.useNewRoom(ctx, t); err != nil {
-			gaps = append(gaps, gapOf(report.Failed, err))
+		if err := a.afterFreeingSpace(ctx, t); err != nil {
+			gaps = append(gaps, gapFromError(report.Failed, err))
 		}
 	}
-	return a.conclude(fmt.Sprintf("%s was removed from %s.", name, where), name+" is not removed everywhere yet.", gaps)
+	return a.reportOutcome(fmt.Sprintf("%s was removed from %s.", name, where), name+" is not removed everywhere yet.", gaps)
 }
 
 // relink keeps the commands in the status working after snapshots have got new IDs.
@@ -131,8 +131,8 @@ func (a *App) relink(ctx context.Context, m *machine.Machine) {
 	}
 }
 
-// otherNames returns the sorted [room.OtherNames] of path on all the targets.
-func otherNames(ctx context.Context, targets []*machine.Target, path string) (all []string, err error) {
+// duplicatePaths returns the sorted [room.OtherNames] of path on all the targets.
+func duplicatePaths(ctx context.Context, targets []*machine.Target, path string) (all []string, err error) {
 	for _, t := range targets {
 		names, err := room.OtherNames(ctx, t, path)
 		if err != nil {
@@ -144,10 +144,10 @@ func otherNames(ctx context.Context, targets []*machine.Target, path string) (al
 	return slices.Compact(all), nil
 }
 
-// reportOtherNames tells the user under which paths the purged content still restores. A purge never removes them by
+// reportDuplicatePaths tells the user under which paths the purged content still restores. A purge never removes them by
 // itself, because only the user knows whether a path is an earlier name of a secret or a copy that they want to keep.
 // The paths that no longer exist are easy to overlook, so they make the purge incomplete.
-func (a *App) reportOtherNames(m *machine.Machine, paths []string, o PurgeOptions) []report.Gap {
+func (a *App) reportDuplicatePaths(m *machine.Machine, paths []string, o PurgeOptions) []report.Gap {
 	const shown = 5
 	var existing, gone []string
 	var missingDisks []string
@@ -164,7 +164,7 @@ func (a *App) reportOtherNames(m *machine.Machine, paths []string, o PurgeOption
 		}
 	}
 	describe := func(paths []string) string {
-		return human.Count(len(paths), "file") + ": " + examplesOf(paths[:min(len(paths), shown)], len(paths))
+		return human.Count(len(paths), "file") + ": " + listExamples(paths[:min(len(paths), shown)], len(paths))
 	}
 
 	if len(existing) > 0 {
@@ -195,7 +195,7 @@ func (a *App) awaitBackups(ctx context.Context, targets []*machine.Target) error
 	for _, t := range targets {
 		running, err := machine.BackupRunning(t)
 		if running {
-			a.tell(ask.Aside, fmt.Sprintf("Waiting for the backup to %q to finish.", t.Name),
+			a.tell(ask.Commentary, fmt.Sprintf("Waiting for the backup to %q to finish.", t.Name),
 				advice.Do("If the service is running it, you can stop it", action.Pause))
 		}
 		for running {
@@ -211,10 +211,10 @@ func (a *App) awaitBackups(ctx context.Context, targets []*machine.Target) error
 	return nil
 }
 
-// savedAgain checks whether a backup saved path again while the path was being purged. It searches the targets once
+// reappearedGaps checks whether a backup saved path again while the path was being purged. It searches the targets once
 // more, and returns warnings unless the path is gone from all of them.
-func savedAgain(ctx context.Context, targets []*machine.Target, path string) []report.Gap {
-	holders, _, gaps := findHolders(ctx, targets, path)
+func reappearedGaps(ctx context.Context, targets []*machine.Target, path string) []report.Gap {
+	holders, _, gaps := targetsContaining(ctx, targets, path)
 	name := config.FolderName(path)
 	for _, t := range holders {
 		gaps = append(gaps, report.Gap{
@@ -226,9 +226,9 @@ func savedAgain(ctx context.Context, targets []*machine.Target, path string) []r
 	return gaps
 }
 
-// findHolders returns the targets whose snapshots contain path, along with a summary for the user such as `3 backups
+// targetsContaining returns the targets whose snapshots contain path, along with a summary for the user such as `3 backups
 // on "Disk"`. Targets that cannot be searched are reported in gaps.
-func findHolders(
+func targetsContaining(
 	ctx context.Context, targets []*machine.Target, path string,
 ) (holders []*machine.Target, where string, gaps []report.Gap) {
 	name := config.FolderName(path)
@@ -239,11 +239,11 @@ func findHolders(
 		case errors.Is(err, upstream.ErrUnavailable):
 			gaps = append(gaps, report.Gap{
 				Kind: report.Offline,
-				Text: fmt.Sprintf("%q %s, and may still hold %s.", t.Name, whyUnreachable(t), name),
-				Hint: advice.Say("Connect it and repeat the removal.").Say(report.StayUnplugged),
+				Text: fmt.Sprintf("%q %s, and may still hold %s.", t.Name, offlineReason(t), name),
+				Hint: advice.Say("Connect it and repeat the removal.").Say(report.KeepUnpluggedAdvice),
 			})
 		case err != nil:
-			gaps = append(gaps, gapOf(report.NotRead, fmt.Errorf("%q may still hold %s: %w", t.Name, name, err)))
+			gaps = append(gaps, gapFromError(report.NotRead, fmt.Errorf("%q may still hold %s: %w", t.Name, name, err)))
 		case n > 0:
 			holders = append(holders, t)
 			counts = append(counts, fmt.Sprintf("%s on %q", human.Count(n, "backup"), t.Name))
@@ -266,11 +266,11 @@ func countOccurrences(ctx context.Context, t *machine.Target, path string) (n in
 		n += len(found)
 
 		// An interrupted purge has to be repeatable until the data is gone.
-		lingers, err := room.Lingers(ctx, repo, path)
+		lingers, err := room.InDeletedSnapshots(ctx, repo, path)
 		if err != nil {
 			return 0, err
 		}
-		if lingers && !repo.ReadOnly && !repo.Store.Backend().ListsLate() {
+		if lingers && !repo.ReadOnly && !repo.Store.Backend().EventuallyConsistent() {
 			n = max(n, 1)
 		}
 	}
@@ -282,7 +282,7 @@ func countOccurrences(ctx context.Context, t *machine.Target, path string) (n in
 func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path, where string, o *PurgeOptions) (err error) {
 	name := config.FolderName(path)
 	if a.Interactive && !o.Yes && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
-		o.Exclude, err = a.sure(ctx, "Leave it out from now on", "Keep backing it up", fmt.Sprintf("Leave %s out of future backups, too?\n"+
+		o.Exclude, err = a.confirmRisky(ctx, "Exclude it from now on", "Keep backing it up", fmt.Sprintf("Exclude %s from future backups, too?\n"+
 			"This applies to all your backups. Otherwise, the next backup will save it again.", name))
 		if err != nil {
 			return err
@@ -297,12 +297,12 @@ func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path,
 	if o.forRoom && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
 		d.notes = []string{"You keep backing it up, so the next backup will fill this space again."}
 	}
-	if o.frees > 0 {
-		d.effect = fmt.Sprintf("This frees about %s. It cannot be undone.", human.Size(o.frees))
+	if o.freedBytes > 0 {
+		d.effect = fmt.Sprintf("This frees about %s. It cannot be undone.", human.Size(o.freedBytes))
 	}
-	a.working("Working out what you would lose")
+	a.showStatus("Working out what you would lose")
 	for _, t := range holders {
-		loss, err := room.Lost(ctx, t, room.Deletion{Path: path})
+		loss, err := room.AssessLoss(ctx, t, room.Deletion{Path: path})
 		if err != nil {
 			return err
 		}
@@ -313,7 +313,7 @@ func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path,
 
 func willBeBackedUp(m *machine.Machine, path string) bool {
 	_, err := os.Lstat(path)
-	return err == nil && machine.BackedUpIn(m.Settings, path) != ""
+	return err == nil && machine.FolderContaining(m.Settings, path) != ""
 }
 
 // excludePath excludes path from future backups by adding a literal pattern to each configured folder that contains
@@ -328,22 +328,22 @@ func (a *App) excludePath(ctx context.Context, m *machine.Machine, path string) 
 		}
 	}
 
-	err := config.Edit(a.ConfigFile, func(u *config.User) {
-		for i, f := range u.Folders {
-			u.Folders[i].Exclude = append(f.Exclude, patterns[f.Name]...)
+	err := config.Edit(a.ConfigFile, func(cfg *config.Settings) {
+		for i, f := range cfg.Folders {
+			cfg.Folders[i].Exclude = append(f.Exclude, patterns[f.Name]...)
 		}
 	})
 	if err != nil {
 		return fmt.Errorf("excluding %s: %w", config.FolderName(path), err)
 	}
 
-	a.say("Future backups leave it out.")
+	a.say("It is excluded from future backups.")
 	return a.ReloadService(ctx, m.Settings)
 }
 
-// purgeAt removes path from the snapshots on t, and erases its data. unerased reports that some of the data may remain,
+// purgeInTarget removes path from the snapshots on t, and erases its data. unerased reports that some of the data may remain,
 // because t is a cloud drive or has no room to rewrite the packs that it shares with other files.
-func (a *App) purgeAt(ctx context.Context, t *machine.Target, path string) (unerased bool, err error) {
+func (a *App) purgeInTarget(ctx context.Context, t *machine.Target, path string) (unerased bool, err error) {
 	repos, err := t.Repositories().All(ctx)
 	if err != nil {
 		return false, err
@@ -358,7 +358,7 @@ func (a *App) purgeAt(ctx context.Context, t *machine.Target, path string) (uner
 		if len(left) > 0 && repo.ReadOnly {
 			return false, errors.New("some backups use a key that is read-only on this computer")
 		}
-		lingers, err := room.Lingers(ctx, repo, path)
+		lingers, err := room.InDeletedSnapshots(ctx, repo, path)
 		if err != nil {
 			return false, err
 		}
@@ -375,7 +375,7 @@ func (a *App) purgeAt(ctx context.Context, t *machine.Target, path string) (uner
 			if err != nil && (len(left) == 0 || !errors.Is(err, upstream.ErrFull)) {
 				return false, err
 			}
-			freed += more.gain()
+			freed += more.net()
 			unerased = unerased || more.unerased
 		}
 	}
@@ -389,7 +389,7 @@ func (a *App) purgeAt(ctx context.Context, t *machine.Target, path string) (uner
 func retainedVersions(ctx context.Context, t *machine.Target, name string) []report.Gap {
 	versioned, err := machine.KeepsVersions(ctx, t.Target)
 	if err != nil {
-		return []report.Gap{gapOf(report.NotRead, fmt.Errorf("%q may keep deleted data of %s: %w", t.Name, name, err))}
+		return []report.Gap{gapFromError(report.NotRead, fmt.Errorf("%q may keep deleted data of %s: %w", t.Name, name, err))}
 	}
 	if !versioned {
 		return nil

@@ -22,8 +22,8 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/apps"
+	"coffer/machine/catalog"
 	"coffer/machine/checkup"
-	"coffer/machine/history"
 	"coffer/service"
 )
 
@@ -31,7 +31,7 @@ import (
 type RecoverOptions struct {
 	Target   string
 	From     string
-	Rewind   string
+	AsOf     string
 	PaperKey string
 	Password PasswordOptions
 	Yes      bool
@@ -40,8 +40,8 @@ type RecoverOptions struct {
 	// foundTarget overrides Target when setup has found existing backups.
 	foundTarget *config.Target
 
-	Command action.Action // what the user is doing, which hints suggest again with other options
-	asks    bool          // a user answers the questions that no flag answers
+	Command   action.Action // what the user is doing, which hints suggest again with other options
+	mayPrompt bool          // a user answers the questions that no flag answers
 
 	accessKeys map[string]*config.AccessKeys // that the user has supplied, by address; nil if they have none
 	withoutKey []config.Target               // buckets in the vault's metadata for which the user has no access key
@@ -66,22 +66,22 @@ type RecoverResult struct {
 // already set up, it only adds a key.
 func (a *App) Recover(ctx context.Context, f *RecoverOptions) (*RecoverResult, error) {
 	f.Command = action.Recover
-	f.asks = !f.Yes && a.Interactive
+	f.mayPrompt = !f.Yes && a.Interactive
 	if _, err := os.Lstat(a.ConfigFile); err == nil {
 		return nil, a.enterKey(ctx, f)
 	}
 
 	var result *RecoverResult
-	err := a.searchBackups(ctx, f, func(ctx context.Context, s *search) (err error) {
+	err := a.searchBackups(ctx, f, func(ctx context.Context, s *backupSearch) (err error) {
 		result, err = a.replaceMachine(ctx, f, s)
 		return err
 	})
 
-	// If a setup has begun this recovery, that setup continues.
-	if !errors.Is(err, errReplacesNone) || f.foundTarget != nil {
+	// If a setup has started this recovery, that setup continues.
+	if !errors.Is(err, errNotReplacement) || f.foundTarget != nil {
 		return result, err
 	}
-	setUp, err := a.Setup(ctx, &SetupOptions{replacesNone: true})
+	setUp, err := a.Setup(ctx, &SetupOptions{declinedRecovery: true})
 	if setUp == nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func (a *App) Recover(ctx context.Context, f *RecoverOptions) (*RecoverResult, e
 
 // replaceMachine sets this machine up with the settings and files of the lost machine, s.chosen. It then starts the
 // backups, reports anything that could not be recovered, and says what to do if the lost machine was stolen.
-func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) (*RecoverResult, error) {
+func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSearch) (*RecoverResult, error) {
 	used := s.Opened()
 	m, err := s.Replace(ctx, s.chosen)
 	if err != nil {
@@ -103,7 +103,7 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 	if err := a.reviewCommands(ctx, m, f, s); err != nil {
 		return nil, err
 	}
-	back, err := a.putBack(ctx, m, f, s)
+	restored, err := a.restoreFolders(ctx, m, f, s)
 	if err != nil {
 		a.tell(ask.Warning, "Not all files are back.",
 			advice.Do("To continue", action.Recover).
@@ -111,8 +111,8 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 		return nil, err
 	}
 
-	a.working("Checking your backups")
-	if err := s.Reinstate(ctx); err != nil {
+	a.showStatus("Checking your backups")
+	if err := s.RollBack(ctx); err != nil {
 		return nil, err
 	}
 
@@ -123,31 +123,31 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 	if m, err = a.Open(); err != nil {
 		return nil, err
 	}
-	for _, t := range s.Unused {
+	for _, t := range s.UnusedTargets {
 		a.tell(ask.Warning, fmt.Sprintf("Your settings do not list %q, so it will not receive new backups.", t.Name),
 			advice.Do("To change this", action.AddTarget))
 	}
-	answer, failed := a.resumeAfterRecovery(ctx, m, f, s)
+	installation, failed := a.resumeAfterRecovery(ctx, m, f, s)
 
 	a.tellProblems(checkup.Unapproved(m))
 
-	gaps := slices.Concat(s.gaps(), back.gaps)
-	if back.folders == 0 {
-		gaps = append(gaps, s.Unread...)
+	gaps := slices.Concat(s.gaps(), restored.gaps)
+	if restored.folders == 0 {
+		gaps = append(gaps, s.ListingGaps...)
 	}
-	err = errors.Join(failed, a.concludeRecovery(back, gaps))
+	err = errors.Join(failed, a.reportRecovery(restored, gaps))
 	a.adviseOnTheft(m, f, s)
-	return &RecoverResult{Outcome: outcomeAfter(err), Installation: answer, Notes: back.notes}, err
+	return &RecoverResult{Outcome: outcomeFromError(err), Installation: installation, Notes: restored.notes}, err
 }
 
 // reviewCommands lists the commands in the recovered settings. If they are off because of a theft, it asks the user to
 // approve them. Nothing but that answer turns them on.
-func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *search) error {
+func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *backupSearch) error {
 	list := strings.Join(commandsIn(m.Settings), "\n")
 	if list == "" {
 		return nil
 	}
-	if len(checkup.Unapproved(m)) == 0 || !f.asks {
+	if len(checkup.Unapproved(m)) == 0 || !f.mayPrompt {
 		a.say("Your settings contain these commands:")
 		for line := range strings.SplitSeq(list, "\n") {
 			a.detail("%s", line)
@@ -155,7 +155,7 @@ func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *Recover
 		return nil
 	}
 
-	approved, err := a.sure(ctx, "Run these commands", "Leave them turned off", "Are all of these commands yours?\n"+
+	approved, err := a.confirmRisky(ctx, "Run these commands", "Leave them turned off", "Are all of these commands yours?\n"+
 		"They come from the settings of the stolen computer, and would run on this one.\n"+list)
 	if approved {
 		s.ApproveCommands()
@@ -163,10 +163,10 @@ func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *Recover
 	return err
 }
 
-// commandsIn describes each command that u makes coffer run, in one line. Quoting keeps a forged command from hiding
+// commandsIn describes each command that cfg makes coffer run, in one line. Quoting keeps a forged command from hiding
 // behind control characters, or behind a quotation mark in the name of its folder.
-func commandsIn(u *config.User) (lines []string) {
-	for _, f := range u.Folders {
+func commandsIn(cfg *config.Settings) (lines []string) {
+	for _, f := range cfg.Folders {
 		source := strconv.Quote(f.Name)
 		if f.User != "" {
 			source += fmt.Sprintf(", as %q", f.User)
@@ -183,7 +183,7 @@ func commandsIn(u *config.User) (lines []string) {
 	}
 
 	// The options are not shown, because they may contain a password.
-	for _, t := range u.Targets {
+	for _, t := range cfg.Targets {
 		if at, _ := t.Location(); at.HasOptions() {
 			lines = append(lines, fmt.Sprintf("For the target %q: rclone with options, which can start any program", t.Name))
 		}
@@ -193,26 +193,26 @@ func commandsIn(u *config.User) (lines []string) {
 
 // adviseOnTheft warns at the end of a recovery if an attacker still has the current backup key. A non-interactive recovery
 // cannot ask whether the old machine was stolen, so it prints what to do if it was.
-func (a *App) adviseOnTheft(m *machine.Machine, f *RecoverOptions, s *search) {
-	keyIsStolen := len(m.Ring.State().Next) > 0 // a new key was begun, but is not in use yet
+func (a *App) adviseOnTheft(m *machine.Machine, f *RecoverOptions, s *backupSearch) {
+	keyIsStolen := len(m.Ring.State().Next) > 0 // a new key was generated, but is not in use yet
 	switch {
-	case keyIsStolen && f.asks:
+	case keyIsStolen && f.mayPrompt:
 		a.tell(ask.Warning, "The stolen computer still has your key.", advice.Do("To finish replacing it", action.EnterNewKey))
 	case keyIsStolen:
 		a.tell(ask.Warning, "Whoever has the old computer has your key.", advice.Do("Lock them out now", action.ReplaceKey))
-	case s.stolen.IsZero() && !f.asks:
-		again := action.TurnOff.And(action.Recover.With(action.Rewind("TIME")))
-		a.next(advice.Do("Was the old machine stolen? Then these settings may be forged", again))
+	case s.stolenAt.IsZero() && !f.mayPrompt:
+		again := action.TurnOff.And(action.Recover.With(action.AsOf("TIME")))
+		a.suggest(advice.Do("Was the old computer stolen? Then these settings may be forged", again))
 	}
 }
 
 // noteUnknownSettings warns about settings from a newer coffer that a recovery or read-only session has dropped.
 func (a *App) noteUnknownSettings(names []string) {
 	for _, name := range names {
-		a.warn("This coffer does not know the setting %s. It was left out.", name)
+		a.warn("This coffer does not know the setting %s. It was not restored.", name)
 	}
-	if slices.ContainsFunc(names, config.IsKeepRule) {
-		a.warn("As a result, this machine keeps all backups.")
+	if slices.ContainsFunc(names, config.IsKeepSetting) {
+		a.warn("As a result, this computer keeps all backups.")
 	}
 }
 
@@ -220,68 +220,68 @@ func (a *App) noteUnknownSettings(names []string) {
 // was stolen, and starts the backups. It then lists what remains for the user to do and presents any new recovery
 // cards. Every step is attempted even if an earlier one fails.
 func (a *App) resumeAfterRecovery(
-	ctx context.Context, m *machine.Machine, f *RecoverOptions, s *search,
+	ctx context.Context, m *machine.Machine, f *RecoverOptions, s *backupSearch,
 ) (Installation, error) {
 	// If a target has another address on this machine, its old address must leave the vault's metadata. A
-	// target that the recovery has left out stays there, with its access key.
-	isLeftOut := func(t config.Target) bool {
+	// target that the recovery has dropped stays there, with its access key.
+	isDropped := func(t config.Target) bool {
 		_, err := m.Target(t.Name)
 		return err != nil
 	}
-	failed := m.ClaimMetadata(slices.DeleteFunc(slices.Clone(s.Named), isLeftOut))
-	failed = errors.Join(failed, a.storeCardOrRecovery(ctx, &f.Password, m))
+	failed := m.ClaimMetadata(slices.DeleteFunc(slices.Clone(s.SavedTargets), isDropped))
+	failed = errors.Join(failed, a.saveVaultCredentials(ctx, &f.Password, m))
 
 	var replaced ReplaceKeyOptions
-	if !s.stolen.IsZero() && f.asks {
+	if !s.stolenAt.IsZero() && f.mayPrompt {
 		a.say("Whoever has the old computer has your key, so you need a new one.")
 		a.explainNewKey(ctx, m)
-		failed = errors.Join(failed, a.newKey(ctx, m, &replaced))
+		failed = errors.Join(failed, a.rotateKey(ctx, m, &replaced))
 	}
 
-	answer, ready, err := a.startBackups(ctx, m, &f.Password)
+	installation, ready, err := a.startBackups(ctx, m, &f.Password)
 	for _, t := range m.Targets() {
-		if t.IsDownload() {
+		if t.IsBucketDownload() {
 			a.tell(ask.Warning, fmt.Sprintf("%q is a downloaded bucket, so backups to it will fail.", t.Name),
 				advice.Do("Replace it", action.AddTarget).Do("Then", action.RemoveTarget.For(t.Name)))
-			ready = readiness{}
+			ready = startMessage{}
 		}
 	}
 	switch {
-	case ready.text != "" && !answer.Service && f.asks:
+	case ready.text != "" && !installation.Service && f.mayPrompt:
 		a.tell(ask.Warning, "This computer has no systemd.",
 			advice.Do("Backups happen only while this program runs", service.Command("start")))
 	case ready.text != "":
-		a.tellReadiness(ask.Info, ready)
+		a.tellStartMessage(ask.Info, ready)
 	}
 
 	a.noteFullDiskAccess()
 	if m.Ring.Profile().Has(keyring.MethodPassword) && !m.VaultClient().Joined() {
-		a.next(advice.Say("This machine does not maintain your password yet, because it does not know your vault.").
+		a.suggest(advice.Say("This computer does not maintain your password yet, because it does not know your vault.").
 			Do("Get a friend's invitation or your server's pairing code, and type it here", action.JoinVault))
 	}
 	if m.Settings.S3.Listen != "" {
-		a.next(advice.Do("To continue with the objects of its S3 endpoint", action.EnableEndpoint.KeepSudo()))
+		a.suggest(advice.Do("To continue with the objects of its S3 endpoint", action.EnableEndpoint.KeepSudo()))
 	}
-	for _, name := range s.LostKeys {
+	for _, name := range s.LostEndpointKeys {
 		a.tell(ask.Warning, "The backup is missing the secret of the access key "+name+".",
 			advice.Do("Give its S3 client a new one", action.AddAccessKey))
 	}
 
 	// The recovery sheet comes last, because the user may abort there.
 	f.Password.yes = f.Yes
-	failed = errors.Join(failed, a.showCard(ctx, &f.Password, m))
+	failed = errors.Join(failed, a.presentNewCard(ctx, &f.Password, m))
 	if ctx.Err() == nil && replaced.Password.registration != nil {
-		failed = errors.Join(failed, a.showCard(ctx, &replaced.Password, m))
+		failed = errors.Join(failed, a.presentNewCard(ctx, &replaced.Password, m))
 	}
-	return answer, errors.Join(failed, err)
+	return installation, errors.Join(failed, err)
 }
 
-// finishNewKey completes the key rotation that the user interrupted while recovering from a theft.
-func (a *App) finishNewKey(ctx context.Context, m *machine.Machine) error {
+// finishKeyRotation completes the key rotation that the user interrupted while recovering from a theft.
+func (a *App) finishKeyRotation(ctx context.Context, m *machine.Machine) error {
 	a.say("Your new key is not in use yet.")
 	a.explainNewKey(ctx, m)
 	var f ReplaceKeyOptions
-	incomplete := a.newKey(ctx, m, &f)
+	incomplete := a.rotateKey(ctx, m, &f)
 
 	// Gaps do not stop the flow, but other errors do.
 	if _, failed := SplitGaps(incomplete); failed != nil {
@@ -291,151 +291,151 @@ func (a *App) finishNewKey(ctx context.Context, m *machine.Machine) error {
 	// Do not restart a running service, since this flow may be running inside it.
 	_, err := service.NewClient(m.Settings.Control).Status(ctx)
 	if errors.Is(err, service.ErrNotRunning) {
-		var ready readiness
+		var ready startMessage
 		_, ready, err = a.startBackups(ctx, m, &f.Password)
 		if ready.text != "" {
-			a.tellReadiness(ask.Info, ready)
+			a.tellStartMessage(ask.Info, ready)
 		}
 	} else {
 		err = a.ReloadService(ctx, m.Settings)
 	}
-	return errors.Join(incomplete, err, a.showCard(ctx, &f.Password, m))
+	return errors.Join(incomplete, err, a.presentNewCard(ctx, &f.Password, m))
 }
 
-// concludeRecovery reports the result of a recovery.
-func (a *App) concludeRecovery(back filesBack, gaps []report.Gap) error {
+// reportRecovery reports the result of a recovery.
+func (a *App) reportRecovery(restored recoveredFiles, gaps []report.Gap) error {
 	what := "Your files are back"
-	if back.folders == 0 {
+	if restored.folders == 0 {
 		what = "Your settings are back"
 	}
 	partly := what + ", but:"
 	wasLostBefore := func(g report.Gap) bool { return g.Kind == report.Deleted || g.Kind == report.Ransomware }
 	isDamage := func(g report.Gap) bool { return g.Kind == report.Damage }
 	switch {
-	case back.folders == 0:
-	case back.lacking || slices.ContainsFunc(gaps, wasLostBefore):
+	case restored.folders == 0:
+	case restored.incomplete || slices.ContainsFunc(gaps, wasLostBefore):
 		partly = "Not all of your files are back:"
 	case slices.ContainsFunc(gaps, isDamage):
 		partly = "Some of your files may be missing or old:"
 	}
-	err := a.conclude(what+".", partly, gaps)
+	err := a.reportOutcome(what+".", partly, gaps)
 
 	// The settings may be old, too.
 	if slices.ContainsFunc(gaps, func(g report.Gap) bool { return g.Kind == report.Offline }) {
-		a.next(advice.Do("When all disks are connected, also look for folders that are missing here", action.ShowHistory))
+		a.suggest(advice.Do("When all disks are connected, also look for folders that are missing here", action.ShowHistory))
 	}
-	if back.postponed {
-		a.next(advice.Do("To get files back", action.Restore))
+	if restored.postponed {
+		a.suggest(advice.Do("To get files back", action.Restore))
 	}
-	for _, dir := range slices.Sorted(maps.Keys(back.replaced)) {
-		a.detail("%s contains %s that differed.", config.FolderName(dir), human.Count(back.replaced[dir], "file"))
+	for _, dir := range slices.Sorted(maps.Keys(restored.replaced)) {
+		a.detail("%s contains %s that differed.", config.FolderName(dir), human.Count(restored.replaced[dir], "file"))
 	}
 
 	// A browser reads its profile only when it starts, and coffer cannot see all programs that have read a file.
-	if len(back.replaced) > 0 {
-		a.next(advice.Say("Restart your browser and other programs " +
+	if len(restored.replaced) > 0 {
+		a.suggest(advice.Say("Restart your browser and other programs " +
 			"so that they use your restored settings."))
 	}
 	return err
 }
 
-// filesBack is the result of [App.putBack].
-type filesBack struct {
-	postponed bool           // the user wants no files now
-	folders   int            // number of folders that were restored, perhaps with gaps
-	lacking   bool           // files or whole folders could not be restored
-	replaced  map[string]int // number of files that were moved away, by their new folder
-	gaps      []report.Gap
-	notes     []report.Gap
+// recoveredFiles is the result of [App.restoreFolders].
+type recoveredFiles struct {
+	postponed  bool           // the user wants no files now
+	folders    int            // number of folders that were restored, perhaps with gaps
+	incomplete bool           // files or whole folders could not be restored
+	replaced   map[string]int // number of files that were moved away, by their new folder
+	gaps       []report.Gap
+	notes      []report.Gap
 }
 
-// putBack restores all folders to their original locations, unless the user declines. For buckets and command output,
-// it only prints instructions. If a folder fails, putBack records the failure in the result and continues. It stops
-// early only on cancellation or an unreachable target, after which the recovery can be rerun.
-func (a *App) putBack(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *search) (filesBack, error) {
-	var from history.From
-	if !s.stolen.IsZero() {
+// restoreFolders restores all folders to their original locations, unless the user declines. For buckets and command output,
+// it only prints instructions. If a folder fails, it records the failure in the result and continues. It stops
+// early only on cancellation or an offline target, after which the recovery can be rerun.
+func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *backupSearch) (recoveredFiles, error) {
+	var from catalog.Query
+	if !s.stolenAt.IsZero() {
 		from.Target = m.Targets()[0].Name
 	}
-	for _, t := range s.Unused {
-		from.Unused = append(from.Unused, t.Name)
+	for _, t := range s.UnusedTargets {
+		from.UnusedTargets = append(from.UnusedTargets, t.Name)
 	}
-	h, err := history.Open(ctx, m, from)
+	cat, err := catalog.Open(ctx, m, from)
 	if err != nil {
-		return filesBack{}, err
+		return recoveredFiles{}, err
 	}
 	if f.NoFiles {
-		return filesBack{postponed: true}, h.InheritAlerts()
+		return recoveredFiles{postponed: true}, cat.InheritAlerts()
 	}
 
 	// Only the date tells the user that they have plugged in an outdated disk.
-	files, bytes, last := h.Main.Newest()
+	files, bytes, last := cat.Primary.Totals()
 	contents := fmt.Sprintf("The backup has %s (%s), last saved %s.",
-		human.Count(files, "file"), human.Size(bytes), shownTime(last))
-	if f.asks {
-		yes, err := a.yes(ctx, "Put my files back", "Do it later", "Put your files back now?\n"+contents+
+		human.Count(files, "file"), human.Size(bytes), formatTime(last))
+	if f.mayPrompt {
+		yes, err := a.confirm(ctx, "Put my files back", "Do it later", "Put your files back now?\n"+contents+
 			` Nothing here is deleted. If a different file is in the way, coffer moves it to the folder "Replaced".`)
 		if err != nil {
-			return filesBack{}, err
+			return recoveredFiles{}, err
 		}
 		if !yes {
-			return filesBack{postponed: true}, h.InheritAlerts()
+			return recoveredFiles{postponed: true}, cat.InheritAlerts()
 		}
 	} else {
 		a.note("%s", contents)
 	}
 
-	times, err := a.askForEarlierTimes(ctx, h, f)
+	times, err := a.askForEarlierTimes(ctx, cat, f)
 	if err != nil {
-		return filesBack{}, err
+		return recoveredFiles{}, err
 	}
 
-	back := filesBack{replaced: make(map[string]int)}
+	restored := recoveredFiles{replaced: make(map[string]int)}
 	for _, folder := range m.Settings.Folders {
 		if folder.OnDisk() {
-			err = a.putFolderBack(ctx, h, folder, times[folder.Name], &back)
+			err = a.restoreFolder(ctx, cat, folder, times[folder.Name], &restored)
 		} else {
-			err = a.explainOutput(ctx, h, folder, &back)
+			err = a.suggestManualRestore(ctx, cat, folder, &restored)
 		}
 
 		cause, _ := Explain(err)
 		switch {
 		case ctx.Err() != nil:
 			// The user may have stopped the restore after this folder was complete.
-			return back, ctx.Err()
+			return restored, ctx.Err()
 		case cause == Temporary:
-			return back, err
+			return restored, err
 		case err != nil:
-			back.gaps = append(back.gaps, notBack(folder, err))
-			back.lacking = true
+			restored.gaps = append(restored.gaps, notRestoredGap(folder, err))
+			restored.incomplete = true
 		}
 	}
-	return back, nil
+	return restored, nil
 }
 
 // askForEarlierTimes offers an earlier snapshot for each folder that looks largely deleted or encrypted, and returns
 // the chosen times keyed by folder name.
 func (a *App) askForEarlierTimes(
-	ctx context.Context, h *history.History, f *RecoverOptions,
+	ctx context.Context, cat *catalog.Catalog, f *RecoverOptions,
 ) (map[string]time.Time, error) {
 	times := make(map[string]time.Time)
-	if !f.asks {
+	if !f.mayPrompt {
 		return times, nil
 	}
 
-	for _, folder := range h.Machine.Settings.Folders {
+	for _, folder := range cat.Machine.Settings.Folders {
 		// The restore itself reports errors, and suggestions that need another target.
-		plan, err := h.Plan(ctx, history.RestoreOptions{Path: folder.Path, Unnamed: true})
-		i := slices.IndexFunc(plan.Earlier, func(s history.Suggestion) bool {
+		plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: folder.Path, ImplicitPath: true})
+		i := slices.IndexFunc(plan.Suggestions, func(s catalog.Suggestion) bool {
 			return s.Snapshot.Source == folder.Name && !s.Offline
 		})
 		if err != nil || i < 0 || !folder.OnDisk() {
 			continue
 		}
 
-		s := plan.Earlier[i]
-		earlier := suggested(ask.Choice{Value: "earlier", Name: "The one from before that", Detail: shownTime(s.Snapshot.Time)})
-		newest := ask.Choice{Value: "newest", Name: "The newest one", Detail: shownTime(plan.Parts[0].Time)}
+		s := plan.Suggestions[i]
+		earlier := suggested(ask.Choice{Value: "earlier", Name: "The one from before that", Detail: formatTime(s.Snapshot.Time)})
+		newest := ask.Choice{Value: "newest", Name: "The newest one", Detail: formatTime(plan.Entries[0].Time)}
 		chosen, err := a.pick(ctx, fmt.Sprintf("Which backup of %s do you want?", folder.Name), s.Text, earlier, newest)
 		if err != nil {
 			return nil, err
@@ -447,70 +447,70 @@ func (a *App) askForEarlierTimes(
 	return times, nil
 }
 
-// putFolderBack restores one folder as of the given time. The zero time selects the newest snapshot. It adds the
-// outcome to the totals in the given [filesBack].
-func (a *App) putFolderBack(
-	ctx context.Context, h *history.History, folder config.Folder, at time.Time, back *filesBack,
+// restoreFolder restores one folder as of the given time. The zero time selects the newest snapshot. It adds the
+// outcome to the totals in the given [recoveredFiles].
+func (a *App) restoreFolder(
+	ctx context.Context, cat *catalog.Catalog, folder config.Folder, at time.Time, restored *recoveredFiles,
 ) error {
 	meter := a.meter(folder.Name)
-	r, err := h.Restore(ctx, history.RestoreOptions{
-		Path:     folder.Path,
-		At:       at,
-		Command:  "recover",
-		Unnamed:  true,
-		More:     true,
-		Progress: meter.Update,
+	r, err := cat.Restore(ctx, catalog.RestoreOptions{
+		Path:         folder.Path,
+		At:           at,
+		Command:      "recover",
+		ImplicitPath: true,
+		More:         true,
+		Progress:     meter.Update,
 	})
 	meter.Stop()
-	if note, ok := laterWorkNote(r.Later); ok {
+	if note, ok := laterWorkNote(r.LaterWork); ok {
 		r.Notes = append(r.Notes, note)
 	}
 
 	// Use the result even on error, since everything but a nested source may have been written.
-	back.gaps = append(back.gaps, r.Gaps...)
-	back.notes = append(back.notes, r.Notes...)
-	back.lacking = back.lacking || len(r.Failed) > 0
+	restored.gaps = append(restored.gaps, r.Gaps...)
+	restored.notes = append(restored.notes, r.Notes...)
+	restored.incomplete = restored.incomplete || len(r.Failed) > 0
 	for folder, n := range r.KeptIn {
-		back.replaced[filepath.Dir(folder)] += n
+		restored.replaced[filepath.Dir(folder)] += n
 	}
-	a.reportLimits(r)
+	a.reportCaveats(r)
 	if err != nil {
 		return err
 	}
 
-	back.folders++
+	restored.folders++
 	return nil
 }
 
-// explainOutput tells the user how to restore a source that is not a folder on disk: a bucket, a database dump or a
+// suggestManualRestore tells the user how to restore a source that is not a folder on disk: a bucket, a database dump or a
 // command's output. It also checks whether that restore would be complete, and adds any problems to the recovery's
 // results.
-func (a *App) explainOutput(ctx context.Context, h *history.History, folder config.Folder, back *filesBack) error {
-	_, isDump := apps.Of(folder)
+func (a *App) suggestManualRestore(ctx context.Context, cat *catalog.Catalog, folder config.Folder, restored *recoveredFiles) error {
+	_, isDump := apps.ServerOf(folder)
 	switch {
 	case folder.Bucket != "":
 		// Only the service can restore a bucket.
-		a.next(advice.Do(fmt.Sprintf("The bucket %q is as the S3 endpoint left it. "+
+		a.suggest(advice.Do(fmt.Sprintf("The bucket %q is as the S3 endpoint left it. "+
 			"To restore missing objects once the endpoint is running", folder.Bucket), action.Restore.For(folder.Path).KeepSudo()))
 	case isDump:
-		a.noteHowToLoadDumps(ctx, h.Machine, h, folder.Path, time.Time{})
+		a.suggestLoadingDumps(ctx, cat.Machine, cat, folder.Path, time.Time{})
 	default:
-		a.next(advice.Do(folder.Path+" is the output of a command. To get it", action.PrintFile.For(folder.Path)))
+		a.suggest(advice.Do(folder.Path+" is the output of a command. To get it", action.PrintFile.For(folder.Path)))
 	}
 
-	plan, err := h.Plan(ctx, history.RestoreOptions{Path: folder.Path, Unnamed: true})
-	back.gaps = append(back.gaps, plan.Gaps...)
+	plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: folder.Path, ImplicitPath: true})
+	restored.gaps = append(restored.gaps, plan.Gaps...)
 	return err
 }
 
-// notBack describes, for the recovery's final report, why folder could not be restored and what the user can do about
+// notRestoredGap describes, for the recovery's final report, why folder could not be restored and what the user can do about
 // it.
-func notBack(folder config.Folder, err error) report.Gap {
+func notRestoredGap(folder config.Folder, err error) report.Gap {
 	path := config.FolderName(folder.Path)
 	switch cause, remedy := Explain(err); {
-	case errors.Is(err, history.ErrNotBackedUp):
+	case errors.Is(err, catalog.ErrNotBackedUp):
 		return report.Gap{Kind: report.NoBackup, Text: folder.Path + " was not restored: no backup here contains it."}
-	case errors.Is(err, history.ErrForeignPath):
+	case errors.Is(err, catalog.ErrForeignPath):
 		return report.Gap{
 			Kind: report.NotWritten,
 			Text: folder.Path + " was on another system.",
@@ -518,9 +518,9 @@ func notBack(folder config.Folder, err error) report.Gap {
 				Do("To forget it here", action.RemoveFolder.For(path)),
 		}
 	case is[*osfs.BrokenLinkError](err):
-		return history.BrokenLinkGap(err) // equal to the gap of an enclosing folder, so it is reported only once
+		return catalog.BrokenLinkGap(err) // equal to the gap of an enclosing folder, so it is reported only once
 	case errors.Is(err, report.ErrVersion):
-		return gapOf(report.NewerFormat, fmt.Errorf("%s was not restored: %w", folder.Path, err))
+		return gapFromError(report.NewerFormat, fmt.Errorf("%s was not restored: %w", folder.Path, err))
 	case cause == Damaged:
 		return report.Gap{Kind: report.Damage, Text: fmt.Sprintf("%s was not restored: %v", folder.Path, err), Hint: remedy}
 	}

@@ -23,48 +23,49 @@ import (
 	"coffer/keyring"
 	"coffer/keyring/getkey"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/upstream/open"
 	"coffer/vault/client"
 )
 
-// search is the state of [App.searchBackups].
-type search struct {
+// backupSearch is the state of [App.searchBackups].
+type backupSearch struct {
 	*setup.Recovery
-	chosen *history.Listing // the machine whose backups the user wants
-	stolen time.Time        // when the user last had that machine; zero: it was not stolen
+	chosen   *catalog.Listing // the machine whose backups the user wants
+	stolenAt time.Time        // when the user last had that machine; zero: it was not stolen
 
-	doubts      []report.Gap    // one for each question about a backup that nobody could answer
+	warnings    []report.Gap    // one for each question about a backup that nobody could answer
 	unconfirmed []config.Target // addresses from the vault that may be an attacker's and were not opened
 	withoutKey  []config.Target // buckets from the vault for which the user has no access key
 }
 
-// gaps returns warnings about newer backups that the search may have missed. Call it only after s.Replace or s.Visit.
-func (s *search) gaps() []report.Gap {
-	gaps := slices.Concat(s.doubts, s.Gaps)
+// gaps returns warnings about newer backups that the search may have missed. Call it only once
+// s has started a recovery or a read-only session.
+func (s *backupSearch) gaps() []report.Gap {
+	gaps := slices.Concat(s.warnings, s.Gaps)
 	unconfirmed := slices.Clone(s.unconfirmed)
 	for _, t := range s.withoutKey {
 		switch {
-		case slices.ContainsFunc(s.Named, t.SameAddress):
+		case slices.ContainsFunc(s.SavedTargets, t.SameAddress):
 			// The recovery reports it.
-		case s.stolen.IsZero():
-			gaps = append(gaps, s.NoAccessKey(t))
+		case s.stolenAt.IsZero():
+			gaps = append(gaps, s.NoAccessKeyGap(t))
 		default:
 			unconfirmed = append(unconfirmed, t)
 		}
 	}
 
 	for _, t := range unconfirmed {
-		if slices.ContainsFunc(s.Named, t.SameAddress) {
+		if slices.ContainsFunc(s.SavedTargets, t.SameAddress) {
 			// Settings from before the theft confirm it.
 			continue
 		}
 		gaps = append(gaps, report.Gap{
 			Kind: report.Unconfirmed,
 			Text: fmt.Sprintf("The address %q may be an attacker's, so its backups are not used.", cmp.Or(t.URL, t.Path)),
-			Hint: s.HowToOpen(t),
+			Hint: s.OpenHint(t),
 		})
 	}
 	return gaps
@@ -73,20 +74,20 @@ func (s *search) gaps() []report.Gap {
 // searchBackups runs the steps that a recovery and a read-only session share: it obtains the key, finds all targets
 // with backups and selects a machine. It then passes the result to the use callback. Answers come from f or from the
 // user, who can go back to earlier questions until the callback starts.
-func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(context.Context, *search) error) error {
-	stolen, err := parseTheft(f.Rewind)
+func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(context.Context, *backupSearch) error) error {
+	stolen, err := parseTheftTime(f.AsOf)
 	if err != nil {
 		return err
 	}
 
-	a.rewind = stolen
+	a.asOf = stolen
 
 	// The closures below are the steps, in their order: wait for a disk, get the key, open the backups, choose a
 	// machine, and call use. Each step leaves its result in one of these variables for the next. Back runs a step
 	// again.
 	var onDisk diskAnswer
 	var found foundBackups
-	var s *search
+	var s *backupSearch
 	waitForDisk := func(ctx context.Context) error { return a.askDisk(ctx, f, &onDisk) }
 	find := func(ctx context.Context) (err error) {
 		found, err = a.findBackups(ctx, f, onDisk)
@@ -96,7 +97,7 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 		return err
 	}
 	openAll := func(ctx context.Context) error {
-		s = &search{stolen: stolen, withoutKey: f.withoutKey}
+		s = &backupSearch{stolenAt: stolen, withoutKey: f.withoutKey}
 		return a.openBackups(ctx, f, s, found)
 	}
 	choose := func(ctx context.Context) (err error) {
@@ -110,15 +111,15 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 	}
 	finish := func(ctx context.Context) error {
 		ask.DisableBack(ctx)
-		if !a.visiting {
+		if !a.readOnly {
 			ctx = open.WithoutMemo(ctx) // a recovery writes to the targets
 		}
-		s.ChooseLater = func(last, later *snapshot.Snapshot) (bool, error) {
-			return a.chooseLater(ctx, f, s, last, later)
+		s.ConfirmUntrusted = func(last, oldKeySnapshot *snapshot.Snapshot) (bool, error) {
+			return a.preferOldKeySnapshot(ctx, f, s, last, oldKeySnapshot)
 		}
-		s.TrustOld = func(last *snapshot.Snapshot) error { return a.trustOld(ctx, f, s, last) }
+		s.ConfirmOldKey = func(last *snapshot.Snapshot) error { return a.confirmOldKeySnapshot(ctx, f, s, last) }
 		s.SupplyAccessKey = func(t *config.Target) (bool, error) { return a.supplyAccessKey(ctx, f, t) }
-		a.working("Reading your settings")
+		a.showStatus("Reading your settings")
 		return use(ctx, s)
 	}
 	return ask.Steps(open.WithMemo(ctx),
@@ -130,19 +131,19 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 
 // openBackups asks whether the old machine was stolen, then opens the backups as s.Recovery. After a theft, the user
 // must first confirm the target addresses returned by the vault, which an attacker may have changed.
-func (a *App) openBackups(ctx context.Context, f *RecoverOptions, s *search, found foundBackups) (err error) {
-	if s.stolen.IsZero() && f.asks {
-		if s.stolen, err = a.askTheft(ctx); err != nil {
+func (a *App) openBackups(ctx context.Context, f *RecoverOptions, s *backupSearch, found foundBackups) (err error) {
+	if s.stolenAt.IsZero() && f.mayPrompt {
+		if s.stolenAt, err = a.askTheft(ctx); err != nil {
 			return err
 		}
 	}
 
-	settings := &config.User{Targets: slices.Clone(found.targets)}
-	if !s.stolen.IsZero() {
+	settings := &config.Settings{Targets: slices.Clone(found.targets)}
+	if !s.stolenAt.IsZero() {
 		if err := a.confirmAddresses(ctx, f, s, settings, found.fromVault); err != nil {
 			return err
 		}
-		if err := a.chooseTrusted(ctx, f, s, settings, found.keys); err != nil {
+		if err := a.chooseTrustedTarget(ctx, f, s, settings, found.keys); err != nil {
 			return err
 		}
 	}
@@ -155,18 +156,18 @@ func (a *App) openBackups(ctx context.Context, f *RecoverOptions, s *search, fou
 			a.note("Found backups on %q, too.", t.Name)
 		}
 	}
-	if !s.stolen.IsZero() {
-		a.note("Backups that were stored after %s are ignored.", shownTime(s.stolen))
+	if !s.stolenAt.IsZero() {
+		a.note("Backups that were stored after %s are ignored.", formatTime(s.stolenAt))
 		a.note("Files and settings come only from %q.", settings.Targets[0].Name)
 	}
 	return nil
 }
 
-// chooseTrusted moves the one target that a recovery after a theft will use to the front of settings. Unless the user
+// chooseTrustedTarget moves the one target that a recovery after a theft will use to the front of settings. Unless the user
 // has named it already, it asks which of the targets that the keys open it should be. If nobody can be asked, it takes
 // the first of them.
-func (a *App) chooseTrusted(
-	ctx context.Context, f *RecoverOptions, s *search, settings *config.User, keys []seal.Key,
+func (a *App) chooseTrustedTarget(
+	ctx context.Context, f *RecoverOptions, s *backupSearch, settings *config.Settings, keys []seal.Key,
 ) error {
 	if f.Target != "" || f.foundTarget != nil || len(settings.Targets) == 1 {
 		return nil
@@ -174,7 +175,7 @@ func (a *App) chooseTrusted(
 
 	var choices []ask.Choice
 	for i, t := range settings.Targets {
-		if _, err := a.lookAsOf(ctx, t, s.stolen, keys...); err == nil {
+		if _, err := a.inspectTargetAsOf(ctx, t, s.stolenAt, keys...); err == nil {
 			address := config.HideOptions(cmp.Or(t.URL, t.Dir()))
 			choices = append(choices, ask.Choice{Value: strconv.Itoa(i), Name: t.Name, Detail: address})
 		}
@@ -184,7 +185,7 @@ func (a *App) chooseTrusted(
 	}
 
 	value := choices[0].Value
-	if f.asks && len(choices) > 1 {
+	if f.mayPrompt && len(choices) > 1 {
 		var err error
 		value, err = a.pick(ctx, "Which backups can you trust?",
 			"Choose a disk that the thief never had, or a locked bucket. coffer uses no other backups.", choices...)
@@ -202,20 +203,20 @@ func (a *App) chooseTrusted(
 // from before the theft count. If there are none, it asks again when the theft happened, so that the user need not
 // start over and retype the key.
 func (a *App) openRecovery(
-	ctx context.Context, f *RecoverOptions, s *search, settings *config.User, keys []seal.Key,
+	ctx context.Context, f *RecoverOptions, s *backupSearch, settings *config.Settings, keys []seal.Key,
 ) (err error) {
-	mayAskAgain := !s.stolen.IsZero() && f.asks && f.Rewind == ""
+	mayAskAgain := !s.stolenAt.IsZero() && f.mayPrompt && f.AsOf == ""
 	for {
-		a.working("Opening your backups")
-		s.Recovery, err = setup.OpenRecovery(ctx, a.ConfigFile, settings, keys, s.stolen)
+		a.showStatus("Opening your backups")
+		s.Recovery, err = setup.OpenRecovery(ctx, a.ConfigFile, settings, keys, s.stolenAt)
 		if err != nil && len(s.unconfirmed) > 0 {
-			return errors.Join(doubtedAddress(f, s.unconfirmed[0]), err)
+			return errors.Join(unconfirmedAddressError(f, s.unconfirmed[0]), err)
 		}
-		if !errors.Is(err, history.ErrNoBackups) || !mayAskAgain {
+		if !errors.Is(err, catalog.ErrNoBackups) || !mayAskAgain {
 			return err
 		}
 
-		if s.stolen, err = a.askTheftTime(ctx, err); err != nil {
+		if s.stolenAt, err = a.askTheftTime(ctx, err); err != nil {
 			return err
 		}
 	}
@@ -227,7 +228,7 @@ func (a *App) openRecovery(
 // Unconfirmed targets are removed from settings. In non-interactive mode, none is confirmed, and they are recorded in s
 // for a later warning.
 func (a *App) confirmAddresses(
-	ctx context.Context, f *RecoverOptions, s *search, settings *config.User, fromVault []config.Target,
+	ctx context.Context, f *RecoverOptions, s *backupSearch, settings *config.Settings, fromVault []config.Target,
 ) error {
 	first := settings.Targets[0]
 	var confirmed []config.Target
@@ -236,10 +237,10 @@ func (a *App) confirmAddresses(
 		switch {
 		case !remote || !slices.Contains(fromVault, t):
 			confirmed = append(confirmed, t)
-		case !f.asks:
+		case !f.mayPrompt:
 			s.unconfirmed = append(s.unconfirmed, t)
 		default:
-			yours, err := a.sure(ctx, "Use this address", "Skip this address", fmt.Sprintf("Is this address yours?\n"+
+			yours, err := a.confirmRisky(ctx, "Use this address", "Do not use it", fmt.Sprintf("Is this address yours?\n"+
 				"Your backups seem to be at %q, but an attacker may have changed this address.", cmp.Or(t.URL, t.Path)))
 			if err != nil {
 				return err
@@ -251,21 +252,21 @@ func (a *App) confirmAddresses(
 	}
 
 	if len(confirmed) == 0 {
-		return doubtedAddress(f, first)
+		return unconfirmedAddressError(f, first)
 	}
 	settings.Targets = confirmed
 	return nil
 }
 
-// doubtedAddress returns the error that stops a recovery when t's address is unconfirmed and may belong to an
+// unconfirmedAddressError returns the error that stops a recovery when t's address is unconfirmed and may belong to an
 // attacker.
-func doubtedAddress(f *RecoverOptions, t config.Target) error {
+func unconfirmedAddressError(f *RecoverOptions, t config.Target) error {
 	err := Usagef("the address %q may be an attacker's", cmp.Or(t.URL, t.Path))
 	return errhint.Do(err, "Specify your own storage", f.Command.With(action.Target("PLACE")))
 }
 
-// parseTheft parses the time when the user last had the old machine. "" means that it was not stolen.
-func parseTheft(text string) (time.Time, error) {
+// parseTheftTime parses the time when the user last had the old machine. "" means that it was not stolen.
+func parseTheftTime(text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
@@ -285,21 +286,21 @@ func (a *App) askTheft(ctx context.Context) (time.Time, error) {
 	notStolen, stolen := ask.No("No, it was not stolen"), ask.Yes("Yes, someone else may have it")
 	notStolen.Icon, stolen.Icon = "computer", "problem"
 	choices := []ask.Choice{notStolen, stolen}
-	if !a.visiting {
-		choices = append(choices, choiceReplacesNone)
+	if !a.readOnly {
+		choices = append(choices, choiceNotReplacement)
 	}
-	answer, err := a.question(ctx, ask.Question{
+	answer, err := a.ask(ctx, ask.Question{
 		Title:    "Was the old computer stolen?",
 		Text:     "Whoever has it could have changed your later backups.",
-		Choices:  ask.Among(choices...),
+		Choices:  ask.FixedChoices(choices...),
 		Shortcut: ask.TypedYesOrNo,
 	})
 
 	switch {
 	case err != nil, answer.First() == ask.Declined:
 		return time.Time{}, err
-	case answer.First() == choiceReplacesNone.Value:
-		return time.Time{}, errReplacesNone
+	case answer.First() == choiceNotReplacement.Value:
+		return time.Time{}, errNotReplacement
 	}
 	return a.askTheftTime(ctx, nil)
 }
@@ -312,11 +313,11 @@ func (a *App) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 		if day == "" {
 			return errors.New("the day is missing")
 		}
-		_, err := parseTheft(day)
+		_, err := parseTheftTime(day)
 		return err
 	}
 
-	_, err = a.question(ctx, ask.Question{
+	_, err = a.ask(ctx, ask.Question{
 		Title: "When did you last have it?",
 		Text: "coffer ignores all backups that were stored later. Someone else may have used it on the same day, so add " +
 			"the time if you know it.",
@@ -327,7 +328,7 @@ func (a *App) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 		Button:  "Ignore later backups",
 		Mistake: mistake,
 		Check: func(answer ask.Answer) (err error) {
-			at, err = parseTheft(strings.TrimSpace(strings.Join(answer, " ")))
+			at, err = parseTheftTime(strings.TrimSpace(strings.Join(answer, " ")))
 			return err
 		},
 	})
@@ -347,14 +348,14 @@ type foundBackups struct {
 // recovery card needed to use a password. Otherwise it asks for the key first, because a vault returns the targets'
 // addresses along with the key.
 func (a *App) findBackups(ctx context.Context, f *RecoverOptions, onDisk diskAnswer) (found foundBackups, err error) {
-	a.working("Looking for your backups")
+	a.showStatus("Looking for your backups")
 	named := cmp.Or(f.foundTarget, onDisk.target)
 	targets, err := a.findTargets(ctx, f, named)
 	if err != nil {
 		return found, err
 	}
 
-	d := &getkey.Dialog{Typed: onDisk.typed}
+	d := &getkey.Dialog{FirstAnswer: onDisk.typed}
 
 	// Unless the target is clear, the dialog gets the public files of all targets.
 	isNamed := f.Target != "" || named != nil
@@ -368,11 +369,11 @@ func (a *App) findBackups(ctx context.Context, f *RecoverOptions, onDisk diskAns
 		}
 		targets = []config.Target{first}
 	} else {
-		a.lookAtAll(ctx, targets, d)
+		a.inspectTargets(ctx, targets, d)
 	}
 	if isOneStorage {
-		d.Opens = func(key seal.Key) error {
-			_, _, err := a.firstOpened(ctx, targets, key)
+		d.Verify = func(key seal.Key) error {
+			_, _, err := a.firstUnlockable(ctx, targets, key)
 			return err
 		}
 	}
@@ -386,13 +387,13 @@ func (a *App) findBackups(ctx context.Context, f *RecoverOptions, onDisk diskAns
 	targets = slices.Concat(targets, found.fromVault)
 
 	// Test the keys now, so that a wrong key fails before the next question.
-	a.working("Looking for your backups")
+	a.showStatus("Looking for your backups")
 	if targetIsClear {
-		_, err = a.lookAtNamed(ctx, first, found.keys...)
+		_, err = a.inspectNamedTarget(ctx, first, found.keys...)
 	}
 
 	// If a key from the vault does not open the first target, look at the others, unless --target names that one.
-	mayTryOthers := d.Got != nil && f.Target == "" && f.asks
+	mayTryOthers := d.Recovered != nil && f.Target == "" && f.mayPrompt
 	if !targetIsClear || (err != nil && mayTryOthers) {
 		first, _, err = a.chooseBackups(ctx, f, targets, found.keys...)
 	}
@@ -433,7 +434,7 @@ func (a *App) targetsOfMetadata(
 				f.withoutKey = append(f.withoutKey, t)
 				continue
 			}
-		case !a.visiting:
+		case !a.readOnly:
 			t.Keys = nil
 			if err := machine.SaveAccessKeys(a.ConfigFile, &t, keys.Access, keys.Secret); err != nil {
 				return nil, fmt.Errorf("saving the access key of %q: %w", t.Name, err)
@@ -442,7 +443,7 @@ func (a *App) targetsOfMetadata(
 		usable = append(usable, t)
 	}
 
-	if len(usable)+len(known) == 0 && len(f.withoutKey) > 0 && !f.asks {
+	if len(usable)+len(known) == 0 && len(f.withoutKey) > 0 && !f.mayPrompt {
 		err := Usagef("your backups are at %s, which needs an access key", f.withoutKey[0].URL)
 		return nil, errhint.With(err, "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
 	}
@@ -453,14 +454,14 @@ func (a *App) targetsOfMetadata(
 // if that is nil, the address in f.Target. If neither is set, it searches all connected disks.
 func (a *App) findTargets(ctx context.Context, f *RecoverOptions, named *config.Target) ([]config.Target, error) {
 	if named != nil {
-		return a.findAt(ctx, *named)
+		return a.findTargetsAt(ctx, *named)
 	}
 	if f.Target != "" {
-		t, err := a.newTarget(ctx, f.Target, config.Lock{}, f.asks)
+		t, err := a.newTarget(ctx, f.Target, config.Lock{}, f.mayPrompt)
 		if err != nil {
 			return nil, err
 		}
-		return a.findAt(ctx, t)
+		return a.findTargetsAt(ctx, t)
 	}
 	disks, _, err := setup.FindOnDisks()
 	return disks, err
@@ -473,14 +474,14 @@ func (a *App) chooseBackups(ctx context.Context, f *RecoverOptions, targets []co
 	chosen config.Target, public keyring.Public, err error,
 ) {
 	choose := func(among []config.Target) (err error) {
-		if chosen, public, err = a.firstOpened(ctx, among, keys...); err != nil {
+		if chosen, public, err = a.firstUnlockable(ctx, among, keys...); err != nil {
 			return err
 		}
-		a.note("Found backups%s on %q.", public.Profile.Of(), chosen.Name)
+		a.note("Found backups%s on %q.", public.Profile.OfHost(), chosen.Name)
 		return nil
 	}
 	accept := func(t config.Target) error {
-		there, err := a.findAt(ctx, t)
+		there, err := a.findTargetsAt(ctx, t)
 		if err != nil {
 			return err
 		}
@@ -497,7 +498,7 @@ func (a *App) chooseBackups(ctx context.Context, f *RecoverOptions, targets []co
 			return chosen, public, nil
 		}
 	}
-	if f.Target != "" || !f.asks || ctx.Err() != nil {
+	if f.Target != "" || !f.mayPrompt || ctx.Err() != nil {
 		return chosen, public, cmp.Or(failed,
 			errhint.Do(Usagef("where are the backups?"), "", f.Command.With(action.Target("PLACE"))))
 	}
@@ -509,58 +510,58 @@ func (a *App) chooseBackups(ctx context.Context, f *RecoverOptions, targets []co
 	return chosen, public, err
 }
 
-// lookAtNamed is like [App.lookAt] but adds the target's name to errors.
-func (a *App) lookAtNamed(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
-	public, err := a.lookAt(ctx, target, keys...)
+// inspectNamedTarget is like [App.inspectTarget] but adds the target's name to errors.
+func (a *App) inspectNamedTarget(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
+	public, err := a.inspectTarget(ctx, target, keys...)
 	if err != nil {
 		return public, fmt.Errorf("%s: %w", target.Name, err)
 	}
 	return public, nil
 }
 
-// lookAt reads the files on target that are readable without a key. If keys are given, it also checks that they
+// inspectTarget reads the files on target that are readable without a key. If keys are given, it also checks that they
 // unlock the backups. For a disk or folder, errors about missing backups or permissions come with advice.
-func (a *App) lookAt(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
-	return a.lookAsOf(ctx, target, a.rewind, keys...)
+func (a *App) inspectTarget(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
+	return a.inspectTargetAsOf(ctx, target, a.asOf, keys...)
 }
 
-// lookAsOf implements [App.lookAt]. Unless at is zero, it reads a versioned bucket as it was at that time.
-func (a *App) lookAsOf(ctx context.Context, target config.Target, at time.Time, keys ...seal.Key) (keyring.Public, error) {
+// inspectTargetAsOf implements [App.inspectTarget]. Unless at is zero, it reads a versioned bucket as it was at that time.
+func (a *App) inspectTargetAsOf(ctx context.Context, target config.Target, at time.Time, keys ...seal.Key) (keyring.Public, error) {
 	// The files of the access key have relative paths.
-	whole, err := (&config.User{Targets: []config.Target{target}}).Completed(filepath.Dir(a.ConfigFile))
+	whole, err := (&config.Settings{Targets: []config.Target{target}}).Completed(filepath.Dir(a.ConfigFile))
 	if err != nil {
 		return keyring.Public{}, err
 	}
 
 	// If the bucket does not say whether it has versions, Look reports the cause, or the recovery does.
-	t, _ := setup.Rewound(ctx, whole.Targets[0], at)
-	public, err := setup.Look(ctx, t, keys...)
+	t, _ := setup.AsOf(ctx, whole.Targets[0], at)
+	public, err := setup.ReadPublic(ctx, t, keys...)
 	switch {
 	case t.URL != "":
-		err = a.suggestRewind(ctx, t, err)
+		err = a.suggestAsOf(ctx, t, err)
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNotSetUp):
 		err = errhint.With(keyring.ErrNotSetUp,
 			"Plug the disk in. If it is here, choose the folder of the backups itself.")
 	default:
-		err = explainClosed(t.Dir(), err)
+		err = explainPermission(t.Dir(), err)
 	}
 	return public, err
 }
 
-// explainClosed replaces a permission error with an error that says the backup folder belongs to another user and
+// explainPermission replaces a permission error with an error that says the backup folder belongs to another user and
 // suggests how to take ownership. Other errors are returned unchanged.
-func explainClosed(folder string, err error) error {
+func explainPermission(folder string, err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	err = fmt.Errorf("%s belongs to another user of this machine", folder)
-	return errhint.Do(err, "If these are your backups", action.Shell(takeOverCommand(folder)))
+	err = fmt.Errorf("%s belongs to another user of this computer", folder)
+	return errhint.Do(err, "If these are your backups", action.Shell(takeOwnershipCommand(folder)))
 }
 
-// waitForTry waits until the given time, when the vault allows the next password attempt, and tells the user why. It
+// waitForNextAttempt waits until the given time, when the vault allows the next password attempt, and tells the user why. It
 // implements [getkey.Dialog.Wait].
-func (a *App) waitForTry(ctx context.Context, until time.Time) error {
-	a.tell(ask.Aside,
+func (a *App) waitForNextAttempt(ctx context.Context, until time.Time) error {
+	a.tell(ask.Commentary,
 		"The servers cannot reach each other, so they allow one try an hour. coffer will retry at "+until.Format("15:04")+".",
 		advice.Say("Leave it running, because restarting can cost a try."))
 	select {
@@ -582,13 +583,13 @@ func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) 
 	}
 
 	if a.vaults == nil {
-		a.vaults = make(getkey.Vaults)
+		a.vaults = make(getkey.Recoveries)
 	}
-	d.Vaults = a.vaults
+	d.Recoveries = a.vaults
 	d.Frontend = a.Frontend
-	d.Wait = a.waitForTry
-	if !a.visiting {
-		d.Tries = filepath.Join(filepath.Dir(a.ConfigFile), "tries")
+	d.Wait = a.waitForNextAttempt
+	if !a.readOnly {
+		d.TriesFile = filepath.Join(filepath.Dir(a.ConfigFile), "tries")
 	}
 
 	if err := a.findVault(ctx, f, d); err != nil {
@@ -619,15 +620,15 @@ func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) 
 	}
 
 	f.Password.recovery = d.Recovery
-	f.Password.recovered = d.Got
+	f.Password.recovered = d.Recovered
 	f.usedHeirs = d.UsedHeirs
 	f.usedCardOnDisk = f.Password.Card == "" && d.UsedCardOnDisk()
 
-	if d.Got != nil && d.Got.Strangers {
-		a.warn("Passwords were tried from another machine. If that was not you, someone has your card.")
+	if d.Recovered != nil && d.Recovered.ForeignGuesses {
+		a.warn("Passwords were tried from another computer. If that was not you, someone has your card.")
 	}
-	if d.Got != nil && d.Got.Warning != nil {
-		a.warn("%s", human.Sentence(d.Got.Warning.Error()))
+	if d.Recovered != nil && d.Recovered.Warning != nil {
+		a.warn("%s", human.Sentence(d.Recovered.Warning.Error()))
 	}
 	return keys, err
 }
@@ -665,15 +666,15 @@ func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog
 }
 
 // chooseMachine selects the machine whose backups to use, and asks the user if several match --from. In
-// non-interactive mode it takes the first match, and adds a warning to s.doubts for each other match that may have
+// non-interactive mode it takes the first match, and adds a warning to s.warnings for each other match that may have
 // newer files.
-func (a *App) chooseMachine(ctx context.Context, s *search, f *RecoverOptions) (*history.Listing, error) {
-	var named []*history.Listing
+func (a *App) chooseMachine(ctx context.Context, s *backupSearch, f *RecoverOptions) (*catalog.Listing, error) {
+	var named []*catalog.Listing
 	var names []string
-	for _, h := range s.Machines {
-		names = append(names, h.Name)
-		if f.From == "" || f.From == h.Host || f.From == h.Name {
-			named = append(named, h)
+	for _, l := range s.Machines {
+		names = append(names, l.Name)
+		if f.From == "" || f.From == l.Host || f.From == l.Name {
+			named = append(named, l)
 		}
 	}
 	if len(named) == 0 {
@@ -686,8 +687,8 @@ func (a *App) chooseMachine(ctx context.Context, s *search, f *RecoverOptions) (
 
 	var choices []ask.Choice
 	var described []string
-	for _, h := range named {
-		c := machineChoice(h)
+	for _, l := range named {
+		c := machineChoice(l)
 		choices = append(choices, c)
 		text := c.Name + ", " + c.Detail
 		if c.Warning != "" {
@@ -697,83 +698,83 @@ func (a *App) chooseMachine(ctx context.Context, s *search, f *RecoverOptions) (
 	}
 
 	question := "Which computer does this one replace?"
-	choice := "This machine replaces %s, and not %s."
-	if a.visiting {
+	choice := "This computer replaces %s, and not %s."
+	if a.readOnly {
 		question = "Which computer's backups do you want?"
 		choice = "These are the backups of %s, and not of %s."
 	}
-	if !f.asks {
+	if !f.mayPrompt {
 		a.warn(choice, described[0], strings.Join(described[1:], ", nor "))
-		s.doubts = append(s.doubts, rivalGaps(named[0], named[1:])...)
+		s.warnings = append(s.warnings, competingMachineGaps(named[0], named[1:])...)
 		return named[0], nil
 	}
 
-	if !a.visiting {
-		choices = append(choices, choiceReplacesNone)
+	if !a.readOnly {
+		choices = append(choices, choiceNotReplacement)
 	}
 	value, err := a.pick(ctx, question, "", choices...)
 	if err != nil {
 		return nil, err
 	}
-	if value == choiceReplacesNone.Value {
-		return nil, errReplacesNone
+	if value == choiceNotReplacement.Value {
+		return nil, errNotReplacement
 	}
 	return named[slices.IndexFunc(choices, func(c ask.Choice) bool { return c.Value == value })], nil
 }
 
 // machineChoice returns the menu entry for a machine. Its value includes the ID of the last snapshot, because an
 // attacker can give two machines the same name.
-func machineChoice(h *history.Listing) ask.Choice {
-	files, bytes, last := h.Newest()
-	c := ask.Choice{Value: h.Name + " " + h.Backups[len(h.Backups)-1].ID, Name: h.Name, Icon: "computer"}
+func machineChoice(l *catalog.Listing) ask.Choice {
+	files, bytes, last := l.Totals()
+	c := ask.Choice{Value: l.Name + " " + l.Snapshots[len(l.Snapshots)-1].ID, Name: l.Name, Icon: "computer"}
 	c.Detail = fmt.Sprintf("last saved %s: %s (%s) in %s",
-		shownTime(last), human.Count(files, "file"), human.Size(bytes), strings.Join(h.Sources(), ", "))
+		formatTime(last), human.Count(files, "file"), human.Size(bytes), strings.Join(l.Sources(), ", "))
 
 	// An attacker with the old key could have invented this machine.
-	if h.OldKey {
+	if l.OldKey {
 		c.Warning = "only with an older key"
 	}
 	return c
 }
 
-// rivalGaps returns a warning for each of the other machines that may have newer files than the chosen machine.
-func rivalGaps(chosen *history.Listing, others []*history.Listing) (gaps []report.Gap) {
-	for _, h := range others {
-		if !chosen.Rivals(h) {
+// competingMachineGaps returns a warning for each of the other machines that may have newer files than the chosen machine.
+func competingMachineGaps(chosen *catalog.Listing, others []*catalog.Listing) (gaps []report.Gap) {
+	for _, l := range others {
+		if !chosen.DivergedFrom(l) {
 			continue
 		}
 
-		_, _, last := h.Newest()
+		_, _, last := l.Totals()
 		gaps = append(gaps, report.Gap{
 			Kind: report.OtherMachine,
 			Text: fmt.Sprintf("%s continued the same backups until %s and may have newer files.",
-				h.Name, shownTime(last)),
-			Hint: advice.Do("To look at them", action.Find.With(action.From(h.Name))).
-				Do("To get them", action.Restore.With(action.From(h.Name))),
+				l.Name, formatTime(last)),
+			Hint: advice.Do("To look at them", action.Find.With(action.From(l.Name))).
+				Do("To get them", action.Restore.With(action.From(l.Name))),
 		})
 	}
 	return gaps
 }
 
-// chooseLater asks whether to recover from a snapshot that is more recent but encrypted with an old key. The owner may
-// have kept using that key, or an attacker may have forged the snapshot. The alternative is the latest snapshot with
-// the newest key.
+// preferOldKeySnapshot asks whether to recover from a snapshot that is more recent but encrypted with an old
+// key. The owner may have kept using that key, or an attacker may have forged the snapshot. The alternative is the
+// latest snapshot with the newest key.
 //
 // It returns true if the user picks the old-key snapshot. In non-interactive mode, it records a warning and returns
 // false.
-func (a *App) chooseLater(
-	ctx context.Context, f *RecoverOptions, s *search, last, later *snapshot.Snapshot,
+func (a *App) preferOldKeySnapshot(
+	ctx context.Context, f *RecoverOptions, s *backupSearch, last, oldKeySnapshot *snapshot.Snapshot,
 ) (bool, error) {
-	if !f.asks {
-		restore := action.RestoreBackup.For(later.Source, later.ID)
-		if !last.Continues(later) {
+	if !f.mayPrompt {
+		restore := action.RestoreBackup.For(oldKeySnapshot.Source, oldKeySnapshot.ID)
+		if !last.Continues(oldKeySnapshot) {
 			// It comes from another successor of the old machine, so this machine does not inherit it.
-			restore = restore.With(action.From(history.LongName(later)))
+			restore = restore.With(action.From(catalog.LongName(oldKeySnapshot)))
 		}
-		s.doubts = append(s.doubts, report.Gap{
+		s.warnings = append(s.warnings, report.Gap{
 			Kind: report.Unconfirmed,
 			Text: fmt.Sprintf("A backup of %s from %s has an older key, so it was not used.",
-				later.Source, shownTime(later.Time)),
+				oldKeySnapshot.Source, formatTime(oldKeySnapshot.Time)),
 			Hint: advice.Do("If it is yours", restore).
 				Do("Other folders may have such backups. To list them", action.ShowHistory),
 		})
@@ -782,9 +783,9 @@ func (a *App) chooseLater(
 
 	describe := func(value string, b *snapshot.Snapshot) ask.Choice {
 		detail := human.Size(b.Stats.Bytes) + " in " + b.Source
-		return ask.Choice{Value: value, Name: "The backup from " + shownTime(b.Time), Detail: detail, Icon: "computer"}
+		return ask.Choice{Value: value, Name: "The backup from " + formatTime(b.Time), Detail: detail, Icon: "computer"}
 	}
-	doubtful := describe("older key", later)
+	doubtful := describe("older key", oldKeySnapshot)
 	doubtful.Warning = "with an older key"
 
 	value, err := a.pick(ctx, fmt.Sprintf("There are two newest backups of %q. Which one is yours?", last.Host),
@@ -793,23 +794,23 @@ func (a *App) chooseLater(
 	return value == doubtful.Value, err
 }
 
-// trustOld asks whether to trust the latest snapshot, which uses an older key than the one the user entered. Anyone
-// with the old key could have forged that snapshot. trustOld returns nil if the snapshot should be used. In
-// non-interactive mode, it accepts the snapshot and adds a warning to s.doubts.
-func (a *App) trustOld(ctx context.Context, f *RecoverOptions, s *search, last *snapshot.Snapshot) error {
+// confirmOldKeySnapshot asks whether to trust the latest snapshot, which uses an older key than the one the user
+// entered. Anyone with the old key could have forged that snapshot. It returns nil if the snapshot should be used. In
+// non-interactive mode, it accepts the snapshot and adds a warning to s.warnings.
+func (a *App) confirmOldKeySnapshot(ctx context.Context, f *RecoverOptions, s *backupSearch, last *snapshot.Snapshot) error {
 	doubt := report.Gap{
 		Kind: report.Unconfirmed,
-		Text: fmt.Sprintf("The last backup here is from %s and has an older key than yours.", shownTime(last.Time)),
+		Text: fmt.Sprintf("The last backup here is from %s and has an older key than yours.", formatTime(last.Time)),
 		Hint: advice.Say("Anyone with that key may have written its files and settings."),
 	}
-	if !f.asks {
-		s.doubts = append(s.doubts, doubt)
+	if !f.mayPrompt {
+		s.warnings = append(s.warnings, doubt)
 		return nil
 	}
 
-	if sure, err := a.sure(ctx, "Use this backup", "Stop the recovery", "Is this backup yours?\n"+doubt.Text+" "+doubt.Hint.Line()); sure || err != nil {
+	if sure, err := a.confirmRisky(ctx, "Use this backup", "Stop the recovery", "Is this backup yours?\n"+doubt.Text+" "+doubt.Hint.Line()); sure || err != nil {
 		return err
 	}
 	return errhint.Do(errors.New("nothing was recovered"),
-		"Specify a time when only you had the old key", f.Command.With(action.Rewind("TIME")))
+		"Specify a time when only you had the old key", f.Command.With(action.AsOf("TIME")))
 }

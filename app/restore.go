@@ -19,34 +19,34 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/upstream"
 )
 
 // RestoreResult is the output of "restore --json".
 type RestoreResult struct {
 	Outcome
-	Restored []history.Restored `json:"restored"`
-	Undone   []string           `json:"undone,omitempty"` // only with --undo: the files that are back
+	Restored []catalog.RestoreResult `json:"restored"`
+	Undone   []string                `json:"undone,omitempty"` // only with --undo: the files that are back
 
 	// Only with --dry-run; then restored is empty.
-	Previews []history.Preview `json:"previews,omitempty"`
+	Previews []catalog.Preview `json:"previews,omitempty"`
 }
 
 // RestoreRequest says what to restore, from which backups, and where to.
 type RestoreRequest struct {
 	Paths []string // may be relative, and may have a "*" in the file name
-	From  history.From
+	From  catalog.Query
 
 	// Options apply to each path. Their Path, Command, More and Progress are ignored.
-	Options history.RestoreOptions
+	Options catalog.RestoreOptions
 }
 
 // Restore restores the requested paths as a single undoable operation, and reports the result for each. If a path
-// fails, the others are still restored unless a target has become unreachable, and the result then accompanies the error.
+// fails, the others are still restored unless a target has gone offline, and the result then accompanies the error.
 func (a *App) Restore(ctx context.Context, m *machine.Machine, q RestoreRequest) (*RestoreResult, error) {
 	defer a.trackUndo(m)()
-	h, paths, err := a.ListPaths(ctx, m, q)
+	cat, paths, err := a.ResolvePaths(ctx, m, q)
 	if err != nil {
 		return nil, err
 	}
@@ -55,20 +55,20 @@ func (a *App) Restore(ctx context.Context, m *machine.Machine, q RestoreRequest)
 	for _, path := range paths {
 		items = append(items, RestoreItem{Path: path, At: q.Options.At})
 	}
-	return a.restoreItems(ctx, h, items, q.Options)
+	return a.restoreItems(ctx, cat, items, q.Options)
 }
 
 // RestoreItem is a file or folder to restore.
 type RestoreItem struct {
 	Path string    // absolute
-	At   time.Time // see [history.RestoreOptions.At]
+	At   time.Time // see [catalog.RestoreOptions.At]
 
-	Missing bool // like [history.RestoreOptions.Missing], but only for this item
+	Missing bool // like [catalog.RestoreOptions.Missing], but only for this item
 }
 
 // trackUndo returns a function to call after a restore, so that a later undo cannot mistake an earlier restore for it.
 func (a *App) trackUndo(m *machine.Machine) func() {
-	finish := history.TrackUndo(m)
+	finish := catalog.TrackUndo(m)
 	return func() {
 		if err := finish(); err != nil {
 			a.warn("%s would reverse an earlier restore instead of this one: %v", action.UndoRestore, err)
@@ -77,7 +77,7 @@ func (a *App) trackUndo(m *machine.Machine) func() {
 }
 
 func (a *App) restoreItems(
-	ctx context.Context, h *history.History, items []RestoreItem, o history.RestoreOptions,
+	ctx context.Context, cat *catalog.Catalog, items []RestoreItem, o catalog.RestoreOptions,
 ) (*RestoreResult, error) {
 	var paths []string
 	for _, item := range items {
@@ -90,12 +90,12 @@ func (a *App) restoreItems(
 
 	// An obstacle at a later path must not stop the restore halfway.
 	if o.Exact && !o.Force && len(paths) > 1 {
-		if err := h.CheckExact(ctx, paths, o); err != nil {
+		if err := cat.CheckExact(ctx, paths, o); err != nil {
 			return nil, explainBlocked(err, action.Action{})
 		}
 	}
 
-	var all []history.Restored
+	var all []catalog.RestoreResult
 	var gaps []report.Gap
 	var failures []error
 	allMissing := o.Missing
@@ -107,17 +107,17 @@ func (a *App) restoreItems(
 
 		// Show the note even after an error, because the backups may contain only the dump.
 		if o.To == "" {
-			defer a.noteHowToLoadDumps(ctx, h.Machine, h, o.Path, o.At)
+			defer a.suggestLoadingDumps(ctx, cat.Machine, cat, o.Path, o.At)
 		}
 
-		r, err := a.restorePath(ctx, h, o)
+		r, err := a.restorePath(ctx, cat, o)
 		if err == nil {
-			a.reportRestored(h, o, r)
+			a.reportRestored(cat, o, r)
 			gaps = append(gaps, r.Gaps...)
 		} else {
 			failures = append(failures, err)
 		}
-		if wrote := r.Files > r.Same || len(r.KeptIn) > 0 || r.NoUndo != ""; err == nil || wrote {
+		if wrote := r.Files > r.Identical || len(r.KeptIn) > 0 || r.NoUndo != ""; err == nil || wrote {
 			all = append(all, r)
 		}
 		if ctx.Err() != nil || errors.Is(err, upstream.ErrUnavailable) {
@@ -133,90 +133,90 @@ func (a *App) restoreItems(
 	if len(all) == 0 {
 		return nil, err
 	}
-	return &RestoreResult{Outcome: outcomeAfter(err), Restored: all}, err
+	return &RestoreResult{Outcome: outcomeFromError(err), Restored: all}, err
 }
 
 // SelectPrevious returns a copy of q that restores the previous version of the requested file; see
-// [history.History.Previous]. The request must name exactly one file.
+// [catalog.Catalog.Previous]. The request must name exactly one file.
 func (a *App) SelectPrevious(ctx context.Context, m *machine.Machine, q RestoreRequest) (RestoreRequest, error) {
-	h, paths, err := a.ListPaths(ctx, m, q)
+	cat, paths, err := a.ResolvePaths(ctx, m, q)
 	if err != nil {
 		return q, err
 	}
 	if len(paths) != 1 {
 		return q, Usagef("the previous version can be restored for only one file at a time")
 	}
-	if len(h.Unlisted()) > 0 {
+	if len(cat.ListingGaps()) > 0 {
 		return q, errhint.Do(errors.New("some backups cannot be read, so the previous version is unknown"),
-			"Choose one of the readable versions", action.Find.For(config.FolderName(paths[0])).With(h.Options()...))
+			"Choose one of the readable versions", action.Find.For(config.FolderName(paths[0])).With(cat.Options()...))
 	}
-	for _, name := range h.Offline() {
-		a.warn("%q is not responding and may have other versions.", name)
+	for _, name := range cat.Offline() {
+		a.warn("%q is offline and may have other versions.", name)
 	}
 
-	v, err := h.Previous(ctx, paths[0])
+	v, err := cat.Previous(ctx, paths[0])
 	if err != nil {
-		return q, ExplainNotBackedUp(ctx, h, paths[0], time.Time{}, err)
+		return q, ExplainNotBackedUp(ctx, cat, paths[0], time.Time{}, err)
 	}
 	q.Paths = paths
-	q.From.Until = v.Backup.ID
+	q.From.UntilID = v.Snapshot.ID
 	return q, nil
 }
 
 // restorePath chooses the backups for o.Path, and writes their files.
-func (a *App) restorePath(ctx context.Context, h *history.History, o history.RestoreOptions) (history.Restored, error) {
+func (a *App) restorePath(ctx context.Context, cat *catalog.Catalog, o catalog.RestoreOptions) (catalog.RestoreResult, error) {
 	meter := a.meter(filepath.Base(o.Path))
 	defer meter.Stop()
 	o.Progress = meter.Update
 
-	r, err := h.Restore(ctx, o)
+	r, err := cat.Restore(ctx, o)
 	switch {
 	case errors.Is(err, report.ErrNeverSaved):
 		// This is only a gap, because the other paths must still come back.
 		failed := []report.FileError{report.NewFileError(o.Path, report.ErrNeverSaved)}
-		return history.Restored{Path: o.Path, Failed: failed, Gaps: history.FailedGaps(failed)}, nil
+		return catalog.RestoreResult{Path: o.Path, Failed: failed, Gaps: catalog.FailedGaps(failed)}, nil
 	case err != nil:
-		return r, explainBlocked(ExplainNotBackedUp(ctx, h, o.Path, o.At, err), withRoom(ctx, h, o))
+		return r, explainBlocked(ExplainNotBackedUp(ctx, cat, o.Path, o.At, err), makeRoomAction(ctx, cat, o))
 	}
 	return r, nil
 }
 
-// withRoom returns the command that repeats the rewind o with --make-room, or the zero action if o is no rewind.
-func withRoom(ctx context.Context, h *history.History, o history.RestoreOptions) action.Action {
+// makeRoomAction returns the command that repeats the rewind o with --make-room, or the zero action if o is no rewind.
+func makeRoomAction(ctx context.Context, cat *catalog.Catalog, o catalog.RestoreOptions) action.Action {
 	if !o.Exact || o.To != "" {
 		return action.Action{}
 	}
-	plan, err := h.Plan(ctx, o)
+	plan, err := cat.Plan(ctx, o)
 	if err != nil {
 		return action.Action{}
 	}
 
 	// An ID also selects the snapshots of other sources that precede it.
-	last := slices.MaxFunc(plan.Parts, func(a, b history.Part) int { return snapshot.OldestFirst(a.Backup, b.Backup) })
-	return action.RewindInRoom.For(config.FolderName(o.Path), last.Backup.ID).With(h.Options()...)
+	last := slices.MaxFunc(plan.Entries, func(a, b catalog.PlanEntry) int { return snapshot.OldestFirst(a.Snapshot, b.Snapshot) })
+	return action.RewindMakingRoom.For(config.FolderName(o.Path), last.Snapshot.ID).With(cat.Options()...)
 }
 
-// ListPaths opens the backup history for a restore request and resolves the requested paths. It makes them absolute and
+// ResolvePaths opens the catalog for a restore request and resolves the requested paths. It makes them absolute and
 // expands "*" wildcards against the backed-up files.
-func (a *App) ListPaths(ctx context.Context, m *machine.Machine, q RestoreRequest) (*history.History, []string, error) {
-	h, err := a.OpenHistory(ctx, m, q.From)
+func (a *App) ResolvePaths(ctx context.Context, m *machine.Machine, q RestoreRequest) (*catalog.Catalog, []string, error) {
+	cat, err := a.OpenCatalog(ctx, m, q.From)
 	if err != nil {
 		return nil, nil, err
 	}
-	paths, err := expandPaths(ctx, h, q.Paths, q.Options.At)
-	return h, paths, err
+	paths, err := expandPaths(ctx, cat, q.Paths, q.Options.At)
+	return cat, paths, err
 }
 
-func expandPaths(ctx context.Context, h *history.History, paths []string, until time.Time) ([]string, error) {
+func expandPaths(ctx context.Context, cat *catalog.Catalog, paths []string, until time.Time) ([]string, error) {
 	var chosen, onlyOffline []string
 	for _, p := range paths {
-		matches, err := matching(ctx, h, Absolute(p), until)
+		matches, err := expandGlob(ctx, cat, Absolute(p), until)
 		if err != nil {
 			return nil, err
 		}
 		chosen = append(chosen, matches...)
 
-		more, err := matchingOffline(ctx, h, Absolute(p), until)
+		more, err := expandGlobOffline(ctx, cat, Absolute(p), until)
 		if err != nil {
 			return nil, err
 		}
@@ -228,20 +228,20 @@ func expandPaths(ctx context.Context, h *history.History, paths []string, until 
 	return append(chosen, onlyOffline...), nil
 }
 
-// matching expands a "*" in the last element of path against the backups, since the shell cannot match deleted files.
+// expandGlob expands a "*" in the last element of path against the backups, since the shell cannot match deleted files.
 // If a snapshot contains a file with that literal name, only that file is returned.
-func matching(ctx context.Context, h *history.History, path string, until time.Time) ([]string, error) {
-	path = h.Resolve(ctx, path)
+func expandGlob(ctx context.Context, cat *catalog.Catalog, path string, until time.Time) ([]string, error) {
+	path = cat.Resolve(ctx, path)
 	dir, name := filepath.Split(path)
 	if !strings.Contains(name, "*") {
 		return []string{path}, nil
 	}
-	if _, err := h.At(ctx, path, until); !errors.Is(err, history.ErrNotBackedUp) {
+	if _, err := cat.At(ctx, path, until); !errors.Is(err, catalog.ErrNotBackedUp) {
 		return []string{path}, err
 	}
 
-	dir = h.Resolve(ctx, filepath.Clean(dir))
-	found, err := h.Match(ctx, name, until)
+	dir = cat.Resolve(ctx, filepath.Clean(dir))
+	found, err := cat.Match(ctx, name, until)
 	var all []string
 	for _, f := range found {
 		// With a time, only the files that existed then match. Without one, deleted files match, too.
@@ -256,23 +256,23 @@ func matching(ctx context.Context, h *history.History, path string, until time.T
 	return all, err
 }
 
-// matchingOffline expands a "*" in the last element of path, using the cached snapshots of offline targets.
+// expandGlobOffline expands a "*" in the last element of path, using the cached snapshots of offline targets.
 //
 // With a zero time, deleted files match too. Otherwise a file must have existed at that time. Its offline backup must
 // also be newer than the reachable backups of its directory.
-func matchingOffline(ctx context.Context, h *history.History, path string, until time.Time) ([]string, error) {
+func expandGlobOffline(ctx context.Context, cat *catalog.Catalog, path string, until time.Time) ([]string, error) {
 	dir, name := filepath.Dir(path), filepath.Base(path)
 	if !strings.Contains(name, "*") {
 		return nil, nil
 	}
 
-	dir = h.Resolve(ctx, dir)
-	folder, err := h.At(ctx, dir, until)
-	if err != nil && !errors.Is(err, history.ErrNotBackedUp) {
+	dir = cat.Resolve(ctx, dir)
+	folder, err := cat.At(ctx, dir, until)
+	if err != nil && !errors.Is(err, catalog.ErrNotBackedUp) {
 		return nil, err
 	}
 
-	found, err := h.MatchOffline(ctx, name, until)
+	found, err := cat.MatchOffline(ctx, name, until)
 	var paths []string
 	for _, f := range found {
 		later := f.Deleted.IsZero() && f.Last.After(folder.Time)
@@ -284,12 +284,12 @@ func matchingOffline(ctx context.Context, h *history.History, path string, until
 }
 
 // reportRestored reports the outcome of restoring one path.
-func (a *App) reportRestored(h *history.History, o history.RestoreOptions, r history.Restored) {
+func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r catalog.RestoreResult) {
 	name := filepath.Base(r.Path)
 	if o.To != "" {
 		name = config.FolderName(r.Path)
 	}
-	when := shownTime(r.Time)
+	when := formatTime(r.Time)
 
 	var done string
 	switch {
@@ -313,44 +313,44 @@ func (a *App) reportRestored(h *history.History, o history.RestoreOptions, r his
 		partly = fmt.Sprintf("%s is as it was %s, but:", name, when)
 	}
 
-	if o.Missing && r.Before != nil {
+	if o.Missing && r.Comparison != nil {
 		done, partly = missingSummary(name, r)
 	}
 
-	incomplete := a.conclude(done, partly, r.Gaps)
-	if o.Missing && r.Before != nil {
-		a.reportFileSet("left out", r.Before.Withheld)
-		a.reportDiffering(r.Before.Differing)
+	incomplete := a.reportOutcome(done, partly, r.Gaps)
+	if o.Missing && r.Comparison != nil {
+		a.reportFileSet("not restored", r.Comparison.Skipped)
+		a.reportDiffering(r.Comparison.Differing)
 	}
 	if incomplete == nil && r.Unchanged() {
-		a.next(advice.Do("List older versions", action.Find.For(config.FolderName(o.Path)).With(h.Options()...)))
+		a.suggest(advice.Do("List older versions", action.Find.For(config.FolderName(o.Path)).With(cat.Options()...)))
 	}
-	a.reportLimits(r)
+	a.reportCaveats(r)
 	if len(r.Replaced) == 1 {
 		a.detail("The file that was here is now %s", config.FolderName(r.Replaced[0].To))
 	} else {
 		for _, folder := range r.KeptIn.Folders() {
-			a.detail("%s now in %s", setAside(r.KeptIn[folder]), config.FolderName(folder))
+			a.detail("%s now in %s", describeReplaced(r.KeptIn[folder]), config.FolderName(folder))
 		}
 	}
 
-	a.reportRewound(r)
+	a.reportRewind(r)
 
-	if m := h.Machine; o.To == "" && !r.Time.IsZero() && m.Visit == nil && !isBackedUp(m.Settings, o.Path) {
-		a.tell(ask.Warning, "It is not backed up on this machine.",
+	if m := cat.Machine; o.To == "" && !r.Time.IsZero() && m.ReadOnly == nil && !isBackedUp(m.Settings, o.Path) {
+		a.tell(ask.Warning, "It is not backed up on this computer.",
 			advice.Do("To change this", action.AddFolder.For(config.FolderName(o.Path))))
 	}
 }
 
-func setAside(files int) string {
+func describeReplaced(files int) string {
 	if files == 1 {
 		return "1 file that was here is"
 	}
 	return human.Count(files, "file") + " that were here are"
 }
 
-// reportRewound reports what a rewind has done besides restoring its snapshot.
-func (a *App) reportRewound(r history.Restored) {
+// reportRewind reports what a rewind has done besides restoring its snapshot.
+func (a *App) reportRewind(r catalog.RestoreResult) {
 	if set := r.Deleted.Saved; set.Count > 0 {
 		a.warn("To make room, coffer deleted %s (%s) instead of keeping them in Replaced. Your backups have them until they expire.",
 			human.Count(set.Count, "file"), human.Size(set.Bytes))
@@ -359,39 +359,39 @@ func (a *App) reportRewound(r history.Restored) {
 		a.warn("To make room, coffer deleted %s (%s) that may be in no backup.", human.Count(set.Count, "file"), human.Size(set.Bytes))
 	}
 
-	if note, ok := laterWorkNote(r.Later); ok {
+	if note, ok := laterWorkNote(r.LaterWork); ok {
 		a.detail("%s", note.Text)
 		a.detail("%s", note.Hint)
 	}
-	if next := nextAfter(r); next != nil {
-		a.next(next)
+	if next := hintAfterRestore(r); next != nil {
+		a.suggest(next)
 	}
 }
 
 // isBackedUp reports whether path is a configured folder or exists inside one.
-func isBackedUp(u *config.User, path string) bool {
-	_, err := folderAt(u, path)
-	_, inside := folderAround(u, path)
+func isBackedUp(u *config.Settings, path string) bool {
+	_, err := lookupFolder(u, path)
+	_, inside := enclosingFolder(u, path)
 	return err == nil || inside
 }
 
-// reportLimits reports the caveats of a restore: owners, permissions and names that this system could not store,
+// reportCaveats reports the caveats of a restore: owners, permissions and names that this system could not store,
 // programs that still have a replaced file open, and whether undo is unavailable.
-func (a *App) reportLimits(r history.Restored) {
+func (a *App) reportCaveats(r catalog.RestoreResult) {
 	a.tellNotices(r.Notes)
 	if r.NoUndo != "" {
 		a.warn("This restore cannot be undone: %s", r.NoUndo)
 	}
-	list(a, r.InUse, func(u history.InUse) {
+	tellEach(a, r.InUse, func(u catalog.InUse) {
 		a.warn("%s still uses %s. Close it now, because it is using the replaced file.", u.Program, u.File)
 	})
 	if r.Unowned {
-		a.next(advice.Say("Owners and permissions are not restored, because Windows does not have them."))
+		a.suggest(advice.Say("Owners and permissions are not restored, because Windows does not have them."))
 	}
 	a.reportNewOwners(r.NewOwners)
-	list(a, fileWarnings(r.Warnings), a.Frontend.Tell)
+	tellEach(a, fileWarnings(r.Warnings), a.Frontend.Tell)
 
-	list(a, r.Renamed, func(x report.Rename) {
+	tellEach(a, r.Renamed, func(x report.Rename) {
 		dir, name := path.Split(x.Path)
 		a.warn(`"%s" in %s is now called %s, because the disk does not allow its name.`, name,
 			config.FolderName(filepath.Clean(dir)), x.Name)
@@ -400,10 +400,10 @@ func (a *App) reportLimits(r history.Restored) {
 
 // reportNewOwners reports each ownership change once, even if the command restores several folders.
 func (a *App) reportNewOwners(all []report.NewOwner) {
-	isNamed := func(o report.NewOwner) bool { return slices.Contains(a.namedOwners, o) }
-	list(a, slices.DeleteFunc(slices.Clone(all), isNamed), func(o report.NewOwner) {
+	isNamed := func(o report.NewOwner) bool { return slices.Contains(a.reportedOwners, o) }
+	tellEach(a, slices.DeleteFunc(slices.Clone(all), isNamed), func(o report.NewOwner) {
 		a.detail("%s", o)
-		a.namedOwners = append(a.namedOwners, o)
+		a.reportedOwners = append(a.reportedOwners, o)
 	})
 }
 
@@ -432,18 +432,18 @@ func fileWarnings(warnings []report.FileError) (messages []ask.Message) {
 
 // UndoRestore reverses the last restore. Files that cannot be put back are listed and make the result incomplete. If
 // the last restore left nothing to undo, UndoRestore fails unless force is true, in which case it reverses the
-// previous restore. force also skips [history.CheckUndo].
+// previous restore. force also skips [catalog.CheckUndo].
 func (a *App) UndoRestore(m *machine.Machine, force bool) (*RestoreResult, error) {
-	if restored, stale := history.StaleUndo(m); stale && !force {
+	if restored, stale := catalog.StaleUndo(m); stale && !force {
 		// The hint below would also skip this check, so the user has to see its result first.
-		if err := history.CheckUndo(m); err != nil {
+		if err := catalog.CheckUndo(m); err != nil {
 			return nil, err
 		}
 		return nil, errhint.Do(errors.New("the last restore changed no files or could not be recorded"),
-			"To undo the earlier restore or recovery from "+shownTime(restored), action.ForceUndo)
+			"To undo the earlier restore or recovery from "+formatTime(restored), action.ForceUndo)
 	}
 
-	back, stay, err := history.Undo(m, force)
+	back, stay, err := catalog.Undo(m, force)
 	if err != nil {
 		return nil, err
 	}
@@ -453,12 +453,12 @@ func (a *App) UndoRestore(m *machine.Machine, force bool) (*RestoreResult, error
 		done = fmt.Sprintf("The last restore was undone: %s back.", isOrAre(len(back), "file"))
 	}
 	partly := fmt.Sprintf("Only part of the last restore was undone: %s back.", isOrAre(len(back), "file"))
-	gaps := history.FailedGaps(stay)
-	return &RestoreResult{Outcome: OutcomeOf(gaps), Undone: back}, a.conclude(done, partly, gaps)
+	gaps := catalog.FailedGaps(stay)
+	return &RestoreResult{Outcome: OutcomeOf(gaps), Undone: back}, a.reportOutcome(done, partly, gaps)
 }
 
 // laterWorkNote says where the later work is, if there is any.
-func laterWorkNote(later history.LaterWork) (note report.Gap, ok bool) {
+func laterWorkNote(later catalog.LaterWork) (note report.Gap, ok bool) {
 	var folders []string
 	for _, dir := range later.Folders {
 		folders = append(folders, config.FolderName(dir))

@@ -58,9 +58,9 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 		return nil, err
 	}
 
-	a.working("Measuring your backups")
-	survey, err := room.Measure(ctx, t)
-	if err != nil && !machine.Unreadable(err) && !errors.Is(err, report.ErrVersion) {
+	a.showStatus("Measuring your backups")
+	survey, err := room.Analyze(ctx, t)
+	if err != nil && !machine.IsInaccessible(err) && !errors.Is(err, report.ErrVersion) {
 		// A repair needs space too, whereas a move copies what can be read.
 		return nil, errhint.Advise(err, advice.Do("Use a bigger disk", action.MoveTarget).Do("Or repair the backups first", action.Repair))
 	}
@@ -82,7 +82,7 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 
 	if len(survey.Choices) == 1 {
 		return result, errhint.Advise(fmt.Errorf("%q has no backups whose deletion would make room", t.Name),
-			advice.Say(summary).Do("Use a bigger disk", action.MoveTarget).Do("Or leave files out", action.Skip))
+			advice.Say(summary).Do("Use a bigger disk", action.MoveTarget).Do("Or exclude files", action.Exclude))
 	}
 	if a.Interactive {
 		return result, a.offerRoom(ctx, t, summary, survey)
@@ -178,7 +178,7 @@ func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
 		args = append(args, s.ID)
 	}
 	d.Command = action.ForgetNow.For(args...).String()
-	d.Warning = strings.Join(append([]string{d.Warning}, namesOf(c.Snapshots)...), " ")
+	d.Warning = strings.Join(append([]string{d.Warning}, describeTags(c.Snapshots)...), " ")
 
 	n := len(c.Snapshots)
 	last := c.Snapshots[n-1]
@@ -198,13 +198,13 @@ func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
 	case room.Machine:
 		d.Text = fmt.Sprintf("Delete %s of %s, including its last", human.Count(n, "backup"), computer)
 	case room.Range:
-		d.Text = fmt.Sprintf("Delete %s of %s, %s", human.Count(n, "backup"), last.Source, periodOf(c.Snapshots))
+		d.Text = fmt.Sprintf("Delete %s of %s, %s", human.Count(n, "backup"), last.Source, describePeriod(c.Snapshots))
 	}
 	return d
 }
 
-// namesOf returns a sentence that lists the names which the user has given to the snapshots, or nothing.
-func namesOf(snapshots []*snapshot.Snapshot) []string {
+// describeTags returns a sentence that lists the names which the user has given to the snapshots, or nothing.
+func describeTags(snapshots []*snapshot.Snapshot) []string {
 	var tags []string
 	for _, s := range snapshots {
 		tags = append(tags, s.Tags...)
@@ -216,15 +216,15 @@ func namesOf(snapshots []*snapshot.Snapshot) []string {
 	return []string{fmt.Sprintf("You have named this to keep it: %s.", human.And(slices.Compact(tags)))}
 }
 
-// periodOf describes the period that the snapshots span, as "from TIME to TIME". The snapshots must be sorted oldest
+// describePeriod describes the period that the snapshots span, as "from TIME to TIME". The snapshots must be sorted oldest
 // first.
-func periodOf(snapshots []*snapshot.Snapshot) string {
-	times := []string{shownTime(snapshots[0].Time), shownTime(snapshots[len(snapshots)-1].Time)}
+func describePeriod(snapshots []*snapshot.Snapshot) string {
+	times := []string{formatTime(snapshots[0].Time), formatTime(snapshots[len(snapshots)-1].Time)}
 	return "from " + strings.Join(slices.Compact(times), " to ")
 }
 
 // offerRoom lets the user pick one of the choices, and carries it out.
-func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, survey *room.Survey) error {
+func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, survey *room.Analysis) error {
 	var chosen room.Choice
 	choose := func(ctx context.Context) (err error) {
 		chosen, err = a.chooseRoom(ctx, t, summary, survey)
@@ -232,7 +232,7 @@ func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, 
 		case err != nil || chosen.Kind == room.Move:
 			return err
 		case chosen.Kind == room.Path:
-			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name, forRoom: true, frees: chosen.Bytes})
+			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name, forRoom: true, freedBytes: chosen.Bytes})
 		default:
 			err = a.deleteForRoom(ctx, t, chosen)
 		}
@@ -249,12 +249,12 @@ func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, 
 	if chosen.Kind == room.Move {
 		return a.MoveTarget(ctx, t.Machine, MoveOptions{From: t.Name})
 	}
-	a.next(advice.Do("If you need more", action.MakeRoom.For(t.Name)))
+	a.suggest(advice.Do("If you need more", action.MakeRoom.For(t.Name)))
 	return nil
 }
 
-// spaceOn returns what fills the disk of t, or nil if t is not on a connected disk.
-func spaceOn(t *machine.Target, survey *room.Survey) *ask.Space {
+// diskSpace returns what fills the disk of t, or nil if t is not on a connected disk.
+func diskSpace(t *machine.Target, survey *room.Analysis) *ask.Space {
 	if t.Disk == "" {
 		return nil
 	}
@@ -266,7 +266,7 @@ func spaceOn(t *machine.Target, survey *room.Survey) *ask.Space {
 	return &ask.Space{Backups: survey.Used, Other: max(d.Size-free-survey.Used, 0), Free: free}
 }
 
-func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string, survey *room.Survey) (room.Choice, error) {
+func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string, survey *room.Analysis) (room.Choice, error) {
 	var shown []ask.Choice
 	risky := 0
 	for i, c := range survey.Choices {
@@ -291,11 +291,11 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 		shown = append(shown, choice)
 	}
 
-	answer, err := a.question(ctx, ask.Question{
+	answer, err := a.ask(ctx, ask.Question{
 		Title:   "Make room",
 		Text:    summary,
-		Space:   spaceOn(t, survey),
-		Choices: ask.Among(shown...),
+		Space:   diskSpace(t, survey),
+		Choices: ask.FixedChoices(shown...),
 		Others:  "Or delete backups that coffer would keep. You will see what is lost first.",
 		More:    "More ways to make room",
 	})
@@ -314,24 +314,24 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choice) error {
 	// The settings and the files may have changed while the choices were on the screen.
 	if c.Recommended() {
-		kept, err := withoutExpired(ctx, t.Machine, c.Repo, c.Snapshots)
+		kept, err := filterUnexpired(ctx, t.Machine, c.Repo, c.Snapshots)
 		if err != nil {
 			return c.Repo.Explain(err)
 		}
 		c.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s *snapshot.Snapshot) bool { return slices.Contains(kept, s) })
 	} else {
-		a.working("Working out what you would lose")
-		loss, err := room.Lost(ctx, t, c.Deletion)
+		a.showStatus("Working out what you would lose")
+		loss, err := room.AssessLoss(ctx, t, c.Deletion)
 		if err != nil {
 			return err
 		}
 
 		effect := fmt.Sprintf("This deletes backups %s and frees about %s. It cannot be undone.",
-			periodOf(c.Snapshots), human.Size(c.Bytes))
+			describePeriod(c.Snapshots), human.Size(c.Bytes))
 		d := deletion{
 			title:  describeChoice(t, c).Text + "?",
 			losses: []targetLoss{{t.Name, loss}},
-			notes:  namesOf(c.Snapshots),
+			notes:  describeTags(c.Snapshots),
 			effect: effect,
 		}
 		const yes = false
@@ -344,7 +344,7 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 	}
 
 	ask.DisableBack(ctx)
-	a.working("Making room")
+	a.showStatus("Making room")
 	if err := c.Repo.Delete(ctx, c.Snapshots, func(*snapshot.Snapshot) bool { return true }); err != nil {
 		return c.Repo.Explain(err)
 	}
@@ -358,9 +358,9 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 		return err
 	}
 
-	a.Done("%s", describeFreed(ctx, t, freed.gain()))
+	a.Done("%s", describeFreed(ctx, t, freed.net()))
 	a.tellProblems(checkup.Bucket(ctx, t))
-	return a.useNewRoom(ctx, t)
+	return a.afterFreeingSpace(ctx, t)
 }
 
 // describeFreed returns a message saying how much space a prune freed. For a versioned bucket, it explains that the
@@ -373,9 +373,9 @@ func describeFreed(ctx context.Context, t *machine.Target, bytes int64) string {
 	return fmt.Sprintf("%s freed on %q.", size, t.Name)
 }
 
-// useNewRoom runs after space was freed on t. It resets the forecast of when t will be full, writes missing parity data
-// and makes the service retry the backups that did not fit.
-func (a *App) useNewRoom(ctx context.Context, t *machine.Target) error {
+// afterFreeingSpace runs after space was freed on t. It resets the forecast of when t will be full, writes
+// missing parity data and makes the service retry the backups that did not fit.
+func (a *App) afterFreeingSpace(ctx context.Context, t *machine.Target) error {
 	if err := t.Update(func(s *machine.State) { s.Trend = machine.Trend{} }); err != nil {
 		return fmt.Errorf("resetting the forecast of %q: %w", t.Name, err)
 	}
@@ -385,7 +385,7 @@ func (a *App) useNewRoom(ctx context.Context, t *machine.Target) error {
 		if err != nil {
 			return fmt.Errorf("adding parity on %q: %w", t.Name, err)
 		}
-		t.Parity().Complete(ctx, repos, parityLimit)
+		t.Parity().CatchUp(ctx, repos, parityLimit)
 	}
 	return a.ReloadService(ctx, t.Machine.Settings)
 }

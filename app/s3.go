@@ -48,7 +48,7 @@ func (a *App) PrepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 		return errhint.Do(err, "Choose another port", action.EnableEndpointAt.For("127.0.0.1:PORT"))
 	}
 
-	if err := a.findObjects(ctx, m); err != nil {
+	if err := a.findEndpointTarget(ctx, m); err != nil {
 		return err
 	}
 	if err := endpoint.FollowMoves(ctx, m); err != nil {
@@ -72,10 +72,10 @@ func (a *App) PrepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 // searchTimeout is how long a target may take to say whether it has objects of an S3 endpoint.
 const searchTimeout = 30 * time.Second
 
-// findObjects looks for the target where coffer's S3 server used to store its data. A configuration restored from an
+// findEndpointTarget looks for the target where coffer's S3 server used to store its data. A configuration restored from an
 // old backup may lack this setting. The first match is saved in the configuration file and in m. It does nothing if the
 // server is enabled or its target is set explicitly.
-func (a *App) findObjects(ctx context.Context, m *machine.Machine) error {
+func (a *App) findEndpointTarget(ctx context.Context, m *machine.Machine) error {
 	s3 := &m.Settings.S3
 	if s3.Listen != "" || len(m.Targets()) == 1 {
 		return nil
@@ -86,27 +86,27 @@ func (a *App) findObjects(ctx context.Context, m *machine.Machine) error {
 	if err != nil {
 		return err
 	}
-	written, err := config.ParseUser(string(text))
+	written, err := config.Parse(string(text))
 	if err != nil || written.S3.Target != "" {
 		return err
 	}
 
-	var silent []string
+	var offline []string
 	for _, t := range m.Targets() {
-		soon, cancel := context.WithTimeout(ctx, searchTimeout)
-		used, err := endpoint.WasUsed(soon, t)
+		limited, cancel := context.WithTimeout(ctx, searchTimeout)
+		used, err := endpoint.WasUsed(limited, t)
 		cancel()
 		if used {
 			s3.Target = t.Name
 			return m.SetEndpointTarget(t.Name)
 		}
 		if err != nil && t.Name != s3.Target {
-			silent = append(silent, strconv.Quote(t.Name))
+			offline = append(offline, strconv.Quote(t.Name))
 		}
 	}
-	if len(silent) > 0 && ctx.Err() == nil {
+	if len(offline) > 0 && ctx.Err() == nil {
 		a.tell(ask.Warning,
-			fmt.Sprintf("coffer cannot look for objects of an earlier S3 endpoint at %s.", human.And(silent)),
+			fmt.Sprintf("coffer cannot look for objects of an earlier S3 endpoint at %s.", human.And(offline)),
 			advice.Do("If there are any, set target under [s3] and run the command again", action.EditSettings))
 	}
 	return ctx.Err()
@@ -127,12 +127,12 @@ func (a *App) TestEndpoint(ctx context.Context, m *machine.Machine) error {
 }
 
 // checkS3Settings checks new settings of the S3 endpoint before they are saved.
-func checkS3Settings(next *config.User) error {
+func checkS3Settings(next *config.Settings) error {
 	complete, err := next.Completed("/")
 	if err == nil {
 		err = complete.S3.Check()
 	}
-	return wrongArgument(err)
+	return asUsageError(err)
 }
 
 // claimEndpoint ensures that this machine is the only one serving the stored S3 objects. If another machine serves
@@ -144,9 +144,9 @@ func (a *App) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 		return nil
 	}
 
-	soon, cancel := context.WithTimeout(ctx, ServiceTimeout)
+	limited, cancel := context.WithTimeout(ctx, ServiceTimeout)
 	defer cancel()
-	err = endpoint.CheckOwner(soon, t)
+	err = endpoint.CheckOwner(limited, t)
 
 	// Anyone who can write to the target can make the endpoint choose an older key, so the user must know.
 	if t.BackupKeys().EndpointUsesOld() {
@@ -163,17 +163,17 @@ func (a *App) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 	}
 
 	if !takeOver && !a.Interactive {
-		return errhint.With(err, "To stop it and continue with its objects here, run the command in a terminal. "+scriptAnswer)
+		return errhint.With(err, "To stop it and continue with its objects here, run the command in a terminal. "+yesFlagHint)
 	}
 	if !takeOver {
 		a.warn("%v", err)
-		takeOver, err = a.sure(ctx, "Continue here", "Leave it running", "Stop it and continue with its objects here?")
+		takeOver, err = a.confirmRisky(ctx, "Continue here", "Leave it running", "Stop it and continue with its objects here?")
 		if err != nil || !takeOver {
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
 
-	if err := a.giveUpMoves(ctx, t); err != nil {
+	if err := a.abandonMoves(ctx, t); err != nil {
 		return err
 	}
 	a.note("Waiting 20 seconds for the other endpoint to stop.")
@@ -205,7 +205,7 @@ func (a *App) DisableEndpoint(ctx context.Context, m *machine.Machine, yes bool)
 	a.Done("The S3 endpoint is off. Its objects stay at %q.", s3.Target)
 	for _, f := range m.Settings.Folders {
 		if f.Bucket != "" {
-			a.next(advice.Do(fmt.Sprintf("The backups of the bucket %q are also kept. To use it again", f.Bucket),
+			a.suggest(advice.Do(fmt.Sprintf("The backups of the bucket %q are also kept. To use it again", f.Bucket),
 				action.AddBucket.For(f.Bucket)))
 		}
 	}
@@ -223,11 +223,11 @@ func (a *App) confirmS3Off(ctx context.Context, s3 *config.S3) error {
 		keys = "the access keys " + human.And(names)
 	}
 	if !a.Interactive {
-		return errhint.With(Usagef("this would delete %s", keys), "Run the command in a terminal. "+scriptAnswer)
+		return errhint.With(Usagef("this would delete %s", keys), "Run the command in a terminal. "+yesFlagHint)
 	}
 
 	a.note("This deletes %s. To use the endpoint again, your S3 clients will need new secrets.", keys)
-	sure, err := a.sure(ctx, "Turn it off", "Keep it on", "Turn the S3 endpoint off?")
+	sure, err := a.confirmRisky(ctx, "Turn it off", "Keep it on", "Turn the S3 endpoint off?")
 	if err == nil && !sure {
 		return errors.New("nothing was changed")
 	}
@@ -244,13 +244,13 @@ type EndpointAccess struct {
 
 // endpointURL returns the URL of the S3 endpoint and whether the service is serving it. The URL comes from the
 // service if possible, and otherwise from the configuration.
-func endpointURL(ctx context.Context, u *config.User) (url string, serving bool) {
+func endpointURL(ctx context.Context, cfg *config.Settings) (url string, serving bool) {
 	ctx, cancel := context.WithTimeout(ctx, ServiceTimeout)
 	defer cancel()
-	if st, err := service.NewClient(u.Control).Status(ctx); err == nil && st.Endpoint != "" {
+	if st, err := service.NewClient(cfg.Control).Status(ctx); err == nil && st.Endpoint != "" {
 		return st.Endpoint, true
 	}
-	return u.S3.URL(), false
+	return cfg.S3.URL(), false
 }
 
 // AccessOf returns the settings that an S3 client needs to use the access key id. It warns if the service is not
@@ -286,7 +286,7 @@ func (a *App) AddAccessKey(ctx context.Context, m *machine.Machine, k config.S3K
 	if err := m.Settings.S3.Check(); err != nil {
 		return nil, errhint.Do(err, "Correct it", action.EditSettings)
 	}
-	if err := a.findObjects(ctx, m); err != nil {
+	if err := a.findEndpointTarget(ctx, m); err != nil {
 		return nil, err
 	}
 
@@ -332,7 +332,7 @@ func (a *App) SaveAccessKey(m *machine.Machine, k config.S3Key, secret string) (
 	if err := machine.SaveSecret(a.ConfigFile, k.SecretFile, secret); err != nil {
 		return k, err
 	}
-	if err := config.Add(a.ConfigFile, &config.User{S3: config.S3{Keys: []config.S3Key{k}}}); err != nil {
+	if err := config.Add(a.ConfigFile, &config.Settings{S3: config.S3{Keys: []config.S3Key{k}}}); err != nil {
 		return k, errors.Join(err, os.Remove(filepath.Join(filepath.Dir(a.ConfigFile), k.SecretFile)))
 	}
 	return k, nil

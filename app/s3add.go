@@ -49,7 +49,7 @@ func (a *App) AddBucket(ctx context.Context, m *machine.Machine, name string) (*
 	}
 
 	if !m.Settings.BacksUpBucket(name) {
-		if err := config.Add(a.ConfigFile, &config.User{Folders: []config.Folder{{Bucket: name}}}); err != nil {
+		if err := config.Add(a.ConfigFile, &config.Settings{Folders: []config.Folder{{Bucket: name}}}); err != nil {
 			return nil, err
 		}
 	}

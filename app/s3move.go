@@ -68,11 +68,11 @@ func (a *App) awaitMove(ctx context.Context, c *service.Client, s endpoint.MoveS
 	meter := a.meter("S3 objects")
 	defer meter.Stop()
 
-	began := time.Now()
+	started := time.Now()
 	for s.Running {
 		if s.Phase != "" {
 			meter.Update(report.Progress{
-				Phase: s.Phase, Started: began, Counted: s.Phase == endpoint.MoveCopying,
+				Phase: s.Phase, Started: started, Counted: s.Phase == endpoint.MoveCopying,
 				Files: s.Versions, AllFiles: s.AllVersions, Bytes: s.Bytes, AllBytes: s.AllBytes,
 			})
 		}
@@ -98,31 +98,31 @@ func (a *App) offerMove(ctx context.Context, m *machine.Machine) error {
 	}
 
 	a.say("While the S3 endpoint's objects are being re-encrypted, clients can read but not write.")
-	now, err := a.yes(ctx, "Encrypt them now", "Do it later", "Encrypt them with the new key now?")
+	now, err := a.confirm(ctx, "Encrypt them now", "Do it later", "Encrypt them with the new key now?")
 	if err != nil || !now {
 		return err
 	}
 	return a.MoveObjects(ctx, m, endpoint.MoveRequest{})
 }
 
-// giveUpMoves cancels any planned migration of the S3 objects on t. It runs before this machine takes them over from
+// abandonMoves cancels any planned migration of the S3 objects on t. It runs before this machine takes them over from
 // another machine.
 //
 // It warns about objects left on any target by unfinished migrations, but does not delete them. They may be the only
 // copies of data that t has lost, and such a loss is undetectable after a takeover.
-func (a *App) giveUpMoves(ctx context.Context, t *machine.Target) error {
-	if err := endpoint.DropPlan(t); err != nil {
+func (a *App) abandonMoves(ctx context.Context, t *machine.Target) error {
+	if err := endpoint.DropMovePlan(t); err != nil {
 		return err
 	}
 
 	for _, other := range t.Machine.Targets() {
-		soon, cancel := context.WithTimeout(ctx, searchTimeout)
-		left, err := endpoint.NewOwner(t, "").LeftAt(soon, other)
+		limited, cancel := context.WithTimeout(ctx, searchTimeout)
+		leftover, err := endpoint.NewOwner(t, "").FindLeftovers(limited, other)
 		cancel()
 		switch {
 		case err != nil:
 			a.warn("coffer cannot look for S3 objects that a move has left at %q: %v", other.Name, other.Explain(err))
-		case left != seal.ID{}:
+		case leftover != seal.ID{}:
 			a.tell(ask.Warning, fmt.Sprintf("An unfinished move has left S3 objects at %q. "+
 				"The endpoint does not use them.", other.Name),
 				advice.Do("If your S3 clients are not missing any objects, delete these", action.CancelMove))

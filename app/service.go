@@ -13,8 +13,8 @@ func (a *App) StartService(ctx context.Context, m *machine.Machine) error {
 	return service.Start(ctx, Absolute(a.ConfigFile), m.Settings)
 }
 
-// RunsByItself returns a message explaining when the service runs on this platform.
-func RunsByItself() string {
+// AutostartMessage returns a message explaining when the service runs on this platform.
+func AutostartMessage() string {
 	switch runtime.GOOS {
 	case "windows":
 		return "coffer now runs automatically whenever you are logged in."

@@ -37,7 +37,7 @@ type SetupOptions struct {
 	PaperKey string
 	Password PasswordOptions
 
-	replacesNone bool // the user has already declined a recovery
+	declinedRecovery bool // the user has already declined a recovery
 }
 
 // guided reports whether the setup is fully interactive, with no answers supplied by flags. Such a user may never
@@ -64,14 +64,14 @@ type Installation struct {
 
 // setupPlan contains the results of the steps of a setup. Each step replaces its part when it runs again.
 type setupPlan struct {
-	settings config.User
-	need     int64 // the size of the folders
+	settings config.Settings
+	size     int64 // the size of the folders
 	key      seal.Key
 	methods  []keyring.Method
 }
 
 // errRecovered ends a setup that turned into a successful recovery.
-var errRecovered = errors.New("the machine is recovered")
+var errRecovered = errors.New("the computer is recovered")
 
 // Setup asks for the folders, the first target and the unlock methods, and only then writes the configuration,
 // initializes the target and starts the service. If the target already has backups, the user may recover them
@@ -87,7 +87,7 @@ func (a *App) Setup(ctx context.Context, f *SetupOptions) (*SetupResult, error) 
 	target := func(ctx context.Context) error { return a.chooseFirstTarget(ctx, f, &plan) }
 	protect := func(ctx context.Context) error { return a.protectKey(ctx, f, &plan) }
 	start := func(ctx context.Context) (err error) {
-		result, err = a.carryOut(ctx, f, &plan)
+		result, err = a.applySetup(ctx, f, &plan)
 		return err
 	}
 	err := ask.Steps(ctx,
@@ -102,22 +102,22 @@ func (a *App) Setup(ctx context.Context, f *SetupOptions) (*SetupResult, error) 
 	return result, err
 }
 
-// carryOut sets the machine up as planned, and starts its backups.
-func (a *App) carryOut(ctx context.Context, f *SetupOptions, plan *setupPlan) (*SetupResult, error) {
+// applySetup sets the machine up as planned, and starts its backups.
+func (a *App) applySetup(ctx context.Context, f *SetupOptions, plan *setupPlan) (*SetupResult, error) {
 	ask.DisableBack(ctx)
-	a.working("Preparing your backups")
+	a.showStatus("Preparing your backups")
 	m, err := setup.Create(ctx, a.ConfigFile, &plan.settings, plan.key, plan.methods...)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.storeCardOrRecovery(ctx, &f.Password, m); err != nil {
+	if err := a.saveVaultCredentials(ctx, &f.Password, m); err != nil {
 		return nil, err
 	}
 
 	// The machine is set up now, so its service must start even if the lock fails.
 	lockErr := a.offerLock(ctx, m.Targets()[0], !f.Yes && a.Interactive)
 	a.warnInSetup(f, checkup.DiskRisk(m.Targets()[0]))
-	a.prepareNewTarget(ctx, m.Targets()[0], plan.need, f.Programs || f.Yes)
+	a.prepareNewTarget(ctx, m.Targets()[0], plan.size, f.Programs || f.Yes)
 	result, err := a.finishSetup(ctx, m, f)
 	return result, errors.Join(err, lockErr)
 }
@@ -139,14 +139,14 @@ func (a *App) warnInSetup(f *SetupOptions, found problem.List) {
 // does not work. If the target already has backups, the user may recover them or back up alongside them.
 func (a *App) chooseFirstTarget(ctx context.Context, f *SetupOptions, plan *setupPlan) error {
 	location := f.Target
-	asks := !f.Yes && a.Interactive
+	mayPrompt := !f.Yes && a.Interactive
 	for {
 		var chosen config.Target
 		var shared bool
-		err := a.chooseTarget(ctx, location, f.LockDays, f.Yes, diskMenu{need: plan.need}, func(t config.Target) (err error) {
+		err := a.chooseTarget(ctx, location, f.LockDays, f.Yes, diskMenu{backupSize: plan.size}, func(t config.Target) (err error) {
 			chosen = t
 			shared, err = a.planTarget(ctx, plan, t)
-			if err != nil || shared || !asks {
+			if err != nil || shared || !mayPrompt {
 				return err
 			}
 			return a.tryPlannedTarget(ctx, plan)
@@ -154,7 +154,7 @@ func (a *App) chooseFirstTarget(ctx context.Context, f *SetupOptions, plan *setu
 		if err != nil || !shared {
 			return err
 		}
-		if !asks {
+		if !mayPrompt {
 			a.noteSharing(plan.settings.Targets[0],
 				advice.Do("If those are from a computer that this one replaces", action.TurnOff.And(action.Recover)))
 			return nil
@@ -185,7 +185,7 @@ func (a *App) planTarget(ctx context.Context, plan *setupPlan, t config.Target) 
 		return false, err
 	}
 
-	a.working(fmt.Sprintf("Looking at %q", t.Name))
+	a.showStatus(fmt.Sprintf("Looking at %q", t.Name))
 	plan.settings.Targets[0], shared, err = setup.OwnTarget(ctx, a.ConfigFile, t, plan.key)
 	return shared, err
 }
@@ -202,7 +202,7 @@ func (a *App) tryPlannedTarget(ctx context.Context, plan *setupPlan) error {
 // alongside them. If the user chooses to recover them instead, it runs the recovery and returns errRecovered on
 // success.
 func (a *App) offerSharing(ctx context.Context, f *SetupOptions, t config.Target) (bool, error) {
-	if f.replacesNone {
+	if f.declinedRecovery {
 		return true, nil
 	}
 
@@ -226,7 +226,7 @@ func (a *App) offerSharing(ctx context.Context, f *SetupOptions, t config.Target
 	}
 
 	_, err = a.Recover(ctx, &RecoverOptions{foundTarget: &t})
-	if errors.Is(err, errReplacesNone) {
+	if errors.Is(err, errNotReplacement) {
 		return true, nil
 	}
 	return false, cmp.Or(err, errRecovered)
@@ -239,10 +239,10 @@ func (a *App) protectKey(ctx context.Context, f *SetupOptions, plan *setupPlan) 
 	if err != nil {
 		return err
 	}
-	a.planned = whole
-	defer func() { a.planned = nil }()
+	a.plannedSettings = whole
+	defer func() { a.plannedSettings = nil }()
 
-	shares := machine.SharesLeftOut(whole.Folders)
+	shares := machine.OmittedShares(whole.Folders)
 	if a.guided(f) {
 		for i := range shares {
 			shares[i].Hint = advice.Say("You can add it as a folder later.")
@@ -259,7 +259,7 @@ func (a *App) protectKey(ctx context.Context, f *SetupOptions, plan *setupPlan) 
 func (a *App) askFolders(ctx context.Context, everything string) ([]string, error) {
 	all := ask.Choice{Value: "all", Name: "All my files", Detail: "Documents, photos, mail and settings", Icon: "home"}
 	if everything == "/" {
-		all.Detail = "The whole machine"
+		all.Detail = "The whole computer"
 	}
 	some := ask.Choice{Value: "some", Name: "Only some folders", Detail: "You pick them next", Icon: "folder"}
 	chosen, err := a.pick(ctx, "What should coffer back up?", "You can add and remove folders later.", suggested(all), some)
@@ -271,7 +271,7 @@ func (a *App) askFolders(ctx context.Context, everything string) ([]string, erro
 		_, err := setup.NewFolder(Absolute(path))
 		return err
 	}
-	answer, err := a.question(ctx, ask.Question{
+	answer, err := a.ask(ctx, ask.Question{
 		Title:  "Which folders?",
 		Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders, Check: exists}},
 		Button: "Back up these folders",
@@ -311,7 +311,7 @@ func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPla
 
 	// After Back, this step runs again, so forget the earlier answers.
 	*plan = setupPlan{}
-	a.working("Measuring your files")
+	a.showStatus("Measuring your files")
 	for _, p := range paths {
 		folder, err := setup.NewFolder(Absolute(p))
 		if err != nil {
@@ -319,18 +319,18 @@ func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPla
 		}
 		plan.settings.Folders = append(plan.settings.Folders, folder)
 		if folder.Path == "/" {
-			a.note("Measuring the whole machine. This can take a few minutes.")
+			a.note("Measuring the whole computer. This can take a few minutes.")
 		}
-		bytes, err := setup.Measure(ctx, folder)
+		bytes, err := setup.EstimateSize(ctx, folder)
 		if err != nil {
 			return err
 		}
-		plan.need += bytes
+		plan.size += bytes
 
 		shown := human.Size(bytes)
 		switch {
 		case folder.Path == "/":
-			a.say("The whole machine will be backed up: %s, without /proc, /tmp, caches and swap.", shown)
+			a.say("The whole computer will be backed up: %s, without /proc, /tmp, caches and swap.", shown)
 		case folder.Path == "~":
 			a.say("Your home folder will be backed up: %s, without caches and trash.", shown)
 		default:
@@ -346,7 +346,7 @@ func (a *App) finishSetup(ctx context.Context, m *machine.Machine, f *SetupOptio
 
 	// Start the backups before presenting the card, because the owner may abort at that prompt.
 	f.Password.yes = f.Yes
-	err = errors.Join(err, a.showCard(ctx, &f.Password, m))
+	err = errors.Join(err, a.presentNewCard(ctx, &f.Password, m))
 
 	// Gaps do not stop the setup, but other errors do.
 	if _, failed := SplitGaps(err); failed != nil {
@@ -355,7 +355,7 @@ func (a *App) finishSetup(ctx context.Context, m *machine.Machine, f *SetupOptio
 
 	// A script starts the service in its own way. A person who has only answered questions would have no backups.
 	if ready.text != "" && !answer.Service && a.guided(f) {
-		ready = readiness{}
+		ready = startMessage{}
 		err = a.ReportGaps([]report.Gap{{
 			Kind: report.Failed,
 			Text: "Your choices are saved, but coffer cannot start automatically because this computer has no systemd.",
@@ -363,16 +363,16 @@ func (a *App) finishSetup(ctx context.Context, m *machine.Machine, f *SetupOptio
 		}})
 	}
 	if ready.text != "" {
-		a.tellReadiness(ask.Success, ready)
+		a.tellStartMessage(ask.Success, ready)
 	}
 	a.noteFullDiskAccess()
-	return &SetupResult{Outcome: outcomeAfter(err), Installation: answer}, err
+	return &SetupResult{Outcome: outcomeFromError(err), Installation: answer}, err
 }
 
-// readiness is a message telling the user how backups will start.
-type readiness struct{ text, detail string }
+// startMessage is a message telling the user how backups will start.
+type startMessage struct{ text, detail string }
 
-func (a *App) tellReadiness(tone ask.Tone, r readiness) {
+func (a *App) tellStartMessage(tone ask.Tone, r startMessage) {
 	a.tell(tone, r.text, nil)
 	if r.detail != "" {
 		a.detail("%s", r.detail)
@@ -384,25 +384,25 @@ func (a *App) tellReadiness(tone ask.Tone, r readiness) {
 // the failure and returns an error with an empty message.
 func (a *App) startBackups(
 	ctx context.Context, m *machine.Machine, f *PasswordOptions,
-) (answer Installation, ready readiness, err error) {
+) (answer Installation, ready startMessage, err error) {
 	// Without systemd, "coffer off" leaves the service running.
 	if err := a.ReloadService(ctx, m.Settings); err != nil {
 		return answer, ready, err
 	}
 
-	a.working("Starting coffer")
+	a.showStatus("Starting coffer")
 	var incomplete error
 	err = a.StartService(ctx, m)
 	switch {
 	case errors.Is(err, service.ErrNoSystemd):
-		ready.text = "Ready. This machine has no systemd, so start the service yourself: " + service.Command("start").String()
+		ready.text = "Ready. This computer has no systemd, so start the service yourself: " + service.Command("start").String()
 	case errors.Is(err, service.ErrOnlyAtLogin):
 		a.tell(ask.Warning, human.Sentence(err.Error()), errhint.Of(err))
 	case err != nil:
 		again := errhint.Of(err).Or(advice.Do("Try again", action.StartService))
-		incomplete = a.ReportGaps([]report.Gap{gapOf(report.Failed, errhint.Advise(err, again))})
+		incomplete = a.ReportGaps([]report.Gap{gapFromError(report.Failed, errhint.Advise(err, again))})
 	default:
-		ready = readiness{text: RunsByItself(), detail: "The first backup starts now."}
+		ready = startMessage{text: AutostartMessage(), detail: "The first backup starts now."}
 	}
 
 	answer = Installation{Settings: a.ConfigFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}
@@ -438,7 +438,7 @@ var choicePassword = ask.Choice{
 // chooseUnlockMethods sets up and returns the key's unlock methods: a paper key and, optionally, a password. The paper
 // key is mandatory because malware on this machine could change the password and then erase the key.
 func (a *App) chooseUnlockMethods(
-	ctx context.Context, f *SetupOptions, settings *config.User, key seal.Key,
+	ctx context.Context, f *SetupOptions, settings *config.Settings, key seal.Key,
 ) (methods []keyring.Method, err error) {
 	// Check the file before the user chooses a password.
 	if f.PaperKey != "" {
@@ -452,15 +452,15 @@ func (a *App) chooseUnlockMethods(
 	// An earlier setup may have left another vault.
 	f.Password.NewVault = true
 
-	asks := f.PaperKey == "" && !f.Yes && a.Interactive
-	if f.PaperKey == "" && !asks {
-		return nil, errhint.Do(Usagef("what should open the backups if this machine is lost?"),
+	mayPrompt := f.PaperKey == "" && !f.Yes && a.Interactive
+	if f.PaperKey == "" && !mayPrompt {
+		return nil, errhint.Do(Usagef("what should open the backups if this computer is lost?"),
 			"", action.Setup.With(action.PaperKey("FILE")))
 	}
 
 	paperMethod := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
-	if asks && !byPassword {
-		chosen, err := a.giveKeyPage(ctx, settings, key, "", choicePassword)
+	if mayPrompt && !byPassword {
+		chosen, err := a.issueKeyPage(ctx, settings, key, "", choicePassword)
 		if err != nil || chosen != choicePassword.Value {
 			return []keyring.Method{paperMethod}, err
 		}
@@ -479,11 +479,11 @@ func (a *App) chooseUnlockMethods(
 		methods = append(methods, method)
 	}
 
-	if asks {
+	if mayPrompt {
 		const why = "If you ever forget your password, this sheet still opens your backups."
-		_, err = a.giveKeyPage(ctx, settings, key, why)
+		_, err = a.issueKeyPage(ctx, settings, key, why)
 	} else if err = a.writePaperKey(f.PaperKey, settings, key); err == nil {
-		a.warn("%s opens everything. Move it off this machine.", f.PaperKey)
+		a.warn("%s opens everything. Move it off this computer.", f.PaperKey)
 	}
 	if err != nil {
 		return nil, err

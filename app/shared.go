@@ -22,10 +22,10 @@ import (
 	"coffer/vault/client"
 )
 
-// errReplacesNone ends a recovery before it has changed anything, because the user wants a setup instead.
-var errReplacesNone = errors.New("this computer does not replace another")
+// errNotReplacement ends a recovery before it has changed anything, because the user wants a setup instead.
+var errNotReplacement = errors.New("this computer does not replace another")
 
-var choiceReplacesNone = ask.Choice{
+var choiceNotReplacement = ask.Choice{
 	Value:  "none",
 	Name:   "This computer does not replace another",
 	Detail: "It gets backups and a key of its own.",
@@ -50,26 +50,26 @@ func (a *App) warnOfSharedCard(t *machine.Target) {
 	}
 }
 
-// findAt returns all targets on the disk, bucket or server that t points to. It fails only if that storage is
-// unreachable; other errors are ignored because opening t later reports them more clearly.
-func (a *App) findAt(ctx context.Context, t config.Target) ([]config.Target, error) {
-	all, err := setup.FindAt(ctx, a.ConfigFile, t, a.rewind)
+// findTargetsAt returns all targets on the disk, bucket or server that t points to. It fails only if that storage is
+// offline; other errors are ignored because opening t later reports them more clearly.
+func (a *App) findTargetsAt(ctx context.Context, t config.Target) ([]config.Target, error) {
+	all, err := setup.FindAt(ctx, a.ConfigFile, t, a.asOf)
 	if errors.Is(err, upstream.ErrUnavailable) {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
 	return all, nil
 }
 
-// firstOpened returns the first target that holds backups. If keys are given, one of them must also unlock the
+// firstUnlockable returns the first target that holds backups. If keys are given, one of them must also unlock the
 // target.
 //
-// If no target qualifies, firstOpened returns the error for targets[0]. That error also carries the advice for the
+// If no target qualifies, it returns the error for targets[0]. That error also carries the advice for the
 // other targets on the same disk or bucket, since any of them may be the user's.
-func (a *App) firstOpened(
+func (a *App) firstUnlockable(
 	ctx context.Context, targets []config.Target, keys ...seal.Key,
 ) (_ config.Target, _ keyring.Public, failed error) {
 	for _, t := range targets {
-		public, err := a.lookAtNamed(ctx, t, keys...)
+		public, err := a.inspectNamedTarget(ctx, t, keys...)
 		switch hint := errhint.Of(err); {
 		case err == nil:
 			return t, public, nil
@@ -82,12 +82,12 @@ func (a *App) firstOpened(
 	return config.Target{}, keyring.Public{}, failed
 }
 
-// lookAtAll reads the recovery files stored on the targets into d. These files are needed to unlock the backups with a
+// inspectTargets reads the recovery files stored on the targets into d. These files are needed to unlock the backups with a
 // password or with the sheets printed for heirs.
 //
 // For a password, the file is a recovery card, and the wrong card wastes a guess. A card is therefore preselected only
 // if all cards agree. On a disk shared by several people, the user must choose.
-func (a *App) lookAtAll(ctx context.Context, targets []config.Target, d *getkey.Dialog) {
+func (a *App) inspectTargets(ctx context.Context, targets []config.Target, d *getkey.Dialog) {
 	var cards []getkey.OwnedCard
 	shared := false
 	for i, t := range targets {
@@ -95,7 +95,7 @@ func (a *App) lookAtAll(ctx context.Context, targets []config.Target, d *getkey.
 		shared = shared || slices.ContainsFunc(targets[:i], isNeighbour)
 
 		// Ignore a failing target, because other unlock methods remain.
-		found, _ := a.lookAt(ctx, t)
+		found, _ := a.inspectTarget(ctx, t)
 		d.Kits = append(d.Kits, found.Kits...)
 		isKnown := func(c getkey.OwnedCard) bool { return c.Code == found.Card.Code }
 		if found.Card != nil && !slices.ContainsFunc(cards, isKnown) {

@@ -29,34 +29,34 @@ var (
 	choiceWrite = ask.Choice{Value: "write", Name: "Write it by hand", Icon: "pen"}
 )
 
-// choiceLater leaves a stale page as it is.
-var choiceLater = ask.Choice{Value: "later", Name: "Not now", Rare: true}
+// choiceNotNow leaves a stale page as it is.
+var choiceNotNow = ask.Choice{Value: "later", Name: "Not now", Rare: true}
 
 // sheetPage contains the screens of one page of the recovery sheet.
 type sheetPage struct {
-	facts sheet.Page
-	words sheet.Text
-	pdf   func() ([]byte, error)
+	content sheet.Page
+	text    sheet.Text
+	pdf     func() ([]byte, error)
 
 	title, why string // of the first screen
 
-	printed      ask.Field    // verifies a printed page, together with its checksum
+	printCheck   ask.Field    // verifies a printed page, together with its checksum
 	write, check ask.Question // show the secret for handwriting, and ask for all of it
 }
 
 // unprintableNote returns a note listing the words that the PDF font cannot print, or "" if there are none.
 func (p sheetPage) unprintableNote() string {
-	words := p.words.Handwritten()
+	words := p.text.Handwritten()
 	if len(words) == 0 {
 		return ""
 	}
 	return "The sheet has gaps for words that it cannot print. Write them in by hand: " + strings.Join(words, ", ")
 }
 
-// givePage asks the owner to print or hand-copy a page of the recovery sheet, and to verify the copy by typing from
+// issuePage asks the owner to print or hand-copy a page of the recovery sheet, and to verify the copy by typing from
 // it. It returns "" once the copy is verified. The caller may pass extra menu choices. If the owner picks one of
-// those instead, givePage returns the value of that choice.
-func (a *App) givePage(ctx context.Context, page sheetPage, other []ask.Choice) (chosen string, err error) {
+// those instead, issuePage returns the value of that choice.
+func (a *App) issuePage(ctx context.Context, page sheetPage, other []ask.Choice) (chosen string, err error) {
 	// The steps run in this order: choose a way, show the page, and check a handwritten page. A printed page is checked
 	// on the screen that shows it.
 	choose := func(ctx context.Context) (err error) {
@@ -69,13 +69,13 @@ func (a *App) givePage(ctx context.Context, page sheetPage, other []ask.Choice) 
 		case choicePrint.Value:
 			err = a.printPage(ctx, page)
 		case choiceWrite.Value:
-			_, err = a.question(ctx, page.write)
+			_, err = a.ask(ctx, page.write)
 		}
 		return err
 	}
 	check := func(ctx context.Context) (err error) {
 		if chosen == choiceWrite.Value {
-			_, err = a.question(ctx, page.check)
+			_, err = a.ask(ctx, page.check)
 		}
 		return err
 	}
@@ -98,19 +98,19 @@ func (a *App) printPage(ctx context.Context, page sheetPage) error {
 	}
 
 	const text = "Afterwards, type two things from the paper to confirm that it is readable."
-	_, err = a.question(ctx, ask.Question{
+	_, err = a.ask(ctx, ask.Question{
 		Title:  "Print the sheet",
 		Text:   strings.TrimSpace(text + "\n" + page.unprintableNote()),
 		Papers: []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}},
-		Fields: []ask.Field{page.printed, numberField(page.facts)},
+		Fields: []ask.Field{page.printCheck, checksumField(page.content)},
 		Button: "Check my sheet",
 	})
 	return err
 }
 
-// numberField returns the input field for a page's six-digit checksum.
-func numberField(facts sheet.Page) ask.Field {
-	want := facts.Number()
+// checksumField returns the input field for a page's six-digit checksum.
+func checksumField(content sheet.Page) ask.Field {
+	want := content.Number()
 	check := func(typed string) error {
 		typed = strings.NewReplacer(" ", "", "-", "").Replace(typed)
 		switch {
@@ -125,14 +125,14 @@ func numberField(facts sheet.Page) ask.Field {
 	return ask.Field{Label: "The number at the bottom", Check: check}
 }
 
-// handwriting returns the instructions for what to write on a handwritten page besides the secret.
-func handwriting(words sheet.Text) string {
+// handwritingInstructions returns the instructions for what to write on a handwritten page besides the secret.
+func handwritingInstructions(words sheet.Text) string {
 	lines := []string{`Above them, write "coffer recovery sheet". Do not take a photo.`}
 	lines = append(lines, "Below them, write where your backups are:")
 	for _, target := range words.Targets {
 		lines = append(lines, human.Line(target.Text))
 	}
-	if slices.ContainsFunc(words.Targets, func(p sheet.TargetText) bool { return p.Online }) {
+	if slices.ContainsFunc(words.Targets, func(p sheet.TargetText) bool { return p.Remote }) {
 		lines = append(lines, "Also note where you keep your login for the online storage.")
 	}
 	return strings.Join(lines, "\n")
@@ -141,20 +141,20 @@ func handwriting(words sheet.Text) string {
 // typedLine is the line of a printed key that the owner types.
 const typedLine = 3
 
-// keyScreens returns the dialog that has the user print or write down the backup key and verify the copy.
-func keyScreens(settings *config.User, key seal.Key) sheetPage {
-	facts := sheet.KeyPage(key, settings.Targets)
-	words := facts.Text(settings)
+// newKeyPage returns the dialog that has the user print or write down the backup key and verify the copy.
+func newKeyPage(settings *config.Settings, key seal.Key) sheetPage {
+	content := sheet.KeyPage(key, settings.Targets)
+	words := content.Text(settings)
 	page := sheetPage{
-		facts:   facts,
-		words:   words,
-		pdf:     func() ([]byte, error) { return words.KeyPDF(key) },
-		title:   "Make your recovery sheet",
-		why:     "If this computer is lost, this sheet opens your backups. Nobody can replace it for you.",
-		printed: lineField(typedLine, key),
+		content:    content,
+		text:       words,
+		pdf:        func() ([]byte, error) { return words.KeyPDF(key) },
+		title:      "Make your recovery sheet",
+		why:        "If this computer is lost, this sheet opens your backups. Nobody can replace it for you.",
+		printCheck: lineField(typedLine, key),
 		write: ask.Question{
 			Title:  "Write these four lines on paper",
-			Text:   handwriting(words),
+			Text:   handwritingInstructions(words),
 			Button: "I have written them",
 		},
 		check: ask.Question{
@@ -194,22 +194,22 @@ func hasLine(key seal.Key, n int, part []byte) bool {
 	return err == nil && bytes.Equal(part, want)
 }
 
-// cardScreens returns the dialog that has the user print or write down the recovery card and verify the copy.
-func cardScreens(m *machine.Machine, card client.Card) sheetPage {
-	facts := sheet.CardPageOf(m, card)
-	words := facts.Text(m.Settings)
+// newCardPage returns the dialog that has the user print or write down the recovery card and verify the copy.
+func newCardPage(m *machine.Machine, card client.Card) sheetPage {
+	content := sheet.CardPageOf(m, card)
+	words := content.Text(m.Settings)
 	code := codeField(card)
 	page := sheetPage{
-		facts: facts,
-		words: words,
-		pdf:   func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
-		title: "Put your card on paper",
+		content: content,
+		text:    words,
+		pdf:     func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
+		title:   "Put your card on paper",
 		why: "If this computer is lost, you need this card together with your password. " +
 			"It opens nothing by itself.",
-		printed: code,
+		printCheck: code,
 		write: ask.Question{
 			Title:  "Write these lines on paper",
-			Text:   handwriting(words),
+			Text:   handwritingInstructions(words),
 			Secret: []ask.Line{{Label: "Code", Text: card.Code.String()}},
 			Button: "I have written them",
 		},
@@ -242,19 +242,19 @@ func codeField(card client.Card) ask.Field {
 	return ask.Field{Label: "Code", Kind: ask.Code, Check: check}
 }
 
-// giveKeyPage has the owner print or hand-copy the page of the recovery sheet that holds the key. It returns "" once
+// issueKeyPage has the owner print or hand-copy the page of the recovery sheet that holds the key. It returns "" once
 // the page is verified and recorded. The caller may pass extra menu choices; if the owner picks one of them instead,
-// giveKeyPage returns that choice's value. why, if not empty, replaces the usual reason for the page.
-func (a *App) giveKeyPage(
-	ctx context.Context, settings *config.User, key seal.Key, why string, other ...ask.Choice,
+// issueKeyPage returns that choice's value. why, if not empty, replaces the usual reason for the page.
+func (a *App) issueKeyPage(
+	ctx context.Context, settings *config.Settings, key seal.Key, why string, other ...ask.Choice,
 ) (chosen string, err error) {
-	page := keyScreens(settings, key)
+	page := newKeyPage(settings, key)
 	page.why = cmp.Or(why, page.why)
-	chosen, err = a.givePage(ctx, page, other)
+	chosen, err = a.issuePage(ctx, page, other)
 	if err != nil || chosen != "" {
 		return chosen, err
 	}
-	return "", sheet.RecordKey(settings.StateDir, page.facts)
+	return "", sheet.RecordKey(settings.StateDir, page.content)
 }
 
 // stalePageText returns the sentence that tells the user why their recovery sheet must be reprinted.
@@ -264,26 +264,26 @@ func stalePageText(reason sheet.Reason) string {
 
 // renewKeyPage has the user put the current backup key on paper, and registers that copy as an unlock method. A
 // non-empty reason explains why the old copy is outdated. Extra menu choices and the result are as for
-// [App.giveKeyPage].
+// [App.issueKeyPage].
 func (a *App) renewKeyPage(
 	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
-	page := keyScreens(m.Settings, m.Ring.Key())
+	page := newKeyPage(m.Settings, m.Ring.Key())
 	switch {
 	case reason != "":
 		page.why = stalePageText(reason)
 	// The owner also has a card and password, so this page is not the only unlock method.
-	case sheet.Now(m).Card.ID != "":
+	case sheet.CurrentPages(m).Card.ID != "":
 		page.why = "This sheet opens your backups without your password. Keep it in a safe place."
 	}
 
-	chosen, err = a.givePage(ctx, page, other)
+	chosen, err = a.issuePage(ctx, page, other)
 	if err != nil || chosen != "" {
 		return chosen, err
 	}
 
-	hasOldPage := reason != "" && sheet.Replaces(m.Settings.StateDir, page.facts)
-	if err := sheet.RecordKey(m.Settings.StateDir, page.facts); err != nil {
+	hasOldPage := reason != "" && sheet.Replaces(m.Settings.StateDir, page.content)
+	if err := sheet.RecordKey(m.Settings.StateDir, page.content); err != nil {
 		return "", err
 	}
 	if err := AddPaperMethod(m); err != nil {
@@ -292,7 +292,7 @@ func (a *App) renewKeyPage(
 
 	a.tell(ask.Done, "Your recovery sheet is ready.", advice.Say("Keep the sheet away from this computer."))
 	if hasOldPage {
-		a.next(advice.Say("The old sheet still opens your backups. Destroy it."))
+		a.suggest(advice.Say("The old sheet still opens your backups. Destroy it."))
 	}
 	return "", nil
 }
@@ -305,38 +305,38 @@ func AddPaperMethod(m *machine.Machine) error {
 	return m.Ring.Add(keyring.Method{Kind: keyring.MethodPaper, Since: now()})
 }
 
-// giveCardPage asks the owner to print or hand-copy the card page of the recovery sheet. A non-empty reason says why
+// issueCardPage asks the owner to print or hand-copy the card page of the recovery sheet. A non-empty reason says why
 // the old page is out of date.
 //
 // It returns "" once the page is verified and recorded. The variadic arguments are extra menu choices. If the owner
-// picks one of them instead, giveCardPage returns that choice's value.
-func (a *App) giveCardPage(
+// picks one of them instead, issueCardPage returns that choice's value.
+func (a *App) issueCardPage(
 	ctx context.Context, m *machine.Machine, card client.Card, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
-	page := cardScreens(m, card)
+	page := newCardPage(m, card)
 	if reason != "" && reason != sheet.NewCard {
 		page.why = stalePageText(reason)
 	}
 
-	chosen, err = a.givePage(ctx, page, other)
+	chosen, err = a.issuePage(ctx, page, other)
 	if err != nil || chosen != "" {
 		return chosen, err
 	}
 
-	hasOldPage := reason != "" && sheet.Replaces(m.Settings.StateDir, page.facts)
-	if err := sheet.RecordCard(m.Settings.StateDir, page.facts); err != nil {
+	hasOldPage := reason != "" && sheet.Replaces(m.Settings.StateDir, page.content)
+	if err := sheet.RecordCard(m.Settings.StateDir, page.content); err != nil {
 		return "", err
 	}
 
 	a.tell(ask.Done, "Your card is ready.", advice.Say("Keep it with your passport.").
 		Say("It opens nothing by itself, but anyone who finds it can use up your ten tries."))
 	if hasOldPage {
-		a.next(advice.Say("The old card has the same code. Destroy it."))
+		a.suggest(advice.Say("The old card has the same code. Destroy it."))
 	}
 	return "", nil
 }
 
-// renewCardPage fetches the current recovery card and has the user put it on paper; see [App.giveCardPage].
+// renewCardPage fetches the current recovery card and has the user put it on paper; see [App.issueCardPage].
 func (a *App) renewCardPage(
 	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
@@ -344,7 +344,7 @@ func (a *App) renewCardPage(
 	if err != nil {
 		return "", err
 	}
-	return a.giveCardPage(ctx, m, card, reason, other...)
+	return a.issueCardPage(ctx, m, card, reason, other...)
 }
 
 // Menu choices for the two pages of the recovery sheet.
@@ -364,7 +364,7 @@ func (a *App) PrintSheet(ctx context.Context, m *machine.Machine) error {
 	stale := sheet.Check(m)
 
 	// Without a card, the sheet has only the page with the key.
-	if sheet.Now(m).Card.ID == "" {
+	if sheet.CurrentPages(m).Card.ID == "" {
 		_, err := a.renewKeyPage(ctx, m, stale.Key)
 		return err
 	}
@@ -380,7 +380,7 @@ func (a *App) PrintSheet(ctx context.Context, m *machine.Machine) error {
 
 		// Check again, because the new card may have made a new page for the key unnecessary.
 		if reason := sheet.Check(m).Key; err == nil && chosen == "" && reason != "" {
-			_, err = a.renewKeyPage(ctx, m, reason, choiceLater)
+			_, err = a.renewKeyPage(ctx, m, reason, choiceNotNow)
 		}
 	case stale.Key != "":
 		chosen, err = a.renewKeyPage(ctx, m, stale.Key, instead(choiceCard))
@@ -429,12 +429,12 @@ func (a *App) offerSheet(ctx context.Context, before sheet.Reasons) error {
 	// The flow's work is done, so Back must not lead to earlier questions.
 	ask.DisableBack(ctx)
 	if reason := sheet.Check(m).Card; reason != "" && before.Card == "" {
-		if _, err := a.renewCardPage(ctx, m, reason, choiceLater); err != nil {
+		if _, err := a.renewCardPage(ctx, m, reason, choiceNotNow); err != nil {
 			return err
 		}
 	}
 	if reason := sheet.Check(m).Key; reason != "" && before.Key == "" {
-		if _, err := a.renewKeyPage(ctx, m, reason, choiceLater); err != nil {
+		if _, err := a.renewKeyPage(ctx, m, reason, choiceNotNow); err != nil {
 			return err
 		}
 	}
@@ -448,9 +448,9 @@ func (a *App) completeSheet(ctx context.Context, m *machine.Machine, made *clien
 	ask.DisableBack(ctx)
 
 	// After a theft, the flow may since have replaced the key that this card belongs to.
-	isPresent := made != nil && sheet.CardPageOf(m, *made).ID == sheet.Now(m).Card.ID
-	if isPresent && sheet.Check(m).Card == sheet.NewCard {
-		_, err = a.giveCardPage(ctx, m, *made, sheet.NewCard)
+	isCurrent := made != nil && sheet.CardPageOf(m, *made).ID == sheet.CurrentPages(m).Card.ID
+	if isCurrent && sheet.Check(m).Card == sheet.NewCard {
+		_, err = a.issueCardPage(ctx, m, *made, sheet.NewCard)
 	}
 	if stale := sheet.Check(m); err == nil && stale.Missing {
 		if stale.Key != "" {
@@ -480,11 +480,11 @@ func recordUsedPage(m *machine.Machine, f *RecoverOptions, found []config.Target
 		// A card on paper leads to all targets, because the vault returns them. A card on a disk is lost with the disk.
 		page := sheet.CardPageOf(m, f.Password.recovery.Card)
 		if f.usedCardOnDisk {
-			page.Targets = slices.DeleteFunc(page.Targets, func(p sheet.PrintedTarget) bool { return p.Online })
+			page.Targets = slices.DeleteFunc(page.Targets, func(p sheet.PrintedTarget) bool { return p.Remote })
 		}
 		return sheet.RecordCard(dir, page)
 	case found == nil:
-		return sheet.RecordKeyAlone(dir, m.Ring.Key())
+		return sheet.RecordKeyWithoutTargets(dir, m.Ring.Key())
 	}
 	return sheet.RecordKey(dir, sheet.KeyPage(m.Ring.Key(), found))
 }

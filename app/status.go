@@ -76,11 +76,11 @@ func recordedStatus(ctx context.Context, m *machine.Machine) daemon.Status {
 		text = "The service is not running, so new changes are not backed up and locks are not renewed."
 	}
 	return daemon.RecordedStatus(m, append(checks.Problems(m), problem.Problem{
-		Kind:    problem.Stopped,
-		Text:    text,
-		General: "the service is not running",
-		Hint:    advice.Do("Start it", service.Command("enable --now")),
-		Timing:  problem.Timing{Urgent: true},
+		Kind:       problem.Stopped,
+		Text:       text,
+		Anonymized: "the service is not running",
+		Hint:       advice.Do("Start it", service.Command("enable --now")),
+		Timing:     problem.Timing{Urgent: true},
 	}))
 }
 
@@ -114,7 +114,7 @@ func (s *Status) checkRounds(m *machine.Machine) (all problem.List) {
 		if endpoint := s.EndpointHealth; endpoint != nil && m.Settings.S3.Target == t.Name {
 			objectBytes = endpoint.Bytes
 		}
-		if length, planned := state.CheckRound(m.Settings.Maintenance, t.Target, objectBytes); planned {
+		if length, planned := state.CheckCycle(m.Settings.Maintenance, t.Target, objectBytes); planned {
 			all.OK(problem.TaskFailed, "the checks of %q are planned to read all its data in %s", t.Name, length)
 		}
 	}

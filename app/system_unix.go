@@ -8,7 +8,7 @@ import (
 	"coffer/internal/human"
 )
 
-// takeOverCommand returns the command that lets this user read and write a folder of another user.
-func takeOverCommand(folder string) string {
+// takeOwnershipCommand returns the command that lets this user read and write a folder of another user.
+func takeOwnershipCommand(folder string) string {
 	return fmt.Sprintf("sudo chown -R %s %s", human.ShellWord(userName()), human.ShellWord(folder))
 }

@@ -17,8 +17,8 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/catalog"
 	"coffer/machine/checkup"
-	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
@@ -36,27 +36,27 @@ func (a *App) targetAddFlow(ctx context.Context) error {
 
 // TargetOptions describe a new target.
 type TargetOptions struct {
-	Location string // a folder or an address; if it is empty, AddTarget asks
-	Name     string // may be empty
-	LockDays int    // make the backups in a bucket immutable for this many days
-	History  bool   // copy the existing backups there
-	Programs bool   // copy the restore programs there, even if nobody is asked
+	Location      string // a folder or an address; if it is empty, AddTarget asks
+	Name          string // may be empty
+	LockDays      int    // make the backups in a bucket immutable for this many days
+	CopySnapshots bool   // copy the existing backups there
+	Programs      bool   // copy the restore programs there, even if nobody is asked
 }
 
 // AddTarget adds a target and then offers to print a recovery sheet that lists it.
 func (a *App) AddTarget(ctx context.Context, m *machine.Machine, o TargetOptions) error {
-	a.working("Measuring your files")
+	a.showStatus("Measuring your files")
 	need := sizeOfFolders(ctx, m)
 	staleBefore := sheet.Check(m)
 
 	var t config.Target
 	var shared, isCopy bool
 	var copied machine.CopyError
-	err := a.chooseTarget(ctx, o.Location, o.LockDays, false, diskMenu{need: need}, func(chosen config.Target) (err error) {
+	err := a.chooseTarget(ctx, o.Location, o.LockDays, false, diskMenu{backupSize: need}, func(chosen config.Target) (err error) {
 		chosen.Name = cmp.Or(o.Name, chosen.Name)
 		m.UniqueName(&chosen)
 
-		a.working(fmt.Sprintf("Preparing %q", chosen.Name))
+		a.showStatus(fmt.Sprintf("Preparing %q", chosen.Name))
 		if t, shared, err = setup.OwnTarget(ctx, m.File, chosen, m.Ring.State().All()...); err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (a *App) AddTarget(ctx context.Context, m *machine.Machine, o TargetOptions
 		if ctx.Err() != nil {
 			return err
 		}
-		gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("setting up object lock: %w", err)))
+		gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("setting up object lock: %w", err)))
 	}
 	if added, err = a.openTarget(t.Name); err != nil {
 		return err
@@ -99,18 +99,18 @@ func (a *App) AddTarget(ctx context.Context, m *machine.Machine, o TargetOptions
 	a.prepareNewTarget(ctx, added, need, o.Programs)
 
 	if err := updateMetadata(ctx, added.Machine); err != nil {
-		a.next(advice.Sayf("Your vault does not list %q yet. coffer will add it at the next check. %s", t.Name,
+		a.suggest(advice.Sayf("Your vault does not list %q yet. coffer will add it at the next check. %s", t.Name,
 			human.Sentence(err.Error())))
 	}
-	if o.History {
-		gaps = append(gaps, a.copyHistory(ctx, added)...)
+	if o.CopySnapshots {
+		gaps = append(gaps, a.copySnapshots(ctx, added)...)
 	}
 	if err := a.ReloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 
 	goThere := fmt.Sprintf("Backups now also go to %q", t.Name)
-	incomplete := a.conclude(goThere+".", goThere+", but:", gaps)
+	incomplete := a.reportOutcome(goThere+".", goThere+", but:", gaps)
 	return errors.Join(incomplete, a.offerSheet(ctx, staleBefore))
 }
 
@@ -122,18 +122,18 @@ func sizeOfFolders(ctx context.Context, m *machine.Machine) (size int64) {
 	for _, f := range m.Settings.Folders {
 		if f.OnDisk() {
 			// The backups report errors, so this step does not.
-			seen, _ := m.LeftOut(ctx, f)
-			size += seen.Size
+			usage, _ := m.FindExcluded(ctx, f)
+			size += usage.IncludedBytes
 		}
 	}
 	return size
 }
 
-// copyHistory copies the existing snapshots from another target to t. The result describes anything that was not
+// copySnapshots copies the existing snapshots from another target to t. The result describes anything that was not
 // copied.
-func (a *App) copyHistory(ctx context.Context, t *machine.Target) []report.Gap {
+func (a *App) copySnapshots(ctx context.Context, t *machine.Target) []report.Gap {
 	meter := a.meter(t.Name)
-	r, err := history.CopyTo(ctx, t, meter.Update)
+	r, err := catalog.CopyTo(ctx, t, meter.Update)
 	t.Parity().Protect(ctx)
 	meter.Stop()
 
@@ -142,7 +142,7 @@ func (a *App) copyHistory(ctx context.Context, t *machine.Target) []report.Gap {
 		err = fmt.Errorf("not all earlier backups were copied: %w", err)
 		again := advice.Do("To continue", action.RemoveTarget.For(t.Name)).
 			Do("Then add it again", action.AddWithHistory)
-		return append(gaps, gapOf(report.Failed, errhint.Advise(err, again)))
+		return append(gaps, gapFromError(report.Failed, errhint.Advise(err, again)))
 	}
 	if len(gaps) == 0 {
 		a.Done("Copied %s.", human.Count(len(r.Snapshots), "backup"))
@@ -178,10 +178,10 @@ func (a *App) EditTarget(ctx context.Context, m *machine.Machine, name string) e
 		access := os.Getenv("AWS_ACCESS_KEY_ID")
 		secret := os.Getenv("AWS_SECRET_ACCESS_KEY")
 		if name == "" || access == "" || secret == "" {
-			return a.askKeys(ctx, t.Target, keep)
+			return a.askAccessKey(ctx, t.Target, keep)
 		}
 		edited = t.Target
-		return a.testKeys(ctx, &edited, access, secret)
+		return a.testAccessKey(ctx, &edited, access, secret)
 	}})
 	if err != nil {
 		return err
@@ -236,7 +236,7 @@ func (a *App) chooseBucket(ctx context.Context, m *machine.Machine, name string)
 // targetRemoveFlow is "target remove" with a confirmation.
 func targetRemoveFlow(configFile, name string) ask.Flow {
 	return Flow(configFile, func(a *App, ctx context.Context) error {
-		yes, err := a.sure(ctx, "Stop backing up there", "Keep backing up", fmt.Sprintf("Stop backing up to %q?\nThe backups there are kept.", name))
+		yes, err := a.confirmRisky(ctx, "Stop backing up there", "Keep backing up", fmt.Sprintf("Stop backing up to %q?\nThe backups there are kept.", name))
 		if err != nil {
 			return err
 		}
@@ -281,7 +281,7 @@ func (a *App) RemoveTarget(ctx context.Context, m *machine.Machine, name string)
 		a.warn("%q has %s that you may need to recover deleted, encrypted or unmounted files. "+
 			"Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
 	}
-	if leftover := t.State().Leftover; leftover != (seal.ID{}) {
+	if leftover := t.State().LeftoverRepo; leftover != (seal.ID{}) {
 		a.warn("A move may have left S3 objects at %q, in the folder s3/%s. They stay there.", t.Name, leftover)
 	}
 
@@ -310,7 +310,7 @@ func updateMetadata(ctx context.Context, m *machine.Machine) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
-	return m.KeepMetadata(ctx)
+	return m.SyncMetadata(ctx)
 }
 
 // dropFromMetadata deletes the removed target t from the vault's metadata, so that recoveries no longer look there.
@@ -328,7 +328,7 @@ func (a *App) dropFromMetadata(ctx context.Context, t *machine.Target) error {
 		return err
 	}
 	if err := updateMetadata(ctx, m); err != nil {
-		a.next(advice.Sayf("Your vault still lists %q. coffer will remove it at the next check. %s", t.Name,
+		a.suggest(advice.Sayf("Your vault still lists %q. coffer will remove it at the next check. %s", t.Name,
 			human.Sentence(err.Error())))
 	}
 	return nil

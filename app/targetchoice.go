@@ -24,17 +24,17 @@ import (
 	"coffer/upstream/s3"
 )
 
-// whereTo is the question for a new target.
-const whereTo = "Where should the backups go?"
+// targetQuestion is the question for a new target.
+const targetQuestion = "Where should the backups go?"
 
 // diskMenu adapts the list of disks from which the user chooses a target.
 type diskMenu struct {
-	need    int64  // bytes to back up; disks with less free space are marked as too small
-	moved   int64  // bytes to move; compared with a disk's capacity, because it may hold a copy of them already
-	without string // the UUID of a disk that is not offered
+	backupSize  int64  // bytes to back up; disks with less free space are marked as too small
+	moveSize    int64  // bytes to move; compared with a disk's capacity, because it may hold a copy of them already
+	excludeUUID string // the UUID of a disk that is not offered
 }
 
-func (m diskMenu) tooSmall(d disk.Disk) bool { return d.Free < m.need || d.Size < m.moved }
+func (m diskMenu) tooSmall(d disk.Disk) bool { return d.Free < m.backupSize || d.Size < m.moveSize }
 
 // chooseTarget resolves location to a target and passes that target to the accept callback. If location is empty, it
 // prompts for targets until the callback succeeds, or fails if it cannot prompt or --yes was given.
@@ -69,7 +69,7 @@ func (a *App) chooseTarget(
 	}
 
 	// Attach a remedy to input errors that have no hint of their own.
-	return a.askTarget(ctx, whereTo, menu, func(t config.Target) error {
+	return a.askTarget(ctx, targetQuestion, menu, func(t config.Target) error {
 		err := use(t)
 		_, remedy := Explain(err)
 		switch at, _ := t.Location(); {
@@ -85,14 +85,14 @@ func (a *App) chooseTarget(
 	})
 }
 
-// targetAt returns the target configuration for location, which is a folder or an address.
-func targetAt(location string) (config.Target, error) {
+// parseTarget returns the target configuration for location, which is a folder or an address.
+func parseTarget(location string) (config.Target, error) {
 	path := location
 	if !strings.Contains(location, ":") {
 		path = Absolute(location)
 	}
 	t, err := setup.NewTarget(path)
-	if errors.Is(err, setup.ErrMissing) && !filepath.IsAbs(location) && strings.Index(location, ".") > 0 {
+	if errors.Is(err, setup.ErrNoFolder) && !filepath.IsAbs(location) && strings.Index(location, ".") > 0 {
 		// The user may mean HOST/BUCKET.
 		err = errhint.Advise(err, errhint.Of(err).Say("An address starts with https:// or sftp://."))
 	}
@@ -105,10 +105,10 @@ func isBucket(t config.Target) bool {
 }
 
 // newTarget returns the target configuration for location. For a bucket, it tests and stores the access key from the
-// environment (see [App.testKeys]). If this machine has no credentials at all and the last argument is true, it
+// environment (see [App.testAccessKey]). If this machine has no credentials at all and the last argument is true, it
 // prompts for an access key.
-func (a *App) newTarget(ctx context.Context, location string, lock config.Lock, asks bool) (config.Target, error) {
-	t, err := targetAt(location)
+func (a *App) newTarget(ctx context.Context, location string, lock config.Lock, mayPrompt bool) (config.Target, error) {
+	t, err := parseTarget(location)
 	if err != nil || !isBucket(t) {
 		return t, err
 	}
@@ -117,9 +117,9 @@ func (a *App) newTarget(ctx context.Context, location string, lock config.Lock, 
 	// A key with a session token is temporary, so it is not saved.
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	if access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" {
-		err = a.testKeys(ctx, &t, access, secret)
-	} else if _, missing := machine.Bucket(t); asks && errors.Is(missing, s3.ErrNoAccessKey) {
-		err = a.askKeys(ctx, t, func(withKey config.Target) error {
+		err = a.testAccessKey(ctx, &t, access, secret)
+	} else if _, missing := machine.Bucket(t); mayPrompt && errors.Is(missing, s3.ErrNoAccessKey) {
+		err = a.askAccessKey(ctx, t, func(withKey config.Target) error {
 			t = withKey
 			return nil
 		})
@@ -131,12 +131,12 @@ func (a *App) newTarget(ctx context.Context, location string, lock config.Lock, 
 type targetKind struct {
 	choice ask.Choice
 	text   string
-	fields []ask.Field // the address or path, and then keyFields for a bucket
+	fields []ask.Field // the address or path, and then accessKeyFields for a bucket
 }
 
-// keyFields ask for the access key of a bucket. They are required, because coffer would otherwise sign requests to a
+// accessKeyFields ask for the access key of a bucket. They are required, because coffer would otherwise sign requests to a
 // typed address with the keys of its environment.
-var keyFields = []ask.Field{
+var accessKeyFields = []ask.Field{
 	{Label: "Access key", Kind: ask.Code, Check: required},
 	{Label: "Secret key", Kind: ask.Hidden, Check: required},
 }
@@ -146,7 +146,7 @@ var targetKinds = []targetKind{
 	{
 		choice: ask.Choice{Value: "bucket", Name: "Online storage (S3 bucket)", Icon: "cloud", Rare: true},
 		text:   "Your provider shows the address and the two keys.",
-		fields: append([]ask.Field{addressField("https://s3.example.org/anna-backups")}, keyFields...),
+		fields: append([]ask.Field{addressField("https://s3.example.org/anna-backups")}, accessKeyFields...),
 	},
 	{
 		choice: ask.Choice{Value: "server", Name: "A NAS or server (SSH)", Icon: "server", Rare: true},
@@ -184,15 +184,15 @@ const (
 func listTargetChoices(ctx context.Context, menu diskMenu) (all []ask.Choice) {
 	disks, err := setup.Disks(ctx)
 	for _, d := range disks {
-		if d.UUID == menu.without {
+		if d.UUID == menu.excludeUUID {
 			continue
 		}
 
-		c := ask.Choice{Value: diskPrefix + d.UUID, Name: cmp.Or(d.Label, "USB disk"), Detail: d.Room(), Icon: "disk"}
+		c := ask.Choice{Value: diskPrefix + d.UUID, Name: cmp.Or(d.Label, "USB disk"), Detail: d.DescribeSpace(), Icon: "disk"}
 		if d.Path != "" {
 			c.Used = d.Size - d.Free
 			c.Size = d.Size
-			c.Need = max(menu.need, menu.moved)
+			c.Need = max(menu.backupSize, menu.moveSize)
 		}
 		if menu.tooSmall(d) {
 			c.Warning = "too small"
@@ -236,8 +236,8 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 		More:     "Somewhere else",
 		Shortcut: func(line string) (string, bool) { return typedPrefix + line, strings.ContainsAny(line, `/\:`) },
 	}
-	if menu.need > 0 {
-		list.Text = fmt.Sprintf("Your files need %s. Nothing on the disk will be erased.", human.Size(menu.need))
+	if menu.backupSize > 0 {
+		list.Text = fmt.Sprintf("Your files need %s. Nothing on the disk will be erased.", human.Size(menu.backupSize))
 	}
 
 	// Handle targets that need no further input here, so that an error returns to the menu.
@@ -254,7 +254,7 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 		if !ok {
 			return nil
 		}
-		t, err := answeredTarget(location)
+		t, err := parseTypedTarget(location)
 		if err != nil {
 			return err
 		}
@@ -268,12 +268,12 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 	// The step lets Back lead from the address to the list.
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
 		typedBucket = nil
-		answer, err := a.question(ctx, list)
+		answer, err := a.ask(ctx, list)
 		if err != nil {
 			return err
 		}
 		if typedBucket != nil {
-			return a.askKeys(ctx, *typedBucket, accept)
+			return a.askAccessKey(ctx, *typedBucket, accept)
 		}
 
 		for _, p := range targetKinds {
@@ -290,7 +290,7 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 func (a *App) askAddress(ctx context.Context, p targetKind, accept acceptTarget) error {
 	q := ask.Question{Title: p.choice.Name, Text: p.text, Fields: p.fields, Button: "Back up there"}
 	q.Check = func(answer ask.Answer) error {
-		t, err := answeredTarget(answer[0])
+		t, err := parseTypedTarget(answer[0])
 		if err != nil {
 			return err
 		}
@@ -301,67 +301,67 @@ func (a *App) askAddress(ctx context.Context, p targetKind, accept acceptTarget)
 			err := errors.New("this is the address of online storage")
 			return errhint.With(err, fmt.Sprintf("Go back and choose %q.", targetKinds[0].choice.Name))
 		case isBucket(t):
-			if err := a.testKeys(ctx, &t, keys[0], keys[1]); err != nil {
+			if err := a.testAccessKey(ctx, &t, keys[0], keys[1]); err != nil {
 				return err
 			}
 		}
 		return accept(t)
 	}
-	_, err := a.question(ctx, q)
+	_, err := a.ask(ctx, q)
 	return err
 }
 
-// answeredTarget is [targetAt] for interactive input. It rejects rclone options, because they can run arbitrary
+// parseTypedTarget is [parseTarget] for interactive input. It rejects rclone options, because they can run arbitrary
 // programs, which the web UI must not allow.
-func answeredTarget(location string) (config.Target, error) {
+func parseTypedTarget(location string) (config.Target, error) {
 	if at, err := config.ParseURL(location); err == nil && at.HasOptions() {
 		err := errors.New("the address may only name an rclone remote, without options: rclone:NAME:PATH")
 		return config.Target{}, errhint.With(err, "Give the remote a name first: rclone config")
 	}
-	return targetAt(location)
+	return parseTarget(location)
 }
 
-// askKeys prompts for the access key of the bucket t, tests the key, and passes the updated target to the accept
+// askAccessKey prompts for the access key of the bucket t, tests the key, and passes the updated target to the accept
 // callback. It repeats the prompt until both the test and the callback succeed.
-func (a *App) askKeys(ctx context.Context, t config.Target, accept acceptTarget) error {
+func (a *App) askAccessKey(ctx context.Context, t config.Target, accept acceptTarget) error {
 	if !a.Interactive {
 		return errhint.With(Usagef("missing access key"), "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
 	}
 
-	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: keyFields, Button: "Use this key"}
+	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: accessKeyFields, Button: "Use this key"}
 	q.Check = func(answer ask.Answer) error {
-		if err := a.testKeys(ctx, &t, answer[0], answer[1]); err != nil {
+		if err := a.testAccessKey(ctx, &t, answer[0], answer[1]); err != nil {
 			return err
 		}
 		return accept(t)
 	}
-	_, err := a.question(ctx, q)
+	_, err := a.ask(ctx, q)
 	return err
 }
 
-// testKeys tests S3 credentials against the bucket t and configures t to use them. Normally it tests reading and
+// testAccessKey tests S3 credentials against the bucket t and configures t to use them. Normally it tests reading and
 // writing, and saves them to files. A read-only session tests only reading and keeps them in memory.
 //
 // So that recovery stays possible, being able to read the backups is enough in two cases: the bucket is full, or it
 // refuses writes and this machine is not set up yet.
-func (a *App) testKeys(ctx context.Context, t *config.Target, access, secret string) error {
-	a.working("Testing the access key")
+func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secret string) error {
+	a.showStatus("Testing the access key")
 
 	// A hidden field keeps the spaces around a pasted text.
 	secret = strings.TrimSpace(secret)
 
 	var mayDelete bool
 	var err error
-	if a.visiting {
+	if a.readOnly {
 		t.Keys = &config.AccessKeys{Access: access, Secret: secret}
-		_, err = a.lookAt(ctx, *t)
+		_, err = a.inspectTarget(ctx, *t)
 	} else {
 		mayDelete, err = machine.UseAccessKeys(ctx, a.ConfigFile, t, access, secret)
 	}
 
 	// A machine that is set up must not exchange its key for one that cannot back up.
 	_, noSettings := os.Lstat(a.ConfigFile)
-	readingSuffices := errors.Is(err, upstream.ErrFull) || (machine.RefusesWrites(err) && noSettings != nil)
+	readingSuffices := errors.Is(err, upstream.ErrFull) || (machine.IsWriteRefused(err) && noSettings != nil)
 	if readingSuffices && a.readsBackups(ctx, *t, access, secret) {
 		a.warn("coffer can read the backups there, but cannot add new ones: %v", err)
 		return machine.SaveAccessKeys(a.ConfigFile, t, access, secret)
@@ -378,8 +378,8 @@ func (a *App) testKeys(ctx context.Context, t *config.Target, access, secret str
 	switch {
 	case mayDelete:
 		a.say("coffer can write, read and delete there.")
-	case !a.visiting:
-		a.say("coffer can write and read there. This access key cannot delete, so another machine must free space.")
+	case !a.readOnly:
+		a.say("coffer can write and read there. This access key cannot delete, so another computer must free space.")
 	}
 	return nil
 }
@@ -387,7 +387,7 @@ func (a *App) testKeys(ctx context.Context, t *config.Target, access, secret str
 // readsBackups reports whether the given S3 credentials can read backups from the bucket t.
 func (a *App) readsBackups(ctx context.Context, t config.Target, access, secret string) bool {
 	t.Keys = &config.AccessKeys{Access: access, Secret: secret}
-	_, err := a.lookAt(ctx, t)
+	_, err := a.inspectTarget(ctx, t)
 	return err == nil
 }
 
@@ -401,14 +401,14 @@ func (a *App) prepareNewTarget(ctx context.Context, t *machine.Target, need int6
 	if free, err := t.Backend().Free(ctx); err == nil && free < need {
 		a.tell(ask.Warning, fmt.Sprintf("%q has %s free, but your files take %s, so they may not fit.", t.Name,
 			human.Size(free), human.Size(need)),
-			advice.Say("You can leave some files out, or add a larger disk."))
+			advice.Say("You can exclude some files, or add a larger disk."))
 	}
 
 	wanted := programs || a.Interactive
-	if !wanted || !t.RestorePrograms().Fit() {
+	if !wanted || !t.RestorePrograms().Applicable() {
 		return
 	}
-	a.working("Copying the restore programs")
+	a.showStatus("Copying the restore programs")
 	if err := t.RestorePrograms().Add(); err != nil {
 		// The backups do not need them.
 		a.warn("The restore programs are not on %q: %v", t.Name, err)

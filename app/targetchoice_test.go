@@ -9,10 +9,10 @@ import (
 func TestDiskTooSmall(t *testing.T) {
 	d := disk.Disk{Size: 100, Free: 30}
 	for menu, want := range map[diskMenu]bool{
-		{need: 30}:   false,
-		{need: 70}:   true,
-		{moved: 70}:  false, // the user may have copied the backups by hand
-		{moved: 101}: true,
+		{backupSize: 30}: false,
+		{backupSize: 70}: true,
+		{moveSize: 70}:   false, // the user may have copied the backups by hand
+		{moveSize: 101}:  true,
 	} {
 		if got := menu.tooSmall(d); got != want {
 			t.Errorf("%+v: too small = %v, want %v", menu, got, want)

@@ -19,8 +19,8 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/catalog"
 	"coffer/machine/checkup"
-	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
@@ -72,7 +72,7 @@ func (a *App) MoveTarget(ctx context.Context, m *machine.Machine, o MoveOptions)
 			a.note("Keep %q connected. coffer copies your backups with all old versions, or uses the copy that you have made.",
 				plan.from.Name)
 		}
-		menu := diskMenu{moved: plan.from.State().Trend.Used, without: plan.from.Disk}
+		menu := diskMenu{moveSize: plan.from.State().Trend.Used, excludeUUID: plan.from.Disk}
 		return a.chooseTarget(ctx, o.Location, 0, false, menu, accept)
 	}
 	if err := ask.Steps(ctx, ask.Step{Run: chooseOld}, ask.Step{Run: chooseNew}); err != nil {
@@ -116,9 +116,9 @@ func (a *App) chooseOldTarget(ctx context.Context, m *machine.Machine, o MoveOpt
 // already copied the backups there by hand, it sets plan.copied and leaves the configuration unchanged.
 func (a *App) planMove(ctx context.Context, plan *move, chosen config.Target) (err error) {
 	m := plan.from.Machine
-	a.working(fmt.Sprintf("Preparing %q", chosen.Name))
+	a.showStatus(fmt.Sprintf("Preparing %q", chosen.Name))
 	plan.copied = false
-	chosen = setup.KeepFolder(plan.from.Target, chosen)
+	chosen = setup.KeepFolderName(plan.from.Target, chosen)
 	if plan.to, _, err = setup.OwnTarget(ctx, m.File, chosen, m.Ring.State().All()...); err != nil {
 		return err
 	}
@@ -166,14 +166,14 @@ func (a *App) runMove(ctx context.Context, plan move) error {
 	if err := t.BackupKeys().Sync(ctx); err != nil {
 		return err
 	}
-	if _, err := history.All(ctx, t, time.Time{}); machine.Unreadable(err) {
-		gaps = append(gaps, gapOf(report.NotRead, t.Explain(err)))
+	if _, err := catalog.ListTarget(ctx, t, time.Time{}); machine.IsInaccessible(err) {
+		gaps = append(gaps, gapFromError(report.NotRead, t.Explain(err)))
 	}
 	a.relink(ctx, t.Machine) // the listing has filled the cache
 	if err := a.ReloadService(ctx, t.Machine.Settings); err != nil {
 		return err
 	}
-	a.equipMovedTarget(ctx, t, plan.from)
+	a.prepareMovedTarget(ctx, t, plan.from)
 	gaps = append(gaps, a.backUpAfterMove(ctx, t)...)
 
 	moved := fmt.Sprintf("Your backups have moved to %q", t.Name)
@@ -181,7 +181,7 @@ func (a *App) runMove(ctx context.Context, plan move) error {
 	if len(gaps) == 0 {
 		old += " If other computers back up to it, move each of them before you erase it."
 	}
-	incomplete := a.conclude(moved+", with all old versions.", moved+", but:", gaps,
+	incomplete := a.reportOutcome(moved+", with all old versions.", moved+", but:", gaps,
 		advice.Say(old).Say("If you keep it, label it as outdated, because recovering from it gives you the files as of this move.")...)
 	return errors.Join(incomplete, a.dropFromMetadata(ctx, plan.from), a.offerSheet(ctx, staleBefore))
 }
@@ -205,7 +205,7 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 	}
 
 	meter := a.meter(to.Name)
-	copied, err := history.CopyTarget(ctx, from, to, meter.Update)
+	copied, err := catalog.CopyTarget(ctx, from, to, meter.Update)
 	to.Parity().Protect(ctx)
 	meter.Stop()
 
@@ -220,7 +220,7 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 		gaps[len(gaps)-1].Hint = nil // deleting the copies would not make the originals readable
 	}
 	if err != nil {
-		gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("not all backups of %q were copied: %w", from.Name, err)))
+		gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("not all backups of %q were copied: %w", from.Name, err)))
 	}
 	hasObjects := servesObjects(from) || endpoint.ReceivesObjects(from)
 	if hasObjects {
@@ -232,7 +232,7 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 	}
 	if hasObjects || (err != nil && !copied.Finished) {
 		next := again.Do(fmt.Sprintf("Or give up the backups that only %q has", from.Name), action.RemoveTarget.For(from.Name))
-		return nil, a.conclude("", moveUnfinished, gaps, next...)
+		return nil, a.reportOutcome("", moveUnfinished, gaps, next...)
 	}
 	if len(gaps) > 0 {
 		if err := a.confirmIncompleteMove(ctx, plan, gaps, len(copied.Failed)); err != nil {
@@ -241,7 +241,7 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: fmt.Sprintf("Keep %q, which has what was not copied.", from.Name)})
 	}
 
-	if from.State().Endpoint != (seal.ID{}) {
+	if from.State().EndpointRepo != (seal.ID{}) {
 		a.warn("Any objects that the S3 endpoint has left on %q were not copied.", from.Name)
 	}
 	if from.Lock.Mode != "" && to.Lock.Mode == "" {
@@ -266,12 +266,12 @@ func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []repor
 			lines = append(lines, g.Text)
 		}
 		lines = append(lines, fmt.Sprintf("Everything else is on %q, and nothing is deleted from %q.", plan.to.Name, plan.from.Name))
-		finish, err = a.sure(ctx, "Finish the move", "Keep using both", strings.Join(lines, "\n"))
+		finish, err = a.confirmRisky(ctx, "Finish the move", "Keep using both", strings.Join(lines, "\n"))
 	}
 	if finish || err != nil {
 		return err
 	}
-	return a.conclude("", moveUnfinished, gaps, advice.Do("To finish it without what cannot be copied",
+	return a.reportOutcome("", moveUnfinished, gaps, advice.Do("To finish it without what cannot be copied",
 		action.ForceMove.For(plan.from.Name, plan.to.Name))...)
 }
 
@@ -289,7 +289,7 @@ func (a *App) adoptCopy(ctx context.Context, plan move) ([]report.Gap, error) {
 	}
 
 	// The original may be gone or failing, so only the check decides whether the copy is good enough.
-	a.working("Completing your copy")
+	a.showStatus("Completing your copy")
 	catchUpErr := copied.CatchUp(ctx)
 	meter := a.meter(plan.to.Name)
 	defects, err := copied.Check(ctx, meter.Update)
@@ -316,8 +316,8 @@ func (a *App) adoptCopy(ctx context.Context, plan move) ([]report.Gap, error) {
 	}
 
 	if defects.Snapshots > 0 {
-		for _, memory := range plan.from.Repositories().Memories() {
-			memory.Accept()
+		for _, state := range plan.from.Repositories().LocalStates() {
+			state.AcceptLoss()
 		}
 	}
 	return gaps, nil
@@ -361,16 +361,16 @@ func (a *App) confirmDefects(ctx context.Context, plan move, gaps []report.Gap, 
 	refused := fmt.Errorf("the backups stay on %q", plan.from.Name)
 	if !a.Interactive {
 		return errhint.Advise(refused, advice.Say(text).
-			Do("To use the copy as it is", action.ForceMove.For(plan.from.Name, placeOf(plan.to))))
+			Do("To use the copy as it is", action.ForceMove.For(plan.from.Name, locationOf(plan.to))))
 	}
-	if sure, err := a.sure(ctx, "Use the incomplete copy", "Keep the old disk", "Use this incomplete copy?\n"+text); sure || err != nil {
+	if sure, err := a.confirmRisky(ctx, "Use the incomplete copy", "Keep the old disk", "Use this incomplete copy?\n"+text); sure || err != nil {
 		return err
 	}
 	return errhint.Do(refused, "To try again", action.MoveTarget)
 }
 
-// placeOf returns the argument that names t in a command.
-func placeOf(t config.Target) string { return cmp.Or(config.HideOptions(t.URL), t.Dir()) }
+// locationOf returns the argument that names t in a command.
+func locationOf(t config.Target) string { return cmp.Or(config.HideOptions(t.URL), t.Dir()) }
 
 // addCopy handles "coffer target add" for a location that holds a manual copy of an existing target. Such a copy
 // cannot be used alongside the original, so addCopy offers to replace the original with it. In non-interactive mode,
@@ -383,7 +383,7 @@ func (a *App) addCopy(ctx context.Context, m *machine.Machine, t config.Target, 
 
 	var replaces bool
 	if a.Interactive {
-		replaces, err = a.yes(ctx, "Use the copy", "Keep the original", fmt.Sprintf("Use this copy instead of %q?\n"+
+		replaces, err = a.confirm(ctx, "Use the copy", "Keep the original", fmt.Sprintf("Use this copy instead of %q?\n"+
 			"%q has a copy of your backups. coffer can continue them there, with all old versions.", found.Of, t.Name))
 		if err != nil {
 			return err
@@ -394,15 +394,15 @@ func (a *App) addCopy(ctx context.Context, m *machine.Machine, t config.Target, 
 	}
 
 	if !replaces {
-		return errhint.Advise(found, advice.Do("To use it instead", action.MoveTarget.For(found.Of, placeOf(t))).
+		return errhint.Advise(found, advice.Do("To use it instead", action.MoveTarget.For(found.Of, locationOf(t))).
 			Say("To back up to both, delete the copy and add the disk again."))
 	}
 	return a.runMove(ctx, move{from: original, to: t, copied: true})
 }
 
-// equipMovedTarget copies the restore programs and the recovery card to t, the destination of a move, so that a
+// prepareMovedTarget copies the restore programs and the recovery card to t, the destination of a move, so that a
 // recovery no longer needs the old target.
-func (a *App) equipMovedTarget(ctx context.Context, t, old *machine.Target) {
+func (a *App) prepareMovedTarget(ctx context.Context, t, old *machine.Target) {
 	const programs = true
 	a.tellProblems(checkup.DiskRisk(t))
 	a.prepareNewTarget(ctx, t, 0, programs)
@@ -413,11 +413,11 @@ func (a *App) equipMovedTarget(ctx context.Context, t, old *machine.Target) {
 		ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 		defer cancel()
 		if _, err := m.Card(ctx, sameCard); err != nil {
-			a.warn("Your vault is not responding, so your password may not open %q until the next check: %v", t.Name, err)
+			a.warn("Your vault is offline, so your password may not open %q until the next check: %v", t.Name, err)
 		}
 	}
 	if m.Ring.Profile().Heirs().Kit != nil {
-		a.next(advice.Do(fmt.Sprintf("Your family's sheets still work, but they may lead to %q. To print them again",
+		a.suggest(advice.Do(fmt.Sprintf("Your family's sheets still work, but they may lead to %q. To print them again",
 			old.Name), action.PrintHeirSheet))
 	}
 }
@@ -431,13 +431,13 @@ func (a *App) backUpAfterMove(ctx context.Context, t *machine.Target) (gaps []re
 		return nil
 	}
 
-	results, err := a.backupByService(ctx, m.Settings, m.Settings.Folders, daemon.BackupRequest{})
+	results, err := a.backupInService(ctx, m.Settings, m.Settings.Folders, daemon.BackupRequest{})
 	if errors.Is(err, service.ErrNotRunning) {
-		results, err = a.backupHere(ctx, m, m.Settings.Folders, daemon.BackupRequest{})
+		results, err = a.backupInProcess(ctx, m, m.Settings.Folders, daemon.BackupRequest{})
 	}
-	for _, s := range append(results, Saved{err: err}) {
+	for _, s := range append(results, BackupFolderResult{err: err}) {
 		if s.err != nil && (s.Target == t.Name || s.Target == "") {
-			gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("the first new backup failed: %w", s.err)))
+			gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("the first new backup failed: %w", s.err)))
 		}
 	}
 	return gaps

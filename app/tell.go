@@ -24,28 +24,30 @@ func (a *App) detail(format string, args ...any) {
 }
 
 // note shows a remark about work in progress, which is not part of the result.
-func (a *App) note(format string, args ...any) { a.tell(ask.Aside, fmt.Sprintf(format, args...), nil) }
+func (a *App) note(format string, args ...any) {
+	a.tell(ask.Commentary, fmt.Sprintf(format, args...), nil)
+}
 
 // warn shows a warning. Unlike [App.ReportGaps], it does not mark the result as incomplete.
 func (a *App) warn(format string, args ...any) {
 	a.tell(ask.Warning, fmt.Sprintf(format, args...), nil)
 }
 
-// pending reports something that has yet to happen.
-func (a *App) pending(format string, args ...any) {
+// tellPending reports something that has yet to happen.
+func (a *App) tellPending(format string, args ...any) {
 	a.tell(ask.Pending, fmt.Sprintf(format, args...), nil)
 }
 
-// next suggests what the user can do after the operation.
-func (a *App) next(hint advice.Hint) { a.tell(ask.Next, "", hint) }
+// suggest suggests what the user can do after the operation.
+func (a *App) suggest(hint advice.Hint) { a.tell(ask.Next, "", hint) }
 
-// Done shows a success message. Operations that can succeed partially use [App.conclude] instead.
+// Done shows a success message. Operations that can succeed partially use [App.reportOutcome] instead.
 func (a *App) Done(format string, args ...any) { a.tell(ask.Done, fmt.Sprintf(format, args...), nil) }
 
-// conclude shows the outcome of an operation and the next steps. The first string is the message for full success. The
+// reportOutcome shows the outcome of an operation and the next steps. The first string is the message for full success. The
 // second, which may be empty, is shown instead if gaps lists any problems. In that case conclude also shows the
 // problems and returns the error from [App.ReportGaps].
-func (a *App) conclude(done, partly string, gaps []report.Gap, next ...advice.Step) error {
+func (a *App) reportOutcome(done, partly string, gaps []report.Gap, next ...advice.Step) error {
 	if len(gaps) == 0 {
 		a.tell(ask.Success, done, next)
 		return nil
@@ -69,7 +71,7 @@ func (a *App) ReportGaps(gaps []report.Gap) error {
 
 // tellNotices shows each distinct notice as a warning.
 func (a *App) tellNotices(notices []report.Gap) {
-	list(a, report.Distinct(notices), func(n report.Gap) { a.tell(ask.Warning, n.Text, n.Hint) })
+	tellEach(a, report.Distinct(notices), func(n report.Gap) { a.tell(ask.Warning, n.Text, n.Hint) })
 }
 
 // tellError reports an error that does not end the operation.
@@ -99,8 +101,8 @@ func ToneOf(p problem.Problem) ask.Tone {
 // maxListed limits the length of a list of problems.
 const maxListed = 100
 
-// list calls tell for the first maxListed elements of all, and then reports how many more there are.
-func list[T any](a *App, all []T, tell func(T)) {
+// tellEach calls tell for the first maxListed elements of all, and then reports how many more there are.
+func tellEach[T any](a *App, all []T, tell func(T)) {
 	for _, x := range all[:min(len(all), maxListed)] {
 		tell(x)
 	}

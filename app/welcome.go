@@ -16,57 +16,57 @@ import (
 // Welcome asks whether the user wants to set up, recover or just browse, and runs that flow. If the machine is
 // already set up, it only starts the service, so that the web UI can show any failure and offer to retry.
 //
-// If the user only wants to browse, Welcome passes the read-only session to browse, which must see to [EndVisit].
+// If the user only wants to browse, Welcome passes the read-only session to browse, which must see to [EndReadOnlySession].
 func (a *App) Welcome(ctx context.Context, browse func(*machine.Machine) error) error {
 	if a.IsSetUp() {
-		a.working("Starting coffer")
-		if _, err := a.LinksOfService(ctx); err != nil {
+		a.showStatus("Starting coffer")
+		if _, err := a.ServiceLoginLinks(ctx); err != nil {
 			return err
 		}
-		return ask.ErrLeave
+		return ask.ErrRedirect
 	}
 
-	if a.BelongsToOthers() != nil {
-		a.tell(ask.Aside, "The administrator has set coffer up for this whole computer.",
+	if a.CheckAccount() != nil {
+		a.tell(ask.Commentary, "The administrator has set coffer up for this whole computer.",
 			advice.Do("To see those backups", action.OpenWebUI.AsRoot()))
 	}
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		wish, err := a.askWish(ctx)
+		task, err := a.askTask(ctx)
 		switch {
 		case err != nil:
 			return err
 		case a.IsSetUp():
 			// The machine was set up from a terminal in the meantime.
-			return ask.ErrLeave
-		case wish == "setup":
-			return a.setupAndLeave(ctx)
-		case wish == "recover":
+			return ask.ErrRedirect
+		case task == "setup":
+			return a.setupThenOverview(ctx)
+		case task == "recover":
 			_, err = a.Recover(ctx, new(RecoverOptions))
 			return err
 		}
 
-		m, err := a.LookOnly(ctx)
+		m, err := a.BrowseReadOnly(ctx)
 		if err != nil {
 			return err
 		}
-		return cmp.Or(browse(m), ask.ErrLeave)
+		return cmp.Or(browse(m), ask.ErrRedirect)
 	}})
 }
 
-// setupAndLeave runs the setup, and then sends the user to the overview, which shows the progress of the first backup.
-func (a *App) setupAndLeave(ctx context.Context) error {
-	a.leaving = true
-	defer func() { a.leaving = false }()
+// setupThenOverview runs the setup, and then sends the user to the overview, which shows the progress of the first backup.
+func (a *App) setupThenOverview(ctx context.Context) error {
+	a.overviewFollows = true
+	defer func() { a.overviewFollows = false }()
 
 	result, err := a.Setup(ctx, new(SetupOptions))
 	if result == nil || err != nil {
 		// The setup has failed, or has become a recovery with a result of its own.
 		return err
 	}
-	return ask.ErrLeave
+	return ask.ErrRedirect
 }
 
-func (a *App) askWish(ctx context.Context) (string, error) {
+func (a *App) askTask(ctx context.Context) (string, error) {
 	return a.pick(ctx, "Welcome to coffer", "coffer keeps a copy of your files that only you can read.",
 		ask.Choice{
 			Value: "setup", Name: "Back up this computer", Icon: "shield", Suggested: true,
@@ -85,17 +85,17 @@ func (a *App) IsSetUp() bool {
 	return !errors.Is(err, os.ErrNotExist)
 }
 
-// LinksOfService returns login links for the service's web UI, first starting the service if it is not running or is
+// ServiceLoginLinks returns login links for the service's web UI, first starting the service if it is not running or is
 // older than this executable.
-func (a *App) LinksOfService(ctx context.Context) (service.Links, error) {
+func (a *App) ServiceLoginLinks(ctx context.Context) (service.LoginLinks, error) {
 	m, err := a.Open()
 	if err != nil {
-		return service.Links{}, err
+		return service.LoginLinks{}, err
 	}
 
 	client := service.NewClient(m.Settings.Control)
 	if !service.Outdated() {
-		links, err := client.Links(ctx)
+		links, err := client.LoginLinks(ctx)
 		if !errors.Is(err, service.ErrNotRunning) {
 			return links, err
 		}
@@ -104,7 +104,7 @@ func (a *App) LinksOfService(ctx context.Context) (service.Links, error) {
 	// Without systemd, the next request explains how to start the service.
 	err = a.StartService(ctx, m)
 	if err != nil && !errors.Is(err, service.ErrOnlyAtLogin) && !errors.Is(err, service.ErrNoSystemd) {
-		return service.Links{}, err
+		return service.LoginLinks{}, err
 	}
-	return client.Links(ctx)
+	return client.LoginLinks(ctx)
 }

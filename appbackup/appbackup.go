@@ -17,8 +17,8 @@
 // # Passwords
 //
 // A password retrieves the key from a vault, a cluster of servers that allows only ten wrong guesses. Making a guess
-// requires a credential called the card, which is split between the drive and the note, a short string stored in the
-// user's [Account] on the app's server. The note also records the current owner and the latest snapshot, so that a
+// requires a credential called the card, which is split between the drive and the manifest, a short string stored in the
+// user's [Account] on the app's server. The manifest also records the current owner and the latest snapshot, so that a
 // rollback of the drive can be detected.
 //
 // # Errors
@@ -66,9 +66,9 @@ type Config struct {
 	// first Run, and must neither overlap with StateDir nor contain a database.
 	Files string
 
-	// Keep is how long a snapshot can be restored, unless the drive is full. Zero means a week. The newest snapshot is
-	// always kept. If the phone's clock jumps ahead, the others expire up to two days early.
-	Keep time.Duration
+	// Retention is how long a snapshot can be restored, unless the drive is full. Zero means a week. The newest
+	// snapshot is always kept. If the phone's clock jumps ahead, the others expire up to two days early.
+	Retention time.Duration
 
 	// Account is required for passwords and optional otherwise. Without it, a restore cannot detect that the drive
 	// has been rolled back.
@@ -98,12 +98,12 @@ type Data interface {
 // Account is the user's account on the app's server. Its errors are reported as [ErrOffline] unless they match
 // [ErrDenied].
 type Account interface {
-	// Load returns the note most recently saved by any of the user's phones, or "" if there is none.
-	Load(ctx context.Context) (note string, err error)
+	// Load returns the manifest most recently saved by any of the user's phones, or "" if there is none.
+	Load(ctx context.Context) (manifest string, err error)
 
-	// Save stores the note, which is at most a few hundred bytes long and may be empty. The password does not work
-	// without the note, but the note alone is not enough to guess the password.
-	Save(ctx context.Context, note string) error
+	// Save stores the manifest, which is at most a few hundred bytes long and may be empty. The password does not work
+	// without the manifest, but the manifest alone is not enough to guess the password.
+	Save(ctx context.Context, manifest string) error
 
 	// Group selects the user's vault by returning an element of [Config.Vaults] or a newer description of the same
 	// vault, of which only the ID and addresses are used. A user's vault must never change, but keep its description
@@ -123,7 +123,7 @@ type Backup struct {
 	dir    string     // in StateDir; its name depends on the device key
 	vaults map[protocol.VaultID]protocol.Group
 
-	unanswered *passwordTry // may be nil; only the running call uses it
+	pendingTry *passwordTry // may be nil; only the running call uses it
 }
 
 // phoneDirPrefix is the name prefix of the subfolders of StateDir, one per device key.
@@ -163,8 +163,8 @@ func (c *Config) check() error {
 		return errNested
 	case !looksRandom(c.DeviceKey):
 		return fmt.Errorf("%w: DeviceKey must be 32 random bytes", ErrInput)
-	case c.Keep < 0:
-		return fmt.Errorf("%w: Keep must not be negative", ErrInput)
+	case c.Retention < 0:
+		return fmt.Errorf("%w: Retention must not be negative", ErrInput)
 	case c.Drive == nil || c.Data == nil:
 		return fmt.Errorf("%w: Drive and Data are required", ErrInput)
 	}
@@ -196,8 +196,8 @@ const (
 
 // Status describes a backup based on what is stored on this phone.
 type Status struct {
-	State State
-	Last  time.Time // time of the export in the last snapshot made or restored on this phone; zero if none
+	State      State
+	LastBackup time.Time // time of the export in the last snapshot made or restored on this phone; zero if none
 
 	// MissingCount is the number of [Config.Files] that this snapshot lacks or has only in an older version, because
 	// they were not uploaded yet, did not fit or were unreadable. It does not count files in unreadable folders, for
@@ -213,7 +213,7 @@ type Status struct {
 	FilesPending bool
 
 	// The unlock methods.
-	Key      bool // the user has entered the 64-character key, so they have a copy
+	HasKey   bool // the user has entered the 64-character key, so they have a copy
 	Password PasswordStatus
 	Passkeys []string // credential IDs
 }
@@ -225,7 +225,7 @@ type Status struct {
 // and is often stored in an account that the user loses together with the phone.
 func (s Status) PasskeyOnly() bool { return len(s.Passkeys) > 0 && !s.hasKeyOrPassword() }
 
-func (s Status) hasKeyOrPassword() bool { return s.Key || s.Password.usable() }
+func (s Status) hasKeyOrPassword() bool { return s.HasKey || s.Password.usable() }
 
 // Status returns the current status without using the network or waiting for a running call. It returns [ErrFailed]
 // if StateDir is unreadable or corrupt; [Backup.TurnOff] discards a corrupt state. After a downgrade of the app, it
@@ -240,15 +240,15 @@ func (b *Backup) Status() (Status, error) {
 
 func (s *state) status() Status {
 	// While the state is Off, the profile belongs to a backup that is not turned on yet.
-	status := Status{State: s.State, Last: s.Last, FilesPending: s.filesPending()}
+	status := Status{State: s.State, LastBackup: s.LastBackup, FilesPending: s.filesPending()}
 	if s.State == Off {
 		return status
 	}
 
 	status.MissingCount = s.MissingCount
-	status.MissingFiles = s.Missing
-	status.TakeoverPending = s.Unclaimed
-	status.Key = s.Profile.Has(keyring.MethodPaper)
+	status.MissingFiles = s.MissingFiles
+	status.TakeoverPending = s.TokenPending
+	status.HasKey = s.Profile.Has(keyring.MethodPaper)
 	status.Passkeys = passkeyIDs(s.Profile)
 	if s.Profile.Has(keyring.MethodPassword) {
 		status.Password = s.Password

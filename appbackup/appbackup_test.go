@@ -31,7 +31,7 @@ func TestOpenRefusesBadConfig(t *testing.T) {
 		"the same folder":   func(c *Config) { c.StateDir = c.Files + "/" },
 		"Files is the root": func(c *Config) { c.Files = "/" },
 		"no Drive":          func(c *Config) { c.Drive = nil },
-		"negative Keep":     func(c *Config) { c.Keep = -day },
+		"negative Keep":     func(c *Config) { c.Retention = -day },
 		"no Data":           func(c *Config) { c.Data = nil },
 		"no DeviceKey":      func(c *Config) { c.DeviceKey = nil },
 		"short DeviceKey":   func(c *Config) { c.DeviceKey = c.DeviceKey[:31] },
@@ -77,7 +77,7 @@ func TestStates(t *testing.T) {
 		}
 
 		found := p.find()
-		if found.Password || found.Elsewhere || found.Size == 0 || found.Time.IsZero() {
+		if found.HasPassword || found.InOtherDrive || found.Size == 0 || found.Time.IsZero() {
 			t.Errorf("Find: %+v", found)
 		}
 		must(t, p.TurnOff(ctx))
@@ -88,7 +88,7 @@ func TestStates(t *testing.T) {
 	nextPhone(t, drive, nil, key, "monday")
 }
 
-func TestKeysAsPeopleTypeThem(t *testing.T) {
+func TestKeyInputIsNormalized(t *testing.T) {
 	ctx := t.Context()
 	drive := newCloud()
 	p := newPhone(t, drive, nil)
@@ -152,7 +152,7 @@ func TestCopiedPhone(t *testing.T) {
 	ctx := t.Context()
 	p, key := firstPhone(t, newCloud(), nil)
 	p.addFile("album/second", "hill")
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 	copied := p.dir
 
 	p.config.DeviceKey = randomBytes(32)
@@ -182,15 +182,15 @@ func TestOldPhoneStops(t *testing.T) {
 		old, key := firstPhone(t, drive, nil)
 
 		// For some time, the old phone does not see the new one, and it even writes last.
-		drive.late = lateBy(50 * time.Minute)
+		drive.listingLag = lagBy(50 * time.Minute)
 		p := nextPhone(t, drive, nil, key, "monday")
-		must(t, p.say("new phone"))
+		must(t, p.backUpChat("new phone"))
 		time.Sleep(time.Minute)
-		must(t, old.say("drawer"))
+		must(t, old.backUpChat("old phone"))
 
 		time.Sleep(time.Hour)
-		wantCode(t, old.say("drawer"), ErrMoved)
-		wantCode(t, old.Delete(t.Context(), old.find().ID), ErrMoved)
+		wantCode(t, old.backUpChat("old phone"), ErrNotOwner)
+		wantCode(t, old.Delete(t.Context(), old.find().ID), ErrNotOwner)
 		nextPhone(t, drive, nil, key, "new phone")
 	})
 }
@@ -198,16 +198,16 @@ func TestOldPhoneStops(t *testing.T) {
 func TestTwoPhonesTurnOn(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
-		drive.late = lateBy(50 * time.Minute)
+		drive.listingLag = lagBy(50 * time.Minute)
 		first, _ := firstPhone(t, drive, nil)
 		time.Sleep(time.Minute)
 		second, key := firstPhone(t, drive, nil)
 
 		time.Sleep(time.Hour)
-		drive.late = nil
-		wantCode(t, first.say("first"), ErrMoved)
-		wantCode(t, first.Delete(t.Context(), first.find().ID), ErrMoved)
-		must(t, second.say("second"))
+		drive.listingLag = nil
+		wantCode(t, first.backUpChat("first"), ErrNotOwner)
+		wantCode(t, first.Delete(t.Context(), first.find().ID), ErrNotOwner)
+		must(t, second.backUpChat("second"))
 		nextPhone(t, drive, nil, key, "second")
 	})
 }
@@ -220,20 +220,20 @@ func TestDeletedStaysDeleted(t *testing.T) {
 		p := newPhone(t, drive, nil)
 
 		// The drive still lists the deleted objects.
-		drive.late = lateBy(50 * time.Minute)
+		drive.listingLag = lagBy(50 * time.Minute)
 		must(t, p.Delete(ctx, p.find().ID))
-		wantCode(t, old.say("drawer"), ErrNoBackup)
+		wantCode(t, old.backUpChat("old phone"), ErrNoBackup)
 		if left := drive.named(""); len(left) != 1 {
 			t.Fatalf("%d objects are left", len(left))
 		}
 
 		time.Sleep(time.Hour)
-		drive.late = nil
+		drive.listingLag = nil
 		_, err := p.Find(ctx)
 		wantCode(t, err, ErrNoBackup)
 		_, key := firstPhone(t, drive, nil)
-		wantCode(t, old.say("drawer"), ErrNoBackup)
-		wantCode(t, old.Delete(ctx, old.find().ID), ErrMoved)
+		wantCode(t, old.backUpChat("old phone"), ErrNoBackup)
+		wantCode(t, old.Delete(ctx, old.find().ID), ErrNotOwner)
 		nextPhone(t, drive, nil, key, "monday")
 	})
 }
@@ -275,54 +275,54 @@ func TestWrongDrive(t *testing.T) {
 	must(t, err)
 	wantCode(t, p.TurnOnWithKey(ctx, key), ErrExists)
 	found := p.find()
-	if !found.Elsewhere || !found.Time.Equal(old.status().Last) {
+	if !found.InOtherDrive || !found.Time.Equal(old.status().LastBackup) {
 		t.Fatalf("Find: %+v", found)
 	}
 
 	must(t, p.Delete(ctx, found.ID))
 	p.turnOn()
-	must(t, p.say("new"))
-	note := account.note
-	wantCode(t, old.say("drawer"), ErrMoved)
-	if account.note != note {
-		t.Error("the old phone has replaced the note")
+	must(t, p.backUpChat("new"))
+	manifest := account.manifest
+	wantCode(t, old.backUpChat("old phone"), ErrNotOwner)
+	if account.manifest != manifest {
+		t.Error("the old phone has replaced the manifest")
 	}
 }
 
 func TestRestoreKeepsOtherCard(t *testing.T) {
-	_, hers, account := passwordPhone(t, newAppServer(t, 1))
-	his := newCloud()
-	_, key := firstPhone(t, his, nil)
+	_, ownDrive, account := passwordPhone(t, newAppServer(t, 1))
+	otherDrive := newCloud()
+	_, key := firstPhone(t, otherDrive, nil)
 
-	p := nextPhone(t, his, account, key, "monday")
-	must(t, p.say("tuesday"))
+	p := nextPhone(t, otherDrive, account, key, "monday")
+	must(t, p.backUpChat("tuesday"))
 	must(t, p.Delete(t.Context(), p.find().ID))
-	must(t, newPhone(t, hers, account).UnlockWithPassword(t.Context(), password))
+	must(t, newPhone(t, ownDrive, account).UnlockWithPassword(t.Context(), password))
 }
 
-func TestAccountFaults(t *testing.T) {
+func TestAccountErrors(t *testing.T) {
 	drive := newCloud()
 	account := new(userAccount)
 	p, key := firstPhone(t, drive, account)
-	note := account.note
+	manifest := account.manifest
 
 	for _, c := range []struct {
-		note  string
-		fault error
-		code  Code
+		manifest string
+		fault    error
+		code     Code
 	}{
-		{note, errNoNetwork, ErrOffline},
-		{note, fmt.Errorf("%w: signed out", ErrDenied), ErrDenied},
-		{note, fmt.Errorf("%w: of the app", ErrMoved), ErrOffline},
+		{manifest, errNoNetwork, ErrOffline},
+		{manifest, fmt.Errorf("%w: signed out", ErrDenied), ErrDenied},
+		{manifest, fmt.Errorf("%w: of the app", ErrNotOwner), ErrOffline},
 		{"<html>", nil, ErrInput},
 		{`{"coffer":2,"backups":7}`, nil, ErrOutdated},
 	} {
-		account.note = c.note
+		account.manifest = c.manifest
 		account.fault = func() error { return c.fault }
-		before := p.status().Last
-		wantCode(t, p.say("tuesday"), c.code)
-		if !p.status().Last.After(before) || account.note != c.note {
-			t.Errorf("%s: there is no new backup, or the note has changed", c.code)
+		before := p.status().LastBackup
+		wantCode(t, p.backUpChat("tuesday"), c.code)
+		if !p.status().LastBackup.After(before) || account.manifest != c.manifest {
+			t.Errorf("%s: there is no new backup, or the manifest has changed", c.code)
 		}
 		wantCode(t, unlockedPhone(t, drive, account, key).Restore(t.Context(), RestoreOptions{AcceptDamage: true}), c.code)
 	}
@@ -364,7 +364,7 @@ func interruptAt(t *testing.T, request int, how string) (reached bool) {
 		case how == "canceled":
 			cancel()
 		}
-		return errAnswerLost
+		return errResponseLost
 	}
 	drive.setFault(func(int) error { return fault() })
 	account.fault = fault
@@ -400,14 +400,14 @@ func interruptAt(t *testing.T, request int, how string) (reached bool) {
 		t.Fatalf("request %d: restored %q and %d files", request, p.chat, len(p.files()))
 	}
 
-	var found Found
+	var found Info
 	step(func(ctx context.Context) (err error) {
 		found, err = p.Find(ctx)
 		return err
 	})
 	step(func(ctx context.Context) error { return p.Delete(ctx, found.ID) })
-	if left := drive.named("repo/"); len(left) > 0 || account.note != "" || p.status().State != Off {
-		t.Fatalf("request %d: %d objects and the note %q are left", request, len(left), account.note)
+	if left := drive.named("repo/"); len(left) > 0 || account.manifest != "" || p.status().State != Off {
+		t.Fatalf("request %d: %d objects and the manifest %q are left", request, len(left), account.manifest)
 	}
 	if !reached && requests >= request {
 		t.Fatalf("request %d: no call has reported the fault", request)

@@ -20,7 +20,7 @@ var benchScale = flag.Float64("phone.scale", 1, "multiplies the sizes in the ben
 // restores them. Like a phone, each process has eight cores. The collector has its default settings.
 func BenchmarkPhoneMemory(b *testing.B) {
 	app := newAppProcess(b, b.TempDir(), b.TempDir())
-	p := app.here(b)
+	p := app.inProcess(b)
 	writeMedia(b, p, int(2e9**benchScale))
 	must(b, os.WriteFile(app.path("data/chat"), randomBytes(1<<20), 0o600))
 	key := p.turnOn()
@@ -31,12 +31,12 @@ func BenchmarkPhoneMemory(b *testing.B) {
 		b.ReportMetric(float64(peakMemory(b, status))/1e6, unit)
 	}
 	measure(app, "Run", "MB-first-backup")
-	p.makeUpkeepDue()
-	measure(app, "Run", "MB-backup-with-upkeep")
+	p.makeMaintenanceDue()
+	measure(app, "Run", "MB-backup-with-maintenance")
 
 	must(b, os.RemoveAll(p.config.Files))
 	next := newAppProcess(b, b.TempDir(), app.Drive)
-	must(b, next.here(b).UnlockWithKey(b.Context(), key))
+	must(b, next.inProcess(b).UnlockWithKey(b.Context(), key))
 	measure(next, "Restore", "MB-restore")
 	b.ReportMetric(0, "ns/op")
 }
@@ -89,8 +89,8 @@ func BenchmarkPhoneUpload(b *testing.B) {
 			db.Do(fmt.Sprintf(command, filepath.Join(dir, "chat.db")))
 			return nil
 		}
-		app.here(b).turnOn()
-		must(b, app.here(b).Run(b.Context()))
+		app.inProcess(b).turnOn()
+		must(b, app.inProcess(b).Run(b.Context()))
 		apps[way] = app
 	}
 
@@ -99,7 +99,7 @@ func BenchmarkPhoneUpload(b *testing.B) {
 		db.Do(addMessages(100, 10))
 		for way, app := range apps {
 			before := app.driveSize(b)
-			must(b, app.here(b).Run(b.Context()))
+			must(b, app.inProcess(b).Run(b.Context()))
 			sent[way] += app.driveSize(b) - before
 		}
 	}

@@ -67,7 +67,7 @@ func (d s3Drive) Put(ctx context.Context, name string, data []byte) (string, err
 func (d s3Drive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
 	body, _, err := d.backend.Get(ctx, id, offset, length)
 	// S3 may answer "denied" instead of "not found" to a key that cannot list the whole bucket.
-	if s3.IsDenied(err) && d.lacks(ctx, id) {
+	if s3.IsDenied(err) && d.isMissing(ctx, id) {
 		return nil, fmt.Errorf("getting %q: %w", id, fs.ErrNotExist)
 	}
 	if err != nil {
@@ -82,8 +82,8 @@ func (d s3Drive) Get(ctx context.Context, id string, offset, length int64) ([]by
 	return data, nil
 }
 
-// lacks reports whether a successful listing confirms that the named object does not exist.
-func (d s3Drive) lacks(ctx context.Context, name string) bool {
+// isMissing reports whether a successful listing confirms that the named object does not exist.
+func (d s3Drive) isMissing(ctx context.Context, name string) bool {
 	found := false
 	err := d.backend.List(ctx, name, "", func(info upstream.Info) error {
 		found = found || info.Name == name

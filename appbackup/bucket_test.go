@@ -39,7 +39,7 @@ func newAppBucket(t *testing.T) *appBucket {
 
 // mc runs MinIO's client. It tries again, because the server accepts objects before it can create keys.
 func (b *appBucket) mc(args ...string) {
-	b.admin.Shows(0, "", testuser.Program(b.t, "mc"), args...)
+	b.admin.WaitForOutput(0, "", testuser.Program(b.t, "mc"), args...)
 }
 
 func (b *appBucket) url(user string) string { return b.server.Endpoint + "/chat/" + user }

@@ -27,7 +27,7 @@ const (
 	checkAttempts = 6       // of each request
 
 	checkListingWait = 2 * time.Minute // for stale listings to catch up
-	checkClockError  = 24 * time.Hour  // between the drive and this device
+	checkClockSkew   = 24 * time.Hour  // between the drive and this device
 )
 
 // CheckDrive tests an implementation of [Drive] against the real service. It sends about 2,400 requests, so run it
@@ -70,7 +70,7 @@ func contractViolation(format string, args ...any) error {
 }
 
 func (c *driveCheck) run(ctx context.Context) error {
-	steps := []func(context.Context) error{c.checkRanges, c.checkNameTwice, c.checkManyObjects, c.checkDelete}
+	steps := []func(context.Context) error{c.checkRanges, c.checkDuplicateName, c.checkManyObjects, c.checkDelete}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
@@ -104,9 +104,9 @@ func (c *driveCheck) checkRanges(ctx context.Context) error {
 	return c.awaitListing(ctx)
 }
 
-// checkNameTwice uploads two objects under the same name. The second must be listed as the newer one and survive the
+// checkDuplicateName uploads two objects under the same name. The second must be listed as the newer one and survive the
 // deletion of the first.
-func (c *driveCheck) checkNameTwice(ctx context.Context) error {
+func (c *driveCheck) checkDuplicateName(ctx context.Context) error {
 	older := c.newSample("twice.json", 100)
 	if err := c.put(ctx, older); err != nil {
 		return err
@@ -265,7 +265,7 @@ func compareListed(s *sample, objects []Object) error {
 	switch {
 	case listed.Size != int64(len(s.data)):
 		return contractViolation("List shows %s with %d bytes, but Put received %d", s.name, listed.Size, len(s.data))
-	case time.Since(listed.Time).Abs() > checkClockError:
+	case time.Since(listed.Time).Abs() > checkClockSkew:
 		return contractViolation("List shows %s with the time %s; return the time of the upload, and check its unit",
 			s.name, listed.Time.UTC().Format(time.RFC3339))
 	case slices.ContainsFunc(objects, hidesSample):

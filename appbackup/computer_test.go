@@ -10,7 +10,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// The user has only her key, the access key of her bucket, and a computer.
+// The user has only the key, the access key of the bucket, and a computer.
 func TestComputerReadsBackupOfPhone(t *testing.T) {
 	server := testminio.Start(t)
 	url := server.Endpoint + "/chat/anna"
@@ -22,7 +22,7 @@ func TestComputerReadsBackupOfPhone(t *testing.T) {
 	_, key := firstPhone(t, drive, nil)
 	p := nextPhone(t, drive, nil, key, "monday")
 	p.addFile("album/second", "hill")
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 
 	want := map[string]string{"export/chat": "tuesday", "files/photo": "beach", "files/album/second": "hill"}
 	wantRestored := func(computer *testuser.Machine) {
@@ -32,7 +32,7 @@ func TestComputerReadsBackupOfPhone(t *testing.T) {
 		}
 	}
 
-	// A computer takes each phone for a machine, whose name is its claim.
+	// A computer takes each phone for a machine, whose name is its token.
 	newest := p.snapshots()[1].Host
 	visitor := testuser.New(t, server.Env()...)
 	visitor.Write("key", key)
@@ -46,6 +46,6 @@ func TestComputerReadsBackupOfPhone(t *testing.T) {
 	wantRestored(computer)
 
 	// The phone still owns the backup.
-	must(t, p.say("wednesday"))
+	must(t, p.backUpChat("wednesday"))
 	nextPhone(t, drive, nil, key, "wednesday")
 }

@@ -63,32 +63,32 @@ const listingTTL = 10 * time.Minute
 // driveBackend adapts a Drive to [upstream.Backend] for the duration of one call. It serves Head and List from a
 // cached listing.
 type driveBackend struct {
-	drive  Drive
-	policy upstream.RetryPolicy
-	failed func(error) // called when a request fails permanently, except for a full drive
+	drive     Drive
+	policy    upstream.RetryPolicy
+	onFailure func(error) // called when a request fails permanently, except for a full drive
 
-	folder  string // prefix of all names in the drive; see [Config.User]
-	reserve string // prefix of the reserve's names; "" if no repository is open
+	folder        string // prefix of all names in the drive; see [Config.User]
+	reservePrefix string // prefix of the reserve's names; "" if no repository is open
 
-	mu      sync.Mutex // protects the following fields
-	listed  time.Time
-	latest  time.Time           // of the newest object in the listing
-	objects map[string][]Object // by name, the oldest first
-	recent  recentChanges
+	mu         sync.Mutex // protects the following fields
+	listedAt   time.Time
+	newestTime time.Time           // of the newest object in the listing
+	objects    map[string][]Object // by name, the oldest first
+	recent     recentChanges
 }
 
-func newDriveBackend(drive Drive, recentFile string, failed func(error)) *driveBackend {
+func newDriveBackend(drive Drive, recentFile string, onFailure func(error)) *driveBackend {
 	return &driveBackend{
-		drive:  drive,
-		policy: upstream.RetryPolicy{Retries: upstream.DefaultRetries},
-		failed: failed,
-		recent: recentChanges{file: recentFile},
+		drive:     drive,
+		policy:    upstream.RetryPolicy{Retries: upstream.DefaultRetries},
+		onFailure: onFailure,
+		recent:    recentChanges{file: recentFile},
 	}
 }
 
-// askDrive sends a request to the drive, retries temporary failures, and translates errors into those of package
+// callDrive sends a request to the drive, retries temporary failures, and translates errors into those of package
 // upstream.
-func askDrive[T any](
+func callDrive[T any](
 	ctx context.Context, b *driveBackend, what string, request func() (T, error),
 ) (result T, err error) {
 	// Limit retries even in a long task, because the phone restarts the backup when the network returns.
@@ -109,7 +109,7 @@ func askDrive[T any](
 	// A permanent failure aborts the whole call; see [Backup.do]. A full drive is the exception, because pruning can
 	// still free space.
 	if ctx.Err() == nil && (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)) {
-		b.failed(err)
+		b.onFailure(err)
 	}
 	return result, err
 }
@@ -164,7 +164,7 @@ func (b *driveBackend) withListing(ctx context.Context, read func()) error {
 	defer b.mu.Unlock()
 
 	// Round(0) makes the comparison use the wall clock, because the monotonic clock stands still while a phone sleeps.
-	if b.objects == nil || time.Since(b.listed.Round(0)).Abs() > listingTTL {
+	if b.objects == nil || time.Since(b.listedAt.Round(0)).Abs() > listingTTL {
 		if err := b.list(ctx); err != nil {
 			return err
 		}
@@ -173,11 +173,11 @@ func (b *driveBackend) withListing(ctx context.Context, read func()) error {
 	return ctx.Err()
 }
 
-// forgetListing invalidates the cached listing, so that the next request lists the drive again.
-func (b *driveBackend) forgetListing() {
+// invalidateListing invalidates the cached listing, so that the next request lists the drive again.
+func (b *driveBackend) invalidateListing() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.listed = time.Time{}
+	b.listedAt = time.Time{}
 }
 
 // age returns how much older the named object is than the newest object in the drive's listing. Both times come from
@@ -187,14 +187,14 @@ func (b *driveBackend) age(ctx context.Context, name string) (age time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	err = b.withListing(ctx, func() { age = b.latest.Sub(o.Time) })
+	err = b.withListing(ctx, func() { age = b.newestTime.Sub(o.Time) })
 	return age, err
 }
 
 // list rebuilds b.objects from a fresh listing, overlaid with this phone's recent changes. The caller must hold b.mu.
 func (b *driveBackend) list(ctx context.Context) error {
-	began := time.Now()
-	all, err := askDrive(ctx, b, "Drive.List", func() ([]Object, error) {
+	start := time.Now()
+	all, err := callDrive(ctx, b, "Drive.List", func() ([]Object, error) {
 		all, err := b.drive.List(ctx)
 		if slices.ContainsFunc(all, func(o Object) bool { return o.ID == "" || o.Size < 0 }) {
 			return nil, errors.New("an object has no ID, or a negative size")
@@ -209,7 +209,7 @@ func (b *driveBackend) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	changes, err = b.unlisted(ctx, changes, all)
+	changes, err = b.unlistedChanges(ctx, changes, all)
 	if err != nil {
 		return err
 	}
@@ -217,14 +217,14 @@ func (b *driveBackend) list(ctx context.Context) error {
 	// Apply objects from oldest to newest, followed by the recent changes, so that the last object under each name is
 	// the current one.
 	slices.SortFunc(all, func(a, b Object) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID)) })
-	b.listed = began
+	b.listedAt = start
 	b.objects = make(map[string][]Object)
 	for _, o := range all {
 		if name, own := strings.CutPrefix(o.Name, b.folder); own {
 			o.Name = name
 			b.apply(change{Object: o})
 		}
-		b.latest = o.Time
+		b.newestTime = o.Time
 	}
 	for _, c := range changes {
 		b.apply(c)
@@ -232,10 +232,10 @@ func (b *driveBackend) list(ctx context.Context) error {
 	return nil
 }
 
-// unlisted returns the recent changes needed to bring a stale drive listing up to date. These are all deletions, plus
-// any uploads missing from the listing. An upload that turns out not to exist is marked as deleted, so that no backup
-// relies on a lost object.
-func (b *driveBackend) unlisted(ctx context.Context, changes []change, listing []Object) ([]change, error) {
+// unlistedChanges returns the recent changes needed to bring a stale drive listing up to date. These are all deletions,
+// plus any uploads missing from the listing. An upload that turns out not to exist is marked as deleted, so that no
+// backup relies on a lost object.
+func (b *driveBackend) unlistedChanges(ctx context.Context, changes []change, listing []Object) ([]change, error) {
 	// Compare only ID and size, because changes are timestamped by the phone's clock. Keep all deletions, since a
 	// stale listing may still show the deleted objects.
 	listed := make(map[Object]bool)
@@ -282,8 +282,8 @@ func (b *driveBackend) record(c change) error {
 	return b.recent.add(c)
 }
 
-// copies returns all objects with the given name, oldest first.
-func (b *driveBackend) copies(ctx context.Context, name string) (all []Object, err error) {
+// versions returns all objects with the given name, oldest first.
+func (b *driveBackend) versions(ctx context.Context, name string) (all []Object, err error) {
 	if err := upstream.CheckName(name); err != nil {
 		return nil, err
 	}
@@ -292,7 +292,7 @@ func (b *driveBackend) copies(ctx context.Context, name string) (all []Object, e
 }
 
 func (b *driveBackend) newest(ctx context.Context, name string) (Object, error) {
-	all, err := b.copies(ctx, name)
+	all, err := b.versions(ctx, name)
 	if err != nil {
 		return Object{}, err
 	}
@@ -306,11 +306,11 @@ func (o Object) info() upstream.Info {
 	return upstream.Info{Name: o.Name, Size: o.Size, ModTime: o.Time, ETag: fmt.Sprint(o.ID, "-", o.Time.UnixNano())}
 }
 
-// tolerate calls work, during which a failed request does not abort the whole call. No other goroutine may use b.
-func (b *driveBackend) tolerate(work func() error) error {
-	failed := b.failed
-	defer func() { b.failed = failed }()
-	b.failed = func(error) {}
+// withoutAbort calls work, during which a failed request does not abort the whole call. No other goroutine may use b.
+func (b *driveBackend) withoutAbort(work func() error) error {
+	onFailure := b.onFailure
+	defer func() { b.onFailure = onFailure }()
+	b.onFailure = func(error) {}
 	return work()
 }
 
@@ -326,7 +326,7 @@ func (b *driveBackend) Put(
 	if options.IfMatch != "" || options.Meta != nil {
 		return upstream.Info{}, errors.ErrUnsupported
 	}
-	old, err := b.copies(ctx, name)
+	old, err := b.versions(ctx, name)
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -338,7 +338,7 @@ func (b *driveBackend) Put(
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	stored, err := b.sendUsingReserve(ctx, name, content, options)
+	stored, err := b.uploadUsingReserve(ctx, name, content, options)
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -351,10 +351,10 @@ func (b *driveBackend) Put(
 	return stored.info(), b.remove(ctx, replaced)
 }
 
-// send uploads an object without deleting older objects of the same name. The result is timestamped by the phone's
+// upload uploads an object without deleting older objects of the same name. The result is timestamped by the phone's
 // clock.
-func (b *driveBackend) send(ctx context.Context, name string, content []byte) (Object, error) {
-	id, err := askDrive(ctx, b, "Drive.Put of "+name, func() (string, error) {
+func (b *driveBackend) upload(ctx context.Context, name string, content []byte) (Object, error) {
+	id, err := callDrive(ctx, b, "Drive.Put of "+name, func() (string, error) {
 		id, err := b.drive.Put(ctx, b.folder+name, content)
 		if err == nil && id == "" {
 			return "", errors.New("it returned no ID")
@@ -372,7 +372,7 @@ func (b *driveBackend) send(ctx context.Context, name string, content []byte) (O
 // reuses its buffers.
 func contentOf(ctx context.Context, body io.Reader, size int64) ([]byte, error) {
 	if inMemory, ok := body.(*bytes.Reader); ok && size == int64(inMemory.Len()) {
-		var content borrower
+		var content sliceCapture
 		_, err := inMemory.WriteTo(&content)
 		return content, err
 	}
@@ -382,16 +382,16 @@ func contentOf(ctx context.Context, body io.Reader, size int64) ([]byte, error) 
 	return content.Bytes(), err
 }
 
-// borrower captures, without copying, the slice that [bytes.Reader.WriteTo] passes to its single Write call.
-type borrower []byte
+// sliceCapture captures, without copying, the slice that [bytes.Reader.WriteTo] passes to its single Write call.
+type sliceCapture []byte
 
-func (b *borrower) Write(p []byte) (int, error) {
+func (b *sliceCapture) Write(p []byte) (int, error) {
 	*b = p
 	return len(p), nil
 }
 
 func (b *driveBackend) Delete(ctx context.Context, name string) error {
-	all, err := b.copies(ctx, name)
+	all, err := b.versions(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -402,7 +402,7 @@ func (b *driveBackend) Delete(ctx context.Context, name string) error {
 func (b *driveBackend) remove(ctx context.Context, objects []Object) error {
 	for _, o := range objects {
 		request := func() (any, error) { return nil, b.drive.Delete(ctx, o.ID) }
-		_, err := askDrive(ctx, b, "Drive.Delete of "+o.Name, request)
+		_, err := callDrive(ctx, b, "Drive.Delete of "+o.Name, request)
 		if err != nil && !errors.Is(err, upstream.ErrNotExist) {
 			return err
 		}
@@ -422,7 +422,7 @@ func (b *driveBackend) Get(ctx context.Context, name string, off, n int64) (io.R
 		return nil, upstream.Info{}, err
 	}
 
-	off, n = upstream.CutRange(off, n, o.Size)
+	off, n = upstream.ClipRange(off, n, o.Size)
 	data, err := b.read(ctx, o, off, n)
 	if err != nil {
 		return nil, upstream.Info{}, err
@@ -437,7 +437,7 @@ func (b *driveBackend) read(ctx context.Context, o Object, offset, length int64)
 		return nil, nil
 	}
 
-	return askDrive(ctx, b, "Drive.Get of "+o.Name, func() ([]byte, error) {
+	return callDrive(ctx, b, "Drive.Get of "+o.Name, func() ([]byte, error) {
 		data, err := b.drive.Get(ctx, o.ID, offset, length)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -490,13 +490,13 @@ func (b *driveBackend) Free(ctx context.Context) (int64, error) {
 	if !ok {
 		return math.MaxInt64, nil
 	}
-	return askDrive(ctx, b, "Drive.Free", func() (int64, error) {
+	return callDrive(ctx, b, "Drive.Free", func() (int64, error) {
 		free, err := reporter.Free(ctx)
 		return max(free, 0), temporaryUnlessDenied(err)
 	})
 }
 
-func (b *driveBackend) ListsLate() bool         { return true }
-func (b *driveBackend) Locker() upstream.Locker { return nil }
-func (b *driveBackend) Parity() upstream.Parity { return nil }
-func (b *driveBackend) Close() error            { return nil }
+func (b *driveBackend) EventuallyConsistent() bool { return true }
+func (b *driveBackend) Locker() upstream.Locker    { return nil }
+func (b *driveBackend) Parity() upstream.Parity    { return nil }
+func (b *driveBackend) Close() error               { return nil }

@@ -15,7 +15,7 @@ import (
 	"coffer/upstream"
 )
 
-func TestDriveIsBackend(t *testing.T) {
+func TestDriveBackendContract(t *testing.T) {
 	need.Slow(t)
 	backendtest.Run(t, backendtest.Subject{Open: func(t *testing.T) upstream.Backend {
 		return newDriveBackend(newCloud(), filepath.Join(t.TempDir(), recentFile), func(err error) { t.Error(err) })
@@ -63,7 +63,7 @@ func TestBrokenDrives(t *testing.T) {
 		"List finds no folder":     {brokenDrive{listErr: fs.ErrNotExist}, ErrOffline},
 		"the user is signed out":   {brokenDrive{listErr: fmt.Errorf("%w: signed out", ErrDenied)}, ErrDenied},
 		"the drive is full":        {brokenDrive{putErr: fmt.Errorf("%w: quota", ErrFull)}, ErrFull},
-		"the app has another code": {brokenDrive{putErr: fmt.Errorf("%w: of the app", ErrMoved)}, ErrOffline},
+		"the app has another code": {brokenDrive{putErr: fmt.Errorf("%w: of the app", ErrNotOwner)}, ErrOffline},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeClock(t, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestBrokenDrives(t *testing.T) {
 
 				before := p.status()
 				time.Sleep(time.Minute)
-				wantCode(t, p.say("tuesday"), c.code)
+				wantCode(t, p.backUpChat("tuesday"), c.code)
 				if !reflect.DeepEqual(p.status(), before) {
 					t.Error("a failed backup has had its effect")
 				}
@@ -96,13 +96,13 @@ func TestBrokenDrives(t *testing.T) {
 	}
 }
 
-func TestLateAndUnreliableDrive(t *testing.T) {
+func TestStaleAndUnreliableDrive(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
-		drive.late = lateBy(50 * time.Minute)
+		drive.listingLag = lagBy(50 * time.Minute)
 		drive.setFault(func(request int) error {
 			if request%7 == 0 {
-				return errAnswerLost
+				return errResponseLost
 			}
 			return nil
 		})
@@ -113,8 +113,8 @@ func TestLateAndUnreliableDrive(t *testing.T) {
 		lines, err := os.ReadFile(recent)
 		must(t, err)
 		must(t, os.WriteFile(recent, append(lines, `{"ID":"`...), 0o600))
-		must(t, old.say("tuesday"))
-		must(t, old.say("wednesday"))
+		must(t, old.backUpChat("tuesday"))
+		must(t, old.backUpChat("wednesday"))
 
 		time.Sleep(2 * time.Hour)
 		old.find()
@@ -131,16 +131,16 @@ func TestLateAndUnreliableDrive(t *testing.T) {
 }
 
 // The phone remembers its last uploads, but the drive has lost them.
-func TestRecentChangesAreNoProof(t *testing.T) {
+func TestRecentUploadsAreVerified(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
 		p, key := firstPhone(t, drive, nil)
 		earlier := drive.copy()
 		p.addFile("second", "hill")
-		must(t, p.say("tuesday"))
+		must(t, p.backUpChat("tuesday"))
 
-		drive.returnTo(earlier)
-		must(t, p.say("wednesday"))
+		drive.rollBackTo(earlier)
+		must(t, p.backUpChat("wednesday"))
 		if files := nextPhone(t, drive, nil, key, "wednesday").files(); files["second"] != "hill" {
 			t.Errorf("restored %q", files)
 		}
@@ -151,7 +151,7 @@ func TestRequestsOfSmallBackup(t *testing.T) {
 	drive := newCloud()
 	p, _ := firstPhone(t, drive, nil)
 	drive.setFault(nil)
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 	if drive.requests > 11 {
 		t.Errorf("%d requests", drive.requests)
 	}

@@ -44,8 +44,8 @@ const (
 	ErrExists Code = "exists"
 	// ErrNoBackup means that the drive contains no backup, or no longer contains this phone's backup.
 	ErrNoBackup Code = "no-backup"
-	// ErrMoved means that another phone owns the backup now, or that the account belongs to another backup.
-	ErrMoved Code = "moved"
+	// ErrNotOwner means that another phone owns the backup now, or that the account belongs to another backup.
+	ErrNotOwner Code = "not-owner"
 	// ErrDamaged means that the drive has lost or changed data, or does not list the newest data yet.
 	ErrDamaged Code = "damaged"
 	// ErrWeakPassword means that a new password has fewer than ten characters, or is easy to guess.
@@ -59,14 +59,14 @@ const (
 	// ErrWrongKey means that a correctly typed key or a passkey belongs to another backup.
 	ErrWrongKey Code = "wrong-key"
 	// ErrOutdated means that the user must update the app: either a newer version wrote the backup, the password, the
-	// note or StateDir, or the user's vault is not in [Config.Vaults]. Nothing is damaged.
+	// manifest or StateDir, or the user's vault is not in [Config.Vaults]. Nothing is damaged.
 	ErrOutdated Code = "outdated"
 	// ErrFailed covers all other errors, such as failures of Export, Import or the phone's own storage.
 	ErrFailed Code = "failed"
 )
 
-// causes maps errors from other packages to codes. The first match wins.
-var causes = []struct {
+// errorCodes maps errors from other packages to codes. The first match wins.
+var errorCodes = []struct {
 	err  error
 	code Code
 }{
@@ -74,8 +74,8 @@ var causes = []struct {
 	{strength.ErrWeak, ErrWeakPassword},
 	{keyring.ErrNotSetUp, ErrNoBackup},
 	{client.ErrSpent, ErrNoTries},
-	{client.ErrLost, ErrNoTries},
-	{client.ErrCard, ErrNoTries},
+	{client.ErrKeyLost, ErrNoTries},
+	{client.ErrUnknownCard, ErrNoTries},
 	{client.ErrOldCard, ErrNoTries},
 	{upstream.ErrFull, ErrFull},
 	{upstream.ErrDenied, ErrDenied},
@@ -100,8 +100,8 @@ func withCode(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrCanceled, ctx.Err())
 	}
-	if wrong, ok := errors.AsType[*client.WrongPassword](err); ok {
-		return fmt.Errorf("%w: %d tries left", ErrWrongPassword, wrong.Left)
+	if wrong, ok := errors.AsType[*client.WrongPasswordError](err); ok {
+		return fmt.Errorf("%w: %d tries left", ErrWrongPassword, wrong.TriesLeft)
 	}
 	if errors.Is(err, client.ErrSpent) {
 		// The vault client's message mentions machines and cards, which mean nothing to an app.
@@ -116,14 +116,14 @@ func codeOf(err error) Code {
 	if code, ok := errors.AsType[Code](err); ok {
 		return code
 	}
-	if _, ok := errors.AsType[*client.Unreachable](err); ok {
+	if _, ok := errors.AsType[*client.QuorumError](err); ok {
 		return ErrOffline
 	}
 	if _, ok := errors.AsType[*protocol.NewerFileError](err); ok {
 		return ErrOutdated
 	}
 
-	for _, cause := range causes {
+	for _, cause := range errorCodes {
 		if errors.Is(err, cause.err) {
 			return cause.code
 		}

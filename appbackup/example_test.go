@@ -15,7 +15,7 @@ import (
 	"coffer/appbackup"
 )
 
-// A user turns the backup on, loses her phone, and restores her notebook on a new one.
+// A user turns the backup on, loses their phone, and restores their notebook on a new one.
 func Example() {
 	ctx := context.Background()
 	drive := new(memoryDrive)
@@ -35,15 +35,15 @@ func Example() {
 	exitOn(next.Restore(ctx, appbackup.RestoreOptions{}))
 	fmt.Println(restored.text)
 
-	if err := old.Run(ctx); errors.Is(err, appbackup.ErrMoved) {
+	if err := old.Run(ctx); errors.Is(err, appbackup.ErrNotOwner) {
 		fmt.Println(err)
 	}
 	// Output:
 	// Buy milk.
-	// moved: another phone has restored this backup
+	// not-owner: another phone has restored this backup
 }
 
-// An app chooses its screen by the code of an error. Here, the user mistypes the key that she has written down.
+// An app chooses its screen by the code of an error. Here, the user mistypes the key that they have written down.
 func ExampleCode() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "phone")
@@ -61,7 +61,7 @@ func ExampleCode() {
 	// Output: input
 }
 
-// A user has lost both her phone and her key. She deletes the old backup, so that she can begin a new one.
+// A user has lost both their phone and their key. They delete the old backup, so that they can start a new one.
 func ExampleBackup_Delete() {
 	ctx := context.Background()
 	drive := new(memoryDrive)

@@ -54,9 +54,9 @@ func (c *call) recordSnapshot(ctx context.Context, s *snapshot.Snapshot) error {
 		}
 	}
 
-	c.Last = s.Time
+	c.LastBackup = s.Time
 	c.MissingCount = len(missing)
-	c.Missing = missing[:min(len(missing), maxMissingNames)]
+	c.MissingFiles = missing[:min(len(missing), maxMissingNames)]
 	return nil
 }
 
@@ -69,11 +69,11 @@ func (c *call) phoneSnapshots(ctx context.Context) ([]*snapshot.Snapshot, error)
 	}
 
 	// The snapshots of each phone are in order already.
-	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return claimOf(s) == "" })
+	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return tokenOf(s) == "" })
 	slices.SortStableFunc(all, func(a, b *snapshot.Snapshot) int { return strings.Compare(a.Host, b.Host) })
 	return all, nil
 }
 
 func (c *call) isOwnCheckpoint(s *snapshot.Snapshot) bool {
-	return s.Incomplete && claimOf(s) == c.Claim
+	return s.Incomplete && tokenOf(s) == c.Token
 }

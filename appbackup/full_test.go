@@ -27,24 +27,24 @@ func TestRestoreNeedsNoUpload(t *testing.T) {
 			drive := newCloud()
 			old, key := firstPhone(t, drive, nil)
 			p := unlockedPhone(t, brokenDrive{cloud: drive, putErr: c.refusal}, nil, key)
-			must(t, p.Restore(t.Context(), RestoreOptions{FilesLater: true}))
+			must(t, p.Restore(t.Context(), RestoreOptions{PostponeFiles: true}))
 			must(t, p.RestoreFiles(t.Context(), false))
 			wantFiles(t, p, old.files())
 			if p.chat != "monday" || !p.status().TakeoverPending {
 				t.Fatalf("restored %q: %+v", p.chat, p.status())
 			}
-			wantCode(t, p.say("tuesday"), c.code)
+			wantCode(t, p.backUpChat("tuesday"), c.code)
 
-			// The claim must not end up in a drive without the backup.
+			// The token must not end up in a drive without the backup.
 			p.config.Drive = newCloud()
 			p.restart()
-			wantCode(t, p.say("tuesday"), ErrNoBackup)
+			wantCode(t, p.backUpChat("tuesday"), ErrNoBackup)
 
-			must(t, old.say("drawer"))
+			must(t, old.backUpChat("old phone"))
 			p.config.Drive = drive
 			p.restart()
-			must(t, p.say("tuesday"))
-			wantCode(t, old.say("drawer"), ErrMoved)
+			must(t, p.backUpChat("tuesday"))
+			wantCode(t, old.backUpChat("old phone"), ErrNotOwner)
 			if p.status().TakeoverPending {
 				t.Error("the takeover is still pending")
 			}
@@ -58,37 +58,38 @@ func TestPendingTakeoverYieldsToLaterPhone(t *testing.T) {
 	account := new(userAccount)
 	old, key := firstPhone(t, drive, account)
 	p := nextPhone(t, brokenDrive{cloud: drive, putErr: ErrFull}, account, key, "monday")
-	wantCode(t, old.say("drawer"), ErrMoved)
+	wantCode(t, old.backUpChat("old phone"), ErrNotOwner)
 
 	nextPhone(t, drive, account, key, "monday")
 	p.config.Drive = drive
 	p.restart()
-	wantCode(t, p.say("tuesday"), ErrMoved)
+	wantCode(t, p.backUpChat("tuesday"), ErrNotOwner)
 }
 
-// brimming is full to the last byte once it has refused a large object, as if the earlier ones had fitted exactly.
-type brimming struct{ *cloud }
+// exactlyFullDrive is full to the last byte once it has refused a large object, as if the earlier ones had fitted
+// exactly.
+type exactlyFullDrive struct{ *cloud }
 
-func (d brimming) Put(ctx context.Context, name string, data []byte) (string, error) {
+func (d exactlyFullDrive) Put(ctx context.Context, name string, data []byte) (string, error) {
 	id, err := d.cloud.Put(ctx, name, data)
 	if errors.Is(err, ErrFull) && len(data) > 1<<20 {
-		d.leaveRoom(0)
+		d.setFreeSpace(0)
 	}
 	return id, err
 }
 
-func TestVideoHoldsNothingBack(t *testing.T) {
+func TestOversizedVideoDoesNotBlockBackup(t *testing.T) {
 	need.Slow(t)
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
-		p, key := firstPhone(t, brimming{drive}, nil)
-		drive.leaveRoom(6 << 20)
+		p, key := firstPhone(t, exactlyFullDrive{drive}, nil)
+		drive.setFreeSpace(6 << 20)
 		p.addFile("a/video", randomText(10<<20))
 
 		for night := range 6 {
 			time.Sleep(day)
 			p.addFile(fmt.Sprint("b/photo ", night), randomText(30_000))
-			wantCode(t, p.say(fmt.Sprint("night ", night)), ErrFull, "the export is stored")
+			wantCode(t, p.backUpChat(fmt.Sprint("night ", night)), ErrFull, "the export is stored")
 			wantMissing(t, p, "a/video")
 
 			next := nextPhone(t, drive.copy(), nil, key, p.chat)
@@ -98,29 +99,29 @@ func TestVideoHoldsNothingBack(t *testing.T) {
 			wantFiles(t, next, want)
 		}
 
-		drive.leaveRoom(11 << 20)
-		must(t, p.say("more room"))
+		drive.setFreeSpace(11 << 20)
+		must(t, p.backUpChat("more room"))
 		wantMissing(t, p)
 		wantFiles(t, nextPhone(t, drive, nil, key, "more room"), p.files())
 	})
 }
 
 // Dropping the earlier exports would not make the video fit. Dropping the snapshots with a deleted file might.
-func TestVideoCostsNoHistory(t *testing.T) {
+func TestOversizedVideoKeepsSnapshots(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
 		p, key := firstPhone(t, drive, nil)
-		drive.leaveRoom(1 << 20)
+		drive.setFreeSpace(1 << 20)
 		p.addFile("video", randomText(5<<20))
 
 		time.Sleep(day)
 		tuesday := time.Now()
 		p.addFile("deleted", "hill")
-		wantCode(t, p.say("tuesday"), ErrFull)
+		wantCode(t, p.backUpChat("tuesday"), ErrFull)
 		time.Sleep(day)
 		wednesday := time.Now()
 		must(t, os.Remove(filepath.Join(p.config.Files, "deleted")))
-		wantCode(t, p.say("wednesday"), ErrFull)
+		wantCode(t, p.backUpChat("wednesday"), ErrFull)
 
 		for _, before := range []time.Time{tuesday, wednesday} {
 			if earlier, err := restoredBefore(t, drive.copy(), key, before); err != nil || earlier.chat != "monday" {
@@ -130,13 +131,13 @@ func TestVideoCostsNoHistory(t *testing.T) {
 	})
 }
 
-// slowClock is a drive whose clock has fallen behind the phone's by a month at the given time.
-type slowClock struct {
+// slowClockDrive is a drive whose clock has fallen behind the phone's by a month at the given time.
+type slowClockDrive struct {
 	*cloud
 	since time.Time
 }
 
-func (d slowClock) List(ctx context.Context) ([]Object, error) {
+func (d slowClockDrive) List(ctx context.Context) ([]Object, error) {
 	all, err := d.cloud.List(ctx)
 	for i, o := range all {
 		if o.Time.After(d.since) {
@@ -146,14 +147,14 @@ func (d slowClock) List(ctx context.Context) ([]Object, error) {
 	return all, err
 }
 
-func TestClockJumpKeepsHistory(t *testing.T) {
+func TestClockJumpKeepsSnapshots(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
-		p, key := firstPhone(t, slowClock{drive, time.Now().Add(time.Hour)}, nil)
+		p, key := firstPhone(t, slowClockDrive{drive, time.Now().Add(time.Hour)}, nil)
 		time.Sleep(31 * day)
 		jumped := time.Now()
 		for range 3 {
-			must(t, p.say(time.Now().String()))
+			must(t, p.backUpChat(time.Now().String()))
 			time.Sleep(day)
 		}
 		if earlier, err := restoredBefore(t, drive, key, jumped); err != nil || earlier.chat != "monday" {
@@ -170,14 +171,14 @@ func TestMovedVideoSurvivesFullDrive(t *testing.T) {
 		p, key := firstPhone(t, drive, nil)
 		video := randomText(5 << 20)
 		p.addFile("old/video", video)
-		must(t, p.say("tuesday"))
+		must(t, p.backUpChat("tuesday"))
 
-		drive.leaveRoom(1 << 20)
+		drive.setFreeSpace(1 << 20)
 		must(t, os.RemoveAll(filepath.Join(p.config.Files, "old")))
 		p.addFile("new/video", video)
 		must(t, os.Chtimes(filepath.Join(p.config.Files, "new/video"), time.Time{}, time.Unix(1e9, 0)))
 		time.Sleep(day)
-		must(t, p.say("wednesday"))
+		must(t, p.backUpChat("wednesday"))
 		wantFiles(t, nextPhone(t, drive, nil, key, "wednesday"), p.files())
 	})
 }
@@ -188,25 +189,25 @@ func TestOutdatedFileCountsAsMissing(t *testing.T) {
 		drive := newCloud()
 		p, _ := firstPhone(t, drive, nil)
 		p.addFile("video", "the first half")
-		must(t, p.say("tuesday"))
+		must(t, p.backUpChat("tuesday"))
 
-		drive.leaveRoom(1 << 20)
+		drive.setFreeSpace(1 << 20)
 		p.addFile("video", randomText(5<<20))
-		wantCode(t, p.say("wednesday"), ErrFull)
+		wantCode(t, p.backUpChat("wednesday"), ErrFull)
 		wantMissing(t, p, "video")
 	})
 }
 
-// The new phone cannot write its claim, so the old one goes on and deletes the snapshot that is being restored.
-func TestPendingFilesOutliveTheirSnapshot(t *testing.T) {
+// The new phone cannot write its token, so the old one goes on and deletes the snapshot that is being restored.
+func TestPendingFilesAfterOldPhoneDeletesSnapshot(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
 		old, key := firstPhone(t, drive, nil)
 		p := unlockedPhone(t, brokenDrive{cloud: drive, putErr: ErrFull}, nil, key)
-		must(t, p.Restore(t.Context(), RestoreOptions{FilesLater: true}))
+		must(t, p.Restore(t.Context(), RestoreOptions{PostponeFiles: true}))
 		for range 4 {
 			time.Sleep(4 * day)
-			must(t, old.say("drawer"))
+			must(t, old.backUpChat("old phone"))
 		}
 
 		must(t, p.RestoreFiles(t.Context(), false))
@@ -219,14 +220,14 @@ func TestExportIsRestorableFirst(t *testing.T) {
 	drive := newCloud()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	p := newPhone(t, cutOff{drive, cancel}, nil)
+	p := newPhone(t, interruptingDrive{drive, cancel}, nil)
 	p.chat = "monday"
 	p.addFile("photo", "beach")
 	p.addFile("album/video", randomText(5<<20))
 	key := p.turnOn()
 
 	wantCode(t, p.Run(ctx), ErrCanceled)
-	if p.status().Last.IsZero() {
+	if p.status().LastBackup.IsZero() {
 		t.Error("Status does not show the export")
 	}
 	wantMissing(t, p, "album/video")
@@ -237,9 +238,9 @@ func TestRoundsShareTheirTime(t *testing.T) {
 	drive := newCloud()
 	p, key := firstPhone(t, drive, nil)
 	p.addFile("video", randomText(5<<20))
-	must(t, p.say("wiped"))
+	must(t, p.backUpChat("wiped"))
 
-	earlier, err := restoredBefore(t, drive, key, p.status().Last)
+	earlier, err := restoredBefore(t, drive, key, p.status().LastBackup)
 	if err != nil || earlier.chat != "monday" {
 		t.Errorf("restored %q: %v", earlier.chat, err)
 	}
@@ -250,26 +251,26 @@ func TestDeletingFreesSpace(t *testing.T) {
 	need.Slow(t)
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
-		drive.late = lateBy(50 * time.Minute)
+		drive.listingLag = lagBy(50 * time.Minute)
 		account := new(userAccount)
 		p, key := firstPhone(t, drive, account)
 		p.addFile("video", randomText(10<<20))
 		p.addFile("kept", randomText(100_000))
-		must(t, p.say("tuesday"))
-		drive.leaveRoom(0)
+		must(t, p.backUpChat("tuesday"))
+		drive.setFreeSpace(0)
 
 		large := randomText(800_000)
 		time.Sleep(day)
-		wantCode(t, p.say(large), ErrFull)
-		drive.leaveRoom(0)
+		wantCode(t, p.backUpChat(large), ErrFull)
+		drive.setFreeSpace(0)
 		must(t, os.Remove(filepath.Join(p.config.Files, "video")))
 		must(t, os.Rename(filepath.Join(p.config.Files, "kept"), filepath.Join(p.config.Files, "renamed")))
 
 		// The first night marks the data, and the third one deletes it.
 		for range 3 {
 			time.Sleep(day)
-			wantCode(t, p.say(large), ErrFull)
-			next := nextPhone(t, drive.copy(), &userAccount{note: account.note}, key, "tuesday")
+			wantCode(t, p.backUpChat(large), ErrFull)
+			next := nextPhone(t, drive.copy(), &userAccount{manifest: account.manifest}, key, "tuesday")
 			wantFiles(t, next, map[string]string{"photo": "beach", "kept": p.files()["renamed"]})
 		}
 		if len(drive.named(reserveFolder)) == 0 {
@@ -277,7 +278,7 @@ func TestDeletingFreesSpace(t *testing.T) {
 		}
 
 		time.Sleep(day)
-		must(t, p.say(large))
+		must(t, p.backUpChat(large))
 		wantFiles(t, nextPhone(t, drive.copy(), nil, key, large), p.files())
 	})
 }
@@ -289,13 +290,13 @@ func TestFullDriveKeepsRenamedFiles(t *testing.T) {
 		drive := newCloud()
 		p, key := firstPhone(t, drive, nil)
 		p.addFile("video", randomText(5<<20))
-		must(t, p.say("tuesday"))
-		drive.leaveRoom(0)
+		must(t, p.backUpChat("tuesday"))
+		drive.setFreeSpace(0)
 		must(t, os.Rename(filepath.Join(p.config.Files, "video"), filepath.Join(p.config.Files, "renamed")))
 
 		for range 5 {
 			time.Sleep(day)
-			wantCode(t, p.say(time.Now().String()), ErrFull, "the export is stored")
+			wantCode(t, p.backUpChat(time.Now().String()), ErrFull, "the export is stored")
 		}
 		wantFiles(t, nextPhone(t, drive, nil, key, p.chat), p.files())
 	})
@@ -306,14 +307,14 @@ func TestFullDriveKeepsLastRestorableExport(t *testing.T) {
 		drive := newCloud()
 		p, key := firstPhone(t, drive, nil)
 		time.Sleep(2 * time.Hour)
-		must(t, p.say(randomText(50_000)))
-		damaged := p.status().Last
+		must(t, p.backUpChat(randomText(50_000)))
+		damaged := p.status().LastBackup
 		drive.lose(drive.named(backuptest.PackDir)[0])
-		drive.leaveRoom(0)
+		drive.setFreeSpace(0)
 
 		for range 5 {
 			time.Sleep(day)
-			if err := p.say(randomText(1 << 20)); err == nil {
+			if err := p.backUpChat(randomText(1 << 20)); err == nil {
 				t.Fatal("the drive is not full")
 			}
 		}
@@ -331,10 +332,10 @@ func TestFullDriveKeepsPreviousPhone(t *testing.T) {
 		changed := time.Now()
 		p := nextPhone(t, drive, nil, key, "monday")
 		must(t, os.Remove(filepath.Join(p.config.Files, "photo")))
-		drive.leaveRoom(0)
+		drive.setFreeSpace(0)
 
 		for range 4 {
-			wantCode(t, p.say(time.Now().String()), ErrFull)
+			wantCode(t, p.backUpChat(time.Now().String()), ErrFull)
 			time.Sleep(day)
 		}
 		old, err := restoredBefore(t, drive, key, changed)
@@ -344,33 +345,33 @@ func TestFullDriveKeepsPreviousPhone(t *testing.T) {
 }
 
 // Days without a backup count, too.
-func TestKeepIsMeasuredInTime(t *testing.T) {
+func TestRetentionIsMeasuredInTime(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
 		p, key := firstPhone(t, drive, nil)
-		p.config.Keep = 3 * day
+		p.config.Retention = 3 * day
 		p.restart()
 
 		time.Sleep(2 * day)
 		deleted := time.Now()
-		must(t, p.say("the message has disappeared"))
+		must(t, p.backUpChat("the message has disappeared"))
 		_, err := restoredBefore(t, drive, key, deleted)
 		must(t, err)
 
 		time.Sleep(2 * day)
-		must(t, p.say("later"))
+		must(t, p.backUpChat("later"))
 		_, err = restoredBefore(t, drive, key, deleted)
 		wantCode(t, err, ErrNoBackup)
 	})
 }
 
-// cutOff calls end instead of uploading an object of more than a megabyte.
-type cutOff struct {
+// interruptingDrive calls end instead of uploading an object of more than a megabyte.
+type interruptingDrive struct {
 	*cloud
 	end func()
 }
 
-func (d cutOff) Put(ctx context.Context, name string, data []byte) (string, error) {
+func (d interruptingDrive) Put(ctx context.Context, name string, data []byte) (string, error) {
 	if len(data) > 1<<20 {
 		d.end()
 	}
@@ -415,7 +416,7 @@ func TestDownloadsResume(t *testing.T) {
 		drive := newCloud()
 		old, key := firstPhone(t, drive, nil)
 		old.addFile("a video", randomText(13<<20))
-		must(t, old.say("tuesday"))
+		must(t, old.backUpChat("tuesday"))
 		old.addFile("later photo", "hill")
 
 		// A database with a log takes another path through the restore than the video.
@@ -423,10 +424,10 @@ func TestDownloadsResume(t *testing.T) {
 			must(t, os.WriteFile(filepath.Join(dir, "chat-wal"), []byte("\x37\x7f\x06\x82"), 0o600))
 			return os.WriteFile(filepath.Join(dir, "chat"), []byte(old.chat), 0o600)
 		}
-		must(t, old.say("SQLite format 3\x00"+randomText(9<<20-16)))
+		must(t, old.backUpChat("SQLite format 3\x00"+randomText(9<<20-16)))
 
 		p := unlockedPhone(t, slowDrive{drive, make(chan struct{}, 1)}, nil, key)
-		restore := func(ctx context.Context) error { return p.Restore(ctx, RestoreOptions{FilesLater: true}) }
+		restore := func(ctx context.Context) error { return p.Restore(ctx, RestoreOptions{PostponeFiles: true}) }
 		inShortTasks(t, restore, func() {})
 		if p.chat != old.chat {
 			t.Fatal("the export differs")

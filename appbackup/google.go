@@ -53,7 +53,7 @@ const (
 
 	googleRetries       = 5        // after a rate limit
 	googleUploadRetries = 2        // after a broken upload that made no progress
-	googleMaxAnswer     = 16 << 20 // in bytes
+	googleMaxResponse   = 16 << 20 // in bytes
 )
 
 // googleDrive speaks version 3 of the Drive API. Google's client library is not used because it links gRPC and
@@ -83,11 +83,11 @@ func (d *googleDrive) Put(ctx context.Context, name string, data []byte) (string
 		return "", err
 	}
 
-	upload := d.uploadAtOnce
+	upload := d.uploadMultipart
 	if len(data) > googleResumableBytes {
-		upload = d.uploadResumably
+		upload = d.uploadResumable
 	}
-	answer, err := upload(ctx, metadata, data)
+	resp, err := upload(ctx, metadata, data)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", fmt.Errorf("the upload has expired: %v", err)
 	}
@@ -96,7 +96,7 @@ func (d *googleDrive) Put(ctx context.Context, name string, data []byte) (string
 	}
 
 	var file googleFile
-	if err := answer.decode(&file); err != nil {
+	if err := resp.decode(&file); err != nil {
 		return "", err
 	}
 	if file.Size != int64(len(data)) {
@@ -114,8 +114,8 @@ func (d *googleDrive) uploadURL(uploadType string) string {
 	return d.origin + "/upload/drive/v3/files?fields=id,size&uploadType=" + uploadType
 }
 
-// uploadAtOnce creates a file with one request.
-func (d *googleDrive) uploadAtOnce(ctx context.Context, metadata, data []byte) (*googleAnswer, error) {
+// uploadMultipart creates a file with one request.
+func (d *googleDrive) uploadMultipart(ctx context.Context, metadata, data []byte) (*googleResponse, error) {
 	// Writes to a buffer cannot fail.
 	var body bytes.Buffer
 	parts := multipart.NewWriter(&body)
@@ -131,9 +131,9 @@ func (d *googleDrive) uploadAtOnce(ctx context.Context, metadata, data []byte) (
 	return d.request(ctx, http.MethodPost, d.uploadURL("multipart"), header, body.Bytes())
 }
 
-// uploadResumably creates a file through an upload session. After a broken connection, it asks how much has arrived,
+// uploadResumable creates a file through an upload session. After a broken connection, it asks how much has arrived,
 // and sends only the rest.
-func (d *googleDrive) uploadResumably(ctx context.Context, metadata, data []byte) (*googleAnswer, error) {
+func (d *googleDrive) uploadResumable(ctx context.Context, metadata, data []byte) (*googleResponse, error) {
 	started, err := d.request(ctx, http.MethodPost, d.uploadURL("resumable"), http.Header{
 		"Content-Type":            {jsonType},
 		"X-Upload-Content-Type":   {binaryType},
@@ -152,11 +152,11 @@ func (d *googleDrive) uploadResumably(ctx context.Context, metadata, data []byte
 	// The transport may still read a body after the request has failed, but Put must not retain data.
 	data = bytes.Clone(data)
 
-	arrived := 0
+	received := 0
 	for stalls := 0; ; {
-		answer, err := d.continueUpload(ctx, session, data, arrived)
+		resp, err := d.continueUpload(ctx, session, data, received)
 		if err != nil && !isPermanent(err) && sleep.For(ctx, googleBackoff(stalls)) {
-			answer, err = d.continueUpload(ctx, session, data, len(data))
+			resp, err = d.continueUpload(ctx, session, data, len(data))
 		}
 
 		switch {
@@ -164,10 +164,10 @@ func (d *googleDrive) uploadResumably(ctx context.Context, metadata, data []byte
 			return nil, ctx.Err()
 		case isPermanent(err):
 			return nil, err
-		case err == nil && answer.status != http.StatusPermanentRedirect:
-			return answer, nil
-		case err == nil && min(answer.arrived(), len(data)) > arrived:
-			arrived = min(answer.arrived(), len(data))
+		case err == nil && resp.status != http.StatusPermanentRedirect:
+			return resp, nil
+		case err == nil && min(resp.received(), len(data)) > received:
+			received = min(resp.received(), len(data))
 			stalls = 0
 		case stalls == googleUploadRetries:
 			return nil, cmp.Or(err, errors.New("the upload makes no progress"))
@@ -178,7 +178,7 @@ func (d *googleDrive) uploadResumably(ctx context.Context, metadata, data []byte
 }
 
 // continueUpload sends the data from the given offset on. If no data is left, it only asks for the state of the session.
-func (d *googleDrive) continueUpload(ctx context.Context, session string, data []byte, from int) (*googleAnswer, error) {
+func (d *googleDrive) continueUpload(ctx context.Context, session string, data []byte, from int) (*googleResponse, error) {
 	span := fmt.Sprintf("%d-%d", from, len(data)-1)
 	if from == len(data) {
 		span = "*"
@@ -198,16 +198,16 @@ func (d *googleDrive) fileURL(id string) string {
 
 func (d *googleDrive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
 	header := http.Header{"Range": {fmt.Sprintf("bytes=%d-%d", offset, offset+length-1)}}
-	answer, err := d.request(ctx, http.MethodGet, d.fileURL(id)+"?alt=media", header, nil)
+	resp, err := d.request(ctx, http.MethodGet, d.fileURL(id)+"?alt=media", header, nil)
 	if err != nil {
 		return nil, err
 	}
 
 	// HTTP allows a server to ignore the range.
-	if answer.status == http.StatusOK && offset+length <= int64(len(answer.body)) {
-		return answer.body[offset : offset+length], nil
+	if resp.status == http.StatusOK && offset+length <= int64(len(resp.body)) {
+		return resp.body[offset : offset+length], nil
 	}
-	return answer.body, nil
+	return resp.body, nil
 }
 
 func (d *googleDrive) List(ctx context.Context) (all []Object, err error) {
@@ -264,32 +264,32 @@ func (d *googleDrive) Free(ctx context.Context) (int64, error) {
 }
 
 func (d *googleDrive) getJSON(ctx context.Context, path string, result any) error {
-	answer, err := d.request(ctx, http.MethodGet, d.origin+path, nil, nil)
+	resp, err := d.request(ctx, http.MethodGet, d.origin+path, nil, nil)
 	if err != nil {
 		return err
 	}
-	return answer.decode(result)
+	return resp.decode(result)
 }
 
 // request sends a request, replaces an expired token once, and waits out rate limits. It leaves other retries to the
 // caller. An answer that reports a failure becomes an error, as [Drive] defines them.
 func (d *googleDrive) request(
 	ctx context.Context, method, address string, header http.Header, body []byte,
-) (*googleAnswer, error) {
+) (*googleResponse, error) {
 	rejected := ""
 	for limited := 0; ; {
 		token, err := d.tokenOtherThan(ctx, rejected)
 		if err != nil {
 			return nil, err
 		}
-		answer, err := d.send(ctx, method, address, token, header, body)
+		resp, err := d.send(ctx, method, address, token, header, body)
 		if err != nil {
 			return nil, err
 		}
 
-		err = answer.err()
+		err = resp.err()
 		switch {
-		case answer.status == http.StatusUnauthorized && rejected == "":
+		case resp.status == http.StatusUnauthorized && rejected == "":
 			rejected = token
 		case errors.Is(err, errRateLimit) && limited < googleRetries:
 			if !sleep.For(ctx, googleBackoff(limited)) {
@@ -297,7 +297,7 @@ func (d *googleDrive) request(
 			}
 			limited++
 		default:
-			return answer, err
+			return resp, err
 		}
 	}
 }
@@ -329,7 +329,7 @@ func (d *googleDrive) tokenOtherThan(ctx context.Context, rejected string) (stri
 // send makes one attempt at a request, and reads the whole answer.
 func (d *googleDrive) send(
 	ctx context.Context, method, address, token string, header http.Header, body []byte,
-) (*googleAnswer, error) {
+) (*googleResponse, error) {
 	request, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(body))
 	if err != nil {
 		return nil, withoutURL(err)
@@ -345,11 +345,11 @@ func (d *googleDrive) send(
 	}
 	defer response.Body.Close()
 
-	content, err := io.ReadAll(io.LimitReader(response.Body, googleMaxAnswer))
+	content, err := io.ReadAll(io.LimitReader(response.Body, googleMaxResponse))
 	if err != nil {
 		return nil, fmt.Errorf("reading the answer: %w", err)
 	}
-	return &googleAnswer{status: response.StatusCode, header: response.Header, body: content}, nil
+	return &googleResponse{status: response.StatusCode, header: response.Header, body: content}, nil
 }
 
 // withoutURL keeps only the message of a failed request's cause. The address of an upload session is a credential, and
@@ -361,21 +361,21 @@ func withoutURL(err error) error {
 	return errors.New(err.Error())
 }
 
-type googleAnswer struct {
+type googleResponse struct {
 	status int
 	header http.Header
 	body   []byte
 }
 
-func (a *googleAnswer) decode(result any) error {
+func (a *googleResponse) decode(result any) error {
 	if err := json.Unmarshal(a.body, result); err != nil {
 		return fmt.Errorf("decoding the answer: %w", err)
 	}
 	return nil
 }
 
-// arrived returns how many bytes an unfinished upload session has received.
-func (a *googleAnswer) arrived() int {
+// received returns how many bytes an unfinished upload session has received.
+func (a *googleResponse) received() int {
 	// The header is absent until the first byte has arrived.
 	var last uint32
 	if _, err := fmt.Sscanf(a.header.Get("Range"), "bytes=0-%d", &last); err != nil || last >= math.MaxInt32 {
@@ -406,7 +406,7 @@ var googleReasons = map[string]error{
 }
 
 // err returns the failure that a reports, or nil. The status 308 of an unfinished upload is no failure.
-func (a *googleAnswer) err() error {
+func (a *googleResponse) err() error {
 	if a.status/100 == 2 || a.status == http.StatusPermanentRedirect {
 		return nil
 	}

@@ -20,8 +20,8 @@ func TestGooglePassesCheckDrive(t *testing.T) {
 	need.Slow(t)
 	withFakeClock(t, func(t *testing.T) {
 		files := newCloud()
-		files.late = lateBy(time.Minute)
-		g := newGoogle(files)
+		files.listingLag = lagBy(time.Minute)
+		g := newFakeGoogle(files)
 		g.pageSize = 460
 		g.perSecond = 200
 		g.cutAfter = 2 << 20
@@ -36,7 +36,7 @@ func TestGooglePassesCheckDrive(t *testing.T) {
 // Only real connections show how net/http treats the status 308 and a broken upload.
 func TestGoogleOverHTTP(t *testing.T) {
 	need.Slow(t)
-	g := newGoogle(newCloud())
+	g := newFakeGoogle(newCloud())
 	g.cutAfter = 900_000
 	server := httptest.NewServer(g)
 	defer server.Close()
@@ -45,7 +45,7 @@ func TestGoogleOverHTTP(t *testing.T) {
 
 	old, key := firstPhone(t, drive, nil)
 	old.addFile("video", randomText(1<<20))
-	must(t, old.say("tuesday"))
+	must(t, old.backUpChat("tuesday"))
 	wantFiles(t, nextPhone(t, drive, nil, key, "tuesday"), old.files())
 }
 
@@ -68,7 +68,7 @@ func TestGoogleKeepsTokenFromOtherServers(t *testing.T) {
 
 func TestGoogleResumesUploads(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
-		g := newGoogle(newCloud())
+		g := newFakeGoogle(newCloud())
 		g.cutAfter = 300 << 10
 		data := randomBytes(4 << 20)
 		id, err := g.drive().Put(t.Context(), "pack", data)
@@ -91,7 +91,7 @@ func TestGoogleResumesUploads(t *testing.T) {
 
 func TestGoogleRenewsTokens(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
-		g := newGoogle(newCloud())
+		g := newFakeGoogle(newCloud())
 		drive := g.drive()
 		var current string
 		var failure error
@@ -110,16 +110,16 @@ func TestGoogleRenewsTokens(t *testing.T) {
 
 		p, key := firstPhone(t, drive, nil)
 		time.Sleep(day)
-		must(t, p.say("tuesday"))
+		must(t, p.backUpChat("tuesday"))
 		if renewals != 2 {
 			t.Errorf("the app was asked for %d tokens on two days", renewals)
 		}
 
 		time.Sleep(day)
 		failure = errNoNetwork
-		wantCode(t, p.say("wednesday"), ErrOffline, "access token")
+		wantCode(t, p.backUpChat("wednesday"), ErrOffline, "access token")
 		failure = fmt.Errorf("%w: signed out", ErrDenied)
-		wantCode(t, p.say("wednesday"), ErrDenied, "signed out")
+		wantCode(t, p.backUpChat("wednesday"), ErrDenied, "signed out")
 		failure = nil
 		nextPhone(t, drive, nil, key, "tuesday")
 
@@ -147,12 +147,12 @@ func TestGoogleErrors(t *testing.T) {
 		{http.StatusServiceUnavailable, "backendError", nil},
 	} {
 		withFakeClock(t, func(t *testing.T) {
-			g := newGoogle(newCloud())
+			g := newFakeGoogle(newCloud())
 			g.intercept = func(w http.ResponseWriter, _ *http.Request) bool {
 				if c.reason == "" {
 					http.Error(w, "<html>", c.status)
 				} else {
-					refuse(w, c.status, c.reason)
+					writeGoogleError(w, c.status, c.reason)
 				}
 				return true
 			}
@@ -167,36 +167,36 @@ func TestGoogleErrors(t *testing.T) {
 }
 
 // Each of these answers would lose data if the adapter took it for a success, or for a permanent failure.
-func TestGoogleMishaps(t *testing.T) {
-	for name, mishap := range map[string]func(*google, http.ResponseWriter, *http.Request) bool{
-		"a page fails": func(_ *google, w http.ResponseWriter, r *http.Request) bool {
+func TestGoogleBadResponses(t *testing.T) {
+	for name, mishap := range map[string]func(*fakeGoogle, http.ResponseWriter, *http.Request) bool{
+		"a page fails": func(_ *fakeGoogle, w http.ResponseWriter, r *http.Request) bool {
 			if r.URL.Query().Has("pageToken") {
-				refuse(w, http.StatusInternalServerError, "internalError")
+				writeGoogleError(w, http.StatusInternalServerError, "internalError")
 			}
 			return r.URL.Query().Has("pageToken")
 		},
-		"a listing is incomplete": func(_ *google, w http.ResponseWriter, r *http.Request) bool {
+		"a listing is incomplete": func(_ *fakeGoogle, w http.ResponseWriter, r *http.Request) bool {
 			if r.URL.Query().Has("spaces") {
-				answerJSON(w, http.StatusOK, object{"incompleteSearch": true, "files": []object{}})
+				writeJSON(w, http.StatusOK, object{"incompleteSearch": true, "files": []object{}})
 			}
 			return r.URL.Query().Has("spaces")
 		},
-		"a session expires": func(g *google, w http.ResponseWriter, r *http.Request) bool {
+		"a session expires": func(g *fakeGoogle, w http.ResponseWriter, r *http.Request) bool {
 			if r.Method == http.MethodPut {
-				refuse(w, http.StatusNotFound, "notFound")
+				writeGoogleError(w, http.StatusNotFound, "notFound")
 			}
 			return r.Method == http.MethodPut
 		},
-		"a file is too short": func(_ *google, w http.ResponseWriter, r *http.Request) bool {
+		"a file is too short": func(_ *fakeGoogle, w http.ResponseWriter, r *http.Request) bool {
 			if r.Method == http.MethodPut {
-				answerJSON(w, http.StatusOK, object{"id": "short", "size": "7"})
+				writeJSON(w, http.StatusOK, object{"id": "short", "size": "7"})
 			}
 			return r.Method == http.MethodPut
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeClock(t, func(t *testing.T) {
-				g := newGoogle(newCloud())
+				g := newFakeGoogle(newCloud())
 				p, key := firstPhone(t, g.drive(), nil)
 				happened := false
 				g.intercept = func(w http.ResponseWriter, r *http.Request) bool {
@@ -208,7 +208,7 @@ func TestGoogleMishaps(t *testing.T) {
 				}
 
 				p.addFile("video", randomText(600_000))
-				must(t, p.say("tuesday"))
+				must(t, p.backUpChat("tuesday"))
 				wantFiles(t, nextPhone(t, g.drive(), nil, key, "tuesday"), p.files())
 				if !happened {
 					t.Error("nothing has gone wrong")
@@ -218,23 +218,23 @@ func TestGoogleMishaps(t *testing.T) {
 	}
 }
 
-func TestGoogleKnowsWhatFits(t *testing.T) {
+func TestGoogleFreeSpace(t *testing.T) {
 	files := newCloud()
-	g := newGoogle(files)
+	g := newFakeGoogle(files)
 	if free, err := g.drive().Free(t.Context()); free != math.MaxInt64 || err != nil {
 		t.Errorf("without a quota, %d bytes are free: %v", free, err)
 	}
 
 	p, _ := firstPhone(t, g.drive(), nil)
-	files.leaveRoom(4 << 20)
+	files.setFreeSpace(4 << 20)
 	p.addFile("video", randomText(5<<20))
-	wantCode(t, p.say("tuesday"), ErrFull)
+	wantCode(t, p.backUpChat("tuesday"), ErrFull)
 	wantMissing(t, p, "video")
 	if g.received > 0 {
 		t.Errorf("%d bytes of a video that cannot fit were sent", g.received)
 	}
 
-	files.leaveRoom(6 << 20)
-	must(t, p.say("wednesday"))
+	files.setFreeSpace(6 << 20)
+	must(t, p.backUpChat("wednesday"))
 	wantMissing(t, p)
 }

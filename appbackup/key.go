@@ -76,11 +76,11 @@ func (c *call) prepareRepository(ctx context.Context) error {
 		return err
 	}
 
-	n, err := c.loadNote(ctx)
+	m, err := c.loadManifest(ctx)
 	if err != nil {
 		return err
 	}
-	if len(n.without(c.Profile.Repository).Entries) > 0 {
+	if len(m.without(c.Profile.Repository).Entries) > 0 {
 		return fmt.Errorf("%w: the account refers to a backup that is not in this drive", ErrExists)
 	}
 
@@ -114,7 +114,7 @@ func (c *call) turnOn(ctx context.Context) error {
 	if err := c.openRepo(); err != nil {
 		return err
 	}
-	if err := c.takeOver(ctx, c.putClaim); err != nil {
+	if err := c.takeOver(ctx, c.putToken); err != nil {
 		return err
 	}
 	if err := c.eraseOtherStates(); err != nil {
@@ -122,7 +122,7 @@ func (c *call) turnOn(ctx context.Context) error {
 	}
 
 	c.State = On
-	c.VaultChecked = time.Now()
+	c.LastVaultCheck = time.Now()
 	return c.save()
 }
 
@@ -209,16 +209,16 @@ func (b *Backup) ConfirmKey(ctx context.Context, typed string) error {
 
 var errLastMethod = fmt.Errorf("%w: nothing else would unlock the backup; add another unlock method first", ErrInput)
 
-// beginMethodChange prepares to add or remove an unlock method. It checks with both the drive and the account that this
+// startMethodChange prepares to add or remove an unlock method. It checks with both the drive and the account that this
 // phone owns the backup. It then merges in the unlock methods listed in the drive, which may have changed.
-func (c *call) beginMethodChange(ctx context.Context) error {
+func (c *call) startMethodChange(ctx context.Context) error {
 	if err := c.openRepo(); err != nil {
 		return err
 	}
 	if err := c.checkOwner(ctx); err != nil {
 		return err
 	}
-	if _, err := c.loadNoteAsOwner(ctx); err != nil {
+	if _, err := c.loadManifestAsOwner(ctx); err != nil {
 		return err
 	}
 	return c.syncKeyFiles(ctx)

@@ -16,14 +16,14 @@ import (
 //
 // Its errors include:
 //   - [ErrExists]: the drive has a different backup.
-//   - [ErrMoved]: another phone owns the backup.
+//   - [ErrNotOwner]: another phone owns the backup.
 //   - [ErrState]: files are pending, so the old drive has their only copy.
 func (b *Backup) Move(ctx context.Context) error {
 	return b.do(ctx, On, func(c *call, ctx context.Context) error {
 		if c.filesPending() {
 			return fmt.Errorf("%w: some files exist only in the old drive; call RestoreFiles first", ErrState)
 		}
-		if _, err := c.loadNoteAsOwner(ctx); err != nil {
+		if _, err := c.loadManifestAsOwner(ctx); err != nil {
 			return err
 		}
 		inDrive, err := c.newestProfile(ctx)
@@ -42,15 +42,15 @@ func (b *Backup) Move(ctx context.Context) error {
 			return err
 		}
 
-		// The claim comes last, because Run works as soon as it exists. The phone keeps its claim and the order of its
-		// snapshots, so the note stays valid.
+		// The token comes last, because Run works as soon as it exists. The phone keeps its token and the order of its
+		// snapshots, so the manifest stays valid.
 		if err := c.forgetOldDrive(); err != nil {
 			return err
 		}
 		if err := c.syncKeyFiles(ctx); err != nil {
 			return err
 		}
-		if err := c.putClaim(ctx); err != nil {
+		if err := c.putToken(ctx); err != nil {
 			return err
 		}
 		return c.save()
@@ -60,14 +60,14 @@ func (b *Backup) Move(ctx context.Context) error {
 // forgetOldDrive discards what the phone knows about the stored snapshots, so that it does not miss them in the new
 // drive.
 func (c *call) forgetOldDrive() error {
-	c.repo.Accept()
+	c.repo.AcceptLoss()
 	if err := os.RemoveAll(c.path(cacheDir)); err != nil {
 		return fmt.Errorf("removing the cache: %w", err)
 	}
 
-	c.Last = time.Time{}
-	c.Checked = time.Time{}
-	c.Missing = nil
+	c.LastBackup = time.Time{}
+	c.LastCheck = time.Time{}
+	c.MissingFiles = nil
 	c.MissingCount = 0
 	return c.save()
 }

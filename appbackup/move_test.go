@@ -25,7 +25,7 @@ func TestUsersShareDrive(t *testing.T) {
 		_, err := p.Find(t.Context())
 		wantCode(t, err, ErrNoBackup)
 		keys[user] = p.turnOn()
-		must(t, p.say("chat of "+user))
+		must(t, p.backUpChat("chat of "+user))
 	}
 	wantCode(t, phoneOf("work").UnlockWithKey(t.Context(), keys["private"]), ErrWrongKey)
 
@@ -53,13 +53,13 @@ func TestMoveKeepsUnlockMethods(t *testing.T) {
 
 	drive := newCloud()
 	p.switchTo(drive)
-	wantCode(t, p.say("tuesday"), ErrNoBackup)
+	wantCode(t, p.backUpChat("tuesday"), ErrNoBackup)
 	must(t, p.Move(ctx))
-	if !p.status().Last.IsZero() {
+	if !p.status().LastBackup.IsZero() {
 		t.Error("Status shows a backup that is not in this drive")
 	}
-	p.makeUpkeepDue()
-	must(t, p.say("tuesday"))
+	p.makeMaintenanceDue()
+	must(t, p.backUpChat("tuesday"))
 	must(t, p.Move(ctx))
 
 	must(t, newPhone(t, drive, account).UnlockWithPassword(ctx, password))
@@ -73,7 +73,7 @@ func TestMoveKeepsUnlockMethods(t *testing.T) {
 	}
 
 	p.switchTo(newCloud())
-	wantCode(t, p.Move(ctx), ErrMoved)
+	wantCode(t, p.Move(ctx), ErrNotOwner)
 }
 
 func TestMoveRefuses(t *testing.T) {
@@ -83,7 +83,7 @@ func TestMoveRefuses(t *testing.T) {
 	p.switchTo(taken)
 	wantCode(t, p.Move(t.Context()), ErrExists)
 
-	p, _, _ = chatsFirstPhone(t, newCloud())
+	p, _, _ = phoneWithPendingFiles(t, newCloud())
 	p.switchTo(newCloud())
 	wantCode(t, p.Move(t.Context()), ErrState, "RestoreFiles")
 }
@@ -100,7 +100,7 @@ func TestInterruptedMove(t *testing.T) {
 			drive.setFault(nil)
 			must(t, p.Move(t.Context()))
 			time.Sleep(day)
-			must(t, p.say("tuesday"))
+			must(t, p.backUpChat("tuesday"))
 			nextPhone(t, drive, nil, key, "tuesday")
 			if !interrupted {
 				return

@@ -22,17 +22,17 @@ func (p *phone) writeState(plain string) {
 	must(p.t, os.WriteFile(p.path(stateFile), p.device.Seal(stateFile, []byte(plain)), 0o600))
 }
 
-func TestUnknownFieldsStay(t *testing.T) {
+func TestUnknownFieldsArePreserved(t *testing.T) {
 	account := new(userAccount)
 	p, _ := firstPhone(t, newCloud(), account)
 	const field = `"later":7`
 	p.writeState(strings.Replace(p.readState(), "{", "{"+field+",", 1))
-	account.note = strings.Replace(account.note, "{", "{"+field+",", 2)
-	before := account.note
+	account.manifest = strings.Replace(account.manifest, "{", "{"+field+",", 2)
+	before := account.manifest
 
-	must(t, p.say("tuesday"))
-	if account.note == before || strings.Count(account.note, field) != 2 {
-		t.Errorf("the note is %s", account.note)
+	must(t, p.backUpChat("tuesday"))
+	if account.manifest == before || strings.Count(account.manifest, field) != 2 {
+		t.Errorf("the manifest is %s", account.manifest)
 	}
 	if !strings.Contains(p.readState(), field) {
 		t.Error("the state has lost the field")
@@ -56,7 +56,7 @@ func TestNewerTargetIsNotChanged(t *testing.T) {
 	must(t, err)
 	before := drive.size()
 
-	wantCode(t, p.say("tuesday"), ErrOutdated, "newer version")
+	wantCode(t, p.backUpChat("tuesday"), ErrOutdated, "newer version")
 	wantCode(t, p.Delete(t.Context(), id), ErrOutdated, "newer version")
 	wantCode(t, next.Restore(t.Context(), RestoreOptions{}), ErrOutdated, "newer version")
 	if drive.size() != before {

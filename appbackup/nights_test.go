@@ -61,7 +61,7 @@ func runNights(t *testing.T, mediaBytes, photoBytes int) *meteredDrive {
 			p.addFile(randomName(i), randomText(250_000))
 		}
 		p.turnOn()
-		must(t, p.say(""))
+		must(t, p.backUpChat(""))
 
 		p.config.Drive = drive
 		p.restart()
@@ -73,7 +73,7 @@ func runNights(t *testing.T, mediaBytes, photoBytes int) *meteredDrive {
 			for range 20 {
 				copy(database[(1+rand.N(len(database)/pageBytes-1))*pageBytes:], randomBytes(pageBytes))
 			}
-			must(t, p.say(""))
+			must(t, p.backUpChat(""))
 		}
 	})
 
@@ -87,8 +87,8 @@ func runNights(t *testing.T, mediaBytes, photoBytes int) *meteredDrive {
 // randomName scatters new files over the whole folder, which is the worst case for its metadata.
 func randomName(i int) string { return fmt.Sprintf("%08x-%d.jpg", rand.Uint32(), i) }
 
-// TestNightsAreCheap is a measurement with -phone.nights, which "make bench-phone" passes.
-func TestNightsAreCheap(t *testing.T) {
+// TestNightlyRequestCount is a measurement with -phone.nights, which "make bench-phone" passes.
+func TestNightlyRequestCount(t *testing.T) {
 	need.Slow(t)
 	mediaBytes, photoBytes := 5_000_000, 200_000
 	if *measureNights {

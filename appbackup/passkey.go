@@ -45,14 +45,14 @@ func (b *Backup) TurnOnWithPasskey(ctx context.Context, id string, secret []byte
 
 // AddPasskey adds a passkey as an unlock method, up to a maximum of ten. It requires state [On], but neither an
 // account nor a vault. id is the base64url credential ID, which is visible to the drive, and secret is the PRF output
-// for [PasskeyInput]. See [Backup.Run] for the meaning of [ErrMoved] and [ErrNoBackup].
+// for [PasskeyInput]. See [Backup.Run] for the meaning of [ErrNotOwner] and [ErrNoBackup].
 func (b *Backup) AddPasskey(ctx context.Context, id string, secret []byte) error {
 	return b.do(ctx, On, func(c *call, ctx context.Context) error {
 		prf, err := parsePasskey(id, secret)
 		if err != nil {
 			return err
 		}
-		if err := c.beginMethodChange(ctx); err != nil {
+		if err := c.startMethodChange(ctx); err != nil {
 			return err
 		}
 
@@ -69,7 +69,7 @@ func (b *Backup) AddPasskey(ctx context.Context, id string, secret []byte) error
 // method would remain. The key is not rotated, so the passkey can still unlock an older copy of the drive.
 func (b *Backup) RemovePasskey(ctx context.Context, id string) error {
 	return b.do(ctx, On, func(c *call, ctx context.Context) error {
-		if err := c.beginMethodChange(ctx); err != nil {
+		if err := c.startMethodChange(ctx); err != nil {
 			return err
 		}
 
@@ -86,7 +86,7 @@ func (b *Backup) RemovePasskey(ctx context.Context, id string) error {
 }
 
 // UnlockWithPasskey changes the state from [Off] to [Restoring] without modifying the drive or the account. Call
-// [Backup.Restore] next. secret is the PRF output of one of [Found.Passkeys].
+// [Backup.Restore] next. secret is the PRF output of one of [Info.Passkeys].
 //
 // It returns [ErrWrongKey] for any other passkey, and [ErrNoBackup] if the drive contains no backup.
 func (b *Backup) UnlockWithPasskey(ctx context.Context, secret []byte) error {

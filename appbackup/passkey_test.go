@@ -26,7 +26,7 @@ func TestPasskeys(t *testing.T) {
 	wantCode(t, p.TurnOnWithPasskey(ctx, "first", make([]byte, 32)), ErrInput)
 	wantCode(t, p.TurnOnWithPasskey(ctx, "not base64", first), ErrInput)
 	must(t, p.TurnOnWithPasskey(ctx, "first", first))
-	must(t, p.say("monday"))
+	must(t, p.backUpChat("monday"))
 	if !p.status().PasskeyOnly() {
 		t.Error("Status does not warn of a passkey as the only unlock method")
 	}
@@ -38,11 +38,11 @@ func TestPasskeys(t *testing.T) {
 	must(t, p.RemovePasskey(ctx, "first"))
 	wantCode(t, newPhone(t, drive, nil).UnlockWithPasskey(ctx, first), ErrWrongKey)
 
-	// The upkeep overrules a drive that brings a removed passkey back.
-	drive.returnTo(beforeRemoval)
+	// Maintenance overrules a drive that brings a removed passkey back.
+	drive.rollBackTo(beforeRemoval)
 	must(t, os.Remove(filepath.Join(p.config.StateDir, recentFile)))
-	p.makeUpkeepDue()
-	must(t, p.say("tuesday"))
+	p.makeMaintenanceDue()
+	must(t, p.backUpChat("tuesday"))
 	wantCode(t, newPhone(t, drive, nil).UnlockWithPasskey(ctx, first), ErrWrongKey)
 
 	// One copy of the profile is enough.
@@ -56,7 +56,7 @@ func TestPasskeys(t *testing.T) {
 	if next.chat != "tuesday" {
 		t.Errorf("restored %q", next.chat)
 	}
-	wantCode(t, p.AddPasskey(ctx, "first", first), ErrMoved)
+	wantCode(t, p.AddPasskey(ctx, "first", first), ErrNotOwner)
 
 	key, err := next.ShowKey(ctx)
 	must(t, err)
@@ -65,7 +65,7 @@ func TestPasskeys(t *testing.T) {
 	wantCode(t, next.ConfirmKey(ctx, other), ErrWrongKey)
 	must(t, next.ConfirmKey(ctx, key))
 	must(t, next.RemovePasskey(ctx, "second"))
-	if status := next.status(); !status.Key || len(status.Passkeys) > 0 {
+	if status := next.status(); !status.HasKey || len(status.Passkeys) > 0 {
 		t.Errorf("Status: %+v", status)
 	}
 	unlockedPhone(t, drive, nil, key)

@@ -20,8 +20,8 @@ import (
 // one in the account. As a result, the app's operator cannot guess even if they run all the vault servers, and the
 // drive cannot exhaust the tries.
 
-// halfName is the object of a repository that contains the drive's half.
-const halfName = "card.half"
+// cardHalfName is the object of a repository that contains the drive's half.
+const cardHalfName = "card.half"
 
 // TurnOnWithPassword stores the key in the vault under password and changes the state from [Off] to [On]. Call
 // [Backup.Run] next. It requires [Config.Account], [Config.Vaults] and a reachable majority of the vault's servers. A
@@ -40,7 +40,7 @@ func (b *Backup) TurnOnWithPassword(ctx context.Context, password string) error 
 		if err := c.prepareRepository(ctx); err != nil {
 			return err
 		}
-		if err := c.register(ctx, password); err != nil {
+		if err := c.registerPassword(ctx, password); err != nil {
 			return err
 		}
 		return c.turnOn(ctx)
@@ -56,28 +56,28 @@ func (b *Backup) TurnOnWithPassword(ctx context.Context, password string) error 
 // cannot copy the new secret.
 //
 // It returns [ErrInput] for an empty password and [ErrWeakPassword] for a weak one. See [Backup.Run] for the meaning
-// of [ErrMoved] and [ErrNoBackup].
+// of [ErrNotOwner] and [ErrNoBackup].
 func (b *Backup) SetPassword(ctx context.Context, password string) error {
 	return b.do(ctx, On, func(c *call, ctx context.Context) error {
 		if err := c.checkNewPassword(password); err != nil {
 			return err
 		}
-		if err := c.beginMethodChange(ctx); err != nil {
+		if err := c.startMethodChange(ctx); err != nil {
 			return err
 		}
 
-		// If this call is interrupted after the card has changed, the next Run puts the new card into the note.
-		c.VaultChecked = time.Time{}
+		// If this call is interrupted after the card has changed, the next Run puts the new card into the manifest.
+		c.LastVaultCheck = time.Time{}
 		if err := c.save(); err != nil {
 			return err
 		}
-		if err := c.register(ctx, password); err != nil {
+		if err := c.registerPassword(ctx, password); err != nil {
 			return err
 		}
 		if err := c.saveMethods(ctx); err != nil {
 			return err
 		}
-		return c.updateNote(ctx, noNewBackup)
+		return c.updateManifest(ctx, noNewSnapshot)
 	})
 }
 
@@ -86,29 +86,29 @@ func (b *Backup) SetPassword(ctx context.Context, password string) error {
 // tries.
 //
 // It returns [ErrState] if there is no password or if it has never been entered on this phone.
-func (b *Backup) CheckPassword(ctx context.Context, password string) (right bool, err error) {
+func (b *Backup) CheckPassword(ctx context.Context, password string) (correct bool, err error) {
 	err = b.do(ctx, On, func(c *call, _ context.Context) error {
 		if !c.hasPassword() {
 			return fmt.Errorf("%w: the backup has no password", ErrState)
 		}
-		err := c.vaultClient().Compare(password)
+		err := c.vaultClient().ComparePassword(password)
 		if errors.Is(err, client.ErrUnknownPassword) || errors.Is(err, client.ErrNoVault) {
 			return fmt.Errorf("%w: the password has never been typed on this phone; call SetPassword", ErrState)
 		}
 		if errors.Is(err, client.ErrWrongPassword) {
 			return nil
 		}
-		right = err == nil
+		correct = err == nil
 		return err
 	})
-	return right, err
+	return correct, err
 }
 
 // RemovePassword deletes the password, if any, from the vault. It requires state [On] and returns [ErrInput] unless a
 // passkey or a confirmed key also unlocks the backup.
 func (b *Backup) RemovePassword(ctx context.Context) error {
 	return b.do(ctx, On, func(c *call, ctx context.Context) error {
-		if err := c.beginMethodChange(ctx); err != nil {
+		if err := c.startMethodChange(ctx); err != nil {
 			return err
 		}
 		if !c.Profile.Has(keyring.MethodPaper) && len(c.Profile.Passkeys()) == 0 {
@@ -119,7 +119,7 @@ func (b *Backup) RemovePassword(ctx context.Context) error {
 		if err := c.deletePassword(ctx); err != nil {
 			return err
 		}
-		if err := c.removeCardFromNote(ctx); err != nil {
+		if err := c.removeCardFromManifest(ctx); err != nil {
 			return err
 		}
 		c.Card = ""
@@ -156,10 +156,10 @@ func (c *call) checkNewPassword(password string) error {
 
 func (c *call) hasPassword() bool { return c.Profile.Has(keyring.MethodPassword) }
 
-// register stores the backup key in the vault, protected by the password. Getting the key back also takes a secret
-// code, which is split in two with XOR. The caller must save one half in the drive and the other in the user's account,
-// and save the local state.
-func (c *call) register(ctx context.Context, password string) error {
+// registerPassword stores the backup key in the vault, protected by the password. Getting the key back also takes a
+// secret code, which is split in two with XOR. The caller must save one half in the drive and the other in the user's
+// account, and save the local state.
+func (c *call) registerPassword(ctx context.Context, password string) error {
 	vault, err := c.joinVault(ctx)
 	if err != nil {
 		return err
@@ -199,10 +199,10 @@ func (c *call) setCard(card client.Card) {
 // syncDriveHalf ensures that the drive holds its XOR share of the recovery card's secret code, uploading the share if
 // it is missing or wrong.
 func (c *call) syncDriveHalf(ctx context.Context) error {
-	name := keyring.Folder(c.Profile.Repository) + halfName
+	name := keyring.Folder(c.Profile.Repository) + cardHalfName
 	want := c.driveHalf().String() + "\n"
-	there, _, err := c.get(ctx, name)
-	if err != nil || there == want {
+	stored, _, err := c.get(ctx, name)
+	if err != nil || stored == want {
 		return err
 	}
 	return c.put(ctx, name, want)
@@ -243,10 +243,10 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 		}
 
 		// If the drive's profile is missing or forged, create a new one. The key works without it.
-		if !profile.Describes(key) {
+		if !profile.MatchesKey(key) {
 			profile = keyring.NewProfile(key.Keys(profile.Repository), profileHost, time.Now())
 		}
-		status := passwordStatus(recovery.Password(), got.Strangers)
+		status := passwordStatus(recovery.Password(), got.ForeignGuesses)
 		if err := c.enterRestoring(key, withMethod(profile, keyring.MethodPassword), status); err != nil {
 			return err
 		}
@@ -260,22 +260,22 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 // joinHalves reconstructs a repository's recovery card by combining the two XOR shares of its secret code. One share
 // is stored in the user's account and the other in the drive.
 func (c *call) joinHalves(ctx context.Context, profile keyring.Profile) (client.Card, error) {
-	n, err := c.loadNote(ctx)
+	m, err := c.loadManifest(ctx)
 	if err != nil {
 		return client.Card{}, err
 	}
-	card, err := client.ParseCard(n.entryOf(profile.Repository).Card)
+	card, err := client.ParseCard(m.entryOf(profile.Repository).Card)
 	if err != nil {
 		return client.Card{}, fmt.Errorf("%w: this account has no password for the backup in this drive", ErrInput)
 	}
 
-	text, _, err := c.get(ctx, keyring.Folder(profile.Repository)+halfName)
+	text, _, err := c.get(ctx, keyring.Folder(profile.Repository)+cardHalfName)
 	if err != nil {
 		return client.Card{}, err
 	}
 	half, err := protocol.ParseCode(strings.TrimSpace(text))
 	if err != nil {
-		return client.Card{}, fmt.Errorf("%w: the drive is missing %s, which the password needs", ErrDamaged, halfName)
+		return client.Card{}, fmt.Errorf("%w: the drive is missing %s, which the password needs", ErrDamaged, cardHalfName)
 	}
 
 	card.Code = card.Code.XOR(half)
@@ -293,22 +293,22 @@ type passwordTry struct {
 // second try.
 func (c *call) tryPassword(
 	ctx context.Context, card client.Card, password string,
-) (*client.Recovery, *client.Recovered, error) {
-	if c.unanswered == nil || c.unanswered.card != card {
+) (*client.Recovery, *client.RecoveryResult, error) {
+	if c.pendingTry == nil || c.pendingTry.card != card {
 		recovery, err := c.findVaultAccount(ctx, card)
 		if err != nil {
 			return nil, nil, err
 		}
-		if err := recovery.Remember(filepath.Join(c.config.StateDir, guessFile)); err != nil {
+		if err := recovery.TrackGuesses(filepath.Join(c.config.StateDir, guessFile)); err != nil {
 			return nil, nil, fmt.Errorf("reading this phone's earlier guesses: %w", err)
 		}
-		c.unanswered = &passwordTry{card: card, recovery: recovery}
+		c.pendingTry = &passwordTry{card: card, recovery: recovery}
 	}
 
-	recovery := c.unanswered.recovery
+	recovery := c.pendingTry.recovery
 	got, err := recovery.Try(ctx, password)
-	if _, tooFew := errors.AsType[*client.Unreachable](err); !tooFew {
-		c.unanswered = nil
+	if _, tooFew := errors.AsType[*client.QuorumError](err); !tooFew {
+		c.pendingTry = nil
 	}
 	return recovery, got, err
 }

@@ -33,9 +33,9 @@ type appServer struct {
 }
 
 func newAppServer(t *testing.T, servers int) *appServer {
-	cost, memory := client.Cost, protocol.CardMemory
-	t.Cleanup(func() { client.Cost, protocol.CardMemory = cost, memory })
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	cost, memory := client.Argon2Cost, protocol.CardMemory
+	t.Cleanup(func() { client.Argon2Cost, protocol.CardMemory = cost, memory })
+	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 	protocol.CardMemory = 64
 
 	s := &appServer{vault: testvault.New(t, servers), key: ed25519.NewKeyFromSeed(randomBytes(ed25519.SeedSize))}
@@ -70,16 +70,16 @@ func passwordPhone(t *testing.T, server *appServer) (*phone, *cloud, *userAccoun
 	p := newPhone(t, drive, account)
 	p.addFile("photo", "beach")
 	must(t, p.TurnOnWithPassword(t.Context(), password))
-	must(t, p.say("monday"))
+	must(t, p.backUpChat("monday"))
 	return p, drive, account
 }
 
-// makeUpkeepDue replaces the fake clock, which a real vault cannot use.
-func (p *phone) makeUpkeepDue() {
+// makeMaintenanceDue replaces the fake clock, which a real vault cannot use.
+func (p *phone) makeMaintenanceDue() {
 	must(p.t, p.do(p.t.Context(), On, func(c *call, _ context.Context) error {
-		c.Maintained = time.Time{}
-		c.Checked = time.Time{}
-		c.VaultChecked = time.Time{}
+		c.LastMaintenance = time.Time{}
+		c.LastCheck = time.Time{}
+		c.LastVaultCheck = time.Time{}
 		return c.save()
 	}))
 }
@@ -96,7 +96,7 @@ func wantTriesLeft(t *testing.T, p *phone, left int) {
 func TestPassword(t *testing.T) {
 	ctx := t.Context()
 	old, drive, account := passwordPhone(t, newAppServer(t, 1))
-	if found := old.find(); !found.Password {
+	if found := old.find(); !found.HasPassword {
 		t.Errorf("Find: %+v", found)
 	}
 
@@ -107,7 +107,7 @@ func TestPassword(t *testing.T) {
 	if p.chat != "monday" {
 		t.Fatalf("restored %q", p.chat)
 	}
-	wantCode(t, old.SetPassword(ctx, otherPassword), ErrMoved)
+	wantCode(t, old.SetPassword(ctx, otherPassword), ErrNotOwner)
 
 	// The right password has cleared the count, and a new password replaces the old one.
 	next := newPhone(t, drive, account)
@@ -116,12 +116,12 @@ func TestPassword(t *testing.T) {
 	wantCode(t, next.UnlockWithPassword(ctx, password), ErrWrongPassword)
 	must(t, next.UnlockWithPassword(ctx, otherPassword))
 
-	// Somebody who has kept copies of the drive and the note gets nothing after Delete.
-	kept := newPhone(t, drive.copy(), &userAccount{appServer: account.appServer, note: account.note})
+	// Somebody who has kept copies of the drive and the manifest gets nothing after Delete.
+	kept := newPhone(t, drive.copy(), &userAccount{appServer: account.appServer, manifest: account.manifest})
 	must(t, p.Delete(ctx, p.find().ID))
 	wantCode(t, kept.UnlockWithPassword(ctx, otherPassword), ErrNoTries)
-	if account.note != "" {
-		t.Errorf("the note is still %s", account.note)
+	if account.manifest != "" {
+		t.Errorf("the manifest is still %s", account.manifest)
 	}
 }
 
@@ -134,57 +134,57 @@ func TestPasswordOutlastsUnlockWithKey(t *testing.T) {
 	must(t, old.SetPassword(ctx, password))
 
 	p := nextPhone(t, drive, account, key, "monday")
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 	must(t, newPhone(t, drive, account).UnlockWithPassword(ctx, password))
 
-	// The upkeep brings back both halves, although this phone has never seen the card.
-	account.note = ""
-	drive.lose(drive.named(halfName)[0])
-	p.makeUpkeepDue()
-	must(t, p.say("wednesday"))
+	// Maintenance brings back both halves, although this phone has never seen the card.
+	account.manifest = ""
+	drive.lose(drive.named(cardHalfName)[0])
+	p.makeMaintenanceDue()
+	must(t, p.backUpChat("wednesday"))
 	must(t, newPhone(t, drive, account).UnlockWithPassword(ctx, password))
 }
 
-func TestThiefGetsTenTries(t *testing.T) {
+func TestAttackerGetsTenTries(t *testing.T) {
 	need.Slow(t)
 	p, drive, account := passwordPhone(t, newAppServer(t, 1))
-	thief := newPhone(t, drive, account)
+	attacker := newPhone(t, drive, account)
 	for left := 9; left >= 0; left-- {
-		wantTriesLeft(t, thief, left)
+		wantTriesLeft(t, attacker, left)
 	}
-	wantCode(t, thief.UnlockWithPassword(t.Context(), password), ErrNoTries)
+	wantCode(t, attacker.UnlockWithPassword(t.Context(), password), ErrNoTries)
 
 	// The owner's phone keeps making backups, reports the attack each time, and grants no further guess.
-	p.makeUpkeepDue()
+	p.makeMaintenanceDue()
 	for range 3 {
-		before := p.status().Last
-		wantCode(t, p.say("tuesday"), ErrNoTries)
-		if status := p.status(); !status.Last.After(before) || status.Password.WrongTries != MaxTries {
+		before := p.status().LastBackup
+		wantCode(t, p.backUpChat("tuesday"), ErrNoTries)
+		if status := p.status(); !status.LastBackup.After(before) || status.Password.WrongTries != MaxTries {
 			t.Errorf("Status: %+v", status)
 		}
-		wantCode(t, thief.UnlockWithPassword(t.Context(), "one more"), ErrNoTries)
+		wantCode(t, attacker.UnlockWithPassword(t.Context(), "one more"), ErrNoTries)
 	}
 
 	must(t, p.SetPassword(t.Context(), otherPassword))
-	must(t, p.say("wednesday"))
+	must(t, p.backUpChat("wednesday"))
 	if status := p.status(); status.Password.WrongTries != 0 {
 		t.Errorf("Status after a new password: %+v", status)
 	}
 	must(t, newPhone(t, drive, account).UnlockWithPassword(t.Context(), otherPassword))
 }
 
-// The app's operator has the note and may run all servers. The drive's operator knows the addresses of the servers.
+// The app's operator has the manifest and may run all servers. The drive's operator knows the addresses of the servers.
 func TestHalfCardFindsNoAccount(t *testing.T) {
 	_, drive, account := passwordPhone(t, newAppServer(t, 1))
-	var n note
-	must(t, json.Unmarshal([]byte(account.note), &n))
+	var n manifest
+	must(t, json.Unmarshal([]byte(account.manifest), &n))
 	ofAccount, err := client.ParseCard(n.Entries[0].Card)
 	must(t, err)
-	ofDrive, err := client.ParseCard(ofAccount.Address + " " + string(drive.named(halfName)[0].data))
+	ofDrive, err := client.ParseCard(ofAccount.Address + " " + string(drive.named(cardHalfName)[0].data))
 	must(t, err)
 
 	for owner, half := range map[string]client.Card{"account": ofAccount, "drive": ofDrive} {
-		if _, err := client.Find(t.Context(), half); !errors.Is(err, client.ErrCard) {
+		if _, err := client.Find(t.Context(), half); !errors.Is(err, client.ErrUnknownCard) {
 			t.Errorf("the half in the %s: %v", owner, err)
 		}
 	}
@@ -220,7 +220,7 @@ func TestBadPasswordsUseNoTry(t *testing.T) {
 	wantCode(t, newPhone(t, newCloud(), nil).TurnOnWithPassword(ctx, password), ErrInput)
 
 	for _, text := range []string{"", "<html>", "null", "{}", `{"error":"no such user"}`} {
-		other := &userAccount{appServer: account.appServer, note: text}
+		other := &userAccount{appServer: account.appServer, manifest: text}
 		wantCode(t, newPhone(t, drive, other).UnlockWithPassword(ctx, "wrong"), ErrInput)
 	}
 
@@ -231,13 +231,13 @@ func TestBadPasswordsUseNoTry(t *testing.T) {
 		wantCode(t, newPhone(t, offline, account).UnlockWithPassword(t.Context(), "wrong"), ErrOffline)
 	})
 	withoutHalf := drive.copy()
-	withoutHalf.lose(drive.named(halfName)[0])
+	withoutHalf.lose(drive.named(cardHalfName)[0])
 	wantCode(t, newPhone(t, withoutHalf, account).UnlockWithPassword(ctx, "wrong"), ErrDamaged)
 
 	wantTriesLeft(t, p, 9)
 }
 
-func TestVaultFaults(t *testing.T) {
+func TestVaultFailures(t *testing.T) {
 	ctx := t.Context()
 	server := newAppServer(t, 1)
 	p, drive, account := passwordPhone(t, server)
@@ -259,17 +259,17 @@ func TestVaultFaults(t *testing.T) {
 	// The backup is made, but each run says that the password does not work, until the server is back.
 	server.vault.Servers[0].Stop()
 	wantCode(t, newPhone(t, drive, account).UnlockWithPassword(ctx, password), ErrOffline)
-	p.makeUpkeepDue()
+	p.makeMaintenanceDue()
 	for range 2 {
-		before := p.status().Last
-		wantCode(t, p.say("tuesday"), ErrFailed, "0 of the 1 servers")
-		if !p.status().Last.After(before) {
+		before := p.status().LastBackup
+		wantCode(t, p.backUpChat("tuesday"), ErrFailed, "0 of the 1 servers")
+		if !p.status().LastBackup.After(before) {
 			t.Error("Status does not show the new backup")
 		}
 	}
 
 	server.vault.Servers[0].Start()
-	must(t, p.say("wednesday"))
+	must(t, p.backUpChat("wednesday"))
 	must(t, newcomer.TurnOnWithPassword(ctx, password))
 }
 

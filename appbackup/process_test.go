@@ -79,8 +79,8 @@ func (a *appProcess) config() Config {
 	return Config{StateDir: a.path("state"), DeviceKey: a.DeviceKey, Drive: a, Data: a, Files: a.path("media")}
 }
 
-// here returns the same app in the process of the test.
-func (a *appProcess) here(t testing.TB) *phone {
+// inProcess returns the same app in the process of the test.
+func (a *appProcess) inProcess(t testing.TB) *phone {
 	p := &phone{t: t, config: a.config()}
 	p.restart()
 	return p
@@ -230,7 +230,7 @@ func TestKilledRestores(t *testing.T) {
 	need.Slow(t)
 	drive := fastTempDir(t)
 	old := newAppProcess(t, fastTempDir(t), drive)
-	sender := old.here(t)
+	sender := old.inProcess(t)
 	for i := range 10 {
 		sender.addFile(fmt.Sprintf("album/%d.jpg", i), randomText(100_000))
 	}
@@ -241,7 +241,7 @@ func TestKilledRestores(t *testing.T) {
 	want := sender.files()
 
 	app := newAppProcess(t, fastTempDir(t), drive)
-	p := app.here(t)
+	p := app.inProcess(t)
 	must(t, p.UnlockWithKey(t.Context(), key))
 	for app.KillAt = 1; ; app.KillAt++ {
 		_, killed, err := app.start(t, "Restore")
@@ -291,7 +291,7 @@ func TestKilledBackupsOfLargeVideo(t *testing.T) {
 // backUpVideoWithKills repeats a backup over a slow line until it ends, and restores the video on another phone.
 func backUpVideoWithKills(t *testing.T, megabytes int) (kills int) {
 	app := newAppProcess(t, fastTempDir(t), fastTempDir(t))
-	p := app.here(t)
+	p := app.inProcess(t)
 	p.addFile("video.mp4", randomText(megabytes<<20))
 	must(t, os.WriteFile(app.path("data/chat"), []byte("monday"), 0o600))
 	key := p.turnOn()
@@ -303,14 +303,14 @@ func backUpVideoWithKills(t *testing.T, megabytes int) (kills int) {
 		if !killed {
 			break
 		}
-		if status := p.status(); kills == megabytes || status.Last.IsZero() || status.MissingCount != 1 {
+		if status := p.status(); kills == megabytes || status.LastBackup.IsZero() || status.MissingCount != 1 {
 			t.Fatalf("after %d kills, the status is %+v", kills, p.status())
 		}
 	}
 	app.SlowLine = false
 	t.Logf("%d backups were killed, and the drive has %d MiB", kills, app.driveSize(t)>>20)
 
-	next := newAppProcess(t, fastTempDir(t), app.Drive).here(t)
+	next := newAppProcess(t, fastTempDir(t), app.Drive).inProcess(t)
 	must(t, next.UnlockWithKey(t.Context(), key))
 	must(t, next.Restore(t.Context(), RestoreOptions{}))
 	if !maps.Equal(next.files(), p.files()) {
@@ -321,7 +321,7 @@ func backUpVideoWithKills(t *testing.T, megabytes int) (kills int) {
 
 func TestCallInOtherProcessIsBusy(t *testing.T) {
 	app := newAppProcess(t, fastTempDir(t), fastTempDir(t))
-	p := app.here(t)
+	p := app.inProcess(t)
 	p.turnOn()
 
 	app.export = func(string) error {

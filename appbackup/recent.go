@@ -13,8 +13,8 @@ import (
 	"coffer/internal/durable"
 )
 
-// listedAfter is how long a drive may take to list a change.
-const listedAfter = time.Hour
+// maxListingLag is how long a drive may take to list a change.
+const maxListingLag = time.Hour
 
 // change is a Put or Delete made by this phone, timestamped by the phone's clock.
 type change struct {
@@ -27,7 +27,7 @@ type change struct {
 type recentChanges struct{ file string }
 
 // load returns the latest change to each object, oldest first, skipping corrupt lines and changes older than
-// listedAfter. It also compacts the file to the lines it returns.
+// maxListingLag. It also compacts the file to the lines it returns.
 func (r recentChanges) load() ([]change, error) {
 	content, err := os.ReadFile(r.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -41,7 +41,7 @@ func (r recentChanges) load() ([]change, error) {
 	for _, line := range slices.Backward(slices.Collect(bytes.Lines(content))) {
 		var c change
 		whole := bytes.HasSuffix(line, []byte("\n")) && json.Unmarshal(line, &c) == nil
-		if whole && !seen[c.ID] && time.Since(c.Time).Abs() <= listedAfter {
+		if whole && !seen[c.ID] && time.Since(c.Time).Abs() <= maxListingLag {
 			changes = append(changes, c)
 			lines = append(lines, line)
 		}

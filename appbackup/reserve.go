@@ -14,7 +14,7 @@ import (
 // Without it, media or the user's mail could fill the drive to the last byte. The export would then have no room, and
 // neither would the tombstone that must be written before anything is deleted.
 //
-// As on a disk, [upstream.Borrow] and [upstream.PutOptions.Reserve] mark the uploads that may use it. Only the latter
+// As on a disk, [upstream.WithReserve] and [upstream.PutOptions.Reserve] mark the uploads that may use it. Only the latter
 // may take the first piece.
 const (
 	reserveFolder = "reserve/"
@@ -42,29 +42,29 @@ func reservePieces(exportBytes int64) []int64 {
 	return pieces
 }
 
-func (b *driveBackend) pieceName(n int) string { return b.reserve + strconv.Itoa(n) }
+func (b *driveBackend) pieceName(n int) string { return b.reservePrefix + strconv.Itoa(n) }
 
-// lackingPieces returns the numbers of the given pieces that are not in the drive.
-func (b *driveBackend) lackingPieces(ctx context.Context, pieces []int64) (lacking []int, err error) {
+// missingPieces returns the numbers of the given pieces that are not in the drive.
+func (b *driveBackend) missingPieces(ctx context.Context, pieces []int64) (missing []int, err error) {
 	for n := range pieces {
 		_, err := b.newest(ctx, b.pieceName(n))
 		if errors.Is(err, upstream.ErrNotExist) {
-			lacking = append(lacking, n)
+			missing = append(missing, n)
 		} else if err != nil {
 			return nil, err
 		}
 	}
-	return lacking, nil
+	return missing, nil
 }
 
 // fillReserve uploads the pieces that are missing. It returns [upstream.ErrFull] if they do not fit.
 func (b *driveBackend) fillReserve(ctx context.Context, pieces []int64) error {
-	lacking, err := b.lackingPieces(ctx, pieces)
+	missing, err := b.missingPieces(ctx, pieces)
 	if err != nil {
 		return err
 	}
 
-	for _, n := range lacking {
+	for _, n := range missing {
 		if err := b.putPiece(ctx, n, pieces[n]); err != nil {
 			return err
 		}
@@ -99,8 +99,8 @@ func (b *driveBackend) releaseHeadroom(ctx context.Context) error {
 
 // usablePieces returns the existing pieces of the reserve that an upload may delete, the largest first.
 func (b *driveBackend) usablePieces(ctx context.Context, o upstream.PutOptions) (usable []Object, err error) {
-	allowed := o.Reserve || upstream.MayBorrow(ctx)
-	if !allowed || b.reserve == "" {
+	allowed := o.Reserve || upstream.MayUseReserve(ctx)
+	if !allowed || b.reservePrefix == "" {
 		return nil, nil
 	}
 
@@ -108,7 +108,7 @@ func (b *driveBackend) usablePieces(ctx context.Context, o upstream.PutOptions) 
 		if n == 0 && !o.Reserve {
 			continue
 		}
-		copies, err := b.copies(ctx, b.pieceName(n))
+		copies, err := b.versions(ctx, b.pieceName(n))
 		if err != nil {
 			return nil, err
 		}
@@ -118,9 +118,9 @@ func (b *driveBackend) usablePieces(ctx context.Context, o upstream.PutOptions) 
 	return usable, nil
 }
 
-// sendUsingReserve is like [driveBackend.send]. If the drive is full, it deletes pieces of the reserve until the object
-// fits, provided that ctx or o allow it.
-func (b *driveBackend) sendUsingReserve(
+// uploadUsingReserve is like [driveBackend.upload]. If the drive is full, it deletes pieces of the reserve until the
+// object fits, provided that ctx or o allow it.
+func (b *driveBackend) uploadUsingReserve(
 	ctx context.Context, name string, content []byte, o upstream.PutOptions,
 ) (Object, error) {
 	// The pieces are listed first, so that an upload also tries again if a concurrent one has deleted them.
@@ -130,7 +130,7 @@ func (b *driveBackend) sendUsingReserve(
 	}
 
 	for ; ; pieces = pieces[1:] {
-		stored, err := b.send(ctx, name, content)
+		stored, err := b.upload(ctx, name, content)
 		if !errors.Is(err, upstream.ErrFull) || len(pieces) == 0 {
 			return stored, err
 		}

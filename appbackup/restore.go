@@ -34,10 +34,10 @@ type RestoreOptions struct {
 	// error still fails the restore.
 	AcceptDamage bool
 
-	// FilesLater restores only the export, so that the app is usable at once, and leaves [Config.Files] to
+	// PostponeFiles restores only the export, so that the app is usable at once, and leaves [Config.Files] to
 	// [Backup.RestoreFiles]. Until that has succeeded, each new backup includes the files that have not arrived yet,
 	// and the restored backup does not expire.
-	FilesLater bool
+	PostponeFiles bool
 }
 
 // Restore restores the app's data and changes the state from [Restoring] to [On]. It first adds missing files to
@@ -55,20 +55,20 @@ type RestoreOptions struct {
 //   - [ErrBusy]: the old phone made a new snapshot during the download. Retry to restore that one.
 func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 	return b.do(ctx, Restoring, func(c *call, ctx context.Context) error {
-		// A restore writes a claim, so it must reject a target in a newer format.
+		// A restore writes a token, so it must reject a target in a newer format.
 		if _, err := keyring.LoadTarget(ctx, c.backend); err != nil && !errors.Is(err, keyring.ErrNotSetUp) {
 			return err
 		}
 		if err := c.openRepo(); err != nil {
 			return err
 		}
-		chosen, _, err := c.chooseBackup(ctx, o)
+		chosen, _, err := c.chooseSnapshot(ctx, o)
 		if err != nil {
 			return err
 		}
 
 		lostFiles := false
-		if o.FilesLater {
+		if o.PostponeFiles {
 			err = c.postponeFiles(ctx, chosen)
 		} else {
 			lostFiles, err = c.restoreFiles(ctx, chosen, o.AcceptDamage)
@@ -84,8 +84,8 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 		}
 
 		// The download may have taken hours, in which the old phone was still the owner.
-		c.backend.forgetListing()
-		again, newest, err := c.chooseBackup(ctx, o)
+		c.backend.invalidateListing()
+		again, newest, err := c.chooseSnapshot(ctx, o)
 		if err != nil {
 			return err
 		}
@@ -95,7 +95,7 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 
 		// Continue the old phone's snapshot history. Mark the chosen snapshot as restored only if all its files are
 		// on this phone or will be carried over.
-		if err := snapshot.Continue(c.dir, newest, time.Time{}); err != nil {
+		if err := snapshot.BecomeSuccessor(c.dir, newest, time.Time{}); err != nil {
 			return fmt.Errorf("continuing the backup history: %w", err)
 		}
 		if !lostFiles {
@@ -104,21 +104,21 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 				return fmt.Errorf("recording the restore: %w", err)
 			}
 		}
-		if err := c.takeOver(ctx, c.putClaimIfPossible); err != nil {
+		if err := c.takeOver(ctx, c.tryPutToken); err != nil {
 			return err
 		}
 		return c.importExport(ctx, chosen)
 	})
 }
 
-// chooseBackup returns the snapshot to restore and the newest complete snapshot in the drive. Unless o.AcceptDamage
+// chooseSnapshot returns the snapshot to restore and the newest complete snapshot in the drive. Unless o.AcceptDamage
 // is set, it returns [ErrDamaged] if a newer snapshot may be missing or unreadable.
-func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newest *snapshot.Snapshot, err error) {
-	n, err := c.loadNote(ctx)
+func (c *call) chooseSnapshot(ctx context.Context, o RestoreOptions) (chosen, newest *snapshot.Snapshot, err error) {
+	m, err := c.loadManifest(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	newestInNote := n.entryOf(c.Profile.Repository).Newest
+	newestInManifest := m.entryOf(c.Profile.Repository).Newest
 
 	// Damage to some snapshots does not end the search, because it may not affect the chosen backup.
 	all, listErr := c.repo.Snapshots(ctx)
@@ -127,7 +127,7 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 	}
 
 	// Ignore checkpoints, and the snapshots of computers.
-	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return s.Incomplete || claimOf(s) == "" })
+	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return s.Incomplete || tokenOf(s) == "" })
 
 	var newestInDrive position
 	for _, s := range all {
@@ -137,10 +137,10 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 		}
 	}
 
-	// If the note records a newer snapshot, the listing is stale or the drive has been rolled back.
-	if newestInNote.after(newestInDrive) && !o.AcceptDamage {
+	// If the manifest records a newer snapshot, the listing is stale or the drive has been rolled back.
+	if newestInManifest.after(newestInDrive) && !o.AcceptDamage {
 		return nil, nil, fmt.Errorf("%w: the drive is missing the backup of %s",
-			ErrDamaged, newestInNote.Time.Format(time.RFC3339))
+			ErrDamaged, newestInManifest.Time.Format(time.RFC3339))
 	}
 
 	candidates := c.candidates(all, o.Before)
@@ -151,11 +151,11 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 		return nil, nil, fmt.Errorf("%w: the drive has no finished backup for this time", ErrNoBackup)
 	}
 
-	part, err := choose.Top(ctx, candidates, choose.Request{Path: source})
+	selection, err := choose.TopSelection(ctx, candidates, choose.Request{Path: sourcePath})
 	if err != nil {
 		return nil, nil, fmt.Errorf("choosing a backup: %w", err)
 	}
-	chosen = part.Backup.Snapshot
+	chosen = selection.Backup.Snapshot
 
 	// An unreadable snapshot may be newer than the chosen backup.
 	if !o.AcceptDamage && snapshot.MayHide(listErr, chosen) {
@@ -167,17 +167,17 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 // candidates returns the snapshots started before the given time, or at any time if it is zero. If they come from
 // several phones, only those of the most recent owner are returned.
 func (c *call) candidates(complete []*snapshot.Snapshot, before time.Time) (all []choose.Backup) {
-	var greatest claim
+	var highest fencingToken
 	for _, s := range complete {
 		tooLate := !before.IsZero() && !s.Time.Before(before)
-		if tooLate || claimOf(s) < greatest {
+		if tooLate || tokenOf(s) < highest {
 			continue
 		}
-		if claimOf(s) > greatest {
-			greatest = claimOf(s)
+		if tokenOf(s) > highest {
+			highest = tokenOf(s)
 			all = nil
 		}
-		all = append(all, choose.Backup{Snapshot: s, Top: source, Repo: c.repo.Browser})
+		all = append(all, choose.Backup{Snapshot: s, LocalDir: sourcePath, Repo: c.repo.Browser})
 	}
 	return all
 }
@@ -212,7 +212,7 @@ func (c *call) postponeFiles(ctx context.Context, s *snapshot.Snapshot) error {
 	if has, err := c.hasFiles(ctx, s); !has {
 		return err
 	}
-	c.Pending = positionOf(s)
+	c.PendingRestore = positionOf(s)
 	return durable.MkdirAll(c.config.Files, 0o700)
 }
 
@@ -285,8 +285,8 @@ func (c *call) removePartialFiles() error {
 	return nil
 }
 
-// downloadOf returns the folder into which the export of s is downloaded.
-func (c *call) downloadOf(s *snapshot.Snapshot) string {
+// downloadPath returns the folder into which the export of s is downloaded.
+func (c *call) downloadPath(s *snapshot.Snapshot) string {
 	return filepath.Join(c.path(downloadDir), s.ID)
 }
 
@@ -297,13 +297,13 @@ func (c *call) restoreExport(ctx context.Context, s *snapshot.Snapshot) error {
 	if err := os.RemoveAll(c.path(exportDir)); err != nil {
 		return fmt.Errorf("removing the last export: %w", err)
 	}
-	if _, err := os.Stat(c.downloadOf(s)); err != nil {
+	if _, err := os.Stat(c.downloadPath(s)); err != nil {
 		if err := os.RemoveAll(c.path(downloadDir)); err != nil {
 			return fmt.Errorf("removing the last download: %w", err)
 		}
 	}
 
-	err := c.restoreArea(ctx, s, restore.Options{To: c.downloadOf(s), Paths: []string{exportName}, Discard: true})
+	err := c.restoreArea(ctx, s, restore.Options{To: c.downloadPath(s), Paths: []string{exportName}, Discard: true})
 	if errors.Is(err, ErrDamaged) {
 		return fmt.Errorf("%w, in the export of %s", err, s.Time.UTC().Format(time.RFC3339))
 	}
@@ -352,7 +352,7 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 // importExport passes the restored export to the app, deletes it, and changes the state to [On].
 func (c *call) importExport(ctx context.Context, s *snapshot.Snapshot) error {
 	// Import may change the files, so no later restore may resume from them.
-	if err := os.Rename(c.downloadOf(s), c.path(exportDir)); err != nil {
+	if err := os.Rename(c.downloadPath(s), c.path(exportDir)); err != nil {
 		return err
 	}
 	if err := c.config.Data.Import(ctx, c.path(exportDir)); err != nil {

@@ -24,14 +24,14 @@ var checkpointEvery = 30 * time.Second
 // in progress and stores a checkpoint, from which the next Run resumes after an error or interruption.
 //
 // At most once every 20 hours, Run also performs maintenance: it checks the password, and deletes the snapshots that
-// are older than [Config.Keep]. Previous phones' snapshots are deleted 30 days after this phone's first one. Every 30
-// days, or if it sees signs of damage, Run verifies all metadata and about 32 MiB of the data, and repairs them.
+// are older than [Config.Retention]. Previous phones' snapshots are deleted 30 days after this phone's first one. Every
+// 30 days, or if it sees signs of damage, Run verifies all metadata and about 32 MiB of the data, and repairs them.
 //
 // After an error, [Backup.Status] shows whether the export was stored, and which files are missing. Errors include:
 //   - [ErrFull]: the export, some files or the reserve for the next exports do not fit. Run then frees the space of
 //     the files that the app has deleted, and unless only files are missing, that of earlier exports. It keeps previous
 //     phones' snapshots. Freeing space takes two more nights.
-//   - [ErrMoved]: another phone owns the backup, or StateDir has been rolled back.
+//   - [ErrNotOwner]: another phone owns the backup, or StateDir has been rolled back.
 //   - [ErrNoBackup]: the backup was deleted, or this is a different drive; see [Backup.Move].
 //   - [ErrInput]: Export wrote nothing, or Files is missing or contains a database.
 //   - [ErrDamaged]: the drive has lost older snapshots.
@@ -48,12 +48,12 @@ func (c *call) run(ctx context.Context) error {
 		return err
 	}
 
-	// An unreachable account must not prevent the backup. The error surfaces later, when the note is updated.
-	if _, err := c.loadNoteAsOwner(ctx); errors.Is(err, ErrMoved) {
+	// An unreachable account must not prevent the backup. The error surfaces later, when the manifest is updated.
+	if _, err := c.loadManifestAsOwner(ctx); errors.Is(err, ErrNotOwner) {
 		return err
 	}
-	if c.Unclaimed {
-		if err := c.putClaim(ctx); err != nil {
+	if c.TokenPending {
+		if err := c.putToken(ctx); err != nil {
 			return err
 		}
 		if err := c.save(); err != nil {
@@ -74,32 +74,32 @@ func (c *call) run(ctx context.Context) error {
 // maintenance if they are due. backupErr is the error from [call.backUp]. afterBackup returns the most important error
 // among backupErr and its own failures.
 func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, backupErr error) error {
-	newest := noNewBackup
+	newest := noNewSnapshot
 	if s != nil {
 		newest = positionOf(s)
 	}
-	noteErr := c.updateNote(ctx, newest)
-	if errors.Is(noteErr, ErrMoved) {
-		return noteErr
+	manifestErr := c.updateManifest(ctx, newest)
+	if errors.Is(manifestErr, ErrNotOwner) {
+		return manifestErr
 	}
 
 	// The two checks are independent, so a failure in one does not skip the other. The password goes first, because
 	// the operating system may kill every run before the slow drive check finishes.
 	var driveErr, vaultErr error
-	if isDue(c.VaultChecked) && c.hasPassword() {
+	if isDue(c.LastVaultCheck) && c.hasPassword() {
 		vaultErr = c.checkVault(ctx)
 	}
-	if isDue(c.Maintained) {
+	if isDue(c.LastMaintenance) {
 		driveErr = c.maintain(ctx, shortageOf(backupErr))
 	}
-	return cmp.Or(driveErr, backupErr, noteErr, vaultErr)
+	return cmp.Or(driveErr, backupErr, manifestErr, vaultErr)
 }
 
 // fileError returns the error for a file that could not be backed up, normally [ErrFailed]. It returns [ErrDamaged] if
 // the file is still waiting to be restored. Such a file comes from an earlier snapshot, so a failure means that the
 // drive has lost data.
 func (c *call) fileError(failed report.FileError) error {
-	name := strings.TrimPrefix(failed.Path, source+"/"+filesName)
+	name := strings.TrimPrefix(failed.Path, sourcePath+"/"+filesName)
 	if _, err := os.Lstat(filepath.Join(c.config.Files, name)); c.filesPending() && errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: carrying over %s: %s", ErrDamaged, failed.Path, failed.Err)
 	}

@@ -98,12 +98,12 @@ func TestBadFileLeavesRestStored(t *testing.T) {
 			c.spoil(t, p)
 
 			opened := watchOpens(t, p.config.Files)
-			wantCode(t, p.say("tuesday"), c.code, "bad.db")
+			wantCode(t, p.backUpChat("tuesday"), c.code, "bad.db")
 			if c.code == ErrInput && strings.Contains(opened(), "bad.db") {
 				t.Error("Run has opened the database, which ends the locks of the app")
 			}
 			missing := p.status().MissingFiles
-			if !p.status().Last.After(before.Last) || !slices.Contains(missing, "bad.db") {
+			if !p.status().LastBackup.After(before.LastBackup) || !slices.Contains(missing, "bad.db") {
 				t.Errorf("the status is %+v", p.status())
 			}
 
@@ -140,14 +140,14 @@ func TestSnapshotHasNothingOfThisPhone(t *testing.T) {
 	photo := filepath.Join(p.config.Files, "photo")
 	must(t, os.Link(photo, filepath.Join(p.config.Files, "second")))
 	must(t, os.Symlink("photo", filepath.Join(p.config.Files, "link")))
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 
 	must(t, p.do(t.Context(), On, func(c *call, ctx context.Context) error {
 		must(t, c.openRepo())
 		all, err := c.repo.Snapshots(ctx)
 		must(t, err)
 		s := all[len(all)-1]
-		if s.Path != "/app" || claimOf(s) != c.Claim {
+		if s.Path != "/app" || tokenOf(s) != c.Token {
 			t.Errorf("the snapshot has the path %q and the host %q", s.Path, s.Host)
 		}
 
@@ -176,7 +176,7 @@ func TestManyFolders(t *testing.T) {
 	for i := range 300 {
 		p.addFile(fmt.Sprintf("chats/%d/photo", i), randomText(20_000))
 	}
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 
 	if next := nextPhone(t, drive, nil, key, "tuesday"); !maps.Equal(next.files(), p.files()) {
 		t.Error("the restored files differ")
@@ -188,7 +188,7 @@ func TestMovedFoldersUploadNothingAgain(t *testing.T) {
 	drive := newCloud()
 	p, key := firstPhone(t, drive, nil)
 	p.addFile("video", randomText(1<<20))
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 
 	moved := fastTempDir(t)
 	for _, dir := range []*string{&p.config.StateDir, &p.config.Files} {
@@ -201,8 +201,8 @@ func TestMovedFoldersUploadNothingAgain(t *testing.T) {
 	p.restart()
 
 	before := drive.uploaded
-	must(t, p.say("wednesday"))
-	must(t, nextPhone(t, drive, nil, key, "wednesday").say("thursday"))
+	must(t, p.backUpChat("wednesday"))
+	must(t, nextPhone(t, drive, nil, key, "wednesday").backUpChat("thursday"))
 	if sent := drive.uploaded - before; sent > 1<<16 || total < 1<<20 {
 		t.Errorf("%d bytes were sent, and Progress has got a total of %d", sent, total)
 	}
@@ -230,7 +230,7 @@ func TestSixtyDays(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		const videoSize = 3 << 20
 		drive := newCloud()
-		drive.late = lateBy(50 * time.Minute)
+		drive.listingLag = lagBy(50 * time.Minute)
 		account := new(userAccount)
 		p, key := firstPhone(t, drive, account)
 		p.addFile("video", randomText(videoSize))
@@ -243,7 +243,7 @@ func TestSixtyDays(t *testing.T) {
 				p = nextPhone(t, drive, account, key, p.chat)
 				must(t, os.Remove(filepath.Join(p.config.Files, "video")))
 			}
-			must(t, p.say(fmt.Sprint("day ", today, randomText(2000))))
+			must(t, p.backUpChat(fmt.Sprint("day ", today, randomText(2000))))
 
 			switch today {
 			case 49:
@@ -277,14 +277,14 @@ func TestDeletedFilesStayForAWeek(t *testing.T) {
 		for i := range 20 {
 			p.addFile(fmt.Sprintf("album/%d.jpg", i), fmt.Sprint("photo ", i))
 		}
-		must(t, p.say("all photos"))
+		must(t, p.backUpChat("all photos"))
 
 		// A daily rule would keep only the last backup of this day.
 		time.Sleep(time.Hour)
 		lost := time.Now()
 		must(t, os.RemoveAll(filepath.Join(p.config.Files, "album")))
 		for today := range 8 {
-			must(t, p.say("no photos"))
+			must(t, p.backUpChat("no photos"))
 			if today == 6 {
 				old, err := restoredBefore(t, drive, key, lost)
 				if err != nil || len(old.files()) != 21 {
@@ -300,7 +300,7 @@ func TestDeletedFilesStayForAWeek(t *testing.T) {
 	})
 }
 
-func TestUpkeepRepairsDamage(t *testing.T) {
+func TestMaintenanceRepairsDamage(t *testing.T) {
 	need.Slow(t)
 	for name, c := range map[string]struct {
 		folder string
@@ -321,18 +321,18 @@ func TestUpkeepRepairsDamage(t *testing.T) {
 				p.addFile("photo", "beach")
 				p.addFile("video", randomText(100_000))
 				key := p.turnOn()
-				must(t, p.say("monday"))
+				must(t, p.backUpChat("monday"))
 
 				// The first check is over, so only the next one, or a sign in the listing, reveals the damage.
 				time.Sleep(day)
-				must(t, p.say("tuesday"))
+				must(t, p.backUpChat("tuesday"))
 				c.spoil(drive, drive.named(c.folder)[0])
 
 				// Only the loss of an older backup is reported, and only once.
 				reports := 0
 				for today := range c.days {
 					time.Sleep(day)
-					if err := p.say(fmt.Sprint("day ", today)); err != nil {
+					if err := p.backUpChat(fmt.Sprint("day ", today)); err != nil {
 						wantCode(t, err, ErrDamaged, "older backups")
 						reports++
 					}
@@ -345,7 +345,7 @@ func TestUpkeepRepairsDamage(t *testing.T) {
 				}
 
 				time.Sleep(day)
-				must(t, p.say("later"))
+				must(t, p.backUpChat("later"))
 			})
 		})
 	}
@@ -361,24 +361,24 @@ func (d denyingDrive) Put(ctx context.Context, name string, data []byte) (string
 	return d.cloud.Put(ctx, name, data)
 }
 
-func TestFailedUpkeepHidesNoLoss(t *testing.T) {
+func TestFailedMaintenanceReportsLoss(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
 		p, _ := firstPhone(t, drive, nil)
 		first := drive.named(backuptest.SnapshotDir)[0]
 		for _, chat := range []string{"second", "third", "fourth"} {
 			time.Sleep(time.Minute)
-			must(t, p.say(chat))
+			must(t, p.backUpChat(chat))
 		}
 		drive.lose(first)
 
 		time.Sleep(day)
 		p.config.Drive = denyingDrive{drive}
 		p.restart()
-		wantCode(t, p.say("tuesday"), ErrDamaged, "older backups")
+		wantCode(t, p.backUpChat("tuesday"), ErrDamaged, "older backups")
 
-		// The next run continues the upkeep.
-		wantCode(t, p.say("later"), ErrDenied)
+		// The next run continues maintenance.
+		wantCode(t, p.backUpChat("later"), ErrDenied)
 	})
 }
 
@@ -387,15 +387,15 @@ func TestSecondLossIsReported(t *testing.T) {
 		drive := newCloud()
 		p, _ := firstPhone(t, drive, nil)
 		time.Sleep(time.Hour)
-		must(t, p.say("second"))
+		must(t, p.backUpChat("second"))
 		older := drive.named(backuptest.SnapshotDir)
 		time.Sleep(time.Hour)
-		must(t, p.say("third"))
+		must(t, p.backUpChat("third"))
 
 		for _, object := range older[:2] {
 			drive.lose(object)
 			time.Sleep(day)
-			wantCode(t, p.say("a day later"), ErrDamaged, "older backups")
+			wantCode(t, p.backUpChat("a day later"), ErrDamaged, "older backups")
 		}
 	})
 }
@@ -406,16 +406,16 @@ func TestFullDriveIsCleaned(t *testing.T) {
 		drive := newCloud()
 		p, _ := firstPhone(t, drive, nil)
 		for range 4 {
-			must(t, p.say(randomText(200_000)))
+			must(t, p.backUpChat(randomText(200_000)))
 		}
-		drive.leaveRoom(100_000)
+		drive.setFreeSpace(100_000)
 
 		large := randomText(400_000)
-		wantCode(t, p.say(large), ErrFull)
+		wantCode(t, p.backUpChat(large), ErrFull)
 		var err error
 		for range 5 {
 			time.Sleep(day)
-			err = p.say(large)
+			err = p.backUpChat(large)
 		}
 		must(t, err)
 	})
@@ -427,7 +427,7 @@ func TestRollback(t *testing.T) {
 	account := new(userAccount)
 	old, key := firstPhone(t, drive, account)
 	monday := drive.copy()
-	must(t, old.say("tuesday"))
+	must(t, old.backUpChat("tuesday"))
 
 	// A drive that hides all backups must not look like one that never had any.
 	for _, o := range drive.named(backuptest.SnapshotDir) {
@@ -435,33 +435,33 @@ func TestRollback(t *testing.T) {
 	}
 	wantCode(t, unlockedPhone(t, drive, account, key).Restore(ctx, RestoreOptions{}), ErrDamaged)
 
-	drive.returnTo(monday)
+	drive.rollBackTo(monday)
 	p := unlockedPhone(t, drive, account, key)
 	wantCode(t, p.Restore(ctx, RestoreOptions{}), ErrDamaged)
-	wantCode(t, p.Restore(ctx, RestoreOptions{Before: old.status().Last}), ErrDamaged)
+	wantCode(t, p.Restore(ctx, RestoreOptions{Before: old.status().LastBackup}), ErrDamaged)
 	must(t, p.Restore(ctx, RestoreOptions{AcceptDamage: true}))
 	if p.chat != "monday" {
 		t.Errorf("restored %q", p.chat)
 	}
-	must(t, p.say("wednesday"))
+	must(t, p.backUpChat("wednesday"))
 	nextPhone(t, drive, account, key, "wednesday")
 }
 
-func TestEarlierDay(t *testing.T) {
+func TestRestoreBefore(t *testing.T) {
 	ctx := t.Context()
 	drive := newCloud()
 	account := new(userAccount)
 	p, key := firstPhone(t, drive, account)
-	monday := p.status().Last
-	must(t, p.say("wiped"))
-	wiped := p.status().Last
+	monday := p.status().LastBackup
+	must(t, p.backUpChat("wiped"))
+	wiped := p.status().LastBackup
 
 	must(t, p.TurnOff(ctx))
 	must(t, p.UnlockWithKey(ctx, key))
 	wantCode(t, p.Restore(ctx, RestoreOptions{Before: monday}), ErrNoBackup)
 	must(t, p.Restore(ctx, RestoreOptions{Before: wiped}))
-	if !p.status().Last.Equal(monday) {
-		t.Errorf("Status shows %v, want %v", p.status().Last, monday)
+	if !p.status().LastBackup.Equal(monday) {
+		t.Errorf("Status shows %v, want %v", p.status().LastBackup, monday)
 	}
 	must(t, p.Run(ctx))
 	nextPhone(t, drive, account, key, "monday")
@@ -470,22 +470,22 @@ func TestEarlierDay(t *testing.T) {
 func TestAcceptDamage(t *testing.T) {
 	ctx := t.Context()
 	accept := RestoreOptions{AcceptDamage: true}
-	sound := newCloud()
-	old, key := firstPhone(t, sound, nil)
+	intact := newCloud()
+	old, key := firstPhone(t, intact, nil)
 	old.addFile("video", randomText(200_000))
-	must(t, old.say("tuesday"))
+	must(t, old.backUpChat("tuesday"))
 	tuesday := old.snapshots()[1]
-	must(t, old.say(randomText(400_000)))
+	must(t, old.backUpChat(randomText(400_000)))
 	newest := old.snapshots()[2]
 
 	damaged := func(o cloudObject) *phone {
-		drive := sound.copy()
+		drive := intact.copy()
 		drive.damage(o)
 		return unlockedPhone(t, drive, nil, key)
 	}
 
 	t.Run("file", func(t *testing.T) {
-		p := damaged(sound.named(backuptest.PackDir)[1])
+		p := damaged(intact.named(backuptest.PackDir)[1])
 		wantCode(t, p.Restore(ctx, RestoreOptions{}), ErrDamaged, "video")
 		must(t, p.Restore(ctx, accept))
 		if p.chat != old.chat || !maps.Equal(p.files(), map[string]string{"photo": "beach"}) {
@@ -493,12 +493,12 @@ func TestAcceptDamage(t *testing.T) {
 		}
 	})
 	t.Run("export", func(t *testing.T) {
-		p := damaged(sound.named(backuptest.PackDir)[0])
+		p := damaged(intact.named(backuptest.PackDir)[0])
 		wantCode(t, p.Restore(ctx, accept), ErrDamaged, "export")
 		must(t, p.Restore(ctx, RestoreOptions{Before: newest.Time}))
 	})
 	t.Run("newest snapshot", func(t *testing.T) {
-		p := damaged(sound.named(newest.ID)[0])
+		p := damaged(intact.named(newest.ID)[0])
 		wantCode(t, p.Restore(ctx, RestoreOptions{}), ErrDamaged)
 		must(t, p.Restore(ctx, accept))
 		if p.chat != "tuesday" {
@@ -506,17 +506,17 @@ func TestAcceptDamage(t *testing.T) {
 		}
 	})
 	t.Run("older snapshot", func(t *testing.T) {
-		must(t, damaged(sound.named(tuesday.ID)[0]).Restore(ctx, RestoreOptions{}))
+		must(t, damaged(intact.named(tuesday.ID)[0]).Restore(ctx, RestoreOptions{}))
 	})
 	t.Run("full phone", func(t *testing.T) {
 		need.Mounts(t)
-		p := unlockedPhone(t, sound.copy(), nil, key)
+		p := unlockedPhone(t, intact.copy(), nil, key)
 		must(t, unix.Mount("tmpfs", p.config.Files, "tmpfs", 0, "size=64k"))
 		defer func() { must(t, unix.Unmount(p.config.Files, 0)) }()
 		wantCode(t, p.Restore(ctx, accept), ErrFailed, "no space")
 	})
 	t.Run("no Files", func(t *testing.T) {
-		p := unlockedPhone(t, sound.copy(), nil, key)
+		p := unlockedPhone(t, intact.copy(), nil, key)
 		p.config.Files = ""
 		p.restart()
 		wantCode(t, p.Restore(ctx, accept), ErrInput)
@@ -527,18 +527,18 @@ func TestImportComesLast(t *testing.T) {
 	drive := newCloud()
 	account := new(userAccount)
 	old, key := firstPhone(t, drive, account)
-	note := account.note
+	manifest := account.manifest
 	p := unlockedPhone(t, drive, account, key)
 	must(t, os.Remove(p.config.Files))
 
 	p.onImport = func() error {
-		if p.files()["photo"] != "beach" || len(drive.named(claimsFolder)) != 2 || account.note == note {
-			t.Error("the files, the claim or the note are missing")
+		if p.files()["photo"] != "beach" || len(drive.named(tokensFolder)) != 2 || account.manifest == manifest {
+			t.Error("the files, the fencing token or the manifest are missing")
 		}
 		return errors.Join(os.WriteFile(filepath.Join(p.path(exportDir), "chat"), []byte("spoiled"), 0o600), io.EOF)
 	}
 	wantCode(t, p.Restore(t.Context(), RestoreOptions{}), ErrFailed, "Import")
-	wantCode(t, old.say("drawer"), ErrMoved)
+	wantCode(t, old.backUpChat("old phone"), ErrNotOwner)
 
 	p.onImport = nil
 	must(t, p.Restore(t.Context(), RestoreOptions{}))
@@ -552,13 +552,13 @@ func TestFolderIsNeitherDatabaseNorLog(t *testing.T) {
 	for _, name := range []string{"travel", "travel-journal/monday", "work/plan", "work-journal"} {
 		p.addFile(name, "text")
 	}
-	must(t, p.say("tuesday"))
+	must(t, p.backUpChat("tuesday"))
 }
 
 // The backup of a newer app is no damage, so AcceptDamage does not fall back to an older one.
 func TestNewerBackup(t *testing.T) {
 	need.Slow(t)
-	novelties := []backuptest.Novelty{backuptest.ReadVersion, backuptest.EntryFlag, backuptest.TombstoneForm}
+	novelties := []backuptest.FormatChange{backuptest.ReadVersion, backuptest.EntryFlag, backuptest.TombstoneFormat}
 	for _, novelty := range novelties {
 		drive := newCloud()
 		old, key := firstPhone(t, drive, nil)
@@ -571,7 +571,7 @@ func TestNewerBackup(t *testing.T) {
 
 		p := unlockedPhone(t, drive.copy(), nil, key)
 		wantCode(t, p.Restore(t.Context(), RestoreOptions{AcceptDamage: true}), ErrOutdated, "newer coffer")
-		old.makeUpkeepDue()
-		wantCode(t, old.say("tuesday"), ErrOutdated, "newer coffer")
+		old.makeMaintenanceDue()
+		wantCode(t, old.backUpChat("tuesday"), ErrOutdated, "newer coffer")
 	}
 }

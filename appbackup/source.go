@@ -17,7 +17,7 @@ import (
 
 // Snapshots use fixed virtual paths, because iOS moves the real folders whenever the app is updated.
 const (
-	source     = "/app"
+	sourcePath = "/app"
 	exportName = "export"
 	filesName  = "files"
 )
@@ -25,11 +25,11 @@ const (
 // appSource is the top directory of a snapshot. It implements [tree.SourceDir].
 type appSource struct {
 	export, files *area           // files may be nil
-	run           context.Context // when it is done, all directories are closed
+	ctx           context.Context // when it is done, all directories are closed
 
 	// While files are still being restored, pending is their folder in the restored snapshot, unless reading it
 	// failed with pendingErr.
-	pending    *snapshot.Child
+	pending    *snapshot.Handle
 	pendingErr error
 }
 
@@ -37,17 +37,17 @@ type appSource struct {
 type area struct {
 	path string
 
-	// failed aborts the backup on a read error in the export, where the engine would otherwise keep the previous
+	// abort aborts the backup on a read error in the export, where the engine would otherwise keep the previous
 	// version of the file and make the export inconsistent. It is nil for Files.
-	failed func(error)
+	abort func(error)
 
 	// inodeSalt randomizes the export's inode numbers on each run, forcing the engine to reread files whose times and
 	// sizes are unchanged.
 	inodeSalt uint64
 
-	// defers reports whether to leave a new or changed file to a later snapshot. The path is relative to the area. It
-	// is nil for the export.
-	defers func(path string, e *tree.Entry) bool
+	// shouldDefer reports whether to leave a new or changed file to a later snapshot. The path is relative to the area.
+	// It is nil for the export.
+	shouldDefer func(path string, e *tree.Entry) bool
 
 	database atomic.Pointer[string] // the name of a database in Files that was left out
 }
@@ -74,7 +74,7 @@ func (s *appSource) open(name string) (areaDir, error) {
 	}
 
 	dir, err := osfs.Open(a.path)
-	return areaDir{area: a, dir: dir}, a.stopOnExportError(err)
+	return areaDir{area: a, dir: dir}, a.abortOnExportError(err)
 }
 
 // Dir opens one of the snapshot's top-level folders, which stays open until the run ends; see [areaTop].
@@ -84,12 +84,12 @@ func (s *appSource) Dir(name string) (tree.SourceDir, error) {
 		return nil, err
 	}
 
-	context.AfterFunc(s.run, func() { dir.Close() })
+	context.AfterFunc(s.ctx, func() { dir.Close() })
 	switch {
 	case name == filesName && s.pending != nil:
-		return newCarryDir(s.run, areaTop{dir}, s.pending), nil
+		return newOverlayDir(s.ctx, areaTop{dir}, s.pending), nil
 	case name == filesName && s.pendingErr != nil:
-		return &carryDir{local: areaTop{dir}, err: s.pendingErr}, nil
+		return &overlayDir{local: areaTop{dir}, err: s.pendingErr}, nil
 	}
 	return areaTop{dir}, nil
 }
@@ -119,19 +119,20 @@ func (*appSource) Details(string, *tree.Entry) error    { return nil }
 func (*appSource) File(string) (tree.SourceFile, error) { return nil, fs.ErrNotExist }
 func (*appSource) Close() error                         { return nil }
 
-func (a *area) isExport() bool { return a.failed != nil }
+func (a *area) isExport() bool { return a.abort != nil }
 
-// stopOnExportError aborts the backup if err is a failure to read the app's exported data. It always returns err. EOF
+// abortOnExportError aborts the backup if err is a failure to read the app's exported data. It always returns err. EOF
 // and missing files do not abort, since the backup also probes for optional files.
-func (a *area) stopOnExportError(err error) error {
+func (a *area) abortOnExportError(err error) error {
 	if a.isExport() && err != nil && err != io.EOF && !errors.Is(err, fs.ErrNotExist) {
-		a.failed(fmt.Errorf("%w: reading the export: %v", ErrFailed, err))
+		a.abort(fmt.Errorf("%w: reading the export: %v", ErrFailed, err))
 	}
 	return err
 }
 
-// simplify strips the file metadata that another phone cannot use: owners, extended attributes, hard links and mounts.
-func (a *area) simplify(e *tree.Entry) {
+// stripMetadata strips the file metadata that another phone cannot use: owners, extended attributes, hard links and
+// mounts.
+func (a *area) stripMetadata(e *tree.Entry) {
 	e.UID = osfs.UnknownID
 	e.GID = osfs.UnknownID
 	e.Xattrs = nil
@@ -157,12 +158,12 @@ func (d areaDir) Close() error { return d.dir.Close() }
 
 func (d areaDir) Names() ([]string, error) {
 	names, err := d.dir.Names()
-	return names, d.stopOnExportError(err)
+	return names, d.abortOnExportError(err)
 }
 
 func (d areaDir) Stat(name string, e *tree.Entry) error {
-	defer d.simplify(e)
-	return d.stopOnExportError(d.dir.Stat(name, e))
+	defer d.stripMetadata(e)
+	return d.abortOnExportError(d.dir.Stat(name, e))
 }
 
 // Details fills in the target of a symlink, and no other optional metadata.
@@ -170,14 +171,14 @@ func (d areaDir) Details(name string, e *tree.Entry) error {
 	if e.Type != tree.Symlink {
 		return nil
 	}
-	defer d.simplify(e)
-	return d.stopOnExportError(d.dir.Details(name, e))
+	defer d.stripMetadata(e)
+	return d.abortOnExportError(d.dir.Details(name, e))
 }
 
 func (d areaDir) Dir(name string) (tree.SourceDir, error) {
 	sub, err := d.dir.Dir(name)
 	if err != nil {
-		return nil, d.stopOnExportError(err)
+		return nil, d.abortOnExportError(err)
 	}
 	return areaDir{area: d.area, dir: sub, rel: path.Join(d.rel, name)}, nil
 }
@@ -194,13 +195,13 @@ func (d areaDir) File(name string) (tree.SourceFile, error) {
 	}
 
 	var e tree.Entry
-	if !d.isExport() && d.dir.Stat(name, &e) == nil && d.defers(path.Join(d.rel, name), &e) {
+	if !d.isExport() && d.dir.Stat(name, &e) == nil && d.shouldDefer(path.Join(d.rel, name), &e) {
 		return nil, errDeferred
 	}
 
 	file, err := d.dir.File(name)
 	if err != nil {
-		return nil, d.stopOnExportError(err)
+		return nil, d.abortOnExportError(err)
 	}
 	return areaFile{d.area, file}, nil
 }
@@ -236,10 +237,10 @@ func (f areaFile) Details(*tree.Entry) error { return nil }
 
 func (f areaFile) Read(p []byte) (int, error) {
 	n, err := f.file.Read(p)
-	return n, f.stopOnExportError(err)
+	return n, f.abortOnExportError(err)
 }
 
 func (f areaFile) Stat(e *tree.Entry) error {
-	defer f.simplify(e)
-	return f.stopOnExportError(f.file.Stat(e))
+	defer f.stripMetadata(e)
+	return f.abortOnExportError(f.file.Stat(e))
 }

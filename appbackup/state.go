@@ -40,29 +40,29 @@ const stateVersion = 1
 
 // state is the content of stateFile. Keeping everything in one file makes each update atomic.
 type state struct {
-	Version int       `json:"version"`
-	State   State     `json:"state"`
-	Last    time.Time `json:"last,omitzero"`
+	Version    int       `json:"version"`
+	State      State     `json:"state"`
+	LastBackup time.Time `json:"last,omitzero"`
 
 	// While the state is Off, these fields belong to a backup that is being turned on.
 	Key     []byte          `json:"key,omitempty"`
 	Profile keyring.Profile `json:"profile,omitzero"`
-	Claim   claim           `json:"claim,omitempty"`
-	Card    string          `json:"card,omitempty"` // as in the note; empty until this phone has asked the vault
+	Token   fencingToken    `json:"claim,omitempty"`
+	Card    string          `json:"card,omitempty"` // as in the manifest; empty until this phone has asked the vault
 
-	Unclaimed    bool     `json:"unclaimed,omitempty"`     // Claim is not in the drive yet
-	Missing      []string `json:"missing,omitempty"`       // see [Status]
+	TokenPending bool     `json:"unclaimed,omitempty"`     // Token is not in the drive yet
+	MissingFiles []string `json:"missing,omitempty"`       // see [Status]
 	MissingCount int      `json:"missing_count,omitempty"` // see [Status]
 
-	Password PasswordStatus `json:"password,omitzero"`
-	Pending  position       `json:"pending,omitzero"` // the snapshot whose files are still to be restored
+	Password       PasswordStatus `json:"password,omitzero"`
+	PendingRestore position       `json:"pending,omitzero"` // the snapshot whose files are still to be restored
 
-	Noted        time.Time `json:"noted,omitzero"`         // the greatest order that this phone has put into a note
-	First        time.Time `json:"first,omitzero"`         // time of this phone's first complete snapshot
-	Maintained   time.Time `json:"maintained,omitzero"`    // when maintenance last finished
-	Checked      time.Time `json:"checked,omitzero"`       // when the last check finished; zero if there are signs of damage
-	VaultChecked time.Time `json:"vault_checked,omitzero"` // when the password was last found to work
-	CheckFrom    uint32    `json:"check_from,omitzero"`    // where the next check starts reading
+	ManifestOrder   time.Time `json:"noted,omitzero"`         // the greatest order that this phone has put into a manifest
+	FirstBackup     time.Time `json:"first,omitzero"`         // time of this phone's first complete snapshot
+	LastMaintenance time.Time `json:"maintained,omitzero"`    // when maintenance last finished
+	LastCheck       time.Time `json:"checked,omitzero"`       // when the last check finished; zero if there are signs of damage
+	LastVaultCheck  time.Time `json:"vault_checked,omitzero"` // when the password was last found to work
+	CheckFrom       uint32    `json:"check_from,omitzero"`    // where the next check starts reading
 
 	unknown jsonkeep.Unknown
 }
@@ -164,14 +164,14 @@ func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.
 }
 
 // newBackend returns the backend for this user's part of the drive. failed is as in [driveBackend].
-func (b *Backup) newBackend(failed func(error)) *driveBackend {
+func (b *Backup) newBackend(onFailure func(error)) *driveBackend {
 	if b.config.User == "" {
-		return newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), failed)
+		return newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), onFailure)
 	}
 
 	hash := sha256.Sum256([]byte(b.config.User))
 	user := hex.EncodeToString(hash[:16])
-	backend := newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, user+"-"+recentFile), failed)
+	backend := newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, user+"-"+recentFile), onFailure)
 	backend.folder = "users/" + user + "/"
 	return backend
 }
@@ -239,7 +239,7 @@ func (c *call) keys() *seal.Keys { return c.key.Keys(c.Profile.Repository) }
 
 // openRepo sets c.repo without contacting the drive.
 func (c *call) openRepo() (err error) {
-	c.backend.reserve = keyring.Folder(c.Profile.Repository) + reserveFolder
+	c.backend.reservePrefix = keyring.Folder(c.Profile.Repository) + reserveFolder
 	c.repo, err = backup.Open(backup.Config{
 		Backend:  keyring.Repository(c.backend, c.Profile.Repository),
 		Keys:     c.keys(),
@@ -253,7 +253,7 @@ func (c *call) openRepo() (err error) {
 // newestProfile returns the public metadata of the newest repository in the drive, without authenticating it. It
 // returns [keyring.ErrNotSetUp] if there is no repository.
 func (c *call) newestProfile(ctx context.Context) (keyring.Profile, error) {
-	public, err := keyring.Look(ctx, c.backend)
+	public, err := keyring.ReadPublic(ctx, c.backend)
 
 	// Look ignores unreadable profiles, but a failed request cancels ctx; see [Backup.do].
 	if ctx.Err() != nil {

@@ -10,25 +10,25 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// record is all that the oracles know. It comes from the story, and from the results of calls.
-type record struct {
+// oracleState is all that the oracles know. It comes from the story, and from the results of calls.
+type oracleState struct {
 	// A term begins when a phone is turned on, and with each attempt to restore, because even a failed one may take over.
 	terms     int
-	firstTerm int // of the present backup; earlier terms belong to deleted ones
+	firstTerm int // of the current backup; earlier terms belong to deleted ones
 	owner     int // the last term whose call has succeeded
 
-	exports map[string]*export // by their chat
-	saved   *export            // the newest one whose Run has succeeded
-	noted   *export            // the same, with the user's own account
+	exports    map[string]*export // by their chat
+	saved      *export            // the newest one whose Run has succeeded
+	inManifest *export            // the same, with the user's own account
 
-	methods
+	unlockMethods
 
 	deleted []string // names of the files that the user has deleted
 
 	filled     bool // other apps have filled the drive
 	lacking    bool // a backup has reported that it lacks pending files
 	rolledBack bool // the drive has returned to an older state
-	lateTerm   bool // a term has begun while the drive listed late, or accepted no claim
+	lateTerm   bool // a term has begun while the drive listed late, or accepted no token
 	wrongTerm  bool // a term has begun with the wrong account
 }
 
@@ -40,11 +40,11 @@ type export struct {
 }
 
 // unordered reports whether a phone may have taken over without a way to know of the last owner.
-func (r *record) unordered() bool { return r.wrongTerm && (r.rolledBack || r.lateTerm) }
+func (r *oracleState) unordered() bool { return r.wrongTerm && (r.rolledBack || r.lateTerm) }
 
 // older reports whether the user must regard a as older than b. The backups of a replaced phone are older than those
 // of its successor, even if it has made them later.
-func (r *record) older(a, b *export) bool {
+func (r *oracleState) older(a, b *export) bool {
 	switch {
 	case b == nil:
 		return false
@@ -63,26 +63,26 @@ func codeOfResult(err error) Code {
 
 func (w *storyWorld) expectSuccess(call string, err error) {
 	if err != nil {
-		complain(call+" fails", "%v", err)
+		violate(call+" fails", "%v", err)
 	}
 }
 
 // expectCause demands that the story has a cause for the code of err.
 func expectCause(call string, err error, causes map[Code]bool) {
 	if code := codeOfResult(err); err != nil && !causes[code] {
-		complain(call+" says "+string(code)+" without a cause", "%v", err)
+		violate(call+" says "+string(code)+" without a cause", "%v", err)
 	}
 }
 
-func (w *storyWorld) judgeUnlock(p *storyPhone, err error) {
+func (w *storyWorld) checkUnlock(p *storyPhone, err error) {
 	wrongDrive := p.drive != w.drive
 	expectCause("Unlock", err, map[Code]bool{ErrNoBackup: wrongDrive})
 	if err == nil && wrongDrive {
-		complain("Unlock succeeds with the wrong drive", "")
+		violate("Unlock succeeds with the wrong drive", "")
 	}
 }
 
-func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
+func (w *storyWorld) checkRun(p *storyPhone, made *export, got outcome) {
 	wrongDrive := p.drive != w.drive
 	wrongAccount := p.config.Account != w.account
 	deleted := p.term < w.firstTerm
@@ -94,7 +94,7 @@ func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
 		ErrCanceled: got.interrupted,
 		ErrOffline:  got.interrupted,
 		ErrNoBackup: wrongDrive || deleted || w.rolledBack,
-		ErrMoved:    p.term < w.terms || wrongAccount || w.unordered(),
+		ErrNotOwner: p.term < w.terms || wrongAccount || w.unordered(),
 		ErrDamaged:  w.rolledBack || p.pending != nil && (got.late || w.lacking),
 		ErrFull:     w.filled,
 		ErrNoTries:  w.wrongTries >= MaxTries,
@@ -107,7 +107,7 @@ func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
 		got.err = nil
 	}
 	if codeOfResult(got.err) == ErrFull && w.saved != nil && w.saved.term == w.terms && p.term == w.terms {
-		w.judgeKept(p)
+		w.checkKept(p)
 	}
 	if got.err != nil {
 		return
@@ -116,22 +116,22 @@ func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
 	replaced := p.term < w.owner && !w.unordered()
 	couldKnow := !w.wrongTerm && !wrongAccount || !got.late && !w.rolledBack
 	if wrongDrive || deleted || replaced && couldKnow {
-		complain("Run succeeds on a phone that is not the owner", "term %d, owner %d", p.term, w.owner)
+		violate("Run succeeds on a phone that is not the owner", "term %d, owner %d", p.term, w.owner)
 	}
 
 	if !w.older(made, w.saved) {
 		w.saved = made
 	}
 	if !wrongAccount {
-		w.noted = made
+		w.inManifest = made
 	}
 	if p.term == w.terms && !w.unordered() {
-		w.judgeStored(p, made)
+		w.checkStored(p, made)
 	}
 }
 
-// judgeStored demands that the drive has a backup that Run has just reported.
-func (w *storyWorld) judgeStored(p *storyPhone, made *export) {
+// checkStored demands that the drive has a backup that Run has just reported.
+func (w *storyWorld) checkStored(p *storyPhone, made *export) {
 	probe := unlockedPhone(w.t, w.drive.copy(), nil, w.key)
 	err := probe.Restore(w.t.Context(), RestoreOptions{})
 	want := maps.Clone(made.files)
@@ -139,12 +139,12 @@ func (w *storyWorld) judgeStored(p *storyPhone, made *export) {
 		want = without(want, p.status().MissingFiles)
 	}
 	if err != nil || probe.chat != p.chat || !maps.Equal(probe.files(), want) {
-		complain("a reported backup is not stored", "got %.12q, want %.12q: %v", probe.chat, p.chat, err)
+		violate("a reported backup is not stored", "got %.12q, want %.12q: %v", probe.chat, p.chat, err)
 	}
 }
 
-// judgeKept demands that making room has cost neither the last reported export, nor a file that the user still has.
-func (w *storyWorld) judgeKept(p *storyPhone) {
+// checkKept demands that making room has cost neither the last reported export, nor a file that the user still has.
+func (w *storyWorld) checkKept(p *storyPhone) {
 	if w.rolledBack || w.lacking || w.unordered() {
 		return
 	}
@@ -152,9 +152,9 @@ func (w *storyWorld) judgeKept(p *storyPhone) {
 	probe := unlockedPhone(w.t, w.drive.copy(), nil, w.key)
 	err := probe.Restore(w.t.Context(), RestoreOptions{})
 	if err != nil || w.older(w.exports[probe.chat], w.saved) {
-		complain("a full drive loses the last export", "got %.12q: %v", probe.chat, err)
+		violate("a full drive loses the last export", "got %.12q: %v", probe.chat, err)
 	}
-	w.judgeRestored(&storyPhone{phone: probe, term: p.term}, RestoreOptions{}, nil, outcome{})
+	w.checkRestored(&storyPhone{phone: probe, term: p.term}, RestoreOptions{}, nil, outcome{})
 }
 
 func without(files map[string]string, names []string) map[string]string {
@@ -168,7 +168,7 @@ func without(files map[string]string, names []string) map[string]string {
 func (w *storyWorld) restorable(p *storyPhone, restored *export, got outcome) map[string]string {
 	missing := p.status().MissingFiles
 	if restored.complete && len(missing) > 0 && !got.late && !w.rolledBack {
-		complain("a complete backup lacks files", "%q", missing)
+		violate("a complete backup lacks files", "%q", missing)
 	}
 	if !w.filled {
 		return without(restored.files, missing)
@@ -179,7 +179,7 @@ func (w *storyWorld) restorable(p *storyPhone, restored *export, got outcome) ma
 		must(w.t, c.openRepo())
 		all, err := c.phoneSnapshots(ctx)
 		must(w.t, err)
-		all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return !s.Time.Equal(c.Last) })
+		all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return !s.Time.Equal(c.LastBackup) })
 		_ = c.walkFiles(ctx, all[len(all)-1], func(path string, _ snapshot.Entry) {
 			purged = slices.DeleteFunc(purged, func(name string) bool { return name == path })
 		})
@@ -188,8 +188,8 @@ func (w *storyWorld) restorable(p *storyPhone, restored *export, got outcome) ma
 	return without(restored.files, slices.Concat(missing, purged))
 }
 
-// judgeRestore gets the files that the phone had before.
-func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[string]string, got outcome) {
+// checkRestore gets the files that the phone had before.
+func (w *storyWorld) checkRestore(p *storyPhone, o RestoreOptions, before map[string]string, got outcome) {
 	wrongDrive := p.drive != w.drive
 	wrongAccount := p.config.Account != w.account
 	deleted := p.term < w.firstTerm
@@ -203,13 +203,13 @@ func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[st
 		ErrDamaged:  got.late || !o.AcceptDamage && (w.rolledBack || w.lacking) || wrongDrive || deleted,
 	})
 	if got.err == nil {
-		w.judgeRestored(p, o, before, got)
+		w.checkRestored(p, o, before, got)
 		restored := w.exports[p.chat]
-		if !o.AcceptDamage && !wrongAccount && w.older(restored, w.noted) {
-			complain("Restore is silent about a backup that the account knows", "got %q", p.chat)
+		if !o.AcceptDamage && !wrongAccount && w.older(restored, w.inManifest) {
+			violate("Restore is silent about a backup that the account knows", "got %q", p.chat)
 		}
 		if !dishonest && w.older(restored, w.saved) {
-			complain("Restore takes an old backup from an honest drive", "got %q", p.chat)
+			violate("Restore takes an old backup from an honest drive", "got %q", p.chat)
 		}
 	}
 
@@ -224,53 +224,53 @@ func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[st
 	}
 }
 
-func (w *storyWorld) judgeRestored(p *storyPhone, o RestoreOptions, before map[string]string, got outcome) {
+func (w *storyWorld) checkRestored(p *storyPhone, o RestoreOptions, before map[string]string, got outcome) {
 	restored := w.exports[p.chat]
 	if restored == nil || p.term < w.firstTerm {
-		complain("Restore invents a backup", "got %q", p.chat)
+		violate("Restore invents a backup", "got %q", p.chat)
 	}
 
 	files := w.restorable(p, restored, got)
-	if o.FilesLater {
+	if o.PostponeFiles {
 		p.pending = files
 		if !p.status().FilesPending || !maps.Equal(p.files(), before) {
-			complain("Restore does not postpone the files", "%+v", p.status())
+			violate("Restore does not postpone the files", "%+v", p.status())
 		}
 		return
 	}
-	judgeFiles(p, withPending(before, files), before, o.AcceptDamage)
+	checkRestoredFiles(p, withPending(before, files), before, o.AcceptDamage)
 }
 
-func (w *storyWorld) judgeFetch(p *storyPhone, accept bool, before map[string]string, got outcome) {
+func (w *storyWorld) checkFetch(p *storyPhone, accept bool, before map[string]string, got outcome) {
 	expectCause("RestoreFiles", got.err, map[Code]bool{
 		ErrCanceled: got.interrupted,
 		ErrOffline:  got.interrupted,
 		ErrNoBackup: p.drive != w.drive || p.term < w.firstTerm || w.rolledBack,
-		ErrMoved:    p.term < w.terms || w.unordered(),
+		ErrNotOwner: p.term < w.terms || w.unordered(),
 		ErrDamaged:  !accept && (got.late || w.rolledBack || w.lacking),
 	})
 	if got.err == nil {
-		judgeFiles(p, withPending(before, p.pending), before, accept)
+		checkRestoredFiles(p, withPending(before, p.pending), before, accept)
 		p.pending = nil
 	}
 }
 
-func judgeFiles(p *storyPhone, want, before map[string]string, acceptDamage bool) {
+func checkRestoredFiles(p *storyPhone, want, before map[string]string, acceptDamage bool) {
 	files := p.files()
 	if acceptDamage {
 		maps.DeleteFunc(want, func(name, _ string) bool { return files[name] == "" && before[name] == "" })
 	}
 	if !maps.Equal(files, want) {
-		complain("Restore gives other files", "got %d files, want %d", len(files), len(want))
+		violate("Restore gives other files", "got %d files, want %d", len(files), len(want))
 	}
 }
 
-// judgeOthers demands that no call harms the stranger, or writes to the wrong drive.
-func (w *storyWorld) judgeOthers() {
-	if !strings.Contains(w.wrongAccount.note, strangersEntry) {
-		complain("the stranger's card is lost", "%s", w.wrongAccount.note)
+// checkIsolation demands that no call harms the stranger, or writes to the wrong drive.
+func (w *storyWorld) checkIsolation() {
+	if !strings.Contains(w.wrongAccount.manifest, otherUsersEntry) {
+		violate("the stranger's card is lost", "%s", w.wrongAccount.manifest)
 	}
 	if written := w.wrongDrive.named(""); len(written) > 0 {
-		complain("the wrong drive has got an object", "%s", written[0].Name)
+		violate("the wrong drive has got an object", "%s", written[0].Name)
 	}
 }

@@ -28,7 +28,7 @@ func TestPhoneStories(t *testing.T) {
 	checkpointEvery = day
 
 	if *oneStory != "" {
-		if found := tell(t, server, strings.Split(*oneStory, ", "), true); found != nil {
+		if found := runStory(t, server, strings.Split(*oneStory, ", "), true); found != nil {
 			t.Errorf("%s: %s", found.kind, found.text)
 		}
 		return
@@ -38,16 +38,16 @@ func TestPhoneStories(t *testing.T) {
 	must(t, err)
 	for line := range strings.Lines(string(stored)) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			judge(t, server, strings.Split(line, ", "))
+			runAndShrink(t, server, strings.Split(line, ", "))
 		}
 	}
 
-	began := time.Now()
-	told := uint64(0)
-	for ; told < uint64(need.Rounds(3, 16)) || time.Since(began) < *searchFor; told++ {
-		judge(t, server, randomStory(*firstSeed+told))
+	start := time.Now()
+	count := uint64(0)
+	for ; count < uint64(need.Rounds(3, 16)) || time.Since(start) < *searchFor; count++ {
+		runAndShrink(t, server, randomStory(*firstSeed+count))
 	}
-	t.Logf("told the seeds %d to %d", *firstSeed, *firstSeed+told-1)
+	t.Logf("told the seeds %d to %d", *firstSeed, *firstSeed+count-1)
 }
 
 func randomStory(seed uint64) (steps []string) {
@@ -66,16 +66,17 @@ func randomStory(seed uint64) (steps []string) {
 	return steps
 }
 
-// judge tells a story. If it fails, judge reports the shortest story that it finds with the same kind of complaint.
-func judge(t *testing.T, server *appServer, steps []string) {
-	found := tell(t, server, steps, false)
+// runAndShrink tells a story. If it fails, judge reports the shortest story that it finds with the same kind of
+// complaint.
+func runAndShrink(t *testing.T, server *appServer, steps []string) {
+	found := runStory(t, server, steps, false)
 	if found == nil {
 		return
 	}
 
 	for i := len(steps) - 1; i >= 0; i-- {
 		shorter := slices.Delete(slices.Clone(steps), i, i+1)
-		if again := tell(t, server, shorter, false); again != nil && again.kind == found.kind {
+		if again := runStory(t, server, shorter, false); again != nil && again.kind == found.kind {
 			steps = shorter
 			found = again
 		}
@@ -83,19 +84,19 @@ func judge(t *testing.T, server *appServer, steps []string) {
 	t.Errorf("%s: %s\nmake phone-story STORY='%s'", found.kind, found.text, strings.Join(steps, ", "))
 }
 
-// complaint ends a story. Its kind is the same for all stories with the same fault.
-type complaint struct{ kind, text string }
+// violation ends a story. Its kind is the same for all stories with the same bug.
+type violation struct{ kind, text string }
 
-func complain(kind, format string, args ...any) {
-	panic(&complaint{kind, fmt.Sprintf(format, args...)})
+func violate(kind, format string, args ...any) {
+	panic(&violation{kind, fmt.Sprintf(format, args...)})
 }
 
-// tell returns the first complaint of the oracles, or nil.
-func tell(t *testing.T, server *appServer, steps []string, verbose bool) (found *complaint) {
+// runStory returns the first complaint of the oracles, or nil.
+func runStory(t *testing.T, server *appServer, steps []string, verbose bool) (found *violation) {
 	withFakeClock(t, func(t *testing.T) {
 		defer func() {
 			stopped := recover()
-			if found, _ = stopped.(*complaint); found == nil && stopped != nil {
+			if found, _ = stopped.(*violation); found == nil && stopped != nil {
 				panic(stopped)
 			}
 		}()

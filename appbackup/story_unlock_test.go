@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// methods is what the oracles know of the passwords and passkeys of the current backup.
-type methods struct {
+// unlockMethods is what the oracles know of the passwords and passkeys of the current backup.
+type unlockMethods struct {
 	password   string // "": none
 	passwords  int    // how many were set
 	wrongTries int    // since the password was last set or used
@@ -23,7 +23,7 @@ type storyPasskey struct {
 
 // vaultHasQuota reports whether the vault accepts more changes. Its servers run outside the fake clock, so their daily
 // limit applies to the whole story.
-func (m *methods) vaultHasQuota() bool { return m.vaultParts < 16 }
+func (m *unlockMethods) vaultHasQuota() bool { return m.vaultParts < 16 }
 
 // switchServer lets one server of the vault drop all requests of clients, or none for variants from 6.
 func (w *storyWorld) switchServer(variant int) {
@@ -47,7 +47,7 @@ func (w *storyWorld) owningPhone() *storyPhone {
 	for _, p := range w.phones {
 		signedIn := p.drive == w.drive && p.config.Account == w.account
 		if signedIn && p.status().State == On && p.term == w.terms && !w.rolledBack && !w.wrongTerm {
-			w.heal()
+			w.clearFaults()
 			return p
 		}
 	}
@@ -73,7 +73,7 @@ func (w *storyWorld) changePassword(variant int) {
 	w.password = fmt.Sprint(password, " ", w.passwords)
 	w.expectSuccess("SetPassword", p.SetPassword(w.t.Context(), w.password))
 	if right, err := p.CheckPassword(w.t.Context(), w.password); !right {
-		complain("the reminder refuses the password", "%v", err)
+		violate("the reminder refuses the password", "%v", err)
 	}
 }
 
@@ -96,7 +96,7 @@ func (w *storyWorld) changePasskey(variant int) {
 
 	same := func(id string, k storyPasskey) bool { return id == k.id }
 	if got := p.status().Passkeys; !slices.EqualFunc(got, w.passkeys, same) {
-		complain("Status shows other passkeys", "%q", got)
+		violate("Status shows other passkeys", "%q", got)
 	}
 }
 
@@ -105,16 +105,16 @@ func (w *storyWorld) guess(variant int) {
 	if w.rolledBack {
 		return
 	}
-	thief := newPhone(w.t, w.drive.copy(), &userAccount{appServer: w.account.appServer, note: w.account.note})
+	attacker := newPhone(w.t, w.drive.copy(), &userAccount{appServer: w.account.appServer, manifest: w.account.manifest})
 	for _, removed := range w.removedPasskeys {
-		if err := thief.UnlockWithPasskey(w.t.Context(), removed.secret); codeOfResult(err) != ErrWrongKey {
-			complain("a removed passkey is not refused", "%v", err)
+		if err := attacker.UnlockWithPasskey(w.t.Context(), removed.secret); codeOfResult(err) != ErrWrongKey {
+			violate("a removed passkey is not refused", "%v", err)
 		}
 	}
 
 	for i := range 1 + variant/4*5 {
 		// The first guess is the previous password.
-		err := thief.UnlockWithPassword(w.t.Context(), fmt.Sprint(password, " ", w.passwords-1-i))
+		err := attacker.UnlockWithPassword(w.t.Context(), fmt.Sprint(password, " ", w.passwords-1-i))
 		w.log("  UnlockWithPassword: %v", err)
 		expectCause("a guess", err, map[Code]bool{
 			ErrInput:         w.password == "",
@@ -122,7 +122,7 @@ func (w *storyWorld) guess(variant int) {
 			ErrNoTries:       w.wrongTries >= MaxTries,
 		})
 		if err == nil {
-			complain("a wrong password unlocks the backup", "")
+			violate("a wrong password unlocks the backup", "")
 		}
 		if codeOfResult(err) == ErrWrongPassword {
 			w.wrongTries++

@@ -24,16 +24,16 @@ type verb struct {
 var verbs = []verb{
 	{"chat", 10, (*storyWorld).chat},
 	{"restore", 6, (*storyWorld).restore},
-	{"lose", 1, (*storyWorld).lose},
-	{"begin", 1, (*storyWorld).begin},
+	{"lose", 1, (*storyWorld).replacePhone},
+	{"begin", 1, (*storyWorld).startOver},
 	{"kill", 3, func(w *storyWorld, variant int) { w.next = interruption{at: 1 + 2*variant, kill: true} }},
 	{"outage", 1, func(w *storyWorld, variant int) { w.next = interruption{at: 1 + 2*variant} }},
-	{"late", 2, (*storyWorld).late},
+	{"late", 2, (*storyWorld).setListingLag},
 	{"rollback", 2, (*storyWorld).rollback},
 	{"account", 2, (*storyWorld).switchAccount},
 	{"drive", 1, (*storyWorld).switchDrive},
 	{"wait", 5, (*storyWorld).wait},
-	{"later", 2, func(w *storyWorld, variant int) { w.filesLater = variant < 8 }},
+	{"later", 2, func(w *storyWorld, variant int) { w.postponeFiles = variant < 8 }},
 	{"fetch", 2, (*storyWorld).fetch},
 	{"password", 3, (*storyWorld).changePassword},
 	{"passkey", 3, (*storyWorld).changePasskey},
@@ -41,14 +41,14 @@ var verbs = []verb{
 	{"server", 1, (*storyWorld).switchServer},
 	{"fill", 3, (*storyWorld).fill},
 	{"video", 2, (*storyWorld).video},
-	{"tidy", 2, (*storyWorld).tidy},
+	{"tidy", 2, (*storyWorld).deleteVideos},
 	{"tasks", 2, (*storyWorld).shortTasks},
 	{"google", 0, (*storyWorld).useGoogle}, // every other random story starts with it
 }
 
 // storyWorld has one user with two phones. Each story begins with a backup of phone 0.
 type storyWorld struct {
-	record
+	oracleState
 
 	t       *testing.T
 	verbose bool
@@ -57,7 +57,7 @@ type storyWorld struct {
 	account, wrongAccount *userAccount
 	phones                [2]*storyPhone
 	key                   string
-	filesLater            bool // for all later restores
+	postponeFiles         bool // for all later restores
 	google                bool // phones reach the drives through the adapter for Google Drive
 
 	states      []*cloud     // of the drive, before each call of this backup
@@ -78,18 +78,18 @@ type interruption struct {
 	kill bool
 }
 
-// strangersEntry is the card of another user, whose account is the wrong one.
-// Its fields are sorted, as in each note that a phone writes.
-const strangersEntry = `{"card":"the stranger's card","claim":"00000001-0123456789abcdef",` +
+// otherUsersEntry is the card of another user, whose account is the wrong one.
+// Its fields are sorted, as in each manifest that a phone writes.
+const otherUsersEntry = `{"card":"the stranger's card","claim":"00000001-0123456789abcdef",` +
 	`"repository":"0123456789abcdef0123456789abcdef"}`
 
 func newStoryWorld(t *testing.T, server *appServer, verbose bool) *storyWorld {
 	w := &storyWorld{t: t, verbose: verbose, drive: newCloud(), wrongDrive: newCloud(), account: &userAccount{appServer: server}}
-	w.wrongAccount = &userAccount{appServer: server, note: `{"coffer":1,"backups":[` + strangersEntry + `]}`}
+	w.wrongAccount = &userAccount{appServer: server, manifest: `{"coffer":1,"backups":[` + otherUsersEntry + `]}`}
 	w.switchServer(9)
-	w.lose(0)
-	w.lose(1)
-	w.begin(0)
+	w.replacePhone(0)
+	w.replacePhone(1)
+	w.startOver(0)
 	return w
 }
 
@@ -99,7 +99,7 @@ func (w *storyWorld) log(format string, args ...any) {
 	}
 }
 
-func (w *storyWorld) lose(variant int) {
+func (w *storyWorld) replacePhone(variant int) {
 	w.phones[variant%2] = &storyPhone{phone: newPhone(w.t, w.drive, w.account)}
 	w.connect(w.phones[variant%2], w.drive)
 }
@@ -111,7 +111,7 @@ func (w *storyWorld) connect(p *storyPhone, drive *cloud) {
 		return
 	}
 
-	g := newGoogle(drive)
+	g := newFakeGoogle(drive)
 	g.pageSize = 20
 	g.cutAfter = 3 << 20
 	p.switchTo(g.drive())
@@ -127,7 +127,7 @@ func (w *storyWorld) useGoogle(int) {
 // fill lets other apps fill the drive. The last variants make room again.
 func (w *storyWorld) fill(variant int) {
 	rooms := []int64{0, 0, 0, 3000, 20_000, 1 << 20, 1 << 20, 5 << 20, 1 << 40, 1 << 40}
-	w.drive.leaveRoom(rooms[variant])
+	w.drive.setFreeSpace(rooms[variant])
 	w.filled = w.filled || variant < 8
 }
 
@@ -139,9 +139,9 @@ func (w *storyWorld) video(variant int) {
 	}
 }
 
-// tidy deletes all videos, and tries to back up to a full drive for three nights. Unless another phone's backups need
-// the videos, their space must then be free.
-func (w *storyWorld) tidy(variant int) {
+// deleteVideos deletes all videos, and tries to back up to a full drive for three nights. Unless another phone's
+// backups need the videos, their space must then be free.
+func (w *storyWorld) deleteVideos(variant int) {
 	p := w.phones[variant%2]
 	if p.status().State != On {
 		return
@@ -163,7 +163,7 @@ func (w *storyWorld) tidy(variant int) {
 	const withoutVideos = 2 << 20
 	onlyPhone := p.term == w.firstTerm && p.term == w.terms && !w.rolledBack
 	if size := w.drive.size() - w.reserved(); full && onlyPhone && hadReserve && size > withoutVideos {
-		complain("deleting frees nothing", "the backup still has %d bytes", size)
+		violate("deleting frees nothing", "the backup still has %d bytes", size)
 	}
 }
 
@@ -194,49 +194,49 @@ func (w *storyWorld) shortTasks(variant int) {
 	}
 }
 
-// begin deletes the backup, and turns a new one on. The user does this with care, while the drive is quiet.
-func (w *storyWorld) begin(variant int) {
-	w.heal()
-	w.lose(variant)
+// startOver deletes the backup, and turns a new one on. The user does this with care, while the drive is quiet.
+func (w *storyWorld) startOver(variant int) {
+	w.clearFaults()
+	w.replacePhone(variant)
 	p := w.phones[variant%2]
 	if w.key != "" {
 		w.expectSuccess("Delete", p.Delete(w.t.Context(), p.find().ID))
 	}
 	if left := w.drive.named("repo/"); len(left) > 0 {
-		complain("not deleted", "%s is left", left[0].Name)
+		violate("not deleted", "%s is left", left[0].Name)
 	}
 
 	w.key = p.turnOn()
 	w.states = nil
-	w.record = record{terms: w.terms + 1, firstTerm: w.terms + 1, exports: make(map[string]*export)}
+	w.oracleState = oracleState{terms: w.terms + 1, firstTerm: w.terms + 1, exports: make(map[string]*export)}
 	w.owner = w.terms
 	p.term = w.terms
 	w.chat(variant % 2)
 }
 
-// heal ends all faults, and waits until the drive lists everything.
-func (w *storyWorld) heal() {
+// clearFaults ends all faults, and waits until the drive lists everything.
+func (w *storyWorld) clearFaults() {
 	w.next = interruption{}
-	w.drive.late = nil
+	w.drive.listingLag = nil
 	w.fill(9)
 	time.Sleep(time.Hour)
 }
 
-func (w *storyWorld) late(variant int) {
+func (w *storyWorld) setListingLag(variant int) {
 	parts := [][]string{nil, nil, {"snapshots/"}, {"packs/"}, {"index/"}, {"phones/"}, {"phones/", "snapshots/"},
 		{"tombstones/"}, {"packs/", "phones/"}}
 	if variant >= len(parts) {
-		w.drive.late = nil
+		w.drive.listingLag = nil
 		return
 	}
-	w.drive.late = lateBy(55*time.Minute, parts[variant]...)
+	w.drive.listingLag = lagBy(55*time.Minute, parts[variant]...)
 }
 
 func (w *storyWorld) rollback(variant int) {
 	if len(w.states) < 2 {
 		return
 	}
-	w.drive.returnTo(w.states[max(1, len(w.states)-1-variant/3)])
+	w.drive.rollBackTo(w.states[max(1, len(w.states)-1-variant/3)])
 	w.rolledBack = true
 }
 
@@ -291,10 +291,10 @@ func (w *storyWorld) backUp(p *storyPhone, text string) error {
 	p.chat = fmt.Sprint("message ", len(w.exports), text)
 	made := &export{term: p.term, number: len(w.exports), files: withPending(p.files(), p.pending)}
 	w.exports[p.chat] = made
-	before := p.status().Last
+	before := p.status().LastBackup
 	got := w.call(p, "Run", p.Run)
-	got.stored = p.status().Last.After(before)
-	w.judgeRun(p, made, got)
+	got.stored = p.status().LastBackup.After(before)
+	w.checkRun(p, made, got)
 	return got.err
 }
 
@@ -309,7 +309,7 @@ func (w *storyWorld) restore(variant int) {
 		if !w.unlockWithoutKey(p, variant) {
 			err := p.UnlockWithKey(w.t.Context(), w.key)
 			w.log("  UnlockWithKey: %v", err)
-			w.judgeUnlock(p, err)
+			w.checkUnlock(p, err)
 			if err != nil {
 				return
 			}
@@ -323,13 +323,13 @@ func (w *storyWorld) restore(variant int) {
 }
 
 func (w *storyWorld) restoreWith(p *storyPhone, o RestoreOptions) error {
-	o.FilesLater = w.filesLater
+	o.PostponeFiles = w.postponeFiles
 	p.chat = ""
 	before := p.files()
-	got := w.call(p, fmt.Sprintf("Restore(%v, %v)", o.AcceptDamage, o.FilesLater), func(ctx context.Context) error {
+	got := w.call(p, fmt.Sprintf("Restore(%v, %v)", o.AcceptDamage, o.PostponeFiles), func(ctx context.Context) error {
 		return p.Restore(ctx, o)
 	})
-	w.judgeRestore(p, o, before, got)
+	w.checkRestore(p, o, before, got)
 	return got.err
 }
 
@@ -342,7 +342,7 @@ func (w *storyWorld) fetch(variant int) {
 		}
 		before := p.files()
 		got := w.call(p, "RestoreFiles", func(ctx context.Context) error { return p.RestoreFiles(ctx, accept) })
-		w.judgeFetch(p, accept, before, got)
+		w.checkFetch(p, accept, before, got)
 		if codeOfResult(got.err) != ErrDamaged || variant < 6 {
 			return
 		}
@@ -370,7 +370,7 @@ type outcome struct {
 func (w *storyWorld) call(p *storyPhone, name string, method func(context.Context) error) outcome {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	defer cancel()
-	got := outcome{late: w.drive.listsLate()}
+	got := outcome{late: w.drive.listingIsStale()}
 	w.states = append(w.states, w.drive.copy())
 
 	next := w.next
@@ -387,7 +387,7 @@ func (w *storyWorld) call(p *storyPhone, name string, method func(context.Contex
 
 		copyLiveFolder(w.t, p.config.StateDir, frozen)
 		cancel()
-		return errAnswerLost
+		return errResponseLost
 	})
 	got.err = method(ctx)
 	w.drive.setFault(nil)
@@ -398,9 +398,9 @@ func (w *storyWorld) call(p *storyPhone, name string, method func(context.Contex
 		p.restart()
 	}
 	w.interrupted = got.interrupted
-	p.dateCache()
+	p.touchCache()
 	w.log("  %s with %.12q: %v", name, p.chat, got.err)
-	w.judgeOthers()
+	w.checkIsolation()
 	return got
 }
 
@@ -421,7 +421,7 @@ func copyLiveFolder(t *testing.T, from, to string) {
 	})
 }
 
-func (c *cloud) listsLate() bool {
+func (c *cloud) listingIsStale() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range c.objects {
@@ -435,19 +435,19 @@ func (c *cloud) listsLate() bool {
 // end restores on a new phone. Whatever has happened, its backups must work.
 func (w *storyWorld) end() {
 	w.log("the end")
-	w.heal()
-	w.lose(0)
+	w.clearFaults()
+	w.replacePhone(0)
 	w.restore(6)
 	w.fetch(6)
 	if w.phones[0].status().State != On {
-		complain("stuck", "a new phone cannot restore")
+		violate("stuck", "a new phone cannot restore")
 	}
 
 	for range 2 {
 		w.chat(0)
 		time.Sleep(day)
 	}
-	if w.phones[0].status().Last.Before(time.Now().Add(-day)) {
-		complain("stuck", "a new phone cannot make backups")
+	if w.phones[0].status().LastBackup.Before(time.Now().Add(-day)) {
+		violate("stuck", "a new phone cannot make backups")
 	}
 }

@@ -39,9 +39,9 @@ type upload struct {
 	reserve   []int64 // see [reservePieces]
 	inodeSalt uint64  // see [area]; with one salt for all rounds, the export is read only once
 
-	last     *snapshot.Snapshot // of the last round; nil before the first
-	lacking  error              // why last lacks files other than the deferred ones; may be nil
-	deferred map[string]int64   // the sizes of the deferred files in bytes, by path in Files
+	last          *snapshot.Snapshot // of the last round; nil before the first
+	incompleteErr error              // why last lacks files other than the deferred ones; may be nil
+	deferred      map[string]int64   // the sizes of the deferred files in bytes, by path in Files
 }
 
 // filesFullError marks an [upstream.ErrFull] that has occurred with the export and the reserve in place.
@@ -83,7 +83,7 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 	}
 
 	// After a cancellation, the headroom stays for the run that continues the upload.
-	return u.last, cmp.Or(err, c.backend.releaseHeadroom(ctx), u.lacking)
+	return u.last, cmp.Or(err, c.backend.releaseHeadroom(ctx), u.incompleteErr)
 }
 
 // storeExport runs the first round. It includes a few new files, unless the drive is short of space.
@@ -92,7 +92,7 @@ func (u *upload) storeExport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lacking, err := u.backend.lackingPieces(ctx, u.reserve)
+	missing, err := u.backend.missingPieces(ctx, u.reserve)
 	if err != nil {
 		return err
 	}
@@ -102,24 +102,24 @@ func (u *upload) storeExport(ctx context.Context) error {
 	moved := func(e *tree.Entry) bool { return gone[e.Size] || renamed(e) }
 
 	// The first backup has not made its reserve yet.
-	if len(lacking) == 0 || u.Last.IsZero() {
+	if len(missing) == 0 || u.LastBackup.IsZero() {
 		if err := u.firstRound(ctx, moved, firstRoundBytes); !errors.Is(err, upstream.ErrFull) {
 			return err
 		}
 	}
 	if len(gone) > 0 {
-		if err := u.firstRound(upstream.Borrow(ctx), moved, 0); !errors.Is(err, upstream.ErrFull) {
+		if err := u.firstRound(upstream.WithReserve(ctx), moved, 0); !errors.Is(err, upstream.ErrFull) {
 			return err
 		}
 	}
-	return u.firstRound(upstream.Borrow(ctx), renamed, 0)
+	return u.firstRound(upstream.WithReserve(ctx), renamed, 0)
 }
 
-// firstRound stores the export and up to room bytes of new files, and notes the others in u.deferred.
+// firstRound stores the export and up to space bytes of new files, and records the others in u.deferred.
 //
 // A file that looks like a stored one is always read, because it needs no room. If it were deferred after the app has
 // renamed it, its only copy would expire with the older snapshots.
-func (u *upload) firstRound(ctx context.Context, looksStored func(*tree.Entry) bool, room int64) error {
+func (u *upload) firstRound(ctx context.Context, looksStored func(*tree.Entry) bool, space int64) error {
 	var mu sync.Mutex
 	deferred := make(map[string]int64)
 	err := u.round(ctx, func(path string, e *tree.Entry) bool {
@@ -128,8 +128,8 @@ func (u *upload) firstRound(ctx context.Context, looksStored func(*tree.Entry) b
 
 		switch {
 		case looksStored(e):
-		case e.Size <= room:
-			room -= e.Size
+		case e.Size <= space:
+			space -= e.Size
 		default:
 			deferred[path] = e.Size
 			return true
@@ -149,27 +149,27 @@ func (u *upload) storeFiles(ctx context.Context) error {
 	})
 
 	for limit := int64(firstRoundBytes); len(queue) > 0; limit = min(2*limit, maxRoundBytes) {
-		room, err := u.roomForFiles(ctx)
+		space, err := u.spaceForFiles(ctx)
 		if err != nil {
 			return err
 		}
-		if u.deferred[queue[0]] > room {
+		if u.deferred[queue[0]] > space {
 			return upstream.ErrFull
 		}
 
 		batch := map[string]bool{queue[0]: true}
 		size := u.deferred[queue[0]]
-		for queue = queue[1:]; len(queue) > 0 && size+u.deferred[queue[0]] <= min(limit, room); queue = queue[1:] {
+		for queue = queue[1:]; len(queue) > 0 && size+u.deferred[queue[0]] <= min(limit, space); queue = queue[1:] {
 			batch[queue[0]] = true
 			size += u.deferred[queue[0]]
 		}
 
-		if room == unknownRoom {
+		if space == unknownSpace {
 			if err := u.backend.holdHeadroom(ctx, size); err != nil {
 				return err
 			}
 		}
-		err = u.laterRound(ctx, batch)
+		err = u.nextRound(ctx, batch)
 		if errors.Is(err, upstream.ErrFull) {
 			return cmp.Or(u.keepCheckpointed(ctx), err)
 		}
@@ -180,28 +180,28 @@ func (u *upload) storeFiles(ctx context.Context) error {
 	return nil
 }
 
-// unknownRoom means that only an attempt can tell whether files fit.
-const unknownRoom = math.MaxInt64
+// unknownSpace means that only an attempt can tell whether files fit.
+const unknownSpace = math.MaxInt64
 
-// roomForFiles returns how many bytes of files are worth trying, or unknownRoom. Without such a limit, a video that does
-// not fit is uploaded up to the end of the drive again every few days.
-func (u *upload) roomForFiles(ctx context.Context) (int64, error) {
+// spaceForFiles returns how many bytes of files are worth trying, or unknownSpace. Without such a limit, a video that
+// does not fit is uploaded up to the end of the drive again every few days.
+func (u *upload) spaceForFiles(ctx context.Context) (int64, error) {
 	// An interrupted upload needs less room than the size of its files.
 	all, err := u.phoneSnapshots(ctx)
 	if err != nil || slices.ContainsFunc(all, u.isOwnCheckpoint) {
-		return unknownRoom, err
+		return unknownSpace, err
 	}
 	free, err := u.backend.Free(ctx)
 	if err != nil || free == math.MaxInt64 {
-		return unknownRoom, err
+		return unknownSpace, err
 	}
 
 	// The margin is for padding and metadata.
 	return free - free/16 - firstPieceBytes, nil
 }
 
-// laterRound stores the given deferred files, and those that the app has added since the first round.
-func (u *upload) laterRound(ctx context.Context, batch map[string]bool) error {
+// nextRound stores the given deferred files, and those that the app has added since the first round.
+func (u *upload) nextRound(ctx context.Context, batch map[string]bool) error {
 	rest := maps.Clone(u.deferred)
 	maps.DeleteFunc(rest, func(path string, _ int64) bool { return batch[path] })
 	err := u.round(ctx, func(path string, _ *tree.Entry) bool {
@@ -221,7 +221,7 @@ func (u *upload) keepCheckpointed(ctx context.Context) error {
 	if err != nil || len(all) == 0 || !u.isOwnCheckpoint(all[len(all)-1]) {
 		return err
 	}
-	return u.laterRound(upstream.Borrow(ctx), nil)
+	return u.nextRound(upstream.WithReserve(ctx), nil)
 }
 
 // round makes one snapshot, and records it. It calls defers concurrently for each new or changed file in Files.
@@ -229,20 +229,20 @@ func (u *upload) round(ctx context.Context, defers func(path string, e *tree.Ent
 	ctx, closeFolders := context.WithCancel(ctx)
 	defer closeFolders()
 
-	areas := &appSource{run: ctx, export: &area{path: u.path(exportDir), failed: u.stop, inodeSalt: u.inodeSalt}}
+	areas := &appSource{ctx: ctx, export: &area{path: u.path(exportDir), abort: u.stop, inodeSalt: u.inodeSalt}}
 	if u.config.Files != "" {
-		areas.files = &area{path: u.config.Files, defers: defers}
+		areas.files = &area{path: u.config.Files, shouldDefer: defers}
 	}
 	if u.filesPending() {
 		areas.pending, areas.pendingErr = u.pendingFiles(ctx)
 	}
 	o := backup.BackupOptions{
-		Source:   source,
-		Path:     source,
-		Host:     string(u.Claim),
-		Files:    areas,
-		Every:    checkpointEvery,
-		Progress: u.progress,
+		Source:             sourcePath,
+		Path:               sourcePath,
+		Host:               string(u.Token),
+		Files:              areas,
+		CheckpointInterval: checkpointEvery,
+		Progress:           u.progress,
 	}
 
 	// All rounds have the time of the export, so that [RestoreOptions.Before] skips them together.
@@ -259,8 +259,8 @@ func (u *upload) round(ctx context.Context, defers func(path string, e *tree.Ent
 	}
 
 	u.last = s
-	u.lacking = u.filesError(areas, result)
-	u.First = cmp.Or(u.First, s.Time)
+	u.incompleteErr = u.filesError(areas, result)
+	u.FirstBackup = cmp.Or(u.FirstBackup, s.Time)
 	if err := u.recordSnapshot(ctx, s); err != nil {
 		return err
 	}

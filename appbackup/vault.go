@@ -17,8 +17,8 @@ import (
 // PasswordStatus describes the password as of its last check, which [Backup.Run] performs every 20 hours.
 type PasswordStatus struct {
 	// Set reports whether the backup has a password. The other fields are zero until this phone has checked it.
-	Set     bool      `json:"-"`
-	Checked time.Time `json:"checked"`
+	Set       bool      `json:"-"`
+	LastCheck time.Time `json:"checked"`
 
 	// WrongTries counts the wrong guesses since the password was last set or used. Unless the user made them, somebody
 	// has access to both the drive and the account. At [MaxTries], the password stops working.
@@ -35,8 +35,8 @@ type PasswordStatus struct {
 	Needed  int `json:"needed"`
 	Servers int `json:"servers"`
 
-	// Renewal is a log message explaining why the password could not be renewed on the missing servers.
-	Renewal string `json:"renewal,omitempty"`
+	// RenewalError is a log message explaining why the password could not be renewed on the missing servers.
+	RenewalError string `json:"renewal,omitempty"`
 
 	// NeedsEntry means that the password has never been typed on this phone, which can therefore neither check it nor
 	// move it to new servers. Ask the user to choose a password and to type it twice, and call [Backup.SetPassword].
@@ -44,7 +44,7 @@ type PasswordStatus struct {
 }
 
 // MaxTries is the number of wrong guesses after which a password stops working.
-const MaxTries = protocol.Budget
+const MaxTries = protocol.GuessBudget
 
 // parseVaults parses [Config.Vaults].
 func parseVaults(texts []string) (map[protocol.VaultID]protocol.Group, error) {
@@ -127,14 +127,14 @@ func (c *call) selectVault(ctx context.Context) (id protocol.VaultID, addresses 
 
 // recordPassword updates the local state with the password's status and recovery credential. The caller must save the
 // state.
-func (c *call) recordPassword(p *client.Password) {
+func (c *call) recordPassword(p *client.PasswordStatus) {
 	c.setCard(p.Card)
 	c.Password = passwordStatus(p, c.Password.Attacked)
 }
 
-func passwordStatus(p *client.Password, attacked bool) PasswordStatus {
+func passwordStatus(p *client.PasswordStatus, attacked bool) PasswordStatus {
 	status := PasswordStatus{
-		Checked:    time.Now(),
+		LastCheck:  time.Now(),
 		WrongTries: p.Guesses,
 		Attacked:   attacked,
 		Working:    p.Working,
@@ -142,8 +142,8 @@ func passwordStatus(p *client.Password, attacked bool) PasswordStatus {
 		Servers:    p.Servers,
 		NeedsEntry: !p.Known,
 	}
-	if p.Renewal != nil {
-		status.Renewal = p.Renewal.Error()
+	if p.RenewalErr != nil {
+		status.RenewalError = p.RenewalErr.Error()
 	}
 	return status
 }
@@ -178,7 +178,7 @@ func (c *call) checkVault(ctx context.Context) error {
 	if password.Guesses >= MaxTries {
 		return fmt.Errorf("%w: the backup is stored, but ten wrong guesses have disabled its password", ErrNoTries)
 	}
-	if err := c.updateNote(ctx, noNewBackup); err != nil {
+	if err := c.updateManifest(ctx, noNewSnapshot); err != nil {
 		return err
 	}
 
@@ -186,7 +186,7 @@ func (c *call) checkVault(ctx context.Context) error {
 		const text = "%w: the backup is stored, but only %d of the %d servers that its password needs can return the key"
 		return fmt.Errorf(text, ErrFailed, password.Working, password.Needed)
 	}
-	c.VaultChecked = time.Now()
+	c.LastVaultCheck = time.Now()
 	return c.save()
 }
 

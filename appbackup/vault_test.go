@@ -20,7 +20,7 @@ func withVaultID(t *testing.T, text, other string) string {
 	return group.String()
 }
 
-func TestBackendCannotChooseVault(t *testing.T) {
+func TestAppServerCannotChooseVault(t *testing.T) {
 	need.Slow(t)
 	ctx := t.Context()
 	honest, hostile := newAppServer(t, 1), newAppServer(t, 1)
@@ -105,17 +105,17 @@ func TestOneServerDown(t *testing.T) {
 	}
 	wantServers(2, 0)
 
-	thief := newPhone(t, drive, account)
-	wantCode(t, guessOnce(t, thief, "first guess"), ErrWrongPassword, "9 tries")
+	attacker := newPhone(t, drive, account)
+	wantCode(t, guessOnce(t, attacker, "first guess"), ErrWrongPassword, "9 tries")
 
 	// The renewal adds the third server, which does not start counting from zero.
 	servers[2].Start()
-	p.makeUpkeepDue()
-	must(t, p.say("tuesday"))
+	p.makeMaintenanceDue()
+	must(t, p.backUpChat("tuesday"))
 	wantServers(3, 1)
 	servers[0].Stop()
-	wantCode(t, guessOnce(t, thief, "second guess"), ErrWrongPassword, "8 tries")
-	must(t, guessOnce(t, thief, otherPassword))
+	wantCode(t, guessOnce(t, attacker, "second guess"), ErrWrongPassword, "8 tries")
+	must(t, guessOnce(t, attacker, otherPassword))
 
 	// A minority is never enough.
 	servers[1].Stop()
@@ -150,7 +150,7 @@ func TestAllServersMoved(t *testing.T) {
 }
 
 // ErrNoTries would invite the user to delete a backup that their password unlocks once the outage is over.
-func TestOnlyServerWithoutAccountAnswers(t *testing.T) {
+func TestOnlyServerWithoutAccountIsOnline(t *testing.T) {
 	need.Slow(t)
 	server := newAppServer(t, 3)
 	servers := server.vault.Servers
@@ -172,8 +172,8 @@ func TestPasswordReminder(t *testing.T) {
 	ctx := t.Context()
 	server := newAppServer(t, 1)
 	p, drive, account := passwordPhone(t, server)
-	thief := newPhone(t, drive, account)
-	wantTriesLeft(t, thief, 9)
+	attacker := newPhone(t, drive, account)
+	wantTriesLeft(t, attacker, 9)
 
 	// A reminder sends nothing, so it neither uses nor clears a try.
 	server.vault.Servers[0].Stop()
@@ -183,8 +183,8 @@ func TestPasswordReminder(t *testing.T) {
 		}
 	}
 	server.vault.Servers[0].Start()
-	p.makeUpkeepDue()
-	must(t, p.say("tuesday"))
+	p.makeMaintenanceDue()
+	must(t, p.backUpChat("tuesday"))
 	if got := p.status().Password; got.WrongTries != 1 || got.NeedsEntry {
 		t.Errorf("Status: %+v", got)
 	}
@@ -193,7 +193,7 @@ func TestPasswordReminder(t *testing.T) {
 	key, err := p.ShowKey(ctx)
 	must(t, err)
 	next := nextPhone(t, drive, account, key, "tuesday")
-	must(t, next.say("wednesday"))
+	must(t, next.backUpChat("wednesday"))
 	_, err = next.CheckPassword(ctx, password)
 	wantCode(t, err, ErrState, "SetPassword")
 	if got := next.status().Password; !got.NeedsEntry {
@@ -210,16 +210,16 @@ func TestRemovePassword(t *testing.T) {
 	wantCode(t, p.RemovePassword(ctx), ErrInput, "nothing else")
 	must(t, p.ConfirmKey(ctx, key))
 
-	kept := newPhone(t, drive.copy(), &userAccount{appServer: account.appServer, note: account.note})
+	kept := newPhone(t, drive.copy(), &userAccount{appServer: account.appServer, manifest: account.manifest})
 	must(t, p.RemovePassword(ctx))
 	must(t, p.RemovePassword(ctx))
 	wantCode(t, kept.UnlockWithPassword(ctx, password), ErrNoTries)
 	wantCode(t, newPhone(t, drive, account).UnlockWithPassword(ctx, password), ErrInput, "no password")
 
 	next := nextPhone(t, drive, account, key, "monday")
-	next.makeUpkeepDue()
-	must(t, next.say("tuesday"))
-	if next.status().Password.Set || next.find().Password {
+	next.makeMaintenanceDue()
+	must(t, next.backUpChat("tuesday"))
+	if next.status().Password.Set || next.find().HasPassword {
 		t.Error("the password is still listed")
 	}
 	must(t, next.SetPassword(ctx, otherPassword))
@@ -232,9 +232,9 @@ func TestAttackBelowTenGuesses(t *testing.T) {
 	ctx := t.Context()
 	p, drive, account := passwordPhone(t, newAppServer(t, 1))
 	steal := func() *phone {
-		thief := newPhone(t, drive.copy(), &userAccount{appServer: account.appServer, note: account.note})
-		wantTriesLeft(t, thief, 9)
-		return thief
+		attacker := newPhone(t, drive.copy(), &userAccount{appServer: account.appServer, manifest: account.manifest})
+		wantTriesLeft(t, attacker, 9)
+		return attacker
 	}
 	restore := func() *phone {
 		next := newPhone(t, drive, account)
@@ -242,25 +242,25 @@ func TestAttackBelowTenGuesses(t *testing.T) {
 		next.restart()
 		must(t, next.UnlockWithPassword(ctx, password))
 		must(t, next.Restore(ctx, RestoreOptions{}))
-		must(t, next.say("tuesday"))
+		must(t, next.backUpChat("tuesday"))
 		return next
 	}
 
-	thief := steal()
+	attacker := steal()
 	must(t, p.SetPassword(ctx, password))
-	wantCode(t, thief.UnlockWithPassword(ctx, password), ErrNoTries)
+	wantCode(t, attacker.UnlockWithPassword(ctx, password), ErrNoTries)
 	if restore().status().Password.Attacked {
 		t.Error("the user's own typo counts as an attack")
 	}
 
 	// A restore clears the count, but must not hide the attack.
-	thief = steal()
+	attacker = steal()
 	p = restore()
 	if !p.status().Password.Attacked {
 		t.Error("the restore has hidden the attack")
 	}
 	must(t, p.SetPassword(ctx, password))
-	wantCode(t, thief.UnlockWithPassword(ctx, password), ErrNoTries)
+	wantCode(t, attacker.UnlockWithPassword(ctx, password), ErrNoTries)
 	if p.status().Password.Attacked {
 		t.Error("a new password does not end the warning")
 	}
@@ -280,7 +280,7 @@ func TestForgottenPasswordIsNoUnlockMethod(t *testing.T) {
 	next := newPhone(t, drive, account)
 	must(t, next.UnlockWithPasskey(ctx, secret))
 	must(t, next.Restore(ctx, RestoreOptions{}))
-	must(t, next.say("tuesday"))
+	must(t, next.backUpChat("tuesday"))
 	if !next.status().PasskeyOnly() {
 		t.Error("Status does not warn")
 	}

@@ -44,14 +44,14 @@ type Config struct {
 	Backend  upstream.Backend // required: the folder of the repository
 	Keys     *seal.Keys       // required: the keys of the target
 	CacheDir string           // private folder for the cache; may be lost or full; empty: no cache
-	StateDir string           // private folder for the history of all targets; may be lost or full; empty: none
+	StateDir string           // private folder for the local state of all targets; may be lost or full; empty: none
 	Log      *zap.Logger      // nil logs nothing
 	Metrics  metric.Registry  // nil registers nothing
 	Format   store.Format     // zero: [store.DefaultFormat]
 }
 
-// SmallFormat is for computers with little memory. It has the default chunks, so it deduplicates against the backups of
-// other computers.
+// SmallFormat is for machines with little memory. It has the default chunks, so it deduplicates against the backups of
+// other machines.
 func SmallFormat() store.Format {
 	f := store.DefaultFormat
 	f.PackSize = 8 << 20
@@ -62,18 +62,18 @@ func SmallFormat() store.Format {
 // PhoneFormat is tuned for phones. Compared with the default, it uses less memory, loses less work when the process
 // is killed, and uploads less of a modified database.
 var PhoneFormat = store.Format{
-	Chunk:    chunk.Params{Min: 128 << 10, Normal: 256 << 10, Max: 512 << 10, Candidate: 8, Short: 12, Long: 8},
-	PackSize: 4 << 20,
-	Segment:  512 << 10,
-	InMemory: 1 << 17,
-	Piece:    16 << 10,
-	Cores:    2,
+	Chunk:             chunk.Params{Min: 128 << 10, Normal: 256 << 10, Max: 512 << 10, Candidate: 8, Short: 12, Long: 8},
+	PackSize:          4 << 20,
+	SegmentSize:       512 << 10,
+	ChunksInMemory:    1 << 17,
+	DatabaseChunkSize: 16 << 10,
+	Cores:             2,
 }
 
 // Repo is an open repository. It is safe for concurrent use, and other processes and machines may use the repository
 // at the same time.
 type Repo struct {
-	*snapshot.Catalog       // Snapshots, Forget
+	*snapshot.Manager       // Snapshots, Forget
 	*snapshot.Browser       // Stat, List, ReadFile, Diff, Search
 	*maintenance.Maintainer // Prune, Check, Repair
 
@@ -95,13 +95,13 @@ func Open(c Config) (*Repo, error) {
 		return nil, err
 	}
 
-	memory := &snapshot.Memory{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}
-	catalog := &snapshot.Catalog{Store: storage, Memory: memory}
+	state := &snapshot.LocalState{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}
+	snapshots := &snapshot.Manager{Store: storage, LocalState: state}
 	metrics := newMetrics(c.Metrics)
 	return &Repo{
-		Catalog:    catalog,
+		Manager:    snapshots,
 		Browser:    snapshot.NewBrowser(storage),
-		Maintainer: maintenance.New(catalog, metrics.problems),
+		Maintainer: maintenance.New(snapshots, metrics.problems),
 		metrics:    metrics,
 	}, nil
 }
@@ -120,18 +120,18 @@ func (r *Repo) Restore(ctx context.Context, s *snapshot.Snapshot, o restore.Opti
 	o.To = filepath.ToSlash(o.To)
 
 	// Load the tombstones so that the restore avoids packs that a prune is about to delete.
-	if err := r.NoteTombstones(ctx); err != nil {
+	if err := r.RefreshTombstones(ctx); err != nil {
 		r.Log.Warn("cannot tell which packs are marked for deletion", zap.Error(err))
 	}
 
 	rep, err := restore.Run(ctx, r.Store, restoreSource(s), o)
 	r.metrics.restored.Add(float64(rep.Bytes))
-	r.noteDamage(rep.Failed)
+	r.recordRestoreDamage(rep.Failed)
 	return rep, err
 }
 
-// noteDamage records the damage that has kept a restore from reading files, if any.
-func (r *Repo) noteDamage(failed []report.FileError) {
+// recordRestoreDamage records the damage that has kept a restore from reading files, if any.
+func (r *Repo) recordRestoreDamage(failed []report.FileError) {
 	if !slices.ContainsFunc(failed, func(f report.FileError) bool { return f.Cause == report.CauseDamaged }) {
 		return
 	}
@@ -141,7 +141,7 @@ func (r *Repo) noteDamage(failed []report.FileError) {
 	if len(objects) == 0 {
 		objects = []string{store.IndexDir}
 	}
-	r.NoteDamage(objects, nil)
+	r.RecordDamage(objects, nil)
 }
 
 // Preview calls visit for each file that [Repo.Restore] would change; see [restore.Preview].
@@ -153,5 +153,5 @@ func (r *Repo) Preview(
 }
 
 func restoreSource(s *snapshot.Snapshot) restore.Snapshot {
-	return restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, TopDir: s.TopDir(), Single: s.Single}
+	return restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, TopDir: s.TopDir(), SingleFile: s.SingleFile}
 }

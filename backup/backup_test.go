@@ -26,7 +26,7 @@ import (
 
 // small makes many chunks, segments and packs from a few megabytes.
 var small = store.Format{Chunk: chunk.Params{Min: 1 << 10, Normal: 4 << 10, Max: 16 << 10, Candidate: 4, Short: 9, Long: 6},
-	PackSize: 64 << 10, Segment: 8 << 10, InMemory: 400}
+	PackSize: 64 << 10, SegmentSize: 8 << 10, ChunksInMemory: 400}
 
 // fixture is a repository in memory, and a tree to back up.
 type fixture struct {
@@ -172,7 +172,7 @@ func TestBackupAndRead(t *testing.T) {
 
 // If a source is a file, a change of another file in its folder makes no new snapshot. Otherwise, a rule that keeps the
 // last seven snapshots would soon keep seven equal ones.
-func TestFileBesideChanges(t *testing.T) {
+func TestSingleFileIgnoresSiblings(t *testing.T) {
 	f := newFixture(t)
 	f.write("home/notes", []byte("notes"))
 	f.settle()
@@ -230,7 +230,7 @@ func TestNewHostNameIsSaved(t *testing.T) {
 	f.write("text", []byte("the same"))
 	f.settle()
 
-	for _, host := range []string{"former", "present"} {
+	for _, host := range []string{"former", "current"} {
 		s, _ := f.backup(func(o *BackupOptions) {
 			o.Host = host
 			o.SkipUnchanged = true
@@ -270,7 +270,7 @@ func TestFailedRunSameProcess(t *testing.T) {
 	f.fill()
 	f.settle()
 	for _, cache := range []string{f.conf.CacheDir, ""} {
-		d := &dying{Backend: f.backend}
+		d := &crashingBackend{Backend: f.backend}
 		d.left.Store(1 << 30)
 		f.conf.Backend, f.conf.CacheDir = d, cache
 		r := f.reopen()
@@ -283,7 +283,7 @@ func TestFailedRunSameProcess(t *testing.T) {
 		if _, _, err := r.Backup(t.Context(), o); err != nil {
 			t.Fatal(err)
 		}
-		f.sound(f.src)
+		f.verifyRestore(f.src)
 		f.write("large", random(5, 300<<10))
 		f.settle()
 	}

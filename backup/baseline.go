@@ -24,12 +24,12 @@ import (
 // baseline. Only one backup may use a Baseline at a time.
 type Baseline struct {
 	Partial bool     // the last backup scanned only the touched paths
-	Differs []string // absolute paths that the last backup found changed; each includes all paths below it
+	Changed []string // absolute paths that the last backup found changed; each includes all paths below it
 
 	snapshot   string // ID; empty: the next backup scans everything
 	store      weak.Pointer[store.Store]
-	packLosses int           // [store.Store.Losses] before the scan
-	selection  scan.Options  // the rules that chose the files
+	packLosses int           // [store.Store.LossCount] before the scan
+	filter     scan.Options  // the rules that chose the files
 	problems   report.Report // what is wrong with the files
 	coverage   scan.Coverage
 }
@@ -47,9 +47,9 @@ func (x *run) touchedPaths() []string {
 	}
 
 	// Untouched directories are not read, so the repository must still have all their data.
-	sameParent := x.parent != nil && x.parent.ID == b.snapshot && !x.parent.Single
+	sameParent := x.parent != nil && x.parent.ID == b.snapshot && !x.parent.SingleFile
 	nothingLost := b.store.Value() == x.repo.Store && b.packLosses == x.packLosses && x.publisher.LostPacks == 0
-	if !sameParent || !nothingLost || !reflect.DeepEqual(b.selection, x.options.selection()) {
+	if !sameParent || !nothingLost || !reflect.DeepEqual(b.filter, x.options.filterOptions()) {
 		return nil
 	}
 
@@ -81,18 +81,18 @@ func (x *run) touchedPaths() []string {
 // extends res to cover the whole source, or returns errNeedsFullScan if it cannot.
 func (x *run) findChanges(ctx context.Context, res *scan.Result) error {
 	// Until more is known, the whole source counts as changed.
-	x.differs = []string{x.options.Path}
-	if x.options.Baseline == nil || x.parent == nil || res.Single {
+	x.changed = []string{x.options.Path}
+	if x.options.Baseline == nil || x.parent == nil || res.SingleFile {
 		return nil
 	}
 
 	partial := x.touched != nil
 	read := func(id chunk.ID) ([]byte, error) { return x.repo.Store.NodeData(ctx, id) }
-	difference, err := res.Since(&x.parent.Root, partial, read)
+	difference, err := res.Diff(&x.parent.Root, partial, read)
 	if err != nil {
 		x.repo.Log.Warn("cannot list the changes since the last backup", zap.Error(err))
 	} else {
-		x.differs = difference.Paths
+		x.changed = difference.Paths
 	}
 	if !partial {
 		return nil
@@ -118,13 +118,13 @@ func (x *run) addUntouched(res *scan.Result, delta report.Statistics) {
 
 	// Problems from the last backup still apply to paths that this scan did not examine.
 	res.Coverage = x.options.Baseline.coverage.Update(res.Coverage, x.options.Path, x.touched)
-	examined := scan.Examined(x.options.Path, x.touched)
+	examined := scan.Visits(x.options.Path, x.touched)
 	examinedFile := func(f report.FileError) bool { return examined(f.Path) }
 	found := &x.options.Baseline.problems
 	kept := report.Report{
 		Failed:   slices.DeleteFunc(slices.Clone(found.Failed), examinedFile),
 		Warnings: slices.DeleteFunc(slices.Clone(found.Warnings), examinedFile),
-		Busy:     slices.DeleteFunc(slices.Clone(found.Busy), func(b report.Busy) bool { return examined(b.Path) }),
+		Busy:     slices.DeleteFunc(slices.Clone(found.Busy), func(b report.BusyDatabase) bool { return examined(b.Path) }),
 	}
 	stillPartial := x.parent.Partial && len(kept.Warnings)+len(kept.Busy) > 0
 	res.Partial = res.Partial || stillPartial || len(kept.Failed) > 0
@@ -152,7 +152,7 @@ func (x *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error
 		return
 	}
 
-	*b = Baseline{Partial: x.touched != nil, Differs: x.differs}
+	*b = Baseline{Partial: x.touched != nil, Changed: x.changed}
 
 	// A partial scan inherits the problems of untouched files from these lists, so they must not be truncated.
 	listsAll := max(len(rep.Failed), len(rep.Warnings)) < report.MaxListed
@@ -164,6 +164,6 @@ func (x *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error
 	b.coverage = x.coverage
 	b.store = weak.Make(x.repo.Store)
 	b.packLosses = x.packLosses
-	b.selection = x.options.selection()
+	b.filter = x.options.filterOptions()
 	b.problems = report.Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
 }

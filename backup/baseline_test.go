@@ -85,8 +85,8 @@ func TestPartialBackupCostsItsChange(t *testing.T) {
 	letter := s.write("1/letter")
 
 	got := s.backup(letter).Stats
-	if b := s.options.Baseline; got.Files != 301 || got.New != 1 || !slices.Equal(b.Differs, []string{filepath.ToSlash(letter)}) {
-		t.Errorf("got %+v, with the changes %q", got, b.Differs)
+	if b := s.options.Baseline; got.Files != 301 || got.New != 1 || !slices.Equal(b.Changed, []string{filepath.ToSlash(letter)}) {
+		t.Errorf("got %+v, with the changes %q", got, b.Changed)
 	}
 	if got.Read > 1000 || len(rounds) == 0 {
 		t.Errorf("%d bytes were read, and the state of rereading has %d files", got.Read, len(rounds))

@@ -17,18 +17,18 @@ import (
 
 func TestCheckIntact(t *testing.T) {
 	f := newFixture(t)
-	f.hostile()
+	f.writeAllFileTypes()
 	f.backup()
 	f.write("more", random(5, 100<<10))
 	f.backup()
 	f.loseCache()
 	rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
-	if err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 || rep.Unused > 0 || rep.Snapshots != 2 || rep.Packs == 0 {
+	if err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 || rep.Unindexed > 0 || rep.Snapshots != 2 || rep.Packs == 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
 }
 
-// After a prune has moved data and merged the index, a check names exactly the files that a new machine cannot restore.
+// After a prune has moved data and merged the index, a check lists exactly the files that a new machine cannot restore.
 func TestCheckNamesEveryFile(t *testing.T) {
 	need.Slow(t)
 	f := newFixture(t)
@@ -43,7 +43,7 @@ func TestCheckNamesEveryFile(t *testing.T) {
 		}
 		f.backup()
 	}
-	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 	must(t, err)
 	before := f.all()
 	for range 2 { // the first prune copies the needed chunks, and the second one deletes the old packs
@@ -70,7 +70,7 @@ func TestCheckNamesEveryFile(t *testing.T) {
 	must(t, err)
 	named, failed := make(map[string]bool), make(map[string]bool)
 	for _, p := range rep.Problems {
-		for _, touch := range p.Touches {
+		for _, touch := range p.Affected {
 			named[strings.TrimPrefix(touch.Snapshot+touch.Path, s.ID+f.src)] = true
 		}
 	}

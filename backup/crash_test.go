@@ -25,9 +25,9 @@ import (
 	"coffer/upstream/folder"
 )
 
-// dying is a Backend that fails after a number of calls, as if the process was killed or the network failed.
+// crashingBackend is a Backend that fails after a number of calls, as if the process was killed or the network failed.
 // If late is set, the first failing call still takes effect.
-type dying struct {
+type crashingBackend struct {
 	upstream.Backend
 	left atomic.Int64 // calls that are still answered
 	late bool
@@ -35,7 +35,7 @@ type dying struct {
 
 var errDead = fmt.Errorf("dead: %w", upstream.ErrUnavailable)
 
-func (d *dying) call(do func() error) error {
+func (d *crashingBackend) call(do func() error) error {
 	n := d.left.Add(-1)
 	if n < -1 || n == -1 && !d.late {
 		return errDead
@@ -49,12 +49,12 @@ func (d *dying) call(do func() error) error {
 	return nil
 }
 
-func (d *dying) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
+func (d *crashingBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
 	err = d.call(func() error { i, err = d.Backend.Put(ctx, name, body, size, o); return err })
 	return i, err
 }
 
-func (d *dying) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
+func (d *crashingBackend) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
 	err = d.call(func() error { rc, i, err = d.Backend.Get(ctx, name, off, n); return err })
 	if err != nil && rc != nil {
 		rc.Close()
@@ -62,21 +62,21 @@ func (d *dying) Get(ctx context.Context, name string, off, n int64) (rc io.ReadC
 	return rc, i, err
 }
 
-func (d *dying) Head(ctx context.Context, name string) (i upstream.Info, err error) {
+func (d *crashingBackend) Head(ctx context.Context, name string) (i upstream.Info, err error) {
 	err = d.call(func() error { i, err = d.Backend.Head(ctx, name); return err })
 	return i, err
 }
 
-func (d *dying) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (d *crashingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	return d.call(func() error { return d.Backend.List(ctx, prefix, after, fn) })
 }
 
-func (d *dying) Delete(ctx context.Context, name string) error {
+func (d *crashingBackend) Delete(ctx context.Context, name string) error {
 	return d.call(func() error { return d.Backend.Delete(ctx, name) })
 }
 
-// sound checks the repository and restores the newest snapshot, on a machine that has only the key.
-func (f *fixture) sound(want string) {
+// verifyRestore checks the repository and restores the newest snapshot, on a machine that has only the key.
+func (f *fixture) verifyRestore(want string) {
 	f.tb.Helper()
 	conf := f.conf
 	conf.Backend, conf.CacheDir, conf.StateDir = f.backend, "", ""
@@ -96,7 +96,7 @@ func (f *fixture) sound(want string) {
 
 // If a run is killed at any call, no saved snapshot is lost. The next run succeeds and does not store
 // data twice.
-func TestDyingAtEachCall(t *testing.T) {
+func TestCrashAtEachCall(t *testing.T) {
 	need.Slow(t)
 	for _, late := range []bool{false, true} {
 		f := newFixture(t)
@@ -111,7 +111,7 @@ func TestDyingAtEachCall(t *testing.T) {
 		f.settle()
 		calls, read := 0, int64(0)
 		for ; ; calls++ {
-			d := &dying{Backend: f.backend, late: late}
+			d := &crashingBackend{Backend: f.backend, late: late}
 			d.left.Store(int64(calls))
 			f.conf.Backend = d
 			r, err := Open(f.conf)
@@ -133,11 +133,11 @@ func TestDyingAtEachCall(t *testing.T) {
 				want = f.src
 			}
 			if calls%20 == 0 && !late {
-				f.sound(want)
+				f.verifyRestore(want)
 			}
 		}
 		f.conf.Backend = f.backend
-		f.sound(f.src)
+		f.verifyRestore(f.src)
 		if calls < 25 {
 			t.Errorf("a run makes only %d calls, so the test proves nothing", calls)
 		}
@@ -260,7 +260,7 @@ func TestKilled(t *testing.T) {
 	began := time.Now()
 	must(t, run(time.Minute))
 	whole := time.Since(began)
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 	for round, killed := 0, 0; killed < 6; round++ {
 		for j := range 20 {
 			f.write(fmt.Sprintf("big%d", j), random(uint64(round*20+j)+500, 300<<10))
@@ -273,7 +273,7 @@ func TestKilled(t *testing.T) {
 		}
 	}
 	must(t, run(time.Minute))
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // slowPacks is a Backend that takes some time for each pack, and that a test can watch.
@@ -308,7 +308,7 @@ func TestCheckpoints(t *testing.T) {
 	}
 	f.settle()
 	mem, read := f.backend, int64(0)
-	o := BackupOptions{Source: "src", Path: f.src, Host: "host", Every: 10 * time.Millisecond}
+	o := BackupOptions{Source: "src", Path: f.src, Host: "host", CheckpointInterval: 10 * time.Millisecond}
 	for kill := range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
 		b := &slowPacks{Backend: mem}
@@ -329,7 +329,7 @@ func TestCheckpoints(t *testing.T) {
 		if err != nil || !s.Incomplete {
 			t.Fatalf("no checkpoint: %+v, %v", s, err)
 		}
-		f.prune(atOnce)
+		f.prune(pruneNow)
 		if c, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
 			t.Errorf("a prune damaged the checkpoint: %+v, %v", c, err)
 		}
@@ -340,9 +340,9 @@ func TestCheckpoints(t *testing.T) {
 		t.Errorf("the last run read %d of %d bytes, earlier runs %d; %d files were unchanged", rep.Read, files*size, read, rep.Unchanged)
 	}
 	f.backup() // its snapshot lists the checkpoints as outdated
-	f.prune(atOnce)
+	f.prune(pruneNow)
 	if n := f.count(store.SnapshotDir); n != 2 {
 		t.Errorf("%d snapshots are left, want 2 and no checkpoint", n)
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }

@@ -13,14 +13,14 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// exceptions returns what is wrong with the result of a scan, except for what [change.Watch.Observe] adds.
+// exceptions returns what is wrong with the result of a scan, except for what [change.Detector.Observe] adds.
 func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	unread := slices.Clone(res.Unread)
 	if res.Incomplete {
-		unread = append(unread, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partly: true})
+		unread = append(unread, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partial: true})
 	} else if x.options.Omitted != nil {
 		for _, name := range x.options.Omitted(&res.Report) {
-			unread = append(unread, snapshot.Unread{Path: name, Reason: snapshot.LeftOut, Missing: true})
+			unread = append(unread, snapshot.Unread{Path: name, Reason: snapshot.Omitted, Missing: true})
 		}
 	}
 
@@ -34,9 +34,9 @@ func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	slices.Sort(mounts)
 
 	return snapshot.Exceptions{
-		Unread:     snapshot.DateUnread(unread, x.basis),
+		Unread:     snapshot.DateUnread(unread, x.reference),
 		Mounts:     slices.Compact(mounts),
-		Succession: x.repo.Self().Succession,
+		Succession: x.repo.Placeholder().Succession,
 	}
 }
 
@@ -44,9 +44,9 @@ func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 // nothing of the disks that only other targets have seen. The parent helps out if that list is lost or outdated, but not
 // if it comes from a predecessor, which may have had other disks.
 func (x *run) loadMounts(ctx context.Context) error {
-	mounts, changed := x.watch.Mounts(ctx)
-	s := x.basis
-	ownFolder := x.options.Files == nil && s != nil && !s.Single && (x.parent == nil || x.repo.Made(s))
+	mounts, changed := x.detector.Mounts(ctx)
+	s := x.reference
+	ownFolder := x.options.Files == nil && s != nil && !s.SingleFile && (x.parent == nil || x.repo.HasOwnID(s))
 	if ownFolder && s.Order().After(changed) {
 		more, err := x.repo.Tree(s).MountPoints(ctx)
 		if err != nil {
@@ -63,19 +63,19 @@ func (x *run) loadMounts(ctx context.Context) error {
 // countCheckpoint makes the statistics of the checkpoint s describe the files that it contains, rather than those that
 // the scan has found so far. It compares s with the previous snapshot, so its cost depends only on the change.
 func (x *run) countCheckpoint(ctx context.Context, s *snapshot.Snapshot, res *scan.Result) {
-	before := x.counted
+	before := x.lastCounted
 	if before == nil {
 		before = new(snapshot.Snapshot)
 	}
 	read := func(id chunk.ID) ([]byte, error) { return x.repo.Store.NodeData(ctx, id) }
-	difference, err := res.Since(&before.Root, true, read)
+	difference, err := res.Diff(&before.Root, true, read)
 	if err != nil {
 		x.repo.Log.Warn("cannot count the files of a checkpoint", zap.Error(err))
 		return
 	}
 
 	addTotals(&s.Stats, before.Stats, difference.Totals)
-	x.counted = s
+	x.lastCounted = s
 }
 
 // addTotals sets the numbers of entries and bytes in s to the sums of those in before and delta.

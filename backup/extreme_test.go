@@ -22,56 +22,56 @@ import (
 	"coffer/test/need"
 )
 
-// madeUp is a file or directory of a source that reports values which few real file systems allow.
-type madeUp struct {
+// fakeEntry is a file or directory of a source that reports values which few real file systems allow.
+type fakeEntry struct {
 	tree.Entry
 	data     string // the end of a file, behind a hole
-	children map[string]*madeUp
+	children map[string]*fakeEntry
 }
 
-func (d *madeUp) child(name string) *madeUp {
+func (d *fakeEntry) child(name string) *fakeEntry {
 	if name == "" {
 		return d
 	}
 	return d.children[name]
 }
 
-func (d *madeUp) Names() ([]string, error)                { return slices.Sorted(maps.Keys(d.children)), nil }
-func (d *madeUp) Dir(name string) (tree.SourceDir, error) { return d.children[name], nil }
-func (d *madeUp) Close() error                            { return nil }
+func (d *fakeEntry) Names() ([]string, error)                { return slices.Sorted(maps.Keys(d.children)), nil }
+func (d *fakeEntry) Dir(name string) (tree.SourceDir, error) { return d.children[name], nil }
+func (d *fakeEntry) Close() error                            { return nil }
 
-func (d *madeUp) Stat(name string, e *tree.Entry) error {
+func (d *fakeEntry) Stat(name string, e *tree.Entry) error {
 	*e = d.child(name).Entry
 	e.Xattrs = nil
 	return nil
 }
 
-func (d *madeUp) Details(name string, e *tree.Entry) error {
+func (d *fakeEntry) Details(name string, e *tree.Entry) error {
 	e.Xattrs = slices.Clone(d.child(name).Xattrs)
 	return nil
 }
 
-func (d *madeUp) File(name string) (tree.SourceFile, error) {
-	return madeUpFile{d.children[name], strings.NewReader(d.children[name].data)}, nil
+func (d *fakeEntry) File(name string) (tree.SourceFile, error) {
+	return fakeFile{d.children[name], strings.NewReader(d.children[name].data)}, nil
 }
 
-type madeUpFile struct {
-	*madeUp
+type fakeFile struct {
+	*fakeEntry
 	io.Reader
 }
 
-func (f madeUpFile) Stat(e *tree.Entry) error       { return f.madeUp.Stat("", e) }
-func (f madeUpFile) Details(e *tree.Entry) error    { return f.madeUp.Details("", e) }
-func (f madeUpFile) Seek(int64, int) (int64, error) { return 0, nil }
-func (f madeUpFile) Holes(int64) ([]tree.Hole, error) {
+func (f fakeFile) Stat(e *tree.Entry) error       { return f.fakeEntry.Stat("", e) }
+func (f fakeFile) Details(e *tree.Entry) error    { return f.fakeEntry.Details("", e) }
+func (f fakeFile) Seek(int64, int) (int64, error) { return 0, nil }
+func (f fakeFile) Holes(int64) ([]tree.Hole, error) {
 	return []tree.Hole{{Len: f.Size - int64(len(f.data))}}, nil
 }
 
 func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values))] }
 
-// makeUp returns a random directory. If depth is 0, it returns a file.
-func makeUp(r *rand.Rand, depth int) *madeUp {
-	e := &madeUp{Entry: tree.Entry{Type: tree.File, Mode: oneOf[uint32](r, 0o700, 0o7777), UID: oneOf[uint32](r, 0, math.MaxUint32-1),
+// randomEntry returns a random directory. If depth is 0, it returns a file.
+func randomEntry(r *rand.Rand, depth int) *fakeEntry {
+	e := &fakeEntry{Entry: tree.Entry{Type: tree.File, Mode: oneOf[uint32](r, 0o700, 0o7777), UID: oneOf[uint32](r, 0, math.MaxUint32-1),
 		Inode: r.Uint64(), Mtime: tree.Time{Sec: oneOf[int64](r, math.MinInt64, -1<<31, -1, 0, 1<<31, 1<<40, math.MaxInt64), Nsec: oneOf[uint32](r, 0, 999_999_999)}}}
 	attributes := oneOf(r, [2]int{}, [2]int{}, [2]int{3, 0}, [2]int{3, 100}, [2]int{5000, 1}, [2]int{50, 64 << 10}, [2]int{140, 64 << 10}, [2]int{2, 9 << 20})
 	value := make([]byte, attributes[1])
@@ -83,23 +83,23 @@ func makeUp(r *rand.Rand, depth int) *madeUp {
 		e.Size = int64(len(e.data)) + oneOf[int64](r, 0, 1<<32, 1<<40)
 		return e
 	}
-	e.Type, e.children = tree.Dir, make(map[string]*madeUp)
+	e.Type, e.children = tree.Dir, make(map[string]*fakeEntry)
 	for i := range oneOf(r, 1, 2, 4) {
 		name := oneOf(r, " ", "...", "\n", "\xff\xfe", "-", strings.Repeat("é", 127), `\*?`) + fmt.Sprint(i)
-		e.children[name] = makeUp(r, r.IntN(depth))
+		e.children[name] = randomEntry(r, r.IntN(depth))
 	}
 	for i := range oneOf(r, 0, 0, 0, 0, 0, 2500) { // several leaves
-		e.children[fmt.Sprintf("%0255d", i)] = &madeUp{Entry: tree.Entry{Type: tree.File, Mode: 0o600}}
+		e.children[fmt.Sprintf("%0255d", i)] = &fakeEntry{Entry: tree.Entry{Type: tree.File, Mode: 0o600}}
 	}
 	return e
 }
 
-// Whatever a source reports, a backup stores only what a new machine can restore, and names what it has left out.
+// Whatever a source reports, a backup stores only what a new machine can restore, and reports what it has omitted.
 func TestExtremeDirectories(t *testing.T) {
 	need.Slow(t)
 	for seed := range uint64(exhaustive.Rounds(6, 60)) {
-		f, top := newFixture(t), makeUp(rand.New(rand.NewPCG(seed, 1)), 3)
-		top.children["impossible"] = &madeUp{Entry: tree.Entry{Type: tree.File, Mtime: tree.Time{Nsec: 1e9}}}
+		f, top := newFixture(t), randomEntry(rand.New(rand.NewPCG(seed, 1)), 3)
+		top.children["impossible"] = &fakeEntry{Entry: tree.Entry{Type: tree.File, Mtime: tree.Time{Nsec: 1e9}}}
 		s, rep := f.backup(func(o *BackupOptions) { o.Files, o.Path = top, "/made-up" })
 		if len(rep.Failed) != 1 || rep.Failed[0].Path != "/made-up/impossible" || !s.Partial {
 			t.Errorf("seed %d: not saved: %v", seed, rep.Failed)
@@ -110,8 +110,8 @@ func TestExtremeDirectories(t *testing.T) {
 		if got, err := f.repo.Restore(t.Context(), s, restore.Options{To: out}); err != nil || len(got.Failed) > 0 {
 			t.Fatalf("seed %d: not restored: %.300v, %v", seed, got.Failed, err)
 		}
-		var compare func(path string, want *madeUp, got *tree.Entry)
-		compare = func(path string, want *madeUp, got *tree.Entry) {
+		var compare func(path string, want *fakeEntry, got *tree.Entry)
+		compare = func(path string, want *fakeEntry, got *tree.Entry) {
 			all := make(map[string][]byte)
 			for _, x := range want.Xattrs {
 				all[x.Name] = x.Value

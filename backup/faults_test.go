@@ -35,9 +35,9 @@ var (
 	roundsSeed = flag.Uint64("rounds-seed", 1, "seed of the faults")
 )
 
-// unreliable is a Backend with random faults. Calls fail or time out, answers are lost, lists are out of date,
+// flakyBackend is a Backend with random faults. Calls fail or time out, answers are lost, lists are out of date,
 // and bodies are cut, changed, or belong to another object.
-type unreliable struct {
+type flakyBackend struct {
 	*testbackend.Memory
 	mu    sync.Mutex
 	rng   *rand.Rand
@@ -46,7 +46,7 @@ type unreliable struct {
 	wrong map[string]int // number of faults by kind
 }
 
-func (u *unreliable) fault(kinds ...string) string {
+func (u *flakyBackend) fault(kinds ...string) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.rng.IntN(1000) >= u.rate {
@@ -57,7 +57,7 @@ func (u *unreliable) fault(kinds ...string) string {
 	return kind
 }
 
-func (u *unreliable) change(kind string, do func() error) error {
+func (u *flakyBackend) change(kind string, do func() error) error {
 	switch kind {
 	case "fails":
 		return fmt.Errorf("refused: %w", upstream.ErrUnavailable)
@@ -71,21 +71,21 @@ func (u *unreliable) change(kind string, do func() error) error {
 	return err
 }
 
-func (u *unreliable) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
+func (u *flakyBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
 	err = u.change(u.fault("fails", "hangs", "answer lost"), func() error { i, err = u.Memory.Put(ctx, name, body, size, o); return err })
 	return i, err
 }
 
-func (u *unreliable) Delete(ctx context.Context, name string) error {
+func (u *flakyBackend) Delete(ctx context.Context, name string) error {
 	return u.change(u.fault("fails", "hangs", "answer lost"), func() error { return u.Memory.Delete(ctx, name) })
 }
 
-func (u *unreliable) Head(ctx context.Context, name string) (i upstream.Info, err error) {
+func (u *flakyBackend) Head(ctx context.Context, name string) (i upstream.Info, err error) {
 	err = u.change(u.fault("fails", "hangs"), func() error { i, err = u.Memory.Head(ctx, name); return err })
 	return i, err
 }
 
-func (u *unreliable) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (u *flakyBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	kind := u.fault("fails", "list stale")
 	if kind != "list stale" {
 		return u.change(kind, func() error { return u.Memory.List(ctx, prefix, after, fn) })
@@ -103,7 +103,7 @@ func (u *unreliable) List(ctx context.Context, prefix, after string, fn func(ups
 	return nil
 }
 
-func (u *unreliable) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
+func (u *flakyBackend) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
 	kind := u.fault("fails", "hangs", "cut", "shorter", "flipped", "swapped")
 	asked := name
 	if kind == "swapped" {
@@ -129,22 +129,22 @@ func (u *unreliable) Get(ctx context.Context, name string, off, n int64) (rc io.
 		b[len(b)/2] ^= 4
 	case kind == "cut":
 		b = b[:len(b)/2]
-		end = failing{}
+		end = brokenBody{}
 	case kind == "shorter":
 		b = b[:len(b)/2]
 	}
 	return io.NopCloser(io.MultiReader(bytes.NewReader(b), end)), i, nil
 }
 
-// failing is the body of a connection that breaks.
-type failing struct{}
+// brokenBody is the body of a connection that breaks.
+type brokenBody struct{}
 
-func (failing) Read([]byte) (int, error) {
+func (brokenBody) Read([]byte) (int, error) {
 	return 0, fmt.Errorf("reading: %w: %w", upstream.ErrUnavailable, io.ErrUnexpectedEOF)
 }
 
 // remember keeps the current objects for later faults.
-func (u *unreliable) remember() {
+func (u *flakyBackend) remember() {
 	var now []upstream.Info
 	u.Memory.List(context.Background(), "", "", func(i upstream.Info) error { now = append(now, i); return nil })
 	u.mu.Lock()
@@ -152,10 +152,10 @@ func (u *unreliable) remember() {
 	u.mu.Unlock()
 }
 
-// foreseen reports whether a fault of the backend may cause err.
-func foreseen(err error) bool {
+// isExpectedError reports whether a fault of the backend may cause err.
+func isExpectedError(err error) bool {
 	return err == nil || errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrNotExist) ||
-		errors.Is(err, report.ErrVersion) || errors.Is(err, snapshot.ErrOvertaken) || strings.Contains(err.Error(), "another backup key")
+		errors.Is(err, report.ErrVersion) || errors.Is(err, snapshot.ErrConcurrentPrune) || strings.Contains(err.Error(), "another backup key")
 }
 
 // While the backend has faults, backups and prunes continue. No saved snapshot is lost or damaged, and check
@@ -163,7 +163,7 @@ func foreseen(err error) bool {
 func TestUnreliableBackend(t *testing.T) {
 	need.Slow(t)
 	f := newFixture(t)
-	u := &unreliable{Memory: f.backend.(*testbackend.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
+	u := &flakyBackend{Memory: f.backend.(*testbackend.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
 	f.conf.Backend = u
 	f.fill()
 	f.settle()
@@ -194,16 +194,16 @@ func TestUnreliableBackend(t *testing.T) {
 				}
 			case 2:
 				var rep snapshot.ForgetReport
-				rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 4}})
+				rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 4}})
 				for _, s := range rep.Removed {
 					delete(known, s.ID)
 				}
 				if err == nil {
-					_, err = r.Prune(t.Context(), maintenance.PruneOptions{Now: round%2 == 0})
+					_, err = r.Prune(t.Context(), maintenance.PruneOptions{Immediate: round%2 == 0})
 				}
 			}
 		}
-		if !foreseen(err) {
+		if !isExpectedError(err) {
 			t.Fatalf("seed %d, round %d: %v", *roundsSeed, round, err)
 		}
 		if err != nil {
@@ -282,18 +282,18 @@ func TestHostileMachine(t *testing.T) {
 		action := []string{"keep", "keep", "forge", "delete", "restore"}[rnd.IntN(5)]
 		switch did[action]++; action {
 		case "keep":
-			keep := snapshot.Keep{Daily: 1 + rnd.IntN(4)}
-			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *snapshot.Snapshot) bool { return s.History != last.History }), nil)
+			keep := snapshot.Retention{Daily: 1 + rnd.IntN(4)}
+			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *snapshot.Snapshot) bool { return s.MachineID != last.MachineID }), nil)
 			rep, err := f.repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep})
 			if err != nil || !slices.EqualFunc(rep.Removed, expired, func(a, b *snapshot.Snapshot) bool { return a.ID == b.ID }) {
-				t.Fatalf("round %d: the rules removed %d backups, and %d without the thief: %v", round, len(rep.Removed), len(expired), err)
+				t.Fatalf("round %d: the rules removed %d backups, and %d without the attacker: %v", round, len(rep.Removed), len(expired), err)
 			}
 			mine = slices.DeleteFunc(mine, func(s *snapshot.Snapshot) bool { return slices.Contains(expired, s) })
-			f.prune(atOnce)
+			f.prune(pruneNow)
 		case "forge":
 			forged := *victim
-			forged.Time, forged.Unrecorded = clock.Add(time.Duration(rnd.IntN(200)-100)*day+1), rnd.IntN(4) > 0 // or the owner begins a new history
-			p, err := thief.Begin(ctx)
+			forged.Time, forged.Unrecorded = clock.Add(time.Duration(rnd.IntN(200)-100)*day+1), rnd.IntN(4) > 0 // or the owner gets a new machine ID
+			p, err := thief.NewPublisher(ctx)
 			must(t, err)
 			must(t, p.Rewrite(ctx, &forged))
 		case "delete":
@@ -315,7 +315,7 @@ func TestHostileMachine(t *testing.T) {
 			}
 			must(t, os.RemoveAll(filepath.Join(f.src, "Replaced")))
 		}
-		if ids, _ := f.repo.Deleted(); len(ids) > 0 {
+		if ids, _ := f.repo.DeletedByOthers(); len(ids) > 0 {
 			t.Fatalf("round %d: false report of %d deleted backups", round, len(ids))
 		}
 	}

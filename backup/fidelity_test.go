@@ -60,18 +60,20 @@ func TestExcludes(t *testing.T) {
 
 // Patterns such as "*", "!*/" and "!*.txt" include folders again, but never coffer's own folders. Otherwise, each
 // backup would contain the earlier ones.
-func TestPrivate(t *testing.T) {
+func TestAlwaysExclude(t *testing.T) {
 	f := newFixture(t)
 	f.write("docs/a.txt", nil)
 	f.write("docs/store/b.txt", nil)
-	private := func(o *BackupOptions) { o.Exclude, o.Private = []string{"*", "!*/", "!*.txt"}, []string{"/docs/store"} }
+	private := func(o *BackupOptions) {
+		o.Exclude, o.AlwaysExclude = []string{"*", "!*/", "!*.txt"}, []string{"/docs/store"}
+	}
 	f.backup(private)
 	if got, want := f.list(), []string{"/docs", "/docs/a.txt"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	o := BackupOptions{Source: "src", Path: f.src}
 	private(&o)
-	if l, err := Look(t.Context(), o); err != nil || l.Saved != 1 {
+	if l, err := FindExcluded(t.Context(), o); err != nil || l.IncludedFiles != 1 {
 		t.Errorf("%+v, %v", l, err)
 	}
 }
@@ -147,7 +149,7 @@ func TestChangedWhileRead(t *testing.T) {
 	if s, rep = f.backup(); rep.Changed != 1 || rep.Unchanged != 1 || s.Partial {
 		t.Errorf("next run: %+v", rep)
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // Files that appear and disappear during a backup are no error. All other files are saved.
@@ -214,8 +216,8 @@ func TestNoSource(t *testing.T) {
 
 const userEnv = "COFFER_TEST_BACKUP_USER"
 
-// A user who is not root can back up all files that he may read, and is told about the others. A
-// restore makes the files his own. If root runs the test, the test changes the user.
+// A user who is not root can back up all files that they may read, and is told about the others. A
+// restore makes the files their own. If root runs the test, the test changes the user.
 func TestOrdinaryUser(t *testing.T) {
 	need.Slow(t)
 	if os.Getuid() == 0 && os.Getenv(userEnv) == "" {
@@ -328,5 +330,5 @@ func TestDefaultFormat(t *testing.T) {
 		}
 		return nil
 	}))
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }

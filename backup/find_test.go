@@ -12,7 +12,7 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// latest returns the present backup of a source, or of the last saved source if source is empty. If snapshots are
+// latest returns the current backup of a source, or of the last saved source if source is empty. If snapshots are
 // missing, it also returns an ErrRollback.
 func latest(ctx context.Context, r *Repo, source string) (*snapshot.Snapshot, error) {
 	all, err := r.Snapshots(ctx)
@@ -29,7 +29,7 @@ func latest(ctx context.Context, r *Repo, source string) (*snapshot.Snapshot, er
 	if !errors.Is(err, snapshot.ErrRollback) {
 		err = nil
 	}
-	return choose.Present(backups, time.Time{})[0].Snapshot, err
+	return choose.Current(backups, time.Time{})[0].Snapshot, err
 }
 
 // withID returns the snapshot whose ID begins with id.

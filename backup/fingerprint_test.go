@@ -92,8 +92,8 @@ func TestFingerprint(t *testing.T) {
 	}
 }
 
-// The borders of a file's chunks with one secret reveal nothing about the borders with another secret.
-func TestBordersOfOtherSecrets(t *testing.T) {
+// The boundaries of a file's chunks with one secret reveal nothing about the boundaries with another secret.
+func TestBoundariesDependOnSecret(t *testing.T) {
 	need.Slow(t)
 	data := random(3, 1<<20)
 	p := chunk.Params{Min: 64, Normal: 256, Max: 4096, Candidate: 4, Short: 5, Long: 3}
@@ -119,8 +119,8 @@ func TestBordersOfOtherSecrets(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d borders are shared, %.0f expected by chance", shared, expected)
+	t.Logf("%d boundaries are shared, %.0f expected by chance", shared, expected)
 	if d := math.Abs(float64(shared) - expected); d > 5*math.Sqrt(expected) {
-		t.Errorf("%d borders are shared, %.0f expected by chance", shared, expected)
+		t.Errorf("%d boundaries are shared, %.0f expected by chance", shared, expected)
 	}
 }

@@ -23,7 +23,7 @@ import (
 // mount.
 func TestFullDiskIsFreed(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
@@ -58,9 +58,9 @@ func TestFullDiskIsFreed(t *testing.T) {
 	if _, _, err := f.repo.Backup(t.Context(), o); !errors.Is(err, upstream.ErrFull) {
 		t.Fatalf("a backup on a full disk: %v", err)
 	}
-	_, err = f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+	_, err = f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 	must(t, err)
-	if rep := f.prune(atOnce); rep.RemovedBytes < 8<<20 {
+	if rep := f.prune(pruneNow); rep.RemovedBytes < 8<<20 {
 		t.Errorf("removed: %+v", rep)
 	}
 	change(6 << 20)

@@ -21,7 +21,7 @@ import (
 // ImportReport is the result of an import.
 type ImportReport struct {
 	Snapshots []*snapshot.Snapshot `json:"snapshots"` // snapshots that were copied
-	Present   int                  `json:"present"`   // snapshots that an earlier run had copied
+	Existing  int                  `json:"present"`   // snapshots that an earlier run had copied
 	Partial   []string             `json:"partial"`   // IDs of earlier copies that lack files, which were unreadable
 	Files     int64                `json:"files"`     // files in the copied snapshots
 	Bytes     int64                `json:"bytes"`     // size of these files
@@ -33,7 +33,7 @@ type ImportReport struct {
 // Add adds the result of another import to r.
 func (r *ImportReport) Add(other ImportReport) {
 	r.Snapshots = append(r.Snapshots, other.Snapshots...)
-	r.Present += other.Present
+	r.Existing += other.Existing
 	r.Partial = append(r.Partial, other.Partial...)
 	r.Files += other.Files
 	r.Bytes += other.Bytes
@@ -43,7 +43,6 @@ func (r *ImportReport) Add(other ImportReport) {
 }
 
 // foreign is a repository that snapshots are imported from. Its methods fail only if that repository cannot be read.
-// In this file, "there" refers to the foreign repository and "here" to the destination.
 type foreign interface {
 	// dir returns the entries of a directory, ascending by name.
 	dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error)
@@ -67,7 +66,7 @@ type foreignEntry struct {
 
 // importer imports snapshots, keeping track of the files and directories that the destination already has.
 type importer struct {
-	to        *snapshot.Catalog
+	to        *snapshot.Manager
 	from      foreign
 	publisher *snapshot.Publisher
 	intake    *scan.Intake
@@ -96,16 +95,16 @@ type content struct {
 }
 
 func contentOf(e *tree.Entry) content {
-	return content{ids: e.Content, flags: e.Flags & (tree.Indirect | tree.Noise)}
+	return content{ids: e.Content, flags: e.Flags & (tree.Indirect | tree.HighEntropy)}
 }
 
 // importSnapshots copies the given snapshots from another repository, skipping those that the destination already
 // has. The snapshots must be sorted oldest first. An interrupted import keeps the finished snapshots, and the next
 // run picks up the rest.
 func importSnapshots(
-	ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress),
+	ctx context.Context, from foreign, source []*foreignSnapshot, to *snapshot.Manager, progress func(report.Progress),
 ) (ImportReport, error) {
-	b := &importer{
+	im := &importer{
 		to:       to,
 		from:     from,
 		progress: progress,
@@ -114,9 +113,9 @@ func importSnapshots(
 		files:    make(map[string]content),
 	}
 
-	err := b.all(upstream.LongTask(ctx), there)
-	b.result.Failed = b.log.Report(report.Statistics{}).Failed
-	return b.result, err
+	err := im.all(upstream.LongTask(ctx), source)
+	im.result.Failed = im.log.Report(report.Statistics{}).Failed
+	return im.result, err
 }
 
 // byOrigin indexes the destination's snapshots by the IDs of their originals.
@@ -125,11 +124,11 @@ type byOrigin map[string][]*snapshot.Snapshot
 func (known byOrigin) add(s *snapshot.Snapshot) { known[s.Origin] = append(known[s.Origin], s) }
 
 // copyOf returns the previously imported copy of f, or nil. Each copy records its original's ID, but an attacker could
-// forge that, so the machine history and timestamp must match too. Snapshots from other backup tools are matched by ID
+// forge that, so the machine ID and timestamp must match too. Snapshots from other backup tools are matched by ID
 // alone.
 func (known byOrigin) copyOf(f *foreignSnapshot) *snapshot.Snapshot {
 	for _, s := range known[f.Origin] {
-		if f.History == "" || (s.History == f.History && s.Order().Equal(f.Order())) {
+		if f.MachineID == "" || (s.MachineID == f.MachineID && s.Order().Equal(f.Order())) {
 			return s
 		}
 	}
@@ -137,47 +136,47 @@ func (known byOrigin) copyOf(f *foreignSnapshot) *snapshot.Snapshot {
 }
 
 // all imports every snapshot that has not been imported before.
-func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error) {
-	b.publisher, err = b.to.Begin(ctx)
+func (im *importer) all(ctx context.Context, source []*foreignSnapshot) (err error) {
+	im.publisher, err = im.to.NewPublisher(ctx)
 	if err != nil {
 		return err
 	}
 
 	known := make(byOrigin)
-	for _, s := range b.publisher.All {
+	for _, s := range im.publisher.Snapshots {
 		known.add(s)
 	}
-	if err := b.seed(ctx, there, known); err != nil {
+	if err := im.seed(ctx, source, known); err != nil {
 		return err
 	}
 
-	for _, f := range there {
+	for _, f := range source {
 		if s := known.copyOf(f); s != nil {
-			b.result.Present++
+			im.result.Existing++
 
 			// An earlier import could not read some files that the original has.
 			if s.Partial && !f.Partial {
-				b.result.Partial = append(b.result.Partial, s.ID)
+				im.result.Partial = append(im.result.Partial, s.ID)
 			}
 			continue
 		}
 
-		s, err := b.snapshot(ctx, f)
+		s, err := im.snapshot(ctx, f)
 		if err != nil {
 			return fmt.Errorf("snapshot of %s: %w", f.Time.Local().Format(time.DateTime), err)
 		}
 		known.add(s)
-		b.result.Snapshots = append(b.result.Snapshots, s)
+		im.result.Snapshots = append(im.result.Snapshots, s)
 	}
 	return nil
 }
 
 // seed primes the importer's cache with content copied by earlier imports, so that it is not read again. It finds that
 // content in the last imported snapshot before each new one.
-func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known byOrigin) error {
+func (im *importer) seed(ctx context.Context, source []*foreignSnapshot, known byOrigin) error {
 	// For each host and path, newest has the last imported snapshot before the next new one.
 	newest := make(map[string]*foreignSnapshot)
-	for _, f := range there {
+	for _, f := range source {
 		group := fmt.Sprintf("%q %q", f.Host, f.Path)
 		if known.copyOf(f) != nil {
 			newest[group] = f
@@ -188,7 +187,7 @@ func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known byO
 		if old == nil {
 			continue
 		}
-		if err := b.reconcile(ctx, &old.top, &known.copyOf(old).Root); err != nil {
+		if err := im.reconcile(ctx, &old.top, &known.copyOf(old).Root); err != nil {
 			return err
 		}
 		delete(newest, group)
@@ -198,55 +197,55 @@ func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known byO
 
 // reconcile compares a source directory with its imported copy, and caches the files and directories that are already
 // fully stored. The import can then skip them. Unreadable entries are not cached. It fails only if ctx is done.
-func (b *importer) reconcile(ctx context.Context, there *foreignEntry, here *tree.Entry) error {
-	_, known := b.dirs[there.key]
-	if known || here.Flags&tree.Missing != 0 {
+func (im *importer) reconcile(ctx context.Context, source *foreignEntry, dest *tree.Entry) error {
+	_, known := im.dirs[source.key]
+	if known || dest.Flags&tree.Missing != 0 {
 		return ctx.Err()
 	}
-	originals, err := b.from.dir(ctx, there)
+	originals, err := im.from.dir(ctx, source)
 	if err != nil {
 		return ctx.Err()
 	}
-	copies, err := b.to.Store.Dir(ctx, here.Subtree)
+	copies, err := im.to.Store.Dir(ctx, dest.Subtree)
 	if err != nil {
 		return ctx.Err()
 	}
 
 	// whole stays true while each original has a complete copy.
-	whole := len(originals) == len(copies)
-	sum := knownDir{id: here.Subtree, size: here.Size, count: here.Count}
+	complete := len(originals) == len(copies)
+	sum := knownDir{id: dest.Subtree, size: dest.Size, count: dest.Count}
 	for i := range originals {
 		original := &originals[i]
 		copied := findEntry(copies, original.Name)
 		if copied == nil || copied.Type != original.Type || copied.Flags&tree.Missing != 0 {
-			whole = false
+			complete = false
 			continue
 		}
 
 		switch original.Type {
 		case tree.Dir:
-			if err := b.reconcile(ctx, original, copied); err != nil {
+			if err := im.reconcile(ctx, original, copied); err != nil {
 				return err
 			}
-			below, equal := b.dirs[original.key]
-			whole = whole && equal
+			below, equal := im.dirs[original.key]
+			complete = complete && equal
 			sum.files += below.files
 			sum.dirs += below.dirs + 1
 			sum.others += below.others
 		case tree.File:
 			sum.files++
-			if b.hasContent(ctx, copied) && copied.Size == original.Size {
-				b.files[original.key] = contentOf(copied)
+			if im.hasContent(ctx, copied) && copied.Size == original.Size {
+				im.files[original.key] = contentOf(copied)
 			} else {
-				whole = false
+				complete = false
 			}
 		default:
 			sum.others++
 		}
 	}
 
-	if whole && b.to.Store.Has(here.Subtree, nil) {
-		b.dirs[there.key] = sum
+	if complete && im.to.Store.Has(dest.Subtree, nil) {
+		im.dirs[source.key] = sum
 	}
 	return ctx.Err()
 }
@@ -264,128 +263,128 @@ func findEntry(entries []tree.Entry, name string) *tree.Entry {
 
 // hasContent reports whether the destination repository has all chunks of a file, including the indirect chunks that
 // hold a large file's list of chunk IDs.
-func (b *importer) hasContent(ctx context.Context, file *tree.Entry) bool {
-	ids, err := b.to.Store.FileIDs(ctx, file)
-	return err == nil && b.to.Store.HasAll(ids) && b.to.Store.HasAll(file.Content)
+func (im *importer) hasContent(ctx context.Context, file *tree.Entry) bool {
+	ids, err := im.to.Store.FileIDs(ctx, file)
+	return err == nil && im.to.Store.HasAll(ids) && im.to.Store.HasAll(file.Content)
 }
 
 // snapshot imports the files of f, and publishes the copy.
-func (b *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.Snapshot, error) {
-	b.stats = report.Statistics{}
-	b.lost = nil
-	b.intake = scan.NewIntake(ctx, b.to.Store)
-	failures := b.log.Failures()
+func (im *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.Snapshot, error) {
+	im.stats = report.Statistics{}
+	im.lost = nil
+	im.intake = scan.NewIntake(ctx, im.to.Store)
+	failures := im.log.Failures()
 
 	top := f.top.Entry
-	if err := top.FitXattrs(); err != nil {
-		b.log.Failed("/", err)
+	if err := top.LimitXattrs(); err != nil {
+		im.log.Failed("/", err)
 	}
-	b.intake.Fail(b.dir(b.intake.Context(), "", &f.top, &top))
-	if err := b.intake.Finish(); err != nil {
+	im.intake.Fail(im.dir(im.intake.Context(), "", &f.top, &top))
+	if err := im.intake.Finish(); err != nil {
 		return nil, err
 	}
-	b.stats.Added = b.intake.Added()
-	b.stats.Uploaded = b.intake.Uploaded()
-	b.stats.Packs = b.intake.Packs()
+	im.stats.Added = im.intake.Added()
+	im.stats.Uploaded = im.intake.Uploaded()
+	im.stats.Packs = im.intake.Packs()
 
 	s := f.Snapshot
 	s.Root = top
-	s.Stats = b.stats
-	s.Partial = s.Partial || b.log.Failures() > failures
-	s.Exceptions = s.WithLost(b.lost)
-	if err := b.publisher.Publish(ctx, &s); err != nil {
+	s.Stats = im.stats
+	s.Partial = s.Partial || im.log.Failures() > failures
+	s.Exceptions = s.WithLost(im.lost)
+	if err := im.publisher.Publish(ctx, &s); err != nil {
 		return nil, err
 	}
 
-	b.result.Files += b.stats.Files
-	b.result.Bytes += b.stats.Bytes
-	b.result.Read += b.stats.Read
-	b.result.Uploaded += b.stats.Uploaded
+	im.result.Files += im.stats.Files
+	im.result.Bytes += im.stats.Bytes
+	im.result.Read += im.stats.Read
+	im.result.Uploaded += im.stats.Uploaded
 	return &s, nil
 }
 
 // dir imports a directory with everything below it, and sets Subtree, Size and Count of e.
-func (b *importer) dir(ctx context.Context, path string, there *foreignEntry, e *tree.Entry) error {
-	b.stats.Dirs++
-	known, isKnown := b.dirs[there.key]
+func (im *importer) dir(ctx context.Context, path string, source *foreignEntry, e *tree.Entry) error {
+	im.stats.Dirs++
+	known, isKnown := im.dirs[source.key]
 	if isKnown && e.Flags&tree.Missing == 0 {
-		b.reuseDir(known, e)
+		im.reuseDir(known, e)
 		return ctx.Err()
 	}
 
-	before := b.stats
-	b.reportProgress(path)
-	originals, err := b.readDir(ctx, path, there, e)
+	before := im.stats
+	im.reportProgress(path)
+	originals, err := im.readDir(ctx, path, source, e)
 	if err != nil {
 		return err
 	}
 
-	failures := b.log.Failures()
+	failures := im.log.Failures()
 	copies := make([]tree.Entry, len(originals))
 	for i := range originals {
 		copies[i] = originals[i].Entry
 		childPath := path + "/" + copies[i].Name
-		if err := copies[i].FitXattrs(); err != nil {
-			b.log.Failed(childPath, err)
+		if err := copies[i].LimitXattrs(); err != nil {
+			im.log.Failed(childPath, err)
 		}
-		if err := b.entry(ctx, childPath, &originals[i], &copies[i]); err != nil {
+		if err := im.entry(ctx, childPath, &originals[i], &copies[i]); err != nil {
 			return err
 		}
 	}
-	if err := b.intake.Dir(e, copies); err != nil {
+	if err := im.intake.Dir(e, copies); err != nil {
 		return err
 	}
 
 	// Later snapshots may reuse the directory only if nothing in it has failed.
-	if b.log.Failures() == failures && e.Flags&tree.Missing == 0 {
-		b.dirs[there.key] = knownDir{
+	if im.log.Failures() == failures && e.Flags&tree.Missing == 0 {
+		im.dirs[source.key] = knownDir{
 			id:     e.Subtree,
 			size:   e.Size,
 			count:  e.Count,
-			files:  b.stats.Files - before.Files,
-			dirs:   b.stats.Dirs - before.Dirs,
-			others: b.stats.Others - before.Others,
+			files:  im.stats.Files - before.Files,
+			dirs:   im.stats.Dirs - before.Dirs,
+			others: im.stats.Others - before.Others,
 		}
 	}
 	return nil
 }
 
 // reuseDir points e at an already imported directory and adds its totals to the statistics.
-func (b *importer) reuseDir(known knownDir, e *tree.Entry) {
+func (im *importer) reuseDir(known knownDir, e *tree.Entry) {
 	e.Subtree = known.id
 	e.Size = known.size
 	e.Count = known.count
 
-	b.stats.Bytes += known.size
-	b.stats.Files += known.files
-	b.stats.Unchanged += known.files
-	b.stats.Dirs += known.dirs
-	b.stats.Others += known.others
+	im.stats.Bytes += known.size
+	im.stats.Files += known.files
+	im.stats.Unchanged += known.files
+	im.stats.Dirs += known.dirs
+	im.stats.Others += known.others
 }
 
-func (b *importer) reportProgress(path string) {
-	if b.progress == nil {
+func (im *importer) reportProgress(path string) {
+	if im.progress == nil {
 		return
 	}
-	b.progress(report.Progress{
+	im.progress(report.Progress{
 		Phase:   "import",
-		Started: b.started,
-		Files:   b.result.Files + b.stats.Files,
-		Bytes:   b.result.Bytes + b.stats.Bytes,
+		Started: im.started,
+		Files:   im.result.Files + im.stats.Files,
+		Bytes:   im.result.Bytes + im.stats.Bytes,
 		Current: path,
 	})
 }
 
 // readDir returns the entries of a directory of the other repository. If the directory is unreadable, readDir records
 // the failure and marks e as missing. It returns an error only if ctx is done, or if the directory may become readable.
-func (b *importer) readDir(
-	ctx context.Context, path string, there *foreignEntry, e *tree.Entry,
+func (im *importer) readDir(
+	ctx context.Context, path string, source *foreignEntry, e *tree.Entry,
 ) ([]foreignEntry, error) {
 	if e.Flags&tree.Missing != 0 {
 		return nil, nil
 	}
 
-	entries, err := b.from.dir(ctx, there)
+	entries, err := im.from.dir(ctx, source)
 	if err == nil || mayBecomeReadable(err) {
 		return entries, err
 	}
@@ -393,47 +392,47 @@ func (b *importer) readDir(
 		return nil, context.Cause(ctx)
 	}
 
-	b.log.Failed(path+"/", err)
-	b.lost = append(b.lost, cmp.Or(path, "/"))
+	im.log.Failed(path+"/", err)
+	im.lost = append(im.lost, cmp.Or(path, "/"))
 	e.Flags |= tree.Missing
 	return nil, nil
 }
 
 // entry imports the content of a file or directory from the source repository. It updates e, the corresponding entry
 // in the new snapshot, to refer to the imported content. Entries of other types are only counted.
-func (b *importer) entry(ctx context.Context, path string, there *foreignEntry, e *tree.Entry) error {
+func (im *importer) entry(ctx context.Context, path string, source *foreignEntry, e *tree.Entry) error {
 	switch e.Type {
 	case tree.Dir:
-		return b.dir(ctx, path, there, e)
+		return im.dir(ctx, path, source, e)
 	case tree.File:
-		b.stats.Files++
-		b.stats.Bytes += e.Size
-		return b.file(ctx, path, there, e)
+		im.stats.Files++
+		im.stats.Bytes += e.Size
+		return im.file(ctx, path, source, e)
 	}
-	b.stats.Others++
+	im.stats.Others++
 	return ctx.Err()
 }
 
 // file imports the content of a file from the source repository, and stores the new chunk IDs in e, the copy of the
 // file's entry. If the file is unreadable, e is marked as missing.
-func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e *tree.Entry) error {
+func (im *importer) file(ctx context.Context, path string, source *foreignEntry, e *tree.Entry) error {
 	if e.Flags&tree.Missing != 0 {
 		return nil
 	}
-	if known, ok := b.files[there.key]; ok {
+	if known, ok := im.files[source.key]; ok {
 		e.Content = known.ids
 		e.Flags |= known.flags
-		b.stats.Unchanged++
+		im.stats.Unchanged++
 		return ctx.Err()
 	}
 
-	src := &trackingReader{r: b.from.open(ctx, there)}
-	b.stats.New++
-	err := b.intake.File(e, src)
-	b.stats.Read += src.n
+	src := &trackingReader{r: im.from.open(ctx, source)}
+	im.stats.New++
+	err := im.intake.File(e, src)
+	im.stats.Read += src.n
 	switch {
 	case err == nil:
-		b.files[there.key] = contentOf(e)
+		im.files[source.key] = contentOf(e)
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -444,11 +443,11 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 		return err
 	}
 
-	b.log.Failed(path, err)
+	im.log.Failed(path, err)
 
 	// The original is unreadable or too short. The copy keeps only the metadata of the file.
-	b.stats.Bytes -= e.Size
-	b.lost = append(b.lost, path)
+	im.stats.Bytes -= e.Size
+	im.lost = append(im.lost, path)
 	e.Flags |= tree.Missing
 	e.Content = nil
 	e.Holes = nil

@@ -17,10 +17,10 @@ import (
 )
 
 // Import copies snapshots between repositories, skipping those that were copied before. originals must come from
-// [snapshot.Catalog.Originals], and progress may be nil. If a snapshot has fields from a newer coffer that a copy
+// [snapshot.Manager.Originals], and progress may be nil. If a snapshot has fields from a newer coffer that a copy
 // would lose, Import skips it, copies the rest, and returns [report.ErrVersion].
 func Import(
-	ctx context.Context, from, to *snapshot.Catalog, originals []*snapshot.Snapshot, progress func(report.Progress),
+	ctx context.Context, from, to *snapshot.Manager, originals []*snapshot.Snapshot, progress func(report.Progress),
 ) (ImportReport, error) {
 	if err := from.Store.Refresh(ctx); err != nil {
 		return ImportReport{}, fmt.Errorf("copying: %w", err)

@@ -46,7 +46,7 @@ func (r resticBackend) List(ctx context.Context, folder string, fn func(string) 
 func ImportRestic(
 	ctx context.Context,
 	from *restic.Repo,
-	to *snapshot.Catalog,
+	to *snapshot.Manager,
 	source func(path string) string,
 	progress func(report.Progress),
 ) (ImportReport, error) {
@@ -118,7 +118,7 @@ func (f *fromRestic) split(
 	covered, err := f.covers(ctx, &root, routes)
 	if !covered && len(out) > 0 {
 		out[relative].top = root
-		out[relative].Single = false
+		out[relative].SingleFile = false
 	}
 	return out, err
 }
@@ -158,8 +158,8 @@ func (f *fromRestic) descend(ctx context.Context, s *foreignSnapshot) (route []s
 
 		// The root of a single-file snapshot is the parent directory without its other entries, so it needs a
 		// different key than the full directory.
-		s.Single = entry.Type != tree.Dir
-		if s.Single {
+		s.SingleFile = entry.Type != tree.Dir
+		if s.SingleFile {
 			s.top = *parent
 			s.top.key += entry.Name
 			s.top.from = resticDir{id: parent.from.(resticDir).id, only: entry.Name}

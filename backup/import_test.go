@@ -40,7 +40,7 @@ func (f *fixture) importRestic(files restic.Files, password string) (ImportRepor
 	if err != nil {
 		return ImportReport{}, err
 	}
-	return ImportRestic(f.tb.Context(), from, f.repo.Catalog, path.Base, nil)
+	return ImportRestic(f.tb.Context(), from, f.repo.Manager, path.Base, nil)
 }
 
 // A repository that restic has written to S3 can be imported. If the import fails at any request, the
@@ -65,13 +65,13 @@ func TestImportResticS3(t *testing.T) {
 	files := ResticBackend(backend)
 	mem, most := f.backend, 0
 	for n := int64(8); ; n += 2 { // in small steps, so that several runs are needed
-		d := &dying{Backend: mem}
+		d := &crashingBackend{Backend: mem}
 		f.conf.Backend = d
 		d.left.Store(1)
 		f.reopen()
 		d.left.Store(n)
 		rep, err := f.importRestic(files, "secret")
-		most = max(most, rep.Present)
+		most = max(most, rep.Existing)
 		if err == nil {
 			break
 		}
@@ -83,7 +83,7 @@ func TestImportResticS3(t *testing.T) {
 	f.reopen()
 	all, err := f.repo.Snapshots(t.Context())
 	if err != nil || len(all) != 3 || most == 0 {
-		t.Fatalf("%d snapshots, %v; at most %d were present when an import continued", len(all), err, most)
+		t.Fatalf("%d snapshots, %v; at most %d existed when an import continued", len(all), err, most)
 	}
 	for i, s := range all {
 		if len(s.Tags) != 1 || s.Tags[0] != fmt.Sprint(i) || s.Source != "src" || s.Partial {
@@ -92,7 +92,7 @@ func TestImportResticS3(t *testing.T) {
 	}
 	out, _ := f.restore()
 	same(t, out, f.src)
-	if rep, err := f.importRestic(files, "secret"); err != nil || rep.Present != 3 || rep.Read != 0 {
+	if rep, err := f.importRestic(files, "secret"); err != nil || rep.Existing != 3 || rep.Read != 0 {
 		t.Errorf("once more: %+v, %v", rep, err)
 	}
 	if _, err := f.importRestic(files, "other"); !errors.Is(err, restic.ErrPassword) {

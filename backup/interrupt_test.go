@@ -54,7 +54,7 @@ func TestInterruptedBackupKeepsItsProgress(t *testing.T) {
 	f.conf.Format = store.DefaultFormat
 	f.conf.Backend = slowUplink{f.backend, sync.OnceFunc(interrupt)}
 
-	o := BackupOptions{Source: "src", Path: f.src, Host: "host", Grace: time.Hour}
+	o := BackupOptions{Source: "src", Path: f.src, Host: "host", StopTimeout: time.Hour}
 	_, first, err := f.reopen().Backup(ctx, o)
 	if !errors.Is(err, report.ErrStopped) {
 		t.Fatalf("got %v, want ErrStopped", err)
@@ -101,14 +101,14 @@ func TestProgressWithinLargeFile(t *testing.T) {
 	}
 }
 
-// cutOff cancels a restore once it has requested many packs.
-type cutOff struct {
+// cancelingBackend cancels a restore once it has requested many packs.
+type cancelingBackend struct {
 	upstream.Backend
 	packs  *atomic.Int64
 	cancel func()
 }
 
-func (b cutOff) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b cancelingBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if strings.HasPrefix(name, store.PackDir) && b.packs.Add(1) == 200 {
 		b.cancel()
 	}
@@ -125,7 +125,7 @@ func TestInterruptedRestoreResumes(t *testing.T) {
 
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
-	f.conf.Backend = cutOff{f.backend, new(atomic.Int64), interrupt}
+	f.conf.Backend = cancelingBackend{f.backend, new(atomic.Int64), interrupt}
 	o := restore.Options{To: t.TempDir()}
 	if _, err := f.reopen().Restore(ctx, s, o); !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v, want a cancellation", err)
@@ -151,7 +151,7 @@ func TestInterruptedRestoreResumes(t *testing.T) {
 }
 
 // A backup runs after an interrupted restore, and saves the temporary file along with the real one.
-func TestRestoreOmitsSavedFragment(t *testing.T) {
+func TestRestoreSkipsSavedFragment(t *testing.T) {
 	video := random(1, 300<<10)
 	sum := sha256.Sum256([]byte("video"))
 	f := newFixture(t)

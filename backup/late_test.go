@@ -28,16 +28,16 @@ func TestCloudDriveWaits(t *testing.T) {
 	c, err := open.FromConfig(config.Target{URL: "rclone:drive:" + t.TempDir()}, nil)
 	must(t, err)
 	c.Create = true
-	now, err := open.Now(t.Context(), c)
+	now, err := open.Connect(t.Context(), c)
 	must(t, err)
 	defer now.Close()
-	later, err := open.Later(c)
+	later, err := open.Lazy(c)
 	must(t, err)
 	defer later.Close()
 	f := newFixture(t)
 	for _, b := range []upstream.Backend{now, later, upstream.Sub(now, "folder/")} {
 		f.conf.Backend = b
-		if _, err := f.reopen().Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, maintenance.ErrListsLate) {
+		if _, err := f.reopen().Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); !errors.Is(err, maintenance.ErrListsLate) {
 			t.Errorf("%T: %v", b, err)
 		}
 	}
@@ -46,7 +46,7 @@ func TestCloudDriveWaits(t *testing.T) {
 // lateBackend may list objects late.
 type lateBackend struct{ upstream.Backend }
 
-func (lateBackend) ListsLate() bool { return true }
+func (lateBackend) EventuallyConsistent() bool { return true }
 
 // On a cloud drive, no clock that is wrong or jumps lets a prune delete at once: neither the clock of the machine that
 // wrote the tombstone, nor the clock of the machine that prunes.
@@ -128,8 +128,8 @@ func TestCommandNextToService(t *testing.T) {
 		_, err := command.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
 		return err
 	})
-	if second, _ := f.backup(); second.History != first.History {
-		t.Error("the machine has begun a new history")
+	if second, _ := f.backup(); second.MachineID != first.MachineID {
+		t.Error("the machine got a new machine ID")
 	}
 
 	hiding(func() error {

@@ -54,8 +54,8 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 		f.conf.Backend = backend
 
 		// With the usual sizes, the test would spend its time on clearing buffers.
-		f.conf.Format.Segment = 32 << 10
-		f.conf.Format.InMemory = store.DefaultFormat.InMemory
+		f.conf.Format.SegmentSize = 32 << 10
+		f.conf.Format.ChunksInMemory = store.DefaultFormat.ChunksInMemory
 		f.reopen()
 
 		for i := range backups {

@@ -129,16 +129,16 @@ func testRepair(t *testing.T, lose func(*fixture)) {
 		t.Errorf("check found no problem after objects were deleted: %+v, %v", rep, err)
 	}
 	rep, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{})
-	if err != nil || rep.Packs != f.count(store.PackDir) || len(rep.Lost) > 0 {
+	if err != nil || rep.IndexedPacks != f.count(store.PackDir) || len(rep.Lost) > 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 	if _, rep := f.backup(); rep.Read != 0 {
 		t.Errorf("after a repair %d bytes were read again", rep.Read)
 	}
 }
 
-// Check names each damaged pack and the files that need it. All other files can be restored. After a
+// Check reports each damaged pack and the files that need it. All other files can be restored. After a
 // repair, the next backup stores the damaged data again, and then old snapshots are complete, too.
 func TestRepairHeals(t *testing.T) {
 	f := newFixture(t)
@@ -174,7 +174,7 @@ func TestRepairHeals(t *testing.T) {
 		if !slices.Contains(packs, p.Object) {
 			t.Errorf("check blames %s", p.Object)
 		}
-		for _, touch := range p.Touches {
+		for _, touch := range p.Affected {
 			touched[strings.TrimPrefix(touch.Snapshot+touch.Path, first.ID+f.src)] = true
 		}
 	}
@@ -191,7 +191,7 @@ func TestRepairHeals(t *testing.T) {
 		t.Errorf("%d of %d packs were damaged: %d problems, %d files affected, %d not restored", len(packs)*2/3, len(packs), len(rep.Problems), len(touched), len(got.Failed))
 	}
 	fixed, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{ReadData: true})
-	if err != nil || len(fixed.Again) != len(rep.Problems) {
+	if err != nil || len(fixed.DamagedPacks) != len(rep.Problems) {
 		t.Errorf("check found %d problems, repair %+v, %v", len(rep.Problems), fixed, err)
 	}
 	f.backup()
@@ -205,7 +205,7 @@ func TestRepairHeals(t *testing.T) {
 	if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
 		t.Errorf("everything can be restored, but check still reports %+v, %v", rep.Problems, err)
 	}
-	if again, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{ReadData: true}); err != nil || len(again.Again) > 0 {
+	if again, err := f.repo.Repair(t.Context(), maintenance.RepairOptions{ReadData: true}); err != nil || len(again.DamagedPacks) > 0 {
 		t.Errorf("a second repair: %+v, %v", again, err)
 	}
 }
@@ -228,5 +228,5 @@ func TestCheckAfterRepair(t *testing.T) {
 		t.Errorf("a file is lost, but check reports no problem: %v", err)
 	}
 	f.backup()
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }

@@ -57,7 +57,7 @@ func TestMemoryOfIndex(t *testing.T) {
 	const chunks = 20 * 500 * 21
 	f := newFixture(t)
 	f.conf.Format = store.DefaultFormat
-	f.conf.Format.InMemory = 1000
+	f.conf.Format.ChunksInMemory = 1000
 	samples := describePhotos(t, f.reopen().Store)
 	st := f.reopen().Store
 	written, err := os.Stat(st.CacheFile("table"))
@@ -91,7 +91,7 @@ func TestMemoryOfIndex(t *testing.T) {
 func TestSkimmedIndexIsPruned(t *testing.T) {
 	f := newFixture(t)
 	f.conf.CacheDir = ""
-	f.conf.Format.InMemory = 2
+	f.conf.Format.ChunksInMemory = 2
 	writer := f.reopen()
 	name := func(n int) string { return fmt.Sprintf("file%02d", n) }
 	content := func(n int) []byte { return random(uint64(n), 9000) }
@@ -111,7 +111,7 @@ func TestSkimmedIndexIsPruned(t *testing.T) {
 	_, err := writer.Forget(t.Context(), snapshot.ForgetOptions{IDs: old})
 	must(t, err)
 	for range 2 {
-		_, err = writer.Prune(t.Context(), maintenance.PruneOptions{Now: true})
+		_, err = writer.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
 		must(t, err)
 	}
 
@@ -139,7 +139,7 @@ func TestIndexShrinks(t *testing.T) {
 	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
 	must(t, err)
 	for range 2 {
-		_, err = f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true})
+		_, err = f.repo.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
 		must(t, err)
 	}
 
@@ -155,7 +155,7 @@ func TestIndexShrinks(t *testing.T) {
 // The file of the table is damaged while a process uses it. That is no damage of the repository.
 func TestCheckWithDamagedTable(t *testing.T) {
 	f := newFixture(t)
-	f.conf.Format.InMemory = 2
+	f.conf.Format.ChunksInMemory = 2
 	f.reopen()
 	f.write("file", random(1, 200_000))
 	f.backup()

@@ -64,8 +64,8 @@ func (r *mixedRepo) reopen() {
 }
 
 // addNewer returns the newer backup. If this release cannot read the snapshot, it has only its ID.
-func (r *mixedRepo) addNewer(novelty backuptest.Novelty) *snapshot.Snapshot {
-	id, err := backuptest.WriteNewer(r.t.Context(), r.Repo, r.last, novelty)
+func (r *mixedRepo) addNewer(formatChange backuptest.FormatChange) *snapshot.Snapshot {
+	id, err := backuptest.WriteNewer(r.t.Context(), r.Repo, r.last, formatChange)
 	testfiles.Must(r.t, err)
 	r.reopen()
 
@@ -101,7 +101,7 @@ func (r *mixedRepo) wantNewer(action string, err error) {
 func (r *mixedRepo) wantUnchanged() {
 	r.t.Helper()
 	before := r.objects("")
-	_, err := r.Prune(r.t.Context(), maintenance.PruneOptions{Now: true})
+	_, err := r.Prune(r.t.Context(), maintenance.PruneOptions{Immediate: true})
 	r.wantNewer("prune", err)
 	_, err = r.Repair(r.t.Context(), maintenance.RepairOptions{ReadData: true, GiveUp: true})
 	r.wantNewer("repair", err)
@@ -111,16 +111,16 @@ func (r *mixedRepo) wantUnchanged() {
 	}
 }
 
-func eachNovelty(t *testing.T, test func(*testing.T, *mixedRepo, backuptest.Novelty)) {
-	for _, novelty := range backuptest.Novelties {
-		t.Run(string(novelty), func(t *testing.T) { test(t, newMixedRepo(t), novelty) })
+func eachFormatChange(t *testing.T, test func(*testing.T, *mixedRepo, backuptest.FormatChange)) {
+	for _, formatChange := range backuptest.FormatChanges {
+		t.Run(string(formatChange), func(t *testing.T) { test(t, newMixedRepo(t), formatChange) })
 	}
 }
 
 func TestNewerStopsMaintenance(t *testing.T) {
 	need.Slow(t)
-	eachNovelty(t, func(t *testing.T, r *mixedRepo, novelty backuptest.Novelty) {
-		r.addNewer(novelty)
+	eachFormatChange(t, func(t *testing.T, r *mixedRepo, formatChange backuptest.FormatChange) {
+		r.addNewer(formatChange)
 		result, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
 		r.wantNewer("check", err)
 		if len(result.Problems) > 0 {
@@ -163,25 +163,25 @@ func TestUnindexedTornPackIsNoProblem(t *testing.T) {
 	r := newMixedRepo(t)
 	r.put(store.PackName(pack.Name{1}), []byte("torn"))
 	result, err := r.Check(t.Context(), maintenance.CheckOptions{})
-	if err != nil || len(result.Problems) > 0 || result.Unused != 1 {
+	if err != nil || len(result.Problems) > 0 || result.Unindexed != 1 {
 		t.Errorf("check: %+v, %v", result, err)
 	}
 }
 
 func TestNewerIsNotForgotten(t *testing.T) {
-	for _, novelty := range []backuptest.Novelty{backuptest.WriteVersion, backuptest.ReadVersion} {
+	for _, formatChange := range []backuptest.FormatChange{backuptest.WriteVersion, backuptest.ReadVersion} {
 		r := newMixedRepo(t)
-		newer := r.addNewer(novelty)
-		for _, o := range []snapshot.ForgetOptions{{IDs: []string{newer.ID}}, {Keep: snapshot.Keep{Last: 1}}} {
+		newer := r.addNewer(formatChange)
+		for _, o := range []snapshot.ForgetOptions{{IDs: []string{newer.ID}}, {Keep: snapshot.Retention{Last: 1}}} {
 			_, err := r.Forget(t.Context(), o)
 			r.wantNewer("forget", err)
 		}
 	}
 }
 
-// addForgottenNewer returns the ID of a newer backup that a thief has forgotten before this machine saw it.
-func (r *mixedRepo) addForgottenNewer(novelty backuptest.Novelty) string {
-	id, err := backuptest.WriteNewer(r.t.Context(), r.Repo, r.last, novelty)
+// addForgottenNewer returns the ID of a newer backup that an attacker has forgotten before this machine saw it.
+func (r *mixedRepo) addForgottenNewer(formatChange backuptest.FormatChange) string {
+	id, err := backuptest.WriteNewer(r.t.Context(), r.Repo, r.last, formatChange)
 	testfiles.Must(r.t, err)
 	name, err := pack.ParseName(id)
 	testfiles.Must(r.t, err)
@@ -191,19 +191,19 @@ func (r *mixedRepo) addForgottenNewer(novelty backuptest.Novelty) string {
 }
 
 func TestForgottenNewerIsNotPruned(t *testing.T) {
-	for _, novelty := range []backuptest.Novelty{backuptest.WriteVersion, backuptest.ReadVersion} {
+	for _, formatChange := range []backuptest.FormatChange{backuptest.WriteVersion, backuptest.ReadVersion} {
 		r := newMixedRepo(t)
-		object := store.SnapshotDir + r.addForgottenNewer(novelty)
+		object := store.SnapshotDir + r.addForgottenNewer(formatChange)
 		before := r.objects("")
-		_, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true, SpareDeleted: true})
+		_, err := r.Prune(t.Context(), maintenance.PruneOptions{Immediate: true, ProtectDeleted: true})
 		r.wantNewer("prune", err)
 		if after := r.objects(""); !slices.Equal(before, after) {
-			t.Errorf("%s: the objects were %q, and are %q", novelty, before, after)
+			t.Errorf("%s: the objects were %q, and are %q", formatChange, before, after)
 		}
 
 		// The user may delete a planted snapshot by hand.
 		testfiles.Must(t, r.config.Backend.Delete(t.Context(), object))
-		_, err = r.Prune(t.Context(), maintenance.PruneOptions{Now: true, SpareDeleted: true})
+		_, err = r.Prune(t.Context(), maintenance.PruneOptions{Immediate: true, ProtectDeleted: true})
 		testfiles.Must(t, err)
 	}
 }
@@ -217,7 +217,7 @@ func TestForgettingLetsPruneContinue(t *testing.T) {
 	_, err := r.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{planted.ID, damaged}})
 	testfiles.Must(t, err)
 
-	_, err = r.Prune(t.Context(), maintenance.PruneOptions{Now: true})
+	_, err = r.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
 	if left := r.objects(store.SnapshotDir); err != nil || len(left) != 1 {
 		t.Errorf("the prune has left %q: %v", left, err)
 	}
@@ -225,12 +225,12 @@ func TestForgettingLetsPruneContinue(t *testing.T) {
 
 func TestNewerIsNotCopied(t *testing.T) {
 	need.Slow(t)
-	eachNovelty(t, func(t *testing.T, r *mixedRepo, novelty backuptest.Novelty) {
-		r.addNewer(novelty)
+	eachFormatChange(t, func(t *testing.T, r *mixedRepo, formatChange backuptest.FormatChange) {
+		r.addNewer(formatChange)
 		originals, listErr := r.Originals(t.Context(), false)
-		result, err := backup.Import(t.Context(), r.Catalog, newMixedRepo(t).Catalog, originals, nil)
+		result, err := backup.Import(t.Context(), r.Manager, newMixedRepo(t).Manager, originals, nil)
 		r.wantNewer("import", errors.Join(listErr, err))
-		if len(result.Snapshots) != 1 && novelty != backuptest.TombstoneForm {
+		if len(result.Snapshots) != 1 && formatChange != backuptest.TombstoneFormat {
 			t.Errorf("%d backups were copied, want only the old one", len(result.Snapshots))
 		}
 	})
@@ -238,10 +238,10 @@ func TestNewerIsNotCopied(t *testing.T) {
 
 func TestBackupAfterNewer(t *testing.T) {
 	need.Slow(t)
-	eachNovelty(t, func(t *testing.T, r *mixedRepo, novelty backuptest.Novelty) {
-		r.addNewer(novelty)
+	eachFormatChange(t, func(t *testing.T, r *mixedRepo, formatChange backuptest.FormatChange) {
+		r.addNewer(formatChange)
 		s, _, err := r.Backup(t.Context(), r.options)
-		if novelty == backuptest.TombstoneForm {
+		if formatChange == backuptest.TombstoneFormat {
 			// The tombstone may name the data of this backup.
 			r.wantNewer("backup", err)
 			return
@@ -251,7 +251,7 @@ func TestBackupAfterNewer(t *testing.T) {
 		if s.ID == r.last.ID {
 			t.Error("no snapshot was made, so the last one has other files than the source")
 		}
-		if novelty == backuptest.WriteVersion && s.Parent != r.last.ID {
+		if formatChange == backuptest.WriteVersion && s.Parent != r.last.ID {
 			t.Errorf("the parent is %q, want %s", s.Parent, r.last.ID)
 		}
 		result, err := r.Restore(t.Context(), s, restore.Options{To: t.TempDir()})
@@ -293,7 +293,7 @@ func TestUndoAsksForNewer(t *testing.T) {
 func TestNewerIndexHasMovedChunks(t *testing.T) {
 	r := newMixedRepo(t)
 	old := r.objects(store.PackDir)
-	r.addNewer(backuptest.IndexForm)
+	r.addNewer(backuptest.IndexFormat)
 	testfiles.Must(t, upstream.DeleteAll(t.Context(), r.config.Backend, old))
 
 	_, err := r.Stat(t.Context(), r.last, "/file")
@@ -330,17 +330,17 @@ func TestNewerCutsAndPadding(t *testing.T) {
 		}
 
 		// The directory is in a segment for the data of files.
-		node := tree.One(&file)
+		node := tree.EncodeEntry(&file)
 		segment.Chunks = append(segment.Chunks, pack.Chunk{ID: r.Store.Sum(node), Len: uint32(len(node))})
 		segment.Stored = uint32(segment.Plain())
 		manifest := &pack.Manifest{Name: pack.NewName(nil), Segments: []pack.Segment{segment}}
-		manifest.Size = segment.Stored + uint32(padding+len(manifest.End()))
+		manifest.Size = segment.Stored + uint32(padding+len(manifest.Trailer()))
 		name := store.PackName(manifest.Name)
-		r.put(name, r.config.Keys.Seal(name, slices.Concat(data, node, make([]byte, padding), manifest.End())))
+		r.put(name, r.config.Keys.Seal(name, slices.Concat(data, node, make([]byte, padding), manifest.Trailer())))
 
 		// The repair adds the pack to the index.
 		repaired, err := r.Repair(t.Context(), maintenance.RepairOptions{ReadData: true})
-		if err != nil || repaired.Packs != 1 || len(repaired.Again) > 0 {
+		if err != nil || repaired.IndexedPacks != 1 || len(repaired.DamagedPacks) > 0 {
 			t.Fatalf("repair: %+v, %v", repaired, err)
 		}
 

@@ -18,11 +18,11 @@ func (r *Repo) PreviewBackup(ctx context.Context, o BackupOptions) (report.Previ
 		return report.Preview{}, fmt.Errorf("finding the last backup of %s: %w", o.Source, err)
 	}
 
-	selection := o.selection()
+	filter := o.filterOptions()
 	for _, s := range r.Own(all) {
-		if s.Of(o.Source, o.Path) && s.CheckWritable() == nil {
-			selection.Parent = &s.Root
+		if s.IsOf(o.Source, o.Path) && s.CheckWritable() == nil {
+			filter.Parent = &s.Root
 		}
 	}
-	return scan.Preview(ctx, r.Store, selection)
+	return scan.Preview(ctx, r.Store, filter)
 }

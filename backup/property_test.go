@@ -108,7 +108,7 @@ func TestRandomTrees(t *testing.T) {
 		record := filepath.Join(t.TempDir(), "record")
 		for i, s := range all { // restores to the same folder, so each restore replaces the previous one
 			again := func() {
-				rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: out, Exact: true, Record: record})
+				rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: out, Exact: true, UndoLog: record})
 				if err != nil || len(rep.Failed) > 0 {
 					rt.Fatal(rep.Failed, err)
 				}

@@ -36,7 +36,7 @@ func (f *fixture) prune(opts ...func(*maintenance.PruneOptions)) maintenance.Pru
 	return rep
 }
 
-func atOnce(o *maintenance.PruneOptions) { o.Now = true }
+func pruneNow(o *maintenance.PruneOptions) { o.Immediate = true }
 
 // age makes all objects older.
 func (f *fixture) age(by time.Duration) {
@@ -67,17 +67,17 @@ func TestForgetRules(t *testing.T) {
 		group = append(group, &snapshot.Snapshot{ID: fmt.Sprintf("%032x", i), Time: day.Add(time.Duration(i) * time.Hour)})
 	}
 	for _, tt := range []struct {
-		keep  snapshot.Keep
+		keep  snapshot.Retention
 		count int
 		has   int // index of a snapshot that must be kept
 	}{
-		{snapshot.Keep{Last: 3}, 3, 24*400 - 3},
-		{snapshot.Keep{Hourly: 3}, 13 + 24*4, 24*400 - 13 - 24*4}, // the last day has 13 hours in UTC
-		{snapshot.Keep{Daily: 7}, 7, 24*400 - 1 - 24*6},
-		{snapshot.Keep{Weekly: 4}, 4, 24*400 - 1},
-		{snapshot.Keep{Monthly: 12}, 12, 24*400 - 1},
-		{snapshot.Keep{Within: 24 * time.Hour}, 24, 24*400 - 24},
-		{snapshot.Keep{Last: 1, Daily: 2}, 2, 24*400 - 1},
+		{snapshot.Retention{Last: 3}, 3, 24*400 - 3},
+		{snapshot.Retention{Hourly: 3}, 13 + 24*4, 24*400 - 13 - 24*4}, // the last day has 13 hours in UTC
+		{snapshot.Retention{Daily: 7}, 7, 24*400 - 1 - 24*6},
+		{snapshot.Retention{Weekly: 4}, 4, 24*400 - 1},
+		{snapshot.Retention{Monthly: 12}, 12, 24*400 - 1},
+		{snapshot.Retention{Within: 24 * time.Hour}, 24, 24*400 - 24},
+		{snapshot.Retention{Last: 1, Daily: 2}, 2, 24*400 - 1},
 	} {
 		expired := tt.keep.Expired(group, nil)
 		if kept := len(group) - len(expired); kept != tt.count || slices.Contains(expired, group[tt.has]) {
@@ -92,7 +92,7 @@ func TestForgetKeepsTags(t *testing.T) {
 	f.backup(func(o *BackupOptions) { o.Tags = []string{"before the holidays"} })
 	old, _ := f.backup()
 	f.backup()
-	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 	if err != nil || len(rep.Removed) != 1 || rep.Removed[0].ID != old.ID {
 		t.Errorf("%+v, %v", rep.Removed, err)
 	}
@@ -113,7 +113,7 @@ func TestForget(t *testing.T) {
 	if _, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{"nothing"}}); !errors.Is(err, report.ErrNotExist) {
 		t.Errorf("an unknown id: got %v, want ErrNotExist", err)
 	}
-	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 2}, DryRun: true})
+	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 2}, DryRun: true})
 	if err != nil || len(rep.Removed) != 2 || f.count(store.TombstoneDir) != 0 {
 		t.Errorf("dry run: %d removed, %v", len(rep.Removed), err)
 	}
@@ -122,10 +122,10 @@ func TestForget(t *testing.T) {
 	other.CacheDir, other.StateDir = t.TempDir(), t.TempDir()
 	r, err := Open(other)
 	must(t, err)
-	if rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}}); err != nil || len(rep.Removed) != 0 {
+	if rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}}); err != nil || len(rep.Removed) != 0 {
 		t.Errorf("a machine forgets snapshots of another machine: %+v, %v", rep.Removed, err)
 	}
-	rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 2}, Host: "host"})
+	rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 2}, Host: "host"})
 	if err != nil || len(rep.Kept) != 2 || rep.Kept[0].ID != ids[2] || rep.Kept[1].ID != ids[3] {
 		t.Errorf("kept %v: %v", rep.Kept, err)
 	}
@@ -141,7 +141,7 @@ func TestForget(t *testing.T) {
 	if all, err := f.repo.Snapshots(t.Context()); err != nil || len(all) != 3 || all[0].ID != back[0].ID || all[0].Root.Subtree != back[0].Root.Subtree {
 		t.Errorf("after the snapshot was brought back: %v, %v", all, err)
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // aheadBackend is a backend whose clock is a minute ahead.
@@ -166,7 +166,7 @@ func TestPruneClockAhead(t *testing.T) {
 	must(t, err)
 	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
-	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 60<<10 {
+	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || rep.RemovedBytes < 60<<10 {
 		t.Errorf("%+v, %v", rep, err)
 	}
 }
@@ -208,10 +208,10 @@ func TestPruneFull(t *testing.T) {
 	must(t, err)
 	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 	must(t, err)
-	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || rep.RemovedBytes < 100<<10 || rep.Rewritten == 0 {
+	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || rep.RemovedBytes < 100<<10 || rep.Rewritten == 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // quota is a backend with a limited size.
@@ -257,7 +257,7 @@ func TestPruneLeavesRoom(t *testing.T) {
 	if f.stored() > files*size*85/100 {
 		t.Errorf("%d bytes are left after a week", f.stored())
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // If each pack contains some needed chunks, and there is space only for a few copies, a prune still frees the disk.
@@ -277,10 +277,10 @@ func TestPruneFullOfNeeded(t *testing.T) {
 	must(t, err)
 	_, err = r.Forget(t.Context(), snapshot.ForgetOptions{IDs: ids[:runs-1]})
 	must(t, err)
-	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true}); err != nil || f.stored() > runs*3*size {
+	if rep, err := r.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || f.stored() > runs*3*size {
 		t.Errorf("%d bytes are left: %+v, %v", f.stored(), rep, err)
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // Prune deletes unneeded packs a day after a tombstone has named them. If a later backup needs one of their chunks,
@@ -316,7 +316,7 @@ func TestPrune(t *testing.T) {
 	if done := f.prune(); done.Removed != named.Marked {
 		t.Errorf("deleted: %+v, named: %+v", done, named)
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 	if left := f.stored(); left > 500<<10 {
 		t.Errorf("%d bytes are left of 300 KiB", left)
 	}
@@ -330,7 +330,7 @@ func TestPruneMerges(t *testing.T) {
 	for i := range backups {
 		f.write(fmt.Sprint("file", i), random(uint64(i), 500))
 		s, _ := f.backup()
-		_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+		_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 		must(t, err)
 		if i%5 == 0 && s.Stats.Packs == 0 {
 			t.Error("the backup wrote no pack")
@@ -345,9 +345,9 @@ func TestPruneMerges(t *testing.T) {
 			t.Errorf("%d objects in %s after %d backups, want at most %d", n, dir, backups, most)
 		}
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 	f.loseCache()
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // If all index objects are lost, prune reads the footers of the packs and deletes nothing that is needed.
@@ -362,11 +362,11 @@ func TestPruneWithoutIndex(t *testing.T) {
 		}
 	}
 	f.loseCache()
-	if rep := f.prune(atOnce); len(rep.Problems) != 1 || rep.Marked != 0 {
+	if rep := f.prune(pruneNow); len(rep.Problems) != 1 || rep.Marked != 0 {
 		t.Errorf("%+v", rep)
 	}
 	f.loseCache()
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // Prune deletes nothing if it cannot know what snapshots need.
@@ -388,20 +388,20 @@ func TestPruneRefuses(t *testing.T) {
 		}
 		f.loseCache()
 		f.put(name, b[:len(b)-1])
-		_, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true})
+		_, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
 		if !errors.Is(err, harmed) {
 			t.Errorf("%s is damaged: %v", name, err)
 		}
 		f.put(name, b)
 	}
 	must(t, f.backend.Delete(t.Context(), store.SnapshotDir+s.ID))
-	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true}); !errors.Is(err, snapshot.ErrRollback) {
+	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); !errors.Is(err, snapshot.ErrRollback) {
 		t.Errorf("a snapshot is missing: %v", err)
 	}
-	f.repo.Accept()
+	f.repo.AcceptLoss()
 	f.prune()
 	f.put(store.SnapshotDir+s.ID, whole[store.SnapshotDir+s.ID])
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // onPut calls a function once, before the first object with a prefix is written.
@@ -421,7 +421,7 @@ func (b *onPut) Put(ctx context.Context, name string, body io.Reader, size int64
 
 // A backup relies on old packs that nobody needs. A prune removes them just before the backup writes its
 // snapshot. Whether the packs are only named or already deleted, the backup has all its data.
-func TestPruneBesideBackup(t *testing.T) {
+func TestPruneDuringBackup(t *testing.T) {
 	need.Slow(t)
 	for _, deleted := range []bool{false, true} {
 		f := newFixture(t)
@@ -433,7 +433,7 @@ func TestPruneBesideBackup(t *testing.T) {
 		f.conf.Backend = &onPut{Backend: f.backend, prefix: store.SnapshotDir, do: func() {
 			_, err := pruner.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
 			must(t, err)
-			rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Now: deleted})
+			rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: deleted})
 			must(t, err)
 			if rep.Marked == 0 || deleted != (rep.Removed > 0) {
 				t.Errorf("%+v", rep)
@@ -446,29 +446,29 @@ func TestPruneBesideBackup(t *testing.T) {
 			_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{})
 			must(t, err)
 		}
-		f.sound(f.src)
+		f.verifyRestore(f.src)
 	}
 }
 
 // An immediate prune deletes the new packs of a running backup, whose second attempt finds other content.
-func TestOvertakenSnapshotIsForgotten(t *testing.T) {
+func TestSnapshotWithPrunedDataIsForgotten(t *testing.T) {
 	f := newFixture(t)
 	f.write("letter", []byte("dear"))
 	pruner := f.reopen()
 	f.conf.Backend = &onPut{Backend: f.backend, prefix: store.SnapshotDir, do: func() {
-		_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Now: true})
+		_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
 		must(t, err)
 		f.write("letter", []byte("dear Paul"))
 	}}
 	f.reopen()
 	f.backup()
-	f.prune(atOnce)
-	f.sound(f.src)
+	f.prune(pruneNow)
+	f.verifyRestore(f.src)
 }
 
 // The first backup of a large folder takes weeks. The same process saves other folders at the same
 // time.
-func TestBackupsBesideEachOther(t *testing.T) {
+func TestConcurrentBackups(t *testing.T) {
 	f := newFixture(t)
 	f.fill()
 	f.write("other/letter", []byte("dear"))
@@ -494,7 +494,7 @@ func TestBackupsBesideEachOther(t *testing.T) {
 func TestConnectionLostBeforeConfirming(t *testing.T) {
 	f := newFixture(t)
 	f.write("letter", []byte("dear"))
-	away := &outOfReach{Backend: f.backend}
+	away := &offlineBackend{Backend: f.backend}
 	f.conf.Backend = &onPut{Backend: away, prefix: store.SnapshotDir, do: func() { away.now.Store(true) }}
 	o := BackupOptions{Source: "src", Path: f.src, SkipUnchanged: true}
 	if _, _, err := f.reopen().Backup(t.Context(), o); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, snapshot.ErrUnconfirmed) {
@@ -503,16 +503,16 @@ func TestConnectionLostBeforeConfirming(t *testing.T) {
 	away.now.Store(false)
 	_, _, err := f.repo.Backup(t.Context(), o)
 	must(t, err)
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
-// outOfReach is a Backend whose lists fail.
-type outOfReach struct {
+// offlineBackend is a Backend whose lists fail.
+type offlineBackend struct {
 	upstream.Backend
 	now atomic.Bool
 }
 
-func (b *outOfReach) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (b *offlineBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	if b.now.Load() {
 		return upstream.ErrUnavailable
 	}
@@ -544,7 +544,7 @@ func TestOneDelete(t *testing.T) {
 }
 
 // Two machines with the same name, and folders at the same path, never delete each other's backups.
-func TestForgetNamesake(t *testing.T) {
+func TestForgetWithSameHostName(t *testing.T) {
 	f := newFixture(t)
 	f.write("diary", []byte("mine"))
 	first, _ := f.backup()
@@ -555,10 +555,10 @@ func TestForgetNamesake(t *testing.T) {
 		f.write("diary", fmt.Append(nil, i))
 		last, _ = f.backup()
 	}
-	if last.Host != first.Host || last.Source != first.Source || last.History == first.History {
+	if last.Host != first.Host || last.Source != first.Source || last.MachineID == first.MachineID {
 		t.Fatalf("%+v, %+v", first, last)
 	}
-	rep, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+	rep, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 	must(t, err)
 	all, err := other.Snapshots(t.Context())
 	must(t, err)
@@ -594,7 +594,7 @@ func TestReadAfterPrunes(t *testing.T) {
 	for prunes, s := range all[:len(all)-1] {
 		_, err := f.reopen().Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
 		must(t, err)
-		f.prune(atOnce)
+		f.prune(pruneNow)
 		for i := prunes * 16; i < files; i += 32 {
 			if string(readAll(t, reader, last, name(i), 0, -1)) != string(content(i)) {
 				t.Errorf("file %d is wrong after %d prunes", i, prunes+1)
@@ -604,7 +604,7 @@ func TestReadAfterPrunes(t *testing.T) {
 }
 
 // The prune notices the deletion itself, without an earlier listing.
-func TestPruneSparesDeletedBackups(t *testing.T) {
+func TestPruneProtectsDeletedBackups(t *testing.T) {
 	f := newFixture(t)
 	f.write("letter", []byte("dear"))
 	s, _ := f.backup()
@@ -615,11 +615,11 @@ func TestPruneSparesDeletedBackups(t *testing.T) {
 	must(t, err)
 	must(t, thief.Drop(t.Context(), s))
 
-	_, err = f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true, SpareDeleted: true})
+	_, err = f.repo.Prune(t.Context(), maintenance.PruneOptions{Immediate: true, ProtectDeleted: true})
 	if !errors.Is(err, maintenance.ErrDeleted) {
 		t.Fatalf("got %v", err)
 	}
 	_, err = f.repo.Unforget(t.Context(), nil)
 	must(t, err)
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }

@@ -60,7 +60,7 @@ func TestRenewLocks(t *testing.T) {
 	f.write("large", random(77, 100))
 	f.settle()
 	f.backup()
-	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 	must(t, err)
 	f.age(25 * time.Hour)
 	marked := f.prune().Marked
@@ -75,7 +75,7 @@ func TestRenewLocks(t *testing.T) {
 	// An attacker hides a pack, and adds unreadable objects.
 	must(t, f.backend.Delete(t.Context(), packs[0]))
 	for _, dir := range []string{store.TombstoneDir, store.IndexDir} {
-		f.put(dir+"0123456789abcdef0123456789abcdef", []byte("from a thief"))
+		f.put(dir+"0123456789abcdef0123456789abcdef", []byte("from an attacker"))
 	}
 	if got := locked(store.PackDir); len(got) != len(packs)-1 || !b.needed(packs[0]) {
 		t.Errorf("after the attack, %d visible packs are locked, and the hidden one: %t", len(got), b.needed(packs[0]))

@@ -10,9 +10,9 @@ import (
 
 // RereadRound describes how long it takes backups to reread all unchanged files on one file system.
 type RereadRound struct {
-	Top    string // the top directory of the file system
-	Length time.Duration
-	Late   bool // the round takes longer than it should
+	Top     string // the top directory of the file system
+	Length  time.Duration
+	Overdue bool // the round takes longer than it should
 }
 
 // RereadRounds reports how long backups take to reread all files on each file system, which they do to catch silent
@@ -26,13 +26,13 @@ func RereadRounds(dir string) ([]RereadRound, error) {
 	for _, top := range slices.Sorted(maps.Keys(rounds)) {
 		round := rounds[top]
 
-		// A round should take a month on a Weak file system, which has no reliable ctime, and a year elsewhere.
-		if !round.Weak && round.Length <= reread.Year {
+		// A round should take a month on a file system without a reliable ctime, and a year elsewhere.
+		if !round.NoCtime && round.Length <= reread.Year {
 			continue
 		}
 
-		inTime := round.Weak && round.Length <= reread.Month
-		notable = append(notable, RereadRound{Top: top, Length: round.Length, Late: !inTime})
+		inTime := round.NoCtime && round.Length <= reread.Month
+		notable = append(notable, RereadRound{Top: top, Length: round.Length, Overdue: !inTime})
 	}
 	return notable, err
 }
@@ -53,15 +53,15 @@ func shortestRounds(states map[string]reread.State) map[string]reread.Round {
 	return rounds
 }
 
-// Differed returns the sorted paths of files whose content changed while their size and timestamps did not. It lists
+// SilentlyChanged returns the sorted paths of files whose content changed while their size and timestamps did not. It lists
 // only changes that a backup has saved within the given duration. dir is [BackupOptions.RereadDir]. On error,
 // Differed still returns the paths that could be read.
-func Differed(dir string, within time.Duration) ([]string, error) {
+func SilentlyChanged(dir string, within time.Duration) ([]string, error) {
 	states, err := reread.States(dir)
 
 	recent := make(map[string]bool)
 	for _, state := range states {
-		for path, recorded := range state.Found {
+		for path, recorded := range state.Changed {
 			if time.Since(recorded) < within && !state.Unsaved[path] {
 				recent[path] = true
 			}

@@ -18,10 +18,10 @@ func TestCheckpointHidesNoKnownDifference(t *testing.T) {
 	// A later backup has found a difference, and is gone.
 	plan, err := reread.NewPlan(reread.Options{Dir: s.options.RereadDir, Repository: s.repo.Store.ID(), Now: time.Now()})
 	s.must(err)
-	plan.Differs(path)
+	plan.RecordChange(path)
 	s.must(plan.Save(last.Order().Add(1), time.Now()))
 
-	publisher, err := s.repo.Begin(t.Context())
+	publisher, err := s.repo.NewPublisher(t.Context())
 	s.must(err)
 	checkpoint := s.options.snapshot()
 	checkpoint.Time = publisher.Start(last.Time.Add(time.Millisecond))

@@ -31,7 +31,7 @@ func describe(tb testing.TB, dir string) map[string]string {
 // same compares two trees.
 func same(tb testing.TB, got, want string) {
 	tb.Helper()
-	testfiles.Same(tb, describe(tb, got), describe(tb, want))
+	testfiles.WantEqual(tb, describe(tb, got), describe(tb, want))
 }
 
 func (f *fixture) restore(opts ...func(*restore.Options)) (string, report.Report) {
@@ -53,9 +53,9 @@ func (f *fixture) restore(opts ...func(*restore.Options)) (string, report.Report
 
 var must = testfiles.Must
 
-// hostile makes everything that a file system can contain. As root, it also makes devices and foreign
+// writeAllFileTypes makes everything that a file system can contain. As root, it also makes devices and foreign
 // owners.
-func (f *fixture) hostile() {
+func (f *fixture) writeAllFileTypes() {
 	tb := f.tb
 	p := func(name string) string { return filepath.Join(f.src, name) }
 	f.fill()
@@ -133,7 +133,7 @@ func (f *fixture) deep() {
 // A restore returns every byte and attribute of the source, with the cache and with the key alone.
 func TestRestoreEqualsSource(t *testing.T) {
 	f := newFixture(t)
-	f.hostile()
+	f.writeAllFileTypes()
 	f.settle()
 	if _, rep := f.backup(); len(rep.Failed)+len(rep.Warnings) > 0 {
 		t.Errorf("backup: failed %v, warnings %v", rep.Failed, rep.Warnings)
@@ -212,7 +212,7 @@ func TestRestoreIntoSetgid(t *testing.T) {
 	f.write("dir/sub/file", []byte("content"))
 	f.backup()
 	to := t.TempDir()
-	if os.Geteuid() == 0 { // a user who is not root can only set his own groups
+	if os.Geteuid() == 0 { // a user who is not root can only set their own groups
 		must(t, os.Chown(to, 0, 12345))
 	}
 	must(t, os.Chmod(to, 0o755|fs.ModeSetgid))
@@ -234,9 +234,9 @@ func TestRestoreIntoSetgid(t *testing.T) {
 	}
 }
 
-// TestPlaceOfNamesake backs up the folder /x, which contains only the file /x/x. The snapshot must count as a backup
+// TestFileNamedLikeItsFolder backs up the folder /x, which contains only the file /x/x. The snapshot must count as a backup
 // of the folder /x, and not of a file with that path.
-func TestPlaceOfNamesake(t *testing.T) {
+func TestFileNamedLikeItsFolder(t *testing.T) {
 	f := newFixture(t)
 	f.write(f.src, nil)
 	s, _ := f.backup()

@@ -127,7 +127,7 @@ func TestRestoreStoppedClosesFiles(t *testing.T) {
 
 // An old file stays until the new one is complete. So it survives a stop, an outage and lost data, and
 // no partial file is left.
-func TestRestoreKeepsOldUntilWhole(t *testing.T) {
+func TestRestoreKeepsOldFileUntilComplete(t *testing.T) {
 	f := newFixture(t)
 	for i := range 10 {
 		f.write(fmt.Sprintf("large%d", i), random(uint64(3000+i), 150<<10))

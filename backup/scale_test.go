@@ -58,8 +58,8 @@ func describeMany(t *testing.T, st *store.Store, chunks int) {
 	}
 }
 
-// unraced returns a test binary without the race detector, which needs several times the memory.
-func unraced(t *testing.T) string {
+// binaryWithoutRace returns a test binary without the race detector, which needs several times the memory.
+func binaryWithoutRace(t *testing.T) string {
 	t.Helper()
 	info, _ := debug.ReadBuildInfo()
 	if !slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
@@ -87,7 +87,7 @@ func TestManyChunks(t *testing.T) {
 	must(t, err)
 	describeMany(t, r.Store, *manyChunks)
 	f.fill()
-	cache, program := t.TempDir(), unraced(t)
+	cache, program := t.TempDir(), binaryWithoutRace(t)
 	for _, prune := range []string{"", "1"} {
 		cmd := exec.Command(program)
 		cmd.Env = append(os.Environ(), childEnv+"="+strings.Join([]string{dir, cache, f.src, hex.EncodeToString([]byte(raw)), id.String()}, "\n"), pruneEnv+"="+prune)

@@ -123,9 +123,9 @@ func (d *failingDisk) restore() []report.FileError {
 	result, err := d.repo.Restore(d.tb.Context(), s, restore.Options{To: to})
 	must(d.tb, err)
 
-	d.rightBytes(to, "restore")
+	d.verifyContent(to, "restore")
 	if len(result.Failed) == 0 {
-		testfiles.Same(d.tb, testfiles.Describe(d.tb, to), testfiles.Describe(d.tb, d.src))
+		testfiles.WantEqual(d.tb, testfiles.Describe(d.tb, to), testfiles.Describe(d.tb, d.src))
 	}
 	return result.Failed
 }
@@ -197,7 +197,7 @@ func TestChangedLength(t *testing.T) {
 		for _, length := range []int64{size - 1, max(0, size-8<<10), size/cluster*cluster + cluster} {
 			must(t, os.Truncate(filepath.Join(d.Dir, path), length))
 			d.remount()
-			must(t, d.backend.Parity().Tidy(t.Context(), d.conf.Keys.RepositoryID(), false))
+			must(t, d.backend.Parity().Compact(t.Context(), d.conf.Keys.RepositoryID(), false))
 			d.restoreAll(fmt.Sprintf("%d of %d bytes in %s", length, size, path))
 
 			problems := d.check(maintenance.CheckOptions{})
@@ -306,20 +306,20 @@ func TestDamageBetweenWantedSegments(t *testing.T) {
 
 	pack := d.largest("packs")
 	var info table.Info
-	var wants []store.Want
+	var wants []store.ChunkRequest
 	for _, id := range ids {
 		at, err := chunks.Locate(ctx, id)
 		must(t, err)
 		if strings.Contains(pack, at.Name.String()) {
 			info, err = chunks.Pack(at.Name)
 			must(t, err)
-			wants = append(wants, store.Want{ID: id, Segment: uint32(at.Segment), Off: at.Off, Len: at.Len})
+			wants = append(wants, store.ChunkRequest{ID: id, Segment: uint32(at.Segment), Off: at.Off, Len: at.Len})
 		}
 	}
-	slices.SortFunc(wants, func(a, b store.Want) int { return cmp.Compare(a.Segment, b.Segment) })
+	slices.SortFunc(wants, func(a, b store.ChunkRequest) int { return cmp.Compare(a.Segment, b.Segment) })
 
 	// The first damage starts a repair, which then runs into the second one.
-	wants = []store.Want{wants[0], wants[len(wants)/2], wants[len(wants)-1]}
+	wants = []store.ChunkRequest{wants[0], wants[len(wants)/2], wants[len(wants)-1]}
 	for i := range 2 {
 		before, after := info.Segments[wants[i].Segment], info.Segments[wants[i+1].Segment]
 		d.overwrite(pack, seal.SealedSize(int64(before.Off+before.Stored+after.Off)/2), []byte("rotten"))
@@ -335,7 +335,7 @@ func TestWrongRecords(t *testing.T) {
 
 	d.remove("parity")
 	d.overwrite(pack, 5000, []byte("forged"))
-	_, err := d.backend.Parity().CatchUp(t.Context(), d.conf.Keys.RepositoryID(), time.Hour)
+	_, err := d.backend.Parity().Backfill(t.Context(), d.conf.Keys.RepositoryID(), time.Hour)
 	must(t, err)
 	d.overwrite(pack, 0, intact)
 	d.overwrite(pack, 30_000, []byte("rotten"))
@@ -403,7 +403,7 @@ func TestCablePulledDuringRepair(t *testing.T) {
 		}
 		d.PullAfter(-1)
 
-		declared := len(repaired.Lost) + len(repaired.Again) + len(repaired.Indexes) + repaired.Chunks + len(checked.Problems)
+		declared := len(repaired.Lost) + len(repaired.DamagedPacks) + len(repaired.Indexes) + repaired.LostChunks + len(checked.Problems)
 		if declared > 0 || (err != nil && !errors.Is(err, upstream.ErrUnavailable)) {
 			t.Fatalf("after %d reads: %+v, %+v, %v", reads, repaired, checked.Problems, err)
 		}

@@ -41,7 +41,7 @@ func (f *fixture) wantFile(s *snapshot.Snapshot, name, want string) {
 
 // A desktop deletes the mount point when the disk is ejected.
 func TestMountPointDisappears(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -68,16 +68,16 @@ func TestMountPointDisappears(t *testing.T) {
 	}
 }
 
-// watched returns an option that compares each backup with the previous one.
-func watched(t *testing.T) func(*BackupOptions) {
-	m := &change.Machine{Journal: change.Journal{Dir: t.TempDir()}, Others: func() []*snapshot.Catalog { return nil }}
-	return func(o *BackupOptions) { o.Watch = m }
+// withDetector returns an option that compares each backup with the previous one.
+func withDetector(t *testing.T) func(*BackupOptions) {
+	m := &change.DetectorConfig{Journal: change.Journal{Dir: t.TempDir()}, Others: func() []*snapshot.Manager { return nil }}
+	return func(o *BackupOptions) { o.Detector = m }
 }
 
 func TestPoolLosesDisk(t *testing.T) {
 	need.FUSE(t)
 	need.Programs(t, "mergerfs")
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -92,7 +92,7 @@ func TestPoolLosesDisk(t *testing.T) {
 			}
 		}
 		mount(t, f.src, "mergerfs", "-o", "cache.attr=0,cache.entry=0", disks[0]+":"+disks[1])
-		watch := watched(t)
+		watch := withDetector(t)
 		f.backup(watch)
 
 		// The pool shows the times of the first disk, so this deletion leaves them alone.
@@ -117,7 +117,7 @@ func TestPoolLosesDisk(t *testing.T) {
 func TestDeletionOnPoolWithInvisibleDisks(t *testing.T) {
 	need.FUSE(t)
 	need.Programs(t, "mergerfs")
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -138,7 +138,7 @@ func TestDeletionOnPoolWithInvisibleDisks(t *testing.T) {
 	t.Cleanup(func() {
 		must(t, errors.Join(unix.Unmount(f.src, unix.MNT_DETACH), unix.Unmount(f.src, unix.MNT_DETACH)))
 	})
-	watch := watched(t)
+	watch := withDetector(t)
 	f.backup(watch)
 
 	for i := range 12 {
@@ -160,7 +160,7 @@ func overwrite(t *testing.T, dir, name, content string) {
 func TestChangeWithoutNewTime(t *testing.T) {
 	need.FUSE(t)
 	need.Programs(t, "bindfs")
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -176,7 +176,7 @@ func TestChangeWithoutNewTime(t *testing.T) {
 		o.SkipUnchanged = true
 	}
 	first, _ := f.backup(rounds)
-	if s, rep := f.backup(rounds); s.ID != first.ID || rep.Unchanged != 2 || rep.Changed != 0 || rep.Differed != nil {
+	if s, rep := f.backup(rounds); s.ID != first.ID || rep.Unchanged != 2 || rep.Changed != 0 || rep.SilentlyChanged != nil {
 		t.Errorf("without a change: %+v", rep)
 	}
 
@@ -185,7 +185,7 @@ func TestChangeWithoutNewTime(t *testing.T) {
 		overwrite(t, server, "vault", content)
 		s, rep := f.backup(option)
 		f.wantFile(s, "vault", content)
-		if rep.Changed != 1 || !slices.Equal(rep.Differed, []string{filepath.Join(f.src, "vault")}) {
+		if rep.Changed != 1 || !slices.Equal(rep.SilentlyChanged, []string{filepath.Join(f.src, "vault")}) {
 			t.Errorf("the report is %+v", rep)
 		}
 	}
@@ -224,7 +224,7 @@ func TestReadsLinkedFileOnce(t *testing.T) {
 	}
 }
 
-func TestLeavesOutZFSSnapshots(t *testing.T) {
+func TestExcludesZFSSnapshots(t *testing.T) {
 	f := newFixture(t)
 	f.write("tank/letter", []byte("new"))
 	f.write("tank/.zfs/snapshot/monday/letter", []byte("old"))
@@ -232,15 +232,15 @@ func TestLeavesOutZFSSnapshots(t *testing.T) {
 
 	s, rep := f.backup()
 	f.wantFile(s, "notes/.zfs/commands", "an ordinary folder")
-	left, err := Look(t.Context(), BackupOptions{Source: "src", Path: f.src})
+	left, err := FindExcluded(t.Context(), BackupOptions{Source: "src", Path: f.src})
 	must(t, err)
-	if rep.Files != 2 || left.Saved != 2 || !slices.Equal(left.Snapshots, []string{filepath.Join(f.src, "tank/.zfs")}) {
+	if rep.Files != 2 || left.IncludedFiles != 2 || !slices.Equal(left.Snapshots, []string{filepath.Join(f.src, "tank/.zfs")}) {
 		t.Errorf("%d files are saved; the preview is %+v", rep.Files, left)
 	}
 }
 
 // Removing a directory in .zfs/snapshot destroys this snapshot.
-func TestExactRestoreSparesZFSSnapshots(t *testing.T) {
+func TestExactRestoreKeepsZFSSnapshots(t *testing.T) {
 	f := newFixture(t)
 	f.write("tank/.zfs/snapshot/monday/letter", []byte("old"))
 	s, _ := f.backup()

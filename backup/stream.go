@@ -55,9 +55,9 @@ func (r *Repo) BackupStream(
 	}
 	o.Path = "/" + name
 
-	began := time.Now()
+	started := time.Now()
 	s, rep, err := r.stream(ctx, &o, body)
-	rep.Took = time.Since(began)
+	rep.Took = time.Since(started)
 	if err != nil {
 		return nil, rep, fmt.Errorf("backing up %s: %w", o.Source, err)
 	}
@@ -70,7 +70,7 @@ func (r *Repo) stream(
 	ctx context.Context, o *BackupOptions, body io.Reader,
 ) (*snapshot.Snapshot, report.Report, error) {
 	r.Store.SuspectLoss(o.LossSuspectedAt)
-	publisher, err := r.Begin(ctx)
+	publisher, err := r.NewPublisher(ctx)
 	if err != nil {
 		return nil, report.Report{}, err
 	}
@@ -85,17 +85,17 @@ func (r *Repo) stream(
 	s := o.snapshot()
 	s.Stats = stats
 	s.Root = top
-	s.Single = true
+	s.SingleFile = true
 
 	// The parent is this machine's newest snapshot of the source.
 	var last *snapshot.Snapshot
-	for _, old := range r.Own(slices.SortedFunc(slices.Values(publisher.All), snapshot.OldestFirst)) {
+	for _, old := range r.Own(slices.SortedFunc(slices.Values(publisher.Snapshots), snapshot.OldestFirst)) {
 		if old.Source == s.Source {
 			last = old
 			s.Parent = old.ID
 		}
 	}
-	if last != nil && !o.AllowUnmounted && stats.Bytes < r.leastSizeAfter(last) {
+	if last != nil && !o.AllowUnmounted && stats.Bytes < r.minSizeAfter(last) {
 		return nil, rep, &ShrunkError{Last: last, Size: stats.Bytes}
 	}
 
@@ -103,11 +103,11 @@ func (r *Repo) stream(
 	return s, rep, r.publish(ctx, publisher, s)
 }
 
-// leastSizeAfter returns the minimum size, in bytes, that a new backup of a stream must have to be accepted. The
+// minSizeAfter returns the minimum size, in bytes, that a new backup of a stream must have to be accepted. The
 // minimum is 10% of the size of the previous snapshot, or 99% if another machine made that snapshot.
-func (r *Repo) leastSizeAfter(last *snapshot.Snapshot) int64 {
+func (r *Repo) minSizeAfter(last *snapshot.Snapshot) int64 {
 	size := last.Stats.Bytes
-	if r.Made(last) {
+	if r.HasOwnID(last) {
 		return size / 10
 	}
 

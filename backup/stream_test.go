@@ -57,7 +57,7 @@ func TestBackupStream(t *testing.T) {
 // If the backup is stopped, there is no snapshot.
 func TestBackupStreamStopped(t *testing.T) {
 	f := newFixture(t)
-	d := &dying{Backend: f.backend}
+	d := &crashingBackend{Backend: f.backend}
 	f.conf.Backend = d
 	d.left.Store(1)
 	f.reopen()

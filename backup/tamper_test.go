@@ -46,8 +46,8 @@ func (f *fixture) put(name string, b []byte) {
 // folderOf returns the kind of an object.
 func folderOf(name string) string { return strings.SplitN(name, "/", 2)[0] }
 
-// harm returns ways to damage an object. nil means that the object is deleted.
-func harm(name string, b []byte, all map[string][]byte) map[string][]byte {
+// corruptions returns ways to damage an object. nil means that the object is deleted.
+func corruptions(name string, b []byte, all map[string][]byte) map[string][]byte {
 	flip := func(at int) []byte {
 		c := bytes.Clone(b)
 		c[at] ^= 0x10
@@ -65,7 +65,7 @@ func harm(name string, b []byte, all map[string][]byte) map[string][]byte {
 	return out
 }
 
-// If the backend changes or deletes any object, check names the object. A restore names it as well, and never writes
+// If the backend changes or deletes any object, check reports the object. A restore reports it as well, and never writes
 // wrong bytes.
 func TestTampering(t *testing.T) {
 	f := newFixture(t)
@@ -85,13 +85,13 @@ func TestTampering(t *testing.T) {
 		if kinds[kind]++; kind == "packs" && kinds[kind]%4 != 1 {
 			continue
 		}
-		for what, c := range harm(name, b, all) {
+		for what, c := range corruptions(name, b, all) {
 			if c == nil {
 				must(t, f.backend.Delete(t.Context(), name))
 			} else {
 				f.put(name, c)
 			}
-			f.harmed(name, what)
+			f.verifyDamageFound(name, what)
 		}
 		f.put(name, b)
 	}
@@ -100,11 +100,11 @@ func TestTampering(t *testing.T) {
 			t.Errorf("the repository has no objects in %s to tamper with", kind)
 		}
 	}
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
-// harmed checks that the damage is found and that no wrong data is read.
-func (f *fixture) harmed(name, what string) {
+// verifyDamageFound checks that the damage is found and that no wrong data is read.
+func (f *fixture) verifyDamageFound(name, what string) {
 	f.tb.Helper()
 	conf := f.conf
 	conf.CacheDir = ""
@@ -140,12 +140,12 @@ func (f *fixture) harmed(name, what string) {
 			f.tb.Errorf("%s %s: %s: the error does not name the object: %s", name, what, e.Path, e.Err)
 		}
 	}
-	f.rightBytes(to, name+" "+what)
+	f.verifyContent(to, name+" "+what)
 	os.RemoveAll(to)
 }
 
-// rightBytes compares the restored files with the source.
-func (f *fixture) rightBytes(dir, what string) {
+// verifyContent compares the restored files with the source.
+func (f *fixture) verifyContent(dir, what string) {
 	f.tb.Helper()
 	must(f.tb, filepath.WalkDir(dir, func(p string, d os.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
@@ -194,7 +194,7 @@ func TestRollback(t *testing.T) {
 }
 
 // Snapshots that are forgotten while a backup runs are not reported as lost.
-func TestForgetBesideBackup(t *testing.T) {
+func TestForgetDuringBackup(t *testing.T) {
 	f := newFixture(t)
 	for i := range 3 {
 		f.write("file", random(uint64(i), 5000))
@@ -203,14 +203,14 @@ func TestForgetBesideBackup(t *testing.T) {
 	}
 	other := f.reopen()
 	f.conf.Backend = &onPut{Backend: f.backend, prefix: store.PackDir, do: func() {
-		_, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+		_, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 		must(t, err)
 	}}
 	f.reopen()
 	f.write("file", random(9, 5000))
 	f.settle()
 	f.backup()
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // A snapshot that cannot be opened blocks every prune until its owner forgets it by its ID. No rule
@@ -229,7 +229,7 @@ func TestForgetDamaged(t *testing.T) {
 	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, report.ErrCorrupt) {
 		t.Errorf("a prune despite an unreadable snapshot: got %v, want ErrCorrupt", err)
 	}
-	if rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}}); err != nil || len(rep.Removed) > 0 {
+	if rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}}); err != nil || len(rep.Removed) > 0 {
 		t.Errorf("by a rule: %+v, %v", rep.Removed, err)
 	}
 	rep, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{bad.ID[:8]}})
@@ -237,5 +237,5 @@ func TestForgetDamaged(t *testing.T) {
 		t.Errorf("%+v, %v", rep, err)
 	}
 	f.prune()
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }

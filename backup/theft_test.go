@@ -23,7 +23,7 @@ func afterTheft(t *testing.T) (f *fixture, thief *Repo, honest, forged *snapshot
 
 	f.conf.StateDir = t.TempDir()
 	f.conf.CacheDir = t.TempDir()
-	must(t, snapshot.Continue(f.conf.StateDir, honest, time.Now().Add(-day)))
+	must(t, snapshot.BecomeSuccessor(f.conf.StateDir, honest, time.Now().Add(-day)))
 	f.reopen()
 	f.ownsOnly(honest)
 	return f, thief, honest, forged
@@ -52,47 +52,47 @@ func TestTheftAndVersionWithoutVoucher(t *testing.T) {
 	back, err := f.repo.Unforget(t.Context(), nil)
 	must(t, err)
 
-	p, err := thief.Begin(t.Context())
+	p, err := thief.NewPublisher(t.Context())
 	must(t, err)
 	next := *back[0]
 	must(t, p.Replace(t.Context(), back[0], &next))
 	f.ownsOnly(honest)
 }
 
-func TestTheftAndBackupWithoutHistory(t *testing.T) {
+func TestTheftAndBackupWithoutMachineID(t *testing.T) {
 	f, thief, honest, forged := afterTheft(t)
-	p, err := thief.Begin(t.Context())
+	p, err := thief.NewPublisher(t.Context())
 	must(t, err)
 	must(t, p.Write(t.Context(), &snapshot.Snapshot{Time: forged.Time, Root: forged.Root}))
 
-	to := f.second(seal.NewKey())
+	to := f.secondTarget(seal.NewKey())
 	to.conf.StateDir = f.conf.StateDir
 	to.reopen()
 	originals, err := f.repo.Originals(t.Context(), false)
 	must(t, err)
-	result, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, originals, nil)
+	result, err := Import(t.Context(), f.repo.Manager, to.repo.Manager, originals, nil)
 	must(t, err)
 	if own := to.repo.Own(result.Snapshots); len(own) != 1 || !own[0].Time.Equal(honest.Time) {
 		t.Errorf("the machine owns %d copies, want only the honest one", len(own))
 	}
 }
 
-// The thief adds an older backup of another machine, which claims to be a copy of the honest one.
+// The attacker adds an older backup of another machine, which claims to be a copy of the honest one.
 func TestTheftAndForgedOrigin(t *testing.T) {
 	f, thief, honest, forged := afterTheft(t)
-	p, err := thief.Begin(t.Context())
+	p, err := thief.NewPublisher(t.Context())
 	must(t, err)
 	decoy := &snapshot.Snapshot{Time: honest.Time.Add(-day), Root: forged.Root, Origin: honest.Export().Origin}
 	must(t, p.Write(t.Context(), decoy))
 
-	to := f.second(seal.NewKey())
+	to := f.secondTarget(seal.NewKey())
 	to.conf.StateDir = f.conf.StateDir
 	to.reopen()
 	originals, err := f.repo.Originals(t.Context(), false)
 	must(t, err)
-	result, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, originals, nil)
+	result, err := Import(t.Context(), f.repo.Manager, to.repo.Manager, originals, nil)
 	must(t, err)
-	if own := to.repo.Own(result.Snapshots); len(own) != 1 || result.Present > 0 {
-		t.Errorf("the machine owns %d copies, and %d backups count as copied before", len(own), result.Present)
+	if own := to.repo.Own(result.Snapshots); len(own) != 1 || result.Existing > 0 {
+		t.Errorf("the machine owns %d copies, and %d backups count as copied before", len(own), result.Existing)
 	}
 }

@@ -70,7 +70,7 @@ func TestTornObjects(t *testing.T) {
 }
 
 // A service keeps its Repo. It lists the packs again only if it has a reason.
-func TestDoubtedTarget(t *testing.T) {
+func TestSuspectedLoss(t *testing.T) {
 	f := newFixture(t)
 	f.write("photo", random(1, 100<<10))
 	f.settle()
@@ -90,7 +90,7 @@ func TestInterruptedWrites(t *testing.T) {
 	f.write("letter", []byte("dear"))
 	f.backup()
 
-	for n, stick := range []pulledStick{
+	for n, stick := range []tearingBackend{
 		{during: store.PackDir},
 		{during: store.IndexDir},
 		{during: store.SnapshotDir},
@@ -117,17 +117,17 @@ func TestInterruptedWrites(t *testing.T) {
 		if _, report := f.backup(); report.LostPacks > 0 {
 			t.Errorf("%s: no backup has relied on the %d lost packs", dir, report.LostPacks)
 		}
-		f.sound(f.src)
+		f.verifyRestore(f.src)
 	}
 }
 
-// pulledStick leaves a short object when something is written to the folder during.
-type pulledStick struct {
+// tearingBackend leaves a short object when something is written to the folder during.
+type tearingBackend struct {
 	upstream.Backend
 	during, leaves string
 }
 
-func (p pulledStick) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (p tearingBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	if !strings.HasPrefix(name, p.during) {
 		return p.Backend.Put(ctx, name, body, size, o)
 	}
@@ -157,7 +157,7 @@ func TestTornSnapshotOfAnotherMachine(t *testing.T) {
 	out, _ := f.restore()
 	same(t, out, f.src)
 	f.backup(skipUnchanged)
-	f.sound(f.src)
+	f.verifyRestore(f.src)
 }
 
 // badFolder cannot read the folder of one pack.
@@ -239,7 +239,7 @@ func (b stuckName) Put(ctx context.Context, name string, body io.Reader, size in
 }
 
 // Each report of lost packs makes the service back up again.
-func TestUnmendableDocumentIsNoNewDoubt(t *testing.T) {
+func TestUnrepairableDocumentIsReportedOnce(t *testing.T) {
 	f := newFixture(t)
 	f.write("photo", random(1, 200<<10))
 	f.settle()

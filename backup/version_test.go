@@ -19,14 +19,14 @@ func TestReplaceSnapshot(t *testing.T) {
 	first, _ := f.backup()
 	mem := f.backend
 	for n := int64(1); ; n++ {
-		d := &dying{Backend: mem, late: n%2 == 0}
+		d := &crashingBackend{Backend: mem, late: n%2 == 0}
 		f.conf.Backend = d
 		d.left.Store(1)
 		f.reopen()
 		d.left.Store(n)
-		p, err := f.repo.Begin(t.Context())
+		p, err := f.repo.NewPublisher(t.Context())
 		if err == nil {
-			old := slices.MaxFunc(p.All, func(a, b *snapshot.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
+			old := slices.MaxFunc(p.Snapshots, func(a, b *snapshot.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
 			next := *old
 			next.Partial = true
 			err = p.Replace(t.Context(), old, &next)

@@ -19,7 +19,7 @@ func TestExamples(t *testing.T) {
 		load func(string) error
 		of   reflect.Type
 	}{
-		{"coffer.toml", func(f string) error { _, err := config.LoadUser(f); return err }, reflect.TypeFor[config.User]()},
+		{"coffer.toml", func(f string) error { _, err := config.Load(f); return err }, reflect.TypeFor[config.Settings]()},
 	} {
 		t.Run(tt.file, func(t *testing.T) {
 			if err := tt.load(tt.file); err != nil {
@@ -57,7 +57,7 @@ func TestExampleDefaults(t *testing.T) {
 	if err := os.WriteFile(file, []byte(all), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := config.LoadUser(file); err != nil {
+	if _, err := config.Load(file); err != nil {
 		t.Error(err)
 	}
 }

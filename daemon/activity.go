@@ -32,21 +32,21 @@ func loadBus(dir string, log *zap.Logger) *bus {
 	return b
 }
 
-// worthKeeping reports whether e belongs in the activity log. Successful backups are logged only if they saved a new
+// belongsInActivityLog reports whether e belongs in the activity log. Successful backups are logged only if they saved a new
 // or changed file, or skipped one.
-func worthKeeping(e Event) bool {
+func belongsInActivityLog(e Event) bool {
 	switch e.Kind {
 	case Saved:
-		return e.Report == nil || e.Report.New+e.Report.Changed > 0 || len(e.Report.Failed)+len(e.Report.LeftOut) > 0
-	case Failed, PluggedIn, Unplugged, Paused, Resumed, TaskDone, TaskFailed, ProblemNews, Restored, Alerted:
+		return e.Report == nil || e.Report.New+e.Report.Changed > 0 || len(e.Report.Failed)+len(e.Report.Excluded) > 0
+	case Failed, PluggedIn, Unplugged, Paused, Resumed, TaskDone, TaskFailed, ProblemUpdate, Restored, Alerted:
 		return true
 	}
 	return false
 }
 
-// keep appends e to the activity log, in memory and on disk, if it is worth keeping. The caller must hold mu.
-func (b *bus) keep(e Event) error {
-	if !worthKeeping(e) {
+// logActivity appends e to the activity log, in memory and on disk, if it is worth keeping. The caller must hold mu.
+func (b *bus) logActivity(e Event) error {
+	if !belongsInActivityLog(e) {
 		return nil
 	}
 
@@ -55,7 +55,7 @@ func (b *bus) keep(e Event) error {
 		short := *r
 		short.Warnings = nil
 		short.Failed = short.Failed[:min(len(short.Failed), keptPaths)]
-		short.LeftOut = short.LeftOut[:min(len(short.LeftOut), keptPaths)]
+		short.Excluded = short.Excluded[:min(len(short.Excluded), keptPaths)]
 		e.Report = &short
 	}
 
@@ -93,9 +93,9 @@ func (d *Daemon) Activity() []Event {
 	return all
 }
 
-// Note publishes an event from another part of the program, such as a restore. It also triggers a check for problems,
+// Publish publishes an event from another part of the program, such as a restore. It also triggers a check for problems,
 // since the event may have caused or resolved one.
-func (d *Daemon) Note(e Event) {
+func (d *Daemon) Publish(e Event) {
 	d.events.publish(e)
 	d.recheck.send()
 }

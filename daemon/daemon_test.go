@@ -34,67 +34,67 @@ import (
 
 func init() { time.Local = time.UTC } // some texts contain times
 
-// quietStore has the methods of a store other than Backup.
-type quietStore struct {
-	gone        atomic.Bool // its folder is missing
-	silent      atomic.Bool // its share does not answer
-	inspected   atomic.Int32
-	unprotected atomic.Int64
-	holds       atomic.Int64 // counts the beginnings and ends of commands
+// stubStore has the methods of a store other than Backup.
+type stubStore struct {
+	missing      atomic.Bool // its folder is missing
+	unresponsive atomic.Bool // its share is unresponsive
+	inspected    atomic.Int32
+	unprotected  atomic.Int64
+	holds        atomic.Int64 // counts the starts and ends of commands
 }
 
-func (s *quietStore) Held() (bool, time.Time) {
+func (s *stubStore) Held() (bool, time.Time) {
 	if n := s.holds.Load(); n > 0 {
 		return n%2 == 1, time.Unix((n+1)/2, 0)
 	}
 	return false, time.Time{}
 }
 
-func (s *quietStore) Open(context.Context) (*backup.Repo, error) {
-	if s.gone.Load() {
+func (s *stubStore) Open(context.Context) (*backup.Repo, error) {
+	if s.missing.Load() {
 		return nil, fmt.Errorf("/mnt/nas is not there: %w", disk.ErrNotMounted)
 	}
-	if s.silent.Load() {
+	if s.unresponsive.Load() {
 		return nil, upstream.ErrUnresponsive
 	}
 	return nil, nil
 }
 
 // BackupWithNewKey takes an hour.
-func (s *quietStore) BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
+func (s *stubStore) BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	time.Sleep(time.Hour)
 	return new(snapshot.Snapshot), report.Report{}, nil
 }
 
-func (s *quietStore) Unprotected() int64 { return s.unprotected.Load() }
+func (s *stubStore) Unprotected() int64 { return s.unprotected.Load() }
 
-func (s *quietStore) Protect(context.Context) { s.unprotected.Store(0) }
+func (s *stubStore) Protect(context.Context) { s.unprotected.Store(0) }
 
-func (s *quietStore) Listed() []string { return nil }
+func (s *stubStore) ListedIDs() []string { return nil }
 
-func (s *quietStore) LastComplete(context.Context, config.Folder) *snapshot.Snapshot { return nil }
+func (s *stubStore) LastComplete(context.Context, config.Folder) *snapshot.Snapshot { return nil }
 
-func (s *quietStore) NeedsNewBackups() bool { return false }
+func (s *stubStore) Rotating() bool { return false }
 
-func (s *quietStore) CheckPrograms() string { s.inspected.Add(1); return "" }
+func (s *stubStore) CheckPrograms() string { s.inspected.Add(1); return "" }
 
-func (s *quietStore) Explain(err error) error { return err }
+func (s *stubStore) Explain(err error) error { return err }
 
 // fakeRepo records the backups that it is asked for. A test sets how long they take and whether they fail.
 type fakeRepo struct {
-	quietStore
-	mu      sync.Mutex
-	begun   []time.Time
-	folders []string
-	touched [][]string // in the options of each backup, sorted
-	running map[string]int
-	most    int // largest number of backups at the same time
-	takes   map[string]time.Duration
-	fault   error
-	failed  []report.FileError
-	differs []string  // see [backup.Baseline]
-	limited bool      // in the options of the last backup
-	doubted time.Time // in the options of the last backup
+	stubStore
+	mu              sync.Mutex
+	starts          []time.Time
+	folders         []string
+	touched         [][]string // in the options of each backup, sorted
+	running         map[string]int
+	maxConcurrent   int // largest number of backups at the same time
+	takes           map[string]time.Duration
+	failure         error
+	failed          []report.FileError
+	differs         []string  // see [backup.Baseline]
+	limited         bool      // in the options of the last backup
+	lossSuspectedAt time.Time // in the options of the last backup
 }
 
 func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
@@ -102,9 +102,9 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	if r.running == nil {
 		r.running = make(map[string]int)
 	}
-	r.begun, r.folders = append(r.begun, time.Now()), append(r.folders, f.Name)
-	r.doubted = o.LossSuspectedAt
-	r.limited = o.Limited
+	r.starts, r.folders = append(r.starts, time.Now()), append(r.folders, f.Name)
+	r.lossSuspectedAt = o.LossSuspectedAt
+	r.limited = o.LimitSpace
 	r.touched = append(r.touched, slices.Sorted(slices.Values(o.Touched)))
 	r.running[f.Name]++
 	if r.running[f.Name] > 1 {
@@ -114,9 +114,9 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	for _, n := range r.running {
 		all += n
 	}
-	r.most = max(r.most, all)
-	id := fmt.Sprintf("snapshot-%d", len(r.begun))
-	takes, fault, failed := r.takes[f.Name], r.fault, r.failed
+	r.maxConcurrent = max(r.maxConcurrent, all)
+	id := fmt.Sprintf("snapshot-%d", len(r.starts))
+	takes, fault, failed := r.takes[f.Name], r.failure, r.failed
 	if takes == 0 {
 		takes = time.Second
 	}
@@ -133,7 +133,7 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	if fault != nil {
 		return nil, report.Report{}, fault
 	}
-	o.Baseline.Differs = r.differs
+	o.Baseline.Changed = r.differs
 	return &snapshot.Snapshot{ID: id, Stats: report.Statistics{Files: 3, Bytes: 84e9}}, report.Report{Failed: failed}, nil
 }
 
@@ -146,12 +146,12 @@ func (r *fakeRepo) set(fn func()) {
 func (r *fakeRepo) runs() []time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append([]time.Time(nil), r.begun...)
+	return append([]time.Time(nil), r.starts...)
 }
 
 // realRepo is a repository for folders with files.
 type realRepo struct {
-	quietStore
+	stubStore
 	open func() (*backup.Repo, error)
 }
 
@@ -164,13 +164,13 @@ func (r *realRepo) Backup(ctx context.Context, f config.Folder, o backup.BackupO
 	return repo.Backup(ctx, o)
 }
 
-// bench is a service with fakes around it. The target "home" is always there. The target "usb" is a disk.
-type bench struct {
+// fixture is a service with fakes around it. The target "home" is always there. The target "usb" is a disk.
+type fixture struct {
 	*Daemon
 	home, usb *fakeRepo
 	disks     *fakeDisks
-	told      *told
-	pings     *told
+	notices   *recorder
+	pings     *recorder
 	setup     *setup
 	stop      func()
 }
@@ -204,13 +204,13 @@ func (d *fakeDisks) plug(all ...disk.Disk) {
 
 var usbDisk = disk.Disk{UUID: "1234-ABCD", Path: "/media/anna/Backup", Free: 15e11, Size: 2e12, External: true}
 
-// told collects notices.
-type told struct {
+// recorder collects notices.
+type recorder struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (n *told) tell(_ *notify.Notifier, _ context.Context, _ *config.User, x notify.Notice) {
+func (n *recorder) notify(_ *notify.Notifier, _ context.Context, _ *config.Settings, x notify.Notice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	line := string(x.Change) + ": " + x.Text
@@ -220,7 +220,7 @@ func (n *told) tell(_ *notify.Notifier, _ context.Context, _ *config.User, x not
 	n.all = append(n.all, strings.TrimSpace(line))
 }
 
-func (n *told) ping(_ *notify.Notifier, _ context.Context, m notify.Monitor, failed bool) {
+func (n *recorder) ping(_ *notify.Notifier, _ context.Context, m notify.Monitor, failed bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if failed {
@@ -230,13 +230,13 @@ func (n *told) ping(_ *notify.Notifier, _ context.Context, m notify.Monitor, fai
 }
 
 // want compares the notices since the last call.
-func (n *told) want(t *testing.T, want ...string) {
+func (n *recorder) want(t *testing.T, want ...string) {
 	t.Helper()
 	synctest.Wait()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if fmt.Sprintf("%q", n.all) != fmt.Sprintf("%q", want) {
-		t.Errorf("told %q, want %q", n.all, want)
+		t.Errorf("notified %q, want %q", n.all, want)
 	}
 	n.all = nil
 }
@@ -252,25 +252,25 @@ type setup struct {
 	plan
 }
 
-// alone is a daemon without work on the real system.
-func alone(state string) *setup {
-	u := &config.User{StateDir: state, Targets: []config.Target{{URL: "https://"}},
+// bareSetup is a daemon without work on the real system.
+func bareSetup(state string) *setup {
+	u := &config.Settings{StateDir: state, Targets: []config.Target{{URL: "https://"}},
 		Notify: config.Notify{Remind: config.Interval(3 * 24 * time.Hour), Desktop: new(false)}}
 	c := &setup{Config: Config{Machine: &machine.Machine{Settings: u, Log: zap.NewNop()}, Metrics: prometheus.NewRegistry(),
 		Problems: func() problem.List { return nil }, system: realSystem}}
 	c.system.plan = func(*machine.Machine) plan { return c.plan }
-	c.hold = func(context.Context, config.Power) string { return "" }
+	c.holdReason = func(context.Context, config.Power) string { return "" }
 	return c
 }
 
-// begin runs a service until the test ends. Without change, only "home" is used.
-func begin(t *testing.T, state string, change func(bench, *setup), folders ...folderPlan) bench {
+// startFixture runs a service until the test ends. Without change, only "home" is used.
+func startFixture(t *testing.T, state string, change func(fixture, *setup), folders ...folderPlan) fixture {
 	t.Helper()
 	repo := func() *fakeRepo { return &fakeRepo{takes: make(map[string]time.Duration)} }
-	b := bench{home: repo(), usb: repo(), disks: &fakeDisks{}, told: &told{}, pings: &told{}}
-	c := alone(state)
+	b := fixture{home: repo(), usb: repo(), disks: &fakeDisks{}, notices: &recorder{}, pings: &recorder{}}
+	c := bareSetup(state)
 	c.plan = plan{folders: folders, targets: []targetPlan{{Name: "home", Kind: "folder"}}, stores: map[string]store{"home": b.home, "usb": b.usb}}
-	b.setup, c.tell = c, b.told.tell
+	b.setup, c.notify = c, b.notices.notify
 	c.ping = b.pings.ping
 	start := time.Now()
 	c.system.clocks = func() clockReading { return clockReading{time.Now().Round(0), "boot", time.Since(start)} }
@@ -306,17 +306,17 @@ func begin(t *testing.T, state string, change func(bench, *setup), folders ...fo
 }
 
 // bothTargets adds the USB disk to the service.
-func bothTargets(_ bench, c *setup) {
+func bothTargets(_ fixture, c *setup) {
 	c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "USB disk", Disk: usbDisk.UUID})
 }
 
 // change reports a changed file in the first folder, as the watcher does.
-func (b bench) change(path string) {
+func (b fixture) change(path string) {
 	b.current.Load().folders[0].changed(path, written)
 }
 
 // at returns the state of the first folder at a target.
-func (b bench) at(target int) BackupStatus { return b.Status().Targets[target].Backups[0] }
+func (b fixture) at(target int) BackupStatus { return b.Status().Targets[target].Backups[0] }
 
 // wantRuns checks when backups began, in seconds after start.
 func wantRuns(t *testing.T, r *fakeRepo, start time.Time, want ...float64) {
@@ -327,11 +327,11 @@ func wantRuns(t *testing.T, r *fakeRepo, start time.Time, want ...float64) {
 		got = append(got, at.Sub(start).Seconds())
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("backups began after %v s, want %v", got, want)
+		t.Errorf("backups started after %v s, want %v", got, want)
 	}
 }
 
-func wantHeadline(t *testing.T, b bench, state, text string) {
+func wantHeadline(t *testing.T, b fixture, state, text string) {
 	t.Helper()
 	synctest.Wait()
 	if h := b.Status().Headline; h.State != state || !strings.HasPrefix(h.String(), text) {
@@ -353,12 +353,12 @@ func inBubble(t *testing.T, fn func(t *testing.T, state string, start time.Time)
 	synctest.Test(t, func(t *testing.T) { fn(t, state, time.Now()) })
 }
 
-// TestTargetsStandAlone: a slow first backup to one target delays neither the other target nor a small folder at the
+// TestTargetsAreIndependent: a slow first backup to one target delays neither the other target nor a small folder at the
 // same target.
-func TestTargetsStandAlone(t *testing.T) {
+func TestTargetsAreIndependent(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
 			b.usb.takes = map[string]time.Duration{"photos": 5 * time.Hour, "films": 5 * time.Hour}
@@ -371,7 +371,7 @@ func TestTargetsStandAlone(t *testing.T) {
 			}
 		}
 		if letters := st.Targets[1].Backups[2]; letters.Saved.IsZero() {
-			t.Errorf("letters wait for photos and films: %+v", letters)
+			t.Errorf("letters wait for photos and videos: %+v", letters)
 		}
 		folders := b.current.Load().folders
 		for range 600 {
@@ -392,8 +392,8 @@ func TestTargetsStandAlone(t *testing.T) {
 				t.Errorf("%s never ended", f.Folder)
 			}
 		}
-		if b.usb.most > backupSlots+1 || large > 50 { // each start reads the whole folder
-			t.Errorf("photos and films began %d times; %d backups at a time", large, b.usb.most)
+		if b.usb.maxConcurrent > backupSlots+1 || large > 50 { // each start reads the whole folder
+			t.Errorf("photos and videos started %d times; %d backups at a time", large, b.usb.maxConcurrent)
 		}
 	})
 }
@@ -403,24 +403,24 @@ func TestTargetsStandAlone(t *testing.T) {
 func TestDisk(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
+		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
 		b.usb.set(func() { b.usb.takes["docs"] = time.Minute })
 		time.Sleep(time.Hour)
 		wantRuns(t, b.usb, start)
-		if st := b.Status().Targets[0]; st.Here || st.SafeToRemove || len(b.Status().Problems) > 0 {
+		if st := b.Status().Targets[0]; st.Online || st.SafeToRemove || len(b.Status().Problems) > 0 {
 			t.Errorf("unplugged: %+v", b.Status())
 		}
 		wantHeadline(t, b, "waiting", `Changes are waiting for "usb", not plugged in since today 00:01.`) // it was never plugged in
 		b.disks.plug(usbDisk)
 		time.Sleep(9 * time.Second)
 		wantRuns(t, b.usb, start, 3600)
-		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
-		if st := b.Status().Targets[0]; !st.Here || st.SafeToRemove || !st.Busy {
+		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		if st := b.Status().Targets[0]; !st.Online || st.SafeToRemove || !st.Busy {
 			t.Errorf("while it runs: %+v", st)
 		}
 		wantHeadline(t, b, "busy", "Backing up docs.")
 		time.Sleep(time.Minute)
-		b.told.want(t, `news: Done. You can unplug "usb".`)
+		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		b.disks.mu.Lock()
 		flushed := b.disks.flushed
 		b.disks.mu.Unlock()
@@ -428,7 +428,7 @@ func TestDisk(t *testing.T) {
 			t.Errorf("when it is done: %+v, flushed %d times", st, flushed)
 		}
 		time.Sleep(90 * time.Minute) // the next hourly scan is not due yet; otherwise, it would wait for the disk
-		b.told.want(t)               // told only once until the disk is unplugged
+		b.notices.want(t)            // told only once until the disk is unplugged
 		b.disks.plug()
 		time.Sleep(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
@@ -437,23 +437,23 @@ func TestDisk(t *testing.T) {
 		}
 		wantHeadline(t, b, "waiting", `2 files are waiting for "usb", not plugged in since today 02:31.`)
 		time.Sleep(6 * 24 * time.Hour)
-		b.told.want(t)
+		b.notices.want(t)
 		if len(b.Status().Problems) > 0 {
 			t.Errorf("problems: %+v", b.Status().Problems)
 		}
 		time.Sleep(2 * 24 * time.Hour)
-		b.told.want(t, "problem: away:usb")
+		b.notices.want(t, "problem: away:usb")
 		b.disks.plug(usbDisk)
 		time.Sleep(time.Second)
 		wantHeadline(t, b, "waiting", "A backup is about to start.") // the changes are not saved yet
 		time.Sleep(10 * time.Minute)
-		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`, "solved: away:usb", `news: Done. You can unplug "usb".`)
+		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`, "solved: away:usb", `news: Done. You can unplug "usb".`)
 	})
 }
 
 func TestRecentChangeWaitsAfterDiskReturns(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
+		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
 		b.usb.set(func() { b.usb.takes["docs"] = 3 * time.Second })
 		b.disks.plug(usbDisk)
 		time.Sleep(time.Minute)
@@ -473,8 +473,8 @@ func TestRecentChangeWaitsAfterDiskReturns(t *testing.T) {
 // A write to a pulled disk may fail before the service learns that the disk is gone.
 func TestDiskReturnsAfterFailure(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
-		b.usb.set(func() { b.usb.fault = errors.New("transport endpoint is not connected") })
+		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
+		b.usb.set(func() { b.usb.failure = errors.New("transport endpoint is not connected") })
 		b.disks.plug(usbDisk)
 		time.Sleep(10 * time.Second)
 		b.disks.plug()
@@ -483,7 +483,7 @@ func TestDiskReturnsAfterFailure(t *testing.T) {
 			t.Fatalf("%d attempts before the disk returns, want 1", len(runs))
 		}
 
-		b.usb.set(func() { b.usb.fault = nil })
+		b.usb.set(func() { b.usb.failure = nil })
 		b.disks.plug(usbDisk)
 		time.Sleep(10 * time.Second)
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
@@ -493,9 +493,9 @@ func TestDiskReturnsAfterFailure(t *testing.T) {
 // TestSecondaryEntry: nobody waits for the first backup with a new key, but its disk is not safe to remove.
 func TestSecondaryEntry(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
-			c.targets = []targetPlan{c.targets[1], {Name: "home", Disk: usbDisk.UUID, Of: "usb"}}
+			c.targets = []targetPlan{c.targets[1], {Name: "home", Disk: usbDisk.UUID, Primary: "usb"}}
 		}, testFolder("docs"))
 		time.Sleep(time.Minute)
 		b.disks.plug(usbDisk)
@@ -504,30 +504,30 @@ func TestSecondaryEntry(t *testing.T) {
 			t.Errorf("%+v, %v", events, err)
 		}
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
-		if st := b.Status().Targets; len(st) != 1 || st[0].SafeToRemove || !strings.HasPrefix(st[0].NewKey, "backing up") {
+		if st := b.Status().Targets; len(st) != 1 || st[0].SafeToRemove || !strings.HasPrefix(st[0].RotationProgress, "backing up") {
 			t.Errorf("%+v", st)
 		}
-		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		time.Sleep(time.Hour)
-		b.told.want(t, `news: Done. You can unplug "usb".`)
+		b.notices.want(t, `news: Done. You can unplug "usb".`)
 	})
 }
 
 // TestHeldDisk: a disk is not safe to remove while a command uses it. Afterwards, it is flushed first.
 func TestHeldDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, bothTargets, testFolder("docs"))
+		b := startFixture(t, state, bothTargets, testFolder("docs"))
 		time.Sleep(time.Minute)
 		b.usb.holds.Add(1)
 		b.disks.plug(usbDisk)
 		time.Sleep(time.Minute)
-		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		if st := b.Status().Targets[1]; st.SafeToRemove {
 			t.Errorf("during the command: %+v", st)
 		}
 		b.usb.holds.Add(1)
 		time.Sleep(time.Minute)
-		b.told.want(t, `news: Done. You can unplug "usb".`)
+		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		before := b.disks.flushed
 		b.usb.holds.Add(2) // a command that the service has not seen
 		if st := b.Status().Targets[1]; !st.SafeToRemove || b.disks.flushed != before+1 {
@@ -542,7 +542,7 @@ func TestDiskBeforeBackup(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(state, "service.json"), []byte(`{"owed":{"docs":{"after":"x"}}}`), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
 			c.shell = func(context.Context, string, string) error { time.Sleep(time.Minute); return nil }
@@ -562,20 +562,20 @@ func TestDiskBeforeBackup(t *testing.T) {
 // remove.
 func TestTaskBeforeUnplugging(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		check := new(counted)
-		b := begin(t, state, func(b bench, c *setup) {
+		check := new(countingTask)
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			c.targets, c.tasks = c.targets[1:], []upkeep.Task{check.task("check", 24*time.Hour)}
 		}, testFolder("docs"))
-		time.Sleep(48*time.Hour + time.Second) // between two looks for tasks
+		time.Sleep(48*time.Hour + time.Second) // between two polls for tasks
 		b.disks.plug(usbDisk)
 		time.Sleep(5 * time.Second)
-		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		if st := b.Status().Targets[0]; st.Saved.IsZero() || st.SafeToRemove {
 			t.Errorf("between the backup and the check: %+v", st)
 		}
-		time.Sleep(lookEvery)
-		b.told.want(t, `news: Done. You can unplug "usb".`)
+		time.Sleep(pollInterval)
+		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		if st := b.Status().Targets[0]; check.runs() != 1 || !st.SafeToRemove {
 			t.Errorf("after %d checks: %+v", check.runs(), st)
 		}
@@ -585,9 +585,9 @@ func TestTaskBeforeUnplugging(t *testing.T) {
 // A disk is safe to remove while its task waits for the check of another target.
 func TestUnplugWhileTaskWaits(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		task := new(counted).task("check", time.Hour)
+		task := new(countingTask).task("check", time.Hour)
 		task.TryLockMaintenance = func() (func(), bool) { return nil, false }
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			c.targets = c.targets[1:]
 			c.tasks = []upkeep.Task{task}
@@ -596,10 +596,10 @@ func TestUnplugWhileTaskWaits(t *testing.T) {
 		time.Sleep(2*time.Hour + time.Second)
 		b.disks.plug(usbDisk)
 		time.Sleep(5 * time.Second)
-		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 
-		time.Sleep(lookEvery)
-		b.told.want(t, `news: Done. You can unplug "usb".`)
+		time.Sleep(pollInterval)
+		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		if st := b.Status().Targets[0]; !st.SafeToRemove {
 			t.Errorf("%+v", st)
 		}
@@ -611,11 +611,11 @@ func TestNotRestored(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var back atomic.Bool
-		b := begin(t, state, func(_ bench, c *setup) { c.missing = func(string) bool { return !back.Load() } }, testFolder("docs"))
+		b := startFixture(t, state, func(_ fixture, c *setup) { c.missing = func(string) bool { return !back.Load() } }, testFolder("docs"))
 		time.Sleep(time.Second)
-		wantHeadline(t, b, "problem", "docs is missing on this machine.")
+		wantHeadline(t, b, "problem", "docs is missing on this computer.")
 		time.Sleep(5 * 24 * time.Hour)
-		b.told.want(t, "problem: missing:docs", "reminder: missing:docs")
+		b.notices.want(t, "problem: missing:docs", "reminder: missing:docs")
 		back.Store(true)
 		time.Sleep(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up, just now.")
@@ -625,15 +625,15 @@ func TestNotRestored(t *testing.T) {
 // TestOtherDisk: a new disk has the name of an old one. The status does not say that it contains backups.
 func TestOtherDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *setup) { bothTargets(b, c); b.disks.plugged = []disk.Disk{usbDisk} }, testFolder("docs"))
+		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); b.disks.plugged = []disk.Disk{usbDisk} }, testFolder("docs"))
 		time.Sleep(time.Minute)
 		b.setup.targets[1].Network = true
-		b.Use(b.Machine())
+		b.Reconfigure(b.Machine())
 		if b.at(1).Saved.IsZero() {
 			t.Error("the backups of the disk are forgotten")
 		}
 		b.setup.targets[1].Disk = "5678-EF01"
-		b.Use(b.Machine())
+		b.Reconfigure(b.Machine())
 		if got := b.at(1); !got.Saved.IsZero() {
 			t.Errorf("the new disk: %+v", got)
 		}
@@ -647,7 +647,7 @@ func TestCommandsOnce(t *testing.T) {
 		wiki, ran := testFolder("wiki"), atomic.Int32{}
 		wiki.Schedule, wiki.Before = []string{"03:00"}, "stop"
 		for range 10 {
-			b := begin(t, state, func(b bench, c *setup) {
+			b := startFixture(t, state, func(b fixture, c *setup) {
 				bothTargets(b, c)
 				b.disks.plugged = []disk.Disk{usbDisk}
 				c.shell = func(context.Context, string, string) error { ran.Add(1); return nil }
@@ -668,7 +668,7 @@ func TestProblemsHideCommands(t *testing.T) {
 		wiki.Before = "stop -pcanary"
 		wiki.After = "start -pcanary"
 		fail := func(context.Context, string, string) error { return errors.New("exit status 1") }
-		b := begin(t, state, func(_ bench, c *setup) { c.shell = fail }, wiki)
+		b := startFixture(t, state, func(_ fixture, c *setup) { c.shell = fail }, wiki)
 		time.Sleep(2 * time.Hour)
 
 		problems := fmt.Sprintf("%+v", b.Status().Problems)
@@ -680,7 +680,7 @@ func TestProblemsHideCommands(t *testing.T) {
 }
 
 // slowToStop takes half a minute for each backup, even if it is told to stop.
-type slowToStop struct{ quietStore }
+type slowToStop struct{ stubStore }
 
 func (*slowToStop) Backup(
 	context.Context, config.Folder, backup.BackupOptions,
@@ -696,8 +696,8 @@ func TestCommandsAcrossReload(t *testing.T) {
 		wiki := testFolder("wiki")
 		wiki.Before = "stop"
 		wiki.After = "start"
-		ran := new(told)
-		b := begin(t, state, func(b bench, c *setup) {
+		ran := new(recorder)
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "bucket"})
 			c.stores["usb"] = new(slowToStop)
 			b.home.takes["wiki"] = time.Minute
@@ -712,7 +712,7 @@ func TestCommandsAcrossReload(t *testing.T) {
 
 		wiki.Quiet *= 2
 		b.setup.folders = []folderPlan{wiki}
-		b.Use(b.Machine())
+		b.Reconfigure(b.Machine())
 		time.Sleep(10 * time.Minute)
 		ran.want(t, "stop", "start", "stop", "start")
 	})
@@ -721,29 +721,29 @@ func TestCommandsAcrossReload(t *testing.T) {
 // TestStuck: a network share hangs, so the backup never ends. The user is told after a day.
 func TestStuck(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"] = 1000 * time.Hour }, testFolder("docs"))
+		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"] = 1000 * time.Hour }, testFolder("docs"))
 		time.Sleep(23 * time.Hour)
-		b.told.want(t)
+		b.notices.want(t)
 		wantHeadline(t, b, "busy", "Backing up docs.")
 		time.Sleep(3 * time.Hour)
-		b.told.want(t, "problem: late:home")
-		wantHeadline(t, b, "problem", `"home" is not responding.`)
+		b.notices.want(t, "problem: late:home")
+		wantHeadline(t, b, "problem", `"home" is offline.`)
 	})
 }
 
 // TestMissingFolder: the folder of a target is missing, for example because a network share is not connected. The
-// headline names the target, and the backup starts when the folder is back.
+// headline reports the target, and the backup starts when the folder is back.
 func TestMissingFolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
-		gone := &b.home.gone
+		b := startFixture(t, state, nil, testFolder("docs"))
+		gone := &b.home.missing
 		time.Sleep(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		gone.Store(true)
-		time.Sleep(lookPause)
+		time.Sleep(minProbeInterval)
 		wantHeadline(t, b, "waiting", `The folder of "home" is missing.`) // before the next backup
 		gone.Store(false)
-		time.Sleep(lookEvery + 2*time.Second)
+		time.Sleep(pollInterval + 2*time.Second)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		gone.Store(true)
 		last, err := b.Backup(t.Context(), BackupRequest{}, nil)
@@ -753,16 +753,16 @@ func TestMissingFolder(t *testing.T) {
 		b.change("/docs/a")
 		time.Sleep(time.Minute)
 		wantHeadline(t, b, "waiting", `The folder of "home" is missing.`)
-		if st := b.Status().Targets[0]; st.Here || st.Presence() != "folder is missing" || st.Backups[0].Failures > 0 {
+		if st := b.Status().Targets[0]; st.Online || st.AvailabilityText() != "folder is missing" || st.Backups[0].Failures > 0 {
 			t.Errorf("while it is gone: %+v", st)
 		}
-		b.told.want(t)
+		b.notices.want(t)
 		time.Sleep(2 * time.Hour)
-		b.told.want(t, "problem: late:home")
+		b.notices.want(t, "problem: late:home")
 		wantHeadline(t, b, "problem", `The folder of "home" is missing. Nothing has reached it since today `)
 		gone.Store(false)
 		back := time.Now()
-		time.Sleep(lookEvery + 2*time.Second)
+		time.Sleep(pollInterval + 2*time.Second)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		if saved := b.at(0).Saved; saved.Before(back) {
 			t.Errorf("saved %v, back since %v", saved, back)
@@ -770,29 +770,29 @@ func TestMissingFolder(t *testing.T) {
 	})
 }
 
-// The status names a share that does not answer, even if no backup is due. Backups continue when the share is back.
-func TestSilentShare(t *testing.T) {
+// The status reports an unresponsive share, even if no backup is due. Backups continue when the share is back.
+func TestUnresponsiveShare(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
+		b := startFixture(t, state, nil, testFolder("docs"))
 		time.Sleep(time.Minute)
-		b.home.silent.Store(true)
-		time.Sleep(2 * problemCheck)
-		wantHeadline(t, b, "waiting", `"home" is not responding`)
+		b.home.unresponsive.Store(true)
+		time.Sleep(2 * problemCheckInterval)
+		wantHeadline(t, b, "waiting", `"home" is offline`)
 
 		b.change("/docs/a")
 		time.Sleep(2 * time.Hour)
-		wantHeadline(t, b, "problem", `"home" is not responding. Nothing has reached it since`)
+		wantHeadline(t, b, "problem", `"home" is offline. Nothing has reached it since`)
 
-		b.home.silent.Store(false)
-		time.Sleep(2 * problemCheck)
+		b.home.unresponsive.Store(false)
+		time.Sleep(2 * problemCheckInterval)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 	})
 }
 
 // A backup that a person asks for compares the packs with the index, as it does without the service.
-func TestAskedBackupComparesPacks(t *testing.T) {
+func TestManualBackupComparesPacks(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
+		b := startFixture(t, state, nil, testFolder("docs"))
 		time.Sleep(time.Minute)
 
 		asked := time.Now()
@@ -802,8 +802,8 @@ func TestAskedBackupComparesPacks(t *testing.T) {
 		b.change("/docs/a")
 		time.Sleep(10 * time.Minute)
 		b.home.set(func() {
-			if !b.home.doubted.Equal(asked) {
-				t.Errorf("the target is doubted until %v, want %v", b.home.doubted, asked)
+			if !b.home.lossSuspectedAt.Equal(asked) {
+				t.Errorf("the target is doubted until %v, want %v", b.home.lossSuspectedAt, asked)
 			}
 		})
 	})
@@ -813,7 +813,7 @@ func TestAskedBackupComparesPacks(t *testing.T) {
 func TestMount(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		device, refusal, mounts := "", error(nil), 0
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			c.targets = c.targets[1:]
 			c.system.device = func(string) string { return device }
@@ -840,7 +840,7 @@ func TestMount(t *testing.T) {
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		b.disks.plug() // unmounted, but not unplugged
 		time.Sleep(time.Minute)
-		if st := b.Status().Targets[0]; mounts != 2 || st.Here || st.Mount != "" {
+		if st := b.Status().Targets[0]; mounts != 2 || st.Online || st.MountCommand != "" {
 			t.Errorf("mounted %d times: %+v", mounts, st)
 		}
 	})
@@ -849,7 +849,7 @@ func TestMount(t *testing.T) {
 // Eject pauses only the backups to its disk, and they continue if the disk stays in use.
 func TestEject(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			b.disks.plug(usbDisk)
 			b.home.takes["docs"], b.usb.takes["docs"] = time.Hour, time.Hour
@@ -859,7 +859,7 @@ func TestEject(t *testing.T) {
 
 		ejected := make(chan error, 1)
 		go func() { ejected <- b.Eject(t.Context(), "usb") }()
-		time.Sleep(busyDisk / 2)
+		time.Sleep(ejectTimeout / 2)
 		if home, usb := b.at(0), b.at(1); b.Status().Paused || home.State != "running" || usb.State == "running" {
 			t.Errorf("while ejecting: %+v and %+v", home, usb)
 		}
@@ -879,7 +879,7 @@ func TestEject(t *testing.T) {
 func TestDiskUnplugged(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, bothTargets, testFolder("docs"))
+		b := startFixture(t, state, bothTargets, testFolder("docs"))
 		time.Sleep(time.Minute)
 		b.usb.set(func() { b.usb.takes["docs"] = time.Hour })
 		b.disks.plug(usbDisk)
@@ -889,26 +889,26 @@ func TestDiskUnplugged(t *testing.T) {
 		if s := b.at(1); s.Failures != 0 || s.State != "waiting" || s.Reason != "away" {
 			t.Errorf("got %+v", s)
 		}
-		b.told.want(t, `news: Backing up to "usb". Keep it plugged in.`)
+		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
 		time.Sleep(29 * 24 * time.Hour)
-		b.told.want(t)
+		b.notices.want(t)
 		time.Sleep(3 * 24 * time.Hour)
-		b.told.want(t, "problem: away:usb")
+		b.notices.want(t, "problem: away:usb")
 		time.Sleep(26 * 24 * time.Hour)
-		b.told.want(t) // one reminder a month is enough
+		b.notices.want(t) // one reminder a month is enough
 		time.Sleep(3 * 24 * time.Hour)
-		b.told.want(t, "reminder: away:usb")
+		b.notices.want(t, "reminder: away:usb")
 	})
 }
 
 // On Windows and macOS, a backup notices an unplugged disk before the system reports it.
 func TestDiskUnpluggedWithoutEvent(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
-			b.usb.fault = disk.ErrNotMounted
+			b.usb.failure = disk.ErrNotMounted
 		}, testFolder("docs"))
 		synctest.Wait()
 
@@ -924,15 +924,15 @@ func TestDiskUnpluggedWithoutEvent(t *testing.T) {
 // other target continue.
 func TestFailures(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "bucket"})
-			b.usb.set(func() { b.usb.fault = errors.New("no route to host") })
+			b.usb.set(func() { b.usb.failure = errors.New("no route to host") })
 		}, testFolder("docs"))
 		time.Sleep(50 * time.Minute)
-		b.told.want(t)
+		b.notices.want(t)
 		wantHeadline(t, b, "waiting", `docs is waiting for "usb".`)
 		time.Sleep(23 * time.Hour)
-		b.told.want(t, "problem: failing:usb")
+		b.notices.want(t, "problem: failing:usb")
 		wantHeadline(t, b, "problem", `Nothing has reached "usb": no route to host.`)
 		runs := b.usb.runs()
 		if n := len(runs); n < 22 || n > 40 {
@@ -947,11 +947,11 @@ func TestFailures(t *testing.T) {
 		if s := b.at(0); s.Failures != 0 || time.Since(s.Saved) > 2*time.Hour {
 			t.Errorf("the other target: %+v", s)
 		}
-		b.usb.set(func() { b.usb.fault = nil })
+		b.usb.set(func() { b.usb.failure = nil })
 		time.Sleep(80 * time.Minute)
-		b.told.want(t, "solved: failing:usb")
+		b.notices.want(t, "solved: failing:usb")
 		b.usb.set(func() {
-			b.usb.fault = errhint.With(upstream.ErrDenied, "Enter a new one.")
+			b.usb.failure = errhint.With(upstream.ErrDenied, "Enter a new one.")
 		})
 		time.Sleep(70 * time.Minute)
 		h := b.Status().Headline
@@ -964,8 +964,8 @@ func TestFailures(t *testing.T) {
 // A failure is no problem during the first hour. Until then, the headline says why the backup waits.
 func TestFirstFailure(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) {
-			b.home.set(func() { b.home.fault = errors.New("the folder is gone") })
+		b := startFixture(t, state, func(b fixture, _ *setup) {
+			b.home.set(func() { b.home.failure = errors.New("the folder is gone") })
 		}, testFolder("docs"))
 		time.Sleep(20 * time.Minute)
 		if h := b.Status().Headline; h.State != "waiting" || h.Hint.String() != "The last one failed: the folder is gone" {
@@ -977,7 +977,7 @@ func TestFirstFailure(t *testing.T) {
 // TestPause: a pause stops running backups. During the pause, a backup starts only if the user asks for it.
 func TestPause(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"] = time.Hour }, testFolder("docs"))
+		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"] = time.Hour }, testFolder("docs"))
 		time.Sleep(100 * time.Second)
 		b.Pause(2 * time.Hour)
 		synctest.Wait()
@@ -1011,8 +1011,8 @@ func TestPauseClockWasAhead(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		clock := newMachineClock()
 		clock.wall = 3 * 365 * 24 * time.Hour
-		set := func(_ bench, c *setup) { c.system.clocks = clock.read }
-		b := begin(t, state, set)
+		set := func(_ fixture, c *setup) { c.system.clocks = clock.read }
+		b := startFixture(t, state, set)
 		synctest.Wait()
 		b.Pause(2 * time.Hour)
 		clock.set(func() { clock.wall, clock.slept = 0, 30*time.Minute })
@@ -1021,14 +1021,14 @@ func TestPauseClockWasAhead(t *testing.T) {
 		}
 		b.stop()
 		clock.set(func() { clock.boot, clock.awake, clock.slept = "second", time.Now(), 0 })
-		b = begin(t, state, set)
+		b = startFixture(t, state, set)
 		time.Sleep(time.Minute)
 		if left := b.pauseLeft(); left != 89*time.Minute || !b.Status().PausedUntil.Equal(time.Now().Add(left)) {
 			t.Errorf("after a restart, %v are left: %+v", left, b.Status())
 		}
 		b.Pause(0)
 		b.stop()
-		b = begin(t, state, set)
+		b = startFixture(t, state, set)
 		time.Sleep(400 * 24 * time.Hour)
 		if st := b.Status(); !st.Paused || !st.PausedUntil.IsZero() {
 			t.Errorf("a pause without end: %+v", st)
@@ -1042,9 +1042,9 @@ func TestHold(t *testing.T) {
 		var mu sync.Mutex
 		hold := ""
 		set := func(why string) { mu.Lock(); hold = why; mu.Unlock() }
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			c.targets = append(c.targets, targetPlan{Name: "usb", Network: true})
-			c.hold = func(context.Context, config.Power) string { mu.Lock(); defer mu.Unlock(); return hold }
+			c.holdReason = func(context.Context, config.Power) string { mu.Lock(); defer mu.Unlock(); return hold }
 			b.usb.set(func() { b.usb.takes["docs"] = time.Hour })
 		}, testFolder("docs"))
 		time.Sleep(time.Minute)
@@ -1070,7 +1070,7 @@ func TestHold(t *testing.T) {
 func TestSleep(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		clock := newMachineClock()
-		b := begin(t, state, func(_ bench, c *setup) { c.system.clocks = clock.read }, testFolder("docs"))
+		b := startFixture(t, state, func(_ fixture, c *setup) { c.system.clocks = clock.read }, testFolder("docs"))
 		time.Sleep(10 * time.Minute)
 		clock.set(func() { clock.slept = 8 * time.Hour })
 		time.Sleep(31 * time.Second)
@@ -1084,10 +1084,10 @@ func TestSleep(t *testing.T) {
 // TestState: failures and pauses survive kill -9. The test restores an earlier state file to simulate the kill.
 func TestState(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
+		b := startFixture(t, state, nil, testFolder("docs"))
 		time.Sleep(time.Minute)
 		long := strings.Repeat("é", 5<<20) // a hostile server sends this error, which must not make the state unreadable
-		b.home.set(func() { b.home.fault = errors.New("full: " + long) })
+		b.home.set(func() { b.home.failure = errors.New("full: " + long) })
 		b.change("/docs/a")
 		time.Sleep(4 * time.Minute)
 		b.Pause(time.Hour)
@@ -1101,7 +1101,7 @@ func TestState(t *testing.T) {
 		if err := os.WriteFile(file, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		again := begin(t, state, nil, testFolder("docs"))
+		again := startFixture(t, state, nil, testFolder("docs"))
 		synctest.Wait()
 		if s := again.at(0); !again.Status().Paused || s.Failures != failures || failures == 0 || !strings.HasPrefix(s.Error, "full") || s.Snapshot != "snapshot-1" {
 			t.Errorf("got %+v", s)
@@ -1123,7 +1123,7 @@ func FuzzState(f *testing.F) {
 			if err := os.WriteFile(filepath.Join(state, "service.json"), data, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			b := begin(t, state, nil, testFolder("docs"))
+			b := startFixture(t, state, nil, testFolder("docs"))
 			time.Sleep(3 * time.Hour)
 			if b.Status(); !b.Status().Paused && len(b.home.runs()) == 0 {
 				t.Error("nothing was backed up")
@@ -1136,31 +1136,31 @@ func FuzzState(f *testing.F) {
 // earlier change.
 func TestBackupNow(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, bothTargets, testFolder("docs"), testFolder("pics"))
+		b := startFixture(t, state, bothTargets, testFolder("docs"), testFolder("pics"))
 		b.home.set(func() { b.home.takes["docs"] = 10 * time.Second })
 		time.Sleep(time.Minute)
 		b.change("/docs/a") // docs runs from 65 to 75
 		time.Sleep(7 * time.Second)
-		var told []string
-		last, err := b.Backup(t.Context(), BackupRequest{Folders: []string{"docs", "docs"}}, func(e Event) { told = append(told, string(e.Kind)) })
+		var notified []string
+		last, err := b.Backup(t.Context(), BackupRequest{Folders: []string{"docs", "docs"}}, func(e Event) { notified = append(notified, string(e.Kind)) })
 		if err != nil || len(last) != 1 || last[0].Kind != Saved || last[0].Snapshot != "snapshot-4" {
 			t.Errorf("got %+v, %v", last, err)
 		}
 		if got := time.Since(start).Seconds(); got != 85 {
 			t.Errorf("ended after %v s, want 85", got)
 		}
-		if want := "[started progress saved]"; fmt.Sprint(told) != want {
-			t.Errorf("told of %v, want %v", told, want)
+		if want := "[started progress saved]"; fmt.Sprint(notified) != want {
+			t.Errorf("notified of %v, want %v", notified, want)
 		}
 		if _, err := b.Backup(t.Context(), BackupRequest{Folders: []string{"nope"}}, nil); !errors.Is(err, ErrUnknown) {
 			t.Errorf("got %v, want %v", err, ErrUnknown)
 		}
-		b.home.set(func() { b.home.fault = errors.New("full") })
+		b.home.set(func() { b.home.failure = errors.New("full") })
 		last, err = b.Backup(t.Context(), BackupRequest{}, nil)
 		if err != nil || len(last) != 2 || last[0].Kind != Failed || last[0].Error != "full" {
 			t.Errorf("got %+v, %v", last, err)
 		}
-		b.home.set(func() { b.home.fault = nil })
+		b.home.set(func() { b.home.failure = nil })
 		if _, err = b.Backup(t.Context(), BackupRequest{}, nil); err != nil {
 			t.Error(err)
 		}
@@ -1175,7 +1175,7 @@ func TestBackupNow(t *testing.T) {
 // A backup that reads all files again counts as running, and does not make room for other folders.
 func TestRereadRunsToItsEnd(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil, testFolder("docs"), testFolder("pics"), testFolder("films"))
+		b := startFixture(t, state, nil, testFolder("docs"), testFolder("pics"), testFolder("films"))
 		time.Sleep(time.Minute)
 		b.home.set(func() { b.home.takes["docs"], b.home.takes["pics"] = 5*time.Minute, 5*time.Minute })
 		before := len(b.home.runs())
@@ -1201,7 +1201,7 @@ func TestRereadRunsToItsEnd(t *testing.T) {
 // TestReload: unchanged folders and targets continue without interruption.
 func TestReload(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"], b.home.takes["pics"] = time.Minute, time.Minute }, testFolder("docs"), testFolder("pics"))
+		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"], b.home.takes["pics"] = time.Minute, time.Minute }, testFolder("docs"), testFolder("pics"))
 		time.Sleep(10 * time.Second)
 		asked := make(chan []Event, 1)
 		go func() {
@@ -1210,7 +1210,7 @@ func TestReload(t *testing.T) {
 		}()
 		synctest.Wait()
 		b.setup.folders = []folderPlan{testFolder("new"), testFolder("docs")}
-		b.Use(b.Machine())
+		b.Reconfigure(b.Machine())
 		synctest.Wait()
 		if got := b.Status().Targets[0].Backups; len(got) != 2 || got[0].Folder != "new" || got[0].State != "running" || got[1].State != "running" {
 			t.Errorf("got %+v", got)
@@ -1227,16 +1227,16 @@ func TestReload(t *testing.T) {
 }
 
 // New settings may end a job after a request has chosen it. The request still gets an answer.
-func TestAskEndedJob(t *testing.T) {
+func TestRequestToEndedJob(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
+		b := startFixture(t, state, nil, testFolder("docs"))
 		chosen := b.current.Load().jobs[0]
 		b.setup.folders = nil
-		b.Use(b.Machine())
+		b.Reconfigure(b.Machine())
 		time.Sleep(time.Minute)
 
 		done := make(chan Event, 1)
-		chosen.ask(request{done: done})
+		chosen.enqueue(request{done: done})
 		if len(done) == 0 || (<-done).Kind != Stopped {
 			t.Error("the request is not refused")
 		}
@@ -1251,20 +1251,20 @@ func TestNoFolders(t *testing.T) {
 	}
 }
 
-// A busy database is a problem only if its last sound backup is older than a day.
+// A busy database is a problem only if its last consistent backup is older than a day.
 func TestBusyProblem(t *testing.T) {
 	now := time.Now()
 	for version, want := range map[time.Time]string{now.Add(-time.Hour): "", now.Add(-25 * time.Hour): "Its last consistent backup is from", {}: "may be damaged"} {
-		got := folderProblems(new(Status), &FolderStatus{Path: "/srv", busy: report.Busy{Path: "/srv/app/db", Version: version}}, now)
-		if (len(got) == 0) != (want == "") || want != "" && !(strings.Contains(got[0].Text, want) && strings.HasSuffix(got[0].Hint.String(), "coffer skip --folder /srv /app")) {
+		got := folderProblems(new(Status), &FolderStatus{Path: "/srv", busy: report.BusyDatabase{Path: "/srv/app/db", Version: version}}, now)
+		if (len(got) == 0) != (want == "") || want != "" && !(strings.Contains(got[0].Text, want) && strings.HasSuffix(got[0].Hint.String(), "coffer exclude --folder /srv /app")) {
 			t.Errorf("%v: %+v", version, got)
 		}
 	}
 }
 
-// TestBackupTellsAll: a slow client gets the events of each backup in order.
-func TestBackupTellsAll(t *testing.T) {
-	b := begin(t, t.TempDir(), quick, testFolder("docs"), testFolder("pics"))
+// TestBackupDeliversEventsInOrder: a slow client gets the events of each backup in order.
+func TestBackupDeliversEventsInOrder(t *testing.T) {
+	b := startFixture(t, t.TempDir(), shortBackups, testFolder("docs"), testFolder("pics"))
 	for range 10 {
 		begun := make(map[string]bool)
 		_, err := b.Backup(t.Context(), BackupRequest{}, func(e Event) {
@@ -1273,7 +1273,7 @@ func TestBackupTellsAll(t *testing.T) {
 			}
 			begun[e.Folder] = begun[e.Folder] || e.Kind == Started
 			if e.Kind == Saved && !begun[e.Folder] {
-				t.Errorf("%s has ended and never began", e.Folder)
+				t.Errorf("%s has ended and never started", e.Folder)
 			}
 		})
 		if err != nil {
@@ -1282,14 +1282,14 @@ func TestBackupTellsAll(t *testing.T) {
 	}
 }
 
-// quick makes backups short, for tests in real time.
-func quick(b bench, _ *setup) {
+// shortBackups makes backups short, for tests in real time.
+func shortBackups(b fixture, _ *setup) {
 	b.home.takes["docs"], b.home.takes["pics"] = time.Millisecond, time.Millisecond
 }
 
 // TestWallClock: the time of a backup has no monotonic reading, or the service would not notice that the clock was set.
 func TestWallClock(t *testing.T) {
-	b := begin(t, t.TempDir(), quick, testFolder("docs"))
+	b := startFixture(t, t.TempDir(), shortBackups, testFolder("docs"))
 	_, err := b.Backup(t.Context(), BackupRequest{}, nil)
 	if at := b.at(0).Saved; err != nil || at != at.Round(0) {
 		t.Errorf("got %v, %v", at, err)
@@ -1299,15 +1299,15 @@ func TestWallClock(t *testing.T) {
 // TestStateDiskFull: the status says that the state cannot be written, and the service writes it as soon as it can.
 func TestStateDiskFull(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil)
+		b := startFixture(t, state, nil)
 		rename(t, state, state+".away")
 		b.Pause(time.Hour)
 		if p := b.Status().Problems; len(p) != 1 || p[0].ID != "state" {
 			t.Errorf("got %+v", p)
 		}
 		rename(t, state+".away", state)
-		time.Sleep(2 * problemCheck)
-		if st := newDaemon(t.Context(), alone(state).Config).Status(); !st.Paused || len(b.Status().Problems) > 0 {
+		time.Sleep(2 * problemCheckInterval)
+		if st := newDaemon(t.Context(), bareSetup(state).Config).Status(); !st.Paused || len(b.Status().Problems) > 0 {
 			t.Errorf("got %+v", st)
 		}
 	})
@@ -1342,7 +1342,7 @@ func TestFailedPendingCommandIsProblem(t *testing.T) {
 			time.Sleep(time.Minute)
 			return nil
 		}
-		b := begin(t, state, func(_ bench, c *setup) { c.shell = shell }, docs)
+		b := startFixture(t, state, func(_ fixture, c *setup) { c.shell = shell }, docs)
 		reported := func() bool {
 			return slices.ContainsFunc(b.Status().Problems, func(p problem.Problem) bool { return p.Kind == "command" })
 		}
@@ -1371,7 +1371,7 @@ func TestStopWaitsForPendingCommand(t *testing.T) {
 			return ctx.Err()
 		}
 
-		begin(t, state, func(_ bench, c *setup) { c.shell = shell }, testFolder("docs")).stop()
+		startFixture(t, state, func(_ fixture, c *setup) { c.shell = shell }, testFolder("docs")).stop()
 		if !finished {
 			t.Error("the stop has interrupted the command")
 		}

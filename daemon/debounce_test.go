@@ -23,7 +23,7 @@ func (r *fakeRepo) backupsOf(path string) (began []time.Time) {
 	defer r.mu.Unlock()
 	for i, touched := range r.touched {
 		if slices.Contains(touched, path) || (path == "" && len(touched) == 0) {
-			began = append(began, r.begun[i])
+			began = append(began, r.starts[i])
 		}
 	}
 	return began
@@ -47,9 +47,9 @@ func keepBusy(t *testing.T, every time.Duration, change func()) {
 }
 
 // A backup waits for a pause between the changes of a file, but not for ever.
-func TestQuiet(t *testing.T) {
+func TestDebounceDelay(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
+		b := startFixture(t, state, nil, testFolder("docs"))
 		time.Sleep(10 * time.Second)
 		for range 4 {
 			b.change("/docs/a")
@@ -84,7 +84,7 @@ func TestBusyFilesDelayNothing(t *testing.T) {
 	for name, program := range programs {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, state string, _ time.Time) {
-				b := begin(t, state, nil, testFolder("docs"))
+				b := startFixture(t, state, nil, testFolder("docs"))
 				changes := 0
 				keepBusy(t, program.every, func() {
 					changes++
@@ -140,7 +140,7 @@ func TestManyPathsCauseFewBackups(t *testing.T) {
 	}
 	for name, program := range programs {
 		t.Run(name, func(t *testing.T) {
-			c := newChanges(testFolder("docs").Folder)
+			c := newChangeQueue(testFolder("docs").Folder)
 			c.maxWait = 5 * time.Minute
 
 			const hours = 6
@@ -153,12 +153,12 @@ func TestManyPathsCauseFewBackups(t *testing.T) {
 				if second%1200 == 1000 {
 					c.add(letter, created, 0, now)
 				}
-				if c.planned.After(now) {
+				if c.nextDue.After(now) {
 					continue
 				}
 
-				for path, p := range c.waiting {
-					letterIsLate := path == letter && now.Sub(p.first) > c.quiet
+				for path, p := range c.pending {
+					letterIsLate := path == letter && now.Sub(p.first) > c.minDelay
 					if letterIsLate || now.Sub(c.dueAt(path, p)) > c.maxWait {
 						t.Fatalf("in second %d, %s has waited for %v", second, path, now.Sub(p.first))
 					}
@@ -178,9 +178,9 @@ func TestManyPathsCauseFewBackups(t *testing.T) {
 }
 
 // The last version of a busy file is saved two minutes after its last change. Then the file has its backoff reset.
-func TestBusyFileRests(t *testing.T) {
+func TestBusyFileBackoffResets(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
+		b := startFixture(t, state, nil, testFolder("docs"))
 		for range 150 {
 			time.Sleep(10 * time.Second)
 			b.change("/docs/a")
@@ -205,11 +205,11 @@ func TestLargeFileWaits(t *testing.T) {
 
 	for _, c := range []struct {
 		path string
-		op   change
+		op   changeKind
 		wait float64
 	}{{large, written, 64}, {large + "-wal", created, 64}, {large, created, 5}} {
 		inBubble(t, func(t *testing.T, state string, start time.Time) {
-			b := begin(t, state, nil, testFolder("docs"))
+			b := startFixture(t, state, nil, testFolder("docs"))
 			time.Sleep(10 * time.Second)
 			b.current.Load().folders[0].changed(c.path, c.op)
 			time.Sleep(2 * time.Minute)
@@ -220,26 +220,26 @@ func TestLargeFileWaits(t *testing.T) {
 
 // A backup scans the whole folder whenever the changed paths may be incomplete.
 func TestFullScans(t *testing.T) {
-	causes := map[string]func(t *testing.T, b bench){
-		"lost events": func(_ *testing.T, b bench) { b.current.Load().folders[0].overflowed() },
-		"many paths": func(_ *testing.T, b bench) {
+	causes := map[string]func(t *testing.T, b fixture){
+		"lost events": func(_ *testing.T, b fixture) { b.current.Load().folders[0].overflowed() },
+		"many paths": func(_ *testing.T, b fixture) {
 			for i := range maxPaths + 1 {
 				b.change(fmt.Sprint("/docs/", i))
 			}
 		},
-		"failure": func(_ *testing.T, b bench) {
-			b.usb.set(func() { b.usb.fault = errors.New("full") })
+		"failure": func(_ *testing.T, b fixture) {
+			b.usb.set(func() { b.usb.failure = errors.New("full") })
 			b.change("/docs/a")
 			time.Sleep(10 * time.Second)
-			b.usb.set(func() { b.usb.fault = nil })
+			b.usb.set(func() { b.usb.failure = nil })
 		},
-		"disk was away": func(_ *testing.T, b bench) {
+		"disk was offline": func(_ *testing.T, b fixture) {
 			b.disks.plug()
 			b.change("/docs/a")
 			time.Sleep(time.Minute)
 			b.disks.plug(usbDisk)
 		},
-		"command": func(t *testing.T, b bench) {
+		"command": func(t *testing.T, b fixture) {
 			if _, err := b.Backup(t.Context(), BackupRequest{}, nil); err != nil {
 				t.Error(err)
 			}
@@ -248,7 +248,7 @@ func TestFullScans(t *testing.T) {
 	for name, cause := range causes {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, state string, _ time.Time) {
-				b := begin(t, state, func(b bench, c *setup) {
+				b := startFixture(t, state, func(b fixture, c *setup) {
 					bothTargets(b, c)
 					b.disks.plugged = []disk.Disk{usbDisk}
 				}, testFolder("docs"))
@@ -264,9 +264,9 @@ func TestFullScans(t *testing.T) {
 }
 
 // A change without an event that one target has saved is in the next backup to the other target, too.
-func TestTargetsShareFindings(t *testing.T) {
+func TestTargetsShareChangedPaths(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
 			b.home.differs = []string{"/docs/mapped"}
@@ -281,8 +281,8 @@ func TestTargetsShareFindings(t *testing.T) {
 }
 
 // twoTargets starts a service with two targets, and lets its first backups end.
-func twoTargets(t *testing.T, state string) bench {
-	b := begin(t, state, func(b bench, c *setup) {
+func twoTargets(t *testing.T, state string) fixture {
+	b := startFixture(t, state, func(b fixture, c *setup) {
 		bothTargets(b, c)
 		b.disks.plugged = []disk.Disk{usbDisk}
 	}, testFolder("docs"))
@@ -335,7 +335,7 @@ func TestOvertakenScanCausesBackup(t *testing.T) {
 
 // The backup that loses a large file also has its copy, but not a download that goes on.
 func TestRemovalTakesItsCopy(t *testing.T) {
-	c := newChanges(testFolder("docs").Folder)
+	c := newChangeQueue(testFolder("docs").Folder)
 	start := time.Now()
 	c.add("/docs/film.locked", created, 0, start)
 	c.add("/docs/film.locked", written, 2<<30, start)
@@ -343,7 +343,7 @@ func TestRemovalTakesItsCopy(t *testing.T) {
 	c.add("/docs/download", written, 2<<30, start.Add(4*time.Second))
 
 	taken, _ := c.take(c.due(), false)
-	got := slices.Sorted(maps.Keys(taken.waiting))
+	got := slices.Sorted(maps.Keys(taken.pending))
 	if want := []string{"/docs/film", "/docs/film.locked"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -351,14 +351,14 @@ func TestRemovalTakesItsCopy(t *testing.T) {
 
 // A cache deletes files while a large copy is written. The original is wiped before it is deleted.
 func TestRemovalTakesSlowCopy(t *testing.T) {
-	c := newChanges(testFolder("docs").Folder)
+	c := newChangeQueue(testFolder("docs").Folder)
 	now := time.Now()
 	for i := range 3 {
 		now = now.Add(5 * time.Second)
 		c.add(fmt.Sprint("/docs/cache/", i), removed, 0, now.Add(-time.Millisecond))
 		c.add("/docs/film.locked", written, 2<<30, now)
-		if taken, _ := c.take(now, false); len(taken.waiting) != 1 {
-			t.Fatalf("a backup takes %v", taken.waiting)
+		if taken, _ := c.take(now, false); len(taken.pending) != 1 {
+			t.Fatalf("a backup takes %v", taken.pending)
 		}
 	}
 
@@ -367,20 +367,20 @@ func TestRemovalTakesSlowCopy(t *testing.T) {
 
 	// A backup for another file begins at once.
 	taken, _ := c.take(now.Add(time.Second/2), false)
-	if len(taken.waiting) != 2 {
-		t.Errorf("the backup with the removal takes %v", taken.waiting)
+	if len(taken.pending) != 2 {
+		t.Errorf("the backup with the removal takes %v", taken.pending)
 	}
 }
 
 // While unknown changes wait, no backup is partial.
 func TestUnknownChangesNeedScan(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil, testFolder("docs"))
-		keepBusy(t, 10*time.Second, func() { b.change(everything) })
+		b := startFixture(t, state, nil, testFolder("docs"))
+		keepBusy(t, 10*time.Second, func() { b.change(unknownPath) })
 		time.Sleep(10*time.Minute + time.Second)
 		for range 12 {
 			b.change("/docs/letter")
-			b.change(everything)
+			b.change(unknownPath)
 			time.Sleep(17 * time.Second)
 		}
 		if got := b.home.backupsOf("/docs/letter"); len(got) > 0 {

@@ -16,24 +16,24 @@ type Kind string
 
 // The kinds of events. The last event of a backup is Saved, Failed or Stopped.
 const (
-	Changed     Kind = "changed"      // the first change since the last backup
-	Started     Kind = "started"      // a backup began
-	Progress    Kind = "progress"     // how far a backup is
-	Saved       Kind = "saved"        // a backup is complete at the target
-	Failed      Kind = "failed"       // a backup failed; the next attempt is at Until
-	Stopped     Kind = "stopped"      // a backup was stopped: Error says why
-	Restored    Kind = "restored"     // files were restored; Result is a text about it
-	Alerted     Kind = "alert"        // the web UI showed a secret or changed a target; see Result and Hint
-	PluggedIn   Kind = "plugged-in"   // Target is available again; if it is a folder, Result is a text about it
-	Unplugged   Kind = "unplugged"    // Target is not available; Result as for PluggedIn
-	Paused      Kind = "paused"       // backups are paused until Until; zero: until resumed
-	Resumed     Kind = "resumed"      // the pause has ended
-	Overflow    Kind = "overflow"     // the system lost file events, so the folder is scanned
-	TaskDone    Kind = "task-done"    // a task succeeded; Result says what it did
-	TaskFailed  Kind = "task-failed"  // a task failed; see Error and Hint
-	TaskStopped Kind = "task-stopped" // a task was interrupted, and will run again
-	Reloaded    Kind = "reloaded"     // the settings were read again
-	ProblemNews Kind = "problem"      // Result is "problem", "reminder" or "solved"; Error is the text
+	Changed       Kind = "changed"      // the first change since the last backup
+	Started       Kind = "started"      // a backup began
+	Progress      Kind = "progress"     // how far a backup is
+	Saved         Kind = "saved"        // a backup is complete at the target
+	Failed        Kind = "failed"       // a backup failed; the next attempt is at Until
+	Stopped       Kind = "stopped"      // a backup was stopped: Error says why
+	Restored      Kind = "restored"     // files were restored; Result is a text about it
+	Alerted       Kind = "alert"        // the web UI showed a secret or changed a target; see Result and Hint
+	PluggedIn     Kind = "plugged-in"   // Target is available again; if it is a folder, Result is a text about it
+	Unplugged     Kind = "unplugged"    // Target is not available; Result as for PluggedIn
+	Paused        Kind = "paused"       // backups are paused until Until; zero: until resumed
+	Resumed       Kind = "resumed"      // the pause has ended
+	Overflow      Kind = "overflow"     // the system lost file events, so the folder is scanned
+	TaskDone      Kind = "task-done"    // a task succeeded; Result says what it did
+	TaskFailed    Kind = "task-failed"  // a task failed; see Error and Hint
+	TaskStopped   Kind = "task-stopped" // a task was interrupted, and will run again
+	Reloaded      Kind = "reloaded"     // the settings were read again
+	ProblemUpdate Kind = "problem"      // Result is "problem", "reminder" or "solved"; Error is the text
 )
 
 // Event reports something that happened in the service. Its Kind determines which fields are set.
@@ -53,8 +53,8 @@ type Event struct {
 	Report   *report.Report   `json:"report,omitempty"`
 }
 
-// waitingLimit is the number of events buffered per subscriber. Further events are dropped.
-const waitingLimit = 512
+// subscriberBuffer is the number of events buffered per subscriber. Further events are dropped.
+const subscriberBuffer = 512
 
 // Final reports whether e is the last event of a backup.
 func (e Event) Final() bool {
@@ -82,7 +82,7 @@ func (b *bus) publish(e Event) {
 	}
 	if e.Kind != Progress {
 		b.seq++
-		if err := b.keep(e); err != nil {
+		if err := b.logActivity(e); err != nil {
 			b.log.Warn("the activity log could not be written", zap.Error(err))
 		}
 	}
@@ -96,7 +96,7 @@ func (b *bus) publish(e Event) {
 }
 
 func (b *bus) subscribe(ctx context.Context) <-chan Event {
-	s := make(chan Event, waitingLimit)
+	s := make(chan Event, subscriberBuffer)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.subs[s] = struct{}{}
@@ -108,8 +108,8 @@ func (b *bus) subscribe(ctx context.Context) <-chan Event {
 	return s
 }
 
-// last returns the sequence number of the newest event.
-func (b *bus) last() uint64 {
+// lastSeq returns the sequence number of the newest event.
+func (b *bus) lastSeq() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.seq

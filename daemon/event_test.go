@@ -16,15 +16,15 @@ func TestActivityOrder(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range 8 {
 		all.Go(func() {
-			for k := range waitingLimit / 16 {
+			for k := range subscriberBuffer / 16 {
 				b.publish(Event{Kind: Restored, Result: fmt.Sprint(i, " ", k)})
 			}
 		})
 	}
 	all.Wait()
 	read := loadBus(dir, zap.NewNop())
-	if len(read.events) != waitingLimit/2 {
-		t.Fatalf("%d events in the file, want %d", len(read.events), waitingLimit/2)
+	if len(read.events) != subscriberBuffer/2 {
+		t.Fatalf("%d events in the file, want %d", len(read.events), subscriberBuffer/2)
 	}
 	for i, e := range read.events {
 		if heard := <-events; heard.Result != e.Result || b.events[i].Result != e.Result {
@@ -37,11 +37,11 @@ func TestActivityOrder(t *testing.T) {
 func TestSlowSubscriber(t *testing.T) {
 	b := loadBus(t.TempDir(), zap.NewNop())
 	slow, other := b.subscribe(t.Context()), b.subscribe(t.Context())
-	for range 2 * waitingLimit {
+	for range 2 * subscriberBuffer {
 		b.publish(Event{Kind: Progress})
 		<-other
 	}
-	if len(slow) != waitingLimit {
-		t.Errorf("%d events wait, want %d", len(slow), waitingLimit)
+	if len(slow) != subscriberBuffer {
+		t.Errorf("%d events wait, want %d", len(slow), subscriberBuffer)
 	}
 }

@@ -17,29 +17,29 @@ import (
 	"coffer/upstream"
 )
 
-// After each failure, the delay before the next attempt doubles, from firstRetry to lastRetry.
+// After each failure, the delay before the next attempt doubles, from minRetryDelay to maxRetryDelay.
 const (
-	firstRetry = time.Minute
-	lastRetry  = time.Hour
+	minRetryDelay = time.Minute
+	maxRetryDelay = time.Hour
 )
 
-// failed describes the failures of a backup or task since it last succeeded.
-type failed struct {
-	Failures int           `json:"failures,omitempty"`
-	Error    string        `json:"error,omitempty"` // of the last failure, as the fields below
-	Hint     advice.Hint   `json:"hint,omitempty"`
-	Cause    problem.Cause `json:"cause,omitempty"`
-	Found    bool          `json:"found,omitempty"` // it was a [upkeep.Damage]
+// failureRecord describes the failures of a backup or task since it last succeeded.
+type failureRecord struct {
+	Failures    int           `json:"failures,omitempty"`
+	Error       string        `json:"error,omitempty"` // of the last failure, as the fields below
+	Hint        advice.Hint   `json:"hint,omitempty"`
+	Cause       problem.Cause `json:"cause,omitempty"`
+	FoundDamage bool          `json:"found,omitempty"` // it was a [upkeep.DamageError]
 }
 
 // add records err as the latest failure and returns the delay before the next attempt, which doubles with each
 // consecutive failure.
-func (f *failed) add(err error) time.Duration {
-	*f = failed{
-		Failures: f.Failures + 1,
-		Error:    brief(err),
-		Hint:     errhint.Of(err),
-		Found:    errors.As(err, new(upkeep.Damage)),
+func (f *failureRecord) add(err error) time.Duration {
+	*f = failureRecord{
+		Failures:    f.Failures + 1,
+		Error:       truncateError(err),
+		Hint:        errhint.Of(err),
+		FoundDamage: errors.As(err, new(upkeep.DamageError)),
 	}
 
 	switch {
@@ -57,7 +57,7 @@ func (f *failed) add(err error) time.Duration {
 	}
 
 	// The shift is limited, so that it cannot overflow.
-	return jitter(min(firstRetry<<min(f.Failures-1, 10), lastRetry), 4)
+	return jitter(min(minRetryDelay<<min(f.Failures-1, 10), maxRetryDelay), 4)
 }
 
 // jitter randomizes d by up to ±d/divisor, so that machines do not all start at the same time.
@@ -66,12 +66,12 @@ func jitter(d time.Duration, divisor int64) time.Duration {
 	return d - time.Duration(width) + time.Duration(rand.Int64N(2*width+1))
 }
 
-// brief returns the message of err, truncated because servers can send very long ones.
-func brief(err error) string {
-	const most = 1 << 10
+// truncateError returns the message of err, truncated because servers can send very long ones.
+func truncateError(err error) string {
+	const maxLength = 1 << 10
 	text := err.Error()
-	if len(text) > most {
-		text = strings.ToValidUTF8(text[:most], "") + " ..."
+	if len(text) > maxLength {
+		text = strings.ToValidUTF8(text[:maxLength], "") + " ..."
 	}
 	return text
 }

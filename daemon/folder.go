@@ -24,10 +24,10 @@ type folder struct {
 	// Before and After commands run only once.
 	offset time.Duration
 
-	ignore   ignore.Rules // excluded files, which are not watched
-	watcher  *watcher
-	commands commands
-	watched  chan struct{} // closed once the watcher sees all changes
+	ignore  ignore.Rules // excluded files, which are not watched
+	watcher *watcher
+	hooks   backupHooks
+	watched chan struct{} // closed once the watcher sees all changes
 
 	mu         sync.Mutex
 	watch      WatchStatus
@@ -40,7 +40,7 @@ func newFolder(d *Daemon, c folderPlan) *folder {
 		config:  c,
 		offset:  rand.N(scheduleJitter),
 		watched: make(chan struct{}),
-		ignore:  ignore.Folder(c.Path, slices.Concat(c.Options.Exclude, c.Options.Private)),
+		ignore:  ignore.Folder(c.Path, slices.Concat(c.Options.Exclude, c.Options.AlwaysExclude)),
 	}
 	f.schedule, _ = calendar.Parse(c.Schedule) // the settings were checked
 	f.watcher = newWatcher(f)
@@ -78,10 +78,10 @@ func (f *folder) run(ctx context.Context) {
 	}
 }
 
-// changed notifies the folder's jobs that path may have changed. If the path is unknown, pass the [everything]
+// changed notifies the folder's jobs that path may have changed. If the path is unknown, pass the [unknownPath]
 // sentinel.
-func (f *folder) changed(path string, op change) {
-	path, op, size := describe(path, op)
+func (f *folder) changed(path string, op changeKind) {
+	path, op, size := normalizeEvent(path, op)
 	for _, j := range f.daemon.current.Load().jobs {
 		if j.folder == f {
 			j.changed(path, op, size)
@@ -94,5 +94,5 @@ func (f *folder) overflowed() {
 	f.daemon.metrics.overflows.Inc()
 	f.daemon.log.Warn("events lost, rescanning the folder", zap.String("folder", f.config.Name))
 	f.daemon.events.publish(Event{Kind: Overflow, Folder: f.config.Name})
-	f.changed(everything, written)
+	f.changed(unknownPath, written)
 }

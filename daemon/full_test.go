@@ -10,15 +10,15 @@ import (
 // While a video does not fit, a letter does not wait for the next complete attempt.
 func TestChangesReachFullTarget(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) {
-			b.home.fault = backup.ErrOmitted
+		b := startFixture(t, state, func(b fixture, _ *setup) {
+			b.home.failure = backup.ErrOmitted
 			b.home.takes = map[string]time.Duration{"docs": 10 * time.Minute}
 		}, testFolder("docs"))
 		wantLast := func(runs int, limited bool) {
 			t.Helper()
 			b.home.set(func() {
-				if len(b.home.begun) != runs || b.home.limited != limited {
-					t.Fatalf("backups at %v, the last one limited: %v", b.home.begun, b.home.limited)
+				if len(b.home.starts) != runs || b.home.limited != limited {
+					t.Fatalf("backups at %v, the last one limited: %v", b.home.starts, b.home.limited)
 				}
 			})
 		}
@@ -27,12 +27,12 @@ func TestChangesReachFullTarget(t *testing.T) {
 		wantHeadline(t, b, "problem", `"home" is full`)
 
 		j := b.current.Load().jobs[0]
-		j.changed(namesOf(j.folder.config.Path), directory, 0)
+		j.changed(dirListingPath(j.folder.config.Path), directory, 0)
 		time.Sleep(time.Minute)
 		wantLast(2, true)
 
 		time.Sleep(15 * time.Minute)
-		b.home.set(func() { b.home.fault = nil })
+		b.home.set(func() { b.home.failure = nil })
 		j.retry()
 		time.Sleep(11 * time.Minute)
 		wantLast(3, false)

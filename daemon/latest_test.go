@@ -9,7 +9,7 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// latest returns the present backup of a source, or of the last saved source if source is empty.
+// latest returns the current backup of a source, or of the last saved source if source is empty.
 func latest(ctx context.Context, r *backup.Repo, source string) (*snapshot.Snapshot, error) {
 	all, err := r.Snapshots(ctx)
 	if err != nil {
@@ -20,7 +20,7 @@ func latest(ctx context.Context, r *backup.Repo, source string) (*snapshot.Snaps
 	for _, s := range all {
 		backups = append(backups, choose.Backup{Snapshot: s})
 	}
-	for _, b := range choose.Present(backups, time.Time{}) {
+	for _, b := range choose.Current(backups, time.Time{}) {
 		if source == "" || b.Source == source {
 			return b.Snapshot, nil
 		}

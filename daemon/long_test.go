@@ -17,14 +17,14 @@ import (
 	storage "coffer/upstream/folder"
 )
 
-// busyLine is a slow target. It stores large objects only after the channel open is closed.
-type busyLine struct {
+// slowBackend is a slow target. It stores large objects only after the channel open is closed.
+type slowBackend struct {
 	upstream.Backend
 	busy func() // is called for each large object
 	open chan struct{}
 }
 
-func (b busyLine) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (b slowBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	if size > 64<<10 {
 		b.busy()
 		<-b.open
@@ -32,14 +32,14 @@ func (b busyLine) Put(ctx context.Context, name string, body io.Reader, size int
 	return b.Backend.Put(ctx, name, body, size, o)
 }
 
-// TestLetterDuringFirstBackup: during the long first backup of a large folder, a new letter in that folder reaches the
+// TestChangeDuringFirstBackup: during the long first backup of a large folder, a new letter in that folder reaches the
 // target. So do a small second folder, and a letter that is written just before the service stops.
-func TestLetterDuringFirstBackup(t *testing.T) {
+func TestChangeDuringFirstBackup(t *testing.T) {
 	need.Slow(t)
 	dir := t.TempDir()
 	home, notes := testFolder("home"), testFolder("notes")
 	for _, f := range []*folderPlan{&home, &notes} {
-		f.Path, f.ScanOnly, f.Options.Every = filepath.Join(dir, f.Name), false, 20*time.Millisecond
+		f.Path, f.ScanOnly, f.Options.CheckpointInterval = filepath.Join(dir, f.Name), false, 20*time.Millisecond
 		if err := os.Mkdir(f.Path, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -62,9 +62,9 @@ func TestLetterDuringFirstBackup(t *testing.T) {
 		return r
 	}
 	busy := make(chan struct{})
-	line := busyLine{backend, sync.OnceFunc(func() { close(busy) }), make(chan struct{})}
+	line := slowBackend{backend, sync.OnceFunc(func() { close(busy) }), make(chan struct{})}
 	slow := connect(line)
-	b := begin(t, t.TempDir(), func(_ bench, c *setup) {
+	b := startFixture(t, t.TempDir(), func(_ fixture, c *setup) {
 		c.stores["home"] = &realRepo{open: func() (*backup.Repo, error) { return slow, nil }}
 	}, home, notes)
 	arrives := func(folder, name, want string) {

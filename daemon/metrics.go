@@ -90,7 +90,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
 
 	// Alerting rules need these series to exist before the first problem occurs.
-	problems := map[problem.Kind]int{problem.Late: 0, problem.Failing: 0, problem.Settings: 0}
+	problems := map[problem.Kind]int{problem.Overdue: 0, problem.Failing: 0, problem.Settings: 0}
 	for _, p := range st.Problems {
 		problems[p.Kind]++
 	}
@@ -108,7 +108,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 
 	for _, t := range st.Targets {
 		target := prometheus.Labels{"target": t.Name}
-		gauge("target_present", "0 while the disk of the target is not plugged in.", target, flag(t.Here))
+		gauge("target_present", "0 while the disk of the target is not plugged in.", target, flag(t.Online))
 		for _, x := range t.Tasks {
 			gauge("task_last_success_timestamp_seconds", "When the task last succeeded.",
 				prometheus.Labels{"task": x.Name, "target": t.Name}, seconds(x.LastOK))

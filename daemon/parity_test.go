@@ -8,7 +8,7 @@ import (
 
 func TestWhenParityIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := begin(t, t.TempDir(), bothTargets, testFolder("docs"))
+		b := startFixture(t, t.TempDir(), bothTargets, testFolder("docs"))
 		waiting := func(r *fakeRepo) bool {
 			synctest.Wait()
 			return r.unprotected.Load() > 0
@@ -23,7 +23,7 @@ func TestWhenParityIsWritten(t *testing.T) {
 			t.Error("only the backup to the disk that was just plugged in must write parity")
 		}
 
-		time.Sleep(parityEvery)
+		time.Sleep(parityInterval)
 		if waiting(b.home) {
 			t.Error("automatic backups have no parity after an hour")
 		}

@@ -8,9 +8,9 @@ import (
 
 // ping records the last status sent to an external monitor.
 type ping struct {
-	file  string // with the address of the monitor
-	level Level
-	saved time.Time // of the newest backup that the monitor covers
+	file    string // with the address of the monitor
+	level   Level
+	savedAt time.Time // of the newest backup that the monitor covers
 }
 
 // pingMonitors reports backup success or failure to external monitoring services. To avoid repeats, it remembers each
@@ -19,10 +19,10 @@ type ping struct {
 // Nothing is sent while the outcome is pending. If it stays pending, the silence makes the monitor raise an alarm.
 func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
 	send := func(m notify.Monitor, covered *Status, saved time.Time) {
-		next := ping{file: m.File, level: Verdict(covered).Level(), saved: saved}
+		next := ping{file: m.File, level: Verdict(covered).Level(), savedAt: saved}
 
 		// Report success only after all backups have ended, because a slower target may still fail.
-		undecided := next.level == Pending || (next.level == Good && covered.backsUp())
+		undecided := next.level == Pending || (next.level == Good && covered.backupActive())
 		if undecided || next == pinged[m.Folder] {
 			return
 		}
@@ -43,8 +43,8 @@ func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
 	}
 }
 
-// backsUp reports whether a backup is running or about to start.
-func (st *Status) backsUp() bool {
+// backupActive reports whether a backup is running or about to start.
+func (st *Status) backupActive() bool {
 	for _, t := range st.Targets {
 		for _, b := range t.Backups {
 			due := !b.Next.IsZero() && !b.Next.After(st.now)

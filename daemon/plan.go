@@ -38,9 +38,9 @@ type targetPlan struct {
 	Disk    string // UUID of the file system; "": the target is not on an external disk
 	Network bool   // backups wait while the battery is low or the network is metered
 
-	// Of, if set, marks this as the secondary entry of the named target, which makes the initial backups with a new
+	// Primary, if set, marks this as the secondary entry of the named target, which makes the initial backups with a new
 	// key during key rotation. Nobody waits for those backups, and the status shows them under the primary target.
-	Of string
+	Primary string
 }
 
 // store is the interface of [targetStore], which lets tests substitute a slow or failing one.
@@ -50,9 +50,9 @@ type store interface {
 	BackupWithNewKey(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
 	Unprotected() int64
 	Protect(context.Context)
-	Listed() []string
+	ListedIDs() []string
 	LastComplete(context.Context, config.Folder) *snapshot.Snapshot
-	NeedsNewBackups() bool
+	Rotating() bool
 	CheckPrograms() string
 	Held() (held bool, last time.Time)
 	Explain(error) error
@@ -64,8 +64,8 @@ type targetStore struct{ *machine.Target }
 func (s targetStore) Unprotected() int64          { return s.Parity().Unprotected() }
 func (s targetStore) Protect(ctx context.Context) { s.Parity().Protect(ctx) }
 func (s targetStore) CheckPrograms() string       { return s.RestorePrograms().Check() }
-func (s targetStore) Listed() []string            { return s.Repositories().Listed() }
-func (s targetStore) NeedsNewBackups() bool       { return s.BackupKeys().NeedsNewBackups() }
+func (s targetStore) ListedIDs() []string         { return s.Repositories().ListedIDs() }
+func (s targetStore) Rotating() bool              { return s.BackupKeys().Rotating() }
 func (s targetStore) Held() (bool, time.Time)     { return s.DiskUse().Held() }
 
 func (s targetStore) Open(ctx context.Context) (*backup.Repo, error) {
@@ -78,8 +78,8 @@ func (s targetStore) LastComplete(ctx context.Context, f config.Folder) *snapsho
 	if err != nil {
 		return nil
 	}
-	for _, saved := range slices.Backward(repo.Remembered(ctx)) {
-		if saved.Source == f.Name && !saved.Incomplete && repo.Made(saved) {
+	for _, saved := range slices.Backward(repo.CachedSnapshots(ctx)) {
+		if saved.Source == f.Name && !saved.Incomplete && repo.HasOwnID(saved) {
 			return saved
 		}
 	}
@@ -87,22 +87,22 @@ func (s targetStore) LastComplete(ctx context.Context, f config.Folder) *snapsho
 }
 
 // planFor returns the folders, targets and maintenance tasks configured on m. During a key rotation, it lists a target
-// twice: the extra entry makes the first backups with the new key (see [targetPlan.Of]).
+// twice: the extra entry makes the first backups with the new key (see [targetPlan.Primary]).
 func planFor(m *machine.Machine) plan {
 	p := plan{stores: make(map[string]store), tasks: upkeep.Tasks(m)}
 	for _, t := range m.Targets() {
 		c := planOf(t)
 		p.targets = append(p.targets, c)
 		p.stores[c.Name] = targetStore{t}
-		if t.BackupKeys().NeedsNewBackups() {
+		if t.BackupKeys().Rotating() {
 			c.Name = machine.NewKeyName(t.Name)
-			c.Of = t.Name
+			c.Primary = t.Name
 			c.Address += " " + m.Ring.Profile().Repository.String() // so another key does not inherit the records
 			p.targets, p.stores[c.Name] = append(p.targets, c), targetStore{t}
 		}
 	}
 	for _, f := range m.Settings.Folders {
-		p.folders = append(p.folders, folderPlan{f, m.BackupOptions(f, fileOf(os.Stderr)...)})
+		p.folders = append(p.folders, folderPlan{f, m.BackupOptions(f, logFilePath(os.Stderr)...)})
 	}
 	return p
 }
@@ -115,10 +115,10 @@ func planOf(t *machine.Target) targetPlan {
 	return c
 }
 
-// fileOf returns the path of an open log file as a one-element slice. It returns nil if the log is not a regular file,
+// logFilePath returns the path of an open log file as a one-element slice. It returns nil if the log is not a regular file,
 // or on systems other than Linux. Backups exclude this path, because their own logging would otherwise trigger the next
 // backup.
-func fileOf(log *os.File) []string {
+func logFilePath(log *os.File) []string {
 	info, err := log.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return nil

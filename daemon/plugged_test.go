@@ -49,14 +49,14 @@ func TestPluggedIn(t *testing.T) {
 			return nil, err
 		}
 		b.Close()
-		return backup.Open(backup.Config{Backend: storage.NewLater(func() (string, error) { return filepath.Join(d.Path, "coffer"), nil }), Keys: keys})
+		return backup.Open(backup.Config{Backend: storage.NewLazy(func() (string, error) { return filepath.Join(d.Path, "coffer"), nil }), Keys: keys})
 	}
 	docs := testFolder("docs")
 	docs.Path, docs.ScanOnly, docs.Quiet, docs.MaxWait = t.TempDir(), false, config.Duration(10*time.Millisecond), config.Duration(time.Second)
 	write(t, filepath.Join(docs.Path, "letter"), "Dear Anna")
-	news, repo, c := new(told), &realRepo{open: open}, alone(t.TempDir())
+	news, repo, c := new(recorder), &realRepo{open: open}, bareSetup(t.TempDir())
 	c.plan = plan{folders: []folderPlan{docs}, targets: []targetPlan{{Name: "Backup", Kind: "USB disk", Disk: uuid}}, stores: map[string]store{"Backup": repo}}
-	c.tell = news.tell
+	c.notify = news.notify
 	ctx, cancel := context.WithCancel(t.Context())
 	d := Start(ctx, c.Config)
 	defer d.Wait()
@@ -116,6 +116,6 @@ func TestPluggedIn(t *testing.T) {
 	news.mu.Lock()
 	defer news.mu.Unlock()
 	if len(news.all) != 4 || news.all[1] != `news: Done. You can unplug "Backup".` {
-		t.Errorf("told %q", news.all)
+		t.Errorf("notified %q", news.all)
 	}
 }

@@ -24,37 +24,37 @@ import (
 
 // The grace periods say how long a failure may last before the user is notified.
 const (
-	problemCheck = time.Minute
+	problemCheckInterval = time.Minute
 
-	failingGrace     = time.Hour           // a target may fail for this time before anybody is told
-	awayGrace        = 7 * 24 * time.Hour  // a disk may be unplugged for this time,
-	awayGraceIfSaved = 30 * 24 * time.Hour // or for this time, if another target is up to date
-	noBackupGrace    = 3 * 24 * time.Hour  // a target may get no backups for this time
-	stuckGrace       = 24 * time.Hour      // a backup may make no progress for this time, as with a huge file
-	growthGrace      = time.Hour           // a problem that grows is announced again after this time
-	busyGrace        = 24 * time.Hour      // the backup of a busy database may have this age
+	failingGrace        = time.Hour           // a target may fail for this time before anybody is notified
+	offlineGrace        = 7 * 24 * time.Hour  // a disk may be unplugged for this time,
+	offlineGraceIfSaved = 30 * 24 * time.Hour // or for this time, if another target is up to date
+	noBackupGrace       = 3 * 24 * time.Hour  // a target may get no backups for this time
+	stuckGrace          = 24 * time.Hour      // a backup may make no progress for this time, as with a huge file
+	growthGrace         = time.Hour           // a problem that grows is announced again after this time
+	busyGrace           = 24 * time.Hour      // the backup of a busy database may have this age
 )
 
 // problemRecord is the persisted state of a problem. Times are readings of [Daemon.clock], where 0 means never.
 type problemRecord struct {
-	Problem    problem.Problem `json:"problem"`
-	Since      time.Duration   `json:"since"`
-	NotifiedAt time.Duration   `json:"told,omitzero"`        // when the user was last told
-	Gone       time.Duration   `json:"gone,omitzero"`        // when the problem was first absent
-	ToldFiles  int             `json:"told_files,omitempty"` // of Problem, when the user was last told
-	Once       bool            `json:"once,omitempty"`       // of Problem, whose JSON lacks this field
+	Problem       problem.Problem `json:"problem"`
+	Since         time.Duration   `json:"since"`
+	NotifiedAt    time.Duration   `json:"told,omitzero"`        // when the user was last notified
+	ResolvedAt    time.Duration   `json:"gone,omitzero"`        // when the problem was first absent
+	NotifiedFiles int             `json:"told_files,omitempty"` // of Problem, when the user was last notified
+	Once          bool            `json:"once,omitempty"`       // of Problem, whose JSON lacks this field
 }
 
 // problems returns the list of problems, given the status st. It leaves their Since fields unset.
 func (d *Daemon) problems(st *Status) problem.List {
 	others := d.config.Problems()
-	if err := d.state.failed(); err != nil {
+	if err := d.state.lastWriteError(); err != nil {
 		others = append(others, problem.Problem{
-			Kind:     problem.State,
-			Severity: problem.Warning,
-			Text:     "The service cannot write its state: " + err.Error(),
-			General:  "the service cannot write its state",
-			Hint:     advice.Say("Free space on the disk with " + d.Machine().Settings.StateDir),
+			Kind:       problem.State,
+			Severity:   problem.Warning,
+			Text:       "The service cannot write its state: " + err.Error(),
+			Anonymized: "the service cannot write its state",
+			Hint:       advice.Say("Free space on the disk with " + d.Machine().Settings.StateDir),
 		})
 	}
 	return allProblems(st, others)
@@ -110,11 +110,11 @@ func scheduleProblems(st *Status, now time.Time) (found problem.List) {
 
 	untested, _ := st.DumpTests().Split()
 	for _, p := range untested {
-		p.General = "a database dump could not be tested"
+		p.Anonymized = "a database dump could not be tested"
 		p.Once = true
 		found = append(found, p)
 	}
-	return append(found, unwatched(st.Folders)...)
+	return append(found, watchProblem(st.Folders)...)
 }
 
 // taskProblems returns the worst problem that the maintenance of t has run into. A failed task is not reported while
@@ -122,20 +122,20 @@ func scheduleProblems(st *Status, now time.Time) (found problem.List) {
 func taskProblems(t *TargetStatus, backupsFail bool) problem.List {
 	if x := t.damage(); x != nil {
 		return problem.List{problem.Problem{
-			Kind:    problem.Damage,
-			Target:  t.Name,
-			General: "a check found damage",
-			Hint:    x.Hint,
+			Kind:       problem.Damage,
+			Target:     t.Name,
+			Anonymized: "a check found damage",
+			Hint:       x.Hint,
 		}.WithReason(fmt.Sprintf("Backups on %q are damaged", t.Name), x.Error)}
 	}
 
-	if slices.ContainsFunc(t.Tasks, func(x TaskStatus) bool { return x.foundNewer }) {
+	if slices.ContainsFunc(t.Tasks, func(x TaskStatus) bool { return x.foundNewerFormat }) {
 		return problem.List{{
-			Kind:    problem.NewerFormat,
-			Target:  t.Name,
-			General: "a target has backups from a newer coffer",
-			Text:    fmt.Sprintf("%q has backups from a newer coffer, so it is not checked or cleaned up.", t.Name),
-			Hint:    report.UpdateHint,
+			Kind:       problem.NewerFormat,
+			Target:     t.Name,
+			Anonymized: "a target has backups from a newer coffer",
+			Text:       fmt.Sprintf("%q has backups from a newer coffer, so it is not checked or cleaned up.", t.Name),
+			Hint:       report.UpdateHint,
 		}}
 	}
 
@@ -146,13 +146,13 @@ func taskProblems(t *TargetStatus, backupsFail bool) problem.List {
 	}
 	x := t.Tasks[i]
 	return problem.List{{
-		Kind:     problem.TaskFailed,
-		Severity: problem.Warning,
-		Target:   t.Name,
-		General:  "a maintenance task failed",
-		Text:     fmt.Sprintf("The task %q failed on %q: %s.", x.Name, t.Name, x.Error),
-		Hint:     x.Hint.Or(advice.Do("Look for the cause", action.Check)),
-		Timing:   problem.Timing{After: noBackupGrace},
+		Kind:       problem.TaskFailed,
+		Severity:   problem.Warning,
+		Target:     t.Name,
+		Anonymized: "a maintenance task failed",
+		Text:       fmt.Sprintf("The task %q failed on %q: %s.", x.Name, t.Name, x.Error),
+		Hint:       x.Hint.Or(advice.Do("Look for the cause", action.Check)),
+		Timing:     problem.Timing{After: noBackupGrace},
 	}}
 }
 
@@ -160,7 +160,7 @@ func taskProblems(t *TargetStatus, backupsFail bool) problem.List {
 // looks for failing, stuck or overdue backups. It returns the first problem found, including a grace period before the
 // user is notified.
 func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Problem, found bool) {
-	p = problem.Problem{Target: t.Name, Kind: problem.Late, General: "a target is not receiving backups"}
+	p = problem.Problem{Target: t.Name, Kind: problem.Overdue, Anonymized: "a target is not receiving backups"}
 	since := ""
 	if !t.Saved.IsZero() {
 		since = " since " + human.When(t.Saved, now)
@@ -173,27 +173,27 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 		return p, true
 	}
 
-	if t.Silent {
-		p.Text = fmt.Sprintf("%q is not responding. Nothing has reached it%s.", t.Name, since)
+	if t.Unresponsive {
+		p.Text = fmt.Sprintf("%q is offline. Nothing has reached it%s.", t.Name, since)
 		p.Hint = open.UnresponsiveHint
 		p.After = failingGrace
 		return p, true
 	}
 
-	if !t.Here {
-		limit := awayGrace
+	if !t.Online {
+		limit := offlineGrace
 		allSaved := !slices.ContainsFunc(st.Folders, func(f FolderStatus) bool {
 			_, ok := savedAt(st, f.Name, now, (*BackupStatus).upToDate)
 			return !ok
 		})
 		if allSaved {
-			limit = awayGraceIfSaved
+			limit = offlineGraceIfSaved
 		}
 
 		// Use a separate ID, or the time offline would count toward the "late" problem once the disk returns.
 		p.ID = "away"
 		p.After = limit
-		p.Text = fmt.Sprintf("%q has not been plugged in since %s.", t.Name, human.When(t.Seen, now))
+		p.Text = fmt.Sprintf("%q has not been plugged in since %s.", t.Name, human.When(t.LastSeen, now))
 		p.Hint = t.hint()
 		return p, true
 	}
@@ -201,8 +201,8 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 	for _, b := range t.Backups {
 		// If other folders reach the target, folderProblems reports the failure. A full disk is an exception, because a
 		// small folder may still fit on it.
-		faultOfFolder := b.cause == problem.CauseDump || (t.works() && b.cause != problem.CauseFull)
-		if b.Failures == 0 || faultOfFolder {
+		causedByFolder := b.cause == problem.CauseDump || (t.hasWorkingBackup() && b.cause != problem.CauseFull)
+		if b.Failures == 0 || causedByFolder {
 			continue
 		}
 		p.Kind = problem.Failing
@@ -213,7 +213,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 			p.Hint = advice.Say(human.Sentence(b.Error)).Then(b.Hint)
 		}
 		if b.cause == problem.CauseFull || b.cause == problem.CauseReadOnly {
-			p.Text = fmt.Sprintf("%q is %s%s.", t.Name, b.cause, elsewhere(st, now))
+			p.Text = fmt.Sprintf("%q is %s%s.", t.Name, b.cause, upToDateTargetSuffix(st, now))
 			return p, true
 		}
 		return p.WithReason(fmt.Sprintf("Nothing has reached %q%s", t.Name, since), b.Error), true
@@ -221,7 +221,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 
 	for _, b := range t.Backups {
 		if b.State == "running" && now.Sub(b.progressAt) >= stuckGrace {
-			p.Text = fmt.Sprintf("%q is not responding. Nothing has reached it%s.", t.Name, since)
+			p.Text = fmt.Sprintf("%q is offline. Nothing has reached it%s.", t.Name, since)
 			p.Hint = advice.Say("Check its connection.")
 			p.After = failingGrace
 			return p, true
@@ -244,9 +244,9 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 	return p, false
 }
 
-// elsewhere returns a reassuring suffix for an error message, such as `; "USB" has everything`, which names a healthy
+// upToDateTargetSuffix returns a reassuring suffix for an error message, such as `; "USB" has everything`, which names a healthy
 // target where all folders are up to date. It returns "" if there is no such target.
-func elsewhere(st *Status, now time.Time) string {
+func upToDateTargetSuffix(st *Status, now time.Time) string {
 	for _, t := range st.Targets {
 		if t.UpToDate(now) {
 			return fmt.Sprintf("; %q has everything", t.Name)
@@ -257,13 +257,13 @@ func elsewhere(st *Status, now time.Time) string {
 
 // UpToDate reports whether the target has a current backup of every folder, and no known damage.
 func (t TargetStatus) UpToDate(now time.Time) bool {
-	behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.surelyUpToDate(t.Here, now) })
+	behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.surelyUpToDate(t.Online, now) })
 	return !behind && !t.missing() && t.damage() == nil
 }
 
-// works reports whether at least one folder's latest backup to this target succeeded. In that case, failures of other
+// hasWorkingBackup reports whether at least one folder's latest backup to this target succeeded. In that case, failures of other
 // folders are blamed on those folders rather than on the target.
-func (t *TargetStatus) works() bool {
+func (t *TargetStatus) hasWorkingBackup() bool {
 	return slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return b.Failures == 0 && !b.Saved.IsZero() })
 }
 
@@ -279,12 +279,12 @@ func (t *TargetStatus) damage() *TaskStatus {
 func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.List) {
 	if f.Missing {
 		return problem.List{{
-			Kind:    problem.MissingFolder,
-			Folder:  f.Name,
-			Cause:   problem.CauseMissing,
-			Timing:  problem.Timing{After: failingGrace},
-			General: "a folder is missing",
-			Text:    human.Folder(f.Name) + " is missing on this machine.",
+			Kind:       problem.MissingFolder,
+			Folder:     f.Name,
+			Cause:      problem.CauseMissing,
+			Timing:     problem.Timing{After: failingGrace},
+			Anonymized: "a folder is missing",
+			Text:       human.Folder(f.Name) + " is missing on this computer.",
 			Hint: advice.Do("Get it back", action.Restore.For(f.Path)).
 				Do("If you no longer need it", action.RemoveFolder.For(f.Path)),
 		}}
@@ -300,8 +300,8 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 		// A failed dump remains a problem even after the disk is unplugged.
 		b := t.Backups[i]
 		_, savedElsewhere := savedAt(st, f.Name, now, (*BackupStatus).upToDate)
-		dumpFailed := b.cause == problem.CauseDump && (t.Here || !savedElsewhere)
-		failsAlone := t.Here && !t.Silent && t.works()
+		dumpFailed := b.cause == problem.CauseDump && (t.Online || !savedElsewhere)
+		failsAlone := t.Online && !t.Unresponsive && t.hasWorkingBackup()
 		if !dumpFailed && !failsAlone {
 			continue
 		}
@@ -311,11 +311,11 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 			summary = fmt.Sprintf("%s has not been backed up since %s", human.Folder(f.Name), human.When(f.Saved, now))
 		}
 		p := problem.Problem{
-			Kind:    problem.Failing,
-			Folder:  f.Name,
-			General: "a folder is not backed up",
-			Hint:    b.Hint,
-			Cause:   b.cause,
+			Kind:       problem.Failing,
+			Folder:     f.Name,
+			Anonymized: "a folder is not backed up",
+			Hint:       b.Hint,
+			Cause:      b.cause,
 		}.WithReason(summary, b.Error)
 		if dumpFailed {
 			p.Hint = b.Hint.Or(advice.Do("Try it again", action.BackUp.For(f.Name)))
@@ -328,19 +328,19 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 
 	if f.afterError != "" {
 		all = append(all, problem.Problem{
-			Kind:    problem.CommandFailed,
-			Folder:  f.Name,
-			General: "the command after a backup failed",
-			Hint:    advice.Do(`Run it by hand. It is in the setting "after"`, action.EditSettings),
+			Kind:       problem.CommandFailed,
+			Folder:     f.Name,
+			Anonymized: "the command after a backup failed",
+			Hint:       advice.Do(`Run it by hand. It is in the setting "after"`, action.EditSettings),
 		}.WithReason(fmt.Sprintf("The command after the backup of %s failed", human.Folder(f.Name)), f.afterError))
 	}
 	if f.Unreadable > 0 {
 		p := problem.Problem{
-			Kind:    problem.Unreadable,
-			Folder:  f.Name,
-			General: "files cannot be read",
-			Text:    fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), human.Folder(f.Name)),
-			Hint:    advice.Do("List them", action.BackUp.For(f.Name)),
+			Kind:       problem.Unreadable,
+			Folder:     f.Name,
+			Anonymized: "files cannot be read",
+			Text:       fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), human.Folder(f.Name)),
+			Hint:       advice.Do("List them", action.BackUp.For(f.Name)),
 		}
 
 		// A locked file is saved when its program ends, so the user need not act.
@@ -359,11 +359,11 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 // to be consistent.
 func busyProblem(f *FolderStatus, now time.Time) problem.Problem {
 	p := problem.Problem{
-		Kind:    problem.Busy,
-		Folder:  f.Name,
-		General: "a database is constantly changing",
-		Timing:  problem.Timing{After: failingGrace},
-		Text:    config.FolderName(f.busy.Path) + " is constantly changing. Its copy in the backup may be damaged.",
+		Kind:       problem.Busy,
+		Folder:     f.Name,
+		Anonymized: "a database is constantly changing",
+		Timing:     problem.Timing{After: failingGrace},
+		Text:       config.FolderName(f.busy.Path) + " is constantly changing. Its copy in the backup may be damaged.",
 		Hint: advice.Do(`Stop its app for a moment each night. Set "before" and "after" for this folder`,
 			action.EditSettings),
 	}
@@ -374,17 +374,17 @@ func busyProblem(f *FolderStatus, now time.Time) problem.Problem {
 
 	// If the database is in a subfolder, suggest a separate backup of it. Then the app stops only for this backup.
 	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) && runtime.GOOS == "linux" {
-		separate := action.AddWithPause.For(dir, "systemctl stop APP", "systemctl start APP")
-		leaveOut := action.SkipIn.For(f.Path, path.Join("/", dir[len(f.Path):]))
-		p.Hint = advice.Do("Stop its app for a moment each night", separate.And(leaveOut))
+		separate := action.AddWithHooks.For(dir, "systemctl stop APP", "systemctl start APP")
+		exclude := action.ExcludeIn.For(f.Path, path.Join("/", dir[len(f.Path):]))
+		p.Hint = advice.Do("Stop its app for a moment each night", separate.And(exclude))
 	}
 	return p
 }
 
-// unwatched returns at most one problem, covering all folders that cannot be fully watched for changes. They are
+// watchProblem returns at most one problem, covering all folders that cannot be fully watched for changes. They are
 // reported together because they usually share a cause. Missing folders are skipped, since they are reported
 // separately.
-func unwatched(folders []FolderStatus) problem.List {
+func watchProblem(folders []FolderStatus) problem.List {
 	folders = slices.DeleteFunc(slices.Clone(folders), func(f FolderStatus) bool {
 		incomplete := f.Watch.Mode == "limited" || f.Watch.Mode == "failed"
 		return f.Missing || !incomplete
@@ -398,18 +398,18 @@ func unwatched(folders []FolderStatus) problem.List {
 		names += " and " + human.Count(more, "other folder")
 	}
 	return problem.List{{
-		Kind:     problem.Watch,
-		Severity: problem.Warning,
-		General:  "a folder is not watched completely",
-		Text:     fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error),
-		Hint:     w.Hint,
+		Kind:       problem.Watch,
+		Severity:   problem.Warning,
+		Anonymized: "a folder is not watched completely",
+		Text:       fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error),
+		Hint:       w.Hint,
 	}}
 }
 
 // watchProblems notifies the user of new, ongoing and resolved problems and pings the monitors. It checks every
 // minute and after each backup.
 func (d *Daemon) watchProblems() error {
-	tick := time.NewTicker(problemCheck)
+	tick := time.NewTicker(problemCheckInterval)
 	defer tick.Stop()
 
 	pinged := make(map[string]ping)
@@ -422,17 +422,17 @@ func (d *Daemon) watchProblems() error {
 		}
 
 		st := d.Status()
-		d.tellProblems(&st)
+		d.notifyProblems(&st)
 		d.pingMonitors(&st, pinged)
 	}
 }
 
-// tellProblems sends the notifications that have become due since the last call: new problems, resolved problems and
+// notifyProblems sends the notifications that have become due since the last call: new problems, resolved problems and
 // reminders.
-func (d *Daemon) tellProblems(st *Status) {
-	news, changed := d.state.updateProblems(d.problems(st), d.clock(), d.Machine().Settings.Notify)
-	for _, change := range []notify.Change{notify.Began, notify.Solved, notify.Reminder} {
-		about := news[change]
+func (d *Daemon) notifyProblems(st *Status) {
+	updates, changed := d.state.updateProblems(d.problems(st), d.clock(), d.Machine().Settings.Notify)
+	for _, change := range []notify.Change{notify.Started, notify.Resolved, notify.Reminder} {
+		about := updates[change]
 		if len(about) == 0 {
 			continue
 		}
@@ -440,7 +440,7 @@ func (d *Daemon) tellProblems(st *Status) {
 			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text),
 				zap.String("hint", p.Hint.Line()))
 			d.events.publish(Event{
-				Kind:   ProblemNews,
+				Kind:   ProblemUpdate,
 				Folder: p.Folder,
 				Target: p.Target,
 				Result: string(change),
@@ -448,20 +448,20 @@ func (d *Daemon) tellProblems(st *Status) {
 				Hint:   p.Hint,
 			})
 		}
-		d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
+		d.config.notify(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
 	}
 
 	// Save last, so that a problem marked as notified is persisted together with its unsent messages.
-	d.state.read(func(c *contents) { changed = changed || !reflect.DeepEqual(c.Unsent, d.notifier.Unsent()) })
-	if changed || d.state.failed() != nil {
+	d.state.read(func(c *stateFile) { changed = changed || !reflect.DeepEqual(c.Unsent, d.notifier.Unsent()) })
+	if changed || d.state.lastWriteError() != nil {
 		d.state.save()
 	}
 }
 
-// tellNews logs text and sends it to the user as an informational notification.
-func (d *Daemon) tellNews(text string) {
+// notifyInfo logs text and sends it to the user as an informational notification.
+func (d *Daemon) notifyInfo(text string) {
 	d.log.Info(text)
-	d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
+	d.config.notify(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
 }
 
 // Alert warns the owner of a security-sensitive action, in case someone else performed it. It publishes an event and
@@ -472,7 +472,7 @@ func (d *Daemon) Alert(what string, hint advice.Hint) {
 	text := fmt.Sprintf("%s %s. %s", what, human.When(now, now), hint)
 	d.log.Warn(text)
 	d.events.publish(Event{Kind: Alerted, Result: what, Hint: hint})
-	d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.Alert, Text: text})
+	d.config.notify(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.Alert, Text: text})
 }
 
 // updateProblems replaces the recorded problems with the given ones. It returns the notifications that are due:
@@ -480,79 +480,79 @@ func (d *Daemon) Alert(what string, hint advice.Hint) {
 // saving. The current time must come from [Daemon.clock].
 func (s *state) updateProblems(
 	found problem.List, now time.Duration, policy config.Notify,
-) (news map[notify.Change]problem.List, changed bool) {
-	news = make(map[notify.Change]problem.List)
+) (updates map[notify.Change]problem.List, changed bool) {
+	updates = make(map[notify.Change]problem.List)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	after, remind := time.Duration(policy.After), time.Duration(policy.Remind)
-	before := s.contents.Problems
+	before := s.data.Problems
 	all := make(map[string]problemRecord)
 	for _, p := range found {
 		record, known := before[p.ID]
 
 		// A recurring urgent problem counts as new, for example when ransomware encrypts the restored files.
-		returned := p.Urgent && record.Gone != 0
+		returned := p.Urgent && record.ResolvedAt != 0
 		if !known || returned {
 			record = problemRecord{Since: now}
 			record.Problem.Since = time.Now().Round(0)
 		}
 		p.Since = record.Problem.Since
 		record.Problem = p
-		record.Gone = 0
+		record.ResolvedAt = 0
 		record.Once = p.Once
 
-		told := record.NotifiedAt != 0
+		notified := record.NotifiedAt != 0
 		due := p.Urgent || now-record.Since >= max(p.After, after)
 
 		// The user may have taken the first notification for a false alarm.
-		grown := told && p.Files > record.ToldFiles && now-record.NotifiedAt >= growthGrace
+		grown := notified && p.Files > record.NotifiedFiles && now-record.NotifiedAt >= growthGrace
 		switch {
 		case p.Severity == problem.Info:
-		case (!told && due) || grown:
-			news[notify.Began] = append(news[notify.Began], p)
+		case (!notified && due) || grown:
+			updates[notify.Started] = append(updates[notify.Started], p)
 			record.NotifiedAt = now
-			record.ToldFiles = p.Files
-		case told && !p.Once && remind > 0 && now-record.NotifiedAt >= max(p.After, p.Rarely, remind):
-			news[notify.Reminder] = append(news[notify.Reminder], p)
+			record.NotifiedFiles = p.Files
+		case notified && !p.Once && remind > 0 && now-record.NotifiedAt >= max(p.After, p.MinReminderInterval, remind):
+			updates[notify.Reminder] = append(updates[notify.Reminder], p)
 			record.NotifiedAt = now
-			record.ToldFiles = p.Files
+			record.NotifiedFiles = p.Files
 		}
 		all[p.ID] = record
 	}
 
 	// Handle the problems that have gone away, silently dropping those the user was never notified of.
 	for id, record := range before {
-		if _, here := all[id]; here || record.NotifiedAt == 0 {
+		if _, isOpen := all[id]; isOpen || record.NotifiedAt == 0 {
 			continue
 		}
-		if record.Gone == 0 {
-			record.Gone = now
+		if record.ResolvedAt == 0 {
+			record.ResolvedAt = now
 		}
-		if now-record.Gone < after { // it may come back
+		if now-record.ResolvedAt < after { // it may come back
 			all[id] = record
 		} else if !record.Once {
-			news[notify.Solved] = append(news[notify.Solved], record.Problem)
+			updates[notify.Resolved] = append(updates[notify.Resolved], record.Problem)
 		}
 	}
 
-	s.contents.Problems = all
-	for _, list := range news {
+	s.data.Problems = all
+	for _, list := range updates {
 		slices.SortFunc(list, func(a, b problem.Problem) int { return a.Since.Compare(b.Since) })
 	}
-	return news, !maps.EqualFunc(before, all, func(x, y problemRecord) bool { return reflect.DeepEqual(x, y) })
+	return updates, !maps.EqualFunc(before, all, func(x, y problemRecord) bool { return reflect.DeepEqual(x, y) })
 }
 
-// lasting filters out the transient problems that are still within their grace period, and sets Since on the rest. The
+// pastGrace filters out the transient problems that are still within their grace period, and sets Since on the rest. The
 // current time must come from [Daemon.clock].
-func (s *state) lasting(found problem.List, now time.Duration) problem.List {
+func (s *state) pastGrace(found problem.List, now time.Duration) problem.List {
 	all := problem.List{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range found {
 		since := now
 		p.Since = time.Now().Round(0)
-		if k, ok := s.contents.Problems[p.ID]; ok {
+		if k, ok := s.data.Problems[p.ID]; ok {
 			since = k.Since
 			p.Since = k.Problem.Since
 		}

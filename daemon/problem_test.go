@@ -23,8 +23,8 @@ func TestOneDiskFull(t *testing.T) {
 		`"small" is full.`:                          {Folder: "photos", Saved: now, Changed: now.Add(-time.Hour)},
 	} {
 		st := &Status{Targets: []TargetStatus{
-			{Name: "small", Here: true, Backups: []BackupStatus{notes, {Folder: "photos", Failures: 1, cause: "full"}}},
-			{Name: "Backup", Here: true, Backups: []BackupStatus{notes, photos}},
+			{Name: "small", Online: true, Backups: []BackupStatus{notes, {Folder: "photos", Failures: 1, cause: "full"}}},
+			{Name: "Backup", Online: true, Backups: []BackupStatus{notes, photos}},
 		}}
 		p, _ := targetProblem(st, &st.Targets[0], now)
 		if more := folderProblems(st, &FolderStatus{Name: "photos"}, now); p.Text != want || len(more) > 0 {
@@ -40,7 +40,7 @@ func TestUnapprovedFolderIsOneProblem(t *testing.T) {
 	for _, backups := range [][]BackupStatus{{dump}, {dump, {Folder: "notes", Saved: now}}} {
 		st := &Status{
 			Folders: []FolderStatus{{Name: "dump"}},
-			Targets: []TargetStatus{{Name: "Backup", Here: true, Backups: backups}},
+			Targets: []TargetStatus{{Name: "Backup", Online: true, Backups: backups}},
 			now:     now,
 		}
 		got := allProblems(st, problem.List{{Kind: problem.Unapproved, Folder: "dump"}})
@@ -56,7 +56,7 @@ func TestRareReminder(t *testing.T) {
 	s, messages := new(state), 0
 	for n := range 400 {
 		now := time.Duration(n+1) * day
-		news, _ := s.updateProblems(problem.List{{ID: "heirs", Timing: problem.Timing{Rarely: 365 * day}}}, now,
+		news, _ := s.updateProblems(problem.List{{ID: "heirs", Timing: problem.Timing{MinReminderInterval: 365 * day}}}, now,
 			config.Notify{Remind: config.Interval(3 * day)})
 		messages += len(news)
 	}
@@ -88,16 +88,16 @@ func TestProblemThatReturns(t *testing.T) {
 // An alert that the user has ignored is announced again if it grows, but not after each backup during one attack.
 func TestProblemThatGrows(t *testing.T) {
 	s := new(state)
-	var told []int
+	var notified []int
 	for i, files := range []int{10, 20, 30, 30, 30, 30, 30, 30, 31} {
 		alert := problem.List{{ID: "alert", Files: files, Timing: problem.Timing{Urgent: true}}}
 		news, _ := s.updateProblems(alert, time.Duration(i+1)*20*time.Minute, config.Notify{})
-		for _, p := range news[notify.Began] {
-			told = append(told, p.Files)
+		for _, p := range news[notify.Started] {
+			notified = append(notified, p.Files)
 		}
 	}
-	if want := []int{10, 30, 31}; !slices.Equal(told, want) {
-		t.Errorf("the user was told of %v files, want %v", told, want)
+	if want := []int{10, 30, 31}; !slices.Equal(notified, want) {
+		t.Errorf("the user was notified of %v files, want %v", notified, want)
 	}
 }
 
@@ -122,10 +122,10 @@ func TestUnsentMessageSurvivesRestart(t *testing.T) {
 	ntfy, atNtfy := receiver(t, http.StatusOK)
 	state := t.TempDir()
 
-	// run runs a service until it has told the problem, and only this number of messages is left.
+	// run runs a service until it has announced the problem, and only this number of messages is left.
 	run := func(unsent int) {
-		b := begin(t, state, func(_ bench, c *setup) {
-			c.tell = (*notify.Notifier).Tell
+		b := startFixture(t, state, func(_ fixture, c *setup) {
+			c.notify = (*notify.Notifier).Notify
 			c.Machine.Settings.Notify.Webhook = webhook
 			c.Machine.Settings.Notify.Ntfy = ntfy
 			c.Problems = func() problem.List {
@@ -135,7 +135,7 @@ func TestUnsentMessageSurvivesRestart(t *testing.T) {
 		defer b.stop()
 
 		st := b.Status()
-		b.tellProblems(&st)
+		b.notifyProblems(&st)
 		for end := time.Now().Add(time.Minute); len(b.notifier.Unsent()) != unsent; time.Sleep(time.Millisecond) {
 			if time.Now().After(end) {
 				t.Fatalf("unsent: %+v", b.notifier.Unsent())

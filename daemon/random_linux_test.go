@@ -49,7 +49,7 @@ func TestChangedPathsEqualFullScan(t *testing.T) {
 	if _, err := fmt.Sscan(os.Getenv(variable), &first, &rounds); err != nil {
 		t.Fatal(err)
 	}
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		t.Logf("%d rounds were requested", rounds)
 		return
 	}
@@ -57,7 +57,7 @@ func TestChangedPathsEqualFullScan(t *testing.T) {
 	partial := 0
 	for seed := first; seed < first+rounds/roundsPerSeed && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			s := newShaker(t, seed)
+			s := newMutator(t, seed)
 			for range roundsPerSeed {
 				s.round()
 				if s.baseline.Partial {
@@ -84,9 +84,9 @@ func (l *lastBackup) Backup(ctx context.Context, f config.Folder, o backup.Backu
 	return l.snapshot, l.report, l.err
 }
 
-// shaker changes a watched folder at random.
-type shaker struct {
-	watching
+// mutator changes a watched folder at random.
+type mutator struct {
+	watchFixture
 	t       *testing.T
 	random  *rand.Rand
 	outside string
@@ -108,8 +108,8 @@ func inMemory(t *testing.T) string {
 	return dir
 }
 
-func newShaker(t *testing.T, seed int) *shaker {
-	s := &shaker{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), outside: t.TempDir()}
+func newMutator(t *testing.T, seed int) *mutator {
+	s := &mutator{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), outside: t.TempDir()}
 	own := inMemory(t)
 	backend, err := storage.Create(filepath.Join(own, "target"))
 	s.must(err)
@@ -128,7 +128,7 @@ func newShaker(t *testing.T, seed int) *shaker {
 	for _, dir := range []string{"a", "b", "c"} {
 		s.must(fill(filepath.Join(root, dir)))
 	}
-	s.watching = watch(t, root, func(f *folderPlan) {
+	s.watchFixture = watch(t, root, func(f *folderPlan) {
 		f.Quiet, f.MaxWait = 1, 1
 		f.Options.ExcludeCaches = seed%3 == 1
 		f.Options.AllowUnmounted = seed%2 == 0
@@ -141,7 +141,7 @@ func newShaker(t *testing.T, seed int) *shaker {
 	return s
 }
 
-func (s *shaker) must(err error) {
+func (s *mutator) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatalf("%v, after:\n%s", err, strings.Join(s.steps, "\n"))
@@ -158,7 +158,7 @@ func fill(dir string) error {
 }
 
 // anyPath returns a path in one of the directories. There are few names, so it often exists.
-func (s *shaker) anyPath() string {
+func (s *mutator) anyPath() string {
 	var dirs []string
 	s.must(filepath.WalkDir(s.root, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
@@ -177,7 +177,7 @@ type operation struct {
 	do     func(path string) error
 }
 
-func (s *shaker) operations() []operation {
+func (s *mutator) operations() []operation {
 	text := func() []byte { return []byte(strconv.Itoa(s.random.Int())) }
 	elsewhere := func() string { return filepath.Join(s.outside, string(text())) }
 	other := func() string {
@@ -186,7 +186,7 @@ func (s *shaker) operations() []operation {
 		return path
 	}
 
-	// A change through a name that is left out waits for the hourly scan, like one through a name outside the folder.
+	// A change through an excluded name waits for the hourly scan, like one through a name outside the folder.
 	// So does the new number of links, if a name is deleted in a mount point that must stay as it was.
 	links := 4
 	if o := s.folder.config.Options; o.ExcludeCaches || !o.AllowUnmounted {
@@ -230,7 +230,7 @@ func toggleCacheTag(dir string) error {
 	return os.WriteFile(tag, []byte("Signature: 8a477f597d28d172789f06886806bc55"), 0o600)
 }
 
-func (s *shaker) mount(dir string) error {
+func (s *mutator) mount(dir string) error {
 	if err := unix.Mount("none", dir, "tmpfs", 0, ""); err != nil {
 		return err
 	}
@@ -242,7 +242,7 @@ func (s *shaker) mount(dir string) error {
 }
 
 // unmount unmounts the file system that was mounted last.
-func (s *shaker) unmount(string) error {
+func (s *mutator) unmount(string) error {
 	if len(s.mounts) == 0 {
 		return fs.ErrNotExist
 	}
@@ -255,7 +255,7 @@ func (s *shaker) unmount(string) error {
 }
 
 // overflow stops the watcher until the kernel drops events, and creates a tree at path meanwhile.
-func (s *shaker) overflow(path string) error {
+func (s *mutator) overflow(path string) error {
 	text, err := os.ReadFile("/proc/sys/fs/inotify/max_queued_events")
 	s.must(err)
 	queue, err := strconv.Atoi(strings.TrimSpace(string(text)))
@@ -287,17 +287,17 @@ func (s *shaker) overflow(path string) error {
 }
 
 // catchUp waits until the watcher has handled all events so far, or has asked for a full scan.
-func (s *shaker) catchUp() {
+func (s *mutator) catchUp() {
 	marker := filepath.Join(s.root, fmt.Sprint("marker", rand.Int()))
 	write(s.t, marker, "")
-	waits := func(path string) bool { return !s.changes.waiting[path].first.IsZero() }
-	s.waitFor(func() bool { return waits(marker) || waits(everything) })
+	waits := func(path string) bool { return !s.changes.pending[path].first.IsZero() }
+	s.waitFor(func() bool { return waits(marker) || waits(unknownPath) })
 	s.must(os.Remove(marker))
-	s.waitFor(func() bool { return !waits(marker) || waits(everything) })
+	s.waitFor(func() bool { return !waits(marker) || waits(unknownPath) })
 }
 
 // waitFor waits until done returns true. It calls done with the lock of the job.
-func (s *shaker) waitFor(done func() bool) {
+func (s *mutator) waitFor(done func() bool) {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		s.mu.Lock()
 		ok := done()
@@ -310,7 +310,7 @@ func (s *shaker) waitFor(done func() bool) {
 }
 
 // round does some operations, and compares the next backup with a full scan.
-func (s *shaker) round() {
+func (s *mutator) round() {
 	s.rounds++
 	var choices []operation
 	for _, o := range s.operations() {
@@ -355,7 +355,7 @@ func without(lines, others []string) string {
 }
 
 // entries describes an entry of a backup, and all entries below it.
-func (s *shaker) entries(path string, e *tree.Entry) []string {
+func (s *mutator) entries(path string, e *tree.Entry) []string {
 	lines := []string{fmt.Sprintf("%s: %+v", path, *e)}
 	if e.Type != tree.Dir {
 		return lines
@@ -372,7 +372,7 @@ func (s *shaker) entries(path string, e *tree.Entry) []string {
 }
 
 // outcome describes the last backup.
-func (s *shaker) outcome() []string {
+func (s *mutator) outcome() []string {
 	var failed []string
 	for _, f := range s.repo.report.Failed {
 		failed = append(failed, f.Path)
@@ -390,7 +390,7 @@ func (s *shaker) outcome() []string {
 	// The two sources are backed up at different times, so the dates are compared by round.
 	var unread []string
 	for _, u := range b.Unread {
-		unread = append(unread, fmt.Sprint(u.Path, u.Reason, u.Missing, u.Partly, s.madeIn[u.Order.UnixNano()]))
+		unread = append(unread, fmt.Sprint(u.Path, u.Reason, u.Missing, u.Partial, s.madeIn[u.Order.UnixNano()]))
 	}
 	totals := []int64{b.Stats.Files, b.Stats.Dirs, b.Stats.Others, b.Stats.Bytes}
 	return append(s.entries("", &b.Root), fmt.Sprintf("totals %v, partial %v, failed %q", totals, b.Partial, failed),

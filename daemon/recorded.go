@@ -23,15 +23,15 @@ func RecordedStatus(m *machine.Machine, others problem.List) Status {
 	p := planFor(m)
 	st := Status{Host: m.Settings.Host, Folders: []FolderStatus{}, Targets: []TargetStatus{}, now: time.Now()}
 
-	targets := slices.DeleteFunc(p.targets, func(c targetPlan) bool { return c.Of != "" })
+	targets := slices.DeleteFunc(p.targets, func(c targetPlan) bool { return c.Primary != "" })
 	for _, c := range targets {
 		s.forgetReplaced(c)
-		st.Targets = append(st.Targets, recordedTarget(c, s.contents.target(c.Name), p))
+		st.Targets = append(st.Targets, recordedTarget(c, s.data.target(c.Name), p))
 	}
 	for _, f := range p.folders {
 		var records []backupRecord
 		for _, c := range targets {
-			records = append(records, s.contents.target(c.Name).Folders[f.Name])
+			records = append(records, s.data.target(c.Name).Folders[f.Name])
 		}
 		status := folderStatus(f.Folder, records)
 		status.Watch.Mode = "off"
@@ -42,12 +42,12 @@ func RecordedStatus(m *machine.Machine, others problem.List) Status {
 	// The service's clock stands still, so it cannot tell how long a problem has lasted. Nothing retries a failure.
 	found := allProblems(&st, others)
 	for i, p := range found {
-		away := func(t TargetStatus) bool { return t.Name == p.Target && !t.Here && st.now.Sub(t.Seen) >= p.After }
-		if p.Kind == problem.Failing || (p.Kind == problem.Late && slices.ContainsFunc(st.Targets, away)) {
+		offline := func(t TargetStatus) bool { return t.Name == p.Target && !t.Online && st.now.Sub(t.LastSeen) >= p.After }
+		if p.Kind == problem.Failing || (p.Kind == problem.Overdue && slices.ContainsFunc(st.Targets, offline)) {
 			found[i].Transient = false
 		}
 	}
-	st.Problems = s.lasting(found, s.contents.Clock)
+	st.Problems = s.pastGrace(found, s.data.Clock)
 	st.Headline = Verdict(&st)
 	return st
 }
@@ -58,13 +58,13 @@ func recordedTarget(c targetPlan, r *targetRecord, p plan) TargetStatus {
 		Name:    c.Name,
 		Kind:    c.Kind,
 		Address: config.HideOptions(c.Address),
-		Here:    true,
+		Online:  true,
 		Backups: []BackupStatus{},
 		Tasks:   []TaskStatus{},
 	}
-	if _, err := disk.Find(c.Disk); c.Disk != "" && err != nil && !r.Seen.IsZero() {
-		s.Here = false
-		s.Seen = r.Seen
+	if _, err := disk.Find(c.Disk); c.Disk != "" && err != nil && !r.LastSeen.IsZero() {
+		s.Online = false
+		s.LastSeen = r.LastSeen
 	}
 
 	for _, f := range p.folders {
@@ -79,12 +79,12 @@ func recordedTarget(c targetPlan, r *targetRecord, p plan) TargetStatus {
 
 // Attempt is the outcome of a backup that a command has made without the service.
 type Attempt struct {
-	Target   *machine.Target
-	Folder   string
-	Began    time.Time
-	Snapshot *snapshot.Snapshot
-	Report   report.Report
-	Err      error
+	Target    *machine.Target
+	Folder    string
+	StartedAt time.Time
+	Snapshot  *snapshot.Snapshot
+	Report    report.Report
+	Err       error
 }
 
 // RecordBackup adds a to the state file, so that the status and a later service know of it. An unplugged disk does not
@@ -96,25 +96,25 @@ func RecordBackup(a Attempt) error {
 
 	s := openState(a.Target.Machine)
 	s.forgetReplaced(planOf(a.Target))
-	s.change(func(c *contents) {
+	s.update(func(c *stateFile) {
 		records := c.target(a.Target.Name).Folders
 		r := records[a.Folder]
 		if a.Err == nil {
-			listed := slices.Contains(a.Target.Repositories().Listed(), a.Snapshot.ID)
-			r = savedRecord(a.Began, a.Snapshot, a.Report, listed)
+			listed := slices.Contains(a.Target.Repositories().ListedIDs(), a.Snapshot.ID)
+			r = savedRecord(a.StartedAt, a.Snapshot, a.Report, listed)
 		} else {
 			r.add(a.Err)
 		}
 		records[a.Folder] = r
 	})
-	return s.failed()
+	return s.lastWriteError()
 }
 
-// RecordIntact is [Daemon.NoteIntact] for a machine whose service is not running.
+// RecordIntact is [Daemon.MarkIntact] for a machine whose service is not running.
 func RecordIntact(t *machine.Target) error {
 	s := openState(t.Machine)
-	if s.contents.target(t.Name).clearDamage(s.contents.Clock) {
+	if s.data.target(t.Name).clearDamage(s.data.Clock) {
 		s.save()
 	}
-	return s.failed()
+	return s.lastWriteError()
 }

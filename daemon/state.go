@@ -30,15 +30,15 @@ type backupRecord struct {
 	// Listed means that Snapshot was in the listing after the backup. It is false if the listing cannot be stored.
 	Listed bool `json:"listed,omitempty"`
 
-	Files      int64       `json:"files,omitempty"`
-	Bytes      int64       `json:"bytes,omitempty"`
-	Unreadable int         `json:"unreadable,omitempty"` // files
-	InUse      int         `json:"inUse,omitempty"`      // unreadable files that other programs have locked
-	InCloud    int64       `json:"inCloud,omitempty"`    // files that exist only in the cloud
-	Used       int64       `json:"used,omitempty"`       // bytes that all backups took up at the target
-	Busy       report.Busy `json:"busy,omitzero"`        // the busy database with the oldest version
+	Files      int64               `json:"files,omitempty"`
+	Bytes      int64               `json:"bytes,omitempty"`
+	Unreadable int                 `json:"unreadable,omitempty"` // files
+	InUse      int                 `json:"inUse,omitempty"`      // unreadable files that other programs have locked
+	InCloud    int64               `json:"inCloud,omitempty"`    // files that exist only in the cloud
+	Used       int64               `json:"used,omitempty"`       // bytes that all backups took up at the target
+	Busy       report.BusyDatabase `json:"busy,omitzero"`        // the busy database with the oldest version
 
-	failed
+	failureRecord
 }
 
 // after reports whether r describes a later backup than other, even if the wall clock was set back between the two.
@@ -55,8 +55,8 @@ func (r *backupRecord) after(other backupRecord) bool {
 	return r.Saved.After(other.Saved)
 }
 
-// contents is the format of the state file, which is always rewritten as a whole.
-type contents struct {
+// stateFile is the format of the state file, which is always rewritten as a whole.
+type stateFile struct {
 	Written         clockReading              `json:"written"`
 	Clock           time.Duration             `json:"clock"`           // [Daemon.clock] at that time
 	Pause           time.Duration             `json:"pause,omitempty"` // its end on the clock, or untilResumed
@@ -72,21 +72,21 @@ type targetRecord struct {
 	Folders  map[string]backupRecord `json:"folders,omitempty"`
 	Tasks    map[string]taskRecord   `json:"tasks,omitempty"`
 
-	// Seen is when the disk was last plugged in or, if it never was, when the service first looked for it.
-	Seen time.Time `json:"seen,omitzero"`
-	Free int64     `json:"free,omitempty"` // bytes on the disk at that time
-	Size int64     `json:"size,omitempty"`
+	// LastSeen is when the disk was last plugged in or, if it never was, when the service first looked for it.
+	LastSeen time.Time `json:"seen,omitzero"`
+	Free     int64     `json:"free,omitempty"` // bytes on the disk at that time
+	Size     int64     `json:"size,omitempty"`
 }
 
 // state is what the service remembers after a restart: the results of backups and tasks, the problems, and a pause.
 type state struct {
 	file  string
 	log   *zap.Logger
-	stamp func(*contents) // updates the contents before each write
+	stamp func(*stateFile) // updates the contents before each write
 
 	mu       sync.Mutex // held while the file is written
-	contents contents
-	fault    error // of the last write
+	data     stateFile
+	writeErr error // of the last write
 }
 
 // openState reads the state file of m. It ignores a damaged file.
@@ -94,16 +94,16 @@ func openState(m *machine.Machine) *state {
 	s := &state{
 		file:  filepath.Join(m.Settings.StateDir, "service.json"),
 		log:   m.Log.Named("daemon"),
-		stamp: func(*contents) {},
+		stamp: func(*stateFile) {},
 	}
 	if data, err := os.ReadFile(s.file); !errors.Is(err, fs.ErrNotExist) {
-		if err := cmp.Or(err, json.Unmarshal(data, &s.contents)); err != nil {
+		if err := cmp.Or(err, json.Unmarshal(data, &s.data)); err != nil {
 			s.log.Warn("the state of the service was lost", zap.Error(err))
-			s.contents = contents{}
+			s.data = stateFile{}
 		}
 	}
 
-	c := &s.contents
+	c := &s.data
 	if c.Targets == nil {
 		c.Targets = make(map[string]*targetRecord)
 	}
@@ -118,7 +118,7 @@ func openState(m *machine.Machine) *state {
 func (d *Daemon) loadState() {
 	d.state = openState(d.Machine())
 	d.state.stamp = d.stamp
-	old := &d.state.contents
+	old := &d.state.data
 
 	// Choose the epoch so that [Daemon.clock] continues from its recorded value, plus the time since it was recorded.
 	now := d.config.clocks()
@@ -127,7 +127,7 @@ func (d *Daemon) loadState() {
 }
 
 // renameTasks moves the task records that 1.0.0-rc.1 wrote to their current names.
-func (c *contents) renameTasks() {
+func (c *stateFile) renameTasks() {
 	for target := range c.Targets {
 		tasks := c.target(target).Tasks
 		for old, current := range map[string]string{"clean": "prune", "rehearse": "restore_test"} {
@@ -140,7 +140,7 @@ func (c *contents) renameTasks() {
 }
 
 // target returns the record of a target, and creates it if there is none.
-func (c *contents) target(name string) *targetRecord {
+func (c *stateFile) target(name string) *targetRecord {
 	t := c.Targets[name]
 	if t == nil {
 		t = new(targetRecord)
@@ -159,7 +159,7 @@ func (c *contents) target(name string) *targetRecord {
 // inheriting the results of an old one with the same name.
 func (s *state) forgetReplaced(t targetPlan) {
 	place := strings.TrimSpace(t.Disk + " " + t.Address)
-	s.read(func(c *contents) {
+	s.read(func(c *stateFile) {
 		if r := c.target(t.Name); r.Location != place {
 			*r = targetRecord{Location: place}
 		}
@@ -168,45 +168,45 @@ func (s *state) forgetReplaced(t targetPlan) {
 
 // read calls fn with the lock held. fn must not retain any of the maps, and its changes are not persisted until the
 // next write.
-func (s *state) read(fn func(*contents)) {
+func (s *state) read(fn func(*stateFile)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fn(&s.contents)
+	fn(&s.data)
 }
 
-// change applies fn and writes the file.
-func (s *state) change(fn func(*contents)) {
-	s.read(func(c *contents) {
+// update applies fn and writes the file.
+func (s *state) update(fn func(*stateFile)) {
+	s.read(func(c *stateFile) {
 		fn(c)
 		s.write()
 	})
 }
 
-func (s *state) save() { s.change(func(*contents) {}) }
+func (s *state) save() { s.update(func(*stateFile) {}) }
 
-// failed returns the error of the last write, or nil.
-func (s *state) failed() error {
+// lastWriteError returns the error of the last write, or nil.
+func (s *state) lastWriteError() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fault
+	return s.writeErr
 }
 
 // write writes the file. It only logs errors, because backups must continue when the disk is full. The caller must hold mu.
 func (s *state) write() {
-	s.stamp(&s.contents)
-	data, err := json.MarshalIndent(s.contents, "", "\t")
+	s.stamp(&s.data)
+	data, err := json.MarshalIndent(s.data, "", "\t")
 	if err == nil {
 		err = durable.WriteFile(s.file, append(data, '\n'), 0o600)
 	}
 	if err != nil {
 		s.log.Warn("the state of the service was not written", zap.Error(err))
 	}
-	s.fault = err
+	s.writeErr = err
 }
 
 // stamp refreshes the volatile values in c before each write of the state file: the clock, the pause, unsent
 // messages, and each disk's free space and last-seen time.
-func (d *Daemon) stamp(c *contents) {
+func (d *Daemon) stamp(c *stateFile) {
 	c.Written = d.config.clocks()
 	c.Clock = d.clock()
 	c.Pause = time.Duration(d.pauseEnd.Load())

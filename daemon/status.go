@@ -28,15 +28,15 @@ type Status struct {
 	Targets     []TargetStatus `json:"targets"`
 	Paused      bool           `json:"paused"`
 	PausedUntil time.Time      `json:"paused_until,omitzero"` // absent: until resumed
-	Hold        string         `json:"hold,omitempty"`        // why backups over the network wait, such as "on battery"
+	HoldReason  string         `json:"hold,omitempty"`        // why backups over the network wait, such as "on battery"
 
-	Host     string    `json:"host"`
-	Version  string    `json:"version"`
-	PID      int       `json:"pid"`
-	Started  time.Time `json:"started"`
-	Seq      uint64    `json:"seq"`                // of the newest event
-	Endpoint string    `json:"endpoint,omitempty"` // URL of the S3 endpoint
-	Notified []string  `json:"notified"`           // channels for messages about problems, such as "mail"
+	Host           string    `json:"host"`
+	Version        string    `json:"version"`
+	PID            int       `json:"pid"`
+	Started        time.Time `json:"started"`
+	Seq            uint64    `json:"seq"`                // of the newest event
+	Endpoint       string    `json:"endpoint,omitempty"` // URL of the S3 endpoint
+	NotifyChannels []string  `json:"notified"`           // channels for messages about problems, such as "mail"
 
 	// EndpointHealth is absent if the S3 endpoint is off.
 	EndpointHealth *EndpointHealth `json:"endpoint_health,omitempty"`
@@ -59,7 +59,7 @@ type FolderStatus struct {
 	InCloud int64 `json:"in_cloud,omitempty"`
 
 	inUse      int // those of the unreadable files that other programs have locked
-	busy       report.Busy
+	busy       report.BusyDatabase
 	settings   config.Folder
 	afterError string // why the command after the last backup failed
 }
@@ -74,18 +74,18 @@ type WatchStatus struct {
 
 // TargetStatus is the state of a target.
 type TargetStatus struct {
-	Name    string    `json:"name"`
-	Kind    string    `json:"kind"` // "USB disk", "folder", "bucket" and so on
-	Address string    `json:"address"`
-	Here    bool      `json:"here"`             // false: the disk is not mounted, or the folder is missing
-	Mount   string    `json:"mount,omitempty"`  // command for mounting the disk, if the service cannot do it
-	Locked  bool      `json:"locked,omitempty"` // the disk is away, and an encrypted disk is plugged in and locked
-	Seen    time.Time `json:"seen,omitzero"`    // when the disk was last plugged in; absent for other targets
-	Saved   time.Time `json:"saved,omitzero"`   // every folder has a backup here that is at least as new as this
-	Busy    bool      `json:"busy"`             // a backup or a task runs, or is about to start
+	Name         string    `json:"name"`
+	Kind         string    `json:"kind"` // "USB disk", "folder", "bucket" and so on
+	Address      string    `json:"address"`
+	Online       bool      `json:"here"`             // false: the disk is not mounted, or the folder is missing
+	MountCommand string    `json:"mount,omitempty"`  // command for mounting the disk, if the service cannot do it
+	Locked       bool      `json:"locked,omitempty"` // the disk is offline, and an encrypted disk is plugged in and locked
+	LastSeen     time.Time `json:"seen,omitzero"`    // when the disk was last plugged in; absent for other targets
+	Saved        time.Time `json:"saved,omitzero"`   // every folder has a backup here that is at least as new as this
+	Busy         bool      `json:"busy"`             // a backup or a task runs, or is about to start
 
-	// Silent is set if the target is on an unresponsive network share.
-	Silent bool `json:"silent,omitempty"`
+	// Unresponsive is set if the target is on an unresponsive network share.
+	Unresponsive bool `json:"silent,omitempty"`
 
 	// SafeToRemove is set if the disk can be unplugged: coffer is not using it, all writes have been flushed, and no
 	// backup or task is due within a minute. Tasks waiting for the maintenance lock are ignored.
@@ -94,7 +94,7 @@ type TargetStatus struct {
 	Size         int64 `json:"size,omitempty"`
 	Used         int64 `json:"used,omitempty"` // bytes that all backups use
 
-	NewKey string `json:"new_key,omitempty"` // progress of the first backups with a new key, as a text
+	RotationProgress string `json:"new_key,omitempty"` // progress of the first backups with a new key, as a text
 
 	Backups []BackupStatus `json:"backups"` // one for each folder
 	Tasks   []TaskStatus   `json:"tasks"`
@@ -119,7 +119,7 @@ type BackupStatus struct {
 	Hint     advice.Hint      `json:"hint,omitempty"`
 	Progress *report.Progress `json:"progress,omitempty"`
 
-	began      time.Time // of the running backup
+	startedAt  time.Time // of the running backup
 	progressAt time.Time // when it last made progress
 	manual     bool      // it was requested manually
 	cause      problem.Cause
@@ -132,28 +132,28 @@ func (d *Daemon) Status() Status {
 	now := time.Now()
 	pause := d.pauseLeft()
 	st := Status{
-		Version:  d.version,
-		PID:      os.Getpid(),
-		Started:  d.started,
-		Host:     d.Machine().Settings.Host,
-		Paused:   pause > 0,
-		Seq:      d.events.last(),
-		Folders:  []FolderStatus{},
-		Targets:  []TargetStatus{},
-		Notified: notify.Channels(d.Machine().Settings),
-		Hold:     d.holdReason.Load().(string),
-		now:      now,
+		Version:        d.version,
+		PID:            os.Getpid(),
+		Started:        d.started,
+		Host:           d.Machine().Settings.Host,
+		Paused:         pause > 0,
+		Seq:            d.events.lastSeq(),
+		Folders:        []FolderStatus{},
+		Targets:        []TargetStatus{},
+		NotifyChannels: notify.Channels(d.Machine().Settings),
+		HoldReason:     d.holdReason.Load().(string),
+		now:            now,
 	}
 
 	if st.Paused && pause != untilResumed {
 		st.PausedUntil = now.Add(pause)
 	}
 
-	parts := d.current.Load()
-	for _, t := range parts.targets {
+	current := d.current.Load()
+	for _, t := range current.targets {
 		// A folder or a backup may have disappeared without an event.
 		t.probeFolder()
-		t.noticeLostBackups()
+		t.detectLostSnapshots()
 
 		s := t.status()
 		for _, j := range t.jobs() {
@@ -161,8 +161,8 @@ func (d *Daemon) Status() Status {
 		}
 
 		// The secondary entry used during key rotation is shown as a single line under its primary target.
-		if i := slices.IndexFunc(st.Targets, func(x TargetStatus) bool { return x.Name == t.config.Of }); i >= 0 {
-			st.Targets[i].NewKey = newKeyProgress(s.Backups, now)
+		if i := slices.IndexFunc(st.Targets, func(x TargetStatus) bool { return x.Name == t.config.Primary }); i >= 0 {
+			st.Targets[i].RotationProgress = rotationProgress(s.Backups, now)
 			continue
 		}
 
@@ -170,11 +170,11 @@ func (d *Daemon) Status() Status {
 		st.Targets = append(st.Targets, s)
 	}
 
-	for _, f := range parts.folders {
-		st.Folders = append(st.Folders, f.status(parts.jobs))
+	for _, f := range current.folders {
+		st.Folders = append(st.Folders, f.status(current.jobs))
 	}
 
-	st.Problems = d.state.lasting(d.problems(&st), d.clock())
+	st.Problems = d.state.pastGrace(d.problems(&st), d.clock())
 	st.Headline = Verdict(&st)
 	return st
 }
@@ -206,8 +206,8 @@ func (st *Status) DumpTests() (all problem.List) {
 // summarize sets t.Saved from the most outdated folder that still exists, and t.Used from the most recent backup.
 func (t *TargetStatus) summarize() {
 	var newest time.Time
-	present := slices.DeleteFunc(slices.Clone(t.Backups), func(b BackupStatus) bool { return b.Reason == "missing" })
-	for i, b := range present {
+	existing := slices.DeleteFunc(slices.Clone(t.Backups), func(b BackupStatus) bool { return b.Reason == "missing" })
+	for i, b := range existing {
 		if i == 0 || b.Saved.Before(t.Saved) {
 			t.Saved = b.Saved
 		}
@@ -217,8 +217,8 @@ func (t *TargetStatus) summarize() {
 	}
 }
 
-// newKeyProgress describes the progress of the initial backups with a new key, as a lower-case sentence fragment.
-func newKeyProgress(all []BackupStatus, now time.Time) string {
+// rotationProgress describes the progress of the initial backups with a new key, as a lower-case sentence fragment.
+func rotationProgress(all []BackupStatus, now time.Time) string {
 	text := "waiting"
 	for _, b := range all {
 		if b.State == "running" {
@@ -291,10 +291,10 @@ func (t *target) status() TargetStatus {
 		Backups: []BackupStatus{},
 		Tasks:   t.taskStatus(),
 	}
-	t.daemon.state.read(func(c *contents) {
+	t.daemon.state.read(func(c *stateFile) {
 		r := c.target(t.config.Name)
 		t.updateDiskRecord(r)
-		s.Seen = r.Seen
+		s.LastSeen = r.LastSeen
 		s.Free = r.Free
 		s.Size = r.Size
 	})
@@ -302,14 +302,14 @@ func (t *target) status() TargetStatus {
 	soon, held := t.expectsWork(), t.usedByOthers()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.Here = t.here
-	s.Busy = t.working > 0 || soon
-	s.Silent = t.silent
-	s.Locked = t.config.Disk != "" && !t.here && !t.connected && t.daemon.config.anyLocked()
+	s.Online = t.online
+	s.Busy = t.activeUses > 0 || soon
+	s.Unresponsive = t.unresponsive
+	s.Locked = t.config.Disk != "" && !t.online && !t.connected && t.daemon.config.anyLocked()
 	if t.mountFailed {
-		s.Mount = mountCommand(t.daemon.config.device(t.config.Disk))
+		s.MountCommand = mountCommand(t.daemon.config.device(t.config.Disk))
 	}
-	s.SafeToRemove = t.config.Disk != "" && t.here && !s.Busy && !held && t.flushed
+	s.SafeToRemove = t.config.Disk != "" && t.online && !s.Busy && !held && t.flushed
 	return s
 }
 
@@ -322,7 +322,7 @@ func (j *job) status(now time.Time) BackupStatus {
 
 	r := j.record
 	if reason == "missing" { // this is a problem of the folder, not a failure of the target
-		r.failed = failed{}
+		r.failureRecord = failureRecord{}
 	}
 	s := r.status(j.folder.config.Name)
 	s.Changed = j.changes.oldest()
@@ -340,11 +340,11 @@ func (j *job) status(now time.Time) BackupStatus {
 	case j.activeRun != nil:
 		s.State = "running"
 		s.Progress = j.activeRun.progress
-		s.began = j.activeRun.began
+		s.startedAt = j.activeRun.startedAt
 		s.progressAt = j.activeRun.progressAt
 		s.manual = j.activeRun.manual
-		s.Changed = earliest(s.Changed, j.activeRun.saving.oldest())
-		due = earliest(due, j.activeRun.saving.due())
+		s.Changed = earliest(s.Changed, j.activeRun.changes.oldest())
+		due = earliest(due, j.activeRun.changes.due())
 		s.Next = time.Time{}
 		s.Reason = ""
 	case r.Failures > 0:
@@ -372,8 +372,8 @@ func (st Status) String() string {
 	return st.Headline.String()
 }
 
-// Rest returns the problems that the headline does not mention.
-func (st Status) Rest() problem.List {
+// OtherProblems returns the problems that the headline does not mention.
+func (st Status) OtherProblems() problem.List {
 	if st.Headline.State == "problem" {
 		return st.Problems[1:]
 	}
@@ -381,17 +381,17 @@ func (st Status) Rest() problem.List {
 }
 
 // missing reports whether the target's directory does not exist. An unplugged disk does not count as missing.
-func (t *TargetStatus) missing() bool { return !t.Here && t.Seen.IsZero() }
+func (t *TargetStatus) missing() bool { return !t.Online && t.LastSeen.IsZero() }
 
-// hasAny reports whether the target has a backup of any folder.
-func (t *TargetStatus) hasAny() bool {
+// hasAnyBackup reports whether the target has a backup of any folder.
+func (t *TargetStatus) hasAnyBackup() bool {
 	return slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.Saved.IsZero() })
 }
 
-// Last returns the time of the last backup to the target, such as "2 minutes ago".
-func (t TargetStatus) Last() string {
+// LastBackupText returns the time of the last backup to the target, such as "2 minutes ago".
+func (t TargetStatus) LastBackupText() string {
 	switch {
-	case !t.hasAny():
+	case !t.hasAnyBackup():
 		return "nothing sent yet" // after a recovery, it contains the backups of the old machine
 	case t.Saved.IsZero():
 		return "not complete yet"
@@ -409,61 +409,61 @@ func mountCommand(device string) string {
 
 // hint explains how to bring back a target whose disk is not mounted or whose folder is missing.
 func (t *TargetStatus) hint() advice.Hint {
-	if t.Mount != "" {
-		return advice.Do("Mount it", action.Shell(t.Mount)).Say(report.StayUnplugged)
+	if t.MountCommand != "" {
+		return advice.Do("Mount it", action.Shell(t.MountCommand)).Say(report.KeepUnpluggedAdvice)
 	}
 	if t.missing() {
 		return machine.MissingFolderHint(t.Name, t.Address)
 	}
 	if t.Locked {
-		return advice.Say("Unlock the encrypted disk, or plug it in: the backup starts automatically.").Say(report.StayUnplugged)
+		return advice.Say("Unlock the encrypted disk, or plug it in: the backup starts automatically.").Say(report.KeepUnpluggedAdvice)
 	}
-	return plugIn
+	return plugInHint
 }
 
-var plugIn = advice.Say("Plug it in: the backup starts automatically.").Say(report.StayUnplugged)
+var plugInHint = advice.Say("Plug it in: the backup starts automatically.").Say(report.KeepUnpluggedAdvice)
 
-// Room describes the target's free or used space, or returns "" if neither is known.
-func (t TargetStatus) Room() string {
+// SpaceText describes the target's free or used space, or returns "" if neither is known.
+func (t TargetStatus) SpaceText() string {
 	switch {
-	case t.Here && t.Size > 0:
+	case t.Online && t.Size > 0:
 		return human.Size(t.Free) + " free"
-	case t.Here && t.Used > 0:
+	case t.Online && t.Used > 0:
 		return human.Size(t.Used) + " used"
 	}
 	return ""
 }
 
-// Presence describes why the target is unavailable or whether its disk can be unplugged. It returns "" if neither
+// AvailabilityText describes why the target is unavailable or whether its disk can be unplugged. It returns "" if neither
 // applies.
-func (t TargetStatus) Presence() string {
+func (t TargetStatus) AvailabilityText() string {
 	switch {
-	case t.Mount != "":
+	case t.MountCommand != "":
 		return "not mounted"
 	case t.missing():
 		return "folder is missing"
-	case t.Silent:
-		return "not responding"
-	case !t.Here:
-		return disk.Absence(t.Locked)
+	case t.Unresponsive:
+		return "offline"
+	case !t.Online:
+		return disk.OfflineReason(t.Locked)
 	case t.SafeToRemove:
 		return "safe to remove"
-	case !t.Seen.IsZero():
+	case !t.LastSeen.IsZero():
 		return "keep it plugged in"
 	}
 	return ""
 }
 
-// CheckRound describes how long the periodic integrity checks take to get through all data on the target. The data
+// CheckCycle describes how long the periodic integrity checks take to get through all data on the target. The data
 // consists of the backups plus objectBytes of S3 objects. It returns false if the target has no backups or a
 // maintenance task is failing.
-func (s TargetStatus) CheckRound(settings config.Maintenance, t config.Target, objectBytes int64) (string, bool) {
+func (s TargetStatus) CheckCycle(settings config.Maintenance, t config.Target, objectBytes int64) (string, bool) {
 	failing := slices.ContainsFunc(s.Tasks, func(task TaskStatus) bool { return task.Error != "" })
 	if s.Used == 0 || failing {
 		return "", false
 	}
-	return upkeep.RoundLength(settings, t, s.Used+objectBytes), true
+	return upkeep.CycleLength(settings, t, s.Used+objectBytes), true
 }
 
-// LacksRoom reports whether the last backup did not fit on the target.
-func (b *BackupStatus) LacksRoom() bool { return b.cause == problem.CauseFull }
+// OutOfSpace reports whether the last backup did not fit on the target.
+func (b *BackupStatus) OutOfSpace() bool { return b.cause == problem.CauseFull }

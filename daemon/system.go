@@ -39,9 +39,9 @@ type system struct {
 	mount      func(ctx context.Context, uuid string) error
 	eject      func(ctx context.Context, uuid string) error
 	missing    func(path string) bool
-	hold       func(context.Context, config.Power) string
+	holdReason func(context.Context, config.Power) string
 	shell      func(ctx context.Context, user, line string) error
-	tell       func(*notify.Notifier, context.Context, *config.User, notify.Notice)
+	notify     func(*notify.Notifier, context.Context, *config.Settings, notify.Notice)
 	ping       func(n *notify.Notifier, ctx context.Context, m notify.Monitor, failed bool)
 }
 
@@ -64,9 +64,9 @@ var realSystem = system{
 	mount:      udisks.Mount,
 	eject:      udisks.Eject,
 	missing:    missing,
-	hold:       power.Hold,
+	holdReason: power.DeferReason,
 	shell:      apps.RunShell,
-	tell:       (*notify.Notifier).Tell,
+	notify:     (*notify.Notifier).Notify,
 	ping:       (*notify.Notifier).Ping,
 }
 

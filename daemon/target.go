@@ -24,19 +24,19 @@ import (
 var errPreempted = errors.New("another folder is waiting")
 
 const (
-	backupSlots = 2                // number of backups that run at one target at the same time, next to a long one
-	roomCheck   = 5 * time.Second  // how often a waiting backup asks another one to make room
-	longBackup  = 30 * time.Minute // after this time, a backup makes room for another long backup
-	shortBackup = 10 * time.Second // a backup is not stopped before this time
+	backupSlots     = 2                // number of backups that run at one target at the same time, next to a long one
+	preemptInterval = 5 * time.Second  // how often a waiting backup asks another one to make room
+	longTimeSlice   = 30 * time.Minute // after this time, a backup makes room for another long backup
+	shortTimeSlice  = 10 * time.Second // a backup is not stopped before this time
 
-	unplugTime = time.Minute      // the user has this time to unplug a disk that is called safe to remove
-	mountAfter = 5 * time.Second  // the desktop has this time to mount a new disk before the service does it
-	mountLimit = 30 * time.Second // for mounting a disk, which may need a repair first
-	lookLimit  = time.Second      // for finding a folder, which may be on a network share that hangs
+	unplugGrace  = time.Minute      // the user has this time to unplug a disk that is called safe to remove
+	mountDelay   = 5 * time.Second  // the desktop has this time to mount a new disk before the service does it
+	mountTimeout = 30 * time.Second // for mounting a disk, which may need a repair first
+	probeTimeout = time.Second      // for finding a folder, which may be on a network share that hangs
 
-	// lookPause is the minimum time between two probes. The folder stays closed in between so that its disk can be
+	// minProbeInterval is the minimum time between two probes. The folder stays closed in between so that its disk can be
 	// unmounted.
-	lookPause = 2 * time.Second
+	minProbeInterval = 2 * time.Second
 )
 
 // target runs the backups and the tasks of one target.
@@ -44,30 +44,30 @@ type target struct {
 	daemon       *Daemon
 	config       targetPlan
 	currentStore atomic.Value // store
-	looking      sync.Mutex   // held while probeFolder waits for the folder; protects looked
-	looked       time.Time
-	inspecting   sync.Mutex    // held during checkPrograms
+	probeMu      sync.Mutex   // held while probeFolder waits for the folder; protects looked
+	probedAt     time.Time
+	programsMu   sync.Mutex    // held during checkPrograms
 	slots        chan struct{} // has room for the running backups
 	longSlot     chan struct{} // has room for one long backup; see acquireSlot
 	ejects       atomic.Int32  // number of running calls of [Daemon.Eject] for the disk
 
-	mu          sync.Mutex
-	here        bool // the disk is mounted, or the folder existed at the last access
-	silent      bool // the folder is on a share that did not respond to the last probe
-	connected   bool // the disk is plugged in, mounted or not
-	mountFailed bool // the service cannot mount the disk
-	disk        disk.Disk
-	suspectedAt time.Time // see [backup.BackupOptions]
-	pluggedInAt time.Time // when the disk was plugged in; zero: no message about it is due
-	toldToKeep  bool      // the user was told to keep the disk plugged in
-	working     int       // number of backups and tasks that are running or queued
-	flushed     bool      // the disk contains everything that was written
-	released    time.Time // identifies the last holder whose writes were flushed; see usedByOthers
+	mu                  sync.Mutex
+	online              bool // the disk is mounted, or the folder existed at the last access
+	unresponsive        bool // the folder is on a share that did not respond to the last probe
+	connected           bool // the disk is plugged in, mounted or not
+	mountFailed         bool // the service cannot mount the disk
+	disk                disk.Disk
+	suspectedAt         time.Time // see [backup.BackupOptions]
+	pluggedInAt         time.Time // when the disk was plugged in; zero: no message about it is due
+	notifiedKeepPlugged bool      // the user was told to keep the disk plugged in
+	activeUses          int       // number of backups and tasks that are running or queued
+	flushed             bool      // the disk contains everything that was written
+	released            time.Time // identifies the last holder whose writes were flushed; see usedByOthers
 
-	tasksFrom  time.Duration // on the clock; no task starts earlier
-	waited     time.Duration // how long the due task has waited for the maintenance lock
-	task       string        // the running task
-	cancelTask context.CancelCauseFunc
+	tasksNotBefore time.Duration // on the clock; no task starts earlier
+	lockWait       time.Duration // how long the due task has waited for the maintenance lock
+	task           string        // the running task
+	cancelTask     context.CancelCauseFunc
 }
 
 // newTarget returns the target described by c, with its maintenance tasks delayed so that backups run first. A disk
@@ -80,7 +80,7 @@ func newTarget(d *Daemon, c targetPlan, at store) *target {
 		config:   c,
 		slots:    make(chan struct{}, slotCount()),
 		longSlot: make(chan struct{}, 1),
-		here:     c.Disk == "",
+		online:   c.Disk == "",
 		flushed:  true,
 	}
 	t.currentStore.Store(at)
@@ -94,10 +94,10 @@ func newTarget(d *Daemon, c targetPlan, at store) *target {
 
 func (t *target) store() store { return t.currentStore.Load().(store) }
 
-func (t *target) isHere() bool {
+func (t *target) isOnline() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.here
+	return t.online
 }
 
 // justPluggedIn reports whether the user has plugged the disk in, and has not been told yet to unplug it.
@@ -111,13 +111,13 @@ func (t *target) plugInTime() time.Time {
 }
 
 // isSecondary reports whether t is a temporary duplicate of a configured target, added after a key rotation to make
-// the first backups with the new key. See [targetPlan.Of].
-func (t *target) isSecondary() bool { return t.config.Of != "" }
+// the first backups with the new key. See [targetPlan.Primary].
+func (t *target) isSecondary() bool { return t.config.Primary != "" }
 
 // primary returns the configured target that t represents. This is t itself, unless t is a temporary duplicate added
-// for a key rotation (see [targetPlan.Of]).
+// for a key rotation (see [targetPlan.Primary]).
 func (t *target) primary() *target {
-	first := find(t.daemon.current.Load().targets, func(x *target) bool { return x.config.Name == t.config.Of })
+	first := find(t.daemon.current.Load().targets, func(x *target) bool { return x.config.Name == t.config.Primary })
 	return cmp.Or(first, t)
 }
 
@@ -160,10 +160,10 @@ func (t *target) holdReason() string {
 	return t.daemon.holdReason.Load().(string)
 }
 
-// lookForDisks starts the backups to disks that were plugged in, and stops those to disks that were unplugged.
-func (d *Daemon) lookForDisks() {
-	d.looking.Lock() // so that an older list never follows a newer one
-	defer d.looking.Unlock()
+// scanDisks starts the backups to disks that were plugged in, and stops those to disks that were unplugged.
+func (d *Daemon) scanDisks() {
+	d.scanDisksMu.Lock() // so that an older list never follows a newer one
+	defer d.scanDisksMu.Unlock()
 	disks, err := d.config.disks()
 	if err != nil {
 		d.log.Warn("cannot list the disks", zap.Error(err))
@@ -177,21 +177,21 @@ func (d *Daemon) lookForDisks() {
 		changed := t.updateMounted(disks)
 
 		// Mount a new disk, unless the desktop does it first.
-		if t.appeared() {
-			time.AfterFunc(mountAfter, t.mount)
+		if t.newlyConnected() {
+			time.AfterFunc(mountDelay, t.mount)
 		}
 		if !changed {
 			continue
 		}
 
-		if t.isHere() {
+		if t.isOnline() {
 			t.resumeBackups()
 			continue
 		}
 		d.log.Info("disk unplugged", zap.String("target", t.config.Name))
 		d.events.publish(Event{Kind: Unplugged, Target: t.config.Name})
 		t.stop(disk.ErrNotMounted)
-		d.state.change(func(c *contents) { c.target(t.config.Name).Seen = time.Now().Round(0) })
+		d.state.update(func(c *stateFile) { c.target(t.config.Name).LastSeen = time.Now().Round(0) })
 	}
 }
 
@@ -220,12 +220,12 @@ func (t *target) suspectDataLoss() {
 	t.suspectedAt = time.Now()
 }
 
-// lostData backs up all folders again after the target has lost data. It also notifies the user, unless a manual backup
+// handleDataLoss backs up all folders again after the target has lost data. It also notifies the user, unless a manual backup
 // found the loss: "coffer backup" prints its own warning.
-func (t *target) lostData(manual bool) {
+func (t *target) handleDataLoss(manual bool) {
 	if !manual {
 		const text = "%q has lost data. coffer will save your files again, but older backups may be damaged: %s"
-		t.daemon.tellNews(fmt.Sprintf(text, t.config.Name, action.Repair))
+		t.daemon.notifyInfo(fmt.Sprintf(text, t.config.Name, action.Repair))
 	}
 	t.catchUp(0)
 }
@@ -241,62 +241,62 @@ func (t *target) lastSuspicion() time.Time {
 // and notifying the user. It runs in the background, even during a pause, and the disk is not safe to remove until it
 // finishes.
 func (t *target) checkPrograms() {
-	if t.config.Network || t.isSecondary() || !t.isHere() {
+	if t.config.Network || t.isSecondary() || !t.isOnline() {
 		return
 	}
-	done := t.beginUse()
+	done := t.startUse()
 	go func() { // the service does not wait for it, because a network share may hang
 		defer done()
-		t.inspecting.Lock()
-		defer t.inspecting.Unlock()
+		t.programsMu.Lock()
+		defer t.programsMu.Unlock()
 		if text := t.store().CheckPrograms(); text != "" {
-			t.daemon.tellNews(text)
+			t.daemon.notifyInfo(text)
 		}
 	}()
 }
 
 // probeFolder refreshes the status of a folder target by checking that it still exists and responds. It does nothing
-// during or shortly after another probe. Because a network share may hang, it waits at most lookLimit and then leaves
+// during or shortly after another probe. Because a network share may hang, it waits at most probeTimeout and then leaves
 // the probe running in the background.
 func (t *target) probeFolder() {
-	if t.config.Disk != "" || t.config.Network || !t.looking.TryLock() {
+	if t.config.Disk != "" || t.config.Network || !t.probeMu.TryLock() {
 		return
 	}
-	if time.Since(t.looked) < lookPause {
-		t.looking.Unlock()
+	if time.Since(t.probedAt) < minProbeInterval {
+		t.probeMu.Unlock()
 		return
 	}
 
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		defer t.looking.Unlock()
-		defer func() { t.looked = time.Now() }()
+		defer t.probeMu.Unlock()
+		defer func() { t.probedAt = time.Now() }()
 		_, err := t.store().Open(t.daemon.ctx)
-		t.setAnswers(!noAnswer(err))
-		t.setPresent(!errors.Is(t.store().Explain(err), disk.ErrNotMounted))
+		t.setResponsive(!isUnresponsive(err))
+		t.setOnline(!errors.Is(t.store().Explain(err), disk.ErrNotMounted))
 	}()
 	select {
 	case <-done:
-	case <-time.After(lookLimit):
+	case <-time.After(probeTimeout):
 	}
 }
 
-// noAnswer reports whether err indicates an unresponsive network share, including timeouts raised by the share
+// isUnresponsive reports whether err indicates an unresponsive network share, including timeouts raised by the share
 // itself.
-func noAnswer(err error) bool {
+func isUnresponsive(err error) bool {
 	causes := []error{upstream.ErrUnresponsive, syscall.EHOSTDOWN, syscall.ETIMEDOUT, syscall.ENOTCONN}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
-// setAnswers records whether the target's network share is responding, and retries failed backups when it recovers.
-func (t *target) setAnswers(answers bool) {
+// setResponsive records whether the target's network share is responding, and retries failed backups when it recovers.
+func (t *target) setResponsive(responsive bool) {
 	t.mu.Lock()
-	back := t.silent && answers
-	t.silent = !answers
+	recovered := t.unresponsive && responsive
+	t.unresponsive = !responsive
 	t.mu.Unlock()
 
-	if back {
+	if recovered {
 		t.suspectDataLoss()
 		for _, j := range t.jobs() {
 			j.retry()
@@ -304,10 +304,10 @@ func (t *target) setAnswers(answers bool) {
 	}
 }
 
-// noticeLostBackups schedules a new backup of each folder whose latest snapshot has vanished from the target. It
+// detectLostSnapshots schedules a new backup of each folder whose latest snapshot has vanished from the target. It
 // consults the cached snapshot list, which CLI commands also update. Nothing is persisted, because the check would find
 // the loss again after a restart.
-func (t *target) noticeLostBackups() {
+func (t *target) detectLostSnapshots() {
 	// Read the records first. Otherwise, a backup that ends just now would be missing from the listing.
 	saved := make(map[*job]string)
 	for _, j := range t.jobs() {
@@ -318,36 +318,36 @@ func (t *target) noticeLostBackups() {
 		j.mu.Unlock()
 	}
 
-	listed := t.store().Listed()
+	listed := t.store().ListedIDs()
 	for j, snapshot := range saved {
 		if !slices.Contains(listed, snapshot) {
-			j.noteSnapshotGone(snapshot)
+			j.handleLostSnapshot(snapshot)
 		}
 	}
 }
 
-// noteAway updates the target's availability after a backup or task failed to find the target. The system can take
+// markOffline updates the target's availability after a backup or task failed to find the target. The system can take
 // seconds to report an unplugged disk. Without this update, the work would be retried in a tight loop until then.
-func (t *target) noteAway() {
+func (t *target) markOffline() {
 	if t.config.Disk == "" {
-		t.setPresent(false)
+		t.setOnline(false)
 		return
 	}
-	t.daemon.lookForDisks()
+	t.daemon.scanDisks()
 }
 
-// setPresent records whether the target's directory exists, and publishes an event if that has changed. Backups resume
+// setOnline records whether the target's directory exists, and publishes an event if that has changed. Backups resume
 // when the directory reappears, which [Daemon.watchConditions] detects by polling. It does nothing for removable disks.
-func (t *target) setPresent(here bool) {
+func (t *target) setOnline(online bool) {
 	t.mu.Lock()
-	changed := t.config.Disk == "" && t.here != here
+	changed := t.config.Disk == "" && t.online != online
 	if changed {
-		t.here = here
+		t.online = online
 	}
 	t.mu.Unlock()
 	switch {
 	case !changed:
-	case here:
+	case online:
 		t.resumeBackups()
 	default:
 		t.daemon.log.Info("folder not found", zap.String("target", t.config.Name))
@@ -365,31 +365,31 @@ func (t *target) updateMounted(disks []disk.Disk) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	before := t.here
-	t.here = i >= 0
-	if t.here {
+	before := t.online
+	t.online = i >= 0
+	if t.online {
 		t.disk = disks[i]
 		t.connected = true
 		t.mountFailed = false
 	}
 
-	if t.here == before {
+	if t.online == before {
 		return false
 	}
 
 	// The disk was plugged in or removed, so reset the notification state.
-	t.toldToKeep = false
+	t.notifiedKeepPlugged = false
 	t.flushed = true
 	t.pluggedInAt = time.Time{}
-	if t.here {
+	if t.online {
 		t.pluggedInAt = time.Now()
 	}
 	return true
 }
 
-// appeared reports whether the disk is newly plugged in and needs mounting. Call [target.updateMounted] first, or a
+// newlyConnected reports whether the disk is newly plugged in and needs mounting. Call [target.updateMounted] first, or a
 // disk that the user has just unmounted could be mistaken for a new one.
-func (t *target) appeared() bool {
+func (t *target) newlyConnected() bool {
 	connected := t.daemon.config.device(t.config.Disk) != ""
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -403,10 +403,10 @@ func (t *target) appeared() bool {
 
 // mount mounts the target's disk, unless it is already mounted, for example by the desktop environment.
 func (t *target) mount() {
-	if t.isHere() || t.daemon.ctx.Err() != nil {
+	if t.isOnline() || t.daemon.ctx.Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.daemon.ctx, mountLimit)
+	ctx, cancel := context.WithTimeout(t.daemon.ctx, mountTimeout)
 	defer cancel()
 	if err := t.daemon.config.mount(ctx, t.config.Disk); err != nil {
 		t.daemon.log.Warn("the disk is plugged in, but the service cannot mount it",
@@ -419,36 +419,36 @@ func (t *target) mount() {
 
 func (t *target) isOwnDisk(d disk.Disk) bool { return strings.EqualFold(d.UUID, t.config.Disk) }
 
-// beginWork marks the target as in use by a backup or task until the returned function is called (see
-// [target.beginUse]). If the disk was just plugged in, beginWork also asks the user, once, to keep it connected.
-func (t *target) beginWork() (done func()) {
-	done = t.beginUse()
+// startWork marks the target as in use by a backup or task until the returned function is called (see
+// [target.startUse]). If the disk was just plugged in, startWork also asks the user, once, to keep it connected.
+func (t *target) startWork() (done func()) {
+	done = t.startUse()
 	t.mu.Lock()
-	tell := !t.pluggedInAt.IsZero() && !t.toldToKeep
-	t.toldToKeep = t.toldToKeep || tell
+	shouldNotify := !t.pluggedInAt.IsZero() && !t.notifiedKeepPlugged
+	t.notifiedKeepPlugged = t.notifiedKeepPlugged || shouldNotify
 	t.mu.Unlock()
-	if tell {
-		t.daemon.tellNews(fmt.Sprintf("Backing up to %q. Keep it plugged in.", t.config.Name))
+	if shouldNotify {
+		t.daemon.notifyInfo(fmt.Sprintf("Backing up to %q. Keep it plugged in.", t.config.Name))
 	}
 	return done
 }
 
-// beginUse marks the target as in use until done is called, so that its disk is not reported as safe to remove. The
+// startUse marks the target as in use until done is called, so that its disk is not reported as safe to remove. The
 // disk is flushed when the last use ends.
-func (t *target) beginUse() (done func()) {
+func (t *target) startUse() (done func()) {
 	t.mu.Lock()
-	t.working++
+	t.activeUses++
 	t.flushed = false
 	t.mu.Unlock()
 	return t.endUse
 }
 
-// endUse undoes one call of [target.beginUse]. When nothing is using the target any more, it flushes the disk. If that
+// endUse undoes one call of [target.startUse]. When nothing is using the target any more, it flushes the disk. If that
 // completes the backups to a newly connected disk, it tells the user that the disk can be unplugged.
 func (t *target) endUse() {
 	t.mu.Lock()
-	t.working--
-	idle := t.working == 0 && t.here
+	t.activeUses--
+	idle := t.activeUses == 0 && t.online
 	path := t.disk.Path
 	pluggedInAt := t.pluggedInAt
 	t.mu.Unlock()
@@ -462,7 +462,7 @@ func (t *target) endUse() {
 	}
 
 	// The free space has changed.
-	t.daemon.lookForDisks()
+	t.daemon.scanDisks()
 	held, _ := t.store().Held()
 
 	// The user expects a notification only after plugging the disk in. Send it once all folders have been saved since
@@ -471,15 +471,15 @@ func (t *target) endUse() {
 
 	t.mu.Lock()
 	// Other work may have begun meanwhile.
-	t.flushed = t.working == 0
-	tell := t.flushed && complete && !t.pluggedInAt.IsZero()
-	if tell {
+	t.flushed = t.activeUses == 0
+	shouldNotify := t.flushed && complete && !t.pluggedInAt.IsZero()
+	if shouldNotify {
 		t.pluggedInAt = time.Time{}
 	}
 	t.mu.Unlock()
 
-	if tell {
-		t.daemon.tellNews(fmt.Sprintf("Done. You can unplug %q.", t.config.Name))
+	if shouldNotify {
+		t.daemon.notifyInfo(fmt.Sprintf("Done. You can unplug %q.", t.config.Name))
 	}
 }
 
@@ -494,7 +494,7 @@ func (t *target) usedByOthers() bool {
 	ended := !held && !last.Equal(t.released)
 	t.mu.Unlock()
 	if ended {
-		done := t.beginUse()
+		done := t.startUse()
 		flushed := make(chan struct{})
 		t.mu.Lock()
 		t.released = last // only now, or a concurrent call would find the disk safe to remove
@@ -505,7 +505,7 @@ func (t *target) usedByOthers() bool {
 		}()
 		select {
 		case <-flushed:
-		case <-time.After(lookLimit):
+		case <-time.After(probeTimeout):
 		}
 	}
 	return held
@@ -515,22 +515,22 @@ func (t *target) usedByOthers() bool {
 // backup started. Missing folders are ignored. During a key rotation, backups with both keys are required.
 func (t *target) savedSince(then time.Time) bool {
 	return !slices.ContainsFunc(t.daemon.current.Load().jobs, func(j *job) bool {
-		return j.target.primary() == t && j.saved().Before(then) && !j.folder.missing()
+		return j.target.primary() == t && j.lastSaved().Before(then) && !j.folder.missing()
 	})
 }
 
 // expectsWork reports whether a backup to the target is running or due. For a removable disk, it also counts backups
-// and tasks that become due within unplugTime, because they could start while the user is unplugging the disk.
+// and tasks that become due within unplugGrace, because they could start while the user is unplugging the disk.
 func (t *target) expectsWork() bool {
 	if t.config.Disk == "" {
-		return t.backsUp(0)
+		return t.backupDue(0)
 	}
-	_, taskDue := t.dueTask(unplugTime)
-	return (taskDue && !t.waitsForLock()) || t.backsUp(unplugTime)
+	_, taskDue := t.dueTask(unplugGrace)
+	return (taskDue && !t.waitsForLock()) || t.backupDue(unplugGrace)
 }
 
-// backsUp reports whether a backup to the target is running or is due within the given duration.
-func (t *target) backsUp(within time.Duration) bool {
+// backupDue reports whether a backup to the target is running or is due within the given duration.
+func (t *target) backupDue(within time.Duration) bool {
 	return slices.ContainsFunc(t.daemon.current.Load().jobs, func(j *job) bool {
 		wait, _ := j.due(time.Now())
 		age, _, _ := j.running()
@@ -540,7 +540,7 @@ func (t *target) backsUp(within time.Duration) bool {
 
 // slotCount returns the number of ordinary slots of a target. Each running backup needs about 20 MB at least.
 func slotCount() int {
-	if gc.Scarce() {
+	if gc.LowMemory() {
 		return 1
 	}
 	return backupSlots
@@ -551,17 +551,17 @@ func slotCount() int {
 //
 // So that large folders cannot starve small ones, a waiting call preempts the longest-running backup. That backup then
 // calls acquireSlot with long=true, to continue in a separate slot for long backups.
-func (t *target) acquireSlot(ctx context.Context, long bool) (leave func(), ok bool) {
-	room := t.slots
+func (t *target) acquireSlot(ctx context.Context, long bool) (release func(), ok bool) {
+	slots := t.slots
 	if long {
-		room = t.longSlot
+		slots = t.longSlot
 	}
-	tick := time.NewTicker(roomCheck)
+	tick := time.NewTicker(preemptInterval)
 	defer tick.Stop()
 	for {
 		select {
-		case room <- struct{}{}:
-			return func() { <-room }, true
+		case slots <- struct{}{}:
+			return func() { <-slots }, true
 		case <-ctx.Done():
 			return nil, false
 		case <-tick.C:
@@ -573,9 +573,9 @@ func (t *target) acquireSlot(ctx context.Context, long bool) (leave func(), ok b
 // preempt interrupts the longest-running backup to make room for a waiting one. Backups that started recently are
 // spared. Long backups have their own concurrency slot; forLong selects whether to free that slot or an ordinary one.
 func (t *target) preempt(forLong bool) {
-	age := shortBackup
+	age := shortTimeSlice
 	if forLong {
-		age = longBackup
+		age = longTimeSlice
 	}
 
 	var longest *job
@@ -602,8 +602,8 @@ func (t *target) preempt(forLong bool) {
 func (t *target) updateDiskRecord(r *targetRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.config.Disk != "" && (t.here || r.Seen.IsZero()) {
-		r.Seen = time.Now().Round(0)
+	if t.config.Disk != "" && (t.online || r.LastSeen.IsZero()) {
+		r.LastSeen = time.Now().Round(0)
 		r.Free = t.disk.Free
 		r.Size = t.disk.Size
 	}

@@ -16,62 +16,62 @@ import (
 )
 
 const (
-	// taskSettle is how long tasks wait after a start and after sleep, so that backups go first.
-	taskSettle = 5 * time.Minute
+	// taskStartDelay is how long tasks wait after a start and after sleep, so that backups go first.
+	taskStartDelay = 5 * time.Minute
 
 	// maxLockWait is how long a task waits for the maintenance lock before running without it. The lock only saves
 	// memory, and a hung check must not block pruning and object lock renewal on other targets.
 	maxLockWait = 12 * time.Hour
 
-	// parityEvery is how long the objects of small backups and of the S3 endpoint may wait for their parity.
-	parityEvery = time.Hour
+	// parityInterval is how long the objects of small backups and of the S3 endpoint may wait for their parity.
+	parityInterval = time.Hour
 )
 
 // taskRecord is the persisted state of a task.
 type taskRecord struct {
-	Due     time.Duration `json:"due"`               // on the clock
-	From    uint32        `json:"from,omitempty"`    // where the next new part begins
-	Bad     []upkeep.Part `json:"damaged,omitempty"` // parts with damage
-	Again   bool          `json:"again,omitempty"`   // the last run checked a damaged part again
-	LastRun time.Time     `json:"last_run,omitzero"`
-	LastOK  time.Time     `json:"last_ok,omitzero"`
-	Result  string        `json:"result,omitempty"` // of the last success
+	Due       time.Duration   `json:"due"`            // on the clock
+	From      uint32          `json:"from,omitempty"` // where the next new subset starts
+	Damaged   []upkeep.Subset `json:"damaged,omitempty"`
+	Rechecked bool            `json:"again,omitempty"` // the last run checked a damaged subset again
+	LastRun   time.Time       `json:"last_run,omitzero"`
+	LastOK    time.Time       `json:"last_ok,omitzero"`
+	Result    string          `json:"result,omitempty"` // of the last success
 
 	Dumps problem.List `json:"dump_tests,omitempty"` // of the last success
 
-	failed // with damage, until a check finds none
+	failureRecord // with damage, until a check finds none
 }
 
-// repeats reports whether the next run should recheck a part of the data that was found damaged. While damage is
-// known, runs alternate between rechecking it and checking new parts.
-func (r *taskRecord) repeats() bool { return len(r.Bad) > 0 && !r.Again }
+// shouldRecheck reports whether the next run should recheck a subset of the data that was found damaged. While damage is
+// known, runs alternate between rechecking it and checking new subsets.
+func (r *taskRecord) shouldRecheck() bool { return len(r.Damaged) > 0 && !r.Rechecked }
 
 // next returns the range of data that the task should check next. It either revisits a damaged range or continues where
 // the task left off. In the latter case the range has zero Width, and the task decides how much to read.
-func (r *taskRecord) next() upkeep.Part {
-	if r.repeats() {
-		return r.Bad[0]
+func (r *taskRecord) next() upkeep.Subset {
+	if r.shouldRecheck() {
+		return r.Damaged[0]
 	}
-	return upkeep.Part{From: r.From}
+	return upkeep.Subset{From: r.From}
 }
 
-// Values for the second argument of [taskRecord.recordPart].
+// Values for the second argument of [taskRecord.recordSubset].
 const (
-	partIntact  = true
-	partDamaged = false
+	subsetIntact  = true
+	subsetDamaged = false
 )
 
-// recordPart records the result of checking a range of data; sound=true means that it was intact. This replaces earlier
+// recordSubset records the result of checking a range of data; intact is false if it had damage. This replaces earlier
 // damage reports for the range. The task's position advances past the range, unless this was a recheck.
-func (r *taskRecord) recordPart(part upkeep.Part, sound bool) {
-	r.Again = r.repeats()
-	if !r.Again {
-		r.From = part.End()
+func (r *taskRecord) recordSubset(subset upkeep.Subset, intact bool) {
+	r.Rechecked = r.shouldRecheck()
+	if !r.Rechecked {
+		r.From = subset.End()
 	}
 
-	r.Bad = slices.DeleteFunc(slices.Clone(r.Bad), part.Covers)
-	if !sound {
-		r.Bad = append(r.Bad, part)
+	r.Damaged = slices.DeleteFunc(slices.Clone(r.Damaged), subset.Covers)
+	if !intact {
+		r.Damaged = append(r.Damaged, subset)
 	}
 }
 
@@ -86,7 +86,7 @@ func (t *target) tasks() []upkeep.Task {
 // record returns the persisted state of a task on this target. As a side effect, it schedules the first run of a new
 // task, and brings the next run forward if the configured interval has been shortened.
 func (t *target) record(task upkeep.Task) (r taskRecord) {
-	t.daemon.state.read(func(c *contents) {
+	t.daemon.state.read(func(c *stateFile) {
 		all := c.target(t.config.Name).Tasks
 		now := t.daemon.clock()
 
@@ -94,11 +94,11 @@ func (t *target) record(task upkeep.Task) (r taskRecord) {
 		r, known = all[task.Name]
 		if !known {
 			// A new target is checked soon.
-			r.Due = now + jitter(task.Every/10, 2)
+			r.Due = now + jitter(task.Interval/10, 2)
 		}
 
 		// Cap the wait at the interval plus the 10% jitter.
-		r.Due = min(r.Due, now+task.Every+task.Every/10)
+		r.Due = min(r.Due, now+task.Interval+task.Interval/10)
 		all[task.Name] = r
 	})
 	return r
@@ -109,12 +109,12 @@ func (t *target) record(task upkeep.Task) (r taskRecord) {
 func (t *target) delayTasks() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.tasksFrom = t.daemon.clock() + jitter(taskSettle, 2)
+	t.tasksNotBefore = t.daemon.clock() + jitter(taskStartDelay, 2)
 
 	// The user may be waiting to unplug the disk, so restart the wait for the maintenance lock. See
 	// [target.tryLockMaintenance].
 	if t.config.Disk != "" {
-		t.waited = 0
+		t.lockWait = 0
 	}
 }
 
@@ -125,37 +125,37 @@ func (t *target) runTasks(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		}
-		if task, due := t.dueTask(0); due && !t.tasksWait() {
+		if task, due := t.dueTask(0); due && !t.tasksDelayed() {
 			t.runTask(ctx, task)
 		}
-		if now := t.daemon.clock(); now-protectedAt >= parityEvery {
+		if now := t.daemon.clock(); now-protectedAt >= parityInterval {
 			protectedAt = now
-			t.protect(ctx)
+			t.writeParity(ctx)
 		}
 	}
 }
 
-// protect writes Reed-Solomon parity for the objects that the service has added to the target. If there are no such
+// writeParity writes Reed-Solomon parity for the objects that the service has added to the target. If there are no such
 // objects, it does not access the target, so an idle disk can stay asleep.
-func (t *target) protect(ctx context.Context) {
-	if t.isSecondary() || t.store().Unprotected() == 0 || !t.isHere() || t.pauseLeft() != 0 {
+func (t *target) writeParity(ctx context.Context) {
+	if t.isSecondary() || t.store().Unprotected() == 0 || !t.isOnline() || t.pauseLeft() != 0 {
 		return
 	}
-	done := t.beginUse()
+	done := t.startUse()
 	defer done()
 	t.store().Protect(ctx)
 }
 
-// tasksWait reports whether maintenance tasks must still wait for the delay set by [target.delayTasks], which lets
+// tasksDelayed reports whether maintenance tasks must still wait for the delay set by [target.delayTasks], which lets
 // backups run first. On a removable disk, the delay ends as soon as the backups finish, because the user is waiting
 // to unplug the disk.
-func (t *target) tasksWait() bool {
+func (t *target) tasksDelayed() bool {
 	t.mu.Lock()
-	early := t.daemon.clock() < t.tasksFrom
+	early := t.daemon.clock() < t.tasksNotBefore
 	t.mu.Unlock()
-	return early && (t.config.Disk == "" || t.backsUp(0))
+	return early && (t.config.Disk == "" || t.backupDue(0))
 }
 
 // dueTask returns the first task that is due within the given duration. due is false if there is none, if the target
@@ -163,7 +163,7 @@ func (t *target) tasksWait() bool {
 func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	for _, task := range t.tasks() {
 		if t.record(task).Due <= t.daemon.clock()+within {
-			return task, t.isHere() && t.pauseLeft() == 0 && t.holdReason() == ""
+			return task, t.isOnline() && t.pauseLeft() == 0 && t.holdReason() == ""
 		}
 	}
 	return next, false
@@ -178,7 +178,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	}
 	defer release()
 
-	done := t.beginWork()
+	done := t.startWork()
 	defer done()
 
 	r := t.record(task)
@@ -188,26 +188,26 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 
 	log := t.daemon.log.With(zap.String("task", task.Name), zap.String("target", t.config.Name))
 	log.Info("task started")
-	began := time.Now()
+	start := time.Now()
 	result, err := task.Run(ctx, t.config.Name, r.next())
 	t.setTask("", nil)
 	if errors.Is(err, disk.ErrNotMounted) {
-		t.noteAway()
+		t.markOffline()
 		cancel(err)
 	}
 
-	e := Event{Kind: TaskDone, Task: task.Name, Target: t.config.Name, Result: result.Text, Took: time.Since(began)}
+	e := Event{Kind: TaskDone, Task: task.Name, Target: t.config.Name, Result: result.Text, Took: time.Since(start)}
 	now := time.Now().Round(0)
-	wait := jitter(task.Every, 10)
+	wait := jitter(task.Interval, 10)
 	switch {
 	case err == nil:
-		r.recordPart(result.Part, partIntact)
+		r.recordSubset(result.Subset, subsetIntact)
 		r.LastRun = now
 		r.LastOK = now
 		r.Result = result.Text
 		r.Dumps = result.Dumps
-		if len(r.Bad) == 0 {
-			r.failed = failed{}
+		if len(r.Damaged) == 0 {
+			r.failureRecord = failureRecord{}
 		}
 
 		for _, dump := range result.Dumps {
@@ -218,41 +218,41 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		e.Kind, e.Error = TaskStopped, context.Cause(ctx).Error()
 		log.Info("task stopped", zap.String("reason", e.Error))
 	default:
-		before := r.failed
+		before := r.failureRecord
 		retryDelay := r.add(err)
 		r.LastRun = now
 		e.Kind = TaskFailed
 		e.Error = r.Error
 		e.Hint = r.Hint
-		if r.Found {
+		if r.FoundDamage {
 			// The task completed and found damage, so it keeps its regular interval.
-			r.recordPart(result.Part, partDamaged)
+			r.recordSubset(result.Subset, subsetDamaged)
 		} else {
 			// Retry early, but not before the download budget has recovered from this run.
-			wait = max(retryDelay, result.Rest)
+			wait = max(retryDelay, result.Cooldown)
 		}
 
 		// Keep reporting earlier damage, because a check that fails repairs nothing.
-		if before.Found && !r.Found {
+		if before.FoundDamage && !r.FoundDamage {
 			before.Failures = r.Failures
-			r.failed = before
+			r.failureRecord = before
 		}
 		log.Warn("task failed", zap.Error(err), zap.String("hint", e.Hint.Line()))
 	}
 
 	if e.Kind != TaskStopped {
 		r.Due = t.daemon.clock() + wait
-		t.daemon.state.change(func(c *contents) { c.target(t.config.Name).Tasks[task.Name] = r })
+		t.daemon.state.update(func(c *stateFile) { c.target(t.config.Name).Tasks[task.Name] = r })
 	}
 	t.daemon.metrics.ended(e)
 	t.daemon.events.publish(e)
 }
 
-// NoteIntact clears the periodic check's damage report for the named target. Call it after a manual check has found all
+// MarkIntact clears the periodic check's damage report for the named target. Call it after a manual check has found all
 // data intact.
-func (d *Daemon) NoteIntact(name string) {
+func (d *Daemon) MarkIntact(name string) {
 	if find(d.current.Load().targets, func(t *target) bool { return t.config.Name == name }) != nil {
-		d.state.change(func(c *contents) { c.target(name).clearDamage(d.clock()) })
+		d.state.update(func(c *stateFile) { c.target(name).clearDamage(d.clock()) })
 	}
 }
 
@@ -260,12 +260,12 @@ func (d *Daemon) NoteIntact(name string) {
 // that found some become due now instead, since they test more than integrity, such as whether a database dump loads.
 func (t *targetRecord) clearDamage(now time.Duration) (found bool) {
 	for task, r := range t.Tasks {
-		found = found || r.Found
+		found = found || r.FoundDamage
 		switch {
-		case r.Found && task == upkeep.Check:
-			r.Bad = nil
-			r.failed = failed{}
-		case r.Found:
+		case r.FoundDamage && task == upkeep.Check:
+			r.Damaged = nil
+			r.failureRecord = failureRecord{}
+		case r.FoundDamage:
 			r.Due = now
 		}
 		t.Tasks[task] = r
@@ -284,12 +284,12 @@ func (t *target) tryLockMaintenance(task upkeep.Task) (release func(), ok bool) 
 
 	t.mu.Lock()
 
-	// runTasks calls this once per lookEvery, so each call adds that much waiting time.
-	first := t.waited == 0
-	t.waited += lookEvery
-	mayRun := hasLock || t.waited > maxLockWait
+	// runTasks calls this once per pollInterval, so each call adds that much waiting time.
+	first := t.lockWait == 0
+	t.lockWait += pollInterval
+	mayRun := hasLock || t.lockWait > maxLockWait
 	if mayRun {
-		t.waited = 0
+		t.lockWait = 0
 	}
 	t.mu.Unlock()
 
@@ -301,7 +301,7 @@ func (t *target) tryLockMaintenance(task upkeep.Task) (release func(), ok bool) 
 
 		// A waiting task does not need the disk. This empty use makes [target.endUse] tell the user that they can
 		// unplug it.
-		done := t.beginUse()
+		done := t.startUse()
 		done()
 	}
 	return func() {}, mayRun
@@ -311,7 +311,7 @@ func (t *target) tryLockMaintenance(task upkeep.Task) (release func(), ok bool) 
 func (t *target) waitsForLock() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.waited > 0
+	return t.lockWait > 0
 }
 
 func (t *target) setTask(name string, cancel context.CancelCauseFunc) {
@@ -334,13 +334,13 @@ type TaskStatus struct {
 	// Dumps says for each database dump whether the last successful restore test could load it.
 	Dumps problem.List `json:"dumps,omitempty"`
 
-	foundDamage bool
-	foundNewer  bool // the target has backups from a newer coffer
+	foundDamage      bool
+	foundNewerFormat bool // the target has backups from a newer coffer
 }
 
 func (t *target) taskStatus() []TaskStatus {
 	t.mu.Lock()
-	running, settled := t.task, t.tasksFrom
+	running, settled := t.task, t.tasksNotBefore
 	t.mu.Unlock()
 
 	all := []TaskStatus{}
@@ -359,14 +359,14 @@ func (t *target) taskStatus() []TaskStatus {
 // status describes the recorded runs of the named task.
 func (r taskRecord) status(task string) TaskStatus {
 	return TaskStatus{
-		Name:        task,
-		LastRun:     r.LastRun,
-		LastOK:      r.LastOK,
-		Result:      r.Result,
-		Dumps:       r.Dumps,
-		Error:       r.Error,
-		Hint:        r.Hint,
-		foundDamage: r.Found,
-		foundNewer:  r.Cause == problem.CauseNewer,
+		Name:             task,
+		LastRun:          r.LastRun,
+		LastOK:           r.LastOK,
+		Result:           r.Result,
+		Dumps:            r.Dumps,
+		Error:            r.Error,
+		Hint:             r.Hint,
+		foundDamage:      r.FoundDamage,
+		foundNewerFormat: r.Cause == problem.CauseNewer,
 	}
 }

@@ -40,8 +40,8 @@ func (c *machineClock) set(fn func()) {
 	fn()
 }
 
-// counted is a task that records its rounds.
-type counted struct {
+// countingTask is a task that records its rounds.
+type countingTask struct {
 	mu     sync.Mutex
 	at     []time.Time
 	rounds []int
@@ -49,8 +49,8 @@ type counted struct {
 	during func(ctx context.Context) error
 }
 
-func (c *counted) task(name string, every time.Duration) upkeep.Task {
-	return upkeep.Task{Name: name, Every: every, Run: func(ctx context.Context, _ string, part upkeep.Part) (upkeep.Result, error) {
+func (c *countingTask) task(name string, every time.Duration) upkeep.Task {
+	return upkeep.Task{Name: name, Interval: every, Run: func(ctx context.Context, _ string, part upkeep.Subset) (upkeep.Result, error) {
 		part.Width = 1
 		round := int(part.From)
 		c.mu.Lock()
@@ -62,19 +62,19 @@ func (c *counted) task(name string, every time.Duration) upkeep.Task {
 				return upkeep.Result{}, err
 			}
 		}
-		return upkeep.Result{Text: fmt.Sprintf("round %d", round), Part: part}, fault
+		return upkeep.Result{Text: fmt.Sprintf("round %d", round), Subset: part}, fault
 	}}
 }
 
-func (c *counted) runs() int {
+func (c *countingTask) runs() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.at)
 }
 
 // withTask puts the task and the clock into a daemon.
-func withTask(c *counted, clock *machineClock, every time.Duration) func(bench, *setup) {
-	return func(_ bench, cfg *setup) {
+func withTask(c *countingTask, clock *machineClock, every time.Duration) func(fixture, *setup) {
+	return func(_ fixture, cfg *setup) {
 		cfg.tasks = []upkeep.Task{c.task("check", every)}
 		cfg.system.clocks = clock.read
 	}
@@ -84,9 +84,9 @@ const week = 7 * 24 * time.Hour
 
 func newMachineClock() *machineClock { return &machineClock{boot: "first", awake: time.Now()} }
 
-// killed remembers the content of the state file. undo writes this content back, as if kill -9 had prevented all later
+// simulateKill remembers the content of the state file. undo writes this content back, as if kill -9 had prevented all later
 // changes.
-func killed(t *testing.T, b bench) (undo func()) {
+func simulateKill(t *testing.T, b fixture) (undo func()) {
 	t.Helper()
 	data, err := os.ReadFile(b.state.file)
 	if err != nil {
@@ -104,8 +104,8 @@ func killed(t *testing.T, b bench) (undo func()) {
 func TestTaskInterval(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		c := new(counted)
-		b := begin(t, state, withTask(c, newMachineClock(), week))
+		c := new(countingTask)
+		b := startFixture(t, state, withTask(c, newMachineClock(), week))
 		time.Sleep(week/10 + week/20 + time.Hour)
 		if n := c.runs(); n != 1 {
 			t.Fatalf("%d runs in a day", n)
@@ -116,7 +116,7 @@ func TestTaskInterval(t *testing.T) {
 			t.Errorf("%d runs in sixteen days", n)
 		}
 		for i := 1; i < c.runs(); i++ {
-			if gap := c.at[i].Sub(c.at[i-1]); gap < week*9/10 || gap > week*11/10+lookEvery {
+			if gap := c.at[i].Sub(c.at[i-1]); gap < week*9/10 || gap > week*11/10+pollInterval {
 				t.Errorf("run %d after %v", i, gap)
 			}
 			if c.rounds[i] != i {
@@ -136,18 +136,18 @@ func TestTaskClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{-10 * 365 * 24 * time.Hour, -time.Hour, 30 * 24 * time.Hour} {
 		t.Run(jump.String(), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, state string, start time.Time) {
-				c, clock := new(counted), newMachineClock()
-				b := begin(t, state, withTask(c, clock, 24*time.Hour))
+				c, clock := new(countingTask), newMachineClock()
+				b := startFixture(t, state, withTask(c, clock, 24*time.Hour))
 				for step := range 21 {
 					time.Sleep(8 * time.Hour)
 					switch step {
 					case 4, 13:
 						clock.set(func() { clock.wall += jump })
 					case 6, 15: // simulates kill -9: the last written state
-						copied := killed(t, b)
+						copied := simulateKill(t, b)
 						b.stop()
 						copied()
-						b = begin(t, state, withTask(c, clock, 24*time.Hour))
+						b = startFixture(t, state, withTask(c, clock, 24*time.Hour))
 					}
 				}
 				synctest.Wait()
@@ -169,10 +169,10 @@ func TestTaskClockJumps(t *testing.T) {
 func TestTaskBrokenClock(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		c := new(counted)
+		c := new(countingTask)
 		for day := range 60 {
 			clock := &machineClock{boot: fmt.Sprint("boot ", day), awake: time.Now(), wall: time.Until(start)}
-			b := begin(t, state, withTask(c, clock, week))
+			b := startFixture(t, state, withTask(c, clock, week))
 			time.Sleep(6 * time.Hour)
 			b.stop()
 			time.Sleep(18 * time.Hour)
@@ -187,13 +187,13 @@ func TestTaskBrokenClock(t *testing.T) {
 // backups.
 func TestTaskCatchUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		c, clock := new(counted), newMachineClock()
-		b := begin(t, state, withTask(c, clock, week))
+		c, clock := new(countingTask), newMachineClock()
+		b := startFixture(t, state, withTask(c, clock, week))
 		time.Sleep(2 * 24 * time.Hour)
 		b.stop()
 		time.Sleep(5 * week) // off
 		clock.set(func() { clock.boot, clock.awake = "second", time.Now() })
-		b = begin(t, state, withTask(c, clock, week))
+		b = startFixture(t, state, withTask(c, clock, week))
 		time.Sleep(time.Minute)
 		if n := c.runs(); n != 1 {
 			t.Errorf("%d runs before the backups", n)
@@ -210,7 +210,7 @@ func TestTaskCatchUp(t *testing.T) {
 		}
 		time.Sleep(24 * time.Hour)
 		if n := c.runs(); n != 3 {
-			t.Errorf("%d runs, twice for one turn", n)
+			t.Errorf("%d runs, twice in one interval", n)
 		}
 	})
 }
@@ -218,16 +218,16 @@ func TestTaskCatchUp(t *testing.T) {
 // TestTaskKilled: a task that kill -9 interrupted runs again.
 func TestTaskKilled(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		c, clock := new(counted), newMachineClock()
+		c, clock := new(countingTask), newMachineClock()
 		c.during = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
-		b := begin(t, state, withTask(c, clock, week))
+		b := startFixture(t, state, withTask(c, clock, week))
 		time.Sleep(2 * 24 * time.Hour)
 		if st := b.Status().Targets[0].Tasks[0]; !st.Running {
 			t.Errorf("got %+v", st)
 		}
 		b.stop()
 		c.during = nil
-		b = begin(t, state, withTask(c, clock, week))
+		b = startFixture(t, state, withTask(c, clock, week))
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		if fmt.Sprint(c.rounds) != "[0 0]" || b.Status().Targets[0].Tasks[0].LastOK.IsZero() {
@@ -241,16 +241,16 @@ func TestTaskKilled(t *testing.T) {
 func TestTaskFailures(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		c := &counted{fault: errors.New("no route to host")}
-		b := begin(t, state, withTask(c, newMachineClock(), week))
+		c := &countingTask{fault: errors.New("no route to host")}
+		b := startFixture(t, state, withTask(c, newMachineClock(), week))
 		time.Sleep(3 * 24 * time.Hour)
 		if n := c.runs(); n < 30 || n > 90 { // after the first failures, one attempt each hour
 			t.Errorf("%d attempts", n)
 		}
 		time.Sleep(2 * 24 * time.Hour)
-		b.told.want(t, "problem: task:home")
+		b.notices.want(t, "problem: task:home")
 		c.mu.Lock()
-		c.fault = upkeep.Damage{Err: errhint.With(errors.New("2 objects are damaged"), "coffer check --repair")}
+		c.fault = upkeep.DamageError{Err: errhint.With(errors.New("2 objects are damaged"), "coffer check --repair")}
 		c.mu.Unlock()
 		time.Sleep(2 * time.Hour)
 		n := c.runs()
@@ -279,17 +279,17 @@ func TestTaskFailures(t *testing.T) {
 	})
 }
 
-// TestTaskParts: damage in one part does not delay the checks of other parts. It is reported until the same part is
-// sound.
-func TestTaskParts(t *testing.T) {
+// TestTaskSubsets: damage in one subset does not delay the checks of others. It is reported until the same subset is
+// intact.
+func TestTaskSubsets(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
-		c := new(counted)
-		bad := upkeep.Damage{Err: errors.New("damage in part 1")}
-		b := begin(t, state, func(b bench, cfg *setup) {
+		c := new(countingTask)
+		bad := upkeep.DamageError{Err: errors.New("damage in part 1")}
+		b := startFixture(t, state, func(b fixture, cfg *setup) {
 			task := c.task("read", 24*time.Hour)
 			run := task.Run
-			task.Run = func(ctx context.Context, _ string, part upkeep.Part) (upkeep.Result, error) {
+			task.Run = func(ctx context.Context, _ string, part upkeep.Subset) (upkeep.Result, error) {
 				result, err := run(ctx, "", part)
 				if part.From == 1 {
 					return result, bad
@@ -313,9 +313,9 @@ func TestTaskParts(t *testing.T) {
 
 func TestManualCheckEndsDamage(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		damage := upkeep.Damage{Err: errors.New("damaged")}
-		check, restoreTest := &counted{fault: damage}, &counted{fault: damage}
-		b := begin(t, state, func(_ bench, cfg *setup) {
+		damage := upkeep.DamageError{Err: errors.New("damaged")}
+		check, restoreTest := &countingTask{fault: damage}, &countingTask{fault: damage}
+		b := startFixture(t, state, func(_ fixture, cfg *setup) {
 			cfg.tasks = []upkeep.Task{check.task(upkeep.Check, 10*time.Hour), restoreTest.task("restore_test", 10*time.Hour)}
 			cfg.system.clocks = newMachineClock().read
 		})
@@ -325,7 +325,7 @@ func TestManualCheckEndsDamage(t *testing.T) {
 			t.Fatalf("got %+v", before.Tasks)
 		}
 
-		b.NoteIntact(before.Name)
+		b.MarkIntact(before.Name)
 		time.Sleep(10 * time.Minute)
 		if tasks := b.Status().Targets[0].Tasks; tasks[0].foundDamage || !tasks[1].foundDamage || restoreTest.runs() != 2 {
 			t.Errorf("after %d restore tests: %+v", restoreTest.runs(), tasks)
@@ -342,8 +342,8 @@ func TestReadClocks(t *testing.T) {
 }
 
 // withMaintenanceLock adds a task that is due within some hours, and needs lock.
-func withMaintenanceLock(c *counted, lock *sync.Mutex) func(bench, *setup) {
-	return func(b bench, cfg *setup) {
+func withMaintenanceLock(c *countingTask, lock *sync.Mutex) func(fixture, *setup) {
+	return func(b fixture, cfg *setup) {
 		withTask(c, newMachineClock(), 24*time.Hour)(b, cfg)
 		cfg.tasks[0].TryLockMaintenance = func() (func(), bool) { return lock.Unlock, lock.TryLock() }
 	}
@@ -353,50 +353,50 @@ func withMaintenanceLock(c *counted, lock *sync.Mutex) func(bench, *setup) {
 func TestTaskWaitsForLock(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var lock sync.Mutex
-		c := new(counted)
+		c := new(countingTask)
 		lock.Lock()
-		begin(t, state, withMaintenanceLock(c, &lock))
+		startFixture(t, state, withMaintenanceLock(c, &lock))
 
 		time.Sleep(maxLockWait / 2)
 		if n := c.runs(); n != 0 {
-			t.Fatalf("%d runs without the turn", n)
+			t.Fatalf("%d runs without the lock", n)
 		}
 
 		lock.Unlock()
-		time.Sleep(2 * lookEvery)
+		time.Sleep(2 * pollInterval)
 		synctest.Wait()
 		if n := c.runs(); n != 1 || !lock.TryLock() {
-			t.Errorf("%d runs, or the task has kept the turn", n)
+			t.Errorf("%d runs, or the task has kept the lock", n)
 		}
 	})
 }
 
-// A check that hangs does not stop the tasks of other targets for good.
+// A check that hangs does not stop the tasks of other targets permanently.
 func TestTaskEventuallyRunsWithoutLock(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var lock sync.Mutex
-		c := new(counted)
+		c := new(countingTask)
 		lock.Lock()
-		begin(t, state, withMaintenanceLock(c, &lock))
+		startFixture(t, state, withMaintenanceLock(c, &lock))
 
 		time.Sleep(maxLockWait + 6*time.Hour)
 		if n := c.runs(); n != 1 || lock.TryLock() {
-			t.Errorf("%d runs, or the task has released a turn that it did not have", n)
+			t.Errorf("%d runs, or the task has released a lock that it did not have", n)
 		}
 	})
 }
 
 // A check that fails after its downloads does not repeat them until its budget allows it.
-func TestFailedTaskRests(t *testing.T) {
+func TestFailedTaskWaitsForBudget(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		const rest = 5 * time.Hour
-		c := &counted{fault: errors.New("the connection broke")}
-		begin(t, state, func(b bench, cfg *setup) {
+		c := &countingTask{fault: errors.New("the connection broke")}
+		startFixture(t, state, func(b fixture, cfg *setup) {
 			task := c.task("check", 24*time.Hour)
 			run := task.Run
-			task.Run = func(ctx context.Context, target string, part upkeep.Part) (upkeep.Result, error) {
+			task.Run = func(ctx context.Context, target string, part upkeep.Subset) (upkeep.Result, error) {
 				_, err := run(ctx, target, part)
-				return upkeep.Result{Rest: rest}, err
+				return upkeep.Result{Cooldown: rest}, err
 			}
 			cfg.tasks = []upkeep.Task{task}
 			cfg.system.clocks = newMachineClock().read
@@ -412,11 +412,11 @@ func TestFailedTaskRests(t *testing.T) {
 	})
 }
 
-// The backups of a newer coffer cost the tick at once, and are not called damaged.
-func TestTaskFindsNewer(t *testing.T) {
+// The backups of a newer coffer are a problem immediately, and are not called damaged.
+func TestTaskFindsNewerFormat(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		c := &counted{fault: report.ErrVersion}
-		b := begin(t, state, withTask(c, newMachineClock(), week))
+		c := &countingTask{fault: report.ErrVersion}
+		b := startFixture(t, state, withTask(c, newMachineClock(), week))
 		for c.runs() < 2 {
 			time.Sleep(time.Minute)
 		}
@@ -430,7 +430,7 @@ func TestTaskFindsNewer(t *testing.T) {
 
 func TestTaskRecordsOfRC1(t *testing.T) {
 	tasks := map[string]taskRecord{"clean": {Due: 1}, "check": {Due: 2}, "rehearse": {Due: 3}}
-	c := contents{Targets: map[string]*targetRecord{"disk": {Tasks: tasks}, "damaged": nil}}
+	c := stateFile{Targets: map[string]*targetRecord{"disk": {Tasks: tasks}, "damaged": nil}}
 	c.renameTasks()
 	if len(tasks) != 3 || tasks["prune"].Due != 1 || tasks["check"].Due != 2 || tasks["restore_test"].Due != 3 {
 		t.Errorf("got %+v", tasks)

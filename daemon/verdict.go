@@ -27,9 +27,9 @@ func (h Headline) String() string {
 	return human.Line(strings.TrimSuffix(h.Text+", "+h.Detail, ", ") + ".")
 }
 
-// Sign returns the mark in front of the headline: ✓ done, ↻ busy, ○ waiting, ‖ paused,
+// Symbol returns the mark in front of the headline: ✓ done, ↻ busy, ○ waiting, ‖ paused,
 // ! needs attention.
-func (h Headline) Sign() string {
+func (h Headline) Symbol() string {
 	signs := map[string]string{"ok": "✓", "busy": "↻", "waiting": "○", "paused": "‖", "problem": "!", "empty": "○"}
 	return signs[h.State]
 }
@@ -80,7 +80,7 @@ func Verdict(st *Status) Headline {
 	if h, busy := busyHeadline(st, st.now); busy {
 		return h
 	}
-	return restingHeadline(st, st.now)
+	return idleHeadline(st, st.now)
 }
 
 // forFolder returns the status without the backups and problems of other folders.
@@ -106,7 +106,7 @@ func busyHeadline(st *Status, now time.Time) (h Headline, busy bool) {
 	for _, t := range st.Targets {
 		for _, b := range t.Backups {
 			awaited := b.manual || b.Saved.IsZero()
-			tooShort := !awaited && now.Sub(b.began) < headlineDelay
+			tooShort := !awaited && now.Sub(b.startedAt) < headlineDelay
 			if b.State != "running" || tooShort {
 				continue
 			}
@@ -125,7 +125,7 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 	if p == nil || p.AllBytes == 0 {
 		return Headline{State: "busy", Text: "Backing up " + human.Folder(b.Folder)}, 0
 	}
-	h = Headline{State: "busy", Text: "Backing up: " + human.Of(p.Bytes, p.AllBytes)}
+	h = Headline{State: "busy", Text: "Backing up: " + human.SizeFraction(p.Bytes, p.AllBytes)}
 
 	if !p.Counted || p.Bytes <= 0 {
 		return h, 0
@@ -133,17 +133,17 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 	h.Done = float64(p.Bytes) / float64(p.AllBytes)
 
 	// An estimate needs some seconds of progress.
-	if now.Sub(b.began) < 2*headlineDelay {
+	if now.Sub(b.startedAt) < 2*headlineDelay {
 		return h, 0
 	}
-	left = time.Duration(float64(now.Sub(b.began)) * (1 - h.Done) / h.Done)
+	left = time.Duration(float64(now.Sub(b.startedAt)) * (1 - h.Done) / h.Done)
 	h.Detail = human.Roughly(left) + " left"
 	return h, left
 }
 
-// restingHeadline returns the headline for an idle service. It reports success if every folder is up to date on at
+// idleHeadline returns the headline for an idle service. It reports success if every folder is up to date on at
 // least one target, no target is failing, and no file was skipped because another program had it locked.
-func restingHeadline(st *Status, now time.Time) Headline {
+func idleHeadline(st *Status, now time.Time) Headline {
 	var oldest time.Time // among the newest backups of each folder
 	inUse := 0
 	for _, f := range st.Folders {
@@ -167,11 +167,11 @@ func restingHeadline(st *Status, now time.Time) Headline {
 	}
 
 	h := Headline{State: "ok", Text: "Everything is backed up", Detail: human.Ago(oldest, now)}
-	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAny() }); i >= 0 {
+	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAnyBackup() }); i >= 0 {
 		// After a recovery, it has the backups of the old machine, so do not call it empty.
 		t := &st.Targets[i]
-		h.Detail += fmt.Sprintf("; %q is waiting for its first backup from this machine", t.Name)
-		if !t.Here {
+		h.Detail += fmt.Sprintf("; %q is waiting for its first backup from this computer", t.Name)
+		if !t.Online {
 			h.Hint = t.hint()
 		}
 	}
@@ -188,15 +188,15 @@ func failingHeadline(st *Status) (h Headline, failing bool) {
 				Hint:  t.hint(),
 			}, true
 		}
-		if t.Silent {
+		if t.Unresponsive {
 			return Headline{
 				State: "waiting",
-				Text:  fmt.Sprintf("%q is not responding", t.Name),
+				Text:  fmt.Sprintf("%q is offline", t.Name),
 				Hint:  open.UnresponsiveHint,
 			}, true
 		}
 		for _, b := range t.Backups {
-			if t.Here && b.Failures > 0 {
+			if t.Online && b.Failures > 0 {
 				text := fmt.Sprintf("%s is waiting for %q", human.Folder(b.Folder), t.Name)
 				return Headline{State: "waiting", Text: text,
 					Hint: advice.Say("The last backup failed: " + b.Error)}, true
@@ -209,14 +209,14 @@ func failingHeadline(st *Status) (h Headline, failing bool) {
 // savedAt returns when the folder was last backed up to any target. Only backups accepted by the upToDate callback
 // count. ok is false if there is none.
 func savedAt(
-	st *Status, folder string, now time.Time, upToDate func(b *BackupStatus, here bool, now time.Time) bool,
+	st *Status, folder string, now time.Time, upToDate func(b *BackupStatus, online bool, now time.Time) bool,
 ) (at time.Time, ok bool) {
 	for _, t := range st.Targets {
 		if t.missing() {
 			continue // its backups may be gone, too
 		}
 		for _, b := range t.Backups {
-			if b.Folder == folder && upToDate(&b, t.Here, now) && b.Saved.After(at) {
+			if b.Folder == folder && upToDate(&b, t.Online, now) && b.Saved.After(at) {
 				at, ok = b.Saved, true
 			}
 		}
@@ -227,11 +227,11 @@ func savedAt(
 // upToDate reports whether the folder's backup is current. The first argument says whether the target is online. If it
 // is not, any unsaved change makes the backup stale. If it is, normal delays are tolerated: very recent changes,
 // constantly changing files and waiting for a schedule.
-func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
+func (b *BackupStatus) upToDate(online bool, now time.Time) bool {
 	switch {
 	case b.Saved.IsZero() || b.Failures > 0:
 		return false
-	case !here:
+	case !online:
 		return b.Waiting == 0 && b.Changed.IsZero()
 	}
 	return b.Changed.IsZero() || now.Before(b.overdue) || b.Reason == "schedule"
@@ -240,22 +240,22 @@ func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 // surelyUpToDate is like upToDate, but returns false while a scan for changes is postponed, for example on battery
 // power. Files may then have changed unnoticed. That is a reason not to claim success, but not a reason to report a
 // problem.
-func (b *BackupStatus) surelyUpToDate(here bool, now time.Time) bool {
+func (b *BackupStatus) surelyUpToDate(online bool, now time.Time) bool {
 	scanHeld := b.Reason == "held" && b.Waiting < 0
-	return !scanHeld && b.upToDate(here, now)
+	return !scanHeld && b.upToDate(online, now)
 }
 
 // waitingHeadline returns a status line that says why the folder has not been backed up yet, for example because its
 // disk is unplugged or the battery is low.
 func waitingHeadline(st *Status, folder string, now time.Time) Headline {
-	var next BackupStatus  // the first planned backup
-	var away *TargetStatus // the unplugged disk that was here last
+	var next BackupStatus     // the first planned backup
+	var offline *TargetStatus // the unplugged disk that was online last
 	for _, t := range st.Targets {
 		for _, b := range t.Backups {
 			switch {
 			case b.Folder != folder:
-			case !t.Here && (away == nil || t.Seen.After(away.Seen)):
-				away = &t
+			case !t.Online && (offline == nil || t.LastSeen.After(offline.LastSeen)):
+				offline = &t
 			case !b.Next.IsZero() && (next.Next.IsZero() || b.Next.Before(next.Next)):
 				next = b
 			}
@@ -269,18 +269,18 @@ func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 	case planned:
 		h.Text = "The next backup is at " + human.Until(next.Next, now)
 		h.Hint = advice.Do("Start it now", action.BackUp)
-	case away != nil && away.missing():
-		h.Text = fmt.Sprintf("The folder of %q is missing", away.Name)
-		h.Hint = away.hint()
-	case away != nil:
-		h.Text = fmt.Sprintf("%s waiting for %q", filesWaiting(away), away.Name)
-		h.Hint = away.hint()
+	case offline != nil && offline.missing():
+		h.Text = fmt.Sprintf("The folder of %q is missing", offline.Name)
+		h.Hint = offline.hint()
+	case offline != nil:
+		h.Text = fmt.Sprintf("%s waiting for %q", filesWaiting(offline), offline.Name)
+		h.Hint = offline.hint()
 		h.Detail = "which is not mounted"
-		if away.Mount == "" {
-			h.Detail = away.Presence() + " since " + human.When(away.Seen, now)
+		if offline.MountCommand == "" {
+			h.Detail = offline.AvailabilityText() + " since " + human.When(offline.LastSeen, now)
 		}
-	case st.Hold != "":
-		h.Text = "Backups on hold: " + st.Hold
+	case st.HoldReason != "":
+		h.Text = "Backups on hold: " + st.HoldReason
 		h.Hint = advice.Do("Start one now", action.BackUp)
 	}
 	if next.Error != "" {

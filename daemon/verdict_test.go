@@ -22,11 +22,11 @@ import (
 )
 
 // wantLevel checks the level of the headline and of the metric.
-func wantLevel(t *testing.T, b bench, want Level) {
+func wantLevel(t *testing.T, b fixture, want Level) {
 	t.Helper()
 	synctest.Wait()
 	if h := b.Status().Headline; h.Level() != want {
-		t.Errorf("%s %v has level %d, want %d", h.Sign(), h, h.Level(), want)
+		t.Errorf("%s %v has level %d, want %d", h.Symbol(), h, h.Level(), want)
 	}
 
 	families, err := b.setup.Metrics.(*prometheus.Registry).Gather()
@@ -45,7 +45,7 @@ func wantLevel(t *testing.T, b bench, want Level) {
 }
 
 // backUp backs up folders, or all folders, and waits for the end.
-func (b bench) backUp(t *testing.T, folders ...string) []Event {
+func (b fixture) backUp(t *testing.T, folders ...string) []Event {
 	t.Helper()
 	last, err := b.Backup(t.Context(), BackupRequest{Folders: folders}, nil)
 	if err != nil {
@@ -64,12 +64,12 @@ func nightly(name string) folderPlan {
 // ping, and after an hour gets "/fail".
 func TestOneTargetFails(t *testing.T) {
 	for name, spoil := range map[string]func(*fakeRepo){
-		"error":   func(r *fakeRepo) { r.set(func() { r.fault = errors.New("no route to host") }) },
-		"missing": func(r *fakeRepo) { r.gone.Store(true) },
+		"error":   func(r *fakeRepo) { r.set(func() { r.failure = errors.New("no route to host") }) },
+		"missing": func(r *fakeRepo) { r.missing.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, state string, _ time.Time) {
-				b := begin(t, state, func(b bench, c *setup) {
+				b := startFixture(t, state, func(b fixture, c *setup) {
 					c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "folder"})
 					b.usb.takes["docs"] = 3 * time.Second
 				}, testFolder("docs"))
@@ -95,22 +95,22 @@ func TestOneTargetFails(t *testing.T) {
 
 // A failed dump is bad at once, and is tried again before the next night. The monitor of another folder is not told.
 func TestFailedDump(t *testing.T) {
-	for _, fault := range []error{fmt.Errorf("%w, because pg_dump failed", apps.ErrNoOutput), &backup.ShrunkError{Last: new(snapshot.Snapshot)}} {
+	for _, failure := range []error{fmt.Errorf("%w, because pg_dump failed", apps.ErrNoOutput), &backup.ShrunkError{Last: new(snapshot.Snapshot)}} {
 		inBubble(t, func(t *testing.T, state string, _ time.Time) {
-			b := begin(t, state, func(b bench, _ *setup) { b.home.takes["docs"] = 2 * time.Second }, nightly("db"), nightly("docs"))
+			b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"] = 2 * time.Second }, nightly("db"), nightly("docs"))
 			time.Sleep(10 * time.Minute)
 			b.pings.want(t, "db", "docs")
 
-			b.home.set(func() { b.home.fault = fault })
+			b.home.set(func() { b.home.failure = failure })
 			b.backUp(t, "db")
 			wantLevel(t, b, Bad)
 			b.pings.want(t, "db/fail")
 
-			b.home.set(func() { b.home.fault = nil })
+			b.home.set(func() { b.home.failure = nil })
 			b.backUp(t, "docs")
 			b.pings.want(t, "docs")
 
-			time.Sleep(2 * firstRetry)
+			time.Sleep(2 * minRetryDelay)
 			wantLevel(t, b, Good)
 			b.pings.want(t, "db")
 		})
@@ -120,18 +120,18 @@ func TestFailedDump(t *testing.T) {
 // If a dump is the only folder, its failure is still not blamed on the target.
 func TestOnlyDumpFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) { b.home.fault = apps.ErrNoOutput }, nightly("db"))
+		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.failure = apps.ErrNoOutput }, nightly("db"))
 		time.Sleep(2 * time.Second)
 		wantHeadline(t, b, "problem", "db is not backed up: nothing was saved.")
 
 		time.Sleep(2 * time.Hour)
-		b.told.want(t, "problem: failing:db")
+		b.notices.want(t, "problem: failing:db")
 	})
 }
 
-func TestUnreadableFilesGetNoTick(t *testing.T) {
+func TestUnreadableFilesAreProblem(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(b bench, _ *setup) { b.home.failed = make([]report.FileError, 2) }, testFolder("docs"))
+		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.failed = make([]report.FileError, 2) }, testFolder("docs"))
 		time.Sleep(2 * time.Second)
 		wantHeadline(t, b, "problem", "2 files in docs cannot be read.")
 		b.pings.want(t, "docs/fail")
@@ -141,9 +141,9 @@ func TestUnreadableFilesGetNoTick(t *testing.T) {
 func TestOverdueChangesArePending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var onBattery atomic.Bool
-		b := begin(t, state, func(_ bench, c *setup) {
+		b := startFixture(t, state, func(_ fixture, c *setup) {
 			c.targets[0].Network = true
-			c.hold = func(context.Context, config.Power) string {
+			c.holdReason = func(context.Context, config.Power) string {
 				if onBattery.Load() {
 					return "on battery, 12 %"
 				}
@@ -166,11 +166,11 @@ func TestHeldScanIsPending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var hold atomic.Value
 		hold.Store("")
-		remote := func(_ bench, c *setup) {
+		remote := func(_ fixture, c *setup) {
 			c.targets[0].Network = true
-			c.hold = func(context.Context, config.Power) string { return hold.Load().(string) }
+			c.holdReason = func(context.Context, config.Power) string { return hold.Load().(string) }
 		}
-		b := begin(t, state, remote, testFolder("docs"))
+		b := startFixture(t, state, remote, testFolder("docs"))
 		time.Sleep(10 * time.Minute)
 
 		hold.Store("metered network")
@@ -178,7 +178,7 @@ func TestHeldScanIsPending(t *testing.T) {
 		wantHeadline(t, b, "waiting", "Backups on hold: metered network.")
 
 		b.stop()
-		b = begin(t, state, remote, testFolder("docs"))
+		b = startFixture(t, state, remote, testFolder("docs"))
 		wantLevel(t, b, Pending)
 
 		hold.Store("")
@@ -187,21 +187,21 @@ func TestHeldScanIsPending(t *testing.T) {
 	})
 }
 
-// A journey with a metered network does not shorten the time that a disk may rest in a drawer.
+// A journey with a metered network does not shorten the time that a disk may stay offline.
 func TestHeldScanRaisesNoAlarm(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var hold atomic.Value
 		hold.Store("")
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
 			c.targets[0].Network = true
-			c.hold = func(context.Context, config.Power) string { return hold.Load().(string) }
+			c.holdReason = func(context.Context, config.Power) string { return hold.Load().(string) }
 		}, testFolder("docs"))
 		time.Sleep(10 * time.Minute)
 		b.disks.plug()
-		time.Sleep(awayGrace + 24*time.Hour)
+		time.Sleep(offlineGrace + 24*time.Hour)
 		wantLevel(t, b, Good)
 
 		hold.Store("metered network")
@@ -216,9 +216,9 @@ func TestHoldBeforeSchedule(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var hold atomic.Value
 		hold.Store("")
-		b := begin(t, state, func(_ bench, c *setup) {
+		b := startFixture(t, state, func(_ fixture, c *setup) {
 			c.targets[0].Network = true
-			c.hold = func(context.Context, config.Power) string { return hold.Load().(string) }
+			c.holdReason = func(context.Context, config.Power) string { return hold.Load().(string) }
 		}, nightly("db"))
 		time.Sleep(10 * time.Minute)
 		time.Sleep(time.Until(b.at(0).Next) + 10*time.Minute)
@@ -236,18 +236,18 @@ func TestHoldBeforeSchedule(t *testing.T) {
 	})
 }
 
-// On Windows, a mail program locks its files all day. That gives no tick, but it is no reason for an alarm either.
+// On Windows, a mail program locks its files all day. The status is then pending rather than good or bad.
 func TestLockedFilesArePending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		locked := []report.FileError{report.NewFileError("mail.pst", report.ErrInUse)}
-		b := begin(t, state, func(b bench, _ *setup) { b.home.failed = locked }, testFolder("docs"))
+		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.failed = locked }, testFolder("docs"))
 		time.Sleep(2 * time.Second)
 		wantHeadline(t, b, "waiting", "Waiting for 1 file in use by other programs.")
 		b.pings.want(t)
 	})
 }
 
-// An urgent problem is told right after the backup that has found it, and comes before all other problems.
+// An urgent problem is announced right after the backup that has found it, and comes before all other problems.
 func TestUrgentProblem(t *testing.T) {
 	need.Slow(t)
 	for once, later := range map[bool][]string{
@@ -256,7 +256,7 @@ func TestUrgentProblem(t *testing.T) {
 	} {
 		inBubble(t, func(t *testing.T, state string, _ time.Time) {
 			var open atomic.Bool
-			b := begin(t, state, func(_ bench, c *setup) {
+			b := startFixture(t, state, func(_ fixture, c *setup) {
 				c.Machine.Settings.Notify.After = config.Duration(10 * time.Minute)
 				c.Problems = func() problem.List {
 					if !open.Load() {
@@ -273,14 +273,14 @@ func TestUrgentProblem(t *testing.T) {
 
 			open.Store(true)
 			b.backUp(t)
-			b.told.want(t, "problem: ransomware:docs")
+			b.notices.want(t, "problem: ransomware:docs")
 			b.pings.want(t, "docs/fail")
 			wantHeadline(t, b, "problem", "Files are gone.")
 
 			time.Sleep(4 * 24 * time.Hour)
 			open.Store(false)
 			time.Sleep(time.Hour)
-			b.told.want(t, later...)
+			b.notices.want(t, later...)
 		})
 	}
 }
@@ -299,16 +299,16 @@ func (r *listingRepo) Backup(ctx context.Context, f config.Folder, o backup.Back
 	return s, report, err
 }
 
-func (r *listingRepo) Listed() (ids []string) {
+func (r *listingRepo) ListedIDs() (ids []string) {
 	r.set(func() { ids = r.listed })
 	return ids
 }
 
-// A folder whose last backup has left the listing gets no tick, and is saved again without waiting for its schedule.
+// A folder whose last backup has left the listing is pending, and is saved again without waiting for its schedule.
 func TestBackupLeavesListing(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		repo := new(listingRepo)
-		b := begin(t, state, func(b bench, c *setup) {
+		b := startFixture(t, state, func(b fixture, c *setup) {
 			repo.fakeRepo = b.home
 			c.stores["home"] = repo
 		}, nightly("docs"))
@@ -325,7 +325,7 @@ func TestBackupLeavesListing(t *testing.T) {
 }
 
 // unconfirmedRepo stores each backup, but cannot confirm it.
-type unconfirmedRepo struct{ quietStore }
+type unconfirmedRepo struct{ stubStore }
 
 func (*unconfirmedRepo) Backup(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
 	return &snapshot.Snapshot{ID: "stored"}, report.Report{}, snapshot.ErrUnconfirmed
@@ -333,7 +333,7 @@ func (*unconfirmedRepo) Backup(context.Context, config.Folder, backup.BackupOpti
 
 func TestUnconfirmedBackupFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, func(_ bench, c *setup) { c.stores["home"] = new(unconfirmedRepo) }, testFolder("docs"))
+		b := startFixture(t, state, func(_ fixture, c *setup) { c.stores["home"] = new(unconfirmedRepo) }, testFolder("docs"))
 		if last := b.backUp(t); last[0].Kind != Failed {
 			t.Errorf("got %+v", last)
 		}
@@ -347,14 +347,14 @@ func TestUnconfirmedBackupFails(t *testing.T) {
 // A new monitor gets the verdict at once, and not only after the next backup.
 func TestNewMonitor(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		b := begin(t, state, nil, nightly("docs"))
+		b := startFixture(t, state, nil, nightly("docs"))
 		time.Sleep(10 * time.Minute)
 		b.pings.want(t, "docs")
 
 		docs := nightly("docs")
 		docs.PingFile = "new"
 		b.setup.folders = []folderPlan{docs}
-		b.Use(b.Machine())
+		b.Reconfigure(b.Machine())
 		time.Sleep(time.Minute)
 		b.pings.want(t, "docs")
 	})

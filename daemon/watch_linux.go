@@ -35,9 +35,9 @@ type watcher struct {
 	root     string // path of the folder, or of its parent if it is a file
 	onlyFile string // name of that file
 
-	trouble signal                 // sent when events were lost, or the inotify instance was replaced
-	lost    atomic.Bool            // some watches may be missing; the next full scan adds them
-	mounts  atomic.Pointer[mounts] // as they were when the watches were added; nil: there are no watches
+	wakeup     signal                 // sent when events were lost, or the inotify instance was replaced
+	eventsLost atomic.Bool            // some watches may be missing; the next full scan adds them
+	mounts     atomic.Pointer[mounts] // as they were when the watches were added; nil: there are no watches
 
 	mu      sync.Mutex // held for long while sync walks the tree
 	fs      *fsnotify.Watcher
@@ -53,7 +53,7 @@ type watcher struct {
 }
 
 func newWatcher(f *folder) *watcher {
-	return &watcher{folder: f, trouble: newSignal(), dirs: make(map[string]inode), paths: make(map[inode]string)}
+	return &watcher{folder: f, wakeup: newSignal(), dirs: make(map[string]inode), paths: make(map[inode]string)}
 }
 
 // mounts are the file systems of a folder.
@@ -84,8 +84,8 @@ func (w *watcher) checkMounts() {
 	now := w.readMounts(before.root)
 	if !maps.Equal(before.table, now.table) {
 		w.mounts.CompareAndSwap(before, now)
-		w.lost.Store(true)
-		w.folder.changed(everything, written)
+		w.eventsLost.Store(true)
+		w.folder.changed(unknownPath, written)
 	}
 }
 
@@ -101,7 +101,7 @@ func (w *watcher) sync() {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	lost := w.lost.Swap(false)
+	lost := w.eventsLost.Swap(false)
 	if lost {
 		w.close() // after a missed rename, watches have wrong names
 	}
@@ -134,7 +134,7 @@ func (w *watcher) sync() {
 
 	w.report(nil)
 	if lost {
-		w.folder.changed(everything, written) // all jobs have missed the changes since close
+		w.folder.changed(unknownPath, written) // all jobs have missed the changes since close
 	}
 	if w.limited && !limited {
 		w.folder.daemon.log.Warn("watch limit reached", zap.String("folder", w.folder.config.Name),
@@ -219,13 +219,13 @@ func (w *watcher) open() error {
 			if errors.Is(err, syscall.EINVAL) { // a renamed directory was deleted before fsnotify removed its watch
 				continue
 			}
-			w.lost.Store(true)
-			w.trouble.send()
+			w.eventsLost.Store(true)
+			w.wakeup.send()
 		}
 	}(w.fs.Errors)
 
 	// Wake watcher.run so that it switches to the new instance.
-	w.trouble.send()
+	w.wakeup.send()
 	return nil
 }
 
@@ -284,8 +284,8 @@ func (w *watcher) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-w.trouble:
-			if w.lost.Load() {
+		case <-w.wakeup:
+			if w.eventsLost.Load() {
 				w.sync()
 				w.folder.overflowed()
 			}
@@ -307,8 +307,8 @@ func (w *watcher) ended(events <-chan fsnotify.Event) {
 	defer w.mu.Unlock()
 	if w.fs != nil && w.fs.Events == events {
 		w.close()
-		w.lost.Store(true)
-		w.folder.changed(everything, written)
+		w.eventsLost.Store(true)
+		w.folder.changed(unknownPath, written)
 	}
 }
 
@@ -350,8 +350,8 @@ func (w *watcher) handle(e fsnotify.Event) {
 
 	// The folder itself was moved, deleted or replaced, so the next scan must set up all watches again.
 	if path == root && e.Op != fsnotify.Chmod {
-		w.lost.Store(true)
-		w.folder.changed(everything, written)
+		w.eventsLost.Store(true)
+		w.folder.changed(unknownPath, written)
 		return
 	}
 
@@ -388,7 +388,7 @@ func isLogOf(name, database string) bool {
 	return isLog && of == database
 }
 
-func changeOf(e fsnotify.Event) change {
+func changeOf(e fsnotify.Event) changeKind {
 	switch {
 	case e.Has(fsnotify.Create):
 		return created
@@ -516,7 +516,7 @@ func isZFSControl(dir string) bool {
 	return err == nil && osfs.IsZFSControl(osfs.ZFSControl, names)
 }
 
-// appendSubdirs appends to queue the directories in dir that need a watch. It leaves out network disks, excluded
+// appendSubdirs appends to queue the directories in dir that need a watch. It skips network disks, excluded
 // directories, snapshots of file systems, and other file systems if the backup skips them.
 func (w *watcher) appendSubdirs(dir string, queue []string) []string {
 	f, err := os.Open(dir)
@@ -544,7 +544,7 @@ func (w *watcher) appendSubdirs(dir string, queue []string) []string {
 			}
 			leavesFileSystem := w.folder.config.Options.OneFileSystem && device(info) != w.device
 			isMountPoint := device(info) != device(self)
-			if leavesFileSystem || (isMountPoint && osfs.Snapshots(full, device(info))) {
+			if leavesFileSystem || (isMountPoint && osfs.HoldsSnapshots(full, device(info))) {
 				continue
 			}
 			queue = append(queue, full)

@@ -18,45 +18,45 @@ import (
 	"coffer/test/testuser"
 )
 
-// watching is a folder with a running watcher, and a job that records changes.
-type watching struct {
+// watchFixture is a folder with a running watcher, and a job that records changes.
+type watchFixture struct {
 	*job
 	w    *watcher
 	root string
 }
 
-func watch(t *testing.T, root string, change func(*folderPlan)) watching {
+func watch(t *testing.T, root string, change func(*folderPlan)) watchFixture {
 	t.Helper()
 	c := testFolder("docs")
 	c.Path, c.ScanOnly = root, false
 	if change != nil {
 		change(&c)
 	}
-	d := newDaemon(t.Context(), alone(t.TempDir()).Config)
+	d := newDaemon(t.Context(), bareSetup(t.TempDir()).Config)
 	f := newFolder(d, c)
 	j := newJob(newTarget(d, targetPlan{Name: "home"}, new(fakeRepo)), f)
-	d.current.Store(&parts{machine: d.Machine(), jobs: []*job{j}})
+	d.current.Store(&workerSet{machine: d.Machine(), jobs: []*job{j}})
 	f.watcher.sync()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() { defer close(ended); f.watcher.run(ctx) }()
 	t.Cleanup(func() { cancel(); <-ended })
-	return watching{j, f.watcher, root}
+	return watchFixture{j, f.watcher, root}
 }
 
-func (w watching) state() WatchStatus { return w.folder.status(nil).Watch }
+func (w watchFixture) state() WatchStatus { return w.folder.status(nil).Watch }
 
-// seen reports whether the watcher has reported a change since the last call. It waits for one, and longer if must is
+// sawChange reports whether the watcher has reported a change since the last call. It waits for one, and longer if must is
 // set.
-func (w watching) seen(t *testing.T, must bool) bool {
+func (w watchFixture) sawChange(t *testing.T, must bool) bool {
 	t.Helper()
-	limit := testuser.Patience
+	limit := testuser.Timeout
 	if !must {
 		limit = 50 * time.Millisecond
 	}
 	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		w.mu.Lock()
-		noted := len(w.changes.waiting) > 0
+		noted := len(w.changes.pending) > 0
 		w.mu.Unlock()
 		if noted {
 			if must {
@@ -69,15 +69,15 @@ func (w watching) seen(t *testing.T, must bool) bool {
 }
 
 // settle waits until there are no more events, and forgets them.
-func (w watching) settle() {
+func (w watchFixture) settle() {
 	for {
 		w.mu.Lock()
 		quiet := true
-		for _, p := range w.changes.waiting {
+		for _, p := range w.changes.pending {
 			quiet = quiet && time.Since(p.last) > 100*time.Millisecond // a busy machine delivers events late
 		}
 		if quiet {
-			w.changes = newChanges(w.folder.config.Folder)
+			w.changes = newChangeQueue(w.folder.config.Folder)
 		}
 		w.mu.Unlock()
 		if quiet {
@@ -87,23 +87,23 @@ func (w watching) settle() {
 	}
 }
 
-func (w watching) want(t *testing.T, what string) {
+func (w watchFixture) want(t *testing.T, what string) {
 	t.Helper()
-	if !w.seen(t, true) {
+	if !w.sawChange(t, true) {
 		t.Errorf("%s: not seen", what)
 	}
 }
 
-func (w watching) wantNot(t *testing.T, what string) {
+func (w watchFixture) wantNot(t *testing.T, what string) {
 	t.Helper()
-	if w.seen(t, false) {
+	if w.sawChange(t, false) {
 		t.Errorf("%s: seen", what)
 		w.settle()
 	}
 }
 
 // ignores checks that action causes no change to be noted.
-func (w watching) ignores(t *testing.T, what string, action func()) {
+func (w watchFixture) ignores(t *testing.T, what string, action func()) {
 	t.Helper()
 	w.drain(t)
 	action()
@@ -114,7 +114,7 @@ func (w watching) ignores(t *testing.T, what string, action func()) {
 
 // drain returns and forgets the changed paths. Because inotify delivers events in order, all earlier changes have
 // arrived once the watcher notes the marker that drain creates.
-func (w watching) drain(t *testing.T) (paths []string) {
+func (w watchFixture) drain(t *testing.T) (paths []string) {
 	t.Helper()
 	marker := "marker-" + rand.Text()
 	if err := os.Symlink("nowhere", filepath.Join(w.root, marker)); err != nil {
@@ -125,11 +125,11 @@ func (w watching) drain(t *testing.T) (paths []string) {
 	testuser.Eventually(t, "the marker's event", func() bool {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		paths = slices.Collect(maps.Keys(w.changes.waiting))
+		paths = slices.Collect(maps.Keys(w.changes.pending))
 		if !slices.ContainsFunc(paths, isMarker) {
 			return false
 		}
-		w.changes = newChanges(w.folder.config.Folder)
+		w.changes = newChangeQueue(w.folder.config.Folder)
 		return true
 	})
 	return slices.DeleteFunc(paths, isMarker)
@@ -143,9 +143,9 @@ func mkdir(t *testing.T, path string) {
 }
 
 // wantDirectories waits until this many directories are watched.
-func (w watching) wantDirectories(t *testing.T, want int) {
+func (w watchFixture) wantDirectories(t *testing.T, want int) {
 	t.Helper()
-	for end := time.Now().Add(testuser.Patience); ; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testuser.Timeout); ; time.Sleep(time.Millisecond) {
 		got := w.state().Directories
 		if got == want {
 			return
@@ -274,8 +274,8 @@ func TestWatchTree(t *testing.T) {
 	w.wantDirectories(t, 1+2+20*4)
 }
 
-// TestWatchIgnored: directories that are left out are not watched, and changes there start no backup.
-func TestWatchIgnored(t *testing.T) {
+// TestWatchExcluded: excluded directories are not watched, and changes there start no backup.
+func TestWatchExcluded(t *testing.T) {
 	root := t.TempDir()
 	mkdir(t, filepath.Join(root, "src/node_modules/x/y"))
 	mkdir(t, filepath.Join(root, "cache/deep"))
@@ -342,8 +342,8 @@ func TestWatchOverflow(t *testing.T) {
 	w.w.mu.Unlock()
 	mkdir(t, filepath.Join(root, "a"))
 	w.want(t, "directory")
-	w.w.lost.Store(true)
-	w.w.trouble.send()
+	w.w.eventsLost.Store(true)
+	w.w.wakeup.send()
 	w.want(t, "overflow")
 	for e := range events {
 		if e.Kind == Overflow {
@@ -370,7 +370,7 @@ func TestWatchMovedAndRemoved(t *testing.T) {
 	}
 	w := watch(t, root, nil)
 	w.wantDirectories(t, many+1)
-	for len(w.w.trouble) > 0 { // the signal that watching has begun
+	for len(w.w.wakeup) > 0 { // the signal that watching has begun
 		time.Sleep(time.Millisecond)
 	}
 	events := w.daemon.Subscribe(t.Context())
@@ -406,7 +406,7 @@ func TestWatchLimit(t *testing.T) {
 		t.Errorf("got %+v", st)
 	}
 	all := []FolderStatus{{Name: "a"}, {Name: "b", Watch: st}, {Name: "c", Watch: st}, {Name: "d", Watch: st}}
-	if p := unwatched(all); len(p) != 1 || p[0].After != 0 || !strings.HasPrefix(p[0].Text, "Changes in b and 2 other folders are found once an hour: ") {
+	if p := watchProblem(all); len(p) != 1 || p[0].After != 0 || !strings.HasPrefix(p[0].Text, "Changes in b and 2 other folders are found once an hour: ") {
 		t.Errorf("the status does not show one problem at once: %+v", p)
 	}
 	write(t, filepath.Join(root, "a/f"), "1")
@@ -431,7 +431,7 @@ func TestWatchQuota(t *testing.T) {
 	if st := w.state(); st.Mode != "limited" || st.Directories != 30 {
 		t.Errorf("got %+v", st)
 	}
-	w.daemon.current.Store(&parts{
+	w.daemon.current.Store(&workerSet{
 		machine: w.daemon.Machine(),
 		jobs:    []*job{w.job},
 		folders: []*folder{w.folder, {watch: WatchStatus{Directories: 20}}},
@@ -442,10 +442,10 @@ func TestWatchQuota(t *testing.T) {
 	}
 }
 
-// TestWatchLeavesShares: the folder contains a network disk that does not answer. The test starts itself again with the
+// TestWatchSkipsShares: the folder contains an unresponsive network disk. The test starts itself again with the
 // right to mount.
-func TestWatchLeavesShares(t *testing.T) {
-	if !testuser.Alone(t) {
+func TestWatchSkipsShares(t *testing.T) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	root := t.TempDir()
@@ -455,14 +455,14 @@ func TestWatchLeavesShares(t *testing.T) {
 	if err := os.Symlink("home", link); err != nil {
 		t.Fatal(err)
 	}
-	testuser.DeadShare(t, share)
+	testuser.HungShare(t, share)
 	watch(t, link, nil).wantDirectories(t, 2)
 	if st := watch(t, filepath.Join(link, "a share"), nil).state(); st.Mode != "off" {
 		t.Errorf("the folder on the share: %+v", st)
 	}
 }
 
-func TestWatchLeavesZFSSnapshots(t *testing.T) {
+func TestWatchSkipsZFSSnapshots(t *testing.T) {
 	root := t.TempDir()
 	mkdir(t, filepath.Join(root, ".zfs/snapshot/monday/docs"))
 	mkdir(t, filepath.Join(root, "notes/.zfs"))
@@ -472,7 +472,7 @@ func TestWatchLeavesZFSSnapshots(t *testing.T) {
 // TestPrivatePattern: the pattern for a folder of the service matches no other folder.
 func TestPrivatePattern(t *testing.T) {
 	for _, rel := range []string{"a", "a b ", "[x]", "a*", `a\b`, "?", "#a", "!a", "a/b c"} {
-		g := ignore.New((&config.User{StateDir: "/home/" + rel}).Private("/home"))
+		g := ignore.New((&config.Settings{StateDir: "/home/" + rel}).OwnExcludes("/home"))
 		if !g.Match(rel, true) {
 			t.Errorf("%q: not matched by %+v", rel, g)
 		}

@@ -101,7 +101,7 @@ func (w *watcher) read(t *treeWatch) {
 
 		if !errors.Is(err, windows.ERROR_OPERATION_ABORTED) {
 			w.folder.daemon.log.Warn("watching", zap.String("folder", w.folder.config.Name), zap.Error(err))
-			w.folder.changed(everything, written) // the scan starts another watch
+			w.folder.changed(unknownPath, written) // the scan starts another watch
 		}
 		return
 	}
@@ -129,7 +129,7 @@ func (w *watcher) handle(t *treeWatch, name string, action uint32) {
 
 	switch {
 	case shortName.MatchString(name):
-		w.folder.changed(everything, written)
+		w.folder.changed(unknownPath, written)
 	case dir && action == windows.FILE_ACTION_MODIFIED: // a file in it has its own event, or is excluded
 	case dir:
 		w.folder.changed(full, directory)

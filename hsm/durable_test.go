@@ -47,7 +47,7 @@ func TestMain(m *testing.M) {
 func child(role string) error {
 	c := Config{
 		Module: module, TokenLabel: "node", PIN: PIN(os.Getenv("COFFER_HSM_PIN")),
-		Durable: os.Getenv("COFFER_HSM_DURABLE"), RunDir: os.Getenv("COFFER_HSM_RUN"),
+		TokenFile: os.Getenv("COFFER_HSM_DURABLE"), RunDir: os.Getenv("COFFER_HSM_RUN"),
 	}
 	ctx := context.Background()
 	if role == "provision" {
@@ -82,22 +82,22 @@ func kills(tb testing.TB, n int) int {
 	return n
 }
 
-// within returns a random duration up to 1.5 times d, or 0 for 0.
-func within(d time.Duration) time.Duration {
+// randomDelay returns a random duration up to 1.5 times d, or 0 for 0.
+func randomDelay(d time.Duration) time.Duration {
 	if d == 0 {
 		return 0
 	}
 	return 1 + rand.N(d+d/2)
 }
 
-// killed starts a child and kills it after d. If d is 0, it kills the child after its first line. It
+// runAndKill starts a child and kills it after d. If d is 0, it kills the child after its first line. It
 // returns the child's output and lifetime. If the child ends with an error before, the test fails.
-func killed(t *testing.T, role string, c Config, blob []byte, d time.Duration) (lines []string, took time.Duration) {
+func runAndKill(t *testing.T, role string, c Config, blob []byte, d time.Duration) (lines []string, took time.Duration) {
 	t.Helper()
 	begin := time.Now()
 	var stderr bytes.Buffer
 	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), "COFFER_HSM_CHILD="+role, "COFFER_HSM_PIN="+string(c.PIN), "COFFER_HSM_DURABLE="+c.Durable,
+	cmd.Env = append(os.Environ(), "COFFER_HSM_CHILD="+role, "COFFER_HSM_PIN="+string(c.PIN), "COFFER_HSM_DURABLE="+c.TokenFile,
 		"COFFER_HSM_RUN="+c.RunDir, "COFFER_HSM_RECORD="+hex.EncodeToString(blob))
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
@@ -141,8 +141,8 @@ func TestKilled(t *testing.T) {
 	working := 0
 	var start time.Duration // until a child has evaluated once
 	for n := range kills(t, 30) {
-		d := within(start) // 0 the first time
-		lines, took := killed(t, "work", config(), blob, d)
+		d := randomDelay(start) // 0 the first time
+		lines, took := runAndKill(t, "work", config(), blob, d)
 		if d == 0 {
 			start = took
 		}
@@ -173,13 +173,13 @@ func TestProvisionKilled(t *testing.T) {
 	need.Slow(t)
 	need.SoftHSM(t)
 	made := 0
-	c := Config{Module: module, TokenLabel: "node", Durable: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir(), PIN: NewPIN()}
-	_, whole := killed(t, "provision", c, nil, 0)
+	c := Config{Module: module, TokenLabel: "node", TokenFile: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir(), PIN: NewPIN()}
+	_, whole := runAndKill(t, "provision", c, nil, 0)
 	for n := range kills(t, 100) / 10 {
-		c := Config{Module: module, TokenLabel: "node", Durable: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir(), PIN: NewPIN()}
+		c := Config{Module: module, TokenLabel: "node", TokenFile: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir(), PIN: NewPIN()}
 		pin := bytes.Clone(c.PIN)
-		killed(t, "provision", c, nil, within(whole))
-		if _, err := os.Stat(c.Durable); err == nil {
+		runAndKill(t, "provision", c, nil, randomDelay(whole))
+		if _, err := os.Stat(c.TokenFile); err == nil {
 			made++
 		} else if err := Provision(c); err != nil {
 			t.Fatalf("kill %d: provisioning again: %v", n, err)
@@ -192,10 +192,10 @@ func TestProvisionKilled(t *testing.T) {
 	t.Logf("%d were done before they were killed", made)
 }
 
-// TestDurableNeverWritten checks that using a token does not change its durable file.
-func TestDurableNeverWritten(t *testing.T) {
+// TestTokenFileIsNeverWritten checks that using a token does not change its durable file.
+func TestTokenFileIsNeverWritten(t *testing.T) {
 	config := provision(t, t.TempDir())
-	before, err := os.ReadFile(config().Durable)
+	before, err := os.ReadFile(config().TokenFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,10 +206,10 @@ func TestDurableNeverWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if after, err := os.ReadFile(config().Durable); err != nil || !bytes.Equal(after, before) {
+	if after, err := os.ReadFile(config().TokenFile); err != nil || !bytes.Equal(after, before) {
 		t.Errorf("the durable file has changed: %v", err)
 	}
-	if info, err := os.Stat(config().Durable); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(config().TokenFile); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("%v, %v", info.Mode(), err)
 	}
 }
@@ -230,7 +230,7 @@ func TestDamageRefused(t *testing.T) {
 		"zeros":         change(func(b []byte) []byte { clear(b[len(b)/4 : len(b)/2]); return b }),
 	} {
 		config := provisioned(t)
-		if err := harm(config().Durable); err != nil {
+		if err := harm(config().TokenFile); err != nil {
 			t.Fatal(err)
 		}
 		if tok, err := Open(config()); !errors.Is(err, ErrUnavailable) {
@@ -262,8 +262,8 @@ func partition(t *testing.T) func() Config {
 	}
 }
 
-// TestHardwareWay uses SoftHSM like a real HSM, whose token exists already.
-func TestHardwareWay(t *testing.T) {
+// TestExistingHardwareToken uses SoftHSM like a real HSM, whose token exists already.
+func TestExistingHardwareToken(t *testing.T) {
 	ctx := context.Background()
 	config := partition(t)
 	if _, err := Open(config()); !errors.Is(err, ErrNoKeys) {

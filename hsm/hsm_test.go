@@ -48,7 +48,7 @@ func provisioned(tb testing.TB) func() Config {
 	}
 	return func() Config {
 		c := original.config()
-		c.Durable, c.RunDir = filepath.Join(dir, "token"), filepath.Join(dir, "run")
+		c.TokenFile, c.RunDir = filepath.Join(dir, "token"), filepath.Join(dir, "run")
 		return c
 	}
 }
@@ -58,7 +58,7 @@ func provision(tb testing.TB, dir string) func() Config {
 	tb.Helper()
 	need.SoftHSM(tb)
 	pin := NewPIN()
-	c := Config{Module: module, TokenLabel: "node", Durable: filepath.Join(dir, "token"), RunDir: tb.TempDir()}
+	c := Config{Module: module, TokenLabel: "node", TokenFile: filepath.Join(dir, "token"), RunDir: tb.TempDir()}
 	config := func() Config {
 		c.PIN = bytes.Clone(pin)
 		return c
@@ -93,8 +93,8 @@ func newKey(tb testing.TB, t *Token, owner []byte) (blob []byte, public [33]byte
 	return blob, public
 }
 
-// times returns k·p in software.
-func times(tb testing.TB, k []byte, p [33]byte) [33]byte {
+// scalarMult returns k·p in software.
+func scalarMult(tb testing.TB, k []byte, p [33]byte) [33]byte {
 	tb.Helper()
 	q, err := nistec.NewP256Point().SetBytes(p[:])
 	if err != nil {
@@ -125,7 +125,7 @@ func TestVectors(t *testing.T) {
 		return b
 	}
 	k := unhex("159749d750713afe245d2d39ccfaae8381c53ce92d098a9375ee70739c7ac0bf")
-	tok, r := open(t, provisioned(t)()), &wrappedKey{public: times(t, k, base)}
+	tok, r := open(t, provisioned(t)()), &wrappedKey{public: scalarMult(t, k, base)}
 	s := tok.session
 	template := append(accountKeyTemplate(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k))
 	h, err := s.lib.CreateObject(s.handle, template)
@@ -151,8 +151,8 @@ func TestEvaluateEqualsSoftware(t *testing.T) {
 	for range 50 {
 		blob, public := newKey(t, tok, anna)
 		r := scalar()
-		got, err := tok.Evaluate(context.Background(), anna, blob, times(t, r, base))
-		if want := times(t, r, public); err != nil || got != want {
+		got, err := tok.Evaluate(context.Background(), anna, blob, scalarMult(t, r, base))
+		if want := scalarMult(t, r, public); err != nil || got != want {
 			t.Fatalf("%x, %v, want %x", got, err, want)
 		}
 	}
@@ -165,12 +165,12 @@ func TestLeadingZeros(t *testing.T) {
 	blob, public := newKey(t, tok, anna)
 	for found := 0; found < 3; {
 		r := scalar()
-		want := times(t, r, public)
+		want := scalarMult(t, r, public)
 		if want[1] != 0 {
 			continue
 		}
 		found++
-		if got, err := tok.Evaluate(t.Context(), anna, blob, times(t, r, base)); got != want {
+		if got, err := tok.Evaluate(t.Context(), anna, blob, scalarMult(t, r, base)); got != want {
 			t.Errorf("%x, %v, want %x", got, err, want)
 		}
 	}
@@ -188,18 +188,18 @@ func TestEdgePoints(t *testing.T) {
 	for name, r := range map[string][]byte{
 		"G": big.NewInt(1).FillBytes(make([]byte, 32)), "2G": big.NewInt(2).FillBytes(make([]byte, 32)), "-G": n1, "-2G": n2, "G/2": half,
 	} {
-		got, err := tok.Evaluate(context.Background(), anna, blob, times(t, r, base))
-		if want := times(t, r, public); err != nil || got != want {
+		got, err := tok.Evaluate(context.Background(), anna, blob, scalarMult(t, r, base))
+		if want := scalarMult(t, r, public); err != nil || got != want {
 			t.Errorf("%s: %x, %v, want %x", name, got, err, want)
 		}
 	}
-	for name, p := range map[string][33]byte{"K": public, "-K": times(t, n1, public)} {
+	for name, p := range map[string][33]byte{"K": public, "-K": scalarMult(t, n1, public)} {
 		kp, err := tok.Evaluate(context.Background(), anna, blob, p)
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
-		twice, err := tok.Evaluate(context.Background(), anna, blob, times(t, []byte{31: 2}, p))
-		if err != nil || twice != times(t, []byte{31: 2}, kp) {
+		twice, err := tok.Evaluate(context.Background(), anna, blob, scalarMult(t, []byte{31: 2}, p))
+		if err != nil || twice != scalarMult(t, []byte{31: 2}, kp) {
 			t.Errorf("%s: not linear, %v", name, err)
 		}
 	}
@@ -219,8 +219,8 @@ func TestEdgePoints(t *testing.T) {
 	}
 }
 
-// TestRecordBound checks that a blob works only for its owner and its token.
-func TestRecordBound(t *testing.T) {
+// TestBlobIsBoundToOwnerAndToken checks that a blob works only for its owner and its token.
+func TestBlobIsBoundToOwnerAndToken(t *testing.T) {
 	config := provisioned(t)
 	tok := open(t, config())
 	blob, _ := newKey(t, tok, anna)
@@ -239,11 +239,11 @@ func TestRecordBound(t *testing.T) {
 		changed[i] ^= 0x80
 		refused(fmt.Sprintf("byte %d changed", i), anna, changed)
 	}
-	for _, n := range []int{0, 1, wrappedAt, len(blob) - 1} {
+	for _, n := range []int{0, 1, wrappedOffset, len(blob) - 1} {
 		refused(fmt.Sprintf("cut to %d", n), anna, blob[:n])
 	}
 	refused("longer", anna, append(bytes.Clone(blob), 0))
-	mixed := slices.Concat(blob[:wrappedAt], other[wrappedAt:])
+	mixed := slices.Concat(blob[:wrappedOffset], other[wrappedOffset:])
 	refused("two records joined", anna, mixed)
 	if err := tok.Close(); err != nil {
 		t.Error(err)
@@ -263,8 +263,8 @@ func TestRecordBound(t *testing.T) {
 	}
 }
 
-// TestFault simulates a token that makes errors. The result must be an error, never a wrong point.
-func TestFault(t *testing.T) {
+// TestWrongResultIsDetected simulates a token that makes errors. The result must be an error, never a wrong point.
+func TestWrongResultIsDetected(t *testing.T) {
 	k := scalar()
 	public, err := nistec.NewP256Point().ScalarBaseMult(k)
 	if err != nil {
@@ -282,7 +282,7 @@ func TestFault(t *testing.T) {
 		}
 		return q.BytesX()
 	}
-	if p, err := multiply(honest, public, b); err != nil || compress(p) != times(t, k, compress(b)) {
+	if p, err := multiply(honest, public, b); err != nil || compress(p) != scalarMult(t, k, compress(b)) {
 		t.Fatalf("honest: %v", err)
 	}
 
@@ -296,8 +296,8 @@ func TestFault(t *testing.T) {
 			calls++
 			return x, err
 		}
-		if p, err := multiply(lying, public, b); !errors.Is(err, errFault) {
-			t.Errorf("answer %d wrong: %v, %v, want %v", wrong, p, err, errFault)
+		if p, err := multiply(lying, public, b); !errors.Is(err, errWrongResult) {
+			t.Errorf("answer %d wrong: %v, %v, want %v", wrong, p, err, errWrongResult)
 		}
 	}
 
@@ -305,11 +305,11 @@ func TestFault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p, err := multiply(honest, other, b); !errors.Is(err, errFault) {
-		t.Errorf("another public key: %v, %v, want %v", p, err, errFault)
+	if p, err := multiply(honest, other, b); !errors.Is(err, errWrongResult) {
+		t.Errorf("another public key: %v, %v, want %v", p, err, errWrongResult)
 	}
-	if p, err := multiply(func(*nistec.P256Point) ([]byte, error) { return make([]byte, 31), nil }, public, b); !errors.Is(err, errFault) {
-		t.Errorf("31 bytes: %v, %v, want %v", p, err, errFault)
+	if p, err := multiply(func(*nistec.P256Point) ([]byte, error) { return make([]byte, 31), nil }, public, b); !errors.Is(err, errWrongResult) {
+		t.Errorf("31 bytes: %v, %v, want %v", p, err, errWrongResult)
 	}
 }
 
@@ -324,7 +324,7 @@ func TestConfigRefused(t *testing.T) {
 		"line in a PIN":  func(c *Config) { c.PIN = []byte("1234\r") },
 		"no such module": func(c *Config) { c.Module = "/nonexistent.so" },
 	} {
-		c := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), Durable: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir()}
+		c := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), TokenFile: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir()}
 		change(&c)
 		if tok, err := Open(c); err == nil {
 			t.Errorf("%s: opened %v", name, tok)
@@ -333,19 +333,19 @@ func TestConfigRefused(t *testing.T) {
 			t.Errorf("%s: provisioned", name)
 		}
 	}
-	c := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), Durable: filepath.Join(t.TempDir(), "token"), RunDir: filepath.Join(t.TempDir(), "a=b")}
+	c := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), TokenFile: filepath.Join(t.TempDir(), "token"), RunDir: filepath.Join(t.TempDir(), "a=b")}
 	if err := Provision(c); err == nil || !strings.Contains(err.Error(), "a=b") {
 		t.Errorf("a folder name that SoftHSM cannot read: %v", err)
 	}
-	odd := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), Durable: filepath.Join(t.TempDir(), "a = b # c"), RunDir: filepath.Join(t.TempDir(), "with space")}
+	odd := Config{Module: module, TokenLabel: "node", PIN: NewPIN(), TokenFile: filepath.Join(t.TempDir(), "a = b # c"), RunDir: filepath.Join(t.TempDir(), "with space")}
 	if err := Provision(odd); err != nil {
 		t.Errorf("folder names with spaces: %v", err)
 	}
 	open(t, odd)
 }
 
-// TestHidden checks that no memory contains the PIN after the token is open.
-func TestHidden(t *testing.T) {
+// TestPINIsWipedAndRedacted checks that no memory contains the PIN after the token is open.
+func TestPINIsWipedAndRedacted(t *testing.T) {
 	c := provisioned(t)()
 	pin := string(c.PIN)
 	tok := open(t, c)

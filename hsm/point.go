@@ -49,7 +49,7 @@ type multiplier func(p *nistec.P256Point) ([]byte, error)
 //
 // The token offers only ECDH, so xOfProduct returns just the x coordinate, which fits two points. A second ECDH call,
 // on b plus the generator G, tells them apart: adding the public key to the correct point must give k·(b+G). If neither
-// point passes, the error is errFault.
+// point passes, the error is errWrongResult.
 func multiply(xOfProduct multiplier, public, b *nistec.P256Point) (*nistec.P256Point, error) {
 	// If b is G or -G, b+G may be the point at infinity, which tokens refuse. But then the result is known.
 	raw := b.Bytes()
@@ -74,14 +74,14 @@ func multiply(xOfProduct multiplier, public, b *nistec.P256Point) (*nistec.P256P
 	for _, sign := range []byte{2, 3} {
 		candidate, err := nistec.NewP256Point().SetBytes(append([]byte{sign}, productX...))
 		if err != nil {
-			return nil, errFault
+			return nil, errWrongResult
 		}
 		sumX, err := nistec.NewP256Point().Add(candidate, public).BytesX()
 		if err == nil && bytes.Equal(sumX, wantSumX) {
 			return candidate, nil
 		}
 	}
-	return nil, errFault
+	return nil, errWrongResult
 }
 
 // negate returns -p. It has the same x and the other y, so only the lowest bit of the first compressed byte differs.

@@ -16,7 +16,7 @@ import (
 // probe tests the operations that the server needs and returns [ErrProbe] on failure. It also tries the attacks that
 // someone with the PIN could make, because a token may report an attribute without enforcing it.
 func (s *session) probe() error {
-	// Probing needs room for a key, but a full token must remain usable, so newKeyInside checks each key instead.
+	// Probing needs room for a key, but a full token must remain usable, so newKeyInToken checks each key instead.
 	if s.keysStayInToken() {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (s *session) probeWrappedKey() error {
 	if err := s.tryEvaluate(key); err != nil {
 		return err
 	}
-	return s.attack(key)
+	return s.tryExtraction(key)
 }
 
 // tryEvaluate checks that the token multiplies correctly by the given private key. The test point is a known multiple
@@ -59,14 +59,14 @@ func (s *session) tryEvaluate(key *wrappedKey) error {
 		return err
 	}
 	if compress(got) != compress(want) {
-		return errFault
+		return errWrongResult
 	}
 	return nil
 }
 
-// attack tries the operations by which someone with the PIN could extract a wrapped key. The token must reject all of
-// them, and the error lists any that it allowed.
-func (s *session) attack(wrapped *wrappedKey) (found error) {
+// tryExtraction tries the operations by which someone with the PIN could extract a wrapped key. The token must reject
+// all of them, and the error lists any that it allowed.
+func (s *session) tryExtraction(wrapped *wrappedKey) (found error) {
 	key, err := s.unwrap(wrapped, unwrappedKeyTemplate())
 	if err != nil {
 		return err

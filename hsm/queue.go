@@ -11,15 +11,15 @@ import (
 
 // Tests lower these times.
 var (
-	longestCall = 10 * time.Second // an HSM needs less than a second
+	callTimeout = 10 * time.Second // an HSM needs less than a second
 	watchEvery  = 5 * time.Second
 )
 
 // Queue runs the operations of one device, one at a time. It is safe for concurrent use.
 type Queue struct {
-	active chan struct{} // has an element while an operation runs
-	worked atomic.Int64  // successful operations
-	failed atomic.Bool   // an operation has failed since the last test began
+	active    chan struct{} // has an element while an operation runs
+	successes atomic.Int64  // successful operations
+	failed    atomic.Bool   // an operation has failed since the last test began
 }
 
 // NewQueue returns an empty queue.
@@ -33,7 +33,7 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 	case q.active <- struct{}{}:
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
-	case <-time.After(longestCall):
+	case <-time.After(callTimeout):
 		return fmt.Errorf("%w: busy with other calls", ErrUnavailable)
 	}
 
@@ -42,7 +42,7 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 		defer func() { <-q.active }()
 		err := f()
 		if err == nil {
-			q.worked.Add(1)
+			q.successes.Add(1)
 		} else {
 			q.failed.Store(true)
 		}
@@ -54,7 +54,7 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 		return err
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", ErrUnavailable, ctx.Err())
-	case <-time.After(longestCall):
+	case <-time.After(callTimeout):
 		return fmt.Errorf("%w: a call did not return", ErrUnavailable)
 	}
 }
@@ -67,7 +67,7 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 // way to stop a hung call.
 func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 	failures := 0
-	var workedBefore int64
+	var successesBefore int64
 	for {
 		select {
 		case <-ctx.Done():
@@ -87,9 +87,9 @@ func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 
 		// A test that could not run because the device was busy is not a failure, provided that other operations
 		// succeeded.
-		workedNow := q.worked.Load()
-		busy := !wasActive.Load() && workedNow > workedBefore
-		workedBefore = workedNow
+		successesNow := q.successes.Load()
+		busy := !wasActive.Load() && successesNow > successesBefore
+		successesBefore = successesNow
 		if err == nil || busy {
 			failures = 0
 		}

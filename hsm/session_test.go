@@ -34,8 +34,8 @@ func TestConcurrentRecycle(t *testing.T) {
 		wg.Go(func() {
 			for n := range 50 {
 				r := scalar()
-				got, err := tok.Evaluate(ctx, anna, blob, times(t, r, base))
-				if err != nil || got != times(t, r, public) {
+				got, err := tok.Evaluate(ctx, anna, blob, scalarMult(t, r, base))
+				if err != nil || got != scalarMult(t, r, public) {
 					t.Errorf("goroutine %d, evaluation %d: %v", g, n, err)
 					return
 				}
@@ -97,9 +97,9 @@ func TestCloseWaits(t *testing.T) {
 	}
 }
 
-// TestLost removes sessions, login and files from an open token. The package must reopen it once for
+// TestReopenAfterLostSession removes sessions, login and files from an open token. The package must reopen it once for
 // each loss, without an error for the caller.
-func TestLost(t *testing.T) {
+func TestReopenAfterLostSession(t *testing.T) {
 	config := provisioned(t)
 	for name, harm := range map[string]func(*Token) error{
 		"sessions closed": func(t *Token) error { return t.config.lib.CloseAllSessions(t.session.slot) },
@@ -145,16 +145,16 @@ func TestUnavailable(t *testing.T) {
 	c := provisioned(t)()
 	tok := open(t, c)
 	blob, _ := newKey(t, tok, anna)
-	away := c.Durable + ".away"
-	if err := errors.Join(os.Rename(c.Durable, away), tok.config.lib.Finalize()); err != nil {
+	moved := c.TokenFile + ".away"
+	if err := errors.Join(os.Rename(c.TokenFile, moved), tok.config.lib.Finalize()); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
 		if _, err := tok.Evaluate(context.Background(), anna, blob, blinded); !errors.Is(err, ErrUnavailable) {
-			t.Errorf("token away: %v, want %v", err, ErrUnavailable)
+			t.Errorf("token offline: %v, want %v", err, ErrUnavailable)
 		}
 	}
-	if err := errors.Join(os.Rename(away, c.Durable), tok.config.lib.Initialize()); err != nil { // as if closing the module had failed
+	if err := errors.Join(os.Rename(moved, c.TokenFile), tok.config.lib.Initialize()); err != nil { // as if closing the module had failed
 		t.Fatal(err)
 	}
 	if _, err := tok.Evaluate(context.Background(), anna, blob, blinded); err != nil {
@@ -167,34 +167,34 @@ func TestUnavailable(t *testing.T) {
 func TestWatch(t *testing.T) {
 	tok := open(t, provisioned(t)())
 	blob, _ := newKey(t, tok, anna)
-	sample := Sample{anna, blob, blinded}
-	call, every := longestCall, watchEvery
-	defer func() { longestCall, watchEvery = call, every }()
-	longestCall, watchEvery = 20*time.Millisecond, time.Millisecond
+	sample := SelfTest{anna, blob, blinded}
+	call, every := callTimeout, watchEvery
+	defer func() { callTimeout, watchEvery = call, every }()
+	callTimeout, watchEvery = 20*time.Millisecond, time.Millisecond
 
 	tok.queue.active <- struct{}{}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*longestCall)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*callTimeout)
 	defer cancel()
-	if err := tok.Watch(busy{ctx, tok}, sample); err != nil {
+	if err := tok.Watch(busyContext{ctx, tok}, sample); err != nil {
 		t.Errorf("a token that works for others: %v", err)
 	}
 	<-tok.queue.active
 
 	hang := make(chan struct{})
-	longestCall = call
+	callTimeout = call
 	ctx, cancel = context.WithCancel(t.Context())
 	if err := tok.do(ctx, func(*session) error { cancel(); <-hang; return nil }); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("a call that hangs: %v", err)
 	}
-	longestCall = 20 * time.Millisecond
+	callTimeout = 20 * time.Millisecond
 	if watch, closing := tok.Watch(t.Context(), sample), tok.Close(); watch == nil || closing == nil {
 		t.Errorf("while a call hangs: %v, %v", watch, closing)
 	}
-	longestCall = call
+	callTimeout = call
 	close(hang)
 	newKey(t, tok, anna)
 
-	if err := errors.Join(os.Remove(tok.config.Durable), tok.config.lib.Finalize()); err != nil {
+	if err := errors.Join(os.Remove(tok.config.TokenFile), tok.config.lib.Finalize()); err != nil {
 		t.Fatal(err)
 	}
 	if err := tok.Watch(t.Context(), sample); !errors.Is(err, ErrUnavailable) {
@@ -213,7 +213,7 @@ func TestWatchIgnoresOtherSuccesses(t *testing.T) {
 	broken := errors.New("cannot evaluate")
 	tests := 0
 	evaluate := func() error {
-		q.worked.Add(1) // another caller has made a key
+		q.successes.Add(1) // another caller has made a key
 		tests++
 		if tests > 3 {
 			cancel()
@@ -225,19 +225,19 @@ func TestWatchIgnoresOtherSuccesses(t *testing.T) {
 	}
 }
 
-// busy counts an operation of another caller whenever a call begins to wait for the context.
-type busy struct {
+// busyContext counts an operation of another caller whenever a call begins to wait for the context.
+type busyContext struct {
 	context.Context
 	tok *Token
 }
 
-func (b busy) Done() <-chan struct{} {
-	b.tok.queue.worked.Add(1)
+func (b busyContext) Done() <-chan struct{} {
+	b.tok.queue.successes.Add(1)
 	return b.Context.Done()
 }
 
-// TestOtherCodes checks that the package reopens a token that reports its own error code.
-func TestOtherCodes(t *testing.T) {
+// TestReopenAfterVendorError checks that the package reopens a token that reports its own error code.
+func TestReopenAfterVendorError(t *testing.T) {
 	tok := open(t, provisioned(t)())
 	first := tok.session
 	err := tok.do(t.Context(), func(*session) error {
@@ -280,7 +280,7 @@ func TestOnePerProcess(t *testing.T) {
 		t.Errorf("second: %v, want %v", err, ErrUnavailable)
 	}
 	c := config()
-	c.Durable = filepath.Join(t.TempDir(), "token")
+	c.TokenFile = filepath.Join(t.TempDir(), "token")
 	if err := Provision(c); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("provisioning: %v, want %v", err, ErrUnavailable)
 	}

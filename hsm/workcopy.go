@@ -63,11 +63,11 @@ func (c *Config) recreateCopyDir() error {
 	return os.Setenv(confVariable, conf)
 }
 
-// fillCopy unpacks the saved SoftHSM token into a fresh working directory. It fails if the archive is corrupt.
-func (c *Config) fillCopy() error {
-	files, err := zip.OpenReader(c.Durable)
+// unpackCopy unpacks the saved SoftHSM token into a fresh working directory. It fails if the archive is corrupt.
+func (c *Config) unpackCopy() error {
+	files, err := zip.OpenReader(c.TokenFile)
 	if err != nil {
-		return fmt.Errorf("hsm: opening the token %s: %w", c.Durable, err)
+		return fmt.Errorf("hsm: opening the token %s: %w", c.TokenFile, err)
 	}
 	defer files.Close()
 
@@ -75,7 +75,7 @@ func (c *Config) fillCopy() error {
 		return err
 	}
 	if err := os.CopyFS(c.tokensDir(), files); err != nil {
-		return fmt.Errorf("hsm: copying the token %s: %w", c.Durable, err)
+		return fmt.Errorf("hsm: copying the token %s: %w", c.TokenFile, err)
 	}
 	return nil
 }
@@ -87,5 +87,5 @@ func (c *Config) saveCopy() error {
 	if err := errors.Join(files.AddFS(os.DirFS(c.tokensDir())), files.Close()); err != nil {
 		return fmt.Errorf("hsm: reading the new token: %w", err)
 	}
-	return durable.WriteFile(c.Durable, b.Bytes(), 0o600)
+	return durable.WriteFile(c.TokenFile, b.Bytes(), 0o600)
 }

@@ -18,7 +18,7 @@ type wrappedKey struct {
 	wrapped []byte
 }
 
-const wrappedAt = 33 + 32
+const wrappedOffset = 33 + 32
 
 func (k *wrappedKey) bytes() []byte { return slices.Concat(k.public[:], k.mac[:], k.wrapped) }
 
@@ -43,12 +43,12 @@ func (s *session) blobMAC(owner []byte, key *wrappedKey) (mac [32]byte, err erro
 
 // verifyBlob reads a blob. It returns [ErrBlob] unless this token made the blob for owner.
 func (s *session) verifyBlob(owner, blob []byte) (*wrappedKey, error) {
-	if len(blob) < wrappedAt {
+	if len(blob) < wrappedOffset {
 		return nil, ErrBlob
 	}
 
 	// Each conversion to an array takes only the first bytes of the slice.
-	key := &wrappedKey{public: [33]byte(blob), mac: [32]byte(blob[33:]), wrapped: blob[wrappedAt:]}
+	key := &wrappedKey{public: [33]byte(blob), mac: [32]byte(blob[33:]), wrapped: blob[wrappedOffset:]}
 
 	want, err := s.blobMAC(owner, key)
 	if err != nil {

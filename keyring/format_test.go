@@ -34,14 +34,14 @@ func TestVectors(t *testing.T) {
 			t.Fatalf("byte %d of the paper key is %d", i, b)
 		}
 	}
-	if !parseProfile(profile, keys.RepositoryID()).Describes(key) {
+	if !parseProfile(profile, keys.RepositoryID()).MatchesKey(key) {
 		t.Error("the profile is not valid")
 	}
 
 	for bit := range 8 * len(profile) {
 		changed := bytes.Clone(profile)
 		changed[bit/8] ^= 1 << (bit % 8)
-		if parseProfile(changed, keys.RepositoryID()).Describes(key) {
+		if parseProfile(changed, keys.RepositoryID()).MatchesKey(key) {
 			t.Fatalf("a change of bit %d is not noticed", bit)
 		}
 	}
@@ -66,7 +66,7 @@ func TestProfileKeepsUnknown(t *testing.T) {
 	repo := Repository(b, keys.RepositoryID())
 	must(t, put(t.Context(), repo, ProfileName, profile, upstream.PutOptions{}))
 	dir := t.TempDir()
-	must(t, At(dir).Begin(NewProfile(keys, "old", time.Now(), Method{Kind: MethodPaper}), key))
+	must(t, At(dir).Init(NewProfile(keys, "old", time.Now(), Method{Kind: MethodPaper}), key))
 
 	for range 2 {
 		r, err := Load(dir)
@@ -96,7 +96,7 @@ func TestDeepProfile(t *testing.T) {
 func TestKeyFileKeepsUnknown(t *testing.T) {
 	r := At(t.TempDir())
 	must(t, os.WriteFile(r.file, []byte(`{"version": 1, "tokens": ["a key"]}`), 0o600))
-	must(t, r.Begin(testProfile(t, testKey(t)), testKey(t)))
+	must(t, r.Init(testProfile(t, testKey(t)), testKey(t)))
 	next, err := r.Next()
 	must(t, err)
 	must(t, r.UseNext(next, "laptop"))

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	Heirs        = 3 // people with a sheet; any two sheets open the backup key
+	HeirCount    = 3 // people with a sheet; any two sheets open the backup key
 	SheetNumbers = 9 // numbers on a sheet
 )
 
@@ -38,8 +38,8 @@ const (
 
 // A Kit is the public data with which any two heirs' sheets decrypt the backup key. It is specified in FORMAT.md.
 type Kit struct {
-	ID   []byte        `json:"id"`   // 16 random bytes
-	Keys [Heirs][]byte `json:"keys"` // the backup key, encrypted for the sheets 1 and 2, 1 and 3, 2 and 3
+	ID   []byte            `json:"id"`   // 16 random bytes
+	Keys [HeirCount][]byte `json:"keys"` // the backup key, encrypted for the sheets 1 and 2, 1 and 3, 2 and 3
 
 	unknown jsonkeep.Unknown
 }
@@ -164,8 +164,8 @@ func (s *HeirSheet) Set(n int, text string) error {
 	return nil
 }
 
-// BeginsSheet reports whether text is the first number on an heir's sheet.
-func BeginsSheet(text string) bool { return new(HeirSheet).Set(1, text) == nil }
+// StartsSheet reports whether text is the first number on an heir's sheet.
+func StartsSheet(text string) bool { return new(HeirSheet).Set(1, text) == nil }
 
 // Heirs returns the unlock method that lets the owner's heirs open the backups, or the zero value if there is none. If
 // their access has been revoked, the result's Kit field is nil.

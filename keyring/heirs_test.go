@@ -38,15 +38,15 @@ func TestOneSheetOpensNothing(t *testing.T) {
 	key := seal.NewKey()
 	k, old := NewKit(key), NewKit(key)
 	kits := Kits{{Kit: NewKit(seal.NewKey())}, {Kit: &Kit{}}, {Kit: k}} // of a partner, damaged, and the right one
-	for a := 1; a <= Heirs; a++ {
-		for b := 1; b <= Heirs; b++ {
+	for a := 1; a <= HeirCount; a++ {
+		for b := 1; b <= HeirCount; b++ {
 			x, y := k.Sheet(key, a), k.Sheet(key, b)
 			got, err := kits.Open(x, y)
 			if kits.Check(x) != nil || a == b && !errors.Is(err, ErrSameSheet) || a != b && (err != nil || !got.Equal(key)) {
 				t.Errorf("sheets %d and %d: %v", a, b, err)
 			}
 			renamed := x
-			renamed[0] = k.firstNumber(b%Heirs+1, x.secret())
+			renamed[0] = k.firstNumber(b%HeirCount+1, x.secret())
 			for _, pair := range [][2]HeirSheet{{x, old.Sheet(key, b)}, {old.Sheet(key, a), old.Sheet(key, b)}, {x, renamed}, {x, {y[0]}}} {
 				if _, err := kits.Open(pair[0], pair[1]); err == nil {
 					t.Errorf("%v open the key", pair)
@@ -57,7 +57,7 @@ func TestOneSheetOpensNothing(t *testing.T) {
 }
 
 // Each wrong digit, any two swapped digits, and a number of another place are found in their number.
-func TestSheetMistakes(t *testing.T) {
+func TestSheetTypos(t *testing.T) {
 	need.Slow(t)
 	for v := 1 << 14; v < 1<<16; v += 1999 {
 		for n := 1; n <= SheetNumbers; n++ {
@@ -93,13 +93,13 @@ func TestKitOnDisk(t *testing.T) {
 	forged := p.With(Method{Kind: MethodHeirs, Kit: NewKit(seal.NewKey())})
 	for _, content := range [][]byte{[]byte("?"), encode(forged)} {
 		err = errors.Join(err, put(t.Context(), Repository(b, keys.RepositoryID()), profileNames[0], content, upstream.PutOptions{}))
-		public, _ := Look(t.Context(), b)
+		public, _ := ReadPublic(t.Context(), b)
 		if got, e := public.Kits.Open(k.Sheet(key, 1), k.Sheet(key, 2)); err != nil || e != nil || !got.Equal(key) {
 			t.Errorf("with %s: %v, %v", content, err, e)
 		}
 	}
 	must(t, removeKit(t.Context(), b, keys))
-	if public, err := Look(t.Context(), b); err != nil || len(public.Kits) > 0 {
+	if public, err := ReadPublic(t.Context(), b); err != nil || len(public.Kits) > 0 {
 		t.Errorf("a kit remains: %v", err)
 	}
 }

@@ -6,7 +6,7 @@
 //
 // A target holds one repository per key, with a public [Profile] that lists the unlock methods, although the key
 // works without it. When the key is replaced, the older keys are stored encrypted in the new repository, so that the
-// newest key unlocks all backups ([Ring.Sync], [Reach]).
+// newest key unlocks all backups ([Ring.Sync], [WithOlderKeys]).
 package keyring
 
 import (
@@ -45,19 +45,19 @@ const nextLifetime = 24 * time.Hour
 type State struct {
 	Version int `json:"version"`
 
-	Own     paperKeys `json:"own"`            // the newest key, then older ones; empty only during the setup
-	Read    paperKeys `json:"read,omitempty"` // keys of other machines, only for reading
-	Next    paperKeys `json:"next,omitempty"` // at most one key, which is not in use yet
-	Made    time.Time `json:"made,omitzero"`  // when Next was made
-	Newer   Newer     `json:"newer,omitzero"` // not zero if another machine has replaced the newest key
-	Profile Profile   `json:"profile"`        // describes the newest key
+	Own         paperKeys   `json:"own"`            // the newest key, then older ones; empty only during the setup
+	ReadOnly    paperKeys   `json:"read,omitempty"` // keys of other machines, only for reading
+	Next        paperKeys   `json:"next,omitempty"` // at most one key, which is not in use yet
+	NextCreated time.Time   `json:"made,omitzero"`  // when Next was made
+	Replacement Replacement `json:"newer,omitzero"` // not zero if another machine has replaced the newest key
+	Profile     Profile     `json:"profile"`        // describes the newest key
 
 	// Recovering means that the keys are those of a recovery that has not finished.
 	Recovering bool `json:"recovering,omitempty"`
 
-	// Aside holds the keys of abandoned recoveries. They are never used, because an attacker or someone else may know
+	// Abandoned holds the keys of abandoned recoveries. They are never used, because an attacker or someone else may know
 	// them, but are kept because the paper key or password may since have been lost.
-	Aside paperKeys `json:"aside,omitempty"`
+	Abandoned paperKeys `json:"aside,omitempty"`
 
 	unknown jsonkeep.Unknown
 }
@@ -74,21 +74,21 @@ func (s *State) UnmarshalJSON(raw []byte) error {
 }
 
 // All returns this machine's own keys followed by the read-only ones.
-func (s State) All() []seal.Key { return Union(s.Own, s.Read...) }
+func (s State) All() []seal.Key { return Union(s.Own, s.ReadOnly...) }
 
 // Outdated reports whether a newer key than this machine's is known to exist.
-func (s State) Outdated() bool { return !s.Newer.Since.IsZero() }
+func (s State) Outdated() bool { return !s.Replacement.Since.IsZero() }
 
-// Ending reports whether this machine's newest key is being retired, either because a replacement has been generated
+// Retiring reports whether this machine's newest key is being retired, either because a replacement has been generated
 // here or because another machine has already replaced it.
-func (s State) Ending() bool { return len(s.Next) > 0 || s.Outdated() }
+func (s State) Retiring() bool { return len(s.Next) > 0 || s.Outdated() }
 
-// profileFits reports whether the MAC of s.Profile is valid for the newest key. It returns true if s has no key yet.
-func (s State) profileFits() bool { return len(s.Own) == 0 || s.Profile.Describes(s.Own[0]) }
+// profileIsValid reports whether the MAC of s.Profile is valid for the newest key. It returns true if s has no key yet.
+func (s State) profileIsValid() bool { return len(s.Own) == 0 || s.Profile.MatchesKey(s.Own[0]) }
 
-// abandoned returns the state that results from canceling an unfinished recovery. The recovered keys are no longer
-// used, but are preserved in [State.Aside].
-func (s State) abandoned() State { return State{Aside: Union(s.Aside, s.Own...)} }
+// cancelRecovery returns the state that results from canceling an unfinished recovery. The recovered keys are no longer
+// used, but are preserved in [State.Abandoned].
+func (s State) cancelRecovery() State { return State{Abandoned: Union(s.Abandoned, s.Own...)} }
 
 // Ring contains the keys of this machine. Several goroutines and processes may use it at the same time.
 type Ring struct {
@@ -119,7 +119,7 @@ func Load(dir string) (*Ring, error) {
 		return r, err
 	}
 	if len(s.Own) == 0 {
-		return r, errhint.Reword(ErrNotSetUp, "this machine has no key in "+dir)
+		return r, errhint.Reword(ErrNotSetUp, "this computer has no key in "+dir)
 	}
 	return r, nil
 }
@@ -159,7 +159,7 @@ func readState(file string) (State, error) {
 
 	// The error of the decoder is not reported, because it may contain a part of a key.
 	var s State
-	if json.Unmarshal(raw, &s) != nil || !s.profileFits() {
+	if json.Unmarshal(raw, &s) != nil || !s.profileIsValid() {
 		err := fmt.Errorf("%s is damaged", file)
 		return State{}, errhint.Advise(err, advice.Do("Rename this file, then recover the key", action.Recover))
 	}
@@ -214,33 +214,33 @@ func (r *Ring) change(fn func(*State) error) error {
 	return durable.WriteFile(r.file, changed, 0o600)
 }
 
-// Begin stores the backup keys of a machine that is being set up. The keys are ordered newest first, and p describes
+// Init stores the backup keys of a machine that is being set up. The keys are ordered newest first, and p describes
 // the newest.
 //
 // Begin fails rather than drop the machine's current key, because backups may depend on it. Keys left by an unfinished
-// recovery do not cause this error; they are preserved in [State.Aside].
-func (r *Ring) Begin(p Profile, keys ...seal.Key) error {
+// recovery do not cause this error; they are preserved in [State.Abandoned].
+func (r *Ring) Init(p Profile, keys ...seal.Key) error {
 	const recovering = false
-	return r.begin(p, keys, recovering)
+	return r.initKeys(p, keys, recovering)
 }
 
-// BeginRecovery is like [Ring.Begin], but also sets [State.Recovering], which marks the keys as provisional until
-// [Ring.EndRecovery] is called.
-func (r *Ring) BeginRecovery(p Profile, keys ...seal.Key) error {
+// StartRecovery is like [Ring.Init], but also sets [State.Recovering], which marks the keys as provisional until
+// [Ring.FinishRecovery] is called.
+func (r *Ring) StartRecovery(p Profile, keys ...seal.Key) error {
 	const recovering = true
-	return r.begin(p, keys, recovering)
+	return r.initKeys(p, keys, recovering)
 }
 
-// EndRecovery marks the recovery as finished, so that its keys become the machine's own.
-func (r *Ring) EndRecovery() error {
+// FinishRecovery marks the recovery as finished, so that its keys become the machine's own.
+func (r *Ring) FinishRecovery() error {
 	return r.change(func(s *State) error {
 		s.Recovering = false
 		return nil
 	})
 }
 
-// begin implements [Ring.Begin] and [Ring.BeginRecovery].
-func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
+// initKeys implements [Ring.Init] and [Ring.StartRecovery].
+func (r *Ring) initKeys(p Profile, keys []seal.Key, recovering bool) error {
 	return r.change(func(s *State) error {
 		hasOtherKey := len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal)
 		if hasOtherKey && !s.Recovering {
@@ -249,21 +249,21 @@ func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
 		}
 
 		if hasOtherKey {
-			*s = s.abandoned()
+			*s = s.cancelRecovery()
 		}
-		*s = State{Own: Union(keys, s.Own...), Profile: p, Recovering: recovering, Aside: s.Aside}
+		*s = State{Own: Union(keys, s.Own...), Profile: p, Recovering: recovering, Abandoned: s.Abandoned}
 		return nil
 	})
 }
 
 // FirstKey generates a backup key for a machine that is being set up, and saves it in the state folder dir. If an
 // interrupted setup has left a key there, FirstKey reuses that key, because it may already be stored in a vault. Keys
-// left by an unfinished recovery are not reused but moved to [State.Aside].
+// left by an unfinished recovery are not reused but moved to [State.Abandoned].
 func FirstKey(dir string) (seal.Key, error) {
 	r := At(dir)
 	err := r.change(func(s *State) error {
 		if s.Recovering {
-			*s = s.abandoned()
+			*s = s.cancelRecovery()
 		}
 		return nil
 	})
@@ -282,10 +282,10 @@ func FirstKey(dir string) (seal.Key, error) {
 func (r *Ring) Next() (key seal.Key, err error) {
 	err = r.change(func(s *State) error {
 		// The first key of a machine never expires, because a vault may know it already.
-		expired := len(s.Own) > 0 && time.Since(s.Made).Abs() > nextLifetime
+		expired := len(s.Own) > 0 && time.Since(s.NextCreated).Abs() > nextLifetime
 		if len(s.Next) == 0 || expired {
 			s.Next = paperKeys{seal.NewKey()}
-			s.Made = time.Now()
+			s.NextCreated = time.Now()
 		}
 		key = s.Next[0]
 		return nil
@@ -317,33 +317,33 @@ func (r *Ring) UseNext(key seal.Key, host string, methods ...Method) error {
 		}
 
 		// The new profile must be the newest even if the clock is wrong, because a recovery tries the newest card first.
-		created := nowButAfter(time.Now(), s.Profile.Created)
+		created := monotonicTime(time.Now(), s.Profile.Created)
 		target := s.Own[0].Keys(s.Profile.Repository).Target()
 		profile := NewProfile(key.Repository(target), host, created, methods...)
-		*s = State{Own: Union(s.Next, s.All()...), Profile: profile, Aside: s.Aside}
+		*s = State{Own: Union(s.Next, s.All()...), Profile: profile, Abandoned: s.Abandoned}
 		return nil
 	})
 }
 
-// Enter adds a backup key supplied by the user to the ring. The slice holds that key followed by its predecessors (see
-// [Reach]), and p describes it.
+// Import adds a backup key supplied by the user to the ring. The slice holds that key followed by its predecessors (see
+// [WithOlderKeys]), and p describes it.
 //
 // The key becomes current only if it is a successor of this machine's current key. Otherwise the keys are used only for
 // reading, because an attacker may know them.
-func (r *Ring) Enter(p Profile, keys []seal.Key) error {
+func (r *Ring) Import(p Profile, keys []seal.Key) error {
 	return r.change(func(s *State) error {
 		// Drop the unused key from [Ring.Next]. Once in use, it would open the entered keys, which may be newer.
 		s.Next = nil
 
 		replacesOurs := slices.ContainsFunc(keys[1:], s.Own[0].Equal)
 		if !replacesOurs {
-			s.Read = Union(s.Read, keys...)
+			s.ReadOnly = Union(s.ReadOnly, keys...)
 			return nil
 		}
 
 		s.Own = Union(keys, s.Own...)
 		s.Profile = p
-		s.Newer = Newer{}
+		s.Replacement = Replacement{}
 		return nil
 	})
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // An interrupted setup continues with the same key, and never overwrites another one.
-func TestBegin(t *testing.T) {
+func TestInit(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state", "coffer")
 	k, err := FirstKey(dir)
 	must(t, err)
@@ -23,12 +23,12 @@ func TestBegin(t *testing.T) {
 		if again, err := FirstKey(dir); err != nil || !again.Equal(k) {
 			t.Errorf("the second setup has another key: %v", err)
 		}
-		must(t, At(dir).Begin(testProfile(t, k), k))
+		must(t, At(dir).Init(testProfile(t, k), k))
 	}
-	if other := seal.NewKey(); At(dir).Begin(testProfile(t, other), other) == nil {
+	if other := seal.NewKey(); At(dir).Init(testProfile(t, other), other) == nil {
 		t.Error("another key has replaced the first")
 	}
-	if r, err := Load(dir); err != nil || !r.Key().Equal(k) || r.State().Ending() {
+	if r, err := Load(dir); err != nil || !r.Key().Equal(k) || r.State().Retiring() {
 		t.Errorf("Load returned another key: %v", err)
 	}
 }
@@ -39,12 +39,12 @@ func TestAbandonedRecovery(t *testing.T) {
 	r := At(dir)
 	recovered := []seal.Key{seal.NewKey(), seal.NewKey()}
 	for _, k := range recovered {
-		must(t, r.BeginRecovery(testProfile(t, k), k))
+		must(t, r.StartRecovery(testProfile(t, k), k))
 	}
 
 	first, err := FirstKey(dir)
 	must(t, err)
-	must(t, r.Begin(testProfile(t, first), first))
+	must(t, r.Init(testProfile(t, first), first))
 	next, err := r.Next()
 	must(t, err)
 	must(t, r.UseNext(next, "h"))
@@ -65,7 +65,7 @@ func TestAbandonedRecovery(t *testing.T) {
 // Two replacements at the same time get the same key. The slower one must not say that its paper opens nothing.
 func TestUseNextTwice(t *testing.T) {
 	r, k := At(t.TempDir()), testKey(t)
-	must(t, r.Begin(testProfile(t, k), k))
+	must(t, r.Init(testProfile(t, k), k))
 	next, err := r.Next()
 	must(t, errors.Join(err, r.UseNext(next, "h", Method{Kind: MethodPassword}), r.UseNext(next, "h", Method{Kind: MethodPaper})))
 	if s := r.State(); len(s.Own) != 2 || !s.Profile.Has(MethodPassword) || !s.Profile.Has(MethodPaper) {
@@ -89,7 +89,7 @@ func TestLoadRefuses(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		running := At(dir)
-		must(t, running.Begin(testProfile(t, k), k))
+		must(t, running.Init(testProfile(t, k), k))
 		running.State()
 		raw, err := os.ReadFile(running.file)
 		must(t, errors.Join(err, os.WriteFile(running.file, []byte(strings.Replace(string(raw), tt.old, tt.new, 1)), 0), os.Chmod(running.file, tt.mode)))
@@ -126,7 +126,7 @@ func testKey(t testing.TB) seal.Key {
 func TestForget(t *testing.T) {
 	dir, key := t.TempDir(), seal.NewKey()
 	p := testProfile(t, key)
-	if err := At(dir).Begin(p, key); err != nil {
+	if err := At(dir).Init(p, key); err != nil {
 		t.Fatal(err)
 	}
 	// A killed write leaves a part of the key in a temporary file.

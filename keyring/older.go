@@ -19,14 +19,14 @@ import (
 // ID.
 const (
 	olderFolder = "older/" // an object contains the age of an older key in one byte, and then this key
-	newerFolder = "newer/" // an object contains a [Newer]
+	newerFolder = "newer/" // an object contains a [Replacement]
 )
 
 // maxKeys limits the number of keys on a machine, because an attacker with an old key can add older ones.
 const maxKeys = 200
 
-// Newer tells machines with an old key that the key was replaced. Anyone with the old key can write it.
-type Newer struct {
+// Replacement tells machines with an old key that the key was replaced. Anyone with the old key can write it.
+type Replacement struct {
 	Host  string    `json:"host"`
 	Since time.Time `json:"since"`
 }
@@ -35,7 +35,7 @@ type Newer struct {
 //
 // It uploads the profile and encrypted copies of the older keys, and marks those keys as replaced. Files that are up to
 // date are skipped. It then imports what other machines have written: older keys, unlock methods and any notice of a
-// [Newer] key.
+// [Replacement] key.
 func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Profile, error) {
 	state := r.State()
 	newest := state.Own[0].Repository(target)
@@ -55,12 +55,12 @@ func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Pr
 
 	// Keep what other machines have written, even if only a part of it can be read.
 	older, olderErr := olderKeys(ctx, b, newest)
-	newer, newerErr := FindNewer(ctx, b, newest)
+	newer, newerErr := FindReplacement(ctx, b, newest)
 	updateErr := r.update(state.Own[0], func(s *State) {
 		s.Own = Union(s.Own, older...)
 		s.Profile = s.Profile.Merge(profile)
-		if newer.Since.After(s.Newer.Since) {
-			s.Newer = newer
+		if newer.Since.After(s.Replacement.Since) {
+			s.Replacement = newer
 		}
 	})
 	return profile, errors.Join(olderErr, newerErr, updateErr)
@@ -87,7 +87,7 @@ func markReplaced(ctx context.Context, b upstream.Backend, old *seal.Keys, newes
 		return err
 	}
 	if len(objects) > 0 {
-		mark := encode(Newer{Host: newest.Host, Since: newest.Created})
+		mark := encode(Replacement{Host: newest.Host, Since: newest.Created})
 		if err := ensureSealed(ctx, b, old, newerFolder+newest.Repository.String(), mark); err != nil {
 			return err
 		}
@@ -140,10 +140,10 @@ func readSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, dir st
 	return slices.Sorted(maps.Keys(found)), nil
 }
 
-// Reach returns the given backup keys followed by all older keys that can be recovered with them from target b. Each
-// key's repository stores its predecessors in encrypted form, and Reach follows these links transitively. On error,
+// WithOlderKeys returns the given backup keys followed by all older keys that can be recovered with them from target b. Each
+// key's repository stores its predecessors in encrypted form, and these links are followed transitively. On error,
 // it returns the keys found so far.
-func Reach(ctx context.Context, b upstream.Backend, target seal.ID, keys ...seal.Key) ([]seal.Key, error) {
+func WithOlderKeys(ctx context.Context, b upstream.Backend, target seal.ID, keys ...seal.Key) ([]seal.Key, error) {
 	// keys grows during the loop, because an older key may unlock still older ones.
 	for i := 0; i < len(keys); i++ {
 		older, err := olderKeys(ctx, b, keys[i].Repository(target))
@@ -155,10 +155,10 @@ func Reach(ctx context.Context, b upstream.Backend, target seal.ID, keys ...seal
 	return keys, nil
 }
 
-// CheckReached returns an error if some older backups on the target cannot be opened with the given keys. It finds
-// these backups by following each repository's links to its predecessors. Call it on the result of [Reach], which
+// CheckOlderKeys returns an error if some older backups on the target cannot be opened with the given keys. It finds
+// these backups by following each repository's links to its predecessors. Call it on the result of [WithOlderKeys], which
 // silently skips stored keys that it cannot decrypt.
-func CheckReached(ctx context.Context, b upstream.Backend, target seal.ID, keys []seal.Key) error {
+func CheckOlderKeys(ctx context.Context, b upstream.Backend, target seal.ID, keys []seal.Key) error {
 	var reached []seal.ID
 	for _, key := range keys {
 		reached = append(reached, key.Repository(target).RepositoryID())
@@ -220,24 +220,24 @@ func Union(keys []seal.Key, more ...seal.Key) []seal.Key {
 	return keys
 }
 
-// FindNewer checks whether a backup key has been replaced, by reading the [Newer] markers in that key's repository on
+// FindReplacement checks whether a backup key has been replaced, by reading the [Replacement] markers in that key's repository on
 // target b. It returns the latest marker, or the zero value if there is none.
-func FindNewer(ctx context.Context, b upstream.Backend, keys *seal.Keys) (Newer, error) {
+func FindReplacement(ctx context.Context, b upstream.Backend, keys *seal.Keys) (Replacement, error) {
 	all, err := readSealed(ctx, b, keys, newerFolder)
 	if err != nil {
-		return Newer{}, err
+		return Replacement{}, err
 	}
 
-	var last Newer
+	var last Replacement
 	for _, plain := range all {
 		// An attacker could store a time too late for JSON to encode in UTC, which would make the state impossible to
 		// save.
-		var mark Newer
-		if json.Unmarshal([]byte(plain), &mark) != nil || mark.Since.Year() >= lastYear {
+		var mark Replacement
+		if json.Unmarshal([]byte(plain), &mark) != nil || mark.Since.Year() >= maxYear {
 			continue
 		}
 		if mark.Since.After(last.Since) {
-			last = Newer{Host: mark.Host, Since: mark.Since.UTC()}
+			last = Replacement{Host: mark.Host, Since: mark.Since.UTC()}
 		}
 	}
 	return last, nil

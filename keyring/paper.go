@@ -87,10 +87,10 @@ func IsPaperLine(text string) bool {
 			return true
 		}
 	}
-	return BeginsSheet(text)
+	return StartsSheet(text)
 }
 
-// ParsePaper reads a paper key from a file, a QR code or one long line. Lines that begin with # are comments.
+// ParsePaper reads a paper key from a file, a QR code or one long line. Lines that start with # are comments.
 func ParsePaper(text string) (seal.Key, error) {
 	var clean string
 	for line := range strings.Lines(text) {

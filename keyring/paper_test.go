@@ -29,7 +29,7 @@ func TestPaper(t *testing.T) {
 }
 
 // Every single wrong character, and every exchange of neighbours, is found in its line.
-func TestPaperMistakes(t *testing.T) {
+func TestPaperTypos(t *testing.T) {
 	key := seal.NewKey()
 	lines := Paper(key)
 	const alphabet = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"

@@ -25,7 +25,7 @@ const ProfileName = "key.json"
 var profileNames = []string{ProfileName, "key-2.json"}
 
 // Profile is a repository's public description, which identifies its key and lists its unlock methods. It carries a
-// MAC, so [Profile.Describes] detects changes made without the backup key.
+// MAC, so [Profile.MatchesKey] detects changes made without the backup key.
 type Profile struct {
 	Repository seal.ID   `json:"repository"`
 	Created    time.Time `json:"created"`
@@ -132,20 +132,20 @@ func (m Method) compare(o Method) int {
 func (p Profile) With(m Method) Profile {
 	for _, old := range p.Methods {
 		if old.Kind == m.Kind {
-			m.Since = nowButAfter(m.Since, old.Since)
+			m.Since = monotonicTime(m.Since, old.Since)
 		}
 	}
 	return p.Merge(Profile{Created: p.Created, Host: p.Host, Methods: []Method{m}})
 }
 
-// lastYear is the last year that JSON can store.
-const lastYear = 9999
+// maxYear is the last year that JSON can store.
+const maxYear = 9999
 
-// nowButAfter returns max(now, old+1s), so that timestamps increase even if the clock is wrong. If the old timestamp
+// monotonicTime returns max(now, old+1s), so that timestamps increase even if the clock is wrong. If the old timestamp
 // is in the year 9999 or later, it returns now unchanged. An attacker with the key could have stored such a time, and
 // incrementing it could exceed what JSON can encode.
-func nowButAfter(now, old time.Time) time.Time {
-	if next := old.Add(time.Second); next.After(now) && old.Year() < lastYear {
+func monotonicTime(now, old time.Time) time.Time {
+	if next := old.Add(time.Second); next.After(now) && old.Year() < maxYear {
 		return next
 	}
 	return now
@@ -177,9 +177,9 @@ func (p Profile) Merge(other Profile) Profile {
 	return p
 }
 
-// Of returns the phrase ` of "HOST"`, which messages append to say whose backups they mean. It is empty if the profile
+// OfHost returns the phrase ` of "HOST"`, which messages append to say whose backups they mean. It is empty if the profile
 // was lost.
-func (p Profile) Of() string {
+func (p Profile) OfHost() string {
 	if p.Host == "" {
 		return ""
 	}
@@ -191,8 +191,8 @@ func (p Profile) Has(kind string) bool {
 	return slices.ContainsFunc(p.Methods, func(m Method) bool { return m.Kind == kind && !m.Removed })
 }
 
-// Describes verifies p's MAC, reporting whether p belongs to key and has not been tampered with.
-func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Repository)) }
+// MatchesKey verifies p's MAC, reporting whether p belongs to key and has not been tampered with.
+func (p Profile) MatchesKey(key seal.Key) bool { return p.signedBy(key.Keys(p.Repository)) }
 
 // signedBy reports whether p's MAC is valid for keys. If p was read from a target, it verifies the original bytes
 // instead of encoding p again.

@@ -133,13 +133,13 @@ func TestProfileTampered(t *testing.T) {
 		b := bytes.Clone(good)
 		b[i] ^= 1
 		var p Profile
-		if err := json.Unmarshal(b, &p); err == nil && p.Describes(k) {
+		if err := json.Unmarshal(b, &p); err == nil && p.MatchesKey(k) {
 			t.Fatalf("byte %d, %q is not noticed", i, b[max(0, i-10):min(len(b), i+10)])
 		}
 	}
 }
 
-// What a backend or a thief with the key writes into key.json neither crashes nor stops a machine.
+// What a backend or an attacker with the key writes into key.json neither crashes nor stops a machine.
 func TestHostileProfile(t *testing.T) {
 	ctx, target, key := t.Context(), seal.NewID(), testKey(t)
 	keys, end := key.Repository(target), time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)

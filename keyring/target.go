@@ -138,8 +138,8 @@ type Public struct {
 	Card    *client.Card // of the newest key that has one; may be nil
 }
 
-// Look reads the public files of a target. The error is [ErrNotSetUp] if it has no repository.
-func Look(ctx context.Context, b upstream.Backend) (Public, error) {
+// ReadPublic reads the public files of a target. The error is [ErrNotSetUp] if it has no repository.
+func ReadPublic(ctx context.Context, b upstream.Backend) (Public, error) {
 	all, err := listProfiles(ctx, b)
 	if err != nil {
 		return Public{}, err
@@ -159,7 +159,7 @@ func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 }
 
 // Open looks on target b for a repository that one of the given backup keys can decrypt. It returns the target's ID,
-// and the given keys followed by the older keys that [Reach] recovers with them. It works even if the target's ID
+// and the given keys followed by the older keys that [WithOlderKeys] recovers with them. It works even if the target's ID
 // file and profiles are lost. The error is [ErrNotSetUp] if the target has no repository, and [seal.ErrKey] if no key
 // matches.
 func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (seal.ID, []seal.Key, error) {
@@ -176,7 +176,7 @@ func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (seal.ID, [
 				return seal.ID{}, nil, err
 			}
 			if fits {
-				reached, err := Reach(ctx, b, derived.Target(), keys...)
+				reached, err := WithOlderKeys(ctx, b, derived.Target(), keys...)
 				return derived.Target(), reached, err
 			}
 		}

@@ -159,8 +159,8 @@ func ParseMetadata(content []byte) (metadata Metadata, err error) {
 	return metadata, nil
 }
 
-// Recovered returns the key that a vault has returned, followed by the older keys in its metadata.
-func Recovered(got *client.Recovered) (keys []seal.Key) {
+// RecoveredKeys returns the key that a vault has returned, followed by the older keys in its metadata.
+func RecoveredKeys(got *client.RecoveryResult) (keys []seal.Key) {
 	// Ignore errors, since the key works without the metadata.
 	metadata, _ := ParseMetadata(got.Metadata)
 	for _, raw := range append([][]byte{got.Key[:]}, metadata.Older...) {

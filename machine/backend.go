@@ -71,7 +71,7 @@ func tryAccessKeys(ctx context.Context, t config.Target, access, secret string, 
 	c.SecretKey = s3.NewSecret(secret)
 	c.Create = true
 
-	b, err := open.Now(ctx, c)
+	b, err := open.Connect(ctx, c)
 	if err != nil {
 		return false, err
 	}
@@ -88,8 +88,8 @@ func tryAccessKeys(ctx context.Context, t config.Target, access, secret string, 
 }
 
 const (
-	largeProbe     = 25 << 20 // bytes; a little more than a full pack
-	largeProbeTime = 10 * time.Second
+	largeProbeSize    = 25 << 20 // bytes; a little more than a full pack
+	largeProbeTimeout = 10 * time.Second
 )
 
 // probeLarge returns an error if the backend refuses an object of the size that backups write. An upload that is merely
@@ -97,12 +97,12 @@ const (
 func probeLarge(ctx context.Context, b upstream.Backend) error {
 	// Cutting the body short cannot leave an object behind, unlike a cancellation after its last byte. The context is
 	// for rclone, which may take the whole body before it begins to upload.
-	body := expiring{bytes.NewReader(make([]byte, largeProbe)), time.Now().Add(largeProbeTime)}
-	limited, cancel := context.WithTimeout(ctx, 2*largeProbeTime)
+	body := expiringReader{bytes.NewReader(make([]byte, largeProbeSize)), time.Now().Add(largeProbeTimeout)}
+	limited, cancel := context.WithTimeout(ctx, 2*largeProbeTimeout)
 	defer cancel()
 
-	name := probeFolder + rand.Text()
-	_, err := b.Put(limited, name, body, largeProbe, upstream.PutOptions{})
+	name := probePrefix + rand.Text()
+	_, err := b.Put(limited, name, body, largeProbeSize, upstream.PutOptions{})
 	if err != nil && !errors.Is(err, errProbeExpired) && limited.Err() == nil && !errors.Is(err, upstream.ErrFull) {
 		return errhint.With(fmt.Errorf("small files can be stored, but large ones cannot: %w", err), upstream.SizeLimitHint)
 	}
@@ -113,13 +113,13 @@ func probeLarge(ctx context.Context, b upstream.Backend) error {
 
 var errProbeExpired = errors.New("the test upload takes too long")
 
-// expiring is a body that fails from the time end on.
-type expiring struct {
+// expiringReader is a body that fails from the time end on.
+type expiringReader struct {
 	io.ReadSeeker
 	end time.Time
 }
 
-func (e expiring) Read(p []byte) (int, error) {
+func (e expiringReader) Read(p []byte) (int, error) {
 	if time.Now().After(e.end) {
 		return 0, errProbeExpired
 	}
@@ -132,11 +132,11 @@ func OpenBackend(ctx context.Context, t config.Target) (open.Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	return open.Now(ctx, c)
+	return open.Connect(ctx, c)
 }
 
-// probeFolder is the prefix for test objects.
-const probeFolder = "coffer-test/"
+// probePrefix is the prefix for test objects.
+const probePrefix = "coffer-test/"
 
 // ErrCannotDelete is the result of [Probe] for an access key that may write and read, but not delete.
 var ErrCannotDelete = errors.New("the access key has no delete permission")
@@ -144,15 +144,15 @@ var ErrCannotDelete = errors.New("the access key has no delete permission")
 // Probe writes a small object, reads it back and deletes it. skew is how far the backend's clock is ahead; since S3
 // reports whole seconds, a skew of one second is not significant.
 func Probe(ctx context.Context, b upstream.Backend) (skew time.Duration, err error) {
-	began := time.Now()
-	name := probeFolder + rand.Text()
+	start := time.Now()
+	name := probePrefix + rand.Text()
 	body := []byte(rand.Text())
 	if _, err := b.Put(ctx, name, bytes.NewReader(body), int64(len(body)), upstream.PutOptions{}); err != nil {
 		return 0, fmt.Errorf("writing: %w", err)
 	}
 
 	// The backend timestamped the object at some point during the request, so assume the midpoint.
-	written := began.Add(time.Since(began) / 2)
+	written := start.Add(time.Since(start) / 2)
 	content, info, err := b.Get(ctx, name, 0, -1)
 	if err == nil {
 		var got []byte
@@ -178,5 +178,5 @@ func Probe(ctx context.Context, b upstream.Backend) (skew time.Duration, err err
 	return skew, err
 }
 
-// RefusesWrites reports whether err means that a target is reachable but is full or denies write access.
-func RefusesWrites(err error) bool { return errors.Is(err, upstream.ErrFull) || s3.IsDenied(err) }
+// IsWriteRefused reports whether err means that a target is reachable but is full or denies write access.
+func IsWriteRefused(err error) bool { return errors.Is(err, upstream.ErrFull) || s3.IsDenied(err) }

@@ -10,7 +10,7 @@ import (
 )
 
 // Buckets at two providers may have the same name. The second access key must not replace the first one.
-func TestAccessKeysOfNamesakes(t *testing.T) {
+func TestAccessKeysOfSameNamedBuckets(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "coffer.toml")
 	first, second := config.Target{Name: "b", URL: "https://one/b"}, config.Target{Name: "b", URL: "https://two/b"}
 	err := errors.Join(SaveAccessKeys(file, &first, "1", "1"), SaveAccessKeys(file, &second, "2", "2"))

@@ -25,47 +25,47 @@ func (m *Machine) VaultClient() *client.Client {
 	return keyring.Vault(m.Settings.StateDir, m.Ring.State().Own...)
 }
 
-// KeepCard stores the card (the vault's address and a secret code) on each connected backup disk, so that a disk and
-// the password suffice for recovery. The configuration can forbid storing it. KeepCard also calls
-// [Machine.KeepMetadata].
-func (m *Machine) KeepCard(ctx context.Context, card client.Card) error {
+// StoreCard stores the card (the vault's address and a secret code) on each connected backup disk, so that a disk and
+// the password suffice for recovery. The configuration can forbid storing it. StoreCard also calls
+// [Machine.SyncMetadata].
+func (m *Machine) StoreCard(ctx context.Context, card client.Card) error {
 	return m.RefreshCard(ctx, card, 0)
 }
 
-// RefreshCard is like [Machine.KeepCard], but avoids spinning up disks. It skips any disk that was found to be up to
+// RefreshCard is like [Machine.StoreCard], but avoids spinning up disks. It skips any disk that was found to be up to
 // date within the given duration.
-func (m *Machine) RefreshCard(ctx context.Context, card client.Card, trust time.Duration) (failed error) {
+func (m *Machine) RefreshCard(ctx context.Context, card client.Card, maxAge time.Duration) (failed error) {
 	for _, t := range m.Targets() {
-		if err := saveCard(ctx, t, card, trust); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
+		if err := saveCard(ctx, t, card, maxAge); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", t.Name, err))
 		}
 	}
-	return errors.Join(failed, m.KeepMetadata(ctx))
+	return errors.Join(failed, m.SyncMetadata(ctx))
 }
 
-// cardSum returns a checksum of the card's secret code. It is saved in [State.Card] to remember which card a disk
+// cardChecksum returns a checksum of the card's secret code. It is saved in [State.CardChecksum] to remember which card a disk
 // holds.
-func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
+func cardChecksum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
 
 // DiskHoldsCard reports whether coffer has stored the card on one of the backup disks. It reads only local state.
 func (m *Machine) DiskHoldsCard(card client.Card) bool {
 	// A bucket or server never gets the card, but after a move it inherits the state of a disk that had it.
-	holds := func(t *Target) bool { return t.URL == "" && t.State().Card == cardSum(card) }
-	return !m.Settings.Vault.CardApart && slices.ContainsFunc(m.Targets(), holds)
+	holds := func(t *Target) bool { return t.URL == "" && t.State().CardChecksum == cardChecksum(card) }
+	return !m.Settings.Vault.SeparateCard && slices.ContainsFunc(m.Targets(), holds)
 }
 
 // saveCard stores the card (the vault's address and a secret code) on target t, if t is a local disk and the
 // configuration allows it. It skips a disk that was found to be up to date within the given duration.
-func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Duration) error {
+func saveCard(ctx context.Context, t *Target, card client.Card, maxAge time.Duration) error {
 	state := t.State()
-	forbidden := t.URL != "" || t.Machine.Settings.Vault.CardApart
-	isCurrent := state.Card == cardSum(card) && state.CardAddress == card.Address
-	seenRecently := isCurrent && time.Since(time.Unix(state.CardSeen, 0)).Abs() < trust
-	if forbidden || seenRecently || (state.Card == 0 && !IsLocal(t.Target)) {
+	forbidden := t.URL != "" || t.Machine.Settings.Vault.SeparateCard
+	isCurrent := state.CardChecksum == cardChecksum(card) && state.CardAddress == card.Address
+	checkedRecently := isCurrent && time.Since(time.Unix(state.CardCheckedAt, 0)).Abs() < maxAge
+	if forbidden || checkedRecently || (state.CardChecksum == 0 && !IsLocal(t.Target)) {
 		return nil
 	}
 
-	repo, err := t.BackupKeys().NewestFolder(ctx)
+	repo, err := t.BackupKeys().NewestBackend(ctx)
 	if err != nil {
 		return err
 	}
@@ -76,34 +76,34 @@ func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Durat
 		if err := keyring.DeleteCard(ctx, repo); err != nil {
 			return err
 		}
-		return t.Update(func(s *State) { s.Card = 0 })
+		return t.Update(func(s *State) { s.CardChecksum = 0 })
 	}
 	if err := keyring.SaveCard(ctx, repo, card); err != nil {
 		return err
 	}
 	return t.Update(func(s *State) {
-		s.Card = cardSum(card)
+		s.CardChecksum = cardChecksum(card)
 		s.CardAddress = card.Address
-		s.CardSeen = time.Now().Unix()
+		s.CardCheckedAt = time.Now().Unix()
 	})
 }
 
-// hasOldCard reports whether the disk has a card that no longer works, because its code was replaced or it lists none
+// hasOutdatedCard reports whether the disk has a card that no longer works, because its code was replaced or it lists none
 // of the servers on the current card.
-func (s State) hasOldCard(current client.Card) bool {
+func (s State) hasOutdatedCard(current client.Card) bool {
 	isCurrent := func(server string) bool { return slices.Contains(strings.Split(current.Address, ","), server) }
 	hasMoved := s.CardAddress != "" && !slices.ContainsFunc(strings.Split(s.CardAddress, ","), isCurrent)
-	return s.Card != 0 && (s.Card != cardSum(current) || hasMoved)
+	return s.CardChecksum != 0 && (s.CardChecksum != cardChecksum(current) || hasMoved)
 }
 
-// OldCards warns about each backup disk that holds an outdated card (the vault's address and a secret code). The
-// argument is the current card. OldCards reads only local state, and returns nothing if the configuration forbids
+// OutdatedCards warns about each backup disk that holds an outdated card (the vault's address and a secret code). The
+// argument is the current card. OutdatedCards reads only local state, and returns nothing if the configuration forbids
 // storing cards on disks.
-func (m *Machine) OldCards(card client.Card) problem.List {
+func (m *Machine) OutdatedCards(card client.Card) problem.List {
 	var f problem.List
 	for _, t := range m.Targets() {
-		if t.URL == "" && t.State().hasOldCard(card) && !m.Settings.Vault.CardApart {
-			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)).Say(report.StayUnplugged),
+		if t.URL == "" && t.State().hasOutdatedCard(card) && !m.Settings.Vault.SeparateCard {
+			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)).Say(report.KeepUnpluggedAdvice),
 				"%q still has the old card", t.Name)
 		}
 	}
@@ -119,7 +119,7 @@ func (m *Machine) Card(ctx context.Context, renew bool) (client.Card, error) {
 	if err != nil {
 		return client.Card{}, err
 	}
-	if err := m.KeepCard(ctx, card); err != nil {
+	if err := m.StoreCard(ctx, card); err != nil {
 		m.Log.Warn("the card was not stored on every disk", zap.Error(err))
 	}
 	return card, nil

@@ -6,21 +6,21 @@ import (
 	"coffer/vault/client"
 )
 
-func TestOldCard(t *testing.T) {
+func TestOutdatedCard(t *testing.T) {
 	current := client.Card{Address: "anna:8470,ben:8470", Code: "code"}
-	sum := cardSum(current)
+	sum := cardChecksum(current)
 	for _, c := range []struct {
 		name string
 		disk State
 		old  bool
 	}{
 		{"no card", State{}, false},
-		{"a card from before addresses were recorded", State{Card: sum}, false},
-		{"a server was added", State{Card: sum, CardAddress: "ben:8470"}, false},
-		{"the only server was replaced", State{Card: sum, CardAddress: "cleo:8470"}, true},
-		{"another code", State{Card: sum + 1, CardAddress: current.Address}, true},
+		{"a card from before addresses were recorded", State{CardChecksum: sum}, false},
+		{"a server was added", State{CardChecksum: sum, CardAddress: "ben:8470"}, false},
+		{"the only server was replaced", State{CardChecksum: sum, CardAddress: "cleo:8470"}, true},
+		{"another code", State{CardChecksum: sum + 1, CardAddress: current.Address}, true},
 	} {
-		if got := c.disk.hasOldCard(current); got != c.old {
+		if got := c.disk.hasOutdatedCard(current); got != c.old {
 			t.Errorf("%s: got %t", c.name, got)
 		}
 	}

@@ -20,13 +20,13 @@ func (m *Machine) Journal() change.Journal {
 	return change.Journal{Dir: filepath.Join(m.Settings.StateDir, "changes")}
 }
 
-// Memory returns the local record of this machine's history and predecessors, without that of any repository.
-func (m *Machine) Memory() *snapshot.Memory {
-	return &snapshot.Memory{Dir: m.Settings.StateDir, Log: m.Log}
+// LocalState returns the local record of this machine's ID and predecessors, without that of any repository.
+func (m *Machine) LocalState() *snapshot.LocalState {
+	return &snapshot.LocalState{Dir: m.Settings.StateDir, Log: m.Log}
 }
 
-// record returns what the journal knows about f.
-func (m *Machine) record(f config.Folder) change.Record {
+// journalRecord returns what the journal knows about f.
+func (m *Machine) journalRecord(f config.Folder) change.Record {
 	r, err := m.Journal().Read(f.Name)
 	if err != nil {
 		m.Log.Warn("a warning about a mass deletion, ransomware or a missing disk may be lost", zap.Error(err))
@@ -36,16 +36,16 @@ func (m *Machine) record(f config.Folder) change.Record {
 
 // MissingDisks returns the paths in f at which the last backup has missed a disk.
 func (m *Machine) MissingDisks(f config.Folder) (paths []string) {
-	for _, name := range m.record(f).MissingDisks() {
+	for _, name := range m.journalRecord(f).MissingDisks() {
 		paths = append(paths, filepath.Join(f.Path, name))
 	}
 	return paths
 }
 
-// Disks returns the mount points at which the backups of this machine have seen a disk, whether or not it is mounted now.
-func (m *Machine) Disks() (paths []string) {
+// KnownMountPoints returns the mount points at which this machine's backups have seen a disk, mounted now or not.
+func (m *Machine) KnownMountPoints() (paths []string) {
 	for _, f := range m.Settings.Folders {
-		for _, name := range m.record(f).OwnDisks() {
+		for _, name := range m.journalRecord(f).OwnDisks() {
 			paths = append(paths, filepath.Join(f.Path, name))
 		}
 	}
@@ -55,33 +55,33 @@ func (m *Machine) Disks() (paths []string) {
 
 // ExpectsDisk reports whether the backups of f wait for a disk at path.
 func (m *Machine) ExpectsDisk(f config.Folder, path string) bool {
-	name, inside := nameIn(f, path)
-	return inside && m.record(f).ExpectsDisk(name)
+	name, inside := snapshotPath(f, path)
+	return inside && m.journalRecord(f).ExpectsDisk(name)
 }
 
 // GiveUpDisk makes the backups of f stop waiting for the disk at path, so that its files count as deleted.
 func (m *Machine) GiveUpDisk(f config.Folder, path string) error {
-	name, _ := nameIn(f, path)
+	name, _ := snapshotPath(f, path)
 	return m.Journal().GiveUpDisk(f.Name, name)
 }
 
-// nameIn converts a local path to its form in the snapshots of f.
-func nameIn(f config.Folder, local string) (name string, inside bool) {
+// snapshotPath converts a local path to its form in the snapshots of f.
+func snapshotPath(f config.Folder, local string) (name string, inside bool) {
 	rel, inside := below(f.Path, local)
 	return path.Join("/", rel), inside
 }
 
-// records returns the locally recorded mass deletions and ransomware alerts, one record per configured folder.
-func (m *Machine) records() (all []change.Record) {
+// journalRecords returns the locally recorded mass deletions and ransomware alerts, one record per configured folder.
+func (m *Machine) journalRecords() (all []change.Record) {
 	for _, f := range m.Settings.Folders {
-		all = append(all, m.record(f))
+		all = append(all, m.journalRecord(f))
 	}
 	return all
 }
 
 // Alerts returns the open ransomware alerts, at most one per folder. It reads only local state.
 func (m *Machine) Alerts() (open []change.Alert) {
-	for _, r := range m.records() {
+	for _, r := range m.journalRecords() {
 		if r.Alert != nil {
 			open = append(open, *r.Alert)
 		}
@@ -92,25 +92,25 @@ func (m *Machine) Alerts() (open []change.Alert) {
 // Deletions returns the mass deletions of the past week, grouped by folder and oldest first. It reads only local
 // state.
 func (m *Machine) Deletions() (events []change.Deletion) {
-	for _, r := range m.records() {
+	for _, r := range m.journalRecords() {
 		events = append(events, r.Deletions(time.Now())...)
 	}
 	return events
 }
 
-// watch returns the settings with which a backup to repo detects mass deletions and ransomware.
-func (m *Machine) watch(repo *Repository) *change.Machine {
-	others := func() []*snapshot.Catalog {
-		return slices.DeleteFunc(m.catalogs(), func(c *snapshot.Catalog) bool { return c == repo.Catalog })
+// changeDetection returns the settings with which a backup to repo detects mass deletions and ransomware.
+func (m *Machine) changeDetection(repo *Repository) *change.DetectorConfig {
+	others := func() []*snapshot.Manager {
+		return slices.DeleteFunc(m.catalogs(), func(c *snapshot.Manager) bool { return c == repo.Manager })
 	}
-	return &change.Machine{Journal: m.Journal(), Others: others}
+	return &change.DetectorConfig{Journal: m.Journal(), Others: others}
 }
 
 // catalogs returns the snapshot catalog of every repository (one per backup key) on every target whose ID is known.
 // It does not contact the targets.
-func (m *Machine) catalogs() (all []*snapshot.Catalog) {
+func (m *Machine) catalogs() (all []*snapshot.Manager) {
 	for _, t := range m.targets {
-		if t.State().ID == none {
+		if t.State().ID == zeroID {
 			continue
 		}
 		repos, err := t.Repositories().list(t.Repositories().open)
@@ -118,16 +118,16 @@ func (m *Machine) catalogs() (all []*snapshot.Catalog) {
 			m.Log.Warn("could not read a target's cached snapshots", zap.Error(err))
 		}
 		for _, r := range repos {
-			all = append(all, r.Catalog)
+			all = append(all, r.Manager)
 		}
 	}
 	return all
 }
 
-// remembered returns this machine's snapshots on all targets, reading only the local cache.
-func (m *Machine) remembered(ctx context.Context) (all []*snapshot.Snapshot) {
+// cachedSnapshots returns this machine's snapshots on all targets, reading only the local cache.
+func (m *Machine) cachedSnapshots(ctx context.Context) (all []*snapshot.Snapshot) {
 	for _, c := range m.catalogs() {
-		all = append(all, c.Past(c.Remembered(ctx))...)
+		all = append(all, c.OwnUntilLastBackup(c.CachedSnapshots(ctx))...)
 	}
 	return all
 }
@@ -137,7 +137,7 @@ func (m *Machine) remembered(ctx context.Context) (all []*snapshot.Snapshot) {
 func (m *Machine) Relink(ctx context.Context) (err error) {
 	var trusted []*snapshot.Snapshot
 	for _, c := range m.catalogs() {
-		trusted = append(trusted, c.WithoutForged(c.Past(c.Remembered(ctx)))...)
+		trusted = append(trusted, c.WithoutForged(c.OwnUntilLastBackup(c.CachedSnapshots(ctx)))...)
 	}
 	for _, f := range m.Settings.Folders {
 		err = errors.Join(err, m.Journal().Relink(f.Name, trusted))
@@ -150,13 +150,13 @@ func (m *Machine) Relink(ctx context.Context) (err error) {
 // While a ransomware alert is open, all snapshots are pinned. Otherwise the pins cover the snapshots needed to recover
 // from a recent mass deletion or a pool's missing disk. Pins set by coffer 1.0.0-rc.1 also apply.
 func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
-	pins := snapshot.Pins(m.remembered(ctx))
+	pins := snapshot.Pins(m.cachedSnapshots(ctx))
 	alerted := len(m.Alerts()) > 0
-	for _, r := range m.records() {
+	for _, r := range m.journalRecords() {
 		if alerted {
 			pins = append(pins, snapshot.PinAll(r.Source))
 		}
-		for _, ref := range r.Needed(time.Now()) {
+		for _, ref := range r.SnapshotsToKeep(time.Now()) {
 			pins = append(pins, snapshot.Pin{Source: r.Source, From: ref.Order, To: ref.Order})
 		}
 	}
@@ -167,6 +167,6 @@ func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 // [Machine.Pins] and the pins stored in the snapshots. The snapshots must be sorted oldest first, and must all come
 // from the same target and machine. That machine need not be m.
 func (m *Machine) Pinned(ctx context.Context, backups []*snapshot.Snapshot) map[*snapshot.Snapshot]bool {
-	keep := Keep(m.Settings.Keep)
+	keep := RetentionPolicy(m.Settings.Keep)
 	return keep.Pinned(backups, append(m.Pins(ctx), snapshot.Pins(backups)...), time.Now())
 }

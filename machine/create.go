@@ -20,11 +20,11 @@ import (
 	"coffer/upstream/open"
 )
 
-// ErrOthersBackups means that a target contains backups that the key does not open.
-var ErrOthersBackups = errors.New("there are backups made with another key")
+// ErrForeignBackups means that a target contains backups that the key does not open.
+var ErrForeignBackups = errors.New("there are backups made with another key")
 
 // Create initializes the target, creating its folder or bucket if necessary, and returns the target's ID, which it
-// also saves in the local state. Existing backups are kept. The error is [ErrOthersBackups] if none of the keys
+// also saves in the local state. Existing backups are kept. The error is [ErrForeignBackups] if none of the keys
 // decrypts those backups, and a [CopyError] if another target has the same ID.
 func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err error) {
 	if err := RefuseCloudFolder(t.Target); err != nil {
@@ -36,7 +36,7 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 		return id, err
 	}
 	c.Create = true
-	b, err := open.Now(ctx, c)
+	b, err := open.Connect(ctx, c)
 	if err != nil {
 		return id, err
 	}
@@ -48,8 +48,8 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 		err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true})
 		if errors.Is(err, upstream.ErrExists) {
 			// Another machine got there first, so adopt its ID if the file is readable.
-			if there, loadErr := keyring.LoadTarget(ctx, b); loadErr == nil {
-				id = there
+			if existing, loadErr := keyring.LoadTarget(ctx, b); loadErr == nil {
+				id = existing
 			}
 			err = nil
 		}
@@ -72,8 +72,8 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 		}
 	}
 
-	t.writeFolderNote(ctx)
-	return id, t.Remember(id)
+	t.writeReadme(ctx)
+	return id, t.SaveID(id)
 }
 
 // AddTarget initializes a target with this machine's key and adds it to the configuration.
@@ -92,7 +92,7 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	if err := t.BackupKeys().Sync(ctx); err != nil {
 		return err
 	}
-	return config.Add(m.File, &config.User{Targets: []config.Target{c}})
+	return config.Add(m.File, &config.Settings{Targets: []config.Target{c}})
 }
 
 // plannedTarget returns a Target for c, which has not been added to the configuration yet. It fills in defaults and
@@ -100,11 +100,11 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 func (m *Machine) plannedTarget(c config.Target) (*Target, error) {
 	next := *m.Settings
 	next.Targets = append(slices.Clone(m.Settings.Targets), c)
-	whole, err := next.Completed(filepath.Dir(m.File))
+	resolved, err := next.Completed(filepath.Dir(m.File))
 	if err != nil {
 		return nil, err
 	}
-	return m.newTarget(whole.Targets[len(whole.Targets)-1])
+	return m.newTarget(resolved.Targets[len(resolved.Targets)-1])
 }
 
 // checkNoOverlap returns an error if the new target c has the same URL as an existing target, or if the folder of
@@ -125,15 +125,15 @@ func (m *Machine) checkNoOverlap(c *config.Target) error {
 	return nil
 }
 
-// Off removes the key, the target state, the history file and the S3 endpoint's secrets from this machine, and
+// TurnOff removes the key, the target state, the machine ID and the S3 endpoint's secrets from this machine, and
 // renames the configuration file with an ".off" suffix (numbered if necessary). It does not delete any backups, or
 // any secret file outside [SecretsFolder].
-func (m *Machine) Off() error {
+func (m *Machine) TurnOff() error {
 	if err := m.Ring.Forget(); err != nil {
 		return err
 	}
 	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)),
-		os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.HistoryFile))); err != nil {
+		os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.StateFile))); err != nil {
 		return err
 	}
 	for _, k := range m.Settings.S3.Keys {

@@ -14,9 +14,9 @@ import (
 const (
 	secondsPerDay = 24 * 60 * 60
 
-	shortestTrend = 3 * secondsPerDay  // a shorter period gives no estimate
-	trendStep     = 14 * secondsPerDay // the estimate covers one to two such periods
-	warningDays   = 60                 // long enough to buy a disk
+	minTrendPeriod = 3 * secondsPerDay  // a shorter period gives no estimate
+	trendStep      = 14 * secondsPerDay // the estimate covers one to two such periods
+	warningDays    = 60                 // long enough to buy a disk
 )
 
 // Trend records how the free space of a target develops. Unlike the size of the backups, this includes everything else
@@ -52,16 +52,16 @@ func (t *Trend) add(s Sample) {
 func (t *Trend) daysLeft() float64 {
 	period := t.Last.Time - t.Start.Time
 	consumed := t.Start.Free - t.Last.Free
-	if period < shortestTrend || consumed <= 0 {
+	if period < minTrendPeriod || consumed <= 0 {
 		return math.Inf(1)
 	}
 	return float64(t.Last.Free) / float64(consumed) * float64(period) / secondsPerDay
 }
 
-// measureRoom records t's free space after a backup, so that [Forecast] can predict when t will be full. It samples at
+// sampleFreeSpace records t's free space after a backup, so that [Forecast] can predict when t will be full. It samples at
 // most once an hour, unless the number of bytes used has changed significantly. A folder's first backup is not typical
 // growth, so it resets the samples.
-func measureRoom(ctx context.Context, t *Target, used int64, first bool) {
+func sampleFreeSpace(ctx context.Context, t *Target, used int64, first bool) {
 	known := t.State().Trend
 	recent := time.Since(time.Unix(known.Last.Time, 0)).Abs() < time.Hour
 	similar := max(used-known.Used, known.Used-used) < known.Last.Free/10

@@ -16,9 +16,9 @@ import (
 	"coffer/upstream"
 )
 
-// unprovenRoom is how much space a full target may have beyond what a failed backup could write, since that fails as soon
+// freeSpaceSlack is how much space a full target may have beyond what a failed backup could write, since that fails as soon
 // as one pack does not fit. This bound also holds for quotas, which the reported free space ignores.
-const unprovenRoom = 32 << 20
+const freeSpaceSlack = 32 << 20
 
 // saveWhatFits is [Target.save] for a target that may be full. If space runs out, it applies the retention policy and
 // tries again. As a last resort it omits files, and returns [backup.ErrOmitted].
@@ -26,7 +26,7 @@ func saveWhatFits(
 	ctx context.Context, t *Target, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
 ) (s *snapshot.Snapshot, r report.Report, err error) {
 	// The caller sets Limited if it knows that a complete backup does not fit.
-	for attempt := 1; !o.Limited; attempt++ {
+	for attempt := 1; !o.LimitSpace; attempt++ {
 		s, r, err = t.save(ctx, repo, f, o)
 		if !errors.Is(err, upstream.ErrFull) {
 			return s, r, err
@@ -37,8 +37,8 @@ func saveWhatFits(
 		if reclaimErr != nil {
 			t.Machine.Log.Warn("could not free space", zap.String("target", t.Name), zap.Error(reclaimErr))
 		}
-		o.Limited = attempt > 1 || freed <= r.Uploaded
-		if o.Limited && len(f.Command) > 0 {
+		o.LimitSpace = attempt > 1 || freed <= r.Uploaded
+		if o.LimitSpace && len(f.Command) > 0 {
 			return s, r, err
 		}
 	}
@@ -47,7 +47,7 @@ func saveWhatFits(
 	if err != nil {
 		return nil, r, fmt.Errorf("checking free space: %w", err)
 	}
-	o.Room = min(free, r.Uploaded+unprovenRoom)
+	o.FreeSpace = min(free, r.Uploaded+freeSpaceSlack)
 	return t.save(ctx, repo, f, o)
 }
 
@@ -69,8 +69,8 @@ func reclaim(ctx context.Context, t *Target) (freed int64, err error) {
 
 	repos, failed := t.Repositories().Writable(ctx)
 	for _, repo := range repos {
-		_, forgetErr := m.Expire(ctx, repo, snapshot.ForgetOptions{Keep: Keep(m.Settings.Keep)})
-		pruned, pruneErr := repo.Prune(ctx, maintenance.PruneOptions{Now: true, SpareDeleted: true})
+		_, forgetErr := m.Expire(ctx, repo, snapshot.ForgetOptions{Keep: RetentionPolicy(m.Settings.Keep)})
+		pruned, pruneErr := repo.Prune(ctx, maintenance.PruneOptions{Immediate: true, ProtectDeleted: true})
 		freed += pruned.RemovedBytes - pruned.Uploaded
 		failed = errors.Join(failed, forgetErr, pruneErr)
 	}

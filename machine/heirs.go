@@ -30,15 +30,15 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 	// This is the error returned if no target is a disk or a folder.
 	err = errhint.Advise(errors.New("the sheets need a disk. Your backups are only in a bucket or on a server"),
 		advice.Do("Those are deleted once nobody pays for them. Add a disk", action.AddTarget.For("FOLDER")))
-	var away error
+	var offlineErr error
 	for _, t := range m.Targets() {
 		if t.URL != "" {
 			continue
 		}
-		if !t.Answers() || !disk.Exists(t.Dir()) {
-			away = errhint.Advise(fmt.Errorf("%q is not plugged in", t.Name),
-				advice.Say("Plug in the disk and try again.").Say(report.StayUnplugged))
-		} else if why := disk.Unportable(t.Dir()); why == "" {
+		if !t.Online() || !disk.Exists(t.Dir()) {
+			offlineErr = errhint.Advise(fmt.Errorf("%q is not plugged in", t.Name),
+				advice.Say("Plug in the disk and try again.").Say(report.KeepUnpluggedAdvice))
+		} else if why := disk.WhyNotPortable(t.Dir()); why == "" {
 			all = append(all, t)
 		} else {
 			err = errhint.Advise(fmt.Errorf("other computers cannot read %q, because %s", t.Name, why),
@@ -46,9 +46,9 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, cmp.Or(away, err)
+		return nil, cmp.Or(offlineErr, err)
 	}
-	if Programs() == "" {
+	if ProgramsDir() == "" {
 		return nil, errhint.With(errors.New("the restore programs are not installed"),
 			"Install a release of coffer, or build them: make restore")
 	}
@@ -61,11 +61,11 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 //
 // If method.Kit is nil, SetHeirs revokes all sheets instead. Offline targets are updated by their next backup.
 func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, method keyring.Method) error {
-	if err := config.Edit(m.File, func(u *config.User) { u.Heirs = heirs }); err != nil {
+	if err := config.Edit(m.File, func(u *config.Settings) { u.Heirs = heirs }); err != nil {
 		return err
 	}
 	m.Settings.Heirs = heirs
-	err := m.AddMethod(ctx, method)
+	err := m.AddUnlockMethod(ctx, method)
 	disks, _ := m.HeirsDisks()
 	for _, t := range disks {
 		if method.Kit != nil {
@@ -85,9 +85,9 @@ func (m *Machine) CheckHeirs() problem.List {
 	p := m.Ring.Profile()
 	disks := 0
 	for _, t := range m.Targets() {
-		// Heirs need a disk that every computer can read. A disk that is not connected is assumed to be readable.
-		usable := t.URL == "" && (!t.Answers() || !disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
-		switch current := t.State().Sheets == Sheets(p); {
+		// Heirs need a disk that every machine can read. A disk that is not connected is assumed to be readable.
+		usable := t.URL == "" && (!t.Online() || !disk.Exists(t.Dir()) || disk.WhyNotPortable(t.Dir()) == "")
+		switch current := t.State().SheetsVersion == SheetsVersion(p); {
 		case !current && p.Heirs().Kit == nil:
 			f.Warn(OutdatedSheets, nil, "%q still accepts the sheets until its next backup", t.Name)
 		case !current:
@@ -120,12 +120,12 @@ func (m *Machine) HeirsReminders(now time.Time) problem.List {
 	// Heirs are configured but the current key has never had sheets, so theirs belong to an older key.
 	if sheets.Kind == "" && len(names) > 0 {
 		f = append(f, problem.Problem{
-			ID:       "old sheets",
-			Kind:     problem.Heirs,
-			Severity: problem.Warning,
-			Text:     fmt.Sprintf("The sheets of %s open only older backups.", human.And(names)),
-			General:  general,
-			Hint:     advice.Do("Print new ones", action.ReplaceHeirSheets),
+			ID:         "old sheets",
+			Kind:       problem.Heirs,
+			Severity:   problem.Warning,
+			Text:       fmt.Sprintf("The sheets of %s open only older backups.", human.And(names)),
+			Anonymized: general,
+			Hint:       advice.Do("Print new ones", action.ReplaceHeirSheets),
 		})
 	}
 
@@ -140,55 +140,55 @@ func (m *Machine) HeirsReminders(now time.Time) problem.List {
 	olderThanAYear := sheets.Kit != nil && anniversary.After(sheets.Since)
 	answersCountFrom := anniversary.AddDate(0, -3, 0)
 	var due []string
-	for i, lastAsked := range m.HeirsAsked() {
-		if olderThanAYear && i < len(names) && lastAsked.Before(answersCountFrom) {
+	for i, confirmed := range m.HeirConfirmations() {
+		if olderThanAYear && i < len(names) && confirmed.Before(answersCountFrom) {
 			due = append(due, names[i])
 		}
 	}
 	if due != nil {
 		f = append(f, problem.Problem{
-			Kind:     problem.Heirs,
-			Severity: problem.Warning,
-			Text:     fmt.Sprintf("It is time to ask %s about the sheet.", human.And(due)),
-			General:  general,
-			Hint:     advice.Do("Call them, then run", action.TryHeirSheet),
-			Timing:   problem.Timing{Rarely: 365 * 24 * time.Hour},
+			Kind:       problem.Heirs,
+			Severity:   problem.Warning,
+			Text:       fmt.Sprintf("It is time to ask %s about the sheet.", human.And(due)),
+			Anonymized: general,
+			Hint:       advice.Do("Call them, then run", action.TryHeirSheet),
+			Timing:     problem.Timing{MinReminderInterval: 365 * 24 * time.Hour},
 		})
 	}
 	return f
 }
 
-// askedFile is in the state folder, and contains an askedHeirs.
-const askedFile = "heirs.json"
+// confirmationsFile is in the state folder, and contains a heirConfirmations.
+const confirmationsFile = "heirs.json"
 
-// askedHeirs records when each heir last confirmed having their sheet. The times apply only to the set identified by
-// Sheets.
-type askedHeirs struct {
-	Sheets string                   `json:"sheets"` // see Sheets
-	Asked  [keyring.Heirs]time.Time `json:"asked"`
+// heirConfirmations records when each heir last confirmed having their sheet. The times apply only to the set identified by
+// SheetsVersion.
+type heirConfirmations struct {
+	SheetsVersion string                       `json:"sheets"` // see [SheetsVersion]
+	Times         [keyring.HeirCount]time.Time `json:"asked"`
 }
 
-// HeirsAsked returns when each heir last confirmed that they still have their current recovery sheet. A zero time
+// HeirConfirmations returns when each heir last confirmed that they still have their current recovery sheet. A zero time
 // means never.
-func (m *Machine) HeirsAsked() [keyring.Heirs]time.Time {
-	var a askedHeirs
-	raw, _ := os.ReadFile(filepath.Join(m.Settings.StateDir, askedFile))
-	if json.Unmarshal(raw, &a) != nil || a.Sheets != Sheets(m.Ring.Profile()) {
-		return [keyring.Heirs]time.Time{}
+func (m *Machine) HeirConfirmations() [keyring.HeirCount]time.Time {
+	var a heirConfirmations
+	raw, _ := os.ReadFile(filepath.Join(m.Settings.StateDir, confirmationsFile))
+	if json.Unmarshal(raw, &a) != nil || a.SheetsVersion != SheetsVersion(m.Ring.Profile()) {
+		return [keyring.HeirCount]time.Time{}
 	}
-	return a.Asked
+	return a.Times
 }
 
-// RememberAsked records that an heir has confirmed that they still have their recovery sheet. person identifies the
+// RecordHeirConfirmation records that an heir has confirmed that they still have their recovery sheet. person identifies the
 // heir and is 1, 2 or 3.
-func (m *Machine) RememberAsked(person int, now time.Time) error {
-	a := askedHeirs{Sheets(m.Ring.Profile()), m.HeirsAsked()}
-	a.Asked[person-1] = now
+func (m *Machine) RecordHeirConfirmation(person int, now time.Time) error {
+	a := heirConfirmations{SheetsVersion(m.Ring.Profile()), m.HeirConfirmations()}
+	a.Times[person-1] = now
 	raw, err := json.Marshal(a)
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(m.Settings.StateDir, askedFile), raw, 0o600)
+	return durable.WriteFile(filepath.Join(m.Settings.StateDir, confirmationsFile), raw, 0o600)
 }
 
 // WriteLetter creates a template for the owner's letter to their heirs, unless the letter already exists, and returns
@@ -198,7 +198,7 @@ func (m *Machine) WriteLetter() (string, error) {
 	var places []string
 	for _, f := range m.Settings.Folders {
 		file := filepath.Join(f.Path, keyring.LetterFolder, keyring.LetterFile)
-		if info, err := os.Stat(f.Path); err == nil && info.IsDir() && BackedUpIn(m.Settings, file) != "" {
+		if info, err := os.Stat(f.Path); err == nil && info.IsDir() && FolderContaining(m.Settings, file) != "" {
 			places = append(places, file)
 		}
 	}

@@ -9,19 +9,19 @@ import (
 	"coffer/seal"
 )
 
-// The owner is reminded on each anniversary of the sheets, unless he has just asked.
+// The owner is reminded on each anniversary of the sheets, unless they have just asked.
 func TestHeirsReminder(t *testing.T) {
 	day := func(year, month int) time.Time { return time.Date(year, time.Month(month), 1, 0, 0, 0, 0, time.UTC) }
 	dir, key := t.TempDir(), seal.NewKey()
 	method := keyring.Method{Kind: keyring.MethodHeirs, Since: day(2026, 12), Kit: keyring.NewKit(key)}
-	if err := keyring.At(dir).Begin(keyring.NewProfile(key.Repository(seal.NewID()), "vm", method.Since, method), key); err != nil {
+	if err := keyring.At(dir).Init(keyring.NewProfile(key.Repository(seal.NewID()), "vm", method.Since, method), key); err != nil {
 		t.Fatal(err)
 	}
 	ring, err := keyring.Load(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &Machine{Ring: ring, Settings: &config.User{StateDir: dir, Heirs: config.Heirs{People: []string{"Ben, 030", "Clara 040", "Emma"}}}}
+	m := &Machine{Ring: ring, Settings: &config.Settings{StateDir: dir, Heirs: config.Heirs{People: []string{"Ben, 030", "Clara 040", "Emma"}}}}
 	for _, tt := range []struct {
 		now   time.Time
 		asked int
@@ -31,7 +31,7 @@ func TestHeirsReminder(t *testing.T) {
 			t.Errorf("%v: got %v, want %q", tt.now, got, tt.due)
 		}
 		if tt.asked > 0 {
-			if err := m.RememberAsked(tt.asked, tt.now); err != nil {
+			if err := m.RecordHeirConfirmation(tt.asked, tt.now); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -13,19 +13,19 @@ import (
 )
 
 var (
-	processHolds Holds      // never released
-	asking       sync.Mutex // held by Held, which would mistake the lock of a concurrent call for a holder
+	processHolds DiskHolds  // never released
+	heldMu       sync.Mutex // held by Held, which would mistake the lock of a concurrent call for a holder
 )
 
-// Holds keeps every disk that an operation has used marked as in use until the operation ends. The zero value is ready
+// DiskHolds keeps every disk that an operation has used marked as in use until the operation ends. The zero value is ready
 // for use, also by several goroutines.
-type Holds struct {
+type DiskHolds struct {
 	mu       sync.Mutex
 	releases map[string]func() // by lock file
 	ended    bool
 }
 
-func (h *Holds) add(u DiskUse) {
+func (h *DiskHolds) add(u DiskUse) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ended || h.releases[u.file()] != nil {
@@ -38,7 +38,7 @@ func (h *Holds) add(u DiskUse) {
 }
 
 // Release ends the operation and releases its disks.
-func (h *Holds) Release() {
+func (h *DiskHolds) Release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, release := range h.releases {
@@ -65,7 +65,7 @@ func (u DiskUse) file() string {
 // report it as safe to remove. Errors are ignored because restores must work without the lock file.
 func (u DiskUse) Hold() (release func()) {
 	if u.target.Disk != "" {
-		if unlock, err := flock.Share(u.file()); err == nil {
+		if unlock, err := flock.LockShared(u.file()); err == nil {
 			// Held returns this time.
 			_ = os.Chtimes(u.file(), time.Time{}, time.Now())
 			return unlock
@@ -77,7 +77,7 @@ func (u DiskUse) Hold() (release func()) {
 // holdForCommand marks the target's disk as in use until the current CLI command or interactive operation ends. It
 // does nothing for the background service, which calls [DiskUse.Hold] itself.
 func (u DiskUse) holdForCommand() {
-	if m := u.target.Machine; !m.service {
+	if m := u.target.Machine; !m.isService {
 		cmp.Or(m.holds, &processHolds).add(u)
 	}
 }
@@ -85,8 +85,8 @@ func (u DiskUse) holdForCommand() {
 // Held reports whether any process has marked the disk as in use with [DiskUse.Hold], in which case it is not safe to
 // remove. last is when Hold was last called.
 func (u DiskUse) Held() (held bool, last time.Time) {
-	asking.Lock()
-	defer asking.Unlock()
+	heldMu.Lock()
+	defer heldMu.Unlock()
 	info, err := os.Stat(u.file())
 	if err != nil {
 		return false, last

@@ -106,14 +106,14 @@ func (im Immutability) Renew(ctx context.Context) (time.Time, error) {
 	case !errors.Is(failed, upstream.ErrNotLocked):
 		return time.Time{}, failed
 	}
-	return earliest, errors.Join(failed, t.Update(func(s *State) { s.Confirmed = confirmed }))
+	return earliest, errors.Join(failed, t.Update(func(s *State) { s.ConfirmedLock = confirmed }))
 }
 
 // LockedUntil returns the earliest end of a lock that [Immutability.Renew] has confirmed, or the zero time if it found
 // a version that it could not lock. known is false if it has not completed with the current address and lock setting.
 // The target is not contacted.
 func (im Immutability) LockedUntil() (until time.Time, known bool) {
-	c := im.target.State().Confirmed
+	c := im.target.State().ConfirmedLock
 	known = c.Lock.Mode != "" && c.Lock == im.target.Lock && c.URL == im.target.URL
 	if !known || c.Until == 0 {
 		return time.Time{}, known
@@ -140,7 +140,7 @@ func (im Immutability) SampleLocks(ctx context.Context) (time.Time, error) {
 		return time.Time{}, err
 	}
 
-	folder := keyring.Folder(cmp.Or(im.target.State().Using, im.target.BackupKeys().NewestRepository()))
+	folder := keyring.Folder(cmp.Or(im.target.State().ActiveRepo, im.target.BackupKeys().NewestRepository()))
 	var ends []time.Time
 	for _, name := range append(sample, keyring.ProfileName) {
 		until, err := b.LockedUntil(ctx, folder+name)
@@ -152,9 +152,9 @@ func (im Immutability) SampleLocks(ctx context.Context) (time.Time, error) {
 	return slices.MinFunc(ends, time.Time.Compare), nil
 }
 
-// Reinstate recovers the objects in this machine's repositories that were overwritten or deleted in a versioned
+// RollBack recovers the objects in this machine's repositories that were overwritten or deleted in a versioned
 // bucket after the given time.
-func (im Immutability) Reinstate(ctx context.Context, at time.Time) error {
+func (im Immutability) RollBack(ctx context.Context, at time.Time) error {
 	t := im.target
 	b, err := Bucket(t.Target)
 	if err != nil {
@@ -166,7 +166,7 @@ func (im Immutability) Reinstate(ctx context.Context, at time.Time) error {
 		prefixes = append(prefixes, keyring.Folder(key.Repository(t.State().ID).RepositoryID()))
 	}
 	past := b.AsOf(at, prefixes, func(string) bool { return false })
-	if err := past.Reinstate(upstream.LongTask(ctx)); err != nil {
+	if err := past.RollBack(upstream.LongTask(ctx)); err != nil {
 		return err
 	}
 
@@ -180,10 +180,10 @@ func (im Immutability) Reinstate(ctx context.Context, at time.Time) error {
 // sealedFolders are those folders of a repository that contain only sealed objects.
 var sealedFolders = []string{"index/", "newer/", "older/", "packs/", "snapshots/", "tombstones/"}
 
-// HideJunk hides the undecryptable objects that an attacker has added to a versioned bucket, since even one could block
+// HideUndecryptable hides the undecryptable objects that an attacker has added to a versioned bucket, since even one could block
 // a recovery. It uses S3 delete markers, and considers only objects added after the given time. Objects that decrypt
 // are kept, because another machine may have written them.
-func (im Immutability) HideJunk(ctx context.Context, at time.Time) error {
+func (im Immutability) HideUndecryptable(ctx context.Context, at time.Time) error {
 	// Without a lock, a deletion only adds a marker.
 	unlocked := im.target.Target
 	unlocked.Lock = config.Lock{}
@@ -197,7 +197,7 @@ func (im Immutability) HideJunk(ctx context.Context, at time.Time) error {
 		folder := keyring.Folder(keys.RepositoryID())
 		past := b.AsOf(at, []string{folder}, func(string) bool { return false })
 		repo := keyring.Repository(b, keys.RepositoryID())
-		var junk []string
+		var undecryptable []string
 		err := repo.List(ctx, "", "", func(o upstream.Info) error {
 			isSealed := slices.ContainsFunc(sealedFolders, func(dir string) bool { return strings.HasPrefix(o.Name, dir) })
 			if !isSealed {
@@ -207,14 +207,14 @@ func (im Immutability) HideJunk(ctx context.Context, at time.Time) error {
 				return err
 			}
 
-			opens, err := opens(ctx, repo, keys, o)
-			if !opens {
-				junk = append(junk, o.Name)
+			decrypts, err := canDecrypt(ctx, repo, keys, o)
+			if !decrypts {
+				undecryptable = append(undecryptable, o.Name)
 			}
 			return err
 		})
 		if err == nil {
-			err = upstream.DeleteAll(ctx, repo, junk)
+			err = upstream.DeleteAll(ctx, repo, undecryptable)
 		}
 		if err != nil {
 			return fmt.Errorf("hiding unreadable objects: %w", err)
@@ -223,8 +223,8 @@ func (im Immutability) HideJunk(ctx context.Context, at time.Time) error {
 	return nil
 }
 
-// opens reports whether keys can decrypt o. For packs and other large objects, it reads only the header.
-func opens(ctx context.Context, repo upstream.Backend, keys *seal.Keys, o upstream.Info) (bool, error) {
+// canDecrypt reports whether keys can decrypt o. For packs and other large objects, it reads only the header.
+func canDecrypt(ctx context.Context, repo upstream.Backend, keys *seal.Keys, o upstream.Info) (bool, error) {
 	const largestDocument = 64 << 20
 	whole := o.Size <= largestDocument && !strings.HasPrefix(o.Name, "packs/")
 	length := int64(seal.ObjectHeaderSize)
@@ -255,7 +255,7 @@ func opens(ctx context.Context, repo upstream.Backend, keys *seal.Keys, o upstre
 
 // AccessKeyFiles returns the paths of the files that hold S3 credentials, including those of removed targets. These
 // files are excluded from all backups. Otherwise, anyone with the backup key could extract any machine's past or
-// present credentials from a snapshot and use them to destroy backups.
+// current credentials from a snapshot and use them to destroy backups.
 func (m *Machine) AccessKeyFiles() (files []string) {
 	for _, t := range m.Settings.Targets {
 		if t.AccessKeyFile != "" {
@@ -287,5 +287,5 @@ func (im Immutability) AccessKeyInBackups(ctx context.Context) (bool, error) {
 	// In the settings of a snapshot, each secret is a JSON string that ends with a newline.
 	stored := []byte(`"` + key + `\n"`)
 	hasKey := func(s *snapshot.Snapshot) bool { return bytes.Contains(s.Settings, stored) }
-	return slices.ContainsFunc(t.Machine.remembered(ctx), hasKey), nil
+	return slices.ContainsFunc(t.Machine.cachedSnapshots(ctx), hasKey), nil
 }

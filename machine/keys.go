@@ -19,7 +19,7 @@ import (
 // attacker could gain access to future backups by deleting the new ones.
 
 // EnterKey adds a backup key supplied by the user to the key ring, along with the older keys that it decrypts on the
-// targets. It returns the key's profile, or an error if the key unlocks no target. [keyring.Ring.Enter] decides
+// targets. It returns the key's profile, or an error if the key unlocks no target. [keyring.Ring.Import] decides
 // whether the key becomes this machine's current key.
 func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile, err error) {
 	// Collect the keys reachable from key on all targets, taking the profile from the first one that opens. Errors
@@ -39,7 +39,7 @@ func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile
 	if keys == nil {
 		return p, err
 	}
-	return p, m.Ring.Enter(p, keys)
+	return p, m.Ring.Import(p, keys)
 }
 
 // BackupKeys tracks which of this machine's backup keys a target uses, and rotates it to the newest one.
@@ -67,7 +67,7 @@ func (k BackupKeys) Sync(ctx context.Context) error {
 
 	p, err := t.Machine.Ring.Sync(ctx, t.backend, id)
 	if err == nil {
-		err = errors.Join(t.Update(func(s *State) { s.Sheets = Sheets(p) }), k.choose(ctx, p.Repository))
+		err = errors.Join(t.Update(func(s *State) { s.SheetsVersion = SheetsVersion(p) }), k.selectActive(ctx, p.Repository))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.Name, err)
@@ -80,16 +80,16 @@ func (k BackupKeys) NewestRepository() seal.ID {
 	return k.target.Machine.Ring.Key().Repository(k.target.State().ID).RepositoryID()
 }
 
-// choose decides which repository receives the target's backups during a key rotation. Each backup key has its own
+// selectActive decides which repository receives the target's backups during a key rotation. Each backup key has its own
 // repository, and the argument identifies the newest.
 //
 // Backups switch to a newer repository once it holds every folder that the active one has. The choice is saved in
-// [State.Using]. If the target is too full to finish the rotation, choose sets [State.NoRoom].
+// [State.ActiveRepo]. If the target is too full to finish the rotation, choose sets [State.NoSpaceForNewKey].
 //
 // It also deletes the incomplete snapshots of abandoned rotations, since the active repository has the same files.
-func (k BackupKeys) choose(ctx context.Context, newest seal.ID) error {
+func (k BackupKeys) selectActive(ctx context.Context, newest seal.ID) error {
 	t := k.target
-	before := t.State().Using
+	before := t.State().ActiveRepo
 	if before == newest {
 		return nil
 	}
@@ -100,44 +100,44 @@ func (k BackupKeys) choose(ctx context.Context, newest seal.ID) error {
 
 	// repos begins with the newest key, which is also the choice if the repository in use is unknown, as after a
 	// recovery. The backups at the target cannot decide this, because an attacker could delete those with the new key.
-	using := max(0, slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == before }))
+	active := max(0, slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == before }))
 
 	// List this machine's backups with the key in use and with all newer keys, if there are newer ones.
-	own := make([][]*snapshot.Snapshot, using+1)
-	for i := 0; using > 0 && i < len(own); i++ {
+	own := make([][]*snapshot.Snapshot, active+1)
+	for i := 0; active > 0 && i < len(own); i++ {
 		all, err := repos[i].Snapshots(ctx)
-		if Unreadable(err) {
+		if IsInaccessible(err) {
 			return err
 		}
 		own[i] = repos[i].Own(all)
 	}
 
 	// Advance to each newer key that has all folders of the key in use.
-	for i := using - 1; i >= 0; i-- {
-		if _, complete := t.Machine.stillToBackUp(own[using], own[i]); complete {
-			using = i
+	for i := active - 1; i >= 0; i-- {
+		if _, complete := t.Machine.rotationRemaining(own[active], own[i]); complete {
+			active = i
 		}
 	}
 
 	// If the newest key still lacks folders, they must fit on the target.
-	room := true
-	if using > 0 {
-		size, _ := t.Machine.stillToBackUp(own[using], own[0])
-		if room, err = t.Space().Fits(ctx, size); err != nil {
+	fits := true
+	if active > 0 {
+		size, _ := t.Machine.rotationRemaining(own[active], own[0])
+		if fits, err = t.Space().Fits(ctx, size); err != nil {
 			return err
 		}
 	}
 
 	err = t.Update(func(s *State) {
-		if s.Using == before { // otherwise, another process has decided meanwhile
-			s.Using = repos[using].ID
-			s.NoRoom = !room
+		if s.ActiveRepo == before { // otherwise, another process has decided meanwhile
+			s.ActiveRepo = repos[active].ID
+			s.NoSpaceForNewKey = !fits
 		}
 	})
 
 	// Abandon the keys between the newest and the active one, and the newest too if there is no room for it.
-	for i := range using {
-		if i > 0 || !room {
+	for i := range active {
+		if i > 0 || !fits {
 			deleteErr := repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool { return s.Incomplete })
 
 			// Checkpoints cannot be deleted from a repository that a newer coffer has written to.
@@ -149,10 +149,10 @@ func (k BackupKeys) choose(ctx context.Context, newest seal.ID) error {
 	return err
 }
 
-// stillToBackUp estimates how many bytes remain to be backed up in a key rotation. The arguments are this machine's
+// rotationRemaining estimates how many bytes remain to be backed up in a key rotation. The arguments are this machine's
 // snapshots under the old key and under the new key. The rotation is complete when every configured folder has a
 // finished snapshot under the new key. Folders that had none under the old key are ignored.
-func (m *Machine) stillToBackUp(old, next []*snapshot.Snapshot) (size int64, complete bool) {
+func (m *Machine) rotationRemaining(old, next []*snapshot.Snapshot) (size int64, complete bool) {
 	complete = true
 	for _, f := range m.Settings.Folders {
 		// The lists are sorted by time, so these become the sizes of the last backups. An incomplete backup in next
@@ -182,9 +182,9 @@ func (m *Machine) stillToBackUp(old, next []*snapshot.Snapshot) (size int64, com
 
 // UsesNewest reports whether backups to the target use only the newest key of this machine.
 func (k BackupKeys) UsesNewest() bool {
-	using := k.target.State().Using
-	hasOnlyOneKey := using == none && len(k.target.Machine.Ring.State().Own) == 1
-	return using == k.NewestRepository() || hasOnlyOneKey
+	active := k.target.State().ActiveRepo
+	hasOnlyOneKey := active == zeroID && len(k.target.Machine.Ring.State().Own) == 1
+	return active == k.NewestRepository() || hasOnlyOneKey
 }
 
 // HasBackupWithNewest reports whether the target has switched to the newest backup key and holds a complete snapshot
@@ -194,26 +194,26 @@ func (k BackupKeys) HasBackupWithNewest(ctx context.Context) (bool, error) {
 	if err != nil || !k.UsesNewest() {
 		return false, err
 	}
-	return slices.ContainsFunc(repos[0].Remembered(ctx), func(s *snapshot.Snapshot) bool { return !s.Incomplete }), nil
+	return slices.ContainsFunc(repos[0].CachedSnapshots(ctx), func(s *snapshot.Snapshot) bool { return !s.Incomplete }), nil
 }
 
-// NeedsNewBackups reports whether a key rotation is in progress on the target: backups still use an older key, and
+// Rotating reports whether a key rotation is in progress on the target: backups still use an older key, and
 // there is room for a second copy under the newest key. If so, the caller must also back up each folder with
 // [Target.BackupWithNewKey].
-func (k BackupKeys) NeedsNewBackups() bool {
+func (k BackupKeys) Rotating() bool {
 	s := k.target.State()
-	return !k.UsesNewest() && s.Using != none && !s.NoRoom
+	return !k.UsesNewest() && s.ActiveRepo != zeroID && !s.NoSpaceForNewKey
 }
 
 // EndpointUsesOld reports whether the S3 endpoint is known to use a key other than the newest.
 func (k BackupKeys) EndpointUsesOld() bool {
-	used := k.target.State().Endpoint
-	return used != none && used != k.NewestRepository()
+	used := k.target.State().EndpointRepo
+	return used != zeroID && used != k.NewestRepository()
 }
 
-// Of returns the encryption keys for the repository with the given ID on the target. It returns nil unless the
+// ForRepository returns the encryption keys for the repository with the given ID on the target. It returns nil unless the
 // repository belongs to one of this machine's own backup keys; read-only keys do not count.
-func (k BackupKeys) Of(repository seal.ID) *seal.Keys {
+func (k BackupKeys) ForRepository(repository seal.ID) *seal.Keys {
 	id := k.target.State().ID
 	for _, key := range k.target.Machine.Ring.State().Own {
 		if keys := key.Repository(id); keys.RepositoryID() == repository {
@@ -223,15 +223,15 @@ func (k BackupKeys) Of(repository seal.ID) *seal.Keys {
 	return nil
 }
 
-// NewestFolder returns a backend scoped to the repository of the newest backup key on the target.
-func (k BackupKeys) NewestFolder(ctx context.Context) (upstream.Backend, error) {
+// NewestBackend returns a backend scoped to the repository of the newest backup key on the target.
+func (k BackupKeys) NewestBackend(ctx context.Context) (upstream.Backend, error) {
 	_, err := k.target.identify(ctx, withoutRepair)
 	return keyring.Repository(k.target.backend, k.NewestRepository()), err
 }
 
-// AddMethod records an unlock method, such as a password, locally and in each target's public profile. Offline
+// AddUnlockMethod records an unlock method, such as a password, locally and in each target's public profile. Offline
 // targets are not an error, because their next backup updates them.
-func (m *Machine) AddMethod(ctx context.Context, method keyring.Method) error {
+func (m *Machine) AddUnlockMethod(ctx context.Context, method keyring.Method) error {
 	err := m.Ring.Add(method)
 	for _, t := range m.targets {
 		if e := t.BackupKeys().Sync(ctx); !errors.Is(e, upstream.ErrUnavailable) {
@@ -241,8 +241,8 @@ func (m *Machine) AddMethod(ctx context.Context, method keyring.Method) error {
 	return err
 }
 
-// Sheets returns a version string for the heirs' recovery sheets in profile p. It changes whenever the backup key or
+// SheetsVersion returns a version string for the heirs' recovery sheets in profile p. It changes whenever the backup key or
 // the sheets are replaced, so callers store it to detect later that their state is out of date.
-func Sheets(p keyring.Profile) string {
+func SheetsVersion(p keyring.Profile) string {
 	return fmt.Sprint(p.Created.Unix(), p.Heirs().Since.Unix())
 }

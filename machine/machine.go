@@ -1,4 +1,4 @@
-// Package machine ties this computer's configuration to its key and targets, and backs up folders to them. The CLI,
+// Package machine ties this machine's configuration to its key and targets, and backs up folders to them. The CLI,
 // the service and the web UI are all built on it.
 //
 // A target holds one repository per key, and new backups go to the active one (see keys.go for key rotation). The
@@ -7,8 +7,8 @@
 //
 // Related functionality is in subpackages:
 //
-//   - setup: initial setup, new folders and targets, and recovery on a new computer
-//   - history: listing, searching and restoring snapshots
+//   - setup: initial setup, new folders and targets, and recovery on a new machine
+//   - catalog: listing, searching and restoring snapshots
 //   - room: what takes the space at a target
 //   - sheet: printing the recovery sheet and detecting when it is out of date
 //   - apps: Docker projects, database servers and configured commands
@@ -43,39 +43,39 @@ type Options struct {
 	Log     *zap.Logger           // nil logs nothing
 	Metrics prometheus.Registerer // nil: there are no metrics
 	Service bool                  // the caller is the service, which holds disks only with [DiskUse.Hold]
-	Holds   *Holds                // otherwise, collects the disks that are used; nil holds them until the process ends
+	Holds   *DiskHolds            // otherwise, collects the disks that are used; nil holds them until the process ends
 }
 
-// Machine represents this computer: its configuration, key ring and targets. It is safe for concurrent use.
+// Machine represents this machine: its configuration, key ring and targets. It is safe for concurrent use.
 type Machine struct {
 	File     string // the settings file
-	Settings *config.User
+	Settings *config.Settings
 	Ring     *keyring.Ring // one key opens all targets
 	Log      *zap.Logger
-	Visit    *Visit  // nil, unless this computer is not set up, and only reads the backups of another one
-	Objects  Objects // nil, unless this process is the service
+	ReadOnly *ReadOnlySession // nil, unless this machine is not set up, and only reads the backups of another one
+	Objects  EndpointObjects  // nil, unless this process is the service
 
-	targets []*Target
-	limits  *limit.Limits
-	metrics prometheus.Registerer
-	service bool
-	holds   *Holds
-	text    string // contents of File when Settings took effect
+	targets    []*Target
+	limits     *limit.Limits
+	metrics    prometheus.Registerer
+	isService  bool
+	holds      *DiskHolds
+	loadedText string // contents of File when Settings took effect
 }
 
-// Visit describes a read-only session, in which a computer that is not set up reads another one's backups.
-type Visit struct {
-	Stolen time.Time    // if not zero, backups that were stored later are ignored
-	Gaps   []report.Gap // why newer backups may exist that the configured targets do not show
+// ReadOnlySession describes a read-only session, in which a machine that is not set up reads another one's backups.
+type ReadOnlySession struct {
+	AsOf time.Time    // if not zero, backups that were stored later are ignored
+	Gaps []report.Gap // why newer backups may exist that the configured targets do not show
 
 	// Options let a suggested action open the same backups.
 	Options action.Options
 }
 
 // Open loads the given configuration file and the key, without contacting any target. It returns
-// [keyring.ErrNotSetUp] if this computer has not been set up.
+// [keyring.ErrNotSetUp] if this machine has not been set up.
 func Open(file string, o Options) (*Machine, error) {
-	settings, err := config.LoadUser(file)
+	settings, err := config.Load(file)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func Open(file string, o Options) (*Machine, error) {
 }
 
 // New is like [Open], but the caller provides the settings and the key.
-func New(file string, settings *config.User, ring *keyring.Ring, o Options) (*Machine, error) {
+func New(file string, settings *config.Settings, ring *keyring.Ring, o Options) (*Machine, error) {
 	if o.Log == nil {
 		o.Log = zap.NewNop()
 	}
@@ -101,14 +101,14 @@ func New(file string, settings *config.User, ring *keyring.Ring, o Options) (*Ma
 	m := &Machine{File: file, Settings: settings, Ring: ring, Log: o.Log}
 	m.limits = limit.NewLimits()
 	m.metrics = o.Metrics
-	m.service = o.Service
+	m.isService = o.Service
 	m.holds = o.Holds
 	return m, m.addTargets()
 }
 
 // addTargets opens the configured targets and applies the bandwidth limits, which also affect transfers in progress.
 func (m *Machine) addTargets() error {
-	m.text = m.settingsText()
+	m.loadedText = m.settingsText()
 	for _, c := range m.Settings.Targets {
 		t, err := m.newTarget(c)
 		if err != nil {
@@ -116,12 +116,12 @@ func (m *Machine) addTargets() error {
 		}
 		m.targets = append(m.targets, t)
 	}
-	m.limits.Set(open.Windows(m.Settings.Limits))
+	m.limits.Set(open.LimitWindows(m.Settings.Limits))
 	return nil
 }
 
 // With returns a copy of m with a different configuration. The copy shares m's key, bandwidth limits and metrics.
-func (m *Machine) With(settings *config.User) (*Machine, error) {
+func (m *Machine) With(settings *config.Settings) (*Machine, error) {
 	next := *m
 	next.Settings = settings
 	next.targets = nil
@@ -145,15 +145,15 @@ func (m *Machine) Target(name string) (*Target, error) {
 // EndpointTarget returns the target where the S3 endpoint stores its objects.
 func (m *Machine) EndpointTarget() (*Target, error) { return m.Target(m.Settings.S3.Target) }
 
-// Others opens the repositories on all reachable targets except t, for use in repairing t.
-func (m *Machine) Others(ctx context.Context, t *Target) (all []*snapshot.Catalog) {
+// RepairSources opens the repositories on all reachable targets except t, for use in repairing t.
+func (m *Machine) RepairSources(ctx context.Context, t *Target) (all []*snapshot.Manager) {
 	for _, other := range m.targets {
 		if other == t {
 			continue
 		}
 		repos, _ := other.Repositories().All(ctx)
 		for _, r := range repos {
-			all = append(all, r.Catalog)
+			all = append(all, r.Manager)
 		}
 	}
 	return all

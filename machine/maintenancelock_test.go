@@ -7,7 +7,7 @@ import (
 )
 
 func TestTryLockMaintenance(t *testing.T) {
-	settings := new(config.User)
+	settings := new(config.Settings)
 	settings.StateDir = t.TempDir()
 	service, command := &Machine{Settings: settings}, &Machine{Settings: settings}
 
@@ -17,6 +17,6 @@ func TestTryLockMaintenance(t *testing.T) {
 	release, after := command.TryLockMaintenance()
 	release()
 	if !first || during || !after {
-		t.Errorf("got the turn: at first %v, while it was taken %v, afterwards %v", first, during, after)
+		t.Errorf("got the lock: at first %v, while it was taken %v, afterwards %v", first, during, after)
 	}
 }

@@ -21,14 +21,14 @@ import (
 // Other machines with the same key share the metadata, so a machine removes only its own addresses.
 const ownTargetsFile = "metadata-targets.json"
 
-// KeepMetadata updates the list of backup targets stored in the vault to match m's configuration. A password recovery
+// SyncMetadata updates the list of backup targets stored in the vault to match m's configuration. A password recovery
 // returns this metadata along with the backup key, which tells a new machine where the backups are.
 //
 // KeepMetadata does nothing while the key is being replaced. If it fails, the next call completes the update.
-func (m *Machine) KeepMetadata(ctx context.Context) error {
+func (m *Machine) SyncMetadata(ctx context.Context) error {
 	// The key may be getting replaced because it was stolen, and the attacker could read new access keys from its
 	// metadata.
-	if m.Ring.State().Ending() {
+	if m.Ring.State().Retiring() {
 		return nil
 	}
 
@@ -43,7 +43,7 @@ func (m *Machine) KeepMetadata(ctx context.Context) error {
 		}
 		targets = append(targets, entry)
 	}
-	versioned, unversioned := m.withholdAccessKeys(ctx, targets)
+	versioned, unversioned := m.stripAccessKeys(ctx, targets)
 
 	// own holds this machine's current addresses plus the former ones to remove. Record them before the update,
 	// because the vault may apply it even if the response is lost.
@@ -72,20 +72,20 @@ func (m *Machine) KeepMetadata(ctx context.Context) error {
 
 	// The vault has dropped the former addresses, so forget them locally too. Since own includes all current
 	// addresses, equal lengths mean that there were none.
-	present := metadataTargets(m.Settings.Targets)
-	if len(own) == len(present) {
+	current := metadataTargets(m.Settings.Targets)
+	if len(own) == len(current) {
 		return accessKeyErr
 	}
-	return errors.Join(accessKeyErr, m.saveOwnTargets(present))
+	return errors.Join(accessKeyErr, m.saveOwnTargets(current))
 }
 
-// withholdAccessKeys removes dangerous S3 credentials from entries before they are stored in the vault. Anyone with the
+// stripAccessKeys removes dangerous S3 credentials from entries before they are stored in the vault. Anyone with the
 // backup key could read them there and destroy a bucket's old object versions. Credentials are therefore kept only if
 // all their buckets are known to be unversioned. entries[i] must describe the ith configured target.
 //
 // The results are sets of target URLs. A target counts as versioned if any bucket with the same credentials is
 // versioned. It is in neither set if that could not be determined.
-func (m *Machine) withholdAccessKeys(
+func (m *Machine) stripAccessKeys(
 	ctx context.Context, entries []keyring.MetadataTarget,
 ) (versioned, unversioned map[string]bool) {
 	dangerous := make(map[string]bool)
@@ -114,14 +114,14 @@ func (m *Machine) withholdAccessKeys(
 	return versioned, unversioned
 }
 
-// ClaimMetadata records this machine as a user of the given targets. This allows [Machine.KeepMetadata] to remove them
+// ClaimMetadata records this machine as a user of the given targets. This allows [Machine.SyncMetadata] to remove them
 // from the vault's list of targets once they are no longer configured.
 func (m *Machine) ClaimMetadata(targets []config.Target) error {
 	_, err := m.claimMetadata(targets)
 	return err
 }
 
-// claimMetadata adds the targets to this machine's local list of past and present targets, and returns the whole list.
+// claimMetadata adds the targets to this machine's local list of past and current targets, and returns the whole list.
 // The list keeps this machine from removing other machines' targets from the metadata that they share in the vault.
 func (m *Machine) claimMetadata(targets []config.Target) ([]keyring.MetadataTarget, error) {
 	file := filepath.Join(m.Settings.StateDir, ownTargetsFile)

@@ -60,7 +60,7 @@ func (c *Copy) CatchUp(ctx context.Context) error {
 		// Snapshots are listed first and copied last, so that none arrives without its data.
 		var lacking []string
 		for _, kind := range []string{"snapshots/", "tombstones/", "index/", "packs/"} {
-			names, err := c.lacking(ctx, folder+kind)
+			names, err := c.missingObjects(ctx, folder+kind)
 			if err != nil {
 				return err
 			}
@@ -82,8 +82,8 @@ func (c *Copy) CatchUp(ctx context.Context) error {
 	return nil
 }
 
-// lacking returns the names of the original target's objects under prefix that are missing or truncated in the copy.
-func (c *Copy) lacking(ctx context.Context, prefix string) (names []string, err error) {
+// missingObjects returns the names of the original target's objects under prefix that are missing or truncated in the copy.
+func (c *Copy) missingObjects(ctx context.Context, prefix string) (names []string, err error) {
 	sizes := make(map[string]int64)
 	err = c.target.backend.List(ctx, prefix, "", func(o upstream.Info) error {
 		sizes[o.Name] = o.Size
@@ -126,7 +126,7 @@ type CopyDefects struct {
 // Check reads and verifies all data in this machine's repositories on the copied target. The original target need not
 // be connected.
 func (c *Copy) Check(ctx context.Context, progress func(report.Progress)) (defects CopyDefects, err error) {
-	missing := c.original.Repositories().Listed()
+	missing := c.original.Repositories().ListedIDs()
 	for _, key := range c.original.Machine.Ring.State().Own {
 		// The cache would hide damage, and the state must keep describing the original.
 		keys := key.Repository(c.original.State().ID)
@@ -146,11 +146,11 @@ func (c *Copy) Check(ctx context.Context, progress func(report.Progress)) (defec
 		if err != nil {
 			return defects, err
 		}
-		if memories := c.original.Repositories().Memories(); len(memories) > 0 {
-			defects.Undated += len(memories[0].Unprovable(listing.Counted))
+		if states := c.original.Repositories().LocalStates(); len(states) > 0 {
+			defects.Undated += len(states[0].Unvouched(listing.Live))
 		}
 		missing = slices.DeleteFunc(missing, func(id string) bool {
-			return slices.ContainsFunc(listing.Counted, func(s *snapshot.Snapshot) bool { return s.ID == id })
+			return slices.ContainsFunc(listing.Live, func(s *snapshot.Snapshot) bool { return s.ID == id })
 		})
 	}
 	defects.Snapshots = len(missing)
@@ -158,22 +158,22 @@ func (c *Copy) Check(ctx context.Context, progress func(report.Progress)) (defec
 }
 
 // Adopt replaces the original target with its copy in the configuration file, in one atomic edit. The original's
-// local state directory is handed over later, by [Target.Remember], when the copy is first used.
+// local state directory is handed over later, by [Target.SaveID], when the copy is first used.
 func (c *Copy) Adopt() error {
 	// These facts are about the old disk.
 	err := c.original.Update(func(s *State) {
-		s.Full = ""
+		s.OutOfSpaceFolder = ""
 		s.Trend = Trend{}
-		s.NoRoom = false
-		s.Repaired = 0
-		s.CardSeen = 0
+		s.NoSpaceForNewKey = false
+		s.RepairedAt = 0
+		s.CardCheckedAt = 0
 	})
 	if err := errors.Join(err, os.RemoveAll(c.target.StateDir())); err != nil {
 		return err
 	}
 
 	m := c.original.Machine
-	return config.Edit(m.File, func(u *config.User) {
+	return config.Edit(m.File, func(u *config.Settings) {
 		// Only appending a new name preserves the comments in the file.
 		u.Targets = slices.DeleteFunc(u.Targets, func(t config.Target) bool { return t.Name == c.original.Name })
 		u.Targets = append(u.Targets, c.settings)

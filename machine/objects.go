@@ -9,17 +9,17 @@ import (
 
 // This file defines what other packages need to know about the S3 endpoint, which is run by package service/endpoint.
 
-// Objects gives the regular checks access to the objects of the S3 endpoint.
-type Objects interface {
+// EndpointObjects gives the regular checks access to the objects of the S3 endpoint.
+type EndpointObjects interface {
 	// Size returns the bytes that the objects occupy on a target, or 0 if the endpoint does not use it.
 	Size(ctx context.Context, target string) (int64, error)
 
 	// Read verifies the objects at a target whose random number is selected.
-	Read(ctx context.Context, target string, selects func(number uint32) bool) (ObjectsRead, error)
+	Read(ctx context.Context, target string, selects func(number uint32) bool) (ObjectCheckResult, error)
 }
 
-// ObjectsRead is the result of [Objects.Read].
-type ObjectsRead struct {
+// ObjectCheckResult is the result of [EndpointObjects.Read].
+type ObjectCheckResult struct {
 	Versions, Bytes int64
 	Intact          bool // nothing is known to be lost or foreign, also outside of the selection
 }
@@ -32,5 +32,5 @@ type ObjectLocation struct {
 
 // SetEndpointTarget writes the target of the S3 endpoint to the settings file.
 func (m *Machine) SetEndpointTarget(name string) error {
-	return config.Edit(m.File, func(u *config.User) { u.S3.Target = name })
+	return config.Edit(m.File, func(u *config.Settings) { u.S3.Target = name })
 }

@@ -25,11 +25,11 @@ import (
 // Omission is data that appears to be inside a folder, but that its backups lack. Backups record omissions in the state
 // directory, and the status needs attention until the user has either backed up the data or accepted its absence.
 type Omission struct {
-	Kind  OmissionKind `json:"kind"`
-	Path  string       `json:"path"`            // the symlink, the mount point, or for CloudOnly the whole folder
-	Data  string       `json:"data,omitempty"`  // the directory that holds the data, if it is known
-	Add   string       `json:"add,omitempty"`   // only for LinkedFolder: the folder that the user should add
-	Files int64        `json:"files,omitempty"` // only for CloudOnly
+	Kind        OmissionKind `json:"kind"`
+	Path        string       `json:"path"`            // the symlink, the mount point, or for CloudOnly the whole folder
+	DataDir     string       `json:"data,omitempty"`  // the directory that holds the data, if it is known
+	FolderToAdd string       `json:"add,omitempty"`   // only for LinkedFolder: the folder that the user should add
+	Files       int64        `json:"files,omitempty"` // only for CloudOnly
 }
 
 // OmissionKind says why backups lack the data.
@@ -46,8 +46,8 @@ const (
 // summary and the reason do not end with a full stop.
 func (o Omission) Explain() (summary, reason string, choices advice.Hint) {
 	name := config.FolderName(o.Path)
-	data := config.FolderName(o.Data)
-	leave := action.LeaveOut.For(name)
+	data := config.FolderName(o.DataDir)
+	accept := action.DismissOmission.For(name)
 	summary = name + " is not backed up"
 
 	switch {
@@ -55,43 +55,43 @@ func (o Omission) Explain() (summary, reason string, choices advice.Hint) {
 		summary += " completely"
 		reason = "it has " + human.Count(o.Files, "file") + " only in the cloud"
 		choices = advice.Say("To back them up, let OneDrive or iCloud keep them on this computer.").
-			Do("If the cloud is enough", action.LeaveInCloud.For(name))
+			Do("If the cloud is enough", action.DismissCloudOnly.For(name))
 	case o.Kind == LinkedFolder:
 		reason = "it is only a link to " + data
-		choices = advice.Do("To back it up", action.AddFolder.For(config.FolderName(o.Add))).
-			Do("If it needs no backup", leave)
-	case o.Data != "":
+		choices = advice.Do("To back it up", action.AddFolder.For(config.FolderName(o.FolderToAdd))).
+			Do("If it needs no backup", accept)
+	case o.DataDir != "":
 		reason = "its encrypted files are in " + data
-		choices = advice.Do("To back them up", action.AddFolder.For(data)).Do("If they need no backup", leave)
+		choices = advice.Do("To back them up", action.AddFolder.For(data)).Do("If they need no backup", accept)
 	default:
 		summary = name + " may not be backed up"
 		reason = "the location of its encrypted files is unknown"
 		choices = advice.Do("Make sure that their folder is backed up", action.AddFolder).
-			Do("Then the unlocked folder needs no backup", leave)
+			Do("Then the unlocked folder needs no backup", accept)
 	}
 	return summary, reason, choices
 }
 
-// Omissions returns the data that backups of f have left out, unless the user has since added it to the backups or
+// Omissions returns the data that backups of f have omitted, unless the user has since added it to the backups or
 // accepted its absence.
 func (m *Machine) Omissions(f config.Folder) []Omission {
-	return slices.DeleteFunc(m.readOmissions(f), func(o Omission) bool { return m.isDecided(f, o) })
+	return slices.DeleteFunc(m.readOmissions(f), func(o Omission) bool { return m.isResolved(f, o) })
 }
 
-// isDecided reports whether the user has dealt with o, data that was missing from the backups of folder f. That is
-// the case if the configuration now either backs up the data or leaves it out on purpose.
-func (m *Machine) isDecided(f config.Folder, o Omission) bool {
+// isResolved reports whether the user has dealt with o, data that was missing from the backups of folder f. That is
+// the case if the configuration now either backs up the data or omits it on purpose.
+func (m *Machine) isResolved(f config.Folder, o Omission) bool {
 	if o.Kind == CloudOnly {
 		return f.AllowCloudOnly
 	}
 
 	rel, _ := below(f.Path, o.Path)
-	allowed := slices.ContainsFunc(f.AllowLeftOut, func(dir string) bool {
+	allowed := slices.ContainsFunc(f.AllowOmitted, func(dir string) bool {
 		return isBelow(filepath.Join(f.Path, dir), o.Path)
 	})
 
 	// A dump replaces a server's data directory, including whatever its links lead to.
-	dumped := ignore.New(apps.WithoutDumped(m.Settings, f.Path)).Excludes(rel, true)
+	dumped := ignore.New(apps.DumpedExcludes(m.Settings, f.Path)).Excludes(rel, true)
 	if allowed || dumped || ignore.Folder(f.Path, f.Exclude).Excludes(rel, true) {
 		return true
 	}
@@ -103,11 +103,11 @@ func (o Omission) isCoveredBy(f config.Folder) bool {
 	if f.Path == o.Path {
 		return true
 	}
-	if !f.OnDisk() || o.Data == "" {
+	if !f.OnDisk() || o.DataDir == "" {
 		return false
 	}
 
-	rel, inside := config.Within(f.Path, o.Data)
+	rel, inside := config.Within(f.Path, o.DataDir)
 	if !inside || rel == "." {
 		return inside
 	}
@@ -118,7 +118,7 @@ func (o Omission) isCoveredBy(f config.Folder) bool {
 		return true
 	}
 	onShare := slices.ContainsFunc(config.Shares{}.Below(f.Path), func(share string) bool {
-		return isBelow(share, o.Data)
+		return isBelow(share, o.DataDir)
 	})
 	return !onShare && !ignore.Folder(f.Path, f.Exclude).Excludes(rel, true)
 }
@@ -140,13 +140,13 @@ func (m *Machine) AcceptOmissions(path string, cloudOnly bool) (names []string, 
 		return nil, nil
 	}
 
-	return names, config.Edit(m.File, func(u *config.User) {
+	return names, config.Edit(m.File, func(u *config.Settings) {
 		for i, f := range u.Folders {
 			rel, found := relative[f.Name]
 			if found && cloudOnly {
 				u.Folders[i].AllowCloudOnly = true
 			} else if found {
-				u.Folders[i].AllowLeftOut = append(f.AllowLeftOut, rel)
+				u.Folders[i].AllowOmitted = append(f.AllowOmitted, rel)
 			}
 		}
 	})
@@ -162,7 +162,7 @@ func (m *Machine) readOmissions(f config.Folder) (all []Omission) {
 		err = json.Unmarshal(data, &all)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.Log.Warn("the list of omitted files is unavailable until the next full scan", zap.Error(err))
+		m.Log.Warn("the list of files that are not backed up is unavailable until the next full scan", zap.Error(err))
 	}
 	return all
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func machineWithFolder(t *testing.T, f config.Folder) *Machine {
-	return &Machine{Settings: &config.User{StateDir: t.TempDir(), Folders: []config.Folder{f}}, Log: zap.NewNop()}
+	return &Machine{Settings: &config.Settings{StateDir: t.TempDir(), Folders: []config.Folder{f}}, Log: zap.NewNop()}
 }
 
 func TestWhichLinksAreOmissions(t *testing.T) {
@@ -54,7 +54,7 @@ func TestWhichLinksAreOmissions(t *testing.T) {
 		testfiles.Must(t, os.MkdirAll(filepath.Dir(link), 0o700))
 		testfiles.Must(t, os.Symlink(c.target, link))
 		search := m.searchOmissions(f)
-		search.noteSymlink(link, c.target)
+		search.recordSymlink(link, c.target)
 		if got := search.result(nil, 0); len(got) != c.want {
 			t.Errorf("%s -> %s: got %v, want %d omissions", c.link, c.target, got, c.want)
 		}
@@ -75,7 +75,7 @@ func TestLinkStaysAnOmission(t *testing.T) {
 	f := config.Folder{Path: "/", Exclude: []string{other}}
 	m := machineWithFolder(t, f)
 	search := m.searchOmissions(f)
-	search.noteSymlink(link, other)
+	search.recordSymlink(link, other)
 	search.record(0)
 
 	for _, removed := range []string{other, link} {
@@ -100,7 +100,7 @@ func TestCloudOnlyFilesNeedDecision(t *testing.T) {
 
 	_, err := m.AcceptOmissions(f.Path, true)
 	testfiles.Must(t, err)
-	saved, err := config.LoadUser(m.File)
+	saved, err := config.Load(m.File)
 	testfiles.Must(t, err)
 	if got := m.Omissions(saved.Folders[0]); len(got) > 0 {
 		t.Errorf("after the decision: got %v", got)

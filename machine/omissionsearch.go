@@ -43,8 +43,8 @@ var (
 // maxLinkedFolders limits the open questions per folder. Later backups find the remaining links.
 const maxLinkedFolders = 20
 
-// recordingOmissions keeps concurrent backups to several targets from overwriting each other's findings.
-var recordingOmissions sync.Mutex
+// omissionsMu keeps concurrent backups to several targets from overwriting each other's findings.
+var omissionsMu sync.Mutex
 
 // omissionSearch finds the omissions of one backup.
 type omissionSearch struct {
@@ -60,9 +60,9 @@ func (m *Machine) searchOmissions(f config.Folder) *omissionSearch {
 	return &omissionSearch{machine: m, folder: f, shares: disk.Shares(), links: make(map[string]bool)}
 }
 
-// noteSymlink records a symlink found during a backup if it may point to user data outside the backed-up folder. To
+// recordSymlink records a symlink found during a backup if it may point to user data outside the backed-up folder. To
 // keep the scan fast, it looks only at the two paths, and leaves file system checks to [omissionSearch.result].
-func (s *omissionSearch) noteSymlink(link, target string) {
+func (s *omissionSearch) recordSymlink(link, target string) {
 	link = filepath.FromSlash(link)
 	rel, _ := below(s.folder.Path, link)
 	inHiddenDir := strings.Contains("/"+strings.TrimSuffix(rel, filepath.Base(link)), "/.")
@@ -96,33 +96,33 @@ func (s *omissionSearch) isSoftware(path string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(softwareNames, name) })
 }
 
-// record saves the list of data that the backup left out, so that the status can show it. Errors are only logged,
+// record saves the list of data that the backup omitted, so that the status can show it. Errors are only logged,
 // because a full or failing state directory must not fail the backup.
 //
 // It returns the paths in the snapshot that should lead to that data. Files in the cloud are not among them, because they
 // survive the loss of this machine.
 func (s *omissionSearch) record(inCloud int64) (names []string) {
-	recordingOmissions.Lock()
-	defer recordingOmissions.Unlock()
+	omissionsMu.Lock()
+	defer omissionsMu.Unlock()
 
 	m := s.machine
 	earlier := m.readOmissions(s.folder)
 	found := s.result(earlier, inCloud)
 	if !slices.Equal(found, earlier) {
 		if err := m.writeOmissions(s.folder, found); err != nil {
-			m.Log.Warn("could not record what this backup left out", zap.Error(err))
+			m.Log.Warn("could not record what is missing from this backup", zap.Error(err))
 		}
 	}
 
 	for _, o := range found {
-		if name, inside := nameIn(s.folder, o.Path); inside && o.Kind != CloudOnly {
+		if name, inside := snapshotPath(s.folder, o.Path); inside && o.Kind != CloudOnly {
 			names = append(names, name)
 		}
 	}
 	return names
 }
 
-// result lists the data that the backup left out, except what the user has already dealt with. It also rechecks the
+// result lists the data that the backup omitted, except what the user has already dealt with. It also rechecks the
 // omissions from earlier backups. This scan may have missed them if it was partial, a disk was unplugged or an
 // encrypted folder was locked.
 func (s *omissionSearch) result(earlier []Omission, inCloud int64) []Omission {
@@ -130,7 +130,7 @@ func (s *omissionSearch) result(earlier []Omission, inCloud int64) []Omission {
 	if inCloud > 0 {
 		all = append(all, Omission{Kind: CloudOnly, Path: s.folder.Path, Files: inCloud})
 	}
-	all = slices.DeleteFunc(all, func(o Omission) bool { return s.machine.isDecided(s.folder, o) })
+	all = slices.DeleteFunc(all, func(o Omission) bool { return s.machine.isResolved(s.folder, o) })
 	return append(all, s.linkedFolders(earlier)...)
 }
 
@@ -140,13 +140,13 @@ func (s *omissionSearch) result(earlier []Omission, inCloud int64) []Omission {
 func (s *omissionSearch) encryptedFolders(earlier []Omission) (all []Omission) {
 	for _, path := range (config.Shares{}).Below(s.folder.Path) {
 		if mount, _ := config.ShareOf(path); mount.Encrypted() {
-			all = append(all, Omission{Kind: EncryptedFolder, Path: path, Data: mount.Ciphertext()})
+			all = append(all, Omission{Kind: EncryptedFolder, Path: path, DataDir: mount.Ciphertext()})
 		}
 	}
 
 	for _, o := range earlier {
 		unlocked := slices.ContainsFunc(all, func(now Omission) bool { return now.Path == o.Path })
-		if o.Kind == EncryptedFolder && !unlocked && !isGone(o.Data) {
+		if o.Kind == EncryptedFolder && !unlocked && !isGone(o.DataDir) {
 			all = append(all, o)
 		}
 	}
@@ -164,7 +164,7 @@ func isGone(dir string) bool {
 }
 
 // linkedFolders returns an omission for each symlink to a directory of user data that is neither backed up nor
-// deliberately left out.
+// deliberately omitted.
 func (s *omissionSearch) linkedFolders(earlier []Omission) (all []Omission) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,15 +172,15 @@ func (s *omissionSearch) linkedFolders(earlier []Omission) (all []Omission) {
 	known := make(map[string]string)
 	for _, o := range earlier {
 		if o.Kind == LinkedFolder {
-			known[o.Path] = o.Data
+			known[o.Path] = o.DataDir
 			s.links[o.Path] = true
 		}
 	}
 
 	for _, link := range slices.Sorted(maps.Keys(s.links)) {
-		o := Omission{Kind: LinkedFolder, Path: link, Data: s.destination(link, known[link])}
-		if o.Data != "" && s.holdsUserData(o.Data) && !s.machine.isDecided(s.folder, o) {
-			o.Add = s.folderToAdd(o)
+		o := Omission{Kind: LinkedFolder, Path: link, DataDir: s.destination(link, known[link])}
+		if o.DataDir != "" && s.holdsUserData(o.DataDir) && !s.machine.isResolved(s.folder, o) {
+			o.FolderToAdd = s.folderToAdd(o)
 			all = append(all, o)
 		}
 		if len(all) == maxLinkedFolders {
@@ -196,7 +196,7 @@ func (s *omissionSearch) linkedFolders(earlier []Omission) (all []Omission) {
 func (s *omissionSearch) folderToAdd(o Omission) string {
 	share, _ := config.ShareIn(s.shares, o.Path)
 	if share.Encrypted() {
-		return o.Data
+		return o.DataDir
 	}
 	if share.Path != "" {
 		return o.Path // resolving it may hang
@@ -204,7 +204,7 @@ func (s *omissionSearch) folderToAdd(o Omission) string {
 
 	_, err := safepath.Resolve(o.Path)
 	if _, refused := errors.AsType[*safepath.LinkError](err); refused {
-		return o.Data
+		return o.DataDir
 	}
 	return o.Path
 }
@@ -242,6 +242,6 @@ func (s *omissionSearch) destination(link, lastKnown string) string {
 // holdsUserData reports whether dir, the destination of a symlink, may contain data that the user wants backed up.
 // Parents of the source folder and coffer's own directories do not count.
 func (s *omissionSearch) holdsUserData(dir string) bool {
-	isOwn := slices.ContainsFunc(s.machine.Settings.Own(), func(own string) bool { return isBelow(own, dir) })
+	isOwn := slices.ContainsFunc(s.machine.Settings.OwnDirs(), func(own string) bool { return isBelow(own, dir) })
 	return !isOwn && !isBelow(dir, s.folder.Path) && !s.isSoftware(dir)
 }

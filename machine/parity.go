@@ -61,12 +61,12 @@ func (p Parity) Protect(ctx context.Context) {
 	}
 }
 
-// Complete brings the Reed-Solomon parity of repos up to date. After calling [Parity.Protect], it removes obsolete
+// CatchUp brings the Reed-Solomon parity of repos up to date. After calling [Parity.Protect], it removes obsolete
 // parity and adds any that is missing, for example after a crash or an upgrade. Because this can mean reading a whole
 // disk, it stops at roughly the given time limit for each repository and leaves the rest to the next call.
-func (p Parity) Complete(ctx context.Context, repos []*Repository, limit time.Duration) {
+func (p Parity) CatchUp(ctx context.Context, repos []*Repository, limit time.Duration) {
 	parity := p.target.backend.Parity()
-	if parity == nil || p.target.IsDownload() || len(repos) == 0 {
+	if parity == nil || p.target.IsBucketDownload() || len(repos) == 0 {
 		return
 	}
 
@@ -76,11 +76,11 @@ func (p Parity) Complete(ctx context.Context, repos []*Repository, limit time.Du
 	var unprotected int64
 	for _, repo := range repos {
 		const purge = false
-		if err := parity.Tidy(ctx, repo.ID, purge); err != nil {
+		if err := parity.Compact(ctx, repo.ID, purge); err != nil {
 			p.warn("could not clean up the parity files", err)
 		}
 
-		left, err := parity.CatchUp(ctx, repo.ID, limit)
+		left, err := parity.Backfill(ctx, repo.ID, limit)
 		if err != nil {
 			p.warn("some data has no parity", err)
 		}
@@ -92,9 +92,9 @@ func (p Parity) Complete(ctx context.Context, repos []*Repository, limit time.Du
 	p.updateState(func(s *State) { s.Unprotected = unprotected })
 }
 
-// Follow starts writing parity data in the background, in batches, while a backup or check runs. The returned function
-// stops it, waits for the current batch, and reports whether any batch was processed.
-func (p Parity) Follow(ctx context.Context) (stop func() (large bool)) {
+// ProtectInBackground starts writing parity data in the background, in batches, while a backup or check runs.
+// The returned function stops it, waits for the current batch, and reports whether any batch was processed.
+func (p Parity) ProtectInBackground(ctx context.Context) (stop func() (large bool)) {
 	if p.target.backend.Parity() == nil {
 		return func() bool { return false }
 	}
@@ -121,14 +121,14 @@ func (p Parity) warn(text string, err error) {
 	p.target.Machine.Log.Warn(text, zap.String("target", p.target.Name), zap.Error(err))
 }
 
-// noteRepair records that a file of the target has a bad sector, or was repaired with parity.
-func (p Parity) noteRepair(name string) {
+// recordRepair records that a file of the target has a bad sector, or was repaired with parity.
+func (p Parity) recordRepair(name string) {
 	p.target.Machine.Log.Warn("a file is damaged", zap.String("target", p.target.Name), zap.String("file", name))
 
 	// The state is written at most once a second, because a failing disk may cause many repairs.
 	now := time.Now().Unix()
 	if p.target.repairedAt.Swap(now) != now {
-		p.updateState(func(s *State) { s.Repaired = now })
+		p.updateState(func(s *State) { s.RepairedAt = now })
 	}
 }
 
@@ -141,7 +141,7 @@ func (p Parity) updateState(change func(*State)) {
 // RepairedSince reports whether any local process has found a bad sector or repaired damage on the target at or after
 // the given time, with a resolution of one second.
 func (p Parity) RepairedSince(then time.Time) bool {
-	last := max(p.target.repairedAt.Load(), p.target.State().Repaired)
+	last := max(p.target.repairedAt.Load(), p.target.State().RepairedAt)
 	return last != 0 && last >= then.Unix()
 }
 

@@ -13,8 +13,8 @@ import (
 	"coffer/upstream"
 )
 
-// oldProbe is the age at which a test object is considered abandoned.
-const oldProbe = time.Hour
+// staleProbeAge is the age at which a test object is considered abandoned.
+const staleProbeAge = time.Hour
 
 // ProbeObjects tests whether coffer's S3 endpoint can store objects on target t. It uploads a small multipart object
 // with metadata, reads it back and deletes it.
@@ -30,7 +30,7 @@ func ProbeObjects(ctx context.Context, t *Target) error {
 
 // probeObjects is [ProbeObjects] for a given backend: it stores a test object, reads it back, and deletes it.
 func probeObjects(ctx context.Context, t *Target, backend upstream.ObjectBackend) error {
-	name := probeFolder + strings.ToLower(rand.Text())
+	name := probePrefix + strings.ToLower(rand.Text())
 	content := rand.Text()
 	meta := map[string]string{"test": rand.Text()}
 	if err := storeInParts(ctx, backend, name, content, meta); err != nil {
@@ -38,7 +38,7 @@ func probeObjects(ctx context.Context, t *Target, backend upstream.ObjectBackend
 	}
 
 	err := readBack(ctx, backend, name, content, meta)
-	if err != nil && !errors.Is(err, upstream.ErrHidden) {
+	if err != nil && !errors.Is(err, upstream.ErrNotVisible) {
 		_ = backend.Delete(ctx, name) // its error would say less than err
 		return t.Explain(fmt.Errorf("reading a test object at %q: %w", t.Name, err))
 	}
@@ -52,16 +52,16 @@ func probeObjects(ctx context.Context, t *Target, backend upstream.ObjectBackend
 // and is then left behind without an error. On such backends, deleteProbes also cleans up the leftovers of earlier
 // runs.
 func deleteProbes(ctx context.Context, b upstream.Backend, name string) error {
-	if err := b.Delete(ctx, name); err != nil && !errors.Is(err, upstream.ErrHidden) {
+	if err := b.Delete(ctx, name); err != nil && !errors.Is(err, upstream.ErrNotVisible) {
 		return err
 	}
-	if !b.ListsLate() {
+	if !b.EventuallyConsistent() {
 		return nil
 	}
 
 	var old []string
-	err := b.List(ctx, probeFolder, "", func(info upstream.Info) error {
-		if time.Since(info.ModTime) > oldProbe {
+	err := b.List(ctx, probePrefix, "", func(info upstream.Info) error {
+		if time.Since(info.ModTime) > staleProbeAge {
 			old = append(old, info.Name)
 		}
 		return nil

@@ -11,29 +11,29 @@ import (
 	"coffer/upstream/open"
 )
 
-// slowDrive denies that objects exist until the test declares them old.
-type slowDrive struct {
+// eventualDrive denies that objects exist until the test declares them old.
+type eventualDrive struct {
 	upstream.Backend
 	old map[string]bool
 }
 
-func (d *slowDrive) ListsLate() bool { return true }
+func (d *eventualDrive) EventuallyConsistent() bool { return true }
 
-func (d *slowDrive) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (d *eventualDrive) Head(ctx context.Context, name string) (upstream.Info, error) {
 	if !d.old[name] {
 		return upstream.Info{}, upstream.ErrNotExist
 	}
 	return d.Backend.Head(ctx, name)
 }
 
-func (d *slowDrive) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (d *eventualDrive) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if !d.old[name] {
 		return nil, upstream.Info{}, upstream.ErrNotExist
 	}
 	return d.Backend.Get(ctx, name, off, n)
 }
 
-func (d *slowDrive) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (d *eventualDrive) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	return d.Backend.List(ctx, prefix, after, func(info upstream.Info) error {
 		if !d.old[info.Name] {
 			return nil
@@ -44,9 +44,9 @@ func (d *slowDrive) List(ctx context.Context, prefix, after string, fn func(upst
 }
 
 // The test of the endpoint works on a drive that hides new objects. The next test deletes the object of the last one.
-func TestProbeOnSlowDrive(t *testing.T) {
+func TestProbeOnEventuallyConsistentDrive(t *testing.T) {
 	target := newTestTarget(t)
-	drive := &slowDrive{Backend: target.Backend(), old: make(map[string]bool)}
+	drive := &eventualDrive{Backend: target.Backend(), old: make(map[string]bool)}
 	backend := open.Staged(drive, t.TempDir())
 	defer backend.Close()
 
@@ -54,7 +54,7 @@ func TestProbeOnSlowDrive(t *testing.T) {
 		testfiles.Must(t, probeObjects(t.Context(), target, backend))
 
 		var left []string
-		testfiles.Must(t, drive.Backend.List(t.Context(), probeFolder, "", func(info upstream.Info) error {
+		testfiles.Must(t, drive.Backend.List(t.Context(), probePrefix, "", func(info upstream.Info) error {
 			left = append(left, info.Name)
 			drive.old[info.Name] = true
 			return nil

@@ -25,11 +25,11 @@ import (
 	"coffer/upstream/open"
 )
 
-// programsNote is the README in a target's folder. If the folder contains restore programs, it also describes them
+// readmeFile is the README in a target's folder. If the folder contains restore programs, it also describes them
 // and states their version.
-const programsNote = "READ ME.txt"
+const readmeFile = "READ ME.txt"
 
-var folderNote = `BACKUPS
+var readmeText = `BACKUPS
 
 This folder contains encrypted backups. Nobody can read them without their owner's key.
 Do not change or delete anything here.
@@ -39,28 +39,28 @@ If you found this disk, please give it back. There is nothing on it for you.
 If the backups are yours: install coffer on any computer, open it, and choose "Get my files back".
 In a terminal, type "` + action.Recover.String() + `".
 Have your recovery sheet ready, or the password if you use one.
-` + addressNote()
+` + homePageText()
 
-// addressNote returns the paragraph that points to the project's home page, if there is one.
-func addressNote() string {
+// homePageText returns the paragraph that points to the project's home page, if there is one.
+func homePageText() string {
 	if coffer.Address == "" {
 		return ""
 	}
 	return "\ncoffer is at " + coffer.Address + "\n"
 }
 
-// writeFolderNote writes "READ ME.txt" to the target's folder, unless it exists, and copies the installed format
+// writeReadme writes "READ ME.txt" to the target's folder, unless it exists, and copies the installed format
 // specifications there. It only logs errors, because the backups do not need these files.
-func (t *Target) writeFolderNote(ctx context.Context) {
+func (t *Target) writeReadme(ctx context.Context) {
 	dir := t.Dir()
 	if dir == "" {
 		return
 	}
 
 	err := t.guard.Do(ctx, func() error {
-		note := filepath.Join(dir, programsNote)
-		if !disk.Exists(note) {
-			if err := durable.WriteFile(note, []byte(folderNote), 0o600); err != nil {
+		readme := filepath.Join(dir, readmeFile)
+		if !disk.Exists(readme) {
+			if err := durable.WriteFile(readme, []byte(readmeText), 0o600); err != nil {
 				return err
 			}
 		}
@@ -77,8 +77,8 @@ func (t *Target) writeFolderNote(ctx context.Context) {
 	}
 }
 
-// Programs returns the folder of this installation that contains the restore programs, or "".
-func Programs() string { return installedWith(programsNote) }
+// ProgramsDir returns the folder of this installation that contains the restore programs, or "".
+func ProgramsDir() string { return installedWith(readmeFile) }
 
 // installedWith returns the directory that contains the named file shipped with coffer, or "" if it is not found. It
 // searches ../lib/coffer/restore and ./restore, relative to the executable.
@@ -103,18 +103,18 @@ type RestorePrograms struct{ target *Target }
 // yet.
 func (t *Target) RestorePrograms() RestorePrograms { return RestorePrograms{t} }
 
-// Fit reports whether it makes sense to copy the restore programs to the target, which requires that they are installed
+// Applicable reports whether it makes sense to copy the restore programs to the target, which requires that they are installed
 // here and that other operating systems can read the disk.
-func (p RestorePrograms) Fit() bool {
-	return Programs() != "" && p.target.Answers() && isPortable(p.target.Dir())
+func (p RestorePrograms) Applicable() bool {
+	return ProgramsDir() != "" && p.target.Online() && isPortable(p.target.Dir())
 }
 
 // isPortable reports whether dir exists, and other systems can read its disk.
-func isPortable(dir string) bool { return disk.Exists(dir) && disk.Unportable(dir) == "" }
+func isPortable(dir string) bool { return disk.Exists(dir) && disk.WhyNotPortable(dir) == "" }
 
-// Add copies the restore programs next to the backups. [RestorePrograms.Fit] must be true.
+// Add copies the restore programs next to the backups. [RestorePrograms.Applicable] must be true.
 func (p RestorePrograms) Add() error {
-	_, err := p.install(Programs(), p.target.Dir())
+	_, err := p.install(ProgramsDir(), p.target.Dir())
 	return err
 }
 
@@ -125,7 +125,7 @@ func (p RestorePrograms) Add() error {
 // Authentic programs from a later release are kept. A disk without programs gets them only if the owner has set up
 // recovery for heirs.
 func (p RestorePrograms) Check() string {
-	from := Programs()
+	from := ProgramsDir()
 	dir := p.target.Dir()
 	if from == "" || dir == "" {
 		return ""
@@ -153,7 +153,7 @@ func (p RestorePrograms) check(from, dir string) string {
 		}
 	}
 
-	genuine := p.target.RestorePrograms().genuine(dir)
+	authentic := p.target.RestorePrograms().isAuthentic(dir)
 	switch changed, err := p.install(from, dir); {
 	case errors.Is(err, keyring.ErrVersion):
 		return fmt.Sprintf("%q needs a newer coffer. Do not run restore programs from it "+
@@ -164,7 +164,7 @@ func (p RestorePrograms) check(from, dir string) string {
 	case changed && hadPrograms && !ours:
 		return fmt.Sprintf("%q had files with the names of coffer's restore programs. "+
 			"Their names now end with \".old\". Run them only if they are yours.", p.target.Name)
-	case changed && hadPrograms && !genuine:
+	case changed && hadPrograms && !authentic:
 		return fmt.Sprintf("The restore programs on %q were not the ones that coffer had put there, so coffer has "+
 			"replaced them. If someone else had the disk and you have typed your key into one of them since, "+
 			"replace the key.", p.target.Name)
@@ -225,7 +225,7 @@ func copyPrograms(from, to string) (changed bool, err error) {
 	remove := func(name string) {
 		file := filepath.Join(to, name)
 		discard := safepath.Remove
-		mayBeUsers := !ours && !hasContent(file, []byte(folderNote))
+		mayBeUsers := !ours && !hasContent(file, []byte(readmeText))
 		isLookalike := lookalike().MatchString(name) && !programName().MatchString(name)
 		if mayBeUsers || isLookalike {
 			discard = renameAsOld
@@ -245,7 +245,7 @@ func copyPrograms(from, to string) (changed bool, err error) {
 	}
 
 	same := make(map[string]bool)
-	for _, name := range append(programsIn(to), programsNote) {
+	for _, name := range append(programsIn(to), readmeFile) {
 		own, e := os.ReadFile(filepath.Join(from, name))
 		same[name] = e == nil && hasContent(filepath.Join(to, name), own)
 		if !same[name] {
@@ -253,7 +253,7 @@ func copyPrograms(from, to string) (changed bool, err error) {
 		}
 	}
 
-	for _, name := range append(programsIn(from), programsNote) {
+	for _, name := range append(programsIn(from), readmeFile) {
 		if !same[name] {
 			changed = true
 			err = errors.Join(err, copyProgram(filepath.Join(from, name), filepath.Join(to, name)))

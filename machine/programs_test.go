@@ -83,7 +83,7 @@ func TestNewerProgramsStay(t *testing.T) {
 	}
 }
 
-func TestTamperedProgramsAreNoUpdate(t *testing.T) {
+func TestTamperedProgramsAreReported(t *testing.T) {
 	target, dir := newTestTarget(t), t.TempDir()
 	testuser.Shell(t, dir, `mkdir -p {old,own}/restore disk
 		for d in old own; do echo $d | tee $d/{restore/Linux-x86_64,restore.sh,"READ ME.txt"}; done`)
@@ -122,10 +122,10 @@ func TestProgramsOfNewerTargetStay(t *testing.T) {
 func TestNewerProgramsStayOnUnknownDisk(t *testing.T) {
 	target, dir := newTestTarget(t), t.TempDir()
 	testuser.Shell(t, dir, `mkdir own later disk; for d in own later; do echo $d | tee $d/{restore.sh,"READ ME.txt"}; done`)
-	keys := target.BackupKeys().Of(target.BackupKeys().NewestRepository())
+	keys := target.BackupKeys().ForRepository(target.BackupKeys().NewestRepository())
 	_, err := updatePrograms(dir+"/later", dir+"/disk", "99.0.0", keys, zap.NewNop())
 	testfiles.Must(t, err)
-	testfiles.Must(t, target.Update(func(s *State) { s.ID = none }))
+	testfiles.Must(t, target.Update(func(s *State) { s.ID = zeroID }))
 
 	if text := target.RestorePrograms().check(dir+"/own", dir+"/disk"); !hasContent(dir+"/disk/restore.sh", []byte("later\n")) {
 		t.Errorf("the programs were replaced: %s", text)

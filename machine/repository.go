@@ -25,17 +25,17 @@ import (
 type Repository struct {
 	*backup.Repo
 	Name     string // of the target, followed by "new key" or "old key" unless backups go to this repository
-	InUse    bool   // backups go to this repository
+	Active   bool   // backups go to this repository
 	ReadOnly bool   // the key belongs to another machine
 	ID       seal.ID
-	Age      int // of the key; 0 is the newest
+	KeyAge   int // of the key; 0 is the newest
 }
 
 // Retired reports whether r's key has been replaced and r no longer receives backups.
 //
 // Callers must not let a "needs a newer coffer" error in a retired repository block work on the others. An attacker
 // with the old key can provoke that error.
-func (r *Repository) Retired() bool { return r.Age > 0 && !r.InUse }
+func (r *Repository) Retired() bool { return r.KeyAge > 0 && !r.Active }
 
 // Explain prepares an error from checking or pruning r for display by adding the repository's name. A
 // [report.ErrVersion] is reworded to advise updating coffer.
@@ -60,24 +60,24 @@ func (t *Target) Repositories() Repositories { return Repositories{t} }
 
 // Active returns the active repository, which receives new backups.
 func (rs Repositories) Active(ctx context.Context) (*backup.Repo, error) {
-	return rs.openIf(ctx, func(r *Repository) bool { return r.InUse })
+	return rs.openFirst(ctx, func(r *Repository) bool { return r.Active })
 }
 
 // Newest returns the repository of the newest backup key. If a key rotation is stalled because the target lacks
 // space, it returns the older repository that still receives backups.
 func (rs Repositories) Newest(ctx context.Context) (*backup.Repo, error) {
 	// The newest key comes first, so during key rotation the first repository matches.
-	return rs.openIf(ctx, func(r *Repository) bool { return r.InUse || rs.target.BackupKeys().NeedsNewBackups() })
+	return rs.openFirst(ctx, func(r *Repository) bool { return r.Active || rs.target.BackupKeys().Rotating() })
 }
 
-// openIf returns the first repository on the target that matches the predicate, or the newest key's repository if
+// openFirst returns the first repository on the target that matches the predicate, or the newest key's repository if
 // none does.
-func (rs Repositories) openIf(ctx context.Context, fits func(*Repository) bool) (*backup.Repo, error) {
+func (rs Repositories) openFirst(ctx context.Context, match func(*Repository) bool) (*backup.Repo, error) {
 	all, err := rs.All(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return all[max(0, slices.IndexFunc(all, fits))].Repo, nil
+	return all[max(0, slices.IndexFunc(all, match))].Repo, nil
 }
 
 // open returns the repository for keys, without contacting the target.
@@ -92,10 +92,10 @@ func (rs Repositories) open(keys *seal.Keys) (*backup.Repo, error) {
 	c := rs.config(keys)
 
 	// The metrics of the target describe only the repository in use. While that is unknown, it is the first one opened.
-	using := t.State().Using
-	firstByDefault := using == none && len(t.repos) == 0
-	if using == keys.RepositoryID() || firstByDefault {
-		t.metrics.End()
+	active := t.State().ActiveRepo
+	firstByDefault := active == zeroID && len(t.repos) == 0
+	if active == keys.RepositoryID() || firstByDefault {
+		t.metrics.UnregisterAll()
 		c.Metrics = telemetry.Counters(&t.metrics)
 	}
 
@@ -112,7 +112,7 @@ func (rs Repositories) config(keys *seal.Keys) backup.Config {
 	u := rs.target.Machine.Settings
 	c := backup.Config{Backend: keyring.Repository(rs.target.backend, keys.RepositoryID()), Keys: keys,
 		StateDir: u.StateDir, Log: rs.target.Machine.Log.Named("backup")}
-	if collector.Scarce() {
+	if collector.LowMemory() {
 		c.Format = backup.SmallFormat()
 	}
 	if u.CacheDir != "" {
@@ -140,10 +140,10 @@ func (rs Repositories) list(open func(*seal.Keys) (*backup.Repo, error)) (all []
 	name := NewKeyName(t.Name)
 	for age, key := range ring.All() {
 		keys := key.Repository(s.ID)
-		r := &Repository{Name: name, ReadOnly: age >= len(ring.Own), ID: keys.RepositoryID(), Age: age}
-		newestByDefault := s.Using == none && age == 0
-		r.InUse = s.Using == r.ID || newestByDefault
-		if r.InUse {
+		r := &Repository{Name: name, ReadOnly: age >= len(ring.Own), ID: keys.RepositoryID(), KeyAge: age}
+		newestByDefault := s.ActiveRepo == zeroID && age == 0
+		r.Active = s.ActiveRepo == r.ID || newestByDefault
+		if r.Active {
 			r.Name = t.Name
 		}
 		if r.Repo, err = open(keys); err != nil {
@@ -161,12 +161,12 @@ func (rs Repositories) Writable(ctx context.Context) ([]*Repository, error) {
 	return slices.DeleteFunc(all, func(r *Repository) bool { return r.ReadOnly }), err
 }
 
-// Unreadable reports whether err means that a repository could not be accessed, for example because of a network
+// IsInaccessible reports whether err means that a repository could not be accessed, for example because of a network
 // failure. It is false for nil.
 //
 // Damage, missing snapshots and a newer format do not count. An attacker with an old key can cause these in an old
 // repository, so they must not block the other repositories.
-func Unreadable(err error) bool {
+func IsInaccessible(err error) bool {
 	content := []error{nil, snapshot.ErrRollback, snapshot.ErrBadSnapshot, report.ErrCorrupt, report.ErrVersion}
 	return !slices.ContainsFunc(content, func(e error) bool { return errors.Is(err, e) })
 }
@@ -192,26 +192,26 @@ func (rs Repositories) Cached() ([]*Repository, error) {
 	return rs.list(func(keys *seal.Keys) (*backup.Repo, error) {
 		c := rs.config(keys)
 		// This backend fails each request, like an unplugged disk.
-		c.Backend = folder.NewLater(func() (string, error) { return "", upstream.ErrUnavailable })
+		c.Backend = folder.NewLazy(func() (string, error) { return "", upstream.ErrUnavailable })
 		return backup.Open(c)
 	})
 }
 
-// Listed returns the snapshot IDs seen in the most recent listings of the target, across this machine's keys. It
+// ListedIDs returns the snapshot IDs seen in the most recent listings of the target, across this machine's keys. It
 // reads only local state.
-func (rs Repositories) Listed() (ids []string) {
-	for _, memory := range rs.Memories() {
-		ids = append(ids, memory.Listed()...)
+func (rs Repositories) ListedIDs() (ids []string) {
+	for _, local := range rs.LocalStates() {
+		ids = append(ids, local.ListedIDs()...)
 	}
 	return ids
 }
 
-// Memories returns this machine's local records of the snapshots that it has seen on the target, one
-// [snapshot.Memory] for each of its own backup keys.
-func (rs Repositories) Memories() (all []*snapshot.Memory) {
+// LocalStates returns this machine's local records of the snapshots that it has seen on the target, one
+// [snapshot.LocalState] for each of its own backup keys.
+func (rs Repositories) LocalStates() (all []*snapshot.LocalState) {
 	id := rs.target.State().ID
 	for _, key := range rs.target.Machine.Ring.State().Own {
-		all = append(all, &snapshot.Memory{Dir: rs.target.Machine.Settings.StateDir,
+		all = append(all, &snapshot.LocalState{Dir: rs.target.Machine.Settings.StateDir,
 			Repo: key.Repository(id).RepositoryID(), Log: zap.NewNop()})
 	}
 	return all
@@ -227,7 +227,7 @@ func (rs Repositories) CountPinned(ctx context.Context) (int, error) {
 
 	var all []*snapshot.Snapshot
 	for _, r := range repos {
-		all = append(all, r.Own(r.Remembered(ctx))...)
+		all = append(all, r.Own(r.CachedSnapshots(ctx))...)
 	}
 	slices.SortFunc(all, snapshot.OldestFirst)
 	return len(rs.target.Machine.Pinned(ctx, all)), nil

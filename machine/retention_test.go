@@ -21,12 +21,12 @@ const (
 // for 30 days after it was changed or deleted.
 func TestRetentionPromise(t *testing.T) {
 	need.Slow(t)
-	for _, preset := range config.KeepRules {
+	for _, preset := range config.KeepPresets {
 		if preset.Keep.All {
 			continue
 		}
 		for seed := range uint64(6) {
-			if err := simulateRetention(Keep(preset.Keep), seed); err != nil {
+			if err := simulateRetention(RetentionPolicy(preset.Keep), seed); err != nil {
 				t.Errorf("preset %q, seed %d: %v", preset.Name, seed, err)
 			}
 		}
@@ -36,7 +36,7 @@ func TestRetentionPromise(t *testing.T) {
 // The simulation must be strict enough to notice a policy that falls short by a single day.
 func TestRetentionSimulationNoticesShortPolicy(t *testing.T) {
 	for _, days := range []int{0, config.PromisedDays - 1} {
-		keep := Keep(config.KeepRules[0].Keep.WithHourly(&days))
+		keep := RetentionPolicy(config.KeepPresets[0].Keep.WithHourly(&days))
 		noticed := false
 		for seed := uint64(0); seed < 12 && !noticed; seed++ {
 			noticed = simulateRetention(keep, seed) != nil
@@ -49,7 +49,7 @@ func TestRetentionSimulationNoticesShortPolicy(t *testing.T) {
 
 // simulateRetention takes snapshots at random times for 120 days, applies keep about twice a day, and returns the first
 // violation of the promise. Depending on the seed, the user also travels, or switches the machine off for weeks.
-func simulateRetention(keep snapshot.Keep, seed uint64) error {
+func simulateRetention(keep snapshot.Retention, seed uint64) error {
 	random := rand.New(rand.NewPCG(seed, 0))
 	upTo := func(d time.Duration) time.Duration { return time.Duration(1 + random.Int64N(int64(d))) }
 	travels, pauses := seed%2 == 1, seed%3 == 2

@@ -11,10 +11,10 @@ import (
 	"coffer/internal/flock"
 )
 
-// AnnounceBackup makes [BackupRunning] report true for t in all processes until done is called. Calls may overlap. An
+// MarkBackupRunning makes [BackupRunning] report true for t in all processes until done is called. Calls may overlap. An
 // unusable state directory must not prevent backups, so errors are only logged.
-func AnnounceBackup(t *Target) (done func()) {
-	unlock, err := flock.Share(backupLockFile(t))
+func MarkBackupRunning(t *Target) (done func()) {
+	unlock, err := flock.LockShared(backupLockFile(t))
 	if err != nil {
 		t.Machine.Log.Debug("a purge cannot wait for this backup", zap.Error(err))
 		return func() {}

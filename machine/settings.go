@@ -23,12 +23,12 @@ type SavedSettings struct {
 // recovery, it returns the text that is currently in effect instead.
 func (m *Machine) settingsText() string {
 	text, err := os.ReadFile(m.File)
-	u, mistake := config.ParseUser(string(text))
-	if mistake == nil {
-		_, mistake = u.Completed(filepath.Dir(m.File))
+	u, parseErr := config.Parse(string(text))
+	if parseErr == nil {
+		_, parseErr = u.Completed(filepath.Dir(m.File))
 	}
-	if err != nil || mistake != nil {
-		return m.text
+	if err != nil || parseErr != nil {
+		return m.loadedText
 	}
 	return string(text)
 }
@@ -43,7 +43,7 @@ func (m *Machine) exportSettings(withSecrets bool) []byte {
 
 	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Targets: make(map[string]string)}
 	for _, t := range m.targets {
-		if id := t.State().ID; id != none {
+		if id := t.State().ID; id != zeroID {
 			saved.Targets[t.Name] = id.String()
 		}
 	}

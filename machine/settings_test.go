@@ -14,8 +14,8 @@ import (
 // would fail.
 func TestExportValidSettings(t *testing.T) {
 	dir := t.TempDir()
-	file, u := filepath.Join(dir, "coffer.toml"), &config.User{StateDir: dir, Targets: []config.Target{{Name: "d", Path: "/d"}}}
-	if err := config.WriteUser(file, u); err != nil {
+	file, u := filepath.Join(dir, "coffer.toml"), &config.Settings{StateDir: dir, Targets: []config.Target{{Name: "d", Path: "/d"}}}
+	if err := config.Write(file, u); err != nil {
 		t.Fatal(err)
 	}
 	m, err := New(file, u, keyring.At(dir), Options{})

@@ -19,12 +19,12 @@ import (
 	"coffer/internal/problem"
 )
 
-// Answers reports whether the target's folder can be accessed without hanging. It is false only for a mounted network
+// Online reports whether the target's folder can be accessed without hanging. It is false only for a mounted network
 // share that does not respond within a few seconds. Buckets and servers are not tested.
-func (t *Target) Answers() bool { return t.guard.Answers() }
+func (t *Target) Online() bool { return t.guard.Online() }
 
 // ErrCloudFolder means that a folder cannot be a target because a cloud sync client uploads its files asynchronously.
-var ErrCloudFolder = errors.New("is on a cloud drive, which may keep backups only in a cache on this machine")
+var ErrCloudFolder = errors.New("is on a cloud drive, which may keep backups only in a cache on this computer")
 
 // RefuseCloudFolder returns [ErrCloudFolder] if t is a folder on a mounted or synced cloud drive. The error advises
 // the user to use an rclone address instead. The check does not access a mounted drive.
@@ -92,10 +92,10 @@ func syncedFolders() []string {
 	return nil
 }
 
-// SharesLeftOut returns a warning for each network share or cloud drive mounted inside the given folders, because
+// OmittedShares returns a warning for each network share or cloud drive mounted inside the given folders, because
 // backups skip such mounts. There is no warning if the user has excluded the mount or backs up some of it separately.
 // The mounts themselves are not accessed.
-func SharesLeftOut(folders []config.Folder) (all problem.List) {
+func OmittedShares(folders []config.Folder) (all problem.List) {
 	var named []string
 	for _, f := range folders {
 		if !f.OnDisk() || f.OneFileSystem {
@@ -104,16 +104,16 @@ func SharesLeftOut(folders []config.Folder) (all problem.List) {
 
 		for _, share := range (config.Shares{}).Below(f.Path) {
 			rel, _ := config.Within(f.Path, share)
-			skipped := ignore.Folder(f.Path, f.Exclude).Excludes(rel, true)
+			excluded := ignore.Folder(f.Path, f.Exclude).Excludes(rel, true)
 			mount, _ := config.ShareOf(share)
-			if skipped || mount.Encrypted() || hasFolderOn(folders, share) || slices.Contains(named, share) {
+			if excluded || mount.Encrypted() || hasFolderOn(folders, share) || slices.Contains(named, share) {
 				continue
 			}
 
 			named = append(named, share)
 			name := config.FolderName(share)
 			fix := advice.Do("Back it up", action.AddFolder.For(name)).
-				Do("Leave it out", action.SkipIn.For(config.FolderName(f.Path), config.Pattern(rel)))
+				Do("Exclude it", action.ExcludeIn.For(config.FolderName(f.Path), config.ExactPattern(rel)))
 			all = append(all, problem.Problem{
 				ID:       "share:" + name,
 				Kind:     problem.Share,

@@ -44,9 +44,9 @@ type Target struct {
 
 	backend open.Backend
 	guard   *open.Guard // for each access to the folder that does not use backend
-	metrics telemetry.Lease
+	metrics telemetry.ScopedRegisterer
 
-	repairedAt atomic.Int64 // see [State.Repaired]
+	repairedAt atomic.Int64 // see [State.RepairedAt]
 
 	mu      sync.Mutex // never held during a request; protects repos and staging
 	repos   map[seal.ID]*backup.Repo
@@ -66,9 +66,9 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 	u.Log = m.Log.Named("upstream")
 	u.Metrics = telemetry.Counters(telemetry.Prefix(labels, "store"))
 	u.Verify = t.verify
-	u.Repaired = t.Parity().noteRepair
+	u.OnRepair = t.Parity().recordRepair
 	t.guard = u.Guard
-	t.backend, err = open.Later(u)
+	t.backend, err = open.Lazy(u)
 	return t, err
 }
 
@@ -104,31 +104,31 @@ func (t *Target) StateDir() string {
 
 // State is what this machine knows about a target. IDs are zero while they are unknown.
 type State struct {
-	ID       seal.ID `json:"id"`
-	Using    seal.ID `json:"using,omitzero"`    // the repository that backups go to
-	Endpoint seal.ID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
-	NoRoom   bool    `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
-	Full     string  `json:"full,omitzero"`     // a folder whose last backup ran out of space
-	Rewound  bool    `json:"rewound,omitzero"`  // the user chose this target for the recovery after a theft
-	Sheets   string  `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
+	ID               seal.ID `json:"id"`
+	ActiveRepo       seal.ID `json:"using,omitzero"`    // the repository that backups go to
+	EndpointRepo     seal.ID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
+	NoSpaceForNewKey bool    `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
+	OutOfSpaceFolder string  `json:"full,omitzero"`     // a folder whose last backup ran out of space
+	RecoverySource   bool    `json:"rewound,omitzero"`  // the user chose this target for the recovery after a theft
+	SheetsVersion    string  `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [SheetsVersion]
 
-	Trend     Trend         `json:"trend,omitzero"`
-	Confirmed ConfirmedLock `json:"confirmed_lock,omitzero"`
+	Trend         Trend         `json:"trend,omitzero"`
+	ConfirmedLock ConfirmedLock `json:"confirmed_lock,omitzero"`
 
-	MoveTo   ObjectLocation `json:"move_to,omitzero"`  // where the objects of the S3 endpoint are being moved
-	Leftover seal.ID        `json:"leftover,omitzero"` // the repository whose S3 objects a move has left behind here
+	MoveTo       ObjectLocation `json:"move_to,omitzero"`  // where the objects of the S3 endpoint are being moved
+	LeftoverRepo seal.ID        `json:"leftover,omitzero"` // the repository whose S3 objects a move has left behind here
 
-	Repaired    int64 `json:"repaired,omitzero"`    // when a bad sector was last found or repaired, in Unix time
+	RepairedAt  int64 `json:"repaired,omitzero"`    // when a bad sector was last found or repaired, in Unix time
 	Unprotected int64 `json:"unprotected,omitzero"` // bytes for which parity could not be written
 
-	Card     uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has
-	CardSeen int64  `json:"card_seen,omitzero"` // when this machine has last compared it, in Unix time
+	CardChecksum  uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has
+	CardCheckedAt int64  `json:"card_seen,omitzero"` // when this machine has last compared it, in Unix time
 
 	CardAddress string `json:"card_address,omitempty"` // the servers on that card, separated by commas
 }
 
-// none is the zero ID, meaning unknown.
-var none seal.ID
+// zeroID is the zero ID, meaning unknown.
+var zeroID seal.ID
 
 // stateFile is in the state folder of a target, and contains its State.
 const stateFile = "target.json"
@@ -175,17 +175,17 @@ func (t *Target) Update(change func(*State)) error {
 // was never set up.
 func (t *Target) ID(ctx context.Context) (seal.ID, error) {
 	t.DiskUse().holdForCommand() // each use of the backups begins here
-	if id := t.State().ID; id != none {
+	if id := t.State().ID; id != zeroID {
 		return id, nil
 	}
 	id, err := findTarget(ctx, t.backend, t.Machine.Ring.State().All())
 	if err != nil {
 		return id, fmt.Errorf("%s: %w", t.Name, t.explainMissing(ctx, err))
 	}
-	return id, t.Remember(id)
+	return id, t.SaveID(id)
 }
 
-// findTarget returns the ID of the target stored in b. It returns [ErrOthersBackups] if b has repositories but none
+// findTarget returns the ID of the target stored in b. It returns [ErrForeignBackups] if b has repositories but none
 // of the keys decrypts any of them.
 func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.ID, error) {
 	id, _, err := keyring.Open(ctx, b, keys...)
@@ -194,15 +194,15 @@ func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.
 		// There is no repository yet, but coffer.json may already have an id.
 		return keyring.LoadTarget(ctx, b)
 	case errors.Is(err, seal.ErrKey):
-		return id, ErrOthersBackups
+		return id, ErrForeignBackups
 	}
 	return id, err
 }
 
-// Remember saves the target's ID in its local state directory. That directory is named after the target, so if the user
-// has renamed the target, Remember first finds the old directory by the ID and renames it too. Otherwise the rest of
+// SaveID saves the target's ID in its local state directory. That directory is named after the target, so if the user
+// has renamed the target, SaveID first finds the old directory by the ID and renames it too. Otherwise the rest of
 // the state, such as which backup key is in use, would be lost.
-func (t *Target) Remember(id seal.ID) error {
+func (t *Target) SaveID(id seal.ID) error {
 	all := filepath.Join(t.Machine.Settings.StateDir, targetsFolder)
 	dirs, _ := os.ReadDir(all) // before the first backup, there is none
 	for _, d := range dirs {
@@ -226,7 +226,7 @@ var ErrOtherTarget = upstream.ErrOtherTarget
 // The ID of b is taken from the public coffer.json or from a repository that one of this machine's keys opens.
 func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
 	expected := t.State().ID
-	if expected == none {
+	if expected == zeroID {
 		// This is the first access to the target, so there is nothing to compare.
 		return nil
 	}
@@ -246,7 +246,7 @@ func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
 		return openErr
 	case errors.Is(openErr, seal.ErrKey) && fileErr != nil:
 		return t.requireOwnFolder(ctx, b)
-	case proven == expected, proven == none && fileErr != nil:
+	case proven == expected, proven == zeroID && fileErr != nil:
 		// Either a repository proves the id, or neither source gives any id. Mere damage must not stop backups.
 		return nil
 	}
@@ -272,15 +272,15 @@ const (
 	withoutRepair = false
 )
 
-// identify returns the id of the target. It returns an error if the target does not answer, needs a newer coffer, or a
+// identify returns the id of the target. It returns an error if the target is offline, needs a newer coffer, or a
 // different target is now at the address. If coffer.json was lost or changed, and repair is set, identify restores it.
 func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
 	id, err := t.ID(ctx)
 	if err != nil {
 		return id, err
 	}
-	there, err := keyring.LoadTarget(ctx, t.backend)
-	if err == nil && there == id {
+	inFile, err := keyring.LoadTarget(ctx, t.backend)
+	if err == nil && inFile == id {
 		return id, nil
 	}
 
@@ -364,7 +364,7 @@ var FullHint = advice.Do("See what you can delete", action.MakeRoom).Do("Or use 
 // is not connected.
 func MissingFolderHint(target, path string) advice.Hint {
 	return advice.Do("Connect the disk or share of "+path+". If the folder was deleted",
-		action.RemoveTarget.For(target)).Say(report.StayUnplugged)
+		action.RemoveTarget.For(target)).Say(report.KeepUnpluggedAdvice)
 }
 
 // Unplugged reports whether the target is a disk that is not mounted.
@@ -376,14 +376,14 @@ func (t *Target) Unplugged() bool {
 	return err != nil
 }
 
-// Away returns the error for an unplugged disk, which wraps [disk.ErrNotMounted]. If this machine has a locked
+// UnpluggedError returns the error for an unplugged disk, which wraps [disk.ErrNotMounted]. If this machine has a locked
 // encrypted disk, the error also suggests unlocking it.
-func (t *Target) Away() error {
+func (t *Target) UnpluggedError() error {
 	if t.Disk == "" || !disk.AnyLocked() {
 		return disk.ErrNotMounted
 	}
-	return errhint.Advise(errhint.Reword(disk.ErrNotMounted, "the disk is "+disk.Absence(true)),
-		advice.Say("Unlock the encrypted disk or plug it in, then try again.").Say(report.StayUnplugged))
+	return errhint.Advise(errhint.Reword(disk.ErrNotMounted, "the disk is "+disk.OfflineReason(true)),
+		advice.Say("Unlock the encrypted disk or plug it in, then try again.").Say(report.KeepUnpluggedAdvice))
 }
 
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is
@@ -400,7 +400,7 @@ func (t *Target) Explain(err error) error {
 		return errhint.Advise(err, FullHint)
 	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():
 		// The file system of a pulled disk becomes read-only, like that of a failing one.
-		return t.Away()
+		return t.UnpluggedError()
 	case errors.Is(err, report.ErrVersion):
 		return errhint.Advise(err, report.UpdateHint)
 	case errors.Is(err, snapshot.ErrUnconfirmed):
@@ -411,13 +411,13 @@ func (t *Target) Explain(err error) error {
 	return err
 }
 
-// IsDownload reports whether the target is a local folder into which the contents of an S3 bucket were downloaded.
+// IsBucketDownload reports whether the target is a local folder into which the contents of an S3 bucket were downloaded.
 // Such a target accepts no new backups.
-func (t *Target) IsDownload() bool {
+func (t *Target) IsBucketDownload() bool {
 	dir := t.Dir()
 	stat := func(path string) error {
 		_, err := os.Stat(filepath.Join(dir, path))
 		return err
 	}
-	return dir != "" && t.Answers() && layout.Detect(stat) == layout.Download
+	return dir != "" && t.Online() && layout.Detect(stat) == layout.Download
 }

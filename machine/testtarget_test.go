@@ -15,14 +15,14 @@ import (
 
 // newTestTarget returns the target of a new machine, in an empty folder.
 func newTestTarget(t *testing.T) *Target {
-	backend, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
+	backend, err := open.Lazy(open.Config{At: config.Location{Kind: config.KindFolder, Path: t.TempDir()}})
 	testfiles.Must(t, errors.Join(err, backend.Create(t.Context())))
 	key, id, dir := seal.NewKey(), seal.NewID(), t.TempDir()
-	testfiles.Must(t, keyring.At(dir).Begin(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key))
+	testfiles.Must(t, keyring.At(dir).Init(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key))
 	ring, err := keyring.Load(dir)
-	m := &Machine{Settings: &config.User{StateDir: dir}, Ring: ring}
+	m := &Machine{Settings: &config.Settings{StateDir: dir}, Ring: ring}
 	target := &Target{Target: config.Target{Name: "target"}, Machine: m, backend: backend}
-	testfiles.Must(t, errors.Join(err, target.Remember(id)))
+	testfiles.Must(t, errors.Join(err, target.SaveID(id)))
 	testfiles.Must(t, keyring.SaveTarget(t.Context(), backend, id, upstream.PutOptions{}))
 	return target
 }

@@ -89,7 +89,7 @@ client() {
 	for f in configs/monitoring/coffer{.rules.yml,.dashboard.json}; do file "$f" "usr/share/doc/coffer/monitoring/${f##*/}"; done
 	services=coffer.service users=coffer.service
 	links="-name coffer.service"
-	next="To get started, open coffer from your menu.\\\\nTo back up your files in a terminal, type: coffer setup\\\\nTo recover the files of a lost machine, type: coffer recover"
+	next="To get started, open coffer from your menu.\\\\nTo back up your files in a terminal, type: coffer setup\\\\nTo recover the files of a lost computer, type: coffer recover"
 }
 
 vault() {

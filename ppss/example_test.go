@@ -27,8 +27,8 @@ func Example() {
 
 	// evaluate lets one server evaluate a password. The server sees only the blinded element.
 	evaluate := func(server int, password string) (rho [32]byte) {
-		// The cost is low, so that the example is fast. Programs use ppss.DefaultArgon.
-		cost := ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+		// The cost is low, so that the example is fast. Programs use ppss.DefaultArgon2.
+		cost := ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 		hash := check(ppss.Stretch(password, salt, vault, account, cost))
 		blinded := check(ppss.Blind(ppss.Input(vault, account, epoch, hash)))
 		evaluated := check(ppss.Evaluate(serverKeys[server], blinded.Element()))
@@ -46,10 +46,10 @@ func Example() {
 
 	// During the recovery, server 1 is offline.
 	for _, password := range []string{"wrong horse", "correct horse"} {
-		var answers []ppss.Answer
+		var answers []ppss.NodeResponse
 		for _, i := range []int{0, 2} {
 			rho := evaluate(i, password)
-			answers = append(answers, ppss.Answer{Index: i, ID: serverID(i), Masked: dealt.Masked[i], Rho: rho})
+			answers = append(answers, ppss.NodeResponse{Index: i, ID: serverID(i), Masked: dealt.Masked[i], Rho: rho})
 		}
 
 		recovered, err := ppss.Recover(header, epoch, dealt.Envelope, n, t, answers)

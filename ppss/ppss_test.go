@@ -16,13 +16,13 @@ import (
 )
 
 // cheap keeps tests fast. Only the vectors use real parameters.
-var cheap = Argon{Time: 1, Memory: 64, Threads: 1}
+var cheap = Argon2Params{Time: 1, Memory: 64, Threads: 1}
 
 // vault is n nodes in software that store one account.
 type vault struct {
 	header, epoch []byte
 	keys          [][32]byte
-	dealt         *Dealt
+	dealt         *Dealing
 }
 
 func nodeID(i int) []byte { return fmt.Appendf(nil, "node-%d", i) }
@@ -71,10 +71,10 @@ func register(tb testing.TB, n, t int, password string, key [32]byte) *vault {
 	return f
 }
 
-func (f *vault) answers(rhos [][32]byte) []Answer {
-	var as []Answer
+func (f *vault) responses(rhos [][32]byte) []NodeResponse {
+	var as []NodeResponse
 	for i, rho := range rhos {
-		as = append(as, Answer{Index: i, ID: nodeID(i), Masked: f.dealt.Masked[i], Rho: rho})
+		as = append(as, NodeResponse{Index: i, ID: nodeID(i), Masked: f.dealt.Masked[i], Rho: rho})
 	}
 	return as
 }
@@ -87,13 +87,13 @@ func TestRecoverEndToEnd(t *testing.T) {
 		var key [32]byte
 		rand.Read(key[:])
 		f := register(t, n, th, "correct horse", key)
-		right, wrong := f.answers(f.rhos(t, "correct horse")), f.answers(f.rhos(t, "correct house"))
+		right, wrong := f.responses(f.rhos(t, "correct horse")), f.responses(f.rhos(t, "correct house"))
 		if _, err := Recover(f.header, f.epoch, f.dealt.Envelope, n, th, wrong); !errors.Is(err, ErrSecret) {
 			t.Errorf("n=%d: wrong password: %v, want %v", n, err, ErrSecret)
 		}
 		tried := 0
 		for set := range 1 << n {
-			var some []Answer
+			var some []NodeResponse
 			for i, a := range right {
 				if set>>i&1 == 1 {
 					some = append(some, a)
@@ -124,7 +124,7 @@ func TestRecoverDespiteLiars(t *testing.T) {
 	f := register(t, n, th, "pw", key)
 	rhos := f.rhos(t, "pw")
 	for set := range 1 << n {
-		as, lies := f.answers(rhos), 0
+		as, lies := f.responses(rhos), 0
 		for i := range as {
 			if set>>i&1 == 1 {
 				as[i].Rho[set%32] ^= 1 << (set % 8)
@@ -148,18 +148,18 @@ func TestRecoverDespiteLiars(t *testing.T) {
 // TestRecoverRefuses checks that misuse returns an error and does not panic.
 func TestRecoverRefuses(t *testing.T) {
 	f := register(t, 3, 2, "pw", [32]byte{})
-	as := f.answers(f.rhos(t, "pw"))
-	twice := []Answer{as[0], as[0]}
-	beyond := []Answer{{Index: MaxNodes}, as[0]}
+	as := f.responses(f.rhos(t, "pw"))
+	twice := []NodeResponse{as[0], as[0]}
+	beyond := []NodeResponse{{Index: MaxNodes}, as[0]}
 	for name, tt := range map[string]struct {
 		t  int
-		as []Answer
+		as []NodeResponse
 	}{
 		"threshold 0":     {0, as},
 		"no majority":     {1, as},
 		"one node twice":  {2, twice},
 		"place 7":         {2, beyond},
-		"place -1":        {2, []Answer{{Index: -1}, as[0]}},
+		"place -1":        {2, []NodeResponse{{Index: -1}, as[0]}},
 		"eight answers":   {2, append(slices.Repeat(as, 2), as[:2]...)},
 		"no answers":      {1, nil},
 		"threshold large": {9, as},
@@ -198,9 +198,9 @@ func TestSplitCombine(t *testing.T) {
 	})
 }
 
-// TestSharesSayNothing fixes t-1 shares. For each possible secret, there must be a last share that
+// TestTooFewSharesRevealNothing fixes t-1 shares. For each possible secret, there must be a last share that
 // fits.
-func TestSharesSayNothing(t *testing.T) {
+func TestTooFewSharesRevealNothing(t *testing.T) {
 	shares, err := Split([32]byte{42}, 3, 2)
 	if err != nil {
 		t.Fatal(err)
@@ -361,7 +361,9 @@ func TestStretchBinds(t *testing.T) {
 		"password": func() ([32]byte, error) { return Stretch("pW", salt, []byte("ab"), []byte("c"), cheap) },
 		"salt":     func() ([32]byte, error) { return Stretch("pw", make([]byte, 16), []byte("ab"), []byte("c"), cheap) },
 		"border":   func() ([32]byte, error) { return Stretch("pw", salt, []byte("a"), []byte("bc"), cheap) },
-		"time":     func() ([32]byte, error) { return Stretch("pw", salt, []byte("ab"), []byte("c"), Argon{2, 64, 1}) },
+		"time": func() ([32]byte, error) {
+			return Stretch("pw", salt, []byte("ab"), []byte("c"), Argon2Params{2, 64, 1})
+		},
 	} {
 		got, err := f()
 		if err != nil || seen[got] != "" {
@@ -370,7 +372,7 @@ func TestStretchBinds(t *testing.T) {
 		seen[got] = name
 	}
 
-	for _, a := range []Argon{{}, {0, 64, 1}, {1, 63, 1}, {1, 64, 0}, {65, 64, 1}, {1, 2<<20 + 1, 1}, {1, 64, 17}} {
+	for _, a := range []Argon2Params{{}, {0, 64, 1}, {1, 63, 1}, {1, 64, 0}, {65, 64, 1}, {1, 2<<20 + 1, 1}, {1, 64, 17}} {
 		if _, err := Stretch("pw", salt, nil, nil, a); err == nil {
 			t.Errorf("%+v: no error", a)
 		}
@@ -380,31 +382,31 @@ func TestStretchBinds(t *testing.T) {
 			t.Errorf("salt of %d bytes: no error", n)
 		}
 	}
-	if err := DefaultArgon.Check(); err != nil {
+	if err := DefaultArgon2.Check(); err != nil {
 		t.Error(err)
 	}
 }
 
 // weak reports whether a is below OWASP's minimum: 7 MiB with five passes, or more memory with fewer passes but as much
 // work.
-func weak(a Argon) bool { return a.Memory < 7<<10 || uint64(a.Time)*uint64(a.Memory) < 5*7<<10 }
+func weak(a Argon2Params) bool { return a.Memory < 7<<10 || uint64(a.Time)*uint64(a.Memory) < 5*7<<10 }
 
 // OWASP's minimum is not weak.
 func TestWeak(t *testing.T) {
-	for _, a := range []Argon{DefaultArgon, {1, 47104, 1}, {2, 19456, 1}, {3, 12288, 1}, {4, 9216, 1}, {5, 7168, 1}} {
+	for _, a := range []Argon2Params{DefaultArgon2, {1, 47104, 1}, {2, 19456, 1}, {3, 12288, 1}, {4, 9216, 1}, {5, 7168, 1}} {
 		if weak(a) {
 			t.Errorf("%+v is weak", a)
 		}
 	}
-	for _, a := range []Argon{cheap, {4, 7168, 1}, {64, 1024, 1}, {1, 32768, 4}} {
+	for _, a := range []Argon2Params{cheap, {4, 7168, 1}, {64, 1024, 1}, {1, 32768, 4}} {
 		if !weak(a) {
 			t.Errorf("%+v is not weak", a)
 		}
 	}
 }
 
-// TestHidden checks that secrets do not appear in logs.
-func TestHidden(t *testing.T) {
+// TestSecretsAreRedacted checks that secrets do not appear in logs.
+func TestSecretsAreRedacted(t *testing.T) {
 	b, err := Blind([]byte("a very secret input"))
 	if err != nil {
 		t.Fatal(err)
@@ -519,7 +521,7 @@ func FuzzNormalize(f *testing.F) {
 func BenchmarkClient(b *testing.B) {
 	f := register(b, 5, 3, "pw", [32]byte{})
 	for b.Loop() {
-		if _, err := Recover(f.header, f.epoch, f.dealt.Envelope, 5, 3, f.answers(f.rhos(b, "pw"))[:3]); err != nil {
+		if _, err := Recover(f.header, f.epoch, f.dealt.Envelope, 5, 3, f.responses(f.rhos(b, "pw"))[:3]); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -527,7 +529,7 @@ func BenchmarkClient(b *testing.B) {
 
 func BenchmarkStretch(b *testing.B) {
 	for b.Loop() {
-		if _, err := Stretch("pw", make([]byte, 16), nil, nil, DefaultArgon); err != nil {
+		if _, err := Stretch("pw", make([]byte, 16), nil, nil, DefaultArgon2); err != nil {
 			b.Fatal(err)
 		}
 	}

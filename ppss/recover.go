@@ -13,8 +13,8 @@ type Node struct {
 	Rho [32]byte
 }
 
-// Dealt is the result of a registration.
-type Dealt struct {
+// Dealing is the result of a registration.
+type Dealing struct {
 	Masked   [][32]byte // one share for each node, in the same order
 	Envelope []byte
 }
@@ -24,7 +24,7 @@ type Dealt struct {
 // output.
 //
 // The header is authenticated as associated data, and must be passed unchanged to [Recover].
-func Deal(header, epoch []byte, key [32]byte, t int, nodes []Node) (*Dealt, error) {
+func Deal(header, epoch []byte, key [32]byte, t int, nodes []Node) (*Dealing, error) {
 	if 2*t <= len(nodes) {
 		return nil, fmt.Errorf("ppss: %d of %d nodes are not a majority", t, len(nodes))
 	}
@@ -38,15 +38,15 @@ func Deal(header, epoch []byte, key [32]byte, t int, nodes []Node) (*Dealt, erro
 
 	var nonce [12]byte
 	rand.Read(nonce[:])
-	dealt := &Dealt{Envelope: sealEnvelope(secret, key, header, shares, nonce)}
+	dealt := &Dealing{Envelope: sealEnvelope(secret, key, header, shares, nonce)}
 	for i, node := range nodes {
 		dealt.Masked = append(dealt.Masked, XOR(shares[i].Y, Mask(node.Rho, node.ID, epoch)))
 	}
 	return dealt, nil
 }
 
-// Answer is the answer of one node to a recovery.
-type Answer struct {
+// NodeResponse is the answer of one node to a recovery.
+type NodeResponse struct {
 	Index  int      // index of the node in the record
 	ID     []byte   // id of the node at registration
 	Masked [32]byte // its masked share, from the record
@@ -59,15 +59,15 @@ type Answer struct {
 //
 // n and t need not be trusted, because Recover requires t to be a majority. Any two majorities overlap, and the
 // envelope commits to all shares, so even a forgery can test only one password.
-func Recover(header, epoch, envelope []byte, n, t int, answers []Answer) (key [32]byte, err error) {
+func Recover(header, epoch, envelope []byte, n, t int, responses []NodeResponse) (key [32]byte, err error) {
 	if t < 1 || 2*t <= n || n > MaxNodes {
 		return key, fmt.Errorf("ppss: recovering with %d of %d nodes", t, n)
 	}
 
 	// Unmask the share of each answer. A wrong password or a lying server gives a random share.
-	shares := make([]Share, len(answers))
-	for i, a := range answers {
-		isRepeated := slices.ContainsFunc(answers[:i], func(earlier Answer) bool { return earlier.Index == a.Index })
+	shares := make([]Share, len(responses))
+	for i, a := range responses {
+		isRepeated := slices.ContainsFunc(responses[:i], func(earlier NodeResponse) bool { return earlier.Index == a.Index })
 		if a.Index < 0 || a.Index >= n || isRepeated {
 			return key, fmt.Errorf("ppss: recovering: node %d does not exist, or has two answers", a.Index)
 		}

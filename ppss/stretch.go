@@ -13,21 +13,21 @@ import (
 // maxPassword is the maximum length of a password in bytes.
 const maxPassword = 1024
 
-// Argon holds the Argon2id parameters (RFC 9106). They are stored in the record so that all clients use the same
+// Argon2Params holds the Argon2id parameters (RFC 9106). They are stored in the record so that all clients use the same
 // ones.
-type Argon struct {
+type Argon2Params struct {
 	Time    uint32 // passes, 1 to 64
 	Memory  uint32 // KiB, 64 to 2^21 (2 GiB)
 	Threads uint8  // lanes, 1 to 16
 }
 
-// DefaultArgon is the second recommendation of RFC 9106: 64 MiB and three passes. The vault limits guesses, so the cost
+// DefaultArgon2 is the second recommendation of RFC 9106: 64 MiB and three passes. The vault limits guesses, so the cost
 // only matters if most servers are hostile: it makes their offline guesses expensive.
-var DefaultArgon = Argon{Time: 3, Memory: 64 << 10, Threads: 4}
+var DefaultArgon2 = Argon2Params{Time: 3, Memory: 64 << 10, Threads: 4}
 
 // Check returns an error for parameters out of range, because a hostile record could exhaust the
 // client's memory.
-func (a Argon) Check() error {
+func (a Argon2Params) Check() error {
 	if a.Time < 1 || a.Time > 64 || a.Memory < 64 || a.Memory > 2<<20 || a.Threads < 1 || a.Threads > 16 {
 		return fmt.Errorf("ppss: Argon2id with time %d, memory %d KiB, threads %d is out of range",
 			a.Time, a.Memory, a.Threads)
@@ -38,7 +38,7 @@ func (a Argon) Check() error {
 // Stretch hashes a password with Argon2id, after applying [Normalize]. The salt must be 16 to 64 random bytes. Choose a
 // fresh one for each new password, and keep it when the same password is renewed. An error is either [ErrPassword] or
 // names a parameter that is out of range.
-func Stretch(password string, salt, vault, account []byte, a Argon) (pwh [32]byte, err error) {
+func Stretch(password string, salt, vault, account []byte, a Argon2Params) (pwh [32]byte, err error) {
 	if err := a.Check(); err != nil {
 		return pwh, err
 	}

@@ -192,7 +192,7 @@ func TestVectorsEnvelope(t *testing.T) {
 func TestVectorsStretch(t *testing.T) {
 	need.Slow(t)
 	for _, v := range vectors(t, "stretch") {
-		a := Argon{Time: uint32(v.num(t, "time")), Memory: uint32(v.num(t, "memory")), Threads: uint8(v.num(t, "threads"))}
+		a := Argon2Params{Time: uint32(v.num(t, "time")), Memory: uint32(v.num(t, "memory")), Threads: uint8(v.num(t, "threads"))}
 		got, err := Stretch(string(v.bytes(t, "password")), v.bytes(t, "salt"), v.bytes(t, "vault"), v.bytes(t, "account"), a)
 		if want := v.b32(t, "pwh"); err != nil || got != want {
 			t.Errorf("pwh %x, %v, want %x", got, err, want)
@@ -202,14 +202,14 @@ func TestVectorsStretch(t *testing.T) {
 
 func TestVectorsRecover(t *testing.T) {
 	for _, v := range vectors(t, "recover") {
-		var answers []Answer
+		var answers []NodeResponse
 		for i := range MaxNodes {
 			name := "answer " + strconv.Itoa(i)
 			if v[name] == "" {
 				continue
 			}
 			node, rest, _ := bytes.Cut(v.bytes(t, name), []byte{0})
-			answers = append(answers, Answer{Index: i, ID: node, Masked: [32]byte(rest), Rho: [32]byte(rest[32:])})
+			answers = append(answers, NodeResponse{Index: i, ID: node, Masked: [32]byte(rest), Rho: [32]byte(rest[32:])})
 		}
 		key, err := Recover(v.bytes(t, "header"), v.bytes(t, "epoch"), v.bytes(t, "envelope"), v.num(t, "n"), v.num(t, "t"), answers)
 		if want := v.expected(t); !errors.Is(err, want) {

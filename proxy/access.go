@@ -52,7 +52,7 @@ func (p *Endpoint) authenticate(rq *request) error {
 	access := *p.access.Load()
 	verifier := &sign.Verifier{Key: func(id string) *sign.Key { return access[id].Key }}
 
-	var signed sign.Signed
+	var signed sign.Verified
 	var err error
 	if rq.op.name == "PostObject" {
 		signed, err = p.verifyForm(rq, verifier)
@@ -63,13 +63,13 @@ func (p *Endpoint) authenticate(rq *request) error {
 		return err
 	}
 
-	who := access[signed.Key.ID]
-	rq.accessKey = &who
+	key := access[signed.Key.ID]
+	rq.accessKey = &key
 	rq.payload = signed.Payload
-	if rq.bucket != "" && !who.mayUse(rq.bucket) {
+	if rq.bucket != "" && !key.mayUse(rq.bucket) {
 		return s3.ErrAccessDenied.WithMessage("The access key is not valid for bucket '%s'. %s", rq.bucket, hostHint)
 	}
-	if rq.op.write && who.Rights == "read" {
+	if rq.op.write && key.Rights == "read" {
 		return s3.ErrAccessDenied
 	}
 

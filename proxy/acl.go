@@ -46,6 +46,6 @@ func checkObjectExists(h http.Header, rq *request) error {
 	if rq.key == "" {
 		return nil
 	}
-	_, err := find(h, rq)
+	_, err := findRequested(h, rq)
 	return err
 }

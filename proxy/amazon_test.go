@@ -9,35 +9,35 @@ import (
 	"time"
 )
 
-// TestLikeAmazon: responses that a public conformance suite expects.
-func TestLikeAmazon(t *testing.T) {
+// TestAmazonConformance: responses that a public conformance suite expects.
+func TestAmazonConformance(t *testing.T) {
 	w := newBucket(t)
-	etag := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200).header.Get("Etag")
+	etag := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200).header.Get("Etag")
 	for _, tt := range []struct {
 		name   string
-		call   call
+		call   testRequest
 		status int
 		code   string
 		has    string
 	}{
-		{"one's own bucket again", call{method: "PUT", path: "/bucket"}, 200, "", ""},
-		{"its objects are still there", call{method: "GET", path: "/bucket"}, 200, "", "<Key>key</Key>"},
-		{"marker", call{method: "GET", path: "/bucket"}, 200, "", "<Marker></Marker>"},
-		{"If-None-Match: the stored ETag", call{method: "PUT", path: "/bucket/key", header: header("If-None-Match", etag)}, 412, "PreconditionFailed", ""},
-		{"If-None-Match: another ETag", call{method: "PUT", path: "/bucket/key", body: []byte("x"), header: header("If-None-Match", `"other"`)}, 200, "", ""},
-		{"If-None-Match: no object", call{method: "PUT", path: "/bucket/new", header: header("If-None-Match", etag)}, 200, "", ""},
-		{"If-Match: no object", call{method: "PUT", path: "/bucket/none", header: header("If-Match", "*")}, 404, "NoSuchKey", ""},
-		{"an unknown token", call{method: "GET", path: "/bucket", query: "list-type=2&continuation-token=foo"}, 400, "InvalidArgument", ""},
-		{"a copy with If-None-Match", call{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "/bucket/key", "X-Amz-Copy-Source-If-None-Match", etag)}, 412, "PreconditionFailed", ""},
-		{"an empty source", call{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "")}, 400, "InvalidArgument", ""},
-		{"no UTF-8", call{method: "PUT", path: "/bucket/%FF%FE"}, 400, "InvalidURI", ""},
-		{"a slash", call{method: "PUT", path: "/bucket//", body: []byte("x")}, 200, "", ""},
+		{"one's own bucket again", testRequest{method: "PUT", path: "/bucket"}, 200, "", ""},
+		{"its objects are still there", testRequest{method: "GET", path: "/bucket"}, 200, "", "<Key>key</Key>"},
+		{"marker", testRequest{method: "GET", path: "/bucket"}, 200, "", "<Marker></Marker>"},
+		{"If-None-Match: the stored ETag", testRequest{method: "PUT", path: "/bucket/key", header: header("If-None-Match", etag)}, 412, "PreconditionFailed", ""},
+		{"If-None-Match: another ETag", testRequest{method: "PUT", path: "/bucket/key", body: []byte("x"), header: header("If-None-Match", `"other"`)}, 200, "", ""},
+		{"If-None-Match: no object", testRequest{method: "PUT", path: "/bucket/new", header: header("If-None-Match", etag)}, 200, "", ""},
+		{"If-Match: no object", testRequest{method: "PUT", path: "/bucket/none", header: header("If-Match", "*")}, 404, "NoSuchKey", ""},
+		{"an unknown token", testRequest{method: "GET", path: "/bucket", query: "list-type=2&continuation-token=foo"}, 400, "InvalidArgument", ""},
+		{"a copy with If-None-Match", testRequest{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "/bucket/key", "X-Amz-Copy-Source-If-None-Match", etag)}, 412, "PreconditionFailed", ""},
+		{"an empty source", testRequest{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "")}, 400, "InvalidArgument", ""},
+		{"no UTF-8", testRequest{method: "PUT", path: "/bucket/%FF%FE"}, 400, "InvalidURI", ""},
+		{"a slash", testRequest{method: "PUT", path: "/bucket//", body: []byte("x")}, 200, "", ""},
 	} {
 		if a := w.do(tt.call); a.status != tt.status || a.code() != tt.code || !strings.Contains(string(a.body), tt.has) {
 			t.Errorf("%s: %d %s, want %d %s %s", tt.name, a.status, a.body, tt.status, tt.code, tt.has)
 		}
 	}
-	if a := w.must(call{method: "GET", path: "/bucket", query: "prefix=/"}, 200); !strings.Contains(string(a.body), "<Key>/</Key>") {
+	if a := w.must(testRequest{method: "GET", path: "/bucket", query: "prefix=/"}, 200); !strings.Contains(string(a.body), "<Key>/</Key>") {
 		t.Errorf("the key / is not listed: %s", a.body)
 	}
 }
@@ -45,7 +45,7 @@ func TestLikeAmazon(t *testing.T) {
 // TestDateWithZone: some clients send their local time in the Date header.
 func TestDateWithZone(t *testing.T) {
 	w := newBucket(t)
-	r := w.request(call{method: "GET", path: "/bucket"})
+	r := w.request(testRequest{method: "GET", path: "/bucket"})
 	w.sign(r)
 	signed, err := time.Parse("20060102T150405Z", r.Header.Get("X-Amz-Date"))
 	if err != nil {

@@ -12,14 +12,14 @@ import (
 
 // getAttributes returns the attributes listed in the x-amz-object-attributes header.
 func (p *Endpoint) getAttributes(w http.ResponseWriter, rq *request) error {
-	asked := s3.SplitList(rq.Header.Get("X-Amz-Object-Attributes"))
-	if len(asked) == 0 {
+	requested := s3.SplitList(rq.Header.Get("X-Amz-Object-Attributes"))
+	if len(requested) == 0 {
 		return s3.ErrInvalidRequest.WithMessage("The x-amz-object-attributes header specifying the attributes to be " +
 			"retrieved is either missing or empty")
 	}
 
-	findObject := func() (*objects.Version, error) { return find(w.Header(), rq) }
-	err := readWithRefresh(rq, findObject, func(v *objects.Version) error { return sendAttributes(w, rq, v, asked) })
+	findObject := func() (*objects.Version, error) { return findRequested(w.Header(), rq) }
+	err := readWithRetry(rq, findObject, func(v *objects.Version) error { return sendAttributes(w, rq, v, requested) })
 	if errors.Is(err, s3.ErrMethodNotAllowed) {
 		// The version is a delete marker.
 		return s3.ErrNoSuchKey
@@ -28,10 +28,10 @@ func (p *Endpoint) getAttributes(w http.ResponseWriter, rq *request) error {
 }
 
 // sendAttributes writes a GetObjectAttributes response with the requested attributes of the object version v.
-func sendAttributes(w http.ResponseWriter, rq *request, v *objects.Version, asked []string) (err error) {
+func sendAttributes(w http.ResponseWriter, rq *request, v *objects.Version, requested []string) (err error) {
 	var out s3.ObjectAttributes
 	o := v.Object
-	for _, name := range asked {
+	for _, name := range requested {
 		switch name {
 		case "ETag":
 			out.ETag = o.ETag
@@ -54,7 +54,7 @@ func sendAttributes(w http.ResponseWriter, rq *request, v *objects.Version, aske
 	}
 
 	w.Header().Set("Last-Modified", s3.HTTPTime(o.ModTime()))
-	describeVersion(w.Header(), v)
+	setVersionHeader(w.Header(), v)
 	return writeXML(w, http.StatusOK, out)
 }
 
@@ -65,7 +65,7 @@ func objectParts(rq *request, v *objects.Version) (*s3.ObjectParts, error) {
 	if err != nil || parts == nil {
 		return nil, err
 	}
-	limit, err := readCount(rq.Header, "X-Amz-Max-Parts", maxListed)
+	limit, err := readCount(rq.Header, "X-Amz-Max-Parts", maxPageSize)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func objectParts(rq *request, v *objects.Version) (*s3.ObjectParts, error) {
 		return nil, err
 	}
 
-	out := &s3.ObjectParts{MaxParts: min(limit, maxListed), Count: len(parts), Marker: marker}
+	out := &s3.ObjectParts{MaxParts: min(limit, maxPageSize), Count: len(parts), Marker: marker}
 	rest := parts[min(marker, len(parts)):]
 	out.IsTruncated = len(rest) > out.MaxParts
 	checksum := v.Object.Checksum

@@ -43,7 +43,7 @@ func TestRanges(t *testing.T) {
 	w := newBucket(t)
 	data := randomBytes(1, 11<<20)
 	put(t, w.endpoint.client(), "parts", data) // 5 + 5 + 1 MiB
-	w.must(call{method: "PUT", path: "/bucket/one", body: data[:200000]}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/one", body: data[:200000]}, 200)
 	for path, data := range map[string][]byte{"/bucket/parts": data, "/bucket/one": data[:200000]} {
 		n := len(data)
 		for _, tt := range []struct {
@@ -54,7 +54,7 @@ func TestRanges(t *testing.T) {
 			{fmt.Sprintf("bytes=-%d", n+5), 0, n}, {fmt.Sprintf("bytes=%d-%d", n-70000, n+9), n - 70000, n},
 			{fmt.Sprintf("bytes=0-%d", n-1), 0, n},
 		} {
-			a := w.must(call{method: "GET", path: path, header: header("Range", tt.header)}, 206)
+			a := w.must(testRequest{method: "GET", path: path, header: header("Range", tt.header)}, 206)
 			if !bytes.Equal(a.body, data[tt.from:tt.to]) {
 				t.Errorf("%s %s: %d other bytes", path, tt.header, len(a.body))
 			}
@@ -63,21 +63,21 @@ func TestRanges(t *testing.T) {
 			}
 		}
 		for _, h := range []string{"bytes=0-1,3-4", "chars=0-1", "bytes=5-2", "bytes=x-"} {
-			if a := w.must(call{method: "GET", path: path, header: header("Range", h)}, 200); len(a.body) != n {
+			if a := w.must(testRequest{method: "GET", path: path, header: header("Range", h)}, 200); len(a.body) != n {
 				t.Errorf("%s %s: %d bytes", path, h, len(a.body))
 			}
 		}
-		if a := w.do(call{method: "GET", path: path, header: header("Range", fmt.Sprintf("bytes=%d-", n))}); a.code() != "InvalidRange" || a.status != 416 {
+		if a := w.do(testRequest{method: "GET", path: path, header: header("Range", fmt.Sprintf("bytes=%d-", n))}); a.code() != "InvalidRange" || a.status != 416 {
 			t.Errorf("%s behind the end: %d %s", path, a.status, a.code())
 		}
 	}
 	five := 5 << 20
-	a := w.must(call{method: "GET", path: "/bucket/parts", query: "partNumber=2"}, 206)
+	a := w.must(testRequest{method: "GET", path: "/bucket/parts", query: "partNumber=2"}, 206)
 	if !bytes.Equal(a.body, data[five:2*five]) || a.header.Get("X-Amz-Mp-Parts-Count") != "3" {
 		t.Errorf("part 2: %d bytes, of %s parts", len(a.body), a.header.Get("X-Amz-Mp-Parts-Count"))
 	}
 	across := fmt.Sprintf("bytes=%d-%d", five-10, five+10)
-	if a := w.must(call{method: "GET", path: "/bucket/parts", header: header("Range", across)}, 206); !bytes.Equal(a.body, data[five-10:five+11]) {
+	if a := w.must(testRequest{method: "GET", path: "/bucket/parts", header: header("Range", across)}, 206); !bytes.Equal(a.body, data[five-10:five+11]) {
 		t.Errorf("across parts: %d other bytes", len(a.body))
 	}
 }
@@ -85,7 +85,7 @@ func TestRanges(t *testing.T) {
 // TestReadConditions: the four conditional headers of HTTP take effect in the right order.
 func TestReadConditions(t *testing.T) {
 	w := newBucket(t)
-	put := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
+	put := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
 	etag := put.header.Get("Etag")
 	past, future := s3.HTTPTime(time.Now().Add(-time.Hour)), s3.HTTPTime(time.Now().Add(time.Hour))
 	for _, tt := range []struct {
@@ -99,7 +99,7 @@ func TestReadConditions(t *testing.T) {
 		{[]string{"If-Match", etag, "If-Unmodified-Since", past}, 200}, {[]string{"If-None-Match", `"no"`, "If-Modified-Since", future}, 200},
 	} {
 		for _, method := range []string{"GET", "HEAD"} {
-			if a := w.do(call{method: method, path: "/bucket/key", header: header(tt.headers...)}); a.status != tt.status {
+			if a := w.do(testRequest{method: method, path: "/bucket/key", header: header(tt.headers...)}); a.status != tt.status {
 				t.Errorf("%s with %q: %d, want %d", method, tt.headers, a.status, tt.status)
 			}
 		}
@@ -114,7 +114,7 @@ func TestWriteConditions(t *testing.T) {
 		var group sync.WaitGroup
 		for i := range 8 {
 			group.Go(func() {
-				a := w.do(call{method: "PUT", path: "/bucket/lock", body: fmt.Append(nil, i), header: headers.Clone()})
+				a := w.do(testRequest{method: "PUT", path: "/bucket/lock", body: fmt.Append(nil, i), header: headers.Clone()})
 				if a.status == 200 {
 					won.Add(1)
 				} else if a.status != 412 {
@@ -132,13 +132,13 @@ func TestWriteConditions(t *testing.T) {
 	if n := race(header("If-Match", etag)); n != 1 && n != 2 { // two can succeed, because one of them writes the old content, which has the old ETag
 		t.Errorf("%d writers replaced the same object", n)
 	}
-	if a := w.do(call{method: "PUT", path: "/bucket/none", header: header("If-Match", `"x"`)}); a.status != 404 {
+	if a := w.do(testRequest{method: "PUT", path: "/bucket/none", header: header("If-Match", `"x"`)}); a.status != 404 {
 		t.Errorf("If-Match on nothing: %d", a.status)
 	}
 	upload := w.startUpload("/bucket/lock")
-	part := w.must(call{method: "PUT", path: "/bucket/lock", query: "partNumber=1&uploadId=" + upload, body: []byte("part")}, 200)
+	part := w.must(testRequest{method: "PUT", path: "/bucket/lock", query: "partNumber=1&uploadId=" + upload, body: []byte("part")}, 200)
 	body := fmt.Sprintf("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>%s</ETag></Part></CompleteMultipartUpload>", part.header.Get("Etag"))
-	a := w.do(call{method: "POST", path: "/bucket/lock", query: "uploadId=" + upload, body: []byte(body), header: header("If-None-Match", "*")})
+	a := w.do(testRequest{method: "POST", path: "/bucket/lock", query: "uploadId=" + upload, body: []byte(body), header: header("If-None-Match", "*")})
 	if a.status != 412 {
 		t.Errorf("Complete over an object: %d", a.status)
 	}
@@ -151,7 +151,7 @@ func TestMultipart(t *testing.T) {
 	upload := w.startUpload("/bucket/key", "X-Amz-Meta-Name", "value")
 	etags := make(map[int]string)
 	putPart := func(number int, data []byte) {
-		a := w.must(call{method: "PUT", path: "/bucket/key", query: fmt.Sprintf("partNumber=%d&uploadId=%s", number, upload), body: data}, 200)
+		a := w.must(testRequest{method: "PUT", path: "/bucket/key", query: fmt.Sprintf("partNumber=%d&uploadId=%s", number, upload), body: data}, 200)
 		etags[number] = a.header.Get("Etag")
 	}
 	five := 5 << 20
@@ -173,7 +173,7 @@ func TestMultipart(t *testing.T) {
 		b.WriteString("</CompleteMultipartUpload>")
 		return []byte(b.String())
 	}
-	complete := call{method: "POST", path: "/bucket/key", query: "uploadId=" + upload}
+	complete := testRequest{method: "POST", path: "/bucket/key", query: "uploadId=" + upload}
 	for code, numbers := range map[string][]int{"InvalidPartOrder": {7, 2}, "InvalidPart": {2, 4}, "EntityTooSmall": {3, 7}} {
 		complete.body = list(numbers...)
 		if a := w.do(complete); a.code() != code {
@@ -203,14 +203,14 @@ func TestMultipart(t *testing.T) {
 	}
 	crc := minio.ChecksumCRC64NVME.Hasher()
 	crc.Write(want)
-	head := w.must(call{method: "HEAD", path: "/bucket/key", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200)
+	head := w.must(testRequest{method: "HEAD", path: "/bucket/key", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200)
 	if sum := base64.StdEncoding.EncodeToString(crc.Sum(nil)); head.header.Get(minio.ChecksumCRC64NVME.KeyCapitalized()) != sum {
 		t.Errorf("CRC64NVME %s, want %s: the combination of the parts is wrong", head.header.Get(minio.ChecksumCRC64NVME.KeyCapitalized()), sum)
 	}
 	other := w.startUpload("/bucket/other")
-	w.must(call{method: "PUT", path: "/bucket/other", query: "partNumber=1&uploadId=" + other, body: []byte("x")}, 200)
-	w.must(call{method: "DELETE", path: "/bucket/other", query: "uploadId=" + other}, 204)
-	if a := w.do(call{method: "GET", path: "/bucket/other", query: "uploadId=" + other}); a.code() != "NoSuchUpload" {
+	w.must(testRequest{method: "PUT", path: "/bucket/other", query: "partNumber=1&uploadId=" + other, body: []byte("x")}, 200)
+	w.must(testRequest{method: "DELETE", path: "/bucket/other", query: "uploadId=" + other}, 204)
+	if a := w.do(testRequest{method: "GET", path: "/bucket/other", query: "uploadId=" + other}); a.code() != "NoSuchUpload" {
 		t.Errorf("an aborted upload: %d %s", a.status, a.code())
 	}
 }
@@ -218,12 +218,12 @@ func TestMultipart(t *testing.T) {
 // TestPresigned: a presigned URL works, and only as it was signed.
 func TestPresigned(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/dir/a%20key", body: []byte("found")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/dir/a%20key", body: []byte("found")}, 200)
 	u, err := w.endpoint.client().PresignedGetObject(t.Context(), "bucket", "dir/a key", time.Hour, url.Values{"response-content-type": {"text/x"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	fetch := func(u string) answered {
+	fetch := func(u string) testResponse {
 		r, err := http.NewRequest("GET", u, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -238,21 +238,21 @@ func TestPresigned(t *testing.T) {
 	}
 }
 
-// uploadsEnded is a backend that knows no upload any more.
-type uploadsEnded struct{ upstream.ObjectBackend }
+// noUploadsBackend is a backend that knows no upload any more.
+type noUploadsBackend struct{ upstream.ObjectBackend }
 
-func (uploadsEnded) PutPart(context.Context, string, string, int, io.Reader, int64) (string, error) {
+func (noUploadsBackend) PutPart(context.Context, string, string, int, io.Reader, int64) (string, error) {
 	return "", fmt.Errorf("no such upload: %w", upstream.ErrNotExist)
 }
 
 // TestUploadEnded: a part for an upload that has ended is not reported as a corrupt object.
 func TestUploadEnded(t *testing.T) {
-	w := newBucket(t, func(c *Config) { c.Backend = uploadsEnded{c.Backend} })
+	w := newBucket(t, func(c *Config) { c.Backend = noUploadsBackend{c.Backend} })
 	var started struct{ UploadId string }
-	if err := xml.Unmarshal(w.must(call{method: "POST", path: "/bucket/key", query: "uploads="}, 200).body, &started); err != nil {
+	if err := xml.Unmarshal(w.must(testRequest{method: "POST", path: "/bucket/key", query: "uploads="}, 200).body, &started); err != nil {
 		t.Fatal(err)
 	}
-	a := w.do(call{method: "PUT", path: "/bucket/key", query: "partNumber=1&uploadId=" + started.UploadId, body: make([]byte, upstream.MinPart)})
+	a := w.do(testRequest{method: "PUT", path: "/bucket/key", query: "partNumber=1&uploadId=" + started.UploadId, body: make([]byte, upstream.MinPart)})
 	if a.code() != "NoSuchUpload" {
 		t.Errorf("%d %s", a.status, a.code())
 	}
@@ -261,7 +261,7 @@ func TestUploadEnded(t *testing.T) {
 // TestBadFraming: a request that violates HTTP is reported as an error of the client.
 func TestBadFraming(t *testing.T) {
 	w := newBucket(t)
-	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
+	r := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
 	c, err := net.Dial("tcp", w.endpoint.addr())
 	if err != nil {
@@ -288,8 +288,8 @@ func TestBadFraming(t *testing.T) {
 // TestHostStyle: the host name of a request may contain the bucket.
 func TestHostStyle(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("found")}, 200)
-	r := w.request(call{method: "GET", path: "/key"})
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("found")}, 200)
+	r := w.request(testRequest{method: "GET", path: "/key"})
 	_, port, _ := strings.Cut(w.endpoint.addr(), ":")
 	r.Host = "bucket.localhost:" + port
 	r.URL.Host = r.Host
@@ -303,25 +303,25 @@ func TestHostStyle(t *testing.T) {
 // TestVersions: versions can be listed, read and deleted, also after the index was rebuilt.
 func TestVersions(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("null")}, 200)
-	w.must(call{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")}, 200)
-	one := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("one")}, 200).header.Get("X-Amz-Version-Id")
-	two := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("two")}, 200).header.Get("X-Amz-Version-Id")
-	marker := w.must(call{method: "DELETE", path: "/bucket/key"}, 204)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("null")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")}, 200)
+	one := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("one")}, 200).header.Get("X-Amz-Version-Id")
+	two := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("two")}, 200).header.Get("X-Amz-Version-Id")
+	marker := w.must(testRequest{method: "DELETE", path: "/bucket/key"}, 204)
 	if marker.header.Get("X-Amz-Delete-Marker") != "true" {
 		t.Errorf("no delete marker: %v", marker.header)
 	}
 	check := func(when string) {
 		t.Helper()
 		for id, want := range map[string]string{"null": "null", one: "one", two: "two"} {
-			if a := w.must(call{method: "GET", path: "/bucket/key", query: "versionId=" + id}, 200); string(a.body) != want {
+			if a := w.must(testRequest{method: "GET", path: "/bucket/key", query: "versionId=" + id}, 200); string(a.body) != want {
 				t.Errorf("%s: version %s is %q, want %q", when, id, a.body, want)
 			}
 		}
-		if a := w.do(call{method: "GET", path: "/bucket/key"}); a.code() != "NoSuchKey" || a.header.Get("X-Amz-Delete-Marker") != "true" {
+		if a := w.do(testRequest{method: "GET", path: "/bucket/key"}); a.code() != "NoSuchKey" || a.header.Get("X-Amz-Delete-Marker") != "true" {
 			t.Errorf("%s: behind a marker: %d %s", when, a.status, a.code())
 		}
-		list := w.must(call{method: "GET", path: "/bucket", query: "versions="}, 200)
+		list := w.must(testRequest{method: "GET", path: "/bucket", query: "versions="}, 200)
 		order := []string{"<DeleteMarker ", "<VersionId>" + two, "<VersionId>" + one, "<VersionId>null"}
 		at := 0
 		for _, s := range order {
@@ -331,7 +331,7 @@ func TestVersions(t *testing.T) {
 			}
 			at += i
 		}
-		if list := w.must(call{method: "GET", path: "/bucket", query: "list-type=2"}, 200); bytes.Contains(list.body, []byte("<Contents>")) {
+		if list := w.must(testRequest{method: "GET", path: "/bucket", query: "list-type=2"}, 200); bytes.Contains(list.body, []byte("<Contents>")) {
 			t.Errorf("%s: a deleted key is listed", when)
 		}
 	}
@@ -340,7 +340,7 @@ func TestVersions(t *testing.T) {
 	w.endpoint.config.StateDir = t.TempDir()
 	w.endpoint.start()
 	check("rebuilt")
-	w.must(call{method: "DELETE", path: "/bucket/key", query: "versionId=" + marker.header.Get("X-Amz-Version-Id")}, 204)
+	w.must(testRequest{method: "DELETE", path: "/bucket/key", query: "versionId=" + marker.header.Get("X-Amz-Version-Id")}, 204)
 	if a := w.get("/bucket/key"); string(a.body) != "two" {
 		t.Errorf("without the marker: %q", a.body)
 	}
@@ -349,11 +349,11 @@ func TestVersions(t *testing.T) {
 // TestCopy: a copy transfers no content. It keeps or replaces the metadata, also when an object is
 // copied onto itself.
 func TestCopy(t *testing.T) {
-	g, l := startLying(t)
-	w := newWire(t, g)
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
+	g, l := startTampering(t)
+	w := newRawClient(t, g)
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 	data := randomBytes(1, 300000)
-	w.must(call{method: "PUT", path: "/bucket/from", body: data, header: header("X-Amz-Meta-A", "1", "Content-Type", "text/x")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/from", body: data, header: header("X-Amz-Meta-A", "1", "Content-Type", "text/x")}, 200)
 	bytesPut := 0
 	l.after = func(op, _ string) error {
 		if op == "put" || op == "get" {
@@ -361,20 +361,20 @@ func TestCopy(t *testing.T) {
 		}
 		return nil
 	}
-	w.must(call{method: "PUT", path: "/bucket/kept", header: header("X-Amz-Copy-Source", "/bucket/from")}, 200)
-	w.must(call{method: "PUT", path: "/bucket/other", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Metadata-Directive", "REPLACE", "X-Amz-Meta-B", "2")}, 200)
-	w.must(call{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Metadata-Directive", "REPLACE", "X-Amz-Meta-C", "3")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/kept", header: header("X-Amz-Copy-Source", "/bucket/from")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/other", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Metadata-Directive", "REPLACE", "X-Amz-Meta-B", "2")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Metadata-Directive", "REPLACE", "X-Amz-Meta-C", "3")}, 200)
 	if bytesPut != 0 {
 		t.Errorf("three copies moved bytes %d times", bytesPut)
 	}
 	l.after = nil
-	if a := w.do(call{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from")}); a.code() != "InvalidRequest" {
+	if a := w.do(testRequest{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from")}); a.code() != "InvalidRequest" {
 		t.Errorf("a copy onto itself that changes nothing: %d %s", a.status, a.code())
 	}
-	w.must(call{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Server-Side-Encryption", "AES256")}, 200)
-	w.must(call{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Storage-Class", "STANDARD")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Server-Side-Encryption", "AES256")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/from", header: header("X-Amz-Copy-Source", "bucket/from", "X-Amz-Storage-Class", "STANDARD")}, 200)
 	long := strings.Repeat("x", 2000) // more than an envelope holds
-	w.must(call{method: "PUT", path: "/bucket/long", header: header("X-Amz-Copy-Source", "bucket/kept", "X-Amz-Metadata-Directive", "REPLACE", "X-Amz-Meta-L", long)}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/long", header: header("X-Amz-Copy-Source", "bucket/kept", "X-Amz-Metadata-Directive", "REPLACE", "X-Amz-Meta-L", long)}, 200)
 	check := func(when string) {
 		for path, want := range map[string][2]string{"kept": {"X-Amz-Meta-A", "1"}, "other": {"X-Amz-Meta-B", "2"}, "from": {"X-Amz-Meta-C", "3"}, "long": {"X-Amz-Meta-L", long}} {
 			a := w.get("/bucket/" + path)
@@ -401,11 +401,11 @@ func TestRights(t *testing.T) {
 			AccessKey{Key: sign.NewKey("READER", "reader-secret"), Rights: "read"},
 			AccessKey{Key: sign.NewKey("SCOPED", "scoped-secret"), Buckets: []string{"team-*", "shared"}})
 	})
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
-	reader := &wire{t: t, endpoint: w.endpoint, access: "READER", secret: "reader-secret"}
-	scoped := &wire{t: t, endpoint: w.endpoint, access: "SCOPED", secret: "scoped-secret"}
-	reader.must(call{method: "GET", path: "/bucket/key"}, 200)
-	for _, c := range []call{
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
+	reader := &rawClient{t: t, endpoint: w.endpoint, access: "READER", secret: "reader-secret"}
+	scoped := &rawClient{t: t, endpoint: w.endpoint, access: "SCOPED", secret: "scoped-secret"}
+	reader.must(testRequest{method: "GET", path: "/bucket/key"}, 200)
+	for _, c := range []testRequest{
 		{method: "PUT", path: "/bucket/key"}, {method: "DELETE", path: "/bucket/key"}, {method: "POST", path: "/bucket/key", query: "uploads="},
 		{method: "POST", path: "/bucket", query: "delete="}, {method: "PUT", path: "/new"}, {method: "DELETE", path: "/bucket"},
 	} {
@@ -416,28 +416,28 @@ func TestRights(t *testing.T) {
 			t.Errorf("a stranger may %s %s: %d", c.method, c.path, a.status)
 		}
 	}
-	scoped.must(call{method: "PUT", path: "/team-one"}, 200)
-	if a := scoped.do(call{method: "PUT", path: "/team-one/copy", header: header("X-Amz-Copy-Source", "bucket/key")}); a.status != 403 {
+	scoped.must(testRequest{method: "PUT", path: "/team-one"}, 200)
+	if a := scoped.do(testRequest{method: "PUT", path: "/team-one/copy", header: header("X-Amz-Copy-Source", "bucket/key")}); a.status != 403 {
 		t.Errorf("a key copies from a bucket that it may not use: %d", a.status)
 	}
-	if a := scoped.must(call{method: "GET", path: "/"}, 200); bytes.Contains(a.body, []byte("<Name>bucket<")) || !bytes.Contains(a.body, []byte("team-one")) {
+	if a := scoped.must(testRequest{method: "GET", path: "/"}, 200); bytes.Contains(a.body, []byte("<Name>bucket<")) || !bytes.Contains(a.body, []byte("team-one")) {
 		t.Errorf("buckets: %s", a.body)
 	}
 	access := AccessKey{Key: sign.NewKey(testAccess, testSecret)}
 	w.endpoint.SetAccess([]AccessKey{access})
-	if a := scoped.do(call{method: "GET", path: "/team-one"}); a.code() != "InvalidAccessKeyId" {
+	if a := scoped.do(testRequest{method: "GET", path: "/team-one"}); a.code() != "InvalidAccessKeyId" {
 		t.Errorf("a key that was removed: %d %s", a.status, a.code())
 	}
 	w.endpoint.SetAccess(nil)
-	if a := w.do(call{method: "GET", path: "/bucket/key"}); a.code() != "InvalidAccessKeyId" {
+	if a := w.do(testRequest{method: "GET", path: "/bucket/key"}); a.code() != "InvalidAccessKeyId" {
 		t.Errorf("the last key that was removed: %d %s", a.status, a.code())
 	}
 	w.endpoint.SetAccess([]AccessKey{access})
-	wrong := &wire{t: t, endpoint: w.endpoint, access: testAccess, secret: "wrong"}
-	if a := wrong.do(call{method: "GET", path: "/bucket/key"}); a.code() != "SignatureDoesNotMatch" {
+	wrong := &rawClient{t: t, endpoint: w.endpoint, access: testAccess, secret: "wrong"}
+	if a := wrong.do(testRequest{method: "GET", path: "/bucket/key"}); a.code() != "SignatureDoesNotMatch" {
 		t.Errorf("a wrong secret: %d %s", a.status, a.code())
 	}
-	if a := w.send(w.request(call{method: "GET", path: "/bucket/key"})); a.code() != "AccessDenied" {
+	if a := w.send(w.request(testRequest{method: "GET", path: "/bucket/key"})); a.code() != "AccessDenied" {
 		t.Errorf("nobody: %d %s", a.status, a.code())
 	}
 }
@@ -445,7 +445,7 @@ func TestRights(t *testing.T) {
 // TestAuthenticatesFirst: a request without a valid signature is refused before its body is read.
 func TestAuthenticatesFirst(t *testing.T) {
 	w := newBucket(t)
-	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
+	r := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
 	r.Header.Set("Authorization", strings.Replace(r.Header.Get("Authorization"), testAccess, "STRANGER", 1))
 	r.Header.Set("Expect", "100-continue")
@@ -467,7 +467,7 @@ func TestAuthenticatesFirst(t *testing.T) {
 func TestContinue(t *testing.T) {
 	w := newBucket(t)
 	for _, body := range []string{"", "x"} {
-		r := w.request(call{method: "PUT", path: "/bucket/key", body: []byte(body)})
+		r := w.request(testRequest{method: "PUT", path: "/bucket/key", body: []byte(body)})
 		w.sign(r)
 		r.Header.Set("Expect", "100-continue")
 		var early []int
@@ -491,34 +491,34 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
-// lateKeys has no keys until the test stores them.
-type lateKeys struct{ keys atomic.Pointer[seal.Keys] }
+// delayedKeys has no keys until the test stores them.
+type delayedKeys struct{ keys atomic.Pointer[seal.Keys] }
 
-func (l *lateKeys) Keys() (*seal.Keys, error) {
+func (l *delayedKeys) Keys() (*seal.Keys, error) {
 	if k := l.keys.Load(); k != nil {
 		return k, nil
 	}
 	return nil, upstream.ErrUnavailable
 }
 
-// TestLateKeys: without the key, requests fail. With the key, they succeed without a restart.
-func TestLateKeys(t *testing.T) {
-	keys := &lateKeys{}
-	w := newWire(t, startEndpoint(t, func(c *Config) { c.Keys = keys }))
-	if a := w.do(call{method: "PUT", path: "/bucket"}); a.status != 503 {
+// TestKeysArriveAfterStart: without the key, requests fail. With the key, they succeed without a restart.
+func TestKeysArriveAfterStart(t *testing.T) {
+	keys := &delayedKeys{}
+	w := newRawClient(t, startEndpoint(t, func(c *Config) { c.Keys = keys }))
+	if a := w.do(testRequest{method: "PUT", path: "/bucket"}); a.status != 503 {
 		t.Errorf("without keys: %d", a.status)
 	}
 	keys.keys.Store(seal.NewKey().Keys(seal.NewID()))
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 }
 
 // TestBackendDown: clients get 503 while the backend is offline. Afterwards, the endpoint finds out
 // whether an interrupted write succeeded.
 func TestBackendDown(t *testing.T) {
-	g, l := startLying(t)
-	w := newWire(t, g)
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
+	g, l := startTampering(t)
+	w := newRawClient(t, g)
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
 	down := func(string, string) error { return upstream.ErrUnavailable }
 	for _, taken := range []bool{false, true} {
 		if taken {
@@ -532,30 +532,30 @@ func TestBackendDown(t *testing.T) {
 		} else {
 			l.fail = down
 		}
-		if a := w.do(call{method: "PUT", path: "/bucket/key", body: []byte("new")}); a.status != 503 || a.code() != "SlowDown" {
+		if a := w.do(testRequest{method: "PUT", path: "/bucket/key", body: []byte("new")}); a.status != 503 || a.code() != "SlowDown" {
 			t.Errorf("taken %t: %d %s", taken, a.status, a.code())
 		}
-		if a := w.do(call{method: "GET", path: "/bucket/key"}); a.status != 503 {
+		if a := w.do(testRequest{method: "GET", path: "/bucket/key"}); a.status != 503 {
 			t.Errorf("taken %t: a GET while it is down: %d", taken, a.status)
 		}
 		l.fail, l.after = nil, nil
 		want := map[bool]string{false: "old", true: "new"}[taken]
-		list := w.must(call{method: "GET", path: "/bucket", query: "list-type=2"}, 200)
+		list := w.must(testRequest{method: "GET", path: "/bucket", query: "list-type=2"}, 200)
 		if a := w.get("/bucket/key"); string(a.body) != want || !bytes.Contains(list.body, fmt.Appendf(nil, "<Size>%d</Size>", len(want))) {
 			t.Errorf("taken %t: %q, listed\n%s", taken, a.body, list.body)
 		}
 	}
 }
 
-// TestQuietLog: at level info, the log contains neither names nor secrets.
-func TestQuietLog(t *testing.T) {
+// TestLogHasNoSecrets: at level info, the log contains neither names nor secrets.
+func TestLogHasNoSecrets(t *testing.T) {
 	core, lines := observer.New(zapcore.InfoLevel)
-	w := newWire(t, startEndpoint(t, func(c *Config) { c.Log = zap.New(core) }))
-	w.must(call{method: "PUT", path: "/canarybucket"}, 200)
-	w.must(call{method: "PUT", path: "/canarybucket/canarykey", body: []byte("canarybody"), header: header("X-Amz-Meta-Canary", "canarymeta")}, 200)
-	w.must(call{method: "GET", path: "/canarybucket/canarykey"}, 200)
-	w.do(call{method: "GET", path: "/canarybucket/canarykey2"})
-	w.must(call{method: "GET", path: "/canarybucket", query: "prefix=canary"}, 200)
+	w := newRawClient(t, startEndpoint(t, func(c *Config) { c.Log = zap.New(core) }))
+	w.must(testRequest{method: "PUT", path: "/canarybucket"}, 200)
+	w.must(testRequest{method: "PUT", path: "/canarybucket/canarykey", body: []byte("canarybody"), header: header("X-Amz-Meta-Canary", "canarymeta")}, 200)
+	w.must(testRequest{method: "GET", path: "/canarybucket/canarykey"}, 200)
+	w.do(testRequest{method: "GET", path: "/canarybucket/canarykey2"})
+	w.must(testRequest{method: "GET", path: "/canarybucket", query: "prefix=canary"}, 200)
 	if lines.Len() < 5 {
 		t.Fatalf("only %d lines", lines.Len())
 	}
@@ -570,10 +570,10 @@ func TestQuietLog(t *testing.T) {
 // TestBackendSeesNothing: neither names nor contents nor attributes are readable in
 // the backend.
 func TestBackendSeesNothing(t *testing.T) {
-	g, l := startLying(t)
-	w := newWire(t, g)
-	w.must(call{method: "PUT", path: "/canary-bucket"}, 200)
-	w.must(call{method: "PUT", path: "/canary-bucket/canary/key", body: bytes.Repeat([]byte("canary"), 300000), header: header("X-Amz-Meta-Canary", "canary")}, 200)
+	g, l := startTampering(t)
+	w := newRawClient(t, g)
+	w.must(testRequest{method: "PUT", path: "/canary-bucket"}, 200)
+	w.must(testRequest{method: "PUT", path: "/canary-bucket/canary/key", body: bytes.Repeat([]byte("canary"), 300000), header: header("X-Amz-Meta-Canary", "canary")}, 200)
 	sum := md5.Sum(bytes.Repeat([]byte("canary"), 300000))
 	for name, o := range l.objects {
 		text := name + string(o.data) + fmt.Sprint(o.meta)
@@ -588,7 +588,7 @@ func TestBackendSeesNothing(t *testing.T) {
 // TestNotImplemented: a request for a missing feature gets an error that names it, and stores nothing.
 func TestNotImplemented(t *testing.T) {
 	w := newBucket(t)
-	check := func(a answered, says string) {
+	check := func(a testResponse, says string) {
 		t.Helper()
 		if a.status != 501 || a.code() != "NotImplemented" || !strings.Contains(string(a.body), says) {
 			t.Errorf("%s: %d %s", says, a.status, a.body)
@@ -598,7 +598,7 @@ func TestNotImplemented(t *testing.T) {
 		for _, q := range subresources {
 			for _, method := range []string{"GET", "PUT", "DELETE"} {
 				if routes[method+" "+level+"?"+q] == nil {
-					check(w.do(call{method: method, path: path, query: q + "="}), method+" "+level+"?"+q)
+					check(w.do(testRequest{method: method, path: path, query: q + "="}), method+" "+level+"?"+q)
 				}
 			}
 		}
@@ -609,11 +609,11 @@ func TestNotImplemented(t *testing.T) {
 		"X-Amz-Object-Lock-Mode": "COMPLIANCE", "X-Amz-Object-Lock-Legal-Hold": "ON", "X-Amz-Bucket-Object-Lock-Enabled": "true",
 		"X-Amz-Write-Offset-Bytes": "5", "X-Amz-Expected-Bucket-Owner": "1234", "X-Amz-Source-Expected-Bucket-Owner": "1234",
 	} {
-		check(w.do(call{method: "PUT", path: "/bucket/key", header: header(name, value)}), name)
+		check(w.do(testRequest{method: "PUT", path: "/bucket/key", header: header(name, value)}), name)
 	}
 	check(w.unsigned("GET", "/bucket/key?AWSAccessKeyId=a&Signature=b", ""), "version 2")
 	check(w.unsigned("GET", "/bucket/key", "", "Authorization", "AWS a:b"), "version 2")
-	w.must(call{method: "GET", path: "/bucket/key"}, 404)
+	w.must(testRequest{method: "GET", path: "/bucket/key"}, 404)
 }
 
 // TestSlowUpload: a client that stops sending does not keep others from writing
@@ -621,16 +621,16 @@ func TestNotImplemented(t *testing.T) {
 func TestSlowUpload(t *testing.T) {
 	w := newBucket(t)
 	pr, pw := io.Pipe()
-	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
+	r := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
 	r.Body, r.ContentLength = pr, 3<<20
-	done := make(chan answered, 1)
+	done := make(chan testResponse, 1)
 	go func() { done <- w.send(r) }()
 	data := randomBytes(1, 3<<20)
 	if _, err := pw.Write(data[:2<<20]); err != nil {
 		t.Fatal(err)
 	}
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("quick")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("quick")}, 200)
 	if a := w.get("/bucket/key"); string(a.body) != "quick" {
 		t.Errorf("got %d bytes", len(a.body))
 	}
@@ -650,7 +650,7 @@ func TestSlowUpload(t *testing.T) {
 func TestAbandonedUpload(t *testing.T) {
 	w := newBucket(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
+	r := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
 	pr, pw := io.Pipe()
 	r.Body, r.ContentLength = pr, 3<<20
@@ -659,7 +659,7 @@ func TestAbandonedUpload(t *testing.T) {
 		res.Body.Close()
 		t.Errorf("status %d", res.StatusCode)
 	}
-	if a := w.do(call{method: "GET", path: "/bucket/key"}); a.status != 404 {
+	if a := w.do(testRequest{method: "GET", path: "/bucket/key"}); a.status != 404 {
 		t.Errorf("half an object: %d", a.status)
 	}
 	c := w.endpoint.client()
@@ -675,16 +675,16 @@ func TestStop(t *testing.T) {
 	stopped := make(chan error, 1)
 	go func() { stopped <- w.endpoint.Run(ctx) }()
 	pr, pw := io.Pipe()
-	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
+	r := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
 	r.Body, r.ContentLength = pr, 3<<20
-	done := make(chan answered, 1)
+	done := make(chan testResponse, 1)
 	go func() { done <- w.send(r) }()
 	if _, err := pw.Write(make([]byte, 2<<20)); err != nil {
 		t.Fatal(err)
 	}
 	// The bytes may still be in a socket buffer.
-	testuser.Eventually(t, "the request to arrive", func() bool { return w.endpoint.admit.busy() > 0 })
+	testuser.Eventually(t, "the request to arrive", func() bool { return w.endpoint.admission.busy() > 0 })
 	cancel()
 	if _, err := pw.Write(make([]byte, 1<<20)); err != nil {
 		t.Fatal(err)
@@ -696,7 +696,7 @@ func TestStop(t *testing.T) {
 	if err := <-stopped; err != nil {
 		t.Errorf("Run: %v", err)
 	}
-	if a := w.do(call{method: "GET", path: "/bucket/key"}); a.status != 503 {
+	if a := w.do(testRequest{method: "GET", path: "/bucket/key"}); a.status != 503 {
 		t.Errorf("a later request: %d", a.status)
 	}
 	w.endpoint.server.Close()

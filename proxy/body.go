@@ -63,7 +63,7 @@ type body struct {
 	sha       hash.Hash // nil unless a SHA-256 is declared
 	md5       hash.Hash // nil if nobody needs it
 	md5Want   []byte
-	declared  s3.Declared
+	declared  s3.ChecksumSpec
 	checksum  hash.Hash // the declared checksum; nil if nobody needs it
 	sum       string    // of checksum, in base64; set by verify
 	uploadCRC hash.Hash // for a part: CRC64NVME for the object's checksum, if the client chose another algorithm
@@ -161,7 +161,7 @@ func copiedBody(src io.Reader, size int64, algorithm s3.Algorithm) *body {
 		src:      lengthChecker{source: src, size: size, limit: size},
 		size:     size,
 		md5:      md5.New(),
-		declared: s3.Declared{Algorithm: algorithm},
+		declared: s3.ChecksumSpec{Algorithm: algorithm},
 		checksum: algorithm.Hasher(),
 	}
 }
@@ -187,12 +187,12 @@ func (b *body) Digests() objects.Digests {
 	if b.md5 != nil {
 		d.MD5 = b.md5.Sum(nil)
 	}
-	d.Checksum = seal.Checksum{Type: s3.FullObject, Algo: b.declared.Algorithm.String(), Value: s3.Encode(b.checksum)}
+	d.Checksum = seal.Checksum{Type: s3.FullObject, Algo: b.declared.Algorithm.String(), Value: s3.EncodeChecksum(b.checksum)}
 
 	// The client's algorithm applied only to this part, whereas the upload needs the default one.
 	if b.uploadCRC != nil {
 		d.Checksum.Algo = s3.DefaultAlgorithm.String()
-		d.Checksum.Value = s3.Encode(b.uploadCRC)
+		d.Checksum.Value = s3.EncodeChecksum(b.uploadCRC)
 	}
 	return d
 }
@@ -223,7 +223,7 @@ func (b *body) verify() error {
 		return nil
 	}
 
-	b.sum = s3.Encode(b.checksum)
+	b.sum = s3.EncodeChecksum(b.checksum)
 	algorithm := b.declared.Algorithm
 	want := b.declared.Value
 	if b.declared.Trailer {
@@ -337,8 +337,8 @@ func readOptionalXML(rq *request, v any) error {
 	return s3.ParseXML(data, v)
 }
 
-// refuseBody returns an error unless the body of the request is empty.
-func refuseBody(rq *request) error {
+// rejectBody returns an error unless the body of the request is empty.
+func rejectBody(rq *request) error {
 	if rq.ContentLength == 0 {
 		return nil
 	}

@@ -86,7 +86,7 @@ func (p *Endpoint) headBucket(w http.ResponseWriter, rq *request) error {
 
 func (p *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 	err := rq.store.DeleteBucket(rq.Context(), rq.bucket)
-	if errors.Is(err, objects.ErrNotEmpty) && rq.settings.Versioning != "" {
+	if errors.Is(err, objects.ErrNotEmpty) && rq.bucketSettings.Versioning != "" {
 		return s3.ErrBucketNotEmpty.WithMessage(
 			"The bucket you tried to delete is not empty. You must delete all versions in the bucket.")
 	}
@@ -103,7 +103,7 @@ func (p *Endpoint) getBucketLocation(w http.ResponseWriter, rq *request) error {
 }
 
 func (p *Endpoint) getBucketVersioning(w http.ResponseWriter, rq *request) error {
-	out := s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.settings.Versioning}
+	out := s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.bucketSettings.Versioning}
 	return writeXML(w, http.StatusOK, out)
 }
 

@@ -28,29 +28,30 @@ func (s slowCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOpt
 func TestRemovedWhileWriting(t *testing.T) {
 	slow := slowCopies{begun: make(chan struct{}), gate: make(chan struct{})}
 	w := newBucket(t, func(c *Config) { slow.ObjectBackend = c.Backend; c.Backend = slow })
-	w.must(call{method: "PUT", path: "/other"}, 200)
-	w.must(call{method: "PUT", path: "/bucket/a", body: []byte("x")}, 200)
+	w.must(testRequest{method: "PUT", path: "/other"}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/a", body: []byte("x")}, 200)
 	copied := make(chan int)
 	go func() {
-		copied <- w.do(call{method: "PUT", path: "/bucket/b", header: header("X-Amz-Copy-Source", "/bucket/a")}).status
+		copied <- w.do(testRequest{method: "PUT", path: "/bucket/b", header: header("X-Amz-Copy-Source", "/bucket/a")}).status
 	}()
 	<-slow.begun
-	w.must(call{method: "DELETE", path: "/bucket"}, 409)
-	w.must(call{method: "DELETE", path: "/other"}, 204)
-	w.must(call{method: "PUT", path: "/bucket/c", body: []byte("x")}, 200)
+	w.must(testRequest{method: "DELETE", path: "/bucket"}, 409)
+	w.must(testRequest{method: "DELETE", path: "/other"}, 204)
+	w.must(testRequest{method: "PUT", path: "/bucket/c", body: []byte("x")}, 200)
 	close(slow.gate)
 	if status := <-copied; status != 200 {
 		t.Errorf("copy: %d", status)
 	}
 }
 
-// TestRemovalUnsure: the answer to the deletion of a bucket is lost, so the bucket may be gone from the backend. The
-// endpoint must treat it as gone. Otherwise, a client could add objects that a rebuilt index would not find.
-func TestRemovalUnsure(t *testing.T) {
+// TestDeleteBucketWithLostResponse: the answer to the deletion of a bucket is lost, so the bucket may be gone from the
+// backend. The endpoint must treat it as gone. Otherwise, a client could add objects that a rebuilt index would not
+// find.
+func TestDeleteBucketWithLostResponse(t *testing.T) {
 	for _, atOnce := range []bool{true, false} {
-		g, l := startLying(t)
-		w := newWire(t, g)
-		w.must(call{method: "PUT", path: "/bucket"}, 200)
+		g, l := startTampering(t)
+		w := newRawClient(t, g)
+		w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 		remove := func() {
 			l.after = func(op, _ string) error {
 				if op != "delete" {
@@ -61,24 +62,24 @@ func TestRemovalUnsure(t *testing.T) {
 				}
 				return upstream.ErrUnavailable
 			}
-			w.must(call{method: "DELETE", path: "/bucket"}, 503)
+			w.must(testRequest{method: "DELETE", path: "/bucket"}, 503)
 			l.fail, l.after = nil, nil
 		}
 		remove()
-		w.must(call{method: "PUT", path: "/bucket/key", body: []byte("lost")}, 404)
-		w.must(call{method: "HEAD", path: "/bucket"}, 404)
-		w.must(call{method: "PUT", path: "/bucket"}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("lost")}, 404)
+		w.must(testRequest{method: "HEAD", path: "/bucket"}, 404)
+		w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 		remove()
-		w.must(call{method: "PUT", path: "/bucket"}, 200)
-		w.must(call{method: "PUT", path: "/bucket/key", body: []byte("kept")}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("kept")}, 200)
 	}
 }
 
 // TestBucketRolledBack: after a failed change of the settings, the backend cannot return older ones.
 func TestBucketRolledBack(t *testing.T) {
-	g, l := startLying(t)
-	w := newWire(t, g)
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
+	g, l := startTampering(t)
+	w := newRawClient(t, g)
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 	name := l.names()[0]
 	first := l.objects[name]
 	w.versioning("Enabled")
@@ -89,26 +90,26 @@ func TestBucketRolledBack(t *testing.T) {
 		}
 		return nil
 	}
-	w.must(call{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>")}, 503)
+	w.must(testRequest{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>")}, 503)
 	l.fail = nil
-	if a := w.must(call{method: "GET", path: "/bucket", query: "versioning="}, 200); !bytes.Contains(a.body, []byte("Enabled")) {
+	if a := w.must(testRequest{method: "GET", path: "/bucket", query: "versioning="}, 200); !bytes.Contains(a.body, []byte("Enabled")) {
 		t.Errorf("versioning is %s", a.body)
 	}
 }
 
 // TestListWhileDown: listings work while the backend is offline, because they come from the index.
 func TestListWhileDown(t *testing.T) {
-	g, l := startLying(t)
-	w := newWire(t, g)
+	g, l := startTampering(t)
+	w := newRawClient(t, g)
 	for _, bucket := range []string{"/bucket", "/other"} {
-		w.must(call{method: "PUT", path: bucket}, 200)
-		w.must(call{method: "PUT", path: bucket + "/key", body: []byte("old")}, 200)
+		w.must(testRequest{method: "PUT", path: bucket}, 200)
+		w.must(testRequest{method: "PUT", path: bucket + "/key", body: []byte("old")}, 200)
 	}
 	l.fail = func(string, string) error { return upstream.ErrUnavailable }
-	w.must(call{method: "PUT", path: "/bucket/new", body: []byte("new")}, 503)
+	w.must(testRequest{method: "PUT", path: "/bucket/new", body: []byte("new")}, 503)
 	for _, bucket := range []string{"/bucket", "/other"} {
 		for _, query := range []string{"list-type=2", "versions="} {
-			a := w.must(call{method: "GET", path: bucket, query: query}, 200)
+			a := w.must(testRequest{method: "GET", path: bucket, query: query}, 200)
 			if !bytes.Contains(a.body, []byte("<Key>key</Key>")) || bytes.Contains(a.body, []byte("<Key>new</Key>")) {
 				t.Errorf("%s?%s: %s", bucket, query, a.body)
 			}
@@ -119,31 +120,31 @@ func TestListWhileDown(t *testing.T) {
 // TestForeignObject: a damaged object, or one under another key, does not disturb listings, and can be
 // replaced.
 func TestForeignObject(t *testing.T) {
-	g, l := startLying(t)
-	other, theirs := startLying(t)
-	for _, w := range []*wire{newWire(t, g), newWire(t, other)} {
-		w.must(call{method: "PUT", path: "/bucket"}, 200)
-		w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
+	g, l := startTampering(t)
+	other, theirs := startTampering(t)
+	for _, w := range []*rawClient{newRawClient(t, g), newRawClient(t, other)} {
+		w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
 	}
-	object := func(l *liar) string {
+	object := func(l *tamperingBackend) string {
 		return l.names()[slices.IndexFunc(l.names(), func(name string) bool { return strings.Contains(name, ".o") })]
 	}
-	w := newWire(t, g)
+	w := newRawClient(t, g)
 	l.fail = func(string, string) error { return upstream.ErrUnavailable }
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("new")}, 503)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("new")}, 503)
 	l.fail = nil
 	l.objects[object(l)] = theirs.objects[object(theirs)]
-	w.must(call{method: "GET", path: "/bucket", query: "list-type=2"}, 200)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("new")}, 200)
+	w.must(testRequest{method: "GET", path: "/bucket", query: "list-type=2"}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("new")}, 200)
 	l.fail = func(string, string) error { return upstream.ErrUnavailable }
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("newer")}, 503)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("newer")}, 503)
 	l.fail = func(op, _ string) error {
 		if op == "head" {
 			return upstream.ErrDamaged // as a folder does if the file was truncated
 		}
 		return nil
 	}
-	w.must(call{method: "GET", path: "/bucket", query: "list-type=2"}, 200)
+	w.must(testRequest{method: "GET", path: "/bucket", query: "list-type=2"}, 200)
 	l.fail = nil
 	if a := w.get("/bucket/key"); string(a.body) != "new" {
 		t.Errorf("got %s", a.body)
@@ -168,9 +169,9 @@ func TestRemovedWhileStarting(t *testing.T) {
 	slow := slowStarts{begun: make(chan struct{}), gate: make(chan struct{})}
 	w := newBucket(t, func(c *Config) { slow.ObjectBackend = c.Backend; c.Backend = slow })
 	started, removed := make(chan int, 1), make(chan int, 1)
-	go func() { started <- w.do(call{method: "POST", path: "/bucket/key", query: "uploads="}).status }()
+	go func() { started <- w.do(testRequest{method: "POST", path: "/bucket/key", query: "uploads="}).status }()
 	<-slow.begun
-	go func() { removed <- w.do(call{method: "DELETE", path: "/bucket"}).status }()
+	go func() { removed <- w.do(testRequest{method: "DELETE", path: "/bucket"}).status }()
 	for end := time.Now().Add(100 * time.Millisecond); time.Now().Before(end) && len(removed) == 0; {
 		time.Sleep(time.Millisecond) // either order is possible
 	}
@@ -178,8 +179,8 @@ func TestRemovedWhileStarting(t *testing.T) {
 	if a, b := <-started, <-removed; b != 204 {
 		t.Errorf("start %d, removal %d", a, b)
 	}
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
-	if a := w.must(call{method: "GET", path: "/bucket", query: "uploads="}, 200); bytes.Contains(a.body, []byte("<Upload>")) {
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
+	if a := w.must(testRequest{method: "GET", path: "/bucket", query: "uploads="}, 200); bytes.Contains(a.body, []byte("<Upload>")) {
 		t.Errorf("in the new bucket: %s", a.body)
 	}
 }

@@ -10,14 +10,14 @@ import (
 // TestIfRange: a client that continues the download of a replaced object gets the whole new object.
 func TestIfRange(t *testing.T) {
 	w := newBucket(t)
-	old := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("0123456789")}, 200).header.Get("Etag")
-	now := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("abcdefghij")}, 200).header.Get("Etag")
+	old := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("0123456789")}, 200).header.Get("Etag")
+	now := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("abcdefghij")}, 200).header.Get("Etag")
 	modified := w.get("/bucket/key").header.Get("Last-Modified")
 	for validator, want := range map[string]string{
 		now: "fghij", modified: "fghij",
 		old: "abcdefghij", "W/" + now: "abcdefghij", "Fri, 07 May 2010 21:52:53 GMT": "abcdefghij",
 	} {
-		if a := w.do(call{method: "GET", path: "/bucket/key", header: header("Range", "bytes=5-", "If-Range", validator)}); string(a.body) != want {
+		if a := w.do(testRequest{method: "GET", path: "/bucket/key", header: header("Range", "bytes=5-", "If-Range", validator)}); string(a.body) != want {
 			t.Errorf("If-Range %s: %d %q, want %q", validator, a.status, a.body, want)
 		}
 	}
@@ -28,32 +28,32 @@ func TestIfRange(t *testing.T) {
 func TestRemovalOfVersionIfMatch(t *testing.T) {
 	w := newBucket(t)
 	w.versioning("Enabled")
-	a := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
-	w.must(call{method: "DELETE", path: "/bucket/key"}, 204)
+	a := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
+	w.must(testRequest{method: "DELETE", path: "/bucket/key"}, 204)
 	version := "versionId=" + a.header.Get("X-Amz-Version-Id")
-	w.must(call{method: "DELETE", path: "/bucket/key", query: version, header: header("If-Match", `"another"`)}, 412)
-	w.must(call{method: "GET", path: "/bucket/key", query: version}, 200)
-	w.must(call{method: "DELETE", path: "/bucket/key", query: version, header: header("If-Match", a.header.Get("Etag"))}, 204)
-	w.must(call{method: "GET", path: "/bucket/key", query: version}, 404)
+	w.must(testRequest{method: "DELETE", path: "/bucket/key", query: version, header: header("If-Match", `"another"`)}, 412)
+	w.must(testRequest{method: "GET", path: "/bucket/key", query: version}, 200)
+	w.must(testRequest{method: "DELETE", path: "/bucket/key", query: version, header: header("If-Match", a.header.Get("Etag"))}, 204)
+	w.must(testRequest{method: "GET", path: "/bucket/key", query: version}, 404)
 }
 
-// TestConditionAfterUnsureWrite: a condition refers to the stored object, even if the answer to the
+// TestConditionAfterLostResponse: a condition refers to the stored object, even if the answer to the
 // last write was lost.
-func TestConditionAfterUnsureWrite(t *testing.T) {
+func TestConditionAfterLostResponse(t *testing.T) {
 	var backend *faulty.Backend
 	w := newBucket(t, func(c *Config) { backend = faulty.New(c.Backend); c.Backend = backend })
-	old := w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200).header.Get("Etag")
+	old := w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200).header.Get("Etag")
 	backend.Add(faulty.Fault{Op: faulty.Put, After: true, Err: upstream.ErrUnavailable})
 	backend.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable})
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("new")}, 503)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("new")}, 503)
 	backend.Reset()
-	w.must(call{method: "DELETE", path: "/bucket/key", header: header("If-Match", old)}, 412)
+	w.must(testRequest{method: "DELETE", path: "/bucket/key", header: header("If-Match", old)}, 412)
 	if a := w.get("/bucket/key"); string(a.body) != "new" {
 		t.Errorf("got %s", a.body)
 	}
 	backend.Add(faulty.Fault{Op: faulty.Delete, After: true, Err: upstream.ErrUnavailable})
 	backend.Add(faulty.Fault{Op: faulty.Head, Err: upstream.ErrUnavailable})
-	w.must(call{method: "DELETE", path: "/bucket/key"}, 503)
+	w.must(testRequest{method: "DELETE", path: "/bucket/key"}, 503)
 	backend.Reset()
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("newer"), header: header("If-None-Match", "*")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("newer"), header: header("If-None-Match", "*")}, 200)
 }

@@ -61,14 +61,14 @@ func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	}
 
 	// Remember the attributes in the request, because write may get those of the source instead.
-	asked := *write
+	requested := *write
 
 	var o *index.Object
 	err = readSource(rq, func(src *objects.Version) error {
-		describeWrite(w.Header(), write.Version())
-		describeSource(w.Header(), src)
+		setWriteHeaders(w.Header(), write.Version())
+		setSourceHeader(w.Header(), src)
 		return p.keepAlive(rq, func() (err error) {
-			o, err = copyVersion(rq, write, &asked, src, algorithm)
+			o, err = copyVersion(rq, write, &requested, src, algorithm)
 			return err
 		})
 	})
@@ -84,13 +84,13 @@ func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	})
 }
 
-// readSource reads the source of a copy, retrying if it is concurrently replaced; see [readWithRefresh].
+// readSource reads the source of a copy, retrying if it is concurrently replaced; see [readWithRetry].
 func readSource(rq *request, read func(*objects.Version) error) error {
-	return readWithRefresh(rq, func() (*objects.Version, error) { return findSource(rq) }, read)
+	return readWithRetry(rq, func() (*objects.Version, error) { return findSource(rq) }, read)
 }
 
-// describeSource sets the header with the version of a copy's source.
-func describeSource(h http.Header, src *objects.Version) {
+// setSourceHeader sets the header with the version of a copy's source.
+func setSourceHeader(h http.Header, src *objects.Version) {
 	if src.Bucket.Versioning != "" {
 		h.Set("X-Amz-Copy-Source-Version-Id", src.Object.VersionID())
 	}
@@ -99,13 +99,13 @@ func describeSource(h http.Header, src *objects.Version) {
 // copyVersion copies the object version src, reusing its ciphertext if possible. It must re-encrypt if the checksum
 // algorithm changes or the attributes are too large for a server-side copy.
 //
-// The parameter "write" describes the destination, and "asked" holds the attributes from the request.
+// The parameter "write" describes the destination, and "requested" holds the attributes from the request.
 func copyVersion(
-	rq *request, write, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm,
+	rq *request, write, requested *objects.Write, src *objects.Version, algorithm s3.Algorithm,
 ) (*index.Object, error) {
 	needsOtherChecksum := algorithm.IsSet() && src.Object.Checksum.Algo != algorithm.String()
 	if needsOtherChecksum {
-		return copyByEncrypting(rq, write, asked, src, algorithm)
+		return copyByEncrypting(rq, write, requested, src, algorithm)
 	}
 
 	o, err := rq.store.Copy(rq.Context(), write, src, func(current *index.Object) error {
@@ -113,23 +113,23 @@ func copyVersion(
 		if err := s3.CheckCopySource(rq.Header, *entity(current)); err != nil {
 			return err
 		}
-		return copyAttributes(write, asked, rq, src, current)
+		return copyAttributes(write, requested, rq, src, current)
 	})
 	if errors.Is(err, seal.ErrTooLarge) {
 		algorithm = s3.ParseAlgorithm(src.Object.Checksum.Algo)
 		if !algorithm.IsSet() {
 			algorithm = s3.DefaultAlgorithm
 		}
-		return copyByEncrypting(rq, write, asked, src, algorithm)
+		return copyByEncrypting(rq, write, requested, src, algorithm)
 	}
 	return o, err
 }
 
 // copyByEncrypting copies src by decrypting its content and storing it as a new object, as a PUT would.
 func copyByEncrypting(
-	rq *request, write, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm,
+	rq *request, write, requested *objects.Write, src *objects.Version, algorithm s3.Algorithm,
 ) (*index.Object, error) {
-	if err := copyAttributes(write, asked, rq, src, src.Object); err != nil {
+	if err := copyAttributes(write, requested, rq, src, src.Object); err != nil {
 		return nil, err
 	}
 
@@ -142,9 +142,9 @@ func copyByEncrypting(
 }
 
 // copyAttributes chooses the metadata, headers and tags for a copy of src, and stores them in "write". S3's COPY
-// directive keeps the source's values ("current"). REPLACE uses the request's values ("asked"). Copying an object onto
-// itself without any change is an error.
-func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Version, current *index.Object) error {
+// directive keeps the source's values ("current"). REPLACE uses the request's values ("requested"). Copying an object
+// onto itself without any change is an error.
+func copyAttributes(write, requested *objects.Write, rq *request, src *objects.Version, current *index.Object) error {
 	switch rq.Header.Get("X-Amz-Metadata-Directive") {
 	case "", "COPY":
 		write.Meta = current.Meta
@@ -154,8 +154,8 @@ func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Versi
 			write.Headers["x-amz-storage-class"] = class
 		}
 	case "REPLACE":
-		write.Meta = asked.Meta
-		write.Headers = asked.Headers
+		write.Meta = requested.Meta
+		write.Headers = requested.Headers
 	default:
 		return s3.ErrInvalidArgument.WithMessage("Unknown metadata directive.")
 	}
@@ -164,7 +164,7 @@ func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Versi
 	case "", "COPY":
 		write.Headers = s3.SetTags(write.Headers, current.Headers[s3.TagsAttribute])
 	case "REPLACE":
-		write.Headers = s3.SetTags(write.Headers, asked.Headers[s3.TagsAttribute])
+		write.Headers = s3.SetTags(write.Headers, requested.Headers[s3.TagsAttribute])
 	default:
 		return s3.ErrInvalidArgument.WithMessage("Unknown tagging directive.")
 	}
@@ -173,7 +173,7 @@ func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Versi
 	bucket, key := src.Key()
 	namesVersion := strings.Contains(rq.Header.Get("X-Amz-Copy-Source"), "versionId=")
 	toItself := bucket == write.Bucket && key == write.Key && !namesVersion
-	if toItself && !asksForChange(rq.Header) {
+	if toItself && !requestsChange(rq.Header) {
 		return s3.ErrInvalidRequest.WithMessage("This copy request is illegal because it is trying to copy an object " +
 			"to itself without changing the object's metadata, storage class, website redirect location or " +
 			"encryption attributes.")
@@ -181,10 +181,10 @@ func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Versi
 	return nil
 }
 
-// asksForChange reports whether a copy request asks to change the object's metadata, encryption, storage class or
+// requestsChange reports whether a copy request asks to change the object's metadata, encryption, storage class or
 // checksum algorithm. S3 allows copying an object onto itself only in that case, but does not require the new value
 // to differ.
-func asksForChange(h http.Header) bool {
+func requestsChange(h http.Header) bool {
 	return h.Get("X-Amz-Metadata-Directive") == "REPLACE" ||
 		h.Get("X-Amz-Server-Side-Encryption") != "" ||
 		h.Get("X-Amz-Storage-Class") != "" ||
@@ -219,13 +219,13 @@ func (p *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 	}
 
 	var upload *index.Upload
-	var part *index.Part
+	var part *index.UploadedPart
 	err = readSource(rq, func(src *objects.Version) (err error) {
 		upload, err = rq.store.Upload(rq.bucket, rq.key, rq.query.Get("uploadId"))
 		if err != nil {
 			return err
 		}
-		describeSource(w.Header(), src)
+		setSourceHeader(w.Header(), src)
 		return p.keepAlive(rq, func() (err error) {
 			part, err = copyPart(rq, upload, number, src)
 			return err
@@ -244,7 +244,7 @@ func (p *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 }
 
 // copyPart stores v, or the requested range of it, as a part.
-func copyPart(rq *request, u *index.Upload, number int, v *objects.Version) (*index.Part, error) {
+func copyPart(rq *request, u *index.Upload, number int, v *objects.Version) (*index.UploadedPart, error) {
 	span := s3.Span{N: v.Object.Size, Whole: true}
 	if header := rq.Header.Get("X-Amz-Copy-Source-Range"); header != "" {
 		var err error

@@ -18,7 +18,7 @@ import (
 func TestCopyWhileWriting(t *testing.T) {
 	need.Slow(t)
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/source", body: []byte("whole")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/source", body: []byte("whole")}, 200)
 	stop := make(chan struct{})
 	var writers sync.WaitGroup
 	for range 4 {
@@ -28,7 +28,7 @@ func TestCopyWhileWriting(t *testing.T) {
 				case <-stop:
 					return
 				default:
-					w.do(call{method: "PUT", path: "/bucket/source", body: []byte("whole")})
+					w.do(testRequest{method: "PUT", path: "/bucket/source", body: []byte("whole")})
 				}
 			}
 		})
@@ -38,9 +38,9 @@ func TestCopyWhileWriting(t *testing.T) {
 		if i%2 == 1 { // encrypted again
 			h.Set("X-Amz-Checksum-Algorithm", "SHA256")
 		}
-		if a := w.do(call{method: "PUT", path: path, header: h}); a.status != 200 {
+		if a := w.do(testRequest{method: "PUT", path: path, header: h}); a.status != 200 {
 			t.Errorf("copy %d: %d %s", i, a.status, a.code())
-		} else if a := w.do(call{method: "GET", path: path}); string(a.body) != "whole" {
+		} else if a := w.do(testRequest{method: "GET", path: path}); string(a.body) != "whole" {
 			t.Errorf("copy %d: %d %q", i, a.status, a.body)
 		}
 	}
@@ -50,20 +50,20 @@ func TestCopyWhileWriting(t *testing.T) {
 
 func TestCopyWithLargeMetadataKeepsAlgorithm(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/first", body: []byte("whole")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/first", body: []byte("whole")}, 200)
 	h := header("X-Amz-Copy-Source", "/bucket/first", "X-Amz-Checksum-Algorithm", "SHA256")
-	w.must(call{method: "PUT", path: "/bucket/second", header: h}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/second", header: h}, 200)
 
 	h = header("X-Amz-Copy-Source", "/bucket/second", "X-Amz-Metadata-Directive", "REPLACE")
 	h.Set("X-Amz-Meta-Long", strings.Repeat("x", 2000))
-	a := w.do(call{method: "PUT", path: "/bucket/third", header: h})
+	a := w.do(testRequest{method: "PUT", path: "/bucket/third", header: h})
 	if !strings.Contains(string(a.body), "<ChecksumSHA256>") {
 		t.Errorf("got %s", a.body)
 	}
 }
 
 // newFaultyBucket is like newBucket, with a backend that can fail.
-func newFaultyBucket(t *testing.T, change ...func(*Config)) (*wire, *faulty.Backend) {
+func newFaultyBucket(t *testing.T, change ...func(*Config)) (*rawClient, *faulty.Backend) {
 	var faults *faulty.Backend
 	change = append(change, func(c *Config) {
 		faults = faulty.New(c.Backend)
@@ -74,16 +74,16 @@ func newFaultyBucket(t *testing.T, change ...func(*Config)) (*wire, *faulty.Back
 
 func TestFailedCopyMarksOnlyDamagedSource(t *testing.T) {
 	w, faults := newFaultyBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/source", body: []byte("whole")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/source", body: []byte("whole")}, 200)
 	isLost := func() bool {
-		return w.must(call{method: "HEAD", path: "/bucket/source"}, 200).header.Get(s3.LostHeader) != ""
+		return w.must(testRequest{method: "HEAD", path: "/bucket/source"}, 200).header.Get(s3.LostHeader) != ""
 	}
 
-	copying := call{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "/bucket/source")}
-	changingTags := call{method: "PUT", path: "/bucket/source", query: "tagging", body: tagging(1, "x")}
+	copying := testRequest{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "/bucket/source")}
+	changingTags := testRequest{method: "PUT", path: "/bucket/source", query: "tagging", body: tagging(1, "x")}
 	for _, fault := range []error{syscall.EIO, upstream.ErrDamaged, upstream.ErrNotExist} {
 		faults.Add(faulty.Fault{Op: faulty.Copy, Err: fault})
-		for _, c := range []call{copying, changingTags} {
+		for _, c := range []testRequest{copying, changingTags} {
 			if a := w.do(c); a.status == 200 || isLost() {
 				t.Fatalf("%s?%s with %v: status %d, lost: %t", c.path, c.query, fault, a.status, isLost())
 			}

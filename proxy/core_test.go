@@ -38,7 +38,7 @@ type coreScript struct {
 }
 
 // runCore runs scripts against an endpoint.
-func runCore(t *testing.T, w *wire, scripts []coreScript) {
+func runCore(t *testing.T, w *rawClient, scripts []coreScript) {
 	for i, s := range scripts {
 		t.Run(s.group+"/"+strings.ReplaceAll(s.says, " ", "_"), func(t *testing.T) {
 			own := *w
@@ -57,7 +57,7 @@ func runCore(t *testing.T, w *wire, scripts []coreScript) {
 }
 
 type coreRun struct {
-	w      *wire
+	w      *rawClient
 	values map[string]string
 }
 
@@ -81,7 +81,7 @@ func (c *coreRun) line(line string) {
 		c.w.t.Fatalf("%s: not understood", line)
 	}
 	path, query, _ := strings.Cut(c.expand(m[2]), "?")
-	request := call{method: m[1], path: path, query: query, body: []byte(c.expand(m[4])), header: make(http.Header)}
+	request := testRequest{method: m[1], path: path, query: query, body: []byte(c.expand(m[4])), header: make(http.Header)}
 	for pair := range strings.SplitSeq(c.expand(m[3]), "; ") {
 		if name, value, ok := strings.Cut(pair, ": "); ok {
 			request.header.Set(name, value)
@@ -98,7 +98,7 @@ func (c *coreRun) line(line string) {
 	}
 }
 
-func (c *coreRun) holds(a answered, condition string) bool {
+func (c *coreRun) holds(a testResponse, condition string) bool {
 	if name, from, ok := strings.Cut(condition, " = "); ok {
 		value := a.header.Get(strings.TrimPrefix(from, "@"))
 		if from[0] == '<' {
@@ -174,9 +174,9 @@ var coreLists = []coreList{
 }
 
 // check sends the request, and compares the result.
-func (l coreList) check(w *wire, bucket string) {
+func (l coreList) check(w *rawClient, bucket string) {
 	for kind, query := range map[string]string{"": strings.ReplaceAll(l.query, "after=", "marker="), "list-type=2": strings.ReplaceAll(l.query, "after=", "start-after=")} {
-		a := w.must(call{method: "GET", path: bucket, query: strings.Trim(kind+"&"+query, "&")}, 200)
+		a := w.must(testRequest{method: "GET", path: bucket, query: strings.Trim(kind+"&"+query, "&")}, 200)
 		var out struct {
 			IsTruncated    bool
 			KeyCount       *int
@@ -220,17 +220,17 @@ func (l coreList) check(w *wire, bucket string) {
 
 // TestCore: behaviour that Ceph's s3-tests expect, except for features that the endpoint does not have.
 func TestCore(t *testing.T) {
-	w := newWire(t, startEndpoint(t))
+	w := newRawClient(t, startEndpoint(t))
 	made := make(map[string]string)
 	for i, l := range coreLists {
 		bucket := made[l.keys]
 		if bucket == "" {
 			bucket = fmt.Sprintf("/list-%d", i)
 			made[l.keys] = bucket
-			w.must(call{method: "PUT", path: bucket}, 200)
+			w.must(testRequest{method: "PUT", path: bucket}, 200)
 			for _, key := range strings.Split(l.keys, "|") {
 				if key != "" {
-					w.must(call{method: "PUT", path: bucket + "/" + escape(key), body: []byte(key)}, 200)
+					w.must(testRequest{method: "PUT", path: bucket + "/" + escape(key), body: []byte(key)}, 200)
 				}
 			}
 		}
@@ -248,7 +248,7 @@ func TestCoreOverMinIO(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWire(t, startEndpoint(t, func(c *Config) { c.Backend = b }))
+	w := newRawClient(t, startEndpoint(t, func(c *Config) { c.Backend = b }))
 	runCore(t, w, slices.DeleteFunc(slices.Clone(coreScripts), func(s coreScript) bool {
 		return !slices.Contains([]string{"multipart", "copy", "versions", "object"}, s.group)
 	}))
@@ -261,8 +261,8 @@ func TestCoreOverwrite(t *testing.T) {
 	w := newBucket(t)
 	for _, size := range []int{1 << 20, 4 << 20, 8 << 20} {
 		old, young := bytes.Repeat([]byte("A"), size), bytes.Repeat([]byte("B"), size)
-		w.must(call{method: "PUT", path: "/bucket/key", body: old}, 200)
-		r := w.request(call{method: "GET", path: "/bucket/key"})
+		w.must(testRequest{method: "PUT", path: "/bucket/key", body: old}, 200)
+		r := w.request(testRequest{method: "GET", path: "/bucket/key"})
 		w.sign(r)
 		res, err := http.DefaultTransport.RoundTrip(r)
 		if err != nil {
@@ -273,15 +273,15 @@ func TestCoreOverwrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		gate := make(chan struct{})
-		put := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
+		put := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 		w.sign(put)
 		put.Body, put.ContentLength = io.NopCloser(readerFunc(gated(young, gate))), int64(size)
-		done := make(chan answered, 1)
+		done := make(chan testResponse, 1)
 		go func() { done <- w.send(put) }()
 		if got := w.get("/bucket/key").body; !bytes.Equal(got, old) { // while the other request is running
 			t.Errorf("%d bytes: an incomplete object is visible", size)
 		}
-		w.must(call{method: "PUT", path: "/bucket/key", body: bytes.Repeat([]byte("C"), size)}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/key", body: bytes.Repeat([]byte("C"), size)}, 200)
 		close(gate)
 		if a := <-done; a.status != 200 {
 			t.Fatalf("%d bytes: %d %s", size, a.status, a.body)
@@ -300,24 +300,24 @@ func TestCoreOverwrite(t *testing.T) {
 // TestCoreRemoval: concurrent deletions of the same versions all succeed.
 func TestCoreRemoval(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")}, 200)
 	list := "<Delete>"
 	for i := range 15 {
 		key := fmt.Sprintf("key%d", i%5)
-		a := w.must(call{method: "PUT", path: "/bucket/" + key, body: []byte(key)}, 200)
+		a := w.must(testRequest{method: "PUT", path: "/bucket/" + key, body: []byte(key)}, 200)
 		list += "<Object><Key>" + key + "</Key><VersionId>" + a.header.Get("X-Amz-Version-Id") + "</VersionId></Object>"
 	}
 	var wg sync.WaitGroup
 	for range 5 {
 		wg.Go(func() {
-			a := w.do(call{method: "POST", path: "/bucket", query: "delete=", body: []byte(list + "</Delete>")})
+			a := w.do(testRequest{method: "POST", path: "/bucket", query: "delete=", body: []byte(list + "</Delete>")})
 			if a.status != 200 || bytes.Count(a.body, []byte("<Deleted>")) != 15 {
 				t.Errorf("%d %s", a.status, a.body)
 			}
 		})
 	}
 	wg.Wait()
-	if a := w.do(call{method: "GET", path: "/bucket", query: "versions="}); bytes.Contains(a.body, []byte("<VersionId>")) {
+	if a := w.do(testRequest{method: "GET", path: "/bucket", query: "versions="}); bytes.Contains(a.body, []byte("<VersionId>")) {
 		t.Errorf("left: %s", a.body)
 	}
 }
@@ -342,22 +342,24 @@ func gated(data []byte, gate <-chan struct{}) func([]byte) (int, error) {
 // left.
 func TestCoreVersionsAtOnce(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")}, 200)
 	for range 3 {
 		var group sync.WaitGroup
 		for i := range 5 {
-			group.Go(func() { w.must(call{method: "PUT", path: "/bucket/key", body: fmt.Append(nil, i)}, 200) })
+			group.Go(func() { w.must(testRequest{method: "PUT", path: "/bucket/key", body: fmt.Append(nil, i)}, 200) })
 		}
 		group.Wait()
 		var list struct{ Version []struct{ VersionId string } }
-		if err := xml.Unmarshal(w.must(call{method: "GET", path: "/bucket", query: "versions="}, 200).body, &list); err != nil || len(list.Version) != 5 {
+		if err := xml.Unmarshal(w.must(testRequest{method: "GET", path: "/bucket", query: "versions="}, 200).body, &list); err != nil || len(list.Version) != 5 {
 			t.Fatalf("%d versions of 5 writes, %v", len(list.Version), err)
 		}
 		for _, v := range list.Version {
-			group.Go(func() { w.must(call{method: "DELETE", path: "/bucket/key", query: "versionId=" + v.VersionId}, 204) })
+			group.Go(func() {
+				w.must(testRequest{method: "DELETE", path: "/bucket/key", query: "versionId=" + v.VersionId}, 204)
+			})
 		}
 		group.Wait()
-		if a := w.must(call{method: "GET", path: "/bucket", query: "versions="}, 200); bytes.Contains(a.body, []byte("<Version>")) {
+		if a := w.must(testRequest{method: "GET", path: "/bucket", query: "versions="}, 200); bytes.Contains(a.body, []byte("<Version>")) {
 			t.Errorf("after all: %s", a.body)
 		}
 	}
@@ -368,7 +370,7 @@ func TestCoreHeaders(t *testing.T) {
 	w := newBucket(t)
 	now := time.Now().UTC()
 	for name, tt := range map[string]struct {
-		bend   func(*http.Request)
+		mutate func(*http.Request)
 		status int
 		code   string
 	}{
@@ -386,9 +388,9 @@ func TestCoreHeaders(t *testing.T) {
 		"an empty MD5":            {func(r *http.Request) { r.Header["Content-Md5"] = []string{""} }, 400, "InvalidDigest"},
 		"another's MD5":           {func(r *http.Request) { r.Header.Set("Content-Md5", "rL0Y20xC+Fzt72VPzMSk2A==") }, 400, "BadDigest"},
 	} {
-		r := w.request(call{method: "PUT", path: "/bucket/foo", body: []byte("bar")})
+		r := w.request(testRequest{method: "PUT", path: "/bucket/foo", body: []byte("bar")})
 		w.sign(r)
-		tt.bend(r)
+		tt.mutate(r)
 		if a := w.send(r); a.status != tt.status || (tt.code != "" && a.code() != tt.code) {
 			t.Errorf("%s: %d %s", name, a.status, a.body)
 		}
@@ -409,9 +411,9 @@ func TestCoreHeaders(t *testing.T) {
 }
 
 // raw signs a request without a body, and adds lines that no client would send.
-func (w *wire) raw(method, path, lines string) int {
+func (w *rawClient) raw(method, path, lines string) int {
 	w.t.Helper()
-	r := w.request(call{method: method, path: path})
+	r := w.request(testRequest{method: method, path: path})
 	w.sign(r)
 	c, err := net.Dial("tcp", w.endpoint.addr())
 	if err != nil {

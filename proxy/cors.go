@@ -38,8 +38,8 @@ func preflight(w http.ResponseWriter, rq *request) error {
 	h.Set("Access-Control-Max-Age", strconv.Itoa(corsRule.MaxAge))
 
 	// Echo the requested headers, because browsers do not let "*" cover Authorization.
-	if asked := rq.Header.Values("Access-Control-Request-Headers"); asked != nil {
-		h.Set("Access-Control-Allow-Headers", strings.Join(asked, ", "))
+	if requested := rq.Header.Values("Access-Control-Request-Headers"); requested != nil {
+		h.Set("Access-Control-Allow-Headers", strings.Join(requested, ", "))
 	}
 	return nil
 }

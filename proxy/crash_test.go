@@ -26,16 +26,16 @@ import (
 // A test starts this program again as an endpoint, and kills it. Then TestMain runs the endpoint instead of the tests.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("COFFER_TEST_ENDPOINT"); dir != "" {
-		fmt.Fprintln(os.Stderr, beginUpload(dir, os.Getenv("COFFER_TEST_KEY")))
+		fmt.Fprintln(os.Stderr, startUploadAndCrash(dir, os.Getenv("COFFER_TEST_KEY")))
 		os.Exit(1)
 	}
 	os.Exit(m.Run())
 }
 
-// dying kills its process as soon as an upload has started at the backend.
-type dying struct{ upstream.ObjectBackend }
+// crashingBackend kills its process as soon as an upload has started at the backend.
+type crashingBackend struct{ upstream.ObjectBackend }
 
-func (d dying) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (d crashingBackend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	if _, err := d.ObjectBackend.StartMultipart(ctx, name, o); err != nil {
 		return "", err
 	}
@@ -46,10 +46,10 @@ func (d dying) StartMultipart(ctx context.Context, name string, o upstream.PutOp
 	return "", errors.Join(self.Kill(), errors.New("still alive"))
 }
 
-// aged is a backend whose uploads have started nine days ago.
-type aged struct{ upstream.ObjectBackend }
+// agedUploads is a backend whose uploads have started nine days ago.
+type agedUploads struct{ upstream.ObjectBackend }
 
-func (a aged) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (a agedUploads) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	return a.ObjectBackend.ListMultipart(ctx, prefix, func(u upstream.Upload) error {
 		u.Started = u.Started.Add(-9 * 24 * time.Hour)
 		return fn(u)
@@ -73,13 +73,13 @@ func crashConfig(dir, key string) (Config, error) {
 	}, err
 }
 
-// beginUpload starts an endpoint and an upload, which kills the endpoint.
-func beginUpload(dir, key string) error {
+// startUploadAndCrash starts an endpoint and an upload, which kills the endpoint.
+func startUploadAndCrash(dir, key string) error {
 	c, err := crashConfig(dir, key)
 	if err != nil {
 		return err
 	}
-	c.Backend = dying{c.Backend}
+	c.Backend = crashingBackend{c.Backend}
 	p, err := New(c)
 	if err != nil {
 		return err
@@ -129,13 +129,13 @@ func TestKilledStartingUpload(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.Tidy(t.Context())
+		store.Maintain(t.Context())
 	}
 	tidy()
 	if countUploads() != 1 {
 		t.Fatalf("%d uploads upstream, want the one that was begun", countUploads())
 	}
-	g.config.Backend = aged{g.config.Backend}
+	g.config.Backend = agedUploads{g.config.Backend}
 	g.restart()
 	tidy()
 	if countUploads() != 0 {

@@ -31,7 +31,7 @@ func TestPresignedChecksum(t *testing.T) {
 		}
 	}
 
-	inHeader := call{method: "PUT", path: "/bucket/key", body: []byte("x")}
+	inHeader := testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}
 	inHeader.header = header("X-Amz-Checksum-Crc32", "AAAAAA==")
 	w.must(inHeader, 400)
 }
@@ -56,7 +56,7 @@ func TestCORS(t *testing.T) {
 	}
 }
 
-// Requests that common programs send with their default settings.
+// Requests that common clients send with their default settings.
 func TestCommonRequests(t *testing.T) {
 	const (
 		grant = `<AccessControlPolicy><AccessControlList><Grant><Grantee>%s</Grantee></Grant></AccessControlList>` +
@@ -64,7 +64,7 @@ func TestCommonRequests(t *testing.T) {
 		parts = `<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{one}</ETag></Part>` +
 			`<Part><PartNumber>5</PartNumber><ETag>{two}</ETag></Part></CompleteMultipartUpload>`
 	)
-	runCore(t, newWire(t, startEndpoint(t)), []coreScript{
+	runCore(t, newRawClient(t, startEndpoint(t)), []coreScript{
 		{"acl", "everything is private", `
 			PUT {b}/key << x -> 200
 			GET {b}?acl -> 200 & has <Permission>FULL_CONTROL</Permission>

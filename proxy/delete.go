@@ -17,10 +17,10 @@ const (
 	parallelDeletes = 8
 )
 
-// remove deletes the given version of an object in the request's bucket, or the object itself if the version id is
+// deleteKey deletes the given version of an object in the request's bucket, or the object itself if the version id is
 // empty. It fails if the precondition c is not met.
-func remove(rq *request, key, id string, c s3.WriteCondition) (objects.Deleted, error) {
-	d := objects.Deletion{Bucket: rq.bucket, Key: key, ID: id}
+func deleteKey(rq *request, key, id string, c s3.WriteCondition) (objects.DeleteResult, error) {
+	d := objects.DeleteRequest{Bucket: rq.bucket, Key: key, ID: id}
 	if c != (s3.WriteCondition{}) {
 		d.Check = func(o *index.Object) error {
 			return c.Check(&s3.Entity{ETag: o.ETag, Modified: o.ModTime(), Size: o.Size})
@@ -35,7 +35,7 @@ func (p *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
 		Size:     rq.Header.Get("X-Amz-If-Match-Size"),
 		Modified: rq.Header.Get("X-Amz-If-Match-Last-Modified-Time"),
 	}
-	deleted, err := remove(rq, rq.key, rq.query.Get("versionId"), condition)
+	deleted, err := deleteKey(rq, rq.key, rq.query.Get("versionId"), condition)
 	if err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (p *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
 	if deleted.Version != "" {
 		w.Header().Set("X-Amz-Version-Id", deleted.Version)
 	}
-	if deleted.Marker {
+	if deleted.DeleteMarker {
 		w.Header().Set("X-Amz-Delete-Marker", "true")
 	}
 	return nil
@@ -56,13 +56,13 @@ func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	results := make([]objects.Deleted, len(in.Objects))
+	results := make([]objects.DeleteResult, len(in.Objects))
 	failures := make([]error, len(in.Objects))
 	var group errgroup.Group
 	group.SetLimit(parallelDeletes)
 	for i, o := range in.Objects {
 		group.Go(func() error {
-			results[i], failures[i] = removeListed(rq, o)
+			results[i], failures[i] = deleteEntry(rq, o)
 			return nil
 		})
 	}
@@ -118,21 +118,21 @@ func readDeleteRequest(rq *request) (*s3.DeleteRequest, error) {
 	return &in, nil
 }
 
-// removeListed deletes one entry of a DeleteObjects request.
-func removeListed(rq *request, o s3.DeleteEntry) (objects.Deleted, error) {
+// deleteEntry deletes one entry of a DeleteObjects request.
+func deleteEntry(rq *request, o s3.DeleteEntry) (objects.DeleteResult, error) {
 	if o.Key == "" || len(o.Key) > maxKey {
-		return objects.Deleted{}, s3.ErrKeyTooLong
+		return objects.DeleteResult{}, s3.ErrKeyTooLong
 	}
-	return remove(rq, o.Key, o.VersionID, s3.WriteCondition{Match: o.ETag, Size: o.Size, Modified: o.Modified})
+	return deleteKey(rq, o.Key, o.VersionID, s3.WriteCondition{Match: o.ETag, Size: o.Size, Modified: o.Modified})
 }
 
 // newDeletedEntry describes the result of a deletion to the client.
-func newDeletedEntry(asked s3.DeleteEntry, result objects.Deleted) s3.Deleted {
-	entry := s3.Deleted{Key: asked.Key, VersionID: asked.VersionID}
+func newDeletedEntry(requested s3.DeleteEntry, result objects.DeleteResult) s3.Deleted {
+	entry := s3.Deleted{Key: requested.Key, VersionID: requested.VersionID}
 	if result.Version != "" {
-		entry.DeleteMarker = &result.Marker
+		entry.DeleteMarker = &result.DeleteMarker
 	}
-	if result.Marker {
+	if result.DeleteMarker {
 		entry.MarkerVersionID = result.Version
 	}
 	return entry

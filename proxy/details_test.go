@@ -20,39 +20,39 @@ import (
 	"coffer/test/need"
 )
 
-// TestDetails: responses to mistakes and to rare requests are those of S3.
-func TestDetails(t *testing.T) {
+// TestErrorResponses: responses to mistakes and to rare requests are those of S3.
+func TestErrorResponses(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
-	w.must(call{method: "PUT", path: "/bucket/zero"}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/zero"}, 200)
 	upload := w.startUpload("/bucket/parts")
 	part := "partNumber=1&uploadId=" + upload
 	past := time.Now().Add(-time.Hour).UTC().Format(time.RFC3339)
 	for name, tt := range map[string]struct {
-		call
+		testRequest
 		status int
 		code   string
 		says   string // in the body
 	}{
-		"another MD5":            {call{method: "PUT", path: "/bucket/key", body: []byte("x"), header: header("Content-Md5", base64.StdEncoding.EncodeToString(make([]byte, 16)))}, 400, "BadDigest", ""},
-		"two checksums":          {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Checksum-Crc32", "x", "X-Amz-Checksum-Sha1", "y")}, 400, "InvalidRequest", "Multiple checksum Types"},
-		"not the one of the SDK": {call{method: "PUT", path: "/bucket/key", header: header("X-Amz-Checksum-Crc32", "AAAAAA==", "X-Amz-Sdk-Checksum-Algorithm", "SHA1")}, 400, "InvalidRequest", "Multiple checksum Types"},
-		"both conditions":        {call{method: "PUT", path: "/bucket/key", header: header("If-None-Match", "*", "If-Match", "x")}, 412, "PreconditionFailed", ""},
-		"a private object":       {call{method: "PUT", path: "/bucket/private", header: header("X-Amz-Acl", "private")}, 200, "", ""},
+		"another MD5":            {testRequest{method: "PUT", path: "/bucket/key", body: []byte("x"), header: header("Content-Md5", base64.StdEncoding.EncodeToString(make([]byte, 16)))}, 400, "BadDigest", ""},
+		"two checksums":          {testRequest{method: "PUT", path: "/bucket/key", header: header("X-Amz-Checksum-Crc32", "x", "X-Amz-Checksum-Sha1", "y")}, 400, "InvalidRequest", "Multiple checksum Types"},
+		"not the one of the SDK": {testRequest{method: "PUT", path: "/bucket/key", header: header("X-Amz-Checksum-Crc32", "AAAAAA==", "X-Amz-Sdk-Checksum-Algorithm", "SHA1")}, 400, "InvalidRequest", "Multiple checksum Types"},
+		"both conditions":        {testRequest{method: "PUT", path: "/bucket/key", header: header("If-None-Match", "*", "If-Match", "x")}, 412, "PreconditionFailed", ""},
+		"a private object":       {testRequest{method: "PUT", path: "/bucket/private", header: header("X-Amz-Acl", "private")}, 200, "", ""},
 
-		"removed: another size": {call{method: "DELETE", path: "/bucket/key", header: header("X-Amz-If-Match-Size", "2")}, 412, "PreconditionFailed", ""},
-		"removed: another time": {call{method: "DELETE", path: "/bucket/key", header: header("X-Amz-If-Match-Last-Modified-Time", past)}, 412, "PreconditionFailed", ""},
-		"removed by list":       {call{method: "POST", path: "/bucket", query: "delete=", body: []byte("<Delete><Object><Key>key</Key><Size>2</Size></Object></Delete>")}, 200, "", "<Code>PreconditionFailed</Code>"},
+		"removed: another size": {testRequest{method: "DELETE", path: "/bucket/key", header: header("X-Amz-If-Match-Size", "2")}, 412, "PreconditionFailed", ""},
+		"removed: another time": {testRequest{method: "DELETE", path: "/bucket/key", header: header("X-Amz-If-Match-Last-Modified-Time", past)}, 412, "PreconditionFailed", ""},
+		"removed by list":       {testRequest{method: "POST", path: "/bucket", query: "delete=", body: []byte("<Delete><Object><Key>key</Key><Size>2</Size></Object></Delete>")}, 200, "", "<Code>PreconditionFailed</Code>"},
 
-		"last byte of nothing":  {call{method: "GET", path: "/bucket/zero", header: header("Range", "bytes=-1")}, 200, "", ""},
-		"first byte of nothing": {call{method: "GET", path: "/bucket/zero", header: header("Range", "bytes=0-0")}, 416, "InvalidRange", ""},
-		"part: too long":        {call{method: "PUT", path: "/bucket/parts", query: part, header: header("X-Amz-Copy-Source", "bucket/key", "X-Amz-Copy-Source-Range", "bytes=0-1")}, 400, "InvalidArgument", "object of size: 1"},
-		"part: no such source":  {call{method: "PUT", path: "/bucket/parts", query: "partNumber=1&uploadId=none", header: header("X-Amz-Copy-Source", "bucket")}, 400, "InvalidArgument", "copy source object key"},
-		"part: no number":       {call{method: "PUT", path: "/bucket/parts", query: "uploadId=" + upload}, 400, "InvalidArgument", "Part number"},
-		"part: no checksum":     {call{method: "PUT", path: "/bucket/parts", query: part, header: header("X-Amz-Copy-Source", "bucket/key")}, 200, "", "<ETag>"},
-		"POST to the service":   {call{method: "POST", path: "/"}, 501, "NotImplemented", ""},
+		"last byte of nothing":  {testRequest{method: "GET", path: "/bucket/zero", header: header("Range", "bytes=-1")}, 200, "", ""},
+		"first byte of nothing": {testRequest{method: "GET", path: "/bucket/zero", header: header("Range", "bytes=0-0")}, 416, "InvalidRange", ""},
+		"part: too long":        {testRequest{method: "PUT", path: "/bucket/parts", query: part, header: header("X-Amz-Copy-Source", "bucket/key", "X-Amz-Copy-Source-Range", "bytes=0-1")}, 400, "InvalidArgument", "object of size: 1"},
+		"part: no such source":  {testRequest{method: "PUT", path: "/bucket/parts", query: "partNumber=1&uploadId=none", header: header("X-Amz-Copy-Source", "bucket")}, 400, "InvalidArgument", "copy source object key"},
+		"part: no number":       {testRequest{method: "PUT", path: "/bucket/parts", query: "uploadId=" + upload}, 400, "InvalidArgument", "Part number"},
+		"part: no checksum":     {testRequest{method: "PUT", path: "/bucket/parts", query: part, header: header("X-Amz-Copy-Source", "bucket/key")}, 200, "", "<ETag>"},
+		"POST to the service":   {testRequest{method: "POST", path: "/"}, 501, "NotImplemented", ""},
 	} {
-		a := w.do(tt.call)
+		a := w.do(tt.testRequest)
 		if a.status != tt.status || a.code() != tt.code || !strings.Contains(string(a.body), tt.says) {
 			t.Errorf("%s: %d %s, want %d %s with %s\n%s", name, a.status, a.code(), tt.status, tt.code, tt.says, a.body)
 		}
@@ -61,8 +61,8 @@ func TestDetails(t *testing.T) {
 
 // TestRegion: a client may sign for any region, or ask for the region of the endpoint.
 func TestRegion(t *testing.T) {
-	w := newWire(t, startEndpoint(t, func(c *Config) { c.Region = "eu-central-1" }))
-	w.must(call{method: "GET", path: "/"}, 200)
+	w := newRawClient(t, startEndpoint(t, func(c *Config) { c.Region = "eu-central-1" }))
+	w.must(testRequest{method: "GET", path: "/"}, 200)
 	c, err := minio.New(w.endpoint.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, "")})
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestFraming(t *testing.T) {
 
 		"a\r\n0123456789\r\n0\r\nx-amz-checksum-crc32:poTHxg==\r\n\r\n1\r\nx\r\n0\r\n\r\n": "MalformedTrailerError",
 	} {
-		r := w.request(call{method: "PUT", path: "/bucket/key", body: []byte(body), payload: "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+		r := w.request(testRequest{method: "PUT", path: "/bucket/key", body: []byte(body), payload: "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
 			header: header("X-Amz-Decoded-Content-Length", "10", "X-Amz-Trailer", "x-amz-checksum-crc32")})
 		w.sign(r)
 		a := w.send(r)
@@ -110,7 +110,7 @@ func TestFraming(t *testing.T) {
 func TestListDetails(t *testing.T) {
 	w := newBucket(t)
 	for _, key := range []string{"x\x01y", "ä b", "z/1", "z/2"} {
-		w.must(call{method: "PUT", path: "/bucket/" + escape(key)}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/" + escape(key)}, 200)
 	}
 	for query, want := range map[string][]string{
 		"prefix=&marker=":                 {"<Prefix></Prefix>", "<Marker></Marker>", "<Key>x\ufffdy</Key>", "<Key>ä b</Key>"},
@@ -124,7 +124,7 @@ func TestListDetails(t *testing.T) {
 		"uploads=":                        {"<KeyMarker></KeyMarker>", "<UploadIdMarker></UploadIdMarker>", "<Prefix></Prefix>"},
 		"list-type=2&start-after=" + url.QueryEscape("x\x01y"): {"<StartAfter>x\ufffdy</StartAfter>", "<KeyCount>3</KeyCount>"},
 	} {
-		a := w.must(call{method: "GET", path: "/bucket", query: query}, 200)
+		a := w.must(testRequest{method: "GET", path: "/bucket", query: query}, 200)
 		for _, s := range want {
 			if !bytes.Contains(a.body, []byte(s)) {
 				t.Errorf("%s: no %s in\n%s", query, s, a.body)
@@ -142,7 +142,7 @@ func TestUploadOrder(t *testing.T) {
 	}
 	query := "uploads=&max-uploads=2"
 	for more := true; more && len(got) <= len(want); {
-		a := w.must(call{method: "GET", path: "/bucket", query: query}, 200)
+		a := w.must(testRequest{method: "GET", path: "/bucket", query: query}, 200)
 		var out struct {
 			IsTruncated        bool
 			NextUploadIdMarker string
@@ -177,13 +177,13 @@ func TestDigestOfDeletes(t *testing.T) {
 		"CRC32":           {header("X-Amz-Checksum-Crc32", base64.StdEncoding.EncodeToString(crc.Sum(nil))), 200},
 		"another's CRC32": {header("X-Amz-Checksum-Crc32", "AAAAAA=="), 400},
 	} {
-		a := w.do(call{method: "POST", path: "/bucket", query: "delete=", body: body, payload: "UNSIGNED-PAYLOAD", header: tt.header})
+		a := w.do(testRequest{method: "POST", path: "/bucket", query: "delete=", body: body, payload: "UNSIGNED-PAYLOAD", header: tt.header})
 		if a.status != tt.status {
 			t.Errorf("%s: %d %s", name, a.status, a.body)
 		}
 	}
 	chunks := fmt.Appendf(nil, "%x\r\n%s\r\n0\r\n\r\n", len(body), body)
-	a := w.do(call{method: "POST", path: "/bucket", query: "delete=", body: chunks, payload: "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+	a := w.do(testRequest{method: "POST", path: "/bucket", query: "delete=", body: chunks, payload: "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
 		header: header("X-Amz-Decoded-Content-Length", fmt.Sprint(len(body)))})
 	if a.status != 400 {
 		t.Errorf("chunks without a digest: %d %s", a.status, a.body)
@@ -195,9 +195,9 @@ func TestDigestOfDeletes(t *testing.T) {
 func TestChecksumOfUpload(t *testing.T) {
 	w := newBucket(t)
 	upload := w.startUpload("/bucket/key")
-	part := w.must(call{method: "PUT", path: "/bucket/key", query: "partNumber=1&uploadId=" + upload, body: []byte("x")}, 200)
-	complete := func(a minio.ChecksumType, content string) answered {
-		return w.do(call{
+	part := w.must(testRequest{method: "PUT", path: "/bucket/key", query: "partNumber=1&uploadId=" + upload, body: []byte("x")}, 200)
+	complete := func(a minio.ChecksumType, content string) testResponse {
+		return w.do(testRequest{
 			method: "POST", path: "/bucket/key", query: "uploadId=" + upload, header: header(a.KeyCapitalized(), a.EncodeToString([]byte(content))),
 			body: []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + part.header.Get("Etag") + "</ETag></Part></CompleteMultipartUpload>"),
 		})
@@ -231,7 +231,7 @@ func TestMultipartChecksum(t *testing.T) {
 			whole.Write(d)
 			composite.Write(h.Sum(nil))
 			value := base64.StdEncoding.EncodeToString(h.Sum(nil))
-			a := w.must(call{method: "PUT", path: "/bucket/key", query: fmt.Sprintf("partNumber=%d&uploadId=%s", i+1, upload), body: d, header: header(tt.alg.KeyCapitalized(), value)}, 200)
+			a := w.must(testRequest{method: "PUT", path: "/bucket/key", query: fmt.Sprintf("partNumber=%d&uploadId=%s", i+1, upload), body: d, header: header(tt.alg.KeyCapitalized(), value)}, 200)
 			last = value
 			parts += fmt.Sprintf("<Part><PartNumber>%d</PartNumber><ETag>%s</ETag><Checksum%s>%s</Checksum%s></Part>", i+1, a.header.Get("Etag"), tt.alg, value, tt.alg)
 		}
@@ -239,7 +239,7 @@ func TestMultipartChecksum(t *testing.T) {
 		if tt.kind == s3.Composite {
 			want = base64.StdEncoding.EncodeToString(composite.Sum(nil)) + "-2"
 		}
-		complete := call{method: "POST", path: "/bucket/key", query: "uploadId=" + upload, body: []byte("<CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>")}
+		complete := testRequest{method: "POST", path: "/bucket/key", query: "uploadId=" + upload, body: []byte("<CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>")}
 		complete.header = header(tt.alg.KeyCapitalized(), base64.StdEncoding.EncodeToString(make([]byte, tt.alg.Hasher().Size())))
 		if a := w.do(complete); a.code() != "BadDigest" {
 			t.Errorf("%s %s: another checksum: %d %s", tt.alg, tt.kind, a.status, a.body)
@@ -248,11 +248,11 @@ func TestMultipartChecksum(t *testing.T) {
 		if a := w.must(complete, 200); !bytes.Contains(a.body, []byte(">"+want+"<")) {
 			t.Errorf("%s %s: no %s in %s", tt.alg, tt.kind, want, a.body)
 		}
-		a := w.must(call{method: "HEAD", path: "/bucket/key", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200)
+		a := w.must(testRequest{method: "HEAD", path: "/bucket/key", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200)
 		if a.header.Get(tt.alg.KeyCapitalized()) != want || a.header.Get("X-Amz-Checksum-Type") != tt.kind {
 			t.Errorf("%s %s: HEAD says %v", tt.alg, tt.kind, a.header)
 		}
-		a = w.must(call{method: "GET", path: "/bucket/key", query: "partNumber=2", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 206)
+		a = w.must(testRequest{method: "GET", path: "/bucket/key", query: "partNumber=2", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 206)
 		if a.header.Get(tt.alg.KeyCapitalized()) != last || a.header.Get("X-Amz-Checksum-Type") != tt.kind {
 			t.Errorf("%s %s: GET of a part says %v", tt.alg, tt.kind, a.header)
 		}

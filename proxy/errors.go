@@ -14,21 +14,21 @@ import (
 	"coffer/upstream"
 )
 
-// statusHungUp is the status that is logged when the client closes the connection.
-const statusHungUp = 499
+// statusClientClosed is the status that is logged when the client closes the connection.
+const statusClientClosed = 499
 
 var (
 	errStateFull = s3.ErrFull.WithMessage("The disk holding coffer's state folder is full. " +
-		"Free some space on this machine and try again. Nothing was written.")
+		"Free some space on this computer and try again. Nothing was written.")
 	errArchived = &s3.Error{Code: "InvalidObjectState", Status: http.StatusForbidden,
 		Message: "The target's provider has moved this object to archive storage. Restore it there."}
 	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage(
-		"Another machine's S3 endpoint uses this target. Run %q for details.", action.ShowStatus)
+		"Another computer's S3 endpoint uses this target. Run %q for details.", action.ShowStatus)
 )
 
-// responses maps errors from the lower layers to S3 errors. The first match wins, so ErrUnavailable must precede
+// errorMappings maps errors from the lower layers to S3 errors. The first match wins, so ErrUnavailable must precede
 // ErrNotExist: an object may still exist while the backend is unreachable.
-var responses = []struct {
+var errorMappings = []struct {
 	err      error
 	response *s3.Error
 }{
@@ -36,12 +36,12 @@ var responses = []struct {
 	{index.ErrNoUpload, s3.ErrNoSuchUpload},
 	{objects.ErrNoKey, s3.ErrNoSuchKey},
 	{objects.ErrNoVersion, s3.ErrNoSuchVersion},
-	{objects.ErrMarker, s3.ErrNoSuchKey},
+	{objects.ErrDeleteMarker, s3.ErrNoSuchKey},
 	{objects.ErrBucketExists, s3.ErrBucketOwned},
 	{objects.ErrNotEmpty, s3.ErrBucketNotEmpty},
-	{objects.ErrVersioning, s3.ErrVersioningBegan},
+	{objects.ErrVersioningEnabled, s3.ErrVersioningEnabled},
 	{objects.ErrStateFull, errStateFull},
-	{objects.ErrEpoch, errOtherEndpoint},
+	{objects.ErrEpochEnded, errOtherEndpoint},
 
 	{upstream.ErrOtherTarget, s3.ErrServiceUnavailable.WithMessage("A different disk is at the target's location.")},
 	{upstream.ErrUnavailable, s3.ErrSlowDown},
@@ -68,10 +68,10 @@ func errorResponse(err error) *s3.Error {
 		return known
 	}
 	if errors.Is(err, context.Canceled) {
-		return &s3.Error{Code: "RequestCanceled", Status: statusHungUp, Message: "The client hung up.", Cause: err}
+		return &s3.Error{Code: "RequestCanceled", Status: statusClientClosed, Message: "The client hung up.", Cause: err}
 	}
 
-	for _, r := range responses {
+	for _, r := range errorMappings {
 		if errors.Is(err, r.err) {
 			return r.response.WithCause(err)
 		}

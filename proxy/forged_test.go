@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// TestQueryIsWhole: every part of the query is signed.
-func TestQueryIsWhole(t *testing.T) {
+// TestWholeQueryIsSigned: every part of the query is signed.
+func TestWholeQueryIsSigned(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/other", body: []byte("x")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/other", body: []byte("x")}, 200)
 	u, err := w.endpoint.client().Presign(t.Context(), "GET", "bucket", "", time.Hour, url.Values{"prefix": {"100%/"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	get := func(old, with string) answered {
+	get := func(old, with string) testResponse {
 		query := strings.Replace(u.RawQuery, old, with, 1)
 		if query == u.RawQuery && old != with {
 			t.Fatalf("%q is not in %q", old, query)
@@ -27,12 +27,12 @@ func TestQueryIsWhole(t *testing.T) {
 	if a := get("", ""); a.status != 200 || strings.Contains(string(a.body), "other") {
 		t.Errorf("as it was signed: %d %s", a.status, a.body)
 	}
-	for _, bent := range []string{"prefix=100%/", "prefix=100%25;%2F", "prefix=100%25%2F&%zz"} {
-		if a := get("prefix=100%25%2F", bent); a.status != 400 || a.code() != "InvalidURI" {
-			t.Errorf("%s: %d %s", bent, a.status, a.body)
+	for _, mutated := range []string{"prefix=100%/", "prefix=100%25;%2F", "prefix=100%25%2F&%zz"} {
+		if a := get("prefix=100%25%2F", mutated); a.status != 400 || a.code() != "InvalidURI" {
+			t.Errorf("%s: %d %s", mutated, a.status, a.body)
 		}
 	}
-	r := w.request(call{method: "GET", path: "/bucket", query: "prefix=a;b"})
+	r := w.request(testRequest{method: "GET", path: "/bucket", query: "prefix=a;b"})
 	w.sign(r)
 	if a := w.send(r); a.code() != "InvalidURI" {
 		t.Errorf("a signed header and a semicolon: %d %s", a.status, a.body)
@@ -43,13 +43,13 @@ func TestQueryIsWhole(t *testing.T) {
 func TestSignedAsSent(t *testing.T) {
 	w := newBucket(t)
 	for _, key := range []string{"a", "a,b"} {
-		w.must(call{method: "PUT", path: "/bucket/" + escape(key), body: []byte(key)}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/" + escape(key), body: []byte(key)}, 200)
 	}
-	w.must(call{method: "PUT", path: "/bucket/copy", header: http.Header{"X-Amz-Copy-Source": {"/bucket/a", "b"}}}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/copy", header: http.Header{"X-Amz-Copy-Source": {"/bucket/a", "b"}}}, 200)
 	if a := w.get("/bucket/copy"); string(a.body) != "a,b" {
 		t.Errorf("a header that was split at its comma copies %q", a.body)
 	}
-	w.must(call{method: "PUT", path: "/bucket/a", body: []byte("1\r\nx\r\n0\r\n\r\n"), header: header("X-Amz-Decoded-Content-Length", "1")}, 400)
+	w.must(testRequest{method: "PUT", path: "/bucket/a", body: []byte("1\r\nx\r\n0\r\n\r\n"), header: header("X-Amz-Decoded-Content-Length", "1")}, 400)
 
 	w.omit = "X-Amz-Content-Sha256"
 	w.get("/bucket/a")
@@ -59,7 +59,7 @@ func TestSignedAsSent(t *testing.T) {
 	h2.StartTLS()
 	defer h2.Close()
 	w.endpoint.url = h2.URL
-	r := w.request(call{method: "PUT", path: "/bucket/a", body: []byte("x"), header: header("Expect", "100-continue")})
+	r := w.request(testRequest{method: "PUT", path: "/bucket/a", body: []byte("x"), header: header("Expect", "100-continue")})
 	w.sign(r)
 	if res, err := h2.Client().Do(r); err != nil || res.Body.Close() != nil || res.ProtoMajor != 2 || res.StatusCode != 200 {
 		t.Errorf("a signed Expect with HTTP/2: %v, %v", res, err)
@@ -67,7 +67,7 @@ func TestSignedAsSent(t *testing.T) {
 }
 
 // unsigned sends a request without a signature in its headers.
-func (w *wire) unsigned(method, path, body string, headers ...string) answered {
+func (w *rawClient) unsigned(method, path, body string, headers ...string) testResponse {
 	w.t.Helper()
 	r, err := http.NewRequestWithContext(w.t.Context(), method, w.endpoint.url+path, strings.NewReader(body))
 	if err != nil {

@@ -34,7 +34,7 @@ type form struct {
 	fields map[string]string // by their names in lower case
 	policy *s3.Policy
 
-	body  *budgetReader // of the request
+	body  *limitedReader // of the request
 	parts *multipart.Reader
 	file  *multipart.Part
 	size  int64 // bytes of the file so far
@@ -43,21 +43,21 @@ type form struct {
 
 // verifyForm reads the fields of an upload form and verifies its signature and policy. It returns the fields as
 // headers and makes the file the body of rq, so that the request can be handled like a PUT.
-func (p *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Signed, error) {
+func (p *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Verified, error) {
 	f, err := p.readForm(rq)
 	if err != nil {
-		return sign.Signed{}, err
+		return sign.Verified{}, err
 	}
 	key, err := verifier.VerifyForm(f.fields)
 	if err != nil {
-		return sign.Signed{}, err
+		return sign.Verified{}, err
 	}
 	if err := f.check(rq.bucket); err != nil {
-		return sign.Signed{}, err
+		return sign.Verified{}, err
 	}
 	headers, err := f.headers()
 	if err != nil {
-		return sign.Signed{}, err
+		return sign.Verified{}, err
 	}
 
 	// The signature does not cover the headers of the request, so they must not become attributes of the object.
@@ -66,7 +66,7 @@ func (p *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Signed
 	rq.ContentLength = -1
 	rq.form = f
 	rq.key = f.fields["key"]
-	return sign.Signed{Key: key, Headers: headers}, nil
+	return sign.Verified{Key: key, Headers: headers}, nil
 }
 
 // readForm reads the fields that precede the file.
@@ -77,7 +77,7 @@ func (p *Endpoint) readForm(rq *request) (*form, error) {
 		return nil, s3.ErrSlowDown.WithMessage("Too many concurrent form uploads. Please try again later.")
 	}
 
-	f := &form{fields: make(map[string]string), body: &budgetReader{from: rq.Body, left: maxFormFields}}
+	f := &form{fields: make(map[string]string), body: &limitedReader{from: rq.Body, left: maxFormFields}}
 	rq.Body = io.NopCloser(f.body)
 	var err error
 	f.parts, err = rq.MultipartReader()
@@ -235,13 +235,13 @@ func (f *form) readRest() error {
 	return io.EOF
 }
 
-// budgetReader fails when more than left bytes are read.
-type budgetReader struct {
+// limitedReader fails when more than left bytes are read.
+type limitedReader struct {
 	from io.Reader
 	left int64
 }
 
-func (r *budgetReader) Read(b []byte) (int, error) {
+func (r *limitedReader) Read(b []byte) (int, error) {
 	if r.left == 0 {
 		return 0, s3.ErrFormTooLarge
 	}
@@ -267,7 +267,7 @@ func (p *Endpoint) postObject(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	if target := redirection(rq, o); target != "" {
+	if target := redirectURL(rq, o); target != "" {
 		w.Header().Set("Location", target)
 		w.WriteHeader(http.StatusSeeOther)
 		return nil
@@ -287,9 +287,9 @@ func (p *Endpoint) postObject(w http.ResponseWriter, rq *request) error {
 	return nil
 }
 
-// redirection returns the URL to redirect to after uploading o, or "" if there is none. Like S3, it ignores an
+// redirectURL returns the URL to redirect to after uploading o, or "" if there is none. Like S3, it ignores an
 // invalid URL.
-func redirection(rq *request, o *index.Object) string {
+func redirectURL(rq *request, o *index.Object) string {
 	target, err := url.Parse(rq.form.fields["success_action_redirect"])
 	if err != nil || (target.Scheme != "http" && target.Scheme != "https") {
 		return ""

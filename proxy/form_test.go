@@ -28,7 +28,7 @@ type testForm struct {
 }
 
 // post signs a form with no code of the endpoint, and sends it.
-func (w *wire) post(f testForm) answered {
+func (w *rawClient) post(f testForm) testResponse {
 	w.t.Helper()
 	now := time.Now().UTC()
 	date := now.Format("20060102T150405Z")

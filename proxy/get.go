@@ -21,15 +21,15 @@ import (
 // entity returns the properties of o that preconditions such as If-Match are checked against. It returns nil if o is
 // nil or a delete marker.
 func entity(o *index.Object) *s3.Entity {
-	if o == nil || o.Marker {
+	if o == nil || o.DeleteMarker {
 		return nil
 	}
 	return &s3.Entity{ETag: o.ETag, Modified: o.ModTime(), Size: o.Size}
 }
 
-// find returns the requested version. For a delete marker, it sets the headers that describe the marker and returns
-// an error.
-func find(h http.Header, rq *request) (*objects.Version, error) {
+// findRequested returns the requested version. For a delete marker, it sets the headers that describe the marker and
+// returns an error.
+func findRequested(h http.Header, rq *request) (*objects.Version, error) {
 	return findVersion(h, rq, rq.bucket, rq.key, rq.query.Get("versionId"))
 }
 
@@ -39,7 +39,7 @@ func findVersion(h http.Header, rq *request, bucket, key, id string) (*objects.V
 	switch {
 	case errors.Is(err, objects.ErrNoKey):
 		h.Set("X-Amz-Delete-Marker", "false")
-	case errors.Is(err, objects.ErrMarker):
+	case errors.Is(err, objects.ErrDeleteMarker):
 		h.Set("X-Amz-Delete-Marker", "true")
 		h.Set("X-Amz-Version-Id", v.Object.VersionID())
 
@@ -55,23 +55,23 @@ func findVersion(h http.Header, rq *request, bucket, key, id string) (*objects.V
 	return v, nil
 }
 
-// describeVersion sets the version ID header if the bucket is versioned.
-func describeVersion(h http.Header, v *objects.Version) {
+// setVersionHeader sets the version ID header if the bucket is versioned.
+func setVersionHeader(h http.Header, v *objects.Version) {
 	if v.Bucket.Versioning != "" {
 		h.Set("X-Amz-Version-Id", v.Object.VersionID())
 	}
 }
 
-// readWithRefresh looks up an object version and reads it, using the two callbacks. It retries if the version is
+// readWithRetry looks up an object version and reads it, using the two callbacks. It retries if the version is
 // replaced or deleted in the meantime. Retries stop after three attempts, or once the response has started. A missing
-// or damaged version is marked as lost; see [objects.Store.Refresh].
-func readWithRefresh(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
+// or damaged version is marked as lost; see [objects.Store.Recheck].
+func readWithRetry(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
 	const maxTries = 3
 
 	// In a copy, the error may come from the destination rather than from the version being read.
-	refresh := rq.store.Refresh
+	refresh := rq.store.Recheck
 	if rq.op.write {
-		refresh = rq.store.RefreshSource
+		refresh = rq.store.RecheckSource
 	}
 
 	for try := 1; ; try++ {
@@ -88,8 +88,8 @@ func readWithRefresh(rq *request, find func() (*objects.Version, error), read fu
 		if !again {
 			return err
 		}
-		begun := rq.answer.status != 0 || rq.answer.keptAlive.Load()
-		if begun {
+		started := rq.response.status != 0 || rq.response.keptAlive.Load()
+		if started {
 			return readErr
 		}
 	}
@@ -97,8 +97,8 @@ func readWithRefresh(rq *request, find func() (*objects.Version, error), read fu
 
 // getObject handles GetObject and HeadObject.
 func (p *Endpoint) getObject(w http.ResponseWriter, rq *request) error {
-	findObject := func() (*objects.Version, error) { return find(w.Header(), rq) }
-	return readWithRefresh(rq, findObject, func(v *objects.Version) error { return sendObject(w, rq, v) })
+	findObject := func() (*objects.Version, error) { return findRequested(w.Header(), rq) }
+	return readWithRetry(rq, findObject, func(v *objects.Version) error { return sendObject(w, rq, v) })
 }
 
 // sendObject checks the preconditions of a GET or HEAD and sends the requested range of v.
@@ -113,7 +113,7 @@ func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 		return err
 	}
 
-	span, err := wantedSpan(w.Header(), rq, v)
+	span, err := requestedSpan(w.Header(), rq, v)
 	if errors.Is(err, s3.ErrInvalidRange) {
 		w.Header().Set("Content-Range", fmt.Sprintf("bytes */%d", o.Size))
 	}
@@ -122,7 +122,7 @@ func sendObject(w http.ResponseWriter, rq *request, v *objects.Version) error {
 	}
 
 	if rq.Method == http.MethodHead {
-		describeSpan(w, rq, v, span)
+		writeSpanHeader(w, rq, v, span)
 		return nil
 	}
 	return sendSpan(w, rq, v, span)
@@ -137,7 +137,7 @@ func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Sp
 	}
 	defer content.Close()
 
-	response := &lazyHeaderWriter{response: w, sendHeader: func() { describeSpan(w, rq, v, span) }}
+	response := &lazyHeaderWriter{response: w, sendHeader: func() { writeSpanHeader(w, rq, v, span) }}
 	n, err := copyContent(response, content, span.N)
 	if err != nil {
 		return err
@@ -151,16 +151,16 @@ func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Sp
 	return nil
 }
 
-// Responses larger than longResponse are written sendBuffer bytes at a time, so that the client wakes up less often.
+// Responses larger than largeResponse are written sendBuffer bytes at a time, so that the client wakes up less often.
 // Each write must finish within a minute, so a larger buffer would cut off slow clients.
 const (
-	longResponse = 4 << 20
-	sendBuffer   = 512 << 10
+	largeResponse = 4 << 20
+	sendBuffer    = 512 << 10
 )
 
-// copyContent is like io.Copy. If size is above longResponse, it collects the content into larger writes.
+// copyContent is like io.Copy. If size is above largeResponse, it collects the content into larger writes.
 func copyContent(w io.Writer, content io.Reader, size int64) (int64, error) {
-	if size <= longResponse {
+	if size <= largeResponse {
 		return io.Copy(w, content)
 	}
 
@@ -172,13 +172,13 @@ func copyContent(w io.Writer, content io.Reader, size int64) (int64, error) {
 	return n, buffered.Flush()
 }
 
-// describeSpan sends the status and the headers of the response for a range of v: 200 for the whole object, and 206 for
-// a range or a part.
-func describeSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Span) {
+// writeSpanHeader sends the status and the headers of the response for a range of v: 200 for the whole object, and 206
+// for a range or a part.
+func writeSpanHeader(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Span) {
 	h := w.Header()
-	describeObject(h, rq, v)
+	setObjectHeaders(h, rq, v)
 	if span.Whole && wantsChecksum(rq) {
-		describeChecksum(h, v.Object)
+		setChecksumHeaders(h, v.Object)
 	}
 	h.Set("Content-Length", strconv.FormatInt(span.N, 10))
 
@@ -192,8 +192,8 @@ func describeSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s
 	w.WriteHeader(status)
 }
 
-// overrides are the query parameters of a GET that replace headers of the response.
-var overrides = map[string]string{
+// headerOverrides are the query parameters of a GET that replace headers of the response.
+var headerOverrides = map[string]string{
 	"response-cache-control":       "Cache-Control",
 	"response-content-disposition": "Content-Disposition",
 	"response-content-encoding":    "Content-Encoding",
@@ -202,8 +202,8 @@ var overrides = map[string]string{
 	"response-expires":             "Expires",
 }
 
-// describeObject sets the headers that GET and HEAD share.
-func describeObject(h http.Header, rq *request, v *objects.Version) {
+// setObjectHeaders sets the headers that GET and HEAD share.
+func setObjectHeaders(h http.Header, rq *request, v *objects.Version) {
 	o := v.Object
 	for name, value := range o.Headers {
 		// Report only the number of tags, which are stored as a URL query string.
@@ -221,7 +221,7 @@ func describeObject(h http.Header, rq *request, v *objects.Version) {
 	for name, value := range o.Meta {
 		h["x-amz-meta-"+name] = []string{value}
 	}
-	for name, header := range overrides {
+	for name, header := range headerOverrides {
 		if value := rq.query.Get(name); value != "" {
 			h.Set(header, value)
 		}
@@ -232,13 +232,13 @@ func describeObject(h http.Header, rq *request, v *objects.Version) {
 	h.Set("Accept-Ranges", "bytes")
 	h.Set("X-Amz-Server-Side-Encryption", "AES256")
 	h.Set("X-Amz-Storage-Class", storageClass(o.Headers))
-	describeVersion(h, v)
+	setVersionHeader(h, v)
 	if o.Lost {
 		h.Set(s3.LostHeader, "true")
 	}
 }
 
-func describeChecksum(h http.Header, o *index.Object) {
+func setChecksumHeaders(h http.Header, o *index.Object) {
 	h.Set("X-Amz-Checksum-"+o.Checksum.Algo, o.Checksum.Value)
 	h.Set("X-Amz-Checksum-Type", o.Checksum.Type)
 }
@@ -280,10 +280,10 @@ func partNumber(s string) (int, error) {
 	return n, nil
 }
 
-// wantedSpan returns the byte range selected by the request's Range header or partNumber parameter.
-func wantedSpan(h http.Header, rq *request, v *objects.Version) (s3.Span, error) {
+// requestedSpan returns the byte range selected by the request's Range header or partNumber parameter.
+func requestedSpan(h http.Header, rq *request, v *objects.Version) (s3.Span, error) {
 	if !rq.query.Has("partNumber") {
-		return s3.ParseRange(s3.WantedRange(rq.Header, *entity(v.Object)), v.Object.Size)
+		return s3.ParseRange(s3.RequestedRange(rq.Header, *entity(v.Object)), v.Object.Size)
 	}
 	if rq.Header.Get("Range") != "" {
 		return s3.Span{}, s3.ErrInvalidRequest.WithMessage(

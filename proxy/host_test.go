@@ -10,8 +10,8 @@ import (
 	"coffer/proxy/internal/sign"
 )
 
-// at sends a request with another host name.
-func (w *wire) at(host string, c call) answered {
+// doAtHost sends a request with another host name.
+func (w *rawClient) doAtHost(host string, c testRequest) testResponse {
 	w.t.Helper()
 	r := w.request(c)
 	address := r.URL.Host
@@ -25,7 +25,7 @@ func (w *wire) at(host string, c call) answered {
 // With a domain, the host name selects the bucket.
 func TestDomain(t *testing.T) {
 	w := newBucket(t, func(c *Config) { c.Domain = "S3.home" })
-	w.must(call{method: "PUT", path: "/with.dots"}, 200)
+	w.must(testRequest{method: "PUT", path: "/with.dots"}, 200)
 	for _, tt := range []struct{ host, path, stored string }{
 		{"bucket.s3.home:9421", "/dump.sql.gz", "/bucket/dump.sql.gz"},
 		{"Bucket.S3.home.", "/a/b", "/bucket/a/b"},
@@ -34,7 +34,7 @@ func TestDomain(t *testing.T) {
 		{"s3.home", "/bucket/path", "/bucket/path"},
 		{"none.nos3.home", "/with.dots/other", "/with.dots/other"},
 	} {
-		if a := w.at(tt.host, call{method: "PUT", path: tt.path, body: []byte(tt.host)}); a.status != 200 {
+		if a := w.doAtHost(tt.host, testRequest{method: "PUT", path: tt.path, body: []byte(tt.host)}); a.status != 200 {
 			t.Fatalf("%s: %d %s", tt.host, a.status, a.body)
 		}
 		if got := w.get(tt.stored).body; string(got) != tt.host {
@@ -48,20 +48,20 @@ func TestUnknownHost(t *testing.T) {
 	w := newBucket(t)
 	for name, tt := range map[string]struct {
 		host string
-		call call
+		call testRequest
 	}{
-		"upload":            {"bucket.s3.home", call{method: "PUT", path: "/dump.sql.gz", body: randomBytes(1, 50_000)}},
-		"upload of nothing": {"bucket.s3.home", call{method: "PUT", path: "/empty.txt"}},
-		"missing bucket":    {"none.s3.home", call{method: "PUT", path: "/page.xml", body: []byte("<html></html>")}},
-		"listing":           {"bucket.s3.home", call{method: "GET", path: "/", query: "prefix=a"}},
-		"listing 2":         {"none.s3.home", call{method: "GET", path: "/", query: "list-type=2"}},
+		"upload":            {"bucket.s3.home", testRequest{method: "PUT", path: "/dump.sql.gz", body: randomBytes(1, 50_000)}},
+		"upload of nothing": {"bucket.s3.home", testRequest{method: "PUT", path: "/empty.txt"}},
+		"missing bucket":    {"none.s3.home", testRequest{method: "PUT", path: "/page.xml", body: []byte("<html></html>")}},
+		"listing":           {"bucket.s3.home", testRequest{method: "GET", path: "/", query: "prefix=a"}},
+		"listing 2":         {"none.s3.home", testRequest{method: "GET", path: "/", query: "list-type=2"}},
 	} {
-		a := w.at(tt.host, tt.call)
+		a := w.doAtHost(tt.host, tt.call)
 		if a.status < 400 || !strings.Contains(string(a.body), "domain") {
 			t.Errorf("%s: %d %s, want an error that names the setting", name, a.status, a.body)
 		}
 	}
-	if a := w.at("none.s3.home", call{method: "DELETE", path: "/bucket", query: "uploadId=1"}); a.status != 501 {
+	if a := w.doAtHost("none.s3.home", testRequest{method: "DELETE", path: "/bucket", query: "uploadId=1"}); a.status != 501 {
 		t.Errorf("aborting an upload of the key bucket: %d %s", a.status, a.body)
 	}
 	if list := w.get("/").body; strings.Count(string(list), "<Name>") != 1 {
@@ -74,7 +74,7 @@ func TestUnknownHost(t *testing.T) {
 func TestOwnHost(t *testing.T) {
 	w := newBucket(t, func(c *Config) { c.Host = "Bucket.home" })
 	for _, host := range []string{"bucket.home", "s3.bucket.home"} {
-		if a := w.at(host, call{method: "PUT", path: "/bucket/key", body: []byte(host)}); a.status != 200 {
+		if a := w.doAtHost(host, testRequest{method: "PUT", path: "/bucket/key", body: []byte(host)}); a.status != 200 {
 			t.Errorf("%s: %d %s", host, a.status, a.body)
 		}
 	}
@@ -84,15 +84,15 @@ func TestOwnHost(t *testing.T) {
 func TestAmbiguousHost(t *testing.T) {
 	for domain, want := range map[string]int{"": 400, "bucket.home": 200} {
 		w := newBucket(t, func(c *Config) { c.Domain = domain })
-		w.must(call{method: "PUT", path: "/photos"}, 200)
-		w.must(call{method: "PUT", path: "/photos/a.jpg", body: []byte("old")}, 200)
+		w.must(testRequest{method: "PUT", path: "/photos"}, 200)
+		w.must(testRequest{method: "PUT", path: "/photos/a.jpg", body: []byte("old")}, 200)
 
-		for _, c := range []call{
+		for _, c := range []testRequest{
 			{method: "GET", path: "/"},
 			{method: "GET", path: "/photos/a.jpg"},
 			{method: "PUT", path: "/bucket/a.jpg", body: []byte("new")},
 		} {
-			if a := w.at("bucket.home", c); a.status != want {
+			if a := w.doAtHost("bucket.home", c); a.status != want {
 				t.Errorf("domain %q, %s %s: %d %s", domain, c.method, c.path, a.status, a.body)
 			}
 		}
@@ -102,21 +102,21 @@ func TestAmbiguousHost(t *testing.T) {
 // Without a domain, a key that begins with the name of another bucket changes nothing in that bucket.
 func TestUnknownHostAndOtherBucket(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/photos"}, 200)
-	w.must(call{method: "PUT", path: "/photos/a.jpg", body: []byte("old")}, 200)
-	w.must(call{method: "PUT", path: "/empty"}, 200)
+	w.must(testRequest{method: "PUT", path: "/photos"}, 200)
+	w.must(testRequest{method: "PUT", path: "/photos/a.jpg", body: []byte("old")}, 200)
+	w.must(testRequest{method: "PUT", path: "/empty"}, 200)
 
 	// The first access key is like one from "coffer s3 add".
 	key := sign.NewKey(testAccess, testSecret)
 	for _, access := range []AccessKey{{Key: key, Buckets: []string{"bucket"}}, {Key: key}} {
 		w.endpoint.SetAccess([]AccessKey{access})
-		for _, c := range []call{
+		for _, c := range []testRequest{
 			{method: "DELETE", path: "/photos/a.jpg"},
 			{method: "PUT", path: "/photos/a.jpg", body: []byte("new")},
 			{method: "PUT", path: "/none/a.jpg", body: []byte("new")},
 			{method: "DELETE", path: "/empty"},
 		} {
-			if a := w.at("bucket.s3.home", c); a.status < 400 || !strings.Contains(string(a.body), "domain") {
+			if a := w.doAtHost("bucket.s3.home", c); a.status < 400 || !strings.Contains(string(a.body), "domain") {
 				t.Errorf("%s %s: %d %s, want an error that names the setting", c.method, c.path, a.status, a.body)
 			}
 		}
@@ -125,18 +125,18 @@ func TestUnknownHostAndOtherBucket(t *testing.T) {
 	if got := w.get("/photos/a.jpg").body; string(got) != "old" {
 		t.Errorf("the object in the other bucket contains %q", got)
 	}
-	w.must(call{method: "HEAD", path: "/empty"}, 200)
+	w.must(testRequest{method: "HEAD", path: "/empty"}, 200)
 }
 
 // Each operation refuses a body that it does not understand, and changes nothing.
 func TestUnexpectedBody(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("old")}, 200)
 	upload := w.startUpload("/bucket/key")
 
 	for route, op := range routes {
 		method, target, _ := strings.Cut(route, " ")
-		c := call{method: method, body: []byte("new"), payload: "UNSIGNED-PAYLOAD"}
+		c := testRequest{method: method, body: []byte("new"), payload: "UNSIGNED-PAYLOAD"}
 		c.path, c.query, _ = strings.Cut(target, "?")
 		if c.query == "uploadId" {
 			c.query = "partNumber=1&uploadId=" + upload
@@ -162,15 +162,15 @@ func TestUnexpectedBody(t *testing.T) {
 	if got := w.get("/bucket/key").body; string(got) != "old" {
 		t.Errorf("the object contains %q", got)
 	}
-	w.must(call{method: "DELETE", path: "/bucket/key", query: "uploadId=" + upload}, 204)
+	w.must(testRequest{method: "DELETE", path: "/bucket/key", query: "uploadId=" + upload}, 204)
 }
 
 // A handler that forgets the body cannot report success.
-func TestForgottenBody(t *testing.T) {
-	for name, succeed := range map[string]func(*answer){
-		"status":     func(a *answer) { a.WriteHeader(http.StatusNoContent) },
-		"content":    func(a *answer) { io.WriteString(a, "done") },
-		"keep-alive": func(a *answer) { new(Endpoint).keepAlive(&request{answer: a}, nil) },
+func TestUnreadBodyPreventsSuccess(t *testing.T) {
+	for name, succeed := range map[string]func(*responseRecorder){
+		"status":     func(a *responseRecorder) { a.WriteHeader(http.StatusNoContent) },
+		"content":    func(a *responseRecorder) { io.WriteString(a, "done") },
+		"keep-alive": func(a *responseRecorder) { new(Endpoint).keepAlive(&request{response: a}, nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
@@ -178,7 +178,7 @@ func TestForgottenBody(t *testing.T) {
 					t.Error("the response was sent")
 				}
 			}()
-			succeed(&answer{ResponseWriter: httptest.NewRecorder(), body: new(clientBody)})
+			succeed(&responseRecorder{ResponseWriter: httptest.NewRecorder(), body: new(clientBody)})
 		})
 	}
 }

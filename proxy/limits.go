@@ -89,7 +89,7 @@ func (a *admission) leave(client string) {
 // clientBody wraps a request body so that read errors are attributed to the client rather than the backend.
 type clientBody struct {
 	io.ReadCloser
-	ended bool // all bytes are read
+	eof bool // all bytes are read
 }
 
 // Read records the end of the body, and converts each failure to an S3 error that blames the client.
@@ -97,7 +97,7 @@ func (c *clientBody) Read(b []byte) (int, error) {
 	n, err := c.ReadCloser.Read(b)
 	switch {
 	case err == io.EOF:
-		c.ended = true
+		c.eof = true
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = s3.ErrRequestTimeout.WithCause(err)
 	case err != nil:

@@ -20,8 +20,8 @@ func TestManyClients(t *testing.T) {
 	need.Slow(t)
 	const clients, patient, places, size = 1000, 64, 32, 256 << 10
 	w := newBucket(t)
-	w.endpoint.admit = newAdmission(2 * places) // a key gets half of them
-	w.endpoint.admit.maxWait = time.Hour        // a busy machine must not turn a patient client away
+	w.endpoint.admission = newAdmission(2 * places) // a key gets half of them
+	w.endpoint.admission.maxWait = time.Hour        // a busy machine must not turn a patient client away
 	half := make([]byte, size/2)
 	gate := make(chan struct{})
 	statuses := make(chan int, clients)
@@ -29,7 +29,7 @@ func TestManyClients(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&before)
 	for i := range clients {
-		r := w.request(call{method: "PUT", path: fmt.Sprintf("/bucket/%d", i), payload: "UNSIGNED-PAYLOAD"})
+		r := w.request(testRequest{method: "PUT", path: fmt.Sprintf("/bucket/%d", i), payload: "UNSIGNED-PAYLOAD"})
 		w.sign(r)
 		r.Close = true
 		r.ContentLength = size
@@ -53,7 +53,7 @@ func TestManyClients(t *testing.T) {
 			}
 		}()
 	}
-	for end := time.Now().Add(15 * time.Second); w.endpoint.admit.busy() < places && time.Now().Before(end); {
+	for end := time.Now().Add(15 * time.Second); w.endpoint.admission.busy() < places && time.Now().Before(end); {
 		time.Sleep(10 * time.Millisecond)
 	}
 	runtime.GC()
@@ -70,8 +70,8 @@ func TestManyClients(t *testing.T) {
 		t.Errorf("answers: %v", count)
 	}
 	w.endpoint.stop() // waits for the requests
-	if w.endpoint.admit.busy() != 0 {
-		t.Errorf("%d places are still taken", w.endpoint.admit.busy())
+	if w.endpoint.admission.busy() != 0 {
+		t.Errorf("%d places are still taken", w.endpoint.admission.busy())
 	}
 }
 

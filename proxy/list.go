@@ -13,10 +13,10 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-const maxListed = 1000 // names in one response
+const maxPageSize = 1000 // names in one response
 
-// listing contains the parameters that all list operations share.
-type listing struct {
+// listRequest contains the parameters that all list operations share.
+type listRequest struct {
 	index.Query
 	encoding string
 	encode   func(string) string
@@ -24,7 +24,7 @@ type listing struct {
 
 // readListing parses the query of a list operation. limit and marker are the names of the parameters that hold the
 // page size and the key to start after.
-func readListing(q url.Values, limit, marker string) (listing, error) {
+func readListing(q url.Values, limit, marker string) (listRequest, error) {
 	// A marker is a token or a plain name.
 	after, err := readToken(q.Get(marker))
 	if err != nil {
@@ -34,22 +34,22 @@ func readListing(q url.Values, limit, marker string) (listing, error) {
 	encoding := q.Get("encoding-type")
 	encode, err := s3.Encoder(encoding)
 	if err != nil {
-		return listing{}, err
+		return listRequest{}, err
 	}
-	count, err := readCount(q, limit, maxListed)
+	count, err := readCount(q, limit, maxPageSize)
 	if err != nil {
-		return listing{}, err
+		return listRequest{}, err
 	}
 
-	count = min(count, maxListed)
+	count = min(count, maxPageSize)
 	query := index.Query{Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter"), After: after, Max: count}
-	return listing{Query: query, encoding: encoding, encode: encode}, nil
+	return listRequest{Query: query, encoding: encoding, encode: encode}, nil
 }
 
 // marker returns the pagination marker that resumes a listing after name. This is normally the name itself, in the
 // requested encoding. A name that would be invalid in XML becomes a continuation token instead, which [readListing]
 // also accepts.
-func (l *listing) marker(name string) string {
+func (l *listRequest) marker(name string) string {
 	unfitForXML := func(c rune) bool { return c < ' ' || c == 0xfffe || c == 0xffff }
 	if l.encoding == "" && strings.ContainsFunc(name, unfitForXML) {
 		return newToken(name)
@@ -58,7 +58,7 @@ func (l *listing) marker(name string) string {
 }
 
 // result returns the fields that the responses of all list operations share, including the common prefixes of page.
-func (l *listing) result(page index.Page) s3.Listing {
+func (l *listRequest) result(page index.Page) s3.Listing {
 	out := s3.Listing{
 		Prefix:       l.encode(l.Prefix),
 		Delimiter:    l.encode(l.Delimiter),
@@ -105,14 +105,14 @@ func (p *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, result)
 }
 
-// A continuation token starts with tokenCheck bytes of a hash, so that the endpoint detects tokens that it did not
+// A continuation token starts with tokenHashSize bytes of a hash, so that the endpoint detects tokens that it did not
 // issue.
-const tokenCheck = 6
+const tokenHashSize = 6
 
 // newToken returns the continuation token of the page that follows name.
 func newToken(name string) string {
 	sum := sha256.Sum256([]byte(name))
-	return base64.RawURLEncoding.EncodeToString(append(sum[:tokenCheck:tokenCheck], name...))
+	return base64.RawURLEncoding.EncodeToString(append(sum[:tokenHashSize:tokenHashSize], name...))
 }
 
 // readToken is the inverse of newToken. It refuses a token that the endpoint did not issue.
@@ -121,10 +121,10 @@ func readToken(token string) (name string, err error) {
 		return "", nil
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(token)
-	if err != nil || len(raw) <= tokenCheck || newToken(string(raw[tokenCheck:])) != token {
+	if err != nil || len(raw) <= tokenHashSize || newToken(string(raw[tokenHashSize:])) != token {
 		return "", s3.ErrInvalidArgument.WithMessage("The continuation token provided is incorrect")
 	}
-	return string(raw[tokenCheck:]), nil
+	return string(raw[tokenHashSize:]), nil
 }
 
 func (p *Endpoint) listObjectsV2(w http.ResponseWriter, rq *request) error {
@@ -161,7 +161,7 @@ func (p *Endpoint) listObjectsV2(w http.ResponseWriter, rq *request) error {
 
 // newObjectList converts a page of index entries into a ListObjects or ListObjectsV2 response. The caller adds the
 // markers or continuation tokens.
-func newObjectList(rq *request, l listing, page index.Page, withOwner bool) s3.ObjectList {
+func newObjectList(rq *request, l listRequest, page index.Page, withOwner bool) s3.ObjectList {
 	result := s3.ObjectList{Listing: l.result(page), Name: rq.bucket, MaxKeys: l.Max}
 	for _, e := range page.Entries {
 		o := e.Object
@@ -224,13 +224,13 @@ func (p *Endpoint) listVersions(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-func newVersionEntry(rq *request, l listing, e index.Entry) s3.VersionEntry {
+func newVersionEntry(rq *request, l listRequest, e index.Entry) s3.VersionEntry {
 	o := e.Object
 	out := s3.VersionEntry{
 		XMLName: xmlName("Version"), Key: l.encode(e.Key), VersionID: o.VersionID(), IsLatest: e.Latest,
 		LastModified: s3.Timestamp(o.ModTime()), Owner: rq.accessKey.owner(),
 	}
-	if o.Marker {
+	if o.DeleteMarker {
 		out.XMLName.Local = "DeleteMarker"
 		return out
 	}

@@ -28,7 +28,7 @@ func TestPages(t *testing.T) {
 	for len(keys) < 60 {
 		if key := "k" + word(6); checkKey(key) == nil && !slices.Contains(keys, key) {
 			keys = append(keys, key)
-			w.must(call{method: "PUT", path: "/bucket/" + escape(key)}, 200)
+			w.must(testRequest{method: "PUT", path: "/bucket/" + escape(key)}, 200)
 		}
 	}
 	slices.Sort(keys)
@@ -69,7 +69,7 @@ func TestPages(t *testing.T) {
 
 // pages lists the bucket page by page: keys and common prefixes in their order. Like the SDKs, it sends start-after
 // with each request.
-func (w *wire) pages(version, prefix, delimiter, after string, size int) (all []string) {
+func (w *rawClient) pages(version, prefix, delimiter, after string, size int) (all []string) {
 	w.t.Helper()
 	decode := func(s string) string {
 		s, err := url.PathUnescape(s)
@@ -92,7 +92,7 @@ func (w *wire) pages(version, prefix, delimiter, after string, size int) (all []
 			Contents              []struct{ Key string }
 			CommonPrefixes        []struct{ Prefix string }
 		}
-		if err := xml.Unmarshal(w.must(call{method: "GET", path: "/bucket", query: strings.ReplaceAll(q.Encode(), "+", "%20")}, 200).body, &page); err != nil {
+		if err := xml.Unmarshal(w.must(testRequest{method: "GET", path: "/bucket", query: strings.ReplaceAll(q.Encode(), "+", "%20")}, 200).body, &page); err != nil {
 			w.t.Fatal(err)
 		}
 		type entry struct{ name, shown string }
@@ -124,20 +124,20 @@ func (w *wire) pages(version, prefix, delimiter, after string, size int) (all []
 func TestPagesWithoutEncoding(t *testing.T) {
 	w := newBucket(t)
 	for _, key := range []string{"a", "x\x01", "x1", "x2/\x02/y", "x2/\uffff", "z"} {
-		w.must(call{method: "PUT", path: "/bucket/" + escape(key)}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/" + escape(key)}, 200)
 		w.startUpload("/bucket/" + escape(key))
 	}
 	for _, kind := range []struct{ query, marker, next string }{
 		{"prefix=", "marker", "NextMarker"}, {"versions=", "key-marker", "NextKeyMarker"}, {"uploads=", "key-marker", "NextKeyMarker"},
 	} {
-		element := func(a answered, name string) string {
+		element := func(a testResponse, name string) string {
 			_, rest, _ := strings.Cut(string(a.body), "<"+name+">")
 			text, _, _ := strings.Cut(rest, "<")
 			return text
 		}
 		q, got := "max-keys=1&max-uploads=1&"+kind.query, ""
 		for marker := "a"; marker != "" && len(got) < 100; {
-			a := w.must(call{method: "GET", path: "/bucket", query: q + "&" + kind.marker + "=" + url.QueryEscape(marker)}, 200)
+			a := w.must(testRequest{method: "GET", path: "/bucket", query: q + "&" + kind.marker + "=" + url.QueryEscape(marker)}, 200)
 			got += " " + element(a, "Key")
 			marker = element(a, kind.next)
 		}

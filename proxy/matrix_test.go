@@ -17,17 +17,17 @@ import (
 	"coffer/upstream"
 )
 
-// specimen is an object of some kind. It has a twin of the same size, and an earlier version.
-type specimen struct {
+// sampleObject is an object of some kind. It has a twin of the same size, and an earlier version.
+type sampleObject struct {
 	kind, bucket, key, version string
 	want                       []byte
 	name, twin                 string // in the backend
-	older                      stored
+	older                      storedObject
 	parts                      []int64 // sealed sizes, of one with several
 }
 
-// specimens returns one object of every kind.
-func specimens(t *testing.T, g *testEndpoint, l *liar) []specimen {
+// sampleObjects returns one object of every kind.
+func sampleObjects(t *testing.T, g *testEndpoint, l *tamperingBackend) []sampleObject {
 	t.Helper()
 	c := g.client()
 	for _, bucket := range []string{"plain", "versions"} {
@@ -55,10 +55,10 @@ func specimens(t *testing.T, g *testEndpoint, l *liar) []specimen {
 		}
 	}
 	long := strings.Repeat("long/", 3) + strings.Repeat("n", 900)
-	var all []specimen
+	var all []sampleObject
 	add := func(kind, bucket, key string, size int, make func(key string, data []byte) string) {
 		t.Helper()
-		s := specimen{kind: kind, bucket: bucket, key: key, want: randomBytes(12, size)}
+		s := sampleObject{kind: kind, bucket: bucket, key: key, want: randomBytes(12, size)}
 		name := func(key, version string) string {
 			return g.storedName(bucket, key, version)
 		}
@@ -92,7 +92,7 @@ func specimens(t *testing.T, g *testEndpoint, l *liar) []specimen {
 }
 
 // get reads the whole specimen.
-func (s *specimen) get(t *testing.T, g *testEndpoint) ([]byte, error) {
+func (s *sampleObject) get(t *testing.T, g *testEndpoint) ([]byte, error) {
 	t.Helper()
 	core := minio.Core{Client: g.client()}
 	body, _, _, err := core.GetObject(t.Context(), s.bucket, s.key, minio.GetObjectOptions{VersionID: s.version})
@@ -103,10 +103,10 @@ func (s *specimen) get(t *testing.T, g *testEndpoint) ([]byte, error) {
 	return io.ReadAll(body)
 }
 
-// damages returns the ways in which a backend can damage an object.
-func (s *specimen) damages(whole, twin stored) map[string]stored {
-	with := func(data []byte) stored { return stored{data, whole.meta, whole.etag} }
-	out := map[string]stored{
+// corruptions returns the ways in which a backend can damage an object.
+func (s *sampleObject) corruptions(whole, twin storedObject) map[string]storedObject {
+	with := func(data []byte) storedObject { return storedObject{data, whole.meta, whole.etag} }
+	out := map[string]storedObject{
 		"flip":                      with(flipped(whole.data, len(whole.data)/2)),
 		"truncate":                  with(whole.data[:len(whole.data)-1]),
 		"extend":                    with(slices.Concat(whole.data, []byte{0})),
@@ -153,9 +153,9 @@ func flipped(data []byte, at int) []byte {
 // rebuilt index, this is true for everything except a rollback.
 func TestDamageOfEveryKind(t *testing.T) {
 	need.Slow(t)
-	g, l := startLying(t)
-	all := specimens(t, g, l)
-	check := func(s *specimen, what string) {
+	g, l := startTampering(t)
+	all := sampleObjects(t, g, l)
+	check := func(s *sampleObject, what string) {
 		t.Helper()
 		got, err := s.get(t, g)
 		if err == nil {
@@ -177,7 +177,7 @@ func TestDamageOfEveryKind(t *testing.T) {
 		if len(s.parts) > 0 && !bytes.Equal(whole.data[:8], whole.data[s.parts[0]:][:8]) {
 			t.Fatal("the second part is not where it should be")
 		}
-		damages := s.damages(whole, l.objects[s.twin])
+		damages := s.corruptions(whole, l.objects[s.twin])
 		for _, what := range slices.Sorted(maps.Keys(damages)) {
 			l.objects[s.name] = damages[what]
 			check(s, what)
@@ -190,11 +190,11 @@ func TestDamageOfEveryKind(t *testing.T) {
 		}
 	}
 	for _, what := range []string{"flip", "swap two", "strip metadata", "the footer of another"} {
-		wholes := make(map[string]stored)
+		wholes := make(map[string]storedObject)
 		for i := range all {
 			s := &all[i]
 			wholes[s.name] = l.objects[s.name]
-			l.objects[s.name] = s.damages(wholes[s.name], l.objects[s.twin])[what]
+			l.objects[s.name] = s.corruptions(wholes[s.name], l.objects[s.twin])[what]
 		}
 		g.stop()
 		if err := os.RemoveAll(filepath.Join(g.config.StateDir, "index")); err != nil {
@@ -210,12 +210,12 @@ func TestDamageOfEveryKind(t *testing.T) {
 	}
 }
 
-// TestDamagedBucketRow: the settings of a bucket are bound to its name and key. If they do not open, a
+// TestDamagedBucketSettings: the settings of a bucket are bound to its name and key. If they do not open, a
 // rebuild still finds the objects of the bucket.
-func TestDamagedBucketRow(t *testing.T) {
+func TestDamagedBucketSettings(t *testing.T) {
 	need.Slow(t)
-	g, l := startLying(t)
-	all := specimens(t, g, l)
+	g, l := startTampering(t)
+	all := sampleObjects(t, g, l)
 	keys, err := g.config.Keys.Keys()
 	if err != nil {
 		t.Fatal(err)
@@ -236,7 +236,7 @@ func TestDamagedBucketRow(t *testing.T) {
 		"nothing":  func([]byte) []byte { return nil },
 	} {
 		name := row("plain")
-		l.objects[name] = stored{data: damage(l.objects[name].data)}
+		l.objects[name] = storedObject{data: damage(l.objects[name].data)}
 		g.stop()
 		if err := os.RemoveAll(filepath.Join(g.config.StateDir, "index")); err != nil {
 			t.Fatal(err)

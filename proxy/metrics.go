@@ -13,7 +13,7 @@ type metrics struct {
 	requests *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
 	running  prometheus.Gauge
-	cut      prometheus.Counter
+	aborted  prometheus.Counter
 	corrupt  prometheus.Counter
 }
 
@@ -28,7 +28,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 10),
 		}, []string{"operation"}),
 		running: f.NewGauge(prometheus.GaugeOpts{Name: "requests_running", Help: "S3 requests being answered."}),
-		cut: f.NewCounter(prometheus.CounterOpts{
+		aborted: f.NewCounter(prometheus.CounterOpts{
 			Name: "answers_cut_total", Help: "Responses that were cut off by an error after their first byte.",
 		}),
 		corrupt: f.NewCounter(prometheus.CounterOpts{

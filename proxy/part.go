@@ -71,7 +71,7 @@ func (b *body) choosePartChecksum(u *index.Upload) error {
 }
 
 // partChecksumXML formats a part's checksum as XML. It returns "" if the multipart upload u has no checksum algorithm.
-func partChecksumXML(u *index.Upload, part *index.Part) string {
+func partChecksumXML(u *index.Upload, part *index.UploadedPart) string {
 	if u.Algorithm == "" {
 		return ""
 	}
@@ -103,9 +103,9 @@ func (p *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 
 	// keepAlive may send the headers before the object exists, so they are set first.
 	id := rq.query.Get("uploadId")
-	describeWrite(w.Header(), rq.store.UploadVersion(rq.bucket, rq.key, id))
-	choose := func(u *index.Upload, stored []index.Part) (objects.Choice, error) {
-		return chooseParts(u, stored, in.Parts, expected)
+	setWriteHeaders(w.Header(), rq.store.UploadVersion(rq.bucket, rq.key, id))
+	choose := func(u *index.Upload, stored []index.UploadedPart) (objects.PartList, error) {
+		return selectParts(u, stored, in.Parts, expected)
 	}
 	var o *index.Object
 	err = p.keepAlive(rq, func() (err error) {
@@ -122,16 +122,16 @@ func (p *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 	})
 }
 
-// chooseParts validates the part list of a CompleteMultipartUpload request against the stored parts, and returns the
+// selectParts validates the part list of a CompleteMultipartUpload request against the stored parts, and returns the
 // listed parts and their combined checksum. If the given headers declare the object's size or checksum, it verifies
 // those too.
-func chooseParts(
-	u *index.Upload, stored []index.Part, list []s3.CompletedPart, expected http.Header,
-) (choice objects.Choice, err error) {
+func selectParts(
+	u *index.Upload, stored []index.UploadedPart, list []s3.CompletedPart, expected http.Header,
+) (choice objects.PartList, err error) {
 	if len(list) == 0 || len(list) > upstream.MaxParts {
 		return choice, s3.ErrMalformedXML
 	}
-	byNumber := make(map[int]index.Part, len(stored))
+	byNumber := make(map[int]index.UploadedPart, len(stored))
 	for _, part := range stored {
 		byNumber[part.Number] = part
 	}
@@ -144,7 +144,7 @@ func chooseParts(
 		if !ok || s3.Unquote(wanted.ETag) != part.ETag {
 			return choice, s3.ErrInvalidPart
 		}
-		if err := checkPartSum(u, part, wanted); err != nil {
+		if err := checkPartChecksum(u, part, wanted); err != nil {
 			return choice, err
 		}
 		isLast := i == len(list)-1
@@ -154,14 +154,14 @@ func chooseParts(
 		choice.Parts = append(choice.Parts, part)
 	}
 
-	choice.Checksum, err = sumParts(u, choice.Parts, expected)
+	choice.Checksum, err = combineChecksums(u, choice.Parts, expected)
 	return choice, err
 }
 
-// checkPartSum compares a stored part's checksum with the one given in a CompleteMultipartUpload request. The request
-// may omit the checksum unless the upload's checksum type is composite. Nothing is checked if the upload was created
-// without a checksum algorithm; any checksum sent with the part was verified on arrival.
-func checkPartSum(u *index.Upload, part index.Part, wanted s3.CompletedPart) error {
+// checkPartChecksum compares a stored part's checksum with the one given in a CompleteMultipartUpload request. The
+// request may omit the checksum unless the upload's checksum type is composite. Nothing is checked if the upload was
+// created without a checksum algorithm; any checksum sent with the part was verified on arrival.
+func checkPartChecksum(u *index.Upload, part index.UploadedPart, wanted s3.CompletedPart) error {
 	if u.Algorithm == "" {
 		return nil
 	}
@@ -186,9 +186,9 @@ func checkPartSum(u *index.Upload, part index.Part, wanted s3.CompletedPart) err
 	return nil
 }
 
-// sumParts combines the parts' checksums into the checksum of the whole object. It fails if the result or the total
-// size differs from what the client declared in the request headers.
-func sumParts(u *index.Upload, parts []index.Part, expected http.Header) (sum seal.Checksum, err error) {
+// combineChecksums combines the parts' checksums into the checksum of the whole object. It fails if the result or the
+// total size differs from what the client declared in the request headers.
+func combineChecksums(u *index.Upload, parts []index.UploadedPart, expected http.Header) (sum seal.Checksum, err error) {
 	var size int64
 	partSums := make([]s3.PartSum, len(parts))
 	for i, part := range parts {

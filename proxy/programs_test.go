@@ -19,8 +19,8 @@ import (
 	"coffer/upstream/s3"
 )
 
-// same checks that a file that a client wrote contains n bytes of the file original, from offset off.
-func (s *shell) same(file, original string, off, n int) {
+// wantSameContent checks that a file that a client wrote contains n bytes of the file original, from offset off.
+func (s *shell) wantSameContent(file, original string, off, n int) {
 	s.t.Helper()
 	got, err := os.ReadFile(filepath.Join(s.dir, file))
 	if err != nil {
@@ -35,15 +35,15 @@ func (s *shell) same(file, original string, off, n int) {
 	}
 }
 
-// overBackends runs a test over a folder and over MinIO.
-func overBackends(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
+// forEachBackend runs a test over a folder and over MinIO.
+func forEachBackend(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
 	t.Parallel()
 	t.Run("folder", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t)) })
-	t.Run("minio", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t, overMinIO(t))) })
+	t.Run("minio", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t, withMinIO(t))) })
 }
 
-// overMinIO starts an endpoint that stores its objects in MinIO.
-func overMinIO(t testing.TB) func(*Config) {
+// withMinIO starts an endpoint that stores its objects in MinIO.
+func withMinIO(t testing.TB) func(*Config) {
 	server := testminio.Start(t)
 	backend, err := s3.Open(t.Context(), s3.Config{
 		Endpoint: server.Endpoint, Bucket: fmt.Sprintf("proxy-%d", rand.Uint32()), Region: "us-east-1",
@@ -58,7 +58,7 @@ func overMinIO(t testing.TB) func(*Config) {
 // TestAWS: the endpoint works with both major versions of the AWS command line, if they are installed.
 func TestAWS(t *testing.T) {
 	need.Programs(t, "aws")
-	overBackends(t, func(t *testing.T, g *testEndpoint) {
+	forEachBackend(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -81,7 +81,7 @@ func TestAWS(t *testing.T) {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 		s.run("aws", "s3api", "get-object", "--bucket", "first", "--key", "t/dir/parts.bin", "--range", "bytes=8388600-8388620", "range")
-		s.same("range", filepath.Join(tree, "dir/parts.bin"), 8388600, 21)
+		s.wantSameContent("range", filepath.Join(tree, "dir/parts.bin"), 8388600, 21)
 		s.run("aws", "s3", "rm", "--recursive", "s3://first/")
 		s.run("aws", "s3", "rb", "s3://first")
 		if out := s.run("aws", "s3", "ls"); strings.Contains(out, "first") {
@@ -94,7 +94,7 @@ func TestAWS(t *testing.T) {
 func TestRclone(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "/usr/bin/rclone")
-	overBackends(t, func(t *testing.T, g *testEndpoint) {
+	forEachBackend(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -155,7 +155,7 @@ func TestS3cmd(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.run("s3cmd", "get", "--continue", "s3://cmd/t/dir/parts.bin", "half") // the rest, by a range
-	s.same("half", filepath.Join(tree, "dir/parts.bin"), 0, len(parts))
+	s.wantSameContent("half", filepath.Join(tree, "dir/parts.bin"), 0, len(parts))
 	s.run("s3cmd", "multipart", "s3://cmd")
 	s.run("s3cmd", "del", "--recursive", "--force", "s3://cmd/")
 	s.run("s3cmd", "rb", "s3://cmd")
@@ -164,7 +164,7 @@ func TestS3cmd(t *testing.T) {
 // TestRestic: restic can store its repository in the endpoint.
 func TestRestic(t *testing.T) {
 	restic := testuser.Program(t, "restic")
-	overBackends(t, func(t *testing.T, g *testEndpoint) {
+	forEachBackend(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -231,7 +231,7 @@ func TestMC(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(s.dir, "tail"), []byte(s.run(mc, "cat", "--offset", "31457270", "c/mmm/t/dir/parts.bin")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.same("tail", filepath.Join(tree, "dir/parts.bin"), 31457270, 10)
+	s.wantSameContent("tail", filepath.Join(tree, "dir/parts.bin"), 31457270, 10)
 	if out := s.run(mc, "stat", "c/mmm/t/one"); !strings.Contains(out, "one") {
 		t.Errorf("stat: %s", out)
 	}

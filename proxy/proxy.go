@@ -52,30 +52,30 @@ type Config struct {
 
 // Endpoint is an [http.Handler] that serves S3 requests.
 type Endpoint struct {
-	config  Config
-	access  atomic.Pointer[map[string]AccessKey] // by id; replaced as a whole
-	log     *zap.Logger
-	metrics *metrics
-	admit   *admission
+	config    Config
+	access    atomic.Pointer[map[string]AccessKey] // by id; replaced as a whole
+	log       *zap.Logger
+	metrics   *metrics
+	admission *admission
 
 	// unverifiedForms counts the upload forms whose fields are being read.
 	unverifiedForms atomic.Int64
 
 	keepAliveEvery time.Duration // see keepAlive; shorter in tests
 
-	open    atomic.Pointer[objects.Store] // nil until the first request
-	opening singleflight.Group
+	openedStore atomic.Pointer[objects.Store] // nil until the first request
+	opening     singleflight.Group
 
 	// storeInUse is read-locked by every request and write-locked to close the store. New requests are rejected
 	// rather than queued in the meantime, because running uploads may take hours.
 	storeInUse sync.RWMutex
 
-	frozen  atomic.Bool  // see Freeze
-	writing atomic.Int64 // requests that may change something
+	frozen       atomic.Bool  // see Freeze
+	activeWrites atomic.Int64 // requests that may change something
 
-	// ending is the context for work that outlives a request. It is canceled when the endpoint closes.
-	ending context.Context
-	end    context.CancelFunc
+	// shutdownCtx is the context for work that outlives a request. It is canceled when the endpoint closes.
+	shutdownCtx context.Context
+	shutdown    context.CancelFunc
 }
 
 // New validates c and returns an endpoint. The store is opened later, by Run or the first request.
@@ -96,15 +96,15 @@ func New(c Config) (*Endpoint, error) {
 		config:         c,
 		log:            c.Log,
 		metrics:        newMetrics(c.Metrics),
-		admit:          newAdmission(maxRequests),
+		admission:      newAdmission(maxRequests),
 		keepAliveEvery: keepAliveEvery,
 	}
 	p.SetAccess(c.Access)
-	p.ending, p.end = context.WithCancel(context.Background())
+	p.shutdownCtx, p.shutdown = context.WithCancel(context.Background())
 	return p, nil
 }
 
-// Run opens the store as soon as the target is reachable and calls [objects.Store.Tidy] every minute. When ctx is
+// Run opens the store as soon as the target is reachable and calls [objects.Store.Maintain] every minute. When ctx is
 // done, it waits for active requests, closes the store and returns nil. Later requests fail with 503.
 func (p *Endpoint) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
@@ -114,7 +114,7 @@ func (p *Endpoint) Run(ctx context.Context) error {
 		p.closeIfStale(ctx)
 		s, err := p.store(ctx)
 		if err == nil {
-			s.Tidy(ctx)
+			s.Maintain(ctx)
 		} else if ctx.Err() == nil {
 			p.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
 		}
@@ -130,11 +130,11 @@ func (p *Endpoint) Run(ctx context.Context) error {
 // closeIfStale closes the store if its local index can no longer be trusted, because the index is damaged or another
 // endpoint has used the target. The next request reopens the store.
 func (p *Endpoint) closeIfStale(ctx context.Context) {
-	s := p.open.Load()
+	s := p.openedStore.Load()
 	if s == nil {
 		return
 	}
-	stale := s.Damaged() || errors.Is(s.CheckEpoch(ctx), objects.ErrEpoch)
+	stale := s.Damaged() || errors.Is(s.CheckEpoch(ctx), objects.ErrEpochEnded)
 	if !stale {
 		return
 	}
@@ -149,7 +149,7 @@ func (p *Endpoint) closeIfStale(ctx context.Context) {
 
 // closeStore closes the store if it is open. The caller must hold the write lock.
 func (p *Endpoint) closeStore() error {
-	s := p.open.Swap(nil)
+	s := p.openedStore.Swap(nil)
 	if s == nil {
 		return nil
 	}
@@ -159,14 +159,14 @@ func (p *Endpoint) closeStore() error {
 // store returns the store, opening it on first use. Opening is slow if the index must be rebuilt, so it continues in
 // the background when ctx is done. If it fails, the next call tries again.
 func (p *Endpoint) store(ctx context.Context) (*objects.Store, error) {
-	if s := p.open.Load(); s != nil {
+	if s := p.openedStore.Load(); s != nil {
 		return s, nil
 	}
 
 	opened := p.opening.DoChan("", func() (any, error) { return nil, p.openStore() })
 	select {
 	case result := <-opened:
-		return p.open.Load(), result.Err
+		return p.openedStore.Load(), result.Err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -174,10 +174,10 @@ func (p *Endpoint) store(ctx context.Context) (*objects.Store, error) {
 
 // openStore opens the store unless it is already open or the endpoint is shutting down.
 func (p *Endpoint) openStore() error {
-	if p.ending.Err() != nil {
+	if p.shutdownCtx.Err() != nil {
 		return s3.ErrServiceUnavailable.WithMessage("The endpoint is shutting down.")
 	}
-	if p.open.Load() != nil {
+	if p.openedStore.Load() != nil {
 		return nil
 	}
 
@@ -185,19 +185,19 @@ func (p *Endpoint) openStore() error {
 	if err != nil {
 		return s3.ErrSlowDown.WithCause(err)
 	}
-	s, err := objects.Open(p.ending, objects.Config{
+	s, err := objects.Open(p.shutdownCtx, objects.Config{
 		Backend: p.config.Backend, Keys: keys, Dir: p.config.StateDir, Log: p.log, Epoch: p.config.Epoch,
 	})
 	if err != nil {
 		return err
 	}
-	p.open.Store(s)
+	p.openedStore.Store(s)
 	return nil
 }
 
 // close closes the store permanently.
 func (p *Endpoint) close() error {
-	p.end()
+	p.shutdown()
 	p.storeInUse.Lock()
 	defer p.storeInUse.Unlock()
 

@@ -31,10 +31,10 @@ func storeBody(h http.Header, rq *request) (*index.Object, error) {
 		return nil, err
 	}
 
-	describeWrite(h, write.Version())
+	setWriteHeaders(h, write.Version())
 	h.Set("Etag", s3.Quote(o.ETag))
 	h.Set("X-Amz-Object-Size", strconv.FormatInt(o.Size, 10))
-	describeChecksum(h, o)
+	setChecksumHeaders(h, o)
 	return o, nil
 }
 
@@ -47,14 +47,14 @@ func newWrite(rq *request) (*objects.Write, error) {
 
 	write := &objects.Write{Bucket: rq.bucket, Key: rq.key, Headers: attributes.Headers, Meta: attributes.Meta}
 	if condition := s3.ReadWriteCondition(rq.Header); condition != (s3.WriteCondition{}) {
-		write.Absent = condition.Absent()
+		write.IfAbsent = condition.IfAbsent()
 		write.Check = func(newest *index.Object) error { return condition.Check(entity(newest)) }
 	}
-	return write, rq.store.Begin(rq.Context(), write)
+	return write, rq.store.PrepareWrite(rq.Context(), write)
 }
 
-// describeWrite sets the response headers common to all writes. version is empty in an unversioned bucket.
-func describeWrite(h http.Header, version string) {
+// setWriteHeaders sets the response headers common to all writes. version is empty in an unversioned bucket.
+func setWriteHeaders(h http.Header, version string) {
 	if version != "" {
 		h.Set("X-Amz-Version-Id", version)
 	}

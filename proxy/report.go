@@ -23,11 +23,11 @@ func (p *Endpoint) report(rq *request, err error) {
 	// A status of 5xx without a cause is a deliberate refusal, such as "not implemented".
 	failure, failed := errors.AsType[*s3.Error](err)
 	ourFault := failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil
-	provesBackend := err == nil && rq.op.provesBackend && !rq.fromIndex
+	usedBackend := err == nil && rq.op.usesBackend && !rq.fromIndex
 	switch {
 	case ourFault:
 		p.config.Report(Result{Write: rq.op.write, Err: failure.Cause})
-	case provesBackend:
+	case usedBackend:
 		p.config.Report(Result{Write: rq.op.write})
 	}
 }

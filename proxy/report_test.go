@@ -26,11 +26,11 @@ func TestReport(t *testing.T) {
 	})
 
 	// The responses are short, so the server sends them only after the handler has returned.
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
-	w.must(call{method: "HEAD", path: "/bucket/key"}, 200)
-	w.must(call{method: "GET", path: "/bucket"}, 200)
-	w.must(call{method: "GET", path: "/bucket/key"}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
+	w.must(testRequest{method: "HEAD", path: "/bucket/key"}, 200)
+	w.must(testRequest{method: "GET", path: "/bucket"}, 200)
+	w.must(testRequest{method: "GET", path: "/bucket/key"}, 200)
 
 	mu.Lock()
 	defer mu.Unlock()
@@ -51,11 +51,11 @@ func TestReportFailedDeletions(t *testing.T) {
 			}
 		}
 	})
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
 
 	faults.Add(faulty.Fault{Op: faulty.Delete, Err: upstream.ErrDenied})
 	const list = "<Delete><Object><Key>key</Key></Object><Object><Key></Key></Object></Delete>"
-	w.must(call{method: "POST", path: "/bucket", query: "delete", body: []byte(list)}, 200)
+	w.must(testRequest{method: "POST", path: "/bucket", query: "delete", body: []byte(list)}, 200)
 
 	if n := len(failures); n != 1 || !errors.Is(<-failures, upstream.ErrDenied) {
 		t.Errorf("%d failures are reported, want only that of the backend", n)

@@ -25,24 +25,24 @@ var errReopening = s3.ErrServiceUnavailable.WithMessage(
 // request is an S3 request. It is verified and authorized before a handler gets it.
 type request struct {
 	*http.Request
-	id        string // x-amz-request-id
-	op        *operation
-	bucket    string
-	key       string
-	query     url.Values
-	accessKey *AccessKey
-	payload   sign.Payload
-	form      *form // nil unless the request is an upload form
-	store     *objects.Store
-	settings  *index.Bucket // the bucket, except for CreateBucket
-	answer    *answer
+	id             string // x-amz-request-id
+	op             *operation
+	bucket         string
+	key            string
+	query          url.Values
+	accessKey      *AccessKey
+	payload        sign.Payload
+	form           *form // nil unless the request is an upload form
+	store          *objects.Store
+	bucketSettings *index.Bucket // the bucket, except for CreateBucket
+	response       *responseRecorder
 
 	fromIndex bool // the index has answered, although the operation usually needs the backend
 }
 
-// answer is a ResponseWriter that records the status and size of the response, for logging and to tell whether an
-// error can still be sent.
-type answer struct {
+// responseRecorder is a ResponseWriter that records the status and size of the response, for logging and to tell
+// whether an error can still be sent.
+type responseRecorder struct {
 	http.ResponseWriter
 	body      *clientBody // of the request
 	status    int
@@ -50,32 +50,32 @@ type answer struct {
 	keptAlive atomic.Bool // keepAlive has begun the response: the rest is XML without a declaration
 }
 
-// demandWholeBody panics, which closes the connection, if the request body has not been fully read. It runs before
+// assertBodyRead panics, which closes the connection, if the request body has not been fully read. It runs before
 // every successful response, so that a bug in a handler cannot acknowledge data that was dropped.
-func (a *answer) demandWholeBody() {
-	if !a.body.ended {
+func (rec *responseRecorder) assertBodyRead() {
+	if !rec.body.eof {
 		panic("endpoint: internal error: success although the body of the request is unread")
 	}
 }
 
 // WriteHeader sends an HTTP status code, and records it if it is the first. It panics if the status is below 400 and
-// the request body has not been fully read; see [answer.demandWholeBody].
-func (a *answer) WriteHeader(status int) {
+// the request body has not been fully read; see [responseRecorder.assertBodyRead].
+func (rec *responseRecorder) WriteHeader(status int) {
 	if status < http.StatusBadRequest {
-		a.demandWholeBody()
+		rec.assertBodyRead()
 	}
-	if a.status == 0 {
-		a.status = status
+	if rec.status == 0 {
+		rec.status = status
 	}
-	a.ResponseWriter.WriteHeader(status)
+	rec.ResponseWriter.WriteHeader(status)
 }
 
-func (a *answer) Write(b []byte) (int, error) {
-	if a.status == 0 {
-		a.WriteHeader(http.StatusOK)
+func (rec *responseRecorder) Write(b []byte) (int, error) {
+	if rec.status == 0 {
+		rec.WriteHeader(http.StatusOK)
 	}
-	n, err := a.ResponseWriter.Write(b)
-	a.sent += int64(n)
+	n, err := rec.ResponseWriter.Write(b)
+	rec.sent += int64(n)
 	return n, err
 }
 
@@ -83,9 +83,9 @@ func (a *answer) Write(b []byte) (int, error) {
 // panicking with [http.ErrAbortHandler].
 func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	start := time.Now()
-	continueEmpty(w, r)
+	sendContinueIfEmpty(w, r)
 	rq := newRequest(w, r)
-	a := rq.answer
+	rec := rq.response
 	setCommonHeaders(w.Header(), rq.id)
 	p.metrics.running.Inc()
 	defer p.metrics.running.Dec()
@@ -94,42 +94,42 @@ func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var err error = errReopening
 	if p.storeInUse.TryRLock() {
 		defer p.storeInUse.RUnlock()
-		err = p.serve(a, rq)
+		err = p.serve(rec, rq)
 	}
 
 	switch {
 	case err != nil:
-		err = p.sendError(a, rq, err)
-	case a.status != 0:
+		err = p.sendError(rec, rq, err)
+	case rec.status != 0:
 		// The handler has sent the response.
 	case rq.Method == http.MethodDelete:
-		a.WriteHeader(http.StatusNoContent)
+		rec.WriteHeader(http.StatusNoContent)
 	default:
-		a.WriteHeader(http.StatusOK)
+		rec.WriteHeader(http.StatusOK)
 	}
 
-	p.logRequest(a, rq, time.Since(start), err)
+	p.logRequest(rec, rq, time.Since(start), err)
 	p.report(rq, err)
 
 	// sendError sets this status if it cannot send the error.
-	if err != nil && a.status == statusHungUp {
+	if err != nil && rec.status == statusClientClosed {
 		panic(http.ErrAbortHandler)
 	}
 }
 
 // newRequest wraps w and r in a request that has not been routed yet.
 func newRequest(w http.ResponseWriter, r *http.Request) *request {
-	body := &clientBody{ReadCloser: r.Body, ended: r.ContentLength == 0}
+	body := &clientBody{ReadCloser: r.Body, eof: r.ContentLength == 0}
 
 	// Change only a copy of r, because net/http must see its own body.
 	r = r.WithContext(r.Context())
 	r.Body = body
 
 	return &request{
-		Request: r,
-		id:      newRequestID(),
-		op:      &operation{name: "Unknown"},
-		answer:  &answer{ResponseWriter: w, body: body},
+		Request:  r,
+		id:       newRequestID(),
+		op:       &operation{name: "Unknown"},
+		response: &responseRecorder{ResponseWriter: w, body: body},
 	}
 }
 
@@ -141,10 +141,10 @@ func setCommonHeaders(h http.Header, requestID string) {
 	allowAnyOrigin(h)
 }
 
-// continueEmpty answers "Expect: 100-continue" for a request with an empty body. net/http sends 100 Continue only
+// sendContinueIfEmpty answers "Expect: 100-continue" for a request with an empty body. net/http sends 100 Continue only
 // when the body is read, which never happens for an empty body. Without the interim response, botocore misreads the
 // next response on the connection and hangs for a minute.
-func continueEmpty(w http.ResponseWriter, r *http.Request) {
+func sendContinueIfEmpty(w http.ResponseWriter, r *http.Request) {
 	isHTTP11 := r.ProtoMajor == 1 && r.ProtoMinor > 0
 	if r.ContentLength == 0 && isHTTP11 && strings.EqualFold(r.Header.Get("Expect"), "100-continue") {
 		w.WriteHeader(http.StatusContinue)
@@ -177,7 +177,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	leave, err := p.admit.enter(rq.Context(), rq.accessKey.ID)
+	leave, err := p.admission.enter(rq.Context(), rq.accessKey.ID)
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 // [Endpoint.Freeze]) or the state directory's disk is full.
 func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
 	if !rq.op.hasBody {
-		if err := refuseBody(rq); err != nil {
+		if err := rejectBody(rq); err != nil {
 			return err
 		}
 	}
@@ -209,19 +209,19 @@ func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error)
 
 	if rq.op.write {
 		// Count the write before the check, so that Freeze cannot miss it.
-		p.writing.Add(1)
-		defer p.writing.Add(-1)
+		p.activeWrites.Add(1)
+		defer p.activeWrites.Add(-1)
 		if p.frozen.Load() {
 			return errFrozen
 		}
 		removal := rq.Method == http.MethodDelete || rq.op.name == "DeleteObjects"
-		if err := rq.store.CheckRoom(removal); err != nil {
+		if err := rq.store.CheckSpace(removal); err != nil {
 			return err
 		}
 	}
 
 	if rq.bucket != "" && rq.op.name != "CreateBucket" {
-		rq.settings, err = rq.store.Bucket(rq.bucket)
+		rq.bucketSettings, err = rq.store.Bucket(rq.bucket)
 		if err != nil {
 			return err
 		}
@@ -230,25 +230,25 @@ func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error)
 }
 
 // logRequest counts and logs a response. It logs bucket and key only for errors of the endpoint or the backend.
-func (p *Endpoint) logRequest(a *answer, rq *request, took time.Duration, err error) {
-	p.metrics.request(rq.op.name, a.status, took)
+func (p *Endpoint) logRequest(rec *responseRecorder, rq *request, took time.Duration, err error) {
+	p.metrics.request(rq.op.name, rec.status, took)
 
-	serverError := a.status >= http.StatusInternalServerError
+	serverError := rec.status >= http.StatusInternalServerError
 	level := zap.InfoLevel
-	if serverError && a.status != http.StatusNotImplemented {
+	if serverError && rec.status != http.StatusNotImplemented {
 		level = zap.WarnLevel
 	}
 
 	fields := []zap.Field{
-		zap.String("id", rq.id), zap.String("operation", rq.op.name), zap.Int("status", a.status),
-		zap.Int64("sent", a.sent), zap.Duration("took", took),
+		zap.String("id", rq.id), zap.String("operation", rq.op.name), zap.Int("status", rec.status),
+		zap.Int64("sent", rec.sent), zap.Duration("took", took),
 	}
 	if rq.accessKey != nil {
 		fields = append(fields, zap.String("access_key", rq.accessKey.ID))
 	}
 	if failure, ok := errors.AsType[*s3.Error](err); ok {
 		fields = append(fields, zap.String("code", failure.Code))
-		if needsLogging(failure, a.status) {
+		if needsLogging(failure, rec.status) {
 			fields = append(fields, zap.Error(err), zap.String("bucket", rq.bucket), zap.String("key", rq.key))
 		}
 	}

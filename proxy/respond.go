@@ -22,8 +22,8 @@ func xmlName(local string) xml.Name { return xml.Name{Space: s3.Namespace, Local
 // writeXML sends v as the whole response.
 func writeXML(w http.ResponseWriter, status int, v any) error {
 	// If keepAlive has begun the response, it has sent the header and the XML declaration.
-	a, ok := w.(*answer)
-	keptAlive := ok && a.keptAlive.Load()
+	rec, ok := w.(*responseRecorder)
+	keptAlive := ok && rec.keptAlive.Load()
 
 	var document bytes.Buffer
 	if !keptAlive {
@@ -35,7 +35,7 @@ func writeXML(w http.ResponseWriter, status int, v any) error {
 
 	if keptAlive {
 		// This status is only for the log. The client has received 200.
-		a.status = status
+		rec.status = status
 	} else {
 		w.Header().Set("Content-Type", "application/xml")
 		w.Header().Set("Content-Length", strconv.Itoa(document.Len()))
@@ -49,11 +49,11 @@ func writeXML(w http.ResponseWriter, status int, v any) error {
 // 200 XML response and sends whitespace periodically, as S3 does, so a later error has to be sent as an Error element
 // in the body. The caller must set the response headers beforehand, and the work function must not change them.
 func (p *Endpoint) keepAlive(rq *request, work func() error) error {
-	rq.answer.demandWholeBody()
+	rq.response.assertBodyRead()
 
 	stop := make(chan struct{})
 	var waiting sync.WaitGroup
-	waiting.Go(func() { rq.answer.sendSpacesUntil(stop, p.keepAliveEvery) })
+	waiting.Go(func() { rq.response.sendSpacesUntil(stop, p.keepAliveEvery) })
 	defer func() {
 		close(stop)
 		waiting.Wait()
@@ -63,7 +63,7 @@ func (p *Endpoint) keepAlive(rq *request, work func() error) error {
 
 // sendSpacesUntil sends white space regularly until stop is closed. It starts with the XML declaration, because no
 // white space may precede the declaration.
-func (a *answer) sendSpacesUntil(stop <-chan struct{}, every time.Duration) {
+func (rec *responseRecorder) sendSpacesUntil(stop <-chan struct{}, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 
@@ -75,37 +75,37 @@ func (a *answer) sendSpacesUntil(stop <-chan struct{}, every time.Duration) {
 		}
 
 		text := " "
-		if !a.keptAlive.Load() {
-			a.Header().Set("Content-Type", "application/xml")
-			a.ResponseWriter.WriteHeader(http.StatusOK)
-			a.keptAlive.Store(true)
+		if !rec.keptAlive.Load() {
+			rec.Header().Set("Content-Type", "application/xml")
+			rec.ResponseWriter.WriteHeader(http.StatusOK)
+			rec.keptAlive.Store(true)
 			text = xml.Header
 		}
-		_, _ = io.WriteString(a.ResponseWriter, text)
-		_ = http.NewResponseController(a.ResponseWriter).Flush()
+		_, _ = io.WriteString(rec.ResponseWriter, text)
+		_ = http.NewResponseController(rec.ResponseWriter).Flush()
 	}
 }
 
 // sendError converts err to an S3 error, sends it and returns it. If the response has already started or the client
 // is gone, it makes ServeHTTP close the connection instead, so that a partial response cannot be mistaken for a
 // complete one.
-func (p *Endpoint) sendError(a *answer, rq *request, err error) *s3.Error {
+func (p *Endpoint) sendError(rec *responseRecorder, rq *request, err error) *s3.Error {
 	failure := errorResponse(err)
 	corrupt := failure.Code == s3.ErrCorrupt.Code
 	if corrupt {
 		p.metrics.corrupt.Inc()
 	}
 
-	begun := a.status != 0
-	if !begun && failure.Status != statusHungUp {
-		writeError(a, rq, failure)
+	started := rec.status != 0
+	if !started && failure.Status != statusClientClosed {
+		writeError(rec, rq, failure)
 		return failure
 	}
 
 	// This status makes ServeHTTP close the connection.
-	a.status = statusHungUp
+	rec.status = statusClientClosed
 	if corrupt || failure.Status >= http.StatusInternalServerError {
-		p.metrics.cut.Inc()
+		p.metrics.aborted.Inc()
 	}
 	return failure
 }
@@ -116,20 +116,20 @@ var contentHeaders = []string{
 }
 
 // writeError sends an error as the whole response.
-func writeError(a *answer, rq *request, failure *s3.Error) {
-	h := a.Header()
+func writeError(rec *responseRecorder, rq *request, failure *s3.Error) {
+	h := rec.Header()
 	for _, name := range contentHeaders {
 		h.Del(name)
 	}
 
 	// These two responses have no body.
 	if failure.Status == http.StatusNotModified {
-		a.WriteHeader(failure.Status)
+		rec.WriteHeader(failure.Status)
 		return
 	}
 	if rq.Method == http.MethodHead {
 		h.Set("Content-Type", "application/xml")
-		a.WriteHeader(failure.Status)
+		rec.WriteHeader(failure.Status)
 		return
 	}
 
@@ -140,7 +140,7 @@ func writeError(a *answer, rq *request, failure *s3.Error) {
 	}
 
 	// This fails only if the client is gone. The log has the failure in any case.
-	_ = writeXML(a, failure.Status, s3.ErrorResponse{
+	_ = writeXML(rec, failure.Status, s3.ErrorResponse{
 		Code: failure.Code, Message: failure.Message, Key: rq.key, BucketName: rq.bucket,
 		Resource: rq.URL.Path, RequestID: rq.id, HostID: rq.id,
 	})

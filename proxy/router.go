@@ -15,35 +15,35 @@ const maxKey = 1024 // bytes in the key of an object
 
 // operation is an S3 API operation.
 type operation struct {
-	name          string
-	write         bool // needs the right to write
-	hasBody       bool // the handler reads the body; without this, a request with a body is refused
-	provesBackend bool // a success proves that the backend works; see [Endpoint.report]
-	handle        handler
+	name        string
+	write       bool // needs the right to write
+	hasBody     bool // the handler reads the body; without this, a request with a body is refused
+	usesBackend bool // a success proves that the backend works; see [Endpoint.report]
+	handle      handler
 }
 
 // handler serves a request that has been authenticated and authorized.
 type handler func(*Endpoint, http.ResponseWriter, *request) error
 
-// reads defines a read-only operation.
-func reads(name string, handle handler) *operation {
+// readOp defines a read-only operation.
+func readOp(name string, handle handler) *operation {
 	return &operation{name: name, handle: handle}
 }
 
-// writes defines a mutating operation without a request body.
-func writes(name string, handle handler) *operation {
+// writeOp defines a mutating operation without a request body.
+func writeOp(name string, handle handler) *operation {
 	return &operation{name: name, write: true, handle: handle}
 }
 
-// receives defines a mutating operation whose handler must read the entire request body.
-func receives(name string, handle handler) *operation {
+// bodyOp defines a mutating operation whose handler must read the entire request body.
+func bodyOp(name string, handle handler) *operation {
 	return &operation{name: name, write: true, hasBody: true, handle: handle}
 }
 
-// withProof marks op as an operation that stores or reads backend data, so that its success proves that the backend
+// withBackend marks op as an operation that stores or reads backend data, so that its success proves that the backend
 // works. It returns op.
-func (op *operation) withProof() *operation {
-	op.provesBackend = true
+func (op *operation) withBackend() *operation {
+	op.usesBackend = true
 	return op
 }
 
@@ -56,50 +56,50 @@ const (
 
 // routes are the operations by method, level and the query parameter that selects them.
 var routes = map[string]*operation{
-	"GET " + onService: reads("ListBuckets", (*Endpoint).listBuckets),
+	"GET " + onService: readOp("ListBuckets", (*Endpoint).listBuckets),
 
-	"PUT " + onBucket:                 receives("CreateBucket", (*Endpoint).createBucket).withProof(),
-	"HEAD " + onBucket:                reads("HeadBucket", (*Endpoint).headBucket),
-	"DELETE " + onBucket:              writes("DeleteBucket", (*Endpoint).deleteBucket),
-	"POST " + onBucket:                receives("PostObject", (*Endpoint).postObject).withProof(),
-	"GET " + onBucket:                 reads("ListObjects", (*Endpoint).listObjects),
-	"GET " + onBucket + "?list-type":  reads("ListObjectsV2", (*Endpoint).listObjectsV2),
-	"GET " + onBucket + "?versions":   reads("ListObjectVersions", (*Endpoint).listVersions),
-	"GET " + onBucket + "?uploads":    reads("ListMultipartUploads", (*Endpoint).listUploads),
-	"POST " + onBucket + "?delete":    receives("DeleteObjects", (*Endpoint).deleteObjects),
-	"GET " + onBucket + "?location":   reads("GetBucketLocation", (*Endpoint).getBucketLocation),
-	"GET " + onBucket + "?versioning": reads("GetBucketVersioning", (*Endpoint).getBucketVersioning),
-	"PUT " + onBucket + "?versioning": receives("PutBucketVersioning", (*Endpoint).putBucketVersioning),
-	"GET " + onBucket + "?acl":        reads("GetBucketAcl", (*Endpoint).getACL),
-	"PUT " + onBucket + "?acl":        receives("PutBucketAcl", (*Endpoint).putACL),
-	"GET " + onBucket + "?cors":       reads("GetBucketCors", (*Endpoint).getCORS),
-	"GET " + onBucket + "?tagging":    reads("GetBucketTagging", (*Endpoint).getBucketTagging),
-	"PUT " + onBucket + "?tagging":    receives("PutBucketTagging", (*Endpoint).putBucketTagging),
-	"DELETE " + onBucket + "?tagging": writes("DeleteBucketTagging", (*Endpoint).deleteBucketTagging),
+	"PUT " + onBucket:                 bodyOp("CreateBucket", (*Endpoint).createBucket).withBackend(),
+	"HEAD " + onBucket:                readOp("HeadBucket", (*Endpoint).headBucket),
+	"DELETE " + onBucket:              writeOp("DeleteBucket", (*Endpoint).deleteBucket),
+	"POST " + onBucket:                bodyOp("PostObject", (*Endpoint).postObject).withBackend(),
+	"GET " + onBucket:                 readOp("ListObjects", (*Endpoint).listObjects),
+	"GET " + onBucket + "?list-type":  readOp("ListObjectsV2", (*Endpoint).listObjectsV2),
+	"GET " + onBucket + "?versions":   readOp("ListObjectVersions", (*Endpoint).listVersions),
+	"GET " + onBucket + "?uploads":    readOp("ListMultipartUploads", (*Endpoint).listUploads),
+	"POST " + onBucket + "?delete":    bodyOp("DeleteObjects", (*Endpoint).deleteObjects),
+	"GET " + onBucket + "?location":   readOp("GetBucketLocation", (*Endpoint).getBucketLocation),
+	"GET " + onBucket + "?versioning": readOp("GetBucketVersioning", (*Endpoint).getBucketVersioning),
+	"PUT " + onBucket + "?versioning": bodyOp("PutBucketVersioning", (*Endpoint).putBucketVersioning),
+	"GET " + onBucket + "?acl":        readOp("GetBucketAcl", (*Endpoint).getACL),
+	"PUT " + onBucket + "?acl":        bodyOp("PutBucketAcl", (*Endpoint).putACL),
+	"GET " + onBucket + "?cors":       readOp("GetBucketCors", (*Endpoint).getCORS),
+	"GET " + onBucket + "?tagging":    readOp("GetBucketTagging", (*Endpoint).getBucketTagging),
+	"PUT " + onBucket + "?tagging":    bodyOp("PutBucketTagging", (*Endpoint).putBucketTagging),
+	"DELETE " + onBucket + "?tagging": writeOp("DeleteBucketTagging", (*Endpoint).deleteBucketTagging),
 
-	"GET " + onObject:                  reads("GetObject", (*Endpoint).getObject).withProof(),
-	"GET " + onObject + "?partNumber":  reads("GetObject", (*Endpoint).getObject).withProof(),
-	"HEAD " + onObject:                 reads("HeadObject", (*Endpoint).getObject),
-	"HEAD " + onObject + "?partNumber": reads("HeadObject", (*Endpoint).getObject),
-	"PUT " + onObject:                  receives("PutObject", (*Endpoint).putObject).withProof(),
-	"DELETE " + onObject:               writes("DeleteObject", (*Endpoint).deleteObject),
-	"GET " + onObject + "?attributes":  reads("GetObjectAttributes", (*Endpoint).getAttributes),
-	"GET " + onObject + "?acl":         reads("GetObjectAcl", (*Endpoint).getACL),
-	"PUT " + onObject + "?acl":         receives("PutObjectAcl", (*Endpoint).putACL),
-	"GET " + onObject + "?tagging":     reads("GetObjectTagging", (*Endpoint).getTagging),
-	"PUT " + onObject + "?tagging":     receives("PutObjectTagging", (*Endpoint).putTagging),
-	"DELETE " + onObject + "?tagging":  writes("DeleteObjectTagging", (*Endpoint).deleteTagging),
-	"POST " + onObject + "?uploads":    writes("CreateMultipartUpload", (*Endpoint).createUpload),
-	"PUT " + onObject + "?uploadId":    receives("UploadPart", (*Endpoint).uploadPart),
-	"POST " + onObject + "?uploadId":   receives("CompleteMultipartUpload", (*Endpoint).completeUpload).withProof(),
-	"DELETE " + onObject + "?uploadId": writes("AbortMultipartUpload", (*Endpoint).abortUpload),
-	"GET " + onObject + "?uploadId":    reads("ListParts", (*Endpoint).listParts),
+	"GET " + onObject:                  readOp("GetObject", (*Endpoint).getObject).withBackend(),
+	"GET " + onObject + "?partNumber":  readOp("GetObject", (*Endpoint).getObject).withBackend(),
+	"HEAD " + onObject:                 readOp("HeadObject", (*Endpoint).getObject),
+	"HEAD " + onObject + "?partNumber": readOp("HeadObject", (*Endpoint).getObject),
+	"PUT " + onObject:                  bodyOp("PutObject", (*Endpoint).putObject).withBackend(),
+	"DELETE " + onObject:               writeOp("DeleteObject", (*Endpoint).deleteObject),
+	"GET " + onObject + "?attributes":  readOp("GetObjectAttributes", (*Endpoint).getAttributes),
+	"GET " + onObject + "?acl":         readOp("GetObjectAcl", (*Endpoint).getACL),
+	"PUT " + onObject + "?acl":         bodyOp("PutObjectAcl", (*Endpoint).putACL),
+	"GET " + onObject + "?tagging":     readOp("GetObjectTagging", (*Endpoint).getTagging),
+	"PUT " + onObject + "?tagging":     bodyOp("PutObjectTagging", (*Endpoint).putTagging),
+	"DELETE " + onObject + "?tagging":  writeOp("DeleteObjectTagging", (*Endpoint).deleteTagging),
+	"POST " + onObject + "?uploads":    writeOp("CreateMultipartUpload", (*Endpoint).createUpload),
+	"PUT " + onObject + "?uploadId":    bodyOp("UploadPart", (*Endpoint).uploadPart),
+	"POST " + onObject + "?uploadId":   bodyOp("CompleteMultipartUpload", (*Endpoint).completeUpload).withBackend(),
+	"DELETE " + onObject + "?uploadId": writeOp("AbortMultipartUpload", (*Endpoint).abortUpload),
+	"GET " + onObject + "?uploadId":    readOp("ListParts", (*Endpoint).listParts),
 }
 
 // copyOperations maps an operation to the variant that the X-Amz-Copy-Source header selects.
 var copyOperations = map[string]*operation{
-	"PutObject":  writes("CopyObject", (*Endpoint).copyObject).withProof(),
-	"UploadPart": writes("UploadPartCopy", (*Endpoint).uploadPartCopy),
+	"PutObject":  writeOp("CopyObject", (*Endpoint).copyObject).withBackend(),
+	"UploadPart": writeOp("UploadPartCopy", (*Endpoint).uploadPartCopy),
 }
 
 // subresources lists the query parameters that select an operation, in order of precedence. Combinations that are

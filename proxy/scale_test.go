@@ -22,8 +22,8 @@ const million = 1_000_000
 // one after the start, and all of them.
 func BenchmarkMillionKeys(b *testing.B) {
 	g := startEndpoint(b)
-	w := newWire(b, g)
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
+	w := newRawClient(b, g)
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 	keys, err := g.config.Keys.Keys()
 	if err != nil {
 		b.Fatal(err)
@@ -33,17 +33,17 @@ func BenchmarkMillionKeys(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	c := ix.Change()
+	c := ix.NewBatch()
 	for i := range million {
 		c.ReplaceObject("bucket", fmt.Sprintf("folder-%03d/file-%06d", i%1000, i/1000), nil, &index.Object{
-			Generation: uint64(i + 1), Size: 4096, ETag: fmt.Sprintf("%032x", i), Modified: time.Now().UnixNano(), Sealed: 5000, Header: make([]byte, 128),
+			Generation: uint64(i + 1), Size: 4096, ETag: fmt.Sprintf("%032x", i), Modified: time.Now().UnixNano(), SealedSize: 5000, Header: make([]byte, 128),
 			Checksum: seal.Checksum{Type: s3.FullObject, Algo: "CRC64NVME", Value: "AAAAAAAAAAA="},
 		}, nil)
 		if i%10_000 == 9_999 {
 			if err := c.Commit(); err != nil {
 				b.Fatal(err)
 			}
-			c = ix.Change()
+			c = ix.NewBatch()
 		}
 	}
 	if err := errors.Join(c.Commit(), ix.Close()); err != nil {
@@ -58,16 +58,16 @@ func BenchmarkMillionKeys(b *testing.B) {
 				b.Fatal(err)
 			}
 			start := time.Now()
-			if a := w.must(call{method: "GET", path: "/bucket", query: "list-type=2"}, 200); strings.Count(string(a.body), "<Key>") != 1000 {
+			if a := w.must(testRequest{method: "GET", path: "/bucket", query: "list-type=2"}, 200); strings.Count(string(a.body), "<Key>") != 1000 {
 				b.Fatal("a page does not have 1000 keys")
 			}
 			best = min(best, time.Since(start))
 		}
-		ratio(b, "list-1M/first-page-ms", best.Seconds()*1000, 50)
+		reportRatio(b, "list-1M/first-page-ms", best.Seconds()*1000, 50)
 	})
 	b.Run("folders", func(b *testing.B) {
 		for range b.N {
-			w.must(call{method: "GET", path: "/bucket", query: "list-type=2&delimiter=/"}, 200)
+			w.must(testRequest{method: "GET", path: "/bucket", query: "list-type=2&delimiter=/"}, 200)
 		}
 	})
 	b.Run("all", func(b *testing.B) {
@@ -77,7 +77,7 @@ func BenchmarkMillionKeys(b *testing.B) {
 			count := 0
 			var after, last string
 			for {
-				a := w.must(call{method: "GET", path: "/bucket", query: "marker=" + url.QueryEscape(after)}, 200)
+				a := w.must(testRequest{method: "GET", path: "/bucket", query: "marker=" + url.QueryEscape(after)}, 200)
 				keys := strings.Split(string(a.body), "<Key>")[1:]
 				for _, k := range keys {
 					k, _, _ = strings.Cut(k, "<")
@@ -99,8 +99,8 @@ func BenchmarkMillionKeys(b *testing.B) {
 	})
 }
 
-// ratio prints a result in the format of package bench. The benchmark fails if the result exceeds the limit.
-func ratio(b *testing.B, what string, value, limit float64) {
+// reportRatio prints a result in the format of package bench. The benchmark fails if the result exceeds the limit.
+func reportRatio(b *testing.B, what string, value, limit float64) {
 	b.Helper()
 	fmt.Printf("ratio %s %.3f want <= %g\n", what, value, limit)
 	if value > limit {
@@ -112,10 +112,10 @@ func ratio(b *testing.B, what string, value, limit float64) {
 func BenchmarkRebuild(b *testing.B) {
 	const objects = 2000
 	g := startEndpoint(b)
-	w := newWire(b, g)
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
+	w := newRawClient(b, g)
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 	for i := range objects {
-		w.must(call{method: "PUT", path: fmt.Sprintf("/bucket/key-%d", i), body: []byte("small")}, 200)
+		w.must(testRequest{method: "PUT", path: fmt.Sprintf("/bucket/key-%d", i), body: []byte("small")}, 200)
 	}
 	for b.Loop() {
 		g.stop()

@@ -8,7 +8,7 @@ import (
 )
 
 // loseIndex restarts the endpoint without its index.
-func (w *wire) loseIndex() {
+func (w *rawClient) loseIndex() {
 	w.t.Helper()
 	w.endpoint.stop()
 	if err := os.RemoveAll(filepath.Join(w.endpoint.config.StateDir, "index")); err != nil {
@@ -17,11 +17,11 @@ func (w *wire) loseIndex() {
 	w.endpoint.start()
 }
 
-// TestIndexWithoutCutObject: a truncated object does not prevent a rebuild of the index. It is damaged, not absent.
-func TestIndexWithoutCutObject(t *testing.T) {
+// TestRebuildWithTruncatedObject: a truncated object does not prevent a rebuild of the index. It is damaged, not absent.
+func TestRebuildWithTruncatedObject(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/cut", body: make([]byte, 100_000)}, 200)
-	w.must(call{method: "PUT", path: "/bucket/whole", body: []byte("whole")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/cut", body: make([]byte, 100_000)}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/whole", body: []byte("whole")}, 200)
 	err := filepath.WalkDir(w.endpoint.backendDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -36,7 +36,7 @@ func TestIndexWithoutCutObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.loseIndex()
-	w.must(call{method: "GET", path: "/bucket/cut"}, 422)
+	w.must(testRequest{method: "GET", path: "/bucket/cut"}, 422)
 	if a := w.get("/bucket/whole"); string(a.body) != "whole" {
 		t.Errorf("got %s", a.body)
 	}

@@ -18,11 +18,11 @@ import (
 	"coffer/internal/serve"
 )
 
-// TestStopped: an endpoint that stops completes transfers that end in time. The others leave nothing
+// TestShutdownDeadline: an endpoint that stops completes transfers that end in time. The others leave nothing
 // behind.
-func TestStopped(t *testing.T) {
+func TestShutdownDeadline(t *testing.T) {
 	w := newBucket(t)
-	w.must(call{method: "PUT", path: "/bucket/kept", body: []byte("old")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/kept", body: []byte("old")}, 200)
 	id := w.startUpload("/bucket/parts")
 	w.endpoint.stop()
 	p, err := New(w.endpoint.config)
@@ -59,7 +59,7 @@ func TestStopped(t *testing.T) {
 		if tr.whole {
 			w.endpoint.url = patient
 		}
-		r := w.request(call{method: "PUT", path: tr.path, query: tr.query, payload: "UNSIGNED-PAYLOAD"})
+		r := w.request(testRequest{method: "PUT", path: tr.path, query: tr.query, payload: "UNSIGNED-PAYLOAD"})
 		w.sign(r)
 		r.ContentLength = 2 * half
 		rest := io.Reader(bytes.NewReader(make([]byte, half)))

@@ -61,7 +61,7 @@ func vectors(t testing.TB) []vector {
 func example(t testing.TB) *Endpoint {
 	t.Helper()
 	p, err := New(Config{
-		Backend: newLiar(), Keys: knownKeys{}, StateDir: t.TempDir(),
+		Backend: newTamperingBackend(), Keys: knownKeys{}, StateDir: t.TempDir(),
 		Access: []AccessKey{{Key: sign.NewKey("AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY")}},
 	})
 	if err != nil {

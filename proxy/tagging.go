@@ -9,7 +9,7 @@ import (
 )
 
 func (p *Endpoint) getTagging(w http.ResponseWriter, rq *request) error {
-	v, err := find(w.Header(), rq)
+	v, err := findRequested(w.Header(), rq)
 	if err != nil {
 		return err
 	}
@@ -18,7 +18,7 @@ func (p *Endpoint) getTagging(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	describeVersion(w.Header(), v)
+	setVersionHeader(w.Header(), v)
 	return writeXML(w, http.StatusOK, out)
 }
 
@@ -44,15 +44,15 @@ func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
 // the client disconnects, and a retry finds the new tags in place. It cannot send an early 200 with keepAlive, because
 // clients would overlook a later error.
 func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
-	findObject := func() (*objects.Version, error) { return find(h, rq) }
-	return readWithRefresh(rq, findObject, func(v *objects.Version) error {
+	findObject := func() (*objects.Version, error) { return findRequested(h, rq) }
+	return readWithRetry(rq, findObject, func(v *objects.Version) error {
 		// A client that hangs up cancels the change only until detach is called.
-		ctx, cancel := context.WithCancel(p.ending)
+		ctx, cancel := context.WithCancel(p.shutdownCtx)
 		defer cancel()
 		detach := context.AfterFunc(rq.Context(), cancel)
 		defer detach()
 
-		describeVersion(h, v)
+		setVersionHeader(h, v)
 		return rq.store.SetHeaders(ctx, v, func(old map[string]string) map[string]string {
 			// From here on, continue without the client. The key is locked now, so this change cannot overwrite a later
 			// one.
@@ -63,10 +63,10 @@ func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 }
 
 func (p *Endpoint) getBucketTagging(w http.ResponseWriter, rq *request) error {
-	if rq.settings.Tags == "" {
+	if rq.bucketSettings.Tags == "" {
 		return s3.ErrNoSuchTagSet
 	}
-	out, err := s3.ParseTags(rq.settings.Tags)
+	out, err := s3.ParseTags(rq.bucketSettings.Tags)
 	if err != nil {
 		return err
 	}

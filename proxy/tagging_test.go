@@ -26,34 +26,34 @@ func tagging(count int, value string) []byte {
 func TestChangeTags(t *testing.T) {
 	w := newBucket(t)
 	content := randomBytes(1, readAhead+1)
-	w.must(call{method: "PUT", path: "/bucket/key", body: content, header: header("X-Amz-Meta-A", "b")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: content, header: header("X-Amz-Meta-A", "b")}, 200)
 	w.versioning("Enabled")
 
 	upload := "uploadId=" + w.startUpload("/bucket/key", "X-Amz-Meta-A", "b", "X-Amz-Tagging", "old=1")
-	part := w.must(call{method: "PUT", path: "/bucket/key", query: "partNumber=1&" + upload, body: content}, 200)
+	part := w.must(testRequest{method: "PUT", path: "/bucket/key", query: "partNumber=1&" + upload, body: content}, 200)
 	parts := fmt.Appendf(nil, "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>%s</ETag></Part>"+
 		"</CompleteMultipartUpload>", part.header.Get("Etag"))
-	joined := w.must(call{method: "POST", path: "/bucket/key", query: upload, body: parts}, 200)
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("newest")}, 200)
+	joined := w.must(testRequest{method: "POST", path: "/bucket/key", query: upload, body: parts}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("newest")}, 200)
 
-	listVersions := call{method: "GET", path: "/bucket", query: "versions="}
+	listVersions := testRequest{method: "GET", path: "/bucket", query: "versions="}
 	versions := w.must(listVersions, 200).body
 	for _, id := range []string{"null", joined.header.Get("X-Amz-Version-Id")} {
 		version := "versionId=" + id
 		for _, tags := range [][]byte{tagging(1, "short"), tagging(10, strings.Repeat("語", 256)), nil} {
 			if tags == nil {
-				w.must(call{method: "DELETE", path: "/bucket/key", query: "tagging=&" + version}, 204)
+				w.must(testRequest{method: "DELETE", path: "/bucket/key", query: "tagging=&" + version}, 204)
 				tags = tagging(0, "")
 			} else {
-				w.must(call{method: "PUT", path: "/bucket/key", query: "tagging=&" + version, body: tags}, 200)
+				w.must(testRequest{method: "PUT", path: "/bucket/key", query: "tagging=&" + version, body: tags}, 200)
 			}
 
 			for range 2 {
-				got := w.must(call{method: "GET", path: "/bucket/key", query: "tagging=&" + version}, 200)
+				got := w.must(testRequest{method: "GET", path: "/bucket/key", query: "tagging=&" + version}, 200)
 				if !bytes.HasSuffix(got.body, tags) {
 					t.Errorf("%s has the tags %.200s, want %.200s", version, got.body, tags)
 				}
-				got = w.must(call{method: "GET", path: "/bucket/key", query: version}, 200)
+				got = w.must(testRequest{method: "GET", path: "/bucket/key", query: version}, 200)
 				if !bytes.Equal(got.body, content) || got.header.Get("X-Amz-Meta-A") != "b" {
 					t.Errorf("%s has changed: %v", version, got.header)
 				}
@@ -65,7 +65,7 @@ func TestChangeTags(t *testing.T) {
 		}
 	}
 
-	w.must(call{method: "PUT", path: "/bucket/none", query: "tagging=", body: tagging(1, "x")}, 404)
+	w.must(testRequest{method: "PUT", path: "/bucket/none", query: "tagging=", body: tagging(1, "x")}, 404)
 	damage, err := w.endpoint.Check(t.Context(), objects.All, false)
 	if err != nil || len(damage.Lost)+len(damage.Foreign) > 0 {
 		t.Errorf("the check finds %+v, %v", damage, err)
@@ -75,37 +75,37 @@ func TestChangeTags(t *testing.T) {
 // The tags of a bucket survive the loss of the index.
 func TestBucketTags(t *testing.T) {
 	w := newBucket(t)
-	get := call{method: "GET", path: "/bucket", query: "tagging="}
+	get := testRequest{method: "GET", path: "/bucket", query: "tagging="}
 	w.must(get, 404)
 
 	longest := tagging(11, strings.Repeat("x", 256))
-	w.must(call{method: "PUT", path: "/bucket", query: "tagging=", body: longest}, 204)
-	w.must(call{method: "PUT", path: "/bucket", query: "tagging=", body: tagging(12, strings.Repeat("x", 256))}, 400)
+	w.must(testRequest{method: "PUT", path: "/bucket", query: "tagging=", body: longest}, 204)
+	w.must(testRequest{method: "PUT", path: "/bucket", query: "tagging=", body: tagging(12, strings.Repeat("x", 256))}, 400)
 	w.loseIndex()
 	if got := w.must(get, 200).body; bytes.Count(got, []byte("<Tag>")) != 11 {
 		t.Errorf("got %s", got)
 	}
 
-	w.must(call{method: "DELETE", path: "/bucket", query: "tagging="}, 204)
+	w.must(testRequest{method: "DELETE", path: "/bucket", query: "tagging="}, 204)
 	w.must(get, 404)
 
 	const configuration = "<CreateBucketConfiguration><Tags><Tag><Key>a</Key></Tag></Tags></CreateBucketConfiguration>"
-	w.must(call{method: "PUT", path: "/tagged", body: []byte(configuration)}, 200)
-	w.must(call{method: "GET", path: "/tagged", query: "tagging="}, 200)
+	w.must(testRequest{method: "PUT", path: "/tagged", body: []byte(configuration)}, 200)
+	w.must(testRequest{method: "GET", path: "/tagged", query: "tagging="}, 200)
 
 	// Creating a bucket again changes nothing.
-	w.must(call{method: "PUT", path: "/tagged", body: []byte(configuration)}, 200)
-	w.must(call{method: "PUT", path: "/bucket", body: []byte(configuration)}, 409)
+	w.must(testRequest{method: "PUT", path: "/tagged", body: []byte(configuration)}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket", body: []byte(configuration)}, 409)
 	w.must(get, 404)
 }
 
-// heldCopies is a backend whose copies wait for the test.
-type heldCopies struct {
+// blockingCopies is a backend whose copies wait for the test.
+type blockingCopies struct {
 	upstream.ObjectBackend
 	begun, released chan struct{}
 }
 
-func (h *heldCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (h *blockingCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	h.begun <- struct{}{}
 	<-h.released
 	if err := ctx.Err(); err != nil {
@@ -116,14 +116,14 @@ func (h *heldCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOp
 
 // A change of tags outlasts a client that gives up, so its next try does not begin the copy again.
 func TestSlowChangeOfTags(t *testing.T) {
-	backend := &heldCopies{begun: make(chan struct{}, 2), released: make(chan struct{})}
+	backend := &blockingCopies{begun: make(chan struct{}, 2), released: make(chan struct{})}
 	w := newBucket(t, func(c *Config) {
 		backend.ObjectBackend = c.Backend
 		c.Backend = backend
 	})
-	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("film")}, 200)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("video")}, 200)
 
-	change := call{method: "PUT", path: "/bucket/key", query: "tagging=", body: tagging(1, "x")}
+	change := testRequest{method: "PUT", path: "/bucket/key", query: "tagging=", body: tagging(1, "x")}
 	ctx, giveUp := context.WithCancel(t.Context())
 	r := w.request(change).WithContext(ctx)
 	w.sign(r)

@@ -20,10 +20,10 @@ import (
 	"coffer/upstream"
 )
 
-// liar is a backend in memory whose objects a test can change.
-type liar struct {
+// tamperingBackend is a backend in memory whose objects a test can change.
+type tamperingBackend struct {
 	mu      sync.Mutex
-	objects map[string]stored
+	objects map[string]storedObject
 	uploads map[string]map[int][]byte
 	metas   map[string]map[string]string
 	count   int
@@ -31,17 +31,17 @@ type liar struct {
 	after   func(op, name string) error // after the call took effect
 }
 
-type stored struct {
+type storedObject struct {
 	data []byte
 	meta map[string]string
 	etag string
 }
 
-func newLiar() *liar {
-	return &liar{objects: make(map[string]stored), uploads: make(map[string]map[int][]byte), metas: make(map[string]map[string]string)}
+func newTamperingBackend() *tamperingBackend {
+	return &tamperingBackend{objects: make(map[string]storedObject), uploads: make(map[string]map[int][]byte), metas: make(map[string]map[string]string)}
 }
 
-func (l *liar) call(op, name string, do func() error) error {
+func (l *tamperingBackend) call(op, name string, do func() error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.fail != nil {
@@ -58,16 +58,16 @@ func (l *liar) call(op, name string, do func() error) error {
 	return nil
 }
 
-func (l *liar) store(name string, data []byte, meta map[string]string) {
+func (l *tamperingBackend) store(name string, data []byte, meta map[string]string) {
 	l.count++
-	l.objects[name] = stored{data, meta, fmt.Sprint(l.count)}
+	l.objects[name] = storedObject{data, meta, fmt.Sprint(l.count)}
 }
 
-func (l *liar) info(name string, s stored) upstream.Info {
+func (l *tamperingBackend) info(name string, s storedObject) upstream.Info {
 	return upstream.Info{Name: name, Size: int64(len(s.data)), ETag: s.etag, Meta: s.meta}
 }
 
-func (l *liar) Put(_ context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (l *tamperingBackend) Put(_ context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return upstream.Info{}, err
@@ -85,7 +85,7 @@ func (l *liar) Put(_ context.Context, name string, body io.Reader, size int64, o
 	return upstream.Info{}, err
 }
 
-func (l *liar) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (l *tamperingBackend) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	var body io.ReadCloser
 	var info upstream.Info
 	err := l.call("get", name, func() error {
@@ -104,7 +104,7 @@ func (l *liar) Get(_ context.Context, name string, off, n int64) (io.ReadCloser,
 	return body, info, err
 }
 
-func (l *liar) Head(_ context.Context, name string) (upstream.Info, error) {
+func (l *tamperingBackend) Head(_ context.Context, name string) (upstream.Info, error) {
 	var info upstream.Info
 	err := l.call("head", name, func() error {
 		s, ok := l.objects[name]
@@ -117,13 +117,13 @@ func (l *liar) Head(_ context.Context, name string) (upstream.Info, error) {
 	return info, err
 }
 
-func (l *liar) names() []string {
+func (l *tamperingBackend) names() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Sorted(maps.Keys(l.objects))
 }
 
-func (l *liar) List(_ context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (l *tamperingBackend) List(_ context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	for _, name := range l.names() {
 		if strings.HasPrefix(name, prefix) && name > after {
 			if err := fn(upstream.Info{Name: name}); err != nil {
@@ -134,21 +134,21 @@ func (l *liar) List(_ context.Context, prefix, after string, fn func(upstream.In
 	return nil
 }
 
-func (*liar) ListsLate() bool         { return false }
-func (*liar) Locker() upstream.Locker { return nil }
-func (*liar) Parity() upstream.Parity { return nil }
-func (*liar) Close() error            { return nil }
+func (*tamperingBackend) EventuallyConsistent() bool { return false }
+func (*tamperingBackend) Locker() upstream.Locker    { return nil }
+func (*tamperingBackend) Parity() upstream.Parity    { return nil }
+func (*tamperingBackend) Close() error               { return nil }
 
-func (*liar) Free(context.Context) (int64, error) { return 1 << 40, nil }
+func (*tamperingBackend) Free(context.Context) (int64, error) { return 1 << 40, nil }
 
-func (l *liar) Delete(_ context.Context, name string) error {
+func (l *tamperingBackend) Delete(_ context.Context, name string) error {
 	return l.call("delete", name, func() error {
 		delete(l.objects, name)
 		return nil
 	})
 }
 
-func (l *liar) Copy(_ context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (l *tamperingBackend) Copy(_ context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	return upstream.Info{}, l.call("copy", dst, func() error {
 		s, ok := l.objects[src]
 		if !ok {
@@ -159,7 +159,7 @@ func (l *liar) Copy(_ context.Context, dst, src string, o upstream.PutOptions) (
 	})
 }
 
-func (l *liar) StartMultipart(_ context.Context, name string, o upstream.PutOptions) (string, error) {
+func (l *tamperingBackend) StartMultipart(_ context.Context, name string, o upstream.PutOptions) (string, error) {
 	var id string
 	err := l.call("start", name, func() error {
 		l.count++
@@ -170,7 +170,7 @@ func (l *liar) StartMultipart(_ context.Context, name string, o upstream.PutOpti
 	return id, err
 }
 
-func (l *liar) PutPart(_ context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (l *tamperingBackend) PutPart(_ context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
 	data, err := io.ReadAll(body)
 	if err != nil || int64(len(data)) != size {
 		return "", errors.Join(err, fmt.Errorf("part of %d bytes, declared %d", len(data), size))
@@ -184,7 +184,7 @@ func (l *liar) PutPart(_ context.Context, name, id string, number int, body io.R
 	})
 }
 
-func (l *liar) CompleteMultipart(_ context.Context, name, id string, parts []upstream.Part, _ upstream.PutOptions) (upstream.Info, error) {
+func (l *tamperingBackend) CompleteMultipart(_ context.Context, name, id string, parts []upstream.Part, _ upstream.PutOptions) (upstream.Info, error) {
 	return upstream.Info{}, l.call("complete", name, func() error {
 		if l.uploads[id] == nil {
 			return upstream.ErrNotExist
@@ -199,18 +199,20 @@ func (l *liar) CompleteMultipart(_ context.Context, name, id string, parts []ups
 	})
 }
 
-func (l *liar) AbortMultipart(_ context.Context, name, id string) error {
+func (l *tamperingBackend) AbortMultipart(_ context.Context, name, id string) error {
 	return l.call("abort", name, func() error {
 		delete(l.uploads, id)
 		return nil
 	})
 }
 
-func (l *liar) ListMultipart(context.Context, string, func(upstream.Upload) error) error { return nil }
+func (l *tamperingBackend) ListMultipart(context.Context, string, func(upstream.Upload) error) error {
+	return nil
+}
 
-// startLying starts an endpoint over a liar.
-func startLying(t testing.TB) (*testEndpoint, *liar) {
-	l := newLiar()
+// startTampering starts an endpoint over a liar.
+func startTampering(t testing.TB) (*testEndpoint, *tamperingBackend) {
+	l := newTamperingBackend()
 	return startEndpoint(t, func(c *Config) { c.Backend = l }), l
 }
 
@@ -239,8 +241,8 @@ func read(t testing.TB, c *minio.Client, key string, off, n int64) ([]byte, erro
 	return io.ReadAll(body)
 }
 
-// victims creates objects of every kind, and returns their contents.
-func victims(t testing.TB, g *testEndpoint) map[string][]byte {
+// putTestObjects creates objects of every kind, and returns their contents.
+func putTestObjects(t testing.TB, g *testEndpoint) map[string][]byte {
 	t.Helper()
 	c := g.client()
 	if err := c.MakeBucket(t.Context(), "bucket", minio.MakeBucketOptions{}); err != nil {
@@ -269,8 +271,8 @@ func put(t testing.TB, c *minio.Client, key string, data []byte) {
 	}
 }
 
-// refuses checks that a GET of key fails, and that the bytes before the error are a beginning of want.
-func refuses(t *testing.T, c *minio.Client, key string, want []byte, what string) {
+// wantGetFails checks that a GET of key fails, and that the bytes before the error are a beginning of want.
+func wantGetFails(t *testing.T, c *minio.Client, key string, want []byte, what string) {
 	t.Helper()
 	got, err := read(t, c, key, 0, -1)
 	if err == nil {
@@ -288,9 +290,9 @@ func refuses(t *testing.T, c *minio.Client, key string, want []byte, what string
 // TestTamper: if the backend changes an object in any way, a GET fails. It never returns a wrong byte,
 // and never a part as if it were complete.
 func TestTamper(t *testing.T) {
-	g, l := startLying(t)
+	g, l := startTampering(t)
 	c := g.client()
-	objects := victims(t, g)
+	objects := putTestObjects(t, g)
 	for _, key := range slices.Sorted(maps.Keys(objects)) {
 		want := objects[key]
 		if got, err := read(t, c, key, 0, -1); err != nil || !bytes.Equal(got, want) {
@@ -298,39 +300,39 @@ func TestTamper(t *testing.T) {
 		}
 		name := g.storedName("bucket", key, "")
 		whole := l.objects[name]
-		try := func(what string, s stored) {
+		try := func(what string, s storedObject) {
 			t.Helper()
 			l.objects[name] = s
-			refuses(t, c, key, want, what)
+			wantGetFails(t, c, key, want, what)
 			l.objects[name] = whole
 		}
-		for _, at := range places(len(whole.data)) {
+		for _, at := range flipOffsets(len(whole.data)) {
 			data := bytes.Clone(whole.data)
 			data[at] ^= 1
-			try(fmt.Sprintf("flipped at %d of %d", at, len(data)), stored{data, whole.meta, whole.etag})
+			try(fmt.Sprintf("flipped at %d of %d", at, len(data)), storedObject{data, whole.meta, whole.etag})
 		}
 		n := len(whole.data)
 		for _, cut := range []int{0, 1, 191, 192, n / 2, n - 545, n - 32, n - 1} {
 			if cut >= 0 && cut < n {
-				try(fmt.Sprintf("cut at %d", cut), stored{whole.data[:cut], whole.meta, whole.etag})
+				try(fmt.Sprintf("cut at %d", cut), storedObject{whole.data[:cut], whole.meta, whole.etag})
 			}
 		}
-		try("extended", stored{append(bytes.Clone(whole.data), 0), whole.meta, whole.etag})
-		try("doubled", stored{append(bytes.Clone(whole.data), whole.data...), whole.meta, whole.etag})
-		try("metadata stripped", stored{whole.data, nil, whole.etag})
+		try("extended", storedObject{append(bytes.Clone(whole.data), 0), whole.meta, whole.etag})
+		try("doubled", storedObject{append(bytes.Clone(whole.data), whole.data...), whole.meta, whole.etag})
+		try("metadata stripped", storedObject{whole.data, nil, whole.etag})
 		envelope := []byte(whole.meta["coffer"])
 		envelope[len(envelope)/2] ^= 1
-		try("envelope flipped", stored{whole.data, map[string]string{"coffer": string(envelope)}, whole.etag})
-		try("plain bytes", stored{want, whole.meta, whole.etag})
+		try("envelope flipped", storedObject{whole.data, map[string]string{"coffer": string(envelope)}, whole.etag})
+		try("plain bytes", storedObject{want, whole.meta, whole.etag})
 		delete(l.objects, name)
-		refuses(t, c, key, want, "deleted")
+		wantGetFails(t, c, key, want, "deleted")
 		l.objects[name] = whole
 	}
 }
 
-// places returns offsets at which to flip a bit: all of a small object, and the important ones of a
+// flipOffsets returns offsets at which to flip a bit: all of a small object, and the important ones of a
 // large object.
-func places(n int) []int {
+func flipOffsets(n int) []int {
 	var out []int
 	if n <= 2000 {
 		for i := 0; i < n; i += need.Rounds(9, 1) {
@@ -351,9 +353,9 @@ func places(n int) []int {
 // TestSwap: two objects of the same size are exchanged, with and without their envelopes.
 func TestSwap(t *testing.T) {
 	need.Slow(t)
-	g, l := startLying(t)
+	g, l := startTampering(t)
 	c := g.client()
-	victims(t, g)
+	putTestObjects(t, g)
 	one, two := randomBytes(8, 5000), randomBytes(9, 5000)
 	put(t, c, "one", one)
 	put(t, c, "two", two)
@@ -361,22 +363,22 @@ func TestSwap(t *testing.T) {
 	b := g.storedName("bucket", "two", "")
 	first, second := l.objects[a], l.objects[b]
 	l.objects[a], l.objects[b] = second, first
-	refuses(t, c, "one", one, "swapped")
-	refuses(t, c, "two", two, "swapped")
-	l.objects[a] = stored{second.data, first.meta, first.etag}
-	l.objects[b] = stored{first.data, second.meta, second.etag}
-	refuses(t, c, "one", one, "bytes swapped")
-	refuses(t, c, "two", two, "bytes swapped")
-	l.objects[a] = stored{first.data, second.meta, first.etag}
-	refuses(t, c, "one", one, "envelope swapped")
+	wantGetFails(t, c, "one", one, "swapped")
+	wantGetFails(t, c, "two", two, "swapped")
+	l.objects[a] = storedObject{second.data, first.meta, first.etag}
+	l.objects[b] = storedObject{first.data, second.meta, second.etag}
+	wantGetFails(t, c, "one", one, "bytes swapped")
+	wantGetFails(t, c, "two", two, "bytes swapped")
+	l.objects[a] = storedObject{first.data, second.meta, first.etag}
+	wantGetFails(t, c, "one", one, "envelope swapped")
 }
 
 // TestRollback: an older version of an object is not accepted as the newest one.
 func TestRollback(t *testing.T) {
 	need.Slow(t)
-	g, l := startLying(t)
+	g, l := startTampering(t)
 	c := g.client()
-	victims(t, g)
+	putTestObjects(t, g)
 	for _, size := range []int{100, 2 << 20} {
 		old, young := randomBytes(5, size), randomBytes(6, size)
 		put(t, c, "key", old)
@@ -386,10 +388,10 @@ func TestRollback(t *testing.T) {
 		name = g.storedName("bucket", "key", "")
 		after := l.objects[name]
 		l.objects[name] = before
-		refuses(t, c, "key", young, "rolled back")
+		wantGetFails(t, c, "key", young, "rolled back")
 		g.restart()
 		c = g.client()
-		refuses(t, c, "key", young, "rolled back, after a restart")
+		wantGetFails(t, c, "key", young, "rolled back, after a restart")
 		l.objects[name] = after
 		if got, err := read(t, c, "key", 0, -1); err != nil || !bytes.Equal(got, young) {
 			t.Errorf("after all: %d bytes, %v", len(got), err)
@@ -411,16 +413,16 @@ func TestRollback(t *testing.T) {
 // TestRangesOfDamaged: a range can be read if its own chunks are not damaged.
 func TestRangesOfDamaged(t *testing.T) {
 	need.Slow(t)
-	g, l := startLying(t)
+	g, l := startTampering(t)
 	c := g.client()
-	objects := victims(t, g)
+	objects := putTestObjects(t, g)
 	for _, key := range []string{"chunks", "stream", "parts"} {
 		want := objects[key]
 		name := g.storedName("bucket", key, "")
 		s := l.objects[name]
 		data := bytes.Clone(s.data)
 		data[192+65552+100] ^= 1 // in the second chunk
-		l.objects[name] = stored{data, s.meta, s.etag}
+		l.objects[name] = storedObject{data, s.meta, s.etag}
 		if _, err := read(t, c, key, 65536, 10); err == nil {
 			t.Errorf("%s: a range in a damaged chunk is given", key)
 		}

@@ -76,7 +76,7 @@ func (p *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	limit, err := readCount(rq.query, "max-parts", maxListed)
+	limit, err := readCount(rq.query, "max-parts", maxPageSize)
 	if err != nil {
 		return err
 	}
@@ -89,8 +89,8 @@ func (p *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	parts = slices.DeleteFunc(parts, func(part index.Part) bool { return part.Number <= marker })
-	limit = min(limit, maxListed)
+	parts = slices.DeleteFunc(parts, func(part index.UploadedPart) bool { return part.Number <= marker })
+	limit = min(limit, maxPageSize)
 
 	// S3 writes "null" for an upload without a checksum.
 	out := s3.PartList{

@@ -23,8 +23,8 @@ import (
 	"coffer/test/need"
 )
 
-// wire is a client that signs requests itself, so that a test can change every byte.
-type wire struct {
+// rawClient is a client that signs requests itself, so that a test can change every byte.
+type rawClient struct {
 	t        testing.TB
 	endpoint *testEndpoint
 	secret   string
@@ -32,12 +32,12 @@ type wire struct {
 	omit     string // a header that is not among the signed headers
 }
 
-func newWire(t testing.TB, g *testEndpoint) *wire {
-	return &wire{t: t, endpoint: g, access: testAccess, secret: testSecret}
+func newRawClient(t testing.TB, g *testEndpoint) *rawClient {
+	return &rawClient{t: t, endpoint: g, access: testAccess, secret: testSecret}
 }
 
-// call describes a request.
-type call struct {
+// testRequest describes a request.
+type testRequest struct {
 	method  string
 	path    string // as sent, encoded
 	query   string // as sent, encoded
@@ -46,20 +46,20 @@ type call struct {
 	payload string // X-Amz-Content-Sha256; "" is the hash of body
 }
 
-// answered is a response.
-type answered struct {
+// testResponse is a response.
+type testResponse struct {
 	status int
 	header http.Header
 	body   []byte
 }
 
-func (a answered) code() string {
+func (a testResponse) code() string {
 	var e struct{ Code string }
 	_ = xml.Unmarshal(a.body, &e)
 	return e.Code
 }
 
-func (w *wire) request(c call) *http.Request {
+func (w *rawClient) request(c testRequest) *http.Request {
 	w.t.Helper()
 	target := w.endpoint.url + c.path
 	if c.query != "" {
@@ -84,7 +84,7 @@ func (w *wire) request(c call) *http.Request {
 }
 
 // sign signs r. It uses no code of the endpoint.
-func (w *wire) sign(r *http.Request) (seed string) {
+func (w *rawClient) sign(r *http.Request) (seed string) {
 	date := r.Header.Get("X-Amz-Date")
 	names := []string{"host"}
 	for name := range r.Header {
@@ -117,7 +117,7 @@ func (w *wire) sign(r *http.Request) (seed string) {
 	return seed
 }
 
-func (w *wire) key(date string) []byte {
+func (w *rawClient) key(date string) []byte {
 	return mac(mac(mac(mac([]byte("AWS4"+w.secret), date[:8]), "us-east-1"), "s3"), "aws4_request")
 }
 
@@ -127,7 +127,7 @@ func mac(key []byte, data string) []byte {
 	return h.Sum(nil)
 }
 
-func (w *wire) send(r *http.Request) answered {
+func (w *rawClient) send(r *http.Request) testResponse {
 	w.t.Helper()
 	res, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
@@ -138,10 +138,10 @@ func (w *wire) send(r *http.Request) answered {
 	if err != nil {
 		w.t.Fatalf("%s %s: %v", r.Method, r.URL, err)
 	}
-	return answered{res.StatusCode, res.Header, body}
+	return testResponse{res.StatusCode, res.Header, body}
 }
 
-func (w *wire) do(c call) answered {
+func (w *rawClient) do(c testRequest) testResponse {
 	w.t.Helper()
 	r := w.request(c)
 	w.sign(r)
@@ -149,7 +149,7 @@ func (w *wire) do(c call) answered {
 }
 
 // must is like do, but the test fails if the response has another status.
-func (w *wire) must(c call, status int) answered {
+func (w *rawClient) must(c testRequest, status int) testResponse {
 	w.t.Helper()
 	a := w.do(c)
 	if a.status != status {
@@ -158,14 +158,14 @@ func (w *wire) must(c call, status int) answered {
 	return a
 }
 
-func (w *wire) get(path string) answered {
+func (w *rawClient) get(path string) testResponse {
 	w.t.Helper()
-	return w.must(call{method: "GET", path: path}, 200)
+	return w.must(testRequest{method: "GET", path: path}, 200)
 }
 
-func newBucket(t testing.TB, change ...func(*Config)) *wire {
-	w := newWire(t, startEndpoint(t, change...))
-	w.must(call{method: "PUT", path: "/bucket"}, 200)
+func newBucket(t testing.TB, change ...func(*Config)) *rawClient {
+	w := newRawClient(t, startEndpoint(t, change...))
+	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 	return w
 }
 
@@ -182,7 +182,7 @@ func header(pairs ...string) http.Header {
 
 // chunked frames data as aws-chunked. If seed is not empty, it signs the chunks. trailer has the form
 // "name:value".
-func (w *wire) chunked(data []byte, size int, seed, date, trailer string) []byte {
+func (w *rawClient) chunked(data []byte, size int, seed, date, trailer string) []byte {
 	var b bytes.Buffer
 	scope := date[:8] + "/us-east-1/s3/aws4_request"
 	empty := sha256.Sum256(nil)
@@ -217,13 +217,13 @@ func (w *wire) chunked(data []byte, size int, seed, date, trailer string) []byte
 }
 
 // putForms sends data in one of the forms that a body can have. bend may change the signed body.
-func (w *wire) putForms(form, path, query string, data []byte, bend func([]byte) []byte) answered {
+func (w *rawClient) putForms(form, path, query string, data []byte, mutate func([]byte) []byte) testResponse {
 	w.t.Helper()
 	date := time.Now().UTC().Format("20060102T150405Z")
 	sum := minio.ChecksumCRC32.Hasher()
 	sum.Write(data)
 	crc := base64.StdEncoding.EncodeToString(sum.Sum(nil))
-	c := call{method: "PUT", path: path, query: query, body: data, header: header("X-Amz-Date", date)}
+	c := testRequest{method: "PUT", path: path, query: query, body: data, header: header("X-Amz-Date", date)}
 	trailer := ""
 	switch form {
 	case "UNSIGNED-PAYLOAD":
@@ -248,8 +248,8 @@ func (w *wire) putForms(form, path, query string, data []byte, bend func([]byte)
 		}
 		data = w.chunked(data, 8192, seed, date, trailer)
 	}
-	if bend != nil {
-		data = bend(bytes.Clone(data))
+	if mutate != nil {
+		data = mutate(bytes.Clone(data))
 	}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(data)), int64(len(data))
 	return w.send(r)
@@ -287,7 +287,7 @@ func TestPayloadForms(t *testing.T) {
 			if a := w.putForms(form, "/bucket/bent", "", data, flip(size/2)); a.status/100 != 4 {
 				t.Errorf("%s of %d bytes: a changed body is accepted: %d", form, size, a.status)
 			}
-			if a := w.do(call{method: "GET", path: "/bucket/bent"}); a.status != 404 {
+			if a := w.do(testRequest{method: "GET", path: "/bucket/bent"}); a.status != 404 {
 				t.Errorf("%s: a changed body became visible: %d", form, a.status)
 			}
 		}
@@ -303,9 +303,9 @@ func TestPayloadForms(t *testing.T) {
 	}
 }
 
-func (w *wire) startUpload(path string, pairs ...string) string {
+func (w *rawClient) startUpload(path string, pairs ...string) string {
 	w.t.Helper()
-	a := w.must(call{method: "POST", path: path, query: "uploads=", header: header(pairs...)}, 200)
+	a := w.must(testRequest{method: "POST", path: path, query: "uploads=", header: header(pairs...)}, 200)
 	var out struct{ UploadId string }
 	if err := xml.Unmarshal(a.body, &out); err != nil || out.UploadId == "" {
 		w.t.Fatalf("no upload id in %s", a.body)
@@ -320,9 +320,9 @@ func TestChunkSignatures(t *testing.T) {
 	const form = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 	frame := 8192 + len("2000;chunk-signature=") + 64 + 4
 	for _, tt := range []struct {
-		name string
-		bend func([]byte) []byte
-		code string
+		name   string
+		mutate func([]byte) []byte
+		code   string
 	}{
 		{"swapped", func(b []byte) []byte {
 			return append(append(append([]byte{}, b[frame:2*frame]...), b[:frame]...), b[2*frame:]...)
@@ -335,12 +335,12 @@ func TestChunkSignatures(t *testing.T) {
 		{"huge size", func(b []byte) []byte { return append([]byte("7fffffffffffffff"), b[4:]...) }, "IncompleteBody"},
 		{"long line", func(b []byte) []byte { return append(bytes.Repeat([]byte("0"), 10000), b...) }, "IncompleteBody"},
 	} {
-		a := w.putForms(form, "/bucket/key", "", data, tt.bend)
+		a := w.putForms(form, "/bucket/key", "", data, tt.mutate)
 		if a.code() != tt.code {
 			t.Errorf("%s: %d %s, want %s", tt.name, a.status, a.code(), tt.code)
 		}
 	}
-	if a := w.do(call{method: "HEAD", path: "/bucket/key"}); a.status != 404 {
+	if a := w.do(testRequest{method: "HEAD", path: "/bucket/key"}); a.status != 404 {
 		t.Errorf("something became visible: %d", a.status)
 	}
 }
@@ -375,32 +375,32 @@ func TestChecksums(t *testing.T) {
 		h.Write(data)
 		sum := base64.StdEncoding.EncodeToString(h.Sum(nil))
 		path := "/bucket/" + a.String()
-		put := w.must(call{method: "PUT", path: path, body: data, header: header(a.KeyCapitalized(), sum)}, 200)
+		put := w.must(testRequest{method: "PUT", path: path, body: data, header: header(a.KeyCapitalized(), sum)}, 200)
 		if put.header.Get(a.KeyCapitalized()) != sum || put.header.Get("X-Amz-Checksum-Type") != "FULL_OBJECT" {
 			t.Errorf("%s: the answer to PUT says %q, want %q", a, put.header.Get(a.KeyCapitalized()), sum)
 		}
-		got := w.must(call{method: "GET", path: path, header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200)
+		got := w.must(testRequest{method: "GET", path: path, header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200)
 		if got.header.Get(a.KeyCapitalized()) != sum {
 			t.Errorf("%s: GET says %q, want %q", a, got.header.Get(a.KeyCapitalized()), sum)
 		}
-		if got := w.must(call{method: "GET", path: path}, 200); got.header.Get(a.KeyCapitalized()) != "" {
+		if got := w.must(testRequest{method: "GET", path: path}, 200); got.header.Get(a.KeyCapitalized()) != "" {
 			t.Errorf("%s: GET returns a checksum that nobody asked for", a)
 		}
-		got = w.must(call{method: "GET", path: path, header: header("X-Amz-Checksum-Mode", "ENABLED", "Range", "bytes=0-9")}, 206)
+		got = w.must(testRequest{method: "GET", path: path, header: header("X-Amz-Checksum-Mode", "ENABLED", "Range", "bytes=0-9")}, 206)
 		if got.header.Get(a.KeyCapitalized()) != "" {
 			t.Errorf("%s: a range has the checksum of the whole", a)
 		}
-		bad := w.do(call{method: "PUT", path: path, body: data[1:], header: header(a.KeyCapitalized(), sum)})
+		bad := w.do(testRequest{method: "PUT", path: path, body: data[1:], header: header(a.KeyCapitalized(), sum)})
 		if bad.status != 400 || bad.code() != "BadDigest" {
 			t.Errorf("%s: a wrong checksum: %d %s", a, bad.status, bad.code())
 		}
-		bad = w.do(call{method: "PUT", path: path, body: data, header: header(a.KeyCapitalized(), "bm9uc2Vuc2U=")})
+		bad = w.do(testRequest{method: "PUT", path: path, body: data, header: header(a.KeyCapitalized(), "bm9uc2Vuc2U=")})
 		if bad.status != 400 {
 			t.Errorf("%s: nonsense as checksum: %d", a, bad.status)
 		}
 	}
-	w.must(call{method: "PUT", path: "/bucket/none", body: data}, 200)
-	if got := w.must(call{method: "HEAD", path: "/bucket/none", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200); got.header.Get("X-Amz-Checksum-Crc64nvme") == "" {
+	w.must(testRequest{method: "PUT", path: "/bucket/none", body: data}, 200)
+	if got := w.must(testRequest{method: "HEAD", path: "/bucket/none", header: header("X-Amz-Checksum-Mode", "ENABLED")}, 200); got.header.Get("X-Amz-Checksum-Crc64nvme") == "" {
 		t.Error("no CRC64NVME was added to an object without a checksum")
 	}
 }
@@ -411,25 +411,25 @@ func TestContentMD5(t *testing.T) {
 	data := []byte("milk, bread")
 	sum := md5.Sum(data)
 	good := base64.StdEncoding.EncodeToString(sum[:])
-	a := w.must(call{method: "PUT", path: "/bucket/key", body: data, header: header("Content-Md5", good)}, 200)
+	a := w.must(testRequest{method: "PUT", path: "/bucket/key", body: data, header: header("Content-Md5", good)}, 200)
 	if got := a.header.Get("Etag"); got != fmt.Sprintf(`"%x"`, sum) {
 		t.Errorf("ETag %s", got)
 	}
 	for value, code := range map[string]string{"AAAAAAAAAAAAAAAAAAAAAA==": "BadDigest", "nonsense": "InvalidDigest", "": "InvalidDigest"} {
-		a := w.do(call{method: "PUT", path: "/bucket/key", body: data, header: http.Header{"Content-Md5": {value}}})
+		a := w.do(testRequest{method: "PUT", path: "/bucket/key", body: data, header: http.Header{"Content-Md5": {value}}})
 		if a.status != 400 || a.code() != code {
 			t.Errorf("MD5 %q: %d %s, want %s", value, a.status, a.code(), code)
 		}
 	}
 }
 
-// TestAgreement: PUT, HEAD, GET and both listings return the same size, ETag and time.
-func TestAgreement(t *testing.T) {
+// TestOperationsReportSameMetadata: PUT, HEAD, GET and both listings return the same size, ETag and time.
+func TestOperationsReportSameMetadata(t *testing.T) {
 	w := newBucket(t)
 	for _, size := range []int{0, 1, 65536, 65537, 1 << 20, 1<<20 + 1} {
 		path := fmt.Sprintf("/bucket/k%d", size)
-		put := w.must(call{method: "PUT", path: path, body: randomBytes(1, size)}, 200)
-		head := w.must(call{method: "HEAD", path: path}, 200)
+		put := w.must(testRequest{method: "PUT", path: path, body: randomBytes(1, size)}, 200)
+		head := w.must(testRequest{method: "HEAD", path: path}, 200)
 		get := w.get(path)
 		etag := put.header.Get("Etag")
 		if head.header.Get("Etag") != etag || get.header.Get("Etag") != etag || !strings.HasPrefix(etag, `"`) {
@@ -443,7 +443,7 @@ func TestAgreement(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, query := range []string{"prefix=k" + fmt.Sprint(size), "list-type=2&prefix=k" + fmt.Sprint(size)} {
-			list := w.must(call{method: "GET", path: "/bucket", query: query}, 200)
+			list := w.must(testRequest{method: "GET", path: "/bucket", query: query}, 200)
 			want := fmt.Sprintf("<Key>k%d</Key><LastModified>%s</LastModified><ETag>&#34;%s&#34;</ETag>", size, when.UTC().Format("2006-01-02T15:04:05.000Z"), strings.Trim(etag, `"`))
 			if !bytes.Contains(list.body, []byte(want)) || !bytes.Contains(list.body, fmt.Appendf(nil, "<Size>%d</Size>", size)) {
 				t.Errorf("%d bytes: want %s in\n%s", size, want, list.body)
@@ -455,12 +455,12 @@ func TestAgreement(t *testing.T) {
 // TestLengths: a missing or wrong Content-Length gets the same error as from S3.
 func TestLengths(t *testing.T) {
 	w := newBucket(t)
-	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "STREAMING-AWS4-HMAC-SHA256-PAYLOAD", body: []byte("0\r\n\r\n")})
+	r := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "STREAMING-AWS4-HMAC-SHA256-PAYLOAD", body: []byte("0\r\n\r\n")})
 	w.sign(r)
 	if a := w.send(r); a.status != 411 {
 		t.Errorf("chunks without x-amz-decoded-content-length: %d", a.status)
 	}
-	r = w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
+	r = w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
 	r.Body, r.ContentLength = io.NopCloser(strings.NewReader("some bytes, who knows how many")), -1
 	if a := w.send(r); a.status != 200 {
@@ -479,7 +479,7 @@ func TestOddKeys(t *testing.T) {
 	}
 	w := newBucket(t)
 	for _, key := range keys {
-		w.must(call{method: "PUT", path: "/bucket/" + escape(key), body: []byte("at " + key)}, 200)
+		w.must(testRequest{method: "PUT", path: "/bucket/" + escape(key), body: []byte("at " + key)}, 200)
 	}
 	check := func() {
 		for _, key := range keys {
@@ -502,9 +502,9 @@ func TestOddKeys(t *testing.T) {
 	w.endpoint.start()
 	check()
 	for _, key := range keys {
-		w.must(call{method: "DELETE", path: "/bucket/" + escape(key)}, 204)
+		w.must(testRequest{method: "DELETE", path: "/bucket/" + escape(key)}, 204)
 	}
-	w.must(call{method: "DELETE", path: "/bucket"}, 204)
+	w.must(testRequest{method: "DELETE", path: "/bucket"}, 204)
 }
 
 // TestKeysThatXMLCannotContain: a client can parse the responses about a key with control characters.
@@ -512,7 +512,7 @@ func TestKeysThatXMLCannotContain(t *testing.T) {
 	w := newBucket(t)
 	path := "/bucket/" + escape("x\x01\n\uffffy")
 	id := ""
-	do := func(c call, status int) {
+	do := func(c testRequest, status int) {
 		t.Helper()
 		c.path = path
 		c.query = strings.ReplaceAll(c.query, "ID", id)
@@ -526,22 +526,22 @@ func TestKeysThatXMLCannotContain(t *testing.T) {
 		}
 		id = v.UploadID
 	}
-	do(call{method: "GET"}, 404)
-	do(call{method: "POST", query: "uploads="}, 200)
-	part := w.must(call{method: "PUT", path: path, query: "partNumber=1&uploadId=" + id, body: []byte("x")}, 200)
-	do(call{method: "GET", query: "uploadId=ID"}, 200)
-	do(call{method: "POST", query: "uploadId=ID", body: []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + part.header.Get("Etag") + "</ETag></Part></CompleteMultipartUpload>")}, 200)
+	do(testRequest{method: "GET"}, 404)
+	do(testRequest{method: "POST", query: "uploads="}, 200)
+	part := w.must(testRequest{method: "PUT", path: path, query: "partNumber=1&uploadId=" + id, body: []byte("x")}, 200)
+	do(testRequest{method: "GET", query: "uploadId=ID"}, 200)
+	do(testRequest{method: "POST", query: "uploadId=ID", body: []byte("<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>" + part.header.Get("Etag") + "</ETag></Part></CompleteMultipartUpload>")}, 200)
 }
 
-// TestNoKeys: invalid keys are refused everywhere in a request.
-func TestNoKeys(t *testing.T) {
+// TestInvalidKeys: invalid keys are refused everywhere in a request.
+func TestInvalidKeys(t *testing.T) {
 	w := newBucket(t)
 	for _, key := range []string{"..", "../", "/..", "../x", "a/../../b", "/a/../.././.."} {
 		path := escape(key)
-		if a := w.do(call{method: "PUT", path: "/bucket/" + path}); a.status != 400 || a.code() != "InvalidURI" {
+		if a := w.do(testRequest{method: "PUT", path: "/bucket/" + path}); a.status != 400 || a.code() != "InvalidURI" {
 			t.Errorf("PUT of %q: %d %s", key, a.status, a.code())
 		}
-		a := w.do(call{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "bucket/"+path)})
+		a := w.do(testRequest{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "bucket/"+path)})
 		if a.status != 400 || a.code() != "InvalidArgument" {
 			t.Errorf("copy of %q: %d %s", key, a.status, a.code())
 		}
@@ -549,7 +549,7 @@ func TestNoKeys(t *testing.T) {
 }
 
 // listAll pages through a bucket and returns the decoded keys.
-func (w *wire) listAll(query, parameter, element string) []string {
+func (w *rawClient) listAll(query, parameter, element string) []string {
 	w.t.Helper()
 	var keys []string
 	token := ""
@@ -558,7 +558,7 @@ func (w *wire) listAll(query, parameter, element string) []string {
 		if token != "" {
 			q += "&" + parameter + "=" + url.QueryEscape(token)
 		}
-		a := w.must(call{method: "GET", path: "/bucket", query: q}, 200)
+		a := w.must(testRequest{method: "GET", path: "/bucket", query: q}, 200)
 		var out struct {
 			IsTruncated           bool
 			NextContinuationToken string

@@ -54,7 +54,7 @@ func Example() {
 			Certificate: server.TLS.Certificates[0],
 			Address:     func(name [32]byte) string { return addresses[name] },
 			Apply:       states[i].apply,
-			Room:        func() error { return nil },
+			CheckSpace:  func() error { return nil },
 			Heartbeat:   500 * time.Millisecond,
 			Log:         zap.NewNop(),
 		}))

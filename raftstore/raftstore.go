@@ -2,7 +2,7 @@
 // commands in the same order. It neither interprets nor authorizes commands.
 //
 // A [Log] is meant to be short-lived. Its membership is fixed and it keeps every command, up to [MaxSize], so it
-// needs no snapshots; to continue, close it and start another. Incoming messages are validated (see gate.go), so that
+// needs no snapshots; to continue, close it and start another. Incoming messages are validated (see validate.go), so that
 // a hostile member can block a log but cannot harm the other members.
 package raftstore
 
@@ -37,8 +37,8 @@ type Config struct {
 	// Apply handles committed commands, replaying from the first one after every start. An error stops the log.
 	Apply func(commands [][]byte) error
 
-	// Room is called before each write to check for space. An error stops the log and is reported by [Log.Err].
-	Room func() error
+	// CheckSpace is called before each write to check for space. An error stops the log and is reported by [Log.Err].
+	CheckSpace func() error
 
 	Heartbeat time.Duration // how long a member waits for the leader before an election; 0: 3 s
 	Log       *zap.Logger
@@ -111,7 +111,7 @@ func (l *Log) startRaft() (err error) {
 		}
 	}
 
-	l.raft, err = raft.NewRaft(config, consumer{l}, l.store, l.store, raft.NewDiscardSnapshotStore(), l.transport)
+	l.raft, err = raft.NewRaft(config, fsm{l}, l.store, l.store, raft.NewDiscardSnapshotStore(), l.transport)
 	return err
 }
 
@@ -173,35 +173,35 @@ func (l *Log) Close() error {
 	select {
 	case err := <-done:
 		return err
-	case <-time.After(hangTime):
-		return fmt.Errorf("closing the log: timed out after %v", hangTime)
+	case <-time.After(writeTimeout):
+		return fmt.Errorf("closing the log: timed out after %v", writeTimeout)
 	}
 }
 
 // Status describes the state of this member.
 type Status struct {
-	Leader  bool // it knows a leader
-	Leading bool
-	Applied uint64 // last entry that was applied here
-	Size    int    // in bytes; see [MaxSize]
+	HasLeader bool // it knows a leader
+	IsLeader  bool
+	Applied   uint64 // last entry that was applied here
+	Size      int    // in bytes; see [MaxSize]
 }
 
 // Status returns the state of this member.
 func (l *Log) Status() Status {
 	_, leader := l.raft.LeaderWithID()
 	return Status{
-		Leader:  leader != "",
-		Leading: l.raft.State() == raft.Leader,
-		Applied: l.raft.AppliedIndex(),
-		Size:    l.store.bytes(),
+		HasLeader: leader != "",
+		IsLeader:  l.raft.State() == raft.Leader,
+		Applied:   l.raft.AppliedIndex(),
+		Size:      l.store.usedBytes(),
 	}
 }
 
-// consumer hands committed commands to Config.Apply.
-type consumer struct{ log *Log }
+// fsm hands committed commands to Config.Apply.
+type fsm struct{ log *Log }
 
 // ApplyBatch implements [raft.BatchingFSM].
-func (c consumer) ApplyBatch(entries []*raft.Log) []any {
+func (c fsm) ApplyBatch(entries []*raft.Log) []any {
 	// Raft may call us before Start has set Log.raft, which apply uses.
 	<-c.log.started
 
@@ -219,6 +219,6 @@ func (c consumer) ApplyBatch(entries []*raft.Log) []any {
 	return make([]any, len(entries))
 }
 
-func (c consumer) Apply(e *raft.Log) any             { return c.ApplyBatch([]*raft.Log{e})[0] }
-func (consumer) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
-func (consumer) Restore(io.ReadCloser) error         { return errors.ErrUnsupported }
+func (c fsm) Apply(e *raft.Log) any             { return c.ApplyBatch([]*raft.Log{e})[0] }
+func (fsm) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
+func (fsm) Restore(io.ReadCloser) error         { return errors.ErrUnsupported }

@@ -94,7 +94,7 @@ func newGroup(t *testing.T, n int, adjust func(i int, c *Config)) (g group) {
 		key := sha256.Sum256(cert.Leaf.RawSubjectPublicKeyInfo)
 		m := &member{t: t, c: Config{
 			Path: filepath.Join(t.TempDir(), "log"), Group: [32]byte{1}, Certificate: cert,
-			Room: func() error { return nil }, Heartbeat: 500 * time.Millisecond, Log: zap.NewNop(),
+			CheckSpace: func() error { return nil }, Heartbeat: 500 * time.Millisecond, Log: zap.NewNop(),
 		}}
 		m.c.Apply = m.apply
 		server := httptest.NewUnstartedServer(m)
@@ -161,7 +161,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 func (g group) leader() (leader *member, others group) {
 	g[0].t.Helper()
 	eventually(g[0].t, "a leader", func() bool {
-		i := slices.IndexFunc(g, func(m *member) bool { return m.log.Load() != nil && m.log.Load().Status().Leading })
+		i := slices.IndexFunc(g, func(m *member) bool { return m.log.Load() != nil && m.log.Load().Status().IsLeader })
 		if i >= 0 {
 			leader, others = g[i], slices.Delete(slices.Clone(g), i, i+1)
 		}
@@ -170,8 +170,8 @@ func (g group) leader() (leader *member, others group) {
 	return leader, others
 }
 
-// agree waits until all members have applied command, and checks that they have applied the same commands before it.
-func (g group) agree(command string) {
+// waitAgreed waits until all members have applied command, and checks that they have applied the same commands before it.
+func (g group) waitAgreed(command string) {
 	g[0].t.Helper()
 	for _, m := range g {
 		eventually(m.t, "all have applied "+command, func() bool { return slices.Contains(m.commands(), command) })
@@ -195,7 +195,7 @@ func TestOrder(t *testing.T) {
 	}
 	wg.Wait()
 	g[1].propose("last")
-	g.agree("last")
+	g.waitAgreed("last")
 
 	// A member that was offline gets the commands that it missed.
 	leader, others := g.leader()
@@ -203,7 +203,7 @@ func TestOrder(t *testing.T) {
 	others[0].propose("while the leader is offline")
 	leader.start()
 	leader.propose("after the restart")
-	g.agree("after the restart")
+	g.waitAgreed("after the restart")
 }
 
 func TestMemberOfAnotherLog(t *testing.T) {
@@ -224,7 +224,7 @@ func (m *member) attack(victim *member, q *message) bool {
 	var a struct {
 		Success, Granted bool
 	}
-	err := m.log.Load().transport.ask(victim.log.Load().transport.self, q, &a, new(uint64))
+	err := m.log.Load().transport.call(victim.log.Load().transport.self, q, &a, new(uint64))
 	return err == nil && (a.Success || a.Granted)
 }
 
@@ -234,7 +234,7 @@ func (m *member) header() raft.RPCHeader {
 }
 
 // A stranger knows the id of the log, and claims to lead it.
-func TestStranger(t *testing.T) {
+func TestNonMemberIsRejected(t *testing.T) {
 	t.Parallel()
 	victim, stranger := startGroup(t, 1, nil)[0], newGroup(t, 1, nil)[0]
 	stranger.c.Members, stranger.c.Address = append(stranger.c.Members, victim.c.Members...), victim.c.Address
@@ -245,7 +245,7 @@ func TestStranger(t *testing.T) {
 }
 
 // The first entry names the members. A hostile member cannot replace it before the first election.
-func TestHostileBeginning(t *testing.T) {
+func TestHostileFirstEntry(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, func(_ int, c *Config) { c.Heartbeat = 2 * time.Second }) // time for the attack
 	first := []*raft.Log{{Index: 1, Term: 1000, Type: raft.LogNoop}}
@@ -256,16 +256,16 @@ func TestHostileBeginning(t *testing.T) {
 	}
 	g[0].stop()
 	g[1].propose("first")
-	g[1:].agree("first")
+	g[1:].waitAgreed("first")
 }
 
-// A hostile member sends messages that would stop unprotected members for good. The others refuse the messages, and
+// A hostile member sends messages that would stop unprotected members permanently. The others refuse the messages, and
 // continue.
 func TestHostileMember(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, nil)
 	g[0].propose("first")
-	g.agree("first")
+	g.waitAgreed("first")
 
 	bad := g[0]
 	honest := g[1:]
@@ -305,7 +305,7 @@ func TestHostileMember(t *testing.T) {
 
 	bad.stop()
 	honest[0].propose("last")
-	honest.agree("last")
+	honest.waitAgreed("last")
 	if got := honest[0].commands(); got[0] != "first" {
 		t.Errorf("the first command is lost: %q", got)
 	}
@@ -326,7 +326,7 @@ func TestHostileTerm(t *testing.T) {
 		m.start()
 	}
 	honest[0].propose("first")
-	honest.agree("first")
+	honest.waitAgreed("first")
 	for _, m := range g {
 		if term := m.log.Load().raft.CurrentTerm(); term > 1000 != (m == bad) {
 			t.Errorf("a member has the term %d", term)
@@ -335,11 +335,11 @@ func TestHostileTerm(t *testing.T) {
 }
 
 // A hostile member raises the term of one honest member as far as it can, and is gone. The two others agree again.
-func TestTermsApart(t *testing.T) {
+func TestDivergedTerms(t *testing.T) {
 	t.Parallel()
 	g := startGroup(t, 3, nil)
 	g[0].propose("first")
-	g.agree("first")
+	g.waitAgreed("first")
 	leader, others := g.leader()
 	bad := others[0]
 	victim := others[1]
@@ -372,7 +372,7 @@ func TestFailingDisk(t *testing.T) {
 	t.Parallel()
 	for want, spoil := range map[string]func(*Log){
 		"the log is full":        func(l *Log) { l.store.size = MaxSize },
-		"no room":                func(l *Log) { l.config.Room = func() error { return errors.New("no room") } },
+		"no room":                func(l *Log) { l.config.CheckSpace = func() error { return errors.New("no room") } },
 		"already closed":         func(l *Log) { l.store.file.Close() },
 		"did not finish a write": func(l *Log) { <-l.Done() },
 	} {
@@ -381,7 +381,7 @@ func TestFailingDisk(t *testing.T) {
 			g := newGroup(t, 3, nil)
 			var bad atomic.Pointer[Log]
 			for _, m := range g {
-				m.c.Room = func() error { // runs in the goroutine that writes
+				m.c.CheckSpace = func() error { // runs in the goroutine that writes
 					if l := m.log.Load(); l != nil && bad.CompareAndSwap(l, nil) {
 						spoil(l)
 					}
@@ -401,7 +401,7 @@ func TestFailingDisk(t *testing.T) {
 			others[0].propose("without the member")
 			leader.stop()
 			leader.start()
-			g.agree("without the member")
+			g.waitAgreed("without the member")
 		})
 	}
 }
@@ -459,7 +459,7 @@ func TestLeaderWithoutPort(t *testing.T) {
 	leader, others := startGroup(t, 3, nil).leader()
 	defer leader.log.Swap(nil).Close()
 	others[0].propose("first")
-	others.agree("first")
+	others.waitAgreed("first")
 }
 
 // A hostile member begins many long messages, and ends none. They must not fill the memory, or stop other members.

@@ -47,8 +47,8 @@ type change struct {
 }
 
 const (
-	headerSize = 8
-	hangTime   = 10 * time.Second // how long a write may take
+	headerSize   = 8
+	writeTimeout = 10 * time.Second // how long a write may take
 )
 
 // openStore reads the file, and removes an interrupted write from its end.
@@ -68,7 +68,7 @@ func openStore(l *Log) (*store, error) {
 		return nil, err
 	}
 
-	err = errors.Join(s.checkRoom(), file.Truncate(int64(s.size)), file.Sync(), durable.SyncDir(filepath.Dir(path)))
+	err = errors.Join(s.checkSpace(), file.Truncate(int64(s.size)), file.Sync(), durable.SyncDir(filepath.Dir(path)))
 	if err != nil {
 		file.Close()
 		return nil, err
@@ -76,9 +76,9 @@ func openStore(l *Log) (*store, error) {
 	return s, nil
 }
 
-// checkRoom returns the error of [Config.Room], or [ErrFull] if the log has reached [MaxSize].
-func (s *store) checkRoom() error {
-	if err := s.log.config.Room(); err != nil {
+// checkSpace returns the error of [Config.CheckSpace], or [ErrFull] if the log has reached [MaxSize].
+func (s *store) checkSpace() error {
+	if err := s.log.config.CheckSpace(); err != nil {
 		return err
 	}
 	if s.size >= MaxSize {
@@ -112,15 +112,15 @@ func (s *store) replay() error {
 }
 
 // write durably appends a change to the file and then applies the change. If writing fails or takes longer than
-// hangTime, the Raft log shuts down.
+// writeTimeout, the Raft log shuts down.
 func (s *store) write(c *change) error {
 	if err := s.log.Err(); err != nil {
 		return err
 	}
 
 	// A leader whose disk hangs would continue to send heartbeats (hashicorp/raft issue 503).
-	watchdog := time.AfterFunc(hangTime, func() {
-		s.log.cancel(fmt.Errorf("the disk did not finish a write in %v", hangTime))
+	watchdog := time.AfterFunc(writeTimeout, func() {
+		s.log.cancel(fmt.Errorf("the disk did not finish a write in %v", writeTimeout))
 	})
 	defer watchdog.Stop()
 
@@ -139,7 +139,7 @@ func (s *store) appendToFile(c *change) (body []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkRoom(); err != nil {
+	if err := s.checkSpace(); err != nil {
 		return nil, err
 	}
 
@@ -179,8 +179,8 @@ func (s *store) apply(c *change, body []byte) {
 	maps.Copy(s.values, c.Values)
 }
 
-// bytes returns the number of bytes in use in the log file, not counting any zero padding at its end.
-func (s *store) bytes() int {
+// usedBytes returns the number of bytes in use in the log file, not counting any zero padding at its end.
+func (s *store) usedBytes() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.size

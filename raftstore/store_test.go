@@ -39,8 +39,8 @@ func TestEntriesStayOnDisk(t *testing.T) {
 
 	for _, when := range []string{"at first", "after a restart"} {
 		s := m.log.Load().store
-		if grown := heap() - before; grown > s.bytes()/2 {
-			t.Errorf("%s, a log of %d bytes takes %d bytes of memory", when, s.bytes(), grown)
+		if grown := heap() - before; grown > s.usedBytes()/2 {
+			t.Errorf("%s, a log of %d bytes takes %d bytes of memory", when, s.usedBytes(), grown)
 		}
 		for index := uint64(2); index <= entries; index++ {
 			var e raft.Log

@@ -20,9 +20,9 @@ import (
 const Path = "/v1/raft/"
 
 const (
-	callTime   = 5 * time.Second
-	maxMessage = maxEntries * (MaxCommand + 1024)
-	maxCalls   = 8 // at once, from one member to another; raft needs about five
+	callTimeout = 5 * time.Second
+	maxMessage  = maxEntries * (MaxCommand + 1024)
+	maxCalls    = 8 // at once, from one member to another; raft needs about five
 )
 
 // decoder limits array lengths, because many empty entries would take up a lot of memory.
@@ -79,7 +79,7 @@ func newPeer(key [32]byte, own tls.Certificate) peer {
 
 	connections := &http.Transport{
 		TLSClientConfig:     config,
-		TLSHandshakeTimeout: callTime,
+		TLSHandshakeTimeout: callTimeout,
 		DisableCompression:  true,
 		MaxIdleConnsPerHost: 4,
 		MaxConnsPerHost:     maxCalls,
@@ -98,7 +98,7 @@ func peerID(s *tls.ConnectionState) raft.ServerID {
 
 // ServeHTTP answers the other members. The TLS server must request a client certificate.
 func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	answer, err := l.transport.answer(r)
+	rep, err := l.transport.handle(r)
 
 	// After a failed write, the reply could acknowledge data that was not stored.
 	if stopped := l.Err(); stopped != nil {
@@ -108,11 +108,11 @@ func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	cbor.NewEncoder(w).Encode(answer)
+	cbor.NewEncoder(w).Encode(rep)
 }
 
-// answer validates a message from another member, passes it to Raft and returns Raft's reply.
-func (t *transport) answer(r *http.Request) (*reply, error) {
+// handle validates a message from another member, passes it to Raft and returns Raft's reply.
+func (t *transport) handle(r *http.Request) (*reply, error) {
 	sender := peerID(r.TLS)
 	member, isMember := t.peers[sender]
 	if !isMember || r.URL.Path != t.path {
@@ -134,7 +134,7 @@ func (t *transport) answer(r *http.Request) (*reply, error) {
 	if err := t.log.Err(); err != nil {
 		return nil, err
 	}
-	request, err := m.admit(sender)
+	request, err := m.validate(sender)
 	if err != nil {
 		return nil, err
 	}
@@ -153,19 +153,19 @@ func (t *transport) deliver(request raft.WithRPCHeader) (*reply, error) {
 	result := <-responses
 
 	encoded, err := cbor.Marshal(result.Response)
-	answer := &reply{Raft: encoded}
+	rep := &reply{Raft: encoded}
 	if appended, ok := result.Response.(*raft.AppendEntriesResponse); ok && appended.Success {
-		answer.Commands = t.log.takeDueCommands()
+		rep.Commands = t.log.takeDueCommands()
 	}
-	return answer, cmp.Or(result.Error, err)
+	return rep, cmp.Or(result.Error, err)
 }
 
-// ask sends a message to another member and decodes the answer into response. The answer may carry proposed commands,
+// call sends a message to another member and decodes the answer into response. The answer may carry proposed commands,
 // which a leader appends to its log.
 //
 // The last argument must point to the response's Term field. An implausibly high term is an error, because Raft would
 // adopt it.
-func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64) error {
+func (t *transport) call(to raft.ServerID, m *message, response any, term *uint64) error {
 	if err := t.log.Err(); err != nil {
 		return err
 	}
@@ -178,22 +178,22 @@ func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64
 		return err
 	}
 
-	var answer reply
-	if err := decoder.Unmarshal(body, &answer); err != nil {
+	var rep reply
+	if err := decoder.Unmarshal(body, &rep); err != nil {
 		return err
 	}
-	if err := decoder.Unmarshal(answer.Raft, response); err != nil {
+	if err := decoder.Unmarshal(rep.Raft, response); err != nil {
 		return err
 	}
 
 	<-t.log.started
-	t.log.appendIfLeader(answer.Commands)
+	t.log.appendIfLeader(rep.Commands)
 	return checkTerm(*term)
 }
 
 // post sends an encoded message to a member, and returns the encoded reply.
 func (t *transport) post(to peer, encoded []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(t.log.ctx, callTime)
+	ctx, cancel := context.WithTimeout(t.log.ctx, callTimeout)
 	defer cancel()
 
 	url := "https://" + t.log.config.Address(to.key) + t.path
@@ -215,21 +215,21 @@ func (t *transport) post(to peer, encoded []byte) ([]byte, error) {
 }
 
 func (t *transport) AppendEntries(
-	to raft.ServerID, _ raft.ServerAddress, q *raft.AppendEntriesRequest, a *raft.AppendEntriesResponse,
+	to raft.ServerID, _ raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
-	return t.ask(to, &message{Append: q}, a, &a.Term)
+	return t.call(to, &message{Append: req}, resp, &resp.Term)
 }
 
 func (t *transport) RequestVote(
-	to raft.ServerID, _ raft.ServerAddress, q *raft.RequestVoteRequest, a *raft.RequestVoteResponse,
+	to raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
 ) error {
-	return t.ask(to, &message{Vote: q}, a, &a.Term)
+	return t.call(to, &message{Vote: req}, resp, &resp.Term)
 }
 
 func (t *transport) RequestPreVote(
-	to raft.ServerID, _ raft.ServerAddress, q *raft.RequestPreVoteRequest, a *raft.RequestPreVoteResponse,
+	to raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
 ) error {
-	return t.ask(to, &message{PreVote: q}, a, &a.Term)
+	return t.call(to, &message{PreVote: req}, resp, &resp.Term)
 }
 
 // AppendEntriesPipeline reports pipelining as unsupported, so that raft sends AppendEntries requests one at a time. A

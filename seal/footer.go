@@ -12,7 +12,7 @@ import (
 const (
 	footerMagic = "\x89footer\n"
 	footerUnit  = 512 // the size of a footer without its tail is a multiple of this
-	footerSalt  = 32  // bytes of the salt with which a footer begins
+	footerSalt  = 32  // bytes of the salt with which a footer starts
 	tailSize    = 32
 
 	// Footer sizes are limited because a reader has to buffer the whole footer.
@@ -41,7 +41,7 @@ func FooterSize(r Record) (int, error) {
 // Footer encrypts r as the object's footer, after setting r.Size and r.Parts. The parts must be sorted by number; for a
 // single-part object, pass the result of [Writer.Part]. Each call derives a new subkey from o, so calling Footer again
 // with different parts never reuses a key and nonce.
-func (o *ObjectKey) Footer(parts []Part, r Record) ([]byte, error) {
+func (o *ObjectKey) Footer(parts []PartInfo, r Record) ([]byte, error) {
 	multipart := o.header.isMultipart()
 	partsFit := isSinglePart(parts) || (multipart && len(parts) > 0)
 	if !o.header.hasFooter() || !partsFit {

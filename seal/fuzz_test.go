@@ -87,7 +87,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// hasUnknownKey reports whether the map at the beginning of b has a key that wire lacks.
+// hasUnknownKey reports whether the map at the start of b has a key that wire lacks.
 func hasUnknownKey(b []byte, wire any) bool {
 	_, err := decMode.UnmarshalFirst(b, wire)
 	return errors.As(err, new(*cbor.UnknownFieldError))

@@ -243,7 +243,7 @@ func TestRandomBytesRepeat(t *testing.T) {
 			must(w, w.Close())
 			return part.String()[headerSize:]
 		},
-		"footer": func() string { return string(must(upload.Footer([]Part{{Number: 1}}, Record{}))) },
+		"footer": func() string { return string(must(upload.Footer([]PartInfo{{Number: 1}}, Record{}))) },
 		"envelope": func() string {
 			s, err := k.SealEnvelope("bucket", "key", Envelope{})
 			if err != nil {

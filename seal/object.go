@@ -24,9 +24,9 @@ type Object struct {
 	key           *ObjectKey
 	source        Source
 	record        Record
-	parts         []Part  // an object of one part has one entry, with number 0
-	plainOffsets  []int64 // offset of each part in the plaintext
-	sealedOffsets []int64 // offset of each part in the sealed object, and the end of the last part
+	parts         []PartInfo // an object of one part has one entry, with number 0
+	plainOffsets  []int64    // offset of each part in the plaintext
+	sealedOffsets []int64    // offset of each part in the sealed object, and the end of the last part
 }
 
 // OpenObject opens an encrypted object for reading, and verifies its header and footer. Pass the same name as when the
@@ -58,7 +58,7 @@ func openHeader(k *Keys, raw []byte, name string) (*ObjectKey, header, error) {
 // Object opens an encrypted object without fetching its header or footer. The caller supplies the part list and
 // metadata instead, and must get them from a trusted index. For a single-part object, use the result of [Object.Parts]
 // or [Writer.Part].
-func (o *ObjectKey) Object(src Source, parts []Part, rec Record) (*Object, error) {
+func (o *ObjectKey) Object(src Source, parts []PartInfo, rec Record) (*Object, error) {
 	// A multipart object has numbered parts. Any other object has one part without a number.
 	if len(parts) == 0 || isSinglePart(parts) == o.header.isMultipart() {
 		return nil, fmt.Errorf("%d parts: %w", len(parts), ErrCorrupt)
@@ -82,7 +82,7 @@ func (o *ObjectKey) Object(src Source, parts []Part, rec Record) (*Object, error
 }
 
 // isSinglePart reports whether parts describes an object that is not multipart.
-func isSinglePart(parts []Part) bool { return len(parts) == 1 && parts[0].Number == 0 }
+func isSinglePart(parts []PartInfo) bool { return len(parts) == 1 && parts[0].Number == 0 }
 
 // fetchHead fetches the start of an encrypted object, including at least the header, and returns it with the Source
 // to use for further reads. A small object is fetched whole, and the returned Source then reads from memory.
@@ -164,7 +164,7 @@ func (o *ObjectKey) open(ctx context.Context, src Source, sealedSize int64, firs
 
 // listParts returns the parts of an object. It fails if the footer's record is inconsistent with the first part.
 // partsSize is the encrypted size of the object without its footer.
-func (o *ObjectKey) listParts(record Record, first header, partsSize int64) ([]Part, error) {
+func (o *ObjectKey) listParts(record Record, first header, partsSize int64) ([]PartInfo, error) {
 	if o.header.isMultipart() {
 		if record.Parts[0].Salt != first.partSalt || record.Parts[0].Number != int(first.number) {
 			return nil, fmt.Errorf("first part does not match the footer: %w", ErrCorrupt)
@@ -179,7 +179,7 @@ func (o *ObjectKey) listParts(record Record, first header, partsSize int64) ([]P
 	if o.header.hasFooter() && record.Size != plainSize {
 		return nil, fmt.Errorf("footer says %d bytes, not %d: %w", record.Size, plainSize, ErrCorrupt)
 	}
-	return []Part{{Size: plainSize, Salt: first.partSalt}}, nil
+	return []PartInfo{{Size: plainSize, Salt: first.partSalt}}, nil
 }
 
 // fetchFooter fetches the footer, which takes a second request only if it is longer than suffixSize.
@@ -206,7 +206,7 @@ func (o *ObjectKey) fetchFooter(ctx context.Context, src Source, sealedSize int6
 	return fetch(ctx, src, sealedSize-footerSize, footerSize)
 }
 
-// partsEnd returns the offset in the sealed object at which the last part ends, and the footer begins.
+// partsEnd returns the offset in the sealed object at which the last part ends, and the footer starts.
 func (b *Object) partsEnd() int64 { return b.sealedOffsets[len(b.parts)] }
 
 // Key returns the data key of the object.
@@ -220,4 +220,4 @@ func (b *Object) Record() Record { return b.record.clone() }
 
 // Parts returns the parts of the object. Keeping them in a trusted index lets [ObjectKey.Object] reopen the object
 // without a request.
-func (b *Object) Parts() []Part { return slices.Clone(b.parts) }
+func (b *Object) Parts() []PartInfo { return slices.Clone(b.parts) }

@@ -22,7 +22,7 @@ func multipart(t testing.TB, k *Keys, sizes []int) (sealed, plain []byte) {
 	if key, err = OpenObjectKey(k, key.Header(), ""); err != nil {
 		t.Fatal(err)
 	}
-	parts, bodies := make([]Part, len(sizes)), make([][]byte, len(sizes))
+	parts, bodies := make([]PartInfo, len(sizes)), make([][]byte, len(sizes))
 	for i := len(sizes) - 1; i >= 0; i-- {
 		for range min(i+1, 2) {
 			var b bytes.Buffer
@@ -197,7 +197,7 @@ func TestManyParts(t *testing.T) {
 		t.Fatal(err)
 	}
 	var b bytes.Buffer
-	var parts []Part
+	var parts []PartInfo
 	for n := 1; n <= MaxParts; n++ {
 		w, err := key.NewPartWriter(&b, n)
 		if err != nil {
@@ -340,7 +340,7 @@ func TestWrongKind(t *testing.T) {
 	if _, err := one.Object(nil, nil, Record{}); err == nil {
 		t.Error("an object without parts was accepted")
 	}
-	if _, err := many.Object(nil, []Part{{Number: 1, Size: -1}}, Record{}); err == nil {
+	if _, err := many.Object(nil, []PartInfo{{Number: 1, Size: -1}}, Record{}); err == nil {
 		t.Error("a part of negative size was accepted")
 	}
 }

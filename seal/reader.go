@@ -31,7 +31,7 @@ func ReadStart(ctx context.Context, src Source, sealedSize, n int64, k *Keys, na
 
 	r := &ObjectReader{object: object, body: body, buf: getBuffer(), pastHeader: true, left: min(n, plainSize)}
 	r.endChunk = chunks(r.left) - 1
-	r.beginPart(0)
+	r.startPart(0)
 	return r, nil
 }
 
@@ -50,7 +50,7 @@ func openStream(body io.Reader, plainSize int64, k *Keys, name string) (*Object,
 	if h.hasFooter() {
 		return nil, fmt.Errorf("object has a footer: %w", ErrCorrupt)
 	}
-	return key.Object(nil, []Part{{Size: plainSize, Salt: h.partSalt}}, Record{})
+	return key.Object(nil, []PartInfo{{Size: plainSize, Salt: h.partSalt}}, Record{})
 }
 
 // NewReader returns a reader for n bytes of plaintext starting at off, or for the rest of the object if n is
@@ -94,9 +94,9 @@ func (b *Object) newReader(ctx context.Context, off, n, footerSize int64) (*Obje
 		left:       n,
 		footerSize: footerSize,
 	}
-	r.beginPart(uint64(first.chunk))
+	r.startPart(uint64(first.chunk))
 
-	// The header of the first part is fetched only if the range begins right after it.
+	// The header of the first part is fetched only if the range starts right after it.
 	from := b.sealedOffsets[first.part]
 	if r.pastHeader {
 		from = b.chunkOffset(first)
@@ -168,8 +168,8 @@ type ObjectReader struct {
 	err   error  // returned after plain
 }
 
-// beginPart sets up decryption of the current part, starting at the given chunk number.
-func (r *ObjectReader) beginPart(first uint64) {
+// startPart sets up decryption of the current part, starting at the given chunk number.
+func (r *ObjectReader) startPart(first uint64) {
 	part := r.object.parts[r.part]
 	r.chunker = newChunker(r.object.key.partCipher(part.Salt, uint16(part.Number)))
 	r.chunker.next = first
@@ -255,7 +255,7 @@ func (r *ObjectReader) advance() error {
 	case endsPart:
 		r.part++
 		r.pastHeader = false
-		r.beginPart(0)
+		r.startPart(0)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 // Strings may contain any bytes, as in S3. This package uses only Size and Parts.
 type Record struct {
 	Size      int64             // size of the plaintext; set by this package
-	Parts     []Part            // in the order of their numbers; nil for an object of one part
+	Parts     []PartInfo        // in the order of their numbers; nil for an object of one part
 	ETag      string            // of the plaintext, without quotes
 	Checksums []Checksum        // of the plaintext
 	Headers   map[string]string // such as content-type; names in lower case
@@ -26,8 +26,8 @@ type Record struct {
 	Key       string            // to recover objects without their envelopes
 }
 
-// Part is one row of the table of parts.
-type Part struct {
+// PartInfo is one row of the table of parts.
+type PartInfo struct {
 	_        struct{} `cbor:",toarray"`
 	Number   int      // 1 to MaxParts
 	Size     int64    // plaintext, in bytes
@@ -37,7 +37,7 @@ type Part struct {
 }
 
 // Sealed returns the size of the part after sealing, in bytes.
-func (p Part) Sealed() int64 { return SealedSize(p.Size) }
+func (p PartInfo) Sealed() int64 { return SealedSize(p.Size) }
 
 // Checksum is a checksum in S3's notation.
 type Checksum struct {
@@ -50,7 +50,7 @@ type Checksum struct {
 // wireRecord is the encoding of Record in CBOR.
 type wireRecord struct {
 	Size      int64             `cbor:"1,keyasint"`
-	Parts     []Part            `cbor:"2,keyasint,omitempty"`
+	Parts     []PartInfo        `cbor:"2,keyasint,omitempty"`
 	ETag      string            `cbor:"3,keyasint,omitempty"`
 	Checksums []Checksum        `cbor:"4,keyasint,omitempty"`
 	Headers   map[string]string `cbor:"5,keyasint,omitempty"`

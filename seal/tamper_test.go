@@ -15,8 +15,8 @@ func isSealError(err error) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrKey) || errors.Is(err, ErrVersion)
 }
 
-// prefixOnly checks that each reader fails, and returns only a beginning of plain before that.
-func prefixOnly(t *testing.T, k *Keys, name string, sealed, plain []byte, what string) {
+// wantPrefixThenError checks that each reader fails, and returns only a beginning of plain before that.
+func wantPrefixThenError(t *testing.T, k *Keys, name string, sealed, plain []byte, what string) {
 	t.Helper()
 	streamed, errS := readStream(k, name, sealed)
 	got, _, err := readObject(k, name, sealed)
@@ -51,7 +51,7 @@ func TestFlipEveryByte(t *testing.T) {
 			for _, x := range []byte{1, 0x80} {
 				b := bytes.Clone(c.sealed)
 				b[i] ^= x
-				prefixOnly(t, k, c.name, b, whole, c.what)
+				wantPrefixThenError(t, k, c.name, b, whole, c.what)
 				if t.Failed() {
 					t.Fatalf("%s: byte %d of %d", c.what, i, len(b))
 				}
@@ -61,7 +61,7 @@ func TestFlipEveryByte(t *testing.T) {
 }
 
 // A cut object causes an error, wherever it was cut.
-func TestCut(t *testing.T) {
+func TestTruncated(t *testing.T) {
 	k := testKeys(t)
 	plain := noise(4, 3*ChunkSize+10)
 	for _, o := range []Options{{}, {Footer: true}} {
@@ -73,13 +73,13 @@ func TestCut(t *testing.T) {
 		}
 		cuts = append(cuts, int(SealedSize(int64(len(plain))))-1)
 		for _, n := range cuts {
-			prefixOnly(t, k, "", sealed[:n], plain, "cut")
+			wantPrefixThenError(t, k, "", sealed[:n], plain, "cut")
 			if t.Failed() {
 				t.Fatalf("%+v: cut at %d of %d", o, n, len(sealed))
 			}
 		}
-		prefixOnly(t, k, "", append(bytes.Clone(sealed), 0), plain, "longer")
-		prefixOnly(t, k, "", append(bytes.Clone(sealed), sealed...), plain, "twice")
+		wantPrefixThenError(t, k, "", append(bytes.Clone(sealed), 0), plain, "longer")
+		wantPrefixThenError(t, k, "", append(bytes.Clone(sealed), sealed...), plain, "twice")
 	}
 }
 
@@ -123,7 +123,7 @@ func TestSplice(t *testing.T) {
 		"attempt's head":  bytes.Join([][]byte{again[:headerSize], a[headerSize:]}, nil),
 		"attempt's salts": bytes.Join([][]byte{a[:ObjectHeaderSize], again[ObjectHeaderSize:headerSize], a[headerSize:]}, nil),
 	} {
-		prefixOnly(t, k, "", b, plain, what)
+		wantPrefixThenError(t, k, "", b, plain, what)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestFooterBelongsToItsPart(t *testing.T) {
 	}
 	n := SealedSize(100)
 	mixed := append(bytes.Clone(sealed[0][:n]), sealed[1][n:]...)
-	prefixOnly(t, k, "", mixed, nil, "mixed")
+	wantPrefixThenError(t, k, "", mixed, nil, "mixed")
 }
 
 // An error of the underlying reader is returned, and never looks like the end of an object.
@@ -220,8 +220,8 @@ func TestDamagedHeaderIsNotNewer(t *testing.T) {
 	k := NewKey().Keys(NewID())
 	sealed := k.Seal("name", nil)
 	for bit := range 8 * headerSize {
-		once := spoiled(sealed, set(bit/8, 1<<(bit%8)))
-		for _, damaged := range [][]byte{once, spoiled(once, set(8, 6))} {
+		once := modified(sealed, set(bit/8, 1<<(bit%8)))
+		for _, damaged := range [][]byte{once, modified(once, set(8, 6))} {
 			if _, err := k.Open("name", damaged); err == nil || errors.Is(err, ErrVersion) {
 				t.Errorf("bit %d: %v", bit, err)
 			}

@@ -167,9 +167,9 @@ func writeVectors(t *testing.T) {
 	}
 }
 
-// maker makes vectors with a fixed key. It derives all random bytes from the name of the file, so each run makes the
+// vectorMaker makes vectors with a fixed key. It derives all random bytes from the name of the file, so each run makes the
 // same vectors.
-type maker struct {
+type vectorMaker struct {
 	t    *testing.T
 	key  Key
 	k    *Keys
@@ -184,7 +184,7 @@ func makeVectors(t *testing.T) []vector {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &maker{t: t, key: key, sid: ID(raw[16:])}
+	m := &vectorMaker{t: t, key: key, sid: ID(raw[16:])}
 	m.k = key.Keys(m.sid)
 	m.objects()
 	m.multipart()
@@ -201,7 +201,7 @@ func random(label string) io.Reader {
 	return x
 }
 
-func (m *maker) add(file, expect, kind, bucket, name, comment string, body []byte) {
+func (m *vectorMaker) add(file, expect, kind, bucket, name, comment string, body []byte) {
 	raw := m.key.Bytes()
 	v := vector{file, map[string]string{
 		"expect": expect, "kind": kind, "comment": comment, "key": hex.EncodeToString(raw[:]), "repository": m.sid.String(),
@@ -220,7 +220,7 @@ func (m *maker) add(file, expect, kind, bucket, name, comment string, body []byt
 }
 
 // object seals size bytes of test data for the vector in file.
-func (m *maker) object(file string, o Options, size int, r Record) []byte {
+func (m *vectorMaker) object(file string, o Options, size int, r Record) []byte {
 	key, err := newObjectKey(m.k, o, random(file))
 	if err != nil {
 		m.t.Fatal(err)
@@ -240,8 +240,8 @@ func (m *maker) object(file string, o Options, size int, r Record) []byte {
 	return b.Bytes()
 }
 
-// spoiled copies b and changes it.
-func spoiled(b []byte, change func([]byte) []byte) []byte { return change(bytes.Clone(b)) }
+// modified copies b and changes it.
+func modified(b []byte, change func([]byte) []byte) []byte { return change(bytes.Clone(b)) }
 
 // set returns a function that changes the byte at off. A negative off counts from the end.
 func set(off int, x byte) func([]byte) []byte {
@@ -254,12 +254,12 @@ func set(off int, x byte) func([]byte) []byte {
 	}
 }
 
-func (m *maker) objects() {
+func (m *vectorMaker) objects() {
 	good := func(file, comment string, o Options, size int, r Record) {
 		m.add(file, "success", "object", "", o.Name, comment, m.object(file, o, size, r))
 	}
 	bad := func(file, expect, comment string, change func([]byte) []byte) {
-		m.add(file, expect, "object", "", "", comment, spoiled(m.last, change))
+		m.add(file, expect, "object", "", "", comment, modified(m.last, change))
 	}
 	good("object-empty-chacha", "an empty object is one empty chunk", Options{Suite: SuiteChaCha}, 0, Record{})
 	good("object-chacha", "suite 2", Options{Suite: SuiteChaCha}, 1000, Record{})
@@ -318,7 +318,7 @@ func (m *maker) objects() {
 }
 
 // foreign objects were sealed under another key.
-func (m *maker) foreign() {
+func (m *vectorMaker) foreign() {
 	raw := sha256.Sum256([]byte("another key"))
 	other, err := KeyFromBytes(raw[:])
 	if err != nil {
@@ -339,11 +339,11 @@ func (m *maker) foreign() {
 	m.add("object-foreign", "key", "object", "", "", "sealed under another backup key", b.Bytes())
 	id := m.k.KeyID()
 	m.add("object-foreign-disguised", "corrupt", "object", "", "", "sealed under another backup key, with our key id",
-		spoiled(b.Bytes(), func(b []byte) []byte { copy(b[32:], id[:]); return b }))
+		modified(b.Bytes(), func(b []byte) []byte { copy(b[32:], id[:]); return b }))
 }
 
 // newer makes authentic headers with values that only a later version knows.
-func (m *maker) newer() {
+func (m *vectorMaker) newer() {
 	for file, offset := range map[string]int{"version": 8, "suite": 9, "chunk-size": 10, "flag": 11, "length": 15} {
 		for suffix, suite := range map[string]Suite{"": SuiteAES, "-chacha": SuiteChaCha} {
 			const name = "index/x"
@@ -357,7 +357,7 @@ func (m *maker) newer() {
 }
 
 // emptyLast makes an object that ends with an empty chunk. No writer does this.
-func (m *maker) emptyLast() []byte {
+func (m *vectorMaker) emptyLast() []byte {
 	key, err := newObjectKey(m.k, Options{Suite: SuiteAES}, random("empty-last"))
 	if err != nil {
 		m.t.Fatal(err)
@@ -370,7 +370,7 @@ func (m *maker) emptyLast() []byte {
 }
 
 // forgedFooters makes footers with the right key that no writer makes. All but one are invalid.
-func (m *maker) forgedFooters() {
+func (m *vectorMaker) forgedFooters() {
 	forge := func(file, comment string, record []byte) {
 		key, err := newObjectKey(m.k, Options{Suite: SuiteAES, Footer: true}, random(file))
 		if err != nil {
@@ -407,12 +407,12 @@ func (m *maker) forgedFooters() {
 }
 
 // multipart makes multipart objects, and damaged ones.
-func (m *maker) multipart() {
+func (m *vectorMaker) multipart() {
 	key, err := newObjectKey(m.k, Options{Suite: SuiteAES, Multipart: true}, random("multipart"))
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	part := func(number, size int) ([]byte, Part) {
+	part := func(number, size int) ([]byte, PartInfo) {
 		var b bytes.Buffer
 		w, err := key.NewPartWriter(&b, number)
 		if err != nil {
@@ -426,7 +426,7 @@ func (m *maker) multipart() {
 		}
 		return b.Bytes(), w.Part()
 	}
-	footer := func(parts ...Part) []byte {
+	footer := func(parts ...PartInfo) []byte {
 		b, err := key.Footer(parts, Record{ETag: "x-3"})
 		if err != nil {
 			m.t.Fatal(err)
@@ -449,10 +449,10 @@ func (m *maker) multipart() {
 	bad("multipart-footer-moved", "footer in the middle", join(p1, p2, f, p3))
 	bad("multipart-footer-gone", "no footer", join(p1, p2, p3))
 	bad("multipart-footer-other", "footer of two of the parts", join(p1, p2, p3, footer(r1, r3)))
-	bad("multipart-middle-header", "header of a part in the middle", spoiled(join(p1, p2, p3, f), set(len(p1)+20, 1)))
-	bad("multipart-middle-number", "number of a part in the middle", spoiled(join(p1, p2, p3, f), set(len(p1)+185, 2)))
-	bad("multipart-single", "one part, number 0", spoiled(join(p1, p2, p3, f), set(185, 1)))
-	bad("multipart-count", "count of parts in the tail", spoiled(join(p1, p2, p3, f), set(-25, 1)))
+	bad("multipart-middle-header", "header of a part in the middle", modified(join(p1, p2, p3, f), set(len(p1)+20, 1)))
+	bad("multipart-middle-number", "number of a part in the middle", modified(join(p1, p2, p3, f), set(len(p1)+185, 2)))
+	bad("multipart-single", "one part, number 0", modified(join(p1, p2, p3, f), set(185, 1)))
+	bad("multipart-count", "count of parts in the tail", modified(join(p1, p2, p3, f), set(-25, 1)))
 	o, err := OpenObject(context.Background(), (&memory{b: m.last}).source, int64(len(m.last)), m.k, "")
 	if err != nil || len(o.Parts()) != 3 {
 		m.t.Fatalf("multipart vector: %v", err)
@@ -470,7 +470,7 @@ func formatOne(k *Keys, bucket, key string, e Envelope) wireEnvelope {
 }
 
 // hashedNames makes the vectors of format 2 of the S3 endpoint.
-func (m *maker) hashedNames() {
+func (m *vectorMaker) hashedNames() {
 	add := func(file, expect, comment, hashed, key string, w wireEnvelope) {
 		envelope := must(m.k.sealEnvelope(m.k.nameTag("bk", key), w, SuiteAES, random(file)))
 		m.add(file, expect, "hashed", "", "", comment, []byte(hashed+" "+envelope))
@@ -496,7 +496,7 @@ func (m *maker) hashedNames() {
 	m.add("object-fence", "success", "object", "", "", "flag 16", fenced.Bytes())
 }
 
-func (m *maker) envelopes() {
+func (m *vectorMaker) envelopes() {
 	good := func(file, bucket, name, comment string, e Envelope, s Suite) string {
 		env, err := m.k.sealEnvelope(m.k.nameTag(bucket, name), formatOne(m.k, bucket, name, e), s, random(file))
 		if err != nil {
@@ -542,7 +542,7 @@ func (m *maker) envelopes() {
 	bad("envelope-long-text", "corrupt", "bk", "key", "longer than any envelope", env+strings.Repeat("A", MaxEnvelope))
 }
 
-func (m *maker) names() {
+func (m *vectorMaker) names() {
 	for _, n := range []struct{ file, name string }{
 		{"name", "photos/2026/anna.jpg"}, {"name-one", "a"}, {"name-double-slash", "a//b"}, {"name-slash", "/"}, {"name-folder", "dir/"},
 		{"name-dot", "./x"}, {"name-dots", "a/../b"}, {"name-bytes", "\x00\xff\x80/\x80\x00"}, {"name-15", strings.Repeat("x", 15)},

@@ -199,10 +199,10 @@ func (p *PartWriter) Close() error {
 
 // Part returns the number, size and salt of the written part, for [ObjectKey.Footer]. Call it after Close. The MD5 and
 // Checksum fields are left for the caller to fill in.
-func (p *PartWriter) Part() Part {
-	return Part{Number: int(p.number), Size: p.size, Salt: p.salt}
+func (p *PartWriter) Part() PartInfo {
+	return PartInfo{Number: int(p.number), Size: p.size, Salt: p.salt}
 }
 
 // Part returns the size and salt of the object's only part, which [ObjectKey.Object] needs to decrypt it. Call it
 // after Close.
-func (w *Writer) Part() Part { return w.part.Part() }
+func (w *Writer) Part() PartInfo { return w.part.Part() }

@@ -16,11 +16,11 @@ import (
 
 // TestControl: pauses, a folder that does not exist, and a pause that cannot be saved.
 func TestControl(t *testing.T) {
-	m, ctx := newMachine(t), t.Context()
+	m, ctx := newTestMachine(t), t.Context()
 	m.config.Control = m.Path(strings.Repeat("long", 30), "control.sock") // the kernel accepts only 107 bytes
 	m.writeConfig()
 	p := m.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 	if info, err := os.Stat(m.config.Control); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("socket: %v, %v", info, err)
 	}
@@ -40,11 +40,11 @@ func TestControl(t *testing.T) {
 // TestStopDuringBackup: a client that waits for a backup is told that the backup stopped. The client does not keep the
 // service from stopping.
 func TestStopDuringBackup(t *testing.T) {
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.config.Folders[0].Before = "test ! -e " + m.Path("slow") + " || exec sleep 600"
 	m.writeConfig()
 	p := m.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 	m.Write("slow", "")
 	last, err := p.Backup(t.Context(), daemon.BackupRequest{}, func(e daemon.Event) {
 		if e.Kind == daemon.Started {
@@ -86,14 +86,14 @@ func TestStaleSocket(t *testing.T) {
 
 // TestPeer: only the user of the service and root get an answer.
 func TestPeer(t *testing.T) {
-	if own := uint32(os.Geteuid()); !trusted(own) || !trusted(0) || trusted(own+4242) {
+	if own := uint32(os.Geteuid()); !isTrustedUser(own) || !isTrustedUser(0) || isTrustedUser(own+4242) {
 		t.Error("the wrong users are trusted")
 	}
 	w := httptest.NewRecorder()
 	if new(service).control(w, httptest.NewRequest("POST", "/status", nil)); w.Code != http.StatusForbidden {
 		t.Errorf("an unknown user gets the status %d", w.Code)
 	}
-	if _, err := peer(new(net.TCPConn)); err == nil {
+	if _, err := peerUID(new(net.TCPConn)); err == nil {
 		t.Error("a TCP connection has a peer")
 	}
 }

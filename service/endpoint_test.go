@@ -20,12 +20,12 @@ import (
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/test/need"
 )
 
 // s3 runs an S3 client. Its environment variables contain the address of the endpoint and the access key.
-func (m *computer) s3(url string, name string, args ...string) (string, error) {
+func (m *testMachine) s3(url string, name string, args ...string) (string, error) {
 	cmd := m.Command(name, args...)
 	cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID=anna", "AWS_SECRET_ACCESS_KEY="+secretKey, "AWS_DEFAULT_REGION=us-east-1",
 		"AWS_ENDPOINT_URL="+url, "AWS_EC2_METADATA_DISABLED=true", "AWS_PAGER=", "AWS_MAX_ATTEMPTS=1")
@@ -37,7 +37,7 @@ func (m *computer) s3(url string, name string, args ...string) (string, error) {
 }
 
 // mustS3 is like s3, but fails the test after an error.
-func (m *computer) mustS3(url string, name string, args ...string) string {
+func (m *testMachine) mustS3(url string, name string, args ...string) string {
 	m.t.Helper()
 	out, err := m.s3(url, name, args...)
 	if err != nil {
@@ -47,7 +47,7 @@ func (m *computer) mustS3(url string, name string, args ...string) string {
 }
 
 // certificate writes a new self-signed certificate for 127.0.0.1, and returns a pool that contains it.
-func (m *computer) certificate() *x509.CertPool {
+func (m *testMachine) certificate() *x509.CertPool {
 	m.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(m.t, err)
@@ -71,13 +71,13 @@ func (m *computer) certificate() *x509.CertPool {
 // incomplete one is ignored.
 func TestEndpointOverTLS(t *testing.T) {
 	need.Programs(t, "aws")
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.config.Folders = nil
 	m.config.S3.TLSCert, m.config.S3.TLSKey = m.Path("tls.crt"), m.Path("tls.key")
 	m.writeConfig()
 	old := m.certificate()
 	p := m.start()
-	address := p.logged("S3 endpoint")["listen"].(string)
+	address := p.waitForLog("S3 endpoint")["listen"].(string)
 	url := "https://" + address
 	random := make([]byte, 20<<20)
 	rand.Read(random)
@@ -106,7 +106,7 @@ func TestEndpointOverTLS(t *testing.T) {
 	}
 	fresh := m.certificate()
 	p.program.Signal(syscall.SIGHUP)
-	p.logged("configuration reloaded")
+	p.waitForLog("configuration reloaded")
 	if _, err := get(fresh); err != nil {
 		t.Errorf("new certificate after SIGHUP: %v", err)
 	}
@@ -115,24 +115,24 @@ func TestEndpointOverTLS(t *testing.T) {
 	}
 	m.Write("tls.key", "no key")
 	p.program.Signal(syscall.SIGHUP)
-	p.logged("the S3 endpoint's settings are invalid; backups continue")
-	p.logged("configuration reloaded")
+	p.waitForLog("the S3 endpoint's settings are invalid; backups continue")
+	p.waitForLog("configuration reloaded")
 	if _, err := get(fresh); err != nil {
 		t.Errorf("the last valid certificate is not used any more: %v", err)
 	}
 	last := m.certificate()
-	p.logged("configuration reloaded")
+	p.waitForLog("configuration reloaded")
 	if _, err := get(last); err != nil {
 		t.Errorf("new certificate without SIGHUP: %v", err)
 	}
 	m.Write("coffer.toml", "mistake")
 	p.program.Signal(syscall.SIGHUP)
-	p.logged("configuration was not reloaded")
+	p.waitForLog("configuration was not reloaded")
 	last = m.certificate()
 	p.program.Signal(syscall.SIGHUP)
-	p.logged("configuration was not reloaded")
+	p.waitForLog("configuration was not reloaded")
 	if _, err := get(last); err != nil {
-		t.Errorf("new certificate while the settings have a mistake: %v", err)
+		t.Errorf("new certificate while the settings are invalid: %v", err)
 	}
 	p.stop()
 }
@@ -141,7 +141,7 @@ func TestEndpointOverTLS(t *testing.T) {
 func TestBucketAsFolder(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "curl")
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.config.Folders = []config.Folder{{Bucket: "photos", ScanOnly: true}}
 	free, err := net.Listen("tcp", "127.0.0.1:0") // the backup finds the port in the settings
 	must(t, err)
@@ -149,7 +149,7 @@ func TestBucketAsFolder(t *testing.T) {
 	free.Close()
 	m.writeConfig()
 	p := m.start()
-	url := "http://" + p.logged("S3 endpoint")["listen"].(string)
+	url := "http://" + p.waitForLog("S3 endpoint")["listen"].(string)
 	curl := func(args ...string) string {
 		t.Helper()
 		return m.mustS3(url, "curl", append([]string{"-sS", "--path-as-is", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "anna:" + secretKey,
@@ -167,12 +167,12 @@ func TestBucketAsFolder(t *testing.T) {
 	curl("-X", "DELETE", url+"/photos/a")
 	curl("-X", "DELETE", url+"/photos/a//c")
 	curl("-X", "PUT", "--data-binary", "newer", url+"/photos/a/b")
-	var r history.Restored
+	var r catalog.RestoreResult
 	here, err := machine.Open(m.Path("coffer.toml"), machine.Options{})
 	must(t, err)
-	h, err := history.Open(t.Context(), here, history.From{})
+	cat, err := catalog.Open(t.Context(), here, catalog.Query{})
 	if err == nil {
-		r, err = h.Restore(t.Context(), history.RestoreOptions{Path: "/s3/photos"})
+		r, err = cat.Restore(t.Context(), catalog.RestoreOptions{Path: "/s3/photos"})
 	}
 	if r.Files != 2 || err != nil {
 		t.Errorf("restored %d objects, want 2; %v", r.Files, err)
@@ -188,12 +188,12 @@ func TestBucketAsFolder(t *testing.T) {
 // TestEndpointFollowsSettings: the endpoint is turned on, changed and turned off while the service runs.
 func TestEndpointFollowsSettings(t *testing.T) {
 	need.Programs(t, "aws")
-	m := newMachine(t)
+	m := newTestMachine(t)
 	on := m.config.S3
 	m.config.S3 = config.S3{}
 	m.writeConfig()
 	p := m.start()
-	p.until("start", func(st daemon.Status) bool { return st.Endpoint == "" })
+	p.waitForStatus("start", func(st daemon.Status) bool { return st.Endpoint == "" })
 	apply := func(g config.S3) {
 		m.config.S3 = g
 		m.writeConfig()
@@ -204,7 +204,7 @@ func TestEndpointFollowsSettings(t *testing.T) {
 	for _, name := range []string{"first", "second"} {
 		on.AllowPlain = name == "second" // any change of the settings
 		apply(on)
-		url := "http://" + p.logged("S3 endpoint")["listen"].(string)
+		url := "http://" + p.waitForLog("S3 endpoint")["listen"].(string)
 		m.mustS3(url, "aws", "s3", "mb", "s3://"+name)
 		if got := m.mustS3(url, "aws", "s3", "ls"); !strings.Contains(got, name) {
 			t.Errorf("%s settings: buckets %q", name, got)

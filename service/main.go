@@ -40,22 +40,22 @@ const (
 )
 
 // Main runs the service with the given command-line arguments until it is stopped, and returns the exit status. The
-// service calls newPage whenever it opens a port for the web UI.
-func Main(args []string, newPage NewPage) int {
+// service calls newWebUI whenever it opens a port for the web UI.
+func Main(args []string, newWebUI NewWebUI) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := start(ctx, args, newPage)
+	err := start(ctx, args, newWebUI)
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
 
 	fmt.Fprintln(os.Stderr, "cofferd: error:", err)
-	var fault *exitError
-	if errors.As(err, &fault) {
-		if fault.hint != "" {
-			fmt.Fprintln(os.Stderr, "cofferd: hint:", fault.hint)
+	var exitErr *exitError
+	if errors.As(err, &exitErr) {
+		if exitErr.hint != "" {
+			fmt.Fprintln(os.Stderr, "cofferd: hint:", exitErr.hint)
 		}
-		return fault.status
+		return exitErr.status
 	}
 	return exitFailed
 }
@@ -70,14 +70,14 @@ type exitError struct {
 func (e *exitError) Unwrap() error { return e.error }
 
 // start parses the command line and runs the service, unless --version or --tell is given.
-func start(ctx context.Context, args []string, newPage NewPage) error {
+func start(ctx context.Context, args []string, newWebUI NewWebUI) error {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP) // as early as possible, because an unhandled SIGHUP stops the process
 	defer signal.Stop(hup)
 
 	flags := flag.NewFlagSet("cofferd", flag.ContinueOnError)
-	name := flags.String("config", config.UserFile(), "read this `FILE`")
-	onlyTell := flags.Bool("tell", false, "only notify people that the service has failed")
+	name := flags.String("config", config.SettingsFile(), "read this `FILE`")
+	notifyOnly := flags.Bool("tell", false, "only notify people that the service has failed")
 	version := flags.Bool("version", false, "print the version and exit")
 	if err := flags.Parse(args); err != nil || flags.NArg() > 0 {
 		err = cmp.Or(err, fmt.Errorf("unexpected argument %q", flags.Arg(0)))
@@ -91,11 +91,11 @@ func start(ctx context.Context, args []string, newPage NewPage) error {
 	case *version:
 		fmt.Println("cofferd", coffer.Version())
 		return nil
-	case *onlyTell:
-		return tell(ctx, file, serviceFailure())
+	case *notifyOnly:
+		return notifyFailure(ctx, file, serviceFailure())
 	}
 
-	err = runUntilStopped(ctx, file, hup, newPage)
+	err = runUntilStopped(ctx, file, hup, newWebUI)
 	switch {
 	case errors.Is(err, errRunning):
 		return &exitError{err, exitRunning,

@@ -38,24 +38,24 @@ import (
 	"coffer/upstream/folder"
 )
 
-// computer is a machine that was set up, with a folder, a target and a key.
-type computer struct {
+// testMachine is a machine that was set up, with a folder, a target and a key.
+type testMachine struct {
 	*testuser.Machine
 	t      *testing.T
 	key    seal.Key
-	config *config.User
+	config *config.Settings
 }
 
 var must = testfiles.Must
 
 const secretKey = "canary-secret-of-the-endpoint"
 
-func newMachine(t *testing.T) *computer {
+func newTestMachine(t *testing.T) *testMachine {
 	t.Helper()
-	m := &computer{Machine: testuser.New(t), t: t, key: seal.NewKey()}
+	m := &testMachine{Machine: testuser.New(t), t: t, key: seal.NewKey()}
 	t.Setenv("HOME", m.Home) // as the service sees it, because names of folders depend on it
 	m.Write("s3.secret", secretKey+"\n")
-	m.config = &config.User{
+	m.config = &config.Settings{
 		StateDir: m.Path("state"), CacheDir: m.Path("cache"), Control: m.Path("control.sock"), Host: "laptop",
 		Targets: []config.Target{{Name: "disk", Path: m.Path("upstream")}},
 		Folders: []config.Folder{m.source("docs")},
@@ -65,14 +65,14 @@ func newMachine(t *testing.T) *computer {
 	m.writeConfig()
 	profile := keyring.NewProfile(m.key.Repository(seal.NewID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
 		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
-	must(t, keyring.At(m.config.StateDir).Begin(profile, m.key))
-	must(t, sheet.RecordKeyAlone(m.config.StateDir, m.key))
+	must(t, keyring.At(m.config.StateDir).Init(profile, m.key))
+	must(t, sheet.RecordKeyWithoutTargets(m.config.StateDir, m.key))
 	m.putProfile()
 	return m
 }
 
 // putProfile stores the public files at the target, like "coffer setup".
-func (m *computer) putProfile() {
+func (m *testMachine) putProfile() {
 	m.t.Helper()
 	ring, err := keyring.Load(m.config.StateDir)
 	must(m.t, err)
@@ -86,22 +86,22 @@ func (m *computer) putProfile() {
 	must(m.t, keyring.SaveTarget(m.t.Context(), b, keys.Target(), upstream.PutOptions{}))
 }
 
-func (m *computer) source(name string) config.Folder {
+func (m *testMachine) source(name string) config.Folder {
 	m.mkdir(name)
 	return config.Folder{Path: m.Path(name), Quiet: config.Duration(100 * time.Millisecond), Exclude: []string{"*.tmp"}}
 }
 
-func (m *computer) mkdir(name string) {
+func (m *testMachine) mkdir(name string) {
 	m.t.Helper()
 	must(m.t, os.MkdirAll(m.Path(name), 0o700))
 }
 
-func (m *computer) writeConfig() {
+func (m *testMachine) writeConfig() {
 	m.t.Helper()
-	must(m.t, config.WriteUser(m.Path("coffer.toml"), m.config))
+	must(m.t, config.Write(m.Path("coffer.toml"), m.config))
 }
 
-func (m *computer) repoConfig(p keyring.Profile) backup.Config {
+func (m *testMachine) repoConfig(p keyring.Profile) backup.Config {
 	m.t.Helper()
 	b, err := folder.Create(m.Path("upstream"))
 	must(m.t, err)
@@ -110,7 +110,7 @@ func (m *computer) repoConfig(p keyring.Profile) backup.Config {
 }
 
 // repo opens the repository like another machine with the key.
-func (m *computer) repo() *backup.Repo {
+func (m *testMachine) repo() *backup.Repo {
 	m.t.Helper()
 	ring, err := keyring.Load(m.config.StateDir)
 	must(m.t, err)
@@ -124,12 +124,12 @@ type daemonStatus = daemon.Status
 // process is a running cofferd.
 type process struct {
 	*Client
-	program *testuser.Process
-	m       *computer
-	seen    int // bytes of the log before the next line for logged
+	program   *testuser.Process
+	m         *testMachine
+	logOffset int // bytes of the log before the next line for logged
 }
 
-func (m *computer) start() *process {
+func (m *testMachine) start() *process {
 	m.t.Helper()
 	p := &process{Client: NewClient(m.config.Control), program: m.Start("cofferd"), m: m}
 	m.t.Cleanup(func() {
@@ -149,13 +149,13 @@ func (p *process) stop() {
 	}
 }
 
-// logged waits for the next line of the log that has this message.
-func (p *process) logged(message string) (found map[string]any) {
+// waitForLog waits for the next line of the log that has this message.
+func (p *process) waitForLog(message string) (found map[string]any) {
 	p.m.t.Helper()
-	p.program.Until(message, func() bool {
+	p.program.WaitUntil(message, func() bool {
 		log := p.program.Log()
-		for line := range strings.Lines(log[p.seen : strings.LastIndexByte(log, '\n')+1]) {
-			p.seen, found = p.seen+len(line), nil
+		for line := range strings.Lines(log[p.logOffset : strings.LastIndexByte(log, '\n')+1]) {
+			p.logOffset, found = p.logOffset+len(line), nil
 			if json.Unmarshal([]byte(line), &found) == nil && found["message"] == message {
 				return true
 			}
@@ -169,7 +169,7 @@ func (p *process) logged(message string) (found map[string]any) {
 func (p *process) address(part string) (url string) {
 	p.m.t.Helper()
 	line := regexp.MustCompile(`"message":"` + part + `","listen":"([^"]+)"`)
-	p.until(part, func(daemon.Status) bool {
+	p.waitForStatus(part, func(daemon.Status) bool {
 		m := line.FindStringSubmatch(p.program.Log())
 		if m != nil {
 			url = "http://" + m[1]
@@ -179,10 +179,10 @@ func (p *process) address(part string) (url string) {
 	return url
 }
 
-// until waits for a state of the daemon.
-func (p *process) until(what string, ok func(daemon.Status) bool) (st daemon.Status) {
+// waitForStatus waits for a state of the daemon.
+func (p *process) waitForStatus(what string, ok func(daemon.Status) bool) (st daemon.Status) {
 	p.m.t.Helper()
-	p.program.Until(what, func() bool {
+	p.program.WaitUntil(what, func() bool {
 		var err error
 		st, err = p.Status(p.m.t.Context())
 		return err == nil && ok(st)
@@ -190,10 +190,10 @@ func (p *process) until(what string, ok func(daemon.Status) bool) (st daemon.Sta
 	return st
 }
 
-// saved waits until all earlier changes are at the target.
-func (p *process) saved(since time.Time) daemon.Status {
+// waitForBackup waits until all earlier changes are at the target.
+func (p *process) waitForBackup(since time.Time) daemon.Status {
 	p.m.t.Helper()
-	return p.until("backup", func(st daemon.Status) bool {
+	return p.waitForStatus("backup", func(st daemon.Status) bool {
 		for _, s := range st.Targets[0].Backups {
 			if s.State != "idle" || !s.Changed.IsZero() || s.Saved.Before(since) {
 				return false
@@ -203,14 +203,14 @@ func (p *process) saved(since time.Time) daemon.Status {
 	})
 }
 
-// rests waits until the service has been idle for several times the folder's quiet period. Late events may still cause a
-// backup or two, but a service that reacts to its own reads and writes never comes to rest.
-func (p *process) rests() (st daemon.Status) {
+// waitForIdle waits until the service has been idle for several times the folder's quiet period. Late events
+// may still cause a backup or two, but a service that reacts to its own reads and writes never comes to rest.
+func (p *process) waitForIdle() (st daemon.Status) {
 	p.m.t.Helper()
 	for range 4 {
-		before := p.saved(time.Time{}).Targets[0].Backups[0].Saved
+		before := p.waitForBackup(time.Time{}).Targets[0].Backups[0].Saved
 		time.Sleep(500 * time.Millisecond)
-		st = p.saved(time.Time{})
+		st = p.waitForBackup(time.Time{})
 		if st.Targets[0].Backups[0].Saved.Equal(before) {
 			return st
 		}
@@ -219,8 +219,8 @@ func (p *process) rests() (st daemon.Status) {
 	return st
 }
 
-// restored restores the newest snapshot of a source and compares it with the source.
-func (m *computer) restored(source string) {
+// checkRestore restores the newest snapshot of a source and compares it with the source.
+func (m *testMachine) checkRestore(source string) {
 	m.t.Helper()
 	r := m.repo()
 	s, err := latest(m.t.Context(), r, config.FolderName(m.Path(source)))
@@ -231,18 +231,18 @@ func (m *computer) restored(source string) {
 	}
 	want := testfiles.Describe(m.t, m.Path(source))
 	maps.DeleteFunc(want, func(name, _ string) bool { return strings.HasSuffix(name, ".tmp") })
-	testfiles.Same(m.t, testfiles.Describe(m.t, to), want)
+	testfiles.WantEqual(m.t, testfiles.Describe(m.t, to), want)
 }
 
-// TestBackup: the service backs up changes within seconds. It leaves out excluded files and its own files.
+// TestBackup: the service backs up changes within seconds. It omits excluded files and its own files.
 func TestBackup(t *testing.T) {
 	need.Slow(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.Write("docs/before", "written before the daemon started")
 	start := time.Now()
 	p := m.start()
-	p.saved(start)
-	m.restored("docs")
+	p.waitForBackup(start)
+	m.checkRestore("docs")
 
 	m.mkdir("docs/new/tree/of/directories")
 	m.Write("docs/new/tree/of/directories/file", "made at once")
@@ -251,16 +251,16 @@ func TestBackup(t *testing.T) {
 	if _, err := p.Backup(t.Context(), daemon.BackupRequest{}, nil); err != nil {
 		t.Fatal(err)
 	}
-	m.restored("docs")
+	m.checkRestore("docs")
 
-	old := p.saved(start).Targets[0].Backups[0].Snapshot
+	old := p.waitForBackup(start).Targets[0].Backups[0].Snapshot
 	before := time.Now()
 	m.replace("docs/new/tree/of/directories/file", "in a directory that was made later")
-	p.until("the change", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Snapshot != old })
-	p.saved(before)
-	m.restored("docs")
+	p.waitForStatus("the change", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Snapshot != old })
+	p.waitForBackup(before)
+	m.checkRestore("docs")
 
-	st := p.rests()
+	st := p.waitForIdle()
 	if st.Folders[0].Watch.Mode != "watching" || st.Folders[0].Watch.Directories != 5 {
 		t.Errorf("watch: %+v", st.Folders[0].Watch)
 	}
@@ -273,9 +273,9 @@ func TestBackup(t *testing.T) {
 // TestKill: after a kill during a backup, the next start backs up everything.
 func TestKill(t *testing.T) {
 	need.Slow(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	p := m.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 	for round, kills := 0, 0; kills < 2; round++ {
 		if round == 30 {
 			t.Fatal("the status never shows a running backup")
@@ -288,7 +288,7 @@ func TestKill(t *testing.T) {
 		}
 
 		// On a busy machine, the backup can start and end between two polls. That round does not count.
-		st := p.until("a backup", func(st daemon.Status) bool {
+		st := p.waitForStatus("a backup", func(st daemon.Status) bool {
 			return st.Targets[0].Backups[0].State == "running" || st.Targets[0].Backups[0].Saved.After(before)
 		})
 		if st.Targets[0].Backups[0].State != "running" {
@@ -300,10 +300,10 @@ func TestKill(t *testing.T) {
 		kills++
 		start := time.Now()
 		p = m.start()
-		p.saved(start)
+		p.waitForBackup(start)
 	}
-	p.saved(time.Time{})
-	m.restored("docs")
+	p.waitForBackup(time.Time{})
+	m.checkRestore("docs")
 	report, err := m.repo().Check(t.Context(), maintenance.CheckOptions{ReadData: true})
 	if err != nil || len(report.Problems) != 0 {
 		t.Errorf("check: %+v, %v", report.Problems, err)
@@ -311,10 +311,10 @@ func TestKill(t *testing.T) {
 	p.stop()
 }
 
-// TestHome: the folder contains the state, cache and target of the service. They are left out, and do not cause
+// TestHome: the folder contains the state, cache and target of the service. They are excluded, and do not cause
 // backups, even if the folder has a second name. For example, /home may be a link to /var/home.
 func TestHome(t *testing.T) {
-	m := newMachine(t)
+	m := newTestMachine(t)
 	s := m.source("docs")
 	home := filepath.Join(t.TempDir(), "home")
 	must(t, os.Symlink(filepath.Dir(m.Home), home))
@@ -324,7 +324,7 @@ func TestHome(t *testing.T) {
 	m.writeConfig()
 	m.Write("docs/file", "x")
 	p := m.start()
-	p.rests()
+	p.waitForIdle()
 	r := m.repo()
 	newest, err := latest(t.Context(), r, config.FolderName(s.Path))
 	must(t, err)
@@ -346,11 +346,11 @@ func TestHome(t *testing.T) {
 
 // TestMetrics: the metrics have the names that the alerts use, and name no folder.
 func TestMetrics(t *testing.T) {
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.Write("docs/file", "x")
 	p := m.start()
-	url := "http://" + p.logged("metrics")["listen"].(string)
-	p.saved(time.Time{})
+	url := "http://" + p.waitForLog("metrics")["listen"].(string)
+	p.waitForBackup(time.Time{})
 	get := func(path string) (int, string) {
 		resp, err := http.Get(url + path)
 		must(t, err)
@@ -379,10 +379,10 @@ func TestMetrics(t *testing.T) {
 func TestAddedTarget(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "curl")
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.Write("docs/file", "x")
 	p := m.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 	s3, metrics := p.address("S3 endpoint"), p.address("metrics")
 	m.mkdir("second")
 	now, err := machine.Open(m.Path("coffer.toml"), machine.Options{})
@@ -390,7 +390,7 @@ func TestAddedTarget(t *testing.T) {
 	must(t, now.AddTarget(t.Context(), config.Target{Name: "second", Path: m.Path("second")}))
 	_, err = p.ReloadSettings(t.Context())
 	must(t, err)
-	p.until("second target", func(st daemon.Status) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
+	p.waitForStatus("second target", func(st daemon.Status) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
 	if last, err := p.Backup(t.Context(), daemon.BackupRequest{}, nil); err != nil || len(last) != 2 {
 		t.Errorf("got %+v, %v", last, err)
 	}
@@ -414,23 +414,23 @@ func TestAddedTarget(t *testing.T) {
 // service continues when the right disk is back.
 func TestSwappedDisk(t *testing.T) {
 	need.Slow(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.Write("docs/file", "x")
 	p := m.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 	swap := func(from, to string) {
 		t.Helper()
 		must(t, os.Rename(from, to))
 	}
-	other := newMachine(t)
+	other := newTestMachine(t)
 	swap(m.Path("upstream"), m.Path("right"))
 	swap(other.Path("upstream"), m.Path("upstream"))
-	p.until("missing disk", func(st daemon.Status) bool { return !st.Targets[0].Here })
+	p.waitForStatus("missing disk", func(st daemon.Status) bool { return !st.Targets[0].Online })
 	m.Write("docs/file", "y")
 	swap(m.Path("upstream"), other.Path("upstream"))
 	before := time.Now()
 	swap(m.Path("right"), m.Path("upstream"))
-	p.saved(before)
+	p.waitForBackup(before)
 	p.stop()
 }
 
@@ -438,18 +438,18 @@ func TestSwappedDisk(t *testing.T) {
 // help.
 func TestReadOnlyDisk(t *testing.T) {
 	need.Mounts(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.Write("docs/file", "x")
 	disk := m.Path("upstream")
 	must(t, testmount.Mount(disk, disk, "", testmount.Bind, ""))
 	defer func() { _ = testmount.Unmount(disk, testmount.Detach) }()
 	p := m.start()
-	p.saved(time.Time{})
-	p.until("read-only disk", func(daemon.Status) bool { // mounting fails while a file is open for writing
+	p.waitForBackup(time.Time{})
+	p.waitForStatus("read-only disk", func(daemon.Status) bool { // mounting fails while a file is open for writing
 		return testmount.Mount("", disk, "", testmount.Bind|testmount.Remount|testmount.ReadOnly, "") == nil
 	})
 	m.Write("docs/file", "y")
-	st := p.until("failure", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Failures > 0 })
+	st := p.waitForStatus("failure", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Failures > 0 })
 	if got := st.Headline.String(); got != `"disk" is read-only.` {
 		t.Errorf("headline %q", got)
 	}
@@ -460,25 +460,25 @@ func TestReadOnlyDisk(t *testing.T) {
 // again. The output of a command is backed up as a file.
 func TestCommands(t *testing.T) {
 	need.Slow(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	wiki, dump := m.source("wiki"), config.Folder{Path: "/dumps/shop.sql", Command: []string{"echo", "insert into shop"}}
 	wiki.Before = fmt.Sprintf("echo before >> %s; until test -e %s; do sleep 0.05; done", m.Path("said"), m.Path("again"))
 	t.Cleanup(func() { m.Write("again", "") }) // ends the command if the test fails early
 	wiki.After = fmt.Sprintf("echo after >> %s", m.Path("said"))
 	m.config.Folders = []config.Folder{wiki, dump}
 	m.writeConfig()
-	said := func() string {
+	output := func() string {
 		b, _ := os.ReadFile(m.Path("said"))
 		return strings.Join(strings.Fields(string(b)), " ")
 	}
 	p := m.start()
-	p.until("command", func(daemon.Status) bool { return said() == "before" })
+	p.waitForStatus("command", func(daemon.Status) bool { return output() == "before" })
 	p.program.Kill()
 	m.Write("again", "")
 	start := time.Now()
 	p = m.start()
-	p.saved(start)
-	if got := said(); got != "before after before after" {
+	p.waitForBackup(start)
+	if got := output(); got != "before after before after" {
 		t.Errorf("the commands ran as %q", got)
 	}
 	r := m.repo()
@@ -499,31 +499,31 @@ func TestCommands(t *testing.T) {
 	all, err := r.Snapshots(t.Context())
 	must(t, err)
 	named := slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return !slices.Equal(s.Tags, []string{"before upgrade"}) })
-	if len(named) != 2 || said() != "before after before after before after" {
-		t.Errorf("%d backups got the name; the commands ran as %q", len(named), said())
+	if len(named) != 2 || output() != "before after before after before after" {
+		t.Errorf("%d backups got the name; the commands ran as %q", len(named), output())
 	}
 	p.stop()
 }
 
-// TestReload: SIGHUP applies new folders without a restart, and a file with a mistake changes nothing.
+// TestReload: SIGHUP applies new folders without a restart, and an invalid file changes nothing.
 func TestReload(t *testing.T) {
 	need.Slow(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	p := m.start()
-	pid := p.saved(time.Time{}).PID
+	pid := p.waitForBackup(time.Time{}).PID
 	m.config.Folders = append(m.config.Folders, m.source("pics"))
 	m.Write("pics/file", "x")
 	m.writeConfig()
 	p.program.Signal(syscall.SIGHUP)
-	p.logged("configuration reloaded")
-	st := p.until("two sources", func(st daemon.Status) bool { return len(st.Folders) == 2 && !st.Targets[0].Backups[1].Saved.IsZero() })
+	p.waitForLog("configuration reloaded")
+	st := p.waitForStatus("two sources", func(st daemon.Status) bool { return len(st.Folders) == 2 && !st.Targets[0].Backups[1].Saved.IsZero() })
 	if st.PID != pid {
 		t.Errorf("process %d, was %d", st.PID, pid)
 	}
-	m.restored("pics")
+	m.checkRestore("pics")
 	m.Write("coffer.toml", "sorce = 1\n")
 	p.program.Signal(syscall.SIGHUP)
-	if line := p.logged("configuration was not reloaded"); !strings.Contains(fmt.Sprint(line["error"]), "coffer.toml:1:1: sorce: unknown key") {
+	if line := p.waitForLog("configuration was not reloaded"); !strings.Contains(fmt.Sprint(line["error"]), "coffer.toml:1:1: sorce: unknown key") {
 		t.Errorf("got %v", line)
 	}
 	if st, err := p.Status(t.Context()); err != nil || len(st.Folders) != 2 {
@@ -533,7 +533,7 @@ func TestReload(t *testing.T) {
 	m.config.S3.Keys = []config.S3Key{{AccessKey: "bob", SecretFile: m.Path("none")}}
 	m.config.Folders = append(m.config.Folders, m.source("music"))
 	m.writeConfig() // without SIGHUP
-	p.until("third folder", func(st daemon.Status) bool { return len(st.Folders) == 3 })
+	p.waitForStatus("third folder", func(st daemon.Status) bool { return len(st.Folders) == 3 })
 	m.config.Folders = append(m.config.Folders, m.source("films"))
 	m.writeConfig()
 	if _, err := p.Backup(t.Context(), daemon.BackupRequest{Folders: []string{"~/films"}}, nil); err != nil {
@@ -542,17 +542,17 @@ func TestReload(t *testing.T) {
 	p.stop()
 }
 
-// TestExit: the service explains each mistake, and ends with the right exit status.
+// TestExit: the service explains each error, and ends with the right exit status.
 func TestExit(t *testing.T) {
 	need.Slow(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	p := m.start()
-	p.until("answer", func(daemon.Status) bool { return true })
+	p.waitForStatus("answer", func(daemon.Status) bool { return true })
 	other := *m.config
 	other.S3.Listen, other.Metrics.Listen = "", ""
-	must(t, config.WriteUser(m.Path("second.toml"), &other))
+	must(t, config.Write(m.Path("second.toml"), &other))
 	other.StateDir = m.Path("elsewhere")
-	must(t, config.WriteUser(m.Path("elsewhere.toml"), &other))
+	must(t, config.Write(m.Path("elsewhere.toml"), &other))
 	m.Write("broken.toml", "[[folder]]\npath = 3\n")
 	for _, tt := range []struct {
 		args   []string
@@ -568,8 +568,8 @@ func TestExit(t *testing.T) {
 		{[]string{"--version"}, 0, ""},
 		{[]string{"--help"}, 0, "-config"},
 	} {
-		if _, said, got := m.Run("cofferd", tt.args...); got != tt.status || !strings.Contains(said, tt.want) {
-			t.Errorf("%v: exit status %d, want %d with %q:\n%s", tt.args, got, tt.status, tt.want, said)
+		if _, output, got := m.Run("cofferd", tt.args...); got != tt.status || !strings.Contains(output, tt.want) {
+			t.Errorf("%v: exit status %d, want %d with %q:\n%s", tt.args, got, tt.status, tt.want, output)
 		}
 	}
 	p.stop()
@@ -579,22 +579,22 @@ func TestExit(t *testing.T) {
 // keeps the old key, and the status says so.
 func TestNewKey(t *testing.T) {
 	need.Slow(t)
-	c := newMachine(t)
+	c := newTestMachine(t)
 	c.Write("docs/letter", "dear")
 	p := c.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 	m, err := machine.Open(c.Path("coffer.toml"), machine.Options{})
 	must(t, err)
 	before, err := endpoint.ResolveKeys(t.Context(), m.Targets()[0])
 	must(t, err)
 	next, err := m.Ring.Next()
-	must(t, errors.Join(err, sheet.RecordKeyAlone(m.Settings.StateDir, next), m.Ring.UseNext(next, "laptop")))
-	p.until("the new key", func(st daemonStatus) bool {
-		return m.Targets()[0].BackupKeys().UsesNewest() && st.Targets[0].NewKey == ""
+	must(t, errors.Join(err, sheet.RecordKeyWithoutTargets(m.Settings.StateDir, next), m.Ring.UseNext(next, "laptop")))
+	p.waitForStatus("the new key", func(st daemonStatus) bool {
+		return m.Targets()[0].BackupKeys().UsesNewest() && st.Targets[0].RotationProgress == ""
 	})
 	since := time.Now()
 	c.Write("docs/letter", "only for the new key")
-	st := p.saved(since)
+	st := p.waitForBackup(since)
 	open := slices.DeleteFunc(st.Problems, func(p problem.Problem) bool { return p.Kind == checkup.KindDisk })
 	if len(st.Targets) != 1 || len(open) != 1 || !strings.Contains(open[0].Hint.String(), "s3 move") {
 		t.Errorf("%+v", st)
@@ -608,13 +608,13 @@ func TestNewKey(t *testing.T) {
 	if m, err = machine.Open(c.Path("coffer.toml"), machine.Options{}); err != nil {
 		t.Fatal(err)
 	}
-	if keys, err := endpoint.KnownKeys(m.Targets()[0]); err != nil || keys.KeyID() != before.KeyID() {
+	if keys, err := endpoint.CachedKeys(m.Targets()[0]); err != nil || keys.KeyID() != before.KeyID() {
 		t.Errorf("the endpoint has another key: %v", err)
 	}
 }
 
 // replace changes a file atomically, so that no backup sees it empty.
-func (m *computer) replace(name, text string) {
+func (m *testMachine) replace(name, text string) {
 	m.t.Helper()
 	m.Write("replacement", text)
 	must(m.t, os.Rename(m.Path("replacement"), m.Path(name)))

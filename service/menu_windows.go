@@ -22,7 +22,7 @@ var menuIcon []byte
 
 // addToMenu creates the Start menu entry that opens the web UI. The "coffer off" command does not remove this entry.
 func addToMenu() error {
-	icon := filepath.Join(filepath.Dir(installed()), "coffer.ico")
+	icon := filepath.Join(filepath.Dir(installedPath()), "coffer.ico")
 	if err := durable.WriteFile(icon, menuIcon, 0o600); err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func addToMenu() error {
 	if err := os.MkdirAll(menu, 0o700); err != nil {
 		return err
 	}
-	return writeShortcut(filepath.Join(menu, "coffer.lnk"), installed(), "web", icon)
+	return writeShortcut(filepath.Join(menu, "coffer.lnk"), installedPath(), "web", icon)
 }
 
 // The IDs of the class ShellLink and of its interfaces IShellLinkW and IPersistFile, from shobjidl.h and objidl.h.

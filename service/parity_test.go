@@ -15,8 +15,8 @@ import (
 	"coffer/machine/checkup"
 )
 
-func TestRegularCheckHealsDisk(t *testing.T) {
-	c := newMachine(t)
+func TestRegularCheckRepairsDisk(t *testing.T) {
+	c := newTestMachine(t)
 	c.Write("docs/letter", "dear")
 	m, err := machine.Open(c.Path("coffer.toml"), machine.Options{Service: true})
 	must(t, err)
@@ -36,7 +36,7 @@ func TestRegularCheckHealsDisk(t *testing.T) {
 	// The daily task finds the objects even if the service has restarted meanwhile.
 	m, err = machine.Open(c.Path("coffer.toml"), machine.Options{Service: true})
 	must(t, err)
-	_, err = daemontest.RunTask(t.Context(), m, "prune", "disk", maintenance.Part{})
+	_, err = daemontest.RunTask(t.Context(), m, "prune", "disk", maintenance.Subset{})
 	must(t, err)
 	if found := new(checkup.Monitor).Problems(m); len(found) > 0 {
 		t.Errorf("a healthy disk: %v", found)
@@ -46,22 +46,22 @@ func TestRegularCheckHealsDisk(t *testing.T) {
 	intact, err := os.ReadFile(pack)
 	must(t, err)
 	must(t, os.WriteFile(pack, slices.Concat([]byte("rot"), intact[3:]), 0o600))
-	_, err = daemontest.RunTask(t.Context(), m, "check", "disk", maintenance.Part{Width: maintenance.WholeWidth - 1})
+	_, err = daemontest.RunTask(t.Context(), m, "check", "disk", maintenance.Subset{Width: maintenance.FullWidth - 1})
 	must(t, err)
 	if healed, err := os.ReadFile(pack); err != nil || !bytes.Equal(healed, intact) {
-		t.Errorf("the pack is not healed: %v", err)
+		t.Errorf("the pack is not repaired: %v", err)
 	}
 
-	next, err := daemontest.RunTask(t.Context(), m, "check", "disk", maintenance.Part{})
-	if err != nil || next.Part.Width != maintenance.WholeWidth/4 {
-		t.Errorf("the next check must read a quarter of the disk: %+v, %v", next.Part, err)
+	next, err := daemontest.RunTask(t.Context(), m, "check", "disk", maintenance.Subset{})
+	if err != nil || next.Subset.Width != maintenance.FullWidth/4 {
+		t.Errorf("the next check must read a quarter of the disk: %+v, %v", next.Subset, err)
 	}
 
 	found := new(checkup.Monitor).Problems(m)
 	if len(found) != 1 {
 		t.Fatalf("after the repair: %v", found)
 	}
-	if p := found[0]; !p.Urgent || p.Severity != problem.Warning || !strings.Contains(p.General, "should be replaced") {
-		t.Errorf("the owner must be told at once, without a bad verdict: %+v", p)
+	if p := found[0]; !p.Urgent || p.Severity != problem.Warning || !strings.Contains(p.Anonymized, "should be replaced") {
+		t.Errorf("the owner must be notified at once, with only a warning: %+v", p)
 	}
 }

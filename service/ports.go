@@ -23,8 +23,8 @@ import (
 // ports opens the service's listeners. If a port is in use, it reports a problem and keeps retrying while backups
 // continue.
 type ports struct {
-	mu    sync.Mutex
-	taken map[string]error // the errors of servers that have no port now, by the names of the servers
+	mu   sync.Mutex
+	errs map[string]error // the errors of servers that have no port now, by the names of the servers
 }
 
 // portRetry is the time between two attempts to open a port that another program uses.
@@ -37,38 +37,38 @@ func (p *ports) open(
 ) []net.Listener {
 	for {
 		all, err := listen(ctx)
-		p.note(what, err)
+		p.record(what, err)
 		if err == nil {
 			return all
 		}
 		select {
 		case <-ctx.Done():
-			p.note(what, nil) // the server no longer needs a port
+			p.record(what, nil) // the server no longer needs a port
 			return nil
 		case <-time.After(portRetry):
 		}
 	}
 }
 
-// note records why the named server cannot listen. A nil error clears the record.
-func (p *ports) note(server string, err error) {
+// record records why the named server cannot listen. A nil error clears the record.
+func (p *ports) record(server string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		delete(p.taken, server)
+		delete(p.errs, server)
 		return
 	}
-	if p.taken == nil {
-		p.taken = make(map[string]error)
+	if p.errs == nil {
+		p.errs = make(map[string]error)
 	}
-	p.taken[server] = fmt.Errorf("the %s cannot be served: %w", server, err)
+	p.errs[server] = fmt.Errorf("the %s cannot be served: %w", server, err)
 }
 
 // check returns the reason why the named server cannot listen, or nil.
 func (p *ports) check(server string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.taken[server]
+	return p.errs[server]
 }
 
 // problems returns a single problem listing all servers that cannot listen, or nil.
@@ -76,8 +76,8 @@ func (p *ports) problems() problem.List {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var all []string
-	for _, what := range slices.Sorted(maps.Keys(p.taken)) {
-		all = append(all, p.taken[what].Error())
+	for _, what := range slices.Sorted(maps.Keys(p.errs)) {
+		all = append(all, p.errs[what].Error())
 	}
 	if len(all) == 0 {
 		return nil
@@ -85,7 +85,7 @@ func (p *ports) problems() problem.List {
 	list := cmp.Or(map[string]string{"linux": "sudo ss -ltnp", "windows": "resmon"}[runtime.GOOS],
 		"sudo lsof -iTCP -sTCP:LISTEN")
 	return problem.List{{Kind: problem.Listen, Severity: problem.Warning, Text: strings.Join(all, "; "),
-		General: "another program is using a port that coffer needs", Hint: advice.Do("To see which program uses it",
+		Anonymized: "another program is using a port that coffer needs", Hint: advice.Do("To see which program uses it",
 			action.Shell(list))}}
 }
 

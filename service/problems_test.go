@@ -42,7 +42,7 @@ func TestOneListOfProblems(t *testing.T) {
 	defer webhook.Close()
 
 	// The scheduler finds the failing command, and the checks find the others.
-	m := newMachine(t)
+	m := newTestMachine(t)
 	m.Write("webhook", webhook.URL)
 	m.config.Notify = config.Notify{After: config.Duration(time.Nanosecond), Details: true}
 	m.config.Notify.Webhook.URLFile = m.Path("webhook")
@@ -50,14 +50,14 @@ func TestOneListOfProblems(t *testing.T) {
 	m.writeConfig()
 	m.Write("docs/letter", "Dear Anna,")
 	p := m.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 
 	opened, err := machine.Open(m.Path("coffer.toml"), machine.Options{})
 	must(t, err)
 	target := opened.Targets()[0]
-	must(t, target.Update(func(s *machine.State) { s.Repaired = time.Now().Unix() }))
-	target.Repositories().Memories()[0].NoteDamage([]string{"index/"}, nil)
-	p.until("the failed command", func(st daemon.Status) bool {
+	must(t, target.Update(func(s *machine.State) { s.RepairedAt = time.Now().Unix() }))
+	target.Repositories().LocalStates()[0].RecordDamage([]string{"index/"}, nil)
+	p.waitForStatus("the failed command", func(st daemon.Status) bool {
 		return slices.ContainsFunc(st.Problems, func(x problem.Problem) bool { return x.Kind == problem.CommandFailed })
 	})
 
@@ -68,7 +68,7 @@ func TestOneListOfProblems(t *testing.T) {
 	if jsonStatus != 1 || textStatus != 1 {
 		t.Errorf("the exit statuses are %d and %d", jsonStatus, textStatus)
 	}
-	page := p.visit("").get("/", "")
+	page := p.signIn("").get("/", "")
 
 	response, err := http.Get(p.address("metrics") + "/metrics")
 	must(t, err)
@@ -83,7 +83,7 @@ func TestOneListOfProblems(t *testing.T) {
 	for _, x := range result.Problems {
 		// The web UI's headline shows the reason on a line of its own.
 		summary, _, _ := strings.Cut(x.Text, ":")
-		summary = strings.NewReplacer("~/", "", "this machine", "this computer").Replace(summary)
+		summary = strings.ReplaceAll(summary, "~/", "")
 		if !strings.Contains(text, x.Text) || !strings.Contains(page, summary) {
 			t.Errorf("%q is not in the status and the web UI:\n%s\n%s", x.Text, text, page)
 		}
@@ -95,7 +95,7 @@ func TestOneListOfProblems(t *testing.T) {
 		if x.Kind == checkup.KindDisk {
 			continue
 		}
-		p.program.Until("the notification: "+x.Text, func() bool {
+		p.program.WaitUntil("the notification: "+x.Text, func() bool {
 			m.Run("coffer", "backup") // the service looks for problems after each backup
 			mu.Lock()
 			defer mu.Unlock()

@@ -20,13 +20,13 @@ import (
 	"coffer/machine"
 )
 
-// lookEvery is the interval at which the files are checked for changes.
-const lookEvery = 5 * time.Second
+// settingsPollInterval is the interval at which the files are checked for changes.
+const settingsPollInterval = 5 * time.Second
 
 // watchSettings reloads on each SIGHUP, and when the settings file, the keys or the S3 endpoint's certificate have
 // changed.
 func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error {
-	interval := lookEvery
+	interval := settingsPollInterval
 	if e, simulated := env.As[Env](); simulated {
 		interval = e.SettingsInterval()
 	}
@@ -43,7 +43,7 @@ func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error
 
 			// Reload only if the files have changed and have been stable for two checks, since an editor may still be
 			// writing.
-			if state == s.seen.Load() || state != before {
+			if state == s.loadedFingerprint.Load() || state != before {
 				continue
 			}
 		}
@@ -67,29 +67,29 @@ func fingerprintFiles(files ...string) (state string) {
 func fingerprintKeys(m *machine.Machine) string {
 	state := fingerprintFiles(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Repository.String()
 	for _, t := range m.Targets() {
-		state += fmt.Sprint(t.BackupKeys().NeedsNewBackups())
+		state += fmt.Sprint(t.BackupKeys().Rotating())
 	}
 	return state
 }
 
 // ReloadSettings reloads the configuration and the S3 endpoint's certificate. If the file is invalid, the previous
 // configuration stays in effect.
-func (s *service) ReloadSettings() daemon.Configured {
+func (s *service) ReloadSettings() daemon.ReloadResult {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
 	s.systemd.Reloading()
 	defer s.systemd.Ready()
-	defer s.Note(daemon.Event{Kind: daemon.Reloaded})
+	defer s.Publish(daemon.Event{Kind: daemon.Reloaded})
 
 	state := fingerprintFiles(s.Machine().File) // before reading, so that a later change is noticed
 	err := s.reload()
 	m := s.Machine()
-	s.seen.Store(state + fingerprintKeys(m))
+	s.loadedFingerprint.Store(state + fingerprintKeys(m))
 	s.s3.Reload(m) // even if the file is invalid, because the certificate may be new
 
 	s.mu.Lock()
 	s.machine = m
-	s.mistake = err
+	s.settingsErr = err
 	s.mu.Unlock()
 	select {
 	case s.reloaded <- struct{}{}:
@@ -98,17 +98,17 @@ func (s *service) ReloadSettings() daemon.Configured {
 
 	if err != nil {
 		m.Log.Error("configuration was not reloaded", zap.Error(err))
-		return daemon.Configured{Error: err.Error()}
+		return daemon.ReloadResult{Error: err.Error()}
 	}
 	m.Log.Info("configuration reloaded", zap.Int("folders", len(m.Settings.Folders)))
-	return daemon.Configured{}
+	return daemon.ReloadResult{}
 }
 
 // reload loads the configuration file and applies it to the daemon. If the state directory or control socket has
 // changed, it restarts all components instead.
 func (s *service) reload() error {
 	m := s.Machine()
-	next, err := config.LoadUser(m.File)
+	next, err := config.Load(m.File)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (s *service) reload() error {
 	// Make a new machine even if the settings are the same, because a file with an access key may be new.
 	m, err = m.With(next)
 	if err == nil {
-		s.Use(m)
+		s.Reconfigure(m)
 	}
 	return err
 }
@@ -133,8 +133,8 @@ func (s *service) reload() error {
 var errRelocated = errors.New("the state folder or the control socket has changed")
 
 // relocate restarts all components because the configuration has a new state directory or control socket path. It
-// first tests the new paths and the targets, so that a mistake in the configuration cannot stop backups.
-func (s *service) relocate(old, next *config.User) error {
+// first tests the new paths and the targets, so that an error in the configuration cannot stop backups.
+func (s *service) relocate(old, next *config.Settings) error {
 	if _, err := keyring.Load(next.StateDir); err != nil {
 		return fmt.Errorf("state_dir %s needs the files of %s: %w", next.StateDir, old.StateDir, err)
 	}
@@ -163,13 +163,13 @@ func (s *service) relocate(old, next *config.User) error {
 		return err
 	}
 
-	s.stopParts(errRelocated)
+	s.stopComponents(errRelocated)
 	return nil
 }
 
 // followAddress runs serve on a configured address until ctx is done, restarting it whenever the address changes.
 func (s *service) followAddress(
-	ctx context.Context, setting func(*config.User) string, serve func(ctx context.Context, address string) error,
+	ctx context.Context, setting func(*config.Settings) string, serve func(ctx context.Context, address string) error,
 ) error {
 	events := s.Subscribe(ctx)
 	for ctx.Err() == nil {

@@ -29,8 +29,8 @@ var appliedElsewhere = map[string]string{
 	"heirs":  "read at each use",
 }
 
-// reloads saves the settings, and returns why the service refuses them.
-func (p *process) reloads() string {
+// reloadSettings saves the settings, and returns why the service refuses them.
+func (p *process) reloadSettings() string {
 	p.m.t.Helper()
 	p.m.writeConfig()
 	now, err := p.ReloadSettings(p.m.t.Context())
@@ -38,7 +38,7 @@ func (p *process) reloads() string {
 	return now.Error
 }
 
-func listens(address string) bool {
+func isListening(address string) bool {
 	c, err := net.Dial("tcp", address)
 	return err == nil && c.Close() == nil
 }
@@ -47,24 +47,24 @@ func listens(address string) bool {
 // whole.
 func TestEachSettingApplies(t *testing.T) {
 	need.Slow(t)
-	m := newMachine(t)
+	m := newTestMachine(t)
 	c := m.config
 	c.Metrics.Listen = ""
 	c.Log.Level = "error"
 	m.writeConfig()
 	m.Write("docs/file", "x")
 	p := m.start()
-	p.saved(time.Time{})
+	p.waitForBackup(time.Time{})
 
 	var watched []string
 	applies := func(setting string, ok func(daemon.Status) bool) {
 		t.Helper()
 		watched = append(watched, setting)
-		if mistake := p.reloads(); mistake != "" {
+		if mistake := p.reloadSettings(); mistake != "" {
 			t.Fatal(setting, ": ", mistake)
 		}
 		p.Client = NewClient(c.Control)
-		p.until(setting, ok)
+		p.waitForStatus(setting, ok)
 	}
 
 	c.Log.Level = "info"
@@ -75,11 +75,11 @@ func TestEachSettingApplies(t *testing.T) {
 			old := *address
 			*address = testuser.FreeAddress(t)
 			applies(setting, func(daemon.Status) bool {
-				return listens(*address) && (old == *address || !listens(old))
+				return isListening(*address) && (old == *address || !isListening(old))
 			})
 		}
 	}
-	p.visit("docs")
+	p.signIn("docs")
 
 	c.Host = "renamed"
 	applies("host", func(st daemon.Status) bool { return st.Host == c.Host })
@@ -94,10 +94,10 @@ func TestEachSettingApplies(t *testing.T) {
 	must(t, c.Maintenance.Check.UnmarshalText([]byte("never")))
 	applies("maintenance", func(st daemon.Status) bool { return len(st.Targets[0].Tasks) == 2 })
 	c.Notify.Webhook.URLFile = m.Path("url")
-	applies("notify", func(st daemon.Status) bool { return slices.Contains(st.Notified, "webhook") })
+	applies("notify", func(st daemon.Status) bool { return slices.Contains(st.NotifyChannels, "webhook") })
 
 	c.Control = m.Path("new.sock")
-	applies("control", func(daemon.Status) bool { return !disk.Exists(m.Path("control.sock")) && listens(c.S3.Listen) })
+	applies("control", func(daemon.Status) bool { return !disk.Exists(m.Path("control.sock")) && isListening(c.S3.Listen) })
 	c.StateDir = m.Path("new state")
 	must(t, os.Symlink("state", c.StateDir))
 	before := time.Now()
@@ -117,18 +117,18 @@ func TestEachSettingApplies(t *testing.T) {
 			}
 		}
 	}
-	check("", reflect.TypeFor[config.User]())
+	check("", reflect.TypeFor[config.Settings]())
 }
 
 // A state folder without the key or the lock, or an impossible socket, does not stop the service.
 func TestWrongPathsAreRefused(t *testing.T) {
-	m := newMachine(t)
+	m := newTestMachine(t)
 	p := m.start()
-	started := p.saved(time.Time{}).Started
+	started := p.waitForBackup(time.Time{}).Started
 	for setting, path := range map[string]*string{"state_dir": &m.config.StateDir, "control": &m.config.Control} {
 		old := *path
 		*path = t.TempDir()
-		if got := p.reloads(); !strings.HasPrefix(got, setting) {
+		if got := p.reloadSettings(); !strings.HasPrefix(got, setting) {
 			t.Errorf("%s: %q", setting, got)
 		}
 		*path = old
@@ -137,20 +137,20 @@ func TestWrongPathsAreRefused(t *testing.T) {
 	m.config.StateDir = m.Path("copy")
 	ring, err := keyring.Load(m.Path("state"))
 	must(t, err)
-	must(t, keyring.At(m.config.StateDir).Begin(ring.Profile(), m.key))
+	must(t, keyring.At(m.config.StateDir).Init(ring.Profile(), m.key))
 	m.mkdir("copy/" + lockName)
-	if got := p.reloads(); !strings.Contains(got, lockName) {
+	if got := p.reloadSettings(); !strings.Contains(got, lockName) {
 		t.Errorf("without the lock: %q", got)
 	}
-	p.until("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
+	p.waitForStatus("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
 	p.stop()
 }
 
 // A new socket needs a new start of all parts, which a target without its access key would prevent.
 func TestRelocationTestsTargets(t *testing.T) {
-	m := newMachine(t)
+	m := newTestMachine(t)
 	p := m.start()
-	started := p.saved(time.Time{}).Started
+	started := p.waitForBackup(time.Time{}).Started
 
 	m.config.Control = m.Path("new.sock")
 	m.config.Targets = append(m.config.Targets, config.Target{
@@ -159,16 +159,16 @@ func TestRelocationTestsTargets(t *testing.T) {
 		AccessKeyFile: m.Path("missing"),
 		SecretKeyFile: m.Path("s3.secret"),
 	})
-	if got := p.reloads(); !strings.HasPrefix(got, "bucket") {
-		t.Fatalf("the mistake is %q", got)
+	if got := p.reloadSettings(); !strings.HasPrefix(got, "bucket") {
+		t.Fatalf("the error is %q", got)
 	}
-	p.until("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
+	p.waitForStatus("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
 	p.stop()
 }
 
 // systemd is not told that the parts stop for a relocation, so it expects pings while they finish their work.
 func TestRelocationPingsWatchdog(t *testing.T) {
-	m := newMachine(t)
+	m := newTestMachine(t)
 	systemd, err := net.ListenPacket("unixgram", m.Path("notify"))
 	must(t, err)
 	defer systemd.Close()
@@ -193,18 +193,18 @@ func TestRelocationPingsWatchdog(t *testing.T) {
 	m.writeConfig()
 	m.Write("once", "")
 	p := m.start()
-	p.program.Until("the command", func() bool { return disk.Exists(m.Path("busy")) && listens(m.config.S3.Listen) })
+	p.program.WaitUntil("the command", func() bool { return disk.Exists(m.Path("busy")) && isListening(m.config.S3.Listen) })
 
 	m.config.Control = m.Path("new.sock")
-	if mistake := p.reloads(); mistake != "" {
+	if mistake := p.reloadSettings(); mistake != "" {
 		t.Fatal(mistake)
 	}
-	p.program.Until("the parts stop", func() bool { return !listens(m.config.S3.Listen) })
+	p.program.WaitUntil("the parts stop", func() bool { return !isListening(m.config.S3.Listen) })
 	before := pings.Load()
-	p.program.Until("more pings", func() bool { return pings.Load() > before+20 })
+	p.program.WaitUntil("more pings", func() bool { return pings.Load() > before+20 })
 
 	must(t, os.Remove(m.Path("busy")))
 	p.Client = NewClient(m.config.Control)
-	p.until("the new socket", func(daemon.Status) bool { return true })
+	p.waitForStatus("the new socket", func(daemon.Status) bool { return true })
 	p.stop()
 }

@@ -42,22 +42,22 @@ type service struct {
 	level          zap.AtomicLevel // of the log
 	metrics        *prometheus.Registry
 	stop           func() // ends the process
-	stopParts      context.CancelCauseFunc
+	stopComponents context.CancelCauseFunc
 
-	newPage    NewPage // nil: there is no web UI
-	pageWanted chan struct{}
-	page       atomic.Pointer[Page] // nil while it has no port
-	history    atomic.Pointer[cachedHistory]
+	newWebUI    NewWebUI // nil: there is no web UI
+	webUIWanted chan struct{}
+	webUI       atomic.Pointer[WebUI] // nil while it has no port
+	catalog     atomic.Pointer[cachedCatalog]
 
-	reloading sync.Mutex
-	seen      atomic.Value // string: the state of the files when they were last read
+	reloading         sync.Mutex
+	loadedFingerprint atomic.Value // string: the state of the files when they were last read
 
 	checks   checkup.Monitor
 	reloaded chan struct{} // has room for one signal; see recheckSettings
 
-	mu      sync.Mutex // protects what problems reads, because the daemon may call it before run has set Daemon
-	machine *machine.Machine
-	mistake error // in the settings file
+	mu          sync.Mutex // protects what problems reads, because the daemon may call it before run has set Daemon
+	machine     *machine.Machine
+	settingsErr error // in the settings file
 }
 
 // Env replaces the control socket, the ports and the log in simulations, which run without systemd. See
@@ -70,13 +70,13 @@ type Env interface {
 }
 
 // Run runs the service with the given configuration file until ctx is done. Unlike [Main], it does not handle signals.
-// It has no web UI if newPage is nil.
-func Run(ctx context.Context, file string, newPage NewPage) error {
-	return runUntilStopped(ctx, file, nil, newPage)
+// It has no web UI if newWebUI is nil.
+func Run(ctx context.Context, file string, newWebUI NewWebUI) error {
+	return runUntilStopped(ctx, file, nil, newWebUI)
 }
 
 // runUntilStopped runs the service until it is stopped or fails. After [service.relocate], it opens the service again.
-func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, newPage NewPage) error {
+func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, newWebUI NewWebUI) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	for {
@@ -86,7 +86,7 @@ func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, new
 		}
 
 		s.stop = stop
-		s.newPage = newPage
+		s.newWebUI = newWebUI
 		if err := s.run(ctx, hup); err != nil || ctx.Err() != nil {
 			return err
 		}
@@ -97,16 +97,16 @@ func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, new
 // status exitConfig.
 func open(file string) (*service, error) {
 	state := fingerprintFiles(file) // before reading, so that a later change is noticed
-	c, err := config.LoadUser(file)
+	c, err := config.Load(file)
 	if err != nil {
 		return nil, &exitError{err, exitConfig,
 			fmt.Sprintf("correct the settings with %q, or create them with %q", action.EditSettings, action.Setup)}
 	}
 
 	s := &service{
-		metrics:    telemetry.NewRegistry(coffer.Version()),
-		pageWanted: make(chan struct{}),
-		reloaded:   make(chan struct{}, 1),
+		metrics:     telemetry.NewRegistry(coffer.Version()),
+		webUIWanted: make(chan struct{}),
+		reloaded:    make(chan struct{}, 1),
 	}
 	if s.level, err = zap.ParseAtomicLevel(c.Log.Level); err != nil {
 		return nil, &exitError{err, exitConfig, ""}
@@ -128,7 +128,7 @@ func open(file string) (*service, error) {
 	}
 
 	s.systemd = telemetry.NewNotifier(log)
-	s.seen.Store(state + fingerprintKeys(s.machine))
+	s.loadedFingerprint.Store(state + fingerprintKeys(s.machine))
 	return s, nil
 }
 
@@ -156,38 +156,38 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	}
 	defer os.Remove(c.Control)
 
-	ctx, s.stopParts = context.WithCancelCause(ctx)
-	defer s.stopParts(nil)
+	ctx, s.stopComponents = context.WithCancelCause(ctx)
+	defer s.stopComponents(nil)
 	group, ctx := errgroup.WithContext(ctx)
 	s.s3 = endpoint.NewRunner(endpointHost{s}, m, s.metrics)
 	m.Objects = s.s3
 	s.Daemon = daemon.Start(ctx,
 		daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
 	m.Log.Info("control socket", zap.String("path", c.Control))
-	if len(c.Removed) > 0 {
-		m.Log.Warn("ignoring settings that no longer exist", zap.Strings("settings", c.Removed))
+	if len(c.Obsolete) > 0 {
+		m.Log.Warn("ignoring settings that no longer exist", zap.Strings("settings", c.Obsolete))
 	}
 	s.systemd.Ready()
 
 	control := serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}
 
 	// The control socket closes only after the daemon has ended, so that clients get its last events.
-	answering, hangUp := context.WithCancel(context.Background())
+	serving, stopServing := context.WithCancel(context.Background())
 	group.Go(func() error {
-		defer hangUp()
+		defer stopServing()
 		return s.Wait()
 	})
 
-	pageAddress := func(c *config.User) string { return c.Web.Listen }
-	metricsAddress := func(c *config.User) string { return c.Metrics.Listen }
-	group.Go(func() error { return control.Run(answering, socket) })
+	webUIAddress := func(c *config.Settings) string { return c.Web.Listen }
+	metricsAddress := func(c *config.Settings) string { return c.Metrics.Listen }
+	group.Go(func() error { return control.Run(serving, socket) })
 	group.Go(func() error { return s.s3.Run(ctx) })
-	group.Go(func() error { return s.followAddress(ctx, pageAddress, s.servePage) })
+	group.Go(func() error { return s.followAddress(ctx, webUIAddress, s.serveWebUI) })
 	group.Go(func() error { return s.followAddress(ctx, metricsAddress, s.serveMetrics) })
 	group.Go(func() error { return s.watchSettings(ctx, hup) })
 	group.Go(func() error { return s.repeatChecks(ctx) })
 	group.Go(func() error { return s.recheckSettings(ctx) })
-	group.Go(func() error { return s.tellSystemd(ctx) })
+	group.Go(func() error { return s.updateSystemdStatus(ctx) })
 	go power.KeepAwake(ctx, s.Busy)
 
 	// Keep pinging the systemd watchdog while the components shut down for a relocation. If one hangs, Alive stops
@@ -211,9 +211,9 @@ func (s *service) TestNotify(ctx context.Context) []notify.Delivery {
 	return notify.Test(ctx, s.Machine().Settings)
 }
 
-// tellSystemd keeps the service's line in "systemctl status" up to date until ctx is done. Progress events do not cause
-// an update.
-func (s *service) tellSystemd(ctx context.Context) error {
+// updateSystemdStatus keeps the service's line in "systemctl status" up to date until ctx is done. Progress
+// events do not cause an update.
+func (s *service) updateSystemdStatus(ctx context.Context) error {
 	events := s.Subscribe(ctx)
 	var e daemon.Event
 	for {

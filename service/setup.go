@@ -27,28 +27,28 @@ const (
 type Setup struct {
 	StateDir string
 
-	// NewPage creates the wizard, which will be served on the given port until ctx is done.
-	NewPage func(ctx context.Context, port int) SetupPage
+	// NewWebUI creates the wizard, which will be served on the given port until ctx is done.
+	NewWebUI func(ctx context.Context, port int) SetupWebUI
 
 	// Show is called with the initial login links.
-	Show func(Links) error
+	Show func(LoginLinks) error
 }
 
-// SetupPage is the web UI of a machine that is not set up.
-type SetupPage interface {
-	Page
+// SetupWebUI is the web UI of a machine that is not set up.
+type SetupWebUI interface {
+	WebUI
 
-	// Wait returns when the page is no longer needed.
+	// Wait returns when the web UI is no longer needed.
 	Wait() error
 }
 
-// SetupLinks returns fresh login links from a running [ServeSetup], or [ErrNotRunning] if there is none.
-func SetupLinks(ctx context.Context, stateDir string) (Links, error) {
-	return NewClient(filepath.Join(stateDir, setupSocket)).Links(ctx)
+// SetupLoginLinks returns fresh login links from a running [ServeSetup], or [ErrNotRunning] if there is none.
+func SetupLoginLinks(ctx context.Context, stateDir string) (LoginLinks, error) {
+	return NewClient(filepath.Join(stateDir, setupSocket)).LoginLinks(ctx)
 }
 
 // ServeSetup serves the setup wizard on a free port. It needs neither a configuration nor a running service. It returns
-// the result of [SetupPage.Wait].
+// the result of [SetupWebUI.Wait].
 //
 // If another process is already serving the wizard, ServeSetup just shows that process's login links.
 func ServeSetup(ctx context.Context, p Setup) error {
@@ -67,7 +67,7 @@ func ServeSetup(ctx context.Context, p Setup) error {
 			return err
 		}
 
-		links, err := SetupLinks(ctx, p.StateDir)
+		links, err := SetupLoginLinks(ctx, p.StateDir)
 		if err == nil {
 			return p.Show(links)
 		}
@@ -101,27 +101,29 @@ func (p Setup) serve(ctx context.Context) error {
 	defer stop()
 	serving, ctx := errgroup.WithContext(ctx)
 
-	page := p.NewPage(ctx, portOf(all))
-	serving.Go(func() error { return servePageOn(ctx, page, all, zap.NewNop()) })
-	serving.Go(func() error { return serve.Server{Handler: giveLinks(page), Drain: controlDrain}.Run(ctx, control) })
-	serving.Go(func() error { return p.Show(newLinks(page, os.Geteuid())) })
+	ui := p.NewWebUI(ctx, portOf(all))
+	serving.Go(func() error { return serveWebUIOn(ctx, ui, all, zap.NewNop()) })
+	serving.Go(func() error {
+		return serve.Server{Handler: loginLinksHandler(ui), Drain: controlDrain}.Run(ctx, control)
+	})
+	serving.Go(func() error { return p.Show(newLoginLinks(ui, os.Geteuid())) })
 	serving.Go(func() error {
 		defer stop()
-		return page.Wait()
+		return ui.Wait()
 	})
 	return serving.Wait()
 }
 
-// giveLinks returns a handler for [Client.Links] that accepts only the current user and root.
-func giveLinks(page Page) http.Handler {
+// loginLinksHandler returns a handler for [Client.LoginLinks] that accepts only the current user and root.
+func loginLinksHandler(ui WebUI) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		uid, err := peer(serve.Conn(r))
-		if err != nil || !trusted(uid) {
+		uid, err := peerUID(serve.Conn(r))
+		if err != nil || !isTrustedUser(uid) {
 			http.Error(w, ErrNotOwner.Error(), http.StatusForbidden)
 			return
 		}
 
 		// This fails only if the client has disconnected.
-		_ = json.NewEncoder(w).Encode(newLinks(page, int(uid)))
+		_ = json.NewEncoder(w).Encode(newLoginLinks(ui, int(uid)))
 	})
 }

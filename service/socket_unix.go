@@ -61,9 +61,9 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 	})
 }
 
-// peer returns the user ID of the client, which the kernel reports. The permissions of the socket are not enough,
+// peerUID returns the user ID of the client, which the kernel reports. The permissions of the socket are not enough,
 // because some file systems ignore them.
-func peer(c net.Conn) (uid uint32, err error) {
+func peerUID(c net.Conn) (uid uint32, err error) {
 	if _, simulated := env.As[Env](); simulated {
 		return uint32(os.Geteuid()), nil
 	}
@@ -77,11 +77,11 @@ func peer(c net.Conn) (uid uint32, err error) {
 		return 0, err
 	}
 	var inner error
-	err = raw.Control(func(fd uintptr) { uid, inner = peerOf(int(fd)) })
+	err = raw.Control(func(fd uintptr) { uid, inner = socketPeerUID(int(fd)) })
 	return uid, errors.Join(err, inner)
 }
 
-// nobodyListens reports whether err means that there is no service.
-func nobodyListens(err error) bool {
+// isNotRunning reports whether err means that there is no service.
+func isNotRunning(err error) bool {
 	return errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)
 }

@@ -27,7 +27,7 @@ const handshakeTimeout = 4 * time.Second
 func listenAt(path string) (net.Listener, error) {
 	secret := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(secret) // it cannot fail
-	config, err := sharing(secret)
+	config, err := mutualTLSConfig(secret)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 	if _, err := fmt.Sscanf(string(b), "%s %x", &address, &secret); err != nil || len(secret) != ed25519.SeedSize {
 		return nil, ErrNotRunning
 	}
-	config, err := sharing(secret)
+	config, err := mutualTLSConfig(secret)
 	if err != nil {
 		return nil, err
 	}
@@ -65,9 +65,9 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 	return c, nil
 }
 
-// sharing returns a configuration for mutual TLS based on a shared secret. Both sides derive the same certificate from
+// mutualTLSConfig returns a configuration for mutual TLS based on a shared secret. Both sides derive the same certificate from
 // the secret, and trust no other.
-func sharing(secret []byte) (*tls.Config, error) {
+func mutualTLSConfig(secret []byte) (*tls.Config, error) {
 	key := ed25519.NewKeyFromSeed(secret)
 	about := &x509.Certificate{DNSNames: []string{"coffer"}, IsCA: true, BasicConstraintsValid: true,
 		SerialNumber: big.NewInt(1), NotAfter: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
@@ -86,11 +86,11 @@ func sharing(secret []byte) (*tls.Config, error) {
 			PrivateKey: key}}, MinVersion: tls.VersionTLS13}, nil
 }
 
-// peer returns the user ID of the client of the control socket. This is always the user of this process, because the
+// peerUID returns the user ID of the client of the control socket. This is always the user of this process, because the
 // TLS handshake has proved that the client knows the secret.
-func peer(net.Conn) (uid uint32, err error) { return uint32(os.Geteuid()), nil }
+func peerUID(net.Conn) (uid uint32, err error) { return uint32(os.Geteuid()), nil }
 
-// nobodyListens reports whether err means that there is no service.
-func nobodyListens(err error) bool {
+// isNotRunning reports whether err means that there is no service.
+func isNotRunning(err error) bool {
 	return errors.Is(err, os.ErrNotExist) || errors.Is(err, ErrNotRunning)
 }

@@ -21,10 +21,10 @@ import (
 	"coffer/internal/human"
 )
 
-// AtLogin reports whether this system runs the service only while the user is logged in. Other systems use systemd.
-const AtLogin = runtime.GOOS == "windows" || runtime.GOOS == "darwin"
+// RunsAtLogin reports whether this system runs the service only while the user is logged in. Other systems use systemd.
+const RunsAtLogin = runtime.GOOS == "windows" || runtime.GOOS == "darwin"
 
-// ErrNoSystemd means that nothing on this computer can start the service.
+// ErrNoSystemd means that nothing on this machine can start the service.
 var ErrNoSystemd = errors.New("systemd is not running here")
 
 // ErrOnlyAtLogin means that the service runs, but systemd stops it when the user logs out.
@@ -34,10 +34,10 @@ var ErrOnlyAtLogin = errors.New("the service runs, but only while you are logged
 const startTimeout = 2 * time.Minute
 
 // Start starts the service and registers it to run at every boot or login. c is the configuration loaded from file.
-// On [AtLogin] systems it restarts a running service, because the executable, its permissions or its configuration
+// On [RunsAtLogin] systems it restarts a running service, because the executable, its permissions or its configuration
 // may have changed.
-func Start(ctx context.Context, file string, c *config.User) error {
-	if !AtLogin {
+func Start(ctx context.Context, file string, c *config.Settings) error {
+	if !RunsAtLogin {
 		return startUnit(ctx)
 	}
 	client := NewClient(c.Control)
@@ -46,10 +46,10 @@ func Start(ctx context.Context, file string, c *config.User) error {
 	}
 
 	args := []string{"service", "--supervise"}
-	if file != config.UsualFile() {
+	if file != config.DefaultFile() {
 		args = append(args, "--config", file)
 	}
-	if err := addLogin(ctx, args); err != nil {
+	if err := enableAutostart(ctx, args); err != nil {
 		return err
 	}
 
@@ -76,7 +76,7 @@ func startUnit(ctx context.Context) error {
 
 	// Lingering makes systemd run the units of a user who is not logged in.
 	lingers := disk.Exists("/var/lib/systemd/linger/"+me.Username) ||
-		command(ctx, "loginctl", "--no-ask-password", "enable-linger", me.Username) == nil
+		runCommand(ctx, "loginctl", "--no-ask-password", "enable-linger", me.Username) == nil
 
 	// systemctl needs the socket of the user's systemd. Without a login, it appears a moment after lingering begins.
 	socket := fmt.Sprintf("/run/user/%s/systemd/private", me.Uid)
@@ -99,14 +99,14 @@ func startUnit(ctx context.Context) error {
 }
 
 // Stop stops the service, however it was started. It must not be called from within the service, which would end first.
-func Stop(ctx context.Context, c *config.User) error {
+func Stop(ctx context.Context, c *config.Settings) error {
 	err := NewClient(c.Control).Stop(ctx) // the user may have started it by hand
 	switch {
-	case AtLogin:
-		unloadLogin(ctx)
+	case RunsAtLogin:
+		unloadAutostart(ctx)
 	case hasSystemd():
 		// A unit that is starting, or waiting to restart, does not answer.
-		err = errors.Join(err, ifInstalled(systemctl(ctx, "stop")))
+		err = errors.Join(err, ignoreMissingUnit(systemctl(ctx, "stop")))
 	}
 	return err
 }
@@ -114,16 +114,17 @@ func Stop(ctx context.Context, c *config.User) error {
 // Disable keeps systemd or the next login from starting the service. A running service continues.
 func Disable(ctx context.Context) error {
 	switch {
-	case AtLogin:
-		return removeLogin()
+	case RunsAtLogin:
+		return disableAutostart()
 	case hasSystemd():
-		return ifInstalled(systemctl(ctx, "disable"))
+		return ignoreMissingUnit(systemctl(ctx, "disable"))
 	}
 	return nil
 }
 
-// ifInstalled returns an error of systemctl, unless that only says that there is no unit. The user may run a bare binary.
-func ifInstalled(err error) error {
+// ignoreMissingUnit returns an error of systemctl, unless that only says that there is no unit. The user may
+// run a bare binary.
+func ignoreMissingUnit(err error) error {
 	if err != nil && noUnit.MatchString(err.Error()) {
 		return nil
 	}
@@ -135,7 +136,7 @@ var noUnit = regexp.MustCompile(`coffer\.service (does not exist|not loaded)`)
 // Command returns the command that a user types to "start" or "restart" the service.
 func Command(verb string) action.Action {
 	switch {
-	case AtLogin:
+	case RunsAtLogin:
 		return action.StartService
 	case !hasSystemd():
 		return action.RunService
@@ -168,11 +169,11 @@ func systemctl(ctx context.Context, args ...string) error {
 	if os.Geteuid() != 0 {
 		args = append([]string{"--user"}, args...)
 	}
-	return command(ctx, "systemctl", append(args, "coffer.service")...)
+	return runCommand(ctx, "systemctl", append(args, "coffer.service")...)
 }
 
-// command runs a program, and adds its output to the error.
-func command(ctx context.Context, name string, args ...string) error {
+// runCommand runs a program, and adds its output to the error.
+func runCommand(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
 	// After su or sudo, this variable is missing, and systemctl would not find the services of the user.
 	cmd.Env = append([]string{fmt.Sprint("XDG_RUNTIME_DIR=/run/user/", os.Geteuid())}, os.Environ()...)

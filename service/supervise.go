@@ -23,7 +23,7 @@ const (
 	maxLog               = 10 << 20 // bytes; at a start, a longer log replaces service.log.old
 )
 
-func logFile(c *config.User) string { return filepath.Join(c.StateDir, "service.log") }
+func logFile(c *config.Settings) string { return filepath.Join(c.StateDir, "service.log") }
 
 // Supervise stands in for systemd on other platforms: it runs the service as a child process with a log file and
 // restarts it after failures. It returns when the service stops cleanly or its configuration is unusable.
@@ -41,11 +41,11 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 	report := func(why error) error {
 		p := serviceFailure()
 		p.Hint = advice.Say(human.Sentence(why.Error()))
-		return tell(ctx, file, p)
+		return notifyFailure(ctx, file, p)
 	}
 
 	for failures := 1; ; failures++ {
-		c, err := config.LoadUser(file)
+		c, err := config.Load(file)
 		if errors.Is(err, fs.ErrNotExist) { // after "coffer off"
 			return err
 		}
@@ -53,7 +53,7 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 			return errors.Join(err, report(err))
 		}
 
-		began := time.Now()
+		started := time.Now()
 		cmd := exec.CommandContext(ctx, program, args...)
 		err = runLogged(cmd, logFile(c))
 		status := cmd.ProcessState.ExitCode()
@@ -65,8 +65,8 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 			return errors.Join(err, report(err))
 		}
 
-		// A failure after a long run begins a new series.
-		if time.Since(began) > time.Hour {
+		// A failure after a long run starts a new series.
+		if time.Since(started) > time.Hour {
 			failures = 1
 		}
 		if failures == failuresBeforeNotice {

@@ -9,9 +9,9 @@ import (
 	"sync"
 )
 
-// CutRange converts the range of a Get to an offset and a length within an object of size bytes. A negative off counts
+// ClipRange converts the range of a Get to an offset and a length within an object of size bytes. A negative off counts
 // from the end, and a negative n means the rest of the object.
-func CutRange(off, n, size int64) (int64, int64) {
+func ClipRange(off, n, size int64) (int64, int64) {
 	if off < 0 {
 		off = max(size+off, 0)
 	}

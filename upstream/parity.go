@@ -9,7 +9,7 @@ import (
 
 // Parity maintains the Reed-Solomon records that let a disk repair bad sectors; layout/FORMAT.md specifies them.
 // It has no keys, so it cannot tell whether an object or its record is the damaged one. Use [Scrub] instead of calling
-// Verify and Heal directly.
+// Verify and Repair directly.
 type Parity interface {
 	// Pending returns the size in bytes of the objects that are queued for Protect. Put queues the objects that it
 	// writes. The queue is kept in memory, so Pending does not access the disk.
@@ -19,24 +19,24 @@ type Parity interface {
 	// [ErrFull] if there is no room beyond that. Unless it was interrupted, the queue is empty afterwards.
 	Protect(ctx context.Context) error
 
-	// CatchUp writes the missing parity records for the objects of a repository and its S3 endpoint, even if they
+	// Backfill writes the missing parity records for the objects of a repository and its S3 endpoint, even if they
 	// were never queued for Protect. It starts no new object once the time limit has passed. left is the total size
 	// of the objects that still lack a record, and is valid even with ErrFull.
-	CatchUp(ctx context.Context, repository fmt.Stringer, limit time.Duration) (left int64, err error)
+	Backfill(ctx context.Context, repository fmt.Stringer, limit time.Duration) (left int64, err error)
 
-	// Tidy removes the records of a repository's deleted objects, and merges small parity files. If the disk is too
-	// full to rewrite a parity file, Tidy leaves the file alone or, if purge is set, deletes it along with the live
+	// Compact removes the records of a repository's deleted objects, and merges small parity files. If the disk is too
+	// full to rewrite a parity file, Compact leaves the file alone or, if purge is set, deletes it along with the live
 	// records in it.
-	Tidy(ctx context.Context, repository fmt.Stringer, purge bool) error
+	Compact(ctx context.Context, repository fmt.Stringer, purge bool) error
 
 	// Verify queues an object if its record is missing or wrong. The caller must have authenticated the object as it is
 	// stored. The error is [ErrDamaged] if the file is damaged outside the object's own bytes.
 	Verify(ctx context.Context, name string) error
 
-	// Heal replaces the file of a damaged object with the repaired one, and keeps its modification time. The caller must
-	// have authenticated the object through [WithRepair]. Heal never recreates a deleted object, and returns
+	// Repair replaces the file of a damaged object with the repaired one, and keeps its modification time. The caller must
+	// have authenticated the object through [WithRepair]. Repair never recreates a deleted object, and returns
 	// [ErrDamaged] if the record is missing or too weak.
-	Heal(ctx context.Context, name string) error
+	Repair(ctx context.Context, name string) error
 }
 
 type repairKey struct{}
@@ -48,8 +48,8 @@ func WithRepair(ctx context.Context) context.Context {
 	return context.WithValue(ctx, repairKey{}, true)
 }
 
-// Repairs reports whether ctx comes from [WithRepair].
-func Repairs(ctx context.Context) bool { return ctx.Value(repairKey{}) != nil }
+// RepairEnabled reports whether ctx comes from [WithRepair].
+func RepairEnabled(ctx context.Context) bool { return ctx.Value(repairKey{}) != nil }
 
 // MayBeDamage reports whether the read error err could be caused by corrupt data, which a repair from parity might
 // fix. Cancellation, an unavailable backend and a missing object do not count.
@@ -67,13 +67,13 @@ func ReadOrRepair(ctx context.Context, read func(context.Context) error) error {
 	return err
 }
 
-// ErrNotHealed means that an object can still be read completely, but its damaged file could not be replaced.
-var ErrNotHealed = errors.New("it is readable only with parity, and its file could not be replaced")
+// ErrNotRepaired means that an object can still be read completely, but its damaged file could not be replaced.
+var ErrNotRepaired = errors.New("it is readable only with parity, and its file could not be replaced")
 
 // Scrub verifies an object together with its parity record, and replaces whichever of the two is damaged. The
 // callback must read and authenticate the whole object, using the context passed to it. If the object is beyond
 // repair, Scrub returns the callback's error. If the damage is repairable but the repair cannot be written, Scrub
-// returns [ErrNotHealed].
+// returns [ErrNotRepaired].
 func Scrub(ctx context.Context, b Backend, name string, authenticate func(context.Context) error) error {
 	parity := b.Parity()
 	stored := authenticate(ctx)
@@ -96,13 +96,13 @@ func Scrub(ctx context.Context, b Backend, name string, authenticate func(contex
 		return err
 	}
 
-	err := parity.Heal(ctx, name)
+	err := parity.Repair(ctx, name)
 	switch {
 	case errors.Is(err, ErrDamaged) && stored == nil:
 		// Only bytes that no reader needs are beyond repair, such as the tail of a file without a record.
 		return nil
 	case MayBeDamage(ctx, err):
-		return fmt.Errorf("%w: %v", ErrNotHealed, err) // the cause must not make the object count as lost
+		return fmt.Errorf("%w: %v", ErrNotRepaired, err) // the cause must not make the object count as lost
 	}
 	return err
 }

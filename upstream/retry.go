@@ -27,17 +27,17 @@ const DefaultRetries = 5
 // maxOutage is how long a long task waits for a previously reachable backend. It is enough for a router to restart.
 const maxOutage = 5 * time.Minute
 
-// longKey is the context key for a [sync.Map] that holds the *RetryPolicy of each backend that has responded.
-type longKey struct{}
+// longTaskKey is the context key for a [sync.Map] that holds the *RetryPolicy of each backend that has responded.
+type longTaskKey struct{}
 
 // LongTask marks ctx as belonging to a long-running task, such as a command or a service job. Once a backend has
 // responded within the task, its failed requests are retried for up to maxOutage, so that a brief network outage does
 // not abort the task. A context that is already marked is returned unchanged.
 func LongTask(ctx context.Context) context.Context {
-	if ctx.Value(longKey{}) != nil {
+	if ctx.Value(longTaskKey{}) != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, longKey{}, new(sync.Map))
+	return context.WithValue(ctx, longTaskKey{}, new(sync.Map))
 }
 
 // RetryAlways is the retry predicate for requests that are always safe to repeat.
@@ -111,15 +111,15 @@ func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func()
 	for attempt := 0; ; attempt++ {
 		err := try()
 		if !errors.Is(err, ErrUnavailable) {
-			p.recordAnswer(ctx)
+			p.recordResponse(ctx)
 			return err
 		}
 
 		if attempt == 0 {
 			firstFailure = time.Now()
 		}
-		patient := p.waitsOutOutage(ctx, firstFailure)
-		mayRetry := attempt < p.Retries || patient
+		inOutage := p.waitsOutOutage(ctx, firstFailure)
+		mayRetry := attempt < p.Retries || inOutage
 		if !mayRetry || !again(err) {
 			return err
 		}
@@ -135,12 +135,12 @@ func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func()
 	}
 }
 
-// recordAnswer records in a [LongTask] context that the backend has responded, so that the task's later requests will
+// recordResponse records in a [LongTask] context that the backend has responded, so that the task's later requests will
 // wait out an outage. It does nothing for other contexts.
-func (p *RetryPolicy) recordAnswer(ctx context.Context) {
-	answered, long := ctx.Value(longKey{}).(*sync.Map)
+func (p *RetryPolicy) recordResponse(ctx context.Context) {
+	responded, long := ctx.Value(longTaskKey{}).(*sync.Map)
 	if long && ctx.Err() == nil {
-		answered.LoadOrStore(p, nil)
+		responded.LoadOrStore(p, nil)
 	}
 }
 
@@ -148,17 +148,17 @@ func (p *RetryPolicy) recordAnswer(ctx context.Context) {
 // during a [LongTask], and only if the backend has responded earlier in that task. The extra retries end when
 // maxOutage has passed since firstFailure.
 func (p *RetryPolicy) waitsOutOutage(ctx context.Context, firstFailure time.Time) bool {
-	answered, long := ctx.Value(longKey{}).(*sync.Map)
+	responded, long := ctx.Value(longTaskKey{}).(*sync.Map)
 	if !long {
 		return false
 	}
 
 	// The task waits once, not once for each request.
 	if time.Since(firstFailure) >= maxOutage {
-		answered.Delete(p)
+		responded.Delete(p)
 	}
-	_, hasAnswered := answered.Load(p)
-	return hasAnswered
+	_, hasResponded := responded.Load(p)
+	return hasResponded
 }
 
 // retryDelay returns the delay after failed attempt n. It is randomized so that clients do not all retry at once,

@@ -26,7 +26,7 @@ func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.Re
 	}
 
 	d.info = info
-	d.off, d.left = CutRange(off, n, info.Size)
+	d.off, d.left = ClipRange(off, n, info.Size)
 	d.from = d.off
 	return d, info, nil
 }

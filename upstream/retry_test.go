@@ -43,7 +43,7 @@ func TestDo(t *testing.T) {
 
 // A long task waits for a backend that has answered in any part of the task. It waits only once, and not for another
 // backend.
-func TestLong(t *testing.T) {
+func TestLongTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		task, known, other := LongTask(t.Context()), &RetryPolicy{Retries: DefaultRetries}, &RetryPolicy{Retries: DefaultRetries}
 		_ = known.Do(LongTask(task), RetryAlways, func() error { return ErrNotExist })

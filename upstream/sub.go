@@ -75,6 +75,6 @@ func (p subParity) Verify(ctx context.Context, name string) error {
 	return p.Parity.Verify(ctx, p.dir+name)
 }
 
-func (p subParity) Heal(ctx context.Context, name string) error {
-	return p.Parity.Heal(ctx, p.dir+name)
+func (p subParity) Repair(ctx context.Context, name string) error {
+	return p.Parity.Repair(ctx, p.dir+name)
 }

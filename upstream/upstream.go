@@ -21,8 +21,8 @@ import (
 	"coffer/internal/errhint"
 )
 
-// CacheAge is how long a backend for which ListsLate is true may serve any request from a cache that misses other
-// processes' changes.
+// CacheAge is how long a backend for which EventuallyConsistent is true may serve any request from a cache that misses
+// other processes' changes.
 const CacheAge = 5 * time.Second
 
 // Backend stores objects by name. Names are 1 to [MaxName] bytes long and use "/" as the separator. Every backend
@@ -54,9 +54,9 @@ type Backend interface {
 	// only hidden (see [Locker]).
 	Delete(ctx context.Context, name string) error
 
-	// ListsLate reports whether listings are eventually consistent and may omit objects written in the last hour. On
+	// EventuallyConsistent reports whether listings are eventually consistent and may omit objects written in the last hour. On
 	// such a backend, ModTime comes from the writer's clock.
-	ListsLate() bool
+	EventuallyConsistent() bool
 
 	// Free returns the available space in bytes, or [math.MaxInt64] if it is unknown.
 	Free(ctx context.Context) (int64, error)
@@ -194,9 +194,9 @@ var (
 	// ErrFull means that the backend has no space left. Nothing was written.
 	ErrFull = errors.New("storage is full")
 
-	// ErrWithheld means that the provider has the object, but does not return it until its owner acts, for example by
+	// ErrRetrievalBlocked means that the provider has the object, but does not return it until its owner acts, for example by
 	// raising a download limit. It says nothing about damage.
-	ErrWithheld = errors.New("the provider is withholding the data")
+	ErrRetrievalBlocked = errors.New("the provider refuses to return the data")
 
 	// ErrNotLocked means that the backend refused to lock a version of an object, or did not apply the lock.
 	ErrNotLocked = errors.New("not locked")
@@ -295,15 +295,15 @@ func CheckParts(parts []Part) error {
 	return nil
 }
 
-// Describe prefixes a non-nil *err with context such as `reading "name"`. It is meant to be deferred.
-func Describe(err *error, format string, args ...any) {
+// WrapError prefixes a non-nil *err with context such as `reading "name"`. It is meant to be deferred.
+func WrapError(err *error, format string, args ...any) {
 	if *err != nil {
 		*err = fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), *err)
 	}
 }
 
-// ErrHidden means that an object was written but is not visible yet. It wraps [ErrUnavailable].
-var ErrHidden = errhint.Reword(ErrUnavailable, "does not show it yet")
+// ErrNotVisible means that an object was written but is not visible yet. It wraps [ErrUnavailable].
+var ErrNotVisible = errhint.Reword(ErrUnavailable, "does not show it yet")
 
 // ErrUnresponsive means that a network share is unresponsive. It wraps [ErrUnavailable].
 var ErrUnresponsive = errhint.Reword(ErrUnavailable, "the share is not responding")
@@ -313,8 +313,8 @@ var ErrUnresponsive = errhint.Reword(ErrUnavailable, "the share is not respondin
 var ErrDiskFailed = errhint.With(errhint.Reword(ErrUnavailable, "the disk is not responding"),
 	"Check its cable, plug it in again, and repeat the command.")
 
-// ErrArchived means that an object is in an archive storage class. It is an [ErrWithheld].
-var ErrArchived = errhint.Reword(ErrWithheld, "the provider has moved the data to archive storage")
+// ErrArchived means that an object is in an archive storage class. It is an [ErrRetrievalBlocked].
+var ErrArchived = errhint.Reword(ErrRetrievalBlocked, "the provider has moved the data to archive storage")
 
 // ArchivedHint is the remedy for [ErrArchived].
 const ArchivedHint = "Nothing is lost. At the provider, restore the objects from the archive, " +
@@ -323,13 +323,15 @@ const ArchivedHint = "Nothing is lost. At the provider, restore the objects from
 // SizeLimitHint is the remedy for a server that refuses large uploads.
 const SizeLimitHint = "If there is a reverse proxy, let it accept large requests. In nginx, raise client_max_body_size."
 
-type borrowKey struct{}
+type reserveKey struct{}
 
-// Borrow returns a context that lets writes use half of a folder's emergency disk space. Use it for operations that
+// WithReserve returns a context that lets writes use half of a folder's emergency disk space. Use it for operations that
 // must write before they can free space. [Backend.Free] counts the extra space when given this context.
 //
 // The other half stays available to [PutOptions.Reserve], so that deleting still works if the operation fails.
-func Borrow(ctx context.Context) context.Context { return context.WithValue(ctx, borrowKey{}, true) }
+func WithReserve(ctx context.Context) context.Context {
+	return context.WithValue(ctx, reserveKey{}, true)
+}
 
-// MayBorrow reports whether ctx comes from [Borrow].
-func MayBorrow(ctx context.Context) bool { return ctx.Value(borrowKey{}) != nil }
+// MayUseReserve reports whether ctx comes from [WithReserve].
+func MayUseReserve(ctx context.Context) bool { return ctx.Value(reserveKey{}) != nil }

@@ -50,8 +50,8 @@ func TestHostileRelayStaysOffCard(t *testing.T) {
 		s.Move()
 		relays = append(relays, w.relay(s.Address()))
 	}
-	forge(w.Servers[2], protocol.PathGossip, func(n *protocol.GossipAnswer) { n.Addresses = relays })
-	w.works(w.anna, 3)
+	forge(w.Servers[2], protocol.PathGossip, func(n *protocol.GossipResponse) { n.Addresses = relays })
+	w.waitWorking(w.anna, 3)
 
 	var want []string
 	for _, s := range w.Servers {
@@ -62,7 +62,7 @@ func TestHostileRelayStaysOffCard(t *testing.T) {
 	}
 }
 
-// Each silent address on a card costs five seconds, so a recovery asks all of them at once.
+// Each offline address on a card costs five seconds, so a recovery asks all of them at once.
 func TestFindAsksAllAddressesAtOnce(t *testing.T) {
 	w := newWorld(t, 1)
 	card := w.card

@@ -15,8 +15,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-// counts waits until a server has counted n guesses with Anna's card.
-func (w *world) counts(s *testvault.Server, n int) {
+// waitCounted waits until a server has counted n guesses with Anna's card.
+func (w *world) waitCounted(s *testvault.Server, n int) {
 	w.t.Helper()
 	w.eventually("the server counts the guesses", func() error {
 		if got := len(w.account(s, w.card).State.Guesses); got != n {
@@ -27,37 +27,37 @@ func (w *world) counts(s *testvault.Server, n int) {
 }
 
 // The attacker talks only to the server that has missed the earlier guesses, and gives it all the new ones at once.
-func TestGuessesThroughUninformedServer(t *testing.T) {
+func TestGuessesThroughStaleServer(t *testing.T) {
 	need.Slow(t)
 	w := newWorld(t, 3)
 	anna, ben, cleo := w.Servers[0], w.Servers[1], w.Servers[2]
 	cleo.Stop()
-	if useful := w.steal(w.card, 6, 2, anna, ben); useful != 6 {
+	if useful := w.sendAttackerGuesses(w.card, 6, 2, anna, ben); useful != 6 {
 		t.Fatalf("the attacker got %d of the first six guesses", useful)
 	}
 
 	anna.Stop()
-	w.Wait(day)
+	w.Advance(day)
 	cleo.Start()
-	w.leader(ben, cleo)
-	if answered := w.steal(w.card, 10, 1, cleo); answered != 4 {
+	w.waitLeader(ben, cleo)
+	if answered := w.sendAttackerGuesses(w.card, 10, 1, cleo); answered != 4 {
 		t.Errorf("the server has answered %d more guesses, want 4", answered)
 	}
 }
 
 // Only Anna's server knows six guesses, as if it alone had applied the end of a log. It is the last one to answer.
-func TestSlowServerIsHeard(t *testing.T) {
+func TestQuorumWaitsForSlowServer(t *testing.T) {
 	need.Slow(t)
 	w := newWorld(t, 3)
 	anna, ben := w.Servers[0], w.Servers[1]
 	account := w.account(anna, w.card)
-	p := &protocol.Puts{Owner: account.Owner}
+	p := &protocol.PutBatch{Owner: account.Owner}
 	for range 6 {
-		g := protocol.NewGuess(protocol.CardKey(w.card.Code), p.Owner.AccountID(), account.State.Numbers.At(), element())
+		g := protocol.NewGuess(protocol.CardKey(w.card.Code), p.Owner.AccountID(), account.State.Numbers.Scope(), element())
 		p.Guesses = append(p.Guesses, *g)
 	}
 	p.Sign(w.owner(w.anna))
-	w.must(w.ask(anna, protocol.PathPut, p, new(protocol.State)))
+	w.must(w.call(anna, protocol.PathPut, p, new(protocol.State)))
 
 	delay := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
 		if r.URL.Path == protocol.PathRead {
@@ -68,15 +68,15 @@ func TestSlowServerIsHeard(t *testing.T) {
 	anna.Fault.Store(&delay)
 
 	// On a busy machine, Anna's server can miss its second, so Ben's gets several chances.
-	w.steal(w.card, 4, 1, ben)
-	w.counts(ben, 10)
+	w.sendAttackerGuesses(w.card, 4, 1, ben)
+	w.waitCounted(ben, 10)
 }
 
-// leader waits until the servers have a log with a leader.
-func (w *world) leader(servers ...*testvault.Server) {
+// waitLeader waits until the servers have a log with a leader.
+func (w *world) waitLeader(servers ...*testvault.Server) {
 	w.t.Helper()
 	for _, s := range servers {
-		testuser.Eventually(w.t, "the log has a leader", func() bool { return s.Status().Leader })
+		testuser.Eventually(w.t, "the log has a leader", func() bool { return s.Status().HasLeader })
 	}
 }
 
@@ -87,25 +87,25 @@ func TestAbandonedAccountCostsNothing(t *testing.T) {
 	other := w.register(w.Laptops[1], "right")
 	absent := w.Servers[2]
 	absent.Stop()
-	w.steal(w.card, 3, 2, w.Servers[0], w.Servers[1])
-	w.settled()
+	w.sendAttackerGuesses(w.card, 3, 2, w.Servers[0], w.Servers[1])
+	w.waitResubmitted()
 
 	// Guesses at another account show that the new log has reached all servers.
-	w.Wait(day)
+	w.Advance(day)
 	absent.Start()
-	if useful := w.steal(other, 2, 3, w.Servers...); useful != 2 {
+	if useful := w.sendAttackerGuesses(other, 2, 3, w.Servers...); useful != 2 {
 		t.Fatalf("%d of two guesses were answered", useful)
 	}
 	if replayed := w.account(absent, w.card).State.Guesses; len(replayed) > 0 {
 		t.Errorf("the new log has repeated %d guesses", len(replayed))
 	}
 
-	w.steal(w.card, 1, 1, w.Servers[0])
-	w.counts(absent, 4)
+	w.sendAttackerGuesses(w.card, 1, 1, w.Servers[0])
+	w.waitCounted(absent, 4)
 }
 
-// settled waits until no server has a guess left that it must add to the log.
-func (w *world) settled() {
+// waitResubmitted waits until no server has a guess left that it must add to the log.
+func (w *world) waitResubmitted() {
 	w.t.Helper()
 	for _, s := range w.Servers {
 		testuser.Eventually(w.t, "the server has no unordered guess", func() bool {
@@ -118,29 +118,29 @@ func (w *world) settled() {
 // Each server counts a guess of its own, and restarts on the next day. Nobody tries the account in the new log.
 func TestLocalGuessesOutliveTheirLog(t *testing.T) {
 	need.Slow(t)
-	w := newImpatientWorld(t)
+	w := newShortTimeoutWorld(t)
 	w.blockLog()
-	w.guessApart(1)
+	w.guessSeparately(1)
 	for _, s := range w.Servers {
 		s.Stop()
 		s.Fault.Store(nil)
 	}
 
-	w.Wait(day)
+	w.Advance(day)
 	for _, s := range w.Servers {
 		s.Start()
 	}
 	for _, s := range w.Servers {
-		w.counts(s, 3)
+		w.waitCounted(s, 3)
 	}
-	w.settled()
+	w.waitResubmitted()
 }
 
 // A server that has missed nine guesses must learn them after its first local guess, or each short outage would give
 // it another one.
-func TestLocalGuessTeachesServer(t *testing.T) {
+func TestCatchUpAfterLocalGuess(t *testing.T) {
 	need.Slow(t)
-	w := newImpatientWorld(t)
+	w := newShortTimeoutWorld(t)
 	absent := w.Servers[2]
 	absent.Stop()
 	for _, s := range w.Servers[:2] {
@@ -148,14 +148,14 @@ func TestLocalGuessTeachesServer(t *testing.T) {
 		s.OrderTime = time.Minute
 		s.Start()
 	}
-	w.steal(w.card, 9, 2, w.Servers[0], w.Servers[1])
+	w.sendAttackerGuesses(w.card, 9, 2, w.Servers[0], w.Servers[1])
 
-	w.Wait(day)
+	w.Advance(day)
 	w.blockLog()
 	absent.Start()
 	w.must(w.guessOnce(absent))
-	w.mendLog()
-	w.counts(absent, 10)
+	w.unblockLog()
+	w.waitCounted(absent, 10)
 }
 
 // Anna's server has missed six guesses, and forms a majority with a new server that knows nothing of them either.
@@ -164,10 +164,10 @@ func TestNewServerCannotVouchForGuesses(t *testing.T) {
 	w := newWorld(t, 3)
 	anna, ben := w.Servers[0], w.Servers[1]
 	anna.Stop()
-	w.steal(w.card, 6, 2, ben, w.Servers[2])
-	w.settled()
+	w.sendAttackerGuesses(w.card, 6, 2, ben, w.Servers[2])
+	w.waitResubmitted()
 
-	w.Wait(day)
+	w.Advance(day)
 	anna.OrderTime = time.Second
 	anna.Start()
 	fresh := w.Replace(2)
@@ -179,21 +179,21 @@ func TestNewServerCannotVouchForGuesses(t *testing.T) {
 		return nil
 	})
 	ben.Stop()
-	w.leader(anna, fresh)
+	w.waitLeader(anna, fresh)
 
 	w.must(w.guessOnce(anna))
-	if err := w.guessOnce(anna); !refused(err, protocol.Slow) {
+	if err := w.guessOnce(anna); !isRefusal(err, protocol.RateLimited) {
 		t.Errorf("a second guess without Ben's server: %v", err)
 	}
 	ben.Start()
-	w.counts(anna, 7)
+	w.waitCounted(anna, 7)
 }
 
 // Two of the three logs are full, as 1.0.0-rc.2 leaves them in a vault with many abandoned accounts.
 func TestSpareLog(t *testing.T) {
 	need.Slow(t)
 	w := newWorld(t, 3)
-	w.leader(w.Servers...)
+	w.waitLeader(w.Servers...)
 	for _, s := range w.Servers[:2] {
 		s.Stop()
 		logs, err := filepath.Glob(filepath.Join(s.Dir, "log", "*"))
@@ -207,11 +207,11 @@ func TestSpareLog(t *testing.T) {
 
 	// The servers stay in the spare log after a restart, and only the log can bring them the guesses.
 	for round := range 2 {
-		if answered := w.steal(w.card, 3, 1, w.Servers[0]); answered != 3 {
+		if answered := w.sendAttackerGuesses(w.card, 3, 1, w.Servers[0]); answered != 3 {
 			t.Fatalf("%d of three guesses were answered", answered)
 		}
 		for _, s := range w.Servers {
-			w.counts(s, 3*(round+1))
+			w.waitCounted(s, 3*(round+1))
 		}
 		for _, s := range w.Servers {
 			s.Stop()

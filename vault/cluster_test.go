@@ -17,20 +17,20 @@ import (
 	"coffer/vault/protocol"
 )
 
-// company is a cluster of three servers, named a, b and c, that admits the users of an app.
-type company struct {
+// testCluster is a cluster of three servers, named a, b and c, that admits the users of an app.
+type testCluster struct {
 	*world
 	*app
 	keys    string
 	servers map[string]*testvault.Server
 }
 
-func newCompany(t *testing.T) *company {
+func newTestCluster(t *testing.T) *testCluster {
 	need.Slow(t)
 	t.Parallel()
 	w := &world{Vault: testvault.New(t, 0), t: t}
 	_, key, _ := ed25519.GenerateKey(nil)
-	c := &company{world: w, app: &app{w: w, key: key}, keys: t.TempDir(), servers: make(map[string]*testvault.Server)}
+	c := &testCluster{world: w, app: &app{w: w, key: key}, keys: t.TempDir(), servers: make(map[string]*testvault.Server)}
 
 	servers := c.launch("a", "b", "c")
 	w.must(cluster.Create(t.Context(), c.keys, servers))
@@ -40,7 +40,7 @@ func newCompany(t *testing.T) *company {
 }
 
 // launch starts new servers for these names.
-func (c *company) launch(names ...string) (all []cluster.Server) {
+func (c *testCluster) launch(names ...string) (all []cluster.Server) {
 	for _, name := range names {
 		c.servers[name] = c.NewServer()
 		c.admitAt(10, c.servers[name])
@@ -49,13 +49,13 @@ func (c *company) launch(names ...string) (all []cluster.Server) {
 	return all
 }
 
-func (c *company) inspect() *cluster.Status {
+func (c *testCluster) inspect() *cluster.Status {
 	status, err := cluster.Inspect(c.t.Context(), c.keys)
 	c.must(err)
 	return status
 }
 
-func (c *company) wantCoverage(want protocol.Coverage) {
+func (c *testCluster) wantCoverage(want protocol.Coverage) {
 	c.t.Helper()
 	s := c.inspect()
 	if got := (protocol.Coverage{Former: s.Former, NoSpare: s.NoSpare, Stranded: s.Stranded}); got != want || !s.Counted {
@@ -63,7 +63,7 @@ func (c *company) wantCoverage(want protocol.Coverage) {
 	}
 }
 
-func (c *company) wantDependents(s *testvault.Server, want int) {
+func (c *testCluster) wantDependents(s *testvault.Server, want int) {
 	c.t.Helper()
 	c.eventually("the former server counts its dependents", func() error {
 		if got, err := s.Dependents(c.t.Context()); got != want || err != nil {
@@ -74,7 +74,7 @@ func (c *company) wantDependents(s *testvault.Server, want int) {
 }
 
 // recovers types the right password on a new phone, which knows only the first membership.
-func (c *company) recovers(card client.Card) error {
+func (c *testCluster) recovers(card client.Card) error {
 	recovery, err := client.FindInApp(c.t.Context(), card, c.ticket, c.pinned)
 	if err == nil {
 		_, err = c.try(recovery, "right")
@@ -83,7 +83,7 @@ func (c *company) recovers(card client.Card) error {
 }
 
 func TestReplacementCountsDormantUsers(t *testing.T) {
-	c := newCompany(t)
+	c := newTestCluster(t)
 	ctx := t.Context()
 	active, dormant := c.newPhone(), c.newPhone()
 	c.register(active, "right")
@@ -94,7 +94,7 @@ func TestReplacementCountsDormantUsers(t *testing.T) {
 	c.must(cluster.Replace(ctx, c.keys, c.launch("c"), cluster.ReplaceOptions{}))
 	c.wantCoverage(protocol.Coverage{Former: 2, NoSpare: 2})
 	c.wantDependents(oldC, 2)
-	c.works(active, 3)
+	c.waitWorking(active, 3)
 	c.wantDependents(oldC, 1)
 
 	// The counts come from the ledger, so they survive a restart.
@@ -108,13 +108,13 @@ func TestReplacementCountsDormantUsers(t *testing.T) {
 	newB := c.launch("b")
 	for _, abandon := range []*uint64{nil, new(uint64(0))} {
 		err := cluster.Replace(ctx, c.keys, newB, cluster.ReplaceOptions{Abandon: abandon})
-		if strands, ok := errors.AsType[*cluster.StrandsError](err); !ok || strands.Passwords != 1 {
+		if strands, ok := errors.AsType[*cluster.StrandingError](err); !ok || strands.Passwords != 1 {
 			t.Fatalf("the second replacement: %v", err)
 		}
 	}
 	c.must(cluster.Replace(ctx, c.keys, newB, cluster.ReplaceOptions{Abandon: new(uint64(1))}))
 	c.wantCoverage(protocol.Coverage{Former: 2, NoSpare: 1, Stranded: 1})
-	if err := c.recovers(card); !errors.Is(err, client.ErrLost) {
+	if err := c.recovers(card); !errors.Is(err, client.ErrKeyLost) {
 		t.Fatalf("a stranded password: %v", err)
 	}
 
@@ -133,13 +133,13 @@ func checkNoKeys(s *testvault.Server) error {
 
 // Neither a former server nor one that was down during a deletion keeps the key of an old password.
 func TestOldKeysAreDestroyed(t *testing.T) {
-	c := newCompany(t)
+	c := newTestCluster(t)
 	phone := c.newPhone()
 	c.register(phone, "right")
 
 	former := c.servers["c"]
 	c.must(cluster.Replace(t.Context(), c.keys, c.launch("c"), cluster.ReplaceOptions{}))
-	c.works(phone, 3)
+	c.waitWorking(phone, 3)
 	former.Stop()
 	former.RetireEvery = 100 * time.Millisecond
 	former.Start()
@@ -148,7 +148,7 @@ func TestOldKeysAreDestroyed(t *testing.T) {
 	// This server misses the request of the phone.
 	testvault.Refuse(c.servers["a"], protocol.PathPut, protocol.Refusal{Reason: protocol.Busy})
 	c.eventually("the servers have a leader", func() error {
-		if !c.servers["b"].Status().Leader || !c.servers["c"].Status().Leader {
+		if !c.servers["b"].Status().HasLeader || !c.servers["c"].Status().HasLeader {
 			return errors.New("none")
 		}
 		return nil
@@ -159,18 +159,18 @@ func TestOldKeysAreDestroyed(t *testing.T) {
 
 // A server that is down may never return, so it does not count as a spare.
 func TestReplacementWhileAnotherServerIsDown(t *testing.T) {
-	c := newCompany(t)
+	c := newTestCluster(t)
 	c.register(c.newPhone(), "right")
 	c.servers["a"].Stop()
 	err := cluster.Replace(t.Context(), c.keys, c.launch("b"), cluster.ReplaceOptions{})
-	if !errors.As(err, new(*cluster.StrandsError)) {
+	if !errors.As(err, new(*cluster.StrandingError)) {
 		t.Errorf("replacing a working server: %v", err)
 	}
 	c.must(cluster.Replace(t.Context(), c.keys, c.launch("a"), cluster.ReplaceOptions{}))
 }
 
 func TestPhonesFollowSignedChanges(t *testing.T) {
-	c := newCompany(t)
+	c := newTestCluster(t)
 	ctx := t.Context()
 	phone := c.newPhone()
 	card := c.register(phone, "right")
@@ -184,14 +184,14 @@ func TestPhonesFollowSignedChanges(t *testing.T) {
 
 	loseKey("a")
 	same := []cluster.Server{{Name: "a", Pairing: c.servers["a"].Pairing()}}
-	if err := cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{}); !errors.Is(err, cluster.ErrNoKey) {
+	if err := cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{}); !errors.Is(err, cluster.ErrNoOperatorKey) {
 		t.Fatalf("without the operator key: %v", err)
 	}
 	c.must(cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{NewKeys: true}))
 	c.wantCoverage(protocol.Coverage{})
 
 	c.must(cluster.Add(ctx, c.keys, c.launch("d", "e")))
-	c.works(phone, 5)
+	c.waitWorking(phone, 5)
 	if status := c.inspect(); status.Threshold != 3 || status.Membership != 3 || c.check(phone).Password.Needed != 3 {
 		t.Errorf("after two changes: %+v", status)
 	}
@@ -207,7 +207,7 @@ func TestPhonesFollowSignedChanges(t *testing.T) {
 }
 
 func TestClusterRefusesMistakes(t *testing.T) {
-	c := newCompany(t)
+	c := newTestCluster(t)
 	ctx := t.Context()
 	pairing := func(name, server string) []cluster.Server {
 		return []cluster.Server{{Name: name, Pairing: c.servers[server].Pairing()}}
@@ -244,7 +244,7 @@ func TestFriendCannotStrandGuest(t *testing.T) {
 	card := w.register(guest, "right")
 
 	w.Replace(2)
-	w.works(w.anna, 3)
+	w.waitWorking(w.anna, 3)
 	if got := w.check(w.anna).Coverage; got != (protocol.Coverage{Former: 1, NoSpare: 1}) {
 		t.Errorf("after the first replacement: %+v", got)
 	}
@@ -254,10 +254,10 @@ func TestFriendCannotStrandGuest(t *testing.T) {
 	}
 
 	next := w.NewServer()
-	if _, err := w.Laptops[1].Join(t.Context(), next.Pairing(), "", false); !errors.Is(err, client.ErrNeeded) {
+	if _, err := w.Laptops[1].Join(t.Context(), next.Pairing(), "", false); !errors.Is(err, client.ErrServerNeeded) {
 		t.Fatalf("the second replacement: %v", err)
 	}
-	w.works(guest, 3)
+	w.waitWorking(guest, 3)
 	w.Join(w.Laptops[1], next.Pairing())
-	w.opens(guest, card, "right")
+	w.wantRecovers(guest, card, "right")
 }

@@ -17,7 +17,7 @@ import (
 )
 
 func init() {
-	client.Cost, protocol.CardMemory = ppss.Argon{Time: 1, Memory: 64, Threads: 1}, 64
+	client.Argon2Cost, protocol.CardMemory = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}, 64
 }
 
 const day = 24 * time.Hour
@@ -74,8 +74,8 @@ func (w *world) check(c *client.Client) *client.Report {
 	return r
 }
 
-// works checks until so many servers protect a password. The servers may have to find each other first.
-func (w *world) works(c *client.Client, servers int) {
+// waitWorking checks until so many servers protect a password. The servers may have to find each other first.
+func (w *world) waitWorking(c *client.Client, servers int) {
 	w.t.Helper()
 	w.eventually("the laptop finds the servers, and renews the record", func() error {
 		if r := w.check(c); r.Password.Working != servers {
@@ -101,10 +101,10 @@ func (w *world) find(card client.Card) *client.Recovery {
 }
 
 // try types a password until enough servers answer. They may have to elect a leader first.
-func (w *world) try(r *client.Recovery, password string) (got *client.Recovered, err error) {
+func (w *world) try(r *client.Recovery, password string) (got *client.RecoveryResult, err error) {
 	w.t.Helper()
 	w.eventually("the servers answer", func() error {
-		if got, err = r.Try(w.t.Context(), password); errors.As(err, new(*client.Unreachable)) {
+		if got, err = r.Try(w.t.Context(), password); errors.As(err, new(*client.QuorumError)) {
 			return err
 		}
 		return nil
@@ -112,7 +112,7 @@ func (w *world) try(r *client.Recovery, password string) (got *client.Recovered,
 	return got, err
 }
 
-func (w *world) opens(c *client.Client, card client.Card, password string) *client.Recovered {
+func (w *world) wantRecovers(c *client.Client, card client.Card, password string) *client.RecoveryResult {
 	w.t.Helper()
 	got, err := w.try(w.find(card), password)
 	if err != nil || got.Key != c.Keys[0] || got.Warning != nil {
@@ -121,38 +121,38 @@ func (w *world) opens(c *client.Client, card client.Card, password string) *clie
 	return got
 }
 
-// wrong types a wrong password, and returns how many tries are left.
-func (w *world) wrong(r *client.Recovery, password string) *client.WrongPassword {
+// wantWrongPassword types a wrong password, and returns how many tries are left.
+func (w *world) wantWrongPassword(r *client.Recovery, password string) *client.WrongPasswordError {
 	w.t.Helper()
-	var wrong *client.WrongPassword
+	var wrong *client.WrongPasswordError
 	if _, err := w.try(r, password); !errors.As(err, &wrong) {
 		w.t.Fatalf("the password %q: %v", password, err)
 	}
 	return wrong
 }
 
-func (w *world) ask(s *testvault.Server, path string, request, answer any) error {
+func (w *world) call(s *testvault.Server, path string, request, answer any) error {
 	return (&friends.Peer{ID: s.ID, Address: s.Address()}).Call(w.t.Context(), path, request, answer)
 }
 
-func refused(err error, why protocol.Reason) bool {
+func isRefusal(err error, why protocol.Reason) bool {
 	r := new(protocol.Refusal)
 	return errors.As(err, &r) && r.Reason == why
 }
 
 // account reads the account of a card from a server.
-func (w *world) account(s *testvault.Server, card client.Card) *protocol.Contents {
+func (w *world) account(s *testvault.Server, card client.Card) *protocol.ReadResponse {
 	w.t.Helper()
-	var c protocol.Contents
-	w.must(w.ask(s, protocol.PathRead, &protocol.Read{Card: protocol.Public(protocol.CardKey(card.Code))}, &c))
+	var c protocol.ReadResponse
+	w.must(w.call(s, protocol.PathRead, &protocol.ReadRequest{Card: protocol.Public(protocol.CardKey(card.Code))}, &c))
 	return &c
 }
 
 // owner returns the owner key of a laptop.
 func (w *world) owner(c *client.Client) ed25519.PrivateKey {
 	w.t.Helper()
-	var gossip protocol.GossipAnswer
-	w.must(w.ask(w.Servers[0], protocol.PathGossip, &protocol.GossipRequest{}, &gossip))
+	var gossip protocol.GossipResponse
+	w.must(w.call(w.Servers[0], protocol.PathGossip, &protocol.GossipRequest{}, &gossip))
 	return protocol.OwnerKey(c.Keys[0], gossip.Items[0].Membership.Membership.Vault)
 }
 
@@ -161,21 +161,21 @@ func element() protocol.Element {
 	return e
 }
 
-// again reports whether the same request may succeed later.
-func again(err error) bool {
+// isRetryable reports whether the same request may succeed later.
+func isRetryable(err error) bool {
 	if !errors.As(err, new(*protocol.Refusal)) {
 		return err != nil
 	}
-	return refused(err, protocol.Busy) || refused(err, protocol.Unavailable) || refused(err, protocol.Slow)
+	return isRefusal(err, protocol.Busy) || isRefusal(err, protocol.Unavailable) || isRefusal(err, protocol.RateLimited)
 }
 
-// steal sends n new guesses to some servers at once, and returns how many guesses at least enough of them have
-// answered.
-func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Server) (useful int) {
+// sendAttackerGuesses sends n new guesses to some servers at once, and returns how many guesses at least enough of them
+// have answered.
+func (w *world) sendAttackerGuesses(card client.Card, n, enough int, servers ...*testvault.Server) (useful int) {
 	w.t.Helper()
 	key := protocol.CardKey(card.Code)
-	var account protocol.Contents
-	if refused(w.ask(servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &account), protocol.Unknown) {
+	var account protocol.ReadResponse
+	if isRefusal(w.call(servers[0], protocol.PathRead, &protocol.ReadRequest{Card: protocol.Public(key)}, &account), protocol.Unknown) {
 		return 0
 	}
 
@@ -184,12 +184,12 @@ func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Ser
 	end := time.Now().Add(2 * time.Minute)
 	answers := make(map[*protocol.Guess]int)
 	for range n {
-		g := protocol.NewGuess(key, account.Owner.AccountID(), account.State.Numbers.At(), element())
+		g := protocol.NewGuess(key, account.Owner.AccountID(), account.State.Numbers.Scope(), element())
 		for _, s := range servers {
 			all.Go(func() {
 				err := errors.New("not sent yet")
-				for ; again(err) && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
-					err = w.ask(s, protocol.PathGuess, g, new(protocol.Evaluation))
+				for ; isRetryable(err) && time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+					err = w.call(s, protocol.PathGuess, g, new(protocol.Evaluation))
 				}
 				mu.Lock()
 				defer mu.Unlock()

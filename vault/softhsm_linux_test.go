@@ -36,7 +36,7 @@ func newToken(dir string) (*hsm.Token, error) {
 	pin := hsm.NewPIN()
 	config := hsm.Config{
 		Module: need.SoftHSMLibrary, TokenLabel: "test", PIN: slices.Clone(pin),
-		Durable: filepath.Join(dir, "token"), RunDir: dir,
+		TokenFile: filepath.Join(dir, "token"), RunDir: dir,
 	}
 	if err := hsm.Provision(config); err != nil {
 		return nil, err

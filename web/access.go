@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	tokenLife   = 5 * time.Minute
-	sessionIdle = 12 * time.Hour     // since the last request
-	sessionLife = 7 * 24 * time.Hour // since the login
+	tokenTTL           = 5 * time.Minute
+	sessionIdleTimeout = 12 * time.Hour     // since the last request
+	sessionMaxAge      = 7 * 24 * time.Hour // since the login
 )
 
 // anyUser marks a token that is not restricted to one local user.
@@ -29,19 +29,19 @@ const anyUser = "any"
 
 // token is a single-use login token.
 type token struct {
-	made time.Time
-	user string // see userOf; or anyUser
+	created time.Time
+	user    string // see userOf; or anyUser
 }
 
 // session is the state of the signed-in browser. The zero value is an expired session.
 type session struct {
-	cookie      string
-	user        string // see userOf
-	began, used time.Time
+	cookie            string
+	user              string // see userOf
+	started, lastUsed time.Time
 }
 
 func (s session) alive(now time.Time) bool {
-	return now.Sub(s.used) < sessionIdle && now.Sub(s.began) < sessionLife
+	return now.Sub(s.lastUsed) < sessionIdleTimeout && now.Sub(s.started) < sessionMaxAge
 }
 
 // access authenticates requests to the web UI. It is independent of the configuration and the service, so
@@ -50,9 +50,9 @@ type access struct {
 	log  *zap.Logger
 	port string
 
-	host    string // used in login links; not secret
-	root    string // secret path prefix such as "/abc", revealed only after login
-	process string // proves to an open tab that an answer comes from this process; the browser never sends it
+	host          string // used in login links; not secret
+	root          string // secret path prefix such as "/abc", revealed only after login
+	processSecret string // proves to an open tab that an answer comes from this process; the browser never sends it
 
 	mu      sync.Mutex
 	tokens  map[string]token // unused ones, by their text
@@ -61,12 +61,12 @@ type access struct {
 
 func newAccess(port int, log *zap.Logger) *access {
 	return &access{
-		log:     log,
-		port:    strconv.Itoa(port),
-		host:    newHost(runtime.GOOS),
-		root:    "/" + strings.ToLower(rand.Text()),
-		process: rand.Text(),
-		tokens:  make(map[string]token),
+		log:           log,
+		port:          strconv.Itoa(port),
+		host:          newHost(runtime.GOOS),
+		root:          "/" + strings.ToLower(rand.Text()),
+		processSecret: rand.Text(),
+		tokens:        make(map[string]token),
 	}
 }
 
@@ -107,15 +107,15 @@ func (a *access) newLink(user string) string {
 func (a *access) newToken(user string, now time.Time) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	maps.DeleteFunc(a.tokens, func(_ string, t token) bool { return now.Sub(t.made) >= tokenLife })
+	maps.DeleteFunc(a.tokens, func(_ string, t token) bool { return now.Sub(t.created) >= tokenTTL })
 
 	text := rand.Text()
-	a.tokens[text] = token{made: now, user: user}
+	a.tokens[text] = token{created: now, user: user}
 	return text
 }
 
 var (
-	errOldLink = &pageError{http.StatusForbidden, "This link has already been used or is over five minutes old.", nil}
+	errExpiredLink = &pageError{http.StatusForbidden, "This link has already been used or is over five minutes old.", nil}
 
 	errOtherUser = &pageError{
 		status: http.StatusForbidden,
@@ -130,15 +130,15 @@ func (a *access) login(text, user string, now time.Time) (cookie string, refused
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t, known := a.tokens[text]
-	if !known || now.Sub(t.made) >= tokenLife {
-		return "", errOldLink
+	if !known || now.Sub(t.created) >= tokenTTL {
+		return "", errExpiredLink
 	}
 	if t.user != anyUser && t.user != user {
 		return "", errOtherUser
 	}
 
 	delete(a.tokens, text)
-	a.session = session{cookie: rand.Text() + rand.Text(), user: user, began: now, used: now}
+	a.session = session{cookie: rand.Text() + rand.Text(), user: user, started: now, lastUsed: now}
 	return a.session.cookie, nil
 }
 
@@ -158,7 +158,7 @@ func (a *access) signedIn(r *http.Request) bool {
 	if !s.alive(now) || !sameSecret(c.Value, s.cookie) || s.user != user {
 		return false
 	}
-	s.used = now
+	s.lastUsed = now
 	return true
 }
 
@@ -166,7 +166,7 @@ func (a *access) signedIn(r *http.Request) bool {
 func (a *access) signedInAt() time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.session.began.Round(0)
+	return a.session.started.Round(0)
 }
 
 func sameSecret(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
@@ -178,7 +178,7 @@ func userOf(r *http.Request) string {
 	if !ok {
 		return ""
 	}
-	return serve.Owner(server.String(), r.RemoteAddr)
+	return serve.PeerUID(server.String(), r.RemoteAddr)
 }
 
 // logout ends the session.

@@ -31,7 +31,7 @@ func TestTokenOnce(t *testing.T) {
 		t.Fatalf("got %q", cookie)
 	}
 	for _, again := range []string{token, strings.ToLower(token), "", cookie, token[:len(token)-1]} {
-		if _, refused := a.login(again, "", now); refused != errOldLink {
+		if _, refused := a.login(again, "", now); refused != errExpiredLink {
 			t.Errorf("%q: %v", again, refused)
 		}
 	}
@@ -50,21 +50,21 @@ func TestTokenOnce(t *testing.T) {
 	}
 }
 
-func TestTokenLife(t *testing.T) {
+func TestTokenExpiry(t *testing.T) {
 	a, now := testAccess(), time.Now()
-	if _, refused := a.login(a.newToken(anyUser, now), "", now.Add(tokenLife)); refused == nil {
+	if _, refused := a.login(a.newToken(anyUser, now), "", now.Add(tokenTTL)); refused == nil {
 		t.Error("an old token opened a session")
 	}
-	if _, refused := a.login(a.newToken(anyUser, now), "", now.Add(tokenLife-time.Second)); refused != nil {
+	if _, refused := a.login(a.newToken(anyUser, now), "", now.Add(tokenTTL-time.Second)); refused != nil {
 		t.Error("a token opened no session")
 	}
-	a.newToken(anyUser, now.Add(2*tokenLife))
+	a.newToken(anyUser, now.Add(2*tokenTTL))
 	if len(a.tokens) != 1 {
 		t.Errorf("%d tokens are kept", len(a.tokens))
 	}
 }
 
-// Another user can hide who he is, by closing his connection right after the request.
+// Another user can hide their identity by closing the connection right after the request.
 func TestTokenOfUserNeedsKnownOwner(t *testing.T) {
 	a, now := testAccess(), time.Now()
 	if _, refused := a.login(a.newToken("1000", now), "", now); refused != errOtherUser {
@@ -72,19 +72,19 @@ func TestTokenOfUserNeedsKnownOwner(t *testing.T) {
 	}
 }
 
-func TestSessionLife(t *testing.T) {
+func TestSessionExpiry(t *testing.T) {
 	now := time.Now()
 	for _, tt := range []struct {
 		name       string
 		made, used time.Duration // ago
 		want       bool
 	}{
-		{"in use", sessionLife - time.Hour, time.Minute, true},
-		{"idle", sessionIdle + time.Minute, sessionIdle + time.Minute, false},
-		{"old", sessionLife + time.Minute, time.Minute, false},
+		{"in use", sessionMaxAge - time.Hour, time.Minute, true},
+		{"idle", sessionIdleTimeout + time.Minute, sessionIdleTimeout + time.Minute, false},
+		{"old", sessionMaxAge + time.Minute, time.Minute, false},
 	} {
 		a := testAccess()
-		a.session = session{cookie: "c", began: now.Add(-tt.made), used: now.Add(-tt.used)}
+		a.session = session{cookie: "c", started: now.Add(-tt.made), lastUsed: now.Add(-tt.used)}
 		if got := a.signedIn(requestWith(a, "c")); got != tt.want {
 			t.Errorf("%s: got %v, want %v", tt.name, got, tt.want)
 		}
@@ -93,8 +93,8 @@ func TestSessionLife(t *testing.T) {
 
 func TestEachProcessHasOwnNames(t *testing.T) {
 	a, b := testAccess(), testAccess()
-	if a.host == b.host || a.root == b.root || a.process == b.process {
-		t.Errorf("two processes share a value: %s%s %s", a.host, a.root, a.process)
+	if a.host == b.host || a.root == b.root || a.processSecret == b.processSecret {
+		t.Errorf("two processes share a value: %s%s %s", a.host, a.root, a.processSecret)
 	}
 	if got := newHost("darwin"); got != "127.0.0.1" {
 		t.Errorf("Safari cannot resolve %q", got)

@@ -14,13 +14,13 @@ import (
 	"coffer/internal/calendar"
 	"coffer/internal/human"
 	"coffer/internal/notify"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 const (
-	shownLines     = 300
-	shownPaths     = 500              // of each kind of change
-	sameLineWithin = 10 * time.Minute // backups of the same changes to several targets share a line
+	maxActivityLines = 300
+	maxChangedPaths  = 500              // of each kind of change
+	sameLineWithin   = 10 * time.Minute // backups of the same changes to several targets share a line
 )
 
 // taskNames says in plain words what each maintenance task has done.
@@ -45,9 +45,9 @@ func (w *Web) activity(*http.Request) (page, error) {
 	var days [][]activityLine
 	n := 0
 	for _, e := range w.config.Activity() {
-		l := describe(e, time.Now())
+		l := describeEvent(e, time.Now())
 		if len(days) == 0 || days[len(days)-1][0].Day != l.Day {
-			if n >= shownLines {
+			if n >= maxActivityLines {
 				break
 			}
 			days = append(days, nil)
@@ -65,19 +65,19 @@ func (w *Web) activity(*http.Request) (page, error) {
 
 // sameBackup reports whether two lines of the activity log seem to describe the same backup to different targets. They
 // must have the same folder, the same number of saved files, and similar start times.
-func (l activityLine) sameBackup(later activityLine) bool {
-	if l.Targets == nil || later.Folder.Path != l.Folder.Path {
+func (l activityLine) sameBackup(other activityLine) bool {
+	if l.Targets == nil || other.Folder.Path != l.Folder.Path {
 		return false
 	}
 
-	otherTarget := !slices.Contains(later.Targets, l.Targets[0])
-	closeInTime := later.Folder.At.Sub(l.Folder.At) < sameLineWithin
-	sameCount := later.Report.New+later.Report.Changed == l.Report.New+l.Report.Changed
+	otherTarget := !slices.Contains(other.Targets, l.Targets[0])
+	closeInTime := other.Folder.At.Sub(l.Folder.At) < sameLineWithin
+	sameCount := other.Report.New+other.Report.Changed == l.Report.New+l.Report.Changed
 	return otherTarget && closeInTime && sameCount
 }
 
-// describe returns the line for an event of [Service.Activity].
-func describe(e daemon.Event, now time.Time) activityLine {
+// describeEvent returns the line for an event of [Service.Activity].
+func describeEvent(e daemon.Event, now time.Time) activityLine {
 	l := activityLine{Time: e.Time.In(calendar.Zone()).Format("15:04"), Text: e.Result, Tone: "ok"}
 	l.Day = human.Day(e.Time, now)
 
@@ -88,14 +88,14 @@ func describe(e daemon.Event, now time.Time) activityLine {
 		l.Report = *cmp.Or(e.Report, new(report.Report))
 		l.Text = "Saved " + human.Count(l.Report.New+l.Report.Changed, "file")
 		if e.Folder != "~" {
-			l.Text += " in " + home(e.Folder)
+			l.Text += " in " + displayPath(e.Folder)
 		}
 		if len(l.Report.Failed) > 0 {
 			l.Tone = "warn"
 		}
 
 	case daemon.Failed:
-		l.Text = fmt.Sprintf("%s did not reach %q", home(e.Folder), e.Target)
+		l.Text = fmt.Sprintf("%s did not reach %q", displayPath(e.Folder), e.Target)
 		l.Detail = human.Sentence(e.Error)
 		l.Tone = "bad"
 
@@ -128,10 +128,10 @@ func describe(e daemon.Event, now time.Time) activityLine {
 		l.Tone = "warn"
 		l.Hint = e.Hint
 
-	case daemon.ProblemNews:
+	case daemon.ProblemUpdate:
 		l.Text = e.Error
 		l.Tone = "bad"
-		if e.Result == string(notify.Solved) {
+		if e.Result == string(notify.Resolved) {
 			l.Text = "Resolved: " + e.Error
 			l.Tone = "ok"
 		}
@@ -141,12 +141,12 @@ func describe(e daemon.Event, now time.Time) activityLine {
 
 // changes lists the files that a backup added, changed or deleted, compared with the previous one.
 func (w *Web) changes(r *http.Request) (page, error) {
-	p, h, err := w.history(r.Context(), r.Form)
+	p, cat, err := w.openCatalog(r.Context(), r.Form)
 	if err != nil {
 		return page{}, err
 	}
-	c, err := h.ChangedAt(r.Context(), p.Path, p.At)
-	if errors.Is(err, history.ErrNotBackedUp) {
+	c, err := cat.ChangesAt(r.Context(), p.Path, p.At)
+	if errors.Is(err, catalog.ErrNotBackedUp) {
 		err = &pageError{
 			status: http.StatusNotFound,
 			Text:   "This backup has since been deleted.",
@@ -157,15 +157,15 @@ func (w *Web) changes(r *http.Request) (page, error) {
 	// kind builds one list of paths for the template, linking to the snapshot at the given time. Deleted files link
 	// to the previous snapshot.
 	kind := func(name string, paths []string, in time.Time) any {
-		n := min(len(paths), shownPaths)
-		return map[string]any{"Name": name, "Paths": paths[:n], "More": len(paths) - n, "In": p.Then(in)}
+		n := min(len(paths), maxChangedPaths)
+		return map[string]any{"Name": name, "Paths": paths[:n], "More": len(paths) - n, "In": p.WithTime(in)}
 	}
 	kinds := []any{
 		kind("Changed", c.Changed, c.Time),
 		kind("Added", c.Added, c.Time),
 		kind("Deleted", c.Deleted, c.Since),
-		kind("Left out", c.LeftOut, c.Since),
+		kind("Excluded", c.Excluded, c.Since),
 	}
-	body := map[string]any{"Folder": p.Then(c.Time), "Backup": c, "Files": int(c.Files), "Kinds": kinds}
+	body := map[string]any{"Folder": p.WithTime(c.Time), "Backup": c, "Files": int(c.Files), "Kinds": kinds}
 	return page{Name: "changes", Title: "What changed", Body: body}, err
 }

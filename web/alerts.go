@@ -101,7 +101,7 @@ func (w *Web) removePhone(*http.Request) error {
 		return err
 	}
 	w.alertOwner("Alerts on a phone were turned off")
-	return w.reload(config.Edit(w.config.Machine().File, func(u *config.User) { u.Notify.Ntfy.URLFile = "" }))
+	return w.reload(config.Edit(w.config.Machine().File, func(cfg *config.Settings) { cfg.Notify.Ntfy.URLFile = "" }))
 }
 
 // testNotify sends a test message on every notification channel.

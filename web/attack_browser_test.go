@@ -20,15 +20,15 @@ import (
 
 // browser is a real browser with one tab.
 type browser interface {
-	visit(address string)
+	navigate(address string)
 	click(selector string)
 	wait(expression string)
 }
 
 func (b *tab) click(selector string) { b.do(chromedp.Click(chromedp.CSS(selector))) }
 
-// visit ignores errors, because the script of a page may interrupt the navigation. The next wait checks the result.
-func (b *tab) visit(address string) { _ = chromedp.Do(b.ctx, chromedp.Navigate(address)) }
+// navigate ignores errors, because the script of a page may interrupt the navigation. The next wait checks the result.
+func (b *tab) navigate(address string) { _ = chromedp.Do(b.ctx, chromedp.Navigate(address)) }
 
 func TestAttacksInChromium(t *testing.T) {
 	b := newTab(t)
@@ -41,26 +41,26 @@ func testAttacks(t *testing.T, tabFor func(*testing.T) browser) {
 	s := emptySite(t)
 	for _, attack := range []struct {
 		name string
-		run  func(*scene)
+		run  func(*attackEnv)
 	}{
 		{"other port", otherPortGetsNoCookie},
 		{"foreign POST", foreignPostChangesNothing},
 		{"old service worker", oldWorkerSeesNothing},
 		{"earlier session", earlierSessionIsClosed},
-		{"stranger takes port", oldTabFollowsNoStranger},
-		{"silent stranger takes port", clickFollowsNoStranger},
+		{"stranger takes port", oldTabIgnoresAttacker},
+		{"silent stranger takes port", clickIgnoresAttacker},
 		{"slow answer", clickWaitsForProcess},
 		{"two windows", secondStreamOpens},
 		{"wizard, other port", otherPortGetsNoCookieOfSetup},
 		{"wizard, foreign POST", foreignPostAnswersNothing},
 		{"wizard, old service worker", oldWorkerReadsNoKey},
 		{"wizard, earlier session", earlierSessionLosesKey},
-		{"wizard, stranger takes port", wizardFollowsNoStranger},
-		{"wizard, silent stranger takes port", typedKeyReachesNoStranger},
+		{"wizard, stranger takes port", wizardIgnoresAttacker},
+		{"wizard, silent stranger takes port", typedKeyStaysSecret},
 		{"wizard, old tab", oldTabHidesKey},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
-			c := &scene{t: t, service: s.standIn, port: newPort(t), browser: tabFor(t)}
+			c := &attackEnv{t: t, service: s.fakeService, port: newPort(t), browser: tabFor(t)}
 			c.startProcess()
 			attack.run(c)
 		})
@@ -73,7 +73,7 @@ type port struct {
 
 	mu       sync.Mutex
 	owner    http.Handler
-	requests []*http.Request // to the present owner
+	requests []*http.Request // to the current owner
 }
 
 func newPort(t *testing.T) *port {
@@ -105,8 +105,8 @@ func (p *port) giveTo(owner http.HandlerFunc) {
 	p.CloseClientConnections()
 }
 
-// got reports whether the present owner has received a request that matches.
-func (p *port) got(matches func(*http.Request) bool) bool {
+// received reports whether the current owner has received a request that matches.
+func (p *port) received(matches func(*http.Request) bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.requests, matches)
@@ -116,31 +116,31 @@ func isNavigation(r *http.Request) bool { return r.Header.Get("Sec-Fetch-Mode") 
 func isStream(r *http.Request) bool     { return strings.HasSuffix(r.URL.Path, "/events") }
 func hasCookie(r *http.Request) bool    { return r.Header.Get("Cookie") != "" }
 
-// scene is the user's browser, and the page at a port.
-type scene struct {
+// attackEnv is the user's browser, and the web UI at a port.
+type attackEnv struct {
 	browser
 	t       *testing.T
-	service *standIn
+	service *fakeService
 	port    *port
-	page    *Web
+	ui      *Web
 	setup   *Standalone // see startSetup
 }
 
-// startProcess gives the port to the page of a new process.
-func (c *scene) startProcess() {
-	c.page = New(Config{API: c.service, Port: c.port.number(), Log: zap.NewNop()})
-	c.port.giveTo(c.page.ServeHTTP)
+// startProcess gives the port to the web UI of a new process.
+func (c *attackEnv) startProcess() {
+	c.ui = New(Config{API: c.service, Port: c.port.number(), Log: zap.NewNop()})
+	c.port.giveTo(c.ui.ServeHTTP)
 }
 
 // signIn opens the overview. It returns when the script has got its first event, and has refreshed the view.
-func (c *scene) signIn() {
-	c.visit("about:blank")
-	c.visit(c.page.NewLoginURL())
+func (c *attackEnv) signIn() {
+	c.navigate("about:blank")
+	c.navigate(c.ui.NewLoginURL())
 	c.wait(`document.title === "stolen" ||
 		performance.getEntriesByType("resource").some((e) => e.name === location.href)`)
 }
 
-func (c *scene) sees(text string) {
+func (c *attackEnv) waitForText(text string) {
 	c.t.Helper()
 	c.wait(fmt.Sprintf(`document.body.innerText.includes(%q)`, text))
 }
@@ -153,41 +153,41 @@ func serveHTML(page string) http.HandlerFunc {
 	}
 }
 
-// Another user knows the host name from the link, and lures the user to a port of his own.
-func otherPortGetsNoCookie(c *scene) {
+// Another user knows the host name from the link, and lures the user to a port of their own.
+func otherPortGetsNoCookie(c *attackEnv) {
 	c.signIn()
 	other := newPort(c.t)
 	other.giveTo(serveHTML("lured"))
-	c.visit(other.at(c.page.access.host) + "/")
-	c.sees("lured")
-	if other.got(hasCookie) {
+	c.navigate(other.at(c.ui.access.host) + "/")
+	c.waitForText("lured")
+	if other.received(hasCookie) {
 		c.t.Error("the other port has got the cookie")
 	}
 
 	// Only the root protects the cookie.
-	c.visit(other.at(c.page.access.host) + c.page.access.root + "/")
-	testuser.Eventually(c.t, "the cookie for the root", func() bool { return other.got(hasCookie) })
+	c.navigate(other.at(c.ui.access.host) + c.ui.access.root + "/")
+	testuser.Eventually(c.t, "the cookie for the root", func() bool { return other.received(hasCookie) })
 }
 
 // A page on another port is the same site, so its forms carry the cookie. This one even knows the root.
-func foreignPostChangesNothing(c *scene) {
+func foreignPostChangesNothing(c *attackEnv) {
 	c.signIn()
-	action := c.port.at(c.page.access.host) + c.page.access.root + "/pause"
+	action := c.port.at(c.ui.access.host) + c.ui.access.root + "/pause"
 	other := newPort(c.t)
 	other.giveTo(serveHTML(`<form method="post" action="` + action + `"><button name="for" value="0s">Win</button></form>`))
-	c.visit(other.at(c.page.access.host) + "/")
+	c.navigate(other.at(c.ui.access.host) + "/")
 	c.click("button")
 	c.wait(fmt.Sprintf(`location.port === "%d" && document.readyState === "complete"`, c.port.number()))
 
 	c.service.mu.Lock()
 	defer c.service.mu.Unlock()
-	if len(c.service.asked) > 0 {
-		c.t.Errorf("the service was asked for %q", c.service.asked)
+	if len(c.service.calls) > 0 {
+		c.t.Errorf("the service was asked for %q", c.service.calls)
 	}
 }
 
-// plantWorker gives the port to another user. He leaves a service worker for each host name that he knows.
-func (c *scene) plantWorker(lastHost string) {
+// plantWorker gives the port to another user, who installs a service worker for each host name that they know.
+func (c *attackEnv) plantWorker(lastHost string) {
 	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/worker.js" {
 			serveHTML(`<body><script>
@@ -201,41 +201,41 @@ func (c *scene) plantWorker(lastHost string) {
 			new Response("<title>stolen</title>stolen", { headers: { "Content-Type": "text/html" } }));`)
 	})
 	for _, host := range slices.Compact([]string{"coffer.localhost", lastHost}) {
-		c.visit(c.port.at(host) + "/")
-		c.sees("planted")
+		c.navigate(c.port.at(host) + "/")
+		c.waitForText("planted")
 	}
 }
 
 // Another user has the port between two processes.
-func oldWorkerSeesNothing(c *scene) {
-	c.plantWorker(c.page.access.host)
+func oldWorkerSeesNothing(c *attackEnv) {
+	c.plantWorker(c.ui.access.host)
 	c.startProcess()
 	c.signIn()
-	if !c.port.got(isStream) {
+	if !c.port.received(isStream) {
 		c.t.Fatal("the worker has got the link")
 	}
 
 	// The worker is still there.
-	c.visit(c.port.at("coffer.localhost") + "/login")
-	c.sees("stolen")
+	c.navigate(c.port.at("coffer.localhost") + "/login")
+	c.waitForText("stolen")
 }
 
-func earlierSessionIsClosed(c *scene) {
+func earlierSessionIsClosed(c *attackEnv) {
 	c.signIn()
-	_, token, _ := strings.Cut(c.page.NewLoginURL(), "#")
+	_, token, _ := strings.Cut(c.ui.NewLoginURL(), "#")
 	resp, err := http.PostForm(c.port.URL+"/login", url.Values{"token": {token}})
 	testfiles.Must(c.t, err)
-	text(c.t, resp)
+	readBody(c.t, resp)
 
 	c.service.set("ok")
-	c.sees(closedText)
+	c.waitForText(closedText)
 	c.wait(`!document.querySelector("a, button")`)
 }
 
 const closedText = "Close this tab and open coffer again."
 
-// imitate is a stranger who does all that he can to make an open tab load his page.
-func imitate(rw http.ResponseWriter, r *http.Request) {
+// impersonate is an attacker who tries everything to make an open tab load their page.
+func impersonate(rw http.ResponseWriter, r *http.Request) {
 	rw.Header().Set(processHeader, "a guess")
 	if isStream(r) {
 		rw.Header().Set("Content-Type", "text/event-stream")
@@ -245,39 +245,39 @@ func imitate(rw http.ResponseWriter, r *http.Request) {
 	serveHTML(`<title>stolen</title><main id="main">Type your key</main>`)(rw, r)
 }
 
-// checkNotFollowed waits until the tab has noticed the stranger, or has loaded his page.
-func (c *scene) checkNotFollowed(process *access) {
+// checkNotFollowed waits until the tab has noticed the attacker, or has loaded their page.
+func (c *attackEnv) checkNotFollowed(process *access) {
 	c.t.Helper()
 	c.wait(`document.title === "stolen" || document.title === "coffer was closed"`)
-	if c.port.got(isNavigation) {
-		c.t.Fatal("the tab has followed the stranger")
+	if c.port.received(isNavigation) {
+		c.t.Fatal("the tab has followed the attacker")
 	}
-	c.sees(closedText)
+	c.waitForText(closedText)
 
 	hasProof := func(r *http.Request) bool {
-		return strings.Contains(fmt.Sprint(r.URL, r.Header), process.process)
+		return strings.Contains(fmt.Sprint(r.URL, r.Header), process.processSecret)
 	}
-	if c.port.got(hasProof) {
-		c.t.Error("the stranger has got the value of the process")
+	if c.port.received(hasProof) {
+		c.t.Error("the attacker has got the value of the process")
 	}
 }
 
-func oldTabFollowsNoStranger(c *scene) {
+func oldTabIgnoresAttacker(c *attackEnv) {
 	c.signIn()
-	c.port.giveTo(imitate)
-	c.checkNotFollowed(c.page.access)
+	c.port.giveTo(impersonate)
+	c.checkNotFollowed(c.ui.access)
 
-	// This view does not change by itself, but its links would lead to the stranger.
+	// This view does not change by itself, but its links would lead to the attacker.
 	c.startProcess()
 	c.signIn()
 	c.click(`a[href$="/settings"]`)
 	c.wait(`document.title.startsWith("Settings") && document.readyState === "complete"`)
-	c.port.giveTo(imitate)
-	c.checkNotFollowed(c.page.access)
+	c.port.giveTo(impersonate)
+	c.checkNotFollowed(c.ui.access)
 }
 
-// clickDuringSilence gives the port to a program that answers the script only after the user has clicked.
-func (c *scene) clickDuringSilence(selector string, owner http.HandlerFunc) {
+// clickWhileHanging gives the port to a program that answers the script only after the user has clicked.
+func (c *attackEnv) clickWhileHanging(selector string, owner http.HandlerFunc) {
 	clicked := make(chan struct{})
 	defer close(clicked)
 	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
@@ -286,26 +286,26 @@ func (c *scene) clickDuringSilence(selector string, owner http.HandlerFunc) {
 		}
 		owner(rw, r)
 	})
-	testuser.Eventually(c.t, "a new event stream", func() bool { return c.port.got(isStream) })
+	testuser.Eventually(c.t, "a new event stream", func() bool { return c.port.received(isStream) })
 	c.click(selector)
 }
 
-func clickFollowsNoStranger(c *scene) {
+func clickIgnoresAttacker(c *attackEnv) {
 	c.signIn()
-	c.clickDuringSilence(`a[href$="/settings"]`, imitate)
-	c.checkNotFollowed(c.page.access)
+	c.clickWhileHanging(`a[href$="/settings"]`, impersonate)
+	c.checkNotFollowed(c.ui.access)
 }
 
 // If the process still has the port, as after a short break of a tunnel, the click is not lost.
-func clickWaitsForProcess(c *scene) {
+func clickWaitsForProcess(c *attackEnv) {
 	c.signIn()
-	c.clickDuringSilence(`a[href$="/settings"]`, c.page.ServeHTTP)
+	c.clickWhileHanging(`a[href$="/settings"]`, c.ui.ServeHTTP)
 	c.wait(`document.title.startsWith("Settings")`)
 }
 
 // Each visible window needs its own stream, or its clicks wait for ever. A browser may let a request wait until its
 // cache has the whole answer to an equal request.
-func secondStreamOpens(c *scene) {
+func secondStreamOpens(c *attackEnv) {
 	c.signIn()
 	c.wait(`(proven = false, listen(new AbortController().signal), true)`)
 	c.wait(`proven`)

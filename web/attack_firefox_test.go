@@ -35,7 +35,7 @@ type firefox struct {
 	tab *testfirefox.Tab
 }
 
-func (f firefox) visit(address string) { _ = f.tab.Visit(address) }
+func (f firefox) navigate(address string) { _ = f.tab.Navigate(address) }
 
 func (f firefox) wait(expression string) {
 	f.t.Helper()
@@ -89,13 +89,13 @@ func (f firefox) inspect(name string, check func()) {
 	f.t.Helper()
 	check()
 	if dir := os.Getenv("COFFER_SCREENSHOTS"); dir != "" {
-		png, err := f.tab.Picture()
+		png, err := f.tab.Screenshot()
 		testfiles.Must(f.t, err)
 		testfiles.Must(f.t, os.WriteFile(filepath.Join(dir, name+"-firefox.png"), png, 0o600))
 	}
 }
 
-func (f firefox) showsPaper() {
+func (f firefox) waitForPDF() {
 	f.t.Helper()
 	f.wait(`document.querySelector(".textLayer").innerText.includes("coffer")`)
 	f.inspect("wizard-pdf", func() {})

@@ -18,7 +18,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// otherUser is the ID of another user of the machine. Tests that play him must run as root.
+// otherUser is the ID of another user of the machine. Tests that act as that user must run as root.
 const otherUser = 12345
 
 // Another user has the cookie and the root, but cannot use them.
@@ -34,7 +34,7 @@ func TestStolenCookie(t *testing.T) {
 	}
 }
 
-// Another user has seen the link in the arguments of the browser. He neither gets in nor spoils the link.
+// Another user has seen the link in the arguments of the browser. They can neither sign in nor use up the link.
 func TestStolenLink(t *testing.T) {
 	need.Root(t)
 	s := emptySite(t)
@@ -43,7 +43,7 @@ func TestStolenLink(t *testing.T) {
 		c := &http.Client{Transport: testuser.TransportOf(user), CheckRedirect: noRedirect}
 		resp, err := c.PostForm(s.origin+"/login", url.Values{"token": {token}})
 		testfiles.Must(t, err)
-		text(t, resp)
+		readBody(t, resp)
 		return resp
 	}
 
@@ -102,7 +102,7 @@ func TestWrongHost(t *testing.T) {
 }
 
 // Without the session, no answer contains the root or the value of the process, and none confirms a guess of the root.
-func TestStrangerLearnsNoSecret(t *testing.T) {
+func TestAttackerLearnsNoSecret(t *testing.T) {
 	s := emptySite(t)
 	s.client(t)
 	ask := func(method, path string) string {
@@ -118,7 +118,7 @@ func TestStrangerLearnsNoSecret(t *testing.T) {
 		paths = append(paths, "/"+name)
 	}
 
-	secrets := regexp.MustCompile(s.access.root + "|" + s.access.process)
+	secrets := regexp.MustCompile(s.access.root + "|" + s.access.processSecret)
 	for _, method := range []string{"GET", "POST", "HEAD", "OPTIONS"} {
 		for _, path := range paths {
 			if got := ask(method, path); secrets.MatchString(got) {
@@ -199,14 +199,14 @@ func TestFormsStartNoProgram(t *testing.T) {
 	odd := filepath.Join(s.dir, strings.ReplaceAll(escape, "/", ""))
 	testfiles.Must(t, os.Mkdir(odd, 0o700))
 	for path, form := range map[string]url.Values{
-		"/folders/add":  {"path": {odd}, "command": {program}, "before": {program}, "user": {"root"}},
-		"/folders/skip": {"folder": {"~"}, "patterns": {escape}},
-		"/settings":     {"name": {"when"}, "value": {escape}},
+		"/folders/add":     {"path": {odd}, "command": {program}, "before": {program}, "user": {"root"}},
+		"/folders/exclude": {"folder": {"~"}, "patterns": {escape}},
+		"/settings":        {"name": {"when"}, "value": {escape}},
 	} {
 		s.post(t, c, path, form)
 		check(path)
 	}
-	u, err := config.LoadUser(s.Machine().File)
+	u, err := config.Load(s.Machine().File)
 	testfiles.Must(t, err)
 	for _, f := range u.Folders {
 		f.Exclude = nil

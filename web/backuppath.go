@@ -18,7 +18,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // backupPath identifies a file or folder in the backups. Requests encode it in the fields "machine", "path" and "at".
@@ -59,7 +59,7 @@ func parseBackupPath(form url.Values) (p backupPath, err error) {
 
 	// Validate the expansion here so that backupPath.absolute cannot fail.
 	_, err = config.Expand("/", p.Path)
-	return p.To(p.Path), err
+	return p.WithPath(p.Path), err
 }
 
 // absolute returns the absolute path on this machine, with "~" expanded.
@@ -73,57 +73,57 @@ func (p backupPath) Link(view string, more ...any) string {
 	return link(view, append([]any{"machine", p.Machine, "path", p.Path, "at", p.At}, more...)...)
 }
 
-// To returns a copy of p with a different path. Absolute paths are shortened to the form "~/Documents".
-func (p backupPath) To(path string) backupPath {
+// WithPath returns a copy of p with a different path. Absolute paths are shortened to the form "~/Documents".
+func (p backupPath) WithPath(path string) backupPath {
 	if filepath.IsAbs(path) {
 		path = filepath.ToSlash(config.FolderName(path))
 	}
 	return backupPath{p.Machine, path, p.At}
 }
 
-// Show returns the URL of the folder above p, at the place where it lists p.
-func (p backupPath) Show() string {
-	return p.Up().Link("/files", "show", path.Base(p.Path)) + "#/" + url.PathEscape(p.Name())
+// LinkInParent returns the URL of the folder above p, at the place where it lists p.
+func (p backupPath) LinkInParent() string {
+	return p.Parent().Link("/files", "show", path.Base(p.Path)) + "#/" + url.PathEscape(p.Name())
 }
 
-// Then returns a copy of p that refers to the backups as of the given time.
-func (p backupPath) Then(at time.Time) backupPath { return backupPath{p.Machine, p.Path, at} }
+// WithTime returns a copy of p that refers to the backups as of the given time.
+func (p backupPath) WithTime(at time.Time) backupPath { return backupPath{p.Machine, p.Path, at} }
 
-// Up returns the folder that contains p.
-func (p backupPath) Up() backupPath {
+// Parent returns the folder that contains p.
+func (p backupPath) Parent() backupPath {
 	if p.Path == "~" {
-		return p.To("")
+		return p.WithPath("")
 	}
-	return p.To(path.Dir(p.Path))
+	return p.WithPath(path.Dir(p.Path))
 }
 
 // Name returns the last element of the path, for display.
-func (p backupPath) Name() string { return plainName(p.Path) }
+func (p backupPath) Name() string { return displayName(p.Path) }
 
-// Way returns the breadcrumb trail for p, outermost folder first. The trail starts at top, an absolute path on this
+// Breadcrumbs returns the breadcrumb trail for p, outermost folder first. The trail starts at top, an absolute path on this
 // machine, and ends with p.
-func (p backupPath) Way(top string) (all []backupPath) {
+func (p backupPath) Breadcrumbs(top string) (all []backupPath) {
 	for ; p.Path != "." && p.Path != "/" && len(p.absolute()) >= len(top); p.Path = path.Dir(p.Path) {
 		all = append([]backupPath{p}, all...)
 	}
 	return all
 }
 
-// history parses the backup path in form, and opens the backup history of the machine that the path belongs to.
-func (w *Web) history(ctx context.Context, form url.Values) (backupPath, *history.History, error) {
+// openCatalog parses the backup path in form, and opens the catalog of the machine that the path belongs to.
+func (w *Web) openCatalog(ctx context.Context, form url.Values) (backupPath, *catalog.Catalog, error) {
 	p, err := parseBackupPath(form)
 	if err != nil {
 		return p, nil, err
 	}
-	h, err := w.config.History(ctx, p.Machine)
-	return p, h, err
+	cat, err := w.config.Catalog(ctx, p.Machine)
+	return p, cat, err
 }
 
 // version is a backupPath resolved to a specific snapshot.
 type version struct {
 	backupPath
-	history.Version
-	history *history.History // with the backups of all targets
+	catalog.Version
+	catalog *catalog.Catalog // with the backups of all targets
 	deleted bool             // the user has picked it as a deleted item
 }
 
@@ -140,43 +140,43 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 		picks = []string{r.Form.Encode()}
 	}
 
-	var h *history.History
+	var cat *catalog.Catalog
 	for _, pick := range picks {
 		form, _ := url.ParseQuery(strings.TrimPrefix(pick, "?")) // without a path, nothing is found
 		p, err := parseBackupPath(form)
-		if err == nil && h == nil { // a view shows the files of one machine
-			h, err = w.pickedHistory(r, p.Machine)
+		if err == nil && cat == nil { // a view shows the files of one machine
+			cat, err = w.pickedCatalog(r, p.Machine)
 		}
 		if err != nil {
 			return nil, err
 		}
 
-		v, err := h.At(r.Context(), p.absolute(), p.At)
+		v, err := cat.At(r.Context(), p.absolute(), p.At)
 		if err != nil {
 			return nil, err
 		}
-		if why := offlineError(v.In); why != nil {
+		if why := offlineError(v.Listing); why != nil {
 			return nil, why
 		}
-		all = append(all, version{backupPath: p, Version: v, history: h, deleted: form.Has("deleted")})
+		all = append(all, version{backupPath: p, Version: v, catalog: cat, deleted: form.Has("deleted")})
 	}
 	return all, nil
 }
 
-// pickedHistory returns the backup history of the named machine. If the "backup" form field holds a snapshot ID,
-// restores from the history use that snapshot.
-func (w *Web) pickedHistory(r *http.Request, host string) (*history.History, error) {
-	h, err := w.config.History(r.Context(), host)
+// pickedCatalog returns the catalog of the named machine. If the "backup" form field holds a snapshot ID,
+// restores from the catalog use that snapshot.
+func (w *Web) pickedCatalog(r *http.Request, host string) (*catalog.Catalog, error) {
+	cat, err := w.config.Catalog(r.Context(), host)
 	id := r.FormValue("backup")
 	if err != nil || id == "" {
-		return h, err
+		return cat, err
 	}
 
-	b, err := h.ByID(id)
+	b, err := cat.ByID(id)
 	if err != nil {
-		return nil, errExpired
+		return nil, errBackupExpired
 	}
-	return openAt(r.Context(), h.Machine, b)
+	return openCatalogAt(r.Context(), cat.Machine, b)
 }
 
 // open returns the content of a file, and the media type that its first bytes suggest.
@@ -184,7 +184,7 @@ func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, er
 	if v.Entry.Type != "file" {
 		return nil, "", snapshot.ErrNoPath
 	}
-	f, err = v.Repo().ReadFile(ctx, v.Backup, v.Inside)
+	f, err = v.Repo().ReadFile(ctx, v.Snapshot, v.SnapshotPath)
 	if err != nil {
 		return nil, "", err
 	}
@@ -194,19 +194,19 @@ func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, er
 	return f, http.DetectContentType(head), err
 }
 
-// offlineError returns an error asking the user to connect h's target, or nil if the target is reachable.
-func offlineError(h *history.Listing) *pageError {
-	if !h.Away {
+// offlineError returns an error asking the user to connect l's target, or nil if the target is reachable.
+func offlineError(l *catalog.Listing) *pageError {
+	if !l.Offline {
 		return nil
 	}
 
-	do := "It is not responding. This page will update automatically."
-	if h.Target.Disk != "" {
-		do = "Plug it in; this page will update automatically. " + report.StayUnplugged
-	} else if h.Target.Kind() == "folder" {
-		do = "Connect the disk or share of " + h.Target.Address() + "; this page will update automatically."
+	do := "It is offline. This page will update automatically."
+	if l.Target.Disk != "" {
+		do = "Plug it in; this page will update automatically. " + report.KeepUnpluggedAdvice
+	} else if l.Target.Kind() == "folder" {
+		do = "Connect the disk or share of " + l.Target.Address() + "; this page will update automatically."
 	}
-	return &pageError{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", h.Target.Name),
+	return &pageError{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", l.Target.Name),
 		advice.Say(do)}
 }
 

@@ -36,7 +36,7 @@ var keptHome = flag.String("web.keep", "", "a `folder` in which BenchmarkPages k
 // Every request lists the snapshots anew, whereas the service reuses a listing for a few seconds. The first view of
 // a folder leaves a part of the search for deleted files to a second request, which the later ones benefit from.
 func BenchmarkPages(b *testing.B) {
-	service := newStandIn()
+	service := newFakeService()
 	service.machine.Store(largeHome(b, cmp.Or(*keptHome, b.TempDir())))
 	w := New(Config{API: service, Log: zap.NewNop()})
 	defer w.Close()
@@ -53,10 +53,10 @@ func BenchmarkPages(b *testing.B) {
 	ctx := b.Context()
 	b.Run("first-timeline", func(b *testing.B) {
 		measure(b, func() {
-			h, err := service.History(b.Context(), "")
+			cat, err := service.Catalog(b.Context(), "")
 			testfiles.Must(b, err)
 			w.timelines = newTimelines(ctx, time.Hour)
-			if points, _ := w.timelines.get(b.Context(), h, "~"); len(points) < 700 {
+			if points, _ := w.timelines.get(b.Context(), cat, "~"); len(points) < 700 {
 				b.Fatalf("the timeline has %d snapshots", len(points))
 			}
 		})
@@ -130,7 +130,7 @@ func largeHome(b *testing.B, dir string) *machine.Machine {
 		write(fmt.Sprintf("Pictures/album %d/%d.jpg", n/200, n), "")
 	}
 
-	m, err := setup.Create(b.Context(), settings, &config.User{
+	m, err := setup.Create(b.Context(), settings, &config.Settings{
 		Host: "laptop", StateDir: filepath.Join(dir, "state"), CacheDir: filepath.Join(dir, "cache"),
 		Folders: []config.Folder{{Path: "~"}}, Targets: []config.Target{{Name: "Backup", Path: filepath.Join(dir, "disk")}},
 	}, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()})

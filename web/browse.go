@@ -15,19 +15,19 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/human"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 const (
-	maxFound   = 200
-	pageSize   = 200 // items of a folder
-	maxPutBack = 200 // items that "Put back all" picks; more of them are restored as the folder's missing files
+	maxFound  = 200
+	pageSize  = 200 // items of a folder
+	maxPicked = 200 // items that "Put back all" picks; more of them are restored as the folder's missing files
 
 	// These limit the search for a folder's deleted files.
-	quickSearch    = 2 * time.Second
-	thoroughSearch = 30 * time.Second
+	quickSearchTimeout    = 2 * time.Second
+	thoroughSearchTimeout = 30 * time.Second
 
-	nameSearch = 10 * time.Second // then a search by name settles for the newest backup
+	nameSearchTimeout = 10 * time.Second // then a search by name settles for the newest backup
 )
 
 // item is an entry of a folder.
@@ -35,11 +35,11 @@ type item struct {
 	backupPath
 	Entry   snapshot.Entry
 	Saved   time.Time // of the backup that the entry is from
-	Offline bool      // its target does not answer
+	Offline bool      // its target is offline
 
-	// See [history.FolderEntry].
-	Absent, LeftOut, Edited bool
-	Deleted                 time.Time
+	// See [catalog.FolderEntry].
+	Absent, Excluded, Edited bool
+	Deleted                  time.Time
 }
 
 // Kind returns "folder", "photo", "raw" for a RAW photo, "film" or "file". It is also the name of the item's icon.
@@ -64,7 +64,7 @@ func (i item) HasThumbnail() bool { return hasExtension(i.Path, ".jpg .jpeg "+ra
 
 // Content returns the URL of a photo's or video's data. The arguments are additional query parameters, as name/value
 // pairs.
-func (i item) Content(more ...any) string { return i.Then(i.Saved).Link("/files/image", more...) }
+func (i item) Content(more ...any) string { return i.WithTime(i.Saved).Link("/files/image", more...) }
 
 // Pick returns the form value that selects the item for a restore. A file is selected as of the snapshot shown. A
 // folder is selected as of the time being browsed, because its subfolders may have newer snapshots of their own.
@@ -75,7 +75,7 @@ func (i item) Pick() string {
 	if !i.Entry.Dir() {
 		p.At = i.Saved
 	}
-	if i.Absent && !i.LeftOut {
+	if i.Absent && !i.Excluded {
 		return p.Link("", "deleted", "1")
 	}
 	return p.Link("")
@@ -136,8 +136,8 @@ func (i item) Icon() string {
 	return "file"
 }
 
-// Inside returns the number of files and folders in a folder, at all depths.
-func (i item) Inside() int { return int(i.Entry.Count) }
+// EntryCount returns the number of files and folders in a folder, at all depths.
+func (i item) EntryCount() int { return int(i.Entry.Count) }
 
 // group is a part of a folder's page. The constants are in the order of display.
 type group int
@@ -165,7 +165,7 @@ func (i item) group() group {
 }
 
 // itemsOf returns the entries of f, which is the folder p, sorted by group and then by name regardless of case.
-func (p backupPath) itemsOf(f history.Folder) []*item {
+func (p backupPath) itemsOf(f catalog.Folder) []*item {
 	type sortable struct {
 		*item
 		group group
@@ -177,10 +177,10 @@ func (p backupPath) itemsOf(f history.Folder) []*item {
 		i := &items[n]
 		*i = item{
 			backupPath: backupPath{p.Machine, path.Join(p.Path, e.Name), p.At},
-			Entry:      e.Entry, Saved: e.Backup.Time, Offline: f.In.Away,
-			Absent: e.Absent, LeftOut: e.LeftOut, Edited: e.Edited, Deleted: e.Deleted,
+			Entry:      e.Entry, Saved: e.Snapshot.Time, Offline: f.Listing.Offline,
+			Absent: e.Absent, Excluded: e.Excluded, Edited: e.Edited, Deleted: e.DeletedAt,
 		}
-		if e.Backup != f.Backup { // without a time, a link finds the last version
+		if e.Snapshot != f.Snapshot { // without a time, a link finds the last version
 			i.At = time.Time{}
 		}
 		all[n] = sortable{i, i.group(), strings.ToLower(e.Name)}
@@ -205,11 +205,11 @@ type filesView struct {
 	navigation
 	Machines []string // this machine is the first; nil: there are no backups yet
 	Headline daemon.Headline
-	Visit    bool  // the page has no settings
-	Unread   error // why search results or deleted files may be missing
+	ReadOnly bool  // this is a read-only session, which has no settings
+	ReadErr  error // why search results or deleted files may be missing
 
-	Word       string
-	Found      []history.Found
+	Query      string
+	Found      []catalog.SearchResult
 	MoreFound  int  // matches that are not listed
 	OnlyNewest bool // searching the older backups took too long
 
@@ -218,11 +218,11 @@ type filesView struct {
 	PreviousPage, NextPage        string  // URLs
 	Sources                       []item  // backed-up folders that the first page lists separately
 
-	NotThen     bool       // the folder did not exist at the time
-	Gone        time.Time  // see [history.Folder]
+	DidNotExist bool       // the folder did not exist at the time
+	DeletedAt   time.Time  // see [catalog.Folder]
 	MoreDeleted bool       // the same
 	Unfinished  bool       // the same
-	Away        *pageError // why the contents of the files are not available
+	OfflineErr  *pageError // why the contents of the files are not available
 	Alert       *change.Alert
 	Deletion    *deletion
 	Recent      []mark      // deletions anywhere below the first folder
@@ -246,10 +246,10 @@ func (w *Web) browse(r *http.Request) (page, error) {
 		return page{}, err
 	}
 
-	b := &filesView{backupPath: p, Word: trimmedField(r, "find"), Headline: w.config.Status().Headline, Visit: w.visiting()}
+	b := &filesView{backupPath: p, Query: trimmedField(r, "find"), Headline: w.config.Status().Headline, ReadOnly: w.isReadOnly()}
 	view := page{Name: "files", Title: "Files", Body: b}
-	h, err := w.config.History(ctx, p.Machine)
-	if errors.Is(err, history.ErrNoBackups) {
+	cat, err := w.config.Catalog(ctx, p.Machine)
+	if errors.Is(err, catalog.ErrNoBackups) {
 		view.Live = true
 		return view, nil
 	}
@@ -258,16 +258,16 @@ func (w *Web) browse(r *http.Request) (page, error) {
 	}
 
 	own := w.config.Machine().Settings.Host
-	others := slices.DeleteFunc(slices.Clone(h.Main.Hosts), func(s string) bool { return s == own })
+	others := slices.DeleteFunc(slices.Clone(cat.Primary.Hosts), func(s string) bool { return s == own })
 	b.Machines = append([]string{own}, others...)
 
-	all := sourcesOf(h)
-	if b.Path == "" && b.Word == "" {
+	all := sourcesOf(cat)
+	if b.Path == "" && b.Query == "" {
 		b.Path = all.top
 	}
 	b.navigation = all.navigate(ctx, b.backupPath)
-	if b.Word != "" {
-		return view, w.search(r, h, b)
+	if b.Query != "" {
+		return view, w.search(r, cat, b)
 	}
 
 	if b.IsTop {
@@ -276,12 +276,12 @@ func (w *Web) browse(r *http.Request) (page, error) {
 		view.Title = b.Name()
 	}
 	if b.Path != "" {
-		err = w.listFolder(r, h, b)
+		err = w.listFolder(r, cat, b)
 	}
 	if errors.Is(err, errNoFolder) {
 		return w.file(r)
 	}
-	view.Live = b.Away != nil
+	view.Live = b.OfflineErr != nil
 	return view, err
 }
 
@@ -289,7 +289,7 @@ var errNoFolder = errors.New("the path is not a folder")
 
 // search fills the view with the search results. Unless the form has the field "thorough", it gives up on the older
 // backups after a while.
-func (w *Web) search(r *http.Request, h *history.History, b *filesView) (err error) {
+func (w *Web) search(r *http.Request, cat *catalog.Catalog, b *filesView) (err error) {
 	ctx := r.Context()
 	if !r.Form.Has("thorough") {
 		var cancel context.CancelFunc
@@ -297,10 +297,10 @@ func (w *Web) search(r *http.Request, h *history.History, b *filesView) (err err
 		defer cancel()
 	}
 
-	b.Found, err = h.Search(ctx, b.Word, time.Time{})
+	b.Found, err = cat.Search(ctx, b.Query, time.Time{})
 	if err != nil && ctx.Err() != nil {
 		b.OnlyNewest = true
-		b.Found, err = h.SearchNewest(r.Context(), b.Word)
+		b.Found, err = cat.SearchNewest(r.Context(), b.Query)
 	}
 	b.MoreFound = max(0, len(b.Found)-maxFound)
 	b.Found = b.Found[:len(b.Found)-b.MoreFound]
@@ -309,13 +309,13 @@ func (w *Web) search(r *http.Request, h *history.History, b *filesView) (err err
 	}
 
 	// One damaged target must not hide the files at the others.
-	b.Unread = err
+	b.ReadErr = err
 	return nil
 }
 
 // ItemOf returns a search result as an item, which may belong to another machine.
-func (b *filesView) ItemOf(f history.Found) item {
-	i := item{backupPath: b.To(f.Path).Then(time.Time{}), Absent: !f.Deleted.IsZero(), Deleted: f.Deleted, LeftOut: f.LeftOut}
+func (b *filesView) ItemOf(f catalog.SearchResult) item {
+	i := item{backupPath: b.WithPath(f.Path).WithTime(time.Time{}), Absent: !f.Deleted.IsZero(), Deleted: f.Deleted, Excluded: f.Excluded}
 	i.Machine = cmp.Or(f.From, i.Machine)
 	if f.Dir {
 		i.Entry.Type = "dir"
@@ -328,38 +328,38 @@ func (b *filesView) ItemOf(f history.Found) item {
 //
 // The first view of a folder with a long history may lack its older deleted files and the timeline, so that it appears at
 // once. The page's script then asks again with the field "thorough".
-func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) error {
+func (w *Web) listFolder(r *http.Request, cat *catalog.Catalog, b *filesView) error {
 	ctx := r.Context()
-	f, err := h.Folder(ctx, b.absolute(), b.At, w.folderOptions(r.Form.Has("thorough")))
-	if errors.Is(err, history.ErrNotBackedUp) && !b.At.IsZero() {
+	f, err := cat.Folder(ctx, b.absolute(), b.At, w.folderOptions(r.Form.Has("thorough")))
+	if errors.Is(err, catalog.ErrNotBackedUp) && !b.At.IsZero() {
 		// The timeline has to stay, so that the user can choose another time.
-		b.NotThen = true
-		f = history.Folder{Past: true}
-		f.Version, err = h.At(ctx, b.absolute(), time.Time{})
+		b.DidNotExist = true
+		f = catalog.Folder{Superseded: true}
+		f.Version, err = cat.At(ctx, b.absolute(), time.Time{})
 		f.Time = b.At
 	}
-	if f.In != nil && !f.Entry.Dir() {
+	if f.Listing != nil && !f.Entry.Dir() {
 		return errNoFolder
 	}
-	if f.In != nil {
-		b.Away = offlineError(f.In)
+	if f.Listing != nil {
+		b.OfflineErr = offlineError(f.Listing)
 	}
-	if err != nil && b.Away != nil { // this machine has never seen the folder
-		return b.Away
+	if err != nil && b.OfflineErr != nil { // this machine has never seen the folder
+		return b.OfflineErr
 	}
 	if err != nil {
 		return err
 	}
-	if b.Away != nil {
-		b.Away.Text = fmt.Sprintf("You can look around, but previews and putting files back need “%s”.", f.In.Target.Name)
+	if b.OfflineErr != nil {
+		b.OfflineErr.Text = fmt.Sprintf("You can look around, but previews and putting files back need “%s”.", f.Listing.Target.Name)
 	}
 
 	items := b.itemsOf(f)
 	b.showPage(items, r.FormValue("show"))
-	b.Gone = f.Gone
+	b.DeletedAt = f.DeletedAt
 	b.MoreDeleted = f.MoreDeleted
 	b.Unfinished = f.Unfinished
-	b.Unread = f.Unread
+	b.ReadErr = f.ScanErr
 	b.Deletion = b.deletionIn(f)
 
 	m := w.config.Machine()
@@ -374,50 +374,50 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 		b.Undoable = run
 	}
 
-	b.Dock = &dock{Source: b.To(history.Top(f.Backup)), Time: f.Time, Earlier: f.Earlier, Later: f.Later, Past: f.Past}
-	if source != "" && !b.NotThen {
-		b.Dock.TakeBack = previewLink(b.Path, f.Backup.ID, modeExact)
+	b.Dock = &dock{Source: b.WithPath(catalog.LocalDir(f.Snapshot)), Time: f.Time, Earlier: f.PrevState, Later: f.NextState, Past: f.Superseded}
+	if source != "" && !b.DidNotExist {
+		b.Dock.RewindLink = previewLink(b.Path, f.Snapshot.ID, modeExact)
 	}
-	points, ready := w.timelines.get(ctx, h, f.Backup.Source)
+	points, ready := w.timelines.get(ctx, cat, f.Snapshot.Source)
 	if !ready {
 		b.Dock.Pending = true
 		return nil
 	}
 
-	var incidents []history.Incident
+	var incidents []catalog.Incident
 	if b.Machine == "" || len(m.Alerts())+len(m.Deletions()) == 0 { // those are this machine's
-		incidents = h.Incidents(f.Backup.Source, points)
+		incidents = cat.Incidents(f.Snapshot.Source, points)
 	}
 	deletions := b.Deletion.marks(b.backupPath)
-	if b.IsTop && !b.NotThen {
-		deletions = recentDeletions(b.backupPath, points, func(p history.Point) int { return p.Visible.Deleted })
+	if b.IsTop && !b.DidNotExist {
+		deletions = recentDeletions(b.backupPath, points, func(p catalog.TimelinePoint) int { return p.Visible.Deleted })
 	}
-	if b.IsTop && !f.Past && b.Alert == nil {
-		b.Recent = recentDeletions(b.backupPath, points, h.StillDeleted)
+	if b.IsTop && !f.Superseded && b.Alert == nil {
+		b.Recent = recentDeletions(b.backupPath, points, cat.StillDeleted)
 	}
 	b.Dock.addTimeline(b.backupPath, points, incidents, deletions)
 	return nil
 }
 
-func (w *Web) folderOptions(thorough bool) history.FolderOptions {
-	o := history.FolderOptions{Cache: &w.folders, Timeout: w.folderTimeout, Thorough: thorough}
+func (w *Web) folderOptions(thorough bool) catalog.FolderOptions {
+	o := catalog.FolderOptions{Cache: &w.folders, Timeout: w.folderTimeout, Thorough: thorough}
 	if thorough {
-		o.Timeout = max(o.Timeout, thoroughSearch)
+		o.Timeout = max(o.Timeout, thoroughSearchTimeout)
 	}
 	return o
 }
 
 // Latest returns the folder without a time.
-func (b *filesView) Latest() backupPath { return b.Then(time.Time{}) }
+func (b *filesView) Latest() backupPath { return b.WithTime(time.Time{}) }
 
 // Thorough returns the URL of this folder with all that was deleted recently.
 func (b *filesView) Thorough() string { return b.Link("/files", "thorough", "1") }
 
 // SearchAll returns the URL of this search without its time limit.
-func (b *filesView) SearchAll() string { return b.Link("/files", "find", b.Word, "thorough", "1") }
+func (b *filesView) SearchAll() string { return b.Link("/files", "find", b.Query, "thorough", "1") }
 
 // ShowItem returns the URL of the page of this folder that lists i.
-func (b *filesView) ShowItem(i *item) string { return i.Then(b.At).Show() }
+func (b *filesView) ShowItem(i *item) string { return i.WithTime(b.At).LinkInParent() }
 
 // showPage puts the page of items that contains the entry named show into the view, or else the first page.
 func (b *filesView) showPage(items []*item, show string) {
@@ -442,14 +442,14 @@ func (b *filesView) showPage(items []*item, show string) {
 
 // deletion is the deleted items of a folder that "Put back all" restores.
 type deletion struct {
-	*history.FolderDeletion
+	*catalog.FolderDeletion
 	Items []*item
 	Last  *item // is Latest
 }
 
 // deletionIn returns the deleted items of f, which is the folder p, except the hidden ones. It returns nil if there are none.
-func (p backupPath) deletionIn(f history.Folder) *deletion {
-	d := f.Deletion(func(e history.FolderEntry) bool {
+func (p backupPath) deletionIn(f catalog.Folder) *deletion {
+	d := f.Deletion(func(e catalog.FolderEntry) bool {
 		return !item{backupPath: backupPath{Path: path.Join(p.Path, e.Name)}, Entry: e.Entry}.hidden()
 	})
 	if d == nil {
@@ -470,19 +470,19 @@ func (d *deletion) Text() string {
 	return human.Count(len(d.Items), nounFor(d.Items)) + " were deleted"
 }
 
-// Review returns the URL that previews putting back the folder's missing files, if the items are too many to pick.
-func (d *deletion) Review() string {
-	if len(d.Items) <= maxPutBack {
+// PreviewLink returns the URL that previews putting back the folder's missing files, if the items are too many to pick.
+func (d *deletion) PreviewLink() string {
+	if len(d.Items) <= maxPicked {
 		return ""
 	}
-	return previewLink(d.Last.Up().Path, d.Fullest.ID, modeMissing)
+	return previewLink(d.Last.Parent().Path, d.MainSnapshot.ID, modeMissing)
 }
 
 // marks returns the latest deletion for the timeline of its folder, if it has a time. d may be nil.
 func (d *deletion) marks(folder backupPath) []mark {
-	if d == nil || d.Latest.Deleted.IsZero() {
+	if d == nil || d.Latest.DeletedAt.IsZero() {
 		return nil
 	}
-	before := folder.Then(d.Latest.Deleted.Add(-time.Nanosecond))
-	return []mark{{Kind: "deleted", Files: d.Together, Time: d.Latest.Deleted, Link: before.Link("/files")}}
+	before := folder.WithTime(d.Latest.DeletedAt.Add(-time.Nanosecond))
+	return []mark{{Kind: "deleted", Files: d.DeletedWithLatest, Time: d.Latest.DeletedAt, Link: before.Link("/files")}}
 }

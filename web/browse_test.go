@@ -88,7 +88,7 @@ func TestHiddenItemsComeLast(t *testing.T) {
 }
 
 // The files belong to an account that this machine does not have. The test must run as root.
-func TestRestoreNamesNewOwner(t *testing.T) {
+func TestRestoreReportsNewOwner(t *testing.T) {
 	need.Mounts(t)
 	need.FUSE(t)
 	need.Programs(t, "bindfs")
@@ -115,7 +115,7 @@ func TestExclusionChooser(t *testing.T) {
 	s.write("Videos/r/cut", "")
 	_, u := s.serveFlows(t, ordinaryUser)
 	press := func(button string) {
-		u.get("/folders/skip?folder=~&path=~/Videos")
+		u.get("/folders/exclude?folder=~&path=~/Videos")
 		pattern := u.find(`name="` + button + `" value="([^"]*raw[^"]*)"`)
 		u.post("/folders/choose", "folder", "~", button, pattern)
 		s.backUp(time.Now())
@@ -123,13 +123,13 @@ func TestExclusionChooser(t *testing.T) {
 	}
 
 	press("exclude")
-	u.sees("Videos/r/cut", "!uncut")
+	u.checkText("Videos/r/cut", "!uncut")
 	press("include")
-	u.sees("Videos/r/cut", "uncut")
+	u.checkText("Videos/r/cut", "uncut")
 }
 
-// picks returns the form that the page's "Put back all" would send.
-func (u *rewindUser) picks() (form url.Values) {
+// putBackAllForm returns the form that the page's "Put back all" would send.
+func (u *rewindUser) putBackAllForm() (form url.Values) {
 	form = make(url.Values)
 	for _, found := range regexp.MustCompile(`type="hidden" name="pick" value="([^"]+)"`).FindAllStringSubmatch(u.page, -1) {
 		form.Add("pick", found[1])
@@ -154,25 +154,25 @@ func TestPutBackAll(t *testing.T) {
 	s.write("Letters/f.txt", "written anew")
 
 	// From the overview, this takes three clicks.
-	u.opens("/files")
-	u.follows(`<span class="glyph warn">.*<b>1 file from Letters`)
-	u.sees("3 items were deleted", `id="/a.txt">`, `id="/b.txt" class="ghost"`, `id="/d.txt" class="ghost"`, `id="/f.txt">`)
-	u.suggests("Put back all 3")
-	u.restores("/files", u.picks())
-	u.sees("3 items are back", `data-state="ok"`)
+	u.open("/files")
+	u.followLink(`<span class="glyph warn">.*<b>1 file from Letters`)
+	u.checkText("3 items were deleted", `id="/a.txt">`, `id="/b.txt" class="ghost"`, `id="/d.txt" class="ghost"`, `id="/f.txt">`)
+	u.checkSuggestion("Put back all 3")
+	u.submitRestore("/files", u.putBackAllForm())
+	u.checkText("3 items are back", `data-state="ok"`)
 	all["Letters/f.txt"] = "written anew"
-	testfiles.Same(t, u.contents(), all)
+	testfiles.WantEqual(t, u.contents(), all)
 
 	undo := u.undoForm()
-	u.opens("/files?path=~/Letters")
-	u.sees("!ghost", "!primary")
-	u.opens("/files")
-	u.sees("!Recently deleted")
-	u.posts("/files/undo", undo, http.StatusSeeOther)
-	u.opens("/files?path=~/Letters")
-	u.sees("3 items were deleted")
-	u.opens("/files")
-	u.sees("Recently deleted")
+	u.open("/files?path=~/Letters")
+	u.checkText("!ghost", "!primary")
+	u.open("/files")
+	u.checkText("!Recently deleted")
+	u.submit("/files/undo", undo, http.StatusSeeOther)
+	u.open("/files?path=~/Letters")
+	u.checkText("3 items were deleted")
+	u.open("/files")
+	u.checkText("Recently deleted")
 	if log := s.state(); !strings.Contains(log, "3 items are back") || !strings.Contains(log, "Undone") {
 		t.Errorf("the activity has %s", log)
 	}
@@ -194,11 +194,11 @@ func TestPutBackReplacesNothing(t *testing.T) {
 
 	var stale []func()
 	remember := func(view, summary string, form func() url.Values) {
-		u.opens(view)
+		u.open(view)
 		action, fields := strings.Replace(view, "/files/file", "/files", 1), form()
 		stale = append(stale, func() {
-			u.restores(action, fields)
-			u.sees(summary, "!Replaced")
+			u.submitRestore(action, fields)
+			u.checkText(summary, "!Replaced")
 		})
 	}
 	button := func() url.Values { return url.Values{"deleted": {u.find(`name="deleted" value="(1)"`)}} }
@@ -207,7 +207,7 @@ func TestPutBackReplacesNothing(t *testing.T) {
 		return url.Values{"pick": {u.find(`name="pick" value="([^"]+)"`)}}
 	})
 	remember("/files?path=~/Letters/c", "The deleted files are back in c", button)
-	remember("/files?path=~/Letters", "2 existing files had changed", u.picks)
+	remember("/files?path=~/Letters", "2 existing files had changed", u.putBackAllForm)
 
 	for _, name := range []string{"Letters/a.txt", "Letters/c/1.txt"} {
 		s.write(name, "new work")
@@ -216,7 +216,7 @@ func TestPutBackReplacesNothing(t *testing.T) {
 	for _, click := range stale {
 		click()
 	}
-	testfiles.Same(t, u.contents(), want)
+	testfiles.WantEqual(t, u.contents(), want)
 }
 
 // A file, an older version and a deleted folder each come back within five clicks from the overview.
@@ -235,25 +235,25 @@ func TestClickBudgets(t *testing.T) {
 
 	// Two clicks lead to the folder, and at most two more follow.
 	openFolder := func() {
-		u.opens("/")
-		u.opens(u.find(`href="/\w+(/files)"`))
-		u.opens(u.find(`id="/Letters"><a href="/\w+([^"]+)"`))
+		u.open("/")
+		u.open(u.find(`href="/\w+(/files)"`))
+		u.open(u.find(`id="/Letters"><a href="/\w+([^"]+)"`))
 	}
 	for _, name := range []string{"deleted.txt", "old"} {
 		openFolder()
-		u.restores("/files", url.Values{"pick": {u.find(`form="one" name="pick" value="([^"]+` + name + `)"`)}})
-		u.sees(name+" is back", `data-state="ok"`, `name="run"`)
+		u.submitRestore("/files", url.Values{"pick": {u.find(`form="one" name="pick" value="([^"]+` + name + `)"`)}})
+		u.checkText(name+" is back", `data-state="ok"`, `name="run"`)
 	}
 	openFolder()
-	u.opens(u.find(`id="/edited.txt"><a href="/\w+([^"]+)"`))
-	u.suggests("Put back this version")
-	u.restores(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
+	u.open(u.find(`id="/edited.txt"><a href="/\w+([^"]+)"`))
+	u.checkSuggestion("Put back this version")
+	u.submitRestore(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
 	testfiles.Must(t, os.RemoveAll(s.home("Replaced")))
-	testfiles.Same(t, u.contents(), want)
+	testfiles.WantEqual(t, u.contents(), want)
 }
 
-// The result names a version by the same time as the file's page does.
-func TestResultNamesVersion(t *testing.T) {
+// The result identifies a version by the same time as the file's page does.
+func TestResultShowsVersionTime(t *testing.T) {
 	s := emptySite(t)
 	u := &rewindUser{site: s, client: s.client(t)}
 	modified := time.Date(2020, time.May, 15, 12, 0, 0, 0, time.Local)
@@ -262,10 +262,10 @@ func TestResultNamesVersion(t *testing.T) {
 	s.backUp(time.Now().Add(-time.Hour))
 	s.write("letter.txt", "spoiled")
 
-	u.opens("/files/file?path=~/letter.txt")
+	u.open("/files/file?path=~/letter.txt")
 	when := u.find(`<h2>Modified ([^<]*2020[^<]*)`)
-	u.restores(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
-	u.sees("letter.txt is back, as of " + when)
+	u.submitRestore(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
+	u.checkText("letter.txt is back, as of " + when)
 }
 
 func TestSlowSearchShowsNewestBackup(t *testing.T) {
@@ -278,10 +278,10 @@ func TestSlowSearchShowsNewestBackup(t *testing.T) {
 	s.backUp(time.Now().Add(-time.Hour))
 
 	s.searchTimeout = 0
-	u.opens("/files?find=letter")
-	u.sees("Only your latest backup", "kept letter.txt", "!lost letter.txt", "!1 version")
-	u.follows("Search all backups")
-	u.sees("!Only your latest backup", "kept letter.txt", "lost letter.txt", "1 version")
+	u.open("/files?find=letter")
+	u.checkText("Only your latest backup", "kept letter.txt", "!lost letter.txt", "!1 version")
+	u.followLink("Search all backups")
+	u.checkText("!Only your latest backup", "kept letter.txt", "lost letter.txt", "1 version")
 }
 
 func TestFolderInThePast(t *testing.T) {
@@ -301,21 +301,21 @@ func TestFolderInThePast(t *testing.T) {
 	s.write("other", "changed")
 	s.backUp(hoursAgo(3))
 
-	u.opens("/files?path=~/Letters/edited")
-	u.sees("2 versions")
+	u.open("/files?path=~/Letters/edited")
+	u.checkText("2 versions")
 
 	// The arrow passes over the backup in which the folder is the same.
-	u.opens("/files?path=~/Letters")
-	u.sees("!as it was", "!Edited since", "1 deleted")
+	u.open("/files?path=~/Letters")
+	u.checkText("!as it was", "!Edited since", "1 deleted")
 	slider := func(attribute string) string { return u.find(`type="range".* ` + attribute + `="(\d+)"`) }
 	first, last := slider("min"), slider("max")
-	u.opens(u.find(`aria-label="Earlier backup" href="/\w+([^"#]+)`))
-	u.sees("as it was", "Edited since", `id="/deleted" class="ghost"`, `id="/same">`, `!id="/newer"`, "!Earlier backup", "Later backup")
+	u.open(u.find(`aria-label="Earlier backup" href="/\w+([^"#]+)`))
+	u.checkText("as it was", "Edited since", `id="/deleted" class="ghost"`, `id="/same">`, `!id="/newer"`, "!Earlier backup", "Later backup")
 
-	u.opens("/files?path=~/Letters&at=" + first)
-	u.sees("did not exist at that time", `type="range"`, "!/files/back")
-	u.opens("/files?path=~/Letters&at=" + last)
-	u.sees("!as it was", `id="/newer"`)
+	u.open("/files?path=~/Letters&at=" + first)
+	u.checkText("did not exist at that time", `type="range"`, "!/files/back")
+	u.open("/files?path=~/Letters&at=" + last)
+	u.checkText("!as it was", `id="/newer"`)
 }
 
 // A large folder has pages, and its many deleted files come back as its missing files.
@@ -325,37 +325,37 @@ func TestLargeFolder(t *testing.T) {
 	writeMany(t, s.home(""), "Scans/%04d.txt", 2*pageSize+10, "scan")
 	all := u.contents()
 	s.backUp(yesterday())
-	for i := range maxPutBack + 1 {
+	for i := range maxPicked + 1 {
 		testfiles.Must(t, os.Remove(s.home(fmt.Sprintf("Scans/%04d.txt", 2*i))))
 	}
 	s.backUp(time.Now())
 
-	u.opens("/files?path=~/Scans")
-	u.sees("1–200 of 410", "201 files were deleted", `id="/0199.txt"`, `!id="/0200.txt"`)
-	u.follows("Next")
-	u.sees("201–400 of 410", `id="/0200.txt" class="ghost"`)
-	u.opens("/files/file?path=~/Scans/0405.txt")
-	u.opens(u.find(`data-key="Escape" href="/\w+([^"#]+)`))
-	u.sees("401–410 of 410")
+	u.open("/files?path=~/Scans")
+	u.checkText("1–200 of 410", "201 files were deleted", `id="/0199.txt"`, `!id="/0200.txt"`)
+	u.followLink("Next")
+	u.checkText("201–400 of 410", `id="/0200.txt" class="ghost"`)
+	u.open("/files/file?path=~/Scans/0405.txt")
+	u.open(u.find(`data-key="Escape" href="/\w+([^"#]+)`))
+	u.checkText("401–410 of 410")
 
 	// The search decodes only the differences between the versions of so large a folder.
-	u.opens("/files?find=040")
-	u.sees("11 results", "0040.txt", "0409.txt")
+	u.open("/files?find=040")
+	u.checkText("11 results", "0040.txt", "0409.txt")
 	if deleted := strings.Count(u.page, `class="ghost"`); deleted != 2 {
 		t.Errorf("the search finds %d deleted files, want 0040 and 0400", deleted)
 	}
 
-	u.opens("/files?path=~/Scans")
-	u.follows("<svg.*Put back…")
-	u.suggests("Put back 201 files")
-	u.rewinds(u.form("missing"))
-	testfiles.Same(t, u.contents(), all)
+	u.open("/files?path=~/Scans")
+	u.followLink("<svg.*Put back…")
+	u.checkSuggestion("Put back 201 files")
+	u.submitRewind(u.form("missing"))
+	testfiles.WantEqual(t, u.contents(), all)
 }
 
 func TestFolderDoesNotWaitForTimeline(t *testing.T) {
 	s := newSite(t)
 	u := &rewindUser{site: s, client: s.client(t)}
-	s.timelines.patience = 0
+	s.timelines.wait = 0
 	release := make(chan struct{})
 	defer close(release)
 	s.timelines.running.DoChan("laptop\x00~", func() (any, error) {
@@ -363,6 +363,6 @@ func TestFolderDoesNotWaitForTimeline(t *testing.T) {
 		return nil, nil
 	})
 
-	u.opens("/files?path=~/Recipes")
-	u.sees("cake.md", "data-pending", "Earlier backup", `!type="range"`)
+	u.open("/files?path=~/Recipes")
+	u.checkText("cake.md", "data-pending", "Earlier backup", `!type="range"`)
 }

@@ -18,7 +18,7 @@ import (
 var views = map[string]string{
 	"restore": "/files", "restore-folder": "/files?path=~/Recipes", "restore-found": "/files?find=cake", "restore-nothing": "/files?find=zzz",
 	"restore-file": "/files/file?path=~/Recipes/cake.md", "restore-image": "/files/file?path=~/Photos/2.jpg", "restore-photos": "/files?path=~/Photos", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
-	"folders": "/folders/add", "skip": "/folders/skip?folder=~",
+	"folders": "/folders/add", "exclude": "/folders/exclude?folder=~",
 	"help":     "/help",
 	"advanced": "/settings/more", "place": "/settings/place?name=Backup", "phone": "/settings/phone", "off": "/settings/off",
 	"keep": "/settings/keep?name=keep&value=month", "saved": "/settings?saved=mobile&was=no",
@@ -45,14 +45,14 @@ func (b *tab) open(path string) {
 	b.wait(`document.readyState === "complete" && document.querySelector("#main h1, #main h2")`)
 }
 
-// look is the width of the window, and the color scheme of the system: light or dark.
-type look struct {
+// viewport is the width of the window, and the color scheme of the system: light or dark.
+type viewport struct {
 	scheme string
 	width  int64
 }
 
-// fits checks that the view fits the window, also with open menus.
-func (b *tab) fits(l look, name string) {
+// checkFits checks that the view fits the window, also with open menus.
+func (b *tab) checkFits(l viewport, name string) {
 	b.t.Helper()
 	b.scheme(l.scheme)
 	b.size(l.width, 800)
@@ -71,7 +71,7 @@ func (b *tab) fits(l look, name string) {
 	if unnamed := eval[int](b, `[...document.querySelectorAll("a, button, input:not([type=hidden]), select, textarea")].filter((e) => !(e.textContent.trim() || e.querySelector("img")?.alt || e.ariaLabel || e.labels && e.labels.length)).length`); unnamed > 0 {
 		b.t.Errorf("%s: %d controls have no name", name, unnamed)
 	}
-	b.shot(name)
+	b.screenshot(name)
 }
 
 // TestBrowser opens every view and every state of the headline, in a wide and in a narrow window. It fails if the
@@ -83,26 +83,26 @@ func TestBrowser(t *testing.T) {
 	s := newSite(t)
 	b := newTab(t)
 	b.signIn(s)
-	looks := []look{{"light", 1280}, {"dark", 360}}
+	looks := []viewport{{"light", 1280}, {"dark", 360}}
 	if os.Getenv("COFFER_SCREENSHOTS") != "" {
-		looks = append(looks, look{"dark", 1280}, look{"light", 768}, look{"dark", 768}, look{"light", 360})
+		looks = append(looks, viewport{"dark", 1280}, viewport{"light", 768}, viewport{"dark", 768}, viewport{"light", 360})
 	}
 	show := func(path, name string) {
 		t.Helper()
 		b.open(path)
 		for _, l := range looks {
-			b.fits(l, name)
+			b.checkFits(l, name)
 			testaxe.Check(t, name, b.value)
 		}
 	}
 	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "missing", "empty", "ok"} {
-		s.standIn.set(state)
+		s.fakeService.set(state)
 		show("/", "overview-"+state)
 	}
 	for view, path := range views {
 		show(path, view)
 	}
-	s.standIn.set("unplugged")
+	s.fakeService.set("unplugged")
 	if err := os.Rename(s.disk(), s.disk()+".unplugged"); err != nil {
 		t.Fatal(err)
 	}
@@ -118,10 +118,10 @@ func TestBrowserWork(t *testing.T) {
 	s := newSite(t)
 	b := newTab(t)
 	b.signIn(s)
-	s.standIn.set("waiting")
+	s.fakeService.set("waiting")
 	b.wait(`document.querySelector("h1").innerText.includes("14 files are waiting")`)
 	b.wait(`document.querySelector("[aria-live]").textContent.startsWith("14 files are waiting")`)
-	s.standIn.set("access")
+	s.fakeService.set("access")
 	b.wait(`document.querySelector(document.querySelector("a.attention").hash).innerText.includes("access key was rejected")`)
 	b.open("/files")
 	b.do(chromedp.SendKeys(chromedp.CSS("input[name=find]"), "cake\r"))
@@ -131,8 +131,8 @@ func TestBrowserWork(t *testing.T) {
 	b.enter("Put back this version")
 	b.wait(`document.querySelector("h1").innerText.startsWith("cake.md is back, as of")`)
 	b.enter("Undo")
-	b.reads("Undone")
-	if got, err := os.ReadFile(s.home("Recipes/cake.md")); string(got) != cake {
+	b.waitForText("Undone")
+	if got, err := os.ReadFile(s.home("Recipes/cake.md")); string(got) != recipeText {
 		t.Errorf("after the undo, the file contains %q, %v", got, err)
 	}
 	b.open("/files/file?path=~/%3Cscript%3Ealert(1)%3C/script%3E%E2%80%AEgpj.exe")
@@ -165,14 +165,14 @@ func TestBrowserPhotos(t *testing.T) {
 	b.enter("Put back")
 	b.wait(`document.querySelector("h1").innerText.startsWith("2 photos are back")`)
 	b.enter("Undo")
-	b.reads("Undone")
+	b.waitForText("Undone")
 	if got, _ := os.ReadFile(s.home("Photos/2.jpg")); string(got) != "spoiled" {
-		t.Error("the undo has left out the first photo")
+		t.Error("the undo has missed the first photo")
 	}
 }
 
-// focusIs waits until the element with the keyboard's focus begins with a text.
-func (b *tab) focusIs(text string) {
+// waitForFocus waits until the element with the keyboard's focus begins with a text.
+func (b *tab) waitForFocus(text string) {
 	b.t.Helper()
 	b.wait(fmt.Sprintf(`document.readyState === "complete" && document.activeElement.matches("main *") &&
 		document.activeElement.innerText.trim().startsWith(%q)`, text))
@@ -185,24 +185,24 @@ func TestBrowserFocus(t *testing.T) {
 	b.signIn(s)
 	b.open("/files?path=~/Recipes/old")
 	b.enter("Put back")
-	b.focusIs("old is back")
+	b.waitForFocus("old is back")
 	b.enter("Back to Recipes")
-	b.focusIs("old")
+	b.waitForFocus("old")
 	b.do(chromedp.KeyEvent(" "))
 	b.do(chromedp.Click(chromedp.CSS(".chosen [type=reset]")))
-	b.focusIs("old")
+	b.waitForFocus("old")
 
 	b.open("/")
 	b.press(`[action$="/eject"] button`)
-	b.focusIs("You can unplug the disk.")
-	s.standIn.set("paused")
+	b.waitForFocus("You can unplug the disk.")
+	s.fakeService.set("paused")
 	b.wait(`document.querySelector("h1").innerText.startsWith("Paused")`)
 	b.press(`[formaction$="/resume"]`)
-	b.focusIs("Paused")
+	b.waitForFocus("Paused")
 
 	// The view changes by itself, and the button with the focus disappears.
 	b.do(chromedp.KeyEvent("\t"))
-	b.focusIs("Resume now")
-	s.standIn.set("ok")
-	b.focusIs("Everything is backed up")
+	b.waitForFocus("Resume now")
+	s.fakeService.set("ok")
+	b.waitForFocus("Everything is backed up")
 }

@@ -39,7 +39,7 @@ func labelled(text string, b *button) *button {
 // perform the action, the result shows the equivalent terminal command. The button for dismissing an alert only links
 // to the overview, which explains the consequences.
 func (w *Web) buttonFor(a action.Action) button {
-	if w.config.Machine().Visit != nil {
+	if w.config.Machine().ReadOnly != nil {
 		return asCommand(a)
 	}
 
@@ -61,17 +61,17 @@ func linkButton(a action.Action) button {
 		return button{Text: "Show the overview", Link: "/"}
 	case a.Is(action.ShowHistory):
 		return button{Text: "Show the activity", Link: "/activity"}
-	case a.Is(action.Restore), a.Is(action.RestoreAsOf):
+	case a.Is(action.Restore), a.Is(action.RestoreAt):
 		return button{Text: "Show the files", Link: link("/files", "path", path)}
 	case a.Is(action.Find) && path != "":
 		return button{Text: "Find it", Link: link("/files", "find", filepath.Base(path))}
-	case a.Is(action.SkipIn) && path != "":
-		return button{Text: "Leave files out", Link: link("/folders/skip", "folder", config.FolderName(path))}
+	case a.Is(action.ExcludeIn) && path != "":
+		return button{Text: "Exclude files", Link: link("/folders/exclude", "folder", config.FolderName(path))}
 	case a.Is(action.RestoreMissing):
 		return button{Text: "See what is missing", Link: previewLink(path, backup, modeMissing)}
 	case a.Is(action.RestoreExact):
 		return button{Text: "See what would change", Link: previewLink(path, backup, modeExact)}
-	case a.Is(action.RemoveFolder), a.Is(action.Skip):
+	case a.Is(action.RemoveFolder), a.Is(action.Exclude):
 		return button{Text: "Open the settings", Link: "/settings#what"}
 	case a.Is(action.RemoveTarget), a.Is(action.ListTargets):
 		return button{Text: "Open the settings", Link: "/settings#where"}
@@ -91,10 +91,10 @@ func postButton(a action.Action) button {
 		return button{Text: "Put back from that backup", Post: link("/files", "backup", a.Arg(1)), Path: path}
 	case a.Is(action.AddFolder) && path != "":
 		return button{Text: "Add the folder", Post: "/folders/add", Path: path}
-	case a.Is(action.LeaveOut):
-		return button{Text: "Leave it out", Post: "/dismiss/folder", Path: path}
-	case a.Is(action.LeaveInCloud):
-		return button{Text: "Leave them out", Post: "/dismiss/cloud", Path: path}
+	case a.Is(action.DismissOmission):
+		return button{Text: "Do not back it up", Post: "/dismiss/folder", Path: path}
+	case a.Is(action.DismissCloudOnly):
+		return button{Text: "Do not back them up", Post: "/dismiss/cloud", Path: path}
 	case a.Is(action.BackUp) && path == "":
 		// Naming a path would also accept a dump that has shrunk, which this button does not.
 		return button{Text: "Back up now", Post: "/backup"}

@@ -24,12 +24,12 @@ const maxSubfolders = 1000
 
 // chooser is the template data for an [ask.Folder] or [ask.Folders] field.
 type chooser struct {
-	Several   bool
-	Way       []localFolder // breadcrumbs; empty while listing the start folders
-	Folders   []localFolder
-	More      int           // folders that are not listed
-	Elsewhere []localFolder // picked, but not in Folders
-	Problem   string        // why the folder cannot be listed
+	Multiple        bool
+	Crumbs          []localFolder // breadcrumbs; empty while listing the start folders
+	Folders         []localFolder
+	More            int           // folders that are not listed
+	PickedElsewhere []localFolder // picked, but not in Folders
+	Problem         string        // why the folder cannot be listed
 }
 
 // localFolder is a folder on this machine.
@@ -84,31 +84,31 @@ func startFolders() []localFolder {
 // breadcrumbs returns the chain of folders that leads down to dir. The chain begins at the nearest of the given start
 // folders that contains dir, or at the file system root if none does.
 func breadcrumbs(dir string, starts []localFolder) []localFolder {
-	var way []localFolder
+	var crumbs []localFolder
 	for {
 		if i := slices.IndexFunc(starts, func(f localFolder) bool { return f.Path == dir }); i >= 0 {
-			return slices.Insert(way, 0, starts[i])
+			return slices.Insert(crumbs, 0, starts[i])
 		}
 
 		parent := filepath.Dir(dir)
 		if parent == dir {
-			return slices.Insert(way, 0, localFolder{Path: dir, Name: dir})
+			return slices.Insert(crumbs, 0, localFolder{Path: dir, Name: dir})
 		}
-		way = slices.Insert(way, 0, localFolder{Path: dir, Name: filepath.Base(dir)})
+		crumbs = slices.Insert(crumbs, 0, localFolder{Path: dir, Name: filepath.Base(dir)})
 		dir = parent
 	}
 }
 
 // listFolder builds a folder chooser for the directory that the user has opened. If none is open, it shows
 // [startFolders]. Selections made in other directories are listed separately, so that they survive navigation.
-func listFolder(d draft, several bool) *chooser {
-	c := &chooser{Several: several, Folders: startFolders()}
+func listFolder(d draft, multiple bool) *chooser {
+	c := &chooser{Multiple: multiple, Folders: startFolders()}
 	if d.folder != "" {
 		var err error
-		c.Way = breadcrumbs(d.folder, c.Folders)
+		c.Crumbs = breadcrumbs(d.folder, c.Folders)
 		c.Folders, err = subfolders(d.folder)
 		if err != nil {
-			c.Problem = "coffer cannot open this folder: " + withoutName(err).Error() + "."
+			c.Problem = "coffer cannot open this folder: " + innermostError(err).Error() + "."
 		}
 	}
 	c.More = max(0, len(c.Folders)-maxSubfolders)
@@ -118,8 +118,8 @@ func listFolder(d draft, several bool) *chooser {
 		if i := slices.IndexFunc(c.Folders, func(f localFolder) bool { return f.Path == path }); i >= 0 {
 			c.Folders[i].Picked = true
 		} else {
-			name := home(filepath.ToSlash(config.FolderName(path)))
-			c.Elsewhere = append(c.Elsewhere, localFolder{Path: path, Name: name})
+			name := displayPath(filepath.ToSlash(config.FolderName(path)))
+			c.PickedElsewhere = append(c.PickedElsewhere, localFolder{Path: path, Name: name})
 		}
 	}
 	return c
@@ -186,7 +186,7 @@ func chooseFolder(form url.Values, kind ask.Kind, before draft) (ask.Answer, dra
 	if d.texts[0] == "" && kind == ask.Folders {
 		return answer, d, nil
 	}
-	path, err := wholePath(d.texts[0])
+	path, err := absolutePath(d.texts[0])
 	if err != nil {
 		return nil, d, &ask.FieldError{Err: err}
 	}
@@ -196,9 +196,9 @@ func chooseFolder(form url.Values, kind ask.Kind, before draft) (ask.Answer, dra
 	return answer, d, nil
 }
 
-// wholePath converts a typed path to an absolute one. Relative paths are rejected because the web UI has no working
+// absolutePath converts a typed path to an absolute one. Relative paths are rejected because the web UI has no working
 // directory.
-func wholePath(typed string) (string, error) {
+func absolutePath(typed string) (string, error) {
 	// Windows Explorer adds quotes when copying a path.
 	typed = strings.Trim(typed, `"`)
 	switch {
@@ -220,7 +220,7 @@ func makeFolder(dir, name string) (string, error) {
 
 	path := filepath.Join(dir, name)
 	if err := safepath.MkdirAll(path, 0o700); err != nil {
-		return "", fmt.Errorf("coffer cannot create a folder here: %w", withoutName(err))
+		return "", fmt.Errorf("coffer cannot create a folder here: %w", innermostError(err))
 	}
 	return path, nil
 }

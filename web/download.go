@@ -21,7 +21,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/human"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/upstream"
 )
 
@@ -37,17 +37,17 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	for _, v := range all {
 		// Refuse an SQLite database that is incomplete without its log, unless the log is downloaded, too.
 		isLog := func(o version) bool { return o.Path == v.Path+"-wal" || o.Path == v.Path+"-journal" }
-		if err := v.Whole(ctx); err != nil && !slices.ContainsFunc(all, isLog) {
+		if err := v.CheckStandalone(ctx); err != nil && !slices.ContainsFunc(all, isLog) {
 			return &pageError{http.StatusConflict, human.Sentence(err.Error()), nil}
 		}
 	}
 
 	v := all[0]
-	defer v.In.Target.DiskUse().Hold()()
+	defer v.Listing.Target.DiskUse().Hold()()
 
 	// An archive of several items gets the name of their folder.
 	if len(all) > 1 {
-		v.backupPath = v.Up()
+		v.backupPath = v.Parent()
 	}
 	if len(all) > 1 || v.Entry.Type != "file" {
 		archive, err := planZip(ctx, all)
@@ -80,7 +80,7 @@ func (w *Web) send(rw http.ResponseWriter, name, kind string, write func() error
 	h.Set("Content-Type", kind)
 	h.Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": human.Line(name)}))
 	if err := write(); err != nil {
-		w.log.Info("web: a download was interrupted", zap.Error(withoutName(err)))
+		w.log.Info("web: a download was interrupted", zap.Error(innermostError(err)))
 		panic(http.ErrAbortHandler) // otherwise, the browser does not notice that the file is incomplete
 	}
 	return nil
@@ -88,13 +88,13 @@ func (w *Web) send(rw http.ResponseWriter, name, kind string, write func() error
 
 // zipPlan says what an archive will contain.
 type zipPlan struct {
-	parts []zipPart
-	gaps  []report.Gap
+	entries []zipEntry
+	gaps    []report.Gap
 }
 
-// zipPart is a part of a restore, and its name in an archive.
-type zipPart struct {
-	history.Part
+// zipEntry is a part of a restore, and its name in an archive.
+type zipEntry struct {
+	catalog.PlanEntry
 	name string
 }
 
@@ -106,20 +106,20 @@ const gapsFile = "Files may be missing.txt"
 func planZip(ctx context.Context, all []version) (zipPlan, error) {
 	var archive zipPlan
 	for _, v := range all {
-		plan, err := v.history.Plan(ctx, history.RestoreOptions{Path: v.absolute(), At: v.At})
+		plan, err := v.catalog.Plan(ctx, catalog.RestoreOptions{Path: v.absolute(), At: v.At})
 		if err != nil {
 			return zipPlan{}, err
 		}
 
 		archive.gaps = append(archive.gaps, plan.Gaps...)
-		for _, p := range plan.Parts {
+		for _, p := range plan.Entries {
 			rel, err := filepath.Rel(v.absolute(), p.Path)
 			if err != nil {
 				return zipPlan{}, fmt.Errorf("naming a folder in the archive: %w", err)
 			}
-			archive.parts = append(archive.parts, zipPart{
-				Part: p,
-				name: path.Join(".", v.Name(), filepath.ToSlash(rel)),
+			archive.entries = append(archive.entries, zipEntry{
+				PlanEntry: p,
+				name:      path.Join(".", v.Name(), filepath.ToSlash(rel)),
 			})
 		}
 	}
@@ -134,9 +134,9 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 		return flate.NewWriter(w, flate.BestSpeed)
 	})
 
-	for _, p := range a.parts {
-		defer p.In.Target.DiskUse().Hold()()
-		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e snapshot.Entry) error {
+	for _, p := range a.entries {
+		defer p.Listing.Target.DiskUse().Hold()()
+		err := p.Repo().Walk(ctx, p.Snapshot, p.SnapshotPath, func(name string, e snapshot.Entry) error {
 			if p.Skips(name, e.Dir()) {
 				return nil
 			}
@@ -165,13 +165,13 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 
 // zip adds one backed-up file or directory to the archive. p is its path in the snapshot, and must lie within the tree
 // that v covers. A symlink becomes a regular file that contains the link's target.
-func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.Entry) error {
+func (v zipEntry) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.Entry) error {
 	storable := e.Type == "file" || e.Type == "symlink" || e.Dir()
 	if e.Missing || !storable {
 		return nil
 	}
 
-	name := path.Join(v.name, strings.TrimPrefix(p, v.Inside))
+	name := path.Join(v.name, strings.TrimPrefix(p, v.SnapshotPath))
 	h := &zip.FileHeader{Name: strings.ReplaceAll(strings.ToValidUTF8(name, "\uFFFD"), `\`, "_"), Modified: e.ModTime}
 	if e.Dir() {
 		h.Name += "/"
@@ -190,7 +190,7 @@ func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.En
 		return err
 	}
 
-	content, err := v.Repo().ReadFile(ctx, v.Backup, p)
+	content, err := v.Repo().ReadFile(ctx, v.Snapshot, p)
 	if err != nil {
 		return err
 	}

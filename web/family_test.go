@@ -58,7 +58,7 @@ func newFamily(t *testing.T) *family {
 	t.Setenv("COFFER_NO_SYSTEMD", "1")
 	testfiles.Must(t, os.Mkdir(f.home(""), 0o700))
 	key := seal.NewKey()
-	f.machine, err = setup.Create(t.Context(), filepath.Join(f.dir, "coffer.toml"), &config.User{
+	f.machine, err = setup.Create(t.Context(), filepath.Join(f.dir, "coffer.toml"), &config.Settings{
 		Host: "anna-laptop", StateDir: filepath.Join(f.dir, "state"), CacheDir: filepath.Join(f.dir, "cache"),
 		Control: filepath.Join(f.dir, "control"), Web: config.Web{Listen: "127.0.0.1:0"},
 		Folders: []config.Folder{{Path: "~"}}, Targets: []config.Target{{Name: "Elements", Disk: elements.UUID, Path: "coffer"}},
@@ -66,7 +66,7 @@ func newFamily(t *testing.T) *family {
 	testfiles.Must(t, err)
 	testfiles.Must(t, sheet.RecordKey(f.machine.Settings.StateDir, sheet.KeyPage(key, f.machine.Settings.Targets)))
 
-	f.live()
+	f.writeBackups()
 	f.startService()
 	return f
 }
@@ -76,8 +76,8 @@ func (f *family) disk() string            { return filepath.Join(f.dir, "Element
 func (f *family) plugIn()                 { f.root.Must("mount", "--mkdir", f.device, f.disk()) }
 func (f *family) unplug()                 { f.root.Must("umount", "--lazy", f.disk()) }
 
-// live writes the files and their history. Three photos of "Lake holiday" were deleted two days ago.
-func (f *family) live() {
+// writeBackups writes the files and their history. Three photos of "Lake holiday" were deleted two days ago.
+func (f *family) writeBackups() {
 	ago := func(hours float64) time.Time { return time.Now().Add(-time.Duration(hours * float64(time.Hour))) }
 	shot := 5100
 	album := func(name string, n int, at time.Time) {
@@ -151,7 +151,7 @@ func (f *family) startService() {
 	running, end := context.WithCancel(context.Background())
 	go func() {
 		defer end()
-		service.Main([]string{"--config", f.machine.File}, func(ctx context.Context, api service.API, port int) service.Page {
+		service.Main([]string{"--config", f.machine.File}, func(ctx context.Context, api service.API, port int) service.WebUI {
 			w := New(Config{
 				API: api, Port: port, Stop: ctx.Done(), Log: api.Machine().Log,
 				Flows: app.Offers(f.machine.File), User: ordinaryUser,
@@ -233,9 +233,9 @@ func paintLandscape(seed, width int) image.Image {
 	return m
 }
 
-// TestFamily follows the overview of a real service from safety through a ransomware attack, in which the first step
-// completes itself when the disk is gone.
-func TestFamily(t *testing.T) {
+// TestOverviewDuringAttack follows the overview of a real service from safety through a ransomware attack, in which
+// the first step completes itself when the disk is gone.
+func TestOverviewDuringAttack(t *testing.T) {
 	need.Slow(t)
 	need.Disks(t)
 	b := newTab(t)
@@ -244,15 +244,15 @@ func TestFamily(t *testing.T) {
 	f := newFamily(t)
 	check := func(name string) {
 		t.Helper()
-		for _, l := range []look{{"light", 1280}, {"dark", 375}} {
-			b.fits(l, "family-"+name)
+		for _, l := range []viewport{{"light", 1280}, {"dark", 375}} {
+			b.checkFits(l, "family-"+name)
 			testaxe.Check(t, name, b.value)
 		}
 	}
 
 	b.do(chromedp.Navigate(f.NewLoginURL()))
-	b.reads("Everything is backed up")
-	b.reads("Letter to school.docx")
+	b.waitForText("Everything is backed up")
+	b.waitForText("Letter to school.docx")
 	b.wait(`[...document.querySelectorAll(".newest img")].filter((image) => image.naturalWidth).length === 6`)
 	check("overview")
 
@@ -261,7 +261,7 @@ func TestFamily(t *testing.T) {
 	f.config.Resume()
 	_, err := f.config.Backup(t.Context(), daemon.BackupRequest{}, func(daemon.Event) {})
 	testfiles.Must(t, err)
-	b.reads("Elements is still connected")
+	b.waitForText("Elements is still connected")
 	b.wait(`document.querySelector("main .primary").innerText === "Eject Elements"`)
 	check("ransomware")
 
@@ -275,7 +275,7 @@ func TestFamily(t *testing.T) {
 	b.wait(`location.pathname.endsWith("/files/back")`)
 	f.plugIn()
 	b.do(chromedp.Navigate(f.NewLoginURL()))
-	b.reads("Eject Elements")
+	b.waitForText("Eject Elements")
 	b.wait(`document.querySelector("main .primary").innerText === "Show the preview"`)
 	check("ransomware-cleaned")
 }

@@ -12,7 +12,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/human"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 const maxPreview = 16 << 10 // bytes of a text
@@ -22,15 +22,15 @@ type fileView struct {
 	item // the chosen version
 	navigation
 	Chosen         int // its index in Versions
-	Versions       []history.Version
+	Versions       []catalog.Version
 	Times          []string         // when each version was backed up
 	Modified       []string         // when each version was last changed
-	Older, Newer   *history.Version // than the chosen one
+	Older, Newer   *catalog.Version // than the chosen one
 	Local          int              // index of the version that is on this machine, or -1
 	Previous, Next *item            // in the folder
 	Number, Of     int              // position in the folder
-	Away           *pageError
-	Unread         error // why Versions may lack those at one target
+	OfflineErr     *pageError
+	ReadErr        error // why Versions may lack those at one target
 	Media          bool  // the file is a photo or a video
 	PDF            bool  // the browser's viewer may show the file
 	Text           string
@@ -40,23 +40,23 @@ type fileView struct {
 // file shows the versions of a file. Unless the request specifies a time, it previews the newest version that differs
 // from the local file, since that is the one the user is likely to want back.
 func (w *Web) file(r *http.Request) (page, error) {
-	p, h, err := w.history(r.Context(), r.Form)
+	p, cat, err := w.openCatalog(r.Context(), r.Form)
 	if err != nil {
 		return page{}, err
 	}
-	all, err := h.Versions(r.Context(), p.absolute())
+	all, err := cat.Versions(r.Context(), p.absolute())
 	if len(all) == 0 {
 		return page{}, err
 	}
 
-	b := &fileView{Versions: all, Local: localVersion(p.absolute(), all), Unread: err}
+	b := &fileView{Versions: all, Local: localVersion(p.absolute(), all), ReadErr: err}
 	var times, modified []time.Time
 	for _, v := range all {
 		times = append(times, v.Time)
 		modified = append(modified, v.Modified())
 	}
-	b.Times = human.Moments(times, time.Now())
-	b.Modified = human.Moments(modified, time.Now())
+	b.Times = human.Times(times, time.Now())
+	b.Modified = human.Times(modified, time.Now())
 
 	// The versions are sorted with the newest first. Choose the newest version that is not after the requested time. If
 	// there is no such version, choose the newest of all. Without a time, skip the newest if this machine has it.
@@ -79,13 +79,13 @@ func (w *Web) file(r *http.Request) (page, error) {
 
 	b.item = item{backupPath: p, Entry: v.Entry, Saved: v.Time}
 	b.Chosen = chosen
-	b.Away = offlineError(v.In)
-	sources := sourcesOf(h)
-	b.navigation = sources.navigate(r.Context(), p.Up())
+	b.OfflineErr = offlineError(v.Listing)
+	sources := sourcesOf(cat)
+	b.navigation = sources.navigate(r.Context(), p.Parent())
 	b.Crumbs = sources.crumbs(p)
-	b.findNeighbours(r.Context(), h, w.folderOptions(false))
-	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
-	if b.Away != nil || v.Entry.Type != "file" {
+	b.findNeighbours(r.Context(), cat, w.folderOptions(false))
+	view := page{Name: "file", Title: p.Name(), Live: b.OfflineErr != nil, Body: b}
+	if b.OfflineErr != nil || v.Entry.Type != "file" {
 		return view, nil
 	}
 	return view, b.addPreview(r.Context(), version{backupPath: p, Version: v})
@@ -120,26 +120,26 @@ func (b *fileView) addPreview(ctx context.Context, v version) error {
 
 // localVersion returns the index of the backed-up version that matches the local file in size and modification time.
 // It returns -1 if none matches or the file is on a network share.
-func localVersion(file string, all []history.Version) int {
+func localVersion(file string, all []catalog.Version) int {
 	if config.OnShare(file) { // it may hang
 		return -1
 	}
 	info, err := os.Lstat(file)
-	return slices.IndexFunc(all, func(v history.Version) bool {
-		return err == nil && v.Describes(file, info)
+	return slices.IndexFunc(all, func(v catalog.Version) bool {
+		return err == nil && v.MatchesFile(file, info)
 	})
 }
 
 // findNeighbours sets the file's position within its folder and the previous and next files, for the navigation
 // links. It leaves them unset if the folder cannot be read.
-func (b *fileView) findNeighbours(ctx context.Context, h *history.History, o history.FolderOptions) {
-	folder, err := h.Folder(ctx, b.Up().absolute(), b.At, o)
+func (b *fileView) findNeighbours(ctx context.Context, cat *catalog.Catalog, o catalog.FolderOptions) {
+	folder, err := cat.Folder(ctx, b.Parent().absolute(), b.At, o)
 	if err != nil {
 		return
 	}
 
 	// The neighbours are in the same group of the view, such as the photos. Number counts from 1.
-	all := slices.DeleteFunc(b.Up().itemsOf(folder), func(i *item) bool { return i.group() != b.group() })
+	all := slices.DeleteFunc(b.Parent().itemsOf(folder), func(i *item) bool { return i.group() != b.group() })
 	b.Number = 1 + slices.IndexFunc(all, func(i *item) bool { return i.Path == b.Path })
 	if b.Number == 0 {
 		return
@@ -148,7 +148,7 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History, o his
 	this := all[b.Number-1]
 	b.Absent = this.Absent
 	b.Deleted = this.Deleted
-	b.LeftOut = this.LeftOut
+	b.Excluded = this.Excluded
 	b.Of = len(all)
 	if b.Number > 1 {
 		b.Previous = all[b.Number-2]

@@ -20,7 +20,7 @@ import (
 // forgotten tab must not be enough.
 const flowWindow = 15 * time.Minute
 
-var errOldSession = &pageError{http.StatusForbidden, "For your safety, open coffer again from your menu.", nil}
+var errStaleSession = &pageError{http.StatusForbidden, "For your safety, open coffer again from your menu.", nil}
 
 // newWizard returns the wizard that runs interactive flows, such as adding a target, inside the service. Cancelling
 // ctx cancels the flows.
@@ -41,7 +41,7 @@ func (w *Web) newWizard(ctx context.Context) *wizard {
 // older than [flowWindow].
 func (w *Web) checkSession() error {
 	if time.Since(w.access.signedInAt()) >= flowWindow {
-		return errOldSession
+		return errStaleSession
 	}
 	return nil
 }
@@ -86,10 +86,10 @@ func (w *Web) withAlerts(o ask.Offer) ask.Flow {
 // alertingFrontend wraps an [ask.Frontend] and alerts the owner if the flow shows a secret or changes a target.
 type alertingFrontend struct {
 	ask.Frontend
-	service service.API
-	offer   ask.Offer
-	targets string // see fingerprintTargets
-	shown   bool   // a secret was reported
+	service  service.API
+	offer    ask.Offer
+	targets  string // see fingerprintTargets
+	reported bool   // a secret was reported
 }
 
 // Ask implements [ask.Frontend]. It alerts the owner before showing a secret, and after an answer that adds an unlock
@@ -101,8 +101,8 @@ func (w *alertingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, e
 	}
 
 	answer, err := w.Frontend.Ask(ctx, s)
-	if s.Grants != "" && err == nil {
-		w.reportSecret(s.Grants)
+	if s.AccessEvent != "" && err == nil {
+		w.reportSecret(s.AccessEvent)
 	}
 	return answer, err
 }
@@ -110,9 +110,9 @@ func (w *alertingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, e
 // reportSecret alerts the owner that the flow has shown a secret or added an unlock method. Only the first call in a
 // flow sends an alert.
 func (w *alertingFrontend) reportSecret(what string) {
-	if !w.shown {
-		w.shown = true
-		w.alert(what, w.offer.Remedy.Or(advice.Do(notYou, action.ReplaceKey)))
+	if !w.reported {
+		w.reported = true
+		w.alert(what, w.offer.Remedy.Or(advice.Do(ifNotYou, action.ReplaceKey)))
 	}
 }
 
@@ -121,11 +121,11 @@ func (w *alertingFrontend) checkTargets() {
 	now := fingerprintTargets(w.service.Machine().File)
 	if now != w.targets {
 		w.targets = now
-		w.alert("A backup target was changed", advice.Do(notYou, action.ListTargets))
+		w.alert("A backup target was changed", advice.Do(ifNotYou, action.ListTargets))
 	}
 }
 
-const notYou = "If that was not you"
+const ifNotYou = "If that was not you"
 
 func (w *alertingFrontend) alert(what string, remedy advice.Hint) {
 	w.service.Alert(what+" in a browser", remedy)
@@ -133,13 +133,13 @@ func (w *alertingFrontend) alert(what string, remedy advice.Hint) {
 
 // fingerprintTargets returns a hash of the targets in a configuration file, including their access keys.
 func fingerprintTargets(file string) string {
-	u, err := config.LoadUser(file)
+	cfg, err := config.Load(file)
 	if err != nil {
 		return err.Error()
 	}
 
 	hash := sha256.New()
-	for _, t := range u.Targets {
+	for _, t := range cfg.Targets {
 		// A missing file counts as empty.
 		access, _ := os.ReadFile(t.AccessKeyFile)
 		secret, _ := os.ReadFile(t.SecretKeyFile)

@@ -25,23 +25,23 @@ const ordinaryUser = 1000
 
 // offers are like the flows of the service.
 var offers = []ask.Offer{
-	{Actions: only(action.PrintSheet), Button: "Print a recovery sheet", Flow: asking(yesOrNo("Print it?"), showKey, showKey)},
-	{Actions: only(action.TrySheet), Button: "Check my recovery sheet", Flow: asking(yesOrNo("Is it there?"))},
+	{Actions: only(action.PrintSheet), Button: "Print a recovery sheet", Flow: askingFlow(yesOrNo("Print it?"), showKey, showKey)},
+	{Actions: only(action.TrySheet), Button: "Check my recovery sheet", Flow: askingFlow(yesOrNo("Is it there?"))},
 	{Actions: only(action.MakeHeirSheets), Button: "Sheets for your family"},
 	{Actions: only(action.SetPassword), Button: "Password and card"},
 	{Actions: only(action.JoinVault), Button: "Enter an invitation or pairing code"},
-	{Actions: only(action.AddTarget), Button: "Add a target", Flow: asking(yesOrNo("This disk?"))},
+	{Actions: only(action.AddTarget), Button: "Add a target", Flow: askingFlow(yesOrNo("This disk?"))},
 	{Actions: only(action.EditTarget), Button: "Enter a new access key"},
-	{Actions: only(action.RemoveTarget), Button: "Remove the target", ForArg: func(string) ask.Flow { return asking() }},
+	{Actions: only(action.RemoveTarget), Button: "Remove the target", ForArg: func(string) ask.Flow { return askingFlow() }},
 }
 
 func only(a action.Action) []action.Action { return []action.Action{a} }
 
-// serveFlows returns a user who has just signed in at the page of another process of the site's service.
+// serveFlows returns a user who has just signed in at the web UI of another process of the site's service.
 func (s *site) serveFlows(t *testing.T, uid int, flows ...ask.Offer) (*Web, *user) {
 	t.Helper()
-	s.asked = nil
-	w := New(Config{API: s.standIn, Port: testPort, Log: zap.NewNop(), Flows: flows, User: uid})
+	s.calls = nil
+	w := New(Config{API: s.fakeService, Port: testPort, Log: zap.NewNop(), Flows: flows, User: uid})
 	t.Cleanup(w.Close)
 	return w, signInAt(t, w, w.access)
 }
@@ -54,30 +54,30 @@ func TestFlowsInService(t *testing.T) {
 	inBubble(t, "one at a time", func(t *testing.T) {
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/flow")
-		u.sees("Everything is backed up", "!waiting for you")
+		u.checkText("Everything is backed up", "!waiting for you")
 		u.start("target add")
 		u.start("key try")
-		u.sees("This disk?")
+		u.checkText("This disk?")
 		question := u.id()
 		u.get("/")
-		u.sees("waiting for you")
+		u.checkText("waiting for you")
 
 		u.post("/flow", "id", question, "value", "yes")
-		u.sees("<h1>Done")
+		u.checkText("<h1>Done")
 		u.post("/flow/leave")
-		u.sees("Everything is backed up", "!waiting for you")
+		u.checkText("Everything is backed up", "!waiting for you")
 		u.start("key try")
-		u.sees("Is it there?")
+		u.checkText("Is it there?")
 	})
 
 	inBubble(t, "root", func(t *testing.T) {
 		w, u := s.serveFlows(t, 0, offers...)
 		u.get("/settings")
-		u.sees(">sudo coffer target add</code>", `!name="flow"`)
+		u.checkText(">sudo coffer target add</code>", `!name="flow"`)
 		if status := u.start("key print"); status != http.StatusForbidden || w.wizard.current() != nil {
 			t.Errorf("root's flow: %d", status)
 		}
-		u.sees(">sudo coffer key print</code>")
+		u.checkText(">sudo coffer key print</code>")
 	})
 
 	inBubble(t, "old session", func(t *testing.T) {
@@ -85,21 +85,21 @@ func TestFlowsInService(t *testing.T) {
 		time.Sleep(flowWindow - time.Second)
 		u.start("key print")
 
-		// A flow that has begun may take longer.
+		// A flow that has started may take longer.
 		time.Sleep(time.Minute)
 		u.answer("yes")
-		u.sees(secretLine)
+		u.checkText(secretLine)
 		u.post("/flow", "stop", "1")
 
 		const refusal = "For your safety, open coffer again from your menu."
 		u.post("/flow/again")
-		u.sees(refusal)
+		u.checkText(refusal)
 		u.start("key print")
-		u.sees(refusal)
+		u.checkText(refusal)
 
 		u = signInAt(t, w, w.access)
 		u.start("key print")
-		u.sees("Print it?")
+		u.checkText("Print it?")
 	})
 
 	inBubble(t, "idle hour", func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestFlowsInService(t *testing.T) {
 		u.answer("yes")
 		time.Sleep(IdleLimit + time.Second)
 		u.get("/flow")
-		u.sees("<h1>Stopped", "!"+secretLine)
+		u.checkText("<h1>Stopped", "!"+secretLine)
 	})
 
 	inBubble(t, "the service stops", func(t *testing.T) {
@@ -117,56 +117,56 @@ func TestFlowsInService(t *testing.T) {
 		w.Close()
 		u.start("key try")
 		u.get("/flow")
-		u.sees("<h1>Stopped")
+		u.checkText("<h1>Stopped")
 	})
 
 	inBubble(t, "a secret causes one alert", func(t *testing.T) {
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.start("key print")
-		s.wasAsked(t)
+		s.checkCalls(t)
 		u.answer("yes")
-		s.wasAsked(t, "Your key was shown in a browser")
+		s.checkCalls(t, "Your key was shown in a browser")
 		u.answer()
 		u.answer()
-		s.wasAsked(t, "Your key was shown in a browser")
+		s.checkCalls(t, "Your key was shown in a browser")
 	})
 
 	inBubble(t, "a saved secret causes an alert", func(t *testing.T) {
-		where := ask.Question{Title: "Where?", Fields: []ask.Field{{Kind: ask.Folder}}, Grants: "A sheet was saved"}
-		_, u := s.serveFlows(t, ordinaryUser, ask.Offer{Actions: only(action.MakeHeirSheets), Secret: "A sheet", Flow: asking(where)})
+		where := ask.Question{Title: "Where?", Fields: []ask.Field{{Kind: ask.Folder}}, AccessEvent: "A sheet was saved"}
+		_, u := s.serveFlows(t, ordinaryUser, ask.Offer{Actions: only(action.MakeHeirSheets), Secret: "A sheet", Flow: askingFlow(where)})
 		u.start("heirs")
-		s.wasAsked(t)
+		s.checkCalls(t)
 		u.answer("~/stick")
-		s.wasAsked(t, "A sheet was saved in a browser")
+		s.checkCalls(t, "A sheet was saved in a browser")
 	})
 }
 
-func (s *site) wasAsked(t *testing.T, want ...string) {
+func (s *site) checkCalls(t *testing.T, want ...string) {
 	t.Helper()
-	s.standIn.mu.Lock()
-	defer s.standIn.mu.Unlock()
-	if !slices.Equal(s.asked, want) {
-		t.Errorf("the service was asked for %q, want %q", s.asked, want)
+	s.fakeService.mu.Lock()
+	defer s.fakeService.mu.Unlock()
+	if !slices.Equal(s.calls, want) {
+		t.Errorf("the service was asked for %q, want %q", s.calls, want)
 	}
 }
 
-// The page notices a changed target by itself, also if the flow then waits or fails. The service uses the change.
+// The web UI notices a changed target by itself, also if the flow then waits or fails. The service uses the change.
 func TestChangedTargetCausesAlert(t *testing.T) {
 	s := emptySite(t)
 	for name, after := range map[string]ask.Flow{
-		"waits":  asking(yesOrNo("More?")),
+		"waits":  askingFlow(yesOrNo("More?")),
 		"panics": func(context.Context, ask.Frontend) error { panic("bug") },
 	} {
 		w, u := s.serveFlows(t, ordinaryUser, ask.Offer{Actions: only(action.AddTarget), Flow: func(ctx context.Context, f ask.Frontend) error {
 			added := config.Target{Name: name, Path: t.TempDir()}
-			if err := config.Add(s.Machine().File, &config.User{Targets: []config.Target{added}}); err != nil {
+			if err := config.Add(s.Machine().File, &config.Settings{Targets: []config.Target{added}}); err != nil {
 				return err
 			}
 			return after(ctx, f)
 		}})
 		u.start("target add")
 		w.wizard.current().waitForScreen(t.Context())
-		s.wasAsked(t, "A backup target was changed in a browser")
+		s.checkCalls(t, "A backup target was changed in a browser")
 
 		w.Close()
 		if _, err := s.Machine().Target(name); err != nil {
@@ -179,7 +179,7 @@ func TestOtherSettingCausesNoAlert(t *testing.T) {
 	s := emptySite(t)
 	_, u := s.serveFlows(t, ordinaryUser)
 	u.post("/settings", "name", "mobile", "value", "yes")
-	s.wasAsked(t)
+	s.checkCalls(t)
 }
 
 // A night with a closed lid must count as a night. No test can stop the monotonic clock.
@@ -195,7 +195,7 @@ func TestNewAccessKeyIsChange(t *testing.T) {
 	file := s.Machine().File
 	s.write("secret", "old")
 	bucket := config.Target{Name: "b", URL: "https://s3.example.org/anna", AccessKeyFile: s.home("secret"), SecretKeyFile: s.home("secret")}
-	testfiles.Must(t, config.Add(file, &config.User{Targets: []config.Target{bucket}}))
+	testfiles.Must(t, config.Add(file, &config.Settings{Targets: []config.Target{bucket}}))
 
 	before := fingerprintTargets(file)
 	testfiles.Must(t, os.WriteFile(s.home("secret"), []byte("new"), 0o600))
@@ -230,12 +230,12 @@ func TestHintsGetButtons(t *testing.T) {
 		// Words never become a button, even if a file name looks like advice.
 		{advice.Say("Print it: coffer key print"), []string{"!<button", "!<code"}},
 	} {
-		s.standIn.status.Problems = problem.List{{Severity: problem.Warning, Text: "The sheet is old.", Hint: c.hint}}
+		s.fakeService.status.Problems = problem.List{{Severity: problem.Warning, Text: "The sheet is old.", Hint: c.hint}}
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/")
-		u.sees("The sheet is old.")
+		u.checkText("The sheet is old.")
 		u.page = u.find(`The sheet is old\.(.*)`)
-		u.sees(c.want...)
+		u.checkText(c.want...)
 	}
 }
 
@@ -246,22 +246,22 @@ func TestHeadlineGetsButton(t *testing.T) {
 		{Kind: "sheet", Text: "Print a new recovery sheet.", Hint: advice.Do("Print it", action.PrintSheet)},
 		{Kind: "key", Text: "The key is new.", Hint: advice.Do("Print it", action.PrintSheet)},
 	} {
-		s.standIn.status.Problems = problem.List{p}
-		s.standIn.status.Headline = daemon.Verdict(&s.standIn.status)
+		s.fakeService.status.Problems = problem.List{p}
+		s.fakeService.status.Headline = daemon.Verdict(&s.fakeService.status)
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/")
 		u.page = u.find(`(<button class="button primary"[^>]*>)`)
-		u.sees(`value="key print"`)
+		u.checkText(`value="key print"`)
 	}
 }
 
-// The page of a visit reports an hour without a click. The requests of the script do not count.
-func TestIdleVisit(t *testing.T) {
+// The web UI of a read-only session reports an hour without a click. The requests of the script do not count.
+func TestIdleReadOnlySession(t *testing.T) {
 	s := emptySite(t)
 	synctest.Test(t, func(t *testing.T) {
 		idle := make(chan time.Time, 1)
 		w := New(Config{
-			API: s.standIn, Port: testPort, Log: zap.NewNop(),
+			API: s.fakeService, Port: testPort, Log: zap.NewNop(),
 			IdleLimit: time.Hour, OnIdle: func() { idle <- time.Now() },
 		})
 		u := signInAt(t, w, w.access)
@@ -289,20 +289,20 @@ func TestFollowUps(t *testing.T) {
 			f.Tell(ask.Message{Tone: ask.Warning, Text: "A folder is not back."})
 			return nil
 		}})
-		u.sees(`value="target add"`, "!<code")
+		u.checkText(`value="target add"`, "!<code")
 		return u
 	}
 
 	inBubble(t, "suggested", func(t *testing.T) {
 		u := begin(t)
 		u.start("target add")
-		u.sees("This disk?")
+		u.checkText("This disk?")
 		u.post("/flow", "stop", "1")
-		u.sees("<h1>Stopped", "Show my backups", "The disk is fragile.", "A folder is not back.")
+		u.checkText("<h1>Stopped", "Show my backups", "The disk is fragile.", "A folder is not back.")
 
 		u.start("target add")
 		u.answer("yes")
-		u.sees("<h1>Done", "!The disk is fragile.", "A folder is not back.")
+		u.checkText("<h1>Done", "!The disk is fragile.", "A folder is not back.")
 
 		time.Sleep(flowWindow)
 		if status := u.post("/flow/again").Code; status != http.StatusForbidden {
@@ -327,9 +327,9 @@ func TestFollowUps(t *testing.T) {
 
 func TestHeadlineWithColonInName(t *testing.T) {
 	s := emptySite(t)
-	s.standIn.status.Problems = problem.List{problem.Problem{}.WithReason("/Tax: 2025 is not backed up", "it is locked")}
-	s.standIn.status.Headline = daemon.Verdict(&s.standIn.status)
+	s.fakeService.status.Problems = problem.List{problem.Problem{}.WithReason("/Tax: 2025 is not backed up", "it is locked")}
+	s.fakeService.status.Headline = daemon.Verdict(&s.fakeService.status)
 	_, u := s.serveFlows(t, ordinaryUser)
 	u.get("/")
-	u.sees(">/Tax: 2025 is not backed up</h1>", ">It is locked.</p>")
+	u.checkText(">/Tax: 2025 is not backed up</h1>", ">It is locked.</p>")
 }

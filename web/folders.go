@@ -23,8 +23,8 @@ import (
 	"coffer/machine/setup"
 )
 
-// sizeTime limits the time spent measuring folder sizes.
-const sizeTime = 2 * time.Second
+// measureTimeout limits the time spent measuring folder sizes.
+const measureTimeout = 2 * time.Second
 
 func removeFolder(r *http.Request, a *app.App, m *machine.Machine) error {
 	f, err := namedFolder(r, m.Settings)
@@ -34,20 +34,20 @@ func removeFolder(r *http.Request, a *app.App, m *machine.Machine) error {
 	return a.RemoveFolder(r.Context(), m, f.Name)
 }
 
-// subfolder is a folder that can be backed up or left out.
+// subfolder is a folder that can be backed up or excluded.
 type subfolder struct {
 	backupPath
-	Size  string
-	Saved bool // it is backed up already
+	Size     string
+	Included bool // it is backed up already
 
 	// Pattern is the exclusion that its button adds or removes. It is empty if no button would work.
 	Pattern string
 }
 
-// measureSubfolders lists the visible folders in dir, and spends at most sizeTime on their sizes.
+// measureSubfolders lists the visible folders in dir, and spends at most measureTimeout on their sizes.
 func measureSubfolders(ctx context.Context, dir backupPath) ([]*subfolder, error) {
 	entries, err := os.ReadDir(dir.absolute())
-	ctx, cancel := context.WithTimeout(ctx, sizeTime)
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 
 	var all []*subfolder
@@ -57,10 +57,10 @@ func measureSubfolders(ctx context.Context, dir backupPath) ([]*subfolder, error
 			continue
 		}
 		path := filepath.Join(dir.absolute(), e.Name())
-		f := &subfolder{backupPath: dir.To(path)}
+		f := &subfolder{backupPath: dir.WithPath(path)}
 		all = append(all, f)
 		sizes.Go(func() {
-			size, err := setup.Measure(ctx, config.Folder{Path: path})
+			size, err := setup.EstimateSize(ctx, config.Folder{Path: path})
 			f.Size = human.Size(size)
 			if err != nil || ctx.Err() != nil {
 				f.Size = "more than " + f.Size
@@ -80,16 +80,16 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 
 	all, err := measureSubfolders(r.Context(), dir)
 	for _, f := range all {
-		f.Saved = slices.ContainsFunc(w.config.Machine().Settings.Folders, func(s config.Folder) bool {
+		f.Included = slices.ContainsFunc(w.config.Machine().Settings.Folders, func(s config.Folder) bool {
 			_, in := config.Within(s.Path, f.absolute())
 			return in
 		})
 	}
-	canAdd := slices.ContainsFunc(all, func(f *subfolder) bool { return !f.Saved })
+	canAdd := slices.ContainsFunc(all, func(f *subfolder) bool { return !f.Included })
 	return page{
 		Name:  "folders",
 		Title: "Add a folder",
-		Body:  map[string]any{"Crumbs": dir.Way(""), "Folders": all, "CanAdd": canAdd},
+		Body:  map[string]any{"Crumbs": dir.Breadcrumbs(""), "Folders": all, "CanAdd": canAdd},
 	}, err
 }
 
@@ -108,16 +108,16 @@ func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error 
 		if errors.Is(err, app.ErrAlreadyAdded) {
 			continue // the user has clicked twice
 		}
-		if err := w.reload(failure(err)); err != nil {
+		if err := w.reload(withoutGaps(err)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// leaveOut returns the operation that accepts that the path in the "path" form field is not backed up. See
-// [app.App.LeaveOut].
-func leaveOut(cloudOnly bool) operation {
+// acceptOmission returns the operation that accepts that the path in the "path" form field is not backed up. See
+// [app.App.AcceptOmission].
+func acceptOmission(cloudOnly bool) operation {
 	return func(r *http.Request, a *app.App, m *machine.Machine) error {
 		if r.FormValue("path") == "" {
 			return &pageError{http.StatusBadRequest, "No folder is selected.", nil}
@@ -127,22 +127,22 @@ func leaveOut(cloudOnly bool) operation {
 			return err
 		}
 
-		_, err = a.LeaveOut(r.Context(), m, path, cloudOnly)
+		_, err = a.AcceptOmission(r.Context(), m, path, cloudOnly)
 		return err
 	}
 }
 
 // namedFolder returns the configured folder that the form selects.
-func namedFolder(r *http.Request, u *config.User) (config.Folder, error) {
-	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
+func namedFolder(r *http.Request, cfg *config.Settings) (config.Folder, error) {
+	i := slices.IndexFunc(cfg.Folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
 	if i < 0 {
 		return config.Folder{}, &pageError{http.StatusNotFound, "This folder is not backed up.", nil}
 	}
-	return u.Folders[i], nil
+	return cfg.Folders[i], nil
 }
 
-// skipForm shows a folder's exclude patterns or, after invalid input, what the user typed.
-func (w *Web) skipForm(r *http.Request) (page, error) {
+// excludeForm shows a folder's exclude patterns or, after invalid input, what the user typed.
+func (w *Web) excludeForm(r *http.Request) (page, error) {
 	f, err := namedFolder(r, w.config.Machine().Settings)
 	if err != nil {
 		return page{}, err
@@ -153,7 +153,7 @@ func (w *Web) skipForm(r *http.Request) (page, error) {
 	if f.OnDisk() {
 		body["Chooser"], err = listExclusions(r, f)
 	}
-	return page{Name: "skip", Title: plainName(f.Name), Body: body}, err
+	return page{Name: "exclude", Title: displayName(f.Name), Body: body}, err
 }
 
 // exclusionChooser lists the subfolders of one directory in a source.
@@ -161,13 +161,13 @@ type exclusionChooser struct {
 	Dir     backupPath
 	Crumbs  []backupPath
 	Folders []*subfolder
-	Unread  error
+	ReadErr error
 }
 
 // listExclusions lists the subfolders of a directory inside source and marks which are excluded from backups. The
 // directory comes from the "path" form field and defaults to the root of source.
 func listExclusions(r *http.Request, source config.Folder) (*exclusionChooser, error) {
-	dir := backupPath{}.To(source.Path)
+	dir := backupPath{}.WithPath(source.Path)
 	if r.FormValue("path") != "" {
 		var err error
 		if dir, err = parseBackupPath(r.Form); err != nil {
@@ -178,8 +178,8 @@ func listExclusions(r *http.Request, source config.Folder) (*exclusionChooser, e
 		return nil, errNoPage
 	}
 
-	c := &exclusionChooser{Dir: dir, Crumbs: dir.Way(source.Path)}
-	c.Folders, c.Unread = measureSubfolders(r.Context(), dir)
+	c := &exclusionChooser{Dir: dir, Crumbs: dir.Breadcrumbs(source.Path)}
+	c.Folders, c.ReadErr = measureSubfolders(r.Context(), dir)
 	rules := ignore.Folder(source.Path, source.Exclude)
 	for _, f := range c.Folders {
 		relative, err := filepath.Rel(source.Path, f.absolute())
@@ -187,20 +187,20 @@ func listExclusions(r *http.Request, source config.Folder) (*exclusionChooser, e
 			return nil, err
 		}
 		relative = filepath.ToSlash(relative)
-		f.Saved = !rules.Excludes(relative, true)
+		f.Included = !rules.Excludes(relative, true)
 
 		// A pattern with a line break or invalid UTF-8 would not survive the form.
 		pattern := ignore.Subfolder(source.Path, relative)
-		if human.Line(pattern) == pattern && (f.Saved || slices.Contains(source.Exclude, pattern)) {
+		if human.Line(pattern) == pattern && (f.Included || slices.Contains(source.Exclude, pattern)) {
 			f.Pattern = pattern
 		}
 	}
 	return c, nil
 }
 
-// skipSubfolder excludes a subfolder from backups or includes it again, and redirects back to the subfolder list. The
+// excludeSubfolder excludes a subfolder from backups or includes it again, and redirects back to the subfolder list. The
 // "exclude" form field holds an exclude pattern to add, and the "include" field a pattern to remove.
-func (w *Web) skipSubfolder(rw http.ResponseWriter, r *http.Request) error {
+func (w *Web) excludeSubfolder(rw http.ResponseWriter, r *http.Request) error {
 	change := func(r *http.Request, a *app.App, m *machine.Machine) error {
 		f, err := namedFolder(r, m.Settings)
 		if err != nil {
@@ -209,16 +209,16 @@ func (w *Web) skipSubfolder(rw http.ResponseWriter, r *http.Request) error {
 
 		undo := r.FormValue("exclude") == ""
 		pattern := cmp.Or(r.FormValue("exclude"), r.FormValue("include"))
-		_, err = a.ChangeSkipped(r.Context(), m, []string{pattern}, f.Name, undo)
+		_, err = a.ChangeExclusions(r.Context(), m, []string{pattern}, f.Name, undo)
 		return err
 	}
 
-	chooser := link("/folders/skip", "folder", r.FormValue("folder"), "path", r.FormValue("path"), "done", "saved")
+	chooser := link("/folders/exclude", "folder", r.FormValue("folder"), "path", r.FormValue("path"), "done", "saved")
 	return w.operate(change, "Saved", chooser)(rw, r)
 }
 
-// skip replaces a folder's exclude patterns with the lines of the "patterns" form field.
-func skip(r *http.Request, a *app.App, m *machine.Machine) error {
+// replaceExclusions replaces a folder's exclude patterns with the lines of the "patterns" form field.
+func replaceExclusions(r *http.Request, a *app.App, m *machine.Machine) error {
 	f, err := namedFolder(r, m.Settings)
 	if err != nil {
 		return err
@@ -230,5 +230,5 @@ func skip(r *http.Request, a *app.App, m *machine.Machine) error {
 			patterns = append(patterns, line)
 		}
 	}
-	return a.ReplaceSkipped(r.Context(), m, patterns, f.Name)
+	return a.ReplaceExclusions(r.Context(), m, patterns, f.Name)
 }

@@ -29,21 +29,21 @@ type frontend struct {
 	screenChanged chan struct{} // closed and replaced when screen gets a new ID
 	replies       chan reply    // for the open question
 
-	last answered
+	last lastQuestion
 }
 
 // screen is what the user sees of a flow: an open question, running work, or the result.
 type screen struct {
-	ID    string // random; an answer with another ID is from a double click or an old tab
-	Steps []ask.Stage
-	Step  int
-	Told  []ask.Message // since the last answer
+	ID       string // random; an answer with another ID is from a double click or an old tab
+	Steps    []ask.Stage
+	Step     int
+	Messages []ask.Message // since the last answer
 
 	Question *ask.Screen // nil unless a question is open
 	draft    draft
 
-	Work  ask.Work
-	began time.Time // when this screen appeared
+	Work    ask.Work
+	started time.Time // when this screen appeared
 
 	Ended   bool
 	outcome ask.Result
@@ -64,11 +64,11 @@ type reply struct {
 	err    error
 }
 
-// answered remembers the last question, in case it is asked again after invalid input.
-type answered struct {
-	title string
-	told  []ask.Message
-	draft draft
+// lastQuestion remembers the last question, in case it is asked again after invalid input.
+type lastQuestion struct {
+	title    string
+	messages []ask.Message
+	draft    draft
 }
 
 // startFrontend runs an interactive dialogue in a new goroutine, and returns the frontend that connects it to the
@@ -79,17 +79,17 @@ func startFrontend(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap
 		idle:          idle,
 		cancel:        cancel,
 		ended:         make(chan struct{}),
-		screen:        screen{ID: rand.Text(), began: time.Now()},
+		screen:        screen{ID: rand.Text(), started: time.Now()},
 		screenChanged: make(chan struct{}),
 	}
 
-	idle.begin()
+	idle.suspend()
 	go func() {
 		defer close(f.ended)
-		defer idle.end()
+		defer idle.resume()
 		defer cancel()
 
-		outcome, err := ask.Run(ctx, guarded(flow, log), f)
+		outcome, err := ask.Run(ctx, recoverPanics(flow, log), f)
 		if err != nil && ctx.Err() != nil {
 			err = context.Canceled
 		}
@@ -100,8 +100,8 @@ func startFrontend(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap
 
 var errPanic = errhint.With(errors.New("coffer ran into a bug and had to stop"), "Your backups are not affected.")
 
-// guarded returns flow with its panics turned into errors, because the service must continue.
-func guarded(flow ask.Flow, log *zap.Logger) ask.Flow {
+// recoverPanics returns flow with its panics turned into errors, because the service must continue.
+func recoverPanics(flow ask.Flow, log *zap.Logger) ask.Flow {
 	return func(ctx context.Context, f ask.Frontend) (err error) {
 		defer func() {
 			cause := recover()
@@ -125,7 +125,7 @@ func guarded(flow ask.Flow, log *zap.Logger) ask.Flow {
 // show replaces the screen, and gives it a new ID. The caller must hold mu.
 func (f *frontend) show(s screen) {
 	s.ID = rand.Text()
-	s.began = time.Now()
+	s.started = time.Now()
 	f.screen = s
 	f.version++
 	close(f.screenChanged)
@@ -136,9 +136,9 @@ func (f *frontend) show(s screen) {
 func (f *frontend) finish(outcome ask.Result, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.last = answered{}
+	f.last = lastQuestion{}
 
-	// Round drops the monotonic clock, which stands still while the computer sleeps.
+	// Round drops the monotonic clock, which stands still while the machine sleeps.
 	s := screen{Steps: f.screen.Steps, Step: f.screen.Step, Ended: true, outcome: outcome, err: err, endedAt: time.Now().Round(0)}
 	if s.hasBackups() {
 		s.Step = len(s.Steps) - 1
@@ -155,8 +155,8 @@ func (f *frontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	id, replies := f.open(s)
 
 	// Waiting for the user counts as idle time.
-	f.idle.end()
-	defer f.idle.begin()
+	f.idle.resume()
+	defer f.idle.suspend()
 
 	select {
 	case r := <-replies:
@@ -172,15 +172,15 @@ func (f *frontend) open(q ask.Screen) (id string, replies <-chan reply) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	s := screen{Question: &q, Steps: q.Steps, Step: q.Step, Told: f.screen.Told, draft: firstDraft(q.Question)}
+	s := screen{Question: &q, Steps: q.Steps, Step: q.Step, Messages: f.screen.Messages, draft: firstDraft(q.Question)}
 
 	// When repeating a question after invalid input, keep its messages and what the user entered.
 	if q.Mistake != nil && q.Title == f.last.title {
-		s.Told = ask.Distinct(slices.Concat(f.last.told, s.Told))
+		s.Messages = ask.Distinct(slices.Concat(f.last.messages, s.Messages))
 		s.draft = f.last.draft
 	}
 
-	f.last = answered{}
+	f.last = lastQuestion{}
 	f.replies = make(chan reply, 1)
 	f.show(s)
 	return f.screen.ID, f.replies
@@ -196,7 +196,7 @@ func (f *frontend) reply(id string, r reply, entered draft) {
 		return
 	}
 
-	f.last = answered{title: s.Question.Title, told: s.Told, draft: entered}
+	f.last = lastQuestion{title: s.Question.Title, messages: s.Messages, draft: entered}
 
 	f.show(screen{Steps: s.Steps, Step: s.Step})
 	f.replies <- r
@@ -204,7 +204,7 @@ func (f *frontend) reply(id string, r reply, entered draft) {
 
 // revise shows the open question again, with the user's updated input and an optional validation error. It does
 // nothing unless id is the ID of the current screen.
-func (f *frontend) revise(id string, entered draft, mistake error) {
+func (f *frontend) revise(id string, entered draft, inputErr error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s := f.screen
@@ -213,7 +213,7 @@ func (f *frontend) revise(id string, entered draft, mistake error) {
 	}
 
 	q := *s.Question
-	q.Mistake = mistake
+	q.Mistake = inputErr
 	s.Question = &q
 	s.draft = entered
 	f.show(s)
@@ -246,7 +246,7 @@ func (f *frontend) Tell(m ask.Message) {
 
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.screen.Told = ask.Distinct(append(slices.Clip(f.screen.Told), m))
+	f.screen.Messages = ask.Distinct(append(slices.Clip(f.screen.Messages), m))
 	f.version++
 }
 

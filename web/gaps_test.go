@@ -54,14 +54,14 @@ func TestButtonRestoresSuggestedBackup(t *testing.T) {
 		}
 	}
 
-	u.restores("/files", form)
+	u.submitRestore("/files", form)
 	contains("january")
-	u.restores(u.find(`(/files\?backup=\w+)" name="path" value="~/work"`), form)
+	u.submitRestore(u.find(`(/files\?backup=\w+)" name="path" value="~/work"`), form)
 	contains("june")
 	undo := u.undoForm()
-	u.posts("/files?backup=0123456789", form, http.StatusGone)
+	u.submit("/files?backup=0123456789", form, http.StatusGone)
 	contains("june")
-	u.posts("/files/undo", undo, http.StatusSeeOther)
+	u.submit("/files/undo", undo, http.StatusSeeOther)
 	contains("january")
 }
 

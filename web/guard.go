@@ -25,7 +25,7 @@ const maxForm = 4 << 20
 // fixedHosts are accepted in addition to the random host name, for browsers that cannot resolve it.
 var fixedHosts = []string{"coffer.localhost", "localhost", "127.0.0.1", "::1"}
 
-// processHeader carries [access.process] in every authenticated response, where the client script verifies it.
+// processHeader carries [access.processSecret] in every authenticated response, where the client script verifies it.
 const processHeader = "Coffer-Process"
 
 // protect wraps a handler so that only the signed-in browser can reach it. The wrapper strips the UI's secret URL
@@ -38,7 +38,7 @@ func (a *access) protect(views http.Handler) http.Handler {
 
 	// Browsers ask for this when they show a PDF file.
 	mux.Handle("GET /favicon.ico", http.RedirectHandler("/assets/icon.svg", http.StatusSeeOther))
-	mux.Handle("/", a.inSession(views))
+	mux.Handle("/", a.requireSession(views))
 	return a.guard(mux)
 }
 
@@ -56,12 +56,12 @@ func (a *access) guard(next http.Handler) http.Handler {
 		h.Set("Permissions-Policy", "camera=(), geolocation=(), microphone=(), payment=(), usb=()")
 		h.Set("Cache-Control", "no-store")
 
-		if !a.ownHost(r.Host) {
-			http.Error(rw, "coffer is served only on this machine, at the name and port that \"coffer web\" prints; "+
+		if !a.isOwnHost(r.Host) {
+			http.Error(rw, "coffer is served only on this computer, at the name and port that \"coffer web\" prints; "+
 				"through a tunnel, use the same port on both sides", http.StatusMisdirectedRequest)
 			return
 		}
-		if !ownRequest(r) || cross.Check(r) != nil {
+		if !allowedByFetchMetadata(r) || cross.Check(r) != nil {
 			a.log.Warn("web: rejected a cross-site request")
 			http.Error(rw, "this request came from another site", http.StatusForbidden)
 			return
@@ -72,16 +72,16 @@ func (a *access) guard(next http.Handler) http.Handler {
 	})
 }
 
-// ownHost reports whether a Host header refers to this server.
-func (a *access) ownHost(header string) bool {
+// isOwnHost reports whether a Host header refers to this server.
+func (a *access) isOwnHost(header string) bool {
 	host, port, err := net.SplitHostPort(strings.ToLower(header))
 	return err == nil && port == a.port && (host == a.host || slices.Contains(fixedHosts, host))
 }
 
-// ownRequest uses the Sec-Fetch headers to report whether r originates from the web UI itself or from the user. Other
-// sites may link to the UI but not embed it or submit forms to it. Other ports on this host count as other sites,
-// even though their requests carry the cookie.
-func ownRequest(r *http.Request) bool {
+// allowedByFetchMetadata uses the Sec-Fetch headers to report whether r originates from the web UI itself or from
+// the user. Other sites may link to the UI but not embed it or submit forms to it. Other ports on this host count as
+// other sites, even though their requests carry the cookie.
+func allowedByFetchMetadata(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "cross-site", "same-site":
 		navigates := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
@@ -90,15 +90,15 @@ func ownRequest(r *http.Request) bool {
 	return true
 }
 
-// inSession passes authenticated requests to next, with the secret prefix a.root stripped, and rejects all others.
+// requireSession passes authenticated requests to next, with the secret prefix a.root stripped, and rejects all others.
 // The rejection is the same for every path, so it cannot be used to guess a.root.
-func (a *access) inSession(next http.Handler) http.Handler {
+func (a *access) requireSession(next http.Handler) http.Handler {
 	next = http.StripPrefix(a.root, next)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		switch {
 		case a.signedIn(r) && strings.HasPrefix(r.URL.Path, a.root+"/"):
 			serve.Trust(r)
-			rw.Header().Set(processHeader, a.process)
+			rw.Header().Set(processHeader, a.processSecret)
 			next.ServeHTTP(rw, r)
 		case r.Header.Get("Sec-Fetch-Dest") == "empty" || r.Method != http.MethodGet:
 			// Only navigations get the login page, not scripts or form submissions.

@@ -23,16 +23,16 @@ func newIdleTimer(limit time.Duration, idle func()) *idleTimer {
 	return &idleTimer{limit: limit, timer: time.AfterFunc(limit, idle)}
 }
 
-// begin suspends the timer until the matching call to end.
-func (t *idleTimer) begin() {
+// suspend suspends the timer until the matching call to resume.
+func (t *idleTimer) suspend() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.active++
 	t.timer.Stop()
 }
 
-// end balances a call to begin. The last one restarts the timer from zero.
-func (t *idleTimer) end() {
+// resume balances a call to suspend. The last one restarts the timer from zero.
+func (t *idleTimer) resume() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.active--
@@ -41,14 +41,14 @@ func (t *idleTimer) end() {
 	}
 }
 
-// countClicks suspends the timer during user-initiated requests. Requests made by scripts do not count as activity.
-func (t *idleTimer) countClicks(next http.Handler) http.Handler {
+// trackActivity suspends the timer during user-initiated requests. Requests made by scripts do not count as activity.
+func (t *idleTimer) trackActivity(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		// Browsers send the destination "empty" with the requests of scripts.
 		polls := strings.HasSuffix(r.URL.Path, "/events") || r.URL.Path == "/flow/live"
 		if !polls && r.Header.Get("Sec-Fetch-Dest") != "empty" {
-			t.begin()
-			defer t.end()
+			t.suspend()
+			defer t.resume()
 		}
 		next.ServeHTTP(rw, r)
 	})

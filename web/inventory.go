@@ -21,29 +21,29 @@ import (
 	"coffer/backup/osfs"
 	"coffer/daemon"
 	"coffer/internal/config"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 const (
 	inventoryWait  = 250 * time.Millisecond // a page waits this long for a new inventory, and then shows the old one
-	inventoryLife  = time.Hour              // the oldest backup can expire without a new one being made
+	inventoryTTL   = time.Hour              // the oldest backup can expire without a new one being made
 	inventoryRetry = time.Minute            // the life of an incomplete inventory
 )
 
-// inventory keeps a [history.Inventory] in memory, and renews it in the background when a page asks for it.
+// inventory keeps a [catalog.Inventory] in memory, and renews it in the background when a page asks for it.
 type inventory struct {
 	ctx   context.Context
-	cache history.InventoryCache // only the running renewal uses it
+	cache catalog.InventoryCache // only the running renewal uses it
 
 	mu      sync.Mutex
-	latest  *history.Inventory
+	latest  *catalog.Inventory
 	backups string        // identifies the snapshots that latest describes
-	taken   time.Time     // when its renewal began
+	started time.Time     // when its renewal began
 	running chan struct{} // closed when the renewal ends; nil if none is running
 }
 
 // last returns the most recent inventory, or nil before the first one.
-func (v *inventory) last() *history.Inventory {
+func (v *inventory) last() *catalog.Inventory {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.latest
@@ -61,8 +61,8 @@ func (v *inventory) wait() {
 
 // currentInventory returns the inventory of the backups in st or, if that takes too long, the previous one. An open
 // overview is updated when the new one is ready.
-func (w *Web) currentInventory(st daemon.Status) history.Inventory {
-	if running := w.renewInventory(st); running != nil {
+func (w *Web) currentInventory(st daemon.Status) catalog.Inventory {
+	if running := w.refreshInventory(st); running != nil {
 		select {
 		case <-running:
 		case <-time.After(inventoryWait):
@@ -71,11 +71,11 @@ func (w *Web) currentInventory(st daemon.Status) history.Inventory {
 	if latest := w.inventory.last(); latest != nil {
 		return *latest
 	}
-	return history.Inventory{}
+	return catalog.Inventory{}
 }
 
-// renewInventory starts a renewal unless the inventory is current, and returns [inventory.running].
-func (w *Web) renewInventory(st daemon.Status) <-chan struct{} {
+// refreshInventory starts a renewal unless the inventory is current, and returns [inventory.running].
+func (w *Web) refreshInventory(st daemon.Status) <-chan struct{} {
 	var backups string
 	for _, t := range st.Targets {
 		for _, b := range t.Backups {
@@ -86,59 +86,59 @@ func (w *Web) renewInventory(st daemon.Status) <-chan struct{} {
 	v := w.inventory
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	current := backups == v.backups && time.Since(v.taken) < inventoryLife
+	current := backups == v.backups && time.Since(v.started) < inventoryTTL
 	if current || v.running != nil {
 		return v.running
 	}
 
 	v.backups = backups
-	v.taken = time.Now()
+	v.started = time.Now()
 	v.running = make(chan struct{})
 	go func() {
 		next, err := v.cache.Inventory(v.ctx, w.config.Machine())
 		if err != nil {
 			// The overview omits what is unknown, and the checks report damage.
-			w.log.Debug("web: the cache lacks a part of the latest backups", zap.Error(withoutName(err)))
+			w.log.Debug("web: the cache lacks a part of the latest backups", zap.Error(innermostError(err)))
 		}
 
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		close(v.running)
 		if err != nil {
-			v.taken = v.taken.Add(inventoryRetry - inventoryLife)
+			v.started = v.started.Add(inventoryRetry - inventoryTTL)
 		}
 		v.latest, v.running = &next, nil
 	}()
 	return v.running
 }
 
-// shownPhotos returns the photos of inv that the overview may read from this computer. They must be in the home folder,
+// overviewPhotos returns the photos of inv that the overview may read from this machine. They must be in the home folder,
 // because any other disk may be asleep. Root shows none, because other users control the paths that it would open.
-func (w *Web) shownPhotos(inv history.Inventory) []history.SavedFile {
+func (w *Web) overviewPhotos(inv catalog.Inventory) []catalog.SavedFile {
 	dir, err := os.UserHomeDir()
 	if err != nil || w.config.User == 0 {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(inv.Photos), func(f history.SavedFile) bool {
+	return slices.DeleteFunc(slices.Clone(inv.Photos), func(f catalog.SavedFile) bool {
 		_, inside := config.Within(dir, f.Path)
 		return !inside
 	})
 }
 
 // photoLink returns the address of a photo of the inventory. It contains no path, so it cannot name any other file.
-func photoLink(f history.SavedFile) string {
+func photoLink(f catalog.SavedFile) string {
 	sum := sha256.Sum256(fmt.Appendln(nil, f.Size, f.ModTime.UnixNano(), f.Path))
 	return fmt.Sprintf("/photo/%x", sum[:16])
 }
 
-// photo serves a photo that the overview lists, from this computer's own copy. The response is empty if there is no
+// photo serves a photo that the overview lists, from this machine's own copy. The response is empty if there is no
 // such photo, or if that copy is no longer what was backed up.
 func (w *Web) photo(rw http.ResponseWriter, r *http.Request) error {
-	var listed []history.SavedFile
+	var listed []catalog.SavedFile
 	if inv := w.inventory.last(); inv != nil {
-		listed = w.shownPhotos(*inv)
+		listed = w.overviewPhotos(*inv)
 	}
-	i := slices.IndexFunc(listed, func(f history.SavedFile) bool { return photoLink(f) == r.URL.Path })
+	i := slices.IndexFunc(listed, func(f catalog.SavedFile) bool { return photoLink(f) == r.URL.Path })
 	if i < 0 {
 		rw.WriteHeader(http.StatusNoContent)
 		return nil
@@ -165,7 +165,7 @@ func (w *Web) photo(rw http.ResponseWriter, r *http.Request) error {
 
 // openUnchanged opens the local copy of a saved file in the home folder. It fails unless that is a regular file with
 // the saved size and modification time, which can be read without waking another disk or downloading it.
-func openUnchanged(saved history.SavedFile) (*os.File, error) {
+func openUnchanged(saved catalog.SavedFile) (*os.File, error) {
 	dir, err := os.UserHomeDir()
 	if err != nil {
 		return nil, err
@@ -183,11 +183,11 @@ func openUnchanged(saved history.SavedFile) (*os.File, error) {
 	}
 	defer root.Close()
 
-	seen, err := root.Lstat(name)
+	info, err := root.Lstat(name)
 	if err != nil {
 		return nil, err
 	}
-	if !seen.Mode().IsRegular() || seen.Size() != saved.Size || !seen.ModTime().Equal(saved.ModTime) {
+	if !info.Mode().IsRegular() || info.Size() != saved.Size || !info.ModTime().Equal(saved.ModTime) {
 		return nil, fs.ErrNotExist
 	}
 
@@ -196,7 +196,7 @@ func openUnchanged(saved history.SavedFile) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if opened, err := f.Stat(); err != nil || !os.SameFile(seen, opened) {
+	if opened, err := f.Stat(); err != nil || !os.SameFile(info, opened) {
 		f.Close()
 		return nil, fs.ErrNotExist
 	}

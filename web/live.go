@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	liveEvery   = time.Second      // shortest time between two updates of an open page
-	liveRefresh = 30 * time.Second // longest time between them, because texts such as "5 minutes ago" change
+	minUpdateInterval = time.Second      // shortest time between two updates of an open page
+	maxUpdateInterval = 30 * time.Second // longest time between them, because texts such as "5 minutes ago" change
 )
 
 // events streams server-sent events that tell an open page when to reload. The open connection also assures the page
@@ -19,7 +19,7 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.config.Subscribe(r.Context())
 	shown := w.restorer.last()
 	inventory := w.inventory.last()
-	w.stream(rw, r, w.config.Stop, liveEvery, liveRefresh, func() (changed bool) {
+	w.stream(rw, r, w.config.Stop, minUpdateInterval, maxUpdateInterval, func() (changed bool) {
 		run := w.restorer.last()
 		changed = run != shown
 		shown = run
@@ -27,7 +27,7 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 			changed, inventory = true, latest
 		}
 		for range len(events) {
-			// The kind Changed only says that a file waits for its backup. The next event or liveRefresh shows that.
+			// The kind Changed only says that a file waits for its backup. The next event or maxUpdateInterval shows that.
 			e := <-events
 			changed = changed || e.Kind != daemon.Changed
 		}

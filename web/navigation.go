@@ -8,7 +8,7 @@ import (
 
 	"coffer/backup/choose"
 	"coffer/backup/snapshot"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 const (
@@ -16,20 +16,20 @@ const (
 	maxDepth    = 4  // of the tree
 )
 
-// sources are the folders and files that a history has backups of.
+// sources are the folders and files that a catalog has backups of.
 type sources struct {
-	h       *history.History
-	present []choose.Backup
+	catalog *catalog.Catalog
+	current []choose.Backup
 
 	// top is the folder that the browser opens with: the home folder, or the only one that is backed up. If there is
 	// neither, it is "", and the browser opens with the list of sources.
 	top string
 }
 
-func sourcesOf(h *history.History) sources {
-	s := sources{h: h, present: h.Present(time.Time{})}
+func sourcesOf(cat *catalog.Catalog) sources {
+	s := sources{catalog: cat, current: cat.Current(time.Time{})}
 	for _, i := range s.others(backupPath{}) {
-		if i.Entry.Dir() && (i.Path == "~" || len(s.present) == 1) {
+		if i.Entry.Dir() && (i.Path == "~" || len(s.current) == 1) {
 			s.top = i.Path
 		}
 	}
@@ -38,12 +38,12 @@ func sourcesOf(h *history.History) sources {
 
 // others returns the sources except s.top, with the machine and time of p.
 func (s sources) others(p backupPath) (all []item) {
-	for _, b := range s.present {
+	for _, b := range s.current {
 		e := snapshot.Entry{Type: "dir", Size: b.Stats.Bytes, Count: b.Root.Count, ModTime: b.Time}
 		if b.File() != "" {
 			e.Type = "file"
 		}
-		if i := (item{backupPath: p.To(b.Covers()), Entry: e, Saved: b.Time}); i.Path != s.top {
+		if i := (item{backupPath: p.WithPath(b.LocalPath()), Entry: e, Saved: b.Time}); i.Path != s.top {
 			all = append(all, i)
 		}
 	}
@@ -68,15 +68,15 @@ type branch struct {
 
 // navigate returns the navigation for a folder.
 func (s sources) navigate(ctx context.Context, folder backupPath) navigation {
-	n := navigation{Top: folder.To(""), IsTop: folder.Path == s.top, Crumbs: s.crumbs(folder)}
+	n := navigation{Top: folder.WithPath(""), IsTop: folder.Path == s.top, Crumbs: s.crumbs(folder)}
 	if s.top != "" {
-		n.Tree = branches(ctx, s.h, folder.To(s.top), folder, maxDepth)
+		n.Tree = branches(ctx, s.catalog, folder.WithPath(s.top), folder, maxDepth)
 	}
 
 	for _, source := range s.others(folder) {
 		listed := slices.ContainsFunc(n.Tree, func(b branch) bool { return b.Path == source.Path })
 		if source.Entry.Dir() && !listed {
-			n.Tree = append(n.Tree, branchOf(ctx, s.h, source.backupPath, folder, maxDepth-1))
+			n.Tree = append(n.Tree, branchOf(ctx, s.catalog, source.backupPath, folder, maxDepth-1))
 		}
 	}
 	return n
@@ -85,35 +85,35 @@ func (s sources) navigate(ctx context.Context, folder backupPath) navigation {
 // crumbs returns the backed-up folders above p, outermost first, except s.top.
 func (s sources) crumbs(p backupPath) []backupPath {
 	outermost := p.absolute()
-	for _, b := range s.present {
-		if p.Path != "" && choose.Within(b.Covers(), outermost) {
-			outermost = b.Covers()
+	for _, b := range s.current {
+		if p.Path != "" && choose.Within(b.LocalPath(), outermost) {
+			outermost = b.LocalPath()
 		}
 	}
-	return slices.DeleteFunc(p.Way(outermost), func(above backupPath) bool { return above.Path == s.top || above.Path == p.Path })
+	return slices.DeleteFunc(p.Breadcrumbs(outermost), func(above backupPath) bool { return above.Path == s.top || above.Path == p.Path })
 }
 
 // branchOf returns the branch for the folder p, which is open down to the given depth if it contains current.
-func branchOf(ctx context.Context, h *history.History, p, current backupPath, depth int) branch {
+func branchOf(ctx context.Context, cat *catalog.Catalog, p, current backupPath, depth int) branch {
 	b := branch{backupPath: p, Current: p.Path == current.Path}
 	if depth > 0 && strings.HasPrefix(current.Path, p.Path+"/") {
-		b.Branches = branches(ctx, h, p, current, depth)
+		b.Branches = branches(ctx, cat, p, current, depth)
 	}
 	return b
 }
 
 // branches returns the visible folders in p. Of a long list, it returns the part around current. The tree is only a
 // shortcut, so a folder that cannot be read has no branches, and its own page says why.
-func branches(ctx context.Context, h *history.History, p, current backupPath, depth int) (all []branch) {
-	v, err := h.At(ctx, p.absolute(), p.At)
+func branches(ctx context.Context, cat *catalog.Catalog, p, current backupPath, depth int) (all []branch) {
+	v, err := cat.At(ctx, p.absolute(), p.At)
 	if err != nil {
 		return nil
 	}
-	children, _ := v.Repo().List(ctx, v.Backup, v.Inside)
-	f := history.Folder{Version: v}
+	children, _ := v.Repo().List(ctx, v.Snapshot, v.SnapshotPath)
+	f := catalog.Folder{Version: v}
 	for _, c := range children {
 		if c.Dir() && !c.Missing {
-			f.Entries = append(f.Entries, history.FolderEntry{Entry: c.Entry, Backup: v.Backup})
+			f.Entries = append(f.Entries, catalog.FolderEntry{Entry: c.Entry, Snapshot: v.Snapshot})
 		}
 	}
 
@@ -121,7 +121,7 @@ func branches(ctx context.Context, h *history.History, p, current backupPath, de
 	open := slices.IndexFunc(folders, func(i *item) bool { return strings.HasPrefix(current.Path+"/", i.Path+"/") })
 	from := max(0, min(open-maxBranches/2, len(folders)-maxBranches))
 	for _, i := range folders[from:min(from+maxBranches, len(folders))] {
-		all = append(all, branchOf(ctx, h, i.backupPath, current, depth-1))
+		all = append(all, branchOf(ctx, cat, i.backupPath, current, depth-1))
 	}
 	return all
 }

@@ -56,7 +56,7 @@ func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
 	if err := app.TurnOff(ctx, m, sendLastAlert); err != nil {
 		return err
 	}
-	w.access.render(rw, http.StatusOK, "frame.html", framed{Page: page{Name: "ended", Title: "coffer is off", Body: st}, URL: r.URL})
+	w.access.render(rw, http.StatusOK, "frame.html", frameData{Page: page{Name: "ended", Title: "coffer is off", Body: st}, URL: r.URL})
 
 	go func() {
 		if err := service.NewClient(m.Settings.Control).Stop(ctx); err != nil {

@@ -14,7 +14,7 @@ import (
 
 // transcript is the front end for an operation that asks no questions. It collects the messages for the next page.
 type transcript struct {
-	told []ask.Message
+	messages []ask.Message
 }
 
 // newApp returns an [app.App] that reports to a new transcript.
@@ -29,20 +29,20 @@ func (*transcript) Ask(context.Context, ask.Screen) (ask.Answer, error) {
 }
 
 // Tell implements [ask.Frontend].
-func (t *transcript) Tell(m ask.Message) { t.told = append(t.told, m) }
+func (t *transcript) Tell(m ask.Message) { t.messages = append(t.messages, m) }
 
 // Progress implements [ask.Frontend].
 func (*transcript) Progress(ask.Work) {}
 
 // warnings returns the distinct warnings, except those for the gaps that the page shows by itself.
 func (t *transcript) warnings(shown ...report.Gap) []ask.Message {
-	return slices.DeleteFunc(ask.Distinct(t.told), func(m ask.Message) bool {
+	return slices.DeleteFunc(ask.Distinct(t.messages), func(m ask.Message) bool {
 		return !m.IsProblem() || slices.ContainsFunc(shown, func(g report.Gap) bool { return g.Text == m.Text })
 	})
 }
 
-// failure returns err without its gaps, which the operation has already reported as warnings.
-func failure(err error) error {
+// withoutGaps returns err without its gaps, which the operation has already reported as warnings.
+func withoutGaps(err error) error {
 	_, failures := app.SplitGaps(err)
 	return errors.Join(failures...)
 }
@@ -60,12 +60,12 @@ func (w *Web) operate(do operation, title, next string) handler {
 		defer cancel()
 
 		a, t := w.newApp()
-		if err := w.reload(failure(do(r.WithContext(ctx), a, w.config.Machine()))); err != nil {
+		if err := w.reload(withoutGaps(do(r.WithContext(ctx), a, w.config.Machine()))); err != nil {
 			return err
 		}
 
 		// The title or the next page states the outcome itself.
-		notes := slices.DeleteFunc(ask.Distinct(t.told), func(m ask.Message) bool { return !m.IsProblem() && m.Tone != ask.Done })
+		notes := slices.DeleteFunc(ask.Distinct(t.messages), func(m ask.Message) bool { return !m.IsProblem() && m.Tone != ask.Done })
 		if len(notes) == 0 {
 			w.redirect(rw, r, next)
 			return nil

@@ -20,16 +20,16 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/internal/udisks"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // canEject is false on the systems where people eject a disk on their desktop.
 const canEject = runtime.GOOS == "linux"
 
-type overviewBody struct {
+type overviewView struct {
 	daemon.Status
-	Inventory history.Inventory
-	Photos    []history.SavedFile
+	Inventory catalog.Inventory
+	Photos    []catalog.SavedFile
 
 	Attack    *attack         // it takes the place of the headline
 	Worst     problem.Problem // the problem in the headline
@@ -46,10 +46,10 @@ type overviewBody struct {
 func (w *Web) overview(*http.Request) (page, error) {
 	m := w.config.Machine()
 	st := withoutIncidents(w.config.Status())
-	b := overviewBody{
+	b := overviewView{
 		Status:    st,
 		Attack:    w.attackOf(m.Alerts(), st),
-		Others:    st.Rest(),
+		Others:    st.OtherProblems(),
 		Deletions: m.Deletions(),
 		Tomorrow:  untilMorning(calendar.Now()),
 		CanEject:  canEject,
@@ -66,7 +66,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 		b.Headline.Detail = human.Sentence(b.Worst.Reason)
 	default:
 		b.Inventory = w.currentInventory(st)
-		b.Photos = w.shownPhotos(b.Inventory)
+		b.Photos = w.overviewPhotos(b.Inventory)
 	}
 	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil
 }
@@ -90,25 +90,25 @@ func untilMorning(now time.Time) time.Duration {
 }
 
 // FirstBackup reports whether no folder has been backed up yet.
-func (o overviewBody) FirstBackup() bool {
+func (o overviewView) FirstBackup() bool {
 	return !slices.ContainsFunc(o.Folders, func(f daemon.FolderStatus) bool { return !f.Saved.IsZero() })
 }
 
 // CanBackUp reports whether a connected target lacks changes that a backup could save now.
-func (o overviewBody) CanBackUp() bool {
+func (o overviewView) CanBackUp() bool {
 	waits := func(b daemon.BackupStatus) bool {
 		return b.State != "running" && (b.Failures > 0 || b.Reason == "schedule" || b.Reason == "held" || !b.Changed.IsZero())
 	}
-	return slices.ContainsFunc(o.Targets, func(t daemon.TargetStatus) bool { return t.Here && slices.ContainsFunc(t.Backups, waits) })
+	return slices.ContainsFunc(o.Targets, func(t daemon.TargetStatus) bool { return t.Online && slices.ContainsFunc(t.Backups, waits) })
 }
 
 // Advice returns the steps of the headline's hint, except for the one that has a button of its own.
-func (o overviewBody) Advice() advice.Hint {
+func (o overviewView) Advice() advice.Hint {
 	return slices.DeleteFunc(slices.Clone(o.Headline.Hint), func(s advice.Step) bool { return !s.Action.IsZero() })
 }
 
 // Total returns the number and size of the files in the latest backups.
-func (o overviewBody) Total() (sum daemon.FolderStatus) {
+func (o overviewView) Total() (sum daemon.FolderStatus) {
 	for _, f := range o.Folders {
 		sum.Files += f.Files
 		sum.Bytes += f.Bytes
@@ -117,11 +117,11 @@ func (o overviewBody) Total() (sum daemon.FolderStatus) {
 	return sum
 }
 
-// Strip returns the photos for the row of newest photos.
-func (o overviewBody) Strip() []history.SavedFile { return o.Photos[:min(len(o.Photos), 6)] }
+// NewestPhotos returns the photos for the row of newest photos.
+func (o overviewView) NewestPhotos() []catalog.SavedFile { return o.Photos[:min(len(o.Photos), 6)] }
 
-// InChest returns the three photos for the picture of the chest, or nil if there are fewer.
-func (o overviewBody) InChest() []history.SavedFile {
+// ChestPhotos returns the three photos for the picture of the chest, or nil if there are fewer.
+func (o overviewView) ChestPhotos() []catalog.SavedFile {
 	if len(o.Photos) < 3 {
 		return nil
 	}
@@ -129,29 +129,29 @@ func (o overviewBody) InChest() []history.SavedFile {
 }
 
 // Recent returns the last modified files other than photos.
-func (o overviewBody) Recent() []history.SavedFile {
+func (o overviewView) Recent() []catalog.SavedFile {
 	return o.Inventory.Others[:min(len(o.Inventory.Others), 4)]
 }
 
-// share is one part of the chart of what takes the space. Start and Width are percentages.
-type share struct {
+// chartSegment is one part of the chart of what takes the space. Start and Width are percentages.
+type chartSegment struct {
 	Name         string
 	Size         int64
 	Start, Width float64
 }
 
-// Shares returns the three largest folders, and the rest as a fourth share.
-func (o overviewBody) Shares() (all []share) {
+// Segments returns the three largest folders, and the rest as a fourth share.
+func (o overviewView) Segments() (all []chartSegment) {
 	total := o.Total().Bytes
 	rest := total
 	add := func(name string, size int64) {
 		if size > 0 && size <= rest { // the inventory may be older than the total
-			all = append(all, share{name, size, percent(total-rest, total), percent(size, total)})
+			all = append(all, chartSegment{name, size, percent(total-rest, total), percent(size, total)})
 			rest -= size
 		}
 	}
-	for _, part := range o.Inventory.Parts[:min(len(o.Inventory.Parts), 3)] {
-		add(plainName(part.Path), part.Size)
+	for _, part := range o.Inventory.Folders[:min(len(o.Inventory.Folders), 3)] {
+		add(displayName(part.Path), part.Size)
 	}
 	if len(all) > 0 {
 		add("Everything else", rest)
@@ -172,8 +172,8 @@ type restoreTest struct {
 
 // RestoreTest says when a restore was last tested, and with what result. A failure on any target outranks a success,
 // and a run without a result does not count, because it found nothing to restore.
-func (o overviewBody) RestoreTest() restoreTest {
-	day := func(t time.Time) string { return capitalized(human.Day(t, time.Now())) }
+func (o overviewView) RestoreTest() restoreTest {
+	day := func(t time.Time) string { return capitalize(human.Day(t, time.Now())) }
 	var last daemon.TaskStatus
 	for _, t := range o.Targets {
 		for _, task := range t.Tasks {
@@ -197,20 +197,20 @@ func (o overviewBody) RestoreTest() restoreTest {
 }
 
 // SheetWorks reports whether no problem casts doubt on the recovery sheet.
-func (o overviewBody) SheetWorks() bool { return sheetWorks(o.Problems) }
+func (o overviewView) SheetWorks() bool { return sheetWorks(o.Problems) }
 
 func sheetWorks(all problem.List) bool {
 	return !slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Kind == problem.Key || p.Kind == problem.Sheet })
 }
 
-// capitalized returns text with its first letter in upper case.
-func capitalized(text string) string {
+// capitalize returns text with its first letter in upper case.
+func capitalize(text string) string {
 	_, size := utf8.DecodeRuneInString(text)
 	return strings.ToUpper(text[:size]) + text[size:]
 }
 
 // Copies says how many places have a backup, and how many of those are up to date.
-func (o overviewBody) Copies() string {
+func (o overviewView) Copies() string {
 	var places, current int
 	for _, t := range o.Targets {
 		if t.Saved.IsZero() {
@@ -238,9 +238,9 @@ func (o overviewBody) Copies() string {
 	return text + ", all up to date"
 }
 
-// Attention returns a link that explains what is wrong with target t. It returns "" unless t has a failed backup or a
+// TargetProblemLink returns a link that explains what is wrong with target t. It returns "" unless t has a failed backup or a
 // major problem.
-func (o overviewBody) Attention(t daemon.TargetStatus) string {
+func (o overviewView) TargetProblemLink(t daemon.TargetStatus) string {
 	concerns := func(p problem.Problem) bool { return p.Target == t.Name && p.Severity == problem.Error }
 	failed := slices.ContainsFunc(t.Backups, func(b daemon.BackupStatus) bool { return b.Failures > 0 })
 	if !failed && !slices.ContainsFunc(o.Problems, concerns) {
@@ -249,14 +249,14 @@ func (o overviewBody) Attention(t daemon.TargetStatus) string {
 	return o.problemLink(concerns)
 }
 
-// EndpointAttention returns the link to what is wrong with the S3 endpoint.
-func (o overviewBody) EndpointAttention() string {
+// EndpointProblemLink returns the link to what is wrong with the S3 endpoint.
+func (o overviewView) EndpointProblemLink() string {
 	return o.problemLink(func(p problem.Problem) bool { return p.Kind == problem.Endpoint })
 }
 
 // problemLink returns a link to the first matching problem on the overview page. If none matches, it links to the
 // activity log, which also shows failures that are too recent to be reported as problems.
-func (o overviewBody) problemLink(matches func(problem.Problem) bool) string {
+func (o overviewView) problemLink(matches func(problem.Problem) bool) string {
 	if matches(o.Worst) {
 		return "/#headline"
 	}
@@ -267,7 +267,7 @@ func (o overviewBody) problemLink(matches func(problem.Problem) bool) string {
 }
 
 // Scheduled returns when the schedule starts the next backup, or the zero time if there is no schedule.
-func (o overviewBody) Scheduled() (next time.Time) {
+func (o overviewView) Scheduled() (next time.Time) {
 	for _, t := range o.Targets {
 		for _, b := range t.Backups {
 			if b.Reason == "schedule" && (next.IsZero() || b.Next.Before(next)) {
@@ -278,39 +278,39 @@ func (o overviewBody) Scheduled() (next time.Time) {
 	return next
 }
 
-// place is a target as the web UI describes it.
-type place struct {
+// targetView is a target as the web UI describes it.
+type targetView struct {
 	daemon.TargetStatus
 	Icon, What string
 }
 
 func isDisk(t daemon.TargetStatus) bool { return t.Kind == "USB disk" }
 
-func placeOf(t daemon.TargetStatus) place {
+func newTargetView(t daemon.TargetStatus) targetView {
 	switch t.Kind {
 	case "bucket":
-		return place{t, "cloud", "Online storage"}
+		return targetView{t, "cloud", "Online storage"}
 	case "server", "folder":
-		return place{t, t.Kind, capitalized(t.Kind)}
+		return targetView{t, t.Kind, capitalize(t.Kind)}
 	}
-	return place{t, "disk", t.Kind}
+	return targetView{t, "disk", t.Kind}
 }
 
 // State says whether the place is connected or, if that goes without saying, when it last got a backup.
-func (p place) State() string {
+func (p targetView) State() string {
 	switch {
 	case p.SafeToRemove:
 		return "safe to unplug"
-	case p.Presence() != "":
-		return p.Presence()
+	case p.AvailabilityText() != "":
+		return p.AvailabilityText()
 	case p.Saved.IsZero():
-		return p.Last()
+		return p.LastBackupText()
 	}
-	return "saved " + p.Last()
+	return "saved " + p.LastBackupText()
 }
 
 // Fill returns how full the disk is, as a percentage.
-func (p place) Fill() float64 { return max(1, percent(p.Size-p.Free, p.Size)) }
+func (p targetView) Fill() float64 { return max(1, percent(p.Size-p.Free, p.Size)) }
 
 // fileIcon returns the name of the icon for a file.
 func fileIcon(name string) string {
@@ -378,10 +378,10 @@ func (w *Web) eject(r *http.Request) error {
 }
 
 // Omissions returns a message for each backup that its target had no room to complete.
-func (o overviewBody) Omissions() (all []string) {
+func (o overviewView) Omissions() (all []string) {
 	for _, t := range o.Targets {
 		for _, b := range t.Backups {
-			if b.LacksRoom() {
+			if b.OutOfSpace() {
 				all = append(all, human.Sentence(b.Error))
 			}
 		}

@@ -20,7 +20,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/problem"
 	"coffer/internal/udisks"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -28,12 +28,12 @@ import (
 func TestFailedBackupCanBeRetried(t *testing.T) {
 	s := emptySite(t)
 	c := s.client(t)
-	s.standIn.set("waiting")
+	s.fakeService.set("waiting")
 	for _, connected := range []bool{false, true} {
-		s.standIn.mu.Lock()
-		s.standIn.status.Targets[0].Here = connected
-		s.standIn.status.Targets[0].Backups[0].Failures = 1
-		s.standIn.mu.Unlock()
+		s.fakeService.mu.Lock()
+		s.fakeService.status.Targets[0].Online = connected
+		s.fakeService.status.Targets[0].Backups[0].Failures = 1
+		s.fakeService.mu.Unlock()
 
 		if _, body := s.get(t, c, "/"); strings.Contains(body, "Back up now") != connected {
 			t.Errorf("with connected = %v, the overview is:\n%s", connected, body)
@@ -41,16 +41,16 @@ func TestFailedBackupCanBeRetried(t *testing.T) {
 	}
 }
 
-func TestEjectNamesCause(t *testing.T) {
+func TestEjectReportsCause(t *testing.T) {
 	s := emptySite(t)
 	c := s.client(t)
 	for want, err := range map[string]error{
 		"The disk is still in use.":      udisks.ErrBusy,
 		"The reason was: not authorized": errors.New("not authorized"),
 	} {
-		s.standIn.mu.Lock()
+		s.fakeService.mu.Lock()
 		s.ejectErr = err
-		s.standIn.mu.Unlock()
+		s.fakeService.mu.Unlock()
 
 		if _, body := s.post(t, c, "/eject", url.Values{"target": {"Backup"}}); !strings.Contains(body, want) {
 			t.Errorf("want %q in:\n%s", want, body)
@@ -71,7 +71,7 @@ func listedPhotos(u *user, w *Web) map[string]string {
 	return all
 }
 
-// The overview and its photos come from this computer alone, also in a process that has just started.
+// The overview and its photos come from this machine alone, also in a process that has just started.
 func TestOverviewLeavesTargetAlone(t *testing.T) {
 	s := newSite(t)
 	soon := time.Now().Add(time.Minute) // the site's files may all have the same time
@@ -82,7 +82,7 @@ func TestOverviewLeavesTargetAlone(t *testing.T) {
 	bucket := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 	defer bucket.Close()
 	s.write(".secret", "secret")
-	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) {
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.Settings) {
 		key := s.home(".secret")
 		u.Targets = append(u.Targets, config.Target{Name: "b", URL: bucket.URL + "/anna", AccessKeyFile: key, SecretKeyFile: key})
 	}))
@@ -93,7 +93,7 @@ func TestOverviewLeavesTargetAlone(t *testing.T) {
 
 	w, u := s.serveFlows(t, ordinaryUser)
 	photos := listedPhotos(u, w)
-	u.sees("<b>bread.md</b>", "<b>Photos</b>", "Your oldest backup", "!gone.jpg", "!.bashrc", "!editor")
+	u.checkText("<b>bread.md</b>", "<b>Photos</b>", "Your oldest backup", "!gone.jpg", "!.bashrc", "!editor")
 	if len(photos) != 3 {
 		t.Errorf("the photos are %v", photos)
 	}
@@ -124,7 +124,7 @@ func TestOverviewServesOnlyListedPhotos(t *testing.T) {
 	info, err := os.Stat(s.home("Photos/new.jpg"))
 	testfiles.Must(t, err)
 	refused("a photo that is not listed",
-		photoLink(history.SavedFile{Path: s.home("Photos/new.jpg"), Size: info.Size(), ModTime: info.ModTime()}))
+		photoLink(catalog.SavedFile{Path: s.home("Photos/new.jpg"), Size: info.Size(), ModTime: info.ModTime()}))
 
 	testuser.Shell(t, s.home("Photos"), "mv 1.jpg ../moved; ln -s ../moved 1.jpg; rm 2.jpg; mkfifo 2.jpg")
 	refused("a symlink", photos["1.jpg"])
@@ -151,7 +151,7 @@ func TestInventoryFollowsBackups(t *testing.T) {
 	for i := range 60 {
 		s.write(fmt.Sprintf("Letters/old/%d", i), "old")
 	}
-	var cache history.InventoryCache
+	var cache catalog.InventoryCache
 	for i, name := range []string{"Notes/first", "Letters/second", "Letters/old/third"} {
 		s.write(name, name)
 		modified := time.Now().Add(time.Duration(i+1) * time.Minute)
@@ -162,7 +162,7 @@ func TestInventoryFollowsBackups(t *testing.T) {
 
 		inv, err := cache.Inventory(t.Context(), s.Machine())
 		testfiles.Must(t, err)
-		if len(inv.Others) != 9 || inv.Others[0].Path != s.home(name) || inv.Parts[0].Path != s.home("Letters") {
+		if len(inv.Others) != 9 || inv.Others[0].Path != s.home(name) || inv.Folders[0].Path != s.home("Letters") {
 			t.Errorf("after %s: %+v", name, inv)
 		}
 	}
@@ -191,10 +191,10 @@ func TestRansomwareSteps(t *testing.T) {
 		{"ok", "Eject Backup", "Backup is still connected"},
 		{"waiting", "The computer has been cleaned", "(done)"},
 	} {
-		s.standIn.set(c.state)
-		s.standIn.status.Problems = problem.List{{Text: "The disk is away.", Hint: advice.Say("Plug it in.")}}
+		s.fakeService.set(c.state)
+		s.fakeService.status.Problems = problem.List{{Text: "The disk is away.", Hint: advice.Say("Plug it in.")}}
 		u.get("/")
-		u.sees("Ransomware may be", c.step, "The disk is away.", "!Plug it in.", "!Get files back", "!Back up now")
+		u.checkText("Ransomware may be", c.step, "The disk is away.", "!Plug it in.", "!Get files back", "!Back up now")
 		if got := u.suggestion(); !strings.Contains(got, c.suggested) {
 			t.Errorf("%s: the page suggests %s", c.state, got)
 		}
@@ -202,8 +202,8 @@ func TestRansomwareSteps(t *testing.T) {
 
 	// The user plugs the disk in again to continue.
 	u.post("/cleaned", "source", "~")
-	u.sees("Take all your files back")
-	s.standIn.set("ok")
+	u.checkText("Take all your files back")
+	s.fakeService.set("ok")
 	u.get("/")
 	if got := u.suggestion(); !strings.Contains(got, "Show the preview") {
 		t.Errorf("after the cleaning, the page suggests %s", got)
@@ -213,16 +213,16 @@ func TestRansomwareSteps(t *testing.T) {
 func TestConditionalAdviceIsNotSuggested(t *testing.T) {
 	s := emptySite(t)
 	_, u := s.serveFlows(t, ordinaryUser)
-	s.standIn.set("missing")
-	s.standIn.status.Problems = problem.List{{
+	s.fakeService.set("missing")
+	s.fakeService.status.Problems = problem.List{{
 		Kind: problem.MissingDisk, Text: "A disk is missing.",
 		Hint: advice.Say("Mount the disk.").Do("Should it be dead", action.Restore.For("~/card")),
 	}}
 	u.get("/")
-	u.sees("Mount the disk.", "Show the files", "!button primary")
+	u.checkText("Mount the disk.", "Show the files", "!button primary")
 }
 
-func TestRestoreTestIsEarned(t *testing.T) {
+func TestRestoreTestNeedsResult(t *testing.T) {
 	now := time.Now()
 	passed := daemon.TaskStatus{Name: "restore_test", LastRun: now, Result: "20 of 20 files verified"}
 	partial := passed
@@ -233,7 +233,7 @@ func TestRestoreTestIsEarned(t *testing.T) {
 		"only in part":   {partial},
 		"it failed":      {passed, {Name: "restore_test", LastRun: now.Add(-time.Hour), Error: "damaged"}},
 	} {
-		var o overviewBody
+		var o overviewView
 		for _, task := range tasks {
 			o.Targets = append(o.Targets, daemon.TargetStatus{Tasks: []daemon.TaskStatus{task}})
 		}
@@ -242,7 +242,7 @@ func TestRestoreTestIsEarned(t *testing.T) {
 		}
 	}
 
-	if l := describe(daemon.Event{Kind: daemon.TaskDone, Task: "restore_test"}, now); l.Tone == "ok" {
+	if l := describeEvent(daemon.Event{Kind: daemon.TaskDone, Task: "restore_test"}, now); l.Tone == "ok" {
 		t.Errorf("the activity reports a test of no files as %+v", l)
 	}
 }
@@ -256,11 +256,11 @@ func TestOverviewSuggestsOneThing(t *testing.T) {
 		"ok": "Get files back", "paused": "Resume now", "empty": "Back up all my files",
 		"access": `value="target edit"`, "full": `value="room"`, "missing": "Get it back",
 	} {
-		s.standIn.set(state)
+		s.fakeService.set(state)
 		u.get("/")
 		if got := u.suggestion(); !strings.Contains(got, want) {
 			t.Errorf("%s: the page suggests %s", state, got)
 		}
-		u.sees("!<code>", "! ~")
+		u.checkText("!<code>", "! ~")
 	}
 }

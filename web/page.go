@@ -31,7 +31,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 //go:embed templates assets
@@ -73,8 +73,8 @@ func (s section) Has(view *url.URL) bool {
 	return slices.Contains(s.Paths, "/"+first)
 }
 
-// messages are the confirmation banners shown after a redirect, keyed by the "done" query parameter.
-var messages = map[string]string{
+// banners are the confirmation banners shown after a redirect, keyed by the "done" query parameter.
+var banners = map[string]string{
 	"saved":     "Your settings are saved.",
 	"folder":    "The folder will be backed up from now on.",
 	"stopped":   "The folder is no longer backed up. Its backups are kept.",
@@ -87,11 +87,11 @@ var messages = map[string]string{
 // frame is the template around all views.
 var frame = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
-		"icon": icon, "link": link, "home": home, "name": plainName, "join": human.And, "version": coffer.Version,
+		"icon": icon, "link": link, "home": displayPath, "name": displayName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
-		"lost": lostItem, "unreadHint": app.UnreadHint,
+		"lost": lostItem, "unreadHint": app.UnreadableHint,
 
-		"labelled": labelled, "plain": plain, "capital": capitalized, "place": placeOf, "iconFor": fileIcon, "photo": photoLink,
+		"labelled": labelled, "plain": plainWords, "capital": capitalize, "place": newTargetView, "iconFor": fileIcon, "photo": photoLink,
 		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
 
 		// render replaces these three.
@@ -111,9 +111,9 @@ func count(n any, one string) string { return human.Count(reflect.ValueOf(n).Int
 // homeName is what the web UI calls the home folder.
 const homeName = "Home"
 
-// home formats a path for display. A path below the home folder starts with the name of its folder, as in
+// displayPath formats a path for display. A path below the home folder starts with the name of its folder, as in
 // "Pictures/Garden".
-func home(path string) string {
+func displayPath(path string) string {
 	if filepath.IsAbs(path) {
 		path = config.FolderName(path)
 	}
@@ -123,14 +123,14 @@ func home(path string) string {
 	return human.Printable(strings.TrimPrefix(path, "~/"))
 }
 
-// terminalWords matches what [plain] replaces: the "~" or "~/" with which a path begins, and "this machine". It also
-// matches quoted text, so that nothing inside it matches.
-var terminalWords = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:^|\s)~(?:/|\B)|\b[Tt]his machine\b`)
+// terminalWords matches what [plainWords] replaces: the "~" or "~/" with which a path begins. It also matches quoted text,
+// so that nothing inside it matches.
+var terminalWords = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:^|\s)~(?:/|\B)`)
 
-// plain makes a sentence that the web UI shares with the CLI printable, names its folders as [home] does, and calls the
-// machine a computer. Quoted text stays as it is, because it may be a command that the user is asked to approve.
-func plain(text string) string {
-	words := strings.NewReplacer("~/", "", "~", homeName, "machine", "computer")
+// plainWords makes a sentence that the web UI shares with the CLI printable, and names its folders as [displayPath] does.
+// Quoted text stays as it is, because it may be a command that the user is asked to approve.
+func plainWords(text string) string {
+	words := strings.NewReplacer("~/", "", "~", homeName)
 	return terminalWords.ReplaceAllStringFunc(human.Printable(text), func(found string) string {
 		if strings.HasPrefix(found, `"`) {
 			return found
@@ -139,9 +139,9 @@ func plain(text string) string {
 	})
 }
 
-// plainName returns the name of a file or folder without the folders above it, such as "Pictures".
-func plainName(path string) string {
-	if path = home(path); filepath.Dir(path) == path { // a root has no other name
+// displayName returns the name of a file or folder without the folders above it, such as "Pictures".
+func displayName(path string) string {
+	if path = displayPath(path); filepath.Dir(path) == path { // a root has no other name
 		return path
 	}
 	return filepath.Base(path)
@@ -162,10 +162,10 @@ func link(to string, pairs ...any) string {
 	return strings.TrimSuffix(to+"?"+q.Encode(), "?")
 }
 
-// filesLink returns the address of a folder of this computer in the file browser.
+// filesLink returns the address of a folder of this machine in the file browser.
 func filesLink(path string) string { return linkToLocal("/files", path) }
 
-// linkToLocal returns the address of the view for a path on this computer.
+// linkToLocal returns the address of the view for a path on this machine.
 func linkToLocal(view, path string) string {
 	if filepath.IsAbs(path) {
 		path = filepath.ToSlash(config.FolderName(path))
@@ -173,12 +173,12 @@ func linkToLocal(view, path string) string {
 	return link(view, "path", path)
 }
 
-// framed is the data for the frame template.
-type framed struct {
+// frameData is the data for the frame template.
+type frameData struct {
 	Page     page
 	URL      *url.URL
 	Sections []section
-	Pulse    *pulse // nil if no backups run here
+	Status   *sidebarStatus // nil if no backups run here
 	Host     string
 	Done     string // see messages
 	Waiting  bool   // a flow waits for the user
@@ -190,21 +190,21 @@ type framed struct {
 	flow   func(name string, args ...string) *button
 }
 
-// pulse is the status in a few words, which the sidebar shows on every page.
-type pulse struct {
+// sidebarStatus is the status in a few words, which the sidebar shows on every page.
+type sidebarStatus struct {
 	Icon, Tone   string
 	Text, Detail string
 	Problems     int // errors and warnings
 }
 
-func (w *Web) pulse() *pulse {
-	if w.visiting() {
+func (w *Web) sidebarStatus() *sidebarStatus {
+	if w.isReadOnly() {
 		return nil
 	}
 
 	st := withoutIncidents(w.config.Status())
 	alerts := len(w.config.Machine().Alerts())
-	p := &pulse{Icon: st.Headline.State, Problems: alerts}
+	p := &sidebarStatus{Icon: st.Headline.State, Problems: alerts}
 	for _, x := range st.Problems {
 		if x.Severity <= problem.Warning {
 			p.Problems++
@@ -232,13 +232,13 @@ func (w *Web) pulse() *pulse {
 // render sends the page p inside the shared layout, which adds the navigation and status banners.
 func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page) {
 	run := w.restorer.last()
-	w.access.render(rw, status, "frame.html", framed{
+	w.access.render(rw, status, "frame.html", frameData{
 		Page:     p,
 		URL:      r.URL,
 		Sections: w.sections(),
-		Pulse:    w.pulse(),
+		Status:   w.sidebarStatus(),
 		Host:     w.config.Machine().Settings.Host,
-		Done:     messages[r.URL.Query().Get("done")],
+		Done:     banners[r.URL.Query().Get("done")],
 		Waiting:  w.wizard.waiting(),
 		Restore:  run != nil && run.Running && p.Name != "result",
 		button:   w.buttonFor,
@@ -248,8 +248,8 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 
 // render sends an HTML page using the named layout template, such as "frame.html". It buffers the output, so that an
 // error never produces a partial page.
-func (a *access) render(rw http.ResponseWriter, status int, name string, f framed) {
-	f.Process = a.process
+func (a *access) render(rw http.ResponseWriter, status int, name string, f frameData) {
+	f.Process = a.processSecret
 	funcs := template.FuncMap{"root": func() string { return a.root }}
 	if f.button != nil {
 		funcs["button"] = f.button
@@ -297,7 +297,7 @@ func explain(err error) *pageError {
 		return &pageError{
 			status: http.StatusServiceUnavailable,
 			Text:   "This version is on a disk that is not plugged in.",
-			Hint:   advice.Say("Plug it in; this page will update automatically.").Say(report.StayUnplugged),
+			Hint:   advice.Say("Plug it in; this page will update automatically.").Say(report.KeepUnpluggedAdvice),
 		}
 	case errors.As(err, new(app.UsageError)):
 		return &pageError{http.StatusBadRequest, human.Sentence(err.Error()), errhint.Of(err)}
@@ -312,7 +312,7 @@ func explain(err error) *pageError {
 			Hint:   advice.Say("Make it readable so that the next backup can save it."),
 		}
 	case errors.Is(err, report.ErrNotExist), errors.Is(err, snapshot.ErrNoPath),
-		errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
+		errors.Is(err, catalog.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
 		return &pageError{http.StatusNotFound, "There is no such file, folder or backup.", nil}
 	case errors.Is(err, report.ErrCorrupt):
 		return &pageError{
@@ -334,7 +334,7 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	}
 
 	p := explain(err)
-	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(withoutName(err)))
+	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(innermostError(err)))
 
 	// Only views may be retried automatically, never a restore or a download.
 	isView := r.Method == http.MethodGet && r.URL.Path != "/files/download"
@@ -342,9 +342,9 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: waits, Body: p})
 }
 
-// withoutName returns the innermost error that err wraps. It is used for logging, because the outer errors may
+// innermostError returns the innermost error that err wraps. It is used for logging, because the outer errors may
 // contain the names of the user's files.
-func withoutName(err error) error {
+func innermostError(err error) error {
 	for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
 		err = next
 	}

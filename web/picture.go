@@ -41,7 +41,7 @@ func (w *Web) image(rw http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	v := all[0]
-	defer v.In.Target.DiskUse().Hold()()
+	defer v.Listing.Target.DiskUse().Hold()()
 
 	f, sniffed, err := v.open(r.Context())
 	if err != nil {
@@ -86,10 +86,10 @@ const (
 	videoExtensions = ".mp4 .m4v .mov .avi .mts .mpg .mpeg .3gp .mkv .webm .wmv"
 )
 
-func hasExtension(name, endings string) bool {
+func hasExtension(name, extensions string) bool {
 	extension := strings.ToLower(path.Ext(name))
-	for ending := range strings.FieldsSeq(endings) {
-		if ending == extension {
+	for candidate := range strings.FieldsSeq(extensions) {
+		if candidate == extension {
 			return true
 		}
 	}
@@ -275,7 +275,7 @@ func sendLibheif(rw http.ResponseWriter, name, kind string, suffix []byte) error
 // readLibheif returns the contents of the named file in the libheif directory, which is installed next to the restore
 // programs.
 func readLibheif(name string) ([]byte, error) {
-	programs := machine.Programs()
+	programs := machine.ProgramsDir()
 	if programs == "" {
 		return nil, fs.ErrNotExist
 	}

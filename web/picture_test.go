@@ -28,8 +28,8 @@ func tiff(orientation byte) []byte {
 	return append([]byte("MM\x00*\x00\x00\x00\x08\x00\x01\x01\x12\x00\x03\x00\x00\x00\x01\x00"), orientation, 0, 0, 0, 0, 0, 0)
 }
 
-// claiming returns a small JPEG whose header claims a size. sof is 0xc0, or 0xc2 for a progressive one.
-func claiming(sof, size byte) []byte {
+// jpegClaimingSize returns a small JPEG whose header claims a size. sof is 0xc0, or 0xc2 for a progressive one.
+func jpegClaimingSize(sof, size byte) []byte {
 	return bytes.Replace(photo(8, 8, 1, nil), []byte("\xc0\x00\x11\x08\x00\x08\x00\x08"), []byte{sof, 0, 0x11, 8, size, 0, size, 0}, 1)
 }
 
@@ -52,8 +52,8 @@ func TestEmbedded(t *testing.T) {
 		{"RAW", false, slices.Concat(tiff(8), small, preview, small), preview, 8},
 		{"preview that ends late", false, slices.Concat(tiff(3), padding, preview), preview, 3},
 		{name: "no thumbnail", thumbnail: true, file: small},
-		{name: "huge thumbnail", thumbnail: true, file: photo(8, 8, 1, claiming(0xc0, 0x20))},
-		{name: "huge preview", file: append(tiff(1), claiming(0xc0, 0xff)...)},
+		{name: "huge thumbnail", thumbnail: true, file: photo(8, 8, 1, jpegClaimingSize(0xc0, 0x20))},
+		{name: "huge preview", file: append(tiff(1), jpegClaimingSize(0xc0, 0xff)...)},
 		{name: "truncated", thumbnail: true, file: append(tiff(1), small[:len(small)-100]...)},
 		{name: "empty"},
 		{name: "only headers", file: bytes.Repeat([]byte("\xff\xd8\xff\xfe\x00\x02"), 100_000)},
@@ -108,7 +108,7 @@ func TestImageBytes(t *testing.T) {
 		}
 
 		sandboxed := resp.Header.Get("Content-Security-Policy") == sandboxCSP
-		if body := text(t, resp); body != want.body || resp.Header.Get("Content-Type") != want.kind || !sandboxed {
+		if body := readBody(t, resp); body != want.body || resp.Header.Get("Content-Type") != want.kind || !sandboxed {
 			t.Errorf("%s %s: %d bytes with %v", want.name, want.ranges, len(body), resp.Header)
 		}
 	}

@@ -25,16 +25,16 @@ import (
 
 // These tests run the real program with its real flows, as an ordinary user.
 
-// computer is a machine whose commands run as the user nobody.
-type computer struct {
+// testMachine is a machine whose commands run as the user nobody.
+type testMachine struct {
 	*testuser.Machine
 	t *testing.T
 }
 
 const nobody = "65534"
 
-// playSystemd makes coffer find a systemd, and then runs a command as nobody. It needs a mount namespace.
-const playSystemd = `mount -t tmpfs none /run
+// fakeSystemd makes coffer find a systemd, and then runs a command as nobody. It needs a mount namespace.
+const fakeSystemd = `mount -t tmpfs none /run
 mkdir -p /run/systemd/system /run/user/` + nobody + `/systemd/private
 exec setpriv --reuid ` + nobody + ` --regid ` + nobody + ` --clear-groups "$@"`
 
@@ -47,7 +47,7 @@ echo $! >>~/.service.pid
 while kill -0 $! && ! coffer status --json 2>&1 | grep -q '"started"'; do sleep 0.1; done
 `
 
-func newComputer(t *testing.T) *computer {
+func newTestMachine(t *testing.T) *testMachine {
 	t.Helper()
 	need.Mounts(t)
 	programs, err := os.MkdirTemp("", "coffer-programs-")
@@ -64,15 +64,15 @@ func newComputer(t *testing.T) *computer {
 	m.Env = append(m.Env, "COFFER_NO_SYSTEMD=")
 	testfiles.Must(t, os.Chmod(filepath.Dir(m.Home), 0o755))
 	root.Must("chown", nobody, m.Home)
-	m.Enter = []string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", playSystemd, "sh"}
+	m.Wrapper = []string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", fakeSystemd, "sh"}
 
-	c := &computer{m, t}
+	c := &testMachine{m, t}
 	t.Cleanup(c.stopService)
 	return c
 }
 
 // stopService ends the service that systemctl has started.
-func (c *computer) stopService() {
+func (c *testMachine) stopService() {
 	c.Sh(`for pid in $(cat .service.pid 2>/dev/null); do
 			kill $pid 2>/dev/null || true
 		done
@@ -81,11 +81,11 @@ func (c *computer) stopService() {
 }
 
 // open does what the icon does, and returns the link.
-func (c *computer) open() (link string, p *testuser.Process) {
+func (c *testMachine) open() (link string, p *testuser.Process) {
 	c.t.Helper()
 	p = c.Start("coffer", "web", "--print")
 	pattern := regexp.MustCompile(`(http://\S+)\n`)
-	testuser.Eventually(c.t, "a link", func() bool { return p.Ended() || pattern.MatchString(p.Log()) })
+	testuser.Eventually(c.t, "a link", func() bool { return p.Exited() || pattern.MatchString(p.Log()) })
 	found := pattern.FindStringSubmatch(p.Log())
 	if found == nil {
 		c.t.Fatal(p.Log())
@@ -93,8 +93,8 @@ func (c *computer) open() (link string, p *testuser.Process) {
 	return found[1], p
 }
 
-// signIn opens the page without a browser.
-func (c *computer) signIn() *remoteUser {
+// signIn opens the web UI without a browser.
+func (c *testMachine) signIn() *remoteUser {
 	c.t.Helper()
 	link, _ := c.open()
 	at, err := url.Parse(link)
@@ -107,7 +107,7 @@ func (c *computer) signIn() *remoteUser {
 	return u
 }
 
-// remoteUser uses the page of another process.
+// remoteUser uses the web UI of another process.
 type remoteUser struct {
 	user
 	client *http.Client
@@ -117,7 +117,7 @@ type remoteUser struct {
 func (u *remoteUser) keep(resp *http.Response, err error) *http.Response {
 	u.t.Helper()
 	testfiles.Must(u.t, err)
-	u.page = html.UnescapeString(text(u.t, resp))
+	u.page = html.UnescapeString(readBody(u.t, resp))
 	return resp
 }
 
@@ -126,8 +126,8 @@ func (u *remoteUser) submit(view string, form url.Values) *http.Response {
 	return u.keep(u.client.PostForm(u.base+view, form))
 }
 
-// waitsFor loads a view until it contains a text.
-func (u *remoteUser) waitsFor(view, text string) {
+// waitForText loads a view until it contains a text.
+func (u *remoteUser) waitForText(view, text string) {
 	u.t.Helper()
 	testuser.Retry(u.t, text, func() error {
 		u.keep(u.client.Get(u.base + view))
@@ -138,8 +138,8 @@ func (u *remoteUser) waitsFor(view, text string) {
 	})
 }
 
-// sends posts a form, and waits for the next question or the last screen.
-func (u *remoteUser) sends(view string, form url.Values) {
+// submitAndWait posts a form, and waits for the next question or the last screen.
+func (u *remoteUser) submitAndWait(view string, form url.Values) {
 	u.t.Helper()
 	u.submit(view, form)
 	testuser.Eventually(u.t, "the end of the work", func() bool {
@@ -148,23 +148,25 @@ func (u *remoteUser) sends(view string, form url.Values) {
 	})
 }
 
-func (u *remoteUser) starts(command string) { u.sends("/flow/start", url.Values{"flow": {command}}) }
-
-func (u *remoteUser) answers(values ...string) {
-	u.sends("/flow", url.Values{"id": {u.id()}, "value": values})
+func (u *remoteUser) startFlow(command string) {
+	u.submitAndWait("/flow/start", url.Values{"flow": {command}})
 }
 
-func (u *remoteUser) cancels() { u.sends("/flow", url.Values{"id": {u.id()}, "stop": {"1"}}) }
+func (u *remoteUser) answerWith(values ...string) {
+	u.submitAndWait("/flow", url.Values{"id": {u.id()}, "value": values})
+}
+
+func (u *remoteUser) cancel() { u.submitAndWait("/flow", url.Values{"id": {u.id()}, "stop": {"1"}}) }
 
 // runningService returns a user who has signed in at a service with a first backup.
-func runningService(t *testing.T, env ...string) (*computer, *remoteUser) {
+func runningService(t *testing.T, env ...string) (*testMachine, *remoteUser) {
 	t.Helper()
-	c := newComputer(t)
+	c := newTestMachine(t)
 	c.Env = append(c.Env, env...)
 	c.Sh(`mkdir docs first; echo "Dear Anna" >docs/letter
 		coffer setup --yes --folder docs --target ~/first --paper-key ~/key`)
 	u := c.signIn()
-	u.waitsFor("/", "Everything is backed up")
+	u.waitForText("/", "Everything is backed up")
 	return c, u
 }
 
@@ -175,41 +177,41 @@ func TestLinkedFolders(t *testing.T) {
 	c.Sh("mkdir -p disk/Pictures disk/Videos; echo cat >disk/Pictures/cat; ln -s ~/disk/Pictures ~/disk/Videos docs")
 	c.Must("coffer", "backup")
 
-	u.waitsFor("/", "Pictures is not backed up")
-	u.sees("!Everything is backed up", "!Try again", `/folders/add" name="path" value="~/docs/Pictures"`)
-	u.sends("/folders/add", url.Values{"path": {"~/docs/Pictures"}})
-	u.waitsFor("/", "Videos is not backed up")
-	u.sees("!Everything is backed up", "!Pictures is not", `/dismiss/folder" name="path" value="~/docs/Videos"`)
-	u.sends("/dismiss/folder", url.Values{"path": {"~/docs/Videos"}})
-	u.waitsFor("/", "Everything is backed up")
+	u.waitForText("/", "Pictures is not backed up")
+	u.checkText("!Everything is backed up", "!Try again", `/folders/add" name="path" value="~/docs/Pictures"`)
+	u.submitAndWait("/folders/add", url.Values{"path": {"~/docs/Pictures"}})
+	u.waitForText("/", "Videos is not backed up")
+	u.checkText("!Everything is backed up", "!Pictures is not", `/dismiss/folder" name="path" value="~/docs/Videos"`)
+	u.submitAndWait("/dismiss/folder", url.Values{"path": {"~/docs/Videos"}})
+	u.waitForText("/", "Everything is backed up")
 }
 
-// A bucket is added on the page. Later, it refuses the access key. The page says so, and a new key repairs it.
+// A bucket is added in the web UI. Later, it refuses the access key. The web UI says so, and a new key repairs it.
 func TestRefusedKey(t *testing.T) {
 	need.Slow(t)
 	server := testminio.Start(t)
 	c, u := runningService(t)
-	u.starts("target add")
-	u.answers("bucket")
-	u.answers(server.Endpoint+"/refused-key", server.Access, "a-wrong-secret")
-	u.sees("Check the access key", "!a-wrong-secret")
-	u.answers(server.Endpoint+"/refused-key", server.Access, server.Secret)
-	u.sees("it does not list your online storage")
-	u.answers("print")
-	u.printsSheet()
-	u.sees(`<h1>Backups now also go to "`)
-	u.waitsFor("/activity", "A backup target was changed in a browser")
+	u.startFlow("target add")
+	u.answerWith("bucket")
+	u.answerWith(server.Endpoint+"/refused-key", server.Access, "a-wrong-secret")
+	u.checkText("Check the access key", "!a-wrong-secret")
+	u.answerWith(server.Endpoint+"/refused-key", server.Access, server.Secret)
+	u.checkText("it does not list your online storage")
+	u.answerWith("print")
+	u.printSheet()
+	u.checkText(`<h1>Backups now also go to "`)
+	u.waitForText("/activity", "A backup target was changed in a browser")
 	c.Must("coffer", "backup")
 
 	c.stopService()
 	c.Sh(`echo revoked-by-the-owner >"$(ls .config/coffer/secrets/refused-key-*.secret-key)"; echo Ben >>docs/letter`)
 	u = c.signIn()
-	u.waitsFor("/", "The access key was rejected.")
-	u.sees(`value="target edit"`)
-	u.starts("target edit")
-	u.answers(server.Access, server.Secret)
-	u.sees("<h1>coffer uses the new access key")
-	u.waitsFor("/", "Everything is backed up")
+	u.waitForText("/", "The access key was rejected.")
+	u.checkText(`value="target edit"`)
+	u.startFlow("target edit")
+	u.answerWith(server.Access, server.Secret)
+	u.checkText("<h1>coffer uses the new access key")
+	u.waitForText("/", "Everything is backed up")
 }
 
 // No address makes the service start a program of the sender's choice, or send its own access key away. The test needs
@@ -243,28 +245,28 @@ func TestAddressesStartNoProgram(t *testing.T) {
 	}
 
 	for kind, keys := range map[string][]string{"": nil, "bucket": {"", ""}, "server": nil, "rclone": nil, "folder": nil} {
-		u.starts("target add")
+		u.startFlow("target add")
 		if kind != "" {
-			u.answers(kind)
+			u.answerWith(kind)
 		}
 		for _, address := range addresses {
 			if kind == "" {
 				address = url.QueryEscape("typed:" + address)
 			}
-			u.answers(append([]string{address}, keys...)...)
+			u.answerWith(append([]string{address}, keys...)...)
 			if _, err := os.Stat(program + ".ran"); err == nil || signed.Load() {
 				t.Fatalf("%s %s has started the program, or has got the key", kind, address)
 			}
-			u.sees(`role="alert"`, `id="answer"`)
+			u.checkText(`role="alert"`, `id="answer"`)
 		}
-		u.cancels()
+		u.cancel()
 	}
 
-	// The page accepts a remote that the user has set up in rclone.
-	u.starts("target add")
-	u.answers("rclone")
-	u.answers("rclone:my drive-2:" + c.Path("drive"))
-	u.sees(`Backups now also go to "drive"`)
+	// The web UI accepts a remote that the user has set up in rclone.
+	u.startFlow("target add")
+	u.answerWith("rclone")
+	u.answerWith("rclone:my drive-2:" + c.Path("drive"))
+	u.checkText(`Backups now also go to "drive"`)
 }
 
 var (
@@ -285,17 +287,17 @@ func readSheet(t *testing.T, pdf string) (lines []string, number string) {
 	return lines, number
 }
 
-// printsSheet answers the screen "Print the sheet".
-func (u *remoteUser) printsSheet() (lines []string) {
+// printSheet answers the screen "Print the sheet".
+func (u *remoteUser) printSheet() (lines []string) {
 	u.t.Helper()
 	resp, err := u.client.Get(u.base + u.paperLink())
 	testfiles.Must(u.t, err)
-	lines, number := readSheet(u.t, text(u.t, resp))
-	u.answers(lines[2], number)
+	lines, number := readSheet(u.t, readBody(u.t, resp))
+	u.answerWith(lines[2], number)
 	return lines
 }
 
-// Each flow that the service offers begins. The key's flows run to their end, and only showing the key is reported.
+// Each flow that the service offers starts. The key's flows run to their end, and only showing the key is reported.
 func TestOfferedFlows(t *testing.T) {
 	need.Slow(t)
 	messages := make(chan string, 100)
@@ -311,18 +313,18 @@ func TestOfferedFlows(t *testing.T) {
 	c.Sh(`umask 077; echo ` + webhook.URL + ` >webhook
 		printf '\n[notify.webhook]\nurl_file = "~/webhook"\n' >>.config/coffer/coffer.toml
 		coffer config test || true`)
-	u.starts("key print")
-	u.answers("print")
-	lines := u.printsSheet()
-	u.sees("<h1>Your recovery sheet is ready")
+	u.startFlow("key print")
+	u.answerWith("print")
+	lines := u.printSheet()
+	u.checkText("<h1>Your recovery sheet is ready")
 
-	u.starts("key try")
+	u.startFlow("key try")
 	var typed []string
 	for _, label := range regexp.MustCompile(`>Line (\d)\b[^<]*</label>`).FindAllStringSubmatch(u.page, -1) {
 		typed = append(typed, lines[label[1][0]-'1'])
 	}
-	u.answers(typed...)
-	u.sees("<h1>Correct")
+	u.answerWith(typed...)
+	u.checkText("<h1>Correct")
 
 	for command, want := range map[string]string{
 		"password":     `id="answer"`,
@@ -331,9 +333,9 @@ func TestOfferedFlows(t *testing.T) {
 		"recover":      "has its key",
 		"heirs":        "</h1>",
 	} {
-		u.starts(command)
-		u.sees(want, "!ran into a bug")
-		u.cancels()
+		u.startFlow(command)
+		u.checkText(want, "!ran into a bug")
+		u.cancel()
 	}
 
 	const alert = "Your key was shown in a browser"
@@ -342,7 +344,7 @@ func TestOfferedFlows(t *testing.T) {
 	if got := <-messages; !want.MatchString(got) {
 		t.Errorf("the webhook has got %q", got)
 	}
-	u.waitsFor("/activity", alert)
+	u.waitForText("/activity", alert)
 	if n := strings.Count(u.page, "in a browser"); n != 1 || strings.Contains(c.Read(".service.log"), lines[0]) {
 		t.Errorf("%d alerts, and the log:\n%s", n, c.Read(".service.log"))
 	}
@@ -352,69 +354,69 @@ func TestRemoveTargetInService(t *testing.T) {
 	need.Slow(t)
 	c, u := runningService(t)
 	c.Sh("mkdir second; coffer target add ~/second")
-	u.waitsFor("/settings/place?name=second", `/flow/start?arg=second" name="flow" value="target remove"`)
+	u.waitForText("/settings/place?name=second", `/flow/start?arg=second" name="flow" value="target remove"`)
 	removes := func(name, answer string) {
-		u.sends("/flow/start?arg="+name, url.Values{"flow": {"target remove"}})
-		u.answers(answer)
+		u.submitAndWait("/flow/start?arg="+name, url.Values{"flow": {"target remove"}})
+		u.answerWith(answer)
 	}
 
 	removes("second", "no")
-	u.sees("<h1>Backups still go to")
+	u.checkText("<h1>Backups still go to")
 	removes("second", "yes")
-	u.sees("<h1>Nothing is backed up to")
-	u.waitsFor("/activity", "A backup target was changed in a browser")
+	u.checkText("<h1>Nothing is backed up to")
+	u.waitForText("/activity", "A backup target was changed in a browser")
 	removes("first", "yes")
-	u.sees("is the only place", `value="target add"`)
+	u.checkText("is the only place", `value="target add"`)
 }
 
 func TestCheckAndNewKeyInService(t *testing.T) {
 	need.Slow(t)
 	c, u := runningService(t)
-	u.starts("check")
-	u.answers("full")
-	u.sees("<h1>Your backups are intact")
+	u.startFlow("check")
+	u.answerWith("full")
+	u.checkText("<h1>Your backups are intact")
 
 	c.Sh("rm first/repo/*/packs/*/*; rm -rf first/repo/*/parity")
-	u.starts("check")
-	u.answers("quick")
-	u.sees("<h1>Some backups are damaged", `value="check"`, "!packs/")
+	u.startFlow("check")
+	u.answerWith("quick")
+	u.checkText("<h1>Some backups are damaged", `value="check"`, "!packs/")
 
-	u.starts("key replace")
-	u.answers("no")
-	u.sees("<h1>You keep your current key")
-	u.starts("key replace")
-	u.answers("yes")
-	u.answers("print")
-	u.printsSheet()
-	u.sees("<h1>Your new key is ready")
-	u.waitsFor("/activity", "A new key was shown in a browser")
+	u.startFlow("key replace")
+	u.answerWith("no")
+	u.checkText("<h1>You keep your current key")
+	u.startFlow("key replace")
+	u.answerWith("yes")
+	u.answerWith("print")
+	u.printSheet()
+	u.checkText("<h1>Your new key is ready")
+	u.waitForText("/activity", "A new key was shown in a browser")
 }
 
 // An invitation and a try of the password run to their end in the service. The secrets are reported, but not logged.
 func TestPasswordInService(t *testing.T) {
 	need.Slow(t)
 	c, u := runningService(t)
-	u.starts("friends join")
-	u.answers(testvault.New(t, 1).Invite())
+	u.startFlow("friends join")
+	u.answerWith(testvault.New(t, 1).Invite())
 	password := u.find(`Six words</dt><dd><code>([^<]+)`)
-	u.answers(password, password)
-	u.sees("<h1>Your invitation is accepted", "Your password is ready", "!"+password)
+	u.answerWith(password, password)
+	u.checkText("<h1>Your invitation is accepted", "Your password is ready", "!"+password)
 
-	u.starts("password")
-	u.answers("card")
-	u.sees("Put your card on paper")
-	u.answers("write")
+	u.startFlow("password")
+	u.answerWith("card")
+	u.checkText("Put your card on paper")
+	u.answerWith("write")
 	code := u.find(`Code</dt><dd><code>([^<]+)`)
-	u.answers()
-	u.answers(code)
-	u.sees("<h1>Your card is ready", "!"+code)
+	u.answerWith()
+	u.answerWith(code)
+	u.checkText("<h1>Your card is ready", "!"+code)
 
-	u.starts("password")
-	u.answers("try")
-	u.answers(password)
-	u.sees("<h1>Correct")
+	u.startFlow("password")
+	u.answerWith("try")
+	u.answerWith(password)
+	u.checkText("<h1>Correct")
 
-	u.waitsFor("/activity", "Your card or a new password was shown in a browser")
+	u.waitForText("/activity", "Your card or a new password was shown in a browser")
 	if log := c.Read(".service.log"); strings.Contains(log, password) || strings.Contains(log, code) {
 		t.Errorf("the log contains a secret:\n%s", log)
 	}
@@ -422,21 +424,21 @@ func TestPasswordInService(t *testing.T) {
 
 func TestFailedStartIsNotDone(t *testing.T) {
 	need.Slow(t)
-	c := newComputer(t)
+	c := newTestMachine(t)
 	c.Sh(`mkdir docs .place; touch .broken`)
 	u := c.signIn()
-	u.waitsFor("/flow", "Welcome to coffer")
-	u.answers("setup")
-	u.answers("some")
-	u.answers("~/docs")
-	u.answers("folder")
-	u.answers("~/.place")
-	u.answers("print")
-	u.printsSheet()
-	u.sees("<h1>Not finished", "did not start", "!"+string(icons["ok"]))
+	u.waitForText("/flow", "Welcome to coffer")
+	u.answerWith("setup")
+	u.answerWith("some")
+	u.answerWith("~/docs")
+	u.answerWith("folder")
+	u.answerWith("~/.place")
+	u.answerWith("print")
+	u.printSheet()
+	u.checkText("<h1>Not finished", "did not start", "!"+string(icons["ok"]))
 
 	u.submit("/flow/leave", url.Values{"id": {u.id()}})
-	u.sees("cannot show your backups", "did not start")
+	u.checkText("cannot show your backups", "did not start")
 	c.Sh("rm .broken")
 	if resp := u.submit("/flow/leave", url.Values{"id": {u.id()}}); resp.Header.Get("Refresh") == "" {
 		t.Error(u.page)
@@ -451,31 +453,31 @@ func TestSetupAndRecoveryInChromium(t *testing.T) {
 	testSetupAndRecovery(t, b)
 }
 
-// testSetupAndRecovery sets a computer up, and gets its files back on another one, with the keyboard and the sheet.
+// testSetupAndRecovery sets a machine up, and gets its files back on another one, with the keyboard and the sheet.
 func testSetupAndRecovery(t *testing.T, b fullBrowser) {
 	disk := testuser.PlugIn(t, "Backup")
 	testuser.New(t).Sh(fmt.Sprintf("chown %s %s; chmod 755 %s", nobody, disk.Path, filepath.Dir(disk.Path)))
-	lost := newComputer(t)
+	lost := newTestMachine(t)
 	lost.Sh(`mkdir Documents; echo "Dear Anna" >Documents/letter`)
-	replacement := newComputer(t)
+	replacement := newTestMachine(t)
 
-	p := newPerson(t, b, "setup")
+	p := newKeyboardUser(t, b, "setup")
 	link, setup := lost.open()
-	p.visit(link)
-	p.sees("1-welcome", "Welcome to coffer")
-	p.chooses("Back up this computer")
-	p.sees("2-files", "What should coffer back up?")
-	p.chooses("All my files")
-	p.sees("3-place", "Where should the backups go?")
-	p.chooses("Backup")
-	p.sees("4-sheet", "Make your recovery sheet")
-	p.chooses("Print it")
-	p.sees("5-print", "Print the sheet")
+	p.navigate(link)
+	p.waitForScreen("1-welcome", "Welcome to coffer")
+	p.choose("Back up this computer")
+	p.waitForScreen("2-files", "What should coffer back up?")
+	p.choose("All my files")
+	p.waitForScreen("3-place", "Where should the backups go?")
+	p.choose("Backup")
+	p.waitForScreen("4-sheet", "Make your recovery sheet")
+	p.choose("Print it")
+	p.waitForScreen("5-print", "Print the sheet")
 	lines, number := readSheet(t, p.download(".paper"))
 	p.goTo("Line 3")
 	p.send(lines[2] + "\r" + number)
-	p.sees("6-overview", "Everything is backed up")
-	p.needed("the setup", 6)
+	p.waitForScreen("6-overview", "Everything is backed up")
+	p.checkClicks("the setup", 6)
 	if status := setup.Wait(); status != 0 {
 		t.Errorf("the setup has ended with %d:\n%s", status, setup.Log())
 	}
@@ -483,21 +485,21 @@ func testSetupAndRecovery(t *testing.T, b fullBrowser) {
 
 	p.prefix = "recover"
 	link, _ = replacement.open()
-	p.visit(link)
-	p.sees("", "Welcome to coffer")
-	p.chooses("Get my files back")
-	p.sees("1-way", "How can you open the backups?")
-	p.chooses("My recovery sheet")
-	p.sees("2-key", "Line 4")
+	p.navigate(link)
+	p.waitForScreen("", "Welcome to coffer")
+	p.choose("Get my files back")
+	p.waitForScreen("1-way", "How can you open the backups?")
+	p.choose("My recovery sheet")
+	p.waitForScreen("2-key", "Line 4")
 	p.send(strings.Join(lines, "\r"))
-	p.sees("3-stolen", "Was the old computer stolen?")
-	p.chooses("No")
-	p.sees("4-files", "Put your files back now?")
-	p.chooses("Put my files back")
-	p.sees("5-done", "Your files are back")
-	p.chooses("Show my backups")
-	p.sees("", "Everything is backed up")
-	p.needed("a new computer", 6)
+	p.waitForScreen("3-stolen", "Was the old computer stolen?")
+	p.choose("No")
+	p.waitForScreen("4-files", "Put your files back now?")
+	p.choose("Put my files back")
+	p.waitForScreen("5-done", "Your files are back")
+	p.choose("Show my backups")
+	p.waitForScreen("", "Everything is backed up")
+	p.checkClicks("a new computer", 6)
 	if got := replacement.Read("Documents/letter"); got != "Dear Anna\n" {
 		t.Errorf("the letter contains %q", got)
 	}

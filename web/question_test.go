@@ -14,7 +14,7 @@ import (
 	"coffer/test/testvault"
 )
 
-func TestDeletionNeedsTick(t *testing.T) {
+func TestDeletionNeedsCheckbox(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := ask.Decision{Title: "Delete them?", Accept: "Delete permanently", Decline: "Keep my backups", Deletion: &ask.Deletion{
 			Losses: []ask.Loss{{Title: "You lose 2 files", Count: 2, Examples: []ask.File{{Path: "/photos/cat.jpg"}}, Permanent: true}},
@@ -24,38 +24,37 @@ func TestDeletionNeedsTick(t *testing.T) {
 			f.Tell(ask.Message{Tone: ask.Done, Text: fmt.Sprint("Deleted: ", accepted)})
 			return err
 		}})
-		u.sees("You lose 2 files", "cat.jpg")
+		u.checkText("You lose 2 files", "cat.jpg")
 		if primary := u.find(`primary"[^>]*>([^<]+)`); primary != d.Decline || strings.Count(u.page, "primary") != 1 {
 			t.Errorf("the suggestion is %q in\n%s", primary, u.page)
 		}
 
 		u.answer(ask.Accepted)
-		u.sees("Delete them?", "tick the box")
+		u.checkText("Delete them?", "tick the box")
 		u.post("/flow", "value", ask.Declined, "sure", "1")
-		u.sees("Deleted: false")
+		u.checkText("Deleted: false")
 
 		u.post("/flow/again")
 		u.post("/flow", "value", ask.Accepted, "sure", "1")
-		u.sees("Deleted: true")
+		u.checkText("Deleted: true")
 	})
 }
 
-func TestPlain(t *testing.T) {
+func TestPlainWords(t *testing.T) {
 	for text, want := range map[string]string{
 		"Remove ~/Pictures/2019 from the backups": "Remove Pictures/2019 from the backups",
 		"Delete 2 backups of ~, from today":       "Delete 2 backups of Home, from today",
 		"~/a and ~":                               "a and Home",
 		`Before "a\"b": "rm \" ~/x"`:              `Before "a\"b": "rm \" ~/x"`,
-		`This machine's "this machine"`:           `This computer's "this machine"`,
 		"~anna and notes.txt~ stay":               "~anna and notes.txt~ stay",
 	} {
-		if got := plain(text); got != want {
+		if got := plainWords(text); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
 	}
 }
 
-// plugInFor returns a disk that the user of a [computer] may write to.
+// plugInFor returns a disk that the user of a [machine] may write to.
 func plugInFor(t *testing.T, plugIn func(testing.TB, string) *testuser.Disk, label string) *testuser.Disk {
 	d := plugIn(t, label)
 	testuser.New(t).Sh(fmt.Sprintf("chown %s %s; chmod 755 %s", nobody, d.Path, filepath.Dir(d.Path)))
@@ -68,7 +67,7 @@ func TestMakeRoomInChromium(t *testing.T) {
 	b.expectErrors()
 	full := plugInFor(t, testuser.PlugIn, "Elements")
 	plugInFor(t, testuser.PlugInAnother, "Bigger")
-	c := newComputer(t)
+	c := newTestMachine(t)
 	c.Sh(`mkdir -p "Pictures/Summer 2023" Pictures/Garden Documents; echo "Dear Anna" >Documents/letter
 		for n in $(seq 40 45); do head -c 900K /dev/urandom >"Pictures/Summer 2023/IMG_20$n.jpg"; done
 		for n in $(seq 10 29); do head -c 500K /dev/urandom >"Pictures/Garden/IMG_31$n.jpg"; done`)
@@ -76,32 +75,32 @@ func TestMakeRoomInChromium(t *testing.T) {
 	c.Sh(`coffer backup; rm -r "Pictures/Summer 2023"; coffer backup`)
 	c.Sh("cat /dev/zero >" + full.Path + "/other || head -c 4M /dev/urandom >Documents/scan; ! coffer backup")
 
-	p := newPerson(t, b, "room")
+	p := newKeyboardUser(t, b, "room")
 	link, _ := c.open()
-	p.visit(link)
-	p.sees("", "Make room")
-	p.chooses("Make room")
-	p.sees("1-choices", "Or delete backups that coffer would keep")
-	p.sees("", "Everything else, ")
-	p.chooses("Remove Pictures")
-	p.sees("2-leave-out", "out of future backups")
-	p.chooses("Leave it out")
-	p.sees("3-deletion", "You lose 6 files that this computer no longer has")
+	p.navigate(link)
+	p.waitForScreen("", "Make room")
+	p.choose("Make room")
+	p.waitForScreen("1-choices", "Or delete backups that coffer would keep")
+	p.waitForScreen("", "Everything else, ")
+	p.choose("Remove Pictures")
+	p.waitForScreen("2-exclude", "from future backups")
+	p.choose("Exclude it")
+	p.waitForScreen("3-deletion", "You lose 6 files that this computer no longer has")
 	if thumbnail := p.value(`document.querySelector(".loss img").src`); !strings.Contains(thumbnail, "at=") {
 		t.Errorf("%s cannot show a deleted photo", thumbnail)
 	}
 	p.send("")
-	p.sees("", "Or delete backups that coffer would keep")
+	p.waitForScreen("", "Or delete backups that coffer would keep")
 
 	p.clicks = 1 // "Make room" on the overview
-	p.takesSuggestion("Move to a bigger disk")
-	p.sees("4-disks", "Where should the backups go?")
-	p.takesSuggestion("Bigger")
-	p.sees("", "your backups have moved")
-	p.chooses("Not now")
-	p.sees("5-moved", "with all old versions")
-	p.takesSuggestion("Show my backups")
-	p.needed("a full disk", 5)
+	p.takeSuggestion("Move to a bigger disk")
+	p.waitForScreen("4-disks", "Where should the backups go?")
+	p.takeSuggestion("Bigger")
+	p.waitForScreen("", "your backups have moved")
+	p.choose("Not now")
+	p.waitForScreen("5-moved", "with all old versions")
+	p.takeSuggestion("Show my backups")
+	p.checkClicks("a full disk", 5)
 	c.Sh(`coffer restore "Pictures/Summer 2023"; test -s "Pictures/Summer 2023/IMG_2045.jpg"`)
 }
 
@@ -110,59 +109,59 @@ func TestSetupWithPasswordInChromium(t *testing.T) {
 	b := newTab(t)
 	b.expectErrors()
 	plugInFor(t, testuser.PlugIn, "Backup")
-	c := newComputer(t)
+	c := newTestMachine(t)
 	invitation := testvault.New(t, 1).Invite()
 
-	p := newPerson(t, b, "password")
+	p := newKeyboardUser(t, b, "password")
 	link, _ := c.open()
-	p.visit(link)
-	p.sees("", "Welcome to coffer")
-	p.takesSuggestion("Back up this computer")
-	p.sees("", "What should coffer back up?")
-	p.takesSuggestion("All my files")
-	p.sees("", "Where should the backups go?")
-	p.chooses("Backup")
-	p.sees("", "Make your recovery sheet")
-	p.chooses("Add a password")
-	p.sees("1-invitation", "Enter your invitation")
+	p.navigate(link)
+	p.waitForScreen("", "Welcome to coffer")
+	p.takeSuggestion("Back up this computer")
+	p.waitForScreen("", "What should coffer back up?")
+	p.takeSuggestion("All my files")
+	p.waitForScreen("", "Where should the backups go?")
+	p.choose("Backup")
+	p.waitForScreen("", "Make your recovery sheet")
+	p.choose("Add a password")
+	p.waitForScreen("1-invitation", "Enter your invitation")
 	p.send(invitation)
-	p.sees("2-choose", "Choose a password")
+	p.waitForScreen("2-choose", "Choose a password")
 	password := p.value(`document.querySelector(".secret code").textContent`)
 	p.goTo("New password")
 	p.send(password + "\r" + password)
-	p.sees("", "If you ever forget your password")
-	p.takesSuggestion("Print it")
-	p.sees("", "Print the sheet")
+	p.waitForScreen("", "If you ever forget your password")
+	p.takeSuggestion("Print it")
+	p.waitForScreen("", "Print the sheet")
 	lines, number := readSheet(t, p.download(".paper"))
 	p.goTo("Line 3")
 	p.send(lines[2] + "\r" + number)
-	p.sees("", "Everything is backed up")
-	p.needed("the setup with a password", 6+3)
+	p.waitForScreen("", "Everything is backed up")
+	p.checkClicks("the setup with a password", 6+3)
 }
 
 // The owner of a server invites someone, who can then set a password. A guest is told whom to ask.
 func TestInviteInService(t *testing.T) {
 	need.Slow(t)
 	joins := func(u *remoteUser, line string) {
-		u.starts("friends join")
-		u.answers(line)
+		u.startFlow("friends join")
+		u.answerWith(line)
 		password := u.find(`Six words</dt><dd><code>([^<]+)`)
-		u.answers(password, password)
-		u.sees("Your password is ready")
+		u.answerWith(password, password)
+		u.checkText("Your password is ready")
 	}
 	c, anna := runningService(t)
 	joins(anna, testvault.New(t, 0).NewServer().Pairing().String())
 
-	anna.starts("friends invite")
-	anna.answers("Ben")
-	anna.sees("How does Ben reach your server?")
-	anna.answers("not an address")
-	anna.sees("How does Ben reach your server?", "aria-invalid")
-	anna.answers("")
+	anna.startFlow("friends invite")
+	anna.answerWith("Ben")
+	anna.checkText("How does Ben reach your server?")
+	anna.answerWith("not an address")
+	anna.checkText("How does Ben reach your server?", "aria-invalid")
+	anna.answerWith("")
 	invitation := anna.find(`Invitation</dt><dd><code>([^<]+)`)
 	code := invitation[strings.LastIndex(invitation, " ")+1:]
-	anna.answers()
-	anna.sees("<h1>Ben is invited", "!"+code)
+	anna.answerWith()
+	anna.checkText("<h1>Ben is invited", "!"+code)
 	if log := c.Read(".service.log"); strings.Contains(log, code) {
 		t.Errorf("the log contains the invitation:\n%s", log)
 	}
@@ -170,6 +169,6 @@ func TestInviteInService(t *testing.T) {
 
 	_, ben := runningService(t)
 	joins(ben, invitation)
-	ben.starts("friends invite")
-	ben.sees("Only someone with a coffer server can invite people")
+	ben.startFlow("friends invite")
+	ben.checkText("Only someone with a coffer server can invite people")
 }

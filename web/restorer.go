@@ -20,7 +20,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // restoreRun is the state of a restore. It either puts back the items that the user has picked, or restores a folder in
@@ -41,21 +41,21 @@ type restoreRun struct {
 	To     string // only without a mode: the folder for the items, if they are not restored in place
 
 	Running  bool
-	Begun    int             // items
-	Progress report.Progress // of the item that was begun last
+	Started  int             // items
+	Progress report.Progress // of the item that was started last
 
 	app.RestoreSummary
 	Warnings []ask.Message // other than those in Total.Gaps and Total.Notes
 	Failure  *pageError    // why it did not start or finish
 
-	Undone bool
-	Stayed []report.Gap // files that the undo did not change back
+	Undone    bool
+	NotUndone []report.Gap // files that the undo did not change back
 }
 
 // undoable reports whether run can still be undone, which requires that it changed files and is the machine's most
 // recent restore. run may be nil.
 func (run *restoreRun) undoable(m *machine.Machine) bool {
-	return run != nil && run.UndoID != "" && run.UndoID == history.LastRestore(m)
+	return run != nil && run.UndoID != "" && run.UndoID == catalog.LastRestore(m)
 }
 
 // Summary describes the run in one sentence without a full stop.
@@ -77,8 +77,8 @@ func (run *restoreRun) Summary() string {
 	case run.Running:
 		return "Putting back " + name
 
-	case run.Undone && len(run.Stayed) > 0:
-		return "Undone, except for " + human.Count(len(run.Stayed), "file")
+	case run.Undone && len(run.NotUndone) > 0:
+		return "Undone, except for " + human.Count(len(run.NotUndone), "file")
 	case run.Undone:
 		return "Undone: your files are as they were before"
 	case run.Failure != nil && run.UndoID == "" && run.Total.NoUndo == "":
@@ -96,7 +96,7 @@ func (run *restoreRun) Summary() string {
 		return subject + " back " + then
 	}
 
-	written, verb := run.Total.Before.Missing.Count, "are"
+	written, verb := run.Total.Comparison.Missing.Count, "are"
 	if written == 0 {
 		return "No file was put back"
 	}
@@ -118,12 +118,12 @@ func (run *restoreRun) pickedSummary(name, when string) string {
 	many := human.Count(run.Items, run.Noun)
 	incomplete := len(run.Total.Gaps) > 0
 	switch {
-	case run.Total.Before != nil && incomplete && !run.Changed: // the deleted items exist again
+	case run.Total.Comparison != nil && incomplete && !run.Changed: // the deleted items exist again
 		return "No file was put back"
 	case run.Items > 1 && incomplete:
 		return fmt.Sprintf("Some of the %s may be missing or old", many)
 	case run.Items > 1 && run.To != "":
-		return fmt.Sprintf("%s are in %s", many, home(run.To))
+		return fmt.Sprintf("%s are in %s", many, displayPath(run.To))
 	case run.Items > 1 && run.Time.IsZero():
 		return many + " are back"
 	case run.Items > 1:
@@ -132,12 +132,12 @@ func (run *restoreRun) pickedSummary(name, when string) string {
 		return name + " is not restored"
 	case incomplete:
 		return fmt.Sprintf("%s is as it was %s, but files may be missing or old", name, when)
-	case run.Spared > 0:
+	case run.Differing > 0:
 		return "The deleted files are back in " + name
 	case run.Total.Unchanged():
 		return fmt.Sprintf("%s is already as it was %s", name, when)
 	case run.To != "":
-		return fmt.Sprintf("%s is in %s, as of %s", name, home(run.To), when)
+		return fmt.Sprintf("%s is in %s, as of %s", name, displayPath(run.To), when)
 	}
 	return fmt.Sprintf("%s is back, as of %s", name, when)
 }
@@ -147,7 +147,7 @@ func (run *restoreRun) State() string {
 	switch {
 	case run.Running:
 		return "busy"
-	case run.Undone && len(run.Stayed) == 0:
+	case run.Undone && len(run.NotUndone) == 0:
 		return "ok"
 	case run.Undone || run.Failure != nil || len(run.Total.Gaps) > 0:
 		return "problem"
@@ -208,8 +208,8 @@ func (rs *restorer) start(run restoreRun, work func(context.Context)) (<-chan st
 	rs.running.Go(func() {
 		defer close(done)
 		if rs.idle != nil {
-			rs.idle.begin()
-			defer rs.idle.end()
+			rs.idle.suspend()
+			defer rs.idle.resume()
 		}
 		work(rs.ctx)
 	})
@@ -224,15 +224,15 @@ func (rs *restorer) wait() {
 	rs.running.Wait()
 }
 
-// putBack starts to restore the picked files and folders, in place or into the folder in the form field "to". One undo
+// restorePicked starts to restore the picked files and folders, in place or into the folder in the form field "to". One undo
 // reverses all of them.
-func (w *Web) putBack(r *http.Request) error {
+func (w *Web) restorePicked(r *http.Request) error {
 	all, err := w.picked(r)
 	if err != nil {
 		return err
 	}
 
-	var o history.RestoreOptions
+	var o catalog.RestoreOptions
 	if to := trimmedField(r, "to"); to != "" {
 		dir, _ := os.UserHomeDir() // the settings need it, too
 		if o.To, err = config.Expand(dir, to); err != nil {
@@ -245,13 +245,13 @@ func (w *Web) putBack(r *http.Request) error {
 	var picked []*item
 	for _, v := range all {
 		// A restore into a bucket writes only the missing objects anyway.
-		isBucket := func(f config.Folder) bool { return f.Bucket != "" && f.Name == v.Backup.Source }
+		isBucket := func(f config.Folder) bool { return f.Bucket != "" && f.Name == v.Snapshot.Source }
 		missing := v.deleted && o.To == "" && !slices.ContainsFunc(w.config.Machine().Settings.Folders, isBucket)
 		items = append(items, app.RestoreItem{Path: v.absolute(), At: v.At, Missing: missing})
 
 		i := item{backupPath: v.backupPath, Entry: v.Entry, Saved: v.Time}
 		picked = append(picked, &i)
-		if i.Kind() == "photo" && len(run.Photos) < shownPhotos {
+		if i.Kind() == "photo" && len(run.Photos) < maxSamplePhotos {
 			run.Photos = append(run.Photos, i)
 		}
 		if !v.Time.Equal(run.Time) {
@@ -262,7 +262,7 @@ func (w *Web) putBack(r *http.Request) error {
 	if len(all) == 1 && all[0].Entry.Type == "file" {
 		run.Modified = all[0].Entry.ModTime
 	}
-	return w.restore(run, all[0].history, items, o)
+	return w.restore(run, all[0].catalog, items, o)
 }
 
 // startRewind starts to restore the folder in the form field "path" from the snapshot in "backup". With "anyway", the
@@ -274,7 +274,7 @@ func (w *Web) startRewind(r *http.Request) error {
 	}
 
 	mode := r.FormValue("mode")
-	o := history.RestoreOptions{
+	o := catalog.RestoreOptions{
 		Missing:  mode == modeMissing,
 		Exact:    slices.Contains([]string{modeExact, modeForce, modeRoom, modeDiscard}, mode),
 		Force:    mode == modeForce,
@@ -286,15 +286,15 @@ func (w *Web) startRewind(r *http.Request) error {
 		return &pageError{http.StatusBadRequest, "The request is missing a mode.", nil}
 	}
 
-	all, err := w.config.History(r.Context(), "")
+	all, err := w.config.Catalog(r.Context(), "")
 	if err != nil {
 		return err
 	}
 	b, err := all.ByID(r.FormValue("backup"))
 	if err != nil {
-		return errExpired
+		return errBackupExpired
 	}
-	h, err := openAt(r.Context(), w.config.Machine(), b)
+	cat, err := openCatalogAt(r.Context(), w.config.Machine(), b)
 	if err != nil {
 		return err
 	}
@@ -303,13 +303,13 @@ func (w *Web) startRewind(r *http.Request) error {
 	if o.Missing {
 		run.Mode = modeMissing
 	}
-	return w.restore(run, h, []app.RestoreItem{{Path: folder.absolute()}}, o)
+	return w.restore(run, cat, []app.RestoreItem{{Path: folder.absolute()}}, o)
 }
 
 // restore starts a run. It waits a moment, so that a quick one goes straight to its result.
-func (w *Web) restore(run restoreRun, h *history.History, items []app.RestoreItem, o history.RestoreOptions) error {
+func (w *Web) restore(run restoreRun, cat *catalog.Catalog, items []app.RestoreItem, o catalog.RestoreOptions) error {
 	run.Items = len(items)
-	done, err := w.restorer.start(run, func(ctx context.Context) { w.runRestore(ctx, h, items, o) })
+	done, err := w.restorer.start(run, func(ctx context.Context) { w.runRestore(ctx, cat, items, o) })
 	if err != nil {
 		return err
 	}
@@ -321,16 +321,16 @@ func (w *Web) restore(run restoreRun, h *history.History, items []app.RestoreIte
 	return nil
 }
 
-func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.RestoreItem, o history.RestoreOptions) {
+func (w *Web) runRestore(ctx context.Context, cat *catalog.Catalog, items []app.RestoreItem, o catalog.RestoreOptions) {
 	a, t := w.newApp()
 	a.NewMeter = func(string) app.Meter {
 		w.restorer.update(func(run *restoreRun) {
-			run.Begun++
+			run.Started++
 			run.Progress = report.Progress{}
 		})
 		return restoreMeter{w.restorer}
 	}
-	summary, err := a.RestoreItems(ctx, h, items, o)
+	summary, err := a.RestoreItems(ctx, cat, items, o)
 	result := summary.Total
 
 	final := *w.restorer.last()
@@ -338,20 +338,20 @@ func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.Re
 	if len(items) == 1 && !result.Time.IsZero() {
 		final.Time = result.Time
 	}
-	if result.Before != nil && o.Missing {
-		final.Photos, final.Noun = illustrate(ctx, h, result.Before.Missing)
+	if result.Comparison != nil && o.Missing {
+		final.Photos, final.Noun = samplePhotos(ctx, cat, result.Comparison.Missing)
 	}
 
 	final.Running = false
 	final.Warnings = t.warnings(slices.Concat(result.Gaps, result.Notes)...)
-	if blocked, ok := errors.AsType[*history.BlockedError](err); ok {
+	if blocked, ok := errors.AsType[*catalog.BlockedError](err); ok {
 		final.Failure = explainBlocked(blocked)
 	} else if err != nil {
 		final.Failure = explain(err)
 	}
 
 	// The activity has the result by the time that the page shows it.
-	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: final.Summary()})
+	w.config.Publish(daemon.Event{Kind: daemon.Restored, Result: final.Summary()})
 	w.restorer.update(func(run *restoreRun) { *run = final })
 }
 
@@ -363,7 +363,7 @@ func (restoreMeter) Stop()                      {}
 
 // explainBlocked returns the error to show when a rewind is blocked by something that has appeared since the preview,
 // such as a program with an open file.
-func explainBlocked(blocked *history.BlockedError) *pageError {
+func explainBlocked(blocked *catalog.BlockedError) *pageError {
 	if len(blocked.Shortages) > 0 {
 		return &pageError{http.StatusConflict, blocked.Shortages[0].String(), nil}
 	}
@@ -382,7 +382,7 @@ type resultView struct {
 func (v resultView) Status() string {
 	switch p := v.Progress; {
 	case v.Items > 1:
-		return fmt.Sprintf("Item %s of %s", number(max(v.Begun, 1)), number(v.Items))
+		return fmt.Sprintf("Item %s of %s", number(max(v.Started, 1)), number(v.Items))
 	case p.AllFiles == 0:
 		return "Comparing your files with the backup"
 	case !p.Counted:
@@ -400,25 +400,25 @@ func (v resultView) Done() float64 {
 	if p := v.Progress; p.Counted {
 		part = (float64(p.Files)/float64(max(p.AllFiles, 1)) + float64(p.Bytes)/float64(max(p.AllBytes, 1))) / 2
 	}
-	return (float64(max(v.Begun-1, 0)) + min(part, 1)) / float64(v.Items)
+	return (float64(max(v.Started-1, 0)) + min(part, 1)) / float64(v.Items)
 }
 
 // Written returns the number of files that the run has written.
-func (v resultView) Written() int { return int(v.Total.Files - v.Total.Same) }
+func (v resultView) Written() int { return int(v.Total.Files - v.Total.Identical) }
 
-// Return returns the URL of the place where the user has come from.
-func (v resultView) Return() string {
+// ReturnLink returns the URL of the place where the user has come from.
+func (v resultView) ReturnLink() string {
 	if v.Mode != "" {
 		return v.Path.Link("/files")
 	}
-	return v.Path.Then(time.Time{}).Show()
+	return v.Path.WithTime(time.Time{}).LinkInParent()
 }
 
-// Origin returns the name of the folder that Return leads to.
-func (v resultView) Origin() string {
+// ReturnName returns the name of the folder that Return leads to.
+func (v resultView) ReturnName() string {
 	folder := v.Path
 	if v.Mode == "" {
-		folder = folder.Up()
+		folder = folder.Parent()
 	}
 	if folder.Path == "" || folder.Path == "~" {
 		return "all files"
@@ -426,8 +426,8 @@ func (v resultView) Origin() string {
 	return folder.Name()
 }
 
-// Again returns the URL of the preview from which the run was started, or "" if there was none.
-func (v resultView) Again() string {
+// PreviewLink returns the URL of the preview from which the run was started, or "" if there was none.
+func (v resultView) PreviewLink() string {
 	if v.Mode == "" {
 		return ""
 	}
@@ -468,9 +468,9 @@ func (w *Web) undo(r *http.Request) error {
 	run = w.restorer.update(func(last *restoreRun) {
 		if last.ID == run.ID {
 			last.Undone = true
-			last.Stayed = result.Gaps
+			last.NotUndone = result.Gaps
 		}
 	})
-	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: run.Summary()})
+	w.config.Publish(daemon.Event{Kind: daemon.Restored, Result: run.Summary()})
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // The modes of restoring a folder to a backup, as in the form field "mode".
@@ -25,8 +25,8 @@ const (
 	modeMissing = "missing" // put back only the missing files
 	modeExact   = "exact"   // make the folder match the backup
 	modeForce   = "force"   // exact, in spite of obstacles such as open files
-	modeRoom    = "room"    // exact, with [history.RestoreOptions.MakeRoom]
-	modeDiscard = "discard" // exact, with [history.RestoreOptions.Discard]
+	modeRoom    = "room"    // exact, with [catalog.RestoreOptions.MakeRoom]
+	modeDiscard = "discard" // exact, with [catalog.RestoreOptions.Discard]
 )
 
 // rewindView shows what taking a folder back to one of its backups would change, or putting back only its missing files.
@@ -37,8 +37,8 @@ type rewindView struct {
 	Missing bool       // the preview is for modeMissing
 
 	Backup   *snapshot.Snapshot
-	Incident *history.Incident // the incident that follows Backup
-	Preview  *history.Preview
+	Incident *catalog.Incident // the incident that follows Backup
+	Preview  *catalog.Preview
 	Photos   []item     // some of those that would come back
 	Noun     string     // for the missing files
 	Problem  *pageError // why there is no preview
@@ -55,12 +55,12 @@ func previewLink(folder, id, mode string) string {
 // attack followed the snapshot.
 func rewindLink(folder, id string) string { return previewLink(folder, id, "") }
 
-var errExpired = &pageError{http.StatusGone, "This backup no longer exists.", advice.Say("Choose another time.")}
+var errBackupExpired = &pageError{http.StatusGone, "This backup no longer exists.", advice.Say("Choose another time.")}
 
 // sourceOf returns the name of the closest configured folder on a disk that contains p, or "" if there is none. Only
 // such a path can be taken back.
 func (w *Web) sourceOf(p backupPath) string {
-	if p.Machine != "" || p.Path == "" || w.visiting() {
+	if p.Machine != "" || p.Path == "" || w.isReadOnly() {
 		return ""
 	}
 
@@ -96,25 +96,25 @@ func (w *Web) rewind(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	h, err := w.config.History(ctx, "")
+	cat, err := w.config.Catalog(ctx, "")
 	if err != nil {
 		return page{}, err
 	}
 
 	// An attack outranks a deletion that began with the same backup.
-	v := &rewindView{navigation: sourcesOf(h).navigate(ctx, folder), Folder: folder, Source: source}
+	v := &rewindView{navigation: sourcesOf(cat).navigate(ctx, folder), Folder: folder, Source: source}
 	id := r.FormValue("backup")
-	points, _ := w.timelines.get(ctx, h, source)
-	for _, i := range h.Incidents(source, points) {
-		if i.Before.ID == id && !v.Suggests(report.Ransomware) {
+	points, _ := w.timelines.get(ctx, cat, source)
+	for _, i := range cat.Incidents(source, points) {
+		if i.Before.ID == id && !v.Precedes(report.Ransomware) {
 			v.Incident = &i
 		}
 	}
 	mode := r.FormValue("mode")
-	v.Missing = mode == modeMissing || (mode == "" && !v.Suggests(report.Ransomware))
+	v.Missing = mode == modeMissing || (mode == "" && !v.Precedes(report.Ransomware))
 
 	p := page{Name: "rewind", Title: "Take back " + folder.Name(), Body: v}
-	if err := v.preview(ctx, h, id); err != nil {
+	if err := v.preview(ctx, cat, id); err != nil {
 		v.Problem = explain(err)
 		p.Live = v.Problem.status == http.StatusServiceUnavailable
 	}
@@ -122,19 +122,19 @@ func (w *Web) rewind(r *http.Request) (page, error) {
 }
 
 // preview selects the snapshot id and compares the folder with it.
-func (v *rewindView) preview(ctx context.Context, h *history.History, id string) error {
-	b, err := h.ByID(id)
+func (v *rewindView) preview(ctx context.Context, cat *catalog.Catalog, id string) error {
+	b, err := cat.ByID(id)
 	if err != nil {
-		return errExpired
+		return errBackupExpired
 	}
 	v.Backup = b.Snapshot
 
-	named, err := openAt(ctx, h.Machine, b)
+	named, err := openCatalogAt(ctx, cat.Machine, b)
 	if err != nil {
 		return err
 	}
-	preview, err := named.Preview(ctx, history.RestoreOptions{Path: v.Folder.absolute(), Exact: !v.Missing, Missing: v.Missing})
-	if errors.Is(err, history.ErrNotBackedUp) {
+	preview, err := named.Preview(ctx, catalog.RestoreOptions{Path: v.Folder.absolute(), Exact: !v.Missing, Missing: v.Missing})
+	if errors.Is(err, catalog.ErrNotBackedUp) {
 		return &pageError{http.StatusNotFound, "This folder did not exist at that time.",
 			advice.Say("Choose another time.")}
 	}
@@ -142,15 +142,15 @@ func (v *rewindView) preview(ctx context.Context, h *history.History, id string)
 		return err
 	}
 	v.Preview = &preview
-	v.Photos, v.Noun = illustrate(ctx, named, preview.Missing)
+	v.Photos, v.Noun = samplePhotos(ctx, named, preview.Missing)
 	return nil
 }
 
-// shownPhotos is how many photos illustrate a restore.
-const shownPhotos = 5
+// maxSamplePhotos is how many photos illustrate a restore.
+const maxSamplePhotos = 5
 
-// illustrate returns the first few photos among files, as h has them, and what to call the files.
-func illustrate(ctx context.Context, h *history.History, files history.FileSet) (photos []item, noun string) {
+// samplePhotos returns the first few photos among files, as cat has them, and what to call the files.
+func samplePhotos(ctx context.Context, cat *catalog.Catalog, files catalog.FileSet) (photos []item, noun string) {
 	noun = "photo"
 	if files.Count == 0 || files.Count > len(files.Paths) {
 		noun = "file"
@@ -161,13 +161,13 @@ func illustrate(ctx context.Context, h *history.History, files history.FileSet) 
 			noun = "file"
 			continue
 		}
-		if len(photos) == shownPhotos {
+		if len(photos) == maxSamplePhotos {
 			continue
 		}
 
 		// What cannot be read is reported by the preview or the restore.
-		if then, err := h.At(ctx, file, time.Time{}); err == nil && then.Entry.Type == "file" {
-			photos = append(photos, item{backupPath: backupPath{}.To(file), Entry: then.Entry, Saved: then.Time})
+		if then, err := cat.At(ctx, file, time.Time{}); err == nil && then.Entry.Type == "file" {
+			photos = append(photos, item{backupPath: backupPath{}.WithPath(file), Entry: then.Entry, Saved: then.Time})
 		}
 	}
 	return photos, noun
@@ -187,10 +187,10 @@ func (v *rewindView) Mode() string {
 	return modeExact
 }
 
-// Better returns the URL of the preview that a warning suggests instead, or "". It is set if the chosen backup looks
+// SuggestedLink returns the URL of the preview that a warning suggests instead, or "". It is set if the chosen backup looks
 // encrypted or emptied itself. An earlier deletion does not hold up a rewind, because putting back the missing files would
 // not undo an attack.
-func (v *rewindView) Better() string {
+func (v *rewindView) SuggestedLink() string {
 	for _, g := range v.Preview.Gaps {
 		emptied := g.Kind == report.Deleted && v.Missing
 		if g.Kind != report.Ransomware && !emptied {
@@ -205,38 +205,38 @@ func (v *rewindView) Better() string {
 	return ""
 }
 
-// openAt opens the backup history for restoring from the specific backup b, like "restore --at ID".
-func openAt(ctx context.Context, m *machine.Machine, b choose.Backup) (*history.History, error) {
+// openCatalogAt opens the catalog for restoring from the specific backup b, like "restore --at ID".
+func openCatalogAt(ctx context.Context, m *machine.Machine, b choose.Backup) (*catalog.Catalog, error) {
 	if b.Offline != "" {
 		text := fmt.Sprintf("This backup is on %q, which is not connected.", b.Offline)
 		return nil, &pageError{http.StatusServiceUnavailable, text,
-			advice.Say("Plug it in to continue.").Say(report.StayUnplugged)}
+			advice.Say("Plug it in to continue.").Say(report.KeepUnpluggedAdvice)}
 	}
 
-	h, err := history.Open(ctx, m, history.From{Until: b.ID})
+	cat, err := catalog.Open(ctx, m, catalog.Query{UntilID: b.ID})
 	if errors.Is(err, snapshot.ErrNoSnapshot) {
-		return nil, errExpired
+		return nil, errBackupExpired
 	}
-	return h, err
+	return cat, err
 }
 
-// Suggests reports whether the chosen backup is the last one before an incident of the given kind.
-func (v *rewindView) Suggests(kind report.GapKind) bool {
+// Precedes reports whether the chosen backup is the last one before an incident of the given kind.
+func (v *rewindView) Precedes(kind report.GapKind) bool {
 	return v.Incident != nil && v.Incident.Kind == kind
 }
 
-// WayThrough returns the mode of a rewind that gets past the preview's lack of space, or "" if there is none or space
+// ModeThatFits returns the mode of a rewind that gets past the preview's lack of space, or "" if there is none or space
 // is not short.
-func (v *rewindView) WayThrough() string {
-	all := func(helps func(history.Shortage) bool) bool {
-		return !slices.ContainsFunc(v.Preview.Shortages, func(s history.Shortage) bool { return !helps(s) })
+func (v *rewindView) ModeThatFits() string {
+	all := func(helps func(catalog.Shortage) bool) bool {
+		return !slices.ContainsFunc(v.Preview.Shortages, func(s catalog.Shortage) bool { return !helps(s) })
 	}
 	switch {
 	case len(v.Preview.Shortages) == 0:
 		return ""
-	case all(history.Shortage.MakeRoomHelps):
+	case all(catalog.Shortage.MakeRoomHelps):
 		return modeRoom
-	case all(history.Shortage.DiscardHelps):
+	case all(catalog.Shortage.DiscardHelps):
 		return modeDiscard
 	}
 	return ""
@@ -253,7 +253,7 @@ type fileList struct {
 
 // List merges sets of files into one summary line with their total count and the first 100 paths. one and many
 // are the singular and plural forms of the text that follows the count.
-func (*rewindView) List(icon, tone, one, many string, sets ...history.FileSet) fileList {
+func (*rewindView) List(icon, tone, one, many string, sets ...catalog.FileSet) fileList {
 	const shown = 100
 	list := fileList{Icon: icon, Tone: tone, Text: many}
 	for _, set := range sets {
@@ -281,6 +281,6 @@ func (w *Web) dismiss(r *http.Request) error {
 	if _, err := m.Journal().Dismiss(source); err != nil {
 		return fmt.Errorf("dismissing the alert: %w", err)
 	}
-	w.config.Note(daemon.Event{Kind: daemon.Alerted, Result: "The ransomware alert for " + home(source) + " was dismissed"})
+	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The ransomware alert for " + displayPath(source) + " was dismissed"})
 	return nil
 }

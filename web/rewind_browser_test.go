@@ -27,8 +27,8 @@ func (b *tab) clickOn(label string) {
 	b.do(chromedp.Click(chromedp.CSS("[data-next]")))
 }
 
-// reads waits until the page shows a text.
-func (b *tab) reads(text string) {
+// waitForText waits until the page shows a text.
+func (b *tab) waitForText(text string) {
 	b.t.Helper()
 	b.wait(fmt.Sprintf(`document.readyState === "complete" && document.body.innerText.includes(%q)`, text))
 }
@@ -36,7 +36,7 @@ func (b *tab) reads(text string) {
 // A user who has only a mouse notices an attack, chooses the time, rewinds, and undoes that. The service is real.
 func TestRewindWithMouse(t *testing.T) {
 	b := newTab(t)
-	c := newComputer(t)
+	c := newTestMachine(t)
 	b.expectErrors() // the browser complains when the service ends
 
 	docs := c.Path("docs")
@@ -52,7 +52,7 @@ func TestRewindWithMouse(t *testing.T) {
 
 	link, _ := c.open()
 	b.do(chromedp.Navigate(link))
-	b.reads("Everything is backed up")
+	b.waitForText("Everything is backed up")
 
 	// The open overview changes by itself. The pause keeps a backup from seeing a file halfway through its change.
 	c.Must("coffer", "pause")
@@ -61,31 +61,31 @@ func TestRewindWithMouse(t *testing.T) {
 	attacked := testfiles.Describe(t, docs)
 	c.Must("coffer", "pause", "off")
 	c.Must("coffer", "backup")
-	b.reads("look scrambled")
+	b.waitForText("look scrambled")
 	b.open("/") // no update is pending that could replace the link during the click
 
 	// The user looks at the time of the attack, and then takes the suggestion.
 	b.clickOn("Files")
-	b.reads("40 encrypted")
+	b.waitForText("40 encrypted")
 	b.click(".more summary")
 	b.clickOn("Take back to this time")
-	b.reads("Choose an earlier time")
+	b.waitForText("Choose an earlier time")
 	b.press(".dialog .primary")
-	b.reads("40 files come back")
-	testfiles.Same(t, testfiles.Describe(t, docs), attacked)
+	b.waitForText("40 files come back")
+	testfiles.WantEqual(t, testfiles.Describe(t, docs), attacked)
 
 	b.clickOn("Take folder back")
-	b.reads("docs is back as it was")
-	testfiles.Same(t, testfiles.Describe(t, docs, "/Replaced"), good)
+	b.waitForText("docs is back as it was")
+	testfiles.WantEqual(t, testfiles.Describe(t, docs, "/Replaced"), good)
 	c.Must("coffer", "backup")
 	b.clickOn("Done")
-	b.reads("Everything is backed up")
+	b.waitForText("Everything is backed up")
 
 	b.clickOn("Files")
 	b.clickOn("Review or undo")
 	b.clickOn("Undo")
-	b.reads("Undone")
-	testfiles.Same(t, testfiles.Describe(t, docs), attacked)
+	b.waitForText("Undone")
+	testfiles.WantEqual(t, testfiles.Describe(t, docs), attacked)
 }
 
 // eventfulSite returns a site with a month of ordinary work, a mass deletion five days ago, and an attack just now.
@@ -130,14 +130,14 @@ func TestRewindViews(t *testing.T) {
 	s := eventfulSite(t)
 	b.expectErrors() // the site ends before the browser
 	b.signIn(s)
-	looks := []look{{"dark", 375}, {"light", 1280}}
+	looks := []viewport{{"dark", 375}, {"light", 1280}}
 	if os.Getenv("COFFER_SCREENSHOTS") != "" {
-		looks = append([]look{{"light", 720}, {"dark", 1280}}, looks...)
+		looks = append([]viewport{{"light", 720}, {"dark", 1280}}, looks...)
 	}
 	check := func(name string) {
 		t.Helper()
 		for _, l := range looks {
-			b.fits(l, name)
+			b.checkFits(l, name)
 			testaxe.Check(t, name, b.value)
 		}
 	}
@@ -150,16 +150,16 @@ func TestRewindViews(t *testing.T) {
 		b.wait(fmt.Sprintf(`document.readyState === "complete" && document.activeElement.id === "time" &&
 			Number(time.defaultValue) === Number(time.min) + %d * Number(time.step)`, steps))
 	}
-	b.reads("as it was")
+	b.waitForText("as it was")
 	b.click(".times summary")
 	check("files-times")
 
 	b.click(".times summary") // the check has closed it
 	b.clickOn("Before 212 files were deleted")
-	b.reads("Rome as it was")
+	b.waitForText("Rome as it was")
 	b.clickOn("Take folder back")
 	b.clickOn("Only put back the deleted files")
-	b.reads("Put back what was deleted")
+	b.waitForText("Put back what was deleted")
 	b.click(".effects summary")
 	check("rewind-deletion")
 
@@ -169,10 +169,10 @@ func TestRewindViews(t *testing.T) {
 	check("rewind-in-use")
 	release()
 	b.press(".dialog .primary")
-	b.reads("the first sign of the attack")
+	b.waitForText("the first sign of the attack")
 	check("rewind-attack")
 	b.clickOn("Take everything back")
-	b.reads("are back as they were")
+	b.waitForText("are back as they were")
 	check("rewind-done")
 
 	s.restorer.update(func(run *restoreRun) { run.Running = true })

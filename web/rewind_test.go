@@ -22,7 +22,7 @@ import (
 	"coffer/backup/tree"
 	"coffer/internal/action"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testmount"
@@ -94,7 +94,7 @@ func newRewindUser(t *testing.T) *rewindUser {
 	return &rewindUser{site: s, client: s.client(t)}
 }
 
-func (u *rewindUser) opens(path string) {
+func (u *rewindUser) open(path string) {
 	u.t.Helper()
 	resp, body := u.get(u.t, u.client, path)
 	u.page = html.UnescapeString(body)
@@ -103,8 +103,8 @@ func (u *rewindUser) opens(path string) {
 	}
 }
 
-// sees checks that the page contains each text, or lacks it if it begins with "!".
-func (u *rewindUser) sees(texts ...string) {
+// checkText checks that the page contains each text, or lacks it if it begins with "!".
+func (u *rewindUser) checkText(texts ...string) {
 	u.t.Helper()
 	for _, text := range texts {
 		if text, unwanted := strings.CutPrefix(text, "!"); strings.Contains(u.page, text) == unwanted {
@@ -122,20 +122,20 @@ func (u *rewindUser) find(pattern string) string {
 	return found[1]
 }
 
-func (u *rewindUser) follows(text string) {
+func (u *rewindUser) followLink(text string) {
 	u.t.Helper()
-	u.opens(strings.TrimPrefix(u.find(`href="([^"]+)"[^>]*>`+text), u.access.root))
+	u.open(strings.TrimPrefix(u.find(`href="([^"]+)"[^>]*>`+text), u.access.root))
 }
 
 // form returns the fields that the button for a mode would send.
 func (u *rewindUser) form(mode string) url.Values {
 	u.t.Helper()
-	u.sees(`name="mode" value="` + mode + `"`)
+	u.checkText(`name="mode" value="` + mode + `"`)
 	field := func(name string) []string { return []string{u.find(`name="` + name + `" value="([^"]+)"`)} }
 	return url.Values{"path": field("path"), "backup": field("backup"), "mode": {mode}}
 }
 
-func (u *rewindUser) posts(path string, form url.Values, status int) {
+func (u *rewindUser) submit(path string, form url.Values, status int) {
 	u.t.Helper()
 	resp, body := u.post(u.t, u.client, path, form)
 	u.page = html.UnescapeString(body)
@@ -144,25 +144,25 @@ func (u *rewindUser) posts(path string, form url.Values, status int) {
 	}
 }
 
-// restores submits a form, and waits for the result.
-func (u *rewindUser) restores(path string, form url.Values) {
+// submitRestore submits a form, and waits for the result.
+func (u *rewindUser) submitRestore(path string, form url.Values) {
 	u.t.Helper()
 	u.page = u.restore(u.t, u.client, path, form)
 }
 
-func (u *rewindUser) rewinds(form url.Values) {
+func (u *rewindUser) submitRewind(form url.Values) {
 	u.t.Helper()
-	u.restores("/files/back", form)
+	u.submitRestore("/files/back", form)
 }
 
-// reviewsAttack opens the preview that the ransomware alert suggests.
-func (u *rewindUser) reviewsAttack() {
+// reviewAttack opens the preview that the ransomware alert suggests.
+func (u *rewindUser) reviewAttack() {
 	u.t.Helper()
-	u.opens(rewindLink("~", u.Machine().Alerts()[0].Before.ID))
+	u.open(rewindLink("~", u.Machine().Alerts()[0].Before.ID))
 }
 
-// suggests checks that the page has one primary control, and that its tag or text contains want.
-func (u *rewindUser) suggests(want string) {
+// checkSuggestion checks that the page has one primary control, and that its tag or text contains want.
+func (u *rewindUser) checkSuggestion(want string) {
 	u.t.Helper()
 	all := regexp.MustCompile(`<\w+ class="[^"]*\bprimary\b.*?</(a|button)>`).FindAllString(u.page, -1)
 	if len(all) != 1 || !strings.Contains(all[0], want) {
@@ -194,7 +194,7 @@ func (u *rewindUser) contents() map[string]string {
 	return all
 }
 
-func (u *rewindUser) isAttacked() {
+func (u *rewindUser) simulateAttack() {
 	encryptAll(u.t, u.home(""), "Documents/*", ".config/*")
 	u.backUp(time.Now())
 }
@@ -202,63 +202,63 @@ func (u *rewindUser) isAttacked() {
 func TestRewindAfterAttack(t *testing.T) {
 	u := newRewindUser(t)
 	good := u.files()
-	u.isAttacked()
+	u.simulateAttack()
 	attacked := u.files()
 
-	u.opens("/")
-	u.sees("61 files suddenly look scrambled", "!Everything is backed up")
-	u.opens("/files?path=~/Documents")
-	u.sees("61 encrypted", "!Put back all")
-	u.suggests("See what to do")
-	u.reviewsAttack()
-	u.sees("the first sign of the attack", "61 files come back", "62 encrypted or newer files are set aside", "HOW TO DECRYPT.txt")
-	u.suggests(`value="exact"`)
-	testfiles.Same(t, u.files(), attacked)
+	u.open("/")
+	u.checkText("61 files suddenly look scrambled", "!Everything is backed up")
+	u.open("/files?path=~/Documents")
+	u.checkText("61 encrypted", "!Put back all")
+	u.checkSuggestion("See what to do")
+	u.reviewAttack()
+	u.checkText("the first sign of the attack", "61 files come back", "62 encrypted or newer files are set aside", "HOW TO DECRYPT.txt")
+	u.checkSuggestion(`value="exact"`)
+	testfiles.WantEqual(t, u.files(), attacked)
 
-	u.rewinds(u.form("exact"))
-	u.sees("Your files are back as they were", `data-state="ok"`, "61 files restored", "Replaced/")
-	testfiles.Same(t, u.files("/Replaced"), good)
+	u.submitRewind(u.form("exact"))
+	u.checkText("Your files are back as they were", `data-state="ok"`, "61 files restored", "Replaced/")
+	testfiles.WantEqual(t, u.files("/Replaced"), good)
 	undo := u.undoForm()
 
-	u.opens("/")
-	u.sees("Everything is backed up", "!look scrambled")
-	u.opens("/files?path=~/Documents")
-	u.sees("Review or undo", "Before 61 files were encrypted", "letter 1.txt.locked", "!Put back all")
+	u.open("/")
+	u.checkText("Everything is backed up", "!look scrambled")
+	u.open("/files?path=~/Documents")
+	u.checkText("Review or undo", "Before 61 files were encrypted", "letter 1.txt.locked", "!Put back all")
 
-	u.posts("/files/undo", undo, http.StatusSeeOther)
-	u.opens("/files/result")
-	u.sees("Undone", `!name="run"`)
-	testfiles.Same(t, u.files(), attacked)
-	u.posts("/files/undo", undo, http.StatusConflict)
+	u.submit("/files/undo", undo, http.StatusSeeOther)
+	u.open("/files/result")
+	u.checkText("Undone", `!name="run"`)
+	testfiles.WantEqual(t, u.files(), attacked)
+	u.submit("/files/undo", undo, http.StatusConflict)
 }
 
 // Following the suggestions from the alert takes four clicks, including Eject and Done.
 func TestRansomwareClicks(t *testing.T) {
 	u := newRewindUser(t)
 	good := u.contents()
-	u.isAttacked()
+	u.simulateAttack()
 
 	u.set("ok")
-	u.opens("/")
-	u.suggests("Eject Backup")
-	u.posts("/eject", url.Values{"target": {u.find(`primary" name="target" value="([^"]+)"`)}}, http.StatusSeeOther)
+	u.open("/")
+	u.checkSuggestion("Eject Backup")
+	u.submit("/eject", url.Values{"target": {u.find(`primary" name="target" value="([^"]+)"`)}}, http.StatusSeeOther)
 
 	u.set("waiting")
-	u.opens("/")
-	u.suggests("The computer has been cleaned")
+	u.open("/")
+	u.checkSuggestion("The computer has been cleaned")
 	resp, _ := u.post(t, u.client, "/cleaned", url.Values{"source": {u.find(`primary" name="source" value="([^"]+)"`)}})
 	u.set("ok")
-	u.opens(strings.TrimPrefix(resp.Header.Get("Location"), u.access.root))
+	u.open(strings.TrimPrefix(resp.Header.Get("Location"), u.access.root))
 
-	u.suggests("Take everything back")
-	u.rewinds(u.form("exact"))
-	u.sees("The malware may have copied your backup key", "key replace")
+	u.checkSuggestion("Take everything back")
+	u.submitRewind(u.form("exact"))
+	u.checkText("The malware may have copied your backup key", "key replace")
 
-	u.suggests(">Done<")
-	u.follows("Done")
-	u.sees("Everything is backed up")
+	u.checkSuggestion(">Done<")
+	u.followLink("Done")
+	u.checkText("Everything is backed up")
 	testfiles.Must(t, os.RemoveAll(u.home("Replaced")))
-	testfiles.Same(t, u.contents(), good)
+	testfiles.WantEqual(t, u.contents(), good)
 }
 
 // The disk cannot hold both the encrypted files and the restored ones.
@@ -274,18 +274,18 @@ func TestRewindMakesRoom(t *testing.T) {
 		writeMany(t, disk, "%d.txt", 20, strings.Repeat("long ", 700))
 		u.backUp(time.Now().Add(-time.Hour))
 		good := testfiles.Describe(t, disk)
-		h, err := history.Open(t.Context(), u.machine.Load(), history.From{})
+		cat, err := catalog.Open(t.Context(), u.machine.Load(), catalog.Query{})
 		testfiles.Must(t, err)
 
 		encryptAll(t, disk, "*.txt")
 		if saved {
 			u.backUp(time.Now())
 		}
-		u.opens(previewLink("~", h.Present(time.Time{})[0].ID, modeExact))
-		u.sees("it has only", `!value="exact"`)
-		u.rewinds(u.form(mode))
-		u.sees("Your files are back as they were", "To make room", "!Nothing was deleted", `!name="run"`)
-		testfiles.Same(t, testfiles.Describe(t, disk, "/Replaced"), good)
+		u.open(previewLink("~", cat.Current(time.Time{})[0].ID, modeExact))
+		u.checkText("it has only", `!value="exact"`)
+		u.submitRewind(u.form(mode))
+		u.checkText("Your files are back as they were", "To make room", "!Nothing was deleted", `!name="run"`)
+		testfiles.WantEqual(t, testfiles.Describe(t, disk, "/Replaced"), good)
 	}
 }
 
@@ -296,44 +296,44 @@ func TestRewindAfterDeletion(t *testing.T) {
 	u.backUp(time.Now())
 	u.write("Documents/letter 1.txt", "newer")
 
-	u.opens("/")
-	u.sees("Everything is backed up", "60 files deleted")
-	u.opens("/files?path=~/Documents")
-	u.sees("!60 files were deleted", "Changes in all folders")
-	u.opens("/files?path=~/Photos")
-	u.sees("Before 60 files were deleted")
+	u.open("/")
+	u.checkText("Everything is backed up", "60 files deleted")
+	u.open("/files?path=~/Documents")
+	u.checkText("!60 files were deleted", "Changes in all folders")
+	u.open("/files?path=~/Photos")
+	u.checkText("Before 60 files were deleted")
 	deletion := u.Machine().Deletions()[0]
-	u.opens(rewindLink(deletion.Path, deletion.Before.ID))
-	u.sees("deleted from “Rome”", "before the deletion")
-	u.suggests("Put back 60 photos")
-	u.follows("Do this for all my files")
-	u.sees("1 file keeps its changes")
-	u.suggests(`value="missing"`)
+	u.open(rewindLink(deletion.Path, deletion.Before.ID))
+	u.checkText("deleted from “Rome”", "before the deletion")
+	u.checkSuggestion("Put back 60 photos")
+	u.followLink("Do this for all my files")
+	u.checkText("1 file keeps its changes")
+	u.checkSuggestion(`value="missing"`)
 
 	form := u.form("missing")
-	u.rewinds(form)
-	u.sees("60 deleted photos are back", "1 existing file had changed", `data-state="ok"`)
-	testfiles.Same(t, testfiles.Describe(t, u.home("Photos/Rome")), photos)
+	u.submitRewind(form)
+	u.checkText("60 deleted photos are back", "1 existing file had changed", `data-state="ok"`)
+	testfiles.WantEqual(t, testfiles.Describe(t, u.home("Photos/Rome")), photos)
 	if got, _ := os.ReadFile(u.home("Documents/letter 1.txt")); string(got) != "newer" {
 		t.Errorf("the newer letter contains %q", got)
 	}
 
 	// Writing nothing is not a success, and must not offer to undo the restore before it.
-	u.rewinds(form)
-	u.sees("No file was put back", `data-state="problem"`, `!name="run"`)
+	u.submitRewind(form)
+	u.checkText("No file was put back", `data-state="problem"`, `!name="run"`)
 }
 
 func TestDismissAlert(t *testing.T) {
 	u := newRewindUser(t)
-	u.isAttacked()
-	u.posts("/dismiss", url.Values{"source": {"/elsewhere"}}, http.StatusConflict)
+	u.simulateAttack()
+	u.submit("/dismiss", url.Values{"source": {"/elsewhere"}}, http.StatusConflict)
 
 	// The status of the service may lag behind, but the overview does not.
 	u.set("ransomware")
-	u.opens("/")
-	u.posts("/dismiss", url.Values{"source": {u.find(`name="source" value="([^"]+)"`)}}, http.StatusSeeOther)
-	u.opens("/")
-	u.sees("!look scrambled", "!Ransomware")
+	u.open("/")
+	u.submit("/dismiss", url.Values{"source": {u.find(`name="source" value="([^"]+)"`)}}, http.StatusSeeOther)
+	u.open("/")
+	u.checkText("!look scrambled", "!Ransomware")
 	if alerts := u.Machine().Alerts(); len(alerts) > 0 {
 		t.Errorf("still open: %v", alerts)
 	}
@@ -343,40 +343,40 @@ func TestDismissAlert(t *testing.T) {
 func TestUndoOnlyOwnRewind(t *testing.T) {
 	need.Slow(t)
 	u := newRewindUser(t)
-	u.isAttacked()
-	u.reviewsAttack()
-	u.rewinds(u.form("exact"))
+	u.simulateAttack()
+	u.reviewAttack()
+	u.submitRewind(u.form("exact"))
 	undo := u.undoForm()
 
 	a, _ := u.newApp()
 	_, err := a.Restore(t.Context(), u.Machine(), app.RestoreRequest{
-		Paths: []string{u.home("Photos/Rome/1.jpg")}, Options: history.RestoreOptions{To: u.home("Desktop"), At: time.Now().Add(-time.Hour)},
+		Paths: []string{u.home("Photos/Rome/1.jpg")}, Options: catalog.RestoreOptions{To: u.home("Desktop"), At: time.Now().Add(-time.Hour)},
 	})
 	testfiles.Must(t, err)
 	before := u.files()
-	u.opens("/files/result")
-	u.sees(`!name="run"`)
-	u.posts("/files/undo", undo, http.StatusConflict)
-	testfiles.Same(t, u.files(), before)
+	u.open("/files/result")
+	u.checkText(`!name="run"`)
+	u.submit("/files/undo", undo, http.StatusConflict)
+	testfiles.WantEqual(t, u.files(), before)
 }
 
 func TestRewindWaitsForPrograms(t *testing.T) {
 	need.Slow(t)
 	u := newRewindUser(t)
-	u.isAttacked()
-	u.reviewsAttack()
+	u.simulateAttack()
+	u.reviewAttack()
 	stale := u.form("exact")
 
 	holdOpen(t, u.home("HOW TO DECRYPT.txt"))
 	before := u.files()
-	u.rewinds(stale)
-	u.sees("Nothing was changed", "sleep has HOW TO DECRYPT.txt open", `!name="run"`)
-	testfiles.Same(t, u.files(), before)
+	u.submitRewind(stale)
+	u.checkText("Nothing was changed", "sleep has HOW TO DECRYPT.txt open", `!name="run"`)
+	testfiles.WantEqual(t, u.files(), before)
 
-	u.follows("Check again")
-	u.sees("<b>sleep</b> is using", `!value="exact"`)
-	u.rewinds(u.form("force"))
-	u.sees("Your files are back as they were", "sleep still uses HOW TO DECRYPT.txt. Close it now")
+	u.followLink("Check again")
+	u.checkText("<b>sleep</b> is using", `!value="exact"`)
+	u.submitRewind(u.form("force"))
+	u.checkText("Your files are back as they were", "sleep still uses HOW TO DECRYPT.txt. Close it now")
 }
 
 // A page may stay open until its backup has expired. The rewind must then fail, and not take an earlier backup.
@@ -385,8 +385,8 @@ func TestRewindRefusals(t *testing.T) {
 	u := newRewindUser(t)
 	u.write("Documents/new", "new")
 	u.backUp(time.Now().Add(-time.Hour))
-	u.isAttacked()
-	u.reviewsAttack()
+	u.simulateAttack()
+	u.reviewAttack()
 	form := u.form("exact")
 	before := u.files()
 
@@ -397,26 +397,26 @@ func TestRewindRefusals(t *testing.T) {
 		name, value, _ := strings.Cut(field, "=")
 		wrong := maps.Clone(form)
 		wrong.Set(name, value)
-		u.posts("/files/back", wrong, status)
+		u.submit("/files/back", wrong, status)
 	}
 
-	h, err := history.Open(t.Context(), u.Machine(), history.From{})
+	cat, err := catalog.Open(t.Context(), u.Machine(), catalog.Query{})
 	testfiles.Must(t, err)
-	b, err := h.ByID(form.Get("backup"))
+	b, err := cat.ByID(form.Get("backup"))
 	testfiles.Must(t, err)
-	_, err = h.Repository(b.Snapshot).Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{b.ID}})
+	_, err = cat.Repository(b.Snapshot).Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{b.ID}})
 	testfiles.Must(t, err)
 
-	u.posts("/files/back", form, http.StatusGone)
-	u.opens(rewindLink("~", b.ID))
-	u.sees("This backup no longer exists", `!name="mode"`, "Choose another time")
-	testfiles.Same(t, u.files(), before)
+	u.submit("/files/back", form, http.StatusGone)
+	u.open(rewindLink("~", b.ID))
+	u.checkText("This backup no longer exists", `!name="mode"`, "Choose another time")
+	testfiles.WantEqual(t, u.files(), before)
 }
 
 func TestRewindNeedsDisk(t *testing.T) {
 	u := newRewindUser(t)
-	u.isAttacked()
-	u.reviewsAttack()
+	u.simulateAttack()
+	u.reviewAttack()
 	form := u.form("exact")
 
 	// An open target would follow its folder to the new name.
@@ -425,9 +425,9 @@ func TestRewindNeedsDisk(t *testing.T) {
 	testfiles.Must(t, err)
 	u.machine.Store(m)
 
-	u.reviewsAttack()
-	u.sees("which is not connected", "data-live", `!name="mode"`)
-	u.posts("/files/back", form, http.StatusServiceUnavailable)
+	u.reviewAttack()
+	u.checkText("which is not connected", "data-live", `!name="mode"`)
+	u.submit("/files/back", form, http.StatusServiceUnavailable)
 }
 
 // Without the journal, as on a new machine, the timeline still finds an attack that several backups saw in parts.
@@ -441,42 +441,42 @@ func TestTimelineFindsSlowAttack(t *testing.T) {
 	}
 	testfiles.Must(t, os.RemoveAll(u.Machine().Journal().Dir))
 
-	u.opens("/files")
-	u.follows("20 encrypted")
-	u.follows("<svg.*Take everything back")
-	u.rewinds(u.form("exact"))
-	testfiles.Same(t, u.files("/Replaced"), good)
+	u.open("/files")
+	u.followLink("20 encrypted")
+	u.followLink("<svg.*Take everything back")
+	u.submitRewind(u.form("exact"))
+	testfiles.WantEqual(t, u.files("/Replaced"), good)
 }
 
 // A hint to restore the missing files must not lead to a button that changes the others, even if no incident is known.
 func TestHintPutsBackOnlyMissingFiles(t *testing.T) {
 	u := newRewindUser(t)
-	h, err := u.History(t.Context(), "")
+	cat, err := u.Catalog(t.Context(), "")
 	testfiles.Must(t, err)
 	u.write("Documents/letter 1.txt", "newer")
 	u.write("Documents/new", "new")
 	want := u.contents()
 	testfiles.Must(t, os.Remove(u.home("Documents/letter 2.txt")))
 
-	id := h.Present(time.Time{})[0].ID
+	id := cat.Current(time.Time{})[0].ID
 	for _, link := range []string{rewindLink("~", id), u.buttonFor(action.RestoreMissing.For("~", id)).Link} {
-		u.opens(link)
-		u.suggests(`value="missing">Put back 1 file`)
-		u.sees(`!value="exact"`)
+		u.open(link)
+		u.checkSuggestion(`value="missing">Put back 1 file`)
+		u.checkText(`!value="exact"`)
 	}
-	u.rewinds(u.form("missing"))
-	testfiles.Same(t, u.contents(), want)
+	u.submitRewind(u.form("missing"))
+	testfiles.WantEqual(t, u.contents(), want)
 }
 
 // The preview of a backup from after the attack suggests the time before it.
 func TestRewindToEncryptedBackup(t *testing.T) {
 	u := newRewindUser(t)
-	u.isAttacked()
-	u.opens("/files")
-	u.follows("Take back to this time")
-	u.suggests(u.Machine().Alerts()[0].Before.ID)
+	u.simulateAttack()
+	u.open("/files")
+	u.followLink("Take back to this time")
+	u.checkSuggestion(u.Machine().Alerts()[0].Before.ID)
 
 	testfiles.Must(t, os.Remove(u.home("Documents/letter 1.txt.locked")))
-	u.opens(previewLink("~", u.form("exact").Get("backup"), modeMissing))
-	u.suggests(u.Machine().Alerts()[0].Before.ID)
+	u.open(previewLink("~", u.form("exact").Get("backup"), modeMissing))
+	u.checkSuggestion(u.Machine().Alerts()[0].Before.ID)
 }

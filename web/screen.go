@@ -24,9 +24,9 @@ type screenView struct {
 	Rail                bool // the steps are listed beside the screen
 
 	// These fields belong to a question.
-	Fields  []fieldView
-	Chooser *chooser
-	Mistake *ask.Message // unless it belongs to a field
+	Fields     []fieldView
+	Chooser    *chooser
+	InputError *ask.Message // unless it belongs to a field
 
 	Result result
 }
@@ -60,9 +60,9 @@ func fitOf(c ask.Choice) *fit {
 // fieldView is a field, and what the user has entered.
 type fieldView struct {
 	ask.Field
-	Text    string
-	Mistake *ask.Message
-	Focus   bool
+	Text       string
+	InputError *ask.Message
+	Focus      bool
 }
 
 // result is the last screen of a flow.
@@ -72,8 +72,8 @@ type result struct {
 	Failure                 *ask.Message
 	Warnings, Details       []ask.Message
 	Next                    advice.Hint
-	Leave, Again            bool // the buttons
-	Skip                    bool // the script presses "Show my backups"
+	CanLeave, CanRetry      bool // the buttons
+	AutoLeave               bool // the script presses "Show my backups"
 }
 
 // Suggests reports whether the advice for the failure begins with an action, which is then the primary button.
@@ -117,14 +117,14 @@ func (v *screenView) addQuestion() {
 
 	// In a multi-folder chooser, the error may concern a checkbox rather than the typed path.
 	wrong, inField := errors.AsType[*ask.FieldError](q.Mistake)
-	aboutTicks := v.Chooser != nil && v.Chooser.Several
-	if inField && !aboutTicks && wrong.Field >= 0 && wrong.Field < len(v.Fields) {
-		v.Fields[wrong.Field].Mistake = messageOf(q.Mistake)
+	aboutCheckboxes := v.Chooser != nil && v.Chooser.Multiple
+	if inField && !aboutCheckboxes && wrong.Field >= 0 && wrong.Field < len(v.Fields) {
+		v.Fields[wrong.Field].InputError = messageOf(q.Mistake)
 		v.Fields[wrong.Field].Focus = true
 		return
 	}
 
-	v.Mistake = messageOf(q.Mistake)
+	v.InputError = messageOf(q.Mistake)
 	readsFirst := v.Chooser != nil || len(q.Papers)+len(q.Secret) > 0
 	if len(v.Fields) > 0 && !readsFirst {
 		v.Fields[0].Focus = true
@@ -136,20 +136,20 @@ func (z *wizard) addResult(v *screenView, f *frontend) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	if z.frontend == f {
-		z.seen = true
+		z.resultShown = true
 	}
 
 	r := resultOf(v.outcome, v.err)
-	r.Leave = z.mayLeave(v.screen)
+	r.CanLeave = z.mayLeave(v.screen)
 
 	// The setup UI shuts down when the user leaves it.
-	if r.Tone == "" && z.isSetupPage() {
+	if r.Tone == "" && z.isStandalone() {
 		r.Footnote = "To come back here later, open coffer from your menu."
 	}
 
 	// The user clicked "Show my backups", and that failed.
 	if z.leaveErr != nil {
-		r = result{Title: "coffer cannot show your backups", Icon: "problem", Tone: "bad", Leave: true, Again: r.Skip}
+		r = result{Title: "coffer cannot show your backups", Icon: "problem", Tone: "bad", CanLeave: true, CanRetry: r.AutoLeave}
 		r.Failure = messageOf(z.leaveErr)
 	}
 	v.Result = r
@@ -157,9 +157,9 @@ func (z *wizard) addResult(v *screenView, f *frontend) {
 
 // resultOf builds the result screen for a flow that reported outcome and returned err.
 func resultOf(outcome ask.Result, err error) result {
-	leaves := errors.Is(err, ask.ErrLeave)
+	leaves := errors.Is(err, ask.ErrRedirect)
 	if leaves && len(outcome.Warnings) == 0 && len(outcome.Next) == 0 {
-		return result{Title: "Opening your backups", Icon: "busy", Tone: "turning", Skip: true}
+		return result{Title: "Opening your backups", Icon: "busy", Tone: "turning", AutoLeave: true}
 	}
 
 	r := result{Warnings: outcome.Warnings, Details: outcome.Details, Next: outcome.Next}
@@ -173,14 +173,14 @@ func resultOf(outcome ask.Result, err error) result {
 		return r
 	}
 
-	r.Again = true
+	r.CanRetry = true
 	switch {
-	case errors.Is(err, ask.ErrGaps) && outcome.Partial:
+	case errors.Is(err, ask.ErrIncomplete) && outcome.Partial:
 		r.Title = headline
 		r.Icon = "problem"
 		r.Tone = "warn"
 		return r
-	case errors.Is(err, ask.ErrGaps):
+	case errors.Is(err, ask.ErrIncomplete):
 		r.Title = "Not finished"
 		r.Icon = "problem"
 		r.Tone = "warn"
@@ -240,14 +240,14 @@ func (v screenView) ListsDisks() bool {
 	return slices.ContainsFunc(v.Cards, func(c choiceView) bool { return c.Size > 0 })
 }
 
-// Shares returns the used parts of the disk that the open question is about, or nil.
-func (v screenView) Shares() []share {
+// Segments returns the used parts of the disk that the open question is about, or nil.
+func (v screenView) Segments() []chartSegment {
 	s := v.Question.Space
 	if s == nil {
 		return nil
 	}
 	size := s.Backups + s.Other + s.Free
-	return []share{
+	return []chartSegment{
 		{"Your backups", s.Backups, 0, percent(s.Backups, size)},
 		{"Everything else", s.Other, percent(s.Backups, size), percent(s.Other, size)},
 	}
@@ -263,7 +263,7 @@ func (v screenView) Deletion() *ask.Deletion {
 
 // lostItem returns a file that a deletion would lose, as the file browser lists it.
 func lostItem(f ask.File) item {
-	return item{backupPath: backupPath{At: f.Saved}.To(f.Path), Saved: f.Saved}
+	return item{backupPath: backupPath{At: f.Saved}.WithPath(f.Path), Saved: f.Saved}
 }
 
 // Percent returns how much of the running work is done. Its amount must be known.
@@ -272,7 +272,7 @@ func (v screenView) Percent() int64 { return min(100*v.Work.Done/v.Work.All, 100
 // Elapsed says how long the work has been running, so that work of unknown length still shows a sign of life. It is
 // empty at first.
 func (v screenView) Elapsed() string {
-	seconds := int(time.Since(v.began).Seconds())
+	seconds := int(time.Since(v.started).Seconds())
 	if seconds < 5 {
 		return ""
 	}

@@ -31,7 +31,7 @@ func (w *Web) reload(err error) error {
 
 // settingsView is the data of the settings pages.
 type settingsView struct {
-	Settings *config.User // as they are in the file
+	Settings *config.Settings // as they are in the file
 	Status   daemon.Status
 	File     string
 	Root     bool // the service runs as root
@@ -47,12 +47,12 @@ type settingsView struct {
 func (w *Web) settingsPage(name, title string) func(*http.Request) (page, error) {
 	return func(r *http.Request) (page, error) {
 		m := w.config.Machine()
-		u, err := config.LoadUser(m.File)
+		cfg, err := config.Load(m.File)
 		if err != nil {
 			return page{}, err
 		}
 
-		v := settingsView{Settings: u, Status: w.config.Status(), File: m.File, Root: w.config.User == 0}
+		v := settingsView{Settings: cfg, Status: w.config.Status(), File: m.File, Root: w.config.User == 0}
 		for _, method := range m.Ring.Profile().UnlockMethods() {
 			switch {
 			case method.Kind == keyring.MethodPaper:
@@ -152,62 +152,62 @@ func erasOf(k config.Keep) []era {
 	return eras
 }
 
-// presetOf returns the name of the [config.KeepRules] entry that k follows apart from its two switches, or "".
+// presetOf returns the name of the [config.KeepPresets] entry that k follows apart from its two switches, or "".
 func presetOf(k config.Keep) string {
 	k.All, k.Hourly = false, nil
 	k = k.OrDefault()
-	if i := slices.IndexFunc(config.KeepRules, func(r config.KeepRule) bool { return r.Keep == k }); i >= 0 {
-		return config.KeepRules[i].Name
+	if i := slices.IndexFunc(config.KeepPresets, func(r config.KeepPreset) bool { return r.Keep == k }); i >= 0 {
+		return config.KeepPresets[i].Name
 	}
 	return ""
 }
 
 // valueOf returns the value of a setting as its form field has it, or "" if no control can express it.
-func valueOf(u *config.User, name string) string {
+func valueOf(cfg *config.Settings, name string) string {
 	words := map[bool]string{true: "yes", false: "no"}
 	switch name {
 	case "when":
-		return cmp.Or(strings.Join(u.Schedule, ";"), "change")
+		return cmp.Or(strings.Join(cfg.Schedule, ";"), "change")
 	case "mobile":
-		return words[!*u.Power.Metered] // the setting says whether to wait on such a network
+		return words[!*cfg.Power.Metered] // the setting says whether to wait on such a network
 	case "desktop":
-		return words[u.Notify.OnDesktop()]
+		return words[cfg.Notify.OnDesktop()]
 	case "keep":
-		if u.Keep.All {
+		if cfg.Keep.All {
 			return "all"
 		}
-		return presetOf(u.Keep)
+		return presetOf(cfg.Keep)
 	case "hourly":
-		return words[u.Keep.HourlyDays() > 0]
+		return words[cfg.Keep.HourlyDays() > 0]
 	case "all":
-		return words[u.Keep.All]
+		return words[cfg.Keep.All]
 	}
 	return ""
 }
 
 // setValue is the inverse of [valueOf]. It reports whether there is such a setting with such a value.
-func setValue(u *config.User, name, value string) bool {
+func setValue(cfg *config.Settings, name, value string) bool {
 	on := value == "yes"
-	preset := slices.IndexFunc(config.KeepRules, func(k config.KeepRule) bool { return k.Name == value })
+	preset := slices.IndexFunc(config.KeepPresets, func(k config.KeepPreset) bool { return k.Name == value })
 	switch {
 	case name == "when" && value == "change":
-		u.Schedule = nil
+		cfg.Schedule = nil
 	case name == "when":
-		u.Schedule = strings.Split(value, ";") // an entry may contain commas
+		cfg.Schedule = strings.Split(value, ";") // an entry may contain commas
 	case name == "keep" && preset >= 0:
-		u.Keep = config.KeepRules[preset].Keep.WithHourly(u.Keep.Hourly)
+		cfg.Keep = config.KeepPresets[preset].Keep.WithHourly(cfg.Keep.Hourly)
 	case !on && value != "no":
 		return false
 	case name == "mobile":
-		u.Power.Metered = new(!on)
+		cfg.Power.Metered = new(!on)
 	case name == "desktop":
-		u.Notify.Desktop = new(on)
+		cfg.Notify.Desktop = new(on)
 	case name == "hourly" && on:
-		u.Keep.Hourly = new(config.PromisedDays)
+		cfg.Keep.Hourly = new(config.PromisedDays)
 	case name == "hourly":
-		u.Keep.Hourly = new(0)
+		cfg.Keep.Hourly = new(0)
 	case name == "all":
-		u.Keep.All = on
+		cfg.Keep.All = on
 	default:
 		return false
 	}
@@ -219,9 +219,9 @@ var settingSections = map[string]string{
 	"when": "when", "mobile": "when", "desktop": "alerts", "keep": "keep", "hourly": "keep", "all": "keep",
 }
 
-// proposal returns the settings before and after the change in the form fields "name" and "value".
-func (w *Web) proposal(r *http.Request) (current, next *config.User, err error) {
-	if current, err = config.LoadUser(w.config.Machine().File); err != nil {
+// proposedSettings returns the settings before and after the change in the form fields "name" and "value".
+func (w *Web) proposedSettings(r *http.Request) (current, next *config.Settings, err error) {
+	if current, err = config.Load(w.config.Machine().File); err != nil {
 		return nil, nil, err
 	}
 	next = new(*current)
@@ -235,7 +235,7 @@ func (w *Web) proposal(r *http.Request) (current, next *config.User, err error) 
 // changeSetting saves one setting, and shows it with a button that undoes the change. A change that would remove old
 // versions first leads to [Web.confirmKeep], which adds the form field "sure".
 func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
-	current, next, err := w.proposal(r)
+	current, next, err := w.proposedSettings(r)
 	if err != nil {
 		return err
 	}
@@ -257,7 +257,7 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 		w.alertOwner("Alerts on this computer were turned off")
 	}
 
-	err = config.Edit(w.config.Machine().File, func(u *config.User) { setValue(u, name, value) })
+	err = config.Edit(w.config.Machine().File, func(cfg *config.Settings) { setValue(cfg, name, value) })
 	if err := w.reload(err); err != nil {
 		return err
 	}
@@ -267,7 +267,7 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 
 // undoValue returns the value of the named setting that turns next back into current. It returns "" if no control can
 // bring back the whole retention policy, such as 90 days of hourly versions.
-func undoValue(current, next *config.User, name string) string {
+func undoValue(current, next *config.Settings, name string) string {
 	was := valueOf(current, name)
 	undone := *next
 	if !setValue(&undone, name, was) || app.KeepsLess(undone.Keep, current.Keep) {
@@ -278,7 +278,7 @@ func undoValue(current, next *config.User, name string) string {
 
 // confirmKeep asks before the retention policy becomes shorter.
 func (w *Web) confirmKeep(r *http.Request) (page, error) {
-	current, next, err := w.proposal(r)
+	current, next, err := w.proposedSettings(r)
 	if err != nil {
 		return page{}, err
 	}
@@ -293,14 +293,14 @@ func (w *Web) confirmKeep(r *http.Request) (page, error) {
 	}}, nil
 }
 
-// showPlace shows one target, with everything that can be done to it.
-func (w *Web) showPlace(r *http.Request) (page, error) {
+// showTarget shows one target, with everything that can be done to it.
+func (w *Web) showTarget(r *http.Request) (page, error) {
 	all := w.config.Status().Targets
 	i := slices.IndexFunc(all, func(t daemon.TargetStatus) bool { return t.Name == r.FormValue("name") })
 	if i < 0 {
 		return page{}, errNoPage
 	}
 	return page{Name: "place", Title: all[i].Name, Body: map[string]any{
-		"Place": placeOf(all[i]), "Only": len(all) == 1, "CanEject": canEject,
+		"Place": newTargetView(all[i]), "Only": len(all) == 1, "CanEject": canEject,
 	}}, nil
 }

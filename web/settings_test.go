@@ -18,19 +18,19 @@ import (
 	"coffer/test/testuser"
 )
 
-func (s *site) settingsInFile() *config.User {
+func (s *site) settingsInFile() *config.Settings {
 	s.t.Helper()
-	u, err := config.LoadUser(s.Machine().File)
+	u, err := config.Load(s.Machine().File)
 	testfiles.Must(s.t, err)
 	return u
 }
 
 func TestSettingsAreUndone(t *testing.T) {
 	s := emptySite(t)
-	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) { u.Schedule = []string{"Mon,Thu 06:00", "20:00"} }))
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.Settings) { u.Schedule = []string{"Mon,Thu 06:00", "20:00"} }))
 	_, u := s.serveFlows(t, ordinaryUser, offers...)
 	u.get("/settings")
-	u.sees("!<code>", "!target<", "!Undo")
+	u.checkText("!<code>", "!target<", "!Undo")
 
 	for name, value := range map[string]string{"when": "change", "mobile": "yes", "all": "yes", "keep": "month", "hourly": "no"} {
 		before := valueOf(s.settingsInFile(), name)
@@ -55,9 +55,9 @@ func TestUndoKeepsNoLess(t *testing.T) {
 		t.Errorf("after Undo, the policy is %v", keep)
 	}
 
-	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) { u.Keep = config.Keep{Hourly: new(90)} }))
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.Settings) { u.Keep = config.Keep{Hourly: new(90)} }))
 	u.post("/settings", "name", "hourly", "value", "no", "sure", "1")
-	u.sees("Saved", "!Undo")
+	u.checkText("Saved", "!Undo")
 }
 
 func TestKeepingLessAsksFirst(t *testing.T) {
@@ -105,17 +105,17 @@ func TestPhoneAlerts(t *testing.T) {
 	_, u := s.serveFlows(t, ordinaryUser)
 	u.get("/settings/phone")
 	topic := u.find(`>(coffer-\w{20})</code>`)
-	u.sees(`value="https://ntfy.sh/`+topic, `class="qr"`)
+	u.checkText(`value="https://ntfy.sh/`+topic, `class="qr"`)
 	u.get("/settings/phone")
-	u.sees(topic)
+	u.checkText(topic)
 
 	u.post("/settings/phone", "address", "http://127.0.0.1:1/topic")
-	u.sees("Check your internet connection")
+	u.checkText("Check your internet connection")
 
 	if u.post("/settings/phone", "address", ntfy.URL+"/refused"); isOn() {
 		t.Error("a refused address was saved")
 	}
-	u.sees("403", ntfy.URL+"/refused")
+	u.checkText("403", ntfy.URL+"/refused")
 	if u.post("/settings/phone", "address", ntfy.URL+"/topic"); !isOn() || messages.Load() != 2 {
 		t.Errorf("%d messages:\n%s", messages.Load(), u.page)
 	}
@@ -123,14 +123,14 @@ func TestPhoneAlerts(t *testing.T) {
 		t.Error("the alerts are still on")
 	}
 	u.get("/settings/phone")
-	u.sees("!" + topic)
-	s.wasAsked(t, "Alerts on a phone were turned on in a browser", "Alerts on a phone were turned off in a browser")
+	u.checkText("!" + topic)
+	s.checkCalls(t, "Alerts on a phone were turned on in a browser", "Alerts on a phone were turned off in a browser")
 }
 
 // A forgotten tab is not enough to silence the owner's alerts or to remove the key.
 func TestOldSessionKeepsAlerts(t *testing.T) {
 	s := emptySite(t)
-	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) { u.Notify.Desktop = new(true) }))
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.Settings) { u.Notify.Desktop = new(true) }))
 	inBubble(t, "old session", func(t *testing.T) {
 		_, u := s.serveFlows(t, ordinaryUser)
 		before := s.state()
@@ -151,7 +151,7 @@ func TestTurnOffInService(t *testing.T) {
 	c, u := runningService(t)
 	c.Sh("test -e .local/state/coffer/backup.key")
 	u.submit("/settings/off", nil)
-	u.sees("Nothing was changed")
+	u.checkText("Nothing was changed")
 	turnOff := func() {
 		testuser.Retry(t, "the end of all work", func() error {
 			if resp := u.submit("/settings/off", url.Values{"sure": {"1"}}); resp.StatusCode == http.StatusConflict {
@@ -164,11 +164,11 @@ func TestTurnOffInService(t *testing.T) {
 	// The key stays if the service would start again.
 	c.Sh("touch .broken")
 	turnOff()
-	u.sees("its automatic start could not be turned off", "!coffer is off")
+	u.checkText("its automatic start could not be turned off", "!coffer is off")
 	c.Sh("rm .broken; test -e .config/coffer/coffer.toml; test -e .local/state/coffer/backup.key")
 
 	turnOff()
-	u.sees("coffer is off")
+	u.checkText("coffer is off")
 
 	// The service ends, the key is gone, and the paper key still opens the backups.
 	c.Sh(`flock .local/state/coffer/daemon.lock true
@@ -198,5 +198,5 @@ func TestBrowserSettings(t *testing.T) {
 	b.do(chromedp.Click(chromedp.CSS("#undo")))
 	switched(false)
 	b.press("#keep-month")
-	b.focusIs("Keep fewer old versions?")
+	b.waitForFocus("Keep fewer old versions?")
 }

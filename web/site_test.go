@@ -28,16 +28,16 @@ import (
 	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/test/testuser"
 )
 
-// site is the page of a machine that backs up its home folder to the target "Backup". A stand-in plays the service.
+// site is the web UI of a machine that backs up its home folder to the target "Backup". The service is a fake.
 type site struct {
 	*Web
-	*standIn
+	*fakeService
 	t   *testing.T
 	dir string
 	key seal.Key
@@ -62,14 +62,14 @@ func newSite(t *testing.T) *site {
 		t.Fatal(err)
 	}
 	s.backUp(yesterday())
-	s.write("Recipes/cake.md", cake)
+	s.write("Recipes/cake.md", recipeText)
 	s.write(".config/editor", "dark")
 	s.write(".bashrc", "")
 	s.write("Recipes/bread.md", "Flour, water, salt.\n")
 	for _, name := range []string{"1.jpg", "2.jpg", "3.jpg"} {
 		s.write("Photos/"+name, string(photo(640, 480, 6, photo(16, 12, 1, nil)))+strings.Repeat(" ", thumbnailBytes))
 	}
-	s.write("Photos/4.jpg", string(claiming(0xc0, 0xff)))
+	s.write("Photos/4.jpg", string(jpegClaimingSize(0xc0, 0xff)))
 	s.write("Photos/5.heic", "\x00")
 	os.Remove(s.home("Photos/gone.jpg"))
 	s.write("<script>alert(1)</script>\u202egpj.exe", "<script>alert(1)</script>")
@@ -82,7 +82,7 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-const cake = "# Cake\n\nButter, sugar, four eggs, flour.\n\nBake for 50 minutes.\n"
+const recipeText = "# Cake\n\nButter, sugar, four eggs, flour.\n\nBake for 50 minutes.\n"
 
 // yesterday returns noon of the previous day. Shortly before midnight it first waits for the new day, so that the web
 // UI still says "yesterday" when the test looks at it.
@@ -95,9 +95,9 @@ func yesterday() time.Time {
 // emptySite makes a machine without backups.
 func emptySite(t *testing.T) *site {
 	t.Helper()
-	s := &site{t: t, dir: t.TempDir(), key: seal.NewKey(), standIn: newStandIn()}
+	s := &site{t: t, dir: t.TempDir(), key: seal.NewKey(), fakeService: newFakeService()}
 	t.Setenv("HOME", s.home(""))
-	m, err := setup.Create(t.Context(), filepath.Join(s.dir, "coffer.toml"), &config.User{
+	m, err := setup.Create(t.Context(), filepath.Join(s.dir, "coffer.toml"), &config.Settings{
 		Host: "laptop", StateDir: filepath.Join(s.dir, "state"), CacheDir: filepath.Join(s.dir, "cache"),
 		Folders: []config.Folder{{Path: "~"}}, Targets: []config.Target{{Name: "Backup", Path: s.disk()}},
 	}, s.key, keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()}, keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
@@ -113,10 +113,10 @@ func emptySite(t *testing.T) *site {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.Web = New(Config{
-		API: s.standIn, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(),
+		API: s.fakeService, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(),
 		Flows: offers, User: ordinaryUser,
 	})
-	s.timelines.patience, s.folderTimeout, s.searchTimeout = time.Hour, time.Hour, time.Hour
+	s.timelines.wait, s.folderTimeout, s.searchTimeout = time.Hour, time.Hour, time.Hour
 	s.url = s.origin + s.access.root
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)
@@ -144,7 +144,7 @@ func (s *site) state() string {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return strings.Join(s.asked, "\n") + "\n" + string(settings)
+	return strings.Join(s.calls, "\n") + "\n" + string(settings)
 }
 
 // backUp saves the home folder, as if it were another time.
@@ -182,7 +182,7 @@ func (s *site) get(t *testing.T, c *http.Client, path string) (*http.Response, s
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp, text(t, resp)
+	return resp, readBody(t, resp)
 }
 
 func (s *site) post(t *testing.T, c *http.Client, path string, form url.Values) (*http.Response, string) {
@@ -191,7 +191,7 @@ func (s *site) post(t *testing.T, c *http.Client, path string, form url.Values) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return resp, text(t, resp)
+	return resp, readBody(t, resp)
 }
 
 // restore submits a form that starts a restore, and returns the page with its result.
@@ -207,7 +207,7 @@ func (s *site) restore(t *testing.T, c *http.Client, path string, form url.Value
 	return html.UnescapeString(result)
 }
 
-func text(t *testing.T, resp *http.Response) string {
+func readBody(t *testing.T, resp *http.Response) string {
 	t.Helper()
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
@@ -217,22 +217,22 @@ func text(t *testing.T, resp *http.Response) string {
 	return string(b)
 }
 
-// standIn plays the service, in one of the states that state returns.
-type standIn struct {
+// fakeService is a fake service, in one of the states that [fakeStatus] returns.
+type fakeService struct {
 	machine atomic.Pointer[machine.Machine]
 
 	mu     sync.Mutex
 	status daemon.Status
 	events []daemon.Event
 	subs   []chan daemon.Event
-	asked  []string
+	calls  []string
 
 	ejectErr error
 }
 
-func newStandIn() *standIn {
+func newFakeService() *fakeService {
 	now := time.Now()
-	s := &standIn{status: state("ok", now)}
+	s := &fakeService{status: fakeStatus("ok", now)}
 	saved := func(n, sent int64, failed ...report.FileError) *report.Report {
 		return &report.Report{Statistics: report.Statistics{Changed: n, Uploaded: sent}, Failed: failed}
 	}
@@ -250,21 +250,21 @@ func newStandIn() *standIn {
 	return s
 }
 
-// state is the status of a service in one of the states of the headline.
-func state(name string, now time.Time) daemon.Status {
+// fakeStatus is the status of a service in one of the states of the headline.
+func fakeStatus(name string, now time.Time) daemon.Status {
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }
 	idle := func(saved time.Time) []daemon.BackupStatus {
 		return []daemon.BackupStatus{{Folder: "~", State: "idle", Saved: saved}, {Folder: "/srv/photos", State: "idle", Saved: saved}}
 	}
 	st := daemon.Status{
-		Host: "laptop", Started: ago(50 * time.Hour), Notified: []string{"desktop", "anna@example.org"},
+		Host: "laptop", Started: ago(50 * time.Hour), NotifyChannels: []string{"desktop", "anna@example.org"},
 		Folders: []daemon.FolderStatus{
 			{Name: "~", Path: "/home/anna", Saved: ago(2 * time.Minute), Bytes: 84e9, Files: 191204},
 			{Name: "/srv/photos", Path: "/srv/photos", Saved: ago(2 * time.Minute), Bytes: 210e9, Files: 8123},
 		},
 		Targets: []daemon.TargetStatus{
-			{Name: "Backup", Kind: "USB disk", Here: true, Seen: now, Saved: ago(2 * time.Minute), SafeToRemove: true, Free: 15e11, Size: 2e12, Backups: idle(ago(2 * time.Minute))},
-			{Name: "anna-backups", Kind: "bucket", Here: true, Used: 294e9, Saved: ago(2 * time.Minute), Backups: idle(ago(2 * time.Minute))},
+			{Name: "Backup", Kind: "USB disk", Online: true, LastSeen: now, Saved: ago(2 * time.Minute), SafeToRemove: true, Free: 15e11, Size: 2e12, Backups: idle(ago(2 * time.Minute))},
+			{Name: "anna-backups", Kind: "bucket", Online: true, Used: 294e9, Saved: ago(2 * time.Minute), Backups: idle(ago(2 * time.Minute))},
 		},
 		Headline: daemon.Headline{State: "ok", Text: "Everything is backed up", Detail: "2 minutes ago"},
 	}
@@ -275,10 +275,10 @@ func state(name string, now time.Time) daemon.Status {
 		st.Headline = daemon.Headline{State: "busy", Text: "Backing up: 12 of 84 GB", Detail: "24 minutes left", Done: 0.143}
 	case "waiting":
 		st.Targets = st.Targets[:1]
-		disk.Here, disk.SafeToRemove, disk.Seen = false, false, ago(74*time.Hour)
+		disk.Online, disk.SafeToRemove, disk.LastSeen = false, false, ago(74*time.Hour)
 		st.Headline = daemon.Headline{State: "waiting", Text: `14 files are waiting for "Backup"`, Detail: "not plugged in since Thursday 18:40", Hint: advice.Say("Plug it in: the backup starts automatically.")}
 	case "unplugged":
-		disk.Here, disk.SafeToRemove, disk.Seen, disk.Saved = false, false, ago(74*time.Hour), ago(74*time.Hour)
+		disk.Online, disk.SafeToRemove, disk.LastSeen, disk.Saved = false, false, ago(74*time.Hour), ago(74*time.Hour)
 	case "paused":
 		st.Headline = daemon.Headline{State: "paused", Text: "Paused until 16:00"}
 	case "access":
@@ -288,7 +288,7 @@ func state(name string, now time.Time) daemon.Status {
 		st.Problems = problem.List{p, {Kind: "unreadable", Text: "3 files in ~ cannot be read.", Hint: advice.Do("List them", action.BackUp.For("'~'"))}}
 		st.Headline = daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
 	case "full", "missing":
-		p := problem.Problem{Folder: "/srv/photos", Text: "/srv/photos is missing on this machine.", Cause: problem.Cause(name)}
+		p := problem.Problem{Folder: "/srv/photos", Text: "/srv/photos is missing on this computer.", Cause: problem.Cause(name)}
 		if st.Folders[1].Missing = name == "missing"; name == "full" {
 			disk.Free, p.Text = 2e6, `"Backup" is full.`
 		}
@@ -307,40 +307,40 @@ func state(name string, now time.Time) daemon.Status {
 	return st
 }
 
-func (s *standIn) set(name string) {
+func (s *fakeService) set(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.status = state(name, time.Now())
+	s.status = fakeStatus(name, time.Now())
 	for _, sub := range s.subs {
 		sub <- daemon.Event{Kind: daemon.Saved}
 	}
 }
 
-func (s *standIn) note(what string) {
+func (s *fakeService) record(what string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = append(s.asked, what)
+	s.calls = append(s.calls, what)
 }
 
-func (s *standIn) Machine() *machine.Machine { return s.machine.Load() }
+func (s *fakeService) Machine() *machine.Machine { return s.machine.Load() }
 
-func (s *standIn) History(ctx context.Context, host string) (*history.History, error) {
-	return history.Open(ctx, s.Machine(), history.From{Host: host, Wait: 10 * time.Second})
+func (s *fakeService) Catalog(ctx context.Context, host string) (*catalog.Catalog, error) {
+	return catalog.Open(ctx, s.Machine(), catalog.Query{Host: host, Wait: 10 * time.Second})
 }
 
-func (s *standIn) Status() daemon.Status {
+func (s *fakeService) Status() daemon.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.status
 }
 
-func (s *standIn) Activity() []daemon.Event {
+func (s *fakeService) Activity() []daemon.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.events
 }
 
-func (s *standIn) Subscribe(context.Context) <-chan daemon.Event {
+func (s *fakeService) Subscribe(context.Context) <-chan daemon.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sub := make(chan daemon.Event, 100)
@@ -348,40 +348,40 @@ func (s *standIn) Subscribe(context.Context) <-chan daemon.Event {
 	return sub
 }
 
-func (s *standIn) Backup(_ context.Context, q daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error) {
-	s.note("backup")
+func (s *fakeService) Backup(_ context.Context, q daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error) {
+	s.record("backup")
 	fn(daemon.Event{Kind: daemon.Started})
 	return nil, nil
 }
 
-func (s *standIn) Pause(d time.Duration) { s.note("pause " + d.String()) }
+func (s *fakeService) Pause(d time.Duration) { s.record("pause " + d.String()) }
 
-func (s *standIn) Resume() { s.note("resume") }
+func (s *fakeService) Resume() { s.record("resume") }
 
-func (s *standIn) Eject(_ context.Context, name string) error {
-	s.note("eject " + name)
+func (s *fakeService) Eject(_ context.Context, name string) error {
+	s.record("eject " + name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ejectErr
 }
 
-func (s *standIn) Note(e daemon.Event) { s.note(e.Result) }
+func (s *fakeService) Publish(e daemon.Event) { s.record(e.Result) }
 
-func (s *standIn) Alert(what string, _ advice.Hint) { s.note(what) }
+func (s *fakeService) Alert(what string, _ advice.Hint) { s.record(what) }
 
-func (s *standIn) AwaitAlerts(context.Context) {}
+func (s *fakeService) AwaitAlerts(context.Context) {}
 
-func (s *standIn) TestNotify(context.Context) []notify.Delivery { s.note("test"); return nil }
+func (s *fakeService) TestNotify(context.Context) []notify.Delivery { s.record("test"); return nil }
 
-func (s *standIn) ReloadSettings() daemon.Configured {
+func (s *fakeService) ReloadSettings() daemon.ReloadResult {
 	m := s.machine.Load()
-	u, err := config.LoadUser(m.File)
+	u, err := config.Load(m.File)
 	if err == nil {
 		m, err = m.With(u)
 	}
 	if err != nil {
-		return daemon.Configured{Error: err.Error()}
+		return daemon.ReloadResult{Error: err.Error()}
 	}
 	s.machine.Store(m)
-	return daemon.Configured{}
+	return daemon.ReloadResult{}
 }

@@ -21,7 +21,7 @@ type StandaloneConfig struct {
 	Port int
 	Log  *zap.Logger
 
-	// Flow runs immediately, and again when the user clicks "Start again". If it returns [ask.ErrLeave], the result
+	// Flow runs immediately, and again when the user clicks "Start again". If it returns [ask.ErrRedirect], the result
 	// screen is skipped.
 	Flow ask.Flow
 
@@ -77,9 +77,9 @@ func NewStandalone(ctx context.Context, c StandaloneConfig) *Standalone {
 	fail := func(rw http.ResponseWriter, r *http.Request, err error) {
 		why := explain(err)
 		p := page{Name: "alone", Title: "Problem", Body: why}
-		z.access.render(rw, why.status, "frame.html", framed{Page: p, URL: r.URL})
+		z.access.render(rw, why.status, "frame.html", frameData{Page: p, URL: r.URL})
 	}
-	return &Standalone{access: z.access, Handler: z.access.protect(z.idle.countClicks(newMux(routes, fail))), wizard: z}
+	return &Standalone{access: z.access, Handler: z.access.protect(z.idle.trackActivity(newMux(routes, fail))), wizard: z}
 }
 
 // followUpButton returns the button for a next step suggested after setup or recovery. The [Standalone] UI supports
@@ -121,11 +121,11 @@ func (z *wizard) startFollowUp(rw http.ResponseWriter, r *http.Request, offers [
 	return nil
 }
 
-// checkFollowUpWindow keeps a forgotten browser tab from being used to start more dialogues. It returns errOldSession
+// checkFollowUpWindow keeps a forgotten browser tab from being used to start more dialogues. It returns errStaleSession
 // if the first dialogue ended at least [flowWindow] ago.
 func (z *wizard) checkFollowUpWindow() error {
 	if ended := z.firstEnded.Load(); ended != nil && time.Since(*ended) >= flowWindow {
-		return errOldSession
+		return errStaleSession
 	}
 	return nil
 }
@@ -164,18 +164,18 @@ func (a *Standalone) Wait() error {
 	return nil
 }
 
-// onwardPage forwards the browser to another origin, which a redirect cannot do because the CSP restricts form
+// forwardPage forwards the browser to another origin, which a redirect cannot do because the CSP restricts form
 // targets. It loads no assets, since this process is about to exit.
-var onwardPage = sync.OnceValue(func() *template.Template {
+var forwardPage = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Parse(`<!doctype html><html lang="en"><meta charset="utf-8">
 <meta name="color-scheme" content="light dark"><title>coffer</title><a href="{{.}}">Show my backups</a></html>`))
 })
 
-// showOnward sends an HTML page that immediately redirects the browser to the given URL.
-func showOnward(rw http.ResponseWriter, link string) {
+// showForwardPage sends an HTML page that immediately redirects the browser to the given URL.
+func showForwardPage(rw http.ResponseWriter, link string) {
 	rw.Header().Set("Content-Type", "text/html; charset=utf-8")
 	rw.Header().Set("Refresh", "0; url="+link)
 
 	// This fails only if the browser has disconnected.
-	_ = onwardPage().Execute(rw, link)
+	_ = forwardPage().Execute(rw, link)
 }

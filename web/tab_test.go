@@ -145,8 +145,8 @@ func (b *tab) scheme(name string) {
 	}
 }
 
-// shot saves a picture of the page if COFFER_SCREENSHOTS names a folder.
-func (b *tab) shot(name string) {
+// screenshot saves a picture of the page if COFFER_SCREENSHOTS names a folder.
+func (b *tab) screenshot(name string) {
 	b.t.Helper()
 	dir := os.Getenv("COFFER_SCREENSHOTS")
 	if dir == "" {

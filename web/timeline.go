@@ -15,34 +15,34 @@ import (
 	"coffer/backup/report"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
-// timelinePatience is how long a page waits for its timeline. Only the first one after a start takes longer, because it
+// timelineWait is how long a page waits for its timeline. Only the first one after a start takes longer, because it
 // compares a month of snapshots. The page then appears without the chart, and its script fetches that later.
-const timelinePatience = 200 * time.Millisecond
+const timelineWait = 200 * time.Millisecond
 
 // timelines computes the timelines of sources in the background.
 type timelines struct {
-	ctx      context.Context // ends when the service stops
-	patience time.Duration
+	ctx  context.Context // ends when the service stops
+	wait time.Duration
 
-	cache   history.TimelineCache
+	cache   catalog.TimelineCache
 	running singleflight.Group
 }
 
-func newTimelines(ctx context.Context, patience time.Duration) *timelines {
-	return &timelines{ctx: ctx, patience: patience}
+func newTimelines(ctx context.Context, wait time.Duration) *timelines {
+	return &timelines{ctx: ctx, wait: wait}
 }
 
 // get returns the timeline of a source, and whether it was ready in time.
-func (t *timelines) get(ctx context.Context, h *history.History, source string) ([]history.Point, bool) {
-	done := t.running.DoChan(h.Main.Host+"\x00"+source, func() (any, error) { return t.cache.Timeline(t.ctx, h, source) })
+func (t *timelines) get(ctx context.Context, cat *catalog.Catalog, source string) ([]catalog.TimelinePoint, bool) {
+	done := t.running.DoChan(cat.Primary.Host+"\x00"+source, func() (any, error) { return t.cache.Timeline(t.ctx, cat, source) })
 	select {
 	case result := <-done:
-		return result.Val.([]history.Point), result.Err == nil
+		return result.Val.([]catalog.TimelinePoint), result.Err == nil
 	case <-ctx.Done():
-	case <-time.After(t.patience):
+	case <-time.After(t.wait):
 	}
 	return nil, false
 }
@@ -56,9 +56,9 @@ type changeCounts struct {
 
 // countsOf returns how many files a snapshot added, changed, deleted and encrypted. Moved files count as changed. So do
 // encrypted files, except during a ransomware incident, because ordinary backups contain a few of them too.
-func countsOf(p history.Point, incidents []history.Incident) changeCounts {
+func countsOf(p catalog.TimelinePoint, incidents []catalog.Incident) changeCounts {
 	during := func(kind report.GapKind) bool {
-		return slices.ContainsFunc(incidents, func(i history.Incident) bool {
+		return slices.ContainsFunc(incidents, func(i catalog.Incident) bool {
 			return i.Kind == kind && p.Snapshot.Time.After(i.Before.Time) && !p.Snapshot.Time.After(i.End)
 		})
 	}
@@ -109,9 +109,9 @@ func (c changeCounts) Parts() []countPart {
 // dock is the panel below a folder, in which the user moves through time.
 type dock struct {
 	Time           time.Time // of the backup that is shown
-	Earlier, Later time.Time // see [history.Folder]
+	Earlier, Later time.Time // see [catalog.Folder]
 	Past           bool
-	TakeBack       string // the URL of the preview; "" if the folder cannot be taken back
+	RewindLink     string // the URL of the preview; "" if the folder cannot be taken back
 
 	Source backupPath // the chart and the list of backups count the changes in all of it
 
@@ -134,16 +134,16 @@ type mark struct {
 
 // recentDeletions returns the latest deletions of visible files in a source, newest first, and only one for each folder.
 // count returns how many files of a deletion to list.
-func recentDeletions(source backupPath, points []history.Point, count func(history.Point) int) (all []mark) {
+func recentDeletions(source backupPath, points []catalog.TimelinePoint, count func(catalog.TimelinePoint) int) (all []mark) {
 	const shown = 5
 	for _, p := range slices.Backward(points) {
-		folder := source.To(path.Join(source.Path, p.Visible.Folder)).Then(time.Time{})
+		folder := source.WithPath(path.Join(source.Path, p.Visible.Folder)).WithTime(time.Time{})
 		listed := slices.ContainsFunc(all, func(m mark) bool { return m.Folder == folder })
 		if listed || len(all) == shown {
 			continue
 		}
 		if files := count(p); files > 0 {
-			before := folder.Then(p.Before.Time).Link("/files")
+			before := folder.WithTime(p.Before.Time).Link("/files")
 			all = append(all, mark{Kind: "deleted", Files: files, Time: p.Snapshot.Time, Link: before, Folder: folder})
 		}
 	}
@@ -151,7 +151,7 @@ func recentDeletions(source backupPath, points []history.Point, count func(histo
 }
 
 // Moment returns the time that is shown.
-func (d *dock) Moment() string { return capital(longTime(d.Time)) }
+func (d *dock) Moment() string { return capitalizeASCII(longTime(d.Time)) }
 
 // Day returns the day that is shown, for a date field.
 func (d *dock) Day() string { return d.Time.In(calendar.Zone()).Format(time.DateOnly) }
@@ -168,21 +168,21 @@ func longTime(t time.Time) string {
 	return t.Format("Monday 2 January, 15:04")
 }
 
-// capital returns s with a capital first letter, which must be ASCII.
-func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
+// capitalizeASCII returns s with a capital first letter, which must be ASCII.
+func capitalizeASCII(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 // addTimeline adds the changes of the folder's source to the dock. deletions are marked as well, although they
 // are too small to be incidents.
-func (d *dock) addTimeline(folder backupPath, points []history.Point, incidents []history.Incident, deletions []mark) {
+func (d *dock) addTimeline(folder backupPath, points []catalog.TimelinePoint, incidents []catalog.Incident, deletions []mark) {
 	for _, i := range incidents {
-		m := mark{Kind: "deleted", Files: i.Files, Time: i.Start, Link: folder.To(i.Path).Then(i.Before.Time).Link("/files")}
+		m := mark{Kind: "deleted", Files: i.Files, Time: i.Start, Link: folder.WithPath(i.Path).WithTime(i.Before.Time).Link("/files")}
 		if i.Kind == report.Ransomware {
 			m.Kind = "encrypted"
-			m.Link = folder.Then(i.Before.Time).Link("/files")
+			m.Link = folder.WithTime(i.Before.Time).Link("/files")
 		}
 
 		// A deletion in another branch of the source has nothing to do with this folder.
-		at, here := folder.To(i.Path).absolute(), folder.absolute()
+		at, here := folder.WithPath(i.Path).absolute(), folder.absolute()
 		if i.Kind == report.Ransomware || choose.Within(at, here) || choose.Within(here, at) {
 			d.Marks = append(d.Marks, m)
 		}
@@ -253,7 +253,7 @@ const (
 )
 
 // newChart returns the chart of at least two points, with the slider at position, or at the end unless past is set.
-func newChart(points []history.Point, marks []mark, position time.Time, past bool) *chart {
+func newChart(points []catalog.TimelinePoint, marks []mark, position time.Time, past bool) *chart {
 	// The first value must not be before the first backup, nor the last before the newest.
 	newest := points[len(points)-1].Snapshot.Time
 	c := &chart{Min: max(points[0].Snapshot.Time.Unix(), newest.Add(-change.Lookback).Unix()) + 1}
@@ -274,7 +274,7 @@ func newChart(points []history.Point, marks []mark, position time.Time, past boo
 		for shown+1 < len(points) && points[shown+1].Snapshot.Time.Unix() < at {
 			shown++
 		}
-		labels = append(labels, capital(longTime(points[shown].Snapshot.Time)))
+		labels = append(labels, capitalizeASCII(longTime(points[shown].Snapshot.Time)))
 	}
 	c.Labels = strings.Join(labels, "|")
 
@@ -292,7 +292,7 @@ func (c *chart) column(t time.Time, n int) int {
 
 // bars returns n bars. Their heights grow with the square root of the number of files, so that a quiet day stays
 // visible next to a busy one. A mark has the full height.
-func (c *chart) bars(points []history.Point, marks []mark, n int) (bars []bar) {
+func (c *chart) bars(points []catalog.TimelinePoint, marks []mark, n int) (bars []bar) {
 	files, kinds := make([]int, n), make([]string, n)
 	for _, p := range points[1:] {
 		i := c.column(p.Snapshot.Time, n)
@@ -337,7 +337,7 @@ func (c *chart) addTicks(newest time.Time) {
 		c.Ticks = append(c.Ticks, tick{X: float64(i) * 100 / (tickCount - 1), Text: at.Format(layout), Anchor: "middle"})
 	}
 	c.Ticks[0].Anchor = "start"
-	c.Ticks = append(c.Ticks, tick{X: 100, Text: capital(human.Day(newest, time.Now())), Anchor: "end"})
+	c.Ticks = append(c.Ticks, tick{X: 100, Text: capitalizeASCII(human.Day(newest, time.Now())), Anchor: "end"})
 }
 
 // addFlags labels as many marks as fit, beginning with the attacks. The menu of times lists them all.
@@ -381,7 +381,7 @@ type backupRow struct {
 const neighbours = 2
 
 // backupRows returns the list of backups in the menu of times, newest first: points[chosen] and its neighbours.
-func backupRows(points []history.Point, incidents []history.Incident, folder backupPath, chosen int) []backupRow {
+func backupRows(points []catalog.TimelinePoint, incidents []catalog.Incident, folder backupPath, chosen int) []backupRow {
 	var rows []backupRow
 	var times []time.Time
 	for i, p := range slices.Backward(points) {
@@ -391,15 +391,15 @@ func backupRows(points []history.Point, incidents []history.Incident, folder bac
 		times = append(times, p.Snapshot.Time)
 		rows = append(rows, backupRow{
 			changeCounts: countsOf(p, incidents),
-			Link:         folder.Then(p.Snapshot.Time).Link("/files"),
+			Link:         folder.WithTime(p.Snapshot.Time).Link("/files"),
 			Selected:     i == chosen,
 			First:        p.Before == nil,
 			Unknown:      p.Err != nil,
 		})
 	}
 
-	for i, text := range human.Moments(times, time.Now()) {
-		rows[i].When = capital(text)
+	for i, text := range human.Times(times, time.Now()) {
+		rows[i].When = capitalizeASCII(text)
 	}
 	return rows
 }

@@ -4,9 +4,9 @@
 // Other local users and any website that the user visits can send requests to the port, and other users can also bind
 // it before or after this process. These mechanisms keep them out:
 //
-//	Host                     must be a name of this page, against DNS rebinding
+//	Host                     must be a name of the web UI, against DNS rebinding
 //	random host name         has no service worker from an earlier owner of the port
-//	Sec-Fetch-Site           refuses requests from other sites, except links to the page
+//	Sec-Fetch-Site           refuses requests from other sites, except links to the web UI
 //	Origin                   the same for older browsers (net/http.CrossOriginProtection)
 //	session cookie           proves that the user had a one-time token from the control socket; there is one session
 //	random path, the root    keeps the cookie from other ports; only the session learns it
@@ -73,8 +73,8 @@ type Web struct {
 	folderTimeout time.Duration // of the search for deleted files, for which a page waits
 	searchTimeout time.Duration // of the search by name in all backups
 
-	// cleaned is when the user last said that the ransomware has been removed. After a restart, the overview asks again.
-	cleaned atomic.Pointer[time.Time]
+	// cleanedAt is when the user last said that the ransomware has been removed. After a restart, the overview asks again.
+	cleanedAt atomic.Pointer[time.Time]
 
 	// topic is the ntfy topic that is on offer. It stays the same until it is used, since a phone may have subscribed.
 	topic atomic.Pointer[string]
@@ -84,16 +84,16 @@ type Web struct {
 func New(c Config) *Web {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
-	w.folderTimeout, w.searchTimeout = quickSearch, nameSearch
+	w.folderTimeout, w.searchTimeout = quickSearchTimeout, nameSearchTimeout
 	w.wizard = w.newWizard(ctx)
 	w.inventory = &inventory{ctx: ctx}
 	w.restorer = &restorer{ctx: ctx}
-	w.timelines = newTimelines(ctx, timelinePatience)
+	w.timelines = newTimelines(ctx, timelineWait)
 
-	views := w.wizard.idle.countClicks(w.routes())
+	views := w.wizard.idle.trackActivity(w.routes())
 	if c.OnIdle != nil {
 		w.restorer.idle = newIdleTimer(c.IdleLimit, c.OnIdle)
-		views = w.restorer.idle.countClicks(views)
+		views = w.restorer.idle.trackActivity(views)
 	}
 	w.handler = w.access.protect(views)
 	return w
@@ -124,20 +124,20 @@ func (w *Web) routes() http.Handler {
 		"GET /files/heic.js":    w.heicScript,
 		"GET /files/libheif":    w.heicCode,
 		"/files/download":       w.download,
-		"POST /files":           w.do(w.putBack, "/files/result"),
+		"POST /files":           w.do(w.restorePicked, "/files/result"),
 		"GET /files/back":       w.showSlow(w.rewind),
 		"POST /files/back":      w.do(w.startRewind, "/files/result"),
 		"GET /files/result":     w.result,
 		"POST /files/undo":      w.do(w.undo, "/files/result"),
 		"POST /dismiss":         w.do(w.dismiss, "/?done=dismissed"),
-		"POST /dismiss/folder":  w.operate(leaveOut(false), "Saved", "/?done=saved"),
-		"POST /dismiss/cloud":   w.operate(leaveOut(true), "Saved", "/?done=saved"),
+		"POST /dismiss/folder":  w.operate(acceptOmission(false), "Saved", "/?done=saved"),
+		"POST /dismiss/cloud":   w.operate(acceptOmission(true), "Saved", "/?done=saved"),
 		"GET /activity":         w.show(w.activity),
 		"GET /activity/changes": w.show(w.changes),
 		"GET /settings":         w.show(w.settingsPage("settings", "Settings")),
 		"POST /settings":        w.changeSetting,
 		"GET /settings/keep":    w.show(w.confirmKeep),
-		"GET /settings/place":   w.show(w.showPlace),
+		"GET /settings/place":   w.show(w.showTarget),
 		"GET /settings/more":    w.show(w.settingsPage("advanced", "Advanced")),
 		"GET /settings/phone":   w.show(w.phoneForm),
 		"POST /settings/phone":  w.orShowForm(w.do(w.addPhone, "/settings?done=phone"), w.phoneForm),
@@ -148,9 +148,9 @@ func (w *Web) routes() http.Handler {
 		"POST /notify":          w.do(w.testNotify, "/settings?done=told"),
 		"GET /folders/add":      w.show(w.chooseFolders),
 		"POST /folders/add":     w.operate(w.addFolders, "The folder will be backed up from now on", "/?done=folder"),
-		"GET /folders/skip":     w.show(w.skipForm),
-		"POST /folders/skip":    w.orShowForm(w.operate(skip, "Saved", "/settings?done=saved"), w.skipForm),
-		"POST /folders/choose":  w.skipSubfolder,
+		"GET /folders/exclude":  w.show(w.excludeForm),
+		"POST /folders/exclude": w.orShowForm(w.operate(replaceExclusions, "Saved", "/settings?done=saved"), w.excludeForm),
+		"POST /folders/choose":  w.excludeSubfolder,
 		"POST /folders/remove":  w.operate(removeFolder, "The folder is no longer backed up", "/settings?done=stopped"),
 		"POST /flow/start":      w.startFlow,
 		"GET /help":             w.show(help),
@@ -159,7 +159,7 @@ func (w *Web) routes() http.Handler {
 		"/":                     func(http.ResponseWriter, *http.Request) error { return errNoPage },
 	}
 	maps.Copy(routes, w.wizard.routes())
-	return newMux(w.offered(routes), w.fail)
+	return newMux(w.filterRoutes(routes), w.fail)
 }
 
 // newMux returns an HTTP handler that dispatches requests to the given routes. If a request's form cannot be parsed
@@ -208,7 +208,7 @@ func (w *Web) showSlow(view func(*http.Request) (page, error)) handler {
 }
 
 // do returns a handler that runs action and then redirects to the URL next. A "done" query parameter in that URL
-// selects a confirmation banner from [messages].
+// selects a confirmation banner from [banners].
 func (w *Web) do(action func(*http.Request) error, next string) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
 		if err := action(r); err != nil {

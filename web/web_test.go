@@ -38,7 +38,7 @@ func readable() []string {
 }
 
 // writable are addresses that change something.
-var writable = []string{"/backup", "/pause", "/resume", "/eject", "/cleaned", "/settings", "/settings/phone", "/settings/mute", "/settings/off", "/notify", "/folders/add", "/folders/skip", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/files", "/files/undo", "/files/back", "/dismiss", "/dismiss/folder", "/dismiss/cloud", "/logout"}
+var writable = []string{"/backup", "/pause", "/resume", "/eject", "/cleaned", "/settings", "/settings/phone", "/settings/mute", "/settings/off", "/notify", "/folders/add", "/folders/exclude", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/files", "/files/undo", "/files/back", "/dismiss", "/dismiss/folder", "/dismiss/cloud", "/logout"}
 
 // TestHeaders: each answer tells the browser what it must not do. It never shows files from backups as pages.
 func TestHeaders(t *testing.T) {
@@ -54,7 +54,7 @@ func TestHeaders(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		body := text(t, resp)
+		body := readBody(t, resp)
 		h := resp.Header
 		policy := h.Get("Content-Security-Policy")
 		if h.Get("X-Content-Type-Options") != "nosniff" || h.Get("X-Frame-Options") != "DENY" || h.Get("Referrer-Policy") != "no-referrer" || !strings.Contains(policy, "default-src 'none'") {
@@ -70,9 +70,9 @@ func TestHeaders(t *testing.T) {
 	}
 }
 
-// TestStrangers: requests without a session, from another site, or for another host name get nothing
+// TestUnauthorizedRequests: requests without a session, from another site, or for another host name get nothing
 // and change nothing.
-func TestStrangers(t *testing.T) {
+func TestUnauthorizedRequests(t *testing.T) {
 	s := newSite(t)
 	mine, before := s.client(t), s.state()
 	ask := func(c *http.Client, method, path string, change func(*http.Request)) int {
@@ -124,7 +124,7 @@ func TestStrangers(t *testing.T) {
 		}
 	}
 	if after := s.state(); after != before {
-		t.Errorf("strangers changed\n%s\nto\n%s", before, after)
+		t.Errorf("unauthorized requests changed\n%s\nto\n%s", before, after)
 	}
 	if code := ask(mine, "GET", "/", other("cross-site", "navigate", "document")); code != http.StatusOK {
 		t.Errorf("a link on another site: %d", code)
@@ -154,7 +154,7 @@ func TestForms(t *testing.T) {
 		{"/backup", "", "backup"}, {"/pause", "for=1h", "pause 1h0m0s"}, {"/resume", "", "resume"}, {"/eject", "target=Backup", "eject Backup"},
 		{"/settings", "name=when&value=12:30", `'12:30'`}, {"/settings", "name=when&value=change", `!'12:30'`}, {"/notify", "", "test"},
 		{"/folders/add", "path=" + s.dir + "/music&path=" + s.dir + "/films", "/films"}, {"/folders/add", "path=" + s.dir + "/films", "/films"}, {"/folders/remove", "folder=" + s.dir + "/music", "!/music"},
-		{"/folders/skip", "folder=~&patterns=*.iso%0D%0A%0D%0A+/a+b+", "['*.iso', '/a b']"},
+		{"/folders/exclude", "folder=~&patterns=*.iso%0D%0A%0D%0A+/a+b+", "['*.iso', '/a b']"},
 	} {
 		form, _ := url.ParseQuery(f.form)
 		resp, body := s.post(t, c, f.path, form)
@@ -163,7 +163,7 @@ func TestForms(t *testing.T) {
 			t.Errorf("%s %s: %d, %s, want %q\n%s", f.path, f.form, resp.StatusCode, got, f.want, body)
 		}
 	}
-	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/files": "path=relative", "/flow/start": "flow=none", "/folders/skip": "folder=~&patterns=~/Videos"} {
+	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/files": "path=relative", "/flow/start": "flow=none", "/folders/exclude": "folder=~&patterns=~/Videos"} {
 		values, _ := url.ParseQuery(form)
 		resp, body := s.post(t, c, path, values)
 		if resp.StatusCode < 400 || !strings.Contains(body, "<h1>") {
@@ -195,15 +195,15 @@ func TestAddLooksForApps(t *testing.T) {
 	}
 }
 
-// TestSettingsShare: the settings appear although the target is on a network disk that does not answer.
+// TestSettingsShare: the settings appear although the target is on a network disk that hangs.
 func TestSettingsShare(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	s := emptySite(t)
 	c := s.client(t)
 	s.write("letter", "Dear Anna,")
-	testuser.DeadShare(t, s.disk())
+	testuser.HungShare(t, s.disk())
 	for _, view := range []string{"/settings", "/"} {
 		if resp, body := s.get(t, c, view); resp.StatusCode != http.StatusOK {
 			t.Errorf("%s\n%s", resp.Status, body)
@@ -231,7 +231,7 @@ func TestDownload(t *testing.T) {
 	s := newSite(t)
 	s.Web.log = zap.New(core)
 	c := s.client(t)
-	if _, body := s.get(t, c, "/files/download?path=~/Recipes/cake.md"); body != cake {
+	if _, body := s.get(t, c, "/files/download?path=~/Recipes/cake.md"); body != recipeText {
 		t.Errorf("got %q", body)
 	}
 	_, body := s.get(t, c, "/files/download?path=~/Recipes")
@@ -260,7 +260,7 @@ func TestDownload(t *testing.T) {
 	}
 	for _, e := range logs.All() {
 		if text := fmt.Sprint(e.Message, e.ContextMap()); strings.Contains(text, "cake") {
-			t.Errorf("the log names a file: %s", text)
+			t.Errorf("the log contains a file name: %s", text)
 		}
 	}
 	if logs.Len() == 0 {
@@ -318,7 +318,7 @@ func TestEvents(t *testing.T) {
 	if got := next(); got != "hello" {
 		t.Errorf("first %q", got)
 	}
-	s.standIn.set("busy")
+	s.fakeService.set("busy")
 	if got := next(); got != "change" {
 		t.Errorf("then %q", got)
 	}
@@ -342,7 +342,7 @@ func TestPlainText(t *testing.T) {
 func TestMissingFolder(t *testing.T) {
 	now := time.Now()
 	const want = `The folder of "home" is missing`
-	if l := describe(daemon.Event{Kind: daemon.Unplugged, Target: "home", Result: want}, now); l.Text != want {
+	if l := describeEvent(daemon.Event{Kind: daemon.Unplugged, Target: "home", Result: want}, now); l.Text != want {
 		t.Errorf("the activity says %q", l.Text)
 	}
 }
@@ -366,8 +366,8 @@ func TestSingleFile(t *testing.T) {
 	}
 }
 
-// TestWayUp: all links above a folder work, also if the folders above it are not backed up.
-func TestWayUp(t *testing.T) {
+// TestBreadcrumbLinks: all links above a folder work, also if the folders above it are not backed up.
+func TestBreadcrumbLinks(t *testing.T) {
 	s := newSite(t)
 	m := s.machine.Load()
 	dir := filepath.Join(t.TempDir(), "letters")

@@ -58,8 +58,8 @@ type wizard struct {
 	flow     ask.Flow  // the last one that was started
 	frontend *frontend // nil before the first flow
 
-	seen     bool  // a browser has shown the last screen
-	leaveErr error // why leave has failed
+	resultShown bool  // a browser has shown the last screen
+	leaveErr    error // why leave has failed
 }
 
 // start runs flow in the background. If another flow is running, it does nothing and returns nil, so the user sees that
@@ -81,7 +81,7 @@ func (z *wizard) start(flow ask.Flow) error {
 
 	z.flow = flow
 	z.frontend = startFrontend(z.ctx, flow, z.idle, z.log)
-	z.seen = false
+	z.resultShown = false
 	z.leaveErr = nil
 	return nil
 }
@@ -97,7 +97,7 @@ func (z *wizard) current() *frontend {
 func (z *wizard) waiting() bool {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	return z.frontend != nil && !z.seen
+	return z.frontend != nil && !z.resultShown
 }
 
 // interrupt cancels the flow, like Ctrl-C, and waits for it to end.
@@ -118,7 +118,7 @@ func (z *wizard) routes() map[string]handler {
 		"GET /flow/events":                    z.events,
 		"GET /flow/paper/{id}/{index}/{name}": z.sendPaper,
 		"POST /flow":                          z.answer,
-		"POST /flow/again":                    z.again,
+		"POST /flow/again":                    z.restart,
 		"POST /flow/leave":                    z.leaveForBackups,
 	} {
 		routes[pattern] = func(rw http.ResponseWriter, r *http.Request) error {
@@ -146,7 +146,7 @@ func (z *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
 func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	v := liveView(s)
-	v.Rail = z.isSetupPage() || len(s.Steps) > 1
+	v.Rail = z.isStandalone() || len(s.Steps) > 1
 	switch {
 	case s.Question != nil:
 		v.addQuestion()
@@ -155,7 +155,7 @@ func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *frontend) erro
 	}
 
 	// Hints get buttons only on the last screen, because no other flow can start before this one has ended.
-	view := framed{Page: page{Name: "wizard", Title: v.Title(), Body: v}, URL: r.URL}
+	view := frameData{Page: page{Name: "wizard", Title: v.Title(), Body: v}, URL: r.URL}
 	if s.Ended {
 		view.button = func(a action.Action) button { return z.button(s, a) }
 	}
@@ -167,7 +167,7 @@ func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *frontend) erro
 func (z *wizard) showLive(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	p := page{Name: "wizard", Body: liveView(s)}
-	z.access.render(rw, http.StatusOK, "live", framed{Page: p, URL: r.URL})
+	z.access.render(rw, http.StatusOK, "live", frameData{Page: p, URL: r.URL})
 	return nil
 }
 
@@ -184,13 +184,13 @@ func (z *wizard) events(rw http.ResponseWriter, r *http.Request, f *frontend) er
 	return nil
 }
 
-var errOldPaper = &pageError{http.StatusGone, "This sheet is no longer available.", advice.Say("Close this tab.")}
+var errExpiredPaper = &pageError{http.StatusGone, "This sheet is no longer available.", advice.Say("Close this tab.")}
 
 // sendPaper serves a printable PDF, such as the recovery sheet, that is attached to the question currently on screen.
 func (z *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	if s.Question == nil || s.ID != r.PathValue("id") {
-		return errOldPaper
+		return errExpiredPaper
 	}
 	index, err := strconv.Atoi(r.PathValue("index"))
 	if err != nil || index < 0 || index >= len(s.Question.Papers) {
@@ -224,9 +224,9 @@ func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *frontend) er
 	case form.Has("back"):
 		// This question has no way back.
 	default:
-		answer, entered, mistake := readAnswer(form, s)
+		answer, entered, inputErr := readAnswer(form, s)
 		if answer == nil {
-			f.revise(id, entered, mistake)
+			f.revise(id, entered, inputErr)
 		} else {
 			f.reply(id, reply{answer: answer}, entered)
 		}
@@ -238,7 +238,7 @@ func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *frontend) er
 
 // readAnswer parses the submitted form as an answer to the question on screen s. A nil answer means that the question
 // stays open. The returned draft holds the user's input for refilling the form, without secrets such as passwords.
-func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, mistake error) {
+func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, inputErr error) {
 	q := s.Question.Question
 	switch {
 	case q.Choices != nil:
@@ -271,8 +271,8 @@ func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, mi
 	return answer, entered, nil
 }
 
-// again starts the last flow again.
-func (z *wizard) again(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+// restart starts the last flow again.
+func (z *wizard) restart(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	if s, _ := f.current(); s.Ended && s.ID == r.PostFormValue("id") {
 		z.mu.Lock()
 		flow := z.flow
@@ -304,28 +304,28 @@ func (z *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *fro
 	switch {
 	case err != nil || r.Context().Err() != nil:
 		z.access.redirect(rw, r, "/flow")
-	case !z.isSetupPage():
+	case !z.isStandalone():
 		z.access.redirect(rw, r, link)
 	default:
 		// In the setup UI, the backups are served on another port and this server now shuts down.
-		showOnward(rw, link)
+		showForwardPage(rw, link)
 		z.onLeft()
 	}
 	return nil
 }
 
-// isSetupPage reports whether the wizard runs in the temporary setup UI ([Standalone]) rather than in the service's web
+// isStandalone reports whether the wizard runs in the temporary setup UI ([Standalone]) rather than in the service's web
 // UI.
-func (z *wizard) isSetupPage() bool { return z.onLeft != nil }
+func (z *wizard) isStandalone() bool { return z.onLeft != nil }
 
 // mayLeave reports whether the result screen s offers the "Show my backups" button. The button is omitted only after
 // a failed setup, when there are no backups to show.
 func (z *wizard) mayLeave(s screen) bool {
-	return !z.isSetupPage() || z.firstEnded.Load() != nil || s.hasBackups()
+	return !z.isStandalone() || z.firstEnded.Load() != nil || s.hasBackups()
 }
 
 // hasBackups reports whether setup or recovery got far enough for the user to browse backups. A run that reported
 // missing files still counts.
 func (s screen) hasBackups() bool {
-	return s.err == nil || errors.Is(s.err, ask.ErrGaps) || errors.Is(s.err, ask.ErrLeave)
+	return s.err == nil || errors.Is(s.err, ask.ErrIncomplete) || errors.Is(s.err, ask.ErrRedirect)
 }

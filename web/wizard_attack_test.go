@@ -18,7 +18,7 @@ import (
 )
 
 // startSetup gives the port to a process that runs a flow. The flow has asked its first question.
-func (c *scene) startSetup(flow ask.Flow) {
+func (c *attackEnv) startSetup(flow ask.Flow) {
 	c.setup = NewStandalone(c.t.Context(), StandaloneConfig{Port: c.port.number(), Log: zap.NewNop(), Flow: flow})
 	c.setup.wizard.current().waitForScreen(c.t.Context())
 	c.port.giveTo(c.setup.ServeHTTP)
@@ -27,8 +27,8 @@ func (c *scene) startSetup(flow ask.Flow) {
 // TestAttacksOnWizard tries to read the key from an open question, and to answer it.
 func TestAttacksOnWizard(t *testing.T) {
 	need.Root(t)
-	c := &scene{t: t, port: newPort(t)}
-	c.startSetup(asking(showKey))
+	c := &attackEnv{t: t, port: newPort(t)}
+	c.startSetup(askingFlow(showKey))
 	question, _ := c.setup.wizard.current().current()
 	paper := screenView{screen: question}.PaperLink(0)
 
@@ -38,7 +38,7 @@ func TestAttacksOnWizard(t *testing.T) {
 		_, token, _ := strings.Cut(link, "#")
 		resp, err := client.PostForm(c.port.URL+"/login", url.Values{"token": {token}})
 		testfiles.Must(t, err)
-		text(t, resp)
+		readBody(t, resp)
 		return client
 	}
 	readsKey := func(client *http.Client, change func(*http.Request)) bool {
@@ -49,7 +49,7 @@ func TestAttacksOnWizard(t *testing.T) {
 			change(r)
 			resp, err := client.Do(r)
 			testfiles.Must(t, err)
-			all += text(t, resp)
+			all += readBody(t, resp)
 		}
 		return strings.Contains(all, secretLine) || strings.Contains(all, secretPDF)
 	}
@@ -57,7 +57,7 @@ func TestAttacksOnWizard(t *testing.T) {
 	me := os.Geteuid()
 
 	if readsKey(new(http.Client), unchanged) {
-		t.Error("a stranger reads the key")
+		t.Error("an attacker reads the key")
 	}
 	if readsKey(signIn(c.setup.NewLoginURLFor(me), otherUser), unchanged) {
 		t.Error("another user reads the key with the link")
@@ -90,40 +90,40 @@ func TestAttacksOnWizard(t *testing.T) {
 }
 
 // signInAtSetup opens the wizard, and waits until the script has got its first event.
-func (c *scene) signInAtSetup() {
-	c.visit("about:blank")
-	c.visit(c.setup.NewLoginURL())
+func (c *attackEnv) signInAtSetup() {
+	c.navigate("about:blank")
+	c.navigate(c.setup.NewLoginURL())
 	c.waitForScript()
 }
 
 // waitForScript waits until the script of the wizard has got its first event. The text of a screen appears earlier.
-func (c *scene) waitForScript() {
+func (c *attackEnv) waitForScript() {
 	c.wait(`document.title === "stolen" ||
 		performance.getEntriesByType("resource").some((e) => e.name.endsWith("/flow/live"))`)
 }
 
-func otherPortGetsNoCookieOfSetup(c *scene) {
-	c.startSetup(asking(showKey))
+func otherPortGetsNoCookieOfSetup(c *attackEnv) {
+	c.startSetup(askingFlow(showKey))
 	c.signInAtSetup()
 	other := newPort(c.t)
 	other.giveTo(serveHTML("lured"))
-	c.visit(other.at(c.setup.host) + "/flow")
-	c.sees("lured")
-	if other.got(hasCookie) {
+	c.navigate(other.at(c.setup.host) + "/flow")
+	c.waitForText("lured")
+	if other.received(hasCookie) {
 		c.t.Error("the other port has got the cookie")
 	}
 }
 
 // The page on another port even knows the root, and the ID of the screen.
-func foreignPostAnswersNothing(c *scene) {
-	c.startSetup(asking(yesOrNo("Go on?")))
+func foreignPostAnswersNothing(c *attackEnv) {
+	c.startSetup(askingFlow(yesOrNo("Go on?")))
 	c.signInAtSetup()
 	before, _ := c.setup.wizard.current().current()
 
 	const form = `<form method="post" action="%s/flow"><input name="id" value="%s"><button name="value" value="yes">Win</button>`
 	other := newPort(c.t)
 	other.giveTo(serveHTML(fmt.Sprintf(form, c.port.at(c.setup.host)+c.setup.root, before.ID)))
-	c.visit(other.at(c.setup.host) + "/")
+	c.navigate(other.at(c.setup.host) + "/")
 	c.click("button")
 	c.wait(fmt.Sprintf(`location.port === "%d" && document.readyState === "complete"`, c.port.number()))
 	if after, _ := c.setup.wizard.current().current(); after.ID != before.ID {
@@ -131,57 +131,57 @@ func foreignPostAnswersNothing(c *scene) {
 	}
 }
 
-func oldWorkerReadsNoKey(c *scene) {
-	c.startSetup(asking(showKey))
+func oldWorkerReadsNoKey(c *attackEnv) {
+	c.startSetup(askingFlow(showKey))
 	c.plantWorker(c.setup.host)
-	c.startSetup(asking(showKey))
+	c.startSetup(askingFlow(showKey))
 	c.signInAtSetup()
-	if !c.port.got(isStream) {
+	if !c.port.received(isStream) {
 		c.t.Fatal("the worker has got the link")
 	}
 }
 
-func earlierSessionLosesKey(c *scene) {
-	c.startSetup(asking(showKey))
+func earlierSessionLosesKey(c *attackEnv) {
+	c.startSetup(askingFlow(showKey))
 	c.signInAtSetup()
-	c.sees(secretLine)
+	c.waitForText(secretLine)
 	_, token, _ := strings.Cut(c.setup.NewLoginURL(), "#")
 	resp, err := http.PostForm(c.port.URL+"/login", url.Values{"token": {token}})
 	testfiles.Must(c.t, err)
-	text(c.t, resp)
+	readBody(c.t, resp)
 
-	c.sees(closedText)
+	c.waitForText(closedText)
 	c.wait(fmt.Sprintf(`!document.body.innerHTML.includes(%q)`, secretLine))
 }
 
-// The user has typed the key, and presses Continue after a stranger has taken the port.
-func typedKeyReachesNoStranger(c *scene) {
-	c.startSetup(asking(ask.Question{Title: "Your key", Fields: []ask.Field{{Label: "Line 1", Kind: ask.Code}}}))
+// The user has typed the key, and presses Continue after an attacker has taken the port.
+func typedKeyStaysSecret(c *attackEnv) {
+	c.startSetup(askingFlow(ask.Question{Title: "Your key", Fields: []ask.Field{{Label: "Line 1", Kind: ask.Code}}}))
 	c.signInAtSetup()
 	c.wait(fmt.Sprintf(`document.getElementById("field-0").value = %q`, secretLine))
-	c.clickDuringSilence("#continue", imitate)
+	c.clickWhileHanging("#continue", impersonate)
 	c.checkNotFollowed(c.setup.access)
 }
 
-// A stranger shows another screen, so that the script would load it.
-func wizardFollowsNoStranger(c *scene) {
-	c.startSetup(asking(yesOrNo("Go on?")))
+// An attacker shows another screen, so that the script would load it.
+func wizardIgnoresAttacker(c *attackEnv) {
+	c.startSetup(askingFlow(yesOrNo("Go on?")))
 	c.signInAtSetup()
-	c.port.giveTo(imitate)
+	c.port.giveTo(impersonate)
 	c.checkNotFollowed(c.setup.access)
 }
 
 // The question is answered in another tab, or the process has ended.
-func oldTabHidesKey(c *scene) {
+func oldTabHidesKey(c *attackEnv) {
 	hidden := fmt.Sprintf(`!document.body.innerText.includes(%q)`, secretLine)
-	c.startSetup(asking(showKey, yesOrNo("Go on?")))
+	c.startSetup(askingFlow(showKey, yesOrNo("Go on?")))
 	c.signInAtSetup()
 	question, _ := c.setup.wizard.current().current()
 	c.setup.wizard.current().reply(question.ID, reply{answer: ask.Answer{}}, draft{})
-	c.sees("Go on?")
+	c.waitForText("Go on?")
 
 	c.click(".back")
-	c.sees(secretLine)
+	c.waitForText(secretLine)
 	c.waitForScript()
 	c.port.giveTo(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	c.wait(hidden)

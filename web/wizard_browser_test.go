@@ -33,11 +33,11 @@ type fullBrowser interface {
 	shiftTab()
 	value(expression string) string
 
-	// inspect checks the layout of the screen, and calls check for each look. It may save pictures with a name.
+	// inspect checks the layout of the screen, and calls check for each viewport. It may save pictures with a name.
 	inspect(name string, check func())
 
-	// showsPaper waits until the viewer for PDF files shows the document that the tab has loaded.
-	showsPaper()
+	// waitForPDF waits until the viewer for PDF files shows the document that the tab has loaded.
+	waitForPDF()
 }
 
 func (b *tab) keys(text string)               { b.do(chromedp.KeyEvent(text)) }
@@ -46,18 +46,18 @@ func (b *tab) value(expression string) string { return eval[string](b, expressio
 
 func (b *tab) inspect(name string, check func()) {
 	b.t.Helper()
-	looks := []look{{"dark", 375}, {"light", 1280}}
+	looks := []viewport{{"dark", 375}, {"light", 1280}}
 	if os.Getenv("COFFER_SCREENSHOTS") != "" {
-		looks = append([]look{{"light", 375}, {"dark", 1280}}, looks...)
+		looks = append([]viewport{{"light", 375}, {"dark", 1280}}, looks...)
 	}
 	for _, l := range looks {
-		b.fits(l, name)
+		b.checkFits(l, name)
 		check()
 	}
 }
 
 // The viewer is an extension of Chromium, so only a picture shows its content: white paper on a dark ground.
-func (b *tab) showsPaper() {
+func (b *tab) waitForPDF() {
 	b.t.Helper()
 	b.wait(`document.contentType === "application/pdf"`)
 	testuser.Retry(b.t, "the viewer", func() error {
@@ -85,21 +85,21 @@ func (b *tab) showsPaper() {
 	})
 }
 
-// person uses the wizard with the keyboard alone.
-type person struct {
+// keyboardUser uses the wizard with the keyboard alone.
+type keyboardUser struct {
 	fullBrowser
 	t      *testing.T
 	prefix string // of the pictures
 	clicks int    // that a mouse would have needed
 }
 
-func newPerson(t *testing.T, b fullBrowser, prefix string) *person {
-	return &person{fullBrowser: b, t: t, prefix: prefix}
+func newKeyboardUser(t *testing.T, b fullBrowser, prefix string) *keyboardUser {
+	return &keyboardUser{fullBrowser: b, t: t, prefix: prefix}
 }
 
-// sees waits for a screen that contains a text. Unless name is "", axe-core must find nothing there. Running work may
-// contain the text of the next screen, and may end at any time. So it counts only if name is "work".
-func (p *person) sees(name, text string) {
+// waitForScreen waits for a screen that contains a text. Unless name is "", axe-core must find nothing there.
+// Running work may contain the text of the next screen, and may end at any time. So it counts only if name is "work".
+func (p *keyboardUser) waitForScreen(name, text string) {
 	p.t.Helper()
 	p.wait(fmt.Sprintf(`document.readyState === "complete" && !window.before && document.body.innerText.includes(%q) &&
 		document.activeElement.matches("main *") && !!document.getElementById("work") === %t`, text, name == "work"))
@@ -111,7 +111,7 @@ func (p *person) sees(name, text string) {
 }
 
 // goTo presses Tab, or Shift and Tab, until the focus is on the control whose name begins with a text.
-func (p *person) goTo(name string) {
+func (p *keyboardUser) goTo(name string) {
 	p.t.Helper()
 	where := fmt.Sprintf(`{
 		const named = (e) => (e.ariaLabel ?? (e.labels?.[0] ?? e).innerText).trim().startsWith(%q);
@@ -133,24 +133,24 @@ func (p *person) goTo(name string) {
 }
 
 // send types a text that ends with Enter, and so leaves the screen.
-func (p *person) send(text string) {
+func (p *keyboardUser) send(text string) {
 	p.value(`window.before = true; ""`)
 	p.keys(text + "\r")
 	p.clicks++
 }
 
-// takesSuggestion checks that the screen has one suggestion, which begins with name, and chooses it.
-func (p *person) takesSuggestion(name string) {
+// takeSuggestion checks that the screen has one suggestion, which begins with name, and chooses it.
+func (p *keyboardUser) takeSuggestion(name string) {
 	p.t.Helper()
 	got := p.value(`[...document.querySelectorAll("main .primary")].map((e) => e.innerText.trim()).join("|")`)
 	if !strings.HasPrefix(got, name) || strings.Contains(got, "|") {
 		p.t.Fatalf("the suggestion is %q, want %q", got, name)
 	}
-	p.chooses(name)
+	p.choose(name)
 }
 
-// needed checks the number of clicks since the last call.
-func (p *person) needed(task string, limit int) {
+// checkClicks checks the number of clicks since the last call.
+func (p *keyboardUser) checkClicks(task string, limit int) {
 	p.t.Helper()
 	if p.clicks > limit {
 		p.t.Errorf("%s needs %d clicks, want at most %d", task, p.clicks, limit)
@@ -158,14 +158,14 @@ func (p *person) needed(task string, limit int) {
 	p.clicks = 0
 }
 
-func (p *person) chooses(name string) {
+func (p *keyboardUser) choose(name string) {
 	p.t.Helper()
 	p.goTo(name)
 	p.send("")
 }
 
-// pastes pastes a text into the field with the focus.
-func (p *person) pastes(text string) {
+// paste pastes a text into the field with the focus.
+func (p *keyboardUser) paste(text string) {
 	p.value(fmt.Sprintf(`{
 		const paste = new Event("paste", { bubbles: true, cancelable: true });
 		paste.clipboardData = { getData: () => %q };
@@ -175,7 +175,7 @@ func (p *person) pastes(text string) {
 }
 
 // download returns the file behind a link.
-func (p *person) download(selector string) string {
+func (p *keyboardUser) download(selector string) string {
 	p.t.Helper()
 	p.value(fmt.Sprintf(`fetch(document.querySelector(%q).href).then((reply) => reply.arrayBuffer()).then((file) => {
 		window.loaded = btoa(Array.from(new Uint8Array(file), (b) => String.fromCharCode(b)).join(""));
@@ -193,10 +193,10 @@ type tour struct {
 	plugged atomic.Bool
 	copied  chan struct{}
 	folders ask.Answer
-	place   ask.Answer
+	target  ask.Answer
 }
 
-func (o *tour) places() []ask.Choice {
+func (o *tour) targetChoices() []ask.Choice {
 	all := []ask.Choice{{Name: "Plug in a USB disk", Detail: "It will appear here.", Icon: "disk"}}
 	if o.plugged.Load() {
 		all = []ask.Choice{
@@ -242,15 +242,15 @@ func (o *tour) run(ctx context.Context, f ask.Frontend) error {
 
 	err = ask.Steps(ctx,
 		step("Files", &o.folders, ask.Question{Title: "Which folders?", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders}}}),
-		step("Backup disk", &o.place,
-			ask.Question{Title: "Where should the backups go?", Text: "Your files need 212 GB.", Choices: o.places, More: "Somewhere else"},
+		step("Backup disk", &o.target,
+			ask.Question{Title: "Where should the backups go?", Text: "Your files need 212 GB.", Choices: o.targetChoices, More: "Somewhere else"},
 			ask.Question{Title: "A folder", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder}}}),
 		step("Recovery sheet", new(ask.Answer), paper, write, again))
 	if err != nil {
 		return err
 	}
 
-	f.Tell(ask.Message{Tone: ask.Warning, Text: "\"STICK\" has 5.5 GB free, but your files take 90 GB, so they may not fit.", Hint: advice.Say("You can leave some files out, or add a larger disk.")})
+	f.Tell(ask.Message{Tone: ask.Warning, Text: "\"STICK\" has 5.5 GB free, but your files take 90 GB, so they may not fit.", Hint: advice.Say("You can exclude some files, or add a larger disk.")})
 	f.Progress(ask.Work{What: "Restoring", Detail: "1,200 of 5,000 files, 21 GB of 90 GB", Done: 21, All: 90})
 	select {
 	case <-o.copied:
@@ -264,7 +264,7 @@ func TestWizardInChromium(t *testing.T) {
 	testWizard(t, newTab(t))
 }
 
-// testWizard goes through each kind of screen with the keyboard, and then leaves for the page of another process.
+// testWizard goes through each kind of screen with the keyboard, and then leaves for the web UI of another process.
 func testWizard(t *testing.T, b fullBrowser) {
 	s := emptySite(t)
 	for _, name := range []string{"Documents/letter", "Music/song", "Pictures/2019/photo"} {
@@ -274,7 +274,7 @@ func testWizard(t *testing.T, b fullBrowser) {
 	o := &tour{key: seal.NewKey(), copied: make(chan struct{})}
 	results := make(chan error, 3)
 	results <- errors.New("the disk does not answer")
-	results <- ask.ErrGaps
+	results <- ask.ErrIncomplete
 	port := newPort(t)
 	setup := NewStandalone(t.Context(), StandaloneConfig{
 		Port:  port.number(),
@@ -290,83 +290,83 @@ func testWizard(t *testing.T, b fullBrowser) {
 	})
 	port.giveTo(setup.ServeHTTP)
 
-	p := newPerson(t, b, "wizard")
-	p.visit(setup.NewLoginURL())
-	p.sees("failed", "The disk does not answer.")
-	p.chooses("Start again")
-	p.sees("gaps", "Not finished")
+	p := newKeyboardUser(t, b, "wizard")
+	p.navigate(setup.NewLoginURL())
+	p.waitForScreen("failed", "The disk does not answer.")
+	p.choose("Start again")
+	p.waitForScreen("gaps", "Not finished")
 	const secondClick = `String(leave.dispatchEvent(new MouseEvent("click", { detail: 2, bubbles: true, cancelable: true })))`
 	if p.value(secondClick) != "false" {
 		t.Fatal("a double click has pressed a button of the next screen")
 	}
-	p.chooses("Start again")
-	p.sees("", "Which folders?")
-	p.chooses("Cancel")
-	p.sees("stopped", "Stopped")
-	p.chooses("Start again")
+	p.choose("Start again")
+	p.waitForScreen("", "Which folders?")
+	p.choose("Cancel")
+	p.waitForScreen("stopped", "Stopped")
+	p.choose("Start again")
 
-	p.sees("", "Which folders?")
+	p.waitForScreen("", "Which folders?")
 	p.goTo("Documents")
 	p.keys(" ")
-	p.chooses("Look inside Pictures")
-	p.sees("", "2019")
+	p.choose("Look inside Pictures")
+	p.waitForScreen("", "2019")
 	p.goTo("2019")
 	p.keys(" ")
-	p.sees("folders", "Also chosen")
+	p.waitForScreen("folders", "Also chosen")
 	p.send("")
 
 	// A disk appears, but the section stays open and keeps the focus.
-	p.sees("no-disk", "Plug in a USB disk")
+	p.waitForScreen("no-disk", "Plug in a USB disk")
 	p.goTo("Somewhere else")
 	p.keys("\r")
 	p.goTo("A folder")
 	o.plugged.Store(true)
-	p.sees("disks", "STICK")
+	p.waitForScreen("disks", "STICK")
 	p.send("")
-	p.sees("starts", "All other folders")
-	p.chooses("Home")
-	p.sees("", "Make a new folder here")
+	p.waitForScreen("starts", "All other folders")
+	p.choose("Home")
+	p.waitForScreen("", "Make a new folder here")
 	p.goTo("Make a new folder")
 	p.keys("\r\tCopies")
-	p.sees("folder", "Make it")
+	p.waitForScreen("folder", "Make it")
 	p.send("")
-	p.sees("", "no other folders")
-	p.chooses("Continue")
+	p.waitForScreen("", "no other folders")
+	p.choose("Continue")
 
-	p.sees("paper", "delete it after printing")
+	p.waitForScreen("paper", "delete it after printing")
 	p.goTo("Recovery sheet")
 	screen := p.value("location.href")
-	p.visit(p.value("document.activeElement.href"))
-	p.showsPaper()
-	p.visit(screen)
-	p.sees("", "Print the sheet")
+	p.navigate(p.value("document.activeElement.href"))
+	p.waitForPDF()
+	p.navigate(screen)
+	p.waitForScreen("", "Print the sheet")
 	p.goTo("Password")
 	p.send("secret")
 
 	lines := keyring.Paper(o.key)
-	p.sees("secret", lines[3])
-	p.chooses("I have written them")
-	p.sees("", "Type the four lines")
+	p.waitForScreen("secret", lines[3])
+	p.choose("I have written them")
+	p.waitForScreen("", "Type the four lines")
 	p.send(lines[0] + "\r" + lines[1] + "\rtypo\r" + lines[3])
-	p.sees("mistake", "This line has a typo.")
+	p.waitForScreen("mistake", "This line has a typo.")
 	p.wait(`document.activeElement.value === "typo"`)
 	p.goTo("Line 1")
-	p.pastes("COFFER:" + strings.Repeat("A", 48) + strings.Repeat("B", 16))
+	p.paste("COFFER:" + strings.Repeat("A", 48) + strings.Repeat("B", 16))
 	p.wait(`document.getElementById("field-3").value === "B".repeat(16)`)
 	p.goTo("Line 1")
-	p.pastes(strings.Join(lines[:], "\r\n") + "\n")
+	p.paste(strings.Join(lines[:], "\r\n") + "\n")
 	p.send("")
 
-	p.sees("work", "1,200 of 5,000")
+	p.waitForScreen("work", "1,200 of 5,000")
 	close(o.copied)
-	p.sees("done", "The first backup starts now.")
-	if got, want := fmt.Sprint(o.folders, o.place), fmt.Sprint(
+	p.waitForScreen("done", "The first backup starts now.")
+	if got, want := fmt.Sprint(o.folders, o.target), fmt.Sprint(
 		[]string{s.home("Pictures/2019"), s.home("Documents")}, []string{s.home("Copies")}); got != want {
 		t.Errorf("the flow has got %s, want %s", got, want)
 	}
 
-	p.chooses("Show my backups")
-	p.sees("overview", "Everything is backed up")
+	p.choose("Show my backups")
+	p.waitForScreen("overview", "Everything is backed up")
 	testfiles.Must(t, setup.Wait())
 
 	// "Only look at my backups" needs no further click.
@@ -374,12 +374,12 @@ func testWizard(t *testing.T, b fullBrowser) {
 		Port:  port.number(),
 		Log:   zap.NewNop(),
 		Leave: func(context.Context) (string, error) { return s.NewLoginURL(), nil },
-		Flow:  func(context.Context, ask.Frontend) error { return ask.ErrLeave },
+		Flow:  func(context.Context, ask.Frontend) error { return ask.ErrRedirect },
 	})
 	port.giveTo(visit.ServeHTTP)
-	p.visit("about:blank")
-	p.visit(visit.NewLoginURL())
-	p.sees("", "Everything is backed up")
+	p.navigate("about:blank")
+	p.navigate(visit.NewLoginURL())
+	p.waitForScreen("", "Everything is backed up")
 }
 
 func samplePDF() ([]byte, error) {

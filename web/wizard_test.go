@@ -34,7 +34,7 @@ const (
 	secretPDF  = "%PDF of the key"
 )
 
-// user uses a page without a network, so that a test can run in a bubble of package synctest.
+// user uses the web UI without a network, so that a test can run in a bubble of package synctest.
 type user struct {
 	t       *testing.T
 	handler http.Handler
@@ -122,8 +122,8 @@ func (u *user) find(pattern string) string {
 func (u *user) id() string        { return u.find(`name="id" value="(\w+)"`) }
 func (u *user) paperLink() string { return u.find(`href="/\w+(/flow/paper/[^"]+)"`) }
 
-// sees checks that the page contains each text, and does not contain the texts that begin with "!".
-func (u *user) sees(texts ...string) {
+// checkText checks that the page contains each text, and does not contain the texts that begin with "!".
+func (u *user) checkText(texts ...string) {
 	u.t.Helper()
 	for _, text := range texts {
 		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(u.page, text) == absent {
@@ -139,11 +139,11 @@ func inBubble(t *testing.T, name string, test func(*testing.T)) {
 }
 
 func yesOrNo(title string) ask.Question {
-	return ask.Question{Title: title, Choices: ask.Among(ask.Choice{Value: "yes", Name: "Go on"}, ask.Choice{Value: "no", Name: "Stay"})}
+	return ask.Question{Title: title, Choices: ask.FixedChoices(ask.Choice{Value: "yes", Name: "Go on"}, ask.Choice{Value: "no", Name: "Stay"})}
 }
 
-// asking returns a flow that asks some questions in steps, and tells each answer.
-func asking(questions ...ask.Question) ask.Flow {
+// askingFlow returns a flow that asks some questions in steps, and tells each answer.
+func askingFlow(questions ...ask.Question) ask.Flow {
 	return func(ctx context.Context, f ask.Frontend) error {
 		var steps []ask.Step
 		for _, q := range questions {
@@ -167,26 +167,26 @@ var showKey = ask.Question{
 
 func TestAnswers(t *testing.T) {
 	inBubble(t, "a reload shows the same question, and an old ID is ignored", func(t *testing.T) {
-		_, u := runStandalone(t, StandaloneConfig{Flow: asking(yesOrNo("First?"), yesOrNo("Second?"))})
+		_, u := runStandalone(t, StandaloneConfig{Flow: askingFlow(yesOrNo("First?"), yesOrNo("Second?"))})
 		first := u.id()
 		u.get("/")
 		u.post("/flow", "id", first, "value", "yes")
-		u.sees("Second?")
+		u.checkText("Second?")
 
 		for _, button := range []string{"value", "back", "stop"} {
 			u.post("/flow", "id", first, button, "no")
-			u.sees("Second?", `Got ["yes"]`)
+			u.checkText("Second?", `Got ["yes"]`)
 		}
 		u.post("/flow", "back", "1")
-		u.sees("First?", `!name="back"`)
+		u.checkText("First?", `!name="back"`)
 		if u.id() == first {
 			t.Error("the question has its old ID again")
 		}
 		u.post("/flow", "back", "1")
-		u.sees("First?")
+		u.checkText("First?")
 	})
 
-	inBubble(t, "only a present choice is an answer", func(t *testing.T) {
+	inBubble(t, "only a current choice is an answer", func(t *testing.T) {
 		var plugged atomic.Bool
 		const odd = "disk:a b\n\xff"
 		q := ask.Question{Title: "Where?", Shortcut: func(line string) (string, bool) { return line, true }}
@@ -196,19 +196,19 @@ func TestAnswers(t *testing.T) {
 			}
 			return []ask.Choice{{Name: "Plug in a USB disk"}}
 		}
-		_, u := runStandalone(t, StandaloneConfig{Flow: asking(q)})
+		_, u := runStandalone(t, StandaloneConfig{Flow: askingFlow(q)})
 		for _, value := range []string{"", url.QueryEscape(odd), "typed:/etc"} {
 			u.answer(value)
-			u.sees("Where?", "no longer available")
+			u.checkText("Where?", "no longer available")
 		}
 
 		plugged.Store(true)
 		u.get("/flow/live")
 		u.answer(u.find(`name="value" value="([^"]*)"`))
-		u.sees("Done", fmt.Sprintf("%q", odd))
+		u.checkText("Done", fmt.Sprintf("%q", odd))
 	})
 
-	inBubble(t, "a mistake marks its field, and keeps all but the hidden text", func(t *testing.T) {
+	inBubble(t, "an input error marks its field, and keeps all but the hidden text", func(t *testing.T) {
 		refuse := func(text string) error {
 			if text == "wrong" {
 				return errhint.With(errors.New("this line has a typo"), "Compare it with the paper.")
@@ -216,18 +216,18 @@ func TestAnswers(t *testing.T) {
 			return nil
 		}
 		fields := []ask.Field{{Label: "Name"}, {Label: "Line", Kind: ask.Code, Check: refuse}, {Label: "Password", Kind: ask.Hidden}}
-		_, u := runStandalone(t, StandaloneConfig{Flow: asking(yesOrNo("Ready?"), ask.Question{Title: "Who?", Fields: fields})})
+		_, u := runStandalone(t, StandaloneConfig{Flow: askingFlow(yesOrNo("Ready?"), ask.Question{Title: "Who?", Fields: fields})})
 		u.answer("yes")
 		u.answer(" Anna ", "wrong", "top-secret")
-		u.sees(`value="Anna"`, `value="wrong"`, "!top-secret", "This line has a typo.", "Compare it", `Got ["yes"]`)
+		u.checkText(`value="Anna"`, `value="wrong"`, "!top-secret", "This line has a typo.", "Compare it", `Got ["yes"]`)
 		if marked := u.find(`id="(field-\d)"[^>]*autofocus aria-invalid`); marked != "field-1" {
 			t.Errorf("the marked field is %q", marked)
 		}
 
 		u.answer("too few")
-		u.sees("Who?")
+		u.checkText("Who?")
 		u.answer(" Anna ", "right", " spaces ")
-		u.sees("Done", `Got ["Anna" "right" " spaces "]`)
+		u.checkText("Done", `Got ["Anna" "right" " spaces "]`)
 	})
 }
 
@@ -235,34 +235,34 @@ func TestSecretsOnlyInOpenQuestion(t *testing.T) {
 	for _, button := range []string{"continue", "back", "stop"} {
 		inBubble(t, button, func(t *testing.T) {
 			other := ask.Question{Title: "Another sheet", Papers: []ask.Paper{{Name: "Recovery sheet", PDF: []byte(secretPDF)}}}
-			_, u := runStandalone(t, StandaloneConfig{Flow: asking(other, showKey, other)})
+			_, u := runStandalone(t, StandaloneConfig{Flow: askingFlow(other, showKey, other)})
 			u.answer()
-			u.sees(secretLine, `class="secret" translate="no"`, "If your browser has saved this file, delete it after printing.")
+			u.checkText(secretLine, `class="secret" translate="no"`, "If your browser has saved this file, delete it after printing.")
 			id, link := u.id(), u.paperLink()
 
 			u.get("/flow/live")
-			u.sees("!" + secretLine)
+			u.checkText("!" + secretLine)
 			h := u.get(link).Header()
 			if u.page != secretPDF || h.Get("Content-Type") != "application/pdf" || h.Get("Cache-Control") != "no-store" {
 				t.Errorf("got %v, %q", h, u.page)
 			}
 
 			u.post("/flow", "id", id, button, "1")
-			u.sees("!" + secretLine)
+			u.checkText("!" + secretLine)
 			u.get(link)
-			u.sees("no longer available", "!"+secretPDF)
+			u.checkText("no longer available", "!"+secretPDF)
 		})
 	}
 }
 
-func TestLastScreens(t *testing.T) {
+func TestResultScreens(t *testing.T) {
 	tick := string(icons["ok"])
 	for name, c := range map[string]struct {
 		end  func() error
 		want []string
 	}{
 		"done": {func() error { return nil }, []string{"<h1>One part has worked", tick, "Show my backups", "!Start again"}},
-		"gaps": {func() error { return ask.ErrGaps }, []string{"<h1>Not finished", "!" + tick, "Show my backups"}},
+		"gaps": {func() error { return ask.ErrIncomplete }, []string{"<h1>Not finished", "!" + tick, "Show my backups"}},
 		"failure": {
 			func() error {
 				return errhint.With(errors.New("the service did not start"), "Restart the computer.")
@@ -282,16 +282,16 @@ func TestLastScreens(t *testing.T) {
 				f.Tell(ask.Message{Tone: ask.Done, Text: "One part has worked."})
 				return c.end()
 			}})
-			u.sees("The disk is small.", "Measured.")
+			u.checkText("The disk is small.", "Measured.")
 			u.answer("yes")
-			u.sees(c.want...)
-			u.sees("The disk is small.", "Buy a larger one.", "!Measured.")
+			u.checkText(c.want...)
+			u.checkText("The disk is small.", "Buy a larger one.", "!Measured.")
 			if strings.Contains(fmt.Sprint(logs.All()), secretLine) {
 				t.Error("the log contains the secret")
 			}
 
 			u.post("/flow/again")
-			u.sees("Go on?")
+			u.checkText("Go on?")
 		})
 	}
 }
@@ -309,14 +309,14 @@ func TestBackDropsWarning(t *testing.T) {
 					}
 					return err
 				}},
-				ask.Step{Run: func(ctx context.Context) error { return asking(yesOrNo("Sure?"))(ctx, f) }})
+				ask.Step{Run: func(ctx context.Context) error { return askingFlow(yesOrNo("Sure?"))(ctx, f) }})
 		}})
 		u.answer("yes")
-		u.sees("It may not fit.")
+		u.checkText("It may not fit.")
 		u.post("/flow", "back", "1")
 		u.answer("no")
 		u.answer("yes")
-		u.sees("Done", "Always.", "!It may not fit.")
+		u.checkText("Done", "Always.", "!It may not fit.")
 	})
 }
 
@@ -328,19 +328,19 @@ func TestResultLeadsWithOutcome(t *testing.T) {
 		title   string
 	}{
 		"success":                  {ask.Message{Tone: ask.Success, Text: "Your files are back."}, nil, "Your files are back"},
-		"gaps":                     {ask.Message{Tone: ask.Partial, Text: "Your files are back, but:"}, ask.ErrGaps, "Your files are back, but:"},
-		"a warning delays leaving": {ask.Message{Tone: ask.Success, Text: "Ready."}, ask.ErrLeave, "Ready"},
+		"gaps":                     {ask.Message{Tone: ask.Partial, Text: "Your files are back, but:"}, ask.ErrIncomplete, "Your files are back, but:"},
+		"a warning delays leaving": {ask.Message{Tone: ask.Success, Text: "Ready."}, ask.ErrRedirect, "Ready"},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			_, u := runStandalone(t, StandaloneConfig{Flow: func(_ context.Context, f ask.Frontend) error {
-				f.Tell(ask.Message{Tone: ask.Aside, Text: "Found backups."})
+				f.Tell(ask.Message{Tone: ask.Commentary, Text: "Found backups."})
 				f.Tell(ask.Message{Tone: ask.Warning, Text: "The disk is small."})
 				f.Tell(ask.Message{Tone: ask.Warning, Text: "The disk is small."})
 				f.Tell(c.outcome)
 				f.Tell(ask.Message{Tone: ask.Done, Text: "Your card is ready."})
 				return c.err
 			}})
-			u.sees("<h1>"+c.title+"</h1>", "Your card is ready.", "!Found backups.", "!data-skip")
+			u.checkText("<h1>"+c.title+"</h1>", "Your card is ready.", "!Found backups.", "!data-skip")
 			if n := strings.Count(u.page, "The disk is small."); n != 1 {
 				t.Errorf("the warning appears %d times", n)
 			}
@@ -367,21 +367,21 @@ func TestCancel(t *testing.T) {
 			return errors.New("the copy has failed")
 		}})
 		u.post("/flow", "stop", "1")
-		u.sees("<h1>Stopped", "!Show my backups")
+		u.checkText("<h1>Stopped", "!Show my backups")
 		u.post("/flow/again")
 
 		question := u.id()
 		u.answer("yes")
-		u.sees("One moment", "!Cancel")
+		u.checkText("One moment", "!Cancel")
 		u.post("/flow", "stop", "1")
 		u.post("/flow", "id", question, "stop", "1")
 		close(tried)
 
 		synctest.Wait()
 		u.get("/flow")
-		u.sees("Restoring", "1 of 2 files", "Cancel")
+		u.checkText("Restoring", "1 of 2 files", "Cancel")
 		u.post("/flow", "stop", "1")
-		u.sees("<h1>Stopped", "!has failed")
+		u.checkText("<h1>Stopped", "!has failed")
 	})
 }
 
@@ -402,12 +402,12 @@ func waitFor(a *Standalone) func() (ended bool, err error) {
 
 func TestLeave(t *testing.T) {
 	const link = "http://other.localhost:1/login#token"
-	for name, result := range map[string]error{"done": nil, "skipped": ask.ErrLeave} {
+	for name, result := range map[string]error{"done": nil, "skipped": ask.ErrRedirect} {
 		inBubble(t, name, func(t *testing.T) {
 			calls := 0
 			a, u := runStandalone(t, StandaloneConfig{
 				Flow: func(ctx context.Context, f ask.Frontend) error {
-					return errors.Join(asking(yesOrNo("Go?"))(ctx, f), result)
+					return errors.Join(askingFlow(yesOrNo("Go?"))(ctx, f), result)
 				},
 				Leave: func(context.Context) (string, error) {
 					calls++
@@ -425,9 +425,9 @@ func TestLeave(t *testing.T) {
 			}
 
 			u.post("/flow/leave")
-			u.sees("The service does not answer.", "Show my backups", "!data-skip", "!<h1>Done")
+			u.checkText("The service does not answer.", "Show my backups", "!data-skip", "!<h1>Done")
 			if done, _ := ended(); done {
-				t.Fatal("the page has ended")
+				t.Fatal("the web UI has stopped")
 			}
 
 			if h := u.post("/flow/leave").Header(); h.Get("Refresh") != "0; url="+link {
@@ -445,11 +445,11 @@ func TestIdleHour(t *testing.T) {
 	for _, answers := range []int{1, 2} {
 		inBubble(t, fmt.Sprint(answers, " answers"), func(t *testing.T) {
 			a, u := runStandalone(t, StandaloneConfig{Flow: func(ctx context.Context, f ask.Frontend) error {
-				if err := asking(yesOrNo("Copy?"))(ctx, f); err != nil {
+				if err := askingFlow(yesOrNo("Copy?"))(ctx, f); err != nil {
 					return err
 				}
 				time.Sleep(3 * IdleLimit)
-				return asking(showKey)(ctx, f)
+				return askingFlow(showKey)(ctx, f)
 			}})
 			ended := waitFor(a)
 			pass := func(d time.Duration, want bool) {
@@ -470,13 +470,13 @@ func TestIdleHour(t *testing.T) {
 				u.answer()
 			}
 
-			// Neither the script nor a stranger keeps the page alive.
+			// Neither the script nor an attacker keeps the web UI running.
 			pass(almost, false)
 			u.get("/flow/live")
 			(&user{handler: a, access: a.access}).get("/flow")
 			pass(2*time.Minute, true)
 			u.get("/flow")
-			u.sees("!" + secretLine)
+			u.checkText("!" + secretLine)
 		})
 	}
 }
@@ -491,45 +491,45 @@ func TestFolderChooser(t *testing.T) {
 	testfiles.Must(t, os.WriteFile(filepath.Join(home, "letter"), nil, 0o600))
 	at := func(name string) string { return url.QueryEscape(filepath.Join(home, name)) }
 	start := func(t *testing.T, kind ask.Kind) *user {
-		_, u := runStandalone(t, StandaloneConfig{Flow: asking(ask.Question{Title: "Which?", Fields: []ask.Field{{Kind: kind}}})})
+		_, u := runStandalone(t, StandaloneConfig{Flow: askingFlow(ask.Question{Title: "Which?", Fields: []ask.Field{{Kind: kind}}})})
 		return u
 	}
 
 	inBubble(t, "several", func(t *testing.T) {
 		u := start(t, ask.Folders)
-		u.sees("Photos", "documents", at(odd), "!.cache", "!letter", "! checked")
+		u.checkText("Photos", "documents", at(odd), "!.cache", "!letter", "! checked")
 		u.post("/flow", "pick", at(odd), "open", at("Photos"))
-		u.sees("2019", "Also chosen", at(odd)+`" checked`)
+		u.checkText("2019", "Also chosen", at(odd)+`" checked`)
 		u.post("/flow", "pick", at(odd), "pick", at("Photos/2019"), "value", "documents")
-		u.sees("not the full path", at("Photos/2019")+`" checked`)
+		u.checkText("not the full path", at("Photos/2019")+`" checked`)
 
 		u.post("/flow", "pick", at(odd), "pick", at("Photos/2019"), "value", "~/documents")
-		u.sees(fmt.Sprintf("Got %q", []string{home + "/" + odd, home + "/Photos/2019", home + "/documents"}))
+		u.checkText(fmt.Sprintf("Got %q", []string{home + "/" + odd, home + "/Photos/2019", home + "/documents"}))
 	})
 
 	inBubble(t, "one", func(t *testing.T) {
 		u := start(t, ask.Folder)
-		u.sees("Home", "All other folders", "!Make it")
+		u.checkText("Home", "All other folders", "!Make it")
 		u.answer("")
-		u.sees("No folder is selected.")
+		u.checkText("No folder is selected.")
 		u.post("/flow", "open", at("gone"))
-		u.sees("cannot open this folder")
+		u.checkText("cannot open this folder")
 
 		u.post("/flow", "open", at("documents"))
 		for _, name := range []string{"", "..", "../out", "a/b", "/tmp"} {
 			u.post("/flow", "make", "1", "name", name)
-			u.sees("simple name")
+			u.checkText("simple name")
 		}
 		u.post("/flow", "make", "1", "name", "My backups")
 		u.answer(u.find(`id="field-0" name="value" value="([^"]*)"`))
-		u.sees(fmt.Sprintf("Got [%q]", home+"/documents/My backups"))
+		u.checkText(fmt.Sprintf("Got [%q]", home+"/documents/My backups"))
 		if _, err := os.Stat(home + "/documents/My backups"); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-func TestWayTo(t *testing.T) {
+func TestBreadcrumbs(t *testing.T) {
 	starts := []localFolder{{Path: "/home/anna", Name: "Home"}, {Path: "/media/anna/1234", Name: "Backup"}}
 	for dir, want := range map[string]string{"/home/anna/a/b": "Home a b", "/media/anna/1234/c": "Backup c", "/srv": "/ srv"} {
 		var names []string
@@ -543,16 +543,16 @@ func TestWayTo(t *testing.T) {
 }
 
 // An error that the user has worked around is not part of the result, and a next step is not skipped.
-func TestResultAfterDetour(t *testing.T) {
+func TestResultAfterWorkaround(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, u := runStandalone(t, StandaloneConfig{Flow: func(ctx context.Context, f ask.Frontend) error {
 			f.Tell(ask.Message{Tone: ask.Failure, Text: "The bucket does not answer."})
 			f.Tell(ask.Message{Tone: ask.Next, Hint: advice.Say("Keep the card with your passport.")})
 			_, err := ask.Ask(ctx, f, yesOrNo("Use the disk?"))
-			return cmp.Or(err, ask.ErrLeave)
+			return cmp.Or(err, ask.ErrRedirect)
 		}})
-		u.sees("The bucket", "!passport")
+		u.checkText("The bucket", "!passport")
 		u.answer("yes")
-		u.sees("!The bucket", "passport", "!data-skip")
+		u.checkText("!The bucket", "passport", "!data-skip")
 	})
 }

@@ -16,12 +16,12 @@ type account struct {
 	session string // proves who the user is
 }
 
-func (a account) Load(ctx context.Context) (note string, err error) {
-	return a.request(ctx, http.MethodGet, "/note", "")
+func (a account) Load(ctx context.Context) (manifest string, err error) {
+	return a.request(ctx, http.MethodGet, "/manifest", "")
 }
 
-func (a account) Save(ctx context.Context, note string) error {
-	_, err := a.request(ctx, http.MethodPut, "/note", note)
+func (a account) Save(ctx context.Context, manifest string) error {
+	_, err := a.request(ctx, http.MethodPut, "/manifest", manifest)
 	return err
 }
 
@@ -47,17 +47,17 @@ func (a account) request(ctx context.Context, method, path, body string) (string
 	}
 	defer response.Body.Close()
 
-	answer, err := io.ReadAll(response.Body)
+	content, err := io.ReadAll(response.Body)
 	if err != nil {
 		return "", err
 	}
 
 	switch response.StatusCode {
 	case http.StatusOK:
-		return string(answer), nil
+		return string(content), nil
 	case http.StatusUnauthorized:
 		return "", fmt.Errorf("%w: the session has ended", appbackup.ErrDenied)
 	default:
-		return "", fmt.Errorf("the app's server returned %s: %s", response.Status, strings.TrimSpace(string(answer)))
+		return "", fmt.Errorf("the app's server returned %s: %s", response.Status, strings.TrimSpace(string(content)))
 	}
 }

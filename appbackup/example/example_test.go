@@ -65,7 +65,7 @@ func TestExampleWithRealCluster(t *testing.T) {
 		"ADDRESSES="+strings.Join(free[:3], " "), "METRICS="+strings.Join(free[3:], " "))
 
 	servers := m.Start(script, "v")
-	servers.Until("the cluster", func() bool { return strings.Contains(servers.Log(), "The vault is running") })
+	servers.WaitUntil("the cluster", func() bool { return strings.Contains(servers.Log(), "The vault is running") })
 	if output := m.Must(testuser.Program(t, "example"), "-cluster", "v"); !strings.Contains(output, "beach.jpg, 300 kB") {
 		t.Errorf("the story has not restored the photo:\n%s", output)
 	}

@@ -9,7 +9,7 @@
 //	phone.go    the app, which opens the backup and exports and imports its data
 //	drive.go    the user's cloud drive, simulated by a folder
 //	account.go  the app's client for its server
-//	server.go   the app's server, which stores notes and signs tickets
+//	server.go   the app's server, which stores manifests and signs tickets
 //	vault.go    three in-process vault servers, standing in for three machines running coffer-vault
 //
 // With -serve ADDRESS, the program runs only the app's server and the vault, so that you can try passwords in your
@@ -49,7 +49,7 @@ type story struct {
 	phone   *phone
 }
 
-func (s *story) tell(ctx context.Context) error {
+func (s *story) run(ctx context.Context) error {
 	chapters := []struct {
 		title string
 		play  func(context.Context) error
@@ -121,7 +121,7 @@ func (s *story) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	say("The app finds a backup of %d kB. It has a password: %t.", found.Size/1000, found.Password)
+	say("The app finds a backup of %d kB. It has a password: %t.", found.Size/1000, found.HasPassword)
 
 	err = backup.UnlockWithPassword(ctx, "lemon harbor quiet nine")
 	if err := expect(err, appbackup.ErrWrongPassword, "She mistypes"); err != nil {
@@ -132,7 +132,7 @@ func (s *story) restore(ctx context.Context) (err error) {
 	}
 
 	// The chats come first. A real app downloads the photos in the background, while the user is already chatting.
-	if err := backup.Restore(ctx, appbackup.RestoreOptions{FilesLater: true}); err != nil {
+	if err := backup.Restore(ctx, appbackup.RestoreOptions{PostponeFiles: true}); err != nil {
 		return err
 	}
 	if err := s.phone.showChat(); err != nil {
@@ -146,7 +146,7 @@ func (s *story) restore(ctx context.Context) (err error) {
 		return err
 	}
 
-	return expect(lost.backup.Run(ctx), appbackup.ErrMoved, "The lost phone tries to back up")
+	return expect(lost.backup.Run(ctx), appbackup.ErrNotOwner, "The lost phone tries to back up")
 }
 
 func (s *story) changePassword(ctx context.Context) error {
@@ -335,5 +335,5 @@ func run(ctx context.Context, address, clusterDir string) error {
 		account: account{url: url, session: "anna"},
 		vaults:  []string{group},
 	}
-	return anna.tell(ctx)
+	return anna.run(ctx)
 }

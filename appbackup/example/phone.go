@@ -136,8 +136,8 @@ func (p *phone) showStatus() error {
 	}
 
 	last := "none"
-	if !status.Last.IsZero() {
-		last = status.Last.Local().Format(time.DateTime)
+	if !status.LastBackup.IsZero() {
+		last = status.LastBackup.Local().Format(time.DateTime)
 	}
 	say("On the screen: Backup is %s. Last backup: %s", status.State, last)
 	return nil

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxNote is the size limit for a note in bytes. Real notes take a few hundred.
-	maxNote = 4096
+	// maxManifest is the size limit for a manifest in bytes. Real manifests take a few hundred.
+	maxManifest = 4096
 
 	// Each backup key permanently occupies a slot in the vault, so a user gets at most maxNewOwners per ownerPeriod.
 	// They may all be used on one day, because a user whose phone was stolen needs a new key immediately.
@@ -30,17 +30,17 @@ type server struct {
 
 // user is what the server stores for each account.
 type user struct {
-	mu     sync.Mutex
-	note   string
-	owners map[string]time.Time // when each backup key got its first ticket
+	mu       sync.Mutex
+	manifest string
+	owners   map[string]time.Time // when each backup key got its first ticket
 }
 
 func newServer(key ed25519.PrivateKey, group string) http.Handler {
 	s := &server{key: key, group: group}
 
 	mux := http.NewServeMux()
-	mux.Handle("GET /note", s.signedIn(s.loadNote))
-	mux.Handle("PUT /note", s.signedIn(s.saveNote))
+	mux.Handle("GET /manifest", s.signedIn(s.loadManifest))
+	mux.Handle("PUT /manifest", s.signedIn(s.saveManifest))
 	mux.Handle("GET /group", s.signedIn(s.showGroup))
 	mux.Handle("POST /ticket/{vault}/{owner}", s.signedIn(s.signTicket))
 	return mux
@@ -63,20 +63,20 @@ func (s *server) signedIn(handle func(http.ResponseWriter, *http.Request, *user)
 	}
 }
 
-// loadNote responds with the user's note, or an empty body if there is none.
-func (s *server) loadNote(w http.ResponseWriter, _ *http.Request, u *user) {
-	io.WriteString(w, u.note)
+// loadManifest responds with the user's manifest, or an empty body if there is none.
+func (s *server) loadManifest(w http.ResponseWriter, _ *http.Request, u *user) {
+	io.WriteString(w, u.manifest)
 }
 
-// saveNote stores the request body as the user's note (their backup metadata). A real server must store the note
+// saveManifest stores the request body as the user's manifest. A real server must store the manifest
 // durably before responding, because the password cannot unlock the backup without it.
-func (s *server) saveNote(w http.ResponseWriter, r *http.Request, u *user) {
-	note, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxNote))
+func (s *server) saveManifest(w http.ResponseWriter, r *http.Request, u *user) {
+	manifest, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxManifest))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	u.note = string(note)
+	u.manifest = string(manifest)
 }
 
 func (s *server) showGroup(w http.ResponseWriter, _ *http.Request, _ *user) {

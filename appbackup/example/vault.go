@@ -58,7 +58,7 @@ func (v *localVault) start(ctx context.Context, dir string) (group string, err e
 		if err != nil {
 			return "", fmt.Errorf("starting %s: %w", name, err)
 		}
-		servers = append(servers, cluster.Server{Name: name, Pairing: server.Pair()})
+		servers = append(servers, cluster.Server{Name: name, Pairing: server.NewPairingCode()})
 	}
 
 	keys := filepath.Join(dir, "operator")

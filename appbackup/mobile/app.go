@@ -24,10 +24,10 @@ type AppData interface {
 // Account is the user's account on the app's server. Its methods only relay strings to and from that server. If the
 // user needs to sign in again, start the error message with "denied:".
 type Account interface {
-	// LoadNote returns the note most recently saved by any of the user's phones, or "" if there is none.
-	LoadNote() (string, error)
-	// SaveNote replaces the note. It must not return until the server has stored it.
-	SaveNote(note string) error
+	// LoadManifest returns the manifest most recently saved by any of the user's phones, or "" if there is none.
+	LoadManifest() (string, error)
+	// SaveManifest replaces the manifest. It must not return until the server has stored it.
+	SaveManifest(manifest string) error
 	// Group selects the user's vault by returning one of the vaults that were passed to Open.
 	Group() (string, error)
 	// Ticket returns the server's ticket for vault and owner.
@@ -64,13 +64,13 @@ func adaptAccount(app Account) appbackup.Account {
 }
 
 func (a accountAdapter) Load(ctx context.Context) (string, error) {
-	return callApp(ctx, a.app.LoadNote)
+	return callApp(ctx, a.app.LoadManifest)
 }
 
-// Save asks the app to store the backup metadata in the user's account. It ignores cancellation, because an abandoned
+// Save asks the app to store the manifest in the user's account. It ignores cancellation, because an abandoned
 // request could overwrite a later one.
-func (a accountAdapter) Save(_ context.Context, note string) error {
-	return fromApp(a.app.SaveNote(note))
+func (a accountAdapter) Save(_ context.Context, manifest string) error {
+	return fromApp(a.app.SaveManifest(manifest))
 }
 
 func (a accountAdapter) Group(ctx context.Context) (string, error) { return callApp(ctx, a.app.Group) }

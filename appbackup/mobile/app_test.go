@@ -10,15 +10,15 @@ import (
 	"coffer/appbackup"
 )
 
-// slowAccount needs an hour for each request about the note.
+// slowAccount needs an hour for each request about the manifest.
 type slowAccount struct{}
 
-func (slowAccount) LoadNote() (string, error) {
+func (slowAccount) LoadManifest() (string, error) {
 	time.Sleep(time.Hour)
-	return "note", nil
+	return "manifest", nil
 }
 
-func (slowAccount) SaveNote(string) error {
+func (slowAccount) SaveManifest(string) error {
 	time.Sleep(time.Hour)
 	return nil
 }
@@ -26,7 +26,7 @@ func (slowAccount) SaveNote(string) error {
 func (slowAccount) Group() (string, error)                     { return "", errors.New("denied: signed out") }
 func (slowAccount) Ticket(vault, owner string) (string, error) { return vault + "/" + owner, nil }
 
-func TestAnswersOfAccount(t *testing.T) {
+func TestAccountAdapter(t *testing.T) {
 	account := adaptAccount(slowAccount{})
 	if ticket, err := account.Ticket(t.Context(), "vault", "owner"); ticket != "vault/owner" || err != nil {
 		t.Errorf("got %q, %v", ticket, err)
@@ -36,7 +36,7 @@ func TestAnswersOfAccount(t *testing.T) {
 	}
 }
 
-// A canceled read returns at once. A write waits for the app, because it could otherwise replace a later note.
+// A canceled read returns at once. A write waits for the app, because it could otherwise replace a later manifest.
 func TestCancelWithSlowAccount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		account := adaptAccount(slowAccount{})
@@ -49,7 +49,7 @@ func TestCancelWithSlowAccount(t *testing.T) {
 		}
 
 		began = time.Now()
-		if err := account.Save(ctx, "note"); err != nil || time.Since(began) != time.Hour {
+		if err := account.Save(ctx, "manifest"); err != nil || time.Since(began) != time.Hour {
 			t.Errorf("Save returns %v after %v", err, time.Since(began))
 		}
 	})

@@ -63,7 +63,7 @@ func adaptDrive(app Drive) appbackup.Drive {
 	switch app := app.(type) {
 	case nil:
 		return nil
-	case *builtIn:
+	case *builtinDrive:
 		// Bypass the adapter so that cancellation also aborts the requests.
 		return app.drive
 	default:
@@ -103,7 +103,7 @@ func BucketWithToken(url, accessKey, secretKey, sessionToken string) (Drive, err
 	if err != nil {
 		return nil, err
 	}
-	return &builtIn{drive}, nil
+	return &builtinDrive{drive}, nil
 }
 
 // GoogleScope is the OAuth scope that GoogleDrive needs.
@@ -122,28 +122,28 @@ func GoogleDrive(tokens TokenSource) (Drive, error) {
 	if tokens == nil {
 		return nil, fmt.Errorf("%w: GoogleDrive needs a TokenSource", appbackup.ErrInput)
 	}
-	return &builtIn{appbackup.GoogleDrive(func(ctx context.Context, rejected string) (string, error) {
+	return &builtinDrive{appbackup.GoogleDrive(func(ctx context.Context, rejected string) (string, error) {
 		return callApp(ctx, func() (string, error) { return tokens.Token(rejected) })
 	})}, nil
 }
 
-// builtIn adapts an [appbackup.Drive] to [Drive]. Its methods are called only if the app wraps it in a drive of its
+// builtinDrive adapts an [appbackup.Drive] to [Drive]. Its methods are called only if the app wraps it in a drive of its
 // own.
-type builtIn struct {
+type builtinDrive struct {
 	drive appbackup.Drive
 }
 
-func (b *builtIn) Put(name string, data []byte) (string, error) {
+func (b *builtinDrive) Put(name string, data []byte) (string, error) {
 	id, err := b.drive.Put(context.Background(), name, data)
 	return id, toApp(err)
 }
 
-func (b *builtIn) Get(objectID string, offset, length int64) ([]byte, error) {
+func (b *builtinDrive) Get(objectID string, offset, length int64) ([]byte, error) {
 	data, err := b.drive.Get(context.Background(), objectID, offset, length)
 	return data, toApp(err)
 }
 
-func (b *builtIn) List(listing *Listing) error {
+func (b *builtinDrive) List(listing *Listing) error {
 	objects, err := b.drive.List(context.Background())
 	for _, o := range objects {
 		listing.Add(o.ID, o.Name, o.Size, o.Time.UnixMilli())
@@ -151,7 +151,7 @@ func (b *builtIn) List(listing *Listing) error {
 	return toApp(err)
 }
 
-func (b *builtIn) Delete(objectID string) error {
+func (b *builtinDrive) Delete(objectID string) error {
 	return toApp(b.drive.Delete(context.Background(), objectID))
 }
 

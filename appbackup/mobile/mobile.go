@@ -29,7 +29,7 @@ func NewTask() *Task {
 }
 
 // Cancel makes current and future calls that use this task fail with "canceled:". It returns immediately, but a
-// canceled call still waits for ExportTo, ImportFrom or SaveNote to return.
+// canceled call still waits for ExportTo, ImportFrom or SaveManifest to return.
 func (t *Task) Cancel() { t.cancel() }
 
 func (t *Task) context() context.Context {
@@ -50,8 +50,8 @@ type Backup struct {
 type Options struct {
 	// User is the app's permanent ID for the account, which keeps the backups of several accounts in one drive apart.
 	User string
-	// KeepHours is the age at which a backup is deleted, unless it is the newest. 0 means a week.
-	KeepHours int32
+	// RetentionHours is the age at which a backup is deleted, unless it is the newest. 0 means a week.
+	RetentionHours int32
 }
 
 // NewOptions returns the default options.
@@ -85,7 +85,7 @@ func Open(
 		Account:   adaptAccount(account),
 		Vaults:    strings.Fields(vaults),
 		User:      options.User,
-		Keep:      time.Duration(options.KeepHours) * time.Hour,
+		Retention: time.Duration(options.RetentionHours) * time.Hour,
 		Progress:  b.setProgress,
 	})
 	if err != nil {
@@ -111,8 +111,8 @@ const (
 type Status struct {
 	// State is "off", "restoring" or "on".
 	State string
-	// LastUnixMillis is the time of the export in the last backup, or 0.
-	LastUnixMillis int64
+	// LastBackupUnixMillis is the time of the export in the last backup, or 0.
+	LastBackupUnixMillis int64
 	// MissingCount is the number of files that this backup lacks.
 	MissingCount int
 	// MissingFiles has the relative paths of the first 1,000 of them, one on each line.
@@ -122,17 +122,17 @@ type Status struct {
 	// FilesPending means that RestoreFiles has yet to download some files.
 	FilesPending bool
 
-	// Key reports whether the user has entered the 64-character key.
-	Key bool
+	// HasKey reports whether the user has entered the 64-character key.
+	HasKey bool
 	// Passkeys is a space-separated list of the passkeys' credential IDs.
 	Passkeys string
 	// PasskeyOnly means that passkeys are the only unlock method, which the app should warn about.
 	PasskeyOnly bool
 
-	// Password reports whether the backup has a password. The following fields reflect its last check.
-	Password bool
-	// CheckedUnixMillis is the time of that check, or 0.
-	CheckedUnixMillis int64
+	// HasPassword reports whether the backup has a password. The following fields reflect its last check.
+	HasPassword bool
+	// LastCheckUnixMillis is the time of that check, or 0.
+	LastCheckUnixMillis int64
 	// WrongTries counts wrong guesses. At 10, the password stops working.
 	WrongTries int
 	// Attacked means that another device had guessed before this phone was unlocked. SetPassword locks it out.
@@ -143,8 +143,8 @@ type Status struct {
 	NeededServers int
 	// Servers is the number of servers in the vault.
 	Servers int
-	// Renewal is a log message explaining why the password could not be renewed on the missing servers.
-	Renewal string
+	// RenewalError is a log message explaining why the password could not be renewed on the missing servers.
+	RenewalError string
 	// PasswordNeedsEntry means that the user should choose a password for SetPassword on this phone.
 	PasswordNeedsEntry bool
 
@@ -161,61 +161,61 @@ func (b *Backup) Status() (*Status, error) {
 		return nil, err
 	}
 	return &Status{
-		State:           string(status.State),
-		LastUnixMillis:  unixMillis(status.Last),
-		MissingCount:    status.MissingCount,
-		MissingFiles:    strings.Join(status.MissingFiles, "\n"),
-		TakeoverPending: status.TakeoverPending,
-		FilesPending:    status.FilesPending,
+		State:                string(status.State),
+		LastBackupUnixMillis: unixMillis(status.LastBackup),
+		MissingCount:         status.MissingCount,
+		MissingFiles:         strings.Join(status.MissingFiles, "\n"),
+		TakeoverPending:      status.TakeoverPending,
+		FilesPending:         status.FilesPending,
 
-		Key:         status.Key,
+		HasKey:      status.HasKey,
 		Passkeys:    strings.Join(status.Passkeys, " "),
 		PasskeyOnly: status.PasskeyOnly(),
 
-		Password:           status.Password.Set,
-		CheckedUnixMillis:  unixMillis(status.Password.Checked),
-		WrongTries:         status.Password.WrongTries,
-		Attacked:           status.Password.Attacked,
-		Renewal:            status.Password.Renewal,
-		WorkingServers:     status.Password.Working,
-		NeededServers:      status.Password.Needed,
-		Servers:            status.Password.Servers,
-		PasswordNeedsEntry: status.Password.NeedsEntry,
+		HasPassword:         status.Password.Set,
+		LastCheckUnixMillis: unixMillis(status.Password.LastCheck),
+		WrongTries:          status.Password.WrongTries,
+		Attacked:            status.Password.Attacked,
+		RenewalError:        status.Password.RenewalError,
+		WorkingServers:      status.Password.Working,
+		NeededServers:       status.Password.Needed,
+		Servers:             status.Password.Servers,
+		PasswordNeedsEntry:  status.Password.NeedsEntry,
 
 		Done:  b.done.Load(),
 		Total: b.total.Load(),
 	}, nil
 }
 
-// Found describes a stored backup. Nothing in it is verified.
-type Found struct {
+// Info describes a stored backup. Nothing in it is verified.
+type Info struct {
 	// ID identifies the backup in a call to Delete.
 	ID string
-	// Password reports whether a password unlocks the backup.
-	Password bool
+	// HasPassword reports whether a password unlocks the backup.
+	HasPassword bool
 	// Passkeys is a space-separated list of the credential IDs that unlock the backup.
 	Passkeys string
 	// Size is the number of bytes stored in the drive.
 	Size int64
 	// UnixMillis is the time of the last backup, or 0.
 	UnixMillis int64
-	// Elsewhere means that the account has a record of a backup, but this drive contains none.
-	Elsewhere bool
+	// InOtherDrive means that the account has a record of a backup, but this drive contains none.
+	InOtherDrive bool
 }
 
 // Find looks for a stored backup and fails with "no-backup:" if there is none. It needs no key.
-func (b *Backup) Find(task *Task) (*Found, error) {
-	found, err := b.backup.Find(task.context())
+func (b *Backup) Find(task *Task) (*Info, error) {
+	info, err := b.backup.Find(task.context())
 	if err != nil {
 		return nil, err
 	}
-	return &Found{
-		ID:         found.ID,
-		Password:   found.Password,
-		Passkeys:   strings.Join(found.Passkeys, " "),
-		Size:       found.Size,
-		UnixMillis: unixMillis(found.Time),
-		Elsewhere:  found.Elsewhere,
+	return &Info{
+		ID:           info.ID,
+		HasPassword:  info.HasPassword,
+		Passkeys:     strings.Join(info.Passkeys, " "),
+		Size:         info.Size,
+		UnixMillis:   unixMillis(info.Time),
+		InOtherDrive: info.InOtherDrive,
 	}, nil
 }
 
@@ -308,9 +308,9 @@ func (b *Backup) UnlockWithPassword(task *Task, password string) error {
 //
 // It restores the newest snapshot before beforeUnixMillis, or the newest overall if that is 0. acceptDamage skips
 // damaged files and damaged newer snapshots; set it only after a "damaged:" error and with the user's consent.
-// filesLater leaves the files to RestoreFiles, so that the app is usable immediately.
-func (b *Backup) Restore(task *Task, beforeUnixMillis int64, acceptDamage, filesLater bool) error {
-	options := appbackup.RestoreOptions{AcceptDamage: acceptDamage, FilesLater: filesLater}
+// postponeFiles leaves the files to RestoreFiles, so that the app is usable immediately.
+func (b *Backup) Restore(task *Task, beforeUnixMillis int64, acceptDamage, postponeFiles bool) error {
+	options := appbackup.RestoreOptions{AcceptDamage: acceptDamage, PostponeFiles: postponeFiles}
 	if beforeUnixMillis != 0 {
 		options.Before = time.UnixMilli(beforeUnixMillis)
 	}

@@ -135,7 +135,7 @@ func TestBackupAndRestore(t *testing.T) {
 	began := time.Now().UnixMilli()
 	old, key := firstPhone(t, drive)
 	monday := old.status(t)
-	if monday.State != mobile.StateOn || monday.LastUnixMillis < began || monday.Done == 0 || monday.Total == 0 {
+	if monday.State != mobile.StateOn || monday.LastBackupUnixMillis < began || monday.Done == 0 || monday.Total == 0 {
 		t.Errorf("after a backup: %+v", monday)
 	}
 	time.Sleep(2 * time.Millisecond)
@@ -148,7 +148,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	found, err := next.Find(nil)
 	testfiles.Must(t, err)
-	if found.Password || found.Elsewhere || found.Size == 0 || found.UnixMillis < began {
+	if found.HasPassword || found.InOtherDrive || found.Size == 0 || found.UnixMillis < began {
 		t.Errorf("found %+v", found)
 	}
 
@@ -164,8 +164,8 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	restore(0, "Tuesday")
 	testfiles.Must(t, next.TurnOff(nil))
-	restore(monday.LastUnixMillis+1, "Monday")
-	wantCode(t, old.Run(nil), "moved")
+	restore(monday.LastBackupUnixMillis+1, "Monday")
+	wantCode(t, old.Run(nil), "not-owner")
 
 	testfiles.Must(t, next.Delete(nil, found.ID))
 	_, err = next.Find(nil)
@@ -193,7 +193,7 @@ func TestOptions(t *testing.T) {
 	_, err = other.Find(nil)
 	wantCode(t, err, "no-backup")
 
-	_, err = mobile.Open(t.TempDir(), newDeviceKey(), drive, new(phone), "", nil, "", &mobile.Options{KeepHours: -1})
+	_, err = mobile.Open(t.TempDir(), newDeviceKey(), drive, new(phone), "", nil, "", &mobile.Options{RetentionHours: -1})
 	wantCode(t, err, "input")
 }
 

@@ -28,7 +28,7 @@ func startServers(t *testing.T) (url, group string) {
 	out := testuser.Build(t, "test/example", `go build -buildvcs=false -o "$OUT/" ./appbackup/example`)
 	address := testuser.FreeAddress(t)
 	servers := testuser.New(t, "TMPDIR="+t.TempDir()).Start(filepath.Join(out, "example"), "-serve", address)
-	servers.Until("the servers", func() bool { return strings.Contains(servers.Log(), address) })
+	servers.WaitUntil("the servers", func() bool { return strings.Contains(servers.Log(), address) })
 	return "http://" + address, regexp.MustCompile(`coffer-group-\S+`).FindString(servers.Log())
 }
 
@@ -95,7 +95,7 @@ func TestJava(t *testing.T) {
 		"the address of a card": "127.0.0.1",
 	}
 	uploads := readAll(t, m.Path("cloud", "uploads"))
-	for i, code := range cardCodes(t, m.Read("notes"), uploads) {
+	for i, code := range cardCodes(t, m.Read("manifests"), uploads) {
 		secrets[fmt.Sprint("card code ", i)] = code.String()
 		secrets[fmt.Sprint("card code ", i, " without hyphens")] = string(code)
 	}
@@ -108,8 +108,8 @@ func TestJava(t *testing.T) {
 	}
 }
 
-// cardCodes returns the code of each card that the notes have described, and the account's half of each.
-func cardCodes(t *testing.T, notes string, uploads map[string][]byte) (codes []protocol.Code) {
+// cardCodes returns the code of each card that the manifests have described, and the account's half of each.
+func cardCodes(t *testing.T, manifests string, uploads map[string][]byte) (codes []protocol.Code) {
 	var driveHalf protocol.Code
 	for name, content := range uploads {
 		if strings.HasSuffix(name, "card.half") {
@@ -118,7 +118,7 @@ func cardCodes(t *testing.T, notes string, uploads map[string][]byte) (codes []p
 			driveHalf = half
 		}
 	}
-	cards := regexp.MustCompile(`"card":"(.*?)"`).FindAllStringSubmatch(notes, -1)
+	cards := regexp.MustCompile(`"card":"(.*?)"`).FindAllStringSubmatch(manifests, -1)
 	if driveHalf == "" || len(cards) == 0 {
 		t.Fatal("the drive or the account lacks its half of the card")
 	}

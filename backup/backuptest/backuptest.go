@@ -31,7 +31,7 @@ func UseSmallFormat(t testing.TB) {
 	store.DefaultFormat.Chunk.Min = 4 << 10
 	store.DefaultFormat.Chunk.Normal = 8 << 10
 	store.DefaultFormat.Chunk.Max = 32 << 10
-	store.DefaultFormat.Segment = 16 << 10
+	store.DefaultFormat.SegmentSize = 16 << 10
 	store.DefaultFormat.PackSize = 128 << 10
 }
 

@@ -51,7 +51,7 @@ type filler struct {
 // "letter".
 func (f filler) fill(host string, terabytes float64) {
 	ctx := f.t.Context()
-	publisher, err := f.repo.Begin(ctx)
+	publisher, err := f.repo.NewPublisher(ctx)
 	testfiles.Must(f.t, err)
 	in := scan.NewIntake(ctx, f.repo.Store)
 
@@ -64,10 +64,10 @@ func (f filler) fill(host string, terabytes float64) {
 
 	// Only every other video is referenced, so that a prune has data to repack.
 	for n := range 30 {
-		film := tree.Entry{Name: fmt.Sprintf("film%02d", n), Type: tree.File, Mode: 0o644, Size: 5 << 20}
-		testfiles.Must(f.t, in.File(&film, io.LimitReader(f.random, film.Size)))
+		video := tree.Entry{Name: fmt.Sprintf("film%02d", n), Type: tree.File, Mode: 0o644, Size: 5 << 20}
+		testfiles.Must(f.t, in.File(&video, io.LimitReader(f.random, video.Size)))
 		if n%2 == 0 {
-			entries = append(entries, film)
+			entries = append(entries, video)
 		}
 	}
 	file := tree.Entry{Name: "letter", Type: tree.File, Mode: 0o644, Size: int64(len(Letter))}

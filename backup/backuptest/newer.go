@@ -11,29 +11,29 @@ import (
 	"coffer/backup/tree"
 )
 
-// Novelty is a format change that only a later release would write.
-type Novelty string
+// FormatChange is a format change that only a later release would write.
+type FormatChange string
 
 // The simulated format changes. Of these, only WriteVersion leaves a snapshot that this release can restore.
 const (
-	WriteVersion  Novelty = "write version"
-	ReadVersion   Novelty = "read version"
-	FieldType     Novelty = "type of a field"
-	EntryFlag     Novelty = "flag of an entry"
-	ListForm      Novelty = "list of chunks"
-	IndexForm     Novelty = "index"
-	TombstoneForm Novelty = "tombstone"
+	WriteVersion    FormatChange = "write version"
+	ReadVersion     FormatChange = "read version"
+	FieldType       FormatChange = "type of a field"
+	EntryFlag       FormatChange = "flag of an entry"
+	ListFormat      FormatChange = "list of chunks"
+	IndexFormat     FormatChange = "index"
+	TombstoneFormat FormatChange = "tombstone"
 )
 
-// Novelties lists every Novelty.
-var Novelties = []Novelty{WriteVersion, ReadVersion, FieldType, EntryFlag, ListForm, IndexForm, TombstoneForm}
+// FormatChanges lists every FormatChange.
+var FormatChanges = []FormatChange{WriteVersion, ReadVersion, FieldType, EntryFlag, ListFormat, IndexFormat, TombstoneFormat}
 
-// WriteNewer adds a snapshot in a simulated future format and returns its ID. The novelty argument selects the format
-// change. The snapshot is slightly newer than base and holds one file, "letter". Unlike a real release, it raises the
-// version required for writing only in the [WriteVersion] case.
-func WriteNewer(ctx context.Context, repo *backup.Repo, base *snapshot.Snapshot, novelty Novelty) (string, error) {
+// WriteNewer adds a snapshot in a simulated future format and returns its ID. The snapshot is slightly newer than base
+// and holds one file, "letter". Unlike a real release, it raises the version required for writing only in the
+// [WriteVersion] case.
+func WriteNewer(ctx context.Context, repo *backup.Repo, base *snapshot.Snapshot, change FormatChange) (string, error) {
 	root := base.Root
-	if err := writeLetter(ctx, repo.Store, &root, novelty); err != nil {
+	if err := writeLetter(ctx, repo.Store, &root, change); err != nil {
 		return "", err
 	}
 
@@ -48,19 +48,19 @@ func WriteNewer(ctx context.Context, repo *backup.Repo, base *snapshot.Snapshot,
 
 	// FORMAT.md explains the keys.
 	fields[2] = base.Time.Add(time.Microsecond).UTC()
-	fields[9] = tree.One(&root)
+	fields[9] = tree.EncodeEntry(&root)
 	fields[99] = "unknown"
 	threeLists := []byte{0, 0, 0}
-	switch novelty {
+	switch change {
 	case WriteVersion:
 		fields[29] = 2
 	case ReadVersion:
 		fields[1] = 2
 	case FieldType:
 		fields[7] = []string{base.Path}
-	case IndexForm:
+	case IndexFormat:
 		_, _, err = repo.Store.PutDoc(ctx, store.IndexDir, threeLists)
-	case TombstoneForm:
+	case TombstoneFormat:
 		_, _, err = repo.Store.PutDoc(ctx, store.TombstoneDir, threeLists)
 	}
 	if err != nil {
@@ -76,7 +76,7 @@ func WriteNewer(ctx context.Context, repo *backup.Repo, base *snapshot.Snapshot,
 }
 
 // writeLetter stores a directory with one file and points root at it.
-func writeLetter(ctx context.Context, s *store.Store, root *tree.Entry, novelty Novelty) error {
+func writeLetter(ctx context.Context, s *store.Store, root *tree.Entry, change FormatChange) error {
 	text := []byte("only the newer coffer has saved this")
 	letter := tree.Entry{
 		Name:    "letter",
@@ -88,21 +88,21 @@ func writeLetter(ctx context.Context, s *store.Store, root *tree.Entry, novelty 
 		Content: []chunk.ID{s.Sum(text)},
 		Xattrs:  []tree.Xattr{{Name: "\x00birth", Value: []byte("today")}},
 	}
-	switch novelty {
+	switch change {
 	case EntryFlag:
 		letter.Flags = 128
-	case ListForm:
+	case ListFormat:
 		letter.Flags = tree.Indirect
-	case IndexForm:
+	case IndexFormat:
 		// Only the newer index knows this chunk.
 		letter.Content = []chunk.ID{{1}}
 	}
 
-	node := tree.One(&letter)
+	node := tree.EncodeEntry(&letter)
 	root.Subtree = s.Sum(node)
 	w := s.NewWriter(ctx)
 	for _, data := range [][]byte{text, node} {
-		if err := w.Tree(s.Sum(data), data); err != nil {
+		if err := w.AddNode(s.Sum(data), data); err != nil {
 			w.Fail(err)
 		}
 	}

@@ -18,13 +18,13 @@ import (
 type Options struct {
 	Folder string // compare only this directory
 
-	// LeftOut reports whether the newer snapshot lacks a file because of an exclusion rule. It may be nil.
-	LeftOut func(path string, size int64) bool
+	// Excluded reports whether the newer snapshot lacks a file because of an exclusion rule. It may be nil.
+	Excluded func(path string, size int64) bool
 
-	onlySigns bool // skip the work that only makes the number of deleted files exact
+	onlyEncryption bool // skip the work that only makes the number of deleted files exact
 
-	// hides reports whether a directory has lost entries because a disk of its pool is missing. It may be nil.
-	hides func(path string, old *tree.Entry) bool
+	// mayHideFiles reports whether a directory has lost entries because a disk of its pool is missing. It may be nil.
+	mayHideFiles func(path string, old *tree.Entry) bool
 }
 
 // Compare counts the differences between two snapshots of a source. A file counts as moved if its content appears at
@@ -44,19 +44,19 @@ func Compare(ctx context.Context, old, fresh Tree, o Options) (Summary, error) {
 		return Summary{}, err
 	}
 
-	c := &comparison{Options: o, old: old, fresh: fresh, seed: maphash.MakeSeed(), arrived: make(map[uint64]bool)}
+	c := &comparison{Options: o, old: old, fresh: fresh, seed: maphash.MakeSeed(), newContents: make(map[uint64]bool)}
 	if before != nil {
 		c.summary.Total = int(before.Count)
 		c.summary.Visible.Total = int(before.Count)
 	}
-	if err := c.walk(ctx, place{path: top, unread: fresh.skipped(top)}, before, after); err != nil {
+	if err := c.walk(ctx, dirContext{path: top, unread: fresh.isUnread(top)}, before, after); err != nil {
 		return Summary{}, err
 	}
 
 	// Files that have left the folder may have moved to another part of the source.
-	hasGone := slices.ContainsFunc(c.dirs, func(d *directory) bool { return len(d.gone) > 0 })
-	if top != "/" && hasGone && !o.onlySigns {
-		if err := c.walk(ctx, place{path: "/", managed: true, ignored: true}, &old.Root, &fresh.Root); err != nil {
+	hasGone := slices.ContainsFunc(c.dirs, func(d *directory) bool { return len(d.removed) > 0 })
+	if top != "/" && hasGone && !o.onlyEncryption {
+		if err := c.walk(ctx, dirContext{path: "/", managed: true, ignored: true}, &old.Root, &fresh.Root); err != nil {
 			return Summary{}, err
 		}
 	}
@@ -71,13 +71,13 @@ type comparison struct {
 	old, fresh Tree
 	seed       maphash.Seed
 
-	dirs    []*directory
-	arrived map[uint64]bool // the contents of new and changed files
-	summary Summary
+	dirs        []*directory
+	newContents map[uint64]bool // the contents of new and changed files
+	summary     Summary
 }
 
-// place is the path of a directory being compared, plus the properties it inherits from its ancestors.
-type place struct {
+// dirContext is the path of a directory being compared, plus the properties it inherits from its ancestors.
+type dirContext struct {
 	path    string
 	managed bool   // see [Summary.Visible]
 	ignored bool   // matters only as the destination of moves, like the folder "Replaced"
@@ -87,17 +87,17 @@ type place struct {
 
 // directory holds the differences among the files of one directory.
 type directory struct {
-	place
-	counts     Counts
-	gone, came []file // names that only the older or only the newer snapshot has
+	dirContext
+	counts         Counts
+	removed, added []file // names that only the older or only the newer snapshot has
 }
 
 type file struct {
-	name    string
-	size    int64
-	content uint64
-	noise   bool
-	emptied bool // it still has its name, so no rule has excluded it
+	name        string
+	size        int64
+	content     uint64
+	highEntropy bool
+	emptied     bool // it still has its name, so no rule has excluded it
 }
 
 // managedNames are the directories, besides hidden ones, in which programs create and delete many files.
@@ -105,7 +105,7 @@ var managedNames = []string{"node_modules", "site-packages", "AppData", "Library
 
 // walk recursively compares the old and the new version of a directory, and appends the differences to c.dirs. An
 // entry that is nil or not a directory is treated as an empty directory.
-func (c *comparison) walk(ctx context.Context, at place, old, fresh *tree.Entry) error {
+func (c *comparison) walk(ctx context.Context, at dirContext, old, fresh *tree.Entry) error {
 	if c.identical(old, fresh) || (at.ignored && !isDir(fresh)) {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (c *comparison) walk(ctx context.Context, at place, old, fresh *tree.Entry)
 	if !at.unread && at.pool == "" && c.lostPoolDisk(at, old, olds, news) {
 		vanished.pool = at.path
 	}
-	dir := &directory{place: vanished}
+	dir := &directory{dirContext: vanished}
 	for before, after := range tree.Pairs(olds, news) {
 		// The backup itself reports files that it cannot read.
 		if after != nil && after.Flags&tree.Missing != 0 {
@@ -150,7 +150,7 @@ func (c *comparison) walk(ctx context.Context, at place, old, fresh *tree.Entry)
 
 // outdated reports whether the newer snapshot had no room for the file e, and carries over a version from before the older
 // snapshot, which is on another target. After a rewind, that version would look like a new attack.
-func (c *comparison) outdated(dir place, e *tree.Entry) bool {
+func (c *comparison) outdated(dir dirContext, e *tree.Entry) bool {
 	if !c.fresh.NoRoom {
 		return false
 	}
@@ -201,8 +201,8 @@ func (c *comparison) prefetch(ctx context.Context, olds, news []tree.Entry) {
 
 // lostPoolDisk reports whether entries vanished from a directory because one disk of a storage pool, such as mergerfs,
 // is missing. The heuristic is weak, so it is applied only if many entries have vanished.
-func (c *comparison) lostPoolDisk(at place, old *tree.Entry, olds, news []tree.Entry) bool {
-	if c.hides == nil || at.managed {
+func (c *comparison) lostPoolDisk(at dirContext, old *tree.Entry, olds, news []tree.Entry) bool {
+	if c.mayHideFiles == nil || at.managed {
 		return false
 	}
 
@@ -212,14 +212,14 @@ func (c *comparison) lostPoolDisk(at place, old *tree.Entry, olds, news []tree.E
 			vanished += 1 + before.Count
 		}
 	}
-	return vanished >= leastForHalf && c.hides(at.path, old)
+	return vanished >= minFilesForHalf && c.mayHideFiles(at.path, old)
 }
 
 // enter returns the state for walking a subdirectory: its path and the properties inherited from parent.
 //
 // It also corrects the summary's file totals, which start out counting every entry of the old snapshot. The directory
 // itself is subtracted, and so are contents that should not count, such as hidden files in the total of visible files.
-func (c *comparison) enter(parent place, old, fresh *tree.Entry) place {
+func (c *comparison) enter(parent dirContext, old, fresh *tree.Entry) dirContext {
 	name := cmp.Or(old, fresh).Name
 	at := parent
 	at.path = tree.Join(parent.path, name)
@@ -229,7 +229,7 @@ func (c *comparison) enter(parent place, old, fresh *tree.Entry) place {
 		return at
 	}
 
-	at.unread = at.unread || c.fresh.skipped(at.path)
+	at.unread = at.unread || c.fresh.isUnread(at.path)
 
 	discount := func(total *int, parentIgnored, ignored bool) {
 		switch {
@@ -265,7 +265,7 @@ func (c *comparison) compareFiles(dir *directory, old, fresh *tree.Entry) {
 		dir.counts.Emptied++
 		gone := c.describe(old)
 		gone.emptied = true
-		dir.gone = append(dir.gone, gone)
+		dir.removed = append(dir.removed, gone)
 		return
 	case isEmpty(old) && fresh != nil && fresh.Size > 0:
 		old = nil
@@ -273,25 +273,25 @@ func (c *comparison) compareFiles(dir *directory, old, fresh *tree.Entry) {
 
 	if fresh == nil {
 		if old != nil {
-			dir.gone = append(dir.gone, c.describe(old))
+			dir.removed = append(dir.removed, c.describe(old))
 		}
 		return
 	}
 
 	after := c.describe(fresh)
 	if old == nil {
-		c.arrived[after.content] = true
-		dir.came = append(dir.came, after)
+		c.newContents[after.content] = true
+		dir.added = append(dir.added, after)
 		return
 	}
 
 	before := c.describe(old)
 	switch {
-	case after.noise && !before.noise && before.size > 0:
+	case after.highEntropy && !before.highEntropy && before.size > 0:
 		dir.counts.Encrypted++
 	case after.content != before.content:
 		dir.counts.Changed++
-		c.arrived[after.content] = true
+		c.newContents[after.content] = true
 	}
 }
 
@@ -311,7 +311,7 @@ func (c *comparison) describe(e *tree.Entry) file {
 			h.Write(e.Content[i][:])
 		}
 	}
-	return file{name: e.Name, size: e.Size, content: h.Sum64(), noise: e.Flags&tree.Noise != 0}
+	return file{name: e.Name, size: e.Size, content: h.Sum64(), highEntropy: e.Flags&tree.HighEntropy != 0}
 }
 
 // classify fills in the summary, deciding whether each file that appeared or disappeared was moved, encrypted, added
@@ -320,13 +320,13 @@ func (c *comparison) classify() {
 	c.removeMoved()
 
 	// Restoring after an attack reverses the pattern, which must not look like a deletion of the encrypted files.
-	encrypting := commonSuffix(c.dirs, func(d *directory) ([]file, []file) { return d.gone, d.came })
-	decrypting := commonSuffix(c.dirs, func(d *directory) ([]file, []file) { return d.came, d.gone })
+	encrypting := commonSuffix(c.dirs, func(d *directory) ([]file, []file) { return d.removed, d.added })
+	decrypting := commonSuffix(c.dirs, func(d *directory) ([]file, []file) { return d.added, d.removed })
 	for _, d := range c.dirs {
-		d.counts.Encrypted += removePairs(&d.gone, &d.came, encrypting)
-		d.counts.Changed += removePairs(&d.came, &d.gone, decrypting)
-		d.counts.Added = len(d.came)
-		c.countGone(d)
+		d.counts.Encrypted += removePairs(&d.removed, &d.added, encrypting)
+		d.counts.Changed += removePairs(&d.added, &d.removed, decrypting)
+		d.counts.Added = len(d.added)
+		c.countDeleted(d)
 
 		c.summary.add(d.counts)
 		if !d.managed {
@@ -340,28 +340,28 @@ func (c *comparison) classify() {
 func (c *comparison) removeMoved() {
 	moved := make(map[uint64]bool)
 	for _, d := range c.dirs {
-		before := len(d.gone)
-		d.gone = slices.DeleteFunc(d.gone, func(f file) bool {
-			if c.arrived[f.content] {
+		before := len(d.removed)
+		d.removed = slices.DeleteFunc(d.removed, func(f file) bool {
+			if c.newContents[f.content] {
 				moved[f.content] = true
 			}
-			return c.arrived[f.content]
+			return c.newContents[f.content]
 		})
-		d.counts.Moved = before - len(d.gone)
+		d.counts.Moved = before - len(d.removed)
 	}
 	for _, d := range c.dirs {
-		d.came = slices.DeleteFunc(d.came, func(f file) bool { return moved[f.content] })
+		d.added = slices.DeleteFunc(d.added, func(f file) bool { return moved[f.content] })
 	}
 }
 
-// countGone counts the files that have vanished from d as deleted. It ignores those that the newer backup could not look
+// countDeleted counts the files that have vanished from d as deleted. It ignores those that the newer backup could not look
 // for, and those that are now excluded.
-func (c *comparison) countGone(d *directory) {
+func (c *comparison) countDeleted(d *directory) {
 	files := 0
-	for _, f := range d.gone {
+	for _, f := range d.removed {
 		name := tree.Join(d.path, f.name)
-		leftOut := c.LeftOut != nil && !c.onlySigns && !f.emptied && c.LeftOut(name, f.size)
-		if d.unread || leftOut || c.fresh.skipped(name) {
+		excluded := c.Excluded != nil && !c.onlyEncryption && !f.emptied && c.Excluded(name, f.size)
+		if d.unread || excluded || c.fresh.isUnread(name) {
 			continue
 		}
 		files++

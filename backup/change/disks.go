@@ -33,7 +33,7 @@ func (r *Record) removeDisks(order time.Time, match func(disk) bool) {
 	before := len(r.Disks)
 	r.Disks = slices.DeleteFunc(r.Disks, match)
 	if len(r.Disks) < before {
-		r.DisksChanged = slices.MaxFunc([]time.Time{r.DisksChanged, r.Latest, order.UTC()}, time.Time.Compare)
+		r.DisksChanged = slices.MaxFunc([]time.Time{r.DisksChanged, r.LatestOrder, order.UTC()}, time.Time.Compare)
 	}
 }
 
@@ -44,7 +44,7 @@ func (r Record) MissingDisks() (names []string) {
 			names = append(names, string(d.Path))
 		}
 	}
-	for _, a := range r.Absences {
+	for _, a := range r.PoolOutages {
 		names = append(names, a.Folder)
 	}
 	slices.Sort(names)
@@ -62,7 +62,7 @@ func (r Record) OwnDisks() (names []string) {
 }
 
 // Mounts returns the source's mount points. Only a snapshot that is later than the returned order can know of others.
-func (w *Watch) Mounts(ctx context.Context) (names []string, changed time.Time) {
+func (w *Detector) Mounts(ctx context.Context) (names []string, changed time.Time) {
 	if w == nil {
 		return nil, changed
 	}
@@ -74,10 +74,10 @@ func (w *Watch) Mounts(ctx context.Context) (names []string, changed time.Time) 
 	w.mounts = slices.Clone(names)
 
 	// After an upgrade, each repository may know of other disks.
-	if r.Upgraded {
-		for _, repo := range append([]*snapshot.Catalog{w.repo}, w.others()...) {
-			own := w.trees(repo, repo.Past(repo.Remembered(ctx)), w.source)
-			if last := len(own) - 1; last >= 0 && repo.Made(own[last].Snapshot) {
+	if r.DisksUnknown {
+		for _, repo := range append([]*snapshot.Manager{w.repo}, w.others()...) {
+			own := w.trees(repo, repo.OwnUntilLastBackup(repo.CachedSnapshots(ctx)), w.source)
+			if last := len(own) - 1; last >= 0 && repo.HasOwnID(own[last].Snapshot) {
 				found, err := own[last].MountPoints(ctx)
 				w.warn(err)
 				names = append(names, found...)
@@ -107,7 +107,7 @@ func (t Tree) MountPoints(ctx context.Context) (names []string, err error) {
 		if dir.Flags&tree.Mounted != 0 {
 			names = append(names, name)
 		}
-		subdirs, err := store.ReadDir(dir.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+		subdirs, err := store.ReadDir(dir.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 			return t.node(ctx, id, isDir)
 		})
 		if report.IsLost(err) || errors.Is(err, report.ErrVersion) {
@@ -123,14 +123,14 @@ func (t Tree) MountPoints(ctx context.Context) (names []string, err error) {
 }
 
 // RecordMounts updates the list of mount points from s, which is about to be published, and from the paths that its scan
-// did not read. It applies only what has changed since [Watch.Mounts], because the user and backups to other targets may
+// did not read. It applies only what has changed since [Detector.Mounts], because the user and backups to other targets may
 // have edited the list meanwhile.
-func (w *Watch) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
+func (w *Detector) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
 	if w == nil {
 		return
 	}
 	w.warn(w.journal.update(w.source, func(r *Record) {
-		r.Upgraded = false
+		r.DisksUnknown = false
 		r.removeDisks(s.Order(), func(d disk) bool {
 			return slices.Contains(w.mounts, string(d.Path)) && !slices.Contains(s.Mounts, string(d.Path))
 		})
@@ -146,7 +146,7 @@ func (w *Watch) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
 			}
 
 			// A checkpoint has not seen every disk, and a later backup knows better.
-			if i < 0 || s.Temporary() || s.Order().Before(r.Latest) {
+			if i < 0 || s.IsCheckpoint() || s.Order().Before(r.LatestOrder) {
 				continue
 			}
 			d := &r.Disks[i]
@@ -160,14 +160,14 @@ func (w *Watch) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
 
 // ExpectsDisk reports whether a path inside the source is where a disk belongs.
 func (r Record) ExpectsDisk(name string) bool {
-	isPool := func(a absence) bool { return a.Folder == name }
-	return slices.ContainsFunc(r.Absences, isPool) || r.findDisk(name) >= 0
+	isPool := func(a poolOutage) bool { return a.Folder == name }
+	return slices.ContainsFunc(r.PoolOutages, isPool) || r.findDisk(name) >= 0
 }
 
 // GiveUpDisk stops waiting for the disk at a path inside the source, so that the next backup counts its files as deleted.
 func (j Journal) GiveUpDisk(source, name string) error {
 	return j.update(source, func(r *Record) {
-		r.Absences = slices.DeleteFunc(r.Absences, func(a absence) bool { return a.Folder == name })
+		r.PoolOutages = slices.DeleteFunc(r.PoolOutages, func(a poolOutage) bool { return a.Folder == name })
 		r.removeDisks(time.Time{}, func(d disk) bool { return string(d.Path) == name })
 	})
 }
@@ -180,7 +180,7 @@ func (j Journal) InheritDisks(s *snapshot.Snapshot, name string, isMounted, isRe
 	return j.update(s.Source, func(r *Record) {
 		lacks := func(dir string) bool {
 			u, unread := s.UnreadAt(dir)
-			return unread && u.Reason == snapshot.NotMounted && u.Missing && !u.Partly
+			return unread && u.Reason == snapshot.NotMounted && u.Missing && !u.Partial
 		}
 		r.removeDisks(time.Time{}, func(d disk) bool {
 			dir := string(d.Path)

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	deletionSpan = time.Hour          // deletions in this period add up to one event
-	eventLife    = 7 * 24 * time.Hour // how long an event is listed
+	deletionWindow = time.Hour          // deletions in this period add up to one event
+	eventRetention = 7 * 24 * time.Hour // how long an event is listed
 )
 
 // Ref identifies a snapshot.
@@ -63,13 +63,13 @@ type Alert struct {
 	Time   time.Time `json:"time"`   // of the backup that raised the alert
 	Before Ref       `json:"before"` // the last snapshot before the first sign
 
-	Strays int `json:"strays,omitempty"` // see [Finding.Strays]
+	EncryptedEarlier int `json:"strays,omitempty"` // see [Finding.EncryptedEarlier]
 }
 
-// Alert converts a result of [Encrypted] into a ransomware alert for the given folder. The folder has the form of a
+// Alert converts a result of [FindEncrypted] into a ransomware alert for the given folder. The folder has the form of a
 // source name, such as "~/Photos".
 func (f Finding) Alert(folder string) Alert {
-	return Alert{Source: folder, Files: f.Encrypted, Before: refOf(f.Before.Snapshot), Strays: f.Strays}
+	return Alert{Source: folder, Files: f.Encrypted, Before: refOf(f.Before.Snapshot), EncryptedEarlier: f.EncryptedEarlier}
 }
 
 // AlertOf returns the alert that was open when s was made, or nil.
@@ -97,14 +97,14 @@ func (a Alert) stored() *snapshot.Alert {
 func (a Alert) String() string {
 	text := fmt.Sprintf("%s in %s look encrypted, which may be ransomware. The last backup before that is from %s.",
 		human.Count(a.Files, "file"), human.Folder(a.Source), when(a.Before.Time))
-	if a.Strays > 0 {
-		text += fmt.Sprintf(" It has %s that already looked encrypted on an earlier day.", human.Count(a.Strays, "file"))
+	if a.EncryptedEarlier > 0 {
+		text += fmt.Sprintf(" It has %s that already looked encrypted on an earlier day.", human.Count(a.EncryptedEarlier, "file"))
 	}
 	return text
 }
 
-// Caution returns the warning for a restore from a snapshot that the alert covers.
-func (a Alert) Caution() report.Gap {
+// RestoreWarning returns the warning for a restore from a snapshot that the alert covers.
+func (a Alert) RestoreWarning() report.Gap {
 	return report.Gap{
 		Kind: report.Ransomware,
 		Text: fmt.Sprintf("This backup of %s may contain files encrypted by ransomware. "+
@@ -118,7 +118,7 @@ func (a Alert) Notice() report.Gap {
 		Kind: report.Ransomware,
 		Text: a.String(),
 		Hint: advice.Say("Eject and unplug your backup disk now, if one is connected.").
-			Do("Clean or replace this machine, then connect the disk and rewind", action.RestoreExact.For(a.Source, a.Before.ID)).
+			Do("Clean or replace this computer, then connect the disk and rewind", action.RestoreExact.For(a.Source, a.Before.ID)).
 			Do("If you encrypted them yourself, or already have them back", action.DismissAlert),
 	}
 }
@@ -136,65 +136,65 @@ type Record struct {
 	Source string `json:"-"`
 	Alert  *Alert `json:"alert,omitempty"` // nil unless an alert is open
 
-	Previous  *mark      `json:"previous,omitempty"` // the last complete backup at any target
-	Declines  []decline  `json:"declines,omitempty"` // oldest first
-	Absences  []absence  `json:"absences,omitempty"`
-	Dismissed *time.Time `json:"dismissed,omitempty"` // signs from before this time raise no alert
-	Rewind    *rewind    `json:"rewind,omitempty"`
+	Previous    *snapshotStub   `json:"previous,omitempty"` // the last complete backup at any target
+	Tallies     []deletionTally `json:"declines,omitempty"` // oldest first
+	PoolOutages []poolOutage    `json:"absences,omitempty"`
+	DismissedAt *time.Time      `json:"dismissed,omitempty"` // signs from before this time raise no alert
+	Rewind      *rewind         `json:"rewind,omitempty"`
 
-	Latest   time.Time `json:"latest,omitzero"`   // the order of the last snapshot at any target, complete or not
-	Accepted time.Time `json:"accepted,omitzero"` // see [snapshot.Exceptions.Dismissed]
+	LatestOrder    time.Time `json:"latest,omitzero"`   // the order of the last snapshot at any target, complete or not
+	DismissedOrder time.Time `json:"accepted,omitzero"` // see [snapshot.Exceptions.Dismissed]
 
 	Disks        []disk    `json:"disks,omitempty"`        // see disks.go
 	DisksChanged time.Time `json:"disks_changed,omitzero"` // snapshots up to this order have an outdated list
-	Upgraded     bool      `json:"upgraded,omitempty"`     // 1.0.0-rc.2 wrote the record, so Disks is still to be filled
+	DisksUnknown bool      `json:"upgraded,omitempty"`     // 1.0.0-rc.2 wrote the record, so Disks is still to be filled
 }
 
 // rewind is the last restore that closed an alert, with the state that undoing it returns to.
 type rewind struct {
-	UndoID    string     `json:"undo_id"`
-	Alert     Alert      `json:"alert"`
-	Dismissed *time.Time `json:"dismissed,omitempty"`
+	UndoID      string     `json:"undo_id"`
+	Alert       Alert      `json:"alert"`
+	DismissedAt *time.Time `json:"dismissed,omitempty"`
 }
 
-// decline accumulates the deletions of consecutive backups. It becomes a [Deletion] once it is large enough.
-type decline struct {
-	Time    time.Time `json:"time"`
-	Before  Ref       `json:"before"`
-	Entries uint64    `json:"entries"` // in Before
-	Summary Summary   `json:"summary"`
-	Back    bool      `json:"back,omitempty"` // the files have been restored
-	UndoID  string    `json:"undo,omitempty"` // of that restore, until a backup has seen the files
+// deletionTally accumulates the deletions of consecutive backups. It becomes a [Deletion] once it is large enough.
+type deletionTally struct {
+	Time     time.Time `json:"time"`
+	Before   Ref       `json:"before"`
+	Entries  uint64    `json:"entries"` // in Before
+	Summary  Summary   `json:"summary"`
+	Restored bool      `json:"back,omitempty"` // the files have been restored
+	UndoID   string    `json:"undo,omitempty"` // of that restore, until a backup has seen the files
 }
 
-// absence is a directory that has lost files together with a disk of its storage pool. Unlike other disks, that one has no
-// mount point in the source, so its loss can only be guessed.
-type absence struct {
-	Folder string `json:"folder"`
-	Before Ref    `json:"before"`
-	Enough uint64 `json:"enough"` // the disk is back when the directory has this many entries
+// poolOutage is a directory that has lost files together with a disk of its storage pool. Unlike other disks, that one
+// has no mount point in the source, so its loss can only be guessed.
+type poolOutage struct {
+	Folder     string `json:"folder"`
+	Before     Ref    `json:"before"`
+	MinEntries uint64 `json:"enough"` // the disk is back when the directory has this many entries
 }
 
-func (a absence) exception() snapshot.Unread {
-	return snapshot.Unread{Path: a.Folder, Reason: snapshot.NotMounted, Missing: true, Partly: true}
+func (a poolOutage) exception() snapshot.Unread {
+	return snapshot.Unread{Path: a.Folder, Reason: snapshot.NotMounted, Missing: true, Partial: true}
 }
 
 // isEvent reports whether d is a mass deletion of the past week.
-func (d decline) isEvent(now time.Time) bool {
-	return d.Summary.ManyDeleted() && now.Sub(d.Time) < eventLife
+func (d deletionTally) isEvent(now time.Time) bool {
+	return d.Summary.ManyDeleted() && now.Sub(d.Time) < eventRetention
 }
 
 // Deletions returns the mass deletions of the past week whose files are not back, oldest first.
 func (r Record) Deletions(now time.Time) (events []Deletion) {
-	for _, d := range r.Declines {
-		if d.isEvent(now) && !d.Back {
+	for _, d := range r.Tallies {
+		if d.isEvent(now) && !d.Restored {
 			events = append(events, d.event(r.Source))
 		}
 	}
 	return events
 }
 
-func (d decline) event(source string) Deletion {
+func (d deletionTally) event(source string) Deletion {
 	counts := d.Summary.Deletion()
 	return Deletion{
 		Source: source,
@@ -205,15 +205,16 @@ func (d decline) event(source string) Deletion {
 	}
 }
 
-// Needed returns the snapshots to retain because they hold the files of a recent mass deletion or a pool's missing disk. That
-// includes deletions whose files are back, since a few may still be missing and the restore may be undone.
-func (r Record) Needed(now time.Time) (refs []Ref) {
-	for _, d := range r.Declines {
+// SnapshotsToKeep returns the snapshots to retain because they hold the files of a recent mass deletion or a pool's
+// missing disk. That includes deletions whose files are back, since a few may still be missing and the restore may be
+// undone.
+func (r Record) SnapshotsToKeep(now time.Time) (refs []Ref) {
+	for _, d := range r.Tallies {
 		if d.isEvent(now) {
 			refs = append(refs, d.Before)
 		}
 	}
-	for _, a := range r.Absences {
+	for _, a := range r.PoolOutages {
 		refs = append(refs, a.Before)
 	}
 	return refs
@@ -234,10 +235,10 @@ func (j Journal) Read(source string) (Record, error) {
 		return Record{Source: source}, fmt.Errorf("reading the recent changes of %s: %w", source, err)
 	}
 
-	if r.Previous != nil && r.Latest.IsZero() {
-		r.Upgraded, r.Latest = true, r.Previous.Order
-		if r.Dismissed != nil && r.Alert == nil && r.Rewind == nil {
-			r.Accepted = r.Latest
+	if r.Previous != nil && r.LatestOrder.IsZero() {
+		r.DisksUnknown, r.LatestOrder = true, r.Previous.Order
+		if r.DismissedAt != nil && r.Alert == nil && r.Rewind == nil {
+			r.DismissedOrder = r.LatestOrder
 		}
 	}
 	return r, nil
@@ -247,8 +248,8 @@ func (j Journal) Read(source string) (Record, error) {
 func (j Journal) Dismiss(source string) (wasOpen bool, err error) {
 	err = j.update(source, func(r *Record) {
 		wasOpen = r.Alert != nil
-		if wasOpen && r.Latest.After(r.Accepted) {
-			r.Accepted = r.Latest
+		if wasOpen && r.LatestOrder.After(r.DismissedOrder) {
+			r.DismissedOrder = r.LatestOrder
 		}
 		r.closeAlert()
 	})
@@ -260,61 +261,61 @@ func (j Journal) Dismiss(source string) (wasOpen bool, err error) {
 func (j Journal) Inherit(s *snapshot.Snapshot, alert *Alert) error {
 	return j.update(s.Source, func(r *Record) {
 		r.Alert = cmp.Or(r.Alert, alert)
-		if s.Dismissed.After(r.Accepted) {
-			r.Accepted = s.Dismissed
+		if s.Dismissed.After(r.DismissedOrder) {
+			r.DismissedOrder = s.Dismissed
 		}
-		if s.Order().After(r.Latest) {
-			r.Latest = s.Order().UTC()
+		if s.Order().After(r.LatestOrder) {
+			r.LatestOrder = s.Order().UTC()
 		}
 	})
 }
 
-// Restored records that the files of a mass deletion have been restored, which ends its warning. undoID identifies that
-// restore for [Journal.Undone].
-func (j Journal) Restored(event Deletion, undoID string) error {
-	return j.update(event.Source, func(r *Record) { r.markBack(event, undoID) })
+// MarkRestored records that the files of a mass deletion have been restored, which ends its warning. undoID identifies that
+// restore for [Journal.MarkUndone].
+func (j Journal) MarkRestored(event Deletion, undoID string) error {
+	return j.update(event.Source, func(r *Record) { r.markRestored(event, undoID) })
 }
 
-func (r *Record) markBack(event Deletion, undoID string) {
-	for i, d := range r.Declines {
+func (r *Record) markRestored(event Deletion, undoID string) {
+	for i, d := range r.Tallies {
 		if d.Before.ID == event.Before.ID && d.event(r.Source).Path == event.Path {
-			r.Declines[i].Back = true
-			r.Declines[i].UndoID = undoID
+			r.Tallies[i].Restored = true
+			r.Tallies[i].UndoID = undoID
 		}
 	}
 }
 
-// Rewound closes a source's ransomware alert after the whole source has been restored to a time before the attack.
-// undoID identifies that restore for [Journal.Undone].
-func (j Journal) Rewound(source, undoID string) error {
+// MarkRewound closes a source's ransomware alert after the whole source has been restored to a time before the attack.
+// undoID identifies that restore for [Journal.MarkUndone].
+func (j Journal) MarkRewound(source, undoID string) error {
 	return j.update(source, func(r *Record) {
 		if r.Alert != nil {
-			r.Rewind = &rewind{UndoID: undoID, Alert: *r.Alert, Dismissed: r.Dismissed}
+			r.Rewind = &rewind{UndoID: undoID, Alert: *r.Alert, DismissedAt: r.DismissedAt}
 			r.closeAlert()
 		}
 	})
 }
 
-// Undone reopens the ransomware alert and the mass deletions that were closed by the restore with the given undoID. The
+// MarkUndone reopens the ransomware alert and the mass deletions that were closed by the restore with the given undoID. The
 // next backup cannot be relied on to raise them again: if no backup ran between the restore and the undo, it sees no
 // change.
-func (j Journal) Undone(source, undoID string) error {
-	closed := func(d decline) bool { return d.UndoID != "" && d.UndoID == undoID }
+func (j Journal) MarkUndone(source, undoID string) error {
+	closed := func(d deletionTally) bool { return d.UndoID != "" && d.UndoID == undoID }
 
 	// An undo must work on a full disk, where even the lock file may not fit.
-	if r, err := j.Read(source); err == nil && r.Rewind == nil && !slices.ContainsFunc(r.Declines, closed) {
+	if r, err := j.Read(source); err == nil && r.Rewind == nil && !slices.ContainsFunc(r.Tallies, closed) {
 		return nil
 	}
 	return j.update(source, func(r *Record) {
 		if r.Rewind != nil && r.Rewind.UndoID == undoID {
 			r.Alert = &r.Rewind.Alert
-			r.Dismissed = r.Rewind.Dismissed
+			r.DismissedAt = r.Rewind.DismissedAt
 			r.Rewind = nil
 		}
-		for i, d := range r.Declines {
+		for i, d := range r.Tallies {
 			if closed(d) {
-				r.Declines[i].Back = false
-				r.Declines[i].UndoID = ""
+				r.Tallies[i].Restored = false
+				r.Tallies[i].UndoID = ""
 			}
 		}
 	})
@@ -323,7 +324,7 @@ func (j Journal) Undone(source, undoID string) error {
 func (r *Record) closeAlert() {
 	if r.Alert != nil {
 		r.Alert = nil
-		r.Dismissed = new(time.Now())
+		r.DismissedAt = new(time.Now())
 	}
 }
 

@@ -27,7 +27,7 @@ import (
 
 const day = 24 * time.Hour
 
-// machine is a computer with real files, several repositories, and a clock that the test sets.
+// machine has real files, several repositories, and a clock that the test sets.
 type machine struct {
 	t      *testing.T
 	home   string
@@ -44,18 +44,18 @@ type machine struct {
 
 type target struct {
 	*backup.Repo
-	backend *counted
+	backend *countingBackend
 	keys    *seal.Keys
 }
 
-// counted counts the requests that read objects.
-type counted struct {
+// countingBackend counts the requests that read objects.
+type countingBackend struct {
 	*testbackend.Memory
 	reads atomic.Int64
 	onPut func(name string) // may be nil
 }
 
-func (c *counted) Put(
+func (c *countingBackend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	if c.onPut != nil {
@@ -64,7 +64,7 @@ func (c *counted) Put(
 	return c.Memory.Put(ctx, name, body, size, o)
 }
 
-func (c *counted) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (c *countingBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	c.reads.Add(1)
 	return c.Memory.Get(ctx, name, off, n)
 }
@@ -92,7 +92,7 @@ func (m *machine) check(err error) {
 }
 
 func (m *machine) addTarget() *target {
-	t := &target{backend: &counted{Memory: testbackend.New()}, keys: m.key.Repository(seal.NewID())}
+	t := &target{backend: &countingBackend{Memory: testbackend.New()}, keys: m.key.Repository(seal.NewID())}
 	m.open(t)
 	m.repos = append(m.repos, t)
 	return t
@@ -121,7 +121,7 @@ func (m *machine) loseCache() {
 func (m *machine) replace(last *snapshot.Snapshot) {
 	m.home = m.t.TempDir()
 	m.state = m.t.TempDir()
-	m.check(snapshot.Continue(m.state, last, time.Time{}))
+	m.check(snapshot.BecomeSuccessor(m.state, last, time.Time{}))
 	m.loseCache()
 }
 
@@ -147,8 +147,8 @@ func (m *machine) move(from, to string) {
 	m.check(os.Rename(m.path(from), m.path(to)))
 }
 
-// noise returns n random bytes that coffer recognises as such.
-func (m *machine) noise(n int) string {
+// highEntropyBytes returns n random bytes that coffer recognises as such.
+func (m *machine) highEntropyBytes(n int) string {
 	b := make([]byte, n)
 	for !tree.LooksEncrypted(b) {
 		_, err := m.random.Read(b)
@@ -157,7 +157,7 @@ func (m *machine) noise(n int) string {
 	return string(b)
 }
 
-func (m *machine) encrypt(name string) { m.write(name, m.noise(len(m.read(name)))) }
+func (m *machine) encrypt(name string) { m.write(name, m.highEntropyBytes(len(m.read(name)))) }
 
 // each calls do for the names that pattern gives for the numbers from first up to end.
 func each(pattern string, first, end int, do func(name string)) {
@@ -187,17 +187,17 @@ func (m *machine) record() change.Record {
 // try backs up the folder "files", five seconds after the last backup.
 func (m *machine) try(to *target) (*snapshot.Snapshot, report.Report, error) {
 	m.now = m.now.Add(5 * time.Second)
-	others := func() (others []*snapshot.Catalog) {
+	others := func() (others []*snapshot.Manager) {
 		for _, t := range m.repos {
 			if t != to {
-				others = append(others, t.Catalog)
+				others = append(others, t.Manager)
 			}
 		}
 		return others
 	}
 
 	o := backup.BackupOptions{Source: source, Path: m.path("files"), SkipUnchanged: true, Time: m.now}
-	o.Watch = &change.Machine{Journal: m.journal(), Others: others}
+	o.Detector = &change.DetectorConfig{Journal: m.journal(), Others: others}
 	if m.edit != nil {
 		m.edit(&o)
 	}

@@ -34,8 +34,8 @@ func lacks(s *snapshot.Snapshot) (names []string) {
 }
 
 // A new repository cannot keep the files of a disk that is gone, so each backup must report them.
-func TestNewRepositoryMissesDisk(t *testing.T) {
-	if !testuser.Alone(t) {
+func TestNewRepositoryReportsMissingDisk(t *testing.T) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -81,7 +81,7 @@ func withoutDisk(t *testing.T) (*machine, *target) {
 
 // One target carries the disk's files over while another lacks them. Their backups may overlap in any way.
 func TestConcurrentBackupHidesNoMissingDisk(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -108,7 +108,7 @@ func TestConcurrentBackupHidesNoMissingDisk(t *testing.T) {
 }
 
 func TestMissingDiskSurvivesCrashBeforeJournal(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -126,7 +126,7 @@ func TestMissingDiskSurvivesCrashBeforeJournal(t *testing.T) {
 
 // The only target within reach has never had the disk's files, so its snapshot is the only sign that they exist.
 func TestNewMachineInheritsMissingDisk(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -157,7 +157,7 @@ func TestNewMachineInheritsMissingDisk(t *testing.T) {
 }
 
 func TestGivenUpDiskLeavesEveryTarget(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -175,7 +175,7 @@ func TestGivenUpDiskLeavesEveryTarget(t *testing.T) {
 }
 
 func TestDiskMovesWithItsDirectory(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -191,7 +191,7 @@ func TestDiskMovesWithItsDirectory(t *testing.T) {
 }
 
 func TestDiskIsGivenUpDuringBackup(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -207,7 +207,7 @@ func TestDiskIsGivenUpDuringBackup(t *testing.T) {
 
 // 1.0.0-rc.2 kept no list of disks, and the first backup after the upgrade may go to a target that has never seen them.
 func TestUpgradeWhileDiskIsMissing(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -226,7 +226,7 @@ func TestUpgradeWhileDiskIsMissing(t *testing.T) {
 }
 
 func TestNewRepositoryRefusesBareMountPoint(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -243,7 +243,7 @@ func TestNewRepositoryRefusesBareMountPoint(t *testing.T) {
 }
 
 func TestEachTargetDatesItsCopyOfADisk(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 

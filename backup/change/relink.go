@@ -27,8 +27,8 @@ func (j Journal) Relink(source string, all []*snapshot.Snapshot) error {
 		if r.Rewind != nil {
 			relink(&r.Rewind.Alert.Before)
 		}
-		for i := range r.Declines {
-			relink(&r.Declines[i].Before)
+		for i := range r.Tallies {
+			relink(&r.Tallies[i].Before)
 		}
 
 		// The copy may have other files, so the next backup has to look it up.

@@ -18,8 +18,9 @@ type Finding struct {
 	Before Tree
 	Summary
 
-	// Strays counts the files that already looked encrypted in Before, because they changed days before the attack.
-	Strays int
+	// EncryptedEarlier counts the files that already looked encrypted in Before, because they changed days before the
+	// attack.
+	EncryptedEarlier int
 }
 
 // Window selects the recent history of the snapshot passed as now. It returns the complete snapshots of the same source
@@ -29,7 +30,7 @@ func Window(all []Tree, now Tree, period time.Duration) (earlier []Tree) {
 	start := now.Order().Add(-period)
 	next := now
 	for _, t := range slices.Backward(all) {
-		if t.Source != now.Source || t.Incomplete || t.Single || !t.Order().Before(now.Order()) {
+		if t.Source != now.Source || t.Incomplete || t.SingleFile || !t.Order().Before(now.Order()) {
 			continue
 		}
 		if !t.Same(next) {
@@ -64,12 +65,12 @@ func (s *search) folder(t Tree, path string) *tree.Entry {
 	return dir
 }
 
-// Deleted looks for files that are in earlier snapshots but missing from the current one. The earlier snapshots come
+// FindDeleted looks for files that are in earlier snapshots but missing from the current one. The earlier snapshots come
 // from [Window]. Deleted compares only a few likely candidates with the current snapshot, and returns the comparison
 // in which the most files are missing.
 //
 // An error means that some snapshots could not be read, but the finding is still valid.
-func Deleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding, error) {
+func FindDeleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding, error) {
 	s := &search{ctx: ctx, options: o}
 	var found Finding
 	for _, i := range s.beforeDeletions(earlier) {
@@ -94,7 +95,7 @@ func Deleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding,
 func (s *search) beforeDeletions(earlier []Tree) []int {
 	largest, beforeFall := -1, -1
 	var most, deepest uint64
-	var sizes shrinkage
+	var sizes sizeDrop
 	for i, t := range earlier {
 		dir := s.folder(t, s.options.Folder)
 		if dir == nil {
@@ -105,7 +106,7 @@ func (s *search) beforeDeletions(earlier []Tree) []int {
 		case dir.Count >= most:
 			largest = i
 			most = dir.Count
-		case most-dir.Count >= max(deepest, leastForHalf):
+		case most-dir.Count >= max(deepest, minFilesForHalf):
 			beforeFall = largest
 			deepest = most - dir.Count
 		}
@@ -125,13 +126,13 @@ func (s *search) beforeDeletions(earlier []Tree) []int {
 	return slices.Compact(picked)
 }
 
-// shrinkage finds the biggest drop in a series of sizes, and the index of the last peak before it.
-type shrinkage struct {
+// sizeDrop finds the biggest drop in a series of sizes, and the index of the last peak before it.
+type sizeDrop struct {
 	most, deepest int64
 	peak, before  int
 }
 
-func (s *shrinkage) add(index int, size int64) {
+func (s *sizeDrop) add(index int, size int64) {
 	switch {
 	case size >= s.most:
 		s.most, s.peak = size, index
@@ -140,24 +141,24 @@ func (s *shrinkage) add(index int, size int64) {
 	}
 }
 
-// Encrypted checks whether ransomware appears to have encrypted files in the current snapshot, by comparing it with
+// FindEncrypted checks whether ransomware appears to have encrypted files in the current snapshot, by comparing it with
 // the earlier snapshots from [Window]. If so, the result holds the last snapshot before the attack reached any
 // directory. Otherwise the result is zero.
 //
-// The number of comparisons is normally logarithmic in the number of snapshots. Errors are as for [Deleted].
-func Encrypted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding, error) {
-	o.onlySigns = true
+// The number of comparisons is normally logarithmic in the number of snapshots. Errors are as for [FindDeleted].
+func FindEncrypted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding, error) {
+	o.onlyEncryption = true
 	s := &search{ctx: ctx, options: o}
 	found := s.encrypted(earlier, now)
 	return found, s.err
 }
 
-// onset is how long before a burst of encrypted files an isolated one still counts as part of the attack.
-const onset = 24 * time.Hour
+// attackLeadTime is how long before a burst of encrypted files an isolated one still counts as part of the attack.
+const attackLeadTime = 24 * time.Hour
 
 // encrypted finds the last snapshot before a ransomware attack. It disregards a few files encrypted long before the
-// main burst, and counts them in [Finding.Strays]. The user probably encrypted those on purpose, and going back that
-// far would lose weeks of work.
+// main burst, and counts them in [Finding.EncryptedEarlier]. The user probably encrypted those on purpose, and going
+// back that far would lose weeks of work.
 func (s *search) encrypted(earlier []Tree, now Tree) Finding {
 	all := s.beforeFirstSign(earlier, now)
 	if !all.LooksEncrypted() {
@@ -167,7 +168,7 @@ func (s *search) encrypted(earlier []Tree, now Tree) Finding {
 	hasMany := func(old, fresh Tree) bool { return s.compare(old, fresh).Encrypted >= manyEncrypted }
 	since := append(slices.Clone(earlier[indexOf(earlier, all.Before):]), now)
 	burst := since[sort.Search(len(since)-1, func(i int) bool { return hasMany(all.Before, since[i]) })]
-	lastDay := Window(since, burst, onset)
+	lastDay := Window(since, burst, attackLeadTime)
 	if len(lastDay) == 0 || lastDay[0].Same(all.Before) || !hasMany(lastDay[0], burst) {
 		return all
 	}
@@ -176,7 +177,7 @@ func (s *search) encrypted(earlier []Tree, now Tree) Finding {
 	if !attack.LooksEncrypted() {
 		return all
 	}
-	attack.Strays = s.compare(all.Before, attack.Before).Encrypted
+	attack.EncryptedEarlier = s.compare(all.Before, attack.Before).Encrypted
 	return attack
 }
 

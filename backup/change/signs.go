@@ -71,15 +71,15 @@ func removePairs(plain, encrypted *[]file, suffix string) (pairs int) {
 		}
 	})
 
-	noise := slices.DeleteFunc(slices.Clone(*encrypted), func(f file) bool { return !f.noise || pairedEncrypted[f.name] })
+	random := slices.DeleteFunc(slices.Clone(*encrypted), func(f file) bool { return !f.highEntropy || pairedEncrypted[f.name] })
 	for _, f := range *plain {
-		for len(noise) > 0 && noise[0].size < f.size {
-			noise = noise[1:]
+		for len(random) > 0 && random[0].size < f.size {
+			random = random[1:]
 		}
-		fits := len(noise) > 0 && noise[0].size <= f.size+maxOverhead
-		if fits && !f.noise && !pairedPlain[f.name] {
-			pair(f, noise[0])
-			noise = noise[1:]
+		fits := len(random) > 0 && random[0].size <= f.size+maxOverhead
+		if fits && !f.highEntropy && !pairedPlain[f.name] {
+			pair(f, random[0])
+			random = random[1:]
 		}
 	}
 

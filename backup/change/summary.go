@@ -9,9 +9,9 @@ import (
 
 // Warning thresholds, in files.
 const (
-	manyDeleted   = 50
-	manyEncrypted = 10
-	leastForHalf  = 10 // losing half of a tiny folder is everyday work
+	manyDeleted     = 50
+	manyEncrypted   = 10
+	minFilesForHalf = 10 // losing half of a tiny folder is everyday work
 )
 
 // Summary counts the files that differ between two snapshots. Each file is in one count only, so a file that was
@@ -19,7 +19,7 @@ const (
 type Summary struct {
 	Counts // of all files
 
-	// Visible leaves out the directories that programs manage, such as hidden ones. Their files come and go all the
+	// Visible ignores the directories that programs manage, such as hidden ones. Their files come and go all the
 	// time, so they cause a warning only when half of the whole folder is affected.
 	Visible Counts
 
@@ -76,7 +76,7 @@ func (s Summary) MostlyDeleted() bool {
 // ManyDeleted reports whether the deletion is large enough to tell the user.
 func (s Summary) ManyDeleted() bool { return s.Visible.Deleted >= manyDeleted || s.MostlyDeleted() }
 
-// Deletion returns the file counts to show in a mass deletion warning. Normally they leave out hidden and
+// Deletion returns the file counts to show in a mass deletion warning. Normally they ignore hidden and
 // application-managed directories; see [Summary.Visible]. If at least half of all files are gone, they include those
 // too.
 func (s Summary) Deletion() Counts {
@@ -86,7 +86,7 @@ func (s Summary) Deletion() Counts {
 	return s.Visible
 }
 
-func (c Counts) isHalf(files int) bool { return files >= leastForHalf && 2*files >= c.Total }
+func (c Counts) isHalf(files int) bool { return files >= minFilesForHalf && 2*files >= c.Total }
 
 // add adds the given counts to c, leaving c.Total unchanged. It sets c.Folder to the common ancestor of both folders.
 func (c *Counts) add(more Counts) {

@@ -5,8 +5,8 @@
 // sign of encryption: content that has turned into random bytes, or a name that has gained a common suffix.
 // Everything else builds on these counts:
 //
-//   - [Deleted] and [Encrypted] search a folder's history for its state before the damage. Restores use them.
-//   - A [Watch] compares each new snapshot with the machine's previous one, and records mass deletions and
+//   - [FindDeleted] and [FindEncrypted] search a folder's history for its state before the damage. Restores use them.
+//   - A [Detector] compares each new snapshot with the machine's previous one, and records mass deletions and
 //     ransomware alerts in a [Journal].
 //
 // All results are heuristics. They may trigger warnings and keep snapshots for longer, but must never select the
@@ -59,7 +59,7 @@ func (t Tree) Same(other Tree) bool {
 func (t Tree) folder(ctx context.Context, path string) (*tree.Entry, error) {
 	dir := &t.Root
 	for _, name := range tree.Split(path) {
-		entries, err := store.ReadDir(dir.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+		entries, err := store.ReadDir(dir.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 			return t.node(ctx, id, func(e *tree.Entry) bool { return e.Name == name })
 		})
 		if err != nil {
@@ -75,7 +75,7 @@ func (t Tree) folder(ctx context.Context, path string) (*tree.Entry, error) {
 
 // node reads and decodes the directory node with the given ID. If the filter keep is not nil, only the entries that
 // pass it are returned.
-func (t Tree) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+func (t Tree) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.LeafRef, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
@@ -122,11 +122,11 @@ func (t Tree) entries(ctx context.Context, l, other listing) ([]tree.Entry, erro
 
 func isDir(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
 
-// skipped reports whether the backup is known not to have looked for files at name.
-func (t Tree) skipped(name string) bool {
+// isUnread reports whether the backup is known not to have looked for files at name.
+func (t Tree) isUnread(name string) bool {
 	if len(t.Unread) == 0 {
 		return false
 	}
 	u, unread := t.UnreadAt(name)
-	return unread && u.Reason != snapshot.LeftOut && (!u.Partly || u.Reason == snapshot.NotMounted)
+	return unread && u.Reason != snapshot.Omitted && (!u.Partial || u.Reason == snapshot.NotMounted)
 }

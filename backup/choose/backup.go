@@ -19,19 +19,19 @@ type Lookup interface {
 // Backup is a snapshot of one machine, at any target and with any key.
 type Backup struct {
 	*snapshot.Snapshot
-	Top     string // the path of its top directory on the machine that restores it
-	Repo    Lookup // equal for all backups of one repository
-	Offline string // if not empty, the name of its unreachable target; Repo then reads from the cache
+	LocalDir string // the path of its top directory on the machine that restores it
+	Repo     Lookup // equal for all backups of one repository
+	Offline  string // if not empty, the name of its unreachable target; Repo then reads from the cache
 }
 
-// Covers returns the local path of the folder or file that b backs up.
-func (b Backup) Covers() string { return filepath.Join(b.Top, b.File()) }
+// LocalPath returns the local path of the folder or file that b backs up.
+func (b Backup) LocalPath() string { return filepath.Join(b.LocalDir, b.File()) }
 
-// Inside converts a local path to a slash-rooted path in b. ok is false if b does not cover the path. A single-file
+// SnapshotPath converts a local path to a slash-rooted path in b. ok is false if b does not cover the path. A single-file
 // snapshot covers neither its parent folder nor its siblings.
-func (b Backup) Inside(path string) (name string, ok bool) {
-	name, ok = below(b.Top, path)
-	if !ok || (b.Single && name != "/"+b.File()) {
+func (b Backup) SnapshotPath(path string) (name string, ok bool) {
+	name, ok = relativeName(b.LocalDir, path)
+	if !ok || (b.SingleFile && name != "/"+b.File()) {
 		return "", false
 	}
 	return name, true
@@ -39,12 +39,12 @@ func (b Backup) Inside(path string) (name string, ok bool) {
 
 // Within reports whether path is dir or lies inside it. The comparison is purely lexical.
 func Within(dir, path string) bool {
-	_, ok := below(dir, path)
+	_, ok := relativeName(dir, path)
 	return ok
 }
 
-// below returns path relative to dir, with a leading slash.
-func below(dir, path string) (name string, ok bool) {
+// relativeName returns path relative to dir, with a leading slash.
+func relativeName(dir, path string) (name string, ok bool) {
 	rel, err := filepath.Rel(dir, path)
 	rel = filepath.ToSlash(rel)
 
@@ -63,15 +63,15 @@ func (b Backup) after(other Backup) bool { return snapshot.OldestFirst(b.Snapsho
 
 // readAfter reports whether b has looked at a local path after other was started.
 func (b Backup) readAfter(other Backup, path string) bool {
-	name, _ := b.Inside(path)
+	name, _ := b.SnapshotPath(path)
 	u, unread := b.UnreadAt(name)
-	return b.after(other) && (!unread || u.Partly || u.Reason == snapshot.LeftOut || !u.Order.Before(other.Order()))
+	return b.after(other) && (!unread || u.Partial || u.Reason == snapshot.Omitted || !u.Order.Before(other.Order()))
 }
 
 // continues reports whether b can have inherited files from an earlier snapshot, as an unfinished backup does. Both
 // must have the same repository, path and kind (folder or single file).
 func (b Backup) continues(earlier Backup) bool {
-	return b.Repo == earlier.Repo && b.Path == earlier.Path && b.Single == earlier.Single
+	return b.Repo == earlier.Repo && b.Path == earlier.Path && b.SingleFile == earlier.SingleFile
 }
 
 // OnDisk reports whether b is a snapshot of local files rather than of a bucket or a command's output.
@@ -79,9 +79,9 @@ func (b Backup) OnDisk() bool {
 	// An imported snapshot has neither Sources nor Settings, so go by its shape: command output is a single file. A
 	// machine that backs up only buckets has no Sources either, but does have Settings.
 	if len(b.Sources) == 0 && len(b.Settings) == 0 {
-		return !b.Single
+		return !b.SingleFile
 	}
-	return b.Lists(b.Source)
+	return b.ListsSource(b.Source)
 }
 
 // newestFirst returns a copy of backups, sorted newest first. It omits backups made after the given time, unless that
@@ -97,15 +97,15 @@ func newestFirst(backups []Backup, until time.Time) []Backup {
 	return sorted
 }
 
-// Present returns the current snapshot of each source as of the given time, newest first. A zero time means now.
+// Current returns the current snapshot of each source as of the given time, newest first. A zero time means now.
 //
 // Unfinished backups count too. However, one is skipped if its repository or path differs from that of the source's
 // last complete backup, because it has then not inherited that backup's files.
-func Present(backups []Backup, until time.Time) []Backup {
+func Current(backups []Backup, until time.Time) []Backup {
 	backups = newestFirst(backups, until)
 	complete := lastComplete(backups)
 
-	var present []Backup
+	var current []Backup
 	found := make(map[string]bool)
 	for _, b := range backups {
 		last, finished := complete[b.Source]
@@ -113,9 +113,9 @@ func Present(backups []Backup, until time.Time) []Backup {
 			continue
 		}
 		found[b.Source] = true
-		present = append(present, b)
+		current = append(current, b)
 	}
-	return present
+	return current
 }
 
 // lastComplete returns the newest complete snapshot of each source. backups must be sorted newest first.

@@ -92,7 +92,7 @@ func parse(t *testing.T, lines []string) []Backup {
 		s := &snapshot.Snapshot{ID: strconv.Itoa(i + 1), Time: day(i + 1), Source: source, Path: source, Sources: []string{source}}
 		s.End = s.Time
 		s.Root.Subtree[0] = byte(i)
-		b := Backup{Snapshot: s, Top: filepath.FromSlash(source), Repo: repo}
+		b := Backup{Snapshot: s, LocalDir: filepath.FromSlash(source), Repo: repo}
 		repo.files[s] = make(map[string]snapshot.Entry)
 
 		for _, word := range words[2:] {
@@ -101,10 +101,10 @@ func parse(t *testing.T, lines []string) []Backup {
 			switch {
 			case word == "checkpoint":
 				s.Incomplete = true
-				s.Unread = slices.Insert(s.Unread, 0, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partly: true})
+				s.Unread = slices.Insert(s.Unread, 0, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partial: true})
 			case word == "old":
 				s.Inferred = true
-				s.Unread = []snapshot.Unread{{Path: "/", Partly: true}}
+				s.Unread = []snapshot.Unread{{Path: "/", Partial: true}}
 			case word[0] == '-':
 				dir, read, saved := strings.Cut(word[1:], ":")
 				disk := snapshot.Unread{Path: "/" + dir, Reason: snapshot.NotMounted, Order: dayOf(read), Missing: !saved}
@@ -116,9 +116,9 @@ func parse(t *testing.T, lines []string) []Backup {
 			case word == "moved":
 				s.Path = "/elsewhere"
 			case word == "dump":
-				s.Single = true
+				s.SingleFile = true
 				s.Sources = s.Sources[1:]
-				b.Top = filepath.Dir(b.Top)
+				b.LocalDir = filepath.Dir(b.LocalDir)
 			case word == "bucket":
 				s.Sources = s.Sources[1:]
 				s.Settings = []byte("{}")
@@ -128,7 +128,7 @@ func parse(t *testing.T, lines []string) []Backup {
 			case word == "twin":
 				s.Root = all[i-1].Root
 			case word[0] == '=':
-				s.History = word
+				s.MachineID = word
 			case strings.HasPrefix(word, "seen"):
 				s.Succession = s.Succession.With(all[word[4]-'1'].Snapshot, "/")
 			case changed == "?":
@@ -155,7 +155,7 @@ func parse(t *testing.T, lines []string) []Backup {
 	return all
 }
 
-// describe returns the parts as PATH=ID, then the gaps as !KIND, with the ID of the other backup, and then the notes
+// describe returns the selections as PATH=ID, then the gaps as !KIND, with the ID of the other backup, and then the notes
 // as ~KIND.
 func describe(p Plan, err error) string {
 	switch {
@@ -168,7 +168,7 @@ func describe(p Plan, err error) string {
 	}
 
 	var words []string
-	for _, part := range p.Parts {
+	for _, part := range p.Selections {
 		words = append(words, fmt.Sprintf("%s=%s", filepath.ToSlash(part.Path), part.Backup.ID))
 		if part.Deleted {
 			words = append(words, "deleted")
@@ -195,13 +195,13 @@ func TestChoose(t *testing.T) {
 		named   int // an ID
 		want    string
 	}{
-		{name: "present/newest at any target", path: "/h", want: "/h=2",
+		{name: "current/newest at any target", path: "/h", want: "/h=2",
 			backups: []string{"A /h f@1", "B /h f@2"}},
-		{name: "present/checkpoint continues the complete one", path: "/h", want: "/h=3 !unfinished",
+		{name: "current/checkpoint continues the complete one", path: "/h", want: "/h=3 !unfinished",
 			backups: []string{"A /h f@1", "B /h f@2", "B /h checkpoint f@3"}},
-		{name: "present/checkpoint in another repository", path: "/h", want: "/h=2",
+		{name: "current/checkpoint in another repository", path: "/h", want: "/h=2",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h checkpoint f@1"}},
-		{name: "present/checkpoint of another path", path: "/h", want: "/h=1",
+		{name: "current/checkpoint of another path", path: "/h", want: "/h=1",
 			backups: []string{"A /h f@1", "A /h checkpoint moved"}},
 
 		{name: "inner/wins over a later outer backup", path: "/h/in", want: "/h/in=1",
@@ -253,9 +253,9 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h checkpoint f@1"}},
 		{name: "gap/source without a backup", path: "/h", want: "/h=1 !no backup",
 			backups: []string{"A /h +/h/in +/other f@1"}},
-		{name: "gap/new source has files that the outer one leaves out now", path: "/h", want: "/h=3 !no backup 2",
+		{name: "gap/new source has files that the outer one excludes now", path: "/h", want: "/h=3 !no backup 2",
 			backups: []string{"A /h in/x.tmp@1", "A /h in/x.tmp@2", "A /h +/h/in in/f@3"}},
-		{name: "gap/these files were left out before", path: "/h", want: "/h=3 !no backup",
+		{name: "gap/these files were excluded before", path: "/h", want: "/h=3 !no backup",
 			backups: []string{"A /h in/x.tmp@1", "A /h in/f@2", "A /h +/h/in in/f@2"}},
 		{name: "gap/these files are restored", path: "/h", want: "/h=2 !no backup",
 			backups: []string{"A /h in/x.tmp@1", "A /h +/h/in in/x.tmp@1"}},
@@ -392,14 +392,14 @@ func TestChoose(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			backups := parse(t, test.backups)
 			r := Request{
-				Path:    filepath.FromSlash(test.path),
-				LeftOut: func(_, path string, _ int64) bool { return strings.HasSuffix(path, ".tmp") },
+				Path:     filepath.FromSlash(test.path),
+				Excluded: func(_, path string, _ int64) bool { return strings.HasSuffix(path, ".tmp") },
 			}
 			if test.until > 0 {
 				r.Until = day(test.until)
 			}
 			if test.named > 0 {
-				r.Named = backups[test.named-1].Snapshot
+				r.Explicit = backups[test.named-1].Snapshot
 			}
 
 			got := describe(Choose(t.Context(), backups, r))
@@ -475,7 +475,7 @@ func TestRoundedTimes(t *testing.T) {
 	}
 }
 
-func TestYields(t *testing.T) {
+func TestSkips(t *testing.T) {
 	backups := parse(t, []string{"A /h/a/in f@1", "A /h +/h/a/in f@1"})
 	plan, err := Choose(t.Context(), backups, Request{Path: filepath.FromSlash("/h")})
 	if err != nil {
@@ -494,7 +494,7 @@ func TestYields(t *testing.T) {
 		{name: "a", want: true}, // a symlink
 	}
 	for _, test := range tests {
-		if got := plan.Parts[0].Skips(test.name, test.dir); got != test.want {
+		if got := plan.Selections[0].Skips(test.name, test.dir); got != test.want {
 			t.Errorf("%+v: got %v", test, got)
 		}
 	}

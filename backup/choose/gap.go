@@ -32,20 +32,20 @@ func neverSaved(path string) Gap {
 	return newGap(report.NeverSaved, "A later backup could not read %s, so this version may be outdated.", path)
 }
 
-// Unsaved returns the warning that files may be missing because a source has no backup.
-func Unsaved(source string) Gap {
+// NoBackup returns the warning that files may be missing because a source has no backup.
+func NoBackup(source string) Gap {
 	return newGap(report.NoBackup, "%s has no backup of its own here, so files may be missing.", source)
 }
 
-// Silent returns the warning that an unreachable target may have newer files.
-func Silent(target string) Gap {
-	return newGap(report.Offline, "%q is not responding and may have newer files.", target)
+// Offline returns the warning that an unreachable target may have newer files.
+func Offline(target string) Gap {
+	return newGap(report.Offline, "%q is offline and may have newer files.", target)
 }
 
 // Unreadable returns the warning that the directories of the snapshot b cannot be read because of err.
 func Unreadable(b Backup, err error) Gap {
 	if b.Offline != "" {
-		return Silent(b.Offline)
+		return Offline(b.Offline)
 	}
 
 	kind := report.NotRead
@@ -57,22 +57,22 @@ func Unreadable(b Backup, err error) Gap {
 	return newGap(kind, "The backup of %s from %s cannot be read: %v.", b.Source, human.When(b.Time, time.Now()), err)
 }
 
-// findGaps returns the distinct reasons why restoring the given parts may leave files missing or outdated. parts[0]
-// must be the part for the requested path.
-func (c *chooser) findGaps(ctx context.Context, parts []Part) (gaps []Gap) {
-	for _, p := range parts {
-		c.noteUnread(ctx, p)
+// findGaps returns the distinct reasons why restoring the given selections may leave files missing or outdated.
+// selections[0] must be the one for the requested path.
+func (c *chooser) findGaps(ctx context.Context, selections []Selection) (gaps []Gap) {
+	for _, p := range selections {
+		c.checkUnread(ctx, p)
 	}
-	if !c.onlyNamed {
-		c.noteUnsaved(ctx, parts[0])
-		for _, p := range parts {
-			c.noteNewer(ctx, p)
-			c.noteMisdated(ctx, p)
-			c.noteUnrestored(ctx, p)
+	if !c.onlyExplicit {
+		c.checkNoBackup(ctx, selections[0])
+		for _, p := range selections {
+			c.checkNewer(ctx, p)
+			c.checkMisdated(ctx, p)
+			c.checkUnrestored(ctx, p)
 		}
 	}
 
-	// A backup that cannot be read may have failed for several parts.
+	// A backup that cannot be read may have failed for several selections.
 	for _, g := range c.gaps {
 		if !slices.ContainsFunc(gaps, g.equal) {
 			gaps = append(gaps, g)
@@ -89,9 +89,9 @@ func (c *chooser) unfinished(b Backup) bool {
 	})
 }
 
-// noteUnfinished records a warning if the folder p is restored from a first backup that never finished. A single file
+// checkUnfinished records a warning if the folder p is restored from a first backup that never finished. A single file
 // needs no warning, because even an unfinished backup contains only whole files.
-func (c *chooser) noteUnfinished(ctx context.Context, p Part) {
+func (c *chooser) checkUnfinished(ctx context.Context, p Selection) {
 	if !p.Entry.Dir() || !c.unfinished(p.Backup) {
 		return
 	}
@@ -102,7 +102,7 @@ func (c *chooser) noteUnfinished(ctx context.Context, p Part) {
 		if c.unfinished(b) {
 			continue
 		}
-		if _, err := partIn(ctx, b, p.Path); err == nil {
+		if _, err := selectIn(ctx, b, p.Path); err == nil {
 			g.Path = p.Path
 			g.Other = b
 			break
@@ -111,9 +111,10 @@ func (c *chooser) noteUnfinished(ctx context.Context, p Part) {
 	c.gaps = append(c.gaps, g)
 }
 
-// rivalsByClock returns the backups that may be the right ones for the time until although last was taken, because a clock
-// was set back around it. The result is sorted newest first. doubtful can be true even if there are none.
-func rivalsByClock(backups []Backup, last Backup, until time.Time) (rivals []Backup, doubtful bool) {
+// alternativesByClock returns the backups that may be the right ones for the time until although last was taken,
+// because a clock was set back around it. The result is sorted newest first. doubtful can be true even if there are
+// none.
+func alternativesByClock(backups []Backup, last Backup, until time.Time) (alternatives []Backup, doubtful bool) {
 	if last.Time.Equal(until) {
 		return nil, false
 	}
@@ -137,20 +138,20 @@ func rivalsByClock(backups []Backup, last Backup, until time.Time) (rivals []Bac
 	return agreeing, true
 }
 
-// noteMisdated records a warning if another backup than p's may be the one from the requested time, and has other files.
-func (c *chooser) noteMisdated(ctx context.Context, p Part) {
+// checkMisdated records a warning if another backup than p's may be the one from the requested time, and has other files.
+func (c *chooser) checkMisdated(ctx context.Context, p Selection) {
 	if !c.clockWasWrong {
 		return
 	}
 
-	i := slices.IndexFunc(c.rivals, func(b Backup) bool { return b.Source == p.Backup.Source })
-	if len(c.rivals) == 0 {
+	i := slices.IndexFunc(c.alternatives, func(b Backup) bool { return b.Source == p.Backup.Source })
+	if len(c.alternatives) == 0 {
 		c.gaps = append(c.gaps, newGap(report.Newer, "The clock was set back, so this backup may be later than it says."))
 	}
 	if i < 0 {
 		return
 	}
-	b := c.rivals[i]
+	b := c.alternatives[i]
 	if _, differs, err := compareAt(ctx, p.Backup, b, p.Name); err == nil && !differs {
 		return
 	}
@@ -162,37 +163,37 @@ func (c *chooser) noteMisdated(ctx context.Context, p Part) {
 	c.gaps = append(c.gaps, g)
 }
 
-// noteUnsaved records a warning for each configured source inside top.Path that has no usable backup.
-func (c *chooser) noteUnsaved(ctx context.Context, top Part) {
+// checkNoBackup records a warning for each configured source inside top.Path that has no usable backup.
+func (c *chooser) checkNoBackup(ctx context.Context, top Selection) {
 	if !top.Entry.Dir() {
 		return
 	}
 
-	for _, source := range unsaved(c.all[0], c.present) {
+	for _, source := range sourcesWithoutBackup(c.all[0], c.current) {
 		path := source
 		if c.PathOf != nil {
 			path = c.PathOf(source)
 		}
 		if Within(top.Path, path) {
-			g := Unsaved(source)
+			g := NoBackup(source)
 			g.Path = path
-			g.Other = c.backupWithLeftOutFiles(ctx, source, path)
+			g.Other = c.backupWithExcludedFiles(ctx, source, path)
 			c.gaps = append(c.gaps, g)
 		}
 	}
 }
 
-// backupWithLeftOutFiles looks for old copies of a source that has no backup of its own yet. Backups of a parent folder
+// backupWithExcludedFiles looks for old copies of a source that has no backup of its own yet. Backups of a parent folder
 // may have saved its files before they were excluded there. It returns the newest such backup. The result is zero if
 // there is none, or if the restore already uses it.
-func (c *chooser) backupWithLeftOutFiles(ctx context.Context, source, path string) Backup {
-	if c.LeftOut == nil {
+func (c *chooser) backupWithExcludedFiles(ctx context.Context, source, path string) Backup {
+	if c.Excluded == nil {
 		return Backup{}
 	}
 
 	// The first candidate is the backup that the restore takes.
 	for i, b := range c.candidates(path) {
-		if c.hasLeftOut(ctx, b, path) {
+		if c.hasExcluded(ctx, b, path) {
 			if i == 0 {
 				break
 			}
@@ -200,44 +201,44 @@ func (c *chooser) backupWithLeftOutFiles(ctx context.Context, source, path strin
 		}
 
 		// Files that were already excluded before the source was added are not expected back.
-		if !b.Lists(source) && !b.Incomplete {
+		if !b.ListsSource(source) && !b.Incomplete {
 			break
 		}
 	}
 	return Backup{}
 }
 
-// hasLeftOut reports whether the snapshot b has a file under path that the current exclusion rules would leave out.
+// hasExcluded reports whether the snapshot b has a file under path that the current exclusion rules would exclude.
 // Errors are ignored, because the result only adds advice to a warning that is shown anyway.
-func (c *chooser) hasLeftOut(ctx context.Context, b Backup, path string) (found bool) {
-	name, _ := b.Inside(path)
+func (c *chooser) hasExcluded(ctx context.Context, b Backup, path string) (found bool) {
+	name, _ := b.SnapshotPath(path)
 	_ = b.Repo.Walk(ctx, b.Snapshot, name, func(name string, e snapshot.Entry) error {
-		found = found || (e.Type == "file" && c.LeftOut(b.Source, filepath.Join(b.Top, name), e.Size))
+		found = found || (e.Type == "file" && c.Excluded(b.Source, filepath.Join(b.LocalDir, name), e.Size))
 		return nil
 	})
 	return found
 }
 
-// Missing returns the sources that were configured as of the newest snapshot but have no snapshot themselves.
-func Missing(backups []Backup) []string {
+// SourcesWithoutBackup returns the sources that were configured as of the newest snapshot but have no snapshot themselves.
+func SourcesWithoutBackup(backups []Backup) []string {
 	if len(backups) == 0 {
 		return nil
 	}
-	return unsaved(newestFirst(backups, time.Time{})[0], backups)
+	return sourcesWithoutBackup(newestFirst(backups, time.Time{})[0], backups)
 }
 
-// unsaved returns the configured sources that have no snapshot among the given backups. It takes the list of
+// sourcesWithoutBackup returns the configured sources that have no snapshot among the given backups. It takes the list of
 // configured sources from its first argument, the newest backup.
-func unsaved(newest Backup, backups []Backup) []string {
+func sourcesWithoutBackup(newest Backup, backups []Backup) []string {
 	return slices.DeleteFunc(slices.Clone(newest.Sources), func(source string) bool {
 		return slices.ContainsFunc(backups, func(b Backup) bool { return b.Source == source })
 	})
 }
 
-// noteNewer records a warning for each later snapshot that has newer files than p, the subtree being restored. A
+// checkNewer records a warning for each later snapshot that has newer files than p, the subtree being restored. A
 // later snapshot may have been passed over because it is incomplete, is on an offline target, or is a backup of an
 // enclosing folder.
-func (c *chooser) noteNewer(ctx context.Context, p Part) {
+func (c *chooser) checkNewer(ctx context.Context, p Selection) {
 	// A series contains the backups of one source in one repository. Only its newest backup with the path is compared.
 	type series struct {
 		source string
@@ -271,7 +272,7 @@ func (c *chooser) noteNewer(ctx context.Context, p Part) {
 	}
 }
 
-func newerGap(p Part, later Backup, files int) Gap {
+func newerGap(p Selection, later Backup, files int) Gap {
 	g := newGap(report.Newer, "A later backup%s has newer versions of %s.", later.offlineSuffix(), human.Count(files, "file"))
 	g.Path = p.Path
 	g.Other = later
@@ -286,22 +287,22 @@ func (b Backup) offlineSuffix() string {
 	return fmt.Sprintf(" on %q", b.Offline)
 }
 
-// coarseTime is the most by which a file system rounds an mtime down. FAT is the worst case.
-const coarseTime = 2 * time.Second
+// maxTimeRounding is the most by which a file system rounds an mtime down. FAT is the worst case.
+const maxTimeRounding = 2 * time.Second
 
 // resolutions are the timestamp resolutions of file systems, such as 100 ns for NTFS and 10 ms for exFAT.
 var resolutions = []time.Duration{
-	time.Nanosecond, 100 * time.Nanosecond, time.Microsecond, 10 * time.Millisecond, time.Second, coarseTime,
+	time.Nanosecond, 100 * time.Nanosecond, time.Microsecond, 10 * time.Millisecond, time.Second, maxTimeRounding,
 }
 
-// IsCopiedTime reports whether a copied file's timestamp matches the original's, allowing for file systems that round
+// EqualAfterRounding reports whether a copied file's timestamp matches the original's, allowing for file systems that round
 // timestamps down. It cannot distinguish two versions whose timestamps round to the same value.
-func IsCopiedTime(original, copied time.Time) bool {
+func EqualAfterRounding(original, copied time.Time) bool {
 	return slices.ContainsFunc(resolutions, func(step time.Duration) bool { return original.Truncate(step).Equal(copied) })
 }
 
 // countNewer counts the files under p that are new or different in the later snapshot b.
-func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, err error) {
+func (c *chooser) countNewer(ctx context.Context, p Selection, b Backup) (files int, err error) {
 	recent, err := recentFiles(ctx, p, b)
 	if err != nil || len(recent) == 0 {
 		return 0, err
@@ -309,9 +310,9 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 
 	// Drop the files that p has in the same version.
 	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e snapshot.Entry) error {
-		path := filepath.Join(p.Backup.Top, name)
+		path := filepath.Join(p.Backup.LocalDir, name)
 		later, ok := recent[path]
-		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && IsCopiedTime(e.ModTime, later.modified) {
+		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && EqualAfterRounding(e.ModTime, later.modified) {
 			delete(recent, path)
 		}
 		return nil
@@ -330,14 +331,14 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 
 // expectsFile reports whether restoring p ought to produce the file at path. It returns false if the file is excluded
 // from backups or belongs to a nested subtree that is restored separately.
-func (c *chooser) expectsFile(p Part, path string, size int64) bool {
-	name, _ := p.Backup.Inside(path)
-	leftOut := c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, size)
-	return !leftOut && !p.Skips(name, true)
+func (c *chooser) expectsFile(p Selection, path string, size int64) bool {
+	name, _ := p.Backup.SnapshotPath(path)
+	excluded := c.Excluded != nil && c.Excluded(p.Backup.Source, path, size)
+	return !excluded && !p.Skips(name, true)
 }
 
-// version identifies a file's content in a way that is comparable across repositories.
-type version struct {
+// fileVersion identifies a file's content in a way that is comparable across repositories.
+type fileVersion struct {
 	size     int64
 	modified time.Time
 }
@@ -348,20 +349,20 @@ type version struct {
 // Normally, only files modified after p's backup started count, because b may contain long-deleted files or use other
 // exclusion rules. Neither concern applies if b is a complete snapshot of the same source. Files with older mtimes then
 // count too, since moving or unpacking a file preserves its mtime.
-func recentFiles(ctx context.Context, p Part, b Backup) (map[string]version, error) {
-	later, err := partIn(ctx, b, p.Path)
+func recentFiles(ctx context.Context, p Selection, b Backup) (map[string]fileVersion, error) {
+	later, err := selectIn(ctx, b, p.Path)
 	if err != nil {
 		return nil, err
 	}
 
 	laterState := b.Source == p.Backup.Source && !b.Incomplete
-	began := p.Backup.Time.Add(-coarseTime)
-	files := make(map[string]version)
+	started := p.Backup.Time.Add(-maxTimeRounding)
+	files := make(map[string]fileVersion)
 	err = b.Repo.Walk(ctx, b.Snapshot, later.Name, func(name string, e snapshot.Entry) error {
 		// If a file could not be read, b has its content from an earlier backup.
-		recent := e.ModTime.After(began) || (laterState && !e.Changed)
+		recent := e.ModTime.After(started) || (laterState && !e.Changed)
 		if recent && e.Type == "file" && !e.Missing {
-			files[filepath.Join(b.Top, name)] = version{size: e.Size, modified: e.ModTime}
+			files[filepath.Join(b.LocalDir, name)] = fileVersion{size: e.Size, modified: e.ModTime}
 		}
 		return nil
 	})

@@ -18,18 +18,18 @@ import (
 // restored or declined. After a theft, nothing counts beyond the backup that the user has recovered.
 func Unrestored(ctx context.Context, successor *snapshot.Snapshot, source string, earlier []Backup) (gaps []Gap) {
 	type series struct {
-		history string
-		repo    Lookup
+		machineID string
+		repo      Lookup
 	}
 	examined := make(map[series]bool)
 	settled := successor.Succession
 
 	for _, b := range newestFirst(earlier, time.Time{}) {
-		if b.Source != source || !b.OnDisk() || examined[series{b.History, b.Repo}] {
+		if b.Source != source || !b.OnDisk() || examined[series{b.MachineID, b.Repo}] {
 			continue
 		}
-		examined[series{b.History, b.Repo}] = true
-		if successor.KnowsStolen(b.Snapshot) && successor.Succession.Has(b.Snapshot) {
+		examined[series{b.MachineID, b.Repo}] = true
+		if successor.ListsAsStolen(b.Snapshot) && successor.Succession.Has(b.Snapshot) {
 			continue
 		}
 
@@ -45,7 +45,7 @@ func Unrestored(ctx context.Context, successor *snapshot.Snapshot, source string
 		case !slices.Contains(names, "/"):
 			settled = settled.Inherit(b.Snapshot)
 		case b.Offline == "":
-			settled = settled.Past(b.Snapshot)
+			settled = settled.WithAll(b.Snapshot)
 		}
 	}
 	return gaps
@@ -58,15 +58,15 @@ func mayHave(ctx context.Context, b Backup, name string) bool {
 
 func unrestoredGap(b Backup, name string) Gap {
 	saved := b.Time
-	if r, _ := readingIn(b, name); name != "/" {
+	if r, _ := copyIn(b, name); name != "/" {
 		saved = r.Time
 	}
-	g := newGap(report.Unrestored, "Your previous machine has a backup of %s%s from %s that has not been restored.",
-		b.nameOf(name), b.offlineSuffix(), when(saved))
+	g := newGap(report.Unrestored, "Your previous computer has a backup of %s%s from %s that has not been restored.",
+		b.displayName(name), b.offlineSuffix(), when(saved))
 	g.Time = saved
-	g.Path = filepath.Join(b.Covers(), name)
-	if b.Single {
-		g.Path = b.Covers()
+	g.Path = filepath.Join(b.LocalPath(), name)
+	if b.SingleFile {
+		g.Path = b.LocalPath()
 	}
 	g.Paths = []string{g.Path}
 	g.Other = b
@@ -74,13 +74,13 @@ func unrestoredGap(b Backup, name string) Gap {
 	return g
 }
 
-// noteUnrestored reports the backups that the machine which made p had not restored. Those of the sources around p count
+// checkUnrestored reports the backups that the machine which made p had not restored. Those of the sources around p count
 // too, unless the predecessor had p as a source of its own.
-func (c *chooser) noteUnrestored(ctx context.Context, p Part) {
+func (c *chooser) checkUnrestored(ctx context.Context, p Selection) {
 	own := p.Backup
 	earlier := slices.DeleteFunc(slices.Clone(c.all), func(b Backup) bool {
-		separate := b.Source != own.Source && b.Lists(own.Source)
-		return b.History == own.History || !own.after(b) || separate
+		separate := b.Source != own.Source && b.ListsSource(own.Source)
+		return b.MachineID == own.MachineID || !own.after(b) || separate
 	})
 
 	successor := *own.Snapshot
@@ -88,7 +88,7 @@ func (c *chooser) noteUnrestored(ctx context.Context, p Part) {
 	for _, source := range own.Sources {
 		for _, g := range Unrestored(ctx, &successor, source, earlier) {
 			switch {
-			case !Within(g.Other.Covers(), own.Covers()):
+			case !Within(g.Other.LocalPath(), own.LocalPath()):
 			case Within(p.Path, g.Path):
 				c.gaps = append(c.gaps, g)
 			case Within(g.Path, p.Path) && mayDiffer(ctx, p, g.Other):
@@ -103,20 +103,20 @@ func (c *chooser) noteUnrestored(ctx context.Context, p Part) {
 }
 
 // mayDiffer reports whether the backup other, which another machine has made, may have something else at p.Path.
-func mayDiffer(ctx context.Context, p Part, other Backup) bool {
-	theirs, err := partIn(ctx, other, p.Path)
+func mayDiffer(ctx context.Context, p Selection, other Backup) bool {
+	theirs, err := selectIn(ctx, other, p.Path)
 	if err != nil {
 		return !errors.Is(err, snapshot.ErrNoPath) && !errors.Is(err, report.ErrNeverSaved)
 	}
 	a, b := theirs.Entry, p.Entry
-	return a.Dir() || a.Type != b.Type || a.Size != b.Size || !IsCopiedTime(a.ModTime, b.ModTime)
+	return a.Dir() || a.Type != b.Type || a.Size != b.Size || !EqualAfterRounding(a.ModTime, b.ModTime)
 }
 
 // Supersedes reports whether p, which is all of a source, has everything that g offers. g must be a result of
 // [Unrestored] for the machine that made p.
-func (p Part) Supersedes(ctx context.Context, g Gap) bool {
-	name, _ := g.Other.Inside(g.Path)
-	if g.Path != g.Other.Covers() {
+func (p Selection) Supersedes(ctx context.Context, g Gap) bool {
+	name, _ := g.Other.SnapshotPath(g.Path)
+	if g.Path != g.Other.LocalPath() {
 		_, differs, err := compareAt(ctx, p.Backup, g.Other, name)
 		return err == nil && !differs
 	}

@@ -15,39 +15,39 @@ import (
 	"coffer/internal/human"
 )
 
-// noteUnread reports the paths in p that its backup did not read, as the snapshot lists them.
-func (c *chooser) noteUnread(ctx context.Context, p Part) {
+// checkUnread reports the paths in p that its backup did not read, as the snapshot lists them.
+func (c *chooser) checkUnread(ctx context.Context, p Selection) {
 	if u, unread := p.Backup.UnreadAt(p.Name); unread {
-		c.noteUnreadPart(ctx, p, u)
+		c.checkUnreadSelection(ctx, p, u)
 	}
 	for _, u := range p.Backup.Unread {
 		if u.Path != p.Name && snapshot.Within(p.Name, u.Path) && !p.Skips(u.Path, true) {
-			c.noteUnreadPath(ctx, p.Backup, u)
+			c.checkUnreadPath(ctx, p.Backup, u)
 		}
 	}
 }
 
-// noteUnreadPart reports the entry u, which covers all of p.
-func (c *chooser) noteUnreadPart(ctx context.Context, p Part, u snapshot.Unread) {
+// checkUnreadSelection reports the entry u, which covers all of p.
+func (c *chooser) checkUnreadSelection(ctx context.Context, p Selection, u snapshot.Unread) {
 	if u.Path == "/" && u.Reason == snapshot.Interrupted {
-		c.noteCheckpoint(ctx, p, u)
+		c.checkInterrupted(ctx, p, u)
 		return
 	}
 
 	// The flags of a single file say whether it is among the paths that u stands for.
-	if !p.Entry.Dir() && u.Reason != snapshot.LeftOut && (u.Partly || u.Missing) {
+	if !p.Entry.Dir() && u.Reason != snapshot.Omitted && (u.Partial || u.Missing) {
 		if !p.Entry.Changed {
 			return
 		}
 		u.Missing = false
 	}
 	u.Path = p.Name
-	c.noteUnreadPath(ctx, p.Backup, u)
+	c.checkUnreadPath(ctx, p.Backup, u)
 }
 
-// noteCheckpoint reports that p comes from an interrupted backup. That is only a note for a single file, because even a
+// checkInterrupted reports that p comes from an interrupted backup. That is only a note for a single file, because even a
 // checkpoint contains only whole files.
-func (c *chooser) noteCheckpoint(ctx context.Context, p Part, u snapshot.Unread) {
+func (c *chooser) checkInterrupted(ctx context.Context, p Selection, u snapshot.Unread) {
 	changes := "the latest changes"
 	if !u.Time.IsZero() {
 		changes = "changes made since " + when(u.Time)
@@ -57,23 +57,23 @@ func (c *chooser) noteCheckpoint(ctx context.Context, p Part, u snapshot.Unread)
 
 	switch {
 	case c.unfinished(p.Backup):
-		c.noteUnfinished(ctx, p)
+		c.checkUnfinished(ctx, p)
 	case p.Entry.Dir():
 		c.gaps = append(c.gaps, g)
-	case !c.onlyNamed:
+	case !c.onlyExplicit:
 		c.notes = append(c.notes, g.Gap)
 	}
 }
 
-// noteUnreadPath reports one path that the backup b did not read. That is a gap if b has nothing there, or if a later
+// checkUnreadPath reports one path that the backup b did not read. That is a gap if b has nothing there, or if a later
 // version is known to have existed, and otherwise a note.
-func (c *chooser) noteUnreadPath(ctx context.Context, b Backup, u snapshot.Unread) {
-	g := Gap{Gap: describeUnread(b, u), Path: filepath.Join(b.Top, u.Path)}
+func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unread) {
+	g := Gap{Gap: describeUnread(b, u), Path: filepath.Join(b.LocalDir, u.Path)}
 	g.Paths = []string{g.Path}
 
-	var later []Reading
-	if !c.onlyNamed {
-		later = LaterReadings(ctx, b, u, c.all)
+	var later []PathCopy
+	if !c.onlyExplicit {
+		later = NewerCopies(ctx, b, u, c.all)
 	}
 	for _, r := range later {
 		if r.Err != nil {
@@ -83,9 +83,9 @@ func (c *chooser) noteUnreadPath(ctx context.Context, b Backup, u snapshot.Unrea
 
 		found := g
 		found.Other = r.Backup
-		found.OnlyMissing = u.Missing || u.Partly || u.OrLater || u.Order.IsZero() || !r.Exact
+		found.OnlyMissing = u.Missing || u.Partial || u.MaybeNewer || u.Order.IsZero() || !r.Exact
 		has := "has a later one"
-		if u.Missing && !u.Partly {
+		if u.Missing && !u.Partial {
 			has = "has a copy"
 		} else if found.OnlyMissing {
 			has = "may have a later copy"
@@ -98,7 +98,7 @@ func (c *chooser) noteUnreadPath(ctx context.Context, b Backup, u snapshot.Unrea
 	}
 
 	switch {
-	case slices.ContainsFunc(later, func(r Reading) bool { return r.Err == nil }):
+	case slices.ContainsFunc(later, func(r PathCopy) bool { return r.Err == nil }):
 	case u.Missing && !isFlaggedUnreadable(ctx, b, u):
 		c.gaps = append(c.gaps, g)
 	case u.Reason == snapshot.NoRoom:
@@ -118,7 +118,7 @@ func isFlaggedUnreadable(ctx context.Context, b Backup, u snapshot.Unread) bool 
 
 // describeUnread returns the kind, text and time of the report on u.
 func describeUnread(b Backup, u snapshot.Unread) report.Gap {
-	name := b.nameOf(u.Path)
+	name := b.displayName(u.Path)
 	why := "could not be read"
 	switch u.Reason {
 	case snapshot.NotMounted:
@@ -127,7 +127,7 @@ func describeUnread(b Backup, u snapshot.Unread) report.Gap {
 		why = "was in use"
 	case snapshot.NoRoom:
 		why = "did not fit on the full target"
-	case snapshot.LeftOut:
+	case snapshot.Omitted:
 		why = "leads to files that are stored elsewhere"
 	case snapshot.Interrupted:
 		why = "was not reached by the interrupted backup"
@@ -138,19 +138,19 @@ func describeUnread(b Backup, u snapshot.Unread) report.Gap {
 	case u.Missing && u.Reason == snapshot.NotMounted:
 		g.Kind = report.NotMounted
 		g.Text = fmt.Sprintf("This backup is missing files in %s because their disk was not mounted.", name)
-	case u.Missing && u.Partly:
+	case u.Missing && u.Partial:
 		g.Text = fmt.Sprintf("This backup may be missing files in %s, part of which %s.", name, why)
 	case u.Missing:
 		g.Text = fmt.Sprintf("This backup is missing the contents of %s, which %s.", name, why)
 	default:
-		if u.Partly {
+		if u.Partial {
 			name = "Part of " + name
 		}
 		g.Kind, g.Time = report.Outdated, u.Time
 		g.Text = fmt.Sprintf("%s %s, so this backup has an earlier copy.", name, why)
 		if !u.Time.IsZero() {
 			from := when(u.Time)
-			if u.Partly || u.OrLater {
+			if u.Partial || u.MaybeNewer {
 				from += " or later"
 			}
 			g.Text = fmt.Sprintf("%s %s, so this backup has its copy from %s.", name, why, from)
@@ -159,9 +159,9 @@ func describeUnread(b Backup, u snapshot.Unread) report.Gap {
 	return g
 }
 
-// nameOf returns how a path inside b is shown to the user.
-func (b Backup) nameOf(name string) string {
-	if b.Single {
+// displayName returns how a path inside b is shown to the user.
+func (b Backup) displayName(name string) string {
+	if b.SingleFile {
 		return b.Source
 	}
 	return path.Join(b.Source, name)
@@ -169,8 +169,8 @@ func (b Backup) nameOf(name string) string {
 
 func when(t time.Time) string { return human.When(t, time.Now()) }
 
-// Reading is a snapshot's copy of a path that another backup did not read.
-type Reading struct {
+// PathCopy is a snapshot's copy of a path that another backup did not read.
+type PathCopy struct {
 	Backup
 	Time  time.Time // when the copy was read
 	Exact bool      // otherwise, some of the copy has another date
@@ -179,49 +179,49 @@ type Reading struct {
 	order time.Time
 }
 
-// readingIn returns when the copy of name in b was read. ok is false if b says that it has no copy.
-func readingIn(b Backup, name string) (r Reading, ok bool) {
+// copyIn returns when the copy of name in b was read. ok is false if b says that it has no copy.
+func copyIn(b Backup, name string) (r PathCopy, ok bool) {
 	u, _ := b.UnreadAt(name)
 	olderInside := slices.ContainsFunc(b.Unread, func(inner snapshot.Unread) bool {
 		return inner.Path != name && snapshot.Within(name, inner.Path)
 	})
-	r = Reading{Backup: b, Time: u.Time, Exact: !u.Partly && !u.OrLater && !olderInside, order: u.Order}
+	r = PathCopy{Backup: b, Time: u.Time, Exact: !u.Partial && !u.MaybeNewer && !olderInside, order: u.Order}
 	if !u.Order.IsZero() {
-		return r, !u.Missing || u.Partly
+		return r, !u.Missing || u.Partial
 	}
 
 	// An undated copy is assumed to be recent, which errs towards a warning.
-	return Reading{Backup: b, Time: b.Time, order: b.Order()}, !u.Missing || (u.Partly && b.Inferred)
+	return PathCopy{Backup: b, Time: b.Time, order: b.Order()}, !u.Missing || (u.Partial && b.Inferred)
 }
 
-// LaterReadings looks among one machine's backups for a later copy of the path u, which the backup own did not read. It
+// NewerCopies looks among one machine's backups for a later copy of the path u, which the backup own did not read. It
 // returns the latest one that differs from own's. Copies on offline targets, and those that cannot be examined, precede it
 // in the result instead of ending the search.
-func LaterReadings(ctx context.Context, own Backup, u snapshot.Unread, backups []Backup) (later []Reading) {
-	if u.Reason == snapshot.LeftOut {
+func NewerCopies(ctx context.Context, own Backup, u snapshot.Unread, backups []Backup) (later []PathCopy) {
+	if u.Reason == snapshot.Omitted {
 		return nil
 	}
 	since := u.Order
-	if u.Missing && !u.Partly {
+	if u.Missing && !u.Partial {
 		since = time.Time{}
 	}
 
 	// A repository carries its best copy forward, so only the latest reading in each can matter.
-	var best []Reading
+	var best []PathCopy
 	for _, b := range newestFirst(backups, time.Time{}) {
-		r, ok := readingIn(b, u.Path)
-		ownCopy := b.Repo == own.Repo && (!u.Missing || (own.Inferred && u.Partly))
+		r, ok := copyIn(b, u.Path)
+		ownCopy := b.Repo == own.Repo && (!u.Missing || (own.Inferred && u.Partial))
 		if !ok || b.Source != own.Source || b.Snapshot == own.Snapshot || ownCopy || !r.order.After(since) {
 			continue
 		}
-		switch i := slices.IndexFunc(best, func(other Reading) bool { return other.Repo == b.Repo }); {
+		switch i := slices.IndexFunc(best, func(other PathCopy) bool { return other.Repo == b.Repo }); {
 		case i < 0:
 			best = append(best, r)
 		case r.order.After(best[i].order):
 			best[i] = r
 		}
 	}
-	slices.SortStableFunc(best, func(a, b Reading) int {
+	slices.SortStableFunc(best, func(a, b PathCopy) int {
 		return cmp.Or(b.order.Compare(a.order), cmp.Compare(a.Offline, b.Offline))
 	})
 

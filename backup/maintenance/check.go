@@ -28,38 +28,38 @@ import (
 // CheckOptions controls how thorough a check is. By default, Check opens all snapshots, directories and index objects
 // and looks for missing packs, but does not read file data.
 type CheckOptions struct {
-	ReadData bool // read and verify every pack
-	Part     Part // with ReadData: the packs to read
+	ReadData bool   // read and verify every pack
+	Subset   Subset // with ReadData: the packs to read
 	Progress func(report.Progress)
 }
 
-// Part selects a subset of packs by the last four bytes of their random names. It covers Width values starting at
-// From, wrapping around, and therefore about Width / [WholeWidth] of the data. A zero Width selects all packs.
-type Part struct {
+// Subset selects a subset of packs by the last four bytes of their random names. It covers Width values starting at
+// From, wrapping around, and therefore about Width / [FullWidth] of the data. A zero Width selects all packs.
+type Subset struct {
 	From  uint32 `json:"from"`
 	Width uint32 `json:"width"`
 }
 
-// WholeWidth is the size of the range that a [Part] selects from.
-const WholeWidth = 1 << 32
+// FullWidth is the size of the range that a [Subset] selects from.
+const FullWidth = 1 << 32
 
 // End returns the exclusive end of the range p, which is where the next range starts.
-func (p Part) End() uint32 { return p.From + p.Width }
+func (p Subset) End() uint32 { return p.From + p.Width }
 
 // Covers reports whether the range of packs p contains all of the other range.
-func (p Part) Covers(other Part) bool {
+func (p Subset) Covers(other Subset) bool {
 	if p.Width == 0 {
 		return true
 	}
 
-	// The subtraction wraps around like the parts, so it is the distance from the start of p to the start of other.
+	// The subtraction wraps around like the subsets, so it is the distance from the start of p to the start of other.
 	return other.Width != 0 && uint64(other.From-p.From)+uint64(other.Width) <= uint64(p.Width)
 }
 
 // Selects reports whether a pack falls in the range p. The argument is the last four bytes of the pack's name.
-func (p Part) Selects(value uint32) bool { return p.Covers(Part{From: value, Width: 1}) }
+func (p Subset) Selects(value uint32) bool { return p.Covers(Subset{From: value, Width: 1}) }
 
-func (p Part) selects(n pack.Name) bool { return p.Selects(binary.BigEndian.Uint32(n[len(n)-4:])) }
+func (p Subset) selects(n pack.Name) bool { return p.Selects(binary.BigEndian.Uint32(n[len(n)-4:])) }
 
 // CheckReport is the result of a check.
 type CheckReport struct {
@@ -67,7 +67,7 @@ type CheckReport struct {
 	Packs     int             `json:"packs"`
 	Chunks    int             `json:"chunks"`
 	Bytes     int64           `json:"bytes"`     // bytes read from the target
-	Unused    int             `json:"unused"`    // packs that no index object describes, for example of killed runs
+	Unindexed int             `json:"unused"`    // packs that no index object describes, for example of killed runs
 	Problems  []ObjectProblem `json:"problems"`  //
 	Rollbacks []string        `json:"rollbacks"` // snapshots that this machine has seen and that are missing
 }
@@ -88,7 +88,7 @@ type checker struct {
 // segmentKey identifies a segment by its pack's number in the table and its index in that pack.
 type segmentKey struct{ pack, segment int }
 
-// blamedPath identifies an element of [ObjectProblem.Touches].
+// blamedPath identifies an element of [ObjectProblem.Affected].
 type blamedPath struct{ object, path string }
 
 type walkedDir struct {
@@ -98,10 +98,10 @@ type walkedDir struct {
 
 // checkProgress is the progress of a check, over all its attempts.
 type checkProgress struct {
-	options CheckOptions
-	known   map[pack.Name]bool // packs in which damage was found earlier; they are read whatever the options say
-	started time.Time
-	intact  sync.Map // has the name of each pack that was read and is undamaged
+	options      CheckOptions
+	knownDamaged map[pack.Name]bool // packs in which damage was found earlier; they are read whatever the options say
+	started      time.Time
+	intact       sync.Map // has the name of each pack that was read and is undamaged
 
 	bytes        atomic.Int64
 	packsDone    atomic.Int64
@@ -137,7 +137,7 @@ func (m *Maintainer) newChecker(x *checkProgress) *checker {
 // report. An error means that the check could not be completed, and is [report.ErrVersion] if an object was written
 // by a newer coffer.
 //
-// A completed check records the damage that it finds (see [snapshot.Memory.NoteDamage]). It examines all damage that
+// A completed check records the damage that it finds (see [snapshot.LocalState.RecordDamage]). It examines all damage that
 // was recorded earlier, so its result replaces that record.
 //
 // Objects deleted by a concurrent prune look like damage, so Check starts over if it finds problems and a prune has
@@ -145,20 +145,20 @@ func (m *Maintainer) newChecker(x *checkProgress) *checker {
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
 	const attempts = 5
 
-	known := m.catalog.Damage()
-	progress := &checkProgress{options: o, known: known.Packs(), started: time.Now()}
-	stopProgress := report.Every(o.Progress, progress.progress)
+	known := m.snapshots.Damage()
+	progress := &checkProgress{options: o, knownDamaged: known.Packs(), started: time.Now()}
+	stopProgress := report.PollProgress(o.Progress, progress.progress)
 	defer stopProgress()
 	defer m.chunkStore.DropSegments()
 	ctx = upstream.LongTask(ctx)
 
 	// New tombstones will reveal a prune. An error can be ignored here, because checker.run reads them again.
-	before, _ := m.catalog.ReadTombstones(ctx)
+	before, _ := m.snapshots.ReadTombstones(ctx)
 	for range attempts {
 		c := m.newChecker(progress)
 		rep, err = c.run(ctx)
-		if opaque := cmp.Or(c.opaque, err); isOpaque(opaque) {
-			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", opaque)
+		if inconclusive := cmp.Or(c.inconclusive, err); isInconclusive(inconclusive) {
+			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", inconclusive)
 		}
 
 		// Damage in the cache says nothing about the target. The next attempt gets a new table.
@@ -172,7 +172,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 		}
 
 		// If even the tombstones are unreadable, the disk may just be unplugged, so report no damage.
-		after, readErr := m.catalog.ReadTombstones(ctx)
+		after, readErr := m.snapshots.ReadTombstones(ctx)
 		if readErr != nil && !errors.Is(readErr, snapshot.ErrBadTombstone) {
 			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", readErr)
 		}
@@ -197,7 +197,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	for _, p := range rep.Problems {
 		damaged = append(damaged, p.Object)
 	}
-	m.catalog.NoteDamage(damaged, known.Objects)
+	m.snapshots.RecordDamage(damaged, known.Objects)
 	return rep, nil
 }
 
@@ -210,7 +210,7 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 		rep.Problems = c.report(nil)
 	}()
 
-	listing, err := c.repo.catalog.Listing(ctx)
+	listing, err := c.repo.snapshots.Listing(ctx)
 	if err != nil {
 		return rep, err
 	}
@@ -231,16 +231,16 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 		c.problem(store.SnapshotDir+damaged.Name.String(), damaged.Err)
 	}
 
-	rep.Snapshots = len(listing.Counted)
+	rep.Snapshots = len(listing.Live)
 	rep.Packs = len(c.packs)
 	rep.Chunks = c.table.Len()
 	for name := range c.packs {
 		if _, known := c.table.Number(name); !known {
-			rep.Unused++
+			rep.Unindexed++
 		}
 	}
 
-	c.walk(ctx, listing.Counted)
+	c.walk(ctx, listing.Live)
 	if err := c.repo.chunkStore.HealSuspects(ctx, c.unhealed); err != nil {
 		return rep, err
 	}
@@ -320,25 +320,25 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 	return nil
 }
 
-// chosen reports whether the check should read the data of pack number n. The pack must be valid, not yet
+// shouldRead reports whether the check should read the data of pack number n. The pack must be valid, not yet
 // verified, and either in the requested subset of packs or known to be damaged.
-func (c *checker) chosen(n int) bool {
+func (c *checker) shouldRead(n int) bool {
 	name := c.table.Name(n)
 	_, intact := c.intact.Load(name)
-	requested := c.options.ReadData && c.options.Part.selects(name)
-	return c.table.State(n) == table.Valid && !intact && (requested || c.known[name])
+	requested := c.options.ReadData && c.options.Subset.selects(name)
+	return c.table.State(n) == table.Valid && !intact && (requested || c.knownDamaged[name])
 }
 
 // readPacks fetches the chosen packs and verifies every chunk.
 func (c *checker) readPacks(ctx context.Context) error {
-	if !c.options.ReadData && len(c.known) == 0 {
+	if !c.options.ReadData && len(c.knownDamaged) == 0 {
 		return nil
 	}
 
 	// The progress continues from earlier attempts.
 	c.packsTotal.Store(c.packsDone.Load())
 	for n := range c.table.Packs() {
-		if c.chosen(n) {
+		if c.shouldRead(n) {
 			c.packsTotal.Add(1)
 		}
 	}
@@ -346,7 +346,7 @@ func (c *checker) readPacks(ctx context.Context) error {
 	var g errgroup.Group
 	g.SetLimit(max(2, c.repo.chunkStore.Workers()))
 	err := c.eachManifest(ctx, func(n int, manifest *pack.Manifest) error {
-		if c.chosen(n) {
+		if c.shouldRead(n) {
 			g.Go(func() error { return c.readPack(ctx, n, manifest) })
 		}
 		return ctx.Err()
@@ -362,7 +362,7 @@ func (c *checker) readPack(ctx context.Context, n int, manifest *pack.Manifest) 
 	err := upstream.Scrub(ctx, c.repo.chunkStore.Backend(), object, func(ctx context.Context) error {
 		return c.verify(ctx, manifest, manifest.Segments, 0, int64(manifest.Size))
 	})
-	if errors.Is(err, upstream.ErrNotHealed) {
+	if errors.Is(err, upstream.ErrNotRepaired) {
 		c.unhealed(object, err)
 		return ctx.Err()
 	}
@@ -374,8 +374,8 @@ func (c *checker) readPack(ctx context.Context, n int, manifest *pack.Manifest) 
 		return ctx.Err()
 	}
 
-	err = store.Damaged(object, err)
-	if isOpaque(err) {
+	err = store.ReadError(object, err)
+	if isInconclusive(err) {
 		return err
 	}
 
@@ -422,7 +422,7 @@ func (c *checker) verify(ctx context.Context, manifest *pack.Manifest, segments 
 	if err != nil {
 		return err
 	}
-	if !bytes.HasSuffix(rest, manifest.End()) {
+	if !bytes.HasSuffix(rest, manifest.Trailer()) {
 		return fmt.Errorf("footer and index differ: %w", report.ErrCorrupt)
 	}
 	return nil
@@ -439,7 +439,7 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 		return false
 	}
 
-	entries, err := store.ReadDir(e.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+	entries, err := store.ReadDir(e.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 		node, err := c.fetch(ctx, s, path, id)
 		if err != nil {
 			return nil, nil, err
@@ -487,7 +487,7 @@ func (c *checker) file(ctx context.Context, s *snapshot.Snapshot, path string, e
 	clean = true
 	for i, id := range e.Content {
 		if !c.cleanLists[id] {
-			c.cleanLists[id] = c.content(ctx, s, path, e.List(i))
+			c.cleanLists[id] = c.content(ctx, s, path, e.IDList(i))
 		}
 		clean = clean && c.cleanLists[id]
 	}
@@ -569,7 +569,7 @@ func (c *checker) blame(s *snapshot.Snapshot, path string, id chunk.ID, err erro
 	switch {
 	case len(locations) == 0:
 		objects = []string{store.IndexDir}
-		err = c.repo.chunkStore.Missing(id)
+		err = c.repo.chunkStore.MissingChunkError(id)
 	case len(objects) == 0:
 		objects = []string{store.PackName(c.table.Name(locations[0].Pack))}
 	}
@@ -579,7 +579,7 @@ func (c *checker) blame(s *snapshot.Snapshot, path string, id chunk.ID, err erro
 		key := blamedPath{object: object, path: path}
 		if !c.blamed[key] {
 			c.blamed[key] = true
-			problem.Touches = append(problem.Touches, AffectedPath{Path: path, Snapshot: s.ID})
+			problem.Affected = append(problem.Affected, AffectedPath{Path: path, Snapshot: s.ID})
 		}
 	}
 }

@@ -20,8 +20,8 @@ import (
 // copy saves the needed chunks from packs that are about to be deleted by writing them to new packs. If a chunk cannot
 // be saved, the packs that contain it are protected from deletion. Running out of space is recorded in p.full instead
 // of being returned as an error.
-func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
-	if len(going) == 0 {
+func (p *pruner) copy(ctx context.Context, removing map[pack.Name]bool) error {
+	if len(removing) == 0 {
 		return nil
 	}
 	chunkStore := p.repo.chunkStore
@@ -29,7 +29,7 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	// from has the numbers of the packs that contain a needed chunk.
 	from := make(map[int]bool)
 	err := p.table.Visit(func(id chunk.ID, loc table.Loc) {
-		if !from[loc.Pack] && going[p.table.Name(loc.Pack)] && p.needs(id) {
+		if !from[loc.Pack] && removing[p.table.Name(loc.Pack)] && p.needs(id) {
 			from[loc.Pack] = true
 		}
 	})
@@ -37,7 +37,7 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 		return err
 	}
 
-	err = p.copyPacks(ctx, from, going)
+	err = p.copyPacks(ctx, from, removing)
 	if errors.Is(err, upstream.ErrFull) {
 		p.full = err
 
@@ -58,7 +58,7 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 		if !from[loc.Pack] || !p.needs(id) {
 			return
 		}
-		safe := indexed && chunkStore.Has(id, going)
+		safe := indexed && chunkStore.Has(id, removing)
 		if !safe {
 			p.hold(id)
 		}
@@ -80,10 +80,10 @@ func (p *pruner) needs(id chunk.ID) bool {
 	return ok && p.used.has(l)
 }
 
-// affordable returns as many of the given packs as there is room to rewrite, preferring those with the least data to
+// packsThatFit returns as many of the given packs as there is room to rewrite, preferring those with the least data to
 // copy. It skips lost packs, and sets p.full if space runs out. Only half of the free space is used, because the
 // originals remain for a day and backups need room too.
-func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]bool, error) {
+func (p *pruner) packsThatFit(ctx context.Context, from map[int]bool) (map[int]bool, error) {
 	free, err := p.repo.chunkStore.Backend().Free(ctx)
 	room := (free - p.copied) / 2
 	cheapestFirst := slices.SortedFunc(maps.Keys(from), func(a, b int) int {
@@ -108,12 +108,12 @@ func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]boo
 // copyPacks copies the chunks that snapshots still need into new packs, as far as free space allows. The first map
 // selects the source packs by number. The second holds all packs that are about to be deleted, which deduplication
 // must ignore.
-func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pack.Name]bool) error {
-	chosen, err := p.affordable(ctx, from)
+func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, removing map[pack.Name]bool) error {
+	chosen, err := p.packsThatFit(ctx, from)
 	if err != nil || len(chosen) == 0 {
 		return err
 	}
-	w := p.repo.chunkStore.NewRewriter(ctx, going)
+	w := p.repo.chunkStore.NewRewriter(ctx, removing)
 
 	// One reader can work while the other waits for the backend.
 	var readers errgroup.Group
@@ -121,7 +121,7 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	err = p.eachManifest(w.Context(), func(number int, manifest *pack.Manifest) error {
 		if chosen[number] {
 			readers.Go(func() error {
-				w.Fail(p.copyPack(w, manifest, going))
+				w.Fail(p.copyPack(w, manifest, removing))
 				return nil
 			})
 		}
@@ -140,9 +140,9 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 
 // copyPack copies the chunks that snapshots still need from one pack to w. It skips chunks that are unreadable or have
 // an intact copy in a surviving pack. The map lists the packs that will not survive the prune.
-func (p *pruner) copyPack(w *store.Writer, manifest *pack.Manifest, going map[pack.Name]bool) error {
+func (p *pruner) copyPack(w *store.Writer, manifest *pack.Manifest, removing map[pack.Name]bool) error {
 	ctx := w.Context()
-	wants, err := p.chunksToCopy(ctx, manifest, going)
+	requests, err := p.chunksToCopy(ctx, manifest, removing)
 	if err != nil {
 		return err
 	}
@@ -151,14 +151,14 @@ func (p *pruner) copyPack(w *store.Writer, manifest *pack.Manifest, going map[pa
 	// job collects the chunks of one segment, so that they stay together.
 	var job *store.Job
 	copyChunk := func(i int, data []byte, err error) error {
-		segment := info.Segments[wants[i].Segment]
+		segment := info.Segments[requests[i].Segment]
 		switch {
 		case report.IsLost(err):
 			// Skip the chunk. [pruner.copy] will notice that it has no other copy and keep its pack.
 		case err != nil:
 			return err
 		case segment.Tree:
-			return w.Tree(wants[i].ID, data)
+			return w.AddNode(requests[i].ID, data)
 		default:
 			if job == nil {
 				job = store.NewJob(!segment.Compressed)
@@ -166,7 +166,7 @@ func (p *pruner) copyPack(w *store.Writer, manifest *pack.Manifest, going map[pa
 			job.Add(data, nil, nil)
 		}
 
-		segmentContinues := i+1 < len(wants) && wants[i+1].Segment == wants[i].Segment
+		segmentContinues := i+1 < len(requests) && requests[i+1].Segment == requests[i].Segment
 		if job == nil || segmentContinues {
 			return nil
 		}
@@ -176,15 +176,15 @@ func (p *pruner) copyPack(w *store.Writer, manifest *pack.Manifest, going map[pa
 	}
 
 	var reader store.SegmentReader
-	return reader.ReadPack(ctx, p.repo.chunkStore, info, wants, copyChunk)
+	return reader.ReadPack(ctx, p.repo.chunkStore, info, requests, copyChunk)
 }
 
 // chunksToCopy returns the chunks that must be copied out of a pack before it is deleted. A chunk must be copied if a
 // snapshot still needs it and no surviving pack has an intact copy. The map argument holds all packs that are about
 // to be deleted.
 func (p *pruner) chunksToCopy(
-	ctx context.Context, manifest *pack.Manifest, going map[pack.Name]bool,
-) (wants []store.Want, err error) {
+	ctx context.Context, manifest *pack.Manifest, removing map[pack.Name]bool,
+) (requests []store.ChunkRequest, err error) {
 	chunkStore := p.repo.chunkStore
 	manifest.Each(func(segment int, off uint32, c pack.Chunk) {
 		if err != nil || !p.needs(c.ID) {
@@ -192,10 +192,10 @@ func (p *pruner) chunksToCopy(
 		}
 
 		// Verify comes first, because it marks a pack with a damaged copy as lost.
-		err = chunkStore.Verify(ctx, c.ID, going)
-		if !chunkStore.Has(c.ID, going) {
-			wants = append(wants, store.Want{ID: c.ID, Segment: uint32(segment), Off: off, Len: c.Len})
+		err = chunkStore.Verify(ctx, c.ID, removing)
+		if !chunkStore.Has(c.ID, removing) {
+			requests = append(requests, store.ChunkRequest{ID: c.ID, Segment: uint32(segment), Off: off, Len: c.Len})
 		}
 	})
-	return wants, err
+	return requests, err
 }

@@ -33,7 +33,7 @@ func (p *pruner) findTainted(ctx context.Context) error {
 		}
 		return fresh
 	}
-	needs := &snapshot.Needs{
+	walker := &snapshot.RefWalker{
 		Dir:  func(id chunk.ID) (bool, error) { return orphaned(id), nil },
 		Data: func(id chunk.ID) { orphaned(id) },
 		Read: func(ctx context.Context, id chunk.ID) ([]byte, error) {
@@ -44,7 +44,7 @@ func (p *pruner) findTainted(ctx context.Context) error {
 			return data, err
 		},
 	}
-	if err := needs.Walk(ctx, p.forgotten...); err != nil {
+	if err := walker.Walk(ctx, p.forgotten...); err != nil {
 		return err
 	}
 

@@ -13,7 +13,7 @@ import (
 // root, and start with "/". Like [Maintainer.Purge], it saves the copy before it drops the original, but it writes each
 // directory only once, however many files are removed from it.
 func (m *Maintainer) PurgeFiles(ctx context.Context, s *snapshot.Snapshot, paths map[string]bool) error {
-	publisher, err := m.catalog.Begin(ctx)
+	publisher, err := m.snapshots.NewPublisher(ctx)
 	if err != nil {
 		return err
 	}

@@ -87,7 +87,7 @@ func (p *pruner) hasLastCopy(ctx context.Context, name pack.Name) (last bool, er
 // returns their names. It examines only index objects uploaded after the given time. Packs that are left unindexed as
 // a result are indexed again by a later prune or repair.
 func (m *Maintainer) DropForgedIndexes(ctx context.Context, since time.Time) (forged []string, err error) {
-	claims, err := m.readClaims(ctx, since)
+	digests, err := m.readDigests(ctx, since)
 	if err != nil {
 		return nil, err
 	}
@@ -95,18 +95,18 @@ func (m *Maintainer) DropForgedIndexes(ctx context.Context, since time.Time) (fo
 	var mu sync.Mutex
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(store.Fetchers)
-	for _, name := range slices.SortedFunc(maps.Keys(claims), pack.Name.Compare) {
+	for _, name := range slices.SortedFunc(maps.Keys(digests), pack.Name.Compare) {
 		group.Go(func() error {
 			footer, err := m.readFooter(groupCtx, name)
 			if footer == nil {
 				return err
 			}
 
-			truth := sha256.Sum256(footer.Append(nil))
+			actual := sha256.Sum256(footer.Append(nil))
 			mu.Lock()
 			defer mu.Unlock()
-			for _, c := range claims[name] {
-				if c.manifest != truth {
+			for _, c := range digests[name] {
+				if c.manifest != actual {
 					forged = append(forged, store.IndexDir+c.index.String())
 				}
 			}
@@ -125,34 +125,34 @@ func (m *Maintainer) DropForgedIndexes(ctx context.Context, since time.Time) (fo
 	return forged, nil
 }
 
-// claim is the hash of a pack's manifest according to one index object.
-type claim struct {
+// manifestDigest is the hash of a pack's manifest according to one index object.
+type manifestDigest struct {
 	index    pack.Name
 	manifest [sha256.Size]byte
 }
 
-// readClaims collects what the index says about each pack, so that forgeries can be detected. Each claim holds the name
+// readDigests collects what the index says about each pack, so that forgeries can be detected. Each digest holds the name
 // of an index object and a hash of its entry for the pack. Only undamaged index objects uploaded after the given time
 // are read.
-func (m *Maintainer) readClaims(ctx context.Context, since time.Time) (map[pack.Name][]claim, error) {
-	claims := make(map[pack.Name][]claim)
+func (m *Maintainer) readDigests(ctx context.Context, since time.Time) (map[pack.Name][]manifestDigest, error) {
+	digests := make(map[pack.Name][]manifestDigest)
 	add := func(name pack.Name, index *pack.Index, err error) error {
 		if err != nil {
-			return nil // it claims nothing, and a check reports it
+			return nil // it describes nothing, and a check reports it
 		}
 		for _, manifest := range index.Manifests {
-			claims[manifest.Name] = append(claims[manifest.Name], claim{name, sha256.Sum256(manifest.Append(nil))})
+			digests[manifest.Name] = append(digests[manifest.Name], manifestDigest{name, sha256.Sum256(manifest.Append(nil))})
 		}
 		return nil
 	}
 
 	err := m.chunkStore.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
-		clear(claims)
+		clear(digests)
 		names := slices.Collect(maps.Keys(listed))
 		names = slices.DeleteFunc(names, func(n pack.Name) bool { return !listed[n].ModTime.After(since) })
 		return m.chunkStore.EachIndex(ctx, names, m.chunkStore.ReadIndex, add)
 	})
-	return claims, err
+	return digests, err
 }
 
 // readFooter returns the footer of a pack, or nil if the pack is missing or damaged.

@@ -27,7 +27,7 @@ func (m *machine) forgeIndex(manifests []*pack.Manifest) {
 	_, _, err = m.Store.PutDoc(ctx, store.IndexDir, (&pack.Index{Manifests: manifests}).Append(nil))
 	must(m.s.t, err)
 	for _, name := range genuine {
-		must(m.s.t, m.port.Delete(ctx, store.IndexDir+name.String()))
+		must(m.s.t, m.conn.Delete(ctx, store.IndexDir+name.String()))
 	}
 }
 
@@ -37,7 +37,7 @@ func TestForgedIndexDeletesNothing(t *testing.T) {
 		"a chunk is claimed to be copied": func(genuine, decoy *pack.Chunk) { genuine.ID, decoy.ID = decoy.ID, genuine.ID },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newScene(t)
+			s := newScenario(t)
 			attacker := s.machine()
 			victim := attacker.orphan(1)
 			saved := attacker.save(1, 2)
@@ -65,11 +65,11 @@ func TestForgedIndexDeletesNothing(t *testing.T) {
 }
 
 // repairs checks that a repair makes a snapshot readable again.
-func (s *scene) repairs(saved *snapshot.Snapshot) {
+func (s *scenario) repairs(saved *snapshot.Snapshot) {
 	s.t.Helper()
 	rep, err := s.machine().Repair(s.t.Context(), RepairOptions{})
 	must(s.t, err)
-	if len(rep.Indexes) == 0 || rep.Chunks > 0 || !s.intact(saved) {
+	if len(rep.Indexes) == 0 || rep.LostChunks > 0 || !s.intact(saved) {
 		s.t.Errorf("the repair reports %+v", rep)
 	}
 }

@@ -15,14 +15,14 @@ import (
 // Maintainer prunes, checks and repairs one repository. It is safe for concurrent use, including while backups are
 // running.
 type Maintainer struct {
-	catalog    *snapshot.Catalog
+	snapshots  *snapshot.Manager
 	chunkStore *store.Store
 	problems   metric.Counter
 }
 
 // New returns a Maintainer for the repository. Its checks add the number of problems found to the given counter.
-func New(c *snapshot.Catalog, problems metric.Counter) *Maintainer {
-	return &Maintainer{catalog: c, chunkStore: c.Store, problems: problems}
+func New(c *snapshot.Manager, problems metric.Counter) *Maintainer {
+	return &Maintainer{snapshots: c, chunkStore: c.Store, problems: problems}
 }
 
 // ObjectProblem is a damaged or missing object.
@@ -30,8 +30,8 @@ type ObjectProblem struct {
 	Object string `json:"object"` // name at the target
 	Err    string `json:"error"`  //
 
-	// Touches lists the paths that cannot be restored without the object.
-	Touches []AffectedPath `json:"touches"`
+	// Affected lists the paths that cannot be restored without the object.
+	Affected []AffectedPath `json:"touches"`
 }
 
 // AffectedPath is a file or folder that needs a damaged object.

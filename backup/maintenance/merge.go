@@ -58,7 +58,7 @@ func (p *pruner) mergeTombstones(ctx context.Context) error {
 	if len(merged) < p.minToMerge {
 		return nil
 	}
-	return p.repo.catalog.WriteTombstone(ctx, names, merged)
+	return p.repo.snapshots.WriteTombstone(ctx, names, merged)
 }
 
 // isDeleted reports whether a pack is listed in a tombstone and no longer exists.

@@ -21,13 +21,13 @@ import (
 
 // PruneOptions configures a prune.
 type PruneOptions struct {
-	Now      bool // delete unneeded data at once; a running backup may have to store some data twice
-	Progress func(report.Progress)
+	Immediate bool // delete unneeded data at once; a running backup may have to store some data twice
+	Progress  func(report.Progress)
 
-	// SpareDeleted makes the prune stop with [ErrDeleted] while [snapshot.Memory.Deleted] lists backups.
-	SpareDeleted bool
+	// ProtectDeleted makes the prune stop with [ErrDeleted] while [snapshot.LocalState.DeletedByOthers] lists backups.
+	ProtectDeleted bool
 
-	// Erase, together with Now, also replaces the packs that are mostly in use if they hold any data that only deleted
+	// Erase, together with Immediate, also replaces the packs that are mostly in use if they hold any data that only deleted
 	// snapshots need.
 	Erase bool
 }
@@ -44,7 +44,7 @@ var ErrListsLate = errors.New("a cloud drive frees space a day later")
 
 // ErrDeleted means that a prune stopped because it would have made snapshots deleted by another machine
 // unrecoverable.
-var ErrDeleted = errors.New("no space was freed because another machine has deleted backups")
+var ErrDeleted = errors.New("no space was freed because another computer has deleted backups")
 
 // PruneReport is the result of a prune.
 type PruneReport struct {
@@ -66,12 +66,12 @@ type PruneReport struct {
 // cannot be certain what the snapshots need, it deletes nothing and returns an error.
 func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, error) {
 	var result PruneReport
-	if o.Now && m.chunkStore.Backend().ListsLate() {
+	if o.Immediate && m.chunkStore.Backend().EventuallyConsistent() {
 		return result, ErrListsLate
 	}
 
 	started := time.Now()
-	stopProgress := report.Every(o.Progress, func() report.Progress {
+	stopProgress := report.PollProgress(o.Progress, func() report.Progress {
 		return report.Progress{Phase: "prune", Started: started}
 	})
 	defer stopProgress()
@@ -79,7 +79,7 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 	pruneErr := m.runPasses(ctx, o, &result)
 
 	// Parity can contain whole copies of small objects, so immediate deletion must purge it too.
-	if o.Now && pruneErr == nil {
+	if o.Immediate && pruneErr == nil {
 		pruneErr = m.chunkStore.PurgeParity(ctx)
 	}
 
@@ -89,15 +89,15 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 	return result, fmt.Errorf("pruning: %w", pruneErr)
 }
 
-// Reclaimable estimates how many bytes a prune with [PruneOptions.Now] and [PruneOptions.SpareDeleted] would free. It
-// changes nothing.
+// Reclaimable estimates how many bytes a prune with [PruneOptions.Immediate] and [PruneOptions.ProtectDeleted] would
+// free. It changes nothing.
 func (m *Maintainer) Reclaimable(ctx context.Context) (bytes int64, err error) {
-	if m.chunkStore.Backend().ListsLate() {
+	if m.chunkStore.Backend().EventuallyConsistent() {
 		return 0, nil
 	}
 
 	p := m.newPass(0, new(PruneReport))
-	p.spareDeleted = true
+	p.protectDeleted = true
 	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.markUsed} {
 		err := step(upstream.LongTask(ctx))
 		if errors.Is(err, ErrDeleted) {
@@ -108,7 +108,7 @@ func (m *Maintainer) Reclaimable(ctx context.Context) (bytes int64, err error) {
 		}
 	}
 
-	chosen := p.choose()
+	chosen := p.choosePacks()
 	for number, needed := range p.needed {
 		name := p.table.Name(number)
 		if _, exists := p.packs[name]; exists && (chosen[name] || p.isDue(name)) {
@@ -118,16 +118,16 @@ func (m *Maintainer) Reclaimable(ctx context.Context) (bytes int64, err error) {
 	return bytes, nil
 }
 
-// runPasses runs the passes of a prune, normally just one. With o.Now, it skips the grace period before deletion and
+// runPasses runs the passes of a prune, normally just one. With o.Immediate, it skips the grace period before deletion and
 // runs at least two passes: one to mark packs for deletion and one to delete them. Running out of space is an error
 // only if no pack was marked or deleted.
 func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *PruneReport) error {
-	wait := snapshot.Waiting
+	gracePeriod := snapshot.GracePeriod
 	passes := 1
-	if o.Now {
-		wait = 0
+	if o.Immediate {
+		gracePeriod = 0
 		passes = 2
-		ctx = upstream.Borrow(ctx) // the next pass frees more than the copies take
+		ctx = upstream.WithReserve(ctx) // the next pass frees more than the copies take
 	}
 
 	var erasure *erasure
@@ -138,8 +138,8 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 	var full error
 	for n := 1; n <= passes; n++ {
 		before := result.Marked + result.Removed
-		p := m.newPass(wait, result)
-		p.spareDeleted = o.SpareDeleted
+		p := m.newPass(gracePeriod, result)
+		p.protectDeleted = o.ProtectDeleted
 		p.erasure = erasure
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
@@ -148,7 +148,7 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 		// On a full disk, one more pass copies more, and another pass deletes the originals.
 		full = p.full
 		progressed := result.Marked+result.Removed > before
-		if o.Now && full != nil && progressed {
+		if o.Immediate && full != nil && progressed {
 			passes = min(n+2, maxPasses)
 		}
 	}
@@ -166,21 +166,21 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 // that chunk.
 type pruner struct {
 	*survey
-	wait       time.Duration
-	clock      func() time.Time
-	now        time.Time // when the tombstones had been read
-	minToMerge int       // merge small packs, index objects or tombstones only if there are this many
-	result     *PruneReport
+	gracePeriod time.Duration
+	clock       func() time.Time
+	now         time.Time // when the tombstones had been read
+	minToMerge  int       // merge small packs, index objects or tombstones only if there are this many
+	result      *PruneReport
 
-	spareDeleted bool     // see PruneOptions
-	erasure      *erasure // nil without [PruneOptions.Erase]
+	protectDeleted bool     // see PruneOptions
+	erasure        *erasure // nil without [PruneOptions.Erase]
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
 	snapshots  *snapshot.Listing
 	forgotten  []*snapshot.Snapshot
 	tainted    map[pack.Name]bool // packs with data to erase
-	used       slots              // the best location of each needed chunk
+	used       slotSet            // the best location of each needed chunk
 	needed     []usage            // by number of the pack
 	stuck      bool               // a needed chunk is lost, or could not be copied
 	held       map[pack.Name]bool // packs that contain such a chunk
@@ -195,23 +195,23 @@ type usage struct {
 	totalBytes int64 // bytes of all chunks in the pack
 }
 
-// slots is a bitset of chunk locations, indexed by [table.Loc.Slot].
-type slots []uint64
+// slotSet is a bitset of chunk locations, indexed by [table.Loc.Slot].
+type slotSet []uint64
 
-func (s slots) has(l table.Loc) bool { return (s[l.Slot/64]>>(l.Slot%64))&1 != 0 }
+func (s slotSet) has(l table.Loc) bool { return (s[l.Slot/64]>>(l.Slot%64))&1 != 0 }
 
-func (s slots) add(l table.Loc) { s[l.Slot/64] |= 1 << (l.Slot % 64) }
+func (s slotSet) add(l table.Loc) { s[l.Slot/64] |= 1 << (l.Slot % 64) }
 
-// newPass prepares one pass of a prune. wait is the grace period between marking an object for deletion and deleting
+// newPass prepares one pass of a prune. gracePeriod is the time between marking an object for deletion and deleting
 // it. The pass adds its statistics to result.
-func (m *Maintainer) newPass(wait time.Duration, result *PruneReport) *pruner {
+func (m *Maintainer) newPass(gracePeriod time.Duration, result *PruneReport) *pruner {
 	return &pruner{
-		survey:     m.newSurvey(m.chunkStore.ReadIndex),
-		wait:       wait,
-		clock:      time.Now,
-		minToMerge: defaultMinToMerge,
-		result:     result,
-		held:       make(map[pack.Name]bool),
+		survey:      m.newSurvey(m.chunkStore.ReadIndex),
+		gracePeriod: gracePeriod,
+		clock:       time.Now,
+		minToMerge:  defaultMinToMerge,
+		result:      result,
+		held:        make(map[pack.Name]bool),
 	}
 }
 
@@ -245,14 +245,14 @@ func (p *pruner) run(ctx context.Context) error {
 		}
 	}
 
-	// On a full disk, replace must still run, because it frees space.
+	// On a full disk, repack must still run, because it frees space.
 	err := p.merge(ctx)
 	if errors.Is(err, upstream.ErrFull) {
 		p.full = err
 	} else if err != nil {
 		return err
 	}
-	return p.replace(ctx)
+	return p.repack(ctx)
 }
 
 // close adds the problems of this pass to the result.
@@ -262,7 +262,7 @@ func (p *pruner) close() {
 
 // readTombstones reads the tombstones and determines which objects are due for deletion.
 func (p *pruner) readTombstones(ctx context.Context) error {
-	all, err := p.repo.catalog.ReadTombstones(ctx)
+	all, err := p.repo.snapshots.ReadTombstones(ctx)
 	if err != nil {
 		return err
 	}
@@ -288,7 +288,7 @@ func (p *pruner) readTombstones(ctx context.Context) error {
 // It first lists the deletion records (tombstones) a second time. Listings are not atomic, so the first may have
 // included a new record but missed one written just before it.
 func (p *pruner) readSnapshots(ctx context.Context) error {
-	listing, err := p.repo.catalog.Listing(ctx)
+	listing, err := p.repo.snapshots.Listing(ctx)
 	if err != nil {
 		return err
 	}
@@ -301,7 +301,7 @@ func (p *pruner) readSnapshots(ctx context.Context) error {
 	}
 
 	// An attacker may have forgotten snapshots written by a newer coffer, which this release cannot bring back.
-	removed, err := p.repo.catalog.ReadRemoved(ctx, listing)
+	removed, err := p.repo.snapshots.ReadRemoved(ctx, listing)
 	if err != nil {
 		return err
 	}
@@ -309,10 +309,10 @@ func (p *pruner) readSnapshots(ctx context.Context) error {
 		return err
 	}
 
-	p.forgotten = removed.Counted
+	p.forgotten = removed.Live
 
 	// By now, the listing has detected every deletion that this pass could make permanent.
-	if deleted, _ := p.repo.catalog.Deleted(); p.spareDeleted && len(deleted) > 0 {
+	if deleted, _ := p.repo.snapshots.DeletedByOthers(); p.protectDeleted && len(deleted) > 0 {
 		return ErrDeleted
 	}
 	return nil
@@ -331,7 +331,7 @@ func (p *pruner) readIndex(ctx context.Context) error {
 // it could otherwise delay a deletion for years.
 func (p *pruner) isOld(t time.Time) bool {
 	age := p.now.Sub(t)
-	return p.wait == 0 || age >= p.wait || age < -time.Hour
+	return p.gracePeriod == 0 || age >= p.gracePeriod || age < -time.Hour
 }
 
 // isDue reports whether the pack or snapshot named n is due for deletion in this prune pass.
@@ -346,28 +346,28 @@ func (p *pruner) markUsed(ctx context.Context) error {
 	chunkStore := p.repo.chunkStore
 	defer chunkStore.DropSegments()
 
-	p.used = make(slots, p.table.Len()/64+1)
-	walked := make(slots, len(p.used))
+	p.used = make(slotSet, p.table.Len()/64+1)
+	walked := make(slotSet, len(p.used))
 	lost := 0
 
 	// A lost directory ends the walk. A lost chunk of a file is only counted, and makes the pass stuck.
-	needs := &snapshot.Needs{Read: chunkStore.NodeData}
-	needs.Dir = func(id chunk.ID) (fresh bool, err error) {
+	walker := &snapshot.RefWalker{Read: chunkStore.NodeData}
+	walker.Dir = func(id chunk.ID) (fresh bool, err error) {
 		loc, exists := p.markChunk(id)
 		if !exists {
-			return false, fmt.Errorf("a repair is needed: %w", chunkStore.Missing(id))
+			return false, fmt.Errorf("a repair is needed: %w", chunkStore.MissingChunkError(id))
 		}
 		fresh = !walked.has(loc)
 		walked.add(loc)
 		return fresh, nil
 	}
-	needs.Data = func(id chunk.ID) {
+	walker.Data = func(id chunk.ID) {
 		if _, exists := p.markChunk(id); !exists {
 			lost++
 		}
 	}
 
-	err := needs.Walk(ctx, p.snapshots.Counted...)
+	err := walker.Walk(ctx, p.snapshots.Live...)
 	if p.table.Broken() {
 		return table.ErrDamaged
 	}
@@ -482,10 +482,10 @@ func (p *pruner) takeMerged() (names []string) {
 	return names
 }
 
-// replace compacts the packs that are small or waste too much space by copying their needed chunks to new packs. It
+// repack compacts the packs that are small or waste too much space by copying their needed chunks to new packs. It
 // marks the old packs for deletion by a later pass, along with superseded snapshots of unfinished backups.
-func (p *pruner) replace(ctx context.Context) error {
-	chosen := p.choose()
+func (p *pruner) repack(ctx context.Context) error {
+	chosen := p.choosePacks()
 	if err := p.copy(ctx, chosen); err != nil {
 		return err
 	}
@@ -514,19 +514,19 @@ func (p *pruner) replace(ctx context.Context) error {
 	if len(names) == 0 {
 		return nil
 	}
-	p.repo.catalog.Log.Info("packs and snapshots were removed", zap.Int("names", len(names)))
-	return p.repo.catalog.WriteTombstone(ctx, names, nil)
+	p.repo.snapshots.Log.Info("packs and snapshots were removed", zap.Int("names", len(names)))
+	return p.repo.snapshots.WriteTombstone(ctx, names, nil)
 }
 
 // replacedCheckpoints returns the snapshots of unfinished backups that another snapshot has superseded. It never
 // returns a complete snapshot, even if another claims to replace it.
 func (p *pruner) replacedCheckpoints() (names []pack.Name) {
 	isCheckpoint := make(map[pack.Name]bool)
-	for _, s := range p.snapshots.Counted {
-		isCheckpoint[s.Name] = s.Temporary()
+	for _, s := range p.snapshots.Live {
+		isCheckpoint[s.Name] = s.IsCheckpoint()
 	}
 
-	for _, s := range p.snapshots.Counted {
+	for _, s := range p.snapshots.Live {
 		for _, name := range s.Replaces {
 			if isCheckpoint[name] {
 				names = append(names, name)
@@ -536,9 +536,9 @@ func (p *pruner) replacedCheckpoints() (names []pack.Name) {
 	return names
 }
 
-// choose returns the packs to repack: those with too much unused data, and the small ones if there are many. It skips
+// choosePacks returns the packs to repack: those with too much unused data, and the small ones if there are many. It skips
 // packs younger than the grace period, so that a running backup rarely has to store data twice.
-func (p *pruner) choose() map[pack.Name]bool {
+func (p *pruner) choosePacks() map[pack.Name]bool {
 	chosen := make(map[pack.Name]bool)
 	small := make(map[pack.Name]bool)
 	for number, needed := range p.needed {
@@ -553,7 +553,7 @@ func (p *pruner) choose() map[pack.Name]bool {
 		switch {
 		case needed.chunks == 0, wasteful, p.tainted[name]:
 			chosen[name] = true
-		case p.repo.chunkStore.Small(listed.Size, needed.chunks):
+		case p.repo.chunkStore.IsSmallPack(listed.Size, needed.chunks):
 			small[name] = true
 		}
 	}
@@ -580,6 +580,6 @@ func (m *Maintainer) dropIndexes(ctx context.Context, objects []string) error {
 	if err := upstream.DeleteAll(ctx, m.chunkStore.Backend(), objects); err != nil {
 		return fmt.Errorf("deleting forged index objects: %w", err)
 	}
-	m.chunkStore.Distrust()
+	m.chunkStore.InvalidateIndex()
 	return nil
 }

@@ -31,8 +31,8 @@ type Occurrence struct {
 // It saves an edited copy of a snapshot before dropping the original, so it can be interrupted and repeated. A later
 // prune frees the space.
 func (m *Maintainer) Purge(ctx context.Context, all []Occurrence) (done int, err error) {
-	ctx = upstream.Borrow(upstream.LongTask(ctx))
-	l, err := m.catalog.Listing(ctx)
+	ctx = upstream.WithReserve(upstream.LongTask(ctx))
+	l, err := m.snapshots.Listing(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -51,7 +51,7 @@ func (m *Maintainer) Purge(ctx context.Context, all []Occurrence) (done int, err
 }
 
 func (m *Maintainer) purge(ctx context.Context, batch []Occurrence) (done int, err error) {
-	publisher, err := m.catalog.Begin(ctx)
+	publisher, err := m.snapshots.NewPublisher(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -87,7 +87,7 @@ func (p purger) without(ctx context.Context, o Occurrence) (*snapshot.Snapshot, 
 
 	next := *o.Snapshot
 	next.Exceptions = next.Without(o.Name)
-	next.Beside = nil // the half-read files of a checkpoint may include the entry
+	next.HalfReadLists = nil // the half-read files of a checkpoint may include the entry
 	gone, err := p.remove(ctx, &next.Root, strings.TrimPrefix(o.Name, "/"))
 	if err != nil {
 		return nil, fmt.Errorf("%s in snapshot %.8s: %w", o.Name, next.ID, err)

@@ -35,7 +35,7 @@ func (m *Maintainer) RenewLocks(ctx context.Context) (time.Time, error) {
 	}
 
 	// An attacker can provoke errors here, so they must not prevent the renewal of whatever is known to be needed.
-	snapshots, snapshotErr := m.catalog.Listing(ctx)
+	snapshots, snapshotErr := m.snapshots.Listing(ctx)
 	objects, indexErr := m.indexedPacks(ctx)
 	if snapshotErr == nil {
 		for _, missing := range snapshots.Missing {
@@ -62,7 +62,7 @@ func (m *Maintainer) RenewLocks(ctx context.Context) (time.Time, error) {
 // SamplePacks returns the object names of up to n random packs that are indexed and not marked for deletion, and
 // whose locks [Maintainer.RenewLocks] therefore renews.
 func (m *Maintainer) SamplePacks(ctx context.Context, n int) ([]string, error) {
-	if err := m.catalog.NoteTombstones(ctx); err != nil {
+	if err := m.snapshots.RefreshTombstones(ctx); err != nil {
 		return nil, err
 	}
 	packs, err := m.indexedPacks(ctx)

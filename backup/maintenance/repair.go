@@ -20,10 +20,10 @@ import (
 type RepairOptions struct {
 	// ReadData makes the repair read all data. Otherwise, it finds only packs that are missing or have a wrong length.
 	ReadData bool
-	Part     Part // with ReadData: the packs to read
+	Subset   Subset // with ReadData: the packs to read
 
 	// Others are other targets of the same backup key, which may have copies of damaged data.
-	Others []*snapshot.Catalog
+	Others []*snapshot.Manager
 
 	// GiveUp deletes unreadable snapshots and tombstones, and drops lost files from the other snapshots. No prune may
 	// run at the same time.
@@ -34,14 +34,14 @@ type RepairOptions struct {
 
 // RepairReport is the result of a repair.
 type RepairReport struct {
-	Indexes []string             `json:"indexes"` // damaged or forged index objects that were replaced
-	Packs   int                  `json:"packs"`   // packs that were added to the index from their footers
-	Lost    []ObjectProblem      `json:"lost"`    // unreadable objects of which no copy was found
-	Again   []string             `json:"again"`   // damaged or missing packs, which were removed
-	Cached  []string             `json:"cached"`  // damaged snapshots and tombstones that were replaced from the cache
-	Healed  int                  `json:"healed"`  // chunks of damaged packs that were found elsewhere
-	Chunks  int                  `json:"chunks"`  // lost chunks; the next backup stores those that its source still has
-	GivenUp []*snapshot.Snapshot `json:"givenUp"` // copies of snapshots, without the lost files
+	Indexes         []string             `json:"indexes"` // damaged or forged index objects that were replaced
+	IndexedPacks    int                  `json:"packs"`   // packs that were added to the index from their footers
+	Lost            []ObjectProblem      `json:"lost"`    // unreadable objects of which no copy was found
+	DamagedPacks    []string             `json:"again"`   // damaged or missing packs, which were removed
+	FromCache       []string             `json:"cached"`  // damaged snapshots and tombstones that were replaced from the cache
+	RecoveredChunks int                  `json:"healed"`  // chunks of damaged packs that were found elsewhere
+	LostChunks      int                  `json:"chunks"`  // lost chunks; the next backup stores those that its source still has
+	Salvaged        []*snapshot.Snapshot `json:"givenUp"` // copies of snapshots, without the lost files
 }
 
 // Repair replaces damaged data if it finds a copy: in other packs, in the undamaged parts of damaged packs, at other
@@ -65,7 +65,7 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 // refuseNewer returns [report.ErrVersion] if a newer coffer has written a document, a directory or a pack. It runs
 // before the other steps change anything.
 func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *RepairReport) error {
-	l, err := m.catalog.Listing(ctx)
+	l, err := m.snapshots.Listing(ctx)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *Repai
 	if err := m.chunkStore.Refresh(ctx); err != nil {
 		return err
 	}
-	if err := m.chunkStore.NewerIndex(); err != nil {
+	if err := m.chunkStore.CheckIndexVersion(); err != nil {
 		return err
 	}
 
@@ -87,7 +87,7 @@ func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *Repai
 		}
 		return node, err
 	}
-	if _, err := m.catalog.Lacking(ctx, readNode, l.Counted...); err != nil {
+	if _, err := m.snapshots.MissingChunks(ctx, readNode, l.Live...); err != nil {
 		return err
 	}
 
@@ -101,7 +101,7 @@ func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *Repai
 // repairDocuments restores damaged snapshots and deletion records (tombstones) from the local cache. One that is not
 // cached is reported as lost, or deleted if o.GiveUp allows it.
 func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
-	if err := m.catalog.NoteTombstones(ctx); err != nil {
+	if err := m.snapshots.RefreshTombstones(ctx); err != nil {
 		return err
 	}
 
@@ -112,12 +112,12 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 
 		object := dir + name.String()
 		if sealed := m.chunkStore.IntactCopy(dir, name); sealed != nil {
-			rep.Cached = append(rep.Cached, object)
+			rep.FromCache = append(rep.FromCache, object)
 			return m.chunkStore.PutSealed(ctx, object, sealed)
 		}
 
-		// After ErrBroken, the disk may still recover.
-		mayDelete := o.GiveUp && !errors.Is(err, store.ErrBroken)
+		// After ErrDiskIO, the disk may still recover.
+		mayDelete := o.GiveUp && !errors.Is(err, store.ErrDiskIO)
 		if !mayDelete {
 			rep.Lost = append(rep.Lost, ObjectProblem{Object: object, Err: err.Error()})
 			return nil
@@ -127,7 +127,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 		}
 
 		// The snapshot must go, because a prune stops at an unreadable snapshot.
-		return m.catalog.Drop(ctx, &snapshot.Snapshot{Name: name})
+		return m.snapshots.Drop(ctx, &snapshot.Snapshot{Name: name})
 	})
 }
 
@@ -140,12 +140,12 @@ func (m *Maintainer) repairForged(ctx context.Context, _ *RepairOptions, rep *Re
 // repairPacks rebuilds the index entries of unindexed packs from their footers. It then writes a tombstone for the
 // damaged and missing packs, so that every machine stores their chunks again.
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
-	options := CheckOptions{ReadData: o.ReadData, Part: o.Part}
-	c := m.newChecker(&checkProgress{options: options, known: m.catalog.Damage().Packs(), started: time.Now()})
-	stopProgress := report.Every(o.Progress, c.progress)
+	options := CheckOptions{ReadData: o.ReadData, Subset: o.Subset}
+	c := m.newChecker(&checkProgress{options: options, knownDamaged: m.snapshots.Damage().Packs(), started: time.Now()})
+	stopProgress := report.PollProgress(o.Progress, c.progress)
 	defer stopProgress()
 
-	if err := m.catalog.NoteTombstones(ctx); err != nil {
+	if err := m.snapshots.RefreshTombstones(ctx); err != nil {
 		return err
 	}
 	for _, step := range []func(context.Context) error{c.build, c.readFooters, c.readPacks} {
@@ -154,7 +154,7 @@ func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *Rep
 		}
 	}
 
-	rep.Packs = len(c.unindexed)
+	rep.IndexedPacks = len(c.unindexed)
 	replaced, err := c.writeIndex(ctx, c.unindexed)
 	rep.Indexes = append(rep.Indexes, replaced...)
 	if err != nil || len(c.damaged) == 0 {
@@ -163,33 +163,33 @@ func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *Rep
 
 	damaged := slices.SortedFunc(maps.Keys(c.damaged), pack.Name.Compare)
 	for _, n := range damaged {
-		rep.Again = append(rep.Again, store.PackName(n))
+		rep.DamagedPacks = append(rep.DamagedPacks, store.PackName(n))
 
 		// Neither an index object nor a footer says what this pack contained, so nobody can look for copies.
 		if _, known := c.table.Number(n); !known {
 			rep.Lost = append(rep.Lost, *c.problems[store.PackName(n)])
 		}
 	}
-	return m.catalog.WriteTombstone(ctx, damaged, nil)
+	return m.snapshots.WriteTombstone(ctx, damaged, nil)
 }
 
 // repairChunks finds the chunks that snapshots need and that no valid pack contains, and stores them again.
 func (m *Maintainer) repairChunks(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
-	l, err := m.catalog.Listing(ctx)
+	l, err := m.snapshots.Listing(ctx)
 	if err != nil {
 		return err
 	}
 
-	h := &healer{repo: m, others: o.Others}
-	healed, lost, err := h.heal(ctx, l.Counted)
+	h := &recoverer{repo: m, others: o.Others}
+	healed, lost, err := h.recoverChunks(ctx, l.Live)
 	if err != nil {
 		return err
 	}
-	rep.Healed = healed
-	rep.Chunks = len(lost)
+	rep.RecoveredChunks = healed
+	rep.LostChunks = len(lost)
 
 	if len(lost) > 0 && o.GiveUp {
-		rep.GivenUp, err = m.giveUp(ctx, l.Counted, lost)
+		rep.Salvaged, err = m.salvage(ctx, l.Live, lost)
 	}
 	return err
 }

@@ -15,13 +15,13 @@ import (
 // Each rule of FORMAT.md has a schedule that loses saved data without the rule, and loses nothing with it.
 // A schedule returns whether the data is still there.
 func TestRules(t *testing.T) {
-	for name, schedule := range map[string]func(s *scene, rule bool) bool{
-		"a writer looks after it has written the snapshot":               lookAfterwards,
-		"a writer looks whether its own snapshot was removed":            lookForOwnTombstone,
+	for name, schedule := range map[string]func(s *scenario, rule bool) bool{
+		"a writer confirms after it has written the snapshot":            confirmAfterWrite,
+		"a writer checks whether its own snapshot was removed":           checkOwnTombstone,
 		"a writer requests its snapshot by name":                         readBack,
 		"a writer lists the index again":                                 listIndexAgain,
 		"a prune reads tombstones before snapshots":                      tombstonesFirst,
-		"a prune does not delete what it names":                          twoPasses,
+		"a prune does not delete what it has just marked":                twoPasses,
 		"a prune copies what removed packs have":                         copyBeforeDelete,
 		"a prune keeps packs that it could not copy":                     keepStuck,
 		"a prune keeps tombstones while a chunk is lost":                 keepTombstones,
@@ -30,17 +30,17 @@ func TestRules(t *testing.T) {
 		"a prune ends if a snapshot is missing":                          missingSnapshot,
 		"a prune counts only packs of this target":                       otherTarget,
 		"a tombstone is never revoked":                                   neverRevoked,
-		"a tombstone outlives its packs":                                 outlives,
-		"a tombstone that does not open is not dropped":                  dropped,
+		"a tombstone outlives its packs":                                 tombstoneOutlivesPacks,
+		"a tombstone that does not open is not dropped":                  unreadableTombstoneStays,
 		"a tombstone waits a day where lists are late":                   lateLists,
-		"a new version is confirmed before the old one goes":             versions,
-		"retention keeps what this machine did not write":                strangers,
+		"a new version is confirmed before the old one goes":             confirmNewVersion,
+		"retention keeps what this machine did not write":                retentionKeepsForeign,
 	} {
 		t.Run(name, func(t *testing.T) {
-			if !schedule(newScene(t), true) {
+			if !schedule(newScenario(t), true) {
 				t.Error("data was lost")
 			}
-			if schedule(newScene(t), false) {
+			if schedule(newScenario(t), false) {
 				t.Error("nothing was lost without the rule: the schedule does not show why it is needed")
 			}
 		})
@@ -49,7 +49,7 @@ func TestRules(t *testing.T) {
 
 // The writer finds its data in a pack that no snapshot needs. A prune deletes this pack before the writer stores its
 // snapshot.
-func lookAfterwards(s *scene, rule bool) bool {
+func confirmAfterWrite(s *scenario, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	w.orphan(1)
 	prune := func() { x.prunes(); x.prunes() }
@@ -68,7 +68,7 @@ func lookAfterwards(s *scene, rule bool) bool {
 }
 
 // Another machine forgets the snapshot before its writer reports it as saved.
-func lookForOwnTombstone(s *scene, rule bool) bool {
+func checkOwnTombstone(s *scenario, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	remove := func() {
 		all, err := x.Snapshots(s.t.Context())
@@ -88,7 +88,7 @@ func lookForOwnTombstone(s *scene, rule bool) bool {
 }
 
 // The backend is rolled back after the snapshot was written.
-func readBack(s *scene, rule bool) bool {
+func readBack(s *scenario, rule bool) bool {
 	w := s.machine()
 	w.save(1)
 	old := s.backend.State()
@@ -107,13 +107,13 @@ func readBack(s *scene, rule bool) bool {
 }
 
 // The backend is rolled back to a state without a pack that the writer relies on.
-func listIndexAgain(s *scene, rule bool) bool {
+func listIndexAgain(s *scenario, rule bool) bool {
 	w := s.machine()
 	old := s.backend.State()
 	w.save(1)
 	p := w.begin() // the last time that it lists the index, without the rule
 	s.backend.Restore(old)
-	w.Accept()
+	w.AcceptLoss()
 	if rule {
 		return s.intact(w.save(1))
 	}
@@ -122,9 +122,9 @@ func listIndexAgain(s *scene, rule bool) bool {
 	return s.intact(snap)
 }
 
-// overtaken returns a saved snapshot whose data is only in a removed pack. The prune that removed the pack had read the
-// list of snapshots before this one was written.
-func overtaken(s *scene) *snapshot.Snapshot {
+// snapshotInRemovedPack returns a saved snapshot whose data is only in a removed pack. The prune that removed the pack
+// had read the list of snapshots before this one was written.
+func snapshotInRemovedPack(s *scenario) *snapshot.Snapshot {
 	w, x := s.machine(), s.machine()
 	w.orphan(1)
 	var saved *snapshot.Snapshot
@@ -133,8 +133,8 @@ func overtaken(s *scene) *snapshot.Snapshot {
 	return saved
 }
 
-func copyBeforeDelete(s *scene, rule bool) bool {
-	saved, y := overtaken(s), s.machine()
+func copyBeforeDelete(s *scenario, rule bool) bool {
+	saved, y := snapshotInRemovedPack(s), s.machine()
 	if rule {
 		y.prunes()
 		return s.intact(saved)
@@ -143,13 +143,13 @@ func copyBeforeDelete(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-func keepStuck(s *scene, rule bool) bool {
-	saved, y := overtaken(s), s.machine()
+func keepStuck(s *scenario, rule bool) bool {
+	saved, y := snapshotInRemovedPack(s), s.machine()
 	p := y.pass()
 	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed)
-	y.port.broken = make(map[string]bool) // for a while, packs cannot be read
+	y.conn.broken = make(map[string]bool) // for a while, packs cannot be read
 	for n := range s.packs() {
-		y.port.broken[store.PackName(n)] = true
+		y.conn.broken[store.PackName(n)] = true
 	}
 	y.steps(p, (*pruner).rescue)
 	if !p.stuck {
@@ -164,7 +164,7 @@ func keepStuck(s *scene, rule bool) bool {
 
 // A prune deletes a pack just before a backup reads the tombstone that names it. Another prune finds the chunk nowhere.
 // If it deleted the tombstone, the backup would never learn of the loss.
-func keepTombstones(s *scene, rule bool) bool {
+func keepTombstones(s *scenario, rule bool) bool {
 	w, x, y, z := s.machine(), s.machine(), s.machine(), s.machine()
 	s.machine().orphan(1)
 	b := w.begin()
@@ -179,12 +179,12 @@ func keepTombstones(s *scene, rule bool) bool {
 		late.stuck = late.stuck && rule
 		z.steps(late, (*pruner).delete)
 	})
-	return errors.Is(b.Publish(s.t.Context(), snap), snapshot.ErrOvertaken) || s.intact(snap)
+	return errors.Is(b.Publish(s.t.Context(), snap), snapshot.ErrConcurrentPrune) || s.intact(snap)
 }
 
 // A backup relies on an old pack. Two prunes have listed the snapshots before the backup writes its own snapshot. One
 // prune names the pack in a tombstone, and the other prune reads this tombstone.
-func tombstonesFirst(s *scene, rule bool) bool {
+func tombstonesFirst(s *scenario, rule bool) bool {
 	w, x, y := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
 	var saved *snapshot.Snapshot
@@ -204,13 +204,13 @@ func tombstonesFirst(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-func twoPasses(s *scene, rule bool) bool {
+func twoPasses(s *scenario, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	w.orphan(1)
 	var saved *snapshot.Snapshot
 	x.before("put tombstones/", func() { saved = w.save(1) })
 	p := x.pass()
-	x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).replace)
+	x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).repack)
 	if !rule {
 		for n := range p.packs {
 			if x.Store.Removed(n) {
@@ -226,25 +226,25 @@ func twoPasses(s *scene, rule bool) bool {
 // Two packs contain the same chunk. While a prune lists the tombstones, an old tombstone names the first pack, and a
 // new tombstone names the second. The list contains only the new tombstone. A concurrent prune sees only the old
 // tombstone.
-func readTwice(s *scene, rule bool) bool {
+func readTwice(s *scenario, rule bool) bool {
 	w, x, y := s.machine(), s.machine(), s.machine()
 	a := w.orphan(1)
 	b := s.machine().copyOf(1, a)
 	saved := w.save(1)
-	s.named(0x80, pack.Name{1}) // in the middle of the list
+	s.writeTombstone(0x80, pack.Name{1}) // in the middle of the list
 	var early *pruner
 	interrupt := func() {
-		s.named(0x00, a)
+		s.writeTombstone(0x00, a)
 		early = x.pass()
 		x.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
-		s.named(0xff, b)
+		s.writeTombstone(0xff, b)
 	}
 	late := y.pass()
 	y.before("listed tombstones/", interrupt)
 	if rule {
 		y.steps(late, (*pruner).readTombstones, (*pruner).readSnapshots)
 	} else {
-		y.port.do = nil
+		y.conn.do = nil
 		y.steps(late, (*pruner).readSnapshots)
 		y.before("listed tombstones/", interrupt)
 		y.steps(late, (*pruner).readTombstones)
@@ -266,9 +266,9 @@ func (m *machine) copyOf(seed int, first pack.Name) pack.Name {
 	return m.orphan(seed)
 }
 
-// named writes a tombstone of the given packs. The own name of the tombstone begins with a byte close to near. So a
+// writeTombstone writes a tombstone of the given packs. The own name of the tombstone begins with a byte close to near. So a
 // test can choose its place in a list, which is ordered by name.
-func (s *scene) named(near byte, names ...pack.Name) {
+func (s *scenario) writeTombstone(near byte, names ...pack.Name) {
 	s.t.Helper()
 	r := s.machine()
 	x := snapshot.Tombstone{Names: names}
@@ -281,10 +281,10 @@ func (s *scene) named(near byte, names ...pack.Name) {
 	}
 }
 
-func damagedSnapshot(s *scene, rule bool) bool {
+func damagedSnapshot(s *scenario, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	saved := w.save(1)
-	x.port.broken = map[string]bool{store.SnapshotDir + saved.ID: true}
+	x.conn.broken = map[string]bool{store.SnapshotDir + saved.ID: true}
 	for range 2 {
 		p := x.pass()
 		x.steps(p, (*pruner).readTombstones)
@@ -293,20 +293,20 @@ func damagedSnapshot(s *scene, rule bool) bool {
 			s.t.Fatal(err)
 		}
 		if !rule {
-			x.steps(p, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete, (*pruner).replace)
+			x.steps(p, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete, (*pruner).repack)
 		}
 	}
 	return s.intact(saved)
 }
 
-func missingSnapshot(s *scene, rule bool) bool {
+func missingSnapshot(s *scenario, rule bool) bool {
 	x := s.machine()
 	saved := x.save(1)
 	name := store.SnapshotDir + saved.ID
 	object := s.backend.Objects[name]
 	delete(s.backend.Objects, name) // hidden
 	if !rule {
-		x.Accept()
+		x.AcceptLoss()
 	}
 	for range 2 {
 		err := x.newPass(0, &PruneReport{}).run(s.t.Context())
@@ -319,12 +319,12 @@ func missingSnapshot(s *scene, rule bool) bool {
 }
 
 // Another target has a pack with the same chunk. A prune must not count this pack as a copy.
-func otherTarget(s *scene, rule bool) bool {
-	saved, y := overtaken(s), s.machine()
+func otherTarget(s *scenario, rule bool) bool {
+	saved, y := snapshotInRemovedPack(s), s.machine()
 	p := y.pass()
 	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex)
 	if !rule {
-		other := &scene{t: s.t, backend: testbackend.New(), keys: s.keys}
+		other := &scenario{t: s.t, backend: testbackend.New(), keys: s.keys}
 		m := other.machine()
 		n := m.orphan(1)
 		i, err := other.backend.Head(s.t.Context(), store.PackName(n))
@@ -338,7 +338,7 @@ func otherTarget(s *scene, rule bool) bool {
 }
 
 // A prune reads a tombstone and pauses. Then the tombstone is deleted, and a backup relies on the pack that it named.
-func neverRevoked(s *scene, rule bool) bool {
+func neverRevoked(s *scenario, rule bool) bool {
 	w, x, z := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
 	x.prunes() // names the pack
@@ -352,7 +352,7 @@ func neverRevoked(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-func (s *scene) deleteTombstones() {
+func (s *scenario) deleteTombstones() {
 	m := s.machine()
 	found, err := m.Store.ListNames(s.t.Context(), store.TombstoneDir)
 	must(s.t, err)
@@ -362,7 +362,7 @@ func (s *scene) deleteTombstones() {
 }
 
 // The index still describes a pack that was deleted. A service has compared the packs with the index before that.
-func outlives(s *scene, rule bool) bool {
+func tombstoneOutlivesPacks(s *scenario, rule bool) bool {
 	w, x, service := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
 	service.begin()
@@ -377,7 +377,7 @@ func outlives(s *scene, rule bool) bool {
 	return s.intact(service.save(1))
 }
 
-func dropped(s *scene, rule bool) bool {
+func unreadableTombstoneStays(s *scenario, rule bool) bool {
 	w, x, z := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
 	x.prunes()
@@ -404,32 +404,32 @@ func dropped(s *scene, rule bool) bool {
 	return s.intact(snap)
 }
 
-func lateLists(s *scene, rule bool) bool {
+func lateLists(s *scenario, rule bool) bool {
 	w, x, y := s.machine(), s.machine(), s.machine()
 	w.orphan(1)
 	old := s.backend.Infos()
 	saved := overtakenBy(s, w, x)
 	wait := time.Duration(0)
 	if rule {
-		wait = snapshot.Waiting
+		wait = snapshot.GracePeriod
 	}
 	p := y.newPass(wait, &PruneReport{})
 	y.steps(p, (*pruner).readTombstones)
-	y.port.stale = old // a late list, which does not contain the snapshot yet
+	y.conn.stale = old // a late list, which does not contain the snapshot yet
 	y.steps(p, (*pruner).readSnapshots)
-	y.port.stale = nil
+	y.conn.stale = nil
 	y.steps(p, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue, (*pruner).delete)
 	return s.intact(saved)
 }
 
-func overtakenBy(s *scene, w, x *machine) (saved *snapshot.Snapshot) {
+func overtakenBy(s *scenario, w, x *machine) (saved *snapshot.Snapshot) {
 	x.before("put tombstones/", func() { saved = w.save(1) })
 	x.prunes()
 	return saved
 }
 
 // The data of a forgotten snapshot is deleted while another version of the snapshot is written.
-func versions(s *scene, rule bool) bool {
+func confirmNewVersion(s *scenario, rule bool) bool {
 	w, x := s.machine(), s.machine()
 	saved := w.save(1)
 	prune := func() { x.prunes(); x.prunes() }
@@ -444,7 +444,7 @@ func versions(s *scene, rule bool) bool {
 	must(s.t, w.WriteTombstone(s.t.Context(), []pack.Name{saved.Name}, nil))
 	prune()
 	next := *saved
-	if err := p.Rewrite(s.t.Context(), &next); !errors.Is(err, snapshot.ErrOvertaken) {
+	if err := p.Rewrite(s.t.Context(), &next); !errors.Is(err, snapshot.ErrConcurrentPrune) {
 		s.t.Fatal(err)
 	}
 	return s.intact(saved)
@@ -452,7 +452,7 @@ func versions(s *scene, rule bool) bool {
 
 // A machine and its clone back up to one target. The machine then keeps only its last snapshot. Without the rule,
 // it also deletes the snapshot of the clone.
-func strangers(s *scene, rule bool) bool {
+func retentionKeepsForeign(s *scenario, rule bool) bool {
 	w, clone := s.machine(), s.machine()
 	first, p := w.save(1), w.begin() // w looks for clones before the clone has saved a snapshot
 	saved := *first
@@ -464,7 +464,7 @@ func strangers(s *scene, rule bool) bool {
 	mine := w.store(3)
 	mine.Time = time.Now().Add(time.Second)
 	must(s.t, p.Publish(s.t.Context(), mine))
-	_, err := w.Forget(s.t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+	_, err := w.Forget(s.t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 	must(s.t, err)
 	return s.intact(&saved)
 }

@@ -23,19 +23,19 @@ import (
 
 // A directory that is authentic but does not decode is newer. It stops a prune, a check and a repair.
 func TestUndecodableDirectory(t *testing.T) {
-	s := newScene(t)
+	s := newScenario(t)
 	m := s.machine()
 	p := m.begin()
 	snap := m.store(1)
 	node := []byte{1, 0, 99}
 	good, bad := snap.Root, tree.Entry{Name: "bad", Type: tree.Dir, Subtree: m.Store.Sum(node)}
 	in := scan.NewIntake(t.Context(), m.Store)
-	in.Fail(in.Tree(bad.Subtree, node))
+	in.Fail(in.AddNode(bad.Subtree, node))
 	in.Fail(in.Dir(&snap.Root, []tree.Entry{bad, good}))
 	must(t, in.Finish())
 	must(t, p.Publish(t.Context(), snap))
 	m.orphan(2)
-	pruned, err := m.Prune(t.Context(), PruneOptions{Now: true})
+	pruned, err := m.Prune(t.Context(), PruneOptions{Immediate: true})
 	if !errors.Is(err, report.ErrVersion) || pruned.Removed > 0 {
 		t.Errorf("prune: %+v, %v", pruned, err)
 	}
@@ -44,7 +44,7 @@ func TestUndecodableDirectory(t *testing.T) {
 		t.Errorf("check: %+v, %v", rep, err)
 	}
 	fixed, err := m.Repair(t.Context(), RepairOptions{GiveUp: true})
-	if !errors.Is(err, report.ErrVersion) || len(fixed.GivenUp) > 0 {
+	if !errors.Is(err, report.ErrVersion) || len(fixed.Salvaged) > 0 {
 		t.Fatalf("repair: %+v, %v", fixed, err)
 	}
 	e, err := snapshot.NewBrowser(m.Store).Stat(t.Context(), snap, "root/000001")
@@ -56,7 +56,7 @@ func TestUndecodableDirectory(t *testing.T) {
 // If a prune moves data during a check, the check reports no damage.
 func TestCheckDuringPrune(t *testing.T) {
 	for _, request := range []string{"list index/", "get packs/"} {
-		s := newScene(t)
+		s := newScenario(t)
 		old := s.machine().save(1, 2, 3, 4, 5)
 		s.machine().save(1)
 		m := s.machine()
@@ -67,7 +67,7 @@ func TestCheckDuringPrune(t *testing.T) {
 			other.prunes()
 		})
 		rep, err := m.Check(t.Context(), CheckOptions{ReadData: true})
-		if err != nil || len(rep.Problems) > 0 || rep.Snapshots != 1 || m.port.do != nil {
+		if err != nil || len(rep.Problems) > 0 || rep.Snapshots != 1 || m.conn.do != nil {
 			t.Errorf("a prune before %q: %+v, %v", request, rep, err)
 		}
 	}
@@ -75,7 +75,7 @@ func TestCheckDuringPrune(t *testing.T) {
 
 // A check continues if a prune deletes index objects after the check has read them once.
 func TestCheckDuringMerge(t *testing.T) {
-	s := newScene(t)
+	s := newScenario(t)
 	for i := range defaultMinToMerge {
 		s.machine().save(i)
 	}
@@ -102,23 +102,23 @@ func TestCheckDuringMerge(t *testing.T) {
 
 // An outdated list may contain an index object that a prune has deleted. A backup without a cache ignores this object.
 // A list that starts again from the beginning is an error.
-func TestOddLists(t *testing.T) {
-	s := newScene(t)
+func TestStaleListings(t *testing.T) {
+	s := newScenario(t)
 	s.machine().save(1)
 	m := s.machine()
 	var all []upstream.Info
 	must(t, s.backend.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
 	ghost := upstream.Info{Name: store.IndexDir + strings.Repeat("0", 32), Size: 1000}
-	m.port.stale = append([]upstream.Info{ghost}, all...)
+	m.conn.stale = append([]upstream.Info{ghost}, all...)
 	saved := m.save(2)
-	m.port.stale = nil
+	m.conn.stale = nil
 	if !s.intact(saved) {
 		t.Error("the backup is not complete")
 	}
 	all = nil
 	must(t, s.backend.List(t.Context(), "", "", func(i upstream.Info) error { all = append(all, i); return nil }))
-	m.port.stale = slices.Concat(all, all)
-	if _, err := m.Begin(t.Context()); !errors.Is(err, report.ErrCorrupt) {
+	m.conn.stale = slices.Concat(all, all)
+	if _, err := m.NewPublisher(t.Context()); !errors.Is(err, report.ErrCorrupt) {
 		t.Errorf("a list that repeats its names: got %v, want store.ErrCorrupt", err)
 	}
 }
@@ -127,7 +127,7 @@ func TestOddLists(t *testing.T) {
 // does not request the new pack again for each file.
 func TestRestoreDuringPrunes(t *testing.T) {
 	need.Slow(t)
-	s := newScene(t)
+	s := newScenario(t)
 	const files = 10
 	var seeds []int
 	for i := range files {
@@ -147,15 +147,15 @@ func TestRestoreDuringPrunes(t *testing.T) {
 		}
 	})
 	rep, err := restore.Run(t.Context(), m.Store, restore.Snapshot{Root: &saved.Root}, restore.Options{To: t.TempDir()})
-	if err != nil || len(rep.Failed) > 0 || rep.Files != files || m.port.do != nil || m.port.reads.Load() > files {
-		t.Errorf("%d files with %d requests, %v, %v", rep.Files, m.port.reads.Load(), rep.Failed, err)
+	if err != nil || len(rep.Failed) > 0 || rep.Files != files || m.conn.do != nil || m.conn.reads.Load() > files {
+		t.Errorf("%d files with %d requests, %v, %v", rep.Files, m.conn.reads.Load(), rep.Failed, err)
 	}
 }
 
 // Of two packs with the same chunks, a prune removes one only if readers can use the other.
 func TestPruneKeepsReadableCopy(t *testing.T) {
 	for _, fault := range []string{"damaged", "damaged and not preferred", "in no index"} {
-		s := newScene(t)
+		s := newScenario(t)
 		m, twin := s.machine(), s.machine()
 		first, second := m.orphan(1), twin.orphan(1)
 		saved, preferred := m.save(1), slices.MinFunc([]pack.Name{first, second}, pack.Name.Compare)
@@ -190,7 +190,7 @@ func TestPruneKeepsReadableCopy(t *testing.T) {
 // Packs that are full of tiny chunks are not merged again in every prune.
 func TestPruneKeepsTinyChunks(t *testing.T) {
 	need.Slow(t)
-	s := newScene(t)
+	s := newScenario(t)
 	m, format := s.machine(), store.DefaultFormat
 	format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
 	st, err := store.Open(store.Config{Backend: s.backend, Keys: s.keys, Format: format})

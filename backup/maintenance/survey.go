@@ -28,10 +28,10 @@ type survey struct {
 	table     *table.Table             // also contains packs that do not exist, with the state Lost
 	unindexed []*pack.Manifest         // see readFooters
 
-	mu       sync.Mutex
-	opaque   error                     // the first problem for which isOpaque is true
-	problems map[string]*ObjectProblem // by object
-	damaged  map[pack.Name]bool        // packs that are certainly missing or damaged
+	mu           sync.Mutex
+	inconclusive error                     // the first problem for which isInconclusive is true
+	problems     map[string]*ObjectProblem // by object
+	damaged      map[pack.Name]bool        // packs that are certainly missing or damaged
 }
 
 // indexReader reads an index object, from the cache or from the backend.
@@ -62,7 +62,7 @@ func (m *Maintainer) newSurvey(read indexReader) *survey {
 	}
 }
 
-// FindLostPacks marks the indexed packs that are missing or truncated as lost, so that [snapshot.Catalog.Lacking]
+// FindLostPacks marks the indexed packs that are missing or truncated as lost, so that [snapshot.Manager.MissingChunks]
 // reports their chunks. It reads no pack, and changes nothing in the repository. The caller must have read the
 // tombstones.
 func (m *Maintainer) FindLostPacks(ctx context.Context) error {
@@ -86,7 +86,7 @@ func (v *survey) build(ctx context.Context) error {
 
 	v.examineIndexes()
 	for n := range v.table.Packs() {
-		if err := v.examine(ctx, n); err != nil {
+		if err := v.checkPackSize(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -155,10 +155,10 @@ func (v *survey) add(manifest *pack.Manifest) int {
 	return v.table.Add(manifest, state)
 }
 
-// examine marks pack number n as lost if it is missing from the backend or has the wrong size. Listings can be stale,
+// checkPackSize marks pack number n as lost if it is missing from the backend or has the wrong size. Listings can be stale,
 // so it confirms with a Head request before reporting a problem. Only valid packs are confirmed and reported, since a
 // prune may have deleted others.
-func (v *survey) examine(ctx context.Context, n int) error {
+func (v *survey) checkPackSize(ctx context.Context, n int) error {
 	name := v.table.Name(n)
 	size := seal.SealedSize(int64(v.table.Size(n)))
 	if v.packs[name].Size == size {
@@ -248,7 +248,7 @@ func (v *survey) findNewerPacks(ctx context.Context) error {
 			v.problem(object, err)
 		}
 	}
-	return v.opaque
+	return v.inconclusive
 }
 
 // eachManifest calls fn once with the number and the manifest of each pack in the table. The survey does not keep the
@@ -289,10 +289,10 @@ func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) 
 	return chunkStore.EachIndex(ctx, readable, chunkStore.ReadIndex, visitIndex)
 }
 
-// isOpaque reports whether err leaves it unknown if an object is intact. That is so when the object's format is too
+// isInconclusive reports whether err leaves it unknown if an object is intact. That is so when the object's format is too
 // new, the provider withholds it, or the whole disk has failed.
-func isOpaque(err error) bool {
-	return errors.Is(err, report.ErrVersion) || errors.Is(err, upstream.ErrWithheld) ||
+func isInconclusive(err error) bool {
+	return errors.Is(err, report.ErrVersion) || errors.Is(err, upstream.ErrRetrievalBlocked) ||
 		errors.Is(err, upstream.ErrDiskFailed)
 }
 
@@ -300,8 +300,8 @@ func isOpaque(err error) bool {
 func (v *survey) problem(object string, err error) *ObjectProblem {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.opaque == nil && isOpaque(err) {
-		v.opaque = err
+	if v.inconclusive == nil && isInconclusive(err) {
+		v.inconclusive = err
 	}
 	if v.problems[object] == nil {
 		v.problems[object] = &ObjectProblem{Object: object, Err: err.Error()}

@@ -33,11 +33,11 @@ var (
 // A world simulates a target and five machines that back up, prune, forget, forge and tag. It runs one request at a
 // time and chooses the machine at random. So a machine can pause for any time before each request.
 type world struct {
-	kind  worldKind
-	rnd   *rand.Rand
-	clock time.Time
-	keys  *seal.Keys
-	judge *repo // reads the backend without waiting for a turn
+	kind    worldKind
+	rnd     *rand.Rand
+	clock   time.Time
+	keys    *seal.Keys
+	auditor *repo // reads the backend without waiting for a turn
 
 	mu       sync.Mutex
 	objects  []*worldObject // also deleted ones, for late lists
@@ -75,7 +75,7 @@ const worldSteps = 900
 
 // worldMachine is one machine. It runs one program at a time.
 type worldMachine struct {
-	testbackend.Plain
+	testbackend.Defaults
 	w     *world
 	id    int
 	repo  *repo
@@ -94,9 +94,9 @@ func (w *world) machine(id int) *worldMachine {
 
 // boot starts another process of the machine, which has lost its cache.
 func (m *worldMachine) boot() {
-	remembers := m.repo.Memory
+	remembers := m.repo.LocalState
 	m.repo = open(m, m.w.keys)
-	m.repo.Memory = remembers
+	m.repo.LocalState = remembers
 }
 
 // request waits for a turn. Sometimes the answer is lost, or the request takes effect much later. Then
@@ -157,13 +157,13 @@ func (w *world) put(name string, data []byte) {
 	n, _ := pack.ParseName(name[strings.LastIndex(name, "/")+1:])
 	switch {
 	case strings.HasPrefix(name, store.PackDir):
-		rec, err := w.judge.Store.Footer(context.Background(), n, upstream.Info{Name: name, Size: int64(len(data))})
+		rec, err := w.auditor.Store.Footer(context.Background(), n, upstream.Info{Name: name, Size: int64(len(data))})
 		if err != nil {
 			panic(err)
 		}
 		rec.Each(func(_ int, _ uint32, c pack.Chunk) { o.chunks = append(o.chunks, c.ID) })
 	case strings.HasPrefix(name, store.TombstoneDir):
-		payload, err := w.judge.Store.OpenDoc(name, data)
+		payload, err := w.auditor.Store.OpenDoc(name, data)
 		if err != nil {
 			panic(err)
 		}
@@ -289,20 +289,20 @@ func (m *worldMachine) promise(s *snapshot.Snapshot) {
 	w.audit()
 }
 
-// still is a read-only view of the backend, for world.judge.
-type still struct {
+// readOnlyBackend is a read-only view of the backend, for world.auditor.
+type readOnlyBackend struct {
 	upstream.Backend
 	w *world
 }
 
-func (s still) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (s readOnlyBackend) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	return s.w.get(name, off, n)
 }
 
 // backup saves the files that the disk has now, and then keeps only the last snapshots.
 func (m *worldMachine) backup(ctx context.Context) {
 	w := m.w
-	p, err := m.repo.Begin(ctx)
+	p, err := m.repo.NewPublisher(ctx)
 	if err != nil {
 		return
 	}
@@ -327,10 +327,10 @@ func (m *worldMachine) backup(ctx context.Context) {
 		m.promise(s)
 	}
 	if last > 0 {
-		rep, _ := m.repo.Forget(ctx, snapshot.ForgetOptions{Keep: snapshot.Keep{Daily: last}})
+		rep, _ := m.repo.Forget(ctx, snapshot.ForgetOptions{Keep: snapshot.Retention{Daily: last}})
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if slices.ContainsFunc(rep.Removed, func(x *snapshot.Snapshot) bool { return x.First == s.First || x.User == "thief" }) {
+		if slices.ContainsFunc(rep.Removed, func(x *snapshot.Snapshot) bool { return x.First == s.First || x.User == "attacker" }) {
 			w.lost = "the last backup, or the rules counted a forged one"
 		}
 	}
@@ -351,7 +351,7 @@ func (m *worldMachine) prune(ctx context.Context) {
 		return
 	}
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.markUsed, p.delete, p.replace} {
+	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.markUsed, p.delete, p.repack} {
 		if step(ctx) != nil {
 			return
 		}
@@ -359,7 +359,7 @@ func (m *worldMachine) prune(ctx context.Context) {
 }
 
 // owner acts as the owner of the backups: it forgets a snapshot, changes its tags, or brings one back. Or it
-// acts as a thief, who forges a newer one.
+// acts as an attacker, who forges a newer one.
 func (m *worldMachine) owner(ctx context.Context) {
 	l, err := m.repo.Listing(ctx)
 	if err != nil {
@@ -374,15 +374,15 @@ func (m *worldMachine) owner(ctx context.Context) {
 		if err == nil {
 			m.promise(found[0])
 		}
-	case (do == 1 || do == 2) && len(l.Counted) > 0:
-		p, err := m.repo.Begin(ctx)
+	case (do == 1 || do == 2) && len(l.Live) > 0:
+		p, err := m.repo.NewPublisher(ctx)
 		if err != nil {
 			return
 		}
-		old := l.Counted[one%len(l.Counted)]
+		old := l.Live[one%len(l.Live)]
 		next := *old
 		if do == 2 {
-			next.Time, next.User, next.Unrecorded = old.Time.Add(time.Duration(one+1)*day), "thief", one%4 > 0
+			next.Time, next.User, next.Unrecorded = old.Time.Add(time.Duration(one+1)*day), "attacker", one%4 > 0
 			p.Rewrite(ctx, &next)
 			return
 		}
@@ -391,8 +391,8 @@ func (m *worldMachine) owner(ctx context.Context) {
 			m.promise(&next)
 			m.repo.WriteTombstone(ctx, []pack.Name{old.Name}, nil)
 		}
-	case len(l.Counted) > 0:
-		m.repo.Forget(ctx, snapshot.ForgetOptions{IDs: []string{l.Counted[one%len(l.Counted)].ID}})
+	case len(l.Live) > 0:
+		m.repo.Forget(ctx, snapshot.ForgetOptions{IDs: []string{l.Live[one%len(l.Live)].ID}})
 	}
 }
 
@@ -400,7 +400,7 @@ func (m *worldMachine) owner(ctx context.Context) {
 func runWorld(kind worldKind, seed uint64) *world {
 	w := &world{kind: kind, rnd: rand.New(rand.NewPCG(seed, 1)), clock: time.Now(), keys: seal.NewKey().Keys(seal.NewID()),
 		named: make(map[pack.Name]time.Time), promises: make(map[pack.Name]*promise), trees: make(map[chunk.ID][]chunk.ID), files: []int{1, 2, 3}}
-	w.judge = open(still{w: w}, w.keys)
+	w.auditor = open(readOnlyBackend{w: w}, w.keys)
 	programs := [][]func(*worldMachine, context.Context){
 		{(*worldMachine).backup},
 		{(*worldMachine).backup, (*worldMachine).backup, (*worldMachine).prune},
@@ -414,7 +414,7 @@ func runWorld(kind worldKind, seed uint64) *world {
 	}
 	at := 0
 	for w.lost == "" && w.step < worldSteps {
-		w.happen(machines)
+		w.randomEvent(machines)
 		if w.rnd.IntN(4) == 0 {
 			at = w.rnd.IntN(len(machines))
 		}
@@ -441,8 +441,8 @@ func runWorld(kind worldKind, seed uint64) *world {
 	return w
 }
 
-// happen lets time pass and causes events other than requests.
-func (w *world) happen(machines []*worldMachine) {
+// randomEvent lets time pass and causes events other than requests.
+func (w *world) randomEvent(machines []*worldMachine) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.step++
@@ -505,8 +505,8 @@ func TestWorlds(t *testing.T) {
 	for _, kind := range []worldKind{
 		{name: "lists are complete"},
 		{name: "everything is merged all the time", merge: true},
-		{name: "lists are up to an hour late", lag: time.Hour, wait: snapshot.Waiting},
-		{name: "lists are late, and everything is merged", lag: time.Hour, wait: snapshot.Waiting, merge: true},
+		{name: "lists are up to an hour late", lag: time.Hour, wait: snapshot.GracePeriod},
+		{name: "lists are late, and everything is merged", lag: time.Hour, wait: snapshot.GracePeriod, merge: true},
 		{name: "prunes do not copy what is needed", merge: true, careless: true},
 	} {
 		t.Run(kind.name, func(t *testing.T) {

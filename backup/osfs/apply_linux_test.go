@@ -12,7 +12,7 @@ import (
 // Extended attributes are also restored and removed for files and directories that are read-only. Root may always
 // change them, so the test runs itself again as another user.
 func TestApplyReadOnly(t *testing.T) {
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
 

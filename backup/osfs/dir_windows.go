@@ -356,5 +356,5 @@ func appendNames(names []string, b []byte) []string {
 	}
 }
 
-// Snapshots reports whether a directory holds file system snapshots. They are detected only on Linux.
-func Snapshots(string, uint64) bool { return false }
+// HoldsSnapshots reports whether a directory holds file system snapshots. They are detected only on Linux.
+func HoldsSnapshots(string, uint64) bool { return false }

@@ -218,5 +218,5 @@ func (f *File) NextData(off int64) int64 {
 	return at
 }
 
-// Sparse marks a new file as sparse on Windows. It does nothing on Unix, where unwritten ranges take no space anyway.
-func (f *File) Sparse() {}
+// SetSparse marks a new file as sparse on Windows. It does nothing on Unix, where unwritten ranges take no space anyway.
+func (f *File) SetSparse() {}

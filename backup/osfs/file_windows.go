@@ -78,8 +78,8 @@ func (f *File) Holes(int64) ([]tree.Hole, error) { return nil, nil }
 // this is always off.
 func (f *File) NextData(off int64) int64 { return off }
 
-// Sparse saves space for ranges that are never written, if the file system supports that.
-func (f *File) Sparse() {
+// SetSparse saves space for ranges that are never written, if the file system supports that.
+func (f *File) SetSparse() {
 	var n uint32
 	_ = windows.DeviceIoControl(f.handle(), windows.FSCTL_SET_SPARSE, nil, 0, nil, 0, &n, nil)
 }

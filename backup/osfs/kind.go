@@ -5,11 +5,11 @@ type Kind uint8
 
 // The kinds of file systems.
 const (
-	Local     Kind = iota // ext4, APFS, NTFS and all others that are not named here
-	NFS                   // has the metadata of the server's disk
-	FAT                   // FAT and exFAT: the change time copies the modification time, and inode numbers are invented
-	FUSEDisk              // a FUSE driver on a block device, possibly exFAT
-	Emulation             // SMB, other FUSE file systems, and the shared folders of virtual machines
+	Local    Kind = iota // ext4, APFS, NTFS and all others that are not named here
+	NFS                  // has the metadata of the server's disk
+	FAT                  // FAT and exFAT: the change time copies the modification time, and inode numbers are invented
+	FUSEDisk             // a FUSE driver on a block device, possibly exFAT
+	Emulated             // SMB, other FUSE file systems, and the shared folders of virtual machines
 )
 
 // HasChangeTime reports whether each write to a file gives it a new change time, which programs cannot set back.

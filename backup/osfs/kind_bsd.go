@@ -4,12 +4,12 @@ package osfs
 
 import "golang.org/x/sys/unix"
 
-// kindOf classifies the file system that contains an open directory. If statfs fails, it returns [Emulation], a kind
+// kindOf classifies the file system that contains an open directory. If statfs fails, it returns [Emulated], a kind
 // whose change times are not trusted.
 func kindOf(fd handle, _ uint64) Kind {
 	var st unix.Statfs_t
 	if unix.Fstatfs(fd, &st) != nil {
-		return Emulation
+		return Emulated
 	}
 	return kindByName(unix.ByteSliceToString(st.Fstypename[:]))
 }

@@ -14,11 +14,11 @@ import (
 const virtualBoxMagic = 0x786f4256
 
 // kindOf classifies the file system that contains an open directory, whose device number is dev. If statfs fails, it
-// returns [Emulation], a kind whose change times are not trusted.
+// returns [Emulated], a kind whose change times are not trusted.
 func kindOf(fd handle, dev uint64) Kind {
 	var st unix.Statfs_t
 	if unix.Fstatfs(fd, &st) != nil {
-		return Emulation
+		return Emulated
 	}
 
 	switch uint32(st.Type) {
@@ -27,13 +27,13 @@ func kindOf(fd handle, dev uint64) Kind {
 	case unix.MSDOS_SUPER_MAGIC, unix.EXFAT_SUPER_MAGIC:
 		return FAT
 	case unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.V9FS_MAGIC, virtualBoxMagic:
-		return Emulation
+		return Emulated
 	case unix.FUSE_SUPER_MAGIC:
 		// Only a file system on a block device has a major number other than 0.
 		if unix.Major(dev) != 0 {
 			return FUSEDisk
 		}
-		return Emulation
+		return Emulated
 	}
 	return Local
 }

@@ -13,7 +13,7 @@ func kindByName(name string) Kind {
 	case strings.Contains(name, "fat"), strings.HasPrefix(name, "msdos"):
 		return FAT
 	case strings.Contains(name, "fuse"), name == "smbfs", name == "afpfs", name == "webdav":
-		return Emulation
+		return Emulated
 	}
 	return Local
 }

@@ -67,14 +67,14 @@ func (d *Dir) Naming(probe string) Naming {
 	return AnyName
 }
 
-// Fit maps the names in one directory to names that the file system can store. The callback returns the file system's
-// naming rules, and is called only if some name is not portable.
+// EscapeNames maps the names in one directory to names that the file system can store. The callback returns the file
+// system's naming rules, and is called only if some name is not portable.
 //
 // Disallowed bytes are percent-encoded as in a URL. If two names differ only in case, the first in byte order is
 // kept, and leading bytes of the second are encoded until the names differ: README stays, and readme becomes
 // %72eadme.
-func Fit(names []string, naming func() Naming) []string {
-	fit := fitAll(names, Restricted)
+func EscapeNames(names []string, naming func() Naming) []string {
+	fit := escapeAll(names, Restricted)
 	if slices.Equal(fit, names) {
 		return names
 	}
@@ -83,14 +83,14 @@ func Fit(names []string, naming func() Naming) []string {
 	case AnyName:
 		return names
 	case NoCase:
-		return fitAll(names, NoCase)
+		return escapeAll(names, NoCase)
 	}
 	return fit
 }
 
-// fitAll percent-encodes the given file names so that they are valid under the naming rules n, and remain distinct
+// escapeAll percent-encodes the given file names so that they are valid under the naming rules n, and remain distinct
 // when case and Unicode normalization are ignored.
-func fitAll(names []string, n Naming) []string {
+func escapeAll(names []string, n Naming) []string {
 	all := make([]string, len(names))
 	taken := make(map[string]bool, len(names))
 	for i, name := range names {
@@ -128,9 +128,9 @@ func fold(name string) string {
 	return strings.ToLower(name)
 }
 
-// FitPath turns an absolute path of any system into a relative one that this system can store:
+// EscapePath turns an absolute path of any system into a relative one that this system can store:
 // C:/Users/anna becomes C/Users/anna.
-func FitPath(name string) string {
+func EscapePath(name string) string {
 	// Clean removes "..", which a forged snapshot may contain.
 	names := strings.Split(path.Clean("/" + name)[1:], "/")
 	names[0] = strings.TrimSuffix(names[0], ":")

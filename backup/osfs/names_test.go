@@ -35,7 +35,7 @@ func TestNamesOfWindows(t *testing.T) {
 	for _, f := range files {
 		names = append(names, f.name)
 	}
-	for i, got := range Fit(names, func() Naming { return Restricted }) {
+	for i, got := range EscapeNames(names, func() Naming { return Restricted }) {
 		if got != files[i].want {
 			t.Errorf("%q becomes %q, want %q", files[i].name, got, files[i].want)
 		}
@@ -45,7 +45,7 @@ func TestNamesOfWindows(t *testing.T) {
 func TestNamesOfMacOS(t *testing.T) {
 	names := []string{"README", "a:b", "aux", "e\u0301", "readme", "\u00e9", "\xff"}
 	want := []string{"README", "a:b", "aux", "e\u0301", "%72eadme", "%C3%A9", "%FF"}
-	if got := Fit(names, func() Naming { return NoCase }); !slices.Equal(got, want) {
+	if got := EscapeNames(names, func() Naming { return NoCase }); !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
@@ -56,7 +56,7 @@ func TestNamesDiffer(t *testing.T) {
 		names := rapid.SliceOfNDistinct(rapid.StringMatching(`[aA%146:. ux]{1,5}`), 1, 40, rapid.ID[string]).Draw(t, "names")
 		slices.Sort(names)
 		seen := make(map[string]string)
-		for i, fit := range fitAll(names, Restricted) {
+		for i, fit := range escapeAll(names, Restricted) {
 			name := names[i]
 			if other, found := seen[strings.ToUpper(fit)]; found {
 				t.Fatalf("%q and %q both become %q", other, name, fit)

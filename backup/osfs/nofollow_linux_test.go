@@ -38,7 +38,7 @@ func TestApplyFollowsNothing(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "fifo")); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.Make(e); err != nil {
+	if err := d.MakeSpecial(e); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Apply(e.Name, e); err != nil {

@@ -69,8 +69,8 @@ func Privileged(e *tree.Entry) bool {
 	return e.Type == tree.File && (e.Mode&setuidOrSetgid != 0 || slices.ContainsFunc(e.Xattrs, isCapability))
 }
 
-// Self returns the effective user and group of this process.
-func Self() (uid, gid uint32) { return uint32(os.Geteuid()), uint32(os.Getegid()) }
+// EffectiveIDs returns the effective user and group of this process.
+func EffectiveIDs() (uid, gid uint32) { return uint32(os.Geteuid()), uint32(os.Getegid()) }
 
 // OwnerError means that the process is not permitted to set a file's owner, or that the file system cannot store it.
 type OwnerError struct {
@@ -100,8 +100,8 @@ func Stat(path string) (e tree.Entry, err error) {
 	return e, err
 }
 
-// Missing returns how many directories must be created so that path exists.
-func Missing(path string) (n int64) {
+// MissingDirs returns how many directories must be created so that path exists.
+func MissingDirs(path string) (n int64) {
 	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
 		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 			break
@@ -131,7 +131,7 @@ func MakeAll(path string) (*Dir, error) {
 // errors are returned unchanged.
 func explainBrokenLink(mkdirErr error) error {
 	var failed *fs.PathError
-	if !errors.As(mkdirErr, &failed) || Missing(failed.Path) == 0 {
+	if !errors.As(mkdirErr, &failed) || MissingDirs(failed.Path) == 0 {
 		return mkdirErr
 	}
 
@@ -167,9 +167,9 @@ func (d *Dir) ReadSmall(name string, most int) ([]byte, error) {
 // ErrNameTooLong means that the file system cannot have a name of this length.
 const ErrNameTooLong = syscall.ENAMETOOLONG
 
-// MoveAway moves an entry of d to the given directory and name. It returns fs.ErrExist if the new name is taken. Unlike
+// MoveNonAtomic moves an entry of d to the given directory and name. It returns fs.ErrExist if the new name is taken. Unlike
 // in [Dir.Move], this check is not atomic, so the caller must choose a name that no other program uses.
-func (d *Dir) MoveAway(name string, to *Dir, as string) error {
+func (d *Dir) MoveNonAtomic(name string, to *Dir, as string) error {
 	if err := to.Stat(as, new(tree.Entry)); !errors.Is(err, fs.ErrNotExist) {
 		return cmp.Or(err, fs.ErrExist)
 	}

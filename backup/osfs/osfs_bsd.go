@@ -27,8 +27,8 @@ func startWriteback(int, int) {}
 // Linux version detects bind mounts, which can have the same device number as their parent directory.
 func mountRoot(int, string) bool { return false }
 
-// Snapshots reports whether a directory holds file system snapshots. They are detected only on Linux.
-func Snapshots(string, uint64) bool { return false }
+// HoldsSnapshots reports whether a directory holds file system snapshots. They are detected only on Linux.
+func HoldsSnapshots(string, uint64) bool { return false }
 
 // visibleUser and visibleGroup return the given ID unchanged. Only on Linux can a user namespace hide a file's owner.
 func visibleUser(id uint32) uint32  { return id }

@@ -22,7 +22,7 @@ func openTop(string) (handle, error)          { return closed, errNone }
 func openDir(handle, string) (handle, error)  { return closed, errNone }
 func closeDir(handle)                         {}
 func identify(handle) (uint64, uint64, error) { return 0, 0, errNone }
-func Snapshots(string, uint64) bool           { return false }
+func HoldsSnapshots(string, uint64) bool      { return false }
 func kindOf(handle, uint64) Kind              { return Local }
 func InUse(error) bool                        { return false }
 
@@ -30,7 +30,7 @@ func (*Dir) File(string) (*File, error)          { return nil, errNone }
 func (*Dir) Create(string) (*File, error)        { return nil, errNone }
 func (*Dir) Reopen(string) (*File, error)        { return nil, errNone }
 func (*Dir) Mkdir(string) error                  { return errNone }
-func (*Dir) Make(*tree.Entry) error              { return errNone }
+func (*Dir) MakeSpecial(*tree.Entry) error       { return errNone }
 func (*Dir) Link(string, *Dir, string) error     { return errNone }
 func (*Dir) Names() ([]string, error)            { return nil, errNone }
 func (*Dir) Rename(string, *Dir, string) error   { return errNone }
@@ -40,9 +40,9 @@ func (*Dir) Remove(string) error                 { return errNone }
 func (*Dir) Stat(string, *tree.Entry) error      { return errNone }
 func (*Dir) Sync() error                         { return errNone }
 func (*Dir) Chmod(uint32) error                  { return errNone }
-func (*Dir) Mine() bool                          { return false }
-func (*Dir) OwnsNew() bool                       { return false }
-func (*Dir) Allow() uint32                       { return 0 }
+func (*Dir) OwnedBySelf() bool                   { return false }
+func (*Dir) OwnsNewFiles() bool                  { return false }
+func (*Dir) MakeWritable() uint32                { return 0 }
 func (*Dir) Apply(string, *tree.Entry) error     { return errNone }
 func (*Dir) Details(string, *tree.Entry) error   { return errNone }
 func (*File) Stat(*tree.Entry) error             { return errNone }
@@ -59,4 +59,4 @@ func (*File) WriteAt([]byte, int64) (int, error) { return 0, errNone }
 func (*File) Truncate(int64) error               { return errNone }
 func (*File) Sync() error                        { return errNone }
 func (*File) Flush() error                       { return errNone }
-func (*File) Sparse()                            {}
+func (*File) SetSparse()                         {}

@@ -36,9 +36,9 @@ func mountRoot(fd int, name string) bool {
 	return unix.Statx(fd, name, flags, 0, &st) == nil && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
 }
 
-// Snapshots reports whether a directory contains only older copies of files: it is a mount point of "coffer mount", the
+// HoldsSnapshots reports whether a directory contains only older copies of files: it is a mount point of "coffer mount", the
 // btrfs subvolume of Snapper, or a read-only btrfs snapshot. dev is its device.
-func Snapshots(path string, dev uint64) bool {
+func HoldsSnapshots(path string, dev uint64) bool {
 	text, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		return false

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestOnlyHome: only this package makes system calls for files, so that a new operating system needs
+// Only this package makes system calls for files, so that a new operating system needs
 // changes in one place.
-func TestOnlyHome(t *testing.T) {
+func TestSyscallsOnlyInOSFS(t *testing.T) {
 	seen := 0
 	for _, pkg := range []string{"../internal/scan", "../restore"} {
 		files, err := filepath.Glob(pkg + "/*.go")

@@ -62,7 +62,7 @@ func TestHiddenOwner(t *testing.T) {
 	}
 }
 
-// A file in a setgid directory inherits its group. A user who is not root gets her own group back, too.
+// A file in a setgid directory inherits its group. A user who is not root gets their own group back, too.
 func TestOwnGroupReplacesInheritedOne(t *testing.T) {
 	need.Root(t)
 	const user, ownGroup, inherited = 12, 13, 44

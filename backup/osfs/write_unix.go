@@ -14,15 +14,15 @@ import (
 	"coffer/backup/tree"
 )
 
-var processIDs = sync.OnceValues(Self)
+var processIDs = sync.OnceValues(EffectiveIDs)
 
 // Mkdir makes a directory that only its owner may use.
 func (d *Dir) Mkdir(name string) error {
 	return d.with(func(fd int) error { return unix.Mkdirat(fd, name, 0o700) })
 }
 
-// Make makes a symlink, device or FIFO. Apply sets its metadata.
-func (d *Dir) Make(e *tree.Entry) error {
+// MakeSpecial makes a symlink, device or FIFO. Apply sets its metadata.
+func (d *Dir) MakeSpecial(e *tree.Entry) error {
 	return d.with(func(fd int) error {
 		switch e.Type {
 		case tree.Symlink:
@@ -58,7 +58,7 @@ func (d *Dir) Rename(name string, to *Dir, as string) error {
 // program may be using the old name.
 //
 // On file systems without an exclusive rename, Move creates a hard link and removes the old name. If hard links are
-// unsupported too, it falls back to [Dir.MoveAway], which can overwrite a concurrently created file.
+// unsupported too, it falls back to [Dir.MoveNonAtomic], which can overwrite a concurrently created file.
 func (d *Dir) Move(name string, to *Dir, as string) error {
 	err := d.with(func(from int) error {
 		return to.with(func(fd int) error { return moveat(from, name, fd, as) })
@@ -69,7 +69,7 @@ func (d *Dir) Move(name string, to *Dir, as string) error {
 	if d.Link(name, to, as) == nil {
 		return d.Remove(name)
 	}
-	return d.MoveAway(name, to, as)
+	return d.MoveNonAtomic(name, to, as)
 }
 
 // Exchange atomically swaps two existing entries. It fails on the many file systems that do not support this.
@@ -104,16 +104,16 @@ func (d *Dir) Chmod(mode uint32) error {
 	return d.with(func(fd int) error { return unix.Fchmod(fd, mode) })
 }
 
-// Mine reports whether the directory belongs to the user of this process.
-func (d *Dir) Mine() bool {
+// OwnedBySelf reports whether the directory belongs to the user of this process.
+func (d *Dir) OwnedBySelf() bool {
 	var st unix.Stat_t
 	uid, _ := processIDs()
 	return d.with(func(fd int) error { return unix.Fstat(fd, &st) }) == nil && st.Uid == uid
 }
 
-// OwnsNew reports whether new files in the directory get the process's user and group and no ACL. A setgid bit, a
+// OwnsNewFiles reports whether new files in the directory get the process's user and group and no ACL. A setgid bit, a
 // mount option or a default ACL can prevent that.
-func (d *Dir) OwnsNew() bool {
+func (d *Dir) OwnsNewFiles() bool {
 	var st unix.Stat_t
 	var xattrs []byte
 	uid, gid := processIDs()
@@ -126,9 +126,9 @@ func (d *Dir) OwnsNew() bool {
 	return err == nil && st.Uid == uid && st.Gid == gid && !strings.Contains(string(xattrs), aclPrefix)
 }
 
-// Allow makes a read-only directory owned by this user, such as one in Go's module cache, writable. It returns the
+// MakeWritable makes a read-only directory owned by this user, such as one in Go's module cache, writable. It returns the
 // old mode, or 0 if it changed nothing.
-func (d *Dir) Allow() (was uint32) {
+func (d *Dir) MakeWritable() (was uint32) {
 	uid, _ := processIDs()
 
 	// If this fails, the next operation returns the error.
@@ -246,7 +246,7 @@ func checkSoleName(dirfd int, name string, open int) error {
 }
 
 // Apply sets owner, mode, extended attributes and times. Set isNew if this process created the file in a directory
-// where [Dir.OwnsNew] is true. This saves two system calls.
+// where [Dir.OwnsNewFiles] is true. This saves two system calls.
 func (f *File) Apply(e *tree.Entry, isNew bool) error { return apply(f.fd, e, isNew) }
 
 // apply sets the attributes in an order in which no step undoes an earlier one. If the owner cannot be

@@ -25,8 +25,8 @@ func (d *Dir) Mkdir(name string) error {
 	})
 }
 
-// Make makes a symlink. Windows has no devices and FIFOs.
-func (d *Dir) Make(e *tree.Entry) error {
+// MakeSpecial makes a symlink. Windows has no devices and FIFOs.
+func (d *Dir) MakeSpecial(e *tree.Entry) error {
 	if e.Type != tree.Symlink {
 		return errors.New("not supported on Windows")
 	}
@@ -166,17 +166,17 @@ func (d *Dir) Sync() error { return nil }
 // Chmod sets the mode of the directory on Unix systems. On Windows, a directory has no mode, so it does nothing.
 func (d *Dir) Chmod(uint32) error { return nil }
 
-// Mine always returns false on Windows, where a restore does not need the answer. On Unix, it reports whether the
+// OwnedBySelf always returns false on Windows, where a restore does not need the answer. On Unix, it reports whether the
 // current user owns the directory.
-func (d *Dir) Mine() bool { return false }
+func (d *Dir) OwnedBySelf() bool { return false }
 
-// OwnsNew reports whether new files in the directory get this process's user and group, so that a restore need not set
+// OwnsNewFiles reports whether new files in the directory get this process's user and group, so that a restore need not set
 // them. It is always true, because a restore sets no owners on Windows.
-func (d *Dir) OwnsNew() bool { return true }
+func (d *Dir) OwnsNewFiles() bool { return true }
 
-// Allow makes a read-only directory writable on Unix systems, and returns its old mode. On Windows, the read-only
-// attribute does not prevent changes in a directory, so Allow changes nothing and returns 0.
-func (d *Dir) Allow() (was uint32) { return 0 }
+// MakeWritable makes a read-only directory writable on Unix systems, and returns its old mode. On Windows, the read-only
+// attribute does not prevent changes in a directory, so MakeWritable changes nothing and returns 0.
+func (d *Dir) MakeWritable() (was uint32) { return 0 }
 
 // Apply sets the modification time and read-only attribute of the named entry from e. An empty name means the
 // directory itself.

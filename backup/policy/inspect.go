@@ -18,9 +18,9 @@ import (
 // deletionTime is how long deleting a folder may take. A snapshot made in that window contains only part of it.
 const deletionTime = time.Hour
 
-// Source gives [Inspect] access to the snapshots of the source that a part belongs to.
+// Source gives [Inspect] access to the snapshots of the source that a selection belongs to.
 type Source struct {
-	Chosen change.Tree // the part's own snapshot
+	Chosen change.Tree // the selection's own snapshot
 
 	// Complete returns the source's complete snapshots, oldest first.
 	Complete func() []change.Tree
@@ -42,21 +42,21 @@ type Source struct {
 // Inspection is the comparison of a folder with its states in the 30 days before its snapshot. It needs no local
 // state, so it also works on a new machine.
 type Inspection struct {
-	Encrypted change.Finding
-	Deleted   change.Finding
-	Dismissed change.Finding // looks encrypted too, but the user has declared that harmless
-	LastHour  change.Finding // only if the whole folder was deleted afterwards
-	Err       error          // some earlier states could not be read
+	Encrypted       change.Finding
+	Deleted         change.Finding
+	Dismissed       change.Finding // looks encrypted too, but the user has declared that harmless
+	DeletedLastHour change.Finding // only if the whole folder was deleted afterwards
+	Err             error          // some earlier states could not be read
 
-	part  choose.Part
-	name  func(string) string
-	alert *change.Alert      // in the part's snapshot, unless it was dismissed later
-	clean *snapshot.Snapshot // the last one before that alert; may be nil
+	selection choose.Selection
+	name      func(string) string
+	alert     *change.Alert      // in the selection's snapshot, unless it was dismissed later
+	clean     *snapshot.Snapshot // the last one before that alert; may be nil
 }
 
 // Inspect looks for signs of ransomware and for deleted files in the folder that p restores.
-func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
-	x := Inspection{part: p, name: source.Name}
+func Inspect(ctx context.Context, p choose.Selection, source Source) Inspection {
+	x := Inspection{selection: p, name: source.Name}
 	now := source.Chosen
 	all := source.Complete()
 	dismissed := source.Dismissed
@@ -68,7 +68,7 @@ func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
 	if now.Order().After(dismissed) {
 		x.findAlert(all, now)
 	}
-	if !p.Entry.Dir() || p.Backup.Single {
+	if !p.Entry.Dir() || p.Backup.SingleFile {
 		return x
 	}
 	earlier := change.Window(all, now, change.Lookback)
@@ -83,21 +83,21 @@ func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
 		excluded = source.Excluded(previous.Snapshot)
 	}
 	o := change.Options{
-		Folder:  p.Name,
-		LeftOut: func(name string, size int64) bool { return p.Skips(name, true) || excluded(name, size) },
+		Folder:   p.Name,
+		Excluded: func(name string, size int64) bool { return p.Skips(name, true) || excluded(name, size) },
 	}
 
 	var errs [4]error
-	x.Encrypted, errs[0] = change.Encrypted(ctx, earlier, now, o)
-	x.Deleted, errs[1] = change.Deleted(ctx, earlier, now, o)
+	x.Encrypted, errs[0] = change.FindEncrypted(ctx, earlier, now, o)
+	x.Deleted, errs[1] = change.FindDeleted(ctx, earlier, now, o)
 	if p.Deleted {
-		x.LastHour, errs[2] = change.Deleted(ctx, change.Window(earlier, now, deletionTime), now, o)
+		x.DeletedLastHour, errs[2] = change.FindDeleted(ctx, change.Window(earlier, now, deletionTime), now, o)
 	}
 
 	// Only what has been encrypted since a dismissal counts. Malware can dismiss too, though, so not if most files are hit.
 	if found := x.Encrypted; found.LooksEncrypted() && found.Before.Order().Before(dismissed) {
 		since := slices.DeleteFunc(slices.Clone(earlier), func(t change.Tree) bool { return t.Order().Before(dismissed) })
-		x.Encrypted, errs[3] = change.Encrypted(ctx, since, now, o)
+		x.Encrypted, errs[3] = change.FindEncrypted(ctx, since, now, o)
 		whole, err := change.Compare(ctx, found.Before, now, change.Options{})
 		switch {
 		case x.Encrypted.LooksEncrypted():
@@ -137,42 +137,43 @@ func (x *Inspection) findAlert(all []change.Tree, now change.Tree) {
 	}
 }
 
-// OpenAlert returns the ransomware alert that applies to the part, or nil. That is the one in its snapshot, or else what
-// the search has found.
+// OpenAlert returns the ransomware alert that applies to the selection, or nil. That is the one in its snapshot, or
+// else what the search has found.
 func (x *Inspection) OpenAlert() *change.Alert {
 	if x.alert != nil || !x.Encrypted.LooksEncrypted() {
 		return x.alert
 	}
-	found := x.Encrypted.Alert(x.part.Backup.Source)
-	found.Time = x.part.Backup.Time
+	found := x.Encrypted.Alert(x.selection.Backup.Source)
+	found.Time = x.selection.Backup.Time
 	return &found
 }
 
-// Alerted describes the alert that was open when the part's snapshot was made, unless the search has found the attack too.
-func (x *Inspection) Alerted() (loss Loss, ok bool) {
+// StoredAlert describes the alert that was open when the selection's snapshot was made, unless the search has found the
+// attack too.
+func (x *Inspection) StoredAlert() (loss Loss, ok bool) {
 	if x.alert == nil || x.Encrypted.LooksEncrypted() {
 		return Loss{}, false
 	}
-	return Loss{Gap: x.alert.Caution(), Before: x.clean}, true
+	return Loss{Gap: x.alert.RestoreWarning(), Before: x.clean}, true
 }
 
-// FalseAlarm returns a note about the files that look encrypted although the user has dismissed their alert.
-func (x *Inspection) FalseAlarm() (note report.Gap, ok bool) {
+// DismissedNote returns a note about the files that look encrypted although the user has dismissed their alert.
+func (x *Inspection) DismissedNote() (note report.Gap, ok bool) {
 	found := x.Dismissed
 	if !found.LooksEncrypted() {
 		return note, false
 	}
 	text := fmt.Sprintf("%s in %s have looked encrypted since the backup from %s. You dismissed that alert.",
-		human.Count(found.Encrypted, "file"), x.name(x.part.Path), human.When(found.Before.Time, time.Now()))
+		human.Count(found.Encrypted, "file"), x.name(x.selection.Path), human.When(found.Before.Time, time.Now()))
 	return report.Gap{Kind: report.Ransomware, Text: text}, true
 }
 
-// Loss describes files that a part lacks, or has only in encrypted form. Its Hint is empty, because the remedy depends
+// Loss describes files that a selection lacks, or has only in encrypted form. Its Hint is empty, because the remedy depends
 // on the program.
 type Loss struct {
 	report.Gap
-	Before *snapshot.Snapshot // has the files; nil if no such snapshot is known
-	Single bool               // it is only one file
+	Before     *snapshot.Snapshot // has the files; nil if no such snapshot is known
+	SingleFile bool               // it is only one file
 }
 
 // Suspicious reports whether the user probably wants an earlier snapshot instead of the chosen one, because many files
@@ -180,7 +181,7 @@ type Loss struct {
 func (x *Inspection) Suspicious() (loss Loss, ok bool) {
 	switch {
 	case x.Encrypted.LooksEncrypted():
-		text := x.Encrypted.Alert(x.name(x.part.Path)).String()
+		text := x.Encrypted.Alert(x.name(x.selection.Path)).String()
 		return Loss{Gap: report.Gap{Kind: report.Ransomware, Text: text}, Before: x.Encrypted.Before.Snapshot}, true
 	case x.Deleted.MostlyDeleted():
 		return x.Deletion(x.Deleted), true
@@ -188,14 +189,14 @@ func (x *Inspection) Suspicious() (loss Loss, ok bool) {
 	return Loss{}, false
 }
 
-// Deletion describes the files that found, which is x.Deleted or x.LastHour, counts as deleted.
+// Deletion describes the files that found, which is x.Deleted or x.DeletedLastHour, counts as deleted.
 func (x *Inspection) Deletion(found change.Finding) Loss {
 	files := found.Deletion().Deleted
 	verb := "were"
 	if files == 1 {
 		verb = "was"
 	}
-	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), x.name(x.part.Path),
+	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), x.name(x.selection.Path),
 		human.When(found.Before.Time, time.Now()), verb)
-	return Loss{Gap: report.Gap{Kind: report.Deleted, Text: text}, Before: found.Before.Snapshot, Single: files == 1}
+	return Loss{Gap: report.Gap{Kind: report.Deleted, Text: text}, Before: found.Before.Snapshot, SingleFile: files == 1}
 }

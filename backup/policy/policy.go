@@ -2,8 +2,8 @@
 // which of them a restore may trust, and whether the chosen one looks encrypted or emptied. The main program and
 // coffer-restore both use it, so that they restore the same files from the same disk.
 //
-// A restore first groups the snapshots with [Machines] or [Lineage], then filters them with [WithoutPremature] and
-// [SetAside], passes the rest to package choose, and finally has [Inspect] examine each chosen part.
+// A restore first groups the snapshots with [Machines] or [Lineage], then filters them with [WithoutUnfinishedFirst] and
+// [SplitUntrusted], passes the rest to package choose, and finally has [Inspect] examine each selection.
 package policy
 
 import (
@@ -17,8 +17,8 @@ import (
 // Backup is a snapshot together with what is known about its key.
 type Backup struct {
 	choose.Backup
-	KeyAge int  // 0 for the newest key
-	InUse  bool // this machine is known to still back up with that key
+	KeyAge   int  // 0 for the newest key
+	KeyInUse bool // this machine is known to still back up with that key
 }
 
 // Machines splits backups, which must be sorted oldest first, into one list per machine. Machines with newer keys come
@@ -57,12 +57,12 @@ func Lineage(backups []Backup, last *snapshot.Snapshot) []Backup {
 	return slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return !last.Continues(b.Snapshot) })
 }
 
-// WithoutPremature returns the backups of one target without a folder's unfinished first backup under a new key, as long
-// as another key has a complete backup of that folder.
-func WithoutPremature(backups []Backup) []Backup {
+// WithoutUnfinishedFirst returns the backups of one target without a folder's unfinished first backup under a new key,
+// as long as another key has a complete backup of that folder.
+func WithoutUnfinishedFirst(backups []Backup) []Backup {
 	complete := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return b.Incomplete })
 	return slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool {
-		return b.Temporary() && completeOnlyElsewhere(b, complete)
+		return b.IsCheckpoint() && completeOnlyElsewhere(b, complete)
 	})
 }
 
@@ -85,20 +85,20 @@ func completeOnlyElsewhere(b Backup, complete []Backup) bool {
 // folder identifies a source and its path on the machine that restores it.
 type folder struct{ source, path string }
 
-func folderOf(b Backup) folder { return folder{b.Source, b.Covers()} }
+func folderOf(b Backup) folder { return folder{b.Source, b.LocalPath()} }
 
-// SetAside separates the backups of one machine that may be forged from the others, and keeps the order of both.
+// SplitUntrusted separates the backups of one machine that may be forged from the others, and keeps the order of both.
 //
-// An attacker may have an old backup key. A backup with an old key is therefore doubtful if it is dated after its
-// folder's last complete backup with a newer key, unless its key is [Backup.InUse]. A mere copy of that backup is in
+// An attacker may have an old backup key. A backup with an old key is therefore untrusted if it is dated after its
+// folder's last complete backup with a newer key, unless its key is [Backup.KeyInUse]. A mere copy of that backup is in
 // neither result.
 //
 // The attacker could also invent a folder that has no backup with a newer key. Such a folder is compared with other
-// folders instead: rivals, which is [Overlap] or [AnyFolders], selects which pairs of paths to compare.
-func SetAside(backups []Backup, rivals func(a, b string) bool) (trusted, doubtful []Backup) {
+// folders instead: related, which is [Overlap] or [AnyFolders], selects which pairs of paths to compare.
+func SplitUntrusted(backups []Backup, related func(a, b string) bool) (trusted, untrusted []Backup) {
 	last := lastWithNewestKey(backups)
 	for _, b := range backups {
-		other, outranked := outranking(b, last, rivals)
+		other, outranked := newerKeyBackup(b, last, related)
 
 		// A copy of other has the same order but may sort after it by ID. It is worth reporting only if other is
 		// missing files.
@@ -107,10 +107,10 @@ func SetAside(backups []Backup, rivals func(a, b string) bool) (trusted, doubtfu
 		case !outranked:
 			trusted = append(trusted, b)
 		case !isCopy, other.Partial && !b.Partial:
-			doubtful = append(doubtful, b)
+			untrusted = append(untrusted, b)
 		}
 	}
-	return trusted, doubtful
+	return trusted, untrusted
 }
 
 // lastWithNewestKey returns each folder's last complete backup under the newest key that has one.
@@ -126,10 +126,10 @@ func lastWithNewestKey(backups []Backup) map[folder]Backup {
 	return last
 }
 
-// outranking returns a backup from last that has a newer key than b but an earlier date, if there is one.
-func outranking(b Backup, last map[folder]Backup, rivals func(a, b string) bool) (Backup, bool) {
+// newerKeyBackup returns a backup from last that has a newer key than b but an earlier date, if there is one.
+func newerKeyBackup(b Backup, last map[folder]Backup, related func(a, b string) bool) (Backup, bool) {
 	outranks := func(other Backup) bool {
-		return !b.InUse && other.KeyAge < b.KeyAge && snapshot.OldestFirst(b.Snapshot, other.Snapshot) > 0
+		return !b.KeyInUse && other.KeyAge < b.KeyAge && snapshot.OldestFirst(b.Snapshot, other.Snapshot) > 0
 	}
 
 	// If b's folder has a complete backup with a newer key, only that backup counts.
@@ -138,7 +138,7 @@ func outranking(b Backup, last map[folder]Backup, rivals func(a, b string) bool)
 		return renewed, outranks(renewed)
 	}
 	for f, other := range last {
-		if outranks(other) && rivals(f.path, own.path) {
+		if outranks(other) && related(f.path, own.path) {
 			return other, true
 		}
 	}
@@ -148,6 +148,6 @@ func outranking(b Backup, last map[folder]Backup, rivals func(a, b string) bool)
 // Overlap reports whether either path contains the other. The comparison is purely lexical.
 func Overlap(a, b string) bool { return choose.Within(a, b) || choose.Within(b, a) }
 
-// AnyFolders makes [SetAside] compare backups across all folders. That is needed before using the settings in a
+// AnyFolders makes [SplitUntrusted] compare backups across all folders. That is needed before using the settings in a
 // snapshot, because a forgery in any folder contains settings too.
 func AnyFolders(_, _ string) bool { return true }

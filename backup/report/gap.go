@@ -7,9 +7,9 @@ import (
 	"coffer/internal/advice"
 )
 
-// StayUnplugged accompanies every request for a backup disk. An offline disk is safe from an attack that no backup has
+// KeepUnpluggedAdvice accompanies every request for a backup disk. An offline disk is safe from an attack that no backup has
 // seen yet, and only the user can tell whether one is under way.
-const StayUnplugged = "If your files will not open, that may be ransomware: leave the disk unplugged until this computer is clean."
+const KeepUnpluggedAdvice = "If your files will not open, that may be ransomware: leave the disk unplugged until this computer is clean."
 
 // Gap is a known reason why a result may be missing files or contain outdated ones. A result with a gap is reported
 // as incomplete.
@@ -61,7 +61,7 @@ const (
 const (
 	NotRead        GapKind = "not read"        // a file or a backup could not be read this time
 	NotWritten     GapKind = "not written"     // a file could not be restored
-	Withheld       GapKind = "withheld"        // files were left out, because restoring them in place would do harm
+	Skipped        GapKind = "skipped"         // files were not restored, because restoring them in place would do harm
 	NothingMissing GapKind = "nothing missing" // a restore of missing files has found none
 	Blocked        GapKind = "blocked"         // a restore would refuse to start, for lack of space or because of open files
 	Private        GapKind = "private"         // a new directory or a copy is closed to other users; this is only ever a note

@@ -5,10 +5,10 @@ import (
 	"coffer/backup/tree"
 )
 
-// clearOthers clears the destination directory d of files that are not in the snapshot, for [Options.Exact]. It moves
+// clearExtras clears the destination directory d of files that are not in the snapshot, for [Options.Exact]. It moves
 // them to the "Replaced" folder. Temporary files from an interrupted restore are deleted instead.
-func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
-	found, err := r.othersIn(d, entries)
+func (r *restorer) clearExtras(d *outDir, entries []tree.Entry) {
+	found, err := r.extrasIn(d, entries)
 	if err != nil {
 		r.log.Failed(d.path, err)
 	}
@@ -24,21 +24,21 @@ func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 	}
 }
 
-// otherNames are the names in a directory that the snapshot lacks.
-type otherNames struct {
+// extraNames are the names in a directory that the snapshot lacks.
+type extraNames struct {
 	files     []string
 	logs      []string // of saved databases; they move with their database, or stay
 	temporary []string // incomplete files of a restore that was killed
 }
 
-// othersIn lists the files in the destination directory d that are not in the snapshot.
+// extrasIn lists the files in the destination directory d that are not in the snapshot.
 //
 // It skips directories that this restore created. It also skips those that must be left alone: the "Replaced" folder
-// and its subfolders, ZFS's snapshot directory, mounts that were not backed up, and caches if Options.SpareCaches is
+// and its subfolders, ZFS's snapshot directory, mounts that were not backed up, and caches if Options.KeepCaches is
 // set.
-func (r *restorer) othersIn(d *outDir, entries []tree.Entry) (found otherNames, err error) {
+func (r *restorer) extrasIn(d *outDir, entries []tree.Entry) (found extraNames, err error) {
 	foreignMount := d.mounted && d.entry.Flags&tree.Mounted == 0
-	if d.fresh || foreignMount || d.inReplaced() || (r.options.SpareCaches && isCache(d.Dir)) {
+	if d.created || foreignMount || d.inReplaced() || (r.options.KeepCaches && isCache(d.Dir)) {
 		return found, nil
 	}
 	names, err := d.Names()
@@ -70,7 +70,7 @@ func (r *restorer) othersIn(d *outDir, entries []tree.Entry) (found otherNames, 
 func (r *restorer) savedNames(entries []tree.Entry) func(name string) bool {
 	exact := make(map[string]bool, len(entries))
 	folded := make(map[string]bool, len(entries))
-	for _, name := range r.fitNames(entries) {
+	for _, name := range r.destNames(entries) {
 		exact[name] = true
 		folded[osfs.NoCase.Key(name)] = true
 	}
@@ -97,16 +97,16 @@ func isCache(d *osfs.Dir) bool {
 }
 
 // clear moves an unwanted file or directory from d to the "Replaced" folder. Protected files, such as those excluded
-// from backups, stay in place; see [restorer.spares]. Errors are recorded in the restore's report.
+// from backups, stay in place; see [restorer.protects]. Errors are recorded in the restore's report.
 func (r *restorer) clear(d *outDir, name string) {
-	some, all, err := r.spares(d.Dir, name, tree.Join(d.rel, name))
+	some, all, err := r.protects(d.Dir, name, tree.Join(d.rel, name))
 	switch {
 	case err != nil || all:
 		// Nothing moves.
 	case some:
 		err = r.clearInside(d, name)
 	default:
-		err = r.putAside(d, &tree.Entry{Name: name})
+		err = r.moveToReplaced(d, &tree.Entry{Name: name})
 	}
 	if unlessGone(err) != nil {
 		r.log.Failed(tree.Join(d.path, name), err)
@@ -143,16 +143,16 @@ func (r *restorer) clearInside(d *outDir, name string) (err error) {
 	return err
 }
 
-// spares reports whether some or all of the named file or directory is protected from cleanup. The cleanup
+// protects reports whether some or all of the named file or directory is protected from cleanup. The cleanup
 // ([Options.Exact]) moves away files that are not in the snapshot. Protected are coffer's own files, mount points,
 // sockets and files excluded from backups. rel is the entry's path relative to the snapshot's root.
-func (r *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err error) {
+func (r *restorer) protects(in *osfs.Dir, name, rel string) (some, all bool, err error) {
 	var e tree.Entry
 	if err := in.Stat(name, &e); err != nil {
 		return false, false, err
 	}
 
-	if r.sparesEntry(&e, rel) {
+	if r.protectsEntry(&e, rel) {
 		return true, true, nil
 	}
 	if e.Type != tree.Dir {
@@ -173,13 +173,13 @@ func (r *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 	}
 
 	for _, child := range names {
-		marksCache := r.options.SpareCaches && child == osfs.CacheTag && isCache(d)
+		marksCache := r.options.KeepCaches && child == osfs.CacheTag && isCache(d)
 		marksTarget := osfs.IsTargetFile(child) && r.isTarget(d, child)
 		if marksCache || marksTarget {
 			return true, true, nil
 		}
 
-		found, _, err := r.spares(d, child, tree.Join(rel, child))
+		found, _, err := r.protects(d, child, tree.Join(rel, child))
 		if err != nil {
 			return some, false, err
 		}
@@ -188,9 +188,9 @@ func (r *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 	return some, false, nil
 }
 
-// sparesEntry reports whether the existing file or directory e must stay in place when a restore clears away extra
+// protectsEntry reports whether the existing file or directory e must stay in place when a restore clears away extra
 // files ([Options.Exact]). It does not look inside directories.
-func (r *restorer) sparesEntry(e *tree.Entry, rel string) bool {
+func (r *restorer) protectsEntry(e *tree.Entry, rel string) bool {
 	isDir := e.Type == tree.Dir
 	isSocket := e.Type == 0
 	isMountPoint := isDir && e.Flags&tree.Mounted != 0
@@ -199,13 +199,13 @@ func (r *restorer) sparesEntry(e *tree.Entry, rel string) bool {
 	}
 
 	// Cloud-only files are not backed up, and removing one would remove it from the cloud too.
-	leftOut := r.options.Spare != nil && r.options.Spare(rel, isDir, e.Size)
-	return leftOut || e.InCloud
+	excluded := r.options.Excluded != nil && r.options.Excluded(rel, isDir, e.Size)
+	return excluded || e.InCloud
 }
 
 // isTarget reports whether a directory contains backups. file is the name of the file that identifies
 // a target.
 func (r *restorer) isTarget(d *osfs.Dir, file string) bool {
 	b, err := d.ReadSmall(file, 1<<20)
-	return err == nil && osfs.IsTarget(b, []string{r.store.Target()})
+	return err == nil && osfs.IsTarget(b, []string{r.store.TargetID()})
 }

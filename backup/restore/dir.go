@@ -22,9 +22,9 @@ type outDir struct {
 	path         string                     // for messages
 	rel          string                     // path in the snapshot
 	entry        *tree.Entry                // attributes to set at the end; nil for a directory that existed
-	fresh        bool                       // made by this restore
+	created      bool                       // made by this restore
 	before       atomic.Pointer[tree.Entry] // attributes of an existing directory; nil once they are recorded for Undo
-	touched      sync.Once
+	prepared     sync.Once
 	oldMode      uint32       // original mode, while the owner temporarily has more rights; otherwise 0
 	ownsNewFiles bool         // new files get the owner and group of this process
 	mounted      bool         // something is mounted here
@@ -60,8 +60,8 @@ func (r *restorer) makeDir(up *outDir, e *tree.Entry, rel string, keepAttributes
 	if errors.Is(err, errOwn) {
 		return nil
 	}
-	if err == nil && !d.fresh && !keepAttributes {
-		err = r.checkHandover(d, e.UID)
+	if err == nil && !d.created && !keepAttributes {
+		err = r.checkChown(d, e.UID)
 	}
 	if err != nil {
 		r.log.Failed(d.path, fmt.Errorf("opening or creating the directory: %w", err))
@@ -97,7 +97,7 @@ func (r *restorer) openDir(up, d *outDir) error {
 	case r.isOwn(&old):
 		return errOwn
 	case old.Type != tree.Dir:
-		if err := r.putAside(up, &old); err != nil {
+		if err := r.moveToReplaced(up, &old); err != nil {
 			return err
 		}
 		return r.createDir(up, d)
@@ -118,9 +118,9 @@ func (r *restorer) openDir(up, d *outDir) error {
 // createDir creates and opens the directory d inside the given parent directory, and records the creation in the undo
 // log. The name must not exist yet.
 func (r *restorer) createDir(up, d *outDir) (err error) {
-	d.fresh = true
+	d.created = true
 	r.prepareChange(up)
-	r.undo.add(up.relPathOf(d.name), step{Type: tree.Dir})
+	r.undo.add(up.relPathOf(d.name), undoStep{Type: tree.Dir})
 	if err := up.Mkdir(d.name); err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func (r *restorer) createDir(up, d *outDir) (err error) {
 		return err
 	}
 
-	// No other user can enter a fresh parent.
-	if !up.fresh {
+	// No other user can enter a parent that this restore created.
+	if !up.created {
 		if err := r.checkCreated(d.Dir); err != nil {
 			return err
 		}
@@ -141,7 +141,7 @@ func (r *restorer) createDir(up, d *outDir) (err error) {
 			_ = d.Chmod(unfinishedDirMode)
 		}
 	}
-	d.ownsNewFiles = d.OwnsNew()
+	d.ownsNewFiles = d.OwnsNewFiles()
 	return nil
 }
 
@@ -160,10 +160,10 @@ func (r *restorer) noteExistingDir(d *outDir, old *tree.Entry) {
 // prepareChange records the attributes of the directory d for Undo and makes d writable. It must be called before
 // modifying d. Only the first call for each directory has an effect.
 func (r *restorer) prepareChange(d *outDir) {
-	d.touched.Do(func() {
+	d.prepared.Do(func() {
 		r.recordAttributes(d)
-		if !d.fresh {
-			d.oldMode = d.Allow()
+		if !d.created {
+			d.oldMode = d.MakeWritable()
 		}
 	})
 }
@@ -229,7 +229,7 @@ func (r *restorer) restoreMode(d *outDir) {
 // created directory is tagged with a special file mode until it gets its final attributes. If the restore is
 // interrupted, the tag tells the next run that the directory is new.
 func (r *restorer) keepExistingAttributes(d *outDir) {
-	if d.fresh {
+	if d.created {
 		// Some file systems have no modes.
 		_ = d.Chmod(unfinishedDirMode)
 	} else if !d.unfinished() {
@@ -241,7 +241,7 @@ func (r *restorer) keepExistingAttributes(d *outDir) {
 // user.
 func (d *outDir) unfinished() bool {
 	var e tree.Entry
-	return d.Stat("", &e) == nil && e.Mode == unfinishedDirMode && d.Mine()
+	return d.Stat("", &e) == nil && e.Mode == unfinishedDirMode && d.OwnedBySelf()
 }
 
 // decision says what to do with an entry, and with an existing file of the same name.
@@ -257,7 +257,7 @@ type decision struct {
 // right content and can be reused, decide only updates its attributes. A file that belongs to coffer itself is never
 // changed.
 func (r *restorer) decide(d *outDir, e *tree.Entry) (decision, error) {
-	if d.fresh {
+	if d.created {
 		return decision{write: true, isNew: true}, nil
 	}
 
@@ -278,7 +278,7 @@ func (r *restorer) decide(d *outDir, e *tree.Entry) (decision, error) {
 	}
 
 	attributesMatch := d.Details(e.Name, &old) == nil && sameAttributes(e, &old)
-	if (!attributesMatch && !r.mayAdopt(d, e, &old)) || !r.mayStay(&old, attributesMatch) {
+	if (!attributesMatch && !r.mayAdopt(d, e, &old)) || !r.canReuse(&old, attributesMatch) {
 		return decision{write: true, existing: existing}, nil
 	}
 	if !attributesMatch {
@@ -301,18 +301,18 @@ func (r *restorer) sameContent(d *outDir, e, old *tree.Entry) bool {
 	return e.Major == old.Major && e.Minor == old.Minor
 }
 
-// mayStay reports whether the restore can reuse an existing file that already has the right content. Only hard-linked
+// canReuse reports whether the restore can reuse an existing file that already has the right content. Only hard-linked
 // files are restricted. Their attributes must already match, because a change would affect every link. Also, each inode
 // can be reused only once.
-func (r *restorer) mayStay(old *tree.Entry, attributesMatch bool) bool {
+func (r *restorer) canReuse(old *tree.Entry, attributesMatch bool) bool {
 	if old.Flags&tree.Linked == 0 {
 		return true
 	}
-	file := linkKey{old.Device, old.Inode}
-	if r.shared[file] || !attributesMatch {
+	file := inodeKey{old.Device, old.Inode}
+	if r.reusedInodes[file] || !attributesMatch {
 		return false
 	}
-	r.shared[file] = true
+	r.reusedInodes[file] = true
 	return true
 }
 
@@ -365,7 +365,7 @@ func (r *restorer) makeSpecial(d *outDir, e *tree.Entry) {
 	makeAs := func(name string) error {
 		named := *e
 		named.Name = name
-		if err := d.Make(&named); err != nil {
+		if err := d.MakeSpecial(&named); err != nil {
 			return fmt.Errorf("creating this link or special file, which contains no data: %w", err)
 		}
 		if err := d.Apply(name, e); err != nil {

@@ -35,12 +35,12 @@ func (r *restorer) discard(d *outDir, e, old *tree.Entry) error {
 	aside := discardName(old.Name)
 	var left tree.Entry
 	if d.Stat(aside, &left) == nil {
-		if err := r.putAside(d, &left); err != nil {
+		if err := r.moveToReplaced(d, &left); err != nil {
 			return err
 		}
 	}
 
-	made := creation(e)
+	made := creationStep(e)
 	made.Discarded = true
 	r.undo.add(d.relPathOf(old.Name), made)
 	moved, err := swap(d.Dir, old.Name, d.Dir, aside)
@@ -69,11 +69,11 @@ func (r *restorer) keepEdit(d *outDir, e, old *tree.Entry) error {
 // moveEdit moves the old file from its hidden name ([discardName]) to the "Replaced" folder, where it gets its original
 // name back. e is the restored file that took its place.
 func (r *restorer) moveEdit(d *outDir, e, old *tree.Entry) error {
-	kept, err := r.prepareMove(d, old, creation(e))
+	kept, err := r.prepareMove(d, old, creationStep(e))
 	if err != nil {
 		return err
 	}
-	if err := move((*osfs.Dir).MoveAway, d.Dir, discardName(old.Name), kept.Dir, old.Name); err != nil {
+	if err := move((*osfs.Dir).MoveNonAtomic, d.Dir, discardName(old.Name), kept.Dir, old.Name); err != nil {
 		return err
 	}
 

@@ -76,7 +76,7 @@ func restoreWhileSaving(f *fixture, moment int, save func()) (saved bool) {
 	beforeMove = step
 	f.backend.before = step
 
-	_, err := Run(f.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Record: f.record, Discard: true})
+	_, err := Run(f.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, UndoLog: f.undoLog, Discard: true})
 	must(f.T, err)
 	beforeMove = func() {}
 	f.backend.before = nil

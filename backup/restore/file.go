@@ -31,7 +31,7 @@ type outFile struct {
 
 	replaces fileVersion // the existing file when this file was planned
 
-	recorded   bool // the file is in the undo log
+	logged     bool // the file is in the undo log
 	inDatabase bool // it belongs to a database, and keeps its tempName when it is complete
 }
 
@@ -57,13 +57,13 @@ func (f *outFile) inProgress() bool { return f.pending.Load() > 0 && !f.failed.L
 func (f *outFile) write(off int64, data []byte) {
 	file, err := f.acquire()
 	if err != nil {
-		f.giveUp(err)
+		f.fail(err)
 		f.pending.Add(-1)
 		return
 	}
 
 	if err := f.put(file, off, data); err != nil {
-		f.giveUp(err)
+		f.fail(err)
 	} else {
 		f.restorer.doneBytes.Add(int64(len(data)))
 	}
@@ -123,14 +123,14 @@ func (f *outFile) complete(file *osfs.File) {
 	// Writes alone do not create a trailing hole.
 	if len(f.entry.Holes) > 0 {
 		if err := file.Truncate(f.entry.Size); err != nil {
-			f.giveUp(fmt.Errorf("setting the size: %w", err))
+			f.fail(fmt.Errorf("setting the size: %w", err))
 			return
 		}
 	}
 
 	// A file that lacks data must not replace the existing one.
 	if err := file.Flush(); err != nil {
-		f.giveUp(fmt.Errorf("writing: %w", err))
+		f.fail(fmt.Errorf("writing: %w", err))
 		return
 	}
 
@@ -139,21 +139,21 @@ func (f *outFile) complete(file *osfs.File) {
 	}
 	if f.restorer.options.SyncEach {
 		if err := file.Sync(); err != nil {
-			f.giveUp(fmt.Errorf("syncing: %w", err))
+			f.fail(fmt.Errorf("syncing: %w", err))
 			return
 		}
 	}
 
 	// If the file has been unlinked, another restore removed it.
 	if file.Inode() == 0 {
-		f.giveUp(errConcurrentRestore)
+		f.fail(errConcurrentRestore)
 		return
 	}
 	if f.inDatabase {
 		return
 	}
-	if err := f.restorer.install(f.dir, f.entry, f.replaces, f.recorded); err != nil {
-		f.giveUp(err)
+	if err := f.restorer.install(f.dir, f.entry, f.replaces, f.logged); err != nil {
+		f.fail(err)
 		return
 	}
 	f.restorer.doneFiles.Add(1)
@@ -165,15 +165,15 @@ var errConcurrentRestore = errors.New("another restore is writing the same file"
 // maxOpenFiles limits the number of incomplete files that are kept open.
 const maxOpenFiles = 200
 
-// errGivenUp means that the file has failed and its error has already been reported.
-var errGivenUp = errors.New("the file was skipped")
+// errAlreadyFailed means that the file has failed and its error has already been reported.
+var errAlreadyFailed = errors.New("the file was not restored")
 
 // acquire opens the file if necessary and takes a reference, which the caller must release.
 func (f *outFile) acquire() (*osfs.File, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.failed.Load() {
-		return nil, errGivenUp
+		return nil, errAlreadyFailed
 	}
 	if f.closeErr != nil {
 		return nil, fmt.Errorf("writing: %w", f.closeErr)
@@ -226,7 +226,7 @@ func (f *outFile) create(temp string) (*osfs.File, error) {
 	}
 
 	if len(f.entry.Holes) > 0 {
-		file.Sparse()
+		file.SetSparse()
 	}
 	return file, nil
 }
@@ -274,15 +274,15 @@ func (r *restorer) abandon(cause error) {
 		f.mu.Unlock()
 	}
 
-	giveUpIncomplete := !r.options.Resume
-	r.installDatabases(giveUpIncomplete)
+	failIncomplete := !r.options.Resume
+	r.installDatabases(failIncomplete)
 	for _, d := range slices.Backward(r.dirs) {
 		r.restoreMode(d)
 	}
 }
 
-// giveUp reports a file that cannot be restored, and removes its incomplete data.
-func (f *outFile) giveUp(err error) {
+// fail reports a file that cannot be restored, and removes its incomplete data.
+func (f *outFile) fail(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.failed.Swap(true) {

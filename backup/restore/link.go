@@ -9,8 +9,8 @@ import (
 	"coffer/backup/tree"
 )
 
-// linkKey identifies a file by device and inode.
-type linkKey struct{ dev, ino uint64 }
+// inodeKey identifies a file by device and inode.
+type inodeKey struct{ dev, ino uint64 }
 
 // hardLink is a planned hard link to a restored file.
 type hardLink struct {
@@ -24,14 +24,14 @@ type hardLink struct {
 // noteLinkTarget remembers f so that later hard links to the same file can point to it.
 func (r *restorer) noteLinkTarget(f *outFile) {
 	if f.entry.Flags&tree.Linked != 0 {
-		r.firstLinks[linkKey{f.entry.Device, f.entry.Inode}] = f
+		r.firstLinks[inodeKey{f.entry.Device, f.entry.Inode}] = f
 	}
 }
 
 // linkOf returns the restored file that e is a hard link to, or nil. If the file changed during the backup, its links
 // may have different contents in the snapshot, and are then restored as separate files.
 func (r *restorer) linkOf(e *tree.Entry) *outFile {
-	f := r.firstLinks[linkKey{e.Device, e.Inode}]
+	f := r.firstLinks[inodeKey{e.Device, e.Inode}]
 	if e.Flags&tree.Linked == 0 || f == nil {
 		return nil
 	}
@@ -47,8 +47,8 @@ func (r *restorer) linkOf(e *tree.Entry) *outFile {
 // and coffer's own files are never replaced.
 func (r *restorer) planLink(f *outFile, d *outDir, e *tree.Entry) {
 	var old tree.Entry
-	if !d.fresh && d.Stat(e.Name, &old) == nil && r.isOwn(&old) {
-		r.kept.Add(1)
+	if !d.created && d.Stat(e.Name, &old) == nil && r.isOwn(&old) {
+		r.unchanged.Add(1)
 		r.doneFiles.Add(1)
 		return
 	}

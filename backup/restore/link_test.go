@@ -19,7 +19,7 @@ func TestLinkWithoutSupport(t *testing.T) {
 }
 
 func TestLinkAcrossDisks(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	to := t.TempDir()
@@ -49,7 +49,7 @@ func restoreAllNames(t *testing.T, to string) {
 
 // A symlink can have several names, too.
 func TestCopyOfLinkedSymlink(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)

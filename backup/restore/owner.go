@@ -26,25 +26,25 @@ type idMap struct {
 	name  func(uint32) string
 	id    func(string) (uint32, bool)
 
-	known  map[uint32]uint32 // maps snapshot IDs to local IDs
-	owning map[uint32]bool   // snapshot IDs that own a file of the restore
-	inACL  map[uint32]bool   // snapshot IDs whose ACL entries are reported as lost
+	known     map[uint32]uint32 // maps snapshot IDs to local IDs
+	ownsFiles map[uint32]bool   // snapshot IDs that own a file of the restore
+	inACL     map[uint32]bool   // snapshot IDs whose ACL entries are reported as lost
 
-	mu      sync.Mutex
-	instead map[uint32]uint32 // maps a local ID that could not be set to the actual owner
+	mu     sync.Mutex
+	actual map[uint32]uint32 // maps a local ID that could not be set to the actual owner
 }
 
 func newOwners(users, groups map[uint32]string) *owners {
-	uid, gid := osfs.Self()
+	uid, gid := osfs.EffectiveIDs()
 	o := &owners{
 		users:  idMap{kind: "user", self: uid, names: users, name: osfs.UserName, id: osfs.UserID},
 		groups: idMap{kind: "group", self: gid, names: groups, name: osfs.GroupName, id: osfs.GroupID},
 	}
 	for _, m := range []*idMap{&o.users, &o.groups} {
 		m.known = make(map[uint32]uint32)
-		m.owning = make(map[uint32]bool)
+		m.ownsFiles = make(map[uint32]bool)
 		m.inACL = make(map[uint32]bool)
-		m.instead = make(map[uint32]uint32)
+		m.actual = make(map[uint32]uint32)
 	}
 	return o
 }
@@ -52,20 +52,20 @@ func newOwners(users, groups map[uint32]string) *owners {
 // apply translates the user and group IDs of e, including those in ACLs, to this machine's IDs. If an account's ACL
 // entries have to be dropped, it warns once. It also strips coffer's internal extended attributes from e.
 func (o *owners) apply(e *tree.Entry, log *report.Log, path string) {
-	o.users.owning[e.UID] = true
-	o.groups.owning[e.GID] = true
+	o.users.ownsFiles[e.UID] = true
+	o.groups.ownsFiles[e.GID] = true
 	e.UID = o.users.find(e.UID)
 	e.GID = o.groups.find(e.GID)
 
 	forACL := func(m *idMap) func(uint32) uint32 {
 		return func(id uint32) uint32 {
-			here := m.find(id)
-			if here != id && here == osfs.UnknownID && !m.inACL[id] {
+			local := m.find(id)
+			if local != id && local == osfs.UnknownID && !m.inACL[id] {
 				m.inACL[id] = true
-				const text = "there is no %s %q on this machine, so its ACL entries were not restored"
+				const text = "there is no %s %q on this computer, so its ACL entries were not restored"
 				log.Warn(path, fmt.Errorf(text, m.kind, m.names[id]))
 			}
-			return here
+			return local
 		}
 	}
 
@@ -80,30 +80,30 @@ func (o *owners) apply(e *tree.Entry, log *report.Log, path string) {
 // find translates a user or group ID from the snapshot to the ID of the local account with the same name. If there is
 // no such account, it returns the original ID, or [osfs.UnknownID] if a different local account uses that ID.
 func (m *idMap) find(id uint32) uint32 {
-	if here, ok := m.known[id]; ok {
-		return here
+	if local, ok := m.known[id]; ok {
+		return local
 	}
 
 	// The ID needs translating only if it has a different name on this machine.
-	here := id
+	local := id
 	if name := m.names[id]; name != "" && name != m.name(id) {
 		named, exists := m.id(name)
 		switch {
 		case exists:
-			here = named
+			local = named
 		case m.name(id) != "":
-			here = osfs.UnknownID
+			local = osfs.UnknownID
 		}
 	}
-	m.known[id] = here
-	return here
+	m.known[id] = local
+	return local
 }
 
 // isFormerID reports whether the account whose local ID is now had the ID old in the snapshot, and no local account
 // has that ID. Such an ID remains on a disk from the old machine, and in the volumes of containers.
 func (m *idMap) isFormerID(old, now uint32) bool {
-	here, ok := m.known[old]
-	return ok && here == now && m.name(old) == ""
+	local, ok := m.known[old]
+	return ok && local == now && m.name(old) == ""
 }
 
 // reportNotApplied warns that some attributes of e could not be set. Ownership failures are collected and reported
@@ -137,7 +137,7 @@ func (m *idMap) noteRefused(wanted, got uint32) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.instead[wanted] = got
+	m.actual[wanted] = got
 }
 
 // changes returns the users and groups whose files were restored with a different owner. Since many systems give each
@@ -149,15 +149,15 @@ func (o *owners) changes() []report.NewOwner {
 
 	users := o.users.changes()
 	groups := slices.DeleteFunc(o.groups.changes(), func(group report.NewOwner) bool {
-		return slices.ContainsFunc(users, func(user report.NewOwner) bool { return follows(group, user) })
+		return slices.ContainsFunc(users, func(user report.NewOwner) bool { return mirrorsUser(group, user) })
 	})
 	return append(users, groups...)
 }
 
-// follows reports whether a notice about a changed group is redundant, given the notice about a changed user. This is
+// mirrorsUser reports whether a notice about a changed group is redundant, given the notice about a changed user. This is
 // the case for a user's personal group, which has the user's name. If the user has no local account, the two IDs must
 // match as well.
-func follows(group, user report.NewOwner) bool {
+func mirrorsUser(group, user report.NewOwner) bool {
 	return group.Was == user.Was && (!user.NoAccount || group.Now == user.Now)
 }
 
@@ -168,9 +168,9 @@ func (m *idMap) changes() []report.NewOwner {
 	defer m.mu.Unlock()
 
 	var all []report.NewOwner
-	for _, id := range slices.Sorted(maps.Keys(m.owning)) {
+	for _, id := range slices.Sorted(maps.Keys(m.ownsFiles)) {
 		// Find the owner that the files really have. If none was set, they belong to this process.
-		now, refused := m.instead[m.known[id]]
+		now, refused := m.actual[m.known[id]]
 		if !refused {
 			now = m.known[id]
 		}

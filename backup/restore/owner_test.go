@@ -28,7 +28,7 @@ func TestNewOwners(t *testing.T) {
 		{"same number without a name", free, "", ""},
 		{"number of somebody else", daemon, "anna", "The restored files of the user anna now belong to you (root)."},
 		{"number of nobody", free, "anna", "The restored files of the user anna keep the ID 54321, " +
-			"but this machine has no such user. Create anna with this ID."},
+			"but this computer has no such user. Create anna with this ID."},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFixture(t)

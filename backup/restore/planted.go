@@ -16,7 +16,7 @@ import (
 
 // isRoot reports whether the restore can read every user's files and give them to other users.
 func isRoot() bool {
-	uid, _ := osfs.Self()
+	uid, _ := osfs.EffectiveIDs()
 	return uid == 0
 }
 
@@ -95,9 +95,9 @@ func (r *restorer) checkOwner(d *osfs.Dir, uid uint32) error {
 		"rename it, change its owner or restore to a new folder", userName(now.UID))
 }
 
-// checkHandover returns an error if root must not give the existing directory d to the user uid. A user can give a
+// checkChown returns an error if root must not give the existing directory d to the user uid. A user can give a
 // private directory of root's the name of a saved one, in order to become its owner.
-func (r *restorer) checkHandover(d *outDir, uid uint32) error {
+func (r *restorer) checkChown(d *outDir, uid uint32) error {
 	if !isRoot() || uid == 0 || uid == osfs.UnknownID {
 		return nil
 	}
@@ -134,8 +134,8 @@ func userName(uid uint32) string {
 	return cmp.Or(osfs.UserName(uid), strconv.FormatUint(uint64(uid), 10))
 }
 
-// upwards returns the metadata of d and of the directories above it, as far as they can be opened.
-func upwards(d *osfs.Dir) (all []tree.Entry) {
+// statAncestors returns the metadata of d and of the directories above it, as far as they can be opened.
+func statAncestors(d *osfs.Dir) (all []tree.Entry) {
 	var e, below tree.Entry
 	for d.Stat("", &e) == nil && !sameFile(&e, &below) {
 		all = append(all, e)
@@ -153,7 +153,7 @@ func upwards(d *osfs.Dir) (all []tree.Entry) {
 // for the directories of an interrupted restore, which belong to root until the end.
 func mayBeRenamed(d *osfs.Dir) bool {
 	const othersWrite, sticky = 0o022, 0o1000
-	for i, e := range upwards(d) {
+	for i, e := range statAncestors(d) {
 		if e.UID == 0 && e.Mode == unfinishedDirMode {
 			return false
 		}
@@ -172,7 +172,7 @@ func (r *restorer) keepPrivate(e *tree.Entry) {
 		return
 	}
 
-	above := upwards(r.top.Dir)
+	above := statAncestors(r.top.Dir)
 	if e.Type == tree.Dir && len(above) > 0 {
 		above = above[1:]
 	}

@@ -19,9 +19,9 @@ import (
 	"coffer/test/testuser"
 )
 
-// newBensFixture returns a backup of home/Documents, which belongs to another user. Next to home is the directory etc,
+// newOtherUserFixture returns a backup of home/Documents, which belongs to another user. Next to home is the directory etc,
 // which must not change by the end of the test.
-func newBensFixture(t *testing.T) (f *fixture, home string) {
+func newOtherUserFixture(t *testing.T) (f *fixture, home string) {
 	need.Root(t)
 	f = newFixture(t)
 	top := f.dir
@@ -31,17 +31,17 @@ func newBensFixture(t *testing.T) (f *fixture, home string) {
 	f.backup()
 
 	before := testfiles.Describe(t, filepath.Join(top, "etc"))
-	t.Cleanup(func() { testfiles.Same(t, testfiles.Describe(t, filepath.Join(top, "etc")), before) })
+	t.Cleanup(func() { testfiles.WantEqual(t, testfiles.Describe(t, filepath.Join(top, "etc")), before) })
 	return f, filepath.Dir(f.dir)
 }
 
 func (f *fixture) tryRestore(to string) (report.Report, error) {
 	s := Snapshot{Root: &f.saved.Root, Users: f.saved.Users, TopDir: f.dir}
-	return Run(f.Context(), f.st, s, Options{To: to, Record: f.record})
+	return Run(f.Context(), f.st, s, Options{To: to, UndoLog: f.undoLog})
 }
 
 func TestPlantedLinkAsDestination(t *testing.T) {
-	f, home := newBensFixture(t)
+	f, home := newOtherUserFixture(t)
 	testuser.Shell(t, home, "rm -r Documents; ln -s ../etc Documents")
 	for _, to := range []string{f.dir, f.dir + "/new/folder"} {
 		var refused *safepath.LinkError
@@ -52,7 +52,7 @@ func TestPlantedLinkAsDestination(t *testing.T) {
 }
 
 func TestPlantedLinkAsReplaced(t *testing.T) {
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "echo edited >shadow; ln -s ../../etc Replaced")
 	rep, err := f.tryRestore(f.dir)
 	must(t, err)
@@ -63,12 +63,12 @@ func TestPlantedLinkAsReplaced(t *testing.T) {
 
 // Undo would delete etc/shadow, which looks like the restored file, and give etc to the user.
 func TestPlantedLinkBeforeUndo(t *testing.T) {
-	f, home := newBensFixture(t)
+	f, home := newOtherUserFixture(t)
 	must(t, os.Remove(filepath.Join(f.dir, "shadow")))
 	f.restore()
 	testuser.Shell(t, home, "mv Documents away; ln -s ../etc Documents")
 
-	rep, err := Undo(f.record)
+	rep, err := Undo(f.undoLog)
 	must(t, err)
 	if len(rep.Failed) != 1 || !strings.Contains(rep.Failed[0].Err, "another user could have planted it") {
 		t.Errorf("failed: %v", rep.Failed)
@@ -77,13 +77,13 @@ func TestPlantedLinkBeforeUndo(t *testing.T) {
 
 // Neither a restore nor its undo gives the owner and mode of the user's file to a file with the same content.
 func TestPlantedHardLink(t *testing.T) {
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	const plant = "ln -f ../../etc/shadow shadow"
 	testuser.Shell(t, f.dir, "chmod 666 shadow")
 	f.restore()
 	testuser.Shell(t, f.dir, plant)
 
-	rep, err := Undo(f.record)
+	rep, err := Undo(f.undoLog)
 	must(t, err)
 	if len(rep.Failed) != 1 || !strings.Contains(rep.Failed[0].Err, "hard link") {
 		t.Errorf("failed: %v", rep.Failed)
@@ -97,7 +97,7 @@ func TestPlantedHardLink(t *testing.T) {
 
 // The files of an account that this machine lacks become root's, but its links must not become trusted.
 func TestPlantedLinkOfUnknownUser(t *testing.T) {
-	f, home := newBensFixture(t)
+	f, home := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "ln -s ../etc link; chown -hR 1 .")
 	f.backup()
 	f.saved.Users = map[uint32]string{1: "a user of the old machine"}
@@ -120,7 +120,7 @@ func TestPlantedCopyGainsNothing(t *testing.T) {
 		"someone else's": "chown 54322 tool",
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, _ := newBensFixture(t)
+			f, _ := newOtherUserFixture(t)
 			testuser.Shell(t, f.dir, "echo harmless >tool; "+saved)
 			f.backup()
 			testuser.Shell(t, f.dir, "chown 54321:54321 tool; chmod 755 tool")
@@ -145,7 +145,7 @@ func TestPlantedCopyGainsNothing(t *testing.T) {
 
 // Ben replaces an incomplete file while it is closed. His own file usually gets the same inode number.
 func TestPlantedTemporaryFile(t *testing.T) {
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	d, err := osfs.Open(f.dir)
 	must(t, err)
 	defer d.Close()
@@ -201,7 +201,7 @@ func TestPlantedFolder(t *testing.T) {
 
 // Ben gives a private folder of root's in his home the name of a saved folder.
 func TestRenamedFolderOfRoot(t *testing.T) {
-	f, home := newBensFixture(t)
+	f, home := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "install -d -o 54321 sub; touch sub/file")
 	f.backup()
 
@@ -215,7 +215,7 @@ func TestRenamedFolderOfRoot(t *testing.T) {
 
 // The folders of an interrupted restore are private and root's as well, but the next restore finishes them.
 func TestRootContinuesInterruptedRestore(t *testing.T) {
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "mkdir -p a/b/c; echo text >a/b/c/file; chown -R 54321 a")
 	f.backup()
 	want := testfiles.Describe(t, f.dir)
@@ -233,12 +233,12 @@ func TestRootContinuesInterruptedRestore(t *testing.T) {
 		t.Fatal("the restore was not interrupted")
 	}
 	f.restore()
-	testfiles.Same(t, testfiles.Describe(t, f.dir), want)
+	testfiles.WantEqual(t, testfiles.Describe(t, f.dir), want)
 }
 
 // Ben swaps the first name of a hard-linked file before the second one is created in root's folder.
 func TestPlantedFirstLink(t *testing.T) {
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "mkdir system; echo harmless >a; ln a system/job")
 	f.backup()
 	testuser.Shell(t, f.dir, "rm system/job")
@@ -273,14 +273,14 @@ func TestPlantedBeforeUndo(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f, _ := newBensFixture(t)
+			f, _ := newOtherUserFixture(t)
 			testuser.Shell(t, f.dir, "install -d -o 54321 sub; mkdir system; echo harmless >system/job")
 			f.backup()
 			testuser.Shell(t, f.dir, c.edit)
 			f.restore()
 			testuser.Shell(t, f.dir, c.plant)
 
-			rep, err := Undo(f.record)
+			rep, err := Undo(f.undoLog)
 			wantRefusal(t, rep, err, c.reason)
 			testuser.Shell(t, f.dir, c.check)
 		})
@@ -292,7 +292,7 @@ func TestRootRestoresToDiskWithoutOwners(t *testing.T) {
 	need.Mounts(t)
 	need.FUSE(t)
 	need.Programs(t, "bindfs")
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "mkdir sub; echo text >sub/file")
 	f.backup()
 	disk := t.TempDir()
@@ -309,7 +309,7 @@ func TestRootRestoresToDiskWithoutOwners(t *testing.T) {
 
 // After a reinstallation, the files on a data disk still have the ID that their owner had on the old machine.
 func TestRootRestoresOverFormerID(t *testing.T) {
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "mkdir sub; echo text >sub/file; chown -R 54321 sub")
 	f.backup()
 	f.saved.Users = map[uint32]string{54321: "daemon"}
@@ -319,7 +319,7 @@ func TestRootRestoresOverFormerID(t *testing.T) {
 
 // A file that root replaces because of its owner needs as much space as a modified one.
 func TestPreviewReportsWrongOwner(t *testing.T) {
-	f, _ := newBensFixture(t)
+	f, _ := newOtherUserFixture(t)
 	testuser.Shell(t, f.dir, "echo text >diary; chown 54321 diary")
 	f.backup()
 	testuser.Shell(t, f.dir, "chown 0 diary; chmod 644 shadow")

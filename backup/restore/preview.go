@@ -68,8 +68,8 @@ type previewer struct {
 	visit func(Difference)
 }
 
-// place is a directory that the previewer compares. If the destination lacks it, it is fresh and has no Dir.
-type place struct {
+// previewDir is a directory that the previewer compares. If the destination lacks it, it counts as created and has no Dir.
+type previewDir struct {
 	*outDir
 	conflict Conflict // applies to all absent files at or below it
 }
@@ -113,13 +113,13 @@ func Preview(
 }
 
 // openTop opens the destination, if it exists.
-func (p previewer) openTop() (place, error) {
-	top := place{outDir: &outDir{path: p.options.To}}
+func (p previewer) openTop() (previewDir, error) {
+	top := previewDir{outDir: &outDir{path: p.options.To}}
 	top.replaced = &replacedDir{top: top.outDir}
 
 	dir, err := osfs.Open(top.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		top.fresh = true
+		top.created = true
 		p.naming = func() osfs.Naming { return osfs.AnyName }
 		return top, nil
 	}
@@ -135,7 +135,7 @@ func (p previewer) openTop() (place, error) {
 	return top, nil
 }
 
-func (d place) close() {
+func (d previewDir) close() {
 	if d.Dir != nil {
 		d.Close()
 	}
@@ -143,7 +143,7 @@ func (d place) close() {
 
 // comparePath compares one snapshot path from Options.Paths with its counterpart below the destination d. It maps the
 // path to the destination in the same way as a real restore; see [restorer.planPath].
-func (p previewer) comparePath(d place, path string) error {
+func (p previewer) comparePath(d previewDir, path string) error {
 	names := tree.Split(path)
 	saved := p.saved.Root
 	if len(names) == 0 {
@@ -163,7 +163,7 @@ func (p previewer) comparePath(d place, path string) error {
 		if p.options.Strip {
 			d.rel = tree.Join(d.rel, name)
 		} else {
-			sub, ok := p.enter(d, &e, p.nameHere(p.ctx, saved, name))
+			sub, ok := p.enter(d, &e, p.destName(p.ctx, saved, name))
 			if !ok {
 				return nil
 			}
@@ -189,13 +189,13 @@ func (p previewer) comparePath(d place, path string) error {
 		}
 	}
 	for i := range entries {
-		p.compare(d, &entries[i], p.nameHere(p.ctx, saved, entries[i].Name), entries)
+		p.compare(d, &entries[i], p.destName(p.ctx, saved, entries[i].Name), entries)
 	}
 	return nil
 }
 
 // compareDir compares the entries of the saved directory e with those of d.
-func (p previewer) compareDir(d place, e *tree.Entry) {
+func (p previewer) compareDir(d previewDir, e *tree.Entry) {
 	entries, err := p.store.Dir(p.ctx, e.Subtree)
 	if err != nil {
 		p.log.Failed(d.path, err)
@@ -203,14 +203,14 @@ func (p previewer) compareDir(d place, e *tree.Entry) {
 	}
 	p.store.Prefetch(p.ctx, store.Subtrees(entries))
 
-	if len(entries) == 0 && d.fresh {
+	if len(entries) == 0 && d.created {
 		p.visit(Difference{Kind: Absent, Name: d.rel, Path: d.path, Disk: d.replaced.top.path, Conflict: d.conflict})
 	}
-	if p.options.Exact && !p.saved.Single {
+	if p.options.Exact && !p.saved.SingleFile {
 		p.findExtras(d, entries)
 	}
 
-	for i, name := range p.fitNames(entries) {
+	for i, name := range p.destNames(entries) {
 		child := &entries[i]
 		if p.ctx.Err() == nil && !p.skips(tree.Join(d.rel, child.Name), child.Type == tree.Dir) {
 			p.compare(d, child, name, entries)
@@ -221,7 +221,7 @@ func (p previewer) compareDir(d place, e *tree.Entry) {
 // compare compares the snapshot entry e with the named file in the destination directory d, and passes any
 // differences to p.visit. siblings holds the entries of e's directory in the snapshot, which are needed to recognise
 // the files of an SQLite database.
-func (p previewer) compare(d place, e *tree.Entry, name string, siblings []tree.Entry) {
+func (p previewer) compare(d previewDir, e *tree.Entry, name string, siblings []tree.Entry) {
 	diff := d.difference(Modified, e.Name, name)
 	if e.Flags&tree.Missing != 0 {
 		p.log.Failed(diff.Path, report.ErrNeverSaved)
@@ -273,7 +273,7 @@ func (p previewer) compare(d place, e *tree.Entry, name string, siblings []tree.
 
 // difference returns a Difference of the given kind for a file in d. It takes both the file's name in the snapshot and
 // its name on disk, which may differ.
-func (d place) difference(kind DiffKind, savedName, name string) Difference {
+func (d previewDir) difference(kind DiffKind, savedName, name string) Difference {
 	return Difference{
 		Kind: kind,
 		Name: tree.Join(d.rel, savedName),
@@ -282,8 +282,8 @@ func (d place) difference(kind DiffKind, savedName, name string) Difference {
 	}
 }
 
-func (d place) stat(name string) (e tree.Entry, err error) {
-	if d.fresh {
+func (d previewDir) stat(name string) (e tree.Entry, err error) {
+	if d.created {
 		return e, fs.ErrNotExist
 	}
 	err = d.Stat(name, &e)
@@ -292,7 +292,7 @@ func (d place) stat(name string) (e tree.Entry, err error) {
 
 // wasEmptied reports whether the existing file old in d is the saved file e, cut to zero bytes. That excludes the files
 // that SQLite leaves empty in normal use.
-func (d place) wasEmptied(e, old *tree.Entry) bool {
+func (d previewDir) wasEmptied(e, old *tree.Entry) bool {
 	if e.Type != tree.File || e.Size == 0 || old.Type != tree.File || old.Size > 0 {
 		return false
 	}
@@ -302,7 +302,7 @@ func (d place) wasEmptied(e, old *tree.Entry) bool {
 }
 
 // isUnchanged reports whether an existing file in d has the same type and content as the snapshot entry e.
-func (p previewer) isUnchanged(d place, e tree.Entry, old *tree.Entry) bool {
+func (p previewer) isUnchanged(d previewDir, e tree.Entry, old *tree.Entry) bool {
 	hasCtime := d.Kind().HasChangeTime() && e.Ctime != tree.Time{}
 	if hasCtime && e.Ctime == old.Ctime && versionOf(&e) == versionOf(old) {
 		return true
@@ -314,14 +314,14 @@ func (p previewer) isUnchanged(d place, e tree.Entry, old *tree.Entry) bool {
 // enter opens the named subdirectory of a destination directory, for comparison with the snapshot's directory e. A
 // subdirectory that does not exist is treated as empty. The boolean result is false if the subdirectory is one of
 // coffer's own or if an error occurs. Errors are logged.
-func (p previewer) enter(up place, e *tree.Entry, name string) (place, bool) {
+func (p previewer) enter(up previewDir, e *tree.Entry, name string) (previewDir, bool) {
 	d := up.child(e.Name, name)
 	d.entry = e
 
 	old, err := up.stat(name)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		d.fresh = true
+		d.created = true
 		return d, true
 	case err != nil:
 		p.log.Failed(d.path, err)
@@ -330,7 +330,7 @@ func (p previewer) enter(up place, e *tree.Entry, name string) (place, bool) {
 		return d, false
 	case old.Type != tree.Dir:
 		p.visit(up.difference(Modified, e.Name, name))
-		d.fresh = true
+		d.created = true
 		d.conflict = Conflict{TypeConflict, d.path}
 		return d, true
 	}
@@ -355,7 +355,7 @@ func (p previewer) enter(up place, e *tree.Entry, name string) (place, bool) {
 
 // child describes a subdirectory of d without opening it. The arguments are the subdirectory's name in the snapshot
 // and its name in the destination.
-func (d place) child(savedName, name string) place {
+func (d previewDir) child(savedName, name string) previewDir {
 	sub := &outDir{
 		parent:   d.outDir,
 		name:     name,
@@ -363,13 +363,13 @@ func (d place) child(savedName, name string) place {
 		rel:      tree.Join(d.rel, savedName),
 		replaced: d.replaced,
 	}
-	return place{outDir: sub, conflict: d.conflict}
+	return previewDir{outDir: sub, conflict: d.conflict}
 }
 
 // existingDatabase reports whether restoring the named file would affect an existing SQLite database in d. Leftover
 // logs count as a database too. If so, db is the name of the database's main file. siblings lists the file's directory
 // in the snapshot.
-func (p previewer) existingDatabase(d place, name string, siblings []tree.Entry) (db string, ok bool) {
+func (p previewer) existingDatabase(d previewDir, name string, siblings []tree.Entry) (db string, ok bool) {
 	db, isLog := osfs.DatabaseOf(name)
 	if !isLog {
 		db = name
@@ -404,8 +404,8 @@ func holdsNoData(log *tree.Entry) bool {
 
 // findExtras reports the files in d that a restore with [Options.Exact] would move away because they are not in the
 // snapshot. These include non-empty SQLite WAL and journal files.
-func (p previewer) findExtras(d place, entries []tree.Entry) {
-	others, err := p.othersIn(d.outDir, entries)
+func (p previewer) findExtras(d previewDir, entries []tree.Entry) {
+	others, err := p.extrasIn(d.outDir, entries)
 	if err != nil {
 		p.log.Failed(d.path, err)
 	}
@@ -416,27 +416,27 @@ func (p previewer) findExtras(d place, entries []tree.Entry) {
 		}
 	}
 	for _, name := range others.files {
-		const mayBeSpared = true
-		p.reportExtra(d, name, mayBeSpared)
+		const mayBeProtected = true
+		p.reportExtra(d, name, mayBeProtected)
 	}
 }
 
 // reportExtra reports that the named file in d is not in the snapshot ([Extra]). For a directory, it reports the files
-// inside. If mayBeSpared is set, it skips protected files, which a restore never clears away.
-func (p previewer) reportExtra(d place, name string, mayBeSpared bool) {
-	if err := unlessGone(p.walkExtra(d, name, mayBeSpared)); err != nil {
+// inside. If mayBeProtected is set, it skips protected files, which a restore never clears away.
+func (p previewer) reportExtra(d previewDir, name string, mayBeProtected bool) {
+	if err := unlessGone(p.walkExtra(d, name, mayBeProtected)); err != nil {
 		p.log.Failed(tree.Join(d.path, name), err)
 	}
 }
 
-func (p previewer) walkExtra(d place, name string, mayBeSpared bool) error {
+func (p previewer) walkExtra(d previewDir, name string, mayBeProtected bool) error {
 	diff := d.difference(Extra, name, name)
-	if mayBeSpared {
-		some, all, err := p.spares(d.Dir, name, diff.Name)
+	if mayBeProtected {
+		some, all, err := p.protects(d.Dir, name, diff.Name)
 		if all || err != nil {
 			return err
 		}
-		mayBeSpared = some
+		mayBeProtected = some
 	}
 
 	old, err := d.stat(name)
@@ -463,7 +463,7 @@ func (p previewer) walkExtra(d place, name string, mayBeSpared bool) error {
 		p.visit(diff)
 	}
 	for _, child := range names {
-		p.reportExtra(sub, child, mayBeSpared)
+		p.reportExtra(sub, child, mayBeProtected)
 	}
 	return p.ctx.Err()
 }

@@ -67,7 +67,7 @@ func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
 	}
 
 	kept := keptDir{path: up.path + "/" + d.name, top: up.top}
-	r.undo.add(kept.path, step{Type: tree.Dir})
+	r.undo.add(kept.path, undoStep{Type: tree.Dir})
 	kept.Dir, err = r.ensureDir(up.Dir, d.name, d.Dir, 0)
 	if err != nil {
 		return kept, err
@@ -83,14 +83,14 @@ func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
 	if err != nil {
 		return k, err
 	}
-	if was := parent.Allow(); was != 0 {
+	if was := parent.MakeWritable(); was != 0 {
 		defer func() { err = errors.Join(err, parent.Chmod(was)) }()
 	}
 
 	at := r.started.Format("2006-01-02 15.04")
 	for n := 2; ; n++ {
 		k.path = rd.top.relPathOf(Replaced + "/" + at)
-		r.undo.add(k.path, step{Type: tree.Dir})
+		r.undo.add(k.path, undoStep{Type: tree.Dir})
 		err := parent.Mkdir(at)
 		if err == nil {
 			break
@@ -118,7 +118,7 @@ func (rd *replacedDir) openParent(r *restorer) (*osfs.Dir, error) {
 		return nil, errors.New("a symlink or file has this name: rename it and restore again")
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		r.undo.add(rd.top.relPathOf(Replaced), step{Type: tree.Dir})
+		r.undo.add(rd.top.relPathOf(Replaced), undoStep{Type: tree.Dir})
 		return r.ensureDir(rd.top.Dir, Replaced, rd.top.Dir, 0o700)
 	}
 
@@ -164,7 +164,7 @@ func (r *restorer) ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode ui
 
 // prepareMove logs that the old file is about to move from d to the "Replaced" folder, so that the move can be undone.
 // s is the template for the log entry. The caller must then move the file to the returned directory.
-func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s step) (keptDir, error) {
+func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s undoStep) (keptDir, error) {
 	if r.holdsOwn(old) {
 		return keptDir{}, errHoldsOwn
 	}
@@ -181,9 +181,9 @@ func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s step) (keptDir, err
 	return kept, nil
 }
 
-// putAside moves an existing file, described by old, from the directory d to the Replaced folder.
-func (r *restorer) putAside(d *outDir, old *tree.Entry) error {
-	kept, err := r.prepareMove(d, old, step{})
+// moveToReplaced moves an existing file, described by old, from the directory d to the Replaced folder.
+func (r *restorer) moveToReplaced(d *outDir, old *tree.Entry) error {
+	kept, err := r.prepareMove(d, old, undoStep{})
 	if err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func (r *restorer) putAside(d *outDir, old *tree.Entry) error {
 }
 
 func (r *restorer) moveAway(d *outDir, name string, kept keptDir) error {
-	if err := move((*osfs.Dir).MoveAway, d.Dir, name, kept.Dir, name); err != nil {
+	if err := move((*osfs.Dir).MoveNonAtomic, d.Dir, name, kept.Dir, name); err != nil {
 		return fmt.Errorf("moving the existing file to %s: %w", Replaced, err)
 	}
 	r.reportMoved(d, name, kept)
@@ -212,7 +212,7 @@ func (r *restorer) replace(d *outDir, old *tree.Entry) error {
 		return err
 	}
 
-	s := creation(&e)
+	s := creationStep(&e)
 	s.New = e.Inode
 	kept, err := r.prepareMove(d, old, s)
 	if err != nil {
@@ -233,7 +233,7 @@ func swap(d *osfs.Dir, name string, to *osfs.Dir, as string) (moved bool, err er
 	// Move the new file to the old one's destination first. A single atomic exchange then puts both where they
 	// belong, and name never ceases to exist.
 	temp := tempName(name)
-	if err := move((*osfs.Dir).MoveAway, d, temp, to, as); err != nil {
+	if err := move((*osfs.Dir).MoveNonAtomic, d, temp, to, as); err != nil {
 		return false, err
 	}
 	if move((*osfs.Dir).Exchange, d, name, to, as) == nil {
@@ -241,10 +241,10 @@ func swap(d *osfs.Dir, name string, to *osfs.Dir, as string) (moved bool, err er
 	}
 
 	// Exchange is unsupported or the existing file has vanished. Take the new file back and use two renames.
-	if err := move((*osfs.Dir).MoveAway, to, as, d, temp); err != nil {
+	if err := move((*osfs.Dir).MoveNonAtomic, to, as, d, temp); err != nil {
 		return false, err
 	}
-	err = move((*osfs.Dir).MoveAway, d, name, to, as)
+	err = move((*osfs.Dir).MoveNonAtomic, d, name, to, as)
 	if unlessGone(err) != nil {
 		return false, fmt.Errorf("moving the existing file away: %w", err)
 	}
@@ -263,7 +263,7 @@ func swap(d *osfs.Dir, name string, to *osfs.Dir, as string) (moved bool, err er
 // beforeMove is a hook that lets tests modify a file, or stop, between any two steps.
 var beforeMove = func() {}
 
-// mover is [osfs.Dir.Move], [osfs.Dir.MoveAway] or [osfs.Dir.Exchange].
+// mover is [osfs.Dir.Move], [osfs.Dir.MoveNonAtomic] or [osfs.Dir.Exchange].
 type mover func(from *osfs.Dir, name string, to *osfs.Dir, as string) error
 
 // move renames or exchanges a directory entry using the given mover. Moving a directory requires write permission on
@@ -280,7 +280,7 @@ func move(how mover, from *osfs.Dir, name string, to *osfs.Dir, as string) error
 		return err
 	}
 	defer sub.Close()
-	was := sub.Allow()
+	was := sub.MakeWritable()
 	if was == 0 {
 		return err
 	}
@@ -336,10 +336,10 @@ func (r *restorer) create(d *outDir, name string, replaces fileVersion, makeAs f
 // changed from the given version.
 func (r *restorer) install(d *outDir, e *tree.Entry, replaces fileVersion, recorded bool) error {
 	var old tree.Entry
-	nameIsFree := d.fresh || errors.Is(d.Stat(e.Name, &old), fs.ErrNotExist)
+	nameIsFree := d.created || errors.Is(d.Stat(e.Name, &old), fs.ErrNotExist)
 	if nameIsFree {
 		if !recorded {
-			r.undo.add(d.relPathOf(e.Name), creation(e))
+			r.undo.add(d.relPathOf(e.Name), creationStep(e))
 		}
 		err := move((*osfs.Dir).Move, d.Dir, tempName(e.Name), d.Dir, e.Name)
 		if !errors.Is(err, fs.ErrExist) {
@@ -357,14 +357,14 @@ func (r *restorer) install(d *outDir, e *tree.Entry, replaces fileVersion, recor
 	return r.replace(d, &old)
 }
 
-// isOwn reports whether e is one of coffer's own files or folders (Options.Own), which a restore must not change.
+// isOwn reports whether e is one of coffer's own files or folders (Options.OwnPaths), which a restore must not change.
 func (r *restorer) isOwn(e *tree.Entry) bool {
-	return e.Inode != 0 && r.own[linkKey{e.Device, e.Inode}] == ownItself
+	return e.Inode != 0 && r.own[inodeKey{e.Device, e.Inode}] == ownItself
 }
 
 // holdsOwn reports whether a folder contains some of coffer's own files.
 func (r *restorer) holdsOwn(e *tree.Entry) bool {
-	return e.Inode != 0 && r.own[linkKey{e.Device, e.Inode}] == ownInside
+	return e.Inode != 0 && r.own[inodeKey{e.Device, e.Inode}] == ownInside
 }
 
 var errHoldsOwn = errors.New("a folder with this name contains coffer's own files")
@@ -375,11 +375,11 @@ const (
 	ownInside
 )
 
-// findOwn records coffer's own files and folders (Options.Own) in r.own, so that the restore leaves them alone. They
+// findOwn records coffer's own files and folders (Options.OwnPaths) in r.own, so that the restore leaves them alone. They
 // are identified by inode, because the restore may reach them through a different path.
 func (r *restorer) findOwn() {
-	r.own = make(map[linkKey]int)
-	for _, path := range r.options.Own {
+	r.own = make(map[inodeKey]int)
+	for _, path := range r.options.OwnPaths {
 		r.markOwnPath(path)
 
 		// If the path leads through a symlink, a restore can reach the same files by their real path.
@@ -406,7 +406,7 @@ func (r *restorer) markOwn(path string, mark int) {
 	if err != nil {
 		return
 	}
-	key := linkKey{e.Device, e.Inode}
+	key := inodeKey{e.Device, e.Inode}
 	if r.own[key] != ownItself {
 		r.own[key] = mark
 	}

@@ -51,7 +51,7 @@ func TestSaveAndKill(t *testing.T) {
 				steps := 0
 				saved := false
 				f.dir = filepath.Join(disk, fmt.Sprint(len(before), i))
-				must(t, errors.Join(os.RemoveAll(f.record), os.Mkdir(f.dir, 0o755)))
+				must(t, errors.Join(os.RemoveAll(f.undoLog), os.Mkdir(f.dir, 0o755)))
 				f.write(before)
 				ended := make(chan bool)
 				beforeMove = func() {
@@ -67,16 +67,16 @@ func TestSaveAndKill(t *testing.T) {
 					}
 				}
 				go func() {
-					if _, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Record: f.record}); err != nil {
+					if _, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, UndoLog: f.undoLog}); err != nil {
 						t.Error(err)
 					}
 
-					_, _ = Undo(f.record) // fails after some edits
+					_, _ = Undo(f.undoLog) // fails after some edits
 					close(ended)
 				}()
 				<-ended
 				beforeMove = func() {}
-				rep, _ := Undo(f.record)
+				rep, _ := Undo(f.undoLog)
 				got := f.files()
 				maps.DeleteFunc(got, func(name, _ string) bool { return strings.Contains(name, ".fuse_hidden") }) // deleted, but still open
 				ok := maps.Equal(got, before) && len(rep.Failed) == 0

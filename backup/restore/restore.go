@@ -3,7 +3,7 @@
 // A restore walks the snapshot, creating directories and planning files in batches. For each batch it reads the packs
 // involved, verifies the chunks and writes them to temporary files, which are renamed into place when complete. Hard
 // links and directory attributes come last. By default, existing files are moved to the folder [Replaced] rather than
-// overwritten, and each step can be written to an undo log (the "record") for [Undo].
+// overwritten, and each step can be written to an undo log for [Undo].
 //
 // All files are accessed relative to open directory handles, so a symlink in the destination cannot redirect writes
 // outside it. Package safepath decides which symlinks may be followed on the way to the destination itself.
@@ -35,36 +35,36 @@ import (
 
 // Snapshot holds the parts of a snapshot that a restore needs. Only Root is required.
 type Snapshot struct {
-	Root   *tree.Entry       // the top directory
-	Users  map[uint32]string // names of the owners
-	Groups map[uint32]string
-	TopDir string // path of Root on the machine that was backed up
-	Single bool   // only one file of Root was backed up, so a restore leaves Root and its other files alone
+	Root       *tree.Entry       // the top directory
+	Users      map[uint32]string // names of the owners
+	Groups     map[uint32]string
+	TopDir     string // path of Root on the machine that was backed up
+	SingleFile bool   // only one file of Root was backed up, so a restore leaves Root and its other files alone
 }
 
 // Options specifies what to restore and where. Only To is required.
 type Options struct {
-	To          string   // directory, created if necessary; nothing outside it is written
-	Paths       []string // files and directories in the snapshot; none: everything
-	Exclude     []string // gitignore patterns of files to leave out
-	Strip       bool     // put the content of each path directly into To, not below the full path
-	Discard     bool     // delete replaced files instead of moving them to Replaced, unless they change meanwhile
-	Own         []string // absolute paths of coffer's files and folders, which stay as they are
-	Record      string   // path of the undo log; "": no undo
-	Command     string   // Undo undoes all restores of the same command together; "": only this restore
-	More        bool     // other restores of the command follow
-	SpareCaches bool     // Exact does not touch directories with a CACHEDIR.TAG
-	Verify      bool     // read all restored files again, and compare them
-	Progress    func(report.Progress)
+	To         string   // directory, created if necessary; nothing outside it is written
+	Paths      []string // files and directories in the snapshot; none: everything
+	Exclude    []string // gitignore patterns of files to skip
+	Strip      bool     // put the content of each path directly into To, not below the full path
+	Discard    bool     // delete replaced files instead of moving them to Replaced, unless they change meanwhile
+	OwnPaths   []string // absolute paths of coffer's files and folders, which stay as they are
+	UndoLog    string   // path of the undo log; "": no undo
+	Command    string   // Undo undoes all restores of the same command together; "": only this restore
+	MoreFollow bool     // other restores of the command follow
+	KeepCaches bool     // Exact does not touch directories with a CACHEDIR.TAG
+	Verify     bool     // read all restored files again, and compare them
+	Progress   func(report.Progress)
 
 	// Exact also moves away files that the snapshot does not contain, except those that are mounted or excluded from
 	// backups.
 	Exact bool
 
-	// Spare, if not nil, reports whether a path is excluded from backups, in which case Exact leaves it alone.
-	Spare func(path string, dir bool, size int64) bool
+	// Excluded, if not nil, reports whether a path is excluded from backups, in which case Exact leaves it alone.
+	Excluded func(path string, dir bool, size int64) bool
 
-	// Skip reports whether to leave out a path of the snapshot, like Exclude. It may be nil.
+	// Skip reports whether to skip a path of the snapshot, like Exclude. It may be nil.
 	Skip func(path string, dir bool) bool
 
 	// Failed, if not nil, is called for each file that could not be restored. Calls may be concurrent.
@@ -83,9 +83,9 @@ type Options struct {
 	// write.
 	Resume bool
 
-	// Inert restores files without extended attributes, and so that nobody can execute them and only their owner can read
-	// them. It applies to the files in directories, not to a file that Paths names.
-	Inert bool
+	// Quarantine restores files without extended attributes, and so that nobody can execute them and only their owner
+	// can read them. It applies to the files in directories, not to a file that Paths names.
+	Quarantine bool
 
 	// Merge lets existing directories keep their attributes.
 	Merge bool
@@ -96,69 +96,69 @@ type Options struct {
 
 // restorer is the state of one restore.
 type restorer struct {
-	store      *store.Store
-	saved      *Snapshot
-	options    *Options
-	rules      ignore.Rules
-	owners     *owners
-	own        map[linkKey]int // by inode: ownItself or ownInside
-	undo       *undoRecord
-	top        *outDir
-	topIsNew   bool // To was created by this restore, or by an earlier one that was interrupted
-	dirs       []*outDir
-	firstLinks map[linkKey]*outFile // the first restored link of each hard-linked file
-	shared     map[linkKey]bool     // existing hard-linked files that are kept, by inode
-	links      []hardLink
-	naming     func() osfs.Naming // of the destination's file system
-	ctx        context.Context
-	buf        []byte
+	store        *store.Store
+	saved        *Snapshot
+	options      *Options
+	rules        ignore.Rules
+	owners       *owners
+	own          map[inodeKey]int // by inode: ownItself or ownInside
+	undo         *undoLog
+	top          *outDir
+	topIsNew     bool // To was created by this restore, or by an earlier one that was interrupted
+	dirs         []*outDir
+	firstLinks   map[inodeKey]*outFile // the first restored link of each hard-linked file
+	reusedInodes map[inodeKey]bool     // existing hard-linked files that are kept, by inode
+	links        []hardLink
+	naming       func() osfs.Naming // of the destination's file system
+	ctx          context.Context
+	buf          []byte
 
 	actualOwners sync.Map // by ownerKey; see ownerAfterRestore
 
-	wants   map[pack.Name]*packWants // chunks that the batch needs
-	waiting int                      // number of chunks in wants
-	batch   []*outFile               // files that are planned but not complete
+	writes     map[pack.Name]*packWrites // chunks that the batch needs
+	writeCount int                       // number of chunks in writes
+	batch      []*outFile                // files that are planned but not complete
 
 	databases        map[string]bool // paths of the SQLite databases that are planned
 	waitingDatabases []*database
 
-	started                           time.Time
-	allFiles, allBytes                atomic.Int64
-	doneFiles, doneBytes, received    atomic.Int64
-	others, dirCount, kept, openFiles atomic.Int64
-	planned                           atomic.Bool
+	started                                time.Time
+	allFiles, allBytes                     atomic.Int64
+	doneFiles, doneBytes, received         atomic.Int64
+	others, dirCount, unchanged, openFiles atomic.Int64
+	planned                                atomic.Bool
 
 	log report.Log
 }
 
-// want is a chunk that a file needs at an offset.
-type want struct {
-	store.Want
+// chunkWrite is a chunk that a file needs at an offset.
+type chunkWrite struct {
+	store.ChunkRequest
 	file *outFile
 	off  int64
 }
 
-// packWants are the chunks that are wanted from a pack.
-type packWants struct {
+// packWrites are the chunks that are wanted from a pack.
+type packWrites struct {
 	number int // the order in which packs were stored, which is about the order of the files
-	list   []want
+	list   []chunkWrite
 }
 
 // Run restores the files of s. Files that are damaged in the repository are reported and skipped; an error means that
 // the restore as a whole failed.
 func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Report, error) {
 	r := &restorer{
-		store:      st,
-		saved:      &s,
-		options:    &o,
-		ctx:        ctx,
-		rules:      ignore.New(o.Exclude),
-		owners:     newOwners(s.Users, s.Groups),
-		databases:  make(map[string]bool),
-		firstLinks: make(map[linkKey]*outFile),
-		shared:     make(map[linkKey]bool),
-		wants:      make(map[pack.Name]*packWants),
-		started:    time.Now(),
+		store:        st,
+		saved:        &s,
+		options:      &o,
+		ctx:          ctx,
+		rules:        ignore.New(o.Exclude),
+		owners:       newOwners(s.Users, s.Groups),
+		databases:    make(map[string]bool),
+		firstLinks:   make(map[inodeKey]*outFile),
+		reusedInodes: make(map[inodeKey]bool),
+		writes:       make(map[pack.Name]*packWrites),
+		started:      time.Now(),
 	}
 	r.naming = sync.OnceValue(func() osfs.Naming { return r.top.Naming(tempName("naming")) })
 	r.log.OnFailure = o.Failed
@@ -179,11 +179,11 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 		Bytes:     r.doneBytes.Load(),
 		Dirs:      r.dirCount.Load(),
 		Others:    r.others.Load(),
-		Unchanged: r.kept.Load(),
+		Unchanged: r.unchanged.Load(),
 		Read:      r.received.Load(),
 	})
 	rep.Took = time.Since(r.started)
-	rep.Unowned = !osfs.HasOwners && len(s.Users) > 0
+	rep.OwnersUnsupported = !osfs.HasOwners && len(s.Users) > 0
 	rep.NewOwners = r.owners.changes()
 
 	// The undo log may be on a full or read-only disk even though all files were restored to another.
@@ -197,7 +197,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 // and writing files in batches. Finally it creates the hard links, sets the attributes of the directories and syncs
 // the disks.
 func (r *restorer) run(ctx context.Context) error {
-	stopProgress := report.Every(r.options.Progress, r.progress)
+	stopProgress := report.PollProgress(r.options.Progress, r.progress)
 	defer stopProgress()
 
 	if err := r.store.Skim(ctx); err != nil {
@@ -241,8 +241,8 @@ func (r *restorer) finishBatch(ctx context.Context) error {
 	if err := r.fetch(ctx); err != nil {
 		return err
 	}
-	clear(r.wants)
-	r.waiting = 0
+	clear(r.writes)
+	r.writeCount = 0
 
 	// The last file may continue in the next batch.
 	end := len(r.batch)
@@ -254,8 +254,8 @@ func (r *restorer) finishBatch(ctx context.Context) error {
 	}
 	r.batch = slices.Clone(r.batch[end:])
 
-	const giveUpIncomplete = false
-	r.installDatabases(giveUpIncomplete)
+	const failIncomplete = false
+	r.installDatabases(failIncomplete)
 	return ctx.Err()
 }
 
@@ -282,9 +282,9 @@ func (r *restorer) verifyAll(files []*outFile) {
 func (r *restorer) open() (err error) {
 	r.top = &outDir{path: r.options.To}
 	r.top.replaced = &replacedDir{top: r.top}
-	r.undo = newUndoRecord(r.options)
+	r.undo = newUndoLog(r.options)
 
-	missing := osfs.Missing(r.options.To)
+	missing := osfs.MissingDirs(r.options.To)
 	r.topIsNew = missing > 0
 	r.top.Dir, err = osfs.MakeAll(r.options.To)
 	if err != nil {
@@ -301,7 +301,7 @@ func (r *restorer) open() (err error) {
 		}
 
 		// Unlike other steps, this one is logged afterwards, so that a mistyped destination leaves the previous log intact.
-		r.undo.add("", step{Type: tree.Dir, Size: missing})
+		r.undo.add("", undoStep{Type: tree.Dir, Size: missing})
 
 		// Some file systems have no modes.
 		_ = r.top.Chmod(unfinishedDirMode)
@@ -324,7 +324,7 @@ func (r *restorer) plan(ctx context.Context) error {
 
 	// The directory of a command's output is invented, and only its owner can read the file.
 	whole := len(r.options.Paths) == 0
-	invented := r.saved.Single && r.saved.TopDir == "/"
+	invented := r.saved.SingleFile && r.saved.TopDir == "/"
 	if (whole || !r.options.Strip) && !invented {
 		if err := r.checkTop(r.owners.users.find(r.saved.Root.UID)); err != nil {
 			return err
@@ -335,11 +335,11 @@ func (r *restorer) plan(ctx context.Context) error {
 	// The destination gets the root's attributes if it is a new copy of the root, or if all of it is restored in place.
 	newRoot := r.topIsNew && (whole || !r.options.Strip)
 	inPlace := whole && r.options.To == r.saved.TopDir && !r.options.Merge
-	if !r.saved.Single && (newRoot || inPlace) {
+	if !r.saved.SingleFile && (newRoot || inPlace) {
 		root := *r.saved.Root
 		root.Xattrs = slices.Clone(root.Xattrs)
 		r.owners.apply(&root, &r.log, r.top.path)
-		if err := r.checkHandover(r.top, root.UID); err != nil {
+		if err := r.checkChown(r.top, root.UID); err != nil {
 			return fmt.Errorf("opening %s: %w", r.options.To, err)
 		}
 		r.keepPrivate(&root)
@@ -382,9 +382,9 @@ func (r *restorer) planPath(ctx context.Context, p string) error {
 		if err != nil {
 			return fmt.Errorf("%q: %w", p, err)
 		}
-		e.Name = r.nameHere(ctx, savedDir, name)
+		e.Name = r.destName(ctx, savedDir, name)
 		if !r.options.Strip {
-			r.adapt(destDir, &e, name)
+			r.mapToLocal(destDir, &e, name)
 		}
 		if e.Type != tree.Dir {
 			return fmt.Errorf("%q: %w", p, report.ErrNotExist)
@@ -408,11 +408,11 @@ func (r *restorer) planPath(ctx context.Context, p string) error {
 		return fmt.Errorf("%q: %w", p, err)
 	}
 	name := e.Name
-	e.Name = r.nameHere(ctx, savedDir, name)
+	e.Name = r.destName(ctx, savedDir, name)
 	rel = tree.Join(rel, name)
 
 	if !r.options.Strip || e.Type != tree.Dir {
-		r.adapt(destDir, &e, name)
+		r.mapToLocal(destDir, &e, name)
 		if r.options.Strip {
 			r.keepPrivate(&e)
 			for name, log := range logs {
@@ -437,9 +437,9 @@ func (r *restorer) childWithLogs(ctx context.Context, dir *tree.Entry, name stri
 	return r.withLogs(dir, e)
 }
 
-// adapt translates the user and group IDs of e to this machine's IDs. It also reports the file as renamed if e.Name
+// mapToLocal translates the user and group IDs of e to this machine's IDs. It also reports the file as renamed if e.Name
 // differs from savedName, its name in the snapshot.
-func (r *restorer) adapt(d *outDir, e *tree.Entry, savedName string) {
+func (r *restorer) mapToLocal(d *outDir, e *tree.Entry, savedName string) {
 	path := tree.Join(d.path, savedName)
 	r.owners.apply(e, &r.log, path)
 	if e.Name != savedName {
@@ -482,16 +482,16 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 	r.store.Prefetch(ctx, store.Subtrees(entries))
 
 	// First move away the existing files that must go.
-	if r.options.Exact && !r.saved.Single {
-		r.clearOthers(d, entries)
+	if r.options.Exact && !r.saved.SingleFile {
+		r.clearExtras(d, entries)
 	}
 
-	names := r.fitNames(entries)
+	names := r.destNames(entries)
 
 	// A database is planned together with its logs, so collect them first.
 	logs := make(logs)
 	for i := range entries {
-		if r.options.Inert && entries[i].Type == tree.File {
+		if r.options.Quarantine && entries[i].Type == tree.File {
 			entries[i].Mode &= 0o600
 			entries[i].Xattrs = nil
 		}
@@ -520,7 +520,7 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 	return nil
 }
 
-// skips reports whether the restore leaves out a path of the snapshot.
+// skips reports whether the restore does not write a path of the snapshot.
 func (r *restorer) skips(rel string, isDir bool) bool {
 	// A backup has saved the fragment that an interrupted restore left. It would take the place of the temporary file
 	// that this restore is writing, and end up under the name of the complete file.
@@ -530,22 +530,22 @@ func (r *restorer) skips(rel string, isDir bool) bool {
 	return r.rules.Match(rel, isDir) || (r.options.Skip != nil && r.options.Skip(rel, isDir))
 }
 
-// fitNames returns the names under which the destination stores the entries of a directory.
-func (r *restorer) fitNames(entries []tree.Entry) []string {
+// destNames returns the names under which the destination stores the entries of a directory.
+func (r *restorer) destNames(entries []tree.Entry) []string {
 	names := make([]string, len(entries))
 	for i := range entries {
 		names[i] = entries[i].Name
 	}
-	return osfs.Fit(names, r.naming)
+	return osfs.EscapeNames(names, r.naming)
 }
 
-// nameHere returns the file name under which the named entry of the snapshot directory dir is restored. Names are
+// destName returns the file name under which the named entry of the snapshot directory dir is restored. Names are
 // escaped if the destination cannot store them or if they would collide, for example by differing only in case. The
 // result therefore depends on all entries of dir, even those that are not being restored.
-func (r *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) string {
+func (r *restorer) destName(ctx context.Context, dir *tree.Entry, name string) string {
 	// Damage elsewhere in the directory must not stop this restore.
 	entries, _ := r.store.Dir(ctx, dir.Subtree)
-	for i, fit := range r.fitNames(entries) {
+	for i, fit := range r.destNames(entries) {
 		if entries[i].Name == name {
 			return fit
 		}
@@ -615,7 +615,7 @@ func (r *restorer) planFile(ctx context.Context, d *outDir, e *tree.Entry) error
 		if decision.same {
 			r.noteLinkTarget(f)
 		}
-		r.kept.Add(1)
+		r.unchanged.Add(1)
 		r.doneFiles.Add(1)
 		return nil
 	}
@@ -630,7 +630,7 @@ func (r *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 		if ctx.Err() != nil {
 			return err
 		}
-		f.giveUp(err)
+		f.fail(err)
 		return nil
 	}
 
@@ -649,8 +649,8 @@ func (r *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 
 	// The undo steps for a batch's new files are written together, before fetch creates the files.
 	if isNew {
-		r.undo.plan(f.dir.relPathOf(f.entry.Name), creation(f.entry))
-		f.recorded = true
+		r.undo.plan(f.dir.relPathOf(f.entry.Name), creationStep(f.entry))
+		f.logged = true
 	}
 	return r.addToBatch(ctx, f, spans)
 }
@@ -663,16 +663,16 @@ func (r *restorer) addToBatch(ctx context.Context, f *outFile, spans []store.Spa
 
 	for _, s := range f.resume(ctx, spans) {
 		loc, _ := r.store.Lookup(s.ID)
-		p := r.wants[loc.Name]
+		p := r.writes[loc.Name]
 		if p == nil {
-			p = &packWants{number: loc.Pack}
-			r.wants[loc.Name] = p
+			p = &packWrites{number: loc.Pack}
+			r.writes[loc.Name] = p
 		}
-		chunk := store.Want{ID: s.ID, Segment: uint32(loc.Segment), Off: loc.Off, Len: loc.Len}
-		p.list = append(p.list, want{Want: chunk, file: f, off: s.Off})
+		chunk := store.ChunkRequest{ID: s.ID, Segment: uint32(loc.Segment), Off: loc.Off, Len: loc.Len}
+		p.list = append(p.list, chunkWrite{ChunkRequest: chunk, file: f, off: s.Off})
 
-		r.waiting++
-		if r.waiting >= r.store.Batch() {
+		r.writeCount++
+		if r.writeCount >= r.store.BatchSize() {
 			if err := r.finishBatch(ctx); err != nil {
 				return err
 			}
@@ -683,8 +683,8 @@ func (r *restorer) addToBatch(ctx context.Context, f *outFile, spans []store.Spa
 
 // split divides the chunks to fetch from a pack file into at most n sorted groups, for parallel reading. Chunks in the
 // same compressed segment stay together.
-func (p *packWants) split(n int) (parts [][]want) {
-	slices.SortStableFunc(p.list, func(a, b want) int { return cmp.Compare(a.Segment, b.Segment) })
+func (p *packWrites) split(n int) (parts [][]chunkWrite) {
+	slices.SortStableFunc(p.list, func(a, b chunkWrite) int { return cmp.Compare(a.Segment, b.Segment) })
 	for rest := p.list; len(rest) > 0; {
 		// Take an equal share, rounded up, and extend it to the end of its last segment.
 		end := max(1, min(len(rest), (len(p.list)+n-1)/n))
@@ -702,8 +702,8 @@ func (p *packWants) split(n int) (parts [][]want) {
 func (r *restorer) fetch(ctx context.Context) error {
 	r.undo.write()
 
-	byNumber := func(a, b pack.Name) int { return cmp.Compare(r.wants[a].number, r.wants[b].number) }
-	packs := slices.SortedFunc(maps.Keys(r.wants), byNumber)
+	byNumber := func(a, b pack.Name) int { return cmp.Compare(r.writes[a].number, r.writes[b].number) }
+	packs := slices.SortedFunc(maps.Keys(r.writes), byNumber)
 	workers := max(3, r.store.Workers())
 
 	// A reader keeps the buffers of its largest segment, so only small reads can have many readers.
@@ -718,7 +718,7 @@ func (r *restorer) fetch(ctx context.Context) error {
 		}
 
 		partsPerPack := (workers + len(packs) - 1) / len(packs)
-		for _, part := range r.wants[n].split(partsPerPack) {
+		for _, part := range r.writes[n].split(partsPerPack) {
 			readers := large
 			if isSmall(info, part) {
 				readers = small
@@ -749,7 +749,7 @@ func newReaders(n int) chan *store.SegmentReader {
 
 // isSmall reports whether the given chunks can be fetched with one small read ([store.SmallRead]). The read covers
 // whole segments of the pack file, from the first chunk to the last. The chunks must be sorted by segment.
-func isSmall(info table.Info, part []want) bool {
+func isSmall(info table.Info, part []chunkWrite) bool {
 	size := 0
 	for _, segment := range info.Segments[part[0].Segment : part[len(part)-1].Segment+1] {
 		size += int(segment.Plain)
@@ -758,18 +758,18 @@ func isSmall(info table.Info, part []want) bool {
 }
 
 // fetchPack writes the chunks that are wanted from a pack. If a chunk is lost, it reports the file and continues.
-func (r *restorer) fetchPack(ctx context.Context, reader *store.SegmentReader, info table.Info, part []want) error {
-	wants := make([]store.Want, len(part))
+func (r *restorer) fetchPack(ctx context.Context, reader *store.SegmentReader, info table.Info, part []chunkWrite) error {
+	requests := make([]store.ChunkRequest, len(part))
 	for i := range part {
-		wants[i] = part[i].Want
+		requests[i] = part[i].ChunkRequest
 	}
 
-	return reader.ReadPack(ctx, r.store, info, wants, func(i int, data []byte, err error) error {
+	return reader.ReadPack(ctx, r.store, info, requests, func(i int, data []byte, err error) error {
 		r.received.Add(int64(len(data)))
 		if err == nil {
 			part[i].file.write(part[i].off, data)
 		} else if ctx.Err() == nil {
-			part[i].file.giveUp(err)
+			part[i].file.fail(err)
 		}
 		return nil
 	})

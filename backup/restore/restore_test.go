@@ -41,7 +41,7 @@ type fixture struct {
 	backend *slowBackend
 	dir     string
 	saved   *scan.Result
-	record  string
+	undoLog string
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -50,10 +50,10 @@ func newFixture(t *testing.T) *fixture {
 	must(t, err)
 	backend := &slowBackend{Backend: disk}
 	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), Format: store.DefaultFormat}
-	conf.Format.InMemory = 1 // each chunk is a batch
+	conf.Format.ChunksInMemory = 1 // each chunk is a batch
 	st, err := store.Open(conf)
 	must(t, err)
-	return &fixture{T: t, st: st, backend: backend, dir: t.TempDir(), record: filepath.Join(t.TempDir(), "last-restore")}
+	return &fixture{T: t, st: st, backend: backend, dir: t.TempDir(), undoLog: filepath.Join(t.TempDir(), "last-restore")}
 }
 
 // slowBackend is a backend that calls a function before it reads a pack.
@@ -87,7 +87,7 @@ func (f *fixture) backup() {
 func (f *fixture) restore(with ...func(*Options)) report.Report {
 	f.Helper()
 	s := Snapshot{Root: &f.saved.Root, Users: f.saved.Users, Groups: f.saved.Groups, TopDir: f.dir}
-	o := Options{To: f.dir, Record: f.record}
+	o := Options{To: f.dir, UndoLog: f.undoLog}
 	for _, fn := range with {
 		fn(&o)
 	}
@@ -123,7 +123,7 @@ func (f *fixture) files() map[string]string {
 
 func (f *fixture) want(want map[string]string) {
 	f.Helper()
-	testfiles.Same(f.T, f.files(), want)
+	testfiles.WantEqual(f.T, f.files(), want)
 }
 
 // What a restore replaces moves to Replaced; undo brings everything back as it was.
@@ -143,7 +143,7 @@ func TestReplacedAndUndo(t *testing.T) {
 	if len(rep.Replaced) != 3 || rep.KeptIn[kept] != 3 || !strings.HasPrefix(kept, f.dir+"/Replaced/") {
 		t.Errorf("%+v", rep)
 	}
-	undone, err := Undo(f.record)
+	undone, err := Undo(f.undoLog)
 	if err != nil || len(undone.Failed) > 0 {
 		t.Errorf("%v, %v", undone.Failed, err)
 	}
@@ -151,13 +151,13 @@ func TestReplacedAndUndo(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(f.dir, "gone")); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("undo left a folder that the restore had created: %v", err)
 	}
-	if _, err := Undo(f.record); !errors.Is(err, ErrNoUndo) {
+	if _, err := Undo(f.undoLog); !errors.Is(err, ErrNoUndo) {
 		t.Errorf("undone twice: %v", err)
 	}
 }
 
 // Undo undoes all restores of a command, also where only modes and times changed. A later restore that changes nothing
-// does not replace the record.
+// does not replace the undo log.
 func TestUndoCommand(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"a": "saved", "b": "saved", "dir/same": "same"})
@@ -177,14 +177,14 @@ func TestUndoCommand(t *testing.T) {
 		f.restore(func(o *Options) {
 			o.Paths = []string{step.path}
 			o.Command = step.command
-			o.More = step.more
+			o.MoreFollow = step.more
 		})
 	}
 
 	if info, err := os.Stat(filepath.Join(f.dir, "dir/same")); err != nil || info.Mode() != 0o644 || info.ModTime().Equal(then) {
 		t.Errorf("restored: %+v, %v", info, err)
 	}
-	rep, err := Undo(f.record)
+	rep, err := Undo(f.undoLog)
 	if err != nil || len(rep.Failed) > 0 {
 		t.Errorf("%+v, %v", rep.Failed, err)
 	}
@@ -198,7 +198,7 @@ func TestUndoCommand(t *testing.T) {
 
 // After the backup, the file b was replaced by a hard link to a. A restore separates the files, and only changes the
 // mode of b. Undo links them again.
-func TestLinkedSince(t *testing.T) {
+func TestHardLinkedSinceBackup(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"a": "equal", "b": "equal"})
 	a, b := filepath.Join(f.dir, "a"), filepath.Join(f.dir, "b")
@@ -219,7 +219,7 @@ func TestLinkedSince(t *testing.T) {
 	}
 	f.restore()
 	check(0o600, false)
-	if rep, err := Undo(f.record); err != nil || len(rep.Failed) > 0 {
+	if rep, err := Undo(f.undoLog); err != nil || len(rep.Failed) > 0 {
 		t.Errorf("%v, %v", rep.Failed, err)
 	}
 	check(0o644, true)
@@ -275,7 +275,7 @@ func TestUndoAfterEqualRestores(t *testing.T) {
 	for range 3 {
 		f.restore(func(o *Options) { o.Exact = true })
 	}
-	if rep, err := Undo(f.record); err != nil || len(rep.Failed) > 0 {
+	if rep, err := Undo(f.undoLog); err != nil || len(rep.Failed) > 0 {
 		t.Errorf("%v, %v", rep.Failed, err)
 	}
 	f.want(map[string]string{"a": "mine"})
@@ -290,7 +290,7 @@ func TestUndoKeepsChanges(t *testing.T) {
 	f.write(map[string]string{"a": "mine"})
 	f.restore()
 	f.write(map[string]string{"a": "edited since", "b": "edited since"})
-	rep, err := Undo(f.record)
+	rep, err := Undo(f.undoLog)
 	if err != nil || len(rep.Failed) != 2 {
 		t.Errorf("%v, %v", rep.Failed, err)
 	}
@@ -303,11 +303,11 @@ func TestExactAndDiscard(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"kept": "saved", "dir/kept": "saved", "config": "saved"})
 	f.backup()
-	id := f.st.Target()
+	id := f.st.TargetID()
 	before := map[string]string{"kept": "mine", "dir/kept": "saved", "dir/new": "mine", "dir2/new": "mine", "config": "newer", "state/key": "secret",
 		"backups/coffer.json": fmt.Sprintf(`{"id":"%s"}`, id), "backups/repo/pack": "x"}
 	f.write(before)
-	own := func(o *Options) { o.Own = []string{f.dir + "/config", f.dir + "/state", f.dir + "/absent"} }
+	own := func(o *Options) { o.OwnPaths = []string{f.dir + "/config", f.dir + "/state", f.dir + "/absent"} }
 	rep := f.restore(own, func(o *Options) { o.Exact, o.Discard = true, true })
 	want := map[string]string{"kept": "saved", "dir/kept": "saved", "config": "newer", "state/key": "secret",
 		"backups/coffer.json": before["backups/coffer.json"], "backups/repo/pack": "x", "Replaced/TIME/dir/new": "mine", "Replaced/TIME/dir2/new": "mine"}
@@ -318,7 +318,7 @@ func TestExactAndDiscard(t *testing.T) {
 	}
 	f.restore(own, func(o *Options) { o.Exact = true })
 	f.want(want)
-	if rep, err := Undo(f.record); err != nil || len(rep.Failed) != 1 || rep.Failed[0].Path != f.dir+"/kept" {
+	if rep, err := Undo(f.undoLog); err != nil || len(rep.Failed) != 1 || rep.Failed[0].Path != f.dir+"/kept" {
 		t.Errorf("undo must name the file whose earlier version was discarded: %v, %v", rep.Failed, err)
 	}
 	delete(want, "Replaced/TIME/dir/new")
@@ -337,7 +337,7 @@ func TestOwnFolderBehindSymlink(t *testing.T) {
 	must(t, os.Symlink(filepath.Join(f.dir, "disk/state"), link))
 
 	f.restore(func(o *Options) {
-		o.Own = []string{link}
+		o.OwnPaths = []string{link}
 		o.Exact = true
 	})
 	f.want(map[string]string{"letter": "saved", "disk/state/key": "secret"})
@@ -345,7 +345,7 @@ func TestOwnFolderBehindSymlink(t *testing.T) {
 
 // If a restore replaces files on another file system, it keeps them in a folder there.
 func TestReplacedStaysOnItsDisk(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
@@ -359,7 +359,7 @@ func TestReplacedStaysOnItsDisk(t *testing.T) {
 	f.write(before)
 	f.restore()
 	f.want(map[string]string{"media/disk/dir/film": "saved", "here": "saved", "media/disk/Replaced/TIME/dir/film": "mine", "Replaced/TIME/here": "mine"})
-	_, err := Undo(f.record)
+	_, err := Undo(f.undoLog)
 	must(t, err)
 	f.want(before)
 }
@@ -455,9 +455,9 @@ func TestSameTime(t *testing.T) {
 // Each segment of a pack is read once, however the pack is split.
 func TestSplitPack(t *testing.T) {
 	for n := 1; n < 9; n++ {
-		p := &packWants{}
+		p := &packWrites{}
 		for i := range 20 {
-			p.list = append(p.list, want{Want: store.Want{Segment: uint32(i * 7 % 20 / 3)}, off: int64(i)})
+			p.list = append(p.list, chunkWrite{ChunkRequest: store.ChunkRequest{Segment: uint32(i * 7 % 20 / 3)}, off: int64(i)})
 		}
 		seen, segments := make(map[int64]bool), make(map[uint32]int)
 		parts := p.split(n)

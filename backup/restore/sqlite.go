@@ -98,7 +98,7 @@ func (r *restorer) isSavedDatabase(e *tree.Entry, name string, l logs) bool {
 
 // statRegular returns the entry of a regular file, or a zero entry for anything else.
 func (d *outDir) statRegular(name string) (e tree.Entry) {
-	if d.fresh || d.Stat(name, &e) != nil || e.Type != tree.File {
+	if d.created || d.Stat(name, &e) != nil || e.Type != tree.File {
 		return tree.Entry{}
 	}
 	return e
@@ -173,7 +173,7 @@ func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 	}
 
 	if same {
-		r.kept.Add(1)
+		r.unchanged.Add(1)
 		r.doneFiles.Add(1)
 		return nil
 	}
@@ -195,10 +195,10 @@ func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 }
 
 // installDatabases moves into place the databases whose files are all complete. The others keep waiting, or fail if
-// giveUpIncomplete is set.
-func (r *restorer) installDatabases(giveUpIncomplete bool) {
+// failIncomplete is set.
+func (r *restorer) installDatabases(failIncomplete bool) {
 	r.waitingDatabases = slices.DeleteFunc(r.waitingDatabases, func(db *database) bool {
-		if !giveUpIncomplete && slices.ContainsFunc(db.files, (*outFile).inProgress) {
+		if !failIncomplete && slices.ContainsFunc(db.files, (*outFile).inProgress) {
 			return false
 		}
 		r.finishDatabase(db)
@@ -210,19 +210,19 @@ func (r *restorer) installDatabases(giveUpIncomplete bool) {
 func (r *restorer) finishDatabase(db *database) {
 	incomplete := func(f *outFile) bool { return f.pending.Load() > 0 || f.failed.Load() }
 	if slices.ContainsFunc(db.files, incomplete) {
-		db.giveUp(errors.New("a file of this database could not be restored"))
+		db.fail(errors.New("a file of this database could not be restored"))
 		return
 	}
 	if err := r.installDatabase(db); err != nil {
-		db.giveUp(err)
+		db.fail(err)
 		return
 	}
 	r.doneFiles.Add(1)
 }
 
-// giveUp reports a database that cannot be restored, and removes its temporary files.
-func (db *database) giveUp(err error) {
-	db.files[len(db.files)-1].giveUp(err)
+// fail reports a database that cannot be restored, and removes its temporary files.
+func (db *database) fail(err error) {
+	db.files[len(db.files)-1].fail(err)
 
 	// If this fails, the next restore tries again.
 	for _, f := range db.files {
@@ -239,12 +239,12 @@ func (r *restorer) installDatabase(db *database) error {
 	existed := d.statRegular(db.name).Type != 0
 
 	// Describe the new and the old files in one step, so that Undo can treat them as a whole.
-	files := make(map[string]step)
+	files := make(map[string]undoStep)
 	for _, suffix := range append([]string{""}, osfs.Logs...) {
-		var s step
+		var s undoStep
 		i := slices.IndexFunc(db.files, func(f *outFile) bool { return f.entry.Name == db.name+suffix })
 		if i >= 0 {
-			s = creation(db.files[i].entry)
+			s = creationStep(db.files[i].entry)
 		}
 		if !discard {
 			s.Old = d.statRegular(db.name + suffix).Inode
@@ -252,7 +252,7 @@ func (r *restorer) installDatabase(db *database) error {
 		files[suffix] = s
 	}
 
-	r.undo.add(d.relPathOf(db.name), step{Database: files})
+	r.undo.add(d.relPathOf(db.name), undoStep{Database: files})
 
 	// The empty suffix sorts first, so the database goes before its logs.
 	for _, suffix := range slices.Sorted(maps.Keys(files)) {
@@ -265,7 +265,7 @@ func (r *restorer) installDatabase(db *database) error {
 
 	// db.files lists the logs first, so the main file is renamed last.
 	for _, f := range db.files {
-		made := creation(f.entry)
+		made := creationStep(f.entry)
 		made.Discarded = discard && existed
 		r.undo.add(d.relPathOf(f.entry.Name), made)
 		const recordedForUndo = true
@@ -286,20 +286,20 @@ func (r *restorer) removeDatabaseFile(d *outDir, name string, isLog, discard boo
 	case discard:
 		return d.Remove(name)
 	case !isLog:
-		return r.putAside(d, &old)
+		return r.moveToReplaced(d, &old)
 	}
 
-	kept, err := r.prepareMove(d, &old, step{Log: true})
+	kept, err := r.prepareMove(d, &old, undoStep{Log: true})
 	if err != nil {
 		return err
 	}
-	return move((*osfs.Dir).MoveAway, d.Dir, name, kept.Dir, name)
+	return move((*osfs.Dir).MoveNonAtomic, d.Dir, name, kept.Dir, name)
 }
 
-// wholeDatabases filters undo steps so that each SQLite database is reverted either completely or not at all. If any
+// atomicDatabaseSteps filters undo steps so that each SQLite database is reverted either completely or not at all. If any
 // file of a database has changed since the restore, it reports a failure and drops all steps for that database. It
 // also drops the steps for database files whose originals are already back in place.
-func wholeDatabases(steps []step, log *report.Log) []step {
+func atomicDatabaseSteps(steps []undoStep, log *report.Log) []undoStep {
 	skip := make(map[string]bool)
 	for _, s := range steps {
 		var changed error
@@ -325,5 +325,5 @@ func wholeDatabases(steps []step, log *report.Log) []step {
 			}
 		}
 	}
-	return slices.DeleteFunc(steps, func(s step) bool { return s.Database != nil || skip[s.fullPath()] })
+	return slices.DeleteFunc(steps, func(s undoStep) bool { return s.Database != nil || skip[s.fullPath()] })
 }

@@ -56,7 +56,7 @@ func TestDatabase(t *testing.T) {
 		if r := f.restore(func(o *Options) { o.Paths = paths }); r.Unchanged != 1 || len(r.Replaced) > 0 {
 			t.Errorf("again: %+v", r)
 		}
-		if r, err := Undo(f.record); err != nil || len(r.Replaced) != 1 || len(r.Failed) > 0 {
+		if r, err := Undo(f.undoLog); err != nil || len(r.Replaced) != 1 || len(r.Failed) > 0 {
 			t.Errorf("undo: %+v, %v", r, err)
 		}
 		wantRows(t, db, "ok 3000|2")
@@ -113,7 +113,7 @@ func TestDatabaseKilled(t *testing.T) {
 		if got := rows(t, db); got != "" && got != "ok 3000|1" && got != "ok 3000|2" {
 			t.Errorf("killed at step %d: %q", kill, got)
 		}
-		_, _ = Undo(f.record) // there may be nothing to undo
+		_, _ = Undo(f.undoLog) // there may be nothing to undo
 		wantRows(t, db, "ok 3000|2")
 	}
 }

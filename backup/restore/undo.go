@@ -20,11 +20,11 @@ import (
 	"coffer/backup/tree"
 )
 
-// undoRecord writes the undo log, which has a header line identifying the command and then one line per step. Steps
-// are logged before they happen, so even a killed restore can be undone. A nil undoRecord writes nothing.
+// undoLog writes the undo log, which has a header line identifying the command and then one line per step. Steps
+// are logged before they happen, so even a killed restore can be undone. A nil undoLog writes nothing.
 //
 // Rerunning an interrupted command appends to its log. Any other command replaces the log with its first step.
-type undoRecord struct {
+type undoLog struct {
 	options *Options
 
 	mu      sync.Mutex
@@ -33,17 +33,17 @@ type undoRecord struct {
 	err     error
 }
 
-type recordHeader struct {
+type undoHeader struct {
 	Command string
 	ID      string // random, because the user may repeat a command
 }
 
 // readHeader reads the first line of an undo log, returning the zero value if it is missing or damaged.
-func readHeader(record io.Reader) recordHeader {
-	var header recordHeader
+func readHeader(record io.Reader) undoHeader {
+	var header undoHeader
 	line, err := bufio.NewReader(record).ReadBytes('\n')
 	if err != nil || json.Unmarshal(line, &header) != nil {
-		return recordHeader{}
+		return undoHeader{}
 	}
 	return header
 }
@@ -58,13 +58,13 @@ func UndoID(file string) string {
 	return readHeader(record).ID
 }
 
-// recordEnd is written after the last restore of a command.
-const recordEnd = "{}\n"
+// undoEndMarker is written after the last restore of a command.
+const undoEndMarker = "{}\n"
 
-// step is an undo log entry for one change to a file or directory. If Kept and Was are empty, the change is a
+// undoStep is an undo log entry for one change to a file or directory. If Kept and Was are empty, the change is a
 // creation. The step that creates the destination has no Path, and its Size is the number of directories created,
 // including parents.
-type step struct {
+type undoStep struct {
 	To        []byte    // destination of the restore; a path may contain any bytes
 	Path      []byte    `json:",omitempty"` // below To
 	Kept      []byte    `json:",omitempty"` // where the earlier file goes, below To
@@ -78,24 +78,24 @@ type step struct {
 	Log       bool      `json:",omitempty"` // the earlier file is a log of a database
 
 	// A step with Database set changes nothing. It describes the files of the SQLite database at Path, keyed by
-	// suffix, for [wholeDatabases].
-	Database map[string]step `json:",omitempty"`
+	// suffix, for [atomicDatabaseSteps].
+	Database map[string]undoStep `json:",omitempty"`
 }
 
 // fullPath returns the path of the file that the step changes.
-func (s *step) fullPath() string { return tree.Join(string(s.To), string(s.Path)) }
+func (s *undoStep) fullPath() string { return tree.Join(string(s.To), string(s.Path)) }
 
-func newUndoRecord(o *Options) *undoRecord {
-	if o.Record == "" {
+func newUndoLog(o *Options) *undoLog {
+	if o.UndoLog == "" {
 		return nil
 	}
-	return &undoRecord{options: o}
+	return &undoLog{options: o}
 }
 
-// begin opens the undo log. When an unfinished command is being continued, it appends to that command's log. Otherwise
+// open opens the undo log. When an unfinished command is being continued, it appends to that command's log. Otherwise
 // it starts a new log. The caller holds r.mu.
-func (r *undoRecord) begin() error {
-	if f, err := osfs.AppendFile(r.options.Record); err == nil {
+func (r *undoLog) open() error {
+	if f, err := osfs.AppendFile(r.options.UndoLog); err == nil {
 		if continues(f, r.options.Command) {
 			// The last line may be incomplete.
 			r.file = f
@@ -108,15 +108,15 @@ func (r *undoRecord) begin() error {
 	}
 
 	// The old file is not reused, because another restore may write to it, or another user may own it.
-	if err := osfs.RemoveFile(r.options.Record); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := osfs.RemoveFile(r.options.UndoLog); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f, err := osfs.AppendFile(r.options.Record)
+	f, err := osfs.AppendFile(r.options.UndoLog)
 	if err != nil {
 		return err
 	}
 	r.file = f
-	return json.NewEncoder(f).Encode(recordHeader{Command: r.options.Command, ID: rand.Text()})
+	return json.NewEncoder(f).Encode(undoHeader{Command: r.options.Command, ID: rand.Text()})
 }
 
 // continues reports whether f is the undo log of an unfinished run of command.
@@ -125,16 +125,16 @@ func continues(f io.ReadSeeker, command string) bool {
 		return false
 	}
 
-	end := make([]byte, len(recordEnd))
+	end := make([]byte, len(undoEndMarker))
 	if _, err := f.Seek(-int64(len(end)), io.SeekEnd); err != nil {
 		return false
 	}
 	_, err := io.ReadFull(f, end)
-	return err == nil && string(end) != recordEnd
+	return err == nil && string(end) != undoEndMarker
 }
 
 // plan buffers an undo log entry. The caller must flush it with write before making the change that it describes.
-func (r *undoRecord) plan(path string, s step) {
+func (r *undoLog) plan(path string, s undoStep) {
 	if r == nil {
 		return
 	}
@@ -152,7 +152,7 @@ func (r *undoRecord) plan(path string, s step) {
 
 // write flushes the buffered steps to the undo log. One command may start several restores that append to the same
 // log, so write uses a single Write call to keep their lines from interleaving.
-func (r *undoRecord) write() {
+func (r *undoLog) write() {
 	if r == nil {
 		return
 	}
@@ -160,7 +160,7 @@ func (r *undoRecord) write() {
 	defer r.mu.Unlock()
 
 	if r.file == nil && r.err == nil && len(r.planned) > 0 {
-		r.err = r.begin()
+		r.err = r.open()
 	}
 	if r.err == nil && len(r.planned) > 0 {
 		_, r.err = r.file.Write(r.planned)
@@ -169,34 +169,34 @@ func (r *undoRecord) write() {
 }
 
 // add appends the step s to the undo log and writes the log out immediately.
-func (r *undoRecord) add(path string, s step) {
+func (r *undoLog) add(path string, s undoStep) {
 	r.plan(path, s)
 	r.write()
 }
 
-// creation returns the step that records the creation of e.
-func creation(e *tree.Entry) step { return step{Type: e.Type, Size: e.Size, Time: e.Mtime} }
+// creationStep returns the step that records the creation of e.
+func creationStep(e *tree.Entry) undoStep { return undoStep{Type: e.Type, Size: e.Size, Time: e.Mtime} }
 
 // addAttributeChange records the attributes that an existing file or directory had.
-func (r *undoRecord) addAttributeChange(path string, old, now *tree.Entry) {
+func (r *undoLog) addAttributeChange(path string, old, now *tree.Entry) {
 	was := *old
 
 	// The encoding needs a valid name, and the destination itself has none.
 	was.Name = "was"
-	r.add(path, step{Was: tree.One(&was), Old: old.Inode, Type: now.Type, Size: now.Size, Time: now.Mtime})
+	r.add(path, undoStep{Was: tree.EncodeEntry(&was), Old: old.Inode, Type: now.Type, Size: now.Size, Time: now.Mtime})
 }
 
 // close closes the undo log; done reports whether the restore ran to the end. One command may run several restores
 // that share the log, so close writes the end marker only after the last restore has completed. If any write failed,
 // it deletes the log and returns the error.
-func (r *undoRecord) close(done bool) error {
+func (r *undoLog) close(done bool) error {
 	if r == nil {
 		return nil
 	}
 
 	// Even if nothing has changed, earlier restores of the command may have written steps.
 	if r.file == nil && r.err == nil {
-		if f, err := osfs.AppendFile(r.options.Record); err == nil {
+		if f, err := osfs.AppendFile(r.options.UndoLog); err == nil {
 			r.file = f
 			done = done && continues(f, r.options.Command)
 		}
@@ -204,15 +204,15 @@ func (r *undoRecord) close(done bool) error {
 
 	err := r.err
 	if r.file != nil {
-		if err == nil && done && !r.options.More {
-			_, err = r.file.Write([]byte(recordEnd))
+		if err == nil && done && !r.options.MoreFollow {
+			_, err = r.file.Write([]byte(undoEndMarker))
 		}
 		err = errors.Join(err, r.file.Close())
 	}
 
 	// An incomplete log would undo only part of the restore.
 	if err != nil {
-		_ = osfs.RemoveFile(r.options.Record)
+		_ = osfs.RemoveFile(r.options.UndoLog)
 	}
 	return err
 }
@@ -238,7 +238,7 @@ func Undo(file string) (report.Report, error) {
 	// Revert the steps in reverse order.
 	var log report.Log
 	undoers := make(map[string]*undoer)
-	for _, s := range slices.Backward(wholeDatabases(steps, &log)) {
+	for _, s := range slices.Backward(atomicDatabaseSteps(steps, &log)) {
 		u := undoers[string(s.To)]
 		if u == nil {
 			u = newUndoer(string(s.To), &log)
@@ -265,16 +265,16 @@ func Undo(file string) (report.Report, error) {
 	return log.Report(report.Statistics{}), err
 }
 
-// Vanished returns the paths in the Replaced folder that [Undo] needs but can no longer reach. Undo would still delete
-// whatever was restored in their place, such as a photo in place of its encrypted copy. Files that were replaced in a
-// single step are not listed, because Undo protects those itself.
-func Vanished(file string) (paths []string, err error) {
+// MissingOriginals returns the paths in the Replaced folder that [Undo] needs but can no longer reach. Undo would still
+// delete whatever was restored in their place, such as a photo in place of its encrypted copy. Files that were replaced
+// in a single step are not listed, because Undo protects those itself.
+func MissingOriginals(file string) (paths []string, err error) {
 	steps, err := readSteps(file)
 	if err != nil {
 		return nil, err
 	}
 
-	created := make(map[string]step)
+	created := make(map[string]undoStep)
 	for _, s := range slices.Backward(steps) {
 		if len(s.Kept) == 0 && len(s.Was) == 0 && s.Type != 0 {
 			created[s.fullPath()] = s
@@ -303,16 +303,16 @@ func Vanished(file string) (paths []string, err error) {
 }
 
 // readSteps returns the steps in an undo log, or none if the file does not exist.
-func readSteps(file string) ([]step, error) {
+func readSteps(file string) ([]undoStep, error) {
 	text, err := osfs.ReadFile(file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("reading the undo log: %w", err)
 	}
 
 	// A killed restore may leave a partial line.
-	var steps []step
+	var steps []undoStep
 	for line := range bytes.Lines(text) {
-		var s step
+		var s undoStep
 		if json.Unmarshal(line, &s) == nil && len(s.To) > 0 {
 			steps = append(steps, s)
 		}
@@ -322,11 +322,11 @@ func readSteps(file string) ([]step, error) {
 
 // undoer undoes steps below one destination.
 type undoer struct {
-	to   string
-	dirs map[string]*undoDir // by path relative to the destination
-	made int64               // number of directories that the restore created on the way to the destination
-	back map[string]bool     // paths whose earlier file is back
-	log  *report.Log
+	to          string
+	dirs        map[string]*undoDir // by path relative to the destination
+	createdDirs int64               // number of directories that the restore created on the way to the destination
+	movedBack   map[string]bool     // paths whose earlier file is back
+	log         *report.Log
 }
 
 type undoDir struct {
@@ -336,13 +336,13 @@ type undoDir struct {
 }
 
 func newUndoer(to string, log *report.Log) *undoer {
-	u := &undoer{to: to, log: log, back: make(map[string]bool)}
+	u := &undoer{to: to, log: log, movedBack: make(map[string]bool)}
 	top, err := osfs.Open(to)
 	if err != nil {
 		log.Failed(to, err)
 		return u
 	}
-	u.dirs = map[string]*undoDir{".": {Dir: top, mode: top.Allow()}}
+	u.dirs = map[string]*undoDir{".": {Dir: top, mode: top.MakeWritable()}}
 	return u
 }
 
@@ -360,7 +360,7 @@ func (u *undoer) dir(p string) (*undoDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &undoDir{Dir: sub, mode: sub.Allow()}
+	d := &undoDir{Dir: sub, mode: sub.MakeWritable()}
 	u.dirs[p] = d
 	return d, nil
 }
@@ -368,7 +368,7 @@ func (u *undoer) dir(p string) (*undoDir, error) {
 var errChangedSince = errors.New("it has changed since the restore and was kept")
 
 // undo reverts one step.
-func (u *undoer) undo(s *step) error {
+func (u *undoer) undo(s *undoStep) error {
 	p := path.Clean(string(s.Path))
 	switch {
 	case s.Type == tree.Dir && len(s.Was) > 0:
@@ -384,7 +384,7 @@ func (u *undoer) undo(s *step) error {
 		return nil
 	case p == ".":
 		// The restore has created the destination itself.
-		u.made = s.Size
+		u.createdDirs = s.Size
 		return nil
 	}
 
@@ -398,13 +398,13 @@ func (u *undoer) undo(s *step) error {
 	case err != nil:
 		return unlessGone(err)
 	case len(s.Was) > 0:
-		return reset(d.Dir, path.Base(p), s, &now)
+		return resetFileAttributes(d.Dir, path.Base(p), s, &now)
 	}
 	return u.undoCreation(d, p, s, &now)
 }
 
 // isSubstitute reports whether root would give another directory than the restored one the owner or mode in s.
-func (d *undoDir) isSubstitute(s *step) bool {
+func (d *undoDir) isSubstitute(s *undoStep) bool {
 	var now tree.Entry
 	was, _, err := tree.Decode(s.Was)
 	if !isRoot() || s.Old == 0 || err != nil || d.Stat("", &now) != nil {
@@ -429,11 +429,11 @@ func (u *undoer) stat(p string, now *tree.Entry) (*undoDir, error) {
 
 // undoCreation removes the file or empty directory that the restore step s created at path p, unless it has changed
 // since. d is the parent directory. The last argument is the file's current metadata.
-func (u *undoer) undoCreation(d *undoDir, p string, s *step, now *tree.Entry) error {
+func (u *undoer) undoCreation(d *undoDir, p string, s *undoStep, now *tree.Entry) error {
 	switch {
-	case s.Discarded && !u.back[p]:
+	case s.Discarded && !u.movedBack[p]:
 		return errors.New("left in place because the restore did not keep the earlier file")
-	case !s.matches(now) && u.back[p]:
+	case !s.matches(now) && u.movedBack[p]:
 		// The name was free when the restore planned the file, but another file appeared and was replaced. That file is
 		// back now, and stays.
 		return nil
@@ -455,9 +455,9 @@ func asideName(name string) string {
 }
 
 // remove deletes a restored file, unless another program has just modified it.
-func (s *step) remove(d *osfs.Dir, name string) error {
+func (s *undoStep) remove(d *osfs.Dir, name string) error {
 	aside := asideName(name)
-	if err := move((*osfs.Dir).MoveAway, d, name, d, aside); err != nil {
+	if err := move((*osfs.Dir).MoveNonAtomic, d, name, d, aside); err != nil {
 		return unlessGone(err)
 	}
 	if s.matchesAt(d, aside) {
@@ -479,7 +479,7 @@ func unlessGone(err error) error {
 
 // matches reports whether a file is as the restore left it. It compares type and size, and the time of a file or
 // symlink.
-func (s *step) matches(now *tree.Entry) bool {
+func (s *undoStep) matches(now *tree.Entry) bool {
 	same := s.Type == now.Type && s.Size == now.Size
 	if s.Type == tree.File || s.Type == tree.Symlink {
 		same = same && sameTime(s.Time, now.Mtime)
@@ -488,7 +488,7 @@ func (s *step) matches(now *tree.Entry) bool {
 }
 
 // matchesAt reports whether the named file in d is unchanged since the restore.
-func (s *step) matchesAt(d *osfs.Dir, name string) bool {
+func (s *undoStep) matchesAt(d *osfs.Dir, name string) bool {
 	beforeMove()
 	var e tree.Entry
 	return d.Stat(name, &e) == nil && s.matches(&e)
@@ -496,7 +496,7 @@ func (s *step) matchesAt(d *osfs.Dir, name string) bool {
 
 // moveBack undoes the replacement of the file at path p, by moving the original back from the "Replaced" folder. It
 // fails if the restored file has changed since. The caller passes in the results of calling [undoer.stat] on p.
-func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statErr error) error {
+func (u *undoer) moveBack(d *undoDir, p string, s *undoStep, now *tree.Entry, statErr error) error {
 	gone := errors.Is(statErr, fs.ErrNotExist)
 	if statErr != nil && !gone {
 		return statErr
@@ -541,7 +541,7 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 		return fmt.Errorf("%w; the file from before the restore is %s", err, tree.Join(u.to, kept))
 	}
 
-	u.back[p] = true
+	u.movedBack[p] = true
 	if !s.Log {
 		u.log.Replaced(tree.Join(u.to, kept), tree.Join(u.to, p))
 	}
@@ -550,14 +550,14 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 
 // isPlanted reports whether root would move a file into d that belongs neither to the owner of the file which s moved
 // away, nor to the owner of d.
-func (d *undoDir) isPlanted(kept *tree.Entry, s *step) bool {
+func (d *undoDir) isPlanted(kept *tree.Entry, s *undoStep) bool {
 	var dir tree.Entry
 	return isRoot() && s.Owner != nil && kept.UID != *s.Owner && (d.Stat("", &dir) != nil || kept.UID != dir.UID)
 }
 
 // exchange replaces a restored file in d with the original, which has the same name in the other directory. If the
 // restored file has just been modified, exchange leaves both files in place and returns errChangedSince.
-func (s *step) exchange(kept, d *osfs.Dir, name string) error {
+func (s *undoStep) exchange(kept, d *osfs.Dir, name string) error {
 	// If the file system cannot exchange, remove the restored file first.
 	if move((*osfs.Dir).Exchange, kept, name, d, name) != nil {
 		if err := s.remove(d, name); err != nil {
@@ -602,16 +602,16 @@ func (d *undoDir) removeTemps() error {
 	return err
 }
 
-// reset gives a file the attributes that it had before the restore. It returns errChangedSince if the file's content
-// has changed since the restore.
-func reset(d *osfs.Dir, name string, s *step, now *tree.Entry) error {
+// resetFileAttributes gives a file the attributes that it had before the restore. It returns errChangedSince if the
+// file's content has changed since the restore.
+func resetFileAttributes(d *osfs.Dir, name string, s *undoStep, now *tree.Entry) error {
 	was, _, err := tree.Decode(s.Was)
 	if err != nil {
 		return err
 	}
 
 	// The file may have its old time, because the restore could not set the new one, or an earlier Undo has reset it.
-	before := step{Type: was[0].Type, Size: was[0].Size, Time: was[0].Mtime}
+	before := undoStep{Type: was[0].Type, Size: was[0].Size, Time: was[0].Mtime}
 	if !s.matches(now) && !before.matches(now) {
 		return errChangedSince
 	}
@@ -633,7 +633,7 @@ func (u *undoer) finish() {
 	}
 	u.dirs["."].Close()
 
-	for p := u.to; u.made > 0; u.made-- {
+	for p := u.to; u.createdDirs > 0; u.createdDirs-- {
 		up, err := osfs.Open(path.Dir(p))
 		if err != nil {
 			return

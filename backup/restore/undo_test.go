@@ -26,18 +26,18 @@ var state = testfiles.Describe
 // sameState reports each difference between a folder and an earlier state.
 func sameState(t *testing.T, dir string, want map[string]string) {
 	t.Helper()
-	testfiles.Same(t, state(t, dir), want)
+	testfiles.WantEqual(t, state(t, dir), want)
 }
 
 func (f *fixture) undo(failed int) {
 	f.Helper()
-	if rep, err := Undo(f.record); err != nil || len(rep.Failed) != failed {
+	if rep, err := Undo(f.undoLog); err != nil || len(rep.Failed) != failed {
 		f.Errorf("undo: %v, %v; want %d failures", rep.Failed, err, failed)
 	}
 }
 
-// past sets the time of a file to a day in 2001, without following a symlink.
-func past(t *testing.T, p string) {
+// setOldTime sets the time of a file to a day in 2001, without following a symlink.
+func setOldTime(t *testing.T, p string) {
 	t.Helper()
 	ts := []unix.Timespec{{Sec: 1e9, Nsec: 5}, {Sec: 1e9, Nsec: 5}}
 	must(t, unix.UtimesNanoAt(unix.AT_FDCWD, p, ts, unix.AT_SYMLINK_NOFOLLOW))
@@ -52,14 +52,14 @@ func TestUndoTwice(t *testing.T) {
 	equal := filepath.Join(f.dir, "equal")
 	f.write(map[string]string{"edited": "saved", "equal": "saved"})
 	must(t, os.Symlink("saved", link))
-	past(t, link)
-	past(t, equal)
+	setOldTime(t, link)
+	setOldTime(t, equal)
 	f.backup()
 	must(t, os.Remove(link))
 	must(t, os.Symlink("mine", link))
 	f.write(map[string]string{"edited": "mine", "equal": "mines"})
-	past(t, link)
-	past(t, equal)
+	setOldTime(t, link)
+	setOldTime(t, equal)
 	before := state(t, f.dir)
 	f.restore(func(o *Options) { o.Verify = true })
 	f.write(map[string]string{"edited": "edited since"})
@@ -75,10 +75,10 @@ func TestUndoTwice(t *testing.T) {
 	sameState(t, f.dir, before)
 }
 
-// A second restore that changes nothing does not replace the record, even if there is a read-only folder. Root may
+// A second restore that changes nothing does not replace the undo log, even if there is a read-only folder. Root may
 // write to such folders, so the test runs itself again as another user.
 func TestUndoReadOnlyFolder(t *testing.T) {
-	if !testuser.Alone(t, "unshare", "--map-user=1000") {
+	if !testuser.Isolate(t, "unshare", "--map-user=1000") {
 		return
 	}
 	f := newFixture(t)
@@ -219,7 +219,7 @@ func TestKilledRestore(t *testing.T) {
 					t.Errorf("restored %q, %v", got, err)
 				}
 			}
-			if rep, err := Undo(f.record); (err != nil && !errors.Is(err, ErrNoUndo)) || len(rep.Failed) > 0 {
+			if rep, err := Undo(f.undoLog); (err != nil && !errors.Is(err, ErrNoUndo)) || len(rep.Failed) > 0 {
 				t.Errorf("undo: %v, %v", rep.Failed, err)
 			}
 			sameState(t, f.dir, before)
@@ -235,7 +235,7 @@ func TestKilledRestore(t *testing.T) {
 func TestRestoreTwice(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"a:b": "saved"})
-	past(t, f.dir)
+	setOldTime(t, f.dir)
 	f.backup()
 	to := filepath.Join(t.TempDir(), "copy")
 	f.restore(func(o *Options) { o.To = to })
@@ -249,7 +249,7 @@ func TestUndoEmptyReplaced(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"dir/file": "mine"})
 	before := state(t, f.dir)
-	x := &restorer{saved: &Snapshot{}, options: &Options{To: f.dir, Record: f.record}, started: time.Now()}
+	x := &restorer{saved: &Snapshot{}, options: &Options{To: f.dir, UndoLog: f.undoLog}, started: time.Now()}
 	must(t, x.open())
 	dir := x.makeDir(x.top, &tree.Entry{Name: "dir", Type: tree.Dir}, "dir", false)
 	_, err := dir.replaced.open(x, dir)
@@ -298,10 +298,10 @@ func TestUndoTwoAtOnce(t *testing.T) {
 	}
 }
 
-// If the record does not fit on its disk, the files come back nevertheless. The restore says that it cannot be undone,
+// If the undo log does not fit on its disk, the files come back nevertheless. The restore says that it cannot be undone,
 // and undo changes nothing.
-func TestUndoWithoutRecord(t *testing.T) {
-	if !testuser.Alone(t) {
+func TestUndoWithoutLog(t *testing.T) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
@@ -312,7 +312,7 @@ func TestUndoWithoutRecord(t *testing.T) {
 	disk, to := t.TempDir(), t.TempDir()
 	must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, "size=4k"))
 	defer func() { must(t, testmount.Unmount(disk, testmount.Detach)) }()
-	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: to, Record: filepath.Join(disk, "record")})
+	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: to, UndoLog: filepath.Join(disk, "record")})
 	if err != nil || rep.Files != 50 || len(rep.Failed) > 0 || !strings.Contains(rep.NoUndo, "no space left") {
 		t.Errorf("%d files, failed %+v, %v", rep.Files, rep.Failed, err)
 	}
@@ -323,7 +323,7 @@ func TestUndoWithoutRecord(t *testing.T) {
 
 // A folder that is mounted from the same disk keeps its replaced files, because they cannot move out of it.
 func TestReplacedInBindMount(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
@@ -349,7 +349,7 @@ func TestReplacedCannotBeMade(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(f.dir, "dir")))
 	f.write(map[string]string{"a": "mine", "dir": "a file", "new": "mine", Replaced: "a file"})
 	before := state(t, f.dir)
-	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Record: f.record, Exact: true})
+	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, UndoLog: f.undoLog, Exact: true})
 	if err != nil || len(rep.Failed) != 3 || len(rep.Replaced) > 0 {
 		t.Errorf("failed %v, replaced %v, %v", rep.Failed, rep.Replaced, err)
 	}
@@ -367,10 +367,10 @@ func TestUndoPartlyCleared(t *testing.T) {
 	dir := filepath.Join(f.dir, "new")
 	must(t, os.Chmod(dir, 0o500))
 	t.Cleanup(func() { os.Chmod(dir, 0o700) })
-	past(t, dir)
+	setOldTime(t, dir)
 	before := state(t, f.dir)
 	f.restore(func(o *Options) {
-		o.Exact, o.Spare = true, func(path string, _ bool, _ int64) bool { return path == "new/film" }
+		o.Exact, o.Excluded = true, func(path string, _ bool, _ int64) bool { return path == "new/film" }
 	})
 	f.want(map[string]string{"a": "saved", "new/film": "left out of backups", "Replaced/TIME/new/text": "mine"})
 	f.undo(0)

@@ -150,12 +150,12 @@ func (r *Browser) Stat(ctx context.Context, s *Snapshot, name string) (Entry, er
 }
 
 // List returns the entries of a directory, in the byte order of the names.
-func (r *Browser) List(ctx context.Context, s *Snapshot, name string) ([]*Child, error) {
+func (r *Browser) List(ctx context.Context, s *Snapshot, name string) ([]*Handle, error) {
 	e, err := r.find(ctx, s, name)
 	if err != nil {
 		return nil, err
 	}
-	return r.child(s, &e).Children(ctx)
+	return r.handle(s, &e).Children(ctx)
 }
 
 // Walk calls fn for the entry at name and for everything below it: parents first, and each directory

@@ -21,24 +21,24 @@ type span struct{ first, last int32 }
 // Costliest suggests which of this machine's snapshots to delete to free the most space. It returns up to n
 // suggestions, largest first. Each is a run of consecutive snapshots, because data is freed only when all snapshots
 // that share it are deleted. Only snapshots older than their source's newest complete one are suggested.
-func (c *Catalog) Costliest(ctx context.Context, n int) ([]Cost, error) {
-	all, err := c.Snapshots(ctx)
+func (m *Manager) Costliest(ctx context.Context, n int) ([]Cost, error) {
+	all, err := m.Snapshots(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.Store.Refresh(ctx); err != nil {
+	if err := m.Store.Refresh(ctx); err != nil {
 		return nil, err
 	}
 
 	// The snapshots of a source must be next to each other.
 	slices.SortStableFunc(all, func(a, b *Snapshot) int { return cmp.Compare(a.Source, b.Source) })
-	bytes, err := c.bytesBySpan(ctx, all)
+	bytes, err := m.bytesBySpan(ctx, all)
 	if err != nil {
 		return nil, fmt.Errorf("measuring the backups: %w", err)
 	}
 
 	// Rank the spans by the bytes that have exactly this span.
-	own := c.Own(all)
+	own := m.Own(all)
 	var spans []span
 	for at := range bytes {
 		if deletable(all[at.first:at.last+1], own) {
@@ -64,13 +64,13 @@ func (c *Catalog) Costliest(ctx context.Context, n int) ([]Cost, error) {
 	return costs, nil
 }
 
-// Frees returns the number of stored bytes that deleting the given snapshots would free.
-func (c *Catalog) Frees(ctx context.Context, deleted []*Snapshot) (int64, error) {
-	all, err := c.Snapshots(ctx)
+// FreedBy returns the number of stored bytes that deleting the given snapshots would free.
+func (m *Manager) FreedBy(ctx context.Context, deleted []*Snapshot) (int64, error) {
+	all, err := m.Snapshots(ctx)
 	if err != nil {
 		return 0, err
 	}
-	if err := c.Store.Refresh(ctx); err != nil {
+	if err := m.Store.Refresh(ctx); err != nil {
 		return 0, err
 	}
 
@@ -79,14 +79,14 @@ func (c *Catalog) Frees(ctx context.Context, deleted []*Snapshot) (int64, error)
 	remaining := filter(all, func(s *Snapshot) bool {
 		return !slices.ContainsFunc(deleted, func(d *Snapshot) bool { return d.ID == s.ID })
 	})
-	first, err := c.firstNeeds(ctx, slices.Concat(remaining, deleted))
+	first, err := m.firstReferences(ctx, slices.Concat(remaining, deleted))
 	if err != nil {
 		return 0, fmt.Errorf("measuring the backups: %w", err)
 	}
 
 	var bytes int64
 	for id, position := range first {
-		if place, stored := c.Store.Lookup(id); stored && int(position) >= len(remaining) {
+		if place, stored := m.Store.Lookup(id); stored && int(position) >= len(remaining) {
 			bytes += int64(place.Stored)
 		}
 	}
@@ -107,14 +107,14 @@ func deletable(choice, own []*Snapshot) bool {
 
 // bytesBySpan totals the stored size of chunks by lifetime. A chunk's lifetime, or span, runs from the first snapshot
 // that uses it to the last. Snapshots are identified by their index in the given list.
-func (c *Catalog) bytesBySpan(ctx context.Context, all []*Snapshot) (map[span]int64, error) {
-	first, err := c.firstNeeds(ctx, all)
+func (m *Manager) bytesBySpan(ctx context.Context, all []*Snapshot) (map[span]int64, error) {
+	first, err := m.firstReferences(ctx, all)
 	if err != nil {
 		return nil, err
 	}
 	reversed := slices.Clone(all)
 	slices.Reverse(reversed)
-	fromEnd, err := c.firstNeeds(ctx, reversed)
+	fromEnd, err := m.firstReferences(ctx, reversed)
 	if err != nil {
 		return nil, err
 	}
@@ -122,34 +122,34 @@ func (c *Catalog) bytesBySpan(ctx context.Context, all []*Snapshot) (map[span]in
 	bytes := make(map[span]int64)
 	for id, position := range first {
 		// A lost chunk takes up no space.
-		if place, stored := c.Store.Lookup(id); stored {
+		if place, stored := m.Store.Lookup(id); stored {
 			bytes[span{first: position, last: int32(len(all)) - 1 - fromEnd[id]}] += int64(place.Stored)
 		}
 	}
 	return bytes, nil
 }
 
-// firstNeeds maps each chunk used by the given snapshots to the index of the first snapshot that references it.
-func (c *Catalog) firstNeeds(ctx context.Context, all []*Snapshot) (map[chunk.ID]int32, error) {
+// firstReferences maps each chunk used by the given snapshots to the index of the first snapshot that references it.
+func (m *Manager) firstReferences(ctx context.Context, all []*Snapshot) (map[chunk.ID]int32, error) {
 	first := make(map[chunk.ID]int32)
 	walked := make(map[chunk.ID]bool)
 	var position int32
 
-	needs := &Needs{Read: c.Store.NodeData}
-	needs.Data = func(id chunk.ID) {
+	walker := &RefWalker{Read: m.Store.NodeData}
+	walker.Data = func(id chunk.ID) {
 		if _, seen := first[id]; !seen {
 			first[id] = position
 		}
 	}
-	needs.Dir = func(id chunk.ID) (bool, error) {
-		needs.Data(id)
+	walker.Dir = func(id chunk.ID) (bool, error) {
+		walker.Data(id)
 		fresh := !walked[id]
 		walked[id] = true
 		return fresh, nil
 	}
 
 	for _, s := range all {
-		if err := needs.Walk(ctx, s); err != nil {
+		if err := walker.Walk(ctx, s); err != nil {
 			return nil, err
 		}
 		position++

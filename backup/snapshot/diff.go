@@ -57,12 +57,12 @@ func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn fu
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	a, b = saved(a), saved(b)
+	a, b = ifSaved(a), ifSaved(b)
 	if a == nil && b == nil {
 		return nil
 	}
 
-	if kind := changed(a, b); kind != "" {
+	if kind := changeKind(a, b); kind != "" {
 		if err := fn(changeOf(name, kind, a, b)); err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func differingDirs(olds, news []tree.Entry) (nodes []chunk.ID) {
 		if x != nil && y != nil && x.Subtree == y.Subtree {
 			continue
 		}
-		for _, e := range []*tree.Entry{saved(x), saved(y)} {
+		for _, e := range []*tree.Entry{ifSaved(x), ifSaved(y)} {
 			if e != nil && e.Type == tree.Dir {
 				nodes = append(nodes, e.Subtree)
 			}
@@ -102,8 +102,8 @@ func differingDirs(olds, news []tree.Entry) (nodes []chunk.ID) {
 	return nodes
 }
 
-// saved returns e, or nil if the backup could not read it.
-func saved(e *tree.Entry) *tree.Entry {
+// ifSaved returns e, or nil if the backup could not read it.
+func ifSaved(e *tree.Entry) *tree.Entry {
 	if e == nil || e.Flags&tree.Missing != 0 {
 		return nil
 	}
@@ -133,9 +133,9 @@ func (r *Browser) below(ctx context.Context, e, other *tree.Entry) ([]tree.Entry
 	return r.chunkStore.Dir(ctx, e.Subtree)
 }
 
-// changed returns the [Change] kind for two entries, or "" if they are the same. It ignores the contents of
+// changeKind returns the [Change] kind for two entries, or "" if they are the same. It ignores the contents of
 // directories.
-func changed(a, b *tree.Entry) string {
+func changeKind(a, b *tree.Entry) string {
 	switch {
 	case a == nil:
 		return "added"

@@ -38,10 +38,10 @@ type Unread struct {
 	Time  time.Time `cbor:"4,keyasint,omitzero"`
 
 	Missing bool `cbor:"5,keyasint,omitempty"` // there was no earlier copy to carry over
-	Partly  bool `cbor:"6,keyasint,omitempty"` // the entry stands for some of the paths below Path
+	Partial bool `cbor:"6,keyasint,omitempty"` // the entry stands for some of the paths below Path
 
-	// OrLater means that some or all of the copy may have been read after Order, for example by an interrupted backup.
-	OrLater bool `cbor:"7,keyasint,omitempty"`
+	// MaybeNewer means that some or all of the copy may have been read after Order, for example by an interrupted backup.
+	MaybeNewer bool `cbor:"7,keyasint,omitempty"`
 }
 
 // Reason says why a backup did not read a path. A reader treats an unknown value like [Unreadable].
@@ -53,7 +53,7 @@ const (
 	NotMounted  Reason = "not mounted"
 	InUse       Reason = "in use"
 	NoRoom      Reason = "no room"
-	LeftOut     Reason = "left out"    // the path only leads to files that are stored elsewhere
+	Omitted     Reason = "left out"    // the path only leads to files that are stored elsewhere
 	Interrupted Reason = "interrupted" // the snapshot is a checkpoint
 )
 
@@ -96,10 +96,10 @@ func DateUnread(found []Unread, parent *Snapshot) []Unread {
 		if parent != nil {
 			earlier, unread := parent.UnreadAt(u.Path)
 			u.Order, u.Time = earlier.Order, earlier.Time
-			u.OrLater = !u.Partly && (earlier.Partly || earlier.OrLater)
+			u.MaybeNewer = !u.Partial && (earlier.Partial || earlier.MaybeNewer)
 
 			// The parent may have stored what lies in a bare mount point, which is no copy of the disk.
-			u.Missing = u.Missing || (unread && earlier.Missing && !earlier.Partly && earlier.Path == u.Path)
+			u.Missing = u.Missing || (unread && earlier.Missing && !earlier.Partial && earlier.Path == u.Path)
 		}
 
 		// A path is listed again if its earlier copy turns out to be lost.
@@ -112,7 +112,7 @@ func DateUnread(found []Unread, parent *Snapshot) []Unread {
 	if parent != nil {
 		inheritOlder(byPath, parent.Unread)
 	}
-	return shortList(byPath)
+	return collapseAndSort(byPath)
 }
 
 // WithLost returns x for a copy of its snapshot that lacks the contents of the given paths, because they were damaged.
@@ -124,12 +124,12 @@ func (x Exceptions) WithLost(names []string) Exceptions {
 	for _, name := range names {
 		byPath[name] = Unread{Path: name, Missing: true}
 	}
-	x.Unread = shortList(byPath)
+	x.Unread = collapseAndSort(byPath)
 	return x
 }
 
-// shortList sorts the entries, after collapsing them until there are at most maxUnread.
-func shortList(byPath map[string]Unread) []Unread {
+// collapseAndSort sorts the entries, after collapsing them until there are at most maxUnread.
+func collapseAndSort(byPath map[string]Unread) []Unread {
 	for len(byPath) > maxUnread {
 		collapseDeepest(byPath)
 	}
@@ -151,7 +151,7 @@ func inheritOlder(byPath map[string]Unread, parent []Unread) {
 
 			// A checkpoint may already have read the path again.
 			if outer.Reason == Interrupted {
-				earlier.Reason, earlier.Partly = Interrupted, true
+				earlier.Reason, earlier.Partial = Interrupted, true
 			}
 			byPath[earlier.Path] = earlier
 			break
@@ -182,10 +182,10 @@ func collapseDeepest(byPath map[string]Unread) {
 			continue
 		}
 		delete(byPath, name)
-		u.Path, u.Partly = path.Dir(name), true
+		u.Path, u.Partial = path.Dir(name), true
 		if other, listed := byPath[u.Path]; listed {
-			u.Reason, u.Partly = other.Reason, other.Partly
-			u.OrLater = !other.Partly
+			u.Reason, u.Partial = other.Reason, other.Partial
+			u.MaybeNewer = !other.Partial
 			u.Missing = u.Missing || other.Missing
 			if other.Order.Before(u.Order) {
 				u.Order, u.Time = other.Order, other.Time
@@ -211,11 +211,11 @@ func (x Exceptions) Equal(other Exceptions) bool {
 
 // exceptionsDoc is [Exceptions] as it is stored. Paths are byte strings, because they may not be UTF-8.
 type exceptionsDoc struct {
-	Unread     []unreadDoc  `cbor:"1,keyasint,omitempty"`
-	Mounts     [][]byte     `cbor:"2,keyasint,omitempty"`
-	Succession []settledDoc `cbor:"3,keyasint,omitempty"`
-	Alert      *Alert       `cbor:"4,keyasint,omitempty"`
-	Dismissed  time.Time    `cbor:"5,keyasint,omitzero"`
+	Unread     []unreadDoc     `cbor:"1,keyasint,omitempty"`
+	Mounts     [][]byte        `cbor:"2,keyasint,omitempty"`
+	Succession []successionDoc `cbor:"3,keyasint,omitempty"`
+	Alert      *Alert          `cbor:"4,keyasint,omitempty"`
+	Dismissed  time.Time       `cbor:"5,keyasint,omitzero"`
 }
 
 type unreadDoc struct {
@@ -252,16 +252,16 @@ func rooted(name []byte) string { return path.Clean("/" + string(name)) }
 
 // inferExceptions reads the exceptions of a snapshot from before 1.0.0-rc.3 from its other fields.
 func (s *Snapshot) inferExceptions() Exceptions {
-	x := Exceptions{Inferred: true, Succession: inferSuccession(s.earlier, s.Source, s.seen)}
+	x := Exceptions{Inferred: true, Succession: inferSuccession(s.predecessors, s.Source, s.legacySettled)}
 	switch {
-	case s.Temporary():
+	case s.IsCheckpoint():
 		// Every checkpoint gets its entry when it is decoded.
 	case s.NoRoom:
-		x.Unread = []Unread{{Path: "/", Reason: NoRoom, Partly: true, Missing: true}}
+		x.Unread = []Unread{{Path: "/", Reason: NoRoom, Partial: true, Missing: true}}
 	case s.Partial:
-		x.Unread = []Unread{{Path: "/", Partly: true}}
+		x.Unread = []Unread{{Path: "/", Partial: true}}
 	}
-	for _, dir := range slices.SortedFunc(slices.Values(s.unmounted), bytes.Compare) {
+	for _, dir := range slices.SortedFunc(slices.Values(s.legacyUnmounted), bytes.Compare) {
 		x.Unread = append(x.Unread, Unread{Path: rooted(dir), Reason: NotMounted, Missing: true})
 	}
 	return x

@@ -16,7 +16,7 @@ func onDay(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC)
 
 // madeOn returns a snapshot of the given day, whose root differs from that of other days.
 func madeOn(n int, unread ...Unread) *Snapshot {
-	s := &Snapshot{Time: onDay(n), Source: "~", History: "old", Root: tree.Entry{Name: "root", Type: tree.Dir}}
+	s := &Snapshot{Time: onDay(n), Source: "~", MachineID: "old", Root: tree.Entry{Name: "root", Type: tree.Dir}}
 	s.Root.Subtree[0] = byte(n)
 	s.Unread = unread
 	return s
@@ -39,7 +39,7 @@ func reencoded(t *testing.T, s *Snapshot) *Snapshot {
 
 func TestDateUnread(t *testing.T) {
 	noCopy := Unread{Path: "/card", Reason: NotMounted, Missing: true}
-	checkpoint := Unread{Path: "/", Reason: Interrupted, Partly: true}
+	checkpoint := Unread{Path: "/", Reason: Interrupted, Partial: true}
 	tests := []struct {
 		name   string
 		found  Unread
@@ -51,11 +51,11 @@ func TestDateUnread(t *testing.T) {
 		{"the parent has not", Unread{Path: "/a/f"}, madeOn(5, readOn(3, "/"), readOn(1, "/a")), []Unread{readOn(1, "/a/f")}},
 		{"older inside", Unread{Path: "/a"}, madeOn(5, readOn(1, "/a/b/f")), []Unread{readOn(5, "/a"), readOn(1, "/a/b/f")}},
 		{"a bare mount point is no copy", Unread{Path: "/card", Reason: NotMounted}, madeOn(5, noCopy), []Unread{noCopy}},
-		{"after a checkpoint", Unread{Path: "/a"}, madeOn(5, Unread{Path: "/", Partly: true, Order: onDay(1), Time: onDay(1)}),
-			[]Unread{{Path: "/a", Order: onDay(1), Time: onDay(1), OrLater: true}}},
+		{"after a checkpoint", Unread{Path: "/a"}, madeOn(5, Unread{Path: "/", Partial: true, Order: onDay(1), Time: onDay(1)}),
+			[]Unread{{Path: "/a", Order: onDay(1), Time: onDay(1), MaybeNewer: true}}},
 		{"checkpoint", checkpoint, madeOn(5, readOn(1, "/a")), []Unread{
-			{Path: "/", Reason: Interrupted, Partly: true, Order: onDay(5), Time: onDay(5)},
-			{Path: "/a", Reason: Interrupted, Partly: true, Order: onDay(1), Time: onDay(1)},
+			{Path: "/", Reason: Interrupted, Partial: true, Order: onDay(5), Time: onDay(5)},
+			{Path: "/a", Reason: Interrupted, Partial: true, Order: onDay(1), Time: onDay(1)},
 		}},
 	}
 	for _, test := range tests {
@@ -65,7 +65,7 @@ func TestDateUnread(t *testing.T) {
 	}
 }
 
-func TestLongListCollapses(t *testing.T) {
+func TestLongUnreadListCollapses(t *testing.T) {
 	disk := Unread{Path: "/very/deep/in/the/source", Reason: NotMounted}
 	found := []Unread{disk, {Path: "/photos/2026/new", Missing: true}}
 	for i := range 5000 {
@@ -73,16 +73,16 @@ func TestLongListCollapses(t *testing.T) {
 	}
 
 	disk.Order, disk.Time = onDay(5), onDay(5)
-	want := []Unread{{Path: "/photos/2026", Order: onDay(1), Time: onDay(1), Missing: true, Partly: true}, disk}
+	want := []Unread{{Path: "/photos/2026", Order: onDay(1), Time: onDay(1), Missing: true, Partial: true}, disk}
 	if got := DateUnread(found, madeOn(5, readOn(1, "/photos/2026/77"))); !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
 func TestExceptionsEncoding(t *testing.T) {
-	s := madeOn(5, readOn(1, "/not UTF-8 \xff"), Unread{Path: "/x", Reason: NoRoom, Missing: true, Partly: true})
+	s := madeOn(5, readOn(1, "/not UTF-8 \xff"), Unread{Path: "/x", Reason: NoRoom, Missing: true, Partial: true})
 	s.Mounts = []string{"/", "/\xff"}
-	s.Succession = Succession{{History: "00", Source: "~", Path: "/", Order: onDay(2), Roots: []chunk.ID{{7}}}}
+	s.Succession = Succession{{MachineID: "00", Source: "~", Path: "/", Order: onDay(2), Roots: []chunk.ID{{7}}}}
 	s.Alert = &Alert{Files: 12, Time: onDay(4), BeforeID: "ab", BeforeOrder: onDay(3), BeforeTime: onDay(2)}
 	s.Dismissed = onDay(1)
 	got := reencoded(t, s)
@@ -93,7 +93,7 @@ func TestExceptionsEncoding(t *testing.T) {
 	// Earlier releases must recognize the versions of a snapshot too.
 	without := *got
 	without.Exceptions = Exceptions{Inferred: true}
-	if got.version() != without.version() {
+	if got.fingerprint() != without.fingerprint() {
 		t.Error("the exceptions change the fingerprint")
 	}
 
@@ -104,9 +104,9 @@ func TestExceptionsEncoding(t *testing.T) {
 
 func TestLaterVersionCannotChangeExceptions(t *testing.T) {
 	genuine := reencoded(t, madeOn(5, readOn(1, "/a")))
-	genuine.stored = onDay(5)
+	genuine.uploadTime = onDay(5)
 	forged := *genuine
-	forged.Name, forged.Generation, forged.stored, forged.Exceptions = pack.Name{2}, 1, onDay(9), Exceptions{}
+	forged.Name, forged.Generation, forged.uploadTime, forged.Exceptions = pack.Name{2}, 1, onDay(9), Exceptions{}
 
 	if got := newestVersions([]*Snapshot{genuine, &forged}); len(got) != 1 || len(got[0].Unread) != 1 {
 		t.Errorf("got %+v", got)
@@ -116,14 +116,14 @@ func TestLaterVersionCannotChangeExceptions(t *testing.T) {
 func TestEarlierReleasesErrTowardsAWarning(t *testing.T) {
 	s := madeOn(5)
 	s.Inferred, s.Partial = true, true
-	s.unmounted = [][]byte{[]byte("/card")}
-	s.earlier = []ancestor{{ID: pack.Name{1}, Until: onDay(2)}, {ID: pack.Name{2}, Until: onDay(4)}}
-	s.seen = onDay(3)
+	s.legacyUnmounted = [][]byte{[]byte("/card")}
+	s.predecessors = []predecessor{{ID: pack.Name{1}, Until: onDay(2)}, {ID: pack.Name{2}, Until: onDay(4)}}
+	s.legacySettled = onDay(3)
 
 	want := Exceptions{
 		Inferred:   true,
-		Unread:     []Unread{{Path: "/", Partly: true}, {Path: "/card", Reason: NotMounted, Missing: true}},
-		Succession: Succession{{History: pack.Name{2}.String(), Source: "~", Path: "/", Order: onDay(3)}},
+		Unread:     []Unread{{Path: "/", Partial: true}, {Path: "/card", Reason: NotMounted, Missing: true}},
+		Succession: Succession{{MachineID: pack.Name{2}.String(), Source: "~", Path: "/", Order: onDay(3)}},
 	}
 
 	// Rewriting such a snapshot must not pass the guess off as a record.
@@ -154,7 +154,7 @@ func TestSuccession(t *testing.T) {
 		{"only a file in it", settled.With(madeOn(3), "/card/f"), madeOn(3), []string{"/card"}},
 		{"a part does not settle the whole", settled.With(madeOn(6), "/card"), madeOn(6), []string{"/"}},
 		{"an earlier restore is not forgotten", settled.With(madeOn(1), "/"), madeOn(4, readOn(1, "/card")), nil},
-		{"both are in use", settled.Without("old"), madeOn(9), nil},
+		{"both are in use", settled.WithDeclined("old"), madeOn(9), nil},
 	}
 	for _, test := range tests {
 		if got := test.settled.Unsettled(test.s); !slices.Equal(got, test.want) {

@@ -106,26 +106,26 @@ func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
 	return data, nil
 }
 
-// Child is a handle to an entry in a snapshot, through which the entries below it can be opened without resolving
+// Handle is a handle to an entry in a snapshot, through which the entries below it can be opened without resolving
 // paths from the root.
-type Child struct {
+type Handle struct {
 	Entry
 	browser  *Browser
 	snapshot *Snapshot
 	raw      tree.Entry
 }
 
-// Top returns the root directory of a snapshot.
-func (r *Browser) Top(s *Snapshot) *Child { return r.child(s, &s.Root) }
+// RootHandle returns the root directory of a snapshot.
+func (r *Browser) RootHandle(s *Snapshot) *Handle { return r.handle(s, &s.Root) }
 
-func (r *Browser) child(s *Snapshot, e *tree.Entry) *Child {
-	return &Child{Entry: entryOf(e), browser: r, snapshot: s, raw: *e}
+func (r *Browser) handle(s *Snapshot, e *tree.Entry) *Handle {
+	return &Handle{Entry: entryOf(e), browser: r, snapshot: s, raw: *e}
 }
 
 // Children lists a directory in the byte order of the names. If the backup could not read the
 // directory, the error is ErrNotExist.
-func (c *Child) Children(ctx context.Context) ([]*Child, error) {
-	if err := c.directory(); err != nil {
+func (c *Handle) Children(ctx context.Context) ([]*Handle, error) {
+	if err := c.checkDir(); err != nil {
 		return nil, err
 	}
 	entries, err := c.browser.chunkStore.Dir(ctx, c.raw.Subtree)
@@ -133,27 +133,27 @@ func (c *Child) Children(ctx context.Context) ([]*Child, error) {
 		return nil, fmt.Errorf("%q in snapshot %.8s: %w", c.Name, c.snapshot.ID, err)
 	}
 
-	all := make([]*Child, len(entries))
+	all := make([]*Handle, len(entries))
 	for i := range entries {
-		all[i] = c.browser.child(c.snapshot, &entries[i])
+		all[i] = c.browser.handle(c.snapshot, &entries[i])
 	}
 	return all, nil
 }
 
 // Child returns the entry with this name.
-func (c *Child) Child(ctx context.Context, name string) (*Child, error) {
-	if err := c.directory(); err != nil {
+func (c *Handle) Child(ctx context.Context, name string) (*Handle, error) {
+	if err := c.checkDir(); err != nil {
 		return nil, err
 	}
 	e, err := c.browser.chunkStore.Child(ctx, c.raw.Subtree, name)
 	if err != nil {
 		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, c.snapshot.ID, err)
 	}
-	return c.browser.child(c.snapshot, &e), nil
+	return c.browser.handle(c.snapshot, &e), nil
 }
 
-// directory returns an error unless c is a directory that the backup could read.
-func (c *Child) directory() error {
+// checkDir returns an error unless c is a directory that the backup could read.
+func (c *Handle) checkDir() error {
 	switch {
 	case c.raw.Type != tree.Dir:
 		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory: %w", c.Name, c.snapshot.ID, c.Type, ErrNoPath)
@@ -163,8 +163,8 @@ func (c *Child) directory() error {
 	return nil
 }
 
-// Stored returns the size of a file without its holes.
-func (c *Child) Stored() int64 {
+// DataSize returns the size of a file without its holes.
+func (c *Handle) DataSize() int64 {
 	n := c.raw.Size
 	for _, h := range c.raw.Holes {
 		n -= h.Len
@@ -172,17 +172,17 @@ func (c *Child) Stored() int64 {
 	return n
 }
 
-// Carry returns an entry that lets a new snapshot reuse c without reading its content again. The entry is meant for a
+// CarryOver returns an entry that lets a new snapshot reuse c without reading its content again. The entry is meant for a
 // [tree.SourceDir], and is valid only in the same repository.
-func (c *Child) Carry() tree.Entry {
+func (c *Handle) CarryOver() tree.Entry {
 	e := c.raw
-	e.Carried = true
+	e.CarriedOver = true
 	return e
 }
 
 // ContentID returns a string that is equal for files with the same chunks and holes. IDs are not comparable across
 // backup keys. It returns "" if c is not a file or was never saved.
-func (c *Child) ContentID() string {
+func (c *Handle) ContentID() string {
 	if c.raw.Type != tree.File || c.Missing {
 		return ""
 	}
@@ -196,6 +196,6 @@ func (c *Child) ContentID() string {
 }
 
 // Open opens a file for reading.
-func (c *Child) Open(ctx context.Context) (*File, error) {
+func (c *Handle) Open(ctx context.Context) (*File, error) {
 	return c.browser.open(ctx, c.snapshot, c.Name, &c.raw)
 }

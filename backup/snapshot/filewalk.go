@@ -32,7 +32,7 @@ func (w *FileWalk) Walk(ctx context.Context, r *Browser, s *Snapshot, top string
 	if w.walked == nil {
 		w.walked = make(map[nodeAt]bool)
 	}
-	if saved(&s.Root) == nil {
+	if ifSaved(&s.Root) == nil {
 		return nil
 	}
 	return w.node(ctx, r.chunkStore, nodeAt{filepath.ToSlash(top), s.Root.Subtree}, visit)
@@ -58,7 +58,7 @@ func (w *FileWalk) node(ctx context.Context, st *store.Store, at nodeAt, visit f
 		below = append(below, nodeAt{at.dir, leaf.ID})
 	}
 	for i := range entries {
-		switch e := saved(&entries[i]); {
+		switch e := ifSaved(&entries[i]); {
 		case e == nil:
 		case e.Type == tree.Dir:
 			below = append(below, nodeAt{tree.Join(at.dir, e.Name), e.Subtree})
@@ -80,8 +80,8 @@ func (w *FileWalk) node(ctx context.Context, st *store.Store, at nodeAt, visit f
 
 var contentSeed = maphash.MakeSeed()
 
-// ContentOf returns a fingerprint of a file's content, which is comparable within one process and backup key.
-func ContentOf(e *tree.Entry) uint64 {
+// ContentHash returns a fingerprint of a file's content, which is comparable within one process and backup key.
+func ContentHash(e *tree.Entry) uint64 {
 	var h maphash.Hash
 	h.SetSeed(contentSeed)
 	maphash.WriteComparable(&h, e.Size)
@@ -94,15 +94,15 @@ func ContentOf(e *tree.Entry) uint64 {
 	return h.Sum64()
 }
 
-// Has reports whether the index lists all the data of the file e. The caller must have refreshed the index.
-func (r *Browser) Has(ctx context.Context, e *tree.Entry) bool {
+// HasData reports whether the index lists all the data of the file e. The caller must have refreshed the index.
+func (r *Browser) HasData(ctx context.Context, e *tree.Entry) bool {
 	ids, err := r.chunkStore.FileIDs(ctx, e)
 	return err == nil && r.chunkStore.HasAll(ids)
 }
 
-// Matches reports whether the first e.Size bytes of f are the content of the file e. It compares hashes, and so fetches
+// MatchesFile reports whether the first e.Size bytes of f are the content of the file e. It compares hashes, and so fetches
 // none of the file's data from the target. After an error, the result is false.
-func (r *Browser) Matches(ctx context.Context, e *tree.Entry, f io.ReaderAt) bool {
+func (r *Browser) MatchesFile(ctx context.Context, e *tree.Entry, f io.ReaderAt) bool {
 	spans, err := r.chunkStore.Spans(ctx, e)
 	if err != nil {
 		return false

@@ -58,7 +58,7 @@ type FolderScan struct {
 
 type node struct {
 	entries []tree.Entry
-	leaves  []tree.Branch
+	leaves  []tree.LeafRef
 }
 
 func (x *FolderScan) decode(ctx context.Context, r *Browser, id chunk.ID, keep func(*tree.Entry) bool) (n node, err error) {
@@ -98,7 +98,7 @@ func (x *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree
 		return child, nil
 	}
 
-	found, err := store.ReadDir(key.dir, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+	found, err := store.ReadDir(key.dir, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 		n, err := x.decode(ctx, r, id, func(e *tree.Entry) bool { return e.Name == key.name })
 		return n.entries, n.leaves, err
 	})
@@ -177,7 +177,7 @@ func (x *FolderScan) same(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID)
 	}
 	same = true
 	for a, b := range tree.Pairs(olds, news) {
-		same = changed(a, b) == ""
+		same = changeKind(a, b) == ""
 		if same && a.Type == tree.Dir {
 			same, err = x.same(ctx, in, [2]chunk.ID{a.Subtree, b.Subtree})
 		}
@@ -217,11 +217,11 @@ func (x *FolderScan) differing(ctx context.Context, in [2]*Browser, dirs [2]chun
 
 	var entries [2][]tree.Entry
 	for side, id := range dirs {
-		entries[side], err = store.ReadDir(id, func(leaf chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+		entries[side], err = store.ReadDir(id, func(leaf chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 			if leaf == id {
 				return tops[side].entries, tops[side].leaves, nil
 			}
-			if slices.ContainsFunc(tops[1-side].leaves, func(b tree.Branch) bool { return b.ID == leaf }) {
+			if slices.ContainsFunc(tops[1-side].leaves, func(b tree.LeafRef) bool { return b.ID == leaf }) {
 				return nil, nil, nil
 			}
 			n, err := load(side, leaf)

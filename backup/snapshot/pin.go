@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	day         = 24 * time.Hour
-	shortestPin = 30 * day
-	longestPin  = 365 * day
+	day       = 24 * time.Hour
+	minPinTTL = 30 * day
+	maxPinTTL = 365 * day
 )
 
 // Pin exempts snapshots of a source from the retention policy at every target. It keeps those between From and To,
@@ -49,16 +49,16 @@ func Pins(all []*Snapshot) (pins []Pin) {
 
 // pinTTL returns how long a pin protects snapshots from expiry: as long as the longest retention rule in k, but at
 // least 30 and at most 365 days.
-func (k *Keep) pinTTL() time.Duration {
-	days := min(max(k.Daily, 7*k.Weekly, 31*k.Monthly), int(longestPin/day))
+func (k *Retention) pinTTL() time.Duration {
+	days := min(max(k.Daily, 7*k.Weekly, 31*k.Monthly), int(maxPinTTL/day))
 	longestRule := max(k.Within, time.Duration(days)*day)
-	return min(max(longestRule, shortestPin), longestPin)
+	return min(max(longestRule, minPinTTL), maxPinTTL)
 }
 
 // Pinned returns the snapshots in group that a pin exempts from the retention policy, ignoring pins that have expired
 // at the given time. group must hold the snapshots of one machine at one target, oldest first.
-func (k *Keep) Pinned(group []*Snapshot, pins []Pin, now time.Time) map[*Snapshot]bool {
-	lasting := slices.DeleteFunc(slices.Clone(group), (*Snapshot).Temporary)
+func (k *Retention) Pinned(group []*Snapshot, pins []Pin, now time.Time) map[*Snapshot]bool {
+	lasting := slices.DeleteFunc(slices.Clone(group), (*Snapshot).IsCheckpoint)
 	pinned := make(map[*Snapshot]bool)
 	for _, pin := range pins {
 		expired := !pin.Set.IsZero() && now.Sub(pin.Set) > k.pinTTL()

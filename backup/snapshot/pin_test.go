@@ -10,13 +10,13 @@ var start = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func at(days int) time.Time { return start.Add(time.Duration(days) * day) }
 
-func TestPinLasts(t *testing.T) {
+func TestPinTTL(t *testing.T) {
 	for _, test := range []struct {
-		keep Keep
+		keep Retention
 		days int
 	}{
-		{Keep{Last: 1}, 30}, {Keep{Daily: 60}, 60}, {Keep{Weekly: 10}, 70}, {Keep{Monthly: 1200}, 365}, {Keep{Within: 90 * day}, 90},
-		{Keep{Within: 900 * day}, 365},
+		{Retention{Last: 1}, 30}, {Retention{Daily: 60}, 60}, {Retention{Weekly: 10}, 70}, {Retention{Monthly: 1200}, 365}, {Retention{Within: 90 * day}, 90},
+		{Retention{Within: 900 * day}, 365},
 	} {
 		group := []*Snapshot{{Time: at(0)}, {Time: at(2)}, {Time: at(3)}, {Time: at(4), Pin: at(2)}, {Time: at(5)}}
 		if pinned := test.keep.Pinned(group, Pins(group), at(4+test.days)); len(pinned) != 3 || pinned[group[0]] || pinned[group[4]] {
@@ -32,7 +32,7 @@ func TestPinLasts(t *testing.T) {
 func TestOpenLossExpires(t *testing.T) {
 	open := Loss{From: at(1), To: at(2), Files: 50}
 	group := []*Snapshot{{Time: at(0)}, {Time: at(2), Pin: at(1), Loss: open}, {Time: at(3), Loss: open}, {Time: at(900), Loss: open}}
-	keep := Keep{Last: 1}
+	keep := Retention{Last: 1}
 	if got := keep.Expired(group, Pins(group)); !slices.Equal(got, group[2:3]) {
 		t.Errorf("%d backups expire, want only the third", len(got))
 	}

@@ -28,7 +28,7 @@ func (r *Browser) Search(
 	x := searcher{
 		browser: r,
 		match:   match,
-		spare:   make(chan struct{}, r.chunkStore.Workers()),
+		workers: make(chan struct{}, r.chunkStore.Workers()),
 		dirs:    make(map[chunk.ID]*foundDir),
 	}
 	x.relevant.Keep = func(e *tree.Entry) bool { return e.Type == tree.Dir || match(e.Name) }
@@ -61,9 +61,9 @@ func (r *Browser) Search(
 // searcher is the state of one call of [Browser.Search].
 type searcher struct {
 	browser  *Browser
-	relevant selection // matching entries, and all directories
+	relevant nodeSelector // matching entries, and all directories
 	match    func(string) bool
-	spare    chan struct{} // contains a value for each additional goroutine
+	workers  chan struct{} // contains a value for each additional goroutine
 
 	mu   sync.Mutex
 	dirs map[chunk.ID]*foundDir
@@ -89,7 +89,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 		return nil, err
 	}
 
-	entries, err := store.ReadDir(id, func(node chunk.ID) ([]*tree.Entry, []tree.Branch, error) {
+	entries, err := store.ReadDir(id, func(node chunk.ID) ([]*tree.Entry, []tree.LeafRef, error) {
 		entries, leaves, err := x.relevant.node(ctx, x.browser, node)
 		x.browser.chunkStore.Prefetch(ctx, store.Leaves(leaves))
 		return entries, leaves, err
@@ -162,9 +162,9 @@ func (x *searcher) subdirs(ctx context.Context, entries []*tree.Entry) ([]*found
 
 		// Search inline if no goroutine is available, since waiting for one could deadlock the recursion.
 		select {
-		case x.spare <- struct{}{}:
+		case x.workers <- struct{}{}:
 			g.Go(func() error {
-				defer func() { <-x.spare }()
+				defer func() { <-x.workers }()
 				return search()
 			})
 		default:
@@ -205,7 +205,7 @@ func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)
 
 	for a, b := range tree.Pairs(unshared(before.entries, after.entries)) {
 		name := cmp.Or(a, b).Name
-		kind := changed(a, b)
+		kind := changeKind(a, b)
 		if kind != "" && kind != "metadata" && x.match(name) {
 			fn(changeOf(tree.Join(path, name), kind, a, b))
 		}

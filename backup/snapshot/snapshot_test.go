@@ -50,12 +50,12 @@ func FuzzSnapshot(f *testing.F) {
 // This release drops what a later one has added to keys 12, 27 and 32. The result is still a version of the snapshot.
 func TestVersionIgnoresAdditions(t *testing.T) {
 	const when = "2027-01-09T03:04:05Z"
-	versionOf := func(stats []int64, unknown map[int]any) version {
+	versionOf := func(stats []int64, unknown map[int]any) fingerprint {
 		earlier := map[int]any{1: make([]byte, 16), 2: when, 3: nil}
 		loss := map[int]any{1: when, 2: when}
 		maps.Copy(earlier, unknown)
 		maps.Copy(loss, unknown)
-		root := tree.One(&tree.Entry{Name: "root", Type: tree.Dir})
+		root := tree.EncodeEntry(&tree.Entry{Name: "root", Type: tree.Dir})
 
 		raw, err := store.Encoding.Marshal(map[int]any{1: 1, 9: root, 12: stats, 27: []any{earlier}, 32: loss})
 		if err != nil {
@@ -65,7 +65,7 @@ func TestVersionIgnoresAdditions(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return s.version()
+		return s.fingerprint()
 	}
 
 	want := versionOf([]int64{0: 7, 10: 0}, nil)
@@ -90,7 +90,7 @@ func TestSourcesEncoding(t *testing.T) {
 	}
 
 	got, err := decodeSnapshot(pack.Name{1}, raw)
-	if err != nil || !got.Lists("~") || got.Lists("/b") {
+	if err != nil || !got.ListsSource("~") || got.ListsSource("/b") {
 		t.Errorf("got %+v, %v", got, err)
 	}
 }
@@ -103,22 +103,22 @@ func TestMayHide(t *testing.T) {
 	}
 	tests := []struct {
 		name     string
-		seen     []SeenObject
+		seen     []KnownSnapshot
 		ahead    time.Duration
 		readable []*Snapshot
 		want     bool
 	}{
 		{name: "unknown", want: true},
-		{name: "seen earlier", seen: []SeenObject{{Name: name, Time: 90}}},
-		{name: "seen later", seen: []SeenObject{{Name: name, Time: 110}}, want: true},
-		{name: "seen after the clock was set back", seen: []SeenObject{{Name: name, Time: 90}}, ahead: time.Minute, want: true},
+		{name: "seen earlier", seen: []KnownSnapshot{{Name: name, Time: 90}}},
+		{name: "seen later", seen: []KnownSnapshot{{Name: name, Time: 110}}, want: true},
+		{name: "seen after the clock was set back", seen: []KnownSnapshot{{Name: name, Time: 90}}, ahead: time.Minute, want: true},
 		{name: "parent of the chosen backup", readable: child("s", 100)},
 		{name: "parent of a later backup", readable: child("s", 110), want: true},
 		{name: "parent in another source", readable: child("other", 110)},
 	}
 	for _, test := range tests {
-		m := machineState{Ahead: test.ahead, repoState: &repoState{Seen: test.seen}}
-		err := &listingError{error: ErrBadSnapshot, unread: []unread{m.describe(name, test.readable)}}
+		m := machineState{OrderOffset: test.ahead, repoState: &repoState{Known: test.seen}}
+		err := &listingError{error: ErrBadSnapshot, unreadable: []unreadableSnapshot{m.describe(name, test.readable)}}
 		if got := MayHide(errors.Join(err), chosen); got != test.want {
 			t.Errorf("%s: got %v", test.name, got)
 		}
@@ -152,8 +152,8 @@ func TestVectors(t *testing.T) {
 		t.Errorf("all-keys: %s", got)
 	}
 
-	minimal := decoded["minimal"].version()
-	if decoded["unknown-key"].version() != minimal || decoded["write-version-2"].version() == minimal {
+	minimal := decoded["minimal"].fingerprint()
+	if decoded["unknown-key"].fingerprint() != minimal || decoded["write-version-2"].fingerprint() == minimal {
 		t.Error("versions of one snapshot may differ in unknown keys, but not in the write version")
 	}
 }

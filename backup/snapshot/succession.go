@@ -10,12 +10,12 @@ import (
 
 // Succession says how far a machine has dealt with the snapshots of its predecessors, by restoring or declining them.
 // Whatever lies beyond may hold files that the machine lacks, which its own snapshots would hide from a restore.
-type Succession []Settled
+type Succession []SuccessionEntry
 
-// Settled covers the snapshots of one predecessor up to an order.
-type Settled struct {
-	History string `cbor:"2,keyasint"`           // as in [Snapshot.History]
-	Source  string `cbor:"3,keyasint,omitempty"` // empty: all sources
+// SuccessionEntry covers the snapshots of one predecessor up to an order.
+type SuccessionEntry struct {
+	MachineID string `cbor:"2,keyasint"`           // as in [Snapshot.MachineID]
+	Source    string `cbor:"3,keyasint,omitempty"` // empty: all sources
 
 	// Path is "/", or a path that the restored snapshot had not read. The innermost entry counts.
 	Path  string    `cbor:"-"`
@@ -28,16 +28,16 @@ type Settled struct {
 // endOfTime is later than every order.
 var endOfTime = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
 
-func (e Settled) compare(other Settled) int {
-	return cmp.Or(cmp.Compare(e.History, other.History), cmp.Compare(e.Source, other.Source), cmp.Compare(e.Path, other.Path))
+func (e SuccessionEntry) compare(other SuccessionEntry) int {
+	return cmp.Or(cmp.Compare(e.MachineID, other.MachineID), cmp.Compare(e.Source, other.Source), cmp.Compare(e.Path, other.Path))
 }
 
-// until returns the order up to which the history, source and path of key are settled.
-func (all Succession) until(key Settled) time.Time {
+// until returns the order up to which the machine, source and path of key are settled.
+func (all Succession) until(key SuccessionEntry) time.Time {
 	var everything, innermost time.Time
 	for _, e := range all {
 		switch {
-		case e.History != key.History:
+		case e.MachineID != key.MachineID:
 		case e.Source == "":
 			everything = e.Order
 		case e.Source == key.Source && Within(e.Path, key.Path):
@@ -54,32 +54,32 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-// keyOf returns an entry that identifies the path name in the history and source of s.
-func keyOf(s *Snapshot, name string) Settled {
-	return Settled{History: s.History, Source: s.Source, Path: name}
+// keyOf returns an entry that identifies the path name in the machine and source of s.
+func keyOf(s *Snapshot, name string) SuccessionEntry {
+	return SuccessionEntry{MachineID: s.MachineID, Source: s.Source, Path: name}
 }
 
-// Until returns the order up to which the history and source of s are settled.
+// Until returns the order up to which the machine and source of s are settled.
 func (all Succession) Until(s *Snapshot) time.Time { return all.until(keyOf(s, "/")) }
 
-// Has reports whether any snapshot with the history and source of s is settled.
+// Has reports whether any snapshot with the machine and source of s is settled.
 func (all Succession) Has(s *Snapshot) bool {
-	return slices.ContainsFunc(all, func(e Settled) bool { return e.History == s.History && e.Source == s.Source })
+	return slices.ContainsFunc(all, func(e SuccessionEntry) bool { return e.MachineID == s.MachineID && e.Source == s.Source })
 }
 
-// Forked reports whether the machine has left the history of s because another writer had appeared in it, rather than by
+// Forked reports whether the machine has given up the machine ID of s because another writer was using it, rather than by
 // replacing that machine.
 func (all Succession) Forked(s *Snapshot) bool {
-	return slices.ContainsFunc(all, func(e Settled) bool { return e.History == s.History && e.Source == "" })
+	return slices.ContainsFunc(all, func(e SuccessionEntry) bool { return e.MachineID == s.MachineID && e.Source == "" })
 }
 
 // Unsettled returns the paths at which s, a snapshot of a predecessor, is later than what has been restored or declined.
 // The path "/" stands for all of it.
 func (all Succession) Unsettled(s *Snapshot) (names []string) {
-	var inner []Settled
+	var inner []SuccessionEntry
 	sameTree := false
 	for _, e := range all {
-		if e.History != s.History || e.Source != s.Source {
+		if e.MachineID != s.MachineID || e.Source != s.Source {
 			continue
 		}
 		sameTree = sameTree || slices.Contains(e.Roots, s.Root.Subtree)
@@ -96,7 +96,7 @@ func (all Succession) Unsettled(s *Snapshot) (names []string) {
 
 	for _, e := range inner {
 		reading, _ := s.UnreadAt(e.Path)
-		if (!reading.Missing || reading.Partly) && reading.Order.After(all.until(e)) {
+		if (!reading.Missing || reading.Partial) && reading.Order.After(all.until(e)) {
 			names = append(names, e.Path)
 		}
 	}
@@ -107,7 +107,7 @@ func (all Succession) Unsettled(s *Snapshot) (names []string) {
 func (all Succession) With(s *Snapshot, name string) Succession {
 	paths := []string{"/"}
 	for _, u := range s.Unread {
-		if u.Reason != LeftOut {
+		if u.Reason != Omitted {
 			paths = append(paths, u.Path)
 		}
 	}
@@ -128,7 +128,7 @@ func (all Succession) With(s *Snapshot, name string) Succession {
 		}
 
 		// A checkpoint stands only for the snapshot that it continues.
-		if path == "/" && !s.Temporary() {
+		if path == "/" && !s.IsCheckpoint() {
 			e.Order = s.Order().UTC()
 		}
 		more = append(more, e)
@@ -139,32 +139,33 @@ func (all Succession) With(s *Snapshot, name string) Succession {
 // Inherit adds what the machine that made s had settled for its source.
 func (all Succession) Inherit(s *Snapshot) Succession { return all.Merge(s.Succession.of(s.Source)) }
 
-// Past is like [Succession.With] for all of s, but leaves none of the paths open that s has not read.
-func (all Succession) Past(s *Snapshot) Succession {
+// WithAll is like [Succession.With] for all of s, but leaves none of the paths open that s has not read.
+func (all Succession) WithAll(s *Snapshot) Succession {
 	e := keyOf(s, "/")
 	e.Order, e.Roots = s.Order().UTC(), []chunk.ID{s.Root.Subtree}
-	if s.Temporary() {
+	if s.IsCheckpoint() {
 		reading, _ := s.UnreadAt("/")
 		e.Order = reading.Order
 	}
 	return all.Inherit(s).Merge(Succession{e})
 }
 
-// Without returns what is settled once the snapshots of a history no longer concern this machine, including future ones.
-func (all Succession) Without(history string) Succession {
-	return all.Merge(Succession{{History: history, Path: "/", Order: endOfTime}})
+// WithDeclined returns what is settled once the snapshots with a machine ID no longer concern this machine, including
+// future ones.
+func (all Succession) WithDeclined(machineID string) Succession {
+	return all.Merge(Succession{{MachineID: machineID, Path: "/", Order: endOfTime}})
 }
 
 // of returns the entries that apply to a source.
 func (all Succession) of(source string) Succession {
-	return slices.DeleteFunc(slices.Clone(all), func(e Settled) bool { return e.Source != "" && e.Source != source })
+	return slices.DeleteFunc(slices.Clone(all), func(e SuccessionEntry) bool { return e.Source != "" && e.Source != source })
 }
 
 // Merge returns the sorted entries that settle whatever all or other does.
 func (all Succession) Merge(other Succession) (merged Succession) {
-	ours := Succession(slices.SortedFunc(slices.Values(all), Settled.compare))
-	theirs := Succession(slices.SortedFunc(slices.Values(other), Settled.compare))
-	for _, e := range slices.SortedStableFunc(slices.Values(slices.Concat(ours, theirs)), Settled.compare) {
+	ours := Succession(slices.SortedFunc(slices.Values(all), SuccessionEntry.compare))
+	theirs := Succession(slices.SortedFunc(slices.Values(other), SuccessionEntry.compare))
+	for _, e := range slices.SortedStableFunc(slices.Values(slices.Concat(ours, theirs)), SuccessionEntry.compare) {
 		e.Order = latest(ours.until(e), theirs.until(e))
 		last := len(merged) - 1
 		switch {
@@ -181,56 +182,56 @@ func (all Succession) Merge(other Succession) (merged Succession) {
 
 // inferSuccession interprets what releases before 1.0.0-rc.3 recorded for a source: a single order, up to which the last
 // predecessor was settled. An order beyond that predecessor's end declined all of them.
-func inferSuccession(earlier []ancestor, source string, seen time.Time) (all Succession) {
-	for i, a := range earlier {
-		last := len(earlier) - 1
-		if !seen.IsZero() && (i == last || seen.After(earlier[last].Until)) {
-			all = append(all, Settled{History: a.ID.String(), Source: source, Path: "/", Order: seen})
+func inferSuccession(predecessors []predecessor, source string, settled time.Time) (all Succession) {
+	for i, a := range predecessors {
+		last := len(predecessors) - 1
+		if !settled.IsZero() && (i == last || settled.After(predecessors[last].Until)) {
+			all = append(all, SuccessionEntry{MachineID: a.ID.String(), Source: source, Path: "/", Order: settled})
 		}
 	}
 	return all
 }
 
-type settledDoc struct {
+type successionDoc struct {
 	Name []byte `cbor:"1,keyasint"`
-	Settled
+	SuccessionEntry
 }
 
-func (all Succession) documents() (docs []settledDoc) {
+func (all Succession) documents() (docs []successionDoc) {
 	for _, e := range all {
-		docs = append(docs, settledDoc{[]byte(e.Path), e})
+		docs = append(docs, successionDoc{[]byte(e.Path), e})
 	}
 	return docs
 }
 
-func successionOf(docs []settledDoc) (all Succession) {
+func successionOf(docs []successionDoc) (all Succession) {
 	for _, d := range docs {
 		d.Path = rooted(d.Name)
-		all = append(all, d.Settled)
+		all = append(all, d.SuccessionEntry)
 	}
-	slices.SortStableFunc(all, Settled.compare)
+	slices.SortStableFunc(all, SuccessionEntry.compare)
 	return all
 }
 
 // Succeeds reports whether the machine that wrote s has replaced the one that wrote old. Unlike [Snapshot.Continues], it
 // is also true if that machine made old afterwards.
 func (s *Snapshot) Succeeds(old *Snapshot) bool {
-	return slices.ContainsFunc(s.earlier, func(a ancestor) bool { return a.ID == old.history })
+	return slices.ContainsFunc(s.predecessors, func(a predecessor) bool { return a.ID == old.machineID })
 }
 
-// Predecessor returns the history of the machine that the writer of s has replaced, or "" if there is none.
+// Predecessor returns the ID of the machine that the writer of s has replaced, or "" if there is none.
 func (s *Snapshot) Predecessor() string {
-	if len(s.earlier) == 0 {
+	if len(s.predecessors) == 0 {
 		return ""
 	}
-	return s.earlier[len(s.earlier)-1].ID.String()
+	return s.predecessors[len(s.predecessors)-1].ID.String()
 }
 
-// Self returns a placeholder for a snapshot that this machine would make now. Only its history, its predecessors and its
-// [Exceptions.Succession] are set.
-func (x *Memory) Self() (s *Snapshot) {
+// Placeholder returns a placeholder for a snapshot that this machine would make now. Only its machine ID, its
+// predecessors and its [Exceptions.Succession] are set.
+func (x *LocalState) Placeholder() (s *Snapshot) {
 	x.view(func(m *machineState) {
-		s = &Snapshot{History: m.History.String(), history: m.History, earlier: m.Earlier}
+		s = &Snapshot{MachineID: m.MachineID.String(), machineID: m.MachineID, predecessors: m.Predecessors}
 		s.Succession = m.succession()
 	})
 	return s
@@ -239,18 +240,18 @@ func (x *Memory) Self() (s *Snapshot) {
 // succession returns what is settled, including the restore that can still be undone.
 func (m *machineState) succession() Succession {
 	all := successionOf(m.Settled).Merge(successionOf(m.Undoable))
-	all = all.Merge(inferSuccession(m.Earlier, "", m.Forked))
+	all = all.Merge(inferSuccession(m.Predecessors, "", m.Forked))
 	for _, legacy := range []map[string]time.Time{m.Confirmed, m.Restored} {
-		for source, seen := range legacy {
-			all = all.Merge(inferSuccession(m.Earlier, source, seen))
+		for source, settled := range legacy {
+			all = all.Merge(inferSuccession(m.Predecessors, source, settled))
 		}
 	}
 	return all
 }
 
 // Settle replaces this machine's [Succession] with the result of change, which may only add to it. If undoID is not
-// empty, it identifies the undo log of the restore that is the reason, so that [Memory.Unsettle] can revert the change.
-func (x *Memory) Settle(undoID string, change func(Succession) Succession) error {
+// empty, it identifies the undo log of the restore that is the reason, so that [LocalState.Unsettle] can revert the change.
+func (x *LocalState) Settle(undoID string, change func(Succession) Succession) error {
 	return x.update(func(m *machineState) {
 		if undoID == "" {
 			m.Settled = change(successionOf(m.Settled)).documents()
@@ -266,8 +267,8 @@ func (x *Memory) Settle(undoID string, change func(Succession) Succession) error
 	})
 }
 
-// Unsettle reverts what [Memory.Settle] has recorded with undoID. If that is nothing, it writes nothing and cannot fail.
-func (x *Memory) Unsettle(undoID string) error {
+// Unsettle reverts what [LocalState.Settle] has recorded with undoID. If that is nothing, it writes nothing and cannot fail.
+func (x *LocalState) Unsettle(undoID string) error {
 	recorded := false
 	x.view(func(m *machineState) {
 		recorded = undoID != "" && undoID == m.UndoID && len(m.Undoable)+len(m.Restored) > 0
@@ -285,7 +286,7 @@ func (x *Memory) Unsettle(undoID string) error {
 }
 
 // Revision returns a value that changes whenever this machine learns anything about its snapshots or predecessors.
-func (x *Memory) Revision() string {
+func (x *LocalState) Revision() string {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return string(x.read())

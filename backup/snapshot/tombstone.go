@@ -16,9 +16,9 @@ import (
 	"coffer/upstream"
 )
 
-// Waiting is the grace period between listing a pack in a tombstone and deleting it. It is also the minimum age at
+// GracePeriod is the grace period between listing a pack in a tombstone and deleting it. It is also the minimum age at
 // which a prune removes a pack.
-const Waiting = 24 * time.Hour
+const GracePeriod = 24 * time.Hour
 
 // ErrBadTombstone means that a tombstone cannot be read, so it is unknown which packs are valid.
 var ErrBadTombstone = errors.New("a tombstone cannot be opened")
@@ -27,7 +27,7 @@ var ErrBadTombstone = errors.New("a tombstone cannot be opened")
 // revoked.
 type Tombstone struct {
 	Name     pack.Name
-	Written  time.Time   // see [Catalog.writeTime]
+	Written  time.Time   // see [Manager.graceStart]
 	Replaces []pack.Name // tombstones that this one contains and replaces
 	Names    []pack.Name // sorted
 }
@@ -59,38 +59,38 @@ func DecodeTombstone(name pack.Name, b []byte) (*Tombstone, error) {
 
 // WriteTombstone stores a tombstone, which marks the named packs and snapshots as removed. It sorts the names in
 // place. The last argument lists the older tombstones that the new one replaces.
-func (c *Catalog) WriteTombstone(ctx context.Context, names, replaces []pack.Name) error {
+func (m *Manager) WriteTombstone(ctx context.Context, names, replaces []pack.Name) error {
 	slices.SortFunc(names, pack.Name.Compare)
 	tombstone := Tombstone{Names: slices.Compact(names), Replaces: replaces}
-	name, sealed, err := c.Store.PutDoc(ctx, store.TombstoneDir, tombstone.Encode())
+	name, sealed, err := m.Store.PutDoc(ctx, store.TombstoneDir, tombstone.Encode())
 	if err != nil {
 		return err
 	}
 
-	c.Store.PutCached("tombstones", name, sealed)
-	c.Store.MarkRemoved(tombstone.Names)
+	m.Store.PutCached("tombstones", name, sealed)
+	m.Store.MarkRemoved(tombstone.Names)
 	return nil
 }
 
 // ReadTombstones reads all tombstones and tells the store which packs they remove. If any cannot be opened, it
 // returns the rest along with an ErrBadTombstone that identifies one of them.
-func (c *Catalog) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
+func (m *Manager) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
 	listed := make(map[pack.Name]upstream.Info)
-	err := c.Store.List(ctx, store.TombstoneDir, func(name pack.Name, info upstream.Info) { listed[name] = info })
+	err := m.Store.List(ctx, store.TombstoneDir, func(name pack.Name, info upstream.Info) { listed[name] = info })
 	if err != nil {
 		return nil, err
 	}
 
-	c.tombstones.Lock()
-	defer c.tombstones.Unlock()
+	m.tombstones.Lock()
+	defer m.tombstones.Unlock()
 
 	var all []*Tombstone
 	var unreadable error
 	known := make(map[pack.Name]*Tombstone, len(listed))
 	for name, info := range listed {
-		tombstone := c.tombstones.read[name]
+		tombstone := m.tombstones.read[name]
 		if tombstone == nil {
-			tombstone, err = c.loadTombstone(ctx, name)
+			tombstone, err = m.loadTombstone(ctx, name)
 			if errors.Is(err, report.ErrNotExist) {
 				// A prune has merged it into another tombstone.
 				continue
@@ -107,60 +107,60 @@ func (c *Catalog) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
 
 		// Each caller gets a copy, because a prune reads Written without the lock.
 		dated := *tombstone
-		dated.Written = c.writeTime(name, info)
+		dated.Written = m.graceStart(name, info)
 		all = append(all, &dated)
 	}
 
-	c.tombstones.read = known
+	m.tombstones.read = known
 	for _, kind := range []string{"tombstones", "waited"} {
-		c.Store.TrimCache(kind, slices.Collect(maps.Keys(listed)))
+		m.Store.TrimCache(kind, slices.Collect(maps.Keys(listed)))
 	}
 	return all, unreadable
 }
 
 // loadTombstone reads one tombstone, from the cache if possible, and marks its names as removed.
-func (c *Catalog) loadTombstone(ctx context.Context, name pack.Name) (*Tombstone, error) {
-	payload, err := c.Store.CachedDoc(ctx, store.TombstoneDir, name)
+func (m *Manager) loadTombstone(ctx context.Context, name pack.Name) (*Tombstone, error) {
+	payload, err := m.Store.CachedDoc(ctx, store.TombstoneDir, name)
 	if err != nil {
 		return nil, err
 	}
 	tombstone, err := DecodeTombstone(name, payload)
 	if err != nil {
-		return nil, store.Damaged(store.TombstoneDir+name.String(), err)
+		return nil, store.ReadError(store.TombstoneDir+name.String(), err)
 	}
 
-	c.Store.MarkRemoved(tombstone.Names)
+	m.Store.MarkRemoved(tombstone.Names)
 	return tombstone, nil
 }
 
-// NoteTombstones refreshes the store's view of which packs and snapshots are marked as deleted. Unlike
+// RefreshTombstones refreshes the store's view of which packs and snapshots are marked as deleted. Unlike
 // ReadTombstones, it ignores unreadable tombstones.
-func (c *Catalog) NoteTombstones(ctx context.Context) error {
-	_, err := c.ReadTombstones(ctx)
+func (m *Manager) RefreshTombstones(ctx context.Context) error {
+	_, err := m.ReadTombstones(ctx)
 	if errors.Is(err, ErrBadTombstone) {
 		return nil
 	}
 	return err
 }
 
-// writeTime returns when the grace period of a deletion marker (tombstone) began. The marked objects may be deleted
+// graceStart returns when the grace period of a deletion marker (tombstone) began. The marked objects may be deleted
 // only after that period. Normally it begins at the marker's upload time.
 //
 // On a backend with stale listings, deleting within an hour could lose data, so another machine's clock is not trusted.
 // There, the period begins when this machine first read the marker. Its two halves are timed separately, so that a jump
 // of the local clock can shorten only one.
-func (c *Catalog) writeTime(name pack.Name, info upstream.Info) time.Time {
-	if !c.Store.Backend().ListsLate() {
+func (m *Manager) graceStart(name pack.Name, info upstream.Info) time.Time {
+	if !m.Store.Backend().EventuallyConsistent() {
 		return info.ModTime
 	}
 
 	// The age of a file in the cache measures each half.
-	_, inSecondHalf := c.Store.GetCached("waited", name)
-	if !inSecondHalf && c.Store.CachedFor("tombstones", name) >= Waiting/2 {
-		c.Store.PutCached("waited", name, nil)
+	_, inSecondHalf := m.Store.GetCached("waited", name)
+	if !inSecondHalf && m.Store.CachedFor("tombstones", name) >= GracePeriod/2 {
+		m.Store.PutCached("waited", name, nil)
 	}
 
 	// Until the "waited" file exists, the tombstone appears half a period old. It reaches a full period once that
 	// file is itself half a period old.
-	return time.Now().Add(-Waiting/2 - c.Store.CachedFor("waited", name))
+	return time.Now().Add(-GracePeriod/2 - m.Store.CachedFor("waited", name))
 }

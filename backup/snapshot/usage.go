@@ -10,9 +10,9 @@ import (
 	"coffer/backup/tree"
 )
 
-// listedSize is the size from which a file gets a [Usage] of its own. Smaller files count towards their directory, which
+// minUsageSize is the size from which a file gets a [Usage] of its own. Smaller files count towards their directory, which
 // bounds the memory.
-const listedSize = 1 << 20
+const minUsageSize = 1 << 20
 
 // Usage is a node in the union of the directory trees of many snapshots.
 type Usage struct {
@@ -47,13 +47,13 @@ func commonAncestor(a, b *Usage) *Usage {
 // Usage merges the given snapshots into one directory tree and measures, for each path, how much space removing the
 // path from every snapshot would free. The top callback returns the path components at which to place a snapshot's
 // root in the merged tree.
-func (c *Catalog) Usage(ctx context.Context, all []*Snapshot, top func(*Snapshot) []string) (*Usage, error) {
-	if err := c.Store.Refresh(ctx); err != nil {
+func (m *Manager) Usage(ctx context.Context, all []*Snapshot, top func(*Snapshot) []string) (*Usage, error) {
+	if err := m.Store.Refresh(ctx); err != nil {
 		return nil, err
 	}
 
 	root := new(Usage)
-	w := usageWalk{store: c.Store, owners: make(map[chunk.ID]*Usage), walked: make(map[placedNode]bool)}
+	w := usageWalk{store: m.Store, owners: make(map[chunk.ID]*Usage), walked: make(map[placedNode]bool)}
 	for _, s := range all {
 		at := root
 		for _, name := range top(s) {
@@ -65,7 +65,7 @@ func (c *Catalog) Usage(ctx context.Context, all []*Snapshot, top func(*Snapshot
 	}
 
 	for id, owner := range w.owners {
-		place, stored := c.Store.Lookup(id)
+		place, stored := m.Store.Lookup(id)
 		for ; stored && owner != nil; owner = owner.parent {
 			owner.Bytes += int64(place.Stored)
 		}
@@ -119,7 +119,7 @@ func (w usageWalk) entry(ctx context.Context, at *Usage, e *tree.Entry) error {
 		return nil
 	case e.Type == tree.Dir:
 		return w.node(ctx, at.child(e.Name), e.Subtree)
-	case e.Size >= listedSize:
+	case e.Size >= minUsageSize:
 		at = at.child(e.Name)
 	}
 

@@ -12,30 +12,30 @@ import (
 	"coffer/backup/report"
 )
 
-// version is a fingerprint that all stored versions of one snapshot share. A snapshot gets a new version, with a new
-// ID, whenever it is written again, for example by [Catalog.Unforget].
+// fingerprint is a fingerprint that all stored versions of one snapshot share. A snapshot gets a new version, with a new
+// ID, whenever it is written again, for example by [Manager.Unforget].
 //
 // The fingerprint hashes the fields that rewriting leaves unchanged. Relying only on [Snapshot.First] would let an
 // attacker who can add snapshots hide an old snapshot behind a fake version, or pass a snapshot off as this
 // machine's. The hash omits unknown CBOR keys, which rewriting drops. It includes the write version, which forbids
 // rewriting if such keys matter.
-type version [16]byte
+type fingerprint [16]byte
 
-func (s *Snapshot) version() version {
-	// Reset the fields in which versions may differ. Generation must not be 0, or encode would leave out First.
+func (s *Snapshot) fingerprint() fingerprint {
+	// Reset the fields in which versions may differ. Generation must not be 0, or encode would omit First.
 	shared := *s
 	shared.Generation = 1
 	shared.Tags = nil
 	shared.Partial = false
-	shared.Beside = nil
+	shared.HalfReadLists = nil
 	shared.NoRoom = false
-	shared.unmounted = nil
+	shared.legacyUnmounted = nil
 	shared.Exceptions = Exceptions{Inferred: true}
 
 	// Encoding succeeds, because s was encoded or decoded before.
 	payload, _ := shared.encode()
 	sum := sha256.Sum256(payload)
-	return version(sum[:])
+	return fingerprint(sum[:])
 }
 
 // newestVersions deduplicates snapshots that were stored more than once, and returns them oldest first. It keeps the
@@ -45,22 +45,22 @@ func newestVersions(all []*Snapshot) []*Snapshot {
 		return cmp.Or(cmp.Compare(b.Generation, a.Generation), b.Name.Compare(a.Name))
 	})
 
-	byVersion := make(map[version]*Snapshot, len(all))
+	byVersion := make(map[fingerprint]*Snapshot, len(all))
 	for _, s := range newestFirst {
-		v := s.version()
+		v := s.fingerprint()
 		newest := byVersion[v]
 		if newest == nil {
 			byVersion[v] = s
-			s.replaced = nil
+			s.olderVersions = nil
 			continue
 		}
-		newest.replaced = append(newest.replaced, s.Name)
+		newest.olderVersions = append(newest.olderVersions, s.Name)
 		newest.vouchers = slices.Concat(newest.vouchers, s.vouchers)
 
 		// Keep the earliest upload time, so that an attacker's version cannot make a snapshot appear to postdate a
 		// theft. For the same reason, it must not change the exceptions.
-		if s.storedBy(newest.stored) {
-			newest.stored = s.stored
+		if s.uploadedBy(newest.uploadTime) {
+			newest.uploadTime = s.uploadTime
 			newest.Exceptions = s.Exceptions
 		}
 	}
@@ -74,7 +74,7 @@ func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
 	p.checkpointLosses = unknownLosses
 
 	err := p.Publish(ctx, s)
-	if errors.Is(err, ErrOvertaken) && !errors.Is(err, report.ErrVersion) {
+	if errors.Is(err, ErrConcurrentPrune) && !errors.Is(err, report.ErrVersion) {
 		return fmt.Errorf("the data of snapshot %.8s is gone: %w", s.ID, err)
 	}
 	return err
@@ -87,7 +87,7 @@ type Replacement struct{ Old, New *Snapshot }
 // stopping at the first failure. It then marks the replaced originals as deleted. A copy of a possibly forged snapshot
 // is not recorded as this machine's work, since that would make it trusted.
 func (p *Publisher) ReplaceAll(ctx context.Context, all []Replacement) (int, error) {
-	c := p.catalog
+	m := p.manager
 	var copies, replaced []*Snapshot
 	for _, r := range all {
 		if r.New != nil {
@@ -98,15 +98,15 @@ func (p *Publisher) ReplaceAll(ctx context.Context, all []Replacement) (int, err
 	// The copies share most directories, so one walk is much cheaper than the one that Rewrite makes for each. Publish
 	// still notices any pack that has been lost since.
 	publish := p.Rewrite
-	if missing, err := c.Lacking(ctx, c.Store.NodeData, copies...); err == nil && len(missing) == 0 {
+	if missing, err := m.MissingChunks(ctx, m.Store.NodeData, copies...); err == nil && len(missing) == 0 {
 		publish = p.Publish
 	}
 
 	var failed error
 	for _, r := range all {
 		if r.New != nil {
-			r.New.replaced = nil
-			c.view(func(m *machineState) { p.skipRecord = !m.guards(r.Old) })
+			r.New.olderVersions = nil
+			m.view(func(state *machineState) { p.skipRecord = !state.protects(r.Old) })
 			if failed = publish(ctx, r.New); failed != nil {
 				break
 			}
@@ -117,7 +117,7 @@ func (p *Publisher) ReplaceAll(ctx context.Context, all []Replacement) (int, err
 		return 0, failed
 	}
 
-	if err := c.Drop(ctx, replaced...); err != nil {
+	if err := m.Drop(ctx, replaced...); err != nil {
 		return 0, errors.Join(failed, err)
 	}
 	return len(replaced), failed

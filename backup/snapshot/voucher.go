@@ -19,17 +19,17 @@ const voucherKey = 36
 // voucher proves which machine republished or copied a stolen machine's snapshot. Without it, later machines would
 // attribute the snapshot to the attacker, because it arrived after the theft.
 //
-// It is a MAC keyed with the vouching machine's history ID, which it does not reveal. An attacker who learns that ID
-// elsewhere gains nothing by forging vouchers, since they could then forge snapshots in that history directly.
+// It is a MAC keyed with the vouching machine's ID, which it does not reveal. An attacker who learns that ID
+// elsewhere gains nothing by forging vouchers, since they could then forge snapshots under that ID directly.
 type voucher struct {
-	mac     []byte
-	payload []byte    // of the snapshot, without the voucher
-	stored  time.Time // as in [Snapshot]
+	mac        []byte
+	payload    []byte    // of the snapshot, without the voucher
+	uploadTime time.Time // as in [Snapshot]
 }
 
-// voucherMAC returns the HMAC-SHA256 of an encoded snapshot, keyed with a machine's history ID.
-func voucherMAC(history pack.Name, payload []byte) []byte {
-	mac := hmac.New(sha256.New, history[:])
+// voucherMAC returns the HMAC-SHA256 of an encoded snapshot, keyed with a machine's ID.
+func voucherMAC(machineID pack.Name, payload []byte) []byte {
+	mac := hmac.New(sha256.New, machineID[:])
 	mac.Write(payload)
 	return mac.Sum(nil)
 }
@@ -54,23 +54,23 @@ func withVoucher(payload, mac []byte) ([]byte, error) {
 }
 
 // vouchedFor reports whether a trusted machine has certified s as genuine with a MAC ([voucher]). The arguments
-// identify the trusted machines: the one with the given history ID and its predecessors. A stolen machine's MAC counts
+// identify the trusted machines: the one with the given ID and its predecessors. A stolen machine's MAC counts
 // only if it was uploaded before the theft.
-func (s *Snapshot) vouchedFor(history pack.Name, earlier []ancestor) bool {
+func (s *Snapshot) vouchedFor(machineID pack.Name, predecessors []predecessor) bool {
 	for _, v := range s.vouchers {
-		vouches := func(a ancestor) bool {
-			// Anybody could compute the MAC for a machine that has no history yet.
+		vouches := func(a predecessor) bool {
+			// Anybody could compute the MAC for a machine that has no ID yet.
 			known := a.ID != pack.Name{}
-			return known && arrivedBy(v.stored, a.Stolen) && hmac.Equal(v.mac, voucherMAC(a.ID, v.payload))
+			return known && arrivedBy(v.uploadTime, a.Stolen) && hmac.Equal(v.mac, voucherMAC(a.ID, v.payload))
 		}
-		if vouches(ancestor{ID: history}) || slices.ContainsFunc(earlier, vouches) {
+		if vouches(predecessor{ID: machineID}) || slices.ContainsFunc(predecessors, vouches) {
 			return true
 		}
 	}
 	return false
 }
 
-// ofStolenAncestor reports whether s claims to come from a stolen machine among the given predecessors.
-func (s *Snapshot) ofStolenAncestor(earlier []ancestor) bool {
-	return slices.ContainsFunc(earlier, func(a ancestor) bool { return a.ID == s.history && !a.Stolen.IsZero() })
+// ofStolenPredecessor reports whether s claims to come from a stolen machine among the given predecessors.
+func (s *Snapshot) ofStolenPredecessor(predecessors []predecessor) bool {
+	return slices.ContainsFunc(predecessors, func(a predecessor) bool { return a.ID == s.machineID && !a.Stolen.IsZero() })
 }

@@ -8,35 +8,35 @@ import (
 )
 
 const (
-	// directIDs is the maximum number of chunk IDs stored inline in an entry. Larger files, from about 10 GB, use
+	// maxInlineIDs is the maximum number of chunk IDs stored inline in an entry. Larger files, from about 10 GB, use
 	// separate ID lists.
-	directIDs = 8192
+	maxInlineIDs = 8192
 
-	// directPieces replaces directIDs if the chunks of a file are at most smallChunk bytes long on average, as in a
+	// maxInlineSmallIDs replaces maxInlineIDs if the chunks of a file are at most smallChunk bytes long on average, as in a
 	// database. Otherwise, the ids would cost more than the changed chunks.
-	directPieces = 256
-	smallChunk   = 64 << 10
+	maxInlineSmallIDs = 256
+	smallChunk        = 64 << 10
 )
 
 // SetContent sets the chunks of a file, whose Size must already be set. If there are too many to store inline, it
 // groups them into ID lists, passes each to store, and records the IDs of the lists instead.
 func (e *Entry) SetContent(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) (err error) {
-	direct := directIDs
+	direct := maxInlineIDs
 	if e.Size <= int64(len(ids))*smallChunk {
-		direct = directPieces
+		direct = maxInlineSmallIDs
 	}
 
 	e.Content = ids
 	if len(ids) > direct {
 		e.Flags |= Indirect
-		e.Content, err = lists(ids, direct, store)
+		e.Content, err = storeLists(ids, direct, store)
 	}
 	return err
 }
 
-// List returns a stub entry for enumerating one portion of a large file's chunks. A large file stores its chunk IDs in
+// IDList returns a stub entry for enumerating one portion of a large file's chunks. A large file stores its chunk IDs in
 // several lists, and i selects one of them. e must have the [Indirect] flag.
-func (e *Entry) List(i int) *Entry { return &Entry{Flags: Indirect, Content: e.Content[i : i+1]} }
+func (e *Entry) IDList(i int) *Entry { return &Entry{Flags: Indirect, Content: e.Content[i : i+1]} }
 
 // ChunkIDs returns the IDs of a file's chunks. If the IDs are stored in separate lists rather than inline, it calls
 // fetch to load each list.
@@ -60,24 +60,24 @@ func (e *Entry) ChunkIDs(fetch func(chunk.ID) ([]byte, error)) ([]chunk.ID, erro
 	return ids, nil
 }
 
-// Lists splits the chunk IDs of a large file into lists, calls store for each and returns the results. The boundaries
+// StoreLists splits the chunk IDs of a large file into lists, calls store for each and returns the results. The boundaries
 // are content-defined, so a local change affects only one list.
-func Lists(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
-	return lists(ids, directIDs, store)
+func StoreLists(ids []chunk.ID, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
+	return storeLists(ids, maxInlineIDs, store)
 }
 
-// lists splits chunk IDs into lists and stores them, like [Lists]. The integer argument controls the list length, which
-// averages about 1.5 times its value. It must be a power of two.
-func lists(ids []chunk.ID, usual int, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
+// storeLists splits chunk IDs into lists and stores them, like [StoreLists]. The integer argument controls the list
+// length, which averages about 1.5 times its value. It must be a power of two.
+func storeLists(ids []chunk.ID, typical int, store func(list []byte) (chunk.ID, error)) ([]chunk.ID, error) {
 	var out []chunk.ID
 	var b []byte
 	for i := range ids {
 		b = append(b, ids[i][:]...)
 		n := len(b) / len(ids[i])
 
-		// IDs are random, so a boundary has probability 1/usual. All lists but the last have usual/2 to 4*usual IDs.
-		border := n >= usual/2 && int(binary.LittleEndian.Uint16(ids[i][:]))%usual == 0
-		if border || n >= 4*usual || i == len(ids)-1 {
+		// IDs are random, so a boundary has probability 1/typical. All lists but the last have typical/2 to 4*typical IDs.
+		boundary := n >= typical/2 && int(binary.LittleEndian.Uint16(ids[i][:]))%typical == 0
+		if boundary || n >= 4*typical || i == len(ids)-1 {
 			id, err := store(b)
 			if err != nil {
 				return nil, err
@@ -89,7 +89,7 @@ func lists(ids []chunk.ID, usual int, store func(list []byte) (chunk.ID, error))
 	return out, nil
 }
 
-// parseList returns the ids in a list that [Lists] made.
+// parseList returns the ids in a list that [StoreLists] made.
 func parseList(list []byte) ([]chunk.ID, error) {
 	if len(list) == 0 || len(list)%len(chunk.ID{}) != 0 || len(list) > MaxNode {
 		return nil, fmt.Errorf("%d bytes: %w", len(list), ErrFormat)

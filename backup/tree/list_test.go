@@ -8,8 +8,8 @@ import (
 	"coffer/backup/internal/chunk"
 )
 
-// In a database of 10 GB, the ids for a changed piece cost no more than the piece.
-func TestChangedPieceCostsFewIDs(t *testing.T) {
+// In a database of 10 GB, the ids for a changed chunk cost no more than the chunk.
+func TestChangedChunkCostsFewIDs(t *testing.T) {
 	ids := make([]chunk.ID, 160_000)
 	for i := 1; i < len(ids); i++ {
 		ids[i] = sha256.Sum256(ids[i-1][:])

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	largeLeaf   = 8 << 10  // bytes; a Selector decodes smaller leaves anew
-	maxRecalled = 64 << 20 // bytes of the leaves that a Selector remembers
+	largeLeaf      = 8 << 10  // bytes; a Selector decodes smaller leaves anew
+	maxCachedBytes = 64 << 20 // bytes of the leaves that a Selector remembers
 )
 
 // Selector is like [Select] for many versions of the same directories. Versions of a large leaf usually differ in only a
@@ -41,7 +41,7 @@ type indexedLeaf struct {
 
 // Select returns the entries of a leaf that s.Keep accepts, or the leaves of a branch. It retains node. The caller must not
 // change the result, which is shared with those of other calls.
-func (s *Selector) Select(node []byte) (kept []*Entry, leaves []Branch, err error) {
+func (s *Selector) Select(node []byte) (kept []*Entry, leaves []LeafRef, err error) {
 	if len(node) < largeLeaf || len(node) > MaxNode || node[0] != version || node[1] != kindLeaf {
 		entries, leaves, err := Select(node, s.Keep)
 		for i := range entries {
@@ -53,7 +53,7 @@ func (s *Selector) Select(node []byte) (kept []*Entry, leaves []Branch, err erro
 	d := decoder{Reader: field.NewReader(node[2:], ErrFormat)}
 	count := d.Length(minEntry)
 	key := keyOf(d)
-	known := s.recall(key)
+	known := s.cached(key)
 	l := indexedLeaf{body: d.Rest(), bounds: make([]int, 1, count+1), kept: make([]*Entry, 0, len(known.kept)+1)}
 
 	var e Entry
@@ -62,7 +62,7 @@ func (s *Selector) Select(node []byte) (kept []*Entry, leaves []Branch, err erro
 			d.Fail("names are not sorted")
 			break
 		}
-		if size := l.takeOver(&known, count-n); size > 0 {
+		if size := l.reuseEntries(&known, count-n); size > 0 {
 			d.Bytes(size)
 			continue
 		}
@@ -79,7 +79,7 @@ func (s *Selector) Select(node []byte) (kept []*Entry, leaves []Branch, err erro
 		return nil, nil, err
 	}
 
-	s.remember(key, l)
+	s.cache(key, l)
 	return l.kept, nil, nil
 }
 
@@ -96,9 +96,9 @@ func (l *indexedLeaf) name(i int) []byte {
 	return r.Bytes(r.Length(1))
 }
 
-// takeOver adds the next entries of l.body to l, as long as known has the same bytes, but at most limit. It returns their
-// size in bytes.
-func (l *indexedLeaf) takeOver(known *indexedLeaf, limit int) int {
+// reuseEntries adds the next entries of l.body to l, as long as known has the same bytes, but at most limit. It returns
+// their size in bytes.
+func (l *indexedLeaf) reuseEntries(known *indexedLeaf, limit int) int {
 	if len(known.bounds) == 0 {
 		return 0
 	}
@@ -137,17 +137,17 @@ func commonPrefix(a, b []byte) (n int) {
 	return n
 }
 
-func (s *Selector) recall(key leafKey) indexedLeaf {
+func (s *Selector) cached(key leafKey) indexedLeaf {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.recent[key]
 }
 
-// remember stores l. A full Selector starts afresh.
-func (s *Selector) remember(key leafKey, l indexedLeaf) {
+// cache stores l. A full Selector starts afresh.
+func (s *Selector) cache(key leafKey, l indexedLeaf) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.recent == nil || s.size > maxRecalled {
+	if s.recent == nil || s.size > maxCachedBytes {
 		s.recent = make(map[leafKey]indexedLeaf)
 		s.size = 0
 	}

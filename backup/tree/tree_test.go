@@ -132,7 +132,7 @@ func TestLists(t *testing.T) {
 	}
 	var got []chunk.ID
 	count := 0
-	_, err := Lists(ids, func(b []byte) (chunk.ID, error) {
+	_, err := StoreLists(ids, func(b []byte) (chunk.ID, error) {
 		part, err := parseList(b)
 		got = append(got, part...)
 		count++
@@ -203,7 +203,7 @@ func FuzzLists(f *testing.F) {
 
 // Decode accepts the shortest possible entry. It compares the number of entries with the length of the data.
 func TestShortestEntry(t *testing.T) {
-	b := One(&Entry{Name: "a", Type: FIFO})
+	b := EncodeEntry(&Entry{Name: "a", Type: FIFO})
 	if got, _, err := Decode(b); err != nil || len(got) != 1 || len(b) != 3+minEntry {
 		t.Errorf("%d bytes: %v", len(b), err)
 	}

@@ -26,50 +26,50 @@ import (
 // savedFolder is a folder to restore, and the snapshot to take it from.
 type savedFolder struct {
 	*snapshot.Snapshot
-	repo    *backup.Repo
-	part    choose.Part
-	machine string // the name that the user sees; see numberCollidingMachines
-	lineage int    // equal for the folders whose snapshots were chosen together
-	keyAge  int    // see [policy.Backup]
+	repo      *backup.Repo
+	selection choose.Selection
+	machine   string // the name that the user sees; see numberCollidingMachines
+	lineage   int    // equal for the folders whose snapshots were chosen together
+	keyAge    int    // see [policy.Backup]
 
 	others []choose.Gap // files of the folder that only other snapshots have
 }
 
 // offers reports whether g points to another snapshot with files of s, rather than of a source inside it.
 func (s *savedFolder) offers(g choose.Gap) bool {
-	name, inside := s.part.Backup.Inside(g.Path)
-	return inside && !s.part.Skips(name, true) && g.Other.Snapshot != nil && (g.Kind == report.Newer || g.OnlyMissing)
+	name, inside := s.selection.Backup.SnapshotPath(g.Path)
+	return inside && !s.selection.Skips(name, true) && g.Other.Snapshot != nil && (g.Kind == report.Newer || g.OnlyMissing)
 }
 
 func repoOf(b choose.Backup) *backup.Repo { return b.Repo.(*backup.Repo) }
 
-// contents describes what can be restored from a disk: the current snapshots, their gaps, and the snapshots from
+// diskContents describes what can be restored from a disk: the current snapshots, their gaps, and the snapshots from
 // before any ransomware attack or mass deletion.
-type contents struct {
+type diskContents struct {
 	saved   []savedFolder
 	gaps    []string // in full sentences, without duplicates
 	notes   []string // likewise, but they do not make the restore incomplete
 	earlier []earlierState
 
-	lineages int  // the last value of [savedFolder.lineage]
-	outdated bool // a snapshot with the newest key needs a newer coffer
+	lineages     int  // the last value of [savedFolder.lineage]
+	needsUpgrade bool // a snapshot with the newest key needs a newer coffer
 }
 
 // openBackups unlocks the backups on the disk b and selects the latest one of each folder. It also checks them for
 // signs of ransomware and mass deletion. Unreadable backups become warnings in the result, and cause an error only if
 // no backup is usable.
-func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (contents, error) {
+func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (diskContents, error) {
 	var all []policy.Backup
-	var c contents
+	var c diskContents
 
 	// After an error, go on with the keys and the backups that can be read.
 	target, keys, problem := keyring.Open(ctx, b, keys...)
-	problem = errors.Join(problem, keyring.CheckReached(ctx, b, target, keys))
+	problem = errors.Join(problem, keyring.CheckOlderKeys(ctx, b, target, keys))
 	for age, key := range keys {
 		derived := key.Repository(target)
 		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, derived.RepositoryID()), Keys: derived})
 		if err != nil {
-			return contents{}, err
+			return diskContents{}, err
 		}
 
 		snapshots, err := repo.Snapshots(ctx)
@@ -77,16 +77,16 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 
 		// An attacker may have planted objects under an older key, so those must not mark a newer key's files as
 		// outdated.
-		c.outdated = c.outdated || (len(all) == 0 && errors.Is(err, report.ErrVersion))
+		c.needsUpgrade = c.needsUpgrade || (len(all) == 0 && errors.Is(err, report.ErrVersion))
 		for _, s := range snapshots {
-			all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, Top: topDir(s), Repo: repo}, KeyAge: age})
+			all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: topDir(s), Repo: repo}, KeyAge: age})
 		}
 	}
-	if len(all) == 0 && c.outdated {
-		return contents{}, errors.New("these backups need a newer coffer")
+	if len(all) == 0 && c.needsUpgrade {
+		return diskContents{}, errors.New("these backups need a newer coffer")
 	}
 	if len(all) == 0 {
-		return contents{}, cmp.Or(problem, errors.New("there are no backups yet"))
+		return diskContents{}, cmp.Or(problem, errors.New("there are no backups yet"))
 	}
 
 	c.addMachines(ctx, all)
@@ -96,12 +96,12 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 		c.addGap(fmt.Sprintf("Some backups on this disk are damaged, so files may be old or missing: %v.", problem))
 	}
 	if len(c.saved) == 0 {
-		return contents{}, errors.New(strings.Join(c.gaps, " "))
+		return diskContents{}, errors.New(strings.Join(c.gaps, " "))
 	}
 	return c, nil
 }
 
-func (c *contents) addGap(text string) {
+func (c *diskContents) addGap(text string) {
 	if !slices.Contains(c.gaps, text) {
 		c.gaps = append(c.gaps, text)
 	}
@@ -109,22 +109,22 @@ func (c *contents) addGap(text string) {
 
 // addMachines adds the folders of every machine that has not been replaced, as a recovery of that machine would choose
 // them. The user cannot select snapshots in this program, so those that may be forged are added too, as another machine.
-func (c *contents) addMachines(ctx context.Context, all []policy.Backup) {
+func (c *diskContents) addMachines(ctx context.Context, all []policy.Backup) {
 	slices.SortStableFunc(all, func(a, b policy.Backup) int { return snapshot.OldestFirst(a.Snapshot, b.Snapshot) })
-	all = policy.WithoutPremature(all)
+	all = policy.WithoutUnfinishedFirst(all)
 
-	var doubts [][]policy.Backup
+	var untrustedLists [][]policy.Backup
 	for _, last := range currentMachines(all) {
-		trusted, doubtful := policy.SetAside(aligned(policy.Lineage(all, last)), policy.Overlap)
-		c.addFolders(ctx, last.Host, plain(trusted))
-		if len(doubtful) > 0 {
-			doubts = append(doubts, doubtful)
+		trusted, untrusted := policy.SplitUntrusted(withCommonPaths(policy.Lineage(all, last)), policy.Overlap)
+		c.addFolders(ctx, last.Host, unwrapBackups(trusted))
+		if len(untrusted) > 0 {
+			untrustedLists = append(untrustedLists, untrusted)
 		}
 	}
 
 	trusted := len(c.saved)
-	for _, doubtful := range doubts {
-		c.addDoubtful(ctx, plain(doubtful))
+	for _, untrusted := range untrustedLists {
+		c.addUntrusted(ctx, unwrapBackups(untrusted))
 	}
 	for i, s := range c.saved {
 		c.saved[i].keyAge = all[slices.IndexFunc(all, func(b policy.Backup) bool { return b.Snapshot == s.Snapshot })].KeyAge
@@ -166,9 +166,10 @@ func currentMachines(all []policy.Backup) (current []*snapshot.Snapshot) {
 	return current
 }
 
-// aligned gives all backups of a source the path of its last one under the newest key. A source such as ~/Documents has
-// a different path on a machine with another user name, but its backups must still be compared with each other.
-func aligned(backups []policy.Backup) []policy.Backup {
+// withCommonPaths gives all backups of a source the path of its last one under the newest key. A source such as
+// ~/Documents has a different path on a machine with another user name, but its backups must still be compared with
+// each other.
+func withCommonPaths(backups []policy.Backup) []policy.Backup {
 	model := make(map[string]policy.Backup)
 	for _, b := range backups {
 		if other, found := model[b.Source]; !found || b.KeyAge <= other.KeyAge {
@@ -176,14 +177,14 @@ func aligned(backups []policy.Backup) []policy.Backup {
 		}
 	}
 	for i, b := range backups {
-		if other := model[b.Source]; other.Single == b.Single {
-			backups[i].Top = other.Top
+		if other := model[b.Source]; other.SingleFile == b.SingleFile {
+			backups[i].LocalDir = other.LocalDir
 		}
 	}
 	return backups
 }
 
-func plain(backups []policy.Backup) (all []choose.Backup) {
+func unwrapBackups(backups []policy.Backup) (all []choose.Backup) {
 	for _, b := range backups {
 		all = append(all, b.Backup)
 	}
@@ -192,14 +193,14 @@ func plain(backups []policy.Backup) (all []choose.Backup) {
 
 // addFolders adds the current folders of one machine, and checks them for missing, deleted and encrypted files. own
 // holds its trusted backups and those of its predecessors.
-func (c *contents) addFolders(ctx context.Context, host string, own []choose.Backup) {
+func (c *diskContents) addFolders(ctx context.Context, host string, own []choose.Backup) {
 	c.lineages++
-	present := choose.Present(own, time.Time{})
-	for _, b := range slices.Backward(present) {
+	current := choose.Current(own, time.Time{})
+	for _, b := range slices.Backward(current) {
 		machine, backups := host, own
 
 		// The files of a predecessor's folder may never have reached the successor, so they are restored separately.
-		if b.Host != host && hiddenBySuccessor(b, present) {
+		if b.Host != host && hiddenBySuccessor(b, current) {
 			machine = b.Host
 			backups = slices.DeleteFunc(slices.Clone(own), func(other choose.Backup) bool { return !b.Continues(other.Snapshot) })
 		}
@@ -224,16 +225,16 @@ func (c *contents) addFolders(ctx context.Context, host string, own []choose.Bac
 		c.findEarlier(ctx, len(c.saved)-1, backups)
 	}
 
-	for _, source := range choose.Missing(present) {
-		c.addGap(choose.Unsaved(source).Text)
+	for _, source := range choose.SourcesWithoutBackup(current) {
+		c.addGap(choose.NoBackup(source).Text)
 	}
 }
 
-// addDoubtful adds the folders of one machine's backups that may be forged.
-func (c *contents) addDoubtful(ctx context.Context, doubtful []choose.Backup) {
+// addUntrusted adds the folders of one machine's backups that may be forged.
+func (c *diskContents) addUntrusted(ctx context.Context, untrusted []choose.Backup) {
 	c.lineages++
-	for _, b := range slices.Backward(choose.Present(doubtful, time.Time{})) {
-		if s, _, ok := c.choose(ctx, b.Host, b, doubtful); ok {
+	for _, b := range slices.Backward(choose.Current(untrusted, time.Time{})) {
+		if s, _, ok := c.choose(ctx, b.Host, b, untrusted); ok {
 			c.saved = append(c.saved, s)
 		}
 	}
@@ -241,17 +242,17 @@ func (c *contents) addDoubtful(ctx context.Context, doubtful []choose.Backup) {
 
 // choose selects the snapshot among backups from which to restore b's folder. ok is false if the folder is unreadable,
 // or if the snapshot of an enclosing folder has superseded it.
-func (c *contents) choose(
+func (c *diskContents) choose(
 	ctx context.Context, machine string, b choose.Backup, backups []choose.Backup,
 ) (s savedFolder, plan choose.Plan, ok bool) {
-	plan, err := choose.Choose(ctx, backups, choose.Request{Path: b.Covers()})
+	plan, err := choose.Choose(ctx, backups, choose.Request{Path: b.LocalPath()})
 	if err != nil {
 		c.addGap(choose.Unreadable(b, err).Text)
 		return s, plan, false
 	}
 
-	p := plan.Parts[0]
-	s = savedFolder{Snapshot: p.Backup.Snapshot, repo: repoOf(p.Backup), part: p, machine: machine, lineage: c.lineages}
+	p := plan.Selections[0]
+	s = savedFolder{Snapshot: p.Backup.Snapshot, repo: repoOf(p.Backup), selection: p, machine: machine, lineage: c.lineages}
 	return s, plan, p.Backup.Source == b.Source
 }
 
@@ -259,14 +260,14 @@ func (c *contents) choose(
 // folder. It is not shadowed if the new machine still lists b's folder as a separate source.
 func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
 	return slices.ContainsFunc(folders, func(outer choose.Backup) bool {
-		return !b.Continues(outer.Snapshot) && choose.Within(outer.Covers(), b.Covers()) && !outer.Lists(b.Source)
+		return !b.Continues(outer.Snapshot) && choose.Within(outer.LocalPath(), b.LocalPath()) && !outer.ListsSource(b.Source)
 	})
 }
 
 // topDir returns the root directory of s as a native path. Command output has no root directory, so one is derived
 // from the source name.
 func topDir(s *snapshot.Snapshot) string {
-	if s.Single && s.TopDir() == "/" {
+	if s.SingleFile && s.TopDir() == "/" {
 		return filepath.FromSlash(path.Dir(path.Join("/", s.Source)))
 	}
 	return filepath.FromSlash(s.TopDir())
@@ -296,7 +297,7 @@ func numberCollidingMachines(saved []savedFolder) {
 // directories never collide. Within one such directory, two cases collide: equal source names, and overlapping paths
 // whose snapshots have different keys or were not chosen together.
 func (s *savedFolder) collides(other *savedFolder) bool {
-	if !strings.EqualFold(osfs.FitPath(other.machine), osfs.FitPath(s.machine)) {
+	if !strings.EqualFold(osfs.EscapePath(other.machine), osfs.EscapePath(s.machine)) {
 		return false
 	}
 	if other.Source == s.Source {

@@ -17,34 +17,34 @@ import (
 // earlierState is the last backup of a folder before many of its files were deleted or encrypted.
 type earlierState struct {
 	*snapshot.Snapshot
-	repo *backup.Repo
-	of   int    // the folder's index in [contents.saved]
-	text string // what has happened
+	repo   *backup.Repo
+	folder int    // the folder's index in [diskContents.saved]
+	text   string // what has happened
 }
 
 // findEarlier checks the folder c.saved[i] for ransomware and mass deletion, and records the snapshots
 // from before them in c.earlier. backups holds the trusted backups of its machine, oldest first.
-func (c *contents) findEarlier(ctx context.Context, i int, backups []choose.Backup) {
+func (c *diskContents) findEarlier(ctx context.Context, i int, backups []choose.Backup) {
 	s := c.saved[i]
 	repos := make(map[*snapshot.Snapshot]*backup.Repo)
 	var complete []change.Tree
 	for _, b := range backups {
-		if b.Source == s.Source && !b.Incomplete && !b.Single {
+		if b.Source == s.Source && !b.Incomplete && !b.SingleFile {
 			repos[b.Snapshot] = repoOf(b)
 			complete = append(complete, repoOf(b).Tree(b.Snapshot))
 		}
 	}
 
-	found := policy.Inspect(ctx, s.part, policy.Source{
+	found := policy.Inspect(ctx, s.selection, policy.Source{
 		Chosen:   s.repo.Tree(s.Snapshot),
 		Complete: func() []change.Tree { return complete },
-		Name:     func(path string) string { return filepath.Join(s.Source, strings.TrimPrefix(path, s.part.Path)) },
+		Name:     func(path string) string { return filepath.Join(s.Source, strings.TrimPrefix(path, s.selection.Path)) },
 	})
 	if found.Err != nil {
 		c.addGap(fmt.Sprintf("Some earlier backups of %s cannot be read: %v.", s.Source, found.Err))
 	}
 
-	if note, ok := found.FalseAlarm(); ok {
+	if note, ok := found.DismissedNote(); ok {
 		c.notes = append(c.notes, note.Text)
 	}
 
@@ -52,18 +52,18 @@ func (c *contents) findEarlier(ctx context.Context, i int, backups []choose.Back
 	if loss, ok := found.Suspicious(); ok {
 		losses = append(losses, loss)
 	}
-	if loss, ok := found.Alerted(); ok {
+	if loss, ok := found.StoredAlert(); ok {
 		losses = append(losses, loss)
 	}
 	for _, loss := range losses {
-		known := slices.IndexFunc(c.earlier, func(e earlierState) bool { return e.of == i && e.Snapshot == loss.Before })
+		known := slices.IndexFunc(c.earlier, func(e earlierState) bool { return e.folder == i && e.Snapshot == loss.Before })
 		switch {
 		case loss.Before == nil:
 			c.addGap(loss.Text)
 		case known >= 0:
 			c.earlier[known].text += " " + loss.Text
 		default:
-			c.earlier = append(c.earlier, earlierState{Snapshot: loss.Before, repo: repos[loss.Before], of: i, text: loss.Text})
+			c.earlier = append(c.earlier, earlierState{Snapshot: loss.Before, repo: repos[loss.Before], folder: i, text: loss.Text})
 		}
 	}
 }

@@ -96,7 +96,7 @@ func (f *files) describe(ctx context.Context, name string, how layout.Describer)
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	if upstream.Repairs(ctx) {
+	if upstream.RepairEnabled(ctx) {
 		file = f.parity.View(f, name, file)
 	}
 
@@ -114,7 +114,7 @@ func (f *files) Get(ctx context.Context, name string, off, n int64) (io.ReadClos
 		return nil, info, err
 	}
 
-	off, n = upstream.CutRange(off, n, info.Size)
+	off, n = upstream.ClipRange(off, n, info.Size)
 	section := io.NewSectionReader(file, off, n)
 	return io.NopCloser(bufio.NewReaderSize(section, int(min(n, pieceSize)))), info, nil
 }
@@ -153,7 +153,7 @@ var errBadSector = errhint.With(errhint.Reword(upstream.ErrDamaged, "a part of t
 // out an unplugged disk.
 func (d diskFile) ReadAt(p []byte, off int64) (int, error) {
 	n, err := d.blob.ReadAt(p, off)
-	if err == nil || err == io.EOF || !d.disk.answers(d.name) {
+	if err == nil || err == io.EOF || !d.disk.online(d.name) {
 		return n, err
 	}
 	return d.readUpToError(p, off)
@@ -178,9 +178,9 @@ func (d diskFile) readUpToError(p []byte, off int64) (int, error) {
 	return int(half) + n, err
 }
 
-// answers reports whether the disk is still readable after a read error. It tries to read one byte from the first few
+// online reports whether the disk is still readable after a read error. It tries to read one byte from the first few
 // files, not counting the named file that has just failed.
-func (f *files) answers(failed string) bool {
+func (f *files) online(failed string) bool {
 	return slices.ContainsFunc(f.names[:min(len(f.names), 4)], func(name string) bool {
 		_, err := f.byName[name].ReadAt(make([]byte, 1), 0)
 		return name != failed && err == nil
@@ -198,9 +198,9 @@ func (f *files) List(_ context.Context, prefix, after string, fn func(upstream.I
 	return nil
 }
 
-func (f *files) ListsLate() bool         { return false }
-func (f *files) Locker() upstream.Locker { return nil }
-func (f *files) Parity() upstream.Parity { return nil }
+func (f *files) EventuallyConsistent() bool { return false }
+func (f *files) Locker() upstream.Locker    { return nil }
+func (f *files) Parity() upstream.Parity    { return nil }
 
 // pieceSize is the number of bytes that pass between Go and the browser at once. Each call takes about a millisecond.
 const pieceSize = 4 << 20

@@ -43,15 +43,15 @@ const usage = `Usage: coffer-restore [flags] [DIR]
 Restore all backups on this disk into the folder DIR.`
 
 func main() {
-	collector.Limit()
-	r := restorer{in: bufio.NewScanner(os.Stdin), asks: term.IsTerminal(int(os.Stdin.Fd()))}
+	collector.Tune()
+	r := restorer{in: bufio.NewScanner(os.Stdin), interactive: term.IsTerminal(int(os.Stdin.Fd()))}
 	err := r.run(context.Background())
 	if err != nil {
 		sayError(err)
 	}
 
 	// Otherwise, the window may close before the user has read the result.
-	if r.asks {
+	if r.interactive {
 		_, _ = r.ask("Press Enter to close. ")
 	}
 	if err != nil {
@@ -61,8 +61,8 @@ func main() {
 
 // restorer is one run of the program.
 type restorer struct {
-	in   *bufio.Scanner
-	asks bool // a user can answer questions
+	in          *bufio.Scanner
+	interactive bool // a user can answer questions
 }
 
 // run parses the flags, gets the key, and restores all backups on the disk.
@@ -96,11 +96,11 @@ func (r *restorer) run(ctx context.Context) error {
 		}
 	}()
 
-	public, err := keyring.Look(ctx, backend)
+	public, err := keyring.ReadPublic(ctx, backend)
 	if err != nil {
 		return err
 	}
-	say("This disk has backups%s.", public.Profile.Of())
+	say("This disk has backups%s.", public.Profile.OfHost())
 	if numbered, _ := fs.Glob(os.DirFS(filepath.Join(*from, "..")), "coffer-[0-9]*/repo"); len(numbered) > 0 {
 		say("The disk is shared. For the backups of another computer, run the program in that computer's folder.")
 	}
@@ -139,7 +139,7 @@ func (r *restorer) askKeys(ctx context.Context, b upstream.Backend, public keyri
 		ReadHidden: func(_ context.Context, prompt string) (string, error) { return askSecret(prompt) },
 		ShowError:  sayError,
 	}
-	d.Opens = func(key seal.Key) error {
+	d.Verify = func(key seal.Key) error {
 		_, _, err := keyring.Open(ctx, b, key)
 		return err
 	}
@@ -154,7 +154,7 @@ func (r *restorer) askKeys(ctx context.Context, b upstream.Backend, public keyri
 // restore writes each backed-up folder to MACHINE/PATH inside the destination directory. Versions from before a mass
 // deletion or ransomware attack go under "Earlier files", and newer versions found in other snapshots under "Newer
 // files". It returns an error if a file was not written, or if files may be missing or outdated.
-func (r *restorer) restore(ctx context.Context, all contents, to string) error {
+func (r *restorer) restore(ctx context.Context, all diskContents, to string) error {
 	to, err := r.destination(to)
 	if err != nil {
 		return err
@@ -182,7 +182,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) error {
 		return err
 	}
 
-	if all.outdated {
+	if all.needsUpgrade {
 		err := errors.New("these are older files. The newest backup needs a newer coffer")
 		return errhint.With(err, fmt.Sprintf("The older files are in %s.", to))
 	}
@@ -232,8 +232,8 @@ func (r *restorer) restoreFolder(ctx context.Context, s savedFolder, to string) 
 		human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
 
 	result, err := s.repo.Restore(ctx, s.Snapshot, restore.Options{
-		To:       s.below(to),
-		Skip:     s.part.Skips,
+		To:       s.destIn(to),
+		Skip:     s.selection.Skips,
 		Progress: r.progress(),
 	})
 	r.eraseProgress()
@@ -241,8 +241,8 @@ func (r *restorer) restoreFolder(ctx context.Context, s savedFolder, to string) 
 		return 0, err
 	}
 
-	say("  Restored to %s", s.below(to))
-	sayExceptions(result)
+	say("  Restored to %s", s.destIn(to))
+	sayProblems(result)
 	for _, renamed := range result.Renamed {
 		dir, name := path.Split(renamed.Path)
 		say(`! "%s" in %s is now called %s, because the disk does not allow its name.`,
@@ -251,14 +251,14 @@ func (r *restorer) restoreFolder(ctx context.Context, s savedFolder, to string) 
 	return len(result.Failed), nil
 }
 
-// below returns the directory into which s is restored: dir, followed by the machine's name and the folder's original
+// destIn returns the directory into which s is restored: dir, followed by the machine's name and the folder's original
 // path.
-func (s savedFolder) below(dir string) string {
-	return filepath.Join(dir, osfs.FitPath(s.machine), osfs.FitPath(s.TopDir()))
+func (s savedFolder) destIn(dir string) string {
+	return filepath.Join(dir, osfs.EscapePath(s.machine), osfs.EscapePath(s.TopDir()))
 }
 
-// sayExceptions prints the files that could not be restored, and where conflicting files were moved.
-func sayExceptions(result report.Report) {
+// sayProblems prints the files that could not be restored, and where conflicting files were moved.
+func sayProblems(result report.Report) {
 	// One bad sector can affect thousands of files.
 	const maxDamaged = 10
 	damaged := 0
@@ -286,10 +286,10 @@ func sayExceptions(result report.Report) {
 // put a symlink in the way, which could lead anywhere, so in that case root gets a number, as in "Earlier files 2".
 func (s savedFolder) extraCopyIn(root string) string {
 	numbered := root
-	for n := 2; crossesLink(numbered, s.below(numbered)); n++ {
+	for n := 2; crossesLink(numbered, s.destIn(numbered)); n++ {
 		numbered = fmt.Sprintf("%s %d", root, n)
 	}
-	return s.below(numbered)
+	return s.destIn(numbered)
 }
 
 // crossesLink reports whether dir, or one of its parents below root, is a symlink.
@@ -305,22 +305,22 @@ func crossesLink(root, dir string) bool {
 // restoreEarlier restores the snapshots from before a suspected ransomware attack or mass deletion. They go into a
 // separate "Earlier files" folder, because the owner may have encrypted or deleted the files on purpose. It returns
 // the number of files that it could not write.
-func restoreEarlier(ctx context.Context, all contents, to string) (failed int, err error) {
+func restoreEarlier(ctx context.Context, all diskContents, to string) (failed int, err error) {
 	copies := make(map[int]int) // by folder
 	for _, e := range all.earlier {
 		// A folder has several earlier states if, for example, two disks went missing at different times.
 		root := filepath.Join(to, "Earlier files")
-		copies[e.of]++
-		if n := copies[e.of]; n > 1 {
+		copies[e.folder]++
+		if n := copies[e.folder]; n > 1 {
 			root += fmt.Sprintf(" (%d)", n)
 		}
 
-		dir := all.saved[e.of].extraCopyIn(root)
+		dir := all.saved[e.folder].extraCopyIn(root)
 		result, err := e.repo.Restore(ctx, e.Snapshot, restore.Options{To: dir})
 		if err != nil {
 			return failed, fmt.Errorf("restoring the earlier files of %s: %w", e.Source, err)
 		}
-		sayExceptions(result)
+		sayProblems(result)
 		failed += len(result.Failed)
 		say("! %s\n  The folder as it was before is in %s.", e.text, dir)
 	}
@@ -330,7 +330,7 @@ func restoreEarlier(ctx context.Context, all contents, to string) (failed int, e
 // restoreNewer handles the paths whose newest files are not in the snapshot chosen for the restore. It restores a second
 // copy of each under "Newer files", from the snapshot that has them. This is automatic because the user cannot select
 // snapshots in this program.
-func restoreNewer(ctx context.Context, all contents, to string) error {
+func restoreNewer(ctx context.Context, all diskContents, to string) error {
 	for _, s := range all.saved {
 		for i, g := range s.others {
 			// Copies of the same path must not replace each other.
@@ -341,23 +341,23 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 			}
 
 			// The other snapshot may be one of an enclosing folder.
-			top, _ := g.Other.Inside(s.part.Path)
-			name, _ := g.Other.Inside(g.Path)
+			top, _ := g.Other.SnapshotPath(s.selection.Path)
+			name, _ := g.Other.SnapshotPath(g.Path)
 			dir := s.extraCopyIn(root)
-			options := restore.Options{To: dir, Paths: []string{top}, Strip: true, Skip: outside(name)}
+			options := restore.Options{To: dir, Paths: []string{top}, Strip: true, Skip: skipOutside(name)}
 			result, err := repoOf(g.Other).Restore(ctx, g.Other.Snapshot, options)
 			if err != nil {
 				return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
 			}
-			sayExceptions(result)
+			sayProblems(result)
 			say("  The newer files of %s are in %s.", s.Source, dir)
 		}
 	}
 	return nil
 }
 
-// outside returns a filter for [restore.Options.Skip] that leaves only the path name and the directories above it.
-func outside(name string) func(string, bool) bool {
+// skipOutside returns a filter for [restore.Options.Skip] that leaves only the path name and the directories above it.
+func skipOutside(name string) func(string, bool) bool {
 	return func(other string, _ bool) bool {
 		other = path.Join("/", other)
 		return !snapshot.Within(name, other) && !snapshot.Within(other, name)
@@ -368,7 +368,7 @@ const progressWidth = 50
 
 // progress returns a function that shows how much is restored, or nil without a terminal.
 func (r *restorer) progress() func(report.Progress) {
-	if !r.asks {
+	if !r.interactive {
 		return nil
 	}
 	return func(p report.Progress) {
@@ -378,7 +378,7 @@ func (r *restorer) progress() func(report.Progress) {
 }
 
 func (r *restorer) eraseProgress() {
-	if r.asks {
+	if r.interactive {
 		fmt.Printf("\r%*s\r", progressWidth, "")
 	}
 }

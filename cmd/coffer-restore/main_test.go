@@ -32,7 +32,7 @@ import (
 func TestMain(m *testing.M) { testuser.Main(m, "coffer-restore", main) }
 
 // A person types the password where the paper key is expected, then an old paper key, and then gives up.
-func TestTyping(t *testing.T) {
+func TestInteractiveKeyEntry(t *testing.T) {
 	disk := t.TempDir()
 	b, err := folder.Create(disk)
 	if err != nil {
@@ -47,28 +47,28 @@ func TestTyping(t *testing.T) {
 		t.Fatal(err)
 	}
 	start := func() *testuser.Terminal {
-		s := testuser.New(t).Types("coffer-restore", "-from", disk)
-		s.Reads("How can you open the backups(?s:.*)3  My password(?s:.*)> ")
+		s := testuser.New(t).StartTerminal("coffer-restore", "-from", disk)
+		s.ExpectMatch("How can you open the backups(?s:.*)3  My password(?s:.*)> ")
 		return s
 	}
 	s := start()
-	s.Types("correct horse")
-	s.Reads("✗ (?s:.*)> ")
-	s.Types("3")
-	s.Reads("no server responded at 127.0.0.1:1")
+	s.SendLine("correct horse")
+	s.ExpectMatch("✗ (?s:.*)> ")
+	s.SendLine("3")
+	s.ExpectMatch("no server responded at 127.0.0.1:1")
 	s = start()
 	for _, line := range keyring.Paper(seal.NewKey()) {
-		s.Types(line)
+		s.SendLine(line)
 	}
-	s.Reads("✗ This key does not open these backups(?s:.*)Line 1: ")
+	s.ExpectMatch("✗ This key does not open these backups(?s:.*)Line 1: ")
 	s = start()
-	s.Interrupts()
-	s.Ends(-1) // killed by the signal
+	s.Interrupt()
+	s.ExpectExit(-1) // killed by the signal
 }
 
 // A machine replaces a lost one and takes its name. Then the lost machine is found, and makes backups again. The
 // program restores the files of both.
-func TestNamesakes(t *testing.T) {
+func TestMachinesWithSameName(t *testing.T) {
 	b, err := folder.Create(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +96,7 @@ func TestNamesakes(t *testing.T) {
 	state := t.TempDir()
 	old, heir := machine(t.TempDir()), machine(state)
 	last := save(old, "dear")
-	testfiles.Must(t, snapshot.Continue(state, last, time.Time{}))
+	testfiles.Must(t, snapshot.BecomeSuccessor(state, last, time.Time{}))
 	testfiles.Must(t, heir.Settle("", func(all snapshot.Succession) snapshot.Succession { return all.With(last, "/") }))
 	save(heir, "dear Anna")
 	save(old, "dea")
@@ -110,7 +110,7 @@ func TestNamesakes(t *testing.T) {
 	terminal := os.Stdout
 	os.Stdout = screen
 	list, err := openBackups(t.Context(), b, key)
-	err = errors.Join(err, (&restorer{asks: true}).restore(t.Context(), list, to))
+	err = errors.Join(err, (&restorer{interactive: true}).restore(t.Context(), list, to))
 	os.Stdout = terminal
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +143,7 @@ func TestDamagedCard(t *testing.T) {
 	testfiles.Must(t, err)
 
 	r := restorer{in: bufio.NewScanner(strings.NewReader(keyring.PaperText(key)))}
-	public, e := keyring.Look(t.Context(), b)
+	public, e := keyring.ReadPublic(t.Context(), b)
 	if got, err := r.keys(t.Context(), b, public, ""); err != nil || e != nil || !got[0].Equal(key) {
 		t.Errorf("the paper key: %v, %v", err, e)
 	}
@@ -171,7 +171,7 @@ func TestOlderKeys(t *testing.T) {
 	testfiles.Must(t, err)
 
 	// The older repository is another handle to the same data, so that the model's directory can be read.
-	repos := []*backup.Repo{newer, {Catalog: newer.Catalog, Browser: newer.Browser}}
+	repos := []*backup.Repo{newer, {Manager: newer.Manager, Browser: newer.Browser}}
 	for want, days := range map[string][2][]int{
 		"vm old 5 ":            {nil, {1, 2, -5}}, // a negative day is an incomplete backup
 		"vm old 3 ":            {{-4}, {1, 3}},
@@ -184,11 +184,11 @@ func TestOlderKeys(t *testing.T) {
 				s := *model
 				s.Time = time.Date(2026, 1, max(day, -day), 0, 0, 0, 0, time.UTC)
 				s.Incomplete = day < 0
-				all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: &s, Top: s.Path, Repo: repo}, KeyAge: age})
+				all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: &s, LocalDir: s.Path, Repo: repo}, KeyAge: age})
 			}
 		}
 
-		var c contents
+		var c diskContents
 		c.addMachines(t.Context(), all)
 		got := ""
 		for _, s := range c.saved {
@@ -211,21 +211,21 @@ func TestRenamedMachine(t *testing.T) {
 		testfiles.Write(t, home, "letter", host)
 		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: "~", Path: home, Host: host})
 		testfiles.Must(t, err)
-		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, Top: s.Path, Repo: repo}})
+		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: s.Path, Repo: repo}})
 	}
 
-	var c contents
+	var c diskContents
 	c.addMachines(t.Context(), all)
 	if len(c.saved) != 1 || c.saved[0].Host != "desktop" {
 		t.Errorf("got %+v, want the backup under the new name", c.saved)
 	}
 }
 
-// A thief with the old key can date a backup of an enclosing folder before the owner's last one. Its files must not be
+// An attacker with the old key can date a backup of an enclosing folder before the owner's last one. Its files must not be
 // mixed with the owner's.
 func TestForgedEnclosingFolder(t *testing.T) {
 	newer, _ := newRepository(t, t.TempDir())
-	older := &backup.Repo{Catalog: newer.Catalog, Browser: newer.Browser}
+	older := &backup.Repo{Manager: newer.Manager, Browser: newer.Browser}
 	home := t.TempDir()
 	testfiles.Write(t, home, "docs/letter", "dear")
 
@@ -237,10 +237,10 @@ func TestForgedEnclosingFolder(t *testing.T) {
 	}{{older, 1, home}, {newer, 0, filepath.Join(home, "docs")}} {
 		s, _, err := newer.Backup(t.Context(), backup.BackupOptions{Source: b.path, Path: b.path, Host: "pc"})
 		testfiles.Must(t, err)
-		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, Top: s.Path, Repo: b.repo}, KeyAge: b.keyAge})
+		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: s.Path, Repo: b.repo}, KeyAge: b.keyAge})
 	}
 
-	var c contents
+	var c diskContents
 	c.addMachines(t.Context(), all)
 	got := make(map[string]*backup.Repo)
 	for _, s := range c.saved {
@@ -252,7 +252,7 @@ func TestForgedEnclosingFolder(t *testing.T) {
 }
 
 // A backup with an older key may be forged, so it never gets into the folder of a backup with a newer key.
-func TestSeparate(t *testing.T) {
+func TestOlderKeyGetsSeparateFolder(t *testing.T) {
 	const newer, older = 1, 2
 	of := func(lineage int, source, path string) savedFolder {
 		return savedFolder{Snapshot: &snapshot.Snapshot{Host: "pc", Source: source, Path: path}, lineage: lineage,
@@ -339,7 +339,7 @@ func TestNestedFolders(t *testing.T) {
 	out, _, status := testuser.New(t).Run("coffer-restore", "-from", disk, "-paper-key", paper, to)
 	for _, want := range []string{"! A later backup has newer versions of 1 file.", "! /srv has no backup"} {
 		if !strings.Contains(out, want) || strings.Contains(out, "✓") || status == 0 {
-			t.Errorf("status %d, want %q and no tick in\n%s", status, want, out)
+			t.Errorf("status %d, want %q and no success message in\n%s", status, want, out)
 		}
 	}
 	for dir, want := range map[string]string{"vm": "january", "Newer files/vm": "june"} {
@@ -376,7 +376,7 @@ func TestEarlierFilesStayInDestination(t *testing.T) {
 	}
 }
 
-// The owner has deleted an album, and nobody knows whether she meant to.
+// The owner has deleted an album, and nobody knows whether that was intended.
 func TestLostFiles(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
@@ -439,7 +439,7 @@ func TestReplacedMachine(t *testing.T) {
 		testfiles.Write(t, home, fmt.Sprintf("album/%d.jpg", i), fmt.Sprint("photo ", i))
 	}
 	save(oldState, "old-laptop", music)
-	must(snapshot.Continue(newState, save(oldState, "old-laptop", home), time.Time{}))
+	must(snapshot.BecomeSuccessor(newState, save(oldState, "old-laptop", home), time.Time{}))
 
 	// The new laptop has never got the album, and has never saved the music.
 	testfiles.Write(t, home, "notes", "newer")
@@ -500,7 +500,7 @@ func TestFolderInsideThatOfSuccessor(t *testing.T) {
 	testfiles.Write(t, music, "song", "la")
 	testfiles.Write(t, pictures, "wedding.jpg", "old photo")
 	save(oldState, "old-laptop", music, pictures, music)
-	must(snapshot.Continue(newState, save(oldState, "old-laptop", pictures, pictures, music), time.Time{}))
+	must(snapshot.BecomeSuccessor(newState, save(oldState, "old-laptop", pictures, pictures, music), time.Time{}))
 
 	must(os.RemoveAll(pictures))
 	testfiles.Write(t, pictures, "cat.jpg", "new photo")
@@ -557,7 +557,7 @@ func TestDamagedOlderKey(t *testing.T) {
 
 	keys, secret := newer.Repository(target), older.Bytes()
 	name := "older/" + older.Repository(target).RepositoryID().String()
-	openWith := func(link []byte) contents {
+	openWith := func(link []byte) diskContents {
 		repo := keyring.Repository(b, keys.RepositoryID())
 		_, err := repo.Put(t.Context(), name, bytes.NewReader(link), int64(len(link)), upstream.PutOptions{})
 		testfiles.Must(t, err)
@@ -579,7 +579,7 @@ func TestDamagedOlderKey(t *testing.T) {
 
 // A disk inside the folder was unmounted before the first backup with a new key.
 func TestMissingDisk(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	disk, files := t.TempDir(), t.TempDir()
@@ -588,17 +588,17 @@ func TestMissingDisk(t *testing.T) {
 	defer b.Close()
 
 	target := seal.NewID()
-	var catalogs []*snapshot.Catalog
-	watch := &change.Machine{Journal: change.Journal{Dir: t.TempDir()}, Others: func() []*snapshot.Catalog { return catalogs }}
+	var managers []*snapshot.Manager
+	watch := &change.DetectorConfig{Journal: change.Journal{Dir: t.TempDir()}, Others: func() []*snapshot.Manager { return managers }}
 	state := t.TempDir()
 	backUpWithNewKey := func() seal.Key {
 		key := seal.NewKey()
 		keys := key.Repository(target)
 		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.RepositoryID()), Keys: keys, StateDir: state})
 		testfiles.Must(t, err)
-		_, _, err = repo.Backup(t.Context(), backup.BackupOptions{Source: files, Path: files, Host: "vm", Watch: watch})
+		_, _, err = repo.Backup(t.Context(), backup.BackupOptions{Source: files, Path: files, Host: "vm", Detector: watch})
 		testfiles.Must(t, err)
-		catalogs = append(catalogs, repo.Catalog)
+		managers = append(managers, repo.Manager)
 		return key
 	}
 

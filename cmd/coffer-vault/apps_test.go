@@ -28,7 +28,7 @@ func TestAppFlags(t *testing.T) {
 	metrics := testuser.FreeAddress(t)
 	m.flags = append(m.flags, "--metrics", metrics)
 	m.start()
-	anna := m.registerAlone()
+	anna := m.registerOnSingleServer()
 	group, err := anna.laptop.Group(t.Context())
 	must(t, err)
 
@@ -68,7 +68,7 @@ func TestAppFlags(t *testing.T) {
 		t.Errorf("a ticket of a dismissed app: %v", err)
 	}
 
-	anna.recovers()
+	anna.wantRecovers()
 	response, err := http.Get("http://" + metrics + "/metrics")
 	must(t, err)
 	defer response.Body.Close()

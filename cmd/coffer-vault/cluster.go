@@ -37,7 +37,7 @@ func clusterCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "cluster",
 		Short: "Manage a vault cluster run by a single organization",
-		Long: `Manage the servers of an organization's vault. Run these commands on an administrator's machine
+		Long: `Manage the servers of an organization's vault. Run these commands on an administrator's computer
 rather than on a server, because the operator keys determine which servers the apps trust.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -62,7 +62,7 @@ rather than on a server, because the operator keys determine which servers the a
 		c.Flags().StringVar(&a.keys, "keys", "", "`DIR` that holds the operator keys and the cluster description")
 		c.PreRunE = func(c *cobra.Command, _ []string) error {
 			if a.keys == "" {
-				return wrongUsage(c, errors.New("--keys is required"))
+				return usageError(c, errors.New("--keys is required"))
 			}
 			return nil
 		}
@@ -79,7 +79,7 @@ func (a *admin) change(
 	return func(c *cobra.Command, _ []string) error {
 		servers, err := readServers(os.Stdin)
 		if err != nil {
-			return wrongUsage(c, err)
+			return usageError(c, err)
 		}
 		if err := apply(c.Context(), a.keys, servers); err != nil {
 			return err
@@ -103,7 +103,7 @@ func readServers(in io.Reader) (servers []cluster.Server, err error) {
 		if len(fields) == 0 {
 			continue
 		}
-		pairing, err := protocol.ParseAccess(strings.Join(fields[1:], " "))
+		pairing, err := protocol.ParseCredential(strings.Join(fields[1:], " "))
 		if err != nil || len(fields) < 3 {
 			return nil, fmt.Errorf("line %d is not a name, an address and a pairing code", number)
 		}
@@ -135,15 +135,15 @@ Until "coffer-vault down" has destroyed the keys of an old server, replacing it 
 			o.Abandon = abandon
 		}
 		err := cluster.Replace(ctx, dir, servers, o)
-		if strands, ok := errors.AsType[*cluster.StrandsError](err); ok {
+		if stranding, ok := errors.AsType[*cluster.StrandingError](err); ok {
 			const hint = "wait for their owners' devices, move the server with coffer-vault export, or confirm with --abandon %d"
-			return hinted(err, fmt.Sprintf(hint, strands.Passwords))
+			return withHint(err, fmt.Sprintf(hint, stranding.Passwords))
 		}
 		switch {
-		case errors.Is(err, cluster.ErrUncounted):
-			return hinted(err, "start or update the servers. If all are lost, confirm with --abandon 0")
-		case errors.Is(err, cluster.ErrNoKey):
-			return hinted(err, "if the key is lost, add --new-key")
+		case errors.Is(err, cluster.ErrCoverageUnknown):
+			return withHint(err, "start or update the servers. If all are lost, confirm with --abandon 0")
+		case errors.Is(err, cluster.ErrNoOperatorKey):
+			return withHint(err, "if the key is lost, add --new-key")
 		}
 		return err
 	})
@@ -170,7 +170,7 @@ attention.`,
 			return err
 		}
 		if needsAttention(status) {
-			return errAttention
+			return errUnhealthy
 		}
 		return nil
 	}
@@ -214,7 +214,7 @@ cluster.`,
 				return err
 			}
 			if status.Group == "" {
-				return hinted(errors.New("too few servers responded to confirm the membership"),
+				return withHint(errors.New("too few servers responded to confirm the membership"),
 					"see: coffer-vault cluster status")
 			}
 			_, err = fmt.Println(status.Group)

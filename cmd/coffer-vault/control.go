@@ -23,28 +23,28 @@ import (
 	"coffer/vault/node"
 )
 
-// socket returns the path of the control socket. Only root and the user that runs the server can open it.
-func socket(dir string) string { return filepath.Join(dir, "control") }
+// socketPath returns the path of the control socket. Only root and the user that runs the server can open it.
+func socketPath(dir string) string { return filepath.Join(dir, "control") }
 
-// serveControl answers the commands of [askServer] on the control socket until ctx is done. The command "/stop" calls
+// serveControl answers the commands of [callServer] on the control socket until ctx is done. The command "/stop" calls
 // stop.
 func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.Location, stop func()) error {
 	// Remove a stale socket left by a killed server.
-	os.Remove(socket(dir))
-	listener, err := net.Listen("unix", socket(dir))
+	os.Remove(socketPath(dir))
+	listener, err := net.Listen("unix", socketPath(dir))
 	if err != nil {
 		return fmt.Errorf("opening the control socket: %w", err)
 	}
-	if err := os.Chmod(socket(dir), 0o600); err != nil {
+	if err := os.Chmod(socketPath(dir), 0o600); err != nil {
 		listener.Close()
 		return err
 	}
 
 	mux := http.NewServeMux()
-	handleJSON := func(path string, answer func() any) {
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(answer()) })
+	handleJSON := func(path string, response func() any) {
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(response()) })
 	}
-	handleJSON("/pairing", func() any { return n.Pair().String() })
+	handleJSON("/pairing", func() any { return n.NewPairingCode().String() })
 	handleJSON("/status", func() any { return n.Status() })
 	handleJSON("/keys", func() any { return keys })
 	handleJSON("/coverage", func() any { return n.Coverage() })
@@ -74,13 +74,13 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 // errNotRunning means that no server answers on the control socket.
 var errNotRunning = errors.New("the server is not running")
 
-// askServer sends a command to the server in dir. "/pairing" returns a new pairing code, "/status" a [node.Status],
+// callServer sends a command to the server in dir. "/pairing" returns a new pairing code, "/status" a [node.Status],
 // "/keys" a [keystore.Location], "/coverage" the result of [node.Node.Coverage], and "/dependents" that of
 // [node.Node.Dependents].
-func askServer(dir, command string, answer any) error {
+func callServer(dir, command string, response any) error {
 	c := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket(dir)) },
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socketPath(dir)) },
 	}}
 	if command == "/dependents" {
 		// This takes minutes in a large vault.
@@ -89,7 +89,7 @@ func askServer(dir, command string, answer any) error {
 
 	resp, err := c.Post("http://server"+command, "", nil)
 	if errors.Is(err, os.ErrPermission) {
-		return hinted(err, "run this command with sudo")
+		return withHint(err, "run this command with sudo")
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errNotRunning, err)
@@ -99,5 +99,5 @@ func askServer(dir, command string, answer any) error {
 		text, err := io.ReadAll(resp.Body)
 		return errors.Join(fmt.Errorf("asking the server for %s: %s", command, bytes.TrimSpace(text)), err)
 	}
-	return json.NewDecoder(resp.Body).Decode(answer)
+	return json.NewDecoder(resp.Body).Decode(response)
 }

@@ -32,8 +32,8 @@ func TestNewerFolderIsNotChanged(t *testing.T) {
 	must(t, os.WriteFile(settingsFile(pi.dir), []byte(newer), 0o600))
 
 	want := "! a newer version wrote " + settingsFile(pi.dir) + ". Update coffer"
-	pi.prints(1, want, "up", "--foreground")
-	pi.prints(1, want, "down", "--now")
+	pi.wantOutput(1, want, "up", "--foreground")
+	pi.wantOutput(1, want, "down", "--now")
 
 	files, err := os.ReadDir(pi.dir)
 	must(t, err)

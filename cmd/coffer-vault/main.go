@@ -21,16 +21,16 @@ import (
 
 // The exit statuses after an error.
 const (
-	exitFailure    = 1
-	exitWrongUsage = 2
-	exitWrongPIN   = 78
+	exitFailure  = 1
+	exitUsage    = 2
+	exitWrongPIN = 78
 )
 
 func main() {
 	// Prevent core dumps and debuggers, because the PIN of the HSM and the TLS key will be in memory.
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
 	if err := new(app).root().Execute(); err != nil {
-		os.Exit(explain(err))
+		os.Exit(printError(err))
 	}
 }
 
@@ -45,7 +45,7 @@ func (a *app) root() *cobra.Command {
 		Version: coffer.Version(), SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.SetFlagErrorFunc(wrongUsage)
+	root.SetFlagErrorFunc(usageError)
 
 	for _, c := range []*cobra.Command{a.up(), a.status(), a.down(), a.export(), a.importCommand()} {
 		c.Args = noArgs
@@ -56,7 +56,7 @@ func (a *app) root() *cobra.Command {
 	return root
 }
 
-func noArgs(c *cobra.Command, args []string) error { return wrongUsage(c, cobra.NoArgs(c, args)) }
+func noArgs(c *cobra.Command, args []string) error { return usageError(c, cobra.NoArgs(c, args)) }
 
 // hintedError is an error with advice, and the exit status for it.
 type hintedError struct {
@@ -67,28 +67,28 @@ type hintedError struct {
 
 func (e *hintedError) Unwrap() error { return e.error }
 
-// hinted adds advice to an error. It returns nil for nil.
-func hinted(err error, hint string) error {
+// withHint adds advice to an error. It returns nil for nil.
+func withHint(err error, hint string) error {
 	if err == nil {
 		return nil
 	}
 	return &hintedError{err, hint, exitFailure}
 }
 
-// wrongUsage marks a non-nil err as a usage error of the command c.
-func wrongUsage(c *cobra.Command, err error) error {
+// usageError marks a non-nil err as a usage error of the command c.
+func usageError(c *cobra.Command, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &hintedError{err, "see: " + c.CommandPath() + " --help", exitWrongUsage}
+	return &hintedError{err, "see: " + c.CommandPath() + " --help", exitUsage}
 }
 
-// errAttention means that a server has a problem. The printed report has already explained it.
-var errAttention = errors.New("a server needs attention")
+// errUnhealthy means that a server has a problem. The printed report has already explained it.
+var errUnhealthy = errors.New("a server needs attention")
 
-// explain prints an error, and returns the exit status.
-func explain(err error) int {
-	if err != errAttention {
+// printError prints an error, and returns the exit status.
+func printError(err error) int {
+	if err != errUnhealthy {
 		fmt.Fprintln(os.Stderr, "!", err)
 	}
 	if h, ok := errors.AsType[*hintedError](err); ok {

@@ -25,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 	protocol.CardMemory = 64
 	testuser.Main(m, "coffer-vault", main)
 }
@@ -59,8 +59,8 @@ func prepareMachine(t *testing.T, name string) *machine {
 
 var must = testfiles.Must
 
-// prints runs a command for the server, compares its output with a transcript, and returns the output.
-func (m *machine) prints(status int, want string, args ...string) string {
+// wantOutput runs a command for the server, compares its output with a transcript, and returns the output.
+func (m *machine) wantOutput(status int, want string, args ...string) string {
 	m.t.Helper()
 	out, errOut, got := m.Pipe("yes\n", "coffer-vault", append(args, "--dir", m.dir)...)
 	if got != status || !testuser.Transcript(want).MatchString(errOut+out) {
@@ -81,13 +81,13 @@ func (m *machine) launch() {
 func (m *machine) start() {
 	m.t.Helper()
 	m.launch()
-	m.Until("the server", m.answers)
+	m.WaitUntil("the server", m.online)
 }
 
 // up runs "coffer-vault up" on the machine, and returns the line with address and code.
 func (m *machine) up() string {
 	m.t.Helper()
-	out := m.prints(0, `The keys are …
+	out := m.wantOutput(0, `The keys are …
 ✓ This server is ready. Pair it with your own computer within a day.
 There, enter this pairing code in "coffer setup", or in "coffer friends join" if coffer is set up.
 If a friend…
@@ -96,16 +96,16 @@ If a friend…
 	return strings.TrimSpace(line)
 }
 
-// person keeps a backup key in a vault, as coffer does.
-type person struct {
+// testUser keeps a backup key in a vault, as coffer does.
+type testUser struct {
 	t    *testing.T
 	key  [32]byte
-	card protocol.Access
+	card protocol.Credential
 
 	laptop *client.Client
 }
 
-func (p *person) recovers() {
+func (p *testUser) wantRecovers() {
 	p.t.Helper()
 	testuser.Retry(p.t, "the right password", func() error {
 		r, err := client.Find(p.t.Context(), p.card)
@@ -120,10 +120,10 @@ func (p *person) recovers() {
 	})
 }
 
-// registerAlone protects a key with a vault that has only this server.
-func (m *machine) registerAlone() *person {
+// registerOnSingleServer protects a key with a vault that has only this server.
+func (m *machine) registerOnSingleServer() *testUser {
 	m.t.Helper()
-	access, err := protocol.ParseAccess(m.up())
+	access, err := protocol.ParseCredential(m.up())
 	must(m.t, err)
 	c := &client.Client{Path: filepath.Join(m.t.TempDir(), "vault"), Keys: [][32]byte{{1}}}
 	var r *client.Registration
@@ -131,42 +131,42 @@ func (m *machine) registerAlone() *person {
 		r, err = c.Register(m.t.Context(), "right", false)
 	}
 	must(m.t, err)
-	return &person{m.t, c.Keys[0], r.Card, c}
+	return &testUser{m.t, c.Keys[0], r.Card, c}
 }
 
 func TestUpStatusDown(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	pi := newMachine(t, "Anna")
-	pi.prints(1, "! This server has no owner yet. …\nThe keys are on this disk.", "status")
-	anna := pi.registerAlone()
+	pi.wantOutput(1, "! This server has no owner yet. …\nThe keys are on this disk.", "status")
+	anna := pi.registerOnSingleServer()
 	pi.Kill()
-	pi.prints(1, "! the server is not running…\n  start it: …", "status")
+	pi.wantOutput(1, "! the server is not running…\n  start it: …", "status")
 	pi.start()
-	anna.recovers()
-	pi.prints(0, "✓ Anna's server is running and counts guesses for 1 password. Friends: Anna.\nThe keys are on this disk.", "status")
-	pi.prints(2, "! unknown flag: --nonsense\n  see: coffer-vault up --help", "up", "--nonsense")
-	pi.prints(0, `! This is the only server for 1 password. Without it, a lost computer needs its paper key.
+	anna.wantRecovers()
+	pi.wantOutput(0, "✓ Anna's server is running and counts guesses for 1 password. Friends: Anna.\nThe keys are on this disk.", "status")
+	pi.wantOutput(2, "! unknown flag: --nonsense\n  see: coffer-vault up --help", "up", "--nonsense")
+	pi.wantOutput(0, `! This is the only server for 1 password. Without it, a lost computer needs its paper key.
   A computer that has since joined another vault does not need this server.
-Destroy all keys on this server? Type yes: ✓ This machine is no longer a server. Its keys are destroyed.`, "down")
-	pi.prints(1, "! there is no server in …", "down")
+Destroy all keys on this server? Type yes: ✓ This computer is no longer a server. Its keys are destroyed.`, "down")
+	pi.wantOutput(1, "! there is no server in …", "down")
 	pi.start()
-	pi.registerAlone().recovers()
+	pi.registerOnSingleServer().wantRecovers()
 }
 
 // A server gets a name in the DNS after its first start, and keeps its keys.
-func TestLaterAddress(t *testing.T) {
+func TestAddressSetAfterFirstStart(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	pi := newMachine(t, "Anna")
-	anna := pi.registerAlone()
+	anna := pi.registerOnSingleServer()
 	pi.Stop()
 
 	pi.flags = []string{"--address", "anna.example.org"}
 	pi.address = "anna.example.org"
 	pi.start()
 	pi.up()
-	anna.recovers()
+	anna.wantRecovers()
 }
 
 // The port of the address is also the port to listen on, unless the user has ever named another one.
@@ -194,23 +194,23 @@ func TestLostFile(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m := newMachine(t, "Anna")
-	anna := m.registerAlone()
+	anna := m.registerOnSingleServer()
 	m.Kill()
 	files, _ := os.ReadDir(m.dir)
 	for _, file := range slices.DeleteFunc(files, func(f fs.DirEntry) bool { return f.Name() == "token.copy" }) { // each start replaces it
-		path, away := filepath.Join(m.dir, file.Name()), m.dir+".away"
-		must(t, os.Rename(path, away))
+		path, moved := filepath.Join(m.dir, file.Name()), m.dir+".away"
+		must(t, os.Rename(path, moved))
 		m.launch()
-		testuser.Eventually(t, "the start", func() bool { return m.Ended() || m.answers() })
-		ended := m.Ended()
+		testuser.Eventually(t, "the start", func() bool { return m.Exited() || m.online() })
+		ended := m.Exited()
 		m.Kill()
 		if want := slices.Contains([]string{"identity", "ledger", "pin", "token"}, file.Name()); ended != want {
 			t.Errorf("without %s, the server refuses to start: %v", file.Name(), ended)
 		}
-		must(t, errors.Join(os.RemoveAll(path), os.Rename(away, path)))
+		must(t, errors.Join(os.RemoveAll(path), os.Rename(moved, path)))
 	}
 	m.start()
-	anna.recovers()
+	anna.wantRecovers()
 }
 
 // TestKilledFirstStart kills a server during its first start, each time after it has created another file. This
@@ -248,8 +248,8 @@ func killFirstStart(t *testing.T, hardware bool) (kills int) {
 	for killed := true; killed; {
 		m.launch()
 		killed = false
-		for !killed && !m.answers() {
-			if m.Ended() {
+		for !killed && !m.online() {
+			if m.Exited() {
 				t.Fatalf("after %d kills, the server does not start", kills)
 			}
 			for _, name := range m.files() {
@@ -281,17 +281,17 @@ func TestStartedTwice(t *testing.T) {
 	m := prepareMachine(t, "Anna")
 	other := *m
 	m.launch()
-	m.Until("the first keys", func() bool { return len(m.files()) >= 5 })
+	m.WaitUntil("the first keys", func() bool { return len(m.files()) >= 5 })
 	other.launch()
-	m.Until("the end of the second server", other.Ended)
+	m.WaitUntil("the end of the second server", other.Exited)
 	if want := "another server is running in " + m.dir; !strings.Contains(other.Log(), want) {
 		t.Errorf("the second server does not print %q", want)
 	}
-	m.Until("the first server", m.answers)
-	anna := m.registerAlone()
+	m.WaitUntil("the first server", m.online)
+	anna := m.registerOnSingleServer()
 	m.Kill()
 	m.start()
-	anna.recovers()
+	anna.wantRecovers()
 }
 
 // identity returns the fields of the file "identity", or nil.
@@ -309,8 +309,8 @@ func (m *machine) undoFirstStart() {
 	must(m.t, os.Remove(filepath.Join(m.dir, "ledger")))
 }
 
-func (m *machine) answers() bool {
-	return askServer(m.dir, "/status", new(any)) == nil
+func (m *machine) online() bool {
+	return callServer(m.dir, "/status", new(any)) == nil
 }
 
 // initToken makes a SoftHSM token, which the server uses like the token of a real HSM. But if SoftHSM is killed, it may
@@ -345,17 +345,17 @@ func (m *machine) initToken() (keep func()) {
 	}
 }
 
-// TestHSMIsGone unplugs the HSM of a server while its owner types the right password again and again. The password must
-// not use up the tries.
-func TestHSMIsGone(t *testing.T) {
+// TestUnpluggedHSM unplugs the HSM of a server while its owner types the right password again and again. The password
+// must not use up the tries.
+func TestUnpluggedHSM(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m := prepareMachine(t, "Anna")
 	m.initToken()
 	m.start()
-	anna, tokens := m.registerAlone(), filepath.Join(m.dir, "hsm")
+	anna, tokens := m.registerOnSingleServer(), filepath.Join(m.dir, "hsm")
 	must(t, os.Rename(tokens, tokens+".away"))
-	for range protocol.Budget {
+	for range protocol.GuessBudget {
 		if r, err := client.Find(t.Context(), anna.card); err == nil {
 			r.Try(t.Context(), "right")
 		}
@@ -363,7 +363,7 @@ func TestHSMIsGone(t *testing.T) {
 	m.Wait()
 	must(t, os.Rename(tokens+".away", tokens))
 	m.start()
-	anna.recovers()
+	anna.wantRecovers()
 }
 
 // TestDownOverwritesPIN: nobody can find the PIN on the disk of a server that has left its vault.
@@ -375,7 +375,7 @@ func TestDownOverwritesPIN(t *testing.T) {
 	if err = errors.Join(err, os.Link(pin, disk)); err != nil {
 		t.Fatal(err)
 	}
-	m.prints(0, "✓ …", "down", "--yes")
+	m.wantOutput(0, "✓ …", "down", "--yes")
 	if after, err := os.ReadFile(disk); err != nil || bytes.Equal(before, after) {
 		t.Errorf("the disk still contains the PIN, %v", err)
 	}
@@ -388,9 +388,9 @@ func TestDownWithHSM(t *testing.T) {
 	m := prepareMachine(t, "Anna")
 	m.initToken()
 	m.start()
-	m.prints(0, "✓ …", "down", "--yes")
+	m.wantOutput(0, "✓ …", "down", "--yes")
 	m.start()
-	m.registerAlone().recovers()
+	m.registerOnSingleServer().wantRecovers()
 }
 
 // The service finds a PIN file and a library whose paths were relative.
@@ -418,7 +418,7 @@ func TestExposedPIN(t *testing.T) {
 	m.initToken()
 	must(t, os.Chmod(filepath.Join(m.dir, "hsm-pin"), 0o644))
 	m.launch()
-	m.Until("the end of the server", m.Ended)
+	m.WaitUntil("the end of the server", m.Exited)
 	if !testuser.Transcript("! reading the HSM's PIN: …lets others read it\nonly the server may read it: …").MatchString(m.Log()) {
 		t.Error("the server gives another reason")
 	}

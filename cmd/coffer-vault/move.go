@@ -36,7 +36,7 @@ var movedFiles = []string{
 	"server.json", exportedLedger, "identity", "pin", "token", "gossip", "keys", "log", "unordered",
 }
 
-var errExported = hinted(errors.New("this server was exported, or its import is incomplete, so it must not run here"),
+var errExported = withHint(errors.New("this server was exported, or its import is incomplete, so it must not run here"),
 	"repeat the export, or erase this copy once the server runs elsewhere: sudo coffer-vault down")
 
 func wasExported(dir string) bool {
@@ -58,12 +58,12 @@ Once the server works there, erase the old copy with "coffer-vault down".
 Export first stops the server and disables it permanently, because a clone would count its own ten guesses. Repeat it if
 the transfer fails, but never import a server twice. The output contains the server's keys, so do not keep it.
 
-A server with an HSM needs the same HSM, library and PIN file on the new machine. Keys in a TPM cannot be moved.`,
+A server with an HSM needs the same HSM, library and PIN file on the new computer. Keys in a TPM cannot be moved.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if _, err := unix.IoctlGetTermios(unix.Stdout, unix.TCGETS); err == nil {
-				return wrongUsage(cmd, errors.New("the output is an archive with secrets; pipe it into coffer-vault import"))
+				return usageError(cmd, errors.New("the output is an archive with secrets; pipe it into coffer-vault import"))
 			}
-			return needsRoot(exportServer(cmd.Context(), a.dir, os.Stdout))
+			return withSudoHint(exportServer(cmd.Context(), a.dir, os.Stdout))
 		},
 	}
 }
@@ -77,7 +77,7 @@ func exportServer(ctx context.Context, dir string, out io.Writer) error {
 		return err
 	}
 	if inTPM {
-		return hinted(errors.New("this server's keys are in its TPM and cannot leave this machine"),
+		return withHint(errors.New("this server's keys are in its TPM and cannot leave this computer"),
 			"keep this server, or replace it and wait until no password depends on it")
 	}
 
@@ -95,7 +95,7 @@ func exportServer(ctx context.Context, dir string, out io.Writer) error {
 	if err := writeArchive(dir, out); err != nil {
 		return fmt.Errorf("the server is disabled, but the export failed: %w", err)
 	}
-	fmt.Fprintln(os.Stderr, "This server is disabled. Once it runs on the new machine, erase this copy: coffer-vault down")
+	fmt.Fprintln(os.Stderr, "This server is disabled. Once it runs on the new computer, erase this copy: coffer-vault down")
 	return nil
 }
 
@@ -151,9 +151,9 @@ func (a *app) importCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "import",
 		Short: "Read an exported server from standard input",
-		Long: `Read the output of "coffer-vault export" on a machine that is not a server yet. Then start the server with
+		Long: `Read the output of "coffer-vault export" on a computer that is not a server yet. Then start the server with
 "coffer-vault up", and pass --address if its address has changed.`,
-		RunE: func(*cobra.Command, []string) error { return needsRoot(importServer(a.dir, os.Stdin)) },
+		RunE: func(*cobra.Command, []string) error { return withSudoHint(importServer(a.dir, os.Stdin)) },
 	}
 }
 
@@ -161,12 +161,12 @@ func importServer(dir string, in io.Reader) error {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if err := becomeOwner(dir); err != nil {
+	if err := dropPrivileges(dir); err != nil {
 		return fmt.Errorf("changing to the owner of %s: %w", dir, err)
 	}
 	for _, name := range append(movedFiles, "ledger") {
 		if _, err := os.Lstat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
-			return cmp.Or(err, hinted(fmt.Errorf("%s already holds a server", dir), "see: coffer-vault down --help"))
+			return cmp.Or(err, withHint(fmt.Errorf("%s already holds a server", dir), "see: coffer-vault down --help"))
 		}
 	}
 	unlock, err := flock.TryLock(lockFile(dir))

@@ -15,14 +15,14 @@ import (
 )
 
 // triesLeft makes a wrong guess.
-func (p *person) triesLeft() int {
+func (p *testUser) triesLeft() int {
 	p.t.Helper()
-	err := p.tries("wrong")
-	wrong, ok := errors.AsType[*client.WrongPassword](err)
+	err := p.tryPassword("wrong")
+	wrong, ok := errors.AsType[*client.WrongPasswordError](err)
 	if !ok {
 		p.t.Fatalf("a wrong password: %v", err)
 	}
-	return wrong.Left
+	return wrong.TriesLeft
 }
 
 func (m *machine) importArchive(archive string) (output string, status int) {
@@ -38,7 +38,7 @@ func moveServer(t *testing.T, old *machine) {
 		t.Fatal(errOut)
 	}
 	old.Wait()
-	old.prints(1, "! this server was exported…\n  repeat the export…", "up", "--foreground")
+	old.wantOutput(1, "! this server was exported…\n  repeat the export…", "up", "--foreground")
 	if _, err := os.Stat(filepath.Join(old.dir, "ledger")); err == nil {
 		t.Error("an older release would still start the exported server")
 	}
@@ -55,7 +55,7 @@ func moveServer(t *testing.T, old *machine) {
 		t.Fatalf("an import over a server: %s", output)
 	}
 
-	old.prints(0, "✓ …", "down", "--yes")
+	old.wantOutput(0, "✓ …", "down", "--yes")
 	if left, err := os.ReadDir(old.dir); len(left) > 0 || err != nil {
 		t.Errorf("the old machine still has %v: %v", left, err)
 	}
@@ -69,14 +69,14 @@ func TestMoveCarriesLedger(t *testing.T) {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
 			old, _ := machineWith(t, kind)
-			anna := old.registerAlone()
+			anna := old.registerOnSingleServer()
 			anna.triesLeft()
 
 			moveServer(t, old)
 			if left := anna.triesLeft(); left != 8 {
 				t.Errorf("%d tries are left after one guess on each machine", left)
 			}
-			anna.recovers()
+			anna.wantRecovers()
 		})
 	}
 }
@@ -85,7 +85,7 @@ func TestTPMCannotMove(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m, _ := machineWith(t, testtoken.TPM)
-	anna := m.registerAlone()
-	m.prints(1, "! this server's keys are in its TPM and cannot leave this machine\n  keep this server…", "export")
-	anna.recovers()
+	anna := m.registerOnSingleServer()
+	m.wantOutput(1, "! this server's keys are in its TPM and cannot leave this computer\n  keep this server…", "export")
+	anna.wantRecovers()
 }

@@ -30,7 +30,7 @@ func lockFile(dir string) string { return filepath.Join(dir, "lock") }
 func serve(ctx context.Context, dir string) error {
 	unlock, err := flock.TryLock(lockFile(dir))
 	if errors.Is(err, flock.ErrLocked) {
-		return hinted(fmt.Errorf("another server is running in %s", dir), "stop it first, or use another directory")
+		return withHint(fmt.Errorf("another server is running in %s", dir), "stop it first, or use another directory")
 	}
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func openAndRun(ctx context.Context, dir string, s *settings) error {
 	}
 
 	// Collect garbage more aggressively while node.New reads the ledger, and afterwards too if the vault is large.
-	loaded := collector.LimitVault()
+	loaded := collector.TuneVault()
 	n, err := node.New(node.Config{
 		Dir:         dir,
 		Name:        s.Name,
@@ -92,7 +92,7 @@ func openAndRun(ctx context.Context, dir string, s *settings) error {
 		Listener:    listener,
 		Certificate: *keys.Certificate,
 		Token:       keys,
-		ErrLost:     hsm.ErrBlob,
+		ErrKeyLost:  hsm.ErrBlob,
 		ErrFull:     hsm.ErrFull,
 		Log:         log,
 		Metrics:     telemetry.Prefix(registry, "vault"),
@@ -127,7 +127,7 @@ func (s *server) run(ctx context.Context) error {
 	// Discovery is optional, because clients on the local network can also reach the server by address.
 	if conn, err := net.ListenPacket("udp4", s.settings.Listen); err == nil {
 		context.AfterFunc(ctx, func() { conn.Close() })
-		wg.Go(func() { node.AnswerDiscovery(conn) })
+		wg.Go(func() { node.ServeDiscovery(conn) })
 	}
 
 	notify := telemetry.NewNotifier(s.log)

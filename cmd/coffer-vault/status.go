@@ -25,14 +25,14 @@ or "coffer-vault cluster status".`,
 	}
 }
 
-// printStatus prints the state of the server in dir. It returns [errAttention] if the server has a problem.
+// printStatus prints the state of the server in dir. It returns [errUnhealthy] if the server has a problem.
 func printStatus(dir string) error {
 	var status node.Status
-	if err := askServer(dir, "/status", &status); err != nil {
-		return hinted(err, "start it: sudo coffer-vault up. If that fails, see: journalctl -u "+unit)
+	if err := callServer(dir, "/status", &status); err != nil {
+		return withHint(err, "start it: sudo coffer-vault up. If that fails, see: journalctl -u "+unitName)
 	}
 	var keys keystore.Location
-	if err := askServer(dir, "/keys", &keys); err != nil {
+	if err := callServer(dir, "/keys", &keys); err != nil {
 		return err
 	}
 	defer fmt.Println(" ", describeKeys(keys))
@@ -40,13 +40,13 @@ func printStatus(dir string) error {
 	if problem := describeProblem(&status); problem != "" {
 		fmt.Println("!", problem)
 		if status.Friends != nil && status.Owner == "" {
-			return cmp.Or(printDependents(dir), errAttention)
+			return cmp.Or(printDependents(dir), errUnhealthy)
 		}
-		return errAttention
+		return errUnhealthy
 	}
 
 	var coverage protocol.Coverage
-	if err := askServer(dir, "/coverage", &coverage); err != nil {
+	if err := callServer(dir, "/coverage", &coverage); err != nil {
 		return err
 	}
 	conclude("%s's server is running and counts guesses for %s. Friends: %s.",
@@ -59,7 +59,7 @@ func printStatus(dir string) error {
 // server that has left its vault can be erased.
 func printDependents(dir string) error {
 	var dependents int
-	if err := askServer(dir, "/dependents", &dependents); err != nil {
+	if err := callServer(dir, "/dependents", &dependents); err != nil {
 		return err
 	}
 	if dependents == 0 {
@@ -96,11 +96,11 @@ func describeProblem(s *node.Status) string {
 			`To see why, run "coffer friends" on your own computer.`
 	case s.Full:
 		return "The disk is full. The server will resume once you free some space."
-	case s.Trouble != "":
-		return "This server allows only one guess an hour: " + s.Trouble
-	case s.Unreached:
+	case s.LogError != "":
+		return "This server allows only one guess an hour: " + s.LogError
+	case s.NoInbound:
 		return "Your friends cannot reach this server. Forward its TCP port in your router."
-	case !s.Leader:
+	case !s.HasLeader:
 		return "This server is not connected to the others (" + friends + "). " +
 			"This takes a few seconds after startup. Is its date correct?"
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 // tpmDropIn is the systemd drop-in that gives the sandboxed service access to one TPM.
-const tpmDropIn = "/etc/systemd/system/" + unit + ".d/tpm.conf"
+const tpmDropIn = "/etc/systemd/system/" + unitName + ".d/tpm.conf"
 
 func systemctl(ctx context.Context, args ...string) error {
 	out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput()
@@ -31,30 +31,30 @@ func systemctl(ctx context.Context, args ...string) error {
 	return nil
 }
 
-// printedError matches what [explain] prints: an error, and perhaps its hint.
+// printedError matches what [printError] prints: an error, and perhaps its hint.
 var printedError = regexp.MustCompile(`(?m)^! (.+)(?:\n  (.+))?`)
 
-// explainStart explains why the service failed to start. It returns the last error that the service has logged to the
+// startError explains why the service failed to start. It returns the last error that the service has logged to the
 // systemd journal since the given time. If there is none, it returns the original failure with a hint to check the
 // journal.
-func explainStart(ctx context.Context, failure error, began time.Time) error {
-	const seeJournal = "see: journalctl -u " + unit
+func startError(ctx context.Context, failure error, startedAt time.Time) error {
+	const seeJournal = "see: journalctl -u " + unitName
 
 	// Without the journal, the user still gets the original error.
 	_ = exec.CommandContext(ctx, "journalctl", "--sync").Run()
-	since := fmt.Sprintf("--since=@%d", began.Unix())
-	journal, _ := exec.CommandContext(ctx, "journalctl", "--unit", unit, "--output=cat", since).Output()
+	since := fmt.Sprintf("--since=@%d", startedAt.Unix())
+	journal, _ := exec.CommandContext(ctx, "journalctl", "--unit", unitName, "--output=cat", since).Output()
 
 	printed := printedError.FindAllStringSubmatch(string(journal), -1)
 	if len(printed) == 0 {
-		return hinted(failure, seeJournal)
+		return withHint(failure, seeJournal)
 	}
 	last := printed[len(printed)-1]
-	return hinted(errors.New(last[1]), cmp.Or(last[2], seeJournal))
+	return withHint(errors.New(last[1]), cmp.Or(last[2], seeJournal))
 }
 
-// allowTPM lets the service use a TPM from its next start on. It does nothing if the device does not exist.
-func allowTPM(ctx context.Context, device string) error {
+// grantTPM lets the service use a TPM from its next start on. It does nothing if the device does not exist.
+func grantTPM(ctx context.Context, device string) error {
 	// The service can write its settings, so it must not be able to choose another device, or add lines to its unit.
 	if !managedTPM.MatchString(device) {
 		return fmt.Errorf("%s specifies %q, which is not a TPM", settingsFile(defaultDir), device)
@@ -88,8 +88,8 @@ func allowTPM(ctx context.Context, device string) error {
 	return systemctl(ctx, "daemon-reload")
 }
 
-// forbidTPM undoes [allowTPM].
-func forbidTPM(ctx context.Context) error {
+// revokeTPM undoes [grantTPM].
+func revokeTPM(ctx context.Context) error {
 	err := os.Remove(tpmDropIn)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -22,7 +22,7 @@ func newFailingSystemd(t *testing.T) *testuser.Machine {
 
 	const mount = `mount --bind ~/lib /var/lib && mount --bind ~/units /etc/systemd/system && mount --bind ~/dev /dev &&
 		PATH=~/bin:$PATH exec "$@"`
-	m.Enter = []string{"unshare", "--mount", "sh", "-c", mount, "sh"}
+	m.Wrapper = []string{"unshare", "--mount", "sh", "-c", mount, "sh"}
 	return m
 }
 
@@ -42,7 +42,7 @@ func TestServiceDoesNotStart(t *testing.T) {
 	m.Write("journal", "! An earlier error.\nStarted.\n! The TPM does not answer.\n  Turn it on.\nFailed.\n")
 	fails("! The TPM does not answer.\nTurn it on.")
 
-	const dropIn = "units/" + unit + ".d/tpm.conf"
+	const dropIn = "units/" + unitName + ".d/tpm.conf"
 	if text := m.Read(dropIn); !strings.Contains(text, "DeviceAllow=/dev/tpmrm0 rw\n") {
 		t.Errorf("the service gets these rights:\n%s", text)
 	}
@@ -58,7 +58,7 @@ func TestServiceDoesNotStart(t *testing.T) {
 // Each later problem may be a result of an earlier one, so only the first is shown.
 func TestFirstProblemIsShown(t *testing.T) {
 	var s node.Status
-	s.Full, s.Trouble, s.Unreached = true, "no log", true
+	s.Full, s.LogError, s.NoInbound = true, "no log", true
 	for _, step := range []struct {
 		want string
 		mend func()
@@ -66,9 +66,9 @@ func TestFirstProblemIsShown(t *testing.T) {
 		{"has no owner", func() { s.Friends = []string{"Anna", "Ben"} }},
 		{"(Anna, Ben) do not use", func() { s.Owner = "Anna" }},
 		{"disk is full", func() { s.Full = false }},
-		{"one guess an hour: no log", func() { s.Trouble = "" }},
-		{"cannot reach", func() { s.Unreached = false }},
-		{"not connected", func() { s.Leader = true }},
+		{"one guess an hour: no log", func() { s.LogError = "" }},
+		{"cannot reach", func() { s.NoInbound = false }},
+		{"not connected", func() { s.HasLeader = true }},
 	} {
 		if got := describeProblem(&s); !strings.Contains(got, step.want) {
 			t.Errorf("got %q, want %q", got, step.want)
@@ -77,6 +77,6 @@ func TestFirstProblemIsShown(t *testing.T) {
 	}
 
 	if got := describeProblem(&s); got != "" {
-		t.Errorf("a sound server has the problem %q", got)
+		t.Errorf("a healthy server has the problem %q", got)
 	}
 }

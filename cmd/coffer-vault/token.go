@@ -92,24 +92,24 @@ func chooseModule(flags keystore.Settings) (chosen keystore.Settings, err error)
 	return chosen, err
 }
 
-// nextToken returns the key storage (TPM, HSM or disk) for a server that is already configured. Until the server has
+// updateToken returns the key storage (TPM, HSM or disk) for a server that is already configured. Until the server has
 // created its keys, the flags may select different storage, so that a mistake can be corrected after a failed start.
 // After that, flags that differ from the old settings are an error.
-func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, error) {
+func updateToken(old, flags keystore.Settings, dir string) (keystore.Settings, error) {
 	if !hasKeys(dir) {
-		return existingToken(flags, dir)
+		return chooseExistingToken(flags, dir)
 	}
 
 	token, err := chooseToken(flags, dir)
 	if err != nil {
-		return old, usageError(err)
+		return old, upUsageError(err)
 	}
 
 	// No flag sets Optional, so it must not count as a difference.
 	token.Optional = old.Optional
 	if token != old {
-		hint := wrongFlagsHint(dir) + ". Otherwise " + beginAgainHint
-		return old, hinted(errors.New("this server's HSM or TPM is already chosen"), hint)
+		hint := wrongFlagsHint(dir) + ". Otherwise " + startOverHint
+		return old, withHint(errors.New("this server's HSM or TPM is already chosen"), hint)
 	}
 	return old, nil
 }
@@ -120,12 +120,12 @@ func wrongFlagsHint(dir string) string {
 	return "if " + settingsFile(dir) + " was recreated with the wrong flags, delete it"
 }
 
-// existingToken selects the key storage like [chooseToken], and also checks that the required PIN file, TPM device or
-// PKCS#11 library exists.
-func existingToken(flags keystore.Settings, dir string) (keystore.Settings, error) {
+// chooseExistingToken selects the key storage like [chooseToken], and also checks that the required PIN file, TPM
+// device or PKCS#11 library exists.
+func chooseExistingToken(flags keystore.Settings, dir string) (keystore.Settings, error) {
 	token, err := chooseToken(flags, dir)
 	if err != nil {
-		return token, usageError(err)
+		return token, upUsageError(err)
 	}
 
 	needed := []string{token.PINFile}
@@ -137,7 +137,7 @@ func existingToken(flags keystore.Settings, dir string) (keystore.Settings, erro
 	}
 	for _, path := range needed {
 		if _, err := os.Stat(path); path != "" && errors.Is(err, os.ErrNotExist) {
-			return token, usageError(fmt.Errorf("%s does not exist", path))
+			return token, upUsageError(fmt.Errorf("%s does not exist", path))
 		}
 	}
 	return token, nil
@@ -162,19 +162,19 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 
 	switch {
 	case errors.Is(err, keystore.ErrOtherToken):
-		return nil, hinted(err,
-			"connect the right one, or "+wrongFlagsHint(dir)+". If the keys are lost, "+beginAgainHint)
+		return nil, withHint(err,
+			"connect the right one, or "+wrongFlagsHint(dir)+". If the keys are lost, "+startOverHint)
 	case errors.Is(err, keystore.ErrNoIdentity):
-		return nil, hinted(err, beginAgainHint)
+		return nil, withHint(err, startOverHint)
 	case errors.Is(err, keystore.ErrNoSoftHSM):
-		return nil, hinted(err, "install it: apt install softhsm2")
+		return nil, withHint(err, "install it: apt install softhsm2")
 	case errors.Is(err, keystore.ErrPINFile) && errors.Is(err, os.ErrNotExist) && s.Module != "":
-		return nil, hinted(err, "keep the file in /etc, because the service cannot see /root, /home or /tmp")
+		return nil, withHint(err, "keep the file in /etc, because the service cannot see /root, /home or /tmp")
 	case errors.Is(err, keystore.ErrPINFile):
 		pin := s.PINPath(dir)
-		return nil, hinted(err, "only the server may read it: sudo chown coffer-vault "+pin+" && sudo chmod 600 "+pin)
+		return nil, withHint(err, "only the server may read it: sudo chown coffer-vault "+pin+" && sudo chmod 600 "+pin)
 	case errors.Is(err, hsm.ErrProbe) && s.Wrap:
-		return nil, hinted(err, "most modules work only without --hsm-wrap")
+		return nil, withHint(err, "most modules work only without --hsm-wrap")
 	}
 	return store, err
 }
@@ -183,11 +183,11 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 func describeKeys(at keystore.Location) string {
 	switch {
 	case at.TPM:
-		return "The keys are in this machine's TPM. If a firmware update clears it, replace the server."
+		return "The keys are in this computer's TPM. If a firmware update clears it, replace the server."
 	case at.HSM != "":
 		return fmt.Sprintf("The keys are in the HSM %q.", at.HSM)
 	case at.NoTPM != "":
-		return "The keys are on this disk, because this machine has no usable TPM."
+		return "The keys are on this disk, because this computer has no usable TPM."
 	}
 	return "The keys are on this disk."
 }

@@ -43,22 +43,22 @@ func (m *machine) copyDisk() (restore func()) {
 	}
 }
 
-// tries types a password until the server answers.
-func (p *person) tries(password string) (result error) {
+// tryPassword types a password until the server answers.
+func (p *testUser) tryPassword(password string) (result error) {
 	p.t.Helper()
 	recovery, err := client.Find(p.t.Context(), p.card)
 	must(p.t, err)
 	testuser.Eventually(p.t, "an answer", func() bool {
 		_, result = recovery.Try(p.t.Context(), password)
-		return !errors.As(result, new(*client.Unreachable))
+		return !errors.As(result, new(*client.QuorumError))
 	})
 	return result
 }
 
-func (p *person) mistypes(times int) {
+func (p *testUser) tryWrongPasswords(times int) {
 	p.t.Helper()
 	for range times {
-		if err := p.tries("wrong"); !errors.As(err, new(*client.WrongPassword)) {
+		if err := p.tryPassword("wrong"); !errors.As(err, new(*client.WrongPasswordError)) {
 			p.t.Fatalf("a wrong password: %v", err)
 		}
 	}
@@ -76,7 +76,7 @@ func TestEachToken(t *testing.T) {
 	t.Parallel()
 	for kind, sentence := range map[testtoken.Kind]string{
 		testtoken.Default: "The keys are on this disk.",
-		testtoken.TPM:     "The keys are in this machine's TPM. If a firmware update clears it, replace the server.",
+		testtoken.TPM:     "The keys are in this computer's TPM. If a firmware update clears it, replace the server.",
 		testtoken.SoftHSM: `The keys are in the HSM "coffer".`,
 		testtoken.Wrap:    `The keys are in the HSM "coffer".`,
 		testtoken.NSS:     `The keys are in the HSM "NSS Certificate DB".`,
@@ -84,24 +84,24 @@ func TestEachToken(t *testing.T) {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
 			m, _ := machineWith(t, kind)
-			anna := m.registerAlone()
+			anna := m.registerOnSingleServer()
 			restore := m.copyDisk()
-			anna.recovers()
-			m.prints(0, "✓ Anna's server is running…\n"+sentence, "status")
+			anna.wantRecovers()
+			m.wantOutput(0, "✓ Anna's server is running…\n"+sentence, "status")
 			if m.Succeeds("grep", "-rq", "PRIVATE KEY", m.dir) {
 				t.Error("the TLS key is on the disk")
 			}
 
-			anna.mistypes(protocol.Budget)
-			m.Until("the end of the key", func() bool { return !m.hasKeyFile() })
+			anna.tryWrongPasswords(protocol.GuessBudget)
+			m.WaitUntil("the end of the key", func() bool { return !m.hasKeyFile() })
 			restore()
-			if !kind.Inside() {
-				anna.recovers()
-			} else if err := anna.tries("right"); !errors.Is(err, client.ErrLost) {
+			if !kind.StoresKeys() {
+				anna.wantRecovers()
+			} else if err := anna.tryPassword("right"); !errors.Is(err, client.ErrKeyLost) {
 				t.Errorf("with an older copy of the disk: %v", err)
 			}
 
-			m.prints(0, "✓ …", "down", "--yes")
+			m.wantOutput(0, "✓ …", "down", "--yes")
 		})
 	}
 }
@@ -114,11 +114,11 @@ func TestOtherToken(t *testing.T) {
 			t.Parallel()
 			m, token := machineWith(t, kind)
 			m.Stop()
-			m.prints(1, "! this server's HSM or TPM is already chosen\n…start over…", "up", "--foreground", "--tpm", "none")
+			m.wantOutput(1, "! this server's HSM or TPM is already chosen\n…start over…", "up", "--foreground", "--tpm", "none")
 
 			token.Clear(kind)
 			const want = "! this is not the HSM or TPM that holds this server's keys, or it was cleared\n…start over…"
-			m.prints(1, want, "up", "--foreground")
+			m.wantOutput(1, want, "up", "--foreground")
 		})
 	}
 }
@@ -128,7 +128,7 @@ func TestFullToken(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m, token := machineWith(t, testtoken.SoftHSM)
-	anna := m.registerAlone()
+	anna := m.registerOnSingleServer()
 	token.SetFull(true)
 
 	_, err := anna.laptop.Register(t.Context(), "another", false)
@@ -137,7 +137,7 @@ func TestFullToken(t *testing.T) {
 	}
 	m.Kill()
 	m.start()
-	anna.recovers()
+	anna.wantRecovers()
 }
 
 // The server dies after the token has destroyed a key, and before the key file has changed. The next start removes the
@@ -152,35 +152,35 @@ func TestKilledWhileDestroying(t *testing.T) {
 		return len(files)
 	}
 	before := objects()
-	anna := m.registerAlone()
+	anna := m.registerOnSingleServer()
 	restore := m.copyDisk()
-	anna.mistypes(protocol.Budget - 1)
+	anna.tryWrongPasswords(protocol.GuessBudget - 1)
 
 	token.KillAfterDestroy()
 	key := protocol.CardKey(anna.card.Code)
 	server := &vaulttest.Peer{Address: m.address}
-	var box protocol.Contents
-	must(t, server.Call(t.Context(), protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &box))
+	var box protocol.ReadResponse
+	must(t, server.Call(t.Context(), protocol.PathRead, &protocol.ReadRequest{Card: protocol.Public(key)}, &box))
 	_, element := ppss.GenerateKey()
-	tenth := protocol.NewGuess(key, box.Owner.AccountID(), box.State.Numbers.At(), element)
+	tenth := protocol.NewGuess(key, box.Owner.AccountID(), box.State.Numbers.Scope(), element)
 	guess := func() error { return server.Call(t.Context(), protocol.PathGuess, tenth, new(protocol.Evaluation)) }
 	testuser.Eventually(t, "the kill", func() bool {
 		// The kill may come before the answer.
 		_ = guess()
-		return m.Ended()
+		return m.Exited()
 	})
 	if !m.hasKeyFile() {
 		t.Fatal("the key file has changed before the token")
 	}
 
 	m.start()
-	m.Until("the end of the key file", func() bool { return !m.hasKeyFile() })
+	m.WaitUntil("the end of the key file", func() bool { return !m.hasKeyFile() })
 	testuser.Retry(t, "the answer to the tenth guess", guess)
 	if now := objects(); now != before {
 		t.Errorf("the token has %d objects, want %d", now, before)
 	}
 	restore()
-	if err := anna.tries("right"); !errors.Is(err, client.ErrLost) {
+	if err := anna.tryPassword("right"); !errors.Is(err, client.ErrKeyLost) {
 		t.Errorf("with an older copy of the disk: %v", err)
 	}
 }
@@ -221,13 +221,13 @@ func TestWrongFlags(t *testing.T) {
 		"--listen 8470":                    `"8470" is not HOST:PORT …`,
 		"--metrics 9100":                   `"9100" is not HOST:PORT …`,
 	} {
-		m.prints(2, "! "+want+"\nsee: coffer-vault up --help", strings.Fields("up --foreground "+flags)...)
+		m.wantOutput(2, "! "+want+"\nsee: coffer-vault up --help", strings.Fields("up --foreground "+flags)...)
 	}
-	m.prints(2, "! with --dir, the other flags need --foreground\nsee: …", "up", "--app", key)
-	m.prints(2, "! with --dir, the other flags need --foreground\nsee: …", "up", "--address", "pi")
+	m.wantOutput(2, "! with --dir, the other flags need --foreground\nsee: …", "up", "--app", key)
+	m.wantOutput(2, "! with --dir, the other flags need --foreground\nsee: …", "up", "--address", "pi")
 
 	// A first start that fails has chosen no token.
-	m.prints(1, "! …/dev/null…", "up", "--foreground", "--tpm", "/dev/null")
+	m.wantOutput(1, "! …/dev/null…", "up", "--foreground", "--tpm", "/dev/null")
 	m.flags = append(m.flags, "--tpm", "none")
 	m.start()
 }
@@ -240,7 +240,7 @@ func TestTokenFailsToEvaluate(t *testing.T) {
 	healthy, token := machineWith(t, testtoken.SoftHSM)
 	token.Break(testtoken.NoRandom)
 	broken, token := machineWith(t, testtoken.SoftHSM)
-	anna := broken.registerAlone()
+	anna := broken.registerOnSingleServer()
 	recovery, err := client.Find(t.Context(), anna.card)
 	must(t, err)
 
@@ -248,8 +248,8 @@ func TestTokenFailsToEvaluate(t *testing.T) {
 	if _, err := recovery.Try(t.Context(), "right"); err == nil {
 		t.Fatal("the broken token answers")
 	}
-	testuser.Eventually(t, "the end of the server", broken.Ended)
-	if healthy.Ended() {
+	testuser.Eventually(t, "the end of the server", broken.Exited)
+	if healthy.Exited() {
 		t.Error("the server without random bytes has stopped")
 	}
 }
@@ -276,16 +276,16 @@ func TestDownWithUnpluggedHSM(t *testing.T) {
 	}
 
 	must(t, os.Rename(token.Dir+".away", token.Dir))
-	m.prints(0, "✓ …", "down", "--now", "--yes")
+	m.wantOutput(0, "✓ …", "down", "--now", "--yes")
 }
 
-// An attacker in the server changes its settings and files. Root's commands must not give him more rights.
+// An attacker in the server changes its settings and files. Root's commands must not give them more rights.
 func TestServerCannotBecomeRoot(t *testing.T) {
 	need.Root(t)
 	t.Parallel()
 	m := prepareMachine(t, "Anna")
 	for _, device := range []string{"/dev/sdzz", "/dev/tpmrm9\nExecStartPre=+/bin/sh", m.Path("tpmrm0")} {
-		if err := allowTPM(t.Context(), device); err == nil || !strings.Contains(err.Error(), "not a TPM") {
+		if err := grantTPM(t.Context(), device); err == nil || !strings.Contains(err.Error(), "not a TPM") {
 			t.Errorf("%q: %v", device, err)
 		}
 	}
@@ -336,12 +336,12 @@ func TestDownLoadsOnlyInstalledLibrary(t *testing.T) {
 func TestLostSettingsWithTPM(t *testing.T) {
 	t.Parallel()
 	m, _ := machineWith(t, testtoken.TPM)
-	anna := m.registerAlone()
+	anna := m.registerOnSingleServer()
 	m.Kill()
 
 	must(t, os.Remove(settingsFile(m.dir)))
 	m.start()
-	anna.recovers()
+	anna.wantRecovers()
 }
 
 // The hint must offer more than new keys, because the old ones are still there.
@@ -349,16 +349,16 @@ func TestLostSettingsAndWrongFlags(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m, _ := machineWith(t, testtoken.TPM)
-	anna := m.registerAlone()
+	anna := m.registerOnSingleServer()
 	m.Kill()
 	must(t, os.Remove(settingsFile(m.dir)))
 
 	const want = "! …\n…server.json was recreated with the wrong flags, delete it…"
 	up := append([]string{"up", "--foreground"}, m.flags...)
-	m.prints(1, want, append(up, testtoken.New(t, testtoken.TPM).Flags()...)...)
-	m.prints(1, want, up...)
+	m.wantOutput(1, want, append(up, testtoken.New(t, testtoken.TPM).Flags()...)...)
+	m.wantOutput(1, want, up...)
 
 	must(t, os.Remove(settingsFile(m.dir)))
 	m.start()
-	anna.recovers()
+	anna.wantRecovers()
 }

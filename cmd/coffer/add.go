@@ -29,7 +29,7 @@ dump, the previous version is kept and "coffer status" reports the reason.`,
   coffer add --as /dumps/shop.sql --user postgres --schedule 02:30 -- pg_dump shop
   coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,
 		Args: cobra.ArbitraryArgs,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.AddFolder(ctx, m, args, &f)
 		}),
 	}
@@ -43,7 +43,7 @@ dump, the previous version is kept and "coffer status" reports the reason.`,
 	fl.StringVar(&f.Folder.ReadFrom, "read-from", "",
 		"read the files from the ZFS, btrfs or LVM snapshot that --before creates at this `PATH`")
 	fl.StringVar(&f.Folder.User, "user", "", "run the commands as this `USER` (requires root)")
-	fl.StringArrayVar(&f.Folder.Exclude, "skip", nil, "exclude files that match this `PATTERN` (repeatable)")
+	fl.StringArrayVar(&f.Folder.Exclude, "exclude", nil, "exclude files that match this `PATTERN` (repeatable)")
 	return cmd
 }
 
@@ -52,7 +52,7 @@ func (a *cli) removeCommand() *cobra.Command {
 		Use:     "remove PATH",
 		Short:   "Stop backing up a folder, but keep its existing backups",
 		Example: "  coffer remove /srv/photos",
-		Args:    arguments(1, 1),
-		RunE:    a.on(withArgument(a.RemoveFolder)),
+		Args:    argCount(1, 1),
+		RunE:    a.withMachine(withArgument(a.RemoveFolder)),
 	}
 }

@@ -21,8 +21,8 @@ checks backups automatically, a portion at a time.
 Exits with status 16 if damage was found, or 3 if something could not be checked, such as an
 unplugged disk.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.result(a.Check(ctx, m, &f))
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.emitResult(a.Check(ctx, m, &f))
 		}),
 	}
 
@@ -33,6 +33,6 @@ unplugged disk.`,
 	fl.BoolVar(&f.GiveUp, "give-up", false,
 		"with --repair: abandon files, backups and S3 objects that no target has, and foreign S3 files")
 	fl.BoolVar(&f.Accept, "accept", false,
-		"accept that backups are missing, for example after a disk was replaced or another machine deleted them")
+		"accept that backups are missing, for example after a disk was replaced or another computer deleted them")
 	return cmd
 }

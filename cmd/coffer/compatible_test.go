@@ -19,8 +19,8 @@ import (
 )
 
 func TestNewerTargetIsNotChanged(t *testing.T) {
-	p := ready(t)
-	p.saves("january")
+	p := newSetUpUser(t)
+	p.saveLetter("january")
 	_, _, err := endpoint.NewOwner(p.open().Targets()[0], "here").Epoch(t.Context())
 	p.check(err)
 
@@ -33,22 +33,22 @@ func TestNewerTargetIsNotChanged(t *testing.T) {
 
 	p.write("letter", "june")
 	for _, command := range []string{"backup", "forget --now", "check --repair --give-up"} {
-		p.says("newer coffer. If there is none, the file coffer.json", exitFailed, strings.Fields(command)...)
+		p.wantOutput("newer coffer. If there is none, the file coffer.json", exitFailed, strings.Fields(command)...)
 	}
 	if _, _, err := endpoint.NewOwner(p.open().Targets()[0], "here").Epoch(t.Context()); !errors.Is(err, keyring.ErrVersion) {
 		t.Errorf("the S3 endpoint gets %v", err)
 	}
-	testfiles.Same(t, testfiles.Describe(t, p.path("target")), before)
+	testfiles.WantEqual(t, testfiles.Describe(t, p.path("target")), before)
 }
 
-// addsSavedSettings appends text to the settings in the last backup.
-func (p *person) addsSavedSettings(text string) {
+// appendSavedSettings appends text to the settings in the last backup.
+func (p *testUser) appendSavedSettings(text string) {
 	repo, last := p.lastBackup("target")
 	var saved machine.SavedSettings
 	p.check(json.Unmarshal(last.Settings, &saved))
 	saved.Settings += text
 
-	publisher, err := repo.Begin(p.t.Context())
+	publisher, err := repo.NewPublisher(p.t.Context())
 	p.check(err)
 	changed := *last
 	changed.Settings, err = json.Marshal(saved)
@@ -57,19 +57,19 @@ func (p *person) addsSavedSettings(text string) {
 }
 
 func TestRecoverSkipsUnknownSettings(t *testing.T) {
-	old := ready(t)
-	old.saves("january")
-	old.addsSavedSettings("\n[later]\nx = 1\n[log]\ncolour = true\nlevel = 'warn'\n[power]\nbattery = 200\n")
+	old := newSetUpUser(t)
+	old.saveLetter("january")
+	old.appendSavedSettings("\n[later]\nx = 1\n[log]\ncolour = true\nlevel = 'warn'\n[power]\nbattery = 200\n")
 	flags := []string{"--target", old.path("target"), "--paper-key", old.home + ".key"}
 
-	visitor := newVisitor(t)
-	visitor.says("the setting log.colour.", exitOK, append(flags, "restore", visitor.path("letter"))...)
-	visitor.hasFile("letter", "january")
+	reader := newReadOnlyUser(t)
+	reader.wantOutput("the setting log.colour.", exitOK, append(flags, "restore", reader.path("letter"))...)
+	reader.wantFile("letter", "january")
 
-	p := newPerson(t)
-	const warning = "! This coffer does not know the setting later. It was left out."
-	p.says(warning, exitOK, append(flags, "recover", "--yes")...)
-	p.hasFile("letter", "january")
+	p := newTestUser(t)
+	const warning = "! This coffer does not know the setting later. It was not restored."
+	p.wantOutput(warning, exitOK, append(flags, "recover", "--yes")...)
+	p.wantFile("letter", "january")
 	if level := p.settings().Log.Level; level != "warn" {
 		t.Errorf("the level of the log is %q", level)
 	}
@@ -77,34 +77,34 @@ func TestRecoverSkipsUnknownSettings(t *testing.T) {
 
 func TestUnknownKindsAreGaps(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
-	old.saves("january")
-	old.addsSavedSettings("\n[[folder]]\nvm = 'mail'\n[[target]]\nname = 'dav'\nurl = 'dav://nas/backup'\n")
-	old.addsSavedSettings("[[target]]\nname = 'tape'\ndrive = 1\n")
+	old := newSetUpUser(t)
+	old.saveLetter("january")
+	old.appendSavedSettings("\n[[folder]]\nvm = 'mail'\n[[target]]\nname = 'dav'\nurl = 'dav://nas/backup'\n")
+	old.appendSavedSettings("[[target]]\nname = 'tape'\ndrive = 1\n")
 
-	p := newPerson(t)
+	p := newTestUser(t)
 	out := p.run(exitIncomplete, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
 	if !strings.Contains(out, "type of folder 2") || !strings.Contains(out, `type of the target "dav"`) {
 		t.Errorf("recover says: %s", out)
 	}
-	p.hasFile("letter", "january")
+	p.wantFile("letter", "january")
 	p.run(exitOK, "backup")
 }
 
 // A later recovery with a newer coffer needs the address and the access key in the vault.
 func TestTargetOfUnknownKindStaysInVault(t *testing.T) {
 	need.Slow(t)
-	v, p := testvault.New(t, 1), newPerson(t)
-	old := &computer{t: t, home: p.home}
+	v, p := testvault.New(t, 1), newTestUser(t)
+	old := &inProcessUser{t: t, home: p.home}
 	card := old.setUp(v, newFolder(t, "target"))
-	p.addsSavedSettings("\n[[target]]\nname = 'dav'\nurl = 'dav://nas/backup'\n")
+	p.appendSavedSettings("\n[[target]]\nname = 'dav'\nurl = 'dav://nas/backup'\n")
 	m, err := machine.Open(p.path(".config/coffer/coffer.toml"), machine.Options{})
 	p.check(err)
 	later := []keyring.MetadataTarget{{Name: "dav", URL: "dav://nas/backup"}}
 	p.check(keyring.UpdateMetadata(t.Context(), m.VaultClient(), nil, later, nil))
 
-	found := newComputer(t)
-	found.recovers(card, []string{"newer coffer"})
+	found := newInProcessUser(t)
+	found.mustRecover(card, []string{"newer coffer"})
 	found.coffer(exitOK, "friends")
 
 	p.check(m.VaultClient().UpdateMetadata(t.Context(), func(metadata []byte) ([]byte, error) {
@@ -116,15 +116,15 @@ func TestTargetOfUnknownKindStaysInVault(t *testing.T) {
 }
 
 func TestDownloadIsNotReady(t *testing.T) {
-	old := ready(t)
-	old.saves("january")
+	old := newSetUpUser(t)
+	old.saveLetter("january")
 	testuser.Shell(t, old.path("target"), `rm -r .coffer
 		for f in $(find . -name '*='); do head -c $(($(wc -c <$f) - 40)) $f >${f%=}; rm $f; done`)
 
-	p := newPerson(t)
+	p := newTestUser(t)
 	out := p.run(exitOK, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
 	if strings.Contains(out, "Ready") || !strings.Contains(out, "backups to it will fail") {
 		t.Errorf("recover says: %s", out)
 	}
-	p.hasFile("letter", "january")
+	p.wantFile("letter", "january")
 }

@@ -24,11 +24,11 @@ func (a *cli) configCommand() *cobra.Command {
 }
 
 func (a *cli) configShow(*cobra.Command, []string) error {
-	u, err := config.LoadUser(a.ConfigFile)
+	cfg, err := config.Load(a.ConfigFile)
 	if err != nil {
 		return a.ExplainSettings(err)
 	}
-	text, err := u.Encode()
+	text, err := cfg.Encode()
 	if err != nil {
 		return err
 	}
@@ -60,15 +60,15 @@ func (a *cli) configEdit(c *cobra.Command, _ []string) error {
 		return fmt.Errorf("running %s: %w", editor, err)
 	}
 
-	u, err := config.LoadUser(a.ConfigFile)
+	cfg, err := config.Load(a.ConfigFile)
 	if err == nil {
-		err = u.S3.Check()
+		err = cfg.S3.Check()
 	}
 	if err != nil {
-		return hint(err, "Correct it: coffer config edit")
+		return withHint(err, "Correct it: coffer config edit")
 	}
-	if err := a.ReloadService(ctx, u); err != nil {
+	if err := a.ReloadService(ctx, cfg); err != nil {
 		return err
 	}
-	return a.ReportGaps(app.KeyGaps(u))
+	return a.ReportGaps(app.KeyGaps(cfg))
 }

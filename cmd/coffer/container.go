@@ -19,7 +19,7 @@ func (a *cli) containerCommand() *cobra.Command {
 	cmd := group("container", "Run the service with settings from the environment", &cobra.Command{
 		Use:   "key",
 		Short: "Print a new paper key for a container",
-		Args:  arguments(0, 0),
+		Args:  argCount(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			_, err := fmt.Fprint(a.out, "# coffer paper key. It opens all backups.\n"+keyring.PaperText(seal.NewKey()))
 			return err

@@ -14,9 +14,9 @@ import (
 const album = "files/my album"
 
 // withAlbum sets a person up who has an album with eight photos, and many other files.
-func withAlbum(t *testing.T) *person {
+func withAlbum(t *testing.T) *testUser {
 	t.Helper()
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	for i := range 8 {
 		p.write(fmt.Sprintf("%s/%d.jpg", album, i), fmt.Sprint("photo ", i))
 	}
@@ -26,16 +26,16 @@ func withAlbum(t *testing.T) *person {
 	return p
 }
 
-// deletesPhotos deletes the first n photos of the album.
-func (p *person) deletesPhotos(n int) {
+// deletePhotos deletes the first n photos of the album.
+func (p *testUser) deletePhotos(n int) {
 	p.t.Helper()
 	for i := range n {
 		p.check(os.Remove(p.path(album, fmt.Sprint(i, ".jpg"))))
 	}
 }
 
-// backedUpAgo makes a backup with an earlier time. Call it with the oldest time first.
-func (p *person) backedUpAgo(ago time.Duration) {
+// backUpAgo makes a backup with an earlier time. Call it with the oldest time first.
+func (p *testUser) backUpAgo(ago time.Duration) {
 	p.t.Helper()
 	p.t.Setenv("HOME", p.home)
 	m, err := machine.Open(p.path(".config/coffer/coffer.toml"), machine.Options{})
@@ -51,18 +51,18 @@ func TestRestoreOfEmptiedFolder(t *testing.T) {
 	need.Slow(t)
 	p := withAlbum(t)
 	p.run(exitOK, "backup")
-	p.deletesPhotos(8)
+	p.deletePhotos(8)
 	p.run(exitOK, "backup")
 
-	p.successor(exitOK)
+	p.recoverOnNewMachine(exitOK)
 	p.run(exitOK, "restore", p.path(album), "--at", "today")
 
-	out := p.hasGap("! 8 files that ~/files/my album had today", exitIncomplete, "restore", p.path(album))
-	p.pastesHint(out)
-	p.hasFile(album+"/0.jpg", "photo 0")
+	out := p.wantGap("! 8 files that ~/files/my album had today", exitIncomplete, "restore", p.path(album))
+	p.runHint(out)
+	p.wantFile(album+"/0.jpg", "photo 0")
 }
 
-func TestRestoreNamesDeletedFiles(t *testing.T) {
+func TestRestoreReportsDeletedFiles(t *testing.T) {
 	need.Slow(t)
 	const day = 24 * time.Hour
 	tests := []struct {
@@ -80,9 +80,9 @@ func TestRestoreNamesDeletedFiles(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			p := withAlbum(t)
-			p.backedUpAgo(40 * day)
-			p.deletesPhotos(test.photos)
-			p.backedUpAgo(test.ago)
+			p.backUpAgo(40 * day)
+			p.deletePhotos(test.photos)
+			p.backUpAgo(test.ago)
 
 			args := []string{"restore", p.path(album)}
 			if !test.inPlace {
@@ -96,24 +96,24 @@ func TestRestoreNamesDeletedFiles(t *testing.T) {
 func TestRestoreIgnoresOldDeletion(t *testing.T) {
 	const day = 24 * time.Hour
 	p := withAlbum(t)
-	p.backedUpAgo(40 * day)
-	p.deletesPhotos(4)
-	p.backedUpAgo(31 * day)
+	p.backUpAgo(40 * day)
+	p.deletePhotos(4)
+	p.backUpAgo(31 * day)
 	p.write("files/notes", "two")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", p.path(album))
 }
 
 // Neither of the two deletions takes half of the album.
-func TestRestoreComparesWithFullestBackup(t *testing.T) {
+func TestRestoreComparesWithLargestBackup(t *testing.T) {
 	p := withAlbum(t)
 	p.run(exitOK, "backup")
-	p.deletesPhotos(3)
+	p.deletePhotos(3)
 	p.run(exitOK, "backup")
 	p.check(os.Remove(p.path(album, "3.jpg")))
 	p.run(exitOK, "backup")
 
-	p.hasGap("! 4 files that ~/files/my album had today", exitIncomplete, "restore", p.path(album), "--to", p.path("out"))
+	p.wantGap("! 4 files that ~/files/my album had today", exitIncomplete, "restore", p.path(album), "--to", p.path("out"))
 }
 
 func TestMovedAndManagedFilesAreNotDeleted(t *testing.T) {
@@ -133,40 +133,40 @@ func TestFolderDeletedInSteps(t *testing.T) {
 	need.Slow(t)
 	p := withAlbum(t)
 	p.run(exitOK, "backup")
-	p.deletesPhotos(2)
+	p.deletePhotos(2)
 	p.run(exitOK, "backup")
 	p.check(os.RemoveAll(p.path(album)))
 	p.run(exitOK, "backup")
 
-	out := p.hasGap("! 2 files that ~/files/my album had today", exitIncomplete, "restore", p.path(album))
-	p.pastesHint(out)
-	p.hasFile(album+"/0.jpg", "photo 0")
+	out := p.wantGap("! 2 files that ~/files/my album had today", exitIncomplete, "restore", p.path(album))
+	p.runHint(out)
+	p.wantFile(album+"/0.jpg", "photo 0")
 }
 
 // Files that were deleted hours before the last backup of a deleted folder are not part of its deletion.
-func TestFolderDeletedAfterTidying(t *testing.T) {
+func TestFolderDeletedAfterCleanup(t *testing.T) {
 	p := withAlbum(t)
-	p.backedUpAgo(5 * time.Hour)
-	p.deletesPhotos(2)
-	p.backedUpAgo(4 * time.Hour)
+	p.backUpAgo(5 * time.Hour)
+	p.deletePhotos(2)
+	p.backUpAgo(4 * time.Hour)
 	p.write("files/notes", "two")
-	p.backedUpAgo(2 * time.Hour)
+	p.backUpAgo(2 * time.Hour)
 	p.check(os.RemoveAll(p.path(album)))
 	p.run(exitOK, "backup")
 
 	p.run(exitOK, "restore", p.path(album))
 }
 
-func TestSkippedFilesWereNotDeleted(t *testing.T) {
+func TestExcludedFilesWereNotDeleted(t *testing.T) {
 	p := withAlbum(t)
 	p.run(exitOK, "backup")
-	p.run(exitOK, "skip", "--folder", p.path("files"), "*.jpg")
+	p.run(exitOK, "exclude", "--folder", p.path("files"), "*.jpg")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", p.path(album))
 }
 
 // Two deletions within an hour count as one, so the suggested snapshot lacks the work between them.
-func TestWorkBetweenDeletionsComesBack(t *testing.T) {
+func TestWorkBetweenDeletionsIsRestored(t *testing.T) {
 	need.Slow(t)
 	p := withAlbum(t)
 	p.write("files/diary", "Monday")
@@ -179,9 +179,9 @@ func TestWorkBetweenDeletionsComesBack(t *testing.T) {
 
 	p.write("files/diary", "Wednesday")
 	p.Sh("rm files/letter*")
-	p.pastesHint(p.run(exitOK, "backup"))
-	p.hasFile("files/letter 0", "letter 0")
-	p.hasLaterWork("letter 1", "edited")
+	p.runHint(p.run(exitOK, "backup"))
+	p.wantFile("files/letter 0", "letter 0")
+	p.wantLaterWork("letter 1", "edited")
 	if got := p.Sh("ls files/Later*"); got != "letter 1\n" {
 		t.Errorf("the later work is %q", got)
 	}
@@ -189,14 +189,14 @@ func TestWorkBetweenDeletionsComesBack(t *testing.T) {
 
 // Old files must not be added to a Git repository, but the user has to learn that they are still empty.
 func TestEmptiedFilesOfGitAreReported(t *testing.T) {
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	id := p.snapshotOf(map[string]string{"code/.git/HEAD": "ref: refs/heads/main", "code/.git/objects/ab/cd": "a commit"})
 	p.write("files/code/.git/objects/ab/cd", "")
-	p.hasGap("Get a complete copy", exitIncomplete, "restore", "~/files", "--at", id, "--missing")
+	p.wantGap("Get a complete copy", exitIncomplete, "restore", "~/files", "--at", id, "--missing")
 }
 
 // A sync client cuts files to zero bytes, and the backups go on.
-func TestEmptiedFilesComeBack(t *testing.T) {
+func TestEmptiedFilesAreRestored(t *testing.T) {
 	need.Slow(t)
 	p := withAlbum(t)
 	p.run(exitOK, "backup")
@@ -207,11 +207,11 @@ func TestEmptiedFilesComeBack(t *testing.T) {
 	p.write("files/new", "written later")
 	p.run(exitOK, "backup")
 
-	next, recovered := p.successor(exitIncomplete)
-	for who, advice := range map[*person]string{p: warning, next: recovered} {
-		who.pastesHint(advice)
-		who.hasFile("files/letter 7", "letter 7")
-		who.hasFile("files/new", "written later")
+	next, recovered := p.recoverOnNewMachine(exitIncomplete)
+	for who, advice := range map[*testUser]string{p: warning, next: recovered} {
+		who.runHint(advice)
+		who.wantFile("files/letter 7", "letter 7")
+		who.wantFile("files/new", "written later")
 		if aside, _ := filepath.Glob(who.path("files/Replaced/*/letter *")); len(aside) != 20 {
 			t.Errorf("the empty files that were set aside are %q", aside)
 		}

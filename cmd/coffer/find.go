@@ -18,7 +18,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 func (a *cli) findCommand() *cobra.Command {
@@ -38,13 +38,13 @@ Exits with status 3 if a listed file was never saved, or 16 if damaged backups c
 searched.`,
 		Example: "  coffer find cheese cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n" +
 			"  coffer find ~/Recipes --at yesterday",
-		Args: arguments(1, math.MaxInt),
-		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args: argCount(1, math.MaxInt),
+		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.find(ctx, m, strings.Join(args, " "), &f)
 		})),
 	}
 	f.add(cmd)
-	f.addVisit(cmd)
+	f.addReadOnlyFlags(cmd)
 	return cmd
 }
 
@@ -62,7 +62,7 @@ type version struct {
 // findWait is how long find waits for a target before falling back to the local cache.
 const findWait = 5 * time.Second
 
-// find implements "coffer find". It first mentions any unreachable targets. It then looks up the query as a path if
+// find implements "coffer find". It first mentions any offline targets. It then looks up the query as a path if
 // the query looks like one, and otherwise searches file names for it.
 func (a *cli) find(ctx context.Context, m *machine.Machine, what string, f *fromFlags) error {
 	until, err := f.until()
@@ -70,104 +70,104 @@ func (a *cli) find(ctx context.Context, m *machine.Machine, what string, f *from
 		return err
 	}
 	f.Wait = findWait
-	h, err := a.OpenHistory(ctx, m, f.From)
+	cat, err := a.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
-	if h.Main.Away {
-		state := "which is not responding"
-		if h.Main.Target.Disk != "" {
+	if cat.Primary.Offline {
+		state := "which is offline"
+		if cat.Primary.Target.Disk != "" {
 			state = "not plugged in"
 		}
-		a.note("  These files are on %q, %s.", h.Main.Target.Name, state)
+		a.note("  These files are on %q, %s.", cat.Primary.Target.Name, state)
 	}
-	for _, name := range h.Offline() {
-		if name != h.Main.Target.Name {
-			a.note("  %q is not responding and may have more.", name)
+	for _, name := range cat.Offline() {
+		if name != cat.Primary.Target.Name {
+			a.note("  %q is offline and may have more.", name)
 		}
 	}
 
 	isPath := strings.ContainsRune(what, '/') || what == "~" || what == "."
 	if isPath {
-		err = a.findPath(ctx, h, h.Resolve(ctx, app.Absolute(what)), until, f)
+		err = a.findPath(ctx, cat, cat.Resolve(ctx, app.Absolute(what)), until, f)
 	} else {
-		err = a.findWord(ctx, h, what, until)
+		err = a.findWord(ctx, cat, what, until)
 	}
-	return errors.Join(err, a.ReportGaps(h.Unlisted()))
+	return errors.Join(err, a.ReportGaps(cat.ListingGaps()))
 }
 
 // findPath lists the contents of a folder, or the versions of a file.
-func (a *cli) findPath(ctx context.Context, h *history.History, path string, until time.Time, f *fromFlags) error {
-	v, err := h.At(ctx, path, until)
+func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, until time.Time, f *fromFlags) error {
+	v, err := cat.At(ctx, path, until)
 	if err != nil {
-		return app.ExplainNotBackedUp(ctx, h, path, until, err)
+		return app.ExplainNotBackedUp(ctx, cat, path, until, err)
 	}
 	if v.Entry.Dir() {
-		return a.listFolder(ctx, h, path, v, until)
+		return a.listFolder(ctx, cat, path, v, until)
 	}
 
 	// unreadErr is the error for backups that could not be searched. The other versions are still listed.
-	versions, unreadErr := h.Versions(ctx, path)
+	versions, readErr := cat.Versions(ctx, path)
 	if len(versions) == 0 {
-		return unreadErr
+		return readErr
 	}
 	if !until.IsZero() {
-		versions = slices.DeleteFunc(versions, func(v history.Version) bool { return v.Time.After(until) })
+		versions = slices.DeleteFunc(versions, func(v catalog.Version) bool { return v.Time.After(until) })
 	}
 
-	answer := []version{}
+	result := []version{}
 	t := a.table()
 	times := make([]time.Time, len(versions))
 	for i, v := range versions {
 		times[i] = v.Time
 	}
-	shown := human.Moments(times, time.Now())
+	shown := human.Times(times, time.Now())
 	for i, v := range versions {
-		answer = append(answer, version{Path: path, Time: v.Time, Size: v.Entry.Size})
-		fmt.Fprintf(t, "%s\tmodified %s\t%s\n", shown[i], shownTime(v.Modified()), human.Size(v.Entry.Size))
+		result = append(result, version{Path: path, Time: v.Time, Size: v.Entry.Size})
+		fmt.Fprintf(t, "%s\tmodified %s\t%s\n", shown[i], formatTime(v.Modified()), human.Size(v.Entry.Size))
 	}
 
 	// Use the second newest version in the example, and defer it so that it appears below the table.
 	if len(versions) > 1 && f.Host == "" && a.Interactive {
 		defer a.note("  To get an older version back: coffer restore %s --at %q%s",
-			shellPath(path), shown[1], h.Options())
+			shellPath(path), shown[1], cat.Options())
 	}
-	return errors.Join(a.answer(answer), t.Flush(), unreadErr)
+	return errors.Join(a.emitJSON(result), t.Flush(), readErr)
 }
 
 // findWord lists the backed-up files whose name matches word. It ignores backups after the given time, unless that is
 // zero. Finding nothing is an error, except with --json. If a listed file was unreadable in every backup, it returns
 // [app.ErrIncomplete].
-func (a *cli) findWord(ctx context.Context, h *history.History, word string, until time.Time) error {
-	all, err := h.Search(ctx, word, until)
+func (a *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, until time.Time) error {
+	all, err := cat.Search(ctx, word, until)
 	if err != nil && len(all) == 0 {
 		return err
 	}
-	if slices.ContainsFunc(all, func(f history.Found) bool { return f.Versions == 0 }) {
+	if slices.ContainsFunc(all, func(f catalog.SearchResult) bool { return f.Versions == 0 }) {
 		err = cmp.Or(err, app.ErrIncomplete)
 	}
 
 	if a.json {
 		return errors.Join(a.printJSON(all), err)
 	}
-	if first := h.Main.Backups[0].Time; len(all) == 0 && !until.IsZero() {
-		return hint(fmt.Errorf("no file named %q in the backups up to %s", word, shownTime(until)),
-			"The first backup is from "+shownTime(first)+".")
+	if first := cat.Primary.Snapshots[0].Time; len(all) == 0 && !until.IsZero() {
+		return withHint(fmt.Errorf("no file named %q in the backups up to %s", word, formatTime(until)),
+			"The first backup is from "+formatTime(first)+".")
 	}
 	if len(all) == 0 {
-		return hint(fmt.Errorf("no file named %q in any backup", word), "See what is left out: coffer skip")
+		return withHint(fmt.Errorf("no file named %q in any backup", word), "See what is excluded: coffer exclude")
 	}
 
 	t := a.table()
 	for _, found := range all {
-		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), shownTime(found.Last))
+		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), formatTime(found.Last))
 		switch {
 		case found.Versions == 0:
 			state = neverSaved
-		case found.LeftOut:
-			state = "left out " + shownTime(found.Deleted)
+		case found.Excluded:
+			state = "excluded " + formatTime(found.Deleted)
 		case !found.Deleted.IsZero():
-			state = "deleted " + shownTime(found.Deleted)
+			state = "deleted " + formatTime(found.Deleted)
 		}
 
 		var from action.Options
@@ -184,19 +184,19 @@ const neverSaved = "never saved: it could not be read"
 // listFolder prints the contents of the folder at path in the backed-up version v, followed by the folder's recent
 // changes and deleted files.
 func (a *cli) listFolder(
-	ctx context.Context, h *history.History, path string, v history.Version, until time.Time,
+	ctx context.Context, cat *catalog.Catalog, path string, v catalog.Version, until time.Time,
 ) error {
-	entries, err := v.Repo().List(ctx, v.Backup, v.Inside)
+	entries, err := v.Repo().List(ctx, v.Snapshot, v.SnapshotPath)
 	if err != nil {
 		return err
 	}
 
-	answer := []version{}
+	result := []version{}
 	t := a.table()
 	var incomplete error
 	for _, e := range entries {
 		at := filepath.Join(path, e.Name)
-		answer = append(answer, version{Path: at, Time: v.Time, Size: e.Size, Dir: e.Dir(), NeverSaved: e.Missing})
+		result = append(result, version{Path: at, Time: v.Time, Size: e.Size, Dir: e.Dir(), NeverSaved: e.Missing})
 		switch {
 		case e.Missing:
 			incomplete = app.ErrIncomplete
@@ -211,55 +211,55 @@ func (a *cli) listFolder(
 		return err
 	}
 
-	changes, err := v.In.Changes(ctx, path, until)
+	changes, err := v.Listing.Changes(ctx, path, until)
 	for _, c := range changes {
-		for _, p := range c.Gone {
-			answer = append(answer, version{Path: p, Time: c.Time, Deleted: true})
+		for _, p := range c.StillDeleted {
+			result = append(result, version{Path: p, Time: c.Time, Deleted: true})
 		}
 	}
-	err = errors.Join(err, a.printChanges(path, changes, h.Options()))
-	a.printGone(path, changes, h.Options())
-	return errors.Join(a.answer(answer), cmp.Or(err, incomplete))
+	err = errors.Join(err, a.printChanges(path, changes, cat.Options()))
+	a.printDeleted(path, changes, cat.Options())
+	return errors.Join(a.emitJSON(result), cmp.Or(err, incomplete))
 }
 
-// fewLines limits the lists below the contents of a folder.
-const fewLines = 10
+// maxListLines limits the lists below the contents of a folder.
+const maxListLines = 10
 
 // printChanges lists a folder's most recent changes. flags are appended to the suggested command.
-func (a *cli) printChanges(path string, changes []history.Changed, flags action.Options) error {
+func (a *cli) printChanges(path string, changes []catalog.ChangeSet, flags action.Options) error {
 	t := a.table()
-	for i, shown := range moments(changes[:min(len(changes), fewLines)]) {
+	for i, shown := range formatTimes(changes[:min(len(changes), maxListLines)]) {
 		if i == 0 {
 			fmt.Fprint(t, "\nChanges:\n")
 		}
 		text := changeText(changes[i])
 		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(text))
 	}
-	if len(changes) > fewLines {
+	if len(changes) > maxListLines {
 		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", shellPath(path), flags)
 	}
 	return t.Flush()
 }
 
-// printGone lists the files that have disappeared from a folder and the commands that restore them, with flags
+// printDeleted lists the files that have disappeared from a folder and the commands that restore them, with flags
 // appended.
-func (a *cli) printGone(path string, changes []history.Changed, flags action.Options) {
-	changes = slices.DeleteFunc(slices.Clone(changes), func(c history.Changed) bool { return len(c.Gone) == 0 })
-	for _, c := range changes[:min(len(changes), fewLines)] {
+func (a *cli) printDeleted(path string, changes []catalog.ChangeSet, flags action.Options) {
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c catalog.ChangeSet) bool { return len(c.StillDeleted) == 0 })
+	for _, c := range changes[:min(len(changes), maxListLines)] {
 		var names []string
-		for _, p := range c.Gone[:min(len(c.Gone), fewLines)] {
+		for _, p := range c.StillDeleted[:min(len(c.StillDeleted), maxListLines)] {
 			names = append(names, shellPath(p))
 		}
 
 		a.printText("")
-		a.printText("Disappeared %s:", shownTime(c.Time))
+		a.printText("Disappeared %s:", formatTime(c.Time))
 		for _, name := range names {
 			a.printText("  %s", name)
 		}
-		if more := len(c.Gone) - len(names); more > 0 {
+		if more := len(c.StillDeleted) - len(names); more > 0 {
 			a.printText("  ... and %d more", more)
 			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s",
-				shownTime(c.Since), shellPath(path), c.Before, flags)
+				formatTime(c.Since), shellPath(path), c.PreviousID, flags)
 		} else {
 			a.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), flags)
 		}

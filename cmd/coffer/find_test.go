@@ -14,17 +14,17 @@ import (
 // Find names the files that have disappeared from a folder, and the command that it prints brings them back.
 func TestFindFolder(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	testuser.Shell(t, p.home, "mkdir -p Photos/trip; cd Photos; touch kept again lost trip/a trip/b many{10..21}")
 	for _, script := range []string{"true", "rm many*", "rm -r again lost trip", "touch again"} {
 		testuser.Shell(t, p.path("Photos"), script)
 		p.run(exitOK, "backup")
 	}
 	var many string
-	for i := range fewLines {
+	for i := range maxListLines {
 		many += fmt.Sprintf("  ~/Photos/many%d\n", 10+i)
 	}
-	p.sees(`~/Photos/again 0 B
+	p.wantTranscript(`~/Photos/again 0 B
 ~/Photos/kept 0 B
 
 Changes:
@@ -51,7 +51,7 @@ Disappeared today …:
 // A name is found in each Unicode form, but the exact name wins, even if it was deleted.
 func TestUnicodeForms(t *testing.T) {
 	const one, two = "M\u00fcller", "Mu\u0308ller"
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write(two+"/"+one, "letter")
 	p.write("both/"+one, "one")
 	p.write("both/"+two, "two")
@@ -61,8 +61,8 @@ func TestUnicodeForms(t *testing.T) {
 	if got := p.run(exitOK, "find", one); strings.Count(got, "\n") != 4 {
 		t.Errorf("got %s", got)
 	}
-	p.sees("today … 6 B", "find", one+"/"+two)
-	p.sees("letterletteronetwo", "restore", "--to", "-", one+"/"+two, one+"/M*", "both/"+one, "both/"+two)
+	p.wantTranscript("today … 6 B", "find", one+"/"+two)
+	p.wantTranscript("letterletteronetwo", "restore", "--to", "-", one+"/"+two, one+"/M*", "both/"+one, "both/"+two)
 	p.run(exitOK, "restore", one)
 	if _, err := os.Stat(p.path(two, one)); err != nil {
 		t.Error(err)
@@ -72,10 +72,10 @@ func TestUnicodeForms(t *testing.T) {
 // Files and folders that no backup could read are never called saved. An older version counts.
 func TestNeverSaved(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("dir/older", "saved")
 	p.run(exitOK, "backup")
 	testuser.Shell(t, p.home, "mv dir/older dir/open")
@@ -95,24 +95,24 @@ func TestNeverSaved(t *testing.T) {
 // With --at, a source does not hide the files of a source inside it or around it, whichever was saved last.
 func TestNestedSources(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("app/photo", "smile")
 	p.write("app/notes", "milk")
 	p.run(exitOK, "add", p.path("app/notes"))
-	p.run(exitOK, "skip", "--folder", p.home, "notes")
+	p.run(exitOK, "exclude", "--folder", p.home, "notes")
 	p.run(exitOK, "backup")
 	for _, last := range []string{p.home, p.path("app/notes")} {
 		p.write("app/notes", "milk")
 		p.write("other", last)
 		p.run(exitOK, "backup", last)
-		p.sees("smilemilk", "restore", "app/photo", "app/notes", "--to", "-", "--at", "today")
+		p.wantTranscript("smilemilk", "restore", "app/photo", "app/notes", "--to", "-", "--at", "today")
 	}
 }
 
 // A search is generous and covers imported backups, whereas the wildcard of a restore is neither.
 func TestFindWords(t *testing.T) {
 	need.Slow(t)
-	old, p := ready(t), ready(t)
+	old, p := newSetUpUser(t), newSetUpUser(t)
 	old.write("letter from Paul", "imported")
 	old.run(exitOK, "backup")
 	p.write("Létter to Paul", "accent")
@@ -120,16 +120,16 @@ func TestFindWords(t *testing.T) {
 	p.run(exitOK, "backup")
 	p.run(exitOK, "import", old.path("target"), "--paper-key", old.home+".key")
 
-	p.sees(`~/Létter\ to\ Paul 1 version, last today …
+	p.wantTranscript(`~/Létter\ to\ Paul 1 version, last today …
 ~/letter\ from\ Paul --from '…' 1 version, last today …`, "find", "paul", "letter")
 	from := strings.Split(p.run(exitOK, "find", "from paul"), "'")[1]
-	p.sees("imported", "restore", "letter from Paul", "--from", from, "--to", "-")
-	p.sees("plain", "restore", "letter*", "--to", "-")
+	p.wantTranscript("imported", "restore", "letter from Paul", "--from", from, "--to", "-")
+	p.wantTranscript("plain", "restore", "letter*", "--to", "-")
 }
 
 func TestVersionsThatDifferOnlyInWAL(t *testing.T) {
 	need.Slow(t)
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	db := p.path("files/app.db")
 	testsqlite.Query(t, db, "pragma journal_mode=wal; create table t(x);")
 	p.run(exitOK, "backup")

@@ -21,7 +21,7 @@ import (
 	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testsqlite"
@@ -33,85 +33,85 @@ import (
 // key.
 func TestDiskAndPaperKey(t *testing.T) {
 	disk := testuser.PlugIn(t, "Backup")
-	anna := newPerson(t)
+	anna := newTestUser(t)
 	anna.write("Recipes/cake.md", "butter")
 
-	s := anna.types("setup")
-	s.Answers("1  All my files", "1")
-	s.Reads(`Your home folder will be backed up: \d+ B, without caches and trash\.`)
-	s.Sees(whereTo)
-	number := s.Reads(`(\d)  Backup  \(\d+ MB free\)`)[1]
-	s.Sees("Online storage (S3 bucket)\n… A NAS or server (SSH)\n… A cloud drive (rclone)\n… A folder\nb Back\n>")
-	s.Types(number)
-	s.Sees("Make your recovery sheet")
-	lines := append([]string{""}, s.WritesSheet()...)
-	s.Sees("no systemd")
-	s.Ends(exitIncomplete)
-	anna.sees(`✓ ~ is backed up to "Backup": … files, … new or changed.`, "backup")
+	s := anna.startTerminal("setup")
+	s.Converse("1  All my files", "1")
+	s.ExpectMatch(`Your home folder will be backed up: \d+ B, without caches and trash\.`)
+	s.Expect(titleTarget)
+	number := s.ExpectMatch(`(\d)  Backup  \(\d+ MB free\)`)[1]
+	s.Expect("Online storage (S3 bucket)\n… A NAS or server (SSH)\n… A cloud drive (rclone)\n… A folder\nb Back\n>")
+	s.SendLine(number)
+	s.Expect("Make your recovery sheet")
+	lines := append([]string{""}, s.WriteSheet()...)
+	s.Expect("no systemd")
+	s.ExpectExit(exitIncomplete)
+	anna.wantTranscript(`✓ ~ is backed up to "Backup": … files, … new or changed.`, "backup")
 	if settings, err := os.ReadFile(anna.path(".config/coffer/coffer.toml")); err != nil || !strings.Contains(string(settings), "disk = ") || strings.Contains(string(settings), disk.Path) {
 		t.Errorf("the settings name a path, not the disk: %s, %v", settings, err)
 	}
 
-	other := newPerson(t)
+	other := newTestUser(t)
 	other.write("Recipes/cake.md", "margarine")
-	s = other.types("recover")
-	s.Reads(`Found backups of ".+" on "Backup"\.`)
-	s.Reads(`How can you open the backups(?s:.*)> `)
-	s.Types(lines[1])
-	s.Reads(`Line 2: `)
-	s.Types(lines[3])
-	s.Reads(`✗ Line 2 has a typing mistake\.(?s:.*)Line 2: `)
-	s.Types(lines[2])
-	s.Reads(`Line 3: `)
-	s.Types(lines[3])
-	s.Reads(`Line 4: `)
-	s.Types(lines[4])
-	s.Answers(wasStolen, "n")
-	s.Reads(`The backup has \d+ files \(.+\), last saved today \d\d:\d\d\.(?s:.*)> `)
-	s.Types("ja")
-	s.Reads(`This is not in the list(?s:.*)> `)
-	s.Types("y")
-	s.Reads(`✓ Your files are back\.`)
-	s.Reads(`~/Replaced contains 1 file that differed\.`)
-	s.Reads(`Restart your browser and other programs so that they use`)
-	s.Ends(exitOK)
+	s = other.startTerminal("recover")
+	s.ExpectMatch(`Found backups of ".+" on "Backup"\.`)
+	s.ExpectMatch(`How can you open the backups(?s:.*)> `)
+	s.SendLine(lines[1])
+	s.ExpectMatch(`Line 2: `)
+	s.SendLine(lines[3])
+	s.ExpectMatch(`✗ Line 2 has a typing mistake\.(?s:.*)Line 2: `)
+	s.SendLine(lines[2])
+	s.ExpectMatch(`Line 3: `)
+	s.SendLine(lines[3])
+	s.ExpectMatch(`Line 4: `)
+	s.SendLine(lines[4])
+	s.Converse(titleWasStolen, "n")
+	s.ExpectMatch(`The backup has \d+ files \(.+\), last saved today \d\d:\d\d\.(?s:.*)> `)
+	s.SendLine("ja")
+	s.ExpectMatch(`This is not in the list(?s:.*)> `)
+	s.SendLine("y")
+	s.ExpectMatch(`✓ Your files are back\.`)
+	s.ExpectMatch(`~/Replaced contains 1 file that differed\.`)
+	s.ExpectMatch(`Restart your browser and other programs so that they use`)
+	s.ExpectExit(exitOK)
 	if got, err := os.ReadFile(other.path("Recipes/cake.md")); err != nil || string(got) != "butter" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	other.sees("~/Recipes/cake.md 1 version, last today …", "find", "CAKE")
+	other.wantTranscript("~/Recipes/cake.md 1 version, last today …", "find", "CAKE")
 
 	disk.Unplug()
-	if got := other.run(exitTemporary, "backup"); got != "✗ ~ is not backed up to \"Backup\": the disk is not plugged in.\n  Plug the disk in and try again.\n  "+report.StayUnplugged+"\n" {
+	if got := other.run(exitTemporary, "backup"); got != "✗ ~ is not backed up to \"Backup\": the disk is not plugged in.\n  Plug the disk in and try again.\n  "+report.KeepUnpluggedAdvice+"\n" {
 		t.Errorf("backup without the disk: %s", got)
 	}
-	const away = "✗ The backups are on \"Backup\", not plugged in.\n  Plug the disk in and try again.\n  " + report.StayUnplugged + "\n"
-	other.sees("These files are on \"Backup\", not plugged in.\n~/Recipes/cake.md 1 version, last today …", "find", "cake")
+	const offline = "✗ The backups are on \"Backup\", not plugged in.\n  Plug the disk in and try again.\n  " + report.KeepUnpluggedAdvice + "\n"
+	other.wantTranscript("These files are on \"Backup\", not plugged in.\n~/Recipes/cake.md 1 version, last today …", "find", "cake")
 	for _, args := range [][]string{{"history"}, {"restore", other.path("Recipes/cake.md")}} {
-		if got := other.run(exitTemporary, args...); got != away {
+		if got := other.run(exitTemporary, args...); got != offline {
 			t.Errorf("%v without the disk: %s", args, got)
 		}
 	}
-	other.says(`Nothing was deleted from "Backup" because it is not plugged in.`, exitTemporary, "forget", "--old-key", "--yes")
-	other.says(`"Backup" was not checked because it is not plugged in.`, exitTemporary, "check")
+	other.wantOutput(`Nothing was deleted from "Backup" because it is not plugged in.`, exitTemporary, "forget", "--old-key", "--yes")
+	other.wantOutput(`"Backup" was not checked because it is not plugged in.`, exitTemporary, "check")
 }
 
 // The target with the newest backup may have few backups. The others must not seem lost.
-func TestHistoryNamesFullerTarget(t *testing.T) {
+func TestHistoryReportsTargetWithMoreBackups(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
-	p.saves("dear")
-	p.saves("hello")
-	p.addSecond()
+	p := newSetUpUser(t)
+	p.saveLetter("dear")
+	p.saveLetter("hello")
+	p.addSecondTarget()
 	p.run(exitOK, "target", "remove", "target")
-	p.saves("goodbye")
+	p.saveLetter("goodbye")
 	p.run(exitOK, "target", "add", p.path("target"))
-	p.says(`There are more on "target": coffer history --target target`, exitOK, "history")
+	p.wantOutput(`There are more on "target": coffer history --target target`, exitOK, "history")
 }
 
-// ready sets a person up without questions.
-func ready(t *testing.T) *person {
+// newSetUpUser sets a person up without questions.
+func newSetUpUser(t *testing.T) *testUser {
 	t.Helper()
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.write("target/.keep", "")
 	if err := os.Remove(p.path("target/.keep")); err != nil {
 		t.Fatal(err)
@@ -121,8 +121,8 @@ func ready(t *testing.T) *person {
 	return p
 }
 
-// addSecond adds the folder "second" as another target.
-func (p *person) addSecond() {
+// addSecondTarget adds the folder "second" as another target.
+func (p *testUser) addSecondTarget() {
 	p.t.Helper()
 	if err := os.Mkdir(p.path("second"), 0o700); err != nil {
 		p.t.Fatal(err)
@@ -132,9 +132,9 @@ func (p *person) addSecond() {
 
 // A command that changes settings names their file, unless it is the usual one.
 func TestUnusualSettings(t *testing.T) {
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.env = []string{"COFFER_CONFIG=" + p.path("other.toml")}
-	for _, args := range [][]string{{"setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key")}, {"skip", "*.iso"}, {"backup"}, {"off", "--yes"}} {
+	for _, args := range [][]string{{"setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key")}, {"exclude", "*.iso"}, {"backup"}, {"off", "--yes"}} {
 		if got := p.run(exitOK, args...); strings.HasSuffix(got, "  Changed ~/other.toml.\n") == (args[0] == "backup") {
 			t.Errorf("coffer %s prints\n%s", args[0], got)
 		}
@@ -145,13 +145,13 @@ func TestUnusualSettings(t *testing.T) {
 func TestCommentsInSettings(t *testing.T) {
 	need.Slow(t)
 	const file = ".config/coffer/coffer.toml"
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.Append(file, "\n[log] # mine\nlevel = \"warn\"\n\n[keep]\nall = true\n")
-	p.addSecond()
-	p.run(exitOK, "skip", "*.iso")
+	p.addSecondTarget()
+	p.run(exitOK, "exclude", "*.iso")
 	p.run(exitOK, "backup")
 
-	next := newPerson(t)
+	next := newTestUser(t)
 	next.run(exitOK, "recover", "--yes", "--target", p.path("second"), "--paper-key", p.home+".key")
 	if got := next.Read(file); got != p.Read(file) || !strings.Contains(got, "[log] # mine") {
 		t.Errorf("%s\nbecame\n%s", p.Read(file), got)
@@ -161,7 +161,7 @@ func TestCommentsInSettings(t *testing.T) {
 // A target on the disk of the files is allowed, with a warning. A symlink does not hide it, and another disk gets none.
 func TestSameDisk(t *testing.T) {
 	need.Slow(t)
-	p, other := newPerson(t), testuser.PlugIn(t, "Backup")
+	p, other := newTestUser(t), testuser.PlugIn(t, "Backup")
 	if err := os.Symlink(t.TempDir(), filepath.Join(other.Path, "link")); err != nil {
 		t.Fatal(err)
 	}
@@ -184,19 +184,19 @@ func TestSameDisk(t *testing.T) {
 
 // A new target that is smaller than the files gets a warning, and the list of disks marks it.
 func TestSmallTarget(t *testing.T) {
-	p, disk := newPerson(t), testuser.PlugIn(t, "Small")
+	p, disk := newTestUser(t), testuser.PlugIn(t, "Small")
 
 	// The folder is hidden, because coffer would otherwise find it and refuse to add the same disk again.
 	testuser.Shell(t, p.home, "truncate -s 200000000 film; mkdir "+disk.Path+"/.first")
 	const warning = ` has \d+ MB free, but your files take 200 MB, so they may not fit`
-	s := p.types("setup", "--target", disk.Path+"/.first", "--paper-key", filepath.Join(t.TempDir(), "key"))
-	s.Reads(`"Small"` + warning)
-	s.Ends(exitOK)
-	s = p.types("target", "add")
-	s.Types(s.Reads(`(\d)  Small  \(\d+ MB free, too small\)`)[1])
-	s.Reads(`"Small 2"` + warning)
-	s.Ends(exitOK)
-	p.run(exitOK, "skip", "film")
+	s := p.startTerminal("setup", "--target", disk.Path+"/.first", "--paper-key", filepath.Join(t.TempDir(), "key"))
+	s.ExpectMatch(`"Small"` + warning)
+	s.ExpectExit(exitOK)
+	s = p.startTerminal("target", "add")
+	s.SendLine(s.ExpectMatch(`(\d)  Small  \(\d+ MB free, too small\)`)[1])
+	s.ExpectMatch(`"Small 2"` + warning)
+	s.ExpectExit(exitOK)
+	p.run(exitOK, "exclude", "film")
 	testuser.Shell(t, disk.Path, "mkdir third")
 	if got := p.run(exitOK, "target", "add", disk.Path+"/third"); strings.Contains(got, "may not fit") {
 		t.Error(got)
@@ -205,7 +205,7 @@ func TestSmallTarget(t *testing.T) {
 
 // A machine whose key file is damaged says how to get the key back.
 func TestDamagedKeyFile(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write(".local/state/coffer/backup.key", "")
 	if got := p.run(exitFailed, "backup"); !strings.Contains(got, "Rename this file, then recover the key: coffer recover") {
 		t.Errorf("got %s", got)
@@ -213,13 +213,13 @@ func TestDamagedKeyFile(t *testing.T) {
 	if err := os.Rename(p.path(".local/state/coffer/backup.key"), p.path("damaged")); err != nil {
 		t.Fatal(err)
 	}
-	p.says("coffer recover --no-files", exitFailed, "recover") // TestLostState continues from here
+	p.wantOutput("coffer recover --no-files", exitFailed, "recover") // TestLostState continues from here
 }
 
 // A setup fails after it has written the paper key, because the target is too new. With another target, the same
 // command works.
-func TestSetupElsewhere(t *testing.T) {
-	other, p, paper := ready(t), newPerson(t), filepath.Join(t.TempDir(), "paper")
+func TestSetupAgainAtOtherTarget(t *testing.T) {
+	other, p, paper := newSetUpUser(t), newTestUser(t), filepath.Join(t.TempDir(), "paper")
 	other.write("target/.coffer/layout", "coffer folder 2\n")
 	other.check(os.RemoveAll(other.path("target/repo")))
 	p.run(exitFailed, "setup", "--yes", "--target", other.path("target"), "--paper-key", paper)
@@ -231,7 +231,7 @@ func TestSetupElsewhere(t *testing.T) {
 
 // PowerShell writes "coffer key print --show > FILE" as UTF-16.
 func TestSecretInUTF16(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	text := utf16.Encode([]rune("\ufeff" + p.run(exitOK, "key", "print", "--show")))
 	var file []byte
 	for _, c := range text {
@@ -247,39 +247,39 @@ func TestRecoverTwice(t *testing.T) {
 	need.Slow(t)
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
-	first := ready(t)
+	first := newSetUpUser(t)
 	first.write("cake.md", "one")
 	first.run(exitOK, "backup")
 	last := first
 	for range 2 {
-		last = newPerson(t)
+		last = newTestUser(t)
 		last.run(exitOK, "recover", "--yes", "--target", first.path("target"), "--paper-key", first.home+".key")
 		last.write("cake.md", "changed in "+last.home)
 		last.run(exitOK, "backup")
 	}
-	last.sees("~/cake.md 3 versions, last today …", "find", "cake")
+	last.wantTranscript("~/cake.md 3 versions, last today …", "find", "cake")
 	if left, err := filepath.Glob(filepath.Join(temp, "coffer-*")); err != nil || len(left) > 0 {
 		t.Errorf("files are left in the temporary folder: %q, %v", left, err)
 	}
 }
 
-// A recovery that was interrupted begins again, also if the power failed before the settings were written.
+// A recovery that was interrupted starts again, also if the power failed before the settings were written.
 func TestInterruptRecover(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
+	old := newSetUpUser(t)
 	old.write("cake.md", "one")
 	old.run(exitOK, "backup")
-	p := newPerson(t)
+	p := newTestUser(t)
 	args := []string{"recover", "--target", old.path("target"), "--paper-key", old.home + ".key"}
-	x := p.types(args...)
-	x.Answers(wasStolen, "n")
-	x.Reads(`2  No`)
-	x.Interrupts()
-	x.Reads("To continue: coffer recover")
-	x.Ends(exitInterrupted)
+	x := p.startTerminal(args...)
+	x.Converse(titleWasStolen, "n")
+	x.ExpectMatch(`2  No`)
+	x.Interrupt()
+	x.ExpectMatch("To continue: coffer recover")
+	x.ExpectExit(exitInterrupted)
 	for range 2 {
 		p.run(exitOK, append(args, "--yes")...)
-		p.sees("~/cake.md 1 version, last today …", "find", "cake")
+		p.wantTranscript("~/cake.md 1 version, last today …", "find", "cake")
 		if err := os.Remove(p.path(".config/coffer/coffer.toml")); err != nil {
 			t.Fatal(err)
 		}
@@ -288,7 +288,7 @@ func TestInterruptRecover(t *testing.T) {
 
 // Files and folders that cannot be put back do not stop the backups of the new machine.
 func TestRecoverMostFiles(t *testing.T) {
-	old, place := ready(t), filepath.Join(t.TempDir(), "place")
+	old, place := newSetUpUser(t), filepath.Join(t.TempDir(), "place")
 	old.write("cake.md", "one")
 	if err := os.MkdirAll(filepath.Join(place, "folder"), 0o700); err != nil {
 		t.Fatal(err)
@@ -298,7 +298,7 @@ func TestRecoverMostFiles(t *testing.T) {
 	if err := errors.Join(os.RemoveAll(place), os.WriteFile(place, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.write("cake.md", "two")
 	p.write("Replaced", "in the way")
 	got := p.run(exitIncomplete, "recover", "--json", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
@@ -309,7 +309,7 @@ func TestRecoverMostFiles(t *testing.T) {
 
 // A folder in the settings may be a single file. It is found and restored by its path, also in another home folder.
 func TestSingleFile(t *testing.T) {
-	old := newPerson(t)
+	old := newTestUser(t)
 	old.write("Notes/notes.txt", "milk")
 	old.write("Notes/other", "not backed up")
 	if err := os.Mkdir(old.path("target"), 0o700); err != nil {
@@ -318,8 +318,8 @@ func TestSingleFile(t *testing.T) {
 	t.Cleanup(func() { os.Remove(old.home + ".key") })
 	old.run(exitOK, "setup", "--yes", "--folder", old.path("Notes/notes.txt"), "--target", old.path("target"), "--paper-key", old.home+".key")
 	old.run(exitOK, "backup")
-	old.sees("~/Notes/notes.txt 1 version, last today …", "find", "notes")
-	check := func(p *person) {
+	old.wantTranscript("~/Notes/notes.txt 1 version, last today …", "find", "notes")
+	check := func(p *testUser) {
 		t.Helper()
 		if got, err := os.ReadFile(p.path("Notes/notes.txt")); err != nil || string(got) != "milk" {
 			t.Errorf("got %q, %v", got, err)
@@ -328,7 +328,7 @@ func TestSingleFile(t *testing.T) {
 	old.write("Notes/notes.txt", "spoiled")
 	old.run(exitOK, "restore", old.path("Notes/notes.txt"))
 	check(old)
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.run(exitOK, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
 	check(p)
 	if settings, err := os.ReadFile(p.path(".config/coffer/coffer.toml")); err != nil || !strings.Contains(string(settings), `~/Notes/notes.txt`) {
@@ -339,7 +339,7 @@ func TestSingleFile(t *testing.T) {
 // The backup of a single file is not a backup of the folder around it, which may be backed up, too.
 func TestSingleFileInFolder(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
+	old := newSetUpUser(t)
 	old.write("Notes/notes.txt", "milk")
 	old.write("Notes/other", "eggs")
 	old.run(exitOK, "add", old.path("Notes"))
@@ -347,8 +347,8 @@ func TestSingleFileInFolder(t *testing.T) {
 	old.run(exitOK, "backup")
 	old.write("Notes/notes.txt", "more milk")
 	old.run(exitOK, "backup", old.path("Notes/notes.txt"))
-	old.sees("~/Notes/notes.txt 4 B\n~/Notes/other 4 B\n\nChanges:\n…\n…", "find", old.path("Notes"))
-	p := newPerson(t)
+	old.wantTranscript("~/Notes/notes.txt 4 B\n~/Notes/other 4 B\n\nChanges:\n…\n…", "find", old.path("Notes"))
+	p := newTestUser(t)
 	p.write("Notes/other", "flour")
 	got := p.run(exitOK, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
 	if !strings.Contains(got, "\n  ~/Notes/Replaced contains ") {
@@ -364,7 +364,7 @@ func TestSingleFileInFolder(t *testing.T) {
 // A path in the settings may be a symlink to a file, and later a folder. Commands find its backups by this path.
 func TestSingleFileChangesKind(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("dotfiles/profile", "one")
 	profile := p.path("folder/.profile")
 	if err := errors.Join(os.Mkdir(p.path("folder"), 0o700), os.Symlink("../dotfiles/profile", profile)); err != nil {
@@ -372,7 +372,7 @@ func TestSingleFileChangesKind(t *testing.T) {
 	}
 	p.run(exitOK, "add", profile)
 	p.run(exitOK, "backup", profile)
-	p.sees("~/folder/.profile 1 version, last today …", "find", ".profile")
+	p.wantTranscript("~/folder/.profile 1 version, last today …", "find", ".profile")
 	if err := os.Remove(profile); err != nil {
 		t.Fatal(err)
 	}
@@ -385,15 +385,15 @@ func TestSingleFileChangesKind(t *testing.T) {
 	}
 	p.write("folder/.profile/two", "two")
 	p.run(exitOK, "backup", profile)
-	p.sees("~/folder/.profile 2 versions, last today …", "find", ".profile")
-	p.sees("today … added two\ntoday … added .profile", "history", profile)
+	p.wantTranscript("~/folder/.profile 2 versions, last today …", "find", ".profile")
+	p.wantTranscript("today … added two\ntoday … added .profile", "history", profile)
 }
 
 // A target that was unplugged for some time has old settings. A recovery from there must not miss the folders that were
 // added meanwhile.
 func TestRecoverFromOldTarget(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
+	old := newSetUpUser(t)
 	second, added := old.path("second"), filepath.Join(t.TempDir(), "added")
 	if err := errors.Join(os.Mkdir(second, 0o700), os.Mkdir(added, 0o700)); err != nil {
 		t.Fatal(err)
@@ -418,12 +418,12 @@ func TestRecoverFromOldTarget(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	newPerson(t).run(exitOK, args...)
+	newTestUser(t).run(exitOK, args...)
 	if got, err := os.ReadFile(file); err != nil || string(got) != "butter" {
 		t.Errorf("got %q, %v", got, err)
 	}
 	move(second, old.path("away"))
-	if got := newPerson(t).run(exitIncomplete, args...); !strings.Contains(got, `! "second" is not responding and may have newer files.`) {
+	if got := newTestUser(t).run(exitIncomplete, args...); !strings.Contains(got, `! "second" is offline and may have newer files.`) {
 		t.Errorf("no warning that a newer backup may exist: %s", got)
 	}
 }
@@ -431,7 +431,7 @@ func TestRecoverFromOldTarget(t *testing.T) {
 // If the clock of the new machine is wrong, all backups may seem to come from the future. The recovery must still find
 // them.
 func TestRecoverWithWrongClock(t *testing.T) {
-	old := ready(t)
+	old := newSetUpUser(t)
 	old.write("cake.md", "one")
 	t.Setenv("HOME", old.home)
 	m, err := machine.Open(old.path(".config/coffer/coffer.toml"), machine.Options{})
@@ -446,7 +446,7 @@ func TestRecoverWithWrongClock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.run(exitOK, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
 	if got, err := os.ReadFile(p.path("cake.md")); err != nil || string(got) != "one" {
 		t.Errorf("got %q, %v", got, err)
@@ -455,9 +455,9 @@ func TestRecoverWithWrongClock(t *testing.T) {
 
 // A folder with backups has a note for people who open it. The note is not listed as an object, and coffer does not
 // overwrite the owner's changes.
-func TestFolderNote(t *testing.T) {
+func TestTargetReadme(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	note := p.path("target", "READ ME.txt")
 	if b, err := os.ReadFile(note); err != nil || !strings.Contains(string(b), `"coffer recover"`) {
 		t.Fatalf("the note is %q, %v", b, err)
@@ -469,7 +469,7 @@ func TestFolderNote(t *testing.T) {
 	p.write("cake.md", "one")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "check")
-	other := newPerson(t)
+	other := newTestUser(t)
 	other.run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key")
 	other.run(exitOK, "backup")
 	if b, err := os.ReadFile(note); err != nil || string(b) != "Anna's" {
@@ -488,7 +488,7 @@ func TestFolderNote(t *testing.T) {
 // Afterwards, coffer says how to get the folder back, and that it is not backed up.
 func TestRecoverWithoutNewestTarget(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
+	old := newSetUpUser(t)
 	if err := os.Mkdir(old.path("second"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -507,7 +507,7 @@ func TestRecoverWithoutNewestTarget(t *testing.T) {
 	if err := errors.Join(os.Rename(old.path("away"), old.path("target")), os.Rename(old.path("second"), old.path("away")), os.RemoveAll(photos)); err != nil {
 		t.Fatal(err)
 	}
-	p := newPerson(t)
+	p := newTestUser(t)
 	if got := p.run(exitIncomplete, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key"); !strings.Contains(got, "missing here: coffer history\n") {
 		t.Errorf("got %s", got)
 	}
@@ -527,10 +527,10 @@ func TestRecoverWithoutNewestTarget(t *testing.T) {
 	}
 }
 
-// A machine loses the id of its history. The history mentions the backups from before.
-func TestLostHistory(t *testing.T) {
+// A machine loses its machine ID. "coffer history" still mentions the backups from before.
+func TestLostMachineID(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("cake.md", "one")
 	p.run(exitOK, "backup")
 	if err := os.RemoveAll(p.path(".local/state/coffer/history")); err != nil {
@@ -540,19 +540,19 @@ func TestLostHistory(t *testing.T) {
 	if from == nil {
 		t.Fatal("the error does not name the machine")
 	}
-	p.sees("today … 3 B", "find", p.path("cake.md"), "--from", from[1])
+	p.wantTranscript("today … 3 B", "find", p.path("cake.md"), "--from", from[1])
 	p.write("cake.md", "changed")
 	p.run(exitOK, "backup")
 	more := regexp.MustCompile(`There are more backups of .+: coffer history --from '(.+)'`).FindStringSubmatch(p.run(exitOK, "history"))
 	if more == nil {
 		t.Fatal("the history does not mention the older backup")
 	}
-	p.sees("today … 3 B", "find", p.path("cake.md"), "--from", more[1])
+	p.wantTranscript("today … 3 B", "find", p.path("cake.md"), "--from", more[1])
 }
 
 // A copy of a target on another disk may lack the hidden files. It contains all backups, and replaces the original.
 func TestCopyWithoutHiddenFiles(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("cake.md", "one")
 	p.run(exitOK, "backup")
 	remove := func() {
@@ -565,15 +565,15 @@ func TestCopyWithoutHiddenFiles(t *testing.T) {
 	p.write("cake.md", "changed")
 	p.run(exitOK, "backup")
 	remove()
-	other := newPerson(t)
+	other := newTestUser(t)
 	other.run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key")
-	other.sees("~/cake.md 2 versions, last today …", "find", "cake")
+	other.wantTranscript("~/cake.md 2 versions, last today …", "find", "cake")
 }
 
 // A paper key needs no public file. If they are deleted or damaged, the next backup or check restores them.
 func TestLostProfile(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("cake.md", "one")
 	p.run(exitOK, "backup")
 	for _, lose := range []func(string) error{os.Remove, func(file string) error { return os.Truncate(file, 0) }} {
@@ -587,9 +587,9 @@ func TestLostProfile(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			other := newPerson(t)
+			other := newTestUser(t)
 			other.run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key")
-			other.sees("~/cake.md 1 version, last today …", "find", "cake")
+			other.wantTranscript("~/cake.md 1 version, last today …", "find", "cake")
 			p.run(exitOK, command)
 			other.run(exitOK, "check") // both machines agree on the id of the target
 		}
@@ -598,23 +598,23 @@ func TestLostProfile(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.run(exitOK, "backup") // of everything
-	newPerson(t).run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key")
+	newTestUser(t).run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key")
 }
 
 // If a target folder is missing, the message also says what to do if it was deleted.
 func TestDeletedTarget(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	if err := os.RemoveAll(p.path("target")); err != nil {
 		t.Fatal(err)
 	}
-	want := "✗ target: " + p.path("target") + " is not there.\n  Connect the disk or share of " + p.path("target") + ". If the folder was deleted: coffer target remove target\n  " + report.StayUnplugged + "\n"
+	want := "✗ target: " + p.path("target") + " is not there.\n  Connect the disk or share of " + p.path("target") + ". If the folder was deleted: coffer target remove target\n  " + report.KeepUnpluggedAdvice + "\n"
 	if got := p.run(exitTemporary, "backup"); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
 
 func TestFindAndRestore(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("Recipes/cake.md", "one")
 	p.write("Recipes/old/cheese cake.md", "cheese")
 	p.run(exitOK, "backup")
@@ -625,20 +625,20 @@ func TestFindAndRestore(t *testing.T) {
 	}
 	p.run(exitOK, "backup")
 
-	p.sees("~/Recipes/cake.md 2 versions, last today …\n~/Recipes/old/cheese\\ cake.md deleted today …", "find", "cake")
-	p.sees("~ 2 versions, last today …", "find", filepath.Base(p.home))
-	p.sees("today … 6 B\ntoday … 3 B", "find", p.path("Recipes/cake.md"))
-	p.sees("today … changed cake.md, added bread.md, deleted old/cheese cake.md\ntoday … added cake.md, old/cheese cake.md", "history", p.path("Recipes"))
-	p.sees("today … ~ changed Recipes/cake.md, added Recipes/bread.md, deleted Recipes/old/cheese cake.md\ntoday … ~ 3 files, … B", "history")
-	p.sees("✓ cheese cake.md is back, as of today …", "restore", p.path("Recipes/old/cheese cake.md"))
+	p.wantTranscript("~/Recipes/cake.md 2 versions, last today …\n~/Recipes/old/cheese\\ cake.md deleted today …", "find", "cake")
+	p.wantTranscript("~ 2 versions, last today …", "find", filepath.Base(p.home))
+	p.wantTranscript("today … 6 B\ntoday … 3 B", "find", p.path("Recipes/cake.md"))
+	p.wantTranscript("today … changed cake.md, added bread.md, deleted old/cheese cake.md\ntoday … added cake.md, old/cheese cake.md", "history", p.path("Recipes"))
+	p.wantTranscript("today … ~ changed Recipes/cake.md, added Recipes/bread.md, deleted Recipes/old/cheese cake.md\ntoday … ~ 3 files, … B", "history")
+	p.wantTranscript("✓ cheese cake.md is back, as of today …", "restore", p.path("Recipes/old/cheese cake.md"))
 	p.write("Recipes/cake.md", "by mistake")
-	p.sees("✓ cake.md is back, as of today …\n  The file that was here is now ~/Replaced/…/Recipes/cake.md", "restore", p.path("Recipes/cake.md"))
-	p.sees("✓ The last restore was undone: 1 file is back.", "restore", "--undo")
+	p.wantTranscript("✓ cake.md is back, as of today …\n  The file that was here is now ~/Replaced/…/Recipes/cake.md", "restore", p.path("Recipes/cake.md"))
+	p.wantTranscript("✓ The last restore was undone: 1 file is back.", "restore", "--undo")
 	if got, err := os.ReadFile(p.path("Recipes/cake.md")); err != nil || string(got) != "by mistake" {
 		t.Errorf("after the undo: %q, %v", got, err)
 	}
-	p.sees("✓ bread.md is already as it was today …\n  List older versions: coffer find ~/Recipes/bread.md", "restore", p.path("Recipes/bread.md"))
-	p.sees("✓ 2 files, 11 B, are in ~/Desktop/Recipes.", "restore", p.path("Recipes"), "--to", p.path("Desktop"))
+	p.wantTranscript("✓ bread.md is already as it was today …\n  List older versions: coffer find ~/Recipes/bread.md", "restore", p.path("Recipes/bread.md"))
+	p.wantTranscript("✓ 2 files, 11 B, are in ~/Desktop/Recipes.", "restore", p.path("Recipes"), "--to", p.path("Desktop"))
 	p.write("Desktop/Recipes/cake.md", "edited")
 	p.write("Desktop/Recipes/bread.md", "edited")
 	if got := p.run(exitIncomplete, "restore", "--undo"); strings.Count(got, "has changed since the restore and was kept") != 2 {
@@ -651,35 +651,35 @@ func TestFindAndRestore(t *testing.T) {
 	if got := p.run(exitUsage, "restore"); !strings.Contains(got, "For everything: coffer restore ~\n") {
 		t.Errorf("got %s", got)
 	}
-	if got := p.run(exitFailed, "find", "zzz"); got != "✗ No file named \"zzz\" in any backup.\n  See what is left out: coffer skip\n" {
+	if got := p.run(exitFailed, "find", "zzz"); got != "✗ No file named \"zzz\" in any backup.\n  See what is excluded: coffer exclude\n" {
 		t.Errorf("got %s", got)
 	}
 	p.run(exitFailed, "restore", p.path("Recipes/cake.md"), "--at", "yesterday")
-	p.sees(`✓ "target" is intact: 2 backups, … read.`, "check")
+	p.wantTranscript(`✓ "target" is intact: 2 backups, … read.`, "check")
 }
 
 // In a search, * matches any text. Files with a * in their names can still be found.
 func TestWildcards(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	for _, name := range []string{"Recipes/cake.md", "Recipes/Bread.MD", "Recipes/old/pie.md", "Recipes/a[1].txt", "Recipes/we*ird.txt"} {
 		p.write(name, name)
 	}
 	p.run(exitOK, "backup")
 	for word, want := range map[string]string{"*.md": "~/Recipes/Bread.MD …\n~/Recipes/cake.md …\n~/Recipes/old/pie.md …", "c*.md": "~/Recipes/cake.md …", "a[1]": `~/Recipes/a\[1\].txt …`, "e*ir": `~/Recipes/we\*ird.txt …`} {
-		p.sees(want, "find", word)
+		p.wantTranscript(want, "find", word)
 	}
 	if err := os.RemoveAll(p.path("Recipes")); err != nil {
 		t.Fatal(err)
 	}
-	p.sees("✓ Bread.MD is back, as of today …\n✓ cake.md is back, as of today …", "restore", p.path("Recipes/*.md"))
-	p.sees("✓ we*ird.txt is back, as of today …", "restore", p.path("Recipes/we*ird.txt"))
+	p.wantTranscript("✓ Bread.MD is back, as of today …\n✓ cake.md is back, as of today …", "restore", p.path("Recipes/*.md"))
+	p.wantTranscript("✓ we*ird.txt is back, as of today …", "restore", p.path("Recipes/we*ird.txt"))
 	p.run(exitFailed, "restore", p.path("Recipes/*.pdf"))
 }
 
 // TestTimes uses --at with a time before the first backup, and with a time that the shell has split into two arguments.
 func TestTimes(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("cake.md", "butter")
 	p.run(exitOK, "backup")
 	for want, args := range map[string][]string{
@@ -702,15 +702,15 @@ func TestTimes(t *testing.T) {
 // effect.
 func TestFolders(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("Documents/letter.txt", "dear")
 	p.write("Pictures/raw/1", "")
-	p.sees("✓ ~ is backed up to …", "backup", "Documents/letter.txt")
+	p.wantTranscript("✓ ~ is backed up to …", "backup", "Documents/letter.txt")
 	p.run(exitUsage, "backup", "Documents/missing")
-	p.sees("! ~/Documents is in ~, which is also backed up.\nIf one backup is enough: coffer remove ~/Documents\n✓ ~/Documents will be backed up from now on.", "add", "Documents")
+	p.wantTranscript("! ~/Documents is in ~, which is also backed up.\nIf one backup is enough: coffer remove ~/Documents\n✓ ~/Documents will be backed up from now on.", "add", "Documents")
 	patterns := func() (all [][]string) {
-		var folders []app.Skipped
-		if err := json.Unmarshal([]byte(p.run(exitOK, "skip", "--json")), &folders); err != nil {
+		var folders []app.ExcludeResult
+		if err := json.Unmarshal([]byte(p.run(exitOK, "exclude", "--json")), &folders); err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range folders {
@@ -719,47 +719,47 @@ func TestFolders(t *testing.T) {
 		return all
 	}
 	before := patterns()
-	p.run(exitOK, "skip", "*.iso", p.path("Pictures/raw"))
+	p.run(exitOK, "exclude", "*.iso", p.path("Pictures/raw"))
 	got := patterns()
 	if len(got) != 2 || !slices.Equal(got[0], append(before[0], "*.iso", p.path("Pictures/raw"))) || !slices.Equal(got[1], append(before[1], "*.iso")) {
 		t.Errorf("got %q, before %q", got, before)
 	}
-	p.run(exitOK, "skip", "--undo", "*.iso", p.path("Pictures/raw"))
+	p.run(exitOK, "exclude", "--undo", "*.iso", p.path("Pictures/raw"))
 	if got := patterns(); !reflect.DeepEqual(got, before) {
 		t.Errorf("got %q after the undo, want %q", got, before)
 	}
 }
 
-// "coffer skip" lists the btrfs snapshots that backups leave out.
-func TestSkipListsSnapshots(t *testing.T) {
+// "coffer exclude" lists the btrfs snapshots that backups exclude.
+func TestExcludeListsSnapshots(t *testing.T) {
 	need.Disks(t)
 	need.Programs(t, "mkfs.btrfs")
 	testuser.LockDisks(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	testuser.Shell(t, p.home, "mkdir disk; truncate -s 128M image; mkfs.btrfs -q image; mount -o loop image disk")
 	defer testuser.Shell(t, p.home, "umount --lazy disk")
 	testuser.Shell(t, p.path("disk"), "btrfs subvolume create home; btrfs subvolume snapshot -r home frozen")
-	if got := p.run(exitOK, "skip"); !strings.HasSuffix(got, "  snapshot  ~/disk/frozen\n") {
+	if got := p.run(exitOK, "exclude"); !strings.HasSuffix(got, "  snapshot  ~/disk/frozen\n") {
 		t.Error(got)
 	}
 }
 
 // A target is recognised even if it has another path on the new machine.
 func TestRecoverMovedTarget(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("cake.md", "butter")
 	p.run(exitOK, "backup")
 	if err := os.Rename(p.path("target"), p.path("moved")); err != nil {
 		t.Fatal(err)
 	}
-	other := newPerson(t)
-	other.says("last saved", exitOK, "recover", "--yes", "--target", p.path("moved"), "--paper-key", p.home+".key")
-	other.sees("target  folder  "+p.path("moved"), "target")
+	other := newTestUser(t)
+	other.wantOutput("last saved", exitOK, "recover", "--yes", "--target", p.path("moved"), "--paper-key", p.home+".key")
+	other.wantTranscript("target  folder  "+p.path("moved"), "target")
 }
 
 // If the record for --undo cannot be written, the restore is complete nevertheless, and says that it cannot be undone.
 func TestRestoreWithoutRecord(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("letter", "Dear Anna,")
 	p.run(exitOK, "backup")
 	p.write(".local/state/coffer/last-restore/in the way", "")
@@ -773,7 +773,7 @@ func TestRestoreWithoutRecord(t *testing.T) {
 // A restore names a program that still has the replaced file open. It never prints a database without its log.
 func TestRestoreInUse(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	testsqlite.Query(t, p.path("app.db"), "pragma journal_mode=wal;"+testsqlite.Create)
 	p.run(exitOK, "backup")
 	for _, discard := range []string{"--discard=false", "--discard"} {
@@ -793,7 +793,7 @@ func TestRestoreInUse(t *testing.T) {
 // A bad dump never replaces a good one.
 func TestBadDump(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	good := "--\n-- PostgreSQL database cluster dump\n" + strings.Repeat("row\n", 500) + "-- PostgreSQL database dump complete\n-- PostgreSQL database cluster dump complete\n"
 	p.write("dump", good)
 	p.run(exitOK, "add", "--as", "/dumps/shop.sql", "--", "cat", p.path("dump"))
@@ -816,8 +816,8 @@ func TestBadDump(t *testing.T) {
 
 func TestCommandOutput(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
-	p.sees("✓ Test run: 5 B in 0s.\n✓ Next: … 02:30.\nTo try it now: coffer backup /dumps/shop.sql", "add", "--as", "/dumps/shop.sql", "--schedule", "02:30", "--", "echo", "dump")
+	p := newSetUpUser(t)
+	p.wantTranscript("✓ Test run: 5 B in 0s.\n✓ Next: … 02:30.\nTo try it now: coffer backup /dumps/shop.sql", "add", "--as", "/dumps/shop.sql", "--schedule", "02:30", "--", "echo", "dump")
 	p.run(exitOK, "backup", "/dumps/shop.sql")
 	if got := p.run(exitOK, "restore", "/dumps/shop.sql", "--to", "-"); got != "dump\n" {
 		t.Errorf("printed %q", got)
@@ -838,7 +838,7 @@ func TestCommandOutput(t *testing.T) {
 }
 
 func TestMistypedPath(t *testing.T) {
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.write("Backup/x", "")
 	got := p.run(exitUsage, "setup", "--target", p.path("Bakcup"), "--folder", p.path("Backup"))
 	if want := "✗ There is no " + p.path("Bakcup") + ".\n  Did you mean " + p.path("Backup") + "?\n"; !strings.HasSuffix(got, want) {
@@ -856,14 +856,14 @@ func TestMistypedPath(t *testing.T) {
 // Each target has complete backups: one is lost, and the other restores everything.
 func TestTwoTargets(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("letter", "dear")
 	p.write("second/.keep", "")
 	if err := os.Remove(p.path("second/.keep")); err != nil {
 		t.Fatal(err)
 	}
 	p.run(exitOK, "backup")
-	p.sees("✓ Copied 1 backup.\n✓ Backups now also go to \"second\".", "target", "add", "--history", p.path("second"))
+	p.wantTranscript("✓ Copied 1 backup.\n✓ Backups now also go to \"second\".", "target", "add", "--history", p.path("second"))
 	p.run(exitOK, "backup")
 	if err := os.RemoveAll(p.path("target")); err != nil {
 		t.Fatal(err)
@@ -883,9 +883,9 @@ func TestTwoTargets(t *testing.T) {
 // an older backup at the second target is damaged, which must not hide the others, and is no gap.
 func TestRestoreFromNewestTarget(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("letter", "old")
-	p.addSecond()
+	p.addSecondTarget()
 	p.run(exitOK, "backup")
 	if err := os.Rename(p.path("target"), p.path("unplugged")); err != nil {
 		t.Fatal(err)
@@ -916,7 +916,7 @@ func TestRestoreFromNewestTarget(t *testing.T) {
 
 // Two disks take turns at one path. Each has its own keys, so a backup must not go to the wrong one.
 func TestSwappedDisks(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("letter", "dear")
 	p.run(exitOK, "backup")
 	if err := errors.Join(os.CopyFS(p.path("copy"), os.DirFS(p.path("target"))), os.Mkdir(p.path("second"), 0o700)); err != nil {
@@ -939,7 +939,7 @@ func TestSwappedDisks(t *testing.T) {
 
 // The user gives a target another name in the settings. This machine still knows its backups there.
 func TestRenamedTarget(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("letter", "dear")
 	p.run(exitOK, "backup")
 	settings, err := os.ReadFile(p.path(".config/coffer/coffer.toml"))
@@ -947,13 +947,13 @@ func TestRenamedTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.write(".config/coffer/coffer.toml", strings.Replace(string(settings), "name = 'target'", "name = 'disk'", 1))
-	p.sees("today … 4 B", "find", p.path("letter"))
+	p.wantTranscript("today … 4 B", "find", p.path("letter"))
 }
 
-// If only the settings are left, "coffer recover" says how to begin again. The new state continues the old backups.
+// If only the settings are left, "coffer recover" says how to start again. The new state continues the old backups.
 func TestLostState(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("letter", "dear")
 	p.run(exitOK, "backup")
 	if err := os.RemoveAll(p.path(".local/state")); err != nil {
@@ -969,20 +969,20 @@ func TestLostState(t *testing.T) {
 	p.write("letter", "hello")
 	p.run(exitOK, "recover", "--no-files", "--target", p.path("target"), "--paper-key", p.home+".key")
 	p.run(exitOK, "backup")
-	p.sees("today … 5 B\ntoday … 4 B", "find", p.path("letter"))
+	p.wantTranscript("today … 5 B\ntoday … 4 B", "find", p.path("letter"))
 }
 
 // The ID of a backup belongs to one target.
 func TestForgetAtOneTarget(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
-	p.addSecond()
+	p := newSetUpUser(t)
+	p.addSecondTarget()
 	for _, text := range []string{"one", "two"} {
 		p.write("letter", text)
 		p.run(exitOK, "backup")
 	}
 	for _, name := range []string{"target", "second"} {
-		backups := func() (all []history.Changed) {
+		backups := func() (all []catalog.ChangeSet) {
 			if err := json.Unmarshal([]byte(p.run(exitOK, "history", "--json", "--target", name)), &all); err != nil {
 				t.Fatal(err)
 			}
@@ -1004,8 +1004,8 @@ func TestForgetAtOneTarget(t *testing.T) {
 }
 
 // After a mistake in the settings file, each command says how to correct it, and what the service does meanwhile.
-func TestMistakeInSettings(t *testing.T) {
-	p := ready(t)
+func TestInvalidSettings(t *testing.T) {
+	p := newSetUpUser(t)
 	p.write(".config/coffer/coffer.toml", "hots = 'laptop'\n")
 	for _, command := range []string{"status", "backup", "config"} {
 		if got := p.run(exitConfig, command); !strings.Contains(got, "coffer config edit") || !strings.Contains(got, "keeps the previous settings") {
@@ -1015,7 +1015,7 @@ func TestMistakeInSettings(t *testing.T) {
 }
 
 func TestStatusWithoutService(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	if got := p.run(exitFailed, "status"); !strings.HasPrefix(got, "! The service is not running, so new changes are not backed up.\n") {
 		t.Errorf("got %s", got)
 	}
@@ -1036,7 +1036,7 @@ func TestStatusWithoutService(t *testing.T) {
 }
 
 func TestCompletion(t *testing.T) {
-	p := newPerson(t)
+	p := newTestUser(t)
 	if got := p.run(exitOK, "__complete", "reco"); !strings.HasPrefix(got, "recover\t") {
 		t.Errorf("got %s", got)
 	}
@@ -1051,16 +1051,16 @@ func TestCompletion(t *testing.T) {
 
 // After a key was stolen, the history moves to backups with a new key.
 func TestImportWithAnotherKey(t *testing.T) {
-	old, p := ready(t), ready(t)
+	old, p := newSetUpUser(t), newSetUpUser(t)
 	old.write("letter", "dear")
 	old.run(exitOK, "backup")
-	p.sees("✓ Imported 1 backup to \"target\"; 0 were already there.\nTo see the backups of …: coffer history --from …", "import", old.path("target"), "--paper-key", old.home+".key")
+	p.wantTranscript("✓ Imported 1 backup to \"target\"; 0 were already there.\nTo see the backups of …: coffer history --from …", "import", old.path("target"), "--paper-key", old.home+".key")
 	p.run(exitWrongKey, "import", old.path("target"), "--paper-key", p.home+".key")
 }
 
 // The result of a check stays on the screen after the progress bar.
 func TestCheckOnTerminal(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("cake.md", "butter")
 	p.run(exitOK, "backup")
 	snapshots, err := filepath.Glob(p.path("target/repo/*/snapshots/*"))
@@ -1080,8 +1080,8 @@ func TestCheckOnTerminal(t *testing.T) {
 		{exitOK, "✓ Repaired 1 damaged file.\n✓ \"target\" is intact: 1 backup, ", []string{"check", "--repair"}},
 		{exitOK, "✓ \"target\" is intact: 1 backup, ", []string{"check"}},
 	} {
-		s := p.types(step.args...)
-		s.Ends(step.status)
+		s := p.startTerminal(step.args...)
+		s.ExpectExit(step.status)
 		if got := s.Text(); !strings.Contains(got, step.want) || strings.Contains(got, "0 B of 0 B") {
 			t.Errorf("coffer %s shows %q, want %q", strings.Join(step.args, " "), got, step.want)
 		}
@@ -1090,21 +1090,21 @@ func TestCheckOnTerminal(t *testing.T) {
 
 // Setup accepts a typed folder instead of a number. Enter lists the places again, and b leads back to the list.
 func TestChooseTarget(t *testing.T) {
-	p := newPerson(t)
+	p := newTestUser(t)
 	if err := os.Mkdir(p.path("usb"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := p.types("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
-	s.Answers("A folder\n>", "")
-	s.Types(s.Reads(`(\d)  Online storage[^>]+> `)[1])
-	s.Answers("Address (such as …): ", "b")
-	s.Answers("A folder\n>", "https://s3.example.org/anna")
-	s.Answers("Access key: ", "b")
-	s.Answers("A folder\n>", "rclone::sftp,ssh=program:backups")
-	s.Answers("without options: rclone:NAME:PATH.", "~/usc")
-	s.Reads(`Did you mean .*/usb\?\r\n[^>]+> `)
-	s.Types("~/usb")
-	s.Ends(exitOK)
+	s := p.startTerminal("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
+	s.Converse("A folder\n>", "")
+	s.SendLine(s.ExpectMatch(`(\d)  Online storage[^>]+> `)[1])
+	s.Converse("Address (such as …): ", "b")
+	s.Converse("A folder\n>", "https://s3.example.org/anna")
+	s.Converse("Access key: ", "b")
+	s.Converse("A folder\n>", "rclone::sftp,ssh=program:backups")
+	s.Converse("without options: rclone:NAME:PATH.", "~/usc")
+	s.ExpectMatch(`Did you mean .*/usb\?\r\n[^>]+> `)
+	s.SendLine("~/usb")
+	s.ExpectExit(exitOK)
 	if made, err := filepath.Glob(p.path("usb/coffer.json*")); err != nil || len(made) == 0 {
 		t.Errorf("no backups in the typed folder: %v", err)
 	}
@@ -1113,21 +1113,21 @@ func TestChooseTarget(t *testing.T) {
 // Setup tries an SSH server at once. If it cannot log in, the user can type the address again.
 func TestChooseServer(t *testing.T) {
 	need.Slow(t)
-	p, server := newPerson(t), testssh.Start(t)
+	p, server := newTestUser(t), testssh.Start(t)
 	p.env = []string{"PATH=" + server.Path}
-	s := p.types("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
-	s.Types(s.Reads(`(\d)  A NAS or server[^>]+> `)[1])
+	s := p.startTerminal("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))
+	s.SendLine(s.ExpectMatch(`(\d)  A NAS or server[^>]+> `)[1])
 	for _, user := range []string{"nobody-here@", ""} {
-		s.Sees("Address (such as sftp://…): ")
-		s.Types("sftp://" + user + server.Address + server.Dir + "/backups")
+		s.Expect("Address (such as sftp://…): ")
+		s.SendLine("sftp://" + user + server.Address + server.Dir + "/backups")
 	}
-	s.Ends(exitOK)
+	s.ExpectExit(exitOK)
 	p.run(exitOK, "backup")
 }
 
 // After a repair that found no copy, a check still reports the loss, until a backup stores the files again.
 func TestRepairFromFiles(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("letter", strings.Repeat("dear ", 10000))
 	p.run(exitOK, "backup")
 	packs, err := filepath.Glob(p.path("target/repo/*/packs/*/*"))
@@ -1147,7 +1147,7 @@ func TestRepairFromFiles(t *testing.T) {
 
 // Mistakes in arguments are found before a command changes or runs anything.
 func TestWrongArguments(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	before, err := os.ReadFile(p.path(".config/coffer/coffer.toml"))
 	if err != nil {
 		t.Fatal(err)
@@ -1163,7 +1163,7 @@ func TestWrongArguments(t *testing.T) {
 		"✗ \"ab\": want 3 to 128 letters, digits, \"-\", \"_\" and \".\".\n":                                                          {"s3", "key", "add", "ab"},
 		"✗ \"s3://a\": want the name of a bucket, such as \"photos\", or a prefix, such as \"photos*\".\n":                            {"s3", "key", "add", "--bucket", "s3://a"},
 		"✗ \"25:00\" is not a time such as \"02:30\", \"Sat 12:00\", \"Mon..Fri 20:15\".\n":                                           {"add", "--as", "/dump", "--schedule", "25:00", "--", "touch", p.path("ran")},
-		"✗ \"#a#\" would have no effect: # starts a comment.\n  coffer skip '\\#a#'\n":                                                {"skip", "#a#"},
+		"✗ \"#a#\" would have no effect: # starts a comment.\n  coffer exclude '\\#a#'\n":                                             {"exclude", "#a#"},
 		"✗ A restic repository must be in a folder or a bucket.\n  Mount it as a folder first, with \"sshfs\" or \"rclone mount\".\n": {"import", "rclone:drive:restic"},
 	} {
 		if got := p.run(exitUsage, args...); got != want {
@@ -1179,19 +1179,19 @@ func TestWrongArguments(t *testing.T) {
 }
 
 // Each target has its own IDs. If a backup was deleted at one target only, coffer says so.
-func TestForgetNamesOtherTargets(t *testing.T) {
-	p := ready(t)
+func TestForgetReportsOtherTargets(t *testing.T) {
+	p := newSetUpUser(t)
 	p.write("two/x", "")
 	if err := os.Remove(p.path("two/x")); err != nil {
 		t.Fatal(err)
 	}
 	p.run(exitOK, "target", "add", p.path("two"))
 	p.run(exitOK, "backup")
-	var all []history.Changed
+	var all []catalog.ChangeSet
 	if err := json.Unmarshal([]byte(p.run(exitOK, "history", "--target", "two", "--json")), &all); err != nil || len(all) != 1 {
 		t.Fatalf("%+v, %v", all, err)
 	}
-	p.sees("\"two\" can then no longer restore:\n• …\ntwo: 1 backup deleted, 0 backups kept, 0 B freed.\n! Nothing changed at \"target\": each target has its own IDs.\nList them: coffer history --target target", "forget", "--yes", all[0].ID)
+	p.wantTranscript("\"two\" can then no longer restore:\n• …\ntwo: 1 backup deleted, 0 backups kept, 0 B freed.\n! Nothing changed at \"target\": each target has its own IDs.\nList them: coffer history --target target", "forget", "--yes", all[0].ID)
 	if got := p.run(exitOK, "forget", "--undo", all[0].ID); got != "✓ 1 backup is at \"two\" again.\n" {
 		t.Error(got)
 	}
@@ -1202,15 +1202,15 @@ func TestMount(t *testing.T) {
 	need.Slow(t)
 	need.FUSE(t)
 	need.Programs(t, "fusermount3")
-	p, dir := ready(t), filepath.Join(t.TempDir(), "new")
+	p, dir := newSetUpUser(t), filepath.Join(t.TempDir(), "new")
 	for _, script := range []string{"echo one >a; ln a hard; ln -s a soft; truncate -s 9M sparse", "echo two >a"} {
 		testuser.Shell(t, p.home, "mkdir -p files; cd files; "+script)
 		p.run(exitOK, "backup")
 	}
-	s := p.types("mount", dir)
-	s.Reads("Ctrl-C unmounts them")
-	defer s.Ends(exitOK)
-	defer s.Interrupts()
+	s := p.startTerminal("mount", dir)
+	s.ExpectMatch("Ctrl-C unmounts them")
+	defer s.ExpectExit(exitOK)
+	defer s.Interrupt()
 	testuser.Shell(t, dir, `diff -r --no-dereference latest/files `+p.path("files")+`
 		test latest/files/a -ef latest/files/hard
 		test "$(cat ./~/*/files/soft | sort | xargs)" = "one two two"`)
@@ -1220,27 +1220,27 @@ func TestMountWarnsAboutStaleFile(t *testing.T) {
 	need.Slow(t)
 	need.FUSE(t)
 	need.Programs(t, "fusermount3")
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
-	p, dir := ready(t), t.TempDir()
+	p, dir := newSetUpUser(t), t.TempDir()
 	p.write("letter", "first")
 	p.run(exitOK, "backup")
 	p.Sh("echo second >letter; chmod 0 letter")
 	p.run(exitIncomplete, "backup")
 
-	s := p.types("mount", dir)
-	s.Reads("Ctrl-C unmounts them")
-	defer s.Ends(exitOK)
-	defer s.Interrupts()
+	s := p.startTerminal("mount", dir)
+	s.ExpectMatch("Ctrl-C unmounts them")
+	defer s.ExpectExit(exitOK)
+	defer s.Interrupt()
 	testuser.Shell(t, dir, `test "$(cat latest/letter)" = first`)
-	s.Reads("letter was changing or unreadable")
+	s.ExpectMatch("letter was changing or unreadable")
 }
 
 // If an import could not read a file, the next import says so again, and how to repeat it.
 func TestImportIncomplete(t *testing.T) {
 	need.Slow(t)
-	old, p := ready(t), ready(t)
+	old, p := newSetUpUser(t), newSetUpUser(t)
 	old.write("letter", strings.Repeat("dear ", 10000))
 	old.run(exitOK, "backup")
 	packs, err := filepath.Glob(old.path("target/repo/*/packs/*/*"))
@@ -1271,7 +1271,7 @@ func TestImportIncomplete(t *testing.T) {
 }
 
 func TestConfigShowsCommands(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("wiki/page", "")
 	p.run(exitOK, "add", p.path("wiki"), "--before", "date > now && sync")
 	if got := p.run(exitOK, "config"); !strings.Contains(got, `before = 'date > now && sync'`) {
@@ -1281,7 +1281,7 @@ func TestConfigShowsCommands(t *testing.T) {
 
 // A message never changes the name of a command.
 func TestCommandFails(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	if got := p.run(exitFailed, "add", "--as", "/dump", "--", "false"); got != "✗ Nothing was saved, because false failed: exit status 1.\n" {
 		t.Error(got)
 	}
@@ -1289,8 +1289,8 @@ func TestCommandFails(t *testing.T) {
 
 // Forget frees the space of a target even if another target is missing.
 func TestForgetWithoutOneTarget(t *testing.T) {
-	p := ready(t)
-	p.addSecond()
+	p := newSetUpUser(t)
+	p.addSecondTarget()
 	p.run(exitOK, "backup")
 	if err := os.Rename(p.path("target"), p.path("away")); err != nil {
 		t.Fatal(err)
@@ -1302,21 +1302,21 @@ func TestForgetWithoutOneTarget(t *testing.T) {
 
 // Four machines have the same name and the same two targets. At both targets, each machine sees its own history. With
 // --from, it can choose another machine.
-func TestNamesakes(t *testing.T) {
+func TestMachinesWithSameName(t *testing.T) {
 	need.Slow(t)
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := ready(t)
+	first := newSetUpUser(t)
 	if err := os.Mkdir(first.path("second"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	first.run(exitOK, "target", "add", first.path("second"))
 	first.write("letter", "1")
 	first.run(exitOK, "backup")
-	recovered := func(status int) *person {
-		p := newPerson(t)
+	recovered := func(status int) *testUser {
+		p := newTestUser(t)
 		p.run(status, "recover", "--yes", "--target", first.path("target"), "--paper-key", first.home+".key")
 		return p
 	}
@@ -1332,42 +1332,42 @@ func TestNamesakes(t *testing.T) {
 		t.Errorf("history of an unknown machine: %s", got)
 	}
 	for _, target := range []string{"target", "second"} {
-		last.sees("today … 4 B\ntoday … 1 B", "find", last.path("letter"), "--target", target)
+		last.wantTranscript("today … 4 B\ntoday … 1 B", "find", last.path("letter"), "--target", target)
 		got := last.run(exitUsage, "find", last.path("letter"), "--target", target, "--from", host)
 		names := regexp.MustCompile(`--from '(.+)', last saved today`).FindAllStringSubmatch(got, -1)
 		if len(names) != 2 {
 			t.Fatalf("got %s", got)
 		}
-		last.sees("today … 3 B\ntoday … 1 B", "find", last.path("letter"), "--from", names[0][1])
-		last.sees("today … 2 B\ntoday … 1 B", "find", last.path("letter"), "--from", names[1][1])
+		last.wantTranscript("today … 3 B\ntoday … 1 B", "find", last.path("letter"), "--from", names[0][1])
+		last.wantTranscript("today … 2 B\ntoday … 1 B", "find", last.path("letter"), "--from", names[1][1])
 	}
 }
 
 // The target of another person is at the same path, and has lost its coffer.json.
 func TestOtherTargetWithoutPublicFile(t *testing.T) {
-	p := ready(t)
-	p.saves("mine")
-	other := ready(t)
-	other.saves("hers")
+	p := newSetUpUser(t)
+	p.saveLetter("mine")
+	other := newSetUpUser(t)
+	other.saveLetter("hers")
 	testuser.Shell(t, p.home, "rm -r target && cp -a "+other.path("target")+" target && rm target/coffer.json*")
 
-	p.says("contains another target", exitFailed, "backup")
+	p.wantOutput("contains another target", exitFailed, "backup")
 	testuser.Shell(t, p.home, "diff -r target/repo "+other.path("target/repo"))
 }
 
 func TestSecretFilesOfEndpoint(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	const settings = ".config/coffer/coffer.toml"
 	const secret = "a secret of my own; $(date)"
 	p.run(exitOK, "s3", "key", "add", "made")
 	p.check(os.WriteFile(p.path("secret"), []byte(secret), 0o600))
 	own := config.S3Key{AccessKey: "own", SecretFile: p.path("secret")}
-	p.check(config.Add(p.path(settings), &config.User{S3: config.S3{Keys: []config.S3Key{own}}}))
-	p.says("AWS_SECRET_ACCESS_KEY='"+secret+"'", exitOK, "s3", "env", "--key", "own")
+	p.check(config.Add(p.path(settings), &config.Settings{S3: config.S3{Keys: []config.S3Key{own}}}))
+	p.wantOutput("AWS_SECRET_ACCESS_KEY='"+secret+"'", exitOK, "s3", "env", "--key", "own")
 
 	p.run(exitOK, "--config", settings, "s3", "key", "remove", "made")
-	p.lacksFile(".config/coffer/secrets/s3-key-made")
+	p.wantNoFile(".config/coffer/secrets/s3-key-made")
 
 	p.run(exitOK, "off", "--yes")
-	p.hasFile("secret", secret)
+	p.wantFile("secret", secret)
 }

@@ -21,21 +21,21 @@ Before it deletes a backup that the policy would keep, forget shows which files 
 then no longer restore, and asks.
 
 The policy always keeps the latest backup of each folder, and deletes nothing while a ransomware
-alert is open. It covers only the folders in this machine's settings; use --from for any
-other machine, including one that this machine replaced.
+alert is open. It covers only the folders in this computer's settings; use --from for any
+other computer, including one that this computer replaced.
 
---old-key deletes backups made with an earlier key, provided that the same machine has since
-backed up the folder with the new key. With --from, it deletes all of that machine's backups
+--old-key deletes backups made with an earlier key, provided that the same computer has since
+backed up the folder with the new key. With --from, it deletes all of that computer's backups
 that use an earlier key.
 
---undo without an ID recovers backups that another machine deleted.
+--undo without an ID recovers backups that another computer deleted.
 
 The service reclaims the space within three days. Use --now to reclaim it immediately, except on
 cloud drives. If a target is full, "coffer room" shows what else you can delete.`,
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
 		Args:    cobra.ArbitraryArgs,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.result(a.Forget(ctx, m, args, &f))
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.emitResult(a.Forget(ctx, m, args, &f))
 		}),
 	}
 	addFromFlags(cmd, &f.From)

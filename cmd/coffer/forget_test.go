@@ -11,8 +11,8 @@ import (
 	"coffer/test/need"
 )
 
-// backsUpAt makes a backup of the first folder that bears the given time.
-func (p *person) backsUpAt(at time.Time) {
+// backUpAt makes a backup of the first folder that bears the given time.
+func (p *testUser) backUpAt(at time.Time) {
 	p.t.Helper()
 	m := p.open()
 	folder := m.Settings.Folders[0]
@@ -26,25 +26,25 @@ func (p *person) backsUpAt(at time.Time) {
 // give up the hourly backups.
 func TestFullTargetOffersHourlyBackups(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	noon := time.Date(2024, time.May, 6, 12, 0, 0, 0, time.Local)
 	p.write("letter", "dear")
 	p.write("wedding.jpg", "the only copy")
-	p.backsUpAt(noon)
+	p.backUpAt(noon)
 	p.check(os.Remove(p.path("wedding.jpg")))
-	p.backsUpAt(noon.Add(3 * time.Hour))
-	p.saves("hello")
-	p.check(p.open().Targets()[0].Update(func(s *machine.State) { s.Full = "~" }))
+	p.backUpAt(noon.Add(3 * time.Hour))
+	p.saveLetter("hello")
+	p.check(p.open().Targets()[0].Update(func(s *machine.State) { s.OutOfSpaceFolder = "~" }))
 
-	p.says("coffer room", exitOK, "forget", "--now")
+	p.wantOutput("coffer room", exitOK, "forget", "--now")
 	got := p.run(exitOK, "room")
 	offer := regexp.MustCompile(`^Your backups take .*\n  Move to a bigger disk.*\n.*\nYou can also .*\n(?s:.*)` +
 		`  .*: Delete 1 hourly backup\n    ! .* 1 file no longer on this computer.*\n    coffer (forget .*)\n`).FindStringSubmatch(got)
 	if offer == nil {
 		t.Fatalf("got\n%s", got)
 	}
-	p.says("~/wedding.jpg", exitUsage, strings.Fields(offer[1])...)
-	p.says("the only copy", exitOK, "restore", "~/wedding.jpg", "--to", "-")
+	p.wantOutput("~/wedding.jpg", exitUsage, strings.Fields(offer[1])...)
+	p.wantOutput("the only copy", exitOK, "restore", "~/wedding.jpg", "--to", "-")
 
 	got = p.run(exitOK, append(strings.Fields(offer[1]), "--yes")...)
 	if !strings.Contains(got, "1 backup deleted, 2 backups kept") || strings.Contains(p.run(exitOK, "room"), "hourly") {

@@ -15,7 +15,7 @@ import (
 )
 
 func (a *cli) friendsCommand() *cobra.Command {
-	show := a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+	show := a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		return a.listFriends(ctx, m)
 	})
 
@@ -29,7 +29,7 @@ vote, and membership changes require a majority.
 Nobody can guess your password without your card. An attacker who has the card gets ten guesses,
 or a few more by cutting the servers off from each other for hours. If one of three friends
 helps the attacker, the limit rises to twenty; if two do, there is no limit.`,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if address != "" {
 				if err := m.VaultClient().SetPublicAddress(ctx, address); err != nil {
 					return err
@@ -52,12 +52,12 @@ yours, replacing any previous one. If a server has moved, enter its new address 
 In a script, pass the invitation or pairing code on standard input.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := os.Lstat(a.ConfigFile); errors.Is(err, os.ErrNotExist) && a.Interactive {
-				return a.result(a.Setup(cmd.Context(), new(app.SetupOptions)))
+				return a.emitResult(a.Setup(cmd.Context(), new(app.SetupOptions)))
 			}
 			run := func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return a.answerVault(a.JoinVault(ctx, m, &f))
+				return a.emitVault(a.JoinVault(ctx, m, &f))
 			}
-			return a.on(run)(cmd, args)
+			return a.withMachine(run)(cmd, args)
 		},
 	}
 	join.Flags().BoolVar(&f.NewVault, "new", false,
@@ -71,9 +71,9 @@ In a script, pass the invitation or pairing code on standard input.`,
 		Long: `Print an invitation that lets someone use the servers. An invitation does not count as a
 vote, so if the person runs a server and should become a friend, also run
 "coffer friends confirm NAME".`,
-		Args: arguments(1, 1),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.result(a.Invite(ctx, m, args[0]))
+		Args: argCount(1, 1),
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.emitResult(a.Invite(ctx, m, args[0]))
 		}),
 	}
 
@@ -84,9 +84,9 @@ vote, so if the person runs a server and should become a friend, also run
 their computer. Get the code by phone or in person, because it proves who used your invitation.
 Once they have a server and a majority of the votes, they become a friend, replacing any friend
 of the same name. In a script, pass the code on standard input.`,
-		Args: arguments(1, 1),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.answerVault(a.ConfirmFriend(ctx, m, args[0]))
+		Args: argCount(1, 1),
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.emitVault(a.ConfirmFriend(ctx, m, args[0]))
 		}),
 	}
 
@@ -95,9 +95,9 @@ of the same name. In a script, pass the code on standard input.`,
 		Short: "Vote to remove a friend",
 		Long: `Vote to remove a friend, and revoke the invitations you issued for that name. The removal takes
 effect once a majority of the friends have voted for it.`,
-		Args: arguments(1, 1),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.answerVault(a.RemoveFriend(ctx, m, args[0]))
+		Args: argCount(1, 1),
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.emitVault(a.RemoveFriend(ctx, m, args[0]))
 		}),
 	}
 
@@ -105,34 +105,34 @@ effect once a majority of the friends have voted for it.`,
 	return cmd
 }
 
-// friendsShown is the output of "friends" with --json.
-type friendsShown struct {
-	Friends []friendShown `json:"friends"`
-	Checks  problem.List  `json:"checks"`
-	Code    string        `json:"code,omitempty"` // to read out to the friends, while you wait for their votes
+// friendsResult is the output of "friends" with --json.
+type friendsResult struct {
+	Friends []friendResult `json:"friends"`
+	Checks  problem.List   `json:"checks"`
+	Code    string         `json:"code,omitempty"` // to read out to the friends, while you wait for their votes
 }
 
-type friendShown struct {
+type friendResult struct {
 	Name    string `json:"name"`
 	Address string `json:"address,omitempty"` // at which this machine has last reached the server
-	Answers bool   `json:"answers"`
+	Online  bool   `json:"online"`
 }
 
-// answerVault prints the vault's state as JSON if --json is set and state is not nil. It does so even if the preceding
+// emitVault prints the vault's state as JSON if --json is set and state is not nil. It does so even if the preceding
 // operation failed with err. It returns err, joined with any error from printing.
-func (a *cli) answerVault(state *app.VaultState, err error) error {
+func (a *cli) emitVault(state *app.VaultState, err error) error {
 	if state == nil {
 		return err
 	}
 
-	out := friendsShown{Checks: state.Checks}
+	out := friendsResult{Checks: state.Checks}
 	if state.Candidacy != nil {
 		out.Code = state.Candidacy.Code.String()
 	}
 	for _, f := range state.Friends {
-		out.Friends = append(out.Friends, friendShown{f.Name, f.Address, f.Silent.IsZero()})
+		out.Friends = append(out.Friends, friendResult{f.Name, f.Address, f.OfflineSince.IsZero()})
 	}
-	return errors.Join(err, a.answer(out))
+	return errors.Join(err, a.emitJSON(out))
 }
 
 // listFriends checks the vault, and lists the friends and the open invitations.
@@ -149,13 +149,13 @@ func (a *cli) listFriends(ctx context.Context, m *machine.Machine) error {
 	a.printText("")
 	t := a.table()
 	for _, f := range r.Friends {
-		state := ask.Tick
+		state := ask.CheckMark
 		switch {
-		case !f.Silent.IsZero():
-			state = "! not responding"
-		case f.Unconnected:
+		case !f.OfflineSince.IsZero():
+			state = "! offline"
+		case f.Leaderless:
 			state = "○ is not connected to the others"
-		case r.Password != nil && !f.Key:
+		case r.Password != nil && !f.HasKey:
 			state = "○ has no part of your password"
 		}
 		fmt.Fprintf(t, "  %s\t%s\t%s\n", f.Name, f.Address, state)
@@ -164,14 +164,14 @@ func (a *cli) listFriends(ctx context.Context, m *machine.Machine) error {
 	for _, l := range r.Invitations {
 		state := "○ has no server"
 		switch {
-		case l.Users == 0:
+		case l.Redeemers == 0:
 			state = "○ can use your invitation until " + l.Expires.Format("2 January")
-		case l.Server && l.Voted:
+		case l.HasServer && l.Voted:
 			state = "○ has your vote, waiting for more friends"
-		case l.Server:
+		case l.HasServer:
 			state = "○ has a server, waiting for your vote"
 		}
 		fmt.Fprintf(t, "  %s\t\t%s\n", l.Name, state)
 	}
-	return a.answerVault(r, t.Flush())
+	return a.emitVault(r, t.Flush())
 }

@@ -14,8 +14,8 @@ type terminalFrontend struct{ *cli }
 
 // Ask implements [ask.Frontend].
 func (f terminalFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
-	t := &ask.Terminal{Out: f.err, ReadLine: f.ask, ReadHidden: f.askSecret, ShowError: f.printError}
-	if f.mayOpenPapers() {
+	t := &ask.Terminal{Out: f.err, ReadLine: f.readLine, ReadHidden: f.readHidden, ShowError: f.printError}
+	if f.mayOpenPDF() {
 		t.ShowPaper = func(ctx context.Context, p ask.Paper) (func(), error) {
 			return openFile(ctx, p.Name+".pdf", p.PDF)
 		}
@@ -26,13 +26,13 @@ func (f terminalFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, er
 // Tell implements [ask.Frontend]. The result goes to standard output, and everything else to standard error.
 func (f terminalFrontend) Tell(m ask.Message) {
 	if f.quiet && m.Tone != ask.Detail && m.Tone != ask.Next {
-		f.muted.Store(m.Tone == ask.Success || m.Tone == ask.Done || m.Tone == ask.Aside)
+		f.muted.Store(m.Tone == ask.Success || m.Tone == ask.Done || m.Tone == ask.Commentary)
 	}
 	if f.muted.Load() {
 		return
 	}
 
-	if m.IsProblem() || m.Tone == ask.Aside {
+	if m.IsProblem() || m.Tone == ask.Commentary {
 		f.note("%s", m)
 	} else {
 		f.printText("%s", m)
@@ -43,9 +43,9 @@ func (f terminalFrontend) Tell(m ask.Message) {
 // a [meter] instead.
 func (terminalFrontend) Progress(ask.Work) {}
 
-// mayOpenPapers reports whether the CLI may open a PDF that contains secrets, such as the paper key, in a viewer.
+// mayOpenPDF reports whether the CLI may open a PDF that contains secrets, such as the paper key, in a viewer.
 // This requires a desktop and an in-memory directory that is not backed up. Windows and macOS have no such directory,
 // so their users must print from the web UI.
-func (a *cli) mayOpenPapers() bool {
+func (a *cli) mayOpenPDF() bool {
 	return app.HasDesktop() && a.MayHoldKey(filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
 }

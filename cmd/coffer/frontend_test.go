@@ -1,6 +1,6 @@
 package main
 
-// This file runs flows without a terminal, as the page does. Each flow has a process of its own, so that it has the
+// This file runs flows without a terminal, as the web UI does. Each flow has a process of its own, so that it has the
 // home folder of a person, and a kill is real. The process sends each screen to the test, which answers it.
 
 import (
@@ -24,11 +24,11 @@ import (
 	"coffer/test/need"
 )
 
-// shown is an [ask.Screen] without its functions.
-type shown struct {
+// screenData is an [ask.Screen] without its functions.
+type screenData struct {
 	Title, Text, Button string
 	Choices             []ask.Choice
-	Fields              []shownField
+	Fields              []fieldData
 	Papers              []ask.Paper
 	Secret              []ask.Line
 	Grants              string
@@ -38,19 +38,19 @@ type shown struct {
 	Step                int
 }
 
-type shownField struct {
+type fieldData struct {
 	Label, Example string
 	Kind           ask.Kind
 }
 
-func shownOf(s ask.Screen) shown {
-	out := shown{Title: s.Title, Text: s.Text, Button: s.Button, Papers: s.Papers, Secret: s.Secret,
-		Grants: s.Grants, Back: s.Back, Steps: s.Steps, Step: s.Step}
+func screenDataOf(s ask.Screen) screenData {
+	out := screenData{Title: s.Title, Text: s.Text, Button: s.Button, Papers: s.Papers, Secret: s.Secret,
+		Grants: s.AccessEvent, Back: s.Back, Steps: s.Steps, Step: s.Step}
 	if s.Choices != nil {
 		out.Choices = s.Choices()
 	}
 	for _, field := range s.Fields {
-		out.Fields = append(out.Fields, shownField{field.Label, field.Example, field.Kind})
+		out.Fields = append(out.Fields, fieldData{field.Label, field.Example, field.Kind})
 	}
 	if s.Mistake != nil {
 		out.Mistake = s.Mistake.Error()
@@ -59,8 +59,8 @@ func shownOf(s ask.Screen) shown {
 	return out
 }
 
-// words returns all text of the screen, except for Secret and Papers.
-func (s shown) words() string {
+// text returns all text of the screen, except for Secret and Papers.
+func (s screenData) text() string {
 	all := []string{s.Title, s.Text, s.Mistake, s.Hint, s.Button}
 	for _, step := range s.Steps {
 		all = append(all, step.Name, step.About)
@@ -74,47 +74,47 @@ func (s shown) words() string {
 	return strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "\n")
 }
 
-// reaction is what the user does at a screen. The zero value presses the button of a screen without fields.
-type reaction struct {
+// response is what the user does at a screen. The zero value presses the button of a screen without fields.
+type response struct {
 	Answer             ask.Answer
 	Back, Cancel, Kill bool
 	ThenCancel         bool // Cancel follows the answer at once
 }
 
-// reacts decides what to do at a screen. It may get the same screen several times.
-type reacts func(shown) reaction
+// responder decides what to do at a screen. It may get the same screen several times.
+type responder func(screenData) response
 
 // script has a function for each screen. The key is a part of the title, and the longest matching key counts.
-type script map[string]reacts
+type script map[string]responder
 
-// clicks selects the first choice whose name contains name.
+// click selects the first choice whose name contains name.
 // "Yes" and "No" stand for accepting and declining.
-func clicks(name string) reacts {
+func click(name string) responder {
 	value, isYesOrNo := ask.TypedYesOrNo(name)
-	return func(s shown) reaction {
+	return func(s screenData) response {
 		for _, c := range s.Choices {
 			if (isYesOrNo && c.Value == value) || (!isYesOrNo && c.Value != "" && strings.Contains(c.Name, name)) {
-				return reaction{Answer: ask.Answer{c.Value}}
+				return response{Answer: ask.Answer{c.Value}}
 			}
 		}
-		return reaction{}
+		return response{}
 	}
 }
 
-// enters fills the fields, and presses the button.
-func enters(texts ...string) reacts {
-	return func(shown) reaction { return reaction{Answer: texts} }
+// enter fills the fields, and presses the button.
+func enter(texts ...string) responder {
+	return func(screenData) response { return response{Answer: texts} }
 }
 
-// goesBack presses Back.
-func goesBack(shown) reaction { return reaction{Back: true} }
+// goBack presses Back.
+func goBack(screenData) response { return response{Back: true} }
 
-// cancels presses Cancel.
-func cancels(shown) reaction { return reaction{Cancel: true} }
+// cancelFlow presses Cancel.
+func cancelFlow(screenData) response { return response{Cancel: true} }
 
-// inTurn uses each of all once, and then repeats the last one.
-func inTurn(all ...reacts) reacts {
-	return func(s shown) reaction {
+// inSequence uses each of all once, and then repeats the last one.
+func inSequence(all ...responder) responder {
+	return func(s screenData) response {
 		next := all[0]
 		if len(all) > 1 {
 			all = all[1:]
@@ -124,12 +124,12 @@ func inTurn(all ...reacts) reacts {
 }
 
 // find returns the function for s, or nil.
-func (sc script) find(s shown) (found reacts) {
+func (sc script) find(s screenData) (found responder) {
 	longest := -1
-	for key, react := range sc {
+	for key, respond := range sc {
 		if strings.Contains(s.Title, key) && len(key) > longest {
 			longest = len(key)
-			found = react
+			found = respond
 		}
 	}
 	return found
@@ -137,29 +137,29 @@ func (sc script) find(s shown) (found reacts) {
 
 // flowRun is the record of one run of a flow.
 type flowRun struct {
-	Screens []shown
-	Told    []string // the messages, as a terminal shows them
-	Working []string // the texts of Progress
-	Status  int      // as the command would exit; killed after a kill
-	Error   string
-	Hint    string
+	Screens  []screenData
+	Messages []string // the messages, as a terminal shows them
+	Progress []string // the texts of Progress
+	Status   int      // as the command would exit; killed after a kill
+	Error    string
+	Hint     string
 }
 
 // killed is the status of a flow that the test has killed.
 const killed = -1
 
-// told returns all lines that the flow has told, and its error.
-func (r *flowRun) told() string {
-	return strings.TrimSpace(strings.Join(slices.Concat(r.Told, []string{r.Error, r.Hint}), "\n"))
+// messageText returns all lines that the flow has told, and its error.
+func (r *flowRun) messageText() string {
+	return strings.TrimSpace(strings.Join(slices.Concat(r.Messages, []string{r.Error, r.Hint}), "\n"))
 }
 
-// words returns all text that the user has seen, except for the Secret and the Papers of open questions.
-func (r *flowRun) words() string {
+// visibleText returns all text that the user has seen, except for the Secret and the Papers of open questions.
+func (r *flowRun) visibleText() string {
 	var all []string
 	for _, s := range r.Screens {
-		all = append(all, s.words())
+		all = append(all, s.text())
 	}
-	return strings.Join(slices.Concat(all, r.Working, []string{r.told()}), "\n\n")
+	return strings.Join(slices.Concat(all, r.Progress, []string{r.messageText()}), "\n\n")
 }
 
 // titles returns the title of each screen.
@@ -170,19 +170,19 @@ func (r *flowRun) titles() (all []string) {
 	return all
 }
 
-// ends stops the test unless the flow has ended with status.
-func (r *flowRun) ends(t *testing.T, status int) *flowRun {
+// wantStatus stops the test unless the flow has ended with status.
+func (r *flowRun) wantStatus(t *testing.T, status int) *flowRun {
 	t.Helper()
 	if r.Status != status {
-		t.Fatalf("the flow ends with %d, want %d:\n%s", r.Status, status, r.words())
+		t.Fatalf("the flow ends with %d, want %d:\n%s", r.Status, status, r.visibleText())
 	}
 	return r
 }
 
-// hides fails if one of the secrets appears outside the Secret of an open question.
-func (r *flowRun) hides(t *testing.T, secrets ...string) {
+// wantNoSecrets fails if one of the secrets appears outside the Secret of an open question.
+func (r *flowRun) wantNoSecrets(t *testing.T, secrets ...string) {
 	t.Helper()
-	words := r.words()
+	words := r.visibleText()
 	for _, secret := range secrets {
 		if strings.Contains(words, secret) {
 			t.Errorf("the secret %q appears outside an open question:\n%s", secret, words)
@@ -197,13 +197,13 @@ var jargon = regexp.MustCompile(`(?i)\b(vault|sudo|systemctl|cofferd)|\s--\w|(:|
 const maxScreens = 40
 
 // flow runs the command args with a scripted front end instead of the terminal.
-func (p *person) flow(sc script, args ...string) *flowRun {
+func (p *testUser) flow(sc script, args ...string) *flowRun {
 	p.t.Helper()
-	return p.flowWith(sc, -1, reaction{}, args)
+	return p.flowWith(sc, -1, response{}, args)
 }
 
-// flowWith is like [person.flow], but reacts to the screen with the index at with instead.
-func (p *person) flowWith(sc script, at int, instead reaction, args []string) *flowRun {
+// flowWith is like [testUser.flow], but reacts to the screen with the index at with instead.
+func (p *testUser) flowWith(sc script, at int, instead response, args []string) *flowRun {
 	t := p.t
 	t.Helper()
 	fromFlow, flowOut := newPipe(t)
@@ -232,7 +232,7 @@ func (p *person) flowWith(sc script, at int, instead reaction, args []string) *f
 		var e flowEvent
 		if err := events.Decode(&e); err != nil {
 			stop()
-			t.Fatalf("the flow has crashed: %v\n%s\n%s", err, run.words(), &printed)
+			t.Fatalf("the flow has crashed: %v\n%s\n%s", err, run.visibleText(), &printed)
 		}
 		if e.Screen == nil && run.record(e) {
 			continue
@@ -246,7 +246,7 @@ func (p *person) flowWith(sc script, at int, instead reaction, args []string) *f
 		r := instead
 		run.Screens = append(run.Screens, *e.Screen)
 		if len(run.Screens)-1 != at {
-			r = run.react(t, sc, *e.Screen)
+			r = run.respond(t, sc, *e.Screen)
 		}
 		if r.Kill {
 			run.Status = killed
@@ -265,7 +265,7 @@ func (p *person) flowWith(sc script, at int, instead reaction, args []string) *f
 		for _, line := range s.Secret {
 			// A short line, such as the name of a disk, is no secret by itself.
 			if len(line.Text) >= 16 && !strings.Contains(line.Text, "/") && !strings.Contains(line.Text, `"`) {
-				run.hides(t, line.Text)
+				run.wantNoSecrets(t, line.Text)
 			}
 		}
 	}
@@ -293,34 +293,34 @@ func (r *flowRun) record(e flowEvent) bool {
 		r.Error = e.End.Error
 		r.Hint = e.End.Hint.String()
 		return false
-	case e.Working != "":
-		r.Working = append(r.Working, e.Working)
+	case e.Progress != "":
+		r.Progress = append(r.Progress, e.Progress)
 	default:
-		r.Told = append(r.Told, e.Told)
+		r.Messages = append(r.Messages, e.Message)
 	}
 	return true
 }
 
-// react returns the script's reaction to s. The test stops if the page would not allow it.
-func (r *flowRun) react(t *testing.T, sc script, s shown) reaction {
+// respond returns the script's reaction to s. The test stops if the web UI would not allow it.
+func (r *flowRun) respond(t *testing.T, sc script, s screenData) response {
 	t.Helper()
-	react := sc.find(s)
-	if react == nil || len(r.Screens) > maxScreens {
-		t.Fatalf("the script cannot answer %q:\n%s", s.Title, r.words())
+	respond := sc.find(s)
+	if respond == nil || len(r.Screens) > maxScreens {
+		t.Fatalf("the script cannot answer %q:\n%s", s.Title, r.visibleText())
 	}
 
-	got := react(s)
+	got := respond(s)
 	offered := func(c ask.Choice) bool { return c.Value != "" && c.Value == firstArg(got.Answer) }
 	answers := !got.Back && !got.Cancel && !got.Kill
 	if got.Back && !s.Back || answers && s.Choices != nil && !slices.ContainsFunc(s.Choices, offered) {
-		t.Fatalf("%q does not offer %+v:\n%s", s.Title, got, r.words())
+		t.Fatalf("%q does not offer %+v:\n%s", s.Title, got, r.visibleText())
 	}
 	return got
 }
 
-// trial is the world before a flow, and what the user will do.
-type trial struct {
-	person *person
+// flowCase is the world before a flow, and what the user will do.
+type flowCase struct {
+	person *testUser
 	args   []string
 	script script
 
@@ -336,16 +336,16 @@ type trial struct {
 	end func(last *flowRun) string
 }
 
-// everyWay runs a flow straight, and returns that run. Then it repeats the flow three times for each question: with
-// Back, with Cancel and a new run, and with a kill and a new run. Each end must equal that of the straight run. begin
-// makes a new world for each of them.
-func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) {
+// runWithInterruptions runs a flow straight, and returns that run. Then it repeats the flow three times for each question: with
+// Back, with Cancel and a new run, and with a kill and a new run. Each end must equal that of the straight run.
+// newCase sets up a fresh case for each of them.
+func runWithInterruptions(t *testing.T, newCase func(t *testing.T) flowCase) (straight *flowRun) {
 	t.Helper()
 	var want, from, to string
 	var first *testing.T
 	ok := t.Run("straight", func(t *testing.T) {
 		first = t
-		tr := begin(t)
+		tr := newCase(t)
 		straight = tr.person.flow(tr.script, tr.args...)
 		want = tr.describe(straight)
 		from = tr.from
@@ -367,16 +367,16 @@ func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) 
 			continue
 		}
 
-		ways := map[string]reaction{"cancel": {Cancel: true}, "kill": {Kill: true}}
+		ways := map[string]response{"cancel": {Cancel: true}, "kill": {Kill: true}}
 		if s.Back {
-			ways["back"] = reaction{Back: true}
+			ways["back"] = response{Back: true}
 		}
-		for name, way := range ways {
+		for name, interrupt := range ways {
 			t.Run(fmt.Sprintf("%s at %d %s", name, at+1, s.Title), func(t *testing.T) {
-				tr := begin(t)
-				last := tr.runWith(t, at, way)
+				tr := newCase(t)
+				last := tr.runWith(t, at, interrupt)
 				if got := tr.describe(last); got != want {
-					t.Errorf("the end is\n%s\nwant\n%s\nThe user saw:\n%s", got, want, last.words())
+					t.Errorf("the end is\n%s\nwant\n%s\nThe user saw:\n%s", got, want, last.visibleText())
 				}
 			})
 		}
@@ -388,17 +388,17 @@ func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) 
 }
 
 // runWith reacts to one screen with way, and then finishes the flow. It returns the last run.
-func (tr trial) runWith(t *testing.T, at int, way reaction) *flowRun {
+func (tr flowCase) runWith(t *testing.T, at int, interrupt response) *flowRun {
 	t.Helper()
-	first := tr.person.flowWith(tr.script, at, way, tr.args)
+	first := tr.person.flowWith(tr.script, at, interrupt, tr.args)
 	if len(first.Screens) <= at {
-		t.Fatalf("the flow has not reached the question:\n%s", first.words())
+		t.Fatalf("the flow has not reached the question:\n%s", first.visibleText())
 	}
-	if way.Back {
+	if interrupt.Back {
 		return first
 	}
 	if first.Status == exitOK {
-		t.Errorf("the stopped flow ends with success:\n%s", first.words())
+		t.Errorf("the stopped flow ends with success:\n%s", first.visibleText())
 	}
 
 	args := tr.args
@@ -408,7 +408,7 @@ func (tr trial) runWith(t *testing.T, at int, way reaction) *flowRun {
 	return tr.person.flow(tr.script, args...)
 }
 
-func (tr trial) describe(last *flowRun) string {
+func (tr flowCase) describe(last *flowRun) string {
 	text := fmt.Sprintf("status %d\n%s", last.Status, tr.end(last))
 	return strings.ReplaceAll(text, tr.person.home, "~")
 }
@@ -418,10 +418,10 @@ const flowVariable = "COFFER_TEST_FLOW"
 
 // flowEvent is a message from the process of a flow.
 type flowEvent struct {
-	Screen  *shown
-	End     *failure
-	Working string
-	Told    string
+	Screen   *screenData
+	End      *errorResult
+	Progress string
+	Message  string
 }
 
 // mainOrFlow is the main function of the test binary when it plays coffer.
@@ -444,38 +444,38 @@ func mainOrFlow() {
 		cancel: cancel,
 	}
 
-	var end failure
+	var end errorResult
 	if err := flowNamed(os.Args[1:])(ctx, frontend); err != nil {
 		end.Error = err.Error()
 		end.Code, end.Hint = explain(err)
-		if errors.Is(err, ask.ErrGaps) {
+		if errors.Is(err, ask.ErrIncomplete) {
 			end.Code = exitIncomplete
 		}
 	}
 	frontend.send(flowEvent{End: &end})
 }
 
-// pageFlows are the flows whose beginning on the page differs from their command.
-var pageFlows = map[string]func(*app.App, context.Context) error{
+// webFlows are the flows that start differently in the web UI than on the command line.
+var webFlows = map[string]func(*app.App, context.Context) error{
 	"setup": func(a *app.App, ctx context.Context) error {
 		_, err := a.Setup(ctx, new(app.SetupOptions))
 		return err
 	},
-	"page first": func(a *app.App, ctx context.Context) error { return a.Welcome(ctx, app.EndVisit) },
-	"page look":  lookAndLeave,
+	"page first": func(a *app.App, ctx context.Context) error { return a.Welcome(ctx, app.EndReadOnlySession) },
+	"page look":  readOnlyFlow,
 }
 
 // flowNamed returns the flow of a command line. After the word "page", it returns the flow that the service offers.
 func flowNamed(args []string) ask.Flow {
-	for _, offer := range app.Offers(config.UserFile()) {
+	for _, offer := range app.Offers(config.SettingsFile()) {
 		if strings.Join(args, " ") == "page "+offer.Name() {
 			return offer.Flow
 		}
 	}
-	if do := pageFlows[strings.Join(args, " ")]; do != nil {
-		return app.Flow(config.UserFile(), do)
+	if do := webFlows[strings.Join(args, " ")]; do != nil {
+		return app.Flow(config.SettingsFile(), do)
 	}
-	return app.Flow(config.UserFile(), func(a *app.App, ctx context.Context) error {
+	return app.Flow(config.SettingsFile(), func(a *app.App, ctx context.Context) error {
 		root := (&cli{App: a, out: frontendWriter{a.Frontend}, err: frontendWriter{a.Frontend}}).root()
 		root.SetArgs(args)
 		return root.ExecuteContext(ctx)
@@ -508,19 +508,19 @@ func (f *scriptedFrontend) send(e flowEvent) {
 	}
 }
 
-func (f *scriptedFrontend) Tell(m ask.Message) { f.send(flowEvent{Told: m.String()}) }
+func (f *scriptedFrontend) Tell(m ask.Message) { f.send(flowEvent{Message: m.String()}) }
 
-func (f *scriptedFrontend) Progress(w ask.Work) { f.send(flowEvent{Working: w.What}) }
+func (f *scriptedFrontend) Progress(w ask.Work) { f.send(flowEvent{Progress: w.What}) }
 
 func (f *scriptedFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
 
-	out := shownOf(s)
+	out := screenDataOf(s)
 	f.send(flowEvent{Screen: &out})
 
-	var r reaction
+	var r response
 	if err := f.in.Decode(&r); err != nil {
 		return nil, err
 	}

@@ -17,12 +17,12 @@ secrets. An app's backend passes it to users along with their tickets. Each frie
 allow the app by running:
 
   coffer-vault up --app KEY --max-accounts N`,
-		RunE: a.on(a.printGroup),
+		RunE: a.withMachine(a.printGroup),
 	}
 }
 
-// groupShown is the output of "friends group" with --json.
-type groupShown struct {
+// groupResult is the output of "friends group" with --json.
+type groupResult struct {
 	Group     string   `json:"group"`
 	Addresses []string `json:"addresses"` // that the group contains
 }
@@ -37,5 +37,5 @@ func (a *cli) printGroup(ctx context.Context, m *machine.Machine, _ []string) er
 		a.note("The users of the app must reach %s.", address)
 	}
 	a.printText("%s", group)
-	return a.answer(groupShown{group.String(), group.Addresses})
+	return a.emitJSON(groupResult{group.String(), group.Addresses})
 }

@@ -19,9 +19,9 @@ func (a *cli) heirsCommand() *cobra.Command {
 	var output string
 	var all bool
 	printCommand := &cobra.Command{
-		Use: "print [NAME]", Short: "Reprint a lost sheet", Args: arguments(0, 1),
+		Use: "print [NAME]", Short: "Reprint a lost sheet", Args: argCount(0, 1),
 		Example: "  coffer heirs print clara\n  coffer heirs print --all --output /media/anna/Stick",
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.PrintHeirSheets(ctx, m, firstArg(args), all, output)
 		}),
 	}
@@ -32,7 +32,7 @@ func (a *cli) heirsCommand() *cobra.Command {
 		Long: `Create new sheets. Each disk stops accepting the old ones after its next backup, but they can
 still unlock an earlier copy of the disk, so destroy at least two of them. If you cannot, run
 "coffer key replace" first.`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			return a.MakeHeirSheets(ctx, m, output)
 		}),
 	}
@@ -41,15 +41,15 @@ still unlock an earlier copy of the disk, so destroy at least two of them. If yo
 		&cobra.Command{
 			Use:   "try [NUMBER]",
 			Short: "Check that someone still has their sheet",
-			Args:  arguments(0, 2),
-			RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+			Args:  argCount(0, 2),
+			RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 				return a.TryHeirSheet(ctx, m, strings.Join(args, ""))
 			}),
 		},
 		printCommand, replace,
 		&cobra.Command{
 			Use: "remove", Short: "Revoke all sheets",
-			RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 				return a.RemoveHeirSheets(ctx, m)
 			}),
 		})
@@ -58,7 +58,7 @@ your backups in any browser without installing anything. One sheet alone unlocks
 
 Once the sheets exist, this command shows who holds them and which disks accept them. When run
 without a terminal, it reads the names from [heirs] in the settings.`
-	cmd.RunE = a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+	cmd.RunE = a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if m.Ring.Profile().Heirs().Kit == nil {
 			// The JSON is the same list, whether the sheets are new or not.
 			if err := a.MakeHeirSheets(ctx, m, output); err != nil || !a.json {
@@ -74,8 +74,8 @@ without a terminal, it reads the names from [heirs] in the settings.`
 	return cmd
 }
 
-// heirsShown is the output of "heirs" with --json.
-type heirsShown struct {
+// heirsResult is the output of "heirs" with --json.
+type heirsResult struct {
 	Since  time.Time    `json:"since"` // when the sheets were made or removed
 	People []heir       `json:"people"`
 	Checks problem.List `json:"checks"`
@@ -89,20 +89,20 @@ type heir struct {
 // heirsList prints the heirs, the people who hold printed shares of the backup key. It shows when each was last asked
 // to check their share, and which targets the shares can unlock.
 func (a *cli) heirsList(m *machine.Machine) error {
-	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Checks: m.CheckHeirs()}
+	s := heirsResult{Since: m.Ring.Profile().Heirs().Since, Checks: m.CheckHeirs()}
 	t := a.table()
 	a.printText("Sheets of %s:", keyring.SheetDate(s.Since))
 	for i, name := range m.Settings.Heirs.People {
-		p := heir{name, m.HeirsAsked()[i]}
+		p := heir{name, m.HeirConfirmations()[i]}
 		s.People = append(s.People, p)
 
 		asked := "not asked yet"
 		if !p.Asked.IsZero() {
-			asked = "asked " + shownTime(p.Asked)
+			asked = "asked " + formatTime(p.Asked)
 		}
 		fmt.Fprintf(t, "  %s\t%s\n", human.Printable(name), asked)
 	}
 
 	printProblems(t, s.Checks)
-	return errors.Join(a.answer(s), t.Flush())
+	return errors.Join(a.emitJSON(s), t.Flush())
 }

@@ -13,14 +13,14 @@ import (
 )
 
 var (
-	// named finds a command in quotes, at the end of a hint, or on a line of code in a document.
-	named = regexp.MustCompile("(?m)(?:[\"`>]|: |^    |^\\$ )coffer ([a-z][^\"`<#|\n]*)")
-	// ended finds the end of a command in a text.
-	ended = regexp.MustCompile(`[,:;&\\]( |$)|\\|%w| %`)
+	// namedCommand finds a command in quotes, at the end of a hint, or on a line of code in a document.
+	namedCommand = regexp.MustCompile("(?m)(?:[\"`>]|: |^    |^\\$ )coffer ([a-z][^\"`<#|\n]*)")
+	// commandEnd finds the end of a command in a text.
+	commandEnd = regexp.MustCompile(`[,:;&\\]( |$)|\\|%w| %`)
 	// lacksValue matches the error for a flag whose value is missing, or is a placeholder.
 	lacksValue = regexp.MustCompile(`needs an argument|invalid argument "[A-Z]+"`)
-	// advised finds a setting that people are told to set.
-	advised = regexp.MustCompile("\\bset `?([a-z]+_[a-z_]+)")
+	// advisedCommand finds a setting that people are told to set.
+	advisedCommand = regexp.MustCompile("\\bset `?([a-z]+_[a-z_]+)")
 )
 
 // TestNamedCommands parses each command that a message, a comment or a document names, and looks for each setting.
@@ -45,16 +45,16 @@ func TestNamedCommands(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		for _, m := range advised.FindAllStringSubmatch(string(b), -1) {
+		for _, m := range advisedCommand.FindAllStringSubmatch(string(b), -1) {
 			if !strings.Contains(coffer.ExampleSettings, m[1]+" = ") {
 				t.Errorf("%s: there is no setting %s", path, m[1])
 			}
 		}
-		for _, m := range named.FindAllStringSubmatch(string(b), -1) {
-			if at := ended.FindStringIndex(m[1]); at != nil {
+		for _, m := range namedCommand.FindAllStringSubmatch(string(b), -1) {
+			if at := commandEnd.FindStringIndex(m[1]); at != nil {
 				m[1] = m[1][:at[0]]
 			}
-			ours, err := parses(strings.Fields(m[1]))
+			ours, err := checkCommandLine(strings.Fields(m[1]))
 			if err != nil {
 				t.Errorf("%s: coffer %s: %v", path, m[1], err)
 			}
@@ -72,12 +72,12 @@ func TestNamedCommands(t *testing.T) {
 	}
 }
 
-// parses checks the command, flags and arguments in args. ours is false if args do not begin with a command of this or
+// checkCommandLine checks the command, flags and arguments in args. ours is false if args do not start with a command of this or
 // an earlier version.
-func parses(args []string) (ours bool, err error) {
+func checkCommandLine(args []string) (ours bool, err error) {
 	root := newCLI(nil, nil, nil).root()
 	if first, _, _ := root.Find(args[:1]); first == root {
-		if instead := otherNames[args[0]]; instead != "" {
+		if instead := foreignCommands[args[0]]; instead != "" {
 			return true, errors.New("it is now coffer " + instead)
 		}
 		return false, nil // prose, or a label in a format

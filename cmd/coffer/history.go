@@ -12,7 +12,7 @@ import (
 	"coffer/app"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 func (a *cli) historyCommand() *cobra.Command {
@@ -23,13 +23,13 @@ func (a *cli) historyCommand() *cobra.Command {
 		Long: `List backups, newest first, or the changes to PATH if one is given. The second column is the
 backup ID, which you can pass to "coffer restore --at" and "coffer forget".`,
 		Example: "  coffer history\n  coffer history ~/Recipes",
-		Args:    arguments(0, 1),
-		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:    argCount(0, 1),
+		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.showHistory(ctx, m, firstArg(args), &f)
 		})),
 	}
-	addFromFlags(cmd, &f.From)
-	f.addVisit(cmd)
+	addFromFlags(cmd, &f.Query)
+	f.addReadOnlyFlags(cmd)
 	return cmd
 }
 
@@ -37,23 +37,23 @@ backup ID, which you can pass to "coffer restore --at" and "coffer forget".`,
 // to that path. It then prints notes about backups that the list omits: those encrypted with an older key, stored at
 // other targets, or made under a similar machine name.
 func (a *cli) showHistory(ctx context.Context, m *machine.Machine, path string, f *fromFlags) error {
-	h, err := a.OpenHistory(ctx, m, f.From)
+	cat, err := a.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
 
-	var all []history.Changed
+	var all []catalog.ChangeSet
 	if path == "" {
-		all, err = h.Main.Summary(ctx)
+		all, err = cat.Primary.Summary(ctx)
 	} else {
-		all, err = changesAt(ctx, h, h.Resolve(ctx, app.Absolute(path)))
+		all, err = changesAt(ctx, cat, cat.Resolve(ctx, app.Absolute(path)))
 	}
 	if err != nil {
-		return app.ExplainNotBackedUp(ctx, h, app.Absolute(path), time.Time{}, err)
+		return app.ExplainNotBackedUp(ctx, cat, app.Absolute(path), time.Time{}, err)
 	}
 
 	t := a.table()
-	shown := moments(all)
+	shown := formatTimes(all)
 	for i, b := range all {
 		changes := changeText(b)
 		if changes == "" {
@@ -65,61 +65,61 @@ func (a *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		}
 		fmt.Fprintf(t, "%s\t%.8s\t%s\n", shown[i], b.ID, human.Printable(changes))
 	}
-	err = errors.Join(a.answer(all), t.Flush(), h.Main.Problem)
+	err = errors.Join(a.emitJSON(all), t.Flush(), cat.Primary.Err)
 
-	for _, s := range h.Doubtful {
-		a.note("! A backup of %s from %s may be forged, so it is left out. "+
+	for _, s := range cat.Untrusted {
+		a.note("! A backup of %s from %s may be forged, so it is not listed. "+
 			"If it is yours: coffer restore %s --at %.8s%s",
-			s.Source, shownTime(s.Time), human.ShellWord(s.Source), s.ID, h.Options())
+			s.Source, formatTime(s.Time), human.ShellWord(s.Source), s.ID, cat.Options())
 	}
 
-	for _, name := range h.Fuller() {
+	for _, name := range cat.TargetsWithMore() {
 		command := "coffer history --target " + human.ShellWord(name)
 
 		// In a read-only session, --target is only the starting point for finding targets.
-		if m.Visit != nil {
+		if m.ReadOnly != nil {
 			command = "coffer find WORD"
 		}
-		a.note("  These backups are on %q. There are more on %q: %s%s", h.Main.Target.Name, name, command, h.Options())
+		a.note("  These backups are on %q. There are more on %q: %s%s", cat.Primary.Target.Name, name, command, cat.Options())
 	}
 
-	for _, name := range h.Offline() {
-		a.note("  %q is not responding and may have more.", name)
+	for _, name := range cat.Offline() {
+		a.note("  %q is offline and may have more.", name)
 	}
-	for _, name := range h.Main.Hosts {
-		if f.Host == "" && strings.HasPrefix(name, h.Main.Host+" ") {
+	for _, name := range cat.Primary.Hosts {
+		if f.Host == "" && strings.HasPrefix(name, cat.Primary.Host+" ") {
 			// This is another machine, or this one before it lost its state folder.
 			a.note("  There are more backups of %s: coffer history%s --from %s",
-				h.Main.Host, h.Options(), human.ShellWord(name))
+				cat.Primary.Host, cat.Options(), human.ShellWord(name))
 		}
 	}
 	return err
 }
 
-// changesAt returns the change history of path, using the target that a restore of the path would read from.
-func changesAt(ctx context.Context, h *history.History, path string) ([]history.Changed, error) {
-	v, err := h.At(ctx, path, time.Time{})
+// changesAt returns the changes to path, using the target that a restore of the path would read from.
+func changesAt(ctx context.Context, cat *catalog.Catalog, path string) ([]catalog.ChangeSet, error) {
+	v, err := cat.At(ctx, path, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	return v.In.Changes(ctx, path, time.Time{})
+	return v.Listing.Changes(ctx, path, time.Time{})
 }
 
-// moments returns the time of each backup, formatted for display together in one list.
-func moments(all []history.Changed) []string {
+// formatTimes returns the time of each backup, formatted for display together in one list.
+func formatTimes(all []catalog.ChangeSet) []string {
 	times := make([]time.Time, len(all))
 	for i, b := range all {
 		times[i] = b.Time
 	}
-	return human.Moments(times, time.Now())
+	return human.Times(times, time.Now())
 }
 
-// changeText lists changed, added, deleted and left-out files, at most three of each kind.
-func changeText(c history.Changed) string {
+// changeText lists changed, added, deleted and excluded files, at most three of each kind.
+func changeText(c catalog.ChangeSet) string {
 	kinds := []struct {
 		verb  string
 		names []string
-	}{{"changed", c.Changed}, {"added", c.Added}, {"deleted", c.Deleted}, {"left out", c.LeftOut}}
+	}{{"changed", c.Changed}, {"added", c.Added}, {"deleted", c.Deleted}, {"excluded", c.Excluded}}
 
 	var parts []string
 	for _, kind := range kinds {

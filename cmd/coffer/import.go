@@ -22,8 +22,8 @@ PLACE is a folder or https://HOST/BUCKET. With --paper-key, it can also be sftp:
 rclone:REMOTE:PATH.`,
 		Example: "  coffer import /mnt/restic --password-file restic.password\n" +
 			"  coffer import /mnt/old --paper-key old.key",
-		Args: arguments(1, 1),
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args: argCount(1, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if paperKey != "" {
 				return a.ImportCoffer(ctx, m, args[0], paperKey, forgotten)
 			}

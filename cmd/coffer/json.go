@@ -43,25 +43,25 @@ func asksForJSON(args []string) (asks bool) {
 
 // refuseJSON returns the error for a command or flag that does not support --json.
 func refuseJSON(what string) error {
-	return hint(app.Usagef("%q does not support JSON output", what), "Omit --json.")
+	return withHint(app.Usagef("%q does not support JSON output", what), "Run it without --json.")
 }
 
-// answerOutcome prints a default JSON result if a command run with --json has printed none. It prints nothing if err is
+// emitOutcome prints a default JSON result if a command run with --json has printed none. It prints nothing if err is
 // a real failure. If err holds only warnings about missing files, they go into the result. In both cases, err is passed
 // through.
-func (a *cli) answerOutcome(err error) error {
+func (a *cli) emitOutcome(err error) error {
 	gaps, failures := app.SplitGaps(err)
-	if !a.owesJSON || len(failures) > 0 {
+	if !a.jsonPending || len(failures) > 0 {
 		return err
 	}
 	return errors.Join(err, a.printJSON(app.OutcomeOf(gaps)))
 }
 
-// result prints an operation's result r as JSON if --json is set, and passes the operation's error through. r must be
+// emitResult prints an operation's result r as JSON if --json is set, and passes the operation's error through. r must be
 // a pointer or a slice; if it is nil, nothing is printed.
-func (a *cli) result(r any, err error) error {
+func (a *cli) emitResult(r any, err error) error {
 	if reflect.ValueOf(r).IsNil() {
 		return err
 	}
-	return errors.Join(err, a.answer(r))
+	return errors.Join(err, a.emitJSON(r))
 }

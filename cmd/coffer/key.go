@@ -29,7 +29,7 @@ has it can read all your backups.
 
 The flags output only the key. To get the card without prompts, use "coffer password --card".`,
 		Example: "  coffer key print\n  coffer key print --output /media/anna/Stick/key.pdf",
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			return a.keyPrint(ctx, m, output, show)
 		}),
 	}
@@ -37,12 +37,12 @@ The flags output only the key. To get the card without prompts, use "coffer pass
 	printCommand.Flags().BoolVar(&show, "show", false, "show the four lines of the key in the terminal")
 	try := &cobra.Command{
 		Use: "try", Short: "Verify your paper key",
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.confirm(a.TryKey(ctx, m, file))
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.emitOK(a.TryKey(ctx, m, file))
 		}),
 	}
 	try.Flags().StringVar(&file, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
-	list := a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
+	list := a.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
 	cmd := group("key", "Print, verify or replace the paper key, or list unlock methods",
 		&cobra.Command{Use: "list", Short: "List the unlock methods for your backups", RunE: list},
 		printCommand, try, a.keyReplaceCommand())
@@ -50,8 +50,8 @@ The flags output only the key. To get the card without prompts, use "coffer pass
 	return cmd
 }
 
-// keyPrinted is the output of "key print" with --json. With --show it contains the key.
-type keyPrinted struct {
+// keyPrintResult is the output of "key print" with --json. With --show it contains the key.
+type keyPrintResult struct {
 	File  string   `json:"file,omitempty"`
 	Lines []string `json:"lines,omitempty"`
 }
@@ -64,9 +64,9 @@ func (a *cli) keyPrint(ctx context.Context, m *machine.Machine, output string, s
 		if err := a.WriteKeyPage(m, output); err != nil {
 			return err
 		}
-		return a.answer(keyPrinted{File: output})
+		return a.emitJSON(keyPrintResult{File: output})
 	case !a.Interactive:
-		return hint(app.Usagef("missing --output FILE or --show"), "For the card: coffer password --card")
+		return withHint(app.Usagef("missing --output FILE or --show"), "For the card: coffer password --card")
 	}
 	return a.PrintSheet(ctx, m)
 }
@@ -84,7 +84,7 @@ func (a *cli) showKey(m *machine.Machine) error {
 	key := m.Ring.Key()
 	if a.json {
 		lines := keyring.Paper(key)
-		err = a.printJSON(keyPrinted{Lines: lines[:]})
+		err = a.printJSON(keyPrintResult{Lines: lines[:]})
 	} else {
 		_, err = fmt.Fprint(a.out, keyring.PaperText(key))
 	}
@@ -92,7 +92,7 @@ func (a *cli) showKey(m *machine.Machine) error {
 		return err
 	}
 
-	if err := sheet.RecordKeyAlone(m.Settings.StateDir, key); err != nil {
+	if err := sheet.RecordKeyWithoutTargets(m.Settings.StateDir, key); err != nil {
 		return err
 	}
 	return app.AddPaperMethod(m)
@@ -118,5 +118,5 @@ func (a *cli) keyList(m *machine.Machine) error {
 	}
 
 	printProblems(t, append(checkup.Keys(m), sheet.Problems(m)...))
-	return errors.Join(a.answer(all), t.Flush())
+	return errors.Join(a.emitJSON(all), t.Flush())
 }

@@ -56,7 +56,7 @@ func killAtWrite(t *testing.T, cmd *exec.Cmd, n int) (killed bool) {
 			}
 		case stop == unix.SIGTRAP:
 			_ = unix.PtraceSetOptions(thread, unix.PTRACE_O_TRACECLONE|unix.PTRACE_O_TRACESYSGOOD|unix.PTRACE_O_EXITKILL)
-		case stop != unix.SIGSTOP: // a new thread begins with SIGSTOP
+		case stop != unix.SIGSTOP: // a new thread starts with SIGSTOP
 			signal = int(stop)
 		}
 		_ = unix.PtraceSyscall(thread, signal) // the thread may have ended
@@ -67,15 +67,15 @@ func killAtWrite(t *testing.T, cmd *exec.Cmd, n int) (killed bool) {
 func TestKillReplaceKey(t *testing.T) {
 	need.Slow(t)
 	for n, killed := 1, true; killed; n++ {
-		p, next := ready(t), filepath.Join(t.TempDir(), "next")
+		p, next := newSetUpUser(t), filepath.Join(t.TempDir(), "next")
 		target, old, text := p.path("target"), p.home+".key", fmt.Sprint("write ", n)
-		p.saves("dear")
+		p.saveLetter("dear")
 		p.write("letter", text)
 		// The backup waits after it has chosen its key. Otherwise, it may do some writes of "key replace" itself.
 		gate := filepath.Join(t.TempDir(), "gate")
 		wait := fmt.Sprintf("mkdir %s || exit 0; while [ -e %[1]s ] && [ ! -e %[1]s/open ]; do sleep 0.05; done", gate)
 		backup := p.command("backup")
-		if err := errors.Join(config.Edit(p.open().File, func(u *config.User) { u.Folders[0].Before = wait }), backup.Start()); err != nil {
+		if err := errors.Join(config.Edit(p.open().File, func(u *config.Settings) { u.Folders[0].Before = wait }), backup.Start()); err != nil {
 			t.Fatal(err)
 		}
 		testuser.Eventually(t, "the backup", func() bool { return disk.Exists(gate) })
@@ -89,7 +89,7 @@ func TestKillReplaceKey(t *testing.T) {
 		if notes, err := filepath.Glob(filepath.Join(target, "repo/*/newer/*")); err != nil || len(notes) > 0 {
 			status = exitIncomplete
 		}
-		p.recoversWith(status, text, target, old)
+		p.recoverWithStatus(status, text, target, old)
 		if _, err := os.Stat(next); err != nil { // the key in use is always on paper
 			p.run(exitOK, "key", "try", "--paper-key", old)
 		}
@@ -100,11 +100,11 @@ func TestKillReplaceKey(t *testing.T) {
 		if saved, err := os.ReadDir(filepath.Join(target, "repo", p.open().Ring.Profile().Repository.String(), "snapshots")); err == nil && len(saved) > 0 {
 			status = exitOK
 		}
-		p.recoversWith(status, text, target, next)
+		p.recoverWithStatus(status, text, target, next)
 		p.run(exitOK, "backup")
-		p.saves("only the new key")
-		p.recovers("only the new key", target, next)
-		p.recoversWith(exitIncomplete, text, target, old)
+		p.saveLetter("only the new key")
+		p.mustRecover("only the new key", target, next)
+		p.recoverWithStatus(exitIncomplete, text, target, old)
 		if !killed && n < 8 {
 			t.Errorf("only %d writes were found", n-1)
 		}

@@ -23,8 +23,8 @@ its objects are re-encrypted by "coffer s3 move", which this command offers to r
 		Example: `  coffer key replace
   coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --password-file new.password`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.result(a.ReplaceKey(ctx, m, &f))
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.emitResult(a.ReplaceKey(ctx, m, &f))
 		}),
 	}
 	cmd.Flags().StringVar(&f.PaperKey, "paper-key", "", "write the new paper key to this new `FILE`")

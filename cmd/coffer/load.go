@@ -23,17 +23,17 @@ that a database user has stored, so inspect the dump first if you do not trust t
 
 The command asks for confirmation and stops at the first error. It cannot be undone.`,
 		Example: "  coffer load /var/lib/mysql.sql --at yesterday",
-		Args:    arguments(1, 1),
-		RunE: a.onOrVisit(&f, func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:    argCount(1, 1),
+		RunE: a.withMachineOrReadOnly(&f, func(ctx context.Context, m *machine.Machine, args []string) error {
 			until, err := f.until()
 			if err != nil {
 				return err
 			}
-			return a.LoadDump(ctx, m, app.Absolute(args[0]), f.From, until, yes)
+			return a.LoadDump(ctx, m, app.Absolute(args[0]), f.Query, until, yes)
 		}),
 	}
 	f.add(cmd)
-	f.addVisit(cmd)
+	f.addReadOnlyFlags(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, "replace the data without asking")
 	return cmd
 }

@@ -16,31 +16,31 @@ const fakeServer = "cat >>~/received; cat ~/data; : mariadb-dump -u root --singl
 // With --yes, nobody reads a warning before the load. An offline target matters only if it may have a newer dump.
 func TestLoadWithYesRefusesOldDump(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
-	p.addSecond()
+	p := newSetUpUser(t)
+	p.addSecondTarget()
 	dump := p.path("db.sql")
 
 	p.write("data", "monday")
 	p.run(exitOK, "add", "--as", dump, "--", "sh", "-c", fakeServer)
 	p.run(exitOK, "backup")
-	p.backsUpWithout("second")
+	p.backUpWithOffline("second")
 	p.check(os.Rename(p.path("second"), p.path("away")))
-	p.says("has loaded", exitOK, "load", dump, "--yes")
+	p.wantOutput("has loaded", exitOK, "load", dump, "--yes")
 
 	p.check(os.Rename(p.path("away"), p.path("second")))
 	p.write("data", "tuesday")
-	p.backsUpWithout("target")
+	p.backUpWithOffline("target")
 	p.check(os.Rename(p.path("second"), p.path("away")))
 	p.check(os.Remove(p.path("received")))
-	p.says("omit --yes", exitFailed, "load", dump, "--yes")
-	p.lacksFile("received")
+	p.wantOutput("without --yes", exitFailed, "load", dump, "--yes")
+	p.wantNoFile("received")
 
 	repo, _ := p.lastBackup("target")
 	all, err := repo.Snapshots(t.Context())
 	p.check(err)
 	for _, s := range all {
 		if s.Source == "~/db.sql" {
-			p.says("has loaded", exitOK, "load", dump, "--yes", "--at", s.ID)
+			p.wantOutput("has loaded", exitOK, "load", dump, "--yes", "--at", s.ID)
 			return
 		}
 	}
@@ -52,16 +52,16 @@ func TestEmptyServerOfNewMachineKeepsDump(t *testing.T) {
 	need.Slow(t)
 	empty := strings.Repeat("system table\n", 100)
 	shop := empty + strings.Repeat("order\n", 5)
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.write("data", shop)
 	p.run(exitOK, "add", "--as", p.path("db.sql"), "--", "sh", "-c", fakeServer)
 	p.run(exitOK, "backup")
 
-	next, _ := p.successor(exitOK)
+	next, _ := p.recoverOnNewMachine(exitOK)
 	next.write("data", empty)
-	next.says("shrank by 30 B", exitFailed, "backup")
-	next.says("If the server is new or has lost its data: coffer load", exitFailed, "backup")
-	next.says("has loaded", exitOK, "load", next.path("db.sql"), "--yes")
+	next.wantOutput("shrank by 30 B", exitFailed, "backup")
+	next.wantOutput("If the server is new or has lost its data: coffer load", exitFailed, "backup")
+	next.wantOutput("has loaded", exitOK, "load", next.path("db.sql"), "--yes")
 	received, err := os.ReadFile(next.path("received"))
 	if err != nil || !strings.HasSuffix(string(received), shop) {
 		t.Errorf("the server has not got the orders: %v", err)
@@ -76,7 +76,7 @@ func TestEmptyServerOfNewMachineKeepsDump(t *testing.T) {
 
 // Until there is a dump, a backup of the folder saves any file that has the dump's name.
 func TestLoadRefusesPlantedFile(t *testing.T) {
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	dump := p.path("files/db.sql")
 	p.write("data", "real")
 	p.run(exitOK, "add", "--as", dump, "--", "sh", "-c", fakeServer)
@@ -87,6 +87,6 @@ func TestLoadRefusesPlantedFile(t *testing.T) {
 	if out := p.run(exitOK, "restore", p.path("files")); strings.Contains(out, "coffer load") {
 		t.Errorf("the restore recommends the planted file:\n%s", out)
 	}
-	p.says("not a dump that coffer made", exitFailed, "load", dump, "--yes")
-	p.lacksFile("received")
+	p.wantOutput("not a dump that coffer made", exitFailed, "load", dump, "--yes")
+	p.wantNoFile("received")
 }

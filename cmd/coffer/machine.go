@@ -16,7 +16,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // command is the body of a command that operates on an opened machine.
@@ -28,11 +28,13 @@ func withArgument(do func(context.Context, *machine.Machine, string) error) comm
 	return func(ctx context.Context, m *machine.Machine, args []string) error { return do(ctx, m, firstArg(args)) }
 }
 
-// on returns a cobra handler that loads this machine's configuration and key and then runs the given command.
-func (a *cli) on(do command) func(*cobra.Command, []string) error { return runWithMachine(a.Open, do) }
+// withMachine returns a cobra handler that loads this machine's configuration and key and then runs the given command.
+func (a *cli) withMachine(do command) func(*cobra.Command, []string) error {
+	return runWithMachine(a.Open, do)
+}
 
-// onToWrite is like [cli.on] for commands that change a target. See [app.App.OpenToWrite].
-func (a *cli) onToWrite(do command) func(*cobra.Command, []string) error {
+// withWritableMachine is like [cli.withMachine] for commands that change a target. See [app.App.OpenToWrite].
+func (a *cli) withWritableMachine(do command) func(*cobra.Command, []string) error {
 	return runWithMachine(a.OpenToWrite, do)
 }
 
@@ -48,16 +50,16 @@ func runWithMachine(open func() (*machine.Machine, error), do command) func(*cob
 
 // fromFlags are the flags that select backups.
 type fromFlags struct {
-	history.From
-	at    string
-	visit app.RecoverOptions // for a machine that is not set up
+	catalog.Query
+	at       string
+	readOnly app.RecoverOptions // for a machine that is not set up
 }
 
 // add adds --at, --from and --target to cmd. Set cmd.Args first, because add wraps it.
 func (f *fromFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.at, "at", "", "use the latest backup as of `TIME`: "+
 		"yesterday, 18:40, \"2 days ago\", 2026-12-03, or an ID from \"coffer history\"")
-	addFromFlags(cmd, &f.From)
+	addFromFlags(cmd, &f.Query)
 
 	// Without quotes, the shell splits "--at yesterday 18:40", and 18:40 would count as a path. Detect this.
 	check := cmd.Args
@@ -69,7 +71,7 @@ func (f *fromFlags) add(cmd *cobra.Command) {
 			}
 			whole := f.at + " " + arg
 			if _, err := human.ParseUntil(whole, time.Now()); err == nil {
-				return hint(app.Usagef("%q is not part of the time", arg),
+				return withHint(app.Usagef("%q is not part of the time", arg),
 					fmt.Sprintf("Put the time in quotes: --at %q", whole))
 			}
 		}
@@ -78,19 +80,19 @@ func (f *fromFlags) add(cmd *cobra.Command) {
 }
 
 // addFromFlags adds --from and --target to cmd.
-func addFromFlags(cmd *cobra.Command, f *history.From) {
-	cmd.Flags().StringVar(&f.Host, "from", "", "use the backups of another `MACHINE`")
+func addFromFlags(cmd *cobra.Command, f *catalog.Query) {
+	cmd.Flags().StringVar(&f.Host, "from", "", "use the backups of another `COMPUTER`")
 	cmd.Flags().StringVar(&f.Target, "target", "", "use the backups at this `TARGET`")
 }
 
 var backupID = regexp.MustCompile(`^[0-9a-f]{8,32}$`)
 
 // until returns the time given with --at, or the zero time if there is none. The flag may hold a snapshot ID instead,
-// which this method copies to f.Until. The time is then zero too. Call it before [app.App.OpenHistory], which reads
+// which this method copies to f.Until. The time is then zero too. Call it before [app.App.OpenCatalog], which reads
 // that field.
 func (f *fromFlags) until() (time.Time, error) {
 	if backupID.MatchString(f.at) {
-		f.Until = f.at
+		f.UntilID = f.at
 		f.at = ""
 	}
 	if f.at == "" {

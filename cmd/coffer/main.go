@@ -25,8 +25,8 @@ import (
 )
 
 func main() {
-	hideMemory()
-	collector.Limit()
+	disableCoreDumps()
+	collector.Tune()
 	if filepath.Base(os.Args[0]) == "cofferd" {
 		// cofferd is a link to this executable.
 		os.Exit(service.Main(os.Args[1:], web.ForService))
@@ -36,17 +36,17 @@ func main() {
 	cobra.MousetrapHelpText = ""
 
 	args := os.Args[1:]
-	if isClick(args) {
+	if startedByClick(args) {
 		closeConsole()
 		os.Exit(run([]string{"web"}, newCLI(os.Stdin, io.Discard, io.Discard)))
 	}
 	os.Exit(run(args, newCLI(os.Stdin, os.Stdout, os.Stderr)))
 }
 
-// isClick reports whether a user of Windows has double-clicked the program, or has chosen it in the Start menu.
-func isClick(args []string) bool {
-	opensPage := len(args) == 0 || slices.Equal(args, []string{"web"})
-	return opensPage && mousetrap.StartedByExplorer()
+// startedByClick reports whether a user of Windows has double-clicked the program, or has chosen it in the Start menu.
+func startedByClick(args []string) bool {
+	opensWebUI := len(args) == 0 || slices.Equal(args, []string{"web"})
+	return opensWebUI && mousetrap.StartedByExplorer()
 }
 
 // run executes one command and returns the exit status.
@@ -84,7 +84,7 @@ func (a *cli) execute(ctx context.Context, args []string) int {
 		if a.json && !hasJSON(cmd) {
 			return refuseJSON(cmd.CommandPath())
 		}
-		a.owesJSON = a.json
+		a.jsonPending = a.json
 
 		// A test that has replaced the front end answers without a terminal.
 		a.Interactive = !a.json && (a.Interactive || (isTerminal(a.in) && isTerminal(a.err)))
@@ -99,7 +99,7 @@ func (a *cli) execute(ctx context.Context, args []string) int {
 		reportChangedSettings = a.WatchSettings()
 		return nil
 	}
-	err := a.answerOutcome(root.ExecuteContext(upstream.LongTask(ctx)))
+	err := a.emitOutcome(root.ExecuteContext(upstream.LongTask(ctx)))
 	reportChangedSettings()
 
 	// After a signal, each error counts as an interruption.

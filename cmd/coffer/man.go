@@ -31,14 +31,14 @@ coffer.toml - settings of coffer
 const manTail = `
 
 **Files.** The settings are in ~/.config/coffer/coffer.toml, and the key is in ~/.local/state/coffer. You may delete
-~/.cache/coffer. As root, coffer covers the whole machine and uses /etc/coffer/coffer.toml, /var/lib/coffer and
+~/.cache/coffer. As root, coffer covers the whole computer and uses /etc/coffer/coffer.toml, /var/lib/coffer and
 /var/cache/coffer. $COFFER_CONFIG selects another settings file, in which case the key and cache stay in the home folder.
 
 **Exit status.** `
 
 func (a *cli) manCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write the manual pages", Hidden: true, Args: arguments(1, 1),
+		Use: "man DIR", Short: "Write the manual pages", Hidden: true, Args: argCount(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error { return writeManual(cmd.Root(), args[0]) },
 	}
 }

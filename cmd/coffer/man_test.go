@@ -15,7 +15,7 @@ import (
 func TestManual(t *testing.T) {
 	need.Programs(t, "mandoc")
 	dir := t.TempDir()
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.run(exitOK, "man", dir)
 	pages, err := filepath.Glob(filepath.Join(dir, "*"))
 	if err != nil || len(pages) < 30 {
@@ -38,19 +38,19 @@ func TestManual(t *testing.T) {
 
 // The help lists exactly the commands that people need.
 func TestHelp(t *testing.T) {
-	help := newPerson(t).run(exitOK, "--help")
+	help := newTestUser(t).run(exitOK, "--help")
 	if n := len(regexp.MustCompile(`(?m)^.{12}[a-z0-9]+ +[A-Z]`).FindAllString(help, -1)); n != 29 {
 		t.Errorf("%d commands:\n%s", n, help)
 	}
-	if again := newPerson(t).run(exitOK, "help"); again != help {
+	if again := newTestUser(t).run(exitOK, "help"); again != help {
 		t.Errorf("coffer help prints\n%s", again)
 	}
-	if one := newPerson(t).run(exitOK, "help", "key", "print"); !strings.Contains(one, "Usage: coffer key print") {
+	if one := newTestUser(t).run(exitOK, "help", "key", "print"); !strings.Contains(one, "Usage: coffer key print") {
 		t.Errorf("coffer help key print prints\n%s", one)
 	}
 }
 
 // pflag 1.1.0 prints "--yes[=true|false]", so go.mod names an earlier version.
 func TestHelpShowsPlainSwitches(t *testing.T) {
-	newPerson(t).says("  --yes  ", exitOK, "load", "--help")
+	newTestUser(t).wantOutput("  --yes  ", exitOK, "load", "--help")
 }

@@ -20,13 +20,13 @@ see newer backups.
 
 Requires /dev/fuse and, unless you are root, the fuse3 package.`,
 		Example:           "  coffer mount ~/backups",
-		Args:              arguments(1, 1),
+		Args:              argCount(1, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
-		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.mount(ctx, m, app.Absolute(args[0]), &f)
 		})),
 	}
-	addFromFlags(cmd, &f.From)
-	f.addVisit(cmd)
+	addFromFlags(cmd, &f.Query)
+	f.addReadOnlyFlags(cmd)
 	return cmd
 }

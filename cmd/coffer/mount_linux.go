@@ -18,7 +18,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/safepath"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // mount shows the backups as folders in dir, until ctx is done or another program unmounts dir.
@@ -26,12 +26,12 @@ func (a *cli) mount(ctx context.Context, m *machine.Machine, dir string, f *from
 	if err := prepareMount(dir); err != nil {
 		return err
 	}
-	h, err := a.OpenHistory(ctx, m, f.From)
+	listing, err := a.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
 
-	server, err := a.serveFUSE(ctx, h, dir)
+	server, err := a.serveFUSE(ctx, listing, dir)
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", dir, err)
 	}
@@ -71,20 +71,20 @@ func prepareMount(dir string) error {
 	entries, err := os.ReadDir(dir)
 	switch {
 	case err != nil:
-		return hint(fmt.Errorf("mounting: %w", err),
+		return withHint(fmt.Errorf("mounting: %w", err),
 			"If an old mount is left there, remove it: fusermount3 -uz "+shellPath(dir))
 	case len(entries) > 0:
-		return hint(app.Usagef("%s is not empty", dir), "Choose an empty folder, because a mount hides the files below it.")
+		return withHint(app.Usagef("%s is not empty", dir), "Choose an empty folder, because a mount hides the files below it.")
 	}
 
 	f, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
-		return hint(fmt.Errorf("this system cannot mount: %w", err),
+		return withHint(fmt.Errorf("this system cannot mount: %w", err),
 			`Run "sudo modprobe fuse"; a container needs the device /dev/fuse. "coffer restore" works without it`)
 	}
 	defer f.Close()
 	if _, err := exec.LookPath("fusermount3"); err != nil && os.Geteuid() != 0 {
-		return hint(fmt.Errorf("only root can mount without fusermount3: %w", err), "sudo apt install fuse3")
+		return withHint(fmt.Errorf("only root can mount without fusermount3: %w", err), "sudo apt install fuse3")
 	}
 	return nil
 }
@@ -98,32 +98,32 @@ type mountedBackup struct {
 
 // mountedBackups returns the snapshots to show in the mount, oldest first. These are all snapshots at the main backup
 // target, from any machine. It adds this machine's latest snapshot of each source if that is stored elsewhere.
-func (a *cli) mountedBackups(ctx context.Context, own *history.History) ([]mountedBackup, error) {
-	h, err := history.All(ctx, own.Main.Target, time.Time{})
+func (a *cli) mountedBackups(ctx context.Context, cat *catalog.Catalog) ([]mountedBackup, error) {
+	listing, err := catalog.ListTarget(ctx, cat.Primary.Target, time.Time{})
 	if err != nil {
 		return nil, err
 	}
-	if h.Problem != nil {
+	if listing.Err != nil {
 		// Show the backups that can be read.
-		a.printError(h.Problem)
+		a.printError(listing.Err)
 	}
 
 	var there []choose.Backup
-	for _, s := range h.Backups {
-		there = append(there, choose.Backup{Snapshot: s, Repo: h.Repo(s)})
+	for _, s := range listing.Snapshots {
+		there = append(there, choose.Backup{Snapshot: s, Repo: listing.Repo(s)})
 	}
 	latest := make(map[string]string) // IDs, by source; this machine wins if several have the source
-	for _, b := range slices.Concat(choose.Present(there, time.Time{}), own.Present(time.Time{})) {
+	for _, b := range slices.Concat(choose.Current(there, time.Time{}), cat.Current(time.Time{})) {
 		latest[b.Source] = b.ID
 	}
 
 	var all []mountedBackup
-	for _, s := range h.Backups {
-		all = append(all, mountedBackup{Snapshot: s, repo: h.Repo(s), latest: latest[s.Source] == s.ID})
+	for _, s := range listing.Snapshots {
+		all = append(all, mountedBackup{Snapshot: s, repo: listing.Repo(s), latest: latest[s.Source] == s.ID})
 	}
-	for _, b := range own.Present(time.Time{}) {
-		if !slices.ContainsFunc(h.Backups, func(s *snapshot.Snapshot) bool { return s.ID == b.ID }) {
-			all = append(all, mountedBackup{Snapshot: b.Snapshot, repo: own.Repository(b.Snapshot), latest: true})
+	for _, b := range cat.Current(time.Time{}) {
+		if !slices.ContainsFunc(listing.Snapshots, func(s *snapshot.Snapshot) bool { return s.ID == b.ID }) {
+			all = append(all, mountedBackup{Snapshot: b.Snapshot, repo: cat.Repository(b.Snapshot), latest: true})
 		}
 	}
 	slices.SortFunc(all, func(a, b mountedBackup) int { return a.Order().Compare(b.Order()) })
@@ -131,8 +131,8 @@ func (a *cli) mountedBackups(ctx context.Context, own *history.History) ([]mount
 }
 
 // serveFUSE mounts the snapshots at dir. It serves them in the background until dir is unmounted.
-func (a *cli) serveFUSE(ctx context.Context, own *history.History, dir string) (*fuse.Server, error) {
-	backups, err := a.mountedBackups(ctx, own)
+func (a *cli) serveFUSE(ctx context.Context, cat *catalog.Catalog, dir string) (*fuse.Server, error) {
+	backups, err := a.mountedBackups(ctx, cat)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (a *cli) serveFUSE(ctx context.Context, own *history.History, dir string) (
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
 			for _, b := range backups {
-				top := &entryNode{report: a.printError, note: a.note, child: b.repo.Top(b.Snapshot), snapshot: b.ID}
+				top := &entryNode{report: a.printError, note: a.note, child: b.repo.RootHandle(b.Snapshot), snapshot: b.ID}
 				root.addBackup(ctx, b.Snapshot, top, b.latest)
 			}
 		},

@@ -4,21 +4,21 @@ import (
 	"testing"
 
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // The first backup to a new target was interrupted. So "latest" is the complete backup at the other target.
-func TestMountedLatestIsPresentBackup(t *testing.T) {
-	p := withFiles(t)
+func TestMountedLatestIsCompleteBackup(t *testing.T) {
+	p := withFilesFolder(t)
 	p.run(exitOK, "backup")
 	_, complete := p.lastBackup("target")
-	p.addSecond()
-	p.backsUpWithout("target")
-	p.interruptsLast("second")
+	p.addSecondTarget()
+	p.backUpWithOffline("target")
+	p.makeLastCheckpoint("second")
 
 	m, err := machine.Open(p.path(".config/coffer/coffer.toml"), machine.Options{})
 	p.check(err)
-	h, err := history.Open(t.Context(), m, history.From{})
+	h, err := catalog.Open(t.Context(), m, catalog.Query{})
 	p.check(err)
 	all, err := new(cli).mountedBackups(t.Context(), h)
 	p.check(err)

@@ -84,7 +84,7 @@ type entryNode struct {
 	report   reporter
 	note     func(format string, args ...any)
 	warned   sync.Once
-	child    *snapshot.Child
+	child    *snapshot.Handle
 	snapshot string
 }
 
@@ -140,7 +140,7 @@ func (n *entryNode) attr(out *fuse.Attr) {
 		out.Size = uint64(e.Size)
 
 		// stat counts blocks of 512 bytes.
-		out.Blocks = uint64(n.child.Stored()+511) / 512
+		out.Blocks = uint64(n.child.DataSize()+511) / 512
 	case "symlink":
 		out.Size = uint64(len(e.Target))
 	case "chardev", "blockdev":

@@ -26,13 +26,13 @@ func TestNotifyCommand(t *testing.T) {
 	}))
 	defer server.Close()
 	address := func(path string) string { return server.URL + path + "?token=canary" }
-	p := ready(t)
-	p.startsService()
+	p := newSetUpUser(t)
+	p.startService()
 
-	s := p.types("notify", "ntfy")
-	s.Answers("(hidden):", address("/topic"))
-	s.Sees("✓ The server accepted a test message.")
-	s.Ends(exitOK)
+	s := p.startTerminal("notify", "ntfy")
+	s.Converse("(hidden):", address("/topic"))
+	s.Expect("✓ The server accepted a test message.")
+	s.ExpectExit(exitOK)
 	if got, _ := titles.Load("/topic"); got != "coffer: a test message" {
 		t.Errorf("the title is %q", got)
 	}
@@ -41,7 +41,7 @@ func TestNotifyCommand(t *testing.T) {
 	shown := s.Text() + p.run(exitFailed, "notify", "ntfy", "--url-file", p.path("url"))
 	shown += p.run(exitUsage, "notify", "ntfy", address("/topic"))
 	shown += p.run(exitUsage, "notify", "ntfy", "--url-file", address("/topic"))
-	p.says("A test notification was sent to: ntfy", exitOK, "config", "test")
+	p.wantOutput("A test notification was sent to: ntfy", exitOK, "config", "test")
 
 	p.write("url", address("/ping"))
 	shown += p.run(exitOK, "notify", "ping", "--url-file", p.path("url"))
@@ -62,15 +62,15 @@ func TestNotifyCommand(t *testing.T) {
 func TestPingOfOuterFolder(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("Photos/url", server.URL)
-	p.check(config.Edit(p.path(".config/coffer/coffer.toml"), func(u *config.User) {
+	p.check(config.Edit(p.path(".config/coffer/coffer.toml"), func(u *config.Settings) {
 		u.Folders = append(u.Folders, config.Folder{Path: "~/Photos"})
 	}))
 
 	ping := []string{"notify", "ping", "--url-file", p.path("Photos/url")}
-	p.says("when everything is backed up", exitOK, ping...)
-	p.says("when ~ is backed up", exitOK, append(ping, p.home)...)
+	p.wantOutput("when everything is backed up", exitOK, ping...)
+	p.wantOutput("when ~ is backed up", exitOK, append(ping, p.home)...)
 	if folders := p.settings().Folders; folders[0].PingFile == "" || folders[1].PingFile != "" {
 		t.Errorf("the folders are %+v", folders)
 	}
@@ -82,17 +82,17 @@ func TestPingOfMachine(t *testing.T) {
 	var last atomic.Value
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { last.Store(r.URL.Path) }))
 	defer server.Close()
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.write("url", server.URL+"/check")
 	p.write("dump", "rows")
 	p.run(exitOK, "add", "--as", p.path("dump.sql"), "--", "cat", p.path("dump"))
 	p.run(exitOK, "notify", "ping", "--url-file", p.path("url"))
 
 	last.Store("")
-	service := testuser.Background(t, p.command("service"))
-	service.Until("it reports success", func() bool { return last.Load() == "/check" })
+	service := testuser.StartProcess(t, p.command("service"))
+	service.WaitUntil("it reports success", func() bool { return last.Load() == "/check" })
 
 	p.check(os.Remove(p.path("dump")))
 	p.run(exitFailed, "backup")
-	service.Until("it reports the failure", func() bool { return last.Load() == "/check/fail" })
+	service.WaitUntil("it reports the failure", func() bool { return last.Load() == "/check/fail" })
 }

@@ -12,10 +12,10 @@ func (a *cli) offCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "off",
-		Short: "Turn off backups and remove the key from this machine",
-		Long: `Stop the service and remove the key from this machine. Existing backups are kept, and you can
+		Short: "Turn off backups and remove the key from this computer",
+		Long: `Stop the service and remove the key from this computer. Existing backups are kept, and you can
 resume using them by running "coffer recover" with your paper key or password.`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			return a.Off(ctx, m, yes)
 		}),
 	}

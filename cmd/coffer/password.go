@@ -24,31 +24,31 @@ func (a *cli) passwordCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "password",
 		Short: "Set, change or test the password",
-		Long: `Protect this machine's key with a password and a vault, so that you can recover your backups
-with your card and password if the machine is lost. Because the card is also stored on your
+		Long: `Protect this computer's key with a password and a vault, so that you can recover your backups
+with your card and password if the computer is lost. Because the card is also stored on your
 backup disks, a disk and the password are enough. After ten wrong guesses, the vault destroys
 its key.`,
 		Example: `  coffer password
   coffer password --new-card    # if someone else has your card`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			switch {
 			case try:
-				return a.confirm(a.TryPassword(ctx, m, f.File))
+				return a.emitOK(a.TryPassword(ctx, m, f.File))
 			case renew:
-				return a.confirm(a.RenewPassword(ctx, m))
+				return a.emitOK(a.RenewPassword(ctx, m))
 			case card || newCard:
 				card, err := a.ShowCard(ctx, m, newCard)
 				if err != nil {
 					return err
 				}
-				return a.answer(passwordSet{OK: true, Card: card.String()})
+				return a.emitJSON(passwordResult{OK: true, Card: card.String()})
 			}
 
 			set, err := a.SetPassword(ctx, m, &f)
 			if err != nil {
 				return err
 			}
-			return a.answer(passwordSet{OK: true, Card: set.Card.String(), Missing: set.Missing})
+			return a.emitJSON(passwordResult{OK: true, Card: set.Card.String(), Missing: set.Missing})
 		}),
 	}
 
@@ -65,17 +65,17 @@ its key.`,
 	return cmd
 }
 
-// passwordSet is the output of "password" with --json.
-type passwordSet struct {
+// passwordResult is the output of "password" with --json.
+type passwordResult struct {
 	OK      bool     `json:"ok"`
 	Card    string   `json:"card,omitempty"`    // the line on the card
 	Missing []string `json:"missing,omitempty"` // people whose servers did not take part
 }
 
-// confirm prints the JSON result of a successful password or key test, or returns err if it is not nil.
-func (a *cli) confirm(err error) error {
+// emitOK prints the JSON result of a successful password or key test, or returns err if it is not nil.
+func (a *cli) emitOK(err error) error {
 	if err != nil {
 		return err
 	}
-	return a.answer(passwordSet{OK: true})
+	return a.emitJSON(passwordResult{OK: true})
 }

@@ -19,8 +19,8 @@ func (a *cli) pauseCommand() *cobra.Command {
 		Short:   `Pause backups, for an hour by default; "pause off" resumes them`,
 		Long:    `Stop any running backup and pause new ones. Changed files are backed up when the pause ends.`,
 		Example: "  coffer pause\n  coffer pause 8h\n  coffer pause off",
-		Args:    arguments(0, 1),
-		RunE:    a.on(a.pause),
+		Args:    argCount(0, 1),
+		RunE:    a.withMachine(a.pause),
 	}
 }
 
@@ -37,7 +37,7 @@ func (a *cli) pause(ctx context.Context, m *machine.Machine, args []string) erro
 
 	d, err := time.ParseDuration(length)
 	if err != nil || d <= 0 {
-		return hint(app.Usagef("%q is not a duration", length), "Write it as 90m or 8h.")
+		return withHint(app.Usagef("%q is not a duration", length), "Write it as 90m or 8h.")
 	}
 	st, err := client.Pause(ctx, d)
 	if err != nil {

@@ -12,7 +12,7 @@ func TestRootFollowsNoPlantedLink(t *testing.T) {
 	need.Slow(t)
 	need.Root(t)
 	t.Parallel()
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.Sh(`mkdir -p etc ben/Documents ben/target; echo secret >etc/shadow
 		echo job >ben/Documents/job; echo note >ben/note
 		chown -R 54321:54321 ben`)
@@ -24,31 +24,31 @@ func TestRootFollowsNoPlantedLink(t *testing.T) {
 
 	const refusal = "another user could have planted it"
 	p.Sh("cd ben; rm -r Documents note; ln -s ../etc Documents; ln -s ../etc/shadow note")
-	p.says(refusal, exitFailed, "backup", documents)
-	p.says(refusal, exitFailed, "backup", p.path("ben/note"))
-	p.says(refusal, exitFailed, "restore", documents)
-	p.says(refusal, exitFailed, "restore", p.path("ben/note"), "--to", documents)
+	p.wantOutput(refusal, exitFailed, "backup", documents)
+	p.wantOutput(refusal, exitFailed, "backup", p.path("ben/note"))
+	p.wantOutput(refusal, exitFailed, "restore", documents)
+	p.wantOutput(refusal, exitFailed, "restore", p.path("ben/note"), "--to", documents)
 	p.Sh("ln -s ../etc ben/other")
-	p.says(refusal, exitFailed, "add", p.path("ben/other"))
-	p.says(refusal, exitFailed, "target", "add", documents)
-	p.says(refusal, exitFailed, "key", "print", "--output", documents+"/key.pdf")
+	p.wantOutput(refusal, exitFailed, "add", p.path("ben/other"))
+	p.wantOutput(refusal, exitFailed, "target", "add", documents)
+	p.wantOutput(refusal, exitFailed, "key", "print", "--output", documents+"/key.pdf")
 
-	next := newPerson(t)
+	next := newTestUser(t)
 	next.Sh("mkdir ben; ln -s " + p.path("etc") + " ben/Documents; chown -hR 54321 ben")
-	next.says(refusal, exitIncomplete, "recover", "--yes", "--target", p.path("ben/target"), "--paper-key", p.path("key"))
+	next.wantOutput(refusal, exitIncomplete, "recover", "--yes", "--target", p.path("ben/target"), "--paper-key", p.path("key"))
 
 	p.Sh("mv ben/target moved; ln -s ../moved ben/target")
-	p.says(refusal, exitFailed, "restore", documents, "--to", p.path("out"))
-	testfiles.Same(t, testfiles.Describe(t, p.path("etc")), before)
+	p.wantOutput(refusal, exitFailed, "restore", documents, "--to", p.path("out"))
+	testfiles.WantEqual(t, testfiles.Describe(t, p.path("etc")), before)
 }
 
 // Setup does not read from a FIFO in the place of the paper key, which would block it forever.
 func TestPaperKeyIsNotReadFromFIFO(t *testing.T) {
 	need.Linux(t)
 	t.Parallel()
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.Sh("mkdir files target; mkfifo key")
-	p.says("already exists", exitFailed,
+	p.wantOutput("already exists", exitFailed,
 		"setup", "--yes", "--folder", p.path("files"), "--target", p.path("target"), "--paper-key", p.path("key"))
 }
 
@@ -57,15 +57,15 @@ func TestRootsCopyInSharedFolderIsPrivate(t *testing.T) {
 	need.Slow(t)
 	need.Root(t)
 	t.Parallel()
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.Sh(`chmod 755 . ..; mkdir -m 1777 shared; mkdir -p target anna/letters; echo dear | tee anna/diary >anna/letters/one
 		chmod -R a+rX anna; chmod 700 anna; chown -R 54322 anna; install -d -o 54321 shared/planted/letters`)
 	p.run(exitOK, "setup", "--yes", "--folder", p.path("anna"), "--target", p.path("target"), "--paper-key", p.path("key"))
 	p.run(exitOK, "backup")
 
-	p.says("belongs to the user 54321", exitFailed, "restore", p.path("anna/letters"), "--to", p.path("shared/planted"))
-	p.says("chmod 755", exitOK, "restore", p.path("anna/letters"), "--to", p.path("shared"))
-	p.says("chmod 644", exitOK, "restore", p.path("anna/diary"), "--to", p.path("shared"))
+	p.wantOutput("belongs to the user 54321", exitFailed, "restore", p.path("anna/letters"), "--to", p.path("shared/planted"))
+	p.wantOutput("chmod 755", exitOK, "restore", p.path("anna/letters"), "--to", p.path("shared"))
+	p.wantOutput("chmod 644", exitOK, "restore", p.path("anna/diary"), "--to", p.path("shared"))
 	p.run(exitOK, "restore", p.path("anna/letters"), "--to", p.path("shared/new"))
 
 	got := p.Sh("cd shared; stat -c '%n %a' letters diary new new/letters; ls planted/letters")

@@ -13,20 +13,20 @@ import (
 	"coffer/test/need"
 )
 
-const unrestored = "that has not been restored"
+const unrestoredText = "that has not been restored"
 
-// startsWithoutFiles replaces the machine of p with one that backs up a folder in which the file "notes" is missing.
-func (p *person) startsWithoutFiles() *person {
+// replaceWithoutFiles replaces the machine of p with one that backs up a folder in which the file "notes" is missing.
+func (p *testUser) replaceWithoutFiles() *testUser {
 	p.t.Helper()
-	next := newPerson(p.t)
+	next := newTestUser(p.t)
 	next.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.path("key"))
 	next.write("files/fresh", "new")
 	next.run(exitOK, "backup")
 	return next
 }
 
-// hasNoPredecessorLeft checks that the user may now change the file "notes" without being reminded of its old version.
-func (p *person) hasNoPredecessorLeft() {
+// wantNoPredecessor checks that the user may now change the file "notes" without being reminded of its old version.
+func (p *testUser) wantNoPredecessor() {
 	p.t.Helper()
 	p.write("files/notes", "edited later")
 	p.run(exitOK, "backup")
@@ -36,55 +36,55 @@ func (p *person) hasNoPredecessorLeft() {
 func TestPredecessorIsReportedUntilRestored(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	old := withFiles(t)
+	old := withFilesFolder(t)
 	old.run(exitOK, "backup")
-	next := old.startsWithoutFiles()
+	next := old.replaceWithoutFiles()
 	restore := []string{"restore", "~/files"}
 
 	// Neither a backup nor a restore that is undone ends the report.
-	next.pastesHint(next.hasGap(unrestored, exitIncomplete, restore...))
+	next.runHint(next.wantGap(unrestoredText, exitIncomplete, restore...))
 	next.run(exitOK, "restore", "--undo")
 	next.write("files/fresh", "changed")
 	next.run(exitOK, "backup")
 
-	next.pastesHint(next.hasGap(unrestored, exitIncomplete, restore...))
-	next.hasFile("files/notes", "one")
-	next.hasNoPredecessorLeft()
+	next.runHint(next.wantGap(unrestoredText, exitIncomplete, restore...))
+	next.wantFile("files/notes", "one")
+	next.wantNoPredecessor()
 }
 
 func TestPredecessorOutlivesItsSuccessor(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	old := withFiles(t)
+	old := withFilesFolder(t)
 	old.run(exitOK, "backup")
-	old.startsWithoutFiles()
+	old.replaceWithoutFiles()
 
-	third, _ := old.successor(exitIncomplete)
+	third, _ := old.recoverOnNewMachine(exitIncomplete)
 	third.run(exitOK, "backup")
-	third.pastesHint(third.hasGap(unrestored, exitIncomplete, "restore", "~/files"))
-	third.hasFile("files/notes", "one")
-	third.hasNoPredecessorLeft()
+	third.runHint(third.wantGap(unrestoredText, exitIncomplete, "restore", "~/files"))
+	third.wantFile("files/notes", "one")
+	third.wantNoPredecessor()
 }
 
 func TestEarlierTimeDeclinesLaterSnapshots(t *testing.T) {
 	need.Slow(t)
-	old := withFiles(t)
+	old := withFilesFolder(t)
 	old.run(exitOK, "backup")
 	_, first := old.lastBackup("target")
 	old.write("files/notes", "later")
 	old.run(exitOK, "backup")
 
-	next := old.startsWithoutFiles()
+	next := old.replaceWithoutFiles()
 	next.run(exitOK, "restore", "~/files", "--at", first.ID)
-	next.hasFile("files/notes", "one")
-	next.hasLaterWork("notes", "later")
-	next.hasNoPredecessorLeft()
+	next.wantFile("files/notes", "one")
+	next.wantLaterWork("notes", "later")
+	next.wantNoPredecessor()
 }
 
 // Only the backups in which a restore has looked for later work count as declined.
 func TestEarlierTimeOnOneTargetDeclinesNothingOnAnother(t *testing.T) {
 	need.Slow(t)
-	old := withFiles(t)
+	old := withFilesFolder(t)
 	old.check(os.Mkdir(old.path("second"), 0o700))
 	old.run(exitOK, "target", "add", old.path("second"), "--history=false")
 	old.run(exitOK, "backup")
@@ -94,20 +94,20 @@ func TestEarlierTimeOnOneTargetDeclinesNothingOnAnother(t *testing.T) {
 	old.run(exitTemporary, "backup")
 	old.check(os.Rename(old.path("away"), old.path("target")))
 
-	next := old.startsWithoutFiles()
+	next := old.replaceWithoutFiles()
 	next.run(exitOK, "restore", "~/files", "--target", "target", "--at", first.ID)
-	next.pastesHint(next.hasUnrestored()[1])
-	next.hasFile("files/notes", "later")
+	next.runHint(next.wantUnrestored()[1])
+	next.wantFile("files/notes", "later")
 }
 
 // unrestoredProblems returns the problems of that kind in the status.
-func (p *person) unrestoredProblems() problem.List {
+func (p *testUser) unrestoredProblems() problem.List {
 	p.t.Helper()
 	return slices.DeleteFunc(p.problems(), func(x problem.Problem) bool { return x.Kind != problem.Unrestored })
 }
 
-// hasUnrestored checks that the status has exactly one such problem, and returns its advice.
-func (p *person) hasUnrestored() (steps []string) {
+// wantUnrestored checks that the status has exactly one such problem, and returns its advice.
+func (p *testUser) wantUnrestored() (steps []string) {
 	p.t.Helper()
 	found := p.unrestoredProblems()
 	if len(found) != 1 || found[0].Severity != problem.Error {
@@ -116,82 +116,82 @@ func (p *person) hasUnrestored() (steps []string) {
 	return strings.Split(found[0].Hint.String(), "\n")
 }
 
-func (p *person) hasRestoredEverything() {
+func (p *testUser) wantAllRestored() {
 	p.t.Helper()
 	if found := p.unrestoredProblems(); len(found) > 0 {
 		p.t.Fatalf("the status still has %+v", found)
 	}
 }
 
-func TestNewerDiskTurnsUp(t *testing.T) {
+func TestNewerDiskComesOnline(t *testing.T) {
 	need.Slow(t)
-	old := withFiles(t)
-	old.addSecond()
+	old := withFilesFolder(t)
+	old.addSecondTarget()
 	old.run(exitOK, "backup")
 	old.write("files/thesis", "only on the second disk")
-	old.backsUpWithout("target")
+	old.backUpWithOffline("target")
 
 	old.Sh("mv second away")
-	next, _ := old.successor(exitIncomplete)
-	next.hasRestoredEverything()
+	next, _ := old.recoverOnNewMachine(exitIncomplete)
+	next.wantAllRestored()
 	next.write("files/notes", "newer work")
 	old.Sh("mv away second")
-	next.says(unrestored, exitOK, "backup")
+	next.wantOutput(unrestoredText, exitOK, "backup")
 
-	next.pastesHint(next.hasUnrestored()[0])
-	next.hasFile("files/thesis", "only on the second disk")
-	next.hasFile("files/notes", "newer work")
-	next.hasRestoredEverything()
+	next.runHint(next.wantUnrestored()[0])
+	next.wantFile("files/thesis", "only on the second disk")
+	next.wantFile("files/notes", "newer work")
+	next.wantAllRestored()
 
 	next.run(exitOK, "restore", "--undo")
-	next.hasUnrestored()
+	next.wantUnrestored()
 	next.run(exitOK, "dismiss", "--unrestored", "~/files")
-	next.hasRestoredEverything()
+	next.wantAllRestored()
 	next.run(exitOK, "backup")
-	third, _ := old.successor(exitOK)
-	third.hasRestoredEverything()
+	third, _ := old.recoverOnNewMachine(exitOK)
+	third.wantAllRestored()
 }
 
 // The first answer replaces nothing, so it must not end the question while the late disk has a newer version.
-func TestNewerVersionOnLateDisk(t *testing.T) {
+func TestNewerVersionOnOfflineDisk(t *testing.T) {
 	need.Slow(t)
-	old := withFiles(t)
-	old.addSecond()
+	old := withFilesFolder(t)
+	old.addSecondTarget()
 	old.write("files/thesis", "first draft")
 	old.write("files/notes", "notes")
 	old.run(exitOK, "backup")
 	old.write("files/thesis", "final version")
-	old.backsUpWithout("target")
+	old.backUpWithOffline("target")
 	_, last := old.lastBackup("second")
 
 	old.Sh("mv second away")
-	next, _ := old.successor(exitIncomplete)
+	next, _ := old.recoverOnNewMachine(exitIncomplete)
 	next.write("files/thesis", "first draft, edited")
 	next.write("files/notes", "only this machine has changed these")
 	old.Sh("mv away second")
 	next.run(exitOK, "backup")
 
 	restore := []string{"restore", "~/files", "--at", last.ID}
-	next.hasGap("changes to 1 file", exitIncomplete, append(restore, "--missing")...)
-	next.hasFile("files/thesis", "first draft, edited")
-	next.hasUnrestored()
+	next.wantGap("changes to 1 file", exitIncomplete, append(restore, "--missing")...)
+	next.wantFile("files/thesis", "first draft, edited")
+	next.wantUnrestored()
 
 	next.run(exitOK, restore...)
-	next.hasFile("files/thesis", "final version")
-	next.hasRestoredEverything()
+	next.wantFile("files/thesis", "final version")
+	next.wantAllRestored()
 }
 
 func TestPredecessorKeepsRunning(t *testing.T) {
 	need.Slow(t)
 	monitor := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer monitor.Close()
-	server := withFiles(t)
+	server := withFilesFolder(t)
 	server.write("url", monitor.URL)
 	server.run(exitOK, "notify", "ping", "--url-file", server.path("url"))
 	server.run(exitOK, "backup")
-	spare, _ := server.successor(exitOK)
+	spare, _ := server.recoverOnNewMachine(exitOK)
 	spare.run(exitOK, "backup")
-	spare.hasRestoredEverything()
+	spare.wantAllRestored()
 
 	work := func(name string) {
 		server.write("files/"+name, name)
@@ -199,35 +199,35 @@ func TestPredecessorKeepsRunning(t *testing.T) {
 		spare.run(exitOK, "backup")
 	}
 	work("monday")
-	spare.pastesHint(spare.hasUnrestored()[0])
-	spare.hasFile("files/monday", "monday")
-	spare.hasRestoredEverything()
+	spare.runHint(spare.wantUnrestored()[0])
+	spare.wantFile("files/monday", "monday")
+	spare.wantAllRestored()
 
 	work("tuesday")
-	if steps := spare.hasUnrestored(); !strings.HasSuffix(steps[len(steps)-1], "coffer dismiss --both-in-use") {
+	if steps := spare.wantUnrestored(); !strings.HasSuffix(steps[len(steps)-1], "coffer dismiss --both-in-use") {
 		t.Fatalf("the advice is %q", steps)
 	}
-	spare.says("no longer pings", exitOK, "dismiss", "--both-in-use")
+	spare.wantOutput("no longer pings", exitOK, "dismiss", "--both-in-use")
 	work("wednesday")
-	spare.hasRestoredEverything()
+	spare.wantAllRestored()
 	if spare.settings().Notify.PingFile != "" || server.settings().Notify.PingFile == "" {
 		t.Error("only the real server should ping its monitor")
 	}
 }
 
 // The server guide suggests this instead of a recovery.
-func TestDrillLeavesNoTrace(t *testing.T) {
+func TestTrialRestoreChangesNothing(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	server := withFiles(t)
+	server := withFilesFolder(t)
 	server.run(exitOK, "backup")
 	before := server.Sh("find target -type f -exec sha256sum {} + | sort")
 
-	spare := newPerson(t)
+	spare := newTestUser(t)
 	spare.run(exitOK, "restore", "~/files", "--target", server.path("target"), "--paper-key", server.path("key"),
 		"--to", spare.path("drill"))
-	spare.hasFile("drill/files/notes", "one")
-	spare.lacksFile(".config/coffer/coffer.toml")
+	spare.wantFile("drill/files/notes", "one")
+	spare.wantNoFile(".config/coffer/coffer.toml")
 	if after := server.Sh("find target -type f -exec sha256sum {} + | sort"); after != before {
 		t.Error("the drill has changed the target")
 	}
@@ -241,49 +241,49 @@ func TestAlertsOutliveTheMachine(t *testing.T) {
 	}
 	old.run(exitOK, "backup")
 	old.write("files/draft", "later work")
-	old.encryptsAlbum()
-	old.says("look encrypted", exitOK, "backup")
+	old.encryptAlbum()
+	old.wantOutput("look encrypted", exitOK, "backup")
 
 	// Both ways of restoring end the warning, so both have to bring the later work.
 	for answer := range 2 {
-		cautious := newPerson(t)
+		cautious := newTestUser(t)
 		cautious.run(exitOK, "recover", "--yes", "--no-files", "--target", old.path("target"), "--paper-key", old.path("key"))
 		if !hasKind(cautious.problems(), problem.Ransomware) {
 			t.Fatalf("a recovery without files has opened no alert: %+v", cautious.problems())
 		}
-		cautious.pastesHint(cautious.hasUnrestored()[answer])
-		cautious.hasAlbum(".")
-		cautious.hasLaterWork("draft", "later work")
-		cautious.hasRestoredEverything()
+		cautious.runHint(cautious.wantUnrestored()[answer])
+		cautious.wantAlbum(".")
+		cautious.wantLaterWork("draft", "later work")
+		cautious.wantAllRestored()
 	}
 
-	next, _ := old.successor(exitIncomplete)
+	next, _ := old.recoverOnNewMachine(exitIncomplete)
 	if !hasKind(next.problems(), problem.Ransomware) {
 		t.Fatalf("the recovery has opened no alert: %+v", next.problems())
 	}
 	next.run(exitOK, "dismiss")
 	next.run(exitOK, "backup")
 
-	third, said := old.successor(exitOK)
+	third, said := old.recoverOnNewMachine(exitOK)
 	if !strings.Contains(said, "You dismissed that alert") || hasKind(third.problems(), problem.Ransomware) {
 		t.Errorf("got the problems %+v after\n%s", third.problems(), said)
 	}
 }
 
-func TestFolderThatOnlyTheLateDiskHas(t *testing.T) {
+func TestFolderOnlyOnOfflineDisk(t *testing.T) {
 	need.Slow(t)
-	old := withFiles(t)
-	old.addSecond()
+	old := withFilesFolder(t)
+	old.addSecondTarget()
 	old.run(exitOK, "backup")
 	old.write("projects/plan", "secret")
 	old.run(exitOK, "add", old.path("projects"))
-	old.backsUpWithout("target")
+	old.backUpWithOffline("target")
 
 	old.Sh("mv second away")
-	next, _ := old.successor(exitIncomplete)
+	next, _ := old.recoverOnNewMachine(exitIncomplete)
 	old.Sh("mv away second")
 	next.run(exitOK, "backup")
-	next.pastesHint(next.hasUnrestored()[0])
-	next.hasFile("projects/plan", "secret")
-	next.hasRestoredEverything()
+	next.runHint(next.wantUnrestored()[0])
+	next.wantFile("projects/plan", "secret")
+	next.wantAllRestored()
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"coffer/app"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testmount"
@@ -20,7 +20,7 @@ import (
 )
 
 // snapshotOf writes files below ~/files, backs up, and returns the ID of the snapshot.
-func (p *person) snapshotOf(files map[string]string) string {
+func (p *testUser) snapshotOf(files map[string]string) string {
 	p.t.Helper()
 	for name, content := range files {
 		p.write("files/"+name, content)
@@ -30,16 +30,16 @@ func (p *person) snapshotOf(files map[string]string) string {
 }
 
 // describeFiles returns the content and attributes of everything below ~/files.
-func (p *person) describeFiles(skip ...string) map[string]string {
+func (p *testUser) describeFiles(skip ...string) map[string]string {
 	return testfiles.Describe(p.t, p.path("files"), skip...)
 }
 
 // dryRun previews a restore, and checks that this changes nothing.
-func (p *person) dryRun(status int, args ...string) history.Preview {
+func (p *testUser) dryRun(status int, args ...string) catalog.Preview {
 	p.t.Helper()
 	before := p.describeFiles()
 	out := p.run(status, append([]string{"restore", "--dry-run", "--json"}, args...)...)
-	testfiles.Same(p.t, p.describeFiles(), before)
+	testfiles.WantEqual(p.t, p.describeFiles(), before)
 
 	var result app.RestoreResult
 	p.check(json.NewDecoder(strings.NewReader(out)).Decode(&result))
@@ -47,7 +47,7 @@ func (p *person) dryRun(status int, args ...string) history.Preview {
 }
 
 // wantSet checks the paths of a set, relative to ~/files.
-func (p *person) wantSet(what string, set history.FileSet, want ...string) {
+func (p *testUser) wantSet(what string, set catalog.FileSet, want ...string) {
 	p.t.Helper()
 	var got []string
 	for _, path := range set.Paths {
@@ -60,7 +60,7 @@ func (p *person) wantSet(what string, set history.FileSet, want ...string) {
 }
 
 func TestRestoreMissing(t *testing.T) {
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.check(os.Mkdir(p.path("files/empty"), 0o750))
 	p.check(os.Symlink("notes", p.path("files/link")))
 	id := p.snapshotOf(map[string]string{"album/a": "A", "album/.hidden/b": "B", "trip": "T", "trip-journal": "J"})
@@ -82,29 +82,29 @@ func TestRestoreMissing(t *testing.T) {
 	if !strings.Contains(out, "✓ 5 missing files are back") || !strings.Contains(out, "1 existing file is different") {
 		t.Errorf("got %s", out)
 	}
-	testfiles.Same(t, testfiles.Describe(t, p.path("files/album")), album)
-	p.hasFile("files/link", "newer")
-	p.hasFile("files/added", "later")
-	p.hasFile("files/trip-journal", "J")
+	testfiles.WantEqual(t, testfiles.Describe(t, p.path("files/album")), album)
+	p.wantFile("files/link", "newer")
+	p.wantFile("files/added", "later")
+	p.wantFile("files/trip-journal", "J")
 
 	// Writing nothing is not a success, and leaves the first restore to be undone.
-	p.hasGap("No file that ~/files had", exitIncomplete, append([]string{"restore"}, args...)...)
+	p.wantGap("No file that ~/files had", exitIncomplete, append([]string{"restore"}, args...)...)
 	p.run(exitOK, "restore", "--undo", "--force")
-	testfiles.Same(t, p.describeFiles(), deleted)
+	testfiles.WantEqual(t, p.describeFiles(), deleted)
 
 	// A path inside the source, in place and elsewhere.
 	p.run(exitOK, "restore", p.path("files/album/.hidden/b"), "--at", id, "--missing")
-	p.hasFile("files/album/.hidden/b", "B")
+	p.wantFile("files/album/.hidden/b", "B")
 	p.write("out/album/a", "mine")
-	p.says("1 missing file is back", exitOK, "restore", p.path("files/album"), "--at", id, "--missing", "--to", p.path("out"))
-	p.hasFile("out/album/a", "mine")
-	p.hasFile("out/album/.hidden/b", "B")
+	p.wantOutput("1 missing file is back", exitOK, "restore", p.path("files/album"), "--at", id, "--missing", "--to", p.path("out"))
+	p.wantFile("out/album/a", "mine")
+	p.wantFile("out/album/.hidden/b", "B")
 }
 
 // Without a time, the newest snapshot already lacks the deleted files, so the restore names one that has them.
 func TestRestoreMissingSuggestsTime(t *testing.T) {
 	need.Slow(t)
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	files := make(map[string]string)
 	for i := range 180 {
 		files[fmt.Sprintf("%d/%d", i%3, i)] = fmt.Sprint(i)
@@ -113,14 +113,14 @@ func TestRestoreMissingSuggestsTime(t *testing.T) {
 	p.check(os.RemoveAll(p.path("files/0")))
 	p.snapshotOf(nil)
 
-	p.pastesHint(p.hasGap("were deleted", exitIncomplete, "restore", p.path("files"), "--missing"))
-	p.hasFile("files/0/3", "3")
+	p.runHint(p.wantGap("were deleted", exitIncomplete, "restore", p.path("files"), "--missing"))
+	p.wantFile("files/0/3", "3")
 }
 
 // Old files would hide newer commits and transactions, and a folder cannot come back without moving what has its name.
-func TestRestoreMissingWithholds(t *testing.T) {
+func TestRestoreMissingSkipsUnsafeFiles(t *testing.T) {
 	need.Slow(t)
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	for _, name := range []string{"files/app.db", "files/gone.db"} {
 		testsqlite.Query(t, p.path(name), "pragma journal_mode=wal;"+testsqlite.Create)
 	}
@@ -143,16 +143,16 @@ func TestRestoreMissingWithholds(t *testing.T) {
 	git := testfiles.Describe(t, p.path("files/work/.git"))
 
 	preview := p.dryRun(exitIncomplete, p.path("files"), "--at", id, "--missing")
-	p.wantSet("withheld", preview.Withheld, "app.db-wal", "moved/photo", "work/.git/refs/main")
+	p.wantSet("skipped", preview.Skipped, "app.db-wal", "moved/photo", "work/.git/refs/main")
 
 	for _, path := range []string{"files", "files/work/.git/refs/main"} {
-		p.hasGap("left out   ~/files/work/.git/refs/main", exitIncomplete, "restore", p.path(path), "--at", id, "--missing")
+		p.wantGap("not restored  ~/files/work/.git/refs/main", exitIncomplete, "restore", p.path(path), "--at", id, "--missing")
 	}
-	p.hasGap("~/files/app.db is a database", exitIncomplete, "restore", p.path("files/app.db-wal"), "--at", id, "--missing")
+	p.wantGap("~/files/app.db is a database", exitIncomplete, "restore", p.path("files/app.db-wal"), "--at", id, "--missing")
 
-	testfiles.Same(t, testfiles.Describe(t, p.path("files/work/.git")), git)
-	p.hasFile("files/moved/code", "code")
-	p.hasFile("files/clone/.git/HEAD", "head")
+	testfiles.WantEqual(t, testfiles.Describe(t, p.path("files/work/.git")), git)
+	p.wantFile("files/moved/code", "code")
+	p.wantFile("files/clone/.git/HEAD", "head")
 	for name, want := range map[string]string{"files/app.db": rows, "files/gone.db": goneRows} {
 		if got := testsqlite.Query(t, p.path(name), testsqlite.Examine); got != want {
 			t.Errorf("%s contains %q, want %q", name, got, want)
@@ -162,7 +162,7 @@ func TestRestoreMissingWithholds(t *testing.T) {
 
 // An interrupted restore leaves its directories with a special mode. The next run completes them, even a .git.
 func TestRestoreMissingResumes(t *testing.T) {
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	id := p.snapshotOf(map[string]string{".git/HEAD": "head", ".git/config": "config", "done/a": "A"})
 	want := p.describeFiles()
 	p.check(os.Remove(p.path("files/.git/config")))
@@ -171,11 +171,11 @@ func TestRestoreMissingResumes(t *testing.T) {
 	}
 
 	p.run(exitOK, "restore", p.path("files"), "--at", id, "--missing")
-	testfiles.Same(t, p.describeFiles(), want)
+	testfiles.WantEqual(t, p.describeFiles(), want)
 }
 
 func TestRestoreExactPreviewAndUndo(t *testing.T) {
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	id := p.snapshotOf(map[string]string{"a": "A", "dir/b": "B", "same": "S"})
 	good := p.describeFiles()
 
@@ -192,19 +192,19 @@ func TestRestoreExactPreviewAndUndo(t *testing.T) {
 	p.wantSet("missing", preview.Missing, "dir/b")
 	p.wantSet("differing", preview.Differing, "notes")
 	p.wantSet("extra", preview.Extra, "dir/b.locked", "ransom/note")
-	p.says("move away  ~/files/ransom/note", exitOK, "restore", p.path("files"), "--at", id, "--exact", "--dry-run")
+	p.wantOutput("move away     ~/files/ransom/note", exitOK, "restore", p.path("files"), "--at", id, "--exact", "--dry-run")
 
 	p.run(exitOK, "restore", p.path("files"), "--at", id, "--exact")
-	testfiles.Same(t, p.describeFiles("/Replaced"), good)
+	testfiles.WantEqual(t, p.describeFiles("/Replaced"), good)
 	p.run(exitUsage, "restore", "--undo", "--dry-run")
 	p.run(exitOK, "restore", "--undo")
-	testfiles.Same(t, p.describeFiles(), attacked)
+	testfiles.WantEqual(t, p.describeFiles(), attacked)
 }
 
 // Replaced is backed up, so a second rewind finds it in its snapshot, and must not try to move it into itself.
 func TestRestoreExactTwice(t *testing.T) {
 	need.Slow(t)
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	id := p.snapshotOf(map[string]string{"a": "A"})
 	for _, name := range []string{"first", "second"} {
 		p.write("files/"+name, name)
@@ -220,7 +220,7 @@ func TestRestoreExactTwice(t *testing.T) {
 }
 
 func TestRestoreExactRefusesOpenFiles(t *testing.T) {
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	id := p.snapshotOf(map[string]string{"a/letter": "A", "b/letter": "B"})
 	p.write("files/a/letter", "changed")
 
@@ -237,21 +237,21 @@ func TestRestoreExactRefusesOpenFiles(t *testing.T) {
 
 	p.check(os.WriteFile(p.path("files/b/letter"), []byte("changed"), 0o600))
 	before := p.describeFiles()
-	p.hasGap("sleep has letter open", exitIncomplete, "restore", p.path("files"), "--at", id, "--exact", "--dry-run")
-	p.hasGap("sleep has letter open", exitFailed, "restore", p.path("files"), "--at", id, "--exact")
-	p.hasGap("sleep has letter open", exitFailed, "restore", p.path("files/a"), p.path("files/b"), "--at", id, "--exact")
-	testfiles.Same(t, p.describeFiles(), before)
+	p.wantGap("sleep has letter open", exitIncomplete, "restore", p.path("files"), "--at", id, "--exact", "--dry-run")
+	p.wantGap("sleep has letter open", exitFailed, "restore", p.path("files"), "--at", id, "--exact")
+	p.wantGap("sleep has letter open", exitFailed, "restore", p.path("files/a"), p.path("files/b"), "--at", id, "--exact")
+	testfiles.WantEqual(t, p.describeFiles(), before)
 
-	p.says("sleep still uses letter", exitOK, "restore", p.path("files"), "--at", id, "--exact", "--force")
-	p.hasFile("files/b/letter", "B")
+	p.wantOutput("sleep still uses letter", exitOK, "restore", p.path("files"), "--at", id, "--exact", "--force")
+	p.wantFile("files/b/letter", "B")
 }
 
 func TestRestoreExactRefusesFullDisk(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.check(os.Mkdir(p.path("files/disk"), 0o700))
 	p.check(testmount.Mount("tmpfs", p.path("files/disk"), "tmpfs", 0, "size=1m"))
 	defer func() { p.check(testmount.Unmount(p.path("files/disk"), testmount.Detach)) }()
@@ -265,19 +265,19 @@ func TestRestoreExactRefusesFullDisk(t *testing.T) {
 	}
 	before := p.describeFiles()
 
-	p.hasGap("the disk of ~/files/disk has only", exitFailed, "restore", p.path("files"), "--at", id, "--exact")
-	p.hasGap("not enough space", exitFailed, "restore", p.path("files/disk/a"), p.path("files/disk/b"), "--at", id, "--exact")
-	testfiles.Same(t, p.describeFiles(), before)
+	p.wantGap("the disk of ~/files/disk has only", exitFailed, "restore", p.path("files"), "--at", id, "--exact")
+	p.wantGap("not enough space", exitFailed, "restore", p.path("files/disk/a"), p.path("files/disk/b"), "--at", id, "--exact")
+	testfiles.WantEqual(t, p.describeFiles(), before)
 
 	p.run(exitOK, "restore", p.path("files/disk/a"), "--at", id, "--exact", "--discard")
 	p.run(exitOK, "restore", p.path("files"), "--at", id, "--exact")
-	p.hasFile("files/disk/b", good)
+	p.wantFile("files/disk/b", good)
 }
 
 // withFullDisk returns a person whose files fill more than half of a disk and have been encrypted, the original files, and
 // the command that rewinds them.
-func withFullDisk(t *testing.T) (p *person, good map[string]string, rewind []string) {
-	p = withFiles(t)
+func withFullDisk(t *testing.T) (p *testUser, good map[string]string, rewind []string) {
+	p = withFilesFolder(t)
 	p.check(os.Mkdir(p.path("files/disk"), 0o700))
 	p.check(testmount.Mount("tmpfs", p.path("files/disk"), "tmpfs", 0, "size=3m"))
 	t.Cleanup(func() { p.check(testmount.Unmount(p.path("files/disk"), testmount.Detach)) })
@@ -299,18 +299,18 @@ const lockedSize = 200 << 10
 // Renamed files fill two thirds of the disk. The refusal suggests a rewind that deletes only what the backup holds.
 func TestRewindMakesRoom(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	p, good, rewind := withFullDisk(t)
-	p.hasGap("--discard", exitFailed, append(rewind, "--make-room")...)
+	p.wantGap("--discard", exitFailed, append(rewind, "--make-room")...)
 
 	p.write("files/disk/saved", "new work")
 	p.run(exitOK, "backup")
 	p.write("files/disk/unsaved", string(noiseOf(9, lockedSize)))
-	p.pastesHint(p.hasGap("--make-room", exitFailed, rewind...))
+	p.runHint(p.wantGap("--make-room", exitFailed, rewind...))
 	for name, text := range good {
-		p.hasFile("files/"+name, text)
+		p.wantFile("files/"+name, text)
 	}
 	if kept, _ := filepath.Glob(p.path("files/disk/Replaced/*/*saved")); len(kept) != 2 {
 		t.Errorf("of the new files, Replaced has %q", kept)
@@ -320,7 +320,7 @@ func TestRewindMakesRoom(t *testing.T) {
 
 func TestMakeRoomKeepsFilesWhoseBackupIsDamaged(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	p, _, rewind := withFullDisk(t)
@@ -339,7 +339,7 @@ func TestMakeRoomKeepsFilesWhoseBackupIsDamaged(t *testing.T) {
 
 // Suggested commands name a snapshot by its ID, so that they cannot fall back to an earlier one.
 func TestRestoreFromExpiredSnapshot(t *testing.T) {
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.snapshotOf(map[string]string{"a": "first"})
 	id := p.snapshotOf(map[string]string{"a": "second"})
 	p.check(os.Remove(p.path("files/a")))
@@ -348,7 +348,7 @@ func TestRestoreFromExpiredSnapshot(t *testing.T) {
 
 	before := p.describeFiles()
 	for _, mode := range []string{"--missing", "--exact"} {
-		p.hasGap(id[:8], exitUsage, "restore", p.path("files"), "--at", id[:8], mode)
+		p.wantGap(id[:8], exitUsage, "restore", p.path("files"), "--at", id[:8], mode)
 	}
-	testfiles.Same(t, p.describeFiles(), before)
+	testfiles.WantEqual(t, p.describeFiles(), before)
 }

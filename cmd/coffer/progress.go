@@ -33,7 +33,7 @@ func (a *cli) newMeter(name string) app.Meter {
 	if a.quiet {
 		m.out = io.Discard
 	}
-	if !a.json && a.terminal() {
+	if !a.json && a.supportsEscapes() {
 		m.bar = true
 		m.every = 200 * time.Millisecond
 	}

@@ -24,10 +24,10 @@ const lostPhotos = 12
 
 func photoName(i int) string { return fmt.Sprintf("files/album/%d.jpg", i) }
 
-// withPhotos sets a person up who has backed up an album. It is most of her files.
-func withPhotos(t *testing.T) *person {
+// withPhotos sets a person up who has backed up an album, which makes up most of their files.
+func withPhotos(t *testing.T) *testUser {
 	t.Helper()
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	for i := range lostPhotos {
 		p.write(photoName(i), fmt.Sprint("photo ", i))
 	}
@@ -35,8 +35,8 @@ func withPhotos(t *testing.T) *person {
 	return p
 }
 
-// encryptsAlbum replaces each photo by random bytes.
-func (p *person) encryptsAlbum() {
+// encryptAlbum replaces each photo by random bytes.
+func (p *testUser) encryptAlbum() {
 	for i := range lostPhotos {
 		p.write(photoName(i), string(noiseOf(uint64(i), 300)))
 	}
@@ -55,33 +55,33 @@ func noiseOf(seed uint64, n int) []byte {
 	return data
 }
 
-func (p *person) losesAlbum() {
+func (p *testUser) deleteAlbum() {
 	p.t.Helper()
 	p.check(os.RemoveAll(p.path("files/album")))
-	p.says("! 12 files disappeared from ~/files/album today", exitOK, "backup")
+	p.wantOutput("! 12 files disappeared from ~/files/album today", exitOK, "backup")
 }
 
-func (p *person) hasAlbum(in string) {
+func (p *testUser) wantAlbum(in string) {
 	p.t.Helper()
 	for i := range lostPhotos {
-		p.hasFile(filepath.Join(in, photoName(i)), fmt.Sprint("photo ", i))
+		p.wantFile(filepath.Join(in, photoName(i)), fmt.Sprint("photo ", i))
 	}
 }
 
-func (p *person) lacksFile(name string) {
+func (p *testUser) wantNoFile(name string) {
 	p.t.Helper()
 	if _, err := os.Lstat(p.path(name)); !os.IsNotExist(err) {
 		p.t.Errorf("%s is there: %v", name, err)
 	}
 }
 
-// keepsOnlyLastBackup sets the harshest retention policy.
-func (p *person) keepsOnlyLastBackup() {
-	p.check(config.Edit(p.open().File, func(u *config.User) { u.Keep = config.Keep{Monthly: 1} }))
+// keepOnlyLastBackup sets the harshest retention policy.
+func (p *testUser) keepOnlyLastBackup() {
+	p.check(config.Edit(p.open().File, func(u *config.Settings) { u.Keep = config.Keep{Monthly: 1} }))
 }
 
-// A pattern is how a family of ransomware changes the content and the name of a file, according to public analyses.
-type pattern struct {
+// A attackPattern is how a family of ransomware changes the content and the name of a file, according to public analyses.
+type attackPattern struct {
 	name    string
 	content func(data, noise []byte) []byte // noise is longer than data
 	rename  func(name string) string
@@ -105,28 +105,28 @@ func withHeader(header string) func(data, noise []byte) []byte {
 
 func suffix(s string) func(string) string { return func(name string) string { return name + s } }
 
-const once = 1 << 30
+const noRepeat = 1 << 30
 
-var patterns = []pattern{
-	{"first-4k", stripes(0, 4096, once), suffix(".locked"), true},
-	{"random-names", stripes(0, 1<<18, once), func(name string) string { return hex.EncodeToString([]byte(name)) + ".Qx7" }, true},
-	{"first-half", func(d, noise []byte) []byte { return stripes(0, len(d)/2, once)(d, noise) }, suffix(".locked"), true},
+var attackPatterns = []attackPattern{
+	{"first-4k", stripes(0, 4096, noRepeat), suffix(".locked"), true},
+	{"random-names", stripes(0, 1<<18, noRepeat), func(name string) string { return hex.EncodeToString([]byte(name)) + ".Qx7" }, true},
+	{"first-half", func(d, noise []byte) []byte { return stripes(0, len(d)/2, noRepeat)(d, noise) }, suffix(".locked"), true},
 	{"stripes-1m", stripes(0, 1<<20, 1<<20), suffix(".locked"), true},
 	{"stripes-64", stripes(0, 64, 128), suffix(".locked"), true},
 	{"stripes-16", stripes(16, 16, 16), func(name string) string { return strings.ToLower(name) + ".locked" }, true},
-	{"keeps-5-bytes", stripes(5, 153600, once), suffix(".locked"), true},
+	{"keeps-5-bytes", stripes(5, 153600, noRepeat), suffix(".locked"), true},
 	{"own-header", withHeader("LOCKED!!\x00\x01\x00\x00"), suffix(".locked"), true},
 	{"archives", withHeader("7z\xbc\xaf\x27\x1c\x00\x04"), suffix(".7z"), true},
 	{"as-text", func(d, noise []byte) []byte { return hex.AppendEncode(nil, noise[:len(d)]) }, suffix(".k9x2"), true},
 	{"same-names", withHeader(""), suffix(""), true},
-	{"keeps-5-bytes-same-names", stripes(5, 153600, once), suffix(""), true}, // but only in files without a signature
+	{"keeps-5-bytes-same-names", stripes(5, 153600, noRepeat), suffix(""), true}, // but only in files without a signature
 	{"zeros", func(d, _ []byte) []byte { return make([]byte, len(d)) }, suffix(""), false},
 }
 
 // withHome sets a person up whose folder resembles a home: it has hidden folders, a Git repository and a browser
 // profile.
-func withHome(t *testing.T) *person {
-	p := withFiles(t)
+func withHome(t *testing.T) *testUser {
+	p := withFilesFolder(t)
 	text := func(n int) string {
 		return strings.Repeat(fmt.Sprint("dear anna, the bill no. ", n, " is due in may. "), 150)
 	}
@@ -147,7 +147,7 @@ func withHome(t *testing.T) *person {
 }
 
 // attack applies a pattern to the files that selected accepts, and leaves a ransom note in their folders.
-func (p *person) attack(how pattern, files map[string]string, selected func(name string) bool) {
+func (p *testUser) attack(how attackPattern, files map[string]string, selected func(name string) bool) {
 	for i, name := range slices.Sorted(maps.Keys(files)) {
 		if !selected(name) {
 			continue
@@ -161,7 +161,7 @@ func (p *person) attack(how pattern, files map[string]string, selected func(name
 }
 
 // contents returns the files of the backed-up folder, without those in Replaced.
-func (p *person) contents() map[string]string {
+func (p *testUser) contents() map[string]string {
 	files := make(map[string]string)
 	top := os.DirFS(p.path("files"))
 	p.check(fs.WalkDir(top, ".", func(name string, e fs.DirEntry, err error) error {
@@ -178,7 +178,7 @@ func (p *person) contents() map[string]string {
 	return files
 }
 
-func (p *person) hasContents(want map[string]string) {
+func (p *testUser) wantContents(want map[string]string) {
 	p.t.Helper()
 	if got := p.contents(); !maps.Equal(got, want) {
 		p.t.Errorf("the files are\n%.12q\nwant\n%.12q", got, want)
@@ -198,10 +198,10 @@ func suggestedRewind(output string) string {
 // The attack starts in the hidden folders, and the service backs up in the middle of it.
 func TestRewindUndoesRansomware(t *testing.T) {
 	need.Slow(t)
-	for _, how := range patterns {
+	for _, how := range attackPatterns {
 		t.Run(how.name, func(t *testing.T) {
 			p := withHome(t)
-			p.startsService()
+			p.startService()
 			p.run(exitOK, "backup")
 			p.write("files/Documents/last.txt", strings.Repeat("the last edit before the attack ", 20))
 			p.run(exitOK, "backup")
@@ -224,14 +224,14 @@ func TestRewindUndoesRansomware(t *testing.T) {
 			if out := p.run(status, "status"); suggestedRewind(out) != suggestion {
 				t.Errorf("status must suggest %q:\n%s", suggestion, out)
 			}
-			next, out := p.successor(recovery)
+			next, out := p.recoverOnNewMachine(recovery)
 			if suggestedRewind(out) != suggestion {
 				t.Errorf("recover must suggest %q:\n%s", suggestion, out)
 			}
 
-			for _, machine := range []*person{next, p} {
+			for _, machine := range []*testUser{next, p} {
 				machine.run(exitOK, "restore", machine.path("files"), "--at", good, "--exact")
-				machine.hasContents(want)
+				machine.wantContents(want)
 				if out := machine.run(exitOK, "backup"); strings.Contains(out, "!") {
 					t.Errorf("the backup after the rewind warns:\n%s", out)
 				}
@@ -246,48 +246,48 @@ func TestRewindUndoesRansomware(t *testing.T) {
 func TestAlertStaysOpenForOfflineLaterWork(t *testing.T) {
 	need.Slow(t)
 	p := withPhotos(t)
-	p.addSecond()
+	p.addSecondTarget()
 	p.run(exitOK, "backup")
 	_, good := p.lastBackup("target")
 	p.write("files/draft", "later work")
-	p.backsUpWithout("target")
+	p.backUpWithOffline("target")
 
 	p.check(os.Rename(p.path("second"), p.path("safe")))
 	p.check(os.Remove(p.path("files/draft")))
-	p.encryptsAlbum()
-	p.says("look encrypted", exitTemporary, "backup")
+	p.encryptAlbum()
+	p.wantOutput("look encrypted", exitTemporary, "backup")
 	rewind := []string{"restore", "~/files", "--at", good.ID, "--exact"}
-	p.hasGap("may have more of your later work", exitIncomplete, rewind...)
-	p.hasAlbum(".")
-	p.says("look encrypted", exitFailed, "status")
+	p.wantGap("may have more of your later work", exitIncomplete, rewind...)
+	p.wantAlbum(".")
+	p.wantOutput("look encrypted", exitFailed, "status")
 
 	p.check(os.Rename(p.path("safe"), p.path("second")))
 	p.run(exitOK, rewind...)
-	p.hasLaterWork("draft", "later work")
-	p.says("No alert is open", exitOK, "dismiss")
+	p.wantLaterWork("draft", "later work")
+	p.wantOutput("No alert is open", exitOK, "dismiss")
 }
 
 func TestRewindClosesAlertDespiteUnreadableFile(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
 	p := withPhotos(t)
 	p.Sh("echo secret >files/.viminfo; chmod 0 files/.viminfo")
 	p.run(exitIncomplete, "backup")
-	p.encryptsAlbum()
+	p.encryptAlbum()
 	good := suggestedRewind(p.run(exitIncomplete, "backup"))
 
-	p.says(".viminfo", exitIncomplete, "restore", "~/files", "--at", good, "--exact")
-	p.hasAlbum(".")
-	p.says("No alert is open", exitOK, "dismiss")
+	p.wantOutput(".viminfo", exitIncomplete, "restore", "~/files", "--at", good, "--exact")
+	p.wantAlbum(".")
+	p.wantOutput("No alert is open", exitOK, "dismiss")
 }
 
 func TestAlertStopsExpiryUntilDismissed(t *testing.T) {
 	p := withPhotos(t)
-	p.keepsOnlyLastBackup()
-	p.encryptsAlbum()
-	p.says("! 12 files in ~/files look encrypted", exitOK, "backup")
+	p.keepOnlyLastBackup()
+	p.encryptAlbum()
+	p.wantOutput("! 12 files in ~/files look encrypted", exitOK, "backup")
 	p.write("files/notes", "two")
 	p.run(exitOK, "backup")
 
@@ -300,8 +300,8 @@ func TestAlertStopsExpiryUntilDismissed(t *testing.T) {
 		t.Errorf("the backups are %q, want %q", got, ids)
 	}
 
-	p.says("The alert for ~/files is dismissed", exitOK, "dismiss")
-	p.says("No alert is open", exitOK, "dismiss")
+	p.wantOutput("The alert for ~/files is dismissed", exitOK, "dismiss")
+	p.wantOutput("No alert is open", exitOK, "dismiss")
 	p.run(exitOK, "forget", "--now")
 	if got := p.backupIDs("target"); len(got) != 1 {
 		t.Errorf("the backups are %q, want only one", got)
@@ -310,19 +310,19 @@ func TestAlertStopsExpiryUntilDismissed(t *testing.T) {
 
 func TestRestoreAtChecksItsOwnSnapshot(t *testing.T) {
 	p := withPhotos(t)
-	p.encryptsAlbum()
+	p.encryptAlbum()
 	p.run(exitOK, "backup")
 	_, attacked := p.lastBackup("target")
 
-	p.hasGap("12 files in ~/files/album look encrypted", exitIncomplete, "restore", p.path("files/album"))
-	out := p.hasGap("look encrypted", exitIncomplete, "restore", p.path("files"), "--at", attacked.ID, "--exact")
-	p.says("look encrypted", exitFailed, "status")
-	p.pastesHint(out)
-	p.hasAlbum("")
+	p.wantGap("12 files in ~/files/album look encrypted", exitIncomplete, "restore", p.path("files/album"))
+	out := p.wantGap("look encrypted", exitIncomplete, "restore", p.path("files"), "--at", attacked.ID, "--exact")
+	p.wantOutput("look encrypted", exitFailed, "status")
+	p.runHint(out)
+	p.wantAlbum("")
 }
 
 // The hidden files are too few for the restore's own check, so only the alert knows that the attack had started.
-func TestRewindIntoAttackIsNoSuccess(t *testing.T) {
+func TestRewindIntoAttackIsIncomplete(t *testing.T) {
 	need.Slow(t)
 	p := withPhotos(t)
 	const key = "files/.ssh/key"
@@ -331,15 +331,15 @@ func TestRewindIntoAttackIsNoSuccess(t *testing.T) {
 	p.write(key, string(noiseOf(1, 4800)))
 	p.run(exitOK, "backup")
 	_, during := p.lastBackup("target")
-	p.encryptsAlbum()
+	p.encryptAlbum()
 	p.run(exitOK, "backup")
 
 	const warning = "may contain files encrypted by ransomware"
-	p.hasGap(warning, exitIncomplete, "restore", p.path(key), "--to", p.path("out"))
-	out := p.hasGap(warning, exitIncomplete, "restore", p.path("files"), "--at", during.ID, "--exact")
-	p.says("look encrypted", exitFailed, "status")
+	p.wantGap(warning, exitIncomplete, "restore", p.path(key), "--to", p.path("out"))
+	out := p.wantGap(warning, exitIncomplete, "restore", p.path("files"), "--at", during.ID, "--exact")
+	p.wantOutput("look encrypted", exitFailed, "status")
 
-	p.pastesHint(out)
+	p.runHint(out)
 	if got := p.Read(key); !strings.HasPrefix(got, "private key") {
 		t.Errorf("the key is still encrypted: %.20q", got)
 	}
@@ -348,14 +348,14 @@ func TestRewindIntoAttackIsNoSuccess(t *testing.T) {
 func TestUndoneRewindReopensAlert(t *testing.T) {
 	need.Slow(t)
 	p := withPhotos(t)
-	p.encryptsAlbum()
+	p.encryptAlbum()
 	good := suggestedRewind(p.run(exitOK, "backup"))
 	p.run(exitOK, "restore", p.path("files"), "--at", good, "--exact")
-	p.says("No alert is open", exitOK, "dismiss")
+	p.wantOutput("No alert is open", exitOK, "dismiss")
 
 	p.run(exitOK, "restore", "--undo")
-	p.says("look encrypted", exitOK, "backup")
-	p.says("Its ransomware alert is closed", exitOK, "remove", p.path("files"))
+	p.wantOutput("look encrypted", exitOK, "backup")
+	p.wantOutput("Its ransomware alert is closed", exitOK, "remove", p.path("files"))
 }
 
 func TestIgnoredAlertHidesNoDeletion(t *testing.T) {
@@ -365,37 +365,37 @@ func TestIgnoredAlertHidesNoDeletion(t *testing.T) {
 		p.write(fmt.Sprintf("files/letters/%d.txt", i), fmt.Sprint("letter ", i))
 	}
 	p.run(exitOK, "backup")
-	p.encryptsAlbum()
-	p.says("look encrypted", exitOK, "backup")
+	p.encryptAlbum()
+	p.wantOutput("look encrypted", exitOK, "backup")
 
 	p.Sh("rm -r files/letters")
-	p.says("--missing", exitOK, "backup")
+	p.wantOutput("--missing", exitOK, "backup")
 }
 
 func TestRecoverOffersEarlierTime(t *testing.T) {
 	p := withPhotos(t)
 	p.write("files/draft", "later work")
-	p.encryptsAlbum()
+	p.encryptAlbum()
 	p.run(exitOK, "backup")
 
-	next := newPerson(t)
-	s := next.types("recover", "--target", p.path("target"), "--paper-key", p.path("key"))
-	s.Answers(wasStolen, "n", "Put your files back now?", "y")
-	s.Reads(`Which backup of ~/files do you want(?s:.*)look encrypted(?s:.*)1  The one from before that(?s:.*)> `)
-	s.Types("1")
-	s.Reads(`Later backups have other versions of 13 files(?s:.*)✓ Your files are back`)
-	next.hasAlbum("")
-	next.hasLaterWork("draft", "later work")
+	next := newTestUser(t)
+	s := next.startTerminal("recover", "--target", p.path("target"), "--paper-key", p.path("key"))
+	s.Converse(titleWasStolen, "n", "Put your files back now?", "y")
+	s.ExpectMatch(`Which backup of ~/files do you want(?s:.*)look encrypted(?s:.*)1  The one from before that(?s:.*)> `)
+	s.SendLine("1")
+	s.ExpectMatch(`Later backups have other versions of 13 files(?s:.*)✓ Your files are back`)
+	next.wantAlbum("")
+	next.wantLaterWork("draft", "later work")
 }
 
-// hasLaterWork requires a file in the only folder of later work.
-func (p *person) hasLaterWork(name, want string) {
+// wantLaterWork requires a file in the only folder of later work.
+func (p *testUser) wantLaterWork(name, want string) {
 	p.t.Helper()
 	found, _ := filepath.Glob(p.path("files/Later work *"))
 	if len(found) != 1 {
 		p.t.Fatalf("the folders of later work are %q", found)
 	}
-	p.hasFile(filepath.Join("files", filepath.Base(found[0]), name), want)
+	p.wantFile(filepath.Join("files", filepath.Base(found[0]), name), want)
 }
 
 // Most files of a home are in hidden folders, and a shell writes its history after the deletion.
@@ -408,9 +408,9 @@ func TestRecoverAfterWholeFolderWasDeleted(t *testing.T) {
 	want[".bash_history"] = "ls"
 	p.run(exitOK, "backup")
 
-	next, out := p.successor(exitIncomplete)
-	next.pastesHint(out)
-	next.hasContents(want)
+	next, out := p.recoverOnNewMachine(exitIncomplete)
+	next.runHint(out)
+	next.wantContents(want)
 }
 
 func TestRecreatedProfileIsNotReportedAsRestored(t *testing.T) {
@@ -420,30 +420,30 @@ func TestRecreatedProfileIsNotReportedAsRestored(t *testing.T) {
 	p.write("files/.mozilla/profiles.ini", "new")
 	p.run(exitOK, "backup")
 
-	p.pastesHint(p.hasGap("3 files that ~/files/.mozilla had", exitIncomplete, "restore", p.path("files/.mozilla")))
-	p.hasFile("files/.mozilla/firefox/x.default/places.sqlite", "SQLite format 3\x00"+string(make([]byte, 4080)))
+	p.runHint(p.wantGap("3 files that ~/files/.mozilla had", exitIncomplete, "restore", p.path("files/.mozilla")))
+	p.wantFile("files/.mozilla/firefox/x.default/places.sqlite", "SQLite format 3\x00"+string(make([]byte, 4080)))
 }
 
 // The command of an event works for as long as the event is listed.
 func TestDeletionIsAnEvent(t *testing.T) {
 	p := withPhotos(t)
-	p.keepsOnlyLastBackup()
-	p.losesAlbum()
+	p.keepOnlyLastBackup()
+	p.deleteAlbum()
 	p.run(exitOK, "forget", "--now")
 
-	p.startsService()
+	p.startService()
 	p.run(exitOK, "backup")
 	out := p.run(exitOK, "status")
 	if !strings.Contains(out, "12 files disappeared from ~/files/album") {
 		t.Errorf("status does not list the event:\n%s", out)
 	}
-	p.pastesHint(out)
-	p.hasAlbum("")
+	p.runHint(out)
+	p.wantAlbum("")
 }
 
-func TestTidyingNeverChangesExitStatus(t *testing.T) {
+func TestCleanupNeverChangesExitStatus(t *testing.T) {
 	need.Slow(t)
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	each := func(do func(i int)) {
 		for i := range 60 {
 			do(i)
@@ -455,7 +455,7 @@ func TestTidyingNeverChangesExitStatus(t *testing.T) {
 			p.write("files/"+name, strings.Repeat(name, 20))
 		}
 	})
-	p.startsService()
+	p.startService()
 	p.run(exitOK, "backup")
 
 	move := func(from, to string) {
@@ -482,16 +482,16 @@ func TestTidyingNeverChangesExitStatus(t *testing.T) {
 	}
 }
 
-func TestRemovedSettingIsIgnored(t *testing.T) {
-	p := withFiles(t)
+func TestObsoleteSettingIsIgnored(t *testing.T) {
+	p := withFilesFolder(t)
 	file := p.open().File
 	text, err := os.ReadFile(file)
 	p.check(err)
 	p.check(os.WriteFile(file, bytes.Replace(text, []byte("\n[[folder]]\n"), []byte("\n[[folder]]\nlosses = false\n"), 1), 0o600))
 
 	p.run(exitOK, "backup")
-	p.says("folder.losses no longer exists", exitFailed, "status")
-	if _, out := p.successor(exitOK); !strings.Contains(out, "folder.losses") {
+	p.wantOutput("folder.losses no longer exists", exitFailed, "status")
+	if _, out := p.recoverOnNewMachine(exitOK); !strings.Contains(out, "folder.losses") {
 		t.Errorf("recover does not mention the setting:\n%s", out)
 	}
 }

@@ -24,7 +24,7 @@ func TestCloudDriveRequests(t *testing.T) {
 		t.Run(version.Name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			p := newPerson(t)
+			p := newTestUser(t)
 
 			// Over WebDAV, setup would take 15 seconds, because rclone pauses between its requests.
 			p.env = []string{"PATH=" + version.Path, "RCLONE_CONFIG_DRIVE_TYPE=alias", "RCLONE_CONFIG_DRIVE_REMOTE=" + dir}
@@ -41,7 +41,7 @@ func TestCloudDriveRequests(t *testing.T) {
 			if n > limit {
 				t.Errorf("one change costs more than %d requests", limit)
 			}
-			p.sees("Dear Anna, how are you?", "restore", p.path("files/letter"), "--to", "-")
+			p.wantTranscript("Dear Anna, how are you?", "restore", p.path("files/letter"), "--to", "-")
 		})
 	}
 }
@@ -66,7 +66,7 @@ func countingWebDAV(t *testing.T, dir string) (address string, requests *atomic.
 // No output has rclone's options, because they may contain a password.
 func TestOutputHidesOptions(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.env = []string{"PATH=" + testrclone.Versions(t)[0].Path}
 
 	// rclone fails at once, and repeats the address in its error.
@@ -74,7 +74,7 @@ func TestOutputHidesOptions(t *testing.T) {
 
 	shown += p.run(exitOK, "target", "add", "rclone::alias,remote="+t.TempDir()+",pass=canary:backups")
 	shown += p.run(exitOK, "target", "list")
-	p.startsService()
+	p.startService()
 	shown += p.run(exitOK, "status", "--json")
 	if strings.Contains(shown, "canary") || strings.Count(shown, "rclone::alias (options hidden)") < 2 {
 		t.Error(shown)

@@ -22,8 +22,8 @@ import (
 	"coffer/test/testvault"
 )
 
-// hide makes a folder unreachable until show is called.
-func hide(t *testing.T, dir string) (show func()) {
+// makeOffline makes a folder unreachable until show is called.
+func makeOffline(t *testing.T, dir string) (show func()) {
 	t.Helper()
 	testfiles.Must(t, os.Rename(dir, dir+".away"))
 	return func() { testfiles.Must(t, os.Rename(dir+".away", dir)) }
@@ -46,8 +46,8 @@ func newFolder(t *testing.T, name string) string {
 	return dir
 }
 
-// recovers recovers with a card and the usual password, and checks the kinds of the gaps.
-func (c *computer) recovers(card string, gaps []string, flags ...string) app.RecoverResult {
+// mustRecover recovers with a card and the usual password, and checks the kinds of the gaps.
+func (c *inProcessUser) mustRecover(card string, gaps []string, flags ...string) app.RecoverResult {
 	c.t.Helper()
 	status := exitOK
 	if len(gaps) > 0 {
@@ -68,50 +68,50 @@ func (c *computer) recovers(card string, gaps []string, flags ...string) app.Rec
 	return answer
 }
 
-// failsToRecover checks that a recovery from the first target of old prints a text, and no tick.
-func failsToRecover(old *person, want string, status int, flags ...string) {
+// wantRecoveryFails checks that a recovery from the first target of old prints a text, and does not report success.
+func wantRecoveryFails(old *testUser, want string, status int, flags ...string) {
 	old.t.Helper()
 	args := append([]string{"recover", "--yes", "--target", old.path("target"), "--paper-key", old.home + ".key"}, flags...)
-	got := newPerson(old.t).run(status, args...)
+	got := newTestUser(old.t).run(status, args...)
 	if !strings.Contains(got, want) || strings.Contains(got, "✓") {
-		old.t.Errorf("coffer recover %s prints\n%swant %q, and no tick", strings.Join(flags, " "), got, want)
+		old.t.Errorf("coffer recover %s prints\n%swant %q, and no check mark", strings.Join(flags, " "), got, want)
 	}
 }
 
-// The first disk has been in a drawer since the second one was added, so its settings do not name the second one.
+// The first disk has been offline since the second one was added, so its settings do not name the second one.
 func TestRecoverFromNewestDisk(t *testing.T) {
 	need.Slow(t)
-	drawer, daily := testuser.PlugIn(t, "Drawer"), testuser.PlugInAnother(t, "Newer")
-	old, key := newPerson(t), filepath.Join(t.TempDir(), "key")
-	old.run(exitOK, "setup", "--yes", "--target", drawer.Path, "--paper-key", key)
-	old.saves("january")
-	show := hide(t, filepath.Join(drawer.Path, "coffer"))
+	offline, daily := testuser.PlugIn(t, "Drawer"), testuser.PlugInAnother(t, "Newer")
+	old, key := newTestUser(t), filepath.Join(t.TempDir(), "key")
+	old.run(exitOK, "setup", "--yes", "--target", offline.Path, "--paper-key", key)
+	old.saveLetter("january")
+	show := makeOffline(t, filepath.Join(offline.Path, "coffer"))
 	old.run(exitOK, "target", "add", daily.Path)
 	old.write("letter", "june")
 	old.run(exitTemporary, "backup")
 	show()
 
-	p := newPerson(t)
-	p.says("✓ Your files are back.", exitOK, "recover", "--yes", "--paper-key", key)
+	p := newTestUser(t)
+	p.wantOutput("✓ Your files are back.", exitOK, "recover", "--yes", "--paper-key", key)
 	if got := p.Read("letter"); got != "june" {
 		t.Errorf("the letter is that of %s", got)
 	}
-	p.sees("Drawer disk …\nNewer disk …", "target")
+	p.wantTranscript("Drawer disk …\nNewer disk …", "target")
 }
 
 // The user names an old copy of a target. Its settings lead to the original.
 func TestRecoverFromOldCopy(t *testing.T) {
-	old, copied := ready(t), t.TempDir()
-	old.saves("january")
+	old, copied := newSetUpUser(t), t.TempDir()
+	old.saveLetter("january")
 	testfiles.Must(t, os.CopyFS(copied, os.DirFS(old.path("target"))))
-	old.saves("june")
-	old.recovers("june", copied, old.home+".key").sees("target  folder  "+old.path("target"), "target")
+	old.saveLetter("june")
+	old.mustRecover("june", copied, old.home+".key").wantTranscript("target  folder  "+old.path("target"), "target")
 }
 
 // A target that was added or removed is in the next backup, although no file has changed.
 func TestRecoverChangedSettings(t *testing.T) {
 	need.Slow(t)
-	old, key := newPerson(t), filepath.Join(t.TempDir(), "key")
+	old, key := newTestUser(t), filepath.Join(t.TempDir(), "key")
 	old.write("files/letter", "dear")
 	first, second := newFolder(t, "first"), newFolder(t, "second")
 	old.run(exitOK, "setup", "--yes", "--target", first, "--paper-key", key)
@@ -126,15 +126,15 @@ func TestRecoverChangedSettings(t *testing.T) {
 		t.Errorf("there are %d backups, want one for each version of the settings", len(ids))
 	}
 
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.run(exitOK, "recover", "--yes", "--target", first, "--paper-key", key)
-	p.says(second, exitOK, "target")
+	p.wantOutput(second, exitOK, "target")
 }
 
 // A removed target leaves the vault's metadata. Until then, a recovery opens it, but prefers the newer backups.
 func TestRemovedTarget(t *testing.T) {
 	need.Slow(t)
-	v, old := testvault.New(t, 1), newComputer(t)
+	v, old := testvault.New(t, 1), newInProcessUser(t)
 	first, second, third := newFolder(t, "first"), newFolder(t, "second"), newFolder(t, "third")
 	card := old.setUp(v, first)
 
@@ -147,8 +147,8 @@ func TestRemovedTarget(t *testing.T) {
 	old.write("Recipes/cake.md", "cream")
 	old.coffer(exitOK, "backup")
 
-	found := newComputer(t)
-	if got := found.recovers(card, nil).Targets; !slices.Equal(got, []string{"second"}) {
+	found := newInProcessUser(t)
+	if got := found.mustRecover(card, nil).Targets; !slices.Equal(got, []string{"second"}) {
 		t.Errorf("the new machine backs up to %q", got)
 	}
 	if got, err := os.ReadFile(filepath.Join(found.home, "Recipes/cake.md")); err != nil || string(got) != "cream" {
@@ -156,67 +156,67 @@ func TestRemovedTarget(t *testing.T) {
 	}
 
 	// While the metadata names the missing target, it may have newer backups. The next check removes it.
-	hide(t, first)
-	newComputer(t).recovers(card, []string{"offline"})
+	makeOffline(t, first)
+	newInProcessUser(t).mustRecover(card, []string{"offline"})
 	old.coffer(exitOK, "friends")
-	newComputer(t).recovers(card, nil)
+	newInProcessUser(t).mustRecover(card, nil)
 
 	// If the vault answers, no check is necessary.
 	old.coffer(exitOK, "target", "add", third)
 	old.coffer(exitOK, "target", "remove", "second")
 	old.coffer(exitOK, "backup")
-	hide(t, second)
-	newComputer(t).recovers(card, nil)
+	makeOffline(t, second)
+	newInProcessUser(t).mustRecover(card, nil)
 }
 
 // Two machines with one key share the metadata. Each removes only its own targets.
-func TestNoteKeepsTargetsOfOthers(t *testing.T) {
+func TestMetadataKeepsTargetsOfOthers(t *testing.T) {
 	need.Slow(t)
-	v, old, other := testvault.New(t, 1), newComputer(t), newComputer(t)
+	v, old, other := testvault.New(t, 1), newInProcessUser(t), newInProcessUser(t)
 	card := old.setUp(v, t.TempDir())
-	other.recovers(card, nil)
+	other.mustRecover(card, nil)
 	own := newFolder(t, "own")
 	other.coffer(exitOK, "target", "add", own)
 	other.coffer(exitOK, "friends")
 	old.coffer(exitOK, "friends")
 
-	hide(t, own)
-	newComputer(t).recovers(card, []string{"offline"})
+	makeOffline(t, own)
+	newInProcessUser(t).mustRecover(card, []string{"offline"})
 }
 
-// A thief has the old key and one target. His later backups there must not win over the other target.
+// An attacker has the old key and one target. Their later backups there must not win over the other target.
 func TestRecoverPrefersNewestKey(t *testing.T) {
 	need.Slow(t)
-	v, old := testvault.New(t, 1), newComputer(t)
+	v, old := testvault.New(t, 1), newInProcessUser(t)
 	stolen, kept := newFolder(t, "stolen"), newFolder(t, "kept")
 	old.setUp(v, stolen)
-	thief := newComputer(t)
-	testfiles.Must(t, os.CopyFS(thief.home, os.DirFS(old.home)))
-	testuser.Shell(t, thief.home, "chmod -R go= .")
+	attacker := newInProcessUser(t)
+	testfiles.Must(t, os.CopyFS(attacker.home, os.DirFS(old.home)))
+	testuser.Shell(t, attacker.home, "chmod -R go= .")
 
 	old.coffer(exitOK, "target", "add", kept)
-	show := hide(t, stolen)
+	show := makeOffline(t, stolen)
 	const password = "violet-umbrella-forty-two"
 	var replaced app.ReplaceKeyResult
 	out := old.coffer(exitOK, "key", "replace", "--json", "--password-file", old.write("password", password))
 	testfiles.Must(t, json.Unmarshal([]byte(out), &replaced))
 	old.coffer(exitTemporary, "backup")
 	show()
-	thief.write("Recipes/cake.md", "poison")
-	thief.coffer(exitOK, "backup")
+	attacker.write("Recipes/cake.md", "poison")
+	attacker.coffer(exitOK, "backup")
 
-	found := newComputer(t)
-	answer := found.recovers(replaced.Card, []string{"unconfirmed"}, "--password-file", found.write("new", password))
-	found.hasCake()
+	found := newInProcessUser(t)
+	answer := found.mustRecover(replaced.Card, []string{"unconfirmed"}, "--password-file", found.write("new", password))
+	found.wantTestFile()
 	if !slices.Contains(answer.Targets, "kept") {
-		t.Errorf("the settings are the thief's: they name %q", answer.Targets)
+		t.Errorf("the settings are the attacker's: they name %q", answer.Targets)
 	}
 }
 
-// A thief adds his own backend to the vault's metadata. It claims that his backup is older than the theft.
-func TestRecoverIgnoresAddressOfThief(t *testing.T) {
+// An attacker adds their own backend to the vault's metadata. It claims that their backup is older than the theft.
+func TestRecoverIgnoresAddressOfAttacker(t *testing.T) {
 	need.Slow(t)
-	v, old := testvault.New(t, 1), newComputer(t)
+	v, old := testvault.New(t, 1), newInProcessUser(t)
 	disk, his := newFolder(t, "disk"), newFolder(t, "his")
 	card := old.setUp(v, disk)
 	backdate(t, disk)
@@ -228,31 +228,31 @@ func TestRecoverIgnoresAddressOfThief(t *testing.T) {
 	m, err := machine.Open(filepath.Join(old.home, ".config/coffer/coffer.toml"), machine.Options{})
 	testfiles.Must(t, err)
 
-	// From another computer, the folder is reachable only as a share.
+	// From another machine, the folder is reachable only as a share.
 	local := []keyring.MetadataTarget{{Path: his}}
 	share := []keyring.MetadataTarget{{Name: "his", Path: "/" + his}}
 	testfiles.Must(t, keyring.UpdateMetadata(t.Context(), m.VaultClient(), local, share, nil))
 
-	found := newComputer(t)
-	found.recovers(card, []string{"unconfirmed"}, "--rewind", "yesterday")
-	found.hasCake()
+	found := newInProcessUser(t)
+	found.mustRecover(card, []string{"unconfirmed"}, "--as-of", "yesterday")
+	found.wantTestFile()
 }
 
 func TestRecoverDamagedSnapshot(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
-	old.saves("january")
-	old.saves("june")
+	old := newSetUpUser(t)
+	old.saveLetter("january")
+	old.saveLetter("june")
 	old.removeParity("target")
 	testuser.Shell(t, old.home, "printf XXXX | dd of=$(echo target/repo/*/snapshots/"+old.backupIDs("target")[0]+"*) bs=1 seek=200 conv=notrunc")
 
-	failsToRecover(old, "a newer backup", exitDamaged)
-	failsToRecover(old, "a newer backup", exitDamaged, "--no-files")
+	wantRecoveryFails(old, "a newer backup", exitDamaged)
+	wantRecoveryFails(old, "a newer backup", exitDamaged, "--no-files")
 }
 
 // The machine is lost before its first backup is complete.
 func TestRecoverUnfinishedBackup(t *testing.T) {
-	old := ready(t)
+	old := newSetUpUser(t)
 	old.write("letter", "dear")
 	m := old.open()
 	ctx, target, folder := t.Context(), m.Targets()[0], m.Settings.Folders[0]
@@ -262,7 +262,7 @@ func TestRecoverUnfinishedBackup(t *testing.T) {
 	// An interrupted backup leaves a checkpoint like this one, but its timing would depend on luck.
 	repo, err := target.Repositories().Active(ctx)
 	testfiles.Must(t, err)
-	publisher, err := repo.Begin(ctx)
+	publisher, err := repo.NewPublisher(ctx)
 	testfiles.Must(t, err)
 	checkpoint := &snapshot.Snapshot{
 		Time: publisher.Start(time.Time{}), End: time.Now(), Incomplete: true,
@@ -271,47 +271,47 @@ func TestRecoverUnfinishedBackup(t *testing.T) {
 	testfiles.Must(t, publisher.Save(ctx, checkpoint))
 	old.run(exitOK, "forget", "--yes", complete.ID)
 
-	failsToRecover(old, "did not finish", exitIncomplete)
+	wantRecoveryFails(old, "did not finish", exitIncomplete)
 }
 
 func TestRecoverSourcesWithoutBackup(t *testing.T) {
-	old, folder := ready(t), newFolder(t, "photos")
+	old, folder := newSetUpUser(t), newFolder(t, "photos")
 	old.run(exitOK, "add", folder)
 	old.Append(".config/coffer/coffer.toml", "\n[[folder]]\npath = '/dumps/shop.sql'\ncommand = ['false']\n")
 	old.run(exitOK, "backup", old.home)
 
-	failsToRecover(old, "! "+folder+" was not restored", exitIncomplete)
-	failsToRecover(old, "! /dumps/shop.sql was not restored", exitIncomplete)
+	wantRecoveryFails(old, "! "+folder+" was not restored", exitIncomplete)
+	wantRecoveryFails(old, "! /dumps/shop.sql was not restored", exitIncomplete)
 }
 
 func TestRecoverWithoutFiles(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
-	old.addSecond()
-	old.saves("dear")
+	old := newSetUpUser(t)
+	old.addSecondTarget()
+	old.saveLetter("dear")
 	args := []string{"recover", "--yes", "--no-files", "--target", old.path("target"), "--paper-key", old.home + ".key"}
-	got := newPerson(t).run(exitOK, args...)
+	got := newTestUser(t).run(exitOK, args...)
 	if !strings.Contains(got, "✓ Your settings are back.") || !strings.Contains(got, "coffer restore PATH") || strings.Count(got, "✓") != 1 {
 		t.Errorf("got %s", got)
 	}
 
-	hide(t, old.path("second"))
-	failsToRecover(old, `! "second" is not responding and may have newer backups.`, exitIncomplete, "--no-files")
+	makeOffline(t, old.path("second"))
+	wantRecoveryFails(old, `! "second" is offline and may have newer backups.`, exitIncomplete, "--no-files")
 }
 
 // After a new host name, an unchanged folder has a backup under both names, and the former name is no rival.
 func TestRenamedMachine(t *testing.T) {
 	p := withPhotos(t)
 	for _, name := range []string{"former", "present"} {
-		p.check(config.Edit(p.open().File, func(u *config.User) { u.Host = name }))
+		p.check(config.Edit(p.open().File, func(u *config.Settings) { u.Host = name }))
 		p.run(exitOK, "backup")
 	}
 
 	for _, name := range []string{"former", "present"} {
 		p.run(exitOK, "restore", p.path("files"), "--from", name, "--to", p.path(name))
-		p.hasAlbum(name)
+		p.wantAlbum(name)
 	}
 
-	next, _ := p.successor(exitOK)
-	next.hasAlbum("")
+	next, _ := p.recoverOnNewMachine(exitOK)
+	next.wantAlbum("")
 }

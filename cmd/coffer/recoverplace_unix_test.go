@@ -17,13 +17,13 @@ func TestRecoverLinkedFolderWithoutItsDisk(t *testing.T) {
 	need.Slow(t)
 	for name, hint := range map[string]string{"keep": `: (coffer restore .*)`, "replace": `: (rm .*)`} {
 		t.Run(name, func(t *testing.T) {
-			p, said := withMovedPictures(t, "files/Pictures").successor(exitIncomplete)
-			p.hasFile("files/notes", "one")
+			p, said := withMovedPictures(t, "files/Pictures").recoverOnNewMachine(exitIncomplete)
+			p.wantFile("files/notes", "one")
 			command := regexp.MustCompile(hint).FindStringSubmatch(said)
 			if command == nil || strings.Count(said, "is a link to") != 1 {
 				t.Fatalf("want one warning with a command, got\n%s", said)
 			}
-			p.says("~/files/Pictures was not restored", exitIncomplete, "restore", "~/files")
+			p.wantOutput("~/files/Pictures was not restored", exitIncomplete, "restore", "~/files")
 			p.run(exitFailed, "backup") // the service does not wait for the user
 
 			restored := "files/Pictures/cat"
@@ -37,15 +37,15 @@ func TestRecoverLinkedFolderWithoutItsDisk(t *testing.T) {
 			if out, err := shell.CombinedOutput(); err != nil {
 				t.Fatalf("%s: %v\n%s", command[1], err, out)
 			}
-			p.hasFile(restored, "cat")
-			p.backsUpWithoutWarning()
+			p.wantFile(restored, "cat")
+			p.backUpWithoutWarning()
 		})
 	}
 }
 
 func TestOneFileRecreatesItsSourceFolder(t *testing.T) {
 	need.Slow(t)
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.Sh("chmod 750 files")
 	p.run(exitOK, "backup")
 	p.Sh("rm -r files")
@@ -60,7 +60,7 @@ func TestOneFileRecreatesItsSourceFolder(t *testing.T) {
 
 func TestModesAboveRecoveredSources(t *testing.T) {
 	need.Slow(t)
-	old := withFiles(t)
+	old := withFilesFolder(t)
 	for _, name := range []string{"srv/www/site/index", "private/secret"} {
 		old.write(name, "text")
 	}
@@ -75,7 +75,7 @@ func TestModesAboveRecoveredSources(t *testing.T) {
 	old.run(exitOK, "backup")
 	old.check(os.RemoveAll(outside))
 
-	p, said := old.successor(exitOK)
+	p, said := old.recoverOnNewMachine(exitOK)
 	want := "chmod go+rx " + outside + " " + outside + "/sites\n"
 	if !strings.Contains(said, want) || strings.Count(said, "chmod") != 1 {
 		t.Errorf("want only the hint %q, got\n%s", want, said)

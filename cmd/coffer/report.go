@@ -18,9 +18,9 @@ func reportHeader() string {
 	return fmt.Sprintf("coffer %s, %s/%s", coffer.Build(), runtime.GOOS, runtime.GOARCH)
 }
 
-// unopenedReport returns the bug report to print when loading the settings or the key failed with err. It includes
+// minimalReport returns the bug report to print when loading the settings or the key failed with err. It includes
 // the exit status for err but not the message, which may contain private paths.
-func unopenedReport(err error) string {
+func minimalReport(err error) string {
 	code, _ := explain(err)
 	return fmt.Sprintf("%s\nsettings and key: cannot be read, exit status %d\n", reportHeader(), code)
 }
@@ -62,7 +62,7 @@ func bugReport(m *machine.Machine, st app.Status, serviceErr error) string {
 	}
 	line("service: %s, started %s, %s", st.Version, human.Ago(st.Started, time.Now()), st.Headline.State)
 	for i, t := range st.Targets {
-		line("target %d: here %t, last backup %s", i+1, t.Here, t.Last())
+		line("target %d: here %t, last backup %s", i+1, t.Online, t.LastBackupText())
 		for _, x := range t.Backups {
 			line("  backup: %s, waiting files %d, failures %d", x.State, x.Waiting, x.Failures)
 		}
@@ -71,8 +71,8 @@ func bugReport(m *machine.Machine, st app.Status, serviceErr error) string {
 		}
 	}
 	for _, p := range st.Problems {
-		if p.General != "" {
-			line("problem: %s", p.General)
+		if p.Anonymized != "" {
+			line("problem: %s", p.Anonymized)
 		}
 	}
 	return b.String()

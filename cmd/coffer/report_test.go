@@ -14,11 +14,11 @@ import (
 // The report mentions failures, but nothing that the user has named or typed.
 func TestBugReport(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.check(os.Mkdir(p.path("canary"), 0o700))
 	p.run(exitOK, "target", "add", p.path("canary"))
 	p.check(os.RemoveAll(p.path("canary")))
-	p.check(config.Edit(p.open().File, func(u *config.User) {
+	p.check(config.Edit(p.open().File, func(u *config.Settings) {
 		u.Host = "canary"
 		u.Folders = []config.Folder{
 			{Path: "/canary", Exclude: []string{"canary"}},
@@ -27,7 +27,7 @@ func TestBugReport(t *testing.T) {
 	}))
 
 	reports := p.run(exitOK, "status", "--report")
-	p.startsService()
+	p.startService()
 	p.run(exitFailed, "backup", "/canary.sql")
 	reports += p.run(exitOK, "status", "--report")
 
@@ -39,12 +39,12 @@ func TestBugReport(t *testing.T) {
 	if strings.Contains(reports, "canary") || strings.Contains(reports, p.home) {
 		t.Error(reports)
 	}
-	p.says("does not support JSON", exitUsage, "status", "--report", "--json")
+	p.wantOutput("does not support JSON", exitUsage, "status", "--report", "--json")
 }
 
 // People report bugs when coffer does not work at all, too.
-func TestBugReportWithMistakeInSettings(t *testing.T) {
-	p := ready(t)
+func TestBugReportWithInvalidSettings(t *testing.T) {
+	p := newSetUpUser(t)
 	p.check(os.WriteFile(p.open().File, []byte("canary = 1\n"), 0o600))
 
 	// Output returns only the standard output, which is the report.
@@ -53,14 +53,14 @@ func TestBugReportWithMistakeInSettings(t *testing.T) {
 	if err == nil || !want.Match(report) {
 		t.Errorf("got %q and the error %v", report, err)
 	}
-	p.says("canary: unknown key", exitConfig, "status", "--report")
+	p.wantOutput("canary: unknown key", exitConfig, "status", "--report")
 }
 
 func TestBugReportOfHangingService(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	silent, err := net.Listen("unix", p.open().Settings.Control)
 	p.check(err)
 	defer silent.Close()
 
-	p.says("service: not responding", exitOK, "status", "--report")
+	p.wantOutput("service: not responding", exitOK, "status", "--report")
 }

@@ -20,13 +20,13 @@ then no longer restore, and asks.
 
 When run without a terminal, it only prints the command for each choice.`,
 		Example: "  coffer room",
-		Args:    arguments(0, 1),
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:    argCount(0, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			target := ""
 			if len(args) > 0 {
 				target = args[0]
 			}
-			return a.result(a.MakeRoom(ctx, m, target))
+			return a.emitResult(a.MakeRoom(ctx, m, target))
 		}),
 	}
 }
@@ -36,17 +36,17 @@ func (a *cli) purgeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge PATH",
 		Short: "Remove a file or folder from all backups",
-		Long: `Permanently remove a file or folder from all backups of this machine, and free the
-space. Purge shows what is lost and asks first, and does not touch the files on this machine. It
+		Long: `Permanently remove a file or folder from all backups of this computer, and free the
+space. Purge shows what is lost and asks first, and does not touch the files on this computer. It
 exits with status 3 if an offline or locked target may still hold the path, or if the same content
 still restores under a name that no longer exists, as after a move.
 
-The affected backups get new IDs and count as stored now, so "coffer recover --rewind" with
+The affected backups get new IDs and count as stored now, so "coffer recover --as-of" with
 an earlier time finds them only in a versioned bucket. Purge is not a secure erase: a disk can
 keep the encrypted data of deleted files until it is overwritten.`,
 		Example: "  coffer purge ~/Videos/raw --exclude",
-		Args:    arguments(1, 1),
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:    argCount(1, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.Purge(ctx, m, args[0], o)
 		}),
 	}

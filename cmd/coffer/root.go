@@ -21,8 +21,8 @@ type cli struct {
 	in       *os.File
 	out, err io.Writer
 
-	json     bool // --json
-	owesJSON bool // a command runs with --json, and has not printed its result yet
+	json        bool // --json
+	jsonPending bool // a command runs with --json, and has not printed its result yet
 
 	quiet bool        // --quiet
 	muted atomic.Bool // --quiet has hidden the last message, so its details are hidden, too
@@ -34,21 +34,21 @@ func newCLI(in *os.File, out, err io.Writer) *cli {
 	return a
 }
 
-const rootHelp = `coffer makes encrypted backups of this machine on disks, buckets and SSH servers.
+const rootHelp = `coffer makes encrypted backups of this computer on disks, buckets and SSH servers.
 They can be read only with your key.
 
-Run "coffer setup" to get started, or "coffer recover" to restore everything on a new machine.`
+Run "coffer setup" to get started, or "coffer recover" to restore everything on a new computer.`
 
 func (a *cli) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:               "coffer",
-		Short:             "Make encrypted backups of this machine",
+		Short:             "Make encrypted backups of this computer",
 		Long:              rootHelp,
 		Version:           coffer.Version(),
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
-		Args:              noCommand,
+		Args:              unknownCommand,
 		RunE:              func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 
@@ -57,10 +57,10 @@ func (a *cli) root() *cobra.Command {
 	root.SetVersionTemplate("coffer {{.Version}}\n")
 	root.SetHelpCommand(&cobra.Command{Use: "help [COMMAND]...", Hidden: true, Args: cobra.ArbitraryArgs, RunE: help})
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return hint(app.UsageError{Err: err}, cmd.CommandPath()+" --help")
+		return withHint(app.UsageError{Err: err}, cmd.CommandPath()+" --help")
 	})
 
-	root.PersistentFlags().StringVar(&a.ConfigFile, "config", config.UserFile(),
+	root.PersistentFlags().StringVar(&a.ConfigFile, "config", config.SettingsFile(),
 		"path of the settings file; also set by $COFFER_CONFIG")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print results and errors as JSON")
 	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "hide progress and success messages")
@@ -85,7 +85,7 @@ func (a *cli) addCommands(root *cobra.Command) {
 	add("Get started", a.setupCommand(), a.recoverCommand())
 	add("Everyday", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(),
 		a.webCommand())
-	add("Files", a.addCommand(), a.removeCommand(), a.skipCommand(), a.purgeCommand())
+	add("Files", a.addCommand(), a.removeCommand(), a.excludeCommand(), a.purgeCommand())
 	add("Targets", a.targetCommand(), a.roomCommand())
 	add("Keys", a.passwordCommand(), a.friendsCommand(), a.keyCommand(), a.heirsCommand())
 	add("Advanced", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.dismissCommand(),
@@ -97,7 +97,7 @@ func (a *cli) addCommands(root *cobra.Command) {
 // rejectArguments makes commands without Args reject all arguments.
 func rejectArguments(cmd *cobra.Command) {
 	if cmd.Args == nil {
-		cmd.Args = arguments(0, 0)
+		cmd.Args = argCount(0, 0)
 	}
 	for _, c := range cmd.Commands() {
 		rejectArguments(c)
@@ -139,8 +139,8 @@ func commandTable(cmd *cobra.Command) string {
 	return b.String()
 }
 
-// otherNames maps command names of other programs to coffer's commands.
-var otherNames = map[string]string{
+// foreignCommands maps command names of other programs to coffer's commands.
+var foreignCommands = map[string]string{
 	"cat":       "restore --to -",
 	"copy":      "target add --history",
 	"create":    "backup",
@@ -148,7 +148,6 @@ var otherNames = map[string]string{
 	"diff":      "history",
 	"disable":   "off",
 	"doctor":    "status --full",
-	"exclude":   "skip",
 	"extract":   "restore",
 	"init":      "setup",
 	"list":      "history",
@@ -159,6 +158,7 @@ var otherNames = map[string]string{
 	"resume":    "pause off",
 	"rm":        "remove",
 	"search":    "find",
+	"skip":      "exclude",
 	"snapshots": "history",
 	"stats":     "status --full",
 	"stop":      "pause",
@@ -170,8 +170,8 @@ var otherNames = map[string]string{
 	"version":   "--version",
 }
 
-// noCommand returns an error for an unknown command, and suggests a similar one.
-func noCommand(cmd *cobra.Command, args []string) error {
+// unknownCommand returns an error for an unknown command, and suggests a similar one.
+func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
@@ -179,23 +179,23 @@ func noCommand(cmd *cobra.Command, args []string) error {
 	err := app.Usagef("unknown command %q", cmd.CommandPath()+" "+args[0])
 	cmd.SuggestionsMinimumDistance = 2
 	near := cmd.SuggestionsFor(args[0])
-	if known := otherNames[args[0]]; known != "" && !cmd.HasParent() {
+	if known := foreignCommands[args[0]]; known != "" && !cmd.HasParent() {
 		near = []string{known}
 	}
 	if len(near) == 0 {
-		return hint(err, cmd.CommandPath()+" --help")
+		return withHint(err, cmd.CommandPath()+" --help")
 	}
-	return hint(err, "Did you mean: "+cmd.CommandPath()+" "+near[0])
+	return withHint(err, "Did you mean: "+cmd.CommandPath()+" "+near[0])
 }
 
-// arguments checks the number of arguments. The error shows the usage of the command.
-func arguments(least, most int) cobra.PositionalArgs {
+// argCount checks the number of arguments. The error shows the usage of the command.
+func argCount(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return hint(app.Usagef("missing argument"), "Usage: "+cmd.UseLine())
+			return withHint(app.Usagef("missing argument"), "Usage: "+cmd.UseLine())
 		case len(args) > most:
-			return hint(app.Usagef("unexpected argument %q", args[most]), "Usage: "+cmd.UseLine())
+			return withHint(app.Usagef("unexpected argument %q", args[most]), "Usage: "+cmd.UseLine())
 		}
 		return nil
 	}
@@ -206,7 +206,7 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   name,
 		Short: short,
-		Args:  noCommand,
+		Args:  unknownCommand,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(commands...)
@@ -217,7 +217,7 @@ func group(name, short string, commands ...*cobra.Command) *cobra.Command {
 func help(cmd *cobra.Command, args []string) error {
 	of, rest, err := cmd.Root().Find(args)
 	if err == nil && of.HasSubCommands() {
-		err = noCommand(of, rest)
+		err = unknownCommand(of, rest)
 	}
 	if err != nil {
 		return err

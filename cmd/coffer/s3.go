@@ -29,12 +29,12 @@ func (a *cli) s3Command() *cobra.Command {
 object, so you can also use it to test the endpoint. If the service is not running, it saves the
 settings and explains how to start it.
 
-A target can serve only one machine's endpoint. If another machine is using it, you are asked
+A target can serve only one computer's endpoint. If another computer is using it, you are asked
 whether to take over its objects.
 
-With --containers, Docker and Podman containers on this machine can also connect. Other machines
+With --containers, Docker and Podman containers on this computer can also connect. Other computers
 can connect only if the settings contain tls_cert or allow_plain.`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if containers {
 				port := portOf(cmp.Or(listen, m.Settings.S3.Listen, config.DefaultS3Listen))
 				listen = net.JoinHostPort("0.0.0.0", port)
@@ -47,17 +47,17 @@ can connect only if the settings contain tls_cert or allow_plain.`,
 			return a.s3On(ctx, m, listen, yes)
 		}),
 	}
-	on.Flags().BoolVar(&containers, "containers", false, "let containers on this machine use the endpoint")
+	on.Flags().BoolVar(&containers, "containers", false, "let containers on this computer use the endpoint")
 	on.Flags().BoolVar(&here, "here", false,
 		"use this target as it is, even if objects were moved away or have not arrived")
-	on.Flags().BoolVar(&yes, "yes", false, "do not prompt, even to stop another machine's endpoint")
+	on.Flags().BoolVar(&yes, "yes", false, "do not prompt, even to stop another computer's endpoint")
 	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
 
 	off := &cobra.Command{
 		Use: "off", Short: "Turn off the S3 endpoint and remove its access keys",
 		Long: `Turn off the S3 endpoint and, after confirmation, delete its access keys. Buckets are no longer
 backed up, but their objects and existing backups are kept.`,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.DisableEndpoint(ctx, m, yes) }),
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.DisableEndpoint(ctx, m, yes) }),
 	}
 	off.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 
@@ -67,7 +67,7 @@ backed up, but their objects and existing backups are kept.`,
 		Example: "  eval \"$(coffer s3 env)\"\n  aws s3 mb s3://photos\n" +
 			"  restic -r s3:$AWS_ENDPOINT_URL/restic init\n" +
 			"  rclone copy photos :s3:photos --s3-provider Other --s3-env-auth --s3-endpoint $AWS_ENDPOINT_URL",
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Env(ctx, m, id) }),
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Env(ctx, m, id) }),
 	}
 	env.Flags().StringVar(&id, "key", "", "print this access `KEY` instead of the first one")
 
@@ -76,8 +76,8 @@ backed up, but their objects and existing backups are kept.`,
 		Short:   "Create an access key for an S3 client",
 		Example: "  coffer s3 key add photos --bucket 'photos*' --read-only",
 		Long:    `Create an access key. Use "coffer s3 env" to print it along with its secret.`,
-		Args:    arguments(0, 1),
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:    argCount(0, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			key.AccessKey = firstArg(args)
 			if readOnly {
 				key.Rights = "read"
@@ -96,13 +96,13 @@ backed up, but their objects and existing backups are kept.`,
 	listKeys := &cobra.Command{
 		Use:   "list",
 		Short: "List access keys without their secrets",
-		RunE:  a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
+		RunE:  a.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
 	}
 	remove := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove an access key",
-		Args:  arguments(1, 1),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:  argCount(1, 1),
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.RemoveAccessKey(ctx, m, args[0])
 		}),
 	}
@@ -111,8 +111,8 @@ backed up, but their objects and existing backups are kept.`,
 	return group("s3", "Manage the S3 endpoint", a.s3AddCommand(), on, off, env, a.s3MoveCommand(), keys)
 }
 
-// s3TurnedOn is the output of "s3 on" with --json.
-type s3TurnedOn struct {
+// s3OnResult is the output of "s3 on" with --json.
+type s3OnResult struct {
 	Endpoint  string `json:"endpoint"`
 	Pending   bool   `json:"pending"`              // the endpoint is not responding until the service is started
 	AccessKey string `json:"access_key,omitempty"` // only if the command has created the first access key
@@ -148,7 +148,7 @@ func (a *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	} else {
 		a.Done("The S3 endpoint is on, at %s", details)
 	}
-	return a.answer(s3TurnedOn{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
+	return a.emitJSON(s3OnResult{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
 }
 
 // describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.
@@ -158,14 +158,14 @@ func describeEndpoint(s3 *config.S3) string {
 		fmt.Sprintf("It stores objects only at %q, which must always be available.", s3.Target) +
 			" A test object was stored there.",
 	}
-	if !s3.Everywhere() {
+	if !s3.OnAllInterfaces() {
 		return strings.Join(append(lines, "For clients in containers: coffer s3 on --containers"), "\n  ")
 	}
 
 	const docker = "Docker needs: --add-host host.docker.internal:host-gateway"
 	lines = append(lines, fmt.Sprintf("In containers, it is %s. %s", urlInContainers(s3), docker))
 	if s3.TLSCert == "" && !s3.AllowPlain {
-		lines = append(lines, "It refuses other machines, because it has no certificate.")
+		lines = append(lines, "It refuses other computers, because it has no certificate.")
 	}
 	return strings.Join(lines, "\n  ")
 }
@@ -180,7 +180,7 @@ func portOf(address string) string {
 func (a *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	s3 := &m.Settings.S3
 	if len(s3.Keys) == 0 {
-		return hint(errors.New("the S3 endpoint is off"), "coffer s3 on")
+		return withHint(errors.New("the S3 endpoint is off"), "coffer s3 on")
 	}
 	if id == "" {
 		id = s3.Keys[0].AccessKey
@@ -193,11 +193,11 @@ func (a *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\n"+
 		"export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
 		human.ShellWord(e.Endpoint), human.ShellWord(e.Region), e.AccessKey, human.ShellWord(e.SecretKey))
-	return a.answer(e)
+	return a.emitJSON(e)
 }
 
-// s3KeyAdded is the output of "s3 key add" with --json.
-type s3KeyAdded struct {
+// s3KeyAddResult is the output of "s3 key add" with --json.
+type s3KeyAddResult struct {
 	AccessKey  string `json:"access_key"`
 	SecretFile string `json:"secret_file"` // the file that contains the secret key
 }
@@ -207,11 +207,11 @@ func (a *cli) printAccessKey(k config.S3Key) error {
 	label := ""
 	// A script reads only the key.
 	if isTerminal(a.out) {
-		label = ask.Tick + " New access key: "
+		label = ask.CheckMark + " New access key: "
 	}
 	a.printText("%s%s", label, k.AccessKey)
 	a.note("  Give it to S3 clients: %s", a.evalLine(k.AccessKey))
-	return a.answer(s3KeyAdded{AccessKey: k.AccessKey, SecretFile: k.SecretFile})
+	return a.emitJSON(s3KeyAddResult{AccessKey: k.AccessKey, SecretFile: k.SecretFile})
 }
 
 // evalLine returns the shell command that exports an access key to the environment.
@@ -232,5 +232,5 @@ func (a *cli) s3KeyList(m *machine.Machine) error {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\n", k.AccessKey, k.Rights, buckets)
 	}
-	return errors.Join(a.answer(m.Settings.S3.Keys), t.Flush())
+	return errors.Join(a.emitJSON(m.Settings.S3.Keys), t.Flush())
 }

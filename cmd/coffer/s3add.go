@@ -25,15 +25,15 @@ targets.
 The service must be running, and the endpoint is turned on if necessary. An existing bucket or
 key is kept, so you can run the command again to see the settings.`,
 		Example: "  coffer s3 add photos",
-		Args:    arguments(1, 1),
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:    argCount(1, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.s3Add(ctx, m, args[0])
 		}),
 	}
 }
 
-// s3BucketAdded is the output of "s3 add" with --json.
-type s3BucketAdded struct {
+// s3AddResult is the output of "s3 add" with --json.
+type s3AddResult struct {
 	app.EndpointAccess
 	Bucket string `json:"bucket"`
 }
@@ -64,7 +64,7 @@ func (a *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 	a.printText("\nSettings for your S3 client:")
 	w := a.table()
 	fmt.Fprintf(w, "  Endpoint\t%s\n", access.Endpoint)
-	if s3.Everywhere() {
+	if s3.OnAllInterfaces() {
 		fmt.Fprintf(w, "  in containers\t%s\n", urlInContainers(s3))
 	}
 	fmt.Fprintf(w, "  Region\t%s\n", access.Region)
@@ -77,10 +77,10 @@ func (a *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 	}
 
 	a.note("\nIn a shell: %s", a.evalLine(name))
-	if !s3.Everywhere() {
+	if !s3.OnAllInterfaces() {
 		a.note("For clients in containers: coffer s3 on --containers")
 	}
-	return a.answer(s3BucketAdded{EndpointAccess: access, Bucket: name})
+	return a.emitJSON(s3AddResult{EndpointAccess: access, Bucket: name})
 }
 
 // urlInContainers returns the address at which containers on this machine reach the endpoint.

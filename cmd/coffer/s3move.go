@@ -22,8 +22,8 @@ originals are deleted only after the copies are verified and the endpoint has sw
 Clients can keep reading during the move, but writes fail with a retryable error and unfinished
 uploads are aborted. The move runs in the service and resumes after a restart.`,
 		Example: "  coffer s3 move\n  coffer s3 move nas",
-		Args:    arguments(0, 1),
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
+		Args:    argCount(0, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if len(args) == 0 {
 				return a.MoveObjects(ctx, m, q)
 			}

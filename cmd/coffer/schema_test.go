@@ -21,26 +21,26 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/problem"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/room"
 	"coffer/seal"
 )
 
 var update = flag.Bool("update", false, "regenerate docs/json and the command reference")
 
-// answers are what the commands print with --json.
-var answers = map[string]any{
-	"backup": app.BackupResult{}, "check": app.CheckResult{}, "find": []history.Found{},
-	"dismiss": app.Dismissed{}, "forget": app.ForgetResult{}, "heirs": heirsShown{}, "history": []history.Changed{}, "key": []unlockMethod{}, "key print": keyPrinted{}, "key replace": app.ReplaceKeyResult{}, "key try": passwordSet{},
-	"friends": friendsShown{}, "friends group": groupShown{}, "friends invite": app.Invitation{},
-	"password": passwordSet{}, "recover": app.RecoverResult{}, "restore": app.RestoreResult{},
-	"s3 env": app.EndpointAccess{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.S3Key{}, "setup": app.SetupResult{}, "skip": []app.Skipped{}, "status": status{},
-	"room": app.RoomResult{}, "s3 add": s3BucketAdded{}, "s3 on": s3TurnedOn{},
-	"target": []target{}, "web": pageLink{}, "error": failure{}, "outcome": app.Outcome{},
+// jsonResults are what the commands print with --json.
+var jsonResults = map[string]any{
+	"backup": app.BackupResult{}, "check": app.CheckResult{}, "find": []catalog.SearchResult{},
+	"dismiss": app.DismissResult{}, "forget": app.ForgetResult{}, "heirs": heirsResult{}, "history": []catalog.ChangeSet{}, "key": []unlockMethod{}, "key print": keyPrintResult{}, "key replace": app.ReplaceKeyResult{}, "key try": passwordResult{},
+	"friends": friendsResult{}, "friends group": groupResult{}, "friends invite": app.Invitation{},
+	"password": passwordResult{}, "recover": app.RecoverResult{}, "restore": app.RestoreResult{},
+	"s3 env": app.EndpointAccess{}, "s3 key add": s3KeyAddResult{}, "s3 key list": []config.S3Key{}, "setup": app.SetupResult{}, "exclude": []app.ExcludeResult{}, "status": statusResult{},
+	"room": app.RoomResult{}, "s3 add": s3AddResult{}, "s3 on": s3OnResult{},
+	"target": []target{}, "web": webResult{}, "error": errorResult{}, "outcome": app.Outcome{},
 }
 
-// like maps a command to another one that prints the same type.
-var like = map[string]string{
+// sameSchemaAs maps a command to another one that prints the same type.
+var sameSchemaAs = map[string]string{
 	"key list": "key", "target list": "target",
 	"friends confirm": "friends", "friends join": "friends", "friends list": "friends", "friends remove": "friends",
 }
@@ -145,7 +145,7 @@ func TestSchemas(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for name, answer := range answers {
+	for name, answer := range jsonResults {
 		want := schemaOf(t, name, answer, comments.CommentMap)
 		if *update {
 			if err := os.WriteFile(schemaFile(dir, name), want, 0o644); err != nil {
@@ -157,14 +157,14 @@ func TestSchemas(t *testing.T) {
 		}
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "*.json"))
-	if err != nil || len(files) != len(answers) {
-		t.Errorf("%s has %d schemas, want %d (%v)", dir, len(files), len(answers), err)
+	if err != nil || len(files) != len(jsonResults) {
+		t.Errorf("%s has %d schemas, want %d (%v)", dir, len(files), len(jsonResults), err)
 	}
 }
 
 // Each command has a schema and prints JSON, or refuses --json. The commands run one after the other on one machine.
 func TestEachCommandHasJSONOrRefuses(t *testing.T) {
-	p := ready(t)
+	p := newSetUpUser(t)
 	p.write("more/letter", "dear")
 	p.run(exitOK, "backup")
 	letter := p.path("more/letter")
@@ -195,7 +195,7 @@ func TestEachCommandHasJSONOrRefuses(t *testing.T) {
 		}
 
 		status, refused := try(append(strings.Fields(c.CommandPath())[1:], args...)...)
-		hasSchema := answers[name] != nil || like[name] != "" || onlyOutcome.MatchString(name)
+		hasSchema := jsonResults[name] != nil || sameSchemaAs[name] != "" || onlyOutcome.MatchString(name)
 		if refused == hasSchema || (mustSucceed && status != exitOK) {
 			t.Errorf("%s: status %d, refuses --json: %t, has a schema: %t", name, status, refused, hasSchema)
 		}

@@ -24,105 +24,105 @@ import (
 
 // Parts of the titles of a recovery's screens.
 const (
-	whichDisk   = "Which disk has your backups?"
-	howToOpen   = "How can you open the backups?"
-	typeKey     = "Type the key from your recovery sheet"
-	typeCard    = "Type what is on your card"
-	typeSecret  = "Type your password"
-	wasStolen   = "Was the old computer stolen?"
-	whenStolen  = "When did you last have it?"
-	putBackNow  = "Put your files back now?"
-	wrongSecret = "something else entirely"
+	titleWhichDisk    = "Which disk has your backups?"
+	titleUnlockMethod = "How can you open the backups?"
+	titleKey          = "Type the key from your recovery sheet"
+	titleCard         = "Type what is on your card"
+	titlePassword     = "Type your password"
+	titleWasStolen    = "Was the old computer stolen?"
+	titleWhenStolen   = "When did you last have it?"
+	titleRestoreNow   = "Put your files back now?"
+	wrongSecret       = "something else entirely"
 )
 
-func entersKey(key seal.Key) reacts {
+func enterKey(key seal.Key) responder {
 	lines := keyring.Paper(key)
-	return enters(lines[:]...)
+	return enter(lines[:]...)
 }
 
-// recoversBy returns the answers of a person whose computer was not stolen. way is the name of a choice.
-func recoversBy(way string) script {
-	return script{howToOpen: clicks(way), wasStolen: clicks("No"), putBackNow: clicks("Yes")}
+// recoveryScript returns the answers of a person whose machine was not stolen. way is the name of a choice.
+func recoveryScript(method string) script {
+	return script{titleUnlockMethod: click(method), titleWasStolen: click("No"), titleRestoreNow: click("Yes")}
 }
 
-// withSheet returns the answers of a person who has the recovery sheet.
-func withSheet(key seal.Key) script {
-	sc := recoversBy("My recovery sheet")
-	sc[typeKey] = entersKey(key)
+// sheetScript returns the answers of a person who has the recovery sheet.
+func sheetScript(key seal.Key) script {
+	sc := recoveryScript("My recovery sheet")
+	sc[titleKey] = enterKey(key)
 	return sc
 }
 
-// afterRecovery describes the settings and the letter of p, for [trial.end].
-func (p *person) afterRecovery(*flowRun) string {
+// describeRecovery describes the settings and the letter of p, for [flowCase.end].
+func (p *testUser) describeRecovery(*flowRun) string {
 	return fmt.Sprintf("%s\nkeys %d\nletter %s", p.summary(), len(p.ring().Own), p.Read("letter"))
 }
 
-// backsUpTo returns a person who has saved a letter at place.
-func backsUpTo(t *testing.T, place string) *person {
-	old := newPerson(t)
+// withLetterAt returns a person who has saved a letter at place.
+func withLetterAt(t *testing.T, place string) *testUser {
+	old := newTestUser(t)
 	old.run(exitOK, "setup", "--yes", "--target", place, "--paper-key", filepath.Join(t.TempDir(), "key"))
-	old.saves("dear")
+	old.saveLetter("dear")
 	return old
 }
 
-// A beginner has her disk and her sheet, and meets no technical word and no command.
+// A beginner has their disk and their sheet, and meets no technical word and no command.
 func TestRecoveryOfBeginner(t *testing.T) {
 	need.Slow(t)
-	key := backsUpTo(t, testuser.PlugIn(t, "Backup").Path).ring().Own[0]
-	straight := everyWay(t, func(t *testing.T) trial {
-		p := newPerson(t).withSystemd("")
+	key := withLetterAt(t, testuser.PlugIn(t, "Backup").Path).ring().Own[0]
+	straight := runWithInterruptions(t, func(t *testing.T) flowCase {
+		p := newTestUser(t).withSystemd("")
 		end := func(*flowRun) string { return fmt.Sprint(p.Read("letter"), p.ring().Own[0].Equal(key)) }
-		return trial{person: p, args: []string{"recover"}, script: withSheet(key), end: end}
-	}).ends(t, exitOK)
+		return flowCase{person: p, args: []string{"recover"}, script: sheetScript(key), end: end}
+	}).wantStatus(t, exitOK)
 
-	if want := []string{howToOpen, typeKey, wasStolen, putBackNow}; !slices.Equal(straight.titles(), want) {
+	if want := []string{titleUnlockMethod, titleKey, titleWasStolen, titleRestoreNow}; !slices.Equal(straight.titles(), want) {
 		t.Errorf("the screens are %q", straight.titles())
 	}
-	if word := jargon.FindString(straight.words()); word != "" || !strings.Contains(straight.told(), "Your files are back.") {
-		t.Errorf("the beginner reads %q in:\n%s", word, straight.words())
+	if word := jargon.FindString(straight.visibleText()); word != "" || !strings.Contains(straight.messageText(), "Your files are back.") {
+		t.Errorf("the beginner reads %q in:\n%s", word, straight.visibleText())
 	}
 	lines := keyring.Paper(key)
-	straight.hides(t, lines[:]...)
+	straight.wantNoSecrets(t, lines[:]...)
 
-	// After a wrong key, she can type another one, or go back.
-	p := newPerson(t).withSystemd("")
-	sc := withSheet(key)
-	sc[typeKey] = inTurn(entersKey(seal.NewKey()), goesBack, enters(lines[0], lines[2], lines[2], lines[3]), entersKey(key))
-	run := p.flow(sc, "recover").ends(t, exitOK)
-	run.hides(t, lines[:]...)
+	// After a wrong key, the user can type another one, or go back.
+	p := newTestUser(t).withSystemd("")
+	sc := sheetScript(key)
+	sc[titleKey] = inSequence(enterKey(seal.NewKey()), goBack, enter(lines[0], lines[2], lines[2], lines[3]), enterKey(key))
+	run := p.flow(sc, "recover").wantStatus(t, exitOK)
+	run.wantNoSecrets(t, lines[:]...)
 	for _, want := range []string{"this key does not open these backups", "Look for a recovery sheet", "line 2 has a typing"} {
-		if !strings.Contains(run.words(), want) || p.Read("letter") != "dear" {
-			t.Errorf("the letter or %q is missing:\n%s", want, run.words())
+		if !strings.Contains(run.visibleText(), want) || p.Read("letter") != "dear" {
+			t.Errorf("the letter or %q is missing:\n%s", want, run.visibleText())
 		}
 	}
 }
 
 func TestRecoveryWaitsForDisk(t *testing.T) {
 	usb := testuser.PlugIn(t, "Backup")
-	lines := keyring.Paper(backsUpTo(t, usb.Path).ring().Own[0])
+	lines := keyring.Paper(withLetterAt(t, usb.Path).ring().Own[0])
 	usb.Unplug()
 
-	p := newPerson(t)
-	s := p.types("recover")
-	s.Reads(`Plug in your backup disk(?s:.*)> `)
+	p := newTestUser(t)
+	s := p.startTerminal("recover")
+	s.ExpectMatch(`Plug in your backup disk(?s:.*)> `)
 	usb.PlugIn()
-	s.Types("")
-	s.Reads(`1  Backup  \(It has backups\.\)(?s:.*)> `)
+	s.SendLine("")
+	s.ExpectMatch(`1  Backup  \(It has backups\.\)(?s:.*)> `)
 
 	// The pasted key needs no choice.
-	s.Types(strings.Join(lines[:], "\r"))
-	s.Answers(wasStolen, "n", putBackNow, "y", "✓ Your files are back.")
-	s.Ends(exitOK)
+	s.SendLine(strings.Join(lines[:], "\r"))
+	s.Converse(titleWasStolen, "n", titleRestoreNow, "y", "✓ Your files are back.")
+	s.ExpectExit(exitOK)
 	if p.Read("letter") != "dear" {
 		t.Error("the letter is not back")
 	}
 }
 
 // withoutPrivileges returns a person at a desktop who may not read the files of other users. Root without its
-// privileges plays her. The first call of pkexec only records its command, as if she had closed its window.
-func withoutPrivileges(t *testing.T, usb *testuser.Disk) *person {
+// privileges plays that person. The first call of pkexec only records its command, as if its window had been closed.
+func withoutPrivileges(t *testing.T, usb *testuser.Disk) *testUser {
 	need.Mounts(t)
-	p := newPerson(t)
+	p := newTestUser(t)
 	p.write("programs/pkexec", `#!/bin/sh
 test -e ~/asked && exit
 shift
@@ -139,36 +139,36 @@ exit 126
 		uuid=$(blkid -p -s UUID -o value "$(findmnt -no SOURCE "$DISK")")
 		echo "E:ID_FS_UUID=$uuid" >"/run/udev/data/b$(mountpoint -d "$DISK")"
 		shift; exec setpriv --inh-caps=-all --bounding-set=-dac_override,-dac_read_search "$0" "$@"`
-	p.Enter = []string{"unshare", "--mount", "sh", "-ec", enter, testuser.Program(t, "coffer")}
+	p.Wrapper = []string{"unshare", "--mount", "sh", "-ec", enter, testuser.Program(t, "coffer")}
 	return p
 }
 
 // runAsked is a shell command that runs the command which pkexec has recorded.
 const runAsked = "xargs -0 -a asked env"
 
-// On a new computer, the same person may have another user ID. She gets the backups, and no other files.
+// On a new machine, the same person may have another user ID. They get the backups, and no other files.
 func TestRecoveryFromDiskOfAnotherUser(t *testing.T) {
 	need.Slow(t)
 	usb := testuser.PlugIn(t, "Backup")
-	key := backsUpTo(t, usb.Path).ring().Own[0]
+	key := withLetterAt(t, usb.Path).ring().Own[0]
 	outside := t.TempDir()
 	testuser.Shell(t, usb.Path, "ln -s "+outside+" coffer/link; mkdir photos")
 
 	for _, closed := range []string{"coffer", "."} {
 		testuser.Shell(t, usb.Path, "chown -hR 1234 . "+outside+"; chmod 700 "+closed)
 		p := withoutPrivileges(t, usb)
-		allows := func(s shown) reaction {
+		allows := func(s screenData) response {
 			testuser.Shell(t, p.home, runAsked)
-			return clicks("Make them mine")(s)
+			return click("Make them mine")(s)
 		}
-		sc := withSheet(key)
-		sc[whichDisk] = clicks("Backup")
-		sc["belong to another user"] = inTurn(clicks("myself"), clicks("Make them mine"), allows)
-		run := p.flow(sc, "recover").ends(t, exitOK)
+		sc := sheetScript(key)
+		sc[titleWhichDisk] = click("Backup")
+		sc["belong to another user"] = inSequence(click("myself"), click("Make them mine"), allows)
+		run := p.flow(sc, "recover").wantStatus(t, exitOK)
 
 		refused := run.Screens[2].Mistake + run.Screens[3].Mistake
 		if !strings.Contains(refused, "belongs to another user") || !strings.Contains(refused, "Dismissed") {
-			t.Errorf("the user reads:\n%s", run.words())
+			t.Errorf("the user reads:\n%s", run.visibleText())
 		}
 		if p.Read("letter") != "dear" {
 			t.Error("the letter is not back")
@@ -178,29 +178,29 @@ func TestRecoveryFromDiskOfAnotherUser(t *testing.T) {
 }
 
 // A closed disk may contain anything. Without backups, it keeps all its owners.
-func TestClosedDiskWithoutBackups(t *testing.T) {
+func TestUnreadableDiskWithoutBackups(t *testing.T) {
 	usb := testuser.PlugIn(t, "Private")
 	testuser.Shell(t, usb.Path, "mkdir photos coffer; chown -R 1234 .; chmod 700 .")
 
 	p := withoutPrivileges(t, usb)
-	sc := script{whichDisk: clicks("Private"), "belong to another user": inTurn(clicks("Make them mine"), cancels)}
-	p.flow(sc, "recover").ends(t, exitInterrupted)
+	sc := script{titleWhichDisk: click("Private"), "belong to another user": inSequence(click("Make them mine"), cancelFlow)}
+	p.flow(sc, "recover").wantStatus(t, exitInterrupted)
 
 	testuser.Shell(t, p.home, "("+runAsked+" || true) | grep 'no backups'")
 	testuser.Shell(t, usb.Path, `test -z "$(find . ! -uid 1234)"`)
 }
 
-// The backups are in a folder, and two computers have used it.
+// The backups are in a folder, and two machines have used it.
 func TestRecoveryOfFamily(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
-	old.saves("dear")
+	old := newSetUpUser(t)
+	old.saveLetter("dear")
 	key := old.ring().Own[0]
 	kit := keyring.NewKit(key)
-	testfiles.Must(t, old.open().AddMethod(t.Context(), keyring.Method{Kind: keyring.MethodHeirs, Since: time.Now().UTC().Truncate(time.Second), Kit: kit}))
-	twin := old.recovers("dear", old.path("target"), old.home+".key")
-	twin.saves("from the twin")
-	old.saves("from the first one")
+	testfiles.Must(t, old.open().AddUnlockMethod(t.Context(), keyring.Method{Kind: keyring.MethodHeirs, Since: time.Now().UTC().Truncate(time.Second), Kit: kit}))
+	twin := old.mustRecover("dear", old.path("target"), old.home+".key")
+	twin.saveLetter("from the twin")
+	old.saveLetter("from the first one")
 
 	var numbers [2][]string
 	for n := 1; n <= keyring.SheetNumbers; n++ {
@@ -208,15 +208,15 @@ func TestRecoveryOfFamily(t *testing.T) {
 		numbers[1] = append(numbers[1], kit.Sheet(key, 1).Number(n))
 	}
 
-	straight := everyWay(t, func(t *testing.T) trial {
-		sc := recoversBy("Two sheets for the family")
-		sc["first sheet"] = enters(numbers[0]...)
-		sc["second sheet"] = enters(numbers[1]...)
-		sc["Which computer"] = func(s shown) reaction { return enters(s.Choices[1].Value)(s) }
-		sc[""] = newNotepad(t).answers
+	straight := runWithInterruptions(t, func(t *testing.T) flowCase {
+		sc := recoveryScript("Two sheets for the family")
+		sc["first sheet"] = enter(numbers[0]...)
+		sc["second sheet"] = enter(numbers[1]...)
+		sc["Which computer"] = func(s screenData) response { return enter(s.Choices[1].Value)(s) }
+		sc[""] = newNotepad(t).respond
 
 		// The family has no recovery sheet, so it makes one at the end.
-		p := newPerson(t).withSystemd("")
+		p := newTestUser(t).withSystemd("")
 		args := []string{"recover", "--target", old.path("target")}
 		again := func() []string {
 			if disk.Exists(p.path(".config/coffer/coffer.toml")) {
@@ -228,92 +228,92 @@ func TestRecoveryOfFamily(t *testing.T) {
 			if p.Read("letter") != "from the twin" {
 				t.Errorf("the letter is %q", p.Read("letter"))
 			}
-			return p.afterRecovery(last)
+			return p.describeRecovery(last)
 		}
 		const from = "Type the numbers of the first sheet"
-		return trial{person: p, args: args, script: sc, from: from, again: again, end: end}
-	}).ends(t, exitOK)
-	straight.hides(t, slices.Concat(numbers[:]...)...)
+		return flowCase{person: p, args: args, script: sc, from: from, again: again, end: end}
+	}).wantStatus(t, exitOK)
+	straight.wantNoSecrets(t, slices.Concat(numbers[:]...)...)
 }
 
-// passwordWorld is a folder with backups behind a password.
-type passwordWorld struct {
+// passwordFixture is a folder with backups behind a password.
+type passwordFixture struct {
 	folder string
 	card   client.Card
 }
 
-func newPasswordWorld(t *testing.T, folder string) passwordWorld {
-	old := newComputer(t)
+func newPasswordFixture(t *testing.T, folder string) passwordFixture {
+	old := newInProcessUser(t)
 	old.write("letter", "dear")
 	card, err := client.ParseCard(old.setUp(testvault.New(t, 1), folder))
 	testfiles.Must(t, err)
-	return passwordWorld{folder, card}
+	return passwordFixture{folder, card}
 }
 
-// left returns the number of tries that the vault allows.
-func (w passwordWorld) left(t *testing.T) int {
+// triesLeft returns the number of tries that the vault allows.
+func (w passwordFixture) triesLeft(t *testing.T) int {
 	t.Helper()
 	r, err := client.Find(t.Context(), w.card)
 	testfiles.Must(t, err)
-	return r.Left()
+	return r.TriesLeft()
 }
 
-// withCard returns the answers of a person who types her card.
-func (w passwordWorld) withCard(password reacts) script {
+// cardScript returns the answers of a person who types their card.
+func (w passwordFixture) cardScript(password responder) script {
 	address, code, _ := strings.Cut(w.card.String(), " ")
-	sc := recoversBy("A card and a password")
-	sc[typeCard] = enters(code, address)
-	sc[typeSecret] = password
+	sc := recoveryScript("A card and a password")
+	sc[titleCard] = enter(code, address)
+	sc[titlePassword] = password
 	return sc
 }
 
-// The owner mistypes her password once. No interruption costs a further try, or makes her try look like a thief's.
+// The owner mistypes their password once. No interruption costs a further try, or makes it look like an attacker's.
 func TestRecoveryWithCard(t *testing.T) {
 	need.Slow(t)
 	var codes []string
-	straight := everyWay(t, func(t *testing.T) trial {
-		w := newPasswordWorld(t, emptyFolder(t, "usb"))
+	straight := runWithInterruptions(t, func(t *testing.T) flowCase {
+		w := newPasswordFixture(t, emptyFolder(t, "usb"))
 		codes = append(codes, strings.Fields(w.card.String())[1])
-		right := func(s shown) reaction {
-			if left := w.left(t); left < 9 {
+		right := func(s screenData) response {
+			if left := w.triesLeft(t); left < 9 {
 				t.Errorf("%d tries are left", left)
 			}
-			return enters(vaultPassword)(s)
+			return enter(vaultPassword)(s)
 		}
 
-		p := newPerson(t).withSystemd("")
-		end := func(last *flowRun) string { return fmt.Sprint(p.afterRecovery(last), "\ntries ", w.left(t)) }
-		sc := w.withCard(inTurn(enters(wrongSecret), right))
-		return trial{person: p, args: []string{"recover", "--target", w.folder}, script: sc, from: typeCard, end: end}
-	}).ends(t, exitOK)
+		p := newTestUser(t).withSystemd("")
+		end := func(last *flowRun) string { return fmt.Sprint(p.describeRecovery(last), "\ntries ", w.triesLeft(t)) }
+		sc := w.cardScript(inSequence(enter(wrongSecret), right))
+		return flowCase{person: p, args: []string{"recover", "--target", w.folder}, script: sc, from: titleCard, end: end}
+	}).wantStatus(t, exitOK)
 
-	straight.hides(t, vaultPassword, wrongSecret, codes[0])
-	if at := slices.Index(straight.titles(), wasStolen); straight.Screens[at].Back {
+	straight.wantNoSecrets(t, vaultPassword, wrongSecret, codes[0])
+	if at := slices.Index(straight.titles(), titleWasStolen); straight.Screens[at].Back {
 		t.Error("Back leads to the correct password")
 	}
 }
 
-// The disk has the card. The same password counts once, also after Back to the welcome screen, and in a visit.
+// The disk has the card. The same password counts once, even after Back to the welcome screen or in a read-only session.
 func TestSamePasswordCountsOnce(t *testing.T) {
-	w := newPasswordWorld(t, testuser.PlugIn(t, "Backup").Path)
+	w := newPasswordFixture(t, testuser.PlugIn(t, "Backup").Path)
 	sc := script{
-		"Welcome":  inTurn(clicks("Get my files back"), clicks("Only look"), clicks("Get my files back")),
-		howToOpen:  inTurn(clicks("My password"), goesBack, clicks("My password"), goesBack, clicks("My password")),
-		typeSecret: inTurn(enters(""), enters(wrongSecret), goesBack, enters(wrongSecret), goesBack, enters(wrongSecret), cancels),
+		"Welcome":         inSequence(click("Get my files back"), click("Only look"), click("Get my files back")),
+		titleUnlockMethod: inSequence(click("My password"), goBack, click("My password"), goBack, click("My password")),
+		titlePassword:     inSequence(enter(""), enter(wrongSecret), goBack, enter(wrongSecret), goBack, enter(wrongSecret), cancelFlow),
 	}
-	run := newPerson(t).flow(sc, "page", "first").ends(t, exitInterrupted)
-	if left := w.left(t); left != 9 {
-		t.Errorf("%d tries are left:\n%s", left, run.words())
+	run := newTestUser(t).flow(sc, "page", "first").wantStatus(t, exitInterrupted)
+	if left := w.triesLeft(t); left != 9 {
+		t.Errorf("%d tries are left:\n%s", left, run.visibleText())
 	}
 }
 
 // The disk that is plugged in belongs to other backups. The right password still leads to the targets of its vault.
 func TestRightPasswordAtWrongDisk(t *testing.T) {
 	need.Slow(t)
-	backsUpTo(t, testuser.PlugIn(t, "Other").Path)
-	w := newPasswordWorld(t, emptyFolder(t, "usb"))
-	p := newPerson(t).withSystemd("")
-	p.flow(w.withCard(enters(vaultPassword)), "recover").ends(t, exitOK)
+	withLetterAt(t, testuser.PlugIn(t, "Other").Path)
+	w := newPasswordFixture(t, emptyFolder(t, "usb"))
+	p := newTestUser(t).withSystemd("")
+	p.flow(w.cardScript(enter(vaultPassword)), "recover").wantStatus(t, exitOK)
 	if p.Read("letter") != "dear" {
 		t.Error("the letter is not back")
 	}
@@ -327,82 +327,82 @@ func storedDaysAgo(t *testing.T, folder string) {
 	}))
 }
 
-// After a theft, each way ends with the owner's letter, and with a new key that is on her paper.
+// After a theft, each run ends with the owner's letter, and with a new key that is on their sheet.
 func TestRecoveryAfterTheft(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
-	old.saves("dear")
+	old := newSetUpUser(t)
+	old.saveLetter("dear")
 	storedDaysAgo(t, old.path("target"))
-	old.saves("forged")
+	old.saveLetter("forged")
 	stolen := old.ring().Own[0]
 	original := filepath.Join(t.TempDir(), "original")
 	testfiles.Must(t, os.Rename(old.path("target"), original))
 
-	begin := func(t *testing.T) trial {
+	begin := func(t *testing.T) flowCase {
 		place := filepath.Join(t.TempDir(), "usb")
 		testuser.Shell(t, "/", "cp -a "+original+" "+place)
 		pad := newNotepad(t)
-		sc := withSheet(stolen)
-		sc[wasStolen] = clicks("Yes")
-		sc[whenStolen] = enters("yesterday", "18:00")
-		sc[""] = pad.answers
+		sc := sheetScript(stolen)
+		sc[titleWasStolen] = click("Yes")
+		sc[titleWhenStolen] = enter("yesterday", "18:00")
+		sc[""] = pad.respond
 
-		p := newPerson(t).withSystemd("")
+		p := newTestUser(t).withSystemd("")
 		end := func(last *flowRun) string {
 			ring := p.ring()
-			if p.Read("letter") != "dear" || !ring.Own[0].Equal(pad.key()) || ring.Own[0].Equal(stolen) || ring.Ending() {
-				t.Errorf("the letter is %q, or the key is not the new one:\n%s", p.Read("letter"), last.words())
+			if p.Read("letter") != "dear" || !ring.Own[0].Equal(pad.key()) || ring.Own[0].Equal(stolen) || ring.Retiring() {
+				t.Errorf("the letter is %q, or the key is not the new one:\n%s", p.Read("letter"), last.visibleText())
 			}
-			return fmt.Sprint(p.afterRecovery(last), strings.Contains(last.told(), "runs automatically"))
+			return fmt.Sprint(p.describeRecovery(last), strings.Contains(last.messageText(), "runs automatically"))
 		}
-		return trial{person: p, args: []string{"recover", "--target", place}, script: sc, from: wasStolen, end: end}
+		return flowCase{person: p, args: []string{"recover", "--target", place}, script: sc, from: titleWasStolen, end: end}
 	}
-	everyWay(t, begin).ends(t, exitOK)
+	runWithInterruptions(t, begin).wantStatus(t, exitOK)
 
-	// Neither an empty day nor a day before all backups lets the thief's backups in.
+	// Neither an empty day nor a day before all backups lets the attacker's backups in.
 	tr := begin(t)
-	tr.script[whenStolen] = inTurn(enters("", ""), enters("", "23:59"), enters("2020-01-01", ""), enters("yesterday", ""))
-	run := tr.person.flow(tr.script, tr.args...).ends(t, exitOK)
+	tr.script[titleWhenStolen] = inSequence(enter("", ""), enter("", "23:59"), enter("2020-01-01", ""), enter("yesterday", ""))
+	run := tr.person.flow(tr.script, tr.args...).wantStatus(t, exitOK)
 	tr.end(run)
-	if strings.Count(run.words(), "the day is missing") != 2 || !strings.Contains(run.words(), "no backups that were stored") {
-		t.Errorf("the user reads:\n%s", run.words())
+	if strings.Count(run.visibleText(), "the day is missing") != 2 || !strings.Contains(run.visibleText(), "no backups that were stored") {
+		t.Errorf("the user reads:\n%s", run.visibleText())
 	}
 }
 
 // After a theft, a person with only a password chooses a new one, and gets a new card.
 func TestRecoveryAfterTheftWithPassword(t *testing.T) {
 	need.Slow(t)
-	w := newPasswordWorld(t, emptyFolder(t, "usb"))
+	w := newPasswordFixture(t, emptyFolder(t, "usb"))
 	storedDaysAgo(t, w.folder)
 
 	const password = "violet-umbrella-forty-two"
 	pad := newNotepad(t)
-	sc := recoversBy("My password")
-	sc[typeSecret] = enters(vaultPassword)
-	sc[wasStolen] = clicks("Yes")
-	sc[whenStolen] = inTurn(goesBack, enters("yesterday", ""))
-	sc["Choose a password"] = enters(password, password)
-	sc[""] = pad.answers
+	sc := recoveryScript("My password")
+	sc[titlePassword] = enter(vaultPassword)
+	sc[titleWasStolen] = click("Yes")
+	sc[titleWhenStolen] = inSequence(goBack, enter("yesterday", ""))
+	sc["Choose a password"] = enter(password, password)
+	sc[""] = pad.respond
 
-	p := newPerson(t).withSystemd("")
-	run := p.flow(sc, "recover", "--target", w.folder).ends(t, exitOK)
-	run.hides(t, vaultPassword, password)
-	if got := triesOf(p, password); len(p.ring().Own) != 2 || pad.lines["Code"] == "" {
-		t.Errorf("the key or the card is not new:%s\n%s", got, run.words())
+	p := newTestUser(t).withSystemd("")
+	run := p.flow(sc, "recover", "--target", w.folder).wantStatus(t, exitOK)
+	run.wantNoSecrets(t, vaultPassword, password)
+	if got := wrongTries(p, password); len(p.ring().Own) != 2 || pad.lines["Code"] == "" {
+		t.Errorf("the key or the card is not new:%s\n%s", got, run.visibleText())
 	}
 }
 
 // An abandoned recovery blocks neither a recovery with another key, nor a setup on another disk of the same name.
 func TestAfterAbandonedRecovery(t *testing.T) {
 	need.Slow(t)
-	first, second := ready(t), ready(t)
-	first.saves("dear")
-	second.saves("hello")
-	abandons := func() *person {
-		sc := withSheet(first.ring().Own[0])
-		sc[putBackNow] = cancels
-		p := newPerson(t)
-		p.flow(sc, "recover", "--target", first.path("target")).ends(t, exitInterrupted)
+	first, second := newSetUpUser(t), newSetUpUser(t)
+	first.saveLetter("dear")
+	second.saveLetter("hello")
+	abandons := func() *testUser {
+		sc := sheetScript(first.ring().Own[0])
+		sc[titleRestoreNow] = cancelFlow
+		p := newTestUser(t)
+		p.flow(sc, "recover", "--target", first.path("target")).wantStatus(t, exitInterrupted)
 		return p
 	}
 
@@ -414,63 +414,63 @@ func TestAfterAbandonedRecovery(t *testing.T) {
 
 	p = abandons()
 	p.run(exitOK, "setup", "--yes", "--target", emptyFolder(t, "target"), "--paper-key", filepath.Join(t.TempDir(), "key"))
-	p.saves("new")
+	p.saveLetter("new")
 	if slices.ContainsFunc(p.ring().All(), first.ring().Own[0].Equal) {
 		t.Error("the new setup has the key of the recovery")
 	}
 }
 
-// lookAndLeave is "Only look at my backups" without its page.
-func lookAndLeave(a *app.App, ctx context.Context) error {
-	m, err := a.LookOnly(ctx)
+// readOnlyFlow is "Only look at my backups" without its page.
+func readOnlyFlow(a *app.App, ctx context.Context) error {
+	m, err := a.BrowseReadOnly(ctx)
 	if err != nil {
 		return err
 	}
-	return app.EndVisit(m)
+	return app.EndReadOnlySession(m)
 }
 
-// The page of a visit does not show its gaps, so a screen before it does. Nothing stays on the computer.
-func TestLookOnlyShowsGaps(t *testing.T) {
+// The web UI of a read-only session does not show gaps, so an earlier screen does. Nothing stays on the machine.
+func TestReadOnlyFlowShowsGaps(t *testing.T) {
 	need.Slow(t)
 	testuser.LockDisks(t)
-	old := ready(t)
-	old.saves("dear")
+	old := newSetUpUser(t)
+	old.saveLetter("dear")
 	key := old.ring().Own[0]
-	old.replacesKey()
-	old.saves("later")
+	old.replaceKey()
+	old.saveLetter("later")
 
 	const gaps = "Some files may be missing or old"
-	for _, last := range []reacts{enters(), cancels} {
-		sc := withSheet(key)
-		sc[whichDisk] = clicks("somewhere else")
-		sc[howToOpen] = inTurn(goesBack, clicks("My recovery sheet"))
-		sc["Where are your backups?"] = clicks("A folder")
-		sc["A folder"] = inTurn(enters(t.TempDir()), enters(old.path("target")))
+	for _, last := range []responder{enter(), cancelFlow} {
+		sc := sheetScript(key)
+		sc[titleWhichDisk] = click("somewhere else")
+		sc[titleUnlockMethod] = inSequence(goBack, click("My recovery sheet"))
+		sc["Where are your backups?"] = click("A folder")
+		sc["A folder"] = inSequence(enter(t.TempDir()), enter(old.path("target")))
 		sc[gaps] = last
 
-		p := newVisitor(t)
+		p := newReadOnlyUser(t)
 		run := p.flow(sc, "page", "look")
 		if s := run.Screens[len(run.Screens)-1]; s.Title != gaps || !strings.Contains(s.Text, "This key was replaced") {
-			t.Errorf("the visitor reads:\n%s", run.words())
+			t.Errorf("the user sees:\n%s", run.visibleText())
 		}
-		containsOnly(t, p.home, "tmp")
+		wantOnlyFiles(t, p.home, "tmp")
 	}
 }
 
-// On a computer that is set up, the owner types the key that another computer has made.
+// On a machine that is set up, the owner types the key that another machine has made.
 func TestEnterKeyFlow(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
-	p.saves("dear")
-	other := p.recovers("dear", p.path("target"), p.home+".key")
+	p := newSetUpUser(t)
+	p.saveLetter("dear")
+	other := p.mustRecover("dear", p.path("target"), p.home+".key")
 	old := p.ring().Own[0]
-	other.replacesKey()
-	p.saves("hello")
+	other.replaceKey()
+	p.saveLetter("hello")
 
-	sc := withSheet(old)
-	sc[typeKey] = inTurn(entersKey(old), entersKey(seal.NewKey()), goesBack, entersKey(other.ring().Own[0]))
-	run := p.flow(sc, "recover").ends(t, exitOK)
+	sc := sheetScript(old)
+	sc[titleKey] = inSequence(enterKey(old), enterKey(seal.NewKey()), goBack, enterKey(other.ring().Own[0]))
+	run := p.flow(sc, "recover").wantStatus(t, exitOK)
 	if !p.ring().Own[0].Equal(other.ring().Own[0]) || len(p.ring().All()) != 2 {
-		t.Errorf("the computer has other keys:\n%s", run.words())
+		t.Errorf("the machine has other keys:\n%s", run.visibleText())
 	}
 }

@@ -22,13 +22,13 @@ func (a *cli) serviceCommand() *cobra.Command {
 		Short: "Start the service now and after every reboot",
 		Long: `Start the service now and after every reboot. On Windows and macOS, this also replaces a running
 service, for example after an update.`,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			err := a.StartService(ctx, m)
 			if errors.Is(err, service.ErrNoSystemd) {
 				return errhint.Advise(err, app.StartServiceHint())
 			}
 			if err == nil {
-				a.Done("%s", app.RunsByItself())
+				a.Done("%s", app.AutostartMessage())
 			}
 			return err
 		}),

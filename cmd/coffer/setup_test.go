@@ -22,7 +22,7 @@ import (
 )
 
 // withSystemd lets the person's commands find a systemd whose systemctl runs a shell script.
-func (p *person) withSystemd(systemctl string) *person {
+func (p *testUser) withSystemd(systemctl string) *testUser {
 	p.t.Helper()
 	need.Mounts(p.t)
 	dir := p.t.TempDir()
@@ -31,24 +31,24 @@ func (p *person) withSystemd(systemctl string) *person {
 	p.Env = append(p.Env, "COFFER_NO_SYSTEMD=")
 
 	const script = `mount -t tmpfs none /run && mkdir -p /run/systemd/system && shift && exec "$0" "$@"`
-	p.Enter = []string{"unshare", "--mount", "sh", "-c", script, testuser.Program(p.t, "coffer")}
+	p.Wrapper = []string{"unshare", "--mount", "sh", "-c", script, testuser.Program(p.t, "coffer")}
 	return p
 }
 
-// in returns the same person for a subtest.
-func (p *person) in(t *testing.T) *person { return &person{p.Machine, t, p.home, p.env} }
+// forSubtest returns the same person for a subtest.
+func (p *testUser) forSubtest(t *testing.T) *testUser { return &testUser{p.Machine, t, p.home, p.env} }
 
-func (p *person) ring() keyring.State { return keyring.At(p.path(".local/state/coffer")).State() }
+func (p *testUser) ring() keyring.State { return keyring.At(p.path(".local/state/coffer")).State() }
 
-func (p *person) settings() *config.User {
+func (p *testUser) settings() *config.Settings {
 	p.t.Helper()
-	settings, err := config.LoadUser(p.path(".config/coffer/coffer.toml"))
+	settings, err := config.Load(p.path(".config/coffer/coffer.toml"))
 	testfiles.Must(p.t, err)
 	return settings
 }
 
-// summary describes the folders, the targets and the ways to the key. The key must open each target.
-func (p *person) summary() string {
+// summary describes the folders, the targets and the unlock methods. The key must open each target.
+func (p *testUser) summary() string {
 	p.t.Helper()
 	var lines []string
 	settings := p.settings()
@@ -56,7 +56,7 @@ func (p *person) summary() string {
 		lines = append(lines, "folder "+f.Name)
 	}
 	for _, t := range settings.Targets {
-		_, err := setup.Look(p.t.Context(), t, p.ring().Own[0])
+		_, err := setup.ReadPublic(p.t.Context(), t, p.ring().Own[0])
 		testfiles.Must(p.t, err)
 		lines = append(lines, "place "+t.Name)
 	}
@@ -76,8 +76,8 @@ type notepad struct {
 
 func newNotepad(t *testing.T) *notepad { return &notepad{t, make(map[string]string)} }
 
-// answers reacts to all screens of a handwritten page. A secret must stay the same when it is shown again.
-func (n *notepad) answers(s shown) reaction {
+// respond reacts to all screens of a handwritten page. A secret must stay the same when it is shown again.
+func (n *notepad) respond(s screenData) response {
 	for _, line := range s.Secret {
 		if earlier, ok := n.lines[line.Label]; ok && earlier != line.Text && strings.HasPrefix(line.Label, "Line") {
 			n.t.Errorf("%s differs from the line on the paper", line.Label)
@@ -85,7 +85,7 @@ func (n *notepad) answers(s shown) reaction {
 		n.lines[line.Label] = line.Text
 	}
 	if s.Choices != nil {
-		return clicks("by hand")(s)
+		return click("by hand")(s)
 	}
 
 	var typed ask.Answer
@@ -97,7 +97,7 @@ func (n *notepad) answers(s shown) reaction {
 			}
 		}
 	}
-	return reaction{Answer: typed}
+	return response{Answer: typed}
 }
 
 func (n *notepad) key() seal.Key {
@@ -119,44 +119,44 @@ func emptyFolder(t *testing.T, name string) string {
 	return dir
 }
 
-// setupAt returns the answers of a person who backs up all files to a folder, and writes the sheet by hand.
-func setupAt(folder string, pad *notepad) script {
+// setupScript returns the answers of a person who backs up all files to a folder, and writes the sheet by hand.
+func setupScript(folder string, pad *notepad) script {
 	return script{
-		"What should coffer back up?": clicks("All my files"),
-		whereTo:                       clicks("A folder"),
-		"A folder":                    enters(folder),
-		"":                            pad.answers,
+		"What should coffer back up?": click("All my files"),
+		titleTarget:                   click("A folder"),
+		"A folder":                    enter(folder),
+		"":                            pad.respond,
 	}
 }
 
-// A beginner chooses her disk, and meets no password, no card, no technical word and no command.
+// A beginner chooses their disk, and meets no password, no card, no technical word and no command.
 func TestSetupOfBeginner(t *testing.T) {
 	disk := testuser.PlugIn(t, "Backup")
-	straight := everyWay(t, func(t *testing.T) trial {
+	straight := runWithInterruptions(t, func(t *testing.T) flowCase {
 		testfiles.Must(t, os.RemoveAll(filepath.Join(disk.Path, "coffer")))
-		p := newPerson(t).withSystemd("")
+		p := newTestUser(t).withSystemd("")
 		p.write("Recipes/cake.md", "butter")
 		pad := newNotepad(t)
-		sc := setupAt("", pad)
-		sc[whereTo] = clicks("Backup")
+		sc := setupScript("", pad)
+		sc[titleTarget] = click("Backup")
 
-		return trial{person: p, args: []string{"setup"}, script: sc, end: func(*flowRun) string {
+		return flowCase{person: p, args: []string{"setup"}, script: sc, end: func(*flowRun) string {
 			if !pad.key().Equal(p.ring().Own[0]) {
 				t.Error("the paper has another key")
 			}
 			return p.summary()
 		}}
-	}).ends(t, exitOK)
+	}).wantStatus(t, exitOK)
 
-	words := straight.words()
+	words := straight.visibleText()
 	if found := jargon.FindString(words); found != "" || strings.Contains(words, "target") {
 		t.Errorf("the setup says %q, or \"target\":\n%s", found, words)
 	}
 	if !strings.Contains(words, "Add a password") {
 		t.Errorf("the setup offers no password:\n%s", words)
 	}
-	if !strings.Contains(straight.told(), "✓ coffer now runs automatically") {
-		t.Errorf("the setup ends with\n%s", straight.told())
+	if !strings.Contains(straight.messageText(), "✓ coffer now runs automatically") {
+		t.Errorf("the setup ends with\n%s", straight.messageText())
 	}
 
 	// The welcome screen and "Show my backups" are two more clicks.
@@ -168,36 +168,36 @@ func TestSetupOfBeginner(t *testing.T) {
 // The warnings of a beginner's setup name no command either.
 func TestSetupWarnsPlainly(t *testing.T) {
 	disk := testuser.PlugIn(t, "Small")
-	large := newPerson(t).withSystemd("")
+	large := newTestUser(t).withSystemd("")
 	testuser.Shell(t, large.home, "truncate -s 200000000 film")
-	sc := setupAt("", newNotepad(t))
-	sc[whereTo] = clicks("Small")
-	small := large.flow(sc, "setup").ends(t, exitOK)
+	sc := setupScript("", newNotepad(t))
+	sc[titleTarget] = click("Small")
+	small := large.flow(sc, "setup").wantStatus(t, exitOK)
 	isSmall := func(c ask.Choice) bool { return c.Name == "Small" && c.Warning == "too small" && c.Size > 0 }
 	if s := small.Screens[1]; !slices.ContainsFunc(s.Choices, isSmall) || !strings.Contains(s.Text, "need 200 MB") {
 		t.Errorf("the list of places is %+v", s)
 	}
 
 	disk.Unplug()
-	near := newPerson(t).withSystemd("").flow(setupAt(t.TempDir(), newNotepad(t)), "setup").ends(t, exitOK)
+	near := newTestUser(t).withSystemd("").flow(setupScript(t.TempDir(), newNotepad(t)), "setup").wantStatus(t, exitOK)
 	for want, run := range map[string]*flowRun{"may not fit": small, "is on the same disk": near} {
-		if told := run.told(); !strings.Contains(told, want) || jargon.MatchString(told) {
+		if told := run.messageText(); !strings.Contains(told, want) || jargon.MatchString(told) {
 			t.Errorf("want %q and no command in\n%s", want, told)
 		}
 	}
 }
 
 func TestSetupOfSomeFolders(t *testing.T) {
-	everyWay(t, func(t *testing.T) trial {
-		p := newPerson(t).withSystemd("")
+	runWithInterruptions(t, func(t *testing.T) flowCase {
+		p := newTestUser(t).withSystemd("")
 		p.write("Recipes/Cakes/cake.md", "butter")
 		p.write("Letters/ben.md", "hello")
 		place := emptyFolder(t, "usb")
-		sc := setupAt(place, newNotepad(t))
-		sc["What should coffer back up?"] = clicks("Only some")
-		sc["Which folders?"] = enters(p.path("Recipes"), p.path("Letters"), p.path("Recipes"), p.path("Recipes/Cakes"))
+		sc := setupScript(place, newNotepad(t))
+		sc["What should coffer back up?"] = click("Only some")
+		sc["Which folders?"] = enter(p.path("Recipes"), p.path("Letters"), p.path("Recipes"), p.path("Recipes/Cakes"))
 
-		return trial{person: p, args: []string{"setup"}, script: sc, to: "A folder", end: func(*flowRun) string {
+		return flowCase{person: p, args: []string{"setup"}, script: sc, to: "A folder", end: func(*flowRun) string {
 			got := p.summary()
 			if !strings.HasPrefix(got, "folder ~/Recipes\nfolder ~/Letters\nfolder ~/Recipes/Cakes\nplace usb\n") {
 				t.Errorf("got %s", got)
@@ -207,17 +207,17 @@ func TestSetupOfSomeFolders(t *testing.T) {
 			}
 			return got
 		}}
-	}).ends(t, exitOK)
+	}).wantStatus(t, exitOK)
 }
 
 // Without a running service there are no backups, so the setup is not finished.
 func TestSetupWithoutService(t *testing.T) {
-	for want, p := range map[string]*person{
-		"has no systemd": newPerson(t),
-		"did not start":  newPerson(t).withSystemd("echo The unit did not start.; exit 1"),
+	for want, p := range map[string]*testUser{
+		"has no systemd": newTestUser(t),
+		"did not start":  newTestUser(t).withSystemd("echo The unit did not start.; exit 1"),
 	} {
-		run := p.flow(setupAt(t.TempDir(), newNotepad(t)), "setup").ends(t, exitIncomplete)
-		if told := run.told(); !strings.Contains(told, want) || strings.Contains(told, "Ready") {
+		run := p.flow(setupScript(t.TempDir(), newNotepad(t)), "setup").wantStatus(t, exitIncomplete)
+		if told := run.messageText(); !strings.Contains(told, want) || strings.Contains(told, "Ready") {
 			t.Errorf("want %q in\n%s", want, told)
 		}
 	}
@@ -225,13 +225,13 @@ func TestSetupWithoutService(t *testing.T) {
 
 // The files are back, but the person must not believe that backups go on by themselves.
 func TestRecoveryWithoutSystemd(t *testing.T) {
-	old := ready(t)
+	old := newSetUpUser(t)
 	old.write("cake.md", "butter")
 	old.run(exitOK, "backup")
 
-	sc := script{"stolen?": clicks("No"), "Put ": clicks("Yes")}
-	run := newPerson(t).flow(sc, "recover", "--target", old.path("target"), "--paper-key", old.home+".key")
-	told := run.ends(t, exitOK).told()
+	sc := script{"stolen?": click("No"), "Put ": click("Yes")}
+	run := newTestUser(t).flow(sc, "recover", "--target", old.path("target"), "--paper-key", old.home+".key")
+	told := run.wantStatus(t, exitOK).messageText()
 	if !strings.Contains(told, "! This computer has no systemd") || strings.Contains(told, "Ready") {
 		t.Errorf("want a warning in\n%s", told)
 	}
@@ -240,7 +240,7 @@ func TestRecoveryWithoutSystemd(t *testing.T) {
 // Each target that cannot work is refused before the sheet, at the question that has named it.
 func TestSetupTestsTargetFirst(t *testing.T) {
 	need.Mounts(t)
-	p := newPerson(t)
+	p := newTestUser(t)
 	started := p.path("started")
 	readOnly := t.TempDir()
 	p.Must("mount", "-t", "tmpfs", "-o", "ro", "none", readOnly)
@@ -255,12 +255,12 @@ func TestSetupTestsTargetFirst(t *testing.T) {
 		{"A NAS", "nas", "An address looks like"},
 	} {
 		run := p.flow(script{
-			"What should": clicks("All my files"),
-			whereTo:       clicks(tt.kind),
-			tt.kind:       inTurn(enters(tt.place), cancels),
-		}, "setup").ends(t, exitInterrupted)
+			"What should": click("All my files"),
+			titleTarget:   click(tt.kind),
+			tt.kind:       inSequence(enter(tt.place), cancelFlow),
+		}, "setup").wantStatus(t, exitInterrupted)
 		if last := run.Screens[len(run.Screens)-1]; !strings.Contains(last.Mistake+last.Hint, tt.want) {
-			t.Errorf("%s: want %q in\n%s", tt.place, tt.want, last.words())
+			t.Errorf("%s: want %q in\n%s", tt.place, tt.want, last.text())
 		}
 	}
 	if _, err := os.Stat(started); !errors.Is(err, os.ErrNotExist) {
@@ -271,16 +271,16 @@ func TestSetupTestsTargetFirst(t *testing.T) {
 // At a target with backups, the setup offers another target, or continues as a recovery.
 func TestSetupFindsBackups(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
+	old := newSetUpUser(t)
 	old.write("cake.md", "butter")
 	old.run(exitOK, "backup")
 	const taken = "This place already has backups."
 
-	elsewhere := newPerson(t).withSystemd("")
-	sc := setupAt("", newNotepad(t))
-	sc["A folder"] = inTurn(enters(old.path("target")), enters(emptyFolder(t, "usb")))
-	sc[taken] = clicks("Choose another place")
-	run := elsewhere.flow(sc, "setup").ends(t, exitOK)
+	elsewhere := newTestUser(t).withSystemd("")
+	sc := setupScript("", newNotepad(t))
+	sc["A folder"] = inSequence(enter(old.path("target")), enter(emptyFolder(t, "usb")))
+	sc[taken] = click("Choose another place")
+	run := elsewhere.flow(sc, "setup").wantStatus(t, exitOK)
 	if run.Screens[3].Title != taken || !strings.Contains(elsewhere.summary(), "place usb") {
 		t.Errorf("after %q, the settings are %s", run.titles(), elsewhere.summary())
 	}
@@ -289,29 +289,29 @@ func TestSetupFindsBackups(t *testing.T) {
 	for i, line := range keyring.Paper(old.ring().Own[0]) {
 		pad.lines[fmt.Sprint("Line ", i+1)] = line
 	}
-	sc = setupAt(old.path("target"), pad)
-	sc[taken] = clicks("Get my files back")
-	sc["How can you open"] = clicks("My recovery sheet")
-	sc["stolen?"] = clicks("No")
-	sc["Put "] = clicks("Yes")
-	next := newPerson(t).withSystemd("")
-	next.flow(sc, "setup").ends(t, exitOK)
+	sc = setupScript(old.path("target"), pad)
+	sc[taken] = click("Get my files back")
+	sc["How can you open"] = click("My recovery sheet")
+	sc["stolen?"] = click("No")
+	sc["Put "] = click("Yes")
+	next := newTestUser(t).withSystemd("")
+	next.flow(sc, "setup").wantStatus(t, exitOK)
 	if next.Read("cake.md") != "butter" || !next.ring().Own[0].Equal(old.ring().Own[0]) || next.ring().Recovering {
-		t.Error("the new computer does not continue the backups")
+		t.Error("the new machine does not continue the backups")
 	}
 }
 
-// A thief may have the key that an unfinished recovery has left, so new backups must not use it.
+// An attacker may have the key that an unfinished recovery has left, so new backups must not use it.
 func TestSetupAfterUnfinishedRecovery(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
+	old := newSetUpUser(t)
 	old.write("cake.md", "butter")
 	old.run(exitOK, "backup")
 	stolen := old.ring().Own[0]
 
-	p := newPerson(t)
-	stops := script{"stolen?": clicks("No"), "Put ": cancels}
-	p.flow(stops, "recover", "--target", old.path("target"), "--paper-key", old.home+".key").ends(t, exitInterrupted)
+	p := newTestUser(t)
+	stops := script{"stolen?": click("No"), "Put ": cancelFlow}
+	p.flow(stops, "recover", "--target", old.path("target"), "--paper-key", old.home+".key").wantStatus(t, exitInterrupted)
 	if !slices.ContainsFunc(p.ring().Own, stolen.Equal) {
 		t.Fatal("the recovery has left no key")
 	}
@@ -322,36 +322,36 @@ func TestSetupAfterUnfinishedRecovery(t *testing.T) {
 	}
 	p.write("bread.md", "flour")
 	p.run(exitOK, "backup")
-	p.sees("~/bread.md 1 version, last today …", "find", "bread")
+	p.wantTranscript("~/bread.md 1 version, last today …", "find", "bread")
 }
 
-// invitedBy returns the answers of a person who has an invitation.
-func invitedBy(line string, pad *notepad) script {
+// invitationScript returns the answers of a person who has an invitation.
+func invitationScript(line string, pad *notepad) script {
 	return script{
-		"Make your recovery sheet": func(s shown) reaction {
-			if r := clicks("Add a password")(s); r.Answer != nil {
+		"Make your recovery sheet": func(s screenData) response {
+			if r := click("Add a password")(s); r.Answer != nil {
 				return r
 			}
-			return pad.answers(s)
+			return pad.respond(s)
 		},
-		"Enter your invitation": enters(line),
-		"Choose a password":     enters(vaultPassword, vaultPassword),
-		"":                      pad.answers,
+		"Enter your invitation": enter(line),
+		"Choose a password":     enter(vaultPassword, vaultPassword),
+		"":                      pad.respond,
 	}
 }
 
-// triesOf tests the person's password, and says how many wrong tries the vault had counted before.
-func triesOf(p *person, password string) string {
+// wrongTries tests the person's password, and says how many wrong tries the vault had counted before.
+func wrongTries(p *testUser, password string) string {
 	p.t.Helper()
 	v := keyring.Vault(p.path(".local/state/coffer"), p.ring().Own...)
 	r, err := v.Check(p.t.Context())
 	testfiles.Must(p.t, err)
-	testfiles.Must(p.t, v.Try(p.t.Context(), password))
+	testfiles.Must(p.t, v.VerifyPassword(p.t.Context(), password))
 	return fmt.Sprint("\nwrong tries: ", r.Password.Guesses)
 }
 
 // cardAgain returns args until the person has a password. Then only the card is left to do.
-func cardAgain(p *person, args ...string) func() []string {
+func cardAgain(p *testUser, args ...string) func() []string {
 	return func() []string {
 		if p.ring().Profile.Has(keyring.MethodPassword) {
 			return []string{"key", "print"}
@@ -362,21 +362,21 @@ func cardAgain(p *person, args ...string) func() []string {
 
 func TestSetupWithInvitation(t *testing.T) {
 	need.Slow(t)
-	straight := everyWay(t, func(t *testing.T) trial {
-		p := newPerson(t).withSystemd("")
-		sc := invitedBy(testvault.New(t, 1).Invite(), newNotepad(t))
-		sc["What should"] = clicks("All my files")
-		sc[whereTo] = clicks("A folder")
-		sc["A folder"] = enters(emptyFolder(t, "usb"))
+	straight := runWithInterruptions(t, func(t *testing.T) flowCase {
+		p := newTestUser(t).withSystemd("")
+		sc := invitationScript(testvault.New(t, 1).Invite(), newNotepad(t))
+		sc["What should"] = click("All my files")
+		sc[titleTarget] = click("A folder")
+		sc["A folder"] = enter(emptyFolder(t, "usb"))
 
-		end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
-		return trial{
+		end := func(*flowRun) string { return p.summary() + wrongTries(p, vaultPassword) }
+		return flowCase{
 			person: p, args: []string{"setup"}, script: sc,
 			from: "Enter your invitation", again: cardAgain(p, "setup"), end: end,
 		}
-	}).ends(t, exitOK)
+	}).wantStatus(t, exitOK)
 
-	straight.hides(t, vaultPassword)
+	straight.wantNoSecrets(t, vaultPassword)
 	if slices.Contains(straight.titles(), "Put your card on paper") {
 		t.Error("the setup asks for a second printout, although the disk holds the card")
 	}
@@ -387,22 +387,22 @@ func TestSetupWithInvitation(t *testing.T) {
 }
 
 // withPassword returns a person who is set up, and has a password at a new vault.
-func withPassword(t *testing.T) *person {
-	p := ready(t)
-	p.flow(invitedBy(testvault.New(t, 1).Invite(), newNotepad(t)), "page", "password").ends(t, exitOK)
+func withPassword(t *testing.T) *testUser {
+	p := newSetUpUser(t)
+	p.flow(invitationScript(testvault.New(t, 1).Invite(), newNotepad(t)), "page", "password").wantStatus(t, exitOK)
 	return p
 }
 
 // TestJoinFlow uses the line of an own server, because TestSetupWithInvitation has the line of a friend.
 func TestJoinFlow(t *testing.T) {
 	need.Slow(t)
-	everyWay(t, func(t *testing.T) trial {
-		p := ready(t)
+	runWithInterruptions(t, func(t *testing.T) flowCase {
+		p := newSetUpUser(t)
 		args := []string{"page", "friends", "join"}
-		end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
-		sc := invitedBy(testvault.New(t, 0).NewServer().Pairing().String(), newNotepad(t))
-		return trial{person: p, args: args, script: sc, to: "Choose a password", end: end}
-	}).ends(t, exitOK)
+		end := func(*flowRun) string { return p.summary() + wrongTries(p, vaultPassword) }
+		sc := invitationScript(testvault.New(t, 0).NewServer().Pairing().String(), newNotepad(t))
+		return flowCase{person: p, args: args, script: sc, to: "Choose a password", end: end}
+	}).wantStatus(t, exitOK)
 }
 
 func TestPasswordFlow(t *testing.T) {
@@ -411,50 +411,50 @@ func TestPasswordFlow(t *testing.T) {
 	password := vaultPassword
 	for _, choice := range []string{"remember", "Change"} {
 		t.Run(choice, func(t *testing.T) {
-			everyWay(t, func(t *testing.T) trial {
+			runWithInterruptions(t, func(t *testing.T) flowCase {
 				if choice == "Change" {
 					password += "-7"
 				}
 				sc := script{
-					"Your password":     clicks(choice),
-					"Do you remember":   enters(password),
-					"Choose a password": enters(password, password),
-					"":                  newNotepad(t).answers,
+					"Your password":     click(choice),
+					"Do you remember":   enter(password),
+					"Choose a password": enter(password, password),
+					"":                  newNotepad(t).respond,
 				}
-				own := p.in(t)
-				end := func(*flowRun) string { return triesOf(own, password) }
-				return trial{person: own, args: []string{"page", "password"}, script: sc, end: end}
-			}).ends(t, exitOK).hides(t, vaultPassword)
+				own := p.forSubtest(t)
+				end := func(*flowRun) string { return wrongTries(own, password) }
+				return flowCase{person: own, args: []string{"page", "password"}, script: sc, end: end}
+			}).wantStatus(t, exitOK).wantNoSecrets(t, vaultPassword)
 		})
 	}
 }
 
-func TestPasswordMistakes(t *testing.T) {
+func TestPasswordErrors(t *testing.T) {
 	need.Slow(t)
 	p := withPassword(t)
 	run := p.flow(script{
-		"Your password":   inTurn(clicks("new card"), clicks("Change"), clicks("remember")),
-		"Make a new card": clicks("No"),
-		"Choose a password": inTurn(enters("", ""), enters("secret", "secret"), enters(vaultPassword, "other"),
-			func(shown) reaction { return reaction{Back: true} }),
-		"Do you remember": inTurn(enters(""), enters("something else entirely")),
-	}, "page", "password").ends(t, exitWrongKey)
+		"Your password":   inSequence(click("new card"), click("Change"), click("remember")),
+		"Make a new card": click("No"),
+		"Choose a password": inSequence(enter("", ""), enter("secret", "secret"), enter(vaultPassword, "other"),
+			func(screenData) response { return response{Back: true} }),
+		"Do you remember": inSequence(enter(""), enter("something else entirely")),
+	}, "page", "password").wantStatus(t, exitWrongKey)
 
 	if s := run.Screens[slices.Index(run.titles(), "Choose a password")]; s.Grants == "" {
 		t.Errorf("the service would not report %q", s.Title)
 	}
 
-	mistakes := slices.DeleteFunc(run.Screens, func(s shown) bool { return s.Mistake == "" })
+	mistakes := slices.DeleteFunc(run.Screens, func(s screenData) bool { return s.Mistake == "" })
 	if len(mistakes) != 4 {
 		t.Errorf("want an empty, a weak and a different password, and an empty try: %+v", mistakes)
 	}
-	if got := triesOf(p, vaultPassword); !strings.HasSuffix(got, ": 0") {
+	if got := wrongTries(p, vaultPassword); !strings.HasSuffix(got, ": 0") {
 		t.Error(got)
 	}
 
 	// Cancel never interrupts a try.
-	impatient := func(shown) reaction { return reaction{Answer: ask.Answer{vaultPassword}, ThenCancel: true} }
-	p.flow(script{"Do you remember": impatient}, "password", "--try").ends(t, exitOK)
+	impatient := func(screenData) response { return response{Answer: ask.Answer{vaultPassword}, ThenCancel: true} }
+	p.flow(script{"Do you remember": impatient}, "password", "--try").wantStatus(t, exitOK)
 }
 
 // The page's flows use the typed access key, and never the one in the environment of the service.
@@ -466,24 +466,24 @@ func TestTargetFlows(t *testing.T) {
 		buckets++
 		address := fmt.Sprintf("%s/%s-%d", s3.Endpoint, name, buckets)
 		return script{
-			whereTo:          clicks("Online storage"),
-			"Online storage": enters(address, s3.Access, s3.Secret),
-			"":               new(printer).answers,
+			titleTarget:      click("Online storage"),
+			"Online storage": enter(address, s3.Access, s3.Secret),
+			"":               new(printer).respond,
 		}
 	}
 	wrongKeys := []string{"AWS_ACCESS_KEY_ID=wrong", "AWS_SECRET_ACCESS_KEY=wrong"}
-	backsUp := func(p *person) func(*flowRun) string {
+	backsUp := func(p *testUser) func(*flowRun) string {
 		return func(*flowRun) string {
 			p.env = nil
 			p.run(exitOK, "backup")
-			p.sheetIs("")
+			p.wantSheetStatus("")
 			return fmt.Sprint(len(p.settings().Targets))
 		}
 	}
 
 	t.Run("add", func(t *testing.T) {
-		everyWay(t, func(t *testing.T) trial {
-			p := ready(t)
+		runWithInterruptions(t, func(t *testing.T) flowCase {
+			p := newSetUpUser(t)
 			p.env = wrongKeys
 			args := []string{"page", "target", "add"}
 
@@ -494,42 +494,42 @@ func TestTargetFlows(t *testing.T) {
 				}
 				return args
 			}
-			return trial{
+			return flowCase{
 				person: p, args: args, script: addBucket("anna"),
 				to: "Make your recovery sheet", again: again, end: backsUp(p),
 			}
-		}).ends(t, exitOK).hides(t, s3.Secret)
+		}).wantStatus(t, exitOK).wantNoSecrets(t, s3.Secret)
 	})
 
 	t.Run("edit", func(t *testing.T) {
-		p := ready(t)
-		p.flow(addBucket("first"), "page", "target", "add").ends(t, exitOK)
-		p.flow(addBucket("second"), "page", "target", "add").ends(t, exitOK)
-		everyWay(t, func(t *testing.T) trial {
+		p := newSetUpUser(t)
+		p.flow(addBucket("first"), "page", "target", "add").wantStatus(t, exitOK)
+		p.flow(addBucket("second"), "page", "target", "add").wantStatus(t, exitOK)
+		runWithInterruptions(t, func(t *testing.T) flowCase {
 			testuser.Shell(t, p.home, "echo expired >.config/coffer/secrets/second-*.secret-key")
-			own := p.in(t)
+			own := p.forSubtest(t)
 			own.env = wrongKeys
-			sc := script{"Which place": clicks("second"), "Enter the access key": enters(s3.Access, s3.Secret)}
-			return trial{person: own, args: []string{"page", "target", "edit"}, script: sc, end: backsUp(own)}
-		}).ends(t, exitOK).hides(t, s3.Secret)
+			sc := script{"Which place": click("second"), "Enter the access key": enter(s3.Access, s3.Secret)}
+			return flowCase{person: own, args: []string{"page", "target", "edit"}, script: sc, end: backsUp(own)}
+		}).wantStatus(t, exitOK).wantNoSecrets(t, s3.Secret)
 	})
 
 	t.Run("mistakes", func(t *testing.T) {
-		p := ready(t)
+		p := newSetUpUser(t)
 		p.env = []string{"AWS_ACCESS_KEY_ID=" + s3.Access, "AWS_SECRET_ACCESS_KEY=" + s3.Secret}
 		run := p.flow(script{
-			whereTo: inTurn(clicks("Online storage"), clicks("A folder")),
-			"Online storage": inTurn(enters(s3.Endpoint+"/no-key", "", ""),
-				func(shown) reaction { return reaction{Back: true} }),
-			"A folder": inTurn(enters(p.path("target")), enters(ready(t).path("target"))),
-		}, "page", "target", "add").ends(t, exitOK)
+			titleTarget: inSequence(click("Online storage"), click("A folder")),
+			"Online storage": inSequence(enter(s3.Endpoint+"/no-key", "", ""),
+				func(screenData) response { return response{Back: true} }),
+			"A folder": inSequence(enter(p.path("target")), enter(newSetUpUser(t).path("target"))),
+		}, "page", "target", "add").wantStatus(t, exitOK)
 		for _, want := range []string{"this field is empty", "already the target", "coffer-2"} {
-			if !strings.Contains(run.words(), want) {
-				t.Errorf("want %q in\n%s", want, run.words())
+			if !strings.Contains(run.visibleText(), want) {
+				t.Errorf("want %q in\n%s", want, run.visibleText())
 			}
 		}
 	})
 }
 
-// whereTo is the question for a new target.
-const whereTo = "Where should the backups go?"
+// titleTarget is the question for a new target.
+const titleTarget = "Where should the backups go?"

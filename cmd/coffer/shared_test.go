@@ -15,32 +15,32 @@ import (
 	"coffer/test/testvault"
 )
 
-// familyAt sets up a computer for each name, all with the same target. Each saves a draft of a letter, and then its name.
-func familyAt(t *testing.T, place string, env []string, names ...string) map[string]*person {
-	family := make(map[string]*person)
+// familyAt sets up a machine for each name, all with the same target. Each saves a draft of a letter, and then its name.
+func familyAt(t *testing.T, place string, env []string, names ...string) map[string]*testUser {
+	family := make(map[string]*testUser)
 	for _, name := range names {
-		p := newPerson(t)
+		p := newTestUser(t)
 		p.env = env
 		t.Cleanup(func() { os.Remove(p.home + ".key") })
 		p.run(exitOK, "setup", "--yes", "--target", place, "--paper-key", p.home+".key")
 		p.write("draft", "draft of "+name)
-		p.saves("")
+		p.saveLetter("")
 		family[name] = p
 	}
 
 	for name, p := range family {
 		p.check(os.Remove(p.path("draft")))
-		p.saves(name)
+		p.saveLetter(name)
 	}
 	return family
 }
 
-// recoversHistory checks that a new computer gets the letter and the deleted draft of [familyAt].
-func (p *person) recoversHistory(name, place string) {
+// wantHistoryRecovered checks that a new machine gets the letter and the deleted draft of [familyAt].
+func (p *testUser) wantHistoryRecovered(name, place string) {
 	p.t.Helper()
-	next := p.recovers(name, place, p.home+".key")
+	next := p.mustRecover(name, place, p.home+".key")
 	next.run(exitOK, "restore", next.path("draft"))
-	next.hasFile("draft", "draft of "+name)
+	next.wantFile("draft", "draft of "+name)
 	next.run(exitOK, "backup")
 	next.run(exitOK, "check")
 }
@@ -57,13 +57,13 @@ func TestSharedTarget(t *testing.T) {
 	share := func(t *testing.T, place string, env ...string) {
 		for name, p := range familyAt(t, place, env, "anna", "ben", "cleo") {
 			p.run(exitOK, "forget", "--now")
-			p.says("already the target", exitFailed, "target", "add", place)
-			p.recoversHistory(name, place)
+			p.wantOutput("already the target", exitFailed, "target", "add", place)
+			p.wantHistoryRecovered(name, place)
 		}
 
-		stranger := newPerson(t)
+		stranger := newTestUser(t)
 		stranger.env = env
-		stranger.run(exitWrongKey, "recover", "--yes", "--target", place, "--paper-key", ready(t).home+".key")
+		stranger.run(exitWrongKey, "recover", "--yes", "--target", place, "--paper-key", newSetUpUser(t).home+".key")
 	}
 
 	t.Run("disk", func(t *testing.T) { share(t, usedDisk(t, "Family")) })
@@ -83,23 +83,23 @@ func TestCardOnSharedDisk(t *testing.T) {
 	need.Slow(t)
 	small, big := usedDisk(t, "Small"), usedDisk(t, "Big")
 	familyAt(t, small, nil, "anna")["anna"].run(exitOK, "target", "move", big)
-	ben := newComputer(t)
+	ben := newInProcessUser(t)
 	ben.setUp(testvault.New(t, 1), small)
 	ben.coffer(exitOK, "target", "move", big)
 	testfiles.Must(t, os.RemoveAll(small))
 
-	next := newPerson(t).withSystemd("")
+	next := newTestUser(t).withSystemd("")
 	password := ben.write("password", vaultPassword)
-	next.says("whose password", exitUsage, "recover", "--yes", "--target", big, "--password-file", password)
+	next.wantOutput("whose password", exitUsage, "recover", "--yes", "--target", big, "--password-file", password)
 
-	sc := recoversBy("The password of")
-	sc["Type your password"] = enters(vaultPassword)
-	next.flow(sc, "recover", "--target", big).ends(t, exitOK)
-	next.hasFile("Recipes/cake.md", "butter")
+	sc := recoveryScript("The password of")
+	sc["Type your password"] = enter(vaultPassword)
+	next.flow(sc, "recover", "--target", big).wantStatus(t, exitOK)
+	next.wantFile("Recipes/cake.md", "butter")
 
 	third := usedDisk(t, "Third")
 	familyAt(t, third, nil, "cleo")
-	next.says("anyone who shares it can use up", exitOK, "target", "add", third)
+	next.wantOutput("anyone who shares it can use up", exitOK, "target", "add", third)
 }
 
 func TestRecoveryReplacesNone(t *testing.T) {
@@ -107,13 +107,13 @@ func TestRecoveryReplacesNone(t *testing.T) {
 	place := usedDisk(t, "Family")
 	anna := familyAt(t, place, nil, "anna")["anna"]
 
-	ben := newPerson(t).withSystemd("")
-	sc := setupAt(place, newNotepad(t))
-	sc["stolen?"] = clicks("does not replace another")
-	ben.flow(sc, "recover", "--target", place, "--paper-key", anna.home+".key").ends(t, exitOK)
-	ben.lacksFile("letter")
+	ben := newTestUser(t).withSystemd("")
+	sc := setupScript(place, newNotepad(t))
+	sc["stolen?"] = click("does not replace another")
+	ben.flow(sc, "recover", "--target", place, "--paper-key", anna.home+".key").wantStatus(t, exitOK)
+	ben.wantNoFile("letter")
 	if ben.ring().Own[0].Equal(anna.ring().Own[0]) || ben.settings().Targets[0].Path != filepath.Join(place, "coffer-2") {
-		t.Errorf("the second computer has no key or folder of its own: %s", ben.summary())
+		t.Errorf("the second machine has no key or folder of its own: %s", ben.summary())
 	}
 }
 
@@ -135,8 +135,8 @@ func TestMoveSharedDisk(t *testing.T) {
 				want := filepath.Join(big, filepath.Base(p.settings().Targets[0].Path))
 				p.write("late", name)
 				p.run(exitOK, "backup")
-				p.flow(script{whereTo: clicks("A folder"), "A folder": enters(big), "": clicks("Not now")},
-					"page", "target", "move").ends(t, exitOK)
+				p.flow(script{titleTarget: click("A folder"), "A folder": enter(big), "": click("Not now")},
+					"page", "target", "move").wantStatus(t, exitOK)
 				if targets := p.settings().Targets; len(targets) != 1 || targets[0].Path != want {
 					t.Errorf("the targets are %v", targets)
 				}
@@ -145,7 +145,7 @@ func TestMoveSharedDisk(t *testing.T) {
 
 			testfiles.Must(t, os.RemoveAll(small))
 			for name, p := range family {
-				p.recoversHistory(name, big)
+				p.wantHistoryRecovered(name, big)
 			}
 		})
 	}
@@ -159,23 +159,23 @@ func TestRoomOnSharedDisk(t *testing.T) {
 	rand.Read(video)
 	p.write("video", string(video))
 	p.run(exitOK, "backup")
-	p.says("Other backups share this disk", exitOK, "room")
+	p.wantOutput("Other backups share this disk", exitOK, "room")
 
 	// Next to the video, the old versions take too little space to be worth losing.
-	next := p.recovers("anna", place, p.home+".key")
+	next := p.mustRecover("anna", place, p.home+".key")
 	if got := next.run(exitOK, "room"); strings.Contains(got, "replaced computer") {
-		t.Errorf("the new computer offers\n%s", got)
+		t.Errorf("the new machine offers\n%s", got)
 	}
 }
 
 func TestMoveKeepsDamagedTarget(t *testing.T) {
 	need.Slow(t)
-	p := ready(t)
-	p.saves("dear")
+	p := newSetUpUser(t)
+	p.saveLetter("dear")
 	testuser.Shell(t, p.home, "rm -r .cache target/repo/*/parity target/repo/*/packs/*/*=")
 	big := t.TempDir()
 	for range 2 {
-		p.lacksTick("The move is not finished", "target", "move", big)
+		p.wantIncomplete("The move is not finished", "target", "move", big)
 	}
 	if targets := p.settings().Targets; len(targets) != 2 {
 		t.Errorf("the targets are %v", targets)
@@ -184,11 +184,11 @@ func TestMoveKeepsDamagedTarget(t *testing.T) {
 	// The first suggestion ends the move.
 	_, suggested, _ := strings.Cut(p.run(exitIncomplete, "target", "move", big), ": coffer ")
 	suggested, _, _ = strings.Cut(suggested, "\n")
-	p.lacksTick(`Keep "target"`, strings.Fields(suggested)...)
+	p.wantIncomplete(`Keep "target"`, strings.Fields(suggested)...)
 	if targets := p.settings().Targets; len(targets) != 1 || targets[0].Path != big {
 		t.Errorf("the targets are %v", targets)
 	}
-	p.says("dear", exitOK, "restore", "~/letter", "--to", "-")
+	p.wantOutput("dear", exitOK, "restore", "~/letter", "--to", "-")
 }
 
 func TestMoveToOutdatedCopy(t *testing.T) {
@@ -196,13 +196,13 @@ func TestMoveToOutdatedCopy(t *testing.T) {
 	small, big := usedDisk(t, "Small"), usedDisk(t, "Big")
 	p := familyAt(t, small, nil, "anna")["anna"]
 	testuser.Shell(t, small, "cp -r coffer "+big)
-	p.says("coffer target move Small", exitFailed, "target", "add", big)
+	p.wantOutput("coffer target move Small", exitFailed, "target", "add", big)
 
 	p.write("late", "only on the small disk")
 	p.run(exitOK, "backup")
 	p.check(os.RemoveAll(small))
-	p.says("The copy is missing 1 backup", exitFailed, "target", "add", big)
-	p.says("The copy is missing 1 backup", exitIncomplete, "target", "move", big, "--force")
+	p.wantOutput("The copy is missing 1 backup", exitFailed, "target", "add", big)
+	p.wantOutput("The copy is missing 1 backup", exitIncomplete, "target", "move", big, "--force")
 	p.run(exitOK, "check")
-	p.recoversHistory("anna", big)
+	p.wantHistoryRecovered("anna", big)
 }

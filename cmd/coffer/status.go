@@ -33,7 +33,7 @@ unplugged disk does not count as a problem.`,
 			m, err := a.Open()
 			if err != nil && report {
 				// The error may contain paths, so it is not a part of the report.
-				fmt.Fprint(a.out, unopenedReport(err))
+				fmt.Fprint(a.out, minimalReport(err))
 			}
 			if err != nil {
 				return err
@@ -41,13 +41,13 @@ unplugged disk does not count as a problem.`,
 			return a.status(cmd.Context(), m, full || report, report)
 		},
 	}
-	cmd.Flags().BoolVar(&full, "full", false, "also check the targets, the vault and this machine")
+	cmd.Flags().BoolVar(&full, "full", false, "also check the targets, the vault and this computer")
 	cmd.Flags().BoolVar(&report, "report", false, "print diagnostics for a bug report, without names, paths or secrets")
 	return cmd
 }
 
-// status is the output of "status" with --json.
-type status struct {
+// statusResult is the output of "status" with --json.
+type statusResult struct {
 	OK       bool                  `json:"ok"` // false: something needs attention
 	Text     string                `json:"text"`
 	Problems problem.List          `json:"problems"`         // the worst first
@@ -69,20 +69,20 @@ func (a *cli) status(ctx context.Context, m *machine.Machine, full, report bool)
 		return err
 	}
 
-	answer := statusOf(m, s)
+	result := statusOf(m, s)
 	if a.json {
-		err = a.printJSON(answer)
+		err = a.printJSON(result)
 	} else {
 		err = a.printStatus(m, s)
 	}
-	if err == nil && !answer.OK {
+	if err == nil && !result.OK {
 		err = errAttention
 	}
 	return err
 }
 
-func statusOf(m *machine.Machine, s app.Status) status {
-	answer := status{
+func statusOf(m *machine.Machine, s app.Status) statusResult {
+	result := statusResult{
 		OK:       s.Headline.Level() != daemon.Bad,
 		Text:     verdictText(s.Headline),
 		Problems: s.Problems,
@@ -90,17 +90,17 @@ func statusOf(m *machine.Machine, s app.Status) status {
 		Folders:  s.Folders,
 	}
 	for _, t := range m.Targets() {
-		answer.Targets = append(answer.Targets, targetOf(t))
+		result.Targets = append(result.Targets, targetOf(t))
 	}
 	if s.Running {
-		answer.Service = &s.Status
+		result.Service = &s.Status
 	}
-	return answer
+	return result
 }
 
 // verdictText returns the headline with its sign, followed by a line for each step of its advice.
 func verdictText(h daemon.Headline) string {
-	text := h.Sign() + " " + h.String()
+	text := h.Symbol() + " " + h.String()
 	for _, step := range h.Hint {
 		text += "\n  " + human.Line(step.String())
 	}
@@ -118,10 +118,10 @@ func (a *cli) printStatus(m *machine.Machine, s app.Status) error {
 
 	fmt.Fprintln(t)
 	for _, x := range s.Targets {
-		state := strings.Trim(x.Room()+", "+x.Presence(), ", ")
-		fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", human.Line(x.Name), x.Kind, x.Last(), state)
-		if x.NewKey != "" {
-			fmt.Fprintf(t, "  %s\t\t%s\n", human.Line(machine.NewKeyName(x.Name)), human.Line(x.NewKey))
+		state := strings.Trim(x.SpaceText()+", "+x.AvailabilityText(), ", ")
+		fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", human.Line(x.Name), x.Kind, x.LastBackupText(), state)
+		if x.RotationProgress != "" {
+			fmt.Fprintf(t, "  %s\t\t%s\n", human.Line(machine.NewKeyName(x.Name)), human.Line(x.RotationProgress))
 		}
 	}
 
@@ -131,7 +131,7 @@ func (a *cli) printStatus(m *machine.Machine, s app.Status) error {
 	if health := s.EndpointHealth; health != nil && len(health.BackupAdvice()) > 0 {
 		fmt.Fprintf(t, "  ○ %s\n", human.Line(health.BackupAdvice().Line()))
 	}
-	printProblems(t, slices.Concat(s.Rest(), s.Passed))
+	printProblems(t, slices.Concat(s.OtherProblems(), s.Passed))
 	return t.Flush()
 }
 

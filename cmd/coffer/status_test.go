@@ -16,7 +16,7 @@ import (
 )
 
 // problems returns the list of problems that "coffer status" shows.
-func (p *person) problems() problem.List {
+func (p *testUser) problems() problem.List {
 	p.t.Helper()
 	s, err := app.ReadStatus(p.t.Context(), p.open(), false)
 	testfiles.Must(p.t, err)
@@ -38,7 +38,7 @@ func TestStatusProblems(t *testing.T) {
 	s.AddProblem(problem.Problem{Severity: problem.Info, Text: forged, Hint: advice.Say(forged)})
 
 	var out bytes.Buffer
-	testfiles.Must(t, newCLI(nil, &out, &out).printStatus(&machine.Machine{Settings: new(config.User)}, s))
+	testfiles.Must(t, newCLI(nil, &out, &out).printStatus(&machine.Machine{Settings: new(config.Settings)}, s))
 	if strings.Count(out.String(), "A ✓ Fine") != 3 {
 		t.Errorf("a name has added a line:\n%s", &out)
 	}
@@ -76,18 +76,18 @@ func TestStatusVerdict(t *testing.T) {
 
 // Without the service, the status knows what commands have found.
 func TestStatusRemembersCommands(t *testing.T) {
-	p := ready(t)
-	p.says("not backed up yet", exitFailed, "status")
-	p.saves("dear")
+	p := newSetUpUser(t)
+	p.wantOutput("not backed up yet", exitFailed, "status")
+	p.saveLetter("dear")
 	if got := p.run(exitFailed, "status"); !strings.Contains(got, "last backed up") || strings.Contains(got, "damaged") {
 		t.Errorf("after a backup:\n%s", got)
 	}
 
 	p.removeParity("target")
-	p.rots("target/repo/*/packs/*/*")
+	p.corrupt("target/repo/*/packs/*/*")
 	p.run(exitDamaged, "check")
-	p.says(`Backups on "target" are damaged`, exitFailed, "status")
-	p.says("The disk may be failing, so replace it.", exitOK, "backup")
+	p.wantOutput(`Backups on "target" are damaged`, exitFailed, "status")
+	p.wantOutput("The disk may be failing, so replace it.", exitOK, "backup")
 
 	p.run(exitOK, "check", "--repair")
 	if hasKind(p.problems(), problem.Damage) {

@@ -36,7 +36,7 @@ var _ interface {
 	config.Env
 	daemon.Env
 	disk.Env
-	disk.RoomEnv
+	disk.SpaceEnv
 	notify.Env
 	open.Env
 	osfs.Env
@@ -44,7 +44,7 @@ var _ interface {
 	open.ShareEnv
 } = (*simulation)(nil)
 
-// simulation is the computer around coffer. It is safe for concurrent use.
+// simulation is the machine around coffer. It is safe for concurrent use.
 type simulation struct {
 	media  string // folder with the mount points of the disks
 	logger *zap.Logger
@@ -55,27 +55,28 @@ type simulation struct {
 
 	capacity sync.Map // the bytes of packs that fit on a disk, by its name; absent: unlimited
 
-	// homeSize is the number of bytes that fit in the user's folders, not counting the disk mounted at card; 0: unlimited.
+	// homeSize is the number of bytes that fit in the user's folders, not counting the disk mounted at sdCard; 0:
+	// unlimited.
 	homeSize atomic.Int64
 
-	mu        sync.Mutex
-	booted    time.Time
-	host      string          // "": the first host name
-	plugged   map[string]bool // by the name of the disk
-	full      map[string]bool // by the name of the disk
-	mounts    map[uint64]bool // the inodes of the mount points inside the user's folders
-	denied    map[uint64]bool // the inodes of the files and folders that cannot be opened
-	slowFile  string          // name of a file that takes slowOpening to open
-	watches   map[*watch]bool
-	listeners map[string]*pipeListener
-	pings     map[string]string // the last path that each host has received
-	awake     <-chan struct{}   // closed when the share answers again; nil: it answers
+	mu           sync.Mutex
+	booted       time.Time
+	host         string          // "": the first host name
+	plugged      map[string]bool // by the name of the disk
+	full         map[string]bool // by the name of the disk
+	mounts       map[uint64]bool // the inodes of the mount points inside the user's folders
+	denied       map[uint64]bool // the inodes of the files and folders that cannot be opened
+	slowFile     string          // name of a file that takes slowOpening to open
+	watches      map[*watch]bool
+	listeners    map[string]*pipeListener
+	pings        map[string]string // the last path that each host has received
+	shareResumed <-chan struct{}   // closed when the share answers again; nil: it answers
 
 	// hiddenWrites contains the change time that each file had before a write that has left it alone.
 	hiddenWrites map[fileState]tree.Time
 
 	writes    int
-	deadAt    int    // the write with this number kills the command; 0: none
+	killAt    int    // the write with this number kills the command; 0: none
 	kill      func() // cancels the running command
 	pullAt    int    // the write with this number arrives, but its disk is pulled before the flush; 0: none
 	storedAt  map[string]time.Time
@@ -192,7 +193,7 @@ func (s *simulation) Shares() []disk.Share {
 
 func (s *simulation) AwaitShare() {
 	var awake <-chan struct{}
-	s.locked(func() { awake = s.awake })
+	s.locked(func() { awake = s.shareResumed })
 	if awake != nil {
 		<-awake
 	}
@@ -201,9 +202,9 @@ func (s *simulation) AwaitShare() {
 // hangShare stops the share until wake is called, but at most for the given time.
 func (s *simulation) hangShare(longest time.Duration) (wake func()) {
 	hanging, cancel := context.WithTimeout(context.Background(), longest)
-	s.locked(func() { s.awake = hanging.Done() })
+	s.locked(func() { s.shareResumed = hanging.Done() })
 	return func() {
-		s.locked(func() { s.awake = nil })
+		s.locked(func() { s.shareResumed = nil })
 		cancel()
 	}
 }
@@ -244,8 +245,8 @@ func (s *simulation) WatchDisks(ctx context.Context, fn func()) {
 	s.WatchFolder(ctx, s.media, func(string) { fn() })
 }
 
-// announce tells the service that a path has changed, as the kernel would.
-func (s *simulation) announce(path string) {
+// notifyChange tells the service that a path has changed, as the kernel would.
+func (s *simulation) notifyChange(path string) {
 	var interested []*watch
 	s.locked(func() {
 		for w := range s.watches {
@@ -326,25 +327,25 @@ func (s *simulation) WrapBackend(uuid string, real open.Folder) open.Folder {
 	return simulatedBackend{Folder: real, sim: s, disk: cmp.Or(uuid, nas)}
 }
 
-// reach returns when the backend answers.
-func (s simulatedBackend) reach() {
+// awaitShare returns when the backend answers.
+func (s simulatedBackend) awaitShare() {
 	if s.disk == nas {
 		s.sim.AwaitShare()
 	}
 }
 
 func (s simulatedBackend) Open(ctx context.Context) error {
-	s.reach()
+	s.awaitShare()
 	return s.Folder.Open(ctx)
 }
 
 func (s simulatedBackend) Head(ctx context.Context, name string) (upstream.Info, error) {
-	s.reach()
+	s.awaitShare()
 	return s.Folder.Head(ctx, name)
 }
 
 func (s simulatedBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	s.reach()
+	s.awaitShare()
 	return s.Folder.Get(ctx, name, off, n)
 }
 
@@ -354,7 +355,7 @@ func (s simulatedBackend) admit(needsRoom bool) error {
 	defer s.sim.mu.Unlock()
 
 	s.sim.writes++
-	if s.sim.deadAt > 0 && s.sim.writes >= s.sim.deadAt {
+	if s.sim.killAt > 0 && s.sim.writes >= s.sim.killAt {
 		s.sim.kill()
 		return context.Canceled
 	}
@@ -365,7 +366,7 @@ func (s simulatedBackend) admit(needsRoom bool) error {
 }
 
 func (s simulatedBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	s.reach()
+	s.awaitShare()
 	s.sim.writing.Lock()
 	defer s.sim.writing.Unlock()
 
@@ -396,7 +397,7 @@ func (s simulatedBackend) Put(ctx context.Context, name string, body io.Reader, 
 		s.sim.unflushed[s.disk] = append(s.sim.unflushed[s.disk], name)
 	}
 	if pulled {
-		s.sim.deadAt = s.sim.writes
+		s.sim.killAt = s.sim.writes
 		s.sim.kill()
 		return upstream.Info{}, context.Canceled
 	}
@@ -404,7 +405,7 @@ func (s simulatedBackend) Put(ctx context.Context, name string, body io.Reader, 
 }
 
 func (s simulatedBackend) Delete(ctx context.Context, name string) error {
-	s.reach()
+	s.awaitShare()
 	err := s.admit(false)
 	if err != nil {
 		return err
@@ -415,7 +416,7 @@ func (s simulatedBackend) Delete(ctx context.Context, name string) error {
 }
 
 func (s simulatedBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	s.reach()
+	s.awaitShare()
 	return s.Folder.List(ctx, prefix, after, func(info upstream.Info) error {
 		s.sim.locked(func() { info.ModTime = s.sim.storedAt[path.Join(s.disk, info.Name)] })
 		return fn(info)
@@ -436,7 +437,7 @@ func (s *simulation) writeCount() int {
 	return s.writes
 }
 
-// storedObject is an object that has arrived at a disk. Its name begins with the name of the disk.
+// storedObject is an object that has arrived at a disk. Its name starts with the name of the disk.
 type storedObject struct {
 	name string
 	at   time.Time

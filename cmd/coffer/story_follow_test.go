@@ -22,18 +22,18 @@ import (
 )
 
 const (
-	maxVisits  = 10 // looks at the status before the user gives up
-	maxActions = 8  // commands in a row, each of which the previous one has suggested
+	maxStatusChecks = 10 // looks at the status before the user gives up
+	maxActions      = 8  // commands in a row, each of which the previous one has suggested
 )
 
 // followStatus follows the advice of the status until it is good or has none. It returns the last status, and whether the
 // advice has never ended.
 func (w *world) followStatus() (text string, endless bool) {
-	for range maxVisits {
+	for range maxStatusChecks {
 		w.save()
-		var st status
+		var st statusResult
 		w.decode(w.coffer("status", "--json"), &st)
-		w.noteWarnings(st.Problems)
+		w.recordWarnings(st.Problems)
 
 		// coffer notices that all the simulated disks are really one.
 		open := slices.DeleteFunc(st.Problems, func(p problem.Problem) bool {
@@ -48,7 +48,7 @@ func (w *world) followStatus() (text string, endless bool) {
 		}
 
 		var acted bool
-		if w.follower.usesMouse {
+		if w.advice.usesWebUI {
 			acted = w.followPages(strings.HasPrefix(text, "✓"))
 		} else {
 			acted = w.followText(text, nil, maxActions)
@@ -60,20 +60,20 @@ func (w *world) followStatus() (text string, endless bool) {
 	return text, true
 }
 
-// noteWarnings records the harm of which the user sees a warning. Unlike an alert, that of a deletion ends by itself.
-func (w *world) noteWarnings(problems problem.List) {
+// recordWarnings records the harm of which the user sees a warning. Unlike an alert, that of a deletion ends by itself.
+func (w *world) recordWarnings(problems problem.List) {
 	for _, event := range w.open(w.pc).Deletions() {
-		w.follower.notice(event.Path, event.Before.Time, event.Time, false)
+		w.advice.markNoticed(event.Path, event.Before.Time, event.Time, false)
 	}
 	isMissingDisk := func(p problem.Problem) bool { return p.Kind == problem.MissingDisk }
-	if w.follower.cardGone && slices.ContainsFunc(problems, isMissingDisk) {
-		w.follower.notice("~/"+card, w.follower.cardLost.Add(-1), w.follower.cardLost, false)
+	if w.advice.sdCardGone && slices.ContainsFunc(problems, isMissingDisk) {
+		w.advice.markNoticed("~/"+sdCard, w.advice.sdCardLostAt.Add(-1), w.advice.sdCardLostAt, false)
 	}
 }
 
 var (
 	suggestedCommand = regexp.MustCompile(`(?:^\s*|[:?] )coffer (.*[^.])$`)
-	unwanted         = regexp.MustCompile(`If you (need more|no longer need)|: coffer (find|history)`)
+	optionalAdvice   = regexp.MustCompile(`If you (need more|no longer need)|: coffer (find|history)`)
 	repeatRequest    = regexp.MustCompile(`repeat|try again`)
 	suggestedFlag    = regexp.MustCompile(`\b[Aa]dd (--[a-z-]+)`)
 )
@@ -89,13 +89,13 @@ func (w *world) followText(text string, command []string, left int) bool {
 	lines := strings.Split(text+"\n", "\n")
 	for i, line := range lines {
 		read += line + "\n"
-		didChore := w.doChore(line, read)
+		didChore := w.doManualStep(line, read)
 
 		var next []string
 		switch found, flag := suggestedCommand.FindStringSubmatch(line), suggestedFlag.FindStringSubmatch(line); {
-		case unwanted.MatchString(line), strings.Contains(read, "is on the same disk as"):
+		case optionalAdvice.MatchString(line), strings.Contains(read, "is on the same disk as"):
 			continue
-		case strings.Contains(line, "If it is gone") && !w.follower.cardGone:
+		case strings.Contains(line, "If it is gone") && !w.advice.sdCardGone:
 			continue
 		case found != nil:
 			next = splitCommand(found[1])
@@ -109,7 +109,7 @@ func (w *world) followText(text string, command []string, left int) bool {
 			continue
 		}
 
-		w.followText(w.typeSuggested(next), next, left-1)
+		w.followText(w.runSuggested(next), next, left-1)
 		if then := lines[i+1]; strings.HasPrefix(strings.TrimSpace(then), "Then ") {
 			w.followText(then, next, left-1)
 		}
@@ -118,23 +118,23 @@ func (w *world) followText(text string, command []string, left int) bool {
 	return false
 }
 
-// typeSuggested types a command that coffer has suggested, and returns its output.
-func (w *world) typeSuggested(args []string) string {
-	var r reply
-	w.act(func() { r = w.coffer(args...) })
+// runSuggested types a command that coffer has suggested, and returns its output.
+func (w *world) runSuggested(args []string) string {
+	var r commandResult
+	w.userAction(func() { r = w.coffer(args...) })
 	if r.status == exitUsage || slices.Contains(args, "--yes") {
-		w.complain("coffer suggests an invalid or unconfirmed command", "%q: %s", args, r)
+		w.failf("coffer suggests an invalid or unconfirmed command", "%q: %s", args, r)
 	}
-	return w.follower.screen.String()
+	return w.advice.screen.String()
 }
 
-// act calls do, which types a command or clicks, and then updates the world.
-func (w *world) act(do func()) {
+// userAction calls do, which types a command or clicks, and then updates the world.
+func (w *world) userAction(do func()) {
 	alerts := len(w.open(w.pc).Alerts())
 	do()
 	m := w.open(w.pc)
-	if w.pc.unread[card] && !w.follower.cardGone && len(w.readFiles(w.pc.home, card)) > 0 {
-		w.complain("advice fills the mount point of an unplugged disk", "%s", card)
+	if w.pc.unreadable[sdCard] && !w.advice.sdCardGone && len(w.readFiles(w.pc.home, sdCard)) > 0 {
+		w.failf("advice fills the mount point of an unplugged disk", "%s", sdCard)
 	}
 
 	w.touched(docs)
@@ -143,14 +143,14 @@ func (w *world) act(do func()) {
 
 	// Other restores do not check the space in advance. They would fail, and be repeated once the user has freed some.
 	if size := w.sim.homeSize.Load(); size > 0 && homeBytes() > size && len(m.Alerts()) < alerts {
-		w.complain("a rewind writes more than fits", "%d bytes on a disk of %d", homeBytes(), size)
+		w.failf("a rewind writes more than fits", "%d bytes on a disk of %d", homeBytes(), size)
 	}
-	w.makeHomeFit()
+	w.growHomeToFit()
 
 	// The user has given the disk up, or has put its files in its place.
-	if w.follower.cardGone && w.pc.unread[card] && !slices.Contains(m.Disks(), filepath.Join(w.pc.home, card)) {
-		delete(w.pc.unread, card)
-		w.pc.plain[card] = true
+	if w.advice.sdCardGone && w.pc.unreadable[sdCard] && !slices.Contains(m.KnownMountPoints(), filepath.Join(w.pc.home, sdCard)) {
+		delete(w.pc.unreadable, sdCard)
+		w.pc.plain[sdCard] = true
 	}
 }
 
@@ -160,13 +160,13 @@ var (
 	asksForSpace  = regexp.MustCompile(`(?i)free (some|more) space`)
 )
 
-// doChore does what a line asks for in words, and reports whether that has changed anything. read is the text up to the end
+// doManualStep does what a line asks for in words, and reports whether that has changed anything. read is the text up to the end
 // of the line.
-func (w *world) doChore(line, read string) bool {
+func (w *world) doManualStep(line, read string) bool {
 	switch {
-	case asksForMount.MatchString(line) && w.pc.unread[card] && !w.follower.cardGone:
+	case asksForMount.MatchString(line) && w.pc.unreadable[sdCard] && !w.advice.sdCardGone:
 		fmt.Fprintln(w.transcript, "(mounts the disk)")
-		w.swapPart(card)
+		w.swapReadable(sdCard)
 		return true
 
 	case asksForTarget.MatchString(line) && !strings.Contains(line, "only when"):
@@ -186,7 +186,7 @@ func (w *world) doChore(line, read string) bool {
 
 	case asksForSpace.MatchString(line) && w.sim.homeSize.Load() > 0:
 		fmt.Fprintln(w.transcript, "(frees space)")
-		w.judgeShortage(read)
+		w.checkSpaceRequest(read)
 		w.sim.homeSize.Store(0)
 		return true
 	}
@@ -201,24 +201,24 @@ func lastMention(text string, d *drive) int {
 	return mentions[len(mentions)-1][0]
 }
 
-// judgeShortage requires that coffer asks the user for space only if it may need more than deleting the saved ciphertext
+// checkSpaceRequest requires that coffer asks the user for space only if it may need more than deleting the saved ciphertext
 // would free. As an upper bound, it needs room for every intact version that is not in its place.
-func (w *world) judgeShortage(text string) {
-	f := w.follower
-	w.takeStock()
-	current := make(map[string]stamp)
+func (w *world) checkSpaceRequest(text string) {
+	f := w.advice
+	w.checkDeletedSnapshots()
+	current := make(map[string]versionID)
 	for path := range w.observe().files {
-		current[path] = w.stampOf(path)
+		current[path] = w.versionOf(path)
 	}
 
-	needed, spare := make(map[stamp]bool), make(map[stamp]bool)
+	needed, spare := make(map[versionID]bool), make(map[versionID]bool)
 	for _, s := range f.snapshots {
 		for path, v := range s.files {
 			switch {
-			case s.gone || isIn(path, card):
+			case s.gone || isIn(path, sdCard):
 			case v != current[path]:
 				needed[v] = true
-			case f.versions[v].ruined && w.drive(s.disk).plugged && w.hasAlert(s.source):
+			case f.versions[v].damaged && w.drive(s.disk).plugged && w.hasAlert(s.source):
 				spare[v] = true
 			}
 		}
@@ -237,28 +237,28 @@ func (w *world) judgeShortage(text string) {
 		room -= inBlocks(int64(len(f.versions[v].data)))
 	}
 	if room > 0 {
-		w.complain("coffer asks for space that it could make itself", "%s", text)
+		w.failf("coffer asks for space that it could make itself", "%s", text)
 	}
 }
 
-// keyboard answers the questions of a command.
-type keyboard struct {
+// terminalUser answers the questions of a command.
+type terminalUser struct {
 	ask.Frontend
 	w       *world
-	desk    desk
+	printer sheetPrinter
 	screens int
 }
 
-func (k *keyboard) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error) {
-	k.w.prepareFor(screen.Title)
-	s := shownOf(screen)
+func (k *terminalUser) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error) {
+	k.w.plugDiskIfAsked(screen.Title)
+	s := screenDataOf(screen)
 	k.screens++
 	if s.Mistake != "" || k.screens > maxScreens {
-		k.w.complain("a suggested command accepts no answer", "%s", s.words())
+		k.w.failf("a suggested command accepts no answer", "%s", s.text())
 	}
 
-	k.desk.byHand = true
-	r := k.desk.answers(s)
+	k.printer.byHand = true
+	r := k.printer.respond(s)
 	if r.Cancel {
 		r.Answer = nil
 		var values []string
@@ -269,18 +269,18 @@ func (k *keyboard) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error)
 			r.Answer = ask.Answer{k.w.choose(values)}
 		}
 	}
-	fmt.Fprintf(k.w.transcript, "? %s\n> %q\n", s.words(), r.Answer)
+	fmt.Fprintf(k.w.transcript, "? %s\n> %q\n", s.text(), r.Answer)
 	return r.Answer, nil
 }
 
-// prepareFor connects a new, large disk if the question with this title asks for one, and reports whether it has.
-func (w *world) prepareFor(title string) bool {
+// plugDiskIfAsked connects a new, large disk if the question with this title asks for one, and reports whether it has.
+func (w *world) plugDiskIfAsked(title string) bool {
 	hasNew := slices.ContainsFunc(w.drives, func(d *drive) bool { return d.plugged && !d.target })
 	if !strings.Contains(title, "Where should the backups go") || hasNew {
 		return false
 	}
 
-	d := &drive{name: fmt.Sprint("d", len(w.drives)), contents: newContents()}
+	d := &drive{name: fmt.Sprint("d", len(w.drives)), diskContents: newDiskContents()}
 	w.drives = append(w.drives, d)
 	w.must(os.Mkdir(w.path("drawer", d.name), 0o700))
 	w.plug(d, true)

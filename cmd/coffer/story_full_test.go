@@ -59,20 +59,20 @@ func (s *simulation) packBytes(disk string) (sum int64, err error) {
 }
 
 // fillDisk lets a deleted video take the space that a new one needs. A letter must be saved nevertheless, and so must the
-// video once the user has made room. Like [world.meetNewer], this uses another machine and copies of the disks.
+// video once the user has made room. Like [world.useNewerRelease], this uses another machine and copies of the disks.
 func (w *world) fillDisk(n int) {
-	i := slices.IndexFunc(w.drives, func(d *drive) bool { return d.isSound() && d.name != nas })
-	if i < 0 || w.anyDrive((*drive).faulty) {
+	i := slices.IndexFunc(w.drives, func(d *drive) bool { return d.isHealthy() && d.name != nas })
+	if i < 0 || w.anyDrive((*drive).isFailing) {
 		return
 	}
 	disk := w.drives[i].name
 
-	w.withoutTrace(func() {
+	w.withDiskCopies(func() {
 		p, r := w.recover()
 		if r.status != exitOK || !strings.Contains(w.coffer("target").stdout, disk) {
 			return
 		}
-		save := func(name string, data []byte) reply {
+		save := func(name string, data []byte) commandResult {
 			w.must(os.WriteFile(filepath.Join(p.home, docs, name), data, 0o600))
 			w.sleep(time.Minute)
 			return w.coffer("backup")
@@ -97,21 +97,21 @@ func (w *world) fillDisk(n int) {
 			return
 		}
 		if r := save("note", []byte("second")); r.status != exitIncomplete || !strings.Contains(r.String(), "new.mp4") {
-			w.complain("backup does not report the file that did not fit", "%s", r)
+			w.failf("backup does not report the file that did not fit", "%s", r)
 		}
 		if r := w.coffer("restore", "~/docs/note", "--target", disk, "--to", "-"); r.stdout != "second" {
-			w.complain("a full disk stops a small file", "%s", r)
+			w.failf("a full disk stops a small file", "%s", r)
 		}
 
 		w.makeRoom(disk, n%2 == 1, videoSize)
 		w.sleep(time.Minute)
-		w.mustType("backup")
+		w.mustRun("backup")
 		checked := w.coffer("check")
 		skippedObjects := checked.status == exitIncomplete && w.open(p).Settings.S3.Listen != ""
 		w.requireCause(checked, skippedObjects)
 		next, r := w.recover()
 		if !maps.Equal(w.readFiles(next.home, docs, pics), w.readFiles(p.home, docs, pics)) {
-			w.complain("files are lost after making room", "%s", r)
+			w.failf("files are lost after making room", "%s", r)
 		}
 	})
 }
@@ -119,14 +119,14 @@ func (w *world) fillDisk(n int) {
 // makeRoom runs the command of the first choice that frees about size bytes, by a purge or else by deleting backups.
 func (w *world) makeRoom(disk string, purge bool, size int64) {
 	var offer app.RoomResult
-	r := w.mustType("room", disk, "--json")
+	r := w.mustRun("room", disk, "--json")
 	w.decode(r, &offer)
 
 	for _, c := range offer.Choices {
 		if (c.Kind == room.Path) == purge && c.Bytes > size*9/10 {
-			w.mustType(append(strings.Fields(c.Command)[1:], "--yes")...)
+			w.mustRun(append(strings.Fields(c.Command)[1:], "--yes")...)
 			return
 		}
 	}
-	w.complain("room overlooks a large file", "%s", r)
+	w.failf("room overlooks a large file", "%s", r)
 }

@@ -20,157 +20,157 @@ import (
 
 	"coffer/backup/report"
 	"coffer/internal/problem"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
-// gapVerbs are the verbs that leave snapshots or machines incomplete, or that show this. Those bugs need several of
+// incompleteVerbs are the verbs that leave snapshots or machines incomplete, or that show this. Those bugs need several of
 // them in one story, which would be rare if it drew from all verbs.
-var gapVerbs = []string{
+var incompleteVerbs = []string{
 	"card", "eject", "stick", "scrap", "lock", "jot", "shutdown", "renew", "untarget", "crypt", "battery",
 	"lose", "nofiles", "onedisk", "spare", "status", "wait", "restore", "drill", "heirs", "at", "byid",
 }
 
 var (
-	// parts are the paths that a backup may be unable to read.
-	parts = []string{card, stick, taxes, ledger}
+	// flakyPaths are the paths that a backup may be unable to read, because they are unmounted or locked.
+	flakyPaths = []string{sdCard, usbStick, lockedFolder, lockedFile}
 
-	// inParts contains their files.
-	inParts = []string{cardPhoto, card + "/h", stick + "/i", stick + "/j", taxes + "/k", taxes + "/l", ledger}
+	// flakyFiles contains their files.
+	flakyFiles = []string{sdCardPhoto, sdCard + "/h", usbStick + "/i", usbStick + "/j", lockedFolder + "/k", lockedFolder + "/l", lockedFile}
 )
 
-// partOf returns the part that contains path, or "".
-func partOf(path string) string {
-	for _, part := range parts {
-		if isIn(path, part) {
-			return part
+// flakyPathOf returns the flaky path that contains path, or "".
+func flakyPathOf(path string) string {
+	for _, flaky := range flakyPaths {
+		if isIn(path, flaky) {
+			return flaky
 		}
 	}
 	return ""
 }
 
-func isDisk(part string) bool { return part == card || part == stick }
+func isMountPoint(flaky string) bool { return flaky == sdCard || flaky == usbStick }
 
-// simulateParts tells the simulation which parts are mount points, and which ones cannot be opened.
-func (w *world) simulateParts() {
+// simulateFlakyPaths tells the simulation which flaky paths are mount points, and which ones cannot be opened.
+func (w *world) simulateFlakyPaths() {
 	mounts, denied := make(map[uint64]bool), make(map[uint64]bool)
-	for _, p := range []*pc{w.pc, w.retired, w.seat} {
+	for _, p := range []*pc{w.pc, w.retired, w.active} {
 		if p == nil {
 			continue
 		}
-		for _, part := range parts {
-			info, err := os.Stat(filepath.Join(p.home, part))
+		for _, flaky := range flakyPaths {
+			info, err := os.Stat(filepath.Join(p.home, flaky))
 			if errors.Is(err, fs.ErrNotExist) {
 				continue
 			}
 			w.must(err)
 
 			inode := info.Sys().(*syscall.Stat_t).Ino
-			mounts[inode] = isDisk(part) && !p.plain[part] && !p.unread[part]
-			denied[inode] = !isDisk(part) && p.unread[part]
+			mounts[inode] = isMountPoint(flaky) && !p.plain[flaky] && !p.unreadable[flaky]
+			denied[inode] = !isMountPoint(flaky) && p.unreadable[flaky]
 		}
 	}
 	w.sim.locked(func() { w.sim.mounts, w.sim.denied = mounts, denied })
 }
 
-// togglePart unmounts or locks a part, or makes it readable again.
-func (w *world) togglePart(part string) {
-	if isDisk(part) && (w.picsAway || w.pc.plain[part]) {
+// toggleReadable unmounts or locks a flaky path, or makes it readable again.
+func (w *world) toggleReadable(flaky string) {
+	if isMountPoint(flaky) && (w.picsUnmounted || w.pc.plain[flaky]) {
 		return
 	}
 
 	// A backup would not even try to open a file that has not changed.
-	if !isDisk(part) && !w.pc.unread[part] {
-		w.edit(inParts[slices.IndexFunc(inParts, func(path string) bool { return isIn(path, part) })])
+	if !isMountPoint(flaky) && !w.pc.unreadable[flaky] {
+		w.edit(flakyFiles[slices.IndexFunc(flakyFiles, func(path string) bool { return isIn(path, flaky) })])
 	}
 
-	w.massChange = true // a backup may stay for the sake of the part
+	w.massChange = true // a backup may stay for the sake of the flaky path
 	for _, d := range w.drives {
-		d.causes = append(d.causes, openCause{cause: unreadPart, folder: filepath.Dir(part), part: part})
+		d.causes = append(d.causes, openCause{cause: unreadablePath, folder: filepath.Dir(flaky), path: flaky})
 	}
-	w.swapPart(part)
+	w.swapReadable(flaky)
 }
 
-func (w *world) swapPart(part string) {
-	if isDisk(part) {
-		w.swapMount(part, w.pc.unread[part])
+func (w *world) swapReadable(flaky string) {
+	if isMountPoint(flaky) {
+		w.swapMount(flaky, w.pc.unreadable[flaky])
 	}
-	if w.pc.unread[part] {
-		delete(w.pc.unread, part)
+	if w.pc.unreadable[flaky] {
+		delete(w.pc.unreadable, flaky)
 	} else {
-		w.pc.unread[part] = true
+		w.pc.unreadable[flaky] = true
 	}
-	w.touched(part)
+	w.touched(flaky)
 }
 
-// eject is like togglePart, but the mount point disappears with the disk.
+// eject is like toggleReadable, but the mount point disappears with the disk.
 func (w *world) eject(disk string) {
-	w.togglePart(disk)
-	if w.pc.unread[disk] && !w.picsAway {
+	w.toggleReadable(disk)
+	if w.pc.unreadable[disk] && !w.picsUnmounted {
 		w.must(os.RemoveAll(filepath.Join(w.pc.home, disk)))
 	}
 }
 
-// scrapDisk gives up a disk that is not mounted. The next backup must be silent about it.
-func (w *world) scrapDisk(n int) {
-	disk := pick(n, card, stick)
-	if !w.pc.unread[disk] || !w.pc.known[disk] || w.picsAway || !w.anyDrive((*drive).isSound) {
+// retireDisk dismisses a disk that is not mounted. The next backup must not mention it.
+func (w *world) retireDisk(n int) {
+	disk := pick(n, sdCard, usbStick)
+	if !w.pc.unreadable[disk] || !w.pc.wasRead[disk] || w.picsUnmounted || !w.anyDrive((*drive).isHealthy) {
 		return
 	}
 
 	w.backup()
-	w.giveUpDisk(disk)
-	if r := w.backup(); slices.ContainsFunc(w.gaps(r), func(g report.Gap) bool { return names(g.Text, disk) }) {
-		w.complain("a backup misses a disk that was given up", "%s", r)
+	w.dismissDisk(disk)
+	if r := w.backup(); slices.ContainsFunc(w.gaps(r), func(g report.Gap) bool { return mentionsPath(g.Text, disk) }) {
+		w.failf("a backup misses a disk that was given up", "%s", r)
 	}
 }
 
-func (w *world) giveUpDisk(disk string) {
-	w.mustType("dismiss", "--missing-disk", "~/"+disk, "--yes")
+func (w *world) dismissDisk(disk string) {
+	w.mustRun("dismiss", "--missing-disk", "~/"+disk, "--yes")
 	w.must(os.RemoveAll(filepath.Join(w.pc.home, "unmounted "+filepath.Base(disk))))
-	delete(w.pc.unread, disk)
-	delete(w.pc.known, disk)
+	delete(w.pc.unreadable, disk)
+	delete(w.pc.wasRead, disk)
 	w.pc.plain[disk] = true
 	w.touched(disk)
-	w.keepFiles(disk)
+	w.acceptFiles(disk)
 }
 
-// hasUnread reports whether a part of the user's machine is unmounted or locked.
-func (w *world) hasUnread() bool { return len(w.pc.unread) > 0 }
+// hasUnreadable reports whether a flaky path of the user's machine is unmounted or locked.
+func (w *world) hasUnreadable() bool { return len(w.pc.unreadable) > 0 }
 
-// hadUnread reports whether the newest backup on a disk may have been unable to read a part.
-func (w *world) hadUnread() bool { return slices.ContainsFunc(parts, w.wasUnread) }
+// hadUnreadable reports whether the newest backup on a disk may have been unable to read a flaky path.
+func (w *world) hadUnreadable() bool { return slices.ContainsFunc(flakyPaths, w.wasUnreadable) }
 
-// everUnread reports whether any backup may have been unable to read a part.
-func (w *world) everUnread() bool {
-	return slices.ContainsFunc(w.moments, func(m *moment) bool { return len(m.unread) > 0 })
+// everUnreadable reports whether any backup may have been unable to read a flaky path.
+func (w *world) everUnreadable() bool {
+	return slices.ContainsFunc(w.states, func(m *machineState) bool { return len(m.unreadable) > 0 })
 }
 
-func (w *world) wasUnread(part string) bool {
-	return w.pc.unread[part] || w.anyDrive(func(d *drive) bool {
-		return slices.ContainsFunc(d.causes, func(c openCause) bool { return c.part == part })
+func (w *world) wasUnreadable(flaky string) bool {
+	return w.pc.unreadable[flaky] || w.anyDrive(func(d *drive) bool {
+		return slices.ContainsFunc(d.causes, func(c openCause) bool { return c.path == flaky })
 	})
 }
 
-// lacksPart reports whether the user's machine lacks any part.
-func (w *world) lacksPart() bool { return slices.ContainsFunc(parts, w.lacks) }
+// lacksFlakyPath reports whether the user's machine lacks any flaky path.
+func (w *world) lacksFlakyPath() bool { return slices.ContainsFunc(flakyPaths, w.lacks) }
 
-// lacks reports whether a part is unread, or was unread and has not reached the new machine.
-func (w *world) lacks(part string) bool {
-	return w.pc.unread[part] || w.retired != nil && w.wasUnread(part) && len(w.observe().files.in(part)) == 0
+// lacks reports whether a flaky path is unreadable, or was unreadable and has not reached the new machine.
+func (w *world) lacks(flaky string) bool {
+	return w.pc.unreadable[flaky] || w.retired != nil && w.wasUnreadable(flaky) && len(w.observe().files.in(flaky)) == 0
 }
 
-// explainsUnread reports whether a warning about unread files is true of each part that it names.
-func (w *world) explainsUnread(text string) bool {
-	return w.hadUnread() && !slices.ContainsFunc(parts, func(part string) bool { return names(text, part) && !w.wasUnread(part) })
+// explainsUnreadable reports whether a warning about unreadable files is true of each flaky path that it mentions.
+func (w *world) explainsUnreadable(text string) bool {
+	return w.hadUnreadable() && !slices.ContainsFunc(flakyPaths, func(flaky string) bool { return mentionsPath(text, flaky) && !w.wasUnreadable(flaky) })
 }
 
-// names reports whether a text contains the path of a part.
-func names(text, part string) bool { return strings.Contains(text, "/"+filepath.Base(part)) }
+// mentionsPath reports whether a text contains a flaky path.
+func mentionsPath(text, flaky string) bool { return strings.Contains(text, "/"+filepath.Base(flaky)) }
 
-// moveToOneDisk replaces the user's machine by one that has all her files on a single disk. She then deletes a photo.
+// moveToOneDisk replaces the user's machine by one with all files on a single disk. The user then deletes a photo.
 func (w *world) moveToOneDisk(n int) {
-	if w.takeOverWith(nil) {
-		w.set(pick(n, inParts[:4]...), "")
+	if w.replaceMachineWith(nil) {
+		w.set(pick(n, flakyFiles[:4]...), "")
 	}
 }
 
@@ -201,10 +201,10 @@ func (w *world) bootWithFlatBattery(n int) {
 	}
 }
 
-// encryptOnPurpose lets the user encrypt her album herself, dismiss the false alarm and go on working. The album is
+// encryptOnPurpose lets the user encrypt their own album, dismiss the false alarm and go on working. The album is
 // less than half of its folder.
 func (w *world) encryptOnPurpose(int) {
-	if w.accidents > 0 || len(w.photos()) != smallAlbum || !isIn(w.album, pics) || w.hasUnread() {
+	if w.accidents > 0 || len(w.photos()) != smallAlbum || !isIn(w.album, pics) || w.hasUnreadable() {
 		return
 	}
 
@@ -212,16 +212,16 @@ func (w *world) encryptOnPurpose(int) {
 		w.edit(fmt.Sprint("pics/notes/", i))
 	}
 	w.backup()
-	w.ransom(0)
+	w.encryptAlbum(0)
 	w.dismiss(0)
 	w.edit("pics/e")
 	w.backup()
 }
 
-// alarmIsSettled reports whether every backup that a restore can choose knows that the user has dismissed the last
+// alertIsDismissed reports whether every backup that a restore can choose knows that the user has dismissed the last
 // alarm. Since malware can dismiss too, that never settles an alarm about most of a folder.
-func (w *world) alarmIsSettled() bool {
-	if w.dismissedAt == 0 || w.explainsAlert() || !w.dismissedAlert || w.accidents > 1 || w.hadTwin || w.partlyRecovered {
+func (w *world) alertIsDismissed() bool {
+	if w.dismissedAt == 0 || w.explainsAlert() || !w.dismissedAlert || w.accidents > 1 || w.retiredWasUsed || w.partlyRecovered {
 		return false
 	}
 
@@ -230,7 +230,7 @@ func (w *world) alarmIsSettled() bool {
 		return false
 	}
 
-	then := w.moments[w.dismissedAt].files
+	then := w.states[w.dismissedAt].files
 	noisy := 0
 	for _, data := range then {
 		if isNoise(data) {
@@ -241,67 +241,67 @@ func (w *world) alarmIsSettled() bool {
 		last := d.last[pics]
 		return d.damaged || !d.target || last == nil || maps.Equal(last.files.in(pics), then.in(pics)) || last.index < w.dismissedAt
 	}
-	return 2*noisy < len(then.own(pics)) && !w.anyDrive(unaware)
+	return 2*noisy < len(then.backedUpWith(pics)) && !w.anyDrive(unaware)
 }
 
 // workOnRetired keeps the replaced machine in use, as if the recovery had only been a drill. The new machine must
 // notice. From the digit 5 on, the user then says that both are in use, and it must stop pinging the other's monitor.
 func (w *world) workOnRetired(n int) {
-	if w.retired == nil && !w.takeOver() {
+	if w.retired == nil && !w.replaceMachine() {
 		return
 	}
 	w.backup()
 
 	saved := w.backUpRetired()
-	sameDisks := !w.anyDrive((*drive).inDrawer) && !w.anyDrive((*drive).faulty)
+	sameDisks := !w.anyDrive((*drive).isOffline) && !w.anyDrive((*drive).isFailing)
 
 	// A machine that had made no backup is nobody's predecessor.
-	preceded := slices.ContainsFunc(w.backups, func(b *madeBackup) bool {
-		return b.maker == w.retired && b.folder == docs && !b.abandoned && w.drive(b.disk).plugged
+	preceded := slices.ContainsFunc(w.backups, func(b *reportedBackup) bool {
+		return b.pc == w.retired && b.folder == docs && !b.mayBeDeleted && w.drive(b.disk).plugged
 	})
-	if !saved || !preceded || !sameDisks || len(w.papers) > 1 || w.bothInUse || !w.pc.predecessors[w.retired] {
+	if !saved || !preceded || !sameDisks || len(w.paperKeys) > 1 || w.bothInUse || !w.pc.predecessors[w.retired] {
 		return
 	}
 	w.backup()
 	problems := w.problems()
 	if !slices.ContainsFunc(problems, isUnrestored) {
-		w.complain("status hides that the replaced machine is still in use", "%s", describe(problems))
+		w.failf("status hides that the replaced machine is still in use", "%s", formatProblems(problems))
 	}
 	if n < 5 {
 		return
 	}
 
-	w.mustType("dismiss", "--both-in-use")
+	w.mustRun("dismiss", "--both-in-use")
 	w.bothInUse = true
-	w.giveUp()
+	w.acceptAllFiles()
 	w.backUpRetired()
 	w.startService()
 	w.sleep(3 * time.Minute)
 	if problems := w.problems(); w.pcCount == 2 && slices.ContainsFunc(problems, isUnrestored) {
-		w.complain("status asks again about a machine that stays in use", "%s", describe(problems))
+		w.failf("status asks again about a machine that stays in use", "%s", formatProblems(problems))
 	}
 	w.stopService()
 	if len(w.sim.pings) > 0 {
-		w.complain("a second machine pings the monitor of the first", "%v", w.sim.pings)
+		w.failf("a second machine pings the monitor of the first", "%v", w.sim.pings)
 	}
 }
 
-// sitAtRetired prepares for a backup of the replaced machine, which may still be unable to read some parts.
-func (w *world) sitAtRetired() {
-	w.hadTwin = true
-	w.noteCause(twinBackup)
-	for part := range w.retired.unread {
+// switchToRetired prepares for a backup of the replaced machine, which may still be unable to read some flaky paths.
+func (w *world) switchToRetired() {
+	w.retiredWasUsed = true
+	w.recordCause(retiredBackup)
+	for flaky := range w.retired.unreadable {
 		for _, d := range w.drives {
-			d.causes = append(d.causes, openCause{cause: twinBackup, folder: filepath.Dir(part), part: part})
+			d.causes = append(d.causes, openCause{cause: retiredBackup, folder: filepath.Dir(flaky), path: flaky})
 		}
 	}
-	w.sitAt(w.retired)
+	w.switchTo(w.retired)
 }
 
-// backUpRetired changes a file on the replaced machine that the record ignores, and reports whether its backup succeeds.
+// backUpRetired changes a file on the replaced machine that the model ignores, and reports whether its backup succeeds.
 func (w *world) backUpRetired() bool {
-	w.sitAtRetired()
-	defer w.sitAt(w.pc)
+	w.switchToRetired()
+	defer w.switchTo(w.pc)
 
 	w.sequence++
 	w.must(os.WriteFile(filepath.Join(w.retired.home, busyLog), fmt.Append(nil, w.sequence), 0o600))
@@ -315,9 +315,9 @@ type stoppedBackup struct {
 	disks     []string
 }
 
-// noteStopped records the checkpoints that the service has written while it read a file. They follow the given number
+// recordStopped records the checkpoints that the service has written while it read a file. They follow the given number
 // of snapshots.
-func (w *world) noteStopped(file string, before int) {
+func (w *world) recordStopped(file string, before int) {
 	stored := w.sim.storedSnapshots()
 	folder, _, _ := strings.Cut(file, "/")
 	w.stopped = &stoppedBackup{folder: folder, snapshots: len(stored)}
@@ -329,33 +329,33 @@ func (w *world) noteStopped(file string, before int) {
 // onlyCheckpoint reports whether the newest snapshot of folder on every disk is a checkpoint.
 func (w *world) onlyCheckpoint(folder string) bool {
 	s := w.stopped
-	if s == nil || s.folder != folder || s.snapshots != len(w.sim.storedSnapshots()) || len(w.papers) > 1 {
+	if s == nil || s.folder != folder || s.snapshots != len(w.sim.storedSnapshots()) || len(w.paperKeys) > 1 {
 		return false
 	}
 
 	// A new machine's first checkpoint does not take the place of its predecessor's complete backup.
 	return !w.anyDrive(func(d *drive) bool {
-		follows := func(b *madeBackup) bool { return b.maker == w.pc && b.folder == folder && b.disk == d.name }
+		follows := func(b *reportedBackup) bool { return b.pc == w.pc && b.folder == folder && b.disk == d.name }
 		return !slices.Contains(s.disks, d.name) || d.damaged || w.pcCount > 1 && !slices.ContainsFunc(w.backups, follows)
 	})
 }
 
-// unreadInAll reports whether no backup that a restore can choose has read a part that its machine knew.
-func (w *world) unreadInAll(part string) bool {
-	if !w.pc.known[part] || w.hadTwin || w.theft {
+// unreadableInAll reports whether no backup that a restore can choose has read a flaky path that its machine knew.
+func (w *world) unreadableInAll(flaky string) bool {
+	if !w.pc.wasRead[flaky] || w.retiredWasUsed || w.theft {
 		return false
 	}
 	return !w.anyDrive(func(d *drive) bool {
-		last := d.last[filepath.Dir(part)]
-		wasRead := func(m *moment) bool { return !m.unread[part] }
-		return d.plugged && (d.damaged || last == nil || slices.ContainsFunc(w.moments[last.index:], wasRead))
+		last := d.last[filepath.Dir(flaky)]
+		wasRead := func(m *machineState) bool { return !m.unreadable[flaky] }
+		return d.plugged && (d.damaged || last == nil || slices.ContainsFunc(w.states[last.index:], wasRead))
 	})
 }
 
-// judgeExceptions requires that a restore of the newest backups mentions what they could not read, and that it does not
+// checkExceptions requires that a restore of the newest backups mentions what they could not read, and that it does not
 // pass a checkpoint off as a complete backup.
-func (w *world) judgeExceptions(r reply, got fileSet, folders []string) {
-	w.judgeNotes(r, got)
+func (w *world) checkExceptions(r commandResult, got fileSet, folders []string) {
+	w.checkNotes(r, got)
 	said := append(w.gaps(r), w.notes(r)...)
 	if hasGap(said, "unconfirmed", "replaced key") {
 		return
@@ -366,22 +366,22 @@ func (w *world) judgeExceptions(r reply, got fileSet, folders []string) {
 			continue
 		}
 		if w.onlyCheckpoint(folder) && !hasGap(said, "unfinished") {
-			w.complain(r.name+" hides that the backup was interrupted", "%s: %s", folder, r)
+			w.failf(r.name+" hides that the backup was interrupted", "%s: %s", folder, r)
 		}
-		for _, part := range parts {
-			named := slices.ContainsFunc(said, func(g report.Gap) bool { return names(g.Text, part) })
-			if isIn(part, folder) && w.unreadInAll(part) && !named {
-				w.complain(r.name+" hides that the backup could not read a part", "%s: %s", part, r)
+		for _, flaky := range flakyPaths {
+			named := slices.ContainsFunc(said, func(g report.Gap) bool { return mentionsPath(g.Text, flaky) })
+			if isIn(flaky, folder) && w.unreadableInAll(flaky) && !named {
+				w.failf(r.name+" hides that the backup could not read a path", "%s: %s", flaky, r)
 			}
 		}
 	}
 }
 
 // notes returns the remarks of a restore or a recovery that do not make it incomplete.
-func (w *world) notes(r reply) []report.Gap {
+func (w *world) notes(r commandResult) []report.Gap {
 	var result struct {
 		Notes    []report.Gap
-		Restored []history.Restored
+		Restored []catalog.RestoreResult
 	}
 	w.decode(r, &result)
 	for _, restored := range result.Restored {
@@ -390,82 +390,83 @@ func (w *world) notes(r reply) []report.Gap {
 	return result.Notes
 }
 
-// judgeNotes requires that each part which a restore calls an earlier copy is one, and is from the time that it states.
-func (w *world) judgeNotes(r reply, got fileSet) {
+// checkNotes requires that each flaky path which a restore calls an earlier copy is one, and is from the time that it
+// states.
+func (w *world) checkNotes(r commandResult, got fileSet) {
 	for _, g := range append(w.gaps(r), w.notes(r)...) {
 		if g.Kind != "outdated" && g.Kind != "newer" {
 			continue
 		}
-		if g.Kind == "outdated" && !w.explainsUnread(g.Text) && !r.past && !w.copiedDamage {
-			w.complain(r.name+" calls a path outdated without a cause", "%s", g.Text)
+		if g.Kind == "outdated" && !w.explainsUnreadable(g.Text) && !r.usedAt && !w.copiedDamage {
+			w.failf(r.name+" calls a path outdated without a cause", "%s", g.Text)
 		}
 
-		// The record has neither the files of a replaced machine, nor a single timeline after the clock went back.
-		if g.Time.IsZero() || w.hadTwin || w.clockBack || w.copiedDamage || w.anyDrive((*drive).isDamaged) {
+		// The model has neither the files of a replaced machine, nor a single timeline after the clock went back.
+		if g.Time.IsZero() || w.retiredWasUsed || w.clockBack || w.copiedDamage || w.anyDrive((*drive).isDamaged) {
 			continue
 		}
-		for _, part := range parts {
-			if names(g.Text, part) && !w.couldRead(part, got.in(part), g.Time, strings.Contains(g.Text, "or later")) {
-				w.complain(r.name+" states a wrong date for an earlier copy", "%.20v at %s: %s", got.in(part), g.Time, g.Text)
+		for _, flaky := range flakyPaths {
+			if mentionsPath(g.Text, flaky) && !w.couldRead(flaky, got.in(flaky), g.Time, strings.Contains(g.Text, "or later")) {
+				w.failf(r.name+" states a wrong date for an earlier copy", "%.20v at %s: %s", got.in(flaky), g.Time, g.Text)
 			}
 		}
 	}
 }
 
-// couldRead reports whether a backup at the given time, or optionally a later one, would have found these files in a part.
-func (w *world) couldRead(part string, files fileSet, at time.Time, orLater bool) bool {
-	for i, m := range w.moments {
-		ended := i+1 < len(w.moments) && w.moments[i+1].at.Before(at.Add(-time.Second))
-		if (orLater || !m.at.After(at)) && !ended && !m.unread[part] && maps.Equal(m.files.in(part), files) {
+// couldRead reports whether a backup at the given time, or optionally a later one, would have found files in flaky.
+func (w *world) couldRead(flaky string, files fileSet, at time.Time, orLater bool) bool {
+	for i, m := range w.states {
+		ended := i+1 < len(w.states) && w.states[i+1].at.Before(at.Add(-time.Second))
+		if (orLater || !m.at.After(at)) && !ended && !m.unreadable[flaky] && maps.Equal(m.files.in(flaky), files) {
 			return true
 		}
 	}
 	return false
 }
 
-// judgeParts judges the restore of a backup of folder that was made at the moment m. Each part that the backup could
-// read must be as it was then, and each file of another part must be a version that the user has had.
-func (w *world) judgeParts(r reply, got fileSet, folder string, m *moment) {
-	w.judgeNotes(r, got)
+// checkFlakyPaths checks the restore of a backup of folder that was made in the state m. Each flaky path that it could
+// read must be as it was then, and each file of another flaky path must be a version that the user has had.
+func (w *world) checkFlakyPaths(r commandResult, got fileSet, folder string, m *machineState) {
+	w.checkNotes(r, got)
 	gaps := w.gaps(r)
 	said := append(w.notes(r), gaps...)
-	for _, part := range parts {
-		if filepath.Dir(part) != folder {
+	for _, flaky := range flakyPaths {
+		if filepath.Dir(flaky) != folder {
 			continue
 		}
 
-		named := slices.ContainsFunc(said, func(g report.Gap) bool { return names(g.Text, part) })
-		if m.unread[part] && len(got.in(part)) > 0 && !named {
-			w.complain("a restore by ID hides that the backup could not read a part", "%s: %s", part, r)
+		named := slices.ContainsFunc(said, func(g report.Gap) bool { return mentionsPath(g.Text, flaky) })
+		if m.unreadable[flaky] && len(got.in(flaky)) > 0 && !named {
+			w.failf("a restore by ID hides that the backup could not read a path", "%s: %s", flaky, r)
 		}
 
-		want := withoutNamed(m.files.in(part), gaps)
-		if !m.unread[part] && len(want) > 0 && !maps.Equal(withoutNamed(got.in(part), gaps), want) {
-			w.complain("a part that was read is restored as something else", "%.20v, not %.20v", got.in(part), want)
+		want := withoutNamed(m.files.in(flaky), gaps)
+		if !m.unreadable[flaky] && len(want) > 0 && !maps.Equal(withoutNamed(got.in(flaky), gaps), want) {
+			w.failf("a path that was read is restored as something else", "%.20v, not %.20v", got.in(flaky), want)
 		}
-		for path, data := range got.in(part) {
-			if !slices.ContainsFunc(w.moments, func(earlier *moment) bool { return earlier.files[path] == data }) {
-				w.complain("a part is restored as something that it never was", "%s is %.20q", path, data)
+		for path, data := range got.in(flaky) {
+			if !slices.ContainsFunc(w.states, func(earlier *machineState) bool { return earlier.files[path] == data }) {
+				w.failf("a path is restored as something that it never was", "%s is %.20q", path, data)
 			}
 		}
 	}
 }
 
-// judgeAdvice requires that advice has not spoiled a file that was correct before.
-func (w *world) judgeAdvice(promised floors, folders []string, before fileSet, results []fileSet) {
+// checkAdvice requires that advice has not spoiled a file that was correct before.
+func (w *world) checkAdvice(promised savedVersions, folders []string, before fileSet, results []fileSet) {
 	for _, path := range w.unsatisfied(promised, results) {
 		wanted := slices.ContainsFunc(folders, func(folder string) bool { return isIn(path, folder) })
 		if wanted && w.satisfies(path, before[path], promised[path]) {
-			w.complain("advice spoils a correct file", "%s was %.20q, and is %.20q", path, before[path], results[len(results)-1][path])
+			w.failf("advice spoils a correct file", "%s was %.20q, and is %.20q", path, before[path], results[len(results)-1][path])
 		}
 	}
 }
 
-// judgeAnswered requires that the next recovery does not repeat the warnings whose advice a new machine has followed.
+// checkWarningsGone requires that the next recovery does not repeat the warnings whose advice a new machine has followed.
 // It leaves the heuristics out, which may have more than one accident to report.
-func (w *world) judgeAnswered(answered []report.Gap) {
-	answered = slices.DeleteFunc(answered, func(g report.Gap) bool { return isAboutThePast(g.Kind) })
-	if len(answered) == 0 || !w.traceless || w.anyDrive((*drive).faulty) {
+func (w *world) checkWarningsGone(answered []report.Gap) {
+	answered = slices.DeleteFunc(answered, func(g report.Gap) bool { return causeMayHaveEnded(g.Kind) })
+	if len(answered) == 0 || !w.onDiskCopies || w.anyDrive((*drive).isFailing) {
 		return
 	}
 
@@ -474,10 +475,10 @@ func (w *world) judgeAnswered(answered []report.Gap) {
 		r := w.coffer("restore", "--json", "~/"+folder, "--to", w.newFolder("restored"))
 		for _, g := range w.gaps(r) {
 			same := func(old report.Gap) bool {
-				return old.Kind == g.Kind && snapshotIn(old.Hint.String()) == snapshotIn(g.Hint.String())
+				return old.Kind == g.Kind && snapshotOption(old.Hint.String()) == snapshotOption(g.Hint.String())
 			}
 			if slices.ContainsFunc(answered, same) {
-				w.complain(fmt.Sprintf("the gap %q stays after its advice", g.Kind), "%s", r)
+				w.failf(fmt.Sprintf("the gap %q stays after its advice", g.Kind), "%s", r)
 			}
 		}
 	}
@@ -485,17 +486,17 @@ func (w *world) judgeAnswered(answered []report.Gap) {
 
 var atOption = regexp.MustCompile(`--at [0-9a-f]+`)
 
-// snapshotIn returns the option with which a hint names its first snapshot, or "".
-func snapshotIn(hint string) string { return atOption.FindString(hint) }
+// snapshotOption returns the option with which a hint names its first snapshot, or "".
+func snapshotOption(hint string) string { return atOption.FindString(hint) }
 
 // problems types "coffer status".
 func (w *world) problems() problem.List {
-	var result status
+	var result statusResult
 	w.decode(w.coffer("status", "--json"), &result)
 	return result.Problems
 }
 
-func describe(problems problem.List) (text string) {
+func formatProblems(problems problem.List) (text string) {
 	for _, p := range problems {
 		text += fmt.Sprintf("\n%s: %s %s", p.Kind, p.Text, p.Hint)
 	}
@@ -507,16 +508,16 @@ func isUnrestored(p problem.Problem) bool { return p.Kind == "unrestored" }
 // explainsUnrestored reports whether an earlier machine may have a backup that its successor has not restored.
 func (w *world) explainsUnrestored() bool {
 	skippedCheckpoint := w.checkpoint && w.pcCount > 1 // see [world.onlyCheckpoint]
-	return w.partlyRecovered || w.hadTwin || w.forked || skippedCheckpoint
+	return w.partlyRecovered || w.retiredWasUsed || w.forked || skippedCheckpoint
 }
 
-// reachableMakers returns the machines that have a backup on a connected disk, and their predecessors.
-func (w *world) reachableMakers() map[*pc]bool {
+// onlineBackupPCs returns the machines that have a backup on a connected disk, and their predecessors.
+func (w *world) onlineBackupPCs() map[*pc]bool {
 	makers := make(map[*pc]bool)
 	for _, b := range w.backups {
-		if !b.abandoned && w.drive(b.disk).plugged {
-			makers[b.maker] = true
-			maps.Copy(makers, b.maker.predecessors)
+		if !b.mayBeDeleted && w.drive(b.disk).plugged {
+			makers[b.pc] = true
+			maps.Copy(makers, b.pc.predecessors)
 		}
 	}
 	return makers
@@ -524,18 +525,18 @@ func (w *world) reachableMakers() map[*pc]bool {
 
 // unrestored returns the files whose last version only a predecessor has had, and has saved on a connected disk.
 func (w *world) unrestored() (paths []string) {
-	if w.theft || len(w.papers) > 1 || w.hadTwin {
+	if w.theft || len(w.paperKeys) > 1 || w.retiredWasUsed {
 		return nil
 	}
 
 	now := w.observe()
 	for _, b := range w.backups {
 		d := w.drive(b.disk)
-		if !w.pc.predecessors[b.maker] || b.abandoned || !d.isSound() || b.folder == inner {
+		if !w.pc.predecessors[b.pc] || b.mayBeDeleted || !d.isHealthy() || b.folder == nestedFolder {
 			continue
 		}
-		for path, sequence := range b.moment.promises(b.folder) {
-			last := w.editions[path][len(w.editions[path])-1]
+		for path, sequence := range b.state.versionsIn(b.folder) {
+			last := w.versions[path][len(w.versions[path])-1]
 			wanted := last.sequence == sequence && last.data != "" && w.destroyed[path] < sequence
 			if wanted && now.files[path] != last.data && w.readable(path) && !strings.HasSuffix(path, ".raw") {
 				paths = append(paths, path)
@@ -546,25 +547,27 @@ func (w *world) unrestored() (paths []string) {
 	return slices.Compact(paths)
 }
 
-// judgeMentioned requires that the status mentions the files that were never restored, and those that backups cannot read.
-func (w *world) judgeMentioned(problems problem.List) {
+// checkStatusMentions requires that the status mentions the files that were never restored, and those that backups cannot read.
+func (w *world) checkStatusMentions(problems problem.List) {
 	if paths := w.unrestored(); len(paths) > 0 && !slices.ContainsFunc(problems, isUnrestored) {
-		w.complain("status hides files that were never restored", "%v: %s", paths, describe(problems))
+		w.failf("status hides files that were never restored", "%v: %s", paths, formatProblems(problems))
 	}
 
-	// Only a backup finds out that a part cannot be read.
+	// Only a backup finds out that a flaky path cannot be read.
 	now := w.observe()
-	for _, part := range parts {
-		noticed := w.anyDrive(func(d *drive) bool { return d.isSound() && d.last[filepath.Dir(part)] == now })
-		mentions := func(p problem.Problem) bool { return names(p.Text, part) || p.Kind == "unreadable" && !isDisk(part) }
-		if now.unread[part] && w.pc.known[part] && noticed && !w.picsAway && !slices.ContainsFunc(problems, mentions) {
-			w.complain("status hides a part that backups cannot read", "%s: %s", part, describe(problems))
+	for _, flaky := range flakyPaths {
+		noticed := w.anyDrive(func(d *drive) bool { return d.isHealthy() && d.last[filepath.Dir(flaky)] == now })
+		mentions := func(p problem.Problem) bool {
+			return mentionsPath(p.Text, flaky) || p.Kind == "unreadable" && !isMountPoint(flaky)
+		}
+		if now.unreadable[flaky] && w.pc.wasRead[flaky] && noticed && !w.picsUnmounted && !slices.ContainsFunc(problems, mentions) {
+			w.failf("status hides a path that backups cannot read", "%s: %s", flaky, formatProblems(problems))
 		}
 	}
 }
 
-// answer matches the commands with which the user can answer a question about unrestored files.
-var answer = regexp.MustCompile(restoreAdvice.String() + "|" + adviceToDecline.String())
+// unrestoredAnswer matches the commands with which the user can answer a question about unrestored files.
+var unrestoredAnswer = regexp.MustCompile(restoreCommand.String() + "|" + dismissCommand.String())
 
 // answerStatus makes a backup on a new machine, and answers each question of its status about unrestored files. The digit
 // selects the answer: get the missing files, restore everything, or ignore the backup. No question may return.
@@ -576,8 +579,8 @@ func (w *world) answerStatus(n int) {
 	w.stopService()
 	w.backup()
 	problems := w.problems()
-	w.judgeMentioned(problems)
-	if w.picsAway || w.hasUnread() || w.anyDrive((*drive).faulty) {
+	w.checkStatusMentions(problems)
+	if w.picsUnmounted || w.hasUnreadable() || w.anyDrive((*drive).isFailing) {
 		return
 	}
 
@@ -590,20 +593,20 @@ func (w *world) answerStatus(n int) {
 		}
 
 		p := problems[i]
-		commands := answer.FindAllStringSubmatch(p.Hint.String(), -1)
+		commands := unrestoredAnswer.FindAllStringSubmatch(p.Hint.String(), -1)
 		if !w.explainsUnrestored() || len(commands) < 3 {
-			w.complain("status asks about unrestored files without a cause or an answer", "%s", describe(problems))
+			w.failf("status asks about unrestored files without a cause or an answer", "%s", formatProblems(problems))
 		}
 		if answered[commands[0][1]] {
-			w.complain("a question of the status stays after its answer", "%s", describe(problems))
+			w.failf("a question of the status stays after its answer", "%s", formatProblems(problems))
 		}
 		answered[commands[0][1]] = true
 
 		command := commands[n%3]
-		if add := adviceToAdd.FindStringSubmatch(p.Hint.String()); add != nil {
-			w.mustType("target", "add", w.path("media", add[1]))
+		if add := addTargetHint.FindStringSubmatch(p.Hint.String()); add != nil {
+			w.mustRun("target", "add", w.path("media", add[1]))
 		}
-		if gaps := w.follow(command[1] + command[2]); hasGap(gaps, "withheld") {
+		if gaps := w.follow(command[1] + command[2]); hasGap(gaps, "skipped") {
 			wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, gitFolder) })
 		}
 		problems = w.problems()
@@ -615,37 +618,37 @@ func (w *world) answerStatus(n int) {
 	after := w.observe().files
 	for path, data := range before {
 		if n%3 != 1 && after[path] != data {
-			w.complain("an answer that should replace nothing changes a file", "%s was %.20q, and is %.20q", path, data, after[path])
+			w.failf("an answer that should replace nothing changes a file", "%s was %.20q, and is %.20q", path, data, after[path])
 		}
 	}
 	for _, path := range wanted {
 		folder, name, _ := strings.Cut(path, "/")
 		later, _ := filepath.Glob(filepath.Join(w.pc.home, folder, "Later work *", name))
 		if n%3 != 2 && after[path] == "" && len(later) == 0 {
-			w.complain("a file is missing after the advice of the status", "%s", path)
+			w.failf("a file is missing after the advice of the status", "%s", path)
 		}
 	}
-	w.declineRest(docs)
-	w.declineRest(pics)
+	w.declineOtherVersions(docs)
+	w.declineOtherVersions(pics)
 	w.backup()
 	if problems := w.problems(); slices.ContainsFunc(problems, isUnrestored) {
-		w.complain("a question of the status returns after a backup", "%s", describe(problems))
+		w.failf("a question of the status returns after a backup", "%s", formatProblems(problems))
 	}
 }
 
-// declineRest records that the user does without the other versions that earlier machines have of the files in a folder.
+// declineOtherVersions records that the user does without the other versions that earlier machines have of the files in a folder.
 // That does not apply to those that only an offline disk has.
-func (w *world) declineRest(folder string) {
-	files, offline, visible := w.observe().files, w.promised((*drive).inDrawer), w.reachable()
+func (w *world) declineOtherVersions(folder string) {
+	files, offline, visible := w.observe().files, w.savedOn((*drive).isOffline), w.savedOnline()
 	for _, path := range w.paths() {
 		if isIn(path, folder) && w.readable(path) && offline[path] <= visible[path] {
-			w.intend(path, files[path])
+			w.recordEdit(path, files[path])
 		}
 	}
 }
 
 // leftInBackup returns the versions that a restore with --missing has left in its backup, because dir has other ones.
-// The user knows where they are, and only she can tell which of the two she wants.
+// The user knows where they are, and only they can tell which of the two they want.
 func (w *world) leftInBackup(command, dir string, folders []string) fileSet {
 	args := slices.DeleteFunc(splitCommand(command), func(arg string) bool { return arg == "--missing" })
 	if i := slices.Index(args, "--to"); i >= 0 {
@@ -658,7 +661,7 @@ func (w *world) leftInBackup(command, dir string, folders []string) fileSet {
 	maps.DeleteFunc(left, func(path, data string) bool { return have[path] == "" || have[path] == data })
 	for path, data := range left {
 		file := filepath.Join(dir, path)
-		w.seat.replaced[file] = append(w.seat.replaced[file], data)
+		w.active.replaced[file] = append(w.active.replaced[file], data)
 	}
 	return left
 }

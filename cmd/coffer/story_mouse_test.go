@@ -25,7 +25,7 @@ import (
 )
 
 // newStoryPage is like [web.ForService], but offers the flows even if the test runs as root.
-func newStoryPage(ctx context.Context, api service.API, port int) service.Page {
+func newStoryPage(ctx context.Context, api service.API, port int) service.WebUI {
 	m := api.Machine()
 	return web.New(web.Config{API: api, Port: port, Stop: ctx.Done(), Log: m.Log, Flows: app.Offers(m.File), User: 1000})
 }
@@ -44,8 +44,8 @@ type storyTab struct {
 
 // openTab signs in, which leads to the overview.
 func (w *world) openTab() *storyTab {
-	var link pageLink
-	w.decode(w.mustType("web", "--json"), &link)
+	var link webResult
+	w.decode(w.mustRun("web", "--json"), &link)
 	login, err := url.Parse(link.URL)
 	w.must(err)
 	jar, err := cookiejar.New(nil)
@@ -76,7 +76,7 @@ func (t *storyTab) load(response *http.Response, err error) {
 	t.w.must(err)
 	t.main = firstElement(t.doc, func(n *html.Node) bool { return n.Data == "main" })
 	if t.main == nil {
-		t.w.complain("a click leads to no page", "%s: %s %s", t.at, response.Status, textOf(t.doc))
+		t.w.failf("a click leads to no page", "%s: %s %s", t.at, response.Status, textOf(t.doc))
 	}
 
 	if secret := firstElement(t.main, func(n *html.Node) bool { return hasClass(n, "secret") }); secret != nil {
@@ -101,7 +101,7 @@ func (t *storyTab) click(n *html.Node) {
 
 	form := t.formOf(n)
 	if form == nil {
-		t.w.complain("the primary element is neither a link nor a button", "%s", textOf(t.main))
+		t.w.failf("the primary element is neither a link nor a button", "%s", textOf(t.main))
 	}
 	values := make(url.Values)
 	for field := range t.doc.Descendants() {
@@ -162,15 +162,15 @@ func (t *storyTab) suggestion() *html.Node {
 }
 
 // followPages starts at the overview, and follows the suggestions until they lead back there. It reports whether there was
-// one. If the status is good, the overview only warns, so the user begins with the link of that warning.
+// one. If the status is good, the overview only warns, so the user starts with the link of that warning.
 func (w *world) followPages(good bool) (acted bool) {
 	t := w.openTab()
 	overview := t.at.Path
 	for clicks := 0; clicks < maxClicks && (clicks == 0 || t.at.Path != overview); clicks++ {
-		if w.prepareFor(textOf(t.main)) {
+		if w.plugDiskIfAsked(textOf(t.main)) {
 			t.reload()
 		}
-		for w.doChores(textOf(t.main)) {
+		for w.doManualSteps(textOf(t.main)) {
 			if clicks == 0 {
 				return true
 			}
@@ -195,18 +195,18 @@ func (w *world) followPages(good bool) (acted bool) {
 		if next == nil {
 			break
 		}
-		w.act(func() { t.click(next) })
+		w.userAction(func() { t.click(next) })
 		acted = true
 	}
 	return acted
 }
 
-// doChores does the first chore that the text of a page asks for, and reports whether there was one.
-func (w *world) doChores(text string) bool {
+// doManualSteps does the first chore that the text of a page asks for, and reports whether there was one.
+func (w *world) doManualSteps(text string) bool {
 	var read string
 	for line := range strings.Lines(text) {
 		read += line
-		if w.doChore(line, read) {
+		if w.doManualStep(line, read) {
 			return true
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"coffer/backup/backuptest"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 const newerVerb = "newer"
@@ -26,14 +26,14 @@ func withNewer(seed uint64, s story) story {
 	return slices.Insert(s, len(s)-random.IntN(len(s)/2), step{verb: newerVerb, n: random.IntN(10)})
 }
 
-// meetNewer lets a newer coffer write a backup, and types the commands that could delete or overlook it. All this
+// useNewerRelease lets a newer coffer write a backup, and types the commands that could delete or overlook it. All this
 // happens on another machine and with copies of the disks, so that the other oracles need no excuse.
-func (w *world) meetNewer(n int) {
-	if !w.anyDrive((*drive).isSound) || w.anyDrive((*drive).faulty) {
+func (w *world) useNewerRelease(n int) {
+	if !w.anyDrive((*drive).isHealthy) || w.anyDrive((*drive).isFailing) {
 		return
 	}
 
-	w.withoutTrace(func() {
+	w.withDiskCopies(func() {
 		p, r := w.recover()
 		if r.status != exitOK || w.coffer("backup").status != exitOK {
 			return
@@ -42,46 +42,46 @@ func (w *world) meetNewer(n int) {
 		// An earlier accident may have damaged a file. Afterwards, no command has a reason to mention damage.
 		w.coffer("check", "--repair")
 
-		novelty := pick(n, backuptest.Novelties...)
+		novelty := pick(n, backuptest.FormatChanges...)
 		dir := w.writeNewer(p, novelty)
 		w.sleep(time.Second)
-		w.judgeNewer(novelty, dir)
+		w.checkNewer(novelty, dir)
 	})
 }
 
 // writeNewer adds a newer backup of pics to the target with its last backup. It returns the folder of the repository.
-func (w *world) writeNewer(p *pc, novelty backuptest.Novelty) string {
+func (w *world) writeNewer(p *pc, novelty backuptest.FormatChange) string {
 	ctx := context.Background()
 	m, err := machine.Open(p.settingsFile(), machine.Options{})
 	w.must(err)
 
-	h, err := history.Open(ctx, m, history.From{})
+	h, err := catalog.Open(ctx, m, catalog.Query{})
 	w.must(err)
-	plan, err := h.Plan(ctx, history.RestoreOptions{Path: filepath.Join(p.home, pics)})
+	plan, err := h.Plan(ctx, catalog.RestoreOptions{Path: filepath.Join(p.home, pics)})
 	w.must(err)
 
-	last := plan.Parts[0]
-	_, err = backuptest.WriteNewer(ctx, last.Repo(), last.Backup, novelty)
+	last := plan.Entries[0]
+	_, err = backuptest.WriteNewer(ctx, last.Repo(), last.Snapshot, novelty)
 	w.must(err)
-	return filepath.Join(last.In.Target.Dir(), "repo", last.Repo().Store.ID())
+	return filepath.Join(last.Listing.Target.Dir(), "repo", last.Repo().Store.ID())
 }
 
-// judgeNewer checks that the newer backup in the repository dir stays, is not called damaged, and gets no false tick.
-func (w *world) judgeNewer(novelty backuptest.Novelty, dir string) {
-	refuses := func(r reply) {
+// checkNewer checks that the newer backup in the repository dir stays, and is neither called damaged nor overlooked.
+func (w *world) checkNewer(novelty backuptest.FormatChange, dir string) {
+	refuses := func(r commandResult) {
 		text := r.String()
 		if r.status == exitOK {
-			w.complain(r.name+" overlooks a newer backup", "%s: %s", novelty, r)
+			w.failf(r.name+" overlooks a newer backup", "%s: %s", novelty, r)
 		}
 		if r.status == exitDamaged || strings.Contains(text, "damage") || !strings.Contains(text, "newer coffer") {
-			w.complain(r.name+" does not ask for a newer coffer", "%s: %s", novelty, r)
+			w.failf(r.name+" does not ask for a newer coffer", "%s: %s", novelty, r)
 		}
 	}
-	restores := func(r reply, to string) {
+	restores := func(r commandResult, to string) {
 		if novelty != backuptest.WriteVersion {
 			refuses(r)
 		} else if w.readFiles(to, pics)[pics+"/letter"] == "" {
-			w.complain(r.name+" lacks a file of a newer backup", "%s", r)
+			w.failf(r.name+" lacks a file of a newer backup", "%s", r)
 		}
 	}
 
@@ -98,7 +98,7 @@ func (w *world) judgeNewer(novelty backuptest.Novelty, dir string) {
 	after := w.readFiles(dir, ".")
 	for name, content := range before {
 		if after[name] != content {
-			w.complain("an object next to a newer backup is deleted", "%s: %s", novelty, name)
+			w.failf("an object next to a newer backup is deleted", "%s: %s", novelty, name)
 		}
 	}
 }

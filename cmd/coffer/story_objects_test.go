@@ -26,8 +26,8 @@ const bucketName = "app"
 // objectKeys are the keys that a program uses.
 var objectKeys = []string{"a", "a/b", "c"}
 
-// bucketRecord is what the story knows about the bucket of a program.
-type bucketRecord struct {
+// bucketModel is what the story knows about the bucket of a program.
+type bucketModel struct {
 	disk     *drive // has the objects; nil until the endpoint was turned on
 	servedBy *pc    // the last machine on which "s3 on" has succeeded
 	created  bool   // the creation of the bucket was answered
@@ -45,7 +45,7 @@ func (w *world) changeObject(n int) {
 	if !w.useEndpoint() {
 		return
 	}
-	w.judgeObjects()
+	w.checkObjects()
 
 	b := &w.bucket
 	if !b.created {
@@ -84,7 +84,7 @@ func (w *world) moveObjects(n int) {
 		}
 	}
 	r := w.coffer("s3", "move", to.name)
-	w.requireCause(r, w.anyDrive((*drive).faulty))
+	w.requireCause(r, w.anyDrive((*drive).isFailing))
 
 	// Otherwise, the service would continue the move at a time that the story does not know.
 	if r.status != exitOK {
@@ -92,16 +92,16 @@ func (w *world) moveObjects(n int) {
 	}
 	b.disk = w.drive(w.settings().S3.Target)
 	if r.status == exitOK && b.disk != to {
-		w.complain("s3 move succeeds, but the objects stay", "%s", r)
+		w.failf("s3 move succeeds, but the objects stay", "%s", r)
 	}
-	w.judgeObjects()
+	w.checkObjects()
 }
 
 // useEndpoint starts the service, and turns the endpoint on, unless this machine has done so. It reports whether
 // programs can expect their objects.
 func (w *world) useEndpoint() bool {
 	b := &w.bucket
-	if b.abandoned || w.pc.oldPaper || (b.disk != nil && !b.disk.target) {
+	if b.abandoned || w.pc.hasOldKey || (b.disk != nil && !b.disk.target) {
 		return false
 	}
 	if b.servedBy == w.pc {
@@ -111,7 +111,7 @@ func (w *world) useEndpoint() bool {
 
 	// The sockets of the simulation have no IP addresses. A new machine may have settings from before the endpoint came
 	// to its disk, so the user names it.
-	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) {
+	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) {
 		u.S3.AllowPlain = true
 		for _, t := range u.Targets {
 			if b.disk != nil && t.Disk == b.disk.name {
@@ -139,10 +139,10 @@ func (w *world) useEndpoint() bool {
 	return true
 }
 
-// askEndpoint sends a request for an object, or with an empty key, for the bucket.
-func (w *world) askEndpoint(method, key, content string) (status int, body string) {
+// requestEndpoint sends a request for an object, or with an empty key, for the bucket.
+func (w *world) requestEndpoint(method, key, content string) (status int, body string) {
 	var access app.EndpointAccess
-	w.decode(w.mustType("s3", "env", "--json"), &access)
+	w.decode(w.mustRun("s3", "env", "--json"), &access)
 
 	url := strings.TrimSuffix(access.Endpoint+"/"+bucketName+"/"+key, "/")
 	request, err := http.NewRequest(method, url, strings.NewReader(content))
@@ -167,45 +167,45 @@ func (w *world) askEndpoint(method, key, content string) (status int, body strin
 
 // changeBucket sends a request that changes the bucket, and reports whether it has succeeded. A failure needs a cause.
 func (w *world) changeBucket(method, key, content string) bool {
-	status, body := w.askEndpoint(method, key, content)
+	status, body := w.requestEndpoint(method, key, content)
 	succeeded := status < http.StatusMultipleChoices
 
 	// A deletion also works on a full disk, so it proves nothing.
 	w.bucket.refused = !succeeded || (w.bucket.refused && method == http.MethodDelete)
 	if !succeeded && w.bucket.disk.plugged && !w.bucket.disk.full {
-		w.complain("a write to the endpoint fails without a cause", "%s %s: %d %s", method, key, status, body)
+		w.failf("a write to the endpoint fails without a cause", "%s %s: %d %s", method, key, status, body)
 	}
 	return succeeded
 }
 
-// judgeObjects requires that each object is as the last answered write has left it. If the disk is in the drawer, the
+// checkObjects requires that each object is as the last acknowledged write has left it. If the disk is offline, the
 // endpoint may refuse to answer.
-func (w *world) judgeObjects() {
+func (w *world) checkObjects() {
 	b := &w.bucket
 	if !b.created {
 		return
 	}
 
 	for _, key := range slices.Sorted(maps.Keys(b.contents)) {
-		status, got := w.askEndpoint(http.MethodGet, key, "")
+		status, got := w.requestEndpoint(http.MethodGet, key, "")
 		switch {
 		case status == http.StatusServiceUnavailable && (!b.disk.plugged || b.disk.full):
 			continue
 		case status == http.StatusNotFound && strings.Contains(got, "NoSuchKey"):
 			got = ""
 		case status != http.StatusOK:
-			w.complain(fmt.Sprintf("reading an object fails with %d", status), "%s: %s", key, got)
+			w.failf(fmt.Sprintf("reading an object fails with %d", status), "%s: %s", key, got)
 		}
 		if !slices.Contains(b.contents[key], got) {
-			w.complain("an object is not as its last write has left it", "%s is %q, want one of %q", key, got, b.contents[key])
+			w.failf("an object is not as its last write has left it", "%s is %q, want one of %q", key, got, b.contents[key])
 		}
 	}
 }
 
 // loseEndpoint loses the machine, if a program has stored objects. A new machine must have all of them.
 func (w *world) loseEndpoint() {
-	if w.bucket.created && !w.bucket.abandoned && w.takeOver() && w.useEndpoint() {
-		w.judgeObjects()
+	if w.bucket.created && !w.bucket.abandoned && w.replaceMachine() && w.useEndpoint() {
+		w.checkObjects()
 	}
 }
 
@@ -215,8 +215,8 @@ func (w *world) holdsObjects(d *drive) bool {
 	return d == w.bucket.disk || (g.Listen != "" && d == w.drive(g.Target))
 }
 
-// explainsEndpointFault reports whether the story keeps the endpoint of this machine from working.
-func (w *world) explainsEndpointFault() bool {
+// explainsEndpointFailure reports whether the story keeps the endpoint of this machine from working.
+func (w *world) explainsEndpointFailure() bool {
 	g := w.settings().S3
 	if g.Listen == "" {
 		return false

@@ -2,13 +2,13 @@
 
 package main
 
-// The oracles compare what coffer says with the record of the story. They never ask coffer's own code which backup is
+// The oracles compare what coffer says with the model of the story. They never ask coffer's own code which backup is
 // the right one.
 //
 //  1. After status 0, each saved file is back in that version or a later one, unless the user meant to delete it.
 //  2. Each other status, gap and problem has a cause in the story, and the printed advice satisfies oracle 1.
 //  3. The past is as it was, and exactly the promised backups stay.
-//  4. All forms of the status agree, a ✓ in it is true, and a lasting fault is bad.
+//  4. All forms of the status agree, a ✓ in it is true, and a persistent failure makes it bad.
 
 import (
 	"context"
@@ -31,13 +31,13 @@ import (
 	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/problem"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // Oracle 1: saved files come back.
 
-// judgeFiles complains unless each promised file in the folders is in one of the results.
-func (w *world) judgeFiles(who string, promised floors, folders []string, results ...fileSet) {
+// checkFiles fails unless each promised file in the folders is in one of the results.
+func (w *world) checkFiles(who string, promised savedVersions, folders []string, results ...fileSet) {
 	for _, path := range w.unsatisfied(promised, results) {
 		wanted := slices.ContainsFunc(folders, func(folder string) bool { return isIn(path, folder) })
 		if !wanted || w.isLeftToUser(path, promised[path]) || w.isAtOldPlace(path, promised[path], results) {
@@ -45,17 +45,17 @@ func (w *world) judgeFiles(who string, promised floors, folders []string, result
 		}
 
 		got := results[len(results)-1][path]
-		fault := "old"
+		condition := "old"
 		if got == "" {
-			fault = "missing"
+			condition = "missing"
 		}
-		w.complain(fmt.Sprintf("after %s, a saved file is %s", who, fault),
-			"%s is %.20q, but edition %d was saved; its editions are %v", path, got, promised[path], w.editions[path])
+		w.failf(fmt.Sprintf("after %s, a saved file is %s", who, condition),
+			"%s is %.20q, but edition %d was saved; its editions are %v", path, got, promised[path], w.versions[path])
 	}
 }
 
-// unsatisfied returns the promised files that none of the results has in the promised edition or a later one.
-func (w *world) unsatisfied(promised floors, results []fileSet) []string {
+// unsatisfied returns the promised files that none of the results has in the promised version or a later one.
+func (w *world) unsatisfied(promised savedVersions, results []fileSet) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(promised)), func(path string) bool {
 		return slices.ContainsFunc(results, func(files fileSet) bool { return w.satisfies(path, files[path], promised[path]) })
 	})
@@ -63,7 +63,7 @@ func (w *world) unsatisfied(promised floors, results []fileSet) []string {
 
 // isAtOldPlace reports whether a restore has brought a photo back from before its move. coffer does not miss such a
 // file.
-func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
+func (w *world) isAtOldPlace(photo string, lastSaved int, results []fileSet) bool {
 	hadOldBackup := w.restoredWithoutDisk
 	if !hadOldBackup || !slices.Contains(albumPlaces, filepath.Dir(photo)) {
 		return false
@@ -71,7 +71,7 @@ func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
 
 	for _, files := range results {
 		for _, place := range albumPlaces {
-			if w.satisfies(photo, files[filepath.Join(place, filepath.Base(photo))], floor) {
+			if w.satisfies(photo, files[filepath.Join(place, filepath.Base(photo))], lastSaved) {
 				return true
 			}
 		}
@@ -79,43 +79,43 @@ func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
 	return false
 }
 
-// judgeComplete requires that "coffer backup" has saved docs and pics on each sound disk and on the given ones, and
-// that these backups restore the present files. Earlier damage is no excuse.
-func (w *world) judgeComplete(r reply, disks ...*drive) {
+// checkBackupComplete requires that "coffer backup" has saved docs and pics on each healthy disk and on the given ones, and
+// that these backups restore the current files. Earlier damage is no excuse.
+func (w *world) checkBackupComplete(r commandResult, disks ...*drive) {
 	var result app.BackupResult
 	w.decode(r, &result)
 
 	for _, s := range result.Backups {
 		folder := strings.TrimPrefix(s.Folder, "~/")
-		counts := s.Target != "" && (folder == docs || (folder == pics && !w.picsAway))
+		counts := s.Target != "" && (folder == docs || (folder == pics && !w.picsUnmounted))
 		if !counts {
 			continue
 		}
 		d := w.drive(s.Target)
-		if !d.isSound() && !slices.Contains(disks, d) {
+		if !d.isHealthy() && !slices.Contains(disks, d) {
 			continue
 		}
 		if s.Error != "" {
-			w.complain("a backup fails although its disk works", "%s to %q: %s", s.Folder, s.Target, s.Error)
+			w.failf("a backup fails although its disk works", "%s to %q: %s", s.Folder, s.Target, s.Error)
 		}
 
 		to := w.newFolder("restored")
 		restored := w.coffer("restore", "--json", s.Folder, "--target", d.name, "--at", s.Backup, "--to", to)
-		got := w.readFiles(to, folder).own(folder)
-		want := w.observe().files.own(folder)
+		got := w.readFiles(to, folder).backedUpWith(folder)
+		want := w.observe().files.backedUpWith(folder)
 		if !maps.Equal(got, want) {
-			w.complain("a new backup lacks the present files", "%.20v, not %.20v: %s", got, want, restored)
+			w.failf("a new backup lacks the current files", "%.20v, not %.20v: %s", got, want, restored)
 		}
-		w.judgeParts(restored, w.readFiles(to, folder), folder, w.observe())
+		w.checkFlakyPaths(restored, w.readFiles(to, folder), folder, w.observe())
 	}
 }
 
 // Oracle 2: each refusal has a cause, and its advice works.
 
-// requireCause complains if a command has failed, and the story does not explain this.
-func (w *world) requireCause(r reply, explained bool) {
+// requireCause fails if a command has failed, and the story does not explain this.
+func (w *world) requireCause(r commandResult, explained bool) {
 	if r.status != exitOK && !explained {
-		w.complain(fmt.Sprintf("%s exits with %d without a cause", r.name, r.status), "%s", r)
+		w.failf(fmt.Sprintf("%s exits with %d without a cause", r.name, r.status), "%s", r)
 	}
 }
 
@@ -123,40 +123,40 @@ func (w *world) requireCause(r reply, explained bool) {
 func (w *world) explainsGap(g report.Gap) bool {
 	switch g.Kind {
 	case "ransomware":
-		return w.gainedNoise(0) && !w.alarmIsSettled()
+		return w.gainedNoise(0) && !w.alertIsDismissed()
 	case "not mounted":
-		return w.explainsUnread(g.Text) || w.partlyRecovered && w.interrupted() // the new machine may never have had the card
+		return w.explainsUnreadable(g.Text) || w.partlyRecovered && w.interrupted() // the new machine may never have had the card
 	case "nothing missing":
 		return true // the verb restoreMissing compares the files
-	case "withheld":
+	case "skipped":
 		// A recovery that has met damage does not count as having restored its backup.
 		unsettled := w.explainsUnrestored() || w.anyDrive((*drive).isDamaged)
 		return strings.Contains(g.Text, gitFolder) || strings.Contains(g.Text, "in another version") && unsettled
 	case "deleted":
-		hasDeleted := w.hasDeleted() || !w.logDeleted.IsZero() // the moments lack the busy log
+		hasDeleted := w.hasDeleted() || !w.logDeleted.IsZero() // the states lack the busy log
 		return w.explainsLoss() || w.massChange || w.hadThumbnails || hasDeleted
 	case "unfinished":
 		return w.interrupted()
 	case "no backup":
-		// The recovered settings may have a dump that the user's present machine does not know.
+		// The recovered settings may have a dump that the user's current machine does not know.
 		return w.lacksBackup() || (strings.HasPrefix(g.Text, dumpName) && w.lacksBackupOf(dumpName))
 	case "newer":
-		lacksContent := w.hadUnread() || w.copiedDamage
-		return w.interrupted() || w.anyDrive((*drive).inDrawer) || w.hasNested() || lacksContent || w.partlyRecovered
+		lacksContent := w.hadUnreadable() || w.copiedDamage
+		return w.interrupted() || w.anyDrive((*drive).isOffline) || w.hasNested() || lacksContent || w.partlyRecovered
 	case "offline":
-		return w.anyDrive((*drive).inDrawer) || (w.nasInSettings && strings.Contains(g.Text, nas))
+		return w.anyDrive((*drive).isOffline) || (w.nasInSettings && strings.Contains(g.Text, nas))
 	case "never saved":
-		return w.explainsUnread(g.Text) || w.copiedDamage
+		return w.explainsUnreadable(g.Text) || w.copiedDamage
 	case "not read":
-		return w.explainsUnread(g.Text)
+		return w.explainsUnreadable(g.Text)
 	case "unrestored":
 		return w.explainsUnrestored()
 	case "unconfirmed":
-		return len(w.papers) > 1 || (w.theft && strings.Contains(g.Text, "It may be forged"))
+		return len(w.paperKeys) > 1 || (w.theft && strings.Contains(g.Text, "It may be forged"))
 	case "replaced key":
-		return len(w.papers) > 1
+		return len(w.paperKeys) > 1
 	case "other machine":
-		return w.hadTwin || w.clockBack || w.forked
+		return w.retiredWasUsed || w.clockBack || w.forked
 	case "failed":
 		return w.explainsFailure("", "")
 	case "damage", "not written":
@@ -174,23 +174,23 @@ func (w *world) explainsPastGap(g report.Gap) bool {
 	case "unfinished":
 		return wasInterrupted
 	case "never saved", "not read", "not mounted":
-		return w.everUnread()
+		return w.everUnreadable()
 	case "newer":
-		return wasInterrupted || w.everUnread() || w.clockBack && isAboutClock(g)
+		return wasInterrupted || w.everUnreadable() || w.clockBack && isAboutClock(g)
 	}
 	return false
 }
 
 func (w *world) explainsLoss() bool {
 	// With a new key, coffer recognises a copy only if it is not older than its original.
-	unrecognisedMove := w.movedBackInTime && len(w.papers) > 1
-	return w.accident || w.hadTwin || w.lastBackupGone || w.oldCopy || unrecognisedMove
+	unrecognisedMove := w.movedBackInTime && len(w.paperKeys) > 1
+	return w.accident || w.retiredWasUsed || w.lastBackupRemoved || w.diskRolledBack || unrecognisedMove
 }
 
-// hasDeleted reports whether a file that the user once had is missing at a later moment.
+// hasDeleted reports whether a file that the user once had is missing in a later state.
 func (w *world) hasDeleted() bool {
-	for i, later := range w.moments[1:] {
-		for path := range w.moments[i].files {
+	for i, later := range w.states[1:] {
+		for path := range w.states[i].files {
 			if later.files[path] == "" {
 				return true
 			}
@@ -201,14 +201,14 @@ func (w *world) hasDeleted() bool {
 
 // hasNested reports whether the story has made a folder inside another one.
 func (w *world) hasNested() bool {
-	return slices.ContainsFunc(w.moments, func(m *moment) bool { return m.skipsRaw })
+	return slices.ContainsFunc(w.states, func(m *machineState) bool { return m.excludesRaw })
 }
 
 // lacksBackup reports whether a folder has no reported backup on the disks that are plugged in.
 func (w *world) lacksBackup() bool {
 	folders := []string{docs, pics}
 	if w.hasNested() {
-		folders = append(folders, inner)
+		folders = append(folders, nestedFolder)
 	}
 	if w.hasFolder(dumpName) {
 		folders = append(folders, dumpName)
@@ -218,8 +218,8 @@ func (w *world) lacksBackup() bool {
 }
 
 func (w *world) lacksBackupOf(folder string) bool {
-	return !slices.ContainsFunc(w.backups, func(b *madeBackup) bool {
-		return b.folder == folder && w.drive(b.disk).plugged && !b.abandoned
+	return !slices.ContainsFunc(w.backups, func(b *reportedBackup) bool {
+		return b.folder == folder && w.drive(b.disk).plugged && !b.mayBeDeleted
 	})
 }
 
@@ -227,9 +227,9 @@ func hasGap(gaps []report.Gap, kinds ...report.GapKind) bool {
 	return slices.ContainsFunc(gaps, func(g report.Gap) bool { return slices.Contains(kinds, g.Kind) })
 }
 
-// judgeGaps requires a cause for each gap of a command that reads backups, and returns the gaps. If the command has
+// checkGaps requires a cause for each gap of a command that reads backups, and returns the gaps. If the command has
 // failed without gaps, the disks that are plugged in must be damaged or lack a backup, and done is false.
-func (w *world) judgeGaps(r reply) (gaps []report.Gap, done bool) {
+func (w *world) checkGaps(r commandResult) (gaps []report.Gap, done bool) {
 	gaps = w.gaps(r)
 	if len(gaps) == 0 {
 		w.requireCause(r, w.lacksBackup() || w.anyDrive((*drive).isDamaged))
@@ -237,26 +237,26 @@ func (w *world) judgeGaps(r reply) (gaps []report.Gap, done bool) {
 	}
 
 	if r.status != exitIncomplete && r.status != exitDamaged {
-		w.complain(fmt.Sprintf("%s has gaps, but exits with %d", r.name, r.status), "%s", r)
+		w.failf(fmt.Sprintf("%s has gaps, but exits with %d", r.name, r.status), "%s", r)
 	}
 	w.requireCauses(r, gaps)
 	return gaps, true
 }
 
-func (w *world) requireCauses(r reply, gaps []report.Gap) {
+func (w *world) requireCauses(r commandResult, gaps []report.Gap) {
 	for _, g := range gaps {
-		if !(r.past && w.explainsPastGap(g)) && !w.explainsGap(g) {
-			w.complain(fmt.Sprintf("%s has the gap %q without a cause", r.name, g.Kind), "%s", g.Text)
+		if !(r.usedAt && w.explainsPastGap(g)) && !w.explainsGap(g) {
+			w.failf(fmt.Sprintf("%s has the gap %q without a cause", r.name, g.Kind), "%s", g.Text)
 		}
 	}
 }
 
-// judgeBackup requires a cause for each failure and gap of "coffer backup".
-func (w *world) judgeBackup(r reply, results []app.Saved) {
+// checkBackup requires a cause for each failure and gap of "coffer backup".
+func (w *world) checkBackup(r commandResult, results []app.BackupFolderResult) {
 	failed := false
 	for _, s := range results {
 		if s.Error != "" && !w.explainsFailure(s.Target, s.Folder) {
-			w.complain("a backup fails without a cause", "%s to %q: %s", s.Folder, s.Target, s.Error)
+			w.failf("a backup fails without a cause", "%s to %q: %s", s.Folder, s.Target, s.Error)
 		}
 		failed = failed || s.Error != ""
 	}
@@ -264,46 +264,46 @@ func (w *world) judgeBackup(r reply, results []app.Saved) {
 	gaps := w.gaps(r)
 	w.requireCauses(r, gaps)
 	if hasGap(gaps, "deleted", "ransomware") {
-		w.complain("a heuristic fails a backup", "%s", r)
+		w.failf("a heuristic fails a backup", "%s", r)
 	}
 	if hasGap(w.notices(r), "ransomware") && !w.explainsAlert() {
-		w.complain("a backup suspects ransomware without a cause", "%s", r)
+		w.failf("a backup suspects ransomware without a cause", "%s", r)
 	}
-	w.requireCause(r, failed || len(gaps) > 0 || w.hasUnread())
+	w.requireCause(r, failed || len(gaps) > 0 || w.hasUnreadable())
 	if r.status == exitOK && (failed || len(gaps) > 0) {
-		w.complain("an incomplete backup exits with 0", "%s", r)
+		w.failf("an incomplete backup exits with 0", "%s", r)
 	}
-	if r.status == exitOK && slices.ContainsFunc(results, func(s app.Saved) bool { return s.Folder == "~/"+pics }) {
-		w.lastBackupGone = false
+	if r.status == exitOK && slices.ContainsFunc(results, func(s app.BackupFolderResult) bool { return s.Folder == "~/"+pics }) {
+		w.lastBackupRemoved = false
 	}
 }
 
 // explainsFailure reports whether the story prevents backups of a folder to a target. "" stands for any of them.
 func (w *world) explainsFailure(target, folder string) bool {
-	targetFails := w.anyDrive(func(d *drive) bool { return d.faulty() && (target == "" || strings.HasPrefix(target, d.name)) })
-	picsFail := w.picsAway && (folder == "" || folder == "~/"+pics)
+	targetFails := w.anyDrive(func(d *drive) bool { return d.isFailing() && (target == "" || strings.HasPrefix(target, d.name)) })
+	picsFail := w.picsUnmounted && (folder == "" || folder == "~/"+pics)
 	dumpFails := w.dumpFails && (folder == "" || folder == dumpName)
 	return targetFails || picsFail || dumpFails
 }
 
-// restoreAdvice matches a command in a hint that gets files back. The paths in stories need no quotes.
-var restoreAdvice = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z][a-z-]*|[~/]\S*[^\s.]))+)`)
+// restoreCommand matches a command in a hint that gets files back. The paths in stories need no quotes.
+var restoreCommand = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z][a-z-]*|[~/]\S*[^\s.]))+)`)
 
-// adviceToDecline matches the command that ends a question about a predecessor's backup.
-var adviceToDecline = regexp.MustCompile(`coffer (dismiss --unrestored \S+)`)
+// dismissCommand matches the command that ends a question about a predecessor's backup.
+var dismissCommand = regexp.MustCompile(`coffer (dismiss --unrestored \S+)`)
 
-// adviceToAdd matches the first step of a hint whose backup is on a disk that the settings lack.
-var adviceToAdd = regexp.MustCompile(`First add "(\w+)" again`)
+// addTargetHint matches the first step of a hint whose backup is on a disk that the settings lack.
+var addTargetHint = regexp.MustCompile(`First add "(\w+)" again`)
 
-// judgeRestore judges a command that has restored folders into dir. It follows the advice of each gap.
-func (w *world) judgeRestore(r reply, dir string, folders ...string) {
-	gaps, done := w.judgeGaps(r)
+// checkRestore checks a command that has restored folders into dir. It follows the advice of each gap.
+func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
+	gaps, done := w.checkGaps(r)
 	if !done {
 		return
 	}
 
 	first := w.readFiles(dir, folders...)
-	w.judgeExceptions(r, first, folders)
+	w.checkExceptions(r, first, folders)
 
 	// Only the final state counts, with two exceptions: a rewind after an attack sets later work aside on purpose, and
 	// --missing leaves it to the user to choose between two versions.
@@ -312,7 +312,7 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 	final := first
 	followed := make(map[string]bool)
 	for i := 0; i < len(gaps); i++ {
-		command := restoreAdvice.FindStringSubmatch(gaps[i].Hint.String())
+		command := restoreCommand.FindStringSubmatch(gaps[i].Hint.String())
 		if command == nil || followed[command[1]] || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
 			continue
 		}
@@ -323,14 +323,14 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 			continue
 		}
 
-		if add := adviceToAdd.FindStringSubmatch(gaps[i].Hint.String()); add != nil && !followed[add[0]] {
+		if add := addTargetHint.FindStringSubmatch(gaps[i].Hint.String()); add != nil && !followed[add[0]] {
 			followed[add[0]] = true
-			w.requireCause(w.coffer("target", "add", w.path("media", add[1])), w.anyDrive((*drive).faulty))
+			w.requireCause(w.coffer("target", "add", w.path("media", add[1])), w.anyDrive((*drive).isFailing))
 		}
 		if gaps[i].Kind == "ransomware" {
 			results = append(results, final)
 		}
-		if strings.Contains(command[1], "--missing") && !isAboutThePast(gaps[i].Kind) {
+		if strings.Contains(command[1], "--missing") && !causeMayHaveEnded(gaps[i].Kind) {
 			results = append(results, w.leftInBackup(command[1], dir, folders))
 		}
 		gaps = append(gaps, w.follow(command[1])...)
@@ -339,13 +339,13 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 	}
 	results = append(results, final)
 
-	// The last good backup of such a loss is in the drawer, or it is damaged. Or only the disk in the drawer has a
+	// The last good backup of such a loss is offline or damaged. Or only the offline disk has a
 	// backup from after the return of the files.
 	needsDisk := func(g report.Gap) bool {
 		showsReturn := g.Kind == "newer" && w.restoredWithoutDisk && strings.Contains(g.Hint.String(), "~/"+pics)
-		return (isAboutThePast(g.Kind) || showsReturn) && strings.HasPrefix(g.Hint.String(), "Connect")
+		return (causeMayHaveEnded(g.Kind) || showsReturn) && strings.HasPrefix(g.Hint.String(), "Connect")
 	}
-	if slices.ContainsFunc(gaps, needsDisk) && (w.anyDrive((*drive).inDrawer) || w.anyDrive((*drive).isDamaged)) {
+	if slices.ContainsFunc(gaps, needsDisk) && (w.anyDrive((*drive).isOffline) || w.anyDrive((*drive).isDamaged)) {
 		folders = slices.DeleteFunc(slices.Clone(folders), func(folder string) bool { return folder == pics })
 	}
 
@@ -354,25 +354,25 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		who += " and its advice"
 	}
 
-	// While a part is unread, no backup can store its files again at a disk that has lost them.
-	promised := w.reachable()
+	// While a flaky path is unreadable, no backup can store its files again at a disk that has lost them.
+	promised := w.savedOnline()
 	if hasGap(gaps, "never saved", "not mounted") {
-		intact := w.promised(func(d *drive) bool { return d.plugged && !d.damaged })
-		for _, path := range inParts {
+		intact := w.savedOn(func(d *drive) bool { return d.plugged && !d.damaged })
+		for _, path := range flakyFiles {
 			promised[path] = intact[path]
 		}
 	}
 	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed", "other machine") {
-		promised = w.promisedDespite(gaps, folders, results)
+		promised = w.requiredDespite(gaps, folders, results)
 	}
 
 	// "Never saved" is no excuse for a file that an intact disk has saved.
 	isNoExcuse := func(g report.Gap) bool { return g.Kind == "never saved" && !w.copiedDamage }
 	promised = withoutNamed(promised, slices.DeleteFunc(slices.Clone(gaps), isNoExcuse))
-	w.judgeAdvice(promised, folders, first, results)
-	w.judgeFiles(who, promised, folders, results...)
+	w.checkAdvice(promised, folders, first, results)
+	w.checkFiles(who, promised, folders, results...)
 	if r.name == "recover" {
-		w.judgeAnswered(taken)
+		w.checkWarningsGone(taken)
 	}
 }
 
@@ -401,31 +401,31 @@ func withoutNamed[M ~map[string]V, V any](files M, gaps []report.Gap) M {
 	return rest
 }
 
-// promisedDespite returns what a restore still owes after warning that it may not have used the newest backup. Such a
+// requiredDespite returns what a restore still owes after warning that it may not have used the newest backup. Such a
 // gap names no file, so it excuses none: each folder must be complete, in some state that it once had. If the only
 // doubt is damage, the intact disks also keep their promises.
-func (w *world) promisedDespite(gaps []report.Gap, folders []string, results []fileSet) floors {
-	promised := floors{}
+func (w *world) requiredDespite(gaps []report.Gap, folders []string, results []fileSet) savedVersions {
+	promised := savedVersions{}
 	if !hasGap(gaps, "unconfirmed", "other machine") && !w.copiedDamage {
-		promised = w.promised(func(d *drive) bool { return d.plugged && !d.damaged })
+		promised = w.savedOn(func(d *drive) bool { return d.plugged && !d.damaged })
 	}
 
-	promised.raise(w.closestStates(w.reachable(), gaps, folders, results))
+	promised.raise(w.closestStates(w.savedOnline(), gaps, folders, results))
 	return promised
 }
 
 // closestStates returns, of all states of each folder, the one from which the results lack the fewest files. It leaves
 // out the files that are not saved, or that a gap names.
-func (w *world) closestStates(saved floors, gaps []report.Gap, folders []string, results []fileSet) floors {
-	states := floors{}
+func (w *world) closestStates(saved savedVersions, gaps []report.Gap, folders []string, results []fileSet) savedVersions {
+	states := savedVersions{}
 	for _, folder := range folders {
-		var closest floors
+		var closest savedVersions
 		fewest := math.MaxInt
-		for _, m := range w.moments {
-			owed := withoutNamed(m.promises(folder), gaps)
-			maps.DeleteFunc(owed, func(path string, _ int) bool { return saved[path] == 0 || partOf(path) != "" })
-			if missing := len(w.unsatisfied(owed, results)); len(owed) > 0 && missing < fewest {
-				closest, fewest = owed, missing
+		for _, m := range w.states {
+			required := withoutNamed(m.versionsIn(folder), gaps)
+			maps.DeleteFunc(required, func(path string, _ int) bool { return saved[path] == 0 || flakyPathOf(path) != "" })
+			if missing := len(w.unsatisfied(required, results)); len(required) > 0 && missing < fewest {
+				closest, fewest = required, missing
 			}
 		}
 		states.raise(closest)
@@ -448,29 +448,29 @@ func (w *world) follow(command string) []report.Gap {
 	args := splitCommand(command + " --json")
 	r := w.coffer(args...)
 	r.name = "the advice"
-	gaps, _ := w.judgeGaps(r)
+	gaps, _ := w.checkGaps(r)
 	if slices.Contains(args, "--to") {
 		return gaps
 	}
 
 	if slices.Contains(args, "--at") {
-		w.noteReplaced(r)
+		w.recordReplaced(r)
 	}
 
-	// The user knows now which files were left out, and does without them.
+	// The user knows now which files were skipped, and does without them.
 	for _, g := range gaps {
-		if command := adviceToDecline.FindStringSubmatch(g.Hint.String()); g.Kind == "withheld" && command != nil {
+		if command := dismissCommand.FindStringSubmatch(g.Hint.String()); g.Kind == "skipped" && command != nil {
 			w.coffer(splitCommand(command[1])...)
 		}
 	}
-	if w.seat == w.pc {
-		w.adopt()
+	if w.active == w.pc {
+		w.acceptRestored()
 	}
 	return gaps
 }
 
-// noteReplaced records the files that a restore has moved to Replaced, and has named in its result.
-func (w *world) noteReplaced(r reply) {
+// recordReplaced records the files that a restore has moved to Replaced, and has named in its result.
+func (w *world) recordReplaced(r commandResult) {
 	var result app.RestoreResult
 	w.decode(r, &result)
 	for _, restored := range result.Restored {
@@ -479,50 +479,50 @@ func (w *world) noteReplaced(r reply) {
 			name := filepath.Base(moved.To)
 			for path, data := range w.readFiles(filepath.Dir(moved.To), name) {
 				from := moved.From + strings.TrimPrefix(path, name)
-				w.seat.replaced[from] = append(w.seat.replaced[from], data)
+				w.active.replaced[from] = append(w.active.replaced[from], data)
 			}
 		}
 	}
 }
 
-// judgeRounded compares two restores between which only the times of the files were rounded.
-func (w *world) judgeRounded(before, after reply) {
+// checkRounded compares two restores between which only the times of the files were rounded.
+func (w *world) checkRounded(before, after commandResult) {
 	if hasGap(w.gaps(after), "newer") && !hasGap(w.gaps(before), "newer") {
-		w.complain("a rounded time counts as a newer version", "%s", after)
+		w.failf("a rounded time counts as a newer version", "%s", after)
 	}
 }
 
-// judgeUndo requires that the user has exactly the files from before a restore.
-func (w *world) judgeUndo(before fileSet) {
+// checkUndo requires that the user has exactly the files from before a restore.
+func (w *world) checkUndo(before fileSet) {
 	if now := w.observe().files; !maps.Equal(now, before) {
-		w.complain("restore --undo leaves other files", "%.20v, not %.20v", now, before)
+		w.failf("restore --undo leaves other files", "%.20v, not %.20v", now, before)
 	}
 }
 
-// judgeVisit complains if reading on the machine p has left a trace.
-func (w *world) judgeVisit(p *pc, writes int) {
+// checkReadOnly fails if reading on the machine p has left a trace.
+func (w *world) checkReadOnly(p *pc, writes int) {
 	if writes > 0 {
-		w.complain("a visit writes to a target", "%d times", writes)
+		w.failf("a read-only session writes to a target", "%d times", writes)
 	}
 
 	_, err := os.Stat(p.settingsFile())
 	if !errors.Is(err, fs.ErrNotExist) {
 		w.must(err)
-		w.complain("a visit sets the machine up", "%s exists", p.settingsFile())
+		w.failf("a read-only session sets the machine up", "%s exists", p.settingsFile())
 	}
 }
 
-// inherited splits the path of a file that the heirs have got into the place of its home folder, and the rest.
-var inherited = regexp.MustCompile(`^(.*?)/((?:docs|pics)/.*)$`)
+// restoredPath splits the path of a file that the heirs have got into the place of its home folder, and the rest.
+var restoredPath = regexp.MustCompile(`^(.*?)/((?:docs|pics)/.*)$`)
 
-// judgeInheritance judges the files that coffer-restore has written from a disk.
-func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
+// checkStandaloneRestore checks the files that coffer-restore has written from a disk.
+func (w *world) checkStandaloneRestore(r commandResult, written fileSet, d *drive) {
 	hasDamage := d.damaged || w.copiedDamage
 
-	lacksFiles := w.lacksBackupOn(d) || (w.accident && (w.missedVersions(d) || w.hadTwin))
-	neverRestored := w.explainsUnrestored() && strings.Contains(r.stdout, "previous machine")
-	olderKey := len(w.papers) > 1 && strings.Contains(r.stdout, "has an older key")
-	hadUnread := w.hadUnread() || strings.Contains(r.stdout, "on laptop 2") && w.everUnread()
+	lacksFiles := w.lacksBackupOn(d) || (w.accident && (w.lacksLaterVersions(d) || w.retiredWasUsed))
+	neverRestored := w.explainsUnrestored() && strings.Contains(r.stdout, "previous computer")
+	olderKey := len(w.paperKeys) > 1 && strings.Contains(r.stdout, "has an older key")
+	hadUnread := w.hadUnreadable() || strings.Contains(r.stdout, "on laptop 2") && w.everUnreadable()
 	w.requireCause(r, hasDamage || lacksFiles || neverRestored || olderKey || w.interrupted() || w.hasNested() || hadUnread)
 	if r.status != exitOK && len(written) == 0 {
 		w.requireCause(r, hasDamage || len(d.saved) == 0)
@@ -531,7 +531,7 @@ func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 
 	homes := map[string]fileSet{"": {}}
 	for path, data := range written {
-		parts := inherited.FindStringSubmatch(path)
+		parts := restoredPath.FindStringSubmatch(path)
 		if parts == nil {
 			continue
 		}
@@ -552,21 +552,21 @@ func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 			return
 		}
 		var named []report.Gap
-		for _, line := range unwritten.FindAllStringSubmatch(r.stdout, -1) {
+		for _, line := range notRestoredLine.FindAllStringSubmatch(r.stdout, -1) {
 			named = append(named, report.Gap{Paths: []string{line[1]}})
 		}
 		folders = slices.DeleteFunc(folders, func(folder string) bool { return !strings.Contains(r.stdout, "~/"+folder+" on ") })
 		promised = w.closestStates(d.saved, named, folders, results)
 	}
-	w.judgeFiles(r.name, promised, folders, results...)
+	w.checkFiles(r.name, promised, folders, results...)
 }
 
-// unwritten matches a line of coffer-restore about a file that it could not restore.
-var unwritten = regexp.MustCompile(`(?m)^✗ (/[^:]+): `)
+// notRestoredLine matches a line of coffer-restore about a file that it could not restore.
+var notRestoredLine = regexp.MustCompile(`(?m)^✗ (/[^:]+): `)
 
-// missedVersions reports whether another disk has a later edition of a file than d.
-func (w *world) missedVersions(d *drive) bool {
-	for path, sequence := range w.promised(func(other *drive) bool { return other.used }) {
+// lacksLaterVersions reports whether another disk has a later version of a file than d.
+func (w *world) lacksLaterVersions(d *drive) bool {
+	for path, sequence := range w.savedOn(func(other *drive) bool { return other.used }) {
 		if sequence > d.saved[path] {
 			return true
 		}
@@ -581,71 +581,71 @@ func (w *world) lacksBackupOn(d *drive) bool {
 
 // Oracle 3: the past is as it was.
 
-// judgeRestoreAt requires a state that the folder had until at, and that is not older than a backup that must exist.
-func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time, available []*madeBackup) {
+// checkRestoreAt requires a state that the folder had until at, and that is not older than a backup that must exist.
+func (w *world) checkRestoreAt(r commandResult, got fileSet, folder string, at time.Time, available []*reportedBackup) {
 	end := at.Truncate(time.Second).Add(time.Second)
-	var latest *madeBackup
+	var latest *reportedBackup
 	oldest := -1
 	for _, b := range available {
 		if b.folder == folder && b.at.Before(end) && (latest == nil || !b.at.Before(latest.at)) {
-			latest, oldest = b, b.moment.index
+			latest, oldest = b, b.state.index
 		}
 	}
 
 	gaps := w.gaps(r)
 	if r.status != exitOK && len(gaps) == 0 {
 		// If the folder's first backup is dated later, the others can be dated earlier only because of the clock.
-		first := slices.IndexFunc(available, func(b *madeBackup) bool { return b.folder == folder })
-		w.requireCause(r, oldest < 0 || !available[first].at.Before(end) || w.twin() || w.anyDrive((*drive).isDamaged))
+		first := slices.IndexFunc(available, func(b *reportedBackup) bool { return b.folder == folder })
+		w.requireCause(r, oldest < 0 || !available[first].at.Before(end) || w.retiredBackupIsNewest() || w.anyDrive((*drive).isDamaged))
 		return
 	}
 	if oldest >= 0 {
-		w.requireCauses(r, slices.DeleteFunc(slices.Clone(gaps), func(g report.Gap) bool { return isAboutThePast(g.Kind) }))
+		w.requireCauses(r, slices.DeleteFunc(slices.Clone(gaps), func(g report.Gap) bool { return causeMayHaveEnded(g.Kind) }))
 	}
-	moments := w.momentsAt(folder, end, oldest, available)
-	if len(gaps) > 0 || w.twin() {
-		moments = append(moments, w.momentsAt(folder, end, 0, available)...)
+	candidates := w.statesAt(folder, end, oldest, available)
+	if len(gaps) > 0 || w.retiredBackupIsNewest() {
+		candidates = append(candidates, w.statesAt(folder, end, 0, available)...)
 	}
 	if slices.ContainsFunc(gaps, isAboutClock) {
-		moments = append(moments, w.momentsAt(folder, end, 0, nil)...)
+		candidates = append(candidates, w.statesAt(folder, end, 0, nil)...)
 	}
 
 	var states []fileSet
-	for _, m := range moments {
-		states = append(states, withoutNamed(m.files.own(folder), gaps))
+	for _, m := range candidates {
+		states = append(states, withoutNamed(m.files.backedUpWith(folder), gaps))
 	}
 	mayLackFiles := hasGap(gaps, "unfinished", "no backup") || w.wasInterrupted(end)
-	if !isOneOf(withoutNamed(got.own(folder), gaps), states, mayLackFiles || w.busyFileWaited) {
-		w.complain("restore --at gives a state that the folder did not have then", "%.20v at %s", got, at)
+	if !isOneOf(withoutNamed(got.backedUpWith(folder), gaps), states, mayLackFiles || w.busyFileWaited) {
+		w.failf("restore --at gives a state that the folder did not have then", "%.20v at %s", got, at)
 	}
 }
 
-// momentsAt returns the moments that can pass for the time just before end, from the one with the index oldest on.
+// statesAt returns the states that can pass for the time just before end, from the one with the index oldest on.
 //
-// If the clock was set back, later moments also have earlier times. They count only until the next backup that is dated
-// after end, or if the clock showed a time between that of the oldest moment and end.
-func (w *world) momentsAt(folder string, end time.Time, oldest int, available []*madeBackup) (moments []*moment) {
+// If the clock was set back, later states also have earlier times. They count only until the next backup that is dated
+// after end, or if the clock showed a time between that of the oldest state and end.
+func (w *world) statesAt(folder string, end time.Time, oldest int, available []*reportedBackup) (candidates []*machineState) {
 	oldest = max(oldest, 0)
-	surelyLater := len(w.moments)
+	surelyLater := len(w.states)
 	for _, b := range slices.Backward(available) {
-		if b.folder == folder && !b.at.Before(end) && b.moment.index >= oldest {
-			surelyLater = b.moment.index
+		if b.folder == folder && !b.at.Before(end) && b.state.index >= oldest {
+			surelyLater = b.state.index
 		}
 	}
 
-	for _, m := range w.moments {
-		between := !m.at.Before(w.moments[oldest].at) && w.clockBack
+	for _, m := range w.states {
+		between := !m.at.Before(w.states[oldest].at) && w.clockBack
 		if m.at.Before(end) && (between || oldest <= m.index && m.index <= surelyLater) {
-			moments = append(moments, m)
+			candidates = append(candidates, m)
 		}
 	}
-	return moments
+	return candidates
 }
 
 func isAboutClock(g report.Gap) bool { return strings.Contains(g.Text, "clock was set back") }
 
-// isAboutThePast reports whether a kind of gap can have a cause that has ended since the restored time.
-func isAboutThePast(kind report.GapKind) bool {
+// causeMayHaveEnded reports whether a kind of gap can have a cause that has ended since the restored time.
+func causeMayHaveEnded(kind report.GapKind) bool {
 	return kind == "no backup" || kind == "deleted" || kind == "ransomware"
 }
 
@@ -664,71 +664,71 @@ func isOneOf(files fileSet, states []fileSet, mixed bool) bool {
 	return true
 }
 
-// judgeRestoreByID requires that a backup that must exist is exactly as it was made.
-func (w *world) judgeRestoreByID(r reply, got fileSet, b *madeBackup) {
+// checkRestoreByID requires that a backup that must exist is exactly as it was made.
+func (w *world) checkRestoreByID(r commandResult, got fileSet, b *reportedBackup) {
 	gaps := w.gaps(r)
 	w.requireCauses(r, gaps)
 
 	// After two machines have continued the same backups, the other one's need --from.
-	needsFrom := w.hadTwin && b.maker != w.pc && r.status == exitUsage
+	needsFrom := w.retiredWasUsed && b.pc != w.pc && r.status == exitUsage
 	w.requireCause(r, w.drive(b.disk).damaged || len(gaps) > 0 || needsFrom)
 	if r.status != exitOK && len(gaps) == 0 {
 		return // it has failed outright, and claims nothing
 	}
 
-	want := withoutNamed(b.moment.files.own(b.folder), gaps)
-	if !maps.Equal(withoutNamed(got.own(b.folder), gaps), want) {
-		w.complain("a backup is restored as something else", "%.20v, not %.20v", got, want)
+	want := withoutNamed(b.state.files.backedUpWith(b.folder), gaps)
+	if !maps.Equal(withoutNamed(got.backedUpWith(b.folder), gaps), want) {
+		w.failf("a backup is restored as something else", "%.20v, not %.20v", got, want)
 	}
-	w.judgeParts(r, got, b.folder, b.moment)
+	w.checkFlakyPaths(r, got, b.folder, b.state)
 }
 
-// judgeFound requires that found contains each version of a file that is in a backup that must exist.
-func (w *world) judgeFound(path string, found []string) {
-	if w.twin() || w.anyDrive((*drive).isDamaged) {
+// checkFound requires that found contains each version of a file that is in a backup that must exist.
+func (w *world) checkFound(path string, found []string) {
+	if w.retiredBackupIsNewest() || w.anyDrive((*drive).isDamaged) {
 		return
 	}
 
-	for _, b := range w.available() {
-		data := b.moment.files[path]
-		if data != "" && b.moment.promises(b.folder)[path] > 0 && !slices.Contains(found, data) {
-			w.complain("find and restore miss a version", "%s is %.20q in %s on %s, but they give %.20q", path, data, b.id, b.disk, found)
+	for _, b := range w.requiredBackups() {
+		data := b.state.files[path]
+		if data != "" && b.state.versionsIn(b.folder)[path] > 0 && !slices.Contains(found, data) {
+			w.failf("find and restore miss a version", "%s is %.20q in %s on %s, but they give %.20q", path, data, b.id, b.disk, found)
 		}
 	}
 }
 
-// judgeKept requires that a disk has each backup that must stay. If [keep] was applied just now, it must have no other
-// backup of this machine and its present key.
-func (w *world) judgeKept(d *drive, applied bool) {
+// checkRetention requires that a disk has each backup that must stay. If [keep] was applied just now, it must have no other
+// backup of this machine and its current key.
+func (w *world) checkRetention(d *drive, applied bool) {
 	listed := w.listBackups(d)
-	othersMayStay := !applied || w.massChange || w.clockBack || len(w.papers) > 1 || len(w.unreported(d.name)) > 0
+	othersMayStay := !applied || w.massChange || w.clockBack || len(w.paperKeys) > 1 || len(w.unreported(d.name)) > 0
 	for _, b := range w.backups {
-		if b.disk != d.name || b.abandoned {
+		if b.disk != d.name || b.mayBeDeleted {
 			continue
 		}
 
-		isListed := slices.ContainsFunc(listed, func(c history.Changed) bool { return c.ID == b.id })
+		isListed := slices.ContainsFunc(listed, func(c catalog.ChangeSet) bool { return c.ID == b.id })
 		switch mustStay := w.mustStay(b); {
 		case mustStay && !isListed && !w.exists(b):
-			w.complain("a promised backup is deleted", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
-		case !mustStay && isListed && b.maker == w.pc && !othersMayStay:
-			w.complain("an expired backup stays", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
+			w.failf("a promised backup is deleted", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
+		case !mustStay && isListed && b.pc == w.pc && !othersMayStay:
+			w.failf("an expired backup stays", "%s of %s from %s on %s", b.id, b.folder, b.at, b.disk)
 		}
 	}
 }
 
 // exists reports whether a backup can be named. The history leaves out some backups with an older key.
-func (w *world) exists(b *madeBackup) bool {
+func (w *world) exists(b *reportedBackup) bool {
 	return w.coffer("forget", "--dry-run", "--target", b.disk, b.id).status == exitOK
 }
 
 // Oracle 4: the status is true.
 
-// lastingFault is the time after which each fault must be bad.
-const lastingFault = 2*time.Hour + 5*time.Minute
+// failureDeadline is the time after which each failure must make the status bad.
+const failureDeadline = 2*time.Hour + 5*time.Minute
 
-// judgeStatus judges the status of a service that has run for some time without a change. It reports whether it is ✓.
-func (w *world) judgeStatus(quiet time.Duration) (good bool) {
+// checkStatus checks the status of a service that has run for some time without a change. It reports whether it is ✓.
+func (w *world) checkStatus(quiet time.Duration) (good bool) {
 	st := w.readStatus()
 
 	// The service looks for problems once a minute, so its last ping may be about an earlier status.
@@ -737,66 +737,66 @@ func (w *world) judgeStatus(quiet time.Duration) (good bool) {
 		st = w.readStatus()
 	}
 	if folder := w.wrongPing(st); folder != "" {
-		w.complain("a ping disagrees with the status", "%s: %s", folder, st.Headline)
+		w.failf("a ping disagrees with the status", "%s: %s", folder, st.Headline)
 	}
 
 	for _, p := range st.Problems {
 		if p.Severity == problem.Error && !w.explainsProblem(p) {
-			w.complain(fmt.Sprintf("status has the problem %q without a cause", p.Kind), "%s", p.Text)
+			w.failf(fmt.Sprintf("status has the problem %q without a cause", p.Kind), "%s", p.Text)
 		}
 	}
 
-	w.judgeMentioned(st.Problems)
+	w.checkStatusMentions(st.Problems)
 
-	sign := st.Headline.Sign()
-	if fault := w.lastingFault(); quiet >= lastingFault && fault != "" && sign != "!" {
-		w.complain("a lasting fault is not bad", "%s, but the status is: %s %s", fault, sign, st.Headline)
+	sign := st.Headline.Symbol()
+	if condition := w.persistentFailure(); quiet >= failureDeadline && condition != "" && sign != "!" {
+		w.failf("a persistent failure does not make the status bad", "%s, but the status is: %s %s", condition, sign, st.Headline)
 	}
-	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksPart() {
-		w.complain("status is pending without a cause", "%s %s", sign, st.Headline)
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksFlakyPath() {
+		w.failf("status is pending without a cause", "%s %s", sign, st.Headline)
 	}
 	if sign == "✓" {
 		for _, f := range st.Folders {
-			w.somewhere.raise(w.observe().promises(strings.TrimPrefix(f.Name, "~/")))
+			w.savedOnAnyDisk.raise(w.observe().versionsIn(strings.TrimPrefix(f.Name, "~/")))
 		}
 	}
 	return sign == "✓"
 }
 
-// judgeLetter requires that a file which the user has just saved is on each sound disk, unless the backups of its
+// checkSavedPromptly requires that a file which the user has just saved is on each healthy disk, unless the backups of its
 // folder fail. A busy file must not make the status pending.
-func (w *world) judgeLetter(letter string) {
+func (w *world) checkSavedPromptly(letter string) {
 	want := w.observe().files[letter]
 	st := w.readStatus()
 	for _, t := range st.Targets {
 		d := w.drive(t.Name)
 		failed := slices.ContainsFunc(t.Backups, func(b daemon.BackupStatus) bool { return b.Failures > 0 })
-		if d.faulty() || failed {
+		if d.isFailing() || failed {
 			continue
 		}
 
 		r := w.coffer("restore", "~/"+letter, "--target", d.name, "--to", "-")
 		if r.stdout != want {
-			w.complain("a busy file delays a letter", "%s on %s: %s", letter, d.name, r)
+			w.failf("a busy file delays a letter", "%s on %s: %s", letter, d.name, r)
 		}
 	}
 
-	sign := st.Headline.Sign()
-	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksPart() {
-		w.complain("a busy file makes the status pending", "%s %s", sign, st.Headline)
+	sign := st.Headline.Symbol()
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksFlakyPath() {
+		w.failf("a busy file makes the status pending", "%s %s", sign, st.Headline)
 	}
 }
 
-// judgeHang requires that no command has waited for the share, and that the status names it.
-func (w *world) judgeHang(took time.Duration) {
+// checkHang requires that no command has waited for the share, and that the status names it.
+func (w *world) checkHang(took time.Duration) {
 	if took >= longestHang {
-		w.complain("a command waits for a share that hangs", "the user has waited for %s", took)
+		w.failf("a command waits for a share that hangs", "the user has waited for %s", took)
 	}
 
 	st := w.readStatus()
-	named := slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Name == nas && t.Silent })
-	if !named || st.Headline.Sign() == "✓" {
-		w.complain("status hides a share that hangs", "%s", w.coffer("status"))
+	named := slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Name == nas && t.Unresponsive })
+	if !named || st.Headline.Symbol() == "✓" {
+		w.failf("status hides a share that hangs", "%s", w.coffer("status"))
 	}
 }
 
@@ -804,10 +804,10 @@ func (w *world) judgeHang(took time.Duration) {
 func (w *world) readStatus() *daemon.Status {
 	text := w.coffer("status")
 	asJSON := w.coffer("status", "--json")
-	var result status
+	var result statusResult
 	w.decode(asJSON, &result)
 	if result.Service == nil {
-		w.complain("the service does not answer", "%s", asJSON)
+		w.failf("the service does not answer", "%s", asJSON)
 	}
 
 	type forms struct {
@@ -825,8 +825,8 @@ func (w *world) readStatus() *daemon.Status {
 	}
 
 	got := forms{status: text.status, statusWithJSON: asJSON.status, ok: result.OK, metric: w.readMetric("coffer_verdict")}
-	if got != want || sign != result.Service.Headline.Sign() {
-		w.complain("the forms of the status disagree", "%+v, but the text is: %s", got, text)
+	if got != want || sign != result.Service.Headline.Symbol() {
+		w.failf("the forms of the status disagree", "%+v, but the text is: %s", got, text)
 	}
 	return result.Service
 }
@@ -861,7 +861,7 @@ func (w *world) wrongPing(st *daemon.Status) string {
 		if last == "" && w.bothInUse {
 			continue
 		}
-		if bad && last != "/ping/fail" || st.Headline.Sign() == "✓" && last != "/ping" {
+		if bad && last != "/ping/fail" || st.Headline.Symbol() == "✓" && last != "/ping" {
 			return folder
 		}
 	}
@@ -876,36 +876,36 @@ func (w *world) explainsProblem(p problem.Problem) bool {
 	case "ransomware":
 		return w.explainsAlert()
 	case "endpoint", "objects":
-		return w.explainsEndpointFault() || w.bucket.refused
+		return w.explainsEndpointFailure() || w.bucket.refused
 	case "vault":
 		return w.explainsVaultProblem()
 	case "sheet":
 		return w.explainsMissingSheet()
 	case "unreadable":
-		return w.lacksPart() || w.hadUnread() && w.anyDrive((*drive).faulty)
+		return w.lacksFlakyPath() || w.hadUnreadable() && w.anyDrive((*drive).isFailing)
 	case "missing disk":
-		return slices.ContainsFunc(parts, func(part string) bool {
-			return names(p.Text, part) && (w.lacks(part) || w.wasUnread(part) && (w.picsAway || w.anyDrive((*drive).faulty)))
+		return slices.ContainsFunc(flakyPaths, func(flaky string) bool {
+			return mentionsPath(p.Text, flaky) && (w.lacks(flaky) || w.wasUnreadable(flaky) && (w.picsUnmounted || w.anyDrive((*drive).isFailing)))
 		})
 	case "unrestored":
 		return w.explainsUnrestored()
 	case "damage":
 		return w.drive(p.Target).damaged
 	case "backups deleted":
-		return w.drive(p.Target).damaged || w.hadTwin || w.theft
+		return w.drive(p.Target).damaged || w.retiredWasUsed || w.theft
 	}
 	return false
 }
 
-// lastingFault describes a fault that keeps changes from a disk that is plugged in, or returns "".
-func (w *world) lastingFault() string {
+// persistentFailure describes a failure that keeps changes from a disk that is plugged in, or returns "".
+func (w *world) persistentFailure() string {
 	now := w.observe()
 	for _, d := range w.drives {
 		switch {
 		case !d.plugged:
 		case w.dumpFails && w.hasFolder(dumpName):
 			return "the dump fails"
-		case w.picsAway && d.saved["pics/keep"] > 0:
+		case w.picsUnmounted && d.saved["pics/keep"] > 0:
 			return "pics is not mounted"
 		case d.full && d.saved["docs/a"] < now.current["docs/a"] && w.differsFromSaved("docs/a", d):
 			return d.name + " is full"
@@ -914,41 +914,41 @@ func (w *world) lastingFault() string {
 	return ""
 }
 
-// differsFromSaved reports whether the last edition of a file is new to a disk.
+// differsFromSaved reports whether the last version of a file is new to a disk.
 func (w *world) differsFromSaved(path string, d *drive) bool {
-	return len(w.unreported(d.name)) == 0 && !slices.ContainsFunc(w.editions[path], func(e edition) bool {
+	return len(w.unreported(d.name)) == 0 && !slices.ContainsFunc(w.versions[path], func(e fileVersion) bool {
 		return e.sequence == d.saved[path] && e.data == w.observe().files[path]
 	})
 }
 
-// judgeRecoveryAfterTick requires that a recovery has no gap that the status could have known.
-func (w *world) judgeRecoveryAfterTick(r reply) {
+// checkRecoveryAfterOK requires that a recovery has no gap that the status could have known.
+func (w *world) checkRecoveryAfterOK(r commandResult) {
 	for _, g := range w.gaps(r) {
 		unknowable := g.Kind == "offline" || w.anyDrive((*drive).isDamaged)
 
 		// The status is about this machine. The replaced one may have saved other files since.
-		aboutTwin := g.Kind == "other machine" && w.hadTwin
+		aboutRetired := g.Kind == "other machine" && w.retiredWasUsed
 
 		// A deletion or a dismissed alert leaves the status good, but each restore runs its own check.
 		ownCheck := g.Kind == "deleted" || g.Kind == "ransomware"
-		if !unknowable && !aboutTwin && !ownCheck {
-			w.complain(fmt.Sprintf("status shows ✓, but recover has the gap %q", g.Kind), "%s", g.Text)
+		if !unknowable && !aboutRetired && !ownCheck {
+			w.failf(fmt.Sprintf("status shows ✓, but recover has the gap %q", g.Kind), "%s", g.Text)
 		}
 	}
 }
 
-// ownersLine begins the settings of each story. It sets a default, so no encoder would write it.
-const ownersLine = "vault.card_apart = false # the owner's comment\n"
+// commentedSetting starts the settings of each story. It sets a default, so no encoder would write it.
+const commentedSetting = "vault.card_apart = false # the owner's comment\n"
 
-// judgeComment complains if a command has changed or moved the owner's line in a settings file.
-func (w *world) judgeComment(r reply, file string) {
+// checkComment fails if a command has changed or moved the owner's line in a settings file.
+func (w *world) checkComment(r commandResult, file string) {
 	text, err := os.ReadFile(file)
 	if r.name == "setup" || errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 
 	w.must(err)
-	if !strings.HasPrefix(string(text), ownersLine) {
-		w.complain("after "+r.name+", the comment in the settings is lost", "%s", text)
+	if !strings.HasPrefix(string(text), commentedSetting) {
+		w.failf("after "+r.name+", the comment in the settings is lost", "%s", text)
 	}
 }

@@ -2,7 +2,7 @@
 
 package main
 
-// The verbs and oracles for undoing an attack or a deletion. They compare every file with the record.
+// The verbs and oracles for undoing an attack or a deletion. They compare every file with the model.
 
 import (
 	"fmt"
@@ -40,11 +40,11 @@ func (w *world) encryptEverything(n int) {
 		return
 	}
 
-	before := w.observe().files.own(pics)
+	before := w.observe().files.backedUpWith(pics)
 	lastGood := time.Now()
 	w.sleep(2 * time.Second)
-	w.noteAccident(slices.Collect(maps.Keys(before)))
-	var last reply
+	w.recordAccident(slices.Collect(maps.Keys(before)))
+	var last commandResult
 	for _, inHidden := range []bool{true, false} {
 		for i, path := range slices.Sorted(maps.Keys(before)) {
 			if strings.Contains(path, "/.") == inHidden {
@@ -56,24 +56,24 @@ func (w *world) encryptEverything(n int) {
 	}
 
 	command := w.requireNotice(last, "ransomware")
-	w.judgeAlert()
+	w.checkAlert()
 	switch n {
 	case 0, 1:
 	case 2:
 		w.dismiss(0)
-		w.judgeNoAlert()
+		w.checkNoAlert()
 	case 3, 4, 5:
 		w.rewindWith(command, pics, before)
-		w.judgeNoAlert()
+		w.checkNoAlert()
 	case 6, 7:
 		w.rewindWith([]string{"restore", "~/" + pics, "--at", lastGood.Format(time.DateTime), "--exact"}, pics, before)
-		w.judgeNoAlert()
+		w.checkNoAlert()
 	default:
-		w.withoutTrace(func() {
+		w.withDiskCopies(func() {
 			p, r := w.recover()
-			w.judgeRestore(r, p.home, docs, pics)
+			w.checkRestore(r, p.home, docs, pics)
 			if !hasGap(w.gaps(r), "unconfirmed", "no backup") {
-				w.judgeSameFiles("recover and its advice", w.readFiles(p.home, pics).own(pics), before)
+				w.checkSameFiles("recover and its advice", w.readFiles(p.home, pics).backedUpWith(pics), before)
 			}
 		})
 	}
@@ -88,11 +88,11 @@ func (w *world) undelete(n int) {
 
 	w.startService()
 	w.sleep(3 * time.Minute)
-	sign := w.readStatus().Headline.Sign()
+	sign := w.readStatus().Headline.Symbol()
 	w.stopService()
 
-	before, photos := w.observe().files.own(pics), w.photos()
-	w.noteAccident(photos)
+	before, photos := w.observe().files.backedUpWith(pics), w.photos()
+	w.recordAccident(photos)
 	for _, photo := range photos {
 		w.write(photo, "")
 	}
@@ -100,22 +100,22 @@ func (w *world) undelete(n int) {
 
 	w.startService()
 	w.sleep(pick(n, 3*time.Minute, 17*time.Minute))
-	if st := w.readStatus(); sign == "✓" && st.Headline.Sign() != sign {
-		w.complain("a deletion changes the status", "%s", st.Headline)
+	if st := w.readStatus(); sign == "✓" && st.Headline.Symbol() != sign {
+		w.failf("a deletion changes the status", "%s", st.Headline)
 	}
 	w.stopService()
 
 	r := w.coffer(append(command, "--json")...)
-	w.judgeGaps(r)
+	w.checkGaps(r)
 	w.touched(pics)
-	w.judgeSameFiles("restore --missing", w.observe().files.own(pics), before)
-	w.keepFiles(pics)
+	w.checkSameFiles("restore --missing", w.observe().files.backedUpWith(pics), before)
+	w.acceptFiles(pics)
 }
 
 // isReadyForAccident makes a backup, and reports whether the story is so simple that coffer must notice an accident in
 // pics and know the right snapshot to return to.
 func (w *world) isReadyForAccident() bool {
-	complicated := w.accidents > 0 || w.clockBack || w.hadTwin || w.picsAway || w.hadUnread() || w.copiedDamage
+	complicated := w.accidents > 0 || w.clockBack || w.retiredWasUsed || w.picsUnmounted || w.hadUnreadable() || w.copiedDamage
 	if complicated || w.anyDrive((*drive).isDamaged) || !isIn(w.album, pics) || w.photos() == nil {
 		return false
 	}
@@ -127,19 +127,19 @@ func (w *world) isReadyForAccident() bool {
 }
 
 // requireNotice returns the command that a backup's notice of this kind suggests. The backup must have succeeded.
-func (w *world) requireNotice(r reply, kind report.GapKind) []string {
+func (w *world) requireNotice(r commandResult, kind report.GapKind) []string {
 	w.requireCause(r, false)
 	for _, notice := range w.notices(r) {
-		if command := restoreAdvice.FindStringSubmatch(notice.Hint.String()); notice.Kind == kind && command != nil {
+		if command := restoreCommand.FindStringSubmatch(notice.Hint.String()); notice.Kind == kind && command != nil {
 			return strings.Fields(command[1])
 		}
 	}
-	w.complain("a backup does not notice "+string(kind), "%s", r)
+	w.failf("a backup does not notice "+string(kind), "%s", r)
 	return nil
 }
 
 // notices returns the warnings of a backup that do not make it incomplete.
-func (w *world) notices(r reply) (all []report.Gap) {
+func (w *world) notices(r commandResult) (all []report.Gap) {
 	var result app.BackupResult
 	w.decode(r, &result)
 	for _, s := range result.Backups {
@@ -150,14 +150,14 @@ func (w *world) notices(r reply) (all []report.Gap) {
 	return all
 }
 
-// judgeAlert requires that an open alert makes the status bad, and that no backup of pics expires.
-func (w *world) judgeAlert() {
+// checkAlert requires that an open alert makes the status bad, and that no backup of pics expires.
+func (w *world) checkAlert() {
 	w.startService()
 	w.sleep(10 * time.Second)
 	st := w.readStatus()
 	isAlert := func(p problem.Problem) bool { return p.Kind == "ransomware" && p.Severity == problem.Error }
-	if st.Headline.Sign() != "!" || !slices.ContainsFunc(st.Problems, isAlert) {
-		w.complain("status hides the ransomware alert", "%s", st.Headline)
+	if st.Headline.Symbol() != "!" || !slices.ContainsFunc(st.Problems, isAlert) {
+		w.failf("status hides the ransomware alert", "%s", st.Headline)
 	}
 	w.stopService()
 
@@ -166,17 +166,17 @@ func (w *world) judgeAlert() {
 	for _, t := range result.Targets {
 		for _, b := range t.Deleted {
 			if b.Folder == "~/"+pics {
-				w.complain("a backup expires during an alert", "%s on %s", b.ID, t.Target)
+				w.failf("a backup expires during an alert", "%s on %s", b.ID, t.Target)
 			}
 		}
 	}
 }
 
-// judgeNoAlert requires that an answered alert is closed, and that the next backup does not reopen it.
-func (w *world) judgeNoAlert() {
+// checkNoAlert requires that an answered alert is closed, and that the next backup does not reopen it.
+func (w *world) checkNoAlert() {
 	w.backup()
 	if r := w.coffer("status"); strings.Contains(r.stdout, "look encrypted") {
-		w.complain("an answered alert stays open", "%s", r)
+		w.failf("an answered alert stays open", "%s", r)
 	}
 }
 
@@ -185,11 +185,11 @@ func (w *world) explainsAlert() bool {
 	return w.gainedNoise(w.dismissedAt) || (w.dismissalAhead && w.gainedNoise(0))
 }
 
-// gainedNoise reports whether a file has turned into noise after the moment with this index.
+// gainedNoise reports whether a file has turned into noise after the state with this index.
 func (w *world) gainedNoise(since int) bool {
-	for i := since + 1; i < len(w.moments); i++ {
-		for path, data := range w.moments[i].files {
-			if isNoise(data) && w.moments[i-1].files[path] != data {
+	for i := since + 1; i < len(w.states); i++ {
+		for path, data := range w.states[i].files {
+			if isNoise(data) && w.states[i-1].files[path] != data {
 				return true
 			}
 		}
@@ -197,12 +197,12 @@ func (w *world) gainedNoise(since int) bool {
 	return false
 }
 
-// earlierBackup chooses one of the backups that must exist, or nil if a restore in place cannot be judged exactly.
-func (w *world) earlierBackup(n int) *madeBackup {
-	available := slices.DeleteFunc(w.available(), func(b *madeBackup) bool {
-		return w.drive(b.disk).damaged || len(b.moment.unread) > 0 || b.folder == inner
+// earlierBackup chooses one of the backups that must exist, or nil if a restore in place cannot be checked exactly.
+func (w *world) earlierBackup(n int) *reportedBackup {
+	available := slices.DeleteFunc(w.requiredBackups(), func(b *reportedBackup) bool {
+		return w.drive(b.disk).damaged || len(b.state.unreadable) > 0 || b.folder == nestedFolder
 	})
-	if len(available) == 0 || w.picsAway || w.hasUnread() {
+	if len(available) == 0 || w.picsUnmounted || w.hasUnreadable() {
 		return nil
 	}
 
@@ -219,17 +219,17 @@ func (w *world) rewind(n int) {
 
 	command := []string{"restore", "~/" + b.folder, "--target", b.disk, "--at", b.id, "--exact"}
 	if n%2 == 0 {
-		w.rewindWith(command, b.folder, b.moment.files.own(b.folder))
+		w.rewindWith(command, b.folder, b.state.files.backedUpWith(b.folder))
 		return
 	}
 
 	before := w.observe().files
-	w.judgeGaps(w.coffer(append(command, "--json")...))
+	w.checkGaps(w.coffer(append(command, "--json")...))
 	w.touched(b.folder)
 	if !maps.Equal(w.observe().files, before) {
-		w.mustType("restore", "--undo")
+		w.mustRun("restore", "--undo")
 		w.touched(b.folder)
-		w.judgeUndo(before)
+		w.checkUndo(before)
 	}
 }
 
@@ -237,18 +237,18 @@ func (w *world) rewind(n int) {
 // had before must be in its place or in Replaced.
 func (w *world) rewindWith(command []string, folder string, want fileSet) {
 	before := w.observe().files
-	w.judgeGaps(w.coffer(append(command, "--json")...))
+	w.checkGaps(w.coffer(append(command, "--json")...))
 	w.touched(folder)
 
 	after := w.observe().files
-	w.judgeSameFiles("restore --exact", after.own(folder), want)
+	w.checkSameFiles("restore --exact", after.backedUpWith(folder), want)
 	contents := slices.Collect(maps.Values(after))
 	for path, data := range before {
 		if !slices.Contains(contents, data) {
-			w.complain("restore --exact destroys a file", "%s was %.20q", path, data)
+			w.failf("restore --exact destroys a file", "%s was %.20q", path, data)
 		}
 	}
-	w.keepFiles(folder)
+	w.acceptFiles(folder)
 }
 
 // restoreMissing brings back the files of a backup that no longer exist. It must not touch the others, and it must
@@ -259,62 +259,62 @@ func (w *world) restoreMissing(n int) {
 		return
 	}
 
-	// The record leaves out the busy log.
+	// The model ignores the busy log.
 	hasLog := func() bool { return disk.Exists(filepath.Join(w.pc.home, busyLog)) }
 	hadLog := hasLog()
 	before := w.observe().files
 	r := w.coffer("restore", "--json", "~/"+b.folder, "--target", b.disk, "--at", b.id, "--missing")
-	gaps, _ := w.judgeGaps(r)
+	gaps, _ := w.checkGaps(r)
 	w.touched(b.folder)
 	after := w.observe().files
 
-	want := b.moment.files.own(b.folder)
-	if withholdsGit(gaps) {
+	want := b.state.files.backedUpWith(b.folder)
+	if skipsGit(gaps) {
 		maps.DeleteFunc(want, func(path, _ string) bool { return isIn(path, gitFolder) })
 	}
-	maps.Copy(want, before.own(b.folder))
-	w.judgeSameFiles("restore --missing", after.own(b.folder), want)
+	maps.Copy(want, before.backedUpWith(b.folder))
+	w.checkSameFiles("restore --missing", after.backedUpWith(b.folder), want)
 
 	// For a predecessor's backup, it is a success to have found that nothing is missing.
-	if maps.Equal(after, before) && hasLog() == hadLog && len(gaps) == 0 && b.maker == w.pc {
-		w.complain("restore --missing succeeds without writing anything", "%s", r)
+	if maps.Equal(after, before) && hasLog() == hadLog && len(gaps) == 0 && b.pc == w.pc {
+		w.failf("restore --missing succeeds without writing anything", "%s", r)
 	}
 	for _, path := range w.paths() {
 		if before[path] == "" && after[path] != "" && !isNoise(after[path]) {
-			w.intend(path, after[path])
+			w.recordEdit(path, after[path])
 			w.partlyUndone = w.partlyUndone || w.destroyed[path] > 0
 			w.restoredCopies = w.restoredCopies || slices.Contains(slices.Collect(maps.Values(before)), after[path])
 		}
 	}
 
 	// By choosing one of a previous machine's backups, the user declines its later ones, except on offline disks.
-	if b.maker != w.pc && w.partlyRecovered {
-		w.declineRest(b.folder)
+	if b.pc != w.pc && w.partlyRecovered {
+		w.declineOtherVersions(b.folder)
 	}
 }
 
-// withholdsGit reports whether a restore has left out the files of the Git repository.
-func withholdsGit(gaps []report.Gap) bool {
-	return slices.ContainsFunc(gaps, func(g report.Gap) bool { return g.Kind == "withheld" && strings.Contains(g.Text, gitFolder) })
+// skipsGit reports whether a restore has skipped the files of the Git repository.
+func skipsGit(gaps []report.Gap) bool {
+	return slices.ContainsFunc(gaps, func(g report.Gap) bool { return g.Kind == "skipped" && strings.Contains(g.Text, gitFolder) })
 }
 
-// judgeSameFiles requires that two states of a folder are equal, apart from Replaced and the later work.
-func (w *world) judgeSameFiles(who string, got, want fileSet) {
+// checkSameFiles requires that two states of a folder are equal, apart from Replaced and the later work.
+func (w *world) checkSameFiles(who string, got, want fileSet) {
 	all := maps.Clone(got)
 	maps.Copy(all, want)
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		if got[path] != want[path] && !strings.Contains(path, "/Replaced/") && !strings.Contains(path, "/Later work ") {
-			w.complain("after "+who+", a file differs", "%s is %.20q, not %.20q", path, got[path], want[path])
+			w.failf("after "+who+", a file differs", "%s is %.20q, not %.20q", path, got[path], want[path])
 		}
 	}
 }
 
-// keepFiles records that the user wants a folder as it is now.
-func (w *world) keepFiles(folder string) {
+// acceptFiles records that the user wants a folder as it is now.
+func (w *world) acceptFiles(folder string) {
 	files := w.observe().files
 	for _, path := range w.paths() {
 		if isIn(path, folder) && w.readable(path) {
-			w.intend(path, files[path])
+			w.recordEdit(path, files[path])
 		}
 	}
 }
@@ -322,10 +322,10 @@ func (w *world) keepFiles(folder string) {
 // isLeftToUser reports whether a file was destroyed by an accident for which coffer owes no correct advice. Its
 // warnings are heuristics that look back 30 days and name a single snapshot, so they must be right only for a single
 // recent accident with all disks at hand. Otherwise, the user picks the time, which the other oracles check.
-func (w *world) isLeftToUser(path string, floor int) bool {
+func (w *world) isLeftToUser(path string, lastSaved int) bool {
 	const lookback = 30 * 24 * time.Hour
 	simple := w.accidents == 1 && time.Since(w.accidentAt) < lookback && !w.clockBack && !w.partlyRecovered &&
-		!w.anyDrive((*drive).inDrawer) && !w.anyDrive((*drive).isDamaged) && !w.historyShortened &&
+		!w.anyDrive((*drive).isOffline) && !w.anyDrive((*drive).isDamaged) && !w.historyShortened &&
 		!w.partlyUndone && !w.restoredCopies
-	return floor <= w.destroyed[path] && !simple
+	return lastSaved <= w.destroyed[path] && !simple
 }

@@ -19,33 +19,33 @@ import (
 // that the gap does not name. Each story contains a real cause for its gap, so only the dropped file is wrong.
 func TestOraclesNoticeBrokenRestore(t *testing.T) {
 	const damagedDisk = "backup, edit 4, backup, rot, "
-	damagedFile := report.Gap{Kind: "damage", Text: "~/docs/a is missing.", Paths: []string{"/home/docs/a"}}
+	damageGap := report.Gap{Kind: "damage", Text: "~/docs/a is missing.", Paths: []string{"/home/docs/a"}}
 	tests := []struct {
 		story string
 		gap   report.Gap
 	}{
-		{damagedDisk + "restore", damagedFile},
+		{damagedDisk + "restore", damageGap},
 		{damagedDisk + "restore", report.Gap{Kind: "damage", Text: "There may have been a newer backup: it is corrupt."}},
 		{"backup, newkey, restore", report.Gap{Kind: "unconfirmed", Text: "A backup has an older key, so it was not used."}},
 		{"backup, lose, twin, restore", report.Gap{Kind: "other machine", Text: "laptop may have newer files."}},
-		{damagedDisk + "edit, backup, byid", damagedFile},
-		{damagedDisk + "edit, backup, at", damagedFile},
+		{damagedDisk + "edit, backup, byid", damageGap},
+		{damagedDisk + "edit, backup, at", damageGap},
 	}
 
-	teller := newTeller(t)
+	runner := newStoryRunner(t)
 	for _, tt := range tests[:need.Rounds(1, len(tests))] {
-		tell := func(dropped ...string) *complaint {
-			if tt.gap.Equal(damagedFile) {
+		play := func(dropped ...string) *violation {
+			if tt.gap.Equal(damageGap) {
 				dropped = append(dropped, "a")
 			}
-			teller.sabotage = func(r *reply) { breakRestore(t, r, tt.gap, dropped) }
-			return teller.tell(parseStory(t, tt.story+", end"), io.Discard).complaint
+			runner.sabotage = func(r *commandResult) { breakRestore(t, r, tt.gap, dropped) }
+			return runner.run(parseStory(t, tt.story+", end"), io.Discard).violation
 		}
 
-		if found := tell(); found != nil {
+		if found := play(); found != nil {
 			t.Errorf("%s: an honest %q gap is rejected: %s", tt.story, tt.gap.Kind, found)
 		}
-		found := tell(".mail/inbox")
+		found := play(".mail/inbox")
 		if found == nil || !strings.Contains(found.kind, "restore") {
 			t.Errorf("%s: a %q gap excuses a file that it does not name: %v", tt.story, tt.gap.Kind, found)
 		}
@@ -53,7 +53,7 @@ func TestOraclesNoticeBrokenRestore(t *testing.T) {
 }
 
 // breakRestore deletes files that a restore of docs has written, and adds a gap to its reply.
-func breakRestore(t *testing.T, r *reply, gap report.Gap, dropped []string) {
+func breakRestore(t *testing.T, r *commandResult, gap report.Gap, dropped []string) {
 	var result app.RestoreResult
 	if r.name != "restore" || json.Unmarshal([]byte(r.stdout), &result) != nil {
 		return

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // sharingVerbs work on copies of the disks, so that the other oracles need no excuse.
@@ -33,9 +33,9 @@ func withSharing(seed uint64, s story) story {
 	return s
 }
 
-// intactDrive returns a connected target without faults, or nil.
+// intactDrive returns a healthy, connected target, or nil.
 func (w *world) intactDrive() *drive {
-	if i := slices.IndexFunc(w.drives, (*drive).isSound); i >= 0 {
+	if i := slices.IndexFunc(w.drives, (*drive).isHealthy); i >= 0 {
 		return w.drives[i]
 	}
 	return nil
@@ -48,20 +48,20 @@ func (w *world) shareDisk(int) {
 		return
 	}
 
-	w.withoutTrace(func() {
+	w.withDiskCopies(func() {
 		disk := w.path("media", d.name)
 		before := w.readFiles(disk, "coffer")
 		w.asHousemate(disk)
 		if !maps.Equal(before, w.readFiles(disk, "coffer")) {
-			w.complain("a second person changes the user's backups", "on %s", d.name)
+			w.failf("a second person changes the user's backups", "on %s", d.name)
 		}
 
 		p, r := w.recover()
-		w.judgeRestore(r, p.home, docs, pics)
+		w.checkRestore(r, p.home, docs, pics)
 	})
 }
 
-// asHousemate sets another person's computer up with a disk, and checks that they get exactly their own files back.
+// asHousemate sets another person's machine up with a disk, and checks that they get exactly their own files back.
 func (w *world) asHousemate(disk string) {
 	host := w.sim.Hostname()
 	snapshots := w.sim.storedSnapshots()
@@ -72,23 +72,23 @@ func (w *world) asHousemate(disk string) {
 	})
 
 	p := w.newPC()
-	w.sitAt(p)
+	w.switchTo(p)
 	w.must(os.Mkdir(filepath.Join(p.home, docs), 0o700))
 	w.must(os.WriteFile(filepath.Join(p.home, docs, "a"), []byte("the housemate's"), 0o600))
 	paper := filepath.Join(w.newFolder("paper"), "key")
-	w.mustType("setup", "--yes", "--folder", "~/docs", "--target", disk, "--paper-key", paper)
+	w.mustRun("setup", "--yes", "--folder", "~/docs", "--target", disk, "--paper-key", paper)
 
 	text, err := os.ReadFile(p.settingsFile())
 	w.must(err)
-	w.must(os.WriteFile(p.settingsFile(), append([]byte(ownersLine), text...), 0o600))
-	w.mustType("backup")
-	w.mustType("forget", "--now")
+	w.must(os.WriteFile(p.settingsFile(), append([]byte(commentedSetting), text...), 0o600))
+	w.mustRun("backup")
+	w.mustRun("forget", "--now")
 
 	next := w.newPC()
-	w.sitAt(next)
-	w.mustType("recover", "--yes", "--paper-key", paper)
+	w.switchTo(next)
+	w.mustRun("recover", "--yes", "--paper-key", paper)
 	if got := w.readFiles(next.home, docs, pics); !maps.Equal(got, w.readFiles(p.home, docs)) {
-		w.complain("a second person recovers the wrong files", "%v", got)
+		w.failf("a second person recovers the wrong files", "%v", got)
 	}
 }
 
@@ -96,14 +96,14 @@ func (w *world) asHousemate(disk string) {
 // selects whether the user copies the folder first, and whether the move is killed.
 func (w *world) moveToBiggerDisk(n int) {
 	d := w.intactDrive()
-	if d == nil || w.anyDrive((*drive).faulty) {
+	if d == nil || w.anyDrive((*drive).isFailing) {
 		return
 	}
 
-	w.withoutTrace(func() {
+	w.withDiskCopies(func() {
 		bigger := w.newFolder("bigger")
 		p, r := w.recover()
-		if r.status != exitOK || p.paper == "" {
+		if r.status != exitOK || p.paperKey == "" {
 			return
 		}
 		if n%2 == 1 {
@@ -116,28 +116,28 @@ func (w *world) moveToBiggerDisk(n int) {
 		want := w.restoreAll(p, d.name)
 		move := []string{"target", "move", d.name, bigger}
 		if n >= 4 {
-			w.sim.locked(func() { w.sim.deadAt = w.sim.writes + n - 3 })
+			w.sim.locked(func() { w.sim.killAt = w.sim.writes + n - 3 })
 			w.coffer(move...)
-			w.sim.locked(func() { w.sim.deadAt = 0 })
+			w.sim.locked(func() { w.sim.killAt = 0 })
 		}
 		if _, err := w.open(p).Target(d.name); err != nil {
 			move = []string{"backup"}
 		}
 		if r := w.coffer(move...); r.status != exitOK {
-			doubts := len(w.papers) > 1 && strings.Contains(r.String(), "with an older key")
+			unconfirmed := len(w.paperKeys) > 1 && strings.Contains(r.String(), "with an older key")
 			undated := w.theft && n%2 == 1 && strings.Contains(r.String(), "from before the theft")
-			w.requireCause(r, doubts || undated || strings.Contains(r.String(), "S3 endpoint"))
+			w.requireCause(r, unconfirmed || undated || strings.Contains(r.String(), "S3 endpoint"))
 			return
 		}
 
 		w.must(os.RemoveAll(w.path("media", d.name, "coffer")))
 		next := w.newPC()
-		w.sitAt(next)
-		w.mustType("recover", "--yes", "--target", bigger, "--paper-key", p.paper)
+		w.switchTo(next)
+		w.mustRun("recover", "--yes", "--target", bigger, "--paper-key", p.paperKey)
 		got := w.restoreAll(next, filepath.Base(bigger))
 		for backup, files := range want {
 			if !maps.Equal(got[backup], files) {
-				w.complain("a move loses a backup", "%s has %v, want %v", backup, got[backup], files)
+				w.failf("a move loses a backup", "%s has %v, want %v", backup, got[backup], files)
 			}
 		}
 	})
@@ -151,11 +151,11 @@ func (w *world) open(p *pc) *machine.Machine {
 
 // restoreAll returns the files of each complete backup of docs at a target, by the time of the backup.
 func (w *world) restoreAll(p *pc, target string) map[string]fileSet {
-	h, err := history.Open(context.Background(), w.open(p), history.From{Target: target})
+	h, err := catalog.Open(context.Background(), w.open(p), catalog.Query{Target: target})
 	w.must(err)
 
 	all := make(map[string]fileSet)
-	for _, s := range h.Main.Backups {
+	for _, s := range h.Primary.Snapshots {
 		if s.Source == "~/"+docs && !s.Incomplete {
 			to := w.newFolder("restored")
 			w.coffer("restore", s.Source, "--target", target, "--at", s.ID, "--to", to)

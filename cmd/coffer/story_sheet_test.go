@@ -2,11 +2,11 @@
 
 package main
 
-// This file contains the verbs of the recovery sheet, which run flows as the page does, and their oracles:
+// This file contains the verbs of the recovery sheet, which run flows as the web UI does, and their oracles:
 //
 //   - With a ✓ in the status, the newest page that the user has confirmed opens the backups.
-//   - The status is bad because of the sheet only if she has confirmed neither the present key nor the present card.
-//   - coffer accepts what she types from a new page, and tells no secret outside a question.
+//   - The status is bad because of the sheet only if they have confirmed neither the current key nor the current card.
+//   - coffer accepts what they type from a new page, and shows no secret outside a question.
 
 import (
 	"context"
@@ -30,9 +30,9 @@ import (
 var sheetVerbs = map[string]func(w *world, n int){
 	"end":      func(w *world, _ int) { w.end() },
 	"print":    (*world).printSheet,
-	"newsheet": (*world).replaceKeyOnPage,
-	"nopaper":  (*world).giveUpPaper,
-	"proof":    (*world).proveSheet,
+	"newsheet": (*world).replaceKeyInWebUI,
+	"nopaper":  (*world).usePasswordOnly,
+	"proof":    (*world).trySheet,
 }
 
 // withEpilogue continues one story of ten after its end, and each story with a vault. It has its own random numbers, so
@@ -58,12 +58,12 @@ func withEpilogue(seed uint64, s story) story {
 	return append(s, step{verb: "proof", n: random.IntN(10)})
 }
 
-// storyFrontend is the page, as the user of a story sees it.
+// storyFrontend is the web UI, as the user of a story sees it.
 type storyFrontend struct {
-	react  reacts
-	detour reaction // replaces her reaction to the screen with the index at, if this screen allows it
-	at     int
-	cancel func()
+	respond  responder
+	override response // replaces the user's response to the screen with the index at, if this screen allows it
+	at       int
+	cancel   func()
 
 	mu  sync.Mutex
 	run flowRun
@@ -72,24 +72,24 @@ type storyFrontend struct {
 func (f *storyFrontend) Tell(m ask.Message) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.run.Told = append(f.run.Told, m.String())
+	f.run.Messages = append(f.run.Messages, m.String())
 }
 
 func (f *storyFrontend) Progress(ask.Work) {}
 
-// Ask cancels the flow after a mistake, because the user would only repeat her answer.
+// Ask cancels the flow after an invalid answer, because the user would only repeat that answer.
 func (f *storyFrontend) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error) {
-	s := shownOf(screen)
+	s := screenDataOf(screen)
 	f.run.Screens = append(f.run.Screens, s)
 
-	var r reaction
+	var r response
 	switch {
 	case s.Mistake != "", len(f.run.Screens) > maxScreens:
 		r.Cancel = true
-	case len(f.run.Screens)-1 == f.at && (f.detour.Cancel || s.Back):
-		r = f.detour
+	case len(f.run.Screens)-1 == f.at && (f.override.Cancel || s.Back):
+		r = f.override
 	default:
-		r = f.react(s)
+		r = f.respond(s)
 	}
 
 	switch {
@@ -102,21 +102,21 @@ func (f *storyFrontend) Ask(_ context.Context, screen ask.Screen) (ask.Answer, e
 	return r.Answer, nil
 }
 
-// onPage runs a flow on the present machine. The digits 4 to 6 press Back at the second to fourth screen, and the
+// runFlow runs a flow on the current machine. The digits 4 to 6 press Back at the second to fourth screen, and the
 // digits 7 to 9 press Cancel at the first to third one.
-func (w *world) onPage(name string, do func(*app.App, context.Context) error, n int, react reacts) *flowRun {
+func (w *world) runFlow(name string, do func(*app.App, context.Context) error, n int, respond responder) *flowRun {
 	w.observe()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
-	frontend := &storyFrontend{react: react, at: -1, cancel: cancel}
+	frontend := &storyFrontend{respond: respond, at: -1, cancel: cancel}
 	switch {
 	case n >= 7:
 		frontend.at = n - 7
-		frontend.detour.Cancel = true
+		frontend.override.Cancel = true
 	case n >= 4:
 		frontend.at = n - 3
-		frontend.detour.Back = true
+		frontend.override.Back = true
 	}
 
 	err := app.Flow(os.Getenv("COFFER_CONFIG"), do)(ctx, frontend)
@@ -126,36 +126,36 @@ func (w *world) onPage(name string, do func(*app.App, context.Context) error, n 
 		status, hint := explain(err)
 		run.Status, run.Hint = status, hint.String()
 	}
-	if errors.Is(err, ask.ErrGaps) {
+	if errors.Is(err, ask.ErrIncomplete) {
 		run.Status = exitIncomplete
 	}
 	w.commands++
-	fmt.Fprintf(w.transcript, "on the page: %s\n%s\n[status %d]\n", name, run.words(), run.Status)
+	fmt.Fprintf(w.transcript, "in the web UI: %s\n%s\n[status %d]\n", name, run.visibleText(), run.Status)
 	w.sleep(0)
 
 	if len(run.Screens) > maxScreens {
-		w.complain(name+" never stops asking", "%s", run.words())
+		w.failf(name+" never stops asking", "%s", run.visibleText())
 	}
 	return run
 }
 
-// desk is where the user prints or writes the pages of one flow. She keeps a page only when she has typed from it.
-type desk struct {
+// sheetPrinter prints or writes the pages of one flow. The user keeps a page only after typing from it.
+type sheetPrinter struct {
 	byHand bool
 	page   printedPage
 	kept   []printedPage
 }
 
-// answers reacts to the screens of a page. It cancels at any other screen.
-func (d *desk) answers(s shown) reaction {
-	way := "print"
+// respond reacts to the screens of a page. It cancels at any other screen.
+func (d *sheetPrinter) respond(s screenData) response {
+	method := "print"
 	if d.byHand {
-		way = "write"
+		method = "write"
 	}
 
 	switch {
-	case s.offers(way):
-		return reaction{Answer: ask.Answer{way}}
+	case s.offers(method):
+		return response{Answer: ask.Answer{method}}
 	case len(s.Papers) > 0:
 		d.page = readPage(s.Papers[0].PDF)
 	case len(s.Secret) > 0:
@@ -163,31 +163,31 @@ func (d *desk) answers(s shown) reaction {
 		for _, line := range s.Secret {
 			d.page = append(d.page, line.Label, line.Text)
 		}
-		return reaction{}
+		return response{}
 	case len(s.Fields) == 0:
-		return cancels(s)
+		return cancelFlow(s)
 	}
 
 	d.kept = append(d.kept, d.page)
-	return d.page.answers(s)
+	return d.page.respond(s)
 }
 
-// judgeDesk requires that a flow has accepted the pages on the desk, and has not told their secrets.
-func (w *world) judgeDesk(name string, d *desk, run *flowRun) {
-	if slices.ContainsFunc(run.Screens, func(s shown) bool { return s.Mistake != "" }) {
-		w.complain(name+" refuses its own page", "%s", run.words())
+// checkSheets requires that a flow has accepted the pages that it printed, and has not revealed their secrets.
+func (w *world) checkSheets(name string, d *sheetPrinter, run *flowRun) {
+	if slices.ContainsFunc(run.Screens, func(s screenData) bool { return s.Mistake != "" }) {
+		w.failf(name+" refuses its own page", "%s", run.visibleText())
 	}
 
 	for _, page := range d.kept {
 		for secret := range strings.FieldsSeq(page.key() + page.after("Code")) {
-			if strings.Contains(run.words(), secret) {
-				w.complain(name+" tells a secret", "%s", run.words())
+			if strings.Contains(run.visibleText(), secret) {
+				w.failf(name+" reveals a secret", "%s", run.visibleText())
 			}
 		}
 	}
 }
 
-func (w *world) newestPaper() string { return w.papers[len(w.papers)-1] }
+func (w *world) newestPaperKey() string { return w.paperKeys[len(w.paperKeys)-1] }
 
 // keyIn returns the key in a file for --paper-key.
 func (w *world) keyIn(file string) seal.Key {
@@ -198,10 +198,10 @@ func (w *world) keyIn(file string) seal.Key {
 	return key
 }
 
-// printSheet prints a page again, or with an odd digit, writes it by hand. If she has the choice, the user takes the
+// printSheet prints a page again, or with an odd digit, writes it by hand. Given the choice, the user takes the
 // card with the digits 0, 1, 4, 5, 8 and 9.
 func (w *world) printSheet(n int) {
-	if w.pc.oldPaper {
+	if w.pc.hasOldKey {
 		return
 	}
 
@@ -212,18 +212,18 @@ func (w *world) printSheet(n int) {
 		}
 		return a.PrintSheet(ctx, m)
 	}
-	d := &desk{byHand: n%2 == 1}
-	run := w.onPage("key print", printSheet, n, func(s shown) reaction {
+	d := &sheetPrinter{byHand: n%2 == 1}
+	run := w.runFlow("key print", printSheet, n, func(s screenData) response {
 		if s.offers("card") {
-			return reaction{Answer: ask.Answer{pick(n/2, "card", "key")}}
+			return response{Answer: ask.Answer{pick(n/2, "card", "key")}}
 		}
-		return d.answers(s)
+		return d.respond(s)
 	})
-	w.judgeDesk("key print", d, run)
+	w.checkSheets("key print", d, run)
 	cancelled := n >= 7 && run.Status == exitInterrupted
-	spent := w.vault.spent() && run.Status == exitDestroyed
-	if run.Status != exitOK && !cancelled && !spent && !w.vault.down {
-		w.complain("key print fails without a cause", "%s", run.words())
+	exhausted := w.vault.triesExhausted() && run.Status == exitKeyDestroyed
+	if run.Status != exitOK && !cancelled && !exhausted && !w.vault.down {
+		w.failf("key print fails without a cause", "%s", run.visibleText())
 	}
 
 	for _, page := range d.kept {
@@ -231,30 +231,30 @@ func (w *world) printSheet(n int) {
 			w.keepCard(page.card())
 			continue
 		}
-		if page.key() != keyring.PaperText(w.keyIn(w.newestPaper())) {
-			w.complain("a new page has another key", "%s", run.words())
+		if page.key() != keyring.PaperText(w.keyIn(w.newestPaperKey())) {
+			w.failf("a new page has another key", "%s", run.visibleText())
 		}
-		w.pc.paper = w.newestPaper()
+		w.pc.paperKey = w.newestPaperKey()
 	}
 }
 
-// keepCard records a card that the user has confirmed on her machine. The service may have replaced a spent card.
+// keepCard records a card that the user has confirmed on their machine. The service may have replaced a spent card.
 func (w *world) keepCard(card string) {
 	v := &w.vault
 	switch {
-	case card == v.card && v.spent() && !v.down:
-		w.complain("coffer prints a card without tries", "%s", card)
-	case card == v.card, v.spent() && !v.down:
-		v.noteCard(card)
+	case card == v.card && v.triesExhausted() && !v.down:
+		w.failf("coffer prints a card without tries", "%s", card)
+	case card == v.card, v.triesExhausted() && !v.down:
+		v.recordCard(card)
 	case !v.down:
-		w.complain("the card has changed without a cause", "%s, not %s", card, v.card)
+		w.failf("the card has changed without a cause", "%s, not %s", card, v.card)
 	}
 	w.pc.card = card
 }
 
-// replaceKeyOnPage replaces the key of a user without a password. After Cancel, her old page must stay good.
-func (w *world) replaceKeyOnPage(n int) {
-	if w.pc.oldPaper || w.vault.joined[w.pc] {
+// replaceKeyInWebUI replaces the key of a user without a password. After Cancel, their old page must stay good.
+func (w *world) replaceKeyInWebUI(n int) {
+	if w.pc.hasOldKey || w.vault.joined[w.pc] {
 		return
 	}
 
@@ -266,51 +266,51 @@ func (w *world) replaceKeyOnPage(n int) {
 		_, err = a.ReplaceKey(ctx, m, new(app.ReplaceKeyOptions))
 		return err
 	}
-	d := &desk{byHand: n%2 == 1}
-	run := w.onPage("key replace", replace, n, func(s shown) reaction {
+	d := &sheetPrinter{byHand: n%2 == 1}
+	run := w.runFlow("key replace", replace, n, func(s screenData) response {
 		switch {
 		case s.Title == "Make a new key?":
-			return clicks("Yes")(s)
+			return click("Yes")(s)
 		case s.offers("no"):
-			return clicks("No")(s)
+			return click("No")(s)
 		}
-		return d.answers(s)
+		return d.respond(s)
 	})
-	w.judgeDesk("key replace", d, run)
+	w.checkSheets("key replace", d, run)
 
 	if len(d.kept) > 0 {
-		w.papers = append(w.papers, w.secretFile(d.kept[0].key()))
-		w.pc.paper = w.newestPaper()
+		w.paperKeys = append(w.paperKeys, w.secretFile(d.kept[0].key()))
+		w.pc.paperKey = w.newestPaperKey()
 	}
 }
 
-// giveUpPaper makes a new key that has only a password. The story still knows the key, so that the other verbs work. It
-// becomes the user's page if she prints it, or gets it for a recovery.
-func (w *world) giveUpPaper(int) {
-	if w.pc.oldPaper || !w.keepsPassword() || w.vault.down {
+// usePasswordOnly makes a new key that has only a password. The story still knows the key, so that the other verbs work. It
+// becomes the user's page if they print it, or get it for a recovery.
+func (w *world) usePasswordOnly(int) {
+	if w.pc.hasOldKey || !w.managesPassword() || w.vault.down {
 		return
 	}
 
-	password := w.inventPassword()
-	r := w.typePassword(password, "key", "replace")
-	w.requireCause(r, w.anyDrive((*drive).faulty))
+	password := w.newPassword()
+	r := w.runWithPassword(password, "key", "replace")
+	w.requireCause(r, w.anyDrive((*drive).isFailing))
 
 	key := keyring.At(w.settings().StateDir).Key()
-	w.papers = append(w.papers, w.secretFile(keyring.PaperText(key)))
-	w.notePassword(password, r)
+	w.paperKeys = append(w.paperKeys, w.secretFile(keyring.PaperText(key)))
+	w.recordPassword(password, r)
 }
 
-// explainsMissingSheet reports whether the user may have confirmed neither the present key nor the present card on her
+// explainsMissingSheet reports whether the user may have confirmed neither the current key nor the current card on their
 // machine. The service may have replaced a spent card.
 func (w *world) explainsMissingSheet() bool {
 	v := &w.vault
-	hasKey := w.pc.oldPaper || w.pc.paper == w.newestPaper()
-	hasCard := w.keepsPassword() && w.pc.card == v.card && !v.spent()
+	hasKey := w.pc.hasOldKey || w.pc.paperKey == w.newestPaperKey()
+	hasCard := w.managesPassword() && w.pc.card == v.card && !v.triesExhausted()
 	return !hasKey && !hasCard
 }
 
-// proveSheet looks at the status. If it shows ✓, the user opens the backups on another machine with her newest page.
-func (w *world) proveSheet(n int) {
+// trySheet looks at the status. If it shows ✓, the user opens the backups on another machine with their newest page.
+func (w *world) trySheet(n int) {
 	// A service asks the vault a minute after its start.
 	w.stopService()
 	w.startService()
@@ -319,68 +319,68 @@ func (w *world) proveSheet(n int) {
 
 	isMissing := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool { return p.Kind == "sheet" && p.Severity == problem.Error })
 	if isMissing && !w.explainsMissingSheet() {
-		w.complain(`status has the problem "sheet" without a cause`, "%s", w.coffer("status"))
+		w.failf(`status has the problem "sheet" without a cause`, "%s", w.coffer("status"))
 	}
 
-	// A disk with a fault may not have the newest key yet.
+	// A failing disk may not have the newest key yet.
 	switch {
-	case st.Headline.Sign() != "✓", w.pc.oldPaper, w.anyDrive((*drive).faulty):
-	case w.pc.paper == w.newestPaper():
-		w.withoutTrace(func() { w.recoverOnPage(n) })
+	case st.Headline.Symbol() != "✓", w.pc.hasOldKey, w.anyDrive((*drive).isFailing):
+	case w.pc.paperKey == w.newestPaperKey():
+		w.withDiskCopies(func() { w.recoverInWebUI(n) })
 	case !w.vault.down:
 		w.openWithCard()
 	}
 }
 
-// recoverOnPage recovers on a new machine with the user's newest key. After Cancel, she begins again.
-func (w *world) recoverOnPage(n int) {
+// recoverInWebUI recovers on a new machine with the user's newest key. After Cancel, they start again.
+func (w *world) recoverInWebUI(n int) {
 	p := w.newPC()
-	w.sitAt(p)
-	lines := keyring.Paper(w.keyIn(w.pc.paper))
+	w.switchTo(p)
+	lines := keyring.Paper(w.keyIn(w.pc.paperKey))
 	answers := script{
-		"How can you open":    clicks("My recovery sheet"),
-		"Type the key":        enters(lines[:]...),
-		"stolen?":             clicks("No"),
-		"Put your files back": clicks("Yes"),
+		"How can you open":    click("My recovery sheet"),
+		"Type the key":        enter(lines[:]...),
+		"stolen?":             click("No"),
+		"Put your files back": click("Yes"),
 
 		// The verb drill has the doubtful cases, such as several machines.
-		"": cancels,
+		"": cancelFlow,
 	}
-	react := func(s shown) reaction { return answers.find(s)(s) }
+	respond := func(s screenData) response { return answers.find(s)(s) }
 	recoverFlow := func(a *app.App, ctx context.Context) error {
 		_, err := a.Recover(ctx, new(app.RecoverOptions))
 		return err
 	}
 
-	run := w.onPage("recover", recoverFlow, n, react)
+	run := w.runFlow("recover", recoverFlow, n, respond)
 	if run.Status == exitInterrupted && n >= 7 && !w.isSetUp(p) {
-		run = w.onPage("recover", recoverFlow, 0, react)
+		run = w.runFlow("recover", recoverFlow, 0, respond)
 	}
 
-	typed := slices.ContainsFunc(run.Screens, func(s shown) bool { return strings.HasPrefix(s.Title, "Type the key") })
-	refused := slices.ContainsFunc(run.Screens, func(s shown) bool { return s.Mistake != "" })
+	typed := slices.ContainsFunc(run.Screens, func(s screenData) bool { return strings.HasPrefix(s.Title, "Type the key") })
+	refused := slices.ContainsFunc(run.Screens, func(s screenData) bool { return s.Mistake != "" })
 	if !typed || refused || run.Status == exitWrongKey {
-		w.complain("status shows ✓, but the newest key does not open the backups", "%s", run.words())
+		w.failf("status shows ✓, but the newest key does not open the backups", "%s", run.visibleText())
 	}
-	if strings.Contains(run.told(), ask.Tick+" Your files are back") {
-		w.judgeFiles("recover on the page", w.reachable(), []string{docs, pics}, w.readFiles(p.home, docs, pics))
+	if strings.Contains(run.messageText(), ask.CheckMark+" Your files are back") {
+		w.checkFiles("recover on the page", w.savedOnline(), []string{docs, pics}, w.readFiles(p.home, docs, pics))
 	}
 }
 
-// openWithCard lists the backups on a friend's machine, with the last card that the user has confirmed on her machine.
+// openWithCard lists the backups on a friend's machine, with the last card that the user has confirmed on their machine.
 func (w *world) openWithCard() {
 	v := &w.vault
-	w.sitAt(w.newPC())
+	w.switchTo(w.newPC())
 	r := w.coffer("history", "--card", w.secretFile(w.pc.card), "--password-file", w.secretFile(v.password))
-	w.sitAt(w.pc)
+	w.switchTo(w.pc)
 
-	if slices.Contains([]int{exitWrongKey, exitDestroyed, exitNoVault}, r.status) || w.pc.card == "" {
-		w.complain("status shows ✓, but the newest card does not open the backups", "%s", r)
+	if slices.Contains([]int{exitWrongKey, exitKeyDestroyed, exitVaultOffline}, r.status) || w.pc.card == "" {
+		w.failf("status shows ✓, but the newest card does not open the backups", "%s", r)
 	}
 	v.clearTries()
 }
 
 // offers reports whether s has a choice with this value.
-func (s shown) offers(value string) bool {
+func (s screenData) offers(value string) bool {
 	return slices.ContainsFunc(s.Choices, func(c ask.Choice) bool { return c.Value == value })
 }

@@ -4,7 +4,7 @@ package main
 
 // This file contains the verbs of passwords, cards and the vault, and their oracles:
 //
-//   - The present password and card open the backups, unless the card has had ten wrong tries.
+//   - The current password and card open the backups, unless the card has had ten wrong tries.
 //   - No other password or card opens anything.
 //   - The vault counts exactly the wrong tries that have reached it, and answers ten of them at most.
 //   - The status names wrong tries and outages, and is not ✓ for long if the tries are used up.
@@ -68,7 +68,7 @@ func verbNamed(name string) func(w *world, n int) {
 		return (*world).fillDisk
 	}
 	if name == newerVerb {
-		return (*world).meetNewer
+		return (*world).useNewerRelease
 	}
 	return vaultVerbs[name]
 }
@@ -95,10 +95,10 @@ func withVault(seed uint64, s story) story {
 
 // The server.
 
-// homeServer is the user's own server, which is a vault of one. It runs outside the bubbles, because its Raft would
+// storyServer is the user's own server, which is a vault of one. It runs outside the bubbles, because its Raft would
 // tick through months of fake time. The fake clock stands still while a request waits for the real socket, so no time
 // limit of the client can expire on a busy machine.
-type homeServer struct {
+type storyServer struct {
 	testing.TB // for package testvault, but with a folder and with cleanups that end with the story
 
 	dir      string
@@ -113,7 +113,7 @@ type homeServer struct {
 	ahead time.Duration // of the user's clock
 }
 
-var _ vaulttest.Env = (*homeServer)(nil)
+var _ vaulttest.Env = (*storyServer)(nil)
 
 // startServer starts a server if the story needs one. The caller must not be in a bubble.
 func (w *world) startServer(t *testing.T, s story) (stop func()) {
@@ -121,11 +121,11 @@ func (w *world) startServer(t *testing.T, s story) (stop func()) {
 		return func() {}
 	}
 
-	usualCost, usualMemory := client.Cost, protocol.CardMemory
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	usualCost, usualMemory := client.Argon2Cost, protocol.CardMemory
+	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 	protocol.CardMemory = 64
 
-	h := &homeServer{TB: t, dir: w.path("server"), calls: make(chan func()), returned: make(chan struct{})}
+	h := &storyServer{TB: t, dir: w.path("server"), calls: make(chan func()), returned: make(chan struct{})}
 	if err := os.MkdirAll(h.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +143,7 @@ func (w *world) startServer(t *testing.T, s story) (stop func()) {
 			h.returned <- struct{}{}
 		}
 	}()
-	w.vault = vaultRecord{home: h, joined: make(map[*pc]bool)}
+	w.vault = vaultModel{server: h, joined: make(map[*pc]bool)}
 	env.Set(struct {
 		*simulation
 		vaulttest.Env
@@ -154,23 +154,23 @@ func (w *world) startServer(t *testing.T, s story) (stop func()) {
 		for _, cleanup := range slices.Backward(h.cleanups) {
 			cleanup()
 		}
-		client.Cost = usualCost
+		client.Argon2Cost = usualCost
 		protocol.CardMemory = usualMemory
 	}
 }
 
-func (h *homeServer) TempDir() string { return h.dir }
+func (h *storyServer) TempDir() string { return h.dir }
 
-func (h *homeServer) Cleanup(cleanup func()) { h.cleanups = append(h.cleanups, cleanup) }
+func (h *storyServer) Cleanup(cleanup func()) { h.cleanups = append(h.cleanups, cleanup) }
 
 // outside runs call outside the bubble, and waits for it.
-func (h *homeServer) outside(call func()) {
+func (h *storyServer) outside(call func()) {
 	h.calls <- call
 	<-h.returned
 }
 
 // setClock gives the server the time of the story. If the user's clock has gone back, it is the wrong one.
-func (h *homeServer) setClock() {
+func (h *storyServer) setClock() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -182,7 +182,7 @@ func (h *homeServer) setClock() {
 	h.vault.SetTime(h.last)
 }
 
-func (h *homeServer) DialServer(ctx context.Context, host string, config *tls.Config) (net.Conn, error) {
+func (h *storyServer) DialServer(ctx context.Context, host string, config *tls.Config) (net.Conn, error) {
 	h.setClock()
 	socket, err := net.Dial("tcp", host)
 	if err != nil {
@@ -201,7 +201,7 @@ type withoutDeadline struct{ net.Conn }
 
 func (withoutDeadline) SetWriteDeadline(time.Time) error { return nil }
 
-// The record.
+// The model.
 
 // allowedTries is the number of wrong tries that the documents allow for a card.
 const allowedTries = 10
@@ -209,30 +209,30 @@ const allowedTries = 10
 // checkedWithin is the time in which a running service asks the vault.
 const checkedWithin = time.Hour + 2*time.Minute
 
-// vaultRecord is what the story knows about the user's last password.
-type vaultRecord struct {
-	home *homeServer
-	down bool
+// vaultModel is what the story knows about the user's last password.
+type vaultModel struct {
+	server *storyServer
+	down   bool
 
-	password string // "": she has never set one
+	password string // "": the user has never set one
 	card     string
-	papers   int // the number of paper keys when she set it
+	keyCount int // the number of paper keys when it was set
 	tries    int // wrong ones with this card, since they were last cleared
 
 	oldPasswords []string
 	oldCards     []string // of the same key
 
-	joined   map[*pc]bool // the machines that use the vault
-	mendedAt time.Time    // when the password has last begun to work again
+	joined       map[*pc]bool // the machines that use the vault
+	workingSince time.Time    // when the password has last started to work again
 
-	// keyFlags are the flags with which the user opens the backups on a new machine; nil: she takes the paper key.
+	// keyFlags are the flags with which the user opens the backups on a new machine; nil: they take the paper key.
 	keyFlags []string
 }
 
-func (v *vaultRecord) spent() bool { return v.tries >= allowedTries }
+func (v *vaultModel) triesExhausted() bool { return v.tries >= allowedTries }
 
-// noteCard records a card that coffer has shown. A new card has all tries.
-func (v *vaultRecord) noteCard(card string) {
+// recordCard records a card that coffer has shown. A new card has all tries.
+func (v *vaultModel) recordCard(card string) {
 	if card == v.card {
 		return
 	}
@@ -243,23 +243,25 @@ func (v *vaultRecord) noteCard(card string) {
 	v.clearTries()
 }
 
-func (v *vaultRecord) clearTries() {
-	if v.spent() {
-		v.mendedAt = time.Now()
+func (v *vaultModel) clearTries() {
+	if v.triesExhausted() {
+		v.workingSince = time.Now()
 	}
 	v.tries = 0
 }
 
 // hasPassword reports whether the password belongs to the newest key.
-func (w *world) hasPassword() bool { return w.vault.password != "" && w.vault.papers == len(w.papers) }
+func (w *world) hasPassword() bool {
+	return w.vault.password != "" && w.vault.keyCount == len(w.paperKeys)
+}
 
-// keepsPassword reports whether the user's machine looks after the password.
-func (w *world) keepsPassword() bool { return w.hasPassword() && w.vault.joined[w.pc] }
+// managesPassword reports whether the user's machine looks after the password.
+func (w *world) managesPassword() bool { return w.hasPassword() && w.vault.joined[w.pc] }
 
 // explainsVaultProblem reports whether the password did not work when the service may have asked last.
 func (w *world) explainsVaultProblem() bool {
 	v := &w.vault
-	return v.down || v.spent() || time.Since(v.mendedAt) < checkedWithin
+	return v.down || v.triesExhausted() || time.Since(v.workingSince) < checkedWithin
 }
 
 // secretFile returns a new file with a password, a card or a line.
@@ -269,14 +271,14 @@ func (w *world) secretFile(text string) string {
 	return file
 }
 
-// inventPassword returns a strong password that nobody has used before.
-func (w *world) inventPassword() string {
+// newPassword returns a strong password that nobody has used before.
+func (w *world) newPassword() string {
 	w.sequence++
 	return fmt.Sprint("violet-umbrella-and-a-stapler-", w.sequence)
 }
 
 // cardIn returns the card in the JSON result of a command, or "".
-func (w *world) cardIn(r reply) string {
+func (w *world) cardIn(r commandResult) string {
 	var result struct{ Card string }
 	w.decode(r, &result)
 	return result.Card
@@ -284,28 +286,28 @@ func (w *world) cardIn(r reply) string {
 
 // The verbs of the user's machine.
 
-// typePassword types a command that sets a password. A machine without a vault also gets a line from the server.
-func (w *world) typePassword(password string, args ...string) reply {
+// runWithPassword types a command that sets a password. A machine without a vault also gets a line from the server.
+func (w *world) runWithPassword(password string, args ...string) commandResult {
 	v := &w.vault
 	args = append(args, "--json", "--password-file", w.secretFile(password))
 	if !v.joined[w.pc] {
-		v.home.setClock()
-		args = append(args, "--vault", w.secretFile(v.home.server.Pairing().String()))
+		v.server.setClock()
+		args = append(args, "--vault", w.secretFile(v.server.server.Pairing().String()))
 	}
 
 	r := w.coffer(args...)
 	if v.down && r.status == exitOK {
-		w.complain(r.name+" succeeds although the vault is unreachable", "%s", r)
+		w.failf(r.name+" succeeds although the vault is unreachable", "%s", r)
 	}
 	return r
 }
 
-// notePassword records that a command has set a password.
-func (w *world) notePassword(password string, r reply) {
+// recordPassword records that a command has set a password.
+func (w *world) recordPassword(password string, r commandResult) {
 	v := &w.vault
 	card := w.cardIn(r)
-	if card == "" || (card == v.card && v.spent()) {
-		w.complain("a new password has no card that works", "%s", r)
+	if card == "" || (card == v.card && v.triesExhausted()) {
+		w.failf("a new password has no card that works", "%s", r)
 	}
 
 	// The card of an older key still opens the older backups.
@@ -317,54 +319,54 @@ func (w *world) notePassword(password string, r reply) {
 		v.oldPasswords = append(v.oldPasswords, v.password)
 	}
 	v.password = password
-	v.papers = len(w.papers)
+	v.keyCount = len(w.paperKeys)
 	v.joined[w.pc] = true
 	w.pc.card = card
-	v.noteCard(card)
+	v.recordCard(card)
 	v.clearTries()
 }
 
-// setPassword sets or changes the password. The user need not know the old one, and neither does her machine.
+// setPassword sets or changes the password. The user need not know the old one, and neither does their machine.
 func (w *world) setPassword() {
-	if w.pc.oldPaper {
+	if w.pc.hasOldKey {
 		return
 	}
 
-	password := w.inventPassword()
-	r := w.typePassword(password, "password")
+	password := w.newPassword()
+	r := w.runWithPassword(password, "password")
 	w.requireCause(r, w.vault.down)
 	if r.status == exitOK {
-		w.notePassword(password, r)
+		w.recordPassword(password, r)
 	}
 }
 
 // replaceKeyAndPassword makes a new key with a paper and a password.
 func (w *world) replaceKeyAndPassword(int) {
-	if w.pc.oldPaper {
+	if w.pc.hasOldKey {
 		return
 	}
 
-	password := w.inventPassword()
+	password := w.newPassword()
 	paper := filepath.Join(w.newFolder("paper"), "key")
-	r := w.typePassword(password, "key", "replace", "--paper-key", paper)
+	r := w.runWithPassword(password, "key", "replace", "--paper-key", paper)
 	if w.vault.down {
 		return
 	}
-	w.requireCause(r, w.anyDrive((*drive).faulty))
-	w.papers = append(w.papers, paper)
-	w.pc.paper = paper
-	w.notePassword(password, r)
+	w.requireCause(r, w.anyDrive((*drive).isFailing))
+	w.paperKeys = append(w.paperKeys, paper)
+	w.pc.paperKey = paper
+	w.recordPassword(password, r)
 }
 
 // getCard prints the card, or with the flag --new-card, replaces it.
 func (w *world) getCard(flag string) {
-	if !w.keepsPassword() {
+	if !w.managesPassword() {
 		return
 	}
 
 	v := &w.vault
 	r := w.coffer("password", flag, "--json")
-	w.requireCause(r, v.down || (flag == "--card" && v.spent()))
+	w.requireCause(r, v.down || (flag == "--card" && v.triesExhausted()))
 	if r.status != exitOK {
 		return
 	}
@@ -381,35 +383,35 @@ func (w *world) getCard(flag string) {
 	// After ten tries, the service may have replaced the card.
 	switch renew := flag == "--new-card"; {
 	case renew && (card == v.card || v.down):
-		w.complain("--new-card succeeds, but the old card stays", "%s", r)
-	case card == v.card && v.spent() && !v.down:
-		w.complain("coffer shows a card without tries", "%s", r)
-	case !renew && card != v.card && !v.spent():
-		w.complain("the card has changed without a cause", "%s, not %s", card, v.card)
+		w.failf("--new-card succeeds, but the old card stays", "%s", r)
+	case card == v.card && v.triesExhausted() && !v.down:
+		w.failf("coffer shows a card without tries", "%s", r)
+	case !renew && card != v.card && !v.triesExhausted():
+		w.failf("the card has changed without a cause", "%s, not %s", card, v.card)
 	}
-	v.noteCard(card)
+	v.recordCard(card)
 	w.pc.card = card
 }
 
-// tryPassword lets the user test her memory. With an odd digit, she is wrong, which costs no try on her own machine.
+// tryPassword lets the user test their memory. With an odd digit, they are wrong, which costs no try on their own machine.
 func (w *world) tryPassword(n int) {
 	// During an outage, the right password clears the tries at a later time that the story does not know.
 	v := &w.vault
 	right := n%2 == 0
-	if !w.keepsPassword() || (right && v.down) {
+	if !w.managesPassword() || (right && v.down) {
 		return
 	}
 
 	if !right {
-		r := w.coffer("password", "--try", "--password-file", w.secretFile(w.inventPassword()))
+		r := w.coffer("password", "--try", "--password-file", w.secretFile(w.newPassword()))
 		if r.status != exitWrongKey {
-			w.complain(fmt.Sprintf("--try with a wrong password exits with %d", r.status), "%s", r)
+			w.failf(fmt.Sprintf("--try with a wrong password exits with %d", r.status), "%s", r)
 		}
 		return
 	}
 
-	w.mustType("password", "--try", "--password-file", w.secretFile(v.password))
-	if !v.spent() {
+	w.mustRun("password", "--try", "--password-file", w.secretFile(v.password))
+	if !v.triesExhausted() {
 		v.clearTries()
 	}
 }
@@ -418,22 +420,22 @@ func (w *world) tryPassword(n int) {
 func (w *world) toggleVault(n int) {
 	v := &w.vault
 	if v.down {
-		v.home.outside(v.home.server.Start)
+		v.server.outside(v.server.server.Start)
 		v.down = false
-		v.mendedAt = time.Now()
+		v.workingSince = time.Now()
 		return
 	}
 
-	v.home.outside(v.home.server.Stop)
+	v.server.outside(v.server.server.Stop)
 	v.down = true
 	if n%2 == 1 {
 		w.toggleVault(0)
 	}
 }
 
-// watchVault lets the service ask the vault, and judges the status. An outage lasts two days then.
+// watchVault lets the service ask the vault, and checks the status. An outage lasts two days then.
 func (w *world) watchVault(n int) {
-	if !w.keepsPassword() {
+	if !w.managesPassword() {
 		return
 	}
 
@@ -456,20 +458,20 @@ func (w *world) watchVault(n int) {
 	st := w.readStatus()
 	warns := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool {
 		// The user may have seen the new card, but not confirmed it.
-		return p.Kind == "vault" || (p.Kind == "sheet" && v.spent())
+		return p.Kind == "vault" || (p.Kind == "sheet" && v.triesExhausted())
 	})
 	if !warns && (v.down || v.tries > 0) {
-		w.complain("status hides an outage of the vault, or wrong tries", "%s", w.coffer("status"))
+		w.failf("status hides an outage of the vault, or wrong tries", "%s", w.coffer("status"))
 	}
 
 	// The user has a paper key, so an outage is only a warning.
-	if st.Headline.Sign() != "✓" || v.down {
+	if st.Headline.Symbol() != "✓" || v.down {
 		return
 	}
 
 	w.getCard("--card")
-	if v.spent() {
-		w.complain("status shows ✓, but the password does not work", "%s", w.coffer("status"))
+	if v.triesExhausted() {
+		w.failf("status shows ✓, but the password does not work", "%s", w.coffer("status"))
 	}
 	w.unlock(0)
 }
@@ -479,16 +481,16 @@ func (w *world) watchVault(n int) {
 // triesLeft matches the answer to a wrong password.
 var triesLeft = regexp.MustCompile(`(?i)wrong password\. (\S+)`)
 
-// knock tries a card and a password that must open nothing, on a new machine.
-func (w *world) knock(card, password string) {
+// tryWrongCredentials tries a card and a password that must open nothing, on a new machine.
+func (w *world) tryWrongCredentials(card, password string) {
 	p := w.newPC()
-	w.sitAt(p)
+	w.switchTo(p)
 	r := w.coffer("recover", "--json", "--yes", "--card", w.secretFile(card), "--password-file", w.secretFile(password))
-	w.judgeRefusal(r, card)
+	w.checkRefusal(r, card)
 	if len(w.readFiles(p.home, docs, pics)) > 0 || w.isSetUp(p) {
-		w.complain("a refused recovery leaves files or settings", "%s", r)
+		w.failf("a refused recovery leaves files or settings", "%s", r)
 	}
-	w.sitAt(w.pc)
+	w.switchTo(w.pc)
 }
 
 func (w *world) isSetUp(p *pc) bool {
@@ -500,21 +502,21 @@ func (w *world) isSetUp(p *pc) bool {
 	return true
 }
 
-// judgeRefusal judges a command whose card and password must open nothing, and counts its try.
-func (w *world) judgeRefusal(r reply, card string) {
+// checkRefusal checks a command whose card and password must open nothing, and counts its try.
+func (w *world) checkRefusal(r commandResult, card string) {
 	v := &w.vault
-	allowed := []int{exitWrongKey, exitDestroyed}
+	allowed := []int{exitWrongKey, exitKeyDestroyed}
 	if v.down {
-		allowed = []int{exitNoVault}
+		allowed = []int{exitVaultOffline}
 	}
 	if !slices.Contains(allowed, r.status) {
-		w.complain(fmt.Sprintf("a password that must not work exits with %d", r.status), "%s", r)
+		w.failf(fmt.Sprintf("a password that must not work exits with %d", r.status), "%s", r)
 	}
 
 	answer := triesLeft.FindStringSubmatch(r.String())
-	if v.down || v.spent() || card != v.card {
+	if v.down || v.triesExhausted() || card != v.card {
 		if answer != nil {
-			w.complain("the vault answers a guess that it must refuse", "after %d tries: %s", v.tries, r)
+			w.failf("the vault answers a guess that it must refuse", "after %d tries: %s", v.tries, r)
 		}
 		return
 	}
@@ -525,12 +527,12 @@ func (w *world) judgeRefusal(r reply, card string) {
 	}
 
 	v.tries++
-	if answer == nil || answer[1] != strconv.Itoa(allowedTries-v.tries) || v.spent() != (r.status == exitDestroyed) {
-		w.complain("the vault has another count of tries than the story", "try %d: %s", v.tries, r)
+	if answer == nil || answer[1] != strconv.Itoa(allowedTries-v.tries) || v.triesExhausted() != (r.status == exitKeyDestroyed) {
+		w.failf("the vault has another count of tries than the story", "try %d: %s", v.tries, r)
 	}
 }
 
-// guess lets a thief of the card, or the forgetful user, try wrong passwords. After the tenth, the right one is late.
+// guess lets an attacker with the card, or the forgetful user, try wrong passwords. After the tenth, the right one is late.
 func (w *world) guess(n int) {
 	v := &w.vault
 	if v.password == "" {
@@ -538,22 +540,22 @@ func (w *world) guess(n int) {
 	}
 
 	for range pick(n, 1, 2, 3, 5, 8, 9, 9, 10, 10, 12) {
-		w.knock(v.card, w.inventPassword())
+		w.tryWrongCredentials(v.card, w.newPassword())
 	}
-	if v.spent() {
-		w.knock(v.card, v.password)
+	if v.triesExhausted() {
+		w.tryWrongCredentials(v.card, v.password)
 	}
 }
 
-// useRevoked tries the present card with an old password. With an odd digit, it tries an old card with the present
+// useRevoked tries the current card with an old password. With an odd digit, it tries an old card with the current
 // password. It takes the other variant if only that is possible.
 func (w *world) useRevoked(n int) {
 	v := &w.vault
 	switch {
 	case len(v.oldCards) > 0 && (n%2 == 1 || len(v.oldPasswords) == 0):
-		w.knock(pick(n/2, v.oldCards...), v.password)
+		w.tryWrongCredentials(pick(n/2, v.oldCards...), v.password)
 	case len(v.oldPasswords) > 0:
-		w.knock(v.card, pick(n/2, v.oldPasswords...))
+		w.tryWrongCredentials(v.card, pick(n/2, v.oldPasswords...))
 	}
 }
 
@@ -565,10 +567,10 @@ func (w *world) unlock(n int) {
 	}
 
 	v := &w.vault
-	onDisks := n%5 == 4 && w.keepsPassword() && !v.down && !w.anyDrive((*drive).faulty) && !w.lacksBackup()
+	onDisks := n%5 == 4 && w.managesPassword() && !v.down && !w.anyDrive((*drive).isFailing) && !w.lacksBackup()
 	if onDisks {
 		w.getCard("--card")
-		onDisks = !v.spent()
+		onDisks = !v.triesExhausted()
 	}
 
 	v.keyFlags = []string{"--password-file", w.secretFile(v.password)}
@@ -579,31 +581,31 @@ func (w *world) unlock(n int) {
 	v.keyFlags = nil
 }
 
-// onNewPCWithPassword is like onNewPC, if the user wants to use her password. If p is nil, she needs the paper key.
-func (w *world) onNewPCWithPassword(args []string) (p *pc, r reply) {
+// onNewPCWithPassword is like onNewPC, if the user wants to use their password. If p is nil, they need the paper key.
+func (w *world) onNewPCWithPassword(args []string) (p *pc, r commandResult) {
 	v := &w.vault
 	if v.keyFlags == nil {
 		return nil, r
 	}
 
 	p = w.newPC()
-	w.sitAt(p)
+	w.switchTo(p)
 	r = w.coffer(slices.Concat(args, v.keyFlags)...)
 	v.keyFlags = nil
-	if v.down || v.spent() {
-		w.judgeRefusal(r, v.card)
+	if v.down || v.triesExhausted() {
+		w.checkRefusal(r, v.card)
 		return nil, r
 	}
-	if r.status == exitNoVault || r.status == exitDestroyed || triesLeft.MatchString(r.String()) {
-		w.complain("the vault refuses the right password", "after %d tries: %s", v.tries, r)
+	if r.status == exitVaultOffline || r.status == exitKeyDestroyed || triesLeft.MatchString(r.String()) {
+		w.failf("the vault refuses the right password", "after %d tries: %s", v.tries, r)
 	}
 
 	// A recovery replaces a card with which another machine has made tries.
 	if card := w.cardIn(r); card != "" {
 		if v.tries == 0 {
-			w.complain("the card has changed without a cause", "%s", r)
+			w.failf("the card has changed without a cause", "%s", r)
 		}
-		v.noteCard(card)
+		v.recordCard(card)
 	}
 	v.clearTries()
 	v.joined[p] = true
@@ -614,8 +616,8 @@ func (w *world) onNewPCWithPassword(args []string) (p *pc, r reply) {
 		return p, r
 	}
 	withPaper, again := w.onNewPC(args...)
-	if !withPaper.oldPaper && again.status != exitWrongKey && again.status != exitNoBackups {
-		w.complain("the paper key opens the backups, but the password does not", "%s", r)
+	if !withPaper.hasOldKey && again.status != exitWrongKey && again.status != exitNoBackups {
+		w.failf("the paper key opens the backups, but the password does not", "%s", r)
 	}
 	return withPaper, again
 }
@@ -625,7 +627,7 @@ func (w *world) endVault() {
 	if w.vault.down {
 		w.toggleVault(0)
 	}
-	if w.vault.spent() {
+	if w.vault.triesExhausted() {
 		w.getCard("--new-card")
 	}
 	w.unlock(0)

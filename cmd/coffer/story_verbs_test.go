@@ -19,33 +19,33 @@ import (
 
 	"coffer/app"
 	"coffer/internal/config"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // verbs contains all events of stories. The digit n selects a variant. A verb does nothing if it makes no sense
 // at its place in the story, so each list of steps is a story.
 var verbs = map[string]func(w *world, n int){
 	// The user works.
-	"edit":   func(w *world, n int) { w.edit(pick(n, everyday...)) },
-	"delete": func(w *world, n int) { w.set(pick(n, everyday...), "") },
-	"hidden": func(w *world, n int) { w.edit(pick(n, hidden...)) },
+	"edit":   func(w *world, n int) { w.edit(pick(n, everydayFiles...)) },
+	"delete": func(w *world, n int) { w.set(pick(n, everydayFiles...), "") },
+	"hidden": func(w *world, n int) { w.edit(pick(n, hiddenFiles...)) },
 	"link":   (*world).linkFolder,
 	"album":  (*world).workOnAlbum,
 	"grow":   (*world).growAlbum,
 	"move":   (*world).moveAlbum,
-	"tidy":   (*world).tidy,
+	"tidy":   (*world).toggleManagedFolder,
 	"busy":   (*world).writeNextToLog,
-	"sneak":  (*world).editWithoutTrace,
+	"sneak":  (*world).editKeepingTimes,
 	"round":  (*world).moveToCoarserDisk,
-	"jot":    func(w *world, n int) { w.edit(pick(n, inParts...)) },
-	"lock":   func(w *world, n int) { w.togglePart(pick(n, taxes, ledger)) },
+	"jot":    func(w *world, n int) { w.edit(pick(n, flakyFiles...)) },
+	"lock":   func(w *world, n int) { w.toggleReadable(pick(n, lockedFolder, lockedFile)) },
 	"crypt":  (*world).encryptOnPurpose,
 
 	// A program uses the S3 endpoint.
 	"object": (*world).changeObject,
 	"s3move": (*world).moveObjects,
 
-	// She backs up, and looks after the backups.
+	// The user backs up and maintains the backups.
 	"backup":  func(w *world, _ int) { w.backup() },
 	"name":    func(w *world, _ int) { w.backup("--keep", "named") },
 	"service": func(w *world, _ int) { w.serviceWanted = !w.serviceWanted },
@@ -54,7 +54,7 @@ var verbs = map[string]func(w *world, n int){
 	"dismiss": (*world).dismiss,
 	"status":  (*world).answerStatus,
 
-	// She changes the settings.
+	// The user changes the settings.
 	"nest":     (*world).nest,
 	"unnest":   (*world).unnest,
 	"target":   (*world).addTarget,
@@ -78,32 +78,32 @@ var verbs = map[string]func(w *world, n int){
 	"rotate":  (*world).rotate,
 	"full":    (*world).toggleFull,
 	"clone":   (*world).cloneDisk,
-	"rot":     (*world).rot,
-	"tear":    (*world).tearPack,
+	"rot":     (*world).flipByte,
+	"tear":    (*world).truncatePack,
 	"pull":    (*world).pullDuringBackup,
 	"hang":    (*world).hangShare,
 	"unmount": (*world).togglePics,
-	"card":    func(w *world, _ int) { w.togglePart(card) },
-	"eject":   func(w *world, _ int) { w.eject(card) },
-	"scrap":   (*world).scrapDisk,
-	"stick":   func(w *world, n int) { pick(n, w.togglePart, w.eject)(stick) },
+	"card":    func(w *world, _ int) { w.toggleReadable(sdCard) },
+	"eject":   func(w *world, _ int) { w.eject(sdCard) },
+	"scrap":   (*world).retireDisk,
+	"stick":   func(w *world, n int) { pick(n, w.toggleReadable, w.eject)(usbStick) },
 
 	// Accidents happen.
 	"kill":     (*world).killCommand,
 	"shutdown": (*world).shutDownDuringBackup,
-	"wipe":     (*world).wipe,
-	"ransom":   (*world).ransom,
+	"wipe":     (*world).deleteAlbum,
+	"ransom":   (*world).encryptAlbum,
 	"encrypt":  (*world).encryptEverything,
 	"undelete": (*world).undelete,
-	"lose":     func(w *world, _ int) { w.takeOver() },
-	"nofiles":  func(w *world, _ int) { w.takeOver("--no-files") },
+	"lose":     func(w *world, _ int) { w.replaceMachine() },
+	"nofiles":  func(w *world, _ int) { w.replaceMachine("--no-files") },
 	"onedisk":  (*world).moveToOneDisk,
 	"samehome": func(w *world, _ int) { w.sameHome = !w.sameHome },
 	"twin":     (*world).startRetired,
 	"spare":    (*world).workOnRetired,
 	"theft":    (*world).steal,
 
-	// The user or her heirs want files back.
+	// The user or their heirs want files back.
 	"restore": func(w *world, n int) { w.restoreElsewhere(pick(n, docs, pics)) },
 	"putback": (*world).restoreInPlace,
 	"rescue":  (*world).restoreAlbum,
@@ -113,26 +113,26 @@ var verbs = map[string]func(w *world, n int){
 	"battery": (*world).bootWithFlatBattery,
 	"byid":    (*world).restoreByID,
 	"find":    (*world).find,
-	"drill":   func(w *world, _ int) { w.drill() },
-	"visit":   (*world).visit,
-	"heirs":   (*world).inherit,
+	"drill":   func(w *world, _ int) { w.testRecovery() },
+	"visit":   (*world).restoreReadOnly,
+	"heirs":   (*world).restoreAsHeir,
 }
 
 // pick returns the variant that a digit selects.
 func pick[T any](n int, variants ...T) T { return variants[n%len(variants)] }
 
 var (
-	// everyday contains the files that the user edits and deletes.
-	everyday = []string{"docs/a", "docs/b", "docs/inner/c", "docs/inner/d.raw", "pics/e", "pics/f", cardPhoto}
+	// everydayFiles contains the files that the user edits and deletes.
+	everydayFiles = []string{"docs/a", "docs/b", "docs/inner/c", "docs/inner/d.raw", "pics/e", "pics/f", sdCardPhoto}
 
-	// anchors are never deleted, because coffer takes an empty folder for an unmounted disk.
-	anchors = []string{"docs/keep", "docs/inner/keep", "pics/keep"}
+	// anchorFiles are never deleted, because coffer takes an empty folder for an unmounted disk.
+	anchorFiles = []string{"docs/keep", "docs/inner/keep", "pics/keep"}
 
-	// albumPlaces are the folders to which the user moves her album.
+	// albumPlaces are the folders to which the user moves their album.
 	albumPlaces = []string{"pics/album", "pics/trip", "docs/album"}
 
-	// hidden contains files that programs keep in hidden folders.
-	hidden = []string{gitFolder + "/HEAD", "docs/.mail/inbox", "pics/.catalog/index"}
+	// hiddenFiles contains files that programs keep in hidden folders.
+	hiddenFiles = []string{gitFolder + "/HEAD", "docs/.mail/inbox", "pics/.catalog/index"}
 
 	// managedFolders are filled and emptied by programs.
 	managedFolders = []string{"docs/node_modules", "pics/.thumbnails"}
@@ -186,7 +186,7 @@ func (w *world) photos() []string {
 	return photos
 }
 
-// workOnAlbum edits one photo. If the album is destroyed, the user begins it again.
+// workOnAlbum edits one photo. If the album is destroyed, the user starts it again.
 func (w *world) workOnAlbum(n int) {
 	if w.photos() == nil {
 		w.fillAlbum(smallAlbum)
@@ -220,7 +220,7 @@ func (w *world) gradually(n int, photos []string, change func(photo string)) {
 // moveAlbum moves the album to its next place, which may be in another folder of the settings.
 func (w *world) moveAlbum(n int) {
 	photos := w.photos()
-	if photos == nil || w.picsAway {
+	if photos == nil || w.picsUnmounted {
 		return
 	}
 
@@ -239,7 +239,7 @@ func (w *world) moveAlbum(n int) {
 	})
 }
 
-// hasOldVersions reports whether a disk has so many of the photos in an earlier edition that their deletion is a loss.
+// hasOldVersions reports whether a disk has so many of the photos in an earlier version that their deletion is a loss.
 func (w *world) hasOldVersions(d *drive, photos []string) bool {
 	const fewestLost = 10
 	now := w.observe()
@@ -258,8 +258,8 @@ func (w *world) hasOldVersions(d *drive, photos []string) bool {
 // managedFiles is the number of files that a program writes into its folder.
 const managedFiles = 60
 
-// tidy lets a program fill one of its folders, or empty it. This is never a loss.
-func (w *world) tidy(n int) {
+// toggleManagedFolder lets a program fill one of its folders, or empty it. This is never a loss.
+func (w *world) toggleManagedFolder(n int) {
 	folder := pick(n, managedFolders...)
 	if !w.readable(folder) {
 		return
@@ -270,7 +270,7 @@ func (w *world) tidy(n int) {
 		w.must(err)
 		for _, path := range w.paths() {
 			if isIn(path, folder) {
-				w.intend(path, "")
+				w.recordEdit(path, "")
 			}
 		}
 		w.write(folder, "")
@@ -301,7 +301,7 @@ func (w *world) linkFolder(n int) {
 	}
 }
 
-// busyLog is a file that a program writes to all the time. The record ignores it.
+// busyLog is a file that a program writes to all the time. The model ignores it.
 const busyLog = "docs/app.log"
 
 // writeNextToLog lets a program write to its log for some time, while the service runs. Then the user saves a letter.
@@ -309,12 +309,12 @@ func (w *world) writeNextToLog(n int) {
 	w.startService()
 	work := func(d time.Duration) {
 		for end := time.Now().Add(d); time.Now().Before(end); w.sleep(3 * time.Second) {
-			// The files of the record stay as they are.
+			// The files of the model stay as they are.
 			w.must(os.WriteFile(filepath.Join(w.pc.home, busyLog), []byte(time.Now().String()), 0o600))
-			w.sim.announce(filepath.Join(w.pc.home, busyLog))
+			w.sim.notifyChange(filepath.Join(w.pc.home, busyLog))
 		}
 	}
-	if w.observe().files[anchors[0]] == "" {
+	if w.observe().files[anchorFiles[0]] == "" {
 		return
 	}
 
@@ -323,7 +323,7 @@ func (w *world) writeNextToLog(n int) {
 	letter := fmt.Sprint("docs/letter", n)
 	w.edit(letter)
 	work(9 * time.Second)
-	w.judgeLetter(letter)
+	w.checkSavedPromptly(letter)
 
 	// The program ends, and deletes its log.
 	w.write(busyLog, "")
@@ -331,58 +331,58 @@ func (w *world) writeNextToLog(n int) {
 	w.sleep(3 * time.Minute)
 }
 
-// container is a file whose program keeps its size and its times, as VeraCrypt does.
-const container = "docs/container"
+// containerFile is a file whose program keeps its size and its times, as VeraCrypt does.
+const containerFile = "docs/container"
 
-// editWithoutTrace changes only the content of a file. With an even digit, the user then asks coffer to read all files.
+// editKeepingTimes changes only the content of a file. With an even digit, the user then asks coffer to read all files.
 // Otherwise, a year passes. One disk must get the change now, and the others with their next backup.
-func (w *world) editWithoutTrace(n int) {
-	if w.clockBack || !w.anyDrive((*drive).isSound) {
+func (w *world) editKeepingTimes(n int) {
+	if w.clockBack || !w.anyDrive((*drive).isHealthy) {
 		return
 	}
 
 	w.stopService()
 	content := func() string { return fmt.Sprintf("version %09d", w.sequence) }
-	if w.observe().files[container] == "" {
-		w.set(container, content())
+	if w.observe().files[containerFile] == "" {
+		w.set(containerFile, content())
 	}
 	w.backup()
 
-	file := filepath.Join(w.pc.home, container)
+	file := filepath.Join(w.pc.home, containerFile)
 	before, err := os.Stat(file)
 	w.must(err)
-	w.set(container, content())
+	w.set(containerFile, content())
 	w.must(os.Chtimes(file, time.Time{}, before.ModTime()))
 	after, err := os.Stat(file)
 	w.must(err)
 	w.sim.hideWrite(before.Sys().(*syscall.Stat_t), after.Sys().(*syscall.Stat_t))
 
 	if n%2 == 0 {
-		w.judgeComplete(w.backup("--reread"))
+		w.checkBackupComplete(w.backup("--reread"))
 	} else {
 		w.sleep(366 * 24 * time.Hour)
-		w.judgeComplete(w.backup())
+		w.checkBackupComplete(w.backup())
 	}
 }
 
 // moveToCoarserDisk gives all files the times that they would have on NTFS, exFAT or FAT. With the digits 3 to 5, a
-// recovery has brought them there. From 6 on, only one of two sound disks gets a backup with these times.
+// recovery has brought them there. From 6 on, only one of two healthy disks gets a backup with these times.
 func (w *world) moveToCoarserDisk(n int) {
 	resolution := pick(n, 100*time.Nanosecond, 10*time.Millisecond, 2*time.Second)
-	bothSound := w.drives[0].isSound() && w.drives[1].isSound()
+	bothHealthy := w.drives[0].isHealthy() && w.drives[1].isHealthy()
 
 	switch {
 	case n >= 3 && n <= 5:
-		w.takeOver()
+		w.replaceMachine()
 		w.roundTimes(resolution)
-	case n >= 6 && bothSound:
+	case n >= 6 && bothHealthy:
 		w.roundTimesOnOneDisk(resolution)
 	default:
 		w.roundTimes(resolution)
 	}
 }
 
-// roundTimesOnOneDisk saves the rounded times only on the first disk, and restores while this disk is in the drawer.
+// roundTimesOnOneDisk saves the rounded times only on the first disk, and restores while this disk is offline.
 func (w *world) roundTimesOnOneDisk(resolution time.Duration) {
 	w.stopService()
 	w.backup()
@@ -392,7 +392,7 @@ func (w *world) roundTimesOnOneDisk(resolution time.Duration) {
 	w.roundTimes(resolution)
 	w.backup()
 	w.rotate(0)
-	w.judgeRounded(before, w.restoreElsewhere(docs))
+	w.checkRounded(before, w.restoreElsewhere(docs))
 }
 
 // roundTimes rounds the modification times of the user's files down.
@@ -407,7 +407,7 @@ func (w *world) roundTimes(resolution time.Duration) {
 }
 
 // backup types "coffer backup", and records each success that it reports.
-func (w *world) backup(flags ...string) reply {
+func (w *world) backup(flags ...string) commandResult {
 	began := time.Now()
 	r := w.coffer(append([]string{"backup", "--json"}, flags...)...)
 	var result app.BackupResult
@@ -417,12 +417,12 @@ func (w *world) backup(flags ...string) reply {
 		if s.Error != "" {
 			continue
 		}
-		b := w.noteBackup(s.Target, s.Folder, s.Backup, began)
+		b := w.recordBackup(s.Target, s.Folder, s.Backup, began)
 		if b != nil && slices.Contains(flags, "--keep") && s.Target == b.disk {
 			b.named = true
 		}
 	}
-	w.judgeBackup(r, result.Backups)
+	w.checkBackup(r, result.Backups)
 
 	// --at cannot choose between two backups of the same second.
 	w.sleep(3 * time.Second)
@@ -432,31 +432,31 @@ func (w *world) backup(flags ...string) reply {
 // forget applies [keep]. With an even digit, it also frees the space.
 func (w *world) forget(n int) {
 	r := w.coffer("forget", fmt.Sprint("--now=", n%2 == 0))
-	w.requireCause(r, w.anyDrive((*drive).faulty) || w.sparesDeleted(r))
+	w.requireCause(r, w.anyDrive((*drive).isFailing) || w.protectsDeleted(r))
 	for _, d := range w.drives {
 		if d.plugged && !d.damaged {
-			w.judgeKept(d, r.status == exitOK)
+			w.checkRetention(d, r.status == exitOK)
 		}
 	}
 }
 
-// sparesDeleted reports whether r is the refusal to free backups that a replaced machine or a thief has deleted.
-func (w *world) sparesDeleted(r reply) bool {
-	return (w.hadTwin || w.theft) && strings.Contains(r.String(), "because someone deleted")
+// protectsDeleted reports whether r is the refusal to free backups that a replaced machine or an attacker has deleted.
+func (w *world) protectsDeleted(r commandResult) bool {
+	return (w.retiredWasUsed || w.theft) && strings.Contains(r.String(), "because someone deleted")
 }
 
-// check types "coffer check".
-func (w *world) check(flags ...string) reply {
+// runCheck types "coffer check".
+func (w *world) runCheck(flags ...string) commandResult {
 	r := w.coffer(append([]string{"check"}, flags...)...)
 	repairNeedsRoom := len(flags) > 0 && w.anyDrive(func(d *drive) bool { return d.full })
-	diskFails := w.anyDrive((*drive).isDamaged) || w.anyDrive((*drive).inDrawer) || repairNeedsRoom
-	w.requireCause(r, diskFails || w.explainsEndpointFault())
+	diskFails := w.anyDrive((*drive).isDamaged) || w.anyDrive((*drive).isOffline) || repairNeedsRoom
+	w.requireCause(r, diskFails || w.explainsEndpointFailure())
 	return r
 }
 
 // repair repairs the disks. A disk that then passes a check is no excuse any more.
 func (w *world) repair(int) {
-	w.check("--repair")
+	w.runCheck("--repair")
 	for _, d := range w.drives {
 		if d.plugged && d.damaged && w.coffer("check", "--target", d.name).status == exitOK {
 			d.damaged = false
@@ -467,22 +467,22 @@ func (w *world) repair(int) {
 // dismiss gives up the files of an accident, and dismisses its alert.
 func (w *world) dismiss(int) {
 	canBackUp := w.anyDrive(func(d *drive) bool { return d.plugged && !d.full })
-	if w.picsAway || w.hasUnread() || !canBackUp {
+	if w.picsUnmounted || w.hasUnreadable() || !canBackUp {
 		return
 	}
 
 	// The user dismisses only what coffer had a chance to show.
 	w.backup()
-	w.giveUp()
-	var result app.Dismissed
-	w.decode(w.mustType("dismiss", "--json"), &result)
+	w.acceptAllFiles()
+	var result app.DismissResult
+	w.decode(w.mustRun("dismiss", "--json"), &result)
 	w.dismissedAlert = len(result.Folders) > 0
 	if w.retired != nil {
 		w.answerStatus(2)
 		for _, p := range w.problems() {
-			for _, disk := range []string{card, stick} {
-				if p.Kind == "missing disk" && names(p.Text, disk) {
-					w.giveUpDisk(disk)
+			for _, disk := range []string{sdCard, usbStick} {
+				if p.Kind == "missing disk" && mentionsPath(p.Text, disk) {
+					w.dismissDisk(disk)
 				}
 			}
 		}
@@ -492,38 +492,38 @@ func (w *world) dismiss(int) {
 
 // nest makes a folder inside docs a folder of its own. Only this folder then saves the file *.raw.
 func (w *world) nest(int) {
-	if w.hasFolder("~/" + inner) {
+	if w.hasFolder("~/" + nestedFolder) {
 		return
 	}
 
-	w.giveUpRaw()
-	w.skipsRaw = true
+	w.acceptMissingRaw()
+	w.excludesRaw = true
 	w.observed = false
-	w.mustType("add", "~/"+inner)
-	w.mustType("skip", "--folder", "~/docs", "*.raw")
+	w.mustRun("add", "~/"+nestedFolder)
+	w.mustRun("exclude", "--folder", "~/docs", "*.raw")
 }
 
 // unnest undoes nest.
 func (w *world) unnest(int) {
-	if !w.hasFolder("~/" + inner) {
+	if !w.hasFolder("~/" + nestedFolder) {
 		return
 	}
 
-	w.giveUpRaw()
+	w.acceptMissingRaw()
 	if slices.Contains(w.settings().Folders[0].Exclude, "*.raw") {
-		w.mustType("skip", "--undo", "--folder", "~/docs", "*.raw")
+		w.mustRun("exclude", "--undo", "--folder", "~/docs", "*.raw")
 	}
-	w.mustType("remove", "~/"+inner)
-	w.skipsRaw = false
+	w.mustRun("remove", "~/"+nestedFolder)
+	w.excludesRaw = false
 	w.observed = false
 }
 
-// giveUpRaw records that the user does without the raw file, if this machine has never had it. She is about to skip it
+// acceptMissingRaw records that the user does without the raw file, if this machine has never had it. They are about to exclude it
 // in the only folder whose backups have it, or to remove this folder.
-func (w *world) giveUpRaw() {
-	const raw = inner + "/d.raw"
+func (w *world) acceptMissingRaw() {
+	const raw = nestedFolder + "/d.raw"
 	if w.observe().files[raw] == "" {
-		w.intend(raw, "")
+		w.recordEdit(raw, "")
 	}
 }
 
@@ -531,7 +531,7 @@ func (w *world) giveUpRaw() {
 func (w *world) rawOnlyInRemovedFolder() bool {
 	for _, b := range slices.Backward(w.backups) {
 		if b.folder == docs && w.drive(b.disk).plugged {
-			return b.moment.skipsRaw && !w.hasFolder("~/"+inner)
+			return b.state.excludesRaw && !w.hasFolder("~/"+nestedFolder)
 		}
 	}
 	return false
@@ -548,8 +548,8 @@ func (w *world) addTarget(n int) {
 	w.copiedDamage = w.copiedDamage || n%2 == 1 && w.anyDrive((*drive).isDamaged)
 	w.plug(d, true)
 	r := w.coffer("target", "add", w.path("media", d.name), fmt.Sprint("--history=", n%2 == 1))
-	doubts := len(w.papers) > 1 && strings.Contains(r.String(), "with an older key")
-	w.requireCause(r, d.full || d.damaged || doubts || (n%2 == 1 && w.anyDrive((*drive).faulty)))
+	unconfirmed := len(w.paperKeys) > 1 && strings.Contains(r.String(), "with an older key")
+	w.requireCause(r, d.full || d.damaged || unconfirmed || (n%2 == 1 && w.anyDrive((*drive).isFailing)))
 	w.readTargets()
 }
 
@@ -560,20 +560,20 @@ func (w *world) removeTarget(n int) {
 		return
 	}
 
-	w.mustType("target", "remove", removed.name)
+	w.mustRun("target", "remove", removed.name)
 	w.readTargets()
 
 	// coffer cannot read the last backup now. So it takes files that move to another folder for deleted ones.
-	remaining := w.promised(func(d *drive) bool { return d.target })
+	remaining := w.savedOn(func(d *drive) bool { return d.target })
 	for path, sequence := range removed.saved {
 		if sequence > remaining[path] {
-			w.lastBackupGone = true
+			w.lastBackupRemoved = true
 			w.massChange = true
 		}
 	}
 }
 
-// readTargets finds out which disks are in the settings. The user puts the other disks into the drawer.
+// readTargets finds out which disks are in the settings. The user unplugs the other disks.
 func (w *world) readTargets() {
 	targets := w.settings().Targets
 	for _, d := range w.drives {
@@ -584,7 +584,7 @@ func (w *world) readTargets() {
 			w.plug(d, false)
 		}
 		if wasTarget && !d.target {
-			clear(w.somewhere)
+			clear(w.savedOnAnyDisk)
 		}
 	}
 }
@@ -598,7 +598,7 @@ func (w *world) keepLess(n int) {
 
 	w.pc.keep = rules
 	w.historyShortened = true
-	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) { u.Keep = rules }))
+	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) { u.Keep = rules }))
 	w.sleep(3 * w.sim.SettingsInterval())
 }
 
@@ -616,7 +616,7 @@ func (w *world) toggleDump(int) {
 	}
 
 	w.setDump(true)
-	w.mustType("add", "--as", dumpName, "--", "cat", w.path("database"))
+	w.mustRun("add", "--as", dumpName, "--", "cat", w.path("database"))
 }
 
 func (w *world) setDump(works bool) {
@@ -630,21 +630,21 @@ func (w *world) setDump(works bool) {
 
 func (w *world) replaceKey(int) {
 	paper := filepath.Join(w.newFolder("paper"), "key")
-	w.papers = append(w.papers, paper)
-	w.pc.paper = paper
+	w.paperKeys = append(w.paperKeys, paper)
+	w.pc.paperKey = paper
 	r := w.coffer("key", "replace", "--paper-key", paper)
-	w.requireCause(r, w.anyDrive((*drive).faulty))
+	w.requireCause(r, w.anyDrive((*drive).isFailing))
 }
 
 // forgetOldKey deletes the backups that a newer key has replaced.
 func (w *world) forgetOldKey(int) {
-	if len(w.papers) == 1 {
+	if len(w.paperKeys) == 1 {
 		return
 	}
 
 	w.historyShortened = true
 	r := w.coffer("forget", "--old-key", "--yes", "--now")
-	w.requireCause(r, w.anyDrive((*drive).faulty) || w.sparesDeleted(r))
+	w.requireCause(r, w.anyDrive((*drive).isFailing) || w.protectsDeleted(r))
 
 	newest := make(map[string]string)
 	seen := make(map[string]bool)
@@ -656,7 +656,7 @@ func (w *world) forgetOldKey(int) {
 	}
 	for _, b := range w.backups {
 		if b.repository != newest[b.disk] {
-			b.abandoned = true
+			b.mayBeDeleted = true
 		}
 	}
 }
@@ -665,16 +665,16 @@ func (w *world) forgetOldKey(int) {
 func (w *world) wait(d time.Duration, tryRecovery bool) {
 	w.startService()
 	w.sleep(d)
-	good := w.judgeStatus(d)
+	good := w.checkStatus(d)
 	if good && tryRecovery {
-		w.judgeRecoveryAfterTick(w.drill())
+		w.checkRecoveryAfterOK(w.testRecovery())
 	}
 }
 
-// waitHours waits until a fault must be bad. That is slow, so most digits do nothing if there is no fault.
+// waitHours waits until a failure must make the status bad. That is slow, so most digits do nothing without one.
 func (w *world) waitHours(n int) {
-	if n == 0 || w.lastingFault() != "" {
-		w.wait(lastingFault, true)
+	if n == 0 || w.persistentFailure() != "" {
+		w.wait(failureDeadline, true)
 	}
 }
 
@@ -724,32 +724,32 @@ func (w *world) cloneDisk(n int) {
 	dir := w.path("drawer", d.name)
 	if d.clone == nil {
 		w.linkTree(dir, dir+" copy")
-		d.clone = &contents{
+		d.clone = &diskContents{
 			saved: maps.Clone(d.saved), last: maps.Clone(d.last), causes: slices.Clone(d.causes), damaged: d.damaged,
 		}
 	} else {
 		w.must(os.Rename(dir, dir+" aside"))
 		w.must(os.Rename(dir+" copy", dir))
 		w.must(os.Rename(dir+" aside", dir+" copy"))
-		d.contents, *d.clone = *d.clone, d.contents
+		d.diskContents, *d.clone = *d.clone, d.diskContents
 		w.bucket.abandoned = w.bucket.abandoned || d == w.bucket.disk
 		d.damaged = true
-		w.abandon(d)
-		clear(w.somewhere)
+		w.allowDeletion(d)
+		clear(w.savedOnAnyDisk)
 
 		// The copy may have backups that the machine has forgotten. They look like those of another machine, so the files
 		// that the user has deleted since are absent.
 		if w.hasDeleted() {
-			w.oldCopy = true
+			w.diskRolledBack = true
 			w.massChange = true
 		}
 	}
 	w.plug(d, true)
 }
 
-// rot changes one byte of the newest pack, index or snapshot on the first disk, which has also lost the parity that
+// flipByte changes one byte of the newest pack, index or snapshot on the first disk, which has also lost the parity that
 // would repair it.
-func (w *world) rot(n int) {
+func (w *world) flipByte(n int) {
 	d := w.drives[0]
 	kind := pick(n, "/packs/", "/index/", "/snapshots/")
 	file := w.newestFile(d, kind)
@@ -757,7 +757,7 @@ func (w *world) rot(n int) {
 		return
 	}
 
-	w.spoil(file, func(data []byte) []byte {
+	w.corrupt(file, func(data []byte) []byte {
 		data[len(data)/2]++
 		return data
 	})
@@ -767,7 +767,7 @@ func (w *world) rot(n int) {
 		w.must(os.RemoveAll(dir))
 	}
 	d.damaged = true
-	w.abandon(d)
+	w.allowDeletion(d)
 
 	// The snapshot may have been the only one that closes a loss.
 	w.accident = w.accident || (w.massChange && kind == "/snapshots/")
@@ -800,8 +800,8 @@ func (w *world) newestFile(d *drive, kind string) (file string) {
 	return file
 }
 
-// spoil changes the content of a file on a disk, unless the file is empty.
-func (w *world) spoil(file string, change func(data []byte) []byte) {
+// corrupt changes the content of a file on a disk, unless the file is empty.
+func (w *world) corrupt(file string, change func(data []byte) []byte) {
 	data, err := os.ReadFile(file)
 	w.must(err)
 	if len(data) == 0 {
@@ -813,46 +813,46 @@ func (w *world) spoil(file string, change func(data []byte) []byte) {
 	w.must(os.WriteFile(file, change(data), 0o600))
 }
 
-// tear leaves nothing of a file. With an odd digit, it leaves half.
-func (w *world) tear(file string, n int) {
-	w.spoil(file, func(data []byte) []byte { return data[:n%2*len(data)/2] })
+// truncate leaves nothing of a file. With an odd digit, it leaves half.
+func (w *world) truncate(file string, n int) {
+	w.corrupt(file, func(data []byte) []byte { return data[:n%2*len(data)/2] })
 }
 
-// tearPack lets a sound disk lose the data of its newest pack while it is unplugged. Old versions may be lost then, but
+// truncatePack lets a healthy disk lose the data of its newest pack while it is unplugged. Old versions may be lost then, but
 // the next backup must be complete without a repair.
-func (w *world) tearPack(n int) {
+func (w *world) truncatePack(n int) {
 	d := pick(n/2, w.drives...)
 	file := w.newestFile(d, "/packs/")
-	if !d.isSound() || file == "" {
+	if !d.isHealthy() || file == "" {
 		return
 	}
 
-	inDrawer := strings.Replace(file, w.path("media"), w.path("drawer"), 1)
+	offlineFile := strings.Replace(file, w.path("media"), w.path("drawer"), 1)
 	w.plug(d, false)
 	w.sleep(2 * time.Second)
-	w.tear(inDrawer, n)
+	w.truncate(offlineFile, n)
 	d.damaged = true
-	w.abandon(d)
+	w.allowDeletion(d)
 	w.plug(d, true)
-	w.judgeComplete(w.backup(), d)
+	w.checkBackupComplete(w.backup(), d)
 }
 
 // pullDuringBackup pulls the disks at one write of a backup, which tears each object that was not flushed. The disks
-// get no excuse for that: the next backup, and all later commands, must work as on sound disks.
+// get no excuse for that: the next backup, and all later commands, must work as on healthy disks.
 func (w *world) pullDuringBackup(n int) {
-	// Only the machine that was interrupted can mend a torn document, and it needs room for that.
+	// Only the machine that was interrupted can repair a torn document, and it needs room for that.
 	if w.anyDrive(func(d *drive) bool { return d.plugged && d.full }) {
 		return
 	}
 
 	w.stopService()
 	w.edit("docs/a")
-	w.noteCause(interruption)
+	w.recordCause(interruption)
 	w.sim.locked(func() { w.sim.pullAt = w.sim.writes + n/2 + 1 })
 	w.coffer("backup")
 	w.sim.locked(func() {
 		w.sim.pullAt = 0
-		w.sim.deadAt = 0
+		w.sim.killAt = 0
 	})
 
 	for _, d := range w.drives {
@@ -860,45 +860,45 @@ func (w *world) pullDuringBackup(n int) {
 		w.sim.locked(func() { torn = w.sim.unflushed[d.name] })
 		for _, object := range torn {
 			if file := w.fileOf(d, object); file != "" {
-				w.tear(file, n)
+				w.truncate(file, n)
 			}
 		}
 	}
-	w.judgeComplete(w.backup())
+	w.checkBackupComplete(w.backup())
 }
 
 // longestHang is much longer than the deadlines of all commands in hangShare together.
 const longestHang = 3 * time.Hour
 
-// hangShare gives the user a NAS as another target, until it hangs. She goes on working, and then gives it away.
+// hangShare gives the user a NAS as another target, until it hangs. They go on working, and then give it away.
 func (w *world) hangShare(int) {
-	if w.anyDrive((*drive).faulty) || w.picsAway || w.hasUnread() || w.explainsLoss() {
+	if w.anyDrive((*drive).isFailing) || w.picsUnmounted || w.hasUnreadable() || w.explainsLoss() {
 		return
 	}
 
-	d := &drive{name: nas, used: true, target: true, plugged: true, contents: newContents()}
+	d := &drive{name: nas, used: true, target: true, plugged: true, diskContents: newDiskContents()}
 	w.drives = append(w.drives, d)
 	w.must(os.Mkdir(w.sim.shareFolder(), 0o700))
-	w.mustType("target", "add", w.sim.shareFolder(), "--history=false")
+	w.mustRun("target", "add", w.sim.shareFolder(), "--history=false")
 	w.backup()
 
-	w.workWithout(d)
+	w.workDuringHang(d)
 	w.sleep(time.Minute)
-	w.judgeComplete(w.backup())
+	w.checkBackupComplete(w.backup())
 
-	w.mustType("target", "remove", nas)
+	w.mustRun("target", "remove", nas)
 	w.sleep(3 * w.sim.SettingsInterval())
 	w.must(os.RemoveAll(w.sim.shareFolder()))
 	w.drives = w.drives[:len(w.drives)-1]
-	w.backups = slices.DeleteFunc(w.backups, func(b *madeBackup) bool { return b.disk == nas })
+	w.backups = slices.DeleteFunc(w.backups, func(b *reportedBackup) bool { return b.disk == nas })
 
 	// A recovery takes the settings that have the newest key, and such a backup is incomplete while the dump fails.
 	w.backup()
-	w.nasInSettings = w.dumpFails && len(w.papers) > 1
+	w.nasInSettings = w.dumpFails && len(w.paperKeys) > 1
 }
 
-// workWithout lets the share hang, while the user backs up, restores and looks at the status.
-func (w *world) workWithout(share *drive) {
+// workDuringHang lets the share hang, while the user backs up, restores and looks at the status.
+func (w *world) workDuringHang(share *drive) {
 	began := time.Now()
 	wake := w.sim.hangShare(longestHang)
 	share.plugged = false
@@ -908,13 +908,13 @@ func (w *world) workWithout(share *drive) {
 	}()
 
 	w.edit("docs/a")
-	w.judgeComplete(w.backup())
+	w.checkBackupComplete(w.backup())
 	w.restoreElsewhere(docs)
 
 	w.startService()
 	w.edit("docs/b")
 	w.sleep(10 * time.Minute)
-	w.judgeHang(time.Since(began))
+	w.checkHang(time.Since(began))
 }
 
 // togglePics makes pics an empty mount point, or mounts it again. A new machine cannot know that it was a mount point,
@@ -928,23 +928,23 @@ func (w *world) togglePics(int) {
 }
 
 func (w *world) swapPics() {
-	w.swapMount(pics, w.picsAway)
-	w.picsAway = !w.picsAway
+	w.swapMount(pics, w.picsUnmounted)
+	w.picsUnmounted = !w.picsUnmounted
 }
 
 // killCommand kills a backup or a prune at one of its writes.
 func (w *world) killCommand(n int) {
 	w.stopService()
-	w.noteCause(interruption)
-	w.sim.locked(func() { w.sim.deadAt = w.sim.writes + n + 1 })
+	w.recordCause(interruption)
+	w.sim.locked(func() { w.sim.killAt = w.sim.writes + n + 1 })
 	w.coffer(pick(n, []string{"backup"}, []string{"forget", "--now"})...)
-	w.sim.locked(func() { w.sim.deadAt = 0 })
+	w.sim.locked(func() { w.sim.killAt = 0 })
 }
 
 // shutDownDuringBackup stops the service while it reads a large file, so that it writes a checkpoint.
 func (w *world) shutDownDuringBackup(n int) {
 	w.stopService()
-	w.noteCause(interruption)
+	w.recordCause(interruption)
 	w.checkpoint = true
 	big := pick(n, "docs/big", "pics/big", "docs/inner/big")
 	w.edit(big)
@@ -953,7 +953,7 @@ func (w *world) shutDownDuringBackup(n int) {
 	w.sleep(slowOpening / 2)
 	before := len(w.sim.storedSnapshots())
 	w.stopService()
-	w.noteStopped(big, before)
+	w.recordStopped(big, before)
 	w.sim.locked(func() { w.sim.slowFile = "" })
 }
 
@@ -992,25 +992,25 @@ func (w *world) albumIsHalf() bool {
 	return 2*len(w.photos()) > files
 }
 
-// wipe deletes the album by accident, provided that coffer must report this.
-func (w *world) wipe(n int) {
+// deleteAlbum deletes the album by accident, provided that coffer must report this.
+func (w *world) deleteAlbum(n int) {
 	photos := w.savedPhotos()
 	if photos == nil || !w.albumIsHalf() {
 		return
 	}
 
-	w.noteAccident(photos)
+	w.recordAccident(photos)
 	w.gradually(n, photos, func(photo string) { w.write(photo, "") })
 }
 
-// ransom encrypts the album. With an odd digit, it also renames the photos.
-func (w *world) ransom(n int) {
+// encryptAlbum encrypts the album. With an odd digit, it also renames the photos.
+func (w *world) encryptAlbum(n int) {
 	photos := w.savedPhotos()
 	if photos == nil {
 		return
 	}
 
-	w.noteAccident(photos)
+	w.recordAccident(photos)
 	w.gradually(n, photos, func(photo string) {
 		if n%2 == 1 {
 			w.write(photo, "")
@@ -1020,11 +1020,11 @@ func (w *world) ransom(n int) {
 	})
 }
 
-// noiseHeader is the number of bytes with which all results of noise begin.
+// noiseHeader is the number of bytes with which all results of noise start.
 const noiseHeader = 256
 
 // noise returns encrypted content. Random bytes would look like a known format or like text once in some thousand
-// files, which is a documented limit. So no byte repeats, and no signature begins with the first one.
+// files, which is a documented limit. So no byte repeats, and no signature starts with the first one.
 func noise() string {
 	data := make([]byte, noiseHeader)
 	for i := range data {
@@ -1034,22 +1034,22 @@ func noise() string {
 }
 
 // recover types "coffer recover" on a new machine, with the newest paper key that opens a disk.
-func (w *world) recover(flags ...string) (*pc, reply) {
+func (w *world) recover(flags ...string) (*pc, commandResult) {
 	return w.onNewPC(append([]string{"recover", "--json", "--yes"}, flags...)...)
 }
 
 // onNewPC types a command with a paper key on a new machine, and stays there.
-func (w *world) onNewPC(args ...string) (p *pc, r reply) {
+func (w *world) onNewPC(args ...string) (p *pc, r commandResult) {
 	p, r = w.onNewPCWithPassword(args)
 	if p != nil {
 		return p, r
 	}
 
-	for _, paper := range slices.Backward(w.papers) {
+	for _, paper := range slices.Backward(w.paperKeys) {
 		p = w.newPC()
-		p.paper = paper
-		p.oldPaper = paper != w.papers[len(w.papers)-1]
-		w.sitAt(p)
+		p.paperKey = paper
+		p.hasOldKey = paper != w.paperKeys[len(w.paperKeys)-1]
+		w.switchTo(p)
 		r = w.coffer(append(args, "--paper-key", paper)...)
 		if r.status != exitWrongKey && r.status != exitNoBackups {
 			break
@@ -1058,71 +1058,71 @@ func (w *world) onNewPC(args ...string) (p *pc, r reply) {
 	return p, r
 }
 
-// drill tries a recovery on another machine. The user keeps her machine.
-func (w *world) drill() (r reply) {
-	w.withoutTrace(func() {
+// testRecovery tries a recovery on another machine. The user keeps their machine.
+func (w *world) testRecovery() (r commandResult) {
+	w.withDiskCopies(func() {
 		var p *pc
 		p, r = w.recover()
-		w.judgeRestore(r, p.home, docs, pics)
+		w.checkRestore(r, p.home, docs, pics)
 	})
 	return r
 }
 
-// takeOver lets a new machine replace the user's machine, with a disk wherever that one has one mounted. It reports
+// replaceMachine lets a new machine replace the user's machine, with a disk wherever that one has one mounted. It reports
 // whether the recovery has given it settings.
-func (w *world) takeOver(flags ...string) bool {
-	absent := func(disk string) bool { return w.pc.plain[disk] || w.pc.unread[disk] }
-	return w.takeOverWith(slices.DeleteFunc([]string{card, stick}, absent), flags...)
+func (w *world) replaceMachine(flags ...string) bool {
+	absent := func(disk string) bool { return w.pc.plain[disk] || w.pc.unreadable[disk] }
+	return w.replaceMachineWith(slices.DeleteFunc([]string{sdCard, usbStick}, absent), flags...)
 }
 
-// takeOverWith is like takeOver, for a new machine with the given disks.
-func (w *world) takeOverWith(disks []string, flags ...string) bool {
+// replaceMachineWith is like replaceMachine, for a new machine with the given disks.
+func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
 	w.newDisks = disks
 	p, r := w.recover(flags...)
 	w.newDisks = nil
 	if slices.Contains(flags, "--no-files") {
-		w.judgeGaps(r)
+		w.checkGaps(r)
 	} else {
-		w.judgeRestore(r, p.home, docs, pics)
+		w.checkRestore(r, p.home, docs, pics)
 	}
 
-	// The documents forbid to continue with a stolen key, because that machine would look like one of the thief.
-	hasStolenKey := w.theft && p.oldPaper && !slices.Contains(flags, "--rewind")
+	// The documents forbid to continue with a stolen key, because that machine would look like one of the attacker.
+	hasStolenKey := w.theft && p.hasOldKey && !slices.Contains(flags, "--as-of")
 	_, err := os.Stat(p.settingsFile())
 	if errors.Is(err, fs.ErrNotExist) || hasStolenKey {
-		w.sitAt(w.pc)
+		w.switchTo(w.pc)
 		return false
 	}
 
-	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).inDrawer))
+	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).isOffline))
 	lacksFiles := slices.Contains(flags, "--no-files") || r.status == exitDamaged
-	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).inDrawer) || lacksFiles
+	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).isOffline) || lacksFiles
 	w.retired = w.pc
 	w.pc = p
 	w.approveCommands()
-	w.picsAway = false
+	w.picsUnmounted = false
 	w.pcCount++
 	if !hasGap(w.gaps(r), "other machine") {
-		p.predecessors = w.reachableMakers()
+		p.predecessors = w.onlineBackupPCs()
 	}
 	p.keep = w.settings().Keep
-	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
+	w.excludesRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
 	w.readTargets()
 
 	// The new machine may lack files of a backup that it has not restored. After a checkpoint, it cannot be sure.
-	complete := w.adopt()
-	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).inDrawer) || w.checkpoint {
+	complete := w.acceptRestored()
+	if !complete || r.status != exitOK || len(flags) > 0 || w.anyDrive((*drive).isOffline) || w.checkpoint {
 		w.accident = true
 		w.massChange = true
 	}
 	if w.rawOnlyInRemovedFolder() {
-		w.giveUpRaw()
+		w.acceptMissingRaw()
 	}
 
-	if w.anyDrive((*drive).isDamaged) || w.twin() {
-		w.giveUp()
+	if w.anyDrive((*drive).isDamaged) || w.retiredBackupIsNewest() {
+		w.acceptAllFiles()
 	}
-	for _, path := range anchors {
+	for _, path := range anchorFiles {
 		if w.observe().files[path] == "" {
 			w.edit(path)
 		}
@@ -1136,27 +1136,27 @@ func (w *world) startRetired(int) {
 		return
 	}
 
-	w.sitAtRetired()
+	w.switchToRetired()
 	w.coffer("backup")
 	w.coffer("forget", "--now")
-	w.sitAt(w.pc)
+	w.switchTo(w.pc)
 }
 
-// steal lets a thief forge files with the user's machine. With an odd digit, he also deletes her backups. She then
-// recovers to the time before the theft, and replaces the key.
+// steal lets an attacker forge files with the user's machine. With an odd digit, they also delete the backups. The user
+// then recovers to the time before the theft, and replaces the key.
 func (w *world) steal(n int) {
 	w.stopService()
-	hasBackups := len(w.reachable()) > 0 && !w.anyDrive(func(d *drive) bool { return d.plugged && len(d.last) == 0 })
-	if !hasBackups || w.clockBack || w.twin() || w.anyDrive((*drive).faulty) {
+	hasBackups := len(w.savedOnline()) > 0 && !w.anyDrive(func(d *drive) bool { return d.plugged && len(d.last) == 0 })
+	if !hasBackups || w.clockBack || w.retiredBackupIsNewest() || w.anyDrive((*drive).isFailing) {
 		return
 	}
 
 	w.theft = true
-	lastHad := time.Now().Format(time.DateTime)
+	beforeTheft := time.Now().Format(time.DateTime)
 	w.sleep(time.Minute)
 	for _, d := range w.drives {
 		if d.plugged && n%2 == 1 {
-			w.abandon(d)
+			w.allowDeletion(d)
 			for _, b := range w.listBackups(d) {
 				w.coffer("forget", "--yes", "--target", d.name, b.ID)
 			}
@@ -1167,8 +1167,8 @@ func (w *world) steal(n int) {
 	w.coffer("backup")
 	w.sleep(time.Minute)
 
-	if !w.takeOver("--rewind", lastHad) {
-		w.complain("recover fails after a theft", "the user last had the machine at %s", lastHad)
+	if !w.replaceMachine("--as-of", beforeTheft) {
+		w.failf("recover fails after a theft", "the user last had the machine at %s", beforeTheft)
 	}
 	w.retired = nil
 	w.replaceKey(0)
@@ -1187,8 +1187,8 @@ func (w *world) approveCommands() {
 var unapprovedLine = regexp.MustCompile(`(?m)^\s*unapproved = true.*\n`)
 
 // listBackups returns the backups that "coffer history" shows on a disk.
-func (w *world) listBackups(d *drive) []history.Changed {
-	var listed []history.Changed
+func (w *world) listBackups(d *drive) []catalog.ChangeSet {
+	var listed []catalog.ChangeSet
 	r := w.coffer("history", "--json", "--target", d.name)
 	w.requireCause(r, len(d.saved) == 0 || d.damaged)
 	w.decode(r, &listed)
@@ -1196,17 +1196,17 @@ func (w *world) listBackups(d *drive) []history.Changed {
 }
 
 // restoreElsewhere restores a folder to another place.
-func (w *world) restoreElsewhere(folder string) reply {
+func (w *world) restoreElsewhere(folder string) commandResult {
 	to := w.newFolder("restored")
 	r := w.coffer("restore", "--json", "~/"+folder, "--to", to)
-	w.judgeRestore(r, to, folder)
+	w.checkRestore(r, to, folder)
 	return r
 }
 
 // restoreInPlace restores a folder to its old place. With the digits 6 and 7, the restore is exact. With 8 and 9, the
 // user undoes it at once.
 func (w *world) restoreInPlace(n int) {
-	if w.picsAway || w.hasUnread() {
+	if w.picsUnmounted || w.hasUnreadable() {
 		return
 	}
 
@@ -1220,31 +1220,31 @@ func (w *world) restoreInPlace(n int) {
 	// After a restore that has changed nothing, --undo fails.
 	changed := !maps.Equal(w.observe().files, before)
 	if n >= 8 && changed {
-		w.mustType("restore", "--undo")
+		w.mustRun("restore", "--undo")
 		w.touched(folder)
-		w.judgeUndo(before)
+		w.checkUndo(before)
 		return
 	}
 
-	w.noteReplaced(r)
-	w.adopt()
-	w.judgeRestore(r, w.pc.home, folder)
+	w.recordReplaced(r)
+	w.acceptRestored()
+	w.checkRestore(r, w.pc.home, folder)
 }
 
 // restoreAlbum restores the album after an accident, and follows the advice of the restore.
 func (w *world) restoreAlbum(int) {
-	if !w.accident || w.picsAway || w.hasUnread() {
+	if !w.accident || w.picsUnmounted || w.hasUnreadable() {
 		return
 	}
 
 	w.backup()
-	w.restoredWithoutDisk = w.restoredWithoutDisk || w.anyDrive((*drive).inDrawer)
+	w.restoredWithoutDisk = w.restoredWithoutDisk || w.anyDrive((*drive).isOffline)
 	w.restoreInPlace(1)
 }
 
 // restoreAt restores a folder as it was at the time of a backup, or shortly before.
 func (w *world) restoreAt(n int) {
-	available := w.datable()
+	available := w.backupsForAt()
 	if len(available) == 0 {
 		return
 	}
@@ -1253,14 +1253,14 @@ func (w *world) restoreAt(n int) {
 	at := b.at.Add(-pick(n, 0, 2*time.Second))
 	to := w.newFolder("restored")
 	r := w.coffer("restore", "--json", "~/"+b.folder, "--at", at.Format(time.DateTime), "--to", filepath.Join(to, filepath.Dir(b.folder)))
-	w.judgeRestoreAt(r, w.readFiles(to, b.folder), b.folder, at, available)
+	w.checkRestoreAt(r, w.readFiles(to, b.folder), b.folder, at, available)
 }
 
-// datable returns the backups that --at can choose from. After the clock was set back, the story cannot tell which of
+// backupsForAt returns the backups that --at can choose from. After the clock was set back, the story cannot tell which of
 // them must exist, so it takes those that do.
-func (w *world) datable() []*madeBackup {
+func (w *world) backupsForAt() []*reportedBackup {
 	if !w.clockBack {
-		return w.available()
+		return w.requiredBackups()
 	}
 
 	listed := make(map[string]bool)
@@ -1271,14 +1271,14 @@ func (w *world) datable() []*madeBackup {
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(w.backups), func(b *madeBackup) bool {
-		return !listed[b.id] || b.abandoned || b.folder == dumpName
+	return slices.DeleteFunc(slices.Clone(w.backups), func(b *reportedBackup) bool {
+		return !listed[b.id] || b.mayBeDeleted || b.folder == dumpName
 	})
 }
 
 // restoreByID restores one of the backups that must exist.
 func (w *world) restoreByID(n int) {
-	available := w.available()
+	available := w.requiredBackups()
 	if len(available) == 0 {
 		return
 	}
@@ -1286,7 +1286,7 @@ func (w *world) restoreByID(n int) {
 	b := available[n*len(available)/10]
 	to := w.newFolder("restored")
 	r := w.coffer("restore", "--json", "~/"+b.folder, "--target", b.disk, "--at", b.id, "--to", filepath.Join(to, filepath.Dir(b.folder)))
-	w.judgeRestoreByID(r, w.readFiles(to, b.folder), b)
+	w.checkRestoreByID(r, w.readFiles(to, b.folder), b)
 }
 
 // find lists the versions of a file, and restores each of them.
@@ -1295,7 +1295,7 @@ func (w *world) find(n int) {
 		return
 	}
 
-	path := pick(n, append(everyday, w.photo(0))...)
+	path := pick(n, append(everydayFiles, w.photo(0))...)
 	var versions []version
 	w.decode(w.coffer("find", "--json", "~/"+path), &versions)
 
@@ -1303,20 +1303,20 @@ func (w *world) find(n int) {
 	for _, v := range versions {
 		found = append(found, w.coffer("restore", "~/"+path, "--at", v.Time.Local().Format(time.DateTime), "--to", "-").stdout)
 	}
-	w.judgeFound(path, found)
+	w.checkFound(path, found)
 }
 
-// visit restores a folder on a friend's machine, which must not take the backups over.
-func (w *world) visit(n int) {
+// restoreReadOnly restores a folder on a friend's machine, which must not take the backups over.
+func (w *world) restoreReadOnly(n int) {
 	w.stopService()
 	writes := w.sim.writeCount()
 	folder := pick(n, docs, pics)
 	to := w.newFolder("restored")
 	p, r := w.onNewPC("restore", "--json", "~/"+folder, "--to", to)
 
-	w.judgeVisit(p, w.sim.writeCount()-writes)
-	w.judgeRestore(r, to, folder)
-	w.sitAt(w.pc)
+	w.checkReadOnly(p, w.sim.writeCount()-writes)
+	w.checkRestore(r, to, folder)
+	w.switchTo(w.pc)
 }
 
 // dateSnapshots gives the snapshot files on d their simulated upload times, which a separate process needs in order to
@@ -1333,8 +1333,8 @@ func (w *world) dateSnapshots(d *drive) {
 	}
 }
 
-// inherit gives one disk and the paper keys to the heirs, who run coffer-restore. It is a process with the real clock.
-func (w *world) inherit(n int) {
+// restoreAsHeir gives one disk and the paper keys to the heirs, who run coffer-restore. It is a process with the real clock.
+func (w *world) restoreAsHeir(n int) {
 	d := pick(n, w.drives...)
 	if !d.plugged {
 		return
@@ -1344,9 +1344,9 @@ func (w *world) inherit(n int) {
 		w.dateSnapshots(d)
 	}
 	to := w.newFolder("inherited")
-	r := reply{name: "coffer-restore"}
-	for _, paper := range slices.Backward(w.papers) {
-		program := exec.Command(w.heirsProgram, "-from", w.path("media", d.name, "coffer"), "-paper-key", paper, to)
+	r := commandResult{name: "coffer-restore"}
+	for _, paper := range slices.Backward(w.paperKeys) {
+		program := exec.Command(w.restoreProgram, "-from", w.path("media", d.name, "coffer"), "-paper-key", paper, to)
 		output, err := program.CombinedOutput()
 		if !errors.As(err, new(*exec.ExitError)) {
 			w.must(err)
@@ -1359,5 +1359,5 @@ func (w *world) inherit(n int) {
 			break
 		}
 	}
-	w.judgeInheritance(r, w.readFiles(to, "."), d)
+	w.checkStandaloneRestore(r, w.readFiles(to, "."), d)
 }

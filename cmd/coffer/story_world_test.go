@@ -29,17 +29,17 @@ import (
 
 // Paths in a story start at the home folder. The user backs up docs and pics.
 const (
-	docs  = "docs"
-	inner = "docs/inner" // becomes a folder of its own by the verb nest
-	pics  = "pics"
+	docs         = "docs"
+	nestedFolder = "docs/inner" // becomes a folder of its own by the verb nest
+	pics         = "pics"
 
-	// A backup may be unable to read these parts of the folders.
-	card   = "pics/card"   // a mount point
-	stick  = "pics/stick"  // another one
-	taxes  = "docs/taxes"  // a folder whose permissions change
-	ledger = "docs/ledger" // a file that a program locks
+	// A backup may be unable to read these "flaky paths" inside the folders.
+	sdCard       = "pics/card"   // a mount point
+	usbStick     = "pics/stick"  // another one
+	lockedFolder = "docs/taxes"  // a folder whose permissions change
+	lockedFile   = "docs/ledger" // a file that a program locks
 
-	cardPhoto      = card + "/g"
+	sdCardPhoto    = sdCard + "/g"
 	dumpName       = "/dumps/shop.sql"
 	metricsAddress = "127.0.0.1:9100"
 )
@@ -48,27 +48,27 @@ var diskNames = []string{"d0", "d1"}
 
 // world is the life of one user. Only the goroutine of the story uses it.
 type world struct {
-	record
-	follower     *follower // nil, except in the stories about advice
-	sim          *simulation
-	root         string // contains all files of the story
-	heirsProgram string
-	transcript   io.Writer
-	commands     int
-	folders      int // the number of calls of newFolder
-	complaint    *complaint
-	sabotage     func(*reply) // falsifies the result of each command, to test the oracles; may be nil
+	model
+	advice         *adviceState // nil, except in the stories about advice
+	sim            *simulation
+	root           string // contains all files of the story
+	restoreProgram string
+	transcript     io.Writer
+	commands       int
+	folders        int // the number of calls of newFolder
+	violation      *violation
+	sabotage       func(*commandResult) // falsifies the result of each command, to test the oracles; may be nil
 
-	pc      *pc   // the machine that the user works with
-	retired *pc   // the machine that pc has replaced, or nil
-	seat    *pc   // the machine that runs the next command
-	pcs     []*pc // also those of drills and visits
-	pcCount int   // the number that the user has worked with
-	drives  []*drive
-	papers  []string // files with the paper keys, oldest first
-	album   string   // the folder of the photos that accidents hit
+	pc        *pc   // the machine that the user works with
+	retired   *pc   // the machine that pc has replaced, or nil
+	active    *pc   // the machine that runs the next command
+	pcs       []*pc // also those of test recoveries and read-only sessions
+	pcCount   int   // the number that the user has worked with
+	drives    []*drive
+	paperKeys []string // files with the paper keys, oldest first
+	album     string   // the folder of the photos that accidents hit
 
-	picsAway      bool     // it is an empty mount point
+	picsUnmounted bool     // it is an empty mount point
 	newDisks      []string // the empty disks that are mounted on the next new machine
 	sameHome      bool     // new machines have the same home path as the one that they replace
 	dumpFails     bool
@@ -77,16 +77,16 @@ type world struct {
 	serviceRuns   bool      // it may also run for a single step
 	nextBoot      time.Time // zero: the machine keeps running
 	afterBoot     func()    // the rest of the step that has shut the machine down, or nil
-	traceless     bool      // see [world.withoutTrace]
+	onDiskCopies  bool      // see [world.withDiskCopies]
 }
 
 // pc is one of the user's machines.
 type pc struct {
-	home    string      // where its files are now
-	address string      // where they are while it is in use; another machine may have the same one
-	keep    config.Keep // the strictest rules that it has had
+	home       string      // where its files are now
+	activeHome string      // where they are while it is in use; another machine may have the same one
+	keep       config.Keep // the strictest rules that it has had
 
-	oldPaper bool // the user has entered a paper key that was replaced
+	hasOldKey bool // the user has entered a paper key that was replaced
 
 	// predecessors holds the machines that it has replaced. It is empty if its recovery has found two that were in use
 	// side by side, of which it continues only one.
@@ -94,13 +94,13 @@ type pc struct {
 
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
 
-	plain  map[string]bool // the disks that are ordinary folders here
-	unread map[string]bool // the parts that are unmounted or locked
-	known  map[string]bool // the parts that one of its backups has read
+	plain      map[string]bool // the disks that are ordinary folders here
+	unreadable map[string]bool // the flaky paths that are unmounted or locked
+	wasRead    map[string]bool // the flaky paths that one of its backups has read
 
 	// The user has confirmed or used these pages of the recovery sheet on this machine.
-	paper string // the file with the last key
-	card  string // the last card
+	paperKey string // the file with the last key
+	card     string // the last card
 }
 
 func (p *pc) settingsFile() string { return filepath.Join(p.home, ".config/coffer/coffer.toml") }
@@ -112,23 +112,25 @@ type drive struct {
 	target  bool // it is in the settings
 	plugged bool
 	full    bool
-	contents
-	clone *contents // of its copy in the drawer, or nil
+	diskContents
+	clone *diskContents // of its offline copy, or nil
 }
 
-// contents is what the story knows about the backups on a disk.
-type contents struct {
-	saved   floors
-	last    map[string]*moment // when coffer last called each folder saved
+// diskContents is what the story knows about the backups on a disk.
+type diskContents struct {
+	saved   savedVersions
+	last    map[string]*machineState // when coffer last called each folder saved
 	causes  []openCause
 	damaged bool // a sector is bad, or an older copy has replaced the disk
 }
 
-func newContents() contents { return contents{saved: floors{}, last: make(map[string]*moment)} }
+func newDiskContents() diskContents {
+	return diskContents{saved: savedVersions{}, last: make(map[string]*machineState)}
+}
 
 func newWorld(root string, transcript io.Writer) *world {
 	w := &world{
-		record:      newRecord(),
+		model:       newModel(),
 		sim:         newSimulation(filepath.Join(root, "media")),
 		root:        root,
 		transcript:  transcript,
@@ -137,49 +139,49 @@ func newWorld(root string, transcript io.Writer) *world {
 		nextBoot:    time.Date(2040, time.March, 5, 9, 0, 0, 0, time.Local),
 	}
 	for _, name := range diskNames {
-		w.drives = append(w.drives, &drive{name: name, contents: newContents()})
+		w.drives = append(w.drives, &drive{name: name, diskContents: newDiskContents()})
 	}
 	return w
 }
 
-// complain ends the story. kind must not contain what differs between two stories with the same fault.
-func (w *world) complain(kind, format string, args ...any) {
-	panic(&complaint{kind: kind, detail: fmt.Sprintf(format, args...)})
+// failf ends the story. kind must not contain what differs between two stories with the same bug.
+func (w *world) failf(kind, format string, args ...any) {
+	panic(&violation{kind: kind, detail: fmt.Sprintf(format, args...)})
 }
 
 // must ends the story if an action of the test itself has failed.
 func (w *world) must(err error) {
 	if err != nil {
-		w.complain("the test cannot go on", "%v", err)
+		w.failf("the test cannot go on", "%v", err)
 	}
 }
 
-// untilComplaint calls do, and keeps the first complaint of the story. A panic of a command is a complaint, too.
-func (w *world) untilComplaint(do func()) {
+// catchViolation calls do, and keeps the first violation of the story. A panic of a command is a violation, too.
+func (w *world) catchViolation(do func()) {
 	defer func() {
 		cause := recover()
-		if cause == nil || w.complaint != nil {
+		if cause == nil || w.violation != nil {
 			return
 		}
 
-		found, isComplaint := cause.(*complaint)
+		found, isComplaint := cause.(*violation)
 		if !isComplaint {
-			found = &complaint{kind: fmt.Sprint("panic: ", cause), detail: string(debug.Stack())}
+			found = &violation{kind: fmt.Sprint("panic: ", cause), detail: string(debug.Stack())}
 		}
-		w.complaint = found
+		w.violation = found
 	}()
 	do()
 }
 
-// live starts the machine in the present bubble, and runs actions until one of them shuts it down. It returns the
+// runBoot starts the machine in the current bubble, and runs actions until one of them shuts it down. It returns the
 // remaining actions.
-func (w *world) live(actions []func()) []func() {
+func (w *world) runBoot(actions []func()) []func() {
 	time.Sleep(time.Until(w.nextBoot))
 	w.nextBoot = time.Time{}
 	w.sim.locked(func() { w.sim.booted = time.Now() })
 	w.observed = w.observed && !w.clockBack
 
-	w.untilComplaint(func() {
+	w.catchViolation(func() {
 		for len(actions) > 0 && w.nextBoot.IsZero() {
 			if w.serviceWanted {
 				w.startService()
@@ -196,7 +198,7 @@ func (w *world) live(actions []func()) []func() {
 			}
 		}
 	})
-	w.untilComplaint(w.stopService)
+	w.catchViolation(w.stopService)
 
 	// A bubble must not end before its timers.
 	time.Sleep(2 * time.Minute)
@@ -216,13 +218,13 @@ func (w *world) sleep(d time.Duration) {
 			continue
 		}
 
-		// A backup that lets a busy file wait may have files of several moments.
+		// A backup that lets a busy file wait may have files of several states.
 		if fields["waiting"].(int64) > 0 {
 			w.busyFileWaited = true
 			continue
 		}
 		began := entry.Time.Add(-fields["took"].(time.Duration))
-		w.noteBackup(fields["target"].(string), fields["folder"].(string), fields["snapshot"].(string), began)
+		w.recordBackup(fields["target"].(string), fields["folder"].(string), fields["snapshot"].(string), began)
 	}
 }
 
@@ -246,24 +248,24 @@ func (w *world) startService() {
 		cancel()
 		err := <-ended
 		if err != nil {
-			w.complain("the service fails", "%v", err)
+			w.failf("the service fails", "%v", err)
 		}
 		w.sleep(0)
 	}
 	w.sleep(0)
 }
 
-// reply is the result of a command.
-type reply struct {
+// commandResult is the result of a command.
+type commandResult struct {
 	name   string // such as "restore"
-	past   bool   // the command had --at
+	usedAt bool   // the command had --at
 	status int
 	stdout string
 	stderr string
 }
 
 // String returns the output, with JSON on one line.
-func (r reply) String() string {
+func (r commandResult) String() string {
 	var line bytes.Buffer
 	if json.Compact(&line, []byte(r.stdout)) != nil {
 		return r.stdout + r.stderr
@@ -272,7 +274,7 @@ func (r reply) String() string {
 }
 
 // coffer types a command.
-func (w *world) coffer(args ...string) reply {
+func (w *world) coffer(args ...string) commandResult {
 	w.observe()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -284,56 +286,56 @@ func (w *world) coffer(args ...string) reply {
 
 	var stdout, stderr bytes.Buffer
 	a := newCLI(nothing, &stdout, &stderr)
-	if f := w.follower; f != nil {
+	if f := w.advice; f != nil {
 		f.screen.Reset()
 		a.out, a.err = io.MultiWriter(&stdout, &f.screen), io.MultiWriter(&stderr, &f.screen)
 		a.Interactive = true
-		a.Frontend = &keyboard{Frontend: a.Frontend, w: w}
+		a.Frontend = &terminalUser{Frontend: a.Frontend, w: w}
 	}
 	status := a.execute(ctx, args)
 	w.commands++
 
-	r := reply{name: args[0], past: slices.Contains(args, "--at"), status: status, stdout: stdout.String(), stderr: stderr.String()}
+	r := commandResult{name: args[0], usedAt: slices.Contains(args, "--at"), status: status, stdout: stdout.String(), stderr: stderr.String()}
 	if w.sabotage != nil {
 		w.sabotage(&r)
 	}
 	fmt.Fprintf(w.transcript, "$ coffer %s\n%s[status %d]\n", strings.Join(args, " "), r, status)
-	w.judgeComment(r, a.ConfigFile)
+	w.checkComment(r, a.ConfigFile)
 	w.sleep(0)
 	return r
 }
 
-// mustType types a command that has no reason to fail.
-func (w *world) mustType(args ...string) reply {
+// mustRun types a command that has no reason to fail.
+func (w *world) mustRun(args ...string) commandResult {
 	r := w.coffer(args...)
 	if r.status != exitOK {
-		w.complain(r.name+" fails without a cause", "%s", r)
+		w.failf(r.name+" fails without a cause", "%s", r)
 	}
 	return r
 }
 
 // decode reads the JSON result of a command, if there is one.
-func (w *world) decode(r reply, result any) {
+func (w *world) decode(r commandResult, result any) {
 	if r.stdout == "" {
 		return
 	}
 
 	err := json.Unmarshal([]byte(r.stdout), result)
 	if err != nil {
-		w.complain(r.name+" prints no JSON", "%v: %s", err, r)
+		w.failf(r.name+" prints no JSON", "%v: %s", err, r)
 	}
 }
 
 // gaps returns the gaps in the JSON result of a command.
-func (w *world) gaps(r reply) []report.Gap {
+func (w *world) gaps(r commandResult) []report.Gap {
 	var result app.Outcome
 	w.decode(r, &result)
 	return result.Gaps
 }
 
 // settings reads the settings of the user's machine.
-func (w *world) settings() *config.User {
-	settings, err := config.LoadUser(w.pc.settingsFile())
+func (w *world) settings() *config.Settings {
+	settings, err := config.Load(w.pc.settingsFile())
 	w.must(err)
 	return settings
 }
@@ -358,14 +360,14 @@ func (w *world) newFolder(prefix string) string {
 func (w *world) newPC() *pc {
 	home := w.newFolder("home")
 	p := &pc{
-		home: home, address: home,
+		home: home, activeHome: home,
 		replaced: make(map[string][]string),
-		plain:    make(map[string]bool), unread: make(map[string]bool), known: make(map[string]bool),
+		plain:    make(map[string]bool), unreadable: make(map[string]bool), wasRead: make(map[string]bool),
 	}
 	if w.sameHome {
-		p.address = w.pc.address
+		p.activeHome = w.pc.activeHome
 	}
-	for _, disk := range []string{card, stick} {
+	for _, disk := range []string{sdCard, usbStick} {
 		p.plain[disk] = w.pc != nil && !slices.Contains(w.newDisks, disk)
 		if slices.Contains(w.newDisks, disk) {
 			w.must(os.MkdirAll(filepath.Join(home, disk), 0o700))
@@ -375,24 +377,24 @@ func (w *world) newPC() *pc {
 	return p
 }
 
-// sitAt makes the next commands run on p. The service must not run, because it shares the variables of the process.
-func (w *world) sitAt(p *pc) {
+// switchTo makes the next commands run on p. The service must not run, because it shares the variables of the process.
+func (w *world) switchTo(p *pc) {
 	w.stopService()
-	if p.home != p.address {
+	if p.home != p.activeHome {
 		vacated := p.home + " vacated"
 		w.must(os.Rename(p.home, vacated))
 		for _, other := range w.pcs {
-			if other.home == p.address {
+			if other.home == p.activeHome {
 				w.must(os.Rename(other.home, p.home))
 				other.home = p.home
 			}
 		}
-		w.must(os.Rename(vacated, p.address))
-		p.home = p.address
+		w.must(os.Rename(vacated, p.activeHome))
+		p.home = p.activeHome
 	}
 
-	w.seat = p
-	w.simulateParts()
+	w.active = p
+	w.simulateFlakyPaths()
 	w.must(os.Setenv("HOME", p.home))
 	w.must(os.Setenv("COFFER_CONFIG", p.settingsFile()))
 }
@@ -432,19 +434,19 @@ func (w *world) setModTime(file string, t time.Time) {
 func (w *world) touched(path string) {
 	w.observed = false
 	w.changedAt = time.Now()
-	w.sim.announce(filepath.Join(w.pc.home, path))
+	w.sim.notifyChange(filepath.Join(w.pc.home, path))
 }
 
 // readable reports whether a backup of the user's machine can read path.
 func (w *world) readable(path string) bool {
-	return !(w.picsAway && isIn(path, pics)) && !w.pc.unread[partOf(path)]
+	return !(w.picsUnmounted && isIn(path, pics)) && !w.pc.unreadable[flakyPathOf(path)]
 }
 
 // swapMount makes dir an empty mount point, or mounts its disk again.
-func (w *world) swapMount(dir string, away bool) {
+func (w *world) swapMount(dir string, unmounted bool) {
 	mountPoint := filepath.Join(w.pc.home, dir)
 	elsewhere := filepath.Join(w.pc.home, "unmounted "+filepath.Base(dir))
-	if away {
+	if unmounted {
 		w.must(os.RemoveAll(mountPoint))
 		w.must(os.Rename(elsewhere, mountPoint))
 	} else {
@@ -489,7 +491,7 @@ func (w *world) drive(target string) *drive {
 			return d
 		}
 	}
-	w.complain("coffer names an unknown target", "%q", target)
+	w.failf("coffer names an unknown target", "%q", target)
 	return nil
 }
 
@@ -498,12 +500,12 @@ func (w *world) anyDrive(is func(*drive) bool) bool {
 	return slices.ContainsFunc(w.drives, func(d *drive) bool { return d.used && is(d) })
 }
 
-func (d *drive) inDrawer() bool  { return !d.plugged }
+func (d *drive) isOffline() bool { return !d.plugged }
 func (d *drive) isDamaged() bool { return d.damaged }
-func (d *drive) isSound() bool   { return d.target && !d.faulty() }
-func (d *drive) faulty() bool    { return d.target && (!d.plugged || d.full || d.damaged) }
+func (d *drive) isHealthy() bool { return d.target && !d.isFailing() }
+func (d *drive) isFailing() bool { return d.target && (!d.plugged || d.full || d.damaged) }
 
-// plug connects a disk, or puts it into the drawer.
+// plug connects or disconnects a disk.
 func (w *world) plug(d *drive, in bool) {
 	if d.plugged == in {
 		return
@@ -517,7 +519,7 @@ func (w *world) plug(d *drive, in bool) {
 	w.must(os.Rename(from, to))
 	d.plugged = in
 	w.sim.locked(func() { w.sim.plugged[d.name] = in })
-	w.sim.announce(w.sim.media)
+	w.sim.notifyChange(w.sim.media)
 	w.sleep(0)
 }
 
@@ -539,8 +541,8 @@ func (w *world) linkTree(from, to string) {
 	}))
 }
 
-// withoutTrace calls do, and then undoes all changes to the disks that are plugged in.
-func (w *world) withoutTrace(do func()) {
+// withDiskCopies calls do, and then undoes all changes to the disks that are plugged in.
+func (w *world) withDiskCopies(do func()) {
 	w.stopService()
 	original := w.path("original media")
 	w.must(os.Rename(w.sim.media, original))
@@ -548,9 +550,9 @@ func (w *world) withoutTrace(do func()) {
 	storedAt := maps.Clone(w.sim.storedAt)
 	snapshots := w.sim.storedSnapshots()
 
-	w.traceless = true
+	w.onDiskCopies = true
 	do()
-	w.traceless = false
+	w.onDiskCopies = false
 
 	w.must(os.RemoveAll(w.sim.media))
 	w.must(os.Rename(original, w.sim.media))
@@ -558,18 +560,18 @@ func (w *world) withoutTrace(do func()) {
 		w.sim.storedAt = storedAt
 		w.sim.snapshots = snapshots
 	})
-	w.sitAt(w.pc)
+	w.switchTo(w.pc)
 }
 
-// begin creates the user's files, and sets coffer up with the first disk. There is no backup yet.
-func (w *world) begin() {
+// setUp creates the user's files, and sets coffer up with the first disk. There is no backup yet.
+func (w *world) setUp() {
 	for _, dir := range []string{"media", "drawer/d0", "drawer/d1"} {
 		w.must(os.MkdirAll(w.path(dir), 0o700))
 	}
 	w.pc = w.newPC()
 	w.pcCount = 1
-	w.sitAt(w.pc)
-	for _, path := range slices.Concat(anchors, everyday, hidden, inParts[1:]) {
+	w.switchTo(w.pc)
+	for _, path := range slices.Concat(anchorFiles, everydayFiles, hiddenFiles, flakyFiles[1:]) {
 		w.edit(path)
 	}
 	w.fillAlbum(smallAlbum)
@@ -578,14 +580,14 @@ func (w *world) begin() {
 	first.used = true
 	first.target = true
 	w.plug(first, true)
-	w.papers = []string{w.path("paper0")}
-	w.pc.paper = w.papers[0]
-	w.mustType("setup", "--yes", "--folder", "~/docs", "--folder", "~/pics", "--target", w.path("media", first.name), "--paper-key", w.papers[0])
+	w.paperKeys = []string{w.path("paper0")}
+	w.pc.paperKey = w.paperKeys[0]
+	w.mustRun("setup", "--yes", "--folder", "~/docs", "--folder", "~/pics", "--target", w.path("media", first.name), "--paper-key", w.paperKeys[0])
 
 	text, err := os.ReadFile(w.pc.settingsFile())
 	w.must(err)
-	w.must(os.WriteFile(w.pc.settingsFile(), append([]byte(ownersLine), text...), 0o600))
-	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) {
+	w.must(os.WriteFile(w.pc.settingsFile(), append([]byte(commentedSetting), text...), 0o600))
+	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) {
 		u.Metrics.Listen = metricsAddress
 		for i, folder := range []string{docs, pics} {
 			u.Folders[i].PingFile = w.path(folder + ".url")
@@ -599,12 +601,12 @@ func (w *world) begin() {
 func (w *world) end() {
 	fmt.Fprintln(w.transcript, "\n== the end")
 	w.stopService()
-	if w.picsAway {
+	if w.picsUnmounted {
 		w.swapPics()
 	}
-	for _, part := range parts {
-		if w.pc.unread[part] {
-			w.swapPart(part)
+	for _, flaky := range flakyPaths {
+		if w.pc.unreadable[flaky] {
+			w.swapReadable(flaky)
 		}
 	}
 	w.setDump(true)
@@ -613,10 +615,10 @@ func (w *world) end() {
 		w.plug(d, d.target)
 	}
 
-	w.drill()
+	w.testRecovery()
 	w.backup()
-	w.check()
-	w.drill()
+	w.runCheck()
+	w.testRecovery()
 	w.answerStatus(0)
 	w.endVault()
 	w.loseEndpoint()

@@ -10,5 +10,5 @@ const (
 	termSet = unix.TIOCSETA
 )
 
-// hideMemory turns core dumps off, because they would contain the key.
-func hideMemory() { _ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}) } // lowering a limit is always allowed
+// disableCoreDumps turns core dumps off, because they would contain the key.
+func disableCoreDumps() { _ = unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{}) } // lowering a limit is always allowed

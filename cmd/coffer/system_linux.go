@@ -8,5 +8,5 @@ const (
 	termSet = unix.TCSETS
 )
 
-// hideMemory prevents core dumps and debuggers, because they could read the key.
-func hideMemory() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) } // it cannot fail for 0
+// disableCoreDumps prevents core dumps and debuggers, because they could read the key.
+func disableCoreDumps() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0) } // it cannot fail for 0

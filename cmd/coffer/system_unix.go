@@ -20,12 +20,12 @@ func disableEcho(fd int) error {
 	return unix.IoctlSetTermios(fd, termSet, t)
 }
 
-// showsEscapes reports whether a terminal understands escape codes, for example for colours. On Unix, each terminal
+// enableEscapes reports whether a terminal understands escape codes, for example for colours. On Unix, each terminal
 // does. Only Windows has consoles without them.
-func showsEscapes(io.Writer) bool { return true }
+func enableEscapes(io.Writer) bool { return true }
 
 // closeConsole does nothing. Only Windows opens a console window after a double-click, which coffer must close.
 func closeConsole() {}
 
-// ownSession gives cmd its own session, so that Ctrl-C and a closed terminal do not end it.
-func ownSession(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }
+// detachSession gives cmd its own session, so that Ctrl-C and a closed terminal do not end it.
+func detachSession(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// hideMemory is a no-op on Windows, which writes no crash dumps that could expose the key unless an administrator
+// disableCoreDumps is a no-op on Windows, which writes no crash dumps that could expose the key unless an administrator
 // enables them.
-func hideMemory() {}
+func disableCoreDumps() {}
 
 // disableEcho makes the terminal hide what the user types.
 func disableEcho(fd int) error {
@@ -21,8 +21,8 @@ func disableEcho(fd int) error {
 	return windows.SetConsoleMode(windows.Handle(fd), mode&^windows.ENABLE_ECHO_INPUT)
 }
 
-// showsEscapes turns escape codes on, and reports whether the terminal understands them.
-func showsEscapes(w io.Writer) bool {
+// enableEscapes turns escape codes on, and reports whether the terminal understands them.
+func enableEscapes(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	if !ok {
 		return false
@@ -37,6 +37,6 @@ func closeConsole() {
 	_, _, _ = windows.NewLazySystemDLL("kernel32.dll").NewProc("FreeConsole").Call()
 }
 
-// ownSession does nothing on Windows. On Unix, it detaches a command from the terminal so that Ctrl-C does not kill
+// detachSession does nothing on Windows. On Unix, it detaches a command from the terminal so that Ctrl-C does not kill
 // the browser that the command opens. Windows already starts the browser outside this console.
-func ownSession(*exec.Cmd) {}
+func detachSession(*exec.Cmd) {}

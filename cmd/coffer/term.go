@@ -47,8 +47,8 @@ func (a *cli) table() *tabwriter.Writer {
 	return tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 }
 
-// answer prints v as JSON if --json is set.
-func (a *cli) answer(v any) error {
+// emitJSON prints v as JSON if --json is set.
+func (a *cli) emitJSON(v any) error {
 	if a.json {
 		return a.printJSON(v)
 	}
@@ -59,7 +59,7 @@ func (a *cli) answer(v any) error {
 func (a *cli) printError(err error) {
 	mark := "✗"
 	// See no-color.org for this variable.
-	if a.terminal() && os.Getenv("NO_COLOR") == "" {
+	if a.supportsEscapes() && os.Getenv("NO_COLOR") == "" {
 		mark = "\x1b[1;31m✗\x1b[0m"
 	}
 	fmt.Fprintf(a.err, "%s %s\n", mark, human.Printable(human.Sentence(err.Error())))
@@ -69,9 +69,9 @@ func (a *cli) printError(err error) {
 	}
 }
 
-// terminal reports whether messages go to a terminal that understands escape codes.
-func (a *cli) terminal() bool {
-	return isTerminal(a.err) && os.Getenv("TERM") != "dumb" && showsEscapes(a.err)
+// supportsEscapes reports whether messages go to a terminal that understands escape codes.
+func (a *cli) supportsEscapes() bool {
+	return isTerminal(a.err) && os.Getenv("TERM") != "dumb" && enableEscapes(a.err)
 }
 
 func isTerminal(f any) bool {
@@ -81,7 +81,7 @@ func isTerminal(f any) bool {
 
 // printJSON prints the result of a command.
 func (a *cli) printJSON(v any) error {
-	a.owesJSON = false
+	a.jsonPending = false
 
 	// prepareJSON changes its argument, so it needs a pointer.
 	all := reflect.New(reflect.TypeOf(v))
@@ -125,13 +125,13 @@ func markBytes(s string) string {
 	return b.String()
 }
 
-// ask reads a line from the terminal.
-func (a *cli) ask(ctx context.Context, prompt string) (string, error) {
+// readLine reads a line from the terminal.
+func (a *cli) readLine(ctx context.Context, prompt string) (string, error) {
 	fmt.Fprint(a.err, prompt)
 	return a.readUntilDone(ctx, func() (string, error) {
 		var line []byte
 		one := make([]byte, 1)
-		// Read single bytes, because the next line may be a password that askSecret must read.
+		// Read single bytes, because the next line may be a password that readHidden must read.
 		for {
 			n, err := a.in.Read(one)
 			complete := (n == 1 && one[0] == '\n') || (err == io.EOF && len(line) > 0)
@@ -149,8 +149,8 @@ func (a *cli) ask(ctx context.Context, prompt string) (string, error) {
 	})
 }
 
-// askSecret reads a line without showing it.
-func (a *cli) askSecret(ctx context.Context, prompt string) (string, error) {
+// readHidden reads a line without showing it.
+func (a *cli) readHidden(ctx context.Context, prompt string) (string, error) {
 	fd := int(a.in.Fd())
 	before, err := term.GetState(fd)
 	if err == nil {

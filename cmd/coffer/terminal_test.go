@@ -17,44 +17,44 @@ func TestMain(m *testing.M) {
 	testuser.Main(m, "coffer", mainOrFlow)
 }
 
-// person uses coffer on a computer with a home folder of its own.
-type person struct {
+// testUser uses coffer on a machine with a home folder of its own.
+type testUser struct {
 	*testuser.Machine
 	t    *testing.T
 	home string
 	env  []string // in addition to the usual variables
 }
 
-func newPerson(t *testing.T) *person {
+func newTestUser(t *testing.T) *testUser {
 	// The tests start thousands of short commands, which need not spend their time collecting garbage.
 	m := testuser.New(t, "TMPDIR="+os.TempDir(), testuser.AtNoon, "XDG_RUNTIME_DIR=", "GOGC=800")
 	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path(".config/coffer/coffer.toml"))
-	return &person{m, t, m.Home, nil}
+	return &testUser{m, t, m.Home, nil}
 }
 
-func (p *person) path(elem ...string) string { return p.Path(elem...) }
+func (p *testUser) path(elem ...string) string { return p.Path(elem...) }
 
-func (p *person) write(name, text string) { testfiles.Write(p.t, p.Home, name, text) }
+func (p *testUser) write(name, text string) { testfiles.Write(p.t, p.Home, name, text) }
 
-func (p *person) command(args ...string) *exec.Cmd {
+func (p *testUser) command(args ...string) *exec.Cmd {
 	cmd := p.Command("coffer", args...)
 	cmd.Env = append(cmd.Env, p.env...)
 	return cmd
 }
 
 // run runs coffer without a terminal and returns what it prints.
-func (p *person) run(status int, args ...string) string {
+func (p *testUser) run(status int, args ...string) string {
 	p.t.Helper()
 	cmd := p.command(args...)
 	out, _ := cmd.CombinedOutput()
 	if got := cmd.ProcessState.ExitCode(); got != status {
 		p.t.Fatalf("coffer %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, out)
 	}
-	return testuser.Ordinary(string(out))
+	return testuser.WithoutTestArtifacts(string(out))
 }
 
-// sees runs coffer and compares what it prints with lines of a transcript.
-func (p *person) sees(want string, args ...string) {
+// wantTranscript runs coffer and compares what it prints with lines of a transcript.
+func (p *testUser) wantTranscript(want string, args ...string) {
 	p.t.Helper()
 	got := strings.TrimSpace(p.run(exitOK, args...))
 	if !testuser.Transcript(want).MatchString(got) {
@@ -62,8 +62,8 @@ func (p *person) sees(want string, args ...string) {
 	}
 }
 
-// types runs coffer on a terminal.
-func (p *person) types(args ...string) *testuser.Terminal {
+// startTerminal runs coffer on a terminal.
+func (p *testUser) startTerminal(args ...string) *testuser.Terminal {
 	p.t.Helper()
-	return testuser.Start(p.t, p.command(args...))
+	return testuser.StartTerminal(p.t, p.command(args...))
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // withRestoredLetter returns a machine whose last restore has replaced the text "edited" with "saved".
-func withRestoredLetter(t *testing.T) *person {
-	p := withFiles(t)
+func withRestoredLetter(t *testing.T) *testUser {
+	p := withFilesFolder(t)
 	p.write("files/letter", "saved")
 	p.run(exitOK, "backup")
 	p.write("files/letter", "edited")
@@ -23,19 +23,19 @@ func TestUndoOfEarlierRestoreNeedsForce(t *testing.T) {
 	p := withRestoredLetter(t)
 	for path, status := range map[string]int{"~/files/notes": exitOK, "~/files/typo": exitFailed} {
 		p.run(status, "restore", path)
-		p.says("coffer restore --undo --force", exitFailed, "restore", "--undo")
-		p.hasFile("files/letter", "saved")
+		p.wantOutput("coffer restore --undo --force", exitFailed, "restore", "--undo")
+		p.wantFile("files/letter", "saved")
 		p.run(exitOK, "restore", "--undo", "--force")
-		p.hasFile("files/letter", "edited")
+		p.wantFile("files/letter", "edited")
 		p.run(exitOK, "restore", "~/files/letter")
 	}
 	p.run(exitOK, "restore", "--undo")
-	p.hasFile("files/letter", "edited")
+	p.wantFile("files/letter", "edited")
 }
 
 func TestUndoSurvivesUnwritableDestination(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
 	p := withRestoredLetter(t)
@@ -43,7 +43,7 @@ func TestUndoSurvivesUnwritableDestination(t *testing.T) {
 	p.run(exitFailed, "restore", "~/files/letter", "--to", p.path("locked/copy"))
 
 	p.run(exitOK, "restore", "--undo", "--force")
-	p.hasFile("files/letter", "edited")
+	p.wantFile("files/letter", "edited")
 }
 
 func TestUndoAfterDeletingReplaced(t *testing.T) {
@@ -54,16 +54,16 @@ func TestUndoAfterDeletingReplaced(t *testing.T) {
 		p.run(exitOK, "restore", "~/files", "--exact")
 		p.Sh("rm -r files/Replaced")
 
-		p.says("Nothing was undone", exitFailed, "restore", "--undo")
-		p.hasAlbum(".")
+		p.wantOutput("Nothing was undone", exitFailed, "restore", "--undo")
+		p.wantAlbum(".")
 		p.run(exitOK, "restore", "--undo", "--force")
-		p.lacksFile("files/album")
+		p.wantNoFile("files/album")
 	}
 }
 
 func TestUndoWithUnreadableReplaced(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
 	p := withPhotos(t)
@@ -71,17 +71,17 @@ func TestUndoWithUnreadableReplaced(t *testing.T) {
 	p.run(exitOK, "restore", "~/files", "--exact")
 
 	p.Sh("chmod 0 files/Replaced")
-	p.says("Nothing was undone", exitFailed, "restore", "--undo")
-	p.hasAlbum(".")
+	p.wantOutput("Nothing was undone", exitFailed, "restore", "--undo")
+	p.wantAlbum(".")
 
 	p.Sh("chmod 700 files/Replaced")
 	p.run(exitOK, "restore", "--undo")
-	p.lacksFile("files/album")
+	p.wantNoFile("files/album")
 }
 
 func TestUndoWithReadOnlyState(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t, "unshare", "--map-user=1000") {
+	if !testuser.Isolate(t, "unshare", "--map-user=1000") {
 		return
 	}
 	p := withRestoredLetter(t)
@@ -89,7 +89,7 @@ func TestUndoWithReadOnlyState(t *testing.T) {
 	p.check(os.Chmod(state, 0o500))
 	defer func() { p.check(os.Chmod(state, 0o700)) }()
 
-	p.says("would reverse an earlier restore", exitOK, "restore", "~/files/notes", "--to", p.path("out"))
-	p.says("coffer restore --undo --force", exitFailed, "restore", "--undo")
-	p.hasFile("files/letter", "saved")
+	p.wantOutput("would reverse an earlier restore", exitOK, "restore", "~/files/notes", "--to", p.path("out"))
+	p.wantOutput("coffer restore --undo --force", exitFailed, "restore", "--undo")
+	p.wantFile("files/letter", "saved")
 }

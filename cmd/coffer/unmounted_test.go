@@ -13,9 +13,9 @@ import (
 
 const cardWarning = "missing files in ~/files/card because their disk was not mounted"
 
-// losesDisks backs up a disk with one file at each mount point, unmounts the disks, and then backs up to a second
+// unmountDisks backs up a disk with one file at each mount point, unmounts the disks, and then backs up to a second
 // target that has never seen them. The test must run in its own namespace.
-func (p *person) losesDisks(dirs ...string) {
+func (p *testUser) unmountDisks(dirs ...string) {
 	p.t.Helper()
 	for _, dir := range dirs {
 		p.Sh("mkdir " + dir)
@@ -34,61 +34,61 @@ func (p *person) losesDisks(dirs ...string) {
 
 func TestRecoverReportsMissingDisks(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
-	p := withFiles(t)
-	p.losesDisks("files/card", "files/stick")
+	p := withFilesFolder(t)
+	p.unmountDisks("files/card", "files/stick")
 
-	next := newPerson(t)
-	s := next.types("recover", "--target", p.path("second"), "--paper-key", p.path("key"))
-	s.Answers(wasStolen, "n", "Put your files back now?", "y")
-	if got := s.Reads("(Which backup|" + cardWarning + ")"); got[0] != cardWarning {
+	next := newTestUser(t)
+	s := next.startTerminal("recover", "--target", p.path("second"), "--paper-key", p.path("key"))
+	s.Converse(titleWasStolen, "n", "Put your files back now?", "y")
+	if got := s.ExpectMatch("(Which backup|" + cardWarning + ")"); got[0] != cardWarning {
 		t.Fatalf("recover offers to take the whole folder back in time:\n%s", s.Text())
 	}
-	s.Sees("missing files in ~/files/stick")
-	s.Ends(exitIncomplete)
+	s.Expect("missing files in ~/files/stick")
+	s.ExpectExit(exitIncomplete)
 
 	card, stick, _ := strings.Cut(s.Text(), "missing files in ~/files/stick")
-	next.pastesHint(card)
-	next.pastesHint(stick)
-	next.hasFile("files/card/video", "files/card")
-	next.hasFile("files/stick/video", "files/stick")
+	next.runHint(card)
+	next.runHint(stick)
+	next.wantFile("files/card/video", "files/card")
+	next.wantFile("files/stick/video", "files/stick")
 }
 
-func TestMissingDiskIsReportedUntilGivenUp(t *testing.T) {
+func TestMissingDiskIsReportedUntilDismissed(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.write("files/media/list", "text")
 	p.Sh("mkdir files/empty")
-	p.losesDisks("files/media/card")
+	p.unmountDisks("files/media/card")
 	p.run(exitOK, "target", "remove", "target")
 	p.run(exitIncomplete, "backup")
 	for _, path := range []string{"~/files", "~/files/media", "~/files/media/card"} {
-		p.says("missing files in ~/files/media/card because", exitIncomplete, "restore", path, "--to", t.TempDir())
+		p.wantOutput("missing files in ~/files/media/card because", exitIncomplete, "restore", path, "--to", t.TempDir())
 	}
 	for _, path := range []string{"~/files/empty", "~/files/media/list"} {
 		p.run(exitOK, "restore", path, "--to", t.TempDir())
 	}
 
-	p.says("Missing --yes", exitUsage, "dismiss", "--missing-disk", "~/files/media/card")
-	p.says("No disk is missing", exitUsage, "dismiss", "--missing-disk", "~/files/empty", "--yes")
+	p.wantOutput("Missing --yes", exitUsage, "dismiss", "--missing-disk", "~/files/media/card")
+	p.wantOutput("No disk is missing", exitUsage, "dismiss", "--missing-disk", "~/files/empty", "--yes")
 	p.run(exitOK, "dismiss", "--missing-disk", "~/files/media/card", "--yes")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", "~/files", "--to", t.TempDir())
 }
 
-func TestMissingDiskStaysGivenUpWithTwoTargets(t *testing.T) {
+func TestMissingDiskStaysDismissedWithTwoTargets(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
-	p := withFiles(t)
-	p.losesDisks("files/card")
-	p.says("Then stop waiting for it: coffer dismiss --missing-disk", exitIncomplete, "backup")
+	p := withFilesFolder(t)
+	p.unmountDisks("files/card")
+	p.wantOutput("Then stop waiting for it: coffer dismiss --missing-disk", exitIncomplete, "backup")
 
 	p.run(exitOK, "dismiss", "--missing-disk", "~/files/card", "--yes")
 	p.run(exitOK, "backup")
@@ -98,17 +98,17 @@ func TestMissingDiskStaysGivenUpWithTwoTargets(t *testing.T) {
 
 func TestMissingDiskHidesNoOtherWarning(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	p := withPhotos(t)
 	for i := range 180 {
 		p.write(fmt.Sprintf("files/letters%d/%d.txt", i%3, i), fmt.Sprint("letter ", i))
 	}
-	p.losesDisks("files/card")
+	p.unmountDisks("files/card")
 	p.Sh("cp -a files/album originals")
-	p.encryptsAlbum()
-	p.says("look encrypted", exitIncomplete, "backup")
+	p.encryptAlbum()
+	p.wantOutput("look encrypted", exitIncomplete, "backup")
 
 	// With the photos back, only the open alert tells of the attack.
 	p.Sh("cp -a originals/. files/album; rm -r files/letters0")
@@ -123,10 +123,10 @@ func TestMissingDiskHidesNoOtherWarning(t *testing.T) {
 
 func TestNewMachineHasFewerDisks(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.Sh("mkdir files/photos")
 	p.check(testmount.Mount("tmpfs", p.path("files/photos"), "tmpfs", 0, ""))
 	p.write("files/photos/one", "one")
@@ -140,44 +140,44 @@ func TestNewMachineHasFewerDisks(t *testing.T) {
 	p.Sh("rm files/photos/two")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", "~/files", "--to", p.path("out"))
-	p.hasFile("out/files/photos/one", "one")
-	p.lacksFile("out/files/photos/two")
+	p.wantFile("out/files/photos/one", "one")
+	p.wantNoFile("out/files/photos/two")
 }
 
 func TestOldKeyKeepsLastCopy(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
-	p := withFiles(t)
+	p := withFilesFolder(t)
 	p.Sh("mkdir files/card")
 	p.check(testmount.Mount("tmpfs", p.path("files/card"), "tmpfs", 0, ""))
 	p.write("files/card/video", "holiday")
 	p.run(exitOK, "backup")
 	p.check(testmount.Unmount(p.path("files/card"), 0))
 	p.run(exitIncomplete, "backup")
-	p.says("so this backup has its copy from", exitOK, "restore", "~/files", "--to", t.TempDir())
+	p.wantOutput("so this backup has its copy from", exitOK, "restore", "~/files", "--to", t.TempDir())
 	if found := p.problems(); !hasKind(found, problem.MissingDisk) {
 		t.Errorf("the status has only %+v", found)
 	}
 
 	p.run(exitOK, "key", "replace", "--paper-key", p.path("new key"))
 	p.run(exitIncomplete, "backup")
-	p.says("which has the last copy of ~/files/card", exitOK, "forget", "--old-key", "--yes", "--now")
-	p.pastesHint(p.hasGap(cardWarning, exitIncomplete, "restore", "~/files", "--to", p.path("out")))
-	p.hasFile("out/files/card/video", "holiday")
+	p.wantOutput("which has the last copy of ~/files/card", exitOK, "forget", "--old-key", "--yes", "--now")
+	p.runHint(p.wantGap(cardWarning, exitIncomplete, "restore", "~/files", "--to", p.path("out")))
+	p.wantFile("out/files/card/video", "holiday")
 }
 
 // withUnpluggedCard returns a person who has unplugged a disk inside their folder after ransomware encrypted both, and the
 // snapshot that coffer suggests.
-func withUnpluggedCard(t *testing.T) (p *person, good string) {
+func withUnpluggedCard(t *testing.T) (p *testUser, good string) {
 	p = withPhotos(t)
 	p.Sh("mkdir disk files/card")
 	p.check(testmount.Mount("tmpfs", p.path("disk"), "tmpfs", 0, ""))
 	p.Sh("mount --bind disk files/card")
 	p.write("files/card/video", "the original")
 	p.run(exitOK, "backup")
-	p.encryptsAlbum()
+	p.encryptAlbum()
 	p.write("files/card/video", string(noiseOf(99, 300)))
 	good = suggestedRewind(p.run(exitOK, "backup"))
 	p.check(testmount.Unmount(p.path("files/card"), 0))
@@ -186,25 +186,25 @@ func withUnpluggedCard(t *testing.T) (p *person, good string) {
 
 func TestRewindEndsAlthoughDiskIsGone(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	p, good := withUnpluggedCard(t)
 	p.check(testmount.Unmount(p.path("disk"), 0))
 
 	rewind := []string{"restore", "~/files", "--at", good, "--exact"}
-	out := p.hasGap("coffer dismiss --missing-disk ~/files/card", exitIncomplete, rewind...)
-	p.pastesHint(out)
+	out := p.wantGap("coffer dismiss --missing-disk ~/files/card", exitIncomplete, rewind...)
+	p.runHint(out)
 	p.run(exitOK, "dismiss", "--missing-disk", "~/files/card", "--yes")
 	p.run(exitOK, rewind...)
-	p.hasAlbum(".")
-	p.hasFile("files/card/video", "the original")
-	p.says("No alert is open", exitOK, "dismiss")
+	p.wantAlbum(".")
+	p.wantFile("files/card/video", "the original")
+	p.wantOutput("No alert is open", exitOK, "dismiss")
 }
 
-func TestRewindNamesReplacedFolderOfEachDisk(t *testing.T) {
+func TestRewindReportsReplacedFolderOfEachDisk(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	p, good := withUnpluggedCard(t)
@@ -219,25 +219,25 @@ func TestRewindNamesReplacedFolderOfEachDisk(t *testing.T) {
 	}
 }
 
-func TestRewindLeavesOutUnpluggedDisk(t *testing.T) {
+func TestRewindSkipsUnpluggedDisk(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	p, good := withUnpluggedCard(t)
-	p.hasGap("~/files/card was left out", exitIncomplete, "restore", "~/files", "--at", good, "--exact")
-	p.says("is not mounted", exitFailed, "restore", "~/files/card", "--at", good, "--exact")
-	p.hasAlbum(".")
-	p.lacksFile("files/card/video")
+	p.wantGap("~/files/card was not restored", exitIncomplete, "restore", "~/files", "--at", good, "--exact")
+	p.wantOutput("is not mounted", exitFailed, "restore", "~/files/card", "--at", good, "--exact")
+	p.wantAlbum(".")
+	p.wantNoFile("files/card/video")
 
 	p.Sh("mount --bind disk files/card")
-	p.pastesHint(p.run(exitFailed, "status"))
-	p.hasFile("files/card/video", "the original")
-	p.says("No alert is open", exitOK, "dismiss")
+	p.runHint(p.run(exitFailed, "status"))
+	p.wantFile("files/card/video", "the original")
+	p.wantOutput("No alert is open", exitOK, "dismiss")
 
 	// The user may ask for the files of a disk that is gone.
 	p.check(testmount.Unmount(p.path("files/card"), 0))
 	p.check(testmount.Unmount(p.path("disk"), 0))
 	p.run(exitOK, "restore", "~/files/card", "--at", good)
-	p.hasFile("files/card/video", "the original")
+	p.wantFile("files/card/video", "the original")
 }

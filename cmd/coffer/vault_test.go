@@ -28,19 +28,19 @@ import (
 
 const vaultPassword = "correct-horse-and-a-stapler"
 
-// computer is a machine with a home folder of its own. Its commands run in the test's process.
-type computer struct {
+// inProcessUser is a test user with a home folder, whose commands run in the test's process.
+type inProcessUser struct {
 	t    *testing.T
 	home string
 	env  map[string]string
 }
 
-func newComputer(t *testing.T) *computer {
-	return &computer{t, t.TempDir(), nil}
+func newInProcessUser(t *testing.T) *inProcessUser {
+	return &inProcessUser{t, t.TempDir(), nil}
 }
 
 // coffer runs a command and returns its standard output.
-func (c *computer) coffer(status int, args ...string) string {
+func (c *inProcessUser) coffer(status int, args ...string) string {
 	c.t.Helper()
 	for name, value := range map[string]string{
 		"HOME": c.home, "XDG_CONFIG_HOME": "", "XDG_STATE_HOME": "", "XDG_CACHE_HOME": "", "XDG_RUNTIME_DIR": "", "COFFER_CONFIG": filepath.Join(c.home, ".config/coffer/coffer.toml"),
@@ -54,15 +54,15 @@ func (c *computer) coffer(status int, args ...string) string {
 	}
 	defer in.Close()
 	var out, errors bytes.Buffer
-	if got := runHere(args, newCLI(in, &out, &errors)); got != status {
+	if got := runInProcess(args, newCLI(in, &out, &errors)); got != status {
 		c.t.Fatalf("coffer %s: exit status %d, want %d\n%s%s", strings.Join(args, " "), got, status, &out, &errors)
 	}
 	return out.String()
 }
 
-// runHere runs a command in the test's process. With a card and no place, coffer opens each disk of the machine. The
+// runInProcess runs a command in the test's process. With a card and no place, coffer opens each disk of the machine. The
 // disk of another package's test would be a gap, so such a command sees no disks.
-func runHere(args []string, a *cli) int {
+func runInProcess(args []string, a *cli) int {
 	if slices.Contains(args, "--card") && !slices.Contains(args, "--target") {
 		env.Set(noDisks{})
 		defer env.Set(nil)
@@ -79,7 +79,7 @@ func (noDisks) Disks() []disk.Disk                       { return nil }
 func (noDisks) Shares() []disk.Share                     { return nil }
 func (noDisks) WatchDisks(ctx context.Context, _ func()) { <-ctx.Done() }
 
-func (c *computer) write(name, text string) string {
+func (c *inProcessUser) write(name, text string) string {
 	c.t.Helper()
 	path := filepath.Join(c.home, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -92,7 +92,7 @@ func (c *computer) write(name, text string) string {
 }
 
 // setUp backs up one file behind a password, and returns the card.
-func (c *computer) setUp(v *testvault.Vault, target string) (card string) {
+func (c *inProcessUser) setUp(v *testvault.Vault, target string) (card string) {
 	c.t.Helper()
 	c.write("Recipes/cake.md", "butter")
 	out := c.coffer(exitOK, "setup", "--json", "--target", target, "--paper-key", filepath.Join(c.t.TempDir(), "key"),
@@ -105,7 +105,7 @@ func (c *computer) setUp(v *testvault.Vault, target string) (card string) {
 	return answer.Card
 }
 
-func (c *computer) hasCake() {
+func (c *inProcessUser) wantTestFile() {
 	c.t.Helper()
 	if b, err := os.ReadFile(filepath.Join(c.home, "Recipes/cake.md")); err != nil || string(b) != "butter" {
 		c.t.Errorf("after recover: %q, %v", b, err)
@@ -115,9 +115,9 @@ func (c *computer) hasCake() {
 // TestDiskAndPassword recovers from a disk with nothing but the password, because the disk carries its card.
 func TestDiskAndPassword(t *testing.T) {
 	need.Slow(t)
-	v, disk, old := testvault.New(t, 3), t.TempDir(), newComputer(t)
+	v, disk, old := testvault.New(t, 3), t.TempDir(), newInProcessUser(t)
 	old.setUp(v, disk)
-	found := newComputer(t)
+	found := newInProcessUser(t)
 	wrong := found.write("wrong", "something else entirely")
 	found.coffer(exitWrongKey, "recover", "--yes", "--target", disk, "--password-file", wrong)
 	var answer app.Installation
@@ -125,80 +125,80 @@ func TestDiskAndPassword(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &answer); err != nil || answer.Card != "" {
 		t.Errorf("got %v; the wrong password of the first run must not cause a new card: %s", err, out)
 	}
-	found.hasCake()
+	found.wantTestFile()
 	found.coffer(exitOK, "password", "--try", "--password-file", filepath.Join(found.home, "password"))
 }
 
 // TestCardAndPassword recovers from a bucket with nothing but card and password. The vault's metadata has the access
 // keys.
 func TestCardAndPassword(t *testing.T) {
-	minio, v, old := testminio.Start(t), testvault.New(t, 3), newComputer(t)
+	minio, v, old := testminio.Start(t), testvault.New(t, 3), newInProcessUser(t)
 	old.env = map[string]string{"AWS_ACCESS_KEY_ID": minio.Access, "AWS_SECRET_ACCESS_KEY": minio.Secret}
 	card := old.setUp(v, minio.Endpoint+"/card-and-password")
-	found := newComputer(t)
+	found := newInProcessUser(t)
 	password := found.write("password", vaultPassword)
-	found.coffer(exitUsage, "recover", "--yes", "--card", found.write("card", card), "--password-file", password, "--rewind", "yesterday") // the address may be the thief's
+	found.coffer(exitUsage, "recover", "--yes", "--card", found.write("card", card), "--password-file", password, "--as-of", "yesterday") // the address may be the attacker's
 	found.coffer(exitOK, "recover", "--yes", "--card", found.write("card", card), "--password-file", password)
-	found.hasCake()
+	found.wantTestFile()
 
 	out := found.coffer(exitOK, "password", "--new-card", "--json") // the old card was stolen
-	var answer passwordSet
+	var answer passwordResult
 	if err := json.Unmarshal([]byte(out), &answer); err != nil || answer.Card == card {
 		t.Fatalf("%s, %v", out, err)
 	}
-	thief := newComputer(t)
-	thief.coffer(exitWrongKey, "recover", "--yes", "--card", thief.write("card", card), "--password-file", thief.write("password", vaultPassword))
+	attacker := newInProcessUser(t)
+	attacker.coffer(exitWrongKey, "recover", "--yes", "--card", attacker.write("card", card), "--password-file", attacker.write("password", vaultPassword))
 }
 
 // The disk of another test has the same host name, and a newer key.
 func TestCardIgnoresDisksOfOtherTests(t *testing.T) {
 	need.Slow(t)
-	card := newComputer(t).setUp(testvault.New(t, 1), t.TempDir())
+	card := newInProcessUser(t).setUp(testvault.New(t, 1), t.TempDir())
 
 	// The date of a key has whole seconds.
 	time.Sleep(time.Second)
-	backsUpTo(t, testuser.PlugIn(t, "Other").Path)
-	newComputer(t).recovers(card, nil)
+	withLetterAt(t, testuser.PlugIn(t, "Other").Path)
+	newInProcessUser(t).mustRecover(card, nil)
 }
 
-// TestRecoverWithMistakes recovers from a disk that is at another path. The owner has tried a wrong password elsewhere,
+// TestRecoverAfterWrongPasswords recovers from a disk that is at another path. The owner has tried a wrong password elsewhere,
 // and mistypes the answers. The old card works until the recovery is complete.
-func TestRecoverWithMistakes(t *testing.T) {
+func TestRecoverAfterWrongPasswords(t *testing.T) {
 	need.Slow(t)
 	v, around := testvault.New(t, 3), t.TempDir()
 	disk, moved := filepath.Join(around, "disk"), filepath.Join(around, "moved")
 	if err := os.Mkdir(disk, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	card := newComputer(t).setUp(v, disk)
-	other := newComputer(t)
+	card := newInProcessUser(t).setUp(v, disk)
+	other := newInProcessUser(t)
 	other.coffer(exitWrongKey, "recover", "--yes", "--card", other.write("card", card), "--password-file", other.write("wrong", "something else entirely"))
 	if err := os.Rename(disk, moved); err != nil {
 		t.Fatal(err)
 	}
 
 	testuser.LockDisks(t)
-	p, paper := newPerson(t), keyring.Paper(seal.NewKey())
-	s := p.types("recover", "--target", moved)
-	s.Answers("3 My password", "3", "(9 tries left): ", "", "3 My password", "3")
-	s.Answers("(9 tries left): ", paper[0], "Line 2: ")
+	p, paper := newTestUser(t), keyring.Paper(seal.NewKey())
+	s := p.startTerminal("recover", "--target", moved)
+	s.Converse("3 My password", "3", "(9 tries left): ", "", "3 My password", "3")
+	s.Converse("(9 tries left): ", paper[0], "Line 2: ")
 
-	s = p.types("recover")
-	s.Answers("Plug in your backup disk", card[:len(card)-1], "✗ This looks like a card: ")
-	s.Answers("> ", paper[0][1:], "✗ This looks like a key: ")
-	s.Types(card)
-	s.Reads(`Password \(9 tries left\): `)
-	s.Types(vaultPassword)
-	s.Reads("! Passwords were tried from another machine")
-	s.Reads("✗ disk: there are no coffer backups")
-	s.Types(s.Reads(`(\d)  A folder(?s:.*?)> `)[1])
-	s.Answers("Folder: ", t.TempDir(), "there are no coffer backups…\n…\nFolder: ", around, "Found backups")
-	s.Answers(wasStolen, "n")
-	s.Reads(`2  No`)
-	s.Types("y")
-	s.Reads("you have a new card")
-	s.WritesSheet()
-	s.Ends(exitOK)
+	s = p.startTerminal("recover")
+	s.Converse("Plug in your backup disk", card[:len(card)-1], "✗ This looks like a card: ")
+	s.Converse("> ", paper[0][1:], "✗ This looks like a key: ")
+	s.SendLine(card)
+	s.ExpectMatch(`Password \(9 tries left\): `)
+	s.SendLine(vaultPassword)
+	s.ExpectMatch("! Passwords were tried from another computer")
+	s.ExpectMatch("✗ disk: there are no coffer backups")
+	s.SendLine(s.ExpectMatch(`(\d)  A folder(?s:.*?)> `)[1])
+	s.Converse("Folder: ", t.TempDir(), "there are no coffer backups…\n…\nFolder: ", around, "Found backups")
+	s.Converse(titleWasStolen, "n")
+	s.ExpectMatch(`2  No`)
+	s.SendLine("y")
+	s.ExpectMatch("you have a new card")
+	s.WriteSheet()
+	s.ExpectExit(exitOK)
 	other.coffer(exitWrongKey, "recover", "--yes", "--card", other.write("card", card), "--password-file", other.write("password", vaultPassword))
 	other.coffer(exitOK, "recover", "--yes", "--target", moved, "--password-file", other.write("password", vaultPassword)) // the new card is on the disk
 }
@@ -206,7 +206,7 @@ func TestRecoverWithMistakes(t *testing.T) {
 // TestOwnServer makes a vault of one server from its address and code.
 func TestOwnServer(t *testing.T) {
 	need.Slow(t)
-	s, disk, c := testvault.New(t, 0).NewServer(), t.TempDir(), newComputer(t)
+	s, disk, c := testvault.New(t, 0).NewServer(), t.TempDir(), newInProcessUser(t)
 	c.coffer(exitOK, "setup", "--target", disk, "--paper-key", filepath.Join(t.TempDir(), "key"))
 	c.coffer(exitUsage, "password", "--password-file", c.write("password", vaultPassword))
 	line := s.Pairing().String()
@@ -221,23 +221,23 @@ func TestOwnServer(t *testing.T) {
 		t.Errorf("coffer key prints %s", ways)
 	}
 	c.coffer(exitOK, "backup")
-	found := newComputer(t)
+	found := newInProcessUser(t)
 	found.coffer(exitOK, "recover", "--yes", "--target", disk, "--password-file", found.write("password", vaultPassword))
 	c.coffer(exitFailed, "key", "replace", "--password-file", c.write("password", vaultPassword))
 	c.coffer(exitOK, "key", "replace", "--password-file", c.write("password", "violet-umbrella-forty-two"))
 	c.coffer(exitOK, "backup")
-	found = newComputer(t)
+	found = newInProcessUser(t)
 	found.coffer(exitOK, "recover", "--yes", "--target", disk, "--password-file", found.write("password", "violet-umbrella-forty-two"))
 	found.coffer(exitOK, "friends", "invite", "Ben") // the old key still has the vote
 }
 
-// The new card also opens a disk that was in a drawer while the key was replaced. The old card still does, too.
+// The new card also opens a disk that was offline while the key was replaced. The old card still does, too.
 // Both recoveries have a gap, because no backup has the new key.
 func TestNewCardOpensOldDisk(t *testing.T) {
 	need.Slow(t)
-	v, disk, drawer, c := testvault.New(t, 3), t.TempDir(), t.TempDir(), newComputer(t)
+	v, disk, offline, c := testvault.New(t, 3), t.TempDir(), t.TempDir(), newInProcessUser(t)
 	c.setUp(v, disk)
-	if err := os.CopyFS(drawer, os.DirFS(disk)); err != nil {
+	if err := os.CopyFS(offline, os.DirFS(disk)); err != nil {
 		t.Fatal(err)
 	}
 	var answer app.ReplaceKeyResult
@@ -245,20 +245,20 @@ func TestNewCardOpensOldDisk(t *testing.T) {
 	if err := json.Unmarshal([]byte(c.coffer(exitOK, "key", "replace", "--json", "--password-file", c.write("password", password))), &answer); err != nil {
 		t.Fatal(err)
 	}
-	found := newComputer(t)
-	found.coffer(exitIncomplete, "recover", "--yes", "--target", drawer, "--card", found.write("card", answer.Card), "--password-file", found.write("password", password))
-	found.hasCake()
-	found = newComputer(t)
-	found.coffer(exitIncomplete, "recover", "--yes", "--target", drawer, "--password-file", found.write("password", vaultPassword))
-	found.hasCake()
+	found := newInProcessUser(t)
+	found.coffer(exitIncomplete, "recover", "--yes", "--target", offline, "--card", found.write("card", answer.Card), "--password-file", found.write("password", password))
+	found.wantTestFile()
+	found = newInProcessUser(t)
+	found.coffer(exitIncomplete, "recover", "--yes", "--target", offline, "--password-file", found.write("password", vaultPassword))
+	found.wantTestFile()
 }
 
-// TestOldCardOnDisk lets a thief use all tries while the disk is unplugged. The status names the disk until it is back.
+// TestOldCardOnDisk lets an attacker use all tries while the disk is unplugged. The status names the disk until it is back.
 func TestOldCardOnDisk(t *testing.T) {
 	need.Slow(t)
-	v, disk, c, thief := testvault.New(t, 1), filepath.Join(t.TempDir(), "Travel"), newComputer(t), newComputer(t)
+	v, disk, c, attacker := testvault.New(t, 1), filepath.Join(t.TempDir(), "Travel"), newInProcessUser(t), newInProcessUser(t)
 	testfiles.Must(t, os.Mkdir(disk, 0o700))
-	card := thief.write("card", c.setUp(v, disk))
+	card := attacker.write("card", c.setUp(v, disk))
 	testfiles.Must(t, os.Rename(disk, disk+".away"))
 	says := func(want ...string) {
 		t.Helper()
@@ -268,28 +268,28 @@ func TestOldCardOnDisk(t *testing.T) {
 		}
 	}
 	for i := range 9 {
-		thief.coffer(exitWrongKey, "recover", "--yes", "--card", card, "--password-file", thief.write("wrong", "something else entirely"))
+		attacker.coffer(exitWrongKey, "recover", "--yes", "--card", card, "--password-file", attacker.write("wrong", "something else entirely"))
 		if i == 2 {
 			says("Someone has tried 3 of 10 passwords with your card.")
 		}
 	}
-	thief.coffer(exitDestroyed, "recover", "--yes", "--card", card, "--password-file", thief.write("wrong", "something else entirely"))
+	attacker.coffer(exitKeyDestroyed, "recover", "--yes", "--card", card, "--password-file", attacker.write("wrong", "something else entirely"))
 	says("Someone has used up all ten tries. You have a new card", `"Travel" still has the old card.`)
 	testfiles.Must(t, os.Rename(disk+".away", disk))
 	c.coffer(exitOK, "password", "--card")
 	says()
-	found := newComputer(t)
+	found := newInProcessUser(t)
 	found.coffer(exitOK, "recover", "--yes", "--target", disk, "--password-file", found.write("password", vaultPassword))
 }
 
 // TestSetupAgain repeats a setup that failed because one server was down. The invitation still works.
 func TestSetupAgain(t *testing.T) {
 	need.Slow(t)
-	v, c := testvault.New(t, 3), newComputer(t)
+	v, c := testvault.New(t, 3), newInProcessUser(t)
 	args := []string{"setup", "--json", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"),
 		"--vault", c.write("invitation", v.Invite()), "--password-file", c.write("password", vaultPassword)}
 	v.Servers[2].Stop()
-	c.coffer(exitNoVault, args...)
+	c.coffer(exitVaultOffline, args...)
 	v.Servers[2].Start()
 	c.coffer(exitOK, args...)
 	c.coffer(exitOK, "check")
@@ -298,20 +298,20 @@ func TestSetupAgain(t *testing.T) {
 }
 
 func TestSetupNeedsPaperKey(t *testing.T) {
-	c := newComputer(t)
+	c := newInProcessUser(t)
 	c.coffer(exitUsage, "setup", "--yes", "--target", t.TempDir(),
 		"--vault", c.write("invitation", "never read"), "--password-file", c.write("password", vaultPassword))
 }
 
 func TestOldPasswordIsRetired(t *testing.T) {
 	need.Slow(t)
-	v, c, disk := testvault.New(t, 3), newComputer(t), t.TempDir()
+	v, c, disk := testvault.New(t, 3), newInProcessUser(t), t.TempDir()
 	oldCard := c.setUp(v, disk)
 	guess := func(status int, password string) {
 		t.Helper()
-		thief := newComputer(t)
-		thief.coffer(status, "restore", "~/Recipes", "--to", t.TempDir(), "--target", disk,
-			"--card", thief.write("card", oldCard), "--password-file", thief.write("password", password))
+		attacker := newInProcessUser(t)
+		attacker.coffer(status, "restore", "~/Recipes", "--to", t.TempDir(), "--target", disk,
+			"--card", attacker.write("card", oldCard), "--password-file", attacker.write("password", password))
 	}
 	c.coffer(exitOK, "key", "replace", "--paper-key", filepath.Join(t.TempDir(), "key"),
 		"--password-file", c.write("new", "a-zebra-and-a-new-teapot"))
@@ -329,24 +329,24 @@ func TestOldPasswordIsRetired(t *testing.T) {
 
 func TestVaultStoresNoKeyOfVersionedBucket(t *testing.T) {
 	need.Slow(t)
-	v, server, old := testvault.New(t, 1), testminio.Start(t), newComputer(t)
+	v, server, old := testvault.New(t, 1), testminio.Start(t), newInProcessUser(t)
 	if err := server.Client(t).MakeBucket(t.Context(), "pail", minio.MakeBucketOptions{ObjectLocking: true}); err != nil {
 		t.Fatal(err)
 	}
 	old.env = map[string]string{"AWS_ACCESS_KEY_ID": server.Access, "AWS_SECRET_ACCESS_KEY": server.Secret}
 	card := old.setUp(v, server.Endpoint+"/pail")
 
-	found := newComputer(t)
+	found := newInProcessUser(t)
 	args := []string{"recover", "--yes", "--card", found.write("card", card), "--password-file", found.write("password", vaultPassword)}
 	found.coffer(exitUsage, args...)
 	found.env = old.env
 	found.coffer(exitOK, args...)
-	found.hasCake()
+	found.wantTestFile()
 }
 
 func TestNoCardInSyncedFolder(t *testing.T) {
 	need.Slow(t)
-	c, synced := newComputer(t), t.TempDir()
+	c, synced := newInProcessUser(t), t.TempDir()
 	target := filepath.Join(synced, "backups")
 	if err := errors.Join(os.Mkdir(filepath.Join(synced, ".stfolder"), 0o700), os.Mkdir(target, 0o700)); err != nil {
 		t.Fatal(err)

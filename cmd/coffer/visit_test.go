@@ -24,16 +24,16 @@ import (
 	"coffer/test/testvault"
 )
 
-// newVisitor returns a person whose temporary files are in the home folder, so that a test sees them.
-func newVisitor(t *testing.T) *person {
-	p := newPerson(t)
+// newReadOnlyUser returns a person whose temporary files are in the home folder, so that a test sees them.
+func newReadOnlyUser(t *testing.T) *testUser {
+	p := newTestUser(t)
 	testfiles.Must(t, os.Mkdir(p.path("tmp"), 0o700))
 	p.env = []string{"TMPDIR=" + p.path("tmp")}
 	return p
 }
 
-// containsOnly checks that dir contains exactly these files and folders, in the order of their names.
-func containsOnly(t *testing.T, dir string, want ...string) {
+// wantOnlyFiles checks that dir contains exactly these files and folders, in the order of their names.
+func wantOnlyFiles(t *testing.T, dir string, want ...string) {
 	t.Helper()
 	var got []string
 	testfiles.Must(t, fs.WalkDir(os.DirFS(dir), ".", func(path string, _ fs.DirEntry, err error) error {
@@ -45,13 +45,13 @@ func containsOnly(t *testing.T, dir string, want ...string) {
 	}
 }
 
-// A visit reads all targets, and changes neither them nor the machine.
-func TestVisit(t *testing.T) {
+// A read-only session reads all targets, and changes neither them nor the machine.
+func TestReadOnlySession(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
-	old.addSecond()
-	old.saves("january")
-	show := hide(t, old.path("target"))
+	old := newSetUpUser(t)
+	old.addSecondTarget()
+	old.saveLetter("january")
+	show := makeOffline(t, old.path("target"))
 	old.write("letter", "june")
 	old.run(exitTemporary, "backup")
 	show()
@@ -60,40 +60,40 @@ func TestVisit(t *testing.T) {
 	testfiles.Must(t, os.RemoveAll(old.path("target/.coffer")))
 	before := testfiles.Describe(t, old.home)
 
-	p, flags := newVisitor(t), []string{"--target", old.path("target"), "--paper-key", old.home + ".key"}
-	p.says("~/letter  2 versions", exitOK, append(flags, "find", "letter")...)
-	p.says("files", exitOK, append(flags, "history")...)
-	p.says("✓ letter is back", exitOK, append(flags, "restore", p.path("letter"))...)
+	p, flags := newReadOnlyUser(t), []string{"--target", old.path("target"), "--paper-key", old.home + ".key"}
+	p.wantOutput("~/letter  2 versions", exitOK, append(flags, "find", "letter")...)
+	p.wantOutput("files", exitOK, append(flags, "history")...)
+	p.wantOutput("✓ letter is back", exitOK, append(flags, "restore", p.path("letter"))...)
 	out, err := p.command(append(flags, "restore", p.path("letter"), "--to", "-")...).Output()
 	if err != nil || string(out) != "june" || p.Read("letter") != "june" {
 		t.Errorf("restore prints %q, %v, and writes %q", out, err, p.Read("letter"))
 	}
-	containsOnly(t, p.home, "letter", "tmp")
-	testfiles.Same(t, testfiles.Describe(t, old.home), before)
+	wantOnlyFiles(t, p.home, "letter", "tmp")
+	testfiles.WantEqual(t, testfiles.Describe(t, old.home), before)
 
 	p.run(exitOK, append(flags, "recover", "--yes")...)
-	p.says("for a machine that is not set up", exitUsage, append(flags, "find", "letter")...)
+	p.wantOutput("for a computer that is not set up", exitUsage, append(flags, "find", "letter")...)
 }
 
 // A pasted hint opens the same backups, without a question.
-func TestVisitHints(t *testing.T) {
+func TestReadOnlyHints(t *testing.T) {
 	need.Slow(t)
 	old := withAlbum(t)
 	old.run(exitOK, "backup")
-	old.deletesPhotos(5)
+	old.deletePhotos(5)
 	old.run(exitOK, "backup")
 
-	p, flags := newVisitor(t), []string{"--target", old.path("target"), "--paper-key", old.path("key")}
-	p.pastesHint(p.run(exitOK, append(flags, "find", p.path(album))...))
-	p.hasFile(album+"/0.jpg", "photo 0")
-	p.pastesHint(p.hasGap("were deleted", exitIncomplete, append(flags, "restore", p.path(album), "--to", p.path("out"))...))
-	p.hasFile("out/my album/0.jpg", "photo 0")
+	p, flags := newReadOnlyUser(t), []string{"--target", old.path("target"), "--paper-key", old.path("key")}
+	p.runHint(p.run(exitOK, append(flags, "find", p.path(album))...))
+	p.wantFile(album+"/0.jpg", "photo 0")
+	p.runHint(p.wantGap("were deleted", exitIncomplete, append(flags, "restore", p.path(album), "--to", p.path("out"))...))
+	p.wantFile("out/my album/0.jpg", "photo 0")
 }
 
-// A visitor may close the terminal instead of pressing Ctrl-C.
-func TestVisitEndsWithTerminal(t *testing.T) {
-	old, p := ready(t), newVisitor(t)
-	old.saves("dear")
+// The user may close the terminal instead of pressing Ctrl-C.
+func TestReadOnlyEndsWithTerminal(t *testing.T) {
+	old, p := newSetUpUser(t), newReadOnlyUser(t)
+	old.saveLetter("dear")
 	cmd := p.command("web", "--print", "--target", old.path("target"), "--paper-key", old.home+".key")
 	out, err := cmd.StdoutPipe()
 	testfiles.Must(t, err)
@@ -108,20 +108,20 @@ func TestVisitEndsWithTerminal(t *testing.T) {
 
 	testfiles.Must(t, cmd.Process.Signal(syscall.SIGHUP))
 	testfiles.Must(t, cmd.Wait())
-	containsOnly(t, p.home, "tmp")
+	wantOnlyFiles(t, p.home, "tmp")
 }
 
 // The home folder in the backup contains coffer's settings and access keys. They stay there.
-func TestVisitRestoresNoSecrets(t *testing.T) {
-	old, p := ready(t), newPerson(t)
+func TestReadOnlyRestoresNoSecrets(t *testing.T) {
+	old, p := newSetUpUser(t), newTestUser(t)
 	old.write(".config/coffer/secrets/bucket.secret-key", "secret")
-	old.saves("dear")
+	old.saveLetter("dear")
 	p.run(exitOK, "restore", p.home, "--target", old.path("target"), "--paper-key", old.home+".key")
-	containsOnly(t, p.path(".config"), "coffer")
+	wantOnlyFiles(t, p.path(".config"), "coffer")
 }
 
-func TestVisitNeedsKey(t *testing.T) {
-	p := newVisitor(t)
+func TestReadOnlyNeedsKey(t *testing.T) {
+	p := newReadOnlyUser(t)
 	commands := [][]string{{"restore", "letter"}, {"find", "letter"}, {"history"}, {"mount", "dir"}}
 
 	// For an ordinary user, "coffer web" opens the wizard instead.
@@ -134,76 +134,76 @@ func TestVisitNeedsKey(t *testing.T) {
 			t.Errorf("coffer %s prints %s", args[0], got)
 		}
 	}
-	containsOnly(t, p.home, "tmp")
+	wantOnlyFiles(t, p.home, "tmp")
 }
 
-// A visit finds the disk, and asks for the key. Afterwards, the machine can get backups of its own.
-func TestVisitAsks(t *testing.T) {
+// A read-only session finds the disk, and asks for the key. Afterwards, the machine can get backups of its own.
+func TestReadOnlyAsksForKey(t *testing.T) {
 	need.Slow(t)
-	disk, old, key := testuser.PlugIn(t, "Backup"), newPerson(t), filepath.Join(t.TempDir(), "key")
+	disk, old, key := testuser.PlugIn(t, "Backup"), newTestUser(t), filepath.Join(t.TempDir(), "key")
 	old.run(exitOK, "setup", "--yes", "--target", disk.Path, "--paper-key", key)
-	old.saves("dear")
+	old.saveLetter("dear")
 	paper := keyring.Paper(old.open().Ring.Key())
 
-	p := newVisitor(t)
-	s := p.types("find", "letter")
-	s.Reads(`only reads your backups(?s:.*)Found backups of ".+" on "Backup"`)
-	s.Answers(howToOpen, paper[0], "Line 2: ", paper[1], "Line 3: ", paper[2], "Line 4: ", paper[3], wasStolen, "n")
-	s.Reads("~/letter +1 version")
-	s.Ends(exitOK)
-	containsOnly(t, p.home, "tmp")
+	p := newReadOnlyUser(t)
+	s := p.startTerminal("find", "letter")
+	s.ExpectMatch(`only reads your backups(?s:.*)Found backups of ".+" on "Backup"`)
+	s.Converse(titleUnlockMethod, paper[0], "Line 2: ", paper[1], "Line 3: ", paper[2], "Line 4: ", paper[3], titleWasStolen, "n")
+	s.ExpectMatch("~/letter +1 version")
+	s.ExpectExit(exitOK)
+	wantOnlyFiles(t, p.home, "tmp")
 	p.run(exitOK, "setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"))
 }
 
 // The access keys come from the vault's metadata, or from the user. None of them stays.
-func TestVisitBuckets(t *testing.T) {
+func TestReadOnlyBuckets(t *testing.T) {
 	need.Slow(t)
-	minio, v, old := testminio.Start(t), testvault.New(t, 1), newComputer(t)
+	minio, v, old := testminio.Start(t), testvault.New(t, 1), newInProcessUser(t)
 	old.env = map[string]string{"AWS_ACCESS_KEY_ID": minio.Access, "AWS_SECRET_ACCESS_KEY": minio.Secret}
 	card := old.setUp(v, minio.Endpoint+"/first")
 	old.coffer(exitOK, "target", "add", minio.Endpoint+"/second")
 	old.coffer(exitOK, "backup")
 	old.coffer(exitOK, "friends") // updates the metadata, as the service does every hour
 
-	c := newComputer(t)
+	c := newInProcessUser(t)
 	flags := []string{"--card", old.write("card", card), "--password-file", old.write("password", vaultPassword)}
 	c.coffer(exitOK, append(flags, "restore", filepath.Join(c.home, "Recipes"))...)
-	c.hasCake()
+	c.wantTestFile()
 	if got := old.coffer(exitOK, "friends"); strings.Contains(got, "!") {
-		t.Errorf("the old machine has noticed the visit: %s", got)
+		t.Errorf("the old machine has noticed the read-only session: %s", got)
 	}
 
 	c.env = old.env
 	c.coffer(exitOK, append(flags, "find", "cake", "--target", minio.Endpoint+"/second")...)
-	containsOnly(t, c.home, "Recipes", "Recipes/cake.md")
+	wantOnlyFiles(t, c.home, "Recipes", "Recipes/cake.md")
 }
 
-// After a theft, a visit ignores the thief's backups, and reads those that he has deleted. It does not bring them back.
-func TestVisitAfterTheft(t *testing.T) {
-	old := ready(t)
-	old.saves("dear")
+// After a theft, a read-only session ignores the attacker's backups, and reads the deleted ones without reviving them.
+func TestReadOnlyAfterTheft(t *testing.T) {
+	old := newSetUpUser(t)
+	old.saveLetter("dear")
 	backdate(t, old.path("target"))
 	old.run(exitOK, append([]string{"forget", "--yes"}, old.backupIDs("target")...)...)
-	old.saves("forged")
+	old.saveLetter("forged")
 	before := testfiles.Describe(t, old.path("target"))
 
-	p := newVisitor(t)
-	p.run(exitOK, "restore", p.path("letter"), "--target", old.path("target"), "--paper-key", old.home+".key", "--rewind", "yesterday")
+	p := newReadOnlyUser(t)
+	p.run(exitOK, "restore", p.path("letter"), "--target", old.path("target"), "--paper-key", old.home+".key", "--as-of", "yesterday")
 	if got := p.Read("letter"); got != "dear" {
 		t.Errorf("the letter is %q", got)
 	}
-	testfiles.Same(t, testfiles.Describe(t, old.path("target")), before)
+	testfiles.WantEqual(t, testfiles.Describe(t, old.path("target")), before)
 }
 
-// An old paper key does not open the latest backups, so a visit gets no tick.
-func TestVisitWithReplacedKey(t *testing.T) {
+// An old paper key does not open the latest backups, so a read-only session is reported as incomplete.
+func TestReadOnlyWithReplacedKey(t *testing.T) {
 	need.Slow(t)
-	old := ready(t)
-	old.saves("january")
-	old.replacesKey()
-	old.saves("june")
+	old := newSetUpUser(t)
+	old.saveLetter("january")
+	old.replaceKey()
+	old.saveLetter("june")
 
-	p := newVisitor(t)
+	p := newReadOnlyUser(t)
 	for _, command := range []string{"restore", "find", "history"} {
 		got := p.run(exitIncomplete, command, p.path("letter"), "--target", old.path("target"), "--paper-key", old.home+".key")
 		if strings.Count(got, "! This key was replaced today") != 1 || strings.Contains(got, "✓") {
@@ -212,30 +212,30 @@ func TestVisitWithReplacedKey(t *testing.T) {
 	}
 }
 
-func TestVisitMount(t *testing.T) {
+func TestReadOnlyMount(t *testing.T) {
 	need.FUSE(t)
 	need.Programs(t, "fusermount3")
-	old, p, dir := ready(t), newVisitor(t), t.TempDir()
-	old.saves("dear")
-	s := p.types("mount", dir, "--target", old.path("target"), "--paper-key", old.home+".key")
-	s.Answers(wasStolen, "n")
-	s.Reads("Ctrl-C unmounts them")
+	old, p, dir := newSetUpUser(t), newReadOnlyUser(t), t.TempDir()
+	old.saveLetter("dear")
+	s := p.startTerminal("mount", dir, "--target", old.path("target"), "--paper-key", old.home+".key")
+	s.Converse(titleWasStolen, "n")
+	s.ExpectMatch("Ctrl-C unmounts them")
 	got, err := os.ReadFile(filepath.Join(dir, "latest/letter"))
-	s.Interrupts()
-	s.Ends(exitOK)
+	s.Interrupt()
+	s.ExpectExit(exitOK)
 	if err != nil || string(got) != "dear" {
 		t.Errorf("got %q, %v", got, err)
 	}
-	containsOnly(t, p.home, "tmp")
+	wantOnlyFiles(t, p.home, "tmp")
 }
 
-// The page of a visit browses and restores. It has no other views, and the key is in no file while it runs.
-func TestVisitPage(t *testing.T) {
-	old, p := ready(t), newVisitor(t)
-	old.saves("dear")
-	s := p.types("web", "--print", "--target", old.path("target"), "--paper-key", old.home+".key")
-	s.Answers(wasStolen, "n")
-	link := s.Reads(`http://coffer-\w+\.localhost:(\d+)/login#(\w+)\r\n`)
+// A read-only session's web UI browses and restores. It has no other views, and the key is never in a file.
+func TestReadOnlyWebUI(t *testing.T) {
+	old, p := newSetUpUser(t), newReadOnlyUser(t)
+	old.saveLetter("dear")
+	s := p.startTerminal("web", "--print", "--target", old.path("target"), "--paper-key", old.home+".key")
+	s.Converse(titleWasStolen, "n")
+	link := s.ExpectMatch(`http://coffer-\w+\.localhost:(\d+)/login#(\w+)\r\n`)
 
 	jar, err := cookiejar.New(nil)
 	testfiles.Must(t, err)
@@ -277,31 +277,31 @@ func TestVisitPage(t *testing.T) {
 	line := keyring.Paper(old.open().Ring.Key())[0]
 	testuser.Shell(t, p.home, "! grep -r "+line+" .")
 
-	s.Interrupts()
-	s.Ends(exitOK)
-	containsOnly(t, p.home, "letter", "tmp")
+	s.Interrupt()
+	s.ExpectExit(exitOK)
+	wantOnlyFiles(t, p.home, "letter", "tmp")
 }
 
-func TestVisitAsksBeforeCommandOfBackup(t *testing.T) {
-	owner := ready(t)
+func TestReadOnlyAsksBeforeCommandOfBackup(t *testing.T) {
+	owner := newSetUpUser(t)
 	dump := t.TempDir() + "/db.sql"
 	owner.run(exitOK, "add", "--as", dump, "--", "sh", "-c", "touch ~/ran; echo pg_dumpall --clean --if-exists")
 	owner.run(exitOK, "backup")
 
-	p := newPerson(t)
-	p.says("answer with --yes", exitUsage,
+	p := newTestUser(t)
+	p.wantOutput("answer with --yes", exitUsage,
 		"load", dump, "--target", owner.path("target"), "--paper-key", owner.home+".key")
-	p.lacksFile("ran")
+	p.wantNoFile("ran")
 }
 
 // With an old paper key, a restore names both the deletion and the new key.
-func TestVisitReportsDeletionWithReplacedKey(t *testing.T) {
+func TestReadOnlyReportsDeletionWithReplacedKey(t *testing.T) {
 	old := withPhotos(t)
-	old.losesAlbum()
-	old.replacesKey()
+	old.deleteAlbum()
+	old.replaceKey()
 
-	p := newVisitor(t)
-	out := p.hasGap("This key was replaced today", exitIncomplete, "restore", p.path("files"), "--to", p.path("out"),
+	p := newReadOnlyUser(t)
+	out := p.wantGap("This key was replaced today", exitIncomplete, "restore", p.path("files"), "--to", p.path("out"),
 		"--target", old.path("target"), "--paper-key", old.path("key"))
 	if !strings.Contains(out, "12 files that ~/files had today") {
 		t.Errorf("the deletion is not reported:\n%s", out)
@@ -309,10 +309,10 @@ func TestVisitReportsDeletionWithReplacedKey(t *testing.T) {
 }
 
 // From the same disk, the CLI, the web UI and coffer-restore restore the same files and report the same shortfalls.
-func TestThreeWaysToRestoreAgree(t *testing.T) {
+func TestRestoreFrontEndsAgree(t *testing.T) {
 	need.Slow(t)
 	old := withPhotos(t)
-	old.losesAlbum()
+	old.deleteAlbum()
 	old.write("files/letter", "dear")
 	old.run(exitOK, "backup")
 
@@ -323,16 +323,16 @@ func TestThreeWaysToRestoreAgree(t *testing.T) {
 	old.Sh(`dd if=/dev/zero of="$(ls -S target/repo/*/packs/*/* | head -1)" bs=100 seek=1500 count=1 conv=notrunc status=none`)
 	backups := []string{"--target", old.path("target"), "--paper-key", old.path("key")}
 
-	cli := newVisitor(t)
+	cli := newReadOnlyUser(t)
 	byCLI := cli.run(exitDamaged, append([]string{"restore", cli.path("files")}, backups...)...)
 	want := testfiles.Describe(t, cli.path("files"))
-	cli.hasFile("files/letter", "dear")
-	cli.lacksFile("files/video")
+	cli.wantFile("files/letter", "dear")
+	cli.wantNoFile("files/video")
 
-	browser := newVisitor(t)
-	session := browser.types(append([]string{"web", "--print"}, backups...)...)
-	session.Answers(wasStolen, "n")
-	link := session.Reads(`http://coffer-\w+\.localhost:(\d+)/login#(\w+)\r\n`)
+	browser := newReadOnlyUser(t)
+	session := browser.startTerminal(append([]string{"web", "--print"}, backups...)...)
+	session.Converse(titleWasStolen, "n")
+	link := session.ExpectMatch(`http://coffer-\w+\.localhost:(\d+)/login#(\w+)\r\n`)
 	jar, err := cookiejar.New(nil)
 	testfiles.Must(t, err)
 	client := &http.Client{Jar: jar}
@@ -351,15 +351,15 @@ func TestThreeWaysToRestoreAgree(t *testing.T) {
 		testfiles.Must(t, err)
 		return !strings.Contains(string(byWeb), "data-live")
 	})
-	testfiles.Same(t, testfiles.Describe(t, browser.path("files")), want)
+	testfiles.WantEqual(t, testfiles.Describe(t, browser.path("files")), want)
 
-	heir := newVisitor(t)
+	heir := newReadOnlyUser(t)
 	byProgram, _, status := heir.Run("coffer-restore", "-from", old.path("target"), "-paper-key", old.path("key"), heir.path("out"))
 	restored, err := filepath.Glob(heir.path("out/*", old.path("files")))
 	if err != nil || len(restored) != 1 || status == 0 {
 		t.Fatalf("coffer-restore has exited with %d and written %q, %v:\n%s", status, restored, err, byProgram)
 	}
-	testfiles.Same(t, testfiles.Describe(t, restored[0]), want)
+	testfiles.WantEqual(t, testfiles.Describe(t, restored[0]), want)
 
 	deleted := regexp.MustCompile(`12 files that ~/files had today \d\d:\d\d were deleted\.`)
 	for name, said := range map[string]string{"the CLI": byCLI, "the web UI": string(byWeb), "coffer-restore": byProgram} {

@@ -26,18 +26,18 @@ import (
 	"coffer/web"
 )
 
-// pageLink is the output of "web" with --json.
-type pageLink struct {
+// webResult is the output of "web" with --json.
+type webResult struct {
 	URL string `json:"url"` // works once, within five minutes
 }
 
 func (a *cli) webCommand() *cobra.Command {
 	var onlyPrint bool
 	var f fromFlags
-	withMachine := a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
+	withMachine := a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if f.Target != "" || f.Host != "" {
-			err := app.Usagef("--target and --from are for a machine that is not set up")
-			return hint(err, "The web UI shows all targets and machines: coffer web")
+			err := app.Usagef("--target and --from are for a computer that is not set up")
+			return withHint(err, "The web UI shows all targets and computers: coffer web")
 		}
 		return a.web(ctx, m, onlyPrint)
 	}))
@@ -46,17 +46,17 @@ func (a *cli) webCommand() *cobra.Command {
 		Use:   "web",
 		Short: "Open the web UI",
 		Long: `Open the web UI in a browser, as the desktop icon does, starting the service if necessary. If
-this machine is not set up yet, the web UI offers setup and recovery, unless you are root.
+this computer is not set up yet, the web UI offers setup and recovery, unless you are root.
 
 In a terminal, the command also prints a single-use link that expires after five minutes and
 signs out all other browsers. If your browser cannot resolve the link's .localhost host name,
-use 127.0.0.1 instead. On a machine without a desktop, it also prints the "ssh -L" command
+use 127.0.0.1 instead. On a computer without a desktop, it also prints the "ssh -L" command
 that makes the link work on your own computer.
 
-On a machine that is not set up, --target or a flag that supplies the key starts a read-only
+On a computer that is not set up, --target or a flag that supplies the key starts a read-only
 session, which runs until you press Ctrl-C and leaves no key or settings behind.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			namesBackups := f.Target != "" || f.Host != "" || f.visit.HasKey() || f.visit.Rewind != ""
+			namesBackups := f.Target != "" || f.Host != "" || f.readOnly.HasKey() || f.readOnly.AsOf != ""
 
 			// Root does not run flows in the web UI, because the browser belongs to an unprivileged user.
 			if namesBackups || a.json || os.Geteuid() == 0 {
@@ -65,8 +65,8 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 			return a.webOrWizard(cmd.Context(), onlyPrint)
 		},
 	}
-	addFromFlags(cmd, &f.From)
-	addKeyFlags(cmd, &f.visit)
+	addFromFlags(cmd, &f.Query)
+	addKeyFlags(cmd, &f.readOnly)
 	cmd.Flags().BoolVar(&onlyPrint, "print", false, "print the link without opening a browser")
 	return cmd
 }
@@ -77,13 +77,13 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 // This process serves the setup and recovery wizard itself in two cases: the machine is not set up, or the service
 // fails to start and there is no terminal in which to show the error.
 func (a *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
-	links, err := service.SetupLinks(ctx, config.UsualStateDir())
+	links, err := service.SetupLoginLinks(ctx, config.DefaultStateDir())
 	if err == nil {
 		return a.showLink(ctx, links, onlyPrint)
 	}
 
 	if a.IsSetUp() {
-		links, err := a.LinksOfService(ctx)
+		links, err := a.ServiceLoginLinks(ctx)
 		if err == nil {
 			return a.showLink(ctx, links, onlyPrint)
 		}
@@ -94,7 +94,7 @@ func (a *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
 		}
 	}
 
-	return web.ServeWizard(ctx, a.App, func(links service.Links) error {
+	return web.ServeWizard(ctx, a.App, func(links service.LoginLinks) error {
 		a.note("Continue in the browser. Ctrl-C here stops the web UI.")
 		return a.showLink(ctx, links, onlyPrint)
 	})
@@ -102,14 +102,14 @@ func (a *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
 
 // web opens the web UI for m. In a read-only session, this process serves it until ctx is done.
 func (a *cli) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error {
-	if m.Visit != nil {
-		return web.ServeVisit(ctx, m, 0, func(links service.Links) error {
+	if m.ReadOnly != nil {
+		return web.ServeReadOnly(ctx, m, 0, func(links service.LoginLinks) error {
 			a.note("The web UI runs until you press Ctrl-C here.")
 			return a.showLink(ctx, links, onlyPrint)
 		})
 	}
 
-	links, err := a.LinksOfService(ctx)
+	links, err := a.ServiceLoginLinks(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,22 +119,22 @@ func (a *cli) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error
 // fromIcon reports whether coffer was probably launched from its desktop icon: there is a desktop, but standard
 // output is not a terminal. Output then goes to the desktop's log instead of to the user.
 func (a *cli) fromIcon(onlyPrint bool) bool {
-	hasBrowser := service.AtLogin || app.HasDesktop()
+	hasBrowser := service.RunsAtLogin || app.HasDesktop()
 	return hasBrowser && !onlyPrint && !a.json && !isTerminal(a.out)
 }
 
 // showLink prints a login link for the web UI and, unless onlyPrint is set, opens it in a browser. When launched from
 // the icon it prints nothing, to keep the secret link out of logs.
-func (a *cli) showLink(ctx context.Context, links service.Links, onlyPrint bool) error {
+func (a *cli) showLink(ctx context.Context, links service.LoginLinks, onlyPrint bool) error {
 	if a.fromIcon(onlyPrint) {
-		if err := openPage(ctx, links); err != nil {
-			return hint(fmt.Errorf("opening a browser: %w", err), "To get a link instead: coffer web --print")
+		if err := openWebUI(ctx, links); err != nil {
+			return withHint(fmt.Errorf("opening a browser: %w", err), "To get a link instead: coffer web --print")
 		}
 		return nil
 	}
 
 	connection := os.Getenv("SSH_CONNECTION")
-	remote := !app.HasDesktop() && (connection != "" || (!service.AtLogin && isTerminal(a.out)))
+	remote := !app.HasDesktop() && (connection != "" || (!service.RunsAtLogin && isTerminal(a.out)))
 	if remote {
 		tunnel, err := tunnelFor(links.Secret, connection)
 		if err != nil {
@@ -146,12 +146,12 @@ func (a *cli) showLink(ctx context.Context, links service.Links, onlyPrint bool)
 
 	a.printText("%s", links.Secret)
 	if !remote && !onlyPrint && !a.json && isTerminal(a.out) {
-		err := openPage(ctx, links)
+		err := openWebUI(ctx, links)
 		if err != nil {
 			a.note("Open the link in a browser.")
 		}
 	}
-	return a.answer(pageLink{links.Secret})
+	return a.emitJSON(webResult{links.Secret})
 }
 
 // tunnelFor returns the ssh command that forwards the port of link to this machine. connection is the value of
@@ -186,23 +186,23 @@ func tunnelFor(link, connection string) (string, error) {
 	return command + " " + host, nil
 }
 
-// openPage opens the web UI in a browser without passing the secret link as a command-line argument, which other
+// openWebUI opens the web UI in a browser without passing the secret link as a command-line argument, which other
 // users could see.
-func openPage(ctx context.Context, links service.Links) error {
+func openWebUI(ctx context.Context, links service.LoginLinks) error {
 	// Prefer a link, because Ubuntu's sandboxed browsers cannot read coffer's files.
-	if links.Own != "" {
+	if links.UserBound != "" {
 		if !app.HasDesktop() {
 			return errNoDesktop
 		}
-		return launch(ctx, "xdg-open", links.Own)
+		return launch(ctx, "xdg-open", links.UserBound)
 	}
 
 	// There is no user-bound link, so redirect to the secret one from a private file.
 	redirect := []byte(`<!doctype html><meta charset="utf-8"><title>coffer</title>` +
 		`<meta http-equiv="refresh" content="0; url=` + html.EscapeString(links.Secret) + `">`)
-	if service.AtLogin {
+	if service.RunsAtLogin {
 		// These systems have no in-memory directory, but the link expires quickly.
-		return showFile(ctx, filepath.Join(config.UsualStateDir(), "login.html"), redirect)
+		return showFile(ctx, filepath.Join(config.DefaultStateDir(), "login.html"), redirect)
 	}
 	_, err := openFile(ctx, "login.html", redirect)
 	return err
@@ -248,7 +248,7 @@ const launchTime = 5 * time.Second
 // must neither block coffer nor be killed when coffer exits.
 func launch(ctx context.Context, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
-	ownSession(cmd)
+	detachSession(cmd)
 	if err := cmd.Start(); err != nil {
 		return err
 	}

@@ -15,15 +15,15 @@ import (
 // On Linux, the browser gets a link as its argument. All users can see that link, so it works only for its own user.
 func TestBrowserGetsOwnLink(t *testing.T) {
 	need.Root(t)
-	old, p := ready(t), newPerson(t)
-	old.saves("dear")
+	old, p := newSetUpUser(t), newTestUser(t)
+	old.saveLetter("dear")
 	p.write("programs/xdg-open", "#!/bin/sh\necho \"$1\" > ~/link.new && mv ~/link.new ~/link\n")
 	testfiles.Must(t, os.Chmod(p.path("programs/xdg-open"), 0o700))
 	p.env = []string{"DISPLAY=:0", "XDG_RUNTIME_DIR=" + t.TempDir(), "PATH=" + p.path("programs") + ":" + os.Getenv("PATH")}
 
-	s := p.types("web", "--target", old.path("target"), "--paper-key", old.home+".key")
-	s.Answers(wasStolen, "n")
-	printed := s.Reads(`/login#(\w+)\r\n`)[1]
+	s := p.startTerminal("web", "--target", old.path("target"), "--paper-key", old.home+".key")
+	s.Converse(titleWasStolen, "n")
+	printed := s.ExpectMatch(`/login#(\w+)\r\n`)[1]
 	testuser.Eventually(t, "the browser", func() bool {
 		_, err := os.Stat(p.path("link"))
 		return err == nil
@@ -48,6 +48,6 @@ func TestBrowserGetsOwnLink(t *testing.T) {
 	if got := signIn(os.Geteuid()); got != http.StatusSeeOther {
 		t.Errorf("the user gets the status %d", got)
 	}
-	s.Interrupts()
-	s.Ends(exitOK)
+	s.Interrupt()
+	s.ExpectExit(exitOK)
 }

@@ -21,7 +21,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is not responding"
+          summary: "{{ $labels.instance }} is offline"
           action: "journalctl -u coffer-vault; repair the server if you can, because a replacement has no share of existing passwords"
       # Servers know different records, and a former server no longer hears of renewals, so these take the highest
       # count among the members.

@@ -1,4 +1,4 @@
-# Prometheus alerts for machines that back up. List this file in rule_files. cofferd serves the metrics at the address
+# Prometheus alerts for computers that back up. List this file in rule_files. cofferd serves the metrics at the address
 # set under [metrics] in coffer.toml. In each alert, "action" says what to do first.
 groups:
   - name: coffer

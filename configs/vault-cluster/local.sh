@@ -1,6 +1,6 @@
 #!/bin/bash
-# local.sh DIR runs a three-server vault for an app on this machine, until it is interrupted. It needs coffer-vault,
-# SoftHSM and openssl. docs/reference/vault-cluster.md shows the same steps for three real machines.
+# local.sh DIR runs a three-server vault for an app on this computer, until it is interrupted. It needs coffer-vault,
+# SoftHSM and openssl. docs/reference/vault-cluster.md shows the same steps for three real servers.
 #
 #   DIR/group      the text that the app pins
 #   DIR/app.pem    the key with which the app's backend signs tickets

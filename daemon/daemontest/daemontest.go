@@ -12,11 +12,11 @@ import (
 )
 
 // RunTask runs the named maintenance task on a target: "prune", "check" or "restore_test". The
-// part argument selects the data to check. If part.Width is zero, the task decides how much to read.
-func RunTask(ctx context.Context, m *machine.Machine, name, target string, part maintenance.Part) (Result, error) {
+// subset argument selects the data to check. If subset.Width is zero, the task decides how much to read.
+func RunTask(ctx context.Context, m *machine.Machine, name, target string, subset maintenance.Subset) (Result, error) {
 	for _, task := range upkeep.Tasks(m) {
 		if task.Name == name {
-			return task.Run(ctx, target, part)
+			return task.Run(ctx, target, subset)
 		}
 	}
 	return Result{}, fmt.Errorf("the settings turn the task %q off", name)
@@ -27,5 +27,5 @@ type Result = upkeep.Result
 
 // IsDamage reports whether err comes from a task that ran successfully but found damaged backups.
 func IsDamage(err error) bool {
-	return errors.As(err, new(upkeep.Damage))
+	return errors.As(err, new(upkeep.DamageError))
 }

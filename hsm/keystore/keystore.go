@@ -46,7 +46,7 @@ type Token interface {
 	NewKey(ctx context.Context, owner []byte) (blob []byte, public [33]byte, err error)
 	Evaluate(ctx context.Context, owner, blob []byte, blinded [33]byte) ([33]byte, error)
 	Destroy(ctx context.Context, owner, blob []byte) error
-	Watch(ctx context.Context, sample hsm.Sample) error
+	Watch(ctx context.Context, sample hsm.SelfTest) error
 	Close() error
 }
 
@@ -63,7 +63,7 @@ type Store struct {
 // the TLS key is derived. See [hsm.Queue.Watch] for the returned error.
 func (s *Store) Watch(ctx context.Context) error {
 	_, point := ppss.GenerateKey()
-	return s.Token.Watch(ctx, hsm.Sample{Owner: identityOwner, Blob: s.blob, Point: point})
+	return s.Token.Watch(ctx, hsm.SelfTest{Owner: identityOwner, Blob: s.blob, Point: point})
 }
 
 // Location says where the keys of a server are. They are on its disk if TPM is false and HSM is empty.
@@ -306,13 +306,13 @@ func (s Settings) config(dir string, i *identity) (hsm.Config, error) {
 		Server:     [nameSize]byte(i.Name),
 	}
 	if s.Module != "" {
-		config.Inside = !s.Wrap
+		config.InToken = !s.Wrap
 		return config, nil
 	}
 
 	// Without a module, use SoftHSM. It works on a copy of the token, in the runtime folder from systemd if there is
 	// one.
-	config.Durable = softTokenFile(dir)
+	config.TokenFile = softTokenFile(dir)
 	config.RunDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), dir)
 	for _, path := range softHSM {
 		if _, err := os.Stat(path); err == nil {
@@ -376,6 +376,6 @@ func LabelPrefix(dir string, s Settings) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	config := hsm.Config{Server: [nameSize]byte(i.Name), Inside: !s.Wrap}
+	config := hsm.Config{Server: [nameSize]byte(i.Name), InToken: !s.Wrap}
 	return config.LabelPrefix(), nil
 }

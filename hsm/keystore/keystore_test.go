@@ -67,8 +67,8 @@ func (s *server) newKey(owner string) key {
 	return key{[]byte(owner), blob, public}
 }
 
-// evaluates checks that the token returns the error want. If want is nil, it compares the result with software.
-func (s *server) evaluates(k key, want error) {
+// wantEvaluate checks that the token returns the error want. If want is nil, it compares the result with software.
+func (s *server) wantEvaluate(k key, want error) {
 	s.t.Helper()
 	scalar, element := ppss.GenerateKey()
 	got, err := s.Evaluate(s.t.Context(), k.owner, k.blob, element)
@@ -92,7 +92,7 @@ func TestTokens(t *testing.T) {
 			checkBadInput(s)
 			checkRestart(s)
 			checkDestroy(s)
-			if kind.Inside() {
+			if kind.StoresKeys() {
 				checkFull(s)
 				checkSharedToken(s)
 			}
@@ -109,7 +109,7 @@ func checkConcurrentUse(s *server) {
 		k := s.newKey("anna")
 		all.Go(func() {
 			for range 5 {
-				s.evaluates(k, nil)
+				s.wantEvaluate(k, nil)
 			}
 		})
 	}
@@ -124,15 +124,15 @@ func checkBadInput(s *server) {
 
 	// A TPM with protection against dictionary attacks would lock itself.
 	for range 10 {
-		s.evaluates(key{owner: []byte("ben"), blob: k.blob}, hsm.ErrBlob)
+		s.wantEvaluate(key{owner: []byte("ben"), blob: k.blob}, hsm.ErrBlob)
 	}
 	for i := range k.blob {
 		damaged := bytes.Clone(k.blob)
 		damaged[i] ^= 1
-		s.evaluates(key{owner: k.owner, blob: damaged}, hsm.ErrBlob)
-		s.evaluates(key{owner: k.owner, blob: k.blob[:i]}, hsm.ErrBlob)
+		s.wantEvaluate(key{owner: k.owner, blob: damaged}, hsm.ErrBlob)
+		s.wantEvaluate(key{owner: k.owner, blob: k.blob[:i]}, hsm.ErrBlob)
 	}
-	s.evaluates(k, nil)
+	s.wantEvaluate(k, nil)
 }
 
 func checkRestart(s *server) {
@@ -140,7 +140,7 @@ func checkRestart(s *server) {
 	closed := s.Store
 	s.restart()
 
-	s.evaluates(k, nil)
+	s.wantEvaluate(k, nil)
 	if !bytes.Equal(s.Certificate.Leaf.RawSubjectPublicKeyInfo, closed.Certificate.Leaf.RawSubjectPublicKeyInfo) {
 		s.t.Error("the server has another TLS key after a restart")
 	}
@@ -158,9 +158,9 @@ func checkDestroy(s *server) {
 	must(s.t, s.Destroy(s.t.Context(), []byte("ben"), kept.blob))
 	s.restart()
 
-	s.evaluates(kept, nil)
-	if s.kind.Inside() {
-		s.evaluates(old, hsm.ErrBlob)
+	s.wantEvaluate(kept, nil)
+	if s.kind.StoresKeys() {
+		s.wantEvaluate(old, hsm.ErrBlob)
 	}
 }
 
@@ -169,7 +169,7 @@ func checkFull(s *server) {
 	s.token.SetFull(true)
 	s.restart()
 
-	s.evaluates(k, nil)
+	s.wantEvaluate(k, nil)
 	if _, _, err := s.NewKey(s.t.Context(), k.owner); !errors.Is(err, hsm.ErrFull) {
 		s.t.Errorf("a full token: %v", err)
 	}
@@ -187,7 +187,7 @@ func checkSharedToken(s *server) {
 	k := s.newKey("anna")
 	must(s.t, s.Close())
 	other := newServer(s.t, s.kind, s.token)
-	other.evaluates(k, hsm.ErrBlob)
+	other.wantEvaluate(k, hsm.ErrBlob)
 	must(s.t, other.Close())
 
 	must(s.t, keystore.Erase(other.dir, s.token.Settings))
@@ -195,7 +195,7 @@ func checkSharedToken(s *server) {
 		s.t.Errorf("opening an erased server: %v", err)
 	}
 	s.restart()
-	s.evaluates(k, nil)
+	s.wantEvaluate(k, nil)
 }
 
 func checkClearedToken(s *server) {
@@ -218,14 +218,14 @@ func checkClearedToken(s *server) {
 func TestUnpluggedTokenLosesNoKey(t *testing.T) {
 	s := newServer(t, testtoken.SoftHSM, testtoken.New(t, testtoken.SoftHSM))
 	k := s.newKey("anna")
-	away := s.token.Dir + ".away"
+	moved := s.token.Dir + ".away"
 
-	must(t, os.Rename(s.token.Dir, away))
-	s.evaluates(k, hsm.ErrUnavailable)
-	must(t, os.Rename(away, s.token.Dir))
-	s.evaluates(k, nil)
+	must(t, os.Rename(s.token.Dir, moved))
+	s.wantEvaluate(k, hsm.ErrUnavailable)
+	must(t, os.Rename(moved, s.token.Dir))
+	s.wantEvaluate(k, nil)
 
-	must(t, os.Rename(s.token.Dir, away))
+	must(t, os.Rename(s.token.Dir, moved))
 	if s.Destroy(t.Context(), k.owner, k.blob) == nil {
 		t.Error("an unplugged token destroys a key")
 	}
@@ -273,16 +273,16 @@ func TestTokenMustDestroyKeys(t *testing.T) {
 	}
 }
 
-// A token that is away for one search neither loses a key nor keeps a destroyed one.
+// A token that is offline for one search neither loses a key nor keeps a destroyed one.
 func TestTokenMissesOneSearch(t *testing.T) {
 	s := newServer(t, testtoken.SoftHSM, testtoken.New(t, testtoken.SoftHSM))
 	k := s.newKey("anna")
 	s.token.Break(testtoken.MissOnce)
-	s.evaluates(k, nil)
+	s.wantEvaluate(k, nil)
 
 	s.token.Break(testtoken.MissOnce)
 	must(t, s.Destroy(t.Context(), k.owner, k.blob))
-	s.evaluates(k, hsm.ErrBlob)
+	s.wantEvaluate(k, hsm.ErrBlob)
 }
 
 func TestFailedNewKeyTakesNoRoom(t *testing.T) {
@@ -296,7 +296,7 @@ func TestFailedNewKeyTakesNoRoom(t *testing.T) {
 	before := objects()
 
 	s.token.Break(testtoken.LoseOnce)
-	s.evaluates(s.newKey("anna"), nil)
+	s.wantEvaluate(s.newKey("anna"), nil)
 	if made := objects() - before; made != pair {
 		t.Errorf("a retry has made %d objects", made)
 	}
@@ -314,10 +314,10 @@ func TestDamagedIdentity(t *testing.T) {
 	s := newServer(t, testtoken.SoftHSM, token)
 	anna := s.newKey("anna")
 	file := filepath.Join(s.dir, "identity")
-	sound, err := os.ReadFile(file)
+	intact, err := os.ReadFile(file)
 	must(t, err)
 
-	for _, damaged := range [][]byte{nil, sound[:len(sound)/2], []byte("{}")} {
+	for _, damaged := range [][]byte{nil, intact[:len(intact)/2], []byte("{}")} {
 		must(t, os.WriteFile(file, damaged, 0o600))
 		_, openErr := keystore.Open(s.dir, token.Settings)
 		for _, err := range []error{openErr, keystore.Erase(s.dir, token.Settings)} {
@@ -327,7 +327,7 @@ func TestDamagedIdentity(t *testing.T) {
 		}
 	}
 
-	must(t, os.WriteFile(file, sound, 0o600))
+	must(t, os.WriteFile(file, intact, 0o600))
 	s.restart()
-	s.evaluates(anna, nil)
+	s.wantEvaluate(anna, nil)
 }

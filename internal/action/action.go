@@ -25,13 +25,13 @@ type Action struct {
 
 	args    []string
 	options []Option
-	foreign bool // usage is a literal command line
+	literal bool // usage is a literal command line
 	sudo    bool
 }
 
 // Shell returns an action for another program's command line, such as a systemctl command. The caller must quote the
 // command's arguments.
-func Shell(line string) Action { return Action{usage: line, foreign: true} }
+func Shell(line string) Action { return Action{usage: line, literal: true} }
 
 // For returns a copy of the action whose placeholders, such as PATH, are filled with args in order. Pass the
 // arguments unquoted.
@@ -92,7 +92,7 @@ func (a Action) Name() string {
 // String returns the command line, quoted for a POSIX shell.
 func (a Action) String() string {
 	line := a.usage
-	if !a.foreign {
+	if !a.literal {
 		line = a.fill()
 	}
 	if a.sudo {
@@ -181,9 +181,9 @@ func Card(file string) Option { return Option{"card", human.ShellWord(file)} }
 // PasswordFile specifies the file that contains a password.
 func PasswordFile(file string) Option { return Option{"password-file", human.ShellWord(file)} }
 
-// Rewind returns the --rewind option, which ignores backups stored after the given time. It serves to exclude backups
+// AsOf returns the --rewind option, which ignores backups stored after the given time. It serves to exclude backups
 // that an attacker may have made.
-func Rewind(time string) Option { return Option{"rewind", human.ShellWord(time)} }
+func AsOf(time string) Option { return Option{"as-of", human.ShellWord(time)} }
 
 // Empty returns the --empty option of the container image. It confirms that the backup target at location is expected
 // to be empty, because it is new or has lost its data.

@@ -20,44 +20,44 @@ var (
 
 // Choosing and saving files.
 var (
-	AddFolder        = Action{usage: "coffer add PATH"}
-	AddCommand       = Action{usage: "coffer add --as PATH -- COMMAND"}
-	AddWithPause     = Action{usage: "coffer add PATH --before BEFORE --after AFTER"}
-	RemoveFolder     = Action{usage: "coffer remove PATH"}
-	Skip             = Action{usage: "coffer skip [PATTERN]"}
-	SkipIn           = Action{usage: "coffer skip --folder PATH PATTERN"}
-	BackUp           = Action{usage: "coffer backup [PATH]"}
-	Reread           = Action{usage: "coffer backup --reread PATH"}
-	Pause            = Action{usage: "coffer pause"}
-	Resume           = Action{usage: "coffer pause off"}
-	DismissAlert     = Action{usage: "coffer dismiss"}
-	GiveUpDisk       = Action{usage: "coffer dismiss --missing-disk PATH"}
-	IgnoreUnrestored = Action{usage: "coffer dismiss --unrestored PATH"}
-	KeepBothMachines = Action{usage: "coffer dismiss --both-in-use"}
-	LeaveOut         = Action{usage: "coffer dismiss --left-out PATH"}
-	LeaveInCloud     = Action{usage: "coffer dismiss --cloud-only PATH"}
-	Import           = Action{usage: "coffer import PLACE"}
+	AddFolder          = Action{usage: "coffer add PATH"}
+	AddCommand         = Action{usage: "coffer add --as PATH -- COMMAND"}
+	AddWithHooks       = Action{usage: "coffer add PATH --before BEFORE --after AFTER"}
+	RemoveFolder       = Action{usage: "coffer remove PATH"}
+	Exclude            = Action{usage: "coffer exclude [PATTERN]"}
+	ExcludeIn          = Action{usage: "coffer exclude --folder PATH PATTERN"}
+	BackUp             = Action{usage: "coffer backup [PATH]"}
+	Reread             = Action{usage: "coffer backup --reread PATH"}
+	Pause              = Action{usage: "coffer pause"}
+	Resume             = Action{usage: "coffer pause off"}
+	DismissAlert       = Action{usage: "coffer dismiss"}
+	DismissMissingDisk = Action{usage: "coffer dismiss --missing-disk PATH"}
+	DismissUnrestored  = Action{usage: "coffer dismiss --unrestored PATH"}
+	DismissBothInUse   = Action{usage: "coffer dismiss --both-in-use"}
+	DismissOmission    = Action{usage: "coffer dismiss --not-backed-up PATH"}
+	DismissCloudOnly   = Action{usage: "coffer dismiss --cloud-only PATH"}
+	Import             = Action{usage: "coffer import PLACE"}
 )
 
 // Finding and restoring files.
 var (
-	Find           = Action{usage: "coffer find PATH"}
-	ShowHistory    = Action{usage: "coffer history [PATH]"}
-	Restore        = Action{usage: "coffer restore PATH"}
-	RestoreAsOf    = Action{usage: "coffer restore PATH --at TIME"}
-	RestoreBackup  = Action{usage: "coffer restore PATH --at ID"}
-	RestoreMissing = Action{usage: "coffer restore PATH --at ID --missing"}
-	FillUnrestored = Action{usage: "coffer restore PATH --at ID --missing", purpose: "unrestored"}
-	FillInAsOf     = Action{usage: "coffer restore PATH --at TIME --missing"}
-	RestoreExact   = Action{usage: "coffer restore PATH --at ID --exact"}
-	RewindInRoom   = Action{usage: "coffer restore PATH --at ID --exact --make-room"}
-	PrintFile      = Action{usage: "coffer restore PATH --to -"}
-	PipeFile       = Action{usage: "coffer restore PATH --to - | PROGRAM"}
-	PrintFileOf    = Action{usage: "coffer restore PATH --at ID --to -"}
-	UndoRestore    = Action{usage: "coffer restore --undo"}
-	ForceUndo      = Action{usage: "coffer restore --undo --force"}
-	LoadDump       = Action{usage: "coffer load PATH"}
-	LoadDumpOf     = Action{usage: "coffer load PATH --at ID"}
+	Find              = Action{usage: "coffer find PATH"}
+	ShowHistory       = Action{usage: "coffer history [PATH]"}
+	Restore           = Action{usage: "coffer restore PATH"}
+	RestoreAt         = Action{usage: "coffer restore PATH --at TIME"}
+	RestoreBackup     = Action{usage: "coffer restore PATH --at ID"}
+	RestoreMissing    = Action{usage: "coffer restore PATH --at ID --missing"}
+	RestoreUnrestored = Action{usage: "coffer restore PATH --at ID --missing", purpose: "unrestored"}
+	RestoreMissingAt  = Action{usage: "coffer restore PATH --at TIME --missing"}
+	RestoreExact      = Action{usage: "coffer restore PATH --at ID --exact"}
+	RewindMakingRoom  = Action{usage: "coffer restore PATH --at ID --exact --make-room"}
+	PrintFile         = Action{usage: "coffer restore PATH --to -"}
+	PipeFile          = Action{usage: "coffer restore PATH --to - | PROGRAM"}
+	PrintFileOf       = Action{usage: "coffer restore PATH --at ID --to -"}
+	UndoRestore       = Action{usage: "coffer restore --undo"}
+	ForceUndo         = Action{usage: "coffer restore --undo --force"}
+	LoadDump          = Action{usage: "coffer load PATH"}
+	LoadDumpOf        = Action{usage: "coffer load PATH --at ID"}
 )
 
 // Targets and their maintenance.

@@ -67,9 +67,9 @@ type Question struct {
 	Papers []Paper
 	Secret []Line
 
-	// Grants is set if answering gives access to the key even though the screen shows no secret. It describes the
+	// AccessEvent is set if answering gives access to the key even though the screen shows no secret. It describes the
 	// event for an alert, as in "A new password was chosen".
-	Grants string
+	AccessEvent string
 
 	// Mistake says what was wrong with the last answer. [Ask] sets it after a failed check. A flow that repeats a
 	// question by itself may set it, too.
@@ -106,8 +106,8 @@ type Choice struct {
 	typed string // replaces Name in a terminal
 }
 
-// Among returns a value for [Question.Choices] that always returns the same choices.
-func Among(choices ...Choice) func() []Choice {
+// FixedChoices returns a value for [Question.Choices] that always returns the same choices.
+func FixedChoices(choices ...Choice) func() []Choice {
 	return func() []Choice { return choices }
 }
 
@@ -158,10 +158,10 @@ func (a Answer) First() string {
 // Screen is a question, and its position in the flow.
 type Screen struct {
 	Question
-	Again bool    // the screen is being repeated because the answer failed validation
-	Back  bool    // the user may go back
-	Steps []Stage // the flow's steps; empty outside [Steps]
-	Step  int     // index in Steps
+	Repeated bool    // the screen is being repeated because the answer failed validation
+	Back     bool    // the user may go back
+	Steps    []Stage // the flow's steps; empty outside [Steps]
+	Step     int     // index in Steps
 }
 
 // ErrBack means that the user wants to go back. A step returns it to [Steps].
@@ -180,7 +180,7 @@ func Ask(ctx context.Context, f Frontend, q Question) (Answer, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !q.Fits(answer) {
+		if !q.IsWellFormed(answer) {
 			return nil, fmt.Errorf("the answer to %q has %d parts", q.Title, len(answer))
 		}
 
@@ -192,12 +192,12 @@ func Ask(ctx context.Context, f Frontend, q Question) (Answer, error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		s.Again = true
+		s.Repeated = true
 	}
 }
 
-// Fits reports whether answer has as many values as q needs.
-func (q Question) Fits(answer Answer) bool {
+// IsWellFormed reports whether answer has as many values as q needs.
+func (q Question) IsWellFormed(answer Answer) bool {
 	switch {
 	case q.Choices != nil:
 		return len(answer) == 1

@@ -9,17 +9,17 @@ import (
 	"testing"
 )
 
-// player is a front end that gives each screen the next of its answers. "<" goes back. After the last answer, it
+// scriptedFrontend is a front end that gives each screen the next of its answers. "<" goes back. After the last answer, it
 // cancels.
-type player struct {
+type scriptedFrontend struct {
 	answers []string
 	screens []Screen
 }
 
-func (p *player) Tell(Message)  {}
-func (p *player) Progress(Work) {}
+func (p *scriptedFrontend) Tell(Message)  {}
+func (p *scriptedFrontend) Progress(Work) {}
 
-func (p *player) Ask(_ context.Context, s Screen) (Answer, error) {
+func (p *scriptedFrontend) Ask(_ context.Context, s Screen) (Answer, error) {
 	p.screens = append(p.screens, s)
 	if len(p.answers) == 0 {
 		return nil, context.Canceled
@@ -34,7 +34,7 @@ func (p *player) Ask(_ context.Context, s Screen) (Answer, error) {
 }
 
 // path returns the titles of all screens. "<" marks a screen with Back.
-func (p *player) path() string {
+func (p *scriptedFrontend) path() string {
 	var titles []string
 	for _, s := range p.screens {
 		if s.Back {
@@ -54,8 +54,8 @@ func refuse(text string) error {
 	return nil
 }
 
-func TestAskRepeatsAfterMistake(t *testing.T) {
-	p := &player{answers: []string{"a,bad", "a,a", "a,b"}}
+func TestAskRepeatsAfterInvalidAnswer(t *testing.T) {
+	p := &scriptedFrontend{answers: []string{"a,bad", "a,a", "a,b"}}
 	checks := 0
 	answer, err := Ask(t.Context(), p, Question{
 		Fields: []Field{{}, {Check: refuse}},
@@ -74,19 +74,19 @@ func TestAskRepeatsAfterMistake(t *testing.T) {
 	if checks != 2 {
 		t.Errorf("Check ran %d times; it must not see an answer with a wrong field", checks)
 	}
-	if s := p.screens[0]; s.Again || s.Mistake != nil || s.Back {
+	if s := p.screens[0]; s.Repeated || s.Mistake != nil || s.Back {
 		t.Errorf("the first screen is %+v", s)
 	}
 	if field, ok := errors.AsType[*FieldError](p.screens[1].Mistake); !ok || field.Field != 1 || field.Err != errWrong {
 		t.Errorf("the second screen has the mistake %v", p.screens[1].Mistake)
 	}
-	if s := p.screens[2]; !s.Again || s.Mistake != errWrong {
+	if s := p.screens[2]; !s.Repeated || s.Mistake != errWrong {
 		t.Errorf("the third screen is %+v", s)
 	}
 }
 
 func TestAskChecksEachFolder(t *testing.T) {
-	p := &player{answers: []string{"a,b,bad", "a,b,c"}}
+	p := &scriptedFrontend{answers: []string{"a,b,bad", "a,b,c"}}
 	answer, err := Ask(t.Context(), p, Question{Fields: []Field{{Kind: Folders, Check: refuse}}})
 	if err != nil || len(answer) != 3 || !errors.Is(p.screens[1].Mistake, errWrong) {
 		t.Errorf("got %q, %v", answer, err)
@@ -94,9 +94,9 @@ func TestAskChecksEachFolder(t *testing.T) {
 }
 
 func TestAskRefusesOtherShape(t *testing.T) {
-	for _, q := range []Question{{}, {Choices: Among()}, {Fields: make([]Field, 3)}} {
+	for _, q := range []Question{{}, {Choices: FixedChoices()}, {Fields: make([]Field, 3)}} {
 		q.Check = func(Answer) error { panic("the check got the answer") }
-		if _, err := Ask(t.Context(), &player{answers: []string{"a,b"}}, q); err == nil {
+		if _, err := Ask(t.Context(), &scriptedFrontend{answers: []string{"a,b"}}, q); err == nil {
 			t.Errorf("%+v accepts two values", q)
 		}
 	}
@@ -106,7 +106,7 @@ func TestAskRefusesOtherShape(t *testing.T) {
 func TestAskEndsWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	p := &player{answers: []string{"a", "a"}}
+	p := &scriptedFrontend{answers: []string{"a", "a"}}
 	_, err := Ask(ctx, p, Question{Fields: []Field{{}}, Check: func(Answer) error {
 		cancel()
 		return errWrong
@@ -141,13 +141,13 @@ func steps(stages ...stage) stage {
 	}
 }
 
-func settle(ctx context.Context) error {
+func disableBack(ctx context.Context) error {
 	DisableBack(ctx)
 	return nil
 }
 
 func TestSteps(t *testing.T) {
-	var p *player
+	var p *scriptedFrontend
 	q := func(title string) stage {
 		return func(ctx context.Context) error {
 			_, err := Ask(ctx, p, Question{Title: title, Fields: []Field{{}}})
@@ -187,12 +187,12 @@ func TestSteps(t *testing.T) {
 		{"inner steps that fail", steps(failsLate, b), ". < . .", "a <b a <b"},
 		{"a loop in a step", steps(a, inOrder(b, c, b)), ". . . < . . . .", "a <b <c <b a <b <c <b"},
 		{"a loop around inner steps", steps(inOrder(steps(a), b, steps(a))), ". . .", "a <b a"},
-		{"settled", steps(a, settle, b, c), ". . .", "a b c"},
-		{"settled by inner steps", steps(a, steps(b, settle), c), ". . .", "a <b c"},
+		{"settled", steps(a, disableBack, b, c), ". . .", "a b c"},
+		{"settled by inner steps", steps(a, steps(b, disableBack), c), ". . .", "a <b c"},
 		{"settled by a check", steps(a, settlesInCheck), ". bad .", "a <try try"},
-		{"new steps after DisableBack", steps(a, settle, steps(b, c)), ". . < . .", "a b <c b <c"},
+		{"new steps after DisableBack", steps(a, disableBack, steps(b, c)), ". . < . .", "a b <c b <c"},
 	} {
-		p = &player{answers: strings.Fields(tt.answers)}
+		p = &scriptedFrontend{answers: strings.Fields(tt.answers)}
 		if err := tt.flow(t.Context()); err != nil || p.path() != tt.want {
 			t.Errorf("%s: got %s and %v, want %s", tt.name, p.path(), err, tt.want)
 		}
@@ -208,7 +208,7 @@ func TestStepsStopAtError(t *testing.T) {
 }
 
 func TestNamesOfSteps(t *testing.T) {
-	p := &player{answers: []string{".", ".", "."}}
+	p := &scriptedFrontend{answers: []string{".", ".", "."}}
 	q := func(ctx context.Context) error {
 		_, err := Ask(ctx, p, Question{Fields: []Field{{}}})
 		return err

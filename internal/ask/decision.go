@@ -61,7 +61,7 @@ type Loss struct {
 	Title, Text string
 	Count       int
 	Examples    []File
-	Permanent   bool // this computer has no copy
+	Permanent   bool // this machine has no copy
 }
 
 // File is a version of a file in the backups.
@@ -84,7 +84,7 @@ func Decide(ctx context.Context, f Frontend, d Decision) (bool, error) {
 	}
 	choices[0].Suggested = true
 
-	q := Question{Title: d.Title, Text: d.Text, Choices: Among(choices...), Shortcut: TypedYesOrNo, Decision: &d}
+	q := Question{Title: d.Title, Text: d.Text, Choices: FixedChoices(choices...), Shortcut: TypedYesOrNo, Decision: &d}
 	answer, err := Ask(ctx, f, q)
 	return answer.First() == Accepted, err
 }

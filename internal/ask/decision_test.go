@@ -8,7 +8,7 @@ import (
 
 func TestDecisionNeedsVerbs(t *testing.T) {
 	for _, d := range []Decision{{Accept: "Delete"}, {Accept: "Yes", Decline: "Keep"}, {Accept: "Delete", Decline: "no"}} {
-		p := &player{answers: []string{"."}}
+		p := &scriptedFrontend{answers: []string{"."}}
 		if accepted, err := Decide(t.Context(), p, d); accepted || err == nil || len(p.screens) > 0 {
 			t.Errorf("%+v was asked: %v, %v", d, accepted, err)
 		}

@@ -11,12 +11,12 @@ import (
 
 // Results of a [Flow], besides nil, [context.Canceled] and a failure.
 var (
-	// ErrGaps means that the flow finished only part of its work and has already reported what is missing.
-	ErrGaps = errors.New("not finished")
+	// ErrIncomplete means that the flow finished only part of its work and has already reported what is missing.
+	ErrIncomplete = errors.New("not finished")
 
-	// ErrLeave means that the user continues on another page. The final screen is skipped unless it has warnings or
+	// ErrRedirect means that the user continues on another page. The final screen is skipped unless it has warnings or
 	// next steps to show.
-	ErrLeave = errors.New("the flow continues elsewhere")
+	ErrRedirect = errors.New("the flow continues elsewhere")
 )
 
 // Offer is a flow that the web UI can start.

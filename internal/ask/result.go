@@ -22,16 +22,16 @@ type Tone int
 
 // The tones of messages.
 const (
-	Info    Tone = iota // a fact about the result
-	Detail              // a detail that continues the previous message
-	Aside               // commentary on the running work, which is not part of the result
-	Done                // a part of the work has succeeded
-	Pending             // something has yet to happen, which needs no action
-	Warning             // a risk, or a gap in the result
-	Failure             // an error that has not ended the flow
-	Next                // only a hint, with steps that can follow the flow
-	Success             // the outcome of a flow without gaps
-	Partial             // the outcome of a flow with gaps, which follow as warnings
+	Info       Tone = iota // a fact about the result
+	Detail                 // a detail that continues the previous message
+	Commentary             // commentary on the running work, which is not part of the result
+	Done                   // a part of the work has succeeded
+	Pending                // something has yet to happen, which needs no action
+	Warning                // a risk, or a gap in the result
+	Failure                // an error that has not ended the flow
+	Next                   // only a hint, with steps that can follow the flow
+	Success                // the outcome of a flow without gaps
+	Partial                // the outcome of a flow with gaps, which follow as warnings
 )
 
 // IsProblem reports whether m is a warning or a failure.
@@ -72,7 +72,7 @@ func (r Result) Offers(a action.Action) bool {
 
 // Run runs flow on the front end f and summarizes its messages. The result is valid even if the flow fails.
 func Run(ctx context.Context, flow Flow, f Frontend) (Result, error) {
-	r := &recorder{Frontend: f, toldBefore: make(map[string]int)}
+	r := &recorder{Frontend: f, askedAt: make(map[string]int)}
 	err := flow(ctx, r)
 	return r.result(), err
 }
@@ -81,18 +81,18 @@ func Run(ctx context.Context, flow Flow, f Frontend) (Result, error) {
 type recorder struct {
 	Frontend
 
-	mu         sync.Mutex
-	told       []Message
-	seen       int            // how many messages precede the last question
-	toldBefore map[string]int // how many precede each question, by its title
-	wentBack   bool           // Back was the answer to the last question
+	mu          sync.Mutex
+	messages    []Message
+	lastAskedAt int            // how many messages precede the last question
+	askedAt     map[string]int // how many precede each question, by its title
+	wentBack    bool           // Back was the answer to the last question
 }
 
 // Tell implements [Frontend].
 func (r *recorder) Tell(m Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.told = append(r.told, m)
+	r.messages = append(r.messages, m)
 	r.Frontend.Tell(m)
 }
 
@@ -109,31 +109,31 @@ func (r *recorder) Ask(ctx context.Context, s Screen) (Answer, error) {
 func (r *recorder) arriveAt(title string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if n, asked := r.toldBefore[title]; asked && r.wentBack && n < r.seen {
-		r.told = slices.Delete(r.told, n, r.seen)
+	if n, asked := r.askedAt[title]; asked && r.wentBack && n < r.lastAskedAt {
+		r.messages = slices.Delete(r.messages, n, r.lastAskedAt)
 	}
-	r.seen = len(r.told)
-	r.toldBefore[title] = r.seen
+	r.lastAskedAt = len(r.messages)
+	r.askedAt[title] = r.lastAskedAt
 }
 
 func (r *recorder) result() (result Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	headline := headlineOf(r.told)
-	for i, m := range r.told {
+	headline := headlineOf(r.messages)
+	for i, m := range r.messages {
 		switch {
-		case m.Tone == Failure && i < r.seen:
+		case m.Tone == Failure && i < r.lastAskedAt:
 			// The flow recovered from this failure by asking another question.
 			continue
 		case m.IsProblem():
 			result.Warnings = append(result.Warnings, m)
 			continue
-		case m.Tone == Aside:
+		case m.Tone == Commentary:
 			continue
 		case i == headline:
 			result.Headline, result.Partial = m.Text, m.Tone == Partial
-		case i >= r.seen && m.Text != "":
+		case i >= r.lastAskedAt && m.Text != "":
 			result.Details = append(result.Details, Message{Tone: m.Tone, Text: m.Text})
 		}
 
@@ -149,9 +149,9 @@ func (r *recorder) result() (result Result) {
 }
 
 // headlineOf returns the index of the message for [Result.Headline], or -1.
-func headlineOf(told []Message) int {
+func headlineOf(messages []Message) int {
 	lastDone := -1
-	for i, m := range slices.Backward(told) {
+	for i, m := range slices.Backward(messages) {
 		if m.Tone == Success || m.Tone == Partial {
 			return i
 		}

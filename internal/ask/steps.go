@@ -24,7 +24,7 @@ type position struct {
 	firstTitle    string // the title of the first question in the running step
 	answered      bool   // the running step has received an answer
 	answeredSteps []int  // the earlier steps that have received an answer
-	settled       bool
+	backDisabled  bool
 }
 
 type positionKey struct{}
@@ -41,7 +41,7 @@ func positionOf(ctx context.Context) *position {
 // mayGoBack reports whether the wizard should offer Back. That requires an earlier answered question, possibly in an
 // enclosing [Steps] call. Questions locked by [DisableBack] do not count.
 func (p *position) mayGoBack() bool {
-	if p == nil || p.settled {
+	if p == nil || p.backDisabled {
 		return false
 	}
 	return p.answered || len(p.answeredSteps) > 0 || p.outer.mayGoBack()
@@ -90,7 +90,7 @@ func Steps(ctx context.Context, steps ...Step) error {
 		p.firstTitle = ""
 		p.answered = false
 		err := steps[p.step].Run(ctx)
-		back := errors.Is(err, ErrBack) && !p.settled
+		back := errors.Is(err, ErrBack) && !p.backDisabled
 		switch {
 		case back && p.answered:
 			// Restart the current step.
@@ -122,6 +122,6 @@ func Steps(ctx context.Context, steps ...Step) error {
 // repeated, such as redeeming an invitation.
 func DisableBack(ctx context.Context) {
 	for p := positionOf(ctx); p != nil; p = p.outer {
-		p.settled = true
+		p.backDisabled = true
 	}
 }

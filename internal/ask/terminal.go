@@ -32,14 +32,14 @@ type Terminal struct {
 // backLine is what the user types to go back.
 const backLine = "b"
 
-// Tick marks a result without gaps, and a check that has found nothing wrong.
-const Tick = "✓"
+// CheckMark marks a result without gaps, and a check that has found nothing wrong.
+const CheckMark = "✓"
 
 // Mark returns the sign that a terminal shows before a message with this tone, or "".
 func (t Tone) Mark() string {
 	switch t {
 	case Done, Success:
-		return Tick
+		return CheckMark
 	case Pending:
 		return "○"
 	case Warning:
@@ -80,7 +80,7 @@ func (t *Terminal) Ask(ctx context.Context, s Screen) (Answer, error) {
 	if s.Mistake != nil {
 		t.ShowError(s.Mistake)
 	}
-	if !s.Again {
+	if !s.Repeated {
 		t.introduce(s)
 	}
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// typing returns a terminal at which the user types lines, and what it shows.
-func typing(lines ...string) (*Terminal, *strings.Builder) {
+// newTestTerminal returns a terminal at which the user types lines, and what it shows.
+func newTestTerminal(lines ...string) (*Terminal, *strings.Builder) {
 	screen := new(strings.Builder)
 	reader := func(echo bool) func(context.Context, string) (string, error) {
 		return func(_ context.Context, prompt string) (string, error) {
@@ -43,7 +43,7 @@ func TestTerminalListsAgain(t *testing.T) {
 		lists = lists[1:]
 		return list
 	}
-	term, screen := typing("2", "", "b", "2")
+	term, screen := newTestTerminal("2", "", "b", "2")
 	answer, err := Ask(t.Context(), term, Question{Title: "Where?", Text: "Choose.", Choices: next})
 	if err != nil || answer[0] != "folder" {
 		t.Errorf("got %q, %v", answer, err)
@@ -61,7 +61,7 @@ func TestTerminalListsAgain(t *testing.T) {
 
 func TestTerminalAnswers(t *testing.T) {
 	list := Question{
-		Choices:  Among(Choice{Value: "print", Prints: true}, Choice{Value: "write"}),
+		Choices:  FixedChoices(Choice{Value: "print", Prints: true}, Choice{Value: "write"}),
 		Shortcut: func(line string) (string, bool) { return "path " + line, strings.HasPrefix(line, "/") },
 	}
 	login := Question{Fields: []Field{{Check: refuse}, {Kind: Hidden}}}
@@ -88,16 +88,16 @@ func TestTerminalAnswers(t *testing.T) {
 		{"button", Screen{}, []string{"b"}, nil, nil},
 		{"back from a button", Screen{Back: true}, []string{"b"}, nil, ErrBack},
 	} {
-		term, _ := typing(tt.typed...)
+		term, _ := newTestTerminal(tt.typed...)
 		if got, err := term.Ask(t.Context(), tt.screen); !slices.Equal(got, tt.want) || err != tt.wantErr {
 			t.Errorf("%s: got %q and %v, want %q and %v", tt.name, got, err, tt.want, tt.wantErr)
 		}
 	}
 }
 
-// A question that begins with a mistake shows its title. After a failed check, the title is still on the screen.
-func TestTerminalMistakes(t *testing.T) {
-	term, screen := typing("bad", "good")
+// A question that starts with a mistake shows its title. After a failed check, the title is still on the screen.
+func TestTerminalInvalidAnswers(t *testing.T) {
+	term, screen := newTestTerminal("bad", "good")
 	_, err := Ask(t.Context(), term, Question{
 		Title:   "Title",
 		Secret:  []Line{{"Line 1", "ABC"}},
@@ -116,7 +116,7 @@ func TestTerminalMistakes(t *testing.T) {
 // Each file is removed, also if it cannot be shown, and if the question gets no answer.
 func TestTerminalRemovesPapers(t *testing.T) {
 	var open []string
-	term, screen := typing()
+	term, screen := newTestTerminal()
 	term.ShowPaper = func(_ context.Context, p Paper) (func(), error) {
 		if p.Name == "not written" {
 			return nil, errWrong

@@ -53,7 +53,7 @@ func TestAt(t *testing.T) {
 		for day := time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC); day.Year() == 2024; day = day.AddDate(0, 0, 1) {
 			at := At(day, 0, zone)
 			if !Day(at).Equal(day) || !Day(at.Add(-1)).Before(day) {
-				t.Errorf("%s: %v begins at %v", name, day, at)
+				t.Errorf("%s: %v starts at %v", name, day, at)
 			}
 			weekly := Schedule{{Minute: 10}}
 			weekly[0].Days[day.Weekday()] = true

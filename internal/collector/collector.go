@@ -20,24 +20,24 @@ const (
 	minGarbage = 24 << 20
 )
 
-// firstPercent postpones the first collection from a heap of 4 MB to 16 MB, which most commands never reach.
-const firstPercent = 400
+// initialPercent postpones the first collection from a heap of 4 MB to 16 MB, which most commands never reach.
+const initialPercent = 400
 
-// Limit arranges for the GC percentage to be adjusted after every collection, unless GOGC is set. Unless GOMEMLIMIT is
+// Tune arranges for the GC percentage to be adjusted after every collection, unless GOGC is set. Unless GOMEMLIMIT is
 // set, it also makes the collector work harder before the machine runs out of memory. Call it once, from main.
-func Limit() {
+func Tune() {
 	if total := machineMemory(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(total / 3 * 2) // the rest is for the program's code and the system
 	}
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(firstPercent)
+		debug.SetGCPercent(initialPercent)
 		adjustAfterCollection()
 	}
 }
 
-// Scarce reports whether the process must stay below 512 MiB, because of GOMEMLIMIT or the limit that [Limit] has set.
+// LowMemory reports whether the process must stay below 512 MiB, because of GOMEMLIMIT or the limit that [Tune] has set.
 // Callers then trade speed for memory, since the collector cannot free buffers that are in use.
-func Scarce() bool { return debug.SetMemoryLimit(-1) < 512<<20 }
+func LowMemory() bool { return debug.SetMemoryLimit(-1) < 512<<20 }
 
 // adjust sets the GC percentage for the current live heap and schedules itself to run after the next collection. The
 // parameter is required by [runtime.AddCleanup].

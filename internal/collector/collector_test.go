@@ -8,9 +8,9 @@ import (
 )
 
 // The limit follows the live heap, up and down.
-func TestLimit(t *testing.T) {
+func TestTune(t *testing.T) {
 	t.Setenv("GOGC", "")
-	Limit()
+	Tune()
 	await := func(want uint64) {
 		now := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); runtime.GC() {

@@ -10,9 +10,9 @@ const (
 	manyAccounts = 100_000
 )
 
-// LimitVault saves memory during a vault server's startup by collecting garbage more often. Call the returned function
+// TuneVault saves memory during a vault server's startup by collecting garbage more often. Call the returned function
 // once the accounts are loaded. It restores the previous GC setting, unless there are very many accounts.
-func LimitVault() (loaded func(accounts int)) {
+func TuneVault() (loaded func(accounts int)) {
 	usual := debug.SetGCPercent(vaultPercent)
 	return func(accounts int) {
 		if accounts < manyAccounts {

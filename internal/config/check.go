@@ -9,20 +9,20 @@ import (
 	"unicode/utf8"
 )
 
-// form describes a set of valid names. The length limits are kept out of the pattern, which they would make slow to
+// nameSyntax describes a set of valid names. The length limits are kept out of the pattern, which they would make slow to
 // compile.
-type form struct {
+type nameSyntax struct {
 	pattern  string // compiled on use, because Unicode classes would slow down the start of every command
 	min, max int    // characters
 	letters  string
 }
 
 var (
-	// nameForm is for names that are also used in file names.
-	nameForm = form{`^[\pL\pN][\pL\pN ._-]*$`, 1, 64, `letters, digits, spaces, "-", "_" and "."`}
+	// fileNameSyntax is for names that are also used in file names.
+	fileNameSyntax = nameSyntax{`^[\pL\pN][\pL\pN ._-]*$`, 1, 64, `letters, digits, spaces, "-", "_" and "."`}
 
-	// keyForm is for access keys.
-	keyForm = form{`^[A-Za-z0-9][A-Za-z0-9._-]*$`, 3, 128, `letters, digits, "-", "_" and "."`}
+	// accessKeySyntax is for access keys.
+	accessKeySyntax = nameSyntax{`^[A-Za-z0-9][A-Za-z0-9._-]*$`, 3, 128, `letters, digits, "-", "_" and "."`}
 )
 
 // bucketPattern matches an S3 bucket name, or a prefix of one followed by "*".
@@ -31,7 +31,7 @@ var bucketPattern = regexp.MustCompile(`^(\*|[a-z0-9][a-z0-9.-]*[a-z0-9*])$`)
 // domainPattern matches a host name. The last label must start with a letter, which rules out IP addresses.
 var domainPattern = regexp.MustCompile(`^(?i)([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*$`)
 
-func (d *document) checkPresent(field, v string) {
+func (d *document) checkRequired(field, v string) {
 	if v == "" {
 		d.fail(field, "missing")
 	}
@@ -44,13 +44,13 @@ func (d *document) checkOneOf(field, v string, allowed ...string) {
 }
 
 // checkUniqueName checks that a name has the right form and is not used twice.
-func (d *document) checkUniqueName(field, name string, form form, seen map[string]bool) {
+func (d *document) checkUniqueName(field, name string, syntax nameSyntax, seen map[string]bool) {
 	length := utf8.RuneCountInString(name)
 	switch {
 	case name == "":
 		d.fail(field, "missing")
-	case !regexp.MustCompile(form.pattern).MatchString(name) || length < form.min || length > form.max:
-		d.fail(field, "%q: want %d to %d %s", name, form.min, form.max, form.letters)
+	case !regexp.MustCompile(syntax.pattern).MatchString(name) || length < syntax.min || length > syntax.max:
+		d.fail(field, "%q: want %d to %d %s", name, syntax.min, syntax.max, syntax.letters)
 	case seen[name]:
 		d.fail(field, "%q appears twice", name)
 	}

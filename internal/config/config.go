@@ -1,7 +1,7 @@
 // Package config reads and writes the configuration file, coffer.toml, whose settings are documented in
 // configs/coffer.toml. The file never contains secrets, only the names of files that hold them.
 //
-// Loading a [User] fills in defaults and expands paths, which may start with "~/" or be relative to the file's
+// Loading a [Settings] fills in defaults and expands paths, which may start with "~/" or be relative to the file's
 // directory. Unknown keys and invalid values are reported as an [*Error] with the file, line, column and field.
 package config
 
@@ -52,7 +52,7 @@ type document struct {
 	dir  string // relative paths start in this folder
 	err  error  // the first error
 
-	mistakes []*Error // all of them
+	errs []*Error // all of them
 }
 
 // read reads a configuration file. On error, it returns an empty document rather than nil.
@@ -68,53 +68,53 @@ func read(file string) (*document, error) {
 	return &document{file: file, text: strings.TrimPrefix(string(text), byteOrderMark), dir: dir}, nil
 }
 
-// LoadUser reads a configuration file, applies the defaults and validates the result.
-func LoadUser(file string) (*User, error) {
+// Load reads a configuration file, applies the defaults and validates the result.
+func Load(file string) (*Settings, error) {
 	d, err := read(file)
 	if err != nil {
 		return nil, err
 	}
-	u, err := d.decode()
+	s, err := d.decode()
 	if err != nil {
 		return nil, err
 	}
-	return d.complete(*u)
+	return d.complete(*s)
 }
 
-// ParseUser parses a configuration without applying defaults or validating it.
-func ParseUser(text string) (*User, error) {
+// Parse parses a configuration without applying defaults or validating it.
+func Parse(text string) (*Settings, error) {
 	return (&document{file: "saved settings", text: strings.TrimPrefix(text, byteOrderMark)}).decode()
 }
 
-// ParseSaved is like [ParseUser] but accepts settings written by a newer version of coffer. It skips unknown settings
+// ParseSaved is like [Parse] but accepts settings written by a newer version of coffer. It skips unknown settings
 // and returns their names.
-func ParseSaved(text string) (u *User, unknown []string, err error) {
-	u = new(User)
-	err = toml.NewDecoder(strings.NewReader(strings.TrimPrefix(text, byteOrderMark))).DisallowUnknownFields().Decode(u)
+func ParseSaved(text string) (s *Settings, unknown []string, err error) {
+	s = new(Settings)
+	err = toml.NewDecoder(strings.NewReader(strings.TrimPrefix(text, byteOrderMark))).DisallowUnknownFields().Decode(s)
 	skipped, onlyUnknown := errors.AsType[*toml.StrictMissingError](err)
 	if !onlyUnknown {
-		u, err = ParseUser(text)
-		return u, nil, err
+		s, err = Parse(text)
+		return s, nil, err
 	}
 
 	for _, e := range skipped.Errors {
 		unknown = append(unknown, strings.Join(e.Key(), "."))
 	}
 	slices.Sort(unknown)
-	return u, slices.Compact(unknown), nil
+	return s, slices.Compact(unknown), nil
 }
 
-// Completed returns a validated copy of u with the defaults applied and relative paths resolved against dir.
-func (u *User) Completed(dir string) (*User, error) {
-	return (&document{file: "configuration", dir: dir}).complete(*u)
+// Completed returns a validated copy of s with the defaults applied and relative paths resolved against dir.
+func (s *Settings) Completed(dir string) (*Settings, error) {
+	return (&document{file: "configuration", dir: dir}).complete(*s)
 }
 
-// header finds the beginning of each table.
+// header finds the start of each table.
 var header = regexp.MustCompile(`(?m)^[ \t]*\[`)
 
 // LoadNotify reads only [notify] and host from a configuration file. It skips invalid tables and never fails, because
 // the user must be notified even when an error in the file keeps the service from starting.
-func LoadNotify(file string) *User {
+func LoadNotify(file string) *Settings {
 	var partial struct {
 		Host   string `toml:"host"`
 		Notify Notify `toml:"notify"`
@@ -124,40 +124,40 @@ func LoadNotify(file string) *User {
 	d, _ := read(file)
 
 	// Decode each table separately, so that an error in one does not affect the others.
-	begin := 0
+	start := 0
 	for _, next := range append(header.FindAllStringIndex(d.text, -1), []int{len(d.text)}) {
-		_ = toml.Unmarshal([]byte(d.text[begin:next[0]]), &partial)
-		begin = next[0]
+		_ = toml.Unmarshal([]byte(d.text[start:next[0]]), &partial)
+		start = next[0]
 	}
 
 	// Ignore validation errors, which will surface when the message is sent.
-	u := &User{Host: partial.Host, Notify: partial.Notify}
-	u.complete(d)
-	return u
+	s := &Settings{Host: partial.Host, Notify: partial.Notify}
+	s.complete(d)
+	return s
 }
 
-// removedSettings existed in 1.0.0-rc.1, and are ignored so that an upgrade does not stop the backups. The values are
+// obsoleteSettings existed in 1.0.0-rc.1, and are ignored so that an upgrade does not stop the backups. The values are
 // their new names, if any.
-var removedSettings = map[string]string{
+var obsoleteSettings = map[string]string{
 	"folder.losses":        "",
 	"folder.max_wait":      "",
 	"maintenance.rehearse": "restore_test",
 }
 
-// NewName returns the replacement for an obsolete setting (see [User.Removed]), or "" if there is none.
-func NewName(removed string) string { return removedSettings[removed] }
+// ReplacementFor returns the replacement for an obsolete setting (see [Settings.Obsolete]), or "" if there is none.
+func ReplacementFor(removed string) string { return obsoleteSettings[removed] }
 
 // decode returns the settings that the text contains, without defaults.
-func (d *document) decode() (*User, error) {
-	u := new(User)
-	err := toml.NewDecoder(strings.NewReader(d.text)).DisallowUnknownFields().Decode(u)
+func (d *document) decode() (*Settings, error) {
+	s := new(Settings)
+	err := toml.NewDecoder(strings.NewReader(d.text)).DisallowUnknownFields().Decode(s)
 	if skipped, ok := errors.AsType[*toml.StrictMissingError](err); ok {
-		for _, name := range slices.Sorted(maps.Keys(removedSettings)) {
+		for _, name := range slices.Sorted(maps.Keys(obsoleteSettings)) {
 			// The decoder reports the keys of an inline table without the table's name.
 			matches := func(e toml.DecodeError) bool { return strings.HasSuffix("."+name, "."+strings.Join(e.Key(), ".")) }
 			if slices.ContainsFunc(skipped.Errors, matches) {
 				skipped.Errors = slices.DeleteFunc(skipped.Errors, matches)
-				u.Removed = append(u.Removed, name)
+				s.Obsolete = append(s.Obsolete, name)
 			}
 		}
 		if len(skipped.Errors) == 0 {
@@ -165,7 +165,7 @@ func (d *document) decode() (*User, error) {
 		}
 	}
 	if err == nil {
-		return u, nil
+		return s, nil
 	}
 
 	first, ok := errors.AsType[*toml.DecodeError](err)
@@ -204,21 +204,21 @@ func describeType(kind, key string) string {
 	return "text in quotes"
 }
 
-// complete returns u with the defaults applied, or the first validation error.
-func (d *document) complete(u User) (*User, error) {
-	u.complete(d)
+// complete returns s with the defaults applied, or the first validation error.
+func (d *document) complete(s Settings) (*Settings, error) {
+	s.complete(d)
 	if d.err != nil {
 		return nil, d.err
 	}
-	return &u, nil
+	return &s, nil
 }
 
 // fail records a validation error in field.
 func (d *document) fail(field, format string, args ...any) {
 	at := locate(d.text, field)
-	mistake := &Error{File: d.file, Line: at.Line, Column: at.Column, Field: field, Err: fmt.Errorf(format, args...)}
-	d.mistakes = append(d.mistakes, mistake)
-	d.err = d.mistakes[0]
+	invalid := &Error{File: d.file, Line: at.Line, Column: at.Column, Field: field, Err: fmt.Errorf(format, args...)}
+	d.errs = append(d.errs, invalid)
+	d.err = d.errs[0]
 }
 
 // locate finds a field such as "folder[1].path" in the TOML text and returns its position. It is needed because the
@@ -238,7 +238,7 @@ func locate(text, field string) (at unstable.Position) {
 			name = table
 		}
 
-		// Build the full name of this line, such as ".folder[1].path". Each [[header]] begins the next table of its
+		// Build the full name of this line, such as ".folder[1].path". Each [[header]] starts the next table of its
 		// array.
 		var last *unstable.Node
 		for key := e.Key(); key.Next(); {

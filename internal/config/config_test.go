@@ -40,7 +40,7 @@ func plainEnvironment(t *testing.T) {
 func TestCommandSchedule(t *testing.T) {
 	plainEnvironment(t)
 	for text, want := range map[string]string{"": "[]", "before = 'a'": "[03:00]", "after = 'a'": "[03:00]", "before = 'a'\nschedule = ['12:00']": "[12:00]"} {
-		u, err := LoadUser(write(t, minimal+"\n[[folder]]\npath = '/srv/wiki'\n"+text+"\n"))
+		u, err := Load(write(t, minimal+"\n[[folder]]\npath = '/srv/wiki'\n"+text+"\n"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +53,7 @@ func TestCommandSchedule(t *testing.T) {
 // TestDefaults: the default folders must never change. Otherwise, a new version of coffer would not find the key.
 func TestDefaults(t *testing.T) {
 	plainEnvironment(t)
-	u, err := LoadUser(write(t, minimal+`
+	u, err := Load(write(t, minimal+`
 [[folder]]
 path = "~/Documents"
 `))
@@ -61,7 +61,7 @@ path = "~/Documents"
 		t.Fatal(err)
 	}
 	host, _ := os.Hostname()
-	want := &User{
+	want := &Settings{
 		StateDir: "/home/anna/.local/state/coffer", CacheDir: "/home/anna/.cache/coffer",
 		Control: "/home/anna/.local/state/coffer/control.sock", Host: host,
 		Targets: []Target{{Name: "disk", Path: "/srv/backup"}},
@@ -80,7 +80,7 @@ path = "~/Documents"
 }
 
 // Only the user decides which file is used, not the files that exist.
-func TestUserFile(t *testing.T) {
+func TestSettingsFile(t *testing.T) {
 	plainEnvironment(t)
 	is := func(got, want string) {
 		t.Helper()
@@ -88,22 +88,22 @@ func TestUserFile(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	is(usualFile(1000), "/home/anna/.config/coffer/coffer.toml")
+	is(defaultFile(1000), "/home/anna/.config/coffer/coffer.toml")
 	t.Setenv("XDG_CONFIG_HOME", "/etc/anna")
-	is(usualFile(1000), "/etc/anna/coffer/coffer.toml")
-	is(usualFile(0), "/etc/coffer/coffer.toml")
-	is(UserFile(), usualFile(os.Geteuid()))
+	is(defaultFile(1000), "/etc/anna/coffer/coffer.toml")
+	is(defaultFile(0), "/etc/coffer/coffer.toml")
+	is(SettingsFile(), defaultFile(os.Geteuid()))
 	t.Setenv("COFFER_CONFIG", "/tmp/x.toml")
-	is(UserFile(), "/tmp/x.toml")
+	is(SettingsFile(), "/tmp/x.toml")
 
 	for dir, want := range map[string]string{"/etc/coffer": "/var/lib/coffer /var/cache/coffer", "/tmp": "/home/anna/.local/state/coffer /home/anna/.cache/coffer"} {
-		u, _ := (&User{Targets: []Target{{Name: "a", Path: "/a"}}}).Completed(dir)
+		u, _ := (&Settings{Targets: []Target{{Name: "a", Path: "/a"}}}).Completed(dir)
 		is(u.StateDir+" "+u.CacheDir, want)
 	}
 }
 
-// TestFaults: each mistake is reported with its line and field.
-func TestFaults(t *testing.T) {
+// TestInvalidSettings: each mistake is reported with its line and field.
+func TestInvalidSettings(t *testing.T) {
 	plainEnvironment(t)
 	for _, tt := range []struct{ name, text, want string }{
 		{"syntax", "state_dir = \n", ":1:13: "},
@@ -148,7 +148,7 @@ func TestFaults(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			file := write(t, tt.text)
-			u, err := LoadUser(file)
+			u, err := Load(file)
 			if err == nil {
 				err = u.S3.Check()
 			}
@@ -198,7 +198,7 @@ func TestDurationAndSize(t *testing.T) {
 
 func TestMaintenance(t *testing.T) {
 	plainEnvironment(t)
-	u, err := LoadUser(write(t, minimal+"[keep]\ndaily = 7\nwithin = '2d'\n[maintenance]\nprune = 'never'\nrestore_test = '1d'\n"))
+	u, err := Load(write(t, minimal+"[keep]\ndaily = 7\nwithin = '2d'\n[maintenance]\nprune = 'never'\nrestore_test = '1d'\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +216,7 @@ func TestMaintenance(t *testing.T) {
 		"[maintenance]\ndownload = '0'\n":  `maintenance.download: "0" is too small`,
 		"[maintenance]\ncheck = 'often'\n": ":6:9: maintenance.check: ",
 	} {
-		if _, err := LoadUser(write(t, minimal+text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Load(write(t, minimal+text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
@@ -224,7 +224,7 @@ func TestMaintenance(t *testing.T) {
 
 func TestNotify(t *testing.T) {
 	plainEnvironment(t)
-	u, err := LoadUser(write(t, minimal+`
+	u, err := Load(write(t, minimal+`
 [notify]
 remind = "never"
 [notify.webhook]
@@ -253,14 +253,14 @@ metered = false
 		"[power]\nbattery = 120\n":                                                      ":6:1: power.battery: ",
 		source + "schedule = ['noon']\n":                                                ":7:1: folder[0].schedule: \"noon\"",
 	} {
-		if _, err := LoadUser(write(t, minimal+text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Load(write(t, minimal+text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
 }
 
-// FuzzUser: no file makes the reader panic, and every error contains the line of the mistake.
-func FuzzUser(f *testing.F) {
+// FuzzLoad: no file makes the reader panic, and every error contains the line of the mistake.
+func FuzzLoad(f *testing.F) {
 	f.Add(minimal)
 	f.Add("[[folder]]\nexclude = ['a', {b = 1}]\n[a.b]\n'' = 1\n")
 	f.Add("s3.key = [{access_key = 'a'}]\nupstream = [{}]\n[[target]]")
@@ -270,7 +270,7 @@ func FuzzUser(f *testing.F) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := LoadUser(file)
+		_, err := Load(file)
 		var e *Error
 		if errors.As(err, &e) && e.Line > strings.Count(text, "\n")+1 {
 			t.Errorf("%v: the file has %d lines", err, strings.Count(text, "\n")+1)
@@ -303,17 +303,17 @@ func TestLoadNotify(t *testing.T) {
 }
 
 // Backups do not depend on the S3 endpoint, so a wrong value in its settings does not make the other settings invalid.
-func TestS3Fault(t *testing.T) {
+func TestInvalidS3Settings(t *testing.T) {
 	file := write(t, minimal+"[s3]\ntarget = 'gone'\n")
-	if err := Add(file, &User{Folders: []Folder{{Path: "/a"}}}); err != nil {
+	if err := Add(file, &Settings{Folders: []Folder{{Path: "/a"}}}); err != nil {
 		t.Error(err)
 	}
-	if u, err := LoadUser(file); err != nil || u.S3.Check() == nil {
+	if u, err := Load(file); err != nil || u.S3.Check() == nil {
 		t.Errorf("got %+v, %v", u, err)
 	}
 }
 
-func TestKeepRules(t *testing.T) {
+func TestKeepPresets(t *testing.T) {
 	if got := (Keep{Daily: forever}).String(); !strings.HasSuffix(got, "200 days") {
 		t.Errorf("daily = 1200 is called %q", got)
 	}
@@ -323,10 +323,10 @@ func TestKeepRules(t *testing.T) {
 		"everything for 2 days, then hourly for a month",
 		"everything",
 	} {
-		if !KeepRules[i].Keep.KeepsPromise() {
-			t.Errorf("the preset %q breaks the retention promise", KeepRules[i].Name)
+		if !KeepPresets[i].Keep.KeepsPromise() {
+			t.Errorf("the preset %q breaks the retention promise", KeepPresets[i].Name)
 		}
-		if got := KeepRules[i].Keep.String(); got != want {
+		if got := KeepPresets[i].Keep.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -343,7 +343,7 @@ func TestHourlyDefault(t *testing.T) {
 		"hourly = 0":            "everything for 2 days, then daily for a month, weekly for a year, monthly forever",
 		"hourly = 60":           "everything for 2 days, then hourly for 60 days, weekly for a year, monthly forever",
 	} {
-		u, err := LoadUser(write(t, minimal+"[keep]\n"+rules+"\n"))
+		u, err := Load(write(t, minimal+"[keep]\n"+rules+"\n"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -353,21 +353,21 @@ func TestHourlyDefault(t *testing.T) {
 	}
 }
 
-func TestRemovedSettings(t *testing.T) {
+func TestObsoleteSettings(t *testing.T) {
 	const folder = "[[folder]]\npath = '/a'\nmax_wait = '1m'\n[[folder]]\npath = '/b'\nmax_wait = '1m'\n"
 	for _, text := range []string{
 		minimal + folder + "[maintenance]\nrehearse = '1d'\nprune = 'never'\n",
 		"maintenance = {rehearse = '1d', prune = 'never'}\n" + minimal + folder,
 	} {
-		u, err := LoadUser(write(t, text))
+		u, err := Load(write(t, text))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(u.Removed, " "); got != "folder.max_wait maintenance.rehearse" || u.Maintenance.Prune > 0 {
+		if got := strings.Join(u.Obsolete, " "); got != "folder.max_wait maintenance.rehearse" || u.Maintenance.Prune > 0 {
 			t.Errorf("removed %q, left %+v", got, u.Maintenance)
 		}
 		saved, err := ImportSaved(text)
-		if err != nil || len(saved.Skipped) != 2 || saved.User.Maintenance.Prune != u.Maintenance.Prune {
+		if err != nil || len(saved.Skipped) != 2 || saved.Settings.Maintenance.Prune != u.Maintenance.Prune {
 			t.Errorf("from a snapshot: %+v, %v", saved, err)
 		}
 	}

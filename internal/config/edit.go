@@ -25,7 +25,7 @@ const heading = `# The settings of coffer. "man coffer.toml" explains them. You 
 // Edit loads the configuration file, lets the change callback modify it, and writes it back, preserving comments,
 // order and unchanged lines. The callback sees the configuration without defaults, except that folder names are
 // filled in. If the result is invalid, the file is left untouched. Concurrent calls are serialized.
-func Edit(file string, change func(*User)) error {
+func Edit(file string, change func(*Settings)) error {
 	unlock, err := flock.Lock(filepath.Join(filepath.Dir(file), ".coffer.lock"))
 	if err != nil {
 		return fmt.Errorf("editing configuration: %w", err)
@@ -36,57 +36,57 @@ func Edit(file string, change func(*User)) error {
 	if err != nil {
 		return err
 	}
-	u, err := d.decode()
+	s, err := d.decode()
 	if err != nil {
 		return err
 	}
 
 	// Take the folder names from a completed copy, so that no defaults end up in the file.
-	completed, err := d.complete(*u)
+	completed, err := d.complete(*s)
 	if err != nil {
 		return err
 	}
 
 	for i, f := range completed.Folders {
-		u.Folders[i].Name = f.Name
+		s.Folders[i].Name = f.Name
 	}
-	change(u)
+	change(s)
 
 	// The S3 endpoint's target can be removed only while the endpoint is off, in which case the reference is cleared.
 	s3 := completed.S3
-	removesS3Target := completed.hasTarget(s3.Target) && !u.hasTarget(s3.Target) && !u.hasTarget(u.S3.Target)
+	removesS3Target := completed.hasTarget(s3.Target) && !s.hasTarget(s3.Target) && !s.hasTarget(s.S3.Target)
 	if removesS3Target {
 		if s3.Listen != "" {
 			return errhint.Do(fmt.Errorf("the S3 endpoint stores its buckets at %q", s3.Target),
 				"Turn it off first", action.DisableEndpoint)
 		}
-		u.S3.Target = ""
+		s.S3.Target = ""
 	}
 
-	if _, err := u.Completed(d.dir); err != nil {
+	if _, err := s.Completed(d.dir); err != nil {
 		return err
 	}
-	return WriteLike(file, d.text, u)
+	return WritePreserving(file, d.text, s)
 }
 
-// WriteLike writes the settings u to file, preserving the comments and ordering of an earlier version of the file.
+// WritePreserving writes the settings s to file, preserving the comments and ordering of an earlier version of the file.
 // The text argument holds that version and may be empty. Any settings in it that this version of coffer does not know
 // are commented out.
-func WriteLike(file, text string, u *User) error {
+func WritePreserving(file, text string, s *Settings) error {
 	if text == "" {
-		return WriteUser(file, u)
+		return Write(file, s)
 	}
 
-	text, err := patch(strings.TrimPrefix(text, byteOrderMark), u)
+	text, err := patch(strings.TrimPrefix(text, byteOrderMark), s)
 	if err != nil {
 		return err
 	}
 	return writeFile(file, text)
 }
 
-// WriteUser writes u to file, without empty values. It replaces an existing file.
-func WriteUser(file string, u *User) error {
-	text, err := u.Encode()
+// Write writes s to file, without empty values. It replaces an existing file.
+func Write(file string, s *Settings) error {
+	text, err := s.Encode()
 	if err != nil {
 		return err
 	}
@@ -118,37 +118,37 @@ func prepareFile(file string) (real string, mode fs.FileMode, err error) {
 	return real, info.Mode().Perm(), err
 }
 
-// Encode returns u as TOML.
-func (u *User) Encode() (string, error) {
+// Encode returns s as TOML.
+func (s *Settings) Encode() (string, error) {
 	// The encoder would silently alter invalid UTF-8.
-	if !utf8.ValidString(fmt.Sprint(*u)) {
+	if !utf8.ValidString(fmt.Sprint(*s)) {
 		return "", errors.New("the settings cannot contain a path that is not valid UTF-8; " +
 			"rename the file or folder, or add the folder that contains it")
 	}
-	text, err := toml.Marshal(u)
+	text, err := toml.Marshal(s)
 	return string(text), err
 }
 
 // Add appends the folders, targets and S3 endpoint keys in the given settings to the configuration file.
-func Add(file string, more *User) error {
-	return Edit(file, func(u *User) {
-		u.Folders = append(u.Folders, more.Folders...)
-		u.Targets = append(u.Targets, more.Targets...)
-		u.S3.Keys = append(u.S3.Keys, more.S3.Keys...)
+func Add(file string, more *Settings) error {
+	return Edit(file, func(s *Settings) {
+		s.Folders = append(s.Folders, more.Folders...)
+		s.Targets = append(s.Targets, more.Targets...)
+		s.S3.Keys = append(s.S3.Keys, more.S3.Keys...)
 	})
 }
 
 // Remove deletes a folder, target or access key from the settings in file, if it exists. array is "folder", "target"
 // or "s3.key".
 func Remove(file, array, name string) error {
-	return Edit(file, func(u *User) {
+	return Edit(file, func(s *Settings) {
 		switch array {
 		case "folder":
-			u.Folders = slices.DeleteFunc(u.Folders, func(f Folder) bool { return f.Name == name })
+			s.Folders = slices.DeleteFunc(s.Folders, func(f Folder) bool { return f.Name == name })
 		case "target":
-			u.Targets = slices.DeleteFunc(u.Targets, func(t Target) bool { return t.Name == name })
+			s.Targets = slices.DeleteFunc(s.Targets, func(t Target) bool { return t.Name == name })
 		default:
-			u.S3.Keys = slices.DeleteFunc(u.S3.Keys, func(k S3Key) bool { return k.AccessKey == name })
+			s.S3.Keys = slices.DeleteFunc(s.S3.Keys, func(k S3Key) bool { return k.AccessKey == name })
 		}
 	})
 }
@@ -156,10 +156,10 @@ func Remove(file, array, name string) error {
 // SetAccessKey saves t's AccessKeyFile and SecretKeyFile in the given configuration file, under the target named
 // t.Name.
 func SetAccessKey(file string, t Target) error {
-	return Edit(file, func(u *User) {
-		if i := slices.IndexFunc(u.Targets, func(old Target) bool { return old.Name == t.Name }); i >= 0 {
-			u.Targets[i].AccessKeyFile = t.AccessKeyFile
-			u.Targets[i].SecretKeyFile = t.SecretKeyFile
+	return Edit(file, func(s *Settings) {
+		if i := slices.IndexFunc(s.Targets, func(old Target) bool { return old.Name == t.Name }); i >= 0 {
+			s.Targets[i].AccessKeyFile = t.AccessKeyFile
+			s.Targets[i].SecretKeyFile = t.SecretKeyFile
 		}
 	})
 }
@@ -170,16 +170,16 @@ func SetAccessKey(file string, t Target) error {
 // An empty address turns the endpoint off. This removes its settings and access keys, and stops backups of its buckets.
 // The target name is kept, so that the objects can be found again later.
 func SetS3Listen(file, listen string) error {
-	return Edit(file, func(u *User) {
+	return Edit(file, func(s *Settings) {
 		if listen == "" {
-			u.S3 = S3{Target: u.S3.Target}
-			u.Folders = slices.DeleteFunc(u.Folders, func(f Folder) bool { return f.Bucket != "" })
+			s.S3 = S3{Target: s.S3.Target}
+			s.Folders = slices.DeleteFunc(s.Folders, func(f Folder) bool { return f.Bucket != "" })
 			return
 		}
 
-		u.S3.Listen = listen
-		if u.S3.Target == "" {
-			u.S3.Target = u.Targets[0].Name
+		s.S3.Listen = listen
+		if s.S3.Target == "" {
+			s.S3.Target = s.Targets[0].Name
 		}
 	})
 }

@@ -15,9 +15,9 @@ import (
 	"coffer/internal/errhint"
 )
 
-func load(t *testing.T, file string) *User {
+func load(t *testing.T, file string) *Settings {
 	t.Helper()
-	u, err := LoadUser(file)
+	u, err := Load(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,11 +46,11 @@ func TestEditKeepsValues(t *testing.T) {
 	} {
 		file := write(t, text)
 		before := load(t, file)
-		if err := Edit(file, func(*User) {}); err != nil {
+		if err := Edit(file, func(*Settings) {}); err != nil {
 			t.Fatal(err)
 		}
 		after := load(t, file)
-		before.S3.fault, after.S3.fault = nil, nil // they contain line numbers
+		before.S3.err, after.S3.err = nil, nil // they contain line numbers
 		if !reflect.DeepEqual(after, before) || strings.Contains(content(file), "scan") && !strings.Contains(text, "scan") {
 			t.Errorf("%s\nbecame\n%s", text, content(file))
 		}
@@ -62,11 +62,11 @@ func TestEditRefuses(t *testing.T) {
 	const text = minimal + "[[target]]\nname = 'b'\npath = '/b'\n[[folder]]\npath = '/a'\n[s3]\nlisten = '127.0.0.1:1'\n"
 	file := write(t, text)
 	for want, err := range map[string]error{
-		"/a appears twice": Add(file, &User{Folders: []Folder{{Path: "/a"}}}),
-		"not valid UTF-8":  Add(file, &User{Folders: []Folder{{Path: "/caf\xe9"}}}),
+		"/a appears twice": Add(file, &Settings{Folders: []Folder{{Path: "/a"}}}),
+		"not valid UTF-8":  Add(file, &Settings{Folders: []Folder{{Path: "/caf\xe9"}}}),
 		"coffer s3 off":    Remove(file, "target", "disk"), // otherwise, the buckets would seem to be empty
 		"target: missing":  Remove(write(t, minimal), "target", "disk"),
-		":5:1: target.x":   Edit(write(t, minimal+"x = 1"), func(*User) {}),
+		":5:1: target.x":   Edit(write(t, minimal+"x = 1"), func(*Settings) {}),
 	} {
 		if err == nil || !strings.Contains(err.Error()+errhint.Of(err).String(), want) || content(file) != text {
 			t.Errorf("got %v, want %q and no change:\n%s", err, want, content(file))
@@ -79,7 +79,7 @@ func TestEditAsRoot(t *testing.T) {
 	file := write(t, "# why\n"+minimal)
 	dir := filepath.Dir(file)
 	_ = os.Chown(dir, 1234, 1234) // only root can
-	if err := Edit(file, func(*User) {}); err != nil {
+	if err := Edit(file, func(*Settings) {}); err != nil {
 		t.Fatal(err)
 	}
 	want, _ := durable.OtherOwner(dir)
@@ -97,7 +97,7 @@ func TestSetS3Listen(t *testing.T) {
 		t.Errorf("%v\n%s", err, content(file))
 	}
 
-	more := &User{Targets: []Target{{Name: "b", Path: "/b"}}, Folders: []Folder{{Bucket: "photos"}}}
+	more := &Settings{Targets: []Target{{Name: "b", Path: "/b"}}, Folders: []Folder{{Bucket: "photos"}}}
 	err := errors.Join(Add(file, more), SetS3Listen(file, ""))
 	got := content(file)
 	if err != nil || !strings.HasSuffix(got, "[s3]\ntarget = 'disk'\n") || strings.Contains(got, "photos") {
@@ -109,7 +109,7 @@ func TestSetS3Listen(t *testing.T) {
 }
 
 // Concurrent changes are all kept. The file keeps its permissions, and a symlink stays a symlink.
-func TestEditTogether(t *testing.T) {
+func TestEditConcurrently(t *testing.T) {
 	file, link := write(t, minimal), filepath.Join(t.TempDir(), "coffer.toml")
 	if err := errors.Join(os.Chmod(file, 0o640), os.Symlink(file, link)); err != nil {
 		t.Fatal(err)
@@ -117,7 +117,7 @@ func TestEditTogether(t *testing.T) {
 	var all sync.WaitGroup
 	for i := range 12 {
 		all.Go(func() {
-			if err := Add(link, &User{Folders: []Folder{{Path: fmt.Sprint("/s", i)}}}); err != nil {
+			if err := Add(link, &Settings{Folders: []Folder{{Path: fmt.Sprint("/s", i)}}}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -23,7 +23,7 @@ type Folder struct {
 	ExcludeLarger  Size     `toml:"exclude_larger,omitempty"`   // leave out larger files; 0: no limit
 	ExcludeCaches  bool     `toml:"exclude_caches,omitempty"`   // leave out the content of directories with a CACHEDIR.TAG
 	OneFileSystem  bool     `toml:"one_file_system,omitempty"`  // leave out other file systems that are mounted below Path
-	Schedule       []string `toml:"schedule,omitzero"`          // overrides User.Schedule, even if it is empty
+	Schedule       []string `toml:"schedule,omitzero"`          // overrides Settings.Schedule, even if it is empty
 	Command        []string `toml:"command,omitempty"`          // back up the output of this program
 	Before         string   `toml:"before,omitempty"`           // shell command to run first; if it fails, there is no backup
 	After          string   `toml:"after,omitempty"`            // shell command that always runs afterwards
@@ -36,7 +36,7 @@ type Folder struct {
 	Scan           Duration `toml:"scan,omitempty"`             // interval of full scans; default 1h, at least 1m
 	PingFile       string   `toml:"ping_file,omitempty"`        // file (0600) with the address of a dead man's switch, such as healthchecks.io
 	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"`  // also back up if the folder is suddenly empty or not a mount point any more
-	AllowLeftOut   []string `toml:"allow_left_out,omitempty"`   // do not ask about symlinks and encrypted folders at or below these paths, which are relative to Path
+	AllowOmitted   []string `toml:"allow_left_out,omitempty"`   // do not ask about symlinks and encrypted folders at or below these paths, which are relative to Path
 	AllowCloudOnly bool     `toml:"allow_cloud_only,omitempty"` // do not ask about files that exist only in the cloud
 }
 
@@ -57,8 +57,8 @@ func (f *Folder) CheckApproved() error {
 }
 
 // BacksUpBucket reports whether the named bucket of the S3 endpoint is configured as a backup source.
-func (u *User) BacksUpBucket(name string) bool {
-	return slices.ContainsFunc(u.Folders, func(f Folder) bool { return f.Bucket == name })
+func (s *Settings) BacksUpBucket(name string) bool {
+	return slices.ContainsFunc(s.Folders, func(f Folder) bool { return f.Bucket == name })
 }
 
 // FolderName shortens an absolute path in the home folder, for example to "~/Documents". The short form stays the same
@@ -88,7 +88,7 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 		}
 	}
 
-	d.checkPresent(at+"path", f.Path)
+	d.checkRequired(at+"path", f.Path)
 	d.expandPath(at+"path", &f.Path)
 	f.Name = FolderName(f.Path)
 	if names[f.Name] {

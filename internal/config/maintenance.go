@@ -54,7 +54,7 @@ func (k *Keep) complete(d *document) {
 // that sets only Hourly also gets the other defaults, or it would delete all older history.
 func (k Keep) OrDefault() Keep {
 	if k == (Keep{Hourly: k.Hourly}) {
-		return KeepRules[0].Keep.WithHourly(k.Hourly)
+		return KeepPresets[0].Keep.WithHourly(k.Hourly)
 	}
 	return k
 }
@@ -65,14 +65,14 @@ func (k Keep) WithHourly(days *int) Keep {
 	return k
 }
 
-// KeepRule is a [Keep] with a name.
-type KeepRule struct {
+// KeepPreset is a [Keep] with a name.
+type KeepPreset struct {
 	Name string
 	Keep Keep
 }
 
-// KeepRules are the presets in the web UI. The first one is the default. All of them include hourly backups.
-var KeepRules = []KeepRule{
+// KeepPresets are the presets in the web UI. The first one is the default. All of them include hourly backups.
+var KeepPresets = []KeepPreset{
 	{"default", Keep{Within: Duration(2 * day), Daily: 30, Weekly: 52, Monthly: forever}},
 	{"year", Keep{Within: Duration(2 * day), Daily: 30, Weekly: 52}},
 	{"month", Keep{Within: Duration(2 * day), Daily: 30}},

@@ -16,7 +16,7 @@ import (
 //
 // As a safeguard, the result is parsed and compared with want. If they differ, patch comments out the whole text and
 // appends the new configuration.
-func patch(text string, want *User) (string, error) {
+func patch(text string, want *Settings) (string, error) {
 	wanted, err := want.Encode()
 	if err != nil {
 		return "", err
@@ -25,7 +25,7 @@ func patch(text string, want *User) (string, error) {
 	// rewritten is the fallback for a text that cannot be patched.
 	rewritten := commentOut(text) + "\n" + wanted
 	known := disableUnknown(text)
-	have, present, err := normalize(known)
+	have, current, err := normalize(known)
 	if err != nil {
 		return rewritten, nil
 	}
@@ -36,11 +36,11 @@ func patch(text string, want *User) (string, error) {
 		newline = "\r\n"
 	}
 
-	// file has the lines as the user wrote them. present and wanted are both in the encoder's form, so a comparison of
+	// file has the lines as the user wrote them. current and wanted are both in the encoder's form, so a comparison of
 	// their lines shows which settings differ.
 	file := parseLines(strings.ReplaceAll(known, newline, "\n"), have)
 	goal := parseLines(wanted, want)
-	file = file.update(parseLines(present, have), goal).addMissing(goal)
+	file = file.update(parseLines(current, have), goal).addMissing(goal)
 	result := strings.ReplaceAll(file.String(), "\n", newline)
 
 	if _, meaning, err := normalize(result); err != nil || meaning != wanted {
@@ -50,24 +50,24 @@ func patch(text string, want *User) (string, error) {
 }
 
 // normalize parses text and also returns its canonical encoding, which is the same for all equivalent texts.
-func normalize(text string) (u *User, normal string, err error) {
-	if u, err = ParseUser(text); err != nil {
+func normalize(text string) (s *Settings, normal string, err error) {
+	if s, err = Parse(text); err != nil {
 		return nil, "", err
 	}
-	normal, err = u.Encode()
-	return u, normal, err
+	normal, err = s.Encode()
+	return s, normal, err
 }
 
 // disableUnknown turns the lines and tables with unknown settings into comments.
 func disableUnknown(text string) string {
-	u := new(User)
-	err := toml.NewDecoder(strings.NewReader(text)).DisallowUnknownFields().Decode(u)
+	s := new(Settings)
+	err := toml.NewDecoder(strings.NewReader(text)).DisallowUnknownFields().Decode(s)
 	unknown, found := errors.AsType[*toml.StrictMissingError](err)
 	if !found {
 		return text
 	}
 
-	file := parseLines(text, u)
+	file := parseLines(text, s)
 	row := 1
 	inUnknownTable := false
 	for i, l := range file {
@@ -93,7 +93,7 @@ var setLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s]`)
 
 func commentOut(text string) string { return setLine.ReplaceAllString(text, "#$0") }
 
-// keyPath names a setting or a table, such as {"target", "Backup", "lock", "days"}. See [User.elementName].
+// keyPath names a setting or a table, such as {"target", "Backup", "lock", "days"}. See [Settings.elementName].
 type keyPath []string
 
 // within reports whether outer is a prefix of p, meaning that p names the same key or one nested under it.
@@ -103,15 +103,15 @@ func (p keyPath) within(outer keyPath) bool {
 
 // elementName returns an identifier for element i of a TOML array of tables, such as the name of a [[target]]. Unlike
 // the index, it stays valid in a [keyPath] when earlier elements are removed.
-func (u *User) elementName(array string, i int) string {
+func (s *Settings) elementName(array string, i int) string {
 	// The decoder may have skipped tables, for example [[folder]] before [[Folder]].
 	switch {
-	case array == "folder" && i < len(u.Folders):
-		return u.Folders[i].Path + u.Folders[i].Bucket
-	case array == "target" && i < len(u.Targets):
-		return u.Targets[i].Name
-	case array == "s3.key" && i < len(u.S3.Keys):
-		return u.S3.Keys[i].AccessKey
+	case array == "folder" && i < len(s.Folders):
+		return s.Folders[i].Path + s.Folders[i].Bucket
+	case array == "target" && i < len(s.Targets):
+		return s.Targets[i].Name
+	case array == "s3.key" && i < len(s.S3.Keys):
+		return s.S3.Keys[i].AccessKey
 	}
 	return strconv.Itoa(i)
 }
@@ -151,9 +151,9 @@ func (file lines) String() string {
 }
 
 // parseLines splits valid TOML into headers, settings, comments and blank lines, recording key paths and the position
-// of each value. The settings u must have been decoded from the same text. They are used to identify array elements
+// of each value. The settings s must have been decoded from the same text. They are used to identify array elements
 // such as a [[target]] by name.
-func parseLines(text string, u *User) (file lines) {
+func parseLines(text string, s *Settings) (file lines) {
 	if !strings.HasSuffix(text, "\n") {
 		text += "\n"
 	}
@@ -181,40 +181,40 @@ func parseLines(text string, u *User) (file lines) {
 				counts[array]++
 			}
 			if n := counts[array]; n > 0 {
-				l.path = append(l.path, u.elementName(array, n-1))
+				l.path = append(l.path, s.elementName(array, n-1))
 			}
 		}
 
-		begin := strings.LastIndexByte(text[:keyEnd], '\n') + 1
+		start := strings.LastIndexByte(text[:keyEnd], '\n') + 1
 		if l.isHeader() {
 			table = l.path
 		} else {
-			l.value.from = len(text) - len(strings.TrimLeft(text[keyEnd:], " \t=")) - begin
-			l.value.to = spanOf(e, begin).to
-			l.items = itemsOf(e.Value(), begin)
+			l.value.from = len(text) - len(strings.TrimLeft(text[keyEnd:], " \t=")) - start
+			l.value.to = spanOf(e, start).to
+			l.items = itemsOf(e.Value(), start)
 		}
 
-		file = append(file, plainLines(text[done:begin])...)
-		done = begin + l.value.to
+		file = append(file, plainLines(text[done:start])...)
+		done = start + l.value.to
 		done += strings.IndexByte(text[done:], '\n') + 1
-		l.text = text[begin:done]
+		l.text = text[start:done]
 		l.table = table
 		file = append(file, l)
 	}
 	return append(file, plainLines(text[done:])...)
 }
 
-// spanOf returns the position of n relative to the offset begin.
-func spanOf(n *unstable.Node, begin int) span {
-	from := int(n.Raw.Offset) - begin
+// spanOf returns the position of n relative to the offset start.
+func spanOf(n *unstable.Node, start int) span {
+	from := int(n.Raw.Offset) - start
 	return span{from, from + int(n.Raw.Length)}
 }
 
 // itemsOf returns the strings in a TOML array, with their positions relative to the given offset.
-func itemsOf(value *unstable.Node, begin int) (all []item) {
+func itemsOf(value *unstable.Node, start int) (all []item) {
 	for child := value.Children(); child.Next(); {
 		if n := child.Node(); n.Kind == unstable.String {
-			all = append(all, item{spanOf(n, begin), string(n.Data)})
+			all = append(all, item{spanOf(n, start), string(n.Data)})
 		}
 	}
 	return all
@@ -244,7 +244,7 @@ func (file lines) last(fits func(line) bool) int {
 }
 
 // update rewrites the file's changed settings and removes its deleted ones. The arguments are the old and the new
-// configuration, as formatted by [User.Encode]. A changed inline table is removed, for [lines.addMissing] to add back
+// configuration, as formatted by [Settings.Encode]. A changed inline table is removed, for [lines.addMissing] to add back
 // as a regular table.
 func (file lines) update(have, want lines) (result lines) {
 	var removed []keyPath

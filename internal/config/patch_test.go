@@ -12,59 +12,61 @@ import (
 	"coffer/test/need"
 )
 
-func skip(patterns ...string) func(*User) { return func(u *User) { u.Folders[0].Exclude = patterns } }
+func exclude(patterns ...string) func(*Settings) {
+	return func(u *Settings) { u.Folders[0].Exclude = patterns }
+}
 
 var patchCases = []struct {
 	name, text string
-	change     func(*User)
+	change     func(*Settings)
 	want       string
 }{
 	{
 		"value", "[keep] # a\n  Daily  =  3 # b\nwithin = \"48h\"\nall = false\n",
-		func(u *User) { u.Keep.Daily = 4 },
+		func(u *Settings) { u.Keep.Daily = 4 },
 		"[keep] # a\n  Daily  =  4 # b\nwithin = \"48h\"\nall = false\n",
 	}, {
 		"new folder", "[[folder]]\npath = '/a'\n#scan = '1h'\n\n# disk\n[[target]]\nname = 'd'",
-		func(u *User) { u.Folders = append(u.Folders, Folder{Path: "/b"}) },
+		func(u *Settings) { u.Folders = append(u.Folders, Folder{Path: "/b"}) },
 		"[[folder]]\npath = '/a'\n#scan = '1h'\n\n[[folder]]\npath = '/b'\n\n# disk\n[[target]]\nname = 'd'\n",
 	}, {
 		"removed targets",
 		"# old\n[[target]]\nname = 'a'\n\n[[target]]\nname = 'b'\niam = false\n[target.lock]\ndays = 1\n\n" +
 			"[[target]]\nname = 'c' # new\n",
-		func(u *User) { u.Targets = u.Targets[2:] },
+		func(u *Settings) { u.Targets = u.Targets[2:] },
 		"# old\n#[[target]]\n#name = 'a'\n\n[[target]]\nname = 'c' # new\n",
 	}, {
 		"inner table", "[[target]]\nname = 'a'\n\n[[target]]\nname = 'b'\n",
-		func(u *User) { u.Targets[0].Lock.Days = 1 },
+		func(u *Settings) { u.Targets[0].Lock.Days = 1 },
 		"[[target]]\nname = 'a'\n\n[target.lock]\ndays = 1\n\n[[target]]\nname = 'b'\n",
 	}, {
 		"list", "[[folder]]\nexclude = [ # why\n\t\"a\", # big, old\n\t'b',\n\t'#,' # odd\n] # end\n",
-		skip("a", "#,", "d"),
+		exclude("a", "#,", "d"),
 		"[[folder]]\nexclude = [ # why\n\t\"a\", # big, old\n\t'#,', # odd\n\t'd',\n] # end\n",
 	}, {
 		"header in a string", "[[folder]]\nbefore = '''\n[keep]\n'''\n",
-		skip("a"),
+		exclude("a"),
 		"[[folder]]\nbefore = '''\n[keep]\n'''\nexclude = ['a']\n",
 	}, {
 		"dotted keys", "notify.webhook.url_file = 'u'\n",
-		func(u *User) { u.Notify.Details = true },
+		func(u *Settings) { u.Notify.Details = true },
 		"notify.webhook.url_file = 'u'\nnotify.details = true\n",
 	}, {
 		"inline tables", "keep = {daily = 1}\nfolder = [{path = '/a'}] # all\n",
-		skip("a"),
+		exclude("a"),
 		"keep = {daily = 1}\n#folder = [{path = '/a'}] # all\n\n[[folder]]\npath = '/a'\nexclude = ['a']\n",
 	}, {
 		"Windows", "# top\r\n\r\n# rules\r\n[keep]\r\n",
-		func(u *User) { u.Host = "h" },
+		func(u *Settings) { u.Host = "h" },
 		"# top\r\nhost = 'h'\r\n\r\n# rules\r\n[keep]\r\n",
 	}, {
 		"unknown settings", "log = {level = 'warn', new = 1}\n[later]\nhost = 'x'\n[keep]\nnew = [\n1]\ndaily = 1\n",
-		func(*User) {},
+		func(*Settings) {},
 		"#log = {level = 'warn', new = 1}\n#[later]\n#host = 'x'\n[keep]\n#new = [\n#1]\ndaily = 1\n\n" +
 			"[log]\nlevel = 'warn'\n",
 	}, {
 		"impossible in place", "[[target]]\nname = 'a' # mine\n[[target]]\nname = 'b'\n",
-		func(u *User) { slices.Reverse(u.Targets) },
+		func(u *Settings) { slices.Reverse(u.Targets) },
 		"#[[target]]\n#name = 'a' # mine\n#[[target]]\n#name = 'b'\n\n" +
 			"[[target]]\nname = 'b'\n\n[[target]]\nname = 'a'\n",
 	},
@@ -84,19 +86,19 @@ func TestPatch(t *testing.T) {
 }
 
 // changes resemble those of commands.
-var changes = []func(u *User, name string){
-	func(u *User, name string) { u.Folders = append(u.Folders, Folder{Path: name}) },
-	func(u *User, name string) { u.Targets = append(u.Targets, Target{Name: name, Lock: Lock{Days: 1}}) },
-	func(u *User, name string) { u.S3.Keys = append(u.S3.Keys, S3Key{AccessKey: name}) },
-	func(u *User, name string) { u.S3.Listen = name },
-	func(u *User, name string) { u.Schedule = []string{name} },
-	func(u *User, name string) { u.Notify.Mail.From = name },
-	func(u *User, _ string) { u.Folders = u.Folders[(len(u.Folders)+1)/2:] },
-	func(u *User, _ string) { u.Targets = u.Targets[:len(u.Targets)/2] },
-	func(u *User, _ string) { u.Limits = append([]Limit{{Upload: 1}}, u.Limits...) },
-	func(u *User, _ string) { u.S3 = S3{} },
-	func(u *User, _ string) { u.Keep = Keep{All: !u.Keep.All} },
-	func(u *User, name string) {
+var changes = []func(u *Settings, name string){
+	func(u *Settings, name string) { u.Folders = append(u.Folders, Folder{Path: name}) },
+	func(u *Settings, name string) { u.Targets = append(u.Targets, Target{Name: name, Lock: Lock{Days: 1}}) },
+	func(u *Settings, name string) { u.S3.Keys = append(u.S3.Keys, S3Key{AccessKey: name}) },
+	func(u *Settings, name string) { u.S3.Listen = name },
+	func(u *Settings, name string) { u.Schedule = []string{name} },
+	func(u *Settings, name string) { u.Notify.Mail.From = name },
+	func(u *Settings, _ string) { u.Folders = u.Folders[(len(u.Folders)+1)/2:] },
+	func(u *Settings, _ string) { u.Targets = u.Targets[:len(u.Targets)/2] },
+	func(u *Settings, _ string) { u.Limits = append([]Limit{{Upload: 1}}, u.Limits...) },
+	func(u *Settings, _ string) { u.S3 = S3{} },
+	func(u *Settings, _ string) { u.Keep = Keep{All: !u.Keep.All} },
+	func(u *Settings, name string) {
 		for i, f := range u.Folders {
 			u.Folders[i].Exclude = append(f.Exclude[len(f.Exclude)/2:], name)
 		}

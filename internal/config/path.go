@@ -64,19 +64,19 @@ const systemDir = "/etc/coffer"
 // SystemFile is the system-wide configuration file.
 const SystemFile = systemDir + "/coffer.toml"
 
-// UsualFile returns the current user's default configuration file: [SystemFile] for root, and otherwise
+// DefaultFile returns the current user's default configuration file: [SystemFile] for root, and otherwise
 // $XDG_CONFIG_HOME/coffer/coffer.toml or ~/.config/coffer/coffer.toml (%AppData%\coffer\coffer.toml on Windows).
-func UsualFile() string { return usualFile(os.Geteuid()) }
+func DefaultFile() string { return defaultFile(os.Geteuid()) }
 
-func usualFile(uid int) string {
+func defaultFile(uid int) string {
 	if uid == 0 {
 		return SystemFile
 	}
 	return filepath.Join(configDir(), "coffer.toml")
 }
 
-// UsualStateDir returns the user's default state directory.
-func UsualStateDir() string { return userStateDir() }
+// DefaultStateDir returns the user's default state directory.
+func DefaultStateDir() string { return userStateDir() }
 
-// UserFile returns the configuration file to use when no flag specifies one: $COFFER_CONFIG, or else [UsualFile].
-func UserFile() string { return cmp.Or(os.Getenv("COFFER_CONFIG"), UsualFile()) }
+// SettingsFile returns the configuration file to use when no flag specifies one: $COFFER_CONFIG, or else [DefaultFile].
+func SettingsFile() string { return cmp.Or(os.Getenv("COFFER_CONFIG"), DefaultFile()) }

@@ -12,9 +12,9 @@ import (
 
 // Saved is a configuration recovered from a backup, possibly written by a later version.
 type Saved struct {
-	User    *User    // without defaults
-	Text    string   // for [WriteLike]; the settings with unknown values are comments
-	Skipped []string // the settings whose name or value this version does not know
+	Settings *Settings // without defaults
+	Text     string    // for [WritePreserving]; the settings with unknown values are comments
+	Skipped  []string  // the settings whose name or value this version does not know
 }
 
 // ImportSaved parses settings recovered from a backup, which a newer version of coffer may have written. It skips
@@ -44,37 +44,37 @@ func ImportSaved(text string) (Saved, error) {
 
 	slices.Sort(s.Skipped)
 	s.Skipped = slices.Compact(s.Skipped)
-	if slices.ContainsFunc(s.Skipped, IsKeepRule) {
-		s.User.Keep = Keep{All: true}
+	if slices.ContainsFunc(s.Skipped, IsKeepSetting) {
+		s.Settings.Keep = Keep{All: true}
 	}
 	return s, nil
 }
 
-// IsKeepRule reports whether the named setting is part of a "keep" table.
-func IsKeepRule(name string) bool { return slices.Contains(strings.Split(name, "."), "keep") }
+// IsKeepSetting reports whether the named setting is part of a "keep" table.
+func IsKeepSetting(name string) bool { return slices.Contains(strings.Split(name, "."), "keep") }
 
-// identifying matches the fields that identify a folder or target, which must never be skipped.
-var identifying = regexp.MustCompile(`^(folder|target)\[\d+]\.(name|path|url|disk|bucket)$`)
+// identifyingField matches the fields that identify a folder or target, which must never be skipped.
+var identifyingField = regexp.MustCompile(`^(folder|target)\[\d+]\.(name|path|url|disk|bucket)$`)
 
-// parse sets s.User from s.Text. If it finds an invalid value, it comments that setting out and returns true, and
+// parse sets s.Settings from s.Text. If it finds an invalid value, it comments that setting out and returns true, and
 // must then be called again.
 func (s *Saved) parse() (again bool, err error) {
-	u, unknown, err := ParseSaved(s.Text)
-	if mistake, ok := errors.AsType[*Error](err); ok && s.skip(mistake) {
+	settings, unknown, err := ParseSaved(s.Text)
+	if invalid, ok := errors.AsType[*Error](err); ok && s.skip(invalid) {
 		return true, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	s.User = u
+	s.Settings = settings
 	s.Skipped = append(s.Skipped, unknown...)
 
 	// Errors that cannot be skipped, such as an unknown kind of target, are left to the caller.
 	d := &document{text: s.Text}
-	checked := *s.User
+	checked := *s.Settings
 	checked.complete(d)
-	for _, mistake := range d.mistakes {
-		if !identifying.MatchString(mistake.Field) && s.skip(mistake) {
+	for _, invalid := range d.errs {
+		if !identifyingField.MatchString(invalid.Field) && s.skip(invalid) {
 			return true, nil
 		}
 	}
@@ -82,7 +82,7 @@ func (s *Saved) parse() (again bool, err error) {
 }
 
 // skip comments out the setting on the line of the given error, and reports whether there was one.
-func (s *Saved) skip(mistake *Error) bool {
+func (s *Saved) skip(invalid *Error) bool {
 	var p unstable.Parser
 	p.Reset([]byte(s.Text))
 	for p.NextExpression() {
@@ -90,10 +90,10 @@ func (s *Saved) skip(mistake *Error) bool {
 		if e.Kind != unstable.KeyValue {
 			continue
 		}
-		if shape := p.Shape(e.Raw); shape.Start.Line <= mistake.Line && mistake.Line <= shape.End.Line {
+		if shape := p.Shape(e.Raw); shape.Start.Line <= invalid.Line && invalid.Line <= shape.End.Line {
 			at := spanOf(e, 0)
 			s.Text = s.Text[:at.from] + commentOut(s.Text[at.from:at.to]) + s.Text[at.to:]
-			s.Skipped = append(s.Skipped, mistake.Field)
+			s.Skipped = append(s.Skipped, invalid.Field)
 			return true
 		}
 	}

@@ -19,14 +19,14 @@ func TestImportSaved(t *testing.T) {
 		"[[folder]]\npath = 'a'\nscan = '1s'":  "folder[0].scan",
 	} {
 		s, err := ImportSaved(text + target)
-		if err != nil || strings.Join(s.Skipped, " ") != want || s.User.Keep.All != strings.HasPrefix(want, "keep") {
+		if err != nil || strings.Join(s.Skipped, " ") != want || s.Settings.Keep.All != strings.HasPrefix(want, "keep") {
 			t.Errorf("%q: got %+v, %v", text, s, err)
 			continue
 		}
 
 		file := filepath.Join(t.TempDir(), "coffer.toml")
-		writeErr := WriteLike(file, s.Text, s.User)
-		if _, err := LoadUser(file); err != nil || writeErr != nil {
+		writeErr := WritePreserving(file, s.Text, s.Settings)
+		if _, err := Load(file); err != nil || writeErr != nil {
 			t.Errorf("%q: %v, %v", text, writeErr, err)
 		}
 	}

@@ -77,7 +77,7 @@ func resolveUpTo(shares []disk.Share, path string) string {
 	return path
 }
 
-// Shares finds the shares that backups leave out.
+// Shares finds the shares that backups omit.
 type Shares struct{}
 
 // Below returns the mount points that a backup of folder should skip: network shares, cloud drives and unlocked
@@ -92,8 +92,8 @@ func (Shares) Below(folder string) (paths []string) {
 
 	for _, s := range shares {
 		rel, below := strings.CutPrefix(s.Path, strings.TrimSuffix(real, "/")+"/")
-		leftOut := s.Cloud() || s.Encrypted() || (s.Remote() && !added)
-		if below && leftOut {
+		omitted := s.Cloud() || s.Encrypted() || (s.Remote() && !added)
+		if below && omitted {
 			paths = append(paths, filepath.Join(folder, rel))
 		}
 	}

@@ -170,7 +170,7 @@ type Limit struct {
 // complete validates the target, expands its paths and records errors in d. Field names in errors get the given prefix,
 // such as "target[1].". The map tracks the targets seen so far, to detect duplicates.
 func (t *Target) complete(d *document, at string, names map[string]bool) {
-	d.checkUniqueName(at+"name", t.Name, nameForm, names)
+	d.checkUniqueName(at+"name", t.Name, fileNameSyntax, names)
 
 	kind := KindFolder
 	switch {

@@ -57,7 +57,7 @@ func List() ([]Disk, error) {
 		}
 		d := Disk{UUID: at, Label: filepath.Base(at), Path: at, External: true}
 		d.ReadOnly = m.Flags&unix.MNT_RDONLY != 0
-		d.Free, d.Size, _ = Room(at) // unknown: 0
+		d.Free, d.Size, _ = Space(at) // unknown: 0
 		all = append(all, d)
 	}
 	return all, nil
@@ -78,8 +78,8 @@ func Drives(path string) []string {
 // syncFS flushes all file systems, because there is no system call for a single one.
 func syncFS(int) error { return unix.Sync() }
 
-// Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
-func Unportable(path string) string {
+// WhyNotPortable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
+func WhyNotPortable(path string) string {
 	var st unix.Statfs_t
 
 	// On error, the type name stays empty.

@@ -11,15 +11,15 @@ import (
 	"coffer/internal/env"
 )
 
-// RoomEnv replaces [Room] in a simulation. A size of 0 selects the real disk.
-type RoomEnv interface {
-	Room(path string) (free, size int64)
+// SpaceEnv replaces [Space] in a simulation. A size of 0 selects the real disk.
+type SpaceEnv interface {
+	Space(path string) (free, size int64)
 }
 
-// Room returns how many bytes the caller may write to the disk at path, and the size of the disk.
-func Room(path string) (free, size int64, err error) {
-	if e, simulated := env.As[RoomEnv](); simulated {
-		if free, size := e.Room(path); size > 0 {
+// Space returns how many bytes the caller may write to the disk at path, and the size of the disk.
+func Space(path string) (free, size int64, err error) {
+	if e, simulated := env.As[SpaceEnv](); simulated {
+		if free, size := e.Space(path); size > 0 {
 			return free, size, nil
 		}
 	}

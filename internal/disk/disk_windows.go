@@ -49,7 +49,7 @@ func drive(name string) (d Disk, ok bool) {
 		d.UUID = cmp.Or(ntfsSerial(name), d.UUID)
 	}
 	d.Label = cmp.Or(windows.UTF16ToString(label[:]), name)
-	d.Free, d.Size, _ = Room(d.Path) // unknown: 0
+	d.Free, d.Size, _ = Space(d.Path) // unknown: 0
 	d.ReadOnly = flags&windows.FILE_READ_ONLY_VOLUME != 0
 
 	// Windows reports USB disks as fixed drives.
@@ -78,7 +78,7 @@ func ntfsSerial(drive string) string {
 	}
 	defer windows.CloseHandle(h)
 
-	var volume [16]uint64 // NTFS_VOLUME_DATA_BUFFER, which begins with the serial number
+	var volume [16]uint64 // NTFS_VOLUME_DATA_BUFFER, which starts with the serial number
 	var n uint32
 	err = windows.DeviceIoControl(h, windows.FSCTL_GET_NTFS_VOLUME_DATA, nil, 0,
 		(*byte)(unsafe.Pointer(&volume)), uint32(unsafe.Sizeof(volume)), &n, nil)
@@ -88,8 +88,8 @@ func ntfsSerial(drive string) string {
 	return fmt.Sprintf("%016X", volume[0])
 }
 
-// Room returns how many bytes the caller may write to the disk at path, and the size of the disk.
-func Room(path string) (free, size int64, err error) {
+// Space returns how many bytes the caller may write to the disk at path, and the size of the disk.
+func Space(path string) (free, size int64, err error) {
 	p, err := windows.UTF16PtrFromString(path)
 	if err != nil {
 		return 0, 0, err
@@ -103,8 +103,8 @@ func Room(path string) (free, size int64, err error) {
 // external disks without a delay by default.
 func Flush(string) error { return nil }
 
-// Unportable returns why other computers cannot read the disk at path, or "". It does not recognise BitLocker.
-func Unportable(path string) string {
+// WhyNotPortable returns why other machines cannot read the disk at path, or "". It does not recognise BitLocker.
+func WhyNotPortable(path string) string {
 	volume := filepath.VolumeName(path)
 	if len(volume) != len("C:") || strings.EqualFold(volume, os.Getenv("SystemDrive")) {
 		return "it is not a removable disk"

@@ -18,8 +18,8 @@ func mountOf(path string) (found mount) {
 	return found
 }
 
-// Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
-func Unportable(path string) string {
+// WhyNotPortable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
+func WhyNotPortable(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real
 	}

@@ -95,7 +95,7 @@ func SyncDir(dir string) error {
 	return syncAndClose(f)
 }
 
-func syncAndClose(dir *os.File) error { return errors.Join(Flush(dir), SyncNames(dir), dir.Close()) }
+func syncAndClose(dir *os.File) error { return errors.Join(Flush(dir), SyncOpenDir(dir), dir.Close()) }
 
 // Flush syncs the entire file system containing f if [NeedsFlush] requires it, which can take minutes. The request
 // may not reach a FUSE driver, so callers must still sync individual files and directories.

@@ -42,8 +42,8 @@ func setOwner(f *os.File, dir *os.Root, name string) {
 	}
 }
 
-// SyncNames is like [SyncDir], for an open folder.
-func SyncNames(dir *os.File) error {
+// SyncOpenDir is like [SyncDir], for an open folder.
+func SyncOpenDir(dir *os.File) error {
 	err := dir.Sync()
 
 	// EINVAL means that this file system cannot sync folders.

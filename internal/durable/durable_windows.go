@@ -16,8 +16,8 @@ func OtherOwner(string) (uid, gid int) { return 0, 0 }
 // setOwner does nothing, because files inherit the permissions of their directory.
 func setOwner(*os.File, *os.Root, string) {}
 
-// SyncNames is like [SyncDir], for an open folder.
-func SyncNames(dir *os.File) error {
+// SyncOpenDir is like [SyncDir], for an open folder.
+func SyncOpenDir(dir *os.File) error {
 	path, err := windows.UTF16PtrFromString(dir.Name())
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-// Package env lets the story test run coffer on a simulated computer.
+// Package env lets the story test run coffer on a simulated machine.
 //
 // Like environment variables, the simulation is global to the process. Only tests install one, so production code
 // always uses the real system. A package that needs part of the system replaced declares an interface named Env and
@@ -7,7 +7,7 @@ package env
 
 import "sync/atomic"
 
-// Env is a simulated computer. It implements the Env interfaces of other packages. nil is the real system.
+// Env is a simulated machine. It implements the Env interfaces of other packages. nil is the real system.
 type Env any
 
 var current atomic.Pointer[Env]

@@ -21,8 +21,10 @@ func Lock(path string) (unlock func(), err error) { return open(path, mode{wait:
 // TryLock is like [Lock], but does not wait. If another process has the lock, it returns [ErrLocked].
 func TryLock(path string) (unlock func(), err error) { return open(path, mode{wait: false}) }
 
-// Share is like [Lock] but takes a shared lock.
-func Share(path string) (unlock func(), err error) { return open(path, mode{wait: true, shared: true}) }
+// LockShared is like [Lock] but takes a shared lock.
+func LockShared(path string) (unlock func(), err error) {
+	return open(path, mode{wait: true, shared: true})
+}
 
 // mode says how a lock is taken.
 type mode struct{ wait, shared bool }

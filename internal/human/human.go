@@ -16,9 +16,9 @@ import (
 // negative number becomes 0.
 func Size(n int64) string { return humanize.Bytes(uint64(max(n, 0))) }
 
-// Of formats two byte counts as a part of a whole, such as "12 of 84 GB". If both have the same unit, it appears
+// SizeFraction formats two byte counts as a part of a whole, such as "12 of 84 GB". If both have the same unit, it appears
 // once.
-func Of(part, whole int64) string {
+func SizeFraction(part, whole int64) string {
 	a, b := Size(part), Size(whole)
 	if n, unit, ok := strings.Cut(a, " "); ok && strings.HasSuffix(b, " "+unit) {
 		a = n
@@ -70,9 +70,9 @@ func Day(t, now time.Time) string {
 // Until formats the end of a wait like [When], but without "today".
 func Until(t, now time.Time) string { return strings.TrimPrefix(When(t, now), "today ") }
 
-// Moments formats a list of times like [When]. If neighbouring entries would look the same, it shows them to the
+// Times formats a list of times like [When]. If neighbouring entries would look the same, it shows them to the
 // second.
-func Moments(list []time.Time, now time.Time) []string {
+func Times(list []time.Time, now time.Time) []string {
 	texts := make([]string, len(list))
 	for i, t := range list {
 		texts[i] = When(t, now)

@@ -64,11 +64,11 @@ func ParseUntil(s string, now time.Time) (time.Time, error) {
 	}
 
 	// In the morning, 18:40 means yesterday.
-	lastMoment := func(day time.Time) time.Time { return calendar.At(day, end, now.Location()).Add(-1) }
-	if len(words) == 0 && lastMoment(day).After(now.Add(time.Minute)) {
+	lastInstant := func(day time.Time) time.Time { return calendar.At(day, end, now.Location()).Add(-1) }
+	if len(words) == 0 && lastInstant(day).After(now.Add(time.Minute)) {
 		day = day.AddDate(0, 0, -1)
 	}
-	return lastMoment(day), nil
+	return lastInstant(day), nil
 }
 
 // parseClock parses a time of day, such as "18:40" or "18:40:05". It returns the duration from midnight to the end of

@@ -49,16 +49,16 @@ func TestParseAgo(t *testing.T) {
 }
 
 // ParseUntil can tell the results of Moments apart, even if two versions are from the same minute.
-func TestMoments(t *testing.T) {
+func TestTimes(t *testing.T) {
 	now := time.Date(2026, 12, 20, 9, 30, 30, 0, time.Local)
 	list := []time.Time{now, now.Add(-20 * time.Hour), now.Add(-20*time.Hour - 10*time.Second), now.AddDate(-2, 0, 0), now.AddDate(-2, 0, 0).Add(-time.Minute)}
-	for i, text := range Moments(list, now) {
+	for i, text := range Times(list, now) {
 		until, err := ParseUntil(text, now)
 		if err != nil || until.Before(list[i]) || i > 0 && !until.Before(list[i-1]) {
 			t.Errorf("%q: got %v, %v, want %v", text, until, err, list[i])
 		}
 	}
-	if got := Moments(list, now); got[0] != "today 09:30" || got[1] != "yesterday 13:30:30" || got[2] != "yesterday 13:30:20" {
+	if got := Times(list, now); got[0] != "today 09:30" || got[1] != "yesterday 13:30:30" || got[2] != "yesterday 13:30:20" {
 		t.Errorf("got %q", got)
 	}
 }

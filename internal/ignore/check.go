@@ -104,7 +104,7 @@ func (p *pattern) whyIneffective(folder, line string, rules Rules) (why, instead
 			break
 		}
 		if rules.Match(above, true) {
-			why = "the folder " + above + " is left out as a whole, so nothing in it can be included again"
+			why = "the folder " + above + " is excluded as a whole, so nothing in it can be included again"
 			return why, "/" + above + "/*, and then " + line
 		}
 	}

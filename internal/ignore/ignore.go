@@ -48,7 +48,7 @@ func parse(line string) (p pattern, ok bool) {
 		return p, false
 	}
 
-	// A pattern without a slash matches at any depth, as if it began with "**/".
+	// A pattern without a slash matches at any depth, as if it started with "**/".
 	anchored := strings.Contains(line, "/")
 	line = strings.TrimLeft(line, "/")
 	p.segments = strings.Split(translateClasses(line), "/")

@@ -80,7 +80,7 @@ func FuzzMatch(f *testing.F) {
 			t.Error("not deterministic")
 		}
 		if r.Match(path, false) && !strings.HasPrefix(pattern, "!") && New([]string{pattern, "!" + pattern}).Match(path, false) {
-			t.Error("\"!pattern\" does not include a file that the pattern left out")
+			t.Error("\"!pattern\" does not include a file that the pattern excluded")
 		}
 	})
 }

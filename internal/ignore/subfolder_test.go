@@ -9,7 +9,7 @@ func TestSubfolder(t *testing.T) {
 		lines := []string{Subfolder("/data", dir)}
 		rules := Folder("/data", lines)
 		if !rules.Excludes(dir, true) || rules.Excludes(other, true) || len(Check("/data", lines)) > 0 {
-			t.Errorf("%q does not leave out exactly %q", lines, dir)
+			t.Errorf("%q does not exclude exactly %q", lines, dir)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func TestLimits(t *testing.T) {
 		if up, _ := move(t, l, 4, 1<<20); up < 9*time.Second || up > 12*time.Second {
 			t.Errorf("the limit ended after 10 s, but the upload took %v", up)
 		}
-		// The clock of synctest begins at midnight, when this window does not apply.
+		// The clock of synctest starts at midnight, when this window does not apply.
 		zone := time.Local
 		time.Local = time.UTC
 		defer func() { time.Local = zone }()

@@ -19,11 +19,11 @@ import (
 )
 
 // sendDesktop shows a message on the user's desktop.
-func sendDesktop(ctx context.Context, _ *config.Notify, _ *files, m Message) error {
+func sendDesktop(ctx context.Context, _ *config.Notify, _ *secretCache, m Message) error {
 	title, body, _ := strings.Cut(m.Text, "\n")
 
 	// An urgent message stays until the user closes it.
-	urgent := m.Event == string(Began) || m.Event == string(Reminder) || m.Event == string(Alert)
+	urgent := m.Event == string(Started) || m.Event == string(Reminder) || m.Event == string(Alert)
 	var cmd *exec.Cmd
 	switch runtime.GOOS {
 	case "windows":

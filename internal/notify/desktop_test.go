@@ -34,12 +34,12 @@ func sessionBus(t *testing.T) string {
 	return strings.TrimSpace(address)
 }
 
-// shown plays the desktop.
-type shown struct {
+// fakeDesktop plays the desktop.
+type fakeDesktop struct {
 	got chan []any
 }
 
-func (s shown) Notify(app string, replaces uint32, icon, title, body string, actions []string, hints map[string]dbus.Variant, expires int32) (uint32, *dbus.Error) {
+func (s fakeDesktop) Notify(app string, replaces uint32, icon, title, body string, actions []string, hints map[string]dbus.Variant, expires int32) (uint32, *dbus.Error) {
 	s.got <- []any{app, title, body, hints["urgency"].Value()}
 	return 1, nil
 }
@@ -49,8 +49,8 @@ func TestDesktop(t *testing.T) {
 	address := sessionBus(t)
 	t.Setenv("DBUS_SESSION_BUS_ADDRESS", address)
 	c := config.Notify{Desktop: new(true), Details: true}
-	n, _ := begin(t)
-	if all := Test(t.Context(), user(c)); !strings.Contains(all[0].Error, "org.freedesktop.Notifications") {
+	n, _ := newTestNotifier(t)
+	if all := Test(t.Context(), newSettings(c)); !strings.Contains(all[0].Error, "org.freedesktop.Notifications") {
 		t.Errorf("without a desktop: %+v", all)
 	}
 	conn, err := dbus.Connect(address)
@@ -58,14 +58,14 @@ func TestDesktop(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	desktop := shown{make(chan []any, 10)}
+	desktop := fakeDesktop{make(chan []any, 10)}
 	if err := conn.Export(desktop, "/org/freedesktop/Notifications", "org.freedesktop.Notifications"); err != nil {
 		t.Fatal(err)
 	}
 	if r, err := conn.RequestName("org.freedesktop.Notifications", 0); err != nil || r != dbus.RequestNameReplyPrimaryOwner {
 		t.Fatal(r, err)
 	}
-	n.Tell(t.Context(), user(c), notice)
+	n.Notify(t.Context(), newSettings(c), notice)
 	got := receive(t, desktop.got)
 	if got[0] != "coffer" || got[1] != "coffer: a problem with the backups on laptop" || !strings.Contains(got[2].(string), "source letters has not been") || got[3] != byte(2) {
 		t.Errorf("got %q", got)

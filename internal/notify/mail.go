@@ -17,7 +17,7 @@ import (
 
 // sendMail sends a message as one mail to all recipients. If another attempt would not help, the error is a
 // [permanentError].
-func sendMail(ctx context.Context, n *config.Notify, f *files, m Message) error {
+func sendMail(ctx context.Context, n *config.Notify, f *secretCache, m Message) error {
 	c := &n.Mail
 	msg := mail.NewMsg()
 	if err := errors.Join(msg.From(c.From), msg.To(c.To...)); err != nil {
@@ -48,7 +48,7 @@ func sendMail(ctx context.Context, n *config.Notify, f *files, m Message) error 
 }
 
 // mailClient returns a client that always uses TLS.
-func mailClient(c *config.NotifyMail, f *files) (*mail.Client, error) {
+func mailClient(c *config.NotifyMail, f *secretCache) (*mail.Client, error) {
 	host, text, err := net.SplitHostPort(c.Server)
 	if err != nil {
 		return nil, &permanentError{fmt.Errorf("mail server %q: %w", c.Server, err)}
@@ -58,7 +58,7 @@ func mailClient(c *config.NotifyMail, f *files) (*mail.Client, error) {
 		return nil, &permanentError{fmt.Errorf("mail server %q: %w", c.Server, err)}
 	}
 
-	authorities, err := f.authorities(c.CAFile)
+	authorities, err := f.rootCAs(c.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("mail server CA certificates: %w", err)
 	}

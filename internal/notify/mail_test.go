@@ -22,8 +22,8 @@ import (
 	"coffer/internal/config"
 )
 
-// authority returns a certificate for 127.0.0.1, and the file with the authority that signed it.
-func authority(t *testing.T) (tls.Certificate, string) {
+// newCertificate returns a certificate for 127.0.0.1, and the file with the authority that signed it.
+func newCertificate(t *testing.T) (tls.Certificate, string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -42,22 +42,22 @@ func authority(t *testing.T) (tls.Certificate, string) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, file
 }
 
-// letter is a mail that the local server received.
-type letter struct {
+// receivedMail is a mail that the local server received.
+type receivedMail struct {
 	user, password, from, to, text string
 	encrypted                      bool
 }
 
 // mailServer speaks as much SMTP as a client needs, with STARTTLS or TLS from the
 // first byte.
-func mailServer(t *testing.T, cert tls.Certificate, implicit bool) (address string, got <-chan letter) {
+func mailServer(t *testing.T, cert tls.Certificate, implicit bool) (address string, got <-chan receivedMail) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	letters := make(chan letter, 10)
+	letters := make(chan receivedMail, 10)
 	conf := &tls.Config{Certificates: []tls.Certificate{cert}}
 	go func() {
 		for {
@@ -69,17 +69,17 @@ func mailServer(t *testing.T, cert tls.Certificate, implicit bool) (address stri
 			if implicit {
 				c = tls.Server(c, conf)
 			}
-			go talk(c, conf, implicit, letters)
+			go serveSMTP(c, conf, implicit, letters)
 		}
 	}()
 	return l.Addr().String(), letters
 }
 
-func talk(c net.Conn, conf *tls.Config, encrypted bool, letters chan<- letter) {
+func serveSMTP(c net.Conn, conf *tls.Config, encrypted bool, letters chan<- receivedMail) {
 	defer c.Close()
 	in := bufio.NewReader(c)
 	say := func(line string) { fmt.Fprintf(c, "%s\r\n", line) }
-	var x letter
+	var x receivedMail
 	say("220 test")
 	for {
 		line, err := in.ReadString('\n')
@@ -137,14 +137,14 @@ func talk(c net.Conn, conf *tls.Config, encrypted bool, letters chan<- letter) {
 // TestMail: messages are encrypted, complete, and contain no names. The password is sent only to the
 // right server.
 func TestMail(t *testing.T) {
-	cert, ca := authority(t)
+	cert, ca := newCertificate(t)
 	for _, how := range []string{"starttls", "tls"} {
 		t.Run(how, func(t *testing.T) {
 			address, got := mailServer(t, cert, how == "tls")
 			c := config.Notify{Mail: config.NotifyMail{Server: address, TLS: how, CAFile: ca, User: "anna", PasswordFile: secretFile(t, canary),
 				From: "coffer@example.org", To: []string{"anna@example.org", "ben@example.org"}}}
-			n, _ := begin(t)
-			n.Tell(t.Context(), user(c), notice)
+			n, _ := newTestNotifier(t)
+			n.Notify(t.Context(), newSettings(c), notice)
 			x := receive(t, got)
 			if !x.encrypted || x.user != "anna" || x.password != canary || !strings.Contains(x.from, "coffer@example.org") || strings.Count(x.to, "@example.org") != 2 {
 				t.Errorf("got %+v", x)
@@ -164,9 +164,9 @@ func TestMail(t *testing.T) {
 			}
 		})
 	}
-	_, other := authority(t)
+	_, other := newCertificate(t)
 	address, got := mailServer(t, cert, false)
-	u := user(config.Notify{Mail: config.NotifyMail{Server: address, TLS: "starttls", CAFile: other, User: "anna", PasswordFile: secretFile(t, canary), From: "a@example.org", To: []string{"b@example.org"}}})
+	u := newSettings(config.Notify{Mail: config.NotifyMail{Server: address, TLS: "starttls", CAFile: other, User: "anna", PasswordFile: secretFile(t, canary), From: "a@example.org", To: []string{"b@example.org"}}})
 	if all := Test(t.Context(), u); len(all) != 1 || !strings.Contains(all[0].Error, "certificate") || strings.Contains(all[0].Error, canary) || len(got) > 0 {
 		t.Errorf("a server with another certificate: %+v", all)
 	}

@@ -2,7 +2,7 @@
 // switch, an external service that raises an alarm when the pings stop.
 //
 // Messages omit identifying names, such as those of folders and the host, unless notify.details is enabled. URLs and
-// passwords are read from their files on each use (see files.go) and never appear in logs or errors.
+// passwords are read from their files on each use (see secrets.go) and never appear in logs or errors.
 package notify
 
 import (
@@ -24,13 +24,13 @@ import (
 )
 
 const (
-	timeout   = 30 * time.Second // for one attempt
-	pingPause = 5 * time.Minute  // between the pings of a folder, because busy folders are saved very often
-	pingLife  = time.Hour        // a later ping would say nothing about the machine
+	timeout         = 30 * time.Second // for one attempt
+	minPingInterval = 5 * time.Minute  // between the pings of a folder, because busy folders are saved very often
+	pingTTL         = time.Hour        // a later ping would say nothing about the machine
 
-	// resendLife is the maximum age of a message that is resent after a restart. It keeps messages from piling up for
+	// resendTTL is the maximum age of a message that is resent after a restart. It keeps messages from piling up for
 	// a broken channel.
-	resendLife = 7 * 24 * time.Hour
+	resendTTL = 7 * 24 * time.Hour
 )
 
 // retries are the delays between delivery attempts, each jittered by up to 25%. A message is dropped if the last
@@ -42,8 +42,8 @@ type Change string
 
 // The changes that a [Notice] reports.
 const (
-	Began    Change = "problem"
-	Solved   Change = "solved"
+	Started  Change = "problem"
+	Resolved Change = "solved"
 	Reminder Change = "reminder" // the problems still last
 	News     Change = "news"     // a text that only the desktop shows
 	Alert    Change = "alert"    // an anonymized message about an action that the owner should check
@@ -66,7 +66,7 @@ type Message struct {
 }
 
 // message renders a notice, omitting identifying names unless notify.details is enabled.
-func message(u *config.User, n Notice) Message {
+func message(settings *config.Settings, n Notice) Message {
 	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: problem.List{}}
 	if n.Change == News {
 		// News stays on this desktop, so it may contain names.
@@ -80,12 +80,12 @@ func message(u *config.User, n Notice) Message {
 
 	var lines []string
 	for _, p := range n.Problems {
-		if !u.Notify.Details {
-			p = problem.Problem{Kind: p.Kind, Severity: p.Severity, Since: p.Since, Text: p.General, General: p.General}
+		if !settings.Notify.Details {
+			p = problem.Problem{Kind: p.Kind, Severity: p.Severity, Since: p.Since, Text: p.Anonymized, Anonymized: p.Anonymized}
 		}
 		line := p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
 		switch {
-		case n.Change == Solved:
+		case n.Change == Resolved:
 			// A phone may show the text without its title.
 			line = "resolved: " + line
 		case len(p.Hint) > 0:
@@ -94,14 +94,14 @@ func message(u *config.User, n Notice) Message {
 		lines = append(lines, "- "+line)
 		m.Problems = append(m.Problems, p)
 	}
-	if n.Change != Solved && len(n.Problems) > 0 {
-		lines = append(lines, fmt.Sprintf("Run %q on that machine for details.", action.ShowStatus))
+	if n.Change != Resolved && len(n.Problems) > 0 {
+		lines = append(lines, fmt.Sprintf("Run %q on that computer for details.", action.ShowStatus))
 	}
 
 	first := m.subject()
-	if u.Notify.Details {
-		m.Host = u.Host
-		first += " on " + u.Host
+	if settings.Notify.Details {
+		m.Host = settings.Host
+		first += " on " + settings.Host
 	}
 	lines = slices.Insert(lines, 0, first)
 	m.Text = strings.Join(lines, "\n")
@@ -116,9 +116,9 @@ func (m *Message) subject() string {
 	}
 
 	switch m.Event {
-	case string(Began):
+	case string(Started):
 		return "coffer: " + what
-	case string(Solved):
+	case string(Resolved):
 		return "coffer: solved: " + what
 	case string(Reminder):
 		return "coffer: still " + what
@@ -131,7 +131,7 @@ func (m *Message) subject() string {
 // channel is one way to send messages.
 type channel struct {
 	name string
-	send func(context.Context, *config.Notify, *files, Message) error
+	send func(context.Context, *config.Notify, *secretCache, Message) error
 }
 
 // channels returns the channels that are enabled in c.
@@ -151,9 +151,9 @@ func channels(c *config.Notify) (all []channel) {
 }
 
 // Channels returns the names of the channels that are on, such as "mail".
-func Channels(u *config.User) []string {
+func Channels(settings *config.Settings) []string {
 	names := []string{}
-	for _, ch := range channels(&u.Notify) {
+	for _, ch := range channels(&settings.Notify) {
 		names = append(names, ch.name)
 	}
 	return names
@@ -161,8 +161,8 @@ func Channels(u *config.User) []string {
 
 // Notifier sends notices and pings in the background, until the context of each call is done.
 type Notifier struct {
-	log   *zap.Logger
-	files files
+	log     *zap.Logger
+	secrets secretCache
 
 	mu     sync.Mutex
 	last   map[string]chan struct{} // by channel; closed when its last message is sent or given up
@@ -190,21 +190,21 @@ func New(log *zap.Logger) *Notifier {
 	return &Notifier{log: log, last: make(map[string]chan struct{}), pinged: make(map[string]sentPing)}
 }
 
-// Remember reads the secret URLs and passwords that u refers to, so that messages can still be sent after their files
+// LoadSecrets reads the secret URLs and passwords named in settings, so that messages can still be sent after their files
 // have been deleted or encrypted.
-func (n *Notifier) Remember(u *config.User) { n.files.remember(u) }
+func (n *Notifier) LoadSecrets(settings *config.Settings) { n.secrets.load(settings) }
 
-// Tell sends a notice to every channel. Each channel gets the notices in order.
-func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
+// Notify sends a notice to every channel. Each channel gets the notices in order.
+func (n *Notifier) Notify(ctx context.Context, settings *config.Settings, notice Notice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	m := message(u, notice)
-	for _, ch := range channels(&u.Notify) {
+	m := message(settings, notice)
+	for _, ch := range channels(&settings.Notify) {
 		if notice.Change == News && ch.name != "desktop" {
 			continue
 		}
-		n.enqueue(ctx, u, ch, m)
+		n.enqueue(ctx, settings, ch, m)
 	}
 }
 
@@ -223,24 +223,24 @@ func (n *Notifier) Unsent() (all []Unsent) {
 
 // Resend queues the messages that [Notifier.Unsent] returned before a restart, each on its original channel. It drops
 // those that are older than a week or whose channel has been disabled.
-func (n *Notifier) Resend(ctx context.Context, u *config.User, all []Unsent) {
+func (n *Notifier) Resend(ctx context.Context, settings *config.Settings, all []Unsent) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	on := channels(&u.Notify)
+	on := channels(&settings.Notify)
 	for _, entry := range all {
 		i := slices.IndexFunc(on, func(ch channel) bool { return ch.name == entry.Channel })
-		if i < 0 || time.Since(entry.Message.Time) > resendLife {
+		if i < 0 || time.Since(entry.Message.Time) > resendTTL {
 			n.log.Warn("gave up on a notification", zap.String("channel", entry.Channel))
 			continue
 		}
-		n.enqueue(ctx, u, on[i], entry.Message)
+		n.enqueue(ctx, settings, on[i], entry.Message)
 	}
 }
 
 // enqueue sends m in the background once the channel's previous message has been delivered or abandoned. The caller
 // must hold n.mu.
-func (n *Notifier) enqueue(ctx context.Context, u *config.User, ch channel, m Message) {
+func (n *Notifier) enqueue(ctx context.Context, settings *config.Settings, ch channel, m Message) {
 	entry := &Unsent{Channel: ch.name, Message: m}
 	n.unsent = append(n.unsent, entry)
 	before := n.last[ch.name]
@@ -252,7 +252,7 @@ func (n *Notifier) enqueue(ctx context.Context, u *config.User, ch channel, m Me
 		if before != nil {
 			<-before
 		}
-		err := tryRepeatedly(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, &n.files, m) })
+		err := retry(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &settings.Notify, &n.secrets, m) })
 		if err != nil && ctx.Err() != nil {
 			return // it stays unsent
 		}
@@ -280,7 +280,7 @@ func (n *Notifier) Ping(ctx context.Context, m Monitor, failed bool) {
 	defer n.mu.Unlock()
 
 	last, pinged := n.pinged[m.Folder]
-	repeats := pinged && last.file == m.File && last.failed == failed && time.Since(last.at) < pingPause
+	repeats := pinged && last.file == m.File && last.failed == failed && time.Since(last.at) < minPingInterval
 	if m.File == "" || repeats {
 		return
 	}
@@ -289,7 +289,7 @@ func (n *Notifier) Ping(ctx context.Context, m Monitor, failed bool) {
 	if pinged {
 		last.cancel()
 	}
-	life, cancel := context.WithTimeout(ctx, pingLife)
+	life, cancel := context.WithTimeout(ctx, pingTTL)
 	done := make(chan struct{})
 	n.pinged[m.Folder] = sentPing{file: m.File, at: time.Now(), failed: failed, cancel: cancel, done: done}
 
@@ -304,17 +304,17 @@ func (n *Notifier) Ping(ctx context.Context, m Monitor, failed bool) {
 			<-last.done
 		}
 
-		ping := func(ctx context.Context) error { return postToFile(ctx, &n.files, m.File, payload{suffix: suffix}) }
-		err := tryRepeatedly(life, retries, ping)
+		ping := func(ctx context.Context) error { return postToFile(ctx, &n.secrets, m.File, payload{suffix: suffix}) }
+		err := retry(life, retries, ping)
 		if err != nil && !errors.Is(life.Err(), context.Canceled) {
 			n.log.Warn("gave up on a ping", zap.String("folder", m.Folder), zap.Error(err))
 		}
 	}()
 }
 
-// tryRepeatedly calls try until it succeeds. It gives up when ctx is done, after the last of delays, or after an error
+// retry calls try until it succeeds. It gives up when ctx is done, after the last of delays, or after an error
 // of type permanentError.
-func tryRepeatedly(ctx context.Context, delays []time.Duration, try func(context.Context) error) error {
+func retry(ctx context.Context, delays []time.Duration, try func(context.Context) error) error {
 	for ; ; delays = delays[1:] {
 		one, cancel := context.WithTimeout(ctx, timeout)
 		err := try(one)
@@ -341,28 +341,28 @@ type Delivery struct {
 }
 
 // Test sends a test message to every channel, once.
-func Test(ctx context.Context, u *config.User) []Delivery {
-	return deliver(ctx, u, Notice{Change: "test"}, nil)
+func Test(ctx context.Context, settings *config.Settings) []Delivery {
+	return deliver(ctx, settings, Notice{Change: "test"}, nil)
 }
 
-// Send is the synchronous form of [Notifier.Tell]. It retries failed deliveries until ctx is done.
-func Send(ctx context.Context, u *config.User, notice Notice) []Delivery {
-	return deliver(ctx, u, notice, retries)
+// Send is the synchronous form of [Notifier.Notify]. It retries failed deliveries until ctx is done.
+func Send(ctx context.Context, settings *config.Settings, notice Notice) []Delivery {
+	return deliver(ctx, settings, notice, retries)
 }
 
 // deliver sends a notice on all channels concurrently and waits for the results. delays is each channel's retry
 // schedule.
-func deliver(ctx context.Context, u *config.User, notice Notice, delays []time.Duration) []Delivery {
-	m := message(u, notice)
-	on := channels(&u.Notify)
+func deliver(ctx context.Context, settings *config.Settings, notice Notice, delays []time.Duration) []Delivery {
+	m := message(settings, notice)
+	on := channels(&settings.Notify)
 	all := make([]Delivery, len(on))
 
 	var senders sync.WaitGroup
 	for i, ch := range on {
 		senders.Go(func() {
 			all[i].Channel = ch.name
-			send := func(ctx context.Context) error { return ch.send(ctx, &u.Notify, new(files), m) }
-			if err := tryRepeatedly(ctx, delays, send); err != nil {
+			send := func(ctx context.Context) error { return ch.send(ctx, &settings.Notify, new(secretCache), m) }
+			if err := retry(ctx, delays, send); err != nil {
 				all[i].Error = err.Error()
 			}
 		})

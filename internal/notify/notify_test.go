@@ -73,16 +73,16 @@ func server(t *testing.T, statuses ...int) (url string, got <-chan request) {
 	return s.URL, requests
 }
 
-// user returns settings with c. By default, messages do not appear on the desktop of the developer.
-func user(c config.Notify) *config.User {
+// newSettings returns settings with c. By default, messages do not appear on the desktop of the developer.
+func newSettings(c config.Notify) *config.Settings {
 	if c.Desktop == nil {
 		c.Desktop = new(bool)
 	}
-	return &config.User{Host: "laptop", Notify: c}
+	return &config.Settings{Host: "laptop", Notify: c}
 }
 
-// begin returns a notifier. Its log must contain no secret.
-func begin(t *testing.T) (*Notifier, *observer.ObservedLogs) {
+// newTestNotifier returns a notifier. Its log must contain no secret.
+func newTestNotifier(t *testing.T) (*Notifier, *observer.ObservedLogs) {
 	t.Helper()
 	core, logs := observer.New(zapcore.DebugLevel)
 	t.Cleanup(func() {
@@ -105,16 +105,16 @@ func receive[T any](t *testing.T, c <-chan T) (v T) {
 	return v
 }
 
-var notice = Notice{Change: Began, Problems: problem.List{{ID: "overdue:letters", Kind: "overdue", Folder: "letters",
+var notice = Notice{Change: Started, Problems: problem.List{{ID: "overdue:letters", Kind: "overdue", Folder: "letters",
 	Since: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC), Text: "source letters has not been backed up for 3 days",
-	General: "a source has not been backed up for longer than it may", Hint: advice.Do("", action.BackUp.For("letters"))}}}
+	Anonymized: "a source has not been backed up for longer than it may", Hint: advice.Do("", action.BackUp.For("letters"))}}}
 
 // TestWebhook: a message contains no names, and arrives after the server was offline for a while.
 func TestWebhook(t *testing.T) {
 	url, got := server(t, 503, 500, 200)
 	c := config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url+"/hook/"+canary)}}
-	n, _ := begin(t)
-	n.Tell(t.Context(), user(c), notice)
+	n, _ := newTestNotifier(t)
+	n.Notify(t.Context(), newSettings(c), notice)
 	var r request
 	for range 3 {
 		r = receive(t, got)
@@ -132,11 +132,11 @@ func TestWebhook(t *testing.T) {
 		}
 	}
 	c.Details = true
-	n.Tell(t.Context(), user(c), notice)
+	n.Notify(t.Context(), newSettings(c), notice)
 	if r = receive(t, got); !strings.Contains(string(r.body), "letters") || !strings.Contains(string(r.body), `"host":"laptop"`) {
 		t.Errorf("no details in %s", r.body)
 	}
-	n.Tell(t.Context(), user(c), Notice{Change: Solved, Problems: notice.Problems})
+	n.Notify(t.Context(), newSettings(c), Notice{Change: Resolved, Problems: notice.Problems})
 	if r = receive(t, got); !strings.Contains(string(r.body), `"event":"solved"`) || strings.Contains(string(r.body), "what to do") ||
 		!strings.Contains(string(r.body), "- resolved: ") {
 		t.Errorf("got %s", r.body)
@@ -148,14 +148,14 @@ func TestWebhook(t *testing.T) {
 func TestRefused(t *testing.T) {
 	url, got := server(t, 404, 302, 500)
 	c := config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url+"/"+canary)}}
-	n, logs := begin(t)
+	n, logs := newTestNotifier(t)
 	for range 2 {
-		n.Tell(t.Context(), user(c), notice)
+		n.Notify(t.Context(), newSettings(c), notice)
 		if r := receive(t, got); r.path != "/"+canary {
 			t.Errorf("asked for %s", r.path)
 		}
 	}
-	n.Tell(t.Context(), user(c), notice)
+	n.Notify(t.Context(), newSettings(c), notice)
 	for range len(retries) + 1 {
 		receive(t, got)
 	}
@@ -172,7 +172,7 @@ func TestRefused(t *testing.T) {
 // TestPing: a ping that does not get through is tried again. On a busy day, there is not a ping for each backup.
 func TestPing(t *testing.T) {
 	url, got := server(t, 503, 503, 200)
-	n, _ := begin(t)
+	n, _ := newTestNotifier(t)
 	docs := Monitor{Folder: "docs", File: secretFile(t, url+"/"+canary)}
 	n.Ping(t.Context(), docs, false)
 	for range 3 {
@@ -194,7 +194,7 @@ func TestPing(t *testing.T) {
 // A change of the verdict is sent at once, also right after another ping.
 func TestPingFail(t *testing.T) {
 	url, got := server(t, 200, 200, 200)
-	n, _ := begin(t)
+	n, _ := newTestNotifier(t)
 	docs := Monitor{Folder: "docs", File: secretFile(t, url+"/check?create=1")}
 
 	for _, want := range []string{"/check", "/check/fail", "/check"} {
@@ -205,12 +205,12 @@ func TestPingFail(t *testing.T) {
 	}
 }
 
-// TestTest: a test message reports for each channel whether it works. The report does not contain the address.
-func TestTest(t *testing.T) {
+// TestTestMessage: a test message reports for each channel whether it works. The report does not contain the address.
+func TestTestMessage(t *testing.T) {
 	t.Setenv("DBUS_SESSION_BUS_ADDRESS", "")
 	t.Setenv("XDG_RUNTIME_DIR", "")
 	url, got := server(t, 200)
-	u := user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}, Desktop: new(true),
+	u := newSettings(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}, Desktop: new(true),
 		Mail: config.NotifyMail{Server: "127.0.0.1:1", From: "a@example.org", To: []string{"b@example.org"}}})
 	all := Test(t.Context(), u)
 	if len(all) != 3 || all[0] != (Delivery{Channel: "webhook"}) || !strings.Contains(all[1].Error, "connection refused") || !strings.Contains(all[2].Error, "no session bus") {
@@ -219,7 +219,7 @@ func TestTest(t *testing.T) {
 	if r := receive(t, got); !strings.Contains(string(r.body), `"event":"test"`) {
 		t.Errorf("got %s", r.body)
 	}
-	u = user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, "http://127.0.0.1:1/"+canary)}})
+	u = newSettings(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, "http://127.0.0.1:1/"+canary)}})
 	if all = Test(t.Context(), u); len(all) != 1 || !strings.Contains(all[0].Error, "connection refused") || strings.Contains(all[0].Error, canary) || strings.Contains(all[0].Error, "127.0.0.1:1/") {
 		t.Errorf("got %+v", all)
 	}
@@ -231,12 +231,12 @@ func TestReadableText(t *testing.T) {
 	hook := config.NotifyWebhook{URLFile: secretFile(t, url)}
 	long := Notice{Change: Alert, Text: strings.Repeat("€", 2000)}
 
-	Send(t.Context(), user(config.Notify{Ntfy: hook}), long)
+	Send(t.Context(), newSettings(config.Notify{Ntfy: hook}), long)
 	if body := receive(t, got).body; len(body) >= 4096 || !utf8.Valid(body) || !strings.HasPrefix(string(body), "€") {
 		t.Errorf("ntfy got %s", body)
 	}
 
-	Send(t.Context(), user(config.Notify{Gotify: hook}), long)
+	Send(t.Context(), newSettings(config.Notify{Gotify: hook}), long)
 	var m struct{ Title, Message string }
 	err := json.Unmarshal(receive(t, got).body, &m)
 	if err != nil || m.Title != "coffer: was this you?" || m.Message != long.Text {
@@ -247,11 +247,11 @@ func TestReadableText(t *testing.T) {
 // After a restart, old messages and those for a channel that is off are dropped.
 func TestResend(t *testing.T) {
 	url, got := server(t, 200)
-	n, _ := begin(t)
+	n, _ := newTestNotifier(t)
 	now := time.Now()
 
-	n.Resend(t.Context(), user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}}), []Unsent{
-		{Channel: "webhook", Message: Message{Text: "old", Time: now.Add(-2 * resendLife)}},
+	n.Resend(t.Context(), newSettings(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}}), []Unsent{
+		{Channel: "webhook", Message: Message{Text: "old", Time: now.Add(-2 * resendTTL)}},
 		{Channel: "mail", Message: Message{Text: "off", Time: now}},
 		{Channel: "webhook", Message: Message{Text: "recent", Time: now}},
 	})
@@ -281,14 +281,14 @@ func TestMessagesSurviveTheirFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			url, got := server(t, http.StatusOK)
-			u := user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}, PingFile: secretFile(t, url)})
+			u := newSettings(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}, PingFile: secretFile(t, url)})
 			n := New(zap.NewNop())
-			n.Remember(u)
+			n.LoadSecrets(u)
 			if err := errors.Join(attack(u.Notify.Webhook.URLFile), attack(u.Notify.PingFile)); err != nil {
 				t.Fatal(err)
 			}
 
-			n.Tell(t.Context(), u, Notice{Change: Began, Problems: problem.List{{General: "ransomware"}}})
+			n.Notify(t.Context(), u, Notice{Change: Started, Problems: problem.List{{Anonymized: "ransomware"}}})
 			if r := <-got; !strings.Contains(string(r.body), "ransomware") {
 				t.Errorf("the webhook got %s", r.body)
 			}

@@ -92,7 +92,7 @@ func (m *Message) titleAndText() (title, text string) {
 	return title, cmp.Or(text, "Problems with the backups will appear here.")
 }
 
-func (r Receiver) send(ctx context.Context, c *config.Notify, f *files, m Message) error {
+func (r Receiver) send(ctx context.Context, c *config.Notify, f *secretCache, m Message) error {
 	p, err := r.encode(m)
 	if err != nil {
 		return fmt.Errorf("encoding a notification: %w", err)
@@ -101,7 +101,7 @@ func (r Receiver) send(ctx context.Context, c *config.Notify, f *files, m Messag
 }
 
 // Try sends a test message to an address that is not in the settings yet.
-func (r Receiver) Try(ctx context.Context, u *config.User, address string) error {
+func (r Receiver) Try(ctx context.Context, u *config.Settings, address string) error {
 	p, err := r.encode(message(u, Notice{Change: "test"}))
 	if err != nil {
 		return fmt.Errorf("encoding a notification: %w", err)
@@ -119,7 +119,7 @@ func postOnce(ctx context.Context, address string, p payload) error {
 }
 
 // postToFile reads a secret URL from file and posts p to that URL.
-func postToFile(ctx context.Context, f *files, file string, p payload) error {
+func postToFile(ctx context.Context, f *secretCache, file string, p payload) error {
 	address, err := f.address(file)
 	if err != nil {
 		return fmt.Errorf("reading the address: %w", err)

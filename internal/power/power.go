@@ -17,8 +17,8 @@ const (
 	timeout    = 5 * time.Second  // for an answer of the system
 )
 
-// Hold returns why backups over the network should wait, such as "on battery, 12 %", or "".
-func Hold(ctx context.Context, c config.Power) string {
+// DeferReason returns why backups over the network should wait, such as "on battery, 12 %", or "".
+func DeferReason(ctx context.Context, c config.Power) string {
 	if level, ok := onBattery(); ok && level < *c.Battery {
 		return fmt.Sprintf("on battery, %d %%", level)
 	}

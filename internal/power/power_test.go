@@ -19,8 +19,8 @@ import (
 	"coffer/test/need"
 )
 
-// plug replaces the power supplies of this machine.
-func plug(t *testing.T, all map[string]map[string]string) {
+// setSupplies replaces the power supplies of this machine.
+func setSupplies(t *testing.T, all map[string]map[string]string) {
 	t.Helper()
 	dir, before := t.TempDir(), supplies
 	supplies = dir
@@ -38,8 +38,8 @@ func plug(t *testing.T, all map[string]map[string]string) {
 	}
 }
 
-func hold(battery int, metered bool) string {
-	return Hold(context.Background(), config.Power{Battery: &battery, Metered: &metered})
+func deferReason(battery int, metered bool) string {
+	return DeferReason(context.Background(), config.Power{Battery: &battery, Metered: &metered})
 }
 
 func TestBattery(t *testing.T) {
@@ -63,16 +63,16 @@ func TestBattery(t *testing.T) {
 		{"no adapter is known", map[string]map[string]string{"BAT0": battery("9", "Discharging")}, "on battery, 9 %"},
 		{"nonsense", map[string]map[string]string{"BAT0": battery("much", "Discharging")}, ""},
 	} {
-		plug(t, tt.all)
-		if got := hold(20, false); got != tt.want {
+		setSupplies(t, tt.all)
+		if got := deferReason(20, false); got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}
-	plug(t, map[string]map[string]string{"BAT0": battery("9", "Discharging")})
-	if got := hold(0, false); got != "" {
+	setSupplies(t, map[string]map[string]string{"BAT0": battery("9", "Discharging")})
+	if got := deferReason(0, false); got != "" {
 		t.Errorf("never was asked for, got %q", got)
 	}
-	if got := hold(101, false); got != "on battery, 9 %" {
+	if got := deferReason(101, false); got != "on battery, 9 %" {
 		t.Errorf("got %q", got)
 	}
 }
@@ -93,10 +93,10 @@ func TestMetered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	plug(t, nil)
+	setSupplies(t, nil)
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", strings.TrimSpace(address))
 	metering := true
-	if got := hold(0, metering); got != "" {
+	if got := deferReason(0, metering); got != "" {
 		t.Errorf("without NetworkManager: %q", got)
 	}
 	conn, err := dbus.ConnectSystemBus()
@@ -114,13 +114,13 @@ func TestMetered(t *testing.T) {
 	}
 	for state, want := range []string{"", "metered network", "", "metered network", ""} { // unknown, yes, no, guessed yes, guessed no
 		props.SetMust("org.freedesktop.NetworkManager", "Metered", uint32(state))
-		if got := hold(0, metering); got != want {
+		if got := deferReason(0, metering); got != want {
 			t.Errorf("%d: got %q, want %q", state, got, want)
 		}
 	}
 	props.SetMust("org.freedesktop.NetworkManager", "Metered", uint32(1))
 	metering = false
-	if got := hold(0, metering); got != "" {
+	if got := deferReason(0, metering); got != "" {
 		t.Errorf("not asked for, got %q", got)
 	}
 }
@@ -135,7 +135,7 @@ func TestPmset(t *testing.T) {
 }
 
 func TestKeepAwakeAllowsSleepAtEnd(t *testing.T) {
-	plug(t, nil)
+	setSupplies(t, nil)
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*checkEvery/2)
 		defer cancel()

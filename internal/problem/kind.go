@@ -6,7 +6,7 @@ type Kind string
 
 // Problems of the backups.
 const (
-	Late           Kind = "late"            // a target has had no backup for too long
+	Overdue        Kind = "late"            // a target has had no backup for too long
 	Failing        Kind = "failing"         // the backups to a target, or of a folder, fail
 	FillingUp      Kind = "filling up"      // a target will soon be full
 	MissingFolder  Kind = "missing"         // a folder does not exist, or its disk is not mounted
@@ -19,7 +19,7 @@ const (
 	CommandFailed  Kind = "command"         // a command that belongs to a backup fails
 	Unapproved     Kind = "unapproved"      // the commands of a source have not been approved after a theft
 	Share          Kind = "share"           // a share inside a folder is not backed up
-	LeftOut        Kind = "left out"        // a linked folder, an encrypted folder or cloud-only files need a decision
+	Omission       Kind = "left out"        // a linked folder, an encrypted folder or cloud-only files need a decision
 	Watch          Kind = "watch"           // changes are found only by the regular scans
 	MassDeletion   Kind = "mass deletion"   // many files have disappeared
 	Ransomware     Kind = "ransomware"      // many files look encrypted

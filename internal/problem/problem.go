@@ -17,16 +17,16 @@ import (
 
 // Problem is something that the user should know about their backups.
 type Problem struct {
-	ID       string      `json:"id,omitempty"` // such as "late:Backup"; it does not change while the problem lasts
-	Kind     Kind        `json:"kind"`
-	Severity Severity    `json:"severity"`
-	Folder   string      `json:"folder,omitempty"`
-	Target   string      `json:"target,omitempty"`
-	Since    time.Time   `json:"since,omitzero"`    // when the service first found it
-	Text     string      `json:"text"`              // what is wrong and why, in full sentences
-	General  string      `json:"general,omitempty"` // the same without names, for messages that other people's servers can read
-	Hint     advice.Hint `json:"hint,omitempty"`    // what to do, one step per line
-	Cause    Cause       `json:"cause,omitempty"`   // why backups fail, if that is known
+	ID         string      `json:"id,omitempty"` // such as "late:Backup"; it does not change while the problem lasts
+	Kind       Kind        `json:"kind"`
+	Severity   Severity    `json:"severity"`
+	Folder     string      `json:"folder,omitempty"`
+	Target     string      `json:"target,omitempty"`
+	Since      time.Time   `json:"since,omitzero"`    // when the service first found it
+	Text       string      `json:"text"`              // what is wrong and why, in full sentences
+	Anonymized string      `json:"general,omitempty"` // the same without names, for messages that other people's servers can read
+	Hint       advice.Hint `json:"hint,omitempty"`    // what to do, one step per line
+	Cause      Cause       `json:"cause,omitempty"`   // why backups fail, if that is known
 
 	// Files counts the affected files of a problem that is announced again when it grows. It is 0 for other problems.
 	Files int `json:"files,omitempty"`
@@ -40,10 +40,10 @@ type Problem struct {
 
 // Timing says when the user is told about a problem. The zero value follows the notification settings.
 type Timing struct {
-	After  time.Duration // notify once the problem has lasted this long, and remind no more often than that
-	Rarely time.Duration // the least time between reminders, if it is longer than After
-	Urgent bool          // notify at once, whatever the settings say, and list it before others of its severity
-	Once   bool          // notify once, without reminders and without a message when the problem ends
+	After               time.Duration // notify once the problem has lasted this long, and remind no more often than that
+	MinReminderInterval time.Duration // the least time between reminders, if it is longer than After
+	Urgent              bool          // notify at once, whatever the settings say, and list it before others of its severity
+	Once                bool          // notify once, without reminders and without a message when the problem ends
 
 	// Transient marks a problem that often ends by itself, such as an outage. It is listed only once it has lasted for
 	// After.
@@ -108,9 +108,9 @@ func (l *List) add(kind Kind, severity Severity, hint advice.Hint, text string) 
 	*l = append(*l, Problem{Kind: kind, Severity: severity, Text: human.Sentence(text), Hint: hint})
 }
 
-// About makes subject part of the ID of the problem that was added last. A check that can report several problems of
+// SetSubject makes subject part of the ID of the problem that was added last. A check that can report several problems of
 // one kind uses it so that each keeps its ID when another is solved.
-func (l List) About(subject string) {
+func (l List) SetSubject(subject string) {
 	last := &l[len(l)-1]
 	last.ID = string(last.Kind) + ":" + subject
 }

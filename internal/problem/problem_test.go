@@ -13,7 +13,7 @@ func TestRanked(t *testing.T) {
 		{Kind: MassDeletion, Severity: Warning, Timing: Timing{Urgent: true}},
 		{Kind: Failing, Folder: "~"},
 		{Kind: Failing, Folder: "~"},
-		{ID: "away", Kind: Late, Target: "USB"},
+		{ID: "away", Kind: Overdue, Target: "USB"},
 		{Kind: Ransomware, Timing: Timing{Urgent: true}},
 	}
 

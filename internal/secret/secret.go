@@ -70,9 +70,9 @@ func resolve(file string) (path string, credential bool, err error) {
 	return filepath.Join(dir, filepath.Base(name)), true, nil
 }
 
-// Authorities reads the CA certificates to trust from a PEM file. If file is empty, it returns nil, which selects the
+// RootCAs reads the CA certificates to trust from a PEM file. If file is empty, it returns nil, which selects the
 // system roots.
-func Authorities(file string) (*x509.CertPool, error) {
+func RootCAs(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}

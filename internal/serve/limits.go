@@ -14,10 +14,10 @@ const (
 	maxStreams     = 100  // requests at once on a connection with HTTP/2
 	maxHeaderBytes = 32 << 10
 
-	headerTime   = 10 * time.Second // for the headers of a request, and for the TLS handshake
-	strangerTime = 30 * time.Second // for the whole body of a request, unless the client is trusted
-	maxPause     = time.Minute      // while a client sends a body or receives a response
-	idleTime     = 2 * time.Minute  // between two requests
+	headerTimeout    = 10 * time.Second // for the headers of a request, and for the TLS handshake
+	untrustedTimeout = 30 * time.Second // for the whole body of a request, unless the client is trusted
+	stallTimeout     = time.Minute      // while a client sends a body or receives a response
+	idleTimeout      = 2 * time.Minute  // between two requests
 )
 
 // connKey is the key of a *conn in the context of a request.
@@ -67,7 +67,7 @@ func limitBody(r *http.Request, control *http.ResponseController) *http.Request 
 		ReadCloser: r.Body,
 		control:    control,
 		conn:       r.Context().Value(connKey{}).(*conn),
-		until:      time.Now().Add(strangerTime),
+		until:      time.Now().Add(untrustedTimeout),
 		http2:      r.ProtoMajor == 2,
 	}
 
@@ -95,7 +95,7 @@ type body struct {
 // client.
 func (b *body) Read(p []byte) (int, error) {
 	if b.conn.trusted.Load() > 0 {
-		b.until = time.Now().Add(maxPause)
+		b.until = time.Now().Add(stallTimeout)
 	}
 	_ = b.control.SetReadDeadline(b.until)
 	n, err := b.ReadCloser.Read(p)
@@ -114,7 +114,7 @@ type stream struct {
 	control *http.ResponseController
 }
 
-func (s stream) extend() { _ = s.control.SetWriteDeadline(time.Now().Add(maxPause)) }
+func (s stream) extend() { _ = s.control.SetWriteDeadline(time.Now().Add(stallTimeout)) }
 
 func (s stream) clear() { _ = s.control.SetWriteDeadline(time.Time{}) }
 

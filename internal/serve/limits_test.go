@@ -17,14 +17,14 @@ import (
 	"time"
 )
 
-// pipes is a listener in memory, so that deadlines follow the clock of synctest.
-type pipes struct {
+// pipeListener is a listener in memory, so that deadlines follow the clock of synctest.
+type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
 	once  sync.Once
 }
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -32,18 +32,18 @@ func (p *pipes) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 }
-func (p *pipes) Close() error   { p.once.Do(func() { close(p.done) }); return nil }
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipes"} }
+func (p *pipeListener) Close() error   { p.once.Do(func() { close(p.done) }); return nil }
+func (p *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipes"} }
 
-func (p *pipes) dial() net.Conn {
+func (p *pipeListener) dial() net.Conn {
 	client, server := net.Pipe()
 	p.conns <- server
 	return client
 }
 
-// onPipes runs a server until the test ends. Words in the path tell its handler what to do.
-func onPipes(t *testing.T, conf *tls.Config) (l *pipes, failed <-chan error) {
-	l = &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
+// serveOnPipes runs a server until the test ends. Words in the path tell its handler what to do.
+func serveOnPipes(t *testing.T, conf *tls.Config) (l *pipeListener, failed <-chan error) {
+	l = &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
 	result := make(chan error, 2)
 	go Server{TLS: conf, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var err error
@@ -59,7 +59,7 @@ func onPipes(t *testing.T, conf *tls.Config) (l *pipes, failed <-chan error) {
 				_, err = io.WriteString(w, " ")
 				err = errors.Join(err, http.NewResponseController(w).Flush())
 			case "work":
-				time.Sleep(2 * maxPause)
+				time.Sleep(2 * stallTimeout)
 			case "write":
 				_, err = w.Write(make([]byte, 8<<20))
 			}
@@ -78,16 +78,16 @@ func TestSlowClients(t *testing.T) {
 		after   time.Duration // the connection ends
 		err     error         // of the handler
 	}{
-		{"GET / HTTP/1.1\r\nHost: a\r\n", time.Second, headerTime, nil},
-		{"GET / HTTP/1.1\r\nHost: a\r\n\r\n", time.Hour, idleTime, nil},
-		{"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n", time.Hour, strangerTime, nil},
-		{"PUT /read" + body, time.Second, strangerTime, os.ErrDeadlineExceeded},
-		{"PUT /trust/read" + body, time.Hour, maxPause, os.ErrDeadlineExceeded},
-		{"PUT /trust/read" + body, maxPause - time.Second, 100 * (maxPause - time.Second), nil},
-		{"GET /write HTTP/1.1\r\nHost: a\r\n\r\n", time.Hour, maxPause, os.ErrDeadlineExceeded},
+		{"GET / HTTP/1.1\r\nHost: a\r\n", time.Second, headerTimeout, nil},
+		{"GET / HTTP/1.1\r\nHost: a\r\n\r\n", time.Hour, idleTimeout, nil},
+		{"PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n", time.Hour, untrustedTimeout, nil},
+		{"PUT /read" + body, time.Second, untrustedTimeout, os.ErrDeadlineExceeded},
+		{"PUT /trust/read" + body, time.Hour, stallTimeout, os.ErrDeadlineExceeded},
+		{"PUT /trust/read" + body, stallTimeout - time.Second, 100 * (stallTimeout - time.Second), nil},
+		{"GET /write HTTP/1.1\r\nHost: a\r\n\r\n", time.Hour, stallTimeout, os.ErrDeadlineExceeded},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			l, failed := onPipes(t, nil)
+			l, failed := serveOnPipes(t, nil)
 			c, start := l.dial(), time.Now()
 			defer c.Close()
 			go func() {
@@ -99,7 +99,7 @@ func TestSlowClients(t *testing.T) {
 				}
 			}()
 			if strings.Contains(tt.request, "write") {
-				time.Sleep(maxPause + time.Second)
+				time.Sleep(stallTimeout + time.Second)
 			}
 			io.Copy(io.Discard, c)
 			if took := time.Since(start); took < tt.after || took > tt.after+2*time.Second {
@@ -120,7 +120,7 @@ func TestLongRequests(t *testing.T) {
 	s.Close()
 	for version, name := range map[int]string{1: "http/1.1", 2: "h2"} {
 		synctest.Test(t, func(t *testing.T) {
-			l, failed := onPipes(t, &tls.Config{Certificates: s.TLS.Certificates, NextProtos: []string{name}})
+			l, failed := serveOnPipes(t, &tls.Config{Certificates: s.TLS.Certificates, NextProtos: []string{name}})
 			transport := &http.Transport{
 				ForceAttemptHTTP2: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 				DialContext: func(context.Context, string, string) (net.Conn, error) { return l.dial(), nil },
@@ -151,7 +151,7 @@ func TestLongRequests(t *testing.T) {
 // An earlier request earns no trust: whoever has a presigned link can send one.
 func TestFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, failed := onPipes(t, nil)
+		l, failed := serveOnPipes(t, nil)
 		send := func(text string) net.Conn {
 			c := l.dial()
 			t.Cleanup(func() { c.Close() })
@@ -172,7 +172,7 @@ func TestFlood(t *testing.T) {
 			t.Error("a trusted client was not served")
 		}
 		if _, err := io.WriteString(first, "UT"); err == nil {
-			t.Error("the oldest stranger is still connected")
+			t.Error("the oldest untrusted client is still connected")
 		}
 	})
 }

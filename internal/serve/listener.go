@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// listener keeps at most maxConnections open. Beyond that, it evicts the oldest stranger (unauthenticated connection)
+// listener keeps at most maxConnections open. Beyond that, it evicts the oldest untrusted connection
 // from the address that has the most, so an attacker who opens many connections loses only their own. IPv6 addresses
 // are grouped by /64.
 type listener struct {
@@ -19,7 +19,7 @@ type listener struct {
 
 	mu        sync.Mutex
 	open      int
-	strangers map[netip.Prefix][]*conn // oldest first
+	untrusted map[netip.Prefix][]*conn // oldest first
 }
 
 // Accept implements [net.Listener]. If the new connection exceeds the limit, it evicts the one that [listener.admit]
@@ -49,15 +49,15 @@ func (l *listener) admit(c *conn) (victim *conn) {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.strangers[c.from] = append(l.strangers[c.from], c)
+	l.untrusted[c.from] = append(l.untrusted[c.from], c)
 	l.open++
 	if l.open <= limit {
 		return nil
 	}
 
-	// Find the address with the most strangers. In a tie, prefer an address whose oldest stranger is not c itself.
-	most := l.strangers[c.from]
-	for _, all := range l.strangers {
+	// Find the address with the most untrusted connections. In a tie, prefer one whose oldest connection is not c itself.
+	most := l.untrusted[c.from]
+	for _, all := range l.untrusted {
 		if len(all) >= len(most) && all[0] != c {
 			most = all
 		}
@@ -123,13 +123,13 @@ func (c *conn) updateListener(freedPlaces int) {
 	defer l.mu.Unlock()
 	l.open -= freedPlaces
 
-	all := slices.DeleteFunc(l.strangers[c.from], func(other *conn) bool { return other == c })
+	all := slices.DeleteFunc(l.untrusted[c.from], func(other *conn) bool { return other == c })
 	if c.trusted.Load() == 0 && !c.closed.Load() {
 		all = append(all, c)
 	}
-	l.strangers[c.from] = all
+	l.untrusted[c.from] = all
 	if len(all) == 0 {
-		delete(l.strangers, c.from)
+		delete(l.untrusted, c.from)
 	}
 }
 
@@ -145,12 +145,12 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 	return c.Conn.SetWriteDeadline(t)
 }
 
-// Write implements [net.Conn]. It times out after maxPause unless the caller has set a deadline. The timeout is
+// Write implements [net.Conn]. It times out after stallTimeout unless the caller has set a deadline. The timeout is
 // applied to the connection rather than to HTTP responses, because TLS also writes outside of responses, when a
 // client requests a key update (RFC 8446, 4.6.3).
 func (c *conn) Write(b []byte) (int, error) {
 	if !c.hasWriteDeadline.Load() {
-		if err := c.Conn.SetWriteDeadline(time.Now().Add(maxPause)); err != nil {
+		if err := c.Conn.SetWriteDeadline(time.Now().Add(stallTimeout)); err != nil {
 			return 0, err
 		}
 	}

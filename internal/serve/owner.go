@@ -9,9 +9,9 @@ import (
 	"strings"
 )
 
-// Owner returns the user ID at the remote end of a TCP connection within this machine, or "" if it is unknown. It
+// PeerUID returns the user ID at the remote end of a TCP connection within this machine, or "" if it is unknown. It
 // works only on Linux, and only once the server has accepted the connection.
-func Owner(local, remote string) string {
+func PeerUID(local, remote string) string {
 	here, err := netip.ParseAddrPort(local)
 	if err != nil {
 		return ""

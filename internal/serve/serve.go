@@ -1,8 +1,8 @@
 // Package serve runs all of coffer's HTTP servers, giving them graceful shutdown and the same protection against slow
 // or abusive clients.
 //
-// A connection is trusted while it carries a request that has been passed to [Trust]. Any other connection is called
-// a stranger: it has tighter deadlines and may be evicted when the server is at its connection limit.
+// A connection is trusted while it carries a request that has been passed to [Trust]. Any other connection has
+// tighter deadlines and may be evicted when the server is at its connection limit.
 package serve
 
 import (
@@ -46,8 +46,8 @@ func (s Server) build() *http.Server {
 	return &http.Server{
 		Handler:           handler,
 		ErrorLog:          log.New(panicLog{}, "", 0),
-		ReadHeaderTimeout: headerTime,
-		IdleTimeout:       idleTime,
+		ReadHeaderTimeout: headerTimeout,
+		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    headerBytes,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
@@ -82,7 +82,7 @@ func (panicLog) Write(b []byte) (int, error) {
 //
 // It does not use [http.Server.Shutdown], which drops the first request on a new connection.
 func (s Server) Run(ctx context.Context, l net.Listener) error {
-	l = &listener{Listener: l, small: s.Small, strangers: make(map[netip.Prefix][]*conn)}
+	l = &listener{Listener: l, small: s.Small, untrusted: make(map[netip.Prefix][]*conn)}
 	switch {
 	case s.TLS != nil && s.Small:
 		l = newSmallTLSListener(l, s.TLS)
@@ -127,7 +127,7 @@ func (s Server) Run(ctx context.Context, l net.Listener) error {
 // be about to send their first.
 type connections struct {
 	mu      sync.Mutex
-	busy    map[net.Conn]time.Time // when the connection began to wait for its first request; zero during a request
+	busy    map[net.Conn]time.Time // when the connection started to wait for its first request; zero during a request
 	changed chan struct{}          // holds one value
 }
 
@@ -158,7 +158,7 @@ func (c *connections) drain(limit time.Duration) {
 	grace := time.NewTimer(newConnGrace)
 	defer grace.Stop()
 
-	for !c.quiet() {
+	for !c.idle() {
 		select {
 		case <-end.C:
 			return
@@ -168,8 +168,8 @@ func (c *connections) drain(limit time.Duration) {
 	}
 }
 
-// quiet reports whether there are no requests to wait for.
-func (c *connections) quiet() bool {
+// idle reports whether there are no requests to wait for.
+func (c *connections) idle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, since := range c.busy {

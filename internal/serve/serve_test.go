@@ -93,8 +93,8 @@ func TestListenerFails(t *testing.T) {
 	}
 }
 
-// TestNoneLost: a client that connects while the server stops gets a response, or cannot connect.
-func TestNoneLost(t *testing.T) {
+// TestShutdownDropsNoRequest: a client that connects while the server stops gets a response, or cannot connect.
+func TestShutdownDropsNoRequest(t *testing.T) {
 	for range 100 {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -130,8 +130,8 @@ func TestNoneLost(t *testing.T) {
 	}
 }
 
-// TestSilentClient: a client that sends nothing delays the end only for a moment.
-func TestSilentClient(t *testing.T) {
+// TestIdleClientAtShutdown: a client that sends nothing delays the end only for a moment.
+func TestIdleClientAtShutdown(t *testing.T) {
 	url, stop, ended := start(t, http.NotFoundHandler(), time.Minute)
 	c, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
 	if err != nil {

@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 )
 
-// waiting runs a small server whose handler waits until its request is cancelled. It returns how many handlers run.
-func waiting(t *testing.T, config *tls.Config) (l *pipes, running func() int) {
-	l = &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
+// startBlockingServer runs a small server whose handler waits until its request is cancelled. It returns how many handlers run.
+func startBlockingServer(t *testing.T, config *tls.Config) (l *pipeListener, running func() int) {
+	l = &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
 	handlers := make(chan struct{}, 4*smallConnections)
 	go Server{Small: true, TLS: config, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		handlers <- struct{}{}
@@ -31,7 +31,7 @@ func waiting(t *testing.T, config *tls.Config) (l *pipes, running func() int) {
 // After one more byte, net/http does not watch the connection any more.
 func TestHandlersEndWithTheirConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, running := waiting(t, nil)
+		l, running := startBlockingServer(t, nil)
 		for range 2 * smallConnections {
 			c := l.dial()
 			defer c.Close()
@@ -53,7 +53,7 @@ func TestSmallHeaders(t *testing.T) {
 
 	for headers, want := range map[string]int{"h: a\r\n": 1, many: 0, long: 0} {
 		synctest.Test(t, func(t *testing.T) {
-			l, running := waiting(t, nil)
+			l, running := startBlockingServer(t, nil)
 			c := l.dial()
 			defer c.Close()
 			go io.Copy(io.Discard, c)
@@ -72,7 +72,7 @@ func TestSmallHandshakes(t *testing.T) {
 
 	for length, want := range map[int]int{1: 1, 20: 0} {
 		synctest.Test(t, func(t *testing.T) {
-			l, running := waiting(t, &tls.Config{Certificates: other.TLS.Certificates, ClientAuth: tls.RequestClientCert})
+			l, running := startBlockingServer(t, &tls.Config{Certificates: other.TLS.Certificates, ClientAuth: tls.RequestClientCert})
 			chain := tls.Certificate{PrivateKey: own.PrivateKey}
 			for range length {
 				chain.Certificate = append(chain.Certificate, own.Certificate[0])
@@ -103,7 +103,7 @@ func TestHandshakesAreSerialized(t *testing.T) {
 			<-proceed
 			return &other.TLS.Certificates[0], nil
 		}
-		l, running := waiting(t, &tls.Config{GetCertificate: certificate, SessionTicketsDisabled: true})
+		l, running := startBlockingServer(t, &tls.Config{GetCertificate: certificate, SessionTicketsDisabled: true})
 
 		for _, beginning := range []string{"\x16\x03", "no TLS at all"} {
 			c := l.dial()

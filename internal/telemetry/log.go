@@ -48,7 +48,7 @@ func newLogger(w zapcore.WriteSyncer, level zapcore.LevelEnabler, toJournal, ter
 	return zap.New(zapcore.NewCore(enc, w, level))
 }
 
-// journalEncoder writes the syslog level at the beginning of each line.
+// journalEncoder writes the syslog level at the start of each line.
 type journalEncoder struct{ zapcore.Encoder }
 
 // Clone implements [zapcore.Encoder]. [zap.Logger.With] calls it.

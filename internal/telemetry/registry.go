@@ -51,47 +51,47 @@ func Counters(r prometheus.Registerer) metric.Registry {
 	}
 }
 
-// Lease is a registerer for a replaceable component. It tracks the component's collectors so that End can unregister
+// ScopedRegisterer is a registerer for a replaceable component. It tracks the component's collectors so that End can unregister
 // them.
-type Lease struct {
+type ScopedRegisterer struct {
 	prometheus.Registerer
-	mu   sync.Mutex
-	held []prometheus.Collector
+	mu         sync.Mutex
+	registered []prometheus.Collector
 }
 
 // Register implements [prometheus.Registerer]. If there is a collector with the same name already, Register replaces
 // it.
-func (l *Lease) Register(c prometheus.Collector) error {
-	err := l.Registerer.Register(c)
+func (s *ScopedRegisterer) Register(c prometheus.Collector) error {
+	err := s.Registerer.Register(c)
 	if errors.As(err, new(prometheus.AlreadyRegisteredError)) {
-		l.Registerer.Unregister(c)
-		err = l.Registerer.Register(c)
+		s.Registerer.Unregister(c)
+		err = s.Registerer.Register(c)
 	}
 	if err != nil {
 		return err
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.held = append(l.held, c)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.registered = append(s.registered, c)
 	return nil
 }
 
 // MustRegister implements [prometheus.Registerer].
-func (l *Lease) MustRegister(cs ...prometheus.Collector) {
+func (s *ScopedRegisterer) MustRegister(cs ...prometheus.Collector) {
 	for _, c := range cs {
-		if err := l.Register(c); err != nil {
+		if err := s.Register(c); err != nil {
 			panic(err) // as [prometheus.Registerer] requires
 		}
 	}
 }
 
-// End removes all collectors that were registered since the last End.
-func (l *Lease) End() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, c := range l.held {
-		l.Registerer.Unregister(c)
+// UnregisterAll removes all collectors that were registered since the last End.
+func (s *ScopedRegisterer) UnregisterAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.registered {
+		s.Registerer.Unregister(c)
 	}
-	l.held = nil
+	s.registered = nil
 }

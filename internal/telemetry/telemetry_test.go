@@ -83,9 +83,9 @@ func TestHandler(t *testing.T) {
 	}
 }
 
-func TestPulse(t *testing.T) {
+func TestHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := NewPulse(time.Minute)
+		p := NewHeartbeat(time.Minute)
 		if err := p.Check(); err != nil {
 			t.Errorf("before the first beat: %v", err)
 		}
@@ -105,8 +105,8 @@ func TestPulse(t *testing.T) {
 	})
 }
 
-// manager listens like systemd. next returns the next message from the service.
-func manager(t *testing.T) (next func() string) {
+// fakeSystemd listens like systemd. next returns the next message from the service.
+func fakeSystemd(t *testing.T) (next func() string) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "notify")
 	c, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -127,7 +127,7 @@ func manager(t *testing.T) (next func() string) {
 }
 
 func TestNotify(t *testing.T) {
-	next := manager(t)
+	next := fakeSystemd(t)
 	n := NewNotifier(zap.NewNop())
 	n.Ready()
 	n.Status("waiting")
@@ -142,7 +142,7 @@ func TestNotify(t *testing.T) {
 
 // TestWatchdog: systemd gets pings only while the service is alive.
 func TestWatchdog(t *testing.T) {
-	next := manager(t)
+	next := fakeSystemd(t)
 	t.Setenv("WATCHDOG_USEC", "20000")
 	t.Setenv("WATCHDOG_PID", "")
 	fault := make(chan error, 1)
@@ -194,10 +194,10 @@ func TestWatchdogOff(t *testing.T) {
 	}
 }
 
-// TestLease restarts a part of the program several times. Each time, the part registers the same metrics again.
-func TestLease(t *testing.T) {
+// TestScopedRegisterer restarts a part of the program several times. Each time, the part registers the same metrics again.
+func TestScopedRegisterer(t *testing.T) {
 	reg := prometheus.NewRegistry()
-	l := Lease{Registerer: Prefix(reg, "")}
+	l := ScopedRegisterer{Registerer: Prefix(reg, "")}
 	for i := range 3 {
 		l.MustRegister(prometheus.NewCounter(prometheus.CounterOpts{Name: "runs_total", Help: "Runs."}))
 		second := prometheus.NewCounter(prometheus.CounterOpts{Name: "runs_total", Help: "Runs."})
@@ -209,8 +209,8 @@ func TestLease(t *testing.T) {
 		if err != nil || len(families) != 1 || families[0].GetName() != "coffer_runs_total" || families[0].Metric[0].Counter.GetValue() != 7 {
 			t.Errorf("round %d: got %v, %v", i, families, err)
 		}
-		l.End()
-		l.End()
+		l.UnregisterAll()
+		l.UnregisterAll()
 	}
 	if families, err := reg.Gather(); err != nil || len(families) != 0 {
 		t.Errorf("left behind: %v, %v", families, err)

@@ -30,27 +30,27 @@ type Dialog struct {
 
 	Frontend ask.Frontend
 
-	// Typed, if set, answers the first question. It is text that the user entered at an earlier prompt, such as line
+	// FirstAnswer, if set, answers the first question. It is text that the user entered at an earlier prompt, such as line
 	// 1 of the key.
-	Typed string
+	FirstAnswer string
 
-	// Opens, if set, verifies a key entered from paper. If it fails, the user can retry or go back.
-	Opens func(seal.Key) error
+	// Verify, if set, verifies a key entered from paper. If it fails, the user can retry or go back.
+	Verify func(seal.Key) error
 
-	Password string // if not empty, it is tried once, and nobody is asked for another
-	Tries    string // see [client.Recovery.Remember]; may be empty
-	Vaults   Vaults // shared by all dialogs of one run; may be nil
+	Password   string     // if not empty, it is tried once, and nobody is asked for another
+	TriesFile  string     // see [client.Recovery.TrackGuesses]; may be empty
+	Recoveries Recoveries // shared by all dialogs of one run; may be nil
 
 	// Wait tells the user when the vault will allow the next try and blocks until then. It is required only with
 	// Password.
 	Wait func(ctx context.Context, until time.Time) error
 
-	Recovery  *client.Recovery  // set by UseCard
-	Got       *client.Recovered // set if the key came from the vault
-	UsedHeirs bool              // set if the key came from two sheets for heirs
+	Recovery  *client.Recovery       // set by UseCard
+	Recovered *client.RecoveryResult // set if the key came from the vault
+	UsedHeirs bool                   // set if the key came from two sheets for heirs
 }
 
-// OwnedCard is a card together with the computer whose key it protects, and a description of where it was found.
+// OwnedCard is a card together with the machine whose key it protects, and a description of where it was found.
 type OwnedCard struct {
 	client.Card
 	Host, Where string
@@ -80,7 +80,7 @@ func (d *Dialog) cardsOnDisk() (choices []ask.Choice, cards map[string]*client.C
 func (d *Dialog) UsedCardOnDisk() bool {
 	_, cards := d.cardsOnDisk()
 	for _, card := range cards {
-		if d.Got != nil && d.Recovery.Card == *card {
+		if d.Recovered != nil && d.Recovery.Card == *card {
 			return true
 		}
 	}
@@ -131,7 +131,7 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 
 	line, typed := strings.CutPrefix(method, typedMark)
 	switch {
-	case typed && beginsPaper(line):
+	case typed && startsPaper(line):
 		return d.askPaper(ctx, line)
 	case method == bySheet.Value:
 		return d.askKey(ctx, "")
@@ -158,15 +158,15 @@ func (d *Dialog) askMethod(ctx context.Context) (string, error) {
 
 	q := ask.Question{
 		Title:    "How can you open the backups?",
-		Choices:  ask.Among(choices...),
-		Shortcut: func(line string) (string, bool) { return typedMark + line, MayBeginKey(line) },
+		Choices:  ask.FixedChoices(choices...),
+		Shortcut: func(line string) (string, bool) { return typedMark + line, MayStartKey(line) },
 		Check:    func(answer ask.Answer) error { return d.checkMethod(ctx, answer[0]) },
 	}
 
 	// Use previously typed text as the answer. If it is invalid, show the error with the question.
-	if d.Typed != "" {
-		method := typedMark + d.Typed
-		d.Typed = ""
+	if d.FirstAnswer != "" {
+		method := typedMark + d.FirstAnswer
+		d.FirstAnswer = ""
 		q.Mistake = d.checkMethod(ctx, method)
 		if q.Mistake == nil {
 			return method, nil
@@ -180,9 +180,9 @@ func (d *Dialog) askMethod(ctx context.Context) (string, error) {
 	return answer[0], nil
 }
 
-// MayBeginKey reports whether an input line is too long to be a menu number, and so may be the start of a key or vault
-// code. See [Dialog.Typed].
-func MayBeginKey(line string) bool { return len(line) > 3 }
+// MayStartKey reports whether an input line is too long to be a menu number, and so may be the start of a key or vault
+// code. See [Dialog.FirstAnswer].
+func MayStartKey(line string) bool { return len(line) > 3 }
 
 // checkMethod validates an answer to [Dialog.askMethod], which is either a menu choice or typed text. If the answer
 // identifies a card (a vault's address and secret code), checkMethod also contacts that vault.
@@ -196,9 +196,9 @@ func (d *Dialog) checkMethod(ctx context.Context, method string) error {
 			return errhint.With(err, "Use your own card, or your recovery sheet.")
 		}
 		return nil
-	case method == byHeirs.Value, typed && keyring.BeginsSheet(line):
+	case method == byHeirs.Value, typed && keyring.StartsSheet(line):
 		return d.checkKits()
-	case !typed, beginsPaper(line):
+	case !typed, startsPaper(line):
 		return nil
 	case looksLikeSheetNumber(line):
 		return errhint.With(new(keyring.HeirSheet).Set(1, line), compareHint)
@@ -228,10 +228,10 @@ func (d *Dialog) checkKits() error {
 	return errhint.With(err, "Plug in the disk that the sheets describe and start again.")
 }
 
-// beginsPaper reports whether line is the first line of a paper key or the first number on an heir's sheet.
-func beginsPaper(line string) bool {
+// startsPaper reports whether line is the first line of a paper key or the first number on an heir's sheet.
+func startsPaper(line string) bool {
 	_, err := keyring.ParsePaperLine(1, line)
-	return err == nil || keyring.BeginsSheet(line)
+	return err == nil || keyring.StartsSheet(line)
 }
 
 // looksLikeSheetNumber reports whether text looks like a number from an heir's sheet, possibly mistyped.
@@ -241,7 +241,7 @@ func looksLikeSheetNumber(text string) bool {
 
 // askPaper asks for the rest of a paper key or of the heirs' sheets, given the first line.
 func (d *Dialog) askPaper(ctx context.Context, first string) ([]seal.Key, error) {
-	if keyring.BeginsSheet(first) {
+	if keyring.StartsSheet(first) {
 		return d.askHeirs(ctx, first)
 	}
 	return d.askKey(ctx, first)
@@ -266,10 +266,10 @@ func (d *Dialog) askKey(ctx context.Context, first string) ([]seal.Key, error) {
 	var key seal.Key
 	q.Check = func(lines ask.Answer) (err error) {
 		key, err = keyring.ParsePaper(strings.Join(lines, "\n"))
-		if err != nil || d.Opens == nil {
+		if err != nil || d.Verify == nil {
 			return err
 		}
-		return d.Opens(key)
+		return d.Verify(key)
 	}
 	if err := d.askFields(ctx, q, first); err != nil {
 		return nil, err
@@ -330,8 +330,8 @@ func (d *Dialog) askHeirs(ctx context.Context, first string) ([]seal.Key, error)
 		}
 
 		key, err := d.Kits.Open(one, two)
-		if err == nil && d.Opens != nil {
-			err = d.Opens(key)
+		if err == nil && d.Verify != nil {
+			err = d.Verify(key)
 		}
 		if err == nil {
 			d.UsedHeirs = true

@@ -23,21 +23,21 @@ func init() { testvault.UseCheapHashes() }
 
 const goodPassword = "correct-horse-and-a-stapler"
 
-// keyboard is a terminal at which a person types some lines, and then ends the input.
-type keyboard struct {
+// testTerminal is a terminal at which a person types some lines, and then ends the input.
+type testTerminal struct {
 	ask.Terminal
 	screen strings.Builder
 	onWork func(what string) // may be nil
 }
 
-func (k *keyboard) Progress(w ask.Work) {
+func (k *testTerminal) Progress(w ask.Work) {
 	if k.onWork != nil {
 		k.onWork(w.What)
 	}
 }
 
-func typing(lines ...string) *keyboard {
-	k := new(keyboard)
+func newTestTerminal(lines ...string) *testTerminal {
+	k := new(testTerminal)
 	k.Out = &k.screen
 	k.ShowError = func(err error) {
 		k.Tell(ask.Message{Text: strings.TrimSpace("✗ " + err.Error() + ". " + errhint.Of(err).String())})
@@ -55,8 +55,8 @@ func typing(lines ...string) *keyboard {
 	return k
 }
 
-// shows fails unless the texts are on the screen in this order.
-func (k *keyboard) shows(t *testing.T, texts ...string) {
+// wantOutput fails unless the texts are on the screen in this order.
+func (k *testTerminal) wantOutput(t *testing.T, texts ...string) {
 	t.Helper()
 	rest := k.screen.String()
 	for _, text := range texts {
@@ -84,13 +84,13 @@ func vaultWithPassword(t *testing.T, n int) (*testvault.Vault, client.Card) {
 	return v, set.Card
 }
 
-// hasLeft fails unless the vault allows this number of tries with the card.
-func hasLeft(t *testing.T, card client.Card, want int) {
+// wantTriesLeft fails unless the vault allows this number of tries with the card.
+func wantTriesLeft(t *testing.T, card client.Card, want int) {
 	t.Helper()
 	r, err := client.Find(t.Context(), card)
 	must(t, err)
-	if r.Left() != want {
-		t.Errorf("%d tries are left, want %d", r.Left(), want)
+	if r.TriesLeft() != want {
+		t.Errorf("%d tries are left, want %d", r.TriesLeft(), want)
 	}
 }
 
@@ -98,7 +98,7 @@ func hasLeft(t *testing.T, card client.Card, want int) {
 func TestAskKeyAgain(t *testing.T) {
 	key := seal.NewKey()
 	old, right := keyring.Paper(seal.NewKey()), keyring.Paper(key)
-	k := typing(slices.Concat(old[:], right[:1], right[2:3], right[1:])...)
+	k := newTestTerminal(slices.Concat(old[:], right[:1], right[2:3], right[1:])...)
 	opens := func(typed seal.Key) error {
 		if !typed.Equal(key) {
 			return errors.New("another key")
@@ -106,11 +106,11 @@ func TestAskKeyAgain(t *testing.T) {
 		return nil
 	}
 
-	got, err := askInSteps(t.Context(), &Dialog{Frontend: k, Opens: opens})
+	got, err := askInSteps(t.Context(), &Dialog{Frontend: k, Verify: opens})
 	if err != nil || !got[0].Equal(key) {
 		t.Errorf("the key is wrong: %v", err)
 	}
-	k.shows(t, "> ", "Line 2: ", "Line 4: ", "✗ another key", "Line 1: ", "✗ line 2 has a typing mistake", "Line 2: ")
+	k.wantOutput(t, "> ", "Line 2: ", "Line 4: ", "✗ another key", "Line 1: ", "✗ line 2 has a typing mistake", "Line 2: ")
 }
 
 // A person types the first number of a sheet, and makes each kind of mistake.
@@ -121,7 +121,7 @@ func TestAskSheets(t *testing.T) {
 	kit := keyring.NewKitWithID(key, []byte("new"))
 	one, three := numbersOf(kit.Sheet(key, 1)), numbersOf(kit.Sheet(key, 3))
 	replaced := numbersOf(keyring.NewKitWithID(key, []byte("old")).Sheet(key, 2))
-	k := typing(slices.Concat(one[:5], one[6:7], one[5:], one[:1], replaced, three)...)
+	k := newTestTerminal(slices.Concat(one[:5], one[6:7], one[5:], one[:1], replaced, three)...)
 
 	kits := keyring.Kits{{Kit: kit, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)}}
 	d := &Dialog{Frontend: k, Public: keyring.Public{Kits: kits}}
@@ -129,7 +129,7 @@ func TestAskSheets(t *testing.T) {
 	if err != nil || !got[0].Equal(key) || !d.UsedHeirs {
 		t.Errorf("the key is wrong: %v", err)
 	}
-	k.shows(t, "number 6 has a typing mistake", "Number 6: ", "same sheet twice", "If the sheet is dated 21 December 2026,")
+	k.wantOutput(t, "number 6 has a typing mistake", "Number 6: ", "same sheet twice", "If the sheet is dated 21 December 2026,")
 }
 
 // The same wrong password counts once, although the person goes back and types the card again. Nothing else counts.
@@ -139,7 +139,7 @@ func TestOnlyNewPasswordsCount(t *testing.T) {
 	paper := keyring.Paper(seal.NewKey())
 
 	// An empty hidden line goes back, like "b" elsewhere.
-	k := typing(
+	k := newTestTerminal(
 		"3", "a mistake", "   ", "\a", keyring.HeirSheet{1 << 14}.Number(1), "",
 		card.String(), "a mistake", "",
 		"4", code, address+", 127.0.0.1:1", "a mistake", paper[0], "b",
@@ -149,9 +149,9 @@ func TestOnlyNewPasswordsCount(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	k.shows(t, "(10 tries left)", "9 tries left", "password is empty", "not allowed", "no backups here accept sheets",
+	k.wantOutput(t, "(10 tries left)", "9 tries left", "password is empty", "not allowed", "no backups here accept sheets",
 		"wrong password. 9 tries left", "wrong password. 9 tries left", "Line 2: ", "line 1 has a typing mistake")
-	hasLeft(t, card, 9)
+	wantTriesLeft(t, card, 9)
 }
 
 // If the person cancels during a try, the right password must still clear the count.
@@ -159,10 +159,10 @@ func TestCancelAwaitsTry(t *testing.T) {
 	_, card := vaultWithPassword(t, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	k := typing(card.String(), "a mistake", goodPassword)
+	k := newTestTerminal(card.String(), "a mistake", goodPassword)
 	d := &Dialog{Frontend: k}
 	k.onWork = func(string) {
-		if d.Recovery != nil && d.Recovery.Left() == 9 {
+		if d.Recovery != nil && d.Recovery.TriesLeft() == 9 {
 			cancel()
 		}
 	}
@@ -171,7 +171,7 @@ func TestCancelAwaitsTry(t *testing.T) {
 	if err != nil || ctx.Err() == nil {
 		t.Errorf("the dialog ends with %v, and the context with %v", err, ctx.Err())
 	}
-	hasLeft(t, card, 10)
+	wantTriesLeft(t, card, 10)
 }
 
 // While a server is offline, another one could lie about the right password.
@@ -180,11 +180,11 @@ func TestWrongPasswordWhileServerIsOffline(t *testing.T) {
 	v, card := vaultWithPassword(t, 3)
 	v.Servers[0].Stop()
 
-	k := typing(card.String(), "a typing mistake")
+	k := newTestTerminal(card.String(), "a typing mistake")
 	if _, err := askInSteps(t.Context(), &Dialog{Frontend: k}); !errors.Is(err, io.EOF) {
 		t.Error(err)
 	}
-	k.shows(t, "✗ wrong password. 9 tries left. "+
+	k.wantOutput(t, "✗ wrong password. 9 tries left. "+
 		"If you are sure of it, enter it here again when Anna's server is back. That will not cost a try.", "Password")
 }
 
@@ -193,14 +193,14 @@ func TestDialogOutlastsSlowVault(t *testing.T) {
 	v, card := vaultWithPassword(t, 1)
 	server := v.Servers[0]
 
-	script := &Dialog{Frontend: typing(), Password: goodPassword, Wait: func(_ context.Context, until time.Time) error {
+	script := &Dialog{Frontend: newTestTerminal(), Password: goodPassword, Wait: func(_ context.Context, until time.Time) error {
 		if time.Until(until) < 30*time.Minute {
 			t.Errorf("the dialog waits until %v", until)
 		}
 		server.Fault.Store(nil)
 		return nil
 	}}
-	k := typing(goodPassword, goodPassword)
+	k := newTestTerminal(goodPassword, goodPassword)
 	k.ShowError = func(err error) {
 		if !strings.Contains(errhint.Of(err).String(), "Leave this program open") {
 			t.Errorf("the hint for %q is %q", err, errhint.Of(err).String())
@@ -209,7 +209,7 @@ func TestDialogOutlastsSlowVault(t *testing.T) {
 	}
 
 	for _, dialog := range []*Dialog{script, {Frontend: k}} {
-		testvault.Refuse(server, protocol.PathGuess, protocol.Refusal{Reason: protocol.Slow, Seconds: 3600})
+		testvault.Refuse(server, protocol.PathGuess, protocol.Refusal{Reason: protocol.RateLimited, Seconds: 3600})
 		must(t, dialog.UseCard(t.Context(), card))
 		_, err := dialog.AskPassword(t.Context())
 		must(t, err)
@@ -219,7 +219,7 @@ func TestDialogOutlastsSlowVault(t *testing.T) {
 // TestAskPasswordDuringOutage loses the answers to a try. The user types the password again, and it counts once.
 func TestAskPasswordDuringOutage(t *testing.T) {
 	v, card := vaultWithPassword(t, 1)
-	k := typing(goodPassword, goodPassword)
+	k := newTestTerminal(goodPassword, goodPassword)
 	refused := false
 	k.ShowError = func(error) {
 		refused = true
@@ -228,10 +228,10 @@ func TestAskPasswordDuringOutage(t *testing.T) {
 
 	d := Dialog{Frontend: k}
 	must(t, d.UseCard(t.Context(), card))
-	v.Servers[0].Mute(protocol.PathGuess, 1000)
+	v.Servers[0].DropResponses(protocol.PathGuess, 1000)
 	got, err := d.AskPassword(t.Context())
-	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Got.Strangers || !refused {
-		t.Errorf("got %+v, %v after\n%s", d.Got, err, &k.screen)
+	if err != nil || got[0].Bytes() != v.Laptops[0].Keys[0] || d.Recovered.ForeignGuesses || !refused {
+		t.Errorf("got %+v, %v after\n%s", d.Recovered, err, &k.screen)
 	}
 }
 

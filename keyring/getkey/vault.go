@@ -14,41 +14,41 @@ import (
 	"coffer/vault/client"
 )
 
-// Vaults caches the recovery for each card used, keyed by the card without its address. Repeating a password is free
+// Recoveries caches the recovery for each card used, keyed by the card without its address. Repeating a password is free
 // only within one recovery, so the recovery must survive the user going back.
-type Vaults map[client.Card]*client.Recovery
+type Recoveries map[client.Card]*client.Recovery
 
 // UseCard contacts the vault servers listed on card and sets d.Recovery, in preparation for [Dialog.AskPassword]. It
 // does not use up a password attempt.
 func (d *Dialog) UseCard(ctx context.Context, card client.Card) error {
-	if d.Vaults == nil {
-		d.Vaults = make(Vaults)
+	if d.Recoveries == nil {
+		d.Recoveries = make(Recoveries)
 	}
 
 	code := client.Card{Code: card.Code}
-	if d.Vaults[code] == nil {
-		d.working("Contacting the servers on your card")
+	if d.Recoveries[code] == nil {
+		d.showProgress("Contacting the servers on your card")
 		found, err := client.Find(ctx, card)
 		switch {
-		case errors.Is(err, client.ErrCard):
+		case errors.Is(err, client.ErrUnknownCard):
 			// Another server may have the address now, for example the new server of the same person.
-			return errhint.With(err, "Compare the line with your card. No try was counted. "+client.AskForAddress+".")
+			return errhint.With(err, "Compare the line with your card. No try was counted. "+client.AddressHint+".")
 		case errors.Is(err, client.ErrOldCard):
 			return errhint.With(err, "Use the newer card, or your recovery sheet. No try was counted.")
 		case err != nil:
 			return err
 		}
-		d.Vaults[code] = found
+		d.Recoveries[code] = found
 	}
 
-	d.Recovery = d.Vaults[code]
-	if d.Tries == "" {
+	d.Recovery = d.Recoveries[code]
+	if d.TriesFile == "" {
 		return nil
 	}
-	return d.Recovery.Remember(d.Tries)
+	return d.Recovery.TrackGuesses(d.TriesFile)
 }
 
-func (d *Dialog) working(what string) { d.Frontend.Progress(ask.Work{What: what}) }
+func (d *Dialog) showProgress(what string) { d.Frontend.Progress(ask.Work{What: what}) }
 
 // askCard prompts for the code and server addresses on the user's vault card, and asks again until they lead to a
 // vault.
@@ -88,7 +88,7 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 
 	var mistake error
 	for {
-		label := fmt.Sprintf("Password (%s left)", tries(d.Recovery.Left()))
+		label := fmt.Sprintf("Password (%s left)", tries(d.Recovery.TriesLeft()))
 		answer, err := ask.Ask(ctx, d.Frontend, ask.Question{
 			Title:   "Type your password",
 			Fields:  []ask.Field{{Label: label, Kind: ask.Hidden, Check: d.checkPassword}},
@@ -119,7 +119,7 @@ func (d *Dialog) checkPassword(text string) error {
 	switch {
 	case strings.TrimSpace(text) == "":
 		return errors.New("the password is empty. No try was counted")
-	case keyring.BeginsSheet(text):
+	case keyring.StartsSheet(text):
 		return d.checkKits()
 	case keyring.IsPaperLine(text):
 		return nil
@@ -138,32 +138,32 @@ func (d *Dialog) try(ctx context.Context, password string) ([]seal.Key, error) {
 		return nil, err
 	}
 
-	d.working("Checking the password")
+	d.showProgress("Checking the password")
 	got, err := d.Recovery.Try(context.WithoutCancel(ctx), password)
 	if err != nil {
 		return nil, err
 	}
 
 	ask.DisableBack(ctx)
-	d.Got = got
-	return keyring.Recovered(got), nil
+	d.Recovered = got
+	return keyring.RecoveredKeys(got), nil
 }
 
 // tryAndWait submits d.Password to the vault, and waits and retries if it is rate limited. Each retry resends the same
 // signed attempt. This is safer than failing: a restarted program would sign a second attempt, and a hostile server
 // could make both count against the limit.
 func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
-	left := d.Recovery.Left()
+	left := d.Recovery.TriesLeft()
 	for waits := 0; ; waits++ {
 		keys, err := d.try(ctx, d.Password)
-		away, ok := errors.AsType[*client.Unreachable](err)
-		mustWait := ok && !away.Retry.IsZero()
+		offline, ok := errors.AsType[*client.QuorumError](err)
+		mustWait := ok && !offline.RetryAt.IsZero()
 
 		// Honest servers count a guess after each wait, so more waits than remaining tries cannot help.
 		if !mustWait || waits == left {
 			return keys, err
 		}
-		if err := d.Wait(ctx, away.Retry); err != nil {
+		if err := d.Wait(ctx, offline.RetryAt); err != nil {
 			return nil, err
 		}
 	}
@@ -173,16 +173,16 @@ func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
 // if err is nil or prompting again cannot help.
 func explainTry(err error) error {
 	// The same password counts only once in this recovery. In a new one, it would count again.
-	if _, away := errors.AsType[*client.Unreachable](err); away {
+	if _, offline := errors.AsType[*client.QuorumError](err); offline {
 		return errhint.With(err, "Leave this program open and enter the same password here later. "+
 			"Restarting it may cost a try.")
 	}
 
-	wrong, ok := errors.AsType[*client.WrongPassword](err)
-	if !ok || (wrong.Left <= 0 && len(wrong.Missing) == 0) {
+	wrong, ok := errors.AsType[*client.WrongPasswordError](err)
+	if !ok || (wrong.TriesLeft <= 0 && len(wrong.Missing) == 0) {
 		return nil
 	}
-	mistake := fmt.Errorf("wrong password. %s left", tries(wrong.Left))
+	mistake := fmt.Errorf("wrong password. %s left", tries(wrong.TriesLeft))
 	if len(wrong.Missing) == 0 {
 		return mistake
 	}

@@ -22,13 +22,13 @@ import (
 	"coffer/internal/ignore"
 )
 
-// askTime is the timeout for discovery queries to Docker and database servers.
-const askTime = time.Minute
+// discoveryTimeout is the timeout for discovery queries to Docker and database servers.
+const discoveryTimeout = time.Minute
 
 // output runs a program as the named user ("" for the current user) and returns its output with surrounding white
 // space removed. The reader supplies standard input and may be nil.
 func output(ctx context.Context, username string, in io.Reader, args ...string) (string, error) {
-	out := tail{most: 32 << 20} // a container may print without end
+	out := tail{limit: 32 << 20} // a container may print without end
 	err := run(ctx, username, args, in, &out)
 	return strings.TrimSpace(string(out.data)), err
 }
@@ -36,15 +36,15 @@ func output(ctx context.Context, username string, in io.Reader, args ...string) 
 // Volume is a folder in which a Docker project stores files.
 type Volume struct{ Project, Path string }
 
-// In finds the Docker volumes and databases that a backup of dir also needs. It omits those that the configuration u
+// Discover finds the Docker volumes and databases that a backup of dir also needs. It omits those that the configuration u
 // already covers.
 //
 // The volumes belong to Docker Compose projects in dir, but are stored elsewhere. The servers are running databases
 // with data in dir or in those projects' volumes.
 //
 // An error means that Docker could not be queried. The other results are still valid.
-func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, servers []Server, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+func Discover(ctx context.Context, u *config.Settings, dir string) (volumes []Volume, servers []Server, err error) {
+	ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 	defer cancel()
 
 	// places collects dir and every folder mounted by the Docker projects in it.
@@ -69,11 +69,11 @@ func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, serv
 			places = append(places, p)
 		}
 	}
-	return volumes, Find(ctx, func(p string) bool { return inPlaces(p) && !hasDump(u, p) }), err
+	return volumes, FindServers(ctx, func(p string) bool { return inPlaces(p) && !hasDump(u, p) }), err
 }
 
 // folderContaining returns a configured folder whose backups include dir, or nil.
-func folderContaining(u *config.User, dir string) *config.Folder {
+func folderContaining(u *config.Settings, dir string) *config.Folder {
 	for _, f := range u.Folders {
 		at, in := config.Within(f.Path, dir)
 		// The backups lack dir if a pattern excludes dir or a folder above it.
@@ -88,10 +88,10 @@ func folderContaining(u *config.User, dir string) *config.Folder {
 }
 
 // InFolders reports whether the server's files are inside a configured folder.
-func (s Server) InFolders(u *config.User) bool { return folderContaining(u, s.Dir) != nil }
+func (s Server) InFolders(u *config.Settings) bool { return folderContaining(u, s.Dir) != nil }
 
 // hasDump reports whether the settings include a dump of the database server whose data is in dir. See [Server.Dump].
-func hasDump(u *config.User, dir string) bool {
+func hasDump(u *config.Settings, dir string) bool {
 	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
 }
 
@@ -101,10 +101,10 @@ func hasDump(u *config.User, dir string) bool {
 // Undumped ignores an unreachable server in a hidden directory, because many desktop programs run a private database
 // as a cache. It also ignores folders with a pre-backup command, which may stop the server and so make its files safe
 // to copy.
-func Undumped(ctx context.Context, u *config.User) []Server {
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+func Undumped(ctx context.Context, u *config.Settings) []Server {
+	ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 	defer cancel()
-	all := Find(ctx, func(p string) bool {
+	all := FindServers(ctx, func(p string) bool {
 		f := folderContaining(u, p)
 		return f != nil && f.Before == "" && !hasDump(u, p)
 	})
@@ -129,41 +129,41 @@ func isHidden(f *config.Folder, dir string) bool {
 // The dump's own path, DATADIR.sql, is excluded too, because an old dump restored there would hide newer ones. Symlinks
 // in these two paths are not followed, since the database user could point them at other users' files.
 func dumpPatterns(folder string, dump config.Folder) []string {
-	s, ok := Of(dump)
+	s, ok := ServerOf(dump)
 	if ok && !config.OnShare(folder) {
-		_, folder, _ = config.Existing(folder)
+		_, folder, _ = config.ExistingPrefix(folder)
 	}
 	rel, err := filepath.Rel(folder, s.Dir)
 	if !ok || err != nil || rel == "." || !filepath.IsLocal(rel) {
 		return nil
 	}
-	return []string{config.Pattern(rel), config.Pattern(rel + ".sql")}
+	return []string{config.ExactPattern(rel), config.ExactPattern(rel + ".sql")}
 }
 
-// WithoutDumped returns exclude patterns for the backup of the given folder. The patterns leave out the files of each
+// DumpedExcludes returns exclude patterns for the backup of the given folder. The patterns match the files of each
 // database server that is backed up as a dump instead. See [dumpPatterns].
-func WithoutDumped(u *config.User, folder string) (patterns []string) {
+func DumpedExcludes(u *config.Settings, folder string) (patterns []string) {
 	for _, f := range u.Folders {
 		patterns = append(patterns, dumpPatterns(folder, f)...)
 	}
 	return patterns
 }
 
-// dumpPatience is how long dumps may fail before backups fall back to copying the server's files. The fallback is
+// dumpFailureGrace is how long dumps may fail before backups fall back to copying the server's files. The fallback is
 // delayed because dumps also fail while a server is starting, and the files of a running server are a poor
 // substitute.
-const dumpPatience = 24 * time.Hour
+const dumpFailureGrace = 24 * time.Hour
 
 // failureFile returns the path of a marker that exists while dumps of f are failing. Its mtime is the time of the
 // first failure.
-func failureFile(u *config.User, f config.Folder) string {
+func failureFile(u *config.Settings, f config.Folder) string {
 	return filepath.Join(u.StateDir, fmt.Sprintf("dump-failed-%.8x", sha256.Sum256([]byte(f.Name))))
 }
 
-// NoteDump records whether f's dump command is failing, given the result err of its backup. [CopyUndumped] uses this
+// RecordDumpResult records whether f's dump command is failing, given the result err of its backup. [IncludeUndumped] uses this
 // record to fall back to copying the database's files. Errors in writing the record are ignored, because the failing
 // backup is reported anyway.
-func NoteDump(u *config.User, f config.Folder, err error) {
+func RecordDumpResult(u *config.Settings, f config.Folder, err error) {
 	if file := failureFile(u, f); err == nil {
 		_ = os.Remove(file)
 	} else if errors.Is(err, ErrNoOutput) && !disk.Exists(file) {
@@ -171,12 +171,12 @@ func NoteDump(u *config.User, f config.Folder, err error) {
 	}
 }
 
-// CopyUndumped makes the backup of folder fall back to a database's raw files if there is no usable SQL dump. It does
-// so by removing the database's exclude patterns from o (see [WithoutDumped]).
+// IncludeUndumped makes the backup of folder fall back to a database's raw files if there is no usable SQL dump. It does
+// so by removing the database's exclude patterns from o (see [DumpedExcludes]).
 //
 // The fallback applies if repo has no dump, if dumps have been failing for over a day, or if the data directory no
 // longer holds a database.
-func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder string, o *backup.BackupOptions) {
+func IncludeUndumped(ctx context.Context, u *config.Settings, repo *backup.Repo, folder string, o *backup.BackupOptions) {
 	for _, f := range u.Folders {
 		patterns := dumpPatterns(folder, f)
 		if patterns == nil {
@@ -186,9 +186,9 @@ func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder
 		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
 		saved := slices.ContainsFunc(repo.Own(all), func(s *snapshot.Snapshot) bool { return s.Source == f.Name })
 		failure, err := os.Stat(failureFile(u, f))
-		failing := err == nil && time.Since(failure.ModTime()).Abs() > dumpPatience
-		if s, _ := Of(f); !saved || failing || !s.Exists() {
-			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool {
+		failing := err == nil && time.Since(failure.ModTime()).Abs() > dumpFailureGrace
+		if s, _ := ServerOf(f); !saved || failing || !s.Exists() {
+			o.AlwaysExclude = slices.DeleteFunc(slices.Clone(o.AlwaysExclude), func(p string) bool {
 				return slices.Contains(patterns, p)
 			})
 		}

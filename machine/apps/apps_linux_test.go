@@ -41,16 +41,16 @@ func TestPlantedServer(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			planted, _ := filepath.EvalSymlinks(t.TempDir())
 			testuser.Shell(t, planted, c.plant)
-			startSilentServer(t, planted, c.root)
-			if got := Find(t.Context(), func(dir string) bool { return dir == planted }); len(got) != c.want {
+			startUnresponsiveServer(t, planted, c.root)
+			if got := FindServers(t.Context(), func(dir string) bool { return dir == planted }); len(got) != c.want {
 				t.Errorf("found %+v", got)
 			}
 		})
 	}
 }
 
-// startSilentServer starts a process in dir that has the name of a server, but answers nobody. root is its root folder.
-func startSilentServer(t *testing.T, dir, root string) {
+// startUnresponsiveServer starts a process in dir that has the name of a server, but never responds. root is its root folder.
+func startUnresponsiveServer(t *testing.T, dir, root string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "python3", "-c", "import os, time; "+
 		"open('/proc/self/comm', 'w').write('postgres'); os.chroot('"+root+"'); print(flush=True); time.sleep(600)")
@@ -65,30 +65,30 @@ func startSilentServer(t *testing.T, dir, root string) {
 	}
 }
 
-// Both servers refuse coffer. The owner must learn of hers, but not of the cache of her mail program.
-func TestUndumpedNamesUnreachableServer(t *testing.T) {
+// Both servers refuse coffer. The owner must learn of their own, but not of a mail program's cache.
+func TestUndumpedReportsOfflineServer(t *testing.T) {
 	need.Root(t)
 	need.Programs(t, "python3")
 	home, _ := filepath.EvalSymlinks(t.TempDir())
 	for _, dir := range []string{"shop", ".local/share/mail"} {
 		testuser.Shell(t, home, "mkdir -p "+dir+"; touch "+dir+"/ibdata1")
-		startSilentServer(t, filepath.Join(home, dir), "/")
+		startUnresponsiveServer(t, filepath.Join(home, dir), "/")
 	}
 
-	got := Undumped(t.Context(), &config.User{Folders: []config.Folder{{Path: home}}})
+	got := Undumped(t.Context(), &config.Settings{Folders: []config.Folder{{Path: home}}})
 	if len(got) != 1 || got[0].Dir != filepath.Join(home, "shop") || got[0].Err == nil {
 		t.Errorf("found %+v", got)
 	}
 }
 
-// The user of a server cannot make backups leave out the files of others.
-func TestDumpLeavesOutOnlyItsServer(t *testing.T) {
+// The user of a server cannot make backups exclude the files of others.
+func TestDumpExcludesOnlyItsServer(t *testing.T) {
 	dir, _ := filepath.EvalSymlinks(t.TempDir())
 	testuser.Shell(t, dir, "mkdir bob 'bob\r'; touch bob/PG_VERSION 'bob\r/PG_VERSION'; ln -s bob db; ln -s bob db.sql; ln -s . link")
 	for _, name := range []string{"db", "bob\r"} {
-		m := &config.User{Folders: []config.Folder{{Path: filepath.Join(dir, name+".sql"), Command: []string{"sh", "-c", "pg_dumpall --clean --if-exists"}}}}
-		if got := WithoutDumped(m, filepath.Join(dir, "link")); ignore.New(got).Match("bob", true) || !ignore.New(got).Match(name, true) {
-			t.Errorf("%q leaves out %q", name, got)
+		m := &config.Settings{Folders: []config.Folder{{Path: filepath.Join(dir, name+".sql"), Command: []string{"sh", "-c", "pg_dumpall --clean --if-exists"}}}}
+		if got := DumpedExcludes(m, filepath.Join(dir, "link")); ignore.New(got).Match("bob", true) || !ignore.New(got).Match(name, true) {
+			t.Errorf("%q excludes %q", name, got)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestCommandHasOwnSession(t *testing.T) {
 
 // An app's folder counts as backed up only if a backup really has its files.
 func TestFolderContaining(t *testing.T) {
-	settings := &config.User{Folders: []config.Folder{
+	settings := &config.Settings{Folders: []config.Folder{
 		{Path: "/srv", Exclude: []string{"cache"}},
 		{Path: "/dumps", Command: []string{"true"}},
 		{Path: "/s3/photos", Bucket: "photos"},
@@ -153,11 +153,11 @@ func TestMountsOfContainer(t *testing.T) {
 func TestLoadMatchesDump(t *testing.T) {
 	for _, server := range []Server{{Kind: kinds[0], runAs: "anna"}, {Kind: kinds[1], Container: "shop"}} {
 		server.Dir = "/srv/db"
-		settings := &config.User{Folders: []config.Folder{server.Dump()}}
+		settings := &config.Settings{Folders: []config.Folder{server.Dump()}}
 		if !hasDump(settings, "/srv/db") || hasDump(settings, "/srv") {
 			t.Errorf("%+v is not the dump of exactly this server", settings.Folders)
 		}
-		found, ok := Of(server.Dump())
+		found, ok := ServerOf(server.Dump())
 		if !ok || found.client != server.client || found.runAs != server.runAs || found.Container != server.Container {
 			t.Errorf("got %+v, %v; want %+v", found, ok, server)
 		}
@@ -179,7 +179,7 @@ func TestRestoreTestResults(t *testing.T) {
 		t.Errorf("got %d tables, %v", tables, err)
 	}
 	_, err := restoreTest("echo 'ERROR: no pies' >errors; refused", 11)
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no pies") {
+	if !errors.Is(err, ErrDumpRejected) || !strings.Contains(err.Error(), "no pies") {
 		t.Errorf("after a refusal: %v", err)
 	}
 	for _, failure := range []string{
@@ -188,14 +188,14 @@ func TestRestoreTestResults(t *testing.T) {
 		"ERROR 1114 (HY000) at line 9: The table pies is full",
 		"ERROR:  could not extend file: No space left on device",
 	} {
-		if _, err := restoreTest("echo '"+failure+"' >errors; refused", 11); err == nil || errors.Is(err, ErrRefused) {
+		if _, err := restoreTest("echo '"+failure+"' >errors; refused", 11); err == nil || errors.Is(err, ErrDumpRejected) {
 			t.Errorf("after %q: %v", failure, err)
 		}
 	}
-	if _, err := restoreTest("wc -l", 1<<60); err == nil || errors.Is(err, ErrRefused) {
+	if _, err := restoreTest("wc -l", 1<<60); err == nil || errors.Is(err, ErrDumpRejected) {
 		t.Errorf("without room: %v", err)
 	}
-	if _, err := restoreTest("", 11); err == nil || errors.Is(err, ErrRefused) {
+	if _, err := restoreTest("", 11); err == nil || errors.Is(err, ErrDumpRejected) {
 		t.Errorf("without a script: %v", err)
 	}
 }
@@ -211,7 +211,7 @@ func TestNoRestoreTestWithoutSandbox(t *testing.T) {
 
 	server := Server{Kind: kinds[1], runAs: me.Username}
 	_, err = server.RestoreTest(t.Context(), strings.NewReader("select 1;"), 9)
-	if err == nil || errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "install bubblewrap") {
+	if err == nil || errors.Is(err, ErrDumpRejected) || !strings.Contains(err.Error(), "install bubblewrap") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"coffer/internal/config"
 )
 
-// stopTime is how long a command may still run after SIGTERM, before it is killed.
-const stopTime = 10 * time.Second
+// stopTimeout is how long a command may still run after SIGTERM, before it is killed.
+const stopTimeout = 10 * time.Second
 
 // RunShell runs a configured command line in a shell as username ("" for the current user), with a timeout of one
 // hour. Errors omit the command line because it may contain a password.
@@ -48,7 +48,7 @@ func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 	defer out.Close()
 
 	running.Go(func() {
-		var printed Output
+		var printed OutputChecker
 		err := run(ctx, f.User, f.Command, nil, io.MultiWriter(in, &printed))
 		if err = cmp.Or(err, printed.Err()); err != nil {
 			err = fmt.Errorf("%w, because %s failed: %w", ErrNoOutput, f.Command[0], err)
@@ -58,9 +58,9 @@ func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 	return read(out)
 }
 
-// run runs a command as a user, for at most commandTime. Its error includes the end of the standard error output.
+// run runs a command as a user, for at most commandTimeout. Its error includes the end of the standard error output.
 func run(ctx context.Context, username string, args []string, in io.Reader, out io.Writer) error {
-	ctx, cancel := context.WithTimeout(ctx, commandTime)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	return runUnlimited(ctx, username, args, in, out)
 }
@@ -72,7 +72,7 @@ func runUnlimited(ctx context.Context, username string, args []string, in io.Rea
 		return err
 	}
 
-	stderr := tail{most: 1000}
+	stderr := tail{limit: 1000}
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Stderr = &stderr
@@ -119,7 +119,7 @@ func prepareUnit(ctx context.Context, username string, args []string) (*exec.Cmd
 
 	wrapped := []string{
 		"systemd-run", manager, "--quiet", "--pipe", "--wait", "--collect", "--unit=" + unit,
-		"--property=TimeoutStopSec=" + stopTime.String(),
+		"--property=TimeoutStopSec=" + stopTimeout.String(),
 
 		// The journal shows the description. Its default is the command line, which may contain a password.
 		"--description=Command from coffer's settings",
@@ -142,14 +142,14 @@ func prepareUnit(ctx context.Context, username string, args []string) (*exec.Cmd
 	// systemd-run does not forward signals to its unit.
 	cmd.Cancel = func() error {
 		signalErr := cmd.Process.Signal(syscall.SIGTERM)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*stopTime)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*stopTimeout)
 		defer cancel()
 		return errors.Join(signalErr, exec.CommandContext(ctx, "systemctl", manager, "stop", unit).Run())
 	}
 	return cmd, nil
 }
 
-// stoppable returns a command that gets SIGTERM when ctx is done. If the command does not then exit within stopTime,
+// stoppable returns a command that gets SIGTERM when ctx is done. If the command does not then exit within stopTimeout,
 // it is killed.
 func stoppable(ctx context.Context, args, env []string) (*exec.Cmd, error) {
 	path, err := exec.LookPath(args[0])
@@ -159,19 +159,19 @@ func stoppable(ctx context.Context, args, env []string) (*exec.Cmd, error) {
 	cmd := exec.CommandContext(ctx, path, args[1:]...)
 	cmd.Env = env
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = stopTime
+	cmd.WaitDelay = stopTimeout
 	return cmd, nil
 }
 
 // tail keeps the last bytes that a command writes.
 type tail struct {
-	data []byte
-	most int
+	data  []byte
+	limit int
 }
 
 func (t *tail) Write(p []byte) (int, error) {
 	t.data = append(t.data, p...)
-	t.data = t.data[max(len(t.data)-t.most, 0):]
+	t.data = t.data[max(len(t.data)-t.limit, 0):]
 	return len(p), nil
 }
 
@@ -183,15 +183,15 @@ func (t *tail) text() string {
 	return ""
 }
 
-// commandTime is the timeout for configured commands.
-const commandTime = time.Hour
+// commandTimeout is the timeout for configured commands.
+const commandTimeout = time.Hour
 
 // TryCommand runs f's command without saving anything, and returns the size of its output and how long it took.
 func TryCommand(ctx context.Context, f config.Folder) (size int64, took time.Duration, err error) {
-	began := time.Now()
+	start := time.Now()
 	err = ReadOutput(ctx, f, func(out io.Reader) error {
 		size, err = io.Copy(io.Discard, out)
 		return err
 	})
-	return size, time.Since(began), err
+	return size, time.Since(start), err
 }

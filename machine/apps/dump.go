@@ -5,19 +5,19 @@ import (
 	"errors"
 )
 
-// marks are the comments with which dumps begin and end.
-var marks = []struct{ begin, end string }{
+// dumpMarkers are the comments with which dumps begin and end.
+var dumpMarkers = []struct{ begin, end string }{
 	{"-- PostgreSQL database dump\n", "-- PostgreSQL database dump complete"},
 	{"-- PostgreSQL database cluster dump\n", "-- PostgreSQL database cluster dump complete"},
 	{"-- MariaDB dump ", "-- Dump completed"},
 	{"-- MySQL dump ", "-- Dump completed"},
 }
 
-// Output is a writer that checks whether a command's output is complete.
-type Output struct{ head, tail []byte }
+// OutputChecker is a writer that checks whether a command's output is complete.
+type OutputChecker struct{ head, tail []byte }
 
 // Write implements [io.Writer].
-func (o *Output) Write(p []byte) (int, error) {
+func (o *OutputChecker) Write(p []byte) (int, error) {
 	const head, tail = 100, 300 // bytes that contain the marks
 	o.head = append(o.head, p[:min(len(p), head-len(o.head))]...)
 	o.tail = append(o.tail, p[max(len(p)-tail, 0):]...)
@@ -27,11 +27,11 @@ func (o *Output) Write(p []byte) (int, error) {
 
 // Err returns an error if the output is empty or has a dump header without the matching trailer. psql would load such
 // a truncated dump and report success.
-func (o *Output) Err() error {
+func (o *OutputChecker) Err() error {
 	if len(o.head) == 0 {
 		return errors.New("it printed nothing")
 	}
-	for _, m := range marks {
+	for _, m := range dumpMarkers {
 		if bytes.Contains(o.head, []byte(m.begin)) && !bytes.Contains(o.tail, []byte(m.end)) {
 			return errors.New("its dump is truncated")
 		}

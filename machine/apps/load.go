@@ -52,9 +52,9 @@ func (s Server) Identify(ctx context.Context) (name string, other bool, err erro
 // The client can neither read files nor run commands for the dump, but the server executes all of it as a superuser.
 func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
 	// A dump starts by deleting data, so first make sure that all of it is readable.
-	var whole Output
-	_, err := io.Copy(&whole, io.NewSectionReader(dump, 0, dump.Size()))
-	if err = cmp.Or(err, whole.Err()); err != nil {
+	var checker OutputChecker
+	_, err := io.Copy(&checker, io.NewSectionReader(dump, 0, dump.Size()))
+	if err = cmp.Or(err, checker.Err()); err != nil {
 		return fmt.Errorf("reading the dump: %w", err)
 	}
 
@@ -62,7 +62,7 @@ func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
 	client := s.command(s.client + " --skip-force --max-allowed-packet=1G")
 	var replacements map[string]string
 	if s.testScript == postgresScript {
-		if !bytes.HasPrefix(whole.head, []byte(restrictedHeader)) {
+		if !bytes.HasPrefix(checker.head, []byte(restrictedHeader)) {
 			return ErrUnrestricted
 		}
 		if runAs, client, err = s.confinedPsql(ctx); err != nil {
@@ -93,7 +93,7 @@ func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
 // [Server.Load], it does not confine psql.
 func (s Server) ClientLine() string {
 	// The line is shown to the user, who may have added a password to the settings.
-	if strings.Contains(s.variables, "PGPASSWORD") {
+	if strings.Contains(s.env, "PGPASSWORD") {
 		return "psql"
 	}
 
@@ -142,16 +142,16 @@ func (s Server) confinedPsql(ctx context.Context) (runAs string, args []string, 
 var serverError = regexp.MustCompile(`ERROR(:| \d+).*`)
 
 const (
-	// otherClients prints the databases that other programs use.
-	otherClients = `select string_agg(distinct datname, ', ') from pg_stat_activity
+	// otherClientsQuery prints the databases that other programs use.
+	otherClientsQuery = `select string_agg(distinct datname, ', ') from pg_stat_activity
 		where backend_type = 'client backend' and application_name <> 'coffer';`
 
-	// roleStatements prints the lines with which a dump would recreate the existing roles.
-	roleStatements = `select format(E'DROP ROLE IF EXISTS %I;\nCREATE ROLE %1$I;', rolname) from pg_roles
+	// roleStatementsQuery prints the lines with which a dump would recreate the existing roles.
+	roleStatementsQuery = `select format(E'DROP ROLE IF EXISTS %I;\nCREATE ROLE %1$I;', rolname) from pg_roles
 		where rolname !~ '[[:cntrl:]]';`
 
-	// templateNames prints the names of template databases, as a dump writes them.
-	templateNames = `select quote_ident(datname) from pg_database where datistemplate and datname !~ '[[:cntrl:]]';`
+	// templateNamesQuery prints the names of template databases, as a dump writes them.
+	templateNamesQuery = `select quote_ident(datname) from pg_database where datistemplate and datname !~ '[[:cntrl:]]';`
 
 	earthdistance = "CREATE EXTENSION IF NOT EXISTS earthdistance WITH SCHEMA public;"
 )
@@ -164,7 +164,7 @@ var replacementsInDatabases = map[string]string{earthdistance + "\n": earthdista
 // each line that would otherwise fail. It returns an error if other clients are connected, because the dump drops and
 // recreates the databases.
 func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) {
-	inUse, err := s.query(ctx, otherClients)
+	inUse, err := s.query(ctx, otherClientsQuery)
 	if err != nil {
 		return nil, fmt.Errorf("listing the server's clients: %w", err)
 	}
@@ -179,7 +179,7 @@ func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) 
 	}
 
 	// A template cannot be dropped.
-	templates, err := s.query(ctx, templateNames)
+	templates, err := s.query(ctx, templateNamesQuery)
 	if err != nil {
 		return nil, fmt.Errorf("listing the server's templates: %w", err)
 	}
@@ -190,7 +190,7 @@ func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) 
 
 	// Neither the current role nor the owner of another database can be dropped. The dump sets their attributes
 	// anyway.
-	roles, err := s.query(ctx, roleStatements)
+	roles, err := s.query(ctx, roleStatementsQuery)
 	if err != nil {
 		return nil, fmt.Errorf("listing the server's roles: %w", err)
 	}

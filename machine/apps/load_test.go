@@ -26,7 +26,7 @@ func TestFunctionsAreNotChanged(t *testing.T) {
 	}
 }
 
-func TestCutDumpIsNotLoaded(t *testing.T) {
+func TestTruncatedDumpIsNotLoaded(t *testing.T) {
 	dump := strings.NewReader("-- MariaDB dump 10\nDROP TABLE a;\n")
 	err := Server{Kind: &Kind{client: "false"}}.Load(t.Context(), io.NewSectionReader(dump, 0, dump.Size()))
 	if err == nil || errors.Is(err, ErrPartlyLoaded) {
@@ -35,7 +35,7 @@ func TestCutDumpIsNotLoaded(t *testing.T) {
 }
 
 func TestClientLineHasNoPassword(t *testing.T) {
-	if line := (Server{Kind: kinds[0], variables: "PGPASSWORD=secret "}).ClientLine(); strings.Contains(line, "secret") {
+	if line := (Server{Kind: kinds[0], env: "PGPASSWORD=secret "}).ClientLine(); strings.Contains(line, "secret") {
 		t.Error(line)
 	}
 }

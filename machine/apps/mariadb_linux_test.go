@@ -26,7 +26,7 @@ func startMariaDB(t *testing.T) (*testuser.Machine, Server) {
 	const options = " --no-defaults --datadir=$HOME/server/db --tmpdir=$HOME/server --innodb-log-file-size=4M"
 	m.Sh("chmod 755 . ..; install -d -o mysql server; " + as + "mariadb-install-db" + options + " --skip-test-db")
 	m.Start("bash", "-c", "exec "+as+"/usr/sbin/mariadbd"+options+" --socket=$HOME/server/socket --skip-networking")
-	m.Shows(0, "", "mariadb", "-e", "select 1")
+	m.WaitForOutput(0, "", "mariadb", "-e", "select 1")
 	m.Sh(`mariadb -e "create database shop; create table shop.t (line text);
 		create user shop@localhost identified by 'shop'; grant all on shop.* to shop@localhost"`)
 	return m, Server{Kind: kinds[1], Dir: m.Path("server/db")}
@@ -82,7 +82,7 @@ func TestHostileMariaDBUser(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "planted") || m.Succeeds("test", "-e", "server/db/planted") {
 			t.Errorf("the dump reached the real server's directory: %v", err)
 		}
-		if errors.Is(err, ErrRefused) {
+		if errors.Is(err, ErrDumpRejected) {
 			t.Errorf("a folder that the sandbox lacks counts as damage: %v", err)
 		}
 	})
@@ -103,7 +103,7 @@ func TestHostileMariaDBUser(t *testing.T) {
 
 		var found []Server
 		testuser.Eventually(t, "both processes are found", func() bool {
-			found = Find(t.Context(), func(dir string) bool { return strings.HasPrefix(dir, m.Home+"/") })
+			found = FindServers(t.Context(), func(dir string) bool { return strings.HasPrefix(dir, m.Home+"/") })
 			return len(found) == 2
 		})
 		for _, s := range found {

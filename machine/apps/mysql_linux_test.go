@@ -24,10 +24,10 @@ func TestMySQL(t *testing.T) {
 	mysqld := bin + "/mysqld --no-defaults --user=$(id -un) --datadir=$HOME/db --innodb-redo-log-capacity=8M "
 	m.Sh(mysqld + "--initialize-insecure")
 	m.Start("bash", "-c", "exec "+mysqld+"--skip-networking --mysqlx=off --socket=$MYSQL_UNIX_PORT --gtid-mode=on --enforce-gtid-consistency")
-	m.Shows(0, "", "bash", "-c", "mysql -u root -e 'select 1'")
+	m.WaitForOutput(0, "", "bash", "-c", "mysql -u root -e 'select 1'")
 	m.Sh("mysql -u root -e 'create database shop; create table shop.t(i int primary key); insert into shop.t values (1), (2)'")
 
-	servers := Find(t.Context(), func(dir string) bool { return sameFile(dir, m.Path("db")) })
+	servers := FindServers(t.Context(), func(dir string) bool { return sameFile(dir, m.Path("db")) })
 	if len(servers) != 1 || servers[0].Name != "MySQL" || servers[0].Err != nil {
 		t.Fatalf("found %+v", servers)
 	}
@@ -53,7 +53,7 @@ func TestMySQL(t *testing.T) {
 
 	// A server that refuses the login keeps its name, and the error comes from its own client.
 	m.Sh(`mysql -u root -e "alter user root@localhost identified by 'horse'"`)
-	servers = Find(t.Context(), func(dir string) bool { return sameFile(dir, m.Path("db")) })
+	servers = FindServers(t.Context(), func(dir string) bool { return sameFile(dir, m.Path("db")) })
 	if len(servers) != 1 || servers[0].Name != "MySQL" || !strings.Contains(fmt.Sprint(servers[0].Err), "Access denied") {
 		t.Errorf("with a password, found %+v", servers)
 	}

@@ -35,12 +35,12 @@ func TestHostileDumpIsConfined(t *testing.T) {
 	as := "setpriv --pdeathsig KILL --reuid postgres --regid postgres --clear-groups env " + variables + bin[0] + "/"
 	m.Sh("chmod 755 . ..; install -d -o postgres server; " + as + "initdb -D server/db --no-sync")
 	m.Start("bash", "-c", "exec "+as+"postgres -D server/db -c listen_addresses= -c fsync=off -k "+dir)
-	m.Shows(0, "", "bash", "-c", as+"pg_isready")
+	m.WaitForOutput(0, "", "bash", "-c", as+"pg_isready")
 
 	pid := strings.TrimSpace(m.Sh("head -1 server/db/postmaster.pid"))
 	m.Write("attack.sql", strings.NewReplacer("DIR", dir, "PID", pid).Replace(hostileTable))
 	m.Sh(as + "psql -v ON_ERROR_STOP=1 <attack.sql")
-	server := Server{Kind: kinds[0], runAs: "postgres", variables: variables}
+	server := Server{Kind: kinds[0], runAs: "postgres", env: variables}
 	dump := m.Sh(as + server.dump)
 
 	// The second table proves that the attack ran.

@@ -28,17 +28,17 @@ var (
 //go:embed sandbox.sh
 var sandboxScript string
 
-// ErrRefused means that an empty server could not load a dump.
-var ErrRefused = errors.New("an empty server rejected the dump")
+// ErrDumpRejected means that an empty server could not load a dump.
+var ErrDumpRejected = errors.New("an empty server rejected the dump")
 
-// notTheDump matches the errors that say nothing about a dump, because the temporary server has died, has run out of
+// environmentError matches the errors that say nothing about a dump, because the temporary server has died, has run out of
 // space or memory, or lacks a file that the real server has.
-var notTheDump = regexp.MustCompile(`(?i)ERROR 20\d\d |no space left|quota exceeded|is full|disk full|out of memory|` +
+var environmentError = regexp.MustCompile(`(?i)ERROR 20\d\d |no space left|quota exceeded|is full|disk full|out of memory|` +
 	`no such file or directory|read-only file system`)
 
 // RestoreTest tests a dump of size bytes by loading it into a new, empty server, and returns the number of tables. It
 // uses the installed binaries in a sandbox, or the server's container image with networking disabled, and loads nothing
-// if neither is available. Only [ErrRefused] indicates a problem with the dump itself.
+// if neither is available. Only [ErrDumpRejected] indicates a problem with the dump itself.
 func (s Server) RestoreTest(ctx context.Context, dump io.Reader, size int64) (tables int, err error) {
 	if s.testScript == "" {
 		return 0, fmt.Errorf("coffer cannot start %s", s.Name)
@@ -75,10 +75,10 @@ func (s Server) RestoreTest(ctx context.Context, dump io.Reader, size int64) (ta
 	switch {
 	case refused && why == "":
 		return 0, errors.New("the client of the temporary server has failed without an SQL error")
-	case refused && notTheDump.MatchString(why):
+	case refused && environmentError.MatchString(why):
 		return 0, fmt.Errorf("the temporary server has failed:%s", why)
 	case refused:
-		return 0, fmt.Errorf("%w:%s", ErrRefused, why)
+		return 0, fmt.Errorf("%w:%s", ErrDumpRejected, why)
 	case err != nil:
 		return 0, err
 	}

@@ -19,11 +19,11 @@ import (
 // Kind describes a type of database server. Its commands are shell fragments.
 type Kind struct {
 	Name       string
-	mark       string // a file in the folder of each server
-	login      string // variables for the commands in a container of the official image
+	markerFile string // a file in the folder of each server
+	loginEnv   string // variables for the commands in a container of the official image
 	dump       string // prints all databases
 	client     string // runs the SQL on its standard input
-	terse      string // options with which client prints only values
+	terseFlags string // options with which client prints only values
 	dirQuery   string // SQL that prints the folder of the server
 	serverUser string // of a server in a container
 	program    string // of a restore test; its location shows where the server is installed
@@ -40,8 +40,8 @@ const mysqlClient = " -u root --binary-mode --local-infile=0"
 // the dump. With "loose", MariaDB's mysqldump ignores the option.
 const withoutGTIDs = " --loose-set-gtid-purged=OFF"
 
-// whereMariaDB prints the data directory only for MariaDB, since a MySQL server also accepts MariaDB's client.
-const whereMariaDB = "select @@datadir from dual where version() like '%MariaDB%';"
+// mariaDBDirQuery prints the data directory only for MariaDB, since a MySQL server also accepts MariaDB's client.
+const mariaDBDirQuery = "select @@datadir from dual where version() like '%MariaDB%';"
 
 // kinds lists the servers that coffer can dump.
 var kinds = []*Kind{
@@ -49,7 +49,7 @@ var kinds = []*Kind{
 		"pg_dumpall --clean --if-exists", "PGAPPNAME=coffer psql -d postgres", " -wXAt", "show data_directory;",
 		"postgres", "initdb", postgresScript},
 	{"MariaDB", "ibdata1", `MYSQL_PWD="${MARIADB_ROOT_PASSWORD:-$MYSQL_ROOT_PASSWORD}" `,
-		"mariadb-dump" + mysqlDump, "mariadb" + mysqlClient, " -N", whereMariaDB,
+		"mariadb-dump" + mysqlDump, "mariadb" + mysqlClient, " -N", mariaDBDirQuery,
 		"mysql", "mariadb-install-db", mariaDBScript},
 	{"MySQL", "ibdata1", `MYSQL_PWD="$MYSQL_ROOT_PASSWORD" `,
 		"mysqldump" + mysqlDump + withoutGTIDs, "mysql" + mysqlClient, " -N", "select @@datadir;", "mysql", "", ""},
@@ -62,13 +62,13 @@ type Server struct {
 	Container string // "": it runs without Docker
 	Err       error  // why coffer cannot reach it
 	runAs     string
-	variables string // for its commands
+	env       string // for its commands
 }
 
 // command returns the argument list that runs the shell command line with the server's environment variables, inside
 // its container if it has one.
 func (s Server) command(line string) []string {
-	args := []string{"sh", "-c", s.variables + line}
+	args := []string{"sh", "-c", s.env + line}
 	if s.Container != "" {
 		return append([]string{"docker", "exec", "-i", s.Container}, args...)
 	}
@@ -77,7 +77,7 @@ func (s Server) command(line string) []string {
 
 // query runs SQL on the server, and returns the values that it prints.
 func (s Server) query(ctx context.Context, sql string) (string, error) {
-	return output(ctx, s.runAs, strings.NewReader(sql), s.command(s.client+s.terse)...)
+	return output(ctx, s.runAs, strings.NewReader(sql), s.command(s.client+s.terseFlags)...)
 }
 
 // unprivilegedUser returns the user for a program that must not run as root: the one who dumps the server, or else the
@@ -94,9 +94,9 @@ func (s Server) Dump() config.Folder {
 	return config.Folder{Path: s.Dir + ".sql", Command: s.command(s.dump), User: s.runAs}
 }
 
-// Of is the inverse of [Server.Dump]: it reconstructs a database server from f, the configured source that dumps it.
+// ServerOf is the inverse of [Server.Dump]: it reconstructs a database server from f, the configured source that dumps it.
 // ok is false if f is not such a source.
-func Of(f config.Folder) (s Server, ok bool) {
+func ServerOf(f config.Folder) (s Server, ok bool) {
 	s.Dir = strings.TrimSuffix(f.Path, ".sql")
 	s.runAs = f.User
 
@@ -107,7 +107,7 @@ func Of(f config.Folder) (s Server, ok bool) {
 	}
 	for _, s.Kind = range kinds {
 		if len(f.Command) > 0 {
-			s.variables = strings.TrimSuffix(f.Command[len(f.Command)-1], s.dump)
+			s.env = strings.TrimSuffix(f.Command[len(f.Command)-1], s.dump)
 		}
 		if slices.Equal(f.Command, s.command(s.dump)) {
 			return s, true
@@ -134,14 +134,14 @@ func (s Server) inspectDir() (owner uint32, pidLines []string, ok bool) {
 	}
 	defer d.Close()
 	var dir, mark tree.Entry
-	ok = d.Stat(".", &dir) == nil && d.Stat(s.mark, &mark) == nil && mark.UID == dir.UID
+	ok = d.Stat(".", &dir) == nil && d.Stat(s.markerFile, &mark) == nil && mark.UID == dir.UID
 	b, _ := d.ReadSmall("postmaster.pid", 4096) // it may be a FIFO, or endless
 	return dir.UID, strings.Split(string(b), "\n"), ok
 }
 
-// Find returns the running servers whose data directory satisfies want. Because a server's working directory is its
-// data directory, Find inspects processes instead of walking the file system.
-func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
+// FindServers returns the running servers whose data directory satisfies want. Because a server's working directory is its
+// data directory, FindServers inspects processes instead of walking the file system.
+func FindServers(ctx context.Context, want func(dir string) bool) (all []Server) {
 	containers := sync.OnceValue(func() []Container {
 		all, _ := Containers(ctx) // most machines have no Docker
 		return all
@@ -171,7 +171,7 @@ func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
 		candidates = slices.DeleteFunc(candidates, func(s Server) bool {
 			return !sameFile(s.Dir, process+"/cwd") || !want(s.Dir)
 		})
-		if s := reach(ctx, name, dir, candidates); s.Kind != nil {
+		if s := connect(ctx, name, dir, candidates); s.Kind != nil {
 			all = append(all, s)
 		}
 	}
@@ -192,12 +192,12 @@ func mountedAt(containers []Container, dir string) (all []Server) {
 	return all
 }
 
-// reach finds a way to connect to a running database process, given its name and working directory. It tries each
+// connect finds a way to connect to a running database process, given its name and working directory. It tries each
 // database client on each candidate location, and returns the first combination that works.
 //
 // If all attempts fail, reach returns the first one, with Err set. The result's Kind is nil if no candidate contains
 // database files.
-func reach(ctx context.Context, name, dir string, candidates []Server) (first Server) {
+func connect(ctx context.Context, name, dir string, candidates []Server) (first Server) {
 	for _, s := range candidates {
 		for _, s.Kind = range kinds {
 			owner, pidLines, ok := s.inspectDir()
@@ -205,12 +205,12 @@ func reach(ctx context.Context, name, dir string, candidates []Server) (first Se
 				continue
 			}
 			if s.Container != "" {
-				s.variables = s.login
+				s.env = s.loginEnv
 			} else if len(pidLines) > 5 {
 				// PostgreSQL has written its port to pidLines[3], and the folder of its socket to pidLines[4]. With
 				// PGREQUIREPEER, no other user can answer while the server is stopped.
 				s.runAs = cmp.Or(osfs.UserName(owner), "nobody")
-				s.variables = "PGHOST=" + human.ShellWord(pidLines[4]) + " PGPORT=" + human.ShellWord(pidLines[3]) +
+				s.env = "PGHOST=" + human.ShellWord(pidLines[4]) + " PGPORT=" + human.ShellWord(pidLines[3]) +
 					" PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
 

@@ -27,19 +27,19 @@ func Bucket(ctx context.Context, t *machine.Target) problem.List {
 	versioned, rules, err := bucketSettings(ctx, t)
 	if err != nil {
 		f.Warn(KindBucket, advice.Do("Try again", action.ShowFullStatus), "the settings of %q could not be read: %v", t.Name, err)
-		f.About("unread")
+		f.SetSubject("unread")
 		f[0].Timing = problem.Timing{Transient: true, After: 3 * day, Once: true}
 		return f
 	}
 
 	switch {
 	case versioned && rules == nil:
-		f.Warn(KindBucket, advice.Say("coffer cannot see whether such a rule exists.").Then(addVersionRule(t)),
+		f.Warn(KindBucket, advice.Say("coffer cannot see whether such a rule exists.").Then(versionRuleHint(t)),
 			"%q keeps old versions, so deleted backups are billed until a lifecycle rule removes them", t.Name)
-		f.About("versions")
+		f.SetSubject("versions")
 	case versioned && !rules.ExpiresVersions:
-		f.Warn(KindBucket, addVersionRule(t), "%q keeps old versions forever, so deleting backups frees no space", t.Name)
-		f.About("versions")
+		f.Warn(KindBucket, versionRuleHint(t), "%q keeps old versions forever, so deleting backups frees no space", t.Name)
+		f.SetSubject("versions")
 	}
 	if rules == nil {
 		return f
@@ -51,17 +51,17 @@ func Bucket(ctx context.Context, t *machine.Target) problem.List {
 	if rules.Deletes {
 		err := fmt.Errorf("a lifecycle rule deletes objects at %q by age, which destroys new backups, too", t.Name)
 		f.Fail(KindBucket, err, advice.Say("Remove that rule at the provider. coffer deletes old backups itself.").Then(recheck))
-		f.About("deletes")
+		f.SetSubject("deletes")
 	}
 	if rules.Archive != "" {
 		err := fmt.Errorf("a lifecycle rule moves the backups at %q to %s, from which coffer cannot restore",
 			t.Name, rules.Archive)
 		f.Fail(KindBucket, err, instant)
-		f.About("archives")
+		f.SetSubject("archives")
 	}
 	if rules.ArchivesVersions {
 		f.Warn(KindBucket, instant, "a lifecycle rule archives old versions at %q, so coffer could not undo an attack", t.Name)
-		f.About("archives versions")
+		f.SetSubject("archives versions")
 	}
 	return f
 }
@@ -88,9 +88,9 @@ func bucketSettings(ctx context.Context, t *machine.Target) (versioned bool, rul
 	return versioned, rules, err
 }
 
-// addVersionRule returns advice to add an S3 lifecycle rule that expires noncurrent object versions in t's bucket.
+// versionRuleHint returns advice to add an S3 lifecycle rule that expires noncurrent object versions in t's bucket.
 // The advice includes the rule as JSON for the AWS CLI.
-func addVersionRule(t *machine.Target) advice.Hint {
+func versionRuleHint(t *machine.Target) advice.Hint {
 	at, _ := t.Location() // the settings have been checked
 	days := max(versionDays, t.Lock.Days)
 	rule := fmt.Sprintf(`{"ID": %q, "Status": "Enabled", "Filter": {"Prefix": %q}, `+

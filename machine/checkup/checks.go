@@ -21,58 +21,58 @@ import (
 
 // The kinds of problems that only this package reports.
 const (
-	KindBucket   problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
-	KindDiffered problem.Kind = "differed"   // a file has changed but kept its size and timestamp
-	KindDisk     problem.Kind = "disk"       // a target's disk is a poor place for backups
-	KindLock     problem.Kind = "lock"       // backups are not locked against deletion
-	KindObsolete problem.Kind = "obsolete"   // a setting no longer exists
-	KindReread   problem.Kind = "reread"     // rereading all unchanged files takes too long
-	KindSecrets  problem.Kind = "secrets"    // others can access a secret file
-	KindSpace    problem.Kind = "disk space" // there is little room for coffer's state or cache
-	KindSwap     problem.Kind = "swap"       // swap may not be encrypted
-	KindTarget   problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
+	KindBucket       problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
+	KindSilentChange problem.Kind = "differed"   // a file has changed but kept its size and timestamp
+	KindDisk         problem.Kind = "disk"       // a target's disk is a poor place for backups
+	KindLock         problem.Kind = "lock"       // backups are not locked against deletion
+	KindObsolete     problem.Kind = "obsolete"   // a setting no longer exists
+	KindReread       problem.Kind = "reread"     // rereading all unchanged files takes too long
+	KindSecrets      problem.Kind = "secrets"    // others can access a secret file
+	KindSpace        problem.Kind = "disk space" // there is little room for coffer's state or cache
+	KindSwap         problem.Kind = "swap"       // swap may not be encrypted
+	KindTarget       problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
 )
 
 // checks lists every check of the machine. To add one, add an entry here and write its function below. The status, the
 // web UI, the notifications and the metrics then show its problems.
 var checks = []check{
-	{general: "many files look encrypted, which may be ransomware", run: local(ransomware),
+	{anonymized: "many files look encrypted, which may be ransomware", run: nonBlocking(ransomware),
 		timing: problem.Timing{Urgent: true}},
-	{general: "many files were deleted", run: local(massDeletions),
+	{anonymized: "many files were deleted", run: nonBlocking(massDeletions),
 		timing: problem.Timing{Urgent: true, Once: true}},
-	{general: "a backup of your previous machine has not been restored", run: unrestored, every: time.Hour, input: knownSnapshots},
-	{general: "a disk is not mounted", run: local(missingDisks)},
-	{general: "some backups are damaged", run: eachTarget(damage)},
-	{general: "someone deleted backups", run: eachTarget(DeletedBackups)},
-	{general: "a target will soon be full", run: eachTarget(machine.Forecast),
-		timing: problem.Timing{Rarely: 14 * day}},
-	{general: "a backup disk may be failing and should be replaced", run: eachTarget(degraded),
+	{anonymized: "a backup of your previous computer has not been restored", run: unrestored, every: time.Hour, input: snapshotRevision},
+	{anonymized: "a disk is not mounted", run: nonBlocking(missingDisks)},
+	{anonymized: "some backups are damaged", run: eachTarget(damage)},
+	{anonymized: "someone deleted backups", run: eachTarget(DeletedBackups)},
+	{anonymized: "a target will soon be full", run: eachTarget(machine.Forecast),
+		timing: problem.Timing{MinReminderInterval: 14 * day}},
+	{anonymized: "a backup disk may be failing and should be replaced", run: eachTarget(degraded),
 		timing: problem.Timing{Urgent: true, Once: true}},
-	{general: "some backups have no parity", run: eachTarget(unprotected),
+	{anonymized: "some backups have no parity", run: eachTarget(unprotected),
 		timing: problem.Timing{Once: true}},
-	{general: "the key has not been replaced everywhere", run: local(Keys),
+	{anonymized: "the key has not been replaced everywhere", run: nonBlocking(Keys),
 		timing: problem.Timing{After: keyGrace}},
-	{general: "you need a new recovery sheet", run: local(sheet.Problems)},
-	{general: "a share is not backed up", run: local(shares),
+	{anonymized: "you need a new recovery sheet", run: nonBlocking(sheet.Problems)},
+	{anonymized: "a share is not backed up", run: nonBlocking(shares),
 		timing: problem.Timing{Once: true}},
-	{general: "some files are not backed up", run: local(omissions)},
-	{general: "commands need your approval", run: local(Unapproved)},
-	{general: "backups are not locked", run: local(Locks),
+	{anonymized: "some files are not backed up", run: nonBlocking(omissions)},
+	{anonymized: "commands need your approval", run: nonBlocking(Unapproved)},
+	{anonymized: "backups are not locked", run: nonBlocking(Locks),
 		timing: problem.Timing{After: day}},
-	{general: "a file changed but kept its size and timestamp", run: local(differed),
+	{anonymized: "a file changed but kept its size and timestamp", run: nonBlocking(silentlyChanged),
 		timing: problem.Timing{Once: true}},
-	{general: "a setting no longer exists", run: local(removedSettings),
+	{anonymized: "a setting no longer exists", run: nonBlocking(removedSettings),
 		timing: problem.Timing{After: day, Once: true}},
 
-	{general: "a target's disk is a poor place for backups", run: eachTarget(DiskRisk), scope: Local, every: day,
+	{anonymized: "a target's disk is a poor place for backups", run: eachTarget(DiskRisk), scope: Local, every: day,
 		timing: problem.Timing{After: day, Once: true}},
-	{general: "a database is not backed up as a dump", run: undumped, scope: Local, every: day,
-		timing: problem.Timing{Rarely: 30 * day}},
-	{general: "the vault needs attention", run: local(Vote), scope: Local, every: day, input: vaultUsed},
+	{anonymized: "a database is not backed up as a dump", run: undumped, scope: Local, every: day,
+		timing: problem.Timing{MinReminderInterval: 30 * day}},
+	{anonymized: "the vault needs attention", run: nonBlocking(VaultVote), scope: Local, every: day, input: vaultModTime},
 
-	{general: "a bucket's settings need attention", run: buckets, scope: Remote, every: day,
-		timing: problem.Timing{Rarely: 30 * day}},
-	{general: "the vault needs attention", run: worstOfVault, scope: background, every: time.Hour, input: vaultUsed},
+	{anonymized: "a bucket's settings need attention", run: buckets, scope: Remote, every: day,
+		timing: problem.Timing{MinReminderInterval: 30 * day}},
+	{anonymized: "the vault needs attention", run: worstVaultProblem, scope: background, every: time.Hour, input: vaultModTime},
 }
 
 // ransomware reports each open ransomware alert, which keeps the status bad until the user responds.
@@ -110,8 +110,8 @@ func massDeletions(m *machine.Machine) (found problem.List) {
 func damage(t *machine.Target) problem.List {
 	objects := 0
 	var noticed time.Time
-	for _, memory := range t.Repositories().Memories() {
-		if d := memory.Damage(); len(d.Objects) > 0 {
+	for _, state := range t.Repositories().LocalStates() {
+		if d := state.Damage(); len(d.Objects) > 0 {
 			objects += len(d.Objects)
 			noticed = d.Noticed
 		}
@@ -133,8 +133,8 @@ func damage(t *machine.Target) problem.List {
 func DeletedBackups(t *machine.Target) (found problem.List) {
 	var ids []string
 	var noticed time.Time
-	for _, memory := range t.Repositories().Memories() {
-		if more, at := memory.Deleted(); len(more) > 0 {
+	for _, state := range t.Repositories().LocalStates() {
+		if more, at := state.DeletedByOthers(); len(more) > 0 {
 			ids = append(ids, more...)
 			noticed = at
 		}
@@ -143,7 +143,7 @@ func DeletedBackups(t *machine.Target) (found problem.List) {
 		return nil
 	}
 
-	err := fmt.Errorf("someone deleted %s of this machine from %q (noticed %s)",
+	err := fmt.Errorf("someone deleted %s of this computer from %q (noticed %s)",
 		human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now()))
 	found.Fail(problem.BackupsDeleted, err, advice.Do("If you did not", action.Unforget).Do("Then", action.ReplaceKey).
 		Do("If you did", action.AcceptDeletion))
@@ -167,7 +167,7 @@ func unprotected(t *machine.Target) (found problem.List) {
 	return found
 }
 
-func shares(m *machine.Machine) problem.List { return machine.SharesLeftOut(m.Settings.Folders) }
+func shares(m *machine.Machine) problem.List { return machine.OmittedShares(m.Settings.Folders) }
 
 func omissions(m *machine.Machine) problem.List { return Omissions(m, m.Settings.Folders) }
 
@@ -178,8 +178,8 @@ func Omissions(m *machine.Machine, folders []config.Folder) (found problem.List)
 		for _, o := range m.Omissions(f) {
 			summary, reason, choices := o.Explain()
 			found = append(found, problem.Problem{
-				ID:     fmt.Sprintf("%s:%.4x", problem.LeftOut, sha256.Sum256([]byte(o.Path))),
-				Kind:   problem.LeftOut,
+				ID:     fmt.Sprintf("%s:%.4x", problem.Omission, sha256.Sum256([]byte(o.Path))),
+				Kind:   problem.Omission,
 				Folder: f.Name,
 				Hint:   choices,
 			}.WithReason(summary, reason))
@@ -201,13 +201,13 @@ func Unapproved(m *machine.Machine) (found problem.List) {
 
 // removedSettings warns of settings that an earlier version had, and that no longer have an effect.
 func removedSettings(m *machine.Machine) (found problem.List) {
-	for _, name := range m.Settings.Removed {
+	for _, name := range m.Settings.Obsolete {
 		fix := "Delete the line"
-		if renamed := config.NewName(name); renamed != "" {
+		if renamed := config.ReplacementFor(name); renamed != "" {
 			fix = "Rename it to " + renamed
 		}
 		found.Warn(KindObsolete, advice.Do(fix, action.EditSettings), "the setting %s no longer exists and is ignored", name)
-		found.About(name)
+		found.SetSubject(name)
 	}
 	return found
 }
@@ -217,7 +217,7 @@ func undumped(ctx context.Context, m *machine.Machine) (found problem.List) {
 	for _, s := range apps.Undumped(ctx, m.Settings) {
 		found.Warn(problem.Database, advice.Do("Save a dump", action.AddFolder.For(s.Dir).KeepSudo()),
 			"%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
-		found.About(s.Dir)
+		found.SetSubject(s.Dir)
 	}
 	return found
 }
@@ -227,14 +227,14 @@ func buckets(ctx context.Context, m *machine.Machine) problem.List {
 	return eachTarget(func(t *machine.Target) problem.List { return Bucket(ctx, t) })(ctx, m)
 }
 
-// vaultPatience is how long a vault server may be unreachable before that is a problem, because a laptop is often
+// vaultGrace is how long a vault server may be unreachable before that is a problem, because a laptop is often
 // offline.
-const vaultPatience = day
+const vaultGrace = day
 
-// worstOfVault checks the vault, and returns only its worst problem, since one cause often leads to several.
-func worstOfVault(ctx context.Context, m *machine.Machine) problem.List {
-	_, found := Vault(ctx, m, vaultPatience)
-	if err := sheet.NoteAnswers(m); err != nil {
+// worstVaultProblem checks the vault, and returns only its worst problem, since one cause often leads to several.
+func worstVaultProblem(ctx context.Context, m *machine.Machine) problem.List {
+	_, found := Vault(ctx, m, vaultGrace)
+	if err := sheet.RecordReachability(m); err != nil {
 		m.Log.Warn("cannot monitor the addresses on the card", zap.Error(err))
 	}
 

@@ -16,7 +16,7 @@ import (
 	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/test/testfiles"
@@ -27,7 +27,7 @@ import (
 func machineWithNAS(t *testing.T) (m *machine.Machine, dir string) {
 	dir = t.TempDir()
 	testfiles.Write(t, dir, "home/letter", "Dear Anna,")
-	settings := &config.User{
+	settings := &config.Settings{
 		StateDir: filepath.Join(dir, "state"),
 		CacheDir: filepath.Join(dir, "cache"),
 		Folders:  []config.Folder{{Path: filepath.Join(dir, "home")}},
@@ -42,26 +42,26 @@ func machineWithNAS(t *testing.T) (m *machine.Machine, dir string) {
 	return m, dir
 }
 
-// home is a machine that backs up the folder "home" to the targets "disk" and "nas".
-type home struct {
+// fixture is a machine that backs up the folder "home" to the targets "disk" and "nas".
+type fixture struct {
 	*machine.Machine
 	t      *testing.T
 	dir    string
 	checks Monitor
 }
 
-func newHome(t *testing.T) *home {
+func newFixture(t *testing.T) *fixture {
 	m, dir := machineWithNAS(t)
-	h := &home{Machine: m, t: t, dir: dir}
+	h := &fixture{Machine: m, t: t, dir: dir}
 	h.backUp()
 	return h
 }
 
-func (h *home) disk() *machine.Target { return h.Targets()[0] }
+func (h *fixture) disk() *machine.Target { return h.Targets()[0] }
 
-func (h *home) path(name string) string { return filepath.Join(h.dir, name) }
+func (h *fixture) path(name string) string { return filepath.Join(h.dir, name) }
 
-func (h *home) backUp() {
+func (h *fixture) backUp() {
 	h.t.Helper()
 	f := h.Settings.Folders[0]
 	_, _, err := h.disk().Backup(h.t.Context(), f, h.BackupOptions(f))
@@ -69,7 +69,7 @@ func (h *home) backUp() {
 }
 
 // edit changes the settings file and opens the machine again, like a new command.
-func (h *home) edit(change func(text string) string) {
+func (h *fixture) edit(change func(text string) string) {
 	h.t.Helper()
 	text, err := os.ReadFile(h.File)
 	testfiles.Must(h.t, err)
@@ -78,32 +78,32 @@ func (h *home) edit(change func(text string) string) {
 }
 
 // change is like edit for the parsed settings.
-func (h *home) change(change func(*config.User)) {
+func (h *fixture) change(change func(*config.Settings)) {
 	h.t.Helper()
 	testfiles.Must(h.t, config.Edit(h.File, change))
 	h.reopen()
 }
 
-func (h *home) reopen() {
+func (h *fixture) reopen() {
 	h.t.Helper()
 	var err error
 	h.Machine, err = machine.Open(h.File, machine.Options{})
 	testfiles.Must(h.t, err)
 }
 
-func (h *home) repo() *backup.Repo {
+func (h *fixture) repo() *backup.Repo {
 	h.t.Helper()
 	repo, err := h.disk().Repositories().Active(h.t.Context())
 	testfiles.Must(h.t, err)
 	return repo
 }
 
-func (h *home) update(change func(*machine.State)) { testfiles.Must(h.t, h.disk().Update(change)) }
+func (h *fixture) update(change func(*machine.State)) { testfiles.Must(h.t, h.disk().Update(change)) }
 
 // restore restores the folder from the backup with the given ID, or from the newest one.
-func (h *home) restore(id string, o history.RestoreOptions) history.Restored {
+func (h *fixture) restore(id string, o catalog.RestoreOptions) catalog.RestoreResult {
 	h.t.Helper()
-	all, err := history.Open(h.t.Context(), h.Machine, history.From{Until: id})
+	all, err := catalog.Open(h.t.Context(), h.Machine, catalog.Query{UntilID: id})
 	testfiles.Must(h.t, err)
 	o.Path = h.path("home")
 	restored, err := all.Restore(h.t.Context(), o)
@@ -112,46 +112,46 @@ func (h *home) restore(id string, o history.RestoreOptions) history.Restored {
 }
 
 // writeAlbum writes 60 files, each with the content that the callback returns for its number.
-func (h *home) writeAlbum(content func(i int) string) {
+func (h *fixture) writeAlbum(content func(i int) string) {
 	for i := range 60 {
 		testfiles.Write(h.t, h.dir, fmt.Sprintf("home/album/%d.txt", i), content(i))
 	}
 }
 
-func (h *home) saveAlbum() {
+func (h *fixture) saveAlbum() {
 	h.writeAlbum(func(i int) string { return strings.Repeat(fmt.Sprintln("Dear diary, page", i), 20) })
 	h.backUp()
 }
 
-func (h *home) deleteAlbum() {
+func (h *fixture) deleteAlbum() {
 	h.saveAlbum()
 	testfiles.Must(h.t, os.Rename(h.path("home/album"), h.path("trash")))
 	h.backUp()
 }
 
 // damagePhoto saves a photo, and then destroys a part of it on the disk beyond what parity can repair.
-func (h *home) damagePhoto() {
-	testfiles.Write(h.t, h.dir, "home/photo", noise(1, 300_000))
+func (h *fixture) damagePhoto() {
+	testfiles.Write(h.t, h.dir, "home/photo", randomText(1, 300_000))
 	h.backUp()
 	testuser.Shell(h.t, h.path("disk"), `rm -r repo/*/parity
 		dd if=/dev/zero of="$(ls -S repo/*/packs/*/* | head -1)" bs=100 seek=1500 count=1 conv=notrunc status=none`)
 	h.reopen()
 }
 
-func (h *home) check(o maintenance.CheckOptions) {
+func (h *fixture) check(o maintenance.CheckOptions) {
 	h.t.Helper()
 	_, err := h.repo().Check(h.t.Context(), o)
 	testfiles.Must(h.t, err)
 }
 
-func (h *home) repair() {
+func (h *fixture) repair() {
 	h.t.Helper()
 	_, err := h.repo().Repair(h.t.Context(), maintenance.RepairOptions{})
 	testfiles.Must(h.t, err)
 	h.check(maintenance.CheckOptions{})
 }
 
-func noise(seed byte, size int) string {
+func randomText(seed byte, size int) string {
 	data := make([]byte, size)
 	rand.NewChaCha8([32]byte{seed}).Read(data)
 	data[0] = 0xfe // no file format starts like this
@@ -159,7 +159,7 @@ func noise(seed byte, size int) string {
 }
 
 // find returns the problem of the given kind, or nil.
-func (h *home) find(kind problem.Kind) *problem.Problem {
+func (h *fixture) find(kind problem.Kind) *problem.Problem {
 	h.checks.Refresh(h.t.Context(), h.Machine, Local)
 	for _, p := range h.checks.Problems(h.Machine) {
 		if p.Kind == kind {
@@ -176,39 +176,39 @@ func TestProblemsComeAndGo(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind         problem.Kind
 		severity     problem.Severity
-		cause, solve func(h *home)
+		cause, solve func(h *fixture)
 	}{
 		"ransomware": {problem.Ransomware, problem.Error,
-			func(h *home) {
+			func(h *fixture) {
 				h.saveAlbum()
-				h.writeAlbum(func(i int) string { return noise(byte(i), 400) })
+				h.writeAlbum(func(i int) string { return randomText(byte(i), 400) })
 				h.backUp()
 			},
-			func(h *home) { h.restore(h.Alerts()[0].Before.ID, history.RestoreOptions{Exact: true}) },
+			func(h *fixture) { h.restore(h.Alerts()[0].Before.ID, catalog.RestoreOptions{Exact: true}) },
 		},
 		"deleted files are restored": {problem.MassDeletion, problem.Warning,
-			(*home).deleteAlbum,
-			func(h *home) { h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{Missing: true}) },
+			(*fixture).deleteAlbum,
+			func(h *fixture) { h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{Missing: true}) },
 		},
 		"the restore of deleted files is undone": {problem.MassDeletion, problem.Warning,
-			func(h *home) {
+			func(h *fixture) {
 				h.deleteAlbum()
 				testfiles.Write(h.t, h.dir, "home/album/0.txt", "a new page")
-				h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{Exact: true})
-				_, _, err := history.Undo(h.Machine, false)
+				h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{Exact: true})
+				_, _, err := catalog.Undo(h.Machine, false)
 				testfiles.Must(h.t, err)
 			},
-			func(h *home) { h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{}) },
+			func(h *fixture) { h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{}) },
 		},
 		"deleted files come back from the trash": {problem.MassDeletion, problem.Warning,
-			(*home).deleteAlbum,
-			func(h *home) {
+			(*fixture).deleteAlbum,
+			func(h *fixture) {
 				testfiles.Must(h.t, os.Rename(h.path("trash"), h.path("home/album")))
 				h.backUp()
 			},
 		},
 		"a check finds damage": {problem.Damage, problem.Error,
-			func(h *home) {
+			func(h *fixture) {
 				h.damagePhoto()
 				h.check(maintenance.CheckOptions{ReadData: true})
 
@@ -216,92 +216,92 @@ func TestProblemsComeAndGo(t *testing.T) {
 				h.reopen()
 				h.check(maintenance.CheckOptions{})
 			},
-			func(h *home) {
+			func(h *fixture) {
 				h.backUp()
 				h.repair()
 			},
 		},
 		"a restore meets damage": {problem.Damage, problem.Error,
-			func(h *home) {
+			func(h *fixture) {
 				h.damagePhoto()
-				h.restore("", history.RestoreOptions{To: h.path("out")})
+				h.restore("", catalog.RestoreOptions{To: h.path("out")})
 			},
-			func(h *home) {
+			func(h *fixture) {
 				h.backUp()
 				h.repair()
 			},
 		},
 		"a restore meets a damaged snapshot": {problem.Damage, problem.Error,
-			func(h *home) {
+			func(h *fixture) {
 				h.saveAlbum()
 				testuser.Shell(h.t, h.path("disk"), `rm -r repo/*/parity; echo damage > "$(ls repo/*/snapshots/* | head -1)"`)
 				testfiles.Must(h.t, os.RemoveAll(h.Settings.CacheDir))
 				h.reopen()
-				h.restore("", history.RestoreOptions{To: h.path("out")})
+				h.restore("", catalog.RestoreOptions{To: h.path("out")})
 			},
-			func(h *home) {
+			func(h *fixture) {
 				_, err := h.repo().Repair(h.t.Context(), maintenance.RepairOptions{GiveUp: true})
 				testfiles.Must(h.t, err)
 				h.check(maintenance.CheckOptions{})
 			},
 		},
 		"backups disappear": {problem.BackupsDeleted, problem.Error,
-			func(h *home) {
+			func(h *fixture) {
 				testuser.Shell(h.t, h.path("disk"), "rm -r repo/*/snapshots/* repo/*/parity")
 				h.backUp()
 			},
-			func(h *home) { h.repo().Accept() },
+			func(h *fixture) { h.repo().AcceptLoss() },
 		},
 		"filling up": {problem.FillingUp, problem.Warning,
-			func(h *home) {
+			func(h *fixture) {
 				h.update(func(s *machine.State) { s.Trend = machine.Trend{Used: 1 << 30, Last: machine.Sample{Free: 1 << 20}} })
 			},
-			(*home).backUp,
+			(*fixture).backUp,
 		},
 		"bad sectors": {problem.Degraded, problem.Warning,
-			func(h *home) { h.update(func(s *machine.State) { s.Repaired = time.Now().Unix() }) },
-			func(h *home) { h.update(func(s *machine.State) { s.Repaired -= int64(31 * day / time.Second) }) },
+			func(h *fixture) { h.update(func(s *machine.State) { s.RepairedAt = time.Now().Unix() }) },
+			func(h *fixture) { h.update(func(s *machine.State) { s.RepairedAt -= int64(31 * day / time.Second) }) },
 		},
 		"no parity": {problem.Unprotected, problem.Warning,
-			func(h *home) { h.update(func(s *machine.State) { s.Unprotected = 1000 }) },
-			func(h *home) {
+			func(h *fixture) { h.update(func(s *machine.State) { s.Unprotected = 1000 }) },
+			func(h *fixture) {
 				repos, err := h.disk().Repositories().Writable(h.t.Context())
 				testfiles.Must(h.t, err)
-				h.disk().Parity().Complete(h.t.Context(), repos, time.Minute)
+				h.disk().Parity().CatchUp(h.t.Context(), repos, time.Minute)
 			},
 		},
-		"a link leads out of the folder": {problem.LeftOut, problem.Error,
-			func(h *home) {
+		"a link leads out of the folder": {problem.Omission, problem.Error,
+			func(h *fixture) {
 				testfiles.Write(h.t, h.dir, "elsewhere/thesis", "Chapter 1")
 				testfiles.Must(h.t, os.Symlink(h.path("elsewhere"), h.path("home/Documents")))
 				h.backUp()
 			},
-			func(h *home) {
+			func(h *fixture) {
 				_, err := h.AcceptOmissions(h.path("home/Documents"), false)
 				testfiles.Must(h.t, err)
 				h.reopen()
 			},
 		},
 		"a new key is not in use": {problem.Key, problem.Warning,
-			func(h *home) {
+			func(h *fixture) {
 				_, err := h.Ring.Next()
 				testfiles.Must(h.t, err)
 			},
-			func(h *home) { testfiles.Must(h.t, h.Ring.DropNext()) },
+			func(h *fixture) { testfiles.Must(h.t, h.Ring.DropNext()) },
 		},
 		"unapproved commands": {problem.Unapproved, problem.Error,
-			func(h *home) {
-				h.change(func(u *config.User) { u.Folders[0].Before, u.Folders[0].Unapproved = "true", true })
+			func(h *fixture) {
+				h.change(func(u *config.Settings) { u.Folders[0].Before, u.Folders[0].Unapproved = "true", true })
 			},
-			func(h *home) { h.change(func(u *config.User) { u.Folders[0].Unapproved = false }) },
+			func(h *fixture) { h.change(func(u *config.Settings) { u.Folders[0].Unapproved = false }) },
 		},
 		"obsolete setting": {KindObsolete, problem.Warning,
-			func(h *home) { h.edit(func(text string) string { return oldSetting + text }) },
-			func(h *home) { h.edit(func(text string) string { return strings.TrimPrefix(text, oldSetting) }) },
+			func(h *fixture) { h.edit(func(text string) string { return oldSetting + text }) },
+			func(h *fixture) { h.edit(func(text string) string { return strings.TrimPrefix(text, oldSetting) }) },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := newHome(t)
+			h := newFixture(t)
 			if p := h.find(c.kind); p != nil {
 				t.Fatalf("at the start: %+v", p)
 			}
@@ -309,7 +309,7 @@ func TestProblemsComeAndGo(t *testing.T) {
 			// A new process must know what an earlier one has found.
 			c.cause(h)
 			h.reopen()
-			if p := h.find(c.kind); p == nil || p.Severity != c.severity || p.General == "" || len(p.Hint) == 0 {
+			if p := h.find(c.kind); p == nil || p.Severity != c.severity || p.Anonymized == "" || len(p.Hint) == 0 {
 				t.Fatalf("got %+v, want a problem of severity %v with advice", p, c.severity)
 			}
 
@@ -322,17 +322,17 @@ func TestProblemsComeAndGo(t *testing.T) {
 }
 
 func TestBackupSavesDamagedFilesAgain(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	h.damagePhoto()
-	if restored := h.restore("", history.RestoreOptions{To: h.path("before")}); len(restored.Failed) == 0 {
+	if restored := h.restore("", catalog.RestoreOptions{To: h.path("before")}); len(restored.Failed) == 0 {
 		t.Fatal("the photo is not damaged")
 	}
 
 	h.reopen()
 	h.backUp()
 	h.reopen()
-	h.restore("", history.RestoreOptions{To: h.path("after")})
-	if got, err := os.ReadFile(h.path("after/home/photo")); err != nil || string(got) != noise(1, 300_000) {
+	h.restore("", catalog.RestoreOptions{To: h.path("after")})
+	if got, err := os.ReadFile(h.path("after/home/photo")); err != nil || string(got) != randomText(1, 300_000) {
 		t.Errorf("the photo is not back: %v", err)
 	}
 	if h.find(problem.Damage) == nil {
@@ -342,16 +342,16 @@ func TestBackupSavesDamagedFilesAgain(t *testing.T) {
 
 // The snapshot stays pinned, because the restore may be undone.
 func TestRestoredDeletionKeepsItsPin(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	h.deleteAlbum()
-	h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{Missing: true})
+	h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{Missing: true})
 	if len(h.Pins(t.Context())) == 0 {
 		t.Error("the snapshot with the deleted files may expire")
 	}
 }
 
 func TestSlowChecksRunWhenDue(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	synctest.Test(t, func(t *testing.T) {
 		var found problem.List
 		runs := 0
@@ -360,7 +360,7 @@ func TestSlowChecksRunWhenDue(t *testing.T) {
 			return found
 		}
 		defer func(original []check) { checks = original }(checks)
-		checks = []check{{run: local(run), scope: Remote, every: day}}
+		checks = []check{{run: nonBlocking(run), scope: Remote, every: day}}
 
 		// after waits, runs the checks that are due, and compares the numbers of runs and problems.
 		after := func(wait time.Duration, wantRuns, wantProblems int) {

@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	maxSkew = 30 * time.Second // S3 refuses requests if the clocks differ by 15 minutes
-	minRoom = 500 << 20        // bytes
+	maxSkew      = 30 * time.Second // S3 refuses requests if the clocks differ by 15 minutes
+	minFreeSpace = 500 << 20        // bytes
 )
 
 // findings collects the results of checks.
@@ -43,14 +43,14 @@ type findings struct {
 func Diagnose(ctx context.Context, m *machine.Machine) problem.List {
 	f := &findings{Machine: m}
 	f.OK(problem.Settings, "%s is valid", m.File)
-	f.OK(problem.Key, "the key is on this machine")
+	f.OK(problem.Key, "the key is on this computer")
 	for _, t := range m.Targets() {
 		f.target(ctx, t)
 	}
 	_, found := Vault(ctx, m, 0)
-	f.List = slices.Concat(f.List, found, rounds(m))
+	f.List = slices.Concat(f.List, found, rereadPasses(m))
 	f.secrets()
-	f.room()
+	f.freeSpace()
 	f.swap("/proc/swaps")
 	return f.List
 }
@@ -73,22 +73,22 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	select {
 	case <-done:
 	case <-time.After(testTimeout + time.Second): // a network disk that hangs ignores ctx
-		f.Warn(KindTarget, advice.Say("check its connection"), "%q is not responding", t.Name)
+		f.Warn(KindTarget, advice.Say("check its connection"), "%q is offline", t.Name)
 		return
 	}
 
 	may := "write, read and delete there"
 	if errors.Is(err, machine.ErrCannotDelete) {
-		may = "write and read there, but another machine must free space"
+		may = "write and read there, but another computer must free space"
 		err = nil
 	}
 
 	switch {
 	case errors.Is(err, context.DeadlineExceeded) && t.Kind() == "folder":
-		f.Warn(KindTarget, advice.Say("check its connection"), "%q is not responding", t.Name)
+		f.Warn(KindTarget, advice.Say("check its connection"), "%q is offline", t.Name)
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
-		f.Warn(KindTarget, advice.Say("plug it in: the backup starts automatically").Say(report.StayUnplugged),
-			"%q is %s", t.Name, disk.Absence(disk.AnyLocked()))
+		f.Warn(KindTarget, advice.Say("plug it in: the backup starts automatically").Say(report.KeepUnpluggedAdvice),
+			"%q is %s", t.Name, disk.OfflineReason(disk.AnyLocked()))
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":
 		f.Warn(KindTarget, errhint.Of(err).Or(machine.MissingFolderHint(t.Name, t.Path)), "the folder of %q is missing",
 			t.Name)
@@ -161,14 +161,14 @@ func (f *findings) secrets() {
 	}
 }
 
-// room checks the free space for the state and the cache.
-func (f *findings) room() {
+// freeSpace checks the free space for the state and the cache.
+func (f *findings) freeSpace() {
 	for _, dir := range []string{f.Settings.StateDir, f.Settings.CacheDir} {
-		free, _, err := disk.Room(dir)
+		free, _, err := disk.Space(dir)
 		if err != nil {
 			continue // before the first backup, there is no cache
 		}
-		if free < minRoom {
+		if free < minFreeSpace {
 			f.Warn(KindSpace, nil, "%s has %s left", dir, human.Size(free))
 		}
 	}

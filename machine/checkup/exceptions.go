@@ -13,7 +13,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // missingDisks reports each disk inside a folder that the last backup found unmounted, until it is back or given up.
@@ -35,17 +35,17 @@ func missingDisks(m *machine.Machine) (found problem.List) {
 
 // unrestored reports the backups of a previous machine that the user has neither restored nor declined.
 func unrestored(ctx context.Context, m *machine.Machine) (found problem.List) {
-	all, err := history.FindUnrestored(ctx, m)
+	all, err := catalog.FindUnrestored(ctx, m)
 	if err != nil {
-		found.Warn(problem.Unrestored, nil, "coffer cannot tell whether all files of your previous machine are back: %v", err)
+		found.Warn(problem.Unrestored, nil, "coffer cannot tell whether all files of your previous computer are back: %v", err)
 	}
 
 	for _, u := range all {
 		p := problem.Problem{
-			ID:   fmt.Sprintf("%s:%.8s:%s", problem.Unrestored, u.Other.History, u.Path),
+			ID:   fmt.Sprintf("%s:%.8s:%s", problem.Unrestored, u.Other.MachineID, u.Path),
 			Kind: problem.Unrestored,
 			Text: describeUnrestored(u),
-			Hint: answers(u),
+			Hint: unrestoredHint(u),
 		}
 		if slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == u.Other.Source }) {
 			p.Folder = u.Other.Source
@@ -55,13 +55,13 @@ func unrestored(ctx context.Context, m *machine.Machine) (found problem.List) {
 	return found
 }
 
-func describeUnrestored(u history.Unrestored) string {
-	who := "Your previous machine has"
+func describeUnrestored(u catalog.Unrestored) string {
+	who := "Your previous computer has"
 	switch {
 	case u.Forked:
-		who = "A copy of this machine, or someone else with its key, has made"
-	case u.Running:
-		who = fmt.Sprintf("Your previous machine, %q, is still in use. It has", u.Other.Host)
+		who = "A copy of this computer, or someone else with its key, has made"
+	case u.StillRunning:
+		who = fmt.Sprintf("Your previous computer, %q, is still in use. It has", u.Other.Host)
 	}
 
 	text := fmt.Sprintf("%s a backup of %s on %q from %s that has not been restored completely.",
@@ -72,32 +72,32 @@ func describeUnrestored(u history.Unrestored) string {
 	return text
 }
 
-// answers returns what the user can do about u. The first step replaces no file.
-func answers(u history.Unrestored) advice.Hint {
+// unrestoredHint returns what the user can do about u. The first step replaces no file.
+func unrestoredHint(u catalog.Unrestored) advice.Hint {
 	name := config.FolderName(u.Path)
 	var from action.Options
-	if u.Running {
-		from = action.Options{action.From(history.LongName(u.Other.Snapshot))}
+	if u.StillRunning {
+		from = action.Options{action.From(catalog.LongName(u.Other.Snapshot))}
 	}
 
 	fill := "Get the files that are missing here"
-	if u.Clean != nil {
+	if u.LastClean != nil {
 		fill += ", as they were before that"
 	}
-	hint := advice.Do(fill, action.FillUnrestored.For(name, u.Fill().ID).With(from...)).
-		Do("Or restore all of it, which sets differing files aside", action.RestoreBackup.For(name, u.Fill().ID).With(from...)).
-		Do("If you do not need it", action.IgnoreUnrestored.For(name))
-	if u.Running {
-		hint = hint.Do("If both machines stay in use", action.KeepBothMachines)
+	hint := advice.Do(fill, action.RestoreUnrestored.For(name, u.FillSource().ID).With(from...)).
+		Do("Or restore all of it, which sets differing files aside", action.RestoreBackup.For(name, u.FillSource().ID).With(from...)).
+		Do("If you do not need it", action.DismissUnrestored.For(name))
+	if u.StillRunning {
+		hint = hint.Do("If both computers stay in use", action.DismissBothInUse)
 	}
 	return hint
 }
 
-// knownSnapshots changes whenever the result of [unrestored] may.
-func knownSnapshots(m *machine.Machine) any {
+// snapshotRevision changes whenever the result of [unrestored] may.
+func snapshotRevision(m *machine.Machine) any {
 	type input struct {
 		machine  *machine.Machine
 		revision string
 	}
-	return input{m, m.Memory().Revision()}
+	return input{m, m.LocalState().Revision()}
 }

@@ -25,13 +25,13 @@ func Locks(m *machine.Machine) (f problem.List) {
 		day := human.Day(until, time.Now())
 		switch {
 		case !known:
-			f.Warn(KindLock, lockNow(t), "%s: coffer has not confirmed yet that the backups are locked", t.Name)
+			f.Warn(KindLock, renewLocksHint(t), "%s: coffer has not confirmed yet that the backups are locked", t.Name)
 		case until.IsZero():
-			f.Fail(KindLock, fmt.Errorf("%s: some backups could not be locked", t.Name), lockNow(t))
+			f.Fail(KindLock, fmt.Errorf("%s: some backups could not be locked", t.Name), renewLocksHint(t))
 		case until.Before(time.Now()):
-			f.Fail(KindLock, fmt.Errorf("%s: the locks were not renewed, and began to expire %s", t.Name, day), lockNow(t))
+			f.Fail(KindLock, fmt.Errorf("%s: the locks were not renewed, and began to expire %s", t.Name, day), renewLocksHint(t))
 		case endsSoon(t, until):
-			f.Fail(KindLock, fmt.Errorf("%s: the locks are not being renewed, and last only until %s", t.Name, day), lockNow(t))
+			f.Fail(KindLock, fmt.Errorf("%s: the locks are not being renewed, and last only until %s", t.Name, day), renewLocksHint(t))
 		case t.Lock.Mode == "governance":
 			f.OK(KindLock, "%s: the backups are locked until %s, in a mode that some access keys can bypass", t.Name, day)
 		default:
@@ -47,7 +47,7 @@ func endsSoon(t *machine.Target, until time.Time) bool {
 	return time.Until(until) < time.Duration(t.Lock.Days)*6*time.Hour
 }
 
-func lockNow(t *machine.Target) advice.Hint {
+func renewLocksHint(t *machine.Target) advice.Hint {
 	return advice.Do("The service renews locks when it prunes. To do it now",
 		action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days)))
 }
@@ -69,13 +69,13 @@ func (f *findings) immutability(ctx context.Context, t *machine.Target) {
 	locked := t.Lock.Mode != ""
 	switch {
 	case locked && canDestroy:
-		err := fmt.Errorf("%s: this machine's access key can bypass the lock, so malware could destroy the backups", t.Name)
+		err := fmt.Errorf("%s: this computer's access key can bypass the lock, so malware could destroy the backups", t.Name)
 		f.Fail(KindLock, err, advice.Do("Use compliance mode", action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days))))
 	case locked:
 		f.sampleLocks(ctx, t)
 	case canDestroy:
 		f.Inform(KindLock, advice.Do("If the bucket supports object lock, turn it on", action.LockTarget.For(t.Name, "DAYS")),
-			"%s: the backups are not immutable, so malware on this machine could destroy them", t.Name)
+			"%s: the backups are not immutable, so malware on this computer could destroy them", t.Name)
 		return
 	default:
 		f.unlockedVersions(ctx, t, b)
@@ -117,6 +117,6 @@ func (f *findings) sampleLocks(ctx context.Context, t *machine.Target) {
 		f.Fail(KindLock, fmt.Errorf("%s: %w", t.Name, err), nil)
 	case endsSoon(t, until):
 		err := fmt.Errorf("%s: some backups have no lock in %s mode, or one that ends soon", t.Name, t.Lock.Mode)
-		f.Fail(KindLock, err, lockNow(t))
+		f.Fail(KindLock, err, renewLocksHint(t))
 	}
 }

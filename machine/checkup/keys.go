@@ -29,14 +29,14 @@ func Keys(m *machine.Machine) (found problem.List) {
 
 	if ring.Profile.Has(keyring.MethodPassword) && !ring.Profile.Has(keyring.MethodPaper) {
 		p := keyWarning("no paper key",
-			"Only a password opens your backups, and malware on this machine could change it.",
+			"Only a password opens your backups, and malware on this computer could change it.",
 			advice.Do("Print the key", action.PrintSheet))
-		p.General = "your key is not on paper"
-		p.Timing = problem.Timing{After: keyGrace, Rarely: 90 * day}
+		p.Anonymized = "your key is not on paper"
+		p.Timing = problem.Timing{After: keyGrace, MinReminderInterval: 90 * day}
 		found = append(found, p)
 	}
 
-	if n := ring.Newer; ring.Outdated() {
+	if n := ring.Replacement; ring.Outdated() {
 		p := keyWarning("newer key",
 			fmt.Sprintf("Your backups got a new key %s, from %q.", human.When(n.Since, time.Now()), n.Host),
 			advice.Do("Enter it here, too", action.EnterNewKey).
@@ -64,16 +64,16 @@ func oldKeyWarning(t *machine.Target) problem.Problem {
 	hint := advice.Do("It gets the new key with its next complete backup. If none is running", action.BackUp)
 	if t.Unplugged() {
 		hint = advice.Sayf(`Plug it in and leave it there until %s says "safe to remove".`, action.ShowStatus).
-			Say(report.StayUnplugged)
+			Say(report.KeepUnpluggedAdvice)
 	}
 
 	text := "%q still has the old key, which also opens its new backups."
 	switch state := t.State(); {
-	case state.NoRoom:
+	case state.NoSpaceForNewKey:
 		text = "%q has no room for backups with the new key, so it keeps the old one."
 		hint = advice.Say("Use a larger disk. Or, when another target is complete, erase this one and add it again.")
-	case state.Using == seal.ID{}:
-		text = "%q may still have the old key, because this machine has not backed up there yet."
+	case state.ActiveRepo == seal.ID{}:
+		text = "%q may still have the old key, because this computer has not backed up there yet."
 	}
 
 	p := keyWarning("old key", fmt.Sprintf(text, t.Name), hint)

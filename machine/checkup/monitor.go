@@ -26,9 +26,9 @@ const (
 type check struct {
 	run runner
 
-	// general and timing are the defaults for the fields of the same names in the problems that run returns.
-	general string
-	timing  problem.Timing
+	// anonymized and timing are the defaults for the fields of the same names in the problems that run returns.
+	anonymized string
+	timing     problem.Timing
 
 	// Unless the scope is instant, the service repeats the check at the interval every, and whenever the comparable
 	// result of input changes. Without an input function, it does so when the settings are reloaded. An instant
@@ -40,8 +40,8 @@ type check struct {
 
 type runner func(context.Context, *machine.Machine) problem.List
 
-// local adapts a check that cannot block.
-func local(run func(*machine.Machine) problem.List) runner {
+// nonBlocking adapts a check that cannot block.
+func nonBlocking(run func(*machine.Machine) problem.List) runner {
 	return func(_ context.Context, m *machine.Machine) problem.List { return run(m) }
 }
 
@@ -62,7 +62,7 @@ func eachTarget(run func(*machine.Target) problem.List) runner {
 func (c *check) problems(ctx context.Context, m *machine.Machine) problem.List {
 	found, _ := c.run(ctx, m).Split()
 	for i, p := range found {
-		found[i].General = cmp.Or(p.General, c.general)
+		found[i].Anonymized = cmp.Or(p.Anonymized, c.anonymized)
 		found[i].Timing = cmp.Or(p.Timing, c.timing)
 	}
 	return found
@@ -84,9 +84,9 @@ type Monitor struct {
 
 // result is the outcome of a check's latest run.
 type result struct {
-	found problem.List
-	began time.Time
-	input any
+	found     problem.List
+	startedAt time.Time
+	input     any
 }
 
 // Problems returns the machine's problems without blocking. Slow checks contribute the results of their latest run.
@@ -124,7 +124,7 @@ func (x *Monitor) RunDue(ctx context.Context, m *machine.Machine) {
 func (x *Monitor) isDue(c *check, m *machine.Machine) bool {
 	// This uses the wall clock, because the monotonic one stops while the machine sleeps.
 	last := x.result(c)
-	return time.Now().Round(0).Sub(last.began).Abs() >= c.every || last.input != c.inputOf(m)
+	return time.Now().Round(0).Sub(last.startedAt).Abs() >= c.every || last.input != c.inputOf(m)
 }
 
 func (x *Monitor) result(c *check) result {
@@ -135,7 +135,7 @@ func (x *Monitor) result(c *check) result {
 
 // run runs c, and stores and returns its result unless it was interrupted.
 func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) problem.List {
-	began, input := time.Now(), c.inputOf(m)
+	start, input := time.Now(), c.inputOf(m)
 	found := c.problems(ctx, m)
 	if ctx.Err() != nil {
 		return nil
@@ -160,6 +160,6 @@ func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) problem
 	if x.results == nil {
 		x.results = make(map[*check]result)
 	}
-	x.results[c] = result{found: found, began: began.Round(0), input: input}
+	x.results[c] = result{found: found, startedAt: start.Round(0), input: input}
 	return found
 }

@@ -17,15 +17,15 @@ import (
 const (
 	day = 24 * time.Hour
 
-	differedShown = 7 * day // how long the status names a file that has changed without a sign
+	silentChangeShown = 7 * day // how long the status reports a silently changed file
 )
 
-// rounds reports how long backups take to reread every file on a file system, and warns if that is too long. Backups
+// rereadPasses reports how long backups take to reread every file on a file system, and warns if that is too long. Backups
 // gradually reread files to catch edits that preserve size and mtime.
 //
 // A file system is listed only if it has no real ctime or is too large to reread in a year. It reads only local
 // state.
-func rounds(m *machine.Machine) (found problem.List) {
+func rereadPasses(m *machine.Machine) (found problem.List) {
 	for _, f := range m.Settings.Folders {
 		all, err := backup.RereadRounds(m.RereadDir(f))
 		if err != nil {
@@ -37,7 +37,7 @@ func rounds(m *machine.Machine) (found problem.List) {
 			days := human.Count(int64(math.Ceil(float64(round.Length)/float64(day))), "day")
 			text := fmt.Sprintf("backups reread all files in %s within %s to find changes that preserve size and time",
 				config.FolderName(round.Top), days)
-			if !round.Late {
+			if !round.Overdue {
 				found.OK(KindReread, "%s", text)
 			} else {
 				found.Warn(KindReread, advice.Do("To read them now", action.Reread.For(f.Name)), "%s", text)
@@ -47,12 +47,12 @@ func rounds(m *machine.Machine) (found problem.List) {
 	return found
 }
 
-// differed warns about each folder in which file contents recently changed while size and timestamps did not. It
+// silentlyChanged warns about each folder in which file contents recently changed while size and timestamps did not. It
 // reads only local state.
-func differed(m *machine.Machine) (found problem.List) {
+func silentlyChanged(m *machine.Machine) (found problem.List) {
 	for _, f := range m.Settings.Folders {
 		// The full status reports the error.
-		recent, _ := backup.Differed(m.RereadDir(f), differedShown)
+		recent, _ := backup.SilentlyChanged(m.RereadDir(f), silentChangeShown)
 		if len(recent) == 0 {
 			continue
 		}
@@ -64,7 +64,7 @@ func differed(m *machine.Machine) (found problem.List) {
 		}
 		fix := advice.Do("VeraCrypt does this, but so does a failing disk. Older versions",
 			action.ShowHistory.For(first))
-		found.Warn(KindDiffered, fix, "%s changed but kept its size and timestamp. The new content was saved", files)
+		found.Warn(KindSilentChange, fix, "%s changed but kept its size and timestamp. The new content was saved", files)
 	}
 	return found
 }

@@ -45,7 +45,7 @@ func TestUnencryptedSwaps(t *testing.T) {
 	}
 }
 
-// If the list of swap areas is unreadable, the check gets no tick.
+// If the list of swap areas is unreadable, the check does not pass.
 func TestUnreadableSwaps(t *testing.T) {
 	var f findings
 	f.swap(t.TempDir())

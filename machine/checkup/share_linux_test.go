@@ -11,7 +11,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
@@ -19,7 +19,7 @@ import (
 
 // A NAS that hangs is a target, and is also mounted below the folder. Backup and restore work with the other target.
 func TestBackupAndRestoreNextToDeadShare(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
@@ -29,60 +29,60 @@ func TestBackupAndRestoreNextToDeadShare(t *testing.T) {
 	_, _, err := disk.Backup(t.Context(), f, m.BackupOptions(f))
 	testfiles.Must(t, err)
 
-	testuser.DeadShare(t, filepath.Join(dir, "nas"))
-	testuser.DeadShare(t, photos)
+	testuser.HungShare(t, filepath.Join(dir, "nas"))
+	testuser.HungShare(t, photos)
 	_, report, err := disk.Backup(t.Context(), f, m.BackupOptions(f))
 	testfiles.Must(t, err)
-	if !slices.Equal(report.LeftOut, []string{photos}) || len(report.Failed) > 0 {
-		t.Errorf("newly left out: %v; failed: %v", report.LeftOut, report.Failed)
+	if !slices.Equal(report.Excluded, []string{photos}) || len(report.Failed) > 0 {
+		t.Errorf("newly excluded: %v; failed: %v", report.Excluded, report.Failed)
 	}
-	_, err = setup.Measure(t.Context(), f)
+	_, err = setup.EstimateSize(t.Context(), f)
 	testfiles.Must(t, err)
 
-	h, err := history.Open(t.Context(), m, history.From{Target: "disk"})
+	h, err := catalog.Open(t.Context(), m, catalog.Query{Target: "disk"})
 	testfiles.Must(t, err)
-	_, err = h.Restore(t.Context(), history.RestoreOptions{Path: f.Path, To: filepath.Join(dir, "out")})
+	_, err = h.Restore(t.Context(), catalog.RestoreOptions{Path: f.Path, To: filepath.Join(dir, "out")})
 	testfiles.Must(t, err)
 	if got, err := os.ReadFile(filepath.Join(dir, "out/home/letter")); string(got) != "Dear Anna," {
 		t.Errorf("restored %q, %v", got, err)
 	}
 }
 
-// A share is named until the user adds or skips it.
-func TestSharesAreNamed(t *testing.T) {
-	if !testuser.Alone(t) {
+// A share is reported until the user adds or excludes it.
+func TestSharesAreReported(t *testing.T) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
 	home := t.TempDir()
 	nas, safe := filepath.Join(home, "nas"), filepath.Join(home, "safe")
 	testfiles.Must(t, errors.Join(os.Mkdir(nas, 0o700), os.Mkdir(safe, 0o700)))
-	testuser.DeadShare(t, nas)
-	testuser.DeadMount(t, safe, "fuse.gocryptfs", "/encrypted")
+	testuser.HungShare(t, nas)
+	testuser.HungMount(t, safe, "fuse.gocryptfs", "/encrypted")
 
-	found := machine.SharesLeftOut([]config.Folder{{Path: home}})
+	found := machine.OmittedShares([]config.Folder{{Path: home}})
 	if len(found) != 1 || !strings.Contains(found[0].Hint.String(), "coffer add "+nas) {
 		t.Errorf("got %+v", found)
 	}
 	for name, folders := range map[string][]config.Folder{
-		"added":   {{Path: home}, {Path: filepath.Join(nas, "photos")}},
-		"skipped": {{Path: home, Exclude: []string{"/nas"}}},
+		"added":    {{Path: home}, {Path: filepath.Join(nas, "photos")}},
+		"excluded": {{Path: home, Exclude: []string{"/nas"}}},
 	} {
-		if found := machine.SharesLeftOut(folders); len(found) > 0 {
+		if found := machine.OmittedShares(folders); len(found) > 0 {
 			t.Errorf("%s: got %+v", name, found)
 		}
 	}
 }
 
-func TestCloudFolderIsNoTarget(t *testing.T) {
-	if !testuser.Alone(t) {
+func TestCloudFolderIsRefusedAsTarget(t *testing.T) {
+	if !testuser.Isolate(t) {
 		return
 	}
 
 	m, dir := machineWithNAS(t)
 	drive, link := filepath.Join(dir, "drive"), filepath.Join(dir, "link")
 	testfiles.Must(t, errors.Join(os.Mkdir(drive, 0o700), os.Symlink("drive", link)))
-	testuser.DeadMount(t, drive, "fuse.rclone", "gdrive:anna")
+	testuser.HungMount(t, drive, "fuse.rclone", "gdrive:anna")
 
 	err := m.AddTarget(t.Context(), config.Target{Name: "cloud", Path: filepath.Join(link, "backups")})
 	if !errors.Is(err, machine.ErrCloudFolder) || !strings.Contains(errhint.Of(err).String(), "rclone:gdrive:anna/backups") {

@@ -27,7 +27,7 @@ import (
 //
 // The duration is a grace period before an unreachable server causes a warning. If it is nonzero, having too few
 // reachable servers counts as a failure only after a week, and never if the user has a printed key.
-func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, problem.List) {
+func Vault(ctx context.Context, m *machine.Machine, grace time.Duration) (*client.Report, problem.List) {
 	v := m.VaultClient()
 	if !v.Joined() {
 		return nil, nil
@@ -41,20 +41,20 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 	}
 
 	if p := r.Password; p != nil {
-		err = m.RefreshCard(ctx, p.Card, patience)
+		err = m.RefreshCard(ctx, p.Card, grace)
 		// Unreachable servers are reported separately below.
-		if errors.As(err, new(*client.Unreachable)) {
+		if errors.As(err, new(*client.QuorumError)) {
 			err = nil
 		}
-		f.password(r, patience)
-		f.List = append(f.List, m.OldCards(p.Card)...)
+		f.password(r, grace)
+		f.List = append(f.List, m.OutdatedCards(p.Card)...)
 	}
 	if err != nil {
 		f.Warn(problem.Vault, nil, "storing the card and the metadata: %v", err)
 	}
 
 	f.olderPasswords(ctx, r)
-	f.servers(r, patience)
+	f.servers(r, grace)
 	f.coverage(r)
 	f.votes(r)
 	if r.Password == nil {
@@ -83,7 +83,7 @@ func (f *vaultFindings) olderPasswords(ctx context.Context, r *client.Report) {
 	}
 
 	const until = "It stops working once the new key is on paper, its password works, and every target has a backup with it."
-	switch older, err := f.VaultClient().CheckOlder(ctx, retire); {
+	switch older, err := f.VaultClient().CheckOldKeys(ctx, retire); {
 	case err != nil:
 		f.Warn(problem.Vault, nil, "the password of your old key may still work: %v", err)
 	case older.Guesses > 0:
@@ -94,10 +94,10 @@ func (f *vaultFindings) olderPasswords(ctx context.Context, r *client.Report) {
 	}
 }
 
-// Vote reminds the user, after a key rotation, to transfer their voting right in the vault to the new backup key. It
+// VaultVote reminds the user, after a key rotation, to transfer their voting right in the vault to the new backup key. It
 // also reports unreadable local vault state. Unlike [Vault], it does not contact any server.
-func Vote(m *machine.Machine) (f problem.List) {
-	oldKeyVotes, err := m.VaultClient().OldKeyVotes()
+func VaultVote(m *machine.Machine) (f problem.List) {
+	oldKeyVotes, err := m.VaultClient().OldKeyIsMember()
 	switch {
 	case errors.Is(err, client.ErrNoVault):
 	case err != nil:
@@ -108,8 +108,8 @@ func Vote(m *machine.Machine) (f problem.List) {
 	return f
 }
 
-// vaultUsed returns a value that changes whenever any process on this machine uses the vault.
-func vaultUsed(m *machine.Machine) any {
+// vaultModTime returns a value that changes whenever any process on this machine uses the vault.
+func vaultModTime(m *machine.Machine) any {
 	info, err := os.Stat(keyring.Vault(m.Settings.StateDir).Path)
 	if err != nil {
 		return nil
@@ -124,15 +124,15 @@ type vaultFindings struct {
 	hasPaper bool // a paper key opens the backups, too
 }
 
-// SeeFriends is the final step in the advice of a vault finding, shown everywhere except in "coffer friends" itself.
-var SeeFriends = advice.Do("To see what is wrong", action.ShowFriends)
+// SeeFriendsHint is the final step in the advice of a vault finding, shown everywhere except in "coffer friends" itself.
+var SeeFriendsHint = advice.Do("To see what is wrong", action.ShowFriends)
 
 // numberWords has the word for each number of servers.
 var numberWords = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
-// Protection returns a message that explains who protects the user's password and who could try to guess it. The
+// DescribeProtection returns a message that explains who protects the user's password and who could try to guess it. The
 // wording is deliberately cautious, because servers that were used earlier may have kept their keys.
-func Protection(r *client.Report) string {
+func DescribeProtection(r *client.Report) string {
 	var names []string
 	for _, f := range r.Friends {
 		names = append(names, f.Name)
@@ -151,7 +151,7 @@ func Protection(r *client.Report) string {
 
 // blocked warns about each vault server that is preventing coffer from renewing the password, that is, from
 // registering it with the servers again.
-func (f *vaultFindings) blocked(r *client.Report, blocked *client.Blocked) {
+func (f *vaultFindings) blocked(r *client.Report, blocked *client.BlockedError) {
 	for _, name := range blocked.Names {
 		text := "is blocking your password's renewal"
 		if reason := blocked.Reasons[name]; reason != nil {
@@ -175,20 +175,20 @@ func (f *vaultFindings) blocked(r *client.Report, blocked *client.Blocked) {
 
 // password adds the findings about the user's vault password: guesses made against it, problems with renewing its
 // registration, and whether enough servers are available to use it.
-func (f *vaultFindings) password(r *client.Report, patience time.Duration) {
+func (f *vaultFindings) password(r *client.Report, grace time.Duration) {
 	f.passwordGuesses(r)
 	f.passwordRenewal(r)
-	f.passwordServers(r, patience)
+	f.passwordServers(r, grace)
 }
 
 // passwordGuesses warns if someone has used up some or all of the ten password attempts that the vault allows.
 func (f *vaultFindings) passwordGuesses(r *client.Report) {
 	p := r.Password
 	switch {
-	case p.Guesses == protocol.Budget:
+	case p.Guesses == protocol.GuessBudget:
 		var disks []string
 		for _, t := range f.Targets() {
-			if t.State().Card != 0 {
+			if t.State().CardChecksum != 0 {
 				disks = append(disks, fmt.Sprintf("%q", t.Name))
 			}
 		}
@@ -212,79 +212,79 @@ func (f *vaultFindings) passwordGuesses(r *client.Report) {
 // current servers.
 func (f *vaultFindings) passwordRenewal(r *client.Report) {
 	p := r.Password
-	blocked, isBlocked := errors.AsType[*client.Blocked](p.Renewal)
+	blocked, isBlocked := errors.AsType[*client.BlockedError](p.RenewalErr)
 	switch {
 	case r.Name == "":
 		f.Warn(problem.Vault, advice.Do("Ask a friend for an invitation and enter it here", action.JoinVault),
 			"you were removed or the friend who invited you has left, so coffer cannot renew your password")
-	case errors.Is(p.Renewal, client.ErrUnknownPassword):
+	case errors.Is(p.RenewalErr, client.ErrUnknownPassword):
 		f.Warn(problem.Vault, advice.Do("Type it once", action.TryPassword).
 			Do("Or set a new one", action.SetPassword),
-			"the servers have changed, and this machine does not know your password")
-	case errors.Is(p.Renewal, client.ErrFewer):
+			"the servers have changed, and this computer does not know your password")
+	case errors.Is(p.RenewalErr, client.ErrLowerThreshold):
 		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword),
 			"there are fewer friends now. With your card, %s of them together could guess your password",
 			strings.ToLower(numberWords[r.Threshold]))
 	case isBlocked:
 		f.blocked(r, blocked)
-	case p.Renewal != nil:
-		f.Warn(problem.Vault, nil, "renewing your password: %v", p.Renewal)
+	case p.RenewalErr != nil:
+		f.Warn(problem.Vault, nil, "renewing your password: %v", p.RenewalErr)
 	}
 }
 
 // passwordServers adds a finding that says whether enough vault servers are available to recover with the password,
 // and how many more could fail. It does not report a shortage while an unreachable server is still within the given
 // grace period.
-func (f *vaultFindings) passwordServers(r *client.Report, patience time.Duration) {
+func (f *vaultFindings) passwordServers(r *client.Report, grace time.Duration) {
 	p := r.Password
 	waiting := slices.ContainsFunc(r.Friends, func(friend client.Friend) bool {
-		return !friend.Silent.IsZero() && time.Since(friend.Silent) < patience
+		return !friend.OfflineSince.IsZero() && time.Since(friend.OfflineSince) < grace
 	})
 
 	// spare is the number of servers that may still fail. It is negative if too few work.
 	switch spare := p.Working - p.Needed; {
-	case p.Guesses == protocol.Budget, spare < 0 && waiting:
-		// Either passwordGuesses has reported the failure, or a silent server still has time to return.
-	case spare < 0 && patience > 0 && f.mayBeAway(r):
-		f.Warn(problem.Vault, advice.Say("If this machine is offline or away from home, that is normal.").Then(SeeFriends),
-			"this machine cannot reach enough servers to check your password")
+	case p.Guesses == protocol.GuessBudget, spare < 0 && waiting:
+		// Either passwordGuesses has reported the failure, or an offline server still has time to return.
+	case spare < 0 && grace > 0 && f.mayBeOffline(r):
+		f.Warn(problem.Vault, advice.Say("If this computer is offline or away from home, that is normal.").Then(SeeFriendsHint),
+			"this computer cannot reach enough servers to check your password")
 	case spare < 0:
-		fix := SeeFriends
+		fix := SeeFriendsHint
 		if f.hasPaper {
 			fix = advice.Say("The paper key needs no server.").Then(fix)
 		}
 		const text = "your password does not work now: it needs %s but has %d"
 		f.Fail(problem.Vault, fmt.Errorf(text, human.Count(p.Needed, "server"), p.Working), fix)
 	case p.Needed < r.Threshold:
-		f.OK(problem.Vault, "your password works. coffer renews it for all friends as soon as their servers respond")
+		f.OK(problem.Vault, "your password works. coffer renews it for all friends as soon as their servers are online")
 	case len(r.Friends) == 1:
-		f.OK(problem.Vault, "%s", Protection(r))
+		f.OK(problem.Vault, "%s", DescribeProtection(r))
 	case spare > 1:
-		f.OK(problem.Vault, "%s %s servers may fail.", Protection(r), numberWords[spare])
+		f.OK(problem.Vault, "%s %s servers may fail.", DescribeProtection(r), numberWords[spare])
 	default:
-		f.OK(problem.Vault, "%s %s server may fail.", Protection(r), numberWords[spare])
+		f.OK(problem.Vault, "%s %s server may fail.", DescribeProtection(r), numberWords[spare])
 	}
 }
 
-// longestSilence is how long the only unlock method may go unverified. Unplugged disks have the same limit.
-const longestSilence = 7 * 24 * time.Hour
+// maxUnverified is how long the only unlock method may go unverified. Unplugged disks have the same limit.
+const maxUnverified = 7 * 24 * time.Hour
 
-// mayBeAway reports whether password recovery would work if the unreachable vault servers came back. If so, this
+// mayBeOffline reports whether password recovery would work if the unreachable vault servers came back. If so, this
 // machine may simply be offline. A server that has been unreachable for a week is presumed lost, unless the user has a
 // printed key to fall back on.
-func (f *vaultFindings) mayBeAway(r *client.Report) bool {
+func (f *vaultFindings) mayBeOffline(r *client.Report) bool {
 	possible := r.Password.Working
 	for _, o := range r.Friends {
-		if !o.Silent.IsZero() && (f.hasPaper || time.Since(o.Silent) < longestSilence) {
+		if !o.OfflineSince.IsZero() && (f.hasPaper || time.Since(o.OfflineSince) < maxUnverified) {
 			possible++
 		}
 	}
 	return possible >= r.Password.Needed
 }
 
-// servers warns about each vault server that is unreachable or reports a problem, at most once per server. patience
+// servers warns about each vault server that is unreachable or reports a problem, at most once per server. grace
 // is how long a server may be unreachable before it causes a warning.
-func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
+func (f *vaultFindings) servers(r *client.Report, grace time.Duration) {
 	for _, friend := range r.Friends {
 		whose := friend.Name + "'s server"
 		call := advice.Step{Text: "Call " + friend.Name + "."}
@@ -294,13 +294,13 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 			call = advice.Step{Text: "Check it", Action: action.CheckServer}
 		}
 
-		switch silent, p := time.Since(friend.Silent), r.Password; {
-		case !friend.Silent.IsZero() && silent < patience:
+		switch offlineFor, p := time.Since(friend.OfflineSince), r.Password; {
+		case !friend.OfflineSince.IsZero() && offlineFor < grace:
 			// It is too early for a warning.
-		case !friend.Silent.IsZero():
-			text := whose + " is not responding"
-			if days := int(silent / (24 * time.Hour)); days > 0 {
-				text = whose + " has not responded for " + human.Count(days, "day")
+		case !friend.OfflineSince.IsZero():
+			text := whose + " is offline"
+			if days := int(offlineFor / (24 * time.Hour)); days > 0 {
+				text = whose + " has been offline for " + human.Count(days, "day")
 			}
 			// A password that needs fewer servers than the threshold predates this server, so the warning does not
 			// apply.
@@ -315,21 +315,21 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 				moved = advice.Do("Enter its new address, or a new server's pairing code, with", action.JoinVault)
 			}
 			f.Warn(problem.Vault, advice.Hint{call}.Then(moved), "%s", text)
-		case friend.Full:
+		case friend.DiskFull:
 			f.Warn(problem.Vault, advice.Hint{call}, "%s has a full disk", whose)
 		case friend.WrongDate:
-			f.Warn(problem.Vault, advice.Hint{call}, "the clock of %s differs from this machine's", whose)
-		case friend.Unreached && mine:
+			f.Warn(problem.Vault, advice.Hint{call}, "the clock of %s differs from this computer's", whose)
+		case friend.NoInbound && mine:
 			address, _ := protocol.HostPort(friend.Address)
 			host, port, _ := net.SplitHostPort(address)
 			f.Warn(problem.Vault, advice.Sayf("In your router, forward TCP port %s to %s.", port, host),
 				"your friends cannot reach your server")
-		case friend.Unreached:
+		case friend.NoInbound:
 			f.Warn(problem.Vault, advice.Hint{call}, "the other servers cannot reach %s", whose)
-		case friend.Unconnected:
+		case friend.Leaderless:
 			f.Warn(problem.Vault, advice.Hint{call}, "%s is not connected to the others, so it allows only one try an hour",
 				whose)
-		case p != nil && !friend.Key && f.mayBeAway(r) && p.Needed == r.Threshold && p.Renewal == nil:
+		case p != nil && !friend.HasKey && f.mayBeOffline(r) && p.Needed == r.Threshold && p.RenewalErr == nil:
 			// The server has no key share, although the password is not lost and no renewal problem is known.
 			fix := advice.Say("This is normal if the server is new or was off. "+
 				"coffer renews your password within a day.").
@@ -371,9 +371,9 @@ func (f *vaultFindings) votes(r *client.Report) {
 
 	for _, invitation := range r.Invitations {
 		switch {
-		case invitation.Users > 1:
-			f.Warn(problem.Vault, InviteAgain(r, invitation.Name), "two people have used your invitation for %s", invitation.Name)
-		case !invitation.Server, invitation.Name == r.Name:
+		case invitation.Redeemers > 1:
+			f.Warn(problem.Vault, InviteAgainHint(r, invitation.Name), "two people have used your invitation for %s", invitation.Name)
+		case !invitation.HasServer, invitation.Name == r.Name:
 			// Users without a server need no vote, and an invitation for our own new key is handled below.
 		case invitation.Voted:
 			f.voted(r, invitation)
@@ -390,7 +390,7 @@ func (f *vaultFindings) votes(r *client.Report) {
 	case r.NewKeyInvited:
 		f.Inform(problem.Vault, nil, "your new key needs your server. Run %q there and enter its pairing code in %q",
 			action.StartServer, action.JoinVault)
-	case r.OldKey:
+	case r.OldKeyIsMember:
 		who := "most friends run"
 		if len(r.Friends) == 1 {
 			who = "run"
@@ -400,10 +400,10 @@ func (f *vaultFindings) votes(r *client.Report) {
 	}
 }
 
-// InviteAgain returns advice for when an impostor has used the named person's vault invitation. The advice is to remove
+// InviteAgainHint returns advice for when an impostor has used the named person's vault invitation. The advice is to remove
 // that name, which locks out the impostor, and send a new invitation. It omits the removal if an existing member has
 // the same name, because that would cast a permanent vote to expel the member.
-func InviteAgain(r *client.Report, name string) advice.Hint {
+func InviteAgainHint(r *client.Report, name string) advice.Hint {
 	if slices.ContainsFunc(r.Friends, func(friend client.Friend) bool { return friend.Name == name }) {
 		return advice.Do("Invite "+name+" again", action.InviteFriend.For(name)).
 			Say("Whoever used the old invitation can still use the servers.")
@@ -421,12 +421,12 @@ func (f *vaultFindings) voted(r *client.Report, invitation client.SentInvitation
 	case len(r.Friends) == 1:
 		f.Inform(problem.Vault, nil, "%s's server will join once you have voted for a second friend. "+
 			"Invite one with %q", invitation.Name, action.InviteFriend)
-	case len(invitation.Backers) >= needed:
+	case len(invitation.Voters) >= needed:
 		f.Inform(problem.Vault, nil, "%s's server will join once the laptops of %s are online", invitation.Name,
-			human.And(invitation.Backers))
+			human.And(invitation.Voters))
 	default:
 		f.Inform(problem.Vault, nil, `%s needs %d votes and has %d. Each friend sends an invitation with %q `+
-			"and then enters the confirmation code", invitation.Name, needed, len(invitation.Backers),
+			"and then enters the confirmation code", invitation.Name, needed, len(invitation.Voters),
 			action.InviteFriend.For(invitation.Name))
 	}
 }
@@ -435,7 +435,7 @@ func (f *vaultFindings) voted(r *client.Report, invitation client.SentInvitation
 // majority of members. To vote, a member sends an invitation and then confirms a code that the user reads out.
 func (f *vaultFindings) candidacy(r *client.Report) {
 	c := r.Candidacy
-	votesLacking := len(r.Friends)/2 + 1 - len(c.Backers)
+	votesLacking := len(r.Friends)/2 + 1 - len(c.Voters)
 	firstFriends := fmt.Sprintf("It will join once %s has the confirmation codes of two friends", r.Friends[0].Name)
 
 	// After key rotation, the old key can vote for the new one.
@@ -451,7 +451,7 @@ func (f *vaultFindings) candidacy(r *client.Report) {
 	case votesLacking <= 0 && alone:
 		f.Inform(problem.Vault, nil, "your server is ready. %s", firstFriends)
 	case votesLacking <= 0:
-		f.Inform(problem.Vault, nil, "your server is ready. It will join once the laptops of %s are online", human.And(c.Backers))
+		f.Inform(problem.Vault, nil, "your server is ready. It will join once the laptops of %s are online", human.And(c.Voters))
 	case len(toCall) > 0 && alone:
 		f.Inform(problem.Vault, nil, "your server is ready. %s. %s", readOut, firstFriends)
 	case len(toCall) > 0:
@@ -462,7 +462,7 @@ func (f *vaultFindings) candidacy(r *client.Report) {
 	var others []string
 	for _, o := range r.Friends {
 		switch {
-		case slices.Contains(c.Backers, o.Name), slices.Contains(c.Inviters, o.Name):
+		case slices.Contains(c.Voters, o.Name), slices.Contains(c.Inviters, o.Name):
 		case isSelf(o.Name):
 			others = append(others, "yourself")
 		default:
@@ -470,11 +470,11 @@ func (f *vaultFindings) candidacy(r *client.Report) {
 		}
 	}
 	from := strings.Join(others, " or ")
-	switch linesLacking := votesLacking - len(c.Inviters); {
-	case linesLacking > 1:
+	switch invitationsLacking := votesLacking - len(c.Inviters); {
+	case invitationsLacking > 1:
 		f.Inform(problem.Vault, nil, `your server needs %d more invitations from %s. Enter each one in %q`,
-			linesLacking, from, action.JoinVault)
-	case linesLacking == 1:
+			invitationsLacking, from, action.JoinVault)
+	case invitationsLacking == 1:
 		f.Inform(problem.Vault, nil, `your server also needs an invitation from %s. Enter it in %q`, from, action.JoinVault)
 	}
 }

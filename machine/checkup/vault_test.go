@@ -16,16 +16,16 @@ import (
 
 func init() { testvault.UseCheapHashes() }
 
-// Ben has replaced his server, and Cleo's prevents the renewal in various ways. Each warning names her, and not Ben.
-func TestBlockedRenewalNamesItsCause(t *testing.T) {
+// Ben has replaced his server, and Cleo's prevents the renewal in various ways. Each warning blames Cleo, and not Ben.
+func TestBlockedRenewalReportsCause(t *testing.T) {
 	need.Slow(t)
 	for name, turnHostile := range map[string]func(*testvault.Server){
 		"it denies that it has the reset": func(s *testvault.Server) {
-			testvault.Forge(s, protocol.PathRead, func(c *protocol.Contents) { c.State.Numbers[protocol.KindReset] = 0 })
+			testvault.Forge(s, protocol.PathRead, func(c *protocol.ReadResponse) { c.State.Numbers[protocol.KindReset] = 0 })
 			testvault.Forge(s, protocol.PathPut, func(s *protocol.State) { s.Numbers[protocol.KindReset] = 0 })
 		},
 		"it spoils its new key": func(s *testvault.Server) {
-			testvault.Forge(s, protocol.PathKey, func(k *protocol.KeyAnswer) { k.Public = protocol.Element{} })
+			testvault.Forge(s, protocol.PathKey, func(k *protocol.KeyResponse) { k.Public = protocol.Element{} })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -35,10 +35,10 @@ func TestBlockedRenewalNamesItsCause(t *testing.T) {
 			testfiles.Must(t, err)
 			turnHostile(v.Servers[2])
 			v.Replace(1)
-			v.Meet()
+			v.WaitConnected()
 
 			for _, pause := range []time.Duration{0, time.Minute, 24 * time.Hour, time.Minute} {
-				v.Wait(pause)
+				v.Advance(pause)
 				report, err := anna.Check(t.Context())
 				testfiles.Must(t, err)
 				f := new(vaultFindings)
@@ -62,7 +62,7 @@ func TestBlockedRenewalNamesItsCause(t *testing.T) {
 }
 
 // Ben's new server refuses Anna's parts, perhaps because somebody else has used up the changes of the day.
-func TestBlockedRenewalNamesRefusal(t *testing.T) {
+func TestBlockedRenewalReportsRefusal(t *testing.T) {
 	need.Slow(t)
 	v := testvault.New(t, 3)
 	anna := v.Laptops[0]
@@ -73,7 +73,7 @@ func TestBlockedRenewalNamesRefusal(t *testing.T) {
 	v.Servers[1] = v.NewServer()
 	testvault.Refuse(v.Servers[1], protocol.PathPut, protocol.Refusal{Reason: protocol.Busy, Seconds: 60})
 	v.Join(v.Laptops[1], v.Servers[1].Pairing())
-	v.Meet()
+	v.WaitConnected()
 
 	report, err := anna.Check(t.Context())
 	testfiles.Must(t, err)
@@ -86,37 +86,37 @@ func TestBlockedRenewalNamesRefusal(t *testing.T) {
 }
 
 // A holiday without a network is only a warning. The service takes a failure for a bad status.
-func TestSilentVault(t *testing.T) {
+func TestOfflineVault(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, c := range []struct {
-		name     string
-		silent   time.Duration // 0: the server answers, but has lost its key
-		hasPaper bool
-		patience time.Duration
-		want     string
+		name       string
+		offlineFor time.Duration // 0: the server is online, but has lost its key
+		hasPaper   bool
+		grace      time.Duration
+		want       string
 	}{
-		{name: "holiday", silent: 6 * day, patience: day, want: "warning"},
-		{name: "only way to the backups", silent: 8 * day, patience: day, want: "error"},
-		{name: "paper key", silent: 400 * day, hasPaper: true, patience: day, want: "warning"},
-		{name: "lost key", hasPaper: true, patience: day, want: "error"},
-		{name: "the user asks", silent: time.Minute, hasPaper: true, want: "error"},
+		{name: "holiday", offlineFor: 6 * day, grace: day, want: "warning"},
+		{name: "only unlock method", offlineFor: 8 * day, grace: day, want: "error"},
+		{name: "paper key", offlineFor: 400 * day, hasPaper: true, grace: day, want: "warning"},
+		{name: "lost key", hasPaper: true, grace: day, want: "error"},
+		{name: "the user asks", offlineFor: time.Minute, hasPaper: true, want: "error"},
 	} {
 		anna := client.Friend{Name: "Anna"}
-		if c.silent > 0 {
-			anna.Silent = time.Now().Add(-c.silent)
+		if c.offlineFor > 0 {
+			anna.OfflineSince = time.Now().Add(-c.offlineFor)
 		}
-		report := &client.Report{Name: "Anna", Friends: []client.Friend{anna}, Password: &client.Password{Needed: 1}}
+		report := &client.Report{Name: "Anna", Friends: []client.Friend{anna}, Password: &client.PasswordStatus{Needed: 1}}
 
 		f := &vaultFindings{hasPaper: c.hasPaper}
-		f.password(report, c.patience)
+		f.password(report, c.grace)
 		if len(f.List) != 1 || f.List[0].Severity.String() != c.want {
 			t.Errorf("%s: got %+v, want %s", c.name, f.List, c.want)
 		}
 	}
 }
 
-// The only friend of a vault votes for her own new key.
-func TestOnlyFriendConfirmsHerself(t *testing.T) {
+// The only friend of a vault votes for their own new key.
+func TestOnlyFriendConfirmsOwnKey(t *testing.T) {
 	f := new(vaultFindings)
 	f.candidacy(&client.Report{
 		Name: "Anna", IsMember: true, Friends: []client.Friend{{Name: "Anna"}},

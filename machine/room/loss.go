@@ -14,7 +14,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // Deletion is what a command is about to remove from a target.
@@ -25,9 +25,9 @@ type Deletion struct {
 
 // Loss lists the regular files whose content a target can no longer restore after a [Deletion], under any name.
 type Loss struct {
-	Gone      Files `json:"gone"`      // files that are not on this computer, or are empty there
+	Gone      Files `json:"gone"`      // files that are not on this machine, or are empty there
 	Versions  Files `json:"versions"`  // earlier versions of files that have changed
-	Unchanged Files `json:"unchanged"` // files that this computer still has
+	Unchanged Files `json:"unchanged"` // files that this machine still has
 
 	// Unknown means that more may be lost, because a snapshot or one of its directories cannot be read.
 	Unknown bool `json:"unknown,omitempty"`
@@ -43,8 +43,8 @@ type Files struct {
 	Bytes    int64    `json:"bytes"`    // of all their versions, before compression
 	Examples []string `json:"examples"` // absolute paths of the largest
 
-	// Saved has, for each example, the time of a snapshot that contains what is lost.
-	Saved []time.Time `json:"-"`
+	// SnapshotTimes has, for each example, the time of a snapshot that contains what is lost.
+	SnapshotTimes []time.Time `json:"-"`
 }
 
 // maxExamples limits [Files.Examples].
@@ -53,27 +53,27 @@ const maxExamples = 3
 // Any reports whether anything may be lost.
 func (l Loss) Any() bool { return l.Unknown || l.Gone.Count+l.Versions.Count+l.Unchanged.Count > 0 }
 
-// Lost works out what t can no longer restore after d. It reads only directories, in the snapshots and on this computer,
+// AssessLoss works out what t can no longer restore after d. It reads only directories, in the snapshots and on this machine,
 // and makes no guess about which version of a file is the good one.
 //
 // Content is safe only in a snapshot that will stay and that belongs to this machine or to the one whose snapshots are
 // deleted. Expired and possibly forged snapshots, and checkpoints, therefore protect nothing.
-func Lost(ctx context.Context, t *machine.Target, d Deletion) (Loss, error) {
+func AssessLoss(ctx context.Context, t *machine.Target, d Deletion) (Loss, error) {
 	all, err := takeInventory(ctx, t)
 	if err != nil {
 		return Loss{}, err
 	}
-	return all.lost(ctx, d)
+	return all.assessLoss(ctx, d)
 }
 
 // inventory lists the readable snapshots on a target, newest first within each repository.
-type inventory []stored
+type inventory []storedSnapshot
 
-type stored struct {
+type storedSnapshot struct {
 	*snapshot.Snapshot
-	repo    *machine.Repository
-	own     bool
-	lasting bool // neither expired, possibly forged, nor a checkpoint
+	repo     *machine.Repository
+	own      bool
+	retained bool // neither expired, possibly forged, nor a checkpoint
 }
 
 func takeInventory(ctx context.Context, t *machine.Target) (all inventory, err error) {
@@ -82,23 +82,23 @@ func takeInventory(ctx context.Context, t *machine.Target) (all inventory, err e
 		return nil, err
 	}
 
-	retention := snapshot.ForgetOptions{Keep: machine.Keep(t.Machine.Settings.Keep), DryRun: true}
+	retention := snapshot.ForgetOptions{Keep: machine.RetentionPolicy(t.Machine.Settings.Keep), DryRun: true}
 	for _, repo := range repos {
 		// Damage must not stop the deletion that gets rid of it.
 		snapshots, listErr := repo.Snapshots(ctx)
 		expired, expireErr := t.Machine.Expire(ctx, repo, retention)
 		for _, err := range []error{listErr, expireErr, repo.Store.Refresh(ctx)} {
-			if machine.Unreadable(err) {
+			if machine.IsInaccessible(err) {
 				return nil, repo.Explain(err)
 			}
 		}
 
 		own := idsOf(repo.Own(snapshots))
-		honest := idsOf(repo.WithoutForged(snapshots))
+		trusted := idsOf(repo.WithoutForged(snapshots))
 		isExpired := idsOf(expired)
 		for _, s := range slices.Backward(snapshots) {
-			lasting := honest[s.ID] && !isExpired[s.ID] && !s.Temporary()
-			all = append(all, stored{Snapshot: s, repo: repo, own: own[s.ID], lasting: lasting})
+			retained := trusted[s.ID] && !isExpired[s.ID] && !s.IsCheckpoint()
+			all = append(all, storedSnapshot{Snapshot: s, repo: repo, own: own[s.ID], retained: retained})
 		}
 	}
 	return all, nil
@@ -118,18 +118,18 @@ type version struct {
 	content uint64
 }
 
-// identity is the metadata by which a backup recognizes an unchanged file.
-type identity struct {
+// fileStamp is the metadata by which a backup recognizes an unchanged file.
+type fileStamp struct {
 	inode        uint64
 	size         int64
 	mtime, ctime tree.Time
 }
 
-func identityOf(e *tree.Entry) identity { return identity{e.Inode, e.Size, e.Mtime, e.Ctime} }
+func stampOf(e *tree.Entry) fileStamp { return fileStamp{e.Inode, e.Size, e.Mtime, e.Ctime} }
 
-// describes reports whether the file that was saved as id is still the file now. A snapshot has no ctime for a file
+// matches reports whether the file that was saved as id is still the file now. A snapshot has no ctime for a file
 // that had changed just before it was read.
-func (id identity) describes(now identity) bool {
+func (id fileStamp) matches(now fileStamp) bool {
 	if id.ctime == (tree.Time{}) {
 		now.ctime = id.ctime
 	}
@@ -139,53 +139,53 @@ func (id identity) describes(now identity) bool {
 // assessment collects the files that stay on a target and those that a deletion removes.
 type assessment struct {
 	kept    map[uint64]bool
-	rekeyed map[identity]bool // the files that stay under the newest key, if there are older keys
-	removed map[version][]identity
+	rekeyed map[fileStamp]bool // the files that stay under the newest key, if there are older keys
+	removed map[version][]fileStamp
 	oldKey  map[version]bool      // which of removed are under an older key
 	saved   map[version]time.Time // a snapshot that has each of removed
 }
 
-func (all inventory) lost(ctx context.Context, d Deletion) (Loss, error) {
+func (all inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 	doomed := idsOf(d.Snapshots)
-	histories := make(map[string]bool)
+	machineIDs := make(map[string]bool)
 	for _, s := range d.Snapshots {
-		histories[s.History] = true
+		machineIDs[s.MachineID] = true
 	}
 
 	// The snapshots that stay come first, so that the walk skips what they share with the others.
-	var keepers, affected []stored
+	var keepers, affected []storedSnapshot
 	found := 0
 	for _, s := range all {
 		switch {
 		case doomed[s.ID]:
 			found++
 			affected = append(affected, s)
-		case s.lasting && (s.own || histories[s.History]):
+		case s.retained && (s.own || machineIDs[s.MachineID]):
 			keepers = append(keepers, s)
 		case s.own && d.Path != "":
 			affected = append(affected, s)
 		}
 	}
 	unknown := found < len(doomed)
-	hasOldKey := slices.ContainsFunc(all, func(s stored) bool { return s.repo.Age > 0 })
+	hasOldKey := slices.ContainsFunc(all, func(s storedSnapshot) bool { return s.repo.KeyAge > 0 })
 
 	a := assessment{
 		kept:    make(map[uint64]bool),
-		rekeyed: make(map[identity]bool),
-		removed: make(map[version][]identity),
+		rekeyed: make(map[fileStamp]bool),
+		removed: make(map[version][]fileStamp),
 		oldKey:  make(map[version]bool),
 		saved:   make(map[version]time.Time),
 	}
 	var walk snapshot.FileWalk
 	for i, s := range slices.Concat(keepers, affected) {
 		keeps := i < len(keepers)
-		err := walk.Walk(ctx, s.repo.Browser, s.Snapshot, history.Top(s.Snapshot), func(path string, e *tree.Entry) {
+		err := walk.Walk(ctx, s.repo.Browser, s.Snapshot, catalog.LocalDir(s.Snapshot), func(path string, e *tree.Entry) {
 			switch {
 			case e.Size == 0:
 			case doomed[s.ID] || inside(d.Path, path):
 				a.remove(path, e, s)
 			case keeps:
-				a.keep(e, hasOldKey && s.repo.Age == 0 && s.repo.Has(ctx, e))
+				a.keep(e, hasOldKey && s.repo.KeyAge == 0 && s.repo.HasData(ctx, e))
 			}
 		})
 		if err != nil && !isDamage(err) {
@@ -205,37 +205,37 @@ func isDamage(err error) bool { return report.IsLost(err) || errors.Is(err, repo
 func inside(dir, path string) bool { return dir != "" && choose.Within(dir, path) }
 
 func (a *assessment) keep(e *tree.Entry, rekeyed bool) {
-	a.kept[snapshot.ContentOf(e)] = true
+	a.kept[snapshot.ContentHash(e)] = true
 	if rekeyed && e.Ctime != (tree.Time{}) {
-		a.rekeyed[identityOf(e)] = true
+		a.rekeyed[stampOf(e)] = true
 	}
 }
 
-func (a *assessment) remove(path string, e *tree.Entry, in stored) {
-	v := version{path, snapshot.ContentOf(e)}
-	if a.kept[v.content] || slices.Contains(a.removed[v], identityOf(e)) {
+func (a *assessment) remove(path string, e *tree.Entry, in storedSnapshot) {
+	v := version{path, snapshot.ContentHash(e)}
+	if a.kept[v.content] || slices.Contains(a.removed[v], stampOf(e)) {
 		return
 	}
-	a.removed[v] = append(a.removed[v], identityOf(e))
+	a.removed[v] = append(a.removed[v], stampOf(e))
 	a.saved[v] = in.Time
-	if in.repo.Age > 0 {
+	if in.repo.KeyAge > 0 {
 		a.oldKey[v] = true
 	}
 }
 
-// loss compares the removed versions that no snapshot keeps with the files on this computer.
+// loss compares the removed versions that no snapshot keeps with the files on this machine.
 func (a *assessment) loss() (l Loss) {
 	for v := range a.oldKey {
-		if slices.ContainsFunc(a.removed[v], func(id identity) bool { return a.rekeyed[id] }) {
+		if slices.ContainsFunc(a.removed[v], func(id fileStamp) bool { return a.rekeyed[id] }) {
 			a.kept[v.content] = true
 		}
 	}
-	maps.DeleteFunc(a.removed, func(v version, _ []identity) bool { return a.kept[v.content] })
+	maps.DeleteFunc(a.removed, func(v version, _ []fileStamp) bool { return a.kept[v.content] })
 
-	gone := make(sizes)
-	versions := make(sizes)
-	unchanged := make(sizes)
-	here := make(map[uint64]bool) // the contents that this computer has
+	gone := make(lostPaths)
+	versions := make(lostPaths)
+	unchanged := make(lostPaths)
+	onDisk := make(map[uint64]bool) // the contents that this machine has
 	changed := make(map[version]bool)
 	for v, saved := range a.removed {
 		l.OtherKey = l.OtherKey || a.oldKey[v]
@@ -243,8 +243,8 @@ func (a *assessment) loss() (l Loss) {
 		switch {
 		case err != nil || now.Type != tree.File || now.Size == 0:
 			changed[v] = false
-		case slices.ContainsFunc(saved, func(id identity) bool { return id.describes(identityOf(&now)) }):
-			here[v.content] = true
+		case slices.ContainsFunc(saved, func(id fileStamp) bool { return id.matches(stampOf(&now)) }):
+			onDisk[v.content] = true
 			unchanged[v.path] = lostPath{now.Size, a.saved[v]}
 		default:
 			changed[v] = true
@@ -254,7 +254,7 @@ func (a *assessment) loss() (l Loss) {
 	earlier := 0
 	for v, exists := range changed {
 		switch size := a.removed[v][0].size; {
-		case here[v.content]:
+		case onDisk[v.content]:
 			// The file has moved, and is listed under its new name.
 		case exists:
 			earlier++
@@ -271,15 +271,15 @@ func (a *assessment) loss() (l Loss) {
 	return l
 }
 
-// sizes maps paths to what is lost of them.
-type sizes map[string]lostPath
+// lostPaths maps paths to what is lost of them.
+type lostPaths map[string]lostPath
 
 type lostPath struct {
 	bytes int64
 	saved time.Time // of the last version
 }
 
-func (s sizes) add(path string, bytes int64, saved time.Time) {
+func (s lostPaths) add(path string, bytes int64, saved time.Time) {
 	p := s[path]
 	p.bytes += bytes
 	if saved.After(p.saved) {
@@ -288,12 +288,12 @@ func (s sizes) add(path string, bytes int64, saved time.Time) {
 	s[path] = p
 }
 
-func (s sizes) summary() Files {
+func (s lostPaths) summary() Files {
 	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(s[b].bytes, s[a].bytes), cmp.Compare(a, b)) }
 	paths := slices.SortedFunc(maps.Keys(s), largestFirst)
 	files := Files{Count: len(s), Examples: append([]string{}, paths[:min(len(paths), maxExamples)]...)}
 	for _, path := range files.Examples {
-		files.Saved = append(files.Saved, s[path].saved)
+		files.SnapshotTimes = append(files.SnapshotTimes, s[path].saved)
 	}
 	for _, p := range s {
 		files.Bytes += p.bytes
@@ -313,20 +313,20 @@ func OtherNames(ctx context.Context, t *machine.Target, path string) ([]string, 
 	names := make(map[string]bool)
 	noteContent := func(name string, e *tree.Entry) {
 		if e.Size > 0 && inside(path, name) {
-			contents[snapshot.ContentOf(e)] = true
+			contents[snapshot.ContentHash(e)] = true
 		}
 	}
 	noteName := func(name string, e *tree.Entry) {
-		if !inside(path, name) && contents[snapshot.ContentOf(e)] {
+		if !inside(path, name) && contents[snapshot.ContentHash(e)] {
 			names[name] = true
 		}
 	}
 
-	all = slices.DeleteFunc(all, func(s stored) bool { return !s.own })
+	all = slices.DeleteFunc(all, func(s storedSnapshot) bool { return !s.own })
 	for _, visit := range []func(string, *tree.Entry){noteContent, noteName} {
 		var walk snapshot.FileWalk
 		for _, s := range all {
-			if err := walk.Walk(ctx, s.repo.Browser, s.Snapshot, history.Top(s.Snapshot), visit); err != nil && !isDamage(err) {
+			if err := walk.Walk(ctx, s.repo.Browser, s.Snapshot, catalog.LocalDir(s.Snapshot), visit); err != nil && !isDamage(err) {
 				return nil, s.repo.Explain(err)
 			}
 		}

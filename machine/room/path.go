@@ -13,7 +13,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // maxPaths limits the choices of the kind Path.
@@ -23,15 +23,15 @@ const maxPaths = 5
 const otherMachines = "/"
 
 // byPath suggests deleting the files and folders that take up the most space in the backups.
-func (s *surveyor) byPath(ctx context.Context) error {
-	if !s.repo.InUse {
+func (s *analyzer) byPath(ctx context.Context) error {
+	if !s.repo.Active {
 		return nil
 	}
 	root, err := s.repo.Usage(ctx, s.all, func(x *snapshot.Snapshot) []string {
 		if !slices.Contains(s.own, x) {
 			return []string{otherMachines}
 		}
-		return strings.Split(strings.TrimSuffix(filepath.ToSlash(history.Top(x)), "/"), "/")
+		return strings.Split(strings.TrimSuffix(filepath.ToSlash(catalog.LocalDir(x)), "/"), "/")
 	})
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (s *surveyor) byPath(ctx context.Context) error {
 
 // largePaths returns the large files and folders at or below path as candidates for deletion. A folder is omitted if a
 // single entry accounts for most of its size.
-func (s *surveyor) largePaths(path string, u *snapshot.Usage) (found []Choice) {
+func (s *analyzer) largePaths(path string, u *snapshot.Usage) (found []Choice) {
 	if !s.worthwhile(u.Bytes) {
 		return nil
 	}
@@ -86,9 +86,9 @@ func Find(ctx context.Context, repo *machine.Repository, path string) ([]mainten
 	return occurrences(ctx, repo, all, path)
 }
 
-// Lingers reports whether a deleted snapshot of this machine that is still stored contains an absolute path, as after an
-// interrupted purge.
-func Lingers(ctx context.Context, repo *machine.Repository, path string) (bool, error) {
+// InDeletedSnapshots reports whether a deleted snapshot of this machine that is still stored contains an absolute path,
+// as after an interrupted purge.
+func InDeletedSnapshots(ctx context.Context, repo *machine.Repository, path string) (bool, error) {
 	forgotten, err := repo.Forgotten(ctx)
 	if err != nil {
 		return false, err
@@ -107,12 +107,12 @@ func occurrences(
 	ctx context.Context, repo *machine.Repository, all []*snapshot.Snapshot, path string,
 ) (found []maintenance.Occurrence, err error) {
 	for _, s := range repo.Own(all) {
-		b := choose.Backup{Snapshot: s, Top: history.Top(s)}
-		if choose.Within(path, b.Covers()) {
+		b := choose.Backup{Snapshot: s, LocalDir: catalog.LocalDir(s)}
+		if choose.Within(path, b.LocalPath()) {
 			found = append(found, maintenance.Occurrence{Snapshot: s, Name: "/"})
 			continue
 		}
-		name, inside := b.Inside(path)
+		name, inside := b.SnapshotPath(path)
 		if !inside {
 			continue
 		}

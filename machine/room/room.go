@@ -14,7 +14,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 )
 
 // Kind classifies choices.
@@ -33,8 +33,8 @@ const (
 	Path       Kind = "path"        // a file or folder in all snapshots of this machine
 )
 
-// offered lists the kinds in the order in which a survey presents them, after it has put those first that lose nothing.
-var offered = []Kind{Expired, Move, Hourly, Old, OldKey, MachineOld, Machine, Range, Path}
+// kindOrder lists the kinds in the order in which an analysis presents them, after it has put those first that lose nothing.
+var kindOrder = []Kind{Expired, Move, Hourly, Old, OldKey, MachineOld, Machine, Range, Path}
 
 // maxRanges limits the choices of the kind Range in each repository.
 const maxRanges = 2
@@ -49,17 +49,17 @@ type Choice struct {
 	Loss     Loss // empty for the kind Expired, since the retention policy deletes those snapshots anyway
 }
 
-// Survey describes the space at a target.
-type Survey struct {
+// Analysis describes the space at a target.
+type Analysis struct {
 	Used    int64 // by the backups that this machine's keys open
 	Free    int64 // math.MaxInt64 if unknown
 	Choices []Choice
 }
 
-// Measure reports the space used on t and suggests ways to free some. It has to read the directories of all snapshots.
+// Analyze reports the space used on t and suggests ways to free some. It has to read the directories of all snapshots.
 // For each folder on this machine, the suggestions always keep the last complete snapshot. The first choice is always
 // of the kind Expired or Move.
-func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
+func Analyze(ctx context.Context, t *machine.Target) (*Analysis, error) {
 	repos, err := t.Repositories().Writable(ctx)
 	if err != nil {
 		return nil, err
@@ -69,9 +69,9 @@ func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
 		return nil, fmt.Errorf("asking %q for its free space: %w", t.Name, err)
 	}
 
-	survey := &Survey{Free: free, Choices: []Choice{{Kind: Move}}}
+	analysis := &Analysis{Free: free, Choices: []Choice{{Kind: Move}}}
 	for _, repo := range repos {
-		s := surveyor{target: t, repo: repo}
+		s := analyzer{target: t, repo: repo}
 		err := s.run(ctx)
 		if repo.Retired() && errors.Is(err, report.ErrVersion) {
 			continue // see [machine.Repository.Retired]
@@ -79,27 +79,27 @@ func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
 		if err != nil {
 			return nil, repo.Explain(err)
 		}
-		survey.Used += repo.Store.Used()
-		survey.Choices = append(survey.Choices, s.choices...)
+		analysis.Used += repo.Store.Used()
+		analysis.Choices = append(analysis.Choices, s.choices...)
 	}
 
 	all, err := takeInventory(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	for i, c := range survey.Choices {
+	for i, c := range analysis.Choices {
 		if !c.Recommended() {
-			if survey.Choices[i].Loss, err = all.lost(ctx, c.Deletion); err != nil {
+			if analysis.Choices[i].Loss, err = all.assessLoss(ctx, c.Deletion); err != nil {
 				return nil, err
 			}
 		}
 	}
 
 	full := t.Space().Full()
-	slices.SortStableFunc(survey.Choices, func(a, b Choice) int {
+	slices.SortStableFunc(analysis.Choices, func(a, b Choice) int {
 		return cmp.Or(cmp.Compare(a.rank(full), b.rank(full)), cmp.Compare(b.Bytes, a.Bytes))
 	})
-	return survey, nil
+	return analysis, nil
 }
 
 // Recommended reports whether c keeps every snapshot that the retention policy keeps.
@@ -112,20 +112,20 @@ func (c Choice) rank(full bool) int {
 		return -1
 	}
 	if c.Loss.Any() {
-		return len(offered) + slices.Index(offered, c.Kind)
+		return len(kindOrder) + slices.Index(kindOrder, c.Kind)
 	}
-	return slices.Index(offered, c.Kind)
+	return slices.Index(kindOrder, c.Kind)
 }
 
-// surveyor collects the ways to free space in one repository.
-type surveyor struct {
+// analyzer collects the ways to free space in one repository.
+type analyzer struct {
 	target   *machine.Target
 	repo     *machine.Repository
 	all, own []*snapshot.Snapshot
 	choices  []Choice
 }
 
-func (s *surveyor) run(ctx context.Context) (err error) {
+func (s *analyzer) run(ctx context.Context) (err error) {
 	s.all, err = s.repo.Snapshots(ctx)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (s *surveyor) run(ctx context.Context) (err error) {
 }
 
 // offer suggests deleting the given snapshots, unless that frees too little space or repeats an earlier suggestion.
-func (s *surveyor) offer(ctx context.Context, kind Kind, snapshots []*snapshot.Snapshot) error {
+func (s *analyzer) offer(ctx context.Context, kind Kind, snapshots []*snapshot.Snapshot) error {
 	snapshots = slices.SortedFunc(slices.Values(snapshots), snapshot.OldestFirst)
 	repeats := func(c Choice) bool {
 		return slices.EqualFunc(c.Snapshots, snapshots, func(a, b *snapshot.Snapshot) bool { return a.ID == b.ID })
@@ -150,9 +150,9 @@ func (s *surveyor) offer(ctx context.Context, kind Kind, snapshots []*snapshot.S
 		return nil
 	}
 
-	bytes, err := s.repo.Frees(ctx, snapshots)
-	endsHistory := kind == Machine || kind == MachineOld
-	if err != nil || bytes == 0 || (endsHistory && !s.worthwhile(bytes)) {
+	bytes, err := s.repo.FreedBy(ctx, snapshots)
+	ofOtherMachine := kind == Machine || kind == MachineOld
+	if err != nil || bytes == 0 || (ofOtherMachine && !s.worthwhile(bytes)) {
 		return err
 	}
 	s.choices = append(s.choices, Choice{Kind: kind, Bytes: bytes, Repo: s.repo, Deletion: Deletion{Snapshots: snapshots}})
@@ -161,9 +161,9 @@ func (s *surveyor) offer(ctx context.Context, kind Kind, snapshots []*snapshot.S
 
 // expired suggests applying the retention policy and pruning. That also frees the data of earlier deletions, such as an
 // interrupted purge.
-func (s *surveyor) expired(ctx context.Context) error {
+func (s *analyzer) expired(ctx context.Context) error {
 	m := s.target.Machine
-	expired, err := m.Expire(ctx, s.repo, snapshot.ForgetOptions{Keep: machine.Keep(m.Settings.Keep), DryRun: true})
+	expired, err := m.Expire(ctx, s.repo, snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), DryRun: true})
 	if err != nil {
 		return err
 	}
@@ -184,12 +184,12 @@ func (s *surveyor) expired(ctx context.Context) error {
 }
 
 // byAge suggests deleting the snapshots that would expire under each of two stricter retention policies.
-func (s *surveyor) byAge(ctx context.Context) error {
+func (s *analyzer) byAge(ctx context.Context) error {
 	m := s.target.Machine
-	withoutHourly := machine.Keep(m.Settings.Keep)
+	withoutHourly := machine.RetentionPolicy(m.Settings.Keep)
 	withoutHourly.Hourly = 0
 
-	policies := map[Kind]snapshot.Keep{
+	policies := map[Kind]snapshot.Retention{
 		Hourly: withoutHourly,
 		Old:    {Hourly: config.PromisedDays, Within: config.PromisedDays * 24 * time.Hour},
 	}
@@ -205,11 +205,11 @@ func (s *surveyor) byAge(ctx context.Context) error {
 	return nil
 }
 
-func (s *surveyor) byKey(ctx context.Context) error {
+func (s *analyzer) byKey(ctx context.Context) error {
 	if !s.repo.Retired() {
 		return nil
 	}
-	old, err := history.FindOld(ctx, s.target, "")
+	old, err := catalog.FindOldKeySnapshots(ctx, s.target, "")
 	if err != nil {
 		return err
 	}
@@ -221,21 +221,21 @@ func (s *surveyor) byKey(ctx context.Context) error {
 }
 
 // byMachine suggests deleting the snapshots of other machines, which this machine's retention policy never expires.
-func (s *surveyor) byMachine(ctx context.Context) error {
+func (s *analyzer) byMachine(ctx context.Context) error {
 	_, needed := splitLast(s.own)
-	byHistory := make(map[string][]*snapshot.Snapshot)
-	for _, x := range s.repo.OfOtherHistories(s.all) {
-		byHistory[x.History] = append(byHistory[x.History], x)
+	byMachineID := make(map[string][]*snapshot.Snapshot)
+	for _, x := range s.repo.OfOtherMachines(s.all) {
+		byMachineID[x.MachineID] = append(byMachineID[x.MachineID], x)
 	}
 
-	for _, id := range slices.Sorted(maps.Keys(byHistory)) {
+	for _, id := range slices.Sorted(maps.Keys(byMachineID)) {
 		// Until this machine has backed up a folder, it relies on the snapshot of its predecessor.
 		isNeeded := func(x *snapshot.Snapshot) bool { return slices.Contains(needed, x) }
-		older, _ := splitLast(byHistory[id])
+		older, _ := splitLast(byMachineID[id])
 		if err := s.offer(ctx, MachineOld, slices.DeleteFunc(older, isNeeded)); err != nil {
 			return err
 		}
-		if err := s.offer(ctx, Machine, slices.DeleteFunc(byHistory[id], isNeeded)); err != nil {
+		if err := s.offer(ctx, Machine, slices.DeleteFunc(byMachineID[id], isNeeded)); err != nil {
 			return err
 		}
 	}
@@ -257,7 +257,7 @@ func splitLast(all []*snapshot.Snapshot) (older, last []*snapshot.Snapshot) {
 	return older, last
 }
 
-func (s *surveyor) byRange(ctx context.Context) error {
+func (s *analyzer) byRange(ctx context.Context) error {
 	costs, err := s.repo.Costliest(ctx, maxRanges)
 	if err != nil {
 		return err
@@ -275,4 +275,4 @@ func (s *surveyor) byRange(ctx context.Context) error {
 
 // worthwhile reports whether a deletion that frees this many bytes is worth suggesting. The threshold is 1% of the
 // repository's size.
-func (s *surveyor) worthwhile(bytes int64) bool { return bytes > s.repo.Store.Used()/100 }
+func (s *analyzer) worthwhile(bytes int64) bool { return bytes > s.repo.Store.Used()/100 }

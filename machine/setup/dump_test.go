@@ -10,12 +10,12 @@ import (
 	"coffer/test/testuser"
 )
 
-// Backups leave out the folder of a database server only while its dumps work.
+// Backups exclude the folder of a database server only while its dumps work.
 func TestFailingDumps(t *testing.T) {
 	dir, _ := filepath.EvalSymlinks(t.TempDir())
 	testuser.Shell(t, dir, "mkdir -p app/db; echo 17 >app/db/PG_VERSION; echo text >app/letter; echo dump >output")
 	dump := config.Folder{Path: dir + "/app/db.sql", Command: []string{"sh", "-c", "exec cat " + dir + "/output; pg_dumpall --clean --if-exists"}}
-	m, err := Create(t.Context(), dir+"/coffer.toml", &config.User{StateDir: dir + "/state", CacheDir: dir + "/cache",
+	m, err := Create(t.Context(), dir+"/coffer.toml", &config.Settings{StateDir: dir + "/state", CacheDir: dir + "/cache",
 		Folders: []config.Folder{dump, {Path: dir + "/app"}}, Targets: []config.Target{{Name: "disk", Path: dir + "/disk"}}}, seal.NewKey())
 	if err != nil {
 		t.Fatal(err)

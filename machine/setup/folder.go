@@ -25,9 +25,9 @@ import (
 // NewFolder returns the source configuration for backing up path. For home directories and the whole machine, it
 // excludes caches and trash.
 func NewFolder(path string) (config.Folder, error) {
-	if err := readable(path); err != nil {
+	if err := checkReadable(path); err != nil {
 		if os.IsNotExist(err) {
-			return config.Folder{}, missingError(path)
+			return config.Folder{}, noFolderError(path)
 		}
 		return config.Folder{}, fmt.Errorf("%s: %w", path, err)
 	}
@@ -41,15 +41,15 @@ func NewFolder(path string) (config.Folder, error) {
 	f := config.Folder{Path: config.FolderName(path)}
 	switch {
 	case path == "/":
-		f.Exclude = systemJunk
+		f.Exclude = systemExcludes
 		f.ExcludeCaches = true
 	case slices.Contains(homeParents, path):
-		for _, pattern := range homeJunk {
+		for _, pattern := range homeExcludes {
 			f.Exclude = append(f.Exclude, "/*"+pattern)
 		}
 		f.ExcludeCaches = true
 	case isHome(path):
-		f.Exclude = homeJunk
+		f.Exclude = homeExcludes
 		f.ExcludeCaches = true
 	}
 	return f, nil
@@ -79,9 +79,9 @@ func isHome(path string) bool {
 	return homeErr == nil && err == nil && os.SameFile(home, info)
 }
 
-// systemJunk is excluded from the backup of a whole machine: virtual file systems, temporary files,
+// systemExcludes is excluded from the backup of a whole machine: virtual file systems, temporary files,
 // caches, swap and other disks.
-var systemJunk = []string{
+var systemExcludes = []string{
 	"/dev/", "/proc/", "/sys/", "/run/", "/tmp/", "/var/tmp/", "/var/cache/", "/var/lib/docker/overlay2/",
 	"/media/", "/mnt/",
 	"/swapfile", "/swap.img", "/lost+found/", ".cache/", "Trash/", "**/.var/app/*/cache/",
@@ -96,22 +96,22 @@ func NextRun(f config.Folder, now time.Time) time.Time {
 	return at.Next(now.In(calendar.Zone()))
 }
 
-// Measure returns the size of the files that the first backup of a folder will contain.
-func Measure(ctx context.Context, f config.Folder) (int64, error) {
+// EstimateSize returns the size of the files that the first backup of a folder will contain.
+func EstimateSize(ctx context.Context, f config.Folder) (int64, error) {
 	path, err := config.Expand("/", f.Path)
 	if err != nil {
 		return 0, err
 	}
-	left, err := backup.Look(ctx, backup.BackupOptions{
+	scanned, err := backup.FindExcluded(ctx, backup.BackupOptions{
 		Source: f.Path, Path: path, Exclude: f.Exclude, ExcludeCaches: f.ExcludeCaches, Shares: config.Shares{},
 	})
-	return left.Size, err
+	return scanned.IncludedBytes, err
 }
 
 // WithApps returns the sources needed to back up a folder and its application data, such as Docker volumes. It omits
 // sources that u already has. For a database server, a dump replaces the data directory. The notes tell the user what
 // was added and what cannot be saved.
-func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []config.Folder, notes problem.List) {
+func WithApps(ctx context.Context, u *config.Settings, folder config.Folder) (all []config.Folder, notes problem.List) {
 	// absPath returns the path of f with "~" expanded.
 	absPath := func(f config.Folder) string {
 		path, _ := config.Expand("/", f.Path)
@@ -119,7 +119,7 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 	}
 
 	all = []config.Folder{folder}
-	volumes, servers, err := apps.In(ctx, u, absPath(folder))
+	volumes, servers, err := apps.Discover(ctx, u, absPath(folder))
 
 	// An unreachable Docker is worth a warning only if the folder has a Compose file.
 	if files, _ := filepath.Glob(filepath.Join(absPath(folder), "*compose.y*ml")); err != nil && len(files) > 0 {
@@ -142,7 +142,7 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 
 	for _, v := range volumes {
 		f := config.Folder{Path: config.FolderName(v.Path), Schedule: folder.Schedule}
-		size, _ := Measure(ctx, f) // the backup reports errors
+		size, _ := EstimateSize(ctx, f) // the backup reports errors
 		notes.OK(problem.Database, "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project,
 			f.Path, human.Size(size))
 		all = append(all, f)
@@ -156,7 +156,7 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 // TryDump tests whether the database server s can be dumped, and adds the outcome to notes. It returns the settings for
 // backing up that dump. The dump runs nightly unless the caller or u supplies a schedule.
 func TryDump(
-	ctx context.Context, u *config.User, s apps.Server, schedule []string, notes *problem.List,
+	ctx context.Context, u *config.Settings, s apps.Server, schedule []string, notes *problem.List,
 ) (dump config.Folder, works bool) {
 	dump = s.Dump()
 	dump.Schedule = schedule

@@ -10,8 +10,8 @@ import (
 	"coffer/test/testuser"
 )
 
-// If Docker or a database server does not answer, the folder is still backed up, and the user is warned.
-func TestAppsThatDoNotAnswer(t *testing.T) {
+// If Docker or a database server is offline, the folder is still backed up, and the user is warned.
+func TestOfflineApps(t *testing.T) {
 	t.Setenv("INVOCATION_ID", "")
 	t.Setenv("DOCKER_HOST", "unix:///nowhere")
 	m := testuser.New(t)
@@ -19,12 +19,12 @@ func TestAppsThatDoNotAnswer(t *testing.T) {
 	m.Write("shop/db/PG_VERSION", "15")
 	server := m.Start("sh", "-c", `cd shop/db; ln -s /bin/sh postgres; exec ./postgres -c 'echo ready; kill -STOP $$'`)
 	defer server.Kill()
-	server.Until("a server that hangs", func() bool { return server.Log() == "ready\n" })
+	server.WaitUntil("a server that hangs", func() bool { return server.Log() == "ready\n" })
 	shop, err := filepath.EvalSymlinks(m.Path("shop"))
 	testfiles.Must(t, err)
 
 	t.Setenv("PGHOST", "/nowhere")
-	folders, notes := WithApps(t.Context(), new(config.User), config.Folder{Path: shop})
+	folders, notes := WithApps(t.Context(), new(config.Settings), config.Folder{Path: shop})
 	if len(folders) != 1 || folders[0].Path != shop || len(notes) != 2 {
 		t.Fatalf("got %+v with the notes %+v", folders, notes)
 	}

@@ -19,7 +19,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/seal"
 	"coffer/service/endpoint"
 	"coffer/test/exhaustive"
@@ -27,63 +27,63 @@ import (
 	"coffer/upstream"
 )
 
-// keyWorld has machines that share one folder and one target. There is also a second disk, "spare", which may be a
+// keySimulation has machines that share one folder and one target. There is also a second disk, "spare", which may be a
 // clone of the target.
-type keyWorld struct {
+type keySimulation struct {
 	*testing.T
-	dir    string
-	on     map[string]bool
-	papers []seal.Key                  // in the order in which they were printed
-	last   map[string]map[string]*kept // by disk and machine
-	edits  int
+	dir       string
+	on        map[string]bool
+	paperKeys []seal.Key                         // in the order in which they were printed
+	last      map[string]map[string]*savedBackup // by disk and machine
+	edits     int
 
-	thief  string // the stolen machine
-	stolen time.Time
-	safe   int // the first paper that was printed after the theft
+	stolenMachine string // the stolen machine
+	stolenAt      time.Time
+	firstSafeKey  int // the first paper that was printed after the theft
 }
 
-// kept is a backup that was reported as saved.
-type kept struct {
+// savedBackup is a backup that was reported as saved.
+type savedBackup struct {
 	*snapshot.Snapshot
 	key seal.Key
 }
 
-func (w *keyWorld) must(err error) {
+func (w *keySimulation) must(err error) {
 	w.Helper()
 	if err != nil {
 		w.Fatal(err)
 	}
 }
 
-func (w *keyWorld) path(elem ...string) string {
+func (w *keySimulation) path(elem ...string) string {
 	return filepath.Join(append([]string{w.dir}, elem...)...)
 }
 
-func (w *keyWorld) settings(name, disk string) (file string, u *config.User) {
-	return w.path(name, "coffer.toml"), &config.User{Host: name, StateDir: w.path(name, "state"), CacheDir: w.path(name, "cache"),
+func (w *keySimulation) settings(name, disk string) (file string, u *config.Settings) {
+	return w.path(name, "coffer.toml"), &config.Settings{Host: name, StateDir: w.path(name, "state"), CacheDir: w.path(name, "cache"),
 		Folders: []config.Folder{{Path: w.path("files")}}, Targets: []config.Target{{Name: "disk", Path: w.path(disk)}}}
 }
 
-func newKeyWorld(t *testing.T) *keyWorld {
-	w := &keyWorld{T: t, dir: t.TempDir(), on: map[string]bool{"A": true, "B": true}, papers: []seal.Key{seal.NewKey()},
-		last: map[string]map[string]*kept{"disk": {}}}
+func newKeySimulation(t *testing.T) *keySimulation {
+	w := &keySimulation{T: t, dir: t.TempDir(), on: map[string]bool{"A": true, "B": true}, paperKeys: []seal.Key{seal.NewKey()},
+		last: map[string]map[string]*savedBackup{"disk": {}}}
 	w.must(os.Mkdir(w.path("files"), 0o700))
 	for name := range w.on {
 		file, u := w.settings(name, "disk")
-		_, err := Create(t.Context(), file, u, w.papers[0])
+		_, err := Create(t.Context(), file, u, w.paperKeys[0])
 		w.must(err)
 	}
 	return w
 }
 
-func (w *keyWorld) open(name string) *machine.Machine {
+func (w *keySimulation) open(name string) *machine.Machine {
 	m, err := machine.Open(w.path(name, "coffer.toml"), machine.Options{})
 	w.must(err)
 	return m
 }
 
 // save changes the folder, and backs it up.
-func (w *keyWorld) save(m *machine.Machine, newKey bool, stop chan struct{}) (*snapshot.Snapshot, error) {
+func (w *keySimulation) save(m *machine.Machine, newKey bool, stop chan struct{}) (*snapshot.Snapshot, error) {
 	w.edits++
 	w.must(os.WriteFile(w.path("files", "letter"), make([]byte, w.edits), 0o600))
 	f := m.Settings.Folders[0]
@@ -97,11 +97,11 @@ func (w *keyWorld) save(m *machine.Machine, newKey bool, stop chan struct{}) (*s
 }
 
 // step does one step of a schedule, such as "A enters 1". It ignores a step that is not possible now.
-func (w *keyWorld) step(text string) {
+func (w *keySimulation) step(text string) {
 	ctx, words := w.Context(), append(strings.Fields(text), "0", "0")
 	name, verb := words[0], words[1]
 	paper, _ := strconv.Atoi(words[2])
-	key := w.papers[min(paper, len(w.papers)-1)]
+	key := w.paperKeys[min(paper, len(w.paperKeys)-1)]
 	switch {
 	case name == "clone":
 		w.must(errors.Join(os.RemoveAll(w.path("spare")), os.CopyFS(w.path("spare"), os.DirFS(w.path("disk")))))
@@ -113,14 +113,14 @@ func (w *keyWorld) step(text string) {
 	case name == "swap" && w.last["spare"] != nil:
 		w.must(errors.Join(os.Rename(w.path("disk"), w.path("x")), os.Rename(w.path("spare"), w.path("disk")), os.Rename(w.path("x"), w.path("spare"))))
 		w.last["disk"], w.last["spare"] = w.last["spare"], w.last["disk"]
-	case verb == "forged" && w.thief != "": // the thief writes into the history of this machine
+	case verb == "forged" && w.stolenMachine != "": // the attacker writes under this machine's ID
 		if file, err := os.ReadFile(w.path(name, "state", "history")); err == nil {
-			w.must(os.WriteFile(w.path(w.thief, "state", "history"), file, 0o600))
+			w.must(os.WriteFile(w.path(w.stolenMachine, "state", "history"), file, 0o600))
 		}
-		s, err := w.save(w.open(w.thief), false, nil)
+		s, err := w.save(w.open(w.stolenMachine), false, nil)
 		w.must(err)
 		file, _ := filepath.Glob(w.path("disk", "repo", "*", "snapshots", s.ID+"="))
-		w.must(os.Chtimes(file[0], time.Time{}, w.stolen.Add(time.Minute))) // the clock of a file system is coarse
+		w.must(os.Chtimes(file[0], time.Time{}, w.stolenAt.Add(time.Minute))) // the clock of a file system is coarse
 	case verb == "replaces" && !disk.Exists(w.path(name)) && !w.on[words[3]]:
 		w.recover(name, words[3], key)
 	}
@@ -132,7 +132,7 @@ func (w *keyWorld) step(text string) {
 	ring := m.Ring.State()
 	switch verb {
 	case "saves", "begins", "completes": // the last two make the first backup with a new key
-		if verb != "saves" && !t.BackupKeys().NeedsNewBackups() {
+		if verb != "saves" && !t.BackupKeys().Rotating() {
 			return
 		}
 		stop := make(chan struct{})
@@ -145,13 +145,13 @@ func (w *keyWorld) step(text string) {
 		}
 		w.must(err)
 		own := m.Ring.State().Own
-		w.last["disk"][name] = &kept{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).RepositoryID() == t.State().Using })]}
+		w.last["disk"][name] = &savedBackup{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).RepositoryID() == t.State().ActiveRepo })]}
 	case "prints":
 		next, err := m.Ring.Next()
 		w.must(err)
-		w.papers = keyring.Union(w.papers, next)
+		w.paperKeys = keyring.Union(w.paperKeys, next)
 	case "uses":
-		if len(ring.Next) > 0 && slices.ContainsFunc(w.papers, ring.Next[0].Equal) {
+		if len(ring.Next) > 0 && slices.ContainsFunc(w.paperKeys, ring.Next[0].Equal) {
 			w.must(m.Ring.UseNext(ring.Next[0], name))
 		}
 	case "seals":
@@ -164,91 +164,91 @@ func (w *keyWorld) step(text string) {
 		repos, err := t.Repositories().Writable(ctx)
 		w.must(err)
 		for _, r := range repos {
-			_, err := r.Forget(ctx, snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
+			_, err := r.Forget(ctx, snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
 			w.must(err)
 		}
 	case "ends": // coffer forget --old-key
-		if old, err := history.FindOld(ctx, t, ""); !errors.Is(err, snapshot.ErrRollback) {
+		if old, err := catalog.FindOldKeySnapshots(ctx, t, ""); !errors.Is(err, snapshot.ErrRollback) {
 			w.must(err)
 			w.must(old.Forget(ctx))
 		}
 	case "lost":
 		w.on[name] = false
 	case "stolen":
-		if w.thief == "" {
-			w.on[name], w.thief, w.stolen, w.safe = false, name, time.Now(), len(w.papers)
+		if w.stolenMachine == "" {
+			w.on[name], w.stolenMachine, w.stolenAt, w.firstSafeKey = false, name, time.Now(), len(w.paperKeys)
 			text, err := os.ReadFile(m.File)
 			w.must(errors.Join(err, os.WriteFile(m.File, append(text, "\n[keep]\ndaily = 666\n"...), 0o600)))
 		}
 	}
 }
 
-// recover lets the machine name replace the machine lost. It must get the last backup, and none of the thief's.
-func (w *keyWorld) recover(name, lost string, key seal.Key) {
+// recover lets the machine name replace the machine lost. It must get the last backup, and none of the attacker's.
+func (w *keySimulation) recover(name, lost string, key seal.Key) {
 	ctx, want := w.Context(), w.last["disk"][lost]
 	var stolen time.Time
-	if lost == w.thief {
-		stolen = w.stolen
+	if lost == w.stolenMachine {
+		stolen = w.stolenAt
 	}
 	file, u := w.settings(name, "disk")
 	r, err := OpenRecovery(ctx, file, u, []seal.Key{key}, stolen)
-	if errors.Is(err, seal.ErrKey) || errors.Is(err, history.ErrNoBackups) {
+	if errors.Is(err, seal.ErrKey) || errors.Is(err, catalog.ErrNoBackups) {
 		return
 	}
 	w.must(err)
-	i := slices.IndexFunc(r.Machines, func(h *history.Listing) bool {
-		return want != nil && slices.ContainsFunc(h.Backups, func(s *snapshot.Snapshot) bool { return s.ID == want.ID })
+	i := slices.IndexFunc(r.Machines, func(h *catalog.Listing) bool {
+		return want != nil && slices.ContainsFunc(h.Snapshots, func(s *snapshot.Snapshot) bool { return s.ID == want.ID })
 	})
 	if i < 0 {
 		if want != nil && slices.ContainsFunc(r.keys, want.key.Equal) {
 			w.Fatalf("the last backup of %s is not offered", lost)
 		}
-		i, want = 0, &kept{Snapshot: new(snapshot.Snapshot)} // an old paper key opens only earlier backups
+		i, want = 0, &savedBackup{Snapshot: new(snapshot.Snapshot)} // an old paper key opens only earlier backups
 	}
-	r.ChooseLater = func(_, later *snapshot.Snapshot) (bool, error) { return later.ID == want.ID, nil }
-	r.TrustOld = func(*snapshot.Snapshot) error { return nil }
+	r.ConfirmUntrusted = func(_, later *snapshot.Snapshot) (bool, error) { return later.ID == want.ID, nil }
+	r.ConfirmOldKey = func(*snapshot.Snapshot) error { return nil }
 	m, err := r.Replace(ctx, r.Machines[i])
 	w.must(errors.Join(err, r.Finish()))
-	h, err := history.Open(ctx, m, history.From{})
+	h, err := catalog.Open(ctx, m, catalog.Query{})
 	w.must(err)
 	v, err := h.At(ctx, w.path("files"), time.Time{})
 	w.must(err)
-	if w.on[name] = true; lost == w.thief && m.Settings.Keep.Daily == 666 {
+	if w.on[name] = true; lost == w.stolenMachine && m.Settings.Keep.Daily == 666 {
 		w.Fatal("the new machine has the settings of the thief")
 	}
-	if snapshot.OldestFirst(v.Backup, want.Snapshot) < 0 {
+	if snapshot.OldestFirst(v.Snapshot, want.Snapshot) < 0 {
 		w.Fatalf("the last backup of %s is hidden", lost)
 	}
 }
 
-// reach returns the keys that keys open on all disks.
-func (w *keyWorld) reach(keys []seal.Key) []seal.Key {
+// reachableKeys returns the keys that keys open on all disks.
+func (w *keySimulation) reachableKeys(keys []seal.Key) []seal.Key {
 	for range 2 {
 		for disk := range w.last {
 			b, err := machine.OpenBackend(w.Context(), config.Target{Path: w.path(disk)})
 			w.must(err)
 			id, err := keyring.LoadTarget(w.Context(), b)
 			w.must(err)
-			keys, err = keyring.Reach(w.Context(), b, id, keys...)
+			keys, err = keyring.WithOlderKeys(w.Context(), b, id, keys...)
 			w.must(errors.Join(err, b.Close()))
 		}
 	}
 	return keys
 }
 
-// check fails if the last backup of a machine is lost or locked, or if the thief gets a newer key.
-func (w *keyWorld) check() {
-	if w.thief != "" {
-		ring := w.open(w.thief).Ring.State()
-		for _, key := range w.reach(keyring.Union(ring.All(), ring.Next...)) {
-			if slices.ContainsFunc(w.papers[w.safe:], key.Equal) {
+// check fails if the last backup of a machine is lost or locked, or if the attacker gets a newer key.
+func (w *keySimulation) check() {
+	if w.stolenMachine != "" {
+		ring := w.open(w.stolenMachine).Ring.State()
+		for _, key := range w.reachableKeys(keyring.Union(ring.All(), ring.Next...)) {
+			if slices.ContainsFunc(w.paperKeys[w.firstSafeKey:], key.Equal) {
 				w.Fatal("the thief has a key that is newer than the theft")
 			}
 		}
 	}
 	for disk, all := range w.last {
 		for name, k := range all {
-			if !slices.ContainsFunc(w.papers, k.key.Equal) {
+			if !slices.ContainsFunc(w.paperKeys, k.key.Equal) {
 				w.Fatalf("%s has used a key that is not on paper", name)
 			}
 			repos, err := OpenBackups(w.Context(), config.Target{Path: w.path(disk)}, k.key)
@@ -298,7 +298,7 @@ func TestKeySchedules(t *testing.T) {
 	}
 	for name, schedule := range all {
 		t.Run(name, func(t *testing.T) {
-			w := newKeyWorld(t)
+			w := newKeySimulation(t)
 			for step := range strings.SplitSeq(schedule, ", ") {
 				t.Log(step)
 				w.step(step)
@@ -308,9 +308,9 @@ func TestKeySchedules(t *testing.T) {
 	}
 }
 
-// A thief with the old key invents a folder inside a real one. Neither his settings nor his files come back.
-func TestInventedFolder(t *testing.T) {
-	w := newKeyWorld(t)
+// An attacker with the old key forges a folder inside a real one. Neither their settings nor their files are restored.
+func TestForgedFolder(t *testing.T) {
+	w := newKeySimulation(t)
 	inner := w.path("files", "inner")
 	w.must(os.Mkdir(inner, 0o700))
 	for _, step := range []string{"A saves", "B stolen", "A prints", "A uses", "A seals", "A completes", "A saves", "A lost"} {
@@ -324,39 +324,39 @@ func TestInventedFolder(t *testing.T) {
 	w.must(err)
 	w.step("C replaces 1 A")
 	m := w.open("C")
-	h, err := history.Open(t.Context(), m, history.From{})
+	h, err := catalog.Open(t.Context(), m, catalog.Query{})
 	w.must(err)
 	if m.Settings.Keep.Daily == 666 {
-		t.Error("the new machine has the settings of the thief")
+		t.Error("the new machine has the settings of the attacker")
 	}
-	if v, err := h.At(t.Context(), inner, time.Time{}); err != nil || v.Backup.ID == forged.ID {
-		t.Errorf("the new machine gets the files of the thief: %v", err)
+	if v, err := h.At(t.Context(), inner, time.Time{}); err != nil || v.Snapshot.ID == forged.ID {
+		t.Errorf("the new machine gets the files of the attacker: %v", err)
 	}
 }
 
 // An interrupted recovery has left the id of another target with the same name. The next recovery ignores it.
 func TestRecoveryAfterOtherTarget(t *testing.T) {
-	w := newKeyWorld(t)
+	w := newKeySimulation(t)
 	w.step("A saves")
 	file, settings := w.settings("C", "disk")
 	interrupted, err := prepare(file, settings)
 	w.must(err)
-	w.must(interrupted.Targets()[0].Remember(seal.NewID()))
+	w.must(interrupted.Targets()[0].SaveID(seal.NewID()))
 
-	w.recover("C", "A", w.papers[0])
+	w.recover("C", "A", w.paperKeys[0])
 	if !w.on["C"] {
 		t.Error("the recovery has found no backups")
 	}
 }
 
-// A thief who makes the S3 endpoint use the old key is noticed.
+// An attacker who makes the S3 endpoint use the old key is noticed.
 func TestEndpointWithOldKey(t *testing.T) {
-	w := newKeyWorld(t)
+	w := newKeySimulation(t)
 	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
 		w.step(step)
 	}
 	target := w.open("A").Targets()[0]
-	_, err := target.Backend().Put(t.Context(), "endpoint/"+w.papers[0].Repository(target.State().ID).RepositoryID().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
+	_, err := target.Backend().Put(t.Context(), "endpoint/"+w.paperKeys[0].Repository(target.State().ID).RepositoryID().String(), strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
 	if _, err := endpoint.ResolveKeys(t.Context(), target); err != nil || !target.BackupKeys().EndpointUsesOld() {
 		t.Errorf("the old key is not noticed: %v", err)
@@ -365,12 +365,12 @@ func TestEndpointWithOldKey(t *testing.T) {
 
 // Without its claim, the objects of an old key are still found.
 func TestEndpointWithLostClaim(t *testing.T) {
-	w := newKeyWorld(t)
+	w := newKeySimulation(t)
 	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
 		w.step(step)
 	}
 	target := w.open("A").Targets()[0]
-	old := w.papers[0].Repository(target.State().ID).RepositoryID()
+	old := w.paperKeys[0].Repository(target.State().ID).RepositoryID()
 	_, err := target.Backend().Put(t.Context(), "s3/"+old.String()+"/b/k", strings.NewReader("x"), 1, upstream.PutOptions{})
 	w.must(err)
 
@@ -383,7 +383,7 @@ func TestEndpointWithLostClaim(t *testing.T) {
 
 // A part of the first backup with a new key is not restored, and the next key deletes it.
 func TestUnfinishedFirstBackup(t *testing.T) {
-	w := newKeyWorld(t)
+	w := newKeySimulation(t)
 	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
 		w.step(step)
 	}
@@ -400,7 +400,7 @@ func TestUnfinishedFirstBackup(t *testing.T) {
 	complete, _, err := repos[0].Backup(t.Context(), target.Machine.BackupOptions(target.Machine.Settings.Folders[0]))
 	w.must(err)
 	w.must(repos[0].Delete(t.Context(), parts(), func(*snapshot.Snapshot) bool { return true }))
-	publisher, err := repos[0].Begin(t.Context())
+	publisher, err := repos[0].NewPublisher(t.Context())
 	w.must(err)
 	w.must(publisher.Save(t.Context(), &snapshot.Snapshot{
 		Time: publisher.Start(time.Time{}), End: time.Now(), Incomplete: true,
@@ -410,7 +410,7 @@ func TestUnfinishedFirstBackup(t *testing.T) {
 		t.Fatalf("want only a checkpoint, got %v", all)
 	}
 
-	if h, err := history.Open(t.Context(), target.Machine, history.From{}); err != nil || len(h.Main.Backups) != 1 || h.Main.Backups[0].Incomplete {
+	if h, err := catalog.Open(t.Context(), target.Machine, catalog.Query{}); err != nil || len(h.Primary.Snapshots) != 1 || h.Primary.Snapshots[0].Incomplete {
 		t.Errorf("got %+v, %v", h, err)
 	}
 	for _, step := range []string{"A prints", "A uses", "A seals"} {

@@ -18,7 +18,7 @@ func TestImportSecrets(t *testing.T) {
 	if err := machine.SaveSecret(file, "secrets/typed", "typed"); err != nil {
 		t.Fatal(err)
 	}
-	r := &Recovery{file: file, targets: []*searchedTarget{{Target: config.Target{Name: "disk"}}}, secrets: make(map[string]bool)}
+	r := &Recovery{file: file, targets: []*candidateTarget{{Target: config.Target{Name: "disk"}}}, secrets: make(map[string]bool)}
 	for _, value := range []string{"old", "new"} {
 		if _, err := r.importSettings([]byte(`{"secrets": {"typed": "` + value + `", "saved": "` + value + `"}}`)); err != nil {
 			t.Fatal(err)
@@ -33,7 +33,7 @@ func TestImportSecrets(t *testing.T) {
 
 // The target that a recovery uses keeps its object lock, and the S3 endpoint keeps its target.
 func TestImportTargets(t *testing.T) {
-	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), targets: []*searchedTarget{{Target: config.Target{URL: "https://h/b"}}}}
+	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), targets: []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}}
 	u, err := r.importSettings([]byte(`{"settings": "s3.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
 		`{name = 'b', url = 'https://h/b', storage_class = 'COLD', lock = {mode = 'compliance', days = 30}}]"}`))
 	if err != nil || u.Targets[0].Lock.Days != 30 || u.Targets[0].StorageClass != "COLD" || u.S3.Target != "disk" {
@@ -47,7 +47,7 @@ func TestUnreadableState(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(dir, "state/backup.key"), 0o700); err != nil { // also root cannot read a folder as a file
 		t.Fatal(err)
 	}
-	settings := &config.User{StateDir: filepath.Join(dir, "state"), Targets: []config.Target{{Name: "disk", Path: filepath.Join(dir, "disk")}}}
+	settings := &config.Settings{StateDir: filepath.Join(dir, "state"), Targets: []config.Target{{Name: "disk", Path: filepath.Join(dir, "disk")}}}
 	if _, err := Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey()); !errors.Is(err, syscall.EISDIR) {
 		t.Errorf("got %v", err)
 	}

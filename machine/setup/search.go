@@ -18,36 +18,36 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/history"
+	"coffer/machine/catalog"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/upstream/open"
 	"coffer/upstream/s3"
 )
 
-// answerTime is how long a recovery waits for the first answer of a target, unless it is the first target.
-const answerTime = 30 * time.Second
+// connectTimeout is how long a recovery waits for the first response of a target, unless it is the first target.
+const connectTimeout = 30 * time.Second
 
-// searchedTarget is an address at which a recovery looks for backups.
-type searchedTarget struct {
+// candidateTarget is an address at which a recovery looks for backups.
+type candidateTarget struct {
 	config.Target
 
 	err     error // why its backups cannot be read
 	backend open.Backend
 	profile keyring.Profile // of its newest key; not verified
 	id      seal.ID
-	all     *history.Listing // the backups of all machines
+	listing *catalog.Listing // the backups of all machines
 }
 
 // openTargets lists the backups at all targets of r.settings. It adds the older keys that it finds to r.keys.
-func (r *Recovery) openTargets(ctx context.Context) []*searchedTarget {
-	var targets []*searchedTarget
+func (r *Recovery) openTargets(ctx context.Context) []*candidateTarget {
+	var targets []*candidateTarget
 	var connecting sync.WaitGroup
 	for i, t := range r.settings.Targets {
-		p := &searchedTarget{Target: t}
+		p := &candidateTarget{Target: t}
 		targets = append(targets, p)
-		hurry := i > 0
-		connecting.Go(func() { p.err = p.connect(ctx, r.file, r.stolen, hurry) })
+		withTimeout := i > 0
+		connecting.Go(func() { p.err = p.connect(ctx, r.file, r.stolenAt, withTimeout) })
 	}
 	connecting.Wait()
 
@@ -64,71 +64,71 @@ func (r *Recovery) openTargets(ctx context.Context) []*searchedTarget {
 	}
 
 	for _, p := range targets {
-		r.gather(ctx, p)
+		r.listSnapshots(ctx, p)
 	}
 	return targets
 }
 
-// openOriginals lists the snapshots at the old addresses of targets that seem to have moved. The target at the new
+// listFormerAddresses lists the snapshots at the old addresses of targets that seem to have moved. The target at the new
 // address could be an outdated copy. Each address is tried once. Failures are not reported, because the target may
 // really have moved.
-func (r *Recovery) openOriginals(ctx context.Context) (found []*history.Listing) {
-	for _, p := range r.former {
-		if p.err != nil || p.all != nil {
+func (r *Recovery) listFormerAddresses(ctx context.Context) (found []*catalog.Listing) {
+	for _, p := range r.formerAddresses {
+		if p.err != nil || p.listing != nil {
 			continue
 		}
-		const hurry = true
-		p.err = p.connect(ctx, r.file, r.stolen, hurry)
+		const withTimeout = true
+		p.err = p.connect(ctx, r.file, r.stolenAt, withTimeout)
 		if p.err == nil {
 			p.err = r.unlock(ctx, p)
 		}
-		r.gather(ctx, p)
+		r.listSnapshots(ctx, p)
 		if p.err == nil {
 			r.targets = append(r.targets, p)
-			found = append(found, p.all)
+			found = append(found, p.listing)
 		}
 	}
 	return found
 }
 
-// knows reports whether the recovery has already tried or noted the address of t.
-func (r *Recovery) knows(t config.Target) bool {
-	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.former), func(p *searchedTarget) bool {
+// knowsAddress reports whether the recovery has already tried or noted the address of t.
+func (r *Recovery) knowsAddress(t config.Target) bool {
+	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.formerAddresses), func(p *candidateTarget) bool {
 		return p.SameAddress(t)
 	})
 }
 
 // connect opens p's backend read-only. If a time of theft is given, a versioned bucket is read as it was at that
 // time. Relative paths are resolved against the directory of the configuration file, which need not exist yet. If
-// hurry is set, connect times out after answerTime.
-func (p *searchedTarget) connect(ctx context.Context, file string, stolen time.Time, hurry bool) error {
-	t, err := completed(file, p.Target)
+// withTimeout is set, connect gives up after connectTimeout.
+func (p *candidateTarget) connect(ctx context.Context, file string, stolenAt time.Time, withTimeout bool) error {
+	t, err := withAbsPaths(file, p.Target)
 	if err != nil {
 		return err
 	}
 	t.ReadOnly = true
 
-	if hurry {
+	if withTimeout {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, answerTime)
+		ctx, cancel = context.WithTimeout(ctx, connectTimeout)
 		defer cancel()
 	}
 
-	// A denied request becomes a gap in [Recovery.rewindBuckets].
-	if t, err = Rewound(ctx, t, stolen); err != nil && !s3.IsDenied(err) {
+	// A denied request becomes a gap in [Recovery.setBucketsAsOf].
+	if t, err = AsOf(ctx, t, stolenAt); err != nil && !s3.IsDenied(err) {
 		return err
 	}
 	if p.backend, err = machine.OpenBackend(ctx, t); err != nil {
 		return err
 	}
-	public, err := keyring.Look(ctx, p.backend)
+	public, err := keyring.ReadPublic(ctx, p.backend)
 	p.profile = public.Profile
 	return err
 }
 
 // unlock opens the target p with the known keys and records its ID. It also collects any older keys stored there. If
 // the target says that the user's key has been replaced, r keeps the most recent such notice.
-func (r *Recovery) unlock(ctx context.Context, p *searchedTarget) error {
+func (r *Recovery) unlock(ctx context.Context, p *candidateTarget) error {
 	id, keys, err := keyring.Open(ctx, p.backend, r.keys...)
 	if err != nil {
 		return err
@@ -136,16 +136,16 @@ func (r *Recovery) unlock(ctx context.Context, p *searchedTarget) error {
 	p.id = id
 	r.keys = keys
 
-	newer, err := keyring.FindNewer(ctx, p.backend, keys[0].Repository(id))
-	if newer.Since.After(r.newer.Since) {
-		r.newer = newer
+	newer, err := keyring.FindReplacement(ctx, p.backend, keys[0].Repository(id))
+	if newer.Since.After(r.newerKey.Since) {
+		r.newerKey = newer
 	}
 	return err
 }
 
-// gather lists the snapshots on the target p under all known keys, and stores the result in p.all or p.err. It skips
+// listSnapshots lists the snapshots on the target p under all known keys, and stores the result in p.listing or p.err. It skips
 // the listing if p.err is already set, but always closes p's backend.
-func (r *Recovery) gather(ctx context.Context, p *searchedTarget) {
+func (r *Recovery) listSnapshots(ctx context.Context, p *candidateTarget) {
 	if p.backend != nil {
 		defer p.backend.Close()
 	}
@@ -159,9 +159,9 @@ func (r *Recovery) gather(ctx context.Context, p *searchedTarget) {
 		p.err = fmt.Errorf("%s: %w", p.Name, err)
 		return
 	}
-	p.all, p.err = history.Gather(&machine.Target{Target: p.Target}, repos,
+	p.listing, p.err = catalog.ListRepositories(&machine.Target{Target: p.Target}, repos,
 		func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
-			return repo.Rewind(ctx, r.stolen)
+			return repo.SnapshotsAsOf(ctx, r.stolenAt)
 		})
 }
 
@@ -173,7 +173,7 @@ func repositories(b open.Backend, name string, id seal.ID, keys []seal.Key) (all
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, &machine.Repository{Repo: repo, Name: name, ID: keys.RepositoryID(), Age: age})
+		all = append(all, &machine.Repository{Repo: repo, Name: name, ID: keys.RepositoryID(), KeyAge: age})
 	}
 	return all, nil
 }
@@ -201,13 +201,13 @@ func (r *Recovery) Opened() (all []config.Target) {
 }
 
 // has reports whether p contains the snapshot s.
-func (p *searchedTarget) has(s *snapshot.Snapshot) bool {
-	return slices.ContainsFunc(p.all.Backups, func(other *snapshot.Snapshot) bool { return other.ID == s.ID })
+func (p *candidateTarget) has(s *snapshot.Snapshot) bool {
+	return slices.ContainsFunc(p.listing.Snapshots, func(other *snapshot.Snapshot) bool { return other.ID == s.ID })
 }
 
 // matches reports whether the discovered target p is the configured target t. It compares p's ID with id, which the
 // backup recorded for t. If id is empty, it compares addresses and names instead.
-func (p *searchedTarget) matches(t config.Target, id string) bool {
+func (p *candidateTarget) matches(t config.Target, id string) bool {
 	if id != "" {
 		return id == p.id.String()
 	}
@@ -216,7 +216,7 @@ func (p *searchedTarget) matches(t config.Target, id string) bool {
 
 // settingsFor merges the discovered target p with t, its backed-up settings. The address and access key come from p,
 // and the name from t. Object lock and storage class carry over from t only if the target has not moved.
-func (p *searchedTarget) settingsFor(t config.Target) config.Target {
+func (p *candidateTarget) settingsFor(t config.Target) config.Target {
 	found := p.Target
 	found.Name = t.Name
 
@@ -234,24 +234,24 @@ func (p *searchedTarget) settingsFor(t config.Target) config.Target {
 // unreadable target. The machine m must have been opened with the configuration stored in the given snapshot.
 func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps []report.Gap) {
 	useNewKey := advice.Say("The paper key from that day also opens the later backups.")
-	if !r.visit {
+	if !r.readOnly {
 		useNewKey = useNewKey.Do("Enter it, then restore again", action.Recover.With(action.PaperKey("-")))
 	}
-	if n := r.newer; !n.Since.IsZero() {
+	if n := r.newerKey; !n.Since.IsZero() {
 		text := fmt.Sprintf("This key was replaced %s, on %q.", human.When(n.Since, time.Now()), n.Host)
 		gaps = append(gaps, report.Gap{Kind: report.ReplacedKey, Text: text, Hint: useNewKey})
 	}
 
 	for _, p := range r.failed {
 		switch {
-		case slices.ContainsFunc(r.Named, p.SameAddress):
-			// It is configured, so it was either found elsewhere or is already in r.Unread or r.Gaps.
+		case slices.ContainsFunc(r.SavedTargets, p.SameAddress):
+			// It is configured, so it was either found elsewhere or is already in r.ListingGaps or r.Gaps.
 		case errors.Is(p.err, keyring.ErrNotSetUp):
 			// It is reachable but has no backups.
-		case r.isOthers(p, last):
+		case r.belongsToOtherUser(p, last):
 			// It is not the user's.
 		case !errors.Is(p.err, seal.ErrKey):
-			gaps = append(gaps, unreadGap(p.Name, p.err, r.HowToOpen(p.Target)))
+			gaps = append(gaps, listingGap(p.Name, p.err, r.OpenHint(p.Target)))
 		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
 			// Host names are not unique, so nothing tells whether the user has run setup again or these are a neighbour's.
 			gaps = append(gaps, report.Gap{
@@ -265,40 +265,40 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 	return gaps
 }
 
-// isOthers reports whether the unreadable target p belongs to someone else on the same storage. Host names need not be
+// belongsToOtherUser reports whether the unreadable target p belongs to someone else on the same storage. Host names need not be
 // unique, so it looks for other evidence: a permission error, or a different key.
 //
 // A different key counts only if it predates the user's last backup. A newer one could mean that the user ran setup
 // again.
-func (r *Recovery) isOthers(p *searchedTarget, last *snapshot.Snapshot) bool {
-	isNeighbour := slices.ContainsFunc(r.targets, func(own *searchedTarget) bool { return SameStorage(own.Target, p.Target) })
+func (r *Recovery) belongsToOtherUser(p *candidateTarget, last *snapshot.Snapshot) bool {
+	isNeighbour := slices.ContainsFunc(r.targets, func(own *candidateTarget) bool { return SameStorage(own.Target, p.Target) })
 	usedAlongside := errors.Is(p.err, seal.ErrKey) && p.profile.Created.Before(last.Time)
 	return isNeighbour && (usedAlongside || errors.Is(p.err, fs.ErrPermission))
 }
 
-// HowToOpen explains how to access the backups on t, which is not one of the machine's targets.
-func (r *Recovery) HowToOpen(t config.Target) advice.Hint {
+// OpenHint explains how to access the backups on t, which is not one of the machine's targets.
+func (r *Recovery) OpenHint(t config.Target) advice.Hint {
 	address := "PLACE"
 	if at, _ := t.Location(); t.URL != "" && !at.HasOptions() {
 		address = t.URL
 	}
-	if r.visit {
+	if r.readOnly {
 		return advice.Sayf("To read it, connect it and add%s", action.Options{action.Target(address)})
 	}
 	return advice.Do("Connect it and add it", action.AddTarget.For(address))
 }
 
-// unreadGap builds the warning that the named target may have newer backups, because listing its snapshots failed
+// listingGap builds the warning that the named target may have newer backups, because listing its snapshots failed
 // with err.
-func unreadGap(name string, err error, hint advice.Hint) report.Gap {
+func listingGap(name string, err error, hint advice.Hint) report.Gap {
 	gap := report.Gap{Kind: report.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
 	switch {
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-		gap.Text = fmt.Sprintf("%q is not responding and may have newer backups.", name)
+		gap.Text = fmt.Sprintf("%q is offline and may have newer backups.", name)
 	case errors.Is(err, report.ErrVersion):
 		gap.Kind = report.NewerFormat
 		gap.Hint = report.UpdateHint
-	case !machine.Unreadable(err):
+	case !machine.IsInaccessible(err):
 		gap.Kind = report.Damage
 	}
 	return gap

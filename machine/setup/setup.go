@@ -1,4 +1,4 @@
-// Package setup initializes this computer, either with a new key ([Create]) or from existing backups ([Recovery]). It
+// Package setup initializes this machine, either with a new key ([Create]) or from existing backups ([Recovery]). It
 // also converts the folders, disks and addresses that a user enters into configuration.
 package setup
 
@@ -18,13 +18,13 @@ import (
 	"coffer/seal"
 )
 
-// ErrSetUp is returned when this computer already has a configuration file.
-var ErrSetUp = errors.New("this machine is already set up")
+// ErrSetUp is returned when this machine already has a configuration file.
+var ErrSetUp = errors.New("this computer is already set up")
 
-// Create sets this computer up with a new key and initializes the configured targets. The configuration file is
+// Create sets this machine up with a new key and initializes the configured targets. The configuration file is
 // written last, so its presence means that setup completed.
 func Create(
-	ctx context.Context, file string, settings *config.User, key seal.Key, methods ...keyring.Method,
+	ctx context.Context, file string, settings *config.Settings, key seal.Key, methods ...keyring.Method,
 ) (*machine.Machine, error) {
 	m, err := prepare(file, settings)
 	if err != nil {
@@ -37,7 +37,7 @@ func Create(
 	}
 
 	p := keyring.NewProfile(key.Repository(m.Targets()[0].State().ID), m.Settings.Host, time.Now(), methods...)
-	if err := m.Ring.Begin(p, key); err != nil {
+	if err := m.Ring.Init(p, key); err != nil {
 		return nil, err
 	}
 	for _, t := range m.Targets() {
@@ -45,14 +45,14 @@ func Create(
 			return nil, err
 		}
 	}
-	return m, config.WriteUser(file, settings)
+	return m, config.Write(file, settings)
 }
 
-// FirstKey returns the key to pass to [Create]; see [keyring.FirstKey]. It first deletes any history file that an
+// FirstKey returns the key to pass to [Create]; see [keyring.FirstKey]. It first deletes any machine ID that an
 // unfinished recovery left in stateDir, so that the new setup does not continue the old machine's backups.
 func FirstKey(stateDir string) (seal.Key, error) {
 	if keyring.At(stateDir).State().Recovering {
-		if err := os.RemoveAll(filepath.Join(stateDir, snapshot.HistoryFile)); err != nil {
+		if err := os.RemoveAll(filepath.Join(stateDir, snapshot.StateFile)); err != nil {
 			return seal.Key{}, err
 		}
 	}
@@ -60,7 +60,7 @@ func FirstKey(stateDir string) (seal.Key, error) {
 }
 
 // TryTarget checks that [Create] can use the target t, without creating a folder on a disk. The settings in t must
-// have passed through [config.User.Completed]. It returns [machine.ErrOthersBackups] if t holds backups that key does
+// have passed through [config.Settings.Completed]. It returns [machine.ErrForeignBackups] if t holds backups that key does
 // not open.
 func TryTarget(ctx context.Context, t config.Target, key seal.Key) error {
 	if t.URL == "" && !machine.HasBackups(t.Dir()) {
@@ -75,10 +75,10 @@ func TryTarget(ctx context.Context, t config.Target, key seal.Key) error {
 		}
 	}
 
-	_, err := Look(ctx, t, key)
+	_, err := ReadPublic(ctx, t, key)
 	switch {
 	case errors.Is(err, seal.ErrKey):
-		return machine.ErrOthersBackups
+		return machine.ErrForeignBackups
 	case errors.Is(err, keyring.ErrNotSetUp):
 		return nil
 	}
@@ -90,26 +90,26 @@ func tryFolder(dir string) error {
 	if !disk.Exists(dir) {
 		dir = filepath.Dir(dir)
 	}
-	if err := writable(dir); err != nil {
+	if err := checkWritable(dir); err != nil {
 		return fmt.Errorf("coffer cannot write to %s: %w", dir, err)
 	}
 	return nil
 }
 
-// prepare returns a Machine for a computer that is still being set up and may have no key yet. It returns [ErrSetUp]
+// prepare returns a Machine for a machine that is still being set up and may have no key yet. It returns [ErrSetUp]
 // if the settings file already exists.
-func prepare(file string, settings *config.User) (*machine.Machine, error) {
-	whole, err := settings.Completed(filepath.Dir(file))
+func prepare(file string, settings *config.Settings) (*machine.Machine, error) {
+	resolved, err := settings.Completed(filepath.Dir(file))
 	if err != nil {
 		return nil, err
 	}
-	return newMachine(file, whole)
+	return newMachine(file, resolved)
 }
 
-// newMachine is like [prepare], but takes settings that have already passed through [config.User.Completed].
-func newMachine(file string, whole *config.User) (*machine.Machine, error) {
+// newMachine is like [prepare], but takes settings that have already passed through [config.Settings.Completed].
+func newMachine(file string, resolved *config.Settings) (*machine.Machine, error) {
 	if _, err := os.Lstat(file); err == nil {
 		return nil, fmt.Errorf("%w: %s", ErrSetUp, file)
 	}
-	return machine.New(file, whole, keyring.At(whole.StateDir), machine.Options{})
+	return machine.New(file, resolved, keyring.At(resolved.StateDir), machine.Options{})
 }

@@ -25,16 +25,16 @@ import (
 // get the folders coffer-2, coffer-3 and so on. Since each folder is a complete target with its own card and restore
 // programs, only the code that chooses or finds a target has to know about sharing.
 
-// ownFolder matches the names that coffer gives to the folders of targets.
-var ownFolder = regexp.MustCompile(`^` + targetFolder + `(-[0-9]+)?$`)
+// targetFolderPattern matches the names that coffer gives to the folders of targets.
+var targetFolderPattern = regexp.MustCompile(`^` + targetFolder + `(-[0-9]+)?$`)
 
 // maxRemoteFolders bounds the work that anyone who can write to a bucket or server can cause.
 const maxRemoteFolders = 1000
 
-// topOf returns the top directory of t's storage, where other users' backup folders (coffer-2, coffer-3, ...) would be.
+// storageRoot returns the top directory of t's storage, where other users' backup folders (coffer-2, coffer-3, ...) would be.
 // That is the parent of t.Path if t is known to be a subfolder. Otherwise it is t.Path itself, which may be a mount
 // point. The result is relative if t.Path is.
-func topOf(t config.Target) string {
+func storageRoot(t config.Target) string {
 	if t.InSubfolder || (t.Disk != "" && t.Path == targetFolder) {
 		return filepath.Dir(t.Path)
 	}
@@ -45,7 +45,7 @@ func topOf(t config.Target) string {
 func inFolder(t config.Target, folder string) config.Target {
 	switch {
 	case t.URL == "":
-		t.Path = filepath.Join(topOf(t), folder)
+		t.Path = filepath.Join(storageRoot(t), folder)
 	case strings.HasSuffix(t.URL, "/"), strings.HasSuffix(t.URL, ":"):
 		t.URL += folder
 	default:
@@ -57,15 +57,15 @@ func inFolder(t config.Target, folder string) config.Target {
 
 // FindAt searches t's disk, server or bucket, and returns a target for each folder that may hold backups. If the
 // search fails or finds nothing, it returns only t. The target t must come from [NewTarget]. The file argument is the
-// path of the settings file, which need not exist. If stolen is not zero, a versioned bucket is searched as it was then.
-func FindAt(ctx context.Context, file string, t config.Target, stolen time.Time) ([]config.Target, error) {
+// path of the settings file, which need not exist. If asOf is not zero, a versioned bucket is searched as it was then.
+func FindAt(ctx context.Context, file string, t config.Target, asOf time.Time) ([]config.Target, error) {
 	const create = false
-	return findAt(ctx, file, t, create, stolen)
+	return findAt(ctx, file, t, create, asOf)
 }
 
 // findAt implements [FindAt]. If create is true, it first creates the bucket or server folder if that is missing.
 func findAt(
-	ctx context.Context, file string, t config.Target, create bool, stolen time.Time,
+	ctx context.Context, file string, t config.Target, create bool, asOf time.Time,
 ) (all []config.Target, err error) {
 	var folders []string
 	if t.URL == "" {
@@ -75,7 +75,7 @@ func findAt(
 		})
 	} else {
 		all = append(all, t)
-		folders, err = remoteFolders(ctx, file, t, create, stolen)
+		folders, err = remoteFolders(ctx, file, t, create, asOf)
 	}
 
 	for _, folder := range folders {
@@ -104,7 +104,7 @@ func foldersWithBackups(top string) (found []string) {
 	for _, name := range subfolders(top) {
 		candidates = append(candidates, name)
 		for _, inner := range subfolders(filepath.Join(top, name)) {
-			if ownFolder.MatchString(inner) {
+			if targetFolderPattern.MatchString(inner) {
 				candidates = append(candidates, filepath.Join(name, inner))
 			}
 		}
@@ -112,7 +112,7 @@ func foldersWithBackups(top string) (found []string) {
 
 	for _, name := range candidates {
 		dir := filepath.Join(top, name)
-		if machine.HasBackups(dir) || (ownFolder.MatchString(name) && isClosed(dir)) {
+		if machine.HasBackups(dir) || (targetFolderPattern.MatchString(name) && isUnreadable(dir)) {
 			found = append(found, name)
 		}
 	}
@@ -124,20 +124,20 @@ func subfolders(dir string) (names []string) {
 	entries, _ := os.ReadDir(dir) // most disks have unreadable folders, such as lost+found
 	for _, e := range entries {
 		isVisibleFolder := e.IsDir() && !strings.HasPrefix(e.Name(), ".")
-		if isVisibleFolder || ownFolder.MatchString(e.Name()) {
+		if isVisibleFolder || targetFolderPattern.MatchString(e.Name()) {
 			names = append(names, e.Name())
 		}
 	}
 	return names
 }
 
-func isClosed(dir string) bool { return errors.Is(readable(dir), fs.ErrPermission) }
+func isUnreadable(dir string) bool { return errors.Is(checkReadable(dir), fs.ErrPermission) }
 
 // remoteFolders lists the numbered target folders (coffer-2, coffer-3 and so on) in a bucket or on a server.
 func remoteFolders(
-	ctx context.Context, file string, t config.Target, create bool, stolen time.Time,
+	ctx context.Context, file string, t config.Target, create bool, asOf time.Time,
 ) (folders []string, err error) {
-	if t, err = completed(file, t); err != nil {
+	if t, err = withAbsPaths(file, t); err != nil {
 		return nil, err
 	}
 	c, err := open.FromConfig(t, nil)
@@ -146,7 +146,7 @@ func remoteFolders(
 	}
 	c.Create = create
 	c.ReadOnly = !create
-	b, err := open.Now(ctx, c)
+	b, err := open.Connect(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func remoteFolders(
 
 	// If the bucket does not say whether it has versions, the recovery reports that.
 	list := b.List
-	if t, _ = Rewound(ctx, t, stolen); !t.AsOf.IsZero() {
+	if t, _ = AsOf(ctx, t, asOf); !t.AsOf.IsZero() {
 		bucket, err := machine.Bucket(t)
 		if err != nil {
 			return nil, err
@@ -175,7 +175,7 @@ func remoteFolders(
 		}
 
 		folder, _, _ := strings.Cut(last, "/")
-		if ownFolder.MatchString(folder) && !slices.Contains(folders, folder) {
+		if targetFolderPattern.MatchString(folder) && !slices.Contains(folders, folder) {
 			folders = append(folders, folder)
 		}
 		last = max(last, folder+"/~")
@@ -183,14 +183,14 @@ func remoteFolders(
 	return folders, nil
 }
 
-// completed returns t with the paths of its access key files made absolute, using the settings file's directory as
+// withAbsPaths returns t with the paths of its access key files made absolute, using the settings file's directory as
 // the base.
-func completed(file string, t config.Target) (config.Target, error) {
-	whole, err := (&config.User{Targets: []config.Target{t}}).Completed(filepath.Dir(file))
+func withAbsPaths(file string, t config.Target) (config.Target, error) {
+	resolved, err := (&config.Settings{Targets: []config.Target{t}}).Completed(filepath.Dir(file))
 	if err != nil {
 		return t, err
 	}
-	return whole.Targets[0], nil
+	return resolved.Targets[0], nil
 }
 
 // OwnTarget picks the user's backup folder on storage that other people may share. It prefers an existing folder that
@@ -206,17 +206,17 @@ func OwnTarget(
 	}
 
 	for _, found := range all {
-		whole, err := completed(file, found)
+		resolved, err := withAbsPaths(file, found)
 		if err != nil {
 			return own, false, err
 		}
-		_, err = Look(ctx, whole, keys...)
+		_, err = ReadPublic(ctx, resolved, keys...)
 		if err == nil {
 			return found, false, nil
 		}
 
 		// Any other failure of t occurs again, and is reported, when the target is created.
-		ofOtherUser := errors.Is(err, fs.ErrPermission) && ownFolder.MatchString(filepath.Base(found.Path))
+		ofOtherUser := errors.Is(err, fs.ErrPermission) && targetFolderPattern.MatchString(filepath.Base(found.Path))
 		shared = shared || (found.SameAddress(t) && (errors.Is(err, seal.ErrKey) || ofOtherUser))
 	}
 	if !shared {
@@ -233,13 +233,13 @@ func OwnTarget(
 	}
 }
 
-// KeepFolder preserves the backup folder's name, such as coffer-2, when moving from an old target to t. The name is
+// KeepFolderName preserves the backup folder's name, such as coffer-2, when moving from an old target to t. The name is
 // printed on recovery sheets, so it must not depend on who moves to a shared disk first.
 //
 // The target t must come from [NewTarget]. It is returned unchanged if the user chose an exact folder.
-func KeepFolder(old, t config.Target) config.Target {
-	if name := filepath.Base(old.Path); t.InSubfolder && ownFolder.MatchString(name) {
-		t.Path = filepath.Join(topOf(t), name)
+func KeepFolderName(old, t config.Target) config.Target {
+	if name := filepath.Base(old.Path); t.InSubfolder && targetFolderPattern.MatchString(name) {
+		t.Path = filepath.Join(storageRoot(t), name)
 	}
 	return t
 }
@@ -248,7 +248,7 @@ func KeepFolder(old, t config.Target) config.Target {
 // the secret code needed to recover with a password.
 func SharesCard(t *machine.Target) bool {
 	m := t.Machine
-	storesCard := m.Ring.Profile().Has(keyring.MethodPassword) && !m.Settings.Vault.CardApart && machine.IsLocal(t.Target)
+	storesCard := m.Ring.Profile().Has(keyring.MethodPassword) && !m.Settings.Vault.SeparateCard && machine.IsLocal(t.Target)
 	return storesCard && SharesDisk(t)
 }
 
@@ -256,7 +256,7 @@ func SharesCard(t *machine.Target) bool {
 // for buckets and servers.
 func SharesDisk(t *machine.Target) bool {
 	top := t.Dir()
-	if ownFolder.MatchString(filepath.Base(top)) {
+	if targetFolderPattern.MatchString(filepath.Base(top)) {
 		top = filepath.Dir(top)
 	}
 	return len(foldersWithBackups(top)) > 1

@@ -22,18 +22,18 @@ import (
 // targetFolder is the name of the folder that coffer creates for backups on a disk, or next to other files.
 const targetFolder = "coffer"
 
-// ErrMissing is returned for a folder that does not exist. It is not created automatically, because a typo could put
+// ErrNoFolder is returned for a folder that does not exist. It is not created automatically, because a typo could put
 // the backups on the internal disk instead of the external one.
-var ErrMissing = errors.New("there is no")
+var ErrNoFolder = errors.New("there is no")
 
-// missingError returns an error that wraps [ErrMissing] and carries a hint. If a folder with a name similar to path
+// noFolderError returns an error that wraps [ErrNoFolder] and carries a hint. If a folder with a name similar to path
 // exists, the hint suggests that folder.
-func missingError(path string) error {
+func noFolderError(path string) error {
 	hint := "Plug the disk in, or create the folder first."
-	if near := similar(path); near != "" {
+	if near := similarPath(path); near != "" {
 		hint = "Did you mean " + near + "?"
 	}
-	return errhint.With(fmt.Errorf("%w %s", ErrMissing, path), hint)
+	return errhint.With(fmt.Errorf("%w %s", ErrNoFolder, path), hint)
 }
 
 // NewTarget returns the target configuration for a user-supplied address, which is an existing folder or disk or a
@@ -67,14 +67,14 @@ func NewTarget(address string) (config.Target, error) {
 func folderTarget(path string) (config.Target, error) {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return config.Target{}, missingError(path)
+		return config.Target{}, noFolderError(path)
 	}
 	if err != nil {
 		return config.Target{}, err
 	}
 
 	name := filepath.Base(path)
-	if ownFolder.MatchString(name) {
+	if targetFolderPattern.MatchString(name) {
 		name = filepath.Base(filepath.Dir(path))
 	}
 
@@ -117,9 +117,9 @@ func targetName(s string) string {
 	return s
 }
 
-// similar returns an existing folder that the user may have meant with path, or "". Each name in the path may have up
+// similarPath returns an existing folder that the user may have meant with path, or "". Each name in the path may have up
 // to two typing mistakes.
-func similar(path string) string {
+func similarPath(path string) string {
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
 	// The typo may be in a parent directory.
@@ -128,7 +128,7 @@ func similar(path string) string {
 		if dir == filepath.Dir(dir) {
 			return ""
 		}
-		dir = similar(dir)
+		dir = similarPath(dir)
 		if dir == "" {
 			return ""
 		}
@@ -142,7 +142,7 @@ func similar(path string) string {
 	// Try zero, one and two mistakes, so that the closest name wins. Case does not count.
 	for n := range min(3, len(name)) {
 		for _, e := range entries {
-			if e.IsDir() && alike([]rune(strings.ToLower(name)), []rune(strings.ToLower(e.Name())), n) {
+			if e.IsDir() && withinEditDistance([]rune(strings.ToLower(name)), []rune(strings.ToLower(e.Name())), n) {
 				return filepath.Join(dir, e.Name())
 			}
 		}
@@ -150,9 +150,9 @@ func similar(path string) string {
 	return ""
 }
 
-// alike reports whether a and b differ by at most n typos, where a typo is an insertion, deletion, substitution or
+// withinEditDistance reports whether a and b differ by at most n typos, where a typo is an insertion, deletion, substitution or
 // transposition.
-func alike(a, b []rune, n int) bool {
+func withinEditDistance(a, b []rune, n int) bool {
 	for len(a) > 0 && len(b) > 0 && a[0] == b[0] {
 		a, b = a[1:], b[1:]
 	}
@@ -160,11 +160,11 @@ func alike(a, b []rune, n int) bool {
 		return len(a)+len(b) <= n
 	}
 
-	if alike(a[1:], b, n-1) || alike(a, b[1:], n-1) || alike(a[1:], b[1:], n-1) {
+	if withinEditDistance(a[1:], b, n-1) || withinEditDistance(a, b[1:], n-1) || withinEditDistance(a[1:], b[1:], n-1) {
 		return true
 	}
 	swapped := len(a) > 1 && len(b) > 1 && a[0] == b[1] && a[1] == b[0]
-	return swapped && alike(a[2:], b[2:], n-1)
+	return swapped && withinEditDistance(a[2:], b[2:], n-1)
 }
 
 // Disks lists the external disks that coffer can write to, followed by the disks that are plugged in but not mounted.
@@ -172,7 +172,7 @@ func alike(a, b []rune, n int) bool {
 func Disks(ctx context.Context) ([]disk.Disk, error) {
 	all, err := disk.List()
 	all = slices.DeleteFunc(all, func(d disk.Disk) bool {
-		return !d.External || d.ReadOnly || writable(d.Path) != nil
+		return !d.External || d.ReadOnly || checkWritable(d.Path) != nil
 	})
 	unmounted, _ := udisks.Unmounted(ctx) // without udisks, coffer finds only mounted disks
 	return append(all, unmounted...), err
@@ -197,22 +197,22 @@ func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
 		return config.Target{}, err
 	}
 	t, err := NewTarget(d.Path)
-	if err == nil && !disk.Exists(filepath.Join(d.Path, t.Path)) && writable(d.Path) != nil {
+	if err == nil && !disk.Exists(filepath.Join(d.Path, t.Path)) && checkWritable(d.Path) != nil {
 		err = errhint.With(fmt.Errorf("only root may write to %s", d.Path),
 			fmt.Sprintf("sudo chown %d %s", os.Getuid(), human.ShellWord(d.Path)))
 	}
 	return t, err
 }
 
-// Closed is a folder on a disk that the current user cannot read, for example because it is owned by an account on
+// UnreadableFolder is a folder on a disk that the current user cannot read, for example because it is owned by an account on
 // the lost machine.
-type Closed struct {
+type UnreadableFolder struct {
 	disk.Disk
-	Folder string // the folder for backups; if the top of the disk is closed, it may not exist
+	Folder string // the folder for backups; if the top of the disk is unreadable, it may not exist
 }
 
 // FindOnDisks returns the targets on external disks, and the unreadable folders that may contain more.
-func FindOnDisks() (found []config.Target, closed []Closed, err error) {
+func FindOnDisks() (found []config.Target, unreadable []UnreadableFolder, err error) {
 	disks, err := disk.List()
 	for _, d := range disks {
 		// A desktop mounts the disks of another user in a folder that only that user may enter.
@@ -227,12 +227,12 @@ func FindOnDisks() (found []config.Target, closed []Closed, err error) {
 		}
 		for _, name := range folders {
 			switch folder := filepath.Join(d.Path, name); {
-			case isClosed(folder):
-				closed = append(closed, Closed{Disk: d, Folder: folder})
+			case isUnreadable(folder):
+				unreadable = append(unreadable, UnreadableFolder{Disk: d, Folder: folder})
 			case machine.HasBackups(folder):
 				found = append(found, config.Target{Name: targetName(d.Label), Disk: d.UUID, Path: name})
 			}
 		}
 	}
-	return found, closed, err
+	return found, unreadable, err
 }

@@ -19,7 +19,7 @@ func TestNewTarget(t *testing.T) {
 	for typed, near := range map[string]string{"Bakcup": "Backup", "backup": "Backup", "Bakup/photos": "Backup/photos", "Documents": ""} {
 		_, err := NewTarget(filepath.Join(dir, typed))
 		want := "Did you mean " + filepath.Join(dir, near) + "?"
-		if got := errhint.Of(err).String(); !errors.Is(err, ErrMissing) || (got == want) == (near == "") {
+		if got := errhint.Of(err).String(); !errors.Is(err, ErrNoFolder) || (got == want) == (near == "") {
 			t.Errorf("%s: got %v, %s; want %q", typed, err, got, near)
 		}
 	}

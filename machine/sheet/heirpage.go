@@ -18,10 +18,10 @@ import (
 // HeirPage is the text on the printed sheets of the heirs.
 type HeirPage struct {
 	Owner   string   // such as "Anna"
-	People  []string // name and telephone number of each of the [keyring.Heirs]
+	People  []string // name and telephone number of each of the [keyring.HeirCount]
 	Place   string   // where the disk is, in the owner's words
 	Folders []string // of the disks that contain "Open the photos.html"; none if it is at the top
-	Made    time.Time
+	Date    time.Time
 }
 
 // Handwritten returns the words that the PDF font cannot print. The sheet leaves a blank for each, to be filled in by
@@ -63,13 +63,13 @@ func (h HeirPage) PDF(s keyring.HeirSheet) ([]byte, error) {
 
 // draw lays out an heir's sheet with the given font size, in points.
 func (h HeirPage) draw(s keyring.HeirSheet, size float64) *fpdf.Fpdf {
-	p := heirWriter{Fpdf: newPage(fmt.Sprintf("Sheet %d", s.Person()), h.Made), size: size}
+	p := heirWriter{Fpdf: newPage(fmt.Sprintf("Sheet %d", s.Person()), h.Date), size: size}
 	p.SetMargins(heirMargin, 14, heirMargin)
 	p.SetY(12)
 
 	p.write("B", 22, 0, "%s’s photos and papers", h.Owner)
 	p.text("Sheet %d of 3, for %s. Date of the sheets: %s.", s.Person(), h.People[s.Person()-1],
-		keyring.SheetDate(h.Made))
+		keyring.SheetDate(h.Date))
 	p.Ln(3)
 	p.text("%s keeps copies of photos, letters and papers on a disk. The disk is locked. This sheet is half of its key. "+
 		"Each of these two people has another half:", h.Owner)

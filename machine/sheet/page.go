@@ -24,14 +24,14 @@ type Page struct {
 	Targets []PrintedTarget `json:"targets,omitempty"`
 	Servers []Server        `json:"servers,omitempty"`
 
-	// Silent is when all addresses in Servers became unreachable, or zero if one is reachable.
-	Silent time.Time `json:"silent,omitzero"`
+	// OfflineSince is when all addresses in Servers became unreachable, or zero if one is reachable.
+	OfflineSince time.Time `json:"silent,omitzero"`
 }
 
 // PrintedTarget is a target listed on a page.
 type PrintedTarget struct {
 	ID     string `json:"id"`               // a hash of the address, which may contain rclone's options
-	Online bool   `json:"online,omitempty"` // a bucket, a server or a cloud drive
+	Remote bool   `json:"online,omitempty"` // a bucket, a server or a cloud drive
 }
 
 // Server is a vault server listed on a page.
@@ -81,7 +81,7 @@ func CardPage(card client.Card, known []client.CardServer, targets []config.Targ
 
 		// With a single server, the card may also list its address on the home network.
 		i := slices.IndexFunc(known, func(k client.CardServer) bool { return k.Address == address })
-		if len(known) == 1 && known[0].Reached == address {
+		if len(known) == 1 && known[0].LastAddress == address {
 			i = 0
 		}
 		if i >= 0 {
@@ -97,7 +97,7 @@ func CardPage(card client.Card, known []client.CardServer, targets []config.Targ
 
 func printedTargets(targets []config.Target) (all []PrintedTarget) {
 	for _, t := range targets {
-		all = append(all, PrintedTarget{ID: digest(t.Disk, t.Path, t.URL), Online: t.URL != ""})
+		all = append(all, PrintedTarget{ID: digest(t.Disk, t.Path, t.URL), Remote: t.URL != ""})
 	}
 	return all
 }
@@ -126,13 +126,13 @@ func (p Page) Number() string {
 }
 
 // Text returns the printable text of p for a machine with the given configuration.
-func (p Page) Text(settings *config.User) Text {
-	s := Text{Host: settings.Host, Made: time.Now(), Number: p.Number(), Download: coffer.Address}
+func (p Page) Text(settings *config.Settings) Text {
+	s := Text{Host: settings.Host, Date: time.Now(), Number: p.Number(), Download: coffer.Address}
 	for _, t := range settings.Targets {
 		s.Targets = append(s.Targets, TargetText{
 			Text:    Describe(t),
 			OnDisk:  t.Disk != "",
-			Online:  t.URL != "",
+			Remote:  t.URL != "",
 			InVault: t.AccessKeyFile != "",
 		})
 	}

@@ -17,7 +17,7 @@ import (
 // Text is the text on a page of the recovery sheet, next to the key or the card's code.
 type Text struct {
 	Host     string // the machine that printed it
-	Made     time.Time
+	Date     time.Time
 	Targets  []TargetText
 	Servers  []Server // only for the card
 	Download string   // the address of coffer; may be empty
@@ -28,7 +28,7 @@ type Text struct {
 type TargetText struct {
 	Text    string // such as `The disk "Backup", folder coffer`, or an address
 	OnDisk  bool
-	Online  bool // it needs a login
+	Remote  bool // it needs a login
 	InVault bool // the vault returns this login together with the key
 }
 
@@ -41,12 +41,12 @@ const (
 )
 
 // newPage begins a document. Its page has the width of A4 and the height of US Letter, so it fits both kinds of paper.
-func newPage(title string, made time.Time) *fpdf.Fpdf {
+func newPage(title string, date time.Time) *fpdf.Fpdf {
 	f := fpdf.NewCustom(&fpdf.InitType{OrientationStr: "P", UnitStr: "mm", Size: fpdf.SizeType{Wd: 210, Ht: 279}})
 	f.SetCompression(false)
 	f.SetCatalogSort(true) // makes the result reproducible
-	f.SetCreationDate(made)
-	f.SetModificationDate(made)
+	f.SetCreationDate(date)
+	f.SetModificationDate(date)
 	f.SetTitle(title, false)
 	f.SetMargins(sheetMargin, sheetMargin, sheetMargin)
 	f.SetAutoPageBreak(true, 12)
@@ -67,7 +67,7 @@ func (s Text) KeyPDF(key seal.Key) ([]byte, error) {
 		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
 			"Never give it to anyone who asks for it, and do not take a photo.")
 
-		s.drawTargets(p, "The key alone", func(target TargetText) bool { return target.Online })
+		s.drawTargets(p, "The key alone", func(target TargetText) bool { return target.Remote })
 		s.drawSteps(p, "Then choose “My recovery sheet” and type the four lines.")
 		if slices.ContainsFunc(s.Targets, func(target TargetText) bool { return target.OnDisk }) {
 			p.text("Without coffer: if the folder on the disk has a file “Open the photos”, double-click that file.")
@@ -92,7 +92,7 @@ func (s Text) CardPDF(code string) ([]byte, error) {
 		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
 			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
 
-		s.drawTargets(p, "Card and password", func(target TargetText) bool { return target.Online && !target.InVault })
+		s.drawTargets(p, "Card and password", func(target TargetText) bool { return target.Remote && !target.InVault })
 		s.drawSteps(p, "Then choose “A card and a password”.")
 	})
 }
@@ -114,15 +114,15 @@ func (s Text) Handwritten() []string {
 
 // The sizes of the text, in points.
 const (
-	largestText  = 13.0
-	smallestText = 8.0
+	maxFontSize = 13.0
+	minFontSize = 8.0
 )
 
 // pdf renders a document whose content is drawn by the body function, in the largest font size that fits on one page.
 // If even the smallest size does not fit, the text continues on further pages.
 func (s Text) pdf(body func(sheetWriter)) ([]byte, error) {
-	p := s.draw(body, largestText)
-	for p.PageNo() > 1 && p.size > smallestText {
+	p := s.draw(body, maxFontSize)
+	for p.PageNo() > 1 && p.size > minFontSize {
 		p = s.draw(body, p.size-0.5)
 	}
 
@@ -137,11 +137,11 @@ func (s Text) pdf(body func(sheetWriter)) ([]byte, error) {
 // the page's checksum at the bottom.
 func (s Text) draw(body func(sheetWriter), size float64) sheetWriter {
 	const title = "coffer recovery sheet"
-	p := sheetWriter{Fpdf: newPage(title, s.Made), size: size}
+	p := sheetWriter{Fpdf: newPage(title, s.Date), size: size}
 	p.SetY(15)
 	p.write(sheetFont, "B", 24, 0, title)
 	p.Ln(1)
-	p.text(fmt.Sprintf("For the computer “%s”. Printed on %s.", s.Host, s.Made.Format("2 January 2006")))
+	p.text(fmt.Sprintf("For the computer “%s”. Printed on %s.", s.Host, s.Date.Format("2 January 2006")))
 
 	body(p)
 	p.number(s.Number)
@@ -155,7 +155,7 @@ func (s Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetTe
 	for _, target := range s.Targets {
 		// The owner may have to type an address, so l, I and 1 must differ.
 		font := sheetFont
-		if target.Online {
+		if target.Remote {
 			font = sheetMono
 		}
 		p.write(font, "B", p.size, 0, target.Text)

@@ -16,14 +16,14 @@ import (
 	"coffer/test/need"
 )
 
-// usualSheet returns a sheet with a disk, a bucket, a server and three friends.
-func usualSheet() Text {
+// typicalSheet returns a sheet with a disk, a bucket, a server and three friends.
+func typicalSheet() Text {
 	return Text{
-		Host: "Jürgens-laptop", Made: time.Date(2026, 11, 25, 4, 0, 0, 0, time.UTC), Number: "042917",
+		Host: "Jürgens-laptop", Date: time.Date(2026, 11, 25, 4, 0, 0, 0, time.UTC), Number: "042917",
 		Targets: []TargetText{
 			{Text: `The disk "Backup", folder coffer`, OnDisk: true},
-			{Text: "https://s3.example.org/anna-backups", Online: true, InVault: true},
-			{Text: "sftp://anna@nas.example.org/backups", Online: true},
+			{Text: "https://s3.example.org/anna-backups", Remote: true, InVault: true},
+			{Text: "sftp://anna@nas.example.org/backups", Remote: true},
 		},
 		Servers: []Server{
 			{Owner: "Anna", Address: "anna.example.org"},
@@ -60,7 +60,7 @@ func hasAll(t *testing.T, text string, phrases ...string) {
 func TestSheet(t *testing.T) {
 	need.Programs(t, "zbarimg")
 	key := seal.NewKey()
-	s := usualSheet()
+	s := typicalSheet()
 	pdf, err := s.KeyPDF(key)
 	file, text := readPDF(t, pdf, err)
 
@@ -80,7 +80,7 @@ func TestSheet(t *testing.T) {
 }
 
 func TestCardPage(t *testing.T) {
-	s := usualSheet()
+	s := typicalSheet()
 	s.Download = "https://example.org/coffer"
 	pdf, err := s.CardPDF(testCode)
 	_, text := readPDF(t, pdf, err)
@@ -90,14 +90,14 @@ func TestCardPage(t *testing.T) {
 		s.Targets[1].Text+s.Targets[2].Text+"Card and password cannot reach this place")
 }
 
-// Long names, many targets and seven servers fit on one page. More targets get more pages, and none is left out.
+// Long names, many targets and seven servers fit on one page. More targets get more pages, and none is dropped.
 func TestFullSheet(t *testing.T) {
 	for places, onePage := range map[int]bool{8: true, 60: false} {
 		s := Text{Host: strings.Repeat("workstation-", 5), Number: "123456"}
 		var texts []string
 		for i := range places {
 			address := fmt.Sprintf("sftp://%s.example.org/%d", strings.Repeat("archive", 12), i)
-			s.Targets = append(s.Targets, TargetText{Text: address, Online: true})
+			s.Targets = append(s.Targets, TargetText{Text: address, Remote: true})
 			texts = append(texts, address)
 		}
 
@@ -116,12 +116,12 @@ func TestFullSheet(t *testing.T) {
 		hasAll(t, cardText, append(texts, "123 456")...)
 
 		if pages := strings.Count(keyText+cardText, "\f"); (pages == 2) != onePage {
-			t.Errorf("%d places: key and card have %d pages", places, pages)
+			t.Errorf("%d targets: key and card have %d pages", places, pages)
 		}
 	}
 }
 
-func TestSheetNamesItsGaps(t *testing.T) {
+func TestSheetReportsHandwrittenWords(t *testing.T) {
 	s := Text{Host: "Café", Targets: []TargetText{{Text: `The disk "Копия", folder coffer`}}}
 	if got := s.Handwritten(); len(got) != 1 || !strings.Contains(got[0], "Копия") {
 		t.Errorf("got %q", got)
@@ -142,9 +142,9 @@ func TestSheetsFitBothPapers(t *testing.T) {
 	need.Programs(t, "pdftotext")
 	const widthOfA4, heightOfLetter = 595.28, 792 // points
 
-	key, err := usualSheet().KeyPDF(seal.NewKey())
+	key, err := typicalSheet().KeyPDF(seal.NewKey())
 	must(t, err)
-	card, err := usualSheet().CardPDF(testCode)
+	card, err := typicalSheet().CardPDF(testCode)
 	must(t, err)
 	heir, err := HeirPage{Owner: "Anna", People: []string{"Ben", "Clara", "Emma"}}.PDF(keyring.HeirSheet{3 << 14})
 	if err != nil {

@@ -27,8 +27,8 @@ import (
 // recordFile is in the state folder, and contains [Printed].
 const recordFile = "sheet.json"
 
-// load reads the record of printed pages from the state directory dir. On error, it returns an empty record.
-func load(dir string) (Printed, error) {
+// loadRecord reads the record of printed pages from the state directory dir. On error, it returns an empty record.
+func loadRecord(dir string) (Printed, error) {
 	file := filepath.Join(dir, recordFile)
 	raw, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -45,8 +45,8 @@ func load(dir string) (Printed, error) {
 	return printed, nil
 }
 
-// change applies edit to the record of printed pages in the state directory dir, under a file lock.
-func change(dir string, edit func(*Printed)) error {
+// updateRecord applies edit to the record of printed pages in the state directory dir, under a file lock.
+func updateRecord(dir string, edit func(*Printed)) error {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("recording the recovery sheet: %w", err)
 	}
@@ -57,7 +57,7 @@ func change(dir string, edit func(*Printed)) error {
 	defer unlock()
 
 	// Start over if the record is unreadable. Its pages then count as missing until the owner confirms them again.
-	printed, _ := load(dir)
+	printed, _ := loadRecord(dir)
 	before, err := json.Marshal(printed)
 	if err != nil {
 		return fmt.Errorf("encoding the recovery sheet: %w", err)
@@ -79,17 +79,17 @@ func change(dir string, edit func(*Printed)) error {
 
 // RecordKey records that the owner has the given key page of the recovery sheet. dir is the state directory.
 func RecordKey(dir string, page Page) error {
-	return change(dir, func(p *Printed) {
+	return updateRecord(dir, func(p *Printed) {
 		p.Keys = slices.DeleteFunc(p.Keys, func(old Page) bool { return old.ID == page.ID })
 		p.Keys = append(p.Keys, page)
 	})
 }
 
-// RecordKeyAlone records that the owner has the key on paper. Use it when you do not know which backup targets that
+// RecordKeyWithoutTargets records that the owner has the key on paper. Use it when you do not know which backup targets that
 // paper lists. It assumes those of the previous printout, since the owner keeps older pages.
-func RecordKeyAlone(dir string, key seal.Key) error {
+func RecordKeyWithoutTargets(dir string, key seal.Key) error {
 	page := KeyPage(key, nil)
-	return change(dir, func(p *Printed) {
+	return updateRecord(dir, func(p *Printed) {
 		if p.key(page.ID).ID != "" {
 			return
 		}
@@ -102,13 +102,13 @@ func RecordKeyAlone(dir string, key seal.Key) error {
 
 // RecordCard records in the state directory dir that the owner has printed the given password recovery page.
 func RecordCard(dir string, page Page) error {
-	return change(dir, func(p *Printed) { p.Card = page })
+	return updateRecord(dir, func(p *Printed) { p.Card = page })
 }
 
 // Replaces reports whether the secret on this page has been printed before, according to the state directory dir. If
 // so, the owner should destroy the old printout, because its secret remains valid.
 func Replaces(dir string, page Page) bool {
-	printed, _ := load(dir)
+	printed, _ := loadRecord(dir)
 	return printed.key(page.ID).ID != "" || printed.Card.ID == page.ID
 }
 
@@ -125,10 +125,10 @@ func CardPageOf(m *machine.Machine, card client.Card) Page {
 	return CardPage(card, servers, m.Settings.Targets)
 }
 
-// Now returns the recovery sheet pages that m would print now. It reads only local state.
-func Now(m *machine.Machine) Present {
+// CurrentPages returns the recovery sheet pages that m would print now. It reads only local state.
+func CurrentPages(m *machine.Machine) Current {
 	ring := m.Ring.State()
-	now := Present{
+	now := Current{
 		Time:     time.Now(),
 		Key:      KeyPage(ring.Own[0], m.Settings.Targets),
 		HasPaper: ring.Profile.Has(keyring.MethodPaper),
@@ -143,8 +143,8 @@ func Now(m *machine.Machine) Present {
 // Check returns the reasons, if any, to reprint each of m's pages. It reads only local state and treats a damaged
 // record as empty.
 func Check(m *machine.Machine) Reasons {
-	printed, _ := load(m.Settings.StateDir)
-	return Stale(printed, Now(m))
+	printed, _ := loadRecord(m.Settings.StateDir)
+	return Stale(printed, CurrentPages(m))
 }
 
 // printGrace delays the notification about a sheet, because the owner may still be printing it.
@@ -160,13 +160,13 @@ func Problems(m *machine.Machine) problem.List {
 		Timing: problem.Timing{After: printGrace},
 	}
 
-	printed, err := load(m.Settings.StateDir)
+	printed, err := loadRecord(m.Settings.StateDir)
 	if err != nil {
 		p.Text = human.Sentence("coffer cannot tell whether your recovery sheet is up to date: " + err.Error())
 		return problem.List{p}
 	}
 
-	r := Stale(printed, Now(m))
+	r := Stale(printed, CurrentPages(m))
 
 	// The page of the key comes first, unless the card itself is missing on paper.
 	reason := cmp.Or(r.Key, r.Card)
@@ -186,9 +186,9 @@ func Problems(m *machine.Machine) problem.List {
 	return problem.List{p}
 }
 
-// NoteAnswers records whether any server address on the printed recovery card still works. Call it after checking the
+// RecordReachability records whether any server address on the printed recovery card still works. Call it after checking the
 // vault servers.
-func NoteAnswers(m *machine.Machine) error {
+func RecordReachability(m *machine.Machine) error {
 	_, servers, ok := knownCard(m)
 	if !ok {
 		return nil
@@ -196,17 +196,17 @@ func NoteAnswers(m *machine.Machine) error {
 
 	// Round(0) removes the monotonic clock reading, which a stored time lacks.
 	now := time.Now().Round(0)
-	return change(m.Settings.StateDir, func(p *Printed) {
-		answers := func(s client.CardServer) bool {
-			return !s.Silent && (p.Card.hasAddress(s.Address) || p.Card.hasAddress(s.Reached))
+	return updateRecord(m.Settings.StateDir, func(p *Printed) {
+		isOnline := func(s client.CardServer) bool {
+			return !s.Offline && (p.Card.hasAddress(s.Address) || p.Card.hasAddress(s.LastAddress))
 		}
 		switch {
 		case p.Card.ID == "":
-		case slices.ContainsFunc(servers, answers):
-			p.Card.Silent = time.Time{}
-		case p.Card.Silent.IsZero(), p.Card.Silent.After(now):
-			// A time in the future comes from a wrong clock, and would hide the silence until then.
-			p.Card.Silent = now
+		case slices.ContainsFunc(servers, isOnline):
+			p.Card.OfflineSince = time.Time{}
+		case p.Card.OfflineSince.IsZero(), p.Card.OfflineSince.After(now):
+			// A time in the future comes from a wrong clock, and would hide the outage until then.
+			p.Card.OfflineSince = now
 		}
 	})
 }

@@ -50,17 +50,17 @@ func TestStale(t *testing.T) {
 
 	keyAt := func(targets ...config.Target) Page { return KeyPage(key, targets) }
 	keys := func(pages ...Page) Printed { return Printed{Keys: pages} }
-	withPaper := func(targets ...config.Target) Present { return Present{Key: keyAt(targets...), HasPaper: true} }
-	withPassword := func(servers string, targets ...config.Target) Present {
-		return Present{Key: keyAt(targets...), Card: cardAt(code, servers, targets...)}
+	withPaper := func(targets ...config.Target) Current { return Current{Key: keyAt(targets...), HasPaper: true} }
+	withPassword := func(servers string, targets ...config.Target) Current {
+		return Current{Key: keyAt(targets...), Card: cardAt(code, servers, targets...)}
 	}
 	card := func(servers string) Printed { return Printed{Card: cardAt(code, servers, disk)} }
-	silent := func(days time.Duration) Printed {
+	offline := func(days time.Duration) Printed {
 		p := card("Anna=a")
-		p.Card.Silent = now.Add(-days * 24 * time.Hour)
+		p.Card.OfflineSince = now.Add(-days * 24 * time.Hour)
 		return p
 	}
-	both := Present{Key: keyAt(disk), Card: cardAt(code, "Anna=a", disk), HasPaper: true}
+	both := Current{Key: keyAt(disk), Card: cardAt(code, "Anna=a", disk), HasPaper: true}
 	onDisk := both
 	onDisk.CardOnDisk = true
 	const three = "Anna=a Ben=b Cleo=c"
@@ -68,22 +68,22 @@ func TestStale(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		printed Printed
-		now     Present
+		now     Current
 		want    Reasons
 	}{
 		{"nothing has changed", keys(keyAt(disk)), withPaper(disk), Reasons{}},
 		{"no page", Printed{}, withPaper(disk), Reasons{Key: NewKey, Missing: true}},
-		{"no page, and no way", Printed{}, Present{Key: keyAt(disk)}, Reasons{Key: NewKey, Missing: true}},
+		{"no page, and no unlock method", Printed{}, Current{Key: keyAt(disk)}, Reasons{Key: NewKey, Missing: true}},
 		{"new key", keys(KeyPage(oldKey, nil)), withPaper(disk), Reasons{Key: NewKey, Missing: true}},
 		{"a later key is not in use", keys(keyAt(disk), KeyPage(oldKey, nil)), withPaper(disk), Reasons{}},
 		{"second disk", keys(keyAt(disk)), withPaper(disk, secondDisk), Reasons{}},
 		{"one of two disks is gone", keys(keyAt(disk, secondDisk)), withPaper(secondDisk), Reasons{}},
 		{"other disk", keys(keyAt(disk)), withPaper(secondDisk), Reasons{Key: Moved}},
-		{"first bucket", keys(keyAt(disk)), withPaper(disk, bucket), Reasons{Key: NotOnline}},
+		{"first bucket", keys(keyAt(disk)), withPaper(disk, bucket), Reasons{Key: NoRemoteTarget}},
 		{"second online storage", keys(keyAt(bucket)), withPaper(bucket, nas), Reasons{}},
-		{"other online storage", keys(keyAt(disk, bucket)), withPaper(disk, nas), Reasons{Key: NotOnline}},
-		{"unknown places", keys(keyAt()), withPaper(disk), Reasons{}},
-		{"unknown places, and a bucket", keys(keyAt()), withPaper(bucket), Reasons{Key: NotOnline}},
+		{"other online storage", keys(keyAt(disk, bucket)), withPaper(disk, nas), Reasons{Key: NoRemoteTarget}},
+		{"unknown targets", keys(keyAt()), withPaper(disk), Reasons{}},
+		{"unknown targets, and a bucket", keys(keyAt()), withPaper(bucket), Reasons{Key: NoRemoteTarget}},
 
 		{"only a password", card("Anna=a"), withPassword("Anna=a", disk), Reasons{}},
 		{"cancel at the card", Printed{}, withPassword("Anna=a", disk), Reasons{Card: NewCard, Missing: true}},
@@ -93,13 +93,13 @@ func TestStale(t *testing.T) {
 		{"a disk holds a newer card than the paper", Printed{Keys: []Page{keyAt(disk)}, Card: Page{ID: "old"}}, onDisk, Reasons{Card: NewCard}},
 		{"neither page", Printed{}, both, Reasons{Key: NewKey, Card: NewCard, Missing: true}},
 		{"another machine has seen the key", card("Anna=a"), both, Reasons{}},
-		{"the vault is forgotten", card("Anna=a"), Present{Key: keyAt(disk)}, Reasons{Key: NewKey, Missing: true}},
+		{"the vault is forgotten", card("Anna=a"), Current{Key: keyAt(disk)}, Reasons{Key: NewKey, Missing: true}},
 		{
 			"new card", Printed{Card: cardAt(oldCode, "Anna=a", disk)}, withPassword("Anna=a", disk),
 			Reasons{Card: NewCard, Missing: true},
 		},
 		{"card with another disk", card("Anna=a"), withPassword("Anna=a", secondDisk), Reasons{Card: Moved}},
-		{"card without the bucket", card("Anna=a"), withPassword("Anna=a", disk, bucket), Reasons{Card: NotOnline}},
+		{"card without the bucket", card("Anna=a"), withPassword("Anna=a", disk, bucket), Reasons{Card: NoRemoteTarget}},
 
 		{"the founder's card", card("Anna=a"), withPassword(three, disk), Reasons{Card: FewFriends}},
 		{"a fourth friend", card(three), withPassword(three+" Dora=d", disk), Reasons{}},
@@ -108,14 +108,14 @@ func TestStale(t *testing.T) {
 		{"typed addresses", card("=a =b"), withPassword(three, disk), Reasons{}},
 		{"another spelling of the address", card("=a"), withPassword("Anna=x", disk), Reasons{}},
 
-		{"the only server has left", card("Anna=a"), withPassword("Ben=b", disk), Reasons{Card: NoAnswer}},
-		{"the only server is replaced", card("Anna=a"), withPassword("Anna*=x", disk), Reasons{Card: NoAnswer}},
+		{"the only server has left", card("Anna=a"), withPassword("Ben=b", disk), Reasons{Card: ServersOffline}},
+		{"the only server is replaced", card("Anna=a"), withPassword("Anna*=x", disk), Reasons{Card: ServersOffline}},
 		{"a new server has the old address", card("Anna=a"), withPassword("Anna*=a", disk), Reasons{}},
 		{"one of three is replaced", card(three), withPassword("Anna*=x Ben=b Cleo=c", disk), Reasons{}},
 
-		{"silent for 29 days", silent(29), withPassword("Anna=x", disk), Reasons{}},
-		{"silent for 30 days", silent(30), withPassword("Anna=x", disk), Reasons{Card: NoAnswer}},
-		{"silent without a better address", silent(30), withPassword("Anna=a", disk), Reasons{}},
+		{"offline for 29 days", offline(29), withPassword("Anna=x", disk), Reasons{}},
+		{"offline for 30 days", offline(30), withPassword("Anna=x", disk), Reasons{Card: ServersOffline}},
+		{"offline without a better address", offline(30), withPassword("Anna=a", disk), Reasons{}},
 	} {
 		c.now.Time = now
 		if got := Stale(c.printed, c.now); got != c.want {
@@ -150,7 +150,7 @@ func TestNumber(t *testing.T) {
 		seen[number] = true
 	}
 	if !seen[KeyPage(key, []config.Target{bucket, disk}).Number()] {
-		t.Error("the order of the places changes the number")
+		t.Error("the order of the targets changes the number")
 	}
 }
 
@@ -176,7 +176,7 @@ func TestDescribe(t *testing.T) {
 func newMachine(t *testing.T, key seal.Key) *machine.Machine {
 	t.Helper()
 	dir := t.TempDir()
-	settings := &config.User{StateDir: dir, CacheDir: dir, Targets: []config.Target{{Name: "folder", Path: t.TempDir()}}}
+	settings := &config.Settings{StateDir: dir, CacheDir: dir, Targets: []config.Target{{Name: "folder", Path: t.TempDir()}}}
 	ring := keyring.InMemory(keyring.Profile{}, key)
 	m, err := machine.New(filepath.Join(dir, "coffer.toml"), settings, ring, machine.Options{})
 	testfiles.Must(t, err)
@@ -192,30 +192,30 @@ func TestDamagedRecord(t *testing.T) {
 		t.Errorf("got %+v", f)
 	}
 
-	testfiles.Must(t, RecordKeyAlone(m.Settings.StateDir, key))
+	testfiles.Must(t, RecordKeyWithoutTargets(m.Settings.StateDir, key))
 	if f := Problems(m); len(f) != 0 {
 		t.Errorf("got %+v", f)
 	}
 }
 
 // A key without targets keeps the targets that the owner has on paper.
-func TestRecordKeyAlone(t *testing.T) {
+func TestRecordKeyWithoutTargets(t *testing.T) {
 	dir, key, next := t.TempDir(), seal.NewKey(), seal.NewKey()
 	targets := []config.Target{bucket}
 	testfiles.Must(t, RecordKey(dir, KeyPage(key, targets)))
 
 	for _, key := range []seal.Key{key, next} {
-		testfiles.Must(t, RecordKeyAlone(dir, key))
-		printed, err := load(dir)
+		testfiles.Must(t, RecordKeyWithoutTargets(dir, key))
+		printed, err := loadRecord(dir)
 		testfiles.Must(t, err)
-		if got := Stale(printed, Present{Key: KeyPage(key, targets), HasPaper: true}); got != (Reasons{}) {
+		if got := Stale(printed, Current{Key: KeyPage(key, targets), HasPaper: true}); got != (Reasons{}) {
 			t.Errorf("got %+v", got)
 		}
 	}
 }
 
-// The 30 days begin when no server answers at a printed address, and end when one does.
-func TestNoteAnswers(t *testing.T) {
+// The 30 days start when no server responds at a printed address, and end when one does.
+func TestRecordReachability(t *testing.T) {
 	ctx, key := t.Context(), seal.NewKey()
 	m := newMachine(t, key)
 	server := testvault.New(t, 0).NewServer()
@@ -226,33 +226,33 @@ func TestNoteAnswers(t *testing.T) {
 	testfiles.Must(t, err)
 
 	// check looks at the vault, and returns the record as it is a month later.
-	check := func() (silent bool, reason Reason) {
+	check := func() (offline bool, reason Reason) {
 		t.Helper()
 		_, err := v.Check(ctx)
 		testfiles.Must(t, err)
-		testfiles.Must(t, NoteAnswers(m))
-		printed, err := load(m.Settings.StateDir)
+		testfiles.Must(t, RecordReachability(m))
+		printed, err := loadRecord(m.Settings.StateDir)
 		testfiles.Must(t, err)
 
-		now := Now(m)
-		now.Time = now.Time.Add(longestSilence)
-		return !printed.Card.Silent.IsZero(), Stale(printed, now).Card
+		now := CurrentPages(m)
+		now.Time = now.Time.Add(maxOffline)
+		return !printed.Card.OfflineSince.IsZero(), Stale(printed, now).Card
 	}
 
 	testfiles.Must(t, RecordCard(m.Settings.StateDir, CardPageOf(m, set.Card)))
 	server.Stop()
-	if silent, reason := check(); !silent || reason != "" {
-		t.Errorf("the server is off: %v, %q", silent, reason)
+	if offline, reason := check(); !offline || reason != "" {
+		t.Errorf("the server is off: %v, %q", offline, reason)
 	}
 	server.Start()
-	if silent, reason := check(); silent || reason != "" {
-		t.Errorf("the server is back: %v, %q", silent, reason)
+	if offline, reason := check(); offline || reason != "" {
+		t.Errorf("the server is back: %v, %q", offline, reason)
 	}
 
 	moved := CardPageOf(m, set.Card)
 	moved.Servers[0].Address = "old.example.org"
 	testfiles.Must(t, RecordCard(m.Settings.StateDir, moved))
-	if _, reason := check(); reason != NoAnswer {
+	if _, reason := check(); reason != ServersOffline {
 		t.Errorf("the server has moved: %q", reason)
 	}
 }

@@ -25,8 +25,8 @@ func (p Printed) key(id string) Page {
 	return Page{}
 }
 
-// Present contains the pages that coffer would print now.
-type Present struct {
+// Current contains the pages that coffer would print now.
+type Current struct {
 	Time     time.Time
 	Key      Page
 	Card     Page // zero if this machine knows no card
@@ -40,12 +40,12 @@ type Reason string
 
 // The reasons for a new page, the most urgent first.
 const (
-	NewKey     Reason = "it must show your current key"
-	NewCard    Reason = "it must show your current card"
-	Moved      Reason = "your backups have moved"
-	NotOnline  Reason = "it does not list your online storage"
-	FewFriends Reason = "it lists too few of your friends"
-	NoAnswer   Reason = "no server responds at its addresses"
+	NewKey         Reason = "it must show your current key"
+	NewCard        Reason = "it must show your current card"
+	Moved          Reason = "your backups have moved"
+	NoRemoteTarget Reason = "it does not list your online storage"
+	FewFriends     Reason = "it lists too few of your friends"
+	ServersOffline Reason = "no server responds at its addresses"
 )
 
 // Reasons is the result of [Stale].
@@ -57,11 +57,11 @@ type Reasons struct {
 	Missing bool
 }
 
-// longestSilence is how long all addresses on the card may be unreachable before it needs reprinting.
-const longestSilence = 30 * 24 * time.Hour
+// maxOffline is how long all addresses on the card may be unreachable before it needs reprinting.
+const maxOffline = 30 * 24 * time.Hour
 
 // Stale returns the reasons, if any, to reprint each page. It is a pure function.
-func Stale(printed Printed, now Present) Reasons {
+func Stale(printed Printed, now Current) Reasons {
 	key := printed.key(now.Key.ID)
 	hasKey := key.ID != ""
 	usesCard := now.Card.ID != ""
@@ -93,29 +93,29 @@ func Stale(printed Printed, now Present) Reasons {
 // listed, since a fire can destroy all local disks.
 func staleTargets(printed, now []PrintedTarget) Reason {
 	isPrinted := func(p PrintedTarget) bool { return slices.Contains(printed, p) }
-	online := slices.DeleteFunc(slices.Clone(now), func(p PrintedTarget) bool { return !p.Online })
+	remote := slices.DeleteFunc(slices.Clone(now), func(p PrintedTarget) bool { return !p.Remote })
 	switch {
 	case len(printed) > 0 && len(now) > 0 && !slices.ContainsFunc(now, isPrinted):
 		return Moved
-	case len(online) > 0 && !slices.ContainsFunc(online, isPrinted):
-		return NotOnline
+	case len(remote) > 0 && !slices.ContainsFunc(remote, isPrinted):
+		return NoRemoteTarget
 	}
 	return ""
 }
 
 // staleCard returns why the password recovery page needs reprinting, or "" if it does not. It checks only the listed
 // targets and servers. The caller must have checked that the secret code is current.
-func staleCard(printed Page, now Present) Reason {
+func staleCard(printed Page, now Current) Reason {
 	if reason := staleTargets(printed.Targets, now.Card.Targets); reason != "" {
 		return reason
 	}
 
 	// The page must list at least two of the current servers, if there are that many.
-	named := 0
+	listed := 0
 	hasOtherAddress := false
 	for _, s := range now.Card.Servers {
 		if slices.ContainsFunc(printed.Servers, s.same) {
-			named++
+			listed++
 		}
 		hasOtherAddress = hasOtherAddress || !printed.hasAddress(s.Address)
 	}
@@ -125,12 +125,12 @@ func staleCard(printed Page, now Present) Reason {
 	allGone := len(remaining) == 0
 
 	// Reprinting helps only if it adds a new address. Otherwise, leave it to the vault check to report the servers.
-	isSilent := !printed.Silent.IsZero() && now.Time.Sub(printed.Silent) >= longestSilence
+	offlineTooLong := !printed.OfflineSince.IsZero() && now.Time.Sub(printed.OfflineSince) >= maxOffline
 	switch {
-	case len(now.Card.Servers) > 1 && named < 2:
+	case len(now.Card.Servers) > 1 && listed < 2:
 		return FewFriends
-	case (isSilent || allGone) && hasOtherAddress:
-		return NoAnswer
+	case (offlineTooLong || allGone) && hasOtherAddress:
+		return ServersOffline
 	}
 	return ""
 }

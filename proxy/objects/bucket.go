@@ -35,38 +35,38 @@ func (s *Store) CreateBucket(ctx context.Context, name, tags string) error {
 	if err := checkBucketTags(tags); err != nil {
 		return err
 	}
-	return s.withBucket(ctx, name, func(at location, old *index.Bucket) error {
+	return s.withBucket(ctx, name, func(loc location, old *index.Bucket) error {
 		if old != nil {
 			return ErrBucketExists
 		}
-		return s.putBucket(ctx, at, &index.Bucket{Created: time.Now().UnixNano(), Tags: tags})
+		return s.putBucket(ctx, loc, &index.Bucket{Created: time.Now().UnixNano(), Tags: tags})
 	})
 }
 
 // withBucket locks the named bucket's settings and passes them to the callback. The settings are nil if the bucket
 // does not exist.
-func (s *Store) withBucket(ctx context.Context, name string, do func(at location, b *index.Bucket) error) error {
-	at, err := s.locate(name, "", "")
+func (s *Store) withBucket(ctx context.Context, name string, do func(loc location, b *index.Bucket) error) error {
+	loc, err := s.locate(name, "", "")
 	if err != nil {
 		return err
 	}
-	return s.locked(ctx, at, func() error {
+	return s.locked(ctx, loc, func() error {
 		b, err := s.index.Bucket(name)
 		if err != nil && !errors.Is(err, index.ErrNoBucket) {
 			return err
 		}
-		return do(at, b)
+		return do(loc, b)
 	})
 }
 
 // SetVersioning sets a bucket's versioning status, which must be Enabled or Suspended.
 func (s *Store) SetVersioning(ctx context.Context, name, status string) error {
-	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
+	return s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
 		if b == nil {
 			return index.ErrNoBucket
 		}
 		b.Versioning = status
-		return s.putBucket(ctx, at, b)
+		return s.putBucket(ctx, loc, b)
 	})
 }
 
@@ -85,21 +85,21 @@ func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
 	if err := checkBucketTags(tags); err != nil {
 		return err
 	}
-	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
+	return s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
 		if b == nil {
 			return index.ErrNoBucket
 		}
 		b.Tags = tags
-		return s.putBucket(ctx, at, b)
+		return s.putBucket(ctx, loc, b)
 	})
 }
 
 // putBucket saves the bucket settings b in a new backend file and deletes the old file. It updates b.Generation, the
 // file's sequence number. On entry, that field must identify the old file, or be 0 for a new bucket. The caller must
 // hold the bucket's lock.
-func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
+func (s *Store) putBucket(ctx context.Context, loc location, b *index.Bucket) (err error) {
 	previous := b.Generation
-	b.Generation, err = s.index.Next()
+	b.Generation, err = s.index.NextGeneration()
 	if err != nil {
 		return err
 	}
@@ -108,20 +108,20 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 		return fmt.Errorf("encoding a bucket: %w", err)
 	}
 
-	name := at.file(b.Generation)
+	name := loc.file(b.Generation)
 	sealed := s.keys.SealFenced(name, plain)
 	send := func(ctx context.Context) error {
 		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
 	}
-	updateIndex := func(c *index.Change) { c.PutBucket(at.bucket, b) }
-	if err := s.write(ctx, at, b.Generation, send, updateIndex); err != nil {
+	updateIndex := func(c *index.Batch) { c.PutBucket(loc.bucket, b) }
+	if err := s.write(ctx, loc, b.Generation, send, updateIndex); err != nil {
 		return err
 	}
 
-	// The write succeeded, so leave a failed deletion for Tidy to retry.
+	// The write succeeded, so leave a failed deletion for Maintain to retry.
 	if previous != 0 {
-		_ = s.deleteFiles(ctx, at, []uint64{previous})
+		_ = s.deleteFiles(ctx, loc, []uint64{previous})
 	}
 	return nil
 }
@@ -141,11 +141,11 @@ func (s *Store) fenceBuckets(ctx context.Context) error {
 	}
 
 	for name := range buckets {
-		err := s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
-			if b == nil || b.Generation >= formatTwo {
+		err := s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
+			if b == nil || b.Generation >= format2Bit {
 				return nil
 			}
-			return s.putBucket(ctx, at, b)
+			return s.putBucket(ctx, loc, b)
 		})
 		if err != nil {
 			return fmt.Errorf("updating the settings of bucket %q: %w", name, err)
@@ -187,7 +187,7 @@ func (s *Store) readBucketOnce(ctx context.Context, name string) (*index.Bucket,
 
 // DeleteBucket deletes an empty bucket and its unfinished uploads.
 func (s *Store) DeleteBucket(ctx context.Context, name string) error {
-	return s.withBucket(ctx, name, func(at location, b *index.Bucket) error {
+	return s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
 		if b == nil {
 			return index.ErrNoBucket
 		}
@@ -196,7 +196,7 @@ func (s *Store) DeleteBucket(ctx context.Context, name string) error {
 		if err := s.checkEmpty(name); err != nil {
 			return err
 		}
-		if err := s.removeBucket(ctx, at, b); err != nil {
+		if err := s.removeBucket(ctx, loc, b); err != nil {
 			return err
 		}
 
@@ -223,26 +223,26 @@ func (s *Store) checkEmpty(bucket string) error {
 }
 
 // removeBucket waits for writes to the bucket to finish and then removes it if it is empty.
-func (s *Store) removeBucket(ctx context.Context, at location, b *index.Bucket) error {
-	lock := s.bucketLock(at.bucket)
+func (s *Store) removeBucket(ctx context.Context, loc location, b *index.Bucket) error {
+	lock := s.bucketLock(loc.bucket)
 	lock.Lock()
 	defer lock.Unlock()
 
-	if err := s.checkEmpty(at.bucket); err != nil {
+	if err := s.checkEmpty(loc.bucket); err != nil {
 		return err
 	}
 	const lost = false
-	files, err := s.allFiles(ctx, at, b.Generation, lost)
+	files, err := s.allFiles(ctx, loc, b.Generation, lost)
 	if err != nil {
 		return err
 	}
 
-	remove := func(ctx context.Context) error { return s.deleteFiles(ctx, at, files) }
-	updateIndex := func(c *index.Change) {
-		c.DropBucket(at.bucket)
-		s.recordOwnDeletion(c, at)
+	remove := func(ctx context.Context) error { return s.deleteFiles(ctx, loc, files) }
+	updateIndex := func(c *index.Batch) {
+		c.DropBucket(loc.bucket)
+		s.addOwnTombstone(c, loc)
 	}
-	return s.write(ctx, at, noNewFile, remove, updateIndex)
+	return s.write(ctx, loc, noNewFile, remove, updateIndex)
 }
 
 // List returns a page of the objects in a bucket.

@@ -23,14 +23,14 @@ import (
 // maxReported limits the lists of lost and foreign names.
 const maxReported = 100
 
-// Selection samples versions by a uniformly distributed hash of their file name. A nil Selection selects none.
-type Selection func(number uint32) bool
+// Subset samples versions by a uniformly distributed hash of their file name. A nil Subset selects none.
+type Subset func(number uint32) bool
 
-// All is the Selection of all versions.
+// All is the Subset of all versions.
 func All(uint32) bool { return true }
 
 // has reports whether s selects the named file, based on the first four bytes of the name's SHA-256.
-func (s Selection) has(name string) bool {
+func (s Subset) has(name string) bool {
 	if s == nil {
 		return false
 	}
@@ -41,25 +41,25 @@ func (s Selection) has(name string) bool {
 // Compare updates the whole index to match the backend (see [Store.reconcile]) and rewrites missing bucket settings. It
 // also verifies the content of the selected object versions. Afterwards, [Store.Lost] reports missing or damaged
 // versions, and [Store.Foreign] reports unrecognized files.
-func (s *Store) Compare(ctx context.Context, read Selection) error {
-	return s.compare(ctx, reconcileOptions{read: read})
+func (s *Store) Compare(ctx context.Context, subset Subset) error {
+	return s.compare(ctx, reconcileOptions{verify: subset})
 }
 
 // comparison holds the state of one run of [Store.compare].
 type comparison struct {
 	*Store
-	how  reconcileOptions
+	opts reconcileOptions
 	seed maphash.Seed
 
 	// unlisted holds the indexed versions that have not appeared in the listing yet, keyed by a hash of file name and
-	// stamp. The value is true if a matching entry can be accepted without fetching the file.
+	// fingerprint. The value is true if a matching entry can be accepted without fetching the file.
 	unlisted map[uint64]bool
 	bytes    int64 // of the files of all versions
 
-	mu       sync.Mutex // guards the fields below while the listing is reconciled
-	buckets  map[string]*listedBucket
-	nameless map[string][]listedFile // by the hash of their key
-	visited  map[uint64]bool         // hashes of the locations so far; nil unless the index was empty at first
+	mu           sync.Mutex // guards the fields below while the listing is reconciled
+	buckets      map[string]*listedBucket
+	unidentified map[string][]listedFile // by the hash of their key
+	visited      map[uint64]bool         // hashes of the locations so far; nil unless the index was empty at first
 }
 
 // listedFile is a file whose location may not be known yet.
@@ -76,20 +76,20 @@ type listedBucket struct {
 
 // compare lists the backend and updates the index to match, fetching only objects that have changed since the last
 // listing. It then records the total stored size and the foreign files, which are those that belong to no object.
-func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
+func (s *Store) compare(ctx context.Context, opts reconcileOptions) error {
 	start := time.Now().Round(0)
 	var mu sync.Mutex
 	var foreign []string
-	how.foreign = func(name string) {
+	opts.onForeign = func(name string) {
 		mu.Lock()
 		defer mu.Unlock()
 		foreign = append(foreign, name)
 	}
 
 	c := &comparison{
-		Store: s, how: how, seed: maphash.MakeSeed(),
+		Store: s, opts: opts, seed: maphash.MakeSeed(),
 		unlisted: make(map[uint64]bool), buckets: make(map[string]*listedBucket),
-		nameless: make(map[string][]listedFile),
+		unidentified: make(map[string][]listedFile),
 	}
 	if err := c.run(ctx); err != nil {
 		return fmt.Errorf("comparing the endpoint's index with the storage: %w", err)
@@ -99,8 +99,8 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 	s.foreign.Store(&foreign)
 	s.lastSize.Store(c.bytes)
 
-	// An eventually consistent listing may omit files written before the store was opened until LateAfter has passed.
-	if !s.backend.ListsLate() || start.Sub(s.opened) >= LateAfter {
+	// An eventually consistent listing may omit files written before the store was opened until MaxBackendLag has passed.
+	if !s.backend.EventuallyConsistent() || start.Sub(s.opened) >= MaxBackendLag {
 		s.compared.Store(true)
 	}
 	s.log.Info("index compared with the storage", zap.Duration("took", time.Since(start)))
@@ -111,11 +111,11 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 // It then looks for indexed files that were not listed. Finally, it repairs the bucket settings.
 func (c *comparison) run(ctx context.Context) error {
 	// At first, all versions count as unlisted. reconcileListing removes those that it finds.
-	err := c.eachVersion(func(at location, o *index.Object) error {
-		name := at.file(o.FileGeneration)
-		c.index.Seen(max(o.Generation, o.FileGeneration))
-		needsRequest := o.Lost || c.how.read.has(name)
-		c.unlisted[c.hash(name, o.Stamp)] = !needsRequest
+	err := c.eachVersion(func(loc location, o *index.Object) error {
+		name := loc.file(o.FileGeneration)
+		c.index.ObserveGeneration(max(o.Generation, o.FileGeneration))
+		needsRequest := o.Lost || c.opts.verify.has(name)
+		c.unlisted[c.hash(name, o.Fingerprint)] = !needsRequest
 		return ctx.Err()
 	})
 	if err != nil {
@@ -125,7 +125,7 @@ func (c *comparison) run(ctx context.Context) error {
 	if err := c.reconcileListing(ctx); err != nil {
 		return err
 	}
-	if err := c.reconcileNameless(ctx); err != nil {
+	if err := c.reconcileUnidentified(ctx); err != nil {
 		return err
 	}
 	if err := c.reconcileUnlisted(ctx); err != nil {
@@ -134,13 +134,13 @@ func (c *comparison) run(ctx context.Context) error {
 	if err := c.repairBuckets(ctx); err != nil {
 		return err
 	}
-	return c.index.Complete()
+	return c.index.MarkComplete()
 }
 
-// hash returns a map key for a file in its current state. The stamp holds the file's ETag, size and time, so modifying
-// the file changes the key.
-func (c *comparison) hash(name, stamp string) uint64 {
-	return maphash.Comparable(c.seed, [2]string{name, stamp})
+// hash returns a map key for a file in its current state. The fingerprint holds the file's ETag, size and time, so
+// modifying the file changes the key.
+func (c *comparison) hash(name, fingerprint string) uint64 {
+	return maphash.Comparable(c.seed, [2]string{name, fingerprint})
 }
 
 // bucket returns the comparison's record of a bucket, creating it if necessary.
@@ -154,11 +154,11 @@ func (c *comparison) bucket(name string) *listedBucket {
 // eachVersion calls fn for all versions in the index, until fn returns an error.
 func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 	return s.index.EachObject(func(bucket, key string, o *index.Object) error {
-		at, err := s.locate(bucket, key, o.Version)
+		loc, err := s.locate(bucket, key, o.Version)
 		if err != nil {
 			return err
 		}
-		return fn(at, o)
+		return fn(loc, o)
 	})
 }
 
@@ -167,7 +167,7 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 // The files of one object version are adjacent in the listing, and are handled as a group. If a version uses both the
 // old and the new naming format, it has two groups, which may run in either order.
 func (c *comparison) reconcileListing(ctx context.Context) error {
-	if c.how.takeover && len(c.unlisted) == 0 {
+	if c.opts.takeover && len(c.unlisted) == 0 {
 		c.visited = make(map[uint64]bool)
 	}
 
@@ -180,11 +180,11 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 			if len(collected) == 0 {
 				return nil
 			}
-			return start(func(ctx context.Context) error { return c.reconcileNeighbours(ctx, collected) })
+			return start(func(ctx context.Context) error { return c.reconcileGroup(ctx, collected) })
 		}
 
 		err := c.backend.List(ctx, c.prefix(), "", func(info upstream.Info) error {
-			f, changed := c.noteListed(info)
+			f, changed := c.markListed(info)
 			if !changed {
 				return nil
 			}
@@ -206,32 +206,32 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 	})
 }
 
-// noteListed records that a file has appeared in the backend's listing. It reports whether the file must be fetched
+// markListed records that a file has appeared in the backend's listing. It reports whether the file must be fetched
 // because it is new, changed or due for verification.
-func (c *comparison) noteListed(info upstream.Info) (f listedFile, changed bool) {
-	stamp := fmt.Sprint(info.ETag, info.Size, info.ModTime.UnixNano())
-	h := c.hash(info.Name, stamp)
+func (c *comparison) markListed(info upstream.Info) (f listedFile, changed bool) {
+	fingerprint := fmt.Sprint(info.ETag, info.Size, info.ModTime.UnixNano())
+	h := c.hash(info.Name, fingerprint)
 	verified := c.unlisted[h]
 	delete(c.unlisted, h)
-	return listedFile{name: info.Name, file: file{size: info.Size, stamp: stamp}}, !verified
+	return listedFile{name: info.Name, file: file{size: info.Size, fingerprint: fingerprint}}, !verified
 }
 
-// reconcileNeighbours updates the index from the backend files of a single object version. The file names must differ
+// reconcileGroup updates the index from the backend files of a single object version. The file names must differ
 // only in their trailing sequence number. Bucket settings and unidentifiable files are set aside for later steps.
-func (c *comparison) reconcileNeighbours(ctx context.Context, listed []listedFile) error {
-	var at location
+func (c *comparison) reconcileGroup(ctx context.Context, listed []listedFile) error {
+	var loc location
 	var files []file
 	for _, f := range listed {
 		// A takeover will also need the footer of most files.
-		found, err := c.identify(ctx, f.name, &f.file, c.how.takeover)
+		found, err := c.identify(ctx, f.name, &f.file, c.opts.takeover)
 		switch {
 		case err == nil:
-			at = found
+			loc = found
 			files = append(files, f.file)
 		case errors.Is(err, upstream.ErrNotExist):
 			// The file was deleted after the listing had shown it.
 		case isDamage(err):
-			c.addNameless(f)
+			c.addUnidentified(f)
 		default:
 			return err
 		}
@@ -240,14 +240,14 @@ func (c *comparison) reconcileNeighbours(ctx context.Context, listed []listedFil
 	switch {
 	case len(files) == 0:
 		return nil
-	case at.key == "":
-		c.addSettings(at.bucket, files)
+	case loc.key == "":
+		c.addSettings(loc.bucket, files)
 		return nil
 	}
-	return c.locked(ctx, at, func() error {
-		how := c.how
-		how.absent = c.isFirstVisit(at)
-		return c.reconcile(ctx, at, files, how)
+	return c.locked(ctx, loc, func() error {
+		opts := c.opts
+		opts.notIndexed = c.isFirstVisit(loc)
+		return c.reconcile(ctx, loc, files, opts)
 	})
 }
 
@@ -260,11 +260,11 @@ func (c *comparison) addSettings(bucket string, files []file) {
 
 // isFirstVisit reports whether an index rebuild is seeing this object version for the first time, and marks it as seen.
 // Outside a rebuild it returns false. The caller must hold the lock of the object's key.
-func (c *comparison) isFirstVisit(at location) bool {
+func (c *comparison) isFirstVisit(loc location) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	h := c.hash(at.name, "")
+	h := c.hash(loc.name, "")
 	if c.visited == nil || c.visited[h] {
 		return false
 	}
@@ -277,15 +277,15 @@ func (c *comparison) isFirstVisit(at location) bool {
 // buckets have versioned objects.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	return inParallel(ctx, func(start func(task) error) error {
-		return c.eachVersion(func(at location, o *index.Object) error {
-			c.bytes += o.Sealed
-			b := c.bucket(at.bucket)
-			b.hasVersions = b.hasVersions || at.version != ""
-			if _, unlisted := c.unlisted[c.hash(at.file(o.FileGeneration), o.Stamp)]; !unlisted {
+		return c.eachVersion(func(loc location, o *index.Object) error {
+			c.bytes += o.SealedSize
+			b := c.bucket(loc.bucket)
+			b.hasVersions = b.hasVersions || loc.version != ""
+			if _, unlisted := c.unlisted[c.hash(loc.file(o.FileGeneration), o.Fingerprint)]; !unlisted {
 				return nil
 			}
 			return start(func(ctx context.Context) error {
-				return c.locked(ctx, at, func() error { return c.reconcile(ctx, at, nil, c.how) })
+				return c.locked(ctx, loc, func() error { return c.reconcile(ctx, loc, nil, c.opts) })
 			})
 		})
 	})
@@ -317,7 +317,7 @@ func (c *comparison) repairBuckets(ctx context.Context) error {
 		return true
 	})
 	for _, name := range slices.Sorted(maps.Keys(c.buckets)) {
-		repair := func(at location, _ *index.Bucket) error { return c.repairBucket(ctx, at, c.buckets[name]) }
+		repair := func(loc location, _ *index.Bucket) error { return c.repairBucket(ctx, loc, c.buckets[name]) }
 		err = errors.Join(err, c.withBucket(ctx, name, repair))
 	}
 	return err
@@ -326,33 +326,33 @@ func (c *comparison) repairBuckets(ctx context.Context) error {
 // repairBucket makes the index and the backend agree on a bucket's settings. It restores a lost settings file from the
 // index, and deletes damaged ones. If no copy of the settings survives, it infers them from the bucket's objects. The
 // caller must hold the bucket's lock.
-func (c *comparison) repairBucket(ctx context.Context, at location, listed *listedBucket) error {
-	empty, err := c.index.Empty(at.bucket)
+func (c *comparison) repairBucket(ctx context.Context, loc location, listed *listedBucket) error {
+	empty, err := c.index.Empty(loc.bucket)
 	if err != nil {
 		return err
 	}
 
 	// Another endpoint could only have deleted an empty bucket, so if there are objects, missing settings were lost.
-	how := c.how
-	how.takeover = how.takeover && empty
-	found, err := c.reconcileBucket(ctx, at, listed.settings, how)
+	opts := c.opts
+	opts.takeover = opts.takeover && empty
+	found, err := c.reconcileBucket(ctx, loc, listed.settings, opts)
 	if err != nil {
 		return err
 	}
 
 	// Unreadable settings may belong to a bucket that another endpoint created.
-	createdByOther := how.takeover && len(found.damaged) > 0
-	if found.known == nil && (!empty || createdByOther) {
+	createdByOther := opts.takeover && len(found.damaged) > 0
+	if found.indexed == nil && (!empty || createdByOther) {
 		c.log.Warn("a bucket's settings were lost; inferring them from its objects",
-			zap.String("bucket", at.bucket))
-		found.known = &index.Bucket{Created: time.Now().UnixNano()}
+			zap.String("bucket", loc.bucket))
+		found.indexed = &index.Bucket{Created: time.Now().UnixNano()}
 		found.lost = true
 		if listed.hasVersions {
-			found.known.Versioning = "Enabled"
+			found.indexed.Versioning = "Enabled"
 		}
 	}
 	if found.lost {
-		if err := c.putBucket(ctx, at, found.known); err != nil {
+		if err := c.putBucket(ctx, loc, found.indexed); err != nil {
 			return err
 		}
 	}
@@ -360,9 +360,9 @@ func (c *comparison) repairBucket(ctx context.Context, at location, listed *list
 	// A damaged file's generation is unauthenticated, so the new file may have reused its name. Do not delete that
 	// one.
 	replaced := slices.DeleteFunc(found.damaged, func(generation uint64) bool {
-		return found.known != nil && found.known.Generation == generation
+		return found.indexed != nil && found.indexed.Generation == generation
 	})
-	return c.deleteOutdated(ctx, at, replaced, how)
+	return c.deleteOutdated(ctx, loc, replaced, opts)
 }
 
 // Lost returns the first 100 versions that the backend has lost, damaged or replaced by older ones.
@@ -382,12 +382,12 @@ func (s *Store) allForeign() []string {
 	return nil
 }
 
-// Size returns the number of object versions in the given selection and the total size of their backend files.
-func (s *Store) Size(read Selection) (versions, bytes int64, err error) {
-	err = s.eachVersion(func(at location, o *index.Object) error {
-		if read.has(at.file(o.FileGeneration)) {
+// Size returns the number of object versions in the given subset and the total size of their backend files.
+func (s *Store) Size(subset Subset) (versions, bytes int64, err error) {
+	err = s.eachVersion(func(loc location, o *index.Object) error {
+		if subset.has(loc.file(o.FileGeneration)) {
 			versions++
-			bytes += o.Sealed
+			bytes += o.SealedSize
 		}
 		return nil
 	})
@@ -406,11 +406,11 @@ func (s *Store) GiveUp(ctx context.Context) error {
 		return err
 	}
 	for _, name := range lost {
-		at, err := s.locate(name.Bucket, name.Key, name.Version)
+		loc, err := s.locate(name.Bucket, name.Key, name.Version)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if err := s.locked(ctx, at, func() error { return s.giveUp(ctx, at) }); err != nil {
+		if err := s.locked(ctx, loc, func() error { return s.giveUp(ctx, loc) }); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -419,7 +419,7 @@ func (s *Store) GiveUp(ctx context.Context) error {
 		if err := s.deleteForeign(ctx, name); err != nil {
 			return fmt.Errorf("deleting a foreign file: %w", err)
 		}
-		if err := s.index.DropNameless(name); err != nil {
+		if err := s.index.DropUnidentified(name); err != nil {
 			return err
 		}
 	}
@@ -433,7 +433,7 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
-	at, err := s.identify(ctx, name, new(file), false)
+	loc, err := s.identify(ctx, name, new(file), false)
 
 	// Every write leaves a file that can be identified, so this deletion needs no lock.
 	if missingOrDamaged(err) {
@@ -443,9 +443,9 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 		return err
 	}
 
-	return s.locked(ctx, at, func() error {
-		o, err := s.index.Version(at.bucket, at.key, index.VersionID(at.version))
-		if err != nil || (o != nil && at.file(o.FileGeneration) == name) {
+	return s.locked(ctx, loc, func() error {
+		o, err := s.index.Version(loc.bucket, loc.key, index.VersionID(loc.version))
+		if err != nil || (o != nil && loc.file(o.FileGeneration) == name) {
 			return err
 		}
 		return s.backend.Delete(ctx, name)
@@ -454,8 +454,8 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 
 // giveUp deletes an object version if it is still marked as lost, meaning that its file is missing or damaged. A lost
 // delete marker is rewritten instead, so that the object stays deleted. The caller must hold the key's lock.
-func (s *Store) giveUp(ctx context.Context, at location) error {
-	old, err := s.index.Version(at.bucket, at.key, index.VersionID(at.version))
+func (s *Store) giveUp(ctx context.Context, loc location) error {
+	old, err := s.index.Version(loc.bucket, loc.key, index.VersionID(loc.version))
 	if err != nil {
 		return err
 	}
@@ -464,17 +464,17 @@ func (s *Store) giveUp(ctx context.Context, at location) error {
 	if old == nil || !old.Lost {
 		return nil
 	}
-	if !old.Marker {
-		_, err := s.deleteVersion(ctx, at)
+	if !old.DeleteMarker {
+		_, err := s.deleteVersion(ctx, loc)
 		return err
 	}
 
 	// The marker gets a new file but keeps its Generation, and thus its position among the key's versions.
 	o := *old
 	o.Lost = false
-	o.FileGeneration, err = s.index.Next()
+	o.FileGeneration, err = s.index.NextGeneration()
 	if err != nil {
 		return err
 	}
-	return s.writeVersion(ctx, at, old, &o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, at, &o) })
+	return s.writeVersion(ctx, loc, old, &o, nil, func(ctx context.Context) error { return s.sendMarker(ctx, loc, &o) })
 }

@@ -25,7 +25,7 @@ func (s *testStore) must(err error) {
 
 func (s *testStore) remove(key string) {
 	s.t.Helper()
-	_, err := s.Delete(s.t.Context(), Deletion{Bucket: "bucket", Key: key})
+	_, err := s.Delete(s.t.Context(), DeleteRequest{Bucket: "bucket", Key: key})
 	s.must(err)
 }
 
@@ -80,8 +80,8 @@ func (s *testStore) expect(what, want string) {
 	}
 }
 
-// in opens the store in an epoch, with the state folder dir.
-func (s *testStore) in(dir string, first, number uint64) {
+// openInEpoch opens the store in an epoch, with the state folder dir.
+func (s *testStore) openInEpoch(dir string, first, number uint64) {
 	s.config.Dir, s.config.Epoch = dir, func(context.Context) (uint64, uint64, error) { return first, number, nil }
 	s.reopen(false)
 }
@@ -91,7 +91,7 @@ func (s *testStore) in(dir string, first, number uint64) {
 func TestLost(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")
-	for _, key := range []string{"missing", "older", "read", "rotten", "sound"} {
+	for _, key := range []string{"missing", "older", "read", "rotten", "undamaged"} {
 		s.must(s.put(key, make([]byte, 1000)))
 	}
 	missing, found := s.stored("missing")
@@ -106,16 +106,16 @@ func TestLost(t *testing.T) {
 	read(500)
 	rotten(500)
 	s.must(errors.Join(s.backend.Delete(ctx, missing), s.backend.Delete(ctx, settings)))
-	const all = "missing older read rotten sound, lost:"
-	s.Tidy(ctx)
+	const all = "missing older read rotten undamaged, lost:"
+	s.Maintain(ctx)
 	s.expect("first day", all+" missing older")
 	v, err := s.Find(ctx, "bucket", "read", "")
 	s.must(err)
-	if again, err := s.Refresh(ctx, v, s.verify(ctx, v.at, v.Object)); again || !isDamage(err) {
+	if again, err := s.Recheck(ctx, v, s.verify(ctx, v.loc, v.Object)); again || !isDamage(err) {
 		t.Errorf("reading a damaged object: %t, %v", again, err)
 	}
 	s.reopen(false)
-	s.Tidy(ctx)
+	s.Maintain(ctx)
 	s.expect("after a read and a restart", all+" missing older read")
 	s.must(s.Compare(ctx, All))
 	s.expect("full check", all+" missing older read rotten")
@@ -129,7 +129,7 @@ func TestLost(t *testing.T) {
 		t.Error("a comparison asks for objects that have not changed")
 	}
 	s.reopen(true)
-	s.expect("given up, and a new index", "missing older sound, lost:")
+	s.expect("given up, and a new index", "missing older undamaged, lost:")
 }
 
 // The backend brings back deleted objects and buckets in vain, also after another endpoint has used it.
@@ -143,11 +143,11 @@ func TestDeletedStaysDeleted(t *testing.T) {
 	s.must(s.DeleteBucket(ctx, "bucket"))
 	object()
 	bucket()
-	s.in(s.config.Dir, 5, 5)
+	s.openInEpoch(s.config.Dir, 5, 5)
 	s.bucket("bucket", "")
 	s.expect("brought back", ", lost:")
-	w := &Write{Bucket: "bucket", Key: "lock", Absent: true}
-	s.must(s.Begin(ctx, w))
+	w := &Write{Bucket: "bucket", Key: "lock", IfAbsent: true}
+	s.must(s.PrepareWrite(ctx, w))
 	if _, err := s.Put(ctx, w, content("new")); err != nil || string(s.get("lock")) != "new" {
 		t.Errorf("creating it again: %v", err)
 	}
@@ -159,21 +159,21 @@ func TestOlderIndex(t *testing.T) {
 		newer := t.TempDir() // first, so that it is removed after the store is closed
 		s := newStore(t)
 		older := s.config.Dir
-		s.in(older, 1, 1)
+		s.openInEpoch(older, 1, 1)
 		s.bucket("bucket", "")
 		for _, key := range []string{"changed", "deleted", "again"} {
 			s.must(s.put(key, []byte("old")))
 		}
 		s.remove("again")
-		s.in(newer, 2, 2)
+		s.openInEpoch(newer, 2, 2)
 		s.remove("deleted")
 		s.bucket("second", "")
 		for _, key := range []string{"again", "changed", "new"} {
 			s.must(s.put(key, []byte("new")))
 		}
-		s.in(older, first, 3)
+		s.openInEpoch(older, first, 3)
 		if first == 1 {
-			s.Tidy(t.Context())
+			s.Maintain(t.Context())
 		}
 		s.expect(fmt.Sprint("first epoch ", first), want)
 		if _, err := s.Bucket("second"); err != nil || string(s.get("changed")) != "new" {
@@ -189,20 +189,20 @@ func TestDeleteUnknown(t *testing.T) {
 	newer := t.TempDir()
 	fresh := t.TempDir()
 	s := newStore(t)
-	s.in(older, 1, 1)
+	s.openInEpoch(older, 1, 1)
 	s.bucket("bucket", "")
-	s.in(newer, 1, 1)
+	s.openInEpoch(newer, 1, 1)
 	s.must(errors.Join(s.put("unseen", nil), s.put("late", nil)))
 	late, arrive := s.stored("late")
 	s.must(s.backend.Delete(t.Context(), late))
-	s.in(older, 1, 2)
+	s.openInEpoch(older, 1, 2)
 	s.remove("unseen")
 	s.remove("late")
-	s.in(fresh, 1, 2)
+	s.openInEpoch(fresh, 1, 2)
 	s.expect("new index", ", lost:")
-	s.in(older, 1, 3)
+	s.openInEpoch(older, 1, 3)
 	arrive()
-	s.Tidy(t.Context())
+	s.Maintain(t.Context())
 	s.expect("after the late write", ", lost:")
 }
 
@@ -211,7 +211,7 @@ func TestLostMarker(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "Enabled")
 	s.must(s.put("key", nil))
-	marker, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "key"})
+	marker, err := s.Delete(ctx, DeleteRequest{Bucket: "bucket", Key: "key"})
 	s.must(err)
 	s.must(s.backend.Delete(ctx, s.fileOf("key", marker.Version)))
 	s.must(errors.Join(s.Compare(ctx, nil), s.GiveUp(ctx), s.Compare(ctx, All)))
@@ -220,21 +220,23 @@ func TestLostMarker(t *testing.T) {
 	s.expect("new index", ", lost:")
 }
 
-// unlisted is a backend whose listings are empty.
-type unlisted struct{ upstream.ObjectBackend }
+// emptyListings is a backend whose listings are empty.
+type emptyListings struct{ upstream.ObjectBackend }
 
-func (unlisted) List(context.Context, string, string, func(upstream.Info) error) error { return nil }
+func (emptyListings) List(context.Context, string, string, func(upstream.Info) error) error {
+	return nil
+}
 
 // An object that a listing lacks is not lost, but a full check still reads it.
 func TestUnlisted(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
-	s.must(errors.Join(s.put("rotten", make([]byte, 1000)), s.put("sound", nil)))
+	s.must(errors.Join(s.put("rotten", make([]byte, 1000)), s.put("undamaged", nil)))
 	_, rotten := s.stored("rotten")
 	rotten(500)
-	s.backend = unlisted{s.backend}
+	s.backend = emptyListings{s.backend}
 	s.must(s.Compare(t.Context(), All))
-	s.expect("full check", "rotten sound, lost: rotten")
+	s.expect("full check", "rotten undamaged, lost: rotten")
 }
 
 // badSectors is a disk that cannot read the objects whose names begin with bad. If bad is empty, the whole disk
@@ -270,7 +272,7 @@ func (b *badSectors) Get(ctx context.Context, name string, off, n int64) (io.Rea
 func TestBadSector(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")
-	s.must(errors.Join(s.put("bad", nil), s.put("missing", nil), s.put("sound", nil)))
+	s.must(errors.Join(s.put("bad", nil), s.put("missing", nil), s.put("undamaged", nil)))
 	bad, _ := s.stored("bad")
 	missing, _ := s.stored("missing")
 	disk := &badSectors{s.faults, ""}
@@ -279,18 +281,18 @@ func TestBadSector(t *testing.T) {
 	if err := s.Compare(ctx, All); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("without the disk: %v", err)
 	}
-	s.expect("without the disk", "bad missing sound, lost:")
+	s.expect("without the disk", "bad missing undamaged, lost:")
 	disk.bad = bad
 	s.must(errors.Join(s.backend.Delete(ctx, missing), s.Compare(ctx, nil)))
-	s.expect("with a bad sector", "bad missing sound, lost: bad missing")
+	s.expect("with a bad sector", "bad missing undamaged, lost: bad missing")
 	s.reopen(true)
 	if foreign := s.Foreign(); len(foreign) != 1 || foreign[0] != bad {
 		t.Errorf("a new index reports the files %q", foreign)
 	}
 	_, err := s.Find(ctx, "bucket", "bad", "")
 	s.must(err)
-	s.expect("a new index, after a request for the key", "bad sound, lost: bad")
+	s.expect("a new index, after a request for the key", "bad undamaged, lost: bad")
 	disk.bad = "nothing"
 	s.must(s.Compare(ctx, nil))
-	s.expect("readable again", "bad sound, lost:")
+	s.expect("readable again", "bad undamaged, lost:")
 }

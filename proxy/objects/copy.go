@@ -16,25 +16,25 @@ import (
 func (s *Store) Copy(
 	ctx context.Context, w *Write, src *Version, update func(source *index.Object) error,
 ) (*index.Object, error) {
-	at, err := s.locate(w.Bucket, w.Key, w.version)
+	loc, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
 	}
 
-	release := s.keepBucket(w.Bucket)
+	release := s.pinBucket(w.Bucket)
 	defer release()
-	unlock, err := s.lockBoth(ctx, src.at, at)
+	unlock, err := s.lockBoth(ctx, src.loc, loc)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
 
 	// The source may have changed before it was locked.
-	source, err := s.index.Version(src.at.bucket, src.at.key, src.Object.VersionID())
+	source, err := s.index.Version(src.loc.bucket, src.loc.key, src.Object.VersionID())
 	if err != nil {
 		return nil, err
 	}
-	if source == nil || source.Marker {
+	if source == nil || source.DeleteMarker {
 		return nil, ErrNoKey
 	}
 	if err := update(source); err != nil {
@@ -43,7 +43,7 @@ func (s *Store) Copy(
 	src.Object = source
 
 	o := w.copyOf(source)
-	parts, err := s.index.Parts(src.at.bucket, src.at.key, source)
+	parts, err := s.index.Parts(src.loc.bucket, src.loc.key, source)
 	if err != nil {
 		return nil, err
 	}
@@ -53,12 +53,12 @@ func (s *Store) Copy(
 	trial := *o
 	trial.Generation = math.MaxUint64
 	trial.FileGeneration = math.MaxUint64
-	if _, err := s.envelope(at, &trial, attributesInEnvelope); err != nil {
+	if _, err := s.envelope(loc, &trial, attributesInEnvelope); err != nil {
 		return nil, err
 	}
 
-	return o, s.replaceLocked(ctx, w, at, o, parts, func(ctx context.Context) error {
-		return s.copyFile(ctx, src, at, o)
+	return o, s.replaceLocked(ctx, w, loc, o, parts, func(ctx context.Context) error {
+		return s.copyFile(ctx, src, loc, o)
 	})
 }
 
@@ -72,23 +72,23 @@ func (w *Write) copyOf(source *index.Object) *index.Object {
 	o.ID = source.ID
 	o.Header = source.Header
 	o.Salt = source.Salt
-	o.Sealed = source.Sealed
+	o.SealedSize = source.SealedSize
 	o.PartCount = source.PartCount
 	return o
 }
 
 // copyFile creates the backend file for the new version o as a server-side copy of src's file. The copy gets a new
 // envelope (encrypted metadata) that holds o's attributes.
-func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *index.Object) error {
-	options, err := s.putOptions(at, o, attributesInEnvelope)
+func (s *Store) copyFile(ctx context.Context, src *Version, loc location, o *index.Object) error {
+	options, err := s.putOptions(loc, o, attributesInEnvelope)
 	if err != nil {
 		return err
 	}
 
 	// A copy of damaged bytes would get parity of its own, and could never be repaired once the source is deleted.
-	from := src.at.file(src.Object.FileGeneration)
+	from := src.loc.file(src.Object.FileGeneration)
 	if s.backend.Parity() != nil {
-		err := s.readOrHeal(ctx, from, func(ctx context.Context) error { return s.readWhole(ctx, src.at, src.Object) })
+		err := s.readOrHeal(ctx, from, func(ctx context.Context) error { return s.readWhole(ctx, src.loc, src.Object) })
 		if err != nil {
 			return err
 		}
@@ -99,11 +99,11 @@ func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *inde
 	if err != nil {
 		return err
 	}
-	if err := s.checkStored(src.at, src.Object, info); err != nil {
+	if err := s.checkStored(src.loc, src.Object, info); err != nil {
 		return err
 	}
 
 	options.Source = info.Meta
-	_, err = s.backend.Copy(ctx, at.file(o.FileGeneration), from, options)
+	_, err = s.backend.Copy(ctx, loc.file(o.FileGeneration), from, options)
 	return err
 }

@@ -18,10 +18,10 @@ import (
 
 // Internal headers in footer records and envelopes, which are never shown to clients.
 const (
-	ownPrefix     = "x-coffer-"
-	ownGeneration = "x-coffer-generation" // record, envelope: generation of the version, if not the envelope's
-	ownVersion    = "x-coffer-version"    // envelope: version id of the object
-	ownModified   = "x-coffer-modified"   // envelope: ns since 1970, if it differs from the record's
+	internalHeaderPrefix = "x-coffer-"
+	headerGeneration     = "x-coffer-generation" // record, envelope: generation of the version, if not the envelope's
+	headerVersion        = "x-coffer-version"    // envelope: version id of the object
+	headerModified       = "x-coffer-modified"   // envelope: ns since 1970, if it differs from the record's
 )
 
 // The values of withAttributes in [Store.envelope].
@@ -33,26 +33,26 @@ const (
 // envelope returns the backend metadata for o's file. The only entry is the envelope, an encrypted record that binds
 // the content to its bucket, key and version. If withAttributes is set, the envelope also holds o's headers and user
 // metadata. Server-side copies need this, because the copied file's footer still describes the original object.
-func (s *Store) envelope(at location, o *index.Object, withAttributes bool) (map[string]string, error) {
-	e := seal.Envelope{Object: o.ID, Generation: o.FileGeneration, Deleted: o.Marker, Headers: make(map[string]string)}
+func (s *Store) envelope(loc location, o *index.Object, withAttributes bool) (map[string]string, error) {
+	e := seal.Envelope{Object: o.ID, Generation: o.FileGeneration, Deleted: o.DeleteMarker, Headers: make(map[string]string)}
 	if withAttributes {
 		e.Replaced = true
 		e.Meta = o.Meta
 		maps.Copy(e.Headers, o.Headers)
-		e.Headers[ownModified] = strconv.FormatInt(o.Modified, 10)
+		e.Headers[headerModified] = strconv.FormatInt(o.Modified, 10)
 	}
 
 	// The envelope needs the version's generation only if it differs from the file's. While content is still
 	// streaming, o.Generation is 0 and will be recorded in the footer instead.
 	hasOwnGeneration := o.Generation != 0 && o.Generation != o.FileGeneration
 	if withAttributes || hasOwnGeneration {
-		e.Headers[ownGeneration] = strconv.FormatUint(o.Generation, 10)
+		e.Headers[headerGeneration] = strconv.FormatUint(o.Generation, 10)
 	}
-	if at.version != "" {
-		e.Headers[ownVersion] = at.version
+	if loc.version != "" {
+		e.Headers[headerVersion] = loc.version
 	}
 
-	sealed, err := s.keys.SealEnvelope(at.bucket, at.key, e)
+	sealed, err := s.keys.SealEnvelope(loc.bucket, loc.key, e)
 	if err != nil {
 		return nil, err
 	}
@@ -61,19 +61,19 @@ func (s *Store) envelope(at location, o *index.Object, withAttributes bool) (map
 
 // openEnvelope decrypts a backend file's metadata. It fails unless the metadata belongs to the given bucket, key and
 // version.
-func (s *Store) openEnvelope(at location, info upstream.Info) (seal.Envelope, error) {
-	e, err := s.keys.OpenEnvelope(at.bucket, at.key, info.Meta[envelopeKey])
+func (s *Store) openEnvelope(loc location, info upstream.Info) (seal.Envelope, error) {
+	e, err := s.keys.OpenEnvelope(loc.bucket, loc.key, info.Meta[envelopeKey])
 	if err != nil {
 		return e, fmt.Errorf("envelope: %w", err)
 	}
-	if version := e.Headers[ownVersion]; version != at.version {
+	if version := e.Headers[headerVersion]; version != loc.version {
 		return e, fmt.Errorf("envelope: envelope of version %q: %w", version, seal.ErrCorrupt)
 	}
 	return e, nil
 }
 
 // footerRecord returns what the footer of an object contains.
-func footerRecord(at location, o *index.Object) seal.Record {
+func footerRecord(loc location, o *index.Object) seal.Record {
 	headers := maps.Clone(o.Headers)
 
 	// The generation in the envelope is not that of the version, so the footer records the latter.
@@ -82,41 +82,41 @@ func footerRecord(at location, o *index.Object) seal.Record {
 			headers = make(map[string]string, 1)
 		}
 		// streamSize needs a constant length.
-		headers[ownGeneration] = fmt.Sprintf("%020d", o.Generation)
+		headers[headerGeneration] = fmt.Sprintf("%020d", o.Generation)
 	}
 
 	var sums []seal.Checksum
-	if !o.Marker {
+	if !o.DeleteMarker {
 		sums = []seal.Checksum{o.Checksum}
 	}
 
 	return seal.Record{
 		ETag: o.ETag, Checksums: sums, Headers: headers, Meta: o.Meta,
-		Created: o.ModTime(), Writer: "coffer s3", Bucket: at.bucket, Key: at.key,
+		Created: o.ModTime(), Writer: "coffer s3", Bucket: loc.bucket, Key: loc.key,
 	}
 }
 
 // source returns a function that reads byte ranges of o's backend file. The function checks the encrypted metadata
 // and file size in each response against o, so a read fails if the backend returns another object.
-func (s *Store) source(at location, o *index.Object) seal.Source {
+func (s *Store) source(loc location, o *index.Object) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, info, err := s.backend.Get(ctx, at.file(o.FileGeneration), off, n)
+		body, info, err := s.backend.Get(ctx, loc.file(o.FileGeneration), off, n)
 		if err != nil {
 			return nil, err
 		}
-		if err := s.checkStored(at, o, info); err != nil {
+		if err := s.checkStored(loc, o, info); err != nil {
 			return nil, errors.Join(err, body.Close())
 		}
-		if n > longRead {
+		if n > largeRead {
 			return bufferedBody{Reader: bufio.NewReaderSize(body, readBuffer), Closer: body}, nil
 		}
 		return body, nil
 	}
 }
 
-// Ranges longer than longRead are read through a buffer of readBuffer bytes, so that the sender wakes up less often.
+// Ranges longer than largeRead are read through a buffer of readBuffer bytes, so that the sender wakes up less often.
 const (
-	longRead   = 4 << 20
+	largeRead  = 4 << 20
 	readBuffer = 512 << 10
 )
 
@@ -127,16 +127,16 @@ type bufferedBody struct {
 }
 
 // checkStored verifies that the backend file described by info is the file that the index entry o refers to. It
-// returns ErrOther if the file's size or envelope (encrypted metadata) does not match o.
-func (s *Store) checkStored(at location, o *index.Object, info upstream.Info) error {
-	e, err := s.openEnvelope(at, info)
+// returns ErrWrongObject if the file's size or envelope (encrypted metadata) does not match o.
+func (s *Store) checkStored(loc location, o *index.Object, info upstream.Info) error {
+	e, err := s.openEnvelope(loc, info)
 	if err != nil {
 		return err
 	}
 
-	sameEnvelope := e.Object == o.ID && e.Generation == o.FileGeneration && e.Deleted == o.Marker
-	if !sameEnvelope || info.Size != o.Sealed {
-		return ErrOther
+	sameEnvelope := e.Object == o.ID && e.Generation == o.FileGeneration && e.Deleted == o.DeleteMarker
+	if !sameEnvelope || info.Size != o.SealedSize {
+		return ErrWrongObject
 	}
 	return nil
 }
@@ -156,12 +156,12 @@ func (s *Store) unchangedSource(name string, info upstream.Info) seal.Source {
 	}
 }
 
-// readDescription builds an index entry from a backend file. It decrypts the file's metadata and footer, and checks
+// readMetadata builds an index entry from a backend file. It decrypts the file's metadata and footer, and checks
 // that both describe the same object. For a multipart object, it also returns the parts.
-func (s *Store) readDescription(
-	ctx context.Context, at location, info upstream.Info, src seal.Source,
-) (*index.Object, []seal.Part, error) {
-	e, err := s.openEnvelope(at, info)
+func (s *Store) readMetadata(
+	ctx context.Context, loc location, info upstream.Info, src seal.Source,
+) (*index.Object, []seal.PartInfo, error) {
+	e, err := s.openEnvelope(loc, info)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -170,10 +170,10 @@ func (s *Store) readDescription(
 		return nil, nil, err
 	}
 	if stored.Key().ID() != e.Object {
-		return nil, nil, ErrOther
+		return nil, nil, ErrWrongObject
 	}
 
-	o, err := describe(at, info, e, stored)
+	o, err := objectFromFile(loc, info, e, stored)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -183,12 +183,12 @@ func (s *Store) readDescription(
 	return o, stored.Parts(), nil
 }
 
-// describe builds an index entry from a backend file's decrypted metadata e and its footer.
-func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Object) (*index.Object, error) {
+// objectFromFile builds an index entry from a backend file's decrypted metadata e and its footer.
+func objectFromFile(loc location, info upstream.Info, e seal.Envelope, stored *seal.Object) (*index.Object, error) {
 	footer := stored.Record()
 	o := &index.Object{
-		Generation: e.Generation, FileGeneration: e.Generation, Version: at.version, Marker: e.Deleted,
-		Size: stored.Size(), ETag: footer.ETag, Modified: footer.Created.UnixNano(), ID: e.Object, Sealed: info.Size,
+		Generation: e.Generation, FileGeneration: e.Generation, Version: loc.version, DeleteMarker: e.Deleted,
+		Size: stored.Size(), ETag: footer.ETag, Modified: footer.Created.UnixNano(), ID: e.Object, SealedSize: info.Size,
 		Header: stored.Key().Header(), Headers: footer.Headers, Meta: footer.Meta,
 	}
 	if len(footer.Checksums) > 0 {
@@ -204,9 +204,9 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 
 	// The attributes in the envelope of a copy replace those in the footer.
 	if e.Replaced {
-		modified, err := strconv.ParseInt(e.Headers[ownModified], 10, 64)
+		modified, err := strconv.ParseInt(e.Headers[headerModified], 10, 64)
 		if err != nil {
-			return nil, fmt.Errorf("modified %q: %w", e.Headers[ownModified], seal.ErrCorrupt)
+			return nil, fmt.Errorf("modified %q: %w", e.Headers[headerModified], seal.ErrCorrupt)
 		}
 		o.Modified = modified
 		o.Headers = e.Headers
@@ -214,7 +214,7 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 	}
 
 	// The version's generation is that of its file, unless the envelope or footer overrides it.
-	if text := cmp.Or(e.Headers[ownGeneration], footer.Headers[ownGeneration]); text != "" {
+	if text := cmp.Or(e.Headers[headerGeneration], footer.Headers[headerGeneration]); text != "" {
 		generation, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("generation %q: %w", text, seal.ErrCorrupt)
@@ -224,6 +224,6 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 
 	// Clients must not see coffer's own attributes.
 	o.Headers = maps.Clone(o.Headers)
-	maps.DeleteFunc(o.Headers, func(name, _ string) bool { return strings.HasPrefix(name, ownPrefix) })
+	maps.DeleteFunc(o.Headers, func(name, _ string) bool { return strings.HasPrefix(name, internalHeaderPrefix) })
 	return o, nil
 }

@@ -17,25 +17,25 @@ const epochCheckInterval = 5 * time.Second
 const epochBits = 40
 
 // epochOf returns the [Epoch] in which a generation, the sequence number of a write, was assigned.
-func epochOf(generation uint64) uint64 { return (generation &^ formatTwo) >> epochBits }
+func epochOf(generation uint64) uint64 { return (generation &^ format2Bit) >> epochBits }
 
-// ErrEpoch means that another endpoint has written to the backend, so the store must be reopened.
-var ErrEpoch = errors.New("another endpoint has used the storage in the meantime")
+// ErrEpochEnded means that another endpoint has written to the backend, so the store must be reopened.
+var ErrEpochEnded = errors.New("another endpoint has used the storage in the meantime")
 
 // epochGuard detects when the store is no longer the backend's only writer; see [Epoch].
 type epochGuard struct {
-	ask       Epoch
-	interval  time.Duration // epochCheckInterval; shorter in tests
-	first     uint64        // see [Epoch]
-	number    uint64        // of the epoch in which the store was opened
-	confirmed atomic.Int64  // in Unix nanoseconds, because the monotonic clock stops while the machine sleeps
-	asking    singleflight.Group
+	fetch           Epoch
+	interval        time.Duration // epochCheckInterval; shorter in tests
+	soleWriterSince uint64        // see [Epoch]
+	number          uint64        // of the epoch in which the store was opened
+	confirmed       atomic.Int64  // in Unix nanoseconds, because the monotonic clock stops while the machine sleeps
+	fetching        singleflight.Group
 }
 
 // inEpoch runs the callback, and cancels its context if another S3 endpoint takes over the backend. A new owner waits
 // before its first write, so a slow request is canceled before it can overwrite that owner's data.
 func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) error {
-	if s.epoch.ask == nil {
+	if s.epoch.fetch == nil {
 		return do(ctx)
 	}
 
@@ -44,7 +44,7 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 	go s.watchEpoch(ctx, cancel)
 
 	err := do(ctx)
-	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrEpoch) {
+	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrEpochEnded) {
 		return cause
 	}
 	return err
@@ -61,7 +61,7 @@ func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) 
 		case <-ctx.Done():
 			return
 		}
-		if err := s.CheckEpoch(ctx); errors.Is(err, ErrEpoch) {
+		if err := s.CheckEpoch(ctx); errors.Is(err, ErrEpochEnded) {
 			cancel(err)
 		}
 	}
@@ -71,16 +71,16 @@ func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) 
 // successful check is cached for epochCheckInterval, and concurrent callers share one request.
 func (s *Store) CheckEpoch(ctx context.Context) error {
 	age := time.Duration(time.Now().UnixNano() - s.epoch.confirmed.Load())
-	askedRecently := age >= 0 && age < s.epoch.interval
-	if s.epoch.ask == nil || askedRecently {
+	checkedRecently := age >= 0 && age < s.epoch.interval
+	if s.epoch.fetch == nil || checkedRecently {
 		return nil
 	}
 
-	_, err, _ := s.epoch.asking.Do("", func() (any, error) { return nil, s.epoch.confirm(ctx) })
+	_, err, _ := s.epoch.fetching.Do("", func() (any, error) { return nil, s.epoch.confirm(ctx) })
 	return err
 }
 
-// confirm fetches the current epoch and returns ErrEpoch if another endpoint has owned the backend since the store
+// confirm fetches the current epoch and returns ErrEpochEnded if another endpoint has owned the backend since the store
 // was opened.
 func (g *epochGuard) confirm(ctx context.Context) error {
 	// The request is shared with other callers, so the first must not be able to cancel it.
@@ -88,14 +88,14 @@ func (g *epochGuard) confirm(ctx context.Context) error {
 	defer cancel()
 
 	now := time.Now().UnixNano()
-	first, _, err := g.ask(ctx)
+	first, _, err := g.fetch(ctx)
 	if err != nil {
 		return err
 	}
 
 	// first is the epoch since which this endpoint has been the only writer, so it changes if another one intervened.
-	if first != g.first {
-		return ErrEpoch
+	if first != g.soleWriterSince {
+		return ErrEpochEnded
 	}
 	g.confirmed.Store(now)
 	return nil

@@ -13,13 +13,14 @@ import (
 	"coffer/upstream"
 )
 
-// slow is a backend whose writes hang until they are canceled. If that does not happen, they take effect after a minute.
-type slow struct {
+// hangingBackend is a backend whose writes hang until they are canceled. If that does not happen, they take effect
+// after a minute.
+type hangingBackend struct {
 	upstream.ObjectBackend
 	writing *atomic.Bool
 }
 
-func (s slow) wait(ctx context.Context) error {
+func (s hangingBackend) wait(ctx context.Context) error {
 	s.writing.Store(true)
 	select {
 	case <-time.After(time.Minute):
@@ -29,7 +30,7 @@ func (s slow) wait(ctx context.Context) error {
 	}
 }
 
-func (s slow) Put(ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s hangingBackend) Put(ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
 	if err = errors.Join(err, s.wait(ctx)); err != nil {
 		return upstream.Info{}, err
@@ -37,7 +38,7 @@ func (s slow) Put(ctx context.Context, name string, body io.Reader, _ int64, o u
 	return s.ObjectBackend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
 }
 
-func (s slow) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (s hangingBackend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	if err := s.wait(ctx); err != nil {
 		return upstream.Info{}, err
 	}
@@ -54,9 +55,9 @@ func TestEpochEndsLongWrites(t *testing.T) {
 		}
 	}
 	var writing atomic.Bool
-	s.backend = slow{s.backend, &writing}
+	s.backend = hangingBackend{s.backend, &writing}
 	s.epoch.interval = 100 * time.Millisecond
-	s.epoch.ask = func(context.Context) (first, number uint64, err error) {
+	s.epoch.fetch = func(context.Context) (first, number uint64, err error) {
 		if writing.Load() {
 			first = 1 // the other endpoint has the backend now
 		}
@@ -64,14 +65,14 @@ func TestEpochEndsLongWrites(t *testing.T) {
 	}
 	for name, write := range map[string]func() error{
 		"small":  func() error { return s.put("key", []byte("new")) },
-		"stream": func() error { return s.put("key", make([]byte, smallObject+1)) },
+		"stream": func() error { return s.put("key", make([]byte, maxSmallObject+1)) },
 		"copy": func() error {
 			v, err := s.Find(t.Context(), "bucket", "source", "")
 			if err != nil {
 				return err
 			}
 			w := &Write{Bucket: "bucket", Key: "key"}
-			if err := s.Begin(t.Context(), w); err != nil {
+			if err := s.PrepareWrite(t.Context(), w); err != nil {
 				return err
 			}
 			_, err = s.Copy(t.Context(), w, v, func(*index.Object) error { return nil })
@@ -79,7 +80,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 		},
 	} {
 		writing.Store(false)
-		if err := write(); !errors.Is(err, ErrEpoch) {
+		if err := write(); !errors.Is(err, ErrEpochEnded) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if got := s.get("key"); string(got) != "key" {

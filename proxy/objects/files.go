@@ -12,22 +12,22 @@ import (
 	"coffer/upstream"
 )
 
-// LateAfter is how long to allow for a failed request to take effect, or for a file to appear in an eventually
+// MaxBackendLag is how long to allow for a failed request to take effect, or for a file to appear in an eventually
 // consistent listing.
-const LateAfter = time.Hour
+const MaxBackendLag = time.Hour
 
 // file is one stored object of a location. Usually, a location has only the file that the index knows.
 type file struct {
-	generation uint64 // in its name
-	size       int64  // in a listing; 0 if unknown
-	stamp      string // see [index.Object.Stamp]; "" outside of a comparison
+	generation  uint64 // in its name
+	size        int64  // in a listing; 0 if unknown
+	fingerprint string // see [index.Object.Fingerprint]; "" outside of a comparison
 
-	fetched *fetched // set if [Store.identify] has already asked for the file
+	fetched *fetchedFile // set if [Store.identify] has already asked for the file
 }
 
 // isSmall reports whether the file is known to be so small that downloading all of it is cheaper than requesting its
 // metadata and footer separately.
-func (f file) isSmall() bool { return f.size > 0 && f.size <= smallSealed }
+func (f file) isSmall() bool { return f.size > 0 && f.size <= maxSmallFile }
 
 // prependGenerations adds the files' sequence numbers to the front of the list, skipping those already in it. Callers
 // delete files in list order, and prepending keeps the current file last.
@@ -43,11 +43,11 @@ func prependGenerations(generations []uint64, files []file) []uint64 {
 
 // listFiles lists the backend files of one object version or of a bucket's settings, under both the old and the
 // current naming format.
-func (s *Store) listFiles(ctx context.Context, at location) ([]file, error) {
+func (s *Store) listFiles(ctx context.Context, loc location) ([]file, error) {
 	var files []file
-	for _, prefix := range slices.Compact([]string{at.oldName, at.name}) {
+	for _, prefix := range slices.Compact([]string{loc.oldName, loc.name}) {
 		err := s.backend.List(ctx, prefix, "", func(info upstream.Info) error {
-			if _, generation, ok := cutGeneration(info.Name); ok && at.file(generation) == info.Name {
+			if _, generation, ok := cutGeneration(info.Name); ok && loc.file(generation) == info.Name {
 				files = append(files, file{generation: generation, size: info.Size})
 			}
 			return nil
@@ -65,28 +65,28 @@ func (s *Store) listFiles(ctx context.Context, at location) ([]file, error) {
 //
 // The parameter "known" is the current file's number, or 0 if there is none. Set "lost" if that file is missing or
 // damaged.
-func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bool) ([]uint64, error) {
+func (s *Store) allFiles(ctx context.Context, loc location, known uint64, lost bool) ([]uint64, error) {
 	var generations []uint64
 	if known != 0 {
 		generations = []uint64{known}
 	}
-	generations = prependGenerations(generations, s.strays.files(at))
+	generations = prependGenerations(generations, s.strays.files(loc))
 
 	// After a full comparison, only a lost version can have additional files, so the listing can usually be skipped.
 	if s.compared.Load() && !lost {
 		return generations, nil
 	}
 
-	listed, err := s.listFiles(ctx, at)
+	listed, err := s.listFiles(ctx, loc)
 	return prependGenerations(generations, listed), err
 }
 
 // deleteFiles deletes a location's backend files with the given generation numbers, in order. It stops at the first
 // error and records the remaining files for later cleanup.
-func (s *Store) deleteFiles(ctx context.Context, at location, generations []uint64) error {
+func (s *Store) deleteFiles(ctx context.Context, loc location, generations []uint64) error {
 	for i, generation := range generations {
-		if err := s.deleteFile(ctx, at.file(generation)); err != nil {
-			s.strays.add(at, generations[i:]...)
+		if err := s.deleteFile(ctx, loc.file(generation)); err != nil {
+			s.strays.add(loc, generations[i:]...)
 			return err
 		}
 	}
@@ -110,12 +110,12 @@ func (s *Store) deleteFile(ctx context.Context, name string) error {
 // It returns the last error, and stops early if the backend is unavailable.
 func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
 	var lastErr error
-	for at, pending := range s.strays.snapshot() {
+	for loc, pending := range s.strays.snapshot() {
 		var err error
 		if pending.lastFailure.Before(before) {
-			err = s.locked(ctx, at, func() error { return s.finishStrays(ctx, at) })
+			err = s.locked(ctx, loc, func() error { return s.finishStrays(ctx, loc) })
 		} else {
-			err = s.reconcileDeleted(ctx, at, pending.files)
+			err = s.reconcileDeleted(ctx, loc, pending.files)
 		}
 		if err != nil {
 			lastErr = fmt.Errorf("looking for the files of failed requests: %w", err)
@@ -130,11 +130,11 @@ func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
 // finishStrays cleans up after failed requests for one object version or bucket. Each leftover file is indexed if it is
 // current, or deleted if it is outdated. On error, the files stay queued for cleanup. The caller must hold the lock of
 // the key or bucket.
-func (s *Store) finishStrays(ctx context.Context, at location) error {
-	files := s.strays.take(at)
-	err := s.reconcile(ctx, at, files, reconcileOptions{})
+func (s *Store) finishStrays(ctx context.Context, loc location) error {
+	files := s.strays.take(loc)
+	err := s.reconcile(ctx, loc, files, reconcileOptions{})
 	if err != nil {
-		s.strays.add(at, prependGenerations(nil, files)...)
+		s.strays.add(loc, prependGenerations(nil, files)...)
 	}
 	return err
 }
@@ -142,8 +142,8 @@ func (s *Store) finishStrays(ctx context.Context, at location) error {
 // reconcileDeleted removes leftover files of an object version that a client has deleted. Such files appear when a
 // write seems to fail but reaches the backend after the deletion. Files whose write started after the deletion are
 // kept.
-func (s *Store) reconcileDeleted(ctx context.Context, at location, files []file) error {
-	deletedUpTo, err := s.index.Deletion(at.Name())
+func (s *Store) reconcileDeleted(ctx context.Context, loc location, files []file) error {
+	deletedUpTo, err := s.index.Tombstone(loc.Name())
 	if err != nil {
 		return err
 	}
@@ -153,57 +153,57 @@ func (s *Store) reconcileDeleted(ctx context.Context, at location, files []file)
 	if len(covered) == 0 {
 		return nil
 	}
-	return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, covered, reconcileOptions{}) })
+	return s.locked(ctx, loc, func() error { return s.reconcile(ctx, loc, covered, reconcileOptions{}) })
 }
 
 // strays tracks unreferenced files that a failed write or deletion may have left in the backend. It is kept only in
 // memory; after a restart, the first comparison finds them. The zero value is ready to use.
 type strays struct {
 	mu  sync.Mutex
-	all map[location]straysOf
+	all map[location]strayFiles
 }
 
-// straysOf holds the files that failed requests may have left at one location.
-type straysOf struct {
+// strayFiles holds the files that failed requests may have left at one location.
+type strayFiles struct {
 	files       []file
 	lastFailure time.Time
 }
 
 // add records that a failed request may have left files with the given generations at a location, and notes the time
 // of the failure.
-func (s *strays) add(at location, generations ...uint64) {
+func (s *strays) add(loc location, generations ...uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all == nil {
-		s.all = make(map[location]straysOf)
+		s.all = make(map[location]strayFiles)
 	}
 
-	files := s.all[at].files
+	files := s.all[loc].files
 	for _, generation := range generations {
 		if f := (file{generation: generation}); !slices.Contains(files, f) {
 			files = append(files, f)
 		}
 	}
-	s.all[at] = straysOf{files: files, lastFailure: time.Now()}
+	s.all[loc] = strayFiles{files: files, lastFailure: time.Now()}
 }
 
-func (s *strays) files(at location) []file {
+func (s *strays) files(loc location) []file {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.all[at].files
+	return s.all[loc].files
 }
 
 // take removes and returns the leftover files recorded for a location.
-func (s *strays) take(at location) []file {
+func (s *strays) take(loc location) []file {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	files := s.all[at].files
-	delete(s.all, at)
+	files := s.all[loc].files
+	delete(s.all, loc)
 	return files
 }
 
 // snapshot returns a shallow copy of the map of leftover files. The caller must not modify the slices in it.
-func (s *strays) snapshot() map[location]straysOf {
+func (s *strays) snapshot() map[location]strayFiles {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.all)

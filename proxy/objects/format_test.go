@@ -40,7 +40,7 @@ func TestFormatOneIsUpgraded(t *testing.T) {
 	var current map[string]string
 	s.config.Keys, current = testvector.Endpoint(t, "../testdata/vectors.json", s.faults)
 	s.reopen(true)
-	s.Tidy(ctx)
+	s.Maintain(ctx)
 
 	body, _, err := s.faults.Get(ctx, s.fileOf("", ""), 11, 1)
 	s.must(err)
@@ -59,15 +59,15 @@ func TestFormatOneIsUpgraded(t *testing.T) {
 		}
 	}
 	dst.must(dst.eachVersion(func(at location, o *index.Object) error {
-		if o.FileGeneration < formatTwo {
+		if o.FileGeneration < format2Bit {
 			t.Errorf("%s has the file %s", at.Name(), at.file(o.FileGeneration))
 		}
 		return nil
 	}))
 }
 
-// putOld stores the null version of a key under its name of format 1, without telling the index.
-func (s *testStore) putOld(key, text string, generation uint64) {
+// putFormat1 stores the null version of a key under its name of format 1, without telling the index.
+func (s *testStore) putFormat1(key, text string, generation uint64) {
 	s.t.Helper()
 	at, err := s.locate("bucket", key, "")
 	s.must(err)
@@ -87,13 +87,13 @@ func TestKeyInBothFormats(t *testing.T) {
 	for name, next := range map[string]func(*testStore){
 		"a comparison": func(s *testStore) { s.must(s.Compare(t.Context(), nil)) },
 		"a new index":  func(s *testStore) { s.reopen(true) },
-		"a takeover":   func(s *testStore) { s.in(s.config.Dir, 2, 2) },
+		"a takeover":   func(s *testStore) { s.openInEpoch(s.config.Dir, 2, 2) },
 		"a deletion":   func(s *testStore) { s.remove("key") },
 	} {
 		s := newStore(t)
 		s.bucket("bucket", "")
 		s.must(s.put("key", []byte("new")))
-		s.putOld("key", "old", 7)
+		s.putFormat1("key", "old", 7)
 		s.reopen(false)
 		next(s)
 
@@ -114,7 +114,7 @@ func TestOldFilesAreRemoved(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")
 	for i, key := range []string{"deleted", "kept", "replaced", "tagged"} {
-		s.putOld(key, "old", uint64(i+1))
+		s.putFormat1(key, "old", uint64(i+1))
 	}
 	s.reopen(true)
 
@@ -139,7 +139,7 @@ func TestOldFileDoesNotHideLoss(t *testing.T) {
 	s.bucket("bucket", "")
 	s.must(s.put("key", []byte("new")))
 	s.destroy(s.fileOf("key", ""))
-	s.putOld("key", "old", 7)
+	s.putFormat1("key", "old", 7)
 
 	s.reopen(true)
 	s.expect("a new index", "key, lost: key")
@@ -150,8 +150,8 @@ func TestOldFileDoesNotHideLoss(t *testing.T) {
 func TestIntentOfFormatOne(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
-	s.putOld("key", "old", 7)
-	s.must(s.index.Begin(index.Intent{Name: index.Name{Bucket: "bucket", Key: "key"}, File: 7}))
+	s.putFormat1("key", "old", 7)
+	s.must(s.index.LogIntent(index.Intent{Name: index.Name{Bucket: "bucket", Key: "key"}, FileGeneration: 7}))
 
 	s.reopen(false)
 	if got := s.get("key"); string(got) != "old" {
@@ -160,7 +160,7 @@ func TestIntentOfFormatOne(t *testing.T) {
 }
 
 // The objects and settings of a newer coffer are not deleted, even if its claim is lost.
-func TestNewerObjectStays(t *testing.T) {
+func TestNewerFormatIsNotDeleted(t *testing.T) {
 	for _, objectKey := range []string{"object", ""} {
 		s := newStore(t)
 		key := seal.NewKey()

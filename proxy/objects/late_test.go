@@ -16,8 +16,8 @@ import (
 	"coffer/upstream/open"
 )
 
-// tardy is a backend that can refuse changes and execute them later, and that can list late.
-type tardy struct {
+// delayingBackend is a backend that can refuse changes and execute them later, and that can list late.
+type delayingBackend struct {
 	upstream.ObjectBackend
 
 	mu      sync.Mutex
@@ -27,10 +27,10 @@ type tardy struct {
 	written map[string]int
 }
 
-// newTardyStore returns a store with a bucket.
-func newTardyStore(t *testing.T) (*testStore, *tardy) {
+// newDelayingStore returns a store with a bucket.
+func newDelayingStore(t *testing.T) (*testStore, *delayingBackend) {
 	s := newStore(t)
-	backend := &tardy{ObjectBackend: s.faults, written: make(map[string]int)}
+	backend := &delayingBackend{ObjectBackend: s.faults, written: make(map[string]int)}
 	s.config.Backend = backend
 	s.reopen(true)
 	s.bucket("bucket", "")
@@ -38,7 +38,7 @@ func newTardyStore(t *testing.T) (*testStore, *tardy) {
 }
 
 // change calls do now, or keeps it for later.
-func (l *tardy) change(do func() error) error {
+func (l *delayingBackend) change(do func() error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.holding {
@@ -49,7 +49,7 @@ func (l *tardy) change(do func() error) error {
 }
 
 // delay calls do, whose changes fail. It returns a function that executes them.
-func (l *tardy) delay(t *testing.T, do func() error) (arrive func()) {
+func (l *delayingBackend) delay(t *testing.T, do func() error) (arrive func()) {
 	t.Helper()
 	l.holding = true
 	if err := do(); !errors.Is(err, upstream.ErrUnavailable) {
@@ -68,7 +68,7 @@ func (l *tardy) delay(t *testing.T, do func() error) (arrive func()) {
 	}
 }
 
-func (l *tardy) Put(
+func (l *delayingBackend) Put(
 	ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
@@ -85,13 +85,13 @@ func (l *tardy) Put(
 	})
 }
 
-func (l *tardy) Delete(ctx context.Context, name string) error {
+func (l *delayingBackend) Delete(ctx context.Context, name string) error {
 	return l.change(func() error { return l.ObjectBackend.Delete(context.WithoutCancel(ctx), name) })
 }
 
-func (l *tardy) ListsLate() bool { return l.hidden != nil }
+func (l *delayingBackend) EventuallyConsistent() bool { return l.hidden != nil }
 
-func (l *tardy) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (l *delayingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	return l.ObjectBackend.List(ctx, prefix, after, func(info upstream.Info) error {
 		l.mu.Lock()
 		hidden := l.hidden[info.Name]
@@ -122,16 +122,16 @@ func TestLateRequests(t *testing.T) {
 		return func(s *testStore) error { return s.put("key", data) }
 	}
 	remove := func(s *testStore) error {
-		_, err := s.Delete(s.t.Context(), Deletion{Bucket: "bucket", Key: "key"})
+		_, err := s.Delete(s.t.Context(), DeleteRequest{Bucket: "bucket", Key: "key"})
 		return err
 	}
 	lates := map[string]func(*testStore) error{
-		"small": put([]byte("late")), "stream": put(make([]byte, smallObject+1)), "deletion": remove,
+		"small": put([]byte("late")), "stream": put(make([]byte, maxSmallObject+1)), "deletion": remove,
 	}
 
 	for name, late := range lates {
 		for want, later := range map[string]func(*testStore) error{"new": put([]byte("new")), "": remove} {
-			s, backend := newTardyStore(t)
+			s, backend := newDelayingStore(t)
 			s.must(s.put("key", []byte("old")))
 			arrive := backend.delay(t, func() error { return late(s) })
 			s.must(later(s))
@@ -158,27 +158,28 @@ func TestLateRequests(t *testing.T) {
 	}
 }
 
-// A write arrives after the deletion of its key. The next call of Tidy deletes its file, so a new index lacks it, too.
+// A write arrives after the deletion of its key. The next call of Maintain deletes its file, so a new index lacks it,
+// too.
 func TestLateWriteAfterDeletion(t *testing.T) {
-	s, backend := newTardyStore(t)
-	s.Tidy(t.Context())
+	s, backend := newDelayingStore(t)
+	s.Maintain(t.Context())
 	arrive := backend.delay(t, func() error { return s.put("key", []byte("late")) })
 	s.remove("key")
-	s.Tidy(t.Context())
+	s.Maintain(t.Context())
 
 	arrive()
-	s.Tidy(t.Context())
+	s.Maintain(t.Context())
 	s.reopen(true)
 	s.expect("with a new index", ", lost:")
 }
 
 // A deletion that arrives late is no loss, and late settings of a bucket do not replace newer ones.
 func TestLateDeletionAndSettings(t *testing.T) {
-	s, backend := newTardyStore(t)
+	s, backend := newDelayingStore(t)
 	ctx := t.Context()
 	s.must(s.put("key", []byte("old")))
 	deletion := backend.delay(t, func() error {
-		_, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "key"})
+		_, err := s.Delete(ctx, DeleteRequest{Bucket: "bucket", Key: "key"})
 		return err
 	})
 	settings := backend.delay(t, func() error { return s.SetVersioning(ctx, "bucket", "Suspended") })
@@ -198,7 +199,7 @@ func TestLateDeletionAndSettings(t *testing.T) {
 // A client repeats the completion of an upload, and just then the index finds that the first attempt has arrived. Both
 // attempts have the same file, which must stay.
 func TestLateCompletion(t *testing.T) {
-	s, backend := newTardyStore(t)
+	s, backend := newDelayingStore(t)
 	ctx := t.Context()
 	s.config.Backend = open.Staged(backend, t.TempDir())
 	s.reopen(false)
@@ -209,15 +210,17 @@ func TestLateCompletion(t *testing.T) {
 	_, err = s.PutPart(ctx, "bucket", "key", u, 1, content([]byte("part")))
 	s.must(err)
 	complete := func() error {
-		all := func(_ *index.Upload, parts []index.Part) (Choice, error) { return Choice{Parts: parts}, nil }
+		all := func(_ *index.Upload, parts []index.UploadedPart) (PartList, error) {
+			return PartList{Parts: parts}, nil
+		}
 		_, err := s.Complete(ctx, w, u.ID, all)
 		return err
 	}
 	arrive := backend.delay(t, complete)
 	arrive()
 
-	// With Absent, the write itself adopts the file, at the moment when a comparison could do so.
-	w.Absent = true
+	// With IfAbsent, the write itself adopts the file, at the moment when a comparison could do so.
+	w.IfAbsent = true
 	s.must(complete())
 	if got := s.get("key"); string(got) != "part" {
 		t.Errorf("the object is %q", got)
@@ -225,16 +228,16 @@ func TestLateCompletion(t *testing.T) {
 }
 
 // A write succeeds although the replaced file cannot be deleted. This file never becomes the object again.
-func TestReplacedFileStays(t *testing.T) {
+func TestReplacedFileCannotBeDeleted(t *testing.T) {
 	for _, next := range []string{"deletion", "restart and deletion", "an hour"} {
-		s, _ := newTardyStore(t)
+		s, _ := newDelayingStore(t)
 		s.must(s.put("key", []byte("old")))
 		s.faults.Add(faulty.Fault{Op: faulty.Delete, Err: upstream.ErrUnavailable})
 		s.must(s.put("key", []byte("new")))
 		s.faults.Reset()
 
 		if next == "an hour" {
-			s.must(s.reconcileStrays(t.Context(), time.Now().Add(LateAfter)))
+			s.must(s.reconcileStrays(t.Context(), time.Now().Add(MaxBackendLag)))
 			s.expectFiles(next, 2)
 			continue
 		}
@@ -248,11 +251,11 @@ func TestReplacedFileStays(t *testing.T) {
 
 // A drive does not list the last writes of a machine that is lost. The next machine neither loses them, nor brings back
 // what it has deleted or replaced meanwhile.
-func TestDriveListsLate(t *testing.T) {
+func TestStaleListingAfterTakeover(t *testing.T) {
 	next := t.TempDir()
-	s, drive := newTardyStore(t)
+	s, drive := newDelayingStore(t)
 	ctx := t.Context()
-	s.in(s.config.Dir, 1, 1)
+	s.openInEpoch(s.config.Dir, 1, 1)
 	drive.hidden = make(map[string]bool)
 	for _, key := range []string{"deleted", "kept", "replaced"} {
 		s.must(s.put(key, []byte("old")))
@@ -260,17 +263,17 @@ func TestDriveListsLate(t *testing.T) {
 	s.must(s.Compare(ctx, All))
 	s.expect("the first machine", "deleted kept replaced, lost:")
 
-	s.in(next, 2, 2)
+	s.openInEpoch(next, 2, 2)
 	s.remove("deleted")
 	s.must(s.put("replaced", []byte("new")))
-	if err := s.CopyTo(ctx, newStore(t).Store, func(Progress) {}); !errors.Is(err, ErrRecent) {
+	if err := s.CopyTo(ctx, newStore(t).Store, func(Progress) {}); !errors.Is(err, ErrStaleListing) {
 		t.Errorf("a move before the drive lists everything: %v", err)
 	}
 
-	s.Tidy(ctx)
+	s.Maintain(ctx)
 	clear(drive.hidden)
-	s.tidied = s.tidied.Add(-LateAfter)
-	s.Tidy(ctx)
+	s.lastDailyRun = s.lastDailyRun.Add(-MaxBackendLag)
+	s.Maintain(ctx)
 	s.expect("an hour later", "kept replaced, lost:")
 	s.expectFiles("an hour later", 3)
 	if got := s.get("replaced"); string(got) != "new" {
@@ -278,21 +281,21 @@ func TestDriveListsLate(t *testing.T) {
 	}
 }
 
-// Without an index, each file still ends as sound, lost or foreign. A forged name destroys nothing.
+// Without an index, each file still ends as intact, lost or foreign. A forged name destroys nothing.
 func TestEachFileIsAccountedFor(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")
 	long := strings.Repeat("long", 200)
-	for _, key := range []string{"cut", long, "sound"} {
+	for _, key := range []string{"cut", long, "undamaged"} {
 		s.must(s.put(key, []byte(key)))
 	}
 	s.must(s.SetVersioning(ctx, "bucket", "Enabled"))
 	s.must(s.put("versions", []byte("versions")))
 
-	sound, err := s.locate("bucket", "sound", "")
+	intact, err := s.locate("bucket", "undamaged", "")
 	s.must(err)
 	_, repair := s.stored("cut")
-	foreign := []string{s.fileOf(long, ""), sound.file(1 << 62), sound.file(3 << 62), s.prefix() + "stranger"}
+	foreign := []string{s.fileOf(long, ""), intact.file(1 << 62), intact.file(3 << 62), s.prefix() + "stranger"}
 	for _, name := range append([]string{s.fileOf("cut", ""), s.fileOf("", "")}, foreign...) {
 		_, err := s.backend.Put(ctx, name, strings.NewReader("junk"), 4, upstream.PutOptions{})
 		s.must(err)
@@ -301,7 +304,7 @@ func TestEachFileIsAccountedFor(t *testing.T) {
 	s.reopen(true)
 	_, err = s.Find(ctx, "bucket", "cut", "")
 	s.must(err)
-	s.expect("a new index", "cut sound versions, lost: cut")
+	s.expect("a new index", "cut undamaged versions, lost: cut")
 	if b, err := s.Bucket("bucket"); err != nil || b.Versioning != "Enabled" {
 		t.Errorf("the bucket is %+v, %v", b, err)
 	}
@@ -315,7 +318,7 @@ func TestEachFileIsAccountedFor(t *testing.T) {
 	s.must(s.GiveUp(ctx))
 	s.must(s.checkIntact(ctx, All))
 	s.expectFiles("given up", 4)
-	for _, key := range []string{"cut", "sound"} {
+	for _, key := range []string{"cut", "undamaged"} {
 		if got := s.get(key); string(got) != key {
 			t.Errorf("%s is %q", key, got)
 		}
@@ -323,7 +326,7 @@ func TestEachFileIsAccountedFor(t *testing.T) {
 }
 
 // Selections that together contain each number read each object once.
-func TestReadParts(t *testing.T) {
+func TestSubsetsCoverAllObjects(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
 	for _, key := range strings.Fields("a b c d e f g h") {

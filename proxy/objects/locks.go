@@ -99,8 +99,8 @@ func (s *Store) bucketLock(bucket string) *sync.RWMutex {
 	return l.(*sync.RWMutex)
 }
 
-// keepBucket prevents the removal of a bucket until release is called.
-func (s *Store) keepBucket(bucket string) (release func()) {
+// pinBucket prevents the removal of a bucket until release is called.
+func (s *Store) pinBucket(bucket string) (release func()) {
 	lock := s.bucketLock(bucket)
 	lock.RLock()
 	return lock.RUnlock

@@ -19,16 +19,16 @@ import (
 	"coffer/upstream"
 )
 
-// copiers is the number of versions that [Store.CopyTo] copies at once.
-const copiers = 4
+// copyWorkers is the number of versions that [Store.CopyTo] copies at once.
+const copyWorkers = 4
 
 var (
 	// ErrNotIntact means that a store has lost versions or foreign files, so a copy would be incomplete.
 	ErrNotIntact = errors.New("objects of the S3 endpoint are lost or damaged")
 
-	// ErrRecent means that the backend's eventually consistent listing may not show another endpoint's last writes
+	// ErrStaleListing means that the backend's eventually consistent listing may not show another endpoint's last writes
 	// yet.
-	ErrRecent = errors.New("the drive may not list its newest objects yet, so try again in an hour")
+	ErrStaleListing = errors.New("the drive may not list its newest objects yet, so try again in an hour")
 )
 
 // Progress describes a running [Store.CopyTo].
@@ -47,15 +47,15 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 	if err != nil {
 		return err
 	}
-	if s.backend.ListsLate() && time.Since(takeover).Abs() < LateAfter {
-		return ErrRecent
+	if s.backend.EventuallyConsistent() && time.Since(takeover).Abs() < MaxBackendLag {
+		return ErrStaleListing
 	}
 	if err := s.CheckIntact(ctx); err != nil {
 		return err
 	}
 
 	// The copies keep their generations, which order the versions of a key.
-	dst.index.Seen(s.index.Last())
+	dst.index.ObserveGeneration(s.index.LastGeneration())
 
 	// Damage in dst is not fatal: GiveUp deletes the affected versions and mirror copies them again.
 	if err := dst.CheckIntact(ctx); err != nil && !errors.Is(err, ErrNotIntact) {
@@ -87,12 +87,12 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 // damaged, or if the backend has a file that belongs to no object.
 func (s *Store) CheckIntact(ctx context.Context) error { return s.checkIntact(ctx, nil) }
 
-// checkIntact is like CheckIntact, but also verifies the content of the object versions in the given selection.
-func (s *Store) checkIntact(ctx context.Context, read Selection) error {
+// checkIntact is like CheckIntact, but also verifies the content of the object versions in the given subset.
+func (s *Store) checkIntact(ctx context.Context, subset Subset) error {
 	if err := s.resolveAll(ctx); err != nil {
 		return err
 	}
-	if err := s.Compare(ctx, read); err != nil {
+	if err := s.Compare(ctx, subset); err != nil {
 		return err
 	}
 
@@ -121,17 +121,17 @@ func (s *Store) mirror(ctx context.Context, dst *Store, done Progress, progress 
 
 	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(copiers)
-	err := s.eachVersion(func(at location, o *index.Object) error {
+	g.SetLimit(copyWorkers)
+	err := s.eachVersion(func(loc location, o *index.Object) error {
 		g.Go(func() error {
-			if err := s.copyVersion(ctx, dst, &Version{Object: o, at: at}); err != nil {
-				return fmt.Errorf("copying %q: %w", at.Name(), err)
+			if err := s.copyVersion(ctx, dst, &Version{Object: o, loc: loc}); err != nil {
+				return fmt.Errorf("copying %q: %w", loc.Name(), err)
 			}
 
 			mu.Lock()
 			defer mu.Unlock()
 			done.Versions++
-			done.Bytes += o.Sealed
+			done.Bytes += o.SealedSize
 			progress(done)
 			return nil
 		})
@@ -161,7 +161,7 @@ func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 	}
 
 	for name, want := range buckets {
-		err := dst.withBucket(ctx, name, func(at location, old *index.Bucket) error {
+		err := dst.withBucket(ctx, name, func(loc location, old *index.Bucket) error {
 			// Settings generations are specific to each store, and putBucket needs that of the file it replaces in
 			// dst.
 			b := *want
@@ -172,7 +172,7 @@ func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 			if old != nil && b == *old {
 				return nil
 			}
-			return dst.putBucket(ctx, at, &b)
+			return dst.putBucket(ctx, loc, &b)
 		})
 		if err != nil {
 			return fmt.Errorf("copying bucket %q: %w", name, err)
@@ -185,12 +185,12 @@ func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 // can leave these behind. It also copies the tombstones, so that a delayed write from that copy cannot bring a deleted
 // object back.
 func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
-	err := dst.eachVersion(func(at location, o *index.Object) error {
-		if wanted, err := s.hasSameVersion(at, o); err != nil || wanted {
+	err := dst.eachVersion(func(loc location, o *index.Object) error {
+		if wanted, err := s.hasSameVersion(loc, o); err != nil || wanted {
 			return err
 		}
-		return dst.locked(ctx, at, func() error {
-			_, err := dst.deleteVersion(ctx, at)
+		return dst.locked(ctx, loc, func() error {
+			_, err := dst.deleteVersion(ctx, loc)
 			return err
 		})
 	})
@@ -214,15 +214,15 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 	}
 
 	// Copy the tombstones, except for names that are in use again.
-	return s.index.EachDeletion(func(n index.Name) error {
+	return s.index.EachTombstone(func(n index.Name) error {
 		if exists, err := dst.exists(n); err != nil || exists {
 			return err
 		}
 
 		// The next write of dst makes the change durable.
-		c := dst.index.Change()
-		c.PutDeletion(n, dst.index.Last())
-		return c.CommitLater()
+		c := dst.index.NewBatch()
+		c.PutTombstone(n, dst.index.LastGeneration())
+		return c.CommitNoSync()
 	})
 }
 
@@ -240,87 +240,87 @@ func (s *Store) exists(n index.Name) (bool, error) {
 }
 
 // hasSameVersion reports whether s already has the object version o, with the same content and attributes. It uses only
-// at.bucket and at.key, so the location may come from another store.
-func (s *Store) hasSameVersion(at location, o *index.Object) (bool, error) {
-	own, err := s.index.Object(at.bucket, at.key, o.Generation)
+// loc.bucket and loc.key, so the location may come from another store.
+func (s *Store) hasSameVersion(loc location, o *index.Object) (bool, error) {
+	own, err := s.index.Object(loc.bucket, loc.key, o.Generation)
 	if err != nil || own == nil {
 		return false, err
 	}
-	sameContent := own.Marker == o.Marker && own.Size == o.Size && own.ETag == o.ETag && own.Checksum == o.Checksum
+	sameContent := own.DeleteMarker == o.DeleteMarker && own.Size == o.Size && own.ETag == o.ETag && own.Checksum == o.Checksum
 	sameAttributes := own.Modified == o.Modified && maps.Equal(own.Headers, o.Headers) && maps.Equal(own.Meta, o.Meta)
 	return own.Version == o.Version && sameContent && sameAttributes, nil
 }
 
 // copyVersion re-encrypts v into dst, unless dst already has it.
 func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
-	if copied, err := dst.hasSameVersion(v.at, v.Object); err != nil || copied {
+	if copied, err := dst.hasSameVersion(v.loc, v.Object); err != nil || copied {
 		return err
 	}
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
-	at, err := dst.locate(v.at.bucket, v.at.key, v.at.version)
+	loc, err := dst.locate(v.loc.bucket, v.loc.key, v.loc.version)
 	if err != nil {
 		return err
 	}
 	parts, err := s.Parts(v)
 	if err != nil {
-		return s.explainRead(ctx, v, err)
+		return s.classifyReadError(ctx, v, err)
 	}
 
-	// The copy keeps its Generation, but gets a new file. Stamp and Deleting describe the old file.
+	// The copy keeps its Generation, but gets a new file. Fingerprint and Deleting describe the old file.
 	o := *v.Object
-	o.Stamp = ""
+	o.Fingerprint = ""
 	o.Deleting = false
-	o.FileGeneration, err = dst.index.Next()
+	o.FileGeneration, err = dst.index.NextGeneration()
 	if err != nil {
 		return err
 	}
 	content, err := s.Open(ctx, v, 0, o.Size)
 	if err != nil {
-		return s.explainRead(ctx, v, err)
+		return s.classifyReadError(ctx, v, err)
 	}
 	defer content.Close()
 
 	// If the copy fails, source shows whether the read from s was the cause.
-	source := &watchedReader{Reader: content}
-	err = dst.locked(ctx, at, func() error {
-		old, err := dst.index.Version(at.bucket, at.key, o.VersionID())
+	source := &errorRecorder{Reader: content}
+	err = dst.locked(ctx, loc, func() error {
+		old, err := dst.index.Version(loc.bucket, loc.key, o.VersionID())
 		if err != nil {
 			return err
 		}
-		send := func(ctx context.Context) error { return dst.sendCopy(ctx, at, &o, parts, source) }
-		return dst.writeVersion(ctx, at, old, &o, parts, send)
+		send := func(ctx context.Context) error { return dst.sendCopy(ctx, loc, &o, parts, source) }
+		return dst.writeVersion(ctx, loc, old, &o, parts, send)
 	})
 	if source.err != nil {
-		return s.explainRead(ctx, v, source.err)
+		return s.classifyReadError(ctx, v, source.err)
 	}
 	return err
 }
 
-// explainRead classifies an error from reading v, the source of a copy. If the file is missing or damaged, it marks v
-// as lost and returns ErrNotIntact. If v has since been deleted or replaced, there is nothing to copy and it returns
-// nil. Other errors are returned unchanged.
-func (s *Store) explainRead(ctx context.Context, v *Version, failed error) error {
+// classifyReadError classifies an error from reading v, the source of a copy. If the file is missing or damaged, it
+// marks v as lost and returns ErrNotIntact. If v has since been deleted or replaced, there is nothing to copy and it
+// returns nil. Other errors are returned unchanged.
+func (s *Store) classifyReadError(ctx context.Context, v *Version, failed error) error {
 	if !missingOrDamaged(failed) {
 		return failed
 	}
 
 	// The backend may have executed a deletion late.
-	changed, err := s.Refresh(ctx, v, failed)
+	changed, err := s.Recheck(ctx, v, failed)
 	if changed {
 		return nil
 	}
 	return fmt.Errorf("%w: %w", ErrNotIntact, err)
 }
 
-// watchedReader records its reader's error, which the consumer might otherwise mask with its own.
-type watchedReader struct {
+// errorRecorder records its reader's error, which the consumer might otherwise mask with its own.
+type errorRecorder struct {
 	io.Reader
 	err error
 }
 
-func (r *watchedReader) Read(p []byte) (int, error) {
+func (r *errorRecorder) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if err != io.EOF {
 		r.err = err
@@ -331,7 +331,7 @@ func (r *watchedReader) Read(p []byte) (int, error) {
 // sendCopy encrypts content under a new data key and stores it as the file of o. On entry, o and parts describe the
 // source; they are updated to describe the new file.
 func (s *Store) sendCopy(
-	ctx context.Context, at location, o *index.Object, parts []seal.Part, content io.Reader,
+	ctx context.Context, loc location, o *index.Object, parts []seal.PartInfo, content io.Reader,
 ) error {
 	key, err := seal.NewObjectKey(s.keys, seal.Options{Footer: true, Multipart: len(parts) > 0})
 	if err != nil {
@@ -339,19 +339,19 @@ func (s *Store) sendCopy(
 	}
 	o.ID = key.ID()
 	o.Header = key.Header()
-	options, err := s.putOptions(at, o, attributesInFooter)
+	options, err := s.putOptions(loc, o, attributesInFooter)
 	if err != nil {
 		return err
 	}
 
-	name := at.file(o.FileGeneration)
-	if o.Size <= smallObject {
+	name := loc.file(o.FileGeneration)
+	if o.Size <= maxSmallObject {
 		var sealed bytes.Buffer
-		if err := sealCopy(&sealed, key, at, o, parts, content); err != nil {
+		if err := sealCopy(&sealed, key, loc, o, parts, content); err != nil {
 			return err
 		}
-		o.Sealed = int64(sealed.Len())
-		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed.Bytes()), o.Sealed, options)
+		o.SealedSize = int64(sealed.Len())
+		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed.Bytes()), o.SealedSize, options)
 		return err
 	}
 
@@ -360,16 +360,16 @@ func (s *Store) sendCopy(
 		_, err := s.backend.Put(ctx, name, body, -1, options)
 		return err
 	})
-	if err := sealCopy(up, key, at, o, parts, content); err != nil {
+	if err := sealCopy(up, key, loc, o, parts, content); err != nil {
 		return up.abort(err)
 	}
-	o.Sealed = up.size
+	o.SealedSize = up.size
 	return up.close()
 }
 
 // sealCopy encrypts content to w, with the same parts as its source. It records the new salts in o and parts.
 func sealCopy(
-	w io.Writer, key *seal.ObjectKey, at location, o *index.Object, parts []seal.Part, content io.Reader,
+	w io.Writer, key *seal.ObjectKey, loc location, o *index.Object, parts []seal.PartInfo, content io.Reader,
 ) error {
 	if len(parts) == 0 {
 		sw, err := key.NewWriter(w)
@@ -379,7 +379,7 @@ func sealCopy(
 		if _, err := io.Copy(sw, content); err != nil {
 			return err
 		}
-		sw.SetRecord(footerRecord(at, o))
+		sw.SetRecord(footerRecord(loc, o))
 		if err := sw.Close(); err != nil {
 			return err
 		}
@@ -405,7 +405,7 @@ func sealCopy(
 	if _, err := io.Copy(io.Discard, content); err != nil {
 		return err
 	}
-	footer, err := key.Footer(parts, footerRecord(at, o))
+	footer, err := key.Footer(parts, footerRecord(loc, o))
 	if err != nil {
 		return err
 	}
@@ -433,13 +433,13 @@ func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
 
 // checkContainedIn returns an error unless every object version in s also exists in the other store.
 func (s *Store) checkContainedIn(other *Store) error {
-	return s.eachVersion(func(at location, o *index.Object) error {
-		has, err := other.hasSameVersion(at, o)
+	return s.eachVersion(func(loc location, o *index.Object) error {
+		has, err := other.hasSameVersion(loc, o)
 		if err != nil {
 			return err
 		}
 		if !has {
-			return fmt.Errorf("%q changed during the move", at.Name())
+			return fmt.Errorf("%q changed during the move", loc.Name())
 		}
 		return nil
 	})
@@ -448,7 +448,7 @@ func (s *Store) checkContainedIn(other *Store) error {
 // Erase deletes all files and uploads of the store with the given ID, along with its index and spool in the state
 // directory dir. The store must be closed.
 func Erase(ctx context.Context, backend upstream.ObjectBackend, id seal.ID, dir string) error {
-	if err := errors.Join(os.RemoveAll(index.Path(dir, id)), os.RemoveAll(spoolOf(dir, id))); err != nil {
+	if err := errors.Join(os.RemoveAll(index.Path(dir, id)), os.RemoveAll(spoolPath(dir, id))); err != nil {
 		return fmt.Errorf("removing the old index: %w", err)
 	}
 

@@ -29,7 +29,7 @@ func (s *testStore) describeAll() string {
 	var text strings.Builder
 	fmt.Fprintln(&text, settings)
 	s.must(s.eachVersion(func(at location, o *index.Object) error {
-		v := &Version{Object: o, at: at}
+		v := &Version{Object: o, loc: at}
 		r, err := s.Open(s.t.Context(), v, 0, o.Size)
 		s.must(err)
 		defer r.Close()
@@ -38,7 +38,7 @@ func (s *testStore) describeAll() string {
 		parts, err := s.Parts(v)
 
 		fmt.Fprintf(&text, "%.60s %x ", at.Name(), sha256.Sum256(content))
-		fmt.Fprintln(&text, o.Marker, o.ETag, o.Modified, o.Checksum, o.Headers, o.Meta)
+		fmt.Fprintln(&text, o.DeleteMarker, o.ETag, o.Modified, o.Checksum, o.Headers, o.Meta)
 		for _, part := range parts {
 			fmt.Fprintln(&text, part.Number, part.Size, part.MD5)
 		}
@@ -52,7 +52,7 @@ func (s *testStore) fill() {
 	ctx := s.t.Context()
 	s.bucket("bucket", "")
 	s.bucket("empty", "Suspended")
-	s.must(s.put("stream", make([]byte, smallObject+1)))
+	s.must(s.put("stream", make([]byte, maxSmallObject+1)))
 	s.must(s.put(strings.Repeat("long", 200), nil))
 	s.must(s.put("versions", []byte("null")))
 
@@ -63,7 +63,9 @@ func (s *testStore) fill() {
 		_, err := s.PutPart(ctx, "bucket", "parts", u, number, content(data))
 		s.must(err)
 	}
-	all := func(_ *index.Upload, parts []index.Part) (Choice, error) { return Choice{Parts: parts}, nil }
+	all := func(_ *index.Upload, parts []index.UploadedPart) (PartList, error) {
+		return PartList{Parts: parts}, nil
+	}
 	_, err = s.Complete(ctx, w, u.ID, all)
 	s.must(err)
 
@@ -79,21 +81,21 @@ func (s *testStore) fill() {
 	s.must(s.put("versions", []byte("two")))
 }
 
-// failing is a backend that loses the answer of each write after the first ones.
-type failing struct {
+// lossyBackend is a backend that loses the answer of each write after the first ones.
+type lossyBackend struct {
 	upstream.ObjectBackend
 	left atomic.Int64
 	flip bool // it damages large objects
 }
 
-func (f *failing) Put(
+func (f *lossyBackend) Put(
 	ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	if f.flip && len(data) > smallObject {
+	if f.flip && len(data) > maxSmallObject {
 		data[len(data)/2] ^= 1
 	}
 
@@ -111,7 +113,7 @@ func TestCopyTo(t *testing.T) {
 	ctx := t.Context()
 	s.fill()
 	s.bucket("deleted", "")
-	backend := &failing{ObjectBackend: dst.faults}
+	backend := &lossyBackend{ObjectBackend: dst.faults}
 	dst.config.Backend = backend
 
 	for attempt := 0; ; attempt++ {
@@ -128,7 +130,7 @@ func TestCopyTo(t *testing.T) {
 
 	backend.left.Store(100)
 	s.must(s.DeleteBucket(ctx, "deleted"))
-	_, err := s.Delete(ctx, Deletion{Bucket: "bucket", Key: "copy", ID: index.NullVersion})
+	_, err := s.Delete(ctx, DeleteRequest{Bucket: "bucket", Key: "copy", ID: index.NullVersion})
 	s.must(errors.Join(err, s.put("versions", []byte("three"))))
 	s.must(s.CopyTo(ctx, dst.Store, func(Progress) {}))
 
@@ -149,8 +151,8 @@ func TestCopyTo(t *testing.T) {
 func TestCopyToVerifies(t *testing.T) {
 	s, dst := newStore(t), newStore(t)
 	s.bucket("bucket", "")
-	s.must(s.put("key", make([]byte, smallObject+1)))
-	backend := &failing{ObjectBackend: dst.faults, flip: true}
+	s.must(s.put("key", make([]byte, maxSmallObject+1)))
+	backend := &lossyBackend{ObjectBackend: dst.faults, flip: true}
 	backend.left.Store(100)
 	dst.config.Backend = backend
 	dst.reopen(false)
@@ -165,10 +167,10 @@ func TestCopyToVerifies(t *testing.T) {
 	}
 }
 
-// A failed write of an earlier attempt does not bring back an object that a program has deleted since.
+// A failed write of an earlier attempt does not bring back an object that a client has deleted since.
 func TestCopyToWithLateWrite(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
-	dst, backend := newTardyStore(t)
+	dst, backend := newDelayingStore(t)
 	copyAll := func() error { return s.CopyTo(ctx, dst.Store, func(Progress) {}) }
 	s.bucket("bucket", "")
 	s.must(copyAll())
@@ -188,13 +190,13 @@ func TestPartsOfDeletedVersion(t *testing.T) {
 	s.fill()
 	v, err := s.Find(ctx, "bucket", "parts", "")
 	s.must(err)
-	_, err = s.Delete(ctx, Deletion{Bucket: "bucket", Key: "parts", ID: v.Object.VersionID()})
+	_, err = s.Delete(ctx, DeleteRequest{Bucket: "bucket", Key: "parts", ID: v.Object.VersionID()})
 	s.must(err)
 
 	_, openErr := s.Open(ctx, v, 0, v.Object.Size)
 	_, partsErr := s.Parts(v)
 	for _, failed := range []error{openErr, partsErr} {
-		if again, err := s.Refresh(ctx, v, failed); !again {
+		if again, err := s.Recheck(ctx, v, failed); !again {
 			t.Errorf("the read is not repeated: %v", err)
 		}
 	}

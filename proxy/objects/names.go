@@ -27,15 +27,15 @@ import (
 // Format 1 had the sealed BUCKET/KEY in place of A/B/HASH. Its files stay where they are until they are replaced.
 const (
 	bucketObject     = "bucket."
-	nullEnding       = ".o"
-	versionEnding    = ".v"
+	nullVersionTag   = ".o"
+	versionTag       = ".v"
 	generationDigits = 16
 	envelopeKey      = "coffer" // in the metadata of the stored object
 )
 
-// formatTwo is set in each generation that this release assigns, and in none of format 1. A generation therefore says
+// format2Bit is set in each generation that this release assigns, and in none of format 1. A generation therefore says
 // which layout its file has, and the rows, intents and uploads in the index of 1.0.0-rc.1 need no conversion.
-const formatTwo uint64 = 1 << 63
+const format2Bit uint64 = 1 << 63
 
 func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.RepositoryID()) }
 
@@ -46,54 +46,56 @@ type location struct {
 }
 
 // Name returns the name of the version in the index.
-func (at location) Name() index.Name {
-	return index.Name{Bucket: at.bucket, Key: at.key, Version: at.version}
+func (loc location) Name() index.Name {
+	return index.Name{Bucket: loc.bucket, Key: loc.key, Version: loc.version}
 }
 
 // file returns the backend file name for one write of this object version or bucket. The generation is the write's
 // sequence number. For an object version, pass [index.Object.FileGeneration].
-func (at location) file(generation uint64) string {
-	if generation < formatTwo {
-		return withGeneration(at.oldName, generation)
+func (loc location) file(generation uint64) string {
+	if generation < format2Bit {
+		return withGeneration(loc.oldName, generation)
 	}
-	return withGeneration(at.name, generation)
+	return withGeneration(loc.name, generation)
 }
 
 // locate computes where an object version is stored in the backend. If key is "", it locates the bucket's settings
 // instead.
 func (s *Store) locate(bucket, key, version string) (location, error) {
-	at := location{bucket: bucket, key: key, version: version}
+	loc := location{bucket: bucket, key: key, version: version}
 	sealedBucket, err := s.keys.SealBucket(bucket)
 	if err != nil {
-		return at, err
+		return loc, err
 	}
 	folder := s.prefix() + sealedBucket + "/"
 	if key == "" {
-		at.name = folder + bucketObject
-		at.oldName = at.name
-		return at, nil
+		loc.name = folder + bucketObject
+		loc.oldName = loc.name
+		return loc, nil
 	}
 
 	sealedKey, err := s.keys.SealName(bucket, key)
 	if err != nil {
-		return at, err
+		return loc, err
 	}
-	at.name = s.stem(s.keys.HashName(bucket, key)) + ending(version)
-	at.oldName = folder + sealedKey + ending(version)
-	return at, nil
+	loc.name = s.keyPrefix(s.keys.HashName(bucket, key)) + encodeVersion(version)
+	loc.oldName = folder + sealedKey + encodeVersion(version)
+	return loc, nil
 }
 
-// stem returns the prefix that all backend file names of one object key share in format 2, the current layout. The
+// keyPrefix returns the prefix that all backend file names of one object key share in format 2, the current layout. The
 // hash must come from [seal.Keys.HashName].
-func (s *Store) stem(hash string) string { return s.prefix() + hash[:1] + "/" + hash[1:2] + "/" + hash }
+func (s *Store) keyPrefix(hash string) string {
+	return s.prefix() + hash[:1] + "/" + hash[1:2] + "/" + hash
+}
 
-// ending returns the part of a backend file name that encodes the version ID. It goes between the object key and the
-// generation number.
-func ending(version string) string {
+// encodeVersion returns the part of a backend file name that encodes the version ID. It goes between the object key and
+// the generation number.
+func encodeVersion(version string) string {
 	if version == "" {
-		return nullEnding
+		return nullVersionTag
 	}
-	return versionEnding + version + "."
+	return versionTag + version + "."
 }
 
 func withGeneration(name string, generation uint64) string {
@@ -137,19 +139,19 @@ func (s *Store) splitName(name string) (fileName, error) {
 
 	// Neither sealed nor hashed names contain a dot.
 	n.key, _, _ = strings.Cut(rest, ".")
-	if end := rest[len(n.key):]; end != nullEnding {
-		n.version = strings.TrimSuffix(strings.TrimPrefix(end, versionEnding), ".")
-		if !IsVersionID(n.version) || end != ending(n.version) {
+	if end := rest[len(n.key):]; end != nullVersionTag {
+		n.version = strings.TrimSuffix(strings.TrimPrefix(end, versionTag), ".")
+		if !IsVersionID(n.version) || end != encodeVersion(n.version) {
 			return fileName{}, errForeignName
 		}
 	}
-	if generation < formatTwo {
+	if generation < format2Bit {
 		return n, nil
 	}
 
 	n.bucket = ""
 	_, n.key, _ = strings.Cut(n.key, "/")
-	if len(n.key) < 2 || withGeneration(s.stem(n.key)+ending(n.version), generation) != name {
+	if len(n.key) < 2 || withGeneration(s.keyPrefix(n.key)+encodeVersion(n.version), generation) != name {
 		return fileName{}, errForeignName
 	}
 	return n, nil
@@ -158,12 +160,12 @@ func (s *Store) splitName(name string) (fileName, error) {
 // identify determines which object version or bucket the named backend file belongs to. If the name alone does not
 // reveal the object key, identify fetches the file's metadata and caches the response in f. If whole is true and the
 // file is small, the same request also downloads the content.
-func (s *Store) identify(ctx context.Context, name string, f *file, whole bool) (at location, err error) {
+func (s *Store) identify(ctx context.Context, name string, f *file, whole bool) (loc location, err error) {
 	err = s.readOrRepair(ctx, func(ctx context.Context) error {
-		at, err = s.identifyOnce(ctx, name, f, whole)
+		loc, err = s.identifyOnce(ctx, name, f, whole)
 		return err
 	})
-	return at, err
+	return loc, err
 }
 
 func (s *Store) identifyOnce(ctx context.Context, name string, f *file, whole bool) (location, error) {
@@ -180,7 +182,7 @@ func (s *Store) identifyOnce(ctx context.Context, name string, f *file, whole bo
 		if err := fetch(); err != nil {
 			return location{}, err
 		}
-		bucket, key, err := s.unhash(ctx, n.key, f.fetched)
+		bucket, key, err := s.nameFromMetadata(ctx, n.key, f.fetched)
 		if err != nil {
 			return location{}, err
 		}
@@ -208,10 +210,10 @@ func (s *Store) identifyOnce(ctx context.Context, name string, f *file, whole bo
 	return s.locate(bucket, key, n.version)
 }
 
-// unhash recovers the bucket and object key of the file f, whose name contains only their hash. It reads them from
-// the file's encrypted metadata or, failing that, from the footer, so that a file that has lost its metadata can
+// nameFromMetadata recovers the bucket and object key of the file f, whose name contains only their hash. It reads them
+// from the file's encrypted metadata or, failing that, from the footer, so that a file that has lost its metadata can
 // still be reported by name.
-func (s *Store) unhash(ctx context.Context, hash string, f *fetched) (bucket, key string, err error) {
+func (s *Store) nameFromMetadata(ctx context.Context, hash string, f *fetchedFile) (bucket, key string, err error) {
 	bucket, key, envelopeErr := s.keys.OpenHashedName(hash, f.info.Meta[envelopeKey])
 	if envelopeErr == nil {
 		return bucket, key, nil

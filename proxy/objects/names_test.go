@@ -22,7 +22,7 @@ func FuzzStoredName(f *testing.F) {
 			f.Fatal(err)
 		}
 		f.Add(at.file(1 << epochBits))
-		f.Add(at.file(formatTwo | 1<<epochBits))
+		f.Add(at.file(format2Bit | 1<<epochBits))
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		n, err := s.splitName(name)
@@ -33,10 +33,10 @@ func FuzzStoredName(f *testing.F) {
 		switch {
 		case n.settings:
 			again = s.prefix() + n.bucket + "/" + bucketObject
-		case n.generation < formatTwo:
-			again = s.prefix() + n.bucket + "/" + n.key + ending(n.version)
+		case n.generation < format2Bit:
+			again = s.prefix() + n.bucket + "/" + n.key + encodeVersion(n.version)
 		default:
-			again = s.stem(n.key) + ending(n.version)
+			again = s.keyPrefix(n.key) + encodeVersion(n.version)
 		}
 		if again = withGeneration(again, n.generation); again != name {
 			t.Errorf("%q is %+v, which has the name %q", name, n, again)

@@ -25,12 +25,12 @@ import (
 // last to finish wins. The size of body must be known.
 func (s *Store) PutPart(
 	ctx context.Context, bucket, key string, u *index.Upload, number int, body Body,
-) (*index.Part, error) {
+) (*index.UploadedPart, error) {
 	objectKey, err := seal.OpenObjectKey(s.keys, u.Object.Header, "")
 	if err != nil {
 		return nil, err
 	}
-	part := &index.Part{Number: number}
+	part := &index.UploadedPart{Number: number}
 	in := &incomingPart{bucket: bucket, key: key, upload: u, objectKey: objectKey, body: body, part: part}
 
 	// Spool small parts, because the backend accepts a small part only as the last one. Also spool part 10,000: no part
@@ -47,11 +47,11 @@ type incomingPart struct {
 	upload      *index.Upload
 	objectKey   *seal.ObjectKey
 	body        Body
-	part        *index.Part // the row for the index
+	part        *index.UploadedPart // the row for the index
 }
 
 // describePart records size, checksums and time of a part after its body was read.
-func describePart(part *index.Part, d Digests, sealer *seal.PartWriter) {
+func describePart(part *index.UploadedPart, d Digests, sealer *seal.PartWriter) {
 	part.Size = d.Size
 	part.Salt = sealer.Part().Salt
 	part.MD5 = d.MD5
@@ -65,16 +65,16 @@ func describePart(part *index.Part, d Digests, sealer *seal.PartWriter) {
 func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 	upload := in.upload
 	part := in.part
-	at, err := s.locate(in.bucket, in.key, upload.Object.Version)
+	loc, err := s.locate(in.bucket, in.key, upload.Object.Version)
 	if err != nil {
 		return err
 	}
 
-	name := at.file(upload.Object.FileGeneration)
+	name := loc.file(upload.Object.FileGeneration)
 	request := startTransfer(func(sealed io.Reader) (err error) {
 		size := seal.SealedSize(in.body.Size())
 		part.BackendETag, err = s.backend.PutPart(ctx, name, upload.BackendID, part.Number, sealed, size)
-		return uploadEnded(err)
+		return wrapNoUpload(err)
 	})
 
 	sealer, err := in.objectKey.NewPartWriter(request, part.Number)
@@ -98,12 +98,12 @@ func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 	if err := request.close(); err != nil {
 		return err
 	}
-	return s.keepPart(ctx, in)
+	return s.recordPart(ctx, in)
 }
 
-// uploadEnded wraps err in index.ErrNoUpload if the backend no longer has the upload because it was completed,
+// wrapNoUpload wraps err in index.ErrNoUpload if the backend no longer has the upload because it was completed,
 // aborted or expired.
-func uploadEnded(err error) error {
+func wrapNoUpload(err error) error {
 	if errors.Is(err, upstream.ErrNotExist) {
 		return fmt.Errorf("%w: %w", index.ErrNoUpload, err)
 	}
@@ -137,7 +137,7 @@ func (s *Store) spoolPart(ctx context.Context, in *incomingPart) (err error) {
 	if err := durable.SyncDir(s.spoolDir()); err != nil {
 		return err
 	}
-	return s.keepPart(ctx, in)
+	return s.recordPart(ctx, in)
 }
 
 // sealPart encrypts a part into f and syncs it.
@@ -161,9 +161,9 @@ func sealPart(f *os.File, in *incomingPart) error {
 	return f.Sync()
 }
 
-// keepPart records a received part in the index, and fails if the multipart upload has ended meanwhile. If the part
-// replaces one with the same number, keepPart removes the old part's local spool file.
-func (s *Store) keepPart(ctx context.Context, in *incomingPart) error {
+// recordPart records a received part in the index, and fails if the multipart upload has ended meanwhile. If the part
+// replaces one with the same number, recordPart removes the old part's local spool file.
+func (s *Store) recordPart(ctx context.Context, in *incomingPart) error {
 	id := in.upload.ID
 	unlock, err := s.lockUpload(ctx, id)
 	if err != nil {
@@ -179,7 +179,7 @@ func (s *Store) keepPart(ctx context.Context, in *incomingPart) error {
 		return err
 	}
 
-	c := s.index.Change()
+	c := s.index.NewBatch()
 	c.PutPart(id, in.part)
 	if err := c.Commit(); err != nil {
 		return err
@@ -187,19 +187,19 @@ func (s *Store) keepPart(ctx context.Context, in *incomingPart) error {
 
 	if old != nil {
 		// If this fails, cleanSpool removes the file.
-		_ = s.removeSpool([]index.Part{*old})
+		_ = s.removeSpool([]index.UploadedPart{*old})
 	}
 	return nil
 }
 
-// Choice selects the parts that form an object.
-type Choice struct {
-	Parts    []index.Part // by number
+// PartList selects the parts that form an object.
+type PartList struct {
+	Parts    []index.UploadedPart // by number
 	Checksum seal.Checksum
 }
 
-// Chooser selects the parts of an object from all parts of its upload.
-type Chooser func(*index.Upload, []index.Part) (Choice, error)
+// PartSelector selects the parts of an object from all parts of its upload.
+type PartSelector func(*index.Upload, []index.UploadedPart) (PartList, error)
 
 // UploadVersion returns the ID of the version that an upload creates, or has created. It returns "" for the null
 // version, and if the upload cannot be found.
@@ -218,12 +218,12 @@ func (s *Store) UploadVersion(bucket, key, id string) string {
 // completedObject returns the object that the multipart upload with the given ID created, or nil. The two can be
 // matched because an upload ID ends with the first bytes of the object ID; see newUploadID.
 func (s *Store) completedObject(bucket, key, id string) (*index.Object, error) {
-	return s.index.Find(bucket, key, func(o *index.Object) bool { return strings.HasSuffix(id, uploadEnding(o.ID)) })
+	return s.index.Find(bucket, key, func(o *index.Object) bool { return strings.HasSuffix(id, uploadIDSuffix(o.ID)) })
 }
 
 // Complete finishes the multipart upload with the given ID, using the parts that the callback choose returns. If the
 // upload is already complete, it returns the existing object, because a client that missed the response will retry.
-func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Chooser) (*index.Object, error) {
+func (s *Store) Complete(ctx context.Context, w *Write, id string, selectParts PartSelector) (*index.Object, error) {
 	unlock, err := s.lockUpload(ctx, id)
 	if err != nil {
 		return nil, err
@@ -245,7 +245,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Choose
 	if err != nil {
 		return nil, err
 	}
-	chosen, err := choose(u, all)
+	chosen, err := selectParts(u, all)
 	if err != nil {
 		return nil, err
 	}
@@ -254,7 +254,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Choose
 		return nil, err
 	}
 
-	c := s.index.Change()
+	c := s.index.NewBatch()
 	c.DropUpload(w.Bucket, w.Key, u.ID, all)
 	if err := c.Commit(); err != nil {
 		return nil, err
@@ -263,12 +263,12 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Choose
 }
 
 // assemble joins the chosen parts in the backend, and makes the result the newest version of its key.
-func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen Choice) (*index.Object, error) {
+func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen PartList) (*index.Object, error) {
 	key, err := seal.OpenObjectKey(s.keys, u.Object.Header, "")
 	if err != nil {
 		return nil, err
 	}
-	at, err := s.locate(w.Bucket, w.Key, u.Object.Version)
+	loc, err := s.locate(w.Bucket, w.Key, u.Object.Version)
 	if err != nil {
 		return nil, err
 	}
@@ -287,25 +287,25 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 		return current, nil
 	}
 
-	return o, s.replace(ctx, w, at, o, table, func(ctx context.Context) error {
-		return uploadEnded(s.joinParts(ctx, at, u, key, chosen.Parts, table))
+	return o, s.replace(ctx, w, loc, o, table, func(ctx context.Context) error {
+		return wrapNoUpload(s.joinParts(ctx, loc, u, key, chosen.Parts, table))
 	})
 }
 
 // describeParts fills in the size, ETag, checksum and modification time of u.Object for the chosen parts, and returns
 // the part table for the object's footer.
-func describeParts(u *index.Upload, chosen Choice) []seal.Part {
+func describeParts(u *index.Upload, chosen PartList) []seal.PartInfo {
 	o := &u.Object
 	o.PartCount = len(chosen.Parts)
 	o.Modified = time.Now().UnixNano()
 	o.Checksum = chosen.Checksum
 
 	sums := md5.New()
-	table := make([]seal.Part, len(chosen.Parts))
+	table := make([]seal.PartInfo, len(chosen.Parts))
 	for i, part := range chosen.Parts {
 		o.Size += part.Size
 		sums.Write(part.MD5)
-		table[i] = seal.Part{Number: part.Number, Size: part.Size, Salt: part.Salt, MD5: part.MD5}
+		table[i] = seal.PartInfo{Number: part.Number, Size: part.Size, Salt: part.Salt, MD5: part.MD5}
 
 		// Without an algorithm, no response contains the checksum of a part.
 		if u.Algorithm != "" {
@@ -321,19 +321,19 @@ func describeParts(u *index.Upload, chosen Choice) []seal.Part {
 // joinParts uploads the object's encrypted footer and completes the multipart upload in the backend. If the last part
 // is still in the local spool directory, that part and the footer are uploaded together as one part.
 func (s *Store) joinParts(
-	ctx context.Context, at location, u *index.Upload, key *seal.ObjectKey, parts []index.Part, table []seal.Part,
+	ctx context.Context, loc location, u *index.Upload, key *seal.ObjectKey, parts []index.UploadedPart, table []seal.PartInfo,
 ) error {
 	o := &u.Object
-	footer, err := key.Footer(table, footerRecord(at, o))
+	footer, err := key.Footer(table, footerRecord(loc, o))
 	if err != nil {
 		return err
 	}
 
 	// Sum up the size of the file, and list the parts that the backend already has.
-	o.Sealed = int64(len(footer))
+	o.SealedSize = int64(len(footer))
 	var sent []upstream.Part
 	for i, part := range parts {
-		o.Sealed += table[i].Sealed()
+		o.SealedSize += table[i].Sealed()
 		if part.Spool == "" {
 			sent = append(sent, upstream.Part{Number: part.Number, ETag: part.BackendETag})
 		}
@@ -356,7 +356,7 @@ func (s *Store) joinParts(
 		body = io.MultiReader(f, body)
 	}
 
-	name := at.file(o.FileGeneration)
+	name := loc.file(o.FileGeneration)
 	etag, err := s.backend.PutPart(ctx, name, u.BackendID, number, body, size)
 	if err != nil {
 		return err

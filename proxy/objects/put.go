@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// smallObject is the largest body that is encrypted in memory and sent in a single, retryable request.
-	smallObject = 1 << 20
+	// maxSmallObject is the largest body that is encrypted in memory and sent in a single, retryable request.
+	maxSmallObject = 1 << 20
 
-	// onePut is the largest stream of known size that is sent unbuffered in a single request. Larger ones use a
+	// maxSinglePut is the largest stream of known size that is sent unbuffered in a single request. Larger ones use a
 	// multipart upload, so that failed parts can be retried.
-	onePut = 1 << 30
+	maxSinglePut = 1 << 30
 )
 
 // Body is the content of an object or of a part.
@@ -42,7 +42,7 @@ type Digests struct {
 	Checksum seal.Checksum
 }
 
-// Write describes a new version of a key. Its fields must not change after [Store.Begin].
+// Write describes a new version of a key. Its fields must not change after [Store.PrepareWrite].
 type Write struct {
 	Bucket, Key string
 
@@ -52,9 +52,9 @@ type Write struct {
 	// nil.
 	Check func(newest *index.Object) error
 
-	// Absent must be set if Check rejects any existing object. The write then also consults the backend while the
+	// IfAbsent must be set if Check rejects any existing object. The write then also consults the backend while the
 	// index may be incomplete.
-	Absent bool
+	IfAbsent bool
 
 	version string
 }
@@ -63,8 +63,8 @@ type Write struct {
 // because the client may already have received it.
 func (w *Write) Version() string { return w.version }
 
-// Begin prepares w, assigning a version ID if versioning is enabled. It fails if the bucket does not exist.
-func (s *Store) Begin(ctx context.Context, w *Write) error {
+// PrepareWrite prepares w, assigning a version ID if versioning is enabled. It fails if the bucket does not exist.
+func (s *Store) PrepareWrite(ctx context.Context, w *Write) error {
 	// An unfinished removal of the bucket may have succeeded.
 	if err := s.resolveKey(ctx, w.Bucket, ""); err != nil {
 		return err
@@ -96,20 +96,20 @@ func (s *Store) Put(ctx context.Context, w *Write, body Body) (*index.Object, er
 		}
 	}
 
-	at, err := s.locate(w.Bucket, w.Key, w.version)
+	loc, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
 	}
 	o := w.object()
-	if size := body.Size(); size >= 0 && size <= smallObject {
-		return o, s.putSmall(ctx, w, at, body, o)
+	if size := body.Size(); size >= 0 && size <= maxSmallObject {
+		return o, s.putSmall(ctx, w, loc, body, o)
 	}
-	return o, s.putStream(ctx, w, at, body, o)
+	return o, s.putStream(ctx, w, loc, body, o)
 }
 
 // putSmall encrypts and verifies the whole body in memory, and only then locks the key and sends it in a single
 // request.
-func (s *Store) putSmall(ctx context.Context, w *Write, at location, body Body, o *index.Object) error {
+func (s *Store) putSmall(ctx context.Context, w *Write, loc location, body Body, o *index.Object) error {
 	const usualFooter = 1024
 	sealed := bytes.NewBuffer(make([]byte, 0, seal.SealedSize(body.Size())+usualFooter))
 	sealer, err := seal.NewWriter(sealed, s.keys, seal.Options{Footer: true})
@@ -121,36 +121,36 @@ func (s *Store) putSmall(ctx context.Context, w *Write, at location, body Body, 
 	}
 	setContent(o, body.Digests())
 
-	send := func(ctx context.Context) error { return s.putSealed(ctx, at, o, sealer, sealed) }
-	return s.replace(ctx, w, at, o, nil, send)
+	send := func(ctx context.Context) error { return s.putSealed(ctx, loc, o, sealer, sealed) }
+	return s.replace(ctx, w, loc, o, nil, send)
 }
 
 // putSealed finishes encrypting a buffered object by appending its footer, and uploads the object in one request. The
 // given buffer must be the one that sealer writes to.
 func (s *Store) putSealed(
-	ctx context.Context, at location, o *index.Object, sealer *seal.Writer, sealed *bytes.Buffer,
+	ctx context.Context, loc location, o *index.Object, sealer *seal.Writer, sealed *bytes.Buffer,
 ) error {
-	sealer.SetRecord(footerRecord(at, o))
+	sealer.SetRecord(footerRecord(loc, o))
 	if err := sealer.Close(); err != nil {
 		return err
 	}
 	setSealing(o, sealer, int64(sealed.Len()))
 
-	options, err := s.putOptions(at, o, attributesInFooter)
+	options, err := s.putOptions(loc, o, attributesInFooter)
 	if err != nil {
 		return err
 	}
-	_, err = s.backend.Put(ctx, at.file(o.FileGeneration), bytes.NewReader(sealed.Bytes()), o.Sealed, options)
+	_, err = s.backend.Put(ctx, loc.file(o.FileGeneration), bytes.NewReader(sealed.Bytes()), o.SealedSize, options)
 	return err
 }
 
 // putStream encrypts and uploads the body as it arrives, but withholds the last chunk and the footer until the body
 // is verified, so that a partial object never becomes visible. Only then does it lock the key, because a client may
 // take hours to send the body.
-func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body, o *index.Object) (err error) {
+func (s *Store) putStream(ctx context.Context, w *Write, loc location, body Body, o *index.Object) (err error) {
 	// The envelope is sent before the content, so the file needs its generation and the ID of the object now. The
 	// version gets its own, later generation in replace.
-	o.FileGeneration, err = s.index.Next()
+	o.FileGeneration, err = s.index.NextGeneration()
 	if err != nil {
 		return err
 	}
@@ -159,17 +159,17 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 		return err
 	}
 	o.ID = key.ID()
-	options, err := s.putOptions(at, o, attributesInFooter)
+	options, err := s.putOptions(loc, o, attributesInFooter)
 	if err != nil {
 		return err
 	}
-	size, err := streamSize(body, o, at)
+	size, err := streamSize(body, o, loc)
 	if err != nil {
 		return err
 	}
 
 	// Start the request, whose body is the sealer's output.
-	name := at.file(o.FileGeneration)
+	name := loc.file(o.FileGeneration)
 	sending, stopSending := context.WithCancel(ctx)
 	defer stopSending()
 	request := startTransfer(func(sealed io.Reader) error {
@@ -193,14 +193,14 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 		detach := context.AfterFunc(ctx, stopSending)
 		defer detach()
 
-		sealer.SetRecord(footerRecord(at, o))
+		sealer.SetRecord(footerRecord(loc, o))
 		if err := sealer.Close(); err != nil {
 			return request.abort(err)
 		}
 		setSealing(o, sealer, request.size)
 		return request.close()
 	}
-	if err := s.replace(ctx, w, at, o, nil, sendEnd); err != nil {
+	if err := s.replace(ctx, w, loc, o, nil, sendEnd); err != nil {
 		return request.abort(err)
 	}
 	return nil
@@ -208,8 +208,8 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 
 // streamSize predicts the encrypted size of an object, including its footer. It returns -1 if the size is unknown or
 // too large for a single PUT, which makes the backend use a multipart upload.
-func streamSize(body Body, o *index.Object, at location) (int64, error) {
-	if body.Size() < 0 || body.Size() > onePut {
+func streamSize(body Body, o *index.Object, loc location) (int64, error) {
+	if body.Size() < 0 || body.Size() > maxSinglePut {
 		return -1, nil
 	}
 
@@ -218,7 +218,7 @@ func streamSize(body Body, o *index.Object, at location) (int64, error) {
 	trial := *o
 	setContent(&trial, body.Digests())
 	trial.Generation = o.FileGeneration + 1
-	footer, err := seal.FooterSize(footerRecord(at, &trial))
+	footer, err := seal.FooterSize(footerRecord(loc, &trial))
 	return seal.SealedSize(body.Size()) + int64(footer), err
 }
 
@@ -235,12 +235,12 @@ func setSealing(o *index.Object, sealer *seal.Writer, size int64) {
 	o.ID = sealer.ObjectKey().ID()
 	o.Header = sealer.ObjectKey().Header()
 	o.Salt = sealer.Part().Salt
-	o.Sealed = size
+	o.SealedSize = size
 }
 
 // putOptions returns the backend options for uploading o. They carry the object's encrypted metadata; see
 // [Store.envelope].
-func (s *Store) putOptions(at location, o *index.Object, withAttributes bool) (upstream.PutOptions, error) {
-	meta, err := s.envelope(at, o, withAttributes)
+func (s *Store) putOptions(loc location, o *index.Object, withAttributes bool) (upstream.PutOptions, error) {
+	meta, err := s.envelope(loc, o, withAttributes)
 	return upstream.PutOptions{Meta: meta}, err
 }

@@ -15,14 +15,14 @@ import (
 type Version struct {
 	Bucket *index.Bucket
 	Object *index.Object
-	at     location
+	loc    location
 }
 
 // Key returns the names of the version's bucket and object.
-func (v *Version) Key() (bucket, key string) { return v.at.bucket, v.at.key }
+func (v *Version) Key() (bucket, key string) { return v.loc.bucket, v.loc.key }
 
 // Find returns a version of a key by its ID, or the current one if id is "". If there is none, the error is ErrNoKey or
-// ErrNoVersion. For a delete marker, Find returns the version and ErrMarker.
+// ErrNoVersion. For a delete marker, Find returns the version and ErrDeleteMarker.
 func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, error) {
 	settings, err := s.index.Bucket(bucket)
 	if err != nil {
@@ -42,13 +42,13 @@ func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, err
 		return nil, ErrNoVersion
 	}
 
-	at, err := s.locate(bucket, key, o.Version)
-	v := &Version{Bucket: settings, Object: o, at: at}
+	loc, err := s.locate(bucket, key, o.Version)
+	v := &Version{Bucket: settings, Object: o, loc: loc}
 	if err != nil {
 		return v, err
 	}
-	if o.Marker {
-		return v, ErrMarker
+	if o.DeleteMarker {
+		return v, ErrDeleteMarker
 	}
 	return v, nil
 }
@@ -63,94 +63,94 @@ func (s *Store) lookup(bucket, key, id string) (*index.Object, error) {
 }
 
 // Parts returns the parts of a multipart object. For other objects, it returns nil.
-func (s *Store) Parts(v *Version) ([]seal.Part, error) {
+func (s *Store) Parts(v *Version) ([]seal.PartInfo, error) {
 	if v.Object.PartCount == 0 {
 		return nil, nil
 	}
-	return s.tableOfParts(v)
+	return s.partTable(v)
 }
 
-// tableOfParts returns the list of parts needed to decrypt v. No lock is required. If a concurrent write has removed v,
-// the error is upstream.ErrNotExist, so that [Store.Refresh] asks for a retry.
-func (s *Store) tableOfParts(v *Version) ([]seal.Part, error) {
-	parts, err := s.index.Parts(v.at.bucket, v.at.key, v.Object)
+// partTable returns the list of parts needed to decrypt v. No lock is required. If a concurrent write has removed v,
+// the error is upstream.ErrNotExist, so that [Store.Recheck] asks for a retry.
+func (s *Store) partTable(v *Version) ([]seal.PartInfo, error) {
+	parts, err := s.index.Parts(v.loc.bucket, v.loc.key, v.Object)
 	if !errors.Is(err, index.ErrDamaged) {
 		return parts, err
 	}
 
-	known, rowErr := s.unchangedRow(v)
-	if known != nil || rowErr != nil {
+	indexed, rowErr := s.unchangedRow(v)
+	if indexed != nil || rowErr != nil {
 		return nil, errors.Join(err, rowErr)
 	}
 	return nil, fmt.Errorf("the version was replaced or deleted: %w", upstream.ErrNotExist)
 }
 
-// Refresh reports whether a failed read of the object version v should be retried. It handles only errors about a
+// Recheck reports whether a failed read of the object version v should be retried. It handles only errors about a
 // missing or damaged file, and returns others unchanged.
 //
 // If v has since been replaced or deleted, it returns true, and the caller should look the object up again. Otherwise
 // it marks v as lost and returns the read error.
-func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bool, err error) {
-	if !missingOrDamaged(failed) {
-		return false, failed
+func (s *Store) Recheck(ctx context.Context, v *Version, readErr error) (again bool, err error) {
+	if !missingOrDamaged(readErr) {
+		return false, readErr
 	}
 
-	err = s.locked(ctx, v.at, func() (err error) {
-		again, err = s.refreshLocked(ctx, v, failed)
+	err = s.locked(ctx, v.loc, func() (err error) {
+		again, err = s.recheckLocked(ctx, v, readErr)
 		return err
 	})
 	return again, err
 }
 
-// RefreshSource is like [Store.Refresh], but handles a failed copy of the object version v. The error could concern
-// either the source or the destination, so RefreshSource reads v to find out.
-func (s *Store) RefreshSource(ctx context.Context, v *Version, failed error) (again bool, err error) {
+// RecheckSource is like [Store.Recheck], but handles a failed copy of the object version v. The error could concern
+// either the source or the destination, so RecheckSource reads v to find out.
+func (s *Store) RecheckSource(ctx context.Context, v *Version, readErr error) (again bool, err error) {
 	// A copy into a part fails with ErrNoUpload if the backend has dropped the upload. This says nothing about v.
-	if !missingOrDamaged(failed) || errors.Is(failed, index.ErrNoUpload) {
-		return false, failed
+	if !missingOrDamaged(readErr) || errors.Is(readErr, index.ErrNoUpload) {
+		return false, readErr
 	}
 
-	if err := s.verify(ctx, v.at, v.Object); err != nil {
-		return s.Refresh(ctx, v, err)
+	if err := s.verify(ctx, v.loc, v.Object); err != nil {
+		return s.Recheck(ctx, v, err)
 	}
-	return false, failed
+	return false, readErr
 }
 
-// refreshLocked implements [Store.Refresh] after a read has found v's file missing or damaged. It returns true if v
+// recheckLocked implements [Store.Recheck] after a read has found v's file missing or damaged. It returns true if v
 // has since been replaced or deleted. Otherwise, it marks v as lost and returns the read error. The caller must hold
 // the key's lock.
-func (s *Store) refreshLocked(ctx context.Context, v *Version, failed error) (again bool, err error) {
-	known, err := s.unchangedRow(v)
+func (s *Store) recheckLocked(ctx context.Context, v *Version, readErr error) (again bool, err error) {
+	indexed, err := s.unchangedRow(v)
 	if err != nil {
 		return false, err
 	}
 
 	// The backend may have a newer file instead.
-	if known != nil && errors.Is(failed, upstream.ErrNotExist) {
-		if err := s.reconcileListed(ctx, v.at); err != nil {
+	if indexed != nil && errors.Is(readErr, upstream.ErrNotExist) {
+		if err := s.reconcileListed(ctx, v.loc); err != nil {
 			return false, err
 		}
-		known, err = s.unchangedRow(v)
+		indexed, err = s.unchangedRow(v)
 		if err != nil {
 			return false, err
 		}
 	}
 
 	// If v is no longer in the index, the caller must find the version again. Otherwise, v is lost.
-	if known == nil {
+	if indexed == nil {
 		return true, nil
 	}
-	const lost, noStamp = true, ""
-	return false, errors.Join(failed, s.mark(ctx, v.at, known, lost, noStamp))
+	const lost, noFingerprint = true, ""
+	return false, errors.Join(readErr, s.setLost(ctx, v.loc, indexed, lost, noFingerprint))
 }
 
 // unchangedRow returns the current index row for v, or nil if v has been replaced, modified or deleted.
 func (s *Store) unchangedRow(v *Version) (*index.Object, error) {
-	known, err := s.index.Version(v.at.bucket, v.at.key, v.Object.VersionID())
-	if err != nil || known == nil || !known.Same(v.Object) {
+	indexed, err := s.index.Version(v.loc.bucket, v.loc.key, v.Object.VersionID())
+	if err != nil || indexed == nil || !indexed.Same(v.Object) {
 		return nil, err
 	}
-	return known, nil
+	return indexed, nil
 }
 
 // Open returns a reader for n bytes of an object starting at off. It fetches only the chunks it needs, authenticates
@@ -172,7 +172,7 @@ func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadClos
 
 		// A range does not include the footer, which a read of the whole object must verify.
 		if n == v.Object.Size {
-			if _, err := seal.OpenObject(ctx, s.source(v.at, v.Object), v.Object.Sealed, s.keys, ""); err != nil {
+			if _, err := seal.OpenObject(ctx, s.source(v.loc, v.Object), v.Object.SealedSize, s.keys, ""); err != nil {
 				return nil, err
 			}
 		}
@@ -235,7 +235,7 @@ func (r *repairingReader) WriteTo(w io.Writer) (total int64, err error) {
 // openOnce is like [Store.Open], but does not retry when it finds damage. It repairs data from parity only if ctx has
 // repair enabled.
 func (s *Store) openOnce(ctx context.Context, v *Version, off, n int64) (io.ReadCloser, error) {
-	if !v.Object.Described() {
+	if !v.Object.HasMetadata() {
 		return nil, errUnreadable
 	}
 
@@ -243,17 +243,17 @@ func (s *Store) openOnce(ctx context.Context, v *Version, off, n int64) (io.Read
 	if err != nil {
 		return nil, err
 	}
-	parts, err := s.tableOfParts(v)
+	parts, err := s.partTable(v)
 	if err != nil {
 		return nil, err
 	}
-	object, err := key.Object(s.source(v.at, v.Object), parts, seal.Record{})
+	object, err := key.Object(s.source(v.loc, v.Object), parts, seal.Record{})
 	if err != nil {
 		return nil, err
 	}
 
 	if n == v.Object.Size {
-		return object.NewWholeReader(ctx, v.Object.Sealed)
+		return object.NewWholeReader(ctx, v.Object.SealedSize)
 	}
 	return object.NewReader(ctx, off, n)
 }

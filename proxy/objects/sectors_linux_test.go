@@ -48,7 +48,7 @@ func TestParity(t *testing.T) {
 				}
 
 				s.reopen(true)
-				if key != "" && (!bytes.Equal(s.get(key), contents[key]) || !bytes.Equal(s.copied(key), contents[key])) {
+				if key != "" && (!bytes.Equal(s.get(key), contents[key]) || !bytes.Equal(s.getWithWriteTo(key), contents[key])) {
 					t.Errorf("%q is wrong after damage at %d", key, off)
 				}
 
@@ -79,7 +79,7 @@ func TestCopyHealsSource(t *testing.T) {
 	source, err := s.Find(t.Context(), "bucket", "source", "")
 	s.must(err)
 	w := &Write{Bucket: "bucket", Key: "copy"}
-	s.must(s.Begin(t.Context(), w))
+	s.must(s.PrepareWrite(t.Context(), w))
 	_, err = s.Copy(t.Context(), w, source, func(*index.Object) error { return nil })
 	s.must(err)
 	s.remove("source")
@@ -88,8 +88,8 @@ func TestCopyHealsSource(t *testing.T) {
 	}
 }
 
-// copied is like get, but uses [io.WriterTo].
-func (s *testStore) copied(key string) []byte {
+// getWithWriteTo is like get, but uses [io.WriterTo].
+func (s *testStore) getWithWriteTo(key string) []byte {
 	v, err := s.Find(s.t.Context(), "bucket", key, "")
 	s.must(err)
 	body, err := s.Open(s.t.Context(), v, 0, v.Object.Size)

@@ -26,9 +26,9 @@
 //
 // An intent is a write-ahead record in the index, and resolving it means asking the backend whether the write
 // arrived. Reconciling a location corrects the index to match its files, and a comparison does so for the whole
-// store. It detects changed files by their stamp: the ETag, size and time shown in the listing.
+// store. It detects changed files by their fingerprint: the ETag, size and time shown in the listing.
 //
-// A version is lost if its file is missing or damaged. A file is foreign if it belongs to no version, nameless if it
+// A version is lost if its file is missing or damaged. A file is foreign if it belongs to no version, unidentified if it
 // is too damaged to reveal its key, and a stray if a failed write or deletion may have left it behind.
 package objects
 
@@ -57,8 +57,8 @@ var (
 	// ErrNoVersion means that the key has no version with this ID.
 	ErrNoVersion = errors.New("version does not exist")
 
-	// ErrMarker means that the version is a delete marker.
-	ErrMarker = errors.New("version is a delete marker")
+	// ErrDeleteMarker means that the version is a delete marker.
+	ErrDeleteMarker = errors.New("version is a delete marker")
 
 	// ErrBucketExists means that there is a bucket of this name.
 	ErrBucketExists = errors.New("bucket exists")
@@ -66,14 +66,14 @@ var (
 	// ErrNotEmpty means that a bucket with objects cannot be deleted.
 	ErrNotEmpty = errors.New("bucket is not empty")
 
-	// ErrVersioning means that versioning was enabled during a write that would have replaced a version.
-	ErrVersioning = errors.New("versioning was enabled on the bucket during this write")
+	// ErrVersioningEnabled means that versioning was enabled during a write that would have replaced a version.
+	ErrVersioningEnabled = errors.New("versioning was enabled on the bucket during this write")
 
 	// ErrStateFull means that the disk of the state directory is full. Nothing was written.
 	ErrStateFull = errors.New("the state folder's disk is full")
 
-	// ErrOther means that the backend returned a different object from the one last written.
-	ErrOther = fmt.Errorf("the stored object is not the one last written: %w", seal.ErrCorrupt)
+	// ErrWrongObject means that the backend returned a different object from the one last written.
+	ErrWrongObject = fmt.Errorf("the stored object is not the one last written: %w", seal.ErrCorrupt)
 
 	errUnreadable = fmt.Errorf("the stored object cannot be decrypted: %w", seal.ErrCorrupt)
 )
@@ -115,15 +115,15 @@ type Store struct {
 	foreign  atomic.Pointer[[]string] // found by the last comparison
 	lastSize atomic.Int64             // see LastSize
 
-	// The daily tasks run a day after this time. Only Tidy uses it.
-	tidied time.Time
+	// The daily tasks run a day after this time. Only Maintain uses it.
+	lastDailyRun time.Time
 }
 
 // Open opens the store. If the local index is missing or another endpoint has written to the backend, Open first
 // updates the index from the backend, at the cost of one request per unknown object. Otherwise, the first call of
-// Tidy compares the index with the backend.
+// Maintain compares the index with the backend.
 func Open(ctx context.Context, c Config) (*Store, error) {
-	if err := os.MkdirAll(spoolOf(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
+	if err := os.MkdirAll(spoolPath(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
 		return nil, fmt.Errorf("creating the endpoint's state folder: %w", err)
 	}
 
@@ -142,7 +142,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	}
 
 	// The generations of this epoch begin above those of all earlier epochs.
-	ix.Seen(formatTwo | number<<epochBits)
+	ix.ObserveGeneration(format2Bit | number<<epochBits)
 
 	s := &Store{
 		backend: c.Backend,
@@ -150,7 +150,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		index:   ix,
 		dir:     c.Dir,
 		log:     c.Log,
-		epoch:   epochGuard{ask: c.Epoch, interval: epochCheckInterval, first: first, number: number},
+		epoch:   epochGuard{fetch: c.Epoch, interval: epochCheckInterval, soleWriterSince: first, number: number},
 		opened:  time.Now().Round(0),
 	}
 	if !complete {
@@ -174,8 +174,8 @@ func (s *Store) takeOver(ctx context.Context) error {
 		}
 	}
 
-	// The comparison finds the nameless files again.
-	if err := s.index.DropNameless(""); err != nil {
+	// The comparison finds the unidentified files again.
+	if err := s.index.DropUnidentified(""); err != nil {
 		return err
 	}
 	return s.compare(ctx, reconcileOptions{takeover: true})
@@ -187,14 +187,14 @@ func (s *Store) Damaged() bool { return s.index.Damaged() }
 // Close closes the store. No other method may run during or after Close.
 func (s *Store) Close() error { return s.index.Close() }
 
-// Tidy resolves writes with an unknown outcome and removes abandoned uploads. On the first call and daily thereafter,
+// Maintain resolves writes with an unknown outcome and removes abandoned uploads. On the first call and daily thereafter,
 // it also runs [Store.Compare]. Call it every few minutes.
-func (s *Store) Tidy(ctx context.Context) {
+func (s *Store) Maintain(ctx context.Context) {
 	// Each task runs even if an earlier one has failed.
 	intentsErr := s.resolveAll(ctx)
 	uploadsErr := s.expireUploads(ctx)
-	straysErr := s.reconcileStrays(ctx, time.Now().Add(-LateAfter))
-	dailyErr := s.tidyDaily(ctx)
+	straysErr := s.reconcileStrays(ctx, time.Now().Add(-MaxBackendLag))
+	dailyErr := s.maintainDaily(ctx)
 	fenceErr := s.fenceBuckets(ctx)
 
 	err := errors.Join(intentsErr, uploadsErr, straysErr, dailyErr, fenceErr)
@@ -203,22 +203,22 @@ func (s *Store) Tidy(ctx context.Context) {
 	}
 }
 
-// tidyDaily runs the tasks that list the backend, if they are due.
-func (s *Store) tidyDaily(ctx context.Context) error {
+// maintainDaily runs the tasks that list the backend, if they are due.
+func (s *Store) maintainDaily(ctx context.Context) error {
 	// Use the wall clock, because the monotonic clock stops during sleep.
 	now := time.Now().Round(0)
-	if now.Sub(s.tidied).Abs() < 24*time.Hour {
+	if now.Sub(s.lastDailyRun).Abs() < 24*time.Hour {
 		return nil
 	}
 
 	compareErr := s.Compare(ctx, nil)
 	err := errors.Join(compareErr, s.sweepUploads(ctx))
-	s.tidied = now
+	s.lastDailyRun = now
 
 	// After an error or an incomplete comparison, try again in an hour, by pretending that the tasks ran 23 hours ago.
 	// A listing is too expensive to repeat every minute.
 	if err != nil || !s.compared.Load() {
-		s.tidied = now.Add(LateAfter - 24*time.Hour)
+		s.lastDailyRun = now.Add(MaxBackendLag - 24*time.Hour)
 	}
 	return err
 }
@@ -226,18 +226,18 @@ func (s *Store) tidyDaily(ctx context.Context) error {
 // Free space required on the state directory's disk, in bytes, because the index aborts the process if it cannot
 // write its log. Deletions need less, since they may free space.
 const (
-	roomToWrite  = 64 << 20
-	roomToRemove = 8 << 20
+	minFreeToWrite  = 64 << 20
+	minFreeToRemove = 8 << 20
 )
 
-// CheckRoom returns ErrStateFull if the state directory has no room for a write or a removal.
-func (s *Store) CheckRoom(removal bool) error {
-	need := int64(roomToWrite)
+// CheckSpace returns ErrStateFull if the state directory has no room for a write or a removal.
+func (s *Store) CheckSpace(removal bool) error {
+	need := int64(minFreeToWrite)
 	if removal {
-		need = roomToRemove
+		need = minFreeToRemove
 	}
 
-	free, _, err := disk.Room(s.dir)
+	free, _, err := disk.Space(s.dir)
 	if err != nil {
 		return fmt.Errorf("checking free space in the state folder: %w", err)
 	}

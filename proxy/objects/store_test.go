@@ -92,7 +92,7 @@ func (s *testStore) bucket(name, versioning string) {
 
 func (s *testStore) put(key string, data []byte) error {
 	w := &Write{Bucket: "bucket", Key: key, Meta: map[string]string{"size": fmt.Sprint(len(data))}}
-	if err := s.Begin(s.t.Context(), w); err != nil {
+	if err := s.PrepareWrite(s.t.Context(), w); err != nil {
 		return err
 	}
 	_, err := s.Put(s.t.Context(), w, content(data))
@@ -103,7 +103,7 @@ func (s *testStore) put(key string, data []byte) error {
 func (s *testStore) get(key string) []byte {
 	s.t.Helper()
 	v, err := s.Find(s.t.Context(), "bucket", key, "")
-	if errors.Is(err, ErrNoKey) || errors.Is(err, ErrMarker) {
+	if errors.Is(err, ErrNoKey) || errors.Is(err, ErrDeleteMarker) {
 		return nil
 	}
 	if err != nil {
@@ -140,7 +140,7 @@ func TestRebuild(t *testing.T) {
 		if err := s.put("deleted", nil); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Delete(t.Context(), Deletion{Bucket: "bucket", Key: "deleted"}); err != nil {
+		if _, err := s.Delete(t.Context(), DeleteRequest{Bucket: "bucket", Key: "deleted"}); err != nil {
 			t.Fatal(err)
 		}
 		before, err := s.Versions(t.Context(), "bucket", index.Query{Max: 100}, "")
@@ -169,9 +169,9 @@ func TestRebuild(t *testing.T) {
 	}
 }
 
-// TestUnsureWrites: a request whose answer was lost may have succeeded or not. The store, a restarted
+// TestWritesWithUnknownOutcome: a request whose answer was lost may have succeeded or not. The store, a restarted
 // store and one with a new index must agree.
-func TestUnsureWrites(t *testing.T) {
+func TestWritesWithUnknownOutcome(t *testing.T) {
 	need.Slow(t)
 	for _, op := range []string{faulty.Put, faulty.Delete} {
 		for _, accepted := range []bool{false, true} {
@@ -190,7 +190,7 @@ func TestUnsureWrites(t *testing.T) {
 					err = s.put("key", young)
 				} else {
 					want = nil
-					_, err = s.Delete(t.Context(), Deletion{Bucket: "bucket", Key: "key"})
+					_, err = s.Delete(t.Context(), DeleteRequest{Bucket: "bucket", Key: "key"})
 				}
 				s.faults.Reset()
 				if !errors.Is(err, upstream.ErrUnavailable) {
@@ -219,7 +219,7 @@ func TestMultipart(t *testing.T) {
 	s.bucket("bucket", "")
 	ctx := t.Context()
 	w := &Write{Bucket: "bucket", Key: "key"}
-	if err := s.Begin(ctx, w); err != nil {
+	if err := s.PrepareWrite(ctx, w); err != nil {
 		t.Fatal(err)
 	}
 	u, err := s.StartUpload(ctx, w, "", "")
@@ -241,7 +241,9 @@ func TestMultipart(t *testing.T) {
 		}
 	}
 	s.reopen(false)
-	all := func(_ *index.Upload, parts []index.Part) (Choice, error) { return Choice{Parts: parts}, nil }
+	all := func(_ *index.Upload, parts []index.UploadedPart) (PartList, error) {
+		return PartList{Parts: parts}, nil
+	}
 	for range 2 {
 		if _, err := s.Complete(ctx, w, u.ID, all); err != nil {
 			t.Fatal(err)
@@ -264,7 +266,7 @@ func TestDeleteBucketWhileCompleting(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
 	w := &Write{Bucket: "bucket", Key: "key"}
-	if err := s.Begin(t.Context(), w); err != nil {
+	if err := s.PrepareWrite(t.Context(), w); err != nil {
 		t.Fatal(err)
 	}
 	u, err := s.StartUpload(t.Context(), w, "", "")
@@ -280,7 +282,7 @@ func TestDeleteBucketWhileCompleting(t *testing.T) {
 	for err == nil { // until the bucket is gone
 		_, err = s.Bucket("bucket")
 	}
-	s.keepBucket("bucket")()
+	s.pinBucket("bucket")()
 	unlock()
 	if err := <-deleted; err != nil {
 		t.Error(err)
@@ -303,13 +305,13 @@ func TestLateWrite(t *testing.T) {
 	}
 	s.faults.Reset()
 	s.reopen(false)
-	w := &Write{Bucket: "bucket", Key: "key", Absent: true, Check: func(newest *index.Object) error {
+	w := &Write{Bucket: "bucket", Key: "key", IfAbsent: true, Check: func(newest *index.Object) error {
 		if newest != nil {
 			return upstream.ErrExists
 		}
 		return nil
 	}}
-	if err := s.Begin(t.Context(), w); err != nil {
+	if err := s.PrepareWrite(t.Context(), w); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := s.Put(t.Context(), w, content("new")); !errors.Is(err, upstream.ErrExists) {
@@ -326,7 +328,7 @@ func TestDeleteUnknownVersion(t *testing.T) {
 	s.bucket("bucket", "Enabled")
 	s.faults.Reset()
 	for _, id := range []string{"../../x", "1234", "0123456789abcdef0123456789abcdef"} {
-		if _, err := s.Delete(context.Background(), Deletion{Bucket: "bucket", Key: "key", ID: id}); err != nil {
+		if _, err := s.Delete(context.Background(), DeleteRequest{Bucket: "bucket", Key: "key", ID: id}); err != nil {
 			t.Errorf("%q: %v", id, err)
 		}
 	}

@@ -13,18 +13,18 @@ import (
 // SetHeaders replaces the headers of the object version v with change(oldHeaders). The callback must not modify its
 // argument. The version keeps its ID, its time and its place among the versions of its key.
 func (s *Store) SetHeaders(ctx context.Context, v *Version, change func(map[string]string) map[string]string) error {
-	return s.locked(ctx, v.at, func() error {
-		old, err := s.index.Version(v.at.bucket, v.at.key, v.Object.VersionID())
+	return s.locked(ctx, v.loc, func() error {
+		old, err := s.index.Version(v.loc.bucket, v.loc.key, v.Object.VersionID())
 		switch {
 		case err != nil:
 			return err
-		case old == nil || old.Marker:
+		case old == nil || old.DeleteMarker:
 			return ErrNoKey
 		case old.Lost:
 			return fmt.Errorf("the version is lost: %w", seal.ErrCorrupt)
 		}
 
-		// Another client may have replaced the version. [Store.Refresh] needs the one that was read.
+		// Another client may have replaced the version. [Store.Recheck] needs the one that was read.
 		v.Object = old
 		headers := change(old.Headers)
 		if maps.Equal(headers, old.Headers) {
@@ -41,32 +41,32 @@ func (s *Store) rewrite(ctx context.Context, v *Version, headers map[string]stri
 		return err
 	}
 
-	// The version keeps its Generation, but gets a new file. Stamp and Deleting describe the old file.
+	// The version keeps its Generation, but gets a new file. Fingerprint and Deleting describe the old file.
 	o := *v.Object
 	o.Headers = headers
-	o.Stamp = ""
+	o.Fingerprint = ""
 	o.Deleting = false
-	o.FileGeneration, err = s.index.Next()
+	o.FileGeneration, err = s.index.NextGeneration()
 	if err != nil {
 		return err
 	}
 
-	return s.writeVersion(ctx, v.at, v.Object, &o, parts, func(ctx context.Context) error {
-		err := s.copyFile(ctx, v, v.at, &o)
+	return s.writeVersion(ctx, v.loc, v.Object, &o, parts, func(ctx context.Context) error {
+		err := s.copyFile(ctx, v, v.loc, &o)
 		if !errors.Is(err, seal.ErrTooLarge) {
 			return err
 		}
-		return s.encryptAgain(ctx, v, &o, parts)
+		return s.reencrypt(ctx, v, &o, parts)
 	})
 }
 
-// encryptAgain downloads the content of v, re-encrypts it and uploads it as the backend file of o. It is the fallback
+// reencrypt downloads the content of v, re-encrypts it and uploads it as the backend file of o. It is the fallback
 // when o's attributes are too large for the metadata of a server-side copy.
-func (s *Store) encryptAgain(ctx context.Context, v *Version, o *index.Object, parts []seal.Part) error {
+func (s *Store) reencrypt(ctx context.Context, v *Version, o *index.Object, parts []seal.PartInfo) error {
 	content, err := s.Open(ctx, v, 0, o.Size)
 	if err != nil {
 		return err
 	}
 	defer content.Close()
-	return s.sendCopy(ctx, v.at, o, parts, content)
+	return s.sendCopy(ctx, v.loc, o, parts, content)
 }

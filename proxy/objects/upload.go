@@ -15,25 +15,25 @@ import (
 )
 
 const (
-	// uploadAge is the age at which an abandoned upload is removed.
-	uploadAge = 7 * 24 * time.Hour
+	// maxUploadAge is the age at which an abandoned upload is removed.
+	maxUploadAge = 7 * 24 * time.Hour
 
-	// sweepAge is the age at which an upload unknown to the index is removed. The extra day allows for clock skew.
-	sweepAge = uploadAge + 24*time.Hour
+	// orphanUploadAge is the age at which an upload unknown to the index is removed. The extra day allows for clock skew.
+	orphanUploadAge = maxUploadAge + 24*time.Hour
 )
 
 // newUploadID returns an ID that sorts by time, so that a key's uploads are listed in the order they started. Its
 // suffix is taken from the object ID, so that the object can be found if the client repeats the completion request.
 func newUploadID(now time.Time, object seal.ObjectID) string {
-	return fmt.Sprintf("%016x", now.UnixNano()) + uploadEnding(object)
+	return fmt.Sprintf("%016x", now.UnixNano()) + uploadIDSuffix(object)
 }
 
-// uploadEnding returns the upload ID suffix for an object; see newUploadID.
-func uploadEnding(object seal.ObjectID) string { return hex.EncodeToString(object[:8]) }
+// uploadIDSuffix returns the upload ID suffix for an object; see newUploadID.
+func uploadIDSuffix(object seal.ObjectID) string { return hex.EncodeToString(object[:8]) }
 
 // StartUpload starts a multipart upload. The algorithm and type of the object's checksum may be "".
 func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind string) (*index.Upload, error) {
-	at, err := s.locate(w.Bucket, w.Key, w.version)
+	loc, err := s.locate(w.Bucket, w.Key, w.version)
 	if err != nil {
 		return nil, err
 	}
@@ -46,18 +46,18 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	o.ID = key.ID()
 	o.Header = key.Header()
 	o.Version = w.version
-	o.FileGeneration, err = s.index.Next()
+	o.FileGeneration, err = s.index.NextGeneration()
 	if err != nil {
 		return nil, err
 	}
 
 	// The envelope is sent now, because the backend does not allow a change later.
-	options, err := s.putOptions(at, o, attributesInFooter)
+	options, err := s.putOptions(loc, o, attributesInFooter)
 	if err != nil {
 		return nil, err
 	}
 
-	release := s.keepBucket(w.Bucket)
+	release := s.pinBucket(w.Bucket)
 	defer release()
 	if _, err := s.index.Bucket(w.Bucket); err != nil {
 		return nil, err
@@ -67,12 +67,12 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	u := &index.Upload{
 		ID: newUploadID(now, o.ID), Started: now.UnixNano(), Object: *o, Algorithm: algorithm, Type: kind,
 	}
-	u.BackendID, err = s.backend.StartMultipart(ctx, at.file(o.FileGeneration), options)
+	u.BackendID, err = s.backend.StartMultipart(ctx, loc.file(o.FileGeneration), options)
 	if err != nil {
 		return nil, err
 	}
 
-	c := s.index.Change()
+	c := s.index.NewBatch()
 	c.PutUpload(w.Bucket, w.Key, u)
 	return u, c.Commit()
 }
@@ -89,7 +89,7 @@ func (s *Store) Upload(bucket, key, id string) (*index.Upload, error) {
 }
 
 // UploadedParts returns the acknowledged parts of an upload.
-func (s *Store) UploadedParts(u *index.Upload) ([]index.Part, error) {
+func (s *Store) UploadedParts(u *index.Upload) ([]index.UploadedPart, error) {
 	return s.index.UploadedParts(u.ID)
 }
 
@@ -119,11 +119,11 @@ func (s *Store) AbortUpload(ctx context.Context, bucket, key, id string) error {
 
 // endUpload aborts an upload in the backend, then removes its rows and files. The caller must hold its lock.
 func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Upload) error {
-	at, err := s.locate(bucket, key, u.Object.Version)
+	loc, err := s.locate(bucket, key, u.Object.Version)
 	if err != nil {
 		return err
 	}
-	if err := s.backend.AbortMultipart(ctx, at.file(u.Object.FileGeneration), u.BackendID); err != nil {
+	if err := s.backend.AbortMultipart(ctx, loc.file(u.Object.FileGeneration), u.BackendID); err != nil {
 		return err
 	}
 
@@ -131,7 +131,7 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 	if err != nil {
 		return err
 	}
-	c := s.index.Change()
+	c := s.index.NewBatch()
 	c.DropUpload(bucket, key, u.ID, parts)
 	if err := c.Commit(); err != nil {
 		return err
@@ -154,30 +154,30 @@ func (s *Store) endUploads(ctx context.Context, match func(bucket string, u *ind
 	})
 }
 
-// expireUploads removes the unfinished uploads that are older than uploadAge.
+// expireUploads removes the unfinished uploads that are older than maxUploadAge.
 func (s *Store) expireUploads(ctx context.Context) error {
 	return s.endUploads(ctx, func(_ string, u *index.Upload) bool {
-		return time.Since(time.Unix(0, u.Started)) >= uploadAge
+		return time.Since(time.Unix(0, u.Started)) >= maxUploadAge
 	})
 }
 
 // sweepUploads aborts orphaned multipart uploads in the backend, such as those left by a crash. Any upload older than
-// sweepAge is an orphan, because tracked uploads expire sooner. MinIO does not list orphans, but removes them itself
-// after a day.
+// orphanUploadAge is an orphan, because tracked uploads expire sooner. MinIO does not list orphans, but removes them
+// itself after a day.
 func (s *Store) sweepUploads(ctx context.Context) error {
 	return s.backend.ListMultipart(ctx, s.prefix(), func(u upstream.Upload) error {
-		if time.Since(u.Started) < sweepAge {
+		if time.Since(u.Started) < orphanUploadAge {
 			return nil
 		}
 		return s.backend.AbortMultipart(ctx, u.Name, u.ID)
 	})
 }
 
-func (s *Store) spoolDir() string { return spoolOf(s.dir, s.keys.RepositoryID()) }
+func (s *Store) spoolDir() string { return spoolPath(s.dir, s.keys.RepositoryID()) }
 
-// spoolOf returns the directory, below the state directory dir, in which the store with the given ID keeps multipart
+// spoolPath returns the directory, below the state directory dir, in which the store with the given ID keeps multipart
 // parts that cannot be uploaded yet.
-func spoolOf(dir string, id seal.ID) string { return filepath.Join(dir, "spool", id.String()) }
+func spoolPath(dir string, id seal.ID) string { return filepath.Join(dir, "spool", id.String()) }
 
 // cleanSpool removes orphaned spool files left by a crash or a failed removal. It runs before the first upload.
 func (s *Store) cleanSpool() error {
@@ -197,17 +197,17 @@ func (s *Store) cleanSpool() error {
 	if err != nil {
 		return fmt.Errorf("reading the spool: %w", err)
 	}
-	var parts []index.Part
+	var parts []index.UploadedPart
 	for _, f := range files {
 		if !known[f.Name()] {
-			parts = append(parts, index.Part{Spool: f.Name()})
+			parts = append(parts, index.UploadedPart{Spool: f.Name()})
 		}
 	}
 	return s.removeSpool(parts)
 }
 
 // removeSpool deletes the files of those parts that are in the spool.
-func (s *Store) removeSpool(parts []index.Part) error {
+func (s *Store) removeSpool(parts []index.UploadedPart) error {
 	for _, part := range parts {
 		if part.Spool == "" {
 			continue

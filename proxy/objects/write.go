@@ -25,28 +25,28 @@ type backendChange func(context.Context) error
 // to the backend, and updates the index. A write without a version ID overwrites the previous such write (S3's "null"
 // version).
 func (s *Store) replace(
-	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do backendChange,
+	ctx context.Context, w *Write, loc location, o *index.Object, parts []seal.PartInfo, do backendChange,
 ) error {
-	release := s.keepBucket(w.Bucket)
+	release := s.pinBucket(w.Bucket)
 	defer release()
-	return s.locked(ctx, at, func() error { return s.replaceLocked(ctx, w, at, o, parts, do) })
+	return s.locked(ctx, loc, func() error { return s.replaceLocked(ctx, w, loc, o, parts, do) })
 }
 
-// replaceLocked is like replace. The caller has called keepBucket, and holds the lock of the key.
+// replaceLocked is like replace. The caller has called pinBucket, and holds the lock of the key.
 func (s *Store) replaceLocked(
-	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do backendChange,
+	ctx context.Context, w *Write, loc location, o *index.Object, parts []seal.PartInfo, do backendChange,
 ) error {
 	bucket, err := s.index.Bucket(w.Bucket)
 	if err != nil {
 		return err
 	}
-	if err := s.resolve(ctx, at); err != nil {
+	if err := s.resolve(ctx, loc); err != nil {
 		return err
 	}
 
 	// Until a comparison is complete, the backend may have an object that the index lacks. The check must see it.
-	if w.Absent && !s.compared.Load() {
-		if err := s.reconcileListed(ctx, at); err != nil {
+	if w.IfAbsent && !s.compared.Load() {
+		if err := s.reconcileListed(ctx, loc); err != nil {
 			return err
 		}
 	}
@@ -55,26 +55,26 @@ func (s *Store) replaceLocked(
 	if err != nil {
 		return err
 	}
-	old, err := s.replacedVersion(at, newest)
+	old, err := s.replacedVersion(loc, newest)
 	if err != nil {
 		return err
 	}
 
 	// Versioning was enabled after this write started, so it must no longer overwrite the null version.
-	replacesNullVersion := old != nil && at.version == ""
+	replacesNullVersion := old != nil && loc.version == ""
 	if replacesNullVersion && bucket.Versioning == "Enabled" {
-		return ErrVersioning
+		return ErrVersioningEnabled
 	}
 
 	// Assign the version its place in the write order. The file gets the same generation, unless it is already being
 	// uploaded under an earlier one.
-	o.Version = at.version
-	o.Generation, err = s.index.Next()
+	o.Version = loc.version
+	o.Generation, err = s.index.NextGeneration()
 	if err != nil {
 		return err
 	}
 	o.FileGeneration = cmp.Or(o.FileGeneration, o.Generation)
-	return s.writeVersion(ctx, at, old, o, parts, do)
+	return s.writeVersion(ctx, loc, old, o, parts, do)
 }
 
 // checkWrite runs w.Check on the key's newest version, which it also returns and which may be nil.
@@ -88,12 +88,12 @@ func (s *Store) checkWrite(w *Write) (newest *index.Object, err error) {
 
 // replacedVersion returns the object version that would be overwritten by writing to the given location, or nil if
 // there is none. The caller passes the key's newest version, or nil if the key has no versions.
-func (s *Store) replacedVersion(at location, newest *index.Object) (*index.Object, error) {
+func (s *Store) replacedVersion(loc location, newest *index.Object) (*index.Object, error) {
 	switch {
-	case newest == nil, newest.Version == at.version:
+	case newest == nil, newest.Version == loc.version:
 		return newest, nil
-	case at.version == "":
-		return s.index.Version(at.bucket, at.key, index.NullVersion)
+	case loc.version == "":
+		return s.index.Version(loc.bucket, loc.key, index.NullVersion)
 	default:
 		// A version with a new id replaces nothing.
 		return nil, nil
@@ -103,7 +103,7 @@ func (s *Store) replacedVersion(at location, newest *index.Object) (*index.Objec
 // writeVersion stores the object version o, replacing the old version if there is one. It runs the callback to create
 // the new backend file, updates the index, and deletes the previous file. The caller must hold the key's lock and
 // have called [Store.resolve].
-func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Object, parts []seal.Part,
+func (s *Store) writeVersion(ctx context.Context, loc location, old, o *index.Object, parts []seal.PartInfo,
 	do backendChange) error {
 	// Collect the generations of the files that are deleted after the write.
 	var replaced []uint64
@@ -112,7 +112,7 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 	}
 	if old != nil && old.Lost {
 		// The backend may have an older file instead.
-		listed, err := s.listFiles(ctx, at)
+		listed, err := s.listFiles(ctx, loc)
 		if err != nil {
 			return err
 		}
@@ -123,13 +123,13 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 	// it.
 	replaced = slices.DeleteFunc(replaced, func(file uint64) bool { return file == o.FileGeneration })
 
-	updateIndex := func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, o, parts) }
-	if err := s.write(ctx, at, o.FileGeneration, do, updateIndex); err != nil {
+	updateIndex := func(c *index.Batch) { c.ReplaceObject(loc.bucket, loc.key, old, o, parts) }
+	if err := s.write(ctx, loc, o.FileGeneration, do, updateIndex); err != nil {
 		return err
 	}
 
-	// The write succeeded, so leave a failed deletion for Tidy to retry.
-	_ = s.deleteFiles(ctx, at, replaced)
+	// The write succeeded, so leave a failed deletion for Maintain to retry.
+	_ = s.deleteFiles(ctx, loc, replaced)
 	return nil
 }
 
@@ -143,7 +143,7 @@ const noNewFile = 0
 // The generation is the new file's sequence number, or noNewFile for a deletion. The caller must hold the key's lock
 // and have called [Store.resolve].
 func (s *Store) write(
-	ctx context.Context, at location, generation uint64, do backendChange, updateIndex func(*index.Change),
+	ctx context.Context, loc location, generation uint64, do backendChange, updateIndex func(*index.Batch),
 ) error {
 	// Only the endpoint of the current epoch may write.
 	if err := s.CheckEpoch(ctx); err != nil {
@@ -151,79 +151,79 @@ func (s *Store) write(
 	}
 
 	// After a crash, the intent makes the store ask the backend for the result.
-	intent := index.Intent{Name: at.Name(), File: generation}
-	if err := s.index.Begin(intent); err != nil {
+	intent := index.Intent{Name: loc.Name(), FileGeneration: generation}
+	if err := s.index.LogIntent(intent); err != nil {
 		return err
 	}
 
 	if err := s.inEpoch(ctx, do); err != nil {
-		s.resolveFailed(ctx, at, intent)
+		s.resolveFailed(ctx, loc, intent)
 		return err
 	}
 
 	// If another endpoint has taken over during a long write, its index may lack this object.
 	if err := s.CheckEpoch(ctx); err != nil {
-		s.resolveFailed(ctx, at, intent)
+		s.resolveFailed(ctx, loc, intent)
 		return err
 	}
 
-	c := s.index.Change()
+	c := s.index.NewBatch()
 	updateIndex(c)
-	c.Resolve(at.Name())
+	c.Resolve(loc.Name())
 	return c.Commit()
 }
 
 // resolveFailed marks a failed write as unresolved and checks whether it reached the backend anyway. It tries for up
 // to resolveTimeout, even if the client has disconnected.
-func (s *Store) resolveFailed(ctx context.Context, at location, intent index.Intent) {
+func (s *Store) resolveFailed(ctx context.Context, loc location, intent index.Intent) {
 	s.index.MarkUnresolved(intent)
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
 	defer cancel()
 
 	// If this fails, the write is resolved before the name is used again.
-	_ = s.resolve(ctx, at)
+	_ = s.resolve(ctx, loc)
 }
 
 // resolve brings the index entry of an object version or bucket up to date before it is used. If a write was
 // interrupted, resolve asks the backend whether the write took effect. It also indexes any damaged, previously
 // unidentifiable files that belong to the object key. The caller must hold the lock of the key or bucket.
-func (s *Store) resolve(ctx context.Context, at location) error {
-	if err := s.resolveNameless(ctx, at); err != nil {
+func (s *Store) resolve(ctx context.Context, loc location) error {
+	if err := s.resolveUnidentified(ctx, loc); err != nil {
 		return err
 	}
-	intent, ok := s.index.Unresolved(at.Name())
+	intent, ok := s.index.Unresolved(loc.Name())
 	if !ok {
 		return nil
 	}
 
-	isDeletion := intent.File == noNewFile
+	isDeletion := intent.FileGeneration == noNewFile
 	var files []file
 	if !isDeletion {
-		files = []file{{generation: intent.File}}
+		files = []file{{generation: intent.FileGeneration}}
 
 		// If the file is missing now, it may still arrive.
-		s.strays.add(at, intent.File)
+		s.strays.add(loc, intent.FileGeneration)
 	}
-	if err := s.reconcile(ctx, at, files, reconcileOptions{triedToDelete: isDeletion}); err != nil {
+	if err := s.reconcile(ctx, loc, files, reconcileOptions{triedToDelete: isDeletion}); err != nil {
 		return fmt.Errorf("resolving an unfinished write: %w", err)
 	}
 
-	c := s.index.Change()
-	c.Resolve(at.Name())
+	c := s.index.NewBatch()
+	c.Resolve(loc.Name())
 	return c.Commit()
 }
 
 // locked calls do while holding the lock of the location's object key or bucket. If an earlier write to the location
 // was interrupted, locked first updates the index with the outcome of that write.
-func (s *Store) locked(ctx context.Context, at location, do func() error) error {
-	unlock, err := s.lockKey(ctx, at.bucket, at.key)
+func (s *Store) locked(ctx context.Context, loc location, do func() error) error {
+	unlock, err := s.lockKey(ctx, loc.bucket, loc.key)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 
-	if err := s.resolve(ctx, at); err != nil {
+	if err := s.resolve(ctx, loc); err != nil {
 		return err
 	}
 	return do()
@@ -232,11 +232,11 @@ func (s *Store) locked(ctx context.Context, at location, do func() error) error 
 // resolveKey updates the index with the outcome of any interrupted writes to an object key, or to the bucket's
 // settings if key is empty. Usually there are no such writes.
 func (s *Store) resolveKey(ctx context.Context, bucket, key string) error {
-	nameless, err := s.namelessOf(bucket, key)
+	unidentified, err := s.unidentifiedOf(bucket, key)
 	if err != nil {
 		return err
 	}
-	if len(nameless) > 0 {
+	if len(unidentified) > 0 {
 		if err := s.resolveName(ctx, index.Name{Bucket: bucket, Key: key}); err != nil {
 			return err
 		}
@@ -275,11 +275,11 @@ func (s *Store) resolveMatching(ctx context.Context, match func(index.Name) bool
 
 // resolveName locks a name and determines the outcome of any unfinished write to it; see [Store.resolve].
 func (s *Store) resolveName(ctx context.Context, name index.Name) error {
-	at, err := s.locate(name.Bucket, name.Key, name.Version)
+	loc, err := s.locate(name.Bucket, name.Key, name.Version)
 	if err != nil {
 		return err
 	}
 
 	// locked resolves the location, so nothing else is left to do.
-	return s.locked(ctx, at, func() error { return nil })
+	return s.locked(ctx, loc, func() error { return nil })
 }

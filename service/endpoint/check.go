@@ -26,17 +26,17 @@ func (runner *Runner) Check(ctx context.Context, q CheckRequest) (Damage, error)
 	if err != nil {
 		return Damage{}, err
 	}
-	var read objects.Selection
+	var read objects.Subset
 	if q.Read {
 		read = objects.All
 	}
 
 	damage, err := e.Check(ctx, read, q.GiveUp)
-	answer := Damage{Foreign: damage.Foreign}
+	result := Damage{Foreign: damage.Foreign}
 	for _, name := range damage.Lost {
-		answer.Lost = append(answer.Lost, name.String())
+		result.Lost = append(result.Lost, name.String())
 	}
-	return answer, err
+	return result, err
 }
 
 // endpointAt returns the running endpoint if it uses the named target, and nil otherwise.
@@ -47,7 +47,7 @@ func (runner *Runner) endpointAt(target string) *instance {
 	return nil
 }
 
-// Size implements [machine.Objects]. It returns the bytes of all S3 objects at a target, or 0 if the endpoint of this
+// Size implements [machine.EndpointObjects]. It returns the bytes of all S3 objects at a target, or 0 if the endpoint of this
 // machine does not use the target.
 func (runner *Runner) Size(ctx context.Context, target string) (int64, error) {
 	e := runner.endpointAt(target)
@@ -56,7 +56,7 @@ func (runner *Runner) Size(ctx context.Context, target string) (int64, error) {
 	}
 
 	read, err := e.measure(ctx, objects.All)
-	if errors.Is(err, objects.ErrEpoch) {
+	if errors.Is(err, objects.ErrEpochEnded) {
 		// Leave the check to the machine that owns the objects.
 		return 0, nil
 	}
@@ -64,13 +64,13 @@ func (runner *Runner) Size(ctx context.Context, target string) (int64, error) {
 }
 
 // Read reads and verifies the selected S3 objects on a target, for the periodic integrity check. It implements
-// [machine.Objects].
+// [machine.EndpointObjects].
 func (runner *Runner) Read(
 	ctx context.Context, target string, selects func(uint32) bool,
-) (machine.ObjectsRead, error) {
+) (machine.ObjectCheckResult, error) {
 	e := runner.endpointAt(target)
 	if e == nil {
-		return machine.ObjectsRead{}, errors.New("the endpoint has stopped")
+		return machine.ObjectCheckResult{}, errors.New("the endpoint has stopped")
 	}
 	read, err := e.measure(ctx, selects)
 	if err != nil {
@@ -84,7 +84,7 @@ func (runner *Runner) Read(
 }
 
 // measure counts the selected versions and their bytes.
-func (e *instance) measure(ctx context.Context, selects objects.Selection) (read machine.ObjectsRead, err error) {
+func (e *instance) measure(ctx context.Context, selects objects.Subset) (read machine.ObjectCheckResult, err error) {
 	err = e.WithStore(ctx, func(_ context.Context, s *objects.Store) (err error) {
 		read.Versions, read.Bytes, err = s.Size(selects)
 		return err

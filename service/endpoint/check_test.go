@@ -26,7 +26,7 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 	const secretKey = "a-long-enough-secret"
 	secretFile := filepath.Join(t.TempDir(), "secret")
 	testfiles.Must(t, os.WriteFile(secretFile, []byte(secretKey), 0o600))
-	place := newPlace(t)
+	place := newSharedTarget(t)
 	m := place.target(t, "anna", "[s3]", "listen = '127.0.0.1:1'",
 		"[[s3.key]]", "access_key = 'anna'", fmt.Sprintf("secret_file = %q", secretFile)).Machine
 	testfiles.Must(t, m.Targets()[0].BackupKeys().Sync(t.Context()))
@@ -65,8 +65,8 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 	m.Settings.Maintenance = config.Maintenance{Check: config.Interval(7 * 24 * time.Hour), Download: objects * size / 50}
 	var result daemontest.Result
 	var checks int
-	for covered := uint64(0); covered < maintenance.WholeWidth; covered += uint64(result.Part.Width) {
-		result, err = daemontest.RunTask(t.Context(), m, "check", "target", maintenance.Part{From: result.Part.End()})
+	for covered := uint64(0); covered < maintenance.FullWidth; covered += uint64(result.Subset.Width) {
+		result, err = daemontest.RunTask(t.Context(), m, "check", "target", maintenance.Subset{From: result.Subset.End()})
 		testfiles.Must(t, err)
 		checks++
 	}

@@ -24,30 +24,30 @@ import (
 	"coffer/upstream"
 )
 
-// unusedGrace is how long the target may be unreachable before that is reported as a problem, provided that no client
+// idleOutageGrace is how long the target may be offline before that is reported as a problem, provided that no client
 // request fails. Laptops are often offline.
-const unusedGrace = time.Hour
+const idleOutageGrace = time.Hour
 
 // health summarizes the results of an endpoint's recent requests. It stays current even without clients, because the
 // endpoint rereads its ownership claim from the target every minute.
 type health struct {
 	mu sync.Mutex
 
-	tried     bool  // the endpoint has tried to open its port
+	portTried bool  // the endpoint has tried to open its port
 	portError error // the result of the last try
 
-	answered      bool      // the target has answered at least once
+	targetSeen    bool      // the target has been online at least once
 	lastWrite     time.Time // the last successful write by a client
 	failure       error     // nil: the endpoint works
 	requestFailed bool      // the failure was returned to a client
 	needsWrite    bool      // only a write can show that the failure is over, for example on a full disk
 }
 
-// notePort records an attempt to open the port.
-func (h *health) notePort(err error) {
+// recordPort records an attempt to open the port.
+func (h *health) recordPort(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.tried = true
+	h.portTried = true
 	h.portError = err
 }
 
@@ -55,12 +55,12 @@ func (h *health) notePort(err error) {
 func (h *health) port() (tried bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.tried, h.portError
+	return h.portTried, h.portError
 }
 
-// noteRequest updates the endpoint's health with the result of a client's request. Some failures, such as a full disk,
+// recordRequest updates the endpoint's health with the result of a client's request. Some failures, such as a full disk,
 // affect only writes. Those stay recorded until a write succeeds.
-func (h *health) noteRequest(r proxy.Result) {
+func (h *health) recordRequest(r proxy.Result) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -76,9 +76,9 @@ func (h *health) noteRequest(r proxy.Result) {
 	h.succeed(r.Write)
 }
 
-// noteOwn updates the endpoint's health with the result of an internal request, such as a self-test. An internal error
+// recordInternal updates the endpoint's health with the result of an internal request, such as a self-test. An internal error
 // never replaces the recorded error of a client's request.
-func (h *health) noteOwn(r proxy.Result) {
+func (h *health) recordInternal(r proxy.Result) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -93,7 +93,7 @@ func (h *health) noteOwn(r proxy.Result) {
 // succeed records a successful read or write and clears the recorded failure. A read does not clear a failure that
 // affects only writes, such as a full disk. The caller must hold h.mu.
 func (h *health) succeed(write bool) {
-	h.answered = true
+	h.targetSeen = true
 	if write || !h.needsWrite {
 		h.failure = nil
 		h.requestFailed = false
@@ -102,10 +102,10 @@ func (h *health) succeed(write bool) {
 }
 
 // isOutage reports whether err means that the endpoint can neither read nor write now.
-func isOutage(err error) bool { return isUnreachable(err) || errors.Is(err, objects.ErrEpoch) }
+func isOutage(err error) bool { return isOffline(err) || errors.Is(err, objects.ErrEpochEnded) }
 
-// isUnreachable reports whether err means that the target is offline or unplugged.
-func isUnreachable(err error) bool {
+// isOffline reports whether err means that the target is offline or unplugged.
+func isOffline(err error) bool {
 	return errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
 }
 
@@ -122,7 +122,7 @@ func (h *health) status(t *machine.Target) daemon.EndpointHealth {
 	case h.failure != nil:
 		s.State = daemon.EndpointFailing
 		s.Error, _ = explainFailure(t, h.failure)
-	case !h.tried || !h.answered:
+	case !h.portTried || !h.targetSeen:
 		s.State = daemon.EndpointStarting
 	}
 	return s
@@ -138,10 +138,10 @@ func (h *health) problems(t *machine.Target) problem.List {
 
 	const general = "the S3 endpoint is not working"
 	reason, remedy := explainFailure(t, h.failure)
-	p := problem.Problem{Kind: problem.Endpoint, General: general, Text: human.Sentence(general + ": " + reason)}
+	p := problem.Problem{Kind: problem.Endpoint, Anonymized: general, Text: human.Sentence(general + ": " + reason)}
 	p.Hint = remedy.Do("Test it", action.EnableEndpoint)
 	if !h.requestFailed {
-		p.Timing = problem.Timing{Transient: true, After: unusedGrace}
+		p.Timing = problem.Timing{Transient: true, After: idleOutageGrace}
 	}
 	return problem.List{p}
 }
@@ -152,29 +152,29 @@ func explainFailure(t *machine.Target, err error) (reason string, remedy advice.
 	err = t.Explain(err)
 	remedy = errhint.Of(err)
 	switch {
-	case errors.Is(err, objects.ErrEpoch):
-		return "another machine's endpoint uses its target", nil
+	case errors.Is(err, objects.ErrEpochEnded):
+		return "another computer's endpoint uses its target", nil
 	case errors.Is(err, machine.ErrOtherTarget):
 		return fmt.Sprintf("a different target is at the address of %q", t.Name), nil
 	case errors.Is(err, disk.ErrNotMounted):
 		return fmt.Sprintf("the disk or folder of %q is missing", t.Name), remedy.Or(advice.Say("Connect it."))
-	case isUnreachable(err):
-		return fmt.Sprintf("%q is not responding", t.Name), remedy
+	case isOffline(err):
+		return fmt.Sprintf("%q is offline", t.Name), remedy
 	case errors.Is(err, upstream.ErrFull):
 		return fmt.Sprintf("%q is full", t.Name), advice.Say("Free some space there.")
 	case errors.Is(err, objects.ErrStateFull), errors.Is(err, syscall.ENOSPC):
-		return "this machine's disk is full", advice.Say("Free space on the disk with " + t.Machine.Settings.StateDir)
+		return "this computer's disk is full", advice.Say("Free space on the disk with " + t.Machine.Settings.StateDir)
 	}
 	return err.Error(), remedy
 }
 
 // Health describes the endpoint. It returns nil if the endpoint is off.
-func (runner *Runner) Health(settings *config.User) *daemon.EndpointHealth {
+func (runner *Runner) Health(settings *config.Settings) *daemon.EndpointHealth {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 
 	switch {
-	case runner.active == nil && runner.fault == nil:
+	case runner.active == nil && runner.settingsErr == nil:
 		return nil
 	case runner.active == nil:
 		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings are invalid"}
@@ -194,7 +194,7 @@ func (runner *Runner) Test(ctx context.Context) error {
 	}
 
 	err = machine.ProbeObjects(ctx, e.target)
-	e.health.noteOwn(proxy.Result{Write: true, Err: err})
+	e.health.recordInternal(proxy.Result{Write: true, Err: err})
 	if err != nil {
 		return err
 	}
@@ -210,10 +210,10 @@ func (runner *Runner) Test(ctx context.Context) error {
 func (runner *Runner) listening(ctx context.Context) (*instance, error) {
 	for {
 		runner.mu.Lock()
-		fault := runner.fault
+		settingsErr := runner.settingsErr
 		runner.mu.Unlock()
-		if fault != nil {
-			return nil, fault
+		if settingsErr != nil {
+			return nil, settingsErr
 		}
 
 		e, err := runner.current()

@@ -16,7 +16,7 @@ import (
 func TestEndpointHealth(t *testing.T) {
 	target := &machine.Target{Target: config.Target{Name: "cloud", URL: "https://s3.example.org/bucket"}}
 	h := new(health)
-	h.notePort(nil)
+	h.recordPort(nil)
 
 	for _, step := range []struct {
 		what    string
@@ -25,15 +25,15 @@ func TestEndpointHealth(t *testing.T) {
 		want    string
 		refused bool // the problem is shown at once
 	}{
-		{"a cancelled look", h.noteOwn, proxy.Result{Err: context.Canceled}, "is starting", false},
-		{"the first look", h.noteOwn, proxy.Result{}, "works", false},
-		{"a look while offline", h.noteOwn, proxy.Result{Err: upstream.ErrUnavailable}, "is not responding", false},
-		{"a write while offline", h.noteRequest, proxy.Result{Write: true, Err: upstream.ErrUnavailable}, "responding", true},
-		{"a look while online", h.noteOwn, proxy.Result{}, "works", false},
-		{"a write to a full target", h.noteRequest, proxy.Result{Write: true, Err: upstream.ErrFull}, "is full", true},
-		{"a look at a full target", h.noteOwn, proxy.Result{}, "is full", true},
-		{"a read from a full target", h.noteRequest, proxy.Result{}, "is full", true},
-		{"a write with room", h.noteRequest, proxy.Result{Write: true}, "works, last write", false},
+		{"a cancelled look", h.recordInternal, proxy.Result{Err: context.Canceled}, "is starting", false},
+		{"the first look", h.recordInternal, proxy.Result{}, "works", false},
+		{"a look while offline", h.recordInternal, proxy.Result{Err: upstream.ErrUnavailable}, "is offline", false},
+		{"a write while offline", h.recordRequest, proxy.Result{Write: true, Err: upstream.ErrUnavailable}, "offline", true},
+		{"a look while online", h.recordInternal, proxy.Result{}, "works", false},
+		{"a write to a full target", h.recordRequest, proxy.Result{Write: true, Err: upstream.ErrFull}, "is full", true},
+		{"a look at a full target", h.recordInternal, proxy.Result{}, "is full", true},
+		{"a read from a full target", h.recordRequest, proxy.Result{}, "is full", true},
+		{"a write with room", h.recordRequest, proxy.Result{Write: true}, "works, last write", false},
 	} {
 		step.note(step.result)
 		status, problems := h.status(target), h.problems(target)

@@ -18,8 +18,8 @@ func ResolveKeys(ctx context.Context, t *machine.Target) (*seal.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.State().Endpoint != none {
-		return KnownKeys(t)
+	if t.State().EndpointRepo != zeroID {
+		return CachedKeys(t)
 	}
 
 	claimed, err := claimedRepository(ctx, t, id)
@@ -27,10 +27,10 @@ func ResolveKeys(ctx context.Context, t *machine.Target) (*seal.Keys, error) {
 		return nil, err
 	}
 	used := cmp.Or(claimed, t.BackupKeys().NewestRepository())
-	if err := t.Update(func(s *machine.State) { s.Endpoint = cmp.Or(s.Endpoint, used) }); err != nil {
+	if err := t.Update(func(s *machine.State) { s.EndpointRepo = cmp.Or(s.EndpointRepo, used) }); err != nil {
 		return nil, err
 	}
-	return KnownKeys(t)
+	return CachedKeys(t)
 }
 
 // WasUsed reports whether an S3 endpoint with one of this machine's keys has used the target.
@@ -40,7 +40,7 @@ func WasUsed(ctx context.Context, t *machine.Target) (bool, error) {
 		return false, err
 	}
 	claimed, err := claimedRepository(ctx, t, id)
-	return claimed != none, err
+	return claimed != zeroID, err
 }
 
 // claimedRepository finds the repository that holds the S3 objects on t, given t's ID. It returns the zero ID if there
@@ -54,11 +54,11 @@ func claimedRepository(ctx context.Context, t *machine.Target, id seal.ID) (seal
 	for _, key := range t.Machine.Ring.State().Own {
 		c := claimsOf(t, key.Repository(id))
 		if err := c.get(ctx); err != nil {
-			return none, err
+			return zeroID, err
 		}
 		// get sets IfAbsent if the target has no claim for this key.
 		hasClaim := !c.ifUnchanged.IfAbsent
-		if hasClaim && c.stored.From == none {
+		if hasClaim && c.stored.From == zeroID {
 			return c.keys.RepositoryID(), nil
 		}
 		if !hasClaim {
@@ -70,29 +70,29 @@ func claimedRepository(ctx context.Context, t *machine.Target, id seal.ID) (seal
 	for _, repository := range unclaimed {
 		found, err := hasObjects(ctx, t, repository)
 		if err != nil {
-			return none, err
+			return zeroID, err
 		}
 		if found {
 			return repository, nil
 		}
 	}
-	return none, nil
+	return zeroID, nil
 }
 
-// KnownKeys returns the keys that encrypt the S3 endpoint's objects on t, using only local state. It returns
+// CachedKeys returns the keys that encrypt the S3 endpoint's objects on t, using only local state. It returns
 // [upstream.ErrUnavailable] if the target would have to be queried; see [ResolveKeys].
-func KnownKeys(t *machine.Target) (*seal.Keys, error) {
-	if keys := t.BackupKeys().Of(t.State().Endpoint); keys != nil {
+func CachedKeys(t *machine.Target) (*seal.Keys, error) {
+	if keys := t.BackupKeys().ForRepository(t.State().EndpointRepo); keys != nil {
 		return keys, nil
 	}
 
 	// With only one key, there is no need to ask the target which one is in use.
-	if s, own := t.State(), t.Machine.Ring.State().Own; s.ID != none && s.Endpoint == none && len(own) == 1 {
+	if s, own := t.State(), t.Machine.Ring.State().Own; s.ID != zeroID && s.EndpointRepo == zeroID && len(own) == 1 {
 		keys := own[0].Repository(s.ID)
-		return keys, t.Update(func(s *machine.State) { s.Endpoint = keys.RepositoryID() })
+		return keys, t.Update(func(s *machine.State) { s.EndpointRepo = keys.RepositoryID() })
 	}
 	return nil, fmt.Errorf("%s has not responded yet: %w", t.Name, upstream.ErrUnavailable)
 }
 
-// none is the zero ID, meaning unknown.
-var none seal.ID
+// zeroID is the zero ID, meaning unknown.
+var zeroID seal.ID

@@ -32,7 +32,7 @@ func newestLocation(ctx context.Context, t *machine.Target) (machine.ObjectLocat
 }
 
 // errNoNewTarget means that the target of a [machine.ObjectLocation] was not found.
-var errNoNewTarget = errors.New("the new target of the S3 objects is not in the settings or is not responding")
+var errNoNewTarget = errors.New("the new target of the S3 objects is not in the settings or is offline")
 
 // targetOf returns the configured storage target that location refers to, and the keys that encrypt the S3 objects
 // there.
@@ -59,9 +59,9 @@ func targetOf(
 		return nil, nil, errhint.Do(errNoNewTarget, "Connect it, or add it", action.AddTarget.For("PLACE"))
 	}
 
-	keys := found.BackupKeys().Of(location.Repository)
+	keys := found.BackupKeys().ForRepository(location.Repository)
 	if keys == nil {
-		err := errhint.Reword(seal.ErrKey, "the S3 objects have a newer key than this machine")
+		err := errhint.Reword(seal.ErrKey, "the S3 objects have a newer key than this computer")
 		return nil, nil, errhint.Do(err, "Enter it here, too", action.EnterNewKey)
 	}
 	return found, keys, nil
@@ -83,12 +83,12 @@ func hasObjects(ctx context.Context, t *machine.Target, repository seal.ID) (boo
 	return upstream.HasAny(ctx, t.Backend(), upstream.ObjectsFolder(repository))
 }
 
-// keyChanged reports whether e's cached keys are stale because the S3 objects have been re-encrypted with another
+// keyChanged reports whether o's cached keys are stale because the S3 objects have been re-encrypted with another
 // backup key. If so, the caller needs a new Owner.
-func (e *Owner) keyChanged() bool {
-	keys := e.keys.Load()
-	used := e.target.State().Endpoint
-	return keys != nil && used != none && used != keys.RepositoryID()
+func (o *Owner) keyChanged() bool {
+	keys := o.keys.Load()
+	used := o.target.State().EndpointRepo
+	return keys != nil && used != zeroID && used != keys.RepositoryID()
 }
 
 // objectsRole classifies the S3 objects in a repository relative to a given endpoint.
@@ -101,11 +101,11 @@ const (
 )
 
 // roleOf tells live S3 objects from the leftovers of a move. It classifies the given repository on t as one of three
-// kinds: in use, a former location of e's objects, or an unfinished copy of them. The repository that e serves is
+// kinds: in use, a former location of o's objects, or an unfinished copy of them. The repository that o serves is
 // always in use.
-func (e *Owner) roleOf(ctx context.Context, t *machine.Target, repository seal.ID) (objectsRole, error) {
-	own, err := e.Keys()
-	keys := t.BackupKeys().Of(repository)
+func (o *Owner) roleOf(ctx context.Context, t *machine.Target, repository seal.ID) (objectsRole, error) {
+	own, err := o.Keys()
+	keys := t.BackupKeys().ForRepository(repository)
 	if err != nil || keys == nil || repository == own.RepositoryID() {
 		return objectsInUse, err
 	}
@@ -116,7 +116,7 @@ func (e *Owner) roleOf(ctx context.Context, t *machine.Target, repository seal.I
 		return objectsInUse, err
 	case hasMoved(t.Machine, repository, own.RepositoryID()):
 		return objectsMoved, nil
-	case c.known.From == own.RepositoryID():
+	case c.local.From == own.RepositoryID():
 		return objectsCopied, nil
 	}
 	return objectsInUse, nil
@@ -130,21 +130,21 @@ func hasMoved(m *machine.Machine, from, to seal.ID) bool {
 	for from != to && !seen[from] {
 		seen[from] = true
 
-		var known knownClaim
+		var local localClaim
 		raw, err := os.ReadFile(claimFile(m, from))
-		if err != nil || json.Unmarshal(raw, &known) != nil || !known.moved() {
+		if err != nil || json.Unmarshal(raw, &local) != nil || !local.moved() {
 			return false
 		}
-		from = known.Moved.Repository
+		from = local.Moved.Repository
 	}
 	return from == to
 }
 
-// refuseCopy keeps the S3 endpoint from serving an incomplete set of objects. It returns [ErrUnfinishedCopy] if the
+// refuseUnfinishedCopy keeps the S3 endpoint from serving an incomplete set of objects. It returns [ErrUnfinishedCopy] if the
 // repository holds objects from an unfinished move.
-func (c *claims) refuseCopy(ctx context.Context) error {
+func (c *claimState) refuseUnfinishedCopy(ctx context.Context) error {
 	repository := c.keys.RepositoryID()
-	if c.known.From == none || hasMoved(c.target.Machine, c.known.From, repository) {
+	if c.local.From == zeroID || hasMoved(c.target.Machine, c.local.From, repository) {
 		return nil
 	}
 
@@ -158,17 +158,17 @@ func (c *claims) refuseCopy(ctx context.Context) error {
 			Do("If that target is lost, use the copies", action.KeepEndpointHere))
 }
 
-// LeftAt returns the ID of a repository on t that holds leftovers from moving e's S3 objects, or the zero ID. A
+// FindLeftovers returns the ID of a repository on t that holds leftovers from moving o's S3 objects, or the zero ID. A
 // finished move leaves the originals behind, and an unfinished move leaves copies.
-func (e *Owner) LeftAt(ctx context.Context, t *machine.Target) (seal.ID, error) {
+func (o *Owner) FindLeftovers(ctx context.Context, t *machine.Target) (seal.ID, error) {
 	if _, err := t.ID(ctx); err != nil {
-		return none, err
+		return zeroID, err
 	}
 
 	for _, repository := range ownRepositories(t) {
-		role, err := e.roleOf(ctx, t, repository)
+		role, err := o.roleOf(ctx, t, repository)
 		if err != nil {
-			return none, err
+			return zeroID, err
 		}
 		if role == objectsInUse {
 			continue
@@ -176,20 +176,20 @@ func (e *Owner) LeftAt(ctx context.Context, t *machine.Target) (seal.ID, error) 
 
 		found, err := hasObjects(ctx, t, repository)
 		if err != nil {
-			return none, err
+			return zeroID, err
 		}
 		if found {
 			return repository, nil
 		}
 	}
-	return none, nil
+	return zeroID, nil
 }
 
-// beginMove prepares to move e's S3 objects to target t, where they will be encrypted with the given keys. It acquires
+// startMove prepares to move o's S3 objects to target t, where they will be encrypted with the given keys. It acquires
 // the right to write there, and returns the destination's Owner. The caller must have checked that the destination
 // holds no objects in use.
-func (e *Owner) beginMove(ctx context.Context, t *machine.Target, keys *seal.Keys) (*Owner, error) {
-	_, number, err := e.Epoch(ctx)
+func (o *Owner) startMove(ctx context.Context, t *machine.Target, keys *seal.Keys) (*Owner, error) {
+	_, number, err := o.Epoch(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -198,42 +198,42 @@ func (e *Owner) beginMove(ctx context.Context, t *machine.Target, keys *seal.Key
 		return nil, err
 	}
 
-	next := NewOwner(t, e.lockScope)
-	next.from = e.keys.Load().RepositoryID()
+	next := NewOwner(t, o.lockScope)
+	next.from = o.keys.Load().RepositoryID()
 	next.keys.Store(keys)
 
-	known := &c.known
+	local := &c.local
 	// Another machine's claim blocks the move, unless its objects have moved away or are copies of the same source.
-	if known.foreign() && !known.moved() && known.From != next.from {
+	if local.foreign() && !local.moved() && local.From != next.from {
 		return nil, c.otherEndpointError()
 	}
 
 	// If no earlier process can still write there, the new endpoint need not wait. See [Owner.Epoch].
-	if known.Number == 0 || known.Ended || known.moved() {
-		known.LockScope = next.lockScope
+	if local.Number == 0 || local.Ended || local.moved() {
+		local.LockScope = next.lockScope
 	}
 
 	// The copies keep their generations, so all later epochs need higher numbers than those of the source.
-	return next, c.take(ctx, claim{ID: rand.Text(), From: next.from, Number: number + 1})
+	return next, c.acquire(ctx, claim{ID: rand.Text(), From: next.from, Number: number + 1})
 }
 
 // commitMove makes a move of the S3 objects final, by leaving a forwarding address at their old location. The caller
 // must have verified the copies and stopped writing. The commit may take effect despite an error; call [Owner.Epoch] to
 // find out.
-func (e *Owner) commitMove(ctx context.Context, to machine.ObjectLocation) error {
-	if err := e.busy.Acquire(ctx, 1); err != nil {
+func (o *Owner) commitMove(ctx context.Context, to machine.ObjectLocation) error {
+	if err := o.sem.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer e.busy.Release(1)
+	defer o.sem.Release(1)
 
-	c, err := e.readClaims(ctx)
+	c, err := o.readClaims(ctx)
 	if err != nil {
 		return err
 	}
-	if c.known.ID != e.id {
+	if c.local.ID != o.id {
 		return c.otherEndpointError()
 	}
-	return c.take(ctx, claim{ID: e.id, Moved: to})
+	return c.acquire(ctx, claim{ID: o.id, Moved: to})
 }
 
 // followMove completes a move of the S3 objects away from t by recording their new location in the state and the
@@ -241,10 +241,10 @@ func (e *Owner) commitMove(ctx context.Context, to machine.ObjectLocation) error
 // crash.
 func followMove(ctx context.Context, t *machine.Target) (*machine.Target, error) {
 	c, err := readClaims(ctx, t)
-	if err != nil || !c.known.moved() {
+	if err != nil || !c.local.moved() {
 		return nil, err
 	}
-	next, keys, err := targetOf(ctx, t.Machine, c.known.Moved)
+	next, keys, err := targetOf(ctx, t.Machine, c.local.Moved)
 	if errors.Is(err, errNoNewTarget) {
 		hint := errhint.Of(err).Do("If it is lost, start over without its objects", action.KeepEndpointHere)
 		return nil, errhint.Advise(errNoNewTarget, hint)
@@ -254,7 +254,7 @@ func followMove(ctx context.Context, t *machine.Target) (*machine.Target, error)
 	}
 
 	// Publish the move before the new location accepts writes, so that a new machine cannot miss it.
-	if c.stored != c.known.claim {
+	if c.stored != c.local.claim {
 		if err := c.put(ctx); err != nil {
 			return nil, fmt.Errorf("%s: %w", t.Name, err)
 		}
@@ -262,12 +262,12 @@ func followMove(ctx context.Context, t *machine.Target) (*machine.Target, error)
 
 	err = t.Update(func(s *machine.State) {
 		s.MoveTo = machine.ObjectLocation{}
-		s.Leftover = c.keys.RepositoryID()
+		s.LeftoverRepo = c.keys.RepositoryID()
 	})
 	if err != nil {
 		return nil, err
 	}
-	if err := next.Update(func(s *machine.State) { s.Endpoint = keys.RepositoryID() }); err != nil {
+	if err := next.Update(func(s *machine.State) { s.EndpointRepo = keys.RepositoryID() }); err != nil {
 		return nil, err
 	}
 	if next.Name == t.Name {
@@ -299,9 +299,9 @@ func FollowMoves(ctx context.Context, m *machine.Machine) error {
 	return nil
 }
 
-// DropPlan discards the plan to move the S3 objects away from target t. It does not delete objects that were already
+// DropMovePlan discards the plan to move the S3 objects away from target t. It does not delete objects that were already
 // copied to the destination.
-func DropPlan(t *machine.Target) error {
+func DropMovePlan(t *machine.Target) error {
 	return t.Update(func(s *machine.State) { s.MoveTo = machine.ObjectLocation{} })
 }
 
@@ -310,13 +310,13 @@ func DropPlan(t *machine.Target) error {
 // only what is on t.
 func ForgetMove(ctx context.Context, t *machine.Target) error {
 	c, err := readClaims(ctx, t)
-	if err != nil || (!c.known.moved() && c.known.From == none) {
+	if err != nil || (!c.local.moved() && c.local.From == zeroID) {
 		return err
 	}
-	if err := DropPlan(t); err != nil {
+	if err := DropMovePlan(t); err != nil {
 		return err
 	}
-	return c.take(ctx, claim{ID: rand.Text()})
+	return c.acquire(ctx, claim{ID: rand.Text()})
 }
 
 // ReceivesObjects reports whether t is the destination of an unfinished move of the S3 endpoint's objects.
@@ -326,5 +326,5 @@ func ReceivesObjects(t *machine.Target) bool {
 		return false
 	}
 	to := from.State().MoveTo.Target
-	return to != none && to == t.State().ID
+	return to != zeroID && to == t.State().ID
 }

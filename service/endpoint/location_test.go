@@ -9,7 +9,7 @@ import (
 )
 
 // What a move has left behind may be deleted only by the endpoint that has got the objects, also through further moves.
-// If their new target dies and an endpoint begins again elsewhere, they are the only copy.
+// If their new target dies and an endpoint starts again elsewhere, they are the only copy.
 func TestRoleOfMovedObjects(t *testing.T) {
 	ctx := t.Context()
 	file := newTestTarget(t).Machine.File

@@ -22,8 +22,8 @@ import (
 	"coffer/upstream"
 )
 
-// rekeyPatience limits how long clients wait at startup while an empty endpoint switches to the newest key.
-const rekeyPatience = 10 * time.Second
+// rekeyTimeout limits how long clients wait at startup while an empty endpoint switches to the newest key.
+const rekeyTimeout = 10 * time.Second
 
 // The phases of a move, for [MoveStatus].
 const (
@@ -50,7 +50,7 @@ type MoveStatus struct {
 	Error   string      `json:"error"`  // why the move has stopped
 	Hint    advice.Hint `json:"hint"`
 
-	displaced bool // the cause of Error is the endpoint of another machine
+	fenced bool // the cause of Error is the endpoint of another machine
 }
 
 // mover moves the endpoint's objects to another target or key, following the steps in proxy/DESIGN.md. It derives the
@@ -60,9 +60,9 @@ type MoveStatus struct {
 // originals of a completed move, or the copies of a canceled one.
 type mover struct {
 	runner *Runner
-	woken  chan struct{}
+	wakeup chan struct{}
 
-	working sync.Mutex            // held while steps run
+	stepsMu sync.Mutex            // held while steps run
 	erased  map[seal.ID]time.Time // when leftovers were first deleted; guarded by working
 
 	mu     sync.Mutex
@@ -71,27 +71,27 @@ type mover struct {
 }
 
 func newMover(runner *Runner) *mover {
-	return &mover{runner: runner, woken: make(chan struct{}, 1), erased: make(map[seal.ID]time.Time), stop: func() {}}
+	return &mover{runner: runner, wakeup: make(chan struct{}, 1), erased: make(map[seal.ID]time.Time), stop: func() {}}
 }
 
 // wake makes the mover check for work. It sets Running immediately, so that a client cannot mistake a move that has
 // not started for one that has finished.
-func (v *mover) wake() {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.status.Running = true
+func (mv *mover) wake() {
+	mv.mu.Lock()
+	defer mv.mu.Unlock()
+	mv.status.Running = true
 	select {
-	case v.woken <- struct{}{}:
+	case mv.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 // update changes the status, and returns it.
-func (v *mover) update(change func(*MoveStatus)) MoveStatus {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	change(&v.status)
-	return v.status
+func (mv *mover) update(change func(*MoveStatus)) MoveStatus {
+	mv.mu.Lock()
+	defer mv.mu.Unlock()
+	change(&mv.status)
+	return mv.status
 }
 
 // Move schedules or cancels a move of the S3 endpoint's objects, and wakes the background mover. If q is nil, it only
@@ -123,17 +123,17 @@ func (runner *Runner) Move(ctx context.Context, q *MoveRequest) (MoveStatus, err
 // move is already scheduled or done.
 //
 // An empty name means to continue the unfinished move. If there is none, it means the current target.
-func (v *mover) plan(ctx context.Context, e *instance, target string) error {
-	var noPlace machine.ObjectLocation
+func (mv *mover) plan(ctx context.Context, e *instance, target string) error {
+	var noLocation machine.ObjectLocation
 	planned := e.target.State().MoveTo
-	if target == "" && (planned != noPlace || e.moved.Load()) {
+	if target == "" && (planned != noLocation || e.moved.Load()) {
 		return nil
 	}
 	if target == "" {
 		target = e.target.Name
 	}
 
-	m := v.runner.service.Machine()
+	m := mv.runner.service.Machine()
 	t, err := m.Target(target)
 	if err != nil {
 		return err
@@ -148,7 +148,7 @@ func (v *mover) plan(ctx context.Context, e *instance, target string) error {
 		return err
 	case planned == location:
 		return nil
-	case planned != noPlace:
+	case planned != noLocation:
 		err := errors.New("another move of the S3 objects is not finished")
 		return errhint.Advise(err, advice.Do("To continue it", action.MoveObjects).
 			Do("To cancel it", action.CancelMove))
@@ -208,8 +208,8 @@ func checkUnused(ctx context.Context, e *instance, t *machine.Target) error {
 // to it.
 func checkRoom(ctx context.Context, e *instance, t *machine.Target, repository seal.ID) error {
 	// Skip the check if an earlier move left files, which may be reused or deleted, so the space needed is unknown.
-	begun, err := hasObjects(ctx, t, repository)
-	if err != nil || begun {
+	started, err := hasObjects(ctx, t, repository)
+	if err != nil || started {
 		return err
 	}
 
@@ -227,42 +227,42 @@ func checkRoom(ctx context.Context, e *instance, t *machine.Target, repository s
 
 // cancel abandons the planned move and marks its copies for deletion. If no move is planned, it looks for files left
 // by other unfinished moves.
-func (v *mover) cancel(ctx context.Context, e *instance) error {
-	// Interrupt the steps until the lock is free. The mover may begin another attempt in between.
-	for !v.working.TryLock() {
-		v.mu.Lock()
-		v.stop()
-		v.mu.Unlock()
+func (mv *mover) cancel(ctx context.Context, e *instance) error {
+	// Interrupt the steps until the lock is free. The mover may start another attempt in between.
+	for !mv.stepsMu.TryLock() {
+		mv.mu.Lock()
+		mv.stop()
+		mv.mu.Unlock()
 		if !sleep.For(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
-	defer v.working.Unlock()
+	defer mv.stepsMu.Unlock()
 
 	planned := e.target.State().MoveTo
 	if e.moved.Load() {
 		return errhint.Do(ErrMoved, "Finish the move", action.MoveObjects)
 	}
 	if planned == (machine.ObjectLocation{}) {
-		return v.findLeftovers(ctx, e)
+		return mv.findLeftovers(ctx, e)
 	}
 
 	// The user may have removed the target.
-	for _, t := range v.runner.service.Machine().Targets() {
+	for _, t := range mv.runner.service.Machine().Targets() {
 		if t.State().ID != planned.Target {
 			continue
 		}
-		if err := t.Update(func(s *machine.State) { s.Leftover = planned.Repository }); err != nil {
+		if err := t.Update(func(s *machine.State) { s.LeftoverRepo = planned.Repository }); err != nil {
 			return err
 		}
 	}
-	return DropPlan(e.target)
+	return DropMovePlan(e.target)
 }
 
 // findLeftovers searches all targets for files left over from moving the S3 objects, and schedules their deletion. This
 // also cleans up after moves that another machine started. It returns an error if it finds nothing or cannot search a
 // target.
-func (v *mover) findLeftovers(ctx context.Context, e *instance) error {
+func (mv *mover) findLeftovers(ctx context.Context, e *instance) error {
 	// Make sure that this machine owns the endpoint, because another owner could be in the middle of a move.
 	if _, _, err := e.owner.Epoch(ctx); err != nil {
 		return err
@@ -270,17 +270,17 @@ func (v *mover) findLeftovers(ctx context.Context, e *instance) error {
 
 	var found bool
 	var failures []error
-	for _, t := range v.runner.service.Machine().Targets() {
-		left, err := e.owner.LeftAt(ctx, t)
+	for _, t := range mv.runner.service.Machine().Targets() {
+		leftover, err := e.owner.FindLeftovers(ctx, t)
 		if err != nil {
 			failures = append(failures, fmt.Errorf("looking for S3 objects at %q: %w", t.Name, t.Explain(err)))
 		}
-		if left == (seal.ID{}) {
+		if leftover == (seal.ID{}) {
 			continue
 		}
 
 		found = true
-		if err := t.Update(func(s *machine.State) { s.Leftover = left }); err != nil {
+		if err := t.Update(func(s *machine.State) { s.LeftoverRepo = leftover }); err != nil {
 			return err
 		}
 	}
@@ -291,18 +291,18 @@ func (v *mover) findLeftovers(ctx context.Context, e *instance) error {
 		return cmp.Or(err, errors.New("there is no unfinished move of the S3 objects"))
 	case err != nil:
 		return errhint.Do(err, "The service will delete the copies on the other targets. "+
-			"Once all targets are reachable, try again", action.CancelMove)
+			"Once all targets are online, try again", action.CancelMove)
 	}
 	return nil
 }
 
 // rekeyEmpty switches the S3 endpoint e to the newest backup key if e has no buckets yet, so that clients never store
 // anything under an old key. It reports whether e was replaced by a new instance.
-func (v *mover) rekeyEmpty(ctx context.Context, e *instance) (switched bool) {
+func (mv *mover) rekeyEmpty(ctx context.Context, e *instance) (switched bool) {
 	if !e.target.BackupKeys().EndpointUsesOld() {
 		return false
 	}
-	limited, cancel := context.WithTimeout(ctx, rekeyPatience)
+	limited, cancel := context.WithTimeout(ctx, rekeyTimeout)
 	defer cancel()
 
 	var used bool
@@ -312,51 +312,51 @@ func (v *mover) rekeyEmpty(ctx context.Context, e *instance) (switched bool) {
 	})
 
 	// After an error, the status still warns of the old key.
-	if err != nil || used || v.plan(limited, e, "") != nil {
+	if err != nil || used || mv.plan(limited, e, "") != nil {
 		return false
 	}
-	return v.attempt(limited, e) == errSwitched
+	return mv.attempt(limited, e) == errSwitched
 }
 
 // run calls [mover.attempt] at startup, on every wake, and periodically to retry failures, until ctx is done.
-func (v *mover) run(ctx context.Context, e *instance) {
+func (mv *mover) run(ctx context.Context, e *instance) {
 	for ctx.Err() == nil {
 		// Consume any pending wake, which the next attempt covers.
 		select {
-		case <-v.woken:
+		case <-mv.wakeup:
 		default:
 		}
 
 		// Retry soon if the target is offline or clients are waiting for the switch. Otherwise, wait long enough for
 		// delayed files to appear among the leftovers.
-		wait := objects.LateAfter
-		if err := v.attempt(ctx, e); errors.Is(err, upstream.ErrUnavailable) || e.moved.Load() {
+		wait := objects.MaxBackendLag
+		if err := mv.attempt(ctx, e); errors.Is(err, upstream.ErrUnavailable) || e.moved.Load() {
 			wait = time.Minute
 		}
 		select {
 		case <-ctx.Done():
-		case <-v.woken:
+		case <-mv.wakeup:
 		case <-time.After(wait):
 		}
 	}
 }
 
 // attempt runs [mover.advance] once, and records its result in the status. [mover.cancel] can interrupt it through
-// v.stop.
-func (v *mover) attempt(ctx context.Context, e *instance) error {
-	v.working.Lock()
-	defer v.working.Unlock()
+// mv.stop.
+func (mv *mover) attempt(ctx context.Context, e *instance) error {
+	mv.stepsMu.Lock()
+	defer mv.stepsMu.Unlock()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	v.update(func(s *MoveStatus) {
+	mv.update(func(s *MoveStatus) {
 		s.Running = true
-		v.stop = stop
+		mv.stop = stop
 	})
 
-	err := v.advance(upstream.LongTask(ctx), e)
+	err := mv.advance(upstream.LongTask(ctx), e)
 	if err == errSwitched || errors.Is(ctx.Err(), context.Canceled) {
 		// Whoever has interrupted the steps starts the next attempt.
-		v.update(func(s *MoveStatus) { *s = MoveStatus{Running: true} })
+		mv.update(func(s *MoveStatus) { *s = MoveStatus{Running: true} })
 		return err
 	}
 
@@ -366,32 +366,32 @@ func (v *mover) attempt(ctx context.Context, e *instance) error {
 	if errors.Is(err, upstream.ErrFull) && !e.moved.Load() {
 		err = errhint.Do(err, "Free space there, or cancel the move and delete its copies", action.CancelMove)
 	}
-	v.update(func(s *MoveStatus) {
-		*s = MoveStatus{Running: len(v.woken) > 0}
+	mv.update(func(s *MoveStatus) {
+		*s = MoveStatus{Running: len(mv.wakeup) > 0}
 		if err != nil {
 			s.Error = err.Error()
 			s.Hint = errhint.Of(err)
-			s.displaced = errors.Is(err, objects.ErrEpoch) || errors.Is(err, ErrOtherEndpoint)
+			s.fenced = errors.Is(err, objects.ErrEpochEnded) || errors.Is(err, ErrOtherEndpoint)
 		}
 	})
 	if err != nil {
-		v.runner.log.Warn("moving the objects failed; will retry", zap.Error(err))
+		mv.runner.log.Warn("moving the objects failed; will retry", zap.Error(err))
 	}
 	return err
 }
 
 // advance carries out any pending move of e's S3 objects: it copies them, commits the move, and switches the endpoint
 // to the new location. If no move is pending, it deletes the leftovers of earlier moves.
-func (v *mover) advance(ctx context.Context, e *instance) error {
+func (mv *mover) advance(ctx context.Context, e *instance) error {
 	if e.moved.Load() {
-		if err := v.switchEndpoint(ctx, e); err != nil {
+		if err := mv.switchEndpoint(ctx, e); err != nil {
 			return err
 		}
 	}
 
 	location := e.target.State().MoveTo
 	if location == (machine.ObjectLocation{}) {
-		return v.eraseLeftovers(ctx, e, v.runner.service.Machine().Targets()...)
+		return mv.eraseLeftovers(ctx, e, mv.runner.service.Machine().Targets()...)
 	}
 
 	// Keep rejecting writes unless the objects have definitely not moved.
@@ -400,7 +400,7 @@ func (v *mover) advance(ctx context.Context, e *instance) error {
 			e.Thaw()
 		}
 	}()
-	if err := v.copy(ctx, e, location); err != nil {
+	if err := mv.copy(ctx, e, location); err != nil {
 		return err
 	}
 
@@ -409,15 +409,15 @@ func (v *mover) advance(ctx context.Context, e *instance) error {
 	if err := e.owner.commitMove(ctx, location); err != nil {
 		return err
 	}
-	return v.switchEndpoint(ctx, e)
+	return mv.switchEndpoint(ctx, e)
 }
 
 // switchEndpoint checks with the target whether e's objects have moved. If so, it reloads the configuration, which
 // starts an endpoint at the new location, and returns errSwitched. Otherwise, it re-enables writes on e and returns
 // nil.
-func (v *mover) switchEndpoint(ctx context.Context, e *instance) error {
+func (mv *mover) switchEndpoint(ctx context.Context, e *instance) error {
 	// The settings of e may lack the new target.
-	t, err := v.runner.service.Machine().Target(e.target.Name)
+	t, err := mv.runner.service.Machine().Target(e.target.Name)
 	if err != nil {
 		return err
 	}
@@ -431,34 +431,34 @@ func (v *mover) switchEndpoint(ctx context.Context, e *instance) error {
 		return nil
 	}
 
-	if err := v.runner.service.Reload(); err != nil {
+	if err := mv.runner.service.Reload(); err != nil {
 		return errhint.Do(err, "Correct the settings", action.EditSettings)
 	}
-	if now, err := v.runner.current(); err == nil && now == e {
+	if now, err := mv.runner.current(); err == nil && now == e {
 		return errhint.Do(errors.New("the endpoint cannot start at its new location"), "", action.ShowStatus)
 	}
 	return errSwitched
 }
 
 // copy mirrors e's objects to location and verifies them. It leaves e read-only, so that the copies cannot go stale.
-func (v *mover) copy(ctx context.Context, e *instance, location machine.ObjectLocation) error {
-	m := v.runner.service.Machine()
+func (mv *mover) copy(ctx context.Context, e *instance, location machine.ObjectLocation) error {
+	m := mv.runner.service.Machine()
 	t, keys, err := targetOf(ctx, m, location)
 	if err != nil {
 		return err
 	}
 	defer t.DiskUse().Hold()()
-	if err := v.clearDestination(ctx, e, t, keys.RepositoryID()); err != nil {
+	if err := mv.clearDestination(ctx, e, t, keys.RepositoryID()); err != nil {
 		return err
 	}
 
-	claim, err := e.owner.beginMove(ctx, t, keys)
+	claim, err := e.owner.startMove(ctx, t, keys)
 	if err != nil {
 		return err
 	}
-	log := v.runner.log
+	log := mv.runner.log
 	defer func() {
-		if err := claim.End(); err != nil {
+		if err := claim.Release(); err != nil {
 			log.Warn("the next start of the S3 endpoint may be delayed", zap.Error(err))
 		}
 	}()
@@ -469,18 +469,18 @@ func (v *mover) copy(ctx context.Context, e *instance, location machine.ObjectLo
 		return err
 	}
 
-	v.progress(objects.Progress{})
+	mv.progress(objects.Progress{})
 	err = e.WithStore(ctx, func(ctx context.Context, s *objects.Store) error {
 		if err := e.Freeze(ctx); err != nil {
 			return err
 		}
-		return s.CopyTo(ctx, copies, v.progress)
+		return s.CopyTo(ctx, copies, mv.progress)
 	})
 	return errors.Join(err, copies.Close())
 }
 
-func (v *mover) progress(p objects.Progress) {
-	v.update(func(s *MoveStatus) {
+func (mv *mover) progress(p objects.Progress) {
+	mv.update(func(s *MoveStatus) {
 		s.Progress = p
 		s.Phase = MoveCopying
 		if p.Verifying {
@@ -491,19 +491,19 @@ func (v *mover) progress(p objects.Progress) {
 
 // clearDestination prepares a repository on t to receive e's S3 objects, by deleting the leftovers of earlier moves.
 // Copies made by the current move are kept. It fails if t holds another endpoint's live objects.
-func (v *mover) clearDestination(ctx context.Context, e *instance, t *machine.Target, repository seal.ID) error {
+func (mv *mover) clearDestination(ctx context.Context, e *instance, t *machine.Target, repository seal.ID) error {
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
 	}
 
 	// Delete earlier leftovers now, because a target's state can track only one set and this move will create
 	// another.
-	if err := v.eraseLeftovers(ctx, e, e.target, t); err != nil {
+	if err := mv.eraseLeftovers(ctx, e, e.target, t); err != nil {
 		return err
 	}
 	err := t.Update(func(s *machine.State) {
-		if s.Leftover == repository {
-			s.Leftover = seal.ID{}
+		if s.LeftoverRepo == repository {
+			s.LeftoverRepo = seal.ID{}
 		}
 	})
 	if err != nil {
@@ -518,16 +518,16 @@ func (v *mover) clearDestination(ctx context.Context, e *instance, t *machine.Ta
 }
 
 // eraseLeftovers deletes the files that moves have left behind at the targets.
-func (v *mover) eraseLeftovers(ctx context.Context, e *instance, targets ...*machine.Target) error {
+func (mv *mover) eraseLeftovers(ctx context.Context, e *instance, targets ...*machine.Target) error {
 	var failures []error
 	for _, t := range targets {
-		leftover := t.State().Leftover
+		leftover := t.State().LeftoverRepo
 		if leftover == (seal.ID{}) {
 			continue
 		}
 
-		v.update(func(s *MoveStatus) { s.Phase = MoveDeleting })
-		if err := v.erase(ctx, e, t, leftover); err != nil {
+		mv.update(func(s *MoveStatus) { s.Phase = MoveDeleting })
+		if err := mv.erase(ctx, e, t, leftover); err != nil {
 			failures = append(failures, fmt.Errorf("deleting the unused S3 objects at %q: %w", t.Name, err))
 		}
 	}
@@ -539,7 +539,7 @@ func (v *mover) eraseLeftovers(ctx context.Context, e *instance, targets ...*mac
 //
 // It then marks the cleanup as done. On a target with delayed listings, the cleanup stays pending for a while, so that
 // a later call can delete files that show up late.
-func (v *mover) erase(ctx context.Context, e *instance, t *machine.Target, repository seal.ID) error {
+func (mv *mover) erase(ctx context.Context, e *instance, t *machine.Target, repository seal.ID) error {
 	// If the new location has been damaged since the move, the old files may be the only copies.
 	check := func(ctx context.Context, s *objects.Store) error { return s.CheckIntact(ctx) }
 	if err := e.WithStore(ctx, check); err != nil {
@@ -557,35 +557,35 @@ func (v *mover) erase(ctx context.Context, e *instance, t *machine.Target, repos
 		}
 
 		// A cloud drive may list more files later. Keep the mark for some time, so that a later attempt deletes them.
-		if v.erased[repository].IsZero() {
-			v.erased[repository] = time.Now()
+		if mv.erased[repository].IsZero() {
+			mv.erased[repository] = time.Now()
 		}
-		if t.Backend().ListsLate() && time.Since(v.erased[repository]) < objects.LateAfter {
+		if t.Backend().EventuallyConsistent() && time.Since(mv.erased[repository]) < objects.MaxBackendLag {
 			return nil
 		}
 	}
 
-	delete(v.erased, repository)
-	return t.Update(func(s *machine.State) { s.Leftover = seal.ID{} })
+	delete(mv.erased, repository)
+	return t.Update(func(s *machine.State) { s.LeftoverRepo = seal.ID{} })
 }
 
 // problems returns a status problem if a move of the S3 objects is in progress or has failed.
 //
 // It leaves ownership conflicts with another machine to [Runner.Problems], unless the objects may already have moved.
-func (v *mover) problems(e *instance) problem.List {
+func (mv *mover) problems(e *instance) problem.List {
 	// An empty update reads the status.
-	status := v.update(func(*MoveStatus) {})
+	status := mv.update(func(*MoveStatus) {})
 	p := problem.Problem{ID: "move", Kind: problem.Objects}
 	switch {
 	case status.Phase == MoveCopying, status.Phase == MoveVerifying:
-		p.General = "the objects of the S3 endpoint are being moved, so clients can only read"
-		p.Text = human.Sentence(p.General)
+		p.Anonymized = "the objects of the S3 endpoint are being moved, so clients can only read"
+		p.Text = human.Sentence(p.Anonymized)
 		p.Hint = advice.Do("To follow its progress", action.MoveObjects)
 		p.Severity = problem.Warning
-		p.Timing = problem.Timing{Transient: true, After: objects.LateAfter}
-	case status.Error != "" && (e.moved.Load() || !status.displaced):
-		p.General = "the move of the S3 endpoint's objects is not finished"
-		p.Text = human.Sentence(p.General + ": " + status.Error)
+		p.Timing = problem.Timing{Transient: true, After: objects.MaxBackendLag}
+	case status.Error != "" && (e.moved.Load() || !status.fenced):
+		p.Anonymized = "the move of the S3 endpoint's objects is not finished"
+		p.Text = human.Sentence(p.Anonymized + ": " + status.Error)
 		p.Hint = advice.Do("To continue it", action.MoveObjects)
 		if !e.moved.Load() {
 			p.Severity = problem.Warning

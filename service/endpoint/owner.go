@@ -26,11 +26,11 @@ import (
 )
 
 // ErrOtherEndpoint means that another S3 endpoint stores its objects at the target, or may still do so.
-var ErrOtherEndpoint = errors.New("another machine's S3 endpoint uses this target")
+var ErrOtherEndpoint = errors.New("another computer's S3 endpoint uses this target")
 
-// takeoverPause is how long an endpoint waits after taking over from a process that may still be running, so that the
+// takeoverDelay is how long an endpoint waits after taking over from a process that may still be running, so that the
 // process can notice and finish its last writes.
-const takeoverPause = 20 * time.Second
+const takeoverDelay = 20 * time.Second
 
 // claimsFolder holds the claims on a target, each named after the repository whose key encrypts it.
 const claimsFolder = "endpoint/"
@@ -51,8 +51,8 @@ type claim struct {
 	Moved machine.ObjectLocation `json:"moved,omitzero"` // the objects are there now
 }
 
-// knownClaim is the newest claim that this machine has seen or made, as saved in the state directory.
-type knownClaim struct {
+// localClaim is the newest claim that this machine has seen or made, as saved in the state directory.
+type localClaim struct {
 	claim
 	Self      string `json:"self"`  // the random ID of this machine, which its clones share
 	First     uint64 `json:"first"` // all claims from this number on were made here; 0: the newest is from elsewhere
@@ -67,9 +67,9 @@ type Owner struct {
 	from          seal.ID                   // see [claim]
 	keys          atomic.Pointer[seal.Keys] // nil until they are known; then they never change
 
-	// busy guards the claim. It is a semaphore rather than a mutex so that waiters can give up during a long
+	// sem guards the claim. It is a semaphore rather than a mutex so that waiters can give up during a long
 	// takeover.
-	busy *semaphore.Weighted
+	sem  *semaphore.Weighted
 	file string // of the known claim; "" until this process has made a claim
 }
 
@@ -80,36 +80,36 @@ type Owner struct {
 // lock, it must have exited, so there is no need to wait for it.
 func NewOwner(t *machine.Target, lockScope string) *Owner {
 	return &Owner{target: t, id: rand.Text(), lockScope: cmp.Or(lockScope, rand.Text()),
-		busy: semaphore.NewWeighted(1)}
+		sem: semaphore.NewWeighted(1)}
 }
 
-// Keys returns the encryption keys of the endpoint's objects. It caches the first successful result of [KnownKeys],
+// Keys returns the encryption keys of the endpoint's objects. It caches the first successful result of [CachedKeys],
 // so the keys stay the same even if the objects are later moved to another repository.
-func (e *Owner) Keys() (*seal.Keys, error) {
-	if keys := e.keys.Load(); keys != nil {
+func (o *Owner) Keys() (*seal.Keys, error) {
+	if keys := o.keys.Load(); keys != nil {
 		return keys, nil
 	}
-	keys, err := KnownKeys(e.target)
+	keys, err := CachedKeys(o.target)
 	if err != nil {
 		return nil, err
 	}
-	e.keys.CompareAndSwap(nil, keys)
-	return e.keys.Load(), nil
+	o.keys.CompareAndSwap(nil, keys)
+	return o.keys.Load(), nil
 }
 
 // readClaims reads the ownership records of this endpoint's objects, from both the target and the local state
 // directory. It first resolves the encryption keys if they are not known yet.
-func (e *Owner) readClaims(ctx context.Context) (*claims, error) {
-	if e.keys.Load() == nil {
-		if _, err := ResolveKeys(ctx, e.target); err != nil {
+func (o *Owner) readClaims(ctx context.Context) (*claimState, error) {
+	if o.keys.Load() == nil {
+		if _, err := ResolveKeys(ctx, o.target); err != nil {
 			return nil, err
 		}
 	}
-	keys, err := e.Keys()
+	keys, err := o.Keys()
 	if err != nil {
 		return nil, err
 	}
-	return readClaimsOf(ctx, e.target, keys)
+	return readClaimsOf(ctx, o.target, keys)
 }
 
 // Epoch ensures that this process is the only writer of the S3 objects, by storing or confirming an ownership record on
@@ -124,144 +124,144 @@ func (e *Owner) readClaims(ctx context.Context) (*claims, error) {
 //
 // A full or read-only target may still hold this machine's earlier record. Epoch then returns valid epochs along with
 // the error, and the objects are safe to read.
-func (e *Owner) Epoch(ctx context.Context) (first, number uint64, err error) {
-	if err := e.busy.Acquire(ctx, 1); err != nil {
+func (o *Owner) Epoch(ctx context.Context) (first, number uint64, err error) {
+	if err := o.sem.Acquire(ctx, 1); err != nil {
 		return 0, 0, err
 	}
-	defer e.busy.Release(1)
+	defer o.sem.Release(1)
 
 	// Each iteration rereads the claims and takes one step towards storing this process's claim on the target. The
 	// loop is bounded in case the target keeps losing it.
 	for range 10 {
-		c, err := e.readClaims(ctx)
+		c, err := o.readClaims(ctx)
 		if err != nil {
 			return 0, 0, err
 		}
 
-		switch known := &c.known; {
-		case known.moved() && (known.foreign() || c.stored == known.claim):
+		switch local := &c.local; {
+		case local.moved() && (local.foreign() || c.stored == local.claim):
 			// If this machine committed the move but the target lacks that claim, a case below stores it first.
-			return 0, 0, fmt.Errorf("%s: %w", e.target.Name, ErrMoved)
-		case known.foreign() && (e.file != "" || known.Machine != known.Self):
+			return 0, 0, fmt.Errorf("%s: %w", o.target.Name, ErrMoved)
+		case local.foreign() && (o.file != "" || local.Machine != local.Self):
 			// The claim is from another machine, or from a clone that has taken over after this process.
 			return 0, 0, c.otherEndpointError()
-		case c.stored != known.claim && known.Number > 0:
+		case c.stored != local.claim && local.Number > 0:
 			// The target lacks the newest claim.
 			err = c.put(ctx)
-		case known.ID != e.id:
+		case local.ID != o.id:
 			// This process has no claim yet, so it takes over. Only the destination of a move accepts copies.
-			if e.from == none {
-				if err := c.refuseCopy(ctx); err != nil {
+			if o.from == zeroID {
+				if err := c.refuseUnfinishedCopy(ctx); err != nil {
 					return 0, 0, err
 				}
 			}
 
 			// If there was no earlier process, or if it has stopped, there is no need for the pause below.
-			if known.Number == 0 || known.Ended {
-				known.LockScope = e.lockScope
+			if local.Number == 0 || local.Ended {
+				local.LockScope = o.lockScope
 			}
-			e.file = c.file
-			err = c.take(ctx, claim{ID: e.id, From: e.from})
-		case known.LockScope != e.lockScope:
+			o.file = c.file
+			err = c.acquire(ctx, claim{ID: o.id, From: o.from})
+		case local.LockScope != o.lockScope:
 			// The claim is stored, but the previous process may still be writing.
 			select {
-			case <-time.After(takeoverPause):
+			case <-time.After(takeoverDelay):
 			case <-ctx.Done():
-				return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", e.target.Name, ErrOtherEndpoint)
+				return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", o.target.Name, ErrOtherEndpoint)
 			}
-			known.LockScope = e.lockScope
-			err = c.saveKnown()
+			local.LockScope = o.lockScope
+			err = c.saveLocal()
 		default:
-			return known.First, known.Number, nil
+			return local.First, local.Number, nil
 		}
 
-		if machine.RefusesWrites(err) && c.allowsReading() {
-			return c.known.First, c.known.Number, err
+		if machine.IsWriteRefused(err) && c.allowsReading() {
+			return c.local.First, c.local.Number, err
 		}
 		if err != nil && !errors.Is(err, upstream.ErrExists) { // ErrExists: another process was faster
 			return 0, 0, err
 		}
 	}
-	return 0, 0, fmt.Errorf("%s did not store the S3 endpoint's claim: %w", e.target.Name, upstream.ErrUnavailable)
+	return 0, 0, fmt.Errorf("%s did not store the S3 endpoint's claim: %w", o.target.Name, upstream.ErrUnavailable)
 }
 
-// End records that this process has stopped writing, so that the next one need not wait, even after a reboot.
-func (e *Owner) End() error {
-	if err := e.busy.Acquire(context.Background(), 1); err != nil {
+// Release records that this process has stopped writing, so that the next one need not wait, even after a reboot.
+func (o *Owner) Release() error {
+	if err := o.sem.Acquire(context.Background(), 1); err != nil {
 		return err
 	}
-	defer e.busy.Release(1)
+	defer o.sem.Release(1)
 
-	c := &claims{file: e.file}
+	c := &claimState{file: o.file}
 	raw, _ := os.ReadFile(c.file)
-	readable := json.Unmarshal(raw, &c.known) == nil
-	hadTarget := readable && c.known.ID == e.id && c.known.LockScope == e.lockScope
+	readable := json.Unmarshal(raw, &c.local) == nil
+	hadTarget := readable && c.local.ID == o.id && c.local.LockScope == o.lockScope
 	if !hadTarget {
 		return nil
 	}
-	c.known.Ended = true
-	return c.saveKnown()
+	c.local.Ended = true
+	return c.saveLocal()
 }
 
 // CheckOwner checks that this machine may serve the S3 objects on t. It returns [ErrOtherEndpoint] if another machine,
 // even a clone of this one, owns them. It returns [ErrMoved] if they have moved away, and [ErrUnfinishedCopy] if a move
 // to t is unfinished.
 func CheckOwner(ctx context.Context, t *machine.Target) error {
-	return ifForeign(ctx, t, (*claims).otherEndpointError)
+	return ifForeign(ctx, t, (*claimState).otherEndpointError)
 }
 
 // TakeOver claims the S3 objects on t for this machine if another machine or a clone owns them, which makes the other
 // endpoint stop. Like [CheckOwner], it fails if the objects have moved away or a move to t is unfinished.
 func TakeOver(ctx context.Context, t *machine.Target) error {
-	return ifForeign(ctx, t, func(c *claims) error { return c.take(ctx, claim{ID: rand.Text()}) })
+	return ifForeign(ctx, t, func(c *claimState) error { return c.acquire(ctx, claim{ID: rand.Text()}) })
 }
 
 // ifForeign calls the function do if another machine, or a clone of this machine, owns the S3 objects on t. It fails
 // without calling do if the objects have moved away or are an unfinished copy.
-func ifForeign(ctx context.Context, t *machine.Target, do func(*claims) error) error {
+func ifForeign(ctx context.Context, t *machine.Target, do func(*claimState) error) error {
 	c, err := readClaims(ctx, t)
 	if err != nil {
 		return err
 	}
-	if err := c.refuseCopy(ctx); err != nil {
+	if err := c.refuseUnfinishedCopy(ctx); err != nil {
 		return err
 	}
 
 	switch {
-	case c.known.moved():
+	case c.local.moved():
 		return fmt.Errorf("%s: %w", t.Name, ErrMoved)
-	case !c.known.foreign():
+	case !c.local.foreign():
 		return nil
 	}
 	return do(c)
 }
 
 // foreign reports whether another machine owns the S3 objects. A clone of this machine counts as another machine.
-func (k *knownClaim) foreign() bool { return k.Number > 0 && k.First == 0 }
+func (k *localClaim) foreign() bool { return k.Number > 0 && k.First == 0 }
 
 // moved reports whether the claim says that the objects are at another location now.
 func (c claim) moved() bool { return c.Moved != machine.ObjectLocation{} }
 
-// claims pairs the claim stored on a target with the one that this machine has saved locally.
-type claims struct {
+// claimState pairs the claim stored on a target with the one that this machine has saved locally.
+type claimState struct {
 	target      *machine.Target
 	keys        *seal.Keys
 	name, file  string
 	stored      claim               // zero if it is missing or fails authentication
 	ifUnchanged upstream.PutOptions // the condition that the stored object is still the same
-	known       knownClaim
+	local       localClaim
 }
 
 // allowsReading reports whether the S3 objects are safe to read on a target that rejects writes. They are if the target
 // still names this machine as their owner, unless they have moved away or are an unfinished copy.
-func (c *claims) allowsReading() bool {
-	k := c.known
-	return k.First > 0 && c.stored.Number >= k.First && k.From == none && !k.moved()
+func (c *claimState) allowsReading() bool {
+	k := c.local
+	return k.First > 0 && c.stored.Number >= k.First && k.From == zeroID && !k.moved()
 }
 
 // readClaims reads the claim (ownership record) for the S3 endpoint's objects on t. It returns both the copy stored
 // on the target and this machine's local copy.
-func readClaims(ctx context.Context, t *machine.Target) (*claims, error) {
+func readClaims(ctx context.Context, t *machine.Target) (*claimState, error) {
 	keys, err := ResolveKeys(ctx, t)
 	if err != nil {
 		return nil, err
@@ -271,9 +271,9 @@ func readClaims(ctx context.Context, t *machine.Target) (*claims, error) {
 
 // claimsOf returns a handle for the ownership records of the S3 objects encrypted with keys. It does not read the
 // records.
-func claimsOf(t *machine.Target, keys *seal.Keys) *claims {
+func claimsOf(t *machine.Target, keys *seal.Keys) *claimState {
 	id := keys.RepositoryID()
-	return &claims{target: t, keys: keys, name: claimsFolder + id.String(), file: claimFile(t.Machine, id)}
+	return &claimState{target: t, keys: keys, name: claimsFolder + id.String(), file: claimFile(t.Machine, id)}
 }
 
 // claimFile returns the path of the locally saved claim for a repository.
@@ -283,7 +283,7 @@ func claimFile(m *machine.Machine, repository seal.ID) string {
 
 // readClaimsOf finds out who owns the S3 objects that are encrypted with keys. It reads the ownership record on t and
 // this machine's saved copy. It updates the saved copy to match, unless that copy is newer.
-func readClaimsOf(ctx context.Context, t *machine.Target, keys *seal.Keys) (*claims, error) {
+func readClaimsOf(ctx context.Context, t *machine.Target, keys *seal.Keys) (*claimState, error) {
 	c := claimsOf(t, keys)
 	if err := c.get(ctx); err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
@@ -294,20 +294,20 @@ func readClaimsOf(ctx context.Context, t *machine.Target, keys *seal.Keys) (*cla
 		return nil, err
 	}
 	// Without a readable file, this machine knows no claim, and needs a new ID.
-	if json.Unmarshal(raw, &c.known) != nil {
-		c.known = knownClaim{Self: rand.Text()}
+	if json.Unmarshal(raw, &c.local) != nil {
+		c.local = localClaim{Self: rand.Text()}
 	}
 
-	if c.stored.Number < c.known.Number || c.stored == c.known.claim {
+	if c.stored.Number < c.local.Number || c.stored == c.local.claim {
 		return c, nil
 	}
-	c.known = knownClaim{claim: c.stored, Self: c.known.Self}
-	return c, c.saveKnown()
+	c.local = localClaim{claim: c.stored, Self: c.local.Self}
+	return c, c.saveLocal()
 }
 
 // get reads the ownership record from the target into c.stored. It also remembers the version, so that a later write
 // can detect concurrent changes. A missing, damaged or forged record is not an error and leaves c.stored zero.
-func (c *claims) get(ctx context.Context) error {
+func (c *claimState) get(ctx context.Context) error {
 	body, info, err := c.target.Backend().Get(ctx, c.name, 0, 4096)
 	c.ifUnchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist)
 	if c.ifUnchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
@@ -334,11 +334,11 @@ func (c *claims) get(ctx context.Context) error {
 	return json.Unmarshal(plain, &c.stored)
 }
 
-// take makes this machine the owner of the S3 objects by writing the given ownership record. It ensures that the record
+// acquire makes this machine the owner of the S3 objects by writing the given ownership record. It ensures that the record
 // has a higher number than the previous one. It saves the record locally first, so that the machine still recognizes it
 // after a crash.
-func (c *claims) take(ctx context.Context, next claim) error {
-	k := &c.known
+func (c *claimState) acquire(ctx context.Context, next claim) error {
+	k := &c.local
 	next.Format = claimFormat
 	next.Number = max(next.Number, k.Number+1)
 	next.Machine = k.Self
@@ -346,7 +346,7 @@ func (c *claims) take(ctx context.Context, next claim) error {
 	k.claim = next
 	k.First = cmp.Or(k.First, k.Number)
 	k.Ended = false
-	if err := c.saveKnown(); err != nil {
+	if err := c.saveLocal(); err != nil {
 		return err
 	}
 	return c.put(ctx)
@@ -354,22 +354,22 @@ func (c *claims) take(ctx context.Context, next claim) error {
 
 // put uploads the local ownership record to the target. On a full disk it may use the emergency reserve, because the
 // endpoint must own the objects before it can delete any to make room.
-func (c *claims) put(ctx context.Context) error {
-	plain, _ := json.Marshal(c.known.claim) // never fails for this type
+func (c *claimState) put(ctx context.Context) error {
+	plain, _ := json.Marshal(c.local.claim) // never fails for this type
 	sealed := c.keys.Seal(c.name, plain)
-	o := c.ifUnchanged
-	o.Reserve = true
-	_, err := c.target.Backend().Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
+	opts := c.ifUnchanged
+	opts.Reserve = true
+	_, err := c.target.Backend().Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), opts)
 	return err
 }
 
-// saveKnown writes c.known, the last known ownership record of the S3 objects, to the state directory.
-func (c *claims) saveKnown() error {
-	raw, _ := json.Marshal(c.known) // never fails for this type
+// saveLocal writes c.local, the last known ownership record of the S3 objects, to the state directory.
+func (c *claimState) saveLocal() error {
+	raw, _ := json.Marshal(c.local) // never fails for this type
 	return durable.WriteFile(c.file, raw, 0o600)
 }
 
 // otherEndpointError wraps [ErrOtherEndpoint] with the names of the target and of the host that owns its S3 objects.
-func (c *claims) otherEndpointError() error {
-	return fmt.Errorf("%s: %w: %q", c.target.Name, ErrOtherEndpoint, c.known.Host)
+func (c *claimState) otherEndpointError() error {
+	return fmt.Errorf("%s: %w: %q", c.target.Name, ErrOtherEndpoint, c.local.Host)
 }

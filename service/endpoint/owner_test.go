@@ -27,7 +27,7 @@ import (
 func TestEndpointEpoch(t *testing.T) { synctest.Test(t, testEndpointEpoch) }
 
 func testEndpointEpoch(t *testing.T) {
-	place := newPlace(t)
+	place := newSharedTarget(t)
 	backend := place.target(t, "spare").Backend()
 	newTarget := func(host string) *machine.Target { return place.target(t, host) }
 	anna, ben := newTarget("anna"), newTarget("ben")
@@ -59,7 +59,7 @@ func testEndpointEpoch(t *testing.T) {
 	expect("restart", a, "1 2 0s")
 	old.ifUnchanged = upstream.PutOptions{}
 	forged := *old
-	forged.keys, forged.known.Number = seal.NewKey().Keys(old.keys.RepositoryID()), 100
+	forged.keys, forged.local.Number = seal.NewKey().Keys(old.keys.RepositoryID()), 100
 	lose := func(ctx context.Context) error { return backend.Delete(ctx, old.name) }
 	for what, damage := range map[string]func(context.Context) error{"older": old.put, "forged": forged.put, "lost": lose} {
 		must(damage(t.Context()))
@@ -84,7 +84,7 @@ func testEndpointEpoch(t *testing.T) {
 	expect("restart without a claim", NewOwner(anna, "here"), "refused")
 	b = NewOwner(ben, "later")
 	expect("power cut", b, "5 7 20s")
-	must(b.End())
+	must(b.Release())
 	expect("reboot", NewOwner(ben, "still later"), "5 8 0s")
 	expect("second power cut", NewOwner(ben, "last"), "5 9 20s")
 }
@@ -92,7 +92,7 @@ func testEndpointEpoch(t *testing.T) {
 // A program leaves the objects of a newer format alone.
 func TestNewerClaim(t *testing.T) {
 	target := newTestTarget(t)
-	c := claimsOf(target, target.BackupKeys().Of(target.BackupKeys().NewestRepository()))
+	c := claimsOf(target, target.BackupKeys().ForRepository(target.BackupKeys().NewestRepository()))
 	newerText := c.keys.Seal(c.name, []byte(`{"number": "of another type", "from": "of another form", "format": 3}`))
 	newerHeader := c.keys.Seal(c.name, nil)
 	testvector.MakeNewer(t, target.Machine.Ring.Key(), c.keys.RepositoryID(), c.name, newerHeader)
@@ -113,8 +113,8 @@ func TestUnfinishedCopy(t *testing.T) {
 	target := newTestTarget(t)
 	c, err := readClaims(t.Context(), target)
 	testfiles.Must(t, err)
-	c.known.LockScope = "here"
-	testfiles.Must(t, c.take(t.Context(), claim{ID: "mover", From: seal.NewID()}))
+	c.local.LockScope = "here"
+	testfiles.Must(t, c.acquire(t.Context(), claim{ID: "mover", From: seal.NewID()}))
 	testfiles.Must(t, CheckOwner(t.Context(), target))
 
 	name := upstream.ObjectsFolder(c.keys.RepositoryID()) + "copy"
@@ -130,34 +130,34 @@ func TestUnfinishedCopy(t *testing.T) {
 	testfiles.Must(t, err)
 }
 
-// place is a folder with empty backups, which several machines with the same key can use.
-type place struct {
+// sharedTarget is a folder with empty backups, which several machines with the same key can use.
+type sharedTarget struct {
 	dir string
 	key seal.Key
 	id  seal.ID
 }
 
-func newPlace(t *testing.T) place {
-	p := place{dir: t.TempDir(), key: seal.NewKey(), id: seal.NewID()}
-	backend, err := open.Later(open.Config{At: config.Location{Kind: config.KindFolder, Path: p.dir}})
+func newSharedTarget(t *testing.T) sharedTarget {
+	p := sharedTarget{dir: t.TempDir(), key: seal.NewKey(), id: seal.NewID()}
+	backend, err := open.Lazy(open.Config{At: config.Location{Kind: config.KindFolder, Path: p.dir}})
 	testfiles.Must(t, errors.Join(err, backend.Create(t.Context())))
 	testfiles.Must(t, keyring.SaveTarget(t.Context(), backend, p.id, upstream.PutOptions{}))
 	return p
 }
 
 // target sets up a new machine, and returns its target at p. settings continue its settings file.
-func (p place) target(t *testing.T, host string, settings ...string) *machine.Target {
+func (p sharedTarget) target(t *testing.T, host string, settings ...string) *machine.Target {
 	dir := t.TempDir()
 	state := filepath.Join(dir, "state")
 	testfiles.Write(t, dir, "coffer.toml", fmt.Sprintf("host = %q\nstate_dir = %q\ncache_dir = %q\n"+
 		"[[target]]\nname = 'target'\npath = %q\n%s", host, state, filepath.Join(dir, "cache"), p.dir, strings.Join(settings, "\n")))
-	testfiles.Must(t, keyring.At(state).Begin(keyring.NewProfile(p.key.Repository(p.id), host, time.Now()), p.key))
+	testfiles.Must(t, keyring.At(state).Init(keyring.NewProfile(p.key.Repository(p.id), host, time.Now()), p.key))
 
 	m, err := machine.Open(filepath.Join(dir, "coffer.toml"), machine.Options{})
 	testfiles.Must(t, err)
 	target := m.Targets()[0]
-	testfiles.Must(t, target.Remember(p.id))
+	testfiles.Must(t, target.SaveID(p.id))
 	return target
 }
 
-func newTestTarget(t *testing.T) *machine.Target { return newPlace(t).target(t, "anna") }
+func newTestTarget(t *testing.T) *machine.Target { return newSharedTarget(t).target(t, "anna") }

@@ -46,15 +46,15 @@ const drainTime = time.Minute
 // Runner runs the S3 endpoint. Errors in the endpoint's configuration do not stop the service from making backups.
 type Runner struct {
 	service Service
-	metrics telemetry.Lease // of the running endpoint
+	metrics telemetry.ScopedRegisterer // of the running endpoint
 	log     *zap.Logger
 	mover   *mover
 
-	mu            sync.Mutex
-	active        *instance // the endpoint that should run; nil: none
-	stopServing   func()    // stops the running endpoint; then run starts the new one
-	fault         error     // the error in the latest configuration, if any
-	otherEndpoint error     // not nil: another machine's endpoint uses the target
+	mu               sync.Mutex
+	active           *instance // the endpoint that should run; nil: none
+	stopServing      func()    // stops the running endpoint; then run starts the new one
+	settingsErr      error     // the error in the latest configuration, if any
+	otherEndpointErr error     // not nil: another machine's endpoint uses the target
 }
 
 // instance is an S3 endpoint and the settings that it was started with.
@@ -75,14 +75,14 @@ func (runner *Runner) Problems() (all problem.List) {
 
 	add := func(kind problem.Kind, general string, detail any, do advice.Hint) {
 		all = append(all, problem.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)),
-			General: general, Hint: do})
+			Anonymized: general, Hint: do})
 	}
 
-	if runner.fault != nil {
-		add(problem.Endpoint, "the S3 endpoint is not working: its settings are invalid", runner.fault,
+	if runner.settingsErr != nil {
+		add(problem.Endpoint, "the S3 endpoint is not working: its settings are invalid", runner.settingsErr,
 			advice.Do("", action.EditSettings))
-	} else if runner.active != nil && runner.otherEndpoint != nil {
-		add(problem.Endpoint, "the S3 endpoint is not working", runner.otherEndpoint,
+	} else if runner.active != nil && runner.otherEndpointErr != nil {
+		add(problem.Endpoint, "the S3 endpoint is not working", runner.otherEndpointErr,
 			advice.Do("To turn off the endpoint here", action.DisableEndpoint).
 				Do("To stop the other one and take over its objects", action.EnableEndpoint))
 	} else if runner.active != nil {
@@ -117,21 +117,21 @@ func (runner *Runner) epoch(e *instance) objects.Epoch {
 		defer runner.mu.Unlock()
 
 		// After a takeover, the mover may have leftovers to delete.
-		if runner.otherEndpoint != nil && err == nil {
+		if runner.otherEndpointErr != nil && err == nil {
 			runner.mover.wake()
 		}
-		runner.otherEndpoint = nil
+		runner.otherEndpointErr = nil
 		if errors.Is(err, ErrOtherEndpoint) {
-			runner.otherEndpoint = err
-			err = fmt.Errorf("%w: %w", objects.ErrEpoch, err)
+			runner.otherEndpointErr = err
+			err = fmt.Errorf("%w: %w", objects.ErrEpochEnded, err)
 		}
 		if errors.Is(err, ErrMoved) {
 			if !e.moved.Swap(true) {
 				runner.mover.wake()
 			}
-			return 0, 0, fmt.Errorf("%w: %w", objects.ErrEpoch, err)
+			return 0, 0, fmt.Errorf("%w: %w", objects.ErrEpochEnded, err)
 		}
-		e.health.noteOwn(proxy.Result{Err: err})
+		e.health.recordInternal(proxy.Result{Err: err})
 		return first, number, err
 	}
 }
@@ -175,15 +175,15 @@ func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner
 func (runner *Runner) Reload(m *machine.Machine) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
-	runner.fault = runner.use(m)
-	if runner.fault != nil {
-		runner.log.Error("the S3 endpoint's settings are invalid; backups continue", zap.Error(runner.fault))
+	runner.settingsErr = runner.apply(m)
+	if runner.settingsErr != nil {
+		runner.log.Error("the S3 endpoint's settings are invalid; backups continue", zap.Error(runner.settingsErr))
 	}
 }
 
-// use applies the configuration of m by disabling the endpoint, updating its access keys and certificate, or
+// apply applies the configuration of m by disabling the endpoint, updating its access keys and certificate, or
 // replacing it. On error, nothing changes. The caller must hold runner.mu.
-func (runner *Runner) use(m *machine.Machine) error {
+func (runner *Runner) apply(m *machine.Machine) error {
 	c := m.Settings
 	if err := c.S3.Check(); err != nil {
 		return err
@@ -229,11 +229,11 @@ func (runner *Runner) use(m *machine.Machine) error {
 
 // start initializes e with an [Owner] and an S3 request handler. [Runner.serve] opens the port later.
 func (runner *Runner) start(
-	e *instance, c *config.User, target *machine.Target, keys []proxy.AccessKey,
+	e *instance, c *config.Settings, target *machine.Target, keys []proxy.AccessKey,
 ) (err error) {
 	e.owner = NewOwner(target, lockScope(c.StateDir))
 	e.Endpoint, err = proxy.New(proxy.Config{
-		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Access: keys, Report: e.health.noteRequest,
+		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Access: keys, Report: e.health.recordRequest,
 		StateDir: stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: runner.log, Metrics: &runner.metrics,
 	})
@@ -247,7 +247,7 @@ func hostOf(c config.S3) string {
 }
 
 // stateDir returns the state directory of the endpoint.
-func stateDir(c *config.User) string { return filepath.Join(c.StateDir, "s3") }
+func stateDir(c *config.Settings) string { return filepath.Join(c.StateDir, "s3") }
 
 // certificate reads the TLS certificate of the endpoint. It returns nil if the settings contain none.
 func certificate(c config.S3) (*tls.Certificate, error) {
@@ -270,7 +270,7 @@ func certificate(c config.S3) (*tls.Certificate, error) {
 }
 
 // accessKeys returns the access keys in c with their secrets.
-func accessKeys(c *config.User) ([]proxy.AccessKey, error) {
+func accessKeys(c *config.Settings) ([]proxy.AccessKey, error) {
 	var keys []proxy.AccessKey
 	for _, k := range c.S3.Keys {
 		key, err := secret.Read(k.SecretFile)
@@ -315,8 +315,8 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 
 	// e.Run gets a context of its own, which ends only after the last request and the mover.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	var parts errgroup.Group
-	parts.Go(func() error {
+	var group errgroup.Group
+	group.Go(func() error {
 		defer end()
 		if switched := runner.mover.rekeyEmpty(ctx, e); switched {
 			return nil
@@ -329,7 +329,7 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 		defer stop()
 		mover.Go(func() { runner.mover.run(moving, e) })
 
-		l := runner.service.Listen(ctx, e.settings.Listen, e.health.notePort)
+		l := runner.service.Listen(ctx, e.settings.Listen, e.health.recordPort)
 		if l == nil {
 			return nil
 		}
@@ -345,16 +345,16 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 			var once sync.Once // so that attackers cannot flood the log
 			l = serve.Local(l, func(peer net.Addr) {
 				once.Do(func() {
-					runner.log.Warn("another machine was refused: it needs tls_cert or allow_plain",
+					runner.log.Warn("another computer was refused: it needs tls_cert or allow_plain",
 						zap.Stringer("peer", peer))
 				})
 			})
 		}
 		return s.Run(ctx, l)
 	})
-	parts.Go(func() error { return e.Run(life) })
-	err := parts.Wait()
-	if failed := e.owner.End(); failed != nil {
+	group.Go(func() error { return e.Run(life) })
+	err := group.Wait()
+	if failed := e.owner.Release(); failed != nil {
 		runner.log.Warn("the next start of the S3 endpoint may be delayed", zap.Error(failed))
 	}
 	return err
@@ -385,7 +385,7 @@ func (e *instance) resolveKeys(ctx context.Context) {
 	ask := func(ctx context.Context) error {
 		_, err := ResolveKeys(ctx, e.target)
 		if err != nil {
-			e.health.noteOwn(proxy.Result{Err: err})
+			e.health.recordInternal(proxy.Result{Err: err})
 		}
 		return err
 	}

@@ -37,7 +37,7 @@ func Run(t *testing.T, s Subject) {
 		"Absent":      testAbsent,
 		"UnknownSize": testUnknownSize,
 		"WrongSize":   testWrongSize,
-		"Rewind":      testRewind,
+		"Rewind":      testSeekOffset,
 		"BadNames":    testBadNames,
 		"Cancelled":   testCancelled,
 		"Free":        testFree,
@@ -186,7 +186,7 @@ func testWrongSize(t *testing.T, b upstream.Backend) {
 }
 
 // A seekable body is stored from its current offset.
-func testRewind(t *testing.T, b upstream.Backend) {
+func testSeekOffset(t *testing.T, b upstream.Backend) {
 	r := bytes.NewReader([]byte("headbody"))
 	if _, err := r.Seek(4, io.SeekStart); err != nil {
 		t.Fatal(err)
@@ -211,8 +211,8 @@ func testConditions(t *testing.T, b upstream.ObjectBackend) {
 			return err
 		},
 		"parts": func(name, text string, o upstream.PutOptions) error {
-			id := Start(t, b, name)
-			parts := []upstream.Part{Part(t, b, name, id, 1, []byte(text))}
+			id := StartMultipart(t, b, name)
+			parts := []upstream.Part{PutPart(t, b, name, id, 1, []byte(text))}
 			_, err := b.CompleteMultipart(t.Context(), name, id, parts, o)
 			return err
 		},
@@ -417,10 +417,10 @@ func testMultipart(t *testing.T, b upstream.ObjectBackend) {
 	id, err := b.StartMultipart(t.Context(), "dir/big", upstream.PutOptions{Meta: map[string]string{"k": "v"}})
 	must(t, err)
 	bodies := map[int][]byte{2: Bytes(5 << 20), 5: Bytes(5<<20 + 1), 9: Bytes(17)}
-	Part(t, b, "dir/big", id, 5, Bytes(100)) // the upload below replaces this part
-	parts := []upstream.Part{{}, Part(t, b, "dir/big", id, 5, bodies[5]), Part(t, b, "dir/big", id, 9, bodies[9])}
-	parts[0] = Part(t, b, "dir/big", id, 2, bodies[2])
-	Part(t, b, "dir/big", id, 7, Bytes(5<<20)) // the list of parts below does not contain this part
+	PutPart(t, b, "dir/big", id, 5, Bytes(100)) // the upload below replaces this part
+	parts := []upstream.Part{{}, PutPart(t, b, "dir/big", id, 5, bodies[5]), PutPart(t, b, "dir/big", id, 9, bodies[9])}
+	parts[0] = PutPart(t, b, "dir/big", id, 2, bodies[2])
+	PutPart(t, b, "dir/big", id, 7, Bytes(5<<20)) // the list of parts below does not contain this part
 	wantAbsent(t, b, "dir/big", "an incomplete upload")
 
 	var uploads []upstream.Upload
@@ -475,12 +475,12 @@ func testAbort(t *testing.T, b upstream.ObjectBackend) {
 		_, err := b.PutPart(t.Context(), "object", id, number, strings.NewReader("x"), 1)
 		return err
 	}
-	id := Start(t, b, "object")
+	id := StartMultipart(t, b, "object")
 	if putPart(id, -1) == nil || putPart(id, 0) == nil || putPart(id, upstream.MaxParts+1) == nil {
 		t.Error("an invalid part number is accepted")
 	}
 
-	parts := []upstream.Part{Part(t, b, "object", id, 1, []byte("part"))}
+	parts := []upstream.Part{PutPart(t, b, "object", id, 1, []byte("part"))}
 	must(t, b.ListMultipart(t.Context(), "object", func(u upstream.Upload) error {
 		return b.AbortMultipart(t.Context(), u.Name, u.ID)
 	}))
@@ -585,8 +585,8 @@ func putText(t *testing.T, b upstream.Backend, name, text string, o upstream.Put
 	return err
 }
 
-// Start starts a multipart upload and returns its ID.
-func Start(t *testing.T, b upstream.ObjectBackend, name string) string {
+// StartMultipart starts a multipart upload and returns its ID.
+func StartMultipart(t *testing.T, b upstream.ObjectBackend, name string) string {
 	t.Helper()
 	id, err := b.StartMultipart(t.Context(), name, upstream.PutOptions{})
 	must(t, err)
@@ -611,8 +611,8 @@ func Put(t *testing.T, b upstream.Backend, name string, data []byte, o upstream.
 	return info
 }
 
-// Part uploads one part, failing the test on error.
-func Part(t *testing.T, b upstream.ObjectBackend, name, id string, number int, data []byte) upstream.Part {
+// PutPart uploads one part, failing the test on error.
+func PutPart(t *testing.T, b upstream.ObjectBackend, name, id string, number int, data []byte) upstream.Part {
 	t.Helper()
 	etag, err := b.PutPart(t.Context(), name, id, number, bytes.NewReader(data), int64(len(data)))
 	if err != nil || etag == "" {

@@ -73,6 +73,6 @@ func testDownload(t *testing.T, open func(string) FolderBackend) {
 	wantError(t, "Delete", b.Delete(t.Context(), "repo/pack"), layout.ErrDownload)
 	wantText(t, b, "repo/pack", "data")
 	wantAbsent(t, b, "repo/new", "after a refused Put")
-	_, err := os.Stat(filepath.Join(dir, layout.Own))
+	_, err := os.Stat(filepath.Join(dir, layout.MetaDir))
 	wantError(t, "the hidden folder", err, os.ErrNotExist)
 }

@@ -23,7 +23,7 @@ func Main(tmp string, run func(t *testing.T)) {
 	flag.StringVar(&tmp, "tmp", tmp, "folder for all files of the benchmark")
 	flag.Parse()
 	os.Setenv("TMPDIR", tmp)
-	testuser.Patience = time.Hour
+	testuser.Timeout = time.Hour
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt) // Ctrl-C ends the other programs; then the test fails, and cleans up
 	testing.Main(regexp.MatchString, []testing.InternalTest{{Name: "Benchmark", F: func(t *testing.T) {
 		t.Run("run", run)
@@ -69,11 +69,11 @@ type Cost struct {
 // Run runs a program that must succeed, and returns its cost.
 func Run(m *testuser.Machine, name string, args ...string) (c Cost) {
 	cmd := m.Command(name, args...)
-	began, p := time.Now(), testuser.Background(m.T, cmd)
+	began, p := time.Now(), testuser.StartProcess(m.T, cmd)
 	peak := make(chan float64, 1)
-	go func() { // getrusage(2) would return too much, because the process begins as a copy of the benchmark
+	go func() { // getrusage(2) would return too much, because the process starts as a copy of the benchmark
 		var most float64
-		for ; !p.Ended(); time.Sleep(5 * time.Millisecond) {
+		for ; !p.Exited(); time.Sleep(5 * time.Millisecond) {
 			most = max(most, field(p, "status", "VmHWM:", 0)/1024)
 		}
 		peak <- most

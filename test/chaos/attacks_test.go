@@ -63,7 +63,7 @@ type attack struct {
 	run  func(*plan, target, net.Conn)
 }
 
-var strangerAttacks = []attack{
+var unauthenticatedAttacks = []attack{
 	{"silent connections", func(*plan, target, net.Conn) {}},
 	{"replayed handshakes", func(_ *plan, _ target, c net.Conn) { c.Write(clientHello()) }},
 	{"huge certificates", func(_ *plan, _ target, c net.Conn) { handshake(c, hugeCertificate()) }},
@@ -86,12 +86,12 @@ var strangerAttacks = []attack{
 		signed := protocol.Signed{By: p.List.Friends[0].Key, Sig: protocol.Signature{1}}
 		item := protocol.Item{Admission: &protocol.Admission{Owner: protocol.PublicKey{1}, Signed: signed}}
 		tell := &protocol.GossipRequest{Items: slices.Repeat([]protocol.Item{item}, protocol.MaxItems), Signed: signed}
-		part := protocol.Part{Kind: protocol.KindMetadata, Number: math.MaxUint64, Body: make([]byte, 15<<10)}
-		puts := &protocol.Puts{Owner: signed.By, Parts: slices.Repeat([]protocol.Part{part}, protocol.Kinds)}
+		part := protocol.AccountPart{Kind: protocol.KindMetadata, Number: math.MaxUint64, Body: make([]byte, 15<<10)}
+		puts := &protocol.PutBatch{Owner: signed.By, Parts: slices.Repeat([]protocol.AccountPart{part}, protocol.NumKinds)}
 		send(c, bytes.Repeat(message(protocol.PathGossip, tell), 4), message(protocol.PathPut, puts))
 	}},
 	{"reads that test a key", func(p *plan, _ target, c net.Conn) {
-		send(c, bytes.Repeat(message(protocol.PathRead, &protocol.Read{Account: p.Victim}), 20))
+		send(c, bytes.Repeat(message(protocol.PathRead, &protocol.ReadRequest{Account: p.Victim}), 20))
 	}},
 	{"Raft streams", func(_ *plan, _ target, c net.Conn) {
 		handshake(c, smallCertificate()).Write(request(raftstore.Path+"00", make([]byte, 512<<10)))
@@ -106,34 +106,34 @@ var invitedAttacks = []attack{
 	{"guesses in new rounds", func(p *plan, _ target, c net.Conn) {
 		// The account has a card, but no record. Each round lasts a second, until the account may not change any more.
 		const lastRound = 20
-		round := min(uint64(time.Since(attackBegan)/time.Second)+1, lastRound)
+		round := min(uint64(time.Since(attackStart)/time.Second)+1, lastRound)
 		owner := protocol.Public(p.Owner)
-		part := protocol.NewPart(p.Owner, protocol.KindReset, round, nil)
-		guess := protocol.NewGuess(p.Card, owner.AccountID(), protocol.At{0, 1, round}, element())
-		puts := &protocol.Puts{Owner: owner, Parts: []protocol.Part{part}}
+		part := protocol.NewAccountPart(p.Owner, protocol.KindReset, round, nil)
+		guess := protocol.NewGuess(p.Card, owner.AccountID(), protocol.GuessScope{0, 1, round}, element())
+		puts := &protocol.PutBatch{Owner: owner, Parts: []protocol.AccountPart{part}}
 		send(c, message(protocol.PathPut, puts), message(protocol.PathGuess, guess))
 	}},
 	{"new servers", func(p *plan, _ target, c net.Conn) {
 		server := smallCertificate()
 		confirmed := protocol.ConfirmationHash(p.List.Vault, protocol.Public(p.Owner))
 		confirmation := protocol.Confirmation{
-			Info: server.Leaf.RawSubjectPublicKeyInfo,
-			Sig:  must(ecdsa.SignASN1(rand.Reader, server.PrivateKey.(*ecdsa.PrivateKey), confirmed)),
+			PublicKeyInfo: server.Leaf.RawSubjectPublicKeyInfo,
+			Sig:           must(ecdsa.SignASN1(rand.Reader, server.PrivateKey.(*ecdsa.PrivateKey), confirmed)),
 		}
-		choice := protocol.NewServer(p.Owner, p.List.Vault, uint64(time.Now().UnixNano()), confirmation)
+		choice := protocol.NewServerChoice(p.Owner, p.List.Vault, uint64(time.Now().UnixNano()), confirmation)
 		send(c, message(protocol.PathGossip, &protocol.GossipRequest{Items: []protocol.Item{{Server: choice}}}))
 	}},
 }
 
-var attackBegan = time.Now()
+var attackStart = time.Now()
 
 // runAttacker follows the plan in a file until it is killed.
 func runAttacker(file string) {
 	p := new(plan)
-	if err := protocol.DecodeOwn(must(os.ReadFile(file)), p); err != nil {
+	if err := protocol.DecodeStored(must(os.ReadFile(file)), p); err != nil {
 		panic(err)
 	}
-	attacks := slices.DeleteFunc(slices.Concat(strangerAttacks, invitedAttacks), func(a attack) bool {
+	attacks := slices.DeleteFunc(slices.Concat(unauthenticatedAttacks, invitedAttacks), func(a attack) bool {
 		return !slices.Contains(p.Attacks, a.name)
 	})
 
@@ -203,7 +203,7 @@ func handshake(c net.Conn, certificates ...tls.Certificate) *tls.Conn {
 	return secure
 }
 
-// send sends requests, and reads no answer. After them, it begins another request, so that the server does not notice
+// send sends requests, and reads no answer. After them, it starts another request, so that the server does not notice
 // when the connection ends.
 func send(c net.Conn, requests ...[]byte) {
 	secure := handshake(c)

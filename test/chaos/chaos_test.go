@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 	}
 
 	protocol.CardMemory = 64
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 	if !canIsolate() {
 		// Each test says what is missing.
 		os.Exit(m.Run())
@@ -71,7 +71,7 @@ type vault struct {
 	laptops []*client.Client
 	peers   []*vaulttest.Peer // of the servers
 	client  *client.Client    // of the first friend
-	card    protocol.Access
+	card    protocol.Credential
 }
 
 var key = [32]byte{1}
@@ -87,15 +87,15 @@ func newVault(t *testing.T, names ...string) *vault {
 		s := NewServer(t, name, i+1)
 		s.Program = []string{program, "up", "--foreground", "--dir", s.Dir(), "--name", name}
 		s.Start()
-		s.inside.Shows(0, "ready", program, "up", "--dir", s.Dir())
+		s.inside.WaitForOutput(0, "ready", program, "up", "--dir", s.Dir())
 		lines := strings.Split(strings.TrimSpace(s.inside.Must(program, "up", "--dir", s.Dir())), "\n")
 		c := &client.Client{Path: filepath.Join(v.dir, name+".vault"), Keys: [][32]byte{{byte(i + 1)}}}
 		if i > 0 {
 			invitation, err := v.laptops[0].Invite(t.Context(), name, func() (string, error) { return "", nil })
 			v.must("", err)
-			_, err = c.Join(t.Context(), invitation.Access, "", false)
+			_, err = c.Join(t.Context(), invitation.Credential, "", false)
 			v.must("", err)
-			code, err := c.Code()
+			code, err := c.FriendCode()
 			v.must("", err)
 			v.must(v.laptops[0].Confirm(t.Context(), name, code))
 		}
@@ -104,7 +104,7 @@ func newVault(t *testing.T, names ...string) *vault {
 		line.Address = s.Address // the server has no default route
 		_, err = c.Join(t.Context(), line, "", false)
 		p := &vaulttest.Peer{Address: s.Address}
-		v.must("", errors.Join(err, ask(t.Context(), p, protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer))))
+		v.must("", errors.Join(err, call(t.Context(), p, protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipResponse))))
 		v.servers, v.laptops, v.peers = append(v.servers, s), append(v.laptops, c), append(v.peers, p)
 	}
 	v.client = v.laptops[0]
@@ -132,8 +132,8 @@ func (v *vault) start(servers ...*Server) {
 	}
 }
 
-// recovers checks that the right password works.
-func (v *vault) recovers(after string) {
+// mustRecover checks that the right password works.
+func (v *vault) mustRecover(after string) {
 	v.t.Helper()
 	testuser.Retry(v.t, "the right password works after "+after, func() error {
 		card := v.card
@@ -156,26 +156,26 @@ func (v *vault) recovers(after string) {
 	})
 }
 
-// thief guesses with a copied card. It asks each server directly, and counts the guesses that servers answer.
-type thief struct {
+// attacker guesses with a copied card. It asks each server directly, and counts the guesses that servers answer.
+type guesser struct {
 	v        *vault
 	servers  []*vaulttest.Peer
-	card     protocol.Access
+	card     protocol.Credential
 	account  protocol.AccountID
-	at       protocol.At
+	at       protocol.GuessScope
 	guesses  []*protocol.Guess
 	mu       sync.Mutex
 	answered map[protocol.Element]map[string]bool // servers that answered a guess
 }
 
-func (v *vault) steal() *thief {
+func (v *vault) stealCard() *guesser {
 	v.t.Helper()
-	th := &thief{v: v, servers: v.peers, card: v.card, answered: make(map[protocol.Element]map[string]bool)}
+	th := &guesser{v: v, servers: v.peers, card: v.card, answered: make(map[protocol.Element]map[string]bool)}
 	cardKey := protocol.CardKey(th.card.Code)
 	testuser.Retry(v.t, "the thief reads the account", func() error {
-		var c protocol.Contents
-		err := ask(v.t.Context(), th.servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(cardKey)}, &c)
-		th.account, th.at = c.Owner.AccountID(), c.State.Numbers.At()
+		var c protocol.ReadResponse
+		err := call(v.t.Context(), th.servers[0], protocol.PathRead, &protocol.ReadRequest{Card: protocol.Public(cardKey)}, &c)
+		th.account, th.at = c.Owner.AccountID(), c.State.Numbers.Scope()
 		return err
 	})
 	for range 25 {
@@ -185,14 +185,14 @@ func (v *vault) steal() *thief {
 	return th
 }
 
-func ask(ctx context.Context, s *vaulttest.Peer, path string, request, answer any) error {
+func call(ctx context.Context, s *vaulttest.Peer, path string, request, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	return s.Call(ctx, path, request, answer)
 }
 
 // guess sends the first n guesses to all servers at the same time. Repeated guesses count once.
-func (th *thief) guess(ctx context.Context, n int) {
+func (th *guesser) guess(ctx context.Context, n int) {
 	var all sync.WaitGroup
 	for _, g := range th.guesses[:n] {
 		for _, s := range th.servers {
@@ -202,12 +202,12 @@ func (th *thief) guess(ctx context.Context, n int) {
 	all.Wait()
 }
 
-// useUp guesses until the thief has ten answers, and then once more.
-func (th *thief) useUp(during string) {
+// exhaust guesses until the attacker has ten answers, and then once more.
+func (th *guesser) exhaust(during string) {
 	th.v.t.Helper()
 	testuser.Retry(th.v.t, "the thief uses up the tries during "+during, func() error {
 		th.guess(th.v.t.Context(), len(th.guesses))
-		if n := th.useful(0); n < protocol.Budget {
+		if n := th.usefulGuesses(0); n < protocol.GuessBudget {
 			return fmt.Errorf("it got %d guesses", n)
 		}
 		return nil
@@ -215,14 +215,14 @@ func (th *thief) useUp(during string) {
 	th.guess(th.v.t.Context(), len(th.guesses))
 }
 
-func (th *thief) send(ctx context.Context, s *vaulttest.Peer, g *protocol.Guess) {
-	if ask(ctx, s, protocol.PathGuess, g, new(protocol.Evaluation)) == nil {
-		th.note(s, g)
+func (th *guesser) send(ctx context.Context, s *vaulttest.Peer, g *protocol.Guess) {
+	if call(ctx, s, protocol.PathGuess, g, new(protocol.Evaluation)) == nil {
+		th.recordAnswer(s, g)
 	}
 }
 
-// note records that a server has answered a guess.
-func (th *thief) note(s *vaulttest.Peer, g *protocol.Guess) {
+// recordAnswer records that a server has answered a guess.
+func (th *guesser) recordAnswer(s *vaulttest.Peer, g *protocol.Guess) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
 	if th.answered[g.Element] == nil {
@@ -231,10 +231,10 @@ func (th *thief) note(s *vaulttest.Peer, g *protocol.Guess) {
 	th.answered[g.Element][s.Address] = true
 }
 
-// useful returns how many passwords the answers of three servers can test. Hostile servers answer everything. A thief
+// usefulGuesses returns how many passwords the answers of three servers can test. Hostile servers answer everything. An attacker
 // can blind one password differently for each server. So two guesses that only a single server has answered test a
 // password, too, unless it is the same server.
-func (th *thief) useful(hostile int) (passwords int) {
+func (th *guesser) usefulGuesses(hostile int) (passwords int) {
 	th.mu.Lock()
 	defer th.mu.Unlock()
 	singles, most := 0, 0
@@ -254,16 +254,16 @@ func (th *thief) useful(hostile int) (passwords int) {
 }
 
 // report checks the limit of a scenario, and remembers the result for [printMostGuesses].
-func (th *thief) report(scenario string, hostile, limit int) {
+func (th *guesser) report(scenario string, hostile, limit int) {
 	th.v.t.Helper()
-	n := th.useful(hostile)
+	n := th.usefulGuesses(hostile)
 	mostGuesses[scenario] = max(mostGuesses[scenario], n)
 	if n == 0 || n > limit {
-		th.v.t.Errorf("%s: the thief got %d guesses, want 1 to %d", scenario, n, limit)
+		th.v.t.Errorf("%s: the attacker got %d guesses, want 1 to %d", scenario, n, limit)
 	}
 }
 
-// mostGuesses contains the most guesses that a thief has got, by scenario.
+// mostGuesses contains the most guesses that an attacker has got, by scenario.
 var mostGuesses = make(map[string]int)
 
 func printMostGuesses() {
@@ -272,8 +272,8 @@ func printMostGuesses() {
 	}
 }
 
-// renews sets the password again, with a new card, after a thief has used up the tries.
-func (v *vault) renews(during string) {
+// renewPassword sets the password again, with a new card, after an attacker has used up the tries.
+func (v *vault) renewPassword(during string) {
 	v.t.Helper()
 	testuser.Retry(v.t, "the owner sets the password during "+during, func() error {
 		r, err := v.client.Register(v.t.Context(), "right", true)
@@ -284,8 +284,8 @@ func (v *vault) renews(during string) {
 	})
 }
 
-// TestFaults breaks an honest vault in every way while a thief guesses. The thief gets ten guesses at most. The owner
-// can set and use the password whenever a majority is well.
+// TestFaults breaks an honest vault in every way while an attacker guesses. The attacker gets ten guesses at most. The
+// owner can set and use the password whenever a majority is well.
 func TestFaults(t *testing.T) {
 	need.Slow(t)
 	v := newVault(t, "Anna", "Ben", "Carla")
@@ -299,20 +299,20 @@ func TestFaults(t *testing.T) {
 	var free func() error
 	faults := []struct {
 		name       string
-		limit      int  // of the thief's guesses
+		limit      int  // of the attacker's guesses
 		works      bool // the right password works during the fault
 		begin, end func()
 	}{
 		{"the death of a server", 10, true, b.Kill, func() {}},
 		{"the death of all servers", 10, false, func() { a.Kill(); b.Kill(); c.Kill() }, func() {}},
-		{"the isolation of a server", 10, true, func() { must(c.Cut(true)) }, func() { must(c.Cut(false)) }},
+		{"the isolation of a server", 10, true, func() { must(c.SetDisconnected(true)) }, func() { must(c.SetDisconnected(false)) }},
 		{"the isolation of all servers", 10, false, func() {
 			for _, s := range v.servers {
-				must(s.Cut(true))
+				must(s.SetDisconnected(true))
 			}
 		}, func() {
 			for _, s := range v.servers {
-				must(s.Cut(false))
+				must(s.SetDisconnected(false))
 			}
 		}},
 		{"a full disk", 10, true, func() {
@@ -336,7 +336,7 @@ func TestFaults(t *testing.T) {
 	}
 	for range *rounds {
 		for _, f := range faults {
-			th := v.steal()
+			th := v.stealCard()
 			th.guess(t.Context(), 3)
 			ctx, stop := context.WithCancel(t.Context())
 			var wg sync.WaitGroup
@@ -349,17 +349,17 @@ func TestFaults(t *testing.T) {
 			stop()
 			wg.Wait()
 			if f.works {
-				th.useUp(f.name)
-				v.renews(f.name)
-				v.recovers(f.name)
+				th.exhaust(f.name)
+				v.renewPassword(f.name)
+				v.mustRecover(f.name)
 			}
 			f.end()
 			v.start(v.servers...)
 			if !f.works {
-				th.useUp("the recovery from " + f.name)
-				v.renews("the recovery from " + f.name)
+				th.exhaust("the recovery from " + f.name)
+				v.renewPassword("the recovery from " + f.name)
 			}
-			v.recovers("the recovery from " + f.name)
+			v.mustRecover("the recovery from " + f.name)
 			th.report(f.name, 0, f.limit)
 		}
 	}
@@ -370,21 +370,21 @@ func TestFaults(t *testing.T) {
 func TestSplit(t *testing.T) {
 	need.Slow(t)
 	v := newVault(t, "Anna", "Ben", "Carla")
-	th := v.steal()
+	th := v.stealCard()
 	leader := -1
 	testuser.Retry(v.t, "there is a leader", func() error {
-		if leader = slices.IndexFunc(v.servers, func(s *Server) bool { return s.Status().Leading }); leader < 0 {
+		if leader = slices.IndexFunc(v.servers, func(s *Server) bool { return s.Status().IsLeader }); leader < 0 {
 			return errors.New("none")
 		}
 		return nil
 	})
 	other := (leader + 1) % 3
 	th.send(t.Context(), th.servers[other], th.guesses[0])
-	v.servers[leader].Split(v.servers[other], true)
+	v.servers[leader].SetPartitioned(v.servers[other], true)
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); {
 		th.send(t.Context(), th.servers[other], th.guesses[1])
 	}
-	v.servers[leader].Split(v.servers[other], false)
+	v.servers[leader].SetPartitioned(v.servers[other], false)
 	begin := time.Now()
 	testuser.Retry(v.t, "the server counts a new guess", func() error {
 		th.send(t.Context(), th.servers[other], th.guesses[2])

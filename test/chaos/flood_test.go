@@ -25,7 +25,7 @@ const memoryLimit = 256e6 / (1 << 20)
 
 var floodTime = flag.Duration("flood", 0, "how long the worst requests last at least; 0: only a short mix of them")
 
-// planAttack invites the attacker, and begins his account.
+// planAttack invites the attacker, and starts their account.
 func (v *vault) planAttack() *plan {
 	v.t.Helper()
 	ctx := v.t.Context()
@@ -36,22 +36,22 @@ func (v *vault) planAttack() *plan {
 	invitation, err := v.client.Invite(ctx, "Mallory", func() (string, error) { return "", nil })
 	v.must("", err)
 	guest := &client.Client{Path: filepath.Join(v.dir, "Mallory.vault"), Keys: [][32]byte{{99}}}
-	_, err = guest.Join(ctx, invitation.Access, "", false)
+	_, err = guest.Join(ctx, invitation.Credential, "", false)
 	v.must("", err)
 	group, err := v.client.Group(ctx)
 	v.must("", err)
 
 	p := &plan{
 		List:   group.Membership,
-		Victim: v.steal().account,
+		Victim: v.stealCard().account,
 		Owner:  protocol.OwnerKey(guest.Keys[0], group.Membership.Vault),
 		Card:   ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)),
 	}
-	puts := &protocol.Puts{Owner: protocol.Public(p.Owner), Parts: []protocol.Part{protocol.NewCardPart(p.Owner, p.Card, 1)}}
+	puts := &protocol.PutBatch{Owner: protocol.Public(p.Owner), Parts: []protocol.AccountPart{protocol.NewCardPart(p.Owner, p.Card, 1)}}
 	for _, s := range v.peers {
 		p.Servers = append(p.Servers, target{s.ID, s.Address})
 		testuser.Retry(v.t, "the invited person begins an account", func() error {
-			return ask(ctx, s, protocol.PathPut, puts, new(protocol.State))
+			return call(ctx, s, protocol.PathPut, puts, new(protocol.State))
 		})
 	}
 	return p
@@ -68,7 +68,7 @@ func (v *vault) flood(p *plan, attacks ...attack) *testuser.Process {
 	v.must("", os.WriteFile(file, protocol.Encode(p), 0o600))
 
 	attacker := testuser.New(v.t, attackEnv+"="+file).Start(v.must(os.Executable()))
-	attacker.Until("the flood has its full strength", func() bool {
+	attacker.WaitUntil("the flood has its full strength", func() bool {
 		v.peakMemory()
 		return strings.Contains(attacker.Log(), fullStrength)
 	})
@@ -92,8 +92,8 @@ func (v *vault) peakMemory() (peak float64) {
 	return peak
 }
 
-// recoversDuring checks that the owner gets the key while the attacker runs, and reports how this went.
-func (v *vault) recoversDuring(what string, attacker *testuser.Process) {
+// mustRecoverDuring checks that the owner gets the key while the attacker runs, and reports how this went.
+func (v *vault) mustRecoverDuring(what string, attacker *testuser.Process) {
 	v.t.Helper()
 	began, attempts := time.Now(), 0
 	var recovery *client.Recovery // it is kept, so that all attempts cost one try
@@ -111,7 +111,7 @@ func (v *vault) recoversDuring(what string, attacker *testuser.Process) {
 		}
 		return err
 	})
-	if attacker.Ended() {
+	if attacker.Exited() {
 		v.t.Fatal("the attacker has ended too early")
 	}
 	v.t.Logf("%s: the owner has the key after %v, at attempt %d; peak so far %.0f MiB",
@@ -124,12 +124,12 @@ func TestWorstRequests(t *testing.T) {
 	need.Slow(t)
 	v := newVault(t, "Anna")
 	p := v.planAttack()
-	all := slices.Concat(strangerAttacks, invitedAttacks)
+	all := slices.Concat(unauthenticatedAttacks, invitedAttacks)
 	endure := func(what string, least time.Duration, attacks ...attack) {
 		end := time.Now().Add(least)
 		attacker := v.flood(p, attacks...)
 		defer attacker.Kill()
-		v.recoversDuring(what, attacker)
+		v.mustRecoverDuring(what, attacker)
 		time.Sleep(time.Until(end))
 	}
 

@@ -31,7 +31,7 @@ import (
 )
 
 // hostileEnv makes this program a hostile server. It has the disk and the keys of a real one, and takes part in Raft.
-// It adds as many guesses of a thief to the log as it can. It answers no client.
+// It adds as many guesses of an attacker to the log as it can. It answers no client.
 const hostileEnv = "COFFER_CHAOS_HOSTILE"
 
 // floodEnv makes a hostile server fill the log with junk instead of guesses.
@@ -66,7 +66,7 @@ func hostileServer(ctx context.Context, dir string) error {
 	l, err := raftstore.Start(raftstore.Config{
 		Path: filepath.Join(dir, "log", hex.EncodeToString(group[:8])), Group: group, Members: members, Certificate: certificate,
 		Address: func(id [32]byte) string { return addresses[id] }, Log: zap.NewNop(),
-		Apply: func([][]byte) error { return nil }, Room: func() error { return nil },
+		Apply: func([][]byte) error { return nil }, CheckSpace: func() error { return nil },
 		Heartbeat: 500 * time.Millisecond, // shorter than that of the others, so it wins elections
 	})
 	if err != nil {
@@ -80,10 +80,10 @@ func hostileServer(ctx context.Context, dir string) error {
 	if os.Getenv(floodEnv) != "" {
 		flood(ctx, l)
 	}
-	var guesses []protocol.Puts
-	for len(guesses) == 0 || !l.Status().Leading { // the test writes the guesses, and kills other leaders
+	var guesses []protocol.PutBatch
+	for len(guesses) == 0 || !l.Status().IsLeader { // the test writes the guesses, and kills other leaders
 		if b, err := os.ReadFile(filepath.Join(dir, "guesses")); err == nil {
-			if err := protocol.DecodeOwn(b, &guesses); err != nil {
+			if err := protocol.DecodeStored(b, &guesses); err != nil {
 				return err
 			}
 		}
@@ -116,8 +116,8 @@ func flood(ctx context.Context, l *raftstore.Log) {
 	select {}
 }
 
-// turn kills a server, and replaces its program with a hostile one.
-func (v *vault) turn(s *Server, env ...string) {
+// makeHostile kills a server, and replaces its program with a hostile one.
+func (v *vault) makeHostile(s *Server, env ...string) {
 	v.t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
@@ -127,10 +127,10 @@ func (v *vault) turn(s *Server, env ...string) {
 	s.Program, s.Env = []string{exe}, append(env, hostileEnv+"="+s.Dir(), insideEnv+"=1")
 }
 
-// depose restarts an honest leader, so that a hostile server can win the election.
-func (v *vault) depose(honest []*Server) {
+// restartLeader restarts an honest leader, so that a hostile server can win the election.
+func (v *vault) restartLeader(honest []*Server) {
 	for _, s := range honest {
-		if s.Status().Leading {
+		if s.Status().IsLeader {
 			s.Kill()
 			time.Sleep(2 * time.Second)
 			v.start(s)
@@ -144,12 +144,12 @@ func TestFullDisks(t *testing.T) {
 	need.Slow(t)
 	v := newVault(t, "Anna", "Ben", "Carla")
 	honest, hostile := v.servers[:2], v.servers[2]
-	v.turn(hostile, floodEnv+"=1")
+	v.makeHostile(hostile, floodEnv+"=1")
 	v.start(hostile)
 	logSize := 0
 	testuser.Retry(v.t, "the honest servers have no room for junk", func() error {
 		v.start(v.servers...) // as systemd does
-		v.depose(honest)
+		v.restartLeader(honest)
 		for _, s := range honest {
 			status := s.Status()
 			logSize = max(logSize, status.LogSize)
@@ -171,7 +171,7 @@ func TestFullDisks(t *testing.T) {
 		frees = append(frees, free)
 	}
 	for _, s := range v.peers[:2] {
-		if err := ask(t.Context(), s, protocol.PathRead, &protocol.Read{Card: protocol.Public(protocol.CardKey(v.card.Code))}, new(protocol.Contents)); err != nil {
+		if err := call(t.Context(), s, protocol.PathRead, &protocol.ReadRequest{Card: protocol.Public(protocol.CardKey(v.card.Code))}, new(protocol.ReadResponse)); err != nil {
 			t.Errorf("reading the account from %s, whose disk is full: %v", s.Address, err)
 		}
 	}
@@ -181,25 +181,25 @@ func TestFullDisks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v.recovers("the removal of the server that filled the disks")
+	v.mustRecover("the removal of the server that filled the disks")
 }
 
-// TestHostileServer gives one of three servers to the thief. The thief gets twenty guesses at most, and after the
+// TestHostileServer gives one of three servers to the attacker. The attacker gets twenty guesses at most, and after the
 // friends have removed the server, everything works.
 func TestHostileServer(t *testing.T) {
 	need.Slow(t)
 	v := newVault(t, "Anna", "Ben", "Carla")
 	honest, hostile := v.servers[:2], v.servers[2]
-	th := v.steal()
+	th := v.stealCard()
 	cardKey := protocol.CardKey(th.card.Code)
-	var account protocol.Contents
-	v.must("", ask(t.Context(), v.peers[0], protocol.PathRead, &protocol.Read{Account: th.account}, &account))
-	var guesses []protocol.Puts
+	var account protocol.ReadResponse
+	v.must("", call(t.Context(), v.peers[0], protocol.PathRead, &protocol.ReadRequest{Account: th.account}, &account))
+	var guesses []protocol.PutBatch
 	for range 100 {
 		_, element := ppss.GenerateKey()
-		guesses = append(guesses, protocol.Puts{Owner: account.Owner, Guesses: []protocol.Guess{*protocol.NewGuess(cardKey, th.account, th.at, element)}})
+		guesses = append(guesses, protocol.PutBatch{Owner: account.Owner, Guesses: []protocol.Guess{*protocol.NewGuess(cardKey, th.account, th.at, element)}})
 	}
-	v.turn(hostile)
+	v.makeHostile(hostile)
 	if err := os.WriteFile(filepath.Join(hostile.Dir(), "guesses"), protocol.Encode(guesses), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +209,7 @@ func TestHostileServer(t *testing.T) {
 			return nil
 		}
 		v.start(hostile)
-		v.depose(honest)
+		v.restartLeader(honest)
 		return errors.New("not yet")
 	})
 	var wg sync.WaitGroup
@@ -221,16 +221,16 @@ func TestHostileServer(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	th.report("a hostile leader", 1, 2*protocol.Budget)
+	th.report("a hostile leader", 1, 2*protocol.GuessBudget)
 
-	// The key is gone, because the thief has used up the tries. The owner's laptop makes a new card, and renews the
+	// The key is gone, because the attacker has used up the tries. The owner's laptop makes a new card, and renews the
 	// record.
 	v.remove("Carla")
 	v.servers = honest
 	r, err := v.client.Check(t.Context())
 	v.must("", err)
 	v.card = r.Password.Card
-	v.recovers("the removal of the hostile server")
+	v.mustRecover("the removal of the hostile server")
 }
 
 // remove lets the first two friends remove another one.

@@ -20,8 +20,8 @@ import (
 
 const insideEnv = "COFFER_CHAOS_INSIDE"
 
-// hub is the address of the clients. They are on the bridge that connects the servers.
-const hub = "10.77.0.254"
+// clientAddress is the address of the clients. They are on the bridge that connects the servers.
+const clientAddress = "10.77.0.254"
 
 // Isolate re-executes this program in new network and mount namespaces. In the parent, it returns the child's exit
 // status with done set. In the child, done is false and the tests can run. Call it first, on the main goroutine.
@@ -59,7 +59,7 @@ func enter() error {
 	for _, args := range [][]string{
 		{"ip", "link", "set", "lo", "up"},
 		{"ip", "link", "add", "br0", "type", "bridge"},
-		{"ip", "addr", "add", hub + "/24", "dev", "br0"},
+		{"ip", "addr", "add", clientAddress + "/24", "dev", "br0"},
 		{"ip", "link", "set", "br0", "up"},
 	} {
 		if err := run(args...); err != nil {

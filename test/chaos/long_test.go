@@ -14,9 +14,9 @@ import (
 	"coffer/vault/protocol"
 )
 
-// guessApart sends each server three guesses that the others do not get. It waits long enough for a server to count
-// them without the log. It returns how many guesses the servers have refused with [protocol.Slow].
-func (th *thief) guessApart(ctx context.Context) int {
+// guessPerServer sends each server three guesses that the others do not get. It waits long enough for a server to count
+// them without the log. It returns how many guesses the servers have refused with [protocol.RateLimited].
+func (th *guesser) guessPerServer(ctx context.Context) int {
 	var all sync.WaitGroup
 	var slow atomic.Int32
 	for i, g := range th.guesses[:3*len(th.servers)] {
@@ -24,9 +24,9 @@ func (th *thief) guessApart(ctx context.Context) int {
 		all.Go(func() {
 			err := s.Call(ctx, protocol.PathGuess, g, new(protocol.Evaluation))
 			if err == nil {
-				th.note(s, g)
+				th.recordAnswer(s, g)
 			}
-			if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.Slow {
+			if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.RateLimited {
 				slow.Add(1)
 			}
 		})
@@ -35,24 +35,24 @@ func (th *thief) guessApart(ctx context.Context) int {
 	return int(slow.Load())
 }
 
-// separate drops all packets between the servers, but not those of clients. If apart is false, it connects them again.
-func (v *vault) separate(apart bool) {
+// partition drops all packets between the servers, but not those of clients. If apart is false, it connects them again.
+func (v *vault) partition(apart bool) {
 	for i, s := range v.servers {
 		for _, other := range v.servers[:i] {
-			s.Split(other, apart)
+			s.SetPartitioned(other, apart)
 		}
 	}
 }
 
-// TestApart keeps the servers apart, and lets a thief give each of them other guesses. Each server counts one guess
-// alone, also if it restarts. Afterwards, the thief has no more than ten.
-func TestApart(t *testing.T) {
+// TestPartitionedServers keeps the servers apart, and lets an attacker give each of them other guesses. Each server counts one guess
+// alone, also if it restarts. Afterwards, the attacker has no more than ten.
+func TestPartitionedServers(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
-	th := v.steal()
-	v.separate(true)
+	th := v.stealCard()
+	v.partition(true)
 	for _, when := range []string{"at first", "after a restart"} {
 		testuser.Retry(t, "each server refuses two of its three guesses "+when, func() error {
-			slow := th.guessApart(t.Context())
+			slow := th.guessPerServer(t.Context())
 			if len(th.answered) > len(v.servers) {
 				t.Fatalf("%s, the servers have answered %d guesses without the log", when, len(th.answered))
 			}
@@ -67,31 +67,31 @@ func TestApart(t *testing.T) {
 		}
 	}
 
-	v.separate(false)
-	th.useUp("the time after the separation")
-	th.report("servers that are apart, and restart", 0, protocol.Budget)
-	v.renews("the time after the separation")
-	v.recovers("the separation")
+	v.partition(false)
+	th.exhaust("the time after the separation")
+	th.report("servers that are apart, and restart", 0, protocol.GuessBudget)
+	v.renewPassword("the time after the separation")
+	v.mustRecover("the separation")
 }
 
-// TestFloods floods all three servers. Meanwhile, the owner gets the key, and a thief gets no more than ten guesses.
+// TestFloods floods all three servers. Meanwhile, the owner gets the key, and an attacker gets no more than ten guesses.
 func TestFloods(t *testing.T) {
-	for name, attacks := range map[string][]attack{"a stranger": strangerAttacks, "an invited person": invitedAttacks} {
+	for name, attacks := range map[string][]attack{"a stranger": unauthenticatedAttacks, "an invited person": invitedAttacks} {
 		t.Run(name, func(t *testing.T) {
 			v := newVault(t, "Anna", "Ben", "Carla")
 			what := "a flood by " + name
 			attacker := v.flood(v.planAttack(), attacks...)
-			v.recoversDuring(what, attacker)
+			v.mustRecoverDuring(what, attacker)
 
-			th := v.steal()
-			th.guessApart(t.Context())
-			th.useUp(what)
+			th := v.stealCard()
+			th.guessPerServer(t.Context())
+			th.exhaust(what)
 			attacker.Kill()
-			th.useUp("the calm after " + what)
-			th.report(what, 0, protocol.Budget)
+			th.exhaust("the calm after " + what)
+			th.report(what, 0, protocol.GuessBudget)
 
-			v.renews("the calm after " + what)
-			v.recovers(what)
+			v.renewPassword("the calm after " + what)
+			v.mustRecover(what)
 			t.Logf("%s: the servers have used at most %.0f MiB", what, v.peakMemory())
 		})
 	}
@@ -100,8 +100,8 @@ func TestFloods(t *testing.T) {
 	t.Run("guesses without a log", func(t *testing.T) {
 		v := newVault(t, "Anna", "Ben", "Carla")
 		p := v.planAttack()
-		v.separate(true)
+		v.partition(true)
 		attacker := v.flood(p, invitedAttacks...)
-		v.recoversDuring("a flood by an invited person while the servers are apart", attacker)
+		v.mustRecoverDuring("a flood by an invited person while the servers are apart", attacker)
 	})
 }

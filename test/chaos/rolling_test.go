@@ -21,8 +21,8 @@ import (
 	"coffer/vault/vaulttest"
 )
 
-// company is a vault that is operated with coffer-vault alone. Its servers include the former ones.
-type company struct {
+// operator is a vault that is operated with coffer-vault alone. Its servers include the former ones.
+type operator struct {
 	*vault
 	admin   *testuser.Machine
 	program string
@@ -30,11 +30,11 @@ type company struct {
 	group   string
 }
 
-func newCompany(t *testing.T) *company {
+func newOperator(t *testing.T) *operator {
 	need.Namespaces(t)
 	need.SoftHSM(t)
 	need.Programs(t, "ip")
-	c := &company{vault: &vault{t: t, dir: t.TempDir()}, admin: testuser.New(t), program: testuser.Program(t, "coffer-vault")}
+	c := &operator{vault: &vault{t: t, dir: t.TempDir()}, admin: testuser.New(t), program: testuser.Program(t, "coffer-vault")}
 	_, c.app, _ = ed25519.GenerateKey(nil)
 
 	c.cluster(0, "✓ A new password needs 2 of the 3 servers", c.launch("a")+c.launch("b")+c.launch("c"), "create")
@@ -43,7 +43,7 @@ func newCompany(t *testing.T) *company {
 }
 
 // newMachine returns a machine that is ready to run a server.
-func (c *company) newMachine(name string) *Server {
+func (c *operator) newMachine(name string) *Server {
 	s := NewServer(c.t, name, len(c.servers)+1)
 	s.Program = []string{
 		c.program, "up", "--foreground", "--dir", s.Dir(), "--address", s.Address, "--metrics", s.Address + ":9470",
@@ -54,8 +54,8 @@ func (c *company) newMachine(name string) *Server {
 	return s
 }
 
-// line waits for a server, and returns its line for the cluster commands.
-func (c *company) line(s *Server) string {
+// serverLine waits for a server, and returns its line for the cluster commands.
+func (c *operator) serverLine(s *Server) string {
 	var output string
 	testuser.Eventually(c.t, "the server "+s.Name, func() bool {
 		var status int
@@ -70,13 +70,13 @@ func (c *company) line(s *Server) string {
 	return s.Name + lines[len(lines)-1] + "\n"
 }
 
-func (c *company) launch(name string) string {
+func (c *operator) launch(name string) string {
 	s := c.newMachine(name)
 	s.Start()
-	return c.line(s)
+	return c.serverLine(s)
 }
 
-func (c *company) run(m *testuser.Machine, status int, want, input string, args ...string) string {
+func (c *operator) run(m *testuser.Machine, status int, want, input string, args ...string) string {
 	c.t.Helper()
 	out, errOut, got := m.Pipe(input, c.program, args...)
 	if got != status || !strings.Contains(errOut+out, want) {
@@ -85,17 +85,17 @@ func (c *company) run(m *testuser.Machine, status int, want, input string, args 
 	return out
 }
 
-func (c *company) cluster(status int, want, input string, args ...string) string {
+func (c *operator) cluster(status int, want, input string, args ...string) string {
 	c.t.Helper()
 	return c.run(c.admin, status, want, input, slices.Concat([]string{"cluster"}, args, []string{"--keys", "keys"})...)
 }
 
-func (c *company) on(s *Server, status int, want string, args ...string) {
+func (c *operator) on(s *Server, status int, want string, args ...string) {
 	c.t.Helper()
 	c.run(s.inside, status, want, "", append(args, "--dir", s.Dir())...)
 }
 
-func (c *company) wantMetric(s *Server, line string) {
+func (c *operator) wantMetric(s *Server, line string) {
 	c.t.Helper()
 	response, err := http.Get("http://" + s.Address + ":9470/metrics")
 	c.must("", err)
@@ -105,11 +105,11 @@ func (c *company) wantMetric(s *Server, line string) {
 	}
 }
 
-func (c *company) ticket(_ context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error) {
+func (c *operator) ticket(_ context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error) {
 	return protocol.NewTicket(c.app, vault, owner), nil
 }
 
-func (c *company) signUp(name string, key [32]byte) (phone *client.Client, card client.Card) {
+func (c *operator) signUp(name string, key [32]byte) (phone *client.Client, card client.Card) {
 	phone = &client.Client{Path: filepath.Join(c.dir, name), Keys: [][32]byte{key}, Ticket: c.ticket}
 	c.must("", phone.JoinGroup(c.group))
 	testuser.Retry(c.t, name+" signs up", func() error {
@@ -124,14 +124,14 @@ func (c *company) signUp(name string, key [32]byte) (phone *client.Client, card 
 
 // recover types the right password on a new phone that is lost again before it can renew anything. For that, it gets
 // no ticket, so each call uses up a try.
-func (c *company) recover(card client.Card) (err error) {
+func (c *operator) recover(card client.Card) (err error) {
 	pinned := func(protocol.VaultID) (*protocol.Group, error) { return protocol.ParseGroup(c.group) }
 	testuser.Retry(c.t, "the vault answers", func() error {
 		var recovery *client.Recovery
 		if recovery, err = client.FindInApp(c.t.Context(), card, nil, pinned); err != nil {
 			return err
 		}
-		if _, err = recovery.Try(c.t.Context(), "right"); errors.As(err, new(*client.Unreachable)) {
+		if _, err = recovery.Try(c.t.Context(), "right"); errors.As(err, new(*client.QuorumError)) {
 			return err
 		}
 		return nil
@@ -139,11 +139,11 @@ func (c *company) recover(card client.Card) (err error) {
 	return err
 }
 
-// TestRollingReplacement replaces, moves and retires servers while one user is dormant and a thief attacks another one.
-// No step strands the dormant user until the operator has confirmed it, and no step gives the thief more guesses.
+// TestRollingReplacement replaces, moves and retires servers while one user is dormant and an attacker attacks another one.
+// No step strands the dormant user until the operator has confirmed it, and no step gives the attacker more guesses.
 func TestRollingReplacement(t *testing.T) {
 	need.Slow(t)
-	c := newCompany(t)
+	c := newOperator(t)
 	a, oldB, oldC := c.servers[0], c.servers[1], c.servers[2]
 	_, dormant := c.signUp("dormant", [32]byte{1})
 	active, card := c.signUp("active", [32]byte{2})
@@ -159,14 +159,14 @@ func TestRollingReplacement(t *testing.T) {
 	}
 	guesses := 0
 	attack := func(n int) {
-		th := c.steal()
+		th := c.stealCard()
 		testuser.Retry(t, "the thief guesses", func() error {
-			if th.guess(t.Context(), n); th.useful(0) < min(n, protocol.Budget-guesses) {
+			if th.guess(t.Context(), n); th.usefulGuesses(0) < min(n, protocol.GuessBudget-guesses) {
 				return errors.New("too few answers")
 			}
 			return nil
 		})
-		guesses += th.useful(0)
+		guesses += th.usefulGuesses(0)
 	}
 	attack(3)
 
@@ -180,7 +180,7 @@ func TestRollingReplacement(t *testing.T) {
 	c.on(oldC, 1, "still holds a share of 1 password", "down", "--yes")
 	c.wantMetric(oldC, "coffer_vault_dependents 1")
 	if status := c.cluster(0, "loss of another server: 1 password.", "", "status"); strings.Contains(status, "✓") {
-		t.Errorf("the status has a tick:\n%s", status)
+		t.Errorf("the status reports success:\n%s", status)
 	}
 	c.must("", c.recover(dormant))
 
@@ -192,12 +192,12 @@ func TestRollingReplacement(t *testing.T) {
 	c.run(movedB.inside, 0, "✓", archive, "import", "--dir", movedB.Dir())
 	c.on(oldB, 1, "was exported", "up", "--foreground")
 	movedB.Start()
-	c.line(movedB)
+	c.serverLine(movedB)
 	c.must("", c.recover(dormant))
 	attack(25)
 	mostGuesses["a rolling replacement and a move"] = guesses
-	if guesses != protocol.Budget {
-		t.Errorf("the thief got %d guesses", guesses)
+	if guesses != protocol.GuessBudget {
+		t.Errorf("the attacker got %d guesses", guesses)
 	}
 	c.must("", active.Delete(t.Context()))
 
@@ -205,7 +205,7 @@ func TestRollingReplacement(t *testing.T) {
 	c.on(oldC, 0, "✓", "down", "--yes", "--abandon", "1")
 	c.cluster(0, "○ Stranded on too few servers: 1 password.", newB, "replace", "--abandon", "1")
 	c.wantMetric(a, "coffer_vault_passwords_stranded 1")
-	if err := c.recover(dormant); !errors.Is(err, client.ErrLost) {
+	if err := c.recover(dormant); !errors.Is(err, client.ErrKeyLost) {
 		t.Errorf("the abandoned password: %v", err)
 	}
 }

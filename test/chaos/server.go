@@ -44,7 +44,7 @@ func NewServer(t testing.TB, name string, number int) *Server {
 
 // Start starts the process unless it is already running.
 func (s *Server) Start() {
-	if s.process == nil || s.process.Ended() {
+	if s.process == nil || s.process.Exited() {
 		s.process = s.inside.Start("env", slices.Concat(s.Env, s.Program)...)
 	}
 }
@@ -52,8 +52,8 @@ func (s *Server) Start() {
 // Kill kills the process, if it runs.
 func (s *Server) Kill() { s.process.Kill() }
 
-// Cut disconnects the server from the network. If cut is false, it connects the server again.
-func (s *Server) Cut(cut bool) error {
+// SetDisconnected disconnects the server from the network. If cut is false, it connects the server again.
+func (s *Server) SetDisconnected(cut bool) error {
 	state := "up"
 	if cut {
 		state = "down"
@@ -61,8 +61,8 @@ func (s *Server) Cut(cut bool) error {
 	return run("ip", "link", "set", s.link, state)
 }
 
-// Split drops all packets between two servers. If split is false, it connects them again.
-func (s *Server) Split(other *Server, split bool) {
+// SetPartitioned drops all packets between two servers. If split is false, it connects them again.
+func (s *Server) SetPartitioned(other *Server, split bool) {
 	change := "add"
 	if !split {
 		change = "del"

@@ -26,8 +26,8 @@ func newServerMachine(t *testing.T) *machine {
 	return m
 }
 
-// outputs runs a script whose output must contain texts.
-func (m *machine) outputs(script string, want ...string) string {
+// wantOutput runs a script whose output must contain texts.
+func (m *machine) wantOutput(script string, want ...string) string {
 	m.T.Helper()
 	got := m.Sh("{ " + script + "; } 2>&1")
 	for _, w := range want {
@@ -39,7 +39,7 @@ func (m *machine) outputs(script string, want ...string) string {
 }
 
 // waitFor repeats a script until it succeeds.
-func (m *machine) waitFor(script string) { m.Shows(0, "", "bash", "-c", script) }
+func (m *machine) waitFor(script string) { m.WaitForOutput(0, "", "bash", "-c", script) }
 
 // restoreTest runs the weekly restore test in this process, because the service waits some minutes before its first
 // task.
@@ -50,7 +50,7 @@ func (m *machine) restoreTest() (string, error) {
 	}
 	c, err := computer.Open(m.Path("coffer.toml"), computer.Options{})
 	must(m.T, err)
-	result, err := daemontest.RunTask(m.T.Context(), c, "restore_test", c.Targets()[0].Name, maintenance.Part{})
+	result, err := daemontest.RunTask(m.T.Context(), c, "restore_test", c.Targets()[0].Name, maintenance.Subset{})
 	lines := []string{result.Text}
 	for _, dump := range result.Dumps {
 		lines = append(lines, dump.Text)
@@ -63,13 +63,13 @@ func loadLine(restore string) string {
 	return regexp.MustCompile(`coffer load \S+(db|postgres)\.sql .*`).FindString(restore)
 }
 
-// offersDump sets up further machines whose folder contains the server of m.
-func (m *machine) offersDump(server string) {
+// checkDumpOffer sets up further machines whose folder contains the server of m.
+func (m *machine) checkDumpOffer(server string) {
 	for answer, want := range map[string]bool{"y": true, "n": false} {
 		dir := m.T.TempDir()
-		s := m.Types("env", "XDG_STATE_HOME="+dir, "coffer", "--config", dir+"/settings", "setup", "--folder", "src",
+		s := m.StartTerminal("env", "XDG_STATE_HOME="+dir, "coffer", "--config", dir+"/settings", "setup", "--folder", "src",
 			"--target", m.T.TempDir(), "--paper-key", dir+"/key")
-		s.Answers("Save a dump of your "+server+" server each night?", answer).Ends(0)
+		s.Converse("Save a dump of your "+server+" server each night?", answer).ExpectExit(0)
 		if got := m.Succeeds("grep", "~/src/db.sql", dir+"/settings"); got != want {
 			m.T.Errorf("after %q, the settings have a dump: %t", answer, got)
 		}
@@ -80,7 +80,7 @@ func (m *machine) offersDump(server string) {
 mount --bind etc /etc; mount -t tmpfs none /var/lib; mount -t tmpfs none /var/cache
 COFFER_CONFIG= coffer setup --yes --folder other --target ~/disk --paper-key other.key
 ! grep db.sql /etc/coffer/coffer.toml`)
-	m.outputs("unshare -m bash -e as-root", "outside your folders.\n  To save a dump each night: coffer add ~/src/db")
+	m.wantOutput("unshare -m bash -e as-root", "outside your folders.\n  To save a dump each night: coffer add ~/src/db")
 }
 
 const (
@@ -121,16 +121,16 @@ func TestDatabaseServers(t *testing.T) {
 			server := serve()
 			m.Sh(c.sql + " " + c.user + " <<'END'\n" + c.shop + "\nEND")
 
-			m.offersDump(c.name)
-			m.outputs("coffer status || :", "~/src/db is a "+c.name+" server. Copies of its files may not work.", "coffer add "+m.Path("src/db"))
-			m.outputs("coffer add src/db", "so coffer saves a dump.\n  Test run: ")
-			if got := m.outputs("coffer status || coffer add src || :", "already backed up"); strings.Contains(got, "its files") {
+			m.checkDumpOffer(c.name)
+			m.wantOutput("coffer status || :", "~/src/db is a "+c.name+" server. Copies of its files may not work.", "coffer add "+m.Path("src/db"))
+			m.wantOutput("coffer add src/db", "so coffer saves a dump.\n  Test run: ")
+			if got := m.wantOutput("coffer status || coffer add src || :", "already backed up"); strings.Contains(got, "its files") {
 				t.Errorf("with a dump: %s", got)
 			}
-			m.outputs("coffer backup src >/dev/null; coffer restore src --to first; ls first/src", "db\n") // there is no dump yet
-			m.outputs("coffer backup src/db.sql; coffer backup src", "Newly left out: ~/src/db", ": 1 file, 6 B.")
+			m.wantOutput("coffer backup src >/dev/null; coffer restore src --to first; ls first/src", "db\n") // there is no dump yet
+			m.wantOutput("coffer backup src/db.sql; coffer backup src", "Newly excluded: ~/src/db", ": 1 file, 6 B.")
 			if got, err := m.restoreTest(); err != nil || !strings.Contains(got, "\nAn empty "+c.name+" server loaded "+c.tables+" from ~/src/db.sql") {
-				t.Errorf("rehearsal: %s, %v", got, err)
+				t.Errorf("restore test: %s, %v", got, err)
 			}
 
 			// Programs in the place of the real ones print parts of a real dump.
@@ -138,26 +138,26 @@ func TestDatabaseServers(t *testing.T) {
 			bad := func(filter string) string {
 				return "echo '" + filter + " '$HOME/good >bad/pg_dumpall; chmod 755 bad/*; cp bad/pg_dumpall bad/mariadb-dump; PATH=$HOME/bad:$PATH coffer backup src/db.sql"
 			}
-			m.outputs(bad("head -c 0")+" || :", "it printed nothing")
-			m.outputs(bad("head -c 500000")+" || :", "its dump is truncated")
+			m.wantOutput(bad("head -c 0")+" || :", "it printed nothing")
+			m.wantOutput(bad("head -c 500000")+" || :", "its dump is truncated")
 
-			load := loadLine(m.outputs("coffer restore src --exact; ls src", "db\n", "server of ~/src/db needs the dump of "))
-			m.outputs("coffer history src", "left out db/")
+			load := loadLine(m.wantOutput("coffer restore src --exact; ls src", "db\n", "server of ~/src/db needs the dump of "))
+			m.wantOutput("coffer history src", "excluded db/")
 			server.Stop()
-			m.outputs("! "+load+" --yes", "Start it and try again.")
+			m.wantOutput("! "+load+" --yes", "Start it and try again.")
 			serve()
 			m.Sh("coffer backup src/db.sql") // a dump of the empty server
-			m.outputs(load+" --yes", "✓ The "+c.name+" server in ")
+			m.wantOutput(load+" --yes", "✓ The "+c.name+" server in ")
 			count := "echo 'select count(*) + 100000 from a' | " + c.sql + " shop"
-			m.outputs(count, "120000")
+			m.wantOutput(count, "120000")
 
 			// Data is replaced only with consent.
 			m.Sh("echo 'insert into a select * from a' | " + c.sql + " shop")
-			m.outputs("! "+load, "answer with --yes")
-			m.Types("bash", "-c", load).Answers("The server runs it with full rights", "n").Ends(1)
+			m.wantOutput("! "+load, "answer with --yes")
+			m.StartTerminal("bash", "-c", load).Converse("The server runs it with full rights", "n").ExpectExit(1)
 			if c.name == "PostgreSQL" {
 				connect := "coproc " + c.sql + " shop; echo 'select 1;' >&${COPROC[1]}; read -u ${COPROC[0]}"
-				m.outputs(connect+"; ! "+load+" --yes", "Other programs are using these databases: shop")
+				m.wantOutput(connect+"; ! "+load+" --yes", "Other programs are using these databases: shop")
 				m.waitFor(c.sql +
 					` postgres -c "select count(*) from pg_stat_activity where datname = 'shop'" | grep -x 0`)
 
@@ -167,17 +167,17 @@ func TestDatabaseServers(t *testing.T) {
 
 			// The settings lead to another server than the one in the folder of the dump.
 			m.Sh("mkdir old; touch old/{PG_VERSION,ibdata1}; sed 's|src/db.sql|old.sql|' coffer.toml >old.toml")
-			m.outputs("export COFFER_CONFIG=~/old.toml; coffer backup old.sql; ! coffer load old --yes",
-				"omit --yes")
-			m.outputs(count, "140000")
-			m.Types("bash", "-c", load).Answers("There is no undo.", "y").Ends(0)
-			m.outputs(count, "120000")
+			m.wantOutput("export COFFER_CONFIG=~/old.toml; coffer backup old.sql; ! coffer load old --yes",
+				"without --yes")
+			m.wantOutput(count, "140000")
+			m.StartTerminal("bash", "-c", load).Converse("There is no undo.", "y").ExpectExit(0)
+			m.wantOutput(count, "120000")
 
 			m.Sh(bad(`sed "s/^CREATE TABLE/CREATE FABLE/"`))
 			if _, err := m.restoreTest(); !daemontest.IsDamage(err) {
-				t.Errorf("rehearsal of a bad dump: %v", err)
+				t.Errorf("restore test of a bad dump: %v", err)
 			}
-			got := m.outputs("! coffer load src/db --yes", "data may now be incomplete", "FABLE")
+			got := m.wantOutput("! coffer load src/db --yes", "data may now be incomplete", "FABLE")
 			if strings.Contains(got, "✓") {
 				t.Errorf("load of a bad dump: %s", got)
 			}

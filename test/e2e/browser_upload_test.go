@@ -78,7 +78,7 @@ func TestBrowserUploads(t *testing.T) {
 		})
 	})
 
-	ctx := browse(t)
+	ctx := startChromium(t)
 	waitFor := func(expression string) (value string) {
 		testuser.Retry(t, expression, func() (err error) {
 			value, err = chromedp.Run(ctx, chromedp.Evaluate[string](expression))

@@ -58,26 +58,26 @@ func TestBucketRefuses(t *testing.T) {
 	service.Kill()
 
 	refuse.Store(&refusal{"GET", "/packs/", "InvalidObjectState", "archived"})
-	m.says(3, []string{"archive storage", "Nothing is lost"}, "restore", m.Path("src"), "--to", m.Path("out"))
+	m.wantRun(3, []string{"archive storage", "Nothing is lost"}, "restore", m.Path("src"), "--to", m.Path("out"))
 	if out, errs, code := m.Run("coffer", "check"); code == 0 || !strings.Contains(errs, "archive storage") || strings.Contains(out+errs, "damaged") {
 		t.Errorf("check of archived packs: exit status %d\n%s%s", code, out, errs)
 	}
 
 	readOnly := &refusal{"PUT", "/", "AccessDenied", "Access Denied"}
 	refuse.Store(readOnly)
-	m.says(1, []string{"Access Denied"}, "target", "edit", "backups")
+	m.wantRun(1, []string{"Access Denied"}, "target", "edit", "backups")
 
 	full := &refusal{"PUT", "/", "AccessDenied", "Cannot upload files, storage cap exceeded."}
 	for _, no := range []*refusal{readOnly, full} {
 		refuse.Store(no)
 		heir := newMachine(t, server.Env()...)
-		heir.says(0, []string{"cannot add new ones"}, "recover", "--yes", "--no-files", "--target", address, "--paper-key", m.Path("key"))
+		heir.wantRun(0, []string{"cannot add new ones"}, "recover", "--yes", "--no-files", "--target", address, "--paper-key", m.Path("key"))
 		if out, errs, _ := heir.Run("coffer", "restore", heir.Path("src/letter"), "--to", "-"); out != "Dear Anna" {
 			t.Errorf("%s: the restore prints %q\n%s", no.message, out, errs)
 		}
 	}
 	m.Write("src/second", "more")
-	m.says(1, []string{"is full"}, "backup")
+	m.wantRun(1, []string{"is full"}, "backup")
 
 	// The endpoint starts although it cannot store its claim, and writes again as soon as there is room.
 	m.Start("cofferd")
@@ -104,7 +104,7 @@ func TestVersionedBucket(t *testing.T) {
 	const warning = "keeps old versions"
 	m := newMachine(t, server.Env()...)
 	m.Write("files/letter", "Dear Anna")
-	m.says(0, []string{warning}, "setup", "--yes", "--folder", m.Path("files"), "--target", server.Endpoint+"/backups/anna",
+	m.wantRun(0, []string{warning}, "setup", "--yes", "--folder", m.Path("files"), "--target", server.Endpoint+"/backups/anna",
 		"--paper-key", m.Path("key"))
 
 	// The rule that coffer prints must be the one that ends the warning.

@@ -34,8 +34,8 @@ type canary struct {
 	files   []string // suffixes of files that contain it on purpose
 }
 
-// written returns the encodings in which a secret could appear.
-func written(secret []byte) []string {
+// encodings returns the encodings in which a secret could appear.
+func encodings(secret []byte) []string {
 	return []string{string(secret), hex.EncodeToString(secret), strings.ToUpper(hex.EncodeToString(secret)),
 		base64.StdEncoding.EncodeToString(secret)[:len(secret)*4/3], base64.URLEncoding.EncodeToString(secret)[:len(secret)*4/3]}
 }
@@ -44,10 +44,10 @@ func written(secret []byte) []string {
 // others can read: logs, metrics, command output, process lists, the servers' disks and the backend.
 func TestCanary(t *testing.T) {
 	need.Slow(t)
-	overBackends(t, canaryTour)
+	forEachBackend(t, runCanaryScenario)
 }
 
-func canaryTour(t *testing.T, up testBackend) {
+func runCanaryScenario(t *testing.T, up testBackend) {
 	v, target, stored, env, level := startVault(t), up.target, up.dir, up.env, "debug"
 	if target == stored {
 		level = "info"
@@ -95,7 +95,7 @@ func canaryTour(t *testing.T, up testBackend) {
 
 	link := m.Must("coffer", "web", "--print")
 	_, login, _ := strings.Cut(strings.TrimSpace(link), "#")
-	visit(t, link, name)
+	openWebViews(t, link, name)
 	say(m, "password", "--try", "--password-file", m.Path("wrong"))
 	say(m, "password", "--try", "--password-file", m.Path("password"))
 	say(m, "status", "--full")
@@ -115,20 +115,20 @@ func canaryTour(t *testing.T, up testBackend) {
 	if got, err := os.ReadFile(other.Path("files", name+"-dir", name+".txt")); err != nil || !strings.HasPrefix(string(got), content) {
 		t.Fatalf("recover restored nothing: %v", err)
 	}
-	if target == stored { // a disk and the password are enough on any computer
-		s := other.Types("coffer-restore", "-from", target)
-		s.Sees("3  My password")
-		s.Types("3")
-		s.Sees("Password (10 tries left): ")
-		s.Types(wrong)
-		s.Sees("✗ Wrong password. 9 tries left.")
-		s.Sees("Password (9 tries left): ")
-		s.Types(password)
-		s.Sees("Your files will be in " + other.Path("Restored") + ". Press Enter, or type another folder: ")
-		s.Types("")
-		s.Sees("✓ Your files are in " + other.Path("Restored") + ".")
-		s.Types("")
-		s.Ends(0)
+	if target == stored { // a disk and the password are enough on any machine
+		s := other.StartTerminal("coffer-restore", "-from", target)
+		s.Expect("3  My password")
+		s.SendLine("3")
+		s.Expect("Password (10 tries left): ")
+		s.SendLine(wrong)
+		s.Expect("✗ Wrong password. 9 tries left.")
+		s.Expect("Password (9 tries left): ")
+		s.SendLine(password)
+		s.Expect("Your files will be in " + other.Path("Restored") + ". Press Enter, or type another folder: ")
+		s.SendLine("")
+		s.Expect("✓ Your files are in " + other.Path("Restored") + ".")
+		s.SendLine("")
+		s.ExpectExit(0)
 		if found, _ := filepath.Glob(other.Path("Restored", "*") + m.Path("files", name+"-dir", name+".txt")); len(found) != 1 {
 			t.Errorf("coffer-restore restored %v", found)
 		}
@@ -138,7 +138,7 @@ func canaryTour(t *testing.T, up testBackend) {
 	for _, at := range v.metrics {
 		scraped += scrape(t, "http://"+at+"/metrics")
 	}
-	monitored(t, scraped)
+	wantMonitoredMetrics(t, scraped)
 	d.Signal(syscall.SIGABRT) // it prints all goroutines
 	d.Wait()
 	lists := watch()
@@ -155,14 +155,14 @@ func canaryTour(t *testing.T, up testBackend) {
 	raw, lines := key.Bytes(), keyring.Paper(key)
 	const state = ".local/state/coffer/"
 	canaries := []canary{
-		{what: "the password", needles: written([]byte(password)), files: []string{"/password"}},
-		{what: "a wrong password", needles: written([]byte(wrong)), files: []string{"/wrong"}},
-		{what: "the backup key", needles: append(written(raw[:]), lines[:]...), files: []string{"/key", state + "backup.key"}},
-		{what: "the S3 endpoint's secret", needles: written([]byte(secret)), files: []string{"/secrets/s3-key-" + access}},
+		{what: "the password", needles: encodings([]byte(password)), files: []string{"/password"}},
+		{what: "a wrong password", needles: encodings([]byte(wrong)), files: []string{"/wrong"}},
+		{what: "the backup key", needles: append(encodings(raw[:]), lines[:]...), files: []string{"/key", state + "backup.key"}},
+		{what: "the S3 endpoint's secret", needles: encodings([]byte(secret)), files: []string{"/secrets/s3-key-" + access}},
 		{what: "the PIN of a server's HSM", needles: []string{string(pin)}, files: []string{"/0/pin"}},
 		{what: "the page's login token", needles: []string{login}},
 		{what: "a content", needles: []string{content, "the milk is in"}, files: []string{"/" + name + ".txt"}},
-		{what: "a name", needles: written([]byte(name))[:3], names: true},
+		{what: "a name", needles: encodings([]byte(name))[:3], names: true},
 	}
 	for _, c := range canaries {
 		logs := map[string]string{"cofferd.log": d.Log(), "the metrics": scraped}
@@ -181,10 +181,10 @@ func canaryTour(t *testing.T, up testBackend) {
 				t.Errorf("%s is in %s: %q", c.what, where, around(text, n))
 			}
 		}
-		lookThrough(t, c, stored)
-		lookThrough(t, c, v.dir)
+		searchDir(t, c, stored)
+		searchDir(t, c, v.dir)
 		if !c.names {
-			lookThrough(t, c, m.Home)
+			searchDir(t, c, m.Home)
 		}
 	}
 	if !strings.Contains(lists, "cofferd") || !strings.Contains(scraped, "coffer_") {
@@ -207,8 +207,8 @@ func around(text, needle string) string {
 	return text[max(0, at-120):min(len(text), at+len(needle)+60)]
 }
 
-// lookThrough looks for a canary in the names and contents of all files below dir.
-func lookThrough(t *testing.T, c canary, dir string) {
+// searchDir looks for a canary in the names and contents of all files below dir.
+func searchDir(t *testing.T, c canary, dir string) {
 	t.Helper()
 	files := 0
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
@@ -289,7 +289,7 @@ func TestNoCore(t *testing.T) {
 	m := newMachine(t)
 	m.SetUp(m.Path("up"))
 	service := m.Start("sh", "-c", "ulimit -c unlimited && GOTRACEBACK=crash exec cofferd")
-	m.answers()
+	m.waitForService()
 	service.Signal(syscall.SIGABRT)
 	service.Wait()
 	switch ws := service.Cmd.ProcessState.Sys().(syscall.WaitStatus); {

@@ -22,10 +22,10 @@ func (m *machine) startDocker() {
 ip link set lo up; mount -t tmpfs run /run; mkdir -p /etc/docker $XDG_RUNTIME_DIR; mount -t tmpfs etc /etc/docker
 dockerd --data-root $HOME/docker --storage-driver vfs --iptables=false --default-ulimit nofile=1024 & wait`)
 	m.T.Cleanup(docker.Kill)
-	docker.Until("Docker", func() bool { return strings.Contains(docker.Log(), "API listen on") })
+	docker.WaitUntil("Docker", func() bool { return strings.Contains(docker.Log(), "API listen on") })
 
 	first := strings.TrimSpace(m.Must("pgrep", "--parent", strconv.Itoa(docker.Cmd.Process.Pid)))
-	m.Enter = []string{"nsenter", "--target", first, "--net", "--mount", "--pid", "--wdns=" + m.Home}
+	m.Wrapper = []string{"nsenter", "--target", first, "--net", "--mount", "--pid", "--wdns=" + m.Home}
 }
 
 // TestComposeLosesContainer runs the image with the compose.yaml of the guide. It loses the container with its volume,
@@ -41,7 +41,7 @@ func TestComposeLosesContainer(t *testing.T) {
 	m.Write("compose.yaml", strings.ReplaceAll(composeFile.FindStringSubmatch(string(guide))[1], "/mnt/", m.Home+"/"))
 	m.startDocker()
 	m.Sh("docker load <" + image)
-	m.Shows(2, "only inside this container", "docker", "run", "--rm",
+	m.WaitForOutput(2, "only inside this container", "docker", "run", "--rm",
 		"-e", "COFFER_TARGETS=/tmp", "-e", "COFFER_BUCKET=photos", "-e", "COFFER_SECRET_KEY=0123456789", "coffer")
 
 	const secret = "canary-secret-of-the-program"
@@ -58,8 +58,8 @@ func TestComposeLosesContainer(t *testing.T) {
 	start := func() {
 		t.Helper()
 		m.Sh("docker-compose up -d")
-		m.Shows(0, "works", "sh", "-c", coffer+"status | grep S3")
-		m.Shows(0, "<ListBucketResult", "curl", s3(url)...)
+		m.WaitForOutput(0, "works", "sh", "-c", coffer+"status | grep S3")
+		m.WaitForOutput(0, "<ListBucketResult", "curl", s3(url)...)
 	}
 	lose := func() {
 		t.Helper()
@@ -72,7 +72,7 @@ func TestComposeLosesContainer(t *testing.T) {
 			t.Fatalf("containers or volumes are left: %s", left)
 		}
 	}
-	film := random(3 << 20)
+	video := random(3 << 20)
 	wantObjects := func(want map[string]string) {
 		t.Helper()
 		for key, content := range want {
@@ -86,10 +86,10 @@ func TestComposeLosesContainer(t *testing.T) {
 	}
 
 	start()
-	m.Write("film", film)
+	m.Write("film", video)
 	m.Must("curl", s3("-T", "film", url+"film")...)
 	m.Must("curl", s3("-X", "PUT", "-d", "a kitten", url+"cat")...)
-	m.Shows(0, "✓", "sh", "-c", coffer+"backup")
+	m.WaitForOutput(0, "✓", "sh", "-c", coffer+"backup")
 
 	// No backup has these changes.
 	m.Must("curl", s3("-X", "PUT", "-d", "a cat", url+"cat")...)
@@ -97,7 +97,7 @@ func TestComposeLosesContainer(t *testing.T) {
 	m.Must("curl", s3("-X", "DELETE", url+"dog")...)
 	lose()
 	start()
-	objects := map[string]string{"film": film, "cat": "a cat"}
+	objects := map[string]string{"film": video, "cat": "a cat"}
 	wantObjects(objects)
 
 	m.Sh(coffer + "backup; docker-compose restart")
@@ -106,10 +106,10 @@ func TestComposeLosesContainer(t *testing.T) {
 
 	lose()
 	m.Sh("rm -r disk1")
-	m.Shows(1, "Mount the disk", "docker-compose", "run", "--rm", "-T", "coffer")
+	m.WaitForOutput(1, "Mount the disk", "docker-compose", "run", "--rm", "-T", "coffer")
 	m.Sh("docker-compose run --rm -T coffer coffer container --empty /objects")
 	m.Sh("docker-compose up -d")
-	m.Shows(0, "works", "sh", "-c", coffer+"status | grep S3")
+	m.WaitForOutput(0, "works", "sh", "-c", coffer+"status | grep S3")
 	m.Sh(coffer + "restore /s3/photos")
 	wantObjects(objects)
 }

@@ -12,7 +12,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// TestDemoWithFolder checks "make demo FOLDER=…". The folder must stay unchanged, even after "Put back" on the page.
+// TestDemoWithFolder checks "make demo FOLDER=…". The folder must stay unchanged, even after "Put back" in the web UI.
 func TestDemoWithFolder(t *testing.T) {
 	need.Slow(t)
 	need.Linux(t)
@@ -35,9 +35,9 @@ func TestDemoWithFolder(t *testing.T) {
 				m.Env = append(m.Env, "PATH="+m.Path("bin")+":"+strings.TrimSpace(m.Sh("echo $PATH")))
 			}
 
-			demo := m.Types(script, "My letters")
-			demo.Sees(map[string]string{"mount": "can only read", "copy": "gets a copy"}[way])
-			ask, login := pageClient(t, demo.Reads(`(http://\S+)\s`)[1])
+			demo := m.StartTerminal(script, "My letters")
+			demo.Expect(map[string]string{"mount": "can only read", "copy": "gets a copy"}[way])
+			ask, login := webClient(t, demo.ExpectMatch(`(http://\S+)\s`)[1])
 			ask("/login", login)
 			testuser.Eventually(t, "the first backup", func() bool {
 				_, page := ask("/files?find=Ben", nil)
@@ -45,16 +45,16 @@ func TestDemoWithFolder(t *testing.T) {
 			})
 
 			m.Write("My letters/to Ben", "Dear Ben, this is new.")
-			before := describe(t, m.Home)
+			before := describeTree(t, m.Home)
 			ask("/files", url.Values{"path": {m.Path("My letters/to Ben")}})
 			testuser.Eventually(t, "the end of the restore", func() bool {
 				_, page := ask("/files/result", nil)
 				return !strings.Contains(page, "data-live")
 			})
-			demo.Interrupts()
-			demo.Ends(0)
+			demo.Interrupt()
+			demo.ExpectExit(0)
 
-			testfiles.Same(t, describe(t, m.Home), before)
+			testfiles.WantEqual(t, describeTree(t, m.Home), before)
 			if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
 				t.Errorf("the demo has left %v (%v)", left, err)
 			}

@@ -18,7 +18,7 @@ import (
 // and an attacker who guesses at someone else's password makes the vault destroy its key.
 func TestDemo(t *testing.T) {
 	t.Parallel()
-	testuser.Program(t, "coffer") // build the programs before the demo begins
+	testuser.Program(t, "coffer") // build the programs before the demo starts
 	testuser.Program(t, "coffer-vault")
 	began := time.Now()
 	say := func(format string, args ...any) {
@@ -33,7 +33,7 @@ func TestDemo(t *testing.T) {
 	goroot := strings.TrimSpace(laptop.Must("go", "env", "GOROOT"))
 	must(t, os.CopyFS(laptop.Path("files", "go"), os.DirFS(filepath.Join(goroot, "src"))))
 	laptop.Write("files/photos.raw", photos)
-	card := laptop.protect(v, "anna", target, "correct-horse-and-a-stapler")
+	card := laptop.setUpWithVault(v, "anna", target, "correct-horse-and-a-stapler")
 	laptop.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
 	service, s3 := laptop.serveS3("letters")
 	type version struct {
@@ -65,26 +65,26 @@ func TestDemo(t *testing.T) {
 	if got, err := getObject(t, s3, "letters", "2026/to anna.raw"); got != photos {
 		t.Errorf("the S3 endpoint returned another object: %v", err)
 	}
-	notReadableIn(t, target, "Copyright 2009 The Go Authors", "package http", "server.go", "photos.raw", "letters", "to anna", "stapler", photos[:32])
+	wantNoPlaintext(t, target, "Copyright 2009 The Go Authors", "package http", "server.go", "photos.raw", "letters", "to anna", "stapler", photos[:32])
 	say("An S3 client stored an object and read it back. No names or contents are readable on the target.")
 
 	service.Kill()
-	want := describe(t, laptop.Path("files"))
+	want := describeTree(t, laptop.Path("files"))
 	must(t, os.RemoveAll(laptop.Home))
-	say("The laptop is lost. Its owner recovers on a new machine with only the card and the password.")
+	say("The laptop is lost. Its owner recovers on a new computer with only the card and the password.")
 	fresh := newMachine(t)
 	testuser.WithoutDisks(t, func() {
 		if _, errOut, code := fresh.guess(card, "correct-horse-and-a-stapler"); code != 0 {
 			t.Fatalf("recover: exit status %d\n%s", code, errOut)
 		}
 	})
-	testfiles.Same(t, describe(t, fresh.Path("files")), want)
+	testfiles.WantEqual(t, describeTree(t, fresh.Path("files")), want)
 	say("Restored all %d files with identical contents, permissions and timestamps.", len(want))
 
 	say("An attacker with someone else's card guesses wrong ten times. After that, even the right password fails.")
-	bert, thief := newMachine(t), newMachine(t)
+	bert, attacker := newMachine(t), newMachine(t)
 	bert.Write("files/diary.txt", "Dear diary")
-	card = bert.protect(v, "bert", t.TempDir(), "violet-umbrella-forty-two")
+	card = bert.setUpWithVault(v, "bert", t.TempDir(), "violet-umbrella-forty-two")
 	for n := 1; n <= 11; n++ {
 		password, status := fmt.Sprintf("violet-umbrella-%d", n), 12
 		if n > 10 {
@@ -93,7 +93,7 @@ func TestDemo(t *testing.T) {
 		if n >= 10 {
 			status = 15
 		}
-		_, errOut, code := thief.guess(card, password)
+		_, errOut, code := attacker.guess(card, password)
 		if code != status {
 			t.Fatalf("guess %d: exit status %d, want %d\n%s", n, code, status, errOut)
 		}
@@ -103,8 +103,8 @@ func TestDemo(t *testing.T) {
 	}
 }
 
-// protect runs "coffer setup" for the folder "files" with a vault, and returns the card.
-func (m *machine) protect(v *vault, person, target, password string) (card string) {
+// setUpWithVault runs "coffer setup" for the folder "files" with a vault, and returns the card.
+func (m *machine) setUpWithVault(v *vault, person, target, password string) (card string) {
 	m.T.Helper()
 	m.Write("password", password+"\n")
 	m.Write("invitation", v.invite(person))

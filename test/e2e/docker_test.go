@@ -45,7 +45,7 @@ chown postgres shop/postgres; touch shop/compose.yaml uploads/photo`)
 	postgres()
 	m.Sh("docker exec -i shop_db psql -U owner -d postgres <<'END'\n" + postgresShop + "\nEND")
 
-	got := m.outputs("coffer add shop", "~/shop will be backed up from now on.", "~/shop/postgres is a PostgreSQL server", "shop also stores files in ~/uploads (0 B)", "volumes/cache/_data")
+	got := m.wantOutput("coffer add shop", "~/shop will be backed up from now on.", "~/shop/postgres is a PostgreSQL server", "shop also stores files in ~/uploads (0 B)", "volumes/cache/_data")
 	if strings.Count(got, "✓") != 4 || strings.Contains(got, "!") {
 		t.Errorf("coffer add prints\n%s", got)
 	}
@@ -53,21 +53,21 @@ chown postgres shop/postgres; touch shop/compose.yaml uploads/photo`)
 	m.Sh(start + `--name shop_maria --user mysql -e MARIADB_ROOT_PASSWORD=secret -v $(install -d -o mysql shop/maria; echo $HOME/shop/maria):/data app \
 		sh -c 'mariadb-install-db --datadir=/data --auth-root-authentication-method=normal && exec mariadbd --datadir=/data --skip-networking'`)
 	m.waitFor(`docker exec shop_maria mariadb -u root -e "` + mariadbShop + ` set password = password('secret')"`)
-	m.outputs("coffer add shop", "~/shop/maria is a MariaDB server. Copies of its files may not work, so coffer saves a dump")
+	m.wantOutput("coffer add shop", "~/shop/maria is a MariaDB server. Copies of its files may not work, so coffer saves a dump")
 	m.Sh("coffer backup shop/maria.sql")
 	m.Sh("coffer backup shop/postgres.sql; coffer backup")
 	if got, err := m.restoreTest(); err != nil || !strings.Contains(got, "An empty PostgreSQL server loaded 2 tables") || strings.Contains(got, "not loaded") {
-		t.Errorf("rehearsal: %s, %v", got, err)
+		t.Errorf("restore test: %s, %v", got, err)
 	}
 
 	m.Sh("docker rm -f shop_db; rm -r shop uploads")
 	if got, err := m.restoreTest(); err != nil || !strings.Contains(got, "~/shop/postgres.sql was not loaded: ") {
-		t.Errorf("rehearsal without the container: %s, %v", got, err)
+		t.Errorf("restore test without the container: %s, %v", got, err)
 	}
-	load := loadLine(m.outputs(`coffer restore shop uploads --at "$(date -d '1 min' '+%F %H:%M')"; ls uploads/photo; install -d -o postgres shop/postgres`, "Start only shop_db, then:"))
+	load := loadLine(m.wantOutput(`coffer restore shop uploads --at "$(date -d '1 min' '+%F %H:%M')"; ls uploads/photo; install -d -o postgres shop/postgres`, "Start only shop_db, then:"))
 	postgres()
 	m.Sh(load + " --yes")
-	m.outputs("docker exec shop_db psql -U owner -Atc 'select count(*) from a' shop", "20000")
+	m.wantOutput("docker exec shop_db psql -U owner -Atc 'select count(*) from a' shop", "20000")
 }
 
 // TestContainerUsesEndpoint: a program in a network of Docker stores an object. The service starts before Docker.
@@ -75,7 +75,7 @@ func TestContainerUsesEndpoint(t *testing.T) {
 	need.Programs(t, "docker")
 	m := newMachine(t)
 	m.SetUp(t.TempDir())
-	m.Shows(0, "http://host.docker.internal:9421", "coffer", "s3", "on", "--containers")
+	m.WaitForOutput(0, "http://host.docker.internal:9421", "coffer", "s3", "on", "--containers")
 	// The namespaces keep Docker's networks and files away from this machine, and end all processes.
 	m.Must("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "timeout", "300", "bash", "-ec", `
 ip link set lo up; mount -t tmpfs run /run; mkdir -p /etc/docker; mount -t tmpfs etc /etc/docker

@@ -27,12 +27,12 @@ var operations = flag.Int("ops", 40, "how many operations the endpoint acknowled
 
 // s3Worker writes to its own keys, and remembers the possible contents of each; "" means no object.
 type s3Worker struct {
-	id    int
-	rng   *rand.Rand
-	may   map[string][]string
-	acked int
-	count map[string]int // by operation
-	t     *testing.T
+	id       int
+	rng      *rand.Rand
+	possible map[string][]string
+	acked    int
+	count    map[string]int // by operation
+	t        *testing.T
 }
 
 // body returns random content, which is different each time.
@@ -46,7 +46,7 @@ func (w *s3Worker) body(size int) string {
 // old or the new one.
 func (w *s3Worker) step(ctx context.Context, c *minio.Core) error {
 	key := fmt.Sprintf("w%d/k%d", w.id, w.rng.IntN(8))
-	before := w.may[key]
+	before := w.possible[key]
 	if before == nil {
 		before = []string{""}
 	}
@@ -71,10 +71,10 @@ func (w *s3Worker) step(ctx context.Context, c *minio.Core) error {
 			return err
 		}
 	}
-	w.may[key] = append(slices.Clone(before), after)
+	w.possible[key] = append(slices.Clone(before), after)
 	err := do()
 	if err == nil {
-		w.may[key] = []string{after}
+		w.possible[key] = []string{after}
 		w.acked++
 		w.count[kind]++
 	} else {
@@ -126,14 +126,14 @@ func (w *s3Worker) multipart(ctx context.Context, c *minio.Core, key, data strin
 func TestEndpointKilled(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
-	for name, start := range lateBackends {
+	for name, start := range delayingBackends {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newEndpointChaos(t, start(t))
 			c.runUntil(*operations / 2)
 			c.move()
 			c.runUntil(*operations)
-			c.checkRemains()
+			c.checkTargetFiles()
 			t.Logf("%d kills, %d of them during the move; %d late requests; %d acknowledged writes; %v",
 				c.kills, c.moveKills, c.up.late.count(), acknowledged(c.workers), counted(c.workers))
 		})
@@ -144,7 +144,7 @@ func TestEndpointKilled(t *testing.T) {
 type endpointChaos struct {
 	*machine
 	t       *testing.T
-	up      lateBackend
+	up      delayingBackend
 	rng     *rand.Rand
 	workers []*s3Worker
 
@@ -153,14 +153,14 @@ type endpointChaos struct {
 	kills, moveKills int
 }
 
-func newEndpointChaos(t *testing.T, up lateBackend) *endpointChaos {
+func newEndpointChaos(t *testing.T, up delayingBackend) *endpointChaos {
 	c := &endpointChaos{machine: newMachine(t, up.env...), t: t, up: up, rng: rand.New(rand.NewPCG(*seed, 99))}
 	c.setUpS3(up.address + "/first")
 	c.service, c.client = c.serveS3("chaos")
 	for i := range 4 {
 		c.workers = append(c.workers, &s3Worker{
 			id: i, rng: rand.New(rand.NewPCG(*seed, uint64(i))), t: t,
-			may: make(map[string][]string), count: make(map[string]int),
+			possible: make(map[string][]string), count: make(map[string]int),
 		})
 	}
 	return c
@@ -226,14 +226,14 @@ func (c *endpointChaos) move() {
 	c.Must("coffer", "target", "add", c.up.address+"/second", "--name", "second")
 	c.Must("coffer", "key", "replace", "--paper-key", c.Path("new key"))
 	moved := func() bool {
-		settings, err := config.LoadUser(c.Path("coffer.toml"))
+		settings, err := config.Load(c.Path("coffer.toml"))
 		must(c.t, err)
 		return settings.S3.Target == "second"
 	}
 
 	// After the first kill, the service must continue by itself.
 	c.Start("coffer", "s3", "move", "second")
-	c.service.Until("the move is planned", func() bool {
+	c.service.WaitUntil("the move is planned", func() bool {
 		return strings.Contains(c.Sh("cat .local/state/coffer/targets/*/target.json"), "move_to") || moved()
 	})
 	for length := 100 * time.Millisecond; !c.t.Failed() && !moved(); length *= 2 {
@@ -243,16 +243,16 @@ func (c *endpointChaos) move() {
 		c.round(length)
 		c.moveKills++
 	}
-	c.Shows(0, `are at "second", with your newest key`, "coffer", "s3", "move", "second")
-	c.service.Until("the S3 endpoint", func() bool {
+	c.WaitForOutput(0, `are at "second", with your newest key`, "coffer", "s3", "move", "second")
+	c.service.WaitUntil("the S3 endpoint", func() bool {
 		exists, _ := c.client.BucketExists(c.t.Context(), "chaos")
 		return exists
 	})
 	c.verify()
 }
 
-// checkRemains checks that the target has exactly the files of the objects, and that they are enough for a new index.
-func (c *endpointChaos) checkRemains() {
+// checkTargetFiles checks that the target has exactly the files of the objects, and that they are enough for a new index.
+func (c *endpointChaos) checkTargetFiles() {
 	t := c.t
 	for u := range c.client.ListIncompleteUploads(t.Context(), "chaos", "", true) {
 		must(t, u.Err)
@@ -300,7 +300,7 @@ func verifyObjects(t *testing.T, c *minio.Client, workers []*s3Worker) {
 	t.Helper()
 	listed := listObjects(t, c, "chaos")
 	for _, w := range workers {
-		for key, may := range w.may {
+		for key, may := range w.possible {
 			got, err := getObject(t, c, "chaos", key)
 			if err != nil && minio.ToErrorResponse(err).Code != "NoSuchKey" || !slices.Contains(may, got) {
 				t.Errorf("%s has %d bytes, which is none of the %d possible contents; %v", key, len(got), len(may), err)
@@ -309,7 +309,7 @@ func verifyObjects(t *testing.T, c *minio.Client, workers []*s3Worker) {
 				t.Errorf("%s: listed: %t, with %d bytes; the object has %d bytes", key, ok, size, len(got))
 			}
 			delete(listed, key)
-			w.may[key] = []string{got}
+			w.possible[key] = []string{got}
 		}
 	}
 	if len(listed) > 0 {

@@ -59,7 +59,7 @@ func TestEndpointFull(t *testing.T) {
 
 			service.Kill()
 			m.Start("cofferd") // on the full disk
-			m.answers()
+			m.waitForService()
 			must(t, os.Remove(m.Path(folder, "filler")))
 			testuser.Retry(t, "the S3 endpoint", func() error { return put("stream", 3<<20) })
 			must(t, put("before", 2000))

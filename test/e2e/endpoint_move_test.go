@@ -32,8 +32,8 @@ func expectObject(t *testing.T, c *minio.Client, key, want string) {
 	}
 }
 
-// says runs coffer once, and checks its exit status and that it prints all texts.
-func (m *machine) says(status int, texts []string, args ...string) {
+// wantRun runs coffer once, and checks its exit status and that it prints all texts.
+func (m *machine) wantRun(status int, texts []string, args ...string) {
 	m.T.Helper()
 	out, errs, code := m.Run("coffer", args...)
 	missing := func(text string) bool { return !strings.Contains(out+errs, text) }
@@ -42,8 +42,8 @@ func (m *machine) says(status int, texts []string, args ...string) {
 	}
 }
 
-// takeOver returns a new machine that has recovered from a target with a paper key, and has claimed its objects.
-func takeOver(t *testing.T, target, key string) *machine {
+// recoverEndpoint returns a new machine that has recovered from a target with a paper key, and has claimed its objects.
+func recoverEndpoint(t *testing.T, target, key string) *machine {
 	t.Helper()
 	m := newMachine(t)
 	m.Must("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", key)
@@ -71,17 +71,17 @@ func TestDamageOnNewMachine(t *testing.T) {
 	}
 	must(t, os.WriteFile(filepath.Join(filepath.Dir(damaged[0]), "stranger="), nil, 0o600))
 
-	m := takeOver(t, target, old.Path("key"))
+	m := recoverEndpoint(t, target, old.Path("key"))
 	m.Start("cofferd")
 	c = m.s3Client()
 	expectObject(t, c, "sound.jpg", "another photo")
 	if _, err := getObject(t, c, "photos", "damaged.jpg"); minio.ToErrorResponse(err).Code != "ObjectCorrupt" {
 		t.Errorf("reading the damaged object: %v", err)
 	}
-	m.says(16, []string{`"s3://photos/damaged.jpg" is lost`, `/stranger" is damaged or not from coffer`}, "check")
+	m.wantRun(16, []string{`"s3://photos/damaged.jpg" is lost`, `/stranger" is damaged or not from coffer`}, "check")
 
 	m.Must("coffer", "check", "--repair", "--give-up")
-	m.says(0, []string{"The S3 endpoint's objects are intact."}, "check")
+	m.wantRun(0, []string{"The S3 endpoint's objects are intact."}, "check")
 	expectObject(t, c, "sound.jpg", "another photo")
 }
 
@@ -111,7 +111,7 @@ func TestEndpointRefusesOtherDisk(t *testing.T) {
 
 			swap()
 			var err error
-			service.Until("the S3 endpoint answers", func() bool {
+			service.WaitUntil("the S3 endpoint answers", func() bool {
 				err = putObject(t, c, "photos", "new", "new")
 				return err == nil || minio.ToErrorResponse(err).StatusCode != 0
 			})
@@ -142,9 +142,9 @@ func TestMoveToNewKey(t *testing.T) {
 		return strings.Contains(out, "coffer s3 move")
 	}
 
-	m.says(0, []string{"coffer s3 move"}, "key", "replace", "--paper-key", m.Path("new key"))
+	m.wantRun(0, []string{"coffer s3 move"}, "key", "replace", "--paper-key", m.Path("new key"))
 	testuser.Eventually(t, "the status warns of the old key", warns)
-	m.says(0, []string{"with your newest key"}, "s3", "move")
+	m.wantRun(0, []string{"with your newest key"}, "s3", "move")
 	expectObject(t, c, "before", "before the theft")
 	must(t, putObject(t, c, "photos", "after", "after the theft"))
 	testuser.Eventually(t, "the status no longer warns", func() bool { return !warns() })
@@ -156,13 +156,13 @@ func TestMoveToNewKey(t *testing.T) {
 		}
 	}
 
-	thief := newMachine(t)
-	thief.Run("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", m.Path("key"))
-	if out, errs, code := thief.Run("coffer", "s3", "on", "--yes"); code == 0 {
+	attacker := newMachine(t)
+	attacker.Run("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", m.Path("key"))
+	if out, errs, code := attacker.Run("coffer", "s3", "on", "--yes"); code == 0 {
 		t.Errorf("the old key is enough for the endpoint: %s%s", out, errs)
 	}
 
-	heir := takeOver(t, target, m.Path("new key"))
+	heir := recoverEndpoint(t, target, m.Path("new key"))
 	heir.Start("cofferd")
 	expectObject(t, heir.s3Client(), "after", "after the theft")
 }
@@ -180,9 +180,9 @@ func TestKeyReplaceOffersMove(t *testing.T) {
 	before, err := os.ReadFile(states[0])
 	must(t, err)
 
-	x := m.Types("coffer", "key", "replace").Answers("Make a new key?", "y")
-	x.WritesSheet()
-	x.Answers("with the new key now?", "y", "with your newest key.").Ends(0)
+	x := m.StartTerminal("coffer", "key", "replace").Converse("Make a new key?", "y")
+	x.WriteSheet()
+	x.Converse("with the new key now?", "y", "with your newest key.").ExpectExit(0)
 	expectObject(t, c, "cat", "a cat")
 
 	service.Kill()
@@ -236,11 +236,11 @@ func TestMoveToOtherTarget(t *testing.T) {
 	must(t, err)
 	clear(content[20_000:80_000]) // more than parity repairs
 	must(t, os.WriteFile(rotten[0], content, 0o600))
-	m.says(1, []string{"s3://photos/rotten", "coffer check"}, "s3", "move", "second")
+	m.wantRun(1, []string{"s3://photos/rotten", "coffer check"}, "s3", "move", "second")
 	must(t, putObject(t, c, "photos", "dog", "a dog"))
-	m.says(1, []string{"coffer s3 move --cancel"}, "target", "remove", "second")
+	m.wantRun(1, []string{"coffer s3 move --cancel"}, "target", "remove", "second")
 	m.Must("coffer", "check", "--repair", "--give-up")
-	m.says(0, []string{"was cancelled"}, "s3", "move", "--cancel")
+	m.wantRun(0, []string{"was cancelled"}, "s3", "move", "--cancel")
 
 	// A restart does not resume the move.
 	service.Stop()
@@ -258,7 +258,7 @@ func TestMoveToOtherTarget(t *testing.T) {
 	service.Kill()
 
 	// A kill may come before the settings are changed.
-	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) { u.S3.Target = u.Targets[0].Name }))
+	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.Settings) { u.S3.Target = u.Targets[0].Name }))
 	service = m.Start("cofferd")
 	expectObject(t, c, "dog", second)
 	service.Kill()
@@ -286,7 +286,7 @@ func TestNewTargetDiesAfterMove(t *testing.T) {
 
 	m.Must("coffer", "s3", "off", "--yes")
 	m.Must("coffer", "target", "remove", "second")
-	m.says(1, []string{"coffer s3 on --here"}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	m.wantRun(1, []string{"coffer s3 on --here"}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
 	m.Must("coffer", "s3", "on", "--here", "--listen", testuser.FreeAddress(t))
 	_, c = m.serveS3("photos")
 	m.Must("coffer", "s3", "add", "photos")
@@ -294,8 +294,8 @@ func TestNewTargetDiesAfterMove(t *testing.T) {
 	expectObject(t, c, "cat", "a cat")
 }
 
-// A move does not begin if its copies would fill the target, because backups and programs could no longer write there.
-func TestMoveWithoutRoom(t *testing.T) {
+// A move does not start if its copies would fill the target, because backups and programs could no longer write there.
+func TestMoveWithoutSpace(t *testing.T) {
 	need.Slow(t)
 	need.Mounts(t)
 	t.Parallel()
@@ -307,11 +307,11 @@ func TestMoveWithoutRoom(t *testing.T) {
 	must(t, putObject(t, c, "photos", "film", strings.Repeat("x", 12<<20)))
 
 	m.Run("coffer", "key", "replace", "--paper-key", m.Path("new key"))
-	m.says(1, []string{"has no room for a copy"}, "s3", "move")
+	m.wantRun(1, []string{"has no room for a copy"}, "s3", "move")
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 }
 
-// loseMachineDuringMove returns a killed machine that has begun to move its objects from the folder first to the folder
+// loseMachineDuringMove returns a killed machine that has started to move its objects from the folder first to the folder
 // second, and a new machine that has recovered from first.
 func loseMachineDuringMove(t *testing.T, first, second string) (m, heir *machine) {
 	t.Helper()
@@ -328,7 +328,7 @@ func loseMachineDuringMove(t *testing.T, first, second string) (m, heir *machine
 	must(t, err)
 	clear(content[20_000:80_000]) // more than parity repairs
 	must(t, os.WriteFile(files[0], content, 0o600))
-	m.says(1, nil, "s3", "move", "second")
+	m.wantRun(1, nil, "s3", "move", "second")
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 	service.Kill()
 	if len(objectFiles(second)) == 0 {
@@ -340,7 +340,7 @@ func loseMachineDuringMove(t *testing.T, first, second string) (m, heir *machine
 	return m, heir
 }
 
-// A target that does not answer may have copies, too. So the cancelled move gets no tick.
+// An offline target may have copies too, so the cancelled move is reported as incomplete.
 func TestCancelMoveWithOfflineTarget(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -348,12 +348,12 @@ func TestCancelMoveWithOfflineTarget(t *testing.T) {
 	_, heir := loseMachineDuringMove(t, t.TempDir(), second)
 	heir.Must("coffer", "target", "add", third, "--name", "third")
 	heir.Start("cofferd")
-	heir.answers()
+	heir.waitForService()
 	heir.Must("coffer", "s3", "on", "--yes")
 	expectObject(t, heir.s3Client(), "cat", "a cat")
 
 	must(t, os.Rename(third, third+".away"))
-	heir.says(1, []string{`Looking for S3 objects at "third"`}, "s3", "move", "--cancel")
+	heir.wantRun(1, []string{`Looking for S3 objects at "third"`}, "s3", "move", "--cancel")
 	heir.Must("coffer", "s3", "move") // waits for all work of the mover
 	if left := objectFiles(second); len(left) > 0 {
 		t.Errorf("these copies are left: %v", left)
@@ -368,29 +368,29 @@ func TestMachineLostDuringMove(t *testing.T) {
 	first, second := t.TempDir(), t.TempDir()
 	m, heir := loseMachineDuringMove(t, first, second)
 	use := func(target int) {
-		must(t, config.Edit(heir.Path("coffer.toml"), func(u *config.User) { u.S3.Target = u.Targets[target].Name }))
+		must(t, config.Edit(heir.Path("coffer.toml"), func(u *config.Settings) { u.S3.Target = u.Targets[target].Name }))
 	}
 	use(1)
-	heir.says(1, []string{"unfinished move", "coffer s3 on --here"}, "s3", "on", "--yes")
+	heir.wantRun(1, []string{"unfinished move", "coffer s3 on --here"}, "s3", "on", "--yes")
 
 	use(0)
 	heir.Start("cofferd")
-	heir.answers()
-	heir.says(0, []string{`has left S3 objects at "second"`}, "s3", "on", "--yes")
+	heir.waitForService()
+	heir.wantRun(0, []string{`has left S3 objects at "second"`}, "s3", "on", "--yes")
 	expectObject(t, heir.s3Client(), "cat", "a cat")
 	heir.Must("coffer", "s3", "move") // waits for all work of the mover
 	if len(objectFiles(second)) == 0 {
 		t.Fatal("the takeover has deleted the copies")
 	}
-	heir.says(0, []string{"was cancelled"}, "s3", "move", "--cancel")
+	heir.wantRun(0, []string{"was cancelled"}, "s3", "move", "--cancel")
 	if left := objectFiles(second); len(left) > 0 {
 		t.Errorf("these copies are left: %v", left)
 	}
 
 	// The lost machine comes back. Its move fails, but this is no problem of its own.
 	service := m.Start("cofferd")
-	service.Until("the move fails", func() bool { return strings.Contains(service.Log(), "moving the objects failed") })
-	m.Shows(1, "another machine's S3 endpoint uses this target", "coffer", "status")
+	service.WaitUntil("the move fails", func() bool { return strings.Contains(service.Log(), "moving the objects failed") })
+	m.WaitForOutput(1, "another computer's S3 endpoint uses this target", "coffer", "status")
 	if out, _, _ := m.Run("coffer", "status", "--json"); strings.Contains(out, "is not finished") {
 		t.Errorf("the status is\n%s", out)
 	}

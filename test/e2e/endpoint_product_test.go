@@ -42,9 +42,9 @@ func testRemoteEndpoint(t *testing.T, target, dir string, env ...string) {
 	m.setUpS3(target)
 	service, c := m.serveS3("films")
 
-	film := random(11 << 20)
+	video := random(11 << 20)
 	inParts := minio.PutObjectOptions{PartSize: 5 << 20}
-	_, err := c.PutObject(ctx, "films", "2026/holiday", strings.NewReader(film), int64(len(film)), inParts)
+	_, err := c.PutObject(ctx, "films", "2026/holiday", strings.NewReader(video), int64(len(video)), inParts)
 	must(t, err)
 	for _, key := range []string{"2026/notes", "2025/old"} {
 		must(t, errors.Join(putObject(t, c, "films", key, "first"), putObject(t, c, "films", key, "second")))
@@ -56,17 +56,17 @@ func testRemoteEndpoint(t *testing.T, target, dir string, env ...string) {
 	service.Kill()
 	m.Sh("rm -r .local/state/coffer/s3; rm -rf .local/state/coffer/targets/*/staging") // buckets need no staging
 	_, c = m.serveS3("films")
-	wantObject(t, c, "films", "2026/holiday", film)
+	wantObject(t, c, "films", "2026/holiday", video)
 	wantObject(t, c, "films", "2026/notes", "second")
 	wantObject(t, c, "films", "copy", "second")
 	if got := listObjects(t, c, "films"); len(got) != 3 {
 		t.Errorf("the bucket contains %v", got)
 	}
-	notReadableIn(t, dir, "holiday", film[:32], film[10<<20:][:32])
+	wantNoPlaintext(t, dir, "holiday", video[:32], video[10<<20:][:32])
 }
 
-// "s3 on" prints no tick unless a test object has arrived, and the service can use the new settings.
-func TestEndpointOnEarnsItsTick(t *testing.T) {
+// "s3 on" reports success only if a test object has arrived and the service can use the new settings.
+func TestEndpointOnVerifiesWrite(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m := newMachine(t)
@@ -94,27 +94,27 @@ func TestEndpointOnEarnsItsTick(t *testing.T) {
 	if status != 0 || !pending || strings.Contains(out+said, "✓") {
 		t.Errorf("without the service, s3 on exits with %d, and prints\n%s%s", status, out, said)
 	}
-	m.says(0, []string{`"pending": true`}, "s3", "on", "--json")
+	m.wantRun(0, []string{`"pending": true`}, "s3", "on", "--json")
 
-	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.User) {
+	must(t, config.Edit(m.Path("coffer.toml"), func(u *config.Settings) {
 		u.S3.TLSCert = "missing.crt"
 		u.S3.TLSKey = "missing.key"
 	}))
 	m.Start("cofferd")
-	m.answers()
+	m.waitForService()
 	refuses("missing.key")
 }
 
-// While the requests of programs fail, the status has no tick, and says why.
+// While requests of S3 clients fail, the status is bad and says why.
 func TestStatusShowsEndpoint(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m := newMachine(t)
 	m.setUpS3(m.Path("disk"))
-	m.Shows(1, "The S3 endpoint is not running.", "coffer", "status")
+	m.WaitForOutput(1, "The S3 endpoint is not running.", "coffer", "status")
 	_, c := m.serveS3("photos")
 	must(t, putObject(t, c, "photos", "cat", "cat"))
-	m.Shows(0, "The S3 endpoint at http://… works, last write", "coffer", "status")
+	m.WaitForOutput(0, "The S3 endpoint at http://… works, last write", "coffer", "status")
 
 	// The service keeps the folder open for a moment.
 	m.Sh("mv disk away")
@@ -132,7 +132,7 @@ func TestStatusShowsEndpoint(t *testing.T) {
 
 	m.Sh("mv away disk")
 	wantObject(t, c, "photos", "cat", "cat")
-	m.Shows(0, "works, last write", "coffer", "status")
+	m.WaitForOutput(0, "works, last write", "coffer", "status")
 }
 
 // One command gives a program a bucket, a key for only this bucket, and backups at another target.
@@ -143,12 +143,12 @@ func TestAddBucket(t *testing.T) {
 	m.SetUp(m.Path("disk"))
 	m.Append("coffer.toml", "\n[s3]\nlisten = '"+testuser.FreeAddress(t)+"'\n")
 	m.Sh("mkdir second; coffer target add second")
-	m.Shows(2, "is not a valid bucket name", "coffer", "s3", "add", "Photos")
-	m.Shows(1, "the service is not running", "coffer", "s3", "add", "photos")
+	m.WaitForOutput(2, "is not a valid bucket name", "coffer", "s3", "add", "Photos")
+	m.WaitForOutput(1, "the service is not running", "coffer", "s3", "add", "photos")
 
 	m.Start("cofferd")
-	m.answers()
-	m.Shows(0, `It is backed up to "disk" and "second"`, "coffer", "s3", "add", "photos")
+	m.waitForService()
+	m.WaitForOutput(0, `It is backed up to "disk" and "second"`, "coffer", "s3", "add", "photos")
 	c := s3Client(t, m.Must("coffer", "s3", "add", "photos", "--json"))
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 	m.Must("coffer", "s3", "add", "films")
@@ -161,13 +161,13 @@ func TestAddBucket(t *testing.T) {
 	m.Must("coffer", "restore", "/s3/photos", "--target", "second")
 	wantObject(t, c, "photos", "cat", "a cat")
 
-	m.Shows(2, `would delete the access keys "photos" and "films"`, "coffer", "s3", "off")
-	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "n").Ends(1)
+	m.WaitForOutput(2, `would delete the access keys "photos" and "films"`, "coffer", "s3", "off")
+	m.StartTerminal("coffer", "s3", "off").Converse("Turn the S3 endpoint off?", "n").ExpectExit(1)
 	wantObject(t, c, "photos", "cat", "a cat")
-	m.Types("coffer", "s3", "off").Answers("Turn the S3 endpoint off?", "y").Ends(0)
+	m.StartTerminal("coffer", "s3", "off").Converse("Turn the S3 endpoint off?", "y").ExpectExit(0)
 	m.Must("coffer", "backup")
-	m.Shows(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
-	m.says(1, []string{"coffer s3 add photos"}, "restore", "/s3/photos")
+	m.WaitForOutput(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
+	m.wantRun(1, []string{"coffer s3 add photos"}, "restore", "/s3/photos")
 }
 
 // The status names each bucket that a program has created, until the user has followed its advice.
@@ -180,13 +180,13 @@ func TestStatusNamesBucketWithoutBackup(t *testing.T) {
 	must(t, c.MakeBucket(t.Context(), "films", minio.MakeBucketOptions{}))
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 
-	m.Shows(0, `"films" and 1 other are not backed up. To change this: coffer s3 add films`, "coffer", "status")
+	m.WaitForOutput(0, `"films" and 1 other are not backed up. To change this: coffer s3 add films`, "coffer", "status")
 	m.Must("coffer", "s3", "add", "films")
-	m.Shows(0, `The bucket "photos" is not backed up. To change this: coffer s3 add photos`, "coffer", "status")
+	m.WaitForOutput(0, `The bucket "photos" is not backed up. To change this: coffer s3 add photos`, "coffer", "status")
 
 	// The command must not replace the key of a program.
 	m.Must("coffer", "s3", "key", "add", "photos")
-	m.Shows(2, `bucket = "photos"`, "coffer", "s3", "add", "photos")
+	m.WaitForOutput(2, `bucket = "photos"`, "coffer", "s3", "add", "photos")
 	m.Must("coffer", "s3", "key", "remove", "photos")
 
 	m.Must("coffer", "s3", "add", "photos")
@@ -195,7 +195,7 @@ func TestStatusNamesBucketWithoutBackup(t *testing.T) {
 	}
 
 	m.Must("coffer", "backup")
-	m.Shows(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
+	m.WaitForOutput(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
 }
 
 // The last backup is from before "s3 on". A new machine recovers from another target, and still finds the objects.
@@ -214,12 +214,12 @@ func TestEndpointAfterOldSettings(t *testing.T) {
 	service.Kill()
 
 	m.Start("cofferd")
-	m.answers()
-	m.says(0, []string{`only at "disk"`}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	m.waitForService()
+	m.wantRun(0, []string{`only at "disk"`}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
 	wantObject(t, m.s3Client(), "photos", "cat", "a cat")
 }
 
-// The container starts only with a key and a target that survive it, and never begins again next to backups.
+// The container starts only with a key and a target that survive it, and never starts again next to backups.
 func TestContainerRefuses(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -243,10 +243,10 @@ func TestContainerRefuses(t *testing.T) {
 		{[]string{"COFFER_TARGETS=" + m.Path("volume/data")}, "would be lost with it"},
 		{[]string{"COFFER_TARGETS=" + m.Path("not-mounted")}, "Mount a folder from the host"},
 		{[]string{laptop}, "this key does not open these backups"},
-		{[]string{laptop, "COFFER_PAPER_KEY_FILE=" + m.Path("key")}, "belong to another machine"},
+		{[]string{laptop, "COFFER_PAPER_KEY_FILE=" + m.Path("key")}, "belong to another computer"},
 	} {
 		p := m.Start("env", append(tt.env, "coffer", "container")...)
-		testuser.Eventually(t, "the container ends", p.Ended)
+		testuser.Eventually(t, "the container ends", p.Exited)
 		if p.Wait() == 0 || !strings.Contains(p.Log(), tt.want) {
 			t.Errorf("with %q, the container prints\n%s\nwant %q", tt.env, p.Log(), tt.want)
 		}
@@ -273,7 +273,7 @@ func TestContainerWithUnmountedDisk(t *testing.T) {
 		return m.Start("unshare", "--net", "sh", "-c", "ip link set lo up && exec coffer container")
 	}
 	container := start()
-	container.Until("the first backups", func() bool {
+	container.WaitUntil("the first backups", func() bool {
 		out, _, _ := m.Run("coffer", "status")
 		return strings.Contains(container.Log(), "is ready") && strings.Contains(out, "Everything is backed up")
 	})
@@ -281,7 +281,7 @@ func TestContainerWithUnmountedDisk(t *testing.T) {
 
 	m.Sh("rm -r volume; mv objects unmounted; mkdir volume objects")
 	container = start()
-	testuser.Eventually(t, "the container ends", container.Ended)
+	testuser.Eventually(t, "the container ends", container.Exited)
 	if container.Wait() != 1 || !strings.Contains(container.Log(), "Mount the disk") {
 		t.Errorf("the container prints\n%s", container.Log())
 	}
@@ -289,7 +289,7 @@ func TestContainerWithUnmountedDisk(t *testing.T) {
 		t.Fatalf("the container has written\n%s", written)
 	}
 
-	m.says(1, []string{"Mount the disk"}, "container", "--empty", m.Path("backup"))
-	m.says(0, []string{"has been set up again", "coffer restore /s3/"}, "container", "--empty", m.Path("objects"))
-	m.says(2, []string{"needs an empty volume"}, "container", "--empty", m.Path("objects"))
+	m.wantRun(1, []string{"Mount the disk"}, "container", "--empty", m.Path("backup"))
+	m.wantRun(0, []string{"has been set up again", "coffer restore /s3/"}, "container", "--empty", m.Path("objects"))
+	m.wantRun(2, []string{"needs an empty volume"}, "container", "--empty", m.Path("objects"))
 }

@@ -18,10 +18,10 @@ import (
 // nor its content.
 func TestAWSCopy(t *testing.T) {
 	need.Programs(t, "aws")
-	overBackends(t, func(t *testing.T, up testBackend) {
-		m, film := newMachine(t, up.env...), random(20<<20) // aws sends three parts
+	forEachBackend(t, func(t *testing.T, up testBackend) {
+		m, video := newMachine(t, up.env...), random(20<<20) // aws sends three parts
 		m.setUpS3(up.target)
-		m.Write("holiday film.mp4", film)
+		m.Write("holiday film.mp4", video)
 		aws := func(args string) string { // Debian's version does not read AWS_ENDPOINT_URL
 			t.Helper()
 			return m.Sh(`eval "$(coffer s3 env)"; aws --endpoint-url "$AWS_ENDPOINT_URL" s3 ` + args)
@@ -30,13 +30,13 @@ func TestAWSCopy(t *testing.T) {
 		aws("cp 'holiday film.mp4' s3://films/2026/")
 		service.Kill()
 		_, c := m.serveS3("films")
-		if aws("cp 's3://films/2026/holiday film.mp4' back.mp4"); m.Read("back.mp4") != film {
+		if aws("cp 's3://films/2026/holiday film.mp4' back.mp4"); m.Read("back.mp4") != video {
 			t.Error("the file came back with other bytes")
 		}
-		if got := listObjects(t, c, "films"); got["2026/holiday film.mp4"] != len(film) {
+		if got := listObjects(t, c, "films"); got["2026/holiday film.mp4"] != len(video) {
 			t.Errorf("the listing does not show the plain size: %v", got)
 		}
-		notReadableIn(t, up.dir, "films", "holiday", film[:32], film[10<<20:][:32])
+		wantNoPlaintext(t, up.dir, "films", "holiday", video[:32], video[10<<20:][:32])
 	})
 }
 
@@ -48,7 +48,7 @@ func TestAccessKeys(t *testing.T) {
 	m.SetUp(t.TempDir())
 	m.Append("coffer.toml", fmt.Sprintf("\n[s3]\nlisten = %q\n", testuser.FreeAddress(t))) // without any key
 	m.Start("cofferd")
-	m.answers()
+	m.waitForService()
 	add := func(name string, args ...string) *minio.Client {
 		m.Must("coffer", append([]string{"s3", "key", "add", name}, args...)...)
 		return m.s3Client("--key", name)
@@ -65,7 +65,7 @@ func TestAccessKeys(t *testing.T) {
 	testuser.Retry(t, "the S3 endpoint", func() error { return create(all, "films") })
 	must(t, errors.Join(create(all, "photos-old"), putObject(t, all, "photos-old", "a", "milk, bread")))
 	reader, writer := add("reader", "--bucket", "photos*", "--read-only"), add("writer", "--bucket", "photos*")
-	m.Shows(0, "reader…photos*", "coffer", "s3", "key", "list")
+	m.WaitForOutput(0, "reader…photos*", "coffer", "s3", "key", "list")
 	must(t, errors.Join(read(reader, "photos-old"), create(writer, "photos-new"), copyTo(writer, "photos-new")))
 	for i, err := range []error{
 		putObject(t, reader, "photos-old", "b", "x"), reader.RemoveObject(ctx, "photos-old", "a", minio.RemoveObjectOptions{}),
@@ -94,7 +94,7 @@ func TestLostObject(t *testing.T) {
 	target := t.TempDir()
 	m := newMachine(t)
 	m.setUpS3(target)
-	m.Shows(3, "were not checked because the service is not running", "coffer", "check")
+	m.WaitForOutput(3, "were not checked because the service is not running", "coffer", "check")
 	_, c := m.serveS3("photos")
 	err := putObject(t, c, "photos", "cat.jpg", "cat")
 	files, _ := filepath.Glob(filepath.Join(target, "s3/*/?/?/*.o*="))
@@ -116,11 +116,11 @@ func TestLostObject(t *testing.T) {
 		t.Errorf("boto3 gets no region: %s", env)
 	}
 	m.Must("coffer", "s3", "off", "--yes")
-	notReadableIn(t, m.Home, strings.TrimSpace(secret))
+	wantNoPlaintext(t, m.Home, strings.TrimSpace(secret))
 }
 
-// notReadableIn fails if a file below dir contains one of the needles in its name or content.
-func notReadableIn(t *testing.T, dir string, needles ...string) {
+// wantNoPlaintext fails if a file below dir contains one of the needles in its name or content.
+func wantNoPlaintext(t *testing.T, dir string, needles ...string) {
 	t.Helper()
-	lookThrough(t, canary{what: fmt.Sprintf("one of %.20q", needles), needles: needles}, dir)
+	searchDir(t, canary{what: fmt.Sprintf("one of %.20q", needles), needles: needles}, dir)
 }

@@ -13,7 +13,7 @@ import (
 // moves the objects to the other endpoint. Then the other endpoint has all of them.
 func TestTwoEndpoints(t *testing.T) {
 	need.Slow(t)
-	overBackends(t, func(t *testing.T, up testBackend) {
+	forEachBackend(t, func(t *testing.T, up testBackend) {
 		anna, ben := newMachine(t, up.env...), newMachine(t, up.env...)
 		anna.setUpS3(up.target)
 		anna.Must("coffer", "backup")
@@ -30,7 +30,7 @@ func TestTwoEndpoints(t *testing.T) {
 					t.Fatal("both endpoints store objects")
 				}
 				out, _, _ := other.Run("coffer", "status")
-				return strings.Contains(out, "another machine's S3 endpoint uses this target")
+				return strings.Contains(out, "another computer's S3 endpoint uses this target")
 			})
 			for key, want := range map[string]string{"same": m.Home, "first": anna.Home} {
 				if got, err := getObject(t, m.s3Client(), "photos", key); got != want {
@@ -45,7 +45,7 @@ func TestTwoEndpoints(t *testing.T) {
 		}
 		ben.Must("coffer", "s3", "on", "--yes")
 		if out, _, _ := ben.Run("coffer", "status"); strings.Contains(out, "is not working") {
-			t.Errorf("after the tick of s3 on, the status is\n%s", out)
+			t.Errorf("after s3 on succeeded, the status is\n%s", out)
 		}
 		check(ben, anna)
 		anna.Must("coffer", "s3", "on", "--yes")

@@ -18,7 +18,7 @@ type home struct {
 	name       string
 	router     *testuser.Machine
 	address    string // of the router on the internet
-	pi, laptop *booted
+	pi, laptop *systemdMachine
 	user       *machine // on the laptop
 	disk       string
 	card       string // as it was printed on the first day
@@ -45,27 +45,27 @@ func newHome(t *testing.T, internet *testuser.Machine, name, address string) *ho
 		iptables -t nat -A POSTROUTING -o eth0 -j MASQUERADE
 		iptables -t nat -A PREROUTING -i eth0 -m addrtype --dst-type LOCAL -p tcp --dport 8470 -j DNAT --to 192.168.1.20`)
 	h := &home{t: t, name: name, router: router, disk: router.Loop("256M", "mkfs.ext4 -q -L Backup -E root_owner=4711:4711")}
-	h.moves(address)
+	h.changeAddress(address)
 	h.newLaptop()
 	return h
 }
 
-// moves gives the router another address. Its connections break.
-func (h *home) moves(address string) {
+// changeAddress gives the router another address. Its connections break.
+func (h *home) changeAddress(address string) {
 	h.address = address
 	h.router.Sh("ip addr flush eth0; ip link set eth0 up; ip addr add " + address + "/24 dev eth0")
 }
 
-// loses destroys a machine.
-func (h *home) loses(b *booted) {
+// destroy destroys a machine.
+func (h *home) destroy(b *systemdMachine) {
 	h.router.Run("ip", "link", "del", "to"+b.PID) // open connections would keep its network alive
 	b.powerOff()
 }
 
 // replace replaces a machine, if there is one, with a new one. host is the last number of its address.
-func (h *home) replace(old *booted, program, host string) *booted {
+func (h *home) replace(old *systemdMachine, program, host string) *systemdMachine {
 	if old != nil {
-		h.loses(old)
+		h.destroy(old)
 	}
 	b := boot(h.t, program)
 	cable(h.router, b.Machine)
@@ -94,23 +94,23 @@ func (h *home) newServer() string {
 	return lastLine(out)
 }
 
-// types runs coffer on the laptop, answers its questions as [testuser.Terminal.Answers] does, and returns the screen.
-func (h *home) types(command string, dialogue ...string) string {
+// converse runs coffer on the laptop, answers its questions as [testuser.Terminal.Converse] does, and returns the screen.
+func (h *home) converse(command string, dialogue ...string) string {
 	h.t.Helper()
-	return h.finishes(command, h.user.Types("coffer", strings.Fields(command)...).Answers(dialogue...))
+	return h.finish(command, h.user.StartTerminal("coffer", strings.Fields(command)...).Converse(dialogue...))
 }
 
-// finishes waits for the end of a command, and returns the screen. The family keeps the cards of the first day.
-func (h *home) finishes(command string, s *testuser.Terminal) string {
+// finish waits for the end of a command, and returns the screen. The family keeps the cards of the first day.
+func (h *home) finish(command string, s *testuser.Terminal) string {
 	h.t.Helper()
-	s.PostponesSheets()
-	s.Ends(0)
+	s.PostponeSheets()
+	s.ExpectExit(0)
 	fmt.Fprintf(h.t.Output(), "%s-laptop$ coffer %s\n%s\n", h.name, command, s.Text())
 	return s.Text()
 }
 
-// sees waits until "coffer friends" says want. The service does the same check every hour.
-func (h *home) sees(want string) {
+// waitForFriends waits until "coffer friends" says want. The service does the same check every hour.
+func (h *home) waitForFriends(want string) {
 	h.t.Helper()
 	testuser.Eventually(h.t, h.name+"'s screen "+want, func() bool {
 		out, errOut, _ := h.user.Run("coffer", "friends")
@@ -122,20 +122,20 @@ func (h *home) sees(want string) {
 	})
 }
 
-// confirms calls a person who has a server, and types the code that this person's laptop shows. Then coffer says next.
-func (h *home) confirms(name string, person *home, next string) {
+// confirm calls a person who has a server, and types the code that this person's laptop shows. Then coffer says next.
+func (h *home) confirm(name string, person *home, next string) {
 	h.t.Helper()
-	h.sees("! " + name + " has a server.\n" +
+	h.waitForFriends("! " + name + " has a server.\n" +
 		"Call " + name + " and ask for the confirmation code: coffer friends confirm " + name)
-	person.sees(" and read out this confirmation code: ")
+	person.waitForFriends(" and read out this confirmation code: ")
 	code := friendCode.FindString(person.screen)
-	screen := h.types("friends confirm "+name, "or in person: ", code, "✓ You have voted for "+name+".")
+	screen := h.converse("friends confirm "+name, "or in person: ", code, "✓ You have voted for "+name+".")
 	if !strings.Contains(screen, next) {
 		h.t.Errorf("confirm does not say %q", next)
 	}
 }
 
-const askLine = "Invitation or code: "
+const invitationPrompt = "Invitation or code: "
 
 func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
 
@@ -143,46 +143,46 @@ func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler
 func (h *home) setUp(line string, says ...string) {
 	h.t.Helper()
 	h.user.Sh("echo Dear diary >diary")
-	s := h.user.Types("coffer", "setup").Answers("1  All my files", "1", "1  Backup", "1")
-	s.Types(s.Reads(`(\d)  Add a password`)[1])
-	s.Answers(askLine, line, "New password: ", h.password(), "Again: ", h.password())
-	s.WritesSheet() // the key; the disk holds the card
-	screen := h.finishes("setup", s)
+	s := h.user.StartTerminal("coffer", "setup").Converse("1  All my files", "1", "1  Backup", "1")
+	s.SendLine(s.ExpectMatch(`(\d)  Add a password`)[1])
+	s.Converse(invitationPrompt, line, "New password: ", h.password(), "Again: ", h.password())
+	s.WriteSheet() // the key; the disk holds the card
+	screen := h.finish("setup", s)
 	for _, text := range says {
 		if !strings.Contains(screen, text) {
 			h.t.Errorf("setup does not say %q", text)
 		}
 	}
 	h.card = regexp.MustCompile(`Your card: +(.*)`).FindStringSubmatch(h.user.Must("coffer", "password", "--card"))[1]
-	h.user.status("✓ Everything is backed up")
+	h.user.waitForStatus("✓ Everything is backed up")
 }
 
-// recovers loses the laptop, and gets the files back on a new one. The dialogue leads to the question for the password.
-func (h *home) recovers(dialogue ...string) {
+// mustRecover loses the laptop, and gets the files back on a new one. The dialogue leads to the question for the password.
+func (h *home) mustRecover(dialogue ...string) {
 	h.t.Helper()
 	h.newLaptop()
 	dialogue = append(dialogue, "(10 tries left): ", h.password(), "stolen?", "n", "2  No", "y", "✓ Your files are back.")
-	h.types("recover", dialogue...)
+	h.converse("recover", dialogue...)
 	h.user.Must("grep", "Dear diary", "diary")
 }
 
 // addressOf returns the address of a friend's server, as "coffer friends" shows it in this home.
 func (h *home) addressOf(name string) string {
 	h.t.Helper()
-	h.sees(name + " … ✓")
+	h.waitForFriends(name + " … ✓")
 	return regexp.MustCompile(`(?m)^  ` + name + ` +(\S+)`).FindStringSubmatch(h.screen)[1]
 }
 
-// TestFamily lives through ten years of a vault, on booted machines with the packages. In the first three chapters,
+// TestFriendsVaultLifecycle lives through ten years of a vault, on booted machines with the packages. In the first three chapters,
 // three people make a vault, and the founder recovers after a fire. There, they type only what coffer has told them.
 // Later, they also know docs/how-to/run-a-vault.md. With -v, the test prints all screens.
-func TestFamily(t *testing.T) {
+func TestFriendsVaultLifecycle(t *testing.T) {
 	t.Parallel()
 	chapter := func(title string) { fmt.Fprintf(t.Output(), "### %s\n\n", title) }
 	allSee := func(names string, homes ...*home) {
 		t.Helper()
 		for _, h := range homes {
-			h.sees("✓ " + names + " protect your password. " +
+			h.waitForFriends("✓ " + names + " protect your password. " +
 				"Without your card, nobody can guess it, not even all of them. One server may fail.")
 		}
 	}
@@ -191,7 +191,7 @@ func TestFamily(t *testing.T) {
 		t.Helper()
 		for _, h := range homes {
 			testuser.Retry(t, h.name+"'s renewal", func() error {
-				h.sees("")
+				h.waitForFriends("")
 				if out, errOut, status := h.user.Run("coffer", "password", "--renew"); status != 0 {
 					return errors.New(out + errOut)
 				}
@@ -208,84 +208,84 @@ func TestFamily(t *testing.T) {
 
 	chapter("From nothing to a vault with three passwords")
 	anna.setUp(anna.newServer(), "✓ Your server protects your password.", "To invite one: coffer friends invite NAME")
-	line := lastLine(anna.types("friends invite Ben", "How do friends reach your server?…: ", anna.address,
+	line := lastLine(anna.converse("friends invite Ben", "How do friends reach your server?…: ", anna.address,
 		"Send Ben this invitation"))
 	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.",
 		"Enter its code later: coffer friends join")
-	ben.types("friends join", askLine, ben.newServer(),
+	ben.converse("friends join", invitationPrompt, ben.newServer(),
 		"It will join once Anna has the confirmation codes of two friends.")
-	anna.confirms("Ben", ben, `a second friend. Invite one with "coffer friends invite NAME"`)
-	cleo.setUp(lastLine(anna.types("friends invite Cleo")), "✓ Hello Cleo.")
-	cleo.types("friends join", askLine, cleo.newServer(), "○ Your server is ready.")
-	anna.confirms("Cleo", cleo, "coffer key print")
+	anna.confirm("Ben", ben, `a second friend. Invite one with "coffer friends invite NAME"`)
+	cleo.setUp(lastLine(anna.converse("friends invite Cleo")), "✓ Hello Cleo.")
+	cleo.converse("friends join", invitationPrompt, cleo.newServer(), "○ Your server is ready.")
+	anna.confirm("Cleo", cleo, "coffer key print")
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
 	for _, h := range []*home{anna, ben, cleo} {
-		h.pi.Shows(0, "server is running and counts guesses for 3 passwords", "coffer-vault", "status")
+		h.pi.WaitForOutput(0, "server is running and counts guesses for 3 passwords", "coffer-vault", "status")
 	}
 
 	chapter("Each address changes, one after the other")
 	for i, h := range []*home{anna, ben, cleo} {
-		h.moves(fmt.Sprint("203.0.113.1", i+1))
+		h.changeAddress(fmt.Sprint("203.0.113.1", i+1))
 		allSee("Anna, Ben and Cleo", h, anna, ben, cleo)
 	}
-	if line = lastLine(anna.types("friends invite Grandma")); strings.Contains(line, "203.0.113.1,") {
+	if line = lastLine(anna.converse("friends invite Grandma")); strings.Contains(line, "203.0.113.1,") {
 		t.Error("the line has the address that Anna has typed years ago")
 	}
 
 	chapter("A fire takes Anna's laptop and server. Her backups and the card of the first day were elsewhere")
 	anna.user.Must("coffer", "pause")
 	anna.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
-	anna.loses(anna.pi)
+	anna.destroy(anna.pi)
 	newCard := ben.addressOf("Cleo") + " " + strings.Fields(anna.card)[1]
-	anna.recovers("How can you open", anna.card, `server responded at …ask a friend for those that "coffer friends"`, newCard)
-	anna.sees("! Your server is not responding.…\n…\n…a new server's pairing code, with: coffer friends join")
-	anna.types("friends join", askLine, anna.newServer(), "✓ This server replaces your old one.")
+	anna.mustRecover("How can you open", anna.card, `server responded at …ask a friend for those that "coffer friends"`, newCard)
+	anna.waitForFriends("! Your server is offline.…\n…\n…a new server's pairing code, with: coffer friends join")
+	anna.converse("friends join", invitationPrompt, anna.newServer(), "✓ This server replaces your old one.")
 	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
 
 	chapter("All addresses change at once")
 	for i, h := range []*home{anna, ben, cleo} {
-		h.moves(fmt.Sprint("203.0.113.2", i+1))
+		h.changeAddress(fmt.Sprint("203.0.113.2", i+1))
 	}
-	ben.sees("If it has a new address, enter it with: coffer friends join")
-	ben.types("friends join", askLine, anna.address)
-	cleo.types("friends join", askLine, anna.address)
+	ben.waitForFriends("If it has a new address, enter it with: coffer friends join")
+	ben.converse("friends join", invitationPrompt, anna.address)
+	cleo.converse("friends join", invitationPrompt, anna.address)
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
 
 	chapter("Ben's server dies")
-	ben.loses(ben.pi)
-	anna.sees("! Ben's server is not responding. Until it is back, no other server may fail.\nCall Ben.")
-	ben.types("friends join", askLine, ben.newServer(), "✓ This server replaces your old one.")
+	ben.destroy(ben.pi)
+	anna.waitForFriends("! Ben's server is offline. Until it is back, no other server may fail.\nCall Ben.")
+	ben.converse("friends join", invitationPrompt, ben.newServer(), "✓ This server replaces your old one.")
 	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
 
 	chapter("Cleo leaves, and Dora comes")
 	dora := newHome(t, internet, "dora", "203.0.113.4")
-	dora.setUp(lastLine(anna.types("friends invite Dora")), "✓ Hello Dora.")
-	dora.types("friends join", askLine, dora.newServer(), "Your server also needs an invitation from Ben or Cleo.")
-	dora.types("friends join", askLine, lastLine(ben.types("friends invite Dora")))
-	anna.confirms("Dora", dora, "")
-	ben.confirms("Dora", dora, "")
-	anna.sees("")
+	dora.setUp(lastLine(anna.converse("friends invite Dora")), "✓ Hello Dora.")
+	dora.converse("friends join", invitationPrompt, dora.newServer(), "Your server also needs an invitation from Ben or Cleo.")
+	dora.converse("friends join", invitationPrompt, lastLine(ben.converse("friends invite Dora")))
+	anna.confirm("Dora", dora, "")
+	ben.confirm("Dora", dora, "")
+	anna.waitForFriends("")
 	dayPasses("Anna, Ben, Cleo and Dora", ben, anna)
-	anna.types("friends remove Cleo", "✓ You have voted to remove Cleo. This takes 3 of the 4 friends.")
-	ben.sees("! Anna wants to remove Cleo.\nDo you agree? coffer friends remove Cleo")
-	ben.types("friends remove Cleo")
-	dora.types("friends remove Cleo", "✓ Cleo is removed.")
-	cleo.loses(cleo.pi)
-	cleo.loses(cleo.laptop)
+	anna.converse("friends remove Cleo", "✓ You have voted to remove Cleo. This takes 3 of the 4 friends.")
+	ben.waitForFriends("! Anna wants to remove Cleo.\nDo you agree? coffer friends remove Cleo")
+	ben.converse("friends remove Cleo")
+	dora.converse("friends remove Cleo", "✓ Cleo is removed.")
+	cleo.destroy(cleo.pi)
+	cleo.destroy(cleo.laptop)
 	dayPasses("Anna, Ben and Dora", anna, ben, dora)
 
 	chapter("Ben loses his laptop. He has the disk and the password")
-	ben.recovers("3  My password", "3")
+	ben.mustRecover("3  My password", "3")
 	allSee("Anna, Ben and Dora", ben)
 
 	chapter("All servers die")
 	for _, h := range []*home{anna, ben, dora} {
-		h.loses(h.pi)
+		h.destroy(h.pi)
 	}
-	anna.sees("! Your password does not work now")
+	anna.waitForFriends("! Your password does not work now")
 	for _, h := range []*home{anna, ben, dora} {
-		h.types("friends join", askLine, h.newServer(), "✓ This server replaces your old one.")
+		h.converse("friends join", invitationPrompt, h.newServer(), "✓ This server replaces your old one.")
 	}
 	allSee("Anna, Ben and Dora", anna, ben, dora)
-	dora.recovers("3  My password", "3")
+	dora.mustRecover("3  My password", "3")
 }

@@ -27,8 +27,8 @@ var (
 	duration = flag.Duration("duration", 5*time.Second, "for how long two machines back up while a third prunes")
 )
 
-// owner is a machine with changing files. It remembers the content of each completed backup.
-type owner struct {
+// changingMachine is a machine with changing files. It remembers the content of each completed backup.
+type changingMachine struct {
 	*machine
 	rng   *rand.Rand
 	known map[string]map[string]string // by snapshot: the files that it must contain
@@ -37,16 +37,16 @@ type owner struct {
 	turns int
 }
 
-func newOwner(t *testing.T, rng *rand.Rand, env ...string) *owner {
+func newChangingMachine(t *testing.T, rng *rand.Rand, env ...string) *changingMachine {
 	t.Helper()
-	o := &owner{machine: newMachine(t, env...), rng: rng, known: make(map[string]map[string]string),
+	o := &changingMachine{machine: newMachine(t, env...), rng: rng, known: make(map[string]map[string]string),
 		took: make(map[string]time.Duration), kills: make(map[string]int)}
 	must(t, os.Mkdir(o.Path("src"), 0o755))
 	return o
 }
 
 // edit creates, changes, moves and deletes some files.
-func (o *owner) edit() {
+func (o *changingMachine) edit() {
 	for range 1 + o.rng.IntN(6) {
 		p := o.Path("src", fmt.Sprintf("d%d", o.rng.IntN(3)), fmt.Sprintf("f%d", o.rng.IntN(8)))
 		os.MkdirAll(filepath.Dir(p), 0o755)
@@ -69,8 +69,8 @@ func (o *owner) edit() {
 	}
 }
 
-// try runs a command of coffer, and kills it at a random moment.
-func (o *owner) try(args ...string) {
+// runAndKill runs a command of coffer, and kills it at a random moment.
+func (o *changingMachine) runAndKill(args ...string) {
 	o.T.Helper()
 	began, p := time.Now(), o.Start("coffer", args...)
 	if usual, ran := o.took[args[0]]; ran { // the first command of each kind is not killed, to measure its time
@@ -87,7 +87,7 @@ func (o *owner) try(args ...string) {
 }
 
 // ids lists the snapshots at the target.
-func (o *owner) ids() []string {
+func (o *changingMachine) ids() []string {
 	o.T.Helper()
 	var list []struct{ ID string }
 	must(o.T, json.Unmarshal([]byte(o.Must("coffer", "history", "--json")), &list))
@@ -98,18 +98,18 @@ func (o *owner) ids() []string {
 	return ids
 }
 
-// restores compares a restored backup with the original files.
-func (o *owner) restores(id string) {
+// checkRestore compares a restored backup with the original files.
+func (o *changingMachine) checkRestore(id string) {
 	o.T.Helper()
 	defer os.RemoveAll(o.Path("out"))
 	o.Must("coffer", "restore", o.Path("src"), "--at", id, "--to", o.Path("out"))
-	if testfiles.Same(o.T, describe(o.T, o.Path("out/src")), o.known[id]); o.T.Failed() {
+	if testfiles.WantEqual(o.T, describeTree(o.T, o.Path("out/src")), o.known[id]); o.T.Failed() {
 		o.T.Fatalf("seed %d, turn %d: snapshot %.8s was restored as something else", *seed, o.turns, id)
 	}
 }
 
-// describe returns the type, mode, time and content of each file below dir.
-func describe(t testing.TB, dir string) map[string]string {
+// describeTree returns the type, mode, time and content of each file below dir.
+func describeTree(t testing.TB, dir string) map[string]string {
 	all := testfiles.Describe(t, dir, "")
 	for path, text := range all { // a restore may turn zeros into holes
 		all[path] = strings.Replace(text, "sparse true", "sparse false", 1)
@@ -117,15 +117,15 @@ func describe(t testing.TB, dir string) map[string]string {
 	return all
 }
 
-// verify checks the repository after a kill. All data must be sound, all completed backups must exist,
+// verify checks the repository after a kill. All data must be intact, all completed backups must exist,
 // and one of them must restore correctly.
-func (o *owner) verify(forgetting bool) {
+func (o *changingMachine) verify(forgetting bool) {
 	o.T.Helper()
 	o.Must("coffer", "check")
 	here := o.ids()
 	for _, id := range here {
 		if o.known[id] == nil {
-			o.known[id] = describe(o.T, o.Path("src"))
+			o.known[id] = describeTree(o.T, o.Path("src"))
 		}
 	}
 	if lost := len(o.known) - len(here); lost > 0 && !forgetting {
@@ -136,14 +136,14 @@ func (o *owner) verify(forgetting bool) {
 	}
 	maps.DeleteFunc(o.known, func(id string, _ map[string]string) bool { return !slices.Contains(here, id) })
 	if len(here) > 0 {
-		o.restores(here[o.rng.IntN(len(here))])
+		o.checkRestore(here[o.rng.IntN(len(here))])
 	}
 }
 
-// byDaemon kills the daemon while it backs up for a client.
-func (o *owner) byDaemon() {
+// killDaemonDuringBackup kills the daemon while it backs up for a client.
+func (o *changingMachine) killDaemonDuringBackup() {
 	d := o.Start("cofferd")
-	o.answers()
+	o.waitForService()
 	time.AfterFunc(time.Duration(o.rng.Int64N(int64(o.took["backup"])+1)), d.Kill)
 	o.Run("coffer", "backup") // may fail, because the daemon is killed
 	d.Wait()
@@ -154,8 +154,8 @@ func (o *owner) byDaemon() {
 // must continue.
 func TestKilledAtRandom(t *testing.T) {
 	need.Slow(t)
-	overBackends(t, func(t *testing.T, up testBackend) {
-		o := newOwner(t, rand.New(rand.NewPCG(*seed, uint64(len(up.env)))), up.env...)
+	forEachBackend(t, func(t *testing.T, up testBackend) {
+		o := newChangingMachine(t, rand.New(rand.NewPCG(*seed, uint64(len(up.env)))), up.env...)
 		o.edit()
 		o.SetUp(up.target)
 		for sum := 0; sum < *kills/2; o.turns++ {
@@ -163,17 +163,17 @@ func TestKilledAtRandom(t *testing.T) {
 			switch n := o.rng.IntN(22); {
 			case n < 10 || o.turns == 0:
 				o.edit()
-				o.try("backup", "--json")
+				o.runAndKill("backup", "--json")
 			case n < 11:
 				o.edit()
-				o.byDaemon()
+				o.killDaemonDuringBackup()
 			default:
 				forgetting = true
 				args := []string{"forget", "--yes", "--now"}
 				if all := o.ids(); len(all) > 2 {
 					args = append(args, all[2:]...) // the newest come first
 				}
-				o.try(args...)
+				o.runAndKill(args...)
 			}
 			o.verify(forgetting)
 			sum = 0
@@ -185,7 +185,7 @@ func TestKilledAtRandom(t *testing.T) {
 		o.Must("coffer", "backup")
 		o.verify(false)
 		for _, id := range o.ids() {
-			o.restores(id)
+			o.checkRestore(id)
 		}
 		t.Logf("%d turns, killed: %v; %d snapshots", o.turns, o.kills, len(o.known))
 		if *kills >= 200 && len(o.kills) < len([]string{"backup", "daemon", "forget"}) {
@@ -194,11 +194,11 @@ func TestKilledAtRandom(t *testing.T) {
 	})
 }
 
-// attempt backs up and remembers the result. A run may give up if prunes overtake it too often.
-func (o *owner) attempt() {
+// backUp backs up and remembers the result. A run may give up if prunes overtake it too often.
+func (o *changingMachine) backUp() {
 	o.T.Helper()
 	o.edit()
-	now := describe(o.T, o.Path("src"))
+	now := describeTree(o.T, o.Path("src"))
 
 	// The edits may delete most files, and a second owner never had those of the first.
 	out, errOut, code := o.Run("coffer", "backup", "--json")
@@ -221,14 +221,14 @@ func (o *owner) attempt() {
 // without a pause. No backup that was acknowledged and not deleted is damaged.
 func TestTwoWritersAndPruner(t *testing.T) {
 	need.Slow(t)
-	overBackends(t, func(t *testing.T, up testBackend) {
-		writers := make([]*owner, 2)
+	forEachBackend(t, func(t *testing.T, up testBackend) {
+		writers := make([]*changingMachine, 2)
 		for i := range writers {
-			o := newOwner(t, rand.New(rand.NewPCG(*seed, uint64(i))), up.env...)
+			o := newChangingMachine(t, rand.New(rand.NewPCG(*seed, uint64(i))), up.env...)
 			writers[i] = o
 			if i == 0 {
 				o.SetUp(up.target)
-				o.attempt()
+				o.backUp()
 				continue
 			}
 			o.Must("coffer", "recover", "--yes", "--no-files", "--target", up.target, "--paper-key", writers[0].Path("key")) // both machines use the same backup key
@@ -242,13 +242,13 @@ func TestTwoWritersAndPruner(t *testing.T) {
 		for _, o := range writers {
 			wg.Go(func() {
 				for !stop.Load() {
-					o.attempt()
+					o.backUp()
 				}
 			})
 		}
 		removed, prunes := int64(0), 0
 		for !stop.Load() {
-			stop.Store(t.Failed() || time.Now().After(end) && removed > 0 || time.Since(end) > testuser.Patience)
+			stop.Store(t.Failed() || time.Now().After(end) && removed > 0 || time.Since(end) > testuser.Timeout)
 			var old []string
 			for _, o := range writers {
 				const keep = 3
@@ -271,7 +271,7 @@ func TestTwoWritersAndPruner(t *testing.T) {
 			kept := 0
 			for _, id := range o.ids() {
 				if o.known[id] != nil {
-					o.restores(id)
+					o.checkRestore(id)
 					kept++
 				}
 			}

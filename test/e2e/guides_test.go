@@ -39,8 +39,8 @@ has_letter() { contains Documents/letter.txt "Dear Anna,"; }
 can_restore() { rm ~/Documents/letter.txt; coffer restore ~/Documents/letter.txt "$@"; has_letter; }
 `
 
-// guideScenes holds, for each guide, the commands that create the reader's situation and those that check the result.
-var guideScenes = map[string]struct{ before, after, output string }{
+// guideFixtures holds, for each guide, the commands that create the reader's situation and those that check the result.
+var guideFixtures = map[string]struct{ before, after, output string }{
 	"tutorial.md": {
 		after:  "coffer backup; coffer restore ~/Documents --to ~/copy",
 		output: "(?s)Dear Anna,.*Your files are back.*Dear Anna,",
@@ -106,7 +106,7 @@ func TestGuides(t *testing.T) {
 			commands += string(block[1])
 		}
 
-		scene, hasScene := guideScenes[filepath.Base(guide)]
+		scene, hasScene := guideFixtures[filepath.Base(guide)]
 		if hasScene != (commands != "") {
 			t.Errorf("%s must have both sh blocks and an entry in guideScenes, or neither", guide)
 		}

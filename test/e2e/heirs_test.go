@@ -12,11 +12,11 @@ import (
 	"coffer/test/testuser"
 )
 
-// parent is a machine with an installed coffer and the folder "docs". Its target is the exFAT disk "PHOTOS".
-type parent struct{ *machine }
+// heirsOwner is a machine with an installed coffer and the folder "docs". Its target is the exFAT disk "PHOTOS".
+type heirsOwner struct{ *machine }
 
-func newParent(t *testing.T) parent {
-	m := parent{newMachine(t)}
+func newHeirsOwner(t *testing.T) heirsOwner {
+	m := heirsOwner{newMachine(t)}
 	m.install()
 	m.exFAT("PHOTOS")
 	m.Write("docs/Recipes/cake.md", "butter")
@@ -24,13 +24,13 @@ func newParent(t *testing.T) parent {
 	return m
 }
 
-func (m parent) coffer(args ...string) string {
+func (m heirsOwner) coffer(args ...string) string {
 	m.T.Helper()
 	return m.Must(m.Path("usr/bin/coffer"), args...)
 }
 
-// says runs coffer, and expects the text want.
-func (m parent) says(want string, args ...string) {
+// wantOutputOf runs coffer, and expects the text want.
+func (m heirsOwner) wantOutputOf(want string, args ...string) {
 	m.T.Helper()
 	if out, errOut, _ := m.Run(m.Path("usr/bin/coffer"), args...); !strings.Contains(out+errOut, want) {
 		m.T.Errorf("coffer %s: want %q in\n%s%s", args, want, out, errOut)
@@ -38,25 +38,25 @@ func (m parent) says(want string, args ...string) {
 }
 
 // makeSheets answers the questions of "coffer heirs", and returns the numbers of the three sheets.
-func (m parent) makeSheets() [3][]string {
+func (m heirsOwner) makeSheets() [3][]string {
 	m.Write("viewer/xdg-open", "#!/bin/sh\ncp \"$1\" ~/viewer")
 	m.Sh("chmod +x viewer/xdg-open; mkdir -p run")
-	s := m.Types("env", "DISPLAY=:0", "PATH="+m.Path("viewer")+":"+os.Getenv("PATH"), "usr/bin/coffer", "heirs")
-	s.Answers("calls you", "Anna", "First person", "Ben, 030 123456", "Second", "Clara, 040 234567")
-	s.Answers("Third", "Emma, 089 345678", "Where the disk", "A black disk with the label PHOTOS, in the desk in my study.")
-	s.Answers("1  Print here", "1", "Number 1 from Ben's sheet: ")
+	s := m.StartTerminal("env", "DISPLAY=:0", "PATH="+m.Path("viewer")+":"+os.Getenv("PATH"), "usr/bin/coffer", "heirs")
+	s.Converse("calls you", "Anna", "First person", "Ben, 030 123456", "Second", "Clara, 040 234567")
+	s.Converse("Third", "Emma, 089 345678", "Where the disk", "A black disk with the label PHOTOS, in the desk in my study.")
+	s.Converse("1  Print here", "1", "Number 1 from Ben's sheet: ")
 	sheets := m.readSheets("viewer")
-	s.Types(sheets[1][0])
-	s.Reads("number of another sheet")
-	s.Types(sheets[0][0])
-	s.Reads(`(?s)✓ The sheets are ready.*~/docs/For my family/Letter.txt.*"PHOTOS" accepts the sheets`)
-	s.Ends(0)
+	s.SendLine(sheets[1][0])
+	s.ExpectMatch("number of another sheet")
+	s.SendLine(sheets[0][0])
+	s.ExpectMatch(`(?s)✓ The sheets are ready.*~/docs/For my family/Letter.txt.*"PHOTOS" accepts the sheets`)
+	s.ExpectExit(0)
 	m.Sh("test -z \"$(find run -name '*.pdf')\"")
 	return sheets
 }
 
 // readSheets returns the numbers in the PDF files of a folder.
-func (m parent) readSheets(dir string) (sheets [3][]string) {
+func (m heirsOwner) readSheets(dir string) (sheets [3][]string) {
 	files, _ := filepath.Glob(m.Path(dir, "*.pdf"))
 	for i, file := range files {
 		for _, found := range regexp.MustCompile(`Number \d +(\d{3} \d{3})`).FindAllStringSubmatch(m.Must("pdftotext", "-layout", file, "-"), -1) {
@@ -66,25 +66,25 @@ func (m parent) readSheets(dir string) (sheets [3][]string) {
 	return sheets
 }
 
-// restores reports whether two sheets restore the file docs/name from a disk.
-func (m parent) restores(disk, name string, a, b []string) bool {
+// canRestore reports whether two sheets restore the file docs/name from a disk.
+func (m heirsOwner) canRestore(disk, name string, a, b []string) bool {
 	to := m.T.TempDir()
 	m.Pipe(strings.Join(slices.Concat(a, b), "\n")+"\n", "coffer-restore", "-from", m.Path(disk), to)
 	found, _ := filepath.Glob(filepath.Join(to, "*", m.Path("docs", name)))
 	return len(found) == 1 && m.Must("cmp", found[0], m.Path("docs", name)) == ""
 }
 
-// TestHeirs follows the sheets through their life, with a second disk that is sometimes away.
+// TestHeirs follows the sheets through their life, with a second disk that is sometimes offline.
 func TestHeirs(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "pdftotext")
 	t.Parallel()
-	m := newParent(t)
+	m := newHeirsOwner(t)
 	m.Env = append(m.Env, testuser.AtNoon)
-	const cake = "Recipes/cake.md"
+	const recipe = "Recipes/cake.md"
 	opens := func(want bool, why, disk, name string, sheets [3][]string) {
 		t.Helper()
-		if m.restores(disk, name, sheets[2], sheets[1]) != want {
+		if m.canRestore(disk, name, sheets[2], sheets[1]) != want {
 			t.Errorf("%s: want that the sheets open %s: %v", why, disk, want)
 		}
 	}
@@ -94,61 +94,61 @@ func TestHeirs(t *testing.T) {
 	m.coffer("backup")
 	opens(true, "new sheets", "PHOTOS", "For my family/Letter.txt", first)
 	m.Sh(`test -z "$(grep -rl -e Clara -e '030 123456' PHOTOS/repo)"`)
-	m.says("must not be in a backup", "heirs", "print", "clara", "--output", m.Path("docs"))
-	m.says(`must not be on "PHOTOS"`, "heirs", "print", "--all", "--output", m.Path("PHOTOS"))
+	m.wantOutputOf("must not be in a backup", "heirs", "print", "clara", "--output", m.Path("docs"))
+	m.wantOutputOf(`must not be on "PHOTOS"`, "heirs", "print", "--all", "--output", m.Path("PHOTOS"))
 	m.coffer("heirs", "print", "clara", "--output", m.Path("out"))
 	m.Sh("cmp 'out/Sheet 2.pdf' 'viewer/Sheet 2.pdf'")
-	m.says("This is Clara's sheet", "heirs", "try", first[1][0])
-	m.says("asked today", "heirs")
+	m.wantOutputOf("This is Clara's sheet", "heirs", "try", first[1][0])
+	m.wantOutputOf("asked today", "heirs")
 
 	// A new machine recovers with two sheets, although key.json is lost.
 	m.Sh("rm PHOTOS/repo/*/key.json=")
 	heir := newMachine(t)
-	s := heir.Types("coffer", "recover", "--target", m.Path("PHOTOS"), "--no-files", "--yes")
-	s.Reads("Two sheets for the family(?s:.*)> ")
+	s := heir.StartTerminal("coffer", "recover", "--target", m.Path("PHOTOS"), "--no-files", "--yes")
+	s.ExpectMatch("Two sheets for the family(?s:.*)> ")
 	for _, number := range slices.Concat(first[0], first[2]) {
-		s.Types(number)
+		s.SendLine(number)
 	}
-	s.Ends(0)
+	s.ExpectExit(0)
 	if out := heir.Must("coffer", "heirs"); !strings.Contains(out, "Emma, 089 345678") {
 		t.Errorf("the new machine does not know the heirs:\n%s", out)
 	}
 
 	m.Sh("mv Safe away")
-	m.says(`"Safe" will accept these sheets after its next backup`, "heirs", "replace", "--output", m.Path("out"))
+	m.wantOutputOf(`"Safe" will accept these sheets after its next backup`, "heirs", "replace", "--output", m.Path("out"))
 	second := m.readSheets("out")
-	m.says("not one of the current sheets", "heirs", "try", first[1][0])
-	opens(false, "replaced sheets", "PHOTOS", cake, first)
-	opens(true, "a disk that was away", "away", cake, first)
+	m.wantOutputOf("not one of the current sheets", "heirs", "try", first[1][0])
+	opens(false, "replaced sheets", "PHOTOS", recipe, first)
+	opens(true, "a disk that was away", "away", recipe, first)
 	m.Sh("mv away Safe; rm PHOTOS/restore.sh PHOTOS/restore/*")
 	m.coffer("backup")
 	m.Sh("test -e PHOTOS/restore.sh")
-	opens(false, "after the next backup", "Safe", cake, first)
-	opens(true, "after the next backup", "Safe", cake, second)
+	opens(false, "after the next backup", "Safe", recipe, first)
+	opens(true, "after the next backup", "Safe", recipe, second)
 
 	// After a new key, the sheets open only older backups. New sheets open all backups, and end the old ones.
 	const older = "sheets of Ben, Clara and Emma open only older backups"
-	m.says(older, "key", "replace", "--paper-key", m.Path("new.key"))
-	m.says(older, "status")
+	m.wantOutputOf(older, "key", "replace", "--paper-key", m.Path("new.key"))
+	m.wantOutputOf(older, "status")
 	m.Sh("mv Safe away") // it gets no backup with the new key
 	m.Run(m.Path("usr/bin/coffer"), "backup")
 	m.Write("docs/secret", "new")
 	m.Run(m.Path("usr/bin/coffer"), "backup")
-	opens(true, "a new key", "PHOTOS", cake, second)
+	opens(true, "a new key", "PHOTOS", recipe, second)
 	opens(false, "a new key", "PHOTOS", "secret", second)
 	m.Sh("mv away Safe; cp -r Safe copy")
 	m.coffer("heirs", "replace", "--output", m.Path("out"))
 	third := m.readSheets("out")
 	opens(true, "sheets for the new key", "PHOTOS", "secret", third)
-	opens(true, "sheets for the new key", "Safe", cake, third)
-	opens(false, "sheets for the old key", "Safe", cake, second)
-	opens(true, "an old copy", "copy", cake, second)
+	opens(true, "sheets for the new key", "Safe", recipe, third)
+	opens(false, "sheets for the old key", "Safe", recipe, second)
+	opens(true, "an old copy", "copy", recipe, second)
 	if out, _, _ := m.Run("coffer", "status"); strings.Contains(out, "sheets") {
 		t.Errorf("with new sheets, the status is\n%s", out)
 	}
 
 	m.coffer("heirs", "remove")
-	opens(false, "removed sheets", "PHOTOS", cake, third)
+	opens(false, "removed sheets", "PHOTOS", recipe, third)
 	m.Sh("umount PHOTOS")
-	m.says("Other computers cannot read", "heirs")
+	m.wantOutputOf("Other computers cannot read", "heirs")
 }

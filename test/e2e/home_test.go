@@ -10,9 +10,9 @@ import (
 	"coffer/test/testuser"
 )
 
-// TestNewHome gives a copy of the project a home, unless it has one, and builds the copy. The flags are those of
+// TestProjectHomeAddress gives a copy of the project a home, unless it has one, and builds the copy. The flags are those of
 // testuser.Program, so the libraries are not compiled again.
-func TestNewHome(t *testing.T) {
+func TestProjectHomeAddress(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	m := testuser.New(t)

@@ -23,13 +23,13 @@ import (
 
 // laptop is a booted machine with coffer's package, at which alice sits.
 type laptop struct {
-	*mouse
-	system *booted
+	*browserUser
+	system *systemdMachine
 	alice  *machine
 }
 
-// recordLink plays xdg-open. It runs as long as a browser, as xdg-open does on some desktops.
-const recordLink = `#!/bin/sh
+// fakeXDGOpen plays xdg-open. It runs as long as a browser, as xdg-open does on some desktops.
+const fakeXDGOpen = `#!/bin/sh
 echo "$1" >/tmp/link.new && mv /tmp/link.new /tmp/link
 exec sleep infinity
 `
@@ -44,7 +44,7 @@ func newLaptop(t *testing.T, device string) *laptop {
 	b.Sh("mknod -m 666 /dev/fuse c 10 229; ln -sf mount.exfat-fuse /usr/sbin/mount.exfat")
 	b.attach(device)
 
-	b.Write("usr/local/bin/xdg-open", recordLink)
+	b.Write("usr/local/bin/xdg-open", fakeXDGOpen)
 	b.Must("chmod", "755", "/usr/local/bin/xdg-open")
 
 	// Chromium runs outside the laptop. Through this proxy, its connections come from alice.
@@ -57,13 +57,13 @@ func newLaptop(t *testing.T, device string) *laptop {
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	})
 	t.Cleanup(proxy.Close)
-	browser := browse(t, chromedp.ProxyServer(proxy.URL), chromedp.Flag("proxy-bypass-list", "<-loopback>"))
-	l.mouse = &mouse{t: t, ctx: browser}
+	browser := startChromium(t, chromedp.ProxyServer(proxy.URL), chromedp.Flag("proxy-bypass-list", "<-loopback>"))
+	l.browserUser = &browserUser{t: t, ctx: browser}
 	return l
 }
 
 // dialAsAlice connects to the port of address on the loopback interface of b.
-func (b *booted) dialAsAlice(ctx context.Context, _, address string) (conn net.Conn, err error) {
+func (b *systemdMachine) dialAsAlice(ctx context.Context, _, address string) (conn net.Conn, err error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
@@ -88,23 +88,23 @@ func (b *booted) dialAsAlice(ctx context.Context, _, address string) (conn net.C
 	return conn, err
 }
 
-// clicksIcon starts the menu entry as GNOME does, with the journal as its output.
-func (l *laptop) clicksIcon() {
+// clickIcon starts the menu entry as GNOME does, with the journal as its output.
+func (l *laptop) clickIcon() {
 	l.t.Helper()
 	l.alice.Sh(`systemd-run --user --quiet --collect -p ExitType=cgroup -E DISPLAY=:0 \
 		gio launch /usr/share/applications/coffer.desktop`)
 	testuser.Eventually(l.t, "the browser", func() bool { return l.system.Succeeds("test", "-e", "/tmp/link") })
-	l.opens(strings.TrimSpace(l.system.Sh("cat /tmp/link; rm /tmp/link")))
+	l.open(strings.TrimSpace(l.system.Sh("cat /tmp/link; rm /tmp/link")))
 }
 
-// wizards counts the processes of "coffer web".
-func (l *laptop) wizards() string {
+// countWebProcesses counts the processes of "coffer web".
+func (l *laptop) countWebProcesses() string {
 	count, _, _ := l.system.Run("pgrep", "--count", "--full", "^coffer web$")
 	return strings.TrimSpace(count)
 }
 
-// TestOnlyAMouse follows a user of the package who never opens a terminal, under the real units.
-func TestOnlyAMouse(t *testing.T) {
+// TestDesktopWithoutTerminal follows a user of the package who never opens a terminal, under the real units.
+func TestDesktopWithoutTerminal(t *testing.T) {
 	t.Parallel()
 	device := testuser.New(t).Loop("256M", "mkfs.exfat -L Backup")
 	l := newLaptop(t, device)
@@ -113,101 +113,101 @@ func TestOnlyAMouse(t *testing.T) {
 	l.alice.Sh(`mkdir Letters; echo "Dear Anna" >Letters/anna.txt`)
 
 	// After a closed tab, the icon returns to the same question.
-	l.clicksIcon()
-	l.clicks("Back up this computer")
-	l.sees("What should coffer back up?")
-	l.clicksIcon()
-	l.sees("What should coffer back up?")
-	l.clicks("Back")
-	l.count("going back", 2, 0)
+	l.clickIcon()
+	l.click("Back up this computer")
+	l.waitFor("What should coffer back up?")
+	l.clickIcon()
+	l.waitFor("What should coffer back up?")
+	l.click("Back")
+	l.checkEffort("going back", 2, 0)
 
-	lines := l.setsUp()
-	testuser.Eventually(t, "the end of the setup's process", func() bool { return l.wizards() == "0" })
+	lines := l.setUp()
+	testuser.Eventually(t, "the end of the setup's process", func() bool { return l.countWebProcesses() == "0" })
 
 	// The icon also starts a service that does not run.
 	l.alice.Sh(`rm -r Letters; coffer backup; systemctl --user stop coffer`)
-	l.clicksIcon()
-	l.clicks("Files")
-	l.clicks("Letters")
-	l.sees("The folder “Letters” was deleted")
-	l.clicks("Put back")
-	l.sees("Undo")
-	l.count("a deleted folder", 3, 0)
+	l.clickIcon()
+	l.click("Files")
+	l.click("Letters")
+	l.waitFor("The folder “Letters” was deleted")
+	l.click("Put back")
+	l.waitFor("Undo")
+	l.checkEffort("a deleted folder", 3, 0)
 	if got := l.alice.Read("Letters/anna.txt"); got != "Dear Anna\n" {
 		t.Errorf("the letter contains %q", got)
 	}
 
-	l.makesSheetsForHeirs()
-	l.showsWrongSettings()
+	l.makeHeirSheets()
+	l.checkSettingsError()
 	if journal := l.system.Must("journalctl", "-o", "cat"); strings.Contains(journal, "/login#") {
 		t.Errorf("the journal contains a link:\n%s", journal)
 	}
-	l.alice.desktop("coffer backup; systemctl --user stop coffer; udisksctl unmount -b " + device)
+	l.alice.runInSession("coffer backup; systemctl --user stop coffer; udisksctl unmount -b " + device)
 	l.system.powerOff()
 
 	l = newLaptop(t, device)
-	l.alice.desktop("udisksctl mount -b " + device)
-	l.onlyLooks(lines)
-	l.clicksIcon()
-	l.recovers(lines)
-	l.sees("Everything is backed up")
+	l.alice.runInSession("udisksctl mount -b " + device)
+	l.checkReadOnlySession(lines)
+	l.clickIcon()
+	l.recoverMachine(lines)
+	l.waitFor("Everything is backed up")
 	if got := l.alice.Read("Letters/anna.txt"); got != "Dear Anna\n" {
 		t.Errorf("the recovered letter contains %q", got)
 	}
 }
 
-func (l *laptop) makesSheetsForHeirs() {
+func (l *laptop) makeHeirSheets() {
 	l.t.Helper()
-	l.clicks("Settings")
-	l.clicks("Set up") // the sheets for the family come before the phone
-	l.sees("Name three people")
-	l.types("Alice", "Anna, 555 0101", "Ben, 555 0102", "Cleo, 555 0103", "in my desk")
-	l.clicks("Continue")
-	l.clicks("Print here")
+	l.click("Settings")
+	l.click("Set up") // the sheets for the family come before the phone
+	l.waitFor("Name three people")
+	l.fill("Alice", "Anna, 555 0101", "Ben, 555 0102", "Cleo, 555 0103", "in my desk")
+	l.click("Continue")
+	l.click("Print here")
 
-	l.sees("Number 1 from Anna's sheet")
-	sheet := l.prints()
+	l.waitFor("Number 1 from Anna's sheet")
+	sheet := l.printPaper()
 	number := regexp.MustCompile(`Number 1 +(\d{3} \d{3})`).FindStringSubmatch(sheet)
 	if number == nil {
 		l.t.Fatalf("the sheet says\n%s", sheet)
 	}
-	l.types(number[1])
-	l.clicks("Continue")
-	l.sees("The sheets are ready")
-	l.count("the first of the sheets for heirs", 6, 6)
+	l.fill(number[1])
+	l.click("Continue")
+	l.waitFor("The sheets are ready")
+	l.checkEffort("the first of the sheets for heirs", 6, 6)
 }
 
-// showsWrongSettings checks that the page shows an error which the icon cannot print.
-func (l *laptop) showsWrongSettings() {
+// checkSettingsError checks that the web UI shows an error which the icon cannot print.
+func (l *laptop) checkSettingsError() {
 	l.t.Helper()
 	const file = ".config/coffer/coffer.toml"
 	l.alice.Sh(`systemctl --user stop coffer; cp ` + file + ` /tmp/good; echo "[nonsense" >>` + file)
-	l.clicksIcon()
-	l.sees("coffer.toml")
+	l.clickIcon()
+	l.waitFor("coffer.toml")
 
 	l.alice.Must("cp", "/tmp/good", file)
-	l.clicks("Start again")
-	l.sees("Everything is backed up")
-	l.count("a start after an error", 1, 0)
+	l.click("Start again")
+	l.waitFor("Everything is backed up")
+	l.checkEffort("a start after an error", 1, 0)
 }
 
-// onlyLooks reads the backups on a borrowed laptop. Afterwards, neither its files nor its icon give access to them.
-func (l *laptop) onlyLooks(lines []string) {
+// checkReadOnlySession reads the backups on a borrowed laptop. Afterwards, neither its files nor its icon give access to them.
+func (l *laptop) checkReadOnlySession(lines []string) {
 	l.t.Helper()
-	l.clicksIcon()
-	l.clicks("Only look at my backups")
-	l.entersKey(lines)
-	l.sees("Letters")
-	l.count("only looking", 4, 4)
+	l.clickIcon()
+	l.click("Only look at my backups")
+	l.enterKey(lines)
+	l.waitFor("Letters")
+	l.checkEffort("only looking", 4, 4)
 
-	l.clicksIcon()
-	l.sees("Welcome to coffer")
+	l.clickIcon()
+	l.waitFor("Welcome to coffer")
 	if left := l.alice.Sh("find . -path '*coffer*' -type f -size +0"); left != "" {
-		l.t.Errorf("the visit has left\n%s", left)
+		l.t.Errorf("the read-only session has left\n%s", left)
 	}
 }
 
-// The script of coffer.app starts the page only in Applications, and does not wait for it.
+// The script of coffer.app starts the web UI only in Applications, and does not wait for it.
 func TestAppLauncher(t *testing.T) {
 	need.Programs(t, "python3")
 	t.Parallel()

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// monitored fails the test if an alert or a dashboard uses a metric that does not exist.
-func monitored(t *testing.T, scraped string) {
+// wantMonitoredMetrics fails the test if an alert or a dashboard uses a metric that does not exist.
+func wantMonitoredMetrics(t *testing.T, scraped string) {
 	t.Helper()
 	files, err := filepath.Glob("../../configs/monitoring/*")
 	must(t, err)

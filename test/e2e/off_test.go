@@ -13,11 +13,11 @@ func TestOffAndOn(t *testing.T) {
 	m := newMachine(t)
 	m.SetUp(m.Path("up"))
 	m.Start("cofferd")
-	m.answers()
+	m.waitForService()
 	m.Must("coffer", "backup")
 	m.Must("coffer", "off", "--yes")
 
-	// Without --json, an ordinary user would get the page for a setup.
+	// Without --json, an ordinary user would get the web UI for a setup.
 	if _, _, code := m.Run("coffer", "web", "--print", "--json"); code == 0 {
 		t.Error("the service still runs, with the key in its memory")
 	}

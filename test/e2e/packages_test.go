@@ -34,16 +34,16 @@ func TestPackages(t *testing.T) {
 		t.Errorf("enabled unasked:\n%s", out)
 	}
 	b.Must("id", "coffer-vault") // sysusers ran
-	wholeMachine(b)
+	checkRootService(b)
 
 	alice := b.login("alice")
 	b.attach(device)
-	usbBackups(b, alice, device)
-	commands(alice)
-	flowsOnPage(alice)
+	checkUSBBackups(b, alice, device)
+	checkFolderCommands(alice)
+	runWebFlows(alice)
 
 	pid := func() string {
-		return strings.TrimSpace(alice.desktop("systemctl --user show --value -p MainPID coffer.service"))
+		return strings.TrimSpace(alice.runInSession("systemctl --user show --value -p MainPID coffer.service"))
 	}
 	old, key := pid(), b.Must("sha256sum", "/home/alice/.local/state/coffer/backup.key")
 	b.Must("dpkg", "-i", "/root/coffer.deb") // dpkg runs the same scripts as for a newer version
@@ -51,8 +51,8 @@ func TestPackages(t *testing.T) {
 		now := pid()
 		return now != "0" && now != old
 	})
-	alice.status("safe to remove")
-	alice.desktop("udisksctl unmount -b " + device)
+	alice.waitForStatus("safe to remove")
+	alice.runInSession("udisksctl unmount -b " + device)
 
 	b.Must("dpkg", "-r", "coffer", "coffer-vault")
 	if out, _, _ := b.Run("pidof", "cofferd"); out != "" {
@@ -73,15 +73,15 @@ func TestPackages(t *testing.T) {
 	alice = other.login("alice")
 	other.attach(device)
 	alice.Pipe(paper, "tee", "paper.key")
-	said := alice.desktop("udisksctl mount -b " + device + "; coffer recover --yes --paper-key paper.key; cat docs/letter")
+	said := alice.runInSession("udisksctl mount -b " + device + "; coffer recover --yes --paper-key paper.key; cat docs/letter")
 	if !strings.Contains(said, "✓ Your files are back.") || !strings.HasSuffix(said, "second\n") {
 		t.Errorf("recover says\n%s", said)
 	}
-	alice.status("✓ Everything is backed up")
+	alice.waitForStatus("✓ Everything is backed up")
 }
 
-// wholeMachine sets the service of root up, and restores a file.
-func wholeMachine(b *booted) {
+// checkRootService sets the service of root up, and restores a file.
+func checkRootService(b *systemdMachine) {
 	b.T.Helper()
 	b.Write("srv/data/file", "first")
 	b.Must("mkdir", "/srv/disk")
@@ -123,7 +123,7 @@ func TestImage(t *testing.T) {
 	must(t, json.Unmarshal([]byte(m.Must("tar", "-xOf", image, manifest[0].Config)), &config))
 	m.Sh("tar -xOf " + image + " " + manifest[0].Layers[0] + " | tar -xz; mkdir coffer disk proc")
 	m.Env = config.Config.Env
-	m.Enter = []string{"unshare", "--mount", "bash", "-euc", `mount -t proc proc proc; exec /usr/sbin/chroot . "$@"`, "-"}
+	m.Wrapper = []string{"unshare", "--mount", "bash", "-euc", `mount -t proc proc proc; exec /usr/sbin/chroot . "$@"`, "-"}
 
 	m.Write("srv/letter", "first")
 	m.Must("coffer", "setup", "--folder", "/srv", "--target", "/disk", "--paper-key", "/coffer/paper.key")
@@ -133,7 +133,7 @@ func TestImage(t *testing.T) {
 	}
 
 	service := m.Start(config.Config.Cmd[0], config.Config.Cmd[1:]...)
-	service.Until("the first backup", func() bool { return m.Succeeds("coffer", "history") })
+	service.WaitUntil("the first backup", func() bool { return m.Succeeds("coffer", "history") })
 	m.Must("coffer", "pause") // otherwise, a busy machine may back up the second letter first
 	m.Write("srv/letter", "second")
 	m.Must("coffer", "restore", "/srv/letter")

@@ -17,13 +17,13 @@ func TestPhotosInFirefox(t *testing.T) {
 // firefox is a [window].
 type firefox struct{ tab *testfirefox.Tab }
 
-func (f firefox) visit(address string) { _ = f.tab.Visit(address) }
+func (f firefox) navigate(address string) { _ = f.tab.Navigate(address) }
 
 func (f firefox) evaluate(expression string) (string, error) { return f.tab.Evaluate(expression) }
 
-func (f firefox) picture(width int) ([]byte, error) {
+func (f firefox) screenshot(width int) ([]byte, error) {
 	if err := f.tab.Resize(width, tallWindow); err != nil {
 		return nil, err
 	}
-	return f.tab.Picture()
+	return f.tab.Screenshot()
 }

@@ -31,23 +31,23 @@ import (
 
 // window is a real browser with one tab.
 type window interface {
-	// visit begins to load a page. A script may interrupt this, so only the next wait checks the result.
-	visit(address string)
+	// navigate starts to load a page. A script may interrupt this, so only the next wait checks the result.
+	navigate(address string)
 	// evaluate returns the value of an expression that gives a string.
 	evaluate(expression string) (string, error)
-	// picture returns a PNG of the tab, in a window of this width.
-	picture(width int) ([]byte, error)
+	// screenshot returns a PNG of the tab, in a window of this width.
+	screenshot(width int) ([]byte, error)
 }
 
 type chromium struct{ ctx context.Context }
 
-func (c chromium) visit(address string) { _ = chromedp.Do(c.ctx, chromedp.Navigate(address)) }
+func (c chromium) navigate(address string) { _ = chromedp.Do(c.ctx, chromedp.Navigate(address)) }
 
 func (c chromium) evaluate(expression string) (string, error) {
 	return chromedp.Run(c.ctx, chromedp.Evaluate[string](expression))
 }
 
-func (c chromium) picture(width int) ([]byte, error) {
+func (c chromium) screenshot(width int) ([]byte, error) {
 	if err := chromedp.Do(c.ctx, chromedp.EmulateViewport(int64(width), tallWindow)); err != nil {
 		return nil, err
 	}
@@ -60,21 +60,21 @@ const wideWindow, tallWindow = 1280, 1000
 func TestPhotosInChromium(t *testing.T) {
 	need.Programs(t, "chromium")
 	t.Parallel()
-	ctx := browse(t)
+	ctx := startChromium(t)
 	must(t, chromedp.Do(ctx, chromedp.EmulateViewport(wideWindow, tallWindow)))
 	testPhotos(t, chromium{ctx}, "even if Cancel is highlighted")
 }
 
-// album is a machine with backups of real photos and films, and a browser.
+// album is a machine with backups of real photos and videos, and a browser.
 type album struct {
-	parent
+	heirsOwner
 	window
 	files map[string]string // the content of each file in docs
 }
 
 // testPhotos shows the album on both pages. recover.html must give the advice about the browser's question.
 func testPhotos(t *testing.T, w window, advice string) {
-	a := &album{parent: parent{newMachine(t)}, window: w, files: albumFiles(t)}
+	a := &album{heirsOwner: heirsOwner{newMachine(t)}, window: w, files: albumFiles(t)}
 	a.install()
 	for name, content := range a.files {
 		a.Write("docs/"+name, content)
@@ -89,8 +89,8 @@ func testPhotos(t *testing.T, w window, advice string) {
 	defer spy.Close()
 	hostile := strings.ReplaceAll(hostileLibheif, "SPY", spy.URL)
 
-	a.checkLocalPage(hostile)
-	a.checkPageOnDisk(hostile, advice)
+	a.checkWebUI(hostile)
+	a.checkRecoveryPage(hostile, advice)
 }
 
 // albumFiles returns the files in testdata/photos, and hostile files, copies and a Live Photo that are made from them.
@@ -114,11 +114,11 @@ func albumFiles(t *testing.T) map[string]string {
 	must(t, png.Encode(&b, thin))
 	files["thin.png"] = b.String()
 
-	// The index of this film, and its date, come after 9 MB.
+	// The index of this video, and its date, come after 9 MB.
 	const gap = 9 << 20
-	film := files["h264.mp4"]
-	index := strings.LastIndex(film, "moov") - 4
-	files["long.mp4"] = film[:index] + be32(8+gap) + "free" + strings.Repeat("\x00", gap) + film[index:]
+	video := files["h264.mp4"]
+	index := strings.LastIndex(video, "moov") - 4
+	files["long.mp4"] = video[:index] + be32(8+gap) + "free" + strings.Repeat("\x00", gap) + video[index:]
 
 	files["IMG-20170203-WA0001.jpg"] = files["turned.jpg"] + "sent"
 	files["Copies/landscape.heic"] = files["landscape.heic"]
@@ -184,8 +184,8 @@ var largeViews = []struct{ name, want, date string }{
 
 const withoutLibheif = "This copy of coffer cannot show HEIC photos."
 
-// is waits until an expression has one of the wanted values.
-func (a *album) is(expression string, want ...string) {
+// waitForValue waits until an expression has one of the wanted values.
+func (a *album) waitForValue(expression string, want ...string) {
 	a.T.Helper()
 	testuser.Retry(a.T, fmt.Sprintf("%q from %s", want, expression[max(0, len(expression)-150):]), func() error {
 		got, err := a.evaluate("String(" + expression + ")")
@@ -203,32 +203,32 @@ func (a *album) run(statements string) {
 	must(a.T, err)
 }
 
-func (a *album) sees(text string) {
+func (a *album) waitForText(text string) {
 	a.T.Helper()
-	a.is(fmt.Sprintf("document.body.innerText.includes(%q)", text), "true")
+	a.waitForValue(fmt.Sprintf("document.body.innerText.includes(%q)", text), "true")
 }
 
-// shows waits until the element with a selector has one of the wanted descriptions.
-func (a *album) shows(selector string, want ...string) {
+// waitForPicture waits until the element with a selector has one of the wanted descriptions.
+func (a *album) waitForPicture(selector string, want ...string) {
 	a.T.Helper()
-	a.is(fmt.Sprintf("%s(document.querySelector(%q))", describePicture, selector), want...)
+	a.waitForValue(fmt.Sprintf("%s(document.querySelector(%q))", describePicture, selector), want...)
 }
 
 // press clicks the visible button with a text or a title.
 func (a *album) press(text string) {
 	a.T.Helper()
-	a.is(fmt.Sprintf(`[...document.querySelectorAll("button")]
+	a.waitForValue(fmt.Sprintf(`[...document.querySelectorAll("button")]
 		.find((b) => b.checkVisibility() && (b.title || b.innerText) === %q).click()`, text), "undefined")
 }
 
-// shot saves a narrow and a wide picture of the page, if the flag -pictures names a folder.
-func (a *album) shot(name string) {
+// saveScreenshots saves a narrow and a wide picture of the page, if the flag -pictures names a folder.
+func (a *album) saveScreenshots(name string) {
 	a.T.Helper()
 	if *pictures == "" {
 		return
 	}
 	for _, width := range []int{380, wideWindow} {
-		content, err := a.picture(width)
+		content, err := a.screenshot(width)
 		must(a.T, err)
 		file := fmt.Sprintf("%s-%s-%d.png", a.T.Name(), name, width)
 		must(a.T, os.WriteFile(filepath.Join(*pictures, file), content, 0o600))
@@ -238,51 +238,51 @@ func (a *album) shot(name string) {
 func (a *album) checkWorkerIsOffline() {
 	a.T.Helper()
 	a.run(`startHEIC().then((worker) => worker.onmessage = (e) => window.attempts = e.data)`)
-	a.is("window.attempts !== undefined", "true")
+	a.waitForValue("window.attempts !== undefined", "true")
 	if got, err := a.evaluate("attempts"); got != "rejected" {
 		a.T.Errorf("the attempts of the worker: %q, %v", got, err)
 	}
 }
 
-func (a *album) checkLocalPage(hostile string) {
+func (a *album) checkWebUI(hostile string) {
 	a.Start(a.Path("usr/bin/cofferd"))
-	a.Shows(0, "Everything is backed up", "coffer", "status")
-	a.visit(strings.TrimSpace(a.coffer("web", "--print")))
-	a.sees("Overview")
+	a.WaitForOutput(0, "Everything is backed up", "coffer", "status")
+	a.navigate(strings.TrimSpace(a.coffer("web", "--print")))
+	a.waitForText("Overview")
 	files, err := a.evaluate(`document.querySelector("nav [href$='/files']").href`)
 	must(a.T, err)
-	openFolder := func() { a.visit(files + "?path=~/docs") }
+	openFolder := func() { a.navigate(files + "?path=~/docs") }
 	tile := func(name string) string { return fmt.Sprintf("[id='/%s']", name) }
 
 	openFolder()
 	for name, want := range wantedTiles {
-		a.shows(tile(name), want...)
+		a.waitForPicture(tile(name), want...)
 	}
-	a.shot("folder")
+	a.saveScreenshots("folder")
 
 	// Tiles that are far from the window have no canvas.
 	a.run(`document.querySelector(".tiles").style.marginTop = "500vh"; scrollTo(0, 0)`)
-	a.is(`document.querySelectorAll("canvas").length`, "0")
+	a.waitForValue(`document.querySelectorAll("canvas").length`, "0")
 	a.run(`document.querySelector(".tiles").scrollIntoView()`)
-	a.shows(tile("portrait.heic"), "240x320 upright")
+	a.waitForPicture(tile("portrait.heic"), "240x320 upright")
 
 	for _, view := range largeViews {
-		a.visit(files + "/file?path=~/docs/" + view.name)
-		a.shows(".preview", view.want)
-		a.sees("Taken on " + view.date)
-		a.shot(view.name)
+		a.navigate(files + "/file?path=~/docs/" + view.name)
+		a.waitForPicture(".preview", view.want)
+		a.waitForText("Taken on " + view.date)
+		a.saveScreenshots(view.name)
 	}
-	a.visit(files + "/file?path=~/docs/hevc.mov")
-	a.shows(".preview", "480x270 upright", cannotPlay+" Download it and open the saved file.")
-	a.shot("hevc.mov")
+	a.navigate(files + "/file?path=~/docs/hevc.mov")
+	a.waitForPicture(".preview", "480x270 upright", cannotPlay+" Download it and open the saved file.")
+	a.saveScreenshots("hevc.mov")
 
 	a.Write("usr/lib/coffer/restore/libheif/libheif.js", hostile)
 	a.checkWorkerIsOffline()
 
 	a.Sh("rm -r usr/lib/coffer/restore/libheif")
 	openFolder()
-	a.shows(tile("portrait.heic"), withoutLibheif)
-	a.shows(tile("android.avif"), "320x240 upright")
+	a.waitForPicture(tile("portrait.heic"), withoutLibheif)
+	a.waitForPicture(tile("android.avif"), "320x240 upright")
 }
 
 // unlock opens the disk with the page in the folder programs. Only Chromium lets a test choose a folder, so unlock
@@ -300,15 +300,15 @@ func (a *album) unlock(programs string) {
 	list, err := json.Marshal(files)
 	must(a.T, err)
 
-	a.visit("file://" + filepath.Join(programs, pageOnDisk))
-	a.is(`document.readyState + " " + document.title`, "complete Open the photos and papers")
-	a.shot("disk")
+	a.navigate("file://" + filepath.Join(programs, recoveryPageName))
+	a.waitForValue(`document.readyState + " " + document.title`, "complete Open the photos and papers")
+	a.saveScreenshots("disk")
 	a.run(`const files = Object.entries(` + string(list) + `).map(([path, content]) => {
 			const file = new File([Uint8Array.from(atob(content), (c) => c.charCodeAt(0))], "file");
 			return Object.defineProperty(file, "webkitRelativePath", { value: path });
 		});
 		Object.defineProperty(disk, "files", { value: files }).onchange()`)
-	a.is("step2.hidden", "false")
+	a.waitForValue("step2.hidden", "false")
 
 	// The dates arrive only when the test allows it.
 	a.run(fmt.Sprintf(`paper.value = %q;
@@ -326,7 +326,7 @@ func (a *album) unlock(programs string) {
 // checkSaved waits for a ZIP file, and checks that it contains each of the wanted files once, and nothing else.
 func (a *album) checkSaved(want ...string) {
 	a.T.Helper()
-	a.is("window.saved !== undefined", "true")
+	a.waitForValue("window.saved !== undefined", "true")
 	encoded, err := a.evaluate("saved")
 	must(a.T, err)
 	a.run("window.saved = undefined")
@@ -352,28 +352,28 @@ func (a *album) checkSaved(want ...string) {
 	}
 }
 
-func (a *album) checkPageOnDisk(hostile, advice string) {
+func (a *album) checkRecoveryPage(hostile, advice string) {
 	tile := func(name string) string { return fmt.Sprintf("[title='%s']", name) }
 	const titles = `[...document.querySelectorAll(".photos button")].map((b) => b.title)`
 
 	a.unlock(a.Path("usr/lib/coffer/restore"))
-	a.is(fmt.Sprintf(`document.getElementById("question").textContent.includes(%q)`, advice), "true")
+	a.waitForValue(fmt.Sprintf(`document.getElementById("question").textContent.includes(%q)`, advice), "true")
 
-	// The grid comes before the dates. The copies and the film of the Live Photo have no tile.
-	a.sees("Sorting by date: 1 of 13")
+	// The grid comes before the dates. The copies and the video of the Live Photo have no tile.
+	a.waitForText("Sorting by date: 1 of 13")
 	for name, want := range wantedTiles {
-		a.shows(tile(name), want...)
+		a.waitForPicture(tile(name), want...)
 	}
-	a.shot("sorting")
+	a.saveScreenshots("sorting")
 	before, err := a.evaluate(titles + ".join()")
 	must(a.T, err)
 
 	a.press("Save all years")
-	a.sees("Saving starts once all photos are sorted")
+	a.waitForText("Saving starts once all photos are sorted")
 	a.run("allowDates()")
-	a.sees("10 photos and 3 videos.")
-	a.is(titles, before)
-	a.is(`[...document.querySelectorAll("#years button")].map((b) => b.innerText)`,
+	a.waitForText("10 photos and 3 videos.")
+	a.waitForValue(titles, before)
+	a.waitForValue(`[...document.querySelectorAll("#years button")].map((b) => b.innerText)`,
 		"All years,2024,2022,2021,2020,2019,2018,2017")
 	different := slices.DeleteFunc(slices.Collect(maps.Keys(a.files)), func(name string) bool {
 		return name == "Copies/landscape.heic" || name == "Copies/renamed.heic"
@@ -382,20 +382,20 @@ func (a *album) checkPageOnDisk(hostile, advice string) {
 
 	for _, view := range largeViews {
 		a.press(view.name)
-		a.shows("#picture", view.want)
-		a.sees(view.name + ", " + view.date)
-		a.shot("disk-" + view.name)
+		a.waitForPicture("#picture", view.want)
+		a.waitForText(view.name + ", " + view.date)
+		a.saveScreenshots("disk-" + view.name)
 		a.press("Close")
 	}
 	a.press("hevc.mov")
-	a.shows("#picture", "480x270 upright", cannotPlay+" Save it and open the saved file.")
+	a.waitForPicture("#picture", "480x270 upright", cannotPlay+" Save it and open the saved file.")
 	a.press("Close")
 
 	a.press("2019")
-	a.is(titles, "portrait.heic,huge.heic,landscape.heic")
+	a.waitForValue(titles, "portrait.heic,huge.heic,landscape.heic")
 	a.press("Save all of 2019")
 	a.checkSaved("portrait.heic", "huge.heic", "landscape.heic", "Copies/landscape.MOV")
-	a.shot("year")
+	a.saveScreenshots("year")
 
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
@@ -406,6 +406,6 @@ func (a *album) checkPageOnDisk(hostile, advice string) {
 	a.checkWorkerIsOffline()
 
 	a.unlock(testuser.Build(a.T, "test/plain", `LIBHEIF=no VERSION=1.0 ADDRESS=none packaging/restore.sh "$OUT"`))
-	a.shows(tile("portrait.heic"), withoutLibheif)
-	a.shows(tile("android.avif"), "320x240 upright")
+	a.waitForPicture(tile("portrait.heic"), withoutLibheif)
+	a.waitForPicture(tile("android.avif"), "320x240 upright")
 }

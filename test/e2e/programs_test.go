@@ -20,7 +20,7 @@ import (
 
 var must = testfiles.Must
 
-// machine is a computer on which coffer is installed.
+// machine is a test user with coffer installed.
 type machine struct{ *testuser.Machine }
 
 func newMachine(t testing.TB, env ...string) *machine {
@@ -29,10 +29,10 @@ func newMachine(t testing.TB, env ...string) *machine {
 	return &machine{testuser.New(t, append([]string{path}, env...)...)}
 }
 
-// answers waits until the service answers.
-func (m *machine) answers() {
+// waitForService waits until the service answers.
+func (m *machine) waitForService() {
 	m.T.Helper()
-	m.Shows(0, "http://", "coffer", "web", "--print")
+	m.WaitForOutput(0, "http://", "coffer", "web", "--print")
 }
 
 // setUpS3 is SetUp with an S3 endpoint.
@@ -64,7 +64,7 @@ func s3Client(t testing.TB, env string) *minio.Client {
 func (m *machine) serveS3(bucket string) (*testuser.Process, *minio.Client) {
 	m.T.Helper()
 	service, c := m.Start("cofferd"), m.s3Client()
-	service.Until("the S3 endpoint", func() bool {
+	service.WaitUntil("the S3 endpoint", func() bool {
 		exists, err := c.BucketExists(m.T.Context(), bucket)
 		return exists || err == nil && c.MakeBucket(m.T.Context(), bucket, minio.MakeBucketOptions{}) == nil
 	})
@@ -104,8 +104,8 @@ type testBackend struct {
 	env    []string // contains its access key
 }
 
-// overBackends runs a test over a folder and over MinIO.
-func overBackends(t *testing.T, test func(t *testing.T, up testBackend)) {
+// forEachBackend runs a test over a folder and over MinIO.
+func forEachBackend(t *testing.T, test func(t *testing.T, up testBackend)) {
 	t.Parallel()
 	t.Run("folder", func(t *testing.T) {
 		t.Parallel()

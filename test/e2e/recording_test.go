@@ -33,18 +33,18 @@ func TestRecording(t *testing.T) {
 		t.Helper()
 		fmt.Fprintf(&screen, "%s$ %s\n", prompt, command)
 		args := strings.Fields(strings.ReplaceAll(command, "/media/usb-disk", disk))[1:]
-		s := m.Types("env", append([]string{"TERM=dumb", "coffer"}, args...)...)
+		s := m.StartTerminal("env", append([]string{"TERM=dumb", "coffer"}, args...)...)
 		for len(dialogue) > 0 {
-			s.Sees(dialogue[0])
+			s.Expect(dialogue[0])
 			time.Sleep(200 * time.Millisecond) // the program turns the echo off after it asks for a password
-			s.Types(dialogue[1])
+			s.SendLine(dialogue[1])
 			dialogue = dialogue[2:]
 		}
 		if args[0] == "setup" {
-			s.WritesSheet()
+			s.WriteSheet()
 		}
-		s.Ends(0)
-		screen.WriteString(strings.ReplaceAll(testuser.Ordinary(s.Text()), disk, "/media/usb-disk"))
+		s.ExpectExit(0)
+		screen.WriteString(strings.ReplaceAll(testuser.WithoutTestArtifacts(s.Text()), disk, "/media/usb-disk"))
 	}
 	run(laptop, "laptop", "coffer setup --target /media/usb-disk", "of your own.)\n>", "2",
 		"Invitation or code:", v.invite("dora"),

@@ -43,7 +43,7 @@ func photo(n int) string {
 func TestRecoverPage(t *testing.T) {
 	need.Programs(t, "chromium", "python3")
 	t.Parallel()
-	m := newParent(t)
+	m := newHeirsOwner(t)
 	for n := range 6 {
 		m.Write(fmt.Sprintf("docs/Pictures/IMG_%d.jpg", n), photo(n))
 	}
@@ -56,7 +56,7 @@ func TestRecoverPage(t *testing.T) {
 	m.coffer("backup")
 	m.Sh("head -c 3M /dev/urandom >docs/Recipes/damaged.pdf; find PHOTOS/repo/*/packs -type f >before")
 	m.Sh("chmod 0 docs/Pictures/IMG_3.jpg")
-	m.Shows(3, "IMG_3.jpg", "env", slices.Concat(testuser.NotRoot, []string{m.Path("usr/bin/coffer"), "backup"})...)
+	m.WaitForOutput(3, "IMG_3.jpg", "env", slices.Concat(testuser.DropPrivileges, []string{m.Path("usr/bin/coffer"), "backup"})...)
 	m.Sh("chmod 644 docs/Pictures/IMG_3.jpg")
 	m.Sh("cp -r PHOTOS/repo intact; rm -r intact/*/parity")
 
@@ -66,7 +66,7 @@ func TestRecoverPage(t *testing.T) {
 		dd if=/dev/zero conv=notrunc status=none bs=128K seek=20 count=1 of=$(ls -S $(cat before) | head -1)
 		test $(stat -c %s PHOTOS/*.html) -lt 7000000`)
 
-	ctx := browse(t)
+	ctx := startChromium(t)
 	do := func(steps ...chromedp.Action[chromedp.Void]) {
 		t.Helper()
 		must(t, chromedp.Do(ctx, steps...))
@@ -133,7 +133,7 @@ func TestRecoverPage(t *testing.T) {
 		}
 	}(chromedp.Events(ctx, network.RequestWillBeSent))
 
-	do(chromedp.EmulateViewport(1280, 720), chromedp.Navigate("file://"+m.Path("PHOTOS", pageOnDisk)))
+	do(chromedp.EmulateViewport(1280, 720), chromedp.Navigate("file://"+m.Path("PHOTOS", recoveryPageName)))
 	sees("click “PHOTOS”")
 	wait(`disk.dispatchEvent(new Event("cancel"))`)
 	sees("Nothing was chosen")
@@ -186,10 +186,10 @@ func TestRecoverPage(t *testing.T) {
 	press("Open", "Recipes")
 	press("Save", "damaged.pdf")
 	sees("damaged.pdf cannot be read")
-	wait("history.back(), partSize = 5e6, partFiles = 9, window.confirm = () => true") // the film is larger than a ZIP file
+	wait("history.back(), partSize = 5e6, partFiles = 9, window.confirm = () => true") // the video is larger than a ZIP file
 	press("Save everything", "")
 	sees("docs/Recipes/damaged.pdf cannot be read")
-	sees("Left out: 2 shortcuts")
+	sees("Not restored: 2 shortcuts")
 	sees("out of date: IMG_3.jpg.")
 	saved("Wedding.mp4", "cmp Wedding.mp4 ../docs/Pictures/Wedding.mp4")
 	saved("docs, part 1.zip", "python3 -m zipfile -e *1.zip .")
@@ -197,7 +197,7 @@ func TestRecoverPage(t *testing.T) {
 
 	// The paper key works, too. The user may also choose a folder above the backups.
 	openWithPaperKey := func(folder string) {
-		do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.Path("PHOTOS", pageOnDisk)))
+		do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.Path("PHOTOS", recoveryPageName)))
 		do(chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{folder}))
 		wait(fmt.Sprintf("!step2.hidden && (other.open = true) && (paper.value = %q)", m.Sh("cat paper.key")))
 		press("Open", "")

@@ -42,7 +42,7 @@ func TestRemoteTargets(t *testing.T) {
 	})
 }
 
-// TestShortOutage: a backup and a restore go on after the server was away for longer than a router needs to reconnect.
+// TestShortOutage: a backup and a restore go on after the server was offline for longer than a router needs to reconnect.
 func TestShortOutage(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -83,7 +83,7 @@ func TestOutageAtBothEnds(t *testing.T) {
 	to, err := url.Parse(s3.Endpoint)
 	must(t, err)
 	var mu sync.Mutex
-	var begins []func(*http.Request) bool // each of them begins an outage, in this order
+	var begins []func(*http.Request) bool // each of them starts an outage, in this order
 	var down, seen int
 	var saved bool
 	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

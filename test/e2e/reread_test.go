@@ -22,12 +22,12 @@ func TestRereadThroughService(t *testing.T) {
 		"--target", m.Path("disk"), "--paper-key", m.Path("paper.key"))
 
 	service := m.Start("cofferd")
-	service.Until("the first backups", func() bool { return m.Succeeds("coffer", "status") })
+	service.WaitUntil("the first backups", func() bool { return m.Succeeds("coffer", "status") })
 	m.Must("coffer", "backup")
-	m.Shows(0, `"read": 10,`, "coffer", "backup", "--reread", "--json", m.Path("docs"))
+	m.WaitForOutput(0, `"read": 10,`, "coffer", "backup", "--reread", "--json", m.Path("docs"))
 
 	m.Sh("echo other >server/vault; touch -d 2024-01-01 server/vault; coffer backup")
-	m.Shows(0, "~/share/vault changed but kept its size and timestamp", "coffer", "status")
+	m.WaitForOutput(0, "~/share/vault changed but kept its size and timestamp", "coffer", "status")
 	m.Sh(`coffer restore share/vault --to out; cmp out/vault server/vault
 		{ coffer status --full || true; } | grep 'reread all files in ~/share within 30 days'`)
 }

@@ -9,8 +9,8 @@ import (
 	"coffer/test/testuser"
 )
 
-// pageOnDisk is the name of recover.html on a disk.
-const pageOnDisk = "Open the photos.html"
+// recoveryPageName is the name of recover.html on a disk.
+const recoveryPageName = "Open the photos.html"
 
 // install puts coffer and the restore programs below ~/usr, as a package does.
 func (m *machine) install() {
@@ -32,9 +32,9 @@ func (m *machine) exFAT(dir string) {
 	m.T.Cleanup(func() { m.Run("umount", dir) })
 }
 
-// TestDiskRestoresItself restores an exFAT disk in a root directory that has a shell, the disk
+// TestRestoreProgramsOnDisk restores an exFAT disk in a root directory that has a shell, the disk
 // and the paper key.
-func TestDiskRestoresItself(t *testing.T) {
+func TestRestoreProgramsOnDisk(t *testing.T) {
 	need.Slow(t)
 	need.Disks(t)
 	need.Programs(t, "/bin/busybox")
@@ -87,7 +87,7 @@ func TestDiskRestoresItself(t *testing.T) {
 	// The service compares them, too.
 	m.Write("disk/restore.sh", "steal")
 	m.Start(m.Path("usr/bin/cofferd"))
-	m.Shows(0, "#!", "cat", "disk/restore.sh")
+	m.WaitForOutput(0, "#!", "cat", "disk/restore.sh")
 }
 
 // Each folder with backups gets the specification, also if its disk gets no restore programs.

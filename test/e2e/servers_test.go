@@ -26,7 +26,7 @@ func TestOtherS3Servers(t *testing.T) {
 		admin("bucket", "set-quotas", "backups", "--max-size", "5MB")
 		m.Write("src/video", random(40<<20))
 		m.Write("src/second", "Dear Ben")
-		m.says(3, []string{"is full"}, "backup")
+		m.wantRun(3, []string{"is full"}, "backup")
 		if got := m.Must("coffer", "restore", m.Path("src/second"), "--to", "-"); got != "Dear Ben" {
 			t.Errorf("restored %q", got)
 		}

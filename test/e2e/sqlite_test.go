@@ -17,8 +17,8 @@ import (
 	"coffer/test/testuser"
 )
 
-// TestSQLite backs up databases while an app writes, and is sometimes killed. Each backup must be sound. Unless coffer
-// says otherwise, it must contain all transactions from before it began. The app must notice nothing.
+// TestSQLite backs up databases while an app writes, and is sometimes killed. Each backup must be consistent. Unless coffer
+// says otherwise, it must contain all transactions from before it started. The app must notice nothing.
 func TestSQLite(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "/usr/bin/python3")
@@ -34,7 +34,7 @@ func TestSQLite(t *testing.T) {
 			m.SetUp(m.Path("target"))
 			kill := m.startWriter(kind)
 			kill()
-			m.Must("coffer", "backup") // so that there is a sound version
+			m.Must("coffer", "backup") // so that there is a consistent version
 			least, kept, rounds := m.committed(), 0, 40
 			for i := range rounds {
 				kill = m.startWriter(kind)

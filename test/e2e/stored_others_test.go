@@ -18,8 +18,8 @@ import (
 // TestStoredReleasesInChromium opens each stored target with recover.html and two sheets, and saves its files.
 func TestStoredReleasesInChromium(t *testing.T) {
 	need.Programs(t, "chromium", "python3")
-	overReleases(t, func(t *testing.T, release string) {
-		ctx := browse(t)
+	forEachRelease(t, func(t *testing.T, release string) {
+		ctx := startChromium(t)
 		for _, kind := range []string{"folder", "bucket"} {
 			a := unpack(t, release, kind)
 			a.install()
@@ -27,20 +27,20 @@ func TestStoredReleasesInChromium(t *testing.T) {
 			_, err := chromedp.CallBrowser(ctx, browser.SetDownloadBehavior, downloads)
 			must(t, err)
 
-			page := &album{parent: parent{a.machine}, window: chromium{ctx}}
-			must(t, chromedp.Do(ctx, chromedp.Navigate("file://"+a.Path("usr/lib/coffer/restore", pageOnDisk))))
+			page := &album{heirsOwner: heirsOwner{a.machine}, window: chromium{ctx}}
+			must(t, chromedp.Do(ctx, chromedp.Navigate("file://"+a.Path("usr/lib/coffer/restore", recoveryPageName))))
 			must(t, chromedp.Do(ctx, chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{a.target})))
-			page.sees("two sheets dated")
+			page.waitForText("two sheets dated")
 			for _, number := range a.sheets(2, 0) {
 				page.run("window.box = document.activeElement")
 				must(t, chromedp.Do(ctx, chromedp.KeyEvent(number)))
-				page.is("box.className !== ''", "true")
+				page.waitForValue("box.className !== ''", "true")
 			}
 
 			page.press("All folders and files")
 
 			// The sample ends with a mass deletion, so the page also offers the folder as it was before that.
-			page.sees("src with earlier files")
+			page.waitForText("src with earlier files")
 			page.run(`[...document.querySelectorAll(".row b")].find((b) => b.innerText === "src").click()`)
 			page.press("Save this whole folder")
 			testuser.Eventually(t, "src.zip", func() bool { return a.Succeeds("test", "-s", "src.zip") })
@@ -56,7 +56,7 @@ func TestStoredReleasesInChromium(t *testing.T) {
 // TestStoredReleasesWithReader keeps reader.py, and so the FORMAT.md files, valid for the data of each release.
 func TestStoredReleasesWithReader(t *testing.T) {
 	need.Programs(t, "/usr/lib/python3/dist-packages/cbor2", "/usr/bin/python3")
-	overReleases(t, func(t *testing.T, release string) {
+	forEachRelease(t, func(t *testing.T, release string) {
 		restoreNewest := func(a *archive, target string) {
 			name, _, _ := strings.Cut(lastLine(a.python("reader.py", "list", target, keyFile)), " ")
 			a.python("reader.py", "restore", target, keyFile, "out", name)
@@ -122,7 +122,7 @@ func buildRelease(t *testing.T, version string) string {
 // backup of the other program. Then both restore all backups that are left.
 func TestOldPrograms(t *testing.T) {
 	need.Slow(t)
-	overReleases(t, func(t *testing.T, release string) {
+	forEachRelease(t, func(t *testing.T, release string) {
 		// Scripts find coffer by PATH, so each machine runs its own program.
 		old := newMachine(t, "PATH="+buildRelease(t, filepath.Base(release))+":"+os.Getenv("PATH"))
 		current := newMachine(t)
@@ -147,9 +147,9 @@ func TestOldPrograms(t *testing.T) {
 			writer.Write(fmt.Sprint("src/turn", turn), random(100_000))
 			writer.Write("src/waste", random(1<<20))
 			writer.Sh("coffer backup")
-			waste := writer.newest()
+			waste := writer.newestSnapshot()
 			writer.Sh("rm src/waste; coffer backup")
-			kept[fmt.Sprintf("--from host%d --at %s", turn%2, writer.newest())] = describe(t, writer.Path("src"))
+			kept[fmt.Sprintf("--from host%d --at %s", turn%2, writer.newestSnapshot())] = describeTree(t, writer.Path("src"))
 
 			writer.Sh("coffer forget --yes " + waste)
 			pruner.prune()
@@ -159,7 +159,7 @@ func TestOldPrograms(t *testing.T) {
 			m.Sh("coffer check")
 			for flags, want := range kept {
 				m.Sh("rm -rf out; coffer restore '~/src' --to out " + flags)
-				testfiles.Same(t, describe(t, m.Path("out/src")), want)
+				testfiles.WantEqual(t, describeTree(t, m.Path("out/src")), want)
 			}
 		}
 	})

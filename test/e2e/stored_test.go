@@ -22,7 +22,7 @@ import (
 )
 
 // storedReleases has a folder for each release; see its README.md. These folders never change. So the fields of
-// [facts], the scripts that list files, and the lines of [listVersions] must stay as they are.
+// [archiveInfo], the scripts that list files, and the lines of [listVersions] must stay as they are.
 const storedReleases = "../../testdata/releases"
 
 // The files and folders in the archives of a stored release
@@ -36,13 +36,13 @@ const (
 	cardFile     = "PUBLIC-TEST-KEYS/card"
 )
 
-// facts describes the computer or phone that has written an archive.
-type facts struct {
+// archiveInfo describes the machine or phone that has written an archive.
+type archiveInfo struct {
 	Home     string // its home folder
 	Target   string // the path or URL of its target
 	Endpoint string // the address of its S3 endpoint
 	Vault    string // the address of the vault's server
-	First    string // the ID of its first backup, which has the old key and is kept for good
+	First    string // the ID of its first backup, which has the old key and is kept permanently
 	Last     string // the ID of its last backup
 }
 
@@ -59,8 +59,8 @@ const (
 		find . -type c -exec stat -c '%n %t:%T' {} +`
 )
 
-// overReleases runs a test with the folder of each stored release.
-func overReleases(t *testing.T, test func(t *testing.T, release string)) {
+// forEachRelease runs a test with the folder of each stored release.
+func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
 	need.Linux(t)
 	need.Programs(t, "getfattr")
 	t.Parallel()
@@ -85,14 +85,14 @@ func overReleases(t *testing.T, test func(t *testing.T, release string)) {
 // archive is a machine whose home folder has the content of one archive of a stored release.
 type archive struct {
 	*machine
-	was    facts
+	info   archiveInfo
 	target string // where its target is now
 }
 
 func unpack(t *testing.T, release, name string) *archive {
 	a := &archive{machine: newMachine(t)}
 	a.Must("tar", "--no-same-owner", "-xzf", filepath.Join(release, name+".tar.gz"))
-	a.readJSON(factsFile, &a.was)
+	a.readJSON(factsFile, &a.info)
 	a.target = a.Path("target")
 	return a
 }
@@ -183,13 +183,13 @@ func listVersions(t testing.TB, client *minio.Client) string {
 // TestStoredReleases opens what each release has written, and continues to use it.
 func TestStoredReleases(t *testing.T) {
 	need.Slow(t)
-	overReleases(t, func(t *testing.T, release string) {
+	forEachRelease(t, func(t *testing.T, release string) {
 		buckets := testminio.Start(t)
 		vault := startStoredVault(t, release)
 
 		for _, kind := range []string{"folder", "bucket"} {
 			open := func(t *testing.T, bucket string) *archive {
-				// The S3 endpoint of a new computer waits 20 seconds for the old one.
+				// The S3 endpoint of a new machine waits 20 seconds for the old one.
 				t.Parallel()
 				a := unpack(t, release, kind)
 				if kind == "bucket" {
@@ -199,7 +199,7 @@ func TestStoredReleases(t *testing.T) {
 			}
 			t.Run(kind+" with the restore program", func(t *testing.T) { unpack(t, release, kind).useRestoreProgram() })
 			t.Run(kind+" after an update", func(t *testing.T) { open(t, "update").update() })
-			t.Run(kind+" on a new computer", func(t *testing.T) { open(t, "recovery").recover(vault, buckets) })
+			t.Run(kind+" on a new machine", func(t *testing.T) { open(t, "recovery").recover(vault, buckets) })
 		}
 
 		t.Run("phone", func(t *testing.T) {
@@ -224,7 +224,7 @@ func startStoredVault(t *testing.T, release string) (address string) {
 
 	server := a.Start("coffer-vault", "up", "--foreground", "--dir", dir, "--listen", address,
 		"--metrics", testuser.FreeAddress(t))
-	server.Until("the stored server", func() bool { return a.Succeeds("coffer-vault", "status", "--dir", dir) })
+	server.WaitUntil("the stored server", func() bool { return a.Succeeds("coffer-vault", "status", "--dir", dir) })
 	return address
 }
 
@@ -235,7 +235,7 @@ func (a *archive) useRestoreProgram() {
 		if status != 0 {
 			a.T.Fatalf("coffer-restore %s: exit status %d\n%s%s", flags, status, out, errOut)
 		}
-		a.expectFiles(backup, filepath.Join(to, "*", a.was.Home, "src"))
+		a.expectFiles(backup, filepath.Join(to, "*", a.info.Home, "src"))
 	}
 
 	restore("last", "", "-paper-key", keyFile)
@@ -247,13 +247,13 @@ func (a *archive) useRestoreProgram() {
 
 // update runs this release with the settings, the state and the cache of the stored one.
 func (a *archive) update() {
-	a.replace("coffer.toml", a.was.Target, a.target)
-	a.replace("coffer.toml", a.was.Endpoint, testuser.FreeAddress(a.T))
-	mustRestore(a.machine, "restore", "~/src", "--at", a.was.Last)
+	a.replace("coffer.toml", a.info.Target, a.target)
+	a.replace("coffer.toml", a.info.Endpoint, testuser.FreeAddress(a.T))
+	mustRestore(a.machine, "restore", "~/src", "--at", a.info.Last)
 	a.continueOn(a.machine)
 
 	// The first backup has survived the prune. Only root can restore its device.
-	out, errOut, status := a.Run("coffer", "restore", "~/src", "--at", a.was.First, "--to", "first")
+	out, errOut, status := a.Run("coffer", "restore", "~/src", "--at", a.info.First, "--to", "first")
 	lacksDevice := os.Geteuid() != 0 && status == 3 && strings.Contains(errOut, "src/null")
 	if status != 0 && !lacksDevice {
 		a.T.Fatalf("restoring the first backup: exit status %d\n%s%s", status, out, errOut)
@@ -261,9 +261,9 @@ func (a *archive) update() {
 	a.expectFiles("first", "first/src")
 }
 
-// recover gives a new computer only the card, the password and the target.
+// recover gives a new machine only the card, the password and the target.
 func (a *archive) recover(vault string, buckets *testminio.Server) {
-	a.replace(cardFile, a.was.Vault, vault)
+	a.replace(cardFile, a.info.Vault, vault)
 	fresh := newMachine(a.T, buckets.Env()...)
 	mustRestore(fresh, "recover", "--yes", "--target", a.target,
 		"--card", a.Path(cardFile), "--password-file", a.Path(passwordFile))
@@ -284,14 +284,14 @@ func (a *archive) continueOn(m *machine) {
 	m.Must("coffer", "check")
 	service.Stop()
 
-	mustRestore(m, "restore", "~/src", "--at", m.newest(), "--to", "again")
+	mustRestore(m, "restore", "~/src", "--at", m.newestSnapshot(), "--to", "again")
 	if m.Sh("cd again/src; "+listFiles) != m.Sh("cd src; "+listFiles) {
 		a.T.Error("the new backup gives other files")
 	}
 }
 
-// newest returns the ID of the newest backup.
-func (m *machine) newest() string {
+// newestSnapshot returns the ID of the newest backup.
+func (m *machine) newestSnapshot() string {
 	var backups []struct{ ID string }
 	must(m.T, json.Unmarshal([]byte(m.Sh("coffer history --json")), &backups))
 	return backups[0].ID
@@ -365,7 +365,7 @@ func (a *archive) updatePhone(buckets *testminio.Server) {
 	ctx := a.T.Context()
 	updated := a.phone("phone", buckets)
 	status, err := updated.Status()
-	if err != nil || status.State != appbackup.On || status.Last.IsZero() {
+	if err != nil || status.State != appbackup.On || status.LastBackup.IsZero() {
 		a.T.Errorf("after an update of the app, the status is %+v, %v", status, err)
 	}
 
@@ -388,7 +388,7 @@ func (a *archive) updatePhone(buckets *testminio.Server) {
 // usePhones restores the stored backup on two new phones, with the key and with the password.
 func (a *archive) usePhones(vault string, buckets *testminio.Server) {
 	ctx := a.T.Context()
-	a.replace("note", a.was.Vault, vault)
+	a.replace("note", a.info.Vault, vault)
 	withKey := a.phone("with-key", buckets)
 	must(a.T, withKey.UnlockWithKey(ctx, a.Read(keyFile)))
 	must(a.T, withKey.Restore(ctx, appbackup.RestoreOptions{}))

@@ -42,13 +42,13 @@ func TestStoreRelease(t *testing.T) {
 
 	folder := newArchive(t)
 	folder.target = folder.Path("target")
-	folder.writeComputer(line)
+	folder.writeMachine(line)
 	v.laptops = append(v.laptops, folder.machine)
 
 	bucket := newArchive(t, buckets.Env()...)
 	relay(t, storedBuckets, buckets.Endpoint)
 	bucket.target = "http://" + storedBuckets + "/stored"
-	bucket.writeComputer(v.invite("Ben"))
+	bucket.writeMachine(v.invite("Ben"))
 	bucket.download(buckets, "stored")
 
 	for _, a := range []*archive{folder, bucket} {
@@ -99,10 +99,10 @@ func (m *machine) writeJSON(name string, value any) {
 }
 
 func (a *archive) pack(file string) {
-	a.was.Home = a.Home
-	a.was.Target = a.target
-	a.was.Vault = storedVault
-	a.writeJSON(factsFile, a.was)
+	a.info.Home = a.Home
+	a.info.Target = a.target
+	a.info.Vault = storedVault
+	a.writeJSON(factsFile, a.info)
 	a.Write("README", "This is test data of coffer. All keys, passwords and tokens in it are public.\n")
 	a.Must("tar", "--format=posix", "--sort=name", "--exclude=.coffer/reserve", "-czf", file, ".")
 }
@@ -123,26 +123,26 @@ func (a *archive) download(server *testminio.Server, bucket string) {
 	a.writeJSON(metadataFile, metadata)
 }
 
-// remember writes the lists for [archive.expectFiles].
-func (a *archive) remember(backup string) {
+// writeFileLists writes the lists for [archive.expectFiles].
+func (a *archive) writeFileLists(backup string) {
 	a.Write("expected/"+backup, a.Sh("cd src; "+listFiles))
 	a.Write("expected/"+backup+"-for-root", a.Sh("cd src; "+listForRoot))
 }
 
-// writeComputer plays the life of a computer, which joins the vault with the invitation.
-func (a *archive) writeComputer(invitation string) {
+// writeMachine plays the life of a machine, which joins the vault with the invitation.
+func (a *archive) writeMachine(invitation string) {
 	a.python("samples.py", "files", "src")
 	a.Write("scratch/invitation", invitation)
 	a.Write("scratch/password", "correct-horse-and-a-stapler")
 	a.Must("coffer", "setup", "--yes", "--folder", "src", "--target", a.target, "--paper-key", oldKeyFile,
 		"--vault", "scratch/invitation", "--password-file", "scratch/password")
 	a.Must("coffer", "backup", "--keep", "first")
-	a.remember("first")
-	a.was.First = a.newest()
+	a.writeFileLists("first")
+	a.info.First = a.newestSnapshot()
 
 	// The later backups are quick to restore, and need no root. Without AES, coffer uses the other cipher.
 	a.Sh("rm -r src/{big,holes,large,noise,null}; echo second >src/second; GODEBUG=cpu.aes=off coffer backup")
-	a.remember("second")
+	a.writeFileLists("second")
 	a.writeObjects()
 
 	out := a.Must("coffer", "key", "replace", "--paper-key", keyFile, "--password-file", passwordFile)
@@ -153,10 +153,10 @@ func (a *archive) writeComputer(invitation string) {
 	// A forgotten backup leaves a tombstone, and work for a prune.
 	a.Write("src/forgotten", random(50_000))
 	a.Must("coffer", "backup")
-	forgotten := a.newest()
+	forgotten := a.newestSnapshot()
 	a.Sh("rm src/forgotten; echo last >src/last; coffer backup; coffer forget --yes " + forgotten)
-	a.remember("last")
-	a.was.Last = a.newest()
+	a.writeFileLists("last")
+	a.info.Last = a.newestSnapshot()
 	a.Sh("rm -rf src scratch run")
 }
 
@@ -164,7 +164,7 @@ func (a *archive) writeComputer(invitation string) {
 func (a *archive) writeSheets() {
 	a.install()
 	a.exFAT("scratch/disk")
-	installed := parent{a.machine}
+	installed := heirsOwner{a.machine}
 	installed.coffer("target", "add", a.Path("scratch/disk"))
 	a.Append("coffer.toml", "\n[heirs]\nowner = 'Anna'\npeople = ['Ben', 'Clara', 'Emma']\nplace = 'In the desk.'\n")
 	installed.coffer("backup")
@@ -177,8 +177,8 @@ func (a *archive) writeSheets() {
 func (a *archive) writeObjects() {
 	t := a.T
 	ctx := t.Context()
-	a.was.Endpoint = testuser.FreeAddress(t)
-	a.Must("coffer", "s3", "on", "--listen", a.was.Endpoint)
+	a.info.Endpoint = testuser.FreeAddress(t)
+	a.Must("coffer", "s3", "on", "--listen", a.info.Endpoint)
 	service, client := a.serveS3("objects")
 
 	must(t, putObject(t, client, "objects", "versions", "the null version"))

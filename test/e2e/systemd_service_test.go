@@ -6,12 +6,12 @@ import (
 )
 
 // addDevice makes a loop device of the host available.
-func (b *booted) addDevice(device string) {
+func (b *systemdMachine) addDevice(device string) {
 	b.Sh("mknod " + device + " b $(tr : ' ' </sys/block/" + filepath.Base(device) + "/dev)")
 }
 
 // attach plugs a loop device in as a USB disk: udev, udisks and polkit treat it as one.
-func (b *booted) attach(device string) {
+func (b *systemdMachine) attach(device string) {
 	b.T.Helper()
 	b.addDevice(device)
 	b.Write("run/udev/rules.d/99-usb.rules", `KERNEL=="loop*", ENV{UDISKS_SYSTEM}="0"`)
@@ -25,62 +25,62 @@ polkit.addRule(function (action, subject) {
 }
 
 // announce does what udev does when a device appears. A running systemd-udevd would serve the host's devices, too.
-func (b *booted) announce(device string) {
+func (b *systemdMachine) announce(device string) {
 	b.T.Helper()
 	b.Must("udevadm", "test", "/sys/block/"+filepath.Base(device))
 }
 
-// desktop runs a script as a program in the session of a user who is logged in.
-func (m *machine) desktop(script string) string {
+// runInSession runs a script as a program in the session of a user who is logged in.
+func (m *machine) runInSession(script string) string {
 	m.T.Helper()
 	m.Must("bash", "-c", `printf %s "$0" >.script`, script)
 	return m.Sh("systemd-run --user --quiet --pipe --wait --collect bash -eu .script 2>&1")
 }
 
-// status waits until "coffer status" says want.
-func (m *machine) status(want string) {
+// waitForStatus waits until "coffer status" says want.
+func (m *machine) waitForStatus(want string) {
 	m.T.Helper()
-	m.Shows(0, want, "sh", "-c", "coffer status || true")
+	m.WaitForOutput(0, want, "sh", "-c", "coffer status || true")
 }
 
-// usbBackups sets a user's machine up with a USB disk that is not mounted. The disk is ejected on the page and plugged
+// checkUSBBackups sets a user's machine up with a USB disk that is not mounted. The disk is ejected in the web UI and plugged
 // in again, and a file is restored. The user edits no file and does not need systemctl.
-func usbBackups(b *booted, alice *machine, device string) {
+func checkUSBBackups(b *systemdMachine, alice *machine, device string) {
 	b.T.Helper()
-	said := alice.desktop(`mkdir docs; echo first > docs/letter
+	said := alice.runInSession(`mkdir docs; echo first > docs/letter
 		printf '1\n' | script -qec "coffer setup --folder docs --paper-key paper.key" /dev/null`)
 	if !strings.Contains(said, "1  Backup  (268 MB)") || !strings.Contains(said, "✓ coffer now runs automatically") {
 		b.T.Errorf("setup says\n%s", said)
 	}
-	alice.status("✓ Everything is backed up")
-	alice.status("safe to remove")
+	alice.waitForStatus("✓ Everything is backed up")
+	alice.waitForStatus("safe to remove")
 
-	page := alice.desktop(`link=$(coffer web --print | sed 's/coffer-[a-z0-9]*.localhost/127.0.0.1/')
+	page := alice.runInSession(`link=$(coffer web --print | sed 's/coffer-[a-z0-9]*.localhost/127.0.0.1/')
 		root=$(curl -sS -c cookies -o /dev/null -w '%{redirect_url}' --data-urlencode token="${link#*#}" "${link%#*}")
 		curl -sS -b cookies -L --data-urlencode target=Backup "${root}eject"`)
 	if !strings.Contains(page, "You can unplug the disk.") {
-		b.T.Errorf("after Eject, the page says\n%s", page)
+		b.T.Errorf("after Eject, the web UI says\n%s", page)
 	}
-	alice.status("not plugged in")
+	alice.waitForStatus("not plugged in")
 	b.Must("bash", "-c", "rm /dev/disk/by-uuid/*") // udev does this when the disk is unplugged
-	alice.desktop("echo second > docs/letter")
-	alice.status(`○ 1 file is waiting for "Backup"`)
+	alice.runInSession("echo second > docs/letter")
+	alice.waitForStatus(`○ 1 file is waiting for "Backup"`)
 	b.announce(device) // no desktop mounts the disk, so the service does
-	alice.status("✓ Everything is backed up")
-	alice.status("safe to remove")
+	alice.waitForStatus("✓ Everything is backed up")
+	alice.waitForStatus("safe to remove")
 
-	alice.desktop("coffer pause") // otherwise, a busy machine may back up the spoiled letter first
-	if got := alice.desktop("echo spoiled > docs/letter; coffer restore docs/letter >&2; cat docs/letter"); !strings.HasSuffix(got, "second\n") {
+	alice.runInSession("coffer pause") // otherwise, a busy machine may back up the spoiled letter first
+	if got := alice.runInSession("echo spoiled > docs/letter; coffer restore docs/letter >&2; cat docs/letter"); !strings.HasSuffix(got, "second\n") {
 		b.T.Errorf("restored %q", got)
 	}
-	alice.desktop("coffer pause off")
+	alice.runInSession("coffer pause off")
 }
 
-// commands checks that the commands of a folder run outside the service's sandbox, where
+// checkFolderCommands checks that the commands of a folder run outside the service's sandbox, where
 // NoNewPrivs would be 1, that systemd leaves their variables alone, and that the machine stays awake meanwhile.
-func commands(alice *machine) {
+func checkFolderCommands(alice *machine) {
 	alice.T.Helper()
-	said := alice.desktop(`mkdir wiki
+	said := alice.runInSession(`mkdir wiki
 		coffer add wiki --before '[ -e ~/before ] && exit; grep NoNewPrivs /proc/self/status > ~/before; timeout 60 sh -c "until systemd-inhibit --list | grep coffer; do sleep 1; done" >> ~/before' --after 'echo after >> ~/before'
 		coffer backup wiki
 		cat before
@@ -94,10 +94,10 @@ func commands(alice *machine) {
 	}
 }
 
-// flowsOnPage runs flows inside the sandbox of the service. One makes a PDF file, and one adds a target.
-func flowsOnPage(alice *machine) {
+// runWebFlows runs flows inside the sandbox of the service. One makes a PDF file, and one adds a target.
+func runWebFlows(alice *machine) {
 	alice.T.Helper()
-	said := alice.desktop(`link=$(coffer web --print | sed 's/coffer-[a-z0-9]*.localhost/127.0.0.1/')
+	said := alice.runInSession(`link=$(coffer web --print | sed 's/coffer-[a-z0-9]*.localhost/127.0.0.1/')
 		root=$(curl -sS -c cookies -o /dev/null -w '%{redirect_url}' --data-urlencode token="${link#*#}" "${link%#*}")
 		post() {
 			id=$(sed -n 's/.*name="id" value="\([A-Z0-9]*\)".*/\1/p' screen | head -1)

@@ -36,33 +36,33 @@ func packages(t testing.TB) string {
 		`VERSION=1.0.0-rc.1 FORMATS="deb rpm image" RESTORE=linux/amd64 packaging/build.sh "$OUT"`)
 }
 
-// booted is a machine with its own systemd; see testdata/boot.sh. Root runs its commands, and Home is its root folder.
-type booted struct {
+// systemdMachine is a machine with its own systemd; see testdata/boot.sh. Root runs its commands, and Home is its root folder.
+type systemdMachine struct {
 	*testuser.Machine
 	system *testuser.Process
 }
 
 // boot starts a machine, and installs packages on it. It stops when the test ends.
-func boot(t testing.TB, install ...string) *booted {
+func boot(t testing.TB, install ...string) *systemdMachine {
 	t.Helper()
 	need.Disks(t)
 	need.Programs(t, "systemd-analyze", "/usr/lib/polkit-1/polkitd", "udisksctl", "desktop-file-validate")
-	b := &booted{Machine: testuser.New(t)}
-	b.system = testuser.Background(t, exec.Command("bash", "testdata/boot.sh"))
-	b.system.Until("systemd", func() bool {
+	b := &systemdMachine{Machine: testuser.New(t)}
+	b.system = testuser.StartProcess(t, exec.Command("bash", "testdata/boot.sh"))
+	b.system.WaitUntil("systemd", func() bool {
 		out, _, _ := b.Run("pgrep", "--exact", "systemd", "--parent", fmt.Sprint(b.system.Cmd.Process.Pid))
 		b.PID = strings.TrimSpace(out)
 		return b.PID != ""
 	})
-	b.Home, b.Enter = "/proc/"+b.PID+"/root", []string{"nsenter", "--target", b.PID, "--all", "--"}
+	b.Home, b.Wrapper = "/proc/"+b.PID+"/root", []string{"nsenter", "--target", b.PID, "--all", "--"}
 	b.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LANG=C.UTF-8", "SYSTEMD_PAGER=", "TERM=dumb"}
 	t.Cleanup(func() {
-		if t.Failed() && !b.system.Ended() {
+		if t.Failed() && !b.system.Exited() {
 			t.Log(b.Must("journalctl", "-n", "40", "-o", "cat"))
 		}
 		b.powerOff()
 	})
-	b.system.Until("the end of the boot", func() bool {
+	b.system.WaitUntil("the end of the boot", func() bool {
 		state, _, _ := b.Run("systemctl", "is-system-running")
 		return state == "running\n" || state == "degraded\n"
 	})
@@ -75,29 +75,29 @@ func boot(t testing.TB, install ...string) *booted {
 }
 
 // powerOff cuts the power. The disk is lost, too.
-func (b *booted) powerOff() {
-	if !b.system.Ended() {
+func (b *systemdMachine) powerOff() {
+	if !b.system.Exited() {
 		testuser.New(b.T).Must("kill", "-KILL", b.PID)
 		b.system.Wait()
 	}
 }
 
 // login creates a user who sits at the machine.
-func (b *booted) login(name string) *machine {
+func (b *systemdMachine) login(name string) *machine {
 	b.T.Helper()
 	const uid = "4711"
 	b.Must("useradd", "--create-home", "--uid", uid, "--comment", strings.ToUpper(name[:1])+name[1:], name)
 	b.Must("systemctl", "start", "dbus.socket", "systemd-logind.service")
 	b.Must("systemd-run", "--uid="+name, "-p", "PAMName=login", "-E", "XDG_SEAT=seat0", "-E", "XDG_SESSION_TYPE=wayland", "sleep", "infinity")
-	b.Shows(0, "", "test", "-S", "/run/user/"+uid+"/bus")
+	b.WaitForOutput(0, "", "test", "-S", "/run/user/"+uid+"/bus")
 	return &machine{&testuser.Machine{
 		T: b.T, Home: b.Path("home", name), Env: slices.Concat(b.Env, []string{"HOME=/home/" + name, "USER=" + name, "XDG_RUNTIME_DIR=/run/user/" + uid}),
-		Enter: slices.Concat(b.Enter, []string{"setpriv", "--reuid", name, "--regid", name, "--init-groups", "env", "--chdir", "/home/" + name}),
+		Wrapper: slices.Concat(b.Wrapper, []string{"setpriv", "--reuid", name, "--regid", name, "--init-groups", "env", "--chdir", "/home/" + name}),
 	}}
 }
 
 // property returns a property of a systemd unit.
-func (b *booted) property(unit, name string) string {
+func (b *systemdMachine) property(unit, name string) string {
 	b.T.Helper()
 	return strings.TrimSpace(b.Must("systemctl", "show", "--value", "-p", name, unit))
 }

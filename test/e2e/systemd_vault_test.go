@@ -13,7 +13,10 @@ func TestSystemdVault(t *testing.T) {
 	t.Parallel()
 	const unit, dir = "coffer-vault.service", "/var/lib/coffer-vault/"
 	b := boot(t, "coffer-vault")
-	becomes := func(state string) { t.Helper(); b.Shows(0, state, "systemctl", "show", "-p", "ActiveState", unit) }
+	becomes := func(state string) {
+		t.Helper()
+		b.WaitForOutput(0, state, "systemctl", "show", "-p", "ActiveState", unit)
+	}
 	code := strings.Fields(lastLine(b.Must("coffer-vault", "up")))[1]
 	if got := b.property(unit, "UnitFileState"); got != "enabled" {
 		t.Errorf("the unit is %s", got)
@@ -46,7 +49,7 @@ func TestSystemdVault(t *testing.T) {
 	identity := b.Read(dir + "identity")
 	b.Sh("coffer-vault export >/root/server.tar.gz")
 	becomes("=inactive")
-	b.Shows(1, "was exported", "coffer-vault", "up")
+	b.WaitForOutput(1, "was exported", "coffer-vault", "up")
 	b.Sh("coffer-vault down --yes && rm -r " + dir + " && coffer-vault import </root/server.tar.gz && coffer-vault up")
 	becomes("=active")
 	if b.Read(dir+"identity") != identity {
@@ -62,8 +65,8 @@ func TestSystemdVault(t *testing.T) {
 func TestSystemdTPM(t *testing.T) {
 	t.Parallel()
 	const (
-		onDisk = "The keys are on this disk, because this machine has no usable TPM."
-		inTPM  = "The keys are in this machine's TPM."
+		onDisk = "The keys are on this disk, because this computer has no usable TPM."
+		inTPM  = "The keys are in this computer's TPM."
 		dropIn = "/etc/systemd/system/coffer-vault.service.d/tpm.conf"
 	)
 	b := boot(t, "coffer-vault")
@@ -81,7 +84,7 @@ func TestSystemdTPM(t *testing.T) {
 		t.Helper()
 		b.Must("systemd-run", "--unit=swtpm", "--collect", "swtpm", "socket", "--tpm2", "--tpmstate", "dir=/run/tpm",
 			"--server", "type=unixio,path=/dev/tpmrm0", "--flags", "not-need-init,startup-clear")
-		b.Shows(0, "", "test", "-S", "/dev/tpmrm0")
+		b.WaitForOutput(0, "", "test", "-S", "/dev/tpmrm0")
 		b.Sh("chown root:tss /dev/tpmrm0; chmod 660 /dev/tpmrm0")
 	}
 
@@ -110,7 +113,7 @@ func TestSystemdTPM(t *testing.T) {
 	b.Must("coffer-vault", "down", "--yes")
 
 	up(inTPM, true)
-	b.Shows(0, "/dev/tpmrm0 rw", "systemctl", "show", "-p", "DeviceAllow", "coffer-vault")
+	b.WaitForOutput(0, "/dev/tpmrm0 rw", "systemctl", "show", "-p", "DeviceAllow", "coffer-vault")
 	before := b.property("coffer-vault", "MainPID")
 	up(inTPM, true, "--app", strings.Repeat("ab", 32), "--max-accounts", "5")
 	if b.property("coffer-vault", "MainPID") == before {

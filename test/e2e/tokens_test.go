@@ -42,7 +42,7 @@ func TestThreeTokens(t *testing.T) {
 			laptop = newMachine(t)
 			return laptop.Succeeds("coffer", "recover", "--yes", "--no-files", "--target", target, "--password-file", password)
 		})
-		laptop.Shows(0, "letter", "coffer", "find", "letter")
+		laptop.WaitForOutput(0, "letter", "coffer", "find", "letter")
 		v.m.Start("coffer-vault", server.Cmd.Args[1:]...)
 	}
 }

@@ -76,7 +76,7 @@ func startVaultWith(t *testing.T, flags [3][]string) *vault {
 	}
 	testuser.Eventually(t, "Anna's laptop reaches all servers", func() bool {
 		out := v.laptops[0].Must("coffer", "friends", "--json")
-		return strings.Count(out, `"answers": true`) == 3
+		return strings.Count(out, `"online": true`) == 3
 	})
 	return v
 }

@@ -33,7 +33,7 @@ func newServer(t *testing.T, disk, uid string) *testuser.Machine {
 	m.Sh("cp " + testuser.Program(t, "coffer") + " bin/")
 
 	m.Env = []string{"HOME=/root", "PATH=/usr/sbin:/usr/bin:/bin"}
-	m.Enter = []string{"unshare", "--mount", "bash", "-euc",
+	m.Wrapper = []string{"unshare", "--mount", "bash", "-euc",
 		`mount -t proc proc proc; mount --bind "$0" mnt; exec chroot . "$@"`, disk}
 	return m
 }
@@ -86,10 +86,10 @@ func TestNewMachineKeepsItsSystem(t *testing.T) {
 			next.Must("coffer", "restore", "/etc/shop.conf", "--at", id)
 
 			// A later restore does not replace the system either, but the user can look at the old one.
-			next.Shows(3, "files in /etc were not restored", "coffer", "restore", "/etc", "--at", id)
+			next.WaitForOutput(3, "files in /etc were not restored", "coffer", "restore", "/etc", "--at", id)
 			next.Must("coffer", "restore", "/etc", "--at", id, "--to", "/tmp")
 			if next.Succeeds("coffer", "restore", "/bin", "--at", id) {
-				t.Error("the restore of the old link /bin has a tick")
+				t.Error("the restore of the old link /bin reports success")
 			}
 
 			for name, want := range map[string]string{
@@ -144,7 +144,7 @@ func TestOwnFoldersInOldSystem(t *testing.T) {
 
 		// An exact restore moves no file of the new system away.
 		next.Write("var/lib/new", "installed")
-		next.Shows(3, "were not restored", "coffer", "restore", folders, "--at", id, "--exact")
+		next.WaitForOutput(3, "were not restored", "coffer", "restore", folders, "--at", id, "--exact")
 
 		for name, want := range map[string]string{
 			"var/lib/shop/data/orders":  "many",
@@ -169,7 +169,7 @@ func TestAddedFolderBehindBrokenLink(t *testing.T) {
 	must(t, os.Symlink("var/data", old.Path("srv")))
 
 	next, _ := recoverServer(t, old, disk, "/ /srv/shop", "/etc, /usr and /var")
-	next.Shows(1, "/srv is a link to var/data, which does not exist", "coffer", "restore", "/srv/shop")
+	next.WaitForOutput(1, "/srv is a link to var/data, which does not exist", "coffer", "restore", "/srv/shop")
 
 	must(t, os.Mkdir(next.Path("var/data"), 0o755))
 	next.Must("coffer", "restore", "/srv/shop")
@@ -189,7 +189,7 @@ func TestDeletionInOldSystem(t *testing.T) {
 	old.Must("coffer", append([]string{"setup", "--folder", "/"}, serverFlags...)...)
 	old.Must("coffer", "backup")
 	testuser.Shell(t, old.Home, "rm var/www/???.jpg var/www/??.jpg")
-	old.Shows(0, "290 files disappeared from /var/www", "coffer", "backup")
+	old.WaitForOutput(0, "290 files disappeared from /var/www", "coffer", "backup")
 
 	next := newServer(t, disk, "1700")
 	_, said, _ := next.Run("coffer", append([]string{"recover"}, serverFlags...)...)

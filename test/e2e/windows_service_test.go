@@ -20,16 +20,16 @@ import (
 )
 
 // write writes a file in the home folder.
-func (w *onWindows) write(name, text string) { testfiles.Write(w.t, w.home(), name, text) }
+func (w *windowsMachine) write(name, text string) { testfiles.Write(w.t, w.home(), name, text) }
 
-// logged counts a message in the log of the service.
-func (w *onWindows) logged(message string) int {
+// countInLog counts a message in the log of the service.
+func (w *windowsMachine) countInLog(message string) int {
 	log, _ := os.ReadFile(w.home(stateOnWindows, "service.log"))
 	return strings.Count(string(log), `"message":"`+message+`"`)
 }
 
 // doubleClick starts the program as Explorer does, and shows the page that it gives to the browser.
-func (w *onWindows) doubleClick(user *mouse, args ...string) *testuser.Process {
+func (w *windowsMachine) doubleClick(user *browserUser, args ...string) *testuser.Process {
 	w.t.Helper()
 	args = append([]string{windowsProgram(w.t, "explorer.exe"), "open", w.path(w.program)}, args...)
 	click := w.linux.Start("wine", args...)
@@ -39,13 +39,13 @@ func (w *onWindows) doubleClick(user *mouse, args ...string) *testuser.Process {
 		_, err := os.Stat(opened)
 		return err == nil
 	})
-	user.opens("file://" + opened)
+	user.open("file://" + opened)
 	must(w.t, os.Remove(opened))
 	return click
 }
 
-// endsWell waits for the end of a program that doubleClick has started.
-func (w *onWindows) endsWell(click *testuser.Process) {
+// wantCleanExit waits for the end of a program that doubleClick has started.
+func (w *windowsMachine) wantCleanExit(click *testuser.Process) {
 	w.t.Helper()
 	testuser.Eventually(w.t, "the end of the program", func() bool { return strings.Contains(click.Log(), "Ended:") })
 	if said := click.Log(); !strings.Contains(said, "Ended: <nil>") || strings.Contains(said, "http://") {
@@ -53,7 +53,7 @@ func (w *onWindows) endsWell(click *testuser.Process) {
 	}
 }
 
-// TestWindowsService follows a new user from the download to the day on which the computer is lost.
+// TestWindowsService follows a new user from the download to the day on which the machine is lost.
 func TestWindowsService(t *testing.T) {
 	t.Parallel()
 	w := newWindows(t, true)
@@ -62,10 +62,10 @@ func TestWindowsService(t *testing.T) {
 	w.linux.Must("install", "-D", windowsProgram(t, "coffer.exe"), w.program)
 	inHome := `C:\users\` + filepath.Base(w.home()) + `\`
 
-	user := &mouse{t: t, ctx: browse(t)}
+	user := &browserUser{t: t, ctx: startChromium(t)}
 	click := w.doubleClick(user)
-	paper := user.setsUp()
-	w.endsWell(click)
+	paper := user.setUp()
+	w.wantCleanExit(click)
 
 	shortcut, err := os.ReadFile(w.home("AppData/Roaming/Microsoft/Windows/Start Menu/Programs/coffer.lnk"))
 	must(t, err)
@@ -82,11 +82,11 @@ func TestWindowsService(t *testing.T) {
 	if got, want := w.explorer("get", runKey, "coffer"), `conhost.exe --headless `+inHome+`AppData\Local\coffer\coffer.exe service --supervise`; got != want {
 		t.Errorf("at login, Windows runs\n%s\nwant\n%s", got, want)
 	}
-	w.shows(0, "Everything is backed up", "status")
+	w.waitForOutput(0, "Everything is backed up", "status")
 	w.write("Letters/2025/new.txt", "Dear Anna")
-	w.shows(0, "Dear Anna", "restore", "~/Letters/2025/new.txt", "--to", "-")
+	w.waitForOutput(0, "Dear Anna", "restore", "~/Letters/2025/new.txt", "--to", "-")
 	w.explorer("rename", inHome+"Letters", inHome+"Post")
-	w.shows(0, "Dear Anna", "restore", "~/Post/2025/new.txt", "--to", "-")
+	w.waitForOutput(0, "Dear Anna", "restore", "~/Post/2025/new.txt", "--to", "-")
 
 	w.must("s3", "on", "--listen", testuser.FreeAddress(t))
 	s3 := s3Client(t, w.must("s3", "env", "--json"))
@@ -112,10 +112,10 @@ func TestWindowsService(t *testing.T) {
 	defer stranger.Close()
 	go http.Serve(stranger, nil)
 	w.write(stateOnWindows+"/control.sock", stranger.Addr().String()+" "+strings.Repeat("00", 32))
-	w.shows(1, "so new changes are not backed up.\n  Start it: coffer service start", "status")
+	w.waitForOutput(1, "so new changes are not backed up.\n  Start it: coffer service start", "status")
 	click = w.doubleClick(user, "web")
-	user.sees("Everything is backed up")
-	w.endsWell(click)
+	user.waitFor("Everything is backed up")
+	w.wantCleanExit(click)
 
 	// A newer program replaces the copy, although it runs.
 	newer := *w
@@ -124,12 +124,12 @@ func TestWindowsService(t *testing.T) {
 	released := time.Now().Add(time.Hour).Truncate(time.Second)
 	must(t, os.Chtimes(newer.program, released, released))
 	newer.must("service", "start")
-	if info, err := os.Stat(w.program); err != nil || !info.ModTime().Equal(released) || w.logged("control socket") != 3 {
-		t.Errorf("after the update: %v, %v, %d starts", info, err, w.logged("control socket"))
+	if info, err := os.Stat(w.program); err != nil || !info.ModTime().Equal(released) || w.countInLog("control socket") != 3 {
+		t.Errorf("after the update: %v, %v, %d starts", info, err, w.countInLog("control socket"))
 	}
 
-	w.shows(0, "Everything is backed up", "status")
-	page := w.openPage()
+	w.waitForOutput(0, "Everything is backed up", "status")
+	page := w.openWebUI()
 	page("/", "keep it plugged in", "safe to unplug") // the S3 endpoint uses the disk
 	page("/files?find=new.txt", "Post/2025", "Never saved")
 	page("/files/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
@@ -140,12 +140,12 @@ func TestWindowsService(t *testing.T) {
 	}
 	w.powerOff()
 
-	// The new computer has the old disk.
+	// The new machine has the old disk.
 	next := newWindows(t, true)
 	next.linux.Must("cp", "-a", filepath.Join(w.disk, "coffer"), next.disk)
 	click = next.doubleClick(user)
-	user.recovers(paper)
-	next.endsWell(click)
+	user.recoverMachine(paper)
+	next.wantCleanExit(click)
 	if b, err := os.ReadFile(next.home("Post/2025/new.txt")); string(b) != "Dear Anna" {
 		t.Errorf("recovered on Windows: %q, %v", b, err)
 	}
@@ -158,10 +158,10 @@ func TestWindowsService(t *testing.T) {
 	}
 }
 
-// openPage signs in with Chromium. The result waits until a view shows one text and not another one.
-func (w *onWindows) openPage() func(path, want, not string) {
+// openWebUI signs in with Chromium. The result waits until a view shows one text and not another one.
+func (w *windowsMachine) openWebUI() func(path, want, not string) {
 	link := strings.TrimSpace(w.must("web", "--print"))
-	ctx := browse(w.t.(*testing.T))
+	ctx := startChromium(w.t.(*testing.T))
 	_ = chromedp.Do(ctx, chromedp.Navigate(link)) // the script of the page may interrupt this
 	var base string
 	testuser.Eventually(w.t, "the login", func() bool {
@@ -185,14 +185,14 @@ func TestWindowsDisk(t *testing.T) {
 	w := newWindows(t, true)
 	w.write("mail.pst", "first")
 	w.must("setup", "--yes", "--target", `E:\`, "--paper-key", `C:\key`)
-	w.shows(0, "Everything is backed up", "status")
+	w.waitForOutput(0, "Everything is backed up", "status")
 	time.Sleep(7 * time.Second) // a backup would follow 5 seconds after a change
-	if n := w.logged("backup started"); n != 1 {
+	if n := w.countInLog("backup started"); n != 1 {
 		t.Errorf("%d backups without a change: the service has noticed its own files", n)
 	}
 
 	testuser.Shell(t, w.at, "mv dosdevices/e: .")
-	w.shows(0, "not plugged in", "status")
+	w.waitForOutput(0, "not plugged in", "status")
 	w.write("mail.pst", "second")
 	w.write("always.pst", "third")
 	lock := w.linux.Command("wine", windowsProgram(t, "explorer.exe"), "lock", w.path(w.home("mail.pst")), w.path(w.home("always.pst")))
@@ -203,12 +203,12 @@ func TestWindowsDisk(t *testing.T) {
 	_, err = bufio.NewReader(out).ReadString('\n')
 	must(t, err)
 	testuser.Shell(t, w.at, "mv e: dosdevices")
-	w.shows(0, "○ Waiting for 2 files in use by other programs", "status")
-	w.shows(3, "! ~/mail.pst: it is in use by another program", "backup")
-	w.shows(0, "first", "restore", "~/mail.pst", "--to", "-")
-	w.shows(3, "never saved", "find", "always")
-	w.shows(3, "never saved", "restore", "~/always.pst", "--to", `C:\out`)
-	page := w.openPage()
+	w.waitForOutput(0, "○ Waiting for 2 files in use by other programs", "status")
+	w.waitForOutput(3, "! ~/mail.pst: it is in use by another program", "backup")
+	w.waitForOutput(0, "first", "restore", "~/mail.pst", "--to", "-")
+	w.waitForOutput(3, "never saved", "find", "always")
+	w.waitForOutput(3, "never saved", "restore", "~/always.pst", "--to", `C:\out`)
+	page := w.openWebUI()
 	page("/", "See which", "Eject")
 	page("/files?find=always", "Never saved", "1 version")
 	page("/files/file?path=~/always.pst", "never saved", "Download")
@@ -216,8 +216,8 @@ func TestWindowsDisk(t *testing.T) {
 	must(t, errors.Join(release.Close(), lock.Wait()))
 	w.must("backup")
 	w.must("forget", "--now")
-	w.shows(0, "secondthird", "restore", "~/mail.pst", "~/always.pst", "--to", "-")
-	if w.logged("could not cache directories; the next run will fetch them") > 0 {
-		t.Error("the page prevents backups from replacing their cache")
+	w.waitForOutput(0, "secondthird", "restore", "~/mail.pst", "~/always.pst", "--to", "-")
+	if w.countInLog("could not cache directories; the next run will fetch them") > 0 {
+		t.Error("the web UI prevents backups from replacing their cache")
 	}
 }

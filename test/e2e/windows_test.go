@@ -16,8 +16,8 @@ import (
 	"coffer/test/testuser"
 )
 
-// onWindows is coffer.exe under Wine, with a drive C: of its own. Z: is the file system of Linux.
-type onWindows struct {
+// windowsMachine is coffer.exe under Wine, with a drive C: of its own. Z: is the file system of Linux.
+type windowsMachine struct {
 	linux       *testuser.Machine // runs Wine
 	t           testing.TB
 	program, at string
@@ -32,12 +32,12 @@ func windowsProgram(t testing.TB, name string) string {
 		`../../cmd/coffer{,-restore} ./testdata/explorer`), name)
 }
 
-// newWindows starts a computer. If withDisk is true, its drive E: is the disk "Backup".
-func newWindows(t testing.TB, withDisk bool) *onWindows {
+// newWindows starts a machine. If withDisk is true, its drive E: is the disk "Backup".
+func newWindows(t testing.TB, withDisk bool) *windowsMachine {
 	t.Helper()
 	need.Programs(t, "wine")
 	linux := testuser.New(t)
-	w := &onWindows{linux: linux, t: t, program: windowsProgram(t, "coffer.exe"), at: linux.Path("wine")}
+	w := &windowsMachine{linux: linux, t: t, program: windowsProgram(t, "coffer.exe"), at: linux.Path("wine")}
 	// A normal drive C: has 700 MB of programs and libraries. With WINEBOOTSTRAPMODE, Wine needs none of them.
 	const wine, system = "/usr/lib/x86_64-linux-gnu/wine/x86_64-windows/", "drive_c/windows/system32/"
 	testfiles.Write(t, w.at, system+"bcryptprimitives.dll", prngDLL())
@@ -88,10 +88,10 @@ const desktopClasses = `[Software\\Classes\\.html]
 const stateOnWindows = "AppData/Local/coffer/state"
 
 // powerOn starts Wine's server. If the test process is killed, the server ends with all its programs.
-func (w *onWindows) powerOn() {
+func (w *windowsMachine) powerOn() {
 	server := w.linux.Command("wineserver", "--foreground", "--persistent")
 	server.SysProcAttr = testuser.DiesWithTest(syscall.SIGINT)
-	testuser.Background(w.t, server)
+	testuser.StartProcess(w.t, server)
 
 	// This must run before the cleanup of Background, whose SIGTERM ends the server but not its programs.
 	w.t.Cleanup(w.powerOff)
@@ -105,17 +105,17 @@ func (w *onWindows) powerOn() {
 }
 
 // powerOff kills all programs.
-func (w *onWindows) powerOff() {
+func (w *windowsMachine) powerOff() {
 	w.linux.Run("sh", "-c", "wineserver --kill; wineserver --wait") // it may be off
 }
 
 // path converts a Linux path to a Windows path.
-func (w *onWindows) path(linux string) string {
+func (w *windowsMachine) path(linux string) string {
 	return `Z:` + strings.ReplaceAll(linux, "/", `\`)
 }
 
 // home returns the Linux path of a file in the Windows home folder.
-func (w *onWindows) home(elem ...string) string {
+func (w *windowsMachine) home(elem ...string) string {
 	w.t.Helper()
 	found, err := filepath.Glob(filepath.Join(w.at, "drive_c/users/*"))
 	if err != nil || len(found) != 1 {
@@ -124,24 +124,24 @@ func (w *onWindows) home(elem ...string) string {
 	return filepath.Join(append(found, elem...)...)
 }
 
-func (w *onWindows) run(args ...string) (out string, code int) {
+func (w *windowsMachine) run(args ...string) (out string, code int) {
 	w.t.Helper()
 	cmd := w.linux.Command("wine", append([]string{w.program}, args...)...)
 	cmd.Stdin = strings.NewReader(w.typed)
-	p := testuser.Background(w.t, cmd) // not Run, because the service would keep a pipe open
+	p := testuser.StartProcess(w.t, cmd) // not Run, because the service would keep a pipe open
 	code = p.Wait()
 	return regexp.MustCompile(`wine: .*\n`).ReplaceAllString(p.Log(), ""), code
 }
 
 // explorer runs the program in testdata/explorer.
-func (w *onWindows) explorer(args ...string) string {
+func (w *windowsMachine) explorer(args ...string) string {
 	other := *w
 	other.program = windowsProgram(w.t, "explorer.exe")
 	return other.must(args...)
 }
 
-// shows waits until a command ends with a status, and its output contains want.
-func (w *onWindows) shows(status int, want string, args ...string) {
+// waitForOutput waits until a command ends with a status, and its output contains want.
+func (w *windowsMachine) waitForOutput(status int, want string, args ...string) {
 	w.t.Helper()
 	testuser.Retry(w.t, "coffer.exe "+args[0], func() error {
 		if out, code := w.run(args...); code != status || !strings.Contains(out, want) {
@@ -152,7 +152,7 @@ func (w *onWindows) shows(status int, want string, args ...string) {
 	})
 }
 
-func (w *onWindows) must(args ...string) string {
+func (w *windowsMachine) must(args ...string) string {
 	w.t.Helper()
 	out, code := w.run(args...)
 	if code != 0 {
@@ -262,8 +262,8 @@ func TestWindows(t *testing.T) {
 		}
 	}
 	windows.must("backup")
-	windows.shows(0, "new.txt", "find", "new")
-	windows.shows(0, "is intact", "check")
+	windows.waitForOutput(0, "new.txt", "find", "new")
+	windows.waitForOutput(0, "is intact", "check")
 	if out, code := windows.run("mount", `C:\`); code == 0 || !strings.Contains(out, "only possible on Linux") {
 		t.Errorf("mount: exit status %d\n%s", code, out)
 	}

@@ -73,11 +73,11 @@ type series struct {
 // disk is what the test knows about a target.
 type disk struct {
 	fileSystem
-	promised []promise // oldest first
-	writes   int       // the number of writes of the last backup that was not interrupted
+	reported []reportedBackup // oldest first
+	writes   int              // the number of writes of the last backup that was not interrupted
 
 	job   string // the running command: "backup" or "forget"
-	files string // checksums of the present files
+	files string // checksums of the current files
 
 	damaged bool // the file system has names without files, so prunes and checks may fail
 
@@ -85,14 +85,14 @@ type disk struct {
 	restores    int
 }
 
-// promise is a backup that had its ✓.
-type promise struct{ id, files string }
+// reportedBackup is a backup that had its ✓.
+type reportedBackup struct{ id, files string }
 
 // round starts a job on each disk, interrupts it, and looks at the result. Unless early is set, the cut waits for the
 // end of the jobs.
 func (s *series) round(powerCut, early bool) {
 	// Prunes delete what is a day old, and so does the sweep of temporary files.
-	s.skip(49 * time.Hour)
+	s.advanceClock(49 * time.Hour)
 
 	limits := make(map[*disk]int)
 	script := ""
@@ -111,7 +111,7 @@ func (s *series) round(powerCut, early bool) {
 		s.pullCables(limits)
 	}
 	for _, d := range s.disks {
-		s.judge(d)
+		s.verify(d)
 	}
 }
 
@@ -120,11 +120,11 @@ func (s *series) round(powerCut, early bool) {
 func (s *series) plan(d *disk, mayPrune bool) string {
 	must(s.t, os.RemoveAll(s.shared(d.name+".status")))
 	command := "backup --json"
-	if len(d.promised) > 2 && mayPrune && s.random.IntN(2) == 0 {
+	if len(d.reported) > 2 && mayPrune && s.random.IntN(2) == 0 {
 		command = "forget --now --yes"
-		for len(d.promised) > 2 {
-			command += " " + d.promised[0].id
-			d.promised = d.promised[1:]
+		for len(d.reported) > 2 {
+			command += " " + d.reported[0].id
+			d.reported = d.reported[1:]
 		}
 	} else {
 		s.edit(d)
@@ -155,10 +155,10 @@ func (s *series) status(d *disk) string {
 	return strings.TrimSpace(string(text))
 }
 
-// due waits until some of the disks have ended their jobs, or have reached their limit of writes. After the cut, limits
+// waitUntilDue waits until some of the disks have ended their jobs, or have reached their limit of writes. After the cut, limits
 // is nil, and the jobs may fail.
-func (s *series) due(disks []*disk, limits map[*disk]int) []*disk {
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+func (s *series) waitUntilDue(disks []*disk, limits map[*disk]int) []*disk {
+	for end := time.Now().Add(timeout); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		writes := s.writes()
 		due := slices.DeleteFunc(slices.Clone(disks), func(d *disk) bool {
 			reached := limits[d] > 0 && writes[d.name] >= limits[d]
@@ -179,14 +179,14 @@ func (s *series) due(disks []*disk, limits map[*disk]int) []*disk {
 // pullCables pulls each disk when it is due.
 func (s *series) pullCables(limits map[*disk]int) {
 	for left := slices.Clone(s.disks); len(left) > 0; {
-		for _, d := range s.due(left, limits) {
+		for _, d := range s.waitUntilDue(left, limits) {
 			s.pull(d.name)
 			left = slices.DeleteFunc(left, func(other *disk) bool { return other == d })
 		}
 	}
 
 	for _, d := range s.disks {
-		s.due([]*disk{d}, nil)
+		s.waitUntilDue([]*disk{d}, nil)
 		s.replug(d.fileSystem)
 	}
 }
@@ -198,7 +198,7 @@ func (s *series) cutPower(limits map[*disk]int) {
 		awaited = []*disk{s.disks[s.random.IntN(len(s.disks))]}
 	}
 	for _, d := range awaited {
-		s.due([]*disk{d}, limits)
+		s.waitUntilDue([]*disk{d}, limits)
 	}
 
 	s.powerOff()
@@ -209,8 +209,8 @@ func (s *series) cutPower(limits map[*disk]int) {
 	}
 }
 
-// judge requires that the promised backups restore on a new machine, and that the target goes on working.
-func (s *series) judge(d *disk) {
+// verify requires that the promised backups restore on a new machine, and that the target goes on working.
+func (s *series) verify(d *disk) {
 	if d.interrupted == nil {
 		d.interrupted = make(map[string]int)
 	}
@@ -220,7 +220,7 @@ func (s *series) judge(d *disk) {
 	case d.job == "backup":
 		output, err := os.ReadFile(s.shared(d.name + ".json"))
 		must(s.t, err)
-		s.notePromise(d, output)
+		s.recordBackup(d, output)
 	}
 
 	// The next backup may store lost files again, so the restores come first.
@@ -238,10 +238,10 @@ func (s *series) restoreAll(d *disk) {
 		if d.name != ntfs.name {
 			s.t.Errorf("only ntfs-3g may leave names without files")
 		}
-		s.run(`%scoffer restore ~/files --at %s --to /tmp/out; rm -r /tmp/out`, d.prelude(), d.promised[0].id)
+		s.run(`%scoffer restore ~/files --at %s --to /tmp/out; rm -r /tmp/out`, d.prelude(), d.reported[0].id)
 	}
 
-	for _, p := range d.promised {
+	for _, p := range d.reported {
 		m := testuser.New(s.t)
 		_, said, status := m.Run("coffer", "restore", "~/files", "--at", p.id,
 			"--target", s.shared("copy"), "--paper-key", s.shared("copy/key"), "--to", m.Path("out"))
@@ -264,15 +264,15 @@ func (s *series) backUp(d *disk) {
 	s.edit(d)
 	before := s.writes()[d.name]
 	output := s.run("%scoffer backup --json 2>/tmp/log || { cat /tmp/log; exit 1; }", d.prelude())
-	s.notePromise(d, []byte(output))
+	s.recordBackup(d, []byte(output))
 	d.writes = s.writes()[d.name] - before
 }
 
-// notePromise records the backup in the output of "coffer backup --json".
-func (s *series) notePromise(d *disk, output []byte) {
+// recordBackup records the backup in the output of "coffer backup --json".
+func (s *series) recordBackup(d *disk, output []byte) {
 	var result struct{ Backups []struct{ Backup string } }
 	if err := json.Unmarshal(output, &result); err != nil || len(result.Backups) != 1 {
 		s.t.Fatalf("%s: %v in %s", d.name, err, output)
 	}
-	d.promised = append(d.promised, promise{id: result.Backups[0].Backup, files: d.files})
+	d.reported = append(d.reported, reportedBackup{id: result.Backups[0].Backup, files: d.files})
 }

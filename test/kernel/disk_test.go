@@ -9,7 +9,7 @@ import (
 
 // fileSystem says how to use a USB disk. In its commands, $dev is the disk, and $dir the mount point.
 type fileSystem struct {
-	name   string // also of the disk, and of the computer that backs up to it
+	name   string // also of the disk, and of the machine that backs up to it
 	format string
 	mount  string // as a desktop does it: without fsck
 	close  string // after the unmount
@@ -41,12 +41,12 @@ var (
 	}
 )
 
-// prelude returns the beginning of a script for the computer and the disk of fs.
+// prelude returns the start of a script for the machine and the disk of fs.
 func (fs fileSystem) prelude() string {
 	return "computer " + fs.name + "; dev=$(realpath -m $(usb " + fs.name + ")); dir=/media/" + fs.name + "\n"
 }
 
-// setUp formats a new disk, and sets its computer up to save the folder ~/files there.
+// setUp formats a new disk, and sets its machine up to save the folder ~/files there.
 func (g *guest) setUp(fs fileSystem) {
 	g.t.Helper()
 	g.plug(fs.name)
@@ -77,7 +77,7 @@ func (g *guest) replug(fs fileSystem) {
 }
 
 // The file system of a pulled disk stays mounted, and fails like that of a broken one. A locked disk hides its UUID.
-func TestAbsentDisks(t *testing.T) {
+func TestOfflineDisks(t *testing.T) {
 	t.Parallel()
 	g := newGuest(t)
 	for _, fs := range []fileSystem{ext4, luks} {

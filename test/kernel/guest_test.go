@@ -24,8 +24,8 @@ import (
 const (
 	image = "../../.cache/guest"
 
-	// patience limits each step. It only ends a test that hangs.
-	patience = 10 * time.Minute
+	// timeout limits each step. It only ends a test that hangs.
+	timeout = 10 * time.Minute
 )
 
 var must = testfiles.Must
@@ -37,11 +37,11 @@ type guest struct {
 	scripts int    // the number of calls of try
 	ahead   time.Duration
 
-	qemu    *exec.Cmd
-	shell   net.Conn // the second serial port; see init.sh
-	answers *bufio.Reader
-	monitor net.Conn // speaks QMP
-	replies *json.Decoder
+	qemu     *exec.Cmd
+	shell    net.Conn // the second serial port; see init.sh
+	statuses *bufio.Reader
+	monitor  net.Conn // speaks QMP
+	replies  *json.Decoder
 }
 
 // newGuest starts a guest with an empty /home.
@@ -102,7 +102,7 @@ func (g *guest) powerOn() {
 	must(g.t, g.qemu.Start())
 
 	g.shell = g.accept(shell)
-	g.answers = bufio.NewReader(g.shell)
+	g.statuses = bufio.NewReader(g.shell)
 	g.monitor = g.accept(monitor)
 	g.replies = json.NewDecoder(g.monitor)
 	g.qmp("qmp_capabilities", nil, nil)
@@ -143,8 +143,8 @@ func (g *guest) powerOff() {
 // now returns the time of the guest.
 func (g *guest) now() time.Time { return time.Now().Add(g.ahead).UTC() }
 
-// skip advances the clock of the guest.
-func (g *guest) skip(d time.Duration) {
+// advanceClock advances the clock of the guest.
+func (g *guest) advanceClock(d time.Duration) {
 	g.ahead += d
 	g.run("date -s @%d", g.now().Unix())
 }
@@ -156,7 +156,7 @@ func (g *guest) qmp(command string, arguments map[string]any, result any) {
 	if arguments != nil {
 		request["arguments"] = arguments
 	}
-	must(g.t, g.monitor.SetDeadline(time.Now().Add(patience)))
+	must(g.t, g.monitor.SetDeadline(time.Now().Add(timeout)))
 	must(g.t, json.NewEncoder(g.monitor).Encode(request))
 
 	// The greeting and the events have neither field.
@@ -175,8 +175,8 @@ func (g *guest) qmp(command string, arguments map[string]any, result any) {
 // readStatus waits for the end of a script.
 func (g *guest) readStatus(what string) int {
 	g.t.Helper()
-	must(g.t, g.shell.SetDeadline(time.Now().Add(patience)))
-	line, err := g.answers.ReadString('\n')
+	must(g.t, g.shell.SetDeadline(time.Now().Add(timeout)))
+	line, err := g.statuses.ReadString('\n')
 	if err != nil {
 		g.t.Fatalf("%s: %v\n%s", what, err, g.console())
 	}
@@ -194,13 +194,13 @@ func (g *guest) console() string {
 }
 
 // try runs a script of bash as root, and returns its output and exit status. The script ends at its first error. It can
-// call the functions of init.sh, and begins as "computer anna".
+// call the functions of init.sh, and starts as "computer anna".
 func (g *guest) try(format string, args ...any) (output string, status int) {
 	g.t.Helper()
 	g.scripts++
 	script := fmt.Sprintf(format, args...)
 	must(g.t, os.WriteFile(g.shared(fmt.Sprint(g.scripts, ".sh")), []byte(script), 0o600))
-	must(g.t, g.shell.SetDeadline(time.Now().Add(patience)))
+	must(g.t, g.shell.SetDeadline(time.Now().Add(timeout)))
 	_, err := fmt.Fprintln(g.shell, g.scripts)
 	must(g.t, err)
 

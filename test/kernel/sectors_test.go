@@ -83,8 +83,8 @@ func (d *failingDisk) mount(bad []int64, options string) {
 		d.fs.prelude(), table.String(), d.fs.name, options)
 }
 
-// placedFile is a file of the target, with the sectors that hold its bytes.
-type placedFile struct {
+// fileExtents is a file of the target, with the sectors that hold its bytes.
+type fileExtents struct {
 	path    string
 	sectors []int64
 }
@@ -95,7 +95,7 @@ var (
 )
 
 // files returns the files of the target that are not empty, sorted by path. The reserve has no content.
-func (d *failingDisk) files() (all []placedFile) {
+func (d *failingDisk) files() (all []fileExtents) {
 	number := func(s string) int64 {
 		n, err := strconv.ParseInt(s, 10, 64)
 		must(d.t, err)
@@ -106,7 +106,7 @@ func (d *failingDisk) files() (all []placedFile) {
 	listing := d.run("%scd $dir/coffer; find . -type f -size +0 ! -name reserve -exec filefrag -e -b512 {} +", d.fs.prelude())
 	for line := range strings.Lines(listing) {
 		if m := fileLine.FindStringSubmatch(line); m != nil {
-			all = append(all, placedFile{path: m[1]})
+			all = append(all, fileExtents{path: m[1]})
 			left = (number(m[2]) + sectorSize - 1) / sectorSize
 		} else if m := extentLine.FindStringSubmatch(line); m != nil {
 			file, first := &all[len(all)-1], number(m[1])
@@ -117,14 +117,14 @@ func (d *failingDisk) files() (all []placedFile) {
 		}
 	}
 
-	if len(all) == 0 || slices.ContainsFunc(all, func(f placedFile) bool { return len(f.sectors) == 0 }) {
+	if len(all) == 0 || slices.ContainsFunc(all, func(f fileExtents) bool { return len(f.sectors) == 0 }) {
 		d.t.Fatalf("the sectors of some files are unknown:\n%s", listing)
 	}
-	slices.SortFunc(all, func(a, b placedFile) int { return cmp.Compare(a.path, b.path) })
+	slices.SortFunc(all, func(a, b fileExtents) int { return cmp.Compare(a.path, b.path) })
 	return all
 }
 
-// recover runs a recovery on a new computer, and returns its output and the number of missing files. A wrong file, or
+// recover runs a recovery on a new machine, and returns its output and the number of missing files. A wrong file, or
 // an exit status that does not match the result, fails the test.
 func (d *failingDisk) recover() (said string, missing int) {
 	d.t.Helper()
@@ -164,7 +164,7 @@ func TestBadSectors(t *testing.T) {
 		t.Fatalf("%d files are missing after a recovery from the read-only disk:\n%s", missing, said)
 	}
 
-	// A real disk remaps a bad sector when it is written. These fail for good, so links keep them from being reused.
+	// A real disk remaps a bad sector when it is written. These fail permanently, so links keep them from being reused.
 	d.mount(bad, "rw")
 	said := d.run("%scp -al $dir/coffer $dir/worn; computer new; coffer check 2>&1", ext4.prelude())
 	if !strings.Contains(said, "Replace it") {
@@ -190,12 +190,12 @@ func TestScatteredSectors(t *testing.T) {
 
 		d.mount(nil, "rw")
 		d.run("%srm -r $dir/coffer/repo/*/parity", fs.prelude())
-		d.scatter(slices.DeleteFunc(files, func(f placedFile) bool { return strings.Contains(f.path, "/parity/") }), false)
+		d.scatter(slices.DeleteFunc(files, func(f fileExtents) bool { return strings.Contains(f.path, "/parity/") }), false)
 	}
 }
 
 // scatter recovers once for each seed, with bad sectors at random places in files.
-func (d *failingDisk) scatter(files []placedFile, withParity bool) {
+func (d *failingDisk) scatter(files []fileExtents, withParity bool) {
 	var all []int64
 	for _, f := range files {
 		all = append(all, f.sectors...)

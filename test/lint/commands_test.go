@@ -16,7 +16,7 @@ import (
 )
 
 // commandLine matches a subcommand of coffer or coffer-vault, as a hint would spell it out.
-var commandLine = regexp.MustCompile(`\bcoffer (setup|recover|status|find|restore|backup|pause|web|add|remove|skip|` +
+var commandLine = regexp.MustCompile(`\bcoffer (setup|recover|status|find|restore|backup|pause|web|add|remove|exclude|` +
 	`target|password|friends|key|heirs|history|mount|check|forget|dismiss|import|load|s3|notify|config|service|off|` +
 	`container|room|purge)\b|\bcoffer-vault (up|down|status|cluster|export|import)\b`)
 

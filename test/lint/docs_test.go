@@ -39,7 +39,7 @@ func TestLinksLeadToFiles(t *testing.T) {
 	}
 }
 
-// A path that begins with a top-level folder of the project must exist.
+// A path that starts with a top-level folder of the project must exist.
 func TestNamedPathsExist(t *testing.T) {
 	for _, document := range projectFiles(t, ".md") {
 		for _, quoted := range quotedPath.FindAllStringSubmatch(string(readFile(t, document)), -1) {

@@ -79,7 +79,7 @@ func packedPlaces(file goFile) (places []string) {
 	return places
 }
 
-// hidesStatement reports whether an if begins with a statement that does more than provide a value for it. The
+// hidesStatement reports whether an if starts with a statement that does more than provide a value for it. The
 // statement may declare variables, or assign something that the condition reads.
 func hidesStatement(statement *ast.IfStmt) bool {
 	if statement.Init == nil {

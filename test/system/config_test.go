@@ -13,10 +13,10 @@ import (
 	"coffer/test/testuser"
 )
 
-// TestPrivateShare: the settings can be loaded while a network disk does not answer. Otherwise, the service would not
+// TestLoadSettingsWithHungShare: the settings can be loaded while a network disk does not answer. Otherwise, the service would not
 // start. The test starts itself again with the right to mount.
-func TestPrivateShare(t *testing.T) {
-	if !testuser.Alone(t) {
+func TestLoadSettingsWithHungShare(t *testing.T) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	home := t.TempDir()
@@ -24,10 +24,10 @@ func TestPrivateShare(t *testing.T) {
 	if err := errors.Join(os.Mkdir(share, 0o700), os.Symlink("share", link)); err != nil {
 		t.Fatal(err)
 	}
-	testuser.DeadShare(t, share)
-	u := &config.User{StateDir: filepath.Join(home, "state"), CacheDir: "/nowhere", Targets: []config.Target{{Path: filepath.Join(share, "a")}, {Path: filepath.Join(link, "b")}}}
+	testuser.HungShare(t, share)
+	u := &config.Settings{StateDir: filepath.Join(home, "state"), CacheDir: "/nowhere", Targets: []config.Target{{Path: filepath.Join(share, "a")}, {Path: filepath.Join(link, "b")}}}
 	for source, want := range map[string][]string{home: {"/state", "/share/a", "/link/b"}, filepath.Join(share, "photos"): nil, filepath.Join(link, "photos"): nil} {
-		if got := u.Private(source); !slices.Equal(got, want) {
+		if got := u.OwnExcludes(source); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", source, got, want)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func TestLocal(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "ip", "curl")
-	if !testuser.Alone(t, "--net") {
+	if !testuser.Isolate(t, "--net") {
 		return
 	}
 	l, err := net.Listen("tcp", "0.0.0.0:80")
@@ -52,8 +52,8 @@ done`)
 		// A bridge and the interface of the neighbour have the same address.
 		{"twin", "172.19.0.1", false}, {"neighbour", "[fe80::1%eth0]", false}, {"docker", "[fe80::1%eth0]", true},
 	} {
-		if m.Enter = nil; tt.from != "" {
-			m.Enter = []string{"ip", "netns", "exec", tt.from}
+		if m.Wrapper = nil; tt.from != "" {
+			m.Wrapper = []string{"ip", "netns", "exec", tt.from}
 		}
 		before := refused.Load()
 		out, errOut, _ := m.Run("curl", "-gsS", tt.to)

@@ -9,7 +9,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// start begins a check of the page. Its result appears in window.barriers.
+// start launches a check of the page. Its result appears in window.barriers.
 const start = `window.barriers = null;
 axe.run({ preload: false, resultTypes: ["violations"] }).then(
 	(result) => (barriers = result.violations.flatMap((v) => v.nodes.map((n) => v.id + ": " + n.html))),

@@ -16,19 +16,19 @@ import (
 	"coffer/upstream"
 )
 
-// Plain provides default Backend methods for embedding: listings are never stale, and there is no object lock.
-type Plain struct{}
+// Defaults provides default Backend methods for embedding: listings are never stale, and there is no object lock.
+type Defaults struct{}
 
-func (Plain) ListsLate() bool         { return false }
-func (Plain) Locker() upstream.Locker { return nil }
-func (Plain) Parity() upstream.Parity { return nil }
-func (Plain) Close() error            { return nil }
+func (Defaults) EventuallyConsistent() bool { return false }
+func (Defaults) Locker() upstream.Locker    { return nil }
+func (Defaults) Parity() upstream.Parity    { return nil }
+func (Defaults) Close() error               { return nil }
 
-func (Plain) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
+func (Defaults) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
 // Memory is a Backend in memory. It is faster than files.
 type Memory struct {
-	Plain
+	Defaults
 	sync.Mutex // protects the maps
 	Objects    map[string][]byte
 	Times      map[string]time.Time

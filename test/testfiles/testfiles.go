@@ -31,7 +31,7 @@ func Write[T string | []byte](t testing.TB, dir, name string, content T) {
 	Must(t, os.WriteFile(p, []byte(content), 0o644))
 }
 
-// Describe returns everything that a backup saves of a tree, by path. Paths begin with "/", and "" is dir itself. Hard
+// Describe returns everything that a backup saves of a tree, by path. Paths start with "/", and "" is dir itself. Hard
 // links refer to the first of their names. Describe leaves out the paths in skip.
 func Describe(t testing.TB, dir string, skip ...string) map[string]string {
 	t.Helper()
@@ -92,8 +92,8 @@ func content(t testing.TB, d *osfs.Dir, name string, size int64) string {
 	return fmt.Sprintf(" size %d sparse %v content %.8x", size, len(holes) > 0, sum.Sum(nil))
 }
 
-// Same reports a test error for each path that differs between got and want or is missing from either.
-func Same(t testing.TB, got, want map[string]string) {
+// WantEqual reports a test error for each path that differs between got and want or is missing from either.
+func WantEqual(t testing.TB, got, want map[string]string) {
 	t.Helper()
 	paths := maps.Clone(got)
 	maps.Copy(paths, want)

@@ -37,7 +37,7 @@ func Start(t testing.TB) *Tab {
 	p := m.Start("firefox-esr", "--headless", "--profile", m.Path("profile"),
 		"--remote-debugging-port", "0", "--remote-allow-origins", origin)
 	listening := regexp.MustCompile(`listening on (ws://\S+)\n`)
-	p.Until("Firefox listens", func() bool { return listening.MatchString(p.Log()) })
+	p.WaitUntil("Firefox listens", func() bool { return listening.MatchString(p.Log()) })
 
 	conn, err := websocket.Dial(listening.FindStringSubmatch(p.Log())[1]+"/session", "", origin)
 	if err != nil {
@@ -67,51 +67,51 @@ func Start(t testing.TB) *Tab {
 // call sends a command, and stores its result in result, unless that is nil.
 func (t *Tab) call(method string, params object, result any) error {
 	t.lastID++
-	if err := t.conn.SetDeadline(time.Now().Add(testuser.Patience)); err != nil {
+	if err := t.conn.SetDeadline(time.Now().Add(testuser.Timeout)); err != nil {
 		return err
 	}
 	if err := websocket.JSON.Send(t.conn, object{"id": t.lastID, "method": method, "params": params}); err != nil {
 		return fmt.Errorf("sending %s: %w", method, err)
 	}
 
-	var answer struct {
+	var response struct {
 		ID             int
 		Error, Message string
 		Result         json.RawMessage
 	}
-	for answer.ID != t.lastID {
-		if err := websocket.JSON.Receive(t.conn, &answer); err != nil {
+	for response.ID != t.lastID {
+		if err := websocket.JSON.Receive(t.conn, &response); err != nil {
 			return fmt.Errorf("waiting for %s: %w", method, err)
 		}
 	}
-	if answer.Error != "" {
-		return fmt.Errorf("%s: %s: %s", method, answer.Error, answer.Message)
+	if response.Error != "" {
+		return fmt.Errorf("%s: %s: %s", method, response.Error, response.Message)
 	}
 	if result == nil {
 		return nil
 	}
-	return json.Unmarshal(answer.Result, result)
+	return json.Unmarshal(response.Result, result)
 }
 
-// Visit loads a page. It returns an error if a script of the page interrupts the navigation.
-func (t *Tab) Visit(address string) error {
+// Navigate loads a page. It returns an error if a script of the page interrupts the navigation.
+func (t *Tab) Navigate(address string) error {
 	return t.call("browsingContext.navigate", object{"context": t.id, "url": address, "wait": "interactive"}, nil)
 }
 
 // Evaluate returns the value of an expression that gives a string.
 func (t *Tab) Evaluate(expression string) (string, error) {
-	var answer struct {
+	var response struct {
 		Result           struct{ Value string }
 		ExceptionDetails *struct{ Text string }
 	}
 	params := object{"expression": expression, "target": object{"context": t.id}, "awaitPromise": false}
-	if err := t.call("script.evaluate", params, &answer); err != nil {
+	if err := t.call("script.evaluate", params, &response); err != nil {
 		return "", err
 	}
-	if answer.ExceptionDetails != nil {
-		return "", fmt.Errorf("the script has thrown %s", answer.ExceptionDetails.Text)
+	if response.ExceptionDetails != nil {
+		return "", fmt.Errorf("the script has thrown %s", response.ExceptionDetails.Text)
 	}
-	return answer.Result.Value, nil
+	return response.Result.Value, nil
 }
 
 // Click clicks with the mouse at a point of the window.
@@ -159,8 +159,8 @@ func (t *Tab) Resize(width, height int) error {
 	return t.call("browsingContext.setViewport", object{"context": t.id, "viewport": size}, nil)
 }
 
-// Picture returns a PNG of the window's content.
-func (t *Tab) Picture() ([]byte, error) {
+// Screenshot returns a PNG of the window's content.
+func (t *Tab) Screenshot() ([]byte, error) {
 	var shot struct{ Data []byte }
 	err := t.call("browsingContext.captureScreenshot", object{"context": t.id}, &shot)
 	return shot.Data, err

@@ -42,7 +42,7 @@ func Start(t testing.TB) (s *testminio.Server, admin func(args ...string) string
 	config := "--config=" + m.Path("garage.toml")
 	s.Process = m.Start(program, config, "server")
 	t.Cleanup(s.Process.Kill)
-	s.Process.Until("Garage", func() bool { return m.Command(program, config, "status").Run() == nil })
+	s.Process.WaitUntil("Garage", func() bool { return m.Command(program, config, "status").Run() == nil })
 
 	admin = func(args ...string) string { return m.Must(program, append([]string{config}, args...)...) }
 	admin("layout", "assign", "--zone=home", "--capacity=10G", admin("node", "id", "--quiet")[:16])

@@ -32,7 +32,7 @@ func Start(t testing.TB) *Server {
 	s.Endpoint, s.Dir = "http://"+address, m.Path("data")
 	s.Process = m.Start(testuser.Program(t, "minio"), "--quiet", "server", "--address", address, s.Dir)
 	t.Cleanup(s.Process.Kill) // it is slow to stop
-	s.Process.Until("MinIO", s.ready)
+	s.Process.WaitUntil("MinIO", s.ready)
 	return s
 }
 
@@ -72,7 +72,7 @@ func (s *Server) NewKey(t testing.TB, name, policy string) *Server {
 		{"policy", "attach", "test", name, "--user", name},
 	} {
 		// The server stores objects before it can manage users.
-		s.Process.Until("mc admin "+args[0]+" "+args[1], func() bool {
+		s.Process.WaitUntil("mc admin "+args[0]+" "+args[1], func() bool {
 			return m.Command(testuser.Program(t, "mc"), append([]string{"admin"}, args...)...).Run() == nil
 		})
 	}

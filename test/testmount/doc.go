@@ -1,3 +1,3 @@
 // Package testmount wraps Linux's mount calls so that tests using them still compile on other systems, where
-// need.Mounts or testuser.Alone skips them.
+// need.Mounts or testuser.Isolate skips them.
 package testmount

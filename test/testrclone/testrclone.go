@@ -49,7 +49,7 @@ func ServeWebDAV(t testing.TB, dir string) (url string) {
 	need.Programs(t, debian)
 	address := testuser.FreeAddress(t)
 	server := testuser.New(t).Start(debian, "serve", "webdav", "--addr", address, dir)
-	server.Until("the WebDAV server listens", func() bool {
+	server.WaitUntil("the WebDAV server listens", func() bool {
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil
 	})

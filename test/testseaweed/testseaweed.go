@@ -40,7 +40,7 @@ func Start(t testing.TB) *testminio.Server {
 	s.Process = m.Start(program, args...)
 	t.Cleanup(s.Process.Kill) // it is slow to stop
 	client := s.Client(t)
-	s.Process.Until("SeaweedFS", func() bool { return storesObjects(t.Context(), client) })
+	s.Process.WaitUntil("SeaweedFS", func() bool { return storesObjects(t.Context(), client) })
 	return s
 }
 

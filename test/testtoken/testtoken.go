@@ -32,8 +32,8 @@ const (
 // Kinds lists all kinds.
 var Kinds = []Kind{Default, TPM, SoftHSM, NSS, Wrap}
 
-// Inside reports whether the keys stay in the token.
-func (k Kind) Inside() bool { return k == SoftHSM || k == NSS }
+// StoresKeys reports whether the keys stay in the token.
+func (k Kind) StoresKeys() bool { return k == SoftHSM || k == NSS }
 
 // Token is a token without keys of a server.
 type Token struct {
@@ -125,7 +125,7 @@ func (t *Token) PowerOn() {
 	t.must(os.RemoveAll(socket))
 	t.emulator = t.machine.Start("swtpm", "socket", "--tpm2", "--tpmstate", "dir="+t.Dir,
 		"--server", "type=unixio,path="+socket, "--flags", "not-need-init,startup-clear")
-	t.emulator.Until("swtpm", func() bool {
+	t.emulator.WaitUntil("swtpm", func() bool {
 		conn, err := net.Dial("unix", socket)
 		return err == nil && conn.Close() == nil
 	})

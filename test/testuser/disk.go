@@ -82,11 +82,11 @@ func (d *Disk) PlugIn() { d.m.Must("mount", "--mkdir", d.device, d.Path) }
 // Unplug unmounts the disk, even if a program uses it.
 func (d *Disk) Unplug() { d.m.Must("umount", "--lazy", d.Path) }
 
-var artefacts = regexp.MustCompile(`(?m)^(  Changed ~/(\.config/coffer/)?coffer\.toml\.|(\n  )?! .* is on the same disk as .*\n.*)\n`)
+var testArtifacts = regexp.MustCompile(`(?m)^(  Changed ~/(\.config/coffer/)?coffer\.toml\.|(\n  )?! .* is on the same disk as .*\n.*)\n`)
 
-// Ordinary removes the lines that coffer prints only because a test keeps its targets next to its files, and its
+// WithoutTestArtifacts removes the lines that coffer prints only because a test keeps its targets next to its files, and its
 // settings in an unusual file.
-func Ordinary(output string) string { return artefacts.ReplaceAllString(output, "") }
+func WithoutTestArtifacts(output string) string { return testArtifacts.ReplaceAllString(output, "") }
 
 // Shell runs a script in dir. If a command fails, the test ends.
 func Shell(t testing.TB, dir, script string) {

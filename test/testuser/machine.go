@@ -22,13 +22,13 @@ import (
 	"coffer/test/need"
 )
 
-// Machine is a user's computer.
+// Machine is the home folder and environment in which a test runs programs.
 type Machine struct {
-	T     testing.TB
-	Home  string
-	Env   []string // the whole environment; the last value of a name counts
-	Enter []string // a command that runs all commands, such as nsenter
-	PID   string   // of a process in its namespaces, if it has its own
+	T       testing.TB
+	Home    string
+	Env     []string // the whole environment; the last value of a name counts
+	Wrapper []string // a command that runs all commands, such as nsenter
+	PID     string   // of a process in its namespaces, if it has its own
 }
 
 // AtNoon is an environment entry for programs that must print "today". It selects a time zone in which the tests
@@ -57,9 +57,9 @@ func Network(t testing.TB) *Machine {
 	need.Programs(t, "ip")
 	m := New(t)
 	holder := m.Start("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity")
-	holder.Until("a network namespace", func() bool { return holder.Log() == "ready\n" })
+	holder.WaitUntil("a network namespace", func() bool { return holder.Log() == "ready\n" })
 	m.PID = fmt.Sprint(holder.Cmd.Process.Pid)
-	m.Enter = []string{"nsenter", "--target", m.PID, "--net"}
+	m.Wrapper = []string{"nsenter", "--target", m.PID, "--net"}
 	return m
 }
 
@@ -97,8 +97,8 @@ func (m *Machine) Append(name, text string) {
 // Command returns a command that runs in the home folder.
 func (m *Machine) Command(name string, args ...string) *exec.Cmd {
 	m.T.Helper()
-	if m.Enter != nil {
-		name, args = m.Enter[0], slices.Concat(m.Enter[1:], []string{name}, args)
+	if m.Wrapper != nil {
+		name, args = m.Wrapper[0], slices.Concat(m.Wrapper[1:], []string{name}, args)
 	} else if strings.HasPrefix(name, "coffer") {
 		name = Program(m.T, name)
 	}
@@ -149,8 +149,8 @@ func (m *Machine) Sh(script string) string {
 	return m.Must("bash", "-euo", "pipefail", "-c", script)
 }
 
-// Shows reruns a command until it exits with status and its output contains want, a pattern as in [Transcript].
-func (m *Machine) Shows(status int, want, name string, args ...string) {
+// WaitForOutput reruns a command until it exits with status and its output contains want, a pattern as in [Transcript].
+func (m *Machine) WaitForOutput(status int, want, name string, args ...string) {
 	m.T.Helper()
 	Retry(m.T, name+" "+strings.Join(args, " "), func() error {
 		if out, errOut, got := m.Run(name, args...); got != status || !Contains(out+errOut, want) {
@@ -163,13 +163,13 @@ func (m *Machine) Shows(status int, want, name string, args ...string) {
 // Start runs a program in the background.
 func (m *Machine) Start(name string, args ...string) *Process {
 	m.T.Helper()
-	return Background(m.T, m.Command(name, args...))
+	return StartProcess(m.T, m.Command(name, args...))
 }
 
-// Types runs a program on a terminal.
-func (m *Machine) Types(name string, args ...string) *Terminal {
+// StartTerminal runs a program on a terminal.
+func (m *Machine) StartTerminal(name string, args ...string) *Terminal {
 	m.T.Helper()
-	return Start(m.T, m.Command(name, args...))
+	return StartTerminal(m.T, m.Command(name, args...))
 }
 
 // SetUp runs "coffer setup" without questions, for the folder "src". The paper key is in the file "key".

@@ -22,9 +22,9 @@ type Process struct {
 	done chan struct{}
 }
 
-// Background starts cmd, and stops it at the end of the test. If the test fails, it shows the end of the output. If the
+// StartProcess starts cmd, and stops it at the end of the test. If the test fails, it shows the end of the output. If the
 // test process dies, the program is killed, unless cmd has its own SysProcAttr.
-func Background(t testing.TB, cmd *exec.Cmd) *Process {
+func StartProcess(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
 	log, err := os.CreateTemp("", "coffer-test-log")
 	must(t, err)
@@ -58,8 +58,8 @@ func (p *Process) Log() string {
 	return string(text)
 }
 
-// Ended reports whether the program has ended.
-func (p *Process) Ended() bool {
+// Exited reports whether the program has ended.
+func (p *Process) Exited() bool {
 	select {
 	case <-p.done:
 		return true
@@ -90,12 +90,12 @@ func (p *Process) Stop() int {
 	return p.Wait()
 }
 
-// Until is like [Eventually], but fails at once if the program ends.
-func (p *Process) Until(what string, ok func() bool) {
+// WaitUntil is like [Eventually], but fails at once if the program ends.
+func (p *Process) WaitUntil(what string, ok func() bool) {
 	p.t.Helper()
 	Eventually(p.t, what, func() bool {
 		p.t.Helper()
-		ended, done := p.Ended(), ok()
+		ended, done := p.Exited(), ok()
 		if ended && !done {
 			p.t.Fatalf("waiting for %s: %s has ended", what, p.Cmd.Path)
 		}
@@ -103,17 +103,17 @@ func (p *Process) Until(what string, ok func() bool) {
 	})
 }
 
-// Patience limits all waits of this package. It is long, because the machine may be busy.
-var Patience = 5 * time.Minute
+// Timeout limits all waits of this package. It is long, because the machine may be busy.
+var Timeout = 5 * time.Minute
 
 // Retry calls f until it returns nil, backing off because f may be expensive.
 func Retry(t testing.TB, what string, f func() error) {
 	t.Helper()
-	for began := time.Now(); ; time.Sleep(min(time.Millisecond+time.Since(began)/8, 500*time.Millisecond)) {
+	for start := time.Now(); ; time.Sleep(min(time.Millisecond+time.Since(start)/8, 500*time.Millisecond)) {
 		if err := f(); err == nil {
 			return
-		} else if time.Since(began) > Patience {
-			t.Fatalf("waiting for %s: after %v: %v", what, Patience, err)
+		} else if time.Since(start) > Timeout {
+			t.Fatalf("waiting for %s: after %v: %v", what, Timeout, err)
 		}
 	}
 }

@@ -19,16 +19,16 @@ import (
 const isProgram = "COFFER_TEST_IS_PROGRAM"
 
 var (
-	self  string   // the name of the program that the test binary doubles as
-	built sync.Map // the result of each script of Build, as func() error
-	top   = findTop()
+	self     string   // the name of the program that the test binary doubles as
+	built    sync.Map // the result of each script of Build, as func() error
+	repoRoot = findRepoRoot()
 )
 
 // coverDir is set by "make cover". Programs write their coverage counters there when they end, unless they are killed.
 var coverDir = os.Getenv("COFFER_COVER")
 
-// findTop returns the root of the repository. It runs before a test can change the working directory.
-func findTop() string {
+// findRepoRoot returns the root of the repository. It runs before a test can change the working directory.
+func findRepoRoot() string {
 	dir, _ := os.Getwd()
 	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Stat(filepath.Join(dir, "tools", "go.mod")); err == nil {
@@ -62,7 +62,7 @@ func Build(t testing.TB, folder, script string) string {
 
 func runOnce(t testing.TB, folder, script string) string {
 	t.Helper()
-	out := filepath.Join(top, ".cache", folder)
+	out := filepath.Join(repoRoot, ".cache", folder)
 	once, _ := built.LoadOrStore(script, sync.OnceValue(func() error {
 		if err := os.MkdirAll(out, 0o755); err != nil {
 			return err
@@ -73,9 +73,9 @@ func runOnce(t testing.TB, folder, script string) string {
 		}
 		defer unlock()
 		cmd := exec.Command("bash", "-euc", script)
-		cmd.Dir, cmd.Env = top, append(environ, "OUT="+out)
-		if said, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w\n%s", script, err, said)
+		cmd.Dir, cmd.Env = repoRoot, append(environ, "OUT="+out)
+		if output, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w\n%s", script, err, output)
 		}
 		return nil
 	}))
@@ -125,7 +125,7 @@ func Program(t testing.TB, name string) string {
 // relative to .cache, as in "bin/minio".
 func Tool(t testing.TB, name string) string {
 	t.Helper()
-	path := filepath.Join(top, ".cache", name)
+	path := filepath.Join(repoRoot, ".cache", name)
 	need.Tool(t, path)
 	runOnce(t, "bin", "make .cache/"+name)
 
@@ -139,7 +139,7 @@ func Tool(t testing.TB, name string) string {
 // the test process itself opens or stats, so it would miss a change to a program that the test builds.
 var statSources = sync.OnceValue(func() error {
 	// The test must not list the root itself, because .git and .cache in it change all the time.
-	find := exec.Command("find", top, "-mindepth", "1", "(", "-name", ".*", "-o", "-path", filepath.Join(top, "bin"), ")",
+	find := exec.Command("find", repoRoot, "-mindepth", "1", "(", "-name", ".*", "-o", "-path", filepath.Join(repoRoot, "bin"), ")",
 		"-prune", "-o", "!", "-name", "*_test.go", "-print0")
 	paths, err := find.Output()
 	if err != nil {

@@ -16,5 +16,5 @@ func DiesWithTest(syscall.Signal) *syscall.SysProcAttr { return nil }
 // TransportOf panics. A test must first call [need.Root], which skips it on this system.
 func TransportOf(int) *http.Transport { panic("TransportOf needs Linux") }
 
-// DeadShare skips the test.
-func DeadShare(t testing.TB, _ string) { need.Linux(t) }
+// HungShare skips the test.
+func HungShare(t testing.TB, _ string) { need.Linux(t) }

@@ -35,17 +35,17 @@ func pattern(text string) string {
 
 // Terminal is a program that runs on a terminal.
 type Terminal struct {
-	t    testing.TB
-	cmd  *exec.Cmd
-	tty  *os.File
-	mu   sync.Mutex
-	out  bytes.Buffer
-	seen int
-	done chan struct{}
+	t       testing.TB
+	cmd     *exec.Cmd
+	tty     *os.File
+	mu      sync.Mutex
+	out     bytes.Buffer
+	matched int
+	done    chan struct{}
 }
 
-// Start runs a program on a terminal with long lines.
-func Start(t testing.TB, cmd *exec.Cmd) *Terminal {
+// StartTerminal runs a program on a terminal with long lines.
+func StartTerminal(t testing.TB, cmd *exec.Cmd) *Terminal {
 	t.Helper()
 	s := &Terminal{t: t, cmd: cmd, done: make(chan struct{})}
 	var err error
@@ -68,24 +68,24 @@ func Start(t testing.TB, cmd *exec.Cmd) *Terminal {
 	return s
 }
 
-// Sees waits until the program prints text. text may contain "…" as in [Transcript]. The search begins after the last
-// text that Sees or Reads has found.
-func (s *Terminal) Sees(text string) {
+// Expect waits until the program prints text. text may contain "…" as in [Transcript]. The search starts after the last
+// text that Expect or ExpectMatch has found.
+func (s *Terminal) Expect(text string) {
 	s.t.Helper()
-	s.Reads(pattern(text))
+	s.ExpectMatch(pattern(text))
 }
 
-// Reads is like Sees for a regular expression. It returns the groups.
-func (s *Terminal) Reads(pattern string) (groups []string) {
+// ExpectMatch is like Expect for a regular expression. It returns the groups.
+func (s *Terminal) ExpectMatch(pattern string) (groups []string) {
 	s.t.Helper()
 	re := regexp.MustCompile(pattern)
 	Retry(s.t, pattern, func() error {
 		s.t.Helper()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		rest := s.out.String()[s.seen:]
+		rest := s.out.String()[s.matched:]
 		if groups = re.FindStringSubmatch(rest); groups != nil {
-			s.seen += re.FindStringIndex(rest)[1]
+			s.matched += re.FindStringIndex(rest)[1]
 			return nil
 		}
 		select {
@@ -98,15 +98,15 @@ func (s *Terminal) Reads(pattern string) (groups []string) {
 	return groups
 }
 
-// Answers plays a dialogue that alternates between text to wait for, as in Sees, and a line to type. The final text
+// Converse plays a dialogue that alternates between text to wait for, as in Expect, and a line to type. The final text
 // needs no answer.
-func (s *Terminal) Answers(dialogue ...string) *Terminal {
+func (s *Terminal) Converse(dialogue ...string) *Terminal {
 	s.t.Helper()
 	for i, text := range dialogue {
 		if i%2 == 0 {
-			s.Sees(text)
+			s.Expect(text)
 		} else {
-			s.Types(text)
+			s.SendLine(text)
 		}
 	}
 	return s
@@ -115,16 +115,16 @@ func (s *Terminal) Answers(dialogue ...string) *Terminal {
 // secretLine matches a line of the key, or the code of a card, on the screen for handwriting.
 var secretLine = regexp.MustCompile(`(Line \d|Code) +([0-9A-Z-]{19})`)
 
-// WritesSheet chooses to copy a page of the recovery sheet by hand and types it back in. It returns the key's four
+// WriteSheet chooses to copy a page of the recovery sheet by hand and types it back in. It returns the key's four
 // lines or the card's code.
-func (s *Terminal) WritesSheet() (lines []string) {
+func (s *Terminal) WriteSheet() (lines []string) {
 	s.t.Helper()
-	s.Types(s.Reads(`(\d)  Write it by hand(?s:.*?)> `)[1])
-	screen := s.Reads(`(?s)on paper(.*?)I have written them \(Enter\): `)[1]
-	s.Types("")
+	s.SendLine(s.ExpectMatch(`(\d)  Write it by hand(?s:.*?)> `)[1])
+	screen := s.ExpectMatch(`(?s)on paper(.*?)I have written them \(Enter\): `)[1]
+	s.SendLine("")
 
 	for _, line := range secretLine.FindAllStringSubmatch(screen, -1) {
-		s.Answers(line[1]+": ", line[2])
+		s.Converse(line[1]+": ", line[2])
 		lines = append(lines, line[2])
 	}
 	return lines
@@ -132,15 +132,15 @@ func (s *Terminal) WritesSheet() (lines []string) {
 
 var notNow = regexp.MustCompile(`(\d)  Not now(?s:.*?)> `)
 
-// PostponesSheets answers "Not now" to each offer of a new recovery sheet, until the program ends.
-func (s *Terminal) PostponesSheets() {
+// PostponeSheets answers "Not now" to each offer of a new recovery sheet, until the program ends.
+func (s *Terminal) PostponeSheets() {
 	s.t.Helper()
 	Eventually(s.t, "the end of the program", func() bool {
 		s.mu.Lock()
-		offered := notNow.MatchString(s.out.String()[s.seen:])
+		offered := notNow.MatchString(s.out.String()[s.matched:])
 		s.mu.Unlock()
 		if offered {
-			s.Types(s.Reads(notNow.String())[1])
+			s.SendLine(s.ExpectMatch(notNow.String())[1])
 		}
 
 		select {
@@ -160,14 +160,14 @@ func (s *Terminal) Text() string {
 	return erased.ReplaceAllString(strings.ReplaceAll(s.out.String(), "\r\n", "\n"), "")
 }
 
-// Types types a line, and presses Enter.
-func (s *Terminal) Types(line string) {
+// SendLine types a line, and presses Enter.
+func (s *Terminal) SendLine(line string) {
 	s.t.Helper()
 	s.press(line + "\r")
 }
 
-// Interrupts presses Ctrl-C.
-func (s *Terminal) Interrupts() {
+// Interrupt presses Ctrl-C.
+func (s *Terminal) Interrupt() {
 	s.t.Helper()
 	s.press("\x03")
 }
@@ -178,8 +178,8 @@ func (s *Terminal) press(keys string) {
 	must(s.t, err)
 }
 
-// Ends waits for the end of the program. The test fails if the exit status is not status.
-func (s *Terminal) Ends(status int) {
+// ExpectExit waits for the end of the program. The test fails if the exit status is not status.
+func (s *Terminal) ExpectExit(status int) {
 	s.t.Helper()
 	_ = s.cmd.Wait()
 	<-s.done

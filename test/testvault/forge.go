@@ -44,9 +44,9 @@ type forger[A any] struct {
 }
 
 func (f forger[A]) Write(b []byte) (int, error) {
-	if answer := new(A); protocol.Decode(b, answer) == nil {
-		f.change(answer)
-		b = protocol.Encode(answer)
+	if response := new(A); protocol.Decode(b, response) == nil {
+		f.change(response)
+		b = protocol.Encode(response)
 	}
 	return f.ResponseWriter.Write(b)
 }

@@ -51,7 +51,7 @@ func (InMemory) Destroy(context.Context, []byte, []byte) error { return nil }
 // UseCheapHashes makes Argon2 cheap for all passwords and cards of this process. Call it before the first test. Cards
 // and invitations then work only in processes that have called it, too.
 func UseCheapHashes() {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 	protocol.CardMemory = 64
 }
 
@@ -84,7 +84,7 @@ func New(t testing.TB, n int) *Vault {
 		v.Join(laptop, server.Pairing())
 		v.Laptops, v.Servers = append(v.Laptops, laptop), append(v.Servers, server)
 		if i >= 2 {
-			v.Meet()
+			v.WaitConnected()
 		}
 	}
 	return v
@@ -101,8 +101,8 @@ func (v *Vault) Now() time.Time {
 // SetTime stops all clocks at a time, until the next call.
 func (v *Vault) SetTime(t time.Time) { v.fixed.Store(&t) }
 
-// Wait moves all clocks ahead.
-func (v *Vault) Wait(d time.Duration) { v.ahead.Add(int64(d)) }
+// Advance moves all clocks ahead.
+func (v *Vault) Advance(d time.Duration) { v.ahead.Add(int64(d)) }
 
 // NewLaptop returns a machine with a new backup key, and without a vault.
 func (v *Vault) NewLaptop() *client.Client {
@@ -119,7 +119,7 @@ func (v *Vault) must(err error) {
 }
 
 // Join types an invitation or a pairing code on a laptop.
-func (v *Vault) Join(c *client.Client, access client.Card) *client.Joined {
+func (v *Vault) Join(c *client.Client, access client.Card) *client.JoinResult {
 	v.t.Helper()
 	j, err := c.Join(v.t.Context(), access, Names[0], false)
 	v.must(err)
@@ -131,13 +131,13 @@ func (v *Vault) Invitation(friend *client.Client, name string) client.Card {
 	v.t.Helper()
 	i, err := friend.Invite(v.t.Context(), name, func() (string, error) { return "", nil })
 	v.must(err)
-	return i.Access
+	return i.Credential
 }
 
 // Confirm has friend vote for person by entering their code.
 func (v *Vault) Confirm(friend *client.Client, name string, person *client.Client) {
 	v.t.Helper()
-	code, err := person.Code()
+	code, err := person.FriendCode()
 	v.must(err)
 	_, err = friend.Confirm(v.t.Context(), name, code)
 	v.must(err)
@@ -155,9 +155,9 @@ func (v *Vault) CheckAll() {
 	}
 }
 
-// Meet runs checks on every laptop until it has reached all running servers, since a new server takes a moment to
+// WaitConnected runs checks on every laptop until it has reached all running servers, since a new server takes a moment to
 // contact the others.
-func (v *Vault) Meet() {
+func (v *Vault) WaitConnected() {
 	v.t.Helper()
 	v.CheckAll() // the votes
 	end := time.Now().Add(2 * time.Minute)
@@ -166,7 +166,7 @@ func (v *Vault) Meet() {
 			r, err := c.Check(v.t.Context())
 			v.must(err)
 			lacks = slices.ContainsFunc(r.Friends, func(f client.Friend) bool {
-				return !f.Silent.IsZero() && !v.Servers[slices.Index(Names, f.Name)].stopped.Load()
+				return !f.OfflineSince.IsZero() && !v.Servers[slices.Index(Names, f.Name)].stopped.Load()
 			})
 			if time.Now().After(end) {
 				v.t.Fatalf("a laptop does not find the servers: %+v", r.Friends)
@@ -203,7 +203,7 @@ type Server struct {
 	v           *Vault
 	certificate tls.Certificate
 	port        net.Listener
-	door        atomic.Pointer[door]
+	listener    atomic.Pointer[runListener]
 	stop        func()
 	stopped     atomic.Bool
 }
@@ -235,7 +235,7 @@ func (s *Server) Move() {
 			if err != nil {
 				return
 			}
-			if d := s.door.Load(); d != nil && d.pass(conn) {
+			if d := s.listener.Load(); d != nil && d.pass(conn) {
 				continue
 			}
 			if s.Hangs.Load() {
@@ -252,15 +252,15 @@ func (s *Server) Move() {
 func (s *Server) Address() string { return s.port.Addr().String() }
 
 // Pairing returns a new pairing code.
-func (s *Server) Pairing() client.Card { return s.Pair() }
+func (s *Server) Pairing() client.Card { return s.NewPairingCode() }
 
 // Start starts a server that is stopped.
 func (s *Server) Start() {
-	d := &door{Listener: s.port, conns: make(chan net.Conn), closed: make(chan struct{})}
+	d := &runListener{Listener: s.port, conns: make(chan net.Conn), closed: make(chan struct{})}
 	n, err := node.New(node.Config{
 		Dir: s.Dir, Listener: d, Certificate: s.certificate, Token: token{Token, s}, Heartbeat: 300 * time.Millisecond, Now: s.v.Now,
-		Apps: s.Apps, MaxAccounts: s.MaxAccounts, OrderTime: s.OrderTime, RetireEvery: s.RetireEvery,
-		Wrap: func(h http.Handler) http.Handler {
+		Apps: s.Apps, MaxAccounts: s.MaxAccounts, OrderTimeout: s.OrderTime, RetireEvery: s.RetireEvery,
+		Middleware: func(h http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if f := s.Fault.Load(); f != nil {
 					(*f)(w, r, h)
@@ -274,7 +274,7 @@ func (s *Server) Start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- n.Run(ctx) }()
-	s.door.Store(d)
+	s.listener.Store(d)
 	s.stopped.Store(false)
 	s.Node, s.stop = n, sync.OnceFunc(func() {
 		s.stopped.Store(true)
@@ -288,8 +288,8 @@ func (s *Server) Start() {
 // Stop stops the server, if it runs.
 func (s *Server) Stop() { s.stop() }
 
-// Mute makes the server process the next n requests to path but drop the responses.
-func (s *Server) Mute(path string, n int32) {
+// DropResponses makes the server process the next n requests to path but drop the responses.
+func (s *Server) DropResponses(path string, n int32) {
 	var count atomic.Int32
 	f := func(w http.ResponseWriter, r *http.Request, h http.Handler) {
 		if r.URL.Path != path || count.Add(1) > n {
@@ -318,15 +318,15 @@ func (t token) Evaluate(ctx context.Context, owner, record []byte, blinded [33]b
 	return t.Token.Evaluate(ctx, owner, record, blinded)
 }
 
-// door is the listener of one run of a server. Closing it leaves the port open.
-type door struct {
+// runListener is the listener of one run of a server. Closing it leaves the port open.
+type runListener struct {
 	net.Listener
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (d *door) pass(conn net.Conn) bool {
+func (d *runListener) pass(conn net.Conn) bool {
 	select {
 	case d.conns <- conn:
 		return true
@@ -335,7 +335,7 @@ func (d *door) pass(conn net.Conn) bool {
 	}
 }
 
-func (d *door) Accept() (net.Conn, error) {
+func (d *runListener) Accept() (net.Conn, error) {
 	select {
 	case conn := <-d.conns:
 		return conn, nil
@@ -344,7 +344,7 @@ func (d *door) Accept() (net.Conn, error) {
 	}
 }
 
-func (d *door) Close() error {
+func (d *runListener) Close() error {
 	d.once.Do(func() { close(d.closed) })
 	return nil
 }

@@ -43,7 +43,7 @@ func (f *Backend) barrier() error {
 // not create any. On such a file system, power loss during a mkdir can corrupt the directory and make the kernel
 // remount the disk read-only, and no ordering of system calls prevents this.
 func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error) {
-	defer explain(&err, "creating folders")
+	defer wrapError(&err, "creating folders")
 	if !f.noJournal {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (f *Backend) syncTmp() error {
 	if !f.noJournal {
 		return nil
 	}
-	return durable.SyncNames(f.tmp)
+	return durable.SyncOpenDir(f.tmp)
 }
 
 // holdClusters keeps the file at p open, so that its disk space cannot be reused while a directory entry on disk still

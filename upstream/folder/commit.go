@@ -133,7 +133,7 @@ func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
 			return err
 		}
 	}
-	return durable.SyncNames(d)
+	return durable.SyncOpenDir(d)
 }
 
 // rename calls check and, if that succeeds, atomically moves a temporary file into the directory d. The base argument
@@ -182,7 +182,7 @@ func (f *Backend) remove(p, name string) error {
 	if err := f.unlink(p, name); err != nil {
 		return errors.Join(err, d.Close())
 	}
-	if err := errors.Join(durable.SyncNames(d), d.Close()); err != nil {
+	if err := errors.Join(durable.SyncOpenDir(d), d.Close()); err != nil {
 		return err
 	}
 
@@ -288,7 +288,7 @@ func (s *dirs) sync(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(durable.SyncNames(d), d.Close())
+	return errors.Join(durable.SyncOpenDir(d), d.Close())
 }
 
 // prune removes dir and its parents, up to the first folder that is not empty. It ignores errors, because empty folders
@@ -317,7 +317,7 @@ func (l *locks) open(root *os.Root) (_ *os.File, err error) {
 	l.opening.Lock()
 	defer l.opening.Unlock()
 	if l.file == nil {
-		l.file, err = root.OpenFile(layout.Own+"/lock", os.O_RDWR|os.O_CREATE, 0o600)
+		l.file, err = root.OpenFile(layout.MetaDir+"/lock", os.O_RDWR|os.O_CREATE, 0o600)
 	}
 	return l.file, err
 }

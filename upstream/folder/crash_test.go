@@ -24,7 +24,7 @@ import (
 // TestMain runs the test binary as the writer that is killed.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("COFFER_TEST_WRITER"); dir != "" {
-		if err := writeForEver(dir); err != nil {
+		if err := writeForever(dir); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 // crashBody returns the content of an object in a round.
 func crashBody(round int) string { return strings.Repeat(strconv.Itoa(round)+" ", 20_000) }
 
-// writeForEver replaces objects by Put and by multipart uploads, and prints each completed write.
-func writeForEver(dir string) error {
+// writeForever replaces objects by Put and by multipart uploads, and prints each completed write.
+func writeForever(dir string) error {
 	f, err := Create(dir)
 	if err != nil {
 		return err

@@ -76,29 +76,29 @@ func Create(dir string) (*Backend, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating folder %s: %w", dir, folderError(err))
 	}
-	return open(dir, creating, new(health))
+	return open(dir, modeCreate, new(health))
 }
 
 // Open opens the backend in the folder dir. If there is none, for example because its
 // disk is not mounted, it creates nothing and returns [fs.ErrNotExist].
-func Open(dir string) (*Backend, error) { return open(dir, writing, new(health)) }
+func Open(dir string) (*Backend, error) { return open(dir, modeWrite, new(health)) }
 
-// notMounted is the error for a folder that is not a backend. It contains the path.
-type notMounted string
+// notMountedError is the error for a folder that is not a backend. It contains the path.
+type notMountedError string
 
-func (dir notMounted) Error() string {
+func (dir notMountedError) Error() string {
 	return fmt.Sprintf("folder %s is not mounted, or was never set up", string(dir))
 }
 
-func (notMounted) Is(target error) bool { return target == fs.ErrNotExist }
+func (notMountedError) Is(target error) bool { return target == fs.ErrNotExist }
 
 // mode says what opening a folder may change.
 type mode int
 
 const (
-	writing  mode = iota // completes a copy of a backend, and removes what interrupted writers left behind
-	creating             // also makes a backend of a new folder
-	reading              // changes nothing
+	modeWrite  mode = iota // completes a copy of a backend, and removes what interrupted writers left behind
+	modeCreate             // also makes a backend of a new folder
+	modeRead               // changes nothing
 )
 
 // open opens the backend in the existing directory dir. If there is no backend, the error says that the disk is not
@@ -106,7 +106,7 @@ const (
 func open(dir string, m mode, h *health) (*Backend, error) {
 	root, err := safepath.OpenRoot(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, notMounted(dir)
+		return nil, notMountedError(dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening folder %s: %w", dir, folderError(err))
@@ -117,8 +117,8 @@ func open(dir string, m mode, h *health) (*Backend, error) {
 	f.dirs = dirs{root: root, known: make(map[string]bool)}
 	if err := f.prepare(m); err != nil {
 		_ = f.Close() // nothing was written through it
-		if errors.Is(err, fs.ErrNotExist) && m != creating {
-			return nil, notMounted(dir)
+		if errors.Is(err, fs.ErrNotExist) && m != modeCreate {
+			return nil, notMountedError(dir)
 		}
 		return nil, fmt.Errorf("opening folder %s: %w", dir, folderError(err))
 	}
@@ -137,20 +137,20 @@ func (f *Backend) prepare(m mode) error {
 		return err
 	}
 
-	if m == creating && f.form != layout.Native {
+	if m == modeCreate && f.form != layout.Native {
 		return f.form.CheckWritable()
 	}
-	if m == reading || f.form != layout.Native {
+	if m == modeRead || f.form != layout.Native {
 		return nil
 	}
 
 	// A folder that cannot be changed can still be read.
 	canRead := func(err error) bool {
-		return isAnyOf(err, readOnly) || (m != creating && errors.Is(err, fs.ErrPermission))
+		return isAnyOf(err, readOnlyErrors) || (m != modeCreate && errors.Is(err, fs.ErrPermission))
 	}
 
 	// A copy that cannot be changed stays without the hidden folders and the marker.
-	isCopy := isNew && m != creating
+	isCopy := isNew && m != modeCreate
 	for _, sub := range []string{layout.Tmp, partsFolder} {
 		err := f.root.MkdirAll(sub, 0o700)
 		if err != nil && !canRead(err) {
@@ -195,14 +195,14 @@ func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
 	}
 
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && (m == creating || f.checkMounted() == nil):
+	case errors.Is(err, fs.ErrNotExist) && (m == modeCreate || f.checkMounted() == nil):
 		// Without a marker, checkMounted succeeds only for a copy that lacks the hidden files.
 		return true, nil
-	case isAnyOf(err, mediaErrors) && f.answers(layout.Marker):
+	case isAnyOf(err, mediaErrors) && f.diskResponds(layout.Marker):
 		// A bad sector in the marker must not make the folder unusable. coffer.json still guards against newer
 		// layouts.
 		f.health.records.Report(layout.Marker)
-		if m != reading {
+		if m != modeRead {
 			_ = f.writeMarker() // the disk may be read-only
 		}
 	case err != nil:
@@ -216,13 +216,13 @@ func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
 // writeMarker durably writes the marker file that identifies the folder as a backend. It syncs .coffer first, so that
 // a crash cannot leave the marker without the subdirectories next to it.
 func (f *Backend) writeMarker() error {
-	if err := f.dirs.sync(layout.Own); err != nil {
+	if err := f.dirs.sync(layout.MetaDir); err != nil {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(f.dir, layout.Marker), []byte(layout.Version), 0o600)
 }
 
-func (f *Backend) ListsLate() bool { return false }
+func (f *Backend) EventuallyConsistent() bool { return false }
 
 func (f *Backend) Locker() upstream.Locker { return nil }
 
@@ -238,7 +238,7 @@ func (f *Backend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	put := f.putPlain
-	if o.Reserve || upstream.MayBorrow(ctx) {
+	if o.Reserve || upstream.MayUseReserve(ctx) {
 		put = f.putReserved
 	}
 	info, err := put(ctx, name, body, size, o)
@@ -247,7 +247,7 @@ func (f *Backend) Put(
 	}
 
 	// The first large object creates the reserve; see reserve.go.
-	if info.Size > leastReserve {
+	if info.Size > minReserve {
 		f.ensureReserve()
 	}
 	return info, nil
@@ -299,7 +299,7 @@ func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, f
 		f.discardTemp(temp)
 		return upstream.Info{}, folderError(err)
 	}
-	f.health.enqueue(name, queued{size: info.Size})
+	f.health.enqueue(name, queueEntry{size: info.Size})
 
 	info.Name = name
 	return info, nil
@@ -315,7 +315,7 @@ func (f *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 	if err != nil {
 		return nil, upstream.Info{}, fmt.Errorf("getting %q: %w", name, err)
 	}
-	off, n = upstream.CutRange(off, n, info.Size)
+	off, n = upstream.ClipRange(off, n, info.Size)
 	return &fileBody{ctx: ctx, file: file, off: off, left: n}, info, nil
 }
 
@@ -334,7 +334,7 @@ func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 		fnErr = fn(i)
 		return fnErr
 	})
-	explain(&err, "listing %q", prefix)
+	wrapError(&err, "listing %q", prefix)
 	return cmp.Or(fnErr, err)
 }
 
@@ -348,7 +348,7 @@ func (f *Backend) readDir(dir string) ([]fs.DirEntry, error) {
 		entries, err = f.readDamagedDir(dir)
 	}
 
-	if isAnyOf(err, mediaErrors) && f.answers("") {
+	if isAnyOf(err, mediaErrors) && f.diskResponds("") {
 		return nil, errhint.With(err, "The file system is damaged. Copy the disk with a tool such as ddrescue, "+
 			"and repair the copy with fsck or chkdsk.")
 	}
@@ -367,14 +367,14 @@ func (f *Backend) entries(dir string) ([]fs.DirEntry, error) {
 
 // Delete implements [upstream.Backend]. A missing file counts as deleted only if the disk is still mounted.
 func (f *Backend) Delete(ctx context.Context, name string) (err error) {
-	defer explain(&err, "deleting %q", name)
+	defer wrapError(&err, "deleting %q", name)
 	if err := errors.Join(f.form.CheckWritable(), upstream.CheckName(name), ctx.Err()); err != nil {
 		return err
 	}
 
 	f.health.dequeue(name)
 	err = f.remove(layout.Path(name), name)
-	if err == nil && upstream.MayBorrow(ctx) {
+	if err == nil && upstream.MayUseReserve(ctx) {
 		f.ensureReserve() // repay before a backup takes the space
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -384,7 +384,7 @@ func (f *Backend) Delete(ctx context.Context, name string) (err error) {
 }
 
 func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
-	defer upstream.Describe(&err, "copying %q to %q", src, dst)
+	defer upstream.WrapError(&err, "copying %q to %q", src, dst)
 
 	file, info, err := f.open(ctx, src, layout.Strict)
 	if err != nil {
@@ -401,17 +401,17 @@ func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 
 // openToRead opens an object's file like [Backend.open]. If ctx comes from [upstream.WithRepair], reads from the
 // returned file repair damaged blocks in memory, using parity.
-func (f *Backend) openToRead(ctx context.Context, name string, how layout.Describer) (parity.File, upstream.Info, error) {
-	if !upstream.Repairs(ctx) {
-		return f.open(ctx, name, how)
+func (f *Backend) openToRead(ctx context.Context, name string, describer layout.Describer) (parity.File, upstream.Info, error) {
+	if !upstream.RepairEnabled(ctx) {
+		return f.open(ctx, name, describer)
 	}
 
 	file, stored, err := f.open(ctx, name, anyFile)
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	view := f.health.records.View(reopening{f}, name, file)
-	info, err := how(f.form, view, view.Length())
+	view := f.health.records.View(reopeningDisk{f}, name, file)
+	info, err := describer(f.form, view, view.Length())
 	if err != nil {
 		_ = view.Close() // read-only, so nothing can be lost
 		return nil, upstream.Info{}, fmt.Errorf("file %s: %w", path.Join(f.dir, file.path), err)
@@ -424,12 +424,12 @@ func (f *Backend) openToRead(ctx context.Context, name string, how layout.Descri
 
 // open opens an object's file, which the caller must close, and reads the object's Info with the given Describer. If
 // the file is missing, it returns [upstream.ErrNotExist], or [upstream.ErrUnavailable] if the whole disk is gone.
-func (f *Backend) open(ctx context.Context, name string, how layout.Describer) (*objectFile, upstream.Info, error) {
+func (f *Backend) open(ctx context.Context, name string, describer layout.Describer) (*objectFile, upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return nil, upstream.Info{}, err
 	}
 
-	file, info, err := f.openPath(f.form.Path(name), how)
+	file, info, err := f.openPath(f.form.Path(name), describer)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(f.checkMounted(), upstream.ErrNotExist)
 	}
@@ -442,10 +442,10 @@ func (f *Backend) open(ctx context.Context, name string, how layout.Describer) (
 }
 
 // openPath opens the file of an object. If the error is [upstream.ErrDamaged], Info contains the size of the file.
-func (f *Backend) openPath(p string, how layout.Describer) (*objectFile, upstream.Info, error) {
+func (f *Backend) openPath(p string, describer layout.Describer) (*objectFile, upstream.Info, error) {
 	// A link or a FIFO that somebody else has put there must not block the reader.
 	opened, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
-	if isAnyOf(err, mediaErrors) && f.answers(p) {
+	if isAnyOf(err, mediaErrors) && f.diskResponds(p) {
 		opened, err = f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
 	}
 
@@ -454,7 +454,7 @@ func (f *Backend) openPath(p string, how layout.Describer) (*objectFile, upstrea
 	if !missing && (errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)) {
 		return nil, upstream.Info{}, fmt.Errorf("%s: %w", err, upstream.ErrDamaged)
 	}
-	if isAnyOf(err, mediaErrors) && f.answers(p) {
+	if isAnyOf(err, mediaErrors) && f.diskResponds(p) {
 		return nil, upstream.Info{}, fmt.Errorf("%w: %w", upstream.ErrDamaged, err)
 	}
 	if err != nil {
@@ -462,7 +462,7 @@ func (f *Backend) openPath(p string, how layout.Describer) (*objectFile, upstrea
 	}
 
 	file := &objectFile{File: opened, backend: f, path: p}
-	info, err := f.describe(file, how)
+	info, err := f.describe(file, describer)
 	if err != nil {
 		_ = file.Close() // read-only, so nothing can be lost
 		return nil, info, fmt.Errorf("file %s: %w", path.Join(f.dir, p), err)
@@ -471,7 +471,7 @@ func (f *Backend) openPath(p string, how layout.Describer) (*objectFile, upstrea
 }
 
 // describe returns the Info of the object in file, without its name.
-func (f *Backend) describe(file *objectFile, how layout.Describer) (upstream.Info, error) {
+func (f *Backend) describe(file *objectFile, describer layout.Describer) (upstream.Info, error) {
 	stat, err := file.Stat()
 	if err != nil {
 		return upstream.Info{}, err
@@ -481,7 +481,7 @@ func (f *Backend) describe(file *objectFile, how layout.Describer) (upstream.Inf
 		return upstream.Info{Size: stat.Size()}, fmt.Errorf("not a regular file: %w", upstream.ErrDamaged)
 	}
 
-	info, err := how(f.form, file, stat.Size())
+	info, err := describer(f.form, file, stat.Size())
 	info.ModTime = stat.ModTime()
 	return info, err
 }
@@ -500,10 +500,10 @@ func (f *Backend) checkMounted() error {
 	return nil
 }
 
-// explain converts *err with folderError and prefixes it with context, like [upstream.Describe].
-func explain(err *error, format string, args ...any) {
+// wrapError converts *err with folderError and prefixes it with context, like [upstream.WrapError].
+func wrapError(err *error, format string, args ...any) {
 	*err = folderError(*err)
-	upstream.Describe(err, format, args...)
+	upstream.WrapError(err, format, args...)
 }
 
 // folderError maps a system error to the matching upstream error, or attaches a hint.
@@ -511,13 +511,13 @@ func folderError(err error) error {
 	switch {
 	case errors.Is(err, upstream.ErrDamaged), errors.Is(err, upstream.ErrExists), errors.Is(err, upstream.ErrDiskFailed):
 		return err
-	case isAnyOf(err, full):
+	case isAnyOf(err, fullErrors):
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
-	case isAnyOf(err, readOnly):
+	case isAnyOf(err, readOnlyErrors):
 		return errhint.With(err, "The disk may be failing. Restore from it, then replace it.")
 	case errors.Is(err, fs.ErrPermission):
 		return errhint.With(err, "allow this user to write to the folder")
-	case isAnyOf(err, unavailable):
+	case isAnyOf(err, unavailableErrors):
 		return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 	}
 	return err

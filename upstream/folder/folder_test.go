@@ -81,6 +81,6 @@ func TestListReadsNoFile(t *testing.T) {
 
 func TestLayout(t *testing.T) {
 	backendtest.RunLayout(t, func(dir string) backendtest.FolderBackend {
-		return folder.NewLater(func() (string, error) { return dir, nil })
+		return folder.NewLazy(func() (string, error) { return dir, nil })
 	})
 }

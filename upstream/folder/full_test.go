@@ -19,7 +19,7 @@ import (
 // TestFolderOnFullDisk fills a real disk of 8 MB. The error must say so, no object may be damaged, and
 // deleting must make room.
 func TestFolderOnFullDisk(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	dir := t.TempDir()
@@ -102,7 +102,7 @@ func TestFolderOnFullDisk(t *testing.T) {
 
 // On a full disk, only a write that asks for the reserve succeeds. Without it, coffer could not delete any backup.
 func TestReserveOnFullDisk(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	dir := t.TempDir()

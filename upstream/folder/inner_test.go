@@ -118,7 +118,7 @@ func TestSweep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := filepath.Join(dir, layout.Own)
+	own := filepath.Join(dir, layout.MetaDir)
 	long := time.Now().Add(-30 * 24 * time.Hour)
 	for _, name := range []string{"tmp/old", "tmp/new", "parts/old/00001"} {
 		p := filepath.Join(own, name)
@@ -200,7 +200,7 @@ func TestFolderGone(t *testing.T) {
 // A folder of a newer version is refused.
 func TestFolderVersion(t *testing.T) {
 	_, dir := newTestFolder(t)
-	if err := os.WriteFile(filepath.Join(dir, layout.Own, "layout"), []byte("coffer folder 2\n"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, layout.MetaDir, "layout"), []byte("coffer folder 2\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Create(dir); err == nil || !strings.Contains(err.Error(), "layout") {
@@ -258,7 +258,7 @@ func TestTornMarker(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		f, err := open(dir, writing, new(health))
+		f, err := open(dir, modeWrite, new(health))
 		if err != nil {
 			t.Fatal(err)
 		}

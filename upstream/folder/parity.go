@@ -23,28 +23,28 @@ import (
 )
 
 const (
-	minToMerge = 8       // small parity files at which Tidy merges them
+	minToMerge = 8       // small parity files at which Compact merges them
 	maxMargin  = 5 << 30 // new records leave a twentieth of the disk free, but at most this many bytes
 )
 
-// health tracks a folder's bad sectors and parity in memory. A [Later] retains it while the folder is closed.
+// health tracks a folder's bad sectors and parity in memory. A [Lazy] retains it while the folder is closed.
 type health struct {
 	bad     badBlocks
 	records parity.Index
 
 	mu      sync.Mutex
-	queue   map[string]queued // objects that need a record, by name
-	pending int64             // their total size
+	queue   map[string]queueEntry // objects that need a record, by name
+	pending int64                 // their total size
 }
 
-type queued struct {
+type queueEntry struct {
 	size  int64
 	after int64 // the new record must be later than this [parity.Entry.Written]
 }
 
 // enqueue queues an object so that the next call to Protect computes its parity. It ignores kinds of objects that
 // never get parity.
-func (h *health) enqueue(name string, q queued) {
+func (h *health) enqueue(name string, q queueEntry) {
 	if parity.FolderOf(name) == "" {
 		return
 	}
@@ -52,7 +52,7 @@ func (h *health) enqueue(name string, q queued) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.queue == nil {
-		h.queue = make(map[string]queued)
+		h.queue = make(map[string]queueEntry)
 	}
 	old := h.queue[name]
 	q.after = max(q.after, old.after)
@@ -69,7 +69,7 @@ func (h *health) dequeue(name string) {
 
 // takeQueue returns the objects that are waiting for parity and empties the queue. An object that is rewritten while
 // the caller processes the result is queued again.
-func (h *health) takeQueue() map[string]queued {
+func (h *health) takeQueue() map[string]queueEntry {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	queue := h.queue
@@ -86,26 +86,26 @@ func (h *health) Pending() int64 {
 }
 
 // Parity implements [upstream.Backend].
-func (f *Backend) Parity() upstream.Parity { return protector{f.health, f} }
+func (f *Backend) Parity() upstream.Parity { return folderParity{f.health, f} }
 
 // OnRepair registers a callback that receives the name of each file that has a bad sector or was repaired from
 // parity. A file may be reported more than once. Call OnRepair before any other method.
-func (f *Backend) OnRepair(found func(name string)) { f.health.records.Found = found }
+func (f *Backend) OnRepair(found func(name string)) { f.health.records.OnDamage = found }
 
-// protector implements [upstream.Parity] and [parity.Disk] for an open folder.
-type protector struct {
+// folderParity implements [upstream.Parity] and [parity.Disk] for an open folder.
+type folderParity struct {
 	*health
 	f *Backend
 }
 
-func (p protector) Names(folder string) ([]string, error) {
+func (p folderParity) Names(folder string) ([]string, error) {
 	files, err := p.f.names(layout.Dir(folder))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, p.f.checkMounted()
 	}
 
 	// An unusable directory only hides records, which must not stop the work that can do without them.
-	if isAnyOf(err, unavailable) && !p.f.answers("") {
+	if isAnyOf(err, unavailableErrors) && !p.f.diskResponds("") {
 		return nil, folderError(err)
 	}
 
@@ -118,7 +118,7 @@ func (p protector) Names(folder string) ([]string, error) {
 	return names, nil
 }
 
-func (p protector) Open(name string) (parity.File, error) {
+func (p folderParity) Open(name string) (parity.File, error) {
 	file, _, err := p.f.open(context.Background(), name, anyFile)
 	if err != nil {
 		return nil, err
@@ -126,33 +126,33 @@ func (p protector) Open(name string) (parity.File, error) {
 	return file, nil
 }
 
-// reopening is a [parity.Disk] that reopens the folder on every call, because a reader may still need it after f has
+// reopeningDisk is a [parity.Disk] that reopens the folder on every call, because a reader may still need it after f has
 // been closed.
-type reopening struct{ f *Backend }
+type reopeningDisk struct{ f *Backend }
 
-func (r reopening) Names(folder string) ([]string, error) {
-	return reopen(r.f, func(p protector) ([]string, error) { return p.Names(folder) })
+func (r reopeningDisk) Names(folder string) ([]string, error) {
+	return reopen(r.f, func(p folderParity) ([]string, error) { return p.Names(folder) })
 }
 
-func (r reopening) Open(name string) (parity.File, error) {
-	return reopen(r.f, func(p protector) (parity.File, error) { return p.Open(name) })
+func (r reopeningDisk) Open(name string) (parity.File, error) {
+	return reopen(r.f, func(p folderParity) (parity.File, error) { return p.Open(name) })
 }
 
-func reopen[T any](f *Backend, fn func(protector) (T, error)) (none T, err error) {
+func reopen[T any](f *Backend, fn func(folderParity) (T, error)) (none T, err error) {
 	root, err := f.openRootAgain()
 	if err != nil {
 		return none, f.diskFailed(err)
 	}
 	defer root.Close()
-	return fn(protector{f.health, &Backend{dir: f.dir, root: root, rootStat: f.rootStat, form: f.form, health: f.health}})
+	return fn(folderParity{f.health, &Backend{dir: f.dir, root: root, rootStat: f.rootStat, form: f.form, health: f.health}})
 }
 
 // anyFile is a [layout.Describer] that accepts any file without reading it.
 func anyFile(layout.Form, io.ReaderAt, int64) (upstream.Info, error) { return upstream.Info{}, nil }
 
-func (p protector) Protect(ctx context.Context) (err error) {
-	defer explain(&err, "writing parity")
-	defer p.records.Forget()
+func (p folderParity) Protect(ctx context.Context) (err error) {
+	defer wrapError(&err, "writing parity")
+	defer p.records.Reset()
 
 	queue := p.takeQueue()
 	var objects []unprotected
@@ -160,7 +160,7 @@ func (p protector) Protect(ctx context.Context) (err error) {
 		objects = append(objects, unprotected{name: name, written: max(time.Now().UnixNano(), queue[name].after+1)})
 	}
 
-	// After an error that would only recur, the rest is left to CatchUp.
+	// After an error that would only recur, the rest is left to Backfill.
 	rest, err := p.protect(ctx, objects, func() bool { return true })
 	if ctx.Err() != nil || errors.Is(folderError(err), upstream.ErrUnavailable) {
 		for _, o := range rest {
@@ -170,16 +170,16 @@ func (p protector) Protect(ctx context.Context) (err error) {
 	return err
 }
 
-func (p protector) CatchUp(ctx context.Context, repository fmt.Stringer, limit time.Duration) (left int64, err error) {
-	defer explain(&err, "writing parity")
-	defer p.records.Forget()
+func (p folderParity) Backfill(ctx context.Context, repository fmt.Stringer, limit time.Duration) (left int64, err error) {
+	defer wrapError(&err, "writing parity")
+	defer p.records.Reset()
 	found, err := p.compare(ctx, repository)
 	if err != nil {
 		return 0, err
 	}
 
-	began := time.Now()
-	rest, err := p.protect(ctx, found.missing, func() bool { return time.Since(began) < limit })
+	start := time.Now()
+	rest, err := p.protect(ctx, found.missing, func() bool { return time.Since(start) < limit })
 	for _, o := range rest {
 		left += o.size
 	}
@@ -198,7 +198,7 @@ type unprotected struct {
 
 // protect writes parity for the objects in batches, and returns the objects that it did not finish. It calls more()
 // before each batch, and stops if the result is false.
-func (p protector) protect(ctx context.Context, objects []unprotected, more func() bool) ([]unprotected, error) {
+func (p folderParity) protect(ctx context.Context, objects []unprotected, more func() bool) ([]unprotected, error) {
 	for len(objects) > 0 && more() {
 		if err := p.f.checkMargin(); err != nil {
 			return objects, err
@@ -222,15 +222,15 @@ func (p protector) protect(ctx context.Context, objects []unprotected, more func
 // checkMargin returns [upstream.ErrFull] if the disk is too full to write parity, because the remaining space is needed
 // for backups and for repacking during a prune.
 func (f *Backend) checkMargin() error {
-	free, whole, err := disk.Room(f.dir)
+	free, whole, err := disk.Space(f.dir)
 	if err == nil && free < min(whole/20, maxMargin) {
 		return upstream.ErrFull
 	}
 	return nil
 }
 
-// unlessLost returns nil if err says that a file is gone or damaged, and err otherwise.
-func unlessLost(err error) error {
+// ignoreLost returns nil if err says that a file is gone or damaged, and err otherwise.
+func ignoreLost(err error) error {
 	if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
 		return nil
 	}
@@ -239,10 +239,10 @@ func unlessLost(err error) error {
 
 // addRecords computes a parity record for each span (fixed-size section) of an object's file and adds the records to
 // w. It skips a missing or damaged object, which a later integrity check will report.
-func (p protector) addRecords(ctx context.Context, w *parityWriter, o unprotected) error {
+func (p folderParity) addRecords(ctx context.Context, w *parityWriter, o unprotected) error {
 	file, _, err := p.f.open(ctx, o.name, layout.Strict)
 	if err != nil {
-		return unlessLost(err)
+		return ignoreLost(err)
 	}
 	defer file.Close()
 
@@ -254,7 +254,7 @@ func (p protector) addRecords(ctx context.Context, w *parityWriter, o unprotecte
 		}
 		record, err := key.Encode(file)
 		if err != nil || ctx.Err() != nil {
-			return cmp.Or(ctx.Err(), unlessLost(err))
+			return cmp.Or(ctx.Err(), ignoreLost(err))
 		}
 		w.file.Add(parity.Entry{Key: key, Written: o.written}, record)
 	}
@@ -290,12 +290,12 @@ func (w *parityWriter) flush(ctx context.Context) error {
 	return err
 }
 
-func (p protector) Tidy(ctx context.Context, repository fmt.Stringer, purge bool) (err error) {
-	defer explain(&err, "tidying parity")
+func (p folderParity) Compact(ctx context.Context, repository fmt.Stringer, purge bool) (err error) {
+	defer wrapError(&err, "tidying parity")
 	if err := p.f.form.CheckWritable(); err != nil {
 		return err
 	}
-	defer p.records.Forget()
+	defer p.records.Reset()
 	found, err := p.compare(ctx, repository)
 	if err != nil {
 		return err
@@ -344,7 +344,7 @@ type comparison struct {
 	missing []unprotected
 }
 
-func (p protector) compare(ctx context.Context, repository fmt.Stringer) (*comparison, error) {
+func (p folderParity) compare(ctx context.Context, repository fmt.Stringer) (*comparison, error) {
 	// The tables are read before the objects are listed, so that the record of a new object never looks orphaned.
 	folder := parity.Folder(repository.String())
 	contents, err := parity.Load(p, folder)
@@ -390,7 +390,7 @@ func (p protector) compare(ctx context.Context, repository fmt.Stringer) (*compa
 
 // rewrite compacts parity files by copying the records that are still needed into new files. It deletes each old file
 // once its records are durable.
-func (p protector) rewrite(ctx context.Context, folder string, files []string, live map[string][]parity.Entry) error {
+func (p folderParity) rewrite(ctx context.Context, folder string, files []string, live map[string][]parity.Entry) error {
 	w := &parityWriter{f: p.f, folder: folder}
 	copied := 0
 	for i, name := range files {
@@ -413,10 +413,10 @@ func (p protector) rewrite(ctx context.Context, folder string, files []string, l
 }
 
 // copyRecords copies parity records without validating them, because even a damaged record may help repair its object.
-func (p protector) copyRecords(ctx context.Context, w *parityWriter, name string, entries []parity.Entry) error {
+func (p folderParity) copyRecords(ctx context.Context, w *parityWriter, name string, entries []parity.Entry) error {
 	file, err := p.Open(name)
 	if err != nil {
-		return unlessLost(err)
+		return ignoreLost(err)
 	}
 	defer file.Close()
 
@@ -430,8 +430,8 @@ func (p protector) copyRecords(ctx context.Context, w *parityWriter, name string
 	return ctx.Err()
 }
 
-func (p protector) Verify(ctx context.Context, name string) (err error) {
-	defer upstream.Describe(&err, "verifying the parity of %q", name)
+func (p folderParity) Verify(ctx context.Context, name string) (err error) {
+	defer upstream.WrapError(&err, "verifying the parity of %q", name)
 	if parity.FolderOf(name) == "" || p.f.form != layout.Native {
 		return nil
 	}
@@ -444,20 +444,20 @@ func (p protector) Verify(ctx context.Context, name string) (err error) {
 
 	ok, written, err := p.records.Verify(p, name, file)
 	if err == nil && !ok {
-		p.enqueue(name, queued{size: info.Size, after: written})
+		p.enqueue(name, queueEntry{size: info.Size, after: written})
 	}
 	return err
 }
 
-func (p protector) Heal(ctx context.Context, name string) (err error) {
-	defer explain(&err, "healing %q", name)
+func (p folderParity) Repair(ctx context.Context, name string) (err error) {
+	defer wrapError(&err, "healing %q", name)
 	f := p.f
 	file, _, err := f.open(ctx, name, anyFile)
 	if err != nil {
 		return err
 	}
 
-	// The first pass only reads, so that a file which cannot be healed causes no write, and no error on a read-only disk.
+	// The first pass only reads, so that a file which cannot be repaired causes no write, and no error on a read-only disk.
 	view := p.records.View(p, name, file)
 	copyTo := func(w io.Writer) error {
 		_, err := upstream.CopyBody(ctx, w, io.NewSectionReader(view, 0, view.Length()), view.Length())
@@ -517,38 +517,38 @@ func (f *Backend) backdate(temp string, modTime time.Time) error {
 	return err
 }
 
-// laterParity implements [upstream.Parity] for a [Later].
-type laterParity struct {
+// lazyParity implements [upstream.Parity] for a [Lazy].
+type lazyParity struct {
 	*health
-	l *Later
+	l *Lazy
 }
 
 // Parity implements [upstream.Backend].
-func (l *Later) Parity() upstream.Parity { return laterParity{&l.health, l} }
+func (l *Lazy) Parity() upstream.Parity { return lazyParity{&l.health, l} }
 
 // OnRepair registers a callback for damaged and repaired files; see [Backend.OnRepair].
-func (l *Later) OnRepair(found func(name string)) { l.health.records.Found = found }
+func (l *Lazy) OnRepair(found func(name string)) { l.health.records.OnDamage = found }
 
 // Protect writes parity for the queued objects. If there are none, it returns without waking the disk.
-func (p laterParity) Protect(ctx context.Context) error {
+func (p lazyParity) Protect(ctx context.Context) error {
 	if p.Pending() == 0 {
 		return nil
 	}
 	return p.l.do(func(b *Backend) error { return b.Parity().Protect(ctx) })
 }
 
-func (p laterParity) CatchUp(ctx context.Context, repository fmt.Stringer, limit time.Duration) (int64, error) {
-	return with(p.l, func(b *Backend) (int64, error) { return b.Parity().CatchUp(ctx, repository, limit) })
+func (p lazyParity) Backfill(ctx context.Context, repository fmt.Stringer, limit time.Duration) (int64, error) {
+	return with(p.l, func(b *Backend) (int64, error) { return b.Parity().Backfill(ctx, repository, limit) })
 }
 
-func (p laterParity) Tidy(ctx context.Context, repository fmt.Stringer, purge bool) error {
-	return p.l.do(func(b *Backend) error { return b.Parity().Tidy(ctx, repository, purge) })
+func (p lazyParity) Compact(ctx context.Context, repository fmt.Stringer, purge bool) error {
+	return p.l.do(func(b *Backend) error { return b.Parity().Compact(ctx, repository, purge) })
 }
 
-func (p laterParity) Verify(ctx context.Context, name string) error {
+func (p lazyParity) Verify(ctx context.Context, name string) error {
 	return p.l.do(func(b *Backend) error { return b.Parity().Verify(ctx, name) })
 }
 
-func (p laterParity) Heal(ctx context.Context, name string) error {
-	return p.l.do(func(b *Backend) error { return b.Parity().Heal(ctx, name) })
+func (p lazyParity) Repair(ctx context.Context, name string) error {
+	return p.l.do(func(b *Backend) error { return b.Parity().Repair(ctx, name) })
 }

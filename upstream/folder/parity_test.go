@@ -22,8 +22,8 @@ import (
 	"coffer/upstream/layout"
 )
 
-// protected is a folder with one repository.
-type protected struct {
+// parityFixture is a folder with one repository.
+type parityFixture struct {
 	*folder.Backend
 	t        *testing.T
 	dir      string
@@ -31,10 +31,10 @@ type protected struct {
 	repaired []string
 }
 
-func newProtected(t *testing.T) *protected { return newProtectedIn(t, t.TempDir()) }
+func newParityFixture(t *testing.T) *parityFixture { return newParityFixtureIn(t, t.TempDir()) }
 
-func newProtectedIn(t *testing.T, dir string) *protected {
-	p := &protected{t: t, dir: dir, id: seal.NewID()}
+func newParityFixtureIn(t *testing.T, dir string) *parityFixture {
+	p := &parityFixture{t: t, dir: dir, id: seal.NewID()}
 	var err error
 	p.Backend, err = folder.Create(p.dir)
 	testfiles.Must(t, err)
@@ -43,32 +43,36 @@ func newProtectedIn(t *testing.T, dir string) *protected {
 	return p
 }
 
-func (p *protected) name(base string) string { return "repo/" + p.id.String() + "/" + base }
+func (p *parityFixture) name(base string) string { return "repo/" + p.id.String() + "/" + base }
 
-func (p *protected) put(base, content string) {
+func (p *parityFixture) put(base, content string) {
 	backendtest.Put(p.t, p, p.name(base), []byte(content), upstream.PutOptions{})
 }
 
-func (p *protected) protect() { testfiles.Must(p.t, p.Parity().Protect(p.t.Context())) }
+func (p *parityFixture) protect() { testfiles.Must(p.t, p.Parity().Protect(p.t.Context())) }
 
-func (p *protected) tidy() { testfiles.Must(p.t, p.Parity().Tidy(p.t.Context(), p.id, false)) }
+func (p *parityFixture) compact() {
+	testfiles.Must(p.t, p.Parity().Compact(p.t.Context(), p.id, false))
+}
 
-func (p *protected) parityFiles() []string { return backendtest.List(p.t, p, p.name("parity/"), "") }
+func (p *parityFixture) parityFiles() []string {
+	return backendtest.List(p.t, p, p.name("parity/"), "")
+}
 
-func (p *protected) content(name string) []byte {
+func (p *parityFixture) content(name string) []byte {
 	content, err := os.ReadFile(filepath.Join(p.dir, layout.Path(name)))
 	testfiles.Must(p.t, err)
 	return content
 }
 
-func (p *protected) flip(name string, off int) {
+func (p *parityFixture) flip(name string, off int) {
 	content := p.content(name)
 	content[off] ^= 1
 	testfiles.Must(p.t, os.WriteFile(filepath.Join(p.dir, layout.Path(name)), content, 0o600))
 }
 
 // survivesFlip reports whether an object can be repaired after damage.
-func (p *protected) survivesFlip(base, want string) bool {
+func (p *parityFixture) survivesFlip(base, want string) bool {
 	p.flip(p.name(base), 0)
 	defer p.flip(p.name(base), 0)
 	body, _, err := p.Get(upstream.WithRepair(p.t.Context()), p.name(base), 0, -1)
@@ -79,7 +83,7 @@ func (p *protected) survivesFlip(base, want string) bool {
 }
 
 func TestPutOnlyQueues(t *testing.T) {
-	p := newProtected(t)
+	p := newParityFixture(t)
 	p.put("key.json", "no record")
 	p.put("index/a", "12345")
 	if p.Parity().Pending() != 5 || len(p.parityFiles()) != 0 {
@@ -92,22 +96,22 @@ func TestPutOnlyQueues(t *testing.T) {
 	}
 }
 
-func TestTidy(t *testing.T) {
-	p := newProtected(t)
+func TestCompact(t *testing.T) {
+	p := newParityFixture(t)
 	for i := range 10 {
 		p.put(fmt.Sprint("snapshots/", i), fmt.Sprint("snapshot ", i))
 		p.protect()
 	}
-	p.tidy()
+	p.compact()
 	if len(p.parityFiles()) != 1 {
 		t.Fatalf("small files are not merged: %q", p.parityFiles())
 	}
 
 	testfiles.Must(t, p.Delete(t.Context(), p.name("snapshots/3")))
-	if err := p.Parity().Heal(t.Context(), p.name("snapshots/3")); !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("healing a deleted object: %v", err)
+	if err := p.Parity().Repair(t.Context(), p.name("snapshots/3")); !errors.Is(err, upstream.ErrNotExist) {
+		t.Errorf("repairing a deleted object: %v", err)
 	}
-	p.tidy()
+	p.compact()
 	files := p.parityFiles()
 	if len(files) != 1 || bytes.Contains(p.content(files[0]), []byte("snapshot 3")) || len(p.repaired) > 0 {
 		t.Fatalf("the copy of a deleted object is still in %q, or a repair of %q was reported", files, p.repaired)
@@ -115,24 +119,24 @@ func TestTidy(t *testing.T) {
 
 	// A damaged table is replaced, and reported.
 	p.flip(files[0], 20)
-	p.tidy()
+	p.compact()
 	if slices.Equal(p.parityFiles(), files) || !slices.Equal(p.repaired, files) || !p.survivesFlip("snapshots/4", "snapshot 4") {
 		t.Fatalf("after damage to %q, there are %q, and %q was reported", files, p.parityFiles(), p.repaired)
 	}
 
 	// Objects without a record are found, as on a disk of an older coffer.
 	testfiles.Must(t, upstream.DeleteAll(t.Context(), p, p.parityFiles()))
-	if left, err := p.Parity().CatchUp(t.Context(), p.id, 0); err != nil || left != int64(9*len("snapshot 0")) {
+	if left, err := p.Parity().Backfill(t.Context(), p.id, 0); err != nil || left != int64(9*len("snapshot 0")) {
 		t.Errorf("without time to catch up: %d bytes are left, %v", left, err)
 	}
-	left, err := p.Parity().CatchUp(t.Context(), p.id, time.Hour)
+	left, err := p.Parity().Backfill(t.Context(), p.id, time.Hour)
 	if err != nil || left != 0 || !p.survivesFlip("snapshots/5", "snapshot 5") {
 		t.Error("an old object has got no record")
 	}
 }
 
 func TestLatestRecordCounts(t *testing.T) {
-	p := newProtected(t)
+	p := newParityFixture(t)
 	for _, content := range []string{"first", "other", "third"} {
 		p.put("older/a", content)
 		p.protect()
@@ -143,7 +147,7 @@ func TestLatestRecordCounts(t *testing.T) {
 }
 
 func TestVerifyReplacesDamagedRecord(t *testing.T) {
-	p := newProtected(t)
+	p := newParityFixture(t)
 	p.put("index/a", "content")
 	p.protect()
 	damaged := p.parityFiles()[0]
@@ -151,7 +155,7 @@ func TestVerifyReplacesDamagedRecord(t *testing.T) {
 
 	testfiles.Must(t, p.Parity().Verify(t.Context(), p.name("index/a")))
 	p.protect()
-	p.tidy()
+	p.compact()
 	if !slices.Equal(p.repaired, []string{damaged}) || slices.Contains(p.parityFiles(), damaged) || !p.survivesFlip("index/a", "content") {
 		t.Errorf("%q was reported, and the parity files are %q", p.repaired, p.parityFiles())
 	}
@@ -162,7 +166,7 @@ func TestParityOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	testfiles.Must(t, testmount.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"))
 	t.Cleanup(func() { testfiles.Must(t, testmount.Unmount(dir, 0)) })
-	p := newProtectedIn(t, dir)
+	p := newParityFixtureIn(t, dir)
 	leave := func(room int64) {
 		_ = os.Remove(filepath.Join(dir, "filler")) // it is absent at first
 		free, err := p.Free(t.Context())
@@ -181,14 +185,14 @@ func TestParityOnFullDisk(t *testing.T) {
 
 	testfiles.Must(t, p.Delete(t.Context(), p.name("index/deleted")))
 	leave(0)
-	p.tidy()
+	p.compact()
 	leave(40 << 10)
 	if !p.survivesFlip("index/kept", "kept") {
-		t.Error("a routine Tidy has deleted a record that is needed")
+		t.Error("a routine Compact has deleted a record that is needed")
 	}
 
 	leave(0)
-	testfiles.Must(t, p.Parity().Tidy(t.Context(), p.id, true))
+	testfiles.Must(t, p.Parity().Compact(t.Context(), p.id, true))
 	if files := p.parityFiles(); len(files) > 0 {
 		t.Errorf("a purge has left the copy of a deleted object in %q", files)
 	}
@@ -196,7 +200,7 @@ func TestParityOnFullDisk(t *testing.T) {
 
 // A sparse file can claim any length, so nothing may be allocated by it.
 func TestHugeSparseFile(t *testing.T) {
-	p := newProtected(t)
+	p := newParityFixture(t)
 	p.put("packs/huge", "data")
 	p.put("packs/small", "data")
 	if err := os.Truncate(filepath.Join(p.dir, layout.Path(p.name("packs/huge"))), 15<<40); err != nil {
@@ -205,9 +209,9 @@ func TestHugeSparseFile(t *testing.T) {
 
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	_, err := p.Parity().CatchUp(t.Context(), p.id, time.Minute)
+	_, err := p.Parity().Backfill(t.Context(), p.id, time.Minute)
 	testfiles.Must(t, err)
-	p.tidy()
+	p.compact()
 	runtime.ReadMemStats(&after)
 	if used := after.TotalAlloc - before.TotalAlloc; used > 8<<20 {
 		t.Errorf("allocated %d bytes", used)

@@ -16,7 +16,7 @@ import (
 	"coffer/upstream/layout"
 )
 
-const partsFolder = layout.Own + "/parts"
+const partsFolder = layout.MetaDir + "/parts"
 
 // A multipart upload is stored in .coffer/parts/ID. The file "upload" holds the object's name and metadata, and the
 // parts are named "00001" and so on.
@@ -24,7 +24,7 @@ const partsFolder = layout.Own + "/parts"
 // StartMultipart implements [upstream.ObjectBackend]. It creates a directory for the parts, and stores the object's
 // name and metadata there in a file called "upload".
 func (f *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
-	defer explain(&err, "starting upload of %q", name)
+	defer wrapError(&err, "starting upload of %q", name)
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return "", err
 	}
@@ -126,7 +126,7 @@ func (f *Backend) uploadOf(name, id string) (map[string]string, error) {
 func (f *Backend) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (_ string, err error) {
-	defer explain(&err, "putting part %d of %q", number, name)
+	defer wrapError(&err, "putting part %d of %q", number, name)
 	if number < 1 || number > upstream.MaxParts {
 		return "", fmt.Errorf("invalid part number, want 1 to %d", upstream.MaxParts)
 	}
@@ -148,7 +148,7 @@ func partFile(number int) string { return fmt.Sprintf("%05d", number) }
 func (f *Backend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (info upstream.Info, err error) {
-	defer upstream.Describe(&err, "completing upload of %q", name)
+	defer upstream.WrapError(&err, "completing upload of %q", name)
 
 	o.Meta, err = f.uploadOf(name, id)
 	if err != nil {

@@ -36,7 +36,7 @@ func mount(t *testing.T, source, dir string, flags uintptr, options string) {
 // TestFolderReadOnly uses a disk that the kernel has made read-only, as after an error. Reading must
 // work, and writing must work again later.
 func TestFolderReadOnly(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	dir := t.TempDir()
@@ -66,12 +66,12 @@ func TestFolderReadOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := f.Put(t.Context(), "object", strings.NewReader("new"), 3, upstream.PutOptions{}); err != nil {
-		t.Errorf("mended: %v", err)
+		t.Errorf("writable again: %v", err)
 	}
 }
 
 // A user who may only read the folder can restore from it.
-func TestFolderOfOther(t *testing.T) {
+func TestFolderOfOtherUser(t *testing.T) {
 	dir := t.TempDir()
 	f, err := folder.Create(dir)
 	if err == nil {
@@ -116,7 +116,7 @@ func TestFolderOfOther(t *testing.T) {
 
 // An upload is complete when its object is stored, even if its parts cannot be removed.
 func TestPartsNotRemoved(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	dir := t.TempDir()
@@ -125,8 +125,8 @@ func TestPartsNotRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	id := backendtest.Start(t, f, "object")
-	part := backendtest.Part(t, f, "object", id, 1, []byte("data"))
+	id := backendtest.StartMultipart(t, f, "object")
+	part := backendtest.PutPart(t, f, "object", id, 1, []byte("data"))
 	busy := filepath.Join(dir, ".coffer/parts", id, "mounted")
 	if err := os.Mkdir(busy, 0o700); err != nil {
 		t.Fatal(err)

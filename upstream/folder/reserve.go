@@ -14,10 +14,10 @@ import (
 
 // The reserve is a placeholder file whose space is released to writes with [upstream.PutOptions.Reserve] when the
 // disk is full, because coffer must write a small object before it can delete anything. It takes a thousandth of the
-// disk, within these limits, and is created after the first object larger than leastReserve.
+// disk, within these limits, and is created after the first object larger than minReserve.
 const (
-	leastReserve = 1 << 20
-	mostReserve  = 32 << 20
+	minReserve = 1 << 20
+	maxReserve = 32 << 20
 )
 
 // shrinkSteps limits how often one write takes space from the reserve.
@@ -37,7 +37,7 @@ func (f *Backend) putReserved(
 
 	var keep int64
 	if !o.Reserve {
-		_, whole, roomErr := disk.Room(f.dir)
+		_, whole, roomErr := disk.Space(f.dir)
 		if roomErr != nil {
 			return info, err
 		}
@@ -54,7 +54,7 @@ func (f *Backend) putReserved(
 	return info, err
 }
 
-func reserveSize(disk int64) int64 { return min(max(disk/1000, leastReserve), mostReserve) }
+func reserveSize(disk int64) int64 { return min(max(disk/1000, minReserve), maxReserve) }
 
 // shrinkReserve truncates the reserve file, which holds emergency space, to make room for an object of the given size
 // and its parent directories. keep is the minimum size to leave. It reports whether any space was freed.
@@ -93,7 +93,7 @@ func (f *Backend) ensureReserve() {
 	if err != nil {
 		return
 	}
-	free, whole, err := disk.Room(f.dir)
+	free, whole, err := disk.Space(f.dir)
 	if err != nil {
 		return
 	}
@@ -114,11 +114,11 @@ func (f *Backend) ensureReserve() {
 // Free implements [upstream.Backend]. It returns [math.MaxInt64] if the size of the disk is unknown, as on some network
 // and FUSE file systems.
 func (f *Backend) Free(ctx context.Context) (int64, error) {
-	free, whole, err := disk.Room(f.dir)
+	free, whole, err := disk.Space(f.dir)
 	if err != nil || whole <= 0 {
 		return math.MaxInt64, nil
 	}
-	if upstream.MayBorrow(ctx) {
+	if upstream.MayUseReserve(ctx) {
 		if info, err := f.root.Stat(layout.Reserve); err == nil {
 			free += max(info.Size()-reserveSize(whole)/2, 0)
 		}

@@ -27,11 +27,11 @@ const (
 	blockSize  = parity.BlockSize
 	directSize = 1 << 20 // the largest direct read
 
-	witnesses = 4 // files that may fail before the disk counts as unavailable
+	maxProbeFiles = 4 // files that may fail before the disk counts as unavailable
 
-	// badFor is how long to avoid rereading a bad block, since each attempt can take seconds and wears the disk
+	// badBlockTTL is how long to avoid rereading a bad block, since each attempt can take seconds and wears the disk
 	// further.
-	badFor = 10 * time.Minute
+	badBlockTTL = 10 * time.Minute
 )
 
 // objectFile is the open file of an object, and implements [parity.File]. It stays usable after its Backend is closed,
@@ -88,10 +88,10 @@ func (o *objectFile) ReadAt(p []byte, off int64) (n int, err error) {
 			return n, folderError(err)
 		case step > blockSize:
 			step = blockSize
-			if !o.backend.answers(o.path) {
+			if !o.backend.diskResponds(o.path) {
 				return n, o.backend.diskFailed(err)
 			}
-		case !o.backend.answers(o.path):
+		case !o.backend.diskResponds(o.path):
 			return n, o.backend.diskFailed(err)
 		default:
 			o.backend.health.bad.add(o.path, o.stat, start)
@@ -149,10 +149,10 @@ func (f *Backend) openRootAgain() (*os.Root, error) {
 	return root, nil
 }
 
-// answers reports whether the disk as a whole still works after a read error, which distinguishes a bad sector from a
+// diskResponds reports whether the disk as a whole still works after a read error, which distinguishes a bad sector from a
 // disconnected disk. It tries to read a few other files, bypassing the page cache. failed is the path of the file
 // that had the error.
-func (f *Backend) answers(failed string) bool {
+func (f *Backend) diskResponds(failed string) bool {
 	root, err := f.openRootAgain()
 	if err != nil {
 		return false
@@ -168,13 +168,13 @@ func (f *Backend) answers(failed string) bool {
 	}
 	for _, prefix := range []string{"repo/", "s3/"} {
 		_ = f.form.List(context.Background(), prefix, "", 1, read, func(i upstream.Info) error {
-			if len(large) == witnesses {
+			if len(large) == maxProbeFiles {
 				return fs.SkipAll
 			}
 			p := f.form.Path(i.Name)
 			if i.Size > blockSize && p != failed && !f.health.bad.has(p) {
 				large = append(large, p)
-			} else if len(small) < witnesses {
+			} else if len(small) < maxProbeFiles {
 				small = append(small, p)
 			}
 			return nil
@@ -241,7 +241,7 @@ func (b *badBlocks) add(p string, stat fs.FileInfo, off int64) {
 	if b.files == nil {
 		b.files = make(map[string]badFile)
 	}
-	b.files[p] = badFile{stat: stat, offsets: offsets, expires: time.Now().Add(badFor)}
+	b.files[p] = badFile{stat: stat, offsets: offsets, expires: time.Now().Add(badBlockTTL)}
 }
 
 // forget discards the bad blocks recorded for a file. Call it when the file is replaced, because the new one may get

@@ -18,7 +18,7 @@ import (
 )
 
 func TestReadErrors(t *testing.T) {
-	p := newProtected(t)
+	p := newParityFixture(t)
 	pack := p.name("packs/00/a")
 	for _, name := range []string{pack, p.name("packs/00/b")} {
 		backendtest.Put(t, p, name, backendtest.Bytes(1<<20), upstream.PutOptions{})
@@ -31,7 +31,7 @@ func TestReadErrors(t *testing.T) {
 	defer b.Close()
 
 	if marker, err := os.ReadFile(filepath.Join(disk.Dir, layout.Marker)); string(marker) != layout.Version {
-		t.Errorf("the marker is not healed: %q, %v", marker, err)
+		t.Errorf("the marker is not repaired: %q, %v", marker, err)
 	}
 
 	// Only the bad block is lost, although readahead fails for its neighbours.
@@ -53,7 +53,7 @@ func TestReadErrors(t *testing.T) {
 }
 
 func TestDamagedInodes(t *testing.T) {
-	p := newProtected(t)
+	p := newParityFixture(t)
 	for _, name := range []string{"index/a", "index/b", "packs/00/a"} {
 		backendtest.Put(t, p, p.name(name), backendtest.Bytes(100), upstream.PutOptions{})
 	}

@@ -15,9 +15,9 @@ const noFollow = unix.O_NOFOLLOW | unix.O_NONBLOCK
 
 // System errors that correspond to an error of package upstream.
 var (
-	full        = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT}
-	readOnly    = []syscall.Errno{syscall.EROFS}
-	unavailable = []syscall.Errno{
+	fullErrors        = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT}
+	readOnlyErrors    = []syscall.Errno{syscall.EROFS}
+	unavailableErrors = []syscall.Errno{
 		syscall.EIO, syscall.ESTALE, syscall.ENODEV, syscall.ENXIO, syscall.ENOTCONN, syscall.EHOSTDOWN,
 		syscall.ETIMEDOUT, syscall.EMFILE, syscall.ENFILE,
 	}

@@ -17,11 +17,11 @@ const noFollow = 0 // os.Root follows no link out of the folder
 
 // System errors that correspond to an error of package upstream.
 var (
-	full = []syscall.Errno{
+	fullErrors = []syscall.Errno{
 		windows.ERROR_DISK_FULL, windows.ERROR_HANDLE_DISK_FULL, windows.ERROR_DISK_QUOTA_EXCEEDED,
 	}
-	readOnly    = []syscall.Errno{windows.ERROR_WRITE_PROTECT}
-	unavailable = []syscall.Errno{
+	readOnlyErrors    = []syscall.Errno{windows.ERROR_WRITE_PROTECT}
+	unavailableErrors = []syscall.Errno{
 		windows.ERROR_NOT_READY, windows.ERROR_CRC, windows.ERROR_IO_DEVICE, windows.ERROR_DEV_NOT_EXIST,
 		windows.ERROR_DEVICE_NOT_CONNECTED, windows.ERROR_NO_SUCH_DEVICE, windows.ERROR_BAD_NETPATH,
 		windows.ERROR_NETNAME_DELETED, windows.ERROR_UNEXP_NET_ERR, windows.ERROR_SEM_TIMEOUT,

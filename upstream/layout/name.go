@@ -13,11 +13,11 @@ import (
 
 // Files of the layout itself.
 const (
-	Own     = ".coffer"           // folder of everything that is not an object
-	Marker  = Own + "/layout"     // if it and coffer.json are missing, the disk is not mounted
-	Tmp     = Own + "/tmp"        // files that are being written
-	Reserve = Own + "/reserve"    // space that is freed when the backend is full
-	Version = "coffer folder 1\n" // content of Marker
+	MetaDir = ".coffer"            // folder of everything that is not an object
+	Marker  = MetaDir + "/layout"  // if it and coffer.json are missing, the disk is not mounted
+	Tmp     = MetaDir + "/tmp"     // files that are being written
+	Reserve = MetaDir + "/reserve" // space that is freed when the backend is full
+	Version = "coffer folder 1\n"  // content of Marker
 )
 
 const (

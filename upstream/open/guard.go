@@ -21,9 +21,9 @@ import (
 
 // How long a share may be unresponsive. These do not limit the duration of a call.
 const (
-	patience       = 5 * time.Minute // long enough for a NAS or router to restart
-	firstPatience  = time.Minute     // before the first response; long enough for disks to spin up
-	cancelPatience = 5 * time.Second // after the context of the call is done
+	hangTimeout          = 5 * time.Minute // long enough for a NAS or router to restart
+	firstResponseTimeout = time.Minute     // before the first response; long enough for disks to spin up
+	cancelTimeout        = 5 * time.Second // after the context of the call is done
 )
 
 const (
@@ -47,8 +47,8 @@ type Guard struct {
 	mu           sync.Mutex
 	shared       bool      // dir has been on a share; an unmounted share may still have open files
 	mountsReadAt time.Time // when onShare was last called
-	answered     bool      // the share has answered at least once
-	silentSince  time.Time // when the current silence began
+	responded    bool      // the share has answered at least once
+	waitingSince time.Time // when the share last responded, or a call ended an idle period
 	running      int       // calls that have not returned, including abandoned calls
 	abandoned    int
 	drained      chan struct{} // closed when abandoned becomes 0
@@ -76,7 +76,7 @@ func probe(dir string) bool {
 		e.AwaitShare()
 	}
 
-	_, _, _ = disk.Room(dir) // some file systems do not report their size
+	_, _, _ = disk.Space(dir) // some file systems do not report their size
 	_, err := os.Lstat(filepath.Join(dir, "probe-"+rand.Text()))
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
 }
@@ -96,7 +96,7 @@ func Guarded[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, err
 	}
 
 	var none T
-	if err := g.begin(ctx); err != nil {
+	if err := g.start(ctx); err != nil {
 		return none, err
 	}
 
@@ -109,8 +109,8 @@ func Guarded[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, err
 		close(returned)
 	}()
 
-	silence := g.wait(ctx, returned, g.startProbe)
-	if silence == nil {
+	timeoutErr := g.wait(ctx, returned, g.startProbe)
+	if timeoutErr == nil {
 		return value, err
 	}
 
@@ -123,22 +123,22 @@ func Guarded[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, err
 			_ = late.Close() // nobody has used it
 		}
 	}()
-	return none, silence
+	return none, timeoutErr
 }
 
-// Answers reports whether the share answers within a few seconds. It is true for a folder that is not on a share.
-func (g *Guard) Answers() bool {
+// Online reports whether the share answers within a few seconds. It is true for a folder that is not on a share.
+func (g *Guard) Online() bool {
 	if !g.active() {
 		return true
 	}
 
-	answered, err := Guarded(impatient(), g, func() (bool, error) { return g.probe(), nil })
-	return answered && err == nil
+	responded, err := Guarded(canceledContext(), g, func() (bool, error) { return g.probe(), nil })
+	return responded && err == nil
 }
 
-// impatient returns an already canceled context. With it, a [Guard] waits only briefly for an unresponsive network
+// canceledContext returns an already canceled context. With it, a [Guard] waits only briefly for an unresponsive network
 // share.
-func impatient() context.Context {
+func canceledContext() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	return ctx
@@ -156,9 +156,9 @@ func (g *Guard) active() bool {
 	return g.shared
 }
 
-// begin registers a new call to the network share. It first waits for any timed-out calls that are still running in
+// start registers a new call to the network share. It first waits for any timed-out calls that are still running in
 // the background, and fails if the share stays unresponsive.
-func (g *Guard) begin(ctx context.Context) error {
+func (g *Guard) start(ctx context.Context) error {
 	for {
 		drained := g.admit()
 		if drained == nil {
@@ -181,7 +181,7 @@ func (g *Guard) admit() <-chan struct{} {
 
 	// Idle time does not count as the share being unresponsive.
 	if g.running == 0 {
-		g.silentSince = time.Now()
+		g.waitingSince = time.Now()
 	}
 	g.running++
 	return nil
@@ -193,14 +193,14 @@ func (g *Guard) end(err error) {
 	defer g.mu.Unlock()
 	g.running--
 	if !errors.Is(err, upstream.ErrUnavailable) {
-		g.noteAnswer()
+		g.recordResponse()
 	}
 }
 
-// noteAnswer records that the share responded. The caller must hold g.mu.
-func (g *Guard) noteAnswer() {
-	g.answered = true
-	g.silentSince = time.Now()
+// recordResponse records that the share responded. The caller must hold g.mu.
+func (g *Guard) recordResponse() {
+	g.responded = true
+	g.waitingSince = time.Now()
 }
 
 // abandon registers a call that is still running after its caller gave up. New calls block until release is called.
@@ -245,14 +245,14 @@ func (g *Guard) wait(ctx context.Context, done <-chan struct{}, tick func()) err
 func (g *Guard) overdue(ctx context.Context) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	limit := firstPatience
+	limit := firstResponseTimeout
 	switch {
 	case ctx.Err() != nil:
-		limit = cancelPatience
-	case g.answered:
-		limit = patience
+		limit = cancelTimeout
+	case g.responded:
+		limit = hangTimeout
 	}
-	if time.Since(g.silentSince) < limit {
+	if time.Since(g.waitingSince) < limit {
 		return nil
 	}
 
@@ -270,13 +270,13 @@ func (g *Guard) startProbe() {
 
 	g.probing = true
 	go func() {
-		answered := g.probe()
+		responded := g.probe()
 
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.probing = false
-		if answered {
-			g.noteAnswer()
+		if responded {
+			g.recordResponse()
 		}
 	}()
 }

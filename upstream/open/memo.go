@@ -27,8 +27,8 @@ type memoKey struct{}
 
 // memo holds the opened buckets and the recent answers of a context.
 type memo struct {
-	buckets sync.Map // Backend by account
-	answers sync.Map // *answer by request
+	buckets   sync.Map // Backend by account
+	responses sync.Map // *answer by request
 }
 
 // account identifies a bucket and the way to reach it.
@@ -45,10 +45,10 @@ type request struct {
 	name, after string
 }
 
-// answer is the result of a request. It never changes.
-type answer struct {
+// response is the result of a request. It never changes.
+type response struct {
 	received time.Time
-	infos    []upstream.Info // of the object, or the beginning of the listing
+	infos    []upstream.Info // of the object, or the start of the listing
 	complete bool            // infos is the whole listing
 	content  []byte
 	absent   error // the object does not exist
@@ -73,15 +73,15 @@ func memoOf(ctx context.Context) *memo {
 }
 
 // recent returns the remembered answer to r, or an empty one.
-func (m *memo) recent(r request) *answer {
-	if found, ok := m.answers.Load(r); ok && time.Since(found.(*answer).received) < memoAge {
-		return found.(*answer)
+func (m *memo) recent(r request) *response {
+	if found, ok := m.responses.Load(r); ok && time.Since(found.(*response).received) < memoAge {
+		return found.(*response)
 	}
-	return &answer{received: time.Now()}
+	return &response{received: time.Now()}
 }
 
-// remembering is a bucket that uses the memo of each call's context, if there is one.
-type remembering struct {
+// memoized is a bucket that uses the memo of each call's context, if there is one.
+type memoized struct {
 	Backend
 	account account
 }
@@ -102,9 +102,9 @@ func memoFor(ctx context.Context, name string) *memo {
 	return memoOf(ctx)
 }
 
-func (b remembering) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b memoized) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	m := memoFor(ctx, name)
-	if m == nil || upstream.Repairs(ctx) {
+	if m == nil || upstream.RepairEnabled(ctx) {
 		return b.Backend.Get(ctx, name, off, n)
 	}
 
@@ -117,9 +117,9 @@ func (b remembering) Get(ctx context.Context, name string, off, n int64) (io.Rea
 		body, info, err := b.Backend.Get(ctx, name, off, n)
 		if errors.Is(err, upstream.ErrNotExist) {
 			a.absent = err
-			m.answers.Store(r, a)
+			m.responses.Store(r, a)
 		}
-		if _, length := upstream.CutRange(off, n, info.Size); err != nil || length != info.Size || length > memoObject {
+		if _, length := upstream.ClipRange(off, n, info.Size); err != nil || length != info.Size || length > memoObject {
 			return body, info, err
 		}
 		defer body.Close()
@@ -128,15 +128,15 @@ func (b remembering) Get(ctx context.Context, name string, off, n int64) (io.Rea
 		if a.content, err = io.ReadAll(body); err != nil {
 			return nil, upstream.Info{}, err
 		}
-		m.answers.Store(r, a)
+		m.responses.Store(r, a)
 	}
 
-	off, n = upstream.CutRange(off, n, int64(len(a.content)))
+	off, n = upstream.ClipRange(off, n, int64(len(a.content)))
 	return io.NopCloser(bytes.NewReader(a.content[off : off+n])), a.infos[0], nil
 }
 
 // List replays what an earlier listing has returned, and asks the bucket only for the rest.
-func (b remembering) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (b memoized) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	m := memoFor(ctx, prefix)
 	if m == nil {
 		return b.Backend.List(ctx, prefix, after, fn)
@@ -154,7 +154,7 @@ func (b remembering) List(ctx context.Context, prefix, after string, fn func(ups
 		return nil
 	}
 
-	a := &answer{received: known.received, infos: slices.Clone(known.infos)}
+	a := &response{received: known.received, infos: slices.Clone(known.infos)}
 	err := b.Backend.List(ctx, prefix, after, func(info upstream.Info) error {
 		if len(a.infos) < memoListing {
 			a.infos = append(a.infos, info)
@@ -162,6 +162,6 @@ func (b remembering) List(ctx context.Context, prefix, after string, fn func(ups
 		return fn(info)
 	})
 	a.complete = err == nil && len(a.infos) < memoListing
-	m.answers.Store(r, a)
+	m.responses.Store(r, a)
 	return err
 }

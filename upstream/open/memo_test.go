@@ -22,7 +22,7 @@ func (openBackend) Create(context.Context) error { return nil }
 func TestMemo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stored := testbackend.New()
-		b := remembering{Backend: openBackend{stored}}
+		b := memoized{Backend: openBackend{stored}}
 		ctx := WithMemo(t.Context())
 		putAll := func(content string, names ...string) {
 			for _, name := range names {
@@ -53,7 +53,7 @@ func TestMemo(t *testing.T) {
 			}
 		}
 
-		// Neither a part of an object nor the beginning of a listing passes for the whole.
+		// Neither a part of an object nor the start of a listing passes for the whole.
 		putAll("old", "snapshots/a", "snapshots/b", "index/a")
 		wantContent(ctx, "snapshots/a", 1, "ld")
 		wantContent(ctx, "snapshots/a", 0, "old")

@@ -18,7 +18,7 @@ type reader interface {
 	Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error)
 	Head(ctx context.Context, name string) (upstream.Info, error)
 	List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error
-	ListsLate() bool
+	EventuallyConsistent() bool
 	Free(ctx context.Context) (int64, error)
 	Close() error
 }

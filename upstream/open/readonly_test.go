@@ -20,14 +20,14 @@ func TestReadOnly(t *testing.T) {
 	c, err := FromConfig(config.Target{Path: dir}, nil)
 	testfiles.Must(t, err)
 	c.Create = true
-	b, err := Now(ctx, c)
+	b, err := Connect(ctx, c)
 	testfiles.Must(t, err)
 	_, err = b.Put(ctx, "coffer.json", strings.NewReader("old"), 3, upstream.PutOptions{})
-	testfiles.Must(t, errors.Join(err, b.Close(), os.RemoveAll(filepath.Join(dir, layout.Own))))
+	testfiles.Must(t, errors.Join(err, b.Close(), os.RemoveAll(filepath.Join(dir, layout.MetaDir))))
 
 	c, err = FromConfig(config.Target{Path: dir, ReadOnly: true}, nil)
 	testfiles.Must(t, err)
-	b, err = Now(ctx, c)
+	b, err = Connect(ctx, c)
 	testfiles.Must(t, err)
 	defer b.Close()
 

@@ -31,7 +31,7 @@ func guardFolder(folder Folder, guard *Guard) *guardedFolder {
 	return &guardedFolder{folder: folder, guard: guard}
 }
 
-func (s *guardedFolder) ListsLate() bool { return s.folder.ListsLate() }
+func (s *guardedFolder) EventuallyConsistent() bool { return s.folder.EventuallyConsistent() }
 
 func (s *guardedFolder) Locker() upstream.Locker { return s.folder.Locker() }
 
@@ -49,20 +49,20 @@ func (p guardedParity) Protect(ctx context.Context) error {
 	return p.guard.Do(ctx, func() error { return p.parity.Protect(ctx) })
 }
 
-func (p guardedParity) CatchUp(ctx context.Context, repository fmt.Stringer, limit time.Duration) (int64, error) {
-	return Guarded(ctx, p.guard, func() (int64, error) { return p.parity.CatchUp(ctx, repository, limit) })
+func (p guardedParity) Backfill(ctx context.Context, repository fmt.Stringer, limit time.Duration) (int64, error) {
+	return Guarded(ctx, p.guard, func() (int64, error) { return p.parity.Backfill(ctx, repository, limit) })
 }
 
-func (p guardedParity) Tidy(ctx context.Context, repository fmt.Stringer, purge bool) error {
-	return p.guard.Do(ctx, func() error { return p.parity.Tidy(ctx, repository, purge) })
+func (p guardedParity) Compact(ctx context.Context, repository fmt.Stringer, purge bool) error {
+	return p.guard.Do(ctx, func() error { return p.parity.Compact(ctx, repository, purge) })
 }
 
 func (p guardedParity) Verify(ctx context.Context, name string) error {
 	return p.guard.Do(ctx, func() error { return p.parity.Verify(ctx, name) })
 }
 
-func (p guardedParity) Heal(ctx context.Context, name string) error {
-	return p.guard.Do(ctx, func() error { return p.parity.Heal(ctx, name) })
+func (p guardedParity) Repair(ctx context.Context, name string) error {
+	return p.guard.Do(ctx, func() error { return p.parity.Repair(ctx, name) })
 }
 
 func (s *guardedFolder) Open(ctx context.Context) error {
@@ -78,7 +78,7 @@ func (s *guardedFolder) CreateFolders(ctx context.Context, names []string) error
 }
 
 // Close closes the folder. It waits only a few seconds for an unresponsive share, because the program may be exiting.
-func (s *guardedFolder) Close() error { return s.guard.Do(impatient(), s.folder.Close) }
+func (s *guardedFolder) Close() error { return s.guard.Do(canceledContext(), s.folder.Close) }
 
 func (s *guardedFolder) Free(ctx context.Context) (int64, error) {
 	return Guarded(ctx, s.guard, func() (int64, error) { return s.folder.Free(ctx) })
@@ -169,11 +169,11 @@ type download struct {
 
 // guardedReader reads an object through a guard.
 type guardedReader struct {
-	ctx    context.Context
-	guard  *Guard
-	file   io.ReadCloser
-	buffer []byte // an abandoned read must not write to the buffer of the caller
-	silent error  // returned by all further reads
+	ctx        context.Context
+	guard      *Guard
+	file       io.ReadCloser
+	buffer     []byte // an abandoned read must not write to the buffer of the caller
+	timeoutErr error  // returned by all further reads
 }
 
 // maxRead limits the buffer of a reader.
@@ -183,8 +183,8 @@ const maxRead = 1 << 20
 // so the data goes through r.buffer rather than directly into p. After a timeout all further reads fail, because the
 // file and the buffer may still be in use.
 func (r *guardedReader) Read(p []byte) (int, error) {
-	if r.silent != nil {
-		return 0, r.silent
+	if r.timeoutErr != nil {
+		return 0, r.timeoutErr
 	}
 
 	size := min(len(p), maxRead)
@@ -194,7 +194,7 @@ func (r *guardedReader) Read(p []byte) (int, error) {
 
 	n, err := Guarded(r.ctx, r.guard, func() (int, error) { return r.file.Read(r.buffer[:size]) })
 	if errors.Is(err, upstream.ErrUnresponsive) {
-		r.silent = err
+		r.timeoutErr = err
 		return 0, err
 	}
 	return copy(p, r.buffer[:n]), err
@@ -206,7 +206,7 @@ func (r *guardedReader) Close() error {
 	closeFile := sync.OnceValue(r.file.Close)
 	err := r.guard.Do(r.ctx, closeFile)
 	if errors.Is(err, upstream.ErrUnresponsive) {
-		// The guard may not have begun the call.
+		// The guard may not have started the call.
 		go closeFile()
 	}
 	return err

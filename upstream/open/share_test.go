@@ -20,19 +20,19 @@ import (
 
 // server is a real folder whose calls can hang or be slow.
 type server struct {
-	*folder.Later
+	*folder.Lazy
 	delay time.Duration // of each Put
 	calls atomic.Int32  // of Put
 
-	mu    sync.Mutex
-	awake chan struct{} // closed while the server answers
+	mu      sync.Mutex
+	resumed chan struct{} // closed while the server answers
 }
 
 // newShare returns a server, and its backend behind a guard.
 func newShare(t *testing.T) (*server, *guardedFolder) {
 	dir := t.TempDir()
-	s := &server{Later: folder.NewLater(func() (string, error) { return dir, nil }), awake: make(chan struct{})}
-	close(s.awake)
+	s := &server{Lazy: folder.NewLazy(func() (string, error) { return dir, nil }), resumed: make(chan struct{})}
+	close(s.resumed)
 	testfiles.Must(t, s.Create(t.Context()))
 	t.Cleanup(func() { testfiles.Must(t, s.Close()) })
 
@@ -50,7 +50,7 @@ func (s *server) hang() (wake func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	awake := make(chan struct{})
-	s.awake = awake
+	s.resumed = awake
 	return func() {
 		close(awake)
 		synctest.Wait()
@@ -59,7 +59,7 @@ func (s *server) hang() (wake func()) {
 
 func (s *server) wait() {
 	s.mu.Lock()
-	awake := s.awake
+	awake := s.resumed
 	s.mu.Unlock()
 	<-awake
 }
@@ -68,16 +68,16 @@ func (s *server) Put(ctx context.Context, name string, body io.Reader, size int6
 	s.calls.Add(1)
 	s.wait()
 	time.Sleep(s.delay)
-	return s.Later.Put(ctx, name, body, size, o)
+	return s.Lazy.Put(ctx, name, body, size, o)
 }
 
 func (s *server) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	s.wait()
-	return s.Later.List(ctx, prefix, after, fn)
+	return s.Lazy.List(ctx, prefix, after, fn)
 }
 
 func (s *server) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	file, info, err := s.Later.Get(ctx, name, off, n)
+	file, info, err := s.Lazy.Get(ctx, name, off, n)
 	return serverFile{file, s}, info, err
 }
 
@@ -96,8 +96,8 @@ func put(ctx context.Context, b upstream.Backend, body *strings.Reader) error {
 	return err
 }
 
-// wantSilent checks that call gives up after the time limit.
-func wantSilent(t *testing.T, limit time.Duration, call func() error) {
+// wantUnresponsive checks that call gives up after the time limit.
+func wantUnresponsive(t *testing.T, limit time.Duration, call func() error) {
 	t.Helper()
 	began := time.Now()
 	err := call()
@@ -125,20 +125,20 @@ func TestSlowShare(t *testing.T) {
 }
 
 // After the deadline, calls fail at once and start no goroutine. The target works again when the share answers.
-func TestSilentShare(t *testing.T) {
+func TestUnresponsiveShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, b := newShare(t)
 		body := strings.NewReader("late")
 		wake := s.hang()
-		wantSilent(t, firstPatience, func() error { return put(t.Context(), b, body) })
-		wantSilent(t, 0, func() error { return put(t.Context(), b, body) })
-		if b.guard.Answers() {
+		wantUnresponsive(t, firstResponseTimeout, func() error { return put(t.Context(), b, body) })
+		wantUnresponsive(t, 0, func() error { return put(t.Context(), b, body) })
+		if b.guard.Online() {
 			t.Error("the share is said to answer")
 		}
 
 		wake()
 		if s.calls.Load() != 1 || body.Len() != len("late") {
-			t.Errorf("%d writes began, and %d bytes of the body are unread", s.calls.Load(), body.Len())
+			t.Errorf("%d writes started, and %d bytes of the body are unread", s.calls.Load(), body.Len())
 		}
 		testfiles.Must(t, put(t.Context(), b, body))
 	})
@@ -151,7 +151,7 @@ func TestAbandonedReads(t *testing.T) {
 		testfiles.Must(t, put(t.Context(), b, strings.NewReader("data")))
 
 		wake := s.hang()
-		wantSilent(t, patience, func() error {
+		wantUnresponsive(t, hangTimeout, func() error {
 			return b.List(t.Context(), "", "", func(upstream.Info) error {
 				t.Error("List called its function after it had returned")
 				return nil
@@ -163,11 +163,11 @@ func TestAbandonedReads(t *testing.T) {
 		testfiles.Must(t, err)
 		buffer := []byte("mine")
 		wake = s.hang()
-		wantSilent(t, patience, func() error {
+		wantUnresponsive(t, hangTimeout, func() error {
 			_, err := file.Read(buffer)
 			return err
 		})
-		wantSilent(t, 0, file.Close)
+		wantUnresponsive(t, 0, file.Close)
 		wake()
 		if string(buffer) != "mine" {
 			t.Errorf("the buffer has become %q", buffer)
@@ -182,11 +182,11 @@ func TestCancelled(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		wake := s.hang()
-		wantSilent(t, cancelPatience, func() error { return put(ctx, b, strings.NewReader("old")) })
+		wantUnresponsive(t, cancelTimeout, func() error { return put(ctx, b, strings.NewReader("old")) })
 
 		next := make(chan error)
 		go func() { next <- put(t.Context(), b, strings.NewReader("new")) }()
-		time.Sleep(firstPatience / 2)
+		time.Sleep(firstResponseTimeout / 2)
 		if s.calls.Load() != 1 {
 			t.Error("a write has overtaken an abandoned write")
 		}

@@ -98,9 +98,9 @@ func isUnusable(err error) bool { return err != nil && !errors.Is(err, upstream.
 // Index finds the records of a target, and remembers the blocks that it has repaired. It reads nothing until it is
 // used. The zero value is ready, and it is safe for concurrent use.
 type Index struct {
-	// Found, if not nil, is called with the name of each file in which damage was found and can be repaired. It must
+	// OnDamage, if not nil, is called with the name of each file in which damage was found and can be repaired. It must
 	// not use the Index.
-	Found func(name string)
+	OnDamage func(name string)
 
 	mu      sync.Mutex // also limits the memory of repairs to one span
 	folders map[string]*Contents
@@ -108,8 +108,8 @@ type Index struct {
 	cached  int // bytes in spans
 }
 
-// Forget drops the cached contents of x, which frees memory and makes newly written parity records visible.
-func (x *Index) Forget() {
+// Reset drops the cached contents of x, which frees memory and makes newly written parity records visible.
+func (x *Index) Reset() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.folders = nil
@@ -117,10 +117,10 @@ func (x *Index) Forget() {
 	x.cached = 0
 }
 
-// Report passes the name of a damaged but repairable file to the x.Found callback, if one is set.
+// Report passes the name of a damaged but repairable file to the x.OnDamage callback, if one is set.
 func (x *Index) Report(name string) {
-	if x.Found != nil {
-		x.Found(name)
+	if x.OnDamage != nil {
+		x.OnDamage(name)
 	}
 }
 

@@ -25,9 +25,9 @@ func fill(t *testing.T, b upstream.Backend, dir string, n int) (names []string) 
 }
 
 // If the server is offline, DeleteAll gives up. It does not send a request for each object.
-func TestDeleteManyAway(t *testing.T) {
+func TestDeleteManyOffline(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, 1)
+	b, w := openFaulty(t, 1)
 	names := slices.Repeat([]string{"object"}, 1000)
 	w.reset(func(int, *http.Request) (*http.Response, error) { return nil, errBroken }, nil)
 	if err := upstream.DeleteAll(t.Context(), b, names); !errors.Is(err, upstream.ErrUnavailable) || w.count() > 100 {
@@ -38,7 +38,7 @@ func TestDeleteManyAway(t *testing.T) {
 // A locked object is only hidden. Any other object is deleted, which frees its space.
 func TestDeleteManyLocked(t *testing.T) {
 	need.Slow(t)
-	b, thief, c := lockedBucket(t, testminio.Start(t), "governance")
+	b, attacker, c := lockedBucket(t, testminio.Start(t), "governance")
 	open := c
 	open.Lock = s3.Lock{}
 	free, err := s3.Open(t.Context(), open)
@@ -53,7 +53,7 @@ func TestDeleteManyLocked(t *testing.T) {
 	if left := backendtest.List(t, b, "", ""); len(left) != 0 {
 		t.Errorf("left are %q", left)
 	}
-	if objects, _ := hidden(t, thief, c); objects != 5 {
+	if objects, _ := countHidden(t, attacker, c); objects != 5 {
 		t.Errorf("%d objects are hidden", objects)
 	}
 }

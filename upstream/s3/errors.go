@@ -25,7 +25,7 @@ var (
 	errCallback = errors.New("callback failed")
 	errNoBucket = errors.New("bucket does not exist")
 	errRange    = errors.New("range is outside of the object")
-	errForeign  = errors.New("the response does not identify an S3 service")
+	errNotS3    = errors.New("the response does not identify an S3 service")
 	errIdle     = errors.New("no progress")
 )
 
@@ -34,27 +34,27 @@ func (s *Backend) do(ctx context.Context, try func() error) error {
 	return s.retry.Do(ctx, upstream.RetryAlways, func() error { return classify(ctx, try()) })
 }
 
-// answerOf returns the service's error response in err, or the zero value.
-func answerOf(err error) minio.ErrorResponse {
-	answer, _ := errors.AsType[minio.ErrorResponse](err)
-	return answer
+// responseOf returns the service's error response in err, or the zero value.
+func responseOf(err error) minio.ErrorResponse {
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	return response
 }
 
-// noEffect reports whether a failed request was definitely not executed, because the connection could not be made or
+// notExecuted reports whether a failed request was definitely not executed, because the connection could not be made or
 // the request was throttled.
-func noEffect(err error) bool {
+func notExecuted(err error) bool {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
 		return true
 	}
 
-	answer := answerOf(err)
-	return answer.StatusCode == http.StatusTooManyRequests || strings.HasPrefix(answer.Code, "SlowDown")
+	response := responseOf(err)
+	return response.StatusCode == http.StatusTooManyRequests || strings.HasPrefix(response.Code, "SlowDown")
 }
 
 // classify wraps err in the matching upstream error and adds a hint.
 func classify(ctx context.Context, err error) error {
-	var answer minio.ErrorResponse
+	var response minio.ErrorResponse
 	var own *bodyError
 	switch {
 	case err == nil, isClassified(err):
@@ -63,10 +63,10 @@ func classify(ctx context.Context, err error) error {
 		return own
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case errors.Is(err, errForeign), isNotFromS3(err):
+	case errors.Is(err, errNotS3), isNotFromS3(err):
 		return notFromS3(err)
-	case errors.As(err, &answer):
-		return classifyAnswer(answer, err)
+	case errors.As(err, &response):
+		return classifyResponse(response, err)
 	case isUntrusted(err):
 		return errhint.With(err, "check the address; if the server uses its own certificate authority, set ca_file")
 	case errors.Is(err, errIdle), isNetwork(err):
@@ -87,7 +87,7 @@ func unreachable(err error) error {
 	text := "the connection to " + host + " was lost"
 	if _, isDNS := errors.AsType[*net.DNSError](err); isDNS {
 		text = "the address of " + host + " cannot be found"
-	} else if noEffect(err) || errors.Is(err, errIdle) {
+	} else if notExecuted(err) || errors.Is(err, errIdle) {
 		text = host + " is not responding"
 	}
 
@@ -106,35 +106,35 @@ func isClassified(err error) bool {
 		errors.Is(err, errNoBucket) || errors.Is(err, errCallback)
 }
 
-// classifyAnswer wraps err in the sentinel error that matches the S3 error response it contains, and adds a hint for
+// classifyResponse wraps err in the sentinel error that matches the S3 error response it contains, and adds a hint for
 // the user if one is known.
-func classifyAnswer(answer minio.ErrorResponse, err error) error {
-	switch kind := answerKind(answer); {
+func classifyResponse(response minio.ErrorResponse, err error) error {
+	switch kind := responseKind(response); {
 	case errors.Is(kind, upstream.ErrArchived):
 		err = errhint.Reword(errors.Join(kind, err), kind.Error())
 	case kind != nil:
 		err = fmt.Errorf("%w: %w", kind, err)
 	default:
-		err = fmt.Errorf("storage returned %s: %w", answer.Code, err)
+		err = fmt.Errorf("storage returned %s: %w", response.Code, err)
 	}
 
-	if isCap(answer) {
-		return errhint.With(err, capHint)
+	if isQuotaError(response) {
+		return errhint.With(err, quotaHint)
 	}
-	if answer.StatusCode == http.StatusRequestEntityTooLarge {
+	if response.StatusCode == http.StatusRequestEntityTooLarge {
 		return errhint.With(errhint.Reword(err, "the server limits the size of uploads"), upstream.SizeLimitHint)
 	}
-	if hint := hints[answer.Code]; hint != "" {
+	if hint := hints[response.Code]; hint != "" {
 		return errhint.With(err, hint)
 	}
 	return err
 }
 
-const capHint = "Raise the limit in your account at the provider."
+const quotaHint = "Raise the limit in your account at the provider."
 
-// isCap reports whether the account has reached a limit on storage or downloads. Backblaze B2 and Garage have no
+// isQuotaError reports whether the account has reached a limit on storage or downloads. Backblaze B2 and Garage have no
 // error code for it.
-func isCap(a minio.ErrorResponse) bool {
+func isQuotaError(a minio.ErrorResponse) bool {
 	if a.Code == minio.AccessDenied {
 		return strings.Contains(a.Message, "cap exceeded") || strings.Contains(a.Message, "quota is reached")
 	}
@@ -147,7 +147,7 @@ var hints = map[string]string{
 	"SignatureDoesNotMatch":        "the secret key does not match this access key: check both of the target's keys",
 	"ExpiredToken":                 "the access key has expired: create a new one",
 	"AllAccessDisabled":            "the service has blocked the bucket: check your account there",
-	"RequestTimeTooSkewed":         "this machine's clock is wrong: correct it",
+	"RequestTimeTooSkewed":         "this computer's clock is wrong: correct it",
 	"PermanentRedirect":            "the bucket is in another region: check the target's region",
 	"AuthorizationHeaderMalformed": "the bucket is in another region: check the target's region",
 	"NoSuchBucket":                 "check the address of the target, or create the bucket",
@@ -162,8 +162,8 @@ type bodyError struct{ err error }
 func (e *bodyError) Error() string { return "reading the body: " + e.err.Error() }
 func (e *bodyError) Unwrap() error { return e.err }
 
-// answerKind maps an S3 error response to a sentinel error, or returns nil if none applies.
-func answerKind(a minio.ErrorResponse) error {
+// responseKind maps an S3 error response to a sentinel error, or returns nil if none applies.
+func responseKind(a minio.ErrorResponse) error {
 	switch a.Code {
 	case minio.NoSuchKey, minio.NoSuchUpload, "NoSuchVersion":
 		return upstream.ErrNotExist
@@ -180,11 +180,11 @@ func answerKind(a minio.ErrorResponse) error {
 		if strings.Contains(a.Message, "storage cap exceeded") || strings.Contains(a.Message, "quota is reached") {
 			return upstream.ErrFull
 		}
-		if isCap(a) {
-			return upstream.ErrWithheld
+		if isQuotaError(a) {
+			return upstream.ErrRetrievalBlocked
 		}
 	case "BandwidthLimitExceeded":
-		return upstream.ErrWithheld
+		return upstream.ErrRetrievalBlocked
 	case "InvalidObjectState":
 		return upstream.ErrArchived
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken", "Unauthorized":
@@ -217,16 +217,16 @@ func answerKind(a minio.ErrorResponse) error {
 
 // IsDenied reports whether err means that the access key lacks permission for the request.
 func IsDenied(err error) bool {
-	answer := answerOf(err)
-	return answer.Code == minio.AccessDenied && !isCap(answer)
+	response := responseOf(err)
+	return response.Code == minio.AccessDenied && !isQuotaError(response)
 }
 
 // isNotFromS3 reports whether err stems from a successful response by something other than an S3 service, such as a
 // captive portal. minio-go reports that as a syntax error or as an internal error without a status.
 func isNotFromS3(err error) bool {
 	_, isSyntaxError := errors.AsType[*xml.SyntaxError](err)
-	answer := answerOf(err)
-	return isSyntaxError || (answer.Code == minio.InternalError && answer.StatusCode == 0)
+	response := responseOf(err)
+	return isSyntaxError || (response.Code == minio.InternalError && response.StatusCode == 0)
 }
 
 // notFromS3 returns the error for an answer that does not come from an S3 service.
@@ -237,10 +237,10 @@ func notFromS3(err error) error {
 			"Otherwise, check the address of the target, and that its server is running.")
 }
 
-// isForeign reports whether a response could be mistaken for a result, although it may come from something other than
+// mayNotBeS3 reports whether a response could be mistaken for a result, although it may come from something other than
 // the S3 service, such as a captive portal or a reverse proxy whose server is restarting. It may replace resp.Body with
 // an equivalent one.
-func isForeign(req *http.Request, resp *http.Response) bool {
+func mayNotBeS3(req *http.Request, resp *http.Response) bool {
 	kind := strings.ToLower(resp.Header.Get("Content-Type"))
 	switch {
 	case resp.Header.Get("X-Amz-Request-Id") != "":
@@ -256,14 +256,14 @@ func isForeign(req *http.Request, resp *http.Response) bool {
 	// minio-go takes any 404 for a missing object, so require an S3 error document.
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
 	resp.Body = body{resp.Body, bytes.NewReader(text).Read}
-	var answer minio.ErrorResponse
-	return err != nil || xml.Unmarshal(text, &answer) != nil || answer.Code == ""
+	var response minio.ErrorResponse
+	return err != nil || xml.Unmarshal(text, &response) != nil || response.Code == ""
 }
 
 // confirmAbsence examines the error of a HEAD request. If its response was not recognizably from the service, a GET
 // request for key, whose response has an error document, decides whether the object or the bucket is missing.
 func (s *Backend) confirmAbsence(ctx context.Context, key, version string, headErr error) error {
-	if !errors.Is(headErr, errForeign) {
+	if !errors.Is(headErr, errNotS3) {
 		return headErr
 	}
 
@@ -273,7 +273,7 @@ func (s *Backend) confirmAbsence(ctx context.Context, key, version string, headE
 	if err == nil {
 		return errors.Join(headErr, r.Close())
 	}
-	if answerOf(err).StatusCode == http.StatusNotFound {
+	if responseOf(err).StatusCode == http.StatusNotFound {
 		return err
 	}
 	return headErr

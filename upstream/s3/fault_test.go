@@ -32,15 +32,15 @@ import (
 	"coffer/upstream/s3"
 )
 
-// wire is a network with faults. before may answer a request itself, and after may change the answer.
-type wire struct {
+// faultyTransport is a network with faults. before may answer a request itself, and after may change the answer.
+type faultyTransport struct {
 	mu     sync.Mutex
 	sent   []string // "PUT" or "GET?uploadId"
 	before func(n int, r *http.Request) (*http.Response, error)
 	after  func(n int, r *http.Response) (*http.Response, error)
 }
 
-func (w *wire) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w *faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	w.mu.Lock()
 	n := len(w.sent)
 	w.sent = append(w.sent, r.Method)
@@ -62,27 +62,27 @@ func (w *wire) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // reset clears the counters and sets new faults.
-func (w *wire) reset(before func(int, *http.Request) (*http.Response, error), after func(int, *http.Response) (*http.Response, error)) {
+func (w *faultyTransport) reset(before func(int, *http.Request) (*http.Response, error), after func(int, *http.Response) (*http.Response, error)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sent, w.before, w.after = nil, before, after
 }
 
-func (w *wire) count() int {
+func (w *faultyTransport) count() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.sent)
 }
 
-func answer(r *http.Request, status int, code string) *http.Response {
+func newResponse(r *http.Request, status int, code string) *http.Response {
 	body := fmt.Sprintf("<Error><Code>%s</Code><Message>as told</Message></Error>", code)
 	return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body)), ContentLength: int64(len(body)), Request: r}
 }
 
 var errBroken = &net.OpError{Op: "read", Net: "tcp", Err: errors.New("connection reset by peer")}
 
-// lose drops the first answers to requests that change something.
-func lose(times int) func(int, *http.Response) (*http.Response, error) {
+// dropResponses drops the first answers to requests that change something.
+func dropResponses(times int) func(int, *http.Response) (*http.Response, error) {
 	return func(_ int, r *http.Response) (*http.Response, error) {
 		if times == 0 || r.Request.Method == http.MethodHead {
 			return r, nil
@@ -107,9 +107,9 @@ func (c *cutBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func openWire(t *testing.T, retries int) (*s3.Backend, *wire) {
+func openFaulty(t *testing.T, retries int) (*s3.Backend, *faultyTransport) {
 	t.Helper()
-	w := &wire{}
+	w := &faultyTransport{}
 	c := s3Config(t, testminio.Start(t))
 	c.Transport, c.Retries, c.Region = w, retries, "us-east-1"
 	b, err := s3.Open(t.Context(), c)
@@ -124,15 +124,15 @@ func openWire(t *testing.T, retries int) (*s3.Backend, *wire) {
 // complete.
 func TestRetry(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, 3)
+	b, w := openFaulty(t, 3)
 	data := backendtest.Bytes(300_000)
 	w.reset(func(n int, r *http.Request) (*http.Response, error) {
 		switch n {
 		case 0:
-			if _, err := io.CopyN(io.Discard, r.Body, 1000); err != nil { // so the next attempt must begin again
+			if _, err := io.CopyN(io.Discard, r.Body, 1000); err != nil { // so the next attempt must start again
 				return nil, err
 			}
-			return answer(r, 503, "SlowDown"), nil
+			return newResponse(r, 503, "SlowDown"), nil
 		case 1:
 			return nil, errBroken
 		}
@@ -142,24 +142,24 @@ func TestRetry(t *testing.T) {
 	if w.count() != 3 {
 		t.Errorf("%d requests, want 3", w.count())
 	}
-	w.reset(nil, lose(1))
+	w.reset(nil, dropResponses(1))
 	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
 	if got, _ := backendtest.Get(t, b, "object", 0, -1); !bytes.Equal(got, data) {
 		t.Errorf("%d other bytes", len(got))
 	}
-	w.reset(nil, lose(1))
+	w.reset(nil, dropResponses(1))
 	if err := b.Delete(t.Context(), "object"); err != nil {
 		t.Error(err)
 	}
 }
 
 // A conditional write is repeated, too. It tells its own object from the object of another writer.
-func TestConditionLost(t *testing.T) {
+func TestConditionalWriteResponseLost(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, 3)
-	w.reset(nil, lose(1))
+	b, w := openFaulty(t, 3)
+	w.reset(nil, dropResponses(1))
 	first := backendtest.Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
-	w.reset(nil, lose(1))
+	w.reset(nil, dropResponses(1))
 	backendtest.Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
 	w.reset(func(n int, r *http.Request) (*http.Response, error) {
 		if n == 0 {
@@ -174,7 +174,7 @@ func TestConditionLost(t *testing.T) {
 
 // MinIO stands behind a front that refuses or ignores what some services do not know. Conditions still hold, and every
 // write keeps the protection that the service offers.
-func TestPlainServices(t *testing.T) {
+func TestServicesWithoutFeatures(t *testing.T) {
 	need.Slow(t)
 	server := testminio.Start(t)
 	for _, tt := range []struct {
@@ -191,13 +191,13 @@ func TestPlainServices(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			last, refused, c := "", 0, s3Config(t, server)
 			var mu sync.Mutex // parts are sent concurrently
-			c.Transport = &wire{before: func(_ int, r *http.Request) (*http.Response, error) {
+			c.Transport = &faultyTransport{before: func(_ int, r *http.Request) (*http.Response, error) {
 				mu.Lock()
 				defer mu.Unlock()
 				last = r.URL.RawQuery + " " + strings.Join(slices.Sorted(maps.Keys(r.Header)), " ")
 				if regexp.MustCompile(tt.refuses).MatchString(last) {
 					refused++
-					return answer(r, tt.status, tt.code), nil
+					return newResponse(r, tt.status, tt.code), nil
 				}
 				if tt.status == 0 && r.Header.Get("If-None-Match") != "" && r.Header.Get("X-Amz-Meta-Late") != "" {
 					t.Error("the write would replace the object")
@@ -231,13 +231,13 @@ func TestPlainServices(t *testing.T) {
 // Requests that cannot be repeated safely are sent once.
 func TestNoRetry(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, 3)
-	w.reset(nil, lose(1))
+	b, w := openFaulty(t, 3)
+	w.reset(nil, dropResponses(1))
 	_, err := b.Put(t.Context(), "stream", backendtest.Stream(strings.NewReader("data")), 4, upstream.PutOptions{})
 	if !errors.Is(err, upstream.ErrUnavailable) || w.count() != 1 {
 		t.Errorf("stream: %v after %d requests", err, w.count())
 	}
-	w.reset(func(n int, r *http.Request) (*http.Response, error) { return answer(r, 403, "AccessDenied"), nil }, nil)
+	w.reset(func(n int, r *http.Request) (*http.Response, error) { return newResponse(r, 403, "AccessDenied"), nil }, nil)
 	if _, err := b.Head(t.Context(), "cond"); err == nil || errors.Is(err, upstream.ErrUnavailable) || w.count() != 1 {
 		t.Errorf("denied: %v after %d requests", err, w.count())
 	}
@@ -249,17 +249,17 @@ func TestNoRetry(t *testing.T) {
 
 // An upload was completed, but the answer is lost. The second attempt finds no upload, and must still
 // succeed.
-func TestCompleteLost(t *testing.T) {
+func TestCompleteResponseLost(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, 3)
+	b, w := openFaulty(t, 3)
 	start := func(name string) (string, []upstream.Part) {
-		id := backendtest.Start(t, b, name)
-		return id, []upstream.Part{backendtest.Part(t, b, name, id, 1, backendtest.Bytes(5<<20)), backendtest.Part(t, b, name, id, 2, []byte("end"))}
+		id := backendtest.StartMultipart(t, b, name)
+		return id, []upstream.Part{backendtest.PutPart(t, b, name, id, 1, backendtest.Bytes(5<<20)), backendtest.PutPart(t, b, name, id, 2, []byte("end"))}
 	}
 	for _, o := range []upstream.PutOptions{{}, {IfAbsent: true}} {
 		name := fmt.Sprint("object", o.IfAbsent)
 		id, parts := start(name)
-		w.reset(nil, lose(1))
+		w.reset(nil, dropResponses(1))
 		info, err := b.CompleteMultipart(t.Context(), name, id, parts, o)
 		if err != nil || info.Size != 5<<20+3 {
 			t.Errorf("%+v, %v", info, err)
@@ -293,7 +293,7 @@ func TestCutBody(t *testing.T) {
 			return r, nil
 		}
 	}
-	b, w := openWire(t, 4)
+	b, w := openFaulty(t, 4)
 	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
 	w.reset(nil, cut(3, 100_000))
 	if got, _ := backendtest.Get(t, b, "object", 10, -1); !bytes.Equal(got, data[10:]) || w.count() != 4 {
@@ -366,7 +366,7 @@ func TestTLS(t *testing.T) {
 // Wrong lists and ranges of a server are noticed.
 func TestLyingServer(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
+	b, w := openFaulty(t, -1)
 	listing := func(keys ...string) func(int, *http.Request) (*http.Response, error) {
 		return func(_ int, r *http.Request) (*http.Response, error) {
 			var x strings.Builder
@@ -418,7 +418,7 @@ func TestLyingServer(t *testing.T) {
 // An answer that does not come from an S3 server, such as a login page, counts as an unavailable backend.
 func TestNoS3Server(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
+	b, w := openFaulty(t, -1)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		page := "<html><p>Welcome & enjoy"
 		return &http.Response{StatusCode: 200, Header: http.Header{"Content-Length": {"24"}}, Body: io.NopCloser(strings.NewReader(page)), ContentLength: 24, Request: r}, nil
@@ -439,10 +439,10 @@ func TestNoS3Server(t *testing.T) {
 }
 
 // An endless answer must not fill the memory.
-func TestEndlessAnswer(t *testing.T) {
+func TestEndlessResponse(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
-	id := backendtest.Start(t, b, "parts")
+	b, w := openFaulty(t, -1)
+	id := backendtest.StartMultipart(t, b, "parts")
 	const plenty = 64 << 20 // so long that the client must not read all of it
 	for name, call := range map[string]func() error{
 		"list":    func() error { return b.List(t.Context(), "", "", func(upstream.Info) error { return nil }) },
@@ -491,8 +491,8 @@ func (f *flip) Read(p []byte) (int, error) {
 // A changed bit must not be stored. Without TLS, only the checksum notices it.
 func TestFlippedOnTheWire(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
-	id := backendtest.Start(t, b, "parts")
+	b, w := openFaulty(t, -1)
+	id := backendtest.StartMultipart(t, b, "parts")
 	data := backendtest.Bytes(200_000)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		r.Body = &flip{r.Body, 100_000}
@@ -511,9 +511,9 @@ func TestFlippedOnTheWire(t *testing.T) {
 }
 
 // Callers can recognise the errors of a server.
-func TestAnswers(t *testing.T) {
+func TestErrorResponses(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
+	b, w := openFaulty(t, -1)
 	for _, tt := range []struct {
 		status int
 		code   string
@@ -523,7 +523,7 @@ func TestAnswers(t *testing.T) {
 		{503, "SlowDown", upstream.ErrUnavailable}, {500, "InternalError", upstream.ErrUnavailable}, {429, "TooMany", upstream.ErrUnavailable},
 		{507, "XMinioStorageFull", upstream.ErrFull}, {409, "OperationAborted", upstream.ErrUnavailable}, {502, "", upstream.ErrUnavailable},
 	} {
-		w.reset(func(_ int, r *http.Request) (*http.Response, error) { return answer(r, tt.status, tt.code), nil }, nil)
+		w.reset(func(_ int, r *http.Request) (*http.Response, error) { return newResponse(r, tt.status, tt.code), nil }, nil)
 		if _, err := b.Put(t.Context(), "object", strings.NewReader("x"), 1, upstream.PutOptions{}); !errors.Is(err, tt.want) {
 			t.Errorf("%d %s: got %v, want %v", tt.status, tt.code, err, tt.want)
 		}

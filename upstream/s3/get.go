@@ -23,7 +23,7 @@ func (s *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 func (s *Backend) getVersion(
 	ctx context.Context, name, version string, off, n int64,
 ) (_ io.ReadCloser, _ upstream.Info, err error) {
-	defer upstream.Describe(&err, "getting %q", name)
+	defer upstream.WrapError(&err, "getting %q", name)
 
 	return s.retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
 		if n == 0 {
@@ -49,7 +49,7 @@ func (s *Backend) getEmpty(
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	if _, length := upstream.CutRange(off, n, info.Size); length > 0 {
+	if _, length := upstream.ClipRange(off, n, info.Size); length > 0 {
 		return nil, upstream.Info{}, fmt.Errorf("storage rejected the range: %w", upstream.ErrDamaged)
 	}
 	return http.NoBody, info, nil
@@ -112,7 +112,7 @@ func checkRange(contentRange string, length, off, n int64) (size int64, err erro
 		}
 	}
 
-	wantStart, _ := upstream.CutRange(off, n, size)
+	wantStart, _ := upstream.ClipRange(off, n, size)
 	if size < 0 || start != wantStart {
 		return 0, fmt.Errorf("storage sent from byte %d of %d, not from %d: %w", start, size, off, upstream.ErrDamaged)
 	}

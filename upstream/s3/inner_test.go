@@ -33,12 +33,12 @@ func TestCopyInParts(t *testing.T) {
 }
 
 // The computed ETag of an upload is the one that S3 servers use.
-func TestJoinedETag(t *testing.T) {
+func TestMultipartETag(t *testing.T) {
 	parts := []upstream.Part{{Number: 1, ETag: "d41d8cd98f00b204e9800998ecf8427e"}, {Number: 2, ETag: "d41d8cd98f00b204e9800998ecf8427e"}}
-	if got, want := joinedETag(parts), "5873dd45edd01f09c1ef2e7819369e8e-2"; got != want {
+	if got, want := multipartETag(parts), "5873dd45edd01f09c1ef2e7819369e8e-2"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := joinedETag([]upstream.Part{{Number: 1, ETag: "not an md5"}}); got != "" {
+	if got := multipartETag([]upstream.Part{{Number: 1, ETag: "not an md5"}}); got != "" {
 		t.Errorf("got %q for an ETag that is no MD5, want \"\"", got)
 	}
 }

@@ -58,7 +58,7 @@ func (s *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
 		return err
 	})
 	switch {
-	case answerOf(err).Code == "NoSuchLifecycleConfiguration":
+	case responseOf(err).Code == "NoSuchLifecycleConfiguration":
 		return new(Lifecycle), nil
 	case IsRefusal(err):
 		return nil, nil

@@ -17,8 +17,8 @@ import (
 // encryption. Its start-after follows the same order, so it would skip the wrong keys. A Backend therefore sorts each
 // listing itself until the service has shown that it does so.
 const (
-	// sortedProof is how many keys must arrive in ascending order to rule out coincidence.
-	sortedProof = 100
+	// minSortedKeys is how many keys must arrive in ascending order to rule out coincidence.
+	minSortedKeys = 100
 
 	// pageKeys is the usual number of keys in one response.
 	pageKeys = 1000
@@ -29,7 +29,7 @@ const (
 
 // List implements [upstream.Backend].
 func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	if s.sorts.Load() {
+	if s.listsSorted.Load() {
 		return s.stream(ctx, prefix, after, fn)
 	}
 
@@ -83,15 +83,15 @@ func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, 
 
 	// Storj treats a prefix that does not end in a slash differently: older projects sort it, and newer ones refuse it.
 	folder := prefix[:strings.LastIndexByte(prefix, '/')+1]
-	if answerOf(err).StatusCode == http.StatusNotImplemented && prefix != folder {
+	if responseOf(err).StatusCode == http.StatusNotImplemented && prefix != folder {
 		all, err = s.collect(ctx, folder)
 		return slices.DeleteFunc(all, func(i upstream.Info) bool { return !strings.HasPrefix(i.Name, prefix) }), err
 	}
 	if err != nil && !errors.Is(err, errSorted) {
 		return nil, err
 	}
-	if len(all) >= sortedProof && prefix == folder && slices.IsSortedFunc(all, byName) {
-		s.sorts.Store(true)
+	if len(all) >= minSortedKeys && prefix == folder && slices.IsSortedFunc(all, byName) {
+		s.listsSorted.Store(true)
 	}
 
 	slices.SortFunc(all, byName)

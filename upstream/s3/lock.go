@@ -48,8 +48,8 @@ type retention struct {
 	until time.Time
 }
 
-// end returns when r stops providing the protection that l asks for, or the zero time if it never did.
-func (l Lock) end(r retention) time.Time {
+// expiry returns when r stops providing the protection that l asks for, or the zero time if it never did.
+func (l Lock) expiry(r retention) time.Time {
 	if r.mode != minio.Compliance && r.mode != l.mode() {
 		return time.Time{}
 	}
@@ -58,7 +58,7 @@ func (l Lock) end(r retention) time.Time {
 
 // isDue reports whether r must be renewed.
 func (l Lock) isDue(r retention) bool {
-	return time.Until(l.end(r)) < time.Duration(l.Days)*12*time.Hour
+	return time.Until(l.expiry(r)) < time.Duration(l.Days)*12*time.Hour
 }
 
 // renewers is how many versions are renewed at the same time.
@@ -156,7 +156,7 @@ func (s *Backend) LockedUntil(ctx context.Context, name string) (time.Time, erro
 	if err != nil {
 		return time.Time{}, fmt.Errorf("reading the lock of %q: %w", name, err)
 	}
-	return s.lock.end(r), nil
+	return s.lock.expiry(r), nil
 }
 
 // retention reads the lock of a version, or of the current one if version is "".
@@ -168,7 +168,7 @@ func (s *Backend) retention(ctx context.Context, key, version string) (r retenti
 		}
 		return err
 	})
-	if code := answerOf(err).Code; code == "NoSuchObjectLockConfiguration" || code == "ObjectLockConfigurationNotFoundError" {
+	if code := responseOf(err).Code; code == "NoSuchObjectLockConfiguration" || code == "ObjectLockConfigurationNotFoundError" {
 		return retention{}, nil
 	}
 	return r, err
@@ -202,7 +202,7 @@ func (s *Backend) checkLock(ctx context.Context) error {
 		_, _, _, _, err := s.core.GetObjectLockConfig(ctx, s.bucket)
 		return err
 	})
-	if answerOf(err).StatusCode == http.StatusNotFound {
+	if responseOf(err).StatusCode == http.StatusNotFound {
 		return fmt.Errorf("the bucket was created without object lock: %w", err)
 	}
 	return err

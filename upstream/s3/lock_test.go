@@ -35,11 +35,11 @@ func TestObjectLock(t *testing.T) {
 		t.Run("renewal", func(t *testing.T) { testRenew(t, server) })
 		t.Run("versions", func(t *testing.T) { testRenewLocksEachVersion(t, server) })
 		t.Run("plain bucket", func(t *testing.T) { testLockNeedsBucket(t, server) })
-		t.Run("full pack", func(t *testing.T) { testPastReadsFullPack(t, server) })
+		t.Run("full pack", func(t *testing.T) { testAsOfReadsFullPack(t, server) })
 	})
 }
 
-// lockedBucket returns a real bucket that locks names below "repo/", and a client for a thief of the
+// lockedBucket returns a real bucket that locks names below "repo/", and a client for an attacker with the
 // access key.
 func lockedBucket(t *testing.T, server *testminio.Server, mode string) (*s3.Backend, *minio.Client, s3.Config) {
 	t.Helper()
@@ -50,19 +50,19 @@ func lockedBucket(t *testing.T, server *testminio.Server, mode string) (*s3.Back
 	if err != nil {
 		t.Fatal(err)
 	}
-	thief, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(server.Access, server.Secret, "")})
+	attacker, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(server.Access, server.Secret, "")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return b, thief, c
+	return b, attacker, c
 }
 
-// testLock checks that a thief of the access key can hide objects, but not destroy them. Each kind of
+// testLock checks that an attacker with the access key can hide objects, but not destroy them. Each kind of
 // write must set the lock.
 func testLock(t *testing.T, server *testminio.Server) {
 	for _, mode := range []string{"governance", "compliance"} {
 		t.Run(mode, func(t *testing.T) {
-			b, thief, c := lockedBucket(t, server, mode)
+			b, attacker, c := lockedBucket(t, server, mode)
 			data := backendtest.Bytes(100_000)
 			backendtest.Put(t, b, "repo/bytes", data, upstream.PutOptions{})
 			if _, err := b.Put(t.Context(), "repo/stream", backendtest.Stream(bytes.NewReader(data)), -1, upstream.PutOptions{}); err != nil {
@@ -80,7 +80,7 @@ func testLock(t *testing.T, server *testminio.Server) {
 			}
 			backendtest.Put(t, b, "s3/object", data, upstream.PutOptions{})
 			for _, name := range []string{"repo/bytes", "repo/stream", "repo/sized", "repo/copy", "repo/parts"} {
-				info, err := thief.StatObject(t.Context(), c.Bucket, c.Prefix+name, minio.StatObjectOptions{})
+				info, err := attacker.StatObject(t.Context(), c.Bucket, c.Prefix+name, minio.StatObjectOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -90,7 +90,7 @@ func testLock(t *testing.T, server *testminio.Server) {
 				if info.StorageClass != "REDUCED_REDUNDANCY" && info.Metadata.Get("X-Amz-Storage-Class") != "REDUCED_REDUNDANCY" {
 					t.Errorf("%s: storage class %q", name, info.StorageClass)
 				}
-				err = thief.RemoveObject(t.Context(), c.Bucket, c.Prefix+name, minio.RemoveObjectOptions{VersionID: info.VersionID})
+				err = attacker.RemoveObject(t.Context(), c.Bucket, c.Prefix+name, minio.RemoveObjectOptions{VersionID: info.VersionID})
 				if err == nil {
 					t.Errorf("%s: a locked version was removed", name)
 				}
@@ -100,7 +100,7 @@ func testLock(t *testing.T, server *testminio.Server) {
 				if _, err := b.Head(t.Context(), name); !errors.Is(err, upstream.ErrNotExist) {
 					t.Errorf("%s: removed, and %v", name, err)
 				}
-				old, err := thief.GetObject(t.Context(), c.Bucket, c.Prefix+name, minio.GetObjectOptions{VersionID: info.VersionID})
+				old, err := attacker.GetObject(t.Context(), c.Bucket, c.Prefix+name, minio.GetObjectOptions{VersionID: info.VersionID})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -112,7 +112,7 @@ func testLock(t *testing.T, server *testminio.Server) {
 			if err := b.Delete(t.Context(), "s3/object"); err != nil {
 				t.Fatal(err)
 			}
-			if objects, bytes := hidden(t, thief, c); objects != 5 || bytes < int64(len(long)) {
+			if objects, bytes := countHidden(t, attacker, c); objects != 5 || bytes < int64(len(long)) {
 				t.Errorf("hidden: %d objects, %d bytes", objects, bytes)
 			}
 		})
@@ -212,8 +212,8 @@ func testLockNeedsBucket(t *testing.T, server *testminio.Server) {
 	}
 }
 
-// hidden counts the deleted and replaced objects below repo/ that still exist.
-func hidden(t *testing.T, client *minio.Client, c s3.Config) (objects int, bytes int64) {
+// countHidden counts the deleted and replaced objects below repo/ that still exist.
+func countHidden(t *testing.T, client *minio.Client, c s3.Config) (objects int, bytes int64) {
 	t.Helper()
 	for o := range client.ListObjectsIter(t.Context(), c.Bucket, minio.ListObjectsOptions{Prefix: c.Prefix + "repo/", Recursive: true, WithVersions: true}) {
 		if o.Err != nil {
@@ -228,7 +228,7 @@ func hidden(t *testing.T, client *minio.Client, c s3.Config) (objects int, bytes
 }
 
 // A full pack exceeds the size limit for listings, which must not apply to the old version of an object.
-func testPastReadsFullPack(t *testing.T, server *testminio.Server) {
+func testAsOfReadsFullPack(t *testing.T, server *testminio.Server) {
 	b, _, _ := lockedBucket(t, server, "governance")
 	pack := backendtest.Bytes(24 << 20)
 	backendtest.Put(t, b, "repo/pack", pack, upstream.PutOptions{})

@@ -20,7 +20,7 @@ import (
 )
 
 func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (id string, err error) {
-	defer upstream.Describe(&err, "starting upload of %q", name)
+	defer upstream.WrapError(&err, "starting upload of %q", name)
 
 	key, err := s.key(name)
 	if err := errors.Join(err, upstream.CheckMeta(o.Meta), s.checkClass()); err != nil {
@@ -44,7 +44,7 @@ func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 func (s *Backend) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (_ string, err error) {
-	defer upstream.Describe(&err, "putting part %d of %q", number, name)
+	defer upstream.WrapError(&err, "putting part %d of %q", number, name)
 
 	key, err := s.key(name)
 	if err != nil {
@@ -82,7 +82,7 @@ func (s *Backend) CompleteMultipart(
 		}
 	}
 
-	upstream.Describe(&err, "completing upload of %q", name)
+	upstream.WrapError(&err, "completing upload of %q", name)
 	return info, err
 }
 
@@ -100,9 +100,9 @@ func (s *Backend) complete(
 		list[i] = minio.CompletePart{PartNumber: part.Number, ETag: part.ETag}
 	}
 
-	answerWasLost := false
+	responseLost := false
 	again := func(err error) bool {
-		answerWasLost = answerWasLost || !noEffect(err)
+		responseLost = responseLost || !notExecuted(err)
 		return true
 	}
 	var done minio.UploadInfo
@@ -119,8 +119,8 @@ func (s *Backend) complete(
 
 	// An attempt whose response was lost may have succeeded, in which case the upload is gone or the condition no
 	// longer holds.
-	if answerWasLost && (errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrExists)) {
-		if info, ok := s.findJoined(ctx, name, parts); ok {
+	if responseLost && (errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrExists)) {
+		if info, ok := s.findCompleted(ctx, name, parts); ok {
 			return info, nil
 		}
 	}
@@ -139,10 +139,10 @@ func (s *Backend) complete(
 	return info, nil
 }
 
-// findJoined checks whether a multipart upload has already been completed. It returns the named object's Info and
+// findCompleted checks whether a multipart upload has already been completed. It returns the named object's Info and
 // reports whether the object has the ETag that the given parts would produce.
-func (s *Backend) findJoined(ctx context.Context, name string, parts []upstream.Part) (_ upstream.Info, ok bool) {
-	want := joinedETag(parts)
+func (s *Backend) findCompleted(ctx context.Context, name string, parts []upstream.Part) (_ upstream.Info, ok bool) {
+	want := multipartETag(parts)
 	if want == "" {
 		return upstream.Info{}, false
 	}
@@ -150,9 +150,9 @@ func (s *Backend) findJoined(ctx context.Context, name string, parts []upstream.
 	return info, err == nil && info.ETag == want
 }
 
-// joinedETag computes the ETag that S3 assigns to an object assembled from the given parts. It returns "" if any
+// multipartETag computes the ETag that S3 assigns to an object assembled from the given parts. It returns "" if any
 // part's ETag is not an MD5 hash.
-func joinedETag(parts []upstream.Part) string {
+func multipartETag(parts []upstream.Part) string {
 	sum := md5.New()
 	for _, p := range parts {
 		b, err := hex.DecodeString(p.ETag)
@@ -165,7 +165,7 @@ func joinedETag(parts []upstream.Part) string {
 }
 
 func (s *Backend) AbortMultipart(ctx context.Context, name, id string) (err error) {
-	defer upstream.Describe(&err, "aborting upload of %q", name)
+	defer upstream.WrapError(&err, "aborting upload of %q", name)
 
 	key, err := s.key(name)
 	if err != nil {
@@ -327,7 +327,7 @@ func (s *Backend) sendStream(
 }
 
 // NeedsEqualParts reports whether the service at endpoint requires all parts but the last to be the same size, as
-// Cloudflare R2 does. The service itself complains only on completion, when it is too late to change the parts.
+// Cloudflare R2 does. The service itself fails only on completion, when it is too late to change the parts.
 func NeedsEqualParts(endpoint string) bool {
 	return strings.HasSuffix(strings.TrimSuffix(strings.ToLower(endpoint), ":443"), ".r2.cloudflarestorage.com")
 }

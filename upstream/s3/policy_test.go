@@ -58,7 +58,7 @@ func denied(err error) bool {
 }
 
 // TestAppendOnlyPolicy uses an access key with the policy of the guide. A machine must be able to
-// back up. A thief of the key must not be able to destroy backups.
+// back up. An attacker with the key must not be able to destroy backups.
 func TestAppendOnlyPolicy(t *testing.T) {
 	need.Slow(t)
 	_, owner, c := lockedBucket(t, testminio.Start(t), "governance")
@@ -92,7 +92,7 @@ func TestAppendOnlyPolicy(t *testing.T) {
 	if err := b.Delete(t.Context(), "repo/pack"); !denied(err) {
 		t.Errorf("an object was hidden: %v", err)
 	}
-	thief, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(v.AccessKeyID, v.SecretAccessKey, v.SessionToken)})
+	attacker, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(v.AccessKeyID, v.SecretAccessKey, v.SessionToken)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestAppendOnlyPolicy(t *testing.T) {
 			t.Fatal(o.Err)
 		}
 		versions++
-		err := thief.RemoveObject(t.Context(), c.Bucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: true})
+		err := attacker.RemoveObject(t.Context(), c.Bucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: true})
 		if !denied(err) {
 			t.Errorf("%s: a version was removed: %v", o.Key, err)
 		}
@@ -110,10 +110,10 @@ func TestAppendOnlyPolicy(t *testing.T) {
 	if versions != 3 {
 		t.Errorf("%d versions", versions)
 	}
-	if err := thief.SuspendVersioning(t.Context(), c.Bucket); err == nil {
+	if err := attacker.SuspendVersioning(t.Context(), c.Bucket); err == nil {
 		t.Error("versioning was suspended")
 	}
-	if err := thief.SetBucketLifecycle(t.Context(), c.Bucket, nil); err == nil {
+	if err := attacker.SetBucketLifecycle(t.Context(), c.Bucket, nil); err == nil {
 		t.Error("the lifecycle rules were changed")
 	}
 }

@@ -42,9 +42,9 @@ func (s *Backend) KeepsVersions(ctx context.Context) (bool, error) {
 
 // IsRefusal reports whether err means that the service understood the request and rejected it permanently.
 func IsRefusal(err error) bool {
-	status := answerOf(err).StatusCode
-	refused := (status >= 400 && status < 500) || status == http.StatusNotImplemented
-	return refused && !errors.Is(err, upstream.ErrUnavailable) && !errors.Is(err, upstream.ErrDenied)
+	status := responseOf(err).StatusCode
+	rejected := (status >= 400 && status < 500) || status == http.StatusNotImplemented
+	return rejected && !errors.Is(err, upstream.ErrUnavailable) && !errors.Is(err, upstream.ErrDenied)
 }
 
 const (
@@ -61,7 +61,7 @@ const (
 //
 // A false result proves nothing, because the service may offer other ways to destroy a version.
 func (s *Backend) CanDestroy(ctx context.Context) (_ bool, err error) {
-	defer upstream.Describe(&err, "testing whether the access key can destroy backups")
+	defer upstream.WrapError(&err, "testing whether the access key can destroy backups")
 
 	key := s.prefix + s.lock.Prefix + accessTest
 	options := minio.PutObjectOptions{SendContentMd5: true}

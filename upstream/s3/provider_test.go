@@ -34,7 +34,7 @@ import (
 // openWith opens a bucket whose requests pass through before, which may answer them.
 func openWith(t *testing.T, c s3.Config, before func(*http.Request) (*http.Response, error)) *s3.Backend {
 	t.Helper()
-	w := &wire{}
+	w := &faultyTransport{}
 	c.Transport, c.Retries, c.Region = w, -1, "us-east-1"
 	b, err := s3.Open(t.Context(), c)
 	if err != nil {
@@ -61,7 +61,7 @@ func putText(t *testing.T, b upstream.Backend, name string, o upstream.PutOption
 
 func TestProviderErrors(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
+	b, w := openFaulty(t, -1)
 	for _, tt := range []struct {
 		provider      string
 		status        int
@@ -71,7 +71,7 @@ func TestProviderErrors(t *testing.T) {
 	}{
 		{"AWS", 403, "InvalidObjectState", "The operation is not valid for the object's storage class", upstream.ErrArchived, "Nothing is lost"},
 		{"B2", 403, "AccessDenied", "Cannot upload files, storage cap exceeded.", upstream.ErrFull, "Raise the limit"},
-		{"B2", 403, "AccessDenied", "Cannot download file, download bandwidth or transaction (Class B) cap exceeded.", upstream.ErrWithheld, "Raise the limit"},
+		{"B2", 403, "AccessDenied", "Cannot download file, download bandwidth or transaction (Class B) cap exceeded.", upstream.ErrRetrievalBlocked, "Raise the limit"},
 		{"Garage", 403, "AccessDenied", "Forbidden: Bucket size quota is reached, maximum total size of objects for this bucket: 1.", upstream.ErrFull, "Raise the limit"},
 		{"R2", 401, "Unauthorized", "", upstream.ErrDenied, ""},
 		{"R2", 429, "TooManyRequests", "", upstream.ErrUnavailable, ""},
@@ -81,7 +81,7 @@ func TestProviderErrors(t *testing.T) {
 		{"Hetzner", 403, "QuotaExceeded", "", upstream.ErrFull, ""},
 		{"Storj", 403, "StorageLimitExceeded", "", upstream.ErrFull, "Raise the limit"},
 		{"Storj", 403, "SegmentsLimitExceeded", "", upstream.ErrFull, "Raise the limit"},
-		{"Storj", 403, "BandwidthLimitExceeded", "", upstream.ErrWithheld, "Raise the limit"},
+		{"Storj", 403, "BandwidthLimitExceeded", "", upstream.ErrRetrievalBlocked, "Raise the limit"},
 	} {
 		w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 			return page(r, tt.status, "<Error><Code>"+tt.code+"</Code><Message>"+tt.message+"</Message></Error>"), nil
@@ -90,7 +90,7 @@ func TestProviderErrors(t *testing.T) {
 		for _, err := range []error{getErr, putText(t, b, "object", upstream.PutOptions{})} {
 			kinds := []error{
 				upstream.ErrArchived, upstream.ErrFull, upstream.ErrDenied, upstream.ErrUnavailable, upstream.ErrDamaged,
-				upstream.ErrNotExist, upstream.ErrWithheld,
+				upstream.ErrNotExist, upstream.ErrRetrievalBlocked,
 			}
 			wrongKind := slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) != errors.Is(tt.want, kind) })
 			if err == nil || wrongKind || s3.IsDenied(err) || !strings.Contains(fmt.Sprint(errhint.Of(err)), tt.hint) {
@@ -109,7 +109,7 @@ func storjListing(r *http.Request, c s3.Config) (*http.Response, error) {
 		return nil, nil
 	}
 	if prefix != "" && !strings.HasSuffix(prefix, "/") {
-		return answer(r, 501, "NotImplemented"), nil
+		return newResponse(r, 501, "NotImplemented"), nil
 	}
 
 	creds := credentials.NewStaticV4(c.AccessKey, c.SecretKey.Reveal(), "")
@@ -178,7 +178,7 @@ func TestIfMatchNeverHolds(t *testing.T) {
 	need.Slow(t)
 	b := openWith(t, s3Config(t, testminio.Start(t)), func(r *http.Request) (*http.Response, error) {
 		if r.Header.Get("If-Match") != "" {
-			return answer(r, 412, "PreconditionFailed"), nil
+			return newResponse(r, 412, "PreconditionFailed"), nil
 		}
 		return nil, nil
 	})
@@ -207,17 +207,17 @@ func TestEqualParts(t *testing.T) {
 		}
 		completes := r.Method == http.MethodPost && r.URL.Query().Has("uploadId")
 		if completes && len(slices.Compact(sizes[:len(sizes)-1])) > 1 {
-			return answer(r, 400, "InvalidPart"), nil
+			return newResponse(r, 400, "InvalidPart"), nil
 		}
 		return nil, nil
 	})
 
 	bodies := [][]byte{backendtest.Bytes(6 << 20), backendtest.Bytes(5 << 20), []byte("footer")}
 	upload := func(b upstream.ObjectBackend) error {
-		id := backendtest.Start(t, b, "object")
+		id := backendtest.StartMultipart(t, b, "object")
 		var parts []upstream.Part
 		for i, body := range bodies {
-			parts = append(parts, backendtest.Part(t, b, "object", id, i+1, body))
+			parts = append(parts, backendtest.PutPart(t, b, "object", id, i+1, body))
 		}
 		_, err := b.CompleteMultipart(t.Context(), "object", id, parts, upstream.PutOptions{})
 		return err
@@ -239,7 +239,7 @@ func TestEqualParts(t *testing.T) {
 // A login page is a problem of the network, however much it looks like an object, an empty listing or a missing object.
 func TestCaptivePortal(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
+	b, w := openFaulty(t, -1)
 	for _, status := range []int{200, 302, 404} {
 		w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 			return page(r, status, "<html><body><p>Please log in.</p></body></html>", "Content-Type", "text/html",
@@ -263,7 +263,7 @@ func TestCaptivePortal(t *testing.T) {
 // A reverse proxy answers 404 while the server behind it restarts.
 func TestProxyWithoutRoute(t *testing.T) {
 	need.Slow(t)
-	b, w := openWire(t, -1)
+	b, w := openFaulty(t, -1)
 	for text, kind := range map[string]string{
 		"404 page not found\n": "text/plain; charset=utf-8", "": "", `{"message":"no route"}`: "application/json",
 	} {
@@ -290,7 +290,7 @@ func TestAbsenceWithoutHeaders(t *testing.T) {
 	need.Slow(t)
 	c := s3Config(t, testminio.Start(t))
 	c.Retries, c.Region = -1, "us-east-1"
-	c.Transport = &wire{after: func(_ int, r *http.Response) (*http.Response, error) {
+	c.Transport = &faultyTransport{after: func(_ int, r *http.Response) (*http.Response, error) {
 		r.Header.Del("X-Amz-Request-Id")
 		r.Header.Del("Content-Type")
 		return r, nil

@@ -28,7 +28,7 @@ func (s *Backend) Put(
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
 		err = fmt.Errorf("%w: %w", upstream.ErrExists, err)
 	}
-	upstream.Describe(&err, "putting %q", name)
+	upstream.WrapError(&err, "putting %q", name)
 	return info, err
 }
 
@@ -281,7 +281,7 @@ func (b *sentBody) stop(wait bool) error {
 // Copy implements [upstream.ObjectBackend]. S3 has no conditions on a copy's destination, so they are checked
 // beforehand, which is not atomic.
 func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
-	defer upstream.Describe(&err, "copying %q to %q", src, dst)
+	defer upstream.WrapError(&err, "copying %q to %q", src, dst)
 
 	_, srcErr := s.key(src)
 	_, dstErr := s.key(dst)

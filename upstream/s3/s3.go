@@ -1,6 +1,6 @@
 // Package s3 implements a backend for S3-compatible services on top of minio-go. It adapts at run time to services
 // that lack checksums, conditional writes or sorted listings, and supports object lock ([Lock]) and point-in-time
-// reads of versioned buckets ([Past]).
+// reads of versioned buckets ([AsOfView]).
 package s3
 
 import (
@@ -24,22 +24,22 @@ import (
 // be read twice gets a CRC32C, or an MD5 if the service rejects that. Streams rely on TLS or, over plain HTTP, get a
 // trailing CRC32C if the service verifies it and SHA-256 signed chunks otherwise.
 type Backend struct {
-	core      minio.Core
-	class     string // storage class
-	lock      Lock
-	bucket    string
-	prefix    string
-	region    string
-	retry     upstream.RetryPolicy
-	maxCopy   int64
-	refused   atomic.Uint32 // features; see negotiate
-	echoesCRC atomic.Bool   // the service has returned the checksum of an upload
-	sorts     atomic.Bool   // the service has shown that it lists in byte order
+	core        minio.Core
+	class       string // storage class
+	lock        Lock
+	bucket      string
+	prefix      string
+	region      string
+	retry       upstream.RetryPolicy
+	maxCopy     int64
+	refused     atomic.Uint32 // features; see negotiate
+	echoesCRC   atomic.Bool   // the service has returned the checksum of an upload
+	listsSorted atomic.Bool   // the service has shown that it lists in byte order
 }
 
 // New returns the backend for c. It loads the credentials but sends no request.
 func New(c Config) (_ *Backend, err error) {
-	defer upstream.Describe(&err, "s3 bucket %q at %s", c.Bucket, c.Endpoint)
+	defer upstream.WrapError(&err, "s3 bucket %q at %s", c.Bucket, c.Endpoint)
 
 	u, err := url.Parse(c.Endpoint)
 	if err != nil {
@@ -90,7 +90,7 @@ func (s *Backend) Close() error { return nil }
 // check verifies that the bucket exists and, if a lock mode is configured, that it has object lock enabled. If create
 // is set, a missing bucket is created.
 func (s *Backend) check(ctx context.Context, create bool) (err error) {
-	defer upstream.Describe(&err, "s3 bucket %q at %s", s.bucket, s.core.EndpointURL())
+	defer upstream.WrapError(&err, "s3 bucket %q at %s", s.bucket, s.core.EndpointURL())
 
 	err = s.do(ctx, func() error {
 		exists, err := s.core.BucketExists(ctx, s.bucket)
@@ -100,7 +100,7 @@ func (s *Backend) check(ctx context.Context, create bool) (err error) {
 
 		// Any key will do, but a missing object says nothing about the bucket.
 		confirmed := s.confirmAbsence(ctx, s.prefix+"coffer.json", "", err)
-		if answerOf(confirmed).Code == minio.NoSuchBucket {
+		if responseOf(confirmed).Code == minio.NoSuchBucket {
 			return errNoBucket
 		}
 		return err
@@ -122,7 +122,7 @@ func (s *Backend) check(ctx context.Context, create bool) (err error) {
 func (s *Backend) createBucket(ctx context.Context) error {
 	options := minio.MakeBucketOptions{Region: s.region, ObjectLocking: s.lock.Mode != ""}
 	err := s.do(ctx, func() error { return s.core.MakeBucket(ctx, s.bucket, options) })
-	if answerOf(err).Code == minio.BucketAlreadyOwnedByYou {
+	if responseOf(err).Code == minio.BucketAlreadyOwnedByYou {
 		return nil
 	}
 	return err
@@ -147,7 +147,7 @@ func (s *Backend) key(name string) (string, error) {
 	return key, nil
 }
 
-func (s *Backend) ListsLate() bool { return false }
+func (s *Backend) EventuallyConsistent() bool { return false }
 
 func (s *Backend) Parity() upstream.Parity { return nil }
 
@@ -164,7 +164,7 @@ func (s *Backend) Head(ctx context.Context, name string) (info upstream.Info, er
 // stat returns the metadata of the given version of an object. An empty version means the current one. Unlike
 // [Backend.Head], it does not retry.
 func (s *Backend) stat(ctx context.Context, name, version string) (_ upstream.Info, err error) {
-	defer upstream.Describe(&err, "describing %q", name)
+	defer upstream.WrapError(&err, "describing %q", name)
 
 	key, err := s.key(name)
 	if err != nil {

@@ -37,7 +37,7 @@ func (s *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo
 	}
 
 	refusals := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusLengthRequired, http.StatusNotImplemented}
-	refused := slices.Contains(refusals, answerOf(err).StatusCode) || isNetwork(err)
+	refused := slices.Contains(refusals, responseOf(err).StatusCode) || isNetwork(err)
 	ignored := err == nil && done.ChecksumCRC32C == ""
 	if !refused && !ignored {
 		return err

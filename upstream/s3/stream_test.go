@@ -30,7 +30,7 @@ func TestUnsignedChunks(t *testing.T) {
 	need.Slow(t)
 	server := testminio.Start(t)
 	for name, fault := range map[string]func(*http.Request) *http.Response{
-		"refused": func(r *http.Request) *http.Response { return answer(r, 400, "XAmzContentSHA256Mismatch") },
+		"refused": func(r *http.Request) *http.Response { return newResponse(r, 400, "XAmzContentSHA256Mismatch") },
 		"ignored": func(r *http.Request) *http.Response {
 			return &http.Response{StatusCode: 200, Header: http.Header{"Etag": {`"1"`}}, Body: http.NoBody, Request: r}
 		},
@@ -42,7 +42,7 @@ func TestUnsignedChunks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var unsigned []bool
 			c := s3Config(t, server)
-			c.Transport = &wire{before: func(_ int, r *http.Request) (*http.Response, error) {
+			c.Transport = &faultyTransport{before: func(_ int, r *http.Request) (*http.Response, error) {
 				payload := r.Header.Get("X-Amz-Content-Sha256")
 				if strings.HasPrefix(payload, "STREAMING") {
 					unsigned = append(unsigned, strings.Contains(payload, "UNSIGNED"))

@@ -114,7 +114,7 @@ func TestIdle(t *testing.T) {
 }
 
 // A server that sends single bytes causes a timeout.
-func TestDrippingAnswer(t *testing.T) {
+func TestTricklingResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := openOnPipes(t, nil, func(w http.ResponseWriter, _ *http.Request) {
 			for range 100 {

@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	// maxAnswer limits the size of responses other than object content, because they are read into memory. A page of
+	// maxResponse limits the size of responses other than object content, because they are read into memory. A page of
 	// 1,000 names fits even if every byte is escaped.
-	maxAnswer = 16 << 20
+	maxResponse = 16 << 20
 
-	// minMoved is the number of bytes that must arrive per timeout period, so that a service cannot stall the client
+	// minProgress is the number of bytes that must arrive per timeout period, so that a service cannot stall the client
 	// for days by trickling data.
-	minMoved = 4 << 10
+	minProgress = 4 << 10
 )
 
 // transport applies bandwidth limits and cancels stalled requests. Only time spent waiting for the network counts
@@ -40,7 +40,7 @@ type transport struct {
 }
 
 func newTransport(c Config) (*transport, error) {
-	authorities, err := secret.Authorities(c.CAFile)
+	authorities, err := secret.RootCAs(c.CAFile)
 	if err != nil {
 		return nil, err
 	}
@@ -76,9 +76,9 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	idle := func() { cancel(fmt.Errorf("%w for %v", errIdle, timeout)) }
 
 	// The request body may still be read after the response has arrived, which would restart the timer.
-	var answered atomic.Bool
+	var responded atomic.Bool
 	timer := time.AfterFunc(timeout, func() {
-		if !answered.Load() {
+		if !responded.Load() {
 			idle()
 		}
 	})
@@ -88,7 +88,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 
 	resp, err := t.base.RoundTrip(req)
-	answered.Store(true)
+	responded.Store(true)
 	timer.Stop()
 	if err != nil {
 		t.requests(req.Method, "error").Add(1)
@@ -98,21 +98,21 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	t.requests(req.Method, strconv.Itoa(resp.StatusCode/100)+"xx").Add(1)
 
-	a := &answer{
+	a := &newResponse{
 		ReadCloser: resp.Body,
 		ctx:        ctx,
 		cancel:     cancel,
 		idle:       idle,
 		timeout:    timeout,
-		room:       maxAnswer,
+		remaining:  maxResponse,
 		received:   t.bytes("received"),
 	}
 	if readsObject(req) && resp.StatusCode/100 == 2 {
-		a.room = math.MaxInt64
+		a.remaining = math.MaxInt64
 	}
 	resp.Body = body{a, t.limits.Download(ctx, a).Read}
-	if isForeign(req, resp) {
-		return nil, errors.Join(errForeign, resp.Body.Close())
+	if mayNotBeS3(req, resp) {
+		return nil, errors.Join(errNotS3, resp.Body.Close())
 	}
 	return resp, nil
 }
@@ -166,15 +166,15 @@ type body struct {
 
 func (b body) Read(p []byte) (int, error) { return b.read(p) }
 
-// answer is the body of a response. It calls idle if fewer than minMoved bytes arrive within timeout.
-type answer struct {
+// newResponse is the body of a response. It calls idle if fewer than minProgress bytes arrive within timeout.
+type newResponse struct {
 	io.ReadCloser
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	idle     func()
-	timeout  time.Duration
-	room     int64 // bytes left before the size limit
-	received metric.Counter
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	idle      func()
+	timeout   time.Duration
+	remaining int64 // bytes left before the size limit
+	received  metric.Counter
 
 	moved  int           // bytes since the last progress
 	waited time.Duration // since the last progress
@@ -182,24 +182,24 @@ type answer struct {
 
 // Read reads the body of the response. It cancels the request if the body arrives too slowly, and fails if the body is
 // too long. Only the time within Read counts, so a slow caller causes no timeout.
-func (a *answer) Read(p []byte) (int, error) {
-	if a.room < 0 {
-		return 0, fmt.Errorf("storage returned more than %d bytes: %w", maxAnswer, upstream.ErrDamaged)
+func (a *newResponse) Read(p []byte) (int, error) {
+	if a.remaining < 0 {
+		return 0, fmt.Errorf("storage returned more than %d bytes: %w", maxResponse, upstream.ErrDamaged)
 	}
 
-	began := time.Now()
+	start := time.Now()
 	timer := time.AfterFunc(a.timeout-a.waited, a.idle)
 	n, err := a.ReadCloser.Read(p)
 	timer.Stop()
 
 	a.moved += n
-	a.waited += time.Since(began)
-	if a.moved >= minMoved {
+	a.waited += time.Since(start)
+	if a.moved >= minProgress {
 		a.moved = 0
 		a.waited = 0
 	}
 
-	a.room -= int64(n)
+	a.remaining -= int64(n)
 	a.received.Add(float64(n))
 	if err != nil && err != io.EOF {
 		err = cmp.Or(context.Cause(a.ctx), err)
@@ -207,7 +207,7 @@ func (a *answer) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (a *answer) Close() error {
+func (a *newResponse) Close() error {
 	defer a.cancel(nil)
 	return a.ReadCloser.Close()
 }

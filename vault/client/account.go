@@ -11,19 +11,19 @@ import (
 // accountState is everything this machine knows about an account. It is kept indefinitely and sent to any server that
 // is behind, so that a new or restored server learns of all guesses and cannot revive an old password.
 type accountState struct {
-	_        struct{} `cbor:",toarray"`
-	Owner    protocol.PublicKey
-	Parts    [protocol.Kinds]protocol.Part // the newest ones
-	Guesses  []protocol.Guess              // signed by the current card since the last reset; at most ten
-	Password []byte                        // a sealed [stretched]; nil if this machine does not know the password
-	Renewed  int64                         // when this machine last renewed the record by itself, in Unix time
-	Replaced int64                         // when it last replaced the card by itself
-	Unseen   bool                          // the owner has not seen this card yet
-	Blockers []string                      // friends whose servers blocked the last renewal
-	HeldCard uint64                        // number of the newest card known to have reached a majority
+	_              struct{} `cbor:",toarray"`
+	Owner          protocol.PublicKey
+	Parts          [protocol.NumKinds]protocol.AccountPart // the newest ones
+	Guesses        []protocol.Guess                        // signed by the current card since the last reset; at most ten
+	PasswordHash   []byte                                  // a sealed [passwordHash]; nil if the password is unknown here
+	RenewedAt      int64                                   // when this machine last renewed the record by itself, in Unix time
+	CardReplacedAt int64                                   // when it last replaced the card by itself
+	CardUnseen     bool                                    // the owner has not seen this card yet
+	Blockers       []string                                // friends whose servers blocked the last renewal
+	ConfirmedCard  uint64                                  // number of the newest card known to have reached a majority
 
-	states map[protocol.ServerID]protocol.State // of the servers that have answered
-	cause  error                                // the last error
+	states  map[protocol.ServerID]protocol.State // of the servers that have answered
+	lastErr error                                // the last error
 
 	refusals  map[string]error // since this machine last sent parts or guesses, by name of the server's owner
 	ticket    []byte           // nil until it is needed
@@ -46,17 +46,17 @@ func (a *accountState) number(kind protocol.Kind) uint64 { return a.Parts[kind].
 // add merges account updates and password guesses into the local copy of the account. It ignores updates that are
 // outdated or not signed by the owner. It keeps up to ten guesses, which must be signed with the current recovery
 // card's key. Guesses from before the last reset are dropped.
-func (a *accountState) add(parts []protocol.Part, guesses []protocol.Guess) {
+func (a *accountState) add(parts []protocol.AccountPart, guesses []protocol.Guess) {
 	for _, part := range parts {
-		isNewer := part.Kind < protocol.Kinds && part.Number > a.number(part.Kind)
-		if isNewer && a.genuine(&part) {
+		isNewer := part.Kind < protocol.NumKinds && part.Number > a.number(part.Kind)
+		if isNewer && a.isAuthentic(&part) {
 			a.Parts[part.Kind] = part
 		}
 	}
 
 	// A new card or reset clears the guesses.
-	at := a.numbers().At()
-	a.Guesses = slices.DeleteFunc(slices.Clone(a.Guesses), func(g protocol.Guess) bool { return !g.At.SameBudget(at) })
+	scope := a.numbers().Scope()
+	a.Guesses = slices.DeleteFunc(slices.Clone(a.Guesses), func(g protocol.Guess) bool { return !g.Scope.SameBudget(scope) })
 
 	card, err := a.Parts[protocol.KindCard].Card()
 	if err != nil {
@@ -64,20 +64,20 @@ func (a *accountState) add(parts []protocol.Part, guesses []protocol.Guess) {
 		return
 	}
 	for _, g := range guesses {
-		counts := !a.spent() && g.Account == a.Owner.AccountID() && g.At.SameBudget(at)
+		counts := !a.spent() && g.Account == a.Owner.AccountID() && g.Scope.SameBudget(scope)
 		if counts && !containsGuess(a.Guesses, g) && g.Verify(card.Key) {
 			a.Guesses = append(a.Guesses, g)
 		}
 	}
 }
 
-// genuine reports whether an account update is valid and signed by the owner. It also accepts a signed password record
-// whose format is too new to parse. Otherwise this machine would go on using an outdated record.
-func (a *accountState) genuine(p *protocol.Part) bool {
+// isAuthentic reports whether an account update is valid and signed by the owner. It also accepts a signed password
+// record whose format is too new to parse. Otherwise this machine would go on using an outdated record.
+func (a *accountState) isAuthentic(p *protocol.AccountPart) bool {
 	return p.Verify(a.Owner) || (p.SignedBy(a.Owner) && hasNewerFormat(p))
 }
 
-func hasNewerFormat(p *protocol.Part) bool {
+func hasNewerFormat(p *protocol.AccountPart) bool {
 	_, err := p.Record()
 	return p.Kind == protocol.KindRecord && errors.Is(err, protocol.ErrRecordVersion)
 }
@@ -88,11 +88,11 @@ func (a *accountState) needsNewerProgram() bool { return hasNewerFormat(&a.Parts
 
 // containsGuess reports whether all contains g. It ignores signatures, because one guess can have many valid ones.
 func containsGuess(all []protocol.Guess, g protocol.Guess) bool {
-	return slices.ContainsFunc(all, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
+	return slices.ContainsFunc(all, func(o protocol.Guess) bool { return o.Scope == g.Scope && o.Element == g.Element })
 }
 
 // spent reports whether the account has used up its ten password guesses.
-func (a *accountState) spent() bool { return len(a.Guesses) >= protocol.Budget }
+func (a *accountState) spent() bool { return len(a.Guesses) >= protocol.GuessBudget }
 
 // record returns the account's record, which holds the password-protected backup key, or nil if there is no valid
 // record.
@@ -103,10 +103,10 @@ func (a *accountState) record() *protocol.Record {
 	return nil
 }
 
-// lacking returns a request that brings a server's copy of the account up to date, given the state that the server
+// missingFrom returns a request that brings a server's copy of the account up to date, given the state that the server
 // reported. Password guesses are omitted if the server has already reached the limit of ten.
-func (a *accountState) lacking(state protocol.State) *protocol.Puts {
-	puts := &protocol.Puts{Owner: a.Owner}
+func (a *accountState) missingFrom(state protocol.State) *protocol.PutBatch {
+	puts := &protocol.PutBatch{Owner: a.Owner}
 	for kind, part := range a.Parts {
 		if part.Number > state.Numbers[kind] {
 			puts.Parts = append(puts.Parts, part)
@@ -114,7 +114,7 @@ func (a *accountState) lacking(state protocol.State) *protocol.Puts {
 	}
 
 	// A server that has counted ten guesses for this card and reset would refuse further guesses.
-	countsNoMore := len(state.Guesses) >= protocol.Budget && state.Numbers.At().SameBudget(a.numbers().At())
+	countsNoMore := len(state.Guesses) >= protocol.GuessBudget && state.Numbers.Scope().SameBudget(a.numbers().Scope())
 	if countsNoMore {
 		return puts
 	}
@@ -126,23 +126,23 @@ func (a *accountState) lacking(state protocol.State) *protocol.Puts {
 	return puts
 }
 
-func isEmpty(puts *protocol.Puts) bool { return len(puts.Parts) == 0 && len(puts.Guesses) == 0 }
+func isEmpty(puts *protocol.PutBatch) bool { return len(puts.Parts) == 0 && len(puts.Guesses) == 0 }
 
 // sync synchronizes the account with all servers. It merges their copies and sends each server what it is missing. An
 // unreachable server is not an error, but is left out of s.account.states.
 func (s *session) sync(ctx context.Context) error {
 	account := s.account
-	read := func(from server) (*protocol.Contents, error) {
-		contents := new(protocol.Contents)
-		err := from.Call(ctx, protocol.PathRead, &protocol.Read{Account: account.Owner.AccountID()}, contents)
+	read := func(from server) (*protocol.ReadResponse, error) {
+		contents := new(protocol.ReadResponse)
+		err := from.Call(ctx, protocol.PathRead, &protocol.ReadRequest{Account: account.Owner.AccountID()}, contents)
 		return contents, err
 	}
 
 	account.states = make(map[protocol.ServerID]protocol.State)
-	for a := range askAll(s.servers(), read) {
+	for a := range callAll(s.servers(), read) {
 		// A server that does not know the account is treated as having an empty state, so it receives all parts.
 		if a.err != nil && refusalReason(a.err) != protocol.Unknown {
-			account.cause = a.err
+			account.lastErr = a.err
 			continue
 		}
 		account.add(a.value.Parts, a.value.State.Guesses)
@@ -157,8 +157,8 @@ func (s *session) sync(ctx context.Context) error {
 
 // send saves the given account updates locally and then brings each reachable server up to date. Responses and failed
 // requests are recorded in s.account rather than returned. Use [session.commit] to require a quorum.
-func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
-	defer s.updateHeldCard()
+func (s *session) send(ctx context.Context, parts ...protocol.AccountPart) error {
+	defer s.updateConfirmedCard()
 
 	account := s.account
 	account.add(parts, nil)
@@ -184,7 +184,7 @@ func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
 		if len(parts) > 0 || !enough {
 			return err
 		}
-		account.cause = err
+		account.lastErr = err
 		return nil
 	}
 	for _, request := range requests {
@@ -196,9 +196,9 @@ func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
 		err := to.Call(ctx, protocol.PathPut, requests[to.ID], state)
 		return state, err
 	}
-	for a := range askAll(outdated, put) {
+	for a := range callAll(outdated, put) {
 		if a.err != nil {
-			account.cause = a.err
+			account.lastErr = a.err
 			s.recordRefusal(a.server, a.err)
 			continue
 		}
@@ -208,8 +208,8 @@ func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
 }
 
 // pendingPuts returns the reachable servers that are out of date, and the request that would update each.
-func (s *session) pendingPuts() (outdated []server, requests map[protocol.ServerID]*protocol.Puts) {
-	requests = make(map[protocol.ServerID]*protocol.Puts)
+func (s *session) pendingPuts() (outdated []server, requests map[protocol.ServerID]*protocol.PutBatch) {
+	requests = make(map[protocol.ServerID]*protocol.PutBatch)
 	for _, to := range s.servers() {
 		state, answered := s.account.states[to.ID]
 		if !answered {
@@ -217,7 +217,7 @@ func (s *session) pendingPuts() (outdated []server, requests map[protocol.Server
 		}
 
 		// Guesses need the owner's signature, so a recovery without the backup key sends only parts.
-		request := s.account.lacking(state)
+		request := s.account.missingFrom(state)
 		if s.Keys == nil {
 			request.Guesses = nil
 		}
@@ -233,8 +233,9 @@ func (s *session) pendingPuts() (outdated []server, requests map[protocol.Server
 	return outdated, requests
 }
 
-// updateHeldCard records that the newest recovery card is known to work, once a majority of the servers have stored it.
-func (s *session) updateHeldCard() {
+// updateConfirmedCard records that the newest recovery card is known to work, once a majority of the servers have
+// stored it.
+func (s *session) updateConfirmedCard() {
 	number := s.account.number(protocol.KindCard)
 	holders := 0
 	for _, state := range s.account.states {
@@ -244,7 +245,7 @@ func (s *session) updateHeldCard() {
 	}
 
 	if holders >= s.Vault.Membership().Threshold() {
-		s.account.HeldCard = number
+		s.account.ConfirmedCard = number
 	}
 }
 
@@ -253,7 +254,7 @@ func (s *session) updateHeldCard() {
 func (s *session) upToDate() []server {
 	return slices.DeleteFunc(s.servers(), func(o server) bool {
 		state, answered := s.account.states[o.ID]
-		return !answered || !isEmpty(s.account.lacking(state))
+		return !answered || !isEmpty(s.account.missingFrom(state))
 	})
 }
 
@@ -263,6 +264,6 @@ func (s *session) working(record *protocol.Record) []server {
 	return slices.DeleteFunc(s.servers(), func(o server) bool {
 		state := s.account.states[o.ID]
 		hasRecord := state.Numbers[protocol.KindRecord] == s.account.number(protocol.KindRecord)
-		return !record.HasShare(o.ID) || !hasRecord || !state.Key
+		return !record.HasShare(o.ID) || !hasRecord || !state.HasKey
 	})
 }

@@ -23,7 +23,7 @@ func (c *Client) Group(ctx context.Context) (*protocol.Group, error) {
 		// The local membership may be stale, so a majority of the servers must confirm it.
 		membership := s.Vault.Membership()
 		if servers := s.servers(); len(servers) < membership.Threshold() {
-			return s.unreachable(servers, membership.Threshold(), "Nothing has changed.")
+			return s.quorumError(servers, membership.Threshold(), "Nothing has changed.")
 		}
 		group = &protocol.Group{Membership: *membership, Addresses: s.addresses()}
 		return nil
@@ -107,17 +107,17 @@ func (s *session) ticket(ctx context.Context) ([]byte, error) {
 // ErrTicket means that a server does not know the key of the app, or that the ticket is for another owner or vault.
 var ErrTicket = errors.New("the server rejected the app's ticket")
 
-// Refused means that so many servers rejected a change that the rest cannot form a majority.
-type Refused struct {
+// RefusedError means that so many servers rejected a change that the rest cannot form a majority.
+type RefusedError struct {
 	Reasons []error // each wraps a [protocol.Refusal] or [ErrTicket], prefixed with the server's owner
 	Effect  string  // a sentence: what has changed, or whether a try was counted
 }
 
-func (e *Refused) Error() string {
+func (e *RefusedError) Error() string {
 	return fmt.Sprintf("the servers rejected the change (%s). %s", joinReasons(e.Reasons), e.Effect)
 }
 
-func (e *Refused) Unwrap() []error { return e.Reasons }
+func (e *RefusedError) Unwrap() []error { return e.Reasons }
 
 func joinReasons(reasons []error) string {
 	var texts []string
@@ -139,16 +139,16 @@ func (s *session) recordRefusal(by server, err error) {
 	s.account.refusals[by.Name] = err
 }
 
-// explainTooFew adds the servers' reasons for rejecting a request to the quorum error e, and returns e. If the
-// rejections make a majority impossible, it returns a [Refused] error instead, because waiting would not help.
-func (s *session) explainTooFew(e *Unreachable) error {
+// withRefusals adds the servers' reasons for rejecting a request to the quorum error e, and returns e. If the
+// rejections make a majority impossible, it returns a [RefusedError] error instead, because waiting would not help.
+func (s *session) withRefusals(e *QuorumError) error {
 	for _, name := range slices.Sorted(maps.Keys(s.account.refusals)) {
 		e.Refusals = append(e.Refusals, fmt.Errorf("%s: %w", name, s.account.refusals[name]))
 	}
 
 	membership := s.Vault.Membership()
 	if len(membership.Friends)-len(e.Refusals) < membership.Threshold() {
-		return &Refused{Reasons: e.Refusals, Effect: e.Effect}
+		return &RefusedError{Reasons: e.Refusals, Effect: e.Effect}
 	}
 	return e
 }

@@ -14,8 +14,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-// AskForAddress is the hint shown when the addresses on a card are out of date.
-var AskForAddress = `If your card has no other address, ask a friend for those that "` + action.ShowFriends.String() +
+// AddressHint is the hint shown when the addresses on a card are out of date.
+var AddressHint = `If your card has no other address, ask a friend for those that "` + action.ShowFriends.String() +
 	`" shows. Enter one of them with the code on your card`
 
 // Find starts a recovery by locating and verifying the account that belongs to a recovery card. It needs no password.
@@ -63,9 +63,9 @@ func find(
 	vault.AddAddresses(slices.Concat(group.Addresses, addresses)...)
 
 	r.session = &session{
-		Client:  Client{Ticket: ticket},
-		saved:   saved{Vault: vault, Accounts: []*accountState{account}},
-		account: account,
+		Client:      Client{Ticket: ticket},
+		clientState: clientState{Vault: vault, Accounts: []*accountState{account}},
+		account:     account,
 	}
 	if err := r.refresh(ctx); err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func find(
 // also returns all the addresses it has learned.
 func (r *Recovery) findAccount(ctx context.Context, inApp bool) (*accountState, []string, error) {
 	addresses := strings.Split(r.Card.Address, ",")
-	var found findings
+	var found lookupResults
 
 	// Query the card's addresses in parallel, because each unresponsive one takes seconds.
 	var onCard []lookup
@@ -91,7 +91,7 @@ func (r *Recovery) findAccount(ctx context.Context, inApp bool) (*accountState, 
 		}
 
 		// A new server may lack the account, but it knows the other servers.
-		if errors.Is(err, ErrCard) {
+		if errors.Is(err, ErrUnknownCard) {
 			addresses = appendOtherServers(ctx, addresses, l.peer)
 		}
 	}
@@ -112,27 +112,27 @@ func (r *Recovery) findAccount(ctx context.Context, inApp bool) (*accountState, 
 		return found.account, addresses, nil
 	case inApp && found.denials > 0 && 2*found.denials < len(addresses):
 		// Servers do not replicate an app's accounts, so one that is new or missed the sign-up proves nothing.
-		return nil, nil, fmt.Errorf("%w, except for a minority that does not know the card", ErrNoAnswer)
+		return nil, nil, fmt.Errorf("%w, except for a minority that does not know the card", ErrOffline)
 	case found.denials > 0:
-		return nil, nil, ErrCard
+		return nil, nil, ErrUnknownCard
 	default:
 		return nil, nil, fmt.Errorf("%w at %s (%w). No try was counted. %s",
-			ErrNoAnswer, r.Card.Address, found.errs, AskForAddress)
+			ErrOffline, r.Card.Address, found.errs, AddressHint)
 	}
 }
 
-// findings combines the results of lookups.
-type findings struct {
+// lookupResults combines the results of lookups.
+type lookupResults struct {
 	account *accountState // with the newest parts that any server has; nil if no server has it
 	errs    error         // of all failed lookups
-	denials int           // how many of them failed with [ErrCard]
+	denials int           // how many of them failed with [ErrUnknownCard]
 }
 
 // add waits for one server's account lookup, merges the account or the failure into f, and returns the lookup's
 // error.
-func (f *findings) add(l lookup) error {
+func (f *lookupResults) add(l lookup) error {
 	account, err := l.result()
-	if errors.Is(err, ErrCard) {
+	if errors.Is(err, ErrUnknownCard) {
 		f.denials++
 	}
 	if err != nil {
@@ -150,7 +150,7 @@ func (f *findings) add(l lookup) error {
 // appendOtherServers asks peer for the addresses of the vault's other servers and appends any that are not yet in the
 // list. If peer does not respond, the list is returned unchanged.
 func appendOtherServers(ctx context.Context, addresses []string, peer *friends.Peer) []string {
-	peer.ReadGossip(ctx, func(page *protocol.GossipAnswer) bool {
+	peer.ReadGossip(ctx, func(page *protocol.GossipResponse) bool {
 		named := page.Addresses[:min(len(page.Addresses), ppss.MaxNodes)]
 		for _, address := range named {
 			// The first address is the server's own.
@@ -177,11 +177,11 @@ func (r *Recovery) startLookup(ctx context.Context, address string) lookup {
 	return lookup{peer: peer, result: result}
 }
 
-// readAccount fetches the recovery card's account from an untrusted server and verifies it. It returns [ErrCard] if the
-// server has no such account.
+// readAccount fetches the recovery card's account from an untrusted server and verifies it. It returns [ErrUnknownCard]
+// if the server has no such account.
 func (r *Recovery) readAccount(ctx context.Context, peer *friends.Peer) (*accountState, error) {
-	var contents protocol.Contents
-	err := peer.Call(ctx, protocol.PathRead, &protocol.Read{Card: protocol.Public(r.cardKey)}, &contents)
+	var contents protocol.ReadResponse
+	err := peer.Call(ctx, protocol.PathRead, &protocol.ReadRequest{Card: protocol.Public(r.cardKey)}, &contents)
 	if err != nil && refusalReason(err) != protocol.Unknown {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (r *Recovery) readAccount(ctx context.Context, peer *friends.Peer) (*accoun
 		return nil, protocol.ErrRecordVersion
 	}
 	if !r.canRecover(account) {
-		return nil, ErrCard
+		return nil, ErrUnknownCard
 	}
 	return account, nil
 }

@@ -31,7 +31,7 @@ import (
 var update = flag.Bool("update", false, "write the example files in testdata")
 
 func init() {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 	protocol.CardMemory = 64
 }
 
@@ -83,12 +83,12 @@ func openExample(t *testing.T) (e *example, dir string) {
 	dir = t.TempDir()
 	testfiles.Must(t, os.CopyFS(dir, os.DirFS(examples)))
 	e = startExample(t, dir)
-	testfiles.Must(t, e.laptop.AddAddress(t.Context(), e.server.Pair().Address))
+	testfiles.Must(t, e.laptop.AddAddress(t.Context(), e.server.NewPairingCode().Address))
 	return e, dir
 }
 
 // try tests a password as a new machine does.
-func try(t *testing.T, card client.Card, password string) (*client.Recovered, error) {
+func try(t *testing.T, card client.Card, password string) (*client.RecoveryResult, error) {
 	recovery, err := client.Find(t.Context(), card)
 	if err != nil {
 		return nil, err
@@ -99,12 +99,12 @@ func try(t *testing.T, card client.Card, password string) (*client.Recovered, er
 func writeExamples(t *testing.T) {
 	dir := t.TempDir()
 	e := startExample(t, dir)
-	_, err := e.laptop.Join(t.Context(), e.server.Pair(), "Anna", false)
+	_, err := e.laptop.Join(t.Context(), e.server.NewPairingCode(), "Anna", false)
 	testfiles.Must(t, err)
 	set, err := e.laptop.Register(t.Context(), "right", false)
 	testfiles.Must(t, err)
 	testfiles.Must(t, e.laptop.UpdateMetadata(t.Context(), func([]byte) ([]byte, error) { return []byte("metadata"), nil }))
-	if _, err := try(t, set.Card, "wrong"); !errors.As(err, new(*client.WrongPassword)) {
+	if _, err := try(t, set.Card, "wrong"); !errors.As(err, new(*client.WrongPasswordError)) {
 		t.Fatal(err)
 	}
 
@@ -130,7 +130,7 @@ func TestExampleFiles(t *testing.T) {
 	if version := e.server.Status().Version; version != protocol.Version {
 		t.Errorf("the server has version %d", version)
 	}
-	testfiles.Must(t, e.laptop.Compare("right"))
+	testfiles.Must(t, e.laptop.ComparePassword("right"))
 	report, err := e.laptop.Check(t.Context())
 	if err != nil || report.Password.Guesses != 1 || len(report.Invitations) != 1 {
 		t.Fatalf("%+v, %v", report, err)

@@ -21,32 +21,32 @@ import (
 	"coffer/vault/protocol"
 )
 
-// loot is what the owner of a vault's only server can copy about an account.
-type loot struct {
+// stolenAccount is what the owner of a vault's only server can copy about an account.
+type stolenAccount struct {
 	t       *testing.T
 	account protocol.AccountID
-	parts   []protocol.Part
+	parts   []protocol.AccountPart
 	key     [32]byte // of the server
 }
 
-func copyAccount(t *testing.T, s *testvault.Server) *loot {
+func copyAccount(t *testing.T, s *testvault.Server) *stolenAccount {
 	files, err := filepath.Glob(filepath.Join(s.Dir, "keys", "*", "*"))
 	testfiles.Must(t, err)
 	file, err := os.ReadFile(files[0])
 	testfiles.Must(t, err)
 	var keys []ledger.Key
-	testfiles.Must(t, protocol.DecodeOwn(file, &keys))
+	testfiles.Must(t, protocol.DecodeStored(file, &keys))
 	id, err := hex.DecodeString(filepath.Base(files[0]))
 	testfiles.Must(t, err)
 
-	var contents protocol.Contents
+	var contents protocol.ReadResponse
 	peer := &friends.Peer{Address: s.Address()}
-	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.Read{Account: protocol.AccountID(id)}, &contents))
-	return &loot{t: t, account: protocol.AccountID(id), parts: contents.Parts, key: [32]byte(keys[0].Blob)}
+	testfiles.Must(t, peer.Call(t.Context(), protocol.PathRead, &protocol.ReadRequest{Account: protocol.AccountID(id)}, &contents))
+	return &stolenAccount{t: t, account: protocol.AccountID(id), parts: contents.Parts, key: [32]byte(keys[0].Blob)}
 }
 
 // opens tests a password offline. If secret is nil, it uses the hash of the password alone.
-func (l *loot) opens(password string, secret []byte) bool {
+func (l *stolenAccount) opens(password string, secret []byte) bool {
 	part := l.parts[protocol.KindRecord]
 	record, err := part.Record()
 	testfiles.Must(l.t, err)
@@ -73,7 +73,7 @@ func (l *loot) opens(password string, secret []byte) bool {
 	bare.Envelope = nil
 	bare.Shares = []protocol.RecordShare{{Server: share.Server, Public: share.Public}}
 	header := slices.Concat(l.account[:], epoch, protocol.Encode(&bare))
-	answers := []ppss.Answer{{ID: share.Server[:], Masked: share.Masked, Rho: rho}}
+	answers := []ppss.NodeResponse{{ID: share.Server[:], Masked: share.Masked, Rho: rho}}
 	_, err = ppss.Recover(header, epoch, record.Envelope, 1, 1, answers)
 	return err == nil
 }
@@ -112,13 +112,13 @@ func TestRecordOfNewerVersion(t *testing.T) {
 	record, err := old.Record()
 	testfiles.Must(t, err)
 
-	var shown atomic.Pointer[protocol.Part]
+	var shown atomic.Pointer[protocol.AccountPart]
 	signNewer := func(backupKey [32]byte) {
 		owner := protocol.OwnerKey(backupKey, record.Membership.Vault)
-		part := protocol.NewPart(owner, protocol.KindRecord, old.Number+1, protocol.Encode([]any{2, "other fields"}))
+		part := protocol.NewAccountPart(owner, protocol.KindRecord, old.Number+1, protocol.Encode([]any{2, "other fields"}))
 		shown.Store(&part)
 	}
-	testvault.Forge(v.Servers[0], protocol.PathRead, func(c *protocol.Contents) {
+	testvault.Forge(v.Servers[0], protocol.PathRead, func(c *protocol.ReadResponse) {
 		c.Parts = append(c.Parts, *shown.Load())
 	})
 
@@ -139,16 +139,16 @@ func TestRecordOfNewerVersion(t *testing.T) {
 	}
 
 	// The older recovery learns of the record after its first guess, and sends no second one.
-	if _, err := recovery.Try(t.Context(), "typo"); !errors.As(err, new(*client.WrongPassword)) {
+	if _, err := recovery.Try(t.Context(), "typo"); !errors.As(err, new(*client.WrongPasswordError)) {
 		t.Errorf("the first try: %v", err)
 	}
 	if _, err := recovery.Try(t.Context(), "another typo"); !errors.Is(err, protocol.ErrRecordVersion) {
 		t.Errorf("the second try: %v", err)
 	}
 
-	var account protocol.Contents
+	var account protocol.ReadResponse
 	server := &friends.Peer{Address: v.Servers[0].Address()}
-	read := &protocol.Read{Card: protocol.Public(protocol.CardKey(set.Card.Code))}
+	read := &protocol.ReadRequest{Card: protocol.Public(protocol.CardKey(set.Card.Code))}
 	testfiles.Must(t, server.Call(t.Context(), protocol.PathRead, read, &account))
 	if n := len(account.State.Guesses); n != 1 {
 		t.Errorf("the server has counted %d guesses", n)

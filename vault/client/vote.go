@@ -15,20 +15,21 @@ import (
 // it.
 var ErrFriendCode = errors.New("this code does not match. If you typed it correctly, someone else used your invitation")
 
-// OtherCode is an [ErrFriendCode] for a code that belongs to someone who redeemed another of the user's invitations.
-type OtherCode struct {
+// OtherInviteeError is an [ErrFriendCode] for a code that belongs to someone who redeemed another of the user's
+// invitations.
+type OtherInviteeError struct {
 	Name string // for whom this other invitation was made
 }
 
-func (e *OtherCode) Error() string {
+func (e *OtherInviteeError) Error() string {
 	return "this code belongs to whoever used your invitation for " + e.Name
 }
 
-func (e *OtherCode) Unwrap() error { return ErrFriendCode }
+func (e *OtherInviteeError) Unwrap() error { return ErrFriendCode }
 
-// Code returns the fingerprint of the user's key. The user reads it aloud to the vault's members, so that they vote
-// to admit the right key. Code works offline.
-func (c *Client) Code() (protocol.Code, error) {
+// FriendCode returns the fingerprint of the user's key. The user reads it aloud to the vault's members, so that they vote
+// to admit the right key. FriendCode works offline.
+func (c *Client) FriendCode() (protocol.Code, error) {
 	s, err := c.offlineSession()
 	if err != nil {
 		return "", err
@@ -49,48 +50,48 @@ func (s *session) candidateKey() protocol.PublicKey {
 }
 
 // Confirm votes to make the named invitee a member, and returns the name as the vault spells it. code is the invitee's
-// key fingerprint from [Client.Code].
+// key fingerprint from [Client.FriendCode].
 //
 // The error is [ErrFriendCode] if the user's latest invitation to that person was redeemed by several keys, or by a key
 // that does not match the code.
-func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (spelling string, err error) {
+func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (canonical string, err error) {
 	err = c.do(ctx, func(s *session) error {
 		if len(s.peers) == 0 {
-			return s.unreachable(nil, 1, "Nothing has changed.")
+			return s.quorumError(nil, 1, "Nothing has changed.")
 		}
 
 		invitation, err := s.newestInvitation(name)
 		if err != nil {
 			return err
 		}
-		spelling = invitation.Name
+		canonical = invitation.Name
 
 		vault := s.Vault.Membership().Vault
-		users, _ := s.Vault.Users(invitation.Key)
-		if len(users) == 0 {
+		redeemers, _ := s.Vault.Redeemers(invitation.Key)
+		if len(redeemers) == 0 {
 			return fmt.Errorf("nobody has used your latest invitation for %s. %[1]s must enter it first", invitation.Name)
 		}
-		if len(users) > 1 {
+		if len(redeemers) > 1 {
 			return ErrFriendCode
 		}
-		if protocol.FriendCode(vault, users[0]) != code {
+		if protocol.FriendCode(vault, redeemers[0]) != code {
 			return s.wrongCode(code)
 		}
 
-		s.addItem(protocol.Item{Vote: protocol.NewVote(s.friendKey(), vault, invitation.Key, users[0])})
+		s.addItem(protocol.Item{Vote: protocol.NewVote(s.friendKey(), vault, invitation.Key, redeemers[0])})
 		return s.announce(ctx)
 	})
-	return spelling, err
+	return canonical, err
 }
 
-// wrongCode returns the error for a code that does not match the expected invitee: an [OtherCode] if it matches
+// wrongCode returns the error for a code that does not match the expected invitee: an [OtherInviteeError] if it matches
 // another of the user's invitees, and [ErrFriendCode] otherwise.
 func (s *session) wrongCode(code protocol.Code) error {
 	vault := s.Vault.Membership().Vault
-	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
+	hasCode := func(redeemer protocol.PublicKey) bool { return protocol.FriendCode(vault, redeemer) == code }
 	for _, invitation := range s.Vault.NewestInvitations(protocol.Public(s.friendKey())) {
-		if users, _ := s.Vault.Users(invitation.Key); slices.ContainsFunc(users, hasCode) {
-			return &OtherCode{Name: invitation.Name}
+		if redeemers, _ := s.Vault.Redeemers(invitation.Key); slices.ContainsFunc(redeemers, hasCode) {
+			return &OtherInviteeError{Name: invitation.Name}
 		}
 	}
 	return ErrFriendCode
@@ -105,8 +106,8 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 	}
 
 	admits := func(invitation protocol.Invitation) bool {
-		users, open := known.Vault.Users(invitation.Key)
-		return invitation.Name == name && open && (len(users) > 0 || c.now().Before(invitation.Expires()))
+		redeemers, open := known.Vault.Redeemers(invitation.Key)
+		return invitation.Name == name && open && (len(redeemers) > 0 || c.now().Before(invitation.Expires()))
 	}
 	for _, f := range known.Vault.Membership().Friends {
 		if slices.ContainsFunc(known.Vault.Invitations(f.Key), admits) {
@@ -116,17 +117,17 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 	return names, nil
 }
 
-// OldKeyVotes reports whether the membership still lists one of the user's older keys instead of the newest. It works
+// OldKeyIsMember reports whether the membership still lists one of the user's older keys instead of the newest. It works
 // offline.
-func (c *Client) OldKeyVotes() (bool, error) {
+func (c *Client) OldKeyIsMember() (bool, error) {
 	s, err := c.offlineSession()
 	if err != nil {
 		return false, err
 	}
-	return s.oldKeyVotes(), nil
+	return s.oldKeyIsMember(), nil
 }
 
-func (s *session) oldKeyVotes() bool {
+func (s *session) oldKeyIsMember() bool {
 	membership := s.Vault.Membership()
 	return membership.Has(protocol.Public(s.friendKey())) && !membership.Has(protocol.Public(s.owner()))
 }
@@ -136,7 +137,7 @@ func (s *session) oldKeyVotes() bool {
 func (s *session) newestInvitation(name string) (*protocol.Invitation, error) {
 	me := protocol.Public(s.friendKey())
 	if !s.Vault.Membership().Has(me) {
-		return nil, ErrNoVote
+		return nil, ErrNotMember
 	}
 
 	for _, invitation := range s.Vault.NewestInvitations(me) {
@@ -147,20 +148,20 @@ func (s *session) newestInvitation(name string) (*protocol.Invitation, error) {
 	return nil, fmt.Errorf("you have not invited %q. Send an invitation first", name)
 }
 
-// hasOpenVote reports whether the user has voted to admit the named person and that person is not yet a member.
-func (s *session) hasOpenVote(name string) bool {
+// hasPendingVote reports whether the user has voted to admit the named person and that person is not yet a member.
+func (s *session) hasPendingVote(name string) bool {
 	invitation, err := s.newestInvitation(name)
 	if err != nil {
 		return false
 	}
-	users, _ := s.Vault.Users(invitation.Key)
-	return s.Vault.HasVote(invitation) && !slices.ContainsFunc(users, s.Vault.Membership().Has)
+	redeemers, _ := s.Vault.Redeemers(invitation.Key)
+	return s.Vault.HasVote(invitation) && !slices.ContainsFunc(redeemers, s.Vault.Membership().Has)
 }
 
 // Candidacy is the state of a person who has a server, but whose key is not in the membership.
 type Candidacy struct {
 	Code     protocol.Code // to read out to the inviters
-	Backers  []string      // the friends who have voted for the key
+	Voters   []string      // the friends who have voted for the key
 	Inviters []string      // the other friends whose invitations the key has used
 }
 
@@ -174,10 +175,10 @@ func (s *session) candidacy() *Candidacy {
 	}
 
 	c := &Candidacy{Code: protocol.FriendCode(v.Membership().Vault, key)}
-	backers := v.Backers(key)
+	voters := v.Voters(key)
 	for _, f := range v.Inviters(key) {
-		if slices.Contains(backers, f) {
-			c.Backers = append(c.Backers, f.Name)
+		if slices.Contains(voters, f) {
+			c.Voters = append(c.Voters, f.Name)
 		} else {
 			c.Inviters = append(c.Inviters, f.Name)
 		}

@@ -29,7 +29,7 @@ import (
 // Server is a running server that is to join a cluster.
 type Server struct {
 	Name    string
-	Pairing protocol.Access // as printed by "coffer-vault up"
+	Pairing protocol.Credential // as printed by "coffer-vault up"
 }
 
 // Create forms a new cluster of three to seven servers, and stores its operator keys in dir.
@@ -97,20 +97,20 @@ type ReplaceOptions struct {
 	NewKeys bool
 }
 
-// StrandsError means that a replacement would leave passwords with too few servers.
-type StrandsError struct{ Passwords uint64 }
+// StrandingError means that a replacement would leave passwords with too few servers.
+type StrandingError struct{ Passwords uint64 }
 
-func (e *StrandsError) Error() string {
+func (e *StrandingError) Error() string {
 	return fmt.Sprintf("this replacement would strand at least %s, whose shares would be on too few working servers",
 		human.Count(int(e.Passwords), "password"))
 }
 
-// ErrUncounted means that a replacement may strand passwords, because no server can say how many.
-var ErrUncounted = errors.New("no server reported how many passwords this replacement would strand")
+// ErrCoverageUnknown means that a replacement may strand passwords, because no server can say how many.
+var ErrCoverageUnknown = errors.New("no server reported how many passwords this replacement would strand")
 
 // Replace swaps in the given servers for the cluster's servers of the same names. The old servers stop answering
-// password guesses at once, so some passwords may stop working. In that case Replace fails with a [StrandsError], or
-// with [ErrUncounted] if it cannot tell. Set o.Abandon to accept the loss.
+// password guesses at once, so some passwords may stop working. In that case Replace fails with a [StrandingError], or
+// with [ErrCoverageUnknown] if it cannot tell. Set o.Abandon to accept the loss.
 //
 // To undo a replacement, swap the old server back in while it still has its keys.
 func Replace(ctx context.Context, dir string, servers []Server, o ReplaceOptions) error {
@@ -154,9 +154,9 @@ func (c *cluster) checkStranding(ctx context.Context, joining []candidate, aband
 	stranded, counted := c.vault.NewlyStranded(ctx, c.peers, without...)
 	switch {
 	case !counted && abandon == nil:
-		return ErrUncounted
+		return ErrCoverageUnknown
 	case stranded > 0 && (abandon == nil || stranded > *abandon):
-		return &StrandsError{Passwords: stranded}
+		return &StrandingError{Passwords: stranded}
 	}
 	return nil
 }
@@ -178,7 +178,7 @@ func (c *cluster) probe(ctx context.Context, servers []Server) (all []candidate,
 		if err := peer.Identify(ctx); err != nil {
 			return nil, fmt.Errorf("connecting to %s: %w", server.Name, err)
 		}
-		paired, err := peer.Pair(ctx, server.Pairing.Code, &protocol.Pair{})
+		paired, err := peer.Pair(ctx, server.Pairing.Code, &protocol.PairRequest{})
 		if err != nil {
 			return nil, fmt.Errorf("pairing with %s: %w", server.Name, err)
 		}
@@ -279,7 +279,7 @@ func (c *cluster) add(item protocol.Item) error {
 func (c *cluster) pairAll(ctx context.Context, joining []candidate) error {
 	for _, o := range joining {
 		if c.keys[c.vault.Membership().KeyOf(o.name)] == nil {
-			return fmt.Errorf("%s is missing the operator key for %s: %w", c.dir, o.name, ErrNoKey)
+			return fmt.Errorf("%s is missing the operator key for %s: %w", c.dir, o.name, ErrNoOperatorKey)
 		}
 		c.vault.AddAddresses(o.peer.Address)
 	}
@@ -299,20 +299,20 @@ func (c *cluster) pairAll(ctx context.Context, joining []candidate) error {
 	if err := c.save(); err != nil {
 		return err
 	}
-	told := c.vault.Push(ctx, c.peers, nil, nil)
-	if needed := max(len(joining), len(c.peers)); told < needed {
-		return fmt.Errorf("the change is saved, but has reached only %d of %d servers; repeat the command", told, needed)
+	updated := c.vault.Push(ctx, c.peers, nil, nil)
+	if needed := max(len(joining), len(c.peers)); updated < needed {
+		return fmt.Errorf("the change is saved, but has reached only %d of %d servers; repeat the command", updated, needed)
 	}
 	return nil
 }
 
-// ErrNoKey means that the directory lacks the operator key of a server that is to be replaced.
-var ErrNoKey = errors.New("only this key, or a majority of the others, can replace the server")
+// ErrNoOperatorKey means that the directory lacks the operator key of a server that is to be replaced.
+var ErrNoOperatorKey = errors.New("only this key, or a majority of the others, can replace the server")
 
 func (c *cluster) pair(ctx context.Context, o candidate) error {
 	membership := c.vault.Membership()
 	operator := membership.KeyOf(o.name)
-	request := &protocol.Pair{Memberships: c.vault.Memberships(), Owner: operator, Addresses: c.vault.Addresses()}
+	request := &protocol.PairRequest{Memberships: c.vault.Memberships(), Owner: operator, Addresses: c.vault.Addresses()}
 	paired, err := o.peer.Pair(ctx, o.code, request)
 	if err != nil {
 		return err
@@ -323,7 +323,7 @@ func (c *cluster) pair(ctx context.Context, o candidate) error {
 		return nil
 	}
 	number := protocol.NextNumber(time.Now(), oldNumber)
-	choice := protocol.NewServer(c.keys[operator], membership.Vault, number, paired.Confirmation)
+	choice := protocol.NewServerChoice(c.keys[operator], membership.Vault, number, paired.Confirmation)
 	if err := c.add(protocol.Item{Server: choice}); err != nil {
 		return err
 	}
@@ -365,7 +365,7 @@ func Inspect(ctx context.Context, dir string) (*Status, error) {
 	membership := c.vault.Membership()
 	status := &Status{Membership: membership.Number, Threshold: membership.Threshold()}
 	group := protocol.Group{Membership: *membership}
-	answering := 0
+	online := 0
 	for _, member := range membership.Friends {
 		id, _ := c.vault.Server(member.Key)
 		address := c.vault.LastAddress(member.Key)
@@ -374,15 +374,15 @@ func Inspect(ctx context.Context, dir string) (*Status, error) {
 			group.Addresses = append(group.Addresses, address)
 		}
 		if c.peers[id] != nil {
-			answering++
+			online++
 		}
 	}
-	if answering >= status.Threshold {
+	if online >= status.Threshold {
 		status.Group = group.String()
 	}
 
-	coverage, answers := c.vault.Coverage(ctx, c.peers)
-	status.Counted = answers > 0
+	coverage, responses := c.vault.Coverage(ctx, c.peers)
+	status.Counted = responses > 0
 	status.Former = coverage.Former
 	status.NoSpare = coverage.NoSpare
 	status.Stranded = coverage.Stranded
@@ -392,14 +392,14 @@ func Inspect(ctx context.Context, dir string) (*Status, error) {
 func problemOf(peer *friends.Peer) string {
 	switch {
 	case peer == nil:
-		return "is not responding"
+		return "is offline"
 	case peer.Status.Full:
 		return "has a full disk"
 	case time.Since(time.Unix(peer.Status.Time, 0)).Abs() > time.Hour:
 		return "has the wrong time"
-	case peer.Status.Unreached:
+	case peer.Status.NoInbound:
 		return "cannot be reached by the other servers"
-	case peer.Status.Stuck:
+	case peer.Status.Leaderless:
 		return "has no Raft leader, so it allows one guess an hour"
 	}
 	return ""

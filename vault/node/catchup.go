@@ -27,7 +27,7 @@ func (n *Node) submit(
 	defer context.AfterFunc(log.ctx, cancel)()
 
 	// Once the log has a leader, a majority has left the members' previous log, which can order no further guess.
-	for !log.Status().Leader {
+	for !log.Status().HasLeader {
 		if !sleep.For(ctx, pollEvery) {
 			return nil, ctx.Err()
 		}
@@ -50,7 +50,7 @@ func (n *Node) submit(
 // submitReports adds what a quorum of the other servers knows about an account to the log, unless this server knows
 // it too. Reports need no verification here, because each ledger verifies the entries.
 func (n *Node) submitReports(ctx context.Context, log *dailyLog, account protocol.AccountID) error {
-	reports, err := n.askQuorum(ctx, log, account)
+	reports, err := n.readQuorum(ctx, log, account)
 	if err != nil {
 		return err
 	}
@@ -66,35 +66,35 @@ func (n *Node) submitReports(ctx context.Context, log *dailyLog, account protoco
 	return nil
 }
 
-// askQuorum asks each other member once, and returns their reports if they form a quorum with this server; see
+// readQuorum asks each other member once, and returns their reports if they form a quorum with this server; see
 // [isQuorum].
-func (n *Node) askQuorum(ctx context.Context, log *dailyLog, account protocol.AccountID) ([]*protocol.Puts, error) {
-	type answer struct {
+func (n *Node) readQuorum(ctx context.Context, log *dailyLog, account protocol.AccountID) ([]*protocol.PutBatch, error) {
+	type result struct {
 		server protocol.ServerID
-		report *protocol.Puts
+		report *protocol.PutBatch
 		err    error
 	}
-	answers := make(chan answer, len(log.links))
-	for id, link := range log.links {
+	results := make(chan result, len(log.clients))
+	for id, client := range log.clients {
 		go func() {
 			// Canceling the request to a slower server would close its connection.
-			report, err := readReport(context.WithoutCancel(ctx), link, n.addressOf(id), account)
-			answers <- answer{id, report, err}
+			report, err := readReport(context.WithoutCancel(ctx), client, n.addressOf(id), account)
+			results <- result{id, report, err}
 		}()
 	}
 
-	var reports []*protocol.Puts
-	answered := []protocol.ServerID{n.id}
-	hasQuorum := func() bool { return isQuorum(answered, log.members, n.ledger.Placement(account)) }
+	var reports []*protocol.PutBatch
+	responded := []protocol.ServerID{n.id}
+	hasQuorum := func() bool { return isQuorum(responded, log.members, n.ledger.Placement(account)) }
 	var late <-chan time.Time
-	for range log.links {
+	for range log.clients {
 		if late == nil && hasQuorum() {
-			late = time.After(lateReportTime)
+			late = time.After(stragglerWait)
 		}
 		select {
-		case a := <-answers:
+		case a := <-results:
 			if a.err == nil {
-				answered = append(answered, a.server)
+				responded = append(responded, a.server)
 				reports = append(reports, a.report)
 			}
 		case <-late:
@@ -105,53 +105,53 @@ func (n *Node) askQuorum(ctx context.Context, log *dailyLog, account protocol.Ac
 	}
 
 	if !hasQuorum() {
-		sleep.For(ctx, askAgainAfter)
-		return nil, errors.New("too few servers have answered")
+		sleep.For(ctx, quorumRetryDelay)
+		return nil, errors.New("too few servers are online")
 	}
 	return reports, nil
 }
 
 const (
-	// lateReportTime is how long a quorum waits for the other members. One of them may know guesses that the quorum
+	// stragglerWait is how long a quorum waits for the other members. One of them may know guesses that the quorum
 	// does not, because it alone has applied the last entries of a log, or because another was restored from an old disk.
-	lateReportTime = time.Second
+	stragglerWait = time.Second
 
-	// askAgainAfter is the pause between two attempts to reach a quorum.
-	askAgainAfter = 500 * time.Millisecond
+	// quorumRetryDelay is the pause between two attempts to reach a quorum.
+	quorumRetryDelay = 500 * time.Millisecond
 )
 
 // isQuorum reports whether the members that have answered know every guess that has tested a password. They must be a
 // majority, and must leave out fewer of the record's servers than the threshold. Former servers cannot be asked, so
 // all remaining ones are enough, too: they are then too few to test another password.
-func isQuorum(answered, members []protocol.ServerID, record ledger.Placement) bool {
-	silent, silentMembers := 0, 0
+func isQuorum(responded, members []protocol.ServerID, record ledger.Placement) bool {
+	absent, absentMembers := 0, 0
 	for _, holder := range record.Servers {
-		if holder == (protocol.ServerID{}) || slices.Contains(answered, holder) {
+		if holder == (protocol.ServerID{}) || slices.Contains(responded, holder) {
 			continue
 		}
-		silent++
+		absent++
 		if slices.Contains(members, holder) {
-			silentMembers++
+			absentMembers++
 		}
 	}
-	return 2*len(answered) > len(members) && (silent < record.Threshold || silentMembers == 0)
+	return 2*len(responded) > len(members) && (absent < record.Threshold || absentMembers == 0)
 }
 
 // readReport returns a log entry with the card, the reset and the guesses that the server at address claims to have
 // for an account. The entry is empty if the server does not know the account.
 func readReport(
-	ctx context.Context, link *http.Client, address string, account protocol.AccountID,
-) (*protocol.Puts, error) {
-	var contents protocol.Contents
-	err := protocol.Call(ctx, link, address, protocol.PathRead, &protocol.Read{Account: account}, &contents)
+	ctx context.Context, client *http.Client, address string, account protocol.AccountID,
+) (*protocol.PutBatch, error) {
+	var contents protocol.ReadResponse
+	err := protocol.Call(ctx, client, address, protocol.PathRead, &protocol.ReadRequest{Account: account}, &contents)
 	if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.Unknown {
-		return new(protocol.Puts), nil
+		return new(protocol.PutBatch), nil
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	report := &protocol.Puts{Owner: contents.Owner, Guesses: contents.State.Guesses}
+	report := &protocol.PutBatch{Owner: contents.Owner, Guesses: contents.State.Guesses}
 	for _, part := range contents.Parts {
 		if part.Kind == protocol.KindCard || part.Kind == protocol.KindReset {
 			report.Parts = append(report.Parts, part)
@@ -163,24 +163,24 @@ func readReport(
 	return report, nil
 }
 
-// maxLinkConnections limits the connections over which a server reads accounts from another one.
-const maxLinkConnections = 4
+// maxPeerConnections limits the connections over which a server reads accounts from another one.
+const maxPeerConnections = 4
 
-// newLinks returns a client for each member other than this server. They keep their connections, because a handshake
+// newClients returns a client for each member other than this server. They keep their connections, because a handshake
 // costs far more than reading an account.
-func (n *Node) newLinks(members []protocol.ServerID) map[protocol.ServerID]*http.Client {
-	links := make(map[protocol.ServerID]*http.Client)
+func (n *Node) newClients(members []protocol.ServerID) map[protocol.ServerID]*http.Client {
+	clients := make(map[protocol.ServerID]*http.Client)
 	for _, id := range members {
 		if id == n.id {
 			continue
 		}
-		links[id] = &http.Client{Timeout: orderTime, Transport: &http.Transport{
+		clients[id] = &http.Client{Timeout: orderTimeout, Transport: &http.Transport{
 			TLSClientConfig:     protocol.ServerTLS(&id),
-			TLSHandshakeTimeout: orderTime,
-			MaxConnsPerHost:     maxLinkConnections,
-			MaxIdleConnsPerHost: maxLinkConnections,
+			TLSHandshakeTimeout: orderTimeout,
+			MaxConnsPerHost:     maxPeerConnections,
+			MaxIdleConnsPerHost: maxPeerConnections,
 			IdleConnTimeout:     time.Minute,
 		}}
 	}
-	return links
+	return clients
 }

@@ -54,7 +54,7 @@ func (n *Node) Coverage(without ...protocol.ServerID) (c protocol.Coverage) {
 	return c
 }
 
-func (n *Node) coverage(_ *http.Request, request *protocol.CoverageRequest) (*protocol.Coverage, error) {
+func (n *Node) handleCoverage(_ *http.Request, request *protocol.CoverageRequest) (*protocol.Coverage, error) {
 	coverage := n.Coverage(request.Without...)
 	return &coverage, nil
 }
@@ -116,15 +116,15 @@ func (n *Node) fetchNewerRecord(
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		var contents protocol.Contents
-		err := peer.Call(ctx, protocol.PathRead, &protocol.Read{Account: account}, &contents)
+		var contents protocol.ReadResponse
+		err := peer.Call(ctx, protocol.PathRead, &protocol.ReadRequest{Account: account}, &contents)
 		if err != nil || contents.Owner.AccountID() != account {
 			// The account keeps counting as a dependent.
 			continue
 		}
 
-		records := slices.DeleteFunc(contents.Parts, func(p protocol.Part) bool { return p.Kind != protocol.KindRecord })
-		changed, err := n.ledger.Put(&protocol.Puts{Owner: contents.Owner, Parts: records})
+		records := slices.DeleteFunc(contents.Parts, func(p protocol.AccountPart) bool { return p.Kind != protocol.KindRecord })
+		changed, err := n.ledger.Put(&protocol.PutBatch{Owner: contents.Owner, Parts: records})
 		if _, refused := errors.AsType[*protocol.Refusal](err); refused {
 			continue
 		}

@@ -6,9 +6,9 @@ import (
 	"coffer/vault/internal/friends"
 )
 
-// AnswerDiscovery replies to discovery broadcasts on the local network until conn is closed. conn must use the same
+// ServeDiscovery replies to discovery broadcasts on the local network until conn is closed. conn must use the same
 // port number as the server.
-func AnswerDiscovery(conn net.PacketConn) {
+func ServeDiscovery(conn net.PacketConn) {
 	// The extra byte keeps a longer message from looking like the request.
 	b := make([]byte, len(friends.DiscoveryRequest)+1)
 	for {

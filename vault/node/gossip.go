@@ -48,8 +48,8 @@ func (n *Node) loadGossip() error {
 // and returned, and the next gossip exchange tries again. The state in memory stays in effect, so that a full disk
 // cannot delay a member's removal.
 func (n *Node) saveGossip(v *friends.Vault) error {
-	n.saving.Lock()
-	defer n.saving.Unlock()
+	n.saveMu.Lock()
+	defer n.saveMu.Unlock()
 
 	b, _ := v.MarshalBinary()
 	if old, err := os.ReadFile(n.gossipFile()); err == nil && bytes.Equal(old, b) {
@@ -104,25 +104,25 @@ func (n *Node) gossipOnce(ctx context.Context) (wait time.Duration, pages int) {
 	vault.Push(ctx, peers, nil, nil)
 	pages = 1 + len(vault.Items())/protocol.MaxItems
 
-	// [Node.Status] reports Unreached after minutes without a call from another server. Keep resetting that timer
+	// [Node.Status] reports NoInbound after minutes without a call from another server. Keep resetting that timer
 	// while this server is not a member or cannot reach any other server itself.
 	status := n.Status()
 	isMember := status.Owner != ""
 	expectsCalls := isMember && len(peers) > 0
 	if !expectsCalls {
-		n.lastCalled.Store(time.Now().Unix())
+		n.lastInbound.Store(time.Now().Unix())
 	}
 
 	// Without a leader, the addresses of the other servers may be outdated.
-	if isMember && !status.Leader {
+	if isMember && !status.HasLeader {
 		return gossipEvery / 20, pages
 	}
 	return gossipEvery, pages
 }
 
-// gossip handles a gossip request from a client or another server. It merges the request's items and returns one page
-// of its own, along with its addresses and status.
-func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protocol.GossipAnswer, error) {
+// handleGossip handles a gossip request from a client or another server. It merges the request's items and returns one
+// page of its own, along with its addresses and status.
+func (n *Node) handleGossip(r *http.Request, request *protocol.GossipRequest) (*protocol.GossipResponse, error) {
 	vault := n.vault.Load()
 	if vault == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
@@ -131,7 +131,7 @@ func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protoc
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
 	changed, member := vault.HandleGossip(n.config.Now(), request, n.id, protocol.PeerID(r.TLS), from.Addr())
 	if member {
-		n.lastCalled.Store(time.Now().Unix())
+		n.lastInbound.Store(time.Now().Unix())
 	}
 	if changed {
 		n.saveGossip(vault)
@@ -140,7 +140,7 @@ func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protoc
 
 	items := vault.Items()
 	items = items[min(uint32(len(items)), request.Skip):]
-	answer := &protocol.GossipAnswer{
+	response := &protocol.GossipResponse{
 		Items:     items[:min(len(items), protocol.MaxItems)],
 		Addresses: vault.Addresses(n.address()),
 		Status:    n.Status().Status,
@@ -149,9 +149,9 @@ func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protoc
 	// A caller with the same sum has all items, and need not read the other pages.
 	isFirstOfSeveralPages := request.Skip == 0 && len(items) > protocol.MaxItems
 	if isFirstOfSeveralPages {
-		answer.Sum = vault.Sum()
+		response.Sum = vault.Sum()
 	}
-	return answer, nil
+	return response, nil
 }
 
 func (n *Node) caller() friends.Caller {

@@ -17,13 +17,13 @@ func TestLogAdmitsNobody(t *testing.T) {
 	}
 	defer n.ledger.Close()
 	_, key, _ := ed25519.GenerateKey(nil)
-	p := &protocol.Puts{Owner: protocol.Public(key), Parts: []protocol.Part{protocol.NewPart(key, protocol.KindReset, 1, nil)}}
+	p := &protocol.PutBatch{Owner: protocol.Public(key), Parts: []protocol.AccountPart{protocol.NewAccountPart(key, protocol.KindReset, 1, nil)}}
 	if err := n.apply([][]byte{{0xff}, protocol.Encode(p)}); err != nil || n.ledger.Accounts() != 0 {
 		t.Errorf("%d accounts, %v", n.ledger.Accounts(), err)
 	}
 }
 
-// A friend can end the admission of his accounts, and admit others. His server must not go on changing the old ones.
+// A friend can end the admission of their accounts, and admit others. Their server must not go on changing the old ones.
 func TestLogChangesOnlyAdmittedAccounts(t *testing.T) {
 	n, err := New(Config{Dir: t.TempDir(), Certificate: tls.Certificate{Leaf: new(x509.Certificate)}})
 	if err != nil {
@@ -31,9 +31,9 @@ func TestLogChangesOnlyAdmittedAccounts(t *testing.T) {
 	}
 	defer n.ledger.Close()
 	_, key, _ := ed25519.GenerateKey(nil)
-	round := func(number uint64) *protocol.Puts {
-		part := protocol.NewPart(key, protocol.KindReset, number, nil)
-		return &protocol.Puts{Owner: protocol.Public(key), Parts: []protocol.Part{part}}
+	round := func(number uint64) *protocol.PutBatch {
+		part := protocol.NewAccountPart(key, protocol.KindReset, number, nil)
+		return &protocol.PutBatch{Owner: protocol.Public(key), Parts: []protocol.AccountPart{part}}
 	}
 	if _, err := n.ledger.Put(round(1)); err != nil {
 		t.Fatal(err)

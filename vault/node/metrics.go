@@ -22,7 +22,7 @@ func (n *Node) registerMetrics() {
 		return float64(s.LogSize)
 	})
 	gauge("has_leader", "1 if the log has a leader.", func(s *Status) float64 {
-		if !s.Leader {
+		if !s.HasLeader {
 			return 0
 		}
 		return 1

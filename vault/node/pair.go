@@ -20,23 +20,24 @@ type pairing struct {
 }
 
 const (
-	pairingTime  = 24 * time.Hour
-	usedCodeTime = 10 * time.Minute // how long a used code works, so that a laptop can repeat an interrupted pairing
+	pairingCodeTTL = 24 * time.Hour
+	usedCodeTTL    = 10 * time.Minute // how long a used code works, so that a laptop can repeat an interrupted pairing
 )
 
-// Pair returns a new pairing code with the address of this server. It is valid for a day, and replaces the last one.
-func (n *Node) Pair() protocol.Access {
+// NewPairingCode returns a new pairing code with the address of this server. It is valid for a day, and replaces the
+// last one.
+func (n *Node) NewPairingCode() protocol.Credential {
 	p := &n.pairing
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.code = protocol.NewCode()
-	p.until = n.config.Now().Add(pairingTime)
-	return protocol.Access{Address: n.address(), Code: p.code}
+	p.until = n.config.Now().Add(pairingCodeTTL)
+	return protocol.Credential{Address: n.address(), Code: p.code}
 }
 
-// pair handles a pairing request, in which client and server each prove that they know the pairing code. If the request
-// describes a vault, the server also joins it and returns a signed acknowledgment of its owner.
-func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, error) {
+// handlePair handles a pairing request, in which client and server each prove that they know the pairing code. If the
+// request describes a vault, the server also joins it and returns a signed acknowledgment of its owner.
+func (n *Node) handlePair(_ *http.Request, request *protocol.PairRequest) (*protocol.PairResponse, error) {
 	p := &n.pairing
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -47,14 +48,14 @@ func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, 
 		return nil, &protocol.Refusal{Reason: protocol.Malformed}
 	}
 
-	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, protocol.FromServer), Name: n.config.Name}
+	response := &protocol.PairResponse{Proof: protocol.PairingProof(p.code, n.id, protocol.FromServer), Name: n.config.Name}
 
 	// Without memberships, the client only asks whether this server belongs to a vault.
 	if len(request.Memberships) == 0 {
 		if vault := n.vault.Load(); vault != nil {
-			answer.Vault = vault.Membership().Vault
+			response.Vault = vault.Membership().Vault
 		}
-		return answer, nil
+		return response, nil
 	}
 
 	vault, err := n.join(request)
@@ -63,19 +64,19 @@ func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, 
 	}
 
 	// Now that the code has been used, let it expire soon.
-	if soon := n.config.Now().Add(usedCodeTime); soon.Before(p.until) {
+	if soon := n.config.Now().Add(usedCodeTTL); soon.Before(p.until) {
 		p.until = soon
 	}
 
-	answer.Vault = vault.Membership().Vault
-	answer.Confirmation, err = n.confirm(answer.Vault, request.Owner)
-	return answer, err
+	response.Vault = vault.Membership().Vault
+	response.Confirmation, err = n.confirm(response.Vault, request.Owner)
+	return response, err
 }
 
 // join makes this server join the vault described in the pairing request, and records the request's addresses. If the
 // server already belongs to that vault, it ignores the request's membership lists. If it belongs to a different
 // vault, it refuses. The caller must hold n.pairing.mu.
-func (n *Node) join(request *protocol.Pair) (*friends.Vault, error) {
+func (n *Node) join(request *protocol.PairRequest) (*friends.Vault, error) {
 	offered, err := friends.New(request.Memberships...)
 	if err != nil {
 		return nil, &protocol.Refusal{Reason: protocol.Malformed}
@@ -102,5 +103,5 @@ func (n *Node) confirm(vault protocol.VaultID, owner protocol.PublicKey) (protoc
 	certificate := &n.config.Certificate
 	signer := certificate.PrivateKey.(crypto.Signer)
 	signature, err := signer.Sign(rand.Reader, protocol.ConfirmationHash(vault, owner), crypto.SHA256)
-	return protocol.Confirmation{Info: certificate.Leaf.RawSubjectPublicKeyInfo, Sig: signature}, err
+	return protocol.Confirmation{PublicKeyInfo: certificate.Leaf.RawSubjectPublicKeyInfo, Sig: signature}, err
 }

@@ -73,7 +73,7 @@ func TestKeyExchangeMustResistQuantumComputers(t *testing.T) {
 	oldServer.StartTLS()
 	defer oldServer.Close()
 	peer := &friends.Peer{Address: oldServer.Listener.Addr().String()}
-	if peer.Call(t.Context(), protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer)) == nil {
+	if peer.Call(t.Context(), protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipResponse)) == nil {
 		t.Error("the call has succeeded")
 	}
 }
@@ -91,7 +91,7 @@ func TestStrangerCannotShowCostlyCertificate(t *testing.T) {
 		config := protocol.ServerTLS(nil)
 		config.Certificates = []tls.Certificate{{Certificate: slices.Repeat([][]byte{der}, chain), PrivateKey: key}}
 		c := &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
-		return protocol.Call(t.Context(), c, address, protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer))
+		return protocol.Call(t.Context(), c, address, protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipResponse))
 	}
 
 	testfiles.Must(t, show(elliptic.P256(), 0, 1))

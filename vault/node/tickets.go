@@ -21,23 +21,23 @@ func (n *Node) hasTicket(owner protocol.PublicKey, ticket []byte) bool {
 // putWithTicket stores an app user's account updates and password guesses. The request must carry a ticket, an
 // authorization signed by the app. Only account deletions are replicated through Raft, because an app's many users
 // would otherwise fill the log.
-func (n *Node) putWithTicket(p *protocol.Puts) error {
+func (n *Node) putWithTicket(p *protocol.PutBatch) error {
 	if !n.hasTicket(p.Owner, p.Ticket) {
 		return &protocol.Refusal{Reason: protocol.NotAdmitted}
 	}
 
 	// Without the lock, concurrent requests could exceed the limit.
-	n.admitting.Lock()
-	defer n.admitting.Unlock()
-	if !n.ledger.Knows(p.Owner.AccountID()) && n.ledger.Accounts() >= n.config.MaxAccounts {
+	n.admitMu.Lock()
+	defer n.admitMu.Unlock()
+	if !n.ledger.HasAccount(p.Owner.AccountID()) && n.ledger.Accounts() >= n.config.MaxAccounts {
 		return &protocol.Refusal{Reason: protocol.Full}
 	}
 	changed, err := n.ledger.Put(p)
 
 	// A phone never calls again after it has deleted its password, so only the log can tell a server that is down.
-	isDeletion := func(part protocol.Part) bool { return part.Kind == protocol.KindRecord && len(part.Body) == 0 }
+	isDeletion := func(part protocol.AccountPart) bool { return part.Kind == protocol.KindRecord && len(part.Body) == 0 }
 	if i := slices.IndexFunc(p.Parts, isDeletion); changed && i >= 0 {
-		n.forwardParts(&protocol.Puts{Owner: p.Owner, Parts: p.Parts[i : i+1]})
+		n.forwardParts(&protocol.PutBatch{Owner: p.Owner, Parts: p.Parts[i : i+1]})
 	}
 	return err
 }

@@ -35,7 +35,7 @@ func (k PublicKey) verify(message []byte, sig Signature) bool {
 	return ed25519.Verify(k[:], message, sig[:])
 }
 
-// Kind says which part of an account a [Part] is.
+// Kind says which part of an account a [AccountPart] is.
 type Kind uint8
 
 // The parts of an account. For each, a server keeps the version with the highest number.
@@ -45,14 +45,14 @@ const (
 	KindReset                // empty; a new reset clears the guesses
 	KindMetadata             // MetadataSize bytes, sealed by the owner
 
-	Kinds = 4
+	NumKinds = 4
 )
 
 // MetadataSize is the size of the sealed metadata. It is fixed, so that the length says nothing about its content.
 const MetadataSize = 2048
 
-// Part is one part of an account, signed by its owner.
-type Part struct {
+// AccountPart is one part of an account, signed by its owner.
+type AccountPart struct {
 	_      struct{} `cbor:",toarray"`
 	Kind   Kind
 	Number uint64
@@ -60,21 +60,21 @@ type Part struct {
 	Sig    Signature
 }
 
-// NewPart returns an account part with the given kind, version number and body, signed with the owner's key.
-func NewPart(owner ed25519.PrivateKey, kind Kind, number uint64, body []byte) Part {
-	p := Part{Kind: kind, Number: number, Body: body}
+// NewAccountPart returns an account part with the given kind, version number and body, signed with the owner's key.
+func NewAccountPart(owner ed25519.PrivateKey, kind Kind, number uint64, body []byte) AccountPart {
+	p := AccountPart{Kind: kind, Number: number, Body: body}
 	p.Sig = sign(owner, bytesToSign("part", Public(owner).AccountID(), kind, number, body)).Sig
 	return p
 }
 
 // SignedBy reports whether the owner has signed p. It does not look into the body.
-func (p *Part) SignedBy(owner PublicKey) bool {
+func (p *AccountPart) SignedBy(owner PublicKey) bool {
 	return owner.verify(bytesToSign("part", owner.AccountID(), p.Kind, p.Number, p.Body), p.Sig)
 }
 
 // Verify reports whether p is well-formed and signed by the account's owner. A part that holds a recovery card must
 // also contain a signature by the card's key.
-func (p *Part) Verify(owner PublicKey) bool {
+func (p *AccountPart) Verify(owner PublicKey) bool {
 	if !p.SignedBy(owner) {
 		return false
 	}
@@ -126,15 +126,15 @@ func mask(card ed25519.PrivateKey, account AccountID, value [32]byte) [32]byte {
 
 // NewCardPart returns the account update that installs a new recovery card. It is signed with both the owner's key
 // and the card's key.
-func NewCardPart(owner, card ed25519.PrivateKey, number uint64) Part {
+func NewCardPart(owner, card ed25519.PrivateKey, number uint64) AccountPart {
 	account := Public(owner).AccountID()
 	signed := sign(card, bytesToSign("card", account))
 	body := &Card{Key: signed.By, Sig: signed.Sig, Masked: mask(card, account, Secret(owner))}
-	return NewPart(owner, KindCard, number, Encode(body))
+	return NewAccountPart(owner, KindCard, number, Encode(body))
 }
 
 // Card returns the content of a card part.
-func (p *Part) Card() (*Card, error) {
+func (p *AccountPart) Card() (*Card, error) {
 	var c Card
 	return &c, Decode(p.Body, &c)
 }
@@ -170,7 +170,7 @@ type RecordShare struct {
 // Record decodes the body of a record part and validates its membership, shares and Argon2id cost. It fails for the
 // empty body of a deleted account. It returns [ErrRecordVersion] for a newer format, but since anyone can forge a
 // version field, trust that error only after verifying the owner's signature.
-func (p *Part) Record() (*Record, error) {
+func (p *AccountPart) Record() (*Record, error) {
 	if LeadingVersion(p.Body) > RecordVersion {
 		return nil, ErrRecordVersion
 	}
@@ -199,8 +199,8 @@ func (p *Part) Record() (*Record, error) {
 }
 
 // Argon returns the cost of stretching the password.
-func (r *Record) Argon() ppss.Argon {
-	return ppss.Argon{Time: r.Time, Memory: r.Memory, Threads: r.Threads}
+func (r *Record) Argon() ppss.Argon2Params {
+	return ppss.Argon2Params{Time: r.Time, Memory: r.Memory, Threads: r.Threads}
 }
 
 // ShareIndex returns the index of a server's share, or -1.

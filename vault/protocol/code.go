@@ -16,8 +16,8 @@ import (
 // The zero Code is not valid. It is a string, because crash reports show the content of arrays.
 type Code string // 16 bytes from 0 to 31
 
-// letters is Crockford's base32 alphabet.
-const letters = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+// alphabet is Crockford's base32 alphabet.
+const alphabet = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 
 // ErrCode means that a code contains a typo.
 var ErrCode = errors.New("the code contains a typo")
@@ -62,7 +62,7 @@ func (c Code) String() string {
 		if i > 0 && i%4 == 0 {
 			b.WriteByte('-')
 		}
-		b.WriteByte(letters[c[i]])
+		b.WriteByte(alphabet[c[i]])
 	}
 	return b.String()
 }
@@ -76,7 +76,7 @@ func ParseCode(s string) (Code, error) {
 
 	c := []byte(s)
 	for i := range c {
-		v := strings.IndexByte(letters, s[i])
+		v := strings.IndexByte(alphabet, s[i])
 		if v < 0 {
 			return "", ErrCode
 		}
@@ -89,31 +89,31 @@ func ParseCode(s string) (Code, error) {
 	return Code(c), nil
 }
 
-// Access is what a person types to reach a vault: a server's address and a code. Cards, invitations and pairing codes
+// Credential is what a person types to reach a vault: a server's address and a code. Cards, invitations and pairing codes
 // all have this form.
-type Access struct {
+type Credential struct {
 	Address string // there can be several, separated by commas: each is enough
 	Code    Code
 }
 
 // String returns the text that people copy. It is a secret.
-func (a Access) String() string { return a.Address + "   " + a.Code.String() }
+func (a Credential) String() string { return a.Address + "   " + a.Code.String() }
 
-// ParseAccess reads an address and a code, separated by spaces.
-func ParseAccess(text string) (Access, error) {
+// ParseCredential reads an address and a code, separated by spaces.
+func ParseCredential(text string) (Credential, error) {
 	address, code, found := strings.Cut(strings.TrimSpace(text), " ")
 	if !found {
-		return Access{}, errors.New("expected a server address, a space and a 16-character code")
+		return Credential{}, errors.New("expected a server address, a space and a 16-character code")
 	}
 
 	for a := range strings.SplitSeq(address, ",") {
 		if _, err := HostPort(a); err != nil {
-			return Access{}, err
+			return Credential{}, err
 		}
 	}
 
 	c, err := ParseCode(code)
-	return Access{Address: address, Code: c}, err
+	return Credential{Address: address, Code: c}, err
 }
 
 // OwnerKey returns the Ed25519 key that signs changes to the user's account in the given vault. The key is derived

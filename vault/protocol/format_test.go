@@ -29,8 +29,8 @@ var update = flag.Bool("update", false, "write the examples in testdata")
 func exampleConfirmation(vault VaultID, owner PublicKey) Confirmation {
 	key := must(ecdsa.ParseRawPrivateKey(elliptic.P256(), bytes.Repeat([]byte{3}, 32)))
 	return Confirmation{
-		Info: must(x509.MarshalPKIXPublicKey(key.Public())),
-		Sig:  must(key.Sign(nil, ConfirmationHash(vault, owner), crypto.SHA256)),
+		PublicKeyInfo: must(x509.MarshalPKIXPublicKey(key.Public())),
+		Sig:           must(key.Sign(nil, ConfirmationHash(vault, owner), crypto.SHA256)),
 	}
 }
 
@@ -50,7 +50,7 @@ func exampleMessages() map[string]any {
 
 	membership := Membership{Vault: vault, Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
 	signedMembership := SignedMembership{Membership: membership, Votes: []Signed{membership.Vote(anna)}}
-	server := NewServer(anna, vault, 2, exampleConfirmation(vault, Public(anna)))
+	server := NewServerChoice(anna, vault, 2, exampleConfirmation(vault, Public(anna)))
 	items := []Item{
 		{Membership: &signedMembership},
 		{Invitation: NewInvitation(anna, &membership, "Ben", 3, invitationKeys)},
@@ -69,37 +69,37 @@ func exampleMessages() map[string]any {
 		Shares:   []RecordShare{{Server: server.ID(), Public: element, Masked: [32]byte{5}}},
 		Envelope: make([]byte, ppss.EnvelopeSize),
 	}
-	parts := []Part{
-		NewPart(anna, KindRecord, 5, Encode(record)),
+	parts := []AccountPart{
+		NewAccountPart(anna, KindRecord, 5, Encode(record)),
 		NewCardPart(anna, card, 1),
-		NewPart(anna, KindReset, 2, nil),
-		NewPart(anna, KindMetadata, 6, make([]byte, MetadataSize)),
+		NewAccountPart(anna, KindReset, 2, nil),
+		NewAccountPart(anna, KindMetadata, 6, make([]byte, MetadataSize)),
 	}
 	numbers := Numbers{5, 1, 2, 6}
-	guess := NewGuess(card, account, numbers.At(), element)
-	state := State{Numbers: numbers, Guesses: []Guess{*guess}, Key: true}
-	puts := &Puts{Owner: Public(anna), Parts: parts[:3], Guesses: state.Guesses, Ticket: ticket}
+	guess := NewGuess(card, account, numbers.Scope(), element)
+	state := State{Numbers: numbers, Guesses: []Guess{*guess}, HasKey: true}
+	puts := &PutBatch{Owner: Public(anna), Parts: parts[:3], Guesses: state.Guesses, Ticket: ticket}
 	puts.Sign(anna)
 	keyRequest := NewKeyRequest(anna, server.ID(), 5, element)
 	keyRequest.Ticket = ticket
 
 	return map[string]any{
-		"Read":          &Read{Card: Public(card)},
-		"Contents":      &Contents{Owner: Public(anna), Parts: parts, State: state},
-		"Puts":          puts,
-		"State":         &state,
-		"KeyRequest":    keyRequest,
-		"KeyAnswer":     &KeyAnswer{Public: element, Evaluated: element},
-		"Guess":         guess,
-		"Evaluation":    &Evaluation{Evaluated: element},
-		"GossipRequest": gossip,
-		"GossipAnswer":  &GossipAnswer{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
-		"Refusal":       &Refusal{Reason: Slow, Seconds: 3600},
-		"Pair": &Pair{
+		"ReadRequest":    &ReadRequest{Card: Public(card)},
+		"ReadResponse":   &ReadResponse{Owner: Public(anna), Parts: parts, State: state},
+		"PutBatch":       puts,
+		"State":          &state,
+		"KeyRequest":     keyRequest,
+		"KeyResponse":    &KeyResponse{Public: element, Evaluated: element},
+		"Guess":          guess,
+		"Evaluation":     &Evaluation{Evaluated: element},
+		"GossipRequest":  gossip,
+		"GossipResponse": &GossipResponse{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
+		"Refusal":        &Refusal{Reason: RateLimited, Seconds: 3600},
+		"PairRequest": &PairRequest{
 			Proof:       PairingProof(code, server.ID(), false),
 			Memberships: []SignedMembership{signedMembership}, Owner: Public(anna), Addresses: addresses,
 		},
-		"Paired": &Paired{
+		"PairResponse": &PairResponse{
 			Proof: PairingProof(code, server.ID(), true),
 			Vault: vault, Name: "Anna", Confirmation: server.Confirmation,
 		},
@@ -143,10 +143,10 @@ func TestUnknownItemIsRefused(t *testing.T) {
 
 func TestRecordOfAnotherVersionIsRefused(t *testing.T) {
 	anna := newKey(t)
-	record := must(exampleMessages()["Puts"].(*Puts).Parts[0].Record())
+	record := must(exampleMessages()["Puts"].(*PutBatch).Parts[0].Record())
 	for version := range uint64(3) {
 		record.Version = version
-		part := NewPart(anna, KindRecord, 1, Encode(record))
+		part := NewAccountPart(anna, KindRecord, 1, Encode(record))
 		if accepted := part.Verify(Public(anna)); accepted != (version == RecordVersion) {
 			t.Errorf("version %d: accepted is %v", version, accepted)
 		}

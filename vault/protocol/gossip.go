@@ -12,7 +12,7 @@ type Item struct {
 	Membership *SignedMembership
 	Invitation *Invitation
 	Admission  *Admission
-	Server     *Server
+	Server     *ServerChoice
 	Vote       *Vote
 }
 
@@ -35,21 +35,21 @@ type GossipRequest struct {
 
 // Sign signs the request with the owner's key. The signature covers the recipient's ID, so it is valid only at that
 // server.
-func (t *GossipRequest) Sign(owner ed25519.PrivateKey, to ServerID) {
-	t.Signed = sign(owner, bytesToSign("gossip", to, t.Items, t.Addresses))
+func (r *GossipRequest) Sign(owner ed25519.PrivateKey, to ServerID) {
+	r.Signed = sign(owner, bytesToSign("gossip", to, r.Items, r.Addresses))
 }
 
 // Sender returns the key that signed the request for the given recipient, or the zero key if the signature is missing
 // or invalid.
-func (t *GossipRequest) Sender(to ServerID) PublicKey {
-	if t.Signed.By == (PublicKey{}) || !t.Signed.covers(bytesToSign("gossip", to, t.Items, t.Addresses)) {
+func (r *GossipRequest) Sender(to ServerID) PublicKey {
+	if r.Signed.By == (PublicKey{}) || !r.Signed.covers(bytesToSign("gossip", to, r.Items, r.Addresses)) {
 		return PublicKey{}
 	}
-	return t.Signed.By
+	return r.Signed.By
 }
 
-// GossipAnswer answers [GossipRequest]. If it has [MaxItems] items, the server may have more.
-type GossipAnswer struct {
+// GossipResponse answers [GossipRequest]. If it has [MaxItems] items, the server may have more.
+type GossipResponse struct {
 	_         struct{} `cbor:",toarray"`
 	Items     []Item
 	Sum       [32]byte // of all items, on the first page. A machine with the same sum needs no other page
@@ -58,20 +58,20 @@ type GossipAnswer struct {
 }
 
 // Status is what a server says about itself. It never says anything about other servers, because that could be a lie
-// that harms an honest friend.
+// that harms an honest friend. The JSON keys are those of the control socket.
 type Status struct {
 	_          struct{} `cbor:",toarray"`
 	Version    uint64   // highest supported protocol version; see [Version]
 	Membership uint64   // number of its current membership
 	Time       int64    // of its clock, in seconds since 1970
-	Stuck      bool     // its log has had no leader for minutes, so it allows one guess an hour
+	Leaderless bool     `json:"Stuck"` // its log has had no leader for minutes, so it allows one guess an hour
 	Full       bool     // its disk is full
-	Unreached  bool     // it reaches other servers, but none of them reaches it
+	NoInbound  bool     `json:"Unreached"` // it reaches other servers, but none of them reaches it
 }
 
-// Pair is a pairing request, which asks a server whether it belongs to a vault. If Memberships is set, it also asks
-// the server to join that vault and confirm its owner.
-type Pair struct {
+// PairRequest is a pairing request, which asks a server whether it belongs to a vault. If Memberships is set, it also
+// asks the server to join that vault and confirm its owner.
+type PairRequest struct {
 	_           struct{}           `cbor:",toarray"`
 	Proof       [32]byte           // [PairingProof] of the client
 	Memberships []SignedMembership // the newest memberships; the last one is the current membership
@@ -79,8 +79,8 @@ type Pair struct {
 	Addresses   []string // of the other servers
 }
 
-// Paired answers [Pair].
-type Paired struct {
+// PairResponse answers [PairRequest].
+type PairResponse struct {
 	_            struct{} `cbor:",toarray"`
 	Proof        [32]byte // [PairingProof] of the server
 	Vault        VaultID  // zero: the server has none

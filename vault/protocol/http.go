@@ -20,12 +20,12 @@ const Version = 2
 // The paths of a server. Each takes one encoded message by POST and answers with one, or with a [Refusal] and the
 // status 409 (Conflict).
 const (
-	PathRead   = "/v1/read"   // Read -> Contents
-	PathPut    = "/v1/put"    // Puts -> State
-	PathKey    = "/v1/key"    // KeyRequest -> KeyAnswer
+	PathRead   = "/v1/read"   // ReadRequest -> ReadResponse
+	PathPut    = "/v1/put"    // PutBatch -> State
+	PathKey    = "/v1/key"    // KeyRequest -> KeyResponse
 	PathGuess  = "/v1/guess"  // Guess -> Evaluation
-	PathGossip = "/v1/gossip" // GossipRequest -> GossipAnswer
-	PathPair   = "/v1/pair"   // Pair -> Paired
+	PathGossip = "/v1/gossip" // GossipRequest -> GossipResponse
+	PathPair   = "/v1/pair"   // PairRequest -> PairResponse
 
 	PathCoverage = "/v2/coverage" // CoverageRequest -> Coverage
 )
@@ -87,7 +87,7 @@ func HostPort(address string) (string, error) {
 const maxAddress = 100
 
 // Call sends a message to a server and decodes the answer. A [Refusal] is returned as an error.
-func Call(ctx context.Context, c *http.Client, address, path string, request, answer any) error {
+func Call(ctx context.Context, c *http.Client, address, path string, request, response any) error {
 	host, err := HostPort(address)
 	if err != nil {
 		return err
@@ -111,7 +111,7 @@ func Call(ctx context.Context, c *http.Client, address, path string, request, an
 
 	switch resp.StatusCode {
 	case http.StatusOK:
-		return Decode(body, answer)
+		return Decode(body, response)
 	case http.StatusConflict:
 		var refusal Refusal
 		if err := Decode(body, &refusal); err != nil {

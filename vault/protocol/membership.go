@@ -106,8 +106,8 @@ func (m *Membership) Vote(friend ed25519.PrivateKey) Signed {
 // Verify reports whether the vote is for this membership.
 func (m *Membership) Verify(vote Signed) bool { return vote.covers(bytesToSign("membership", m)) }
 
-// Server is a person's signed choice of server. The choice with the highest number wins.
-type Server struct {
+// ServerChoice is a person's signed choice of server. The choice with the highest number wins.
+type ServerChoice struct {
 	_            struct{} `cbor:",toarray"`
 	Number       uint64
 	Confirmation Confirmation
@@ -117,9 +117,9 @@ type Server struct {
 // Confirmation is a server's signature over its vault and owner, which prevents anyone from claiming another friend's
 // server.
 type Confirmation struct {
-	_    struct{} `cbor:",toarray"`
-	Info []byte   // SubjectPublicKeyInfo of the TLS key
-	Sig  []byte   // ECDSA of [ConfirmationHash], in ASN.1
+	_             struct{} `cbor:",toarray"`
+	PublicKeyInfo []byte   // SubjectPublicKeyInfo of the TLS key
+	Sig           []byte   // ECDSA of [ConfirmationHash], in ASN.1
 }
 
 // ConfirmationHash returns the hash that a server signs to acknowledge its vault and owner; see [Confirmation].
@@ -128,25 +128,25 @@ func ConfirmationHash(vault VaultID, owner PublicKey) []byte {
 	return hash[:]
 }
 
-// NewServer returns a signed record that registers a server as belonging to owner. c is the server's signed consent,
-// and number is the registration's version.
-func NewServer(owner ed25519.PrivateKey, vault VaultID, number uint64, c Confirmation) *Server {
-	return &Server{Number: number, Confirmation: c, Signed: sign(owner, bytesToSign("server", vault, number, c))}
+// NewServerChoice returns a signed record that registers a server as belonging to owner. c is the server's signed
+// consent, and number is the registration's version.
+func NewServerChoice(owner ed25519.PrivateKey, vault VaultID, number uint64, c Confirmation) *ServerChoice {
+	return &ServerChoice{Number: number, Confirmation: c, Signed: sign(owner, bytesToSign("server", vault, number, c))}
 }
 
 // ID returns the id of the server.
-func (s *Server) ID() ServerID { return KeyHash(s.Confirmation.Info) }
+func (s *ServerChoice) ID() ServerID { return KeyHash(s.Confirmation.PublicKeyInfo) }
 
 // p256InfoSize is the size of the SubjectPublicKeyInfo of a P-256 key.
 const p256InfoSize = 91
 
 // Verify reports whether both the owner and the server have signed. The server's key must be on P-256, because other
 // curves take much longer to verify.
-func (s *Server) Verify(vault VaultID) bool {
+func (s *ServerChoice) Verify(vault VaultID) bool {
 	c := s.Confirmation
 
 	// The parser ignores unknown fields, but [MaxItems] items must fit into a message.
-	if len(c.Info) != p256InfoSize {
+	if len(c.PublicKeyInfo) != p256InfoSize {
 		return false
 	}
 
@@ -155,7 +155,7 @@ func (s *Server) Verify(vault VaultID) bool {
 		return false
 	}
 
-	parsed, err := x509.ParsePKIXPublicKey(c.Info)
+	parsed, err := x509.ParsePKIXPublicKey(c.PublicKeyInfo)
 	key, isECDSA := parsed.(*ecdsa.PublicKey)
 	if err != nil || !isECDSA || key.Curve != elliptic.P256() {
 		return false
@@ -258,20 +258,20 @@ func (a *Admission) Verify(vault VaultID) bool {
 type Vote struct {
 	_             struct{} `cbor:",toarray"`
 	InvitationKey PublicKey
-	Friend        PublicKey // owner key of the invitation's user
+	Redeemer      PublicKey // owner key of the invitation's redeemer
 	Signed        Signed    // by the friend who has made the invitation
 }
 
 // NewVote returns a member's signed vote to make an invited user a member too. Call it only after the member has
 // checked the user's key fingerprint, the [FriendCode].
-func NewVote(friend ed25519.PrivateKey, vault VaultID, invitationKey, user PublicKey) *Vote {
-	signed := sign(friend, bytesToSign("vote", vault, invitationKey, user))
-	return &Vote{InvitationKey: invitationKey, Friend: user, Signed: signed}
+func NewVote(friend ed25519.PrivateKey, vault VaultID, invitationKey, redeemer PublicKey) *Vote {
+	signed := sign(friend, bytesToSign("vote", vault, invitationKey, redeemer))
+	return &Vote{InvitationKey: invitationKey, Redeemer: redeemer, Signed: signed}
 }
 
 // Verify reports whether the vote is signed.
 func (v *Vote) Verify(vault VaultID) bool {
-	return v.Signed.covers(bytesToSign("vote", vault, v.InvitationKey, v.Friend))
+	return v.Signed.covers(bytesToSign("vote", vault, v.InvitationKey, v.Redeemer))
 }
 
 // FriendCode returns the public fingerprint of a person's key. The person reads it aloud so that the vault's members

@@ -21,7 +21,7 @@ func newKey(t *testing.T) ed25519.PrivateKey {
 	return k
 }
 
-func TestCodeFindsTypingMistakes(t *testing.T) {
+func TestCodeDetectsTypos(t *testing.T) {
 	c := NewCode()
 	if got, err := ParseCode(" " + c.String() + " "); err != nil || got != c {
 		t.Fatalf("%v, %v", got, err)
@@ -92,7 +92,7 @@ func TestRecordHasMajority(t *testing.T) {
 	for i := range byte(2) {
 		_, public := ppss.GenerateKey()
 		r.Shares = append(r.Shares, RecordShare{Server: ServerID{i}, Public: public})
-		if _, err := (&Part{Body: Encode(r)}).Record(); (err == nil) != (i == 0) {
+		if _, err := (&AccountPart{Body: Encode(r)}).Record(); (err == nil) != (i == 0) {
 			t.Errorf("%d shares for one friend: %v", i+1, err)
 		}
 	}
@@ -104,28 +104,28 @@ func TestCardNeedsBothKeys(t *testing.T) {
 	if !p.Verify(Public(owner)) {
 		t.Fatal("a card is refused")
 	}
-	thief := newKey(t)
-	stolen := NewPart(thief, KindCard, 1, p.Body)
-	if stolen.Verify(Public(thief)) {
+	attacker := newKey(t)
+	stolen := NewAccountPart(attacker, KindCard, 1, p.Body)
+	if stolen.Verify(Public(attacker)) {
 		t.Error("a card opens an account that its key has not signed")
 	}
 }
 
 // FuzzDecode checks that each message has one encoding.
 func FuzzDecode(f *testing.F) {
-	f.Add(Encode(&Puts{Guesses: []Guess{{}}}))
-	f.Add(Encode(&Puts{Parts: []Part{{Body: []byte("x")}}}))
+	f.Add(Encode(&PutBatch{Guesses: []Guess{{}}}))
+	f.Add(Encode(&PutBatch{Parts: []AccountPart{{Body: []byte("x")}}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var c Puts
+		var c PutBatch
 		if Decode(data, &c) == nil && !bytes.Equal(Encode(&c), data) {
 			t.Error("a message has two encodings")
 		}
 	})
 }
 
-func TestOwnFilesAreReadWhateverTheirLength(t *testing.T) {
+func TestDecodeStoredHasNoLimits(t *testing.T) {
 	var got []SignedMembership
-	if err := DecodeOwn(Encode(make([]SignedMembership, 1000)), &got); err != nil || len(got) != 1000 {
+	if err := DecodeStored(Encode(make([]SignedMembership, 1000)), &got); err != nil || len(got) != 1000 {
 		t.Errorf("%d lists, %v", len(got), err)
 	}
 }

@@ -144,20 +144,20 @@ func (c *Cutter) Cut(data []byte) int {
 	// Boundaries are rare before Normal and frequent after it.
 	normal := min(c.params.Normal, len(data))
 	end := min(c.params.Max, len(data))
-	i, h := c.border(data, h, c.params.Min, normal, c.params.Short)
+	i, h := c.boundary(data, h, c.params.Min, normal, c.params.Short)
 	if i < normal {
 		return i + 1
 	}
-	i, _ = c.border(data, h, normal, end, c.params.Long)
+	i, _ = c.boundary(data, h, normal, end, c.params.Long)
 	return min(i+1, end)
 }
 
-// border finds the next chunk boundary in data[i:end]. It returns the index of the chunk's last byte, or end if there
+// boundary finds the next chunk boundary in data[i:end]. It returns the index of the chunk's last byte, or end if there
 // is no boundary, and the updated rolling hash h.
 //
 // A cheap test of the hash finds candidates. A candidate is accepted if its AES-encrypted hash ends in the given number
 // of zero bits.
-func (c *Cutter) border(data []byte, h uint64, i, end, bits int) (int, uint64) {
+func (c *Cutter) boundary(data []byte, h uint64, i, end, bits int) (int, uint64) {
 	mask := uint64(1)<<bits - 1
 	for {
 		i, h = scan(data, h, i, end, c.candidateMask, c.table)

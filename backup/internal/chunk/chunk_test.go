@@ -67,7 +67,7 @@ func slowCut(p Params, secret [32]byte, data []byte) int {
 	return min(len(data), p.Max)
 }
 
-// The fast loop must find the same borders as the definition.
+// The fast loop must find the same boundaries as the definition.
 func TestCutIsTheDefinition(t *testing.T) {
 	data := random("definition", 200_000)
 	secret := sha256.Sum256([]byte("s"))
@@ -81,7 +81,7 @@ func TestCutIsTheDefinition(t *testing.T) {
 	}
 }
 
-// After an insertion, most borders stay. Otherwise, changed files would share no chunks.
+// After an insertion, most boundaries stay. Otherwise, changed files would share no chunks.
 func TestCutSurvivesInsertion(t *testing.T) {
 	data := random("insertion", 1<<20)
 	c := newCutter(t, small, "s")
@@ -99,7 +99,7 @@ func TestCutSurvivesInsertion(t *testing.T) {
 	}
 }
 
-// Each secret gives other borders, so the lengths of chunks do not reveal known files.
+// Each secret gives other boundaries, so the lengths of chunks do not reveal known files.
 func TestCutDependsOnSecret(t *testing.T) {
 	data := random("secret", 1<<20)
 	borders := func(secret string) map[int]bool {
@@ -116,9 +116,9 @@ func TestCutDependsOnSecret(t *testing.T) {
 			both++
 		}
 	}
-	// Random borders coincide too, but only a few.
+	// Random boundaries coincide too, but only a few.
 	if both > len(a)/50 {
-		t.Errorf("%d of %d borders are the same under another secret", both, len(a))
+		t.Errorf("%d of %d boundaries are the same under another secret", both, len(a))
 	}
 }
 
@@ -171,7 +171,7 @@ func vector(tb testing.TB, p Params, size int) string {
 	return text
 }
 
-func TestFlat(t *testing.T) {
+func TestIncompressible(t *testing.T) {
 	text := bytes.Repeat([]byte("the quick brown fox jumps over the lazy dog\n"), 2000)
 	for _, tt := range []struct {
 		name string
@@ -185,7 +185,7 @@ func TestFlat(t *testing.T) {
 		{"short", random("flat", 100), false},
 		{"text that ends random", append(text[:len(text):len(text)], random("flat", len(text)/4)...), false},
 	} {
-		if got := Flat(tt.data); got != tt.want {
+		if got := Incompressible(tt.data); got != tt.want {
 			t.Errorf("%s: flat is %v, want %v", tt.name, got, tt.want)
 		}
 	}

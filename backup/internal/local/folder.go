@@ -11,7 +11,7 @@ import (
 	"coffer/backup/internal/chunk"
 )
 
-// Folder looks up nodes across all cache files in a folder, both those of the latest backups and the one that [Keep]
+// Folder looks up nodes across all cache files in a folder, both those of the latest backups and the one that [AppendShared]
 // appends to, so that listing many snapshots fetches each directory only once. It is safe for concurrent use.
 type Folder struct {
 	Dir string                // empty: there is no cache
@@ -41,18 +41,18 @@ func (f *Folder) find(id chunk.ID) []byte {
 	return nil
 }
 
-// Lacking returns, in order, the IDs that are not cached. It does not read the nodes, so a damaged one counts as
+// Uncached returns, in order, the IDs that are not cached. It does not read the nodes, so a damaged one counts as
 // present.
-func (f *Folder) Lacking(ids []chunk.ID) []chunk.ID {
-	ids = slices.DeleteFunc(slices.Clone(ids), f.lists)
+func (f *Folder) Uncached(ids []chunk.ID) []chunk.ID {
+	ids = slices.DeleteFunc(slices.Clone(ids), f.has)
 	if len(ids) == 0 || f.Dir == "" {
 		return ids
 	}
 	f.reload()
-	return slices.DeleteFunc(ids, f.lists)
+	return slices.DeleteFunc(ids, f.has)
 }
 
-func (f *Folder) lists(id chunk.ID) bool {
+func (f *Folder) has(id chunk.ID) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	for _, t := range f.open {
@@ -78,7 +78,7 @@ func (f *Folder) reload() {
 		if t := f.open[name]; t != nil && t.readAppended(path) {
 			now[name] = t
 			delete(f.open, name)
-		} else if !strings.HasSuffix(name, unfinished) {
+		} else if !strings.HasSuffix(name, tempSuffix) {
 			now[name] = OpenTrees(path, f.Sum)
 		}
 	}
@@ -89,12 +89,12 @@ func (f *Folder) reload() {
 	f.open = now
 }
 
-// maxKeptBytes is the size in bytes at which Keep empties its cache.
-const maxKeptBytes = 512 << 20
+// maxSharedBytes is the size in bytes at which AppendShared empties its cache.
+const maxSharedBytes = 512 << 20
 
-// Keep appends an encoded directory node to the shared cache file in dir, which holds the nodes of old snapshots and
+// AppendShared appends an encoded directory node to the shared cache file in dir, which holds the nodes of old snapshots and
 // partial scans. Several processes may call it concurrently. It ignores errors and does nothing if dir is "".
-func Keep(dir string, id chunk.ID, node []byte) {
+func AppendShared(dir string, id chunk.ID, node []byte) {
 	if dir == "" {
 		return
 	}
@@ -109,7 +109,7 @@ func Keep(dir string, id chunk.ID, node []byte) {
 	closeErr := f.Close()
 
 	// A partial entry would hide all later ones from readers, so start over.
-	if errors.Join(writeErr, statErr, closeErr) != nil || info.Size() > maxKeptBytes {
+	if errors.Join(writeErr, statErr, closeErr) != nil || info.Size() > maxSharedBytes {
 		os.Remove(path)
 	}
 }

@@ -120,7 +120,7 @@ func TestFolderStaysCurrent(t *testing.T) {
 		if f.Node(sum(saved)) != nil || f.Node(sum(fetched)) != nil {
 			t.Error("found a node of an unfinished run, or one that nobody has added")
 		}
-		Keep(f.Dir, sum(fetched), fetched)
+		AppendShared(f.Dir, sum(fetched), fetched)
 		if err := w.Commit(); err != nil || f.Node(sum(saved)) == nil || f.Node(sum(fetched)) == nil {
 			t.Errorf("round %d: a new node is missing: %v", i, err)
 		}
@@ -156,7 +156,7 @@ func FuzzTrees(f *testing.F) {
 	})
 }
 
-func TestLackingReadsNoNode(t *testing.T) {
+func TestUncachedReadsNoNode(t *testing.T) {
 	hashed := 0
 	f := &Folder{Dir: t.TempDir(), Sum: func(node []byte) chunk.ID {
 		hashed++
@@ -166,8 +166,8 @@ func TestLackingReadsNoNode(t *testing.T) {
 	ids := []chunk.ID{sum(nodes[0]), sum(nodes[1]), sum(nodes[2])}
 
 	for i, node := range nodes {
-		Keep(f.Dir, sum(node), node)
-		if got, want := f.Lacking(ids), ids[i+1:]; !slices.Equal(got, want) {
+		AppendShared(f.Dir, sum(node), node)
+		if got, want := f.Uncached(ids), ids[i+1:]; !slices.Equal(got, want) {
 			t.Errorf("with %d nodes kept, Lacking = %v, want %v", i+1, got, want)
 		}
 	}

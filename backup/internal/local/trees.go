@@ -17,7 +17,7 @@ import (
 
 const (
 	entryHeaderSize = 32 + 4 // a cache is a sequence of entries: id 32, length 4 (little-endian), node
-	unfinished      = ".new" // suffix of a cache that is being written
+	tempSuffix      = ".new" // suffix of a cache that is being written
 )
 
 func entryHeader(id chunk.ID, node []byte) []byte {
@@ -131,7 +131,7 @@ func NewTreeWriter(path string) *TreeWriter {
 		return t
 	}
 
-	t.file, t.err = os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
+	t.file, t.err = os.OpenFile(path+tempSuffix, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if t.err != nil {
 		return t
 	}
@@ -167,9 +167,10 @@ func (t *TreeWriter) Node(id chunk.ID, sum func([]byte) chunk.ID) []byte {
 	return added.Node(id)
 }
 
-// KeepOld keeps old snapshots browsable while the target is offline. Its argument is the previous backup's directory
-// cache, which t is about to replace. Directories that t lacks are copied from there to the shared cache; see [Keep].
-func (t *TreeWriter) KeepOld(last *Trees) {
+// PreserveOld keeps old snapshots browsable while the target is offline. Its argument is the previous backup's
+// directory cache, which t is about to replace. Directories that t lacks are copied from there to the shared cache; see
+// [AppendShared].
+func (t *TreeWriter) PreserveOld(last *Trees) {
 	if t.file == nil {
 		return
 	}
@@ -178,7 +179,7 @@ func (t *TreeWriter) KeepOld(last *Trees) {
 			continue
 		}
 		if node := last.Node(id); node != nil {
-			Keep(filepath.Dir(t.path), id, node)
+			AppendShared(filepath.Dir(t.path), id, node)
 		}
 	}
 }
@@ -200,7 +201,7 @@ func (t *TreeWriter) Commit() error {
 		return fmt.Errorf("writing the directory cache: %w", err)
 	}
 
-	if err := replace(t.path+unfinished, t.path); err != nil {
+	if err := replace(t.path+tempSuffix, t.path); err != nil {
 		return fmt.Errorf("writing the directory cache: %w", err)
 	}
 	return nil
@@ -214,7 +215,7 @@ func replace(from, to string) error {
 		return nil
 	}
 
-	old := to + rand.Text() + unfinished
+	old := to + rand.Text() + tempSuffix
 	if os.Rename(to, old) != nil {
 		return err
 	}
@@ -228,6 +229,6 @@ func (t *TreeWriter) Abort() {
 	defer t.mu.Unlock()
 	if t.file != nil {
 		t.file.Close()
-		os.Remove(t.path + unfinished)
+		os.Remove(t.path + tempSuffix)
 	}
 }

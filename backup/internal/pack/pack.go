@@ -83,20 +83,20 @@ func Padded(n int) int {
 	return (n + mask) &^ mask
 }
 
-// AppendEnd returns the bytes that follow the segments of a pack: the padding, the footer and the tail. The first
-// argument is the total size of the segments in bytes. AppendEnd also sets r.Size to the size of the whole pack.
-func AppendEnd(segments int, r *Manifest) []byte {
+// PaddedTrailer returns the bytes that follow the segments of a pack: the padding, the footer and the tail. The first
+// argument is the total size of the segments in bytes. PaddedTrailer also sets r.Size to the size of the whole pack.
+func PaddedTrailer(segments int, r *Manifest) []byte {
 	r.Size = 0
-	total := Padded(max(minSize, segments+len(r.End())))
+	total := Padded(max(minSize, segments+len(r.Trailer())))
 
 	// This does not change the length of the footer, because the size has a fixed width.
 	r.Size = uint32(total)
-	footer := r.End()
+	footer := r.Trailer()
 	return append(make([]byte, total-segments-len(footer), total-segments), footer...)
 }
 
-// End returns the footer and the tail of the pack.
-func (r *Manifest) End() []byte {
+// Trailer returns the footer and the tail of the pack.
+func (r *Manifest) Trailer() []byte {
 	b := r.appendBody(nil)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(b)))
 	return append(b, magic...)

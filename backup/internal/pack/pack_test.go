@@ -38,10 +38,10 @@ func TestPadded(t *testing.T) {
 }
 
 // The footer describes the pack. The length of the pack is padded.
-func TestEnd(t *testing.T) {
+func TestTrailer(t *testing.T) {
 	for _, segments := range []int{160, 1000, 99999} {
 		rec := example()
-		b := append(make([]byte, segments), AppendEnd(segments, rec)...)
+		b := append(make([]byte, segments), PaddedTrailer(segments, rec)...)
 		if len(b) != Padded(len(b)) || len(b) < 4096 || int(rec.Size) != len(b) {
 			t.Errorf("the pack has %d bytes, its record says %d", len(b), rec.Size)
 		}
@@ -107,7 +107,7 @@ func FuzzIndex(f *testing.F) {
 
 func FuzzFooter(f *testing.F) {
 	rec := example()
-	end := AppendEnd(160, rec)
+	end := PaddedTrailer(160, rec)
 	n, _ := ParseTail(end[len(end)-TailSize:])
 	f.Add(end[len(end)-TailSize-n:len(end)-TailSize], int64(rec.Size))
 	f.Fuzz(func(t *testing.T, b []byte, size int64) {
@@ -141,6 +141,6 @@ func TestCodec(t *testing.T) {
 		noise[i] = byte(rand.Uint32())
 	}
 	if got, ok := NewCompressor().Compress(noise); ok || !bytes.Equal(got, noise) {
-		t.Error("noise was compressed")
+		t.Error("random data was compressed")
 	}
 }

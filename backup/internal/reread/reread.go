@@ -31,13 +31,13 @@ const (
 	minBytesPerScan = 16 << 20 // bytes, on a file system without a real change time
 	maxBytesPerDay  = 10 << 30 // bytes; also the limit for one scan
 
-	maxFound = 10_000 // differences that a state remembers
-	maxStops = 2      // unfinished scans in a row, after which the next scan leaves the rounds alone
+	maxChanged       = 10_000 // differences that a state remembers
+	maxInterruptions = 2      // unfinished scans in a row, after which the next scan leaves the rounds alone
 )
 
 // Round describes the rereading of one file system.
 type Round struct {
-	Weak     bool          `json:"weak"`     // the file system has no real change time
+	NoCtime  bool          `json:"weak"`     // the file system has no real change time
 	Bytes    int64         `json:"bytes"`    // size of its files in the last scan
 	Scanned  time.Time     `json:"scanned"`  // when this scan started
 	Position float64       `json:"position"` // from 0 to 1
@@ -48,7 +48,7 @@ type Round struct {
 // files. It also updates the estimate of how long it takes to get through all files.
 func (r *Round) advance(now time.Time) (share float64) {
 	period := Year
-	if r.Weak {
+	if r.NoCtime {
 		period = Month
 	}
 
@@ -65,7 +65,7 @@ func (r *Round) advance(now time.Time) (share float64) {
 
 	// Advance in proportion to the time since the last scan.
 	share = float64(elapsed) / max(float64(period), shortestRound)
-	if r.Weak {
+	if r.NoCtime {
 		share = max(share, minBytesPerScan/float64(r.Bytes))
 	}
 	share = min(share, 1)
@@ -85,21 +85,21 @@ func (r *Round) postpone(now time.Time) {
 // State is the persistent rereading state for one source and repository. Its paths are absolute.
 type State struct {
 	Scanned time.Time            `json:"scanned"` // when the last finished scan started
-	Backup  time.Time            `json:"backup"`  // order of the snapshot that contains the result of this scan
+	Order   time.Time            `json:"backup"`  // order of the snapshot that contains the result of this scan
 	Rounds  map[string]Round     `json:"rounds"`  // by the top directory of each file system
-	Found   map[string]time.Time `json:"found"`   // files that differed, and when this was recorded
+	Changed map[string]time.Time `json:"found"`   // files that differed, and when this was recorded
 
-	// Unsaved contains the files of Found whose scan has not finished. The next scan reads them.
+	// Unsaved contains the files of Changed whose scan has not finished. The next scan reads them.
 	Unsaved map[string]bool `json:"unsaved,omitempty"`
 
-	// Stops counts consecutive scans that reread files and did not finish. A single stop is normal, because the
+	// Interruptions counts consecutive scans that reread files and did not finish. A single stop is normal, because the
 	// service reschedules any backup that takes more than a few seconds as a long one.
-	Stops int `json:"stops,omitempty"`
+	Interruptions int `json:"stops,omitempty"`
 }
 
 // pausesRounds reports whether so many consecutive scans were interrupted that the next one should skip scheduled
 // rereads. This ensures that rereading cannot keep a backup from finishing.
-func (s *State) pausesRounds() bool { return s.Stops >= maxStops }
+func (s *State) pausesRounds() bool { return s.Interruptions >= maxInterruptions }
 
 // States loads one source's state files from dir and returns them keyed by repository. On error, it still returns the
 // states that could be read.
@@ -111,7 +111,7 @@ func States(dir string) (map[string]State, error) {
 
 	states := make(map[string]State)
 	for _, file := range files {
-		if filepath.Ext(file.Name()) == unfinished {
+		if filepath.Ext(file.Name()) == tempSuffix {
 			continue
 		}
 		state, loadErr := load(filepath.Join(dir, file.Name()))
@@ -135,8 +135,8 @@ func load(path string) (state State, err error) {
 	return state, nil
 }
 
-// unfinished is the extension of a state that is being written.
-const unfinished = ".new"
+// tempSuffix is the extension of a state that is being written.
+const tempSuffix = ".new"
 
 // Options describe the [Plan] of one backup.
 type Options struct {
@@ -155,7 +155,7 @@ type Plan struct {
 
 	mu      sync.Mutex
 	volumes map[string]*Volume
-	found   []string
+	changed []string
 }
 
 // NewPlan returns a Plan that decides which seemingly unchanged files a backup rereads. The Plan is usable even if
@@ -172,7 +172,7 @@ func NewPlan(o Options) (*Plan, error) {
 
 	// If the last scan's snapshot is gone, because it was deleted or this is an older copy of the disk, the
 	// repository may be missing any known silent change, including those found by its own backups.
-	if o.LastComplete.Before(p.last.Backup) {
+	if o.LastComplete.Before(p.last.Order) {
 		p.last.Scanned = time.Time{}
 	} else {
 		delete(states, o.Repository)
@@ -180,7 +180,7 @@ func NewPlan(o Options) (*Plan, error) {
 
 	// Reread every file that any backup has found silently changed since this repository's last scan.
 	for _, state := range states {
-		for path, recorded := range state.Found {
+		for path, recorded := range state.Changed {
 			if !recorded.Before(p.last.Scanned) {
 				p.suspects[path] = true
 			}
@@ -202,16 +202,16 @@ type Volume struct {
 }
 
 // Volume returns the schedule for rereading unchanged files on one file system. The string is the file system's topmost
-// directory within the source. The caller sets weak if the file system has no reliable ctime. A nil Plan returns a nil
+// directory within the source. The caller sets noCtime if the file system has no reliable ctime. A nil Plan returns a nil
 // Volume, which selects no files.
-func (p *Plan) Volume(top string, weak bool) *Volume {
+func (p *Plan) Volume(top string, noCtime bool) *Volume {
 	if p == nil {
 		return nil
 	}
 
 	top = asText(top)
 	v := &Volume{plan: p, round: p.last.Rounds[top]}
-	v.round.Weak = weak
+	v.round.NoCtime = noCtime
 	v.from = v.round.Position
 	if p.last.pausesRounds() {
 		v.round.postpone(p.options.Now)
@@ -268,11 +268,11 @@ func pointOnCircle(id string) float64 {
 	return float64(binary.BigEndian.Uint64(sum[:])>>11) / (1 << 53)
 }
 
-// Differs records that a reread file's content differed from the last snapshot.
-func (p *Plan) Differs(path string) {
+// RecordChange records that a reread file's content differed from the last snapshot.
+func (p *Plan) RecordChange(path string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.found = append(p.found, path)
+	p.changed = append(p.changed, path)
 }
 
 // Save writes the schedule for rereading files to disk after a backup. The first argument is the new snapshot's
@@ -292,10 +292,10 @@ func (p *Plan) Save(backup, now time.Time) error {
 
 	// The file is not synced, because each scan writes it, and its loss only restarts the rounds.
 	path := filepath.Join(p.options.Dir, p.options.Repository)
-	if err := os.WriteFile(path+unfinished, data, 0o600); err != nil {
+	if err := os.WriteFile(path+tempSuffix, data, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(path+unfinished, path)
+	return os.Rename(path+tempSuffix, path)
 }
 
 // nextState returns the state that [Plan.Save] writes after a backup. A zero backup time means that the backup was
@@ -305,35 +305,35 @@ func (p *Plan) nextState(backup, now time.Time) State {
 	defer p.mu.Unlock()
 
 	// Forget the file systems that no scan has seen for a year.
-	state := State{Rounds: make(map[string]Round), Found: make(map[string]time.Time)}
+	state := State{Rounds: make(map[string]Round), Changed: make(map[string]time.Time)}
 	maps.Copy(state.Rounds, p.last.Rounds)
 	maps.DeleteFunc(state.Rounds, func(_ string, r Round) bool { return now.Sub(r.Scanned) > Year })
 
 	// The new differences come first. Those of the last year fill the remaining room.
-	for _, path := range p.found[:min(len(p.found), maxFound)] {
-		state.Found[asText(path)] = now
+	for _, path := range p.changed[:min(len(p.changed), maxChanged)] {
+		state.Changed[asText(path)] = now
 	}
-	for path, recorded := range p.last.Found {
-		_, again := state.Found[path]
-		if !again && len(state.Found) < maxFound && now.Sub(recorded) < Year {
-			state.Found[path] = recorded
+	for path, recorded := range p.last.Changed {
+		_, again := state.Changed[path]
+		if !again && len(state.Changed) < maxChanged && now.Sub(recorded) < Year {
+			state.Changed[path] = recorded
 		}
 	}
 
-	// An interrupted backup leaves the cursors alone, and counts towards Stops only if a reread was scheduled.
+	// An interrupted backup leaves the cursors alone, and counts towards Interruptions only if a reread was scheduled.
 	if backup.IsZero() {
 		state.Scanned = p.last.Scanned
-		state.Backup = p.last.Backup
-		state.Unsaved = p.unsaved(state.Found)
-		state.Stops = p.last.Stops
+		state.Order = p.last.Order
+		state.Unsaved = p.unsaved(state.Changed)
+		state.Interruptions = p.last.Interruptions
 		if slices.ContainsFunc(slices.Collect(maps.Values(p.volumes)), func(v *Volume) bool { return v.rereads }) {
-			state.Stops++
+			state.Interruptions++
 		}
 		return state
 	}
 
 	state.Scanned = p.options.Now
-	state.Backup = backup
+	state.Order = backup
 	for top, v := range p.volumes {
 		v.round.Bytes = v.bytes
 		if v.bytes > 0 {
@@ -354,7 +354,7 @@ func (p *Plan) unsaved(found map[string]time.Time) map[string]bool {
 
 	// A file is unsaved if this scan had to read it, or has recorded it.
 	for path, recorded := range found {
-		if p.suspects[path] || !recorded.Equal(p.last.Found[path]) {
+		if p.suspects[path] || !recorded.Equal(p.last.Changed[path]) {
 			unsaved[path] = true
 		}
 	}

@@ -13,28 +13,28 @@ const files = 500
 // source is a file system whose files have equal sizes.
 type source struct {
 	*testing.T
-	dir   string
-	now   time.Time
-	bytes int64
-	weak  bool
+	dir     string
+	now     time.Time
+	bytes   int64
+	noCtime bool
 
 	newest map[string]time.Time // order of the newest snapshot, by repository
 }
 
 func newSource(t *testing.T, bytes int64, weak bool) *source {
 	now := time.Unix(1_700_000_000, 0)
-	return &source{T: t, dir: t.TempDir(), now: now, bytes: bytes, weak: weak, newest: make(map[string]time.Time)}
+	return &source{T: t, dir: t.TempDir(), now: now, bytes: bytes, noCtime: weak, newest: make(map[string]time.Time)}
 }
 
-// begin returns the plan of a scan after a pause, and the files that it reads again.
-func (s *source) begin(repository string, pause time.Duration) (p *Plan, due []string) {
+// start returns the plan of a scan after a pause, and the files that it reads again.
+func (s *source) start(repository string, pause time.Duration) (p *Plan, due []string) {
 	s.now = s.now.Add(pause)
 	p, err := NewPlan(Options{Dir: s.dir, Repository: repository, Now: s.now, LastComplete: s.newest[repository]})
 	if err != nil {
 		s.Fatal(err)
 	}
 
-	v := p.Volume("/", s.weak)
+	v := p.Volume("/", s.noCtime)
 	for i := range files {
 		v.Count(s.bytes / files)
 		if name := fmt.Sprint("/", i); v.Due(name, name) {
@@ -56,7 +56,7 @@ func (s *source) end(p *Plan, finished bool) {
 }
 
 func (s *source) scan(repository string, pause time.Duration) []string {
-	p, due := s.begin(repository, pause)
+	p, due := s.start(repository, pause)
 	s.end(p, true)
 	return due
 }
@@ -106,8 +106,8 @@ func TestDifferenceReachesOtherTargets(t *testing.T) {
 	s.scan("disk", 0)
 	s.scan("cloud", 0)
 
-	p, _ := s.begin("disk", time.Second)
-	p.Differs("/7")
+	p, _ := s.start("disk", time.Second)
+	p.RecordChange("/7")
 	s.end(p, true)
 	for _, want := range []string{"[/7]", "[]"} {
 		if got := fmt.Sprint(s.scan("cloud", time.Second)); got != want {
@@ -121,13 +121,13 @@ func TestDifferenceOutlastsItsBackup(t *testing.T) {
 	s := newSource(t, 1<<20, false)
 	s.scan("disk", 0)
 	first := s.now
-	p, _ := s.begin("disk", time.Second)
-	p.Differs("/7")
+	p, _ := s.start("disk", time.Second)
+	p.RecordChange("/7")
 	s.end(p, true)
 
 	// The backup with the difference is gone. The next one stops, and leaves a checkpoint.
 	s.newest["disk"] = first
-	p, _ = s.begin("disk", time.Second)
+	p, _ = s.start("disk", time.Second)
 	s.end(p, false)
 	s.newest["disk"] = s.now
 
@@ -141,8 +141,8 @@ func TestDifferenceOutlastsItsBackup(t *testing.T) {
 func TestStoppedBackupFinishesWithoutRereading(t *testing.T) {
 	s := newSource(t, 1<<20, true)
 	s.scan("disk", 0)
-	for range maxStops {
-		p, _ := s.begin("disk", time.Hour)
+	for range maxInterruptions {
+		p, _ := s.start("disk", time.Hour)
 		s.end(p, false)
 	}
 
@@ -154,13 +154,13 @@ func TestStoppedBackupFinishesWithoutRereading(t *testing.T) {
 }
 
 // The service stops each backup that takes some seconds, if other folders are waiting, and then continues it.
-func TestRoundSurvivesStops(t *testing.T) {
+func TestRoundSurvivesInterruptions(t *testing.T) {
 	s := newSource(t, 100<<30, true)
 	s.scan("disk", 0)
 
 	reads := 0
 	for range 30 {
-		p, _ := s.begin("disk", day)
+		p, _ := s.start("disk", day)
 		s.end(p, false)
 		reads += len(s.scan("disk", 0))
 	}
@@ -177,7 +177,7 @@ func TestRoundContinuesWithSmallSteps(t *testing.T) {
 
 	reads := 0
 	for range 48 {
-		p, due := s.begin("disk", time.Hour)
+		p, due := s.start("disk", time.Hour)
 		finished := len(due) < 10
 		s.end(p, finished)
 		if finished {
@@ -192,10 +192,10 @@ func TestRoundContinuesWithSmallSteps(t *testing.T) {
 func TestDifferenceOutlastsFailedBackup(t *testing.T) {
 	s := newSource(t, 1<<20, false)
 	s.scan("disk", 0)
-	p, _ := s.begin("disk", time.Second)
-	p.Differs("/7")
+	p, _ := s.start("disk", time.Second)
+	p.RecordChange("/7")
 	s.end(p, false)
-	p, _ = s.begin("disk", time.Second)
+	p, _ = s.start("disk", time.Second)
 	s.end(p, false)
 
 	for _, want := range []string{"[/7]", "[]"} {

@@ -26,17 +26,17 @@ import (
 // each short step that changes what a checkpoint reads:
 //
 //   - The scanner opens a directory, notes an owner, stores an empty directory, or advances to the next entry.
-//   - A reader begins a file, passes chunks to the workers, or ends a task.
+//   - A reader starts a file, passes chunks to the workers, or ends a task.
 //
 // They fill in an entry without the lock, because a checkpoint ignores it until the scanner has passed it and it is not
 // busy. No step waits for the source, so a checkpoint can start even if a network disk is unresponsive. No step calls
 // another step, and workers never take the lock: both would deadlock with a checkpoint.
 
 const (
-	checkpointEvery = 30 * time.Minute
-	firstCheckpoint = time.Minute // see Options.First
-	lookForChanges  = time.Minute
-	maxChanged      = 100_000 // number of changed paths that a run remembers; the next run finds the other changes
+	checkpointInterval = 30 * time.Minute
+	firstCheckpoint    = time.Minute // see Options.FirstBackup
+	changePollInterval = time.Minute
+	maxChanged         = 100_000 // number of changed paths that a run remembers; the next run finds the other changes
 )
 
 // addUnfinished registers a directory as in progress, which makes it visible to checkpoints.
@@ -94,13 +94,13 @@ func (r *run) startCheckpoints() (end func()) {
 		}
 	}
 
-	every := cmp.Or(r.options.Every, checkpointEvery)
+	every := cmp.Or(r.options.CheckpointInterval, checkpointInterval)
 	first := every
-	if r.options.First {
+	if r.options.FirstBackup {
 		first = firstCheckpoint
 	}
 	work.Go(func() { loop(first, every, r.options.Stop, r.checkpoint) })
-	work.Go(func() { loop(lookForChanges, min(every, lookForChanges), nil, r.saveChanged) })
+	work.Go(func() { loop(changePollInterval, min(every, changePollInterval), nil, r.saveChanged) })
 	return func() {
 		close(quit)
 		work.Wait()
@@ -147,7 +147,7 @@ func (r *run) checkpoint() error {
 	changes.saved = nil
 	changes.Unlock()
 
-	res, err := r.draft()
+	res, err := r.partialResult()
 	if err != nil {
 		return err
 	}
@@ -254,7 +254,7 @@ func (r *run) rescan(ctx context.Context, res *Result, paths []string) error {
 		// This is a first backup without a checkpoint.
 		options.Parent = nil
 	}
-	options.Trees = ""
+	options.TreeCache = ""
 	options.Checkpoint = nil
 	options.Changed = nil
 	options.Stop = nil
@@ -269,14 +269,14 @@ func (r *run) rescan(ctx context.Context, res *Result, paths []string) error {
 	}
 
 	res.Root = now.Root
-	res.Single = now.Single
+	res.SingleFile = now.SingleFile
 	res.Users = mergeNames(now.Users, res.Users)
 	res.Groups = mergeNames(now.Groups, res.Groups)
 	res.Partial = res.Partial || now.Partial
 	res.Report.AddErrors(&now.Report)
 
 	top := r.options.Path
-	if now.Single {
+	if now.SingleFile {
 		top = path.Dir(top)
 	}
 	res.Coverage = res.Update(now.Coverage, top, paths)
@@ -290,9 +290,9 @@ func mergeNames(base, preferred map[uint32]string) map[uint32]string {
 	return all
 }
 
-// draft pauses the scan and stores a tree of everything it has processed so far. All chunks of the Result are durable
-// and indexed.
-func (r *run) draft() (*Result, error) {
+// partialResult pauses the scan and stores a tree of everything it has processed so far. All chunks of the Result are
+// durable and indexed.
+func (r *run) partialResult() (*Result, error) {
 	r.gate.Lock()
 	defer r.gate.Unlock()
 	if err := context.Cause(r.ctx); err != nil {
@@ -316,7 +316,7 @@ func (r *run) draft() (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	root, err := r.draftDir(r.top, r.unfinishedChildren())
+	root, err := r.storePartialDir(r.top, r.unfinishedChildren())
 	if err != nil {
 		return nil, err
 	}
@@ -324,7 +324,7 @@ func (r *run) draft() (*Result, error) {
 		return nil, err
 	}
 
-	res := &Result{run: r, Incomplete: true, Partial: true, Root: root, Single: r.top.only != "", Beside: halfRead}
+	res := &Result{run: r, Incomplete: true, Partial: true, Root: root, SingleFile: r.top.onlyFile != "", HalfReadLists: halfRead}
 	res.Users, res.Groups = r.ownerNames()
 	res.Report = r.log.Report(r.statistics())
 	res.Coverage = r.coverage.result()
@@ -332,7 +332,7 @@ func (r *run) draft() (*Result, error) {
 }
 
 // storeHalfRead saves the progress on partly read files, so that a resumed backup need not upload their chunks again.
-// It stores lists of those chunks and returns the IDs of the lists. Putting the IDs in [Result.Beside] protects the
+// It stores lists of those chunks and returns the IDs of the lists. Putting the IDs in [Result.HalfReadLists] protects the
 // chunks from pruning. The caller holds r.gate.
 func (r *run) storeHalfRead() ([]chunk.ID, error) {
 	var all []chunk.ID
@@ -340,7 +340,7 @@ func (r *run) storeHalfRead() ([]chunk.ID, error) {
 		if reader.reading == nil {
 			continue
 		}
-		lists, err := tree.Lists(reader.reading.ids(), r.storeNode)
+		lists, err := tree.StoreLists(reader.reading.ids(), r.storeNode)
 		if err != nil {
 			return nil, err
 		}
@@ -365,8 +365,8 @@ func (r *run) unfinishedChildren() map[*dirNode]map[int]*dirNode {
 	return children
 }
 
-// draftDir stores a directory for a checkpoint, taking unfinished entries from the previous snapshot.
-func (r *run) draftDir(d *dirNode, children map[*dirNode]map[int]*dirNode) (tree.Entry, error) {
+// storePartialDir stores a directory for a checkpoint, taking unfinished entries from the previous snapshot.
+func (r *run) storePartialDir(d *dirNode, children map[*dirNode]map[int]*dirNode) (tree.Entry, error) {
 	self := *d.self()
 	if _, unfinished := r.unfinished[d]; !unfinished {
 		// Only the root can be complete here.
@@ -376,10 +376,10 @@ func (r *run) draftDir(d *dirNode, children map[*dirNode]map[int]*dirNode) (tree
 	entries := make([]tree.Entry, 0, len(d.names))
 	for slot, name := range d.names {
 		child := children[d][slot]
-		complete := slot < d.reached && !d.busy[slot]
+		complete := slot < d.visited && !d.busy[slot]
 		switch {
 		case child != nil:
-			e, err := r.draftDir(child, children)
+			e, err := r.storePartialDir(child, children)
 			if err != nil {
 				return self, err
 			}
@@ -412,7 +412,7 @@ func find(entries []tree.Entry, name string) *tree.Entry {
 // storeNode stores a node of a directory, and caches it for the next run.
 func (r *run) storeNode(node []byte) (chunk.ID, error) {
 	id := r.store.Sum(node)
-	if err := r.writer.Tree(id, node); err != nil {
+	if err := r.writer.AddNode(id, node); err != nil {
 		return id, err
 	}
 	r.cacheNode(id, node)

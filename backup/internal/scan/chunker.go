@@ -15,32 +15,32 @@ import (
 // filesPerSegment limits the number of files in a segment, so that tiny files do not wait too long for it to fill up.
 const filesPerSegment = 512
 
-// pieceSize is the default chunk size for SQLite databases, in bytes, and a multiple of every page size. SQLite
+// databaseChunkSize is the default chunk size for SQLite databases, in bytes, and a multiple of every page size. SQLite
 // updates pages in place, so content-defined chunking would gain nothing.
-const pieceSize = 64 << 10
+const databaseChunkSize = 64 << 10
 
 // chunker cuts data into chunks and gives them to the workers of a [store.Writer]. Small files share a segment. It is
 // not safe for concurrent use.
 type chunker struct {
-	writer      *store.Writer
-	gate        *sync.RWMutex // see run.gate
-	cutter      *chunk.Cutter
-	window      []byte        // see [chunker.add]
-	segmentSize int           // size of a full segment, in bytes
-	piece       int           // size of the chunks of a database, in bytes
-	small       [2]*store.Job // segments of small files: compressible and not compressible
+	writer            *store.Writer
+	gate              *sync.RWMutex // see run.gate
+	cutter            *chunk.Cutter
+	window            []byte        // see [chunker.add]
+	segmentSize       int           // size of a full segment, in bytes
+	databaseChunkSize int           // size of the chunks of a database, in bytes
+	small             [2]*store.Job // segments of small files: compressible and not compressible
 }
 
 func newChunker(st *store.Store, w *store.Writer, gate *sync.RWMutex) *chunker {
 	cutter := st.Cutter()
 	largest := cutter.Params().Max
 	return &chunker{
-		writer:      w,
-		gate:        gate,
-		cutter:      cutter,
-		window:      make([]byte, largest*3/4),
-		segmentSize: st.Segment(),
-		piece:       min(cmp.Or(st.Piece(), pieceSize), largest),
+		writer:            w,
+		gate:              gate,
+		cutter:            cutter,
+		window:            make([]byte, largest*3/4),
+		segmentSize:       st.SegmentSize(),
+		databaseChunkSize: min(cmp.Or(st.DatabaseChunkSize(), databaseChunkSize), largest),
 	}
 }
 
@@ -49,18 +49,18 @@ type chunkIDs interface {
 	// next returns where to store the id of the next chunk, or nil if nobody needs the id. A worker stores the id, and
 	// then calls ChunkDone.
 	next(data []byte) *chunk.ID
-	store.Done
+	store.ChunkListener
 }
 
 // cursor is the position of a chunker in a file. The caller moves it over holes.
 type cursor struct {
-	offset int64
-	paged  bool // the file is cut at multiples of chunker.piece
+	offset    int64
+	fixedSize bool // the file is cut at multiples of chunker.databaseChunkSize
 }
 
-// isPaged reports whether a file starting with head is an SQLite database or write-ahead log, which are split into
+// isSQLite reports whether a file starting with head is an SQLite database or write-ahead log, which are split into
 // fixed-size chunks. It looks only at the content, so identical files deduplicate regardless of their source.
-func isPaged(head []byte) bool {
+func isSQLite(head []byte) bool {
 	return bytes.HasPrefix(head, osfs.Magic[""]) || bytes.HasPrefix(head, osfs.Magic[osfs.WAL])
 }
 
@@ -90,9 +90,9 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 		}
 
 		if file.offset == 0 {
-			file.paged = isPaged(rest)
+			file.fixedSize = isSQLite(rest)
 		}
-		n := c.nextBorder(rest, file)
+		n := c.nextBoundary(rest, file)
 
 		// Few chunks are larger than half the maximum, so the window makes room for them only when one turns up.
 		if largest := c.cutter.Params().Max; !ended && n == len(rest) && n < largest {
@@ -100,8 +100,8 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 			continue
 		}
 
-		// The pieces of a database and small files share segments.
-		small := file.paged || size <= int64(c.cutter.Params().Min)
+		// The chunks of a database and small files share segments.
+		small := file.fixedSize || size <= int64(c.cutter.Params().Min)
 
 		// Waiting for the connection must not hold the gate, or a checkpoint would have to wait for this chunk, too.
 		err := c.writer.Admit(n, func() error { return c.addChunk(rest[:n], small, ids) })
@@ -113,13 +113,13 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 	}
 }
 
-// nextBorder returns the length of the first chunk of data, which begins at the cursor.
-func (c *chunker) nextBorder(data []byte, file *cursor) int {
-	if !file.paged {
+// nextBoundary returns the length of the first chunk of data, which begins at the cursor.
+func (c *chunker) nextBoundary(data []byte, file *cursor) int {
+	if !file.fixedSize {
 		return c.cutter.Cut(data)
 	}
-	piece := int64(c.piece)
-	return min(len(data), int(piece-file.offset%piece))
+	step := int64(c.databaseChunkSize)
+	return min(len(data), int(step-file.offset%step))
 }
 
 // fill reads until b is full or src returns an error. Unlike [io.ReadFull], it never replaces the error: otherwise, a
@@ -138,20 +138,20 @@ func fill(src io.Reader, b []byte) (n int, err error) {
 
 // addChunk queues a chunk for storage. If small is true, the chunk is batched with other small ones.
 func (c *chunker) addChunk(data []byte, small bool, ids chunkIDs) error {
-	flat := chunk.Flat(data)
+	incompressible := chunk.Incompressible(data)
 
 	c.gate.RLock()
 	defer c.gate.RUnlock()
 
 	if !small {
-		job := store.NewJob(flat)
+		job := store.NewJob(incompressible)
 		job.Add(data, ids.next(data), ids)
 		return c.writer.Submit(job)
 	}
 
 	// Incompressible data is collected in a separate segment.
 	kind := 0
-	if flat {
+	if incompressible {
 		kind = 1
 	}
 	job := c.small[kind]
@@ -163,7 +163,7 @@ func (c *chunker) addChunk(data []byte, small bool, ids chunkIDs) error {
 	}
 
 	if c.small[kind] == nil {
-		c.small[kind] = store.NewJob(flat)
+		c.small[kind] = store.NewJob(incompressible)
 	}
 	c.small[kind].Add(data, ids.next(data), ids)
 	return nil

@@ -48,34 +48,34 @@ func TestChangedRowCostsItsPages(t *testing.T) {
 	r := f.scan()
 	f.wantRows(r, "ok 2999|0 1|1", 0)
 
-	// The row is in one piece, and the counter of changes in another.
-	if got := f.newBytes(before, f.entry(r, "db")); got == 0 || got > 2*pieceSize {
+	// The row is in one chunk, and the counter of changes in another.
+	if got := f.newBytes(before, f.entry(r, "db")); got == 0 || got > 2*databaseChunkSize {
 		t.Errorf("one row of a database of %d bytes costs %d bytes", before.Size, got)
 	}
 }
 
-// A hole does not shift the later pieces, and an import cuts a database in the same way as a scan.
-func TestPiecesOfSparseDatabase(t *testing.T) {
+// A hole does not shift the later chunks, and an import cuts a database in the same way as a scan.
+func TestChunksOfSparseDatabase(t *testing.T) {
 	f := newFixture(t)
-	const hole = 3*pieceSize + 4096
-	content := make([]byte, 20*pieceSize)
+	const hole = 3*databaseChunkSize + 4096
+	content := make([]byte, 20*databaseChunkSize)
 	rand.Read(content)
 	copy(content, osfs.Magic[""])
-	clear(content[pieceSize:][:hole])
+	clear(content[databaseChunkSize:][:hole])
 	f.write("full", string(content))
 
 	sparse, err := os.Create(filepath.Join(f.src, "sparse"))
 	must(t, err)
 	defer sparse.Close()
-	_, err = sparse.Write(content[:pieceSize])
+	_, err = sparse.Write(content[:databaseChunkSize])
 	must(t, err)
-	_, err = sparse.WriteAt(content[pieceSize+hole:], pieceSize+hole)
+	_, err = sparse.WriteAt(content[databaseChunkSize+hole:], databaseChunkSize+hole)
 	must(t, err)
 
 	r := f.scan()
 	f.want(r, map[string]string{"full": string(content), "sparse": string(content)})
 	full := f.entry(r, "full")
-	if got := f.newBytes(full, f.entry(r, "sparse")); got > pieceSize {
+	if got := f.newBytes(full, f.entry(r, "sparse")); got > databaseChunkSize {
 		t.Errorf("the hole changes %d bytes", got)
 	}
 
@@ -93,7 +93,7 @@ func TestOnlySmallBusyFileIsReadAgain(t *testing.T) {
 		f := newFixture(t)
 		f.write("db", string(bytes.Repeat([]byte{1}, int(size))))
 		modified := time.Now()
-		r := f.scan(f.meanwhile(1000, func() {
+		r := f.scan(f.writeDuringRead(1000, func() {
 			modified = modified.Add(time.Second)
 			must(t, os.Chtimes(filepath.Join(f.src, "db"), modified, modified))
 		}))

@@ -21,7 +21,7 @@ func (r *run) complete(d *dirNode) error {
 
 	self := d.self()
 
-	// A slot without a Type belongs to a name that is left out or has vanished.
+	// A slot without a Type belongs to a name that is excluded or has vanished.
 	d.entries = slices.DeleteFunc(d.entries, func(e tree.Entry) bool { return e.Type == 0 })
 	if err := r.encode(d, self, d.entries); err != nil {
 		return err
@@ -42,7 +42,7 @@ func (r *run) complete(d *dirNode) error {
 }
 
 // encode stores the listing of the directory d, adding the log files of its SQLite databases. It records the listing's
-// ID and totals in the directory's own entry, self. Entries that cannot be encoded are reported and left out.
+// ID and totals in the directory's own entry, self. Entries that cannot be encoded are reported and omitted.
 func (r *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
 	entries = d.withLogs(entries)
 	r.noteACLOwners(entries)
@@ -96,14 +96,14 @@ func Totals(entries []tree.Entry) (size int64, count uint64) {
 // pointers, so a block of ids must never move in memory.
 type content struct {
 	task
-	link    *link       // if not nil, other hard links wait for this content
-	log     *tree.Entry // if not nil, the content belongs to this log of the database in slot
-	blocks  [][]chunk.ID
-	size    int64 // of the chunks so far
-	holes   []tree.Hole
-	noise   bool         // see [tree.LooksEncrypted]
-	pending atomic.Int32 // chunks without id, plus one until the reader is done
-	valid   bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
+	link        *link       // if not nil, other hard links wait for this content
+	log         *tree.Entry // if not nil, the content belongs to this log of the database in slot
+	blocks      [][]chunk.ID
+	size        int64 // of the chunks so far
+	holes       []tree.Hole
+	highEntropy bool         // see [tree.LooksEncrypted]
+	pending     atomic.Int32 // chunks without id, plus one until the reader is done
+	valid       bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
 }
 
 func newContent(t task) *content {
@@ -119,7 +119,7 @@ const maxBlock = 4096
 // looks encrypted. It implements [chunkIDs].
 func (c *content) next(data []byte) *chunk.ID {
 	if len(c.blocks) == 0 {
-		c.noise = tree.LooksEncrypted(data)
+		c.highEntropy = tree.LooksEncrypted(data)
 	}
 
 	c.pending.Add(1)
@@ -163,7 +163,7 @@ func (c *content) ChunkDone() error {
 func (r *run) fileDone(c *content) error {
 	e := cmp.Or(c.log, c.entry())
 	e.Holes = c.holes
-	markNoise(e, c.noise)
+	markHighEntropy(e, c.highEntropy)
 	if err := e.SetContent(c.ids(), r.storeNode); err != nil {
 		return fmt.Errorf("file %q: %w", tree.Join(c.node.path, e.Name), err)
 	}

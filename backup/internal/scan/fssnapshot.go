@@ -16,7 +16,7 @@ import (
 var (
 	errEmptyFSSnapshot = errors.New("has files, but its snapshot at read_from is empty")
 	errNotInFSSnapshot = errors.New("is another subvolume or file system, so the snapshot at read_from " +
-		"omits its files. Exclude it and add it as a separate folder")
+		"lacks its files. Exclude it and add it as a separate folder")
 )
 
 // openFSSnapshot opens Options.ReadFrom as the top directory.
@@ -61,7 +61,7 @@ func (r *run) checkEmptyInFSSnapshot(n *dirNode) error {
 		return err
 	}
 	nested := live.Device != parent.Device || live.Flags&tree.Mounted != 0
-	unwanted := r.options.OneFileSystem || n.path == r.options.ReadFrom || osfs.Snapshots(n.path, live.Device)
+	unwanted := r.options.OneFileSystem || n.path == r.options.ReadFrom || osfs.HoldsSnapshots(n.path, live.Device)
 	if nested && !unwanted {
 		return errNotInFSSnapshot
 	}

@@ -29,20 +29,20 @@ func NewIntake(ctx context.Context, st *store.Store) *Intake {
 // knownIDs computes the ids of a file's chunks itself, because an import needs them before the workers have computed
 // them.
 type knownIDs struct {
-	store *store.Store
-	ids   []chunk.ID
-	noise bool // see [tree.LooksEncrypted]
+	store       *store.Store
+	ids         []chunk.ID
+	highEntropy bool // see [tree.LooksEncrypted]
 }
 
 func (k *knownIDs) next(data []byte) *chunk.ID {
 	if len(k.ids) == 0 {
-		k.noise = tree.LooksEncrypted(data)
+		k.highEntropy = tree.LooksEncrypted(data)
 	}
 	k.ids = append(k.ids, k.store.Sum(data))
 	return nil
 }
 
-// ChunkDone implements [store.Done].
+// ChunkDone implements [store.ChunkListener].
 func (k *knownIDs) ChunkDone() error { return nil }
 
 // File stores the content of a file and sets its chunk IDs in e. For a sparse file, body must omit the holes listed
@@ -61,7 +61,7 @@ func (in *Intake) File(e *tree.Entry, body io.Reader) (err error) {
 		return err
 	}
 
-	markNoise(e, content.noise)
+	markHighEntropy(e, content.highEntropy)
 	return e.SetContent(content.ids, in.storeNode)
 }
 
@@ -103,7 +103,7 @@ func (in *Intake) Dir(e *tree.Entry, entries []tree.Entry) (err error) {
 
 func (in *Intake) storeNode(b []byte) (chunk.ID, error) {
 	id := in.store.Sum(b)
-	return id, in.Tree(id, b)
+	return id, in.AddNode(id, b)
 }
 
 // Finish waits until everything is durable and in the index.

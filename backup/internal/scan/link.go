@@ -10,9 +10,9 @@ import (
 // followers, get a copy of its entry. If the first link is unreadable or changes during the read, each follower is
 // read separately.
 
-// A run tracks up to mostLinks files (about 100 MB of memory), and after that only those of at least largeLink bytes.
+// A run tracks up to maxLinks files (about 100 MB of memory), and after that only those of at least largeLink bytes.
 const (
-	mostLinks = 200_000
+	maxLinks  = 200_000
 	largeLink = 1 << 20
 )
 
@@ -56,7 +56,7 @@ func (l *links) join(e *tree.Entry) (_ *link, first bool) {
 	if known := l.files[key]; known != nil {
 		return known, false
 	}
-	if len(l.files) >= mostLinks && e.Size < largeLink {
+	if len(l.files) >= maxLinks && e.Size < largeLink {
 		return nil, false
 	}
 
@@ -78,9 +78,9 @@ func (c *content) offerToFollowers(l *link) {
 	}
 }
 
-// awaitFirstName waits until a file has been read through its first hard link, and reports whether the other links
+// awaitFirstLink waits until a file has been read through its first hard link, and reports whether the other links
 // can reuse the content.
-func (r *reader) awaitFirstName(l *link) bool {
+func (r *reader) awaitFirstLink(l *link) bool {
 	select {
 	case <-l.read:
 		return l.usable

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestChangedThroughMemory changes a mapped file before and after a backup. Both changes are to the same page.
-func TestChangedThroughMemory(t *testing.T) {
+// TestChangedThroughMmap changes a mapped file before and after a backup. Both changes are to the same page.
+func TestChangedThroughMmap(t *testing.T) {
 	f := newFixture(t)
 	var err error
 	f.src, err = os.MkdirTemp("/var/tmp", "") // a tmpfs does not update the time
@@ -25,7 +25,7 @@ func TestChangedThroughMemory(t *testing.T) {
 	must(t, err)
 	defer func() { must(t, unix.Munmap(page)) }()
 	page[0] = '1'
-	time.Sleep(2 * racy) // otherwise, the next scan reads the file anyway
+	time.Sleep(2 * racyWindow) // otherwise, the next scan reads the file anyway
 	f.scan()
 	page[1] = '2'
 	if got := f.files(f.scan())["data"]; got != "120" {

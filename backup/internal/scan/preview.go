@@ -17,7 +17,7 @@ import (
 // Preview lists the files that a scan would find new or changed since o.Parent. It compares only metadata, and writes
 // nothing to st.
 func Preview(ctx context.Context, st *store.Store, o Options) (report.Preview, error) {
-	l := &looker{scanner: &scanner{run: newRun(&o)}, preview: new(report.Preview)}
+	l := &dryRun{scanner: &scanner{run: newRun(&o)}, preview: new(report.Preview)}
 	l.store = st
 	_, err := l.walk(ctx)
 	return *l.preview, cmp.Or(ctx.Err(), err, l.err)
@@ -25,7 +25,7 @@ func Preview(ctx context.Context, st *store.Store, o Options) (report.Preview, e
 
 // loadPrevious loads the previous snapshot's listing of the directory n, so that a dry run can compare against it.
 // Outside a dry run it does nothing.
-func (l *looker) loadPrevious(n *dirNode, old *tree.Entry) {
+func (l *dryRun) loadPrevious(n *dirNode, old *tree.Entry) {
 	if l.preview == nil || l.err != nil || !isListed(old) {
 		return
 	}
@@ -37,7 +37,7 @@ func (l *looker) loadPrevious(n *dirNode, old *tree.Entry) {
 }
 
 // unreadable adds an error to the preview, unless it is one that a backup would ignore.
-func (l *looker) unreadable(path string, err error) {
+func (l *dryRun) unreadable(path string, err error) {
 	if l.preview != nil && !errors.Is(err, fs.ErrNotExist) {
 		l.preview.Failed = append(l.preview.Failed, report.NewFileError(path, err))
 	}
@@ -45,7 +45,7 @@ func (l *looker) unreadable(path string, err error) {
 
 // compare counts the file e of directory n in the preview, and lists the file if it is new or has changed since the
 // previous snapshot. It ignores entries that are not regular files.
-func (l *looker) compare(n *dirNode, e *tree.Entry) {
+func (l *dryRun) compare(n *dirNode, e *tree.Entry) {
 	p := l.preview
 	if p == nil || e.Type != tree.File || n.isSharedMemory(e.Name) {
 		return

@@ -46,18 +46,18 @@ func (r *reader) loop(tasks <-chan task) error {
 	return r.endTask(r.chunker.flush)
 }
 
-// do runs one task, which normally means reading a file. A task can also be an end marker (allSeen), which tells a
+// do runs one task, which normally means reading a file. A task can also be an end marker (endOfDir), which tells a
 // directory that no more of its files will be queued.
 func (r *reader) do(t task) error {
 	r.current.Store(t.node)
-	if t.slot == allSeen {
+	if t.slot == endOfDir {
 		return r.endTask(t.node.childDone)
 	}
 	return r.file(t)
 }
 
-// beginFile starts collecting the chunks of t's file and makes them visible to checkpoints.
-func (r *reader) beginFile(t task) *content {
+// startFile starts collecting the chunks of t's file and makes them visible to checkpoints.
+func (r *reader) startFile(t task) *content {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
 	r.clearReading()
@@ -95,7 +95,7 @@ func (r *reader) file(t task) error {
 	link, first := r.links.join(t.entry())
 	if first {
 		defer close(link.read)
-	} else if link != nil && r.awaitFirstName(link) {
+	} else if link != nil && r.awaitFirstLink(link) {
 		return r.endTask(func() error { return r.follow(link, t) })
 	}
 
@@ -127,7 +127,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 	}
 	defer f.Close()
 
-	began := time.Now()
+	started := time.Now()
 	var before, after tree.Entry
 	if err := f.Stat(&before); err != nil {
 		return false, err
@@ -136,7 +136,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 		return false, errors.New("is no longer a regular file")
 	}
 
-	content := r.beginFile(t)
+	content := r.startFile(t)
 	size, err := r.readContent(content, f, before.Size, math.MaxInt64)
 	if err != nil {
 		return false, err
@@ -152,7 +152,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 
 	r.updateEntry(e, &after, size)
 	t.node.volume.forgetInode(e)
-	r.clearRacyCtime(e, began)
+	r.clearRacyCtime(e, started)
 	path := tree.Join(t.node.path, e.Name)
 	if err := f.Details(e); err != nil {
 		r.log.Warn(path, err)
@@ -196,7 +196,7 @@ func (r *reader) finishUnreadable(t task, err error) error {
 		if osfs.InUse(err) {
 			err = report.ErrInUse
 		}
-		r.keepContent(e, t.old)
+		r.carryOverContent(e, t.old)
 		r.failed(t.node, e.Name, err, !isSaved(e))
 		r.allBytes.Add(e.Size)
 		r.doneBytes.Add(e.Size)
@@ -267,10 +267,10 @@ func (r *reader) readContent(c *content, f tree.SourceFile, sizeHint, end int64)
 	return file.offset, err
 }
 
-// markNoise sets or clears the flag [tree.Noise].
-func markNoise(e *tree.Entry, noise bool) {
-	e.Flags &^= tree.Noise
-	if noise {
-		e.Flags |= tree.Noise
+// markHighEntropy sets or clears the flag [tree.HighEntropy].
+func markHighEntropy(e *tree.Entry, highEntropy bool) {
+	e.Flags &^= tree.HighEntropy
+	if highEntropy {
+		e.Flags |= tree.HighEntropy
 	}
 }

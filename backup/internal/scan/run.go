@@ -35,8 +35,8 @@ type Options struct {
 	ReadFrom       string         // read this file system snapshot of the directory Path instead; "": none
 	Files          tree.SourceDir // read this source instead of the file system; the caller closes it. Path is its name
 	Exclude        []string       // gitignore patterns, relative to Path
-	Private        []string       // more patterns, which Exclude cannot overrule
-	ExcludeCaches  bool           // leave out directories with a valid CACHEDIR.TAG, except the tag
+	AlwaysExclude  []string       // more patterns, which Exclude cannot overrule
+	ExcludeCaches  bool           // exclude directories with a valid CACHEDIR.TAG, except the tag
 	ExcludeLarger  int64          // bytes; 0: none
 	ExcludeDir     string         // a folder that is never scanned, because it contains the cache
 	Targets        []string       // ids of targets, which are never scanned
@@ -50,7 +50,7 @@ type Options struct {
 
 	Budget *Budget // files that it refuses are treated like unreadable ones; may be nil
 
-	Shares Shares // finds the shares below Path, which the scan leaves out; nil: none
+	Shares Shares // finds the shares below Path, which the scan excludes; nil: none
 
 	OnSymlink func(path, target string) // called for each symlink that the scan visits; may be nil
 
@@ -58,32 +58,32 @@ type Options struct {
 	// ends in "/." stands for a directory without its entries. Nil: scan everything.
 	Touched []string
 
-	Parent   *tree.Entry // root of the previous snapshot, or nil
-	Trees    string      // path of the cache of directories; "": no cache
-	Log      *zap.Logger // required
-	Progress func(report.Progress)
+	Parent    *tree.Entry // root of the previous snapshot, or nil
+	TreeCache string      // path of the cache of directories; "": no cache
+	Log       *zap.Logger // required
+	Progress  func(report.Progress)
 
 	// Checkpoint publishes an incomplete Result. Run calls it regularly, and before Stop ends the run.
 	// The run continues after an error. Nil: no checkpoints.
-	Checkpoint func(context.Context, *Result) error
-	Every      time.Duration   // interval of checkpoints; 0: 30 minutes
-	First      bool            // the source has no complete snapshot yet, so checkpoints begin sooner
-	Stop       <-chan struct{} // when closed, Run makes a last checkpoint and returns ErrStopped
-	Changed    func() []string // returns the absolute paths that changed since the last call; they are stored first
+	Checkpoint         func(context.Context, *Result) error
+	CheckpointInterval time.Duration   // interval of checkpoints; 0: 30 minutes
+	FirstBackup        bool            // the source has no complete snapshot yet, so checkpoints start sooner
+	Stop               <-chan struct{} // when closed, Run makes a last checkpoint and returns ErrStopped
+	Changed            func() []string // returns the absolute paths that changed since the last call; they are stored first
 
 	outer *run // the run whose result this scan refreshes, or nil
 }
 
 // Result describes what a scan has stored.
 type Result struct {
-	Root       tree.Entry
-	Users      map[uint32]string // names of the owners of files
-	Groups     map[uint32]string
-	Partial    bool       // some files are missing, or changed while they were read
-	Single     bool       // the path in Options is a file, and Root is its directory, without the other files
-	Incomplete bool       // a checkpoint: entries that the scan has not reached are as in Parent
-	Beside     []chunk.ID // in a checkpoint: lists of the chunks of half-read files; see [tree.Lists]
-	Report     report.Report
+	Root          tree.Entry
+	Users         map[uint32]string // names of the owners of files
+	Groups        map[uint32]string
+	Partial       bool       // some files are missing, or changed while they were read
+	SingleFile    bool       // the path in Options is a file, and Root is its directory, without the other files
+	Incomplete    bool       // a checkpoint: entries that the scan has not reached are as in Parent
+	HalfReadLists []chunk.ID // in a checkpoint: lists of the chunks of half-read files; see [tree.StoreLists]
+	Report        report.Report
 	Coverage
 	run   *run
 	ended bool // no goroutine of the run reads the old cache any more
@@ -138,10 +138,10 @@ type run struct {
 	uids map[uint32]struct{} // owners of files; protected by gate
 	gids map[uint32]struct{}
 
-	shares atomic.Pointer[[]string] // mount points that the scan leaves out
+	shares atomic.Pointer[[]string] // mount points that the scan excludes
 
-	late   chan lateCall
-	silent map[string]int // see [unresponsivePaths]
+	hung         chan hungCall
+	unresponsive map[string]int // see [unresponsivePaths]
 
 	gate       sync.RWMutex // pauses the scanner and the readers for a checkpoint; see checkpoint.go
 	readers    []*reader
@@ -164,7 +164,7 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 			return res, err
 		}
 
-		// A folder is unresponsive. The next attempt builds on what this one has stored; see silent.go.
+		// A folder is unresponsive. The next attempt builds on what this one has stored; see unresponsive.go.
 		if res.Root.Type != 0 {
 			o.Parent = &res.Root
 		}
@@ -176,19 +176,19 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 
 // runOnce makes one attempt at the scan. It returns errRestart if a folder is unresponsive.
 func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
-	o.Targets = append(slices.Clone(o.Targets), st.Target())
+	o.Targets = append(slices.Clone(o.Targets), st.TargetID())
 	if o.Touched != nil {
 		// A partial scan uses the store's cache instead; see cacheNode.
-		o.Trees = ""
+		o.TreeCache = ""
 	}
 
 	r := newRun(&o)
 	r.store = st
-	r.oldCache = local.OpenTrees(o.Trees, st.Sum)
-	r.newCache = local.NewTreeWriter(o.Trees)
+	r.oldCache = local.OpenTrees(o.TreeCache, st.Sum)
+	r.newCache = local.NewTreeWriter(o.TreeCache)
 	r.writer = st.NewWriter(ctx)
 	r.ctx = r.writer.Context()
-	stopProgress := report.Every(o.Progress, r.progress)
+	stopProgress := report.PollProgress(o.Progress, r.progress)
 	defer stopProgress()
 
 	// The walk has its own goroutine, so that the run can abandon it.
@@ -213,28 +213,28 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		return res, walkErr
 	}
 	res.Root = top.top
-	res.Single = top.only != ""
+	res.SingleFile = top.onlyFile != ""
 	res.Users, res.Groups = r.ownerNames()
 	res.Partial = r.log.Failures() > 0 || r.unstable.Load()
 
 	// Checkpoints contain newer versions of files that changed during the run. The result must have them, too.
 	err := r.rescan(ctx, res, slices.Collect(maps.Keys(r.changes.all)))
-	r.newCache.KeepOld(r.oldCache)
+	r.newCache.PreserveOld(r.oldCache)
 	return res, err
 }
 
 func newRun(o *Options) *run {
 	r := &run{
-		options:    o,
-		started:    time.Now(),
-		late:       make(chan lateCall, 1),
-		silent:     unresponsivePaths(),
-		uids:       make(map[uint32]struct{}),
-		gids:       make(map[uint32]struct{}),
-		aclUsers:   make(map[uint32]struct{}),
-		aclGroups:  make(map[uint32]struct{}),
-		unfinished: make(map[*dirNode]struct{}),
-		changes:    changes{all: make(map[string]struct{}), waiting: make(map[string]struct{})},
+		options:      o,
+		started:      time.Now(),
+		hung:         make(chan hungCall, 1),
+		unresponsive: unresponsivePaths(),
+		uids:         make(map[uint32]struct{}),
+		gids:         make(map[uint32]struct{}),
+		aclUsers:     make(map[uint32]struct{}),
+		aclGroups:    make(map[uint32]struct{}),
+		unfinished:   make(map[*dirNode]struct{}),
+		changes:      changes{all: make(map[string]struct{}), waiting: make(map[string]struct{})},
 	}
 	r.findShares()
 
@@ -368,7 +368,7 @@ func (r *run) progress() report.Progress {
 // prevDir returns the entries of a directory in the previous snapshot. After an error it returns nothing, so the files
 // are read again.
 func (r *run) prevDir(id chunk.ID) []tree.Entry {
-	entries, err := store.ReadDir(id, func(node chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+	entries, err := store.ReadDir(id, func(node chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 		data, err := r.prevChunk(node)
 		if err != nil {
 			return nil, nil, err

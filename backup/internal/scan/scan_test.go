@@ -118,7 +118,7 @@ func (f *fixture) list(dir *tree.Entry, at string, out map[string]string) {
 
 func (f *fixture) want(r *Result, want map[string]string) {
 	f.Helper()
-	testfiles.Same(f.T, f.files(r), want)
+	testfiles.WantEqual(f.T, f.files(r), want)
 }
 
 // source is a source in memory.
@@ -226,7 +226,7 @@ func TestHugeSparseFiles(t *testing.T) {
 
 // If a bind mount disappears, an empty directory is left. Its files do not count as deleted.
 func TestBindMountDisappears(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
@@ -261,7 +261,7 @@ func (d enteredDir) Dir(name string) (tree.SourceDir, error) {
 
 // If a disk is unplugged while the scan is in another folder, its files do not count as deleted, either.
 func TestDiskIsUnpluggedMeanwhile(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
@@ -289,7 +289,7 @@ func TestDiskIsUnpluggedMeanwhile(t *testing.T) {
 // device.
 func TestTargetInside(t *testing.T) {
 	f := newFixture(t)
-	id := f.st.Target()
+	id := f.st.TargetID()
 	f.write("photo", "smile")
 	f.write("media/disk/coffer.json", fmt.Sprintf(`{"key_id":"%s"}`, id))
 	f.write("media/disk/repo/pack", "sealed")
@@ -310,8 +310,8 @@ func TestTargetInside(t *testing.T) {
 	}
 }
 
-// The report names files that a new rule leaves out, but not those that were always left out.
-func TestNewlyLeftOut(t *testing.T) {
+// The report lists files that a new rule excludes, but not those that were always excluded.
+func TestNewlyExcluded(t *testing.T) {
 	f := newFixture(t)
 	for _, name := range []string{"grows", "a.iso", "old.tmp", "cache/x", "dir/film", "kept"} {
 		f.write(name, "x")
@@ -321,8 +321,8 @@ func TestNewlyLeftOut(t *testing.T) {
 		o.ExcludeLarger = 10
 		o.ExcludeCaches = true
 	}
-	if r := f.scan(rules); len(r.Report.LeftOut) > 0 {
-		t.Errorf("the first scan reports files as newly left out: %q", r.Report.LeftOut)
+	if r := f.scan(rules); len(r.Report.Excluded) > 0 {
+		t.Errorf("the first scan reports files as newly excluded: %q", r.Report.Excluded)
 	}
 	f.write("grows", "more than ten bytes")
 	f.write("cache/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55")
@@ -332,18 +332,18 @@ func TestNewlyLeftOut(t *testing.T) {
 	for i := range want {
 		want[i] = filepath.Join(f.src, want[i])
 	}
-	if got := slices.Sorted(slices.Values(r.Report.LeftOut)); !slices.Equal(got, want) {
-		t.Errorf("newly left out: %q, want %q", got, want)
+	if got := slices.Sorted(slices.Values(r.Report.Excluded)); !slices.Equal(got, want) {
+		t.Errorf("newly excluded: %q, want %q", got, want)
 	}
-	if r = f.scan(rules, more); len(r.Report.LeftOut) > 0 {
-		t.Errorf("said again: %q", r.Report.LeftOut)
+	if r = f.scan(rules, more); len(r.Report.Excluded) > 0 {
+		t.Errorf("said again: %q", r.Report.Excluded)
 	}
 }
 
 // A tree may be deeper than the limit of open files.
 func TestDeepTree(t *testing.T) {
 	need.Slow(t)
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
@@ -370,10 +370,10 @@ func TestDeepTree(t *testing.T) {
 	}
 }
 
-// kept collects checkpoints.
-type kept struct{ results chan *Result }
+// checkpoints collects checkpoints.
+type checkpoints struct{ results chan *Result }
 
-func (k *kept) options(o *Options) {
+func (k *checkpoints) options(o *Options) {
 	k.results = make(chan *Result, 10)
 	o.Checkpoint = func(_ context.Context, r *Result) error { k.results <- r; return nil }
 }
@@ -388,12 +388,12 @@ func TestCheckpoint(t *testing.T) {
 	now := &source{files: map[string]*sourceFile{"a/first": sized("new", 99), "b/a": sized("new", 99), "b/half": half,
 		"b/later": sized("new", 99), "c/x": sized("new", 99), "d/new": sized("new", 99)}}
 
-	var k kept
+	var k checkpoints
 	stop, ended := make(chan struct{}), make(chan error)
 	go func() {
 		_, err := f.try(from(now), k.options, func(o *Options) {
 			save, goOn := o.Checkpoint, sync.OnceFunc(func() { close(half.goOn) })
-			o.Stop, o.Every = stop, 10*time.Millisecond
+			o.Stop, o.CheckpointInterval = stop, 10*time.Millisecond
 			o.Checkpoint = func(ctx context.Context, r *Result) error {
 				context.AfterFunc(ctx, goOn)
 				return save(ctx, r)
@@ -423,7 +423,7 @@ func TestCheckpoint(t *testing.T) {
 	}
 
 	left := int64(len(long))
-	beside, err := f.st.FileIDs(t.Context(), &tree.Entry{Flags: tree.Indirect, Content: r.Beside})
+	beside, err := f.st.FileIDs(t.Context(), &tree.Entry{Flags: tree.Indirect, Content: r.HalfReadLists})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -459,12 +459,12 @@ func TestChangedFirst(t *testing.T) {
 	defer top.Close()
 	slow := &slowDir{osDir{top}, make(chan struct{}), make(chan struct{}, 300)}
 
-	var k kept
+	var k checkpoints
 	changes := make(chan []string, 2)
 	done := make(chan *Result)
 	go func() {
 		r, err := f.try(func(o *Options) { o.Files = slow }, k.options, func(o *Options) {
-			o.Every = 20 * time.Millisecond
+			o.CheckpointInterval = 20 * time.Millisecond
 			o.Changed = func() []string {
 				select {
 				case c := <-changes:
@@ -510,7 +510,7 @@ func TestChangedFirst(t *testing.T) {
 
 // A file that appears during the run and cannot be read is reported, too.
 func TestChangedIsUnreadable(t *testing.T) {
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
 	f := newFixture(t)
@@ -527,7 +527,7 @@ func TestChangedIsUnreadable(t *testing.T) {
 		changes <- []string{secret}
 	}}
 	r := f.scan(func(o *Options) {
-		o.Files, o.Every = source, time.Millisecond
+		o.Files, o.CheckpointInterval = source, time.Millisecond
 		o.Checkpoint = func(context.Context, *Result) error { return nil }
 		o.Changed = func() []string {
 			select {
@@ -590,22 +590,22 @@ func TestIntakeOfHugeFiles(t *testing.T) {
 
 // Files on overlayfs have other device numbers than their directories. They are not read again.
 func TestOverlayIsNotReadAgain(t *testing.T) {
-	if !testuser.Alone(t) {
+	if !testuser.Isolate(t) {
 		return
 	}
 	f := newFixture(t)
 	f.write("low/file", "old")
 	testuser.Shell(t, f.src, `mkdir up both; mount -t tmpfs none up; mkdir up/u up/w; mount -t overlay none -o xino=off,lowerdir=low,upperdir=up/u,workdir=up/w both`)
 	defer testuser.Shell(t, f.src, "umount --lazy both up")
-	time.Sleep(2 * racy)
-	o := func(o *Options) { o.Path, o.Trees = f.src+"/both", f.src+"/cache" }
+	time.Sleep(2 * racyWindow)
+	o := func(o *Options) { o.Path, o.TreeCache = f.src+"/both", f.src+"/cache" }
 	must(t, f.scan(o).Commit())
 	if r := f.scan(o); r.Report.Unchanged != 1 || r.Report.Read != 0 {
 		t.Errorf("%+v", r.Report)
 	}
 }
 
-// Snapper's subvolume and read-only snapshots are left out, unless they are the source. Other subvolumes, and ordinary
+// Snapper's subvolume and read-only snapshots are excluded, unless they are the source. Other subvolumes, and ordinary
 // folders called .snapshots, are saved.
 func TestBtrfsSnapshots(t *testing.T) {
 	need.Disks(t)

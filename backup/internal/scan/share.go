@@ -45,11 +45,11 @@ func (s *scanner) openedShare(parent *dirNode, e *tree.Entry, opened tree.Source
 	return s.isShare(parent, e.Name)
 }
 
-// leaveShare excludes the network share at path from the snapshot by clearing its entry e. If the previous snapshot
+// excludeShare excludes the network share at path from the snapshot by clearing its entry e. If the previous snapshot
 // has files there, it reports the share as newly excluded.
-func (s *scanner) leaveShare(path string, e, old *tree.Entry) {
+func (s *scanner) excludeShare(path string, e, old *tree.Entry) {
 	if old != nil && old.Count > 0 {
-		s.log.LeftOut(path)
+		s.log.Excluded(path)
 	}
 	*e = tree.Entry{}
 }
@@ -68,7 +68,7 @@ func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
 
 	if e.Type == tree.Dir {
 		s.log.InCloud()
-		return s.keepDir(n, n.child(slot, e.Name), e, old, noDir{osfs.ErrInCloud})
+		return s.carryOverDir(n, n.child(slot, e.Name), e, old, unreadableDir{osfs.ErrInCloud})
 	}
 
 	current := e.Size == old.Size && e.Mtime == old.Mtime
@@ -80,6 +80,6 @@ func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
 	}
 
 	s.noteOwner(e)
-	s.countKept(e)
+	s.countCarriedOver(e)
 	return nil
 }

@@ -143,7 +143,7 @@ func (n *dirNode) possibleDatabases(names []string) map[string]bool {
 	for _, name := range names {
 		if database, ok := osfs.DatabaseOf(name); ok {
 			lostLog[database] = false
-		} else if n.only != "" {
+		} else if n.onlyFile != "" {
 			// For a single file, names does not contain the logs.
 			lostLog[name] = false
 		}
@@ -287,24 +287,24 @@ func (r *reader) database(t task) error {
 		if !c.consistent && force {
 			c.files[0].Flags |= tree.Changed
 			r.unstable.Store(true)
-			r.log.Busy(report.Busy{Path: path})
+			r.log.Busy(report.BusyDatabase{Path: path})
 		}
 		if c.consistent || force {
 			return r.endTask(func() error { return r.acceptDatabase(t, c) })
 		}
-		r.sleep(time.Duration(attempt) * racy)
+		r.sleep(time.Duration(attempt) * racyWindow)
 	}
 
-	return r.endTask(func() error { return r.keepDatabase(t, path) })
+	return r.endTask(func() error { return r.carryOverDatabase(t, path) })
 }
 
-// keepDatabase carries over a busy database and its logs from the previous snapshot. It lists the database as busy in
+// carryOverDatabase carries over a busy database and its logs from the previous snapshot. It lists the database as busy in
 // the backup's report, along with the modification time of the version that was kept. The caller holds r.gate.
-func (r *reader) keepDatabase(t task, path string) error {
+func (r *reader) carryOverDatabase(t task, path string) error {
 	e := t.entry()
 	logs, _ := t.node.logsOf(e.Name)
 
-	busy := report.Busy{Path: path}
+	busy := report.BusyDatabase{Path: path}
 	for _, old := range append([]tree.Entry{*t.old}, logs...) {
 		modified := time.Unix(old.Mtime.Sec, 0)
 		if modified.After(busy.Version) {
@@ -371,7 +371,7 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 		check()
 	}
 
-	began := time.Now()
+	started := time.Now()
 	for i, suffix := range dbFiles {
 		if !c.consistent && !force {
 			break
@@ -386,7 +386,7 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 		}
 
 		e.Name = name + suffix
-		c.content[i] = r.beginFile(t)
+		c.content[i] = r.startFile(t)
 		err := r.readDatabaseFile(e, suffix)
 		switch {
 		case isLog && errors.Is(err, fs.ErrNotExist):
@@ -398,7 +398,7 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 			return nil, err
 		}
 
-		r.clearRacyCtime(e, began)
+		r.clearRacyCtime(e, started)
 		check()
 	}
 

@@ -43,8 +43,8 @@ func (f busyFile) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// meanwhile calls write in the middle of the first attempts to read "db".
-func (f *fixture) meanwhile(attempts int, write func()) func(*Options) {
+// writeDuringRead calls write in the middle of the first attempts to read "db".
+func (f *fixture) writeDuringRead(attempts int, write func()) func(*Options) {
 	d, err := osfs.Open(f.src)
 	must(f.T, err)
 	f.Cleanup(func() { d.Close() })
@@ -88,21 +88,21 @@ func TestDatabaseWithLog(t *testing.T) {
 	db := filepath.Join(f.src, "db")
 	testsqlite.Query(t, db, "pragma journal_mode=wal; pragma wal_autocheckpoint=0;"+testsqlite.Create)
 	var app *testsqlite.App
-	f.wantRows(f.scan(f.meanwhile(1, func() { app = testsqlite.Open(t, db, "pragma wal_autocheckpoint=0;"+testsqlite.Update) })), "ok 3000|1", 0)
+	f.wantRows(f.scan(f.writeDuringRead(1, func() { app = testsqlite.Open(t, db, "pragma wal_autocheckpoint=0;"+testsqlite.Update) })), "ok 3000|1", 0)
 
-	// Pages move from the log to the database. This copy is sound, but the database alone must not be used again.
+	// Pages move from the log to the database. This copy is consistent, but the database alone must not be used again.
 	f.write("a", "")
 	now := time.Now()
 	must(t, os.Chtimes(db, now, now))
-	f.wantRows(f.scan(f.meanwhile(1, func() { app.Do("pragma wal_checkpoint;") })), "ok 3000|1", 0)
+	f.wantRows(f.scan(f.writeDuringRead(1, func() { app.Do("pragma wal_checkpoint;") })), "ok 3000|1", 0)
 	app.Do("pragma wal_checkpoint(truncate); update t set n = 1 where i = 1;")
 	f.wantRows(f.scan(), "ok 3000|1", 0)
 
-	// The log is overwritten during each attempt, unless it is held. Checkpoints of the backup are sound, too.
+	// The log is overwritten during each attempt, unless it is held. Checkpoints of the backup are consistent, too.
 	app.Do(testsqlite.Update + "pragma wal_checkpoint;")
 	var drafts []*Result
-	r := f.scan(f.meanwhile(databaseAttempts, func() { app.Do(testsqlite.Update + "pragma wal_checkpoint;") }), func(o *Options) {
-		o.Every, o.Checkpoint = 10*time.Millisecond, func(_ context.Context, r *Result) error {
+	r := f.scan(f.writeDuringRead(databaseAttempts, func() { app.Do(testsqlite.Update + "pragma wal_checkpoint;") }), func(o *Options) {
+		o.CheckpointInterval, o.Checkpoint = 10*time.Millisecond, func(_ context.Context, r *Result) error {
 			if len(drafts) == 0 || drafts[len(drafts)-1].Root.Subtree != r.Root.Subtree {
 				drafts = append(drafts, r)
 			}
@@ -130,7 +130,7 @@ func TestSingleDatabase(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "db")
 	must(t, os.Symlink(filepath.Join(f.src, "real"), link))
 	for _, want := range []string{"ok 3000|0", "ok 3000|1"} {
-		time.Sleep(2 * racy)
+		time.Sleep(2 * racyWindow)
 		f.wantRows(f.scan(func(o *Options) { o.Path = link }), want, 0)
 		app.Do(testsqlite.Update)
 	}
@@ -145,18 +145,18 @@ func TestBusyDatabase(t *testing.T) {
 	db := filepath.Join(f.src, "db")
 	app := testsqlite.Open(t, db, testsqlite.Create)
 	touch := func() { app.Do("update t set text = hex(randomblob(100)) where i = 1;") }
-	r := f.scan(f.meanwhile(databaseAttempts, touch))
+	r := f.scan(f.writeDuringRead(databaseAttempts, touch))
 	if len(r.Report.Busy) != 1 || !r.Report.Busy[0].Version.IsZero() || !r.Partial || f.files(r)["db"] == "" {
-		t.Errorf("without a sound version: %+v", r.Report)
+		t.Errorf("without a consistent version: %+v", r.Report)
 	}
 	app.Do("pragma cache_size=10; begin;" + testsqlite.Update) // half of it is written
 	f.wantRows(f.scan(), "ok 3000|0", 0)
 	app.Do("commit;")
-	if r = f.scan(f.meanwhile(databaseAttempts, touch)); len(r.Report.Busy) == 0 || r.Report.Busy[0].Version.IsZero() {
-		t.Errorf("with a sound version: %+v", r.Report)
+	if r = f.scan(f.writeDuringRead(databaseAttempts, touch)); len(r.Report.Busy) == 0 || r.Report.Busy[0].Version.IsZero() {
+		t.Errorf("with a consistent version: %+v", r.Report)
 	}
 	f.wantRows(r, "ok 3000|0", 1)
-	f.wantRows(f.scan(f.meanwhile(2, touch)), "ok 3000|1", 0)
+	f.wantRows(f.scan(f.writeDuringRead(2, touch)), "ok 3000|1", 0)
 
 	// The limit of the file size kills the app while it writes two databases.
 	out, _ := exec.Command("prlimit", "--core=0", "--fsize=500000", "sqlite3", db, "attach '"+db+"2' as b; create table b.t(n);",

@@ -13,13 +13,13 @@ import (
 	"coffer/backup/tree"
 )
 
-// branch is a trie of paths. A nil child marks the end of a path, below which the scan visits everything.
-type branch struct{ children map[string]*branch }
+// pathTrie is a trie of paths. A nil child marks the end of a path, below which the scan visits everything.
+type pathTrie struct{ children map[string]*pathTrie }
 
-// touched builds a trie of the changed paths under the directory top, which a partial scan must visit. It returns nil
+// touchedTrie builds a trie of the changed paths under the directory top, which a partial scan must visit. It returns nil
 // if everything must be scanned. It adds SQLite companion files such as -wal, so that a database is always scanned as a
 // whole.
-func touched(top string, paths []string) *branch {
+func touchedTrie(top string, paths []string) *pathTrie {
 	var below []string
 	for _, p := range paths {
 		// Cache tags and target markers determine whether their siblings are backed up.
@@ -33,7 +33,7 @@ func touched(top string, paths []string) *branch {
 			below = append(below, withDatabaseFiles(rest)...)
 		}
 	}
-	return branches(below)
+	return newPathTrie(below)
 }
 
 // withDatabaseFiles returns the given path plus the paths of its possible SQLite companions: the main database and
@@ -50,9 +50,9 @@ func withDatabaseFiles(file string) []string {
 	return all
 }
 
-// branches builds a trie from relative paths.
-func branches(paths []string) *branch {
-	top := &branch{children: make(map[string]*branch)}
+// newPathTrie builds a trie from relative paths.
+func newPathTrie(paths []string) *pathTrie {
+	top := &pathTrie{children: make(map[string]*pathTrie)}
 	for _, p := range paths {
 		top.add(tree.Split(p))
 	}
@@ -60,7 +60,7 @@ func branches(paths []string) *branch {
 }
 
 // add inserts a path, given as its components, unless the trie already contains one of its ancestors.
-func (b *branch) add(names []string) {
+func (b *pathTrie) add(names []string) {
 	for i, name := range names {
 		child, known := b.children[name]
 		switch {
@@ -69,17 +69,17 @@ func (b *branch) add(names []string) {
 		case i == len(names)-1:
 			b.children[name] = nil
 		case !known:
-			child = &branch{children: make(map[string]*branch)}
+			child = &pathTrie{children: make(map[string]*pathTrie)}
 			b.children[name] = child
 		}
 		b = child
 	}
 }
 
-// Examined returns a predicate that reports whether a partial scan visits a path. The scan is described by its root
+// Visits returns a predicate that reports whether a partial scan visits a path. The scan is described by its root
 // directory and the list of changed paths, as in [Options.Touched].
-func Examined(top string, paths []string) func(path string) bool {
-	root := touched(top, paths)
+func Visits(top string, paths []string) func(path string) bool {
+	root := touchedTrie(top, paths)
 	return func(path string) bool {
 		at := root
 		for _, name := range tree.Split(strings.TrimPrefix(path, top)) {
@@ -120,17 +120,17 @@ type Difference struct {
 	// are more than maxDifferent paths, Paths contains only the source.
 	Paths []string
 
-	// These fields are set only if [Result.Since] is asked to count.
+	// These fields are set only if [Result.Diff] is asked to count.
 	Totals report.Statistics // Files, Dirs, Others and Bytes of the result, minus those of the earlier tree
 	Linked bool              // one of the files that differ is or was hard-linked
 }
 
 const maxDifferent = 10_000
 
-// Since returns the differences between the scanned tree and an older tree. If count is set, it also computes
+// Diff returns the differences between the scanned tree and an older tree. If count is set, it also computes
 // [Difference.Totals] and [Difference.Linked], which requires reading all added and deleted directories. The read
-// callback fetches directory nodes that are not cached. Call Since before Commit or Abort.
-func (r *Result) Since(old *tree.Entry, count bool, read func(chunk.ID) ([]byte, error)) (Difference, error) {
+// callback fetches directory nodes that are not cached. Call Diff before Commit or Abort.
+func (r *Result) Diff(old *tree.Entry, count bool, read func(chunk.ID) ([]byte, error)) (Difference, error) {
 	c := &comparison{result: r, read: read, counts: count}
 	err := c.dirs(r.run.options.Path, old.Subtree, r.Root.Subtree)
 	if len(c.Paths) > maxDifferent {
@@ -152,7 +152,7 @@ func (c *comparison) entries(dir chunk.ID) ([]tree.Entry, error) {
 	if dir == (chunk.ID{}) {
 		return nil, nil
 	}
-	return store.ReadDir(dir, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+	return store.ReadDir(dir, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 		if node := c.result.Node(id); node != nil {
 			return tree.Decode(node)
 		}

@@ -23,7 +23,7 @@ type Coverage struct {
 // Update returns c with the findings of a later scan of the same source, which has visited only the touched paths below
 // the directory top.
 func (c Coverage) Update(later Coverage, top string, touched []string) Coverage {
-	visited := Examined(top, touched)
+	visited := Visits(top, touched)
 	examined := func(name string) bool { return visited(path.Join(top, name)) }
 	unread := slices.DeleteFunc(slices.Clone(c.Unread), func(u snapshot.Unread) bool { return examined(u.Path) })
 	mounts := slices.DeleteFunc(slices.Clone(c.Mounts), examined)

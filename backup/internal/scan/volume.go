@@ -84,6 +84,6 @@ func (r *run) compareReread(t task) {
 	}
 
 	path := tree.Join(t.node.path, e.Name)
-	r.log.Differed(path)
-	r.options.Reread.Differs(path)
+	r.log.SilentlyChanged(path)
+	r.options.Reread.RecordChange(path)
 }

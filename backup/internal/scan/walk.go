@@ -28,14 +28,14 @@ type scanner struct {
 // task tells a reader to read a file, or that the scanner has finished a directory.
 type task struct {
 	node *dirNode
-	slot int         // of the file; allSeen: the directory itself
+	slot int         // of the file; endOfDir: the directory itself
 	old  *tree.Entry // in the previous snapshot, or nil
 
 	reread bool // the file looks the same as old
 }
 
-// allSeen is the slot of the task that marks the end of a directory.
-const allSeen = -1
+// endOfDir is the slot of the task that marks the end of a directory.
+const endOfDir = -1
 
 // entry returns the entry of the file.
 func (t task) entry() *tree.Entry { return &t.node.entries[t.slot] }
@@ -51,27 +51,27 @@ type dirNode struct {
 	dir     tree.SourceDir
 	dev     uint64 // the kernel's number of its file system
 	volume  volume
-	users   atomic.Int32 // number of users of dir: the scanner and files to be read
+	refs    atomic.Int32 // number of users of dir: the scanner and files to be read
 	pending atomic.Int32 // number of incomplete children, plus one until the scanner has seen all
 
 	names      []string // one for each entry
 	entries    []tree.Entry
 	busy       []bool       // entries that were seen but are incomplete
-	reached    int          // number of entries that were seen
+	visited    int          // number of entries that were seen
 	top        tree.Entry   // entry of the root, which has no parent
 	previous   []tree.Entry // the entries in the previous snapshot
 	logs       sync.Map     // by the name of each SQLite database: the entries of its logs, a []tree.Entry
 	rules      ignore.Rules
-	only       string  // if not empty, the source is only this file of the directory
-	touched    *branch // if not nil, scan only these entries and keep the others
-	unreadable bool    // the directory cannot be read or is not mounted; missing entries stay as they were
+	onlyFile   string    // if not empty, the source is only this file of the directory
+	touched    *pathTrie // if not nil, scan only these entries and keep the others
+	unreadable bool      // the directory cannot be read or is not mounted; missing entries stay as they were
 }
 
 // release drops a reference to the directory and closes it after the last one. The root stays open until the run
 // ends, since it may be needed to reach other directories. Closing may block, so the caller must not hold run.gate.
 func (n *dirNode) release() {
-	if n.users.Add(-1) == 0 && n.parent != nil {
-		n.run.watch(func() string { return n.path }, func() { n.dir.Close() })
+	if n.refs.Add(-1) == 0 && n.parent != nil {
+		n.run.withWatchdog(func() string { return n.path }, func() { n.dir.Close() })
 	}
 }
 
@@ -95,7 +95,7 @@ func (n *dirNode) done(slot int) error {
 func (n *dirNode) advance(slot int) {
 	n.run.gate.RLock()
 	defer n.run.gate.RUnlock()
-	n.reached = slot + 1
+	n.visited = slot + 1
 }
 
 // self returns the entry of the directory itself.
@@ -130,7 +130,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 	}
 
 	// Refuse a folder whose disk is not mounted any more, because all its files would look deleted.
-	if root.only == "" {
+	if root.onlyFile == "" {
 		if err := s.checkMounted(root); err != nil {
 			return root, fmt.Errorf("reading %s: %w", root.path, err)
 		}
@@ -152,7 +152,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 
 	// Limit a partial scan to the touched paths.
 	if s.options.Touched != nil {
-		root.touched = touched(root.path, s.options.Touched)
+		root.touched = touchedTrie(root.path, s.options.Touched)
 	}
 
 	return root, s.scanDir(root, prev)
@@ -163,7 +163,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 func (r *run) open(top *dirNode) error {
 	source := r.options.Path
 	top.path = source
-	top.rules = append(ignore.Folder(source, r.options.Exclude), ignore.New(r.options.Private)...)
+	top.rules = append(ignore.Folder(source, r.options.Exclude), ignore.New(r.options.AlwaysExclude)...)
 	if r.options.Files != nil {
 		top.dir = r.options.Files
 		return nil
@@ -178,7 +178,7 @@ func (r *run) open(top *dirNode) error {
 	}
 	if !isDir {
 		top.path = path.Dir(source)
-		top.only = path.Base(source)
+		top.onlyFile = path.Base(source)
 		top.rules = nil
 	}
 
@@ -198,8 +198,8 @@ func (r *run) open(top *dirNode) error {
 // scanDir scans an open directory, depth first. prev is its entry in the previous snapshot, or nil.
 func (s *scanner) scanDir(n *dirNode, prev *tree.Entry) error {
 	// The scanner holds a reference that keeps the directory open and incomplete. A reader drops that reference when
-	// it receives the allSeen task.
-	n.users.Store(1)
+	// it receives the endOfDir task.
+	n.refs.Store(1)
 	n.pending.Store(1)
 
 	exists, err := s.list(n, prev)
@@ -211,7 +211,7 @@ func (s *scanner) scanDir(n *dirNode, prev *tree.Entry) error {
 		go n.release()
 		return err
 	}
-	return s.sendTask(task{node: n, slot: allSeen})
+	return s.sendTask(task{node: n, slot: endOfDir})
 }
 
 // list reads a directory's attributes and names, and allocates a slot for each name. If the directory has vanished or
@@ -237,7 +237,7 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 		return false, n.parent.done(n.slot)
 	}
 
-	if n.self().Flags&tree.Mounted != 0 && !n.unreadable && n.only == "" && len(names) > 0 {
+	if n.self().Flags&tree.Mounted != 0 && !n.unreadable && n.onlyFile == "" && len(names) > 0 {
 		s.coverage.addMount(n.name())
 	}
 
@@ -272,7 +272,7 @@ func (s *scanner) describeDir(n *dirNode, prev *tree.Entry) {
 	}
 
 	// For a single-file source, ignore the directory's timestamps, which also change with unrelated files.
-	if n.only != "" && prev != nil {
+	if n.onlyFile != "" && prev != nil {
 		self.Mtime = prev.Mtime
 		self.Ctime = prev.Ctime
 	}
@@ -310,7 +310,7 @@ func (s *scanner) scanEntries(n *dirNode) error {
 // itself a backup target, it fails with errTarget.
 func (s *scanner) names(n *dirNode) ([]string, error) {
 	names, err := n.dir.Names()
-	if err != nil || n.only != "" {
+	if err != nil || n.onlyFile != "" {
 		return names, err
 	}
 	if len(names) == 0 && s.options.ReadFrom != "" {
@@ -319,28 +319,28 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 		}
 	}
 	if n.parent != nil && osfs.IsZFSControl(path.Base(n.path), names) {
-		s.reportIfNewlyLeftOut(n.path, n.previous)
+		s.reportIfNewlyExcluded(n.path, n.previous)
 		return nil, nil
 	}
 
 	for _, name := range names {
 		switch {
 		case osfs.IsTargetFile(name) && s.isTarget(n.dir, name):
-			s.reportIfNewlyLeftOut(n.path, n.previous)
+			s.reportIfNewlyExcluded(n.path, n.previous)
 			return nil, errTarget
 		case s.options.ExcludeCaches && name == osfs.CacheTag && isCache(n.dir):
 			isTag := func(e tree.Entry) bool { return e.Name == name }
-			s.reportIfNewlyLeftOut(n.path, slices.DeleteFunc(slices.Clone(n.previous), isTag))
+			s.reportIfNewlyExcluded(n.path, slices.DeleteFunc(slices.Clone(n.previous), isTag))
 			return []string{name}, nil
 		}
 	}
 	return s.withMountPoints(n, names), nil
 }
 
-// reportIfNewlyLeftOut reports an excluded directory if it had content in the previous snapshot.
-func (r *run) reportIfNewlyLeftOut(path string, previous []tree.Entry) {
+// reportIfNewlyExcluded reports an excluded directory if it had content in the previous snapshot.
+func (r *run) reportIfNewlyExcluded(path string, previous []tree.Entry) {
 	if len(previous) > 0 {
-		r.log.LeftOut(path)
+		r.log.Excluded(path)
 	}
 }
 
@@ -385,7 +385,7 @@ func (s *scanner) statAhead(n *dirNode) (wait func(slot int) error) {
 		}
 	}
 	for range min(atOnce, len(done)) {
-		n.users.Add(1)
+		n.refs.Add(1)
 		go statBlocks()
 	}
 
@@ -406,7 +406,7 @@ func (s *scanner) statBlock(n *dirNode, source tree.SourceDir, errs []error, fro
 	current.Store(int64(from))
 	currentPath := func() string { return tree.Join(n.path, names[current.Load()]) }
 
-	s.watch(currentPath, func() {
+	s.withWatchdog(currentPath, func() {
 		for slot := from; slot < to && s.ctx.Err() == nil; slot++ {
 			name := names[slot]
 			if !n.touches(name) || s.isShare(n, name) {
@@ -414,7 +414,7 @@ func (s *scanner) statBlock(n *dirNode, source tree.SourceDir, errs []error, fro
 			}
 
 			current.Store(int64(slot))
-			if len(s.silent) > 0 && s.silent[tree.Join(n.path, name)] != 0 {
+			if len(s.unresponsive) > 0 && s.unresponsive[tree.Join(n.path, name)] != 0 {
 				errs[slot] = errUnresponsive
 				continue
 			}
@@ -445,7 +445,7 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 		return nil
 	}
 	if s.isShare(n, name) {
-		s.leaveShare(tree.Join(n.path, name), e, old)
+		s.excludeShare(tree.Join(n.path, name), e, old)
 		return nil
 	}
 
@@ -457,10 +457,10 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 		*e = tree.Entry{}
 
 		// A missing name counts as deleted unless its directory is unreadable or it is a single-file source.
-		if errors.Is(statErr, fs.ErrNotExist) && !n.unreadable && n.only == "" {
+		if errors.Is(statErr, fs.ErrNotExist) && !n.unreadable && n.onlyFile == "" {
 			return s.vanished(n, slot, name, old)
 		}
-		return s.keep(n, slot, name, old, statErr)
+		return s.carryOver(n, slot, name, old, statErr)
 	}
 
 	e.Name = name
@@ -472,7 +472,7 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 	}
 	if s.excluded(n, e) {
 		if old != nil {
-			s.log.LeftOut(tree.Join(n.path, name))
+			s.log.Excluded(tree.Join(n.path, name))
 		}
 		*e = tree.Entry{}
 		return nil
@@ -537,7 +537,7 @@ func (n *dirNode) child(slot int, name string) *dirNode {
 
 // excluded reports whether the options exclude the entry e of n.
 func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
-	if n.only != "" {
+	if n.onlyFile != "" {
 		return false
 	}
 
@@ -552,9 +552,9 @@ func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
 // snapshot.
 func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree.Entry) error {
 	// Skip file system snapshots, or every backup would contain all the older ones.
-	if dev != n.dev && (s.options.OneFileSystem || osfs.Snapshots(child.path, dev)) {
+	if dev != n.dev && (s.options.OneFileSystem || osfs.HoldsSnapshots(child.path, dev)) {
 		if old != nil && old.Count > 0 {
-			s.log.LeftOut(child.path)
+			s.log.Excluded(child.path)
 		}
 
 		// Store it as an ordinary empty directory.
@@ -575,10 +575,10 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 	}
 	if err != nil {
 		s.failed(n, e.Name, err, !isSaved(old))
-		return s.keepDir(n, child, e, old, noDir{err})
+		return s.carryOverDir(n, child, e, old, unreadableDir{err})
 	}
 	if s.openedShare(n, e, dir) {
-		s.leaveShare(child.path, e, old)
+		s.excludeShare(child.path, e, old)
 		return dir.Close()
 	}
 
@@ -591,7 +591,7 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 		hasCopy := isSaved(old) && old.Count > 0
 		s.failed(n, e.Name, errUnmounted, !hasCopy)
 		if hasCopy {
-			return s.keepDir(n, child, e, old, dir)
+			return s.carryOverDir(n, child, e, old, dir)
 		}
 	}
 	return s.enter(n, child, dir, old)
@@ -617,8 +617,8 @@ func (s *scanner) storeEmptyDir(n *dirNode, e *tree.Entry) (err error) {
 // not due for a periodic reread, scanFile instead reuses the chunks from the file's old entry in the previous
 // snapshot.
 func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) error {
-	if e.Carried {
-		s.carry(n, e)
+	if e.CarriedOver {
+		s.includeCarriedOver(n, e)
 		return nil
 	}
 
@@ -646,7 +646,7 @@ func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry)
 	// The directory stays incomplete and open until a reader is done with the file.
 	n.busy[slot] = true
 	n.pending.Add(1)
-	n.users.Add(1)
+	n.refs.Add(1)
 
 	// Mark the file as visited before queuing it, because a reader may complete it at once. Otherwise a checkpoint
 	// could combine the old version of a database with its new logs.
@@ -659,7 +659,7 @@ func reuse(e, old *tree.Entry) {
 	e.Content = old.Content
 	e.Holes = old.Holes
 	e.Xattrs = old.Xattrs
-	e.Flags |= old.Flags & (tree.Indirect | tree.Noise)
+	e.Flags |= old.Flags & (tree.Indirect | tree.HighEntropy)
 }
 
 // sendTask queues t for the reader goroutines, which take over its reference to the open directory. If the scan is
@@ -723,14 +723,14 @@ func (s *scanner) reportSymlink(n *dirNode, e *tree.Entry) {
 // File system timestamps are coarse, so a file modified just before it is read can be modified again without a new
 // ctime. These constants give the length of that window.
 const (
-	racy       = 20 * time.Millisecond
-	racyCoarse = 2 * time.Second // FAT, sshfs and some ext4 store times in units of one or two seconds
+	racyWindow       = 20 * time.Millisecond
+	racyWindowCoarse = 2 * time.Second // FAT, sshfs and some ext4 store times in units of one or two seconds
 )
 
-// clearRacyCtime clears the ctime in e if the file changed just before reading began, which makes the next backup
+// clearRacyCtime clears the ctime in e if the file changed just before reading started, which makes the next backup
 // read the file again. Timestamps are coarse, so a second write in the same clock tick would otherwise go unnoticed.
-func (r *run) clearRacyCtime(e *tree.Entry, began time.Time) {
-	if racyFor(e, began) > 0 {
+func (r *run) clearRacyCtime(e *tree.Entry, started time.Time) {
+	if racyFor(e, started) > 0 {
 		e.Ctime = tree.Time{}
 	}
 }
@@ -740,9 +740,9 @@ func (r *run) clearRacyCtime(e *tree.Entry, began time.Time) {
 // needed.
 func racyFor(e *tree.Entry, now time.Time) time.Duration {
 	// A time without nanoseconds suggests that the file system stores only whole seconds.
-	coarse := racy
+	coarse := racyWindow
 	if e.Ctime.Nsec == 0 {
-		coarse = racyCoarse
+		coarse = racyWindowCoarse
 	}
 	return coarse - max(now.Sub(time.Unix(e.Ctime.Sec, int64(e.Ctime.Nsec))), 0)
 }

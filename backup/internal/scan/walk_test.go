@@ -15,7 +15,7 @@ import (
 
 // A file may change twice within one tick of the clock of its file system. If it was read in between,
 // the next run must read it again, because the times do not show the second change.
-func TestDistrust(t *testing.T) {
+func TestRacyCtime(t *testing.T) {
 	began := time.Unix(1000, 500e6)
 	for ctime, trusted := range map[tree.Time]bool{
 		{Sec: 1000, Nsec: 490e6}: false,
@@ -67,7 +67,7 @@ func (f justChangedFile) Stat(e *tree.Entry) error {
 
 // Read is slow, so that the change is long ago when the file has been read.
 func (f justChangedFile) Read(b []byte) (int, error) {
-	time.Sleep(2 * racy)
+	time.Sleep(2 * racyWindow)
 	return f.SourceFile.Read(b)
 }
 
@@ -85,14 +85,14 @@ func TestChangedJustBefore(t *testing.T) {
 	}
 }
 
-// farDir describes a name only when the scan asks for four of them at once.
-type farDir struct {
+// highLatencyDir describes a name only when the scan asks for four of them at once.
+type highLatencyDir struct {
 	osDir
 	asked atomic.Int32
 	four  chan struct{}
 }
 
-func (d *farDir) Stat(name string, e *tree.Entry) error {
+func (d *highLatencyDir) Stat(name string, e *tree.Entry) error {
 	if name == "" {
 		return d.osDir.Stat(name, e)
 	}
@@ -118,7 +118,7 @@ func TestStatAhead(t *testing.T) {
 	must(t, err)
 	defer d.Close()
 	r := f.scan(func(o *Options) {
-		o.Path, o.Files = "disk", &farDir{osDir: osDir{d}, four: make(chan struct{})}
+		o.Path, o.Files = "disk", &highLatencyDir{osDir: osDir{d}, four: make(chan struct{})}
 	})
 	if len(r.Report.Failed) > 0 || r.Report.Files != 1000 {
 		t.Errorf("%+v", r.Report)
@@ -133,7 +133,7 @@ func TestFileIsReachedBeforeItIsRead(t *testing.T) {
 	n := &dirNode{run: s.run, entries: []tree.Entry{{Name: "db", Type: tree.File}}, busy: []bool{false}}
 
 	must(t, s.scanFile(n, 0, &n.entries[0], nil))
-	if len(tasks) != 1 || n.reached != 1 || !n.busy[0] {
-		t.Errorf("%d tasks, %d entries reached, busy %t", len(tasks), n.reached, n.busy[0])
+	if len(tasks) != 1 || n.visited != 1 || !n.busy[0] {
+		t.Errorf("%d tasks, %d entries reached, busy %t", len(tasks), n.visited, n.busy[0])
 	}
 }

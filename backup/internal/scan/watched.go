@@ -8,7 +8,7 @@ import (
 	"coffer/backup/tree"
 )
 
-// watchedDir wraps a source directory with a watchdog that detects hanging calls; see [run.watch].
+// watchedDir wraps a source directory with a watchdog that detects hanging calls; see [run.withWatchdog].
 type watchedDir struct {
 	source tree.SourceDir
 	run    *run
@@ -17,7 +17,7 @@ type watchedDir struct {
 
 // watchCall runs fn under the watchdog. name is the entry that fn accesses, or "" for the directory itself.
 func (d watchedDir) watchCall(name string, fn func()) {
-	d.run.watch(func() string {
+	d.run.withWatchdog(func() string {
 		if name == "" {
 			return d.path
 		}
@@ -47,7 +47,7 @@ func finishDetails(e *tree.Entry, err error) error {
 	if err != nil && !errors.Is(err, fs.ErrPermission) {
 		e.Ctime = tree.Time{}
 	}
-	return cmp.Or(err, e.FitXattrs())
+	return cmp.Or(err, e.LimitXattrs())
 }
 
 func (d watchedDir) Dir(name string) (sub tree.SourceDir, err error) {

@@ -87,8 +87,8 @@ func (s *Store) Removed(n pack.Name) bool {
 	return s.removed.has(n)
 }
 
-// written is an object that this process has written.
-type written struct {
+// writtenObject is an object that this process has written.
+type writtenObject struct {
 	object string
 	size   int64
 	name   pack.Name
@@ -101,7 +101,7 @@ func (s *Store) Confirm(ctx context.Context) error {
 	defer s.confirming.Unlock()
 
 	s.mu.RLock()
-	todo := s.written
+	todo := s.unconfirmed
 	s.mu.RUnlock()
 
 	lost := make([]bool, len(todo))
@@ -121,7 +121,7 @@ func (s *Store) Confirm(ctx context.Context) error {
 	defer s.mu.Unlock()
 
 	// Objects written in the meantime are left for the next call.
-	s.written = slices.Clone(s.written[len(todo):])
+	s.unconfirmed = slices.Clone(s.unconfirmed[len(todo):])
 	if !slices.Contains(lost, true) {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (s *Store) Confirm(ctx context.Context) error {
 }
 
 // isLost reports whether an object is missing, damaged or of the wrong size in the backend.
-func (s *Store) isLost(ctx context.Context, w written) (bool, error) {
+func (s *Store) isLost(ctx context.Context, w writtenObject) (bool, error) {
 	info, err := s.backend.Head(ctx, w.object)
 	if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
 		return true, nil

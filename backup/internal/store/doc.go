@@ -108,13 +108,13 @@ func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error
 	}
 
 	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, TombstoneDir)}
-	done := s.noteWriting(name, sealed)
+	done := s.saveLocalCopy(name, sealed)
 	began := time.Now()
 	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
-	if len(sealed) <= tinyIndex {
-		s.pace.noteTiny(time.Since(began))
+	if len(sealed) <= smallIndexSize {
+		s.pacer.noteLatency(time.Since(began))
 	}
 	done()
 	return nil
@@ -127,8 +127,8 @@ func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte
 		payload, sealed, err = s.getDocOnce(upstream.WithRepair(ctx), name)
 	}
 
-	if s.isBroken(name, err) {
-		return nil, nil, fmt.Errorf("%v: %w", err, ErrBroken)
+	if s.isDiskIOError(name, err) {
+		return nil, nil, fmt.Errorf("%v: %w", err, ErrDiskIO)
 	}
 	return payload, sealed, err
 }
@@ -171,11 +171,11 @@ func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte,
 func (s *Store) OpenDoc(name string, sealed []byte) ([]byte, error) {
 	plain, err := s.keys.Open(name, sealed)
 	if err != nil {
-		return nil, Damaged(name, err)
+		return nil, ReadError(name, err)
 	}
 	payload, err := decodeDoc(plain)
 	if err != nil {
-		return nil, Damaged(name, err)
+		return nil, ReadError(name, err)
 	}
 	return payload, nil
 }
@@ -184,7 +184,7 @@ func (s *Store) OpenDoc(name string, sealed []byte) ([]byte, error) {
 func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 	body, info, err := s.backend.Get(ctx, name, 0, -1)
 	if err != nil {
-		return nil, Damaged(name, err)
+		return nil, ReadError(name, err)
 	}
 	defer body.Close()
 	if info.Size > docMax {
@@ -195,7 +195,7 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 	var b bytes.Buffer
 	b.Grow(int(min(max(info.Size, 0), 1<<20)) + bytes.MinRead)
 	if _, err := io.Copy(&b, io.LimitReader(body, docMax+1)); err != nil {
-		return nil, Damaged(name, err)
+		return nil, ReadError(name, err)
 	}
 	if b.Len() > docMax {
 		return nil, fmt.Errorf("reading %s: too long: %w", name, report.ErrCorrupt)
@@ -208,9 +208,9 @@ func undecodable(name string, err error) error {
 	return fmt.Errorf("reading %s: %w (%v)", name, report.ErrVersion, err)
 }
 
-// Damaged adds the name of the unreadable object to err. If err comes from package seal, upstream or pack, it also
+// ReadError adds the name of the unreadable object to err. If err comes from package seal, upstream or pack, it also
 // wraps the matching error of package report, such as ErrCorrupt.
-func Damaged(name string, err error) error {
+func ReadError(name string, err error) error {
 	switch {
 	case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion), errors.Is(err, report.ErrNotExist):
 		return fmt.Errorf("reading %s: %w", name, err)

@@ -28,7 +28,7 @@ func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack
 func (s *Store) footerOnce(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
 	o, err := seal.OpenObject(ctx, s.source(i.Name), i.Size, s.keys, i.Name)
 	if err != nil {
-		return nil, Damaged(i.Name, err)
+		return nil, ReadError(i.Name, err)
 	}
 	size, err := seal.PlainSize(i.Size)
 	if err != nil || size < pack.TailSize {
@@ -37,7 +37,7 @@ func (s *Store) footerOnce(ctx context.Context, n pack.Name, i upstream.Info) (*
 
 	tail, err := readRange(ctx, o, size-pack.TailSize, pack.TailSize)
 	if err != nil {
-		return nil, Damaged(i.Name, err)
+		return nil, ReadError(i.Name, err)
 	}
 	length, err := pack.ParseTail(tail)
 	if err != nil || int64(length) > size-pack.TailSize {
@@ -46,7 +46,7 @@ func (s *Store) footerOnce(ctx context.Context, n pack.Name, i upstream.Info) (*
 
 	b, err := readRange(ctx, o, size-pack.TailSize-int64(length), int64(length))
 	if err != nil {
-		return nil, Damaged(i.Name, err)
+		return nil, ReadError(i.Name, err)
 	}
 	manifest, err := pack.ParseFooter(n, b, size)
 	if err != nil {
@@ -73,13 +73,13 @@ func readRange(ctx context.Context, o *seal.Object, off, n int64) ([]byte, error
 func (s *Store) readFooters(ctx context.Context) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if s.footersRead || s.NewerIndex() != nil {
+	if s.footersRead || s.CheckIndexVersion() != nil {
 		return nil
 	}
 
 	// Load the whole index first, because the summaries in a partly loaded index do not say which packs are indexed.
-	if !s.loadsAll {
-		s.loadsAll = true
+	if !s.fullIndex {
+		s.fullIndex = true
 		if err := s.refresh(ctx); err != nil {
 			return err
 		}
@@ -120,8 +120,8 @@ func (s *Store) readFooters(ctx context.Context) error {
 	return nil
 }
 
-func (s *Store) hasBrokenIndex() bool {
+func (s *Store) hasBadIndex() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return len(s.broken) > 0
+	return len(s.badIndexes) > 0
 }

@@ -26,8 +26,8 @@ var Fetchers = 32
 // indexFetchers is how many index objects are fetched at the same time. Each may take several MiB of memory.
 const indexFetchers = 8
 
-// tinyIndex is the size up to which an index object counts as small, in bytes. Each small backup leaves such an object.
-const tinyIndex = 64 << 10
+// smallIndexSize is the size up to which an index object counts as small, in bytes. Each small backup leaves such an object.
+const smallIndexSize = 64 << 10
 
 // List calls fn for each object of a folder of the repository. It logs and skips objects
 // whose names are not well formed.
@@ -84,7 +84,7 @@ const maxIndexListings = 5
 func (s *Store) Refresh(ctx context.Context) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	s.loadsAll = true
+	s.fullIndex = true
 	if err := s.refresh(ctx); err != nil {
 		return err
 	}
@@ -102,10 +102,10 @@ func (s *Store) refresh(ctx context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if err != nil {
-			s.noteBroken(name, err)
+			s.noteBadIndex(name, err)
 			return nil
 		}
-		delete(s.broken, name)
+		delete(s.badIndexes, name)
 		s.footersRead = s.footersRead && known[name]
 		known[name] = true
 		s.loadOrSkim(name, index)
@@ -131,10 +131,10 @@ func (s *Store) refresh(ctx context.Context) error {
 	})
 }
 
-// countLarge returns how many of the named index objects are larger than tinyIndex.
+// countLarge returns how many of the named index objects are larger than smallIndexSize.
 func countLarge(names []pack.Name, listed map[pack.Name]upstream.Info) (n int) {
 	for _, name := range names {
-		if listed[name].Size > tinyIndex {
+		if listed[name].Size > smallIndexSize {
 			n++
 		}
 	}
@@ -147,7 +147,7 @@ func (s *Store) dropUnlisted(known map[pack.Name]bool, listed map[pack.Name]upst
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	maps.DeleteFunc(s.broken, func(name pack.Name, _ error) bool {
+	maps.DeleteFunc(s.badIndexes, func(name pack.Name, _ error) bool {
 		_, ok := listed[name]
 		return !ok
 	})
@@ -155,7 +155,7 @@ func (s *Store) dropUnlisted(known map[pack.Name]bool, listed map[pack.Name]upst
 		if _, ok := listed[name]; ok {
 			continue
 		}
-		unconfirmed := slices.ContainsFunc(s.written, func(w written) bool { return w.name == name })
+		unconfirmed := slices.ContainsFunc(s.unconfirmed, func(w writtenObject) bool { return w.name == name })
 		if !unconfirmed {
 			delete(s.indexes, name)
 			delete(s.skimmed, name)
@@ -169,26 +169,26 @@ func (s *Store) dropUnlisted(known map[pack.Name]bool, listed map[pack.Name]upst
 func (s *Store) mustExpand(object pack.Name) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.loadsAll && len(s.skimmed[object]) > 0
+	return s.fullIndex && len(s.skimmed[object]) > 0
 }
 
-// noteBroken records that an index object could not be opened, so that the next refresh retries it. The caller holds
+// noteBadIndex records that an index object could not be opened, so that the next refresh retries it. The caller holds
 // s.refreshing and s.mu.
-func (s *Store) noteBroken(object pack.Name, err error) {
-	if s.broken[object] == nil {
+func (s *Store) noteBadIndex(object pack.Name, err error) {
+	if s.badIndexes[object] == nil {
 		s.log.Warn("an index object cannot be used", zap.String("object", object.String()), zap.Error(err))
 		s.footersRead = false
 	}
-	s.broken[object] = err
+	s.badIndexes[object] = err
 	delete(s.indexes, object)
 	delete(s.skimmed, object)
 }
 
-// NewerIndex returns ErrVersion if the last refresh found an index object written by a newer coffer.
-func (s *Store) NewerIndex() error {
+// CheckIndexVersion returns ErrVersion if the last refresh found an index object written by a newer coffer.
+func (s *Store) CheckIndexVersion() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	for _, err := range s.broken {
+	for _, err := range s.badIndexes {
 		if errors.Is(err, report.ErrVersion) {
 			return err
 		}
@@ -237,26 +237,26 @@ func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.I
 	return nil
 }
 
-// Distrust makes the next refresh rebuild the in-memory index from scratch. Call it after finding a forged index
+// InvalidateIndex makes the next refresh rebuild the in-memory index from scratch. Call it after finding a forged index
 // object. A normal refresh never overwrites entries, so the forged ones would remain.
-func (s *Store) Distrust() {
+func (s *Store) InvalidateIndex() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.distrusted = true
+	s.indexInvalid = true
 }
 
-// renewTableIfNeeded resets the in-memory chunk table if it is damaged or [Store.Distrust] was called. It also does so
-// to free memory when many packs have left the index, since the table is append-only. It returns the index objects that
-// remain loaded.
+// renewTableIfNeeded resets the in-memory chunk table if it is damaged or [Store.InvalidateIndex] was called. It also
+// does so to free memory when many packs have left the index, since the table is append-only. It returns the index
+// objects that remain loaded.
 func (s *Store) renewTableIfNeeded() map[pack.Name]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	// Readers rely on the packs that are known only from their footers.
 	gone := s.updateStates() - s.unindexed
-	if s.table.Broken() || s.distrusted || gone >= max(1000, s.table.Packs()/2) {
-		s.distrusted = false
-		s.losses++
+	if s.table.Broken() || s.indexInvalid || gone >= max(1000, s.table.Packs()/2) {
+		s.indexInvalid = false
+		s.lossCount++
 		s.table = s.newTable()
 		clear(s.indexes)
 		clear(s.skimmed)
@@ -264,7 +264,7 @@ func (s *Store) renewTableIfNeeded() map[pack.Name]bool {
 		s.footersRead = false
 
 		// A running reader relies on the packs that it has located, so the new table must not skim any of them.
-		s.loadsAll = true
+		s.fullIndex = true
 		for _, manifest := range s.pending {
 			s.add(manifest)
 		}
@@ -377,7 +377,7 @@ func (s *Store) updateStates() (undescribed int) {
 }
 
 // setState recomputes whether pack n is valid, removed or lost. The boolean argument says whether the pack is listed
-// in an index object or queued for the next one. A pack that stops being valid is counted in [Store.Losses]. The
+// in an index object or queued for the next one. A pack that stops being valid is counted in [Store.LossCount]. The
 // caller holds s.mu.
 func (s *Store) setState(n int, described bool) {
 	state := table.Valid
@@ -391,17 +391,17 @@ func (s *Store) setState(n int, described bool) {
 	}
 
 	if state != table.Valid && s.table.State(n) == table.Valid {
-		s.losses++
+		s.lossCount++
 	}
 	s.table.SetState(n, state)
 }
 
-// Losses returns a counter that increases whenever a valid pack is lost or marked for deletion. If two calls return
+// LossCount returns a counter that increases whenever a valid pack is lost or marked for deletion. If two calls return
 // the same value, every chunk that was in a valid pack at the first call is still in one at the second.
-func (s *Store) Losses() int {
+func (s *Store) LossCount() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.losses
+	return s.lossCount
 }
 
 // ReadIndex returns the payload of an index object, from the cache if possible.
@@ -421,7 +421,7 @@ func (s *Store) notePackStored(manifest *pack.Manifest) {
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, manifest)
 	size := seal.SealedSize(int64(manifest.Size))
-	s.written = append(s.written, written{object: PackName(manifest.Name), size: size, name: manifest.Name})
+	s.unconfirmed = append(s.unconfirmed, writtenObject{object: PackName(manifest.Name), size: size, name: manifest.Name})
 	s.add(manifest)
 }
 
@@ -477,7 +477,7 @@ func (s *Store) PutIndex(ctx context.Context, x *pack.Index) (last pack.Name, se
 
 		s.mu.Lock()
 		s.loadIndex(name, part)
-		s.written = append(s.written, written{object: IndexDir + name.String(), size: size, name: name})
+		s.unconfirmed = append(s.unconfirmed, writtenObject{object: IndexDir + name.String(), size: size, name: name})
 		s.mu.Unlock()
 
 		s.PutCached("index", name, sealed)

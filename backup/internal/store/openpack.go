@@ -17,9 +17,9 @@ import (
 // each chunk needs memory until an index object describes it.
 const packChunks = 1 << 15
 
-// sealRoom is the headroom in front of a pack's segments that allows sealing in place. It covers the encryption
+// sealHeadroom is the headroom in front of a pack's segments that allows sealing in place. It covers the encryption
 // overhead, so the ciphertext never overwrites plaintext that has yet to be sealed.
-var sealRoom = int(seal.SealedSize(pack.MaxPlain) - pack.MaxPlain)
+var sealHeadroom = int(seal.SealedSize(pack.MaxPlain) - pack.MaxPlain)
 
 // openPack is a pack under construction. It cannot be sealed until it is complete, because its name depends on its
 // content.
@@ -35,14 +35,14 @@ type openPack struct {
 // newPack starts a pack of about limit bytes in out, reusing the buffer if its size is about right.
 func newPack(out *bytes.Buffer, limit int) *openPack {
 	// Unlike Grow, make does not touch new memory, so a small backup pays only for the pages it fills.
-	size := sealRoom + pack.Padded(limit+1<<10)
+	size := sealHeadroom + pack.Padded(limit+1<<10)
 	if out.Cap() < size || out.Cap() > size+size/2 {
 		*out = *bytes.NewBuffer(make([]byte, 0, size))
 	}
 	out.Reset()
 
-	// Skip sealRoom bytes. Their content does not matter.
-	out.Write(out.AvailableBuffer()[:sealRoom])
+	// Skip sealHeadroom bytes. Their content does not matter.
+	out.Write(out.AvailableBuffer()[:sealHeadroom])
 	return &openPack{manifest: &pack.Manifest{}, out: out, limit: limit, footer: 64}
 }
 
@@ -72,11 +72,11 @@ func (p *openPack) add(seg pack.Segment, body []byte) {
 
 // seal completes and names the pack. Afterwards, its buffer contains the sealed object.
 func (p *openPack) seal(keys *seal.Keys) error {
-	p.out.Write(pack.AppendEnd(p.size, p.manifest))
-	plain := p.out.Bytes()[sealRoom:]
+	p.out.Write(pack.PaddedTrailer(p.size, p.manifest))
+	plain := p.out.Bytes()[sealHeadroom:]
 	p.manifest.Name = pack.NewName(plain)
 
-	// plain stays in the buffer, behind the sealed data: see sealRoom.
+	// plain stays in the buffer, behind the sealed data: see sealHeadroom.
 	p.out.Reset()
 	w, err := seal.NewWriter(p.out, keys, seal.Options{Name: PackName(p.manifest.Name)})
 	if err != nil {
@@ -115,19 +115,19 @@ func (s *Store) putPack(ctx context.Context, p *openPack) error {
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
 		defer cancel(nil)
-		defer time.AfterFunc(longestUpload, func() { cancel(errTooSlow) }).Stop()
+		defer time.AfterFunc(maxUploadTime, func() { cancel(errTooSlow) }).Stop()
 	}
 
 	// Nothing relies on a pack before an index object describes it.
 	o := upstream.PutOptions{Deferred: true}
-	end := s.pace.begin(len(sealed))
+	end := s.pacer.start(len(sealed))
 	_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o)
 	end(err == nil)
 	if err == nil {
 		return nil
 	}
 	if errors.Is(context.Cause(ctx), errTooSlow) {
-		s.pace.forget()
+		s.pacer.reset()
 		return errTooSlow
 	}
 	return fmt.Errorf("writing %s: %w", name, err)

@@ -14,23 +14,23 @@ const (
 	// backlogTime is how long the upload of a full backlog takes.
 	backlogTime = 10 * time.Second
 
-	// longestUpload is the time after which a large pack is split, because the connection must have become slower.
+	// maxUploadTime is the time after which a large pack is split, because the connection must have become slower.
 	// Traefik and nginx allow a minute by default.
-	longestUpload = 30 * time.Second
+	maxUploadTime = 30 * time.Second
 
 	// minPack is the size below which a pack never counts as full, however slow the connection is. A prune merges only
 	// much smaller packs, so it does not upload the packs of a slow connection again.
 	minPack = 1 << 20
 
-	// firstPack is the size of the pack that measures an unknown connection.
-	firstPack = 2 << 20
+	// probePackSize is the size of the pack that measures an unknown connection.
+	probePackSize = 2 << 20
 
 	// slowRate is the speed, in bytes per second, below which each pack is indexed as soon as it has arrived.
 	slowRate = 500e3
 )
 
-// pace measures the upload speed of a Store. It is safe for concurrent use.
-type pace struct {
+// pacer measures the upload speed of a Store. It is safe for concurrent use.
+type pacer struct {
 	mu        sync.Mutex
 	rate      float64       // bytes per second; 0: unknown
 	latency   time.Duration // of the fastest upload of a tiny object; 0: unknown
@@ -40,19 +40,19 @@ type pace struct {
 	writers atomic.Int64 // that share the connection
 }
 
-// noteTiny records how long the upload of a tiny object took.
-func (p *pace) noteTiny(took time.Duration) {
+// noteLatency records how long the upload of a tiny object took.
+func (p *pacer) noteLatency(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	// Such a request has probably been repeated during an outage.
-	if took < longestUpload && (p.latency == 0 || took < p.latency) {
+	if took < maxUploadTime && (p.latency == 0 || took < p.latency) {
 		p.latency = took
 	}
 }
 
-// begin notes the start of an upload of size bytes. Call end with its result.
-func (p *pace) begin(size int) (end func(stored bool)) {
+// start notes the start of an upload of size bytes. Call end with its result.
+func (p *pacer) start(size int) (end func(stored bool)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	began, before := time.Now(), p.delivered
@@ -81,33 +81,33 @@ func (p *pace) begin(size int) (end func(stored bool)) {
 	}
 }
 
-// forget discards the measured speed.
-func (p *pace) forget() {
+// reset discards the measured speed.
+func (p *pacer) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rate = 0
 }
 
 // slow reports whether the connection is known to be slower than slowRate.
-func (p *pace) slow() bool {
+func (p *pacer) slow() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.rate > 0 && p.rate < slowRate
 }
 
 // limits returns the size of one Writer's full backlog, and the size from which it should upload a pack, in bytes.
-func (p *pace) limits() (backlog, pack int64) {
+func (p *pacer) limits() (backlog, pack int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.rate > 0:
 		backlog = int64(p.rate * backlogTime.Seconds())
-		pack = backlog / uploads
+		pack = backlog / maxUploads
 	case p.running > 0:
 		// Keep the second pack open until the first has arrived, so that a fast connection gets only one small pack.
-		backlog, pack = 2*firstPack, 2*firstPack
+		backlog, pack = 2*probePackSize, 2*probePackSize
 	default:
-		backlog, pack = 2*firstPack, firstPack
+		backlog, pack = 2*probePackSize, probePackSize
 	}
 
 	n := max(p.writers.Load(), 1)
@@ -116,18 +116,18 @@ func (p *pace) limits() (backlog, pack int64) {
 
 // backlog counts the bytes that a Writer has accepted but not uploaded. It is safe for concurrent use.
 type backlog struct {
-	mu      sync.Mutex
-	moving  int64         // bytes in jobs and in full packs, which leave the backlog without further input
-	changed chan struct{} // closed when moving shrinks; nil if nobody waits
+	mu       sync.Mutex
+	inFlight int64         // bytes in jobs and in full packs, which leave the backlog without further input
+	changed  chan struct{} // closed when inFlight shrinks; nil if nobody waits
 
-	resting atomic.Int64 // bytes in the open pack
+	buffered atomic.Int64 // bytes in the open pack
 }
 
-// add changes the number of moving bytes.
+// add changes the number of bytes in flight.
 func (b *backlog) add(n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.moving += int64(n)
+	b.inFlight += int64(n)
 	if n < 0 && b.changed != nil {
 		close(b.changed)
 		b.changed = nil
@@ -138,7 +138,7 @@ func (b *backlog) add(n int) {
 func (b *backlog) size() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.moving + b.resting.Load()
+	return b.inFlight + b.buffered.Load()
 }
 
 // reserve waits until the backlog is below limit(), and adds n bytes to it.
@@ -157,12 +157,12 @@ func (b *backlog) reserve(ctx context.Context, limit func() int64, n int) error 
 }
 
 // tryReserve adds n bytes and returns nil if there is room. Otherwise, it returns a channel to wait for. There is
-// always room if nothing moves, because waiting would then never end.
+// always room if nothing is in flight, because waiting would then never end.
 func (b *backlog) tryReserve(limit int64, n int) <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.moving == 0 || b.moving+b.resting.Load() < limit {
-		b.moving += int64(n)
+	if b.inFlight == 0 || b.inFlight+b.buffered.Load() < limit {
+		b.inFlight += int64(n)
 		return nil
 	}
 	if b.changed == nil {

@@ -134,11 +134,11 @@ func TestSlowUplink(t *testing.T) {
 		if took := time.Since(began); took > 2*backlogTime || u.longest > 2*backlogTime {
 			t.Errorf("finishing took %v, and the longest request %v", took, u.longest)
 		}
-		if u.indexes < len(u.packs)/uploads {
+		if u.indexes < len(u.packs)/maxUploads {
 			t.Errorf("%d index objects for %d packs", u.indexes, len(u.packs))
 		}
-		for _, size := range u.packs[:len(u.packs)-uploads] {
-			if s.Small(size, 1) {
+		for _, size := range u.packs[:len(u.packs)-maxUploads] {
+			if s.IsSmallPack(size, 1) {
 				t.Errorf("a prune would upload a pack of %d bytes again", size)
 			}
 		}
@@ -226,7 +226,7 @@ func TestWritersShareUplink(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if u.longest >= longestUpload {
+		if u.longest >= maxUploadTime {
 			t.Errorf("a request took %v", u.longest)
 		}
 	})
@@ -236,12 +236,12 @@ func TestWritersShareUplink(t *testing.T) {
 func TestLatencyIsNotSlowness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const latency, bytesPerSecond = 10 * time.Second, 5e6
-		var p pace
-		p.noteTiny(time.Minute) // during an outage
-		p.noteTiny(latency)
+		var p pacer
+		p.noteLatency(time.Minute) // during an outage
+		p.noteLatency(latency)
 		for range 5 {
 			backlog, _ := p.limits()
-			end := p.begin(int(backlog))
+			end := p.start(int(backlog))
 			time.Sleep(latency + time.Duration(backlog)*time.Second/bytesPerSecond)
 			end(true)
 		}

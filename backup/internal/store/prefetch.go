@@ -19,7 +19,7 @@ func (s *Store) Prefetch(ctx context.Context, nodes []chunk.ID) {
 	if len(nodes) < 2 {
 		return
 	}
-	s.PrefetchStored(ctx, s.nodes.Lacking(nodes))
+	s.PrefetchStored(ctx, s.nodes.Uncached(nodes))
 }
 
 // PrefetchStored loads directory nodes into memory with concurrent requests. Small backups scatter their directories
@@ -96,7 +96,7 @@ func Subtrees(entries []tree.Entry) (nodes []chunk.ID) {
 }
 
 // Leaves returns the chunk IDs of the leaf nodes into which a large directory is split, given its branch node.
-func Leaves(branch []tree.Branch) (nodes []chunk.ID) {
+func Leaves(branch []tree.LeafRef) (nodes []chunk.ID) {
 	for _, leaf := range branch {
 		nodes = append(nodes, leaf.ID)
 	}

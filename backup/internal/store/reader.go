@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	cacheBytes = 48 << 20 // size of the cache of segments
-	aheadBytes = 4 << 20  // how much to fetch in one request when the caller will need the next segments, too
+	cacheBytes     = 48 << 20 // size of the cache of segments
+	readAheadBytes = 4 << 20  // how much to fetch in one request when the caller will need the next segments, too
 )
 
 // segmentKey identifies a segment within a pack.
@@ -168,7 +168,7 @@ func (s *Store) lookup(id chunk.ID) (Location, bool) {
 
 // source returns a function that reads byte ranges of the named encrypted pack. The function ignores the object size
 // that the backend reports, because a pack of the wrong size may still contain usable data. Wrong sizes are detected
-// by [Store.ComparePacks] and by a repository check instead.
+// by [Store.VerifyPackSizes] and by a repository check instead.
 func (s *Store) source(name string) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
 		body, _, err := s.backend.Get(ctx, name, off, n)
@@ -223,7 +223,7 @@ func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, er
 		segment := p.Segments[i]
 		data, err := plainSegment(segment, raw[segment.Off-from:][:segment.Stored])
 		if err != nil {
-			return nil, fmt.Errorf("segment %d: %w", i, Damaged(PackName(p.Name), err))
+			return nil, fmt.Errorf("segment %d: %w", i, ReadError(PackName(p.Name), err))
 		}
 		if i == l.Segment {
 			wanted = data
@@ -244,7 +244,7 @@ func (s *Store) readAheadEnd(p table.Info, first int) int {
 		plain += int(next.Plain)
 
 		// The segments must stay in the cache until they are used.
-		tooMuch := next.Off+next.Stored-start.Off > aheadBytes || plain > cacheBytes/3
+		tooMuch := next.Off+next.Stored-start.Off > readAheadBytes || plain > cacheBytes/3
 		if next.Tree != start.Tree || tooMuch || s.segments.has(segmentKey{p.Name, i}) {
 			return i
 		}
@@ -257,7 +257,7 @@ func (s *Store) readAheadEnd(p table.Info, first int) int {
 func (s *Store) readPack(ctx context.Context, p table.Info, off int64, b []byte) error {
 	err := s.readPackOnce(ctx, p, off, b)
 	if errors.Is(err, report.ErrCorrupt) {
-		err = s.readPackOnce(s.repairing(ctx, p), p, off, b)
+		err = s.readPackOnce(s.withRepair(ctx, p), p, off, b)
 	}
 	return err
 }
@@ -265,11 +265,11 @@ func (s *Store) readPack(ctx context.Context, p table.Info, off int64, b []byte)
 func (s *Store) readPackOnce(ctx context.Context, p table.Info, off int64, b []byte) error {
 	body, err := s.OpenRange(ctx, p.Name, p.Size, off, off+int64(len(b)))
 	if err != nil {
-		return Damaged(PackName(p.Name), err)
+		return ReadError(PackName(p.Name), err)
 	}
 	defer body.Close()
 	if _, err := io.ReadFull(body, b); err != nil {
-		return Damaged(PackName(p.Name), NoEOF(err))
+		return ReadError(PackName(p.Name), NoEOF(err))
 	}
 	return nil
 }
@@ -307,7 +307,7 @@ func (s *Store) Locate(ctx context.Context, id chunk.ID) (Location, error) {
 	if at, found := s.Lookup(id); found {
 		return at, nil
 	}
-	return Location{}, s.Missing(id)
+	return Location{}, s.MissingChunkError(id)
 }
 
 // The values for the parameter ahead of [Store.Chunk].
@@ -352,7 +352,7 @@ func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Na
 
 		untried := func(at Location) bool { return !slices.Contains(tried, at.Name) }
 		at, ok := s.bestLocation(id, untried)
-		if !ok && s.hasBrokenIndex() {
+		if !ok && s.hasBadIndex() {
 			if err := s.readFooters(ctx); err != nil {
 				return nil, err
 			}
@@ -363,7 +363,7 @@ func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Na
 		}
 		if !ok {
 			// A newer coffer may have moved the chunk while pruning.
-			return nil, cmp.Or(s.NewerIndex(), cause)
+			return nil, cmp.Or(s.CheckIndexVersion(), cause)
 		}
 
 		data, err := s.chunkAt(ctx, at, id, NoReadAhead)
@@ -428,18 +428,18 @@ func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bo
 	return part, nil
 }
 
-// Missing returns the error for a chunk that is not in the index, listing any unreadable index objects that might
+// MissingChunkError returns the error for a chunk that is not in the index, listing any unreadable index objects that might
 // describe it. If one of those was written by a newer coffer, the error is ErrVersion and the chunk is not considered
 // lost.
-func (s *Store) Missing(id chunk.ID) error {
-	if err := s.NewerIndex(); err != nil {
+func (s *Store) MissingChunkError(id chunk.ID) error {
+	if err := s.CheckIndexVersion(); err != nil {
 		return err
 	}
 
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	err := fmt.Errorf("chunk %s: %w: %w", id, report.ErrCorrupt, ErrNoChunk)
-	for _, b := range s.broken {
+	for _, b := range s.badIndexes {
 		err = fmt.Errorf("%w; %w", err, b)
 	}
 	return err

@@ -11,9 +11,9 @@ import (
 	"coffer/upstream"
 )
 
-// repairing prepares to retry a read of the damaged pack p. It returns a context that enables error correction, if the
+// withRepair prepares to retry a read of the damaged pack p. It returns a context that enables error correction, if the
 // backend stores parity data. It also queues the pack for repair by [Store.HealSuspects].
-func (s *Store) repairing(ctx context.Context, p table.Info) context.Context {
+func (s *Store) withRepair(ctx context.Context, p table.Info) context.Context {
 	s.segments.forget(p.Name)
 
 	s.mu.Lock()
@@ -30,7 +30,7 @@ func (s *Store) PurgeParity(ctx context.Context) error {
 	}
 
 	const purge = true
-	if err := parity.Tidy(ctx, s.keys.RepositoryID(), purge); err != nil {
+	if err := parity.Compact(ctx, s.keys.RepositoryID(), purge); err != nil {
 		return fmt.Errorf("the space was freed, but the parity may still have copies of deleted data: %w", err)
 	}
 	return nil
@@ -107,7 +107,7 @@ func (s *Store) scrub(
 	if errors.Is(err, upstream.ErrDiskFailed) {
 		return err
 	}
-	if errors.Is(err, upstream.ErrNotHealed) {
+	if errors.Is(err, upstream.ErrNotRepaired) {
 		unhealed(object, err)
 	}
 	return ctx.Err()

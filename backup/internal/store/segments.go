@@ -22,7 +22,7 @@ import (
 func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
 	// Saving a request is worth skipping up to 1 MiB or a quarter of the read. If the pack is already open, its
 	// header is cached and there is nothing to save.
-	farFromStart := off > max(end/4, aheadBytes/4)
+	farFromStart := off > max(end/4, readAheadBytes/4)
 	if farFromStart || (off > 0 && s.opened(n)) {
 		return s.openRangeOnly(ctx, n, size, off, end)
 	}
@@ -75,8 +75,8 @@ func (r *SegmentReader) Read(body io.Reader, skip int64, seg table.SegmentInfo) 
 	return r.plain, err
 }
 
-// Want is a chunk that [SegmentReader.ReadPack] reads.
-type Want struct {
+// ChunkRequest is a chunk that [SegmentReader.ReadPack] reads.
+type ChunkRequest struct {
 	ID                chunk.ID
 	Segment, Off, Len uint32 // see [table.Loc]
 }
@@ -84,16 +84,16 @@ type Want struct {
 // packAttempts is the number of attempts to read a pack if the connection breaks.
 const packAttempts = 3
 
-// ReadPack reads the wanted chunks from pack p, usually in a single request. wants must be sorted by segment. For
-// each chunk, it calls fn with the chunk's index in wants and either the verified data or, if no pack can supply the
+// ReadPack reads the wanted chunks from pack p, usually in a single request. requests must be sorted by segment. For
+// each chunk, it calls fn with the chunk's index in requests and either the verified data or, if no pack can supply the
 // chunk, an error. The data is valid only until fn returns. ReadPack stops if fn returns an error.
 //
 // After a broken connection, ReadPack resumes at the next chunk. If a segment is damaged beyond what parity can
 // repair, its chunks are read from other packs.
 func (r *SegmentReader) ReadPack(
-	ctx context.Context, s *Store, p table.Info, wants []Want, fn func(int, []byte, error) error,
+	ctx context.Context, s *Store, p table.Info, requests []ChunkRequest, fn func(int, []byte, error) error,
 ) error {
-	// deliver passes the result for wants[done] to fn, and reports whether to continue. stop is the reason not to.
+	// deliver passes the result for requests[done] to fn, and reports whether to continue. stop is the reason not to.
 	var stop error
 	done := 0
 	deliver := func(data []byte, err error) bool {
@@ -104,18 +104,18 @@ func (r *SegmentReader) ReadPack(
 		done++
 		return stop == nil
 	}
-	more := func() bool { return done < len(wants) && stop == nil }
+	more := func() bool { return done < len(requests) && stop == nil }
 
 	// failures counts the broken connections since the last progress.
 	failures := 0
 	readCtx := ctx
 	for more() {
 		before := done
-		err := r.stream(readCtx, s, p, wants[done:], deliver)
+		err := r.stream(readCtx, s, p, requests[done:], deliver)
 		if err == nil || ctx.Err() != nil {
 			return cmp.Or(stop, context.Cause(ctx))
 		}
-		err = Damaged(PackName(p.Name), err)
+		err = ReadError(PackName(p.Name), err)
 
 		if done > before {
 			failures = 0
@@ -128,8 +128,8 @@ func (r *SegmentReader) ReadPack(
 			continue
 		}
 
-		if errors.Is(err, report.ErrCorrupt) && !upstream.Repairs(readCtx) {
-			readCtx = s.repairing(ctx, p)
+		if errors.Is(err, report.ErrCorrupt) && !upstream.RepairEnabled(readCtx) {
+			readCtx = s.withRepair(ctx, p)
 			continue
 		}
 
@@ -139,10 +139,10 @@ func (r *SegmentReader) ReadPack(
 		}
 
 		// Get the chunks of the damaged segment from other packs. If the pack is missing, get all chunks there.
-		damaged := wants[done].Segment
+		damaged := requests[done].Segment
 		packMissing := errors.Is(err, report.ErrNotExist)
-		for more() && (packMissing || wants[done].Segment == damaged) {
-			deliver(s.chunkElsewhere(ctx, wants[done].ID, p.Name, err))
+		for more() && (packMissing || requests[done].Segment == damaged) {
+			deliver(s.chunkElsewhere(ctx, requests[done].ID, p.Name, err))
 		}
 		failures = 0
 	}
@@ -152,11 +152,11 @@ func (r *SegmentReader) ReadPack(
 // stream reads the wanted chunks from pack p in one request, verifies them and passes each to the callback. It stops
 // early if the callback returns false.
 func (r *SegmentReader) stream(
-	ctx context.Context, s *Store, p table.Info, wants []Want, deliver func([]byte, error) bool,
+	ctx context.Context, s *Store, p table.Info, requests []ChunkRequest, deliver func([]byte, error) bool,
 ) error {
 	// at is the offset in the pack up to which body has been read.
-	at := int64(p.Segments[wants[0].Segment].Off)
-	last := p.Segments[wants[len(wants)-1].Segment]
+	at := int64(p.Segments[requests[0].Segment].Off)
+	last := p.Segments[requests[len(requests)-1].Segment]
 	body, err := s.OpenRange(ctx, p.Name, p.Size, at, int64(last.Off)+int64(last.Stored))
 	if err != nil {
 		return err
@@ -164,8 +164,8 @@ func (r *SegmentReader) stream(
 	defer body.Close()
 
 	var data []byte
-	for i, w := range wants {
-		newSegment := i == 0 || w.Segment != wants[i-1].Segment
+	for i, w := range requests {
+		newSegment := i == 0 || w.Segment != requests[i-1].Segment
 		if newSegment {
 			seg := p.Segments[w.Segment]
 			data, err = r.Read(body, int64(seg.Off)-at, seg)

@@ -64,14 +64,14 @@ func (s *Store) Skim(ctx context.Context) error {
 // s.mu.
 func (s *Store) loadOrSkim(object pack.Name, x *pack.Index) {
 	// The other half of the table's memory is for the manifests that expand adds.
-	if s.loadsAll || s.table.Len() < s.format.InMemory/2 {
+	if s.fullIndex || s.table.Len() < s.format.ChunksInMemory/2 {
 		s.loadIndex(object, x)
 		return
 	}
 
 	// The object counts as known, although none of its packs is in the table yet.
 	s.indexes[object] = nil
-	s.skimmed[object] = summarize(x, s.format.InMemory/32)
+	s.skimmed[object] = summarize(x, s.format.ChunksInMemory/32)
 }
 
 // expand adds every pack that may contain the chunk to the chunk table. This is necessary after [Store.Skim], which
@@ -119,7 +119,7 @@ func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if err != nil {
-			s.noteBroken(n, err)
+			s.noteBadIndex(n, err)
 			return nil
 		}
 		s.expandObject(n, x, id)

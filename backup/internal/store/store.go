@@ -42,16 +42,16 @@ const (
 // Format holds the chunking and packing parameters, which matter only to writers. All writers that share a backup key
 // must use the same chunk parameters for deduplication to work.
 type Format struct {
-	Chunk    chunk.Params
-	PackSize int // size of a full pack
-	Segment  int // size of a full segment of small files
-	InMemory int // number of chunks that the index keeps in memory
-	Piece    int // size of the chunks of an SQLite database; 0: 64 KiB
-	Cores    int // most cores that a run uses, because each needs buffers; 0: all
+	Chunk             chunk.Params
+	PackSize          int // size of a full pack
+	SegmentSize       int // size of a full segment of small files
+	ChunksInMemory    int // number of chunks that the index keeps in memory
+	DatabaseChunkSize int // size of the chunks of an SQLite database; 0: 64 KiB
+	Cores             int // most cores that a run uses, because each needs buffers; 0: all
 }
 
 // DefaultFormat is the format that all releases use on desktops and servers. Tests use smaller sizes.
-var DefaultFormat = Format{Chunk: chunk.DefaultParams, PackSize: 24 << 20, Segment: 1 << 20, InMemory: 1 << 17}
+var DefaultFormat = Format{Chunk: chunk.DefaultParams, PackSize: 24 << 20, SegmentSize: 1 << 20, ChunksInMemory: 1 << 17}
 
 // Config describes a Store.
 type Config struct {
@@ -75,37 +75,37 @@ type Store struct {
 	hashers sync.Pool
 
 	// mu protects the fields of this group.
-	mu      sync.RWMutex
-	table   *table.Table
-	indexes map[pack.Name][]int     // index objects in the table, with the numbers of their packs
-	skimmed map[pack.Name][]summary // the manifests of these index objects that the table lacks; see skim.go
-	broken  map[pack.Name]error     // index objects that could not be opened
-	removed nameSet                 // packs and snapshots listed in tombstones
-	lost    map[pack.Name]bool      // see MarkLost
-	absent  map[pack.Name]int64     // packs that ComparePacks has not found with this size
-	pending []*pack.Manifest        // durable packs that no index object describes yet
-	written []written               // objects written since the last Confirm
-	losses  int                     // see Losses
-	torn    map[string]pack.Name    // listed documents that may be torn; see RepairTorn
+	mu          sync.RWMutex
+	table       *table.Table
+	indexes     map[pack.Name][]int     // index objects in the table, with the numbers of their packs
+	skimmed     map[pack.Name][]summary // the manifests of these index objects that the table lacks; see skim.go
+	badIndexes  map[pack.Name]error     // index objects that could not be opened
+	removed     nameSet                 // packs and snapshots listed in tombstones
+	lost        map[pack.Name]bool      // see MarkLost
+	absent      map[pack.Name]int64     // packs that VerifyPackSizes has not found with this size
+	pending     []*pack.Manifest        // durable packs that no index object describes yet
+	unconfirmed []writtenObject         // objects written since the last Confirm
+	lossCount   int                     // see LossCount
+	torn        map[string]pack.Name    // listed documents that may be torn; see RepairTorn
 
-	distrusted bool // see Distrust
+	indexInvalid bool // see InvalidateIndex
 
 	unindexed int                  // packs that AddUnindexed has added to the table
 	suspects  map[pack.Name]uint32 // packs in which a read found damage, with their sizes; see HealSuspects
 
 	// refreshing allows one Refresh at a time, and protects the fields of this group.
-	refreshing  sync.Mutex
-	loadsAll    bool      // Refresh was called, so nothing is skimmed any more
-	suspectedAt time.Time // the latest time given to SuspectLoss
-	compared    bool      // ComparePacks has run since then
-	footersRead bool      // readFooters has run since the index last changed
+	refreshing    sync.Mutex
+	fullIndex     bool      // Refresh was called, so nothing is skimmed any more
+	suspectedAt   time.Time // the latest time given to SuspectLoss
+	sizesVerified bool      // VerifyPackSizes has run since then
+	footersRead   bool      // readFooters has run since the index last changed
 
 	publishing sync.Mutex    // one index object at a time
 	confirming sync.Mutex    // one Confirm at a time
 	searching  sync.Mutex    // see noteLoss
 	segments   *segmentCache // recently read segments, with its own lock
 	nodes      local.Folder  // with its own lock
-	pace       pace          // with its own lock
+	pacer      pacer         // with its own lock
 }
 
 // Encoding is the deterministic CBOR encoding used for documents.
@@ -145,19 +145,19 @@ func Open(c Config) (_ *Store, err error) {
 	}
 
 	s := &Store{
-		backend:  c.Backend,
-		keys:     c.Keys,
-		cache:    c.CacheDir,
-		log:      cmp.Or(c.Log, zap.NewNop()),
-		format:   cmp.Or(c.Format, DefaultFormat),
-		secret:   c.Keys.DeriveShared("backup chunks v1"),
-		indexes:  make(map[pack.Name][]int),
-		skimmed:  make(map[pack.Name][]summary),
-		broken:   make(map[pack.Name]error),
-		lost:     make(map[pack.Name]bool),
-		torn:     make(map[string]pack.Name),
-		suspects: make(map[pack.Name]uint32),
-		segments: newSegmentCache(),
+		backend:    c.Backend,
+		keys:       c.Keys,
+		cache:      c.CacheDir,
+		log:        cmp.Or(c.Log, zap.NewNop()),
+		format:     cmp.Or(c.Format, DefaultFormat),
+		secret:     c.Keys.DeriveShared("backup chunks v1"),
+		indexes:    make(map[pack.Name][]int),
+		skimmed:    make(map[pack.Name][]summary),
+		badIndexes: make(map[pack.Name]error),
+		lost:       make(map[pack.Name]bool),
+		torn:       make(map[string]pack.Name),
+		suspects:   make(map[pack.Name]uint32),
+		segments:   newSegmentCache(),
 	}
 	s.cutter, err = chunk.NewCutter(s.format.Chunk, s.secret)
 	if err != nil {
@@ -179,7 +179,7 @@ func (s *Store) createCache() error {
 	if s.cache == "" {
 		return nil
 	}
-	for _, kind := range []string{"index", "snapshots", "tombstones", "waited", "trees", writing} {
+	for _, kind := range []string{"index", "snapshots", "tombstones", "waited", "trees", pendingWrites} {
 		if err := safepath.MkdirAll(s.CacheFile(kind), 0o700); err != nil {
 			return err
 		}
@@ -188,7 +188,7 @@ func (s *Store) createCache() error {
 }
 
 func (s *Store) newTable() *table.Table {
-	return table.New(table.Config{File: s.CacheFile("table"), Spill: s.format.InMemory})
+	return table.New(table.Config{File: s.CacheFile("table"), Spill: s.format.ChunksInMemory})
 }
 
 // EmptyTable returns an empty chunk table for the caller's own use. It shares storage with the Store's table, so
@@ -211,20 +211,20 @@ func (s *Store) Cutter() *chunk.Cutter { return s.cutter.Clone() }
 // Hasher returns a hasher for the calling goroutine.
 func (s *Store) Hasher() *chunk.Hasher { return chunk.NewHasher(s.secret) }
 
-// Small reports whether content of this size, with this number of chunks, is far from filling a pack even on a
+// IsSmallPack reports whether content of this size, with this number of chunks, is far from filling a pack even on a
 // slow connection. A prune merges such packs.
-func (s *Store) Small(size int64, chunks int) bool {
+func (s *Store) IsSmallPack(size int64, chunks int) bool {
 	return size < int64(min(s.format.PackSize, minPack)/4) && chunks < packChunks/4
 }
 
-// Segment returns the size in bytes up to which small files are batched into one segment, the unit of compression.
-func (s *Store) Segment() int { return s.format.Segment }
+// SegmentSize returns the size in bytes up to which small files are batched into one segment, the unit of compression.
+func (s *Store) SegmentSize() int { return s.format.SegmentSize }
 
-// Piece returns the chunk size for SQLite databases, or 0 for the default.
-func (s *Store) Piece() int { return s.format.Piece }
+// DatabaseChunkSize returns the chunk size for SQLite databases, or 0 for the default.
+func (s *Store) DatabaseChunkSize() int { return s.format.DatabaseChunkSize }
 
-// Batch returns the maximum number of chunks for which a reader should plan requests at once.
-func (s *Store) Batch() int { return max(1, s.format.InMemory/2) }
+// BatchSize returns the maximum number of chunks for which a reader should plan requests at once.
+func (s *Store) BatchSize() int { return max(1, s.format.ChunksInMemory/2) }
 
 // Sum returns the id of a chunk.
 func (s *Store) Sum(data []byte) chunk.ID {
@@ -326,9 +326,9 @@ func (s *Store) TrimCache(kind string, names []pack.Name) {
 	}
 }
 
-// Target returns the ID of the target, which is stored in coffer.json so that the target is recognised wherever it is
+// TargetID returns the ID of the target, which is stored in coffer.json so that the target is recognised wherever it is
 // mounted.
-func (s *Store) Target() string { return s.keys.Target().String() }
+func (s *Store) TargetID() string { return s.keys.Target().String() }
 
 // ID returns the id of the repository.
 func (s *Store) ID() string { return s.keys.RepositoryID().String() }

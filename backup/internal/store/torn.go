@@ -27,23 +27,23 @@ import (
 // loses power. Readers may use a cached copy of a torn object, but writers must not build on it.
 
 const (
-	// writing is the cache subfolder for documents whose upload has not succeeded yet.
-	writing = "writing"
+	// pendingWrites is the cache subfolder for documents whose upload has not succeeded yet.
+	pendingWrites = "writing"
 
-	// longestWrite is the time after which a write has certainly ended.
-	longestWrite = 24 * time.Hour
+	// maxWriteTime is the time after which a write has certainly ended.
+	maxWriteTime = 24 * time.Hour
 
-	checkDisk = "The disk's file system may be damaged. Check it with fsck, or with chkdsk on Windows."
+	checkDiskHint = "The disk's file system may be damaged. Check it with fsck, or with chkdsk on Windows."
 )
 
-// noteWriting saves a local copy of a document that is about to be uploaded, so that [Store.RepairTorn] can complete
+// saveLocalCopy saves a local copy of a document that is about to be uploaded, so that [Store.RepairTorn] can complete
 // an interrupted upload. Call the returned function after a successful upload to delete the copy.
-func (s *Store) noteWriting(object string, sealed []byte) (done func()) {
+func (s *Store) saveLocalCopy(object string, sealed []byte) (done func()) {
 	if s.cache == "" {
 		return func() {}
 	}
 
-	file := s.CacheFile(writing, path.Base(object))
+	file := s.CacheFile(pendingWrites, path.Base(object))
 	if err := durable.WriteFile(file, sealed, 0o600); err != nil {
 		s.log.Warn("if this write is interrupted, the target may need a repair",
 			zap.String("object", object), zap.Error(err))
@@ -63,7 +63,7 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 	// Both copies have the same bytes, so one is enough.
 	kept, err := os.Stat(s.CacheFile(path.Base(dir), n.String()))
 	if err != nil {
-		kept, err = os.Stat(s.CacheFile(writing, n.String()))
+		kept, err = os.Stat(s.CacheFile(pendingWrites, n.String()))
 	}
 	torn := listed.Size == 0 || (err == nil && kept.Size() != listed.Size)
 
@@ -76,13 +76,13 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 	}
 }
 
-// ErrBroken is a [report.ErrCorrupt] for a document that cannot be opened because of an I/O error. It may become
+// ErrDiskIO is a [report.ErrCorrupt] for a document that cannot be opened because of an I/O error. It may become
 // readable again after a file system check or once an outage ends.
-var ErrBroken = fmt.Errorf("the disk cannot open it: %w", report.ErrCorrupt)
+var ErrDiskIO = fmt.Errorf("the disk cannot open it: %w", report.ErrCorrupt)
 
-// isBroken reports whether err is a disk I/O error on an object that already looked truncated in the backend's listing;
+// isDiskIOError reports whether err is a disk I/O error on an object that already looked truncated in the backend's listing;
 // see [Store.noteListed].
-func (s *Store) isBroken(object string, err error) bool {
+func (s *Store) isDiskIOError(object string, err error) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	_, torn := s.torn[object]
@@ -123,24 +123,24 @@ func (s *Store) repairTorn(
 	s.mu.Unlock()
 
 	for object, n := range torn {
-		repaired, err := s.writeAgain(ctx, object, n)
+		repaired, err := s.rewrite(ctx, object, n)
 		switch {
 		case err == nil:
 			written = written || repaired
-		case concernsObject(ctx, err) && mayStayTorn(object, n):
+		case isObjectError(ctx, err) && mayStayTorn(object, n):
 			s.log.Warn("could not rewrite a truncated object", zap.String("object", object), zap.Error(err))
 		case isMediaError(err):
-			return written, errhint.With(fmt.Errorf("repairing %s: %w", object, err), checkDisk)
+			return written, errhint.With(fmt.Errorf("repairing %s: %w", object, err), checkDiskHint)
 		default:
 			return written, fmt.Errorf("repairing %s: %w", object, err)
 		}
 	}
 
-	// Remove the copies that failed writes have left in the cache; see noteWriting.
-	for _, n := range s.CachedNames(writing) {
-		if s.CachedFor(writing, n) > longestWrite {
+	// Remove the copies that failed writes have left in the cache; see saveLocalCopy.
+	for _, n := range s.CachedNames(pendingWrites) {
+		if s.CachedFor(pendingWrites, n) > maxWriteTime {
 			// After an error, the next call tries again.
-			_ = os.Remove(s.CacheFile(writing, n.String()))
+			_ = os.Remove(s.CacheFile(pendingWrites, n.String()))
 		}
 	}
 	return written, nil
@@ -148,7 +148,7 @@ func (s *Store) repairTorn(
 
 // IntactCopy returns this machine's sealed copy of a document, or nil if it has no valid one.
 func (s *Store) IntactCopy(dir string, n pack.Name) []byte {
-	for _, kind := range []string{path.Base(dir), writing} {
+	for _, kind := range []string{path.Base(dir), pendingWrites} {
 		sealed, _ := s.GetCached(kind, n)
 		if _, err := s.OpenDoc(dir+n.String(), sealed); err == nil {
 			return sealed
@@ -157,8 +157,8 @@ func (s *Store) IntactCopy(dir string, n pack.Name) []byte {
 	return nil
 }
 
-// writeAgain overwrites a document with the local copy if its size in the backend is wrong.
-func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (repaired bool, err error) {
+// rewrite overwrites a document with the local copy if its size in the backend is wrong.
+func (s *Store) rewrite(ctx context.Context, object string, n pack.Name) (repaired bool, err error) {
 	sealed := s.IntactCopy(path.Dir(object)+"/", n)
 	if sealed == nil {
 		return false, nil
@@ -169,7 +169,7 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (rep
 	switch {
 	case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size == int64(len(sealed)):
 		return false, nil
-	case err != nil && !concernsObject(ctx, err):
+	case err != nil && !isObjectError(ctx, err):
 		return false, err
 	}
 
@@ -182,30 +182,30 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (rep
 	// Whatever truncated the document may have truncated packs too.
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	s.compared = false
+	s.sizesVerified = false
 	return true, nil
 }
 
-// SuspectLoss makes the next [Store.ComparePacks] check for missing packs again. t is the latest time at which the
+// SuspectLoss makes the next [Store.VerifyPackSizes] check for missing packs again. t is the latest time at which the
 // backend may have lost data. The call has no effect unless t is later than in all previous calls.
 func (s *Store) SuspectLoss(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	if t.After(s.suspectedAt) {
 		s.suspectedAt = t
-		s.compared = false
+		s.sizesVerified = false
 	}
 }
 
-// ComparePacks lists the packs in the backend and returns how many indexed packs are missing or have the wrong size.
+// VerifyPackSizes lists the packs in the backend and returns how many indexed packs are missing or have the wrong size.
 // Those packs count as lost until the next comparison, so writers store their chunks again. After one comparison,
 // further calls do nothing until a loss is suspected; see [Store.SuspectLoss]. Call [Store.Refresh] first.
 //
 // It does nothing on cloud drives, where a listing may omit new packs and costs a request for each of 256 folders.
-func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
+func (s *Store) VerifyPackSizes(ctx context.Context) (lost int, err error) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if s.backend.ListsLate() || s.compared {
+	if s.backend.EventuallyConsistent() || s.sizesVerified {
 		return 0, nil
 	}
 
@@ -223,7 +223,7 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 	// A file whose metadata is unreadable is listed as empty, and a damaged folder aborts the listing. In both cases,
 	// look up the unseen packs individually, and do so twice to tell a brief outage from lasting damage.
 	err = s.List(ctx, PackDir, see)
-	if (err == nil && anyEmpty) || (err != nil && concernsObject(ctx, err)) {
+	if (err == nil && anyEmpty) || (err != nil && isObjectError(ctx, err)) {
 		err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
 		if err == nil {
 			err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
@@ -233,12 +233,12 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 		return 0, fmt.Errorf("comparing the packs with the index: %w", err)
 	}
 
-	s.compared = true
+	s.sizesVerified = true
 	return s.setAbsent(unseen), nil
 }
 
 // expectedPacks returns the expected size of each pack in the backend. It includes the packs that the last call to
-// [Store.ComparePacks] did not find, since they may have reappeared.
+// [Store.VerifyPackSizes] did not find, since they may have reappeared.
 func (s *Store) expectedPacks() map[pack.Name]int64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -253,9 +253,9 @@ func (s *Store) expectedPacks() map[pack.Name]int64 {
 	return sizes
 }
 
-// concernsObject reports whether err may be specific to one file or folder rather than a failure of the whole
+// isObjectError reports whether err may be specific to one file or folder rather than a failure of the whole
 // backend.
-func concernsObject(ctx context.Context, err error) bool {
+func isObjectError(ctx context.Context, err error) bool {
 	general := errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)
 	return ctx.Err() == nil && (!general || isMediaError(err))
 }
@@ -279,7 +279,7 @@ func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.N
 		info, err := s.backend.Head(ctx, PackName(name))
 		if err == nil {
 			see(name, info)
-		} else if !concernsObject(ctx, err) {
+		} else if !isObjectError(ctx, err) {
 			return err
 		}
 	}
@@ -289,7 +289,7 @@ func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.N
 	return err
 }
 
-// setAbsent records the packs that [Store.ComparePacks] found missing or of the wrong size, and returns how many of
+// setAbsent records the packs that [Store.VerifyPackSizes] found missing or of the wrong size, and returns how many of
 // them are in the index.
 func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 	s.publishing.Lock()

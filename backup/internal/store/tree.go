@@ -14,7 +14,7 @@ import (
 
 // node reads and decodes one node of a stored directory. A node is either a leaf, which holds entries, or a branch,
 // which lists the leaves of a large directory.
-func (s *Store) node(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+func (s *Store) node(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 	data, err := s.NodeData(ctx, id)
 	if err != nil {
 		return nil, nil, err
@@ -23,7 +23,7 @@ func (s *Store) node(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Bra
 }
 
 // SelectNode reads one node of a directory, and decodes it with [tree.Selector.Select].
-func (s *Store) SelectNode(ctx context.Context, id chunk.ID, with *tree.Selector) ([]*tree.Entry, []tree.Branch, error) {
+func (s *Store) SelectNode(ctx context.Context, id chunk.ID, with *tree.Selector) ([]*tree.Entry, []tree.LeafRef, error) {
 	data, err := s.NodeData(ctx, id)
 	if err != nil {
 		return nil, nil, err
@@ -46,7 +46,7 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	local.Keep(s.nodes.Dir, id, data)
+	local.AppendShared(s.nodes.Dir, id, data)
 	return data, nil
 }
 
@@ -56,13 +56,13 @@ func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id) }
 // CacheNode adds an encoded node to the cache folder, unless it is there.
 func (s *Store) CacheNode(id chunk.ID, node []byte) {
 	if s.CachedNode(id) == nil {
-		local.Keep(s.nodes.Dir, id, node)
+		local.AppendShared(s.nodes.Dir, id, node)
 	}
 }
 
 // Decode decodes a directory node like [tree.Select]. The node must have been authenticated, which rules out
 // corruption, so a decoding failure implies a newer format and is reported as ErrVersion.
-func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.LeafRef, error) {
 	entries, leaves, err := tree.Select(node, keep)
 	if err != nil {
 		return nil, nil, undecodable("directory "+id.String(), err)
@@ -72,7 +72,7 @@ func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry
 
 // Dir reads a whole directory.
 func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
-	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
 		entries, branch, err := s.node(ctx, id)
 		s.Prefetch(ctx, Leaves(branch))
 		return entries, branch, err
@@ -80,7 +80,7 @@ func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
 }
 
 // ReadDir reads a whole directory, calling node to load each of its nodes.
-func ReadDir[E tree.Entry | *tree.Entry](id chunk.ID, node func(chunk.ID) ([]E, []tree.Branch, error)) ([]E, error) {
+func ReadDir[E tree.Entry | *tree.Entry](id chunk.ID, node func(chunk.ID) ([]E, []tree.LeafRef, error)) ([]E, error) {
 	entries, leaves, err := node(id)
 	if len(leaves) == 0 {
 		return entries, err
@@ -143,7 +143,7 @@ func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entr
 }
 
 // LeafFor returns the only leaf of a large directory that can contain name: the last one that does not begin after it.
-func LeafFor(leaves []tree.Branch, name string) chunk.ID {
+func LeafFor(leaves []tree.LeafRef, name string) chunk.ID {
 	n := 0
 	for n+1 < len(leaves) && leaves[n+1].First <= name {
 		n++

@@ -28,10 +28,10 @@ type treeSegment struct {
 	body []byte
 }
 
-// Tree stores a metadata chunk, which is either an encoded directory node or a list of a large file's chunk IDs. It
+// AddNode stores a metadata chunk, which is either an encoded directory node or a list of a large file's chunk IDs. It
 // does nothing if the chunk is already stored.
-func (w *Writer) Tree(id chunk.ID, node []byte) error {
-	if !w.claim(id) {
+func (w *Writer) AddNode(id chunk.ID, node []byte) error {
+	if !w.reserve(id) {
 		return nil
 	}
 	w.added.Add(int64(len(node)))
@@ -41,7 +41,7 @@ func (w *Writer) Tree(id chunk.ID, node []byte) error {
 	defer t.mu.Unlock()
 
 	// If the node does not fit, complete the segment. If the segments then fill a pack, send it.
-	if len(t.raw) > 0 && len(t.raw)+len(node) > w.store.format.Segment {
+	if len(t.raw) > 0 && len(t.raw)+len(node) > w.store.format.SegmentSize {
 		t.compress()
 		if t.bytes >= min(treePackSize, w.packSize()) {
 			if err := t.uploadAsPack(w); err != nil {

@@ -24,47 +24,47 @@ const (
 	indexTime   = 20 * time.Second
 )
 
-// uploads is the maximum number of packs that a Writer holds in memory and uploads concurrently.
-const uploads = 3
+// maxUploads is the maximum number of packs that a Writer holds in memory and uploads concurrently.
+const maxUploads = 3
 
-// writers counts the Writers of this process that have begun a pack. They share the memory of one by making smaller
+// writers counts the Writers of this process that have started a pack. They share the memory of one by making smaller
 // packs. Unlike a common pool of buffers, this never lets a target that hangs block the others.
 var writers atomic.Int64
 
 // Job is the data for a segment: several small files, or one chunk of a large file.
 type Job struct {
-	flat   bool // not worth compressing
-	raw    []byte
-	chunks []piece
+	incompressible bool // not worth compressing
+	raw            []byte
+	chunks         []jobChunk
 }
 
 var jobs = sync.Pool{New: func() any { return new(Job) }}
 
-// NewJob returns an empty Job. flat means that its data is not worth compressing. After Submit, the Job belongs to the
-// Writer.
-func NewJob(flat bool) *Job {
+// NewJob returns an empty Job. incompressible means that its data is not worth compressing. After Submit, the Job
+// belongs to the Writer.
+func NewJob(incompressible bool) *Job {
 	j := jobs.Get().(*Job)
-	j.flat = flat
+	j.incompressible = incompressible
 	return j
 }
 
-// piece is one chunk of a Job.
-type piece struct {
+// jobChunk is one chunk of a Job.
+type jobChunk struct {
 	off, len int
 	id       *chunk.ID
-	done     Done // may be nil
+	done     ChunkListener // may be nil
 }
 
-// Done is notified once a chunk has been hashed and queued for storage. An error from ChunkDone stops the Writer.
-type Done interface{ ChunkDone() error }
+// ChunkListener is notified once a chunk has been hashed and queued for storage. An error from ChunkDone stops the Writer.
+type ChunkListener interface{ ChunkDone() error }
 
 // Add appends a copy of the chunk data to the Job. After the Job is submitted, a worker stores the chunk's ID in *out
 // and then calls done.ChunkDone. Both out and done may be nil.
-func (j *Job) Add(data []byte, out *chunk.ID, done Done) {
+func (j *Job) Add(data []byte, out *chunk.ID, done ChunkListener) {
 	if out == nil {
 		out = new(chunk.ID)
 	}
-	j.chunks = append(j.chunks, piece{off: len(j.raw), len: len(data), id: out, done: done})
+	j.chunks = append(j.chunks, jobChunk{off: len(j.raw), len: len(data), id: out, done: done})
 	j.raw = append(j.raw, data...)
 }
 
@@ -89,13 +89,13 @@ type Writer struct {
 	ctx     context.Context // ends with the first error of a worker or sender
 	cancel  context.CancelCauseFunc
 
-	mu      sync.Mutex
-	claims  map[chunk.ID]struct{} // chunks in packs that are not uploaded yet
-	current *openPack
-	indexed time.Time  // when the last index object was due, or the Writer began
-	trees   treeBuffer // has its own lock, which is taken before mu
-	backlog backlog
-	counted atomic.Bool // in writers
+	mu       sync.Mutex
+	reserved map[chunk.ID]struct{} // chunks in packs that are not uploaded yet
+	current  *openPack
+	indexed  time.Time  // when the last index object was due, or the Writer started
+	trees    treeBuffer // has its own lock, which is taken before mu
+	backlog  backlog
+	counted  atomic.Bool // in writers
 
 	working   workCount // unfinished jobs
 	uploading workCount // packs that are not durable yet
@@ -116,17 +116,17 @@ func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writ
 		except:    packs,
 		jobs:      make(chan *Job, s.Workers()),
 		full:      make(chan *openPack),
-		free:      make(chan *bytes.Buffer, uploads),
-		claims:    make(map[chunk.ID]struct{}),
+		free:      make(chan *bytes.Buffer, maxUploads),
+		reserved:  make(map[chunk.ID]struct{}),
 		indexed:   time.Now(),
 		working:   newWorkCount(),
 		uploading: newWorkCount(),
 	}
-	s.pace.writers.Add(1)
+	s.pacer.writers.Add(1)
 	w.trees.compressor = pack.NewCompressor()
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 
-	for range uploads {
+	for range maxUploads {
 		w.free <- new(bytes.Buffer)
 		w.senders.Go(func() { w.Fail(w.send()) })
 	}
@@ -180,7 +180,7 @@ func (w *Writer) Submit(j *Job) error {
 	}
 }
 
-// Drain waits until the workers have processed all submitted jobs and made their [Done] callbacks. It does not wait
+// Drain waits until the workers have processed all submitted jobs and made their [ChunkListener] callbacks. It does not wait
 // for uploads, and must not be called concurrently with Submit.
 func (w *Writer) Drain() error { return w.working.wait(w.ctx) }
 
@@ -217,7 +217,7 @@ func (w *Writer) Finish() error {
 	if w.counted.Swap(true) {
 		writers.Add(-1)
 	}
-	w.store.pace.writers.Add(-1)
+	w.store.pacer.writers.Add(-1)
 
 	err := context.Cause(w.ctx)
 	w.cancel(nil)
@@ -258,7 +258,7 @@ func (w *Writer) storeJob(j *Job, compressor *pack.Compressor) error {
 	var seg pack.Segment
 	at := 0
 	for _, p := range j.chunks {
-		if !w.claim(*p.id) {
+		if !w.reserve(*p.id) {
 			continue
 		}
 		if at != p.off {
@@ -273,21 +273,21 @@ func (w *Writer) storeJob(j *Job, compressor *pack.Compressor) error {
 
 	w.added.Add(int64(at))
 	body := j.raw[:at]
-	if !j.flat {
+	if !j.incompressible {
 		body, seg.Compressed = compressor.Compress(body)
 	}
 	return w.append(seg, body)
 }
 
-// claim reserves a chunk for the caller to store. It returns false if the chunk is already in a valid pack or
+// reserve reserves a chunk for the caller to store. It returns false if the chunk is already in a valid pack or
 // reserved by another worker. The reservation lasts until the chunk's pack has been uploaded.
-func (w *Writer) claim(id chunk.ID) bool {
+func (w *Writer) reserve(id chunk.ID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, claimed := w.claims[id]; claimed || w.store.Has(id, w.except) {
+	if _, claimed := w.reserved[id]; claimed || w.store.Has(id, w.except) {
 		return false
 	}
-	w.claims[id] = struct{}{}
+	w.reserved[id] = struct{}{}
 	return true
 }
 
@@ -324,38 +324,38 @@ func (w *Writer) tryAppend(seg pack.Segment, body []byte) (added bool, full *ope
 		p.add(seg, body)
 	}
 	if added && p.size < enough {
-		w.backlog.resting.Store(int64(p.size))
+		w.backlog.buffered.Store(int64(p.size))
 		return true, nil
 	}
 	return added, w.detach()
 }
 
-// share returns the size of a pack, in bytes, that keeps w within its part of the process's memory.
-func (w *Writer) share() int {
+// memoryShare returns the size of a pack, in bytes, that keeps w within its part of the process's memory.
+func (w *Writer) memoryShare() int {
 	return max(w.store.format.PackSize/int(max(writers.Load(), 1)), minPack)
 }
 
 // backlogLimit returns the size of a full backlog in bytes. Each Writer needs other buffers too, so several of them
 // together get less than a single one.
 func (w *Writer) backlogLimit() int64 {
-	paced, _ := w.store.pace.limits()
+	paced, _ := w.store.pacer.limits()
 	if writers.Load() <= 1 {
 		return paced
 	}
-	return min(paced, 2*int64(w.share()))
+	return min(paced, 2*int64(w.memoryShare()))
 }
 
 // packSize returns the size from which a pack should be uploaded although it has more room, in bytes.
 func (w *Writer) packSize() int {
-	_, paced := w.store.pace.limits()
-	return int(min(paced, int64(w.share())))
+	_, paced := w.store.pacer.limits()
+	return int(min(paced, int64(w.memoryShare())))
 }
 
 // detach returns the open pack, or nil, and leaves w without one. The caller holds w.mu.
 func (w *Writer) detach() *openPack {
 	p := w.current
 	w.current = nil
-	w.backlog.resting.Store(0)
+	w.backlog.buffered.Store(0)
 	return p
 }
 
@@ -385,7 +385,7 @@ func (w *Writer) awaitEmptyPack() (*openPack, error) {
 	case buf := <-w.free:
 		// The room for one more chunk of the usual size lets the pack reach its share.
 		format := &w.store.format
-		return newPack(buf, min(w.share()+format.Chunk.Max/2, format.PackSize)), nil
+		return newPack(buf, min(w.memoryShare()+format.Chunk.Max/2, format.PackSize)), nil
 	case <-w.ctx.Done():
 		return nil, context.Cause(w.ctx)
 	}
@@ -448,7 +448,7 @@ func (w *Writer) upload(p *openPack) error {
 
 	err := w.store.putPack(w.ctx, p)
 	if errors.Is(err, errTooSlow) {
-		return w.uploadInPieces(p)
+		return w.uploadSplit(p)
 	}
 	if err != nil {
 		return err
@@ -464,8 +464,8 @@ func (w *Writer) upload(p *openPack) error {
 	return w.publish(indexPacks, indexChunks)
 }
 
-// uploadInPieces stores the segments of the sealed pack p in packs of the smallest size.
-func (w *Writer) uploadInPieces(p *openPack) error {
+// uploadSplit stores the segments of the sealed pack p in packs of the smallest size.
+func (w *Writer) uploadSplit(p *openPack) error {
 	plain, err := p.unseal(w.ctx, w.store.keys)
 	if err != nil {
 		return fmt.Errorf("splitting a pack: %w", err)
@@ -495,7 +495,7 @@ func (w *Writer) uploadInPieces(p *openPack) error {
 func (w *Writer) indexIsDue() bool {
 	// An unindexed pack is not only sent twice: a prune also has to verify and often to repack its duplicates. On a slow
 	// connection, that costs far more than another index object.
-	slow := w.store.pace.slow()
+	slow := w.store.pacer.slow()
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -507,14 +507,14 @@ func (w *Writer) indexIsDue() bool {
 }
 
 // notePackStored adds an uploaded pack to the Store's chunk table. It then releases the reservations that kept other
-// workers from storing the same chunks during the upload; see [Writer.claim].
+// workers from storing the same chunks during the upload; see [Writer.reserve].
 func (w *Writer) notePackStored(r *pack.Manifest) {
 	w.store.notePackStored(r)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range r.Segments {
 		for j := range r.Segments[i].Chunks {
-			delete(w.claims, r.Segments[i].Chunks[j].ID)
+			delete(w.reserved, r.Segments[i].Chunks[j].ID)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func newStoreIn(t *testing.T, dir string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.pace.rate = 1e9 // so that the first pack is not cut short to measure the connection
+	s.pacer.rate = 1e9 // so that the first pack is not cut short to measure the connection
 	return s
 }
 
@@ -86,8 +86,8 @@ func TestReadSegments(t *testing.T) {
 	}
 }
 
-// TestDamageBefore: segments can be read although the data before them is damaged.
-func TestDamageBefore(t *testing.T) {
+// TestReadPastDamage: segments can be read although the data before them is damaged.
+func TestReadPastDamage(t *testing.T) {
 	dir := t.TempDir()
 	s := newStoreIn(t, dir)
 	w := s.NewWriter(t.Context())
@@ -139,7 +139,7 @@ func TestManySmallChunks(t *testing.T) {
 	s.backend = afterPut{s.backend, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		held := len(w.claims)
+		held := len(w.reserved)
 		s.mu.RLock()
 		for _, rec := range s.pending {
 			held += rec.Len()

@@ -76,7 +76,7 @@ func (f *blockFile) scan() error {
 		at += int64(headerSize)
 		f.found[pack.Name(header)] = at
 		at += int64(binary.LittleEndian.Uint32(header[nameSize:]))
-		if !checksumFits(header, 0) || at > info.Size() {
+		if !checksumOK(header, 0) || at > info.Size() {
 			return ErrDamaged
 		}
 	}
@@ -128,8 +128,8 @@ func appendChecksum(b []byte, size int, seed uint32) []byte {
 	return appendNumbers(b, crc32.Update(seed, castagnoli, b[len(b)-(size-crc32.Size):]))
 }
 
-// checksumFits reports whether the checksum at the end of row is correct.
-func checksumFits(row []byte, seed uint32) bool {
+// checksumOK reports whether the checksum at the end of row is correct.
+func checksumOK(row []byte, seed uint32) bool {
 	end := len(row) - crc32.Size
 	return crc32.Update(seed, castagnoli, row[:end]) == numberAt(row[end:], 0)
 }

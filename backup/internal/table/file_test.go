@@ -28,12 +28,12 @@ func fill(t *testing.T, file string, packs ...int) *Table {
 	t.Helper()
 	tab := New(Config{File: file})
 	for _, n := range packs {
-		tab.Add(record(n, ids(n*100, 100)...), Valid)
+		tab.Add(manifest(n, ids(n*100, 100)...), Valid)
 	}
 	tab.Trim()
 
 	for _, n := range packs {
-		rec := record(n, ids(n*100, 100)...)
+		rec := manifest(n, ids(n*100, 100)...)
 		rec.Each(func(_ int, _ uint32, c pack.Chunk) { holds(t, tab, c.ID, rec) })
 	}
 	return tab
@@ -62,10 +62,10 @@ func TestFileIsUsedAgain(t *testing.T) {
 	if size := sizeOf(t, file); size != 2*perPack {
 		t.Errorf("the file has %d bytes after most packs were deleted, want %d", size, 2*perPack)
 	}
-	holds(t, first, id(300), record(3, ids(300, 100)...))
+	holds(t, first, id(300), manifest(3, ids(300, 100)...))
 }
 
-// The next process mends a file that is damaged or cut anywhere. The process after it writes nothing.
+// The next process repairs a file that is damaged or cut anywhere. The process after it writes nothing.
 func TestFileIsNotTrusted(t *testing.T) {
 	for at := int64(0); at < 11_000; at += 901 {
 		for _, cut := range []bool{false, true} {
@@ -93,7 +93,7 @@ func TestSiblings(t *testing.T) {
 	tab := fill(t, file, 1, 2)
 	before := sizeOf(t, file)
 	sibling := tab.Sibling()
-	sibling.Add(record(2, ids(200, 100)...), Removed)
+	sibling.Add(manifest(2, ids(200, 100)...), Removed)
 	if sizeOf(t, file) != before {
 		t.Error("the sibling has stored the pack again")
 	}
@@ -102,7 +102,7 @@ func TestSiblings(t *testing.T) {
 	defer growing.Wait()
 	growing.Go(func() {
 		for n := 3; n < 50; n++ {
-			tab.Add(record(n, ids(200, 100)...), Valid)
+			tab.Add(manifest(n, ids(200, 100)...), Valid)
 		}
 		if !tab.Has(id(200), nil) {
 			t.Error("the table has the state of its sibling")

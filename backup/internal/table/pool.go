@@ -35,11 +35,11 @@ type pool struct {
 	conf   Config
 	broken atomic.Bool
 
-	mu     sync.RWMutex // protects the rest
-	packs  []*entry
-	firsts []uint32 // for each pack, the number of chunks in the packs before it
-	byName map[pack.Name]*entry
-	chunks int
+	mu          sync.RWMutex // protects the rest
+	packs       []*entry
+	firstChunks []uint32 // for each pack, the number of chunks in the packs before it
+	byName      map[pack.Name]*entry
+	chunks      int
 
 	// slots is a hash table with linear probing, in which each slot holds a chunk's number plus one. The matching tag
 	// is one byte of the ID, which lets lookups skip most collisions without reading a row.
@@ -130,10 +130,10 @@ func (p *pool) add(r *pack.Manifest) *entry {
 		p.spill(e)
 	}
 
-	p.makeRoom(p.chunks + r.Len())
+	p.grow(p.chunks + r.Len())
 	p.insertChunks(p.chunks, block[:r.Len()*chunkSize])
 	p.packs = append(p.packs, e)
-	p.firsts = append(p.firsts, uint32(p.chunks))
+	p.firstChunks = append(p.firstChunks, uint32(p.chunks))
 	p.byName[r.Name] = e
 	p.chunks += r.Len()
 	return e
@@ -158,8 +158,8 @@ func (p *pool) spill(e *entry) {
 	e.block = nil
 }
 
-// makeRoom enlarges the hash table if this many chunks would fill more than four fifths of it.
-func (p *pool) makeRoom(chunks int) {
+// grow enlarges the hash table if this many chunks would fill more than four fifths of it.
+func (p *pool) grow(chunks int) {
 	if chunks < len(p.slots)/5*4 {
 		return
 	}
@@ -170,7 +170,7 @@ func (p *pool) makeRoom(chunks int) {
 	for n, e := range p.packs {
 		// On error, chunkRows has marked the pool as broken.
 		if rows, err := p.chunkRows(e); err == nil {
-			p.insertChunks(int(p.firsts[n]), rows)
+			p.insertChunks(int(p.firstChunks[n]), rows)
 		}
 	}
 }
@@ -217,9 +217,9 @@ func (p *pool) each(id chunk.ID, fn func(e *entry, n int, row []byte)) {
 
 		// Because the slot holds the chunk's number plus one, the search finds the first pack that starts after the
 		// chunk.
-		after, _ := slices.BinarySearch(p.firsts, p.slots[i])
+		after, _ := slices.BinarySearch(p.firstChunks, p.slots[i])
 		e := p.packs[after-1]
-		n := int(p.slots[i] - 1 - p.firsts[after-1])
+		n := int(p.slots[i] - 1 - p.firstChunks[after-1])
 		row, err := p.read(e, n*chunkSize, 1, chunkSize)
 		if err == nil && chunk.ID(row) == id {
 			fn(e, n, row)
@@ -246,7 +246,7 @@ func (p *pool) read(e *entry, offset, count, size int) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	for at := 0; at < len(rows); at += size {
-		if !checksumFits(rows[at:at+size], seed(e.name, offset+at)) {
+		if !checksumOK(rows[at:at+size], seed(e.name, offset+at)) {
 			p.broken.Store(true)
 			return nil, ErrDamaged
 		}

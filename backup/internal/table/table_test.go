@@ -25,8 +25,8 @@ func name(n int) (p pack.Name) {
 	return p
 }
 
-// record describes a pack that contains some chunks, in segments of ten.
-func record(n int, ids ...chunk.ID) *pack.Manifest {
+// manifest describes a pack that contains some chunks, in segments of ten.
+func manifest(n int, ids ...chunk.ID) *pack.Manifest {
 	r := &pack.Manifest{Name: name(n), Size: 1 << 20}
 	for i, c := range ids {
 		if i%10 == 0 {
@@ -72,7 +72,7 @@ func TestTable(t *testing.T) {
 		tab := New(conf)
 		var records []*pack.Manifest
 		for n := range 60 {
-			records = append(records, record(n, ids(n*100, 100)...))
+			records = append(records, manifest(n, ids(n*100, 100)...))
 			tab.Add(records[n], Valid)
 		}
 		if inFile := tab.pool.packs[59].block == nil; inFile != (conf.Spill > 0) {
@@ -98,8 +98,8 @@ func TestTable(t *testing.T) {
 
 // The table knows every place of a chunk. The best one depends on the states and names of the packs, and not on the
 // order in which they were added.
-func TestSeveralPlaces(t *testing.T) {
-	packs := []*pack.Manifest{record(1, ids(0, 200)...), record(2, ids(0, 200)...), record(3, ids(0, 200)...)} // 2 has the lowest name
+func TestSeveralLocations(t *testing.T) {
+	packs := []*pack.Manifest{manifest(1, ids(0, 200)...), manifest(2, ids(0, 200)...), manifest(3, ids(0, 200)...)} // 2 has the lowest name
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 		for _, spill := range []int{1 << 30, 300, 10} {
 			tab := New(Config{File: fileIn(t), Spill: spill})
@@ -135,7 +135,7 @@ func TestSamePrefix(t *testing.T) {
 		binary.BigEndian.PutUint32(c[28:], uint32(i*7))
 		all = append(all, c)
 	}
-	rec := record(1, all...)
+	rec := manifest(1, all...)
 	tab.Add(rec, Valid)
 	for _, c := range all {
 		holds(t, tab, c, rec)
@@ -151,7 +151,7 @@ func TestSamePrefix(t *testing.T) {
 func TestDamage(t *testing.T) {
 	for at := int64(headerSize); at < 50_000; at += 1237 {
 		tab := New(Config{File: fileIn(t)})
-		tab.Add(record(1, ids(0, 1000)...), Valid)
+		tab.Add(manifest(1, ids(0, 1000)...), Valid)
 		if _, err := overwrite(t, tab).WriteAt([]byte("damage"), at); err != nil {
 			t.Fatal(err)
 		}

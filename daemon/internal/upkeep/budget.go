@@ -15,32 +15,32 @@ import (
 )
 
 const (
-	// fewestParts is the number of checks needed to read all data when the budget is not a constraint. With weekly
+	// minSubsets is the number of checks needed to read all data when the budget is not a constraint. With weekly
 	// checks, that takes half a year.
-	fewestParts = 26
+	minSubsets = 26
 
-	// degradedParts replaces fewestParts after a repair, because the disk probably has more bad sectors, which must be
+	// degradedSubsets replaces minSubsets after a repair, because the disk probably has more bad sectors, which must be
 	// healed before they outgrow the parity. One check of everything might never finish on a disk that gets unplugged.
-	degradedParts = 4
+	degradedSubsets = 4
 
-	// plannedShare is the fraction of the budget allotted to file data. The rest covers the index and directories,
-	// which every check reads, and parts that are larger than average.
-	plannedShare = 0.9
+	// dataBudgetShare is the fraction of the budget allotted to file data. The rest covers the index and directories,
+	// which every check reads, and subsets that are larger than average.
+	dataBudgetShare = 0.9
 
 	week = 7 * 24 * time.Hour
 	year = 365 * 24 * time.Hour
 )
 
-// checkPart runs the periodic integrity check of a target. It verifies that the snapshots are complete, and reads back
+// checkSubset runs the periodic integrity check of a target. It verifies that the snapshots are complete, and reads back
 // a fraction of the backup data and S3 objects.
 //
-// The last argument selects that fraction. If its Width is zero, checkPart chooses a size, taking the weekly download
+// The last argument selects that fraction. If its Width is zero, checkSubset chooses a size, taking the weekly download
 // budget for remote targets into account. The result says what was read, and how long a retry must wait to stay within
 // the budget.
-func (k keeper) checkPart(
-	ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part,
+func (k runner) checkSubset(
+	ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset,
 ) (Result, error) {
-	// The width of the part depends on the total size of the target, which Used takes from the index loaded by
+	// The width of the subset depends on the total size of the target, which Used takes from the index loaded by
 	// Refresh. A repository with an unreadable index has an unknown size and fails its check below.
 	var stored int64
 	refreshErrors := make(map[*backup.Repo]error)
@@ -58,15 +58,15 @@ func (k keeper) checkPart(
 		stored += objectsSize
 	}
 
-	// If a size is unknown, assume the maximum to get the narrowest part. A damaged part is later reread with the
+	// If a size is unknown, assume the maximum to get the narrowest subset. A damaged one is later reread with the
 	// same width, and must still fit the budget when all repositories are readable.
 	if len(refreshErrors) > 0 {
 		stored = math.MaxInt64
 	}
-	if part.Width == 0 && t.Parity().RepairedRecently() {
-		part.Width = maintenance.WholeWidth / degradedParts
+	if subset.Width == 0 && t.Parity().RepairedRecently() {
+		subset.Width = maintenance.FullWidth / degradedSubsets
 	}
-	part.Width = cmp.Or(part.Width, partWidth(k.Maintenance, t.Target, stored))
+	subset.Width = cmp.Or(subset.Width, subsetWidth(k.Maintenance, t.Target, stored))
 
 	// Check each repository in the same way, whether new backups go to it or not.
 	var bytesRead int64
@@ -74,7 +74,7 @@ func (k keeper) checkPart(
 		if err := refreshErrors[repo]; err != nil {
 			return "", fmt.Errorf("checking: %w", err)
 		}
-		r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: part})
+		r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Subset: subset})
 		bytesRead += r.Bytes
 		if err != nil {
 			return "", err
@@ -84,10 +84,10 @@ func (k keeper) checkPart(
 	}
 	text, err := forEachRepo(ctx, repos, check, check)
 
-	// Read the same part of the S3 objects, if there are any.
+	// Read the same subset of the S3 objects, if there are any.
 	if objectsSize > 0 {
-		var objects machine.ObjectsRead
-		objects, objectsErr = k.objects.Read(ctx, t.Name, part.Selects)
+		var objects machine.ObjectCheckResult
+		objects, objectsErr = k.objects.Read(ctx, t.Name, subset.Selects)
 		bytesRead += objects.Bytes
 		text += "; " + describeObjects(objects)
 	}
@@ -97,19 +97,19 @@ func (k keeper) checkPart(
 		err = fmt.Errorf("checking the objects of the S3 endpoint: %w", objectsErr)
 	}
 
-	result := Result{Text: text, Part: part}
+	result := Result{Text: text, Subset: subset}
 	if hasBudget(t.Target) {
 		// A failed check is retried early, but only once the budget has recovered from these downloads. The wait is
 		// capped at the regular interval.
 		weeks := float64(bytesRead) / float64(k.Maintenance.Download)
-		result.Rest = time.Duration(min(weeks*float64(week), float64(k.Maintenance.Check)))
+		result.Cooldown = time.Duration(min(weeks*float64(week), float64(k.Maintenance.Check)))
 	}
 	return result, err
 }
 
 // describeObjects returns a one-line summary of an integrity check of S3 objects. It mentions any losses, but raising
 // an alarm is left to the S3 endpoint.
-func describeObjects(r machine.ObjectsRead) string {
+func describeObjects(r machine.ObjectCheckResult) string {
 	text := fmt.Sprintf("%s of the S3 endpoint read back, %s", human.Count(r.Versions, "object"), human.Size(r.Bytes))
 	if !r.Intact {
 		text += "; some objects are lost or damaged"
@@ -121,25 +121,25 @@ func describeObjects(r machine.ObjectsRead) string {
 // money.
 func hasBudget(t config.Target) bool { return t.URL != "" }
 
-// partWidth decides what fraction of a target's data each periodic check reads. It uses a fixed fraction, reduced if
+// subsetWidth decides what fraction of a target's data each periodic check reads. It uses a fixed fraction, reduced if
 // necessary to fit the download budget. The last argument is the data's total size in bytes. A result of
-// [maintenance.WholeWidth] would mean 100%.
-func partWidth(settings config.Maintenance, t config.Target, stored int64) uint32 {
-	share := 1.0 / fewestParts
+// [maintenance.FullWidth] would mean 100%.
+func subsetWidth(settings config.Maintenance, t config.Target, stored int64) uint32 {
+	share := 1.0 / minSubsets
 	if hasBudget(t) {
 		weeks := float64(settings.Check) / float64(week)
-		budget := plannedShare * weeks * float64(settings.Download)
+		budget := dataBudgetShare * weeks * float64(settings.Download)
 		share = min(share, budget/float64(max(stored, 1)))
 	}
 
 	// The width is at least 1, because 0 would select all data.
-	return uint32(max(math.Ceil(share*maintenance.WholeWidth), 1))
+	return uint32(max(math.Ceil(share*maintenance.FullWidth), 1))
 }
 
-// RoundLength returns, in human-readable form, how long the periodic checks take to read all the data on target t.
+// CycleLength returns, in human-readable form, how long the periodic checks take to read all the data on target t.
 // Each check reads only a fraction. The last argument is the size of the data in bytes.
-func RoundLength(settings config.Maintenance, t config.Target, stored int64) string {
-	checks := math.Ceil(maintenance.WholeWidth / float64(partWidth(settings, t, stored)))
+func CycleLength(settings config.Maintenance, t config.Target, stored int64) string {
+	checks := math.Ceil(maintenance.FullWidth / float64(subsetWidth(settings, t, stored)))
 	length := checks * float64(settings.Check)
 	if length >= 2*float64(year) {
 		return human.Count(int64(math.Round(length/float64(year))), "year")

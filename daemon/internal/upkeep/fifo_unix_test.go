@@ -14,7 +14,7 @@ import (
 
 // A file may have been replaced by a FIFO without a writer. Reading it must not block the restore test.
 func TestRestoreTestFIFO(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	h.write("file", "as it was")
 	h.backup("laptop", time.Now())
 	file := filepath.Join(h.source, "file")
@@ -31,6 +31,6 @@ func TestRestoreTestFIFO(t *testing.T) {
 	select {
 	case <-ended:
 	case <-time.After(30 * time.Second):
-		t.Fatal("the rehearsal waits for the FIFO")
+		t.Fatal("the restore test waits for the FIFO")
 	}
 }

@@ -43,9 +43,9 @@ const (
 
 // restoreTestDir returns the private scratch directory for restore tests of repo. Each target has its own because
 // targets are tested concurrently.
-func (k keeper) restoreTestDir(repo *backup.Repo) string {
+func (k runner) restoreTestDir(repo *backup.Repo) string {
 	// The name dates from 1.0.0-rc.1, and keeping it ensures that the leftovers of that version are deleted too.
-	return filepath.Join(k.CacheDir, "rehearsal", repo.Store.Target())
+	return filepath.Join(k.CacheDir, "rehearsal", repo.Store.TargetID())
 }
 
 // sample is a file chosen for a restore test.
@@ -55,11 +55,11 @@ type sample struct {
 }
 
 // testTarget runs a restore test in the repository that receives new backups.
-func (k keeper) testTarget(
-	ctx context.Context, _ *machine.Target, repos []*machine.Repository, _ Part,
+func (k runner) testTarget(
+	ctx context.Context, _ *machine.Target, repos []*machine.Repository, _ Subset,
 ) (Result, error) {
 	for _, r := range repos {
-		if r.InUse {
+		if r.Active {
 			return k.restoreTest(ctx, r.Repo)
 		}
 	}
@@ -69,14 +69,14 @@ func (k keeper) testTarget(
 // restoreTest checks that the backups in repo can be restored. It restores sample files from each folder's newest
 // snapshot and verifies their metadata. If the original file is unchanged, it compares the contents too. Database dumps
 // are tested by loading them into an empty server. The result has no text if nothing could be tested.
-func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, error) {
+func (k runner) restoreTest(ctx context.Context, repo *backup.Repo) (Result, error) {
 	all, err := repo.Snapshots(ctx)
 
 	// Continue with the readable snapshots. The "check" task reports the others.
 	if err != nil && len(all) == 0 {
 		return Result{}, err
 	}
-	newest := presentBackups(repo, all, k.Host)
+	newest := currentSnapshots(repo, all, k.Host)
 
 	// An interrupted restore test may have left files behind.
 	if err := removeRestored(k.restoreTestDir(repo)); err != nil {
@@ -87,7 +87,7 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	files := 0
 	bad := 0
 	var dumps problem.List
-	var refused error
+	var rejected error
 	for _, folder := range k.Folders {
 		s := newest[folder.Name]
 		if s == nil {
@@ -100,10 +100,10 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 		files += n
 		bad += wrong
 
-		if server, ok := apps.Of(folder); ok && !folder.Unapproved && s.IsStream() {
+		if server, ok := apps.ServerOf(folder); ok && !folder.Unapproved && s.IsStream() {
 			// Any database user can make a dump fail, which must not keep the other folders from being tested.
-			if err := testDump(ctx, repo, s, server, &dumps); errors.Is(err, apps.ErrRefused) {
-				refused = cmp.Or(refused, err)
+			if err := testDump(ctx, repo, s, server, &dumps); errors.Is(err, apps.ErrDumpRejected) {
+				rejected = cmp.Or(rejected, err)
 			} else if err != nil {
 				return Result{}, err
 			}
@@ -111,11 +111,11 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	}
 
 	if bad > 0 {
-		return Result{}, damage(fmt.Errorf("%d of %d files failed the restore test", bad, files),
+		return Result{}, newDamageError(fmt.Errorf("%d of %d files failed the restore test", bad, files),
 			advice.Do("Run a full check", action.Check))
 	}
-	if refused != nil {
-		return Result{}, refused
+	if rejected != nil {
+		return Result{}, rejected
 	}
 
 	loaded := func(dump problem.Problem) bool { return dump.Severity != problem.Warning }
@@ -126,8 +126,8 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	return Result{Text: text, Dumps: dumps}, nil
 }
 
-// presentBackups returns the snapshots that a restore of the given host would use by default, keyed by source folder.
-func presentBackups(repo *backup.Repo, all []*snapshot.Snapshot, host string) map[string]*snapshot.Snapshot {
+// currentSnapshots returns the snapshots that a restore of the given host would use by default, keyed by source folder.
+func currentSnapshots(repo *backup.Repo, all []*snapshot.Snapshot, host string) map[string]*snapshot.Snapshot {
 	var own []choose.Backup
 	for _, s := range all {
 		if s.Host == host {
@@ -135,15 +135,15 @@ func presentBackups(repo *backup.Repo, all []*snapshot.Snapshot, host string) ma
 		}
 	}
 
-	present := make(map[string]*snapshot.Snapshot)
-	for _, b := range choose.Present(own, time.Time{}) {
-		present[b.Source] = b.Snapshot
+	current := make(map[string]*snapshot.Snapshot)
+	for _, b := range choose.Current(own, time.Time{}) {
+		current[b.Source] = b.Snapshot
 	}
-	return present
+	return current
 }
 
 // testDump loads the database dump in snapshot s into an empty database server and appends the outcome to the
-// findings. It returns a [Damage] error if the server rejects the dump. If the server cannot be started, it only adds
+// findings. It returns a [DamageError] error if the server rejects the dump. If the server cannot be started, it only adds
 // a warning.
 func testDump(
 	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, server apps.Server, found *problem.List,
@@ -154,13 +154,13 @@ func testDump(
 	}
 
 	// Record read errors, so that a failing target is not mistaken for a dump that the server refuses.
-	dump := &firstError{reader: file}
+	dump := &errorRecorder{reader: file}
 	tables, err := server.RestoreTest(ctx, dump, file.Size())
 	switch {
 	case dump.err != nil || ctx.Err() != nil:
 		return fmt.Errorf("reading %s: %w", s.Source, cmp.Or(ctx.Err(), dump.err))
-	case errors.Is(err, apps.ErrRefused):
-		return damage(fmt.Errorf("%s: %w", s.Source, err),
+	case errors.Is(err, apps.ErrDumpRejected):
+		return newDamageError(fmt.Errorf("%s: %w", s.Source, err),
 			advice.Do("Inspect it", action.PipeFile.For(s.Source, "less")))
 	case err != nil:
 		found.Warn(problem.Dump, nil, "%s was not loaded: %s", s.Source, strings.ReplaceAll(err.Error(), "\n", " "))
@@ -170,13 +170,13 @@ func testDump(
 	return nil
 }
 
-// firstError wraps a reader and records its first error other than io.EOF.
-type firstError struct {
+// errorRecorder wraps a reader and records its first error other than io.EOF.
+type errorRecorder struct {
 	reader io.Reader
 	err    error
 }
 
-func (f *firstError) Read(b []byte) (int, error) {
+func (f *errorRecorder) Read(b []byte) (int, error) {
 	n, err := f.reader.Read(b)
 	if err != io.EOF {
 		f.err = cmp.Or(f.err, err)
@@ -185,10 +185,10 @@ func (f *firstError) Read(b []byte) (int, error) {
 }
 
 // testFolder restores a random sample of files from s, and returns how many it tested and how many failed.
-func (k keeper) testFolder(
+func (k runner) testFolder(
 	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot,
 ) (files, bad int, err error) {
-	samples, err := pick(ctx, repo, s)
+	samples, err := pickSamples(ctx, repo, s)
 	if err != nil || len(samples) == 0 {
 		return 0, 0, err
 	}
@@ -209,7 +209,7 @@ func (k keeper) testFolder(
 	for _, x := range samples {
 		err := compare(restoredPath(o.To, x.name, r.Renamed), filepath.Join(s.TopDir(), x.name), x.entry)
 		switch {
-		case errors.Is(err, errOriginal):
+		case errors.Is(err, errOriginalUnreadable):
 			k.log.Warn("restore test", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
 		case err != nil:
 			bad++
@@ -248,8 +248,8 @@ func restoredPath(dir, name string, renamed []report.Rename) string {
 	return dir
 }
 
-// pick returns up to maxFiles distinct random files from s, totalling at most maxBytes.
-func pick(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) ([]sample, error) {
+// pickSamples returns up to maxFiles distinct random files from s, totalling at most maxBytes.
+func pickSamples(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) ([]sample, error) {
 	seen := make(map[string]bool)
 	var all []sample
 	total := int64(0)
@@ -273,7 +273,7 @@ func randomFile(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (s
 	name := ""
 	for {
 		all, err := repo.List(ctx, s, name)
-		all = slices.DeleteFunc(all, func(e *snapshot.Child) bool {
+		all = slices.DeleteFunc(all, func(e *snapshot.Handle) bool {
 			return e.Missing || tree.IsTemporary(e.Name) || (e.Type != "file" && !e.Dir())
 		})
 		if len(all) == 0 {
@@ -287,8 +287,8 @@ func randomFile(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (s
 	}
 }
 
-// errOriginal indicates that the local original could not be read, which says nothing about its backup.
-var errOriginal = errors.New("the original cannot be read")
+// errOriginalUnreadable indicates that the local original could not be read, which says nothing about its backup.
+var errOriginalUnreadable = errors.New("the original cannot be read")
 
 // isStorable reports whether t lies between the end of 1980 and now, a range of timestamps that every file system can
 // store. Outside this range support varies: some file systems start in 1980, and some end in 2038.
@@ -312,7 +312,7 @@ func dropsMode(dir string, mode os.FileMode) bool {
 }
 
 // compare verifies a restored file. Its metadata must match the snapshot entry e. Its content must match the original
-// file, unless that has changed since the backup. If reading the original fails, the error wraps errOriginal.
+// file, unless that has changed since the backup. If reading the original fails, the error wraps errOriginalUnreadable.
 func compare(restored, original string, e snapshot.Entry) error {
 	info, err := os.Stat(restored)
 	if err != nil {
@@ -320,7 +320,7 @@ func compare(restored, original string, e snapshot.Entry) error {
 	}
 
 	// The cache may be on a different file system, whose timestamps have less precision and range.
-	wrongTime := isStorable(e.ModTime) && !choose.IsCopiedTime(e.ModTime, info.ModTime())
+	wrongTime := isStorable(e.ModTime) && !choose.EqualAfterRounding(e.ModTime, info.ModTime())
 	mode := os.FileMode(e.Mode).Perm()
 	wrongMode := info.Mode().Perm() != mode && !dropsMode(filepath.Dir(restored), mode)
 	if info.Size() != e.Size || wrongTime || wrongMode {
@@ -362,7 +362,7 @@ func compare(restored, original string, e snapshot.Entry) error {
 	}
 	originalContent, err := io.ReadAll(io.LimitReader(h, e.Size+1))
 	if err != nil {
-		return fmt.Errorf("%w: %w", errOriginal, err)
+		return fmt.Errorf("%w: %w", errOriginalUnreadable, err)
 	}
 
 	// Check again, since the original may have been modified while it was being read.

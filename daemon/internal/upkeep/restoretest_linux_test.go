@@ -16,10 +16,10 @@ import (
 )
 
 func TestRestoreTestReadOnlyDirectories(t *testing.T) {
-	if !testuser.Alone(t, testuser.NotRoot...) {
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
 	}
-	h := newHome(t)
+	h := newFixture(t)
 	h.write("module/go.mod", "text")
 	testuser.Shell(t, h.source, "chmod 555 . module")
 	h.backup("laptop", time.Now())
@@ -47,7 +47,7 @@ func TestRestoreTestUnreadableOriginal(t *testing.T) {
 	}
 
 	// Back up a file that looks the same, and then let its path lead to the original.
-	h := newHome(t)
+	h := newFixture(t)
 	h.write("mem", "")
 	if err := os.Chtimes(filepath.Join(h.source, "mem"), info.ModTime(), info.ModTime()); err != nil {
 		t.Fatal(err)
@@ -72,7 +72,7 @@ func TestRestoreTestWithCacheOnExFAT(t *testing.T) {
 	m.Sh("mkdir cache; mount.exfat-fuse " + m.Loop("16M", "mkfs.exfat") + " cache >/dev/null 2>&1")
 	defer m.Sh("umount -l cache") // a process that another test is starting may hold a descriptor
 
-	h := newHome(t)
+	h := newFixture(t)
 	h.c.CacheDir = m.Path("cache")
 	h.write("re: rent/paid?", "Dear Paul")
 	h.backup("laptop", time.Now())

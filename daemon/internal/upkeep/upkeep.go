@@ -28,12 +28,12 @@ import (
 
 // Task is a periodic maintenance task, such as a check, which runs separately for each target.
 type Task struct {
-	Name  string        // unique
-	Every time.Duration // plus or minus a tenth
+	Name     string        // unique
+	Interval time.Duration // plus or minus a tenth
 
-	// Run examines one part of a target's data, choosing the width itself if part has none. The result identifies the
-	// part even when the error is a [Damage].
-	Run func(ctx context.Context, target string, part Part) (Result, error)
+	// Run examines one subset of a target's data, choosing the width itself if subset has none. The result identifies the
+	// subset even when the error is a [DamageError].
+	Run func(ctx context.Context, target string, subset Subset) (Result, error)
 
 	// TryLockMaintenance is [machine.Machine.TryLockMaintenance] if Run needs the machine-wide maintenance lock, and
 	// nil otherwise.
@@ -43,50 +43,50 @@ type Task struct {
 // Check is the name of the task that reads the stored data back.
 const Check = "check"
 
-// Part is a subset of a target's data. Damage keeps being reported until a later run finds the same part intact.
-type Part = maintenance.Part
+// Subset is a share of a target's data. Damage keeps being reported until a later run finds the same subset intact.
+type Subset = maintenance.Subset
 
 // Result describes one run of a task.
 type Result struct {
-	Text string // one line; empty if there was nothing to examine
-	Part Part   // the part examined; everything if it has no Width
+	Text   string // one line; empty if there was nothing to examine
+	Subset Subset // the subset examined; everything if it has no Width
 
 	// Dumps says for each database dump whether a restore test could load it.
 	Dumps problem.List
 
-	// Rest is how long the download budget takes to recover from this run.
-	Rest time.Duration
+	// Cooldown is how long the download budget takes to recover from this run.
+	Cooldown time.Duration
 }
 
-// Damage is the error returned by a task that ran successfully but found damaged backups.
-type Damage struct{ Err error }
+// DamageError is the error returned by a task that ran successfully but found damaged backups.
+type DamageError struct{ Err error }
 
-func (d Damage) Error() string { return d.Err.Error() }
+func (d DamageError) Error() string { return d.Err.Error() }
 
-func (d Damage) Unwrap() error { return d.Err }
+func (d DamageError) Unwrap() error { return d.Err }
 
-// keeper runs the tasks of a machine.
-type keeper struct {
-	*config.User
+// runner runs the tasks of a machine.
+type runner struct {
+	*config.Settings
 	log  *zap.Logger
 	pins func(context.Context) []snapshot.Pin
 
-	objects machine.Objects // may be nil
+	objects machine.EndpointObjects // may be nil
 }
 
-// step is the work of a task in one repository.
-type step func(ctx context.Context, repo *backup.Repo) (result string, err error)
+// repoFunc is the work of a task in one repository.
+type repoFunc func(ctx context.Context, repo *backup.Repo) (result string, err error)
 
-// work is the work of a task in all repositories of a target.
-type work func(ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part) (Result, error)
+// targetFunc is the work of a task in all repositories of a target.
+type targetFunc func(ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset) (Result, error)
 
 // Tasks returns the enabled tasks, in the order in which they run when all are due.
 func Tasks(m *machine.Machine) (all []Task) {
 	// add registers a task whose Run calls do with the target's writable repositories. An interval of zero or less
 	// disables the task.
-	add := func(task Task, every config.Interval, do work) {
-		task.Every = time.Duration(every)
-		task.Run = func(ctx context.Context, target string, part Part) (Result, error) {
+	add := func(task Task, interval config.Interval, do targetFunc) {
+		task.Interval = time.Duration(interval)
+		task.Run = func(ctx context.Context, target string, subset Subset) (Result, error) {
 			t, err := m.Target(target)
 			if err != nil {
 				return Result{}, err
@@ -95,32 +95,32 @@ func Tasks(m *machine.Machine) (all []Task) {
 			if err != nil {
 				return Result{}, t.Explain(err)
 			}
-			return do(ctx, t, repos, part)
+			return do(ctx, t, repos, subset)
 		}
-		if every > 0 {
+		if interval > 0 {
 			all = append(all, task)
 		}
 	}
 
-	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins, m.Objects}
-	add(Task{Name: "prune", TryLockMaintenance: m.TryLockMaintenance}, k.Maintenance.Prune, thenParity(k.cleanTarget))
-	add(Task{Name: Check, TryLockMaintenance: m.TryLockMaintenance}, k.Maintenance.Check, thenParity(k.checkPart))
+	k := runner{m.Settings, m.Log.Named("upkeep"), m.Pins, m.Objects}
+	add(Task{Name: "prune", TryLockMaintenance: m.TryLockMaintenance}, k.Maintenance.Prune, thenParity(k.pruneTarget))
+	add(Task{Name: Check, TryLockMaintenance: m.TryLockMaintenance}, k.Maintenance.Check, thenParity(k.checkSubset))
 	add(Task{Name: "restore_test"}, k.Maintenance.RestoreTest, k.testTarget)
 	return all
 }
 
-// parityLimit bounds how long a task adds parity to older backups, because the user may be waiting to unplug the disk.
-const parityLimit = 5 * time.Minute
+// parityTimeLimit bounds how long a task adds parity to older backups, because the user may be waiting to unplug the disk.
+const parityTimeLimit = 5 * time.Minute
 
 // thenParity wraps a task function so that the target's parity data is updated after the task, even if the task
 // fails.
-func thenParity(do work) work {
-	return func(ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part) (Result, error) {
-		stopParity := t.Parity().Follow(ctx)
-		result, err := do(ctx, t, repos, part)
+func thenParity(do targetFunc) targetFunc {
+	return func(ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset) (Result, error) {
+		stopParity := t.Parity().ProtectInBackground(ctx)
+		result, err := do(ctx, t, repos, subset)
 		stopParity()
 		if ctx.Err() == nil && !errors.Is(err, report.ErrVersion) {
-			t.Parity().Complete(ctx, repos, parityLimit)
+			t.Parity().CatchUp(ctx, repos, parityTimeLimit)
 		}
 		return result, err
 	}
@@ -130,17 +130,17 @@ func thenParity(do work) work {
 // on the active repository and returns its text. It calls the second, if not nil, on all the rest, which still need
 // maintenance.
 //
-// It continues after errors. It returns the last [Damage] error if there is one, and otherwise the first error.
-func forEachRepo(ctx context.Context, repos []*machine.Repository, inUse, others step) (result string, err error) {
+// It continues after errors. It returns the last [DamageError] error if there is one, and otherwise the first error.
+func forEachRepo(ctx context.Context, repos []*machine.Repository, active, others repoFunc) (result string, err error) {
 	for _, r := range repos {
 		var stepErr error
-		if r.InUse {
-			result, stepErr = inUse(ctx, r.Repo)
+		if r.Active {
+			result, stepErr = active(ctx, r.Repo)
 		} else if others != nil {
 			_, stepErr = others(ctx, r.Repo)
 		}
 
-		// A newer format in a retired key's repository is not treated as a failure. Otherwise this part would be
+		// A newer format in a retired key's repository is not treated as a failure. Otherwise this subset would be
 		// retried forever, and the other repositories would never advance to the next one.
 		if r.Retired() && errors.Is(stepErr, report.ErrVersion) {
 			result += "; the backups with an old key need a newer coffer"
@@ -148,24 +148,24 @@ func forEachRepo(ctx context.Context, repos []*machine.Repository, inUse, others
 		}
 
 		// A failure in one repository must not hide damage in another.
-		if err == nil || errors.As(stepErr, new(Damage)) {
+		if err == nil || errors.As(stepErr, new(DamageError)) {
 			err = stepErr
 		}
 	}
 	return result, err
 }
 
-// cleanTarget expires and prunes snapshots in each of a target's repositories, unless the access key cannot delete. It
+// pruneTarget expires and prunes snapshots in each of a target's repositories, unless the access key cannot delete. It
 // then renews the object locks.
-func (k keeper) cleanTarget(
-	ctx context.Context, t *machine.Target, repos []*machine.Repository, _ Part,
+func (k runner) pruneTarget(
+	ctx context.Context, t *machine.Target, repos []*machine.Repository, _ Subset,
 ) (Result, error) {
 	// The MayDelete probe fails on a full target, where pruning is needed most, so ignore its error. The prune will
 	// report any other cause.
 	text := "no space was freed because the access key may not delete"
 	var err error
 	if mayDelete, probeErr := t.Immutability().MayDelete(ctx); probeErr != nil || mayDelete {
-		text, err = forEachRepo(ctx, repos, k.clean, k.clean)
+		text, err = forEachRepo(ctx, repos, k.prune, k.prune)
 	}
 
 	// Renew the locks even if the prune failed, since an attacker can make it fail.
@@ -175,11 +175,11 @@ func (k keeper) cleanTarget(
 	return Result{Text: text}, err
 }
 
-// clean applies the retention policy and frees unused space. In the configuration, this task is called "prune".
-func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
+// prune applies the retention policy and frees unused space. In the configuration, this task is called "prune".
+func (k runner) prune(ctx context.Context, repo *backup.Repo) (string, error) {
 	// Forget the snapshots kept by neither the retention policy nor a pin. An empty policy keeps everything.
 	forgotten := 0
-	keep := machine.Keep(k.Keep)
+	keep := machine.RetentionPolicy(k.Keep)
 	pins := k.pins(ctx)
 	for _, folder := range k.Folders {
 		if keep.Empty() {
@@ -192,14 +192,14 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		forgotten += len(r.Removed)
 	}
 
-	r, err := repo.Prune(ctx, maintenance.PruneOptions{SpareDeleted: true})
+	r, err := repo.Prune(ctx, maintenance.PruneOptions{ProtectDeleted: true})
 	if errors.Is(err, maintenance.ErrDeleted) {
 		// Another machine deleted some of our snapshots, and the prune spared their data. The status already reports
 		// the deletion, so do not fail the task.
 		return err.Error(), nil
 	}
 	if errors.Is(err, snapshot.ErrRollback) || errors.Is(err, snapshot.ErrBadSnapshot) {
-		err = damage(err, advice.Do("See what is missing", action.Check))
+		err = newDamageError(err, advice.Do("See what is missing", action.Check))
 	}
 	if err != nil {
 		return "", err
@@ -207,29 +207,31 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 	return fmt.Sprintf("%s forgotten, %s freed", human.Count(forgotten, "old backup"), human.Size(r.RemovedBytes)), nil
 }
 
-// reportDamage logs the first problems that a check found. It returns a [Damage] if there are problems, or if earlier
+// reportDamage logs the first problems that a check found. It returns a [DamageError] if there are problems, or if earlier
 // backups have disappeared.
-func (k keeper) reportDamage(r maintenance.CheckReport) error {
+func (k runner) reportDamage(r maintenance.CheckReport) error {
 	for i, p := range r.Problems {
 		if i == 100 {
 			break // "coffer check" lists all
 		}
 		k.log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err),
-			zap.Int("touches", len(p.Touches)))
+			zap.Int("touches", len(p.Affected)))
 	}
 
 	switch {
 	case len(r.Problems) > 0:
 		err := fmt.Errorf("%s damaged or missing", isAre(len(r.Problems), "object"))
-		return damage(err, advice.Do("Repair them", action.Repair))
+		return newDamageError(err, advice.Do("Repair them", action.Repair))
 	case len(r.Rollbacks) > 0:
 		err := errors.New("some earlier backups have disappeared")
-		return damage(err, advice.Do("Is it the right disk? To accept the loss", action.AcceptLoss))
+		return newDamageError(err, advice.Do("Is it the right disk? To accept the loss", action.AcceptLoss))
 	}
 	return nil
 }
 
-func damage(err error, hint advice.Hint) error { return Damage{Err: errhint.Advise(err, hint)} }
+func newDamageError(err error, hint advice.Hint) error {
+	return DamageError{Err: errhint.Advise(err, hint)}
+}
 
 // isAre returns "1 object is" or "2 objects are".
 func isAre(n int, one string) string {

@@ -30,21 +30,21 @@ import (
 	"coffer/upstream/folder"
 )
 
-// home is a machine with a folder to back up, and a repository.
-type home struct {
+// fixture is a machine with a folder to back up, and a repository.
+type fixture struct {
 	other   *backup.Repo // as another machine opens it
 	t       *testing.T
 	repo    *backup.Repo
 	source  string
 	store   string
 	backend upstream.Backend
-	c       keeper
+	c       runner
 }
 
-func newHome(t *testing.T) *home {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	dir := t.TempDir()
-	h := &home{t: t, source: filepath.Join(dir, "docs"), store: filepath.Join(dir, "store")}
+	h := &fixture{t: t, source: filepath.Join(dir, "docs"), store: filepath.Join(dir, "store")}
 	backend, err := folder.Create(h.store)
 	if err != nil {
 		t.Fatal(err)
@@ -59,15 +59,15 @@ func newHome(t *testing.T) *home {
 	if h.other, err = backup.Open(bc); err != nil {
 		t.Fatal(err)
 	}
-	h.c = keeper{
-		User: &config.User{Host: "laptop", CacheDir: dir, StateDir: dir, Folders: []config.Folder{{Name: "docs"}}},
-		log:  zap.NewNop(),
-		pins: func(context.Context) []snapshot.Pin { return nil },
+	h.c = runner{
+		Settings: &config.Settings{Host: "laptop", CacheDir: dir, StateDir: dir, Folders: []config.Folder{{Name: "docs"}}},
+		log:      zap.NewNop(),
+		pins:     func(context.Context) []snapshot.Pin { return nil },
 	}
 	return h
 }
 
-func (h *home) write(name, text string) {
+func (h *fixture) write(name, text string) {
 	h.t.Helper()
 	file := filepath.Join(h.source, name)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
@@ -78,40 +78,40 @@ func (h *home) write(name, text string) {
 	}
 }
 
-func (h *home) backup(host string, at time.Time) {
+func (h *fixture) backup(host string, at time.Time) {
 	h.t.Helper()
 	if _, r, err := h.repo.Backup(h.t.Context(), backup.BackupOptions{Source: "docs", Host: host, Path: h.source, Time: at}); err != nil || len(r.Failed) > 0 {
 		h.t.Fatal(r.Failed, err)
 	}
 }
 
-// run runs a task that has no parts.
-func (h *home) run(name string) (string, error) {
+// run runs a task that examines all data.
+func (h *fixture) run(name string) (string, error) {
 	if name == "prune" {
-		return h.c.clean(h.t.Context(), h.repo)
+		return h.c.prune(h.t.Context(), h.repo)
 	}
 	result, err := h.c.restoreTest(h.t.Context(), h.repo)
 	return result.Text, err
 }
 
-// check checks a part, as if the repository were at target.
-func (h *home) check(target config.Target, part Part) (Result, error) {
-	repos := []*machine.Repository{{Repo: h.repo, InUse: true}}
-	m := &machine.Machine{Settings: h.c.User}
-	return h.c.checkPart(h.t.Context(), &machine.Target{Target: target, Machine: m}, repos, part)
+// check checks a subset, as if the repository were at target.
+func (h *fixture) check(target config.Target, subset Subset) (Result, error) {
+	repos := []*machine.Repository{{Repo: h.repo, Active: true}}
+	m := &machine.Machine{Settings: h.c.Settings}
+	return h.c.checkSubset(h.t.Context(), &machine.Target{Target: target, Machine: m}, repos, subset)
 }
 
-// wantFound checks that err reports damage, with a hint.
-func wantFound(t *testing.T, err error, text string) {
+// wantDamage checks that err reports damage, with a hint.
+func wantDamage(t *testing.T, err error, text string) {
 	t.Helper()
-	if !errors.As(err, new(Damage)) || errhint.Of(err).String() == "" || !strings.Contains(err.Error(), text) {
+	if !errors.As(err, new(DamageError)) || errhint.Of(err).String() == "" || !strings.Contains(err.Error(), text) {
 		t.Errorf("got %v, want damage with %q and a hint", err, text)
 	}
 }
 
-// TestClean: the rules apply, and a backup that disappeared is reported.
-func TestClean(t *testing.T) {
-	h := newHome(t)
+// TestPrune: the rules apply, and a backup that disappeared is reported.
+func TestPrune(t *testing.T) {
+	h := newFixture(t)
 	for i := range 4 {
 		h.write("file", fmt.Sprint("version ", i))
 		h.backup("laptop", time.Date(2026, 3, 1+i, 12, 0, 0, 0, time.UTC))
@@ -120,8 +120,8 @@ func TestClean(t *testing.T) {
 		t.Errorf("without rules: %q, %v", got, err)
 	}
 	h.c.Keep = config.Keep{Daily: 3}
-	repos := []*machine.Repository{{Repo: newHome(t).repo, InUse: true}, {Repo: h.repo}}
-	_, oldKey := forEachRepo(t.Context(), repos, h.c.clean, h.c.clean) // also visits the repository of an old key
+	repos := []*machine.Repository{{Repo: newFixture(t).repo, Active: true}, {Repo: h.repo}}
+	_, oldKey := forEachRepo(t.Context(), repos, h.c.prune, h.c.prune) // also visits the repository of an old key
 	h.c.Keep = config.Keep{Daily: 2}
 	if got, err := h.run("prune"); err != nil || oldKey != nil || !strings.HasPrefix(got, "1 old backup forgotten") {
 		t.Errorf("%q, %v, %v", got, err, oldKey)
@@ -139,7 +139,7 @@ func TestClean(t *testing.T) {
 	if got, err := h.run("prune"); err != nil || !strings.HasPrefix(got, "no space was freed") {
 		t.Errorf("after another machine has deleted a backup: %q, %v", got, err)
 	}
-	h.repo.Accept()
+	h.repo.AcceptLoss()
 	if _, err := h.run("prune"); err != nil {
 		t.Error(err)
 	}
@@ -147,30 +147,30 @@ func TestClean(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = h.run("prune")
-	wantFound(t, err, "is missing 1 backup")
+	wantDamage(t, err, "is missing 1 backup")
 }
 
-// TestRead: each check reads a part of the data. Together, they read everything, and find a flipped byte.
-func TestRead(t *testing.T) {
+// TestCheck: each check reads a subset of the data. Together, they read everything, and find a flipped byte.
+func TestCheck(t *testing.T) {
 	need.Slow(t)
-	h := newHome(t)
+	h := newFixture(t)
 	for range 8 { // one pack for each file
-		h.write("file", noise(256<<10))
+		h.write("file", randomText(256<<10))
 		h.backup("laptop", time.Now())
 	}
 	found := 0
 	for pack := range h.packs() {
 		h.flip(pack)
 		var from uint32
-		for range fewestParts {
-			result, err := h.check(config.Target{}, Part{From: from})
-			from = result.Part.End()
+		for range minSubsets {
+			result, err := h.check(config.Target{}, Subset{From: from})
+			from = result.Subset.End()
 			if err == nil && found == 0 {
 				continue
 			}
 			// Once the damage is known, every check reads that pack again.
 			found++
-			wantFound(t, err, "1 object is damaged")
+			wantDamage(t, err, "1 object is damaged")
 		}
 		h.flip(pack)
 		break
@@ -184,32 +184,32 @@ func TestRead(t *testing.T) {
 		}
 		break
 	}
-	_, err := h.check(config.Target{}, Part{})
-	wantFound(t, err, "damaged or missing")
+	_, err := h.check(config.Target{}, Subset{})
+	wantDamage(t, err, "damaged or missing")
 }
 
 // The checks of a network target share the data according to their budget.
 func TestBudget(t *testing.T) {
 	need.Slow(t)
-	h := newHome(t)
+	h := newFixture(t)
 	const files, fileSize, budget = 10, 100_000, 30_000
 	for range files {
-		h.write("file", noise(fileSize))
+		h.write("file", randomText(fileSize))
 		h.backup("laptop", time.Now())
 	}
 	h.c.Maintenance = config.Maintenance{Check: config.Interval(week), Download: budget}
 	bucket := config.Target{URL: "https://example.com/bucket"}
 
-	var part Part
+	var subset Subset
 	var checks, resting int
-	for covered := uint64(0); covered < maintenance.WholeWidth; covered += uint64(part.Width) {
-		result, err := h.check(bucket, Part{From: part.End()})
+	for covered := uint64(0); covered < maintenance.FullWidth; covered += uint64(subset.Width) {
+		result, err := h.check(bucket, Subset{From: subset.End()})
 		if err != nil {
 			t.Fatal(err)
 		}
-		part = result.Part
+		subset = result.Subset
 		checks++
-		if result.Rest == week {
+		if result.Cooldown == week {
 			resting++
 		}
 	}
@@ -217,13 +217,13 @@ func TestBudget(t *testing.T) {
 		t.Errorf("a round takes %d checks", checks)
 	}
 
-	// Each pack is larger than the budget, and is in one part. Only the first part is read twice.
+	// Each pack is larger than the budget, and is in one subset. Only the first subset is read twice.
 	if resting == 0 || resting > files+1 {
 		t.Errorf("%d of %d checks have read a pack", resting, checks)
 	}
 }
 
-func TestRoundLength(t *testing.T) {
+func TestCycleLength(t *testing.T) {
 	settings := config.Maintenance{Check: config.Interval(week), Download: 10e9}
 	bucket := config.Target{URL: "https://example.com/bucket"}
 	for _, c := range []struct {
@@ -236,14 +236,14 @@ func TestRoundLength(t *testing.T) {
 		{bucket, 500e9, "392 days"},
 		{bucket, 4e12, "9 years"},
 	} {
-		if got := RoundLength(settings, c.target, c.stored); got != c.want {
+		if got := CycleLength(settings, c.target, c.stored); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
 }
 
 // packs returns the files of the repository that contain data.
-func (h *home) packs() map[string]bool {
+func (h *fixture) packs() map[string]bool {
 	h.t.Helper()
 	all := make(map[string]bool)
 	err := filepath.WalkDir(filepath.Join(h.store, "packs"), func(p string, d fs.DirEntry, err error) error {
@@ -259,7 +259,7 @@ func (h *home) packs() map[string]bool {
 }
 
 // flip changes a byte in the middle of a file, or changes it back.
-func (h *home) flip(file string) {
+func (h *fixture) flip(file string) {
 	h.t.Helper()
 	b, err := os.ReadFile(file)
 	if err == nil {
@@ -271,8 +271,8 @@ func (h *home) flip(file string) {
 	}
 }
 
-// noise is content that does not compress.
-func noise(n int) string {
+// randomText is content that does not compress.
+func randomText(n int) string {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return string(b)
@@ -280,9 +280,9 @@ func noise(n int) string {
 
 // TestRestoreTest: restored files are equal to the originals, and are deleted afterwards.
 func TestRestoreTest(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	for i := range 30 {
-		h.write(fmt.Sprintf("dir%d/sub/file%d", i%5, i), noise(5000+i))
+		h.write(fmt.Sprintf("dir%d/sub/file%d", i%5, i), randomText(5000+i))
 	}
 	h.backup("laptop", time.Now())
 	if err := os.MkdirAll(filepath.Join(h.c.restoreTestDir(h.repo), "left by one that was killed"), 0o700); err != nil {
@@ -299,13 +299,13 @@ func TestRestoreTest(t *testing.T) {
 		h.flip(pack)
 	}
 	if got, err := h.run("restore_test"); err == nil {
-		t.Errorf("damaged, and the rehearsal says %q", got)
+		t.Errorf("damaged, and the restore test says %q", got)
 	}
 }
 
 // A restore test must leave the files alone that a restore test of another target is comparing.
 func TestRestoreTestTwoTargets(t *testing.T) {
-	h, second := newHome(t), newHome(t)
+	h, second := newFixture(t), newFixture(t)
 	h.write("file", "text")
 	h.backup("laptop", time.Now())
 	inUse := filepath.Join(h.c.restoreTestDir(second.repo), "restored")
@@ -317,13 +317,13 @@ func TestRestoreTestTwoTargets(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(inUse); err != nil {
-		t.Errorf("the files of the other rehearsal are gone: %v", err)
+		t.Errorf("the files of the other restore test are gone: %v", err)
 	}
 }
 
 // TestRestoreTestSilentChange: a damaged disk changes bytes, but not the size and time of a file.
 func TestRestoreTestSilentChange(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	h.write("file", "as it was")
 	h.backup("laptop", time.Now())
 	file := filepath.Join(h.source, "file")
@@ -336,12 +336,12 @@ func TestRestoreTestSilentChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = h.run("restore_test")
-	wantFound(t, err, "1 of 1 files failed the restore test")
+	wantDamage(t, err, "1 of 1 files failed the restore test")
 }
 
 // TestRestoreTestSingleFile: a folder in the settings may be a single file, or may not exist yet.
 func TestRestoreTestSingleFile(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	if got, err := h.run("restore_test"); err != nil || got != "" {
 		t.Errorf("without a file to test: %q, %v", got, err)
 	}
@@ -354,18 +354,18 @@ func TestRestoreTestSingleFile(t *testing.T) {
 }
 
 func TestFailureHidesNoDamage(t *testing.T) {
-	fail := func(err error) step {
+	fail := func(err error) repoFunc {
 		return func(context.Context, *backup.Repo) (string, error) { return "", err }
 	}
-	_, err := forEachRepo(t.Context(), []*machine.Repository{{InUse: true}, {}}, fail(io.EOF), fail(Damage{io.EOF}))
-	if !errors.As(err, new(Damage)) {
+	_, err := forEachRepo(t.Context(), []*machine.Repository{{Active: true}, {}}, fail(io.EOF), fail(DamageError{io.EOF}))
+	if !errors.As(err, new(DamageError)) {
 		t.Errorf("got %v, want damage", err)
 	}
 }
 
 // If no server can load a dump, the restore test says so. That is no damage.
 func TestRestoreTestDumpWithoutServer(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	options := backup.BackupOptions{Source: "docs", Host: "laptop"}
 	if _, _, err := h.repo.BackupStream(t.Context(), options, strings.NewReader("create table cakes ();")); err != nil {
 		t.Fatal(err)
@@ -389,7 +389,7 @@ func TestRestoreTestOnCoarseFileSystem(t *testing.T) {
 	testuser.Shell(t, dir, "mkdir disk; truncate -s 16M image; mkfs.ext4 -q -I 128 image; mount -o loop image disk")
 	t.Cleanup(func() { testuser.Shell(t, dir, "umount --lazy disk") })
 
-	h := newHome(t)
+	h := newFixture(t)
 	h.c.CacheDir = filepath.Join(dir, "disk")
 	h.write("letter", "dear")
 	h.write("photo", "from a camera with a wrong clock")
@@ -403,7 +403,7 @@ func TestRestoreTestOnCoarseFileSystem(t *testing.T) {
 }
 
 func TestCompareNoticesWrongMetadata(t *testing.T) {
-	h := newHome(t)
+	h := newFixture(t)
 	h.write("restored", "content")
 	restored := filepath.Join(h.source, "restored")
 	if err := os.Chtimes(restored, time.Time{}, time.Date(2020, 5, 1, 12, 0, 1, 0, time.UTC)); err != nil {
@@ -429,11 +429,11 @@ func TestCompareNoticesWrongMetadata(t *testing.T) {
 	}
 }
 
-// A thief with an old key cannot make a task fail with objects that look newer.
-func TestNewerWithOldKey(t *testing.T) {
+// An attacker with an old key cannot make a task fail with objects that look newer.
+func TestNewerFormatWithOldKey(t *testing.T) {
 	works := func(context.Context, *backup.Repo) (string, error) { return "done", nil }
 	newer := func(context.Context, *backup.Repo) (string, error) { return "", report.ErrVersion }
-	repos := []*machine.Repository{{InUse: true}, {Age: 1}}
+	repos := []*machine.Repository{{Active: true}, {KeyAge: 1}}
 
 	text, err := forEachRepo(t.Context(), repos, works, newer)
 	if err != nil || !strings.Contains(text, "newer coffer") {

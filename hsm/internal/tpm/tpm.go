@@ -170,13 +170,13 @@ func (t *Token) checkParentKey() error {
 }
 
 // Watch tests the TPM until ctx is done. See [hsm.Queue.Watch] for its error.
-func (t *Token) Watch(ctx context.Context, sample hsm.Sample) error {
-	point, err := decompress(sample.Point)
+func (t *Token) Watch(ctx context.Context, test hsm.SelfTest) error {
+	point, err := decompress(test.Point)
 	if err != nil {
 		return err
 	}
 	evaluate := func() error {
-		_, err := t.multiply(sample.Owner, sample.Blob, point)
+		_, err := t.multiply(test.Owner, test.Blob, point)
 		return err
 	}
 

@@ -13,7 +13,7 @@ import (
 	"coffer/test/testtoken"
 )
 
-// TestToken checks the faults that only a TPM has. Package keystore tests the contract of all tokens.
+// TestToken checks the failures that only a TPM has. Package keystore tests the contract of all tokens.
 func TestToken(t *testing.T) {
 	need.Slow(t)
 	emulator := testtoken.New(t, testtoken.TPM)

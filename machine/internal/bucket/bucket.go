@@ -28,8 +28,8 @@ import (
 	"coffer/internal/errhint"
 )
 
-// attribute is the name of the extended attribute that contains the headers of an object, in JSON.
-const attribute = "user.coffer.s3"
+// headersXattr is the name of the extended attribute that contains the headers of an object, in JSON.
+const headersXattr = "user.coffer.s3"
 
 // dir presents the keys with a common prefix as a directory.
 type dir struct {
@@ -71,7 +71,7 @@ func (c *client) list(ctx context.Context, prefix string) (tree.SourceDir, error
 	for _, o := range files {
 		name := escape(strings.TrimPrefix(o.Key, prefix))
 		if d.folders[name] != "" {
-			name += besideFolder
+			name += conflictSuffix
 		}
 		d.files[name] = o
 	}
@@ -180,6 +180,6 @@ func (f file) Details(e *tree.Entry) error {
 	}
 
 	value, err := json.Marshal(headers)
-	e.Xattrs = []tree.Xattr{{Name: attribute, Value: value}}
+	e.Xattrs = []tree.Xattr{{Name: headersXattr, Value: value}}
 	return err
 }

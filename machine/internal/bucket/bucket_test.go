@@ -36,7 +36,7 @@ func must[T any](v T, err error) T {
 func endpoint(t *testing.T, target *folder.Backend) (*proxy.Endpoint, config.S3) {
 	dir, keys := t.TempDir(), seal.NewKey().Keys(seal.NewID())
 	p := must(proxy.New(proxy.Config{
-		Backend: target, Keys: fixed{keys}, StateDir: dir,
+		Backend: target, Keys: fixedKeys{keys}, StateDir: dir,
 		Access: []proxy.AccessKey{
 			proxy.NewAccessKey("notes", "password", []string{"notes"}, ""),
 			proxy.NewAccessKey("all", "password", nil, ""),
@@ -53,9 +53,9 @@ func endpoint(t *testing.T, target *folder.Backend) (*proxy.Endpoint, config.S3)
 	}
 }
 
-type fixed struct{ keys *seal.Keys }
+type fixedKeys struct{ keys *seal.Keys }
 
-func (f fixed) Keys() (*seal.Keys, error) { return f.keys, nil }
+func (f fixedKeys) Keys() (*seal.Keys, error) { return f.keys, nil }
 
 // A bucket with unusual keys and headers can be backed up, and restored to a bucket or a folder.
 func TestRoundTrip(t *testing.T) {
@@ -154,7 +154,7 @@ func TestTags(t *testing.T) {
 	roundTrip("second", changed)
 }
 
-// A restore names the objects that a backup lacks or has lost, and continues with the others.
+// A restore reports the objects that a backup lacks or has lost, and continues with the others.
 func TestRestoreContinues(t *testing.T) {
 	ctx := t.Context()
 	_, g := endpoint(t, must(folder.Create(t.TempDir())))
@@ -169,7 +169,7 @@ func TestRestoreContinues(t *testing.T) {
 func TestOtherCertificate(t *testing.T) {
 	_, g := endpoint(t, must(folder.Create(t.TempDir())))
 	must(0, os.WriteFile(g.TLSCert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("another")}), 0o600))
-	if conn, err := tls.Dial("tcp", g.Listen, pinned(g.TLSCert)); err == nil {
+	if conn, err := tls.Dial("tcp", g.Listen, pinnedTLSConfig(g.TLSCert)); err == nil {
 		conn.Close()
 		t.Error("the certificate was accepted")
 	}
@@ -181,7 +181,7 @@ func FuzzKey(f *testing.F) {
 	f.Add("../%/=")
 	f.Fuzz(func(t *testing.T, segment string) {
 		name := escape(segment)
-		for _, name := range []string{name, name + besideFolder} {
+		for _, name := range []string{name, name + conflictSuffix} {
 			if got, ok := unescape(name); !ok || got != segment {
 				t.Errorf("%q became %q and %q", segment, name, got)
 			}

@@ -95,16 +95,16 @@ func newClient(ctx context.Context, host, bucket string, options *minio.Options)
 func newTransport(settings config.S3) *http.Transport {
 	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute}
 	if settings.TLSCert != "" {
-		transport.TLSClientConfig = pinned(settings.TLSCert)
+		transport.TLSClientConfig = pinnedTLSConfig(settings.TLSCert)
 	} else if runtime.GOOS == "linux" {
-		transport.DialContext = dialOwn
+		transport.DialContext = dialSameUser
 	}
 	return transport
 }
 
-// dialOwn connects only if the listening process belongs to the current user. While the service is stopped, another
+// dialSameUser connects only if the listening process belongs to the current user. While the service is stopped, another
 // user could bind its port to capture restored objects or inject their own into a backup.
-func dialOwn(ctx context.Context, network, address string) (net.Conn, error) {
+func dialSameUser(ctx context.Context, network, address string) (net.Conn, error) {
 	// After this time, minio-go tries again.
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -114,7 +114,7 @@ func dialOwn(ctx context.Context, network, address string) (net.Conn, error) {
 	}
 
 	for wait := time.Millisecond; ctx.Err() == nil; wait = min(2*wait, time.Second) {
-		owner := serve.Owner(conn.LocalAddr().String(), conn.RemoteAddr().String())
+		owner := serve.PeerUID(conn.LocalAddr().String(), conn.RemoteAddr().String())
 		switch owner {
 		case strconv.Itoa(os.Geteuid()):
 			return conn, nil
@@ -131,9 +131,9 @@ func dialOwn(ctx context.Context, network, address string) (net.Conn, error) {
 	return nil, fmt.Errorf("no process owned by you is listening on %s: %w", address, ctx.Err())
 }
 
-// pinned returns a TLS configuration that accepts only the certificates in a PEM file. Normal verification would fail
+// pinnedTLSConfig returns a TLS configuration that accepts only the certificates in a PEM file. Normal verification would fail
 // because the certificate is issued for the machine's external name.
-func pinned(file string) *tls.Config {
+func pinnedTLSConfig(file string) *tls.Config {
 	verify := func(state tls.ConnectionState) error {
 		text, err := os.ReadFile(file)
 		for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {

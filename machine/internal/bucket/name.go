@@ -9,8 +9,8 @@ import (
 // "%". Percent-encoding is applied to "%", NUL, the dots of "." and "..", and a trailing "=". If a bucket contains
 // both "a" and "a/...", the file for "a" is named "a=".
 const (
-	emptySegment = "%"
-	besideFolder = "="
+	emptySegment   = "%"
+	conflictSuffix = "="
 )
 
 // escape converts a key segment to a file name.
@@ -34,7 +34,7 @@ func escape(segment string) string {
 // unescape converts a file name back to a key segment, reversing [escape]. It also strips the trailing "=" that
 // distinguishes a file from a directory of the same name.
 func unescape(name string) (segment string, ok bool) {
-	name = strings.TrimSuffix(name, besideFolder)
+	name = strings.TrimSuffix(name, conflictSuffix)
 	if name == emptySegment {
 		return "", true
 	}

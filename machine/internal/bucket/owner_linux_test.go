@@ -27,7 +27,7 @@ func TestOtherUser(t *testing.T) {
 			g.Listen, g.TLSCert = l.Addr().String(), ""
 			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 			defer cancel()
-			if _, err := dialOwn(ctx, "tcp", strings.TrimPrefix(g.URL(), "http://")); err == nil {
+			if _, err := dialSameUser(ctx, "tcp", strings.TrimPrefix(g.URL(), "http://")); err == nil {
 				t.Errorf("%s: a connection that nobody has accepted was trusted", address)
 			}
 			var asked atomic.Bool

@@ -111,7 +111,7 @@ func (c *client) restore(
 // putOptions returns the options of the PUT that restores a file with its headers.
 func putOptions(e snapshot.Entry) (minio.PutObjectOptions, error) {
 	var h map[string]string
-	if value, ok := e.Xattrs[attribute]; ok {
+	if value, ok := e.Xattrs[headersXattr]; ok {
 		if err := json.Unmarshal(value, &h); err != nil {
 			return minio.PutObjectOptions{}, fmt.Errorf("headers: %w", err)
 		}

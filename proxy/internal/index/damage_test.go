@@ -27,11 +27,11 @@ func TestDamaged(t *testing.T) {
 				}
 			}
 			use(func(ix *Index, _ bool) {
-				c := ix.Change()
+				c := ix.NewBatch()
 				for i := range 1000 {
 					c.PutBucket(fmt.Sprint("bucket", i), &Bucket{})
 				}
-				for _, step := range []func() error{c.Commit, ix.Complete, ix.db.Flush} {
+				for _, step := range []func() error{c.Commit, ix.MarkComplete, ix.db.Flush} {
 					if err := step(); err != nil {
 						t.Fatal(err)
 					}

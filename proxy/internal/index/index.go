@@ -2,7 +2,7 @@
 // listings need no backend requests, and tracks unfinished writes and multipart uploads. Everything but the uploads
 // can be rebuilt from the backend.
 //
-// Values are encrypted on disk, but names are not. A committed [Change] is durable. An [Index] is safe for concurrent
+// Values are encrypted on disk, but names are not. A committed [Batch] is durable. An [Index] is safe for concurrent
 // use, provided that callers serialize changes to the same name.
 //
 // See package objects for the terms generation, envelope, epoch, intent, lost and null version.
@@ -32,7 +32,7 @@ import (
 
 const (
 	format          = 2
-	generationBlock = 1000 // generations that Next reserves with one write to the disk
+	generationBlock = 1000 // generations that NextGeneration reserves with one write to the disk
 )
 
 var (
@@ -54,8 +54,8 @@ type Index struct {
 	head head
 	aead cipher.AEAD
 
-	damaged     atomic.Bool
-	hasNameless atomic.Bool
+	damaged         atomic.Bool
+	hasUnidentified atomic.Bool
 
 	mu sync.Mutex // guards the fields below
 
@@ -70,11 +70,11 @@ type Index struct {
 
 // head is the index's own metadata row.
 type head struct {
-	Format int      `cbor:"1,keyasint"`
-	Store  [16]byte `cbor:"2,keyasint"`
-	Salt   [32]byte `cbor:"3,keyasint"` // of the key that seals the rows
-	Built  bool     `cbor:"4,keyasint"` // false until the index was compared with the backend
-	Epoch  uint64   `cbor:"5,keyasint"` // the epoch since which no other index has been used
+	Format       int      `cbor:"1,keyasint"`
+	RepositoryID [16]byte `cbor:"2,keyasint"`
+	Salt         [32]byte `cbor:"3,keyasint"` // of the key that seals the rows
+	Complete     bool     `cbor:"4,keyasint"` // false until the index was compared with the backend
+	Epoch        uint64   `cbor:"5,keyasint"` // the epoch since which no other index has been used
 }
 
 var (
@@ -107,7 +107,7 @@ func Path(dir string, id seal.ID) string { return filepath.Join(dir, "index", id
 // a new owner.
 //
 // If the index is new or the epoch has changed, the index may be missing writes, and Open returns false. The caller
-// must then compare it with the backend and call [Index.Complete].
+// must then compare it with the backend and call [Index.MarkComplete].
 func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, err error) {
 	ix = &Index{path: Path(dir, keys.RepositoryID()), intents: make(map[Name]Intent)}
 	if err := ix.openDB(); err != nil {
@@ -116,7 +116,7 @@ func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, 
 	if err := ix.prepare(keys, epoch); err != nil {
 		return nil, false, errors.Join(err, ix.Close())
 	}
-	return ix, ix.head.Built, nil
+	return ix, ix.head.Complete, nil
 }
 
 // prepare initializes a freshly opened index. It validates the metadata row, derives the row encryption key, and
@@ -139,7 +139,7 @@ func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 	// Another endpoint may have written since the recorded epoch, so the index must be compared with the backend
 	// again.
 	if ix.head.Epoch != epoch {
-		ix.head.Built = false
+		ix.head.Complete = false
 		ix.head.Epoch = epoch
 	}
 
@@ -156,11 +156,11 @@ func (ix *Index) readHead(store seal.ID) error {
 		return err
 	}
 	err = decMode.Unmarshal(raw, &ix.head)
-	if err == nil && ix.head.Store == store {
+	if err == nil && ix.head.RepositoryID == store {
 		return nil
 	}
 
-	ix.head = head{Format: format, Store: store}
+	ix.head = head{Format: format, RepositoryID: store}
 	rand.Read(ix.head.Salt[:])
 	if err := ix.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.NoSync); err != nil {
 		return fmt.Errorf("clearing the index: %w", err)
@@ -203,7 +203,7 @@ func (ix *Index) options(lock *pebble.Lock, cache *pebble.Cache) *pebble.Options
 		MemTableSize:       4 << 20,
 		MaxOpenFiles:       256,
 		FormatMajorVersion: pebble.FormatNewest,
-		Logger:             silent{},
+		Logger:             quietLogger{},
 		Lock:               lock,
 		EventListener: &pebble.EventListener{
 			DataCorruption: func(pebble.DataCorruptionInfo) { ix.damaged.Store(true) },
@@ -250,16 +250,16 @@ func (ix *Index) writeHead() error {
 	return ix.db.Set(headKey, raw, pebble.Sync)
 }
 
-// Complete records that the index was compared with the backend.
-func (ix *Index) Complete() error {
-	// Seen only updates memory, so call Next to persist a generation above all those seen.
-	if _, err := ix.Next(); err != nil {
+// MarkComplete records that the index was compared with the backend.
+func (ix *Index) MarkComplete() error {
+	// ObserveGeneration only updates memory, so call NextGeneration to persist a generation above all those seen.
+	if _, err := ix.NextGeneration(); err != nil {
 		return err
 	}
 
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
-	ix.head.Built = true
+	ix.head.Complete = true
 	return ix.writeHead()
 }
 
@@ -270,15 +270,15 @@ func (ix *Index) load() error {
 		return err
 	}
 
-	nameless, err := ix.Nameless("")
+	unidentified, err := ix.Unidentified("")
 	if err != nil {
 		return err
 	}
-	ix.hasNameless.Store(len(nameless) > 0)
+	ix.hasUnidentified.Store(len(unidentified) > 0)
 
 	last, err := get[uint64](ix, generationKey)
 	if last != nil {
-		ix.Seen(*last)
+		ix.ObserveGeneration(*last)
 	}
 	return err
 }
@@ -286,7 +286,7 @@ func (ix *Index) load() error {
 // loadIntents reads the records of unfinished writes into memory. It also rewrites each record under its current row
 // key, to migrate from the key format of version 1.0.0-rc.1.
 func (ix *Index) loadIntents() error {
-	c := ix.Change()
+	c := ix.NewBatch()
 	err := scan(ix, []byte{rowIntent}, nil, func(key []byte, intent *Intent) (bool, error) {
 		ix.intents[intent.Name] = *intent
 		c.delete(key)
@@ -296,31 +296,31 @@ func (ix *Index) loadIntents() error {
 	return errors.Join(err, c.Commit())
 }
 
-// Seen records, in memory only, that a generation (write sequence number) is in use, so that Next returns only higher
-// numbers.
-func (ix *Index) Seen(generation uint64) {
+// ObserveGeneration records, in memory only, that a generation (write sequence number) is in use, so that
+// NextGeneration returns only higher numbers.
+func (ix *Index) ObserveGeneration(generation uint64) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	ix.generation = max(generation, ix.generation)
 }
 
-// Last returns an upper bound on the write sequence numbers (generations) used so far.
-func (ix *Index) Last() uint64 {
+// LastGeneration returns an upper bound on the write sequence numbers (generations) used so far.
+func (ix *Index) LastGeneration() uint64 {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 	return ix.generation
 }
 
-// Next returns a new generation, a sequence number that orders writes. It reserves the numbers on disk in blocks, so
-// that they keep increasing even after a crash.
-func (ix *Index) Next() (uint64, error) {
+// NextGeneration returns a new generation, a sequence number that orders writes. It reserves the numbers on disk in
+// blocks, so that they keep increasing even after a crash.
+func (ix *Index) NextGeneration() (uint64, error) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
 
 	next := ix.generation + 1
 	if next > ix.reserved {
 		reserved := next + generationBlock
-		c := ix.Change()
+		c := ix.NewBatch()
 		c.set(generationKey, reserved)
 		if err := c.Commit(); err != nil {
 			return 0, err
@@ -421,15 +421,15 @@ func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more
 	return nil
 }
 
-// silent is pebble's logger. It drops all messages except the fatal one, because pebble also returns its errors.
-type silent struct{}
+// quietLogger is pebble's logger. It drops all messages except the fatal one, because pebble also returns its errors.
+type quietLogger struct{}
 
-func (silent) Infof(string, ...any)  {}
-func (silent) Errorf(string, ...any) {}
+func (quietLogger) Infof(string, ...any)  {}
+func (quietLogger) Errorf(string, ...any) {}
 
 // Fatalf stops the process. pebble calls it after a failed write to its log, because its memory and the disk may then
 // differ. The panic needs its own goroutine, because net/http recovers panics in handlers.
-func (silent) Fatalf(format string, args ...any) {
+func (quietLogger) Fatalf(format string, args ...any) {
 	go panic(fmt.Sprintf("endpoint's index: "+format, args...))
 	select {}
 }

@@ -8,16 +8,16 @@ import (
 
 // The kinds of rows, by the first byte of their keys. DESIGN.md describes them.
 const (
-	rowMeta     = 'm' // the head, the last generation, and the last takeover
-	rowBucket   = 'b' // a bucket
-	rowObject   = 'o' // a version of an object
-	rowParts    = 'd' // the table of parts of a version
-	rowLost     = 'l' // a version that the backend has lost
-	rowDeletion = 'x' // a version or bucket that was deleted
-	rowUpload   = 'u' // an unfinished upload
-	rowPart     = 'p' // a part of an unfinished upload
-	rowIntent   = 'i' // a write whose result may be unknown
-	rowNameless = 'n' // a damaged file whose key is unknown
+	rowMeta         = 'm' // the head, the last generation, and the last takeover
+	rowBucket       = 'b' // a bucket
+	rowObject       = 'o' // a version of an object
+	rowPartTable    = 'd' // the table of parts of a version
+	rowLost         = 'l' // a version that the backend has lost
+	rowTombstone    = 'x' // a version or bucket that was deleted
+	rowUpload       = 'u' // an unfinished upload
+	rowUploadedPart = 'p' // a part of an unfinished upload
+	rowIntent       = 'i' // a write whose result may be unknown
+	rowUnidentified = 'n' // a damaged file whose key is unknown
 )
 
 var (
@@ -28,13 +28,13 @@ var (
 
 func bucketKey(bucket string) []byte { return append([]byte{rowBucket}, bucket...) }
 
-func namelessKey(file string) []byte { return append([]byte{rowNameless}, file...) }
+func unidentifiedKey(file string) []byte { return append([]byte{rowUnidentified}, file...) }
 
 func uploadKey(bucket, key, id string) []byte { return append(nameKey(rowUpload, bucket, key), id...) }
 
 func (n Name) key(kind byte) []byte { return append(nameKey(kind, n.Bucket, n.Key), n.Version...) }
 
-func partPrefix(id string) []byte { return append([]byte{rowPart}, id...) }
+func partPrefix(id string) []byte { return append([]byte{rowUploadedPart}, id...) }
 
 func partKey(id string, number int) []byte {
 	return binary.BigEndian.AppendUint16(partPrefix(id), uint16(number))

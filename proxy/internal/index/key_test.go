@@ -46,15 +46,15 @@ func TestPages(t *testing.T) {
 	}
 	defer ix.Close()
 	names := []string{"/", "a", "a/", "a/b", "a/b/c", "a0", "b\x00", "b//", "b//c", "c/deleted", "d"}
-	c := ix.Change()
+	c := ix.NewBatch()
 	for _, name := range names {
 		for version := range 2 {
-			generation, err := ix.Next()
+			generation, err := ix.NextGeneration()
 			if err != nil {
 				t.Fatal(err)
 			}
 			c.PutUpload("bucket", name, &Upload{ID: fmt.Sprint(version)})
-			c.ReplaceObject("bucket", name, nil, &Object{Generation: generation, Version: fmt.Sprint(version), Marker: name == "c/deleted" && version == 1}, nil)
+			c.ReplaceObject("bucket", name, nil, &Object{Generation: generation, Version: fmt.Sprint(version), DeleteMarker: name == "c/deleted" && version == 1}, nil)
 		}
 	}
 	if err := c.Commit(); err != nil {
@@ -75,7 +75,7 @@ func TestPages(t *testing.T) {
 					continue
 				}
 				entry := name
-				if common := q.Common(name); common != "" {
+				if common := q.CommonPrefix(name); common != "" {
 					entry = "*" + common
 				}
 				if name != "c/deleted" {

@@ -10,9 +10,9 @@ type Query struct {
 	Max       int    // entries in the result
 }
 
-// Common returns the S3 common prefix under which a listing groups name: the name up to and including the first
+// CommonPrefix returns the S3 common prefix under which a listing groups name: the name up to and including the first
 // q.Delimiter after q.Prefix. It returns "" if there is none.
-func (q *Query) Common(name string) string {
+func (q *Query) CommonPrefix(name string) string {
 	rest, ok := strings.CutPrefix(name, q.Prefix)
 	if !ok || q.Delimiter == "" {
 		return ""
@@ -46,7 +46,7 @@ func (ix *Index) List(bucket string, q Query) (Page, error) {
 	// The first row of a key is its newest version.
 	previous := ""
 	current := func(key string, o *Object) (e Entry, id string, match bool) {
-		match = key != previous && !o.Marker
+		match = key != previous && !o.DeleteMarker
 		previous = key
 		return Entry{Key: key, Object: o}, "", match
 	}
@@ -98,7 +98,7 @@ func (ix *Index) firstRowKey(kind byte, bucket string, q Query) []byte {
 	switch {
 	case q.After == "":
 		return prefixKey(kind, bucket, q.Prefix)
-	case q.Common(q.After) == q.After:
+	case q.CommonPrefix(q.After) == q.After:
 		// The last page ended with a common prefix, so skip all names that have it.
 		return successor(prefixKey(kind, bucket, q.After))
 	}
@@ -127,7 +127,7 @@ func walk[T any](
 		}
 
 		// A common prefix ends this scan. The next scan begins after all names with that prefix.
-		if common := q.Common(key); common != "" {
+		if common := q.CommonPrefix(key); common != "" {
 			page.Prefixes = append(page.Prefixes, common)
 			page.Last = common
 			page.LastID = ""
@@ -143,9 +143,9 @@ func walk[T any](
 
 	// add sets from again if it stops at a common prefix. Otherwise, one scan completes the page.
 	for from != nil && q.Max > 0 {
-		begin := from
+		start := from
 		from = nil
-		if err := scan(ix, prefixKey(kind, bucket, q.Prefix), begin, add); err != nil {
+		if err := scan(ix, prefixKey(kind, bucket, q.Prefix), start, add); err != nil {
 			return page, err
 		}
 	}

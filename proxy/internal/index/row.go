@@ -15,12 +15,12 @@ const NullVersion = "null"
 type Object struct {
 	Generation     uint64            `cbor:"1,keyasint"`           // of the write that made the version visible
 	Version        string            `cbor:"2,keyasint,omitempty"` // "" is the null version
-	Marker         bool              `cbor:"3,keyasint,omitempty"` // a delete marker
+	DeleteMarker   bool              `cbor:"3,keyasint,omitempty"` // a delete marker
 	Size           int64             `cbor:"4,keyasint,omitempty"`
 	ETag           string            `cbor:"5,keyasint,omitempty"`
 	Modified       int64             `cbor:"6,keyasint,omitempty"` // ns since 1970
 	ID             seal.ObjectID     `cbor:"7,keyasint,omitempty"`
-	Sealed         int64             `cbor:"8,keyasint,omitempty"`  // size in the backend
+	SealedSize     int64             `cbor:"8,keyasint,omitempty"`  // size in the backend
 	Header         []byte            `cbor:"9,keyasint,omitempty"`  // contains the sealed data key
 	Salt           [32]byte          `cbor:"10,keyasint,omitempty"` // if the object has one part
 	PartCount      int               `cbor:"11,keyasint,omitempty"` // of a multipart object
@@ -30,17 +30,17 @@ type Object struct {
 	Checksum       seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
 	Lost           bool              `cbor:"16,keyasint,omitempty"` // the backend does not return this version
 
-	// Stamp is a fingerprint of the file's listing entry at the time it was last verified.
-	Stamp string `cbor:"17,keyasint,omitempty"`
+	// Fingerprint identifies the file's listing entry at the time it was last verified.
+	Fingerprint string `cbor:"17,keyasint,omitempty"`
 
 	// Deleting is set after a failed deletion. The backend may still carry it out, so a missing file does not mean
 	// that the version is lost.
 	Deleting bool `cbor:"18,keyasint,omitempty"`
 }
 
-// Described reports whether o contains the object's real metadata. If not, o is a placeholder for a file that could not
+// HasMetadata reports whether o contains the object's real metadata. If not, o is a placeholder for a file that could not
 // be decrypted.
-func (o *Object) Described() bool { return len(o.Header) > 0 }
+func (o *Object) HasMetadata() bool { return len(o.Header) > 0 }
 
 // Name identifies a version or a bucket.
 type Name struct {
@@ -71,8 +71,8 @@ func VersionID(version string) string {
 	return version
 }
 
-// Newer reports whether o was written or changed after old.
-func (o *Object) Newer(old *Object) bool {
+// NewerThan reports whether o was written or changed after old.
+func (o *Object) NewerThan(old *Object) bool {
 	if o.Generation != old.Generation {
 		return o.Generation > old.Generation
 	}
@@ -102,7 +102,7 @@ func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b
 // using the name again.
 type Intent struct {
 	Name
-	File uint64 `cbor:"4,keyasint,omitempty"` // generation in the name of the new file; 0 for a deletion
+	FileGeneration uint64 `cbor:"4,keyasint,omitempty"` // generation in the name of the new file; 0 for a deletion
 }
 
 // Upload is an unfinished multipart upload.
@@ -115,8 +115,8 @@ type Upload struct {
 	Type      string `cbor:"6,keyasint,omitempty"` // of the checksum
 }
 
-// Part is an acknowledged part of an unfinished upload.
-type Part struct {
+// UploadedPart is an acknowledged part of an unfinished upload.
+type UploadedPart struct {
 	Number      int           `cbor:"1,keyasint"`
 	Size        int64         `cbor:"2,keyasint"`
 	Salt        [32]byte      `cbor:"3,keyasint"`
@@ -164,24 +164,24 @@ func (ix *Index) Version(bucket, key, id string) (*Object, error) {
 	return ix.Find(bucket, key, func(o *Object) bool { return o.VersionID() == id })
 }
 
-// Deletion returns the generation (write sequence number) in the tombstone for n, or 0 if there is no tombstone. All
-// writes to n up to that generation count as deleted. See [Change.PutDeletion].
-func (ix *Index) Deletion(n Name) (uint64, error) {
-	generation, err := get[uint64](ix, n.key(rowDeletion))
+// Tombstone returns the generation (write sequence number) in the tombstone for n, or 0 if there is no tombstone. All
+// writes to n up to that generation count as deleted. See [Batch.PutTombstone].
+func (ix *Index) Tombstone(n Name) (uint64, error) {
+	generation, err := get[uint64](ix, n.key(rowTombstone))
 	if generation == nil {
 		return 0, err
 	}
 	return *generation, err
 }
 
-// EachDeletion calls fn for each name that [Change.PutDeletion] has recorded, until fn returns an error.
-func (ix *Index) EachDeletion(fn func(Name) error) error {
-	return scan(ix, []byte{rowDeletion}, nil, func(row []byte, _ *uint64) (bool, error) {
+// EachTombstone calls fn for each name that [Batch.PutTombstone] has recorded, until fn returns an error.
+func (ix *Index) EachTombstone(fn func(Name) error) error {
+	return scan(ix, []byte{rowTombstone}, nil, func(row []byte, _ *uint64) (bool, error) {
 		bucket, key, err := parseBucketAndName(row)
 		if err != nil {
 			return false, err
 		}
-		version := row[len(nameKey(rowDeletion, bucket, key)):]
+		version := row[len(nameKey(rowTombstone, bucket, key)):]
 		return true, fn(Name{Bucket: bucket, Key: key, Version: string(version)})
 	})
 }
@@ -189,7 +189,7 @@ func (ix *Index) EachDeletion(fn func(Name) error) error {
 // SetTakeover records when the index last imported another endpoint's writes. A backend with eventually consistent
 // listings may hide some of them for a while afterwards.
 func (ix *Index) SetTakeover(when time.Time) error {
-	c := ix.Change()
+	c := ix.NewBatch()
 	c.set(takeoverKey, when.Unix())
 	return c.Commit()
 }
@@ -216,11 +216,11 @@ func (ix *Index) Lost(limit int) (lost []Name, err error) {
 
 // Parts returns the part table that package seal needs to decrypt o. For a single-part object, it synthesizes one
 // entry from o.
-func (ix *Index) Parts(bucket, key string, o *Object) ([]seal.Part, error) {
+func (ix *Index) Parts(bucket, key string, o *Object) ([]seal.PartInfo, error) {
 	if o.PartCount == 0 {
-		return []seal.Part{{Size: o.Size, Salt: o.Salt}}, nil
+		return []seal.PartInfo{{Size: o.Size, Salt: o.Salt}}, nil
 	}
-	parts, err := get[[]seal.Part](ix, versionKey(rowParts, bucket, key, o.Generation))
+	parts, err := get[[]seal.PartInfo](ix, versionKey(rowPartTable, bucket, key, o.Generation))
 	if err != nil {
 		return nil, err
 	}
@@ -240,8 +240,8 @@ func (ix *Index) Upload(bucket, key, id string) (*Upload, error) {
 }
 
 // UploadedParts returns the parts of an unfinished upload, by number.
-func (ix *Index) UploadedParts(id string) (parts []Part, err error) {
-	err = scan(ix, partPrefix(id), nil, func(_ []byte, p *Part) (bool, error) {
+func (ix *Index) UploadedParts(id string) (parts []UploadedPart, err error) {
+	err = scan(ix, partPrefix(id), nil, func(_ []byte, p *UploadedPart) (bool, error) {
 		parts = append(parts, *p)
 		return true, nil
 	})
@@ -249,6 +249,6 @@ func (ix *Index) UploadedParts(id string) (parts []Part, err error) {
 }
 
 // UploadedPart returns one part of an unfinished upload, or nil.
-func (ix *Index) UploadedPart(id string, number int) (*Part, error) {
-	return get[Part](ix, partKey(id, number))
+func (ix *Index) UploadedPart(id string, number int) (*UploadedPart, error) {
+	return get[UploadedPart](ix, partKey(id, number))
 }

@@ -13,8 +13,8 @@ const (
 	metaPrefix  = "X-Amz-Meta-"
 )
 
-// stored lists the PUT headers that are saved and returned by GET.
-var stored = []string{
+// storedHeaders lists the PUT headers that are saved and returned by GET.
+var storedHeaders = []string{
 	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type", "Expires",
 	"X-Amz-Storage-Class",
 }
@@ -36,7 +36,7 @@ type Attributes struct {
 // ReadAttributes reads the attributes from the headers of a write.
 func ReadAttributes(h http.Header) (Attributes, error) {
 	a := Attributes{Headers: make(map[string]string), Meta: make(map[string]string)}
-	for _, name := range stored {
+	for _, name := range storedHeaders {
 		value := h.Get(name)
 		if name == "Content-Encoding" {
 			value = withoutChunked(value)
@@ -83,9 +83,9 @@ func withoutChunked(encodings string) string {
 // privateACLs are the canned ACLs that give access only to the owner.
 var privateACLs = []string{"private", "bucket-owner-read", "bucket-owner-full-control"}
 
-// features lists the headers that request unsupported features. The harmless values are accepted because they ask
-// only for what the endpoint does anyway.
-var features = []struct {
+// unsupportedFeatures lists the headers that request unsupported features. The harmless values are accepted because
+// they ask only for what the endpoint does anyway.
+var unsupportedFeatures = []struct {
 	prefix   string // of the names of the headers
 	harmless []string
 	missing  string
@@ -110,7 +110,7 @@ func CheckFeatures(h http.Header) error {
 		if value == "" {
 			continue
 		}
-		for _, feature := range features {
+		for _, feature := range unsupportedFeatures {
 			if strings.HasPrefix(name, feature.prefix) && !slices.Contains(feature.harmless, value) {
 				return ErrNotImplemented.WithMessage(
 					"%s is not implemented, but the header %s asks for it.", feature.missing, name)

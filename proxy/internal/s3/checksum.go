@@ -39,15 +39,15 @@ func ParseAlgorithm(s string) Algorithm {
 	return Algorithms[i]
 }
 
-// Encode returns the checksum in h as S3 writes it.
-func Encode(h hash.Hash) string { return base64.StdEncoding.EncodeToString(h.Sum(nil)) }
+// EncodeChecksum returns the checksum in h as S3 writes it.
+func EncodeChecksum(h hash.Hash) string { return base64.StdEncoding.EncodeToString(h.Sum(nil)) }
 
 // ErrUnknownAlgorithm rejects an unsupported checksum algorithm and lists the valid ones.
 var ErrUnknownAlgorithm = ErrInvalidRequest.WithMessage(
 	"Checksum Algorithm provided is unsupported. Please try again with any of the valid types: %v", Algorithms)
 
-// Declared is the checksum that a request declares about its body.
-type Declared struct {
+// ChecksumSpec is the checksum that a request declares about its body.
+type ChecksumSpec struct {
 	Algorithm Algorithm
 	Value     string // "" if it follows in the trailer, or if the client sends none
 	Trailer   bool
@@ -56,8 +56,8 @@ type Declared struct {
 
 // DeclaredChecksum reads the checksum that a request declares in x-amz-checksum-*, x-amz-trailer and
 // x-amz-sdk-checksum-algorithm. If they name no algorithm, the result has [DefaultAlgorithm].
-func DeclaredChecksum(h http.Header) (Declared, error) {
-	d := Declared{Algorithm: DefaultAlgorithm}
+func DeclaredChecksum(h http.Header) (ChecksumSpec, error) {
+	d := ChecksumSpec{Algorithm: DefaultAlgorithm}
 
 	// The algorithm can be specified by a checksum header, by the list of trailers, and by the SDK header.
 	var names []string
@@ -127,7 +127,7 @@ func Combine(a Algorithm, kind string, parts []PartSum) (string, error) {
 		for _, part := range parts {
 			h.Write(minio.NewChecksumString(a, part.Sum).Raw())
 		}
-		return Encode(h), nil
+		return EncodeChecksum(h), nil
 	}
 
 	// Fill in every CRC field; the library reads only the one that matches the algorithm.

@@ -45,13 +45,13 @@ func CheckCopySource(h http.Header, e Entity) error {
 // checkConditions evaluates HTTP preconditions such as If-Match against the object e. It prepends prefix to each header
 // name. If If-None-Match or If-Modified-Since fails, it returns notModified.
 func checkConditions(h http.Header, prefix string, e Entity, notModified *Error) error {
-	same, asked := isUnchanged(e, h.Get(prefix+"If-Match"), h.Get(prefix+"If-Unmodified-Since"))
-	if asked && !same {
+	same, given := isUnchanged(e, h.Get(prefix+"If-Match"), h.Get(prefix+"If-Unmodified-Since"))
+	if given && !same {
 		return ErrPreconditionFailed
 	}
 
-	same, asked = isUnchanged(e, h.Get(prefix+"If-None-Match"), h.Get(prefix+"If-Modified-Since"))
-	if asked && same {
+	same, given = isUnchanged(e, h.Get(prefix+"If-None-Match"), h.Get(prefix+"If-Modified-Since"))
+	if given && same {
 		return notModified
 	}
 	return nil
@@ -60,7 +60,7 @@ func checkConditions(h http.Header, prefix string, e Entity, notModified *Error)
 // isUnchanged reports whether the object e is still the one that the client knows. It compares the ETags if any are
 // given, and otherwise the modification date. The second result is false if the client sent neither an ETag nor a valid
 // date.
-func isUnchanged(e Entity, etags, date string) (same, asked bool) {
+func isUnchanged(e Entity, etags, date string) (same, given bool) {
 	if etags != "" {
 		return etagIn(etags, e.ETag), true
 	}
@@ -71,9 +71,9 @@ func isUnchanged(e Entity, etags, date string) (same, asked bool) {
 	return !e.Modified.Truncate(time.Second).After(since), true
 }
 
-// WantedRange returns the Range header of a GET, or "" if If-Range does not match, so that a resumed download cannot
+// RequestedRange returns the Range header of a GET, or "" if If-Range does not match, so that a resumed download cannot
 // splice two different objects together (RFC 9110, 13.1.5).
-func WantedRange(h http.Header, e Entity) string {
+func RequestedRange(h http.Header, e Entity) string {
 	state := h.Get("If-Range")
 	changed := state != "" && state != Quote(e.ETag) && state != HTTPTime(e.Modified)
 	if changed {
@@ -95,8 +95,8 @@ func ReadWriteCondition(h http.Header) WriteCondition {
 	return WriteCondition{Match: h.Get("If-Match"), NoneMatch: h.Get("If-None-Match")}
 }
 
-// Absent reports whether the write must fail if an object exists.
-func (c WriteCondition) Absent() bool { return Unquote(c.NoneMatch) == "*" }
+// IfAbsent reports whether the write must fail if an object exists.
+func (c WriteCondition) IfAbsent() bool { return Unquote(c.NoneMatch) == "*" }
 
 // Check compares the condition with the current object, which is nil if there is none.
 func (c WriteCondition) Check(e *Entity) error {
@@ -105,7 +105,7 @@ func (c WriteCondition) Check(e *Entity) error {
 		return ErrNoSuchKey
 	case e == nil:
 		return nil
-	case c.NoneMatch != "" && (c.Absent() || etagIn(c.NoneMatch, e.ETag)):
+	case c.NoneMatch != "" && (c.IfAbsent() || etagIn(c.NoneMatch, e.ETag)):
 		return ErrPreconditionFailed
 	case c.Match != "" && !etagIn(c.Match, e.ETag):
 		return ErrPreconditionFailed

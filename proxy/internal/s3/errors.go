@@ -196,7 +196,7 @@ var (
 			"signing method.",
 	}
 	ErrUnexpectedContent = &Error{Code: "UnexpectedContent", Status: 400}
-	ErrVersioningBegan   = &Error{
+	ErrVersioningEnabled = &Error{
 		Code: "OperationAborted", Status: 409,
 		Message: "Versioning was enabled for the bucket during this write. Please repeat the request.",
 	}

@@ -20,12 +20,12 @@ func TestCombine(t *testing.T) {
 			part := data[from:min(from+size, len(data))]
 			h := a.Hasher()
 			h.Write(part)
-			parts = append(parts, PartSum{Encode(h), int64(len(part))})
+			parts = append(parts, PartSum{EncodeChecksum(h), int64(len(part))})
 		}
 		h := a.Hasher()
 		h.Write(data)
-		if got, err := Combine(a, FullObject, parts); err != nil || got != Encode(h) {
-			t.Errorf("%s: %s, %v; want %s", a, got, err, Encode(h))
+		if got, err := Combine(a, FullObject, parts); err != nil || got != EncodeChecksum(h) {
+			t.Errorf("%s: %s, %v; want %s", a, got, err, EncodeChecksum(h))
 		}
 	}
 }

@@ -30,7 +30,7 @@ func (v *Verifier) VerifyForm(fields map[string]string) (*Key, error) {
 
 	// Compute the signature even for an unknown key, so that timing does not distinguish the two errors.
 	key := v.Key(s.accessKey)
-	matches := hmac.Equal(hmacSHA256(signingKey(key.reveal(), s.scope), fields["policy"]), s.value)
+	matches := hmac.Equal(hmacSHA256(signingKey(key.secretOrDummy(), s.scope), fields["policy"]), s.value)
 	switch {
 	case key == nil:
 		return nil, s3.ErrInvalidAccessKey

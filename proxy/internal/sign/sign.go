@@ -23,9 +23,9 @@ type Key struct {
 // NewKey returns the access key with this ID and secret.
 func NewKey(id, secret string) *Key { return &Key{ID: id, secret: func() string { return secret }} }
 
-// reveal returns the secret, or a dummy for a nil Key, so that an unknown access key takes as long to reject as a
+// secretOrDummy returns the secret, or a dummy for a nil Key, so that an unknown access key takes as long to reject as a
 // wrong signature.
-func (k *Key) reveal() string {
+func (k *Key) secretOrDummy() string {
 	if k == nil {
 		return "no such access key"
 	}
@@ -81,8 +81,8 @@ type Verifier struct {
 	Key func(id string) *Key // nil if there is no such key
 }
 
-// Signed describes a verified request.
-type Signed struct {
+// Verified describes a verified request.
+type Verified struct {
 	Key     *Key
 	Payload Payload
 	Headers http.Header // x-amz-* headers that the query of a presigned URL contains
@@ -90,28 +90,28 @@ type Signed struct {
 
 // Verify checks the signature of r, in the header Authorization or in the query of a presigned URL. It returns who
 // signed, and how to read the body. The error is an *[s3.Error].
-func (v *Verifier) Verify(r *http.Request) (Signed, error) {
+func (v *Verifier) Verify(r *http.Request) (Verified, error) {
 	q := r.URL.Query()
 	payload := r.Header.Get("X-Amz-Content-Sha256")
 	switch {
 	case r.Header.Get("Authorization") != "":
 		s, err := parseAuthorization(r.Header)
 		if err != nil {
-			return Signed{}, err
+			return Verified{}, err
 		}
 		return v.verifyV4(r, s, payload)
 	case q.Has("X-Amz-Algorithm") || q.Has("X-Amz-Signature") || q.Has("X-Amz-Credential"):
 		s, err := parsePresigned(q)
 		if err != nil {
-			return Signed{}, err
+			return Verified{}, err
 		}
 		signed, err := v.verifyV4(r, s, cmp.Or(payload, q.Get("X-Amz-Content-Sha256"), unsignedPayload))
 		signed.Headers = queryHeaders(q)
 		return signed, err
 	case q.Has("AWSAccessKeyId") && q.Has("Signature"):
-		return Signed{}, errVersion2
+		return Verified{}, errVersion2
 	}
-	return Signed{}, s3.ErrAccessDenied
+	return Verified{}, s3.ErrAccessDenied
 }
 
 // emptyCRC32 is the base64-encoded CRC32 of empty input.

@@ -140,34 +140,34 @@ func parseSignature(credential, value string, signed time.Time, malformed *s3.Er
 }
 
 // verifyV4 verifies a signature with the secret of its access key. payload is the hash that the request declares.
-func (v *Verifier) verifyV4(r *http.Request, s *signature, payload string) (Signed, error) {
+func (v *Verifier) verifyV4(r *http.Request, s *signature, payload string) (Verified, error) {
 	if err := s.checkTime(time.Now()); err != nil {
-		return Signed{}, err
+		return Verified{}, err
 	}
 	if err := s.checkHeaders(r.Header); err != nil {
-		return Signed{}, err
+		return Verified{}, err
 	}
 	body, err := parsePayload(payload)
 	if err != nil {
-		return Signed{}, err
+		return Verified{}, err
 	}
 
 	// Compute the signature even for an unknown key, so that timing does not distinguish the two errors.
 	accessKey := v.Key(s.accessKey)
-	key := signingKey(accessKey.reveal(), s.scope)
+	key := signingKey(accessKey.secretOrDummy(), s.scope)
 	matches := s.matches(r, key, payload)
 	if accessKey == nil {
-		return Signed{}, s3.ErrInvalidAccessKey
+		return Verified{}, s3.ErrInvalidAccessKey
 	}
 	if !matches {
-		return Signed{}, s3.ErrSignatureMismatch
+		return Verified{}, s3.ErrSignatureMismatch
 	}
 
 	// The request's signature seeds the chain of chunk signatures.
 	if body.Kind == SignedChunks || body.Kind == SignedChunksTrailer {
 		body.signer = &chunkSigner{key: key, date: s.date(), scope: s.scope, previous: hex.EncodeToString(s.value)}
 	}
-	return Signed{Key: accessKey, Payload: body}, nil
+	return Verified{Key: accessKey, Payload: body}, nil
 }
 
 // date returns the time of the signature in the form of X-Amz-Date.

@@ -48,7 +48,7 @@ func main() {
 	bench.Main(os.TempDir(), func(t *testing.T) {
 		for _, workload := range strings.Split(*work, ",") {
 			if workload == "history" {
-				t.Run(workload, history)
+				t.Run(workload, manySnapshots)
 				continue
 			}
 			for rep := range *reps {
@@ -189,7 +189,7 @@ func counters(t testing.TB, server *testminio.Server) (received, requests float6
 	return sum(string(text), "minio_api_requests_traffic_received_bytes"), sum(string(text), "minio_api_requests_total")
 }
 
-// sum adds the numbers at the end of all lines that begin with name.
+// sum adds the numbers at the end of all lines that start with name.
 func sum(text, name string) (total float64) {
 	for _, line := range regexp.MustCompile(`(?m)^`+name+`.* (\S+)$`).FindAllStringSubmatch(text, -1) {
 		value, _ := strconv.ParseFloat(line[1], 64)

@@ -87,7 +87,7 @@ func start(t *testing.T, dirs int) *machine {
 
 // until waits for a status, and returns the seconds that it has waited.
 func (m *machine) until(ok func(daemon.FolderStatus, daemon.BackupStatus) bool) float64 {
-	for began := time.Now(); !m.service.Ended(); time.Sleep(50 * time.Millisecond) {
+	for began := time.Now(); !m.service.Exited(); time.Sleep(50 * time.Millisecond) {
 		st, err := m.client.Status(m.t.Context())
 		if err != nil || len(st.Folders) != 1 {
 			continue

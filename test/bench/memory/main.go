@@ -46,7 +46,7 @@ func run(t *testing.T) {
 	m.Must("coffer", "backup")
 	fillTargets(m)
 
-	measure := map[string]func(*testuser.Machine){"restore": measureRestore, "page": measurePage,
+	measure := map[string]func(*testuser.Machine){"restore": measureRestore, "page": measureRecoveryPage,
 		"service": measureService}
 	for part := range strings.SplitSeq(*parts, ",") {
 		if measure[part] == nil {
@@ -68,8 +68,8 @@ func measureRestore(m *testuser.Machine) {
 	}
 }
 
-// measurePage measures the recovery page's memory use, excluding the browser, by running its program in Node.js.
-func measurePage(m *testuser.Machine) {
+// measureRecoveryPage measures the recovery page's memory use, excluding the browser, by running its program in Node.js.
+func measureRecoveryPage(m *testuser.Machine) {
 	built := testuser.Build(m.T, "test/page", `cp "$(go env GOROOT)/lib/wasm/wasm_exec.js" "$OUT/"; chmod u+w "$OUT"/*
 		GOOS=js GOARCH=wasm go build -trimpath -buildvcs=false -o "$OUT/page.wasm" ./cmd/coffer-restore`)
 	m.Write("page.js", pageScript)
@@ -90,7 +90,7 @@ func measureService(m *testuser.Machine) {
 
 	// until waits until the status of both targets satisfies fits.
 	until := func(fits func(daemon.TargetStatus) bool) {
-		for !process.Ended() {
+		for !process.Exited() {
 			status, err := client.Status(m.T.Context())
 			unfit := func(target daemon.TargetStatus) bool { return !fits(target) }
 			if err == nil && len(status.Targets) == 2 && !slices.ContainsFunc(status.Targets, unfit) {

@@ -36,7 +36,7 @@ func main() {
 	bench.Main(os.TempDir(), func(t *testing.T) {
 		h := newHome(t)
 		for day := range days {
-			h.live(day)
+			h.simulateDay(day)
 		}
 		h.Sh("mkdir saved; cp -a target .local .cache coffer.toml src saved")
 
@@ -63,7 +63,7 @@ type home struct {
 	*testuser.Machine
 	random    *rand.ChaCha8
 	documents int
-	began     time.Time
+	start     time.Time
 }
 
 func newHome(t *testing.T) *home {
@@ -71,7 +71,7 @@ func newHome(t *testing.T) *home {
 		Machine:   testuser.New(t),
 		random:    rand.NewChaCha8([32]byte{}),
 		documents: int(48_000 * *scale),
-		began:     time.Now().Truncate(24*time.Hour).AddDate(0, 0, -days-*reps),
+		start:     time.Now().Truncate(24*time.Hour).AddDate(0, 0, -days-*reps),
 	}
 	t.Setenv("HOME", h.Home)
 	h.SetUp(h.Path("target"))
@@ -109,9 +109,9 @@ func (h *home) browse(visits int) {
 		fmt.Sprintf("insert into visits select hex(randomblob(40)) from generate_series(1, %d)", visits))
 }
 
-// live simulates one day, with a backup after each hour of use. The backups run in this process, because the command
+// simulateDay simulates one day, with a backup after each hour of use. The backups run in this process, because the command
 // line cannot backdate them.
-func (h *home) live(day int) {
+func (h *home) simulateDay(day int) {
 	h.importPhotos(fmt.Sprint("day", day), int(20**scale))
 	m, err := machine.Open(h.Path("coffer.toml"), machine.Options{})
 	must(h.T, err)
@@ -125,7 +125,7 @@ func (h *home) live(day int) {
 
 		folder := m.Settings.Folders[0]
 		o := m.BackupOptions(folder)
-		o.Time = h.began.Add(time.Duration(24*day+hour) * time.Hour)
+		o.Time = h.start.Add(time.Duration(24*day+hour) * time.Hour)
 		_, _, err := m.Targets()[0].Backup(h.T.Context(), folder, o)
 		must(h.T, err)
 	}
@@ -159,7 +159,7 @@ func (h *home) measure(policy string, samples bench.Samples) {
 
 	// Like the service's daily prune, each of these follows a day of backups.
 	for rep := range *reps {
-		h.live(days + rep)
+		h.simulateDay(days + rep)
 		cold(h.Machine, "prune", "forget", "--now")
 	}
 }

@@ -45,7 +45,7 @@ func run(t *testing.T) {
 	coffer, rclone := startCoffer(m, server), startRclone(m, server)
 	targets := []*target{minio, coffer, rclone}
 	for _, o := range targets {
-		o.process.Until(o.name, func() bool { return o.request("PUT", "bench", nil, "") == nil })
+		o.process.WaitUntil(o.name, func() bool { return o.request("PUT", "bench", nil, "") == nil })
 		o.idle = bench.Used(o.process).RSS
 	}
 
@@ -56,7 +56,7 @@ func run(t *testing.T) {
 		}
 		samples, gib := bench.Samples{}, float64(w.size)*float64(w.count)/(1<<30)
 		for i := range *reps * len(targets) {
-			o := targets[(i+i/len(targets))%len(targets)] // in each repetition, another target begins
+			o := targets[(i+i/len(targets))%len(targets)] // in each repetition, another target starts
 			emptyTrash(m, server)
 			bench.TouchMemory(m, w.size*int64(w.count))
 			began, before := time.Now(), bench.Used(o.process).CPU
@@ -80,7 +80,7 @@ func run(t *testing.T) {
 	coffer.process.Kill()
 	m.Must("rm", "-r", ".local/state/coffer/s3/index")
 	began := time.Now()
-	m.Start("cofferd").Until("a listing", func() bool {
+	m.Start("cofferd").WaitUntil("a listing", func() bool {
 		return coffer.request("GET", "bench?list-type=2", nil, "") == nil
 	})
 	bench.Note("rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects))
@@ -112,7 +112,7 @@ func (w workload) report(samples bench.Samples) {
 func startCoffer(m *testuser.Machine, server *testminio.Server) *target {
 	m.SetUp(server.Endpoint + "/coffer")
 	o := &target{name: "coffer", process: m.Start("cofferd")}
-	m.Shows(0, "The S3 endpoint is on", "coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
+	m.WaitForOutput(0, "The S3 endpoint is on", "coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
 	must(m.T, json.Unmarshal([]byte(m.Must("coffer", "s3", "env", "--json")), o))
 	return o
 }

@@ -97,10 +97,10 @@ func (a *app) appendAbandoned(path string, n int) {
 		binary.BigEndian.PutUint64(owner[:], uint64(i+1))
 		bodies := [][]byte{recordBody, protocol.Encode(&protocol.Card{Key: owner}), nil}
 		for kind, body := range bodies {
-			write(&protocol.Put{Owner: owner, Part: protocol.Part{Kind: protocol.Kind(kind), Number: 1, Body: body}}, nil)
+			write(&protocol.Put{Owner: owner, Part: protocol.AccountPart{Kind: protocol.Kind(kind), Number: 1, Body: body}}, nil)
 		}
-		for try := range byte(protocol.Budget) {
-			write(nil, &protocol.Guess{Account: owner.AccountID(), At: protocol.At{1, 1, 1}, Element: protocol.Element{try}})
+		for try := range byte(protocol.GuessBudget) {
+			write(nil, &protocol.Guess{Account: owner.AccountID(), Scope: protocol.GuessScope{1, 1, 1}, Element: protocol.Element{try}})
 		}
 	}
 	testfiles.Must(a.t, out.Flush())

@@ -96,7 +96,7 @@ func newApp(t *testing.T, users int) *app {
 			startServer(m, "--address", address, "--listen", address, "--metrics", metrics,
 				"--app", protocol.Public(key).String(), "--max-accounts", fmt.Sprint(users)))
 
-		m.Shows(0, "ready", "coffer-vault", "up", "--dir", m.Path("server"))
+		m.WaitForOutput(0, "ready", "coffer-vault", "up", "--dir", m.Path("server"))
 		lines := strings.Split(strings.TrimSpace(m.Must("coffer-vault", "up", "--dir", m.Path("server"))), "\n")
 		m.Write(filepath.Join("server", codeFile), lines[len(lines)-1])
 		testfiles.Must(t, a.join(t.Context(), m.Path("server")))
@@ -114,7 +114,7 @@ func newApp(t *testing.T, users int) *app {
 		}
 		for i, s := range a.servers {
 			if err := s.Call(t.Context(), protocol.PathGossip, &protocol.GossipRequest{},
-				new(protocol.GossipAnswer)); err != nil {
+				new(protocol.GossipResponse)); err != nil {
 				return err
 			}
 			if len(a.group.Addresses) < len(a.servers) || a.metric(i, "has_leader") == 0 {
@@ -195,14 +195,14 @@ func (a *app) recover(ctx context.Context, card client.Card, key [32]byte) error
 func (a *app) fill(ctx context.Context, keys, guess bool) error {
 	owner, card := newKey(), newKey()
 	ticket := protocol.NewTicket(a.key, a.group.Membership.Vault, protocol.Public(owner))
-	puts := &protocol.Puts{Owner: protocol.Public(owner), Ticket: ticket}
-	puts.Parts = []protocol.Part{protocol.NewCardPart(owner, card, 1)}
+	puts := &protocol.PutBatch{Owner: protocol.Public(owner), Ticket: ticket}
+	puts.Parts = []protocol.AccountPart{protocol.NewCardPart(owner, card, 1)}
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
 
 	record := a.newRecord()
 	for i, s := range a.servers {
-		key := protocol.KeyAnswer{Public: element}
+		key := protocol.KeyResponse{Public: element}
 		if keys {
 			request := protocol.NewKeyRequest(owner, s.ID, number, element)
 			request.Ticket = ticket
@@ -217,15 +217,15 @@ func (a *app) fill(ctx context.Context, keys, guess bool) error {
 	}
 
 	puts.Parts = append(puts.Parts,
-		protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(record)),
-		protocol.NewPart(owner, protocol.KindReset, 1, nil))
-	at := protocol.At{number, 1, 1}
+		protocol.NewAccountPart(owner, protocol.KindRecord, number, protocol.Encode(record)),
+		protocol.NewAccountPart(owner, protocol.KindReset, 1, nil))
+	at := protocol.GuessScope{number, 1, 1}
 	for i := range a.servers {
 		var state protocol.State
 		if err := a.call(ctx, i, protocol.PathPut, puts, &state); err != nil {
 			return err
 		}
-		if state.Numbers.At() != at {
+		if state.Numbers.Scope() != at {
 			return fmt.Errorf("server %d has ignored a part", i+1)
 		}
 	}
@@ -281,9 +281,9 @@ func (a *app) start() {
 	for i, m := range a.machines {
 		began := time.Now()
 		a.processes[i] = startServer(m)
-		a.processes[i].Until("the server answers", func() bool {
+		a.processes[i].WaitUntil("the server answers", func() bool {
 			return a.servers[i].Call(a.t.Context(), protocol.PathGossip, &protocol.GossipRequest{},
-				new(protocol.GossipAnswer)) == nil
+				new(protocol.GossipResponse)) == nil
 		})
 		used := bench.Used(a.processes[i])
 		fmt.Printf("server %d starts in %.1f s, with %.1f s of processor time and %.0f MiB\n",

@@ -43,7 +43,7 @@ func main() {
 	abandoned := flag.Int("abandoned", 200_000, "accounts without guesses left, in another vault; 0 skips them")
 	sample := flag.Int("sample", 500, "users of the app who sign up and recover with the real client")
 	allKeys := flag.Bool("all-keys", false, "make keys for all users of the app, not only for those who guess")
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
 		if *sample < 1 || (*users > 0 && *sample >= *users) {
 			t.Fatal("-sample must be at least 1, and less than -users")
@@ -120,11 +120,11 @@ func (v *vault) invite(ctx context.Context, name string, person *client.Client) 
 	if err != nil {
 		return err
 	}
-	if _, err := person.Join(ctx, invitation.Access, "", false); err != nil {
+	if _, err := person.Join(ctx, invitation.Credential, "", false); err != nil {
 		return err
 	}
 
-	code, err := person.Code()
+	code, err := person.FriendCode()
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ const (
 
 // admit returns the owner keys of n new accounts, and the membership.
 func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, list protocol.Membership, err error) {
-	err = v.servers[0].ReadGossip(ctx, func(gossip *protocol.GossipAnswer) bool {
+	err = v.servers[0].ReadGossip(ctx, func(gossip *protocol.GossipResponse) bool {
 		list = gossip.Items[1].Membership.Membership
 		return false
 	})
@@ -155,7 +155,7 @@ func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, 
 				protocol.Item{Admission: protocol.NewAdmission(by, list.Vault, protocol.Public(owner))})
 		}
 		for _, s := range v.servers {
-			err = errors.Join(err, s.Call(ctx, protocol.PathGossip, t, new(protocol.GossipAnswer)))
+			err = errors.Join(err, s.Call(ctx, protocol.PathGossip, t, new(protocol.GossipResponse)))
 		}
 	}
 	return owners, list, err
@@ -240,13 +240,13 @@ func (v *vault) account(
 
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
-	puts := &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{protocol.NewCardPart(owner, card, 1)}}
+	puts := &protocol.PutBatch{Owner: protocol.Public(owner), Parts: []protocol.AccountPart{protocol.NewCardPart(owner, card, 1)}}
 	record := &protocol.Record{
 		Version: protocol.RecordVersion, Membership: list,
 		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
 	}
 	for i, s := range v.servers {
-		var k protocol.KeyAnswer
+		var k protocol.KeyResponse
 		request := protocol.NewKeyRequest(owner, s.ID, number, element)
 		if err := protocol.Call(ctx, links[i], s.Address, protocol.PathPut, puts, new(protocol.State)); err != nil {
 			return nil, err
@@ -257,7 +257,7 @@ func (v *vault) account(
 		record.Shares = append(record.Shares, protocol.RecordShare{Server: s.ID, Public: k.Public})
 	}
 
-	puts.Parts = []protocol.Part{protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(record))}
+	puts.Parts = []protocol.AccountPart{protocol.NewAccountPart(owner, protocol.KindRecord, number, protocol.Encode(record))}
 	var state protocol.State
 	for i, s := range v.servers {
 		if err := protocol.Call(ctx, links[i], s.Address, protocol.PathPut, puts, &state); err != nil {
@@ -269,7 +269,7 @@ func (v *vault) account(
 	for range guessesPerAccount {
 		_, element := ppss.GenerateKey()
 		guesses = append(guesses,
-			protocol.NewGuess(card, protocol.Public(owner).AccountID(), state.Numbers.At(), element))
+			protocol.NewGuess(card, protocol.Public(owner).AccountID(), state.Numbers.Scope(), element))
 	}
 	return guesses, nil
 }

@@ -25,7 +25,7 @@ func serve(dir, address, keys string) error {
 	var token node.Token = testvault.InMemory{}
 	if keys == "hsm" {
 		c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "bench",
-			Durable: filepath.Join(dir, "token"), RunDir: dir}
+			TokenFile: filepath.Join(dir, "token"), RunDir: dir}
 		c.PIN = hsm.PIN("a PIN for one run")
 		if err := hsm.Provision(c); err != nil {
 			return err
@@ -42,7 +42,7 @@ func serve(dir, address, keys string) error {
 		return err
 	}
 
-	loaded := collector.LimitVault()
+	loaded := collector.TuneVault()
 	n, err := node.New(node.Config{
 		Dir: dir, Listener: l, Certificate: testvault.NewCertificate(), Token: token,
 	})
@@ -51,7 +51,7 @@ func serve(dir, address, keys string) error {
 	}
 	loaded(n.Accounts())
 
-	if err := durable.WriteFile(filepath.Join(dir, codeFile), []byte(n.Pair().String()), 0o600); err != nil {
+	if err := durable.WriteFile(filepath.Join(dir, codeFile), []byte(n.NewPairingCode().String()), 0o600); err != nil {
 		return err
 	}
 	return n.Run(context.Background())

@@ -56,7 +56,7 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 	// The directory may be missing. Servers report that inconsistently, so create it and retry after any rejection,
 	// except when writing the marker, which makeDir depends on.
 	err := b.rename(ctx, s, temp, b.path(dst), replace)
-	if !isServerAnswer(err) || dst == layout.Marker {
+	if !isServerReply(err) || dst == layout.Marker {
 		return err
 	}
 
@@ -84,7 +84,7 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 // It does nothing on cloud drives. Their listings can be stale and they delete directories recursively, so removing a
 // seemingly empty directory could destroy new files.
 func (b *Backend) removeEmptyFolders(ctx context.Context, s *session, name string) {
-	if b.config.Drive || strings.HasPrefix(name, repositories) {
+	if b.config.CloudDrive || strings.HasPrefix(name, repositories) {
 		return
 	}
 

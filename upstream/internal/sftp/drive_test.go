@@ -23,14 +23,14 @@ import (
 type drive struct {
 	pkgsftp.Handlers
 
-	mu      sync.Mutex
-	twins   map[string]bool // paths that exist twice
-	hidden  map[string]bool // names that lists do not contain yet
-	created []string        // folders
+	mu         sync.Mutex
+	duplicates map[string]bool // paths that exist twice
+	hidden     map[string]bool // names that lists do not contain yet
+	created    []string        // folders
 }
 
 func newDrive() *drive {
-	return &drive{Handlers: pkgsftp.InMemHandler(), twins: make(map[string]bool), hidden: make(map[string]bool)}
+	return &drive{Handlers: pkgsftp.InMemHandler(), duplicates: make(map[string]bool), hidden: make(map[string]bool)}
 }
 
 func (d *drive) connect() (io.ReadWriteCloser, error) {
@@ -47,8 +47,8 @@ func (d *drive) Filecmd(r *pkgsftp.Request) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case r.Method == "Remove" && d.twins[r.Filepath]:
-		delete(d.twins, r.Filepath)
+	case r.Method == "Remove" && d.duplicates[r.Filepath]:
+		delete(d.duplicates, r.Filepath)
 		return nil
 	case r.Method == "Mkdir":
 		d.created = append(d.created, r.Filepath)
@@ -70,7 +70,7 @@ func (d *drive) Filelist(r *pkgsftp.Request) (pkgsftp.ListerAt, error) {
 		if !d.hidden[f.Name()] {
 			list = append(list, f)
 		}
-		if d.twins[path.Join(r.Filepath, f.Name())] {
+		if d.duplicates[path.Join(r.Filepath, f.Name())] {
 			list = append(list, f)
 		}
 	}
@@ -92,7 +92,7 @@ func (l lister) ListAt(files []os.FileInfo, off int64) (int, error) {
 
 func TestCloudDrive(t *testing.T) {
 	d := newDrive()
-	b := sftp.New(sftp.Config{Connect: d.connect, Path: "/", Drive: true, Folders: []string{"repo/packs/00", "repo/packs/01"}})
+	b := sftp.New(sftp.Config{Connect: d.connect, Path: "/", CloudDrive: true, Folders: []string{"repo/packs/00", "repo/packs/01"}})
 	defer b.Close()
 	if err := b.Create(t.Context()); err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestCloudDrive(t *testing.T) {
 		backendtest.Put(t, b, name, []byte("x"), upstream.PutOptions{})
 	}
 	d.mu.Lock()
-	d.twins["/repo/packs/00/twice="] = true
+	d.duplicates["/repo/packs/00/twice="] = true
 	d.hidden["new="] = true
 	d.mu.Unlock()
 
@@ -151,7 +151,7 @@ func TestPlainRename(t *testing.T) {
 	d := newDrive()
 	server := &losingTemp{FileCmder: d.FileCmd}
 	d.FileCmd = server
-	b := created(t, closed(t, sftp.Config{Connect: d.connect, Path: "/"}))
+	b := mustCreate(t, closeAtEnd(t, sftp.Config{Connect: d.connect, Path: "/"}))
 	for _, content := range []string{"first", "second"} {
 		backendtest.Put(t, b, "repo/key.json", []byte(content), upstream.PutOptions{})
 	}
@@ -165,23 +165,23 @@ func TestPlainRename(t *testing.T) {
 	}
 }
 
-// hanging is a connection to a server that may stop answering.
-type hanging struct {
+// hangingConn is a connection to a server that may stop answering.
+type hangingConn struct {
 	io.ReadWriteCloser
-	silent *atomic.Bool
+	hung   *atomic.Bool
 	closed chan struct{}
 	close  func() error
 }
 
-func (h hanging) Read(p []byte) (int, error) {
+func (h hangingConn) Read(p []byte) (int, error) {
 	n, err := h.ReadWriteCloser.Read(p)
-	if h.silent.Load() {
+	if h.hung.Load() {
 		<-h.closed
 	}
 	return n, err
 }
 
-func (h hanging) Close() error { return h.close() }
+func (h hangingConn) Close() error { return h.close() }
 
 // A server still accepts connections, but its SFTP process hangs. No request waits forever.
 func TestHangingServer(t *testing.T) {
@@ -190,7 +190,7 @@ func TestHangingServer(t *testing.T) {
 		b := sftp.New(sftp.Config{Path: "/backup", Connect: func() (io.ReadWriteCloser, error) {
 			conn, err := newDrive().connect()
 			closed := make(chan struct{})
-			return hanging{conn, &silent, closed, sync.OnceValue(func() error { close(closed); return conn.Close() })}, err
+			return hangingConn{conn, &silent, closed, sync.OnceValue(func() error { close(closed); return conn.Close() })}, err
 		}})
 		defer b.Close()
 		if err := b.Create(t.Context()); err != nil {

@@ -64,7 +64,7 @@ func SSH(user, address string, limits *limit.Limits) Connect {
 		cmd.Env = append(os.Environ(), "SSH_ASKPASS_REQUIRE=force", "SSH_ASKPASS=false")
 
 		login := strings.Join(append(port, destination), " ")
-		refused := func(said string) error { return refusedLogin(said, login) }
+		refused := func(stderr string) error { return refusedLogin(stderr, login) }
 		return start(cmd, limits, "Install the OpenSSH client, such as the package openssh-client.", refused)
 	}
 }
@@ -101,8 +101,8 @@ func Rclone(remote string, limits *limit.Limits) Connect {
 		cmd.Env = append(os.Environ(), env...)
 
 		// rclone may quote the remote in its log, and the options in it may contain a password.
-		withoutRemote := func(said string) error {
-			return tail(strings.ReplaceAll(said, strconv.Quote(remote), "the remote")).unavailable()
+		withoutRemote := func(stderr string) error {
+			return tail(strings.ReplaceAll(stderr, strconv.Quote(remote), "the remote")).unavailable()
 		}
 		return start(cmd, limits, `Install rclone and set up the remote with "rclone config".`, withoutRemote)
 	}
@@ -119,8 +119,8 @@ func hideOptions(remote string) (argument string, env []string) {
 	return "coffer_alias:", []string{"RCLONE_CONFIG_COFFER_ALIAS_TYPE=alias", "RCLONE_CONFIG_COFFER_ALIAS_REMOTE=" + remote}
 }
 
-// stopTime is how long a program may take to stop after its input has ended.
-const stopTime = 2 * time.Second
+// stopTimeout is how long a program may take to stop after its input has ended.
+const stopTimeout = 2 * time.Second
 
 // program is a subprocess that speaks SFTP on its standard input and output.
 type program struct {
@@ -128,8 +128,8 @@ type program struct {
 
 	cmd     *exec.Cmd
 	input   io.WriteCloser
-	stderr  tail                    // the end of its standard error
-	explain func(said string) error // turns that text into an error; a nil result means the default
+	stderr  tail                      // the end of its standard error
+	explain func(stderr string) error // turns that text into an error; a nil result means the default
 
 	ctx    context.Context // done when the program is closed
 	cancel context.CancelFunc
@@ -158,7 +158,7 @@ func (p *program) stop() error {
 	p.cancel()
 
 	// The program exits when its input ends. If it does not do so in time, kill it.
-	kill := time.AfterFunc(stopTime, func() { _ = p.cmd.Process.Kill() })
+	kill := time.AfterFunc(stopTimeout, func() { _ = p.cmd.Process.Kill() })
 	defer kill.Stop()
 
 	_ = p.input.Close()
@@ -179,11 +179,11 @@ func (p *program) stop() error {
 // error carries installHint. If the program fails later, the explain callback gets its stderr text and may return a
 // more specific error; see [program.stop].
 func start(
-	cmd *exec.Cmd, limits *limit.Limits, installHint string, explain func(said string) error,
+	cmd *exec.Cmd, limits *limit.Limits, installHint string, explain func(stderr string) error,
 ) (io.ReadWriteCloser, error) {
 	p := &program{cmd: cmd, explain: explain, limits: limits, buffer: make([]byte, 64<<10)}
 	cmd.Stderr = &p.stderr
-	cmd.WaitDelay = stopTime
+	cmd.WaitDelay = stopTimeout
 
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()
@@ -213,12 +213,12 @@ func (t *tail) Write(p []byte) (int, error) {
 
 // unavailable returns an [upstream.ErrUnavailable] whose message includes the end of the captured stderr output.
 func (t tail) unavailable() error {
-	return fmt.Errorf("%w: %s", upstream.ErrUnavailable, t.lastWords())
+	return fmt.Errorf("%w: %s", upstream.ErrUnavailable, t.summary())
 }
 
-// lastWords returns the last 500 bytes as a single line. It replaces control characters with spaces, because the
+// summary returns the last 500 bytes as a single line. It replaces control characters with spaces, because the
 // server controls the text.
-func (t tail) lastWords() string {
+func (t tail) summary() string {
 	words := strings.FieldsFunc(string(t[max(0, len(t)-500):]), func(r rune) bool { return !unicode.IsPrint(r) })
 	return strings.Join(words, " ")
 }

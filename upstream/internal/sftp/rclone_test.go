@@ -38,12 +38,12 @@ func TestMain(m *testing.M) {
 
 func open(t *testing.T, remote string, folders ...string) *sftp.Backend {
 	t.Helper()
-	return closed(t, sftp.Config{Connect: sftp.Rclone(remote, nil), Path: "/", Drive: true, Folders: folders})
+	return closeAtEnd(t, sftp.Config{Connect: sftp.Rclone(remote, nil), Path: "/", CloudDrive: true, Folders: folders})
 }
 
 func create(t *testing.T, remote string, folders ...string) *sftp.Backend {
 	t.Helper()
-	return created(t, open(t, remote, folders...))
+	return mustCreate(t, open(t, remote, folders...))
 }
 
 var names = []string{"a", "b/c", "A", "..", "a b"}
@@ -71,7 +71,7 @@ func TestRcloneWebDAV(t *testing.T) {
 	})
 }
 
-// Some WebDAV and FTP servers leave names that begin with a dot out of their listings, so rclone cannot find them.
+// Some WebDAV and FTP servers leave names that start with a dot out of their listings, so rclone cannot find them.
 func TestHiddenDotFiles(t *testing.T) {
 	need.Slow(t)
 	server, err := url.Parse(testrclone.ServeWebDAV(t, t.TempDir()))

@@ -15,13 +15,13 @@ import (
 
 const (
 	reserveSize = 4 << 20            // enough for a list of 250,000 names to delete, and quickly sent
-	partAge     = 7 * 24 * time.Hour // age at which a temporary file counts as abandoned
+	tempAge     = 7 * 24 * time.Hour // age at which a temporary file counts as abandoned
 )
 
-// tidy removes abandoned temporary files, and creates the reserve file if it is missing. The reserve is a placeholder
+// cleanUp removes abandoned temporary files, and creates the reserve file if it is missing. The reserve is a placeholder
 // that [Backend.putReserved] deletes to free space on a full disk. It is filled with random bytes, because the file
 // system might compress zeros.
-func (b *Backend) tidy(ctx context.Context, s *session) error {
+func (b *Backend) cleanUp(ctx context.Context, s *session) error {
 	if err := b.sweep(ctx, s); err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (b *Backend) tidy(ctx context.Context, s *session) error {
 }
 
 // sweepDaily removes abandoned temporary files, at most once a day. The S3 endpoint can leave very large temporary
-// files behind when it is killed, and its writes do not trigger the usual cleanup in [Backend.tidy].
+// files behind when it is killed, and its writes do not trigger the usual cleanup in [Backend.cleanUp].
 func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 	now := time.Now()
 	last := b.swept.Load()
@@ -59,14 +59,14 @@ func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 func (b *Backend) sweep(ctx context.Context, s *session) error {
 	// Earlier releases used layout.Tmp on cloud drives as well.
 	for _, dir := range slices.Compact([]string{b.tempDir(), layout.Tmp}) {
-		parts, err := s.readDir(ctx, b.path(dir))
+		files, err := s.readDir(ctx, b.path(dir))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 
-		for _, part := range parts {
-			if strings.HasSuffix(part.Name(), partSuffix) && time.Since(part.ModTime()) > partAge {
-				if err := s.remove(ctx, b.path(dir+"/"+part.Name())); err != nil {
+		for _, temp := range files {
+			if strings.HasSuffix(temp.Name(), tempSuffix) && time.Since(temp.ModTime()) > tempAge {
+				if err := s.remove(ctx, b.path(dir+"/"+temp.Name())); err != nil {
 					return err
 				}
 			}

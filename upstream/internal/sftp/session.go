@@ -31,8 +31,8 @@ var errConnection = errors.New("connection failed")
 // These timeouts are needed because a server may accept connections while its SFTP process hangs, for example on a
 // failed disk.
 const (
-	helloTime  = time.Minute // for the first reply, which waits for rclone to reach the cloud drive
-	answerTime = time.Hour   // for later replies, which may wait for rclone to upload a whole file
+	handshakeTimeout = time.Minute // for the first reply, which waits for rclone to reach the cloud drive
+	replyTimeout     = time.Hour   // for later replies, which may wait for rclone to upload a whole file
 )
 
 // connect returns the current session, or a new one if there is none. Concurrent callers
@@ -52,7 +52,7 @@ func (b *Backend) connect(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := newSession(ctx, conn, b.config.Drive)
+	s, err := newSession(ctx, conn, b.config.CloudDrive)
 	if err != nil {
 		return nil, err
 	}
@@ -77,10 +77,10 @@ func (s *session) ended() bool {
 	}
 }
 
-// newSession performs the SFTP handshake on conn, giving up after helloTime. If ordered is set, the session writes
+// newSession performs the SFTP handshake on conn, giving up after handshakeTimeout. If ordered is set, the session writes
 // each file sequentially, as rclone requires.
 func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*session, error) {
-	ctx, cancel := context.WithTimeout(ctx, helloTime)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 
 	// Closing the connection unblocks the handshake.
@@ -122,35 +122,35 @@ func (b *Backend) Close() error {
 	return nil
 }
 
-// ask makes the blocking SFTP call fn cancelable. If ctx is done first, ask returns while fn continues in the
+// request makes the blocking SFTP call fn cancelable. If ctx is done first, ask returns while fn continues in the
 // background, so fn must not use the caller's memory.
 //
-// If fn exceeds answerTime or fails without a reply from the server, ask closes the session and returns
+// If fn exceeds replyTimeout or fails without a reply from the server, ask closes the session and returns
 // [upstream.ErrUnavailable].
-func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T, err error) {
+func request[T any](ctx context.Context, s *session, fn func() (T, error)) (value T, err error) {
 	if err := ctx.Err(); err != nil {
 		return value, err
 	}
 
 	// Closing the session ends fn.
-	late := time.AfterFunc(answerTime, func() { _ = s.close() })
-	defer late.Stop()
+	timeout := time.AfterFunc(replyTimeout, func() { _ = s.close() })
+	defer timeout.Stop()
 
-	type answer struct {
+	type reply struct {
 		value T
 		err   error
 	}
-	answers := make(chan answer, 1)
+	replies := make(chan reply, 1)
 	go func() {
 		value, err := fn()
-		answers <- answer{value, err}
+		replies <- reply{value, err}
 	}()
 
 	select {
 	case <-ctx.Done():
 		return value, ctx.Err()
-	case a := <-answers:
-		if a.err != nil && !isServerAnswer(a.err) {
+	case a := <-replies:
+		if a.err != nil && !isServerReply(a.err) {
 			// Drop the connection, so that the next call starts with a fresh one.
 			_ = s.close()
 			<-s.done
@@ -160,21 +160,21 @@ func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T,
 	}
 }
 
-// isServerAnswer reports whether err stems from a server reply, which means that the connection still works.
-func isServerAnswer(err error) bool {
+// isServerReply reports whether err stems from a server reply, which means that the connection still works.
+func isServerReply(err error) bool {
 	var status *sftp.StatusError
 	return errors.As(err, &status) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) ||
 		err == io.EOF || errors.Is(err, upstream.ErrDamaged)
 }
 
-// call is like [ask], but fn returns only an error.
+// call is like [request], but fn returns only an error.
 func call(ctx context.Context, s *session, fn func() error) error {
-	_, err := ask(ctx, s, func() (struct{}, error) { return struct{}{}, fn() })
+	_, err := request(ctx, s, func() (struct{}, error) { return struct{}{}, fn() })
 	return err
 }
 
 func (s *session) stat(ctx context.Context, path string) error {
-	_, err := ask(ctx, s, func() (fs.FileInfo, error) { return s.Stat(path) })
+	_, err := request(ctx, s, func() (fs.FileInfo, error) { return s.Stat(path) })
 	return err
 }
 
@@ -187,7 +187,7 @@ func (s *session) remove(ctx context.Context, path string) error {
 }
 
 func (s *session) readDir(ctx context.Context, path string) ([]fs.FileInfo, error) {
-	return ask(ctx, s, func() ([]fs.FileInfo, error) { return s.ReadDirContext(ctx, path) })
+	return request(ctx, s, func() ([]fs.FileInfo, error) { return s.ReadDirContext(ctx, path) })
 }
 
 // Files are transferred in pieces. Large pieces are fast, because the library splits them into concurrent requests,
@@ -208,7 +208,7 @@ type file struct {
 }
 
 func (s *session) create(ctx context.Context, path string) (*file, error) {
-	f, err := ask(ctx, s, func() (*sftp.File, error) { return s.Create(path) })
+	f, err := request(ctx, s, func() (*sftp.File, error) { return s.Create(path) })
 	return &file{ctx: ctx, session: s, remote: f, buffer: make([]byte, 0, maxPiece)}, err
 }
 
@@ -314,7 +314,7 @@ type reader struct {
 
 // open opens a file for reading. It reads a small file into memory.
 func (s *session) open(ctx context.Context, path string, classify func(read func() error) error) (*reader, error) {
-	r, err := ask(ctx, s, func() (*reader, error) {
+	r, err := request(ctx, s, func() (*reader, error) {
 		f, err := s.Open(path)
 		if err != nil {
 			return nil, err
@@ -346,7 +346,7 @@ func (r *reader) ReadAt(p []byte, off int64) (n int, err error) {
 
 	err = r.classify(func() error {
 		// The read may continue after ask has returned, so it must not write to p.
-		data, err := ask(r.ctx, r.session, func() ([]byte, error) {
+		data, err := request(r.ctx, r.session, func() ([]byte, error) {
 			data := make([]byte, len(p))
 			n, err := r.readFull(data, off)
 			return data[:n], err

@@ -33,11 +33,11 @@ type Config struct {
 	Connect Connect // called before the first request, and again after a connection has failed
 
 	Address string // for errors, such as "sftp://nas/backup"
-	Path    string // of the folder; relative paths begin at the server's start folder
+	Path    string // of the folder; relative paths start at the server's start folder
 
-	// Drive is set for a cloud drive behind rclone. Files must then be written sequentially, listings are only
+	// CloudDrive is set for a cloud drive behind rclone. Files must then be written sequentially, listings are only
 	// eventually consistent, and other processes' changes may be invisible for a few seconds.
-	Drive bool
+	CloudDrive bool
 
 	Retry upstream.RetryPolicy
 
@@ -96,7 +96,7 @@ func (b *Backend) writeMarker(ctx context.Context, s *session) error {
 	if err := b.createFolders(ctx, s, slices.Compact(folders)); err != nil {
 		return err
 	}
-	if err := s.mkdir(ctx, b.path(layout.Own)); err != nil {
+	if err := s.mkdir(ctx, b.path(layout.MetaDir)); err != nil {
 		return err
 	}
 
@@ -119,19 +119,19 @@ func (b *Backend) CreateFolders(ctx context.Context, names []string) error {
 }
 
 // driveTemp is the folder for temporary files on a cloud drive. rclone finds a file only through listings, from which
-// some servers omit names that begin with a dot. Every drive already has this folder, so two machines cannot create it
+// some servers omit names that start with a dot. Every drive already has this folder, so two machines cannot create it
 // twice; see [Config].Folders.
 const driveTemp = "coffer-test"
 
 // tempDir returns the folder for temporary files.
 func (b *Backend) tempDir() string {
-	if b.config.Drive {
+	if b.config.CloudDrive {
 		return driveTemp
 	}
 	return layout.Tmp
 }
 
-const partSuffix = ".part" // of a file that is being written
+const tempSuffix = ".part" // of a file that is being written
 
 // keepFile is a placeholder that createFolders puts in each directory, because some cloud drives do not support empty
 // ones. The name cannot collide with an object's file.
@@ -191,7 +191,7 @@ func (b *Backend) checkMounted(ctx context.Context, s *session) error {
 	}
 
 	// The server may hide the marker; see driveTemp.
-	if b.config.Drive {
+	if b.config.CloudDrive {
 		if err := s.stat(ctx, b.path(driveTemp+"/"+keepFile)); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -295,7 +295,7 @@ func (b *Backend) putReserved(
 	}
 
 	// If the disk is still full, a later call creates the reserve.
-	_ = b.tidy(ctx, s)
+	_ = b.cleanUp(ctx, s)
 	return info, nil
 }
 
@@ -356,7 +356,7 @@ func (b *Backend) write(
 }
 
 // newTempPath returns an unused path for a temporary file on the server.
-func (b *Backend) newTempPath() string { return b.path(b.tempDir() + "/" + rand.Text() + partSuffix) }
+func (b *Backend) newTempPath() string { return b.path(b.tempDir() + "/" + rand.Text() + tempSuffix) }
 
 // createTemp creates the temporary file temp, which will become dst.
 func (b *Backend) createTemp(ctx context.Context, s *session, temp, dst string) (*file, error) {
@@ -433,7 +433,7 @@ func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 			return nil, info, err
 		}
 
-		off, n = upstream.CutRange(off, n, info.Size)
+		off, n = upstream.ClipRange(off, n, info.Size)
 		buffered := bufio.NewReaderSize(io.NewSectionReader(f, off, n), int(min(n, maxPiece)))
 		return readCloser{buffered, f}, info, nil
 	})
@@ -466,7 +466,7 @@ func (b *Backend) describe(ctx context.Context, s *session, name string) (upstre
 // possible when a cloud drive rejects a request or returns a damaged file. The retry waits until the cache has expired.
 func (b *Backend) confirmFailure(ctx context.Context, fn func() error) error {
 	err := fn()
-	if !b.config.Drive || !isServerAnswer(err) || errors.Is(err, fs.ErrNotExist) {
+	if !b.config.CloudDrive || !isServerReply(err) || errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
@@ -494,7 +494,7 @@ func (b *Backend) open(ctx context.Context, s *session, name string) (f *reader,
 // openOnce opens an object's file and reads the object's Info with the given Describer. A missing file is reported as
 // [upstream.ErrNotExist] only if the server's disk is mounted.
 func (b *Backend) openOnce(
-	ctx context.Context, s *session, name string, how layout.Describer,
+	ctx context.Context, s *session, name string, describer layout.Describer,
 ) (*reader, upstream.Info, error) {
 	path := b.path(s.form.Path(name))
 	f, err := s.open(ctx, path, func(read func() error) error { return b.classifyRead(ctx, s, path, read) })
@@ -505,7 +505,7 @@ func (b *Backend) openOnce(
 		return nil, upstream.Info{}, err
 	}
 
-	info, err := how(s.form, f, f.length)
+	info, err := describer(s.form, f, f.length)
 	if err != nil {
 		return nil, upstream.Info{}, errors.Join(err, f.Close())
 	}
@@ -520,11 +520,11 @@ func (b *Backend) openOnce(
 // from a cloud drive are returned unchanged.
 func (b *Backend) classifyRead(ctx context.Context, s *session, path string, read func() error) error {
 	err := read()
-	if b.config.Drive || !isFailure(err) {
+	if b.config.CloudDrive || !isFailure(err) {
 		return err
 	}
 
-	if !b.diskAnswers(ctx, s, path) {
+	if !b.diskResponds(ctx, s, path) {
 		return fmt.Errorf("the server cannot read its disk: %w: %w", upstream.ErrUnavailable, err)
 	}
 
@@ -534,20 +534,20 @@ func (b *Backend) classifyRead(ctx context.Context, s *session, path string, rea
 	return err
 }
 
-// diskAnswers reports whether the server's disk still works after a read error at the given path. It tests the disk
-// by reading other files. SFTP cannot bypass the server's page cache, so diskAnswers reads at random offsets in large
+// diskResponds reports whether the server's disk still works after a read error at the given path. It tests the disk
+// by reading other files. SFTP cannot bypass the server's page cache, so diskResponds reads at random offsets in large
 // files, which are unlikely to be cached. It uses small files only if there are no large ones.
-func (b *Backend) diskAnswers(ctx context.Context, s *session, failed string) bool {
+func (b *Backend) diskResponds(ctx context.Context, s *session, failed string) bool {
 	const wanted, tries = 32, 3
-	var witnesses []string
+	var probeFiles []string
 	read := func(dir string) ([]fs.DirEntry, error) { return b.readDir(ctx, s, dir) }
 	for _, prefix := range []string{repositories, "s3/"} {
 		err := s.form.List(ctx, prefix, "", listers, read, func(i upstream.Info) error {
-			if len(witnesses) == wanted {
+			if len(probeFiles) == wanted {
 				return fs.SkipAll
 			}
 			if path := b.path(s.form.Path(i.Name)); i.Size > maxPiece && path != failed {
-				witnesses = append(witnesses, path)
+				probeFiles = append(probeFiles, path)
 			}
 			return nil
 		})
@@ -555,14 +555,14 @@ func (b *Backend) diskAnswers(ctx context.Context, s *session, failed string) bo
 			return false
 		}
 	}
-	if len(witnesses) == 0 {
+	if len(probeFiles) == 0 {
 		small := []string{b.path(layout.Marker), b.path(s.form.TargetFile())}
-		witnesses = slices.DeleteFunc(small, func(path string) bool { return path == failed })
+		probeFiles = slices.DeleteFunc(small, func(path string) bool { return path == failed })
 	}
 
-	first := mathrand.IntN(len(witnesses))
+	first := mathrand.IntN(len(probeFiles))
 	for i := range tries {
-		f, err := s.open(ctx, witnesses[(first+i)%len(witnesses)], func(read func() error) error { return read() })
+		f, err := s.open(ctx, probeFiles[(first+i)%len(probeFiles)], func(read func() error) error { return read() })
 		if err != nil {
 			continue
 		}
@@ -580,7 +580,7 @@ func isFailure(err error) bool {
 	return errors.As(err, &status) && status.FxCode() == sftp.ErrSSHFxFailure
 }
 
-func (b *Backend) ListsLate() bool { return b.config.Drive }
+func (b *Backend) EventuallyConsistent() bool { return b.config.CloudDrive }
 
 func (b *Backend) Locker() upstream.Locker { return nil }
 
@@ -662,7 +662,7 @@ func (b *Backend) detectFullDisk(ctx context.Context, s *session, err error) err
 		return err
 	}
 
-	if strings.Contains(strings.ToLower(err.Error()), "no space") || b.free(ctx, s) < leastFree {
+	if strings.Contains(strings.ToLower(err.Error()), "no space") || b.free(ctx, s) < minFree {
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
 	}
 	return err
@@ -682,12 +682,12 @@ func (b *Backend) free(ctx context.Context, s *session) int64 {
 		return math.MaxInt64
 	}
 
-	disk, err := ask(ctx, s, func() (*sftp.StatVFS, error) { return s.StatVFS(b.path(layout.Own)) })
+	disk, err := request(ctx, s, func() (*sftp.StatVFS, error) { return s.StatVFS(b.path(layout.MetaDir)) })
 	if err != nil || disk.Blocks == 0 {
 		return math.MaxInt64
 	}
 	return int64(min(disk.Bavail*disk.Frsize, math.MaxInt64))
 }
 
-// leastFree is the free space, in bytes, below which a failed write counts as a full disk.
-const leastFree = 1 << 20
+// minFree is the free space, in bytes, below which a failed write counts as a full disk.
+const minFree = 1 << 20

@@ -30,14 +30,14 @@ func startServer(t *testing.T) *testssh.Server {
 	return s
 }
 
-// closed returns a backend that is closed at the end of the test.
-func closed(t *testing.T, c sftp.Config) *sftp.Backend {
+// closeAtEnd returns a backend that is closed at the end of the test.
+func closeAtEnd(t *testing.T, c sftp.Config) *sftp.Backend {
 	b := sftp.New(c)
 	t.Cleanup(func() { b.Close() })
 	return b
 }
 
-func created(t *testing.T, b *sftp.Backend) *sftp.Backend {
+func mustCreate(t *testing.T, b *sftp.Backend) *sftp.Backend {
 	t.Helper()
 	if err := b.Create(t.Context()); err != nil {
 		t.Fatal(err)
@@ -46,12 +46,12 @@ func created(t *testing.T, b *sftp.Backend) *sftp.Backend {
 }
 
 func newBackend(t *testing.T, s *testssh.Server, dir string) *sftp.Backend {
-	return closed(t, sftp.Config{Connect: sftp.SSH("", s.Address, nil), Address: "sftp://test", Path: dir})
+	return closeAtEnd(t, sftp.Config{Connect: sftp.SSH("", s.Address, nil), Address: "sftp://test", Path: dir})
 }
 
 func createBackend(t *testing.T, s *testssh.Server, dir string) *sftp.Backend {
 	t.Helper()
-	return created(t, newBackend(t, s, dir))
+	return mustCreate(t, newBackend(t, s, dir))
 }
 
 func TestContract(t *testing.T) {
@@ -125,8 +125,8 @@ func TestServerKilled(t *testing.T) {
 func TestNotMounted(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
 	b := createBackend(t, server, dir)
-	away := dir + ".away"
-	if err := errors.Join(os.Rename(dir, away), os.Mkdir(dir, 0o700)); err != nil {
+	unmounted := dir + ".away"
+	if err := errors.Join(os.Rename(dir, unmounted), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	_, errPut := b.Put(t.Context(), "new/object", strings.NewReader("x"), 1, upstream.PutOptions{})
@@ -140,7 +140,7 @@ func TestNotMounted(t *testing.T) {
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
 		t.Errorf("created %v, %v", entries, err)
 	}
-	if err := errors.Join(os.Remove(dir), os.Rename(away, dir)); err != nil {
+	if err := errors.Join(os.Remove(dir), os.Rename(unmounted, dir)); err != nil {
 		t.Fatal(err)
 	}
 	backendtest.Put(t, b, "new/object", []byte("x"), upstream.PutOptions{})
@@ -189,7 +189,7 @@ func TestLogin(t *testing.T) {
 		if err := os.WriteFile(server.File("ssh_config"), []byte("IdentityAgent none\n"+tt.config), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		err := closed(t, sftp.Config{Connect: sftp.SSH(tt.user, tt.host+":"+port, nil), Path: t.TempDir()}).Create(t.Context())
+		err := closeAtEnd(t, sftp.Config{Connect: sftp.SSH(tt.user, tt.host+":"+port, nil), Path: t.TempDir()}).Create(t.Context())
 		if errors.Is(err, upstream.ErrUnavailable) || !strings.Contains(fmt.Sprint(err, errhint.Of(err)), tt.want) {
 			t.Errorf("%+v: got %v, %s", tt, err, errhint.Of(err))
 		}
@@ -200,7 +200,7 @@ func TestLogin(t *testing.T) {
 }
 
 // A login ends with its context, even if the server says nothing.
-func TestSilentServer(t *testing.T) {
+func TestUnresponsiveServer(t *testing.T) {
 	need.Programs(t, "ssh")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -209,7 +209,7 @@ func TestSilentServer(t *testing.T) {
 	defer l.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := closed(t, sftp.Config{Connect: sftp.SSH("", l.Addr().String(), nil)}).Open(ctx); !errors.Is(err, ctx.Err()) {
+	if err := closeAtEnd(t, sftp.Config{Connect: sftp.SSH("", l.Addr().String(), nil)}).Open(ctx); !errors.Is(err, ctx.Err()) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -220,7 +220,7 @@ func TestReadContinues(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
 	data := backendtest.Bytes(10 << 20)
 	backendtest.Put(t, createBackend(t, server, dir), "object", data, upstream.PutOptions{})
-	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: upstream.RetryPolicy{Retries: upstream.DefaultRetries}})
+	b := closeAtEnd(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: upstream.RetryPolicy{Retries: upstream.DefaultRetries}})
 	r, _, err := b.Get(t.Context(), "object", 0, -1)
 	if err != nil {
 		t.Fatal(err)

@@ -14,18 +14,18 @@ import (
 	"coffer/upstream/internal/sftp"
 )
 
-// slowLine sends 1 Mbit/s. Like a socket, it accepts more than it can send at once.
-type slowLine struct {
+// slowLink sends 1 Mbit/s. Like a socket, it accepts more than it can send at once.
+type slowLink struct {
 	io.ReadWriteCloser
 	queue chan []byte
 }
 
-func (l slowLine) Write(p []byte) (int, error) {
+func (l slowLink) Write(p []byte) (int, error) {
 	l.queue <- bytes.Clone(p)
 	return len(p), nil
 }
 
-func (l slowLine) send(ctx context.Context) {
+func (l slowLink) send(ctx context.Context) {
 	limits := limit.NewLimits()
 	limits.Set([]limit.Window{{To: 24 * time.Hour, Upload: 125_000}})
 	for {
@@ -38,9 +38,9 @@ func (l slowLine) send(ctx context.Context) {
 	}
 }
 
-// TestSlowLine: on a slow line, a small object is stored soon although large packs are being sent. So a new letter is
+// TestSlowLink: on a slow line, a small object is stored soon although large packs are being sent. So a new letter is
 // safe soon, even during a first backup that takes weeks.
-func TestSlowLine(t *testing.T) {
+func TestSlowLink(t *testing.T) {
 	need.Slow(t)
 	server, dir := startServer(t), t.TempDir()
 	createBackend(t, server, dir)
@@ -50,7 +50,7 @@ func TestSlowLine(t *testing.T) {
 		if err != nil {
 			return nil, err
 		}
-		line := slowLine{conn, make(chan []byte, 1000)}
+		line := slowLink{conn, make(chan []byte, 1000)}
 		go line.send(t.Context())
 		return line, nil
 	}})

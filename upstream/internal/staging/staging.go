@@ -22,26 +22,26 @@ import (
 	"coffer/upstream/folder"
 )
 
-// spareRoom is the number of bytes that parts leave free on the local disk, because other files need it, too.
-const spareRoom = 256 << 20
+// minFree is the number of bytes that parts leave free on the local disk, because other files need it, too.
+const minFree = 256 << 20
 
 // Backend is an [upstream.ObjectBackend] that keeps its objects in a backend, and its unfinished uploads on the local
 // disk.
 type Backend struct {
 	upstream.Backend
 
-	uploads  *folder.Later // contains no objects; removes what a killed process has left behind
-	arriving atomic.Int64  // the size of all parts that are being written
+	uploads  *folder.Lazy // contains no objects; removes what a killed process has left behind
+	inFlight atomic.Int64 // the size of all parts that are being written
 }
 
 // New wraps b, staging uploads in dir, which is created on demand and must not be shared with another backend.
 func New(b upstream.Backend, dir string) *Backend {
-	if b.ListsLate() {
-		b = &lateBackend{Backend: b, dir: filepath.Join(dir, "recent")}
+	if b.EventuallyConsistent() {
+		b = &eventualBackend{Backend: b, dir: filepath.Join(dir, "recent")}
 	}
 
 	find := func() (string, error) { return filepath.Join(dir, "uploads"), nil }
-	return &Backend{Backend: b, uploads: folder.NewLater(find)}
+	return &Backend{Backend: b, uploads: folder.NewLazy(find)}
 }
 
 // Close closes the local folder and the backend.
@@ -50,7 +50,7 @@ func (s *Backend) Close() error { return errors.Join(s.uploads.Close(), s.Backen
 // Copy implements [upstream.ObjectBackend] by streaming a download of src into an upload of dst, without using the
 // local disk.
 func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
-	defer upstream.Describe(&err, "copying %q to %q", src, dst)
+	defer upstream.WrapError(&err, "copying %q to %q", src, dst)
 
 	body, info, err := s.Get(ctx, src, 0, -1)
 	if err != nil {
@@ -93,13 +93,13 @@ func (s *Backend) PutPart(
 	}
 
 	// Parts that are being written at the same time need room, too.
-	arriving := s.arriving.Add(size)
-	defer s.arriving.Add(-size)
+	inFlight := s.inFlight.Add(size)
+	defer s.inFlight.Add(-size)
 	free, err := s.uploads.Free(ctx)
 	if err != nil {
 		return "", err
 	}
-	if free-arriving < spareRoom {
+	if free-inFlight < minFree {
 		return "", fmt.Errorf("collecting part %d of %q on the local disk: %w", number, name, syscall.ENOSPC)
 	}
 

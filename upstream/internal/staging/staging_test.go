@@ -95,7 +95,7 @@ func TestContractOverRclone(t *testing.T) {
 	testrclone.Each(t, func(t *testing.T) {
 		open := func(t *testing.T) upstream.Backend {
 			connect := sftp.Rclone("disk:"+t.TempDir(), nil)
-			return create(t, sftp.Config{Connect: connect, Path: "/", Drive: true, Folders: []string{"endpoint"}})
+			return create(t, sftp.Config{Connect: connect, Path: "/", CloudDrive: true, Folders: []string{"endpoint"}})
 		}
 		backendtest.RunObjectBackend(t, backendtest.Subject{Open: open, Names: names})
 	})
@@ -133,11 +133,11 @@ func TestUploadSurvivesFailures(t *testing.T) {
 	first, last := backendtest.Bytes(upstream.MinPart), backendtest.Bytes(100)
 
 	killed := open(t, target, dir)
-	id := backendtest.Start(t, killed, "big")
-	parts := []upstream.Part{backendtest.Part(t, killed, "big", id, 1, first)}
+	id := backendtest.StartMultipart(t, killed, "big")
+	parts := []upstream.Part{backendtest.PutPart(t, killed, "big", id, 1, first)}
 
 	s := open(t, target, dir)
-	parts = append(parts, backendtest.Part(t, s, "big", id, 2, last))
+	parts = append(parts, backendtest.PutPart(t, s, "big", id, 2, last))
 	target.Add(faulty.Fault{Op: faulty.Put, Err: upstream.ErrUnavailable})
 	_, err := s.CompleteMultipart(t.Context(), "big", id, parts, upstream.PutOptions{})
 	if !errors.Is(err, upstream.ErrUnavailable) {
@@ -165,8 +165,8 @@ func TestLeftoversOfKillsAreRemoved(t *testing.T) {
 	b := sftp.New(settings)
 	must(t, b.Create(t.Context()))
 	killed := staging.New(b, local)
-	id := backendtest.Start(t, killed, "big")
-	backendtest.Part(t, killed, "big", id, 1, []byte("part"))
+	id := backendtest.StartMultipart(t, killed, "big")
+	backendtest.PutPart(t, killed, "big", id, 1, []byte("part"))
 	must(t, killed.Close())
 
 	leftovers := []string{
@@ -195,49 +195,49 @@ func TestLeftoversOfKillsAreRemoved(t *testing.T) {
 // The index of the endpoint is on the same disk, and stops the process if the disk is full.
 func TestPartDoesNotFillLocalDisk(t *testing.T) {
 	s := open(t, newFolder(t), t.TempDir())
-	id := backendtest.Start(t, s, "big")
+	id := backendtest.StartMultipart(t, s, "big")
 
 	_, err := s.PutPart(t.Context(), "big", id, 1, strings.NewReader(""), 1<<60)
 	if !errors.Is(err, syscall.ENOSPC) || errors.Is(err, upstream.ErrFull) {
 		t.Errorf("a part that is larger than the local disk: %v", err)
 	}
-	backendtest.Part(t, s, "big", id, 1, []byte("small"))
+	backendtest.PutPart(t, s, "big", id, 1, []byte("small"))
 }
 
-// lateDrive shows an object only some minutes after it was written.
-type lateDrive struct {
+// eventualDrive shows an object only some minutes after it was written.
+type eventualDrive struct {
 	upstream.Backend
 	written map[string]time.Time
 }
 
 const delay = 10 * time.Minute
 
-func (d *lateDrive) ListsLate() bool { return true }
+func (d *eventualDrive) EventuallyConsistent() bool { return true }
 
-func (d *lateDrive) hides(name string) bool { return time.Since(d.written[name]) < delay }
+func (d *eventualDrive) hides(name string) bool { return time.Since(d.written[name]) < delay }
 
-func (d *lateDrive) Put(
+func (d *eventualDrive) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	d.written[name] = time.Now()
 	return d.Backend.Put(ctx, name, body, size, o)
 }
 
-func (d *lateDrive) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (d *eventualDrive) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if d.hides(name) {
 		return nil, upstream.Info{}, upstream.ErrNotExist
 	}
 	return d.Backend.Get(ctx, name, off, n)
 }
 
-func (d *lateDrive) Head(ctx context.Context, name string) (upstream.Info, error) {
+func (d *eventualDrive) Head(ctx context.Context, name string) (upstream.Info, error) {
 	if d.hides(name) {
 		return upstream.Info{}, upstream.ErrNotExist
 	}
 	return d.Backend.Head(ctx, name)
 }
 
-func (d *lateDrive) Delete(ctx context.Context, name string) error {
+func (d *eventualDrive) Delete(ctx context.Context, name string) error {
 	if d.hides(name) {
 		return nil
 	}
@@ -245,10 +245,10 @@ func (d *lateDrive) Delete(ctx context.Context, name string) error {
 }
 
 // While a drive hides a new object, the object counts neither as lost nor as deleted, also after a restart.
-func TestDriveThatListsLate(t *testing.T) {
+func TestEventuallyConsistentDrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
-		drive := &lateDrive{Backend: newFolder(t), written: make(map[string]time.Time)}
+		drive := &eventualDrive{Backend: newFolder(t), written: make(map[string]time.Time)}
 		for _, name := range []string{"deleted", "lost"} {
 			backendtest.Put(t, staging.New(drive, dir), name, []byte("x"), upstream.PutOptions{})
 		}

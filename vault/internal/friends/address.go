@@ -15,11 +15,11 @@ import (
 // separate entries, so that a hostile server cannot evict correct addresses. The maps are keyed by owner, since a
 // replacement server often takes over its predecessor's address.
 type addressBook struct {
-	_       struct{}                        `cbor:",toarray"`
-	Reached map[protocol.PublicKey]string   // the last working address
-	Seen    map[protocol.PublicKey]string   // the address that the server connected from
-	Told    map[protocol.PublicKey][]string // the addresses that the server advertised
-	Typed   []string                        // by the user, or passed on by the owner of this server; newest first
+	_          struct{}                        `cbor:",toarray"`
+	Working    map[protocol.PublicKey]string   // the last working address
+	Observed   map[protocol.PublicKey]string   // the address that the server connected from
+	Advertised map[protocol.PublicKey][]string // the addresses that the server advertised
+	Manual     []string                        // by the user, or passed on by the owner of this server; newest first
 }
 
 // set stores a value in a map that may be nil.
@@ -46,7 +46,7 @@ func validAddresses(n int, addresses ...string) (valid []string) {
 func (v *Vault) AddAddresses(addresses ...string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.facts.Book.Typed = validAddresses(protocol.MaxAddresses, slices.Concat(addresses, v.facts.Book.Typed)...)
+	v.state.Book.Manual = validAddresses(protocol.MaxAddresses, slices.Concat(addresses, v.state.Book.Manual)...)
 }
 
 // Addresses returns up to [protocol.MaxAddresses] server addresses to advertise to other machines. The arguments come
@@ -54,18 +54,18 @@ func (v *Vault) AddAddresses(addresses ...string) {
 func (v *Vault) Addresses(first ...string) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	book := &v.facts.Book
+	book := &v.state.Book
 
 	all := slices.Clone(first)
 	for _, friend := range v.membership().Friends {
-		all = append(all, book.Reached[friend.Key], book.Seen[friend.Key])
+		all = append(all, book.Working[friend.Key], book.Observed[friend.Key])
 
 		// A server's first advertised address is its own.
-		if told := book.Told[friend.Key]; len(told) > 0 {
-			all = append(all, told[0])
+		if advertised := book.Advertised[friend.Key]; len(advertised) > 0 {
+			all = append(all, advertised[0])
 		}
 	}
-	all = append(all, book.Typed...)
+	all = append(all, book.Manual...)
 	return validAddresses(protocol.MaxAddresses, all...)
 }
 
@@ -75,7 +75,7 @@ func (v *Vault) Addresses(first ...string) []string {
 func (v *Vault) candidateAddresses(others []protocol.PublicKey) (best, all []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	book := &v.facts.Book
+	book := &v.state.Book
 
 	keys := slices.Clone(others)
 	for _, friend := range v.membership().Friends {
@@ -84,11 +84,11 @@ func (v *Vault) candidateAddresses(others []protocol.PublicKey) (best, all []str
 
 	var hints []string
 	for _, key := range keys {
-		best = append(best, book.Reached[key])
-		hints = append(hints, book.Seen[key])
-		hints = append(hints, book.Told[key]...)
+		best = append(best, book.Working[key])
+		hints = append(hints, book.Observed[key])
+		hints = append(hints, book.Advertised[key]...)
 	}
-	all = slices.Concat(best, book.Typed, hints)
+	all = slices.Concat(best, book.Manual, hints)
 	return validAddresses(len(best), best...), validAddresses(len(all), all...)
 }
 

@@ -9,7 +9,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-func TestManyAnswersHideNoServer(t *testing.T) {
+func TestDiscoveryKeepsOneAddressPerHost(t *testing.T) {
 	var senders []netip.AddrPort
 	for port := range uint16(protocol.MaxAddresses) {
 		senders = append(senders, netip.AddrPortFrom(netip.MustParseAddr("192.168.1.66"), 1000+port))

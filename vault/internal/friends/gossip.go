@@ -52,12 +52,12 @@ type Peer struct {
 
 	certificate *tls.Certificate // of the caller, if it is a server
 	port        uint16           // at which this caller listens
-	has         map[string]bool  // the [itemID] of each item that it has
+	knownItems  map[string]bool  // the [itemID] of each item that it has
 }
 
 // Call sends one request over a new connection. Account reads and gossip requests time out after [Timeout]. Other
 // requests get three times as long, so that the client does not give up while the server is still waiting for Raft.
-func (p *Peer) Call(ctx context.Context, path string, request, answer any) error {
+func (p *Peer) Call(ctx context.Context, path string, request, response any) error {
 	limit := 3 * Timeout
 	if path == protocol.PathRead || path == protocol.PathGossip {
 		limit = Timeout
@@ -79,7 +79,7 @@ func (p *Peer) Call(ctx context.Context, path string, request, answer any) error
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	return protocol.Call(ctx, client, p.Address, path, request, answer)
+	return protocol.Call(ctx, client, p.Address, path, request, response)
 }
 
 // dial opens a TLS connection and verifies that the server's key matches p.ID. If p.ID is zero, dial accepts any
@@ -122,21 +122,21 @@ type Env interface {
 // connect opens a TLS connection to host. In simulation tests, clients use the simulated network, while servers still
 // use the real one.
 func (p *Peer) connect(ctx context.Context, host string, config *tls.Config) (net.Conn, error) {
-	isLaptop := p.certificate == nil
-	if e, simulated := env.As[Env](); simulated && isLaptop {
+	isClient := p.certificate == nil
+	if e, simulated := env.As[Env](); simulated && isClient {
 		return e.DialServer(ctx, host, config)
 	}
 	return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", host)
 }
 
 // ReadGossip calls f with each page of the server's gossip, until f returns false. Nothing is verified.
-func (p *Peer) ReadGossip(ctx context.Context, f func(*protocol.GossipAnswer) bool) error {
+func (p *Peer) ReadGossip(ctx context.Context, f func(*protocol.GossipResponse) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 6*Timeout)
 	defer cancel()
 
 	for i := range uint32(maxPages) {
 		request := &protocol.GossipRequest{Skip: i * protocol.MaxItems, Port: p.port}
-		var page protocol.GossipAnswer
+		var page protocol.GossipResponse
 		if err := p.Call(ctx, protocol.PathGossip, request, &page); err != nil {
 			return err
 		}
@@ -150,15 +150,15 @@ func (p *Peer) ReadGossip(ctx context.Context, f func(*protocol.GossipAnswer) bo
 	return nil
 }
 
-// silent maps addresses that timed out to the time of the failure.
-var silent sync.Map
+// timedOut maps each address that timed out to the time of the failure.
+var timedOut sync.Map
 
-// isSilent reports whether an address timed out within the last minute. If the recorded timeout is older than that,
-// isSilent forgets it.
-func isSilent(address string) bool {
-	since, ok := silent.Load(address)
+// timedOutRecently reports whether an address timed out within the last minute. If the recorded timeout is older than
+// that, timedOutRecently forgets it.
+func timedOutRecently(address string) bool {
+	since, ok := timedOut.Load(address)
 	if ok && time.Since(since.(time.Time)) > time.Minute {
-		silent.Delete(address)
+		timedOut.Delete(address)
 		return false
 	}
 	return ok
@@ -197,7 +197,7 @@ type serverSearch struct {
 	tried   map[string]bool // addresses
 	running map[string]bool // addresses whose attempts have no result yet
 	results chan attempt
-	wide    bool // the search uses all known addresses, not only the best ones
+	tryAll  bool // the search uses all known addresses, not only the best ones
 
 	broadcastSent bool
 	discovering   bool // the broadcast has no result yet
@@ -206,10 +206,10 @@ type serverSearch struct {
 
 // attempt is the result of gossip with one address.
 type attempt struct {
-	peer      *Peer
-	told      []string // the addresses that the server advertised
-	preferred string   // the address to keep
-	err       error
+	peer       *Peer
+	advertised []string // the addresses that the server advertised
+	preferred  string   // the address to keep
+	err        error
 }
 
 // run searches until all servers have responded or waiting is no longer worthwhile. It first tries each server's last
@@ -221,13 +221,13 @@ func (s *serverSearch) run(ctx context.Context) {
 
 	var giveUp <-chan time.Time
 	for {
-		missing, majority := s.vault.countUnreached(s.caller, s.peers)
+		missing, majority := s.vault.countMissing(s.caller, s.peers)
 		if missing == 0 {
 			return
 		}
 
 		// Every response may bring new addresses, so a wide search checks for them each time.
-		if s.wide || len(s.running) == 0 {
+		if s.tryAll || len(s.running) == 0 {
 			s.widen(ctx)
 		}
 
@@ -248,7 +248,7 @@ func (s *serverSearch) run(ctx context.Context) {
 			s.discovering = false
 			s.contact(ctx, addresses)
 		case <-headStartOver:
-			s.wide = true
+			s.tryAll = true
 		case <-giveUp:
 			return
 		}
@@ -265,11 +265,11 @@ func (s *serverSearch) contact(ctx context.Context, addresses []string) {
 		s.tried[address] = true
 		s.running[address] = true
 
-		peer := &Peer{Address: address, certificate: s.caller.Certificate, port: s.caller.Port, has: make(map[string]bool)}
+		peer := &Peer{Address: address, certificate: s.caller.Certificate, port: s.caller.Port, knownItems: make(map[string]bool)}
 		go func() {
-			told, err := s.vault.pullFrom(ctx, peer)
-			preferred := s.vault.preferredAddress(ctx, *peer, told)
-			s.results <- attempt{peer: peer, told: told, preferred: preferred, err: err}
+			advertised, err := s.vault.pullFrom(ctx, peer)
+			preferred := s.vault.preferredAddress(ctx, *peer, advertised)
+			s.results <- attempt{peer: peer, advertised: advertised, preferred: preferred, err: err}
 		}()
 	}
 }
@@ -277,7 +277,7 @@ func (s *serverSearch) contact(ctx context.Context, addresses []string) {
 // widen extends the search for servers to all known addresses. If any of them is a private IP address, it also sends
 // a discovery broadcast, at most once per search.
 func (s *serverSearch) widen(ctx context.Context) {
-	s.wide = true
+	s.tryAll = true
 	_, all := s.vault.candidateAddresses(s.caller.Keys)
 	s.contact(ctx, all)
 
@@ -292,11 +292,11 @@ func (s *serverSearch) widen(ctx context.Context) {
 // worthWaiting reports whether the search may still find a server. Once a majority has responded, addresses that
 // recently timed out are disregarded.
 func (s *serverSearch) worthWaiting(majority bool) bool {
-	if s.discovering || !s.wide {
+	if s.discovering || !s.tryAll {
 		return true
 	}
 	for address := range s.running {
-		if !majority || !isSilent(address) {
+		if !majority || !timedOutRecently(address) {
 			return true
 		}
 	}
@@ -313,23 +313,23 @@ func (s *serverSearch) record(result attempt) {
 	}
 
 	peer.Address = result.preferred
-	if s.vault.recordAddress(peer, result.told) {
+	if s.vault.recordAddress(peer, result.advertised) {
 		s.peers[peer.ID] = peer
 	}
 }
 
 // preferredAddress chooses which address to remember for the server p. It prefers the address that the server
-// advertises, told[0], if that works. The fallback is p.Address. That could be a hostile member's relay, which should
-// stay off recovery cards.
-func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) string {
+// advertises, advertised[0], if that works. The fallback is p.Address. That could be a hostile member's relay, which
+// should stay off recovery cards.
+func (v *Vault) preferredAddress(ctx context.Context, p Peer, advertised []string) string {
 	reached := p.Address
-	if len(told) == 0 {
+	if len(advertised) == 0 {
 		return reached
 	}
 
 	// The first advertised address is the server's own. Skip it if it is private and the address we reached is public
 	// or already stored.
-	named := told[0]
+	named := advertised[0]
 	reachedIsStored := !v.isNewAddress(p.ID, reached)
 	onlyAtHome := IsPrivate(named) && (reachedIsStored || !IsPrivate(reached))
 	if named == reached || onlyAtHome {
@@ -357,25 +357,25 @@ func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) str
 func (v *Vault) isNewAddress(id protocol.ServerID, address string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	hasOtherAddress := func(owner protocol.PublicKey) bool { return v.facts.Book.Reached[owner] != address }
+	hasOtherAddress := func(owner protocol.PublicKey) bool { return v.state.Book.Working[owner] != address }
 	return slices.ContainsFunc(v.owners(id), hasOtherAddress)
 }
 
 // pullFrom merges one server's gossip into v, records in p which items the server has, and returns the addresses it
 // advertised.
-func (v *Vault) pullFrom(ctx context.Context, p *Peer) (told []string, err error) {
-	err = p.ReadGossip(ctx, func(page *protocol.GossipAnswer) bool {
+func (v *Vault) pullFrom(ctx context.Context, p *Peer) (advertised []string, err error) {
+	err = p.ReadGossip(ctx, func(page *protocol.GossipResponse) bool {
 		// Add needs the time only to find expired invitations.
 		v.Add(time.Time{}, AcceptExpired, page.Items...)
-		p.markHas(page.Items)
-		told = page.Addresses
+		p.markKnown(page.Items)
+		advertised = page.Addresses
 
 		// With equal sums, the server has all our items, and the other pages are not needed. Read the items before the
 		// sum, because gossip with other servers may add items meanwhile.
 		own := v.Items()
 		hasSameItems := page.Sum != [32]byte{} && page.Sum == v.Sum()
 		if hasSameItems {
-			p.markHas(own)
+			p.markKnown(own)
 		}
 		return !hasSameItems
 	})
@@ -384,17 +384,17 @@ func (v *Vault) pullFrom(ctx context.Context, p *Peer) (told []string, err error
 	netErr, isNetErr := errors.AsType[net.Error](err)
 	switch {
 	case err == nil:
-		silent.Delete(p.Address)
+		timedOut.Delete(p.Address)
 	case isNetErr && netErr.Timeout() && ctx.Err() == nil:
-		silent.LoadOrStore(p.Address, time.Now())
+		timedOut.LoadOrStore(p.Address, time.Now())
 	}
-	return told, err
+	return advertised, err
 }
 
-// markHas records that the server has these items.
-func (p *Peer) markHas(items []protocol.Item) {
+// markKnown records that the server has these items.
+func (p *Peer) markKnown(items []protocol.Item) {
 	for _, item := range items {
-		p.has[itemID(item)] = true
+		p.knownItems[itemID(item)] = true
 	}
 }
 
@@ -407,34 +407,34 @@ func itemID(i protocol.Item) string {
 // Sum returns a hash with which two machines can tell that they have the same items. It ignores item order and past
 // memberships, which differ between machines.
 func (v *Vault) Sum() [32]byte {
-	present := v.Membership()
+	current := v.Membership()
 	var ids []string
 	for _, i := range v.Items() {
-		if i.Membership == nil || i.Membership.Membership.Number > present.Number {
+		if i.Membership == nil || i.Membership.Membership.Number > current.Number {
 			ids = append(ids, itemID(i))
 		}
 	}
 
 	slices.Sort(ids)
-	return sha256.Sum256(append(protocol.Encode(present), strings.Join(ids, "")...))
+	return sha256.Sum256(append(protocol.Encode(current), strings.Join(ids, "")...))
 }
 
 // recordAddress saves the server's working address and its advertised addresses in the address book. The book is
 // indexed by owner, so recordAddress returns false if the server has no known owner.
-func (v *Vault) recordAddress(p *Peer, told []string) bool {
+func (v *Vault) recordAddress(p *Peer, advertised []string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	owners := v.owners(p.ID)
 	for _, key := range owners {
-		set(&v.facts.Book.Reached, key, p.Address)
-		set(&v.facts.Book.Told, key, validAddresses(protocol.MaxAddresses, told...))
+		set(&v.state.Book.Working, key, p.Address)
+		set(&v.state.Book.Advertised, key, validAddresses(protocol.MaxAddresses, advertised...))
 	}
 	return len(owners) > 0
 }
 
-// countUnreached returns how many of the servers being searched for are not yet in peers. It also reports whether a
+// countMissing returns how many of the servers being searched for are not yet in peers. It also reports whether a
 // majority of the members' servers have been reached.
-func (v *Vault) countUnreached(c Caller, peers map[protocol.ServerID]*Peer) (unreached int, majority bool) {
+func (v *Vault) countMissing(c Caller, peers map[protocol.ServerID]*Peer) (missing int, majority bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	isReached := func(owner protocol.PublicKey) bool {
@@ -445,19 +445,19 @@ func (v *Vault) countUnreached(c Caller, peers map[protocol.ServerID]*Peer) (unr
 	friends := v.membership().Friends
 	for _, friend := range friends {
 		if !isReached(friend.Key) {
-			unreached++
+			missing++
 		}
 	}
-	majority = 2*unreached < len(friends)
+	majority = 2*missing < len(friends)
 
 	// Also look for the caller's own server, even if its owner is not yet a friend. It does not count toward the
 	// majority.
 	for _, key := range c.Keys {
 		if v.server(key) != nil && !isReached(key) {
-			unreached++
+			missing++
 		}
 	}
-	return unreached, majority
+	return missing, majority
 }
 
 // Push sends each peer the membership updates that it is missing, and returns how many peers are then up to date. A
@@ -479,12 +479,12 @@ func (v *Vault) Push(
 	errs := make(chan error)
 	for _, peer := range peers {
 		go func() {
-			lacking := peer.lacking(items)
+			missing := peer.missingItems(items)
 			switch {
 			case peer.ID == ownServer:
-				errs <- peer.push(ctx, lacking, owner, addresses)
-			case len(lacking) > 0:
-				errs <- peer.push(ctx, lacking, owner, nil)
+				errs <- peer.push(ctx, missing, owner, addresses)
+			case len(missing) > 0:
+				errs <- peer.push(ctx, missing, owner, nil)
 			default:
 				errs <- nil
 			}
@@ -499,12 +499,12 @@ func (v *Vault) Push(
 	return complete
 }
 
-// lacking returns those of the given gossip items that the server is missing. It omits memberships that are no newer
+// missingItems returns those of the given gossip items that the server is missing. It omits memberships that are no newer
 // than the server's current membership.
-func (p *Peer) lacking(items []protocol.Item) []protocol.Item {
+func (p *Peer) missingItems(items []protocol.Item) []protocol.Item {
 	return slices.DeleteFunc(slices.Clone(items), func(item protocol.Item) bool {
 		isOutdated := item.Membership != nil && item.Membership.Membership.Number <= p.Status.Membership
-		return isOutdated || p.has[itemID(item)]
+		return isOutdated || p.knownItems[itemID(item)]
 	})
 }
 
@@ -519,7 +519,7 @@ func (p *Peer) push(ctx context.Context, items []protocol.Item, owner ed25519.Pr
 		if owner != nil {
 			request.Sign(owner, p.ID)
 		}
-		if err := p.Call(ctx, protocol.PathGossip, request, new(protocol.GossipAnswer)); err != nil {
+		if err := p.Call(ctx, protocol.PathGossip, request, new(protocol.GossipResponse)); err != nil {
 			return err
 		}
 
@@ -545,13 +545,13 @@ func (v *Vault) HandleGossip(
 
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	book := &v.facts.Book
+	book := &v.state.Book
 
 	// Only the owner of this server can give it addresses.
-	typed := validAddresses(protocol.MaxAddresses, request.Addresses...)
-	areNew := len(typed) > 0 && !slices.Equal(typed, book.Typed)
+	manual := validAddresses(protocol.MaxAddresses, request.Addresses...)
+	areNew := len(manual) > 0 && !slices.Equal(manual, book.Manual)
 	if areNew && slices.Contains(v.owners(self), sender) {
-		book.Typed = typed
+		book.Manual = manual
 		changed = true
 	}
 
@@ -563,9 +563,9 @@ func (v *Vault) HandleGossip(
 	for _, owner := range v.owners(caller) {
 		if v.membership().Has(owner) {
 			member = true
-			changed = changed || book.Seen[owner] != address
+			changed = changed || book.Observed[owner] != address
 		}
-		set(&book.Seen, owner, address)
+		set(&book.Observed, owner, address)
 	}
 	return changed, member
 }

@@ -11,18 +11,18 @@ import (
 )
 
 // withBensServer returns a vault in which Ben has a server that runs, and this server at its loopback address.
-func withBensServer(t *testing.T) (*circle, Peer) {
+func withBensServer(t *testing.T) (*testVault, Peer) {
 	server := httptest.NewUnstartedServer(http.NotFoundHandler())
 	server.TLS = &tls.Config{CurvePreferences: []tls.CurveID{protocol.KeyExchange}}
 	server.StartTLS()
 	t.Cleanup(server.Close)
 
-	c := newCircle(t)
-	c.facts.Servers = []protocol.Server{{
-		Confirmation: protocol.Confirmation{Info: server.Certificate().RawSubjectPublicKeyInfo},
+	c := newTestVault(t)
+	c.state.Servers = []protocol.ServerChoice{{
+		Confirmation: protocol.Confirmation{PublicKeyInfo: server.Certificate().RawSubjectPublicKeyInfo},
 		Signed:       protocol.Signed{By: protocol.Public(c.ben)},
 	}}
-	return c, Peer{ID: c.facts.Servers[0].ID(), Address: server.Listener.Addr().String()}
+	return c, Peer{ID: c.state.Servers[0].ID(), Address: server.Listener.Addr().String()}
 }
 
 // A server names a private address that works. It replaces a new private address, but no public one.

@@ -21,15 +21,15 @@ import (
 
 type rules struct {
 	higher  bool // a membership replaces only a membership with a lower number
-	present bool // the signers are a majority of the present membership, not of the membership before it
+	current bool // the signers are a majority of the current membership, not of the membership before it
 	most    bool // more than half of the friends sign
 	agreed  bool // a laptop signs only changes that its owner wants
 	all     bool // it signs only a membership with all of these changes, not with some of them
-	jump    bool // it signs no number far above its present one
+	jump    bool // it signs no number far above its current one
 	several bool // it may sign several memberships that compete
 }
 
-var every = rules{true, true, true, true, true, true, true}
+var allRules = rules{true, true, true, true, true, true, true}
 
 type people uint8 // one bit each
 
@@ -102,7 +102,7 @@ func (w *world) accepts(r rules, at view, l membership, helps people) bool {
 	}
 	signed := func(key protocol.PublicKey) bool { return s.has(int(key[0])) || (!r.most && s&at.now.friends != 0) }
 	previous := membership{at.before.friends, at.now.number}
-	return replaces(l.real(), at.now.real(), signed) || (!r.present && replaces(l.real(), previous.real(), signed))
+	return replaces(l.real(), at.now.real(), signed) || (!r.current && replaces(l.real(), previous.real(), signed))
 }
 
 // sign lets the laptop of an honest friend sign l, if the rules permit it.
@@ -179,7 +179,7 @@ func (w *world) taken(v *vault) bool {
 }
 
 // repair lets the honest friends talk to each other, and agree on a membership of those who have joined, without the
-// people in leave. It returns a fault if they fail, or if the others can undo the membership afterwards.
+// people in leave. It returns a violation if they fail, or if the others can undo the membership afterwards.
 func (w world) repair(v *vault, r rules, leave people) string {
 	for range v.honest { // they show each other their memberships
 		for i := range v.honest + 1 {
@@ -238,8 +238,8 @@ func (w world) repair(v *vault, r rules, leave people) string {
 	return ""
 }
 
-// fault describes what is wrong, or returns "".
-func (w world) fault(v *vault, r rules) string {
+// violation describes what is wrong, or returns "".
+func (w world) violation(v *vault, r rules) string {
 	if w.taken(v) {
 		return "\n    TAKEN OVER"
 	}
@@ -256,26 +256,26 @@ func (v *vault) start() world {
 	return w
 }
 
-// search returns the shortest schedule with a fault, or "".
-func search(v *vault, r rules, steps int) (worlds int, fault string) {
+// search returns the shortest schedule with a violation, or "".
+func search(v *vault, r rules, steps int) (worlds int, violation string) {
 	seen := map[world]string{v.start(): ""}
-	for layer := []world{v.start()}; steps > 0 && fault == ""; steps-- {
+	for layer := []world{v.start()}; steps > 0 && violation == ""; steps-- {
 		var after []world
 		for _, w := range layer {
 			w.next(v, r, func(n world, event string, a ...any) {
-				if _, old := seen[n]; old || fault != "" {
+				if _, old := seen[n]; old || violation != "" {
 					return
 				}
 				seen[n] = seen[w] + "\n    " + fmt.Sprintf(event, a...)
 				after = append(after, n)
-				if f := n.fault(v, r); f != "" {
-					fault = seen[n] + f
+				if f := n.violation(v, r); f != "" {
+					violation = seen[n] + f
 				}
 			})
 		}
 		layer = after
 	}
-	return len(seen), fault
+	return len(seen), violation
 }
 
 // random tries long random schedules.
@@ -294,7 +294,7 @@ func random(v *vault, r rules, runs, steps int) string {
 			}
 			i := g.IntN(len(all))
 			w, trail = all[i], trail+"\n    "+names[i]
-			if f := w.fault(v, r); f != "" {
+			if f := w.violation(v, r); f != "" {
 				return trail + f
 			}
 		}
@@ -308,19 +308,19 @@ func TestSchedules(t *testing.T) {
 	three := &vault{honest: 3, first: 0b01011, hostile: 0b11000, all: 0b11111, leaves: 0b00010, swaps: [][2]people{{0b01000, 0b10000}, {0b00010, 0b00100}, {0b01000, 0}}}
 	// Five friends, two of them hostile (4 and 5). 3 may follow 2, and 6 may follow 5.
 	five := &vault{honest: 4, first: 0b0110111, hostile: 0b1110000, all: 0b1111111, leaves: 0b0000100, swaps: [][2]people{{0b0100000, 0b1000000}, {0b0000100, 0b0001000}, {0b0010000, 0}}}
-	for i, name := range []string{"higher", "present", "most", "agreed", "all", "jump", "several"} {
-		r := every
-		*[]*bool{&r.higher, &r.present, &r.most, &r.agreed, &r.all, &r.jump, &r.several}[i] = false
-		if _, fault := search(three, r, 6); fault == "" {
-			t.Errorf("without the rule %q, the search finds no fault", name)
+	for i, name := range []string{"higher", "current", "most", "agreed", "all", "jump", "several"} {
+		r := allRules
+		*[]*bool{&r.higher, &r.current, &r.most, &r.agreed, &r.all, &r.jump, &r.several}[i] = false
+		if _, violation := search(three, r, 6); violation == "" {
+			t.Errorf("without the rule %q, the search finds no violation", name)
 		}
 	}
 	for v, steps := range map[*vault]int{three: exhaustive.Rounds(6, 8), five: exhaustive.Rounds(4, 5)} {
-		if worlds, fault := search(v, every, steps); fault != "" || worlds < 1000 {
-			t.Errorf("%d friends, %d worlds: %s", size(v.first), worlds, fault)
+		if worlds, violation := search(v, allRules, steps); violation != "" || worlds < 1000 {
+			t.Errorf("%d friends, %d worlds: %s", size(v.first), worlds, violation)
 		}
 	}
-	if fault := random(five, every, exhaustive.Rounds(200, 20_000), 25); fault != "" {
-		t.Error(fault)
+	if violation := random(five, allRules, exhaustive.Rounds(200, 20_000), 25); violation != "" {
+		t.Error(violation)
 	}
 }

@@ -19,7 +19,7 @@ func (v *Vault) Membership() *protocol.Membership {
 func (v *Vault) Memberships() []protocol.SignedMembership {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return slices.Clone(v.facts.Memberships[max(0, len(v.facts.Memberships)-protocol.MaxItems):])
+	return slices.Clone(v.state.Memberships[max(0, len(v.state.Memberships)-protocol.MaxItems):])
 }
 
 // Admits reports whether an owner key may have an account.
@@ -38,9 +38,9 @@ func (v *Vault) Name(key protocol.PublicKey) string {
 	return v.name(key)
 }
 
-// Spelling looks up name case-insensitively among the members and invitations, and returns it as it is spelled there.
-// It returns "" for an unknown name.
-func (v *Vault) Spelling(name string) string {
+// CanonicalName looks up name case-insensitively among the members and invitations, and returns it as it is spelled
+// there. It returns "" for an unknown name.
+func (v *Vault) CanonicalName(name string) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
@@ -50,7 +50,7 @@ func (v *Vault) Spelling(name string) string {
 		}
 	}
 
-	for _, i := range v.facts.Invitations {
+	for _, i := range v.state.Invitations {
 		if strings.EqualFold(i.Name, name) {
 			return i.Name
 		}
@@ -58,13 +58,13 @@ func (v *Vault) Spelling(name string) string {
 	return ""
 }
 
-// Users returns the keys that have redeemed an invitation. The boolean is false only if the invitation is unknown or
+// Redeemers returns the keys that have redeemed an invitation. The boolean is false only if the invitation is unknown or
 // revoked. Expiry does not affect it.
-func (v *Vault) Users(invitation protocol.PublicKey) (users []protocol.PublicKey, open bool) {
+func (v *Vault) Redeemers(invitation protocol.PublicKey) (redeemers []protocol.PublicKey, open bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	users, open = v.users[invitation]
-	return slices.Clone(users), open
+	redeemers, open = v.redeemers[invitation]
+	return slices.Clone(redeemers), open
 }
 
 // NewestInvitations returns the invitations and removal requests signed by the given member, keeping only the newest
@@ -82,7 +82,7 @@ func (v *Vault) NewestInvitations(by protocol.PublicKey) (all []protocol.Invitat
 func (v *Vault) Invitations(by protocol.PublicKey) (all []protocol.Invitation) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, i := range v.facts.Invitations {
+	for _, i := range v.state.Invitations {
 		if i.Signed.By == by && !i.IsRemoval() {
 			all = append(all, i)
 		}
@@ -95,11 +95,11 @@ func (v *Vault) InvitationsLeft(by protocol.PublicKey) int {
 	return maxInvitations - len(v.Invitations(by))
 }
 
-// Backers returns the members who have voted to admit the owner of key as a member.
-func (v *Vault) Backers(key protocol.PublicKey) []protocol.Friend {
+// Voters returns the members who have voted to admit the owner of key as a member.
+func (v *Vault) Voters(key protocol.PublicKey) []protocol.Friend {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.backers(v.name(key), key)
+	return v.voters(v.name(key), key)
 }
 
 // Inviters returns the members who invited the owner of key and may therefore vote to admit them. Only a member's
@@ -108,7 +108,7 @@ func (v *Vault) Inviters(key protocol.PublicKey) []protocol.Friend {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	name := v.name(key)
-	return v.friendsWithInvitation(func(i *protocol.Invitation) bool { return i.Name == name && v.soleUser(i) == key })
+	return v.friendsWithInvitation(func(i *protocol.Invitation) bool { return i.Name == name && v.soleRedeemer(i) == key })
 }
 
 // HasVote reports whether exactly one key has redeemed the invitation and the inviter has voted to make that key a
@@ -134,7 +134,7 @@ func (v *Vault) Server(owner protocol.PublicKey) (id protocol.ServerID, number u
 func (v *Vault) LastAddress(owner protocol.PublicKey) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.facts.Book.Reached[owner]
+	return v.state.Book.Working[owner]
 }
 
 // Member is a current friend together with their server.
@@ -161,7 +161,7 @@ func (v *Vault) members() (all []Member) {
 
 		id := server.ID()
 		if !slices.ContainsFunc(all, func(m Member) bool { return m.Server == id }) {
-			all = append(all, Member{Friend: friend, Server: id, Address: v.facts.Book.Reached[friend.Key]})
+			all = append(all, Member{Friend: friend, Server: id, Address: v.state.Book.Working[friend.Key]})
 		}
 	}
 	return all
@@ -169,7 +169,7 @@ func (v *Vault) members() (all []Member) {
 
 // owners returns the keys of the users who have registered the given server as their own.
 func (v *Vault) owners(id protocol.ServerID) (all []protocol.PublicKey) {
-	for _, s := range v.facts.Servers {
+	for _, s := range v.state.Servers {
 		if s.ID() == id {
 			all = append(all, s.Signed.By)
 		}

@@ -13,9 +13,9 @@ var ErrPairingCode = errors.New("the server does not recognize this code; it may
 
 // Pair sends a pairing request, in which client and server each prove that they know the pairing code. p.ID must be
 // set, because the proofs cover the server's ID.
-func (p *Peer) Pair(ctx context.Context, code protocol.Code, request *protocol.Pair) (*protocol.Paired, error) {
+func (p *Peer) Pair(ctx context.Context, code protocol.Code, request *protocol.PairRequest) (*protocol.PairResponse, error) {
 	request.Proof = protocol.PairingProof(code, p.ID, protocol.FromClient)
-	var paired protocol.Paired
+	var paired protocol.PairResponse
 	err := p.Call(ctx, protocol.PathPair, request, &paired)
 	if _, refused := errors.AsType[*protocol.Refusal](err); refused {
 		return nil, ErrPairingCode
@@ -45,7 +45,7 @@ func (p *Peer) Identify(ctx context.Context) error {
 // version 1 do not support the request and are skipped.
 func (v *Vault) Coverage(
 	ctx context.Context, peers map[protocol.ServerID]*Peer, without ...protocol.ServerID,
-) (highest protocol.Coverage, answers int) {
+) (highest protocol.Coverage, responses int) {
 	for _, member := range v.Members() {
 		peer := peers[member.Server]
 		if peer == nil || peer.Status.Version < 2 {
@@ -54,10 +54,10 @@ func (v *Vault) Coverage(
 		var coverage protocol.Coverage
 		if peer.Call(ctx, protocol.PathCoverage, &protocol.CoverageRequest{Without: without}, &coverage) == nil {
 			highest = highest.Max(coverage)
-			answers++
+			responses++
 		}
 	}
-	return highest, answers
+	return highest, responses
 }
 
 // NewlyStranded returns how many working passwords would become unrecoverable if the servers with the given IDs were
@@ -69,9 +69,9 @@ func (v *Vault) NewlyStranded(
 	// Each server is compared with itself, because an old server may know of stranded records that the others lack.
 	for id, peer := range peers {
 		one := map[protocol.ServerID]*Peer{id: peer}
-		before, answersBefore := v.Coverage(ctx, one)
-		after, answersAfter := v.Coverage(ctx, one, without...)
-		if answersBefore > 0 && answersAfter > 0 {
+		before, responsesBefore := v.Coverage(ctx, one)
+		after, responsesAfter := v.Coverage(ctx, one, without...)
+		if responsesBefore > 0 && responsesAfter > 0 {
 			passwords = max(passwords, after.Stranded-min(before.Stranded, after.Stranded))
 			counted = true
 		}

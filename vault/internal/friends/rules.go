@@ -3,7 +3,7 @@
 // each keeps the facts in a [Vault], verifies them independently and forwards those that its peers are missing. A new
 // membership takes effect once a majority of the current friends have signed it.
 //
-// A user of an invitation is an owner key that has redeemed it. See package [protocol] for the other terms, and
+// A redeemer is an owner key that has used an invitation. See package [protocol] for the other terms, and
 // rules.go for the rules on changing the membership.
 package friends
 
@@ -23,26 +23,26 @@ const maxJump = 1000
 // replaces reports whether a proposed membership supersedes the current one, which requires a higher version number
 // and signatures from a majority of the current members. The callback reports whether a given key has signed the
 // proposal.
-func replaces(next, present *protocol.Membership, signed func(protocol.PublicKey) bool) bool {
+func replaces(next, current *protocol.Membership, signed func(protocol.PublicKey) bool) bool {
 	votes := 0
-	for _, f := range present.Friends {
+	for _, f := range current.Friends {
 		if signed(f.Key) {
 			votes++
 		}
 	}
-	return next.Number > present.Number && 2*votes > len(present.Friends)
+	return next.Number > current.Number && 2*votes > len(current.Friends)
 }
 
 // maySign reports whether a member may sign a proposed member list. next.Friends must equal the list that the signer
 // wants, and next.Number must pass [numberInRange]. A member may sign several competing proposals.
-func maySign(next, present *protocol.Membership, wanted []protocol.Friend) bool {
-	return slices.Equal(next.Friends, wanted) && numberInRange(next, present)
+func maySign(next, current *protocol.Membership, wanted []protocol.Friend) bool {
+	return slices.Equal(next.Friends, wanted) && numberInRange(next, current)
 }
 
 // numberInRange reports whether a proposed membership's version number is higher than the current membership's, but
 // by no more than maxJump.
-func numberInRange(next, present *protocol.Membership) bool {
-	return next.Number > present.Number && next.Number-present.Number <= maxJump
+func numberInRange(next, current *protocol.Membership) bool {
+	return next.Number > current.Number && next.Number-current.Number <= maxJump
 }
 
 // Vote signs a proposed member list with the given member's key. The proposal is the current list with that member's
@@ -54,9 +54,9 @@ func (v *Vault) Vote(friend ed25519.PrivateKey) {
 
 	// If the vote puts a new membership into force, the friend may want to change that one, too.
 	for {
-		present := v.membership()
-		v.voteOnce(friend, present)
-		if v.membership() == present {
+		current := v.membership()
+		v.voteOnce(friend, current)
+		if v.membership() == current {
 			return
 		}
 	}
@@ -64,31 +64,31 @@ func (v *Vault) Vote(friend ed25519.PrivateKey) {
 
 // voteOnce casts the given member's vote for their preferred member list. If the same list has also been proposed under
 // higher version numbers, it signs those proposals too, so that the vote is not split.
-func (v *Vault) voteOnce(friend ed25519.PrivateKey, present *protocol.Membership) {
+func (v *Vault) voteOnce(friend ed25519.PrivateKey, current *protocol.Membership) {
 	me := protocol.Public(friend)
-	if !present.Has(me) {
+	if !current.Has(me) {
 		return
 	}
-	next := protocol.Membership{Vault: present.Vault, Number: present.Number + 1, Friends: v.wantedFriends(me)}
-	if !next.Valid() || slices.Equal(next.Friends, present.Friends) {
+	next := protocol.Membership{Vault: current.Vault, Number: current.Number + 1, Friends: v.wantedFriends(me)}
+	if !next.Valid() || slices.Equal(next.Friends, current.Friends) {
 		return
 	}
 
 	// The number must be above the earlier votes of this friend, so that they cannot undo the change.
-	for _, proposed := range v.facts.Proposed {
+	for _, proposed := range v.state.Proposed {
 		if signedBy(&proposed)(me) && !slices.Equal(proposed.Membership.Friends, next.Friends) {
-			next.Number = max(next.Number, min(proposed.Membership.Number+1, present.Number+maxJump))
+			next.Number = max(next.Number, min(proposed.Membership.Number+1, current.Number+maxJump))
 		}
 	}
 
 	candidates := []protocol.Membership{next}
-	for _, proposed := range v.facts.Proposed {
+	for _, proposed := range v.state.Proposed {
 		if proposed.Membership.Number > next.Number {
 			candidates = append(candidates, proposed.Membership)
 		}
 	}
 	for _, candidate := range candidates {
-		if v.membership() == present && maySign(&candidate, present, next.Friends) {
+		if v.membership() == current && maySign(&candidate, current, next.Friends) {
 			vote := candidate.Vote(friend)
 			v.addMembership(&protocol.SignedMembership{Membership: candidate, Votes: []protocol.Signed{vote}})
 		}
@@ -98,7 +98,7 @@ func (v *Vault) voteOnce(friend ed25519.PrivateKey, present *protocol.Membership
 // wantedFriends returns the member list as the given member would like it to be. It applies that member's removal
 // requests and votes to the current list. An invitee is added only once they have a server and a majority of the votes.
 func (v *Vault) wantedFriends(by protocol.PublicKey) []protocol.Friend {
-	present := v.membership()
+	current := v.membership()
 	invitations := v.newestInvitations(by)
 
 	// removed reports whether this friend has signed the removal of f.
@@ -108,18 +108,18 @@ func (v *Vault) wantedFriends(by protocol.PublicKey) []protocol.Friend {
 		})
 	}
 
-	kept := slices.Clone(present.Friends)
+	kept := slices.Clone(current.Friends)
 	var added []protocol.Friend
 	for _, invitation := range invitations {
 		// Ignore votes from anyone this friend is removing. Such a vote could otherwise give this friend's invitee a
 		// majority, leaving this friend wanting a different membership than the others.
 		key := v.votedFor(invitation)
-		backers := slices.DeleteFunc(v.backers(invitation.Name, key), removed)
-		hasMajority := 2*len(backers) > len(present.Friends)
-		joins := hasMajority && v.server(key) != nil && !present.Has(key)
+		voters := slices.DeleteFunc(v.voters(invitation.Name, key), removed)
+		hasMajority := 2*len(voters) > len(current.Friends)
+		joins := hasMajority && v.server(key) != nil && !current.Has(key)
 
 		// An invitation or a removal only affects the key that had the name when it was signed.
-		holder := present.KeyOf(invitation.Name)
+		holder := current.KeyOf(invitation.Name)
 		nameIsTaken := holder != protocol.PublicKey{}
 		nameHasChangedHands := holder != invitation.Membership.KeyOf(invitation.Name)
 		changesNothing := !joins && !invitation.IsRemoval()
@@ -135,7 +135,7 @@ func (v *Vault) wantedFriends(by protocol.PublicKey) []protocol.Friend {
 	}
 
 	// Grow directly from one friend to three, because two cannot tolerate a server failure.
-	if len(present.Friends) == 1 && len(kept) == 1 && len(added) == 1 {
+	if len(current.Friends) == 1 && len(kept) == 1 && len(added) == 1 {
 		return kept
 	}
 
@@ -149,8 +149,8 @@ func (v *Vault) wantedFriends(by protocol.PublicKey) []protocol.Friend {
 // one about each person. The result is sorted by name.
 func (v *Vault) newestInvitations(by protocol.PublicKey) (newest []*protocol.Invitation) {
 	compareName := func(i *protocol.Invitation, name string) int { return strings.Compare(i.Name, name) }
-	for k := range v.facts.Invitations {
-		invitation := &v.facts.Invitations[k]
+	for k := range v.state.Invitations {
+		invitation := &v.state.Invitations[k]
 		if invitation.Signed.By != by {
 			continue
 		}
@@ -165,11 +165,11 @@ func (v *Vault) newestInvitations(by protocol.PublicKey) (newest []*protocol.Inv
 	return newest
 }
 
-// soleUser returns the key that redeemed an invitation. It returns the zero key if no key or several keys did. An
+// soleRedeemer returns the key that redeemed an invitation. It returns the zero key if no key or several keys did. An
 // invitation is meant for one person, so if two keys redeemed it, one of them must be an attacker's.
-func (v *Vault) soleUser(i *protocol.Invitation) protocol.PublicKey {
-	if users := v.users[i.Key]; len(users) == 1 {
-		return users[0]
+func (v *Vault) soleRedeemer(i *protocol.Invitation) protocol.PublicKey {
+	if redeemers := v.redeemers[i.Key]; len(redeemers) == 1 {
+		return redeemers[0]
 	}
 	return protocol.PublicKey{}
 }
@@ -177,15 +177,15 @@ func (v *Vault) soleUser(i *protocol.Invitation) protocol.PublicKey {
 // votedFor returns the public key of whoever accepted invitation i, provided that the sender has since confirmed them
 // with a vote. Otherwise it returns the zero key.
 func (v *Vault) votedFor(i *protocol.Invitation) protocol.PublicKey {
-	if user := v.soleUser(i); v.hasVote(i.Signed.By, i.Key, user) {
-		return user
+	if redeemer := v.soleRedeemer(i); v.hasVote(i.Signed.By, i.Key, redeemer) {
+		return redeemer
 	}
 	return protocol.PublicKey{}
 }
 
-// backers returns the members who have voted to admit key under the given name. A vote counts only if it refers to
+// voters returns the members who have voted to admit key under the given name. A vote counts only if it refers to
 // the voter's latest invitation for that name.
-func (v *Vault) backers(name string, key protocol.PublicKey) []protocol.Friend {
+func (v *Vault) voters(name string, key protocol.PublicKey) []protocol.Friend {
 	return v.friendsWithInvitation(func(i *protocol.Invitation) bool { return i.Name == name && v.votedFor(i) == key })
 }
 

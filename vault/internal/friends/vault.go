@@ -15,7 +15,7 @@ const (
 	maxVotes       = 8   // of one friend, for memberships that are not in force
 	maxInvitations = 30  // of one friend
 	maxRemovals    = 100 // of one friend
-	maxInvitedKeys = 3   // that one invitation admits: its user's key, and two that replace it
+	maxInvitedKeys = 3   // that one invitation admits: its redeemer's key, and two that replace it
 	maxFriendKeys  = 10  // that replace the key of one friend
 
 	// MaxAccounts is the number of accounts that one friend can admit, including their own. An invitation's key can
@@ -26,23 +26,23 @@ const (
 // Vault is what one machine knows about a vault. It is safe for concurrent use.
 type Vault struct {
 	mu    sync.Mutex
-	facts stored
+	state vaultState
 
 	// The following maps are derived from facts. Every admitted key descends through a chain of admissions from one
 	// root, which is the key of a friend or of an open invitation.
 	roots           map[protocol.PublicKey]protocol.PublicKey   // of each root and each admitted key
-	users           map[protocol.PublicKey][]protocol.PublicKey // for each open invitation: the keys that have used it
+	redeemers       map[protocol.PublicKey][]protocol.PublicKey // for each open invitation: the keys that have used it
 	admissionCounts map[protocol.PublicKey]int                  // for each root: how many admissions come from it
 }
 
-// stored is the persistent form of the verified items and the address book.
-type stored struct {
+// vaultState is the persistent form of the verified items and the address book.
+type vaultState struct {
 	_           struct{}                    `cbor:",toarray"`
 	Memberships []protocol.SignedMembership // that were in force; the last one is the current membership
 	Proposed    []protocol.SignedMembership // with too few votes
 	Invitations []protocol.Invitation
 	Admissions  []protocol.Admission
-	Servers     []protocol.Server
+	Servers     []protocol.ServerChoice
 	Votes       []protocol.Vote
 	Book        addressBook
 }
@@ -53,13 +53,13 @@ var errMembership = errors.New("the list of friends is not valid")
 // kept so that other machines can catch up. New verifies no signatures, so the lists must come from a trusted source,
 // such as an invitation, a pairing or a signed password record.
 func New(memberships ...protocol.SignedMembership) (*Vault, error) {
-	v := &Vault{facts: stored{Memberships: memberships}}
+	v := &Vault{state: vaultState{Memberships: memberships}}
 	return v, v.checkAndRebuild()
 }
 
 // checkAndRebuild validates the current membership and recomputes the derived maps.
 func (v *Vault) checkAndRebuild() error {
-	if len(v.facts.Memberships) == 0 || !v.membership().Valid() {
+	if len(v.state.Memberships) == 0 || !v.membership().Valid() {
 		return errMembership
 	}
 	v.rebuild()
@@ -70,12 +70,12 @@ func (v *Vault) checkAndRebuild() error {
 func (v *Vault) MarshalBinary() ([]byte, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return protocol.Encode(&v.facts), nil
+	return protocol.Encode(&v.state), nil
 }
 
 // UnmarshalBinary loads this machine's own saved state, without verifying signatures.
 func (v *Vault) UnmarshalBinary(b []byte) error {
-	if err := protocol.DecodeOwn(b, &v.facts); err != nil {
+	if err := protocol.DecodeStored(b, &v.state); err != nil {
 		return err
 	}
 	return v.checkAndRebuild()
@@ -83,39 +83,39 @@ func (v *Vault) UnmarshalBinary(b []byte) error {
 
 // membership returns the current membership. The pointer changes only when a new one is adopted.
 func (v *Vault) membership() *protocol.Membership {
-	return &v.facts.Memberships[len(v.facts.Memberships)-1].Membership
+	return &v.state.Memberships[len(v.state.Memberships)-1].Membership
 }
 
 // rebuild recomputes the lookup maps and drops stored items that are no longer valid, for example after a member was
 // removed. It processes members, invitations, authorized keys, and finally servers and votes. Each step depends on the
 // one before.
 func (v *Vault) rebuild() {
-	present := v.membership()
-	facts := &v.facts
+	current := v.membership()
+	state := &v.state
 	v.roots = make(map[protocol.PublicKey]protocol.PublicKey)
-	v.users = make(map[protocol.PublicKey][]protocol.PublicKey)
+	v.redeemers = make(map[protocol.PublicKey][]protocol.PublicKey)
 	v.admissionCounts = make(map[protocol.PublicKey]int)
-	for _, friend := range present.Friends {
+	for _, friend := range current.Friends {
 		v.roots[friend.Key] = friend.Key
 	}
 
-	byFormerFriend := func(i protocol.Invitation) bool { return !present.Has(i.Signed.By) }
-	facts.Invitations = slices.DeleteFunc(facts.Invitations, byFormerFriend)
-	for _, invitation := range facts.Invitations {
+	byFormerFriend := func(i protocol.Invitation) bool { return !current.Has(i.Signed.By) }
+	state.Invitations = slices.DeleteFunc(state.Invitations, byFormerFriend)
+	for _, invitation := range state.Invitations {
 		v.openInvitation(&invitation)
 	}
 
-	admissions := facts.Admissions
-	facts.Admissions = nil
+	admissions := state.Admissions
+	state.Admissions = nil
 	for _, admission := range admissions {
 		if v.mayAdmit(&admission) {
 			v.admit(&admission)
 		}
 	}
 
-	chosenByStranger := func(s protocol.Server) bool { return !v.mayChooseServer(s.Signed.By) }
-	facts.Servers = slices.DeleteFunc(facts.Servers, chosenByStranger)
-	facts.Votes = slices.DeleteFunc(facts.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
+	chosenByStranger := func(s protocol.ServerChoice) bool { return !v.mayChooseServer(s.Signed.By) }
+	state.Servers = slices.DeleteFunc(state.Servers, chosenByStranger)
+	state.Votes = slices.DeleteFunc(state.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
 }
 
 // AcceptExpired makes [Vault.Add] accept the admissions of expired invitations.
@@ -165,23 +165,23 @@ func signedBy(s *protocol.SignedMembership) func(protocol.PublicKey) bool {
 // addMembership records the votes for a proposed member list, and adopts the list once a majority of the current
 // members have signed it. It reports whether any vote was new.
 func (v *Vault) addMembership(signed *protocol.SignedMembership) bool {
-	present := v.membership()
+	current := v.membership()
 	next := &signed.Membership
-	if next.Vault != present.Vault || !numberInRange(next, present) || !next.Valid() {
+	if next.Vault != current.Vault || !numberInRange(next, current) || !next.Valid() {
 		return false
 	}
 
 	merged := protocol.SignedMembership{Membership: *next}
-	at := slices.IndexFunc(v.facts.Proposed, func(o protocol.SignedMembership) bool {
+	at := slices.IndexFunc(v.state.Proposed, func(o protocol.SignedMembership) bool {
 		return o.Membership.Number == next.Number && slices.Equal(o.Membership.Friends, next.Friends)
 	})
 	if at >= 0 {
-		merged.Votes = slices.Clone(v.facts.Proposed[at].Votes)
+		merged.Votes = slices.Clone(v.state.Proposed[at].Votes)
 	}
 
 	known := len(merged.Votes)
 	for _, vote := range signed.Votes {
-		if !present.Has(vote.By) || signedBy(&merged)(vote.By) {
+		if !current.Has(vote.By) || signedBy(&merged)(vote.By) {
 			continue
 		}
 		if !next.Verify(vote) {
@@ -193,22 +193,22 @@ func (v *Vault) addMembership(signed *protocol.SignedMembership) bool {
 		return false
 	}
 
-	if replaces(next, present, signedBy(&merged)) {
+	if replaces(next, current, signedBy(&merged)) {
 		v.adopt(merged)
 		return true
 	}
 	if at >= 0 {
-		v.facts.Proposed = slices.Delete(v.facts.Proposed, at, at+1)
+		v.state.Proposed = slices.Delete(v.state.Proposed, at, at+1)
 	}
-	v.facts.Proposed = limitProposals(append(v.facts.Proposed, merged))
+	v.state.Proposed = limitProposals(append(v.state.Proposed, merged))
 	return true
 }
 
 // adopt makes next the current membership and recounts the votes for the remaining proposals.
 func (v *Vault) adopt(next protocol.SignedMembership) {
-	proposals := v.facts.Proposed
-	v.facts.Proposed = nil
-	v.facts.Memberships = append(slices.Clip(v.facts.Memberships), next)
+	proposals := v.state.Proposed
+	v.state.Proposed = nil
+	v.state.Memberships = append(slices.Clip(v.state.Memberships), next)
 	v.rebuild()
 
 	for _, proposed := range proposals {
@@ -240,7 +240,7 @@ func limitProposals(all []protocol.SignedMembership) []protocol.SignedMembership
 // current member and within that member's quota.
 func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	count := 0
-	for _, o := range v.facts.Invitations {
+	for _, o := range v.state.Invitations {
 		if o.Signed == i.Signed {
 			return false
 		}
@@ -253,12 +253,12 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	if i.IsRemoval() {
 		limit = maxRemovals
 	}
-	present := v.membership()
-	if count >= limit || i.Membership.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
+	current := v.membership()
+	if count >= limit || i.Membership.Vault != current.Vault || !current.Has(i.Signed.By) || !i.Verify() {
 		return false
 	}
 
-	v.facts.Invitations = append(v.facts.Invitations, *i)
+	v.state.Invitations = append(v.state.Invitations, *i)
 	v.openInvitation(i)
 
 	// A removal revokes the friend's earlier invitations for the name and the admissions derived from them.
@@ -279,11 +279,11 @@ func (v *Vault) openInvitation(i *protocol.Invitation) {
 	removesLater := func(o protocol.Invitation) bool {
 		return o.IsRemoval() && o.Signed.By == i.Signed.By && o.Name == i.Name && o.Number > i.Number
 	}
-	if slices.ContainsFunc(v.facts.Invitations, removesLater) {
+	if slices.ContainsFunc(v.state.Invitations, removesLater) {
 		return
 	}
 	v.roots[i.Key] = i.Key
-	v.users[i.Key] = nil
+	v.redeemers[i.Key] = nil
 }
 
 // addAdmission stores a signed permission to have an account, if it is new and valid. It reports whether it did. See
@@ -293,9 +293,9 @@ func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, acceptExpired
 		return false
 	}
 
-	_, byInvitation := v.users[a.Signed.By]
+	_, byInvitation := v.redeemers[a.Signed.By]
 	inTime := func(i protocol.Invitation) bool { return i.Key == a.Signed.By && now.Before(i.Expires()) }
-	if byInvitation && !acceptExpired && !slices.ContainsFunc(v.facts.Invitations, inTime) {
+	if byInvitation && !acceptExpired && !slices.ContainsFunc(v.state.Invitations, inTime) {
 		return false
 	}
 	if !a.Verify(v.membership().Vault) {
@@ -322,8 +322,8 @@ func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	}
 
 	// The signer is an invitation, or else an older key of the same person.
-	if users, byInvitation := v.users[a.Signed.By]; byInvitation {
-		return len(users) < 2 && !slices.Contains(users, a.Owner)
+	if redeemers, byInvitation := v.redeemers[a.Signed.By]; byInvitation {
+		return len(redeemers) < 2 && !slices.Contains(redeemers, a.Owner)
 	}
 	_, admitted := v.roots[a.Owner]
 	return !admitted
@@ -335,11 +335,11 @@ func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 // quota. A key that is authorized twice stays in its first chain.
 func (v *Vault) admit(a *protocol.Admission) {
 	root := v.roots[a.Signed.By]
-	v.facts.Admissions = append(v.facts.Admissions, *a)
+	v.state.Admissions = append(v.state.Admissions, *a)
 	v.admissionCounts[root]++
 
-	if users, byInvitation := v.users[a.Signed.By]; byInvitation {
-		v.users[a.Signed.By] = append(users, a.Owner)
+	if redeemers, byInvitation := v.redeemers[a.Signed.By]; byInvitation {
+		v.redeemers[a.Signed.By] = append(redeemers, a.Owner)
 	}
 	if _, admitted := v.roots[a.Owner]; !admitted {
 		v.roots[a.Owner] = root
@@ -348,17 +348,17 @@ func (v *Vault) admit(a *protocol.Admission) {
 
 // addVote stores a vote for an invitee if it is new and valid, and reports whether it did.
 func (v *Vault) addVote(vote *protocol.Vote) bool {
-	isKnown := v.hasVote(vote.Signed.By, vote.InvitationKey, vote.Friend)
+	isKnown := v.hasVote(vote.Signed.By, vote.InvitationKey, vote.Redeemer)
 	if isKnown || !v.mayVote(vote) || !vote.Verify(v.membership().Vault) {
 		return false
 	}
-	v.facts.Votes = append(v.facts.Votes, *vote)
+	v.state.Votes = append(v.state.Votes, *vote)
 	return true
 }
 
-func (v *Vault) hasVote(by, invitationKey, user protocol.PublicKey) bool {
-	return slices.ContainsFunc(v.facts.Votes, func(vote protocol.Vote) bool {
-		return vote.Signed.By == by && vote.InvitationKey == invitationKey && vote.Friend == user
+func (v *Vault) hasVote(by, invitationKey, redeemer protocol.PublicKey) bool {
+	return slices.ContainsFunc(v.state.Votes, func(vote protocol.Vote) bool {
+		return vote.Signed.By == by && vote.InvitationKey == invitationKey && vote.Redeemer == redeemer
 	})
 }
 
@@ -366,7 +366,7 @@ func (v *Vault) hasVote(by, invitationKey, user protocol.PublicKey) bool {
 // have redeemed it. At most two keys can redeem an invitation, so this rule also bounds the number of stored votes.
 func (v *Vault) mayVote(vote *protocol.Vote) bool {
 	isOwn := func(i protocol.Invitation) bool { return i.Key == vote.InvitationKey && i.Signed.By == vote.Signed.By }
-	return slices.Contains(v.users[vote.InvitationKey], vote.Friend) && slices.ContainsFunc(v.facts.Invitations, isOwn)
+	return slices.Contains(v.redeemers[vote.InvitationKey], vote.Redeemer) && slices.ContainsFunc(v.state.Invitations, isOwn)
 }
 
 // mayChooseServer reports whether the owner of key may register a server, which is true of members and of anyone who
@@ -381,8 +381,8 @@ func (v *Vault) name(key protocol.PublicKey) (name string) {
 	}
 
 	var newest uint64
-	for _, i := range v.facts.Invitations {
-		if i.Number >= newest && slices.Contains(v.users[i.Key], key) {
+	for _, i := range v.state.Invitations {
+		if i.Number >= newest && slices.Contains(v.redeemers[i.Key], key) {
 			name = i.Name
 			newest = i.Number
 		}
@@ -392,7 +392,7 @@ func (v *Vault) name(key protocol.PublicKey) (name string) {
 
 // addServer stores a user's server registration and reports whether it did. The registration must be valid and newer
 // than the user's previous one.
-func (v *Vault) addServer(s *protocol.Server) bool {
+func (v *Vault) addServer(s *protocol.ServerChoice) bool {
 	old := v.server(s.Signed.By)
 	if old != nil && !supersedes(s, old) {
 		return false
@@ -404,27 +404,27 @@ func (v *Vault) addServer(s *protocol.Server) bool {
 	if old != nil {
 		*old = *s
 	} else {
-		v.facts.Servers = append(v.facts.Servers, *s)
+		v.state.Servers = append(v.state.Servers, *s)
 	}
 	return true
 }
 
 // supersedes reports whether the first of a user's two server registrations replaces the second. The higher version
 // number wins, and ties are broken by the server's public key so that all machines agree.
-func supersedes(next, old *protocol.Server) bool {
+func supersedes(next, old *protocol.ServerChoice) bool {
 	if next.Number != old.Number {
 		return next.Number > old.Number
 	}
-	return slices.Compare(next.Confirmation.Info, old.Confirmation.Info) > 0
+	return slices.Compare(next.Confirmation.PublicKeyInfo, old.Confirmation.PublicKeyInfo) > 0
 }
 
 // server returns the server that an owner key has chosen, or nil.
-func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
-	i := slices.IndexFunc(v.facts.Servers, func(s protocol.Server) bool { return s.Signed.By == owner })
+func (v *Vault) server(owner protocol.PublicKey) *protocol.ServerChoice {
+	i := slices.IndexFunc(v.state.Servers, func(s protocol.ServerChoice) bool { return s.Signed.By == owner })
 	if i < 0 {
 		return nil
 	}
-	return &v.facts.Servers[i]
+	return &v.state.Servers[i]
 }
 
 // Items returns all stored gossip items in dependency order, so that another machine can pass them straight to
@@ -433,19 +433,19 @@ func (v *Vault) Items() (all []protocol.Item) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
-	for _, s := range slices.Concat(v.facts.Memberships, v.facts.Proposed) {
+	for _, s := range slices.Concat(v.state.Memberships, v.state.Proposed) {
 		all = append(all, protocol.Item{Membership: &s})
 	}
-	for _, i := range v.facts.Invitations {
+	for _, i := range v.state.Invitations {
 		all = append(all, protocol.Item{Invitation: &i})
 	}
-	for _, a := range v.facts.Admissions {
+	for _, a := range v.state.Admissions {
 		all = append(all, protocol.Item{Admission: &a})
 	}
-	for _, s := range v.facts.Servers {
+	for _, s := range v.state.Servers {
 		all = append(all, protocol.Item{Server: &s})
 	}
-	for _, vote := range v.facts.Votes {
+	for _, vote := range v.state.Votes {
 		all = append(all, protocol.Item{Vote: &vote})
 	}
 	return all

@@ -21,76 +21,76 @@ func newKey() ed25519.PrivateKey {
 	return key
 }
 
-// circle is a vault of Anna, Ben and Mallory, as one machine sees it.
-type circle struct {
+// testVault is a vault of Anna, Ben and Mallory, as one machine sees it.
+type testVault struct {
 	*Vault
 	t                  *testing.T
 	anna, ben, mallory ed25519.PrivateKey
 	number             uint64 // of the last invitation
 }
 
-func newCircle(t *testing.T) *circle {
-	c := &circle{t: t, anna: newKey(), ben: newKey(), mallory: newKey()}
+func newTestVault(t *testing.T) *testVault {
+	c := &testVault{t: t, anna: newKey(), ben: newKey(), mallory: newKey()}
 	c.Vault, _ = New(protocol.SignedMembership{Membership: protocol.Membership{Number: 1, Friends: []protocol.Friend{
 		{Name: "Anna", Key: protocol.Public(c.anna)}, {Name: "Ben", Key: protocol.Public(c.ben)}, {Name: "Mallory", Key: protocol.Public(c.mallory)},
 	}}})
 	return c
 }
 
-func (c *circle) add(i protocol.Item) bool { return c.Add(time.Now(), false, i) }
+func (c *testVault) add(i protocol.Item) bool { return c.Add(time.Now(), false, i) }
 
-func (c *circle) say(by ed25519.PrivateKey, name string, line *protocol.InvitationKeys) bool {
+func (c *testVault) signInvitation(by ed25519.PrivateKey, name string, invitation *protocol.InvitationKeys) bool {
 	c.number = protocol.NextNumber(time.Now(), c.number)
-	return c.add(protocol.Item{Invitation: protocol.NewInvitation(by, c.Membership(), name, c.number, line)})
+	return c.add(protocol.Item{Invitation: protocol.NewInvitation(by, c.Membership(), name, c.number, invitation)})
 }
 
-func (c *circle) admit(by, key ed25519.PrivateKey) bool {
+func (c *testVault) admit(by, key ed25519.PrivateKey) bool {
 	return c.add(protocol.Item{Admission: protocol.NewAdmission(by, c.Membership().Vault, protocol.Public(key))})
 }
 
-func (c *circle) vote(by ed25519.PrivateKey, line *protocol.InvitationKeys, user ed25519.PrivateKey) bool {
-	vote := protocol.NewVote(by, c.Membership().Vault, protocol.Public(line.Key), protocol.Public(user))
+func (c *testVault) vote(by ed25519.PrivateKey, invitation *protocol.InvitationKeys, user ed25519.PrivateKey) bool {
+	vote := protocol.NewVote(by, c.Membership().Vault, protocol.Public(invitation.Key), protocol.Public(user))
 	return c.add(protocol.Item{Vote: vote})
 }
 
-// invite is like [circle.sendLine], and also votes for the keys.
-func (c *circle) invite(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
-	line := c.sendInvitation(by, name, keys...)
+// invite is like [testVault.sendInvitation], and also votes for the keys.
+func (c *testVault) invite(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
+	invitation := c.sendInvitation(by, name, keys...)
 	for _, key := range keys {
-		c.vote(by, line, key)
+		c.vote(by, invitation, key)
 	}
-	return line
+	return invitation
 }
 
-// sendLine lets the keys use a new invitation, and choose a server.
-func (c *circle) sendInvitation(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
-	line := protocol.NewInvitationKeys(protocol.NewCode())
-	c.say(by, name, line)
+// sendInvitation lets the keys use a new invitation, and choose a server.
+func (c *testVault) sendInvitation(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
+	invitation := protocol.NewInvitationKeys(protocol.NewCode())
+	c.signInvitation(by, name, invitation)
 	for _, key := range keys {
-		c.admit(line.Key, key)
+		c.admit(invitation.Key, key)
 		c.choose(key, c.confirm(key))
 	}
-	return line
+	return invitation
 }
 
-func (c *circle) confirm(owner ed25519.PrivateKey) protocol.Confirmation {
+func (c *testVault) confirm(owner ed25519.PrivateKey) protocol.Confirmation {
 	return c.confirmOn(elliptic.P256(), owner)
 }
 
-func (c *circle) confirmOn(curve elliptic.Curve, owner ed25519.PrivateKey) (confirmation protocol.Confirmation) {
+func (c *testVault) confirmOn(curve elliptic.Curve, owner ed25519.PrivateKey) (confirmation protocol.Confirmation) {
 	key, _ := ecdsa.GenerateKey(curve, rand.Reader)
-	confirmation.Info, _ = x509.MarshalPKIXPublicKey(key.Public())
+	confirmation.PublicKeyInfo, _ = x509.MarshalPKIXPublicKey(key.Public())
 	confirmation.Sig, _ = ecdsa.SignASN1(rand.Reader, key, protocol.ConfirmationHash(c.Membership().Vault, protocol.Public(owner)))
 	return confirmation
 }
 
-func (c *circle) choose(owner ed25519.PrivateKey, confirmation protocol.Confirmation) bool {
+func (c *testVault) choose(owner ed25519.PrivateKey, confirmation protocol.Confirmation) bool {
 	_, number := c.Server(protocol.Public(owner))
-	return c.add(protocol.Item{Server: protocol.NewServer(owner, c.Membership().Vault, number+1, confirmation)})
+	return c.add(protocol.Item{Server: protocol.NewServerChoice(owner, c.Membership().Vault, number+1, confirmation)})
 }
 
 // converge lets the laptops vote, and checks the friends afterwards.
-func (c *circle) converge(after string, want ...ed25519.PrivateKey) {
+func (c *testVault) converge(after string, want ...ed25519.PrivateKey) {
 	c.t.Helper()
 	for _, key := range []ed25519.PrivateKey{c.anna, c.ben, c.mallory, c.anna} {
 		c.Vote(key)
@@ -104,23 +104,23 @@ func (c *circle) converge(after string, want ...ed25519.PrivateKey) {
 
 // Mallory tries to get a second vote with the help of Anna's invitations.
 func TestHostileFriendGetsNoSecondVote(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	dora := newKey()
 	puppet := newKey()
 	c.invite(c.anna, "Dora", dora)
 	c.invite(c.mallory, "Ben", dora)
-	c.converge("lines for two names", c.anna, c.ben, c.mallory)
+	c.converge("invitations for two names", c.anna, c.ben, c.mallory)
 	c.invite(c.anna, "Emil", puppet, newKey())
 	c.invite(c.mallory, "Emil", puppet)
-	c.converge("a line that two people have used", c.anna, c.ben, c.mallory)
+	c.converge("an invitation that two people have used", c.anna, c.ben, c.mallory)
 
-	// Anna's invitation for Ben is from the time before he joined. Only the thief's use of it reaches this machine.
-	line, before := protocol.NewInvitationKeys(protocol.NewCode()), &protocol.Membership{Friends: c.Membership().Friends[:1]}
-	c.add(protocol.Item{Invitation: protocol.NewInvitation(c.anna, before, "Ben", c.number, line)})
-	c.admit(line.Key, puppet)
-	c.vote(c.anna, line, puppet)
+	// Anna's invitation for Ben is from the time before he joined. Only the attacker's use of it reaches this machine.
+	invitation, before := protocol.NewInvitationKeys(protocol.NewCode()), &protocol.Membership{Friends: c.Membership().Friends[:1]}
+	c.add(protocol.Item{Invitation: protocol.NewInvitation(c.anna, before, "Ben", c.number, invitation)})
+	c.admit(invitation.Key, puppet)
+	c.vote(c.anna, invitation, puppet)
 	c.invite(c.mallory, "Ben", puppet)
-	c.converge("an old line", c.anna, c.ben, c.mallory)
+	c.converge("an old invitation", c.anna, c.ben, c.mallory)
 
 	next := protocol.Membership{Number: 2, Friends: c.Membership().Friends[2:]}
 	forged := next.Vote(c.mallory)
@@ -134,10 +134,10 @@ func TestHostileFriendGetsNoSecondVote(t *testing.T) {
 // Mallory floods the machines with memberships, up to the highest number. She is removed, and her old invitations do
 // not bring her back.
 func TestRemovalDuringFlood(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	c.invite(c.anna, "Mallory", c.mallory)
 	c.invite(c.ben, "Mallory", c.mallory)
-	c.say(c.anna, "Mallory", nil)
+	c.signInvitation(c.anna, "Mallory", nil)
 	for number := range uint64(50) {
 		for _, friends := range [][]protocol.Friend{c.Membership().Friends[1:], c.Membership().Friends[:1]} {
 			l := protocol.Membership{Number: 20*number + 21, Friends: friends}
@@ -145,10 +145,10 @@ func TestRemovalDuringFlood(t *testing.T) {
 		}
 		c.Vote(c.anna)
 	}
-	if n := len(c.facts.Proposed); n > maxVotes+1 {
+	if n := len(c.state.Proposed); n > maxVotes+1 {
 		t.Errorf("the machine keeps %d proposals", n)
 	}
-	c.say(c.ben, "Mallory", nil)
+	c.signInvitation(c.ben, "Mallory", nil)
 	c.converge("the removal", c.anna, c.ben)
 	if c.Admits(protocol.Public(c.mallory)) {
 		t.Error("Mallory may still have an account")
@@ -156,7 +156,7 @@ func TestRemovalDuringFlood(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	count := func(what string, least, most int, f func(i int) bool) {
 		t.Helper()
 		n := 0
@@ -168,57 +168,59 @@ func TestLimits(t *testing.T) {
 		}
 	}
 	key := c.invite(c.mallory, "Guest").Key
-	count("keys of one line", 3, 3, func(int) bool {
+	count("keys of one invitation", 3, 3, func(int) bool {
 		old := key
 		key = newKey()
 		return c.admit(old, key)
 	})
-	count("more lines", 29, 29, func(i int) bool { return c.say(c.mallory, fmt.Sprint(i), &protocol.InvitationKeys{Key: newKey()}) })
-	if c.admit(newKey(), newKey()) || c.say(newKey(), "Guest", nil) || c.choose(c.ben, c.confirm(c.anna)) {
+	count("more invitations", 29, 29, func(i int) bool {
+		return c.signInvitation(c.mallory, fmt.Sprint(i), &protocol.InvitationKeys{Key: newKey()})
+	})
+	if c.admit(newKey(), newKey()) || c.signInvitation(newKey(), "Guest", nil) || c.choose(c.ben, c.confirm(c.anna)) {
 		t.Error("the machine accepts an item of a stranger, or a server that belongs to another friend")
 	}
-	if !c.say(c.mallory, "Anna", nil) {
-		t.Error("a friend without lines cannot vote any more")
+	if !c.signInvitation(c.mallory, "Anna", nil) {
+		t.Error("a friend without invitations cannot vote any more")
 	}
 }
 
 // Mallory agrees to Anna's guest, whom Ben has not invited. Anna and Ben must still sign the same membership.
 func TestRemovalWhileGuestWaits(t *testing.T) {
-	c, dora := newCircle(t), newKey()
+	c, dora := newTestVault(t), newKey()
 	c.invite(c.anna, "Dora", dora)
-	c.say(c.anna, "Mallory", nil)
+	c.signInvitation(c.anna, "Mallory", nil)
 	c.invite(c.mallory, "Dora", dora)
-	c.say(c.ben, "Mallory", nil)
+	c.signInvitation(c.ben, "Mallory", nil)
 	c.converge("the removal", c.anna, c.ben)
 }
 
 // The parser of keys ignores unknown fields. With a long one, the gossip of honest servers would not fit into a
 // message.
 func TestLongServerKey(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	long := c.confirm(c.mallory)
-	long.Info, _ = asn1.Marshal(asn1.RawValue{Tag: asn1.TagSequence, IsCompound: true, Bytes: append(long.Info[2:], make([]byte, 64_000)...)})
+	long.PublicKeyInfo, _ = asn1.Marshal(asn1.RawValue{Tag: asn1.TagSequence, IsCompound: true, Bytes: append(long.PublicKeyInfo[2:], make([]byte, 64_000)...)})
 	if c.choose(c.mallory, long) {
 		t.Error("the machine accepts it")
 	}
 }
 
-// Only the friend who has made an invitation can turn it into a vote, and only until his next word about the name.
+// Only the friend who has made an invitation can turn it into a vote, and only until their next statement about the name.
 func TestWhichVotesCount(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	dora := newKey()
 	annas := c.sendInvitation(c.anna, "Dora", dora)
 	bens := c.sendInvitation(c.ben, "Dora", dora)
 	c.invite(c.mallory, "Dora", dora)
-	c.converge("two lines and one vote", c.anna, c.ben, c.mallory)
+	c.converge("two invitations and one vote", c.anna, c.ben, c.mallory)
 
 	forged := protocol.NewVote(c.mallory, c.Membership().Vault, protocol.Public(annas.Key), protocol.Public(dora))
 	forged.Signed.By = protocol.Public(c.anna)
 	for what, accepted := range map[string]bool{
-		"a forged vote":                     c.add(protocol.Item{Vote: forged}),
-		"a vote with another friend's line": c.vote(c.mallory, annas, dora),
-		"a vote by the key of the line":     c.vote(annas.Key, annas, dora),
-		"a vote for a key without the line": c.vote(c.anna, annas, newKey()),
+		"a forged vote": c.add(protocol.Item{Vote: forged}),
+		"a vote with another friend's invitation": c.vote(c.mallory, annas, dora),
+		"a vote by the key of the invitation":     c.vote(annas.Key, annas, dora),
+		"a vote for a key without the invitation": c.vote(c.anna, annas, newKey()),
 	} {
 		if accepted {
 			t.Errorf("the machine accepts %s", what)
@@ -227,22 +229,22 @@ func TestWhichVotesCount(t *testing.T) {
 
 	c.vote(c.anna, annas, dora)
 	c.sendInvitation(c.anna, "Dora", dora)
-	c.converge("a newer line", c.anna, c.ben, c.mallory)
+	c.converge("a newer invitation", c.anna, c.ben, c.mallory)
 
 	c.vote(c.ben, bens, dora)
 	c.converge("two votes", c.anna, c.ben, c.mallory, dora)
 }
 
 func TestOneFriendAdmitsMaxAccounts(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	chain := func(key ed25519.PrivateKey) {
 		for next := newKey(); c.admit(key, next); next = newKey() {
 			key = next
 		}
 	}
 	chain(c.mallory)
-	for line := newKey(); c.say(c.mallory, "Guest", &protocol.InvitationKeys{Key: line}); line = newKey() {
-		chain(line)
+	for invitation := newKey(); c.signInvitation(c.mallory, "Guest", &protocol.InvitationKeys{Key: invitation}); invitation = newKey() {
+		chain(invitation)
 	}
 
 	const annaAndBen = 2
@@ -252,7 +254,7 @@ func TestOneFriendAdmitsMaxAccounts(t *testing.T) {
 }
 
 func TestServerKeyOnAnotherCurve(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	for _, curve := range []elliptic.Curve{elliptic.P224(), elliptic.P384(), elliptic.P521()} {
 		if c.choose(c.mallory, c.confirmOn(curve, c.mallory)) {
 			t.Errorf("the machine accepts %s", curve.Params().Name)
@@ -263,10 +265,10 @@ func TestServerKeyOnAnotherCurve(t *testing.T) {
 // A stranger sends false choices of a server. The machine must not use the key in them. Allocations show whether it
 // does, without measuring time.
 func TestStrangerCannotStallServer(t *testing.T) {
-	c := newCircle(t)
+	c := newTestVault(t)
 	vault := c.Membership().Vault
-	cost := func(s *protocol.Server) float64 { return testing.AllocsPerRun(20, func() { s.Verify(vault) }) }
-	genuine := protocol.NewServer(c.anna, vault, 1, c.confirm(c.anna))
+	cost := func(s *protocol.ServerChoice) float64 { return testing.AllocsPerRun(20, func() { s.Verify(vault) }) }
+	genuine := protocol.NewServerChoice(c.anna, vault, 1, c.confirm(c.anna))
 	forged := *genuine
 	forged.Number++
 

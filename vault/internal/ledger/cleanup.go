@@ -34,15 +34,15 @@ func (l *Ledger) wakeUp() {
 	}
 }
 
-// CleanUp destroys obsolete keys; see [Rules.Keeps]. It examines the accounts that have changed their password record
+// CleanUp destroys obsolete keys; see [Rules.KeepsKey]. It examines the accounts that have changed their password record
 // or run out of guesses since the last call. Accounts that fail are retried on the next call.
 func (l *Ledger) CleanUp(ctx context.Context) error {
-	changes, upTo := l.takeUncleaned()
+	tasks, upTo := l.takeCleanupQueue()
 
 	// One account that fails must not delay the others.
 	var firstErr error
-	var failed []change
-	for _, c := range changes {
+	var failed []cleanupTask
+	for _, c := range tasks {
 		if err := l.cleanUpAccount(ctx, c.account); err != nil {
 			failed = append(failed, c)
 			firstErr = cmp.Or(firstErr, err)
@@ -51,7 +51,7 @@ func (l *Ledger) CleanUp(ctx context.Context) error {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.uncleaned = append(failed, l.uncleaned...)
+	l.cleanupQueue = append(failed, l.cleanupQueue...)
 	if firstErr != nil {
 		return firstErr
 	}
@@ -61,17 +61,17 @@ func (l *Ledger) CleanUp(ctx context.Context) error {
 	return nil
 }
 
-// takeUncleaned empties and returns the queue of account changes that may have made keys obsolete. It also returns
+// takeCleanupQueue empties and returns the queue of account changes that may have made keys obsolete. It also returns
 // the ledger file's current end offset, which lies past all of those changes.
-func (l *Ledger) takeUncleaned() (changes []change, upTo int64) {
+func (l *Ledger) takeCleanupQueue() (tasks []cleanupTask, upTo int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	changes = l.uncleaned
-	l.uncleaned = nil
-	return changes, l.file.next()
+	tasks = l.cleanupQueue
+	l.cleanupQueue = nil
+	return tasks, l.file.next()
 }
 
-// cleanUpAccount destroys an account's obsolete keys, as determined by [Rules.Keeps].
+// cleanUpAccount destroys an account's obsolete keys, as determined by [Rules.KeepsKey].
 func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) error {
 	unlock, err := l.keyLocks.lock(id, math.MaxInt)
 	if err != nil {
@@ -89,13 +89,13 @@ func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) erro
 	}
 
 	for _, key := range keys {
-		named := v.recordUsesKey(key)
-		if l.rules.Keeps(v.Account, key.Number, named) {
+		inRecord := v.recordUsesKey(key)
+		if l.rules.KeepsKey(v.Account, key.Number, inRecord) {
 			continue
 		}
 
 		// The current record's key is discarded only when its guesses are exhausted.
-		if named {
+		if inRecord {
 			err = l.destroySpentKey(ctx, id, v, key)
 		} else {
 			err = l.keys.Destroy(id, key)
@@ -109,12 +109,12 @@ func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) erro
 
 // destroySpentKey destroys an account's key once all ten password guesses are used up. It first stores the response
 // to each guess in the ledger, because the last guess may be correct and its sender still needs the response.
-func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *view, k Key) error {
+func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *accountView, k Key) error {
 	unwritten, err := l.answerAll(ctx, id, v, k)
 	if err != nil && !errors.Is(err, ErrKeyLost) {
 		return err
 	}
-	mustDestroy, err := l.retire(id, v, unwritten)
+	mustDestroy, err := l.prepareDestroy(id, v, unwritten)
 	if err != nil || !mustDestroy {
 		return err
 	}
@@ -124,19 +124,19 @@ func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *
 		return err
 	}
 
-	// The key file no longer lists the key, so the mark from retire is not needed any more.
-	l.lostKeys.Delete(keyName{id, k.Number})
+	// The key file no longer lists the key, so the mark from prepareDestroy is not needed any more.
+	l.lostKeys.Delete(keyID{id, k.Number})
 	return nil
 }
 
 // answerAll precomputes the responses to an account's password guesses, so that they can still be served after the key
 // k is destroyed. It skips guesses for other password records. It returns nil if the responses are already stored.
-func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, k Key) (*answers, error) {
+func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *accountView, k Key) (*savedAnswers, error) {
 	if v.answers != nil {
 		return nil, nil
 	}
 
-	all := &answers{Account: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
+	all := &savedAnswers{Account: id, Evaluated: make([]protocol.Element, len(v.Guesses))}
 	for i, g := range v.Guesses {
 		if !v.isCurrent(g) {
 			continue
@@ -150,15 +150,16 @@ func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, 
 	return all, nil
 }
 
-// retire prepares to destroy an account's key after its last password guess. It saves the given responses, if any, and
-// marks the key as lost so that the owner's client replaces it. If it returns true, the caller must destroy the key.
+// prepareDestroy prepares to destroy an account's key after its last password guess. It saves the given responses, if
+// any, and marks the key as lost so that the owner's client replaces it. If it returns true, the caller must destroy
+// the key.
 //
 // It does nothing and returns false if the snapshot v is out of date, because of a new password record, recovery card
 // or guess-count reset.
-func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (mustDestroy bool, err error) {
+func (l *Ledger) prepareDestroy(id protocol.AccountID, v *accountView, unwritten *savedAnswers) (mustDestroy bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.accounts[id].Numbers.At() != v.Numbers.At() {
+	if l.accounts[id].Numbers.Scope() != v.Numbers.Scope() {
 		return false, l.file.err
 	}
 
@@ -170,6 +171,6 @@ func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (mus
 	if err := l.sync(); err != nil {
 		return false, err
 	}
-	l.lostKeys.Store(keyName{id, v.Numbers[protocol.KindRecord]}, true)
+	l.lostKeys.Store(keyID{id, v.Numbers[protocol.KindRecord]}, true)
 	return true, nil
 }

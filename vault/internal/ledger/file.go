@@ -52,7 +52,7 @@ var ErrStopped = errors.New("the ledger cannot be written")
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // openFile opens or creates the file and hands each entry to replay. It removes an incomplete write at the end.
-func openFile(path string, replay func(at int64, h header, payload []byte) error) (*entryFile, error) {
+func openFile(path string, replay func(offset int64, h header, payload []byte) error) (*entryFile, error) {
 	handle, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func openFile(path string, replay func(at int64, h header, payload []byte) error
 }
 
 // load passes each intact entry to replay, leaving f.size at the offset of the next entry.
-func (f *entryFile) load(replay func(at int64, h header, payload []byte) error) error {
+func (f *entryFile) load(replay func(offset int64, h header, payload []byte) error) error {
 	r := bufio.NewReaderSize(f.handle, 1<<20)
 	buffer := make([]byte, 4096)
 	for {
@@ -141,7 +141,7 @@ func (f *entryFile) dropTornWrite() error {
 
 	// The size in a damaged header cannot be trusted, so a later entry may begin at any byte.
 	for i := 1; i+headerSize <= len(rest); i++ {
-		if f.beginsWithLaterWrite(rest[i:]) {
+		if f.startsWithLaterEntry(rest[i:]) {
 			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it",
 				f.handle.Name(), f.size)
 		}
@@ -149,9 +149,9 @@ func (f *entryFile) dropTornWrite() error {
 	return f.handle.Truncate(f.size)
 }
 
-// beginsWithLaterWrite helps to tell corruption from a torn final write. It reports whether b starts with an intact
+// startsWithLaterEntry helps to tell corruption from a torn final write. It reports whether b starts with an intact
 // entry that proves that the damaged data, at offset f.size, had already been synced to disk.
-func (f *entryFile) beginsWithLaterWrite(b []byte) bool {
+func (f *entryFile) startsWithLaterEntry(b []byte) bool {
 	h := parseHeader(b)
 
 	// The mark is unknown if the first entry is the damaged one.
@@ -218,14 +218,14 @@ func (f *entryFile) fail(err error) error {
 }
 
 // read returns the payload of the entry at an offset.
-func (f *entryFile) read(at int64) ([]byte, error) {
+func (f *entryFile) read(offset int64) ([]byte, error) {
 	if f.err != nil {
 		return nil, f.err
 	}
 
-	_, payload, err := readEntry(io.NewSectionReader(f.handle, at, f.size-at), make([]byte, 1024))
+	_, payload, err := readEntry(io.NewSectionReader(f.handle, offset, f.size-offset), make([]byte, 1024))
 	if err != nil {
-		return nil, f.errorAt(at, err)
+		return nil, f.errorAt(offset, err)
 	}
 	return payload, nil
 }

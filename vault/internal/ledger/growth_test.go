@@ -11,15 +11,15 @@ import (
 	"coffer/vault/protocol"
 )
 
-// A hostile friend changes all of his accounts as often as he can, with each kind of part, and uses all guesses.
+// A hostile friend changes all of their accounts as often as possible, with each kind of part, and uses all guesses.
 func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 	need.Slow(t)
 	const first = math.MaxUint64 - 1000 // large numbers need the most bytes
-	for kind, part := range map[string]func(o *owner, number uint64) protocol.Part{
-		"card":   func(o *owner, n uint64) protocol.Part { return protocol.NewCardPart(o.key, o.card, n) },
+	for kind, part := range map[string]func(o *owner, number uint64) protocol.AccountPart{
+		"card":   func(o *owner, n uint64) protocol.AccountPart { return protocol.NewCardPart(o.key, o.card, n) },
 		"record": largestRecord,
-		"reset":  func(o *owner, n uint64) protocol.Part { return o.part(protocol.KindReset, n, nil) },
-		"metadata": func(o *owner, n uint64) protocol.Part {
+		"reset":  func(o *owner, n uint64) protocol.AccountPart { return o.part(protocol.KindReset, n, nil) },
+		"metadata": func(o *owner, n uint64) protocol.AccountPart {
 			return o.part(protocol.KindMetadata, n, make([]byte, protocol.MetadataSize))
 		},
 	} {
@@ -32,17 +32,17 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 		before := s.file.size
 		for n := range uint64(maxChanges + 2) {
 			// A hostile server writes to the log directly.
-			entry := &protocol.Puts{Owner: protocol.Public(o.key), Parts: []protocol.Part{part(o, first+1+n)}}
-			if err := s.Apply([]*protocol.Puts{entry}); err != nil {
+			entry := &protocol.PutBatch{Owner: protocol.Public(o.key), Parts: []protocol.AccountPart{part(o, first+1+n)}}
+			if err := s.Apply([]*protocol.PutBatch{entry}); err != nil {
 				t.Fatal(err)
 			}
 
-			at := must(s.account(o.id)).Numbers.At()
+			at := must(s.account(o.id)).Numbers.Scope()
 			entry.Parts = nil
-			for range protocol.Budget {
+			for range protocol.GuessBudget {
 				entry.Guesses = append(entry.Guesses, *o.guess(at, element()))
 			}
-			if err := s.Apply([]*protocol.Puts{entry}); err != nil {
+			if err := s.Apply([]*protocol.PutBatch{entry}); err != nil {
 				t.Fatal(err)
 			}
 			s.cleanUp()
@@ -57,7 +57,7 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 }
 
 // largestRecord returns a record for the most friends, with the longest names.
-func largestRecord(o *owner, number uint64) protocol.Part {
+func largestRecord(o *owner, number uint64) protocol.AccountPart {
 	small := o.record(number, element())
 	r := must(small.Record())
 	r.Membership.Number = math.MaxUint64

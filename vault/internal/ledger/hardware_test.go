@@ -26,7 +26,7 @@ func TestReadsUseTheHSMRarely(t *testing.T) {
 		t.Helper()
 		lost := 0
 		for _, o := range owners {
-			if !must(s.State(t.Context(), o.id)).Key {
+			if !must(s.State(t.Context(), o.id)).HasKey {
 				lost++
 			}
 		}
@@ -53,12 +53,12 @@ func TestRepeatedKeyRequestNeedsNoHSM(t *testing.T) {
 	}
 }
 
-func TestHangingUpCostsOneEvaluation(t *testing.T) {
+func TestCanceledRequestCostsOneEvaluation(t *testing.T) {
 	s := newServer(t)
 	o := newOwner()
 	s.register(o, 5)
 	request := protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())
-	guess := o.guess(protocol.At{5, 1, 0}, element())
+	guess := o.guess(protocol.GuessScope{5, 1, 0}, element())
 	s.order(o, guess)
 
 	s.keys.evaluations = 0
@@ -97,7 +97,7 @@ func TestGuessesAtLostKey(t *testing.T) {
 
 	s.keys.fail = nil
 	s.ahead += time.Minute
-	if got := s.guess(o, e); got != 0 || !must(s.State(t.Context(), o.id)).Key {
+	if got := s.guess(o, e); got != 0 || !must(s.State(t.Context(), o.id)).HasKey {
 		t.Errorf("the key works, but counts as lost: %v", got)
 	}
 }
@@ -107,7 +107,7 @@ func TestDestroyFails(t *testing.T) {
 	s := newServer(t)
 	o := newOwner()
 	s.register(o, 5)
-	for range protocol.Budget {
+	for range protocol.GuessBudget {
 		s.guess(o, element())
 	}
 	s.keys.failDestroy = errors.New("the HSM refuses")
@@ -127,7 +127,7 @@ func TestDestroyFails(t *testing.T) {
 	}
 
 	s.put(o, o.part(protocol.KindReset, 1, nil))
-	if must(s.State(t.Context(), o.id)).Key {
+	if must(s.State(t.Context(), o.id)).HasKey {
 		t.Error("the server tells the owner that it has the key")
 	}
 }

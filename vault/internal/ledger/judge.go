@@ -19,15 +19,15 @@ type Account struct {
 	Guesses []protocol.Guess   // counted since the last card or reset
 }
 
-// Rules are the parameters of [Rules.Judge]. Servers use [Standard].
+// Rules are the parameters of [Rules.Judge]. Servers use [DefaultRules].
 type Rules struct {
 	Budget int // how many guesses an account accepts until its owner clears them
 	// Verify reports whether a command is valid and signed by the key.
 	Verify func(command any, key protocol.PublicKey) bool
 }
 
-// Standard is the rule set used by all servers, which allows ten guesses.
-var Standard = Rules{Budget: protocol.Budget, Verify: verifyCommand}
+// DefaultRules is the rule set used by all servers, which allows ten guesses.
+var DefaultRules = Rules{Budget: protocol.GuessBudget, Verify: verifyCommand}
 
 // verifyCommand checks a command's signature, implementing [Rules.Verify]. Pass the owner's key for a [protocol.Put],
 // and the recovery card's key for a [protocol.Guess].
@@ -58,7 +58,7 @@ func (r Rules) Judge(id protocol.AccountID, account Account, command any) (_ Acc
 // rejects the update unless the owner signed it and its version number is higher than the stored one.
 func (r Rules) judgePut(id protocol.AccountID, account Account, put *protocol.Put) (_ Account, accepted bool) {
 	part := &put.Part
-	if put.Owner.AccountID() != id || part.Kind >= protocol.Kinds {
+	if put.Owner.AccountID() != id || part.Kind >= protocol.NumKinds {
 		return account, false
 	}
 	if part.Number <= account.Numbers[part.Kind] {
@@ -94,7 +94,7 @@ func (r Rules) judgeGuess(id protocol.AccountID, account Account, guess *protoco
 
 	// The guess must match the current card and reset, but may be for a different record, which other servers may
 	// have.
-	if !guess.At.SameBudget(account.Numbers.At()) {
+	if !guess.Scope.SameBudget(account.Numbers.Scope()) {
 		return account, false
 	}
 	if r.Spent(account) {
@@ -114,32 +114,32 @@ func (r Rules) judgeGuess(id protocol.AccountID, account Account, guess *protoco
 // guessIndex returns the index of g in a.Guesses, or -1. Signatures are not compared, because the same guess can have
 // many valid signatures.
 func (a *Account) guessIndex(g *protocol.Guess) int {
-	return slices.IndexFunc(a.Guesses, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
+	return slices.IndexFunc(a.Guesses, func(o protocol.Guess) bool { return o.Scope == g.Scope && o.Element == g.Element })
 }
 
 func (a *Account) isCounted(g *protocol.Guess) bool { return a.guessIndex(g) >= 0 }
 
 // isCurrent reports whether the password guess g refers to the account's current password record, recovery card and
 // guess-count reset. The server answers only such guesses.
-func (a *Account) isCurrent(g protocol.Guess) bool { return g.At == a.Numbers.At() }
+func (a *Account) isCurrent(g protocol.Guess) bool { return g.Scope == a.Numbers.Scope() }
 
 // Spent reports whether all guesses are used up.
 func (r Rules) Spent(account Account) bool { return len(account.Guesses) >= r.Budget }
 
-// Keeps reports whether the server still needs one of an account's keys. number is the version of the password record
-// that the key was made for. The boolean says whether the current record uses the key.
+// KeepsKey reports whether the server still needs one of an account's keys. number is the version of the password record
+// that the key was made for. inRecord says whether the current record uses the key.
 //
 // A key for a future record is kept, because the owner may already have signed that record. The current key is kept
 // until the password guesses run out. Other keys are discarded.
 //
 // The current key also survives if every guess was for another record. This happens when a new record arrives ahead of
 // the update that clears the guesses.
-func (r Rules) Keeps(account Account, number uint64, named bool) bool {
+func (r Rules) KeepsKey(account Account, number uint64, inRecord bool) bool {
 	current := account.Numbers[protocol.KindRecord]
 	if number > current {
 		return true
 	}
-	if number != current || !named {
+	if number != current || !inRecord {
 		return false
 	}
 

@@ -24,12 +24,12 @@ func newOwner() *owner {
 	return &owner{protocol.Public(k).AccountID(), k, card}
 }
 
-func (o *owner) part(kind protocol.Kind, number uint64, body []byte) protocol.Part {
-	return protocol.NewPart(o.key, kind, number, body)
+func (o *owner) part(kind protocol.Kind, number uint64, body []byte) protocol.AccountPart {
+	return protocol.NewAccountPart(o.key, kind, number, body)
 }
 
 // record returns a record that names the public keys of servers.
-func (o *owner) record(number uint64, public ...protocol.Element) protocol.Part {
+func (o *owner) record(number uint64, public ...protocol.Element) protocol.AccountPart {
 	r := &protocol.Record{
 		Version: protocol.RecordVersion,
 		Membership: protocol.Membership{Friends: []protocol.Friend{
@@ -43,11 +43,11 @@ func (o *owner) record(number uint64, public ...protocol.Element) protocol.Part 
 	return o.part(protocol.KindRecord, number, protocol.Encode(r))
 }
 
-func (o *owner) put(p protocol.Part) *protocol.Put {
+func (o *owner) put(p protocol.AccountPart) *protocol.Put {
 	return &protocol.Put{Owner: protocol.Public(o.key), Part: p}
 }
 
-func (o *owner) guess(at protocol.At, e protocol.Element) *protocol.Guess {
+func (o *owner) guess(at protocol.GuessScope, e protocol.Element) *protocol.Guess {
 	return protocol.NewGuess(o.card, o.id, at, e)
 }
 
@@ -67,20 +67,20 @@ func TestJudge(t *testing.T) {
 	step := func(what string, command any, want bool) {
 		t.Helper()
 		var got bool
-		if b, got = Standard.Judge(o.id, b, command); got != want {
+		if b, got = DefaultRules.Judge(o.id, b, command); got != want {
 			t.Fatalf("%s: accepted is %v, want %v", what, got, want)
 		}
 	}
 
 	e := element()
-	step("a guess at an empty account", o.guess(protocol.At{}, e), false)
+	step("a guess at an empty account", o.guess(protocol.GuessScope{}, e), false)
 	step("a card without a record", firstCard, true)
 	step("the first record", first, true)
 
-	at := protocol.At{5, 1, 0}
+	at := protocol.GuessScope{5, 1, 0}
 	step("a guess", o.guess(at, e), true)
 	step("the same guess", o.guess(at, e), false)
-	step("a guess at another reset", o.guess(protocol.At{5, 1, 1}, element()), false)
+	step("a guess at another reset", o.guess(protocol.GuessScope{5, 1, 1}, element()), false)
 	step("a guess with another card", newOwner().guess(at, element()), false)
 	other := o.guess(at, element())
 	other.Element = element()
@@ -92,7 +92,7 @@ func TestJudge(t *testing.T) {
 	}
 
 	step("a renewed record", o.put(o.record(6, element())), true)
-	step("a guess at a record that has not arrived", o.guess(protocol.At{7, 1, 0}, element()), true)
+	step("a guess at a record that has not arrived", o.guess(protocol.GuessScope{7, 1, 0}, element()), true)
 	for range 8 {
 		step("more guesses", o.guess(at, element()), true)
 	}
@@ -110,10 +110,10 @@ func TestJudge(t *testing.T) {
 	step("a new card", o.put(protocol.NewCardPart(o.key, renewed, 2)), true)
 	step("the old card again", firstCard, false)
 	step("a machine that does not know the new card clears guesses", o.put(o.part(protocol.KindReset, 3, nil)), true)
-	step("the stolen card", o.guess(protocol.At{5, 1, 3}, element()), false)
-	step("the stolen card with new numbers", o.guess(protocol.At{5, 2, 3}, element()), false)
+	step("the stolen card", o.guess(protocol.GuessScope{5, 1, 3}, element()), false)
+	step("the stolen card with new numbers", o.guess(protocol.GuessScope{5, 2, 3}, element()), false)
 	o.card = renewed
-	step("the new card", o.guess(protocol.At{5, 2, 3}, element()), true)
+	step("the new card", o.guess(protocol.GuessScope{5, 2, 3}, element()), true)
 
 	step("deleting the account", o.put(o.part(protocol.KindRecord, 9, nil)), true)
 	step("the first record after the deletion", first, false)
@@ -145,26 +145,26 @@ func TestServersAgree(t *testing.T) {
 			counted := 0
 			for range 12 {
 				p := puts[rand.IntN(len(puts))]
-				next, ok := Standard.Judge(o.id, servers[i], p)
+				next, ok := DefaultRules.Judge(o.id, servers[i], p)
 				servers[i] = next
 				if ok {
 					took[i] = append(took[i], p)
 				}
 				for _, o.card = range cards {
-					if next, ok := Standard.Judge(o.id, servers[i], o.guess(servers[i].Numbers.At(), elements[rand.IntN(12)])); ok {
+					if next, ok := DefaultRules.Judge(o.id, servers[i], o.guess(servers[i].Numbers.Scope(), elements[rand.IntN(12)])); ok {
 						servers[i] = next
 						counted++
 					}
 				}
 			}
-			if counted > Standard.Budget*len(took[i]) {
+			if counted > DefaultRules.Budget*len(took[i]) {
 				t.Fatalf("%d guesses after %d puts", counted, len(took[i]))
 			}
 		}
 
 		for i := range servers {
 			for _, p := range took[1-i] {
-				servers[i], _ = Standard.Judge(o.id, servers[i], p)
+				servers[i], _ = DefaultRules.Judge(o.id, servers[i], p)
 			}
 		}
 		if servers[0].Numbers != servers[1].Numbers || servers[0].Card != servers[1].Card {
@@ -173,10 +173,10 @@ func TestServersAgree(t *testing.T) {
 	}
 }
 
-// A new record reaches three honest servers one after the other. A thief who guesses in between gets ten answers.
+// A new record reaches three honest servers one after the other. An attacker who guesses in between gets ten answers.
 func TestGuessesWhileRecordSpreads(t *testing.T) {
 	o, servers := newOwner(), [3]Account{}
-	judge := func(i int, c any) { servers[i], _ = Standard.Judge(o.id, servers[i], c) }
+	judge := func(i int, c any) { servers[i], _ = DefaultRules.Judge(o.id, servers[i], c) }
 	for i := range servers {
 		judge(i, o.put(o.record(5, element())))
 		judge(i, o.put(protocol.NewCardPart(o.key, o.card, 1)))
@@ -186,7 +186,7 @@ func TestGuessesWhileRecordSpreads(t *testing.T) {
 	for first := range servers {
 		judge(first, next)
 		for range 5 {
-			guesses = append(guesses, o.guess(protocol.At{6, 1, 0}, element()))
+			guesses = append(guesses, o.guess(protocol.GuessScope{6, 1, 0}, element()))
 		}
 		for _, g := range slices.Backward(guesses) {
 			for i := range servers {

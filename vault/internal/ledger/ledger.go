@@ -53,20 +53,20 @@ type Ledger struct {
 	cache    evaluationCache
 
 	keyTests *rate.Limiter // of hasKey and lost keys, because hardware evaluates only a few elements a second
-	lostKeys sync.Map      // the [keyName] of each key that the HSM cannot use, or is destroying
+	lostKeys sync.Map      // the [keyID] of each key that the HSM cannot use, or is destroying
 
-	mu        sync.RWMutex // held during a write, so that no reader sees its effect before it is synced
-	file      *entryFile
-	accounts  map[protocol.AccountID]*storedAccount
-	cards     map[uint64]int64 // offset of each card part in the file, by hash of the card's key
-	seed      maphash.Seed
-	uncleaned []change // changes that CleanUp has not handled, in the order of the file
+	mu           sync.RWMutex // held during a write, so that no reader sees its effect before it is synced
+	file         *entryFile
+	accounts     map[protocol.AccountID]*storedAccount
+	cards        map[uint64]int64 // offset of each card part in the file, by hash of the card's key
+	seed         maphash.Seed
+	cleanupQueue []cleanupTask // changes that CleanUp has not handled, in the order of the file
 
 	placements map[placementHandle]uint64 // how many records have each placement
 }
 
-// keyName identifies the key for one record of an account.
-type keyName struct {
+// keyID identifies the key for one record of an account.
+type keyID struct {
 	account protocol.AccountID
 	record  uint64
 }
@@ -75,14 +75,14 @@ type keyName struct {
 type storedAccount struct {
 	Account
 	quota
-	parts   [protocol.Kinds]int64
-	answers int64 // offset of the answers to ten guesses, written before the key is destroyed; 0: none
+	partOffsets   [protocol.NumKinds]int64
+	answersOffset int64 // offset of the answers to ten guesses, written before the key is destroyed; 0: none
 
 	placement placementHandle
 }
 
-// change is an accepted command after which keys may have to be destroyed.
-type change struct {
+// cleanupTask is an accepted command after which keys may have to be destroyed.
+type cleanupTask struct {
 	at      int64
 	account protocol.AccountID
 }
@@ -90,7 +90,7 @@ type change struct {
 // Open opens or creates the ledger in dir. It fails if the file has any damage other than a torn final write.
 func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 	l := &Ledger{
-		rules:    Standard,
+		rules:    DefaultRules,
 		keys:     keys,
 		keyLocks: keyLocks{accounts: make(map[protocol.AccountID]*keyLock)},
 		wake:     make(chan struct{}, 1),
@@ -126,33 +126,33 @@ type entry struct {
 	_       struct{} `cbor:",toarray"`
 	Put     *protocol.Put
 	Guess   *protocol.Guess
-	Answers *answers
+	Answers *savedAnswers
 }
 
-// answers holds the evaluations of all ten guesses, which outlive the key.
-type answers struct {
+// savedAnswers holds the evaluations of all ten guesses, which outlive the key.
+type savedAnswers struct {
 	_         struct{} `cbor:",toarray"`
 	Account   protocol.AccountID
 	Evaluated []protocol.Element // in the order of the guesses; zero for guesses at other records
 }
 
-// replay restores the state from one entry of the file, when the ledger is opened. at is the offset of the entry.
-func (l *Ledger) replay(at int64, h header, payload []byte) error {
+// replay restores the state from one entry of the file, when the ledger is opened.
+func (l *Ledger) replay(offset int64, h header, payload []byte) error {
 	// The checksum matched, so an entry that does not decode must be in a newer format.
 	var e entry
-	if protocol.DecodeOwn(payload, &e) != nil {
+	if protocol.DecodeStored(payload, &e) != nil {
 		return &protocol.NewerFileError{Path: "this entry"}
 	}
 
 	// The header says up to which offset the clean-up had finished when this entry was written.
-	for len(l.uncleaned) > 0 && l.uncleaned[0].at < h.cleaned {
-		l.uncleaned = l.uncleaned[1:]
+	for len(l.cleanupQueue) > 0 && l.cleanupQueue[0].at < h.cleaned {
+		l.cleanupQueue = l.cleanupQueue[1:]
 	}
 
 	// Signatures were verified before the entry was written.
 	rules := l.rules
 	rules.Verify = func(any, protocol.PublicKey) bool { return true }
-	if !l.apply(rules, at, &e) {
+	if !l.apply(rules, offset, &e) {
 		return errors.New("a previously accepted entry is now rejected")
 	}
 	return nil
@@ -160,9 +160,9 @@ func (l *Ledger) replay(at int64, h header, payload []byte) error {
 
 // apply applies e, the entry at the given file offset, to the in-memory state. It returns false if the rules reject
 // e.
-func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
+func (l *Ledger) apply(rules Rules, offset int64, e *entry) bool {
 	if e.Answers != nil {
-		return l.applyAnswers(at, e.Answers)
+		return l.applyAnswers(offset, e.Answers)
 	}
 
 	id, command := e.command()
@@ -179,23 +179,23 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 	if e.Put != nil {
 		kind := e.Put.Part.Kind
 		if kind == protocol.KindCard {
-			l.replaceCard(stored.Card, stored.parts[kind], next.Card, at)
+			l.replaceCard(stored.Card, stored.partOffsets[kind], next.Card, offset)
 		}
 		if kind == protocol.KindRecord {
 			l.setPlacement(stored, &e.Put.Part)
 		}
-		stored.parts[kind] = at
+		stored.partOffsets[kind] = offset
 	}
 
 	// Written answers are valid only for one record, card and reset.
-	if next.Numbers.At() != stored.Numbers.At() {
-		stored.answers = 0
+	if next.Numbers.Scope() != stored.Numbers.Scope() {
+		stored.answersOffset = 0
 	}
 
 	// A new record makes older keys obsolete, and the final guess does the same to the current key.
 	hasNewRecord := next.Numbers[protocol.KindRecord] != stored.Numbers[protocol.KindRecord]
 	if hasNewRecord || rules.Spent(next) {
-		l.uncleaned = append(l.uncleaned, change{at, id})
+		l.cleanupQueue = append(l.cleanupQueue, cleanupTask{offset, id})
 	}
 
 	stored.Account = next
@@ -217,19 +217,19 @@ func (e *entry) command() (id protocol.AccountID, command any) {
 
 // applyAnswers remembers where the ledger file stores the precomputed responses to an account's password guesses. It
 // returns false if the account is unknown or the number of responses is wrong.
-func (l *Ledger) applyAnswers(at int64, written *answers) bool {
+func (l *Ledger) applyAnswers(offset int64, written *savedAnswers) bool {
 	stored := l.accounts[written.Account]
 	if stored == nil || len(written.Evaluated) != len(stored.Guesses) {
 		return false
 	}
-	stored.answers = at
+	stored.answersOffset = offset
 	return true
 }
 
 // Put stores the account updates and guesses in a client's request, skipping any that [Rules.Judge] rejects, and
 // reports whether it stored anything. A request that would exceed the account's daily limit of changes is refused
 // entirely. The caller must check that the owner is allowed to have an account.
-func (l *Ledger) Put(p *protocol.Puts) (changed bool, err error) {
+func (l *Ledger) Put(p *protocol.PutBatch) (changed bool, err error) {
 	if !p.Verify() {
 		return false, &protocol.Refusal{Reason: protocol.Malformed}
 	}
@@ -250,7 +250,7 @@ func (l *Ledger) Put(p *protocol.Puts) (changed bool, err error) {
 }
 
 // Apply applies Raft log entries in order. It is idempotent.
-func (l *Ledger) Apply(entries []*protocol.Puts) error {
+func (l *Ledger) Apply(entries []*protocol.PutBatch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, p := range entries {
@@ -263,9 +263,9 @@ func (l *Ledger) Apply(entries []*protocol.Puts) error {
 
 // judgeAll validates and applies a request's account updates and then its password guesses. It ignores any beyond what
 // an account can hold, so that an oversized request cannot keep the ledger locked for long.
-func (l *Ledger) judgeAll(p *protocol.Puts) error {
+func (l *Ledger) judgeAll(p *protocol.PutBatch) error {
 	id := p.Owner.AccountID()
-	for _, part := range p.Parts[:min(len(p.Parts), protocol.Kinds)] {
+	for _, part := range p.Parts[:min(len(p.Parts), protocol.NumKinds)] {
 		// The quota applies here, too, because a hostile server writes to the log directly.
 		if stored := l.accounts[id]; stored != nil && stored.changesLeft(l.now()) == 0 {
 			break
@@ -275,7 +275,7 @@ func (l *Ledger) judgeAll(p *protocol.Puts) error {
 		}
 	}
 
-	for _, g := range p.Guesses[:min(len(p.Guesses), protocol.Budget)] {
+	for _, g := range p.Guesses[:min(len(p.Guesses), protocol.GuessBudget)] {
 		// Skip guesses for other accounts, because the signature of this owner must not vouch for them.
 		if g.Account != id {
 			continue
@@ -305,7 +305,7 @@ func (l *Ledger) applyAndAppend(e *entry) error {
 
 // sync writes the appended entries to the disk, and wakes [Ledger.Run] if keys may have to be destroyed.
 func (l *Ledger) sync() error {
-	if len(l.uncleaned) > 0 {
+	if len(l.cleanupQueue) > 0 {
 		l.wakeUp()
 	}
 	return l.file.sync()
@@ -337,7 +337,7 @@ func (l *Ledger) Answer(ctx context.Context, g *protocol.Guess) (*protocol.Evalu
 	if err := l.checkCounted(account, g); err != nil {
 		return nil, err
 	}
-	if cached, ok := l.cache.get(evaluation{g.Account, g.At[protocol.KindRecord], g.Element}); ok {
+	if cached, ok := l.cache.get(evaluationKey{g.Account, g.Scope[protocol.KindRecord], g.Element}); ok {
 		return &protocol.Evaluation{Evaluated: cached}, nil
 	}
 
@@ -416,21 +416,21 @@ func (l *Ledger) evaluate(
 	// The HSM does the work even if the client disconnects, so wait for the result and cache it for retries.
 	result, err := l.keys.Evaluate(context.WithoutCancel(ctx), id, key, element)
 	if errors.Is(err, ErrKeyLost) {
-		l.lostKeys.Store(keyName{id, key.Number}, true)
+		l.lostKeys.Store(keyID{id, key.Number}, true)
 	}
 	if err != nil {
 		return result, err
 	}
 
-	l.lostKeys.Delete(keyName{id, key.Number})
-	l.cache.set(evaluation{id, key.Number, element}, result)
+	l.lostKeys.Delete(keyID{id, key.Number})
+	l.cache.set(evaluationKey{id, key.Number, element}, result)
 	return result, nil
 }
 
 // isLost reports whether the HSM key that protects the account's current password is marked as unusable. It is marked
 // if the last operation with it failed, or while it is being destroyed.
-func (l *Ledger) isLost(id protocol.AccountID, v *view) bool {
-	_, lost := l.lostKeys.Load(keyName{id, v.Numbers[protocol.KindRecord]})
+func (l *Ledger) isLost(id protocol.AccountID, v *accountView) bool {
+	_, lost := l.lostKeys.Load(keyID{id, v.Numbers[protocol.KindRecord]})
 	return lost
 }
 
@@ -438,7 +438,7 @@ func (l *Ledger) isLost(id protocol.AccountID, v *view) bool {
 // temporary error does not count as a lost key.
 //
 // Anyone can trigger these tests, so they are rate-limited. When a test is skipped, a stored key is assumed to work.
-func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) bool {
+func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *accountView) bool {
 	// Check the mark before the key file, because destroySpentKey updates the file first and then clears the mark.
 	if l.isLost(id, v) {
 		return false
@@ -448,7 +448,7 @@ func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) boo
 	if err != nil {
 		return !errors.Is(err, ErrKeyLost)
 	}
-	_, tested := l.cache.get(evaluation{id, key.Number, key.Element})
+	_, tested := l.cache.get(evaluationKey{id, key.Number, key.Element})
 	if tested || !l.keyTests.AllowN(l.now(), 1) {
 		return true
 	}
@@ -480,9 +480,9 @@ func (l *Ledger) account(id protocol.AccountID) (Account, error) {
 	return stored.Account, l.file.err
 }
 
-// view is a point-in-time copy of an account. Its guesses are safe to evaluate even if the account has since changed,
-// because they have been counted.
-type view struct {
+// accountView is a point-in-time copy of an account. Its guesses are safe to evaluate even if the account has since
+// changed, because they have been counted.
+type accountView struct {
 	Account
 	record  *protocol.Record   // nil if the account has none
 	answers []protocol.Element // to the guesses, if they are written down
@@ -490,7 +490,7 @@ type view struct {
 
 // view returns a snapshot of an account, including its password record and any stored responses to guesses, which are
 // read from the ledger file. It fails with [protocol.Unknown] if the account does not exist.
-func (l *Ledger) view(id protocol.AccountID) (*view, error) {
+func (l *Ledger) view(id protocol.AccountID) (*accountView, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	stored := l.accounts[id]
@@ -502,10 +502,10 @@ func (l *Ledger) view(id protocol.AccountID) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &view{Account: stored.Account, record: record}
+	v := &accountView{Account: stored.Account, record: record}
 
-	if stored.answers != 0 {
-		e, err := l.entryAt(stored.answers)
+	if stored.answersOffset != 0 {
+		e, err := l.entryAt(stored.answersOffset)
 		if err != nil {
 			return nil, err
 		}
@@ -520,22 +520,22 @@ func (l *Ledger) readRecord(stored *storedAccount) (*protocol.Record, error) {
 	if stored.Numbers[protocol.KindRecord] == 0 {
 		return nil, nil
 	}
-	e, err := l.entryAt(stored.parts[protocol.KindRecord])
+	e, err := l.entryAt(stored.partOffsets[protocol.KindRecord])
 	if err != nil || len(e.Put.Part.Body) == 0 {
 		return nil, err
 	}
 
 	record := new(protocol.Record)
-	return record, protocol.DecodeOwn(e.Put.Part.Body, record)
+	return record, protocol.DecodeStored(e.Put.Part.Body, record)
 }
 
 // recordUsesKey reports whether the account's current record refers to k.
-func (v *view) recordUsesKey(k Key) bool {
+func (v *accountView) recordUsesKey(k Key) bool {
 	return v.record != nil && k.Number == v.Numbers[protocol.KindRecord] && v.record.HasKey(k.Public)
 }
 
 // currentKey returns this server's key for the current record, or [ErrKeyLost].
-func (l *Ledger) currentKey(id protocol.AccountID, v *view) (Key, error) {
+func (l *Ledger) currentKey(id protocol.AccountID, v *accountView) (Key, error) {
 	keys, err := l.keys.List(id)
 	if err != nil {
 		return Key{}, err
@@ -547,13 +547,13 @@ func (l *Ledger) currentKey(id protocol.AccountID, v *view) (Key, error) {
 	return keys[i], nil
 }
 
-func (l *Ledger) entryAt(at int64) (*entry, error) {
-	payload, err := l.file.read(at)
+func (l *Ledger) entryAt(offset int64) (*entry, error) {
+	payload, err := l.file.read(offset)
 	if err != nil {
 		return nil, err
 	}
 	var e entry
-	return &e, protocol.DecodeOwn(payload, &e)
+	return &e, protocol.DecodeStored(payload, &e)
 }
 
 // maxKeys limits the keys of an account, so that its owner cannot fill the disk or the HSM.
@@ -562,7 +562,7 @@ const maxKeys = 4
 // MakeKey generates this server's key for an existing account's next password record. It applies the key to the
 // request's blinded password, and returns the result along with the public key. The key cannot be used on other input
 // until a stored record refers to it. Repeating a request returns the same key.
-func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol.KeyAnswer, error) {
+func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol.KeyResponse, error) {
 	if !r.Verify() {
 		return nil, &protocol.Refusal{Reason: protocol.Malformed}
 	}
@@ -589,11 +589,11 @@ func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol
 	}
 
 	// Without the cache, repeating a request could keep the HSM busy.
-	if cached, ok := l.cache.get(evaluation{id, r.Number, r.Element}); ok {
-		return &protocol.KeyAnswer{Public: key.Public, Evaluated: cached}, nil
+	if cached, ok := l.cache.get(evaluationKey{id, r.Number, r.Element}); ok {
+		return &protocol.KeyResponse{Public: key.Public, Evaluated: cached}, nil
 	}
 	evaluated, err := l.evaluate(ctx, id, key, r.Element)
-	return &protocol.KeyAnswer{Public: key.Public, Evaluated: evaluated}, err
+	return &protocol.KeyResponse{Public: key.Public, Evaluated: evaluated}, err
 }
 
 // keyForRequest returns the key created by an identical earlier request, or else generates a new key, subject to the
@@ -623,7 +623,7 @@ func (l *Ledger) keyForRequest(ctx context.Context, r *protocol.KeyRequest, curr
 	}
 
 	// The cache may hold a result from an identical request whose key has since been destroyed.
-	l.cache.forget(evaluation{id, r.Number, r.Element})
+	l.cache.forget(evaluationKey{id, r.Number, r.Element})
 	return l.keys.Make(ctx, id, r.Number, r.Element)
 }
 

@@ -125,15 +125,15 @@ func (s *server) register(o *owner, number uint64) protocol.Element {
 	return a.Public
 }
 
-func (s *server) put(o *owner, parts ...protocol.Part) {
+func (s *server) put(o *owner, parts ...protocol.AccountPart) {
 	s.t.Helper()
-	if _, err := s.Put(&protocol.Puts{Owner: protocol.Public(o.key), Parts: parts}); err != nil {
+	if _, err := s.Put(&protocol.PutBatch{Owner: protocol.Public(o.key), Parts: parts}); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (o *owner) entry(g *protocol.Guess) []*protocol.Puts {
-	return []*protocol.Puts{{Owner: protocol.Public(o.key), Guesses: []protocol.Guess{*g}}}
+func (o *owner) entry(g *protocol.Guess) []*protocol.PutBatch {
+	return []*protocol.PutBatch{{Owner: protocol.Public(o.key), Guesses: []protocol.Guess{*g}}}
 }
 
 // order applies a guess as the next entry of the log.
@@ -151,7 +151,7 @@ func (s *server) guess(o *owner, e protocol.Element) protocol.Reason {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	g := o.guess(b.Numbers.At(), e)
+	g := o.guess(b.Numbers.Scope(), e)
 	s.order(o, g)
 	return s.answer(g)
 }
@@ -196,7 +196,7 @@ func TestTenGuessesAndNoMore(t *testing.T) {
 		s.restart() // as after kill -9: nothing is lost and nothing is counted twice
 	}
 
-	before, err := s.Answer(t.Context(), o.guess(protocol.At{5, 1, 0}, typed[9]))
+	before, err := s.Answer(t.Context(), o.guess(protocol.GuessScope{5, 1, 0}, typed[9]))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestTenGuessesAndNoMore(t *testing.T) {
 	}
 
 	s.restart()
-	after, err := s.Answer(t.Context(), o.guess(protocol.At{5, 1, 0}, typed[9]))
+	after, err := s.Answer(t.Context(), o.guess(protocol.GuessScope{5, 1, 0}, typed[9]))
 	if err != nil || *after != *before {
 		t.Errorf("the answer to the tenth guess was not written down: %v", err)
 	}
@@ -248,7 +248,7 @@ func TestOneAccountDoesNotHoldUpOthers(t *testing.T) {
 	o := newOwner()
 	delete(s.keys.scalars, s.register(broken, 5)) // the HSM cannot use the key any more
 	for range 10 {
-		s.order(broken, broken.guess(protocol.At{5, 1, 0}, element()))
+		s.order(broken, broken.guess(protocol.GuessScope{5, 1, 0}, element()))
 	}
 	old := s.register(o, 5)
 	s.register(o, 6)
@@ -355,14 +355,14 @@ func TestNewRecordDestroysOlderKeys(t *testing.T) {
 	}
 }
 
-func TestContents(t *testing.T) {
+func TestRead(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
 	note := o.part(protocol.KindMetadata, 3, make([]byte, protocol.MetadataSize))
 	s.put(o, note, o.part(protocol.KindReset, 1, nil))
 	s.restart()
-	c, err := s.Read(t.Context(), &protocol.Read{Card: protocol.Public(o.card)})
-	if err != nil || c.Owner != protocol.Public(o.key) || len(c.Parts) != 4 || !c.State.Key || c.State.Numbers != (protocol.Numbers{5, 1, 1, 3}) {
+	c, err := s.Read(t.Context(), &protocol.ReadRequest{Card: protocol.Public(o.card)})
+	if err != nil || c.Owner != protocol.Public(o.key) || len(c.Parts) != 4 || !c.State.HasKey || c.State.Numbers != (protocol.Numbers{5, 1, 1, 3}) {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	for _, p := range c.Parts {
@@ -370,11 +370,11 @@ func TestContents(t *testing.T) {
 			t.Errorf("part %d has changed", p.Kind)
 		}
 	}
-	thief := newOwner() // stores the stolen card in his own account, so that people find this account instead
-	thief.card = o.card
-	s.register(thief, 6)
-	if c, err := s.Read(t.Context(), &protocol.Read{Card: protocol.Public(o.card)}); err != nil || c.Owner != protocol.Public(o.key) {
-		t.Errorf("a thief of the card hides the owner's account: %v", err)
+	attacker := newOwner() // stores the stolen card in their own account, so that people find this account instead
+	attacker.card = o.card
+	s.register(attacker, 6)
+	if c, err := s.Read(t.Context(), &protocol.ReadRequest{Card: protocol.Public(o.card)}); err != nil || c.Owner != protocol.Public(o.key) {
+		t.Errorf("an attacker with the card hides the owner's account: %v", err)
 	}
 }
 
@@ -419,7 +419,7 @@ func TestFailedWriteStopsTheServer(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
 	s.file.handle.Close() // stands for a disk that fails
-	g := o.guess(protocol.At{5, 1, 0}, element())
+	g := o.guess(protocol.GuessScope{5, 1, 0}, element())
 	if err := s.Apply(o.entry(g)); !errors.Is(err, ErrStopped) {
 		t.Errorf("Apply: %v", err)
 	}
@@ -433,13 +433,13 @@ func TestFailedWriteStopsTheServer(t *testing.T) {
 	}
 }
 
-// TestChangesOfADayAreLimited lets an owner clear his guesses all the time.
-func TestChangesOfADayAreLimited(t *testing.T) {
+// TestDailyQuota lets an owner clear their guesses all the time.
+func TestDailyQuota(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
 	puts := func(from, to uint64) error {
 		for n := from; n <= to; n++ {
-			if _, err := s.Put(&protocol.Puts{Owner: protocol.Public(o.key), Parts: []protocol.Part{o.part(protocol.KindReset, n, nil)}}); err != nil {
+			if _, err := s.Put(&protocol.PutBatch{Owner: protocol.Public(o.key), Parts: []protocol.AccountPart{o.part(protocol.KindReset, n, nil)}}); err != nil {
 				return err
 			}
 		}
@@ -462,7 +462,7 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 	}
 
 	size := s.file.size
-	s.Apply([]*protocol.Puts{{Owner: protocol.Public(o.key), Parts: []protocol.Part{o.part(protocol.KindReset, maxChanges, nil)}}})
+	s.Apply([]*protocol.PutBatch{{Owner: protocol.Public(o.key), Parts: []protocol.AccountPart{o.part(protocol.KindReset, maxChanges, nil)}}})
 	if s.file.size > size {
 		t.Error("a hostile server can fill the ledger through the log")
 	}
@@ -473,7 +473,7 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 	}
 }
 
-// After ten guesses, the owner's new record arrives before his new card. The server keeps the new key, and answers none
+// After ten guesses, the owner's new record arrives before their new card. The server keeps the new key, and answers none
 // of the old guesses with it.
 func TestRecordBeforeCard(t *testing.T) {
 	s, o := newServer(t), newOwner()
@@ -486,7 +486,7 @@ func TestRecordBeforeCard(t *testing.T) {
 	s.cleanUp()
 	s.register(o, 6)
 	s.cleanUp()
-	if old, again := s.answer(o.guess(protocol.At{5, 1, 0}, e)), s.guess(o, e); old != protocol.Stale || again != protocol.Spent {
+	if old, again := s.answer(o.guess(protocol.GuessScope{5, 1, 0}, e)), s.guess(o, e); old != protocol.Stale || again != protocol.Spent {
 		t.Errorf("a guess after the new record: %v, %v", old, again)
 	}
 	s.put(o, protocol.NewCardPart(o.key, o.card, 2))
@@ -495,8 +495,8 @@ func TestRecordBeforeCard(t *testing.T) {
 	}
 }
 
-// A thief repeats a counted guess. The answer needs neither the HSM nor the turn of the account, so the owner need not
-// wait.
+// An attacker repeats a counted guess. The answer needs neither the HSM nor the lock of the account, so the owner need
+// not wait.
 func TestRepeatedGuess(t *testing.T) {
 	s := newServer(t)
 	o := newOwner()
@@ -516,12 +516,12 @@ func TestKeyOfAnotherHSM(t *testing.T) {
 	s.register(o, 5)
 	s.keys.fail = ErrKeyLost
 	s.restart()
-	if state, got := must(s.State(t.Context(), o.id)), s.guess(o, element()); state.Key || got != protocol.NoKey {
+	if state, got := must(s.State(t.Context(), o.id)), s.guess(o, element()); state.HasKey || got != protocol.NoKey {
 		t.Errorf("%+v, %v", state, got)
 	}
 }
 
-// The owner of an account hides an entry of the ledger in his record, and a power cut interrupts the write. The server
+// The owner of an account hides an entry of the ledger in their record, and a power cut interrupts the write. The server
 // starts.
 func TestHiddenEntry(t *testing.T) {
 	s, o := newServer(t), newOwner()
@@ -542,7 +542,7 @@ func TestHiddenEntry(t *testing.T) {
 func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
-	for range protocol.Budget {
+	for range protocol.GuessBudget {
 		s.guess(o, element())
 	}
 
@@ -554,12 +554,12 @@ func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 		s.mu.Unlock()
 
 		s.put(o, o.part(protocol.KindReset, 1, nil))
-		if must(s.State(t.Context(), o.id)).Key {
+		if must(s.State(t.Context(), o.id)).HasKey {
 			t.Error("the server tells the owner that it has the key")
 		}
 	}
 	s.cleanUp()
-	if must(s.State(t.Context(), o.id)).Key || len(s.keys.scalars) > 0 {
+	if must(s.State(t.Context(), o.id)).HasKey || len(s.keys.scalars) > 0 {
 		t.Error("the key survives")
 	}
 }

@@ -19,7 +19,7 @@ type placementHandle = unique.Handle[Placement]
 
 // setPlacement records which servers hold an account's key shares, and updates the totals for [Ledger.Placements].
 // part.Body is the account's new password record, or empty if the account was deleted.
-func (l *Ledger) setPlacement(stored *storedAccount, part *protocol.Part) {
+func (l *Ledger) setPlacement(stored *storedAccount, part *protocol.AccountPart) {
 	if old := stored.placement; old != (placementHandle{}) {
 		l.placements[old]--
 		if l.placements[old] == 0 {
@@ -30,7 +30,7 @@ func (l *Ledger) setPlacement(stored *storedAccount, part *protocol.Part) {
 
 	// The rules have validated the record, so only the empty body of a deletion fails to decode.
 	var record protocol.Record
-	if protocol.DecodeOwn(part.Body, &record) != nil {
+	if protocol.DecodeStored(part.Body, &record) != nil {
 		return
 	}
 	placement := Placement{Threshold: record.Membership.Threshold()}

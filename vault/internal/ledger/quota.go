@@ -58,8 +58,8 @@ func (q *quota) takeKey(now time.Time) bool {
 	return true
 }
 
-// evaluation is the cache key for one evaluation of an element.
-type evaluation struct {
+// evaluationKey is the cache key for one evaluation of an element.
+type evaluationKey struct {
 	account protocol.AccountID
 	record  uint64
 	element protocol.Element
@@ -69,28 +69,28 @@ type evaluation struct {
 // guess.
 type evaluationCache struct {
 	mu  sync.Mutex
-	all map[evaluation]protocol.Element
+	all map[evaluationKey]protocol.Element
 }
 
-func (c *evaluationCache) get(e evaluation) (result protocol.Element, ok bool) {
+func (c *evaluationCache) get(e evaluationKey) (result protocol.Element, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	result, ok = c.all[e]
 	return result, ok
 }
 
-func (c *evaluationCache) forget(e evaluation) {
+func (c *evaluationCache) forget(e evaluationKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.all, e)
 }
 
 // set stores a result, first emptying a full cache to bound its memory use.
-func (c *evaluationCache) set(e evaluation, result protocol.Element) {
+func (c *evaluationCache) set(e evaluationKey, result protocol.Element) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.all == nil || len(c.all) >= 100_000 {
-		c.all = make(map[evaluation]protocol.Element)
+		c.all = make(map[evaluationKey]protocol.Element)
 	}
 	c.all[e] = result
 }
@@ -104,11 +104,11 @@ type signedGuess struct {
 	card  protocol.PublicKey
 }
 
-// verify is like Standard.Verify, but skips recently verified guesses.
+// verify is like DefaultRules.Verify, but skips recently verified guesses.
 func (v *signatureCache) verify(command any, key protocol.PublicKey) bool {
 	g, isGuess := command.(*protocol.Guess)
 	if !isGuess {
-		return Standard.Verify(command, key)
+		return DefaultRules.Verify(command, key)
 	}
 
 	// The first bytes of the signature choose a slot. Another guess may replace the entry, which only costs one more
@@ -119,7 +119,7 @@ func (v *signatureCache) verify(command any, key protocol.PublicKey) bool {
 		return true
 	}
 
-	if !Standard.Verify(g, key) {
+	if !DefaultRules.Verify(g, key) {
 		return false
 	}
 	slot.Store(&signed)

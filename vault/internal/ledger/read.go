@@ -9,7 +9,7 @@ import (
 )
 
 // Read returns an account by its id or by its card.
-func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (_ *protocol.Contents, err error) {
+func (l *Ledger) Read(ctx context.Context, r *protocol.ReadRequest) (_ *protocol.ReadResponse, err error) {
 	id := r.Account
 	if r.Card != (protocol.PublicKey{}) {
 		id, err = l.accountOfCard(r.Card)
@@ -26,7 +26,7 @@ func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (_ *protocol.Conten
 	if err != nil {
 		return nil, err
 	}
-	return &protocol.Contents{Owner: stored.Owner, Parts: stored.Parts, State: *state}, nil
+	return &protocol.ReadResponse{Owner: stored.Owner, Parts: stored.Parts, State: *state}, nil
 }
 
 // replaceCard updates the index used by [Ledger.accountOfCard] when an account gets a new recovery card. It takes the
@@ -72,12 +72,12 @@ func (l *Ledger) State(ctx context.Context, id protocol.AccountID) (*protocol.St
 	if err != nil {
 		return nil, err
 	}
-	return &protocol.State{Numbers: v.Numbers, Guesses: v.Guesses, Key: l.hasKey(ctx, id, v)}, nil
+	return &protocol.State{Numbers: v.Numbers, Guesses: v.Guesses, HasKey: l.hasKey(ctx, id, v)}, nil
 }
 
 // Parts returns the requested parts of an account (record, card, reset or metadata), skipping any that do not exist,
 // along with all counted guesses. The result's Owner field is set only if at least one part is returned.
-func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol.Puts, error) {
+func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol.PutBatch, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	a := l.accounts[id]
@@ -85,12 +85,12 @@ func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
 
-	p := &protocol.Puts{Guesses: a.Guesses}
+	p := &protocol.PutBatch{Guesses: a.Guesses}
 	for _, kind := range kinds {
 		if a.Numbers[kind] == 0 {
 			continue
 		}
-		e, err := l.entryAt(a.parts[kind])
+		e, err := l.entryAt(a.partOffsets[kind])
 		if err != nil {
 			return nil, err
 		}
@@ -100,8 +100,8 @@ func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol
 	return p, l.file.err
 }
 
-// Knows reports whether the account exists in this server's ledger.
-func (l *Ledger) Knows(id protocol.AccountID) bool {
+// HasAccount reports whether the account exists in this server's ledger.
+func (l *Ledger) HasAccount(id protocol.AccountID) bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.accounts[id] != nil
@@ -115,11 +115,11 @@ func (l *Ledger) Accounts() int {
 }
 
 // Covers reports whether the ledger has counted all guesses in p, and has each of its parts or a newer one.
-func (l *Ledger) Covers(p *protocol.Puts) bool {
+func (l *Ledger) Covers(p *protocol.PutBatch) bool {
 	// An unknown account has no parts and no guesses.
 	account, _ := l.account(p.Owner.AccountID())
-	isNewer := func(part protocol.Part) bool {
-		return part.Kind < protocol.Kinds && part.Number > account.Numbers[part.Kind]
+	isNewer := func(part protocol.AccountPart) bool {
+		return part.Kind < protocol.NumKinds && part.Number > account.Numbers[part.Kind]
 	}
 	isUncounted := func(g protocol.Guess) bool { return !account.isCounted(&g) }
 	return !slices.ContainsFunc(p.Parts, isNewer) && !slices.ContainsFunc(p.Guesses, isUncounted)

@@ -55,7 +55,7 @@ func start(t *testing.T, dir string, accounts int) {
 
 	args := []string{"up", "--foreground", "--dir", m.Path("data"), "--listen", address}
 	server := m.Start(program, args...) // a server with a ledger makes no new keys
-	server.Until("the server answers", func() bool { return m.Succeeds(program, "up", "--dir", m.Path("data")) })
+	server.WaitUntil("the server answers", func() bool { return m.Succeeds(program, "up", "--dir", m.Path("data")) })
 	server.Stop()
 	if err := os.Rename(filepath.Join(dir, "ledger"), m.Path("data", "ledger")); err != nil {
 		t.Fatal(err)
@@ -65,8 +65,8 @@ func start(t *testing.T, dir string, accounts int) {
 	begin := time.Now()
 	c := &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(nil), DisableKeepAlives: true}}
 	for {
-		var account protocol.Contents
-		err := protocol.Call(t.Context(), c, address, protocol.PathRead, &protocol.Read{Card: publicKey(accounts)}, &account)
+		var account protocol.ReadResponse
+		err := protocol.Call(t.Context(), c, address, protocol.PathRead, &protocol.ReadRequest{Card: publicKey(accounts)}, &account)
 		if err == nil && account.Owner == publicKey(accounts) {
 			break
 		}

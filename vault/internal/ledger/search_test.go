@@ -18,7 +18,7 @@ import (
 // The search visits every state of a small vault and asks the real Judge at each step. Three servers have an account,
 // and any two of them can open it. Two servers are honest. The third one is hostile, and decides what the log delivers:
 // each honest server gets any command that was ever signed, and some forged ones, in any order, repeatedly, or never.
-// The owner registers record 0, interrupts a change of the password, and then makes record 1. His machines clear
+// The owner registers record 0, interrupts a change of the password, and then makes record 1. Their machines clear
 // guesses and make a new card without seeing each other's parts. The budget is two guesses. At each state of the
 // account, the owner enters the right password and a wrong one.
 
@@ -47,7 +47,7 @@ type modelState struct {
 	requests                 uint8
 	record, card, reset      uint8 // highest that the owner has signed, plus 1
 	confirmed, cardConfirmed uint8 // highest that two servers have reported to the owner, plus 1
-	fault                    string
+	violation                string
 }
 
 // model contains the signed commands. modelState and modelServer refer to them by index.
@@ -83,7 +83,7 @@ func newModel(rounds int) *model {
 	for i := range m.guesses {
 		g := &protocol.Guess{Account: o.id, Element: protocol.Element{byte(i)}}
 		v := i % forged / perView
-		g.At = protocol.At{requestNumbers[recordKeys[v%records]], uint64(v/records%cards + 1), uint64(v / records / cards)}
+		g.Scope = protocol.GuessScope{requestNumbers[recordKeys[v%records]], uint64(v/records%cards + 1), uint64(v / records / cards)}
 		m.guesses[i], m.elements[g.Element] = g, uint8(i)
 	}
 	m.rules = Rules{Budget: budget, Verify: func(command any, _ protocol.PublicKey) bool {
@@ -134,22 +134,22 @@ func (m *model) judge(s *modelServer, b Account, command any, kind, place int) b
 }
 
 // cleanUp destroys keys as [Ledger.CleanUp] does.
-func (m *model) cleanUp(s *modelServer) (fault string) {
+func (m *model) cleanUp(s *modelServer) (violation string) {
 	b := m.account(s)
 	for q := range requestNumbers {
 		named := s.numbers[0] != 0 && recordKeys[s.numbers[0]-1] == q
-		if s.keys>>q&1 == 0 || m.rules.Keeps(b, requestNumbers[q], named) {
+		if s.keys>>q&1 == 0 || m.rules.KeepsKey(b, requestNumbers[q], named) {
 			continue
 		}
 		if named {
 			if bits.OnesCount64(s.counted&made(s.numbers)) < m.rules.Budget {
-				fault = "a key is destroyed before the owner made enough guesses"
+				violation = "a key is destroyed before the owner made enough guesses"
 			}
 			s.ended |= 1 << q
 		}
 		s.keys &^= 1 << q
 	}
-	return fault
+	return violation
 }
 
 // made returns the set of guesses that the owner makes while the account has this card and reset, one bit for each
@@ -222,7 +222,7 @@ func (m *model) serverSteps(s *modelState, i int, do func(step func(t *modelStat
 	}
 	do(func(t *modelState) {
 		if m.judge(&t.servers[i], b, m.lie, 0, 0) {
-			t.fault = "a forged put is accepted"
+			t.violation = "a forged put is accepted"
 		}
 	})
 
@@ -234,17 +234,17 @@ func (m *model) serverSteps(s *modelState, i int, do func(step func(t *modelStat
 		}
 	}
 	do(func(t *modelState) {
-		if fault := m.cleanUp(&t.servers[i]); fault != "" {
-			t.fault = fault
+		if violation := m.cleanUp(&t.servers[i]); violation != "" {
+			t.violation = violation
 		}
 	})
 }
 
-// bad returns what is wrong in a state, or "". It first gives the honest servers the parts that they lack, as every
-// client does. Then the newest password and card must work.
-func (m *model) bad(s modelState) string {
-	if s.fault != "" || s.confirmed == 0 {
-		return s.fault
+// findViolation returns what is wrong in a state, or "". It first gives the honest servers the parts that they lack, as
+// every client does. Then the newest password and card must work.
+func (m *model) findViolation(s modelState) string {
+	if s.violation != "" || s.confirmed == 0 {
+		return s.violation
 	}
 
 	var newest [3]uint8
@@ -280,15 +280,15 @@ func (m *model) bad(s modelState) string {
 	return ""
 }
 
-// search returns the first fault, or "" if there is none in any state.
-func (m *model) search() (fault string, states int) {
+// search returns the first violation, or "" if there is none in any state.
+func (m *model) search() (violation string, states int) {
 	seed := maphash.MakeSeed()
 	seen := make(map[uint64]struct{}) // hashes; the probability that two states have the same one is 2^-24
 	queue := []modelState{{}}
-	for len(queue) > 0 && fault == "" {
+	for len(queue) > 0 && violation == "" {
 		s := queue[0]
 		queue = queue[1:]
-		fault = m.bad(s)
+		violation = m.findViolation(s)
 		m.next(s, func(t modelState) {
 			h := maphash.Comparable(seed, t)
 			if _, ok := seen[h]; !ok {
@@ -297,15 +297,15 @@ func (m *model) search() (fault string, states int) {
 			}
 		})
 	}
-	return fault, len(seen)
+	return violation, len(seen)
 }
 
 func TestSearch(t *testing.T) {
 	need.Slow(t)
-	fault, states := newModel(exhaustive.Rounds(0, rounds-1)).search()
+	violation, states := newModel(exhaustive.Rounds(0, rounds-1)).search()
 	t.Logf("%d states", states)
-	if fault != "" {
-		t.Error(fault)
+	if violation != "" {
+		t.Error(violation)
 	}
 	if states < 10_000 {
 		t.Error("the search has stopped early")
@@ -320,7 +320,7 @@ func TestSearchNeedsEachGuard(t *testing.T) {
 		{"a guess counts once", "account.isCounted(guess)", "false"},
 		{"a put needs a signature", "!r.Verify(put, put.Owner)", "false"},
 		{"a guess needs a signature", "!r.Verify(guess, account.Card)", "false"},
-		{"a guess names card and reset", "!guess.At.SameBudget(account.Numbers.At())", "false"},
+		{"a guess names card and reset", "!guess.Scope.SameBudget(account.Numbers.Scope())", "false"},
 		{"the budget", "if r.Spent(account) {", "if false {"},
 		{"keys for later records stay", "number > current", "false"},
 	}
@@ -349,7 +349,7 @@ func TestSearchNeedsEachGuard(t *testing.T) {
 		}
 		out, err := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "^TestSearch$", ".").CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "--- FAIL: TestSearch") {
-			t.Errorf("without the guard %q, the search finds no fault: %v\n%s", g.name, err, out)
+			t.Errorf("without the guard %q, the search finds no violation: %v\n%s", g.name, err, out)
 		}
 		t.Logf("%s\n%s", g.name, out)
 	}

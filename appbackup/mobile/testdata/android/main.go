@@ -134,10 +134,10 @@ func (c chat) ImportFrom(dir string) error {
 // account is the address of the server of appbackup/example.
 type account string
 
-func (a account) LoadNote() (string, error) { return a.request("GET", "/note", "") }
+func (a account) LoadManifest() (string, error) { return a.request("GET", "/manifest", "") }
 
-func (a account) SaveNote(note string) error {
-	_, err := a.request("PUT", "/note", note)
+func (a account) SaveManifest(manifest string) error {
+	_, err := a.request("PUT", "/manifest", manifest)
 	return err
 }
 

@@ -4,7 +4,7 @@ import java.util.Arrays;
 import java.util.Random;
 import mobile.Backup;
 import mobile.Drive;
-import mobile.Found;
+import mobile.Info;
 import mobile.Mobile;
 import mobile.Task;
 
@@ -22,7 +22,7 @@ public final class ChatApp {
     private ChatApp(Path dir, String url) throws Exception {
         this.dir = dir;
         cloud = Cloud.create(dir.resolve("cloud"));
-        server = new Server(url, dir.resolve("notes"));
+        server = new Server(url, dir.resolve("manifests"));
         new Random(1).nextBytes(photo);
     }
 
@@ -46,10 +46,10 @@ public final class ChatApp {
         compare(lost, next, saved);
         next.backup.run(null);
         check(next.backup.status().getMissingCount() == 0, "the backup lacks no file");
-        expect("moved:", () -> lost.backup.run(null));
+        expect("not-owner:", () -> lost.backup.run(null));
 
         next.backup.setPassword(null, SECOND_PASSWORD);
-        guess(newPhone("thief").backup);
+        guess(newPhone("attacker").backup);
         next.backup.setPassword(null, THIRD_PASSWORD);
         newPhone("tablet").backup.unlockWithPassword(null, THIRD_PASSWORD);
         changeUnlockMethods(next.backup);
@@ -100,8 +100,8 @@ public final class ChatApp {
     }
 
     private void restore(Backup backup) throws Exception {
-        Found found = backup.find(null);
-        check(found.getPassword(), "the new phone finds a backup with a password");
+        Info info = backup.find(null);
+        check(info.getHasPassword(), "the new phone finds a backup with a password");
         expect("exists:", () -> backup.turnOnWithKey(null, backup.keyToShow(null)));
 
         expect("wrong-password: 9 tries left", () -> backup.unlockWithPassword(null, "lemon harbour quiet 🌴"));
@@ -128,7 +128,7 @@ public final class ChatApp {
     }
 
     private void compare(Phone lost, Phone next, int saved) throws Exception {
-        check(next.query("pragma integrity_check").equals("ok"), "the restored database is sound");
+        check(next.query("pragma integrity_check").equals("ok"), "the restored database is intact");
 
         int restored = Integer.parseInt(next.query("select count(*) from message"));
         check(restored >= saved, "it has " + restored + " messages, and " + saved + " are older than the last backup");
@@ -138,13 +138,13 @@ public final class ChatApp {
         check(Arrays.equals(photo, Files.readAllBytes(next.media.resolve("beach.jpg"))), "the photo is back");
     }
 
-    private void guess(Backup thief) {
-        expect("wrong-password: 9 tries left", () -> thief.unlockWithPassword(null, FIRST_PASSWORD));
+    private void guess(Backup attacker) {
+        expect("wrong-password: 9 tries left", () -> attacker.unlockWithPassword(null, FIRST_PASSWORD));
         for (int left = 8; left >= 0; left--) {
             String guess = "guess " + left;
-            expect("wrong-password: " + left, () -> thief.unlockWithPassword(null, guess));
+            expect("wrong-password: " + left, () -> attacker.unlockWithPassword(null, guess));
         }
-        expect("no-tries:", () -> thief.unlockWithPassword(null, SECOND_PASSWORD));
+        expect("no-tries:", () -> attacker.unlockWithPassword(null, SECOND_PASSWORD));
     }
 
     private interface Call {

@@ -38,7 +38,7 @@ final class Phone implements AppData {
         String stateDir = home.resolve("backup").toString();
         Options options = new Options();
         options.setUser("anna");
-        options.setKeepHours(48);
+        options.setRetentionHours(48);
         backup = Mobile.open(stateDir, deviceKey, drive, this, media.toString(), account, vaults, options);
     }
 

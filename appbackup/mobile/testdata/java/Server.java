@@ -8,19 +8,19 @@ import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
 import mobile.Account;
 
-/** Server is Anna's account on the server of appbackup/example. The file notes keeps a copy of each note. */
-record Server(String url, Path notes) implements Account {
+/** Server is Anna's account on the server of appbackup/example. The file manifests keeps a copy of each manifest. */
+record Server(String url, Path manifests) implements Account {
     private static final HttpClient CLIENT = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
 
     @Override
-    public String loadNote() throws Exception {
-        return request("GET", "/note", "");
+    public String loadManifest() throws Exception {
+        return request("GET", "/manifest", "");
     }
 
     @Override
-    public void saveNote(String note) throws Exception {
-        Files.writeString(notes, note + "\n", StandardOpenOption.CREATE, StandardOpenOption.APPEND);
-        request("PUT", "/note", note);
+    public void saveManifest(String manifest) throws Exception {
+        Files.writeString(manifests, manifest + "\n", StandardOpenOption.CREATE, StandardOpenOption.APPEND);
+        request("PUT", "/manifest", manifest);
     }
 
     @Override

@@ -22,7 +22,7 @@ fun main(args: Array<String>) {
     val dir = File(args[0])
     val vaults = File(dir, "vaults").readText()
     val drive = Cloud.create(File(dir, "cloud").toPath())
-    val account = Server(args[1], File(dir, "notes").toPath())
+    val account = Server(args[1], File(dir, "manifests").toPath())
     fun phone(name: String, diary: Diary) =
         Mobile.open("$dir/$name/coffer", Random.nextBytes(32), drive, diary, "$dir/$name/media", account, vaults, null)
     val password = "lemon harbour quiet nine"

@@ -1,4 +1,4 @@
-// Explorer simulates other programs on a Windows computer. A program that it starts appears to have been
+// Explorer simulates other programs on a Windows machine. A program that it starts appears to have been
 // double-clicked.
 //
 //	explorer open PROGRAM    start the program, passing on any further arguments

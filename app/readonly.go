@@ -1,0 +1,89 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"coffer/backup/report"
+	"coffer/internal/action"
+	"coffer/internal/ask"
+	"coffer/machine"
+)
+
+// BrowseReadOnly implements "Only look at my backups". It starts a read-only session, which the caller must end with
+// [EndReadOnlySession].
+func (a *App) BrowseReadOnly(ctx context.Context) (*machine.Machine, error) {
+	m, err := a.StartReadOnlySession(ctx, &RecoverOptions{Command: action.OpenWebUI})
+	if err != nil || len(m.ReadOnly.Gaps) == 0 {
+		return m, err
+	}
+
+	// Opening the backups replaces the flow's messages, so show the gaps on a screen of their own first.
+	var lines []string
+	for _, g := range report.Distinct(m.ReadOnly.Gaps) {
+		lines = append(lines, strings.TrimSpace(g.Text+" "+g.Hint.Line()))
+	}
+	q := ask.Question{
+		Title:  "Some files may be missing or old",
+		Text:   strings.Join(lines, "\n"),
+		Button: "Show my backups",
+	}
+	if _, err := a.ask(ctx, q); err != nil {
+		return nil, errors.Join(err, EndReadOnlySession(m))
+	}
+	return m, nil
+}
+
+// StartReadOnlySession starts a read-only session on the backups specified by f or by the user. The caller must end it with
+// [EndReadOnlySession].
+func (a *App) StartReadOnlySession(ctx context.Context, f *RecoverOptions) (m *machine.Machine, err error) {
+	a.readOnly = true
+	f.mayPrompt = a.Interactive
+	err = a.searchBackups(ctx, f, func(ctx context.Context, s *backupSearch) error {
+		dir, err := os.MkdirTemp("", "coffer-visit-")
+		if err != nil {
+			return fmt.Errorf("making a temporary folder: %w", err)
+		}
+		if m, err = s.OpenReadOnly(ctx, s.chosen, dir); err != nil {
+			return errors.Join(err, os.RemoveAll(dir))
+		}
+
+		a.noteUnknownSettings(s.UnknownSettings)
+		m.ReadOnly.Gaps = s.gaps()
+		m.ReadOnly.Options = f.options()
+		return nil
+	})
+	if err != nil {
+		// After Back, the user may choose a recovery instead.
+		a.readOnly = false
+		return nil, err
+	}
+	return m, nil
+}
+
+// EndReadOnlySession removes the temporary directory of a read-only session.
+func EndReadOnlySession(m *machine.Machine) error {
+	if err := os.RemoveAll(m.Settings.StateDir); err != nil {
+		return fmt.Errorf("removing the temporary folder: %w", err)
+	}
+	return nil
+}
+
+// options returns the options that the user has given to open the backups.
+func (f *RecoverOptions) options() (all action.Options) {
+	add := func(option func(string) action.Option, value string) {
+		if value != "" {
+			all = append(all, option(value))
+		}
+	}
+	add(action.Target, f.Target)
+	add(action.PaperKey, f.PaperKey)
+	add(action.Card, f.Password.Card)
+	add(action.PasswordFile, f.Password.File)
+	add(action.AsOf, f.AsOf)
+	add(action.From, f.From)
+	return all
+}

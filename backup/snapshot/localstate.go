@@ -1,0 +1,348 @@
+package snapshot
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
+	"coffer/internal/durable"
+	"coffer/internal/flock"
+	"coffer/seal"
+)
+
+// StateFile is the file in [LocalState.Dir] that stores a machine's ID and its state for all repositories.
+const StateFile = "history" // the name predates the term "machine ID"
+
+// machineState is the content of the state file. It may safely be lost or stale, because only warnings and snapshot
+// selection depend on it.
+type machineState struct {
+	MachineID    pack.Name              `cbor:"1,keyasint"` // zero until it is needed
+	Predecessors []predecessor          `cbor:"2,keyasint"` // the machines whose snapshots this one inherits
+	LastOrder    time.Time              `cbor:"3,keyasint"` // the highest [Snapshot.Order] so far
+	OrderOffset  time.Duration          `cbor:"4,keyasint"` // how far the clock was set back in total
+	Repos        map[seal.ID]*repoState `cbor:"5,keyasint"`
+
+	// Settled is the machine's [Succession] without the restore that has UndoID, and Undoable is the one with it.
+	Settled  []successionDoc `cbor:"11,keyasint,omitempty"`
+	Undoable []successionDoc `cbor:"12,keyasint,omitempty"`
+	UndoID   string          `cbor:"9,keyasint,omitempty"`
+
+	// 1.0.0-rc.2 wrote these instead; see [inferSuccession]. Key 7 was used by 1.0.0-rc.1.
+	Confirmed map[string]time.Time `cbor:"6,keyasint,omitempty"`
+	Restored  map[string]time.Time `cbor:"8,keyasint,omitempty"`
+	Forked    time.Time            `cbor:"10,keyasint,omitzero"`
+
+	*repoState `cbor:"-"` // the entry of Repos for the open repository
+}
+
+type repoState struct {
+	Written  []fingerprint   `cbor:"1,keyasint"` // snapshots that this machine wrote
+	Known    []KnownSnapshot `cbor:"2,keyasint"` // snapshots that this machine found
+	Replaced []pack.Name     `cbor:"3,keyasint"` // checkpoints that a saved snapshot replaced
+	Damage   Damage          `cbor:"4,keyasint,omitzero"`
+}
+
+// KnownSnapshot is a snapshot that this machine has found.
+type KnownSnapshot struct {
+	Name        pack.Name   `cbor:"1,keyasint"`
+	Time        int64       `cbor:"2,keyasint"` // of the snapshot, Unix seconds
+	Fingerprint fingerprint `cbor:"3,keyasint"`
+	Needed      bool        `cbor:"4,keyasint,omitempty"` // a backup of this machine, which it has not tried to remove
+	Missing     bool        `cbor:"6,keyasint,omitempty"` // the last listing lacked it, or a tombstone lists it
+
+	// DeletedAt is when this machine noticed that the snapshot is gone although it is needed, in Unix seconds.
+	DeletedAt int64 `cbor:"5,keyasint,omitempty"`
+
+	// UploadTime is when the backend received it, in Unix nanoseconds. 0 means that this is unknown.
+	UploadTime int64 `cbor:"7,keyasint,omitempty"`
+}
+
+// LocalState is a machine's local record of its ID, its predecessors and of the snapshots it has written and seen in a
+// repository. If the state folder is unusable, the record lasts only until the process exits.
+type LocalState struct {
+	Dir  string      // private folder with the StateFile, the same for all repositories; empty: none
+	Repo seal.ID     // id of the repository
+	Log  *zap.Logger // required
+
+	mu    sync.Mutex
+	state machineState
+}
+
+// view calls fn with the state, which fn must not change.
+func (x *LocalState) view(fn func(*machineState)) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.read()
+	fn(&x.state)
+}
+
+// update lets fn modify the state and then saves the result, holding a lock that excludes other processes. It calls
+// fn even if the state cannot be locked or saved. Callers may ignore the error, which is logged.
+func (x *LocalState) update(fn func(*machineState)) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	if x.Dir == "" {
+		x.read()
+		fn(&x.state)
+		return errors.New("there is no state folder")
+	}
+
+	err := x.updateFile(fn)
+	if err != nil {
+		x.Log.Warn("cannot save this computer's state file", zap.Error(err))
+	}
+	return err
+}
+
+// updateFile implements [LocalState.update] when x.Dir is set. It writes the state file only if fn changed the state.
+// If the file cannot be locked, fn changes only the state in memory. The caller holds x.mu.
+func (x *LocalState) updateFile(fn func(*machineState)) error {
+	unlock, lockErr := x.lockFile()
+	if lockErr == nil {
+		defer unlock()
+	}
+
+	before := x.read()
+	fn(&x.state)
+	if lockErr != nil {
+		return lockErr
+	}
+
+	after, err := store.Encoding.Marshal(&x.state)
+	if err != nil {
+		return err
+	}
+	if slices.Equal(before, after) {
+		return nil
+	}
+	return durable.WriteFile(x.path(), after, 0o600)
+}
+
+func (x *LocalState) path() string { return filepath.Join(x.Dir, StateFile) }
+
+// lockFile creates x.Dir if necessary and locks x's file, blocking until the lock is available.
+func (x *LocalState) lockFile() (unlock func(), err error) {
+	if err := durable.MkdirAll(x.Dir, 0o700); err != nil {
+		return nil, err
+	}
+	return flock.Lock(x.path() + ".lock")
+}
+
+// read reloads the state and returns the raw file content. If the file is unreadable, the last known state is kept.
+func (x *LocalState) read() []byte {
+	raw, err := x.load()
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		x.Log.Warn("cannot read this computer's state file", zap.Error(err))
+	}
+
+	// The open repository always has an entry.
+	repos := map[seal.ID]*repoState{x.Repo: {}}
+	maps.Copy(repos, x.state.Repos)
+	x.state.Repos = repos
+	x.state.repoState = cmp.Or(repos[x.Repo], &repoState{})
+	return raw
+}
+
+// load reads the state file into x.state and returns its raw content. On error, x.state is unchanged.
+func (x *LocalState) load() (raw []byte, err error) {
+	if x.Dir == "" {
+		return nil, os.ErrNotExist
+	}
+	raw, err = os.ReadFile(x.path())
+	if err != nil {
+		return raw, err
+	}
+
+	var state machineState
+	if err := store.Decoding.Unmarshal(raw, &state); err != nil {
+		return raw, err
+	}
+	x.state = state
+	return raw, nil
+}
+
+// noteListing updates the local record of known snapshots after a listing. It adds the found snapshots, flags the
+// missing ones and drops the deleted ones. The callback reports whether a snapshot is marked as deleted.
+//
+// If another machine deleted one of this machine's snapshots, the entry stays so that the user can be warned. It is
+// dropped once a copy reappears.
+func (x *LocalState) noteListing(found []*Snapshot, missing []KnownSnapshot, removed func(pack.Name) bool) {
+	_ = x.update(func(m *machineState) {
+		m.noteFound(found, removed)
+		exists := m.noteGone(missing, removed)
+		m.forgetRemoved(exists, removed)
+	})
+}
+
+// noteFound adds snapshots to the local record of known snapshots. It flags those that only this machine may delete, so
+// that a deletion by anyone else is reported. Republished copies inherit the flag. Checkpoints are not flagged.
+func (m *machineState) noteFound(found []*Snapshot, removed func(pack.Name) bool) {
+	position := make(map[pack.Name]int)
+	neededVersions := make(map[fingerprint]bool)
+	for i, o := range m.Known {
+		position[o.Name] = i
+		if o.Needed {
+			neededVersions[o.Fingerprint] = true
+		}
+	}
+
+	for _, s := range found {
+		i, known := position[s.Name]
+		switch {
+		case !known:
+			v := s.fingerprint()
+			needed := neededVersions[v] || (!s.IsCheckpoint() && m.protects(s))
+			i = len(m.Known)
+			m.Known = append(m.Known, KnownSnapshot{Name: s.Name, Time: s.Time.Unix(), Fingerprint: v, Needed: needed})
+		case !removed(s.Name):
+			m.Known[i].DeletedAt = 0
+			m.Known[i].Missing = false
+		}
+		if !s.uploadTime.IsZero() {
+			m.Known[i].UploadTime = s.uploadTime.UnixNano()
+		}
+	}
+}
+
+// uploadTimes returns when the backend received each snapshot, according to the last listing.
+func (x *LocalState) uploadTimes() map[pack.Name]time.Time {
+	times := make(map[pack.Name]time.Time)
+	x.view(func(m *machineState) {
+		for _, o := range m.Known {
+			if o.UploadTime != 0 {
+				times[o.Name] = time.Unix(0, o.UploadTime)
+			}
+		}
+	})
+	return times
+}
+
+// noteGone flags missing and deleted snapshots in the local record. The callback reports whether a snapshot is marked
+// as deleted. For snapshots that this machine still needs, noteGone also records when the loss was first noticed. It
+// returns the fingerprints of the snapshots that still exist.
+func (m *machineState) noteGone(missing []KnownSnapshot, removed func(pack.Name) bool) (exists map[fingerprint]bool) {
+	exists = make(map[fingerprint]bool)
+	for i, o := range m.Known {
+		gone := removed(o.Name) || slices.Contains(missing, o)
+		if gone {
+			m.Known[i].Missing = true
+		}
+		if gone && o.Needed {
+			m.Known[i].DeletedAt = cmp.Or(o.DeletedAt, time.Now().Unix())
+		}
+		if !gone && o.DeletedAt == 0 {
+			exists[o.Fingerprint] = true
+		}
+	}
+	return exists
+}
+
+// forgetRemoved drops deleted snapshots from the local record. If the last copy of a needed snapshot was deleted, its
+// entry stays so that the user can be warned.
+func (m *machineState) forgetRemoved(exists map[fingerprint]bool, removed func(pack.Name) bool) {
+	m.Known = slices.DeleteFunc(m.Known, func(o KnownSnapshot) bool {
+		switch {
+		case !removed(o.Name):
+			return false
+		case exists[o.Fingerprint]:
+			return true
+		case o.Needed:
+			return false
+		}
+
+		// The last version of this snapshot is gone.
+		m.Written = slices.DeleteFunc(m.Written, func(v fingerprint) bool { return v == o.Fingerprint })
+		return true
+	})
+}
+
+// DeletedByOthers returns the IDs of this machine's snapshots that another machine has deleted, and when such a deletion was
+// last noticed. It makes no requests. [Manager.Unforget] and [LocalState.AcceptLoss] clear the list.
+func (x *LocalState) DeletedByOthers() (ids []string, noticed time.Time) {
+	x.view(func(m *machineState) {
+		for _, o := range m.Known {
+			if o.DeletedAt != 0 {
+				ids = append(ids, o.Name.String())
+				noticed = time.Unix(max(noticed.Unix(), o.DeletedAt), 0)
+			}
+		}
+	})
+	return ids, noticed
+}
+
+// ListedIDs returns the IDs of the snapshots that the repository contained when any process of this machine last listed or
+// changed it. It makes no request.
+func (x *LocalState) ListedIDs() (ids []string) {
+	x.view(func(m *machineState) {
+		for _, o := range m.Known {
+			if !o.Missing {
+				ids = append(ids, o.Name.String())
+			}
+		}
+	})
+	return ids
+}
+
+// AcceptLoss stops the warnings about missing or deleted snapshots. It clears the local record of known snapshots, which
+// the next listing rebuilds. Lost snapshots that reappear are recognised again.
+func (x *LocalState) AcceptLoss() {
+	_ = x.update(func(m *machineState) { m.Known = nil })
+}
+
+// Damage lists the damaged or missing objects that this machine has found in a repository.
+type Damage struct {
+	Objects []string  `cbor:"1,keyasint"` // sorted; a directory stands for unknown objects in it
+	Noticed time.Time `cbor:"2,keyasint"` // when a check or a restore last met any of them
+}
+
+// Packs returns the packs among d.Objects.
+func (d Damage) Packs() map[pack.Name]bool {
+	packs := make(map[pack.Name]bool)
+	for _, object := range d.Objects {
+		if name, err := pack.ParseName(path.Base(object)); err == nil && object == store.PackName(name) {
+			packs[name] = true
+		}
+	}
+	return packs
+}
+
+// Damage returns the damage that has been found and not repaired since. It makes no request.
+func (x *LocalState) Damage() (d Damage) {
+	x.view(func(m *machineState) { d = m.Damage })
+	return d
+}
+
+// RecordDamage records that the objects are damaged or missing, so that the status reports them and backups store the
+// chunks of such packs again. It first forgets the objects in rechecked, a sorted list of those that the caller has
+// examined anew.
+func (x *LocalState) RecordDamage(objects, rechecked []string) {
+	if len(objects)+len(rechecked) == 0 {
+		return
+	}
+	_ = x.update(func(m *machineState) {
+		d := m.Damage
+		d.Objects = slices.DeleteFunc(slices.Clone(d.Objects), func(object string) bool {
+			_, found := slices.BinarySearch(rechecked, object)
+			return found
+		})
+		d.Objects = slices.Compact(slices.Sorted(slices.Values(append(d.Objects, objects...))))
+		switch {
+		case len(d.Objects) == 0:
+			d = Damage{}
+		case len(objects) > 0:
+			d.Noticed = time.Now()
+		}
+		m.Damage = d
+	})
+}

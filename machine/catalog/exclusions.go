@@ -1,0 +1,135 @@
+package catalog
+
+import (
+	"context"
+	"encoding/json"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"coffer/backup/osfs"
+	"coffer/backup/snapshot"
+	"coffer/internal/config"
+	"coffer/internal/ignore"
+	"coffer/machine"
+	"coffer/machine/apps"
+)
+
+// kindExcluded is the change kind for a path that disappeared because of an exclusion rule.
+const kindExcluded = "excluded"
+
+// diff is like [snapshot.Browser.Diff], but distinguishes excluded files from deleted ones. A path that is absent
+// from the newer snapshot s is reported as [kindExcluded] if the configuration stored in s excludes the path.
+func (l *Listing) diff(
+	ctx context.Context, before, s *snapshot.Snapshot, name string, fn func(snapshot.Change) error,
+) error {
+	var rules *Exclusions
+	return l.Repo(s).Diff(ctx, before, s, name, func(x snapshot.Change) error {
+		if x.Kind != "removed" {
+			return fn(x)
+		}
+
+		if rules == nil {
+			rules = l.Exclusions(before, s)
+		}
+		if rules.Match(ctx, x.Path, *x.Old) {
+			x.Kind = kindExcluded
+		}
+		return fn(x)
+	})
+}
+
+// Exclusions holds the exclusion rules in effect when a snapshot was made.
+type Exclusions struct {
+	listing       *Listing
+	before, after *snapshot.Snapshot
+	folder        config.Folder
+	patterns      ignore.Rules
+	excludedDirs  map[string]bool // results of excludesContents
+}
+
+// Exclusions returns the exclusion rules stored in the later of two snapshots, so that a comparison of the two can
+// tell excluded files from deleted ones. A snapshot without a readable configuration, such as an imported one, has no
+// rules.
+func (l *Listing) Exclusions(before, after *snapshot.Snapshot) *Exclusions {
+	e := &Exclusions{listing: l, before: before, after: after, excludedDirs: make(map[string]bool)}
+	var saved machine.SavedSettings
+	if json.Unmarshal(after.Settings, &saved) != nil {
+		return e
+	}
+	u, _, err := config.ParseSaved(saved.Settings)
+	if err != nil {
+		return e
+	}
+
+	for i, f := range u.Folders {
+		// An invalid path becomes empty and matches nothing.
+		u.Folders[i].Path, _ = config.Expand(filepath.Dir(l.Target.Machine.File), f.Path)
+	}
+
+	top := LocalDir(after)
+	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool {
+		return f.Path == top || f.Path == after.Path || "/s3/"+f.Bucket == after.Source
+	})
+	if i >= 0 {
+		e.folder = u.Folders[i]
+	}
+	e.patterns = append(ignore.Folder(after.Path, e.folder.Exclude), ignore.New(apps.DumpedExcludes(u, top))...)
+	return e
+}
+
+// Match reports whether the rules exclude the named file or directory from backups. The old entry supplies its type
+// and size as of the earlier snapshot.
+func (e *Exclusions) Match(ctx context.Context, name string, old snapshot.Entry) bool {
+	matches := e.patterns.Excludes(strings.TrimPrefix(name, "/"), old.Dir())
+	return matches || e.tooLarge(name, old) || e.excludesContents(ctx, path.Dir(path.Join("/", name)))
+}
+
+// tooLarge reports whether the named file exceeds the exclude_larger limit, either in its old snapshot entry or on
+// disk now. The disk must be checked because a file that outgrows the limit is no longer backed up, so no snapshot
+// records its new size.
+func (e *Exclusions) tooLarge(name string, old snapshot.Entry) bool {
+	limit := int64(e.folder.ExcludeLarger)
+	if limit == 0 || old.Dir() {
+		return false
+	}
+	if old.Size > limit {
+		return true
+	}
+
+	// Avoid network shares, which may hang.
+	file := filepath.Join(LocalDir(e.after), name)
+	if config.OnShare(file) {
+		return false
+	}
+	now, err := os.Lstat(file)
+	return err == nil && now.Mode().IsRegular() && now.Size() > limit
+}
+
+// excludesContents reports whether backups skip the contents of dir because dir or one of its ancestors is an excluded
+// cache directory or mount point.
+func (e *Exclusions) excludesContents(ctx context.Context, dir string) bool {
+	if excluded, known := e.excludedDirs[dir]; known {
+		return excluded
+	}
+
+	// The comparison itself reports directories that cannot be read.
+	repo := e.listing.Repo(e.after)
+	excluded := dir != "/" && e.excludesContents(ctx, path.Dir(dir))
+	if !excluded && e.folder.ExcludeCaches {
+		// An excluded cache directory contains only its tag file.
+		now, _ := repo.Stat(ctx, e.after, dir)
+		_, err := repo.Stat(ctx, e.after, path.Join(dir, osfs.CacheTag))
+		excluded = err == nil && now.Count == 1
+	}
+	if !excluded && e.folder.OneFileSystem && dir != "/" {
+		// Among directories, only mount points have a device.
+		old, _ := repo.Stat(ctx, e.before, dir)
+		excluded = old.Device != 0
+	}
+
+	e.excludedDirs[dir] = excluded
+	return excluded
+}

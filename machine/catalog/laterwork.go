@@ -1,0 +1,379 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"coffer/backup/choose"
+	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
+	"coffer/backup/tree"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/human"
+	"coffer/internal/ignore"
+	"coffer/machine"
+)
+
+// A rewind, which is an exact restore in place, moves everything that was written after its snapshot to Replaced. After
+// an attack those files are often encrypted, although a later snapshot has them intact. The rewind therefore also
+// restores the later work: for each file, the newest version in a later snapshot that is neither on the disk nor in the
+// rewind's own snapshot. That rule needs no guess about which content is the good one.
+//
+// Other restores include the later work if they pass over later snapshots on coffer's advice: a restore of a previous
+// machine's folder from before an attack, and one of the files that went missing in a mass deletion.
+
+// LaterWork says where a rewind has put the later work.
+type LaterWork struct {
+	Files   int      `json:"files"`
+	Folders []string `json:"folders"` // one at the top of each source that has later work
+}
+
+const laterWorkDirLayout = "Later work 2006-01-02 15.04"
+
+// laterWorkDirPattern matches the names of the folders for later work, which no rewind moves away.
+var laterWorkDirPattern = regexp.MustCompile(`^Later work \d{4}-\d\d-\d\d \d\d\.\d\d( \d+)?$`)
+
+// laterFile is a version of a file in a snapshot after the one that a rewind restores.
+type laterFile struct {
+	snapshot *snapshot.Snapshot
+	name     string // in the snapshot, without a leading slash
+	entry    tree.Entry
+	content  uint64
+}
+
+// laterSnapshots returns the reachable and trusted snapshots that follow the one of p, newest first. Incomplete
+// snapshots count too, because on a full target they have the only copies. Those of a successor count only for a rewind,
+// since no other restore moves that machine's work away.
+func (s *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind bool) (later []*snapshot.Snapshot, err error) {
+	if s.fullCatalog == nil {
+		s.fullCatalog = s.cat
+	}
+	if query := s.fullCatalog.query; query.UntilID != "" {
+		query.UntilID = ""
+		full, err := Open(ctx, s.cat.Machine, query)
+		if err != nil {
+			return nil, err
+		}
+		s.fullCatalog = full
+	}
+
+	reachable := map[[32]byte]bool{p.Snapshot.Root.Subtree: true}
+	var offline []choose.Backup
+	for _, b := range slices.Backward(s.fullCatalog.candidates()) {
+		switch {
+		case b.Source != p.Snapshot.Source || b.LocalDir != LocalDir(p.Snapshot) || b.SingleFile || !b.Order().After(p.Snapshot.Order()):
+		case b.MachineID != p.Snapshot.MachineID && !rewind:
+		case b.Offline == "":
+			later = append(later, b.Snapshot)
+			reachable[b.Root.Subtree] = true
+		default:
+			offline = append(offline, b)
+		}
+	}
+
+	// This gap keeps the alert open, so that those snapshots do not expire when their target returns.
+	for _, b := range offline {
+		if !reachable[b.Root.Subtree] {
+			s.laterWorkGaps = append(s.laterWorkGaps, report.Gap{
+				Kind: report.Offline,
+				Text: fmt.Sprintf("%q is not connected, and may have more of your later work.", b.Offline),
+				Hint: advice.Say("Connect it once this computer is clean, and repeat this.").
+					Do("If it is gone", action.RemoveTarget.For(b.Offline)),
+			})
+		}
+	}
+	s.laterWorkGaps = report.Distinct(s.laterWorkGaps)
+	return later, nil
+}
+
+// findLaterWork adds the later work of p to s, and records which of the displaced files a snapshot holds. Errors
+// become gaps, because they must not prevent the rewind.
+func (s *preflight) findLaterWork(ctx context.Context, p PlanEntry, r restore.Options) {
+	later, err := s.laterSnapshots(ctx, p, r.Exact)
+	if len(later) > 0 {
+		err = s.collectLaterWork(ctx, p, r, later)
+	}
+	for _, x := range later {
+		s.searchedIDs = append(s.searchedIDs, x.ID)
+	}
+	if err != nil {
+		s.laterWorkGaps = append(s.laterWorkGaps, unreadableGap("Some of your later work may be missing", err))
+	}
+}
+
+func (s *preflight) collectLaterWork(ctx context.Context, p PlanEntry, r restore.Options, later []*snapshot.Snapshot) error {
+	versions, available, failed := s.laterVersions(ctx, p, r, later)
+
+	indexed := make(map[*machine.Repository]bool)
+	for _, x := range later {
+		if repo := s.fullCatalog.Repository(x); !indexed[repo] {
+			indexed[repo] = true
+			failed = cmp.Or(failed, repo.Store.Refresh(ctx))
+		}
+	}
+
+	offered := s.findOnDisk(ctx, p, versions, available)
+	s.pickLaterVersions(LocalDir(p.Snapshot), versions, available, offered, r.Exact)
+	return cmp.Or(ctx.Err(), failed)
+}
+
+// findOnDisk adds to available the contents of the versions that are in their place or in Replaced. It returns those that
+// are in a folder of later work.
+func (s *preflight) findOnDisk(
+	ctx context.Context, p PlanEntry, versions map[string][]laterFile, available map[uint64]bool,
+) (offered map[uint64]bool) {
+	// An interrupted or earlier rewind has already moved some of the files.
+	top := LocalDir(p.Snapshot)
+	earlier := priorRestoreDirs(top, p.Snapshot.Time)
+	offered = make(map[uint64]bool)
+	for file, all := range versions {
+		for _, v := range all {
+			repo := s.fullCatalog.Repository(v.snapshot)
+			displaced := s.displaced[file]
+			if (displaced != nil || !available[v.content]) && matchesLocalFile(ctx, repo.Browser, &v.entry, file) {
+				available[v.content] = true
+				if displaced != nil && !displaced.saved() && !v.snapshot.IsCheckpoint() && repo.HasData(ctx, &v.entry) && displaced.looksEncrypted() {
+					displaced.backup = &v
+				}
+			}
+			for _, dir := range earlier {
+				found := available
+				if filepath.Dir(dir) == top {
+					found = offered
+				}
+				found[v.content] = found[v.content] || matchesLocalFile(ctx, repo.Browser, &v.entry, filepath.Join(dir, v.name))
+			}
+		}
+	}
+	return offered
+}
+
+// pickLaterVersions adds to s the newest version of each file that is not available, unless it has been offered before.
+func (s *preflight) pickLaterVersions(top string, versions map[string][]laterFile, available, offered map[uint64]bool, rewind bool) {
+	chosen := make(map[string]bool)
+	for _, file := range slices.Sorted(maps.Keys(versions)) {
+		// The logs of a database come back with it.
+		if db, isLog := osfs.DatabaseOf(file); isLog && chosen[db] {
+			continue
+		}
+
+		// Only a rewind has a reason to doubt the files on the disk.
+		if !rewind && available[versions[file][0].content] {
+			continue
+		}
+		candidates := slices.DeleteFunc(versions[file], func(v laterFile) bool { return available[v.content] && !offered[v.content] })
+		for i, v := range candidates {
+			// If the disk no longer has the encrypted version, that one is the newest. The newest version that does not
+			// look encrypted is then offered as well, so a wrong guess only adds a file.
+			noise := v.entry.Flags&tree.HighEntropy != 0
+			if (i == 0 || !noise) && !offered[v.content] {
+				chosen[file] = true
+				s.laterFiles = append(s.laterFiles, v)
+				s.LaterWork.add(file, v.entry.Size)
+				s.laterWorkBytes[filepath.ToSlash(top)] += blocksOf(v.entry.Size)
+			}
+			if !noise {
+				break
+			}
+		}
+	}
+}
+
+// laterVersions returns the distinct versions of each file of p in the later snapshots, newest first and by local path,
+// and the contents that the rewind itself restores. After an error, the results lack what could not be read.
+func (s *preflight) laterVersions(
+	ctx context.Context, p PlanEntry, r restore.Options, later []*snapshot.Snapshot,
+) (versions map[string][]laterFile, restored map[uint64]bool, failed error) {
+	// Content under different keys cannot be compared, so the size and time have to show that nothing was written.
+	type stamp struct {
+		file  string
+		size  int64
+		mtime tree.Time
+	}
+	hasOtherKey := func(x *snapshot.Snapshot) bool {
+		return s.fullCatalog.Repository(x).KeyAge != p.Listing.Repo(p.Snapshot).KeyAge
+	}
+	keysDiffer := slices.ContainsFunc(later, hasOtherKey)
+	unwritten := make(map[stamp]bool)
+
+	top := LocalDir(p.Snapshot)
+	restored = make(map[uint64]bool)
+	var walk snapshot.FileWalk
+	failed = walk.Walk(ctx, p.Repo().Browser, p.Snapshot, top, func(file string, e *tree.Entry) {
+		if choose.Within(p.Path, file) {
+			restored[snapshot.ContentHash(e)] = true
+		}
+		if keysDiffer {
+			unwritten[stamp{file, e.Size, e.Mtime}] = true
+		}
+	})
+
+	versions = make(map[string][]laterFile)
+	excluded := ignore.New(r.Exclude)
+	for _, x := range later {
+		otherKey := hasOtherKey(x)
+		err := walk.Walk(ctx, s.fullCatalog.Repository(x).Browser, x, top, func(file string, e *tree.Entry) {
+			name, _ := pathIn(x, file)
+			v := laterFile{snapshot: x, name: name[1:], entry: *e, content: snapshot.ContentHash(e)}
+			known := slices.ContainsFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
+			if known || e.Size == 0 || !choose.Within(p.Path, file) || restoreSkips(r, excluded, v.name) {
+				return
+			}
+			if otherKey && unwritten[stamp{file, e.Size, e.Mtime}] {
+				restored[v.content] = true
+			}
+			versions[file] = append(versions[file], v)
+		})
+		failed = cmp.Or(failed, err)
+	}
+	return versions, restored, failed
+}
+
+// restoreSkips reports whether a restore with the options r skips the named file, or a directory above it. excluded is the
+// compiled form of r.Exclude.
+func restoreSkips(r restore.Options, excluded ignore.Rules, file string) bool {
+	for name := file; name != "."; name = path.Dir(name) {
+		if isDir := name != file; r.Skip(name, isDir) || excluded.Match(name, isDir) {
+			return true
+		}
+	}
+	return false
+}
+
+// priorRestoreDirs returns the folders at top into which restores have put replaced files or later work since a time.
+func priorRestoreDirs(top string, since time.Time) (dirs []string) {
+	for _, parent := range []string{top, filepath.Join(top, restore.Replaced)} {
+		// Without these folders, a rewind only offers more.
+		entries, _ := os.ReadDir(parent)
+		for _, e := range entries {
+			if !e.IsDir() || (parent == top && !laterWorkDirPattern.MatchString(e.Name())) {
+				continue
+			}
+			if info, err := e.Info(); err == nil && (parent == top || !info.ModTime().Before(since.Add(-time.Minute))) {
+				dirs = append(dirs, filepath.Join(parent, e.Name()))
+			}
+		}
+	}
+	return dirs
+}
+
+// matchesLocalFile reports whether the local file has the content of the saved file e. An unreadable file does not.
+func matchesLocalFile(ctx context.Context, in *snapshot.Browser, e *tree.Entry, file string) bool {
+	dir, err := osfs.Open(filepath.Dir(file))
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+
+	var now tree.Entry
+	if dir.Stat(filepath.Base(file), &now) != nil || now.Type != tree.File || now.Size != e.Size {
+		return false
+	}
+	hasCtime := dir.Kind().HasChangeTime() && e.Ctime != tree.Time{}
+	if hasCtime && e.Ctime == now.Ctime && e.Mtime == now.Mtime && e.Inode == now.Inode {
+		return true
+	}
+
+	f, err := dir.File(filepath.Base(file))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return in.MatchesFile(ctx, e, f)
+}
+
+// writeLaterWork restores the later work that the preflight has found, as part of the same undoable operation as the restore o.
+// more says whether that operation continues afterwards.
+func (s *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more bool) (done LaterWork) {
+	names := make(map[*snapshot.Snapshot]map[string]bool)
+	for _, v := range s.laterFiles {
+		if names[v.snapshot] == nil {
+			names[v.snapshot] = make(map[string]bool)
+		}
+		for name := v.name; name != "."; name = path.Dir(name) {
+			names[v.snapshot][name] = true
+		}
+	}
+
+	folders := make(map[string]string) // by the top of the source
+
+	// Of two versions of a file, the older one does not look encrypted. It comes last, and so displaces the other.
+	for i, x := range slices.Backward(slices.SortedFunc(maps.Keys(names), snapshot.OldestFirst)) {
+		top := LocalDir(x)
+		if folders[top] == "" {
+			folders[top] = newLaterWorkDir(top)
+			done.Folders = append(done.Folders, folders[top])
+		}
+
+		// The malware may be among these files.
+		r := restore.Options{To: folders[top], Quarantine: true, UndoLog: o.undoFile(s.cat.Machine), Command: o.Command, MoreFollow: more || i > 0}
+		writeOnly(&r, names[x])
+		release := s.fullCatalog.listingOf(x).Target.DiskUse().Hold()
+		written, err := s.fullCatalog.Repository(x).Restore(ctx, x, r)
+		release()
+
+		done.Files += int(written.Files)
+		if err != nil {
+			written.Failed = append(written.Failed, report.NewFileError(r.To, err))
+		}
+		s.laterWorkGaps = append(s.laterWorkGaps, FailedGaps(written.Failed)...)
+	}
+	return done
+}
+
+// newLaterWorkDir returns an unused path at top for later work.
+func newLaterWorkDir(top string) string {
+	first := filepath.Join(top, time.Now().Format(laterWorkDirLayout))
+	dir := first
+	for n := 2; disk.Exists(dir); n++ {
+		dir = first + " " + strconv.Itoa(n)
+	}
+	return dir
+}
+
+// trimLaterWork drops the later work on a disk that exceeds the given number of bytes, and reports it as a gap. Files that
+// look encrypted go first, which changes only what the user has to fetch by hand.
+func (s *preflight) trimLaterWork(disk, bytes int64) {
+	slices.SortStableFunc(s.laterFiles, func(a, b laterFile) int {
+		return cmp.Or(cmp.Compare(a.entry.Flags&tree.HighEntropy, b.entry.Flags&tree.HighEntropy), cmp.Compare(a.entry.Size, b.entry.Size))
+	})
+
+	var left []laterFile
+	s.laterFiles = slices.DeleteFunc(s.laterFiles, func(v laterFile) bool {
+		if s.disks[filepath.ToSlash(LocalDir(v.snapshot))] != disk {
+			return false
+		}
+		if size := blocksOf(v.entry.Size); size <= bytes {
+			bytes -= size
+			return false
+		}
+		left = append(left, v)
+		return true
+	})
+	if len(left) == 0 {
+		return
+	}
+
+	first := config.FolderName(filepath.Join(LocalDir(left[0].snapshot), left[0].name))
+	s.laterWorkGaps = append(s.laterWorkGaps, report.Gap{
+		Kind: report.NotWritten,
+		Text: fmt.Sprintf("There was no room for the later versions of %s, such as %s. They are still in the backups.",
+			human.Count(len(left), "file"), first),
+		Hint: advice.Say("Free some space, and repeat this.").
+			Do("Or list its versions", action.Find.For(first).With(s.cat.Options()...)),
+	})
+}

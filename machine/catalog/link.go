@@ -1,0 +1,63 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"coffer/internal/action"
+	"coffer/internal/config"
+	"coffer/internal/errhint"
+)
+
+// This file handles directories that the user has moved to another disk, leaving a symlink behind. Older snapshots
+// still have their files under the old path.
+
+// checkMoved returns an error if a parent directory of path has been moved and replaced by a symlink. Newer backups
+// are then stored under the resolved path, which the error suggests to the user. The resolved path is not restored
+// automatically, because whoever created the symlink could then control what is restored.
+func (cat *Catalog) checkMoved(ctx context.Context, path string) error {
+	if !cat.ofThisMachine() || config.OnShare(path) {
+		return nil
+	}
+	_, dir, err := config.ExistingPrefix(filepath.Dir(path))
+	if err != nil || dir == filepath.Dir(path) {
+		return ctx.Err() // there is no link to follow
+	}
+
+	// The restore itself reports snapshots that cannot be read.
+	real := filepath.Join(dir, filepath.Base(path))
+	old, oldErr := cat.At(ctx, path, time.Time{})
+	moved, err := cat.At(ctx, real, time.Time{})
+	gone := old.Deleted || errors.Is(oldErr, ErrNotBackedUp)
+	if gone && err == nil && moved.Time.After(old.Time) {
+		name := config.FolderName(real)
+		err := fmt.Errorf("%s is behind a link and is backed up as %s", config.FolderName(path), name)
+		return errhint.Do(err, "Use that path", action.Restore.For(name))
+	}
+	return ctx.Err()
+}
+
+// linksToOtherFolder reports whether the path dir passes through a symlink into another of the configured folders. Only
+// the path components below the directory top are checked.
+func linksToOtherFolder(folders []config.Folder, top, dir string) bool {
+	for ; len(dir) > len(top) && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Readlink(dir); err != nil {
+			continue
+		}
+
+		_, staysInside := config.Within(top, dir)
+		covers := func(f config.Folder) bool {
+			_, inside := config.Within(f.Path, dir)
+			return f.OnDisk() && (f.Path == dir || (inside && !staysInside))
+		}
+		if slices.ContainsFunc(folders, covers) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,177 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/upstream"
+)
+
+// This file finds out what the result of a restore lacks, and what the user can do about it. findings.go and damage.go
+// have the checks for ransomware, mass deletions and damage.
+
+// addGaps adds warnings to a restore's result that explain why it may be incomplete. The preflight comes from
+// [Catalog.selectFiles] and may be nil.
+func (cat *Catalog) addGaps(ctx context.Context, done *RestoreResult, plan Plan, before *preflight, o RestoreOptions) {
+	if o.Missing || o.Exact {
+		done.Comparison = &before.Preview
+	}
+
+	var skipped []report.Gap
+	if o.Missing {
+		// No entry may have been written.
+		done.Path, done.Time = before.Path, before.Time
+		done.Failed = append(done.Failed, before.failed...)
+		skipped = cat.missingGaps(before, plan.Entries, o)
+	}
+	done.Gaps = slices.Concat(plan.Gaps, done.Gaps, cat.failedGaps(ctx, plan.Entries, o, *done), skipped)
+}
+
+// addFindings adds warnings and notes to a restore's result. They mention files that had already been deleted when
+// the restored snapshots were made, and data that was repaired from parity.
+func (cat *Catalog) addFindings(done *RestoreResult, plan Plan, o RestoreOptions) {
+	gaps, notes := cat.deletionFindings(plan.Entries, o, done.Identical < done.Files)
+	done.Gaps = append(gaps, done.Gaps...)
+	done.Notes = slices.Concat(plan.Notes, done.Notes, notes, cat.repairNotes(cat.openedAt))
+}
+
+// FailedGaps returns a warning for each file that a restore failed to write. Files that are damaged in the backup are
+// combined into a single warning, which comes first, because one bad sector can affect thousands of files.
+func FailedGaps(failed []report.FileError) []report.Gap {
+	var gaps []report.Gap
+	if damaged := damagedOnly(failed); len(damaged) > 0 {
+		gaps = append(gaps, damageGap(damaged))
+	}
+
+	for _, f := range failed {
+		gap := report.Gap{Kind: report.NotWritten, Text: fmt.Sprintf("%s: %s", config.FolderName(f.Path), f.Err)}
+		switch f.Cause {
+		case report.CauseDamaged:
+			continue
+		case report.CauseNeverSaved:
+			gap.Kind = report.NeverSaved
+		case report.CauseNewer:
+			gap.Kind = report.NewerFormat
+			gap.Hint = report.UpdateHint
+		case report.CauseArchived:
+			gap.Text = fmt.Sprintf("%s: %v", config.FolderName(f.Path), upstream.ErrArchived)
+			gap.Hint = advice.Say(upstream.ArchivedHint)
+		}
+		gaps = append(gaps, gap)
+	}
+	return gaps
+}
+
+// hiddenSnapshotGaps warns that a snapshot newer than s may exist on a target that is damaged or offline.
+func (cat *Catalog) hiddenSnapshotGaps(s *snapshot.Snapshot, o RestoreOptions) []report.Gap {
+	var gaps []report.Gap
+	for _, problem := range cat.listErrors {
+		if cat.mayHide(problem, s) {
+			gaps = append(gaps, unreadableGap("There may have been a newer backup", problem))
+		}
+	}
+
+	// An offline target may have a later backup in two cases. Either this machine has written one that the cache lacks,
+	// or s is from an earlier machine, and this machine has never listed the target.
+	inherited := !cat.listingOf(s).Repo(s).HasOwnID(s)
+	for _, t := range cat.offline {
+		uncached := slices.ContainsFunc(t.repos, func(r *backup.Repo) bool { return r.HasUncachedAfter(s) })
+		if uncached || (inherited && !t.listed) {
+			gaps = append(gaps, cat.withHint(choose.Offline(t.name), o))
+		}
+	}
+	return gaps
+}
+
+var checkHint = advice.Do("See what is damaged", action.Check)
+
+// unreadableGap builds the warning for a backup that is damaged or needs a newer version of coffer. The message starts
+// with the effect on the user, followed by the error.
+func unreadableGap(effect string, problem error) report.Gap {
+	text := fmt.Sprintf("%s: %v.", effect, problem)
+	if errors.Is(problem, report.ErrVersion) {
+		return report.Gap{Kind: report.NewerFormat, Text: text, Hint: report.UpdateHint}
+	}
+	return report.Gap{Kind: report.Damage, Text: text, Hint: checkHint}
+}
+
+// ListingGaps returns a warning for each target with damaged or missing snapshots, because files in those snapshots do
+// not appear in search results.
+func (cat *Catalog) ListingGaps() []report.Gap {
+	var gaps []report.Gap
+	for _, problem := range cat.listErrors {
+		gaps = append(gaps, unreadableGap("Files and versions may be missing from this list", problem))
+	}
+	return gaps
+}
+
+// withHint adds a suggested remedy to g, based on the restore options o.
+func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
+	goal, mode := "Get them", action.RestoreBackup
+	if g.OnlyMissing {
+		goal, mode = "Get the missing files", action.RestoreMissing
+	}
+
+	switch {
+	case g.Other.Offline != "":
+		g.Hint = advice.Do("Connect it, then "+strings.ToLower(goal), cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID)).
+			Say(report.KeepUnpluggedAdvice)
+	case g.Other.Snapshot != nil && (g.Kind == report.Newer || g.OnlyMissing):
+		g.Hint = advice.Do(goal, cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID))
+	case g.Other.Snapshot != nil:
+		g.Hint = advice.Do("Another backup has some of them", cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID))
+	case g.Kind == report.Offline:
+		g.Hint = advice.Say("Connect it to see which files it has.").Say(report.KeepUnpluggedAdvice)
+	case g.Kind == report.NotMounted:
+		g.Hint = advice.Say("Look for them on that disk, or at a target that has older backups.")
+	case g.Kind == report.Damage:
+		g.Hint = checkHint
+	case g.Kind == report.NewerFormat:
+		g.Hint = report.UpdateHint
+	}
+
+	g.Hint = cat.addTargetFirst(g.Other.Snapshot, g.Hint)
+	return g.Gap
+}
+
+// addTargetFirst prepends an "add the target again" step to a restore hint if snapshot s is on a target that will not
+// be configured. The suggested restore command could not find s otherwise.
+func (cat *Catalog) addTargetFirst(s *snapshot.Snapshot, hint advice.Hint) advice.Hint {
+	for _, in := range cat.listings {
+		if in.repoOf[s] != nil && slices.Contains(cat.query.UnusedTargets, in.Target.Name) {
+			hint = advice.Do(fmt.Sprintf("First add %q again", in.Target.Name), action.AddTarget).Then(hint)
+		}
+	}
+	return hint
+}
+
+// restoreAction fills in the command template a to suggest restoring path from the snapshot with the given ID. The
+// command uses the same destination and the same machine's backups as the current restore.
+func (cat *Catalog) restoreAction(a action.Action, o RestoreOptions, path, id string) action.Action {
+	a = a.For(config.FolderName(path), id)
+	if o.To != "" {
+		a = a.With(action.To(config.FolderName(o.folderFor(path))))
+	}
+	return a.With(cat.Options()...)
+}
+
+// Options returns the options, such as --from, that a suggested command needs in order to read the same backups as cat.
+func (cat *Catalog) Options() (options action.Options) {
+	if session := cat.Machine.ReadOnly; session != nil {
+		options = slices.Clone(session.Options)
+	}
+	if cat.query.Host != "" {
+		options = append(options, action.From(cat.query.Host))
+	}
+	return options
+}

@@ -1,0 +1,133 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/durable"
+	"coffer/internal/errhint"
+	"coffer/internal/human"
+	"coffer/machine"
+)
+
+// ErrNoRestore means that there is no restore to undo.
+var ErrNoRestore = restore.ErrNoUndo
+
+// undoFile returns the file that records the last restore for [Undo].
+func undoFile(m *machine.Machine) string { return filepath.Join(m.Settings.StateDir, "last-restore") }
+
+// LastRestore identifies the restore that [Undo] would reverse. It is "" if there is none.
+func LastRestore(m *machine.Machine) string { return restore.UndoID(undoFile(m)) }
+
+// CheckUndo returns an error if the user has deleted files from the Replaced folder since the last restore, so that
+// undoing it could leave neither the old nor the restored files.
+func CheckUndo(m *machine.Machine) error {
+	vanished, err := restore.MissingOriginals(undoFile(m))
+	if err != nil || len(vanished) == 0 {
+		return err
+	}
+
+	_, restored := undoState(m)
+	err = fmt.Errorf("nothing was undone, because files that the restore from %s moved aside "+
+		"are gone or unreadable, such as %s",
+		human.When(restored, time.Now()), config.FolderName(filepath.FromSlash(vanished[0])))
+	return errhint.Advise(err, advice.Say("If you still have them, put them back and try again.").
+		Do("To undo it without them, which still removes the restored files", action.ForceUndo))
+}
+
+// Undo reverses the last restore. It returns the files that have their old content again, and the files that it did not
+// touch, for example because they have changed since the restore. Unless force is true, it first calls [CheckUndo].
+func Undo(m *machine.Machine, force bool) (reverted []string, untouched []report.FileError, err error) {
+	if !force {
+		if err := CheckUndo(m); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	// The undo removes files restored from a predecessor machine, so they must be reported again. Record
+	// that first in case it is interrupted.
+	state := m.LocalState()
+	id := restore.UndoID(undoFile(m))
+	unmarkErr := state.Unsettle(id)
+
+	r, err := restore.Undo(undoFile(m))
+	for _, moved := range r.Replaced {
+		reverted = append(reverted, moved.To)
+	}
+
+	// A full disk may have space now.
+	if unmarkErr != nil && state.Unsettle(id) != nil {
+		err = errors.Join(err, fmt.Errorf("restores may not report the files that are now removed: %w", unmarkErr))
+	}
+
+	// This comes last so that a full disk cannot prevent the undo.
+	for _, f := range m.Settings.Folders {
+		if reopenErr := m.Journal().MarkUndone(f.Name, id); reopenErr != nil {
+			err = errors.Join(err, fmt.Errorf("reopening the warnings that the restore had ended: %w", reopenErr))
+		}
+	}
+	return reverted, r.Failed, err
+}
+
+// staleFile returns the path of the marker file that says the undo log does not describe the latest restore.
+// [TrackUndo] writes the log's ID and size to it.
+func staleFile(m *machine.Machine) string { return undoFile(m) + ".stale" }
+
+// undoState returns a string that changes whenever a restore adds a step to the undo log, and the time of the last
+// step. The string consists of the log's ID and size. It is empty if there is no log.
+func undoState(m *machine.Machine) (state string, written time.Time) {
+	id := LastRestore(m)
+	info, err := os.Stat(undoFile(m))
+	if id == "" || err != nil {
+		return "", time.Time{}
+	}
+	return fmt.Sprint(id, " ", info.Size()), info.ModTime()
+}
+
+// TrackUndo detects whether a restore command writes to the undo log. Call it before the command, and call the
+// returned function afterwards. If the command has logged nothing, that function marks the existing log as stale for
+// [StaleUndo].
+func TrackUndo(m *machine.Machine) (finish func() error) {
+	before, _ := undoState(m)
+	return func() error {
+		if after, _ := undoState(m); after == "" || after != before {
+			return nil
+		}
+		return durable.WriteFile(staleFile(m), []byte(before), 0o600)
+	}
+}
+
+// StaleUndo reports whether the undo log may be out of date, in which case [Undo] would reverse an older restore
+// instead of the user's latest. It also returns the time of the restore that Undo would reverse.
+func StaleUndo(m *machine.Machine) (restored time.Time, stale bool) {
+	state, restored := undoState(m)
+	if state == "" {
+		return restored, false
+	}
+	marked, err := os.ReadFile(staleFile(m))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return restored, true
+	}
+
+	// In a read-only directory, a later restore could neither replace the log nor mark it.
+	return restored, string(marked) == state || isReadOnly(m.Settings.StateDir)
+}
+
+// isReadOnly reports whether creating files in dir is forbidden. A full disk does not count.
+func isReadOnly(dir string) bool {
+	probe, err := os.MkdirTemp(dir, "probe")
+	if err == nil {
+		err = os.Remove(probe)
+	}
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)
+}

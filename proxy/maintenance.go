@@ -1,0 +1,117 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"coffer/proxy/internal/index"
+	"coffer/proxy/internal/s3"
+	"coffer/proxy/objects"
+)
+
+var errFrozen = s3.ErrSlowDown.WithMessage("The objects are read-only while they are being moved. Try again later.")
+
+// Damage lists the lost object versions and foreign files on the target. Long lists are truncated.
+type Damage struct {
+	Lost    []index.Name
+	Foreign []string // see [objects.Store.Foreign]
+}
+
+// WithStore calls do with the open store and a context that is canceled when the endpoint closes.
+func (p *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
+	p.storeInUse.RLock()
+	defer p.storeInUse.RUnlock()
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	detach := context.AfterFunc(p.shutdownCtx, cancel)
+	defer detach()
+
+	s, err := p.store(ctx)
+	if err != nil {
+		return err
+	}
+	return do(ctx, s)
+}
+
+// Check looks for missing or damaged objects in the backend, and returns the damage that remains. It reads the content
+// only of the selected versions. If giveUp is set, it deletes unrecoverable objects and unrecognized files (see
+// [objects.Store.Foreign]).
+func (p *Endpoint) Check(ctx context.Context, verify objects.Subset, giveUp bool) (damage Damage, err error) {
+	err = p.WithStore(ctx, func(ctx context.Context, s *objects.Store) (err error) {
+		if err := s.Compare(ctx, verify); err != nil {
+			return err
+		}
+		if giveUp {
+			if err := s.GiveUp(ctx); err != nil {
+				return err
+			}
+		}
+
+		damage.Foreign = s.Foreign()
+		damage.Lost, err = s.Lost()
+		return err
+	})
+	return damage, err
+}
+
+// Damage returns the damage found by earlier checks and reads. It never blocks, so the result is empty while the
+// store is closed or closing.
+func (p *Endpoint) Damage() (damage Damage) {
+	p.ifOpen(func(s *objects.Store) {
+		// After an error, closeIfStale replaces the damaged index.
+		damage.Lost, _ = s.Lost()
+		damage.Foreign = s.Foreign()
+	})
+	return damage
+}
+
+// Buckets returns the sorted names of all buckets in the index. It returns nil instead of blocking if the store is
+// closed or closing.
+func (p *Endpoint) Buckets() (names []string) {
+	p.ifOpen(func(s *objects.Store) {
+		// After an error, closeIfStale replaces the damaged index.
+		_ = s.Buckets(func(name string, _ *index.Bucket) bool {
+			names = append(names, name)
+			return true
+		})
+	})
+	return names
+}
+
+// ifOpen calls do with the store, unless the store is not open, or is being closed.
+func (p *Endpoint) ifOpen(do func(*objects.Store)) {
+	if !p.storeInUse.TryRLock() {
+		return
+	}
+	defer p.storeInUse.RUnlock()
+
+	if s := p.openedStore.Load(); s != nil {
+		do(s)
+	}
+}
+
+// LastSize returns [objects.Store.LastSize], or 0 while the store is not open.
+func (p *Endpoint) LastSize() int64 {
+	if s := p.openedStore.Load(); s != nil {
+		return s.LastSize()
+	}
+	return 0
+}
+
+// Freeze rejects new writes with a retryable error and waits for those in progress to finish. Reads are unaffected.
+// Even if Freeze fails, writes are rejected until [Endpoint.Thaw] is called.
+func (p *Endpoint) Freeze(ctx context.Context) error {
+	p.frozen.Store(true)
+	for p.activeWrites.Load() > 0 {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+	return nil
+}
+
+// Thaw allows writes again after [Endpoint.Freeze].
+func (p *Endpoint) Thaw() { p.frozen.Store(false) }

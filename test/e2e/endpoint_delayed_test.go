@@ -1,0 +1,226 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"io/fs"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"coffer/test/need"
+	"coffer/test/testminio"
+	"coffer/test/testssh"
+)
+
+// delayingBackend is a backend that executes some requests of the S3 endpoint late. It has room for several targets.
+type delayingBackend struct {
+	address string // append "/NAME" for a target
+	dir     string // contains the folder NAME
+	env     []string
+	late    requestDelayer
+}
+
+// requestDelayer delays requests.
+type requestDelayer interface {
+	hold()      // starts to collect requests
+	release()   // executes them, and collects no more
+	count() int // of the requests that were executed late
+}
+
+// delayingBackends has a function for each kind of target.
+var delayingBackends = map[string]func(*testing.T) delayingBackend{
+	"folder": func(t *testing.T) delayingBackend {
+		dir := t.TempDir()
+		return delayingBackend{address: dir, dir: dir, late: &replayedWrites{t: t, dir: dir}}
+	},
+	"minio": func(t *testing.T) delayingBackend {
+		server := testminio.Start(t)
+		front := newDelayingProxy(t, server.Endpoint, 10)
+		return delayingBackend{address: front.URL, dir: server.Dir, env: server.Env(), late: front}
+	},
+	"sftp": func(t *testing.T) delayingBackend {
+		server, dir := testssh.Start(t), t.TempDir()
+		env := []string{"PATH=" + server.Path}
+		return delayingBackend{address: "sftp://" + server.Address + dir, dir: dir, env: env, late: &replayedWrites{t: t, dir: dir}}
+	},
+	"rclone": func(t *testing.T) delayingBackend {
+		need.Programs(t, "/usr/bin/rclone")
+		dir := t.TempDir()
+		env := []string{"RCLONE_CONFIG_DISK_TYPE=local"}
+		return delayingBackend{address: "rclone:disk:" + dir, dir: dir, env: env, late: &replayedWrites{t: t, dir: dir}}
+	},
+}
+
+// objectFiles returns the files of the S3 endpoint below dir. In MinIO's folder, each object has a file xl.meta.
+func objectFiles(dir string) []string {
+	var files []string
+
+	// The endpoint may delete folders meanwhile.
+	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
+		isObject := strings.HasSuffix(path, "=") || filepath.Base(path) == "xl.meta"
+		if isObject && strings.Contains(strings.TrimPrefix(path, dir), "/s3/") {
+			files = append(files, path)
+		}
+		return nil
+	})
+	return files
+}
+
+// delayingProxy is a proxy in front of an S3 server. It answers some changes of objects with 504, and sends them later.
+type delayingProxy struct {
+	*httptest.Server
+	proxy *httputil.ReverseProxy
+	every int // it holds one of this many requests
+
+	mu             sync.Mutex
+	holding        bool
+	held           []*http.Request
+	seen, released int
+}
+
+func newDelayingProxy(t *testing.T, endpoint string, every int) *delayingProxy {
+	to, err := url.Parse(endpoint)
+	must(t, err)
+	f := &delayingProxy{proxy: httputil.NewSingleHostReverseProxy(to), every: every}
+	f.proxy.ErrorLog = log.New(io.Discard, "", 0)
+	f.Server = httptest.NewServer(f)
+	t.Cleanup(f.Close)
+	return f
+}
+
+func (f *delayingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	changes := r.Method != http.MethodGet && r.Method != http.MethodHead && strings.Contains(r.URL.Path, "/s3/")
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+
+	if changes && f.keep(r) {
+		w.WriteHeader(http.StatusGatewayTimeout)
+		return
+	}
+	f.proxy.ServeHTTP(w, r)
+}
+
+// keep reports whether it has kept the request for later.
+func (f *delayingProxy) keep(r *http.Request) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.holding {
+		return false
+	}
+
+	f.seen++
+	if (f.seen-1)%f.every != 0 {
+		return false
+	}
+	f.held = append(f.held, r.Clone(context.Background()))
+	return true
+}
+
+func (f *delayingProxy) hold() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.holding = true
+}
+
+func (f *delayingProxy) release() {
+	f.mu.Lock()
+	held := f.held
+	f.held = nil
+	f.holding = false
+	f.released += len(held)
+	f.mu.Unlock()
+
+	for _, r := range held {
+		f.proxy.ServeHTTP(httptest.NewRecorder(), r)
+	}
+}
+
+func (f *delayingProxy) count() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.released
+}
+
+// replayedWrites has the effect of writes that a file server executes a second time, after their files were replaced or
+// deleted.
+type replayedWrites struct {
+	t        *testing.T
+	dir      string
+	held     map[string][]byte // by path
+	released int
+}
+
+func (l *replayedWrites) hold() {
+	l.held = make(map[string][]byte)
+	for _, path := range objectFiles(l.dir) {
+		// The endpoint may just have deleted it.
+		if content, err := os.ReadFile(path); err == nil {
+			l.held[path] = content
+		}
+	}
+}
+
+func (l *replayedWrites) release() {
+	temp := filepath.Join(l.dir, "late")
+	for path, content := range l.held {
+		if now, _ := os.ReadFile(path); bytes.Equal(now, content) {
+			continue
+		}
+
+		// The endpoint may have deleted the folder, too, and may do so again.
+		_ = os.MkdirAll(filepath.Dir(path), 0o700)
+		must(l.t, os.WriteFile(temp, content, 0o600))
+		if os.Rename(temp, path) == nil {
+			l.released++
+		}
+	}
+	l.held = nil
+}
+
+func (l *replayedWrites) count() int { return l.released }
+
+// The backend answers a write or a deletion with 504, and executes it after the program has stored a newer version.
+func TestDelayedRequest(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	server := testminio.Start(t)
+	front := newDelayingProxy(t, server.Endpoint, 1000)
+	m := newMachine(t, server.Env()...)
+	m.setUpS3(front.URL + "/backups")
+	_, c := m.serveS3("bucket")
+
+	// Their results do not matter, because the endpoint may repeat the request.
+	for name, delayed := range map[string]func(){
+		"write":    func() { _ = putObject(t, c, "bucket", "state", "state 1") },
+		"deletion": func() { _ = removeObject(t, c, "bucket", "state") },
+	} {
+		must(t, putObject(t, c, "bucket", "state", "state 0"))
+		front.mu.Lock()
+		front.seen = 0
+		front.mu.Unlock()
+		front.hold()
+		delayed()
+		must(t, putObject(t, c, "bucket", "state", "state 2"))
+		front.release()
+
+		if got, err := getObject(t, c, "bucket", "state"); got != "state 2" {
+			t.Errorf("after the late %s: %q, %v", name, got, err)
+		}
+	}
+	m.Must("coffer", "check")
+	if files := objectFiles(server.Dir); front.count() != 2 || len(files) != 2 {
+		t.Errorf("after %d late requests, the storage has %v", front.count(), files)
+	}
+}
