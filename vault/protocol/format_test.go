@@ -143,7 +143,7 @@ func TestUnknownItemIsRefused(t *testing.T) {
 
 func TestRecordOfAnotherVersionIsRefused(t *testing.T) {
 	anna := newKey(t)
-	record := must(exampleMessages()["Puts"].(*PutBatch).Parts[0].Record())
+	record := must(exampleMessages()["PutBatch"].(*PutBatch).Parts[0].Record())
 	for version := range uint64(3) {
 		record.Version = version
 		part := NewAccountPart(anna, KindRecord, 1, Encode(record))
