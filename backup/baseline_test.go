@@ -1,4 +1,4 @@
-package backup
+package backup_test
 
 import (
 	"fmt"
@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
 	"coffer/backup/snapshot"
 	"coffer/seal"
 	"coffer/test/need"
@@ -19,9 +20,9 @@ import (
 // tracked is a source whose backups share a Baseline.
 type tracked struct {
 	t             *testing.T
-	repo          *Repo
+	repo          *backup.Repo
 	target, cache string
-	options       BackupOptions
+	options       backup.BackupOptions
 }
 
 // newTracked makes the first backup of a source with 30 directories.
@@ -30,10 +31,10 @@ func newTracked(t *testing.T) *tracked {
 	backend, err := folder.Create(s.target)
 	s.must(err)
 	t.Cleanup(func() { backend.Close() })
-	s.repo, err = Open(Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: s.cache})
+	s.repo, err = backup.Open(backup.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: s.cache})
 	s.must(err)
 
-	s.options = BackupOptions{Source: "docs", Path: t.TempDir(), Baseline: new(Baseline), RereadDir: t.TempDir()}
+	s.options = backup.BackupOptions{Source: "docs", Path: t.TempDir(), Baseline: new(backup.Baseline), RereadDir: t.TempDir()}
 	for i := range 300 {
 		s.write(fmt.Sprint(i/10, "/", i%10))
 	}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package backup
+package backup_test
 
 import (
 	"fmt"
@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/seal"
 	"coffer/upstream/folder"
 )
@@ -18,11 +20,11 @@ import (
 var sources = map[string]func(dir string){
 	"large": func(dir string) { // incompressible, 256 MiB in 12 files
 		for i := range 12 {
-			writeBench(filepath.Join(dir, fmt.Sprint(i)), random(uint64(i), 256<<20/12))
+			writeBench(filepath.Join(dir, fmt.Sprint(i)), backuptest.Random(uint64(i), 256<<20/12))
 		}
 	},
 	"small": func(dir string) { // 20,000 files of 1 to 16 KiB
-		data := random(1, 1<<20)
+		data := backuptest.Random(1, 1<<20)
 		for i := range 20_000 {
 			sub := filepath.Join(dir, fmt.Sprint(i%200))
 			os.MkdirAll(sub, 0o755)
@@ -53,18 +55,18 @@ func BenchmarkBackup(b *testing.B) {
 		src := filepath.Join(b.TempDir(), "src")
 		must(b, os.Mkdir(src, 0o755))
 		sources[kind](src)
-		var last *fixture
+		var last *backuptest.Fixture
 		b.Run(kind+"/first", func(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
-				f := &fixture{tb: outer, src: src}
+				f := &backuptest.Fixture{TB: outer, Src: src}
 				backend, err := folder.Create(outer.TempDir())
 				must(b, err)
-				f.backend = backend
-				f.conf = Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: outer.TempDir()}
-				f.reopen()
+				f.Backend = backend
+				f.Config = backup.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: outer.TempDir()}
+				f.Reopen()
 				b.StartTimer()
-				_, rep := f.backup()
+				_, rep := f.Backup()
 				b.SetBytes(rep.Bytes)
 				b.ReportMetric(float64(rep.Uploaded)/(1<<20), "MiB-sent")
 				last = f
@@ -72,16 +74,16 @@ func BenchmarkBackup(b *testing.B) {
 		})
 		b.Run(kind+"/unchanged", func(b *testing.B) {
 			for b.Loop() {
-				last.reopen()
-				if _, rep := last.backup(); rep.Packs > 1 {
+				last.Reopen()
+				if _, rep := last.Backup(); rep.Packs > 1 {
 					b.Errorf("%+v", rep)
 				}
 			}
 		})
 		b.Run(kind+"/restore", func(b *testing.B) {
 			for b.Loop() {
-				last.reopen()
-				_, rep := last.restore()
+				last.Reopen()
+				_, rep := last.Restore()
 				b.SetBytes(rep.Bytes)
 			}
 		})

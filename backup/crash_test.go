@@ -1,6 +1,6 @@
 //go:build unix
 
-package backup
+package backup_test
 
 import (
 	"context"
@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
@@ -25,99 +27,30 @@ import (
 	"coffer/upstream/folder"
 )
 
-// crashingBackend is a Backend that fails after a number of calls, as if the process was killed or the network failed.
-// If late is set, the first failing call still takes effect.
-type crashingBackend struct {
-	upstream.Backend
-	left atomic.Int64 // calls that are still answered
-	late bool
-}
-
-var errDead = fmt.Errorf("dead: %w", upstream.ErrUnavailable)
-
-func (d *crashingBackend) call(do func() error) error {
-	n := d.left.Add(-1)
-	if n < -1 || n == -1 && !d.late {
-		return errDead
-	}
-	if err := do(); err != nil {
-		return err
-	}
-	if n == -1 {
-		return errDead
-	}
-	return nil
-}
-
-func (d *crashingBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
-	err = d.call(func() error { i, err = d.Backend.Put(ctx, name, body, size, o); return err })
-	return i, err
-}
-
-func (d *crashingBackend) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
-	err = d.call(func() error { rc, i, err = d.Backend.Get(ctx, name, off, n); return err })
-	if err != nil && rc != nil {
-		rc.Close()
-	}
-	return rc, i, err
-}
-
-func (d *crashingBackend) Head(ctx context.Context, name string) (i upstream.Info, err error) {
-	err = d.call(func() error { i, err = d.Backend.Head(ctx, name); return err })
-	return i, err
-}
-
-func (d *crashingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return d.call(func() error { return d.Backend.List(ctx, prefix, after, fn) })
-}
-
-func (d *crashingBackend) Delete(ctx context.Context, name string) error {
-	return d.call(func() error { return d.Backend.Delete(ctx, name) })
-}
-
-// verifyRestore checks the repository and restores the newest snapshot, on a machine that has only the key.
-func (f *fixture) verifyRestore(want string) {
-	f.tb.Helper()
-	conf := f.conf
-	conf.Backend, conf.CacheDir, conf.StateDir = f.backend, "", ""
-	fresh := &fixture{tb: f.tb, conf: conf}
-	r := fresh.reopen()
-	rep, err := r.Check(context.Background(), maintenance.CheckOptions{ReadData: true})
-	if err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
-		f.tb.Fatalf("check: %+v, %v", rep, err)
-	}
-	out, got := fresh.restore()
-	if len(got.Failed) > 0 {
-		f.tb.Fatalf("restore: %v", got.Failed)
-	}
-	same(f.tb, out, want)
-	os.RemoveAll(out)
-}
-
 // If a run is killed at any call, no saved snapshot is lost. The next run succeeds and does not store
 // data twice.
 func TestCrashAtEachCall(t *testing.T) {
 	need.Slow(t)
 	for _, late := range []bool{false, true} {
-		f := newFixture(t)
-		f.write("first", random(1, 50<<10))
-		f.settle()
-		f.backup()
+		f := backuptest.NewFixture(t)
+		f.Write("first", backuptest.Random(1, 50<<10))
+		f.Settle()
+		f.Backup()
 		old := filepath.Join(t.TempDir(), "old")
-		must(t, os.CopyFS(old, os.DirFS(f.src)))
-		must(t, copyTimes(old, f.src))
-		f.fill()
-		f.write("larger", random(77, 3<<20))
-		f.settle()
+		must(t, os.CopyFS(old, os.DirFS(f.Src)))
+		must(t, copyTimes(old, f.Src))
+		f.WriteFiles()
+		f.Write("larger", backuptest.Random(77, 3<<20))
+		f.Settle()
 		calls, read := 0, int64(0)
 		for ; ; calls++ {
-			d := &crashingBackend{Backend: f.backend, late: late}
-			d.left.Store(int64(calls))
-			f.conf.Backend = d
-			r, err := Open(f.conf)
+			d := &backuptest.CrashingBackend{Backend: f.Backend, Late: late}
+			d.Left.Store(int64(calls))
+			f.Config.Backend = d
+			r, err := backup.Open(f.Config)
 			var rep report.Report
 			if err == nil {
-				_, rep, err = r.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
+				_, rep, err = r.Backup(t.Context(), backup.BackupOptions{Source: "src", Path: f.Src, Host: "host"})
 			}
 			read += rep.Read
 			if err == nil {
@@ -129,28 +62,28 @@ func TestCrashAtEachCall(t *testing.T) {
 
 			// A run may also die after it has written its snapshot.
 			want := old
-			if f.count(store.SnapshotDir) > 1 {
-				want = f.src
+			if f.Count(store.SnapshotDir) > 1 {
+				want = f.Src
 			}
 			if calls%20 == 0 && !late {
-				f.verifyRestore(want)
+				f.VerifyRestore(want)
 			}
 		}
-		f.conf.Backend = f.backend
-		f.verifyRestore(f.src)
+		f.Config.Backend = f.Backend
+		f.VerifyRestore(f.Src)
 		if calls < 25 {
 			t.Errorf("a run makes only %d calls, so the test proves nothing", calls)
 		}
 		// Only data that was in memory is lost. An incomplete large file is read again, but its stored
 		// chunks are not sent again.
-		if total := f.sourceBytes(); read > total/2*int64(calls) {
+		if total := sourceBytes(f); read > total/2*int64(calls) {
 			t.Errorf("%d runs read %d bytes for a source of %d", calls, read, total)
 		}
 	}
 }
 
-func (f *fixture) sourceBytes() (n int64) {
-	must(f.tb, filepath.WalkDir(f.src, func(p string, d os.DirEntry, err error) error {
+func sourceBytes(f *backuptest.Fixture) (n int64) {
+	must(f.TB, filepath.WalkDir(f.Src, func(p string, d os.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			i, _ := d.Info()
 			n += i.Size()
@@ -212,11 +145,11 @@ func child(store, cache, src, key, id string) error {
 	if err != nil {
 		return err
 	}
-	r, err := Open(Config{Backend: b, Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state"})
+	r, err := backup.Open(backup.Config{Backend: b, Keys: k.Keys(sid), CacheDir: cache, StateDir: cache + ".state"})
 	if err != nil {
 		return err
 	}
-	_, rep, err := r.Backup(context.Background(), BackupOptions{Source: "src", Path: src, Host: "host"})
+	_, rep, err := r.Backup(context.Background(), backup.BackupOptions{Source: "src", Path: src, Host: "host"})
 	fmt.Println(rep.Read)
 	if err == nil && os.Getenv(pruneEnv) != "" {
 		_, err = r.Prune(context.Background(), maintenance.PruneOptions{})
@@ -231,7 +164,7 @@ func child(store, cache, src, key, id string) error {
 
 // A run can be killed at any time. Nothing is lost, and the next run completes the backup.
 func TestKilled(t *testing.T) {
-	f := newFixture(t)
+	f := backuptest.NewFixture(t)
 	raw := strings.Repeat("k", 32)
 	key, err := seal.KeyFromBytes([]byte(raw))
 	must(t, err)
@@ -239,16 +172,16 @@ func TestKilled(t *testing.T) {
 	dir := t.TempDir()
 	b, err := folder.Create(dir)
 	must(t, err)
-	f.backend = b
-	f.conf = Config{Backend: b, Keys: key.Keys(id), CacheDir: t.TempDir(), Format: small}
-	f.fill()
+	f.Backend = b
+	f.Config = backup.Config{Backend: b, Keys: key.Keys(id), CacheDir: t.TempDir(), Format: backuptest.TinyFormat}
+	f.WriteFiles()
 	for i := range 20 {
-		f.write(fmt.Sprintf("big%d", i), random(uint64(i)+50, 300<<10))
+		f.Write(fmt.Sprintf("big%d", i), backuptest.Random(uint64(i)+50, 300<<10))
 	}
-	f.settle()
+	f.Settle()
 	run := func(after time.Duration) error {
 		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), childEnv+"="+strings.Join([]string{dir, f.conf.CacheDir, f.src, hex.EncodeToString([]byte(raw)), id.String()}, "\n"))
+		cmd.Env = append(os.Environ(), childEnv+"="+strings.Join([]string{dir, f.Config.CacheDir, f.Src, hex.EncodeToString([]byte(raw)), id.String()}, "\n"))
 		cmd.Stderr = os.Stderr
 		if err := cmd.Start(); err != nil {
 			return err
@@ -260,12 +193,12 @@ func TestKilled(t *testing.T) {
 	began := time.Now()
 	must(t, run(time.Minute))
 	whole := time.Since(began)
-	f.verifyRestore(f.src)
+	f.VerifyRestore(f.Src)
 	for round, killed := 0, 0; killed < 6; round++ {
 		for j := range 20 {
-			f.write(fmt.Sprintf("big%d", j), random(uint64(round*20+j)+500, 300<<10))
+			f.Write(fmt.Sprintf("big%d", j), backuptest.Random(uint64(round*20+j)+500, 300<<10))
 		}
-		f.settle()
+		f.Settle()
 		if err := run(whole * time.Duration(killed+1) / 8); err != nil {
 			killed++
 		} else {
@@ -273,7 +206,7 @@ func TestKilled(t *testing.T) {
 		}
 	}
 	must(t, run(time.Minute))
-	f.verifyRestore(f.src)
+	f.VerifyRestore(f.Src)
 }
 
 // slowPacks is a Backend that takes some time for each pack, and that a test can watch.
@@ -286,7 +219,7 @@ type slowPacks struct {
 
 func (b *slowPacks) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	i, err := b.Backend.Put(ctx, name, body, size, o)
-	switch folderOf(name) {
+	switch backuptest.FolderOf(name) {
 	case "packs":
 		b.packs.Add(1)
 		time.Sleep(2 * time.Millisecond)
@@ -301,14 +234,14 @@ func (b *slowPacks) Put(ctx context.Context, name string, body io.Reader, size i
 // checkpoint, from which files can be restored already.
 func TestCheckpoints(t *testing.T) {
 	need.Slow(t)
-	f := newFixture(t)
+	f := backuptest.NewFixture(t)
 	const files, size = 300, 20 << 10
 	for i := range files {
-		f.write(fmt.Sprintf("dir%d/file%d", i%10, i), random(uint64(i), size))
+		f.Write(fmt.Sprintf("dir%d/file%d", i%10, i), backuptest.Random(uint64(i), size))
 	}
-	f.settle()
-	mem, read := f.backend, int64(0)
-	o := BackupOptions{Source: "src", Path: f.src, Host: "host", CheckpointInterval: 10 * time.Millisecond}
+	f.Settle()
+	mem, read := f.Backend, int64(0)
+	o := backup.BackupOptions{Source: "src", Path: f.Src, Host: "host", CheckpointInterval: 10 * time.Millisecond}
 	for kill := range 3 {
 		ctx, cancel := context.WithCancel(t.Context())
 		b := &slowPacks{Backend: mem}
@@ -317,32 +250,32 @@ func TestCheckpoints(t *testing.T) {
 				cancel()
 			}
 		}
-		f.conf.Backend = b
-		_, rep, err := f.reopen().Backup(ctx, o)
+		f.Config.Backend = b
+		_, rep, err := f.Reopen().Backup(ctx, o)
 		if err == nil {
 			t.Fatalf("run %d succeeded before it was killed", kill)
 		}
 		read += rep.Read
-		f.conf.Backend = mem
-		r := f.reopen()
-		s, err := latest(t.Context(), r, "")
+		f.Config.Backend = mem
+		r := f.Reopen()
+		s, err := backuptest.Latest(t.Context(), r, "")
 		if err != nil || !s.Incomplete {
 			t.Fatalf("no checkpoint: %+v, %v", s, err)
 		}
-		f.prune(pruneNow)
+		f.Prune(backuptest.PruneNow)
 		if c, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems) > 0 {
 			t.Errorf("a prune damaged the checkpoint: %+v, %v", c, err)
 		}
 	}
-	s, rep, err := f.repo.Backup(t.Context(), o)
+	s, rep, err := f.Repo.Backup(t.Context(), o)
 	must(t, err)
 	if rep.Unchanged == 0 || s.Incomplete || read+rep.Read > 2*files*size {
 		t.Errorf("the last run read %d of %d bytes, earlier runs %d; %d files were unchanged", rep.Read, files*size, read, rep.Unchanged)
 	}
-	f.backup() // its snapshot lists the checkpoints as outdated
-	f.prune(pruneNow)
-	if n := f.count(store.SnapshotDir); n != 2 {
+	f.Backup() // its snapshot lists the checkpoints as outdated
+	f.Prune(backuptest.PruneNow)
+	if n := f.Count(store.SnapshotDir); n != 2 {
 		t.Errorf("%d snapshots are left, want 2 and no checkpoint", n)
 	}
-	f.verifyRestore(f.src)
+	f.VerifyRestore(f.Src)
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package backup
+package backup_test
 
 import (
 	"bytes"
@@ -19,6 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
@@ -162,11 +164,11 @@ func isExpectedError(err error) bool {
 // finds no problem after the faults have ended. Lists may be as old as the waiting period.
 func TestUnreliableBackend(t *testing.T) {
 	need.Slow(t)
-	f := newFixture(t)
-	u := &flakyBackend{Memory: f.backend.(*testbackend.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
-	f.conf.Backend = u
-	f.fill()
-	f.settle()
+	f := backuptest.NewFixture(t)
+	u := &flakyBackend{Memory: f.Backend.(*testbackend.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
+	f.Config.Backend = u
+	f.WriteFiles()
+	f.Settle()
 	known := make(map[string]map[string]string)
 	acknowledged, failed := 0, 0
 	for round := range *rounds {
@@ -175,22 +177,22 @@ func TestUnreliableBackend(t *testing.T) {
 		if round%6 == 5 {
 			u.rate = 0 // without faults, so that one backup succeeds
 		}
-		f.write(fmt.Sprintf("turn%d", round%9), random(uint64(round), 30<<10))
-		f.write("same", random(uint64(round%3), 60<<10))
-		os.Remove(filepath.Join(f.src, fmt.Sprintf("turn%d", (round+3)%9)))
-		f.settle()
+		f.Write(fmt.Sprintf("turn%d", round%9), backuptest.Random(uint64(round), 30<<10))
+		f.Write("same", backuptest.Random(uint64(round%3), 60<<10))
+		os.Remove(filepath.Join(f.Src, fmt.Sprintf("turn%d", (round+3)%9)))
+		f.Settle()
 		if round%4 == 0 {
-			f.conf.CacheDir = t.TempDir()
+			f.Config.CacheDir = t.TempDir()
 		}
-		r, err := Open(f.conf)
+		r, err := backup.Open(f.Config)
 		if err == nil {
 			switch round % 3 {
 			case 0, 1:
 				var s *snapshot.Snapshot
-				s, _, err = r.Backup(t.Context(), BackupOptions{Source: "src", Path: f.src, Host: "host"})
+				s, _, err = r.Backup(t.Context(), backup.BackupOptions{Source: "src", Path: f.Src, Host: "host"})
 				if err == nil {
 					acknowledged++
-					known[s.ID] = describe(t, f.src)
+					known[s.ID] = backuptest.Describe(t, f.Src)
 				}
 			case 2:
 				var rep snapshot.ForgetReport
@@ -210,20 +212,20 @@ func TestUnreliableBackend(t *testing.T) {
 			failed++
 		}
 		u.rate = 0
-		f.intact(t, known, fmt.Sprintf("seed %d, round %d (%v)", *roundsSeed, round, err))
+		intact(f, t, known, fmt.Sprintf("seed %d, round %d (%v)", *roundsSeed, round, err))
 	}
 	if acknowledged < *rounds/8 || failed < *rounds/5 || len(u.wrong) < min(6, *rounds/5) {
 		t.Errorf("%d acknowledged, %d failed, faults %v: too few to prove anything", acknowledged, failed, u.wrong)
 	}
-	t.Logf("%d acknowledged, %d failed, faults %v, %d packs", acknowledged, failed, u.wrong, f.count(store.PackDir))
+	t.Logf("%d acknowledged, %d failed, faults %v, %d packs", acknowledged, failed, u.wrong, f.Count(store.PackDir))
 }
 
 // intact verifies all data, and compares the restored files of each known snapshot with the original ones.
-func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when string) {
+func intact(f *backuptest.Fixture, t *testing.T, known map[string]map[string]string, when string) {
 	t.Helper()
-	conf := f.conf
+	conf := f.Config
 	conf.CacheDir = ""
-	r, err := Open(conf)
+	r, err := backup.Open(conf)
 	must(t, err)
 	rep, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
 	if err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
@@ -231,7 +233,7 @@ func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when 
 	}
 	newest := ""
 	for id := range known {
-		s, err := withID(t.Context(), r, id)
+		s, err := backuptest.WithID(t.Context(), r, id)
 		if err != nil {
 			t.Fatalf("%s: %v", when, err)
 		}
@@ -240,14 +242,14 @@ func (f *fixture) intact(t *testing.T, known map[string]map[string]string, when 
 	if newest == "" {
 		return
 	}
-	s, err := withID(t.Context(), r, newest)
+	s, err := backuptest.WithID(t.Context(), r, newest)
 	must(t, err)
 	to := filepath.Join(t.TempDir(), "out")
 	got, err := r.Restore(t.Context(), s, restore.Options{To: to})
 	if err != nil || len(got.Failed) > 0 {
 		t.Fatalf("%s: restore: %v, %v", when, got.Failed, err)
 	}
-	if a := describe(t, to); lines(a) != lines(known[newest]) {
+	if a := backuptest.Describe(t, to); lines(a) != lines(known[newest]) {
 		t.Fatalf("%s: restored\n%s\nwant\n%s", when, lines(a), lines(known[newest]))
 	}
 	os.RemoveAll(to)
@@ -259,10 +261,10 @@ const day = 24 * time.Hour
 // backups, and a program saves files during restores. Nothing is lost without a report.
 func TestHostileMachine(t *testing.T) {
 	need.Slow(t)
-	f, rnd, ctx := newFixture(t), rand.New(rand.NewPCG(*roundsSeed, 2)), t.Context()
-	other := f.conf
+	f, rnd, ctx := backuptest.NewFixture(t), rand.New(rand.NewPCG(*roundsSeed, 2)), t.Context()
+	other := f.Config
 	other.CacheDir, other.StateDir = "", ""
-	thief, err := Open(other)
+	thief, err := backup.Open(other)
 	must(t, err)
 	clock, did := time.Now().Add(-400*day), make(map[string]int)
 	var mine []*snapshot.Snapshot // in the order of writing
@@ -270,12 +272,12 @@ func TestHostileMachine(t *testing.T) {
 		jump := []time.Duration{time.Minute, time.Hour, day}[rnd.IntN(3)] * time.Duration(rnd.IntN(9)-3)
 		clock = clock.Add(jump).In(time.FixedZone("", (rnd.IntN(25)-12)*3600))
 		for i := range 4 {
-			f.write(fmt.Sprint("file", i), fmt.Append(nil, round, i))
+			f.Write(fmt.Sprint("file", i), fmt.Append(nil, round, i))
 		}
-		last, _ := f.backup(func(o *BackupOptions) { o.Time = clock })
+		last, _ := f.Backup(func(o *backup.BackupOptions) { o.Time = clock })
 		mine = append(mine, last)
-		all, err := f.reopen().Snapshots(ctx)
-		if own := f.repo.Own(all); err != nil || own[len(own)-1].ID != last.ID {
+		all, err := f.Reopen().Snapshots(ctx)
+		if own := f.Repo.Own(all); err != nil || own[len(own)-1].ID != last.ID {
 			t.Fatalf("round %d: the last backup is not the newest: %v", round, err)
 		}
 		victim := mine[rnd.IntN(len(mine))]
@@ -284,12 +286,12 @@ func TestHostileMachine(t *testing.T) {
 		case "keep":
 			keep := snapshot.Retention{Daily: 1 + rnd.IntN(4)}
 			expired := keep.Expired(slices.DeleteFunc(slices.Clone(mine), func(s *snapshot.Snapshot) bool { return s.MachineID != last.MachineID }), nil)
-			rep, err := f.repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep})
+			rep, err := f.Repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep})
 			if err != nil || !slices.EqualFunc(rep.Removed, expired, func(a, b *snapshot.Snapshot) bool { return a.ID == b.ID }) {
 				t.Fatalf("round %d: the rules removed %d backups, and %d without the attacker: %v", round, len(rep.Removed), len(expired), err)
 			}
 			mine = slices.DeleteFunc(mine, func(s *snapshot.Snapshot) bool { return slices.Contains(expired, s) })
-			f.prune(pruneNow)
+			f.Prune(backuptest.PruneNow)
 		case "forge":
 			forged := *victim
 			forged.Time, forged.Unrecorded = clock.Add(time.Duration(rnd.IntN(200)-100)*day+1), rnd.IntN(4) > 0 // or the owner gets a new machine ID
@@ -299,28 +301,28 @@ func TestHostileMachine(t *testing.T) {
 		case "delete":
 			_, err := thief.Forget(ctx, snapshot.ForgetOptions{IDs: []string{victim.ID}})
 			must(t, err)
-			back, err := f.repo.Unforget(ctx, nil) // only what it would report
+			back, err := f.Repo.Unforget(ctx, nil) // only what it would report
 			if len(back) != 1 || err != nil {
 				t.Fatalf("round %d: %d backups came back: %v", round, len(back), err)
 			}
 			mine = slices.Replace(mine, slices.Index(mine, victim), slices.Index(mine, victim)+1, back...)
 		case "restore":
 			edit, saved := fmt.Sprint("edit ", round), make(chan error)
-			file, pause := filepath.Join(f.src, fmt.Sprint("file", rnd.IntN(4))), time.Duration(rnd.IntN(20000))*time.Microsecond
+			file, pause := filepath.Join(f.Src, fmt.Sprint("file", rnd.IntN(4))), time.Duration(rnd.IntN(20000))*time.Microsecond
 			go func() { time.Sleep(pause); saved <- os.WriteFile(file, []byte(edit), 0o600) }()
-			_, err := f.repo.Restore(ctx, victim, restore.Options{To: f.src})
+			_, err := f.Repo.Restore(ctx, victim, restore.Options{To: f.Src})
 			must(t, errors.Join(err, <-saved))
-			if exec.Command("grep", "-rqx", edit, f.src).Run() != nil {
+			if exec.Command("grep", "-rqx", edit, f.Src).Run() != nil {
 				t.Fatalf("round %d: the restore lost an edit", round)
 			}
-			must(t, os.RemoveAll(filepath.Join(f.src, "Replaced")))
+			must(t, os.RemoveAll(filepath.Join(f.Src, "Replaced")))
 		}
-		if ids, _ := f.repo.DeletedByOthers(); len(ids) > 0 {
+		if ids, _ := f.Repo.DeletedByOthers(); len(ids) > 0 {
 			t.Fatalf("round %d: false report of %d deleted backups", round, len(ids))
 		}
 	}
 	for _, s := range mine {
-		readAll(t, f.repo, s, "file0", 0, -1)
+		backuptest.ReadAll(t, f.Repo, s, "file0", 0, -1)
 	}
 	t.Logf("%d rounds: %v", *rounds*2, did)
 }

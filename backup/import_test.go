@@ -1,6 +1,6 @@
 //go:build unix
 
-package backup
+package backup_test
 
 import (
 	"errors"
@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/internal/restic"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -35,42 +37,42 @@ func runResticIn(t *testing.T, dir string, env []string, args ...string) {
 	}
 }
 
-func (f *fixture) importRestic(files restic.Files, password string) (ImportReport, error) {
-	from, err := restic.Open(f.tb.Context(), files, password)
+func importRestic(f *backuptest.Fixture, files restic.Files, password string) (backup.ImportReport, error) {
+	from, err := restic.Open(f.TB.Context(), files, password)
 	if err != nil {
-		return ImportReport{}, err
+		return backup.ImportReport{}, err
 	}
-	return ImportRestic(f.tb.Context(), from, f.repo.Manager, path.Base, nil)
+	return backup.ImportRestic(f.TB.Context(), from, f.Repo.Manager, path.Base, nil)
 }
 
 // A repository that restic has written to S3 can be imported. If the import fails at any request, the
 // next one continues.
 func TestImportResticS3(t *testing.T) {
-	f := newFixture(t)
-	f.fill()
+	f := backuptest.NewFixture(t)
+	f.WriteFiles()
 	server := testminio.Start(t)
 	repo := "s3:" + server.Endpoint + "/restic/some/prefix"
 	env := []string{"AWS_ACCESS_KEY_ID=" + server.Access, "AWS_SECRET_ACCESS_KEY=" + server.Secret}
 	runRestic(t, env, "-r", repo, "init")
 	for i := range 3 {
-		f.write("changes", random(uint64(i), 50<<10))
-		f.write(fmt.Sprint("new", i), random(uint64(100+i), 30<<10))
-		runRestic(t, env, "-r", repo, "backup", "--host", "host", "--tag", fmt.Sprint(i), f.src)
+		f.Write("changes", backuptest.Random(uint64(i), 50<<10))
+		f.Write(fmt.Sprint("new", i), backuptest.Random(uint64(100+i), 30<<10))
+		runRestic(t, env, "-r", repo, "backup", "--host", "host", "--tag", fmt.Sprint(i), f.Src)
 	}
 	backend, err := s3.Open(t.Context(), s3.Config{Endpoint: server.Endpoint, Bucket: "restic", Prefix: "some/prefix/",
 		AccessKey: server.Access, SecretKey: s3.NewSecret(server.Secret)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	files := ResticBackend(backend)
-	mem, most := f.backend, 0
+	files := backup.ResticBackend(backend)
+	mem, most := f.Backend, 0
 	for n := int64(8); ; n += 2 { // in small steps, so that several runs are needed
-		d := &crashingBackend{Backend: mem}
-		f.conf.Backend = d
-		d.left.Store(1)
-		f.reopen()
-		d.left.Store(n)
-		rep, err := f.importRestic(files, "secret")
+		d := &backuptest.CrashingBackend{Backend: mem}
+		f.Config.Backend = d
+		d.Left.Store(1)
+		f.Reopen()
+		d.Left.Store(n)
+		rep, err := importRestic(f, files, "secret")
 		most = max(most, rep.Existing)
 		if err == nil {
 			break
@@ -79,9 +81,9 @@ func TestImportResticS3(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f.conf.Backend = mem
-	f.reopen()
-	all, err := f.repo.Snapshots(t.Context())
+	f.Config.Backend = mem
+	f.Reopen()
+	all, err := f.Repo.Snapshots(t.Context())
 	if err != nil || len(all) != 3 || most == 0 {
 		t.Fatalf("%d snapshots, %v; at most %d existed when an import continued", len(all), err, most)
 	}
@@ -90,34 +92,34 @@ func TestImportResticS3(t *testing.T) {
 			t.Errorf("snapshot %d: %+v", i, s)
 		}
 	}
-	out, _ := f.restore()
-	same(t, out, f.src)
-	if rep, err := f.importRestic(files, "secret"); err != nil || rep.Existing != 3 || rep.Read != 0 {
+	out, _ := f.Restore()
+	backuptest.WantSame(t, out, f.Src)
+	if rep, err := importRestic(f, files, "secret"); err != nil || rep.Existing != 3 || rep.Read != 0 {
 		t.Errorf("once more: %+v, %v", rep, err)
 	}
-	if _, err := f.importRestic(files, "other"); !errors.Is(err, restic.ErrPassword) {
+	if _, err := importRestic(f, files, "other"); !errors.Is(err, restic.ErrPassword) {
 		t.Errorf("wrong password: %v", err)
 	}
 }
 
 // Each path of a snapshot becomes a snapshot with its absolute path: a relative one, and a single file.
 func TestImportResticPaths(t *testing.T) {
-	f := newFixture(t)
-	f.write("dir/file", []byte("text"))
-	f.write("single", []byte("one"))
-	f.write("other", nil)
+	f := backuptest.NewFixture(t)
+	f.Write("dir/file", []byte("text"))
+	f.Write("single", []byte("one"))
+	f.Write("other", nil)
 	repo := filepath.Join(t.TempDir(), "restic")
 	runRestic(t, nil, "-r", repo, "init")
-	runResticIn(t, f.src, nil, "-r", repo, "backup", "dir", f.src+"/single")
+	runResticIn(t, f.Src, nil, "-r", repo, "backup", "dir", f.Src+"/single")
 	files, err := restic.Folder(repo)
 	must(t, err)
-	rep, err := f.importRestic(files, "secret")
+	rep, err := importRestic(f, files, "secret")
 	if err != nil || len(rep.Snapshots) != 2 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
-	for i, want := range []string{f.src + "/dir/file", f.src + "/single"} {
+	for i, want := range []string{f.Src + "/dir/file", f.Src + "/single"} {
 		s := rep.Snapshots[i]
-		if all, err := f.repo.List(t.Context(), s, "/"); err != nil || len(all) != 1 || s.TopDir()+"/"+all[0].Name != want {
+		if all, err := f.Repo.List(t.Context(), s, "/"); err != nil || len(all) != 1 || s.TopDir()+"/"+all[0].Name != want {
 			t.Errorf("%s contains %v, want only %s; %v", s.TopDir(), all, want, err)
 		}
 	}
@@ -126,18 +128,18 @@ func TestImportResticPaths(t *testing.T) {
 // "restic backup ." stores the content of a folder at the root. An entry with the name of this folder is not the
 // folder.
 func TestImportResticCurrentFolder(t *testing.T) {
-	f := newFixture(t)
+	f := backuptest.NewFixture(t)
 	for _, name := range []string{"a/a/code", "a/notes", "b/b", "b/notes"} {
-		f.write(name, []byte(name))
+		f.Write(name, []byte(name))
 	}
 	repo := filepath.Join(t.TempDir(), "restic")
 	runRestic(t, nil, "-r", repo, "init")
 	for _, dir := range []string{"a", "b"} {
-		runResticIn(t, f.src+"/"+dir, nil, "-r", repo, "backup", ".")
+		runResticIn(t, f.Src+"/"+dir, nil, "-r", repo, "backup", ".")
 	}
 	files, err := restic.Folder(repo)
 	must(t, err)
-	rep, err := f.importRestic(files, "secret")
+	rep, err := importRestic(f, files, "secret")
 	if err != nil || len(rep.Snapshots) != 2 || rep.Files != 4 {
 		t.Fatalf("%+v, %v; want 2 snapshots with 4 files", rep, err)
 	}
@@ -146,12 +148,12 @@ func TestImportResticCurrentFolder(t *testing.T) {
 // Each changed or cut file of a restic repository is named. It never leads to a snapshot with wrong
 // content.
 func TestImportResticDamaged(t *testing.T) {
-	f := newFixture(t)
-	f.write("a/b", random(1, 2000))
-	f.write("c", []byte("text"))
+	f := backuptest.NewFixture(t)
+	f.Write("a/b", backuptest.Random(1, 2000))
+	f.Write("c", []byte("text"))
 	repo := filepath.Join(t.TempDir(), "restic")
 	runRestic(t, nil, "-r", repo, "init")
-	runRestic(t, nil, "-r", repo, "backup", f.src)
+	runRestic(t, nil, "-r", repo, "backup", f.Src)
 	tried := 0
 	err := filepath.WalkDir(repo, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -175,12 +177,12 @@ func TestImportResticDamaged(t *testing.T) {
 			if err := os.WriteFile(path, b, 0o600); err != nil {
 				return err
 			}
-			g := newFixture(t)
+			g := backuptest.NewFixture(t)
 			files, err := restic.Folder(repo)
 			if err != nil {
 				return err
 			}
-			rep, err := g.importRestic(files, "secret")
+			rep, err := importRestic(g, files, "secret")
 			packHeader := kind == "cut" && strings.Contains(path, "/data/") // the lost byte belongs to no blob
 			if err == nil && len(rep.Failed) == 0 && !packHeader {
 				t.Errorf("%s %s: not noticed", kind, path)

@@ -1,6 +1,6 @@
 //go:build unix
 
-package backup
+package backup_test
 
 import (
 	"errors"
@@ -16,6 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 	"pgregory.net/rapid"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
@@ -33,10 +35,10 @@ func edit(t *rapid.T, root *os.Root) {
 	switch rapid.SampledFrom([]string{"write", "write", "write", "append", "insert", "remove", "link", "symlink", "rename", "mode", "sparse", "mtime"}).Draw(t, "edit") {
 	case "write":
 		size := rapid.SampledFrom([]int{0, 1, 100, 1024, 1025, 5000, 40_000, 120_000}).Draw(t, "size")
-		root.WriteFile(p, random(rapid.Uint64Range(0, 5).Draw(t, "seed"), size), 0o644)
+		root.WriteFile(p, backuptest.Random(rapid.Uint64Range(0, 5).Draw(t, "seed"), size), 0o644)
 	case "append":
 		if f, err := root.OpenFile(p, os.O_APPEND|os.O_WRONLY, 0); err == nil {
-			f.Write(random(9, rapid.IntRange(1, 3000).Draw(t, "more")))
+			f.Write(backuptest.Random(9, rapid.IntRange(1, 3000).Draw(t, "more")))
 			f.Close()
 		}
 	case "insert":
@@ -79,8 +81,8 @@ var dirTimes = regexp.MustCompile(`(type 2 .*) mtime \S+`)
 // replaced.
 func TestRandomTrees(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		f := newFixture(t)
-		root, err := os.OpenRoot(f.src)
+		f := backuptest.NewFixture(t)
+		root, err := os.OpenRoot(f.Src)
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -91,16 +93,16 @@ func TestRandomTrees(t *testing.T) {
 				edit(rt, root)
 			}
 			if rapid.IntRange(0, 3).Draw(rt, "lose the cache") == 0 {
-				f.loseCache()
+				f.LoseCache()
 			}
-			s, rep := f.backup(func(o *BackupOptions) { o.AllowUnmounted = true })
+			s, rep := f.Backup(func(o *backup.BackupOptions) { o.AllowUnmounted = true })
 			if len(rep.Failed)+len(rep.Warnings) > 0 {
 				rt.Fatalf("failed %v, warnings %v", rep.Failed, rep.Warnings)
 			}
-			want[s.ID] = describe(t, f.src)
+			want[s.ID] = backuptest.Describe(t, f.Src)
 		}
 		out := filepath.Join(t.TempDir(), "out")
-		all, err := f.repo.Snapshots(t.Context())
+		all, err := f.Repo.Snapshots(t.Context())
 		if err != nil {
 			rt.Fatal(err)
 		}
@@ -108,38 +110,38 @@ func TestRandomTrees(t *testing.T) {
 		record := filepath.Join(t.TempDir(), "record")
 		for i, s := range all { // restores to the same folder, so each restore replaces the previous one
 			again := func() {
-				rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: out, Exact: true, UndoLog: record})
+				rep, err := f.Repo.Restore(t.Context(), s, restore.Options{To: out, Exact: true, UndoLog: record})
 				if err != nil || len(rep.Failed) > 0 {
 					rt.Fatal(rep.Failed, err)
 				}
 			}
 			if i > 0 {
-				before := describe(t, out)
+				before := backuptest.Describe(t, out)
 				os.Remove(record) // a restore that changes nothing would leave the previous one to undo
 				again()
 				if rep, err := restore.Undo(record); err != nil && !errors.Is(err, restore.ErrNoUndo) || len(rep.Failed) > 0 {
 					rt.Fatal(rep.Failed, err)
 				}
-				if got, want := dirTimes.ReplaceAllString(lines(describe(t, out)), "$1"), dirTimes.ReplaceAllString(lines(before), "$1"); got != want {
+				if got, want := dirTimes.ReplaceAllString(lines(backuptest.Describe(t, out)), "$1"), dirTimes.ReplaceAllString(lines(before), "$1"); got != want {
 					rt.Fatalf("undone\n%s\nwant\n%s", got, want)
 				}
 			}
 			again()
-			if got := describe(t, out); !maps.Equal(got, want[s.ID]) {
+			if got := backuptest.Describe(t, out); !maps.Equal(got, want[s.ID]) {
 				rt.Fatalf("restored\n%s\nwant\n%s", lines(got), lines(want[s.ID]))
 			}
 		}
-		if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
+		if rep, err := f.Repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
 			rt.Fatal(rep.Problems, rep.Rollbacks, err)
 		}
 	})
 }
 
 // searchLikeDiff checks that a search finds what a comparison of all directories finds.
-func searchLikeDiff(t *rapid.T, f *fixture, all []*snapshot.Snapshot) {
+func searchLikeDiff(t *rapid.T, f *backuptest.Fixture, all []*snapshot.Snapshot) {
 	match := func(name string) bool { return name == "a" || name == "\xffc" }
 	var got, want []string
-	if err := f.repo.Search(f.tb.Context(), all, match, func(s *snapshot.Snapshot, c snapshot.Change) { got = append(got, s.ID+c.Kind+c.Path) }); err != nil {
+	if err := f.Repo.Search(f.TB.Context(), all, match, func(s *snapshot.Snapshot, c snapshot.Change) { got = append(got, s.ID+c.Kind+c.Path) }); err != nil {
 		t.Fatal(err)
 	}
 	for i, s := range all {
@@ -151,9 +153,9 @@ func searchLikeDiff(t *rapid.T, f *fixture, all []*snapshot.Snapshot) {
 		}
 		var err error
 		if i == 0 {
-			err = f.repo.Walk(f.tb.Context(), s, "/", func(path string, _ snapshot.Entry) error { return note(snapshot.Change{Path: path, Kind: "added"}) })
+			err = f.Repo.Walk(f.TB.Context(), s, "/", func(path string, _ snapshot.Entry) error { return note(snapshot.Change{Path: path, Kind: "added"}) })
 		} else {
-			err = f.repo.Diff(f.tb.Context(), all[i-1], s, "/", note)
+			err = f.Repo.Diff(f.TB.Context(), all[i-1], s, "/", note)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -1,10 +1,11 @@
-package backup
+package backup_test
 
 import (
 	"testing"
 	"time"
 
 	"coffer/backup/internal/reread"
+	"coffer/backup/snapshot"
 )
 
 // A killed run leaves a checkpoint, but no state of rereading. The checkpoint may still have the old content.
@@ -23,7 +24,7 @@ func TestCheckpointHidesNoKnownDifference(t *testing.T) {
 
 	publisher, err := s.repo.NewPublisher(t.Context())
 	s.must(err)
-	checkpoint := s.options.snapshot()
+	checkpoint := &snapshot.Snapshot{End: time.Now().UTC(), Host: last.Host, Source: last.Source, Path: last.Path}
 	checkpoint.Time = publisher.Start(last.Time.Add(time.Millisecond))
 	checkpoint.Root = last.Root
 	checkpoint.Incomplete = true

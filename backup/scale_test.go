@@ -1,6 +1,6 @@
 //go:build unix
 
-package backup
+package backup_test
 
 import (
 	"encoding/binary"
@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
 	"coffer/seal"
@@ -75,22 +77,22 @@ func binaryWithoutRace(t *testing.T) string {
 // The memory of a backup and a prune is limited, even if the repository has many chunks.
 func TestManyChunks(t *testing.T) {
 	need.Slow(t)
-	f := newFixture(t)
+	f := backuptest.NewFixture(t)
 	raw := strings.Repeat("k", 32)
 	key, err := seal.KeyFromBytes([]byte(raw))
 	must(t, err)
 	id, dir := seal.NewID(), t.TempDir()
 	b, err := folder.Create(dir)
 	must(t, err)
-	conf := Config{Backend: b, Keys: key.Keys(id), CacheDir: t.TempDir()}
-	r, err := Open(conf)
+	conf := backup.Config{Backend: b, Keys: key.Keys(id), CacheDir: t.TempDir()}
+	r, err := backup.Open(conf)
 	must(t, err)
 	describeMany(t, r.Store, *manyChunks)
-	f.fill()
+	f.WriteFiles()
 	cache, program := t.TempDir(), binaryWithoutRace(t)
 	for _, prune := range []string{"", "1"} {
 		cmd := exec.Command(program)
-		cmd.Env = append(os.Environ(), childEnv+"="+strings.Join([]string{dir, cache, f.src, hex.EncodeToString([]byte(raw)), id.String()}, "\n"), pruneEnv+"="+prune)
+		cmd.Env = append(os.Environ(), childEnv+"="+strings.Join([]string{dir, cache, f.Src, hex.EncodeToString([]byte(raw)), id.String()}, "\n"), pruneEnv+"="+prune)
 		began := time.Now()
 		out, err := cmd.CombinedOutput()
 		_, text, _ := strings.Cut(string(out), "peak ")
@@ -104,6 +106,6 @@ func TestManyChunks(t *testing.T) {
 		if peak > 200 {
 			t.Errorf("a repository with %d chunks takes %d MiB (prune %q)", *manyChunks, peak, prune)
 		}
-		f.write("dir1/more", random(9, 5000))
+		f.Write("dir1/more", backuptest.Random(9, 5000))
 	}
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package backup
+package backup_test
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/upstream"
@@ -19,54 +21,54 @@ import (
 // A stream of any length can be saved and read, and is deduplicated. If it breaks off, there is no
 // snapshot.
 func TestBackupStream(t *testing.T) {
-	f := newFixture(t)
+	f := backuptest.NewFixture(t)
 	for _, size := range []int{0, 1, 1 << 10, 1<<10 + 1, 200 << 10} {
-		want := random(uint64(size), size)
-		s, rep, err := f.repo.BackupStream(t.Context(), BackupOptions{Source: "dump.sql", Host: "host", Tags: []string{"db"}}, iotest.HalfReader(bytes.NewReader(want)))
+		want := backuptest.Random(uint64(size), size)
+		s, rep, err := f.Repo.BackupStream(t.Context(), backup.BackupOptions{Source: "dump.sql", Host: "host", Tags: []string{"db"}}, iotest.HalfReader(bytes.NewReader(want)))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := readAll(t, f.reopen(), s, "/dump.sql", 0, -1); !bytes.Equal(got, want) || rep.Bytes != int64(size) {
+		if got := backuptest.ReadAll(t, f.Reopen(), s, "/dump.sql", 0, -1); !bytes.Equal(got, want) || rep.Bytes != int64(size) {
 			t.Errorf("%d bytes: %d came back, report %d", size, len(got), rep.Bytes)
 		}
 	}
-	again, rep, err := f.repo.BackupStream(t.Context(), BackupOptions{Source: "dump.sql", Host: "host"}, bytes.NewReader(random(200<<10, 200<<10)))
+	again, rep, err := f.Repo.BackupStream(t.Context(), backup.BackupOptions{Source: "dump.sql", Host: "host"}, bytes.NewReader(backuptest.Random(200<<10, 200<<10)))
 	if err != nil || rep.Added > 4<<10 || again.Parent == "" {
 		t.Errorf("the same data again: %d bytes added, parent %q, %v", rep.Added, again.Parent, err)
 	}
 	for _, broken := range []error{errors.New("the command failed"), io.ErrUnexpectedEOF, fmt.Errorf("connection closed: %w", io.EOF)} {
-		_, _, err = f.repo.BackupStream(t.Context(), BackupOptions{Source: "dump.sql", Host: "host"}, io.MultiReader(strings.NewReader("half"), iotest.ErrReader(broken)))
+		_, _, err = f.Repo.BackupStream(t.Context(), backup.BackupOptions{Source: "dump.sql", Host: "host"}, io.MultiReader(strings.NewReader("half"), iotest.ErrReader(broken)))
 		if !errors.Is(err, broken) {
 			t.Errorf("error %v, want that of the stream: %v", err, broken)
 		}
 	}
-	all, err := f.repo.Snapshots(t.Context())
+	all, err := f.Repo.Snapshots(t.Context())
 	if err != nil || len(all) != 6 {
 		t.Errorf("%d snapshots, %v; want 6", len(all), err)
 	}
 	for _, name := range []string{"", ".", "..", "a\x00"} {
-		if _, _, err := f.repo.BackupStream(t.Context(), BackupOptions{Source: name}, strings.NewReader("x")); err == nil {
+		if _, _, err := f.Repo.BackupStream(t.Context(), backup.BackupOptions{Source: name}, strings.NewReader("x")); err == nil {
 			t.Errorf("%q is the name of a file", name)
 		}
 	}
-	if rep, err := f.repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
+	if rep, err := f.Repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
 		t.Errorf("check: %+v, %v", rep.Problems, err)
 	}
 }
 
 // If the backup is stopped, there is no snapshot.
 func TestBackupStreamStopped(t *testing.T) {
-	f := newFixture(t)
-	d := &crashingBackend{Backend: f.backend}
-	f.conf.Backend = d
-	d.left.Store(1)
-	f.reopen()
-	d.left.Store(5)
-	if _, _, err := f.repo.BackupStream(t.Context(), BackupOptions{Source: "x"}, bytes.NewReader(random(1, 300<<10))); err == nil {
+	f := backuptest.NewFixture(t)
+	d := &backuptest.CrashingBackend{Backend: f.Backend}
+	f.Config.Backend = d
+	d.Left.Store(1)
+	f.Reopen()
+	d.Left.Store(5)
+	if _, _, err := f.Repo.BackupStream(t.Context(), backup.BackupOptions{Source: "x"}, bytes.NewReader(backuptest.Random(1, 300<<10))); err == nil {
 		t.Error("stored in a bucket that does not answer")
 	}
 	n := 0
-	if err := f.backend.List(t.Context(), store.SnapshotDir, "", func(upstream.Info) error { n++; return nil }); err != nil || n != 0 {
+	if err := f.Backend.List(t.Context(), store.SnapshotDir, "", func(upstream.Info) error { n++; return nil }); err != nil || n != 0 {
 		t.Errorf("%d snapshots, %v", n, err)
 	}
 }

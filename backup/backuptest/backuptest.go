@@ -1,5 +1,8 @@
-// Package backuptest gives tests outside the backup tree access to fixtures that require its internal packages, such
-// as huge, damaged, forged or newer-format repositories.
+// Package backuptest provides repositories for tests.
+//
+// The engine's packages use a [Fixture] in their external tests when they need a whole repository. Tests outside the
+// engine find here what only its internal packages can build, such as huge, damaged, forged or newer-format
+// repositories.
 package backuptest
 
 import (

@@ -1,0 +1,174 @@
+//go:build unix
+
+package snapshot_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/backuptest"
+	"coffer/backup/internal/store"
+	"coffer/backup/maintenance"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+)
+
+// TestForgetRules checks which snapshots each retention rule keeps.
+func TestForgetRules(t *testing.T) {
+	var group []*snapshot.Snapshot
+	day := time.Date(2020, 1, 1, 0, 0, 0, 0, time.FixedZone("", 11*3600))
+	for i := range 24 * 400 { // one an hour
+		group = append(group, &snapshot.Snapshot{ID: fmt.Sprintf("%032x", i), Time: day.Add(time.Duration(i) * time.Hour)})
+	}
+	for _, tt := range []struct {
+		keep  snapshot.Retention
+		count int
+		has   int // index of a snapshot that must be kept
+	}{
+		{snapshot.Retention{Last: 3}, 3, 24*400 - 3},
+		{snapshot.Retention{Hourly: 3}, 13 + 24*4, 24*400 - 13 - 24*4}, // the last day has 13 hours in UTC
+		{snapshot.Retention{Daily: 7}, 7, 24*400 - 1 - 24*6},
+		{snapshot.Retention{Weekly: 4}, 4, 24*400 - 1},
+		{snapshot.Retention{Monthly: 12}, 12, 24*400 - 1},
+		{snapshot.Retention{Within: 24 * time.Hour}, 24, 24*400 - 24},
+		{snapshot.Retention{Last: 1, Daily: 2}, 2, 24*400 - 1},
+	} {
+		expired := tt.keep.Expired(group, nil)
+		if kept := len(group) - len(expired); kept != tt.count || slices.Contains(expired, group[tt.has]) {
+			t.Errorf("%+v keeps %d snapshots, want %d including %v", tt.keep, kept, tt.count, group[tt.has].Time)
+		}
+	}
+}
+
+// No rule removes a snapshot that has a tag.
+func TestForgetKeepsTags(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Backup(func(o *backup.BackupOptions) { o.Tags = []string{"before the holidays"} })
+	old, _ := f.Backup()
+	f.Backup()
+	rep, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
+	if err != nil || len(rep.Removed) != 1 || rep.Removed[0].ID != old.ID {
+		t.Errorf("%+v, %v", rep.Removed, err)
+	}
+}
+
+func TestForget(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.WriteFiles()
+	var ids []string
+	for i := range 4 {
+		f.Write("edit", []byte(fmt.Sprint(i)))
+		s, _ := f.Backup(func(o *backup.BackupOptions) { o.Time = time.Now().AddDate(0, 0, i-10) })
+		ids = append(ids, s.ID)
+	}
+	if _, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{}); err == nil {
+		t.Error("Forget without rules and ids succeeded")
+	}
+	if _, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{"nothing"}}); !errors.Is(err, report.ErrNotExist) {
+		t.Errorf("an unknown id: got %v, want ErrNotExist", err)
+	}
+	rep, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 2}, DryRun: true})
+	if err != nil || len(rep.Removed) != 2 || f.Count(store.TombstoneDir) != 0 {
+		t.Errorf("dry run: %d removed, %v", len(rep.Removed), err)
+	}
+	// Another machine forgets a snapshot. The first machine must not report a rollback.
+	other := f.Config
+	other.CacheDir, other.StateDir = t.TempDir(), t.TempDir()
+	r, err := backup.Open(other)
+	must(t, err)
+	if rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}}); err != nil || len(rep.Removed) != 0 {
+		t.Errorf("a machine forgets snapshots of another machine: %+v, %v", rep.Removed, err)
+	}
+	rep, err = r.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 2}, Host: "host"})
+	if err != nil || len(rep.Kept) != 2 || rep.Kept[0].ID != ids[2] || rep.Kept[1].ID != ids[3] {
+		t.Errorf("kept %v: %v", rep.Kept, err)
+	}
+	for _, repo := range []*backup.Repo{f.Repo, r} {
+		if c, err := repo.Check(t.Context(), maintenance.CheckOptions{ReadData: true}); err != nil || len(c.Problems)+len(c.Rollbacks) > 0 || c.Snapshots != 2 {
+			t.Errorf("%+v, %v", c, err)
+		}
+	}
+	back, err := f.Repo.Unforget(t.Context(), []string{ids[0][:8]})
+	if err != nil || len(back) != 1 {
+		t.Fatalf("%v, %v", back, err)
+	}
+	if all, err := f.Repo.Snapshots(t.Context()); err != nil || len(all) != 3 || all[0].ID != back[0].ID || all[0].Root.Subtree != back[0].Root.Subtree {
+		t.Errorf("after the snapshot was brought back: %v, %v", all, err)
+	}
+	f.VerifyRestore(f.Src)
+}
+
+// Two machines with the same name, and folders at the same path, never delete each other's backups.
+func TestForgetWithSameHostName(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("diary", []byte("mine"))
+	first, _ := f.Backup()
+	f.Config.CacheDir, f.Config.StateDir = t.TempDir(), t.TempDir()
+	other := f.Reopen()
+	var last *snapshot.Snapshot
+	for i := range 3 {
+		f.Write("diary", fmt.Append(nil, i))
+		last, _ = f.Backup()
+	}
+	if last.Host != first.Host || last.Source != first.Source || last.MachineID == first.MachineID {
+		t.Fatalf("%+v, %+v", first, last)
+	}
+	rep, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
+	must(t, err)
+	all, err := other.Snapshots(t.Context())
+	must(t, err)
+	if len(rep.Removed) != 2 || len(all) != 2 || all[0].ID != first.ID || all[1].ID != last.ID {
+		t.Errorf("removed %v, left %v", rep.Removed, all)
+	}
+}
+
+// Snapshots that are forgotten while a backup runs are not reported as lost.
+func TestForgetDuringBackup(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	for i := range 3 {
+		f.Write("file", backuptest.Random(uint64(i), 5000))
+		f.Settle()
+		f.Backup()
+	}
+	other := f.Reopen()
+	f.Config.Backend = &backuptest.OnPut{Backend: f.Backend, Prefix: store.PackDir, Do: func() {
+		_, err := other.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
+		must(t, err)
+	}}
+	f.Reopen()
+	f.Write("file", backuptest.Random(9, 5000))
+	f.Settle()
+	f.Backup()
+	f.VerifyRestore(f.Src)
+}
+
+// A snapshot that cannot be opened blocks every prune until its owner forgets it by its ID. No rule
+// forgets it.
+func TestForgetDamaged(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("file", backuptest.Random(1, 5000))
+	f.Settle()
+	bad, _ := f.Backup()
+	f.Write("file", backuptest.Random(2, 5000))
+	f.Settle()
+	f.Backup()
+	name := store.SnapshotDir + bad.ID
+	f.Put(name, f.Objects()[name][1:])
+	f.LoseCache()
+	if _, err := f.Repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, report.ErrCorrupt) {
+		t.Errorf("a prune despite an unreadable snapshot: got %v, want ErrCorrupt", err)
+	}
+	if rep, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}}); err != nil || len(rep.Removed) > 0 {
+		t.Errorf("by a rule: %+v, %v", rep.Removed, err)
+	}
+	rep, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{bad.ID[:8]}})
+	if err != nil || len(rep.Removed) != 1 || len(rep.Kept) != 1 {
+		t.Errorf("%+v, %v", rep, err)
+	}
+	f.Prune()
+	f.VerifyRestore(f.Src)
+}

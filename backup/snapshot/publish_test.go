@@ -1,0 +1,135 @@
+//go:build unix
+
+package snapshot_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/backuptest"
+	"coffer/backup/internal/store"
+	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
+	"coffer/test/need"
+	"coffer/upstream"
+)
+
+// If the backend fails at any request while a snapshot is replaced by another version, it is still listed exactly once.
+func TestReplaceSnapshot(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.WriteFiles()
+	f.Settle()
+	first, _ := f.Backup()
+	mem := f.Backend
+	for n := int64(1); ; n++ {
+		d := &backuptest.CrashingBackend{Backend: mem, Late: n%2 == 0}
+		f.Config.Backend = d
+		d.Left.Store(1)
+		f.Reopen()
+		d.Left.Store(n)
+		p, err := f.Repo.NewPublisher(t.Context())
+		if err == nil {
+			old := slices.MaxFunc(p.Snapshots, func(a, b *snapshot.Snapshot) int { return cmp.Compare(a.Generation, b.Generation) })
+			next := *old
+			next.Partial = true
+			err = p.Replace(t.Context(), old, &next)
+		}
+		f.Config.Backend = mem
+		f.Reopen()
+		all, lerr := f.Repo.Snapshots(t.Context())
+		if lerr != nil || len(all) != 1 || all[0].Root.Subtree != first.Root.Subtree || !all[0].Time.Equal(first.Time) {
+			t.Fatalf("after %d calls: %d snapshots, %v", n, len(all), lerr)
+		}
+		if err == nil && all[0].Partial && all[0].ID != first.ID {
+			break
+		}
+		if n > 100 {
+			t.Fatal(err)
+		}
+	}
+	if rep, err := f.Repo.Check(t.Context(), maintenance.CheckOptions{}); err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
+		t.Errorf("check: %+v, %v", rep, err)
+	}
+}
+
+// A backup relies on old packs that nobody needs. A prune removes them just before the backup writes its
+// snapshot. Whether the packs are only named or already deleted, the backup has all its data.
+func TestPruneDuringBackup(t *testing.T) {
+	need.Slow(t)
+	for _, deleted := range []bool{false, true} {
+		f := backuptest.NewFixture(t)
+		f.WriteFiles()
+		f.Settle()
+		old, _ := f.Backup()
+		f.Age(25 * time.Hour)
+		pruner := f.Reopen()
+		f.Config.Backend = &backuptest.OnPut{Backend: f.Backend, Prefix: store.SnapshotDir, Do: func() {
+			_, err := pruner.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{old.ID}})
+			must(t, err)
+			rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: deleted})
+			must(t, err)
+			if rep.Marked == 0 || deleted != (rep.Removed > 0) {
+				t.Errorf("%+v", rep)
+			}
+		}}
+		f.Reopen()
+		f.Backup()
+		for range 2 {
+			f.Age(25 * time.Hour)
+			_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{})
+			must(t, err)
+		}
+		f.VerifyRestore(f.Src)
+	}
+}
+
+// An immediate prune deletes the new packs of a running backup, whose second attempt finds other content.
+func TestSnapshotWithPrunedDataIsForgotten(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	pruner := f.Reopen()
+	f.Config.Backend = &backuptest.OnPut{Backend: f.Backend, Prefix: store.SnapshotDir, Do: func() {
+		_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
+		must(t, err)
+		f.Write("letter", []byte("dear Paul"))
+	}}
+	f.Reopen()
+	f.Backup()
+	f.Prune(backuptest.PruneNow)
+	f.VerifyRestore(f.Src)
+}
+
+// If the connection is lost before a backup is confirmed, the backup has failed, and is repeated.
+func TestConnectionLostBeforeConfirming(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	away := &offlineBackend{Backend: f.Backend}
+	f.Config.Backend = &backuptest.OnPut{Backend: away, Prefix: store.SnapshotDir, Do: func() { away.now.Store(true) }}
+	o := backup.BackupOptions{Source: "src", Path: f.Src, SkipUnchanged: true}
+	if _, _, err := f.Reopen().Backup(t.Context(), o); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, snapshot.ErrUnconfirmed) {
+		t.Errorf("got %v", err)
+	}
+	away.now.Store(false)
+	_, _, err := f.Repo.Backup(t.Context(), o)
+	must(t, err)
+	f.VerifyRestore(f.Src)
+}
+
+// offlineBackend is a Backend whose lists fail.
+type offlineBackend struct {
+	upstream.Backend
+	now atomic.Bool
+}
+
+func (b *offlineBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	if b.now.Load() {
+		return upstream.ErrUnavailable
+	}
+	return b.Backend.List(ctx, prefix, after, fn)
+}
