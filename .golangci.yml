@@ -117,7 +117,7 @@ linters:
           list-mode: lax
           deny: *layers
           allow: [coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
-        web: # only cmd may import it
+        web: # only cli may import it
           files: ["${base-path}/web/**", "!$test"]
           list-mode: lax
           deny: *layers
@@ -136,11 +136,16 @@ linters:
           files: ["${base-path}/cmd/coffer/**", "!$test"]
           list-mode: lax
           deny: *layers
+          allow: [coffer/cli]
+        cli:
+          files: ["${base-path}/cli/**", "!$test"]
+          list-mode: lax
+          deny: *layers
           allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream, coffer/vault/client, coffer/vault/protocol, coffer/web]
         unlisted: # a new directory needs a rule of its own
           files:
             - "!$test"
-            - "!${base-path}/{app,appbackup,backup,daemon,hsm,internal,keyring,machine,ppss,proxy,raftstore,seal,service,upstream,vault,web}/**"
+            - "!${base-path}/{app,appbackup,backup,cli,daemon,hsm,internal,keyring,machine,ppss,proxy,raftstore,seal,service,upstream,vault,web}/**"
             - "!${base-path}/cmd/{coffer,coffer-restore,coffer-vault}/**"
           list-mode: lax
           deny: *layers
@@ -206,7 +211,7 @@ linters:
           files: ["!$test", "!${base-path}/internal/config/*.go"]
           deny: [{pkg: github.com/pelletier/go-toml}]
         cobra:
-          files: ["!$test", "!${base-path}/cmd/**"]
+          files: ["!$test", "!${base-path}/{cli,cmd}/**"]
           deny: [{pkg: github.com/spf13/cobra}]
         compress:
           files: ["!$test", "!${base-path}/{backup,internal/restic}/**"]
@@ -227,7 +232,7 @@ linters:
           files: ["!$test", "!${base-path}/hsm/internal/tpm/*.go"]
           deny: [{pkg: github.com/google/go-tpm}]
         fuse:
-          files: ["!$test", "!${base-path}/cmd/coffer/*.go"]
+          files: ["!$test", "!${base-path}/cli/*.go"]
           deny: [{pkg: github.com/hanwen/go-fuse}]
         zxcvbn:
           files: ["!$test", "!${base-path}/internal/strength/**"]

@@ -40,7 +40,8 @@ PACKAGES ?= ./...
 # Many tests mostly wait, so more of them run at once than there are cores, and the longest packages start first.
 # "make check" runs vet.
 TEST_FLAGS := -vet=off -timeout 40m -p 4 -parallel 5
-LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./cmd/coffer ./test/e2e ./service ./test/chaos ./vault ./upstream/...)
+LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./test/e2e ./test/story ./app ./web ./machine/... ./service ./test/chaos \
+  ./vault ./upstream/...)
 GOTESTSUM := $(TOOLS)/gotestsum --format pkgname --format-hide-empty-pkg --hide-summary skipped
 
 ##@ Everyday
@@ -145,12 +146,12 @@ test-release: need-full .cache/debian.tar ## run what CI leaves out: all random 
 stories: SEED ?= 101
 stories: DURATION ?= 1h
 stories: ## run random usage scenarios ("stories") against the CLI and the service; prints each failure as one line (SEED=n DURATION=1h OFTEN='wipe rescue')
-	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./cmd/coffer \
+	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./test/story \
 	  -args -story.seed=$(SEED) -story.time=$(DURATION) -story.often='$(OFTEN)'
 
 .PHONY: story
 story: ## replay one story and show coffer's output (STORY='backup, wipe, lose')
-	go test -count=1 -v -run '^TestStories$$' ./cmd/coffer -args -story='$(or $(STORY),backup)'
+	go test -count=1 -v -run '^TestStories$$' ./test/story -args -story='$(or $(STORY),backup)'
 
 .PHONY: phone-stories
 phone-stories: SEED ?= 101

@@ -183,7 +183,7 @@ func TestAddedTargetReplacesFirst(t *testing.T) {
 	c.checkLetter("Dear Clara")
 }
 
-// Making the sheets needs an exFAT disk, so cmd/coffer tests that part.
+// Making the sheets needs an exFAT disk, so TestHeirsFlow tests that part.
 func TestHeirSheetsWorkUntilRemoved(t *testing.T) {
 	c, _, _ := setUp(t)
 	m := c.open()

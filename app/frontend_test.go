@@ -22,7 +22,6 @@ import (
 	"coffer/machine"
 	"coffer/service"
 	"coffer/test/testfiles"
-	"coffer/test/testvault"
 )
 
 // scriptedUser is the [ask.Frontend] of the tests. It answers each question with the function whose key is part of the title.
@@ -109,12 +108,6 @@ func (n *notepad) with(answers map[string]answer) map[string]answer {
 	return all
 }
 
-func TestMain(m *testing.M) {
-	testvault.UseCheapHashes()
-	env.Set(bareSystem{})
-	os.Exit(m.Run())
-}
-
 // bareSystem has neither systemd nor disks, so that no test starts a service, or finds the disk of another test.
 type bareSystem struct{}
 
@@ -142,6 +135,9 @@ type testMachine struct {
 }
 
 func newTestMachine(t *testing.T) *testMachine {
+	env.Set(bareSystem{})
+	t.Cleanup(func() { env.Set(nil) })
+
 	home := t.TempDir()
 	c := &testMachine{t: t, home: home, file: filepath.Join(home, ".config", "coffer", "coffer.toml")}
 	for _, name := range []string{"XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_CACHE_HOME", "XDG_RUNTIME_DIR", "SUDO_USER"} {

@@ -1,6 +1,6 @@
 package action
 
-// TestNamedCommands in cmd/coffer checks these command lines against the commands and their flags.
+// TestNamedCommands in package cli checks these command lines against the commands and their flags.
 
 // Setting up and recovering a machine.
 var (

@@ -1,4 +1,4 @@
-package catalog
+package catalog_test
 
 import (
 	"errors"
@@ -12,10 +12,24 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/machine"
+	"coffer/machine/catalog"
 	"coffer/seal"
 	"coffer/test/testfiles"
 	"coffer/upstream/folder"
 )
+
+// listingOf returns a listing with one snapshot in each repository, in the given order.
+func listingOf(t *testing.T, repos []*machine.Repository, snapshots ...*snapshot.Snapshot) *catalog.Listing {
+	t.Helper()
+	next := 0
+	l, err := catalog.ListRepositories(nil, repos, func(*backup.Repo) ([]*snapshot.Snapshot, error) {
+		next++
+		return snapshots[next-1 : next], nil
+	})
+	testfiles.Must(t, err)
+	l.Snapshots = snapshots
+	return l
+}
 
 // The list of backups contains all backups, even if the target has lost their folders.
 func TestSummaryOfDamaged(t *testing.T) {
@@ -40,7 +54,7 @@ func TestSummaryOfDamaged(t *testing.T) {
 	must(os.RemoveAll(filepath.Join(target, "packs")))
 	r, err = backup.Open(conf)
 	must(err)
-	h, err := ListRepositories(new(machine.Target), []*machine.Repository{{Repo: r}}, func(r *backup.Repo) ([]*snapshot.Snapshot, error) { return r.Snapshots(t.Context()) })
+	h, err := catalog.ListRepositories(new(machine.Target), []*machine.Repository{{Repo: r}}, func(r *backup.Repo) ([]*snapshot.Snapshot, error) { return r.Snapshots(t.Context()) })
 	must(err)
 	all, err := h.Summary(t.Context())
 	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Err, report.ErrNotExist) {
@@ -62,15 +76,9 @@ func TestCopyWithOlderKeyIsTrusted(t *testing.T) {
 		{"a", noon.Add(time.Nanosecond), true},
 	} {
 		other := &snapshot.Snapshot{ID: tt.id, Source: "/docs", Path: "/docs", Time: tt.time}
-		h := &Listing{
-			Snapshots: []*snapshot.Snapshot{original, other},
-			repoOf: map[*snapshot.Snapshot]*machine.Repository{
-				original: {ID: seal.ID{1}},
-				other:    {ID: seal.ID{2}, KeyAge: 1},
-			},
-		}
+		h := listingOf(t, []*machine.Repository{{ID: seal.ID{1}}, {ID: seal.ID{2}, KeyAge: 1}}, original, other)
 
-		last, untrusted := Latest([]*Listing{h})
+		last, untrusted := catalog.Latest([]*catalog.Listing{h})
 		if last != original || (untrusted != nil) != tt.untrusted {
 			t.Errorf("%s at %s: the last backup is %s, and the untrusted one is %v", tt.id, tt.time, last.ID, untrusted)
 		}
@@ -96,8 +104,8 @@ func TestCheckStandaloneWithLostLog(t *testing.T) {
 	whole := func() error {
 		repo, err := backup.Open(conf)
 		testfiles.Must(t, err)
-		in := &Listing{repoOf: map[*snapshot.Snapshot]*machine.Repository{s: {Repo: repo}}}
-		return Version{Snapshot: s, SnapshotPath: "/db", Listing: in}.CheckStandalone(t.Context())
+		in := listingOf(t, []*machine.Repository{{Repo: repo}}, s)
+		return catalog.Version{Snapshot: s, SnapshotPath: "/db", Listing: in}.CheckStandalone(t.Context())
 	}
 	testfiles.Must(t, whole())
 

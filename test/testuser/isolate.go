@@ -29,8 +29,8 @@ func Isolate(t testing.TB, command ...string) (inside bool) {
 	if need.Short() {
 		args = append(args, "-test.short")
 	}
-	if coverDir != "" {
-		args = append(args, "-test.gocoverdir="+coverDir)
+	if counterDir != "" {
+		args = append(args, "-test.gocoverdir="+counterDir)
 	}
 	cmd := exec.Command("unshare", args...)
 	cmd.Env = append(os.Environ(), need.OuterUser+"="+strconv.Itoa(os.Geteuid()))

@@ -38,8 +38,8 @@ var AtNoon = fmt.Sprintf("TZ=Etc/GMT%+d", time.Now().UTC().Hour()-12)
 // New returns a machine with an empty home folder and its configuration at ~/coffer.toml. env adds environment
 // variables.
 func New(t testing.TB, env ...string) *Machine {
-	if coverDir != "" {
-		env = append([]string{"GOCOVERDIR=" + coverDir}, env...)
+	if counterDir != "" {
+		env = append([]string{"GOCOVERDIR=" + counterDir}, env...)
 	}
 
 	home := t.TempDir()

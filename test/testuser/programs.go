@@ -1,6 +1,7 @@
 package testuser
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -27,6 +28,10 @@ var (
 // coverDir is set by "make cover". Programs write their coverage counters there when they end, unless they are killed.
 var coverDir = os.Getenv("COFFER_COVER")
 
+// counterDir is like coverDir, but is also set by "go test -cover", which then counts what the test binary runs in other
+// processes.
+var counterDir = cmp.Or(coverDir, os.Getenv("GOCOVERDIR"))
+
 // findRepoRoot returns the root of the repository. It runs before a test can change the working directory.
 func findRepoRoot() string {
 	dir, _ := os.Getwd()
@@ -38,7 +43,7 @@ func findRepoRoot() string {
 	return dir
 }
 
-// Main implements TestMain for a program's own package. The test binary doubles as the named program by calling main,
+// Main implements TestMain for the packages that make up a program. The test binary doubles as the named program by calling main,
 // so that the program is built with the same flags as the tests, such as -race.
 func Main(m *testing.M, name string, main func()) {
 	if os.Getenv(isProgram) != "" {

@@ -60,7 +60,7 @@ func testRcloneMemory(t *testing.T) {
 	})
 }
 
-// This test takes 15 seconds, so it uses only one version. TestCloudDriveRequests in cmd/coffer uses WebDAV with each.
+// This test takes 15 seconds, so it uses only one version. TestCloudDriveRequests in package machine uses WebDAV with each.
 func TestRcloneWebDAV(t *testing.T) {
 	need.Slow(t)
 	dir := t.TempDir()

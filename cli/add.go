@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/machine"
+)
+
+func (a *cli) addCommand() *cobra.Command {
+	var f app.AddOptions
+	cmd := &cobra.Command{
+		Use:   "add PATH | --as PATH -- COMMAND",
+		Short: "Back up another folder, or a command's output",
+		Long: `Add a folder or file to future backups. Network shares and cloud drives mounted inside a folder
+are excluded unless you add them separately. Caches and trash are excluded from every user's
+home folder.
+
+Data that belongs to apps in the folder is included too: the volumes of Docker projects and a
+dump of each running PostgreSQL, MariaDB or MySQL server. Add the folder again to detect new
+ones.
+
+Use --as PATH to back up the output of a command, such as a database dump, as a file at that
+path. The command can run for up to an hour. If it fails, prints nothing or produces a truncated
+dump, the previous version is kept and "coffer status" reports the reason.`,
+		Example: `  coffer add /srv/photos
+  coffer add --as /dumps/shop.sql --user postgres --schedule 02:30 -- pg_dump shop
+  coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,
+		Args: cobra.ArbitraryArgs,
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.AddFolder(ctx, m, args, &f)
+		}),
+	}
+	fl := cmd.Flags()
+	fl.StringVar(&f.As, "as", "", "back up the output of a command as this `PATH`")
+	fl.StringArrayVar(&f.Folder.Schedule, "schedule", nil,
+		"back up only at this `TIME`, such as 02:30 or 'Mon..Fri 20:15' (repeatable)")
+	fl.StringVar(&f.Folder.Before, "before", "",
+		"run this shell `COMMAND` before each backup; --schedule then defaults to 03:00")
+	fl.StringVar(&f.Folder.After, "after", "", "run this shell `COMMAND` after each backup")
+	fl.StringVar(&f.Folder.ReadFrom, "read-from", "",
+		"read the files from the ZFS, btrfs or LVM snapshot that --before creates at this `PATH`")
+	fl.StringVar(&f.Folder.User, "user", "", "run the commands as this `USER` (requires root)")
+	fl.StringArrayVar(&f.Folder.Exclude, "exclude", nil, "exclude files that match this `PATTERN` (repeatable)")
+	return cmd
+}
+
+func (a *cli) removeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "remove PATH",
+		Short:   "Stop backing up a folder, but keep its existing backups",
+		Example: "  coffer remove /srv/photos",
+		Args:    argCount(1, 1),
+		RunE:    a.withMachine(withArgument(a.RemoveFolder)),
+	}
+}

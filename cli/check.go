@@ -1,0 +1,38 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/machine"
+)
+
+func (a *cli) checkCommand() *cobra.Command {
+	var f app.CheckOptions
+	cmd := &cobra.Command{
+		Use:   "check",
+		Short: "Verify backups and repair damage",
+		Long: `Read and verify all backups on each target, along with the objects of the S3 endpoint. On disks
+and folders, bad sectors are repaired from parity data even without --repair. The service also
+checks backups automatically, a portion at a time.
+
+Exits with status 16 if damage was found, or 3 if something could not be checked, such as an
+unplugged disk.`,
+		Example: "  coffer check\n  coffer check --target Backup --repair",
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.emitResult(a.Check(ctx, m, &f))
+		}),
+	}
+
+	fl := cmd.Flags()
+	fl.StringVar(&f.Target, "target", "", "check only this `TARGET`")
+	fl.BoolVar(&f.Quick, "quick", false, "check that all data is present without reading file contents")
+	fl.BoolVar(&f.Repair, "repair", false, "repair damaged data using your other targets")
+	fl.BoolVar(&f.GiveUp, "give-up", false,
+		"with --repair: abandon files, backups and S3 objects that no target has, and foreign S3 files")
+	fl.BoolVar(&f.Accept, "accept", false,
+		"accept that backups are missing, for example after a disk was replaced or another computer deleted them")
+	return cmd
+}

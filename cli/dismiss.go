@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/machine"
+)
+
+func (a *cli) dismissCommand() *cobra.Command {
+	var disk, unrestored, both, omitted, cloudOnly, yes bool
+	cmd := &cobra.Command{
+		Use:   "dismiss [PATH]...",
+		Short: "Dismiss a ransomware alert or a warning about missing files",
+		Long: `Dismiss the ransomware alert for all folders, or for those at PATH, if you encrypted the files
+yourself. While an alert is open, the status reports a problem and no backups expire.
+
+Use --missing-disk to give up the disk that was mounted at PATH. Its files then count as deleted,
+and the backups that contain them expire as usual.
+
+After a recovery, use --unrestored if you do not need the backups of your previous computer that
+you have not restored. If that computer stays in use, --both-in-use ends such reports permanently
+and stops this computer from pinging its monitor.
+
+Use --not-backed-up to accept that symlinks or encrypted folders at or below PATH lead to files
+that are not backed up, or --cloud-only to accept that some files in PATH exist only in OneDrive
+or iCloud. Both choices are saved in the settings.`,
+		Example: "  coffer dismiss\n  coffer dismiss --not-backed-up ~/Videos",
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case disk || omitted || cloudOnly:
+				return argCount(1, 1)(cmd, args)
+			case both:
+				return argCount(0, 0)(cmd, args)
+			}
+			return nil
+		},
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, paths []string) error {
+			switch {
+			case disk:
+				return a.emitResult(a.GiveUpDisk(ctx, m, paths[0], yes))
+			case unrestored:
+				return a.emitResult(a.IgnoreUnrestored(ctx, m, paths))
+			case both:
+				return a.emitResult(a.KeepBothMachines(ctx, m))
+			case omitted || cloudOnly:
+				return a.emitResult(a.AcceptOmission(ctx, m, paths[0], cloudOnly))
+			}
+			return a.emitResult(a.Dismiss(m, paths))
+		}),
+	}
+
+	cmd.Flags().BoolVar(&disk, "missing-disk", false, "stop waiting for a disk that is gone permanently")
+	cmd.Flags().BoolVar(&unrestored, "unrestored", false, "ignore a previous computer's backups that you have not restored")
+	cmd.Flags().BoolVar(&both, "both-in-use", false, "accept that the previous computer keeps making backups")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before giving up a disk")
+	cmd.Flags().BoolVar(&omitted, "not-backed-up", false, "accept that a linked or encrypted folder is not backed up")
+	cmd.Flags().BoolVar(&cloudOnly, "cloud-only", false, "accept that cloud-only files are not backed up")
+	cmd.MarkFlagsMutuallyExclusive("missing-disk", "unrestored", "both-in-use", "not-backed-up", "cloud-only")
+	return cmd
+}

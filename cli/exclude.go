@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/machine"
+)
+
+func (a *cli) excludeCommand() *cobra.Command {
+	var folder string
+	var undo bool
+	cmd := &cobra.Command{
+		Use:   "exclude [PATTERN]...",
+		Short: "Exclude files, or show the excluded and the largest files",
+		Long: `Exclude files that match a PATTERN from future backups; existing backups keep them. Patterns
+work as in .gitignore: "*.iso" matches anywhere, "/scratch" only at the top of a folder, and
+"node_modules/" only folders. You can also give a full path.
+
+Without a PATTERN, show what is excluded. Snapper's .snapshots, read-only btrfs snapshots and
+.zfs folders are always excluded.`,
+		Example: "  coffer exclude\n  coffer exclude '*.iso' node_modules/\n  coffer exclude --undo '*.iso'",
+		Args:    cobra.ArbitraryArgs,
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.emitResult(a.Exclude(ctx, m, args, folder, undo))
+		}),
+	}
+	cmd.Flags().StringVar(&folder, "folder", "", "apply only to the folder at this `PATH`")
+	cmd.Flags().BoolVar(&undo, "undo", false, "stop excluding these patterns")
+	return cmd
+}

@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"coffer/app"
+	"coffer/backup/report"
+)
+
+// Gaps and errors of several parts are each printed once. Damage decides the exit status.
+func TestConcludeJoinedErrors(t *testing.T) {
+	var out bytes.Buffer
+	a := newCLI(nil, &out, &out)
+	err := errors.Join(
+		a.ReportGaps([]report.Gap{{Kind: "other", Text: "One is missing."}}),
+		a.ReportGaps([]report.Gap{{Kind: report.Damage, Text: "One is damaged."}}),
+		errors.New("the third has failed"),
+	)
+
+	const want = "! One is missing.\n! One is damaged.\n✗ The third has failed.\n"
+	if status := a.finish(err); status != ExitDamaged || out.String() != want {
+		t.Errorf("status %d:\n%s", status, &out)
+	}
+	if gaps, failures := app.SplitGaps(err); len(gaps) != 2 || len(failures) != 1 {
+		t.Errorf("got %+v and %v", gaps, failures)
+	}
+}

@@ -1,0 +1,270 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/internal/action"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/machine/catalog"
+)
+
+func (a *cli) findCommand() *cobra.Command {
+	var f fromFlags
+	cmd := &cobra.Command{
+		Use:   "find WORD... | PATH",
+		Short: "Find a file in all backups, or list its versions",
+		Long: `Search all targets for files whose name contains every WORD, including deleted files and those
+in imported backups. Word order, case and accents are ignored. A WORD that contains * must match
+the whole name, so '*.md' finds names that end in .md.
+
+Given the PATH of a file, list its versions. Given a folder, list its contents, recent changes
+and deleted files. You can pass any listed path to "coffer restore", and any listed time, in
+quotes, to --at.
+
+Exits with status 3 if a listed file was never saved, or 16 if damaged backups could not be
+searched.`,
+		Example: "  coffer find cheese cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n" +
+			"  coffer find ~/Recipes --at yesterday",
+		Args: argCount(1, math.MaxInt),
+		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.find(ctx, m, strings.Join(args, " "), &f)
+		})),
+	}
+	f.add(cmd)
+	f.addReadOnlyFlags(cmd)
+	return cmd
+}
+
+// version is one element in the output of "find PATH --json".
+type version struct {
+	Path string    `json:"path"`
+	Time time.Time `json:"time"` // of the backup
+	Size int64     `json:"size"`
+	Dir  bool      `json:"dir,omitempty"`
+
+	Deleted    bool `json:"deleted,omitempty"`     // the backup is the first one without the file
+	NeverSaved bool `json:"never_saved,omitempty"` // no backup could read the file
+}
+
+// findWait is how long find waits for a target before falling back to the local cache.
+const findWait = 5 * time.Second
+
+// find implements "coffer find". It first mentions any offline targets. It then looks up the query as a path if
+// the query looks like one, and otherwise searches file names for it.
+func (a *cli) find(ctx context.Context, m *machine.Machine, what string, f *fromFlags) error {
+	until, err := f.until()
+	if err != nil {
+		return err
+	}
+	f.Wait = findWait
+	cat, err := a.OpenCatalog(ctx, m, f.Query)
+	if err != nil {
+		return err
+	}
+	if cat.Primary.Offline {
+		state := "which is offline"
+		if cat.Primary.Target.Disk != "" {
+			state = "not plugged in"
+		}
+		a.note("  These files are on %q, %s.", cat.Primary.Target.Name, state)
+	}
+	for _, name := range cat.Offline() {
+		if name != cat.Primary.Target.Name {
+			a.note("  %q is offline and may have more.", name)
+		}
+	}
+
+	isPath := strings.ContainsRune(what, '/') || what == "~" || what == "."
+	if isPath {
+		err = a.findPath(ctx, cat, cat.Resolve(ctx, app.Absolute(what)), until, f)
+	} else {
+		err = a.findWord(ctx, cat, what, until)
+	}
+	return errors.Join(err, a.ReportGaps(cat.ListingGaps()))
+}
+
+// findPath lists the contents of a folder, or the versions of a file.
+func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, until time.Time, f *fromFlags) error {
+	v, err := cat.At(ctx, path, until)
+	if err != nil {
+		return app.ExplainNotBackedUp(ctx, cat, path, until, err)
+	}
+	if v.Entry.Dir() {
+		return a.listFolder(ctx, cat, path, v, until)
+	}
+
+	// unreadErr is the error for backups that could not be searched. The other versions are still listed.
+	versions, readErr := cat.Versions(ctx, path)
+	if len(versions) == 0 {
+		return readErr
+	}
+	if !until.IsZero() {
+		versions = slices.DeleteFunc(versions, func(v catalog.Version) bool { return v.Time.After(until) })
+	}
+
+	result := []version{}
+	t := a.table()
+	times := make([]time.Time, len(versions))
+	for i, v := range versions {
+		times[i] = v.Time
+	}
+	shown := human.Times(times, time.Now())
+	for i, v := range versions {
+		result = append(result, version{Path: path, Time: v.Time, Size: v.Entry.Size})
+		fmt.Fprintf(t, "%s\tmodified %s\t%s\n", shown[i], formatTime(v.Modified()), human.Size(v.Entry.Size))
+	}
+
+	// Use the second newest version in the example, and defer it so that it appears below the table.
+	if len(versions) > 1 && f.Host == "" && a.Interactive {
+		defer a.note("  To get an older version back: coffer restore %s --at %q%s",
+			shellPath(path), shown[1], cat.Options())
+	}
+	return errors.Join(a.emitJSON(result), t.Flush(), readErr)
+}
+
+// findWord lists the backed-up files whose name matches word. It ignores backups after the given time, unless that is
+// zero. Finding nothing is an error, except with --json. If a listed file was unreadable in every backup, it returns
+// [app.ErrIncomplete].
+func (a *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, until time.Time) error {
+	all, err := cat.Search(ctx, word, until)
+	if err != nil && len(all) == 0 {
+		return err
+	}
+	if slices.ContainsFunc(all, func(f catalog.SearchResult) bool { return f.Versions == 0 }) {
+		err = cmp.Or(err, app.ErrIncomplete)
+	}
+
+	if a.json {
+		return errors.Join(a.printJSON(all), err)
+	}
+	if first := cat.Primary.Snapshots[0].Time; len(all) == 0 && !until.IsZero() {
+		return withHint(fmt.Errorf("no file named %q in the backups up to %s", word, formatTime(until)),
+			"The first backup is from "+formatTime(first)+".")
+	}
+	if len(all) == 0 {
+		return withHint(fmt.Errorf("no file named %q in any backup", word), "See what is excluded: coffer exclude")
+	}
+
+	t := a.table()
+	for _, found := range all {
+		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), formatTime(found.Last))
+		switch {
+		case found.Versions == 0:
+			state = neverSaved
+		case found.Excluded:
+			state = "excluded " + formatTime(found.Deleted)
+		case !found.Deleted.IsZero():
+			state = "deleted " + formatTime(found.Deleted)
+		}
+
+		var from action.Options
+		if found.From != "" {
+			from = append(from, action.From(found.From))
+		}
+		fmt.Fprintf(t, "%s%s\t%s\n", shellPath(found.Path), from, state)
+	}
+	return errors.Join(t.Flush(), err)
+}
+
+const neverSaved = "never saved: it could not be read"
+
+// listFolder prints the contents of the folder at path in the backed-up version v, followed by the folder's recent
+// changes and deleted files.
+func (a *cli) listFolder(
+	ctx context.Context, cat *catalog.Catalog, path string, v catalog.Version, until time.Time,
+) error {
+	entries, err := v.Repo().List(ctx, v.Snapshot, v.SnapshotPath)
+	if err != nil {
+		return err
+	}
+
+	result := []version{}
+	t := a.table()
+	var incomplete error
+	for _, e := range entries {
+		at := filepath.Join(path, e.Name)
+		result = append(result, version{Path: at, Time: v.Time, Size: e.Size, Dir: e.Dir(), NeverSaved: e.Missing})
+		switch {
+		case e.Missing:
+			incomplete = app.ErrIncomplete
+			fmt.Fprintf(t, "%s\t%s\n", shellPath(at), neverSaved)
+		case e.Dir():
+			fmt.Fprintf(t, "%s/\t\n", shellPath(at))
+		default:
+			fmt.Fprintf(t, "%s\t%s\n", shellPath(at), human.Size(e.Size))
+		}
+	}
+	if err := t.Flush(); err != nil {
+		return err
+	}
+
+	changes, err := v.Listing.Changes(ctx, path, until)
+	for _, c := range changes {
+		for _, p := range c.StillDeleted {
+			result = append(result, version{Path: p, Time: c.Time, Deleted: true})
+		}
+	}
+	err = errors.Join(err, a.printChanges(path, changes, cat.Options()))
+	a.printDeleted(path, changes, cat.Options())
+	return errors.Join(a.emitJSON(result), cmp.Or(err, incomplete))
+}
+
+// maxListLines limits the lists below the contents of a folder.
+const maxListLines = 10
+
+// printChanges lists a folder's most recent changes. flags are appended to the suggested command.
+func (a *cli) printChanges(path string, changes []catalog.ChangeSet, flags action.Options) error {
+	t := a.table()
+	for i, shown := range formatTimes(changes[:min(len(changes), maxListLines)]) {
+		if i == 0 {
+			fmt.Fprint(t, "\nChanges:\n")
+		}
+		text := changeText(changes[i])
+		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(text))
+	}
+	if len(changes) > maxListLines {
+		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", shellPath(path), flags)
+	}
+	return t.Flush()
+}
+
+// printDeleted lists the files that have disappeared from a folder and the commands that restore them, with flags
+// appended.
+func (a *cli) printDeleted(path string, changes []catalog.ChangeSet, flags action.Options) {
+	changes = slices.DeleteFunc(slices.Clone(changes), func(c catalog.ChangeSet) bool { return len(c.StillDeleted) == 0 })
+	for _, c := range changes[:min(len(changes), maxListLines)] {
+		var names []string
+		for _, p := range c.StillDeleted[:min(len(c.StillDeleted), maxListLines)] {
+			names = append(names, shellPath(p))
+		}
+
+		a.printText("")
+		a.printText("Disappeared %s:", formatTime(c.Time))
+		for _, name := range names {
+			a.printText("  %s", name)
+		}
+		if more := len(c.StillDeleted) - len(names); more > 0 {
+			a.printText("  ... and %d more", more)
+			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s",
+				formatTime(c.Since), shellPath(path), c.PreviousID, flags)
+		} else {
+			a.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), flags)
+		}
+	}
+}
+
+// shellPath quotes a path so that it can be pasted into a shell.
+func shellPath(path string) string { return human.ShellPath(config.FolderName(path)) }

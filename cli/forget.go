@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/machine"
+)
+
+func (a *cli) forgetCommand() *cobra.Command {
+	var f app.ForgetOptions
+	cmd := &cobra.Command{
+		Use:   "forget [ID]...",
+		Short: "Delete backups",
+		Long: `Delete the backups with the given IDs, as shown by "coffer history". Without an ID, apply the
+retention policy ([keep] in the settings), which the service also does daily.
+
+Before it deletes a backup that the policy would keep, forget shows which files the target can
+then no longer restore, and asks.
+
+The policy always keeps the latest backup of each folder, and deletes nothing while a ransomware
+alert is open. It covers only the folders in this computer's settings; use --from for any
+other computer, including one that this computer replaced.
+
+--old-key deletes backups made with an earlier key, provided that the same computer has since
+backed up the folder with the new key. With --from, it deletes all of that computer's backups
+that use an earlier key.
+
+--undo without an ID recovers backups that another computer deleted.
+
+The service reclaims the space within three days. Use --now to reclaim it immediately, except on
+cloud drives. If a target is full, "coffer room" shows what else you can delete.`,
+		Example: "  coffer forget --dry-run\n  coffer forget --now",
+		Args:    cobra.ArbitraryArgs,
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.emitResult(a.Forget(ctx, m, args, &f))
+		}),
+	}
+	addFromFlags(cmd, &f.From)
+	cmd.Flags().BoolVar(&f.FreeNow, "now", false, "reclaim the space immediately")
+	cmd.Flags().BoolVar(&f.Undo, "undo", false, "recover deleted backups whose data still exists")
+	cmd.Flags().BoolVarP(&f.DryRun, "dry-run", "n", false, "show what would be deleted without deleting it")
+	cmd.Flags().BoolVar(&f.OldKey, "old-key", false, "delete backups superseded by those made with the new key")
+	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
+	cmd.MarkFlagsMutuallyExclusive("old-key", "undo")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "undo")
+	return cmd
+}

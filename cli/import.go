@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/machine"
+)
+
+func (a *cli) importCommand() *cobra.Command {
+	var passwordFile, paperKey string
+	var forgotten bool
+	cmd := &cobra.Command{
+		Use:   "import PLACE",
+		Short: "Import backups made by restic or with another key",
+		Long: `Copy all backups from a restic repository, preserving their timestamps. With --paper-key, copy
+coffer backups that use a different key instead. The originals are not modified, and you can
+resume an interrupted import by running it again.
+
+PLACE is a folder or https://HOST/BUCKET. With --paper-key, it can also be sftp://HOST/PATH or
+rclone:REMOTE:PATH.`,
+		Example: "  coffer import /mnt/restic --password-file restic.password\n" +
+			"  coffer import /mnt/old --paper-key old.key",
+		Args: argCount(1, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			if paperKey != "" {
+				return a.ImportCoffer(ctx, m, args[0], paperKey, forgotten)
+			}
+			return a.ImportRestic(ctx, m, args[0], passwordFile)
+		}),
+	}
+	f := cmd.Flags()
+	f.StringVar(&passwordFile, "password-file", "",
+		"read the repository password from this `FILE` (- for standard input)")
+	f.StringVar(&paperKey, "paper-key", "", "import coffer's backups with the paper key in this `FILE`")
+	f.BoolVar(&forgotten, "forgotten", false,
+		"with --paper-key: also copy deleted backups whose data is still there, for example after a theft")
+	return cmd
+}

@@ -1,0 +1,122 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/checkup"
+	"coffer/machine/sheet"
+)
+
+func (a *cli) keyCommand() *cobra.Command {
+	var output, file string
+	var show bool
+	printCommand := &cobra.Command{
+		Use: "print", Short: "Print the recovery sheet",
+		Long: `Print the recovery sheet or copy it by hand. It has one page for your key and one for your card,
+and you are offered whichever page is out of date. Keep the key page safe, because anyone who
+has it can read all your backups.
+
+The flags output only the key. To get the card without prompts, use "coffer password --card".`,
+		Example: "  coffer key print\n  coffer key print --output /media/anna/Stick/key.pdf",
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.keyPrint(ctx, m, output, show)
+		}),
+	}
+	printCommand.Flags().StringVarP(&output, "output", "o", "", "write the key page to this PDF `FILE`")
+	printCommand.Flags().BoolVar(&show, "show", false, "show the four lines of the key in the terminal")
+	try := &cobra.Command{
+		Use: "try", Short: "Verify your paper key",
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.emitOK(a.TryKey(ctx, m, file))
+		}),
+	}
+	try.Flags().StringVar(&file, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
+	list := a.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
+	cmd := group("key", "Print, verify or replace the paper key, or list unlock methods",
+		&cobra.Command{Use: "list", Short: "List the unlock methods for your backups", RunE: list},
+		printCommand, try, a.keyReplaceCommand())
+	cmd.RunE = list
+	return cmd
+}
+
+// keyPrintResult is the output of "key print" with --json. With --show it contains the key.
+type keyPrintResult struct {
+	File  string   `json:"file,omitempty"`
+	Lines []string `json:"lines,omitempty"`
+}
+
+func (a *cli) keyPrint(ctx context.Context, m *machine.Machine, output string, show bool) error {
+	switch {
+	case show:
+		return a.showKey(m)
+	case output != "":
+		if err := a.WriteKeyPage(m, output); err != nil {
+			return err
+		}
+		return a.emitJSON(keyPrintResult{File: output})
+	case !a.Interactive:
+		return withHint(app.Usagef("missing --output FILE or --show"), "For the card: coffer password --card")
+	}
+	return a.PrintSheet(ctx, m)
+}
+
+// showKey prints the backup key in its four-line paper format, and records that the user now has a paper key.
+func (a *cli) showKey(m *machine.Machine) error {
+	// Standard output may be a file, as in "> FILE". Refuse a file that would be backed up.
+	file, err := os.Readlink("/proc/self/fd/1")
+	if err == nil && filepath.IsAbs(file) && !strings.HasPrefix(file, "/dev/") {
+		if _, err := app.PaperKeyPath(m.Settings, file); errors.As(err, new(app.UsageError)) {
+			return err
+		}
+	}
+
+	key := m.Ring.Key()
+	if a.json {
+		lines := keyring.Paper(key)
+		err = a.printJSON(keyPrintResult{Lines: lines[:]})
+	} else {
+		_, err = fmt.Fprint(a.out, keyring.PaperText(key))
+	}
+	if err != nil {
+		return err
+	}
+
+	if err := sheet.RecordKeyWithoutTargets(m.Settings.StateDir, key); err != nil {
+		return err
+	}
+	return app.AddPaperMethod(m)
+}
+
+// unlockMethod is one element in the output of "key list --json".
+type unlockMethod struct {
+	Kind  string    `json:"kind"` // "paper", "password" or "heirs"
+	Since time.Time `json:"since"`
+}
+
+func (a *cli) keyList(m *machine.Machine) error {
+	names := map[string]string{
+		keyring.MethodPaper:    "paper key",
+		keyring.MethodPassword: "password",
+		keyring.MethodHeirs:    "sheets for your family",
+	}
+	all := []unlockMethod{}
+	t := a.table()
+	for _, method := range m.Ring.Profile().UnlockMethods() {
+		all = append(all, unlockMethod{method.Kind, method.Since})
+		fmt.Fprintf(t, "%s\tsince %s\n", names[method.Kind], method.Since.Local().Format("2 January 2006"))
+	}
+
+	printProblems(t, append(checkup.Keys(m), sheet.Problems(m)...))
+	return errors.Join(a.emitJSON(all), t.Flush())
+}

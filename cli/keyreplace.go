@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/machine"
+)
+
+func (a *cli) keyReplaceCommand() *cobra.Command {
+	var f app.ReplaceKeyOptions
+	cmd := &cobra.Command{
+		Use:   "replace",
+		Short: "Replace the key, for example after a theft",
+		Long: `Generate a new key and start a new set of backups on each target. Backups with the old key
+continue until the new set is complete. After that they remain readable with either key until
+you delete them with "coffer forget --old-key".
+
+A disk that has no room for a second set keeps using the old key. So does the S3 endpoint until
+its objects are re-encrypted by "coffer s3 move", which this command offers to run.`,
+		Example: `  coffer key replace
+  coffer key replace --paper-key /media/anna/Stick/new.key
+  coffer key replace --password-file new.password`,
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.emitResult(a.ReplaceKey(ctx, m, &f))
+		}),
+	}
+	cmd.Flags().StringVar(&f.PaperKey, "paper-key", "", "write the new paper key to this new `FILE`")
+	addPasswordFlag(cmd, &f.Password)
+	addVaultFlag(cmd, &f.Password)
+	return cmd
+}

@@ -1,0 +1,32 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/machine"
+)
+
+func (a *cli) mountCommand() *cobra.Command {
+	var f fromFlags
+	cmd := &cobra.Command{
+		Use:   "mount DIR",
+		Short: "Mount all backups as read-only folders",
+		Long: `Mount the backups read-only at DIR, which must be empty or not exist yet. Each backup appears as
+FOLDER/TIME, and the newest also as FOLDER/latest. Press Ctrl-C to unmount, and mount again to
+see newer backups.
+
+Requires /dev/fuse and, unless you are root, the fuse3 package.`,
+		Example:           "  coffer mount ~/backups",
+		Args:              argCount(1, 1),
+		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
+		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.mount(ctx, m, app.Absolute(args[0]), &f)
+		})),
+	}
+	addFromFlags(cmd, &f.Query)
+	f.addReadOnlyFlags(cmd)
+	return cmd
+}

@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/machine"
+)
+
+func addPasswordFlag(cmd *cobra.Command, f *app.PasswordOptions) {
+	cmd.Flags().StringVar(&f.File, "password-file", "", "read the password from this `FILE` (- for standard input)")
+}
+
+func addVaultFlag(cmd *cobra.Command, f *app.PasswordOptions) {
+	cmd.Flags().StringVar(&f.Vault, "vault", "",
+		"read an invitation or pairing code from this `FILE` (- for standard input)")
+}
+
+func (a *cli) passwordCommand() *cobra.Command {
+	var f app.PasswordOptions
+	var try, card, newCard, renew bool
+	cmd := &cobra.Command{
+		Use:   "password",
+		Short: "Set, change or test the password",
+		Long: `Protect this computer's key with a password and a vault, so that you can recover your backups
+with your card and password if the computer is lost. Because the card is also stored on your
+backup disks, a disk and the password are enough. After ten wrong guesses, the vault destroys
+its key.`,
+		Example: `  coffer password
+  coffer password --new-card    # if someone else has your card`,
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			switch {
+			case try:
+				return a.emitOK(a.TryPassword(ctx, m, f.File))
+			case renew:
+				return a.emitOK(a.RenewPassword(ctx, m))
+			case card || newCard:
+				card, err := a.ShowCard(ctx, m, newCard)
+				if err != nil {
+					return err
+				}
+				return a.emitJSON(passwordResult{OK: true, Card: card.String()})
+			}
+
+			set, err := a.SetPassword(ctx, m, &f)
+			if err != nil {
+				return err
+			}
+			return a.emitJSON(passwordResult{OK: true, Card: set.Card.String(), Missing: set.Missing})
+		}),
+	}
+
+	fl := cmd.Flags()
+	fl.BoolVar(&try, "try", false,
+		"check that you remember the password; success resets the count of wrong guesses")
+	fl.BoolVar(&card, "card", false, "print the card again")
+	fl.BoolVar(&newCard, "new-card", false, "create a new card and revoke the old one")
+	fl.BoolVar(&renew, "renew", false,
+		"use the current servers, even if fewer friends could then guess the password")
+	cmd.MarkFlagsMutuallyExclusive("try", "card", "new-card", "renew")
+	addPasswordFlag(cmd, &f)
+	addVaultFlag(cmd, &f)
+	return cmd
+}
+
+// passwordResult is the output of "password" with --json.
+type passwordResult struct {
+	OK      bool     `json:"ok"`
+	Card    string   `json:"card,omitempty"`    // the line on the card
+	Missing []string `json:"missing,omitempty"` // people whose servers did not take part
+}
+
+// emitOK prints the JSON result of a successful password or key test, or returns err if it is not nil.
+func (a *cli) emitOK(err error) error {
+	if err != nil {
+		return err
+	}
+	return a.emitJSON(passwordResult{OK: true})
+}

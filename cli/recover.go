@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/internal/human"
+)
+
+// addKeyFlags adds the flags that supply the key, and --as-of.
+func addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
+	fl := cmd.Flags()
+	fl.StringVar(&f.AsOf, "as-of", "", "after a theft: ignore backups stored after this `TIME`")
+	fl.StringVar(&f.PaperKey, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
+	fl.StringVar(&f.Password.Card, "card", "",
+		"read the line on your card from this `FILE` (- for standard input)")
+	addPasswordFlag(cmd, &f.Password)
+}
+
+func (a *cli) recoverCommand() *cobra.Command {
+	var f app.RecoverOptions
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Recover your files and settings on a new computer",
+		Long: `Restore your settings and files using your key, then resume backups on this computer. Existing
+files that differ are moved to a folder named "Replaced". The operating system is left alone: in
+folders such as /etc, /usr and /var, only paths that you added explicitly are restored.
+
+The command searches all connected disks, or --target, as well as any other targets listed in
+your vault or settings.
+
+If the old computer was stolen, enter when you last had it. Backups stored after that time are
+ignored, because an attacker may have tampered with their files and settings. Only one target is
+used, so choose one that the attacker could not change. Commands in the settings stay off until
+you approve them, even with --yes.
+
+On a computer that is already set up, the command adopts a new key from another computer, or
+completes the key replacement after a theft.
+
+Exits with status 3 if files may be missing or outdated (the lines marked "!" explain why), or
+16 if a damaged backup may have contained newer files.`,
+		Example: `  coffer recover
+  coffer recover --card card --password-file password
+  coffer recover --target /media/anna/Backup --paper-key laptop.key --yes
+  coffer recover --as-of "3 December 18:00"`,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.emitResult(a.Recover(cmd.Context(), &f)) },
+	}
+	fl := cmd.Flags()
+	fl.StringVar(&f.Target, "target", "",
+		"look for backups at this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
+	fl.StringVar(&f.From, "from", "", "replace this `COMPUTER`, if there are several")
+	fl.BoolVar(&f.Yes, "yes", false, "restore all files without prompting")
+	fl.BoolVar(&f.NoFiles, "no-files", false, "restore only the settings")
+	addKeyFlags(cmd, &f)
+	return cmd
+}
+
+// formatTime formats a time relative to now, for example "today 18:40".
+func formatTime(t time.Time) string { return human.When(t, time.Now()) }

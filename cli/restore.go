@@ -1,0 +1,180 @@
+package cli
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/backup/report"
+	"coffer/internal/config"
+	"coffer/machine"
+	"coffer/machine/catalog"
+)
+
+type restoreFlags struct {
+	from     fromFlags
+	options  catalog.RestoreOptions
+	dryRun   bool
+	undo     bool
+	previous bool
+}
+
+func (a *cli) restoreCommand() *cobra.Command {
+	var f restoreFlags
+	cmd := &cobra.Command{
+		Use:   "restore PATH... | --undo",
+		Short: "Restore files to their original location or another folder",
+		Long: `Restore files and folders from the newest backup that contains them. In a name, * matches any
+text. To undo a change to a file, use --previous to get the version before your current one, and
+repeat the command to go further back.
+
+To undo a deletion, use --missing, which restores only files that no longer exist. To recover
+from ransomware, use --exact, which returns the whole folder to its state at the time given with
+--at, after checking that there is enough space and that the files are not in use. You can
+preview either with --dry-run.
+
+Existing files that differ are moved to a folder named "Replaced" rather than overwritten, and
+--undo reverses the last restore. With --exact, each file that was written since that time also
+comes back in a folder named "Later work", in its newest saved version that was not on the disk.
+
+Exits with status 3 if files may be missing or outdated (the lines marked "!" explain why), or
+16 if they are missing or outdated because a backup is damaged.`,
+		Example: `  coffer restore ~/Recipes/cake.md --previous
+  coffer restore ~/Recipes/cake.md --at yesterday
+  coffer restore ~/Photos/2024 --to ~/Desktop
+  coffer restore ~/Photos --at yesterday --missing
+  coffer restore ~ --at 14:00 --exact --dry-run
+  coffer restore /dumps/shop.sql --to - | psql shop`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			restore := func(ctx context.Context, m *machine.Machine, args []string) error {
+				return a.restore(ctx, m, args, &f)
+			}
+			if a.json && f.options.To == "-" {
+				return refuseJSON("--to -")
+			}
+			if f.options.To == "-" && (f.dryRun || f.options.Missing) {
+				return app.Usagef("--dry-run and --missing need a folder after --to")
+			}
+			if f.undo {
+				// A read-only session keeps no record to undo.
+				return a.withMachine(restore)(cmd, args)
+			}
+			return a.withMachineOrReadOnly(&f.from, restore)(cmd, args)
+		},
+	}
+	f.from.add(cmd)
+	f.from.addReadOnlyFlags(cmd)
+
+	fl := cmd.Flags()
+	fl.StringVar(&f.options.To, "to", "",
+		"restore into `DIR` instead of the original location (- for standard output)")
+	fl.BoolVar(&f.options.Exact, "exact", false, "also move files that the backup does not contain to Replaced")
+	fl.BoolVar(&f.options.Missing, "missing", false, "restore only files that no longer exist or were cut to zero bytes")
+	fl.BoolVar(&f.options.Force, "force", false,
+		"ignore low space, open files and an unmounted disk at PATH; with --undo: ignore its safety checks")
+	fl.BoolVar(&f.options.MakeRoom, "make-room", false,
+		"with --exact: if space is short, delete encrypted files that the backups also have")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "show what would change without changing anything")
+	fl.BoolVar(&f.options.Discard, "discard", false,
+		"do not keep replaced files, for example on a full disk")
+	fl.BoolVar(&f.undo, "undo", false, "undo the last restore")
+	fl.BoolVar(&f.previous, "previous", false, "restore the version of a file before the current one")
+	cmd.MarkFlagsMutuallyExclusive("previous", "at")
+	cmd.MarkFlagsMutuallyExclusive("previous", "undo")
+	cmd.MarkFlagsMutuallyExclusive("missing", "exact")
+	cmd.MarkFlagsMutuallyExclusive("missing", "discard")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "undo")
+	return cmd
+}
+
+func (a *cli) restore(ctx context.Context, m *machine.Machine, paths []string, f *restoreFlags) (err error) {
+	if f.undo {
+		return a.emitResult(a.UndoRestore(m, f.options.Force))
+	}
+	if f.options.MakeRoom && !f.options.Exact {
+		return app.Usagef("--make-room needs --exact")
+	}
+	if len(paths) == 0 {
+		all := "For everything: coffer restore"
+		for _, f := range m.Settings.Folders {
+			// The output of a command was never on a disk.
+			if len(f.Command) == 0 {
+				all += " " + shellPath(f.Path)
+			}
+		}
+		if m.ReadOnly != nil {
+			all += m.ReadOnly.Options.String()
+		}
+		return withHint(app.Usagef("which file or folder?"), all)
+	}
+
+	if f.options.At, err = f.from.until(); err != nil {
+		return err
+	}
+
+	q := app.RestoreRequest{Paths: paths, From: f.from.Query, Options: f.options}
+	if f.previous {
+		if q, err = a.SelectPrevious(ctx, m, q); err != nil {
+			return err
+		}
+	}
+
+	switch {
+	case f.options.To == "-":
+		return a.printFiles(ctx, m, q)
+	case f.dryRun:
+		return a.emitResult(a.PreviewRestore(ctx, m, q))
+	}
+	return a.emitResult(a.Restore(ctx, m, q))
+}
+
+// printFiles writes the contents of the requested files to standard output. It warns if they may be outdated or
+// incomplete, but prints no success message.
+func (a *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreRequest) error {
+	cat, paths, err := a.ResolvePaths(ctx, m, q)
+	if err != nil {
+		return err
+	}
+
+	o := q.Options
+	var gaps []report.Gap
+	for _, o.Path = range paths {
+		plan, err := cat.Plan(ctx, o)
+		if err != nil {
+			return app.ExplainNotBackedUp(ctx, cat, o.Path, o.At, err)
+		}
+
+		err = a.printFile(ctx, plan.Entries[0])
+		if err != nil {
+			return err
+		}
+		for _, note := range plan.Notes {
+			a.note("! %s", note.Text)
+		}
+		gaps = append(gaps, plan.Gaps...)
+	}
+	return a.ReportGaps(gaps)
+}
+
+// printFile writes the content of one file to standard output.
+func (a *cli) printFile(ctx context.Context, p catalog.PlanEntry) error {
+	if p.Entry.Type != "file" {
+		return app.Usagef("%s is a folder; only a file can be printed", config.FolderName(p.Path))
+	}
+	if err := p.CheckStandalone(ctx); err != nil {
+		return err
+	}
+
+	r, err := p.Repo().ReadFile(ctx, p.Snapshot, p.SnapshotPath)
+	if err != nil {
+		return err
+	}
+	if p.Entry.Changed {
+		a.note("! %s", report.UnstableNotes(p.Path)[0].Text)
+	}
+	_, err = io.Copy(a.out, r)
+	return err
+}

@@ -1,0 +1,233 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"coffer"
+	"coffer/app"
+	"coffer/internal/config"
+)
+
+// cli is one run of the command line. It parses flags, calls the application, and prints the results.
+type cli struct {
+	*app.App
+
+	in       *os.File
+	out, err io.Writer
+
+	json        bool // --json
+	jsonPending bool // a command runs with --json, and has not printed its result yet
+
+	quiet bool        // --quiet
+	muted atomic.Bool // --quiet has hidden the last message, so its details are hidden, too
+}
+
+func newCLI(in *os.File, out, err io.Writer) *cli {
+	a := &cli{in: in, out: out, err: err}
+	a.App = &app.App{Frontend: terminalFrontend{a}, Stdin: in, NewMeter: a.newMeter}
+	return a
+}
+
+const rootHelp = `coffer makes encrypted backups of this computer on disks, buckets and SSH servers.
+They can be read only with your key.
+
+Run "coffer setup" to get started, or "coffer recover" to restore everything on a new computer.`
+
+func (a *cli) root() *cobra.Command {
+	root := &cobra.Command{
+		Use:               "coffer",
+		Short:             "Make encrypted backups of this computer",
+		Long:              rootHelp,
+		Version:           coffer.Version(),
+		SilenceErrors:     true,
+		SilenceUsage:      true,
+		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: true},
+		Args:              unknownCommand,
+		RunE:              func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+
+	root.SetOut(a.out)
+	root.SetErr(a.err)
+	root.SetVersionTemplate("coffer {{.Version}}\n")
+	root.SetHelpCommand(&cobra.Command{Use: "help [COMMAND]...", Hidden: true, Args: cobra.ArbitraryArgs, RunE: help})
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		return withHint(app.UsageError{Err: err}, cmd.CommandPath()+" --help")
+	})
+
+	root.PersistentFlags().StringVar(&a.ConfigFile, "config", config.SettingsFile(),
+		"path of the settings file; also set by $COFFER_CONFIG")
+	root.PersistentFlags().BoolVar(&a.json, "json", false, "print results and errors as JSON")
+	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "hide progress and success messages")
+	a.addCommands(root)
+	cobra.AddTemplateFunc("table", commandTable)
+	root.SetUsageTemplate(usageTemplate)
+	return root
+}
+
+// addCommands adds the commands in the order in which the help lists them.
+func (a *cli) addCommands(root *cobra.Command) {
+	add := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title})
+		for _, c := range commands {
+			c.GroupID = title
+			rejectArguments(c)
+		}
+		root.AddCommand(commands...)
+	}
+
+	cobra.EnableCommandSorting = false
+	add("Get started", a.setupCommand(), a.recoverCommand())
+	add("Everyday", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(),
+		a.webCommand())
+	add("Files", a.addCommand(), a.removeCommand(), a.excludeCommand(), a.purgeCommand())
+	add("Targets", a.targetCommand(), a.roomCommand())
+	add("Keys", a.passwordCommand(), a.friendsCommand(), a.keyCommand(), a.heirsCommand())
+	add("Advanced", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.dismissCommand(),
+		a.importCommand(), a.loadCommand(), a.s3Command(), a.notifyCommand(), a.configCommand(), a.serviceCommand(),
+		a.offCommand())
+	root.AddCommand(a.manCommand(), a.containerCommand())
+}
+
+// rejectArguments makes commands without Args reject all arguments.
+func rejectArguments(cmd *cobra.Command) {
+	if cmd.Args == nil {
+		cmd.Args = argCount(0, 0)
+	}
+	for _, c := range cmd.Commands() {
+		rejectArguments(c)
+	}
+}
+
+const usageTemplate = `{{if .HasAvailableSubCommands}}{{table .}}{{else}}Usage: {{.UseLine}}
+{{end}}{{if .HasExample}}
+Examples:
+{{.Example}}
+{{end}}{{if and .HasParent .HasAvailableLocalFlags}}
+Flags:
+{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}
+{{end}}{{if .HasAvailableSubCommands}}
+Run "{{.CommandPath}} COMMAND --help" for details about a command.
+{{end}}`
+
+// commandTable formats the list of cmd's subcommands, with each group's title next to its first command.
+func commandTable(cmd *cobra.Command) string {
+	var b strings.Builder
+	group := ""
+	for _, c := range cmd.Commands() {
+		if !c.IsAvailableCommand() {
+			continue
+		}
+		title := ""
+		if c.GroupID != group {
+			group = c.GroupID
+			title = c.GroupID
+		}
+
+		// Only the commands at the top have groups.
+		if cmd.HasParent() {
+			fmt.Fprintf(&b, "  %-10s %s\n", c.Name(), c.Short)
+			continue
+		}
+		fmt.Fprintf(&b, "%-11s %-9s %s\n", title, c.Name(), c.Short)
+	}
+	return b.String()
+}
+
+// foreignCommands maps command names of other programs to coffer's commands.
+var foreignCommands = map[string]string{
+	"cat":       "restore --to -",
+	"copy":      "target add --history",
+	"create":    "backup",
+	"delete":    "forget",
+	"diff":      "history",
+	"disable":   "off",
+	"doctor":    "status --full",
+	"extract":   "restore",
+	"init":      "setup",
+	"list":      "history",
+	"log":       "history",
+	"ls":        "find",
+	"prune":     "forget --now",
+	"repair":    "check --repair",
+	"resume":    "pause off",
+	"rm":        "remove",
+	"search":    "find",
+	"skip":      "exclude",
+	"snapshots": "history",
+	"stats":     "status --full",
+	"stop":      "pause",
+	"ui":        "web",
+	"uninstall": "off",
+	"undo":      "restore --undo",
+	"unlock":    "recover",
+	"verify":    "check",
+	"version":   "--version",
+}
+
+// unknownCommand returns an error for an unknown command, and suggests a similar one.
+func unknownCommand(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+
+	err := app.Usagef("unknown command %q", cmd.CommandPath()+" "+args[0])
+	cmd.SuggestionsMinimumDistance = 2
+	near := cmd.SuggestionsFor(args[0])
+	if known := foreignCommands[args[0]]; known != "" && !cmd.HasParent() {
+		near = []string{known}
+	}
+	if len(near) == 0 {
+		return withHint(err, cmd.CommandPath()+" --help")
+	}
+	return withHint(err, "Did you mean: "+cmd.CommandPath()+" "+near[0])
+}
+
+// argCount checks the number of arguments. The error shows the usage of the command.
+func argCount(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		switch {
+		case len(args) < least:
+			return withHint(app.Usagef("missing argument"), "Usage: "+cmd.UseLine())
+		case len(args) > most:
+			return withHint(app.Usagef("unexpected argument %q", args[most]), "Usage: "+cmd.UseLine())
+		}
+		return nil
+	}
+}
+
+// group returns a command that only contains other commands.
+func group(name, short string, commands ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   name,
+		Short: short,
+		Args:  unknownCommand,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(commands...)
+	return cmd
+}
+
+// help prints the help for the command given by args.
+func help(cmd *cobra.Command, args []string) error {
+	of, rest, err := cmd.Root().Find(args)
+	if err == nil && of.HasSubCommands() {
+		err = unknownCommand(of, rest)
+	}
+	if err != nil {
+		return err
+	}
+	return of.Help()
+}
+
+func firstArg(args []string) string {
+	if len(args) == 0 {
+		return ""
+	}
+	return args[0]
+}

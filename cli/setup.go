@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/internal/action"
+)
+
+func (a *cli) setupCommand() *cobra.Command {
+	var f app.SetupOptions
+	cmd := &cobra.Command{
+		Use:   "setup",
+		Short: "Start backing up this computer",
+		Long: `Choose what to back up and where, create the recovery sheet that unlocks your backups if this
+computer is lost, and start the service that backs up automatically.
+
+Every question can also be answered with a flag, in which case the default is to back up your
+home folder, or the whole computer as root. A bucket's access key is read from AWS_ACCESS_KEY_ID
+and AWS_SECRET_ACCESS_KEY.
+
+Setup offers a nightly dump of each database server in the chosen folders, which --yes accepts.
+As root, it also asks about the other database servers on this computer.`,
+		Example: `  coffer setup
+  coffer setup --target /media/anna/Backup --paper-key /media/anna/Stick/laptop.key
+  sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key /run/web1.key`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := a.emitResult(a.Setup(cmd.Context(), &f)); err != nil {
+				return err
+			}
+			a.printText("  To see the status: %s", action.ShowStatus.KeepSudo())
+			return nil
+		},
+	}
+	fl := cmd.Flags()
+	fl.StringVar(&f.Target, "target", "",
+		"back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
+	fl.StringArrayVar(&f.Folders, "folder", nil, "back up this `PATH` instead of the home folder (repeatable)")
+	fl.BoolVar(&f.Yes, "yes", false, "run without prompting")
+	addLockFlag(cmd, &f.LockDays)
+	addProgramsFlag(cmd, &f.Programs)
+	fl.StringVar(&f.PaperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")
+	addPasswordFlag(cmd, &f.Password)
+	addVaultFlag(cmd, &f.Password)
+	return cmd
+}

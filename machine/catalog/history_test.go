@@ -1,0 +1,126 @@
+package catalog_test
+
+import (
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"coffer/cli"
+	"coffer/internal/config"
+	"coffer/test/clitest"
+	"coffer/test/need"
+	"coffer/test/testmount"
+)
+
+// The settings of each backup decide what it has excluded. Later settings do not change the past.
+func TestHistoryOfExcludedFiles(t *testing.T) {
+	need.Slow(t)
+	p := clitest.NewSetUpUser(t)
+	large := strings.Repeat("x", 2000)
+	for _, name := range []string{"gone", "grows", "raw/a", "cache/deep/b"} {
+		p.Write("d/"+name, "x")
+	}
+	p.Write("d/large", large)
+	p.Coffer(cli.ExitOK, "backup")
+
+	p.Check(os.Remove(p.Path("d/gone")))
+	p.Write("d/cache/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55")
+	p.Coffer(cli.ExitOK, "exclude", "raw/")
+	p.Coffer(cli.ExitOK, "backup")
+
+	p.Write("d/grows", large)
+	p.Check(config.Edit(p.Open().File, func(u *config.Settings) {
+		u.Folders[0].Exclude = []string{"gone"}
+		u.Folders[0].ExcludeLarger = 1000
+	}))
+	p.Coffer(cli.ExitOK, "backup")
+
+	p.WantOutput("deleted d/gone, excluded d/cache/deep/b, d/raw/a\n", cli.ExitOK, "history")
+	p.WantOutput("added raw/a, excluded grows, large\n", cli.ExitOK, "history", p.Path("d"))
+	p.WantOutput("d/large  excluded ", cli.ExitOK, "find", "large")
+	p.WantOutput("d/gone  deleted ", cli.ExitOK, "find", "gone")
+	p.WantOutput("deleted or excluded before", cli.ExitFailed, "restore", p.Path("d/large"), "--at", "today")
+}
+
+func TestHistoryOfOtherFileSystem(t *testing.T) {
+	need.Mounts(t)
+	p := clitest.NewSetUpUser(t)
+	p.Write("d/gone", "x")
+	p.Check(os.Mkdir(p.Path("d/disk"), 0o700))
+	p.Check(testmount.Mount("tmpfs", p.Path("d/disk"), "tmpfs", 0, ""))
+	defer func() { p.Check(testmount.Unmount(p.Path("d/disk"), testmount.Detach)) }()
+	p.Write("d/disk/a", "x")
+	p.Coffer(cli.ExitOK, "backup")
+
+	p.Check(os.Remove(p.Path("d/gone")))
+	p.Check(config.Edit(p.Open().File, func(u *config.Settings) { u.Folders[0].OneFileSystem = true }))
+	p.Coffer(cli.ExitOK, "backup")
+	p.WantOutput("deleted gone, excluded disk/a\n", cli.ExitOK, "history", p.Path("d"))
+}
+
+// A machine loses its machine ID. "coffer history" still mentions the backups from before.
+func TestLostMachineID(t *testing.T) {
+	need.Slow(t)
+	p := clitest.NewSetUpUser(t)
+	p.Write("cake.md", "one")
+	p.Coffer(cli.ExitOK, "backup")
+	if err := os.RemoveAll(p.Path(".local/state/coffer/history")); err != nil {
+		t.Fatal(err)
+	}
+	from := regexp.MustCompile(`add --from (.+)\n`).FindStringSubmatch(p.Coffer(cli.ExitNoBackups, "history"))
+	if from == nil {
+		t.Fatal("the error does not name the machine")
+	}
+	p.WantTranscript("today … 3 B", "find", p.Path("cake.md"), "--from", from[1])
+	p.Write("cake.md", "changed")
+	p.Coffer(cli.ExitOK, "backup")
+	more := regexp.MustCompile(`There are more backups of .+: coffer history --from '(.+)'`).FindStringSubmatch(p.Coffer(cli.ExitOK, "history"))
+	if more == nil {
+		t.Fatal("the history does not mention the older backup")
+	}
+	p.WantTranscript("today … 3 B", "find", p.Path("cake.md"), "--from", more[1])
+}
+
+// Four machines have the same name and the same two targets. At both targets, each machine sees its own history. With
+// --from, it can choose another machine.
+func TestMachinesWithSameName(t *testing.T) {
+	need.Slow(t)
+	host, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	first := clitest.NewSetUpUser(t)
+	if err := os.Mkdir(first.Path("second"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	first.Coffer(cli.ExitOK, "target", "add", first.Path("second"))
+	first.Write("letter", "1")
+	first.Coffer(cli.ExitOK, "backup")
+	recovered := func(status int) *clitest.User {
+		p := clitest.NewUser(t)
+		p.Coffer(status, "recover", "--yes", "--target", first.Path("target"), "--paper-key", first.Home+".key")
+		return p
+	}
+	heir, other := recovered(cli.ExitOK), recovered(cli.ExitOK)
+	heir.Write("letter", "22")
+	heir.Coffer(cli.ExitOK, "backup")
+	other.Write("letter", "333")
+	other.Coffer(cli.ExitOK, "backup")
+	first.Write("letter", "4444")
+	first.Coffer(cli.ExitOK, "backup")
+	last := recovered(cli.ExitIncomplete) // replaces the first, but the others may have newer files
+	if got := last.Coffer(cli.ExitNoBackups, "history", "--from", "nobody"); !strings.Contains(got, "There are backups of "+host) {
+		t.Errorf("history of an unknown machine: %s", got)
+	}
+	for _, target := range []string{"target", "second"} {
+		last.WantTranscript("today … 4 B\ntoday … 1 B", "find", last.Path("letter"), "--target", target)
+		got := last.Coffer(cli.ExitUsage, "find", last.Path("letter"), "--target", target, "--from", host)
+		names := regexp.MustCompile(`--from '(.+)', last saved today`).FindAllStringSubmatch(got, -1)
+		if len(names) != 2 {
+			t.Fatalf("got %s", got)
+		}
+		last.WantTranscript("today … 3 B\ntoday … 1 B", "find", last.Path("letter"), "--from", names[0][1])
+		last.WantTranscript("today … 2 B\ntoday … 1 B", "find", last.Path("letter"), "--from", names[1][1])
+	}
+}

@@ -1,0 +1,310 @@
+//go:build linux
+
+package story
+
+// The user of the stories about advice knows nothing about coffer. They read its text from the top, and do the first thing
+// that they can: a chore, such as plugging in a disk, or a command. They answer every question with its first choice or
+// with yes.
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/cli"
+	"coffer/internal/ask"
+	"coffer/internal/problem"
+	"coffer/machine/checkup"
+	"coffer/test/clitest"
+)
+
+const (
+	maxStatusChecks = 10 // looks at the status before the user gives up
+	maxActions      = 8  // commands in a row, each of which the previous one has suggested
+)
+
+// followStatus follows the advice of the status until it is good or has none. It returns the last status, and whether the
+// advice has never ended.
+func (w *world) followStatus() (text string, endless bool) {
+	for range maxStatusChecks {
+		w.save()
+		var st clitest.Status
+		w.decode(w.coffer("status", "--json"), &st)
+		w.recordWarnings(st.Problems)
+
+		// coffer notices that all the simulated disks are really one.
+		open := slices.DeleteFunc(st.Problems, func(p problem.Problem) bool {
+			return p.Severity > problem.Warning || p.Kind == checkup.KindDisk
+		})
+		text = st.Text
+		for _, p := range open {
+			text += fmt.Sprintf("\n%s\n%s", p.Text, p.Hint)
+		}
+		if strings.HasPrefix(text, "✓") && len(open) == 0 {
+			return text, false
+		}
+
+		var acted bool
+		if w.advice.usesWebUI {
+			acted = w.followPages(strings.HasPrefix(text, "✓"))
+		} else {
+			acted = w.followText(text, nil, maxActions)
+		}
+		if !acted {
+			return text, false
+		}
+	}
+	return text, true
+}
+
+// recordWarnings records the harm of which the user sees a warning. Unlike an alert, that of a deletion ends by itself.
+func (w *world) recordWarnings(problems problem.List) {
+	for _, event := range w.open(w.pc).Deletions() {
+		w.advice.markNoticed(event.Path, event.Before.Time, event.Time, false)
+	}
+	isMissingDisk := func(p problem.Problem) bool { return p.Kind == problem.MissingDisk }
+	if w.advice.sdCardGone && slices.ContainsFunc(problems, isMissingDisk) {
+		w.advice.markNoticed("~/"+sdCard, w.advice.sdCardLostAt.Add(-1), w.advice.sdCardLostAt, false)
+	}
+}
+
+var (
+	suggestedCommand = regexp.MustCompile(`(?:^\s*|[:?] )coffer (.*[^.])$`)
+	optionalAdvice   = regexp.MustCompile(`If you (need more|no longer need)|: coffer (find|history)`)
+	repeatRequest    = regexp.MustCompile(`repeat|try again`)
+	suggestedFlag    = regexp.MustCompile(`\b[Aa]dd (--[a-z-]+)`)
+)
+
+// followText takes the first suggestion in the output of a command, which is nil for the status, and then those of up to
+// the given number of further commands. It reports whether there was one.
+func (w *world) followText(text string, command []string, left int) bool {
+	if left == 0 {
+		return false
+	}
+
+	var read string
+	lines := strings.Split(text+"\n", "\n")
+	for i, line := range lines {
+		read += line + "\n"
+		didChore := w.doManualStep(line, read)
+
+		var next []string
+		switch found, flag := suggestedCommand.FindStringSubmatch(line), suggestedFlag.FindStringSubmatch(line); {
+		case optionalAdvice.MatchString(line), strings.Contains(read, "is on the same disk as"):
+			continue
+		case strings.Contains(line, "If it is gone") && !w.advice.sdCardGone:
+			continue
+		case found != nil:
+			next = splitCommand(found[1])
+		case didChore && repeatRequest.MatchString(line) && command != nil:
+			next = command
+		case didChore:
+			return true
+		case flag != nil && command != nil:
+			next = append(slices.Clone(command), flag[1])
+		default:
+			continue
+		}
+
+		w.followText(w.runSuggested(next), next, left-1)
+		if then := lines[i+1]; strings.HasPrefix(strings.TrimSpace(then), "Then ") {
+			w.followText(then, next, left-1)
+		}
+		return true
+	}
+	return false
+}
+
+// runSuggested types a command that coffer has suggested, and returns its output.
+func (w *world) runSuggested(args []string) string {
+	var r commandResult
+	w.userAction(func() { r = w.coffer(args...) })
+	if r.status == cli.ExitUsage || slices.Contains(args, "--yes") {
+		w.failf("coffer suggests an invalid or unconfirmed command", "%q: %s", args, r)
+	}
+	return w.advice.screen.String()
+}
+
+// userAction calls do, which types a command or clicks, and then updates the world.
+func (w *world) userAction(do func()) {
+	alerts := len(w.open(w.pc).Alerts())
+	do()
+	m := w.open(w.pc)
+	if w.pc.unreadable[sdCard] && !w.advice.sdCardGone && len(w.readFiles(w.pc.home, sdCard)) > 0 {
+		w.failf("advice fills the mount point of an unplugged disk", "%s", sdCard)
+	}
+
+	w.touched(docs)
+	w.touched(pics)
+	w.readTargets()
+
+	// Other restores do not check the space in advance. They would fail, and be repeated once the user has freed some.
+	if size := w.sim.homeSize.Load(); size > 0 && homeBytes() > size && len(m.Alerts()) < alerts {
+		w.failf("a rewind writes more than fits", "%d bytes on a disk of %d", homeBytes(), size)
+	}
+	w.growHomeToFit()
+
+	// The user has given the disk up, or has put its files in its place.
+	if w.advice.sdCardGone && w.pc.unreadable[sdCard] && !slices.Contains(m.KnownMountPoints(), filepath.Join(w.pc.home, sdCard)) {
+		delete(w.pc.unreadable, sdCard)
+		w.pc.plain[sdCard] = true
+	}
+}
+
+var (
+	asksForTarget = regexp.MustCompile(`(?i)plug (it|the disk) in|connect (it|the disk|"|“)`)
+	asksForMount  = regexp.MustCompile(`(?i)(connect or mount|mount or unlock) (the disk|it)`)
+	asksForSpace  = regexp.MustCompile(`(?i)free (some|more) space`)
+)
+
+// doManualStep does what a line asks for in words, and reports whether that has changed anything. read is the text up to the end
+// of the line.
+func (w *world) doManualStep(line, read string) bool {
+	switch {
+	case asksForMount.MatchString(line) && w.pc.unreadable[sdCard] && !w.advice.sdCardGone:
+		fmt.Fprintln(w.transcript, "(mounts the disk)")
+		w.swapReadable(sdCard)
+		return true
+
+	case asksForTarget.MatchString(line) && !strings.Contains(line, "only when"):
+		// The user takes the disk that was named last. Without a name, they need one only if none is connected.
+		var chosen *drive
+		for _, d := range w.targets() {
+			if chosen == nil || lastMention(read, d) > lastMention(read, chosen) {
+				chosen = d
+			}
+		}
+		if chosen.plugged || (lastMention(read, chosen) < 0 && w.anyDrive(func(d *drive) bool { return d.plugged })) {
+			return false
+		}
+		fmt.Fprintf(w.transcript, "(plugs in %s)\n", chosen.name)
+		w.plug(chosen, true)
+		return true
+
+	case asksForSpace.MatchString(line) && w.sim.homeSize.Load() > 0:
+		fmt.Fprintln(w.transcript, "(frees space)")
+		w.checkSpaceRequest(read)
+		w.sim.homeSize.Store(0)
+		return true
+	}
+	return false
+}
+
+func lastMention(text string, d *drive) int {
+	mentions := regexp.MustCompile(`\b`+d.name+`\b`).FindAllStringIndex(text, -1)
+	if mentions == nil {
+		return -1
+	}
+	return mentions[len(mentions)-1][0]
+}
+
+// checkSpaceRequest requires that coffer asks the user for space only if it may need more than deleting the saved ciphertext
+// would free. As an upper bound, it needs room for every intact version that is not in its place.
+func (w *world) checkSpaceRequest(text string) {
+	f := w.advice
+	w.checkDeletedSnapshots()
+	current := make(map[string]versionID)
+	for path := range w.observe().files {
+		current[path] = w.versionOf(path)
+	}
+
+	needed, spare := make(map[versionID]bool), make(map[versionID]bool)
+	for _, s := range f.snapshots {
+		for path, v := range s.files {
+			switch {
+			case s.gone || isIn(path, sdCard):
+			case v != current[path]:
+				needed[v] = true
+			case f.versions[v].damaged && w.drive(s.disk).plugged && w.hasAlert(s.source):
+				spare[v] = true
+			}
+		}
+	}
+
+	// Later work has to leave a safety margin. The ciphertext of one source cannot make room for another, so it counts only
+	// with the size of its original.
+	room := w.sim.homeSize.Load() - homeBytes()
+	if strings.Contains(text, "later versions") {
+		room -= 512 << 10
+	}
+	for v := range spare {
+		room += min(inBlocks(int64(len(f.versions[v].data))), workSize)
+	}
+	for v := range needed {
+		room -= inBlocks(int64(len(f.versions[v].data)))
+	}
+	if room > 0 {
+		w.failf("coffer asks for space that it could make itself", "%s", text)
+	}
+}
+
+// terminalUser answers the questions of a command.
+type terminalUser struct {
+	ask.Frontend
+	w       *world
+	printer sheetPrinter
+	screens int
+}
+
+func (k *terminalUser) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error) {
+	k.w.plugDiskIfAsked(screen.Title)
+	s := clitest.ScreenOf(screen)
+	k.screens++
+	if s.Mistake != "" || k.screens > clitest.MaxScreens {
+		k.w.failf("a suggested command accepts no answer", "%s", s.AllText())
+	}
+
+	k.printer.byHand = true
+	r := k.printer.respond(s)
+	if r.Cancel {
+		r.Answer = nil
+		var values []string
+		for _, c := range s.Choices {
+			values = append(values, c.Value)
+		}
+		if len(values) > 0 {
+			r.Answer = ask.Answer{k.w.choose(values)}
+		}
+	}
+	fmt.Fprintf(k.w.transcript, "? %s\n> %q\n", s.AllText(), r.Answer)
+	return r.Answer, nil
+}
+
+// plugDiskIfAsked connects a new, large disk if the question with this title asks for one, and reports whether it has.
+func (w *world) plugDiskIfAsked(title string) bool {
+	hasNew := slices.ContainsFunc(w.drives, func(d *drive) bool { return d.plugged && !d.target })
+	if !strings.Contains(title, "Where should the backups go") || hasNew {
+		return false
+	}
+
+	d := &drive{name: fmt.Sprint("d", len(w.drives)), diskContents: newDiskContents()}
+	w.drives = append(w.drives, d)
+	w.must(os.Mkdir(w.path("drawer", d.name), 0o700))
+	w.plug(d, true)
+	w.sleep(time.Second)
+	return true
+}
+
+// choose returns the answer to a question: yes, a new disk, a full target, or else the first one.
+func (w *world) choose(values []string) string {
+	preferred := []string{"yes"}
+	for _, d := range w.drives {
+		if d.plugged && !d.target {
+			preferred = append(preferred, "disk:"+d.name)
+		}
+		if d.plugged && d.full {
+			preferred = append(preferred, d.name)
+		}
+	}
+	for _, value := range preferred {
+		if slices.Contains(values, value) {
+			return value
+		}
+	}
+	return values[0]
+}

@@ -1,0 +1,9 @@
+package story
+
+import (
+	"testing"
+
+	"coffer/test/clitest"
+)
+
+func TestMain(m *testing.M) { clitest.Main(m) }
