@@ -47,7 +47,7 @@ func TestDiskAndPassword(t *testing.T) {
 func TestCardAndPassword(t *testing.T) {
 	minio, v, old := testminio.Start(t), testvault.New(t, 3), clitest.NewInProcessUser(t)
 	old.Env = map[string]string{"AWS_ACCESS_KEY_ID": minio.Access, "AWS_SECRET_ACCESS_KEY": minio.Secret}
-	card := old.SetUp(v, minio.Endpoint+"/card-and-password")
+	card := old.SetUp(v, minio.Bucket(t, "card-and-password"))
 	found := clitest.NewInProcessUser(t)
 	password := found.Write("password", clitest.Password)
 	found.Coffer(cli.ExitUsage, "recover", "--yes", "--card", found.Write("card", card), "--password-file", password, "--as-of", "yesterday") // the address may be the attacker's

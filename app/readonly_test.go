@@ -115,8 +115,8 @@ func TestReadOnlyBuckets(t *testing.T) {
 	need.Slow(t)
 	minio, v, old := testminio.Start(t), testvault.New(t, 1), clitest.NewInProcessUser(t)
 	old.Env = map[string]string{"AWS_ACCESS_KEY_ID": minio.Access, "AWS_SECRET_ACCESS_KEY": minio.Secret}
-	card := old.SetUp(v, minio.Endpoint+"/first")
-	old.Coffer(cli.ExitOK, "target", "add", minio.Endpoint+"/second")
+	card := old.SetUp(v, minio.Bucket(t, "first"))
+	old.Coffer(cli.ExitOK, "target", "add", minio.Bucket(t, "second"))
 	old.Coffer(cli.ExitOK, "backup")
 	old.Coffer(cli.ExitOK, "friends") // updates the metadata, as the service does every hour
 

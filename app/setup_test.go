@@ -355,9 +355,9 @@ func TestTargetFlows(t *testing.T) {
 	need.Slow(t)
 	s3 := testminio.Start(t)
 	buckets := 0
-	addBucket := func(name string) clitest.Script {
+	addBucket := func(t *testing.T, name string) clitest.Script {
 		buckets++
-		address := fmt.Sprintf("%s/%s-%d", s3.Endpoint, name, buckets)
+		address := s3.Bucket(t, fmt.Sprintf("%s-%d", name, buckets))
 		return clitest.Script{
 			clitest.TitleTarget: clitest.Click("Online storage"),
 			"Online storage":    clitest.Enter(address, s3.Access, s3.Secret),
@@ -388,7 +388,7 @@ func TestTargetFlows(t *testing.T) {
 				return args
 			}
 			return clitest.FlowCase{
-				User: p, Args: args, Script: addBucket("anna"),
+				User: p, Args: args, Script: addBucket(t, "anna"),
 				To: "Make your recovery sheet", Again: again, End: backsUp(p),
 			}
 		}).WantStatus(t, cli.ExitOK).WantNoSecrets(t, s3.Secret)
@@ -396,8 +396,8 @@ func TestTargetFlows(t *testing.T) {
 
 	t.Run("edit", func(t *testing.T) {
 		p := clitest.NewSetUpUser(t)
-		p.Flow(addBucket("first"), "page", "target", "add").WantStatus(t, cli.ExitOK)
-		p.Flow(addBucket("second"), "page", "target", "add").WantStatus(t, cli.ExitOK)
+		p.Flow(addBucket(t, "first"), "page", "target", "add").WantStatus(t, cli.ExitOK)
+		p.Flow(addBucket(t, "second"), "page", "target", "add").WantStatus(t, cli.ExitOK)
 		clitest.RunWithInterruptions(t, func(t *testing.T) clitest.FlowCase {
 			testuser.Shell(t, p.Home, "echo expired >.config/coffer/secrets/second-*.secret-key")
 			own := p.ForSubtest(t)

@@ -212,7 +212,7 @@ func TestCancelAtCard(t *testing.T) {
 	sc := invitationScript(testvault.New(t, 1).Invite(), clitest.NewNotepad(t))
 	sc["What should"] = clitest.Click("All my files")
 	sc[clitest.TitleTarget] = clitest.Click("Online storage")
-	sc["Online storage"] = clitest.Enter(s3.Endpoint+"/no-disk", s3.Access, s3.Secret)
+	sc["Online storage"] = clitest.Enter(s3.Bucket(t, "no-disk"), s3.Access, s3.Secret)
 	sc["Put your card on paper"] = clitest.CancelFlow
 	run := p.Flow(sc, "setup").WantStatus(t, cli.ExitInterrupted)
 	if _, err := os.Stat(started); err != nil || !strings.Contains(run.MessageText(), "coffer key print") {
@@ -289,7 +289,7 @@ func TestCardAfterMoveToBucket(t *testing.T) {
 	p.WantSheetStatus("")
 
 	var paper printer
-	sc := clitest.Script{clitest.TitleTarget: clitest.Click("Online storage"), "Online storage": clitest.Enter(s3.Endpoint+"/moved", s3.Access, s3.Secret), "": paper.respond}
+	sc := clitest.Script{clitest.TitleTarget: clitest.Click("Online storage"), "Online storage": clitest.Enter(s3.Bucket(t, "moved"), s3.Access, s3.Secret), "": paper.respond}
 	run := p.Flow(sc, "page", "target", "move").WantStatus(t, cli.ExitOK)
 	if !slices.Contains(run.Titles(), "Put your card on paper") {
 		t.Errorf("the move has shown only %q", run.Titles())
@@ -368,7 +368,7 @@ func TestRecoveryFromDiskAlone(t *testing.T) {
 	s3, v, place, old := testminio.Start(t), testvault.New(t, 1), t.TempDir(), clitest.NewInProcessUser(t)
 	old.Env = map[string]string{"AWS_ACCESS_KEY_ID": s3.Access, "AWS_SECRET_ACCESS_KEY": s3.Secret}
 	card := old.Write("card", old.SetUp(v, place))
-	old.Coffer(cli.ExitOK, "target", "add", s3.Endpoint+"/online")
+	old.Coffer(cli.ExitOK, "target", "add", s3.Bucket(t, "online"))
 	old.WantSheetStatus(sheetWarning(sheet.NoRemoteTarget))
 	old.Coffer(cli.ExitOK, "backup")
 

@@ -369,6 +369,10 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 	if errors.Is(err, upstream.ErrDenied) {
 		return errhint.With(upstream.ErrDenied, "Check the access key and the secret key.")
 	}
+	if errors.Is(err, s3.ErrNoBucket) {
+		at, _ := t.Location() // the request was sent there
+		return errhint.With(errhint.Reword(err, fmt.Sprintf("there is no bucket %q at %s", at.Bucket, at.Endpoint)), s3.NoBucketHint)
+	}
 	if errors.Is(err, upstream.ErrFull) || errors.Is(err, upstream.ErrUnavailable) {
 		return fmt.Errorf("coffer cannot use %s: %w", t.URL, err)
 	}

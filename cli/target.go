@@ -19,8 +19,8 @@ func (a *cli) targetCommand() *cobra.Command {
 		Long: `Add a target that holds its own complete backups. PLACE is a folder, a disk,
 https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH.
 
-A bucket's access key is read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If they are not
-set, you are prompted for it.`,
+A bucket must exist already. Its access key is read from AWS_ACCESS_KEY_ID and
+AWS_SECRET_ACCESS_KEY. If they are not set, you are prompted for it.`,
 		Example: "  coffer target add /media/anna/Backup\n  coffer target add https://s3.example.org/anna-backups",
 		Args:    argCount(0, 1),
 		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {

@@ -55,8 +55,8 @@ func SaveSecret(file, path, secret string) error {
 	return durable.WriteFile(path, []byte(strings.TrimSuffix(secret, "\n")+"\n"), 0o600)
 }
 
-// TryAccessKeys writes, reads and deletes a test object in the bucket t, creating the bucket if necessary. Missing
-// delete permission is not an error, because backups only add objects. With that permission, it also tries a large one.
+// TryAccessKeys writes, reads and deletes a test object in the bucket t. Missing delete permission is not an error,
+// because backups only add objects. With that permission, it also tries a large one.
 func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) (mayDelete bool, err error) {
 	const large = true
 	return tryAccessKeys(ctx, t, access, secret, large)

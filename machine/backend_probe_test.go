@@ -36,6 +36,7 @@ func TestSetupNoticesSizeLimit(t *testing.T) {
 		httputil.NewSingleHostReverseProxy(to).ServeHTTP(w, r)
 	}))
 	defer front.Close()
+	server.Bucket(t, "bucket")
 	target := config.Target{URL: front.URL + "/bucket"}
 
 	limit.Store(1 << 20)

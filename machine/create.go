@@ -23,7 +23,7 @@ import (
 // ErrForeignBackups means that a target contains backups that the key does not open.
 var ErrForeignBackups = errors.New("there are backups made with another key")
 
-// Create initializes the target, creating its folder or bucket if necessary, and returns the target's ID, which it
+// Create initializes the target, creating its folder if necessary, and returns the target's ID, which it
 // also saves in the local state. Existing backups are kept. The error is [ErrForeignBackups] if none of the keys
 // decrypts those backups, and a [CopyError] if another target has the same ID.
 func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err error) {

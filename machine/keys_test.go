@@ -187,7 +187,7 @@ func TestReplaceKeyRemotely(t *testing.T) {
 	need.Programs(t, "/usr/bin/rclone")
 	minio := testminio.Start(t)
 	env := []string{"AWS_ACCESS_KEY_ID=" + minio.Access, "AWS_SECRET_ACCESS_KEY=" + minio.Secret, "RCLONE_CONFIG_DRIVE_TYPE=local"}
-	for _, target := range []string{minio.Endpoint + "/replace", "rclone:drive:" + t.TempDir()} {
+	for _, target := range []string{minio.Bucket(t, "replace"), "rclone:drive:" + t.TempDir()} {
 		p, old := clitest.NewUser(t), filepath.Join(t.TempDir(), "old")
 		p.ExtraEnv = env
 		p.Coffer(cli.ExitOK, "setup", "--yes", "--target", target, "--paper-key", old)

@@ -196,6 +196,8 @@ func TestRefusedKey(t *testing.T) {
 	u.answerWith(server.Endpoint+"/refused-key", server.Access, "a-wrong-secret")
 	u.checkText("Check the access key", "!a-wrong-secret")
 	u.answerWith(server.Endpoint+"/refused-key", server.Access, server.Secret)
+	u.checkText("There is no bucket", "first create the bucket at your provider")
+	u.answerWith(server.Bucket(t, "refused-key"), server.Access, server.Secret)
 	u.checkText("it does not list your online storage")
 	u.answerWith("print")
 	u.printSheet()

@@ -63,7 +63,7 @@ func FindAt(ctx context.Context, file string, t config.Target, asOf time.Time) (
 	return findAt(ctx, file, t, create, asOf)
 }
 
-// findAt implements [FindAt]. If create is true, it first creates the bucket or server folder if that is missing.
+// findAt implements [FindAt]. If create is true, it first creates the folder on a server if that is missing.
 func findAt(
 	ctx context.Context, file string, t config.Target, create bool, asOf time.Time,
 ) (all []config.Target, err error) {

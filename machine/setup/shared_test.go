@@ -36,7 +36,7 @@ func TestSharedTarget(t *testing.T) {
 	})
 	t.Run("bucket", func(t *testing.T) {
 		s3 := testminio.Start(t)
-		share(t, s3.Endpoint+"/family", s3.Env()...)
+		share(t, s3.Bucket(t, "family"), s3.Env()...)
 	})
 }
 

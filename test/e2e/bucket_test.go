@@ -40,6 +40,7 @@ func refusingBucket(t *testing.T, server *testminio.Server) (address string, cur
 		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>", no.code, no.message)
 	}))
 	t.Cleanup(front.Close)
+	server.Bucket(t, "backups")
 	return front.URL + "/backups", current
 }
 

@@ -44,6 +44,8 @@ var delayingBackends = map[string]func(*testing.T) delayingBackend{
 	},
 	"minio": func(t *testing.T) delayingBackend {
 		server := testminio.Start(t)
+		server.Bucket(t, "first")
+		server.Bucket(t, "second")
 		front := newDelayingProxy(t, server.Endpoint, 10)
 		return delayingBackend{address: front.URL, dir: server.Dir, env: server.Env(), late: front}
 	},
@@ -196,6 +198,7 @@ func TestDelayedRequest(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	server := testminio.Start(t)
+	server.Bucket(t, "backups")
 	front := newDelayingProxy(t, server.Endpoint, 1000)
 	m := newMachine(t, server.Env()...)
 	m.setUpS3(front.URL + "/backups")

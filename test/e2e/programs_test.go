@@ -115,7 +115,7 @@ func forEachBackend(t *testing.T, test func(t *testing.T, up testBackend)) {
 	t.Run("minio", func(t *testing.T) {
 		t.Parallel()
 		s := testminio.Start(t)
-		test(t, testBackend{s.Endpoint + "/backups", filepath.Join(s.Dir, "backups"), s.Env()})
+		test(t, testBackend{s.Bucket(t, "backups"), filepath.Join(s.Dir, "backups"), s.Env()})
 	})
 }
 

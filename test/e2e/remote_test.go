@@ -103,6 +103,7 @@ func TestOutageAtBothEnds(t *testing.T) {
 	}))
 	defer front.Close()
 	m := newMachine(t, s3.Env()...)
+	s3.Bucket(t, "both-ends")
 	m.SetUp(front.URL + "/both-ends")
 	m.Write("src/letter", "Dear Anna,")
 	mu.Lock()

@@ -35,9 +35,9 @@ func TestOtherS3Servers(t *testing.T) {
 
 // testS3Server returns a machine that has backed up to the bucket "backups".
 func testS3Server(t *testing.T, server *testminio.Server) *machine {
-	testRemoteEndpoint(t, server.Endpoint+"/objects", server.Dir, server.Env()...)
+	testRemoteEndpoint(t, server.Bucket(t, "objects"), server.Dir, server.Env()...)
 
-	address, photo := server.Endpoint+"/backups", random(3<<20)
+	address, photo := server.Bucket(t, "backups"), random(3<<20)
 	m := newMachine(t, server.Env()...)
 	m.SetUp(address)
 	for _, content := range []string{random(1 << 20), photo} {

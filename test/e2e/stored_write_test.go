@@ -47,6 +47,7 @@ func TestStoreRelease(t *testing.T) {
 
 	bucket := newArchive(t, buckets.Env()...)
 	relay(t, storedBuckets, buckets.Endpoint)
+	buckets.Bucket(t, "stored")
 	bucket.target = "http://" + storedBuckets + "/stored"
 	bucket.writeMachine(v.invite("Ben"))
 	bucket.download(buckets, "stored")

@@ -89,3 +89,17 @@ func (s *Server) Client(t testing.TB) *minio.Client {
 	}
 	return client
 }
+
+// Bucket creates a bucket unless it exists, and returns its address for use as a target.
+func (s *Server) Bucket(t testing.TB, name string) (address string) {
+	t.Helper()
+	client := s.Client(t)
+	exists, err := client.BucketExists(t.Context(), name)
+	if err == nil && !exists {
+		err = client.MakeBucket(t.Context(), name, minio.MakeBucketOptions{})
+	}
+	if err != nil {
+		t.Fatalf("creating the bucket %q: %v", name, err)
+	}
+	return s.Endpoint + "/" + name
+}

@@ -21,7 +21,7 @@ type Config struct {
 	Region   string // if empty, the service is asked for it
 	Class    string // storage class of new objects; empty selects the service's default
 	CAFile   string // PEM file with the only authorities to trust; "": the authorities that the system trusts
-	Create   bool   // Open creates the bucket if it does not exist
+	Create   bool   // the function Open creates the bucket if it does not exist
 
 	// The access key. If these fields are empty, it comes from the files (one line each), from
 	// AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or from ~/.aws/credentials,

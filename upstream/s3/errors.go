@@ -21,9 +21,11 @@ import (
 	"coffer/upstream"
 )
 
+// ErrNoBucket means that the service has no bucket with the configured name.
+var ErrNoBucket = errors.New("bucket does not exist")
+
 var (
 	errCallback = errors.New("callback failed")
-	errNoBucket = errors.New("bucket does not exist")
 	errRange    = errors.New("range is outside of the object")
 	errNotS3    = errors.New("the response does not identify an S3 service")
 	errIdle     = errors.New("no progress")
@@ -103,7 +105,7 @@ func unreachable(err error) error {
 // isClassified reports whether err originated in this package and needs no further classification.
 func isClassified(err error) bool {
 	return errors.Is(err, upstream.ErrDamaged) || errors.Is(err, upstream.ErrUnavailable) ||
-		errors.Is(err, errNoBucket) || errors.Is(err, errCallback)
+		errors.Is(err, ErrNoBucket) || errors.Is(err, errCallback)
 }
 
 // classifyResponse wraps err in the sentinel error that matches the S3 error response it contains, and adds a hint for
@@ -141,6 +143,9 @@ func isQuotaError(a minio.ErrorResponse) bool {
 	return slices.Contains([]string{"StorageLimitExceeded", "SegmentsLimitExceeded", "BandwidthLimitExceeded"}, a.Code)
 }
 
+// NoBucketHint is the remedy for [ErrNoBucket].
+const NoBucketHint = "Check the address. For new backups, first create the bucket at your provider."
+
 // hints are remedies by error code.
 var hints = map[string]string{
 	"InvalidAccessKeyId":           "the service does not recognize this access key: check the target's access key",
@@ -150,7 +155,7 @@ var hints = map[string]string{
 	"RequestTimeTooSkewed":         "this computer's clock is wrong: correct it",
 	"PermanentRedirect":            "the bucket is in another region: check the target's region",
 	"AuthorizationHeaderMalformed": "the bucket is in another region: check the target's region",
-	"NoSuchBucket":                 "check the address of the target, or create the bucket",
+	"NoSuchBucket":                 NoBucketHint,
 
 	"InvalidObjectState": upstream.ArchivedHint,
 	"AccessDenied":       "the access key is missing a permission: allow it to list the bucket and read and write objects",
@@ -168,7 +173,7 @@ func responseKind(a minio.ErrorResponse) error {
 	case minio.NoSuchKey, minio.NoSuchUpload, "NoSuchVersion":
 		return upstream.ErrNotExist
 	case minio.NoSuchBucket:
-		return errNoBucket
+		return ErrNoBucket
 	case minio.PreconditionFailed, "ConditionalRequestConflict":
 		return upstream.ErrExists
 	case "InvalidRange":

@@ -15,6 +15,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 )
 
@@ -81,8 +82,9 @@ func New(c Config) (_ *Backend, err error) {
 // Open returns an error if the bucket does not exist or cannot be read.
 func (s *Backend) Open(ctx context.Context) error { return s.check(ctx, false) }
 
-// Create creates the bucket, unless it exists.
-func (s *Backend) Create(ctx context.Context) error { return s.check(ctx, true) }
+// Create is the same as Open, because a prefix needs no preparation. It never creates the bucket: a mistyped name would
+// send the backups to a bucket that lacks the intended lock, policy and region, and that the user does not know of.
+func (s *Backend) Create(ctx context.Context) error { return s.Open(ctx) }
 
 // Close implements [upstream.Backend]. It does nothing, because idle connections expire on their own.
 func (s *Backend) Close() error { return nil }
@@ -95,18 +97,21 @@ func (s *Backend) check(ctx context.Context, create bool) (err error) {
 	err = s.do(ctx, func() error {
 		exists, err := s.core.BucketExists(ctx, s.bucket)
 		if err == nil && !exists {
-			return errNoBucket
+			return ErrNoBucket
 		}
 
 		// Any key will do, but a missing object says nothing about the bucket.
 		confirmed := s.confirmAbsence(ctx, s.prefix+"coffer.json", "", err)
 		if responseOf(confirmed).Code == minio.NoSuchBucket {
-			return errNoBucket
+			return ErrNoBucket
 		}
 		return err
 	})
-	if errors.Is(err, errNoBucket) && create {
+	if errors.Is(err, ErrNoBucket) && create {
 		err = s.createBucket(ctx)
+	}
+	if errors.Is(err, ErrNoBucket) {
+		return errhint.With(err, NoBucketHint)
 	}
 	if err != nil {
 		return err

@@ -74,7 +74,7 @@ type tool struct {
 
 func newTools(t *testing.T, server *testminio.Server, source string) []tool {
 	coffer := testuser.New(t, server.Env()...)
-	coffer.Must("coffer", "setup", "--yes", "--folder", source, "--target", server.Endpoint+"/coffer", "--paper-key",
+	coffer.Must("coffer", "setup", "--yes", "--folder", source, "--target", server.Bucket(t, "coffer"), "--paper-key",
 		"key")
 	coffer.Append("coffer.toml", "\n[keep]\ndaily = 1\n")
 	restic := newResticMachine(t, server)
