@@ -31,6 +31,7 @@ import (
 type PurgeOptions struct {
 	Target  string // empty: all targets
 	Exclude bool   // also exclude the path from future backups
+	DryRun  bool   // only show what would be removed
 	Yes     bool
 
 	forRoom    bool  // the user wants space, and does not mind if the content stays under other names
@@ -69,6 +70,9 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 	others, err := duplicatePaths(ctx, holders, path)
 	if err != nil {
 		return err
+	}
+	if o.DryRun {
+		return a.previewPurge(ctx, holders, path, where, others, gaps, o)
 	}
 	if err := a.confirmPurge(ctx, holders, path, where, &o); err != nil {
 		return err
@@ -122,6 +126,33 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		}
 	}
 	return a.reportOutcome(fmt.Sprintf("%s was removed from %s.", name, where), name+" is not removed everywhere yet.", gaps)
+}
+
+// previewPurge is the dry run of [App.Purge]. It shows the same losses as the confirmation, and reports as gaps where
+// the data would remain. others are the [duplicatePaths], and gaps those of the search.
+func (a *App) previewPurge(
+	ctx context.Context, holders []*machine.Target, path, where string, others []string, gaps []report.Gap, o PurgeOptions,
+) error {
+	m, name := holders[0].Machine, config.FolderName(path)
+	d, err := a.describePurge(ctx, holders, path, where, o)
+	if err != nil {
+		return err
+	}
+	a.say("%s would be removed from %s.", name, where)
+	a.sayLines(d.lines())
+
+	if o.Exclude {
+		a.say("It would be excluded from future backups.")
+	} else if willBeBackedUp(m, path) {
+		a.warn("%s is still on this computer, so the next backup would save it again.", name)
+	}
+	for _, t := range holders {
+		gaps = append(gaps, retainedVersions(ctx, t, name)...)
+	}
+	gaps = append(gaps, a.reportDuplicatePaths(m, others, o)...)
+
+	a.say("This was a dry run, so nothing was changed.")
+	return a.ReportGaps(gaps)
 }
 
 // relink keeps the commands in the status working after snapshots have got new IDs.
@@ -289,8 +320,17 @@ func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path,
 		}
 	}
 
+	d, err := a.describePurge(ctx, holders, path, where, *o)
+	if err != nil {
+		return err
+	}
+	return a.confirmDeletion(ctx, o.Yes, d)
+}
+
+// describePurge works out what each of the holders loses with path.
+func (a *App) describePurge(ctx context.Context, holders []*machine.Target, path, where string, o PurgeOptions) (deletion, error) {
 	d := deletion{
-		title:    fmt.Sprintf("Remove %s from %s?", name, where),
+		title:    fmt.Sprintf("Remove %s from %s?", config.FolderName(path), where),
 		rewrites: true,
 		effect:   "This cannot be undone.",
 	}
@@ -304,11 +344,11 @@ func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path,
 	for _, t := range holders {
 		loss, err := room.AssessLoss(ctx, t, room.Deletion{Path: path})
 		if err != nil {
-			return err
+			return d, err
 		}
 		d.losses = append(d.losses, targetLoss{t.Name, loss})
 	}
-	return a.confirmDeletion(ctx, o.Yes, d)
+	return d, nil
 }
 
 func willBeBackedUp(m *machine.Machine, path string) bool {

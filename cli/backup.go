@@ -36,7 +36,7 @@ about mass deletion or ransomware do not affect the exit status.`,
 	}
 	cmd.Flags().BoolVar(&q.Reread, "reread", false, "read all files, even if they look unchanged")
 	cmd.Flags().StringVar(&q.Keep, "keep", "", "give this backup a `NAME` and keep it permanently")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list new and changed files without saving anything or running commands")
+	cmd.Flags().BoolVarP(&dryRun, "dry-run", "n", false, "list new and changed files without saving anything or running commands")
 	cmd.MarkFlagsMutuallyExclusive("dry-run", "reread")
 	return cmd
 }

@@ -77,7 +77,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 		"ignore low space, open files and an unmounted disk at PATH; with --undo: ignore its safety checks")
 	fl.BoolVar(&f.options.MakeRoom, "make-room", false,
 		"with --exact: if space is short, delete encrypted files that the backups also have")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "show what would change without changing anything")
+	fl.BoolVarP(&f.dryRun, "dry-run", "n", false, "show what would change without changing anything")
 	fl.BoolVar(&f.options.Discard, "discard", false,
 		"do not keep replaced files, for example on a full disk")
 	fl.BoolVar(&f.undo, "undo", false, "undo the last restore")

@@ -44,7 +44,7 @@ still restores under a name that no longer exists, as after a move.
 The affected backups get new IDs and count as stored now, so "coffer recover --as-of" with
 an earlier time finds them only in a versioned bucket. Purge is not a secure erase: a disk can
 keep the encrypted data of deleted files until it is overwritten.`,
-		Example: "  coffer purge ~/Videos/raw --exclude",
+		Example: "  coffer purge ~/Videos/raw --dry-run\n  coffer purge ~/Videos/raw --exclude",
 		Args:    argCount(1, 1),
 		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.Purge(ctx, m, args[0], o)
@@ -52,6 +52,7 @@ keep the encrypted data of deleted files until it is overwritten.`,
 	}
 	cmd.Flags().StringVar(&o.Target, "target", "", "remove it only from this target")
 	cmd.Flags().BoolVar(&o.Exclude, "exclude", false, "also exclude it from future backups")
+	cmd.Flags().BoolVarP(&o.DryRun, "dry-run", "n", false, "show what would be removed without changing anything")
 	cmd.Flags().BoolVar(&o.Yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
