@@ -1,10 +1,12 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"reflect"
 	"slices"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
+	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -26,39 +29,96 @@ var ErrAlreadyAdded = errors.New("already backed up")
 
 // AddOptions holds the options of [App.AddFolder]. The zero value adds a folder with the default settings.
 type AddOptions struct {
-	As     string
+	As string
+
+	// Folder supplies Schedule, Before, After, ReadFrom, User and Exclude. Schedule may be [Continuous].
 	Folder config.Folder
 }
 
+// Continuous is the schedule that a user enters to get a backup whenever files change. It is never stored.
+const Continuous = "continuous"
+
+// storedSchedule converts the schedule that a user has entered to the form in which the settings have it. inherited is
+// the schedule that applies if there is none.
+func storedSchedule(entered, inherited []string) ([]string, error) {
+	switch {
+	case !slices.Contains(entered, Continuous):
+		if _, err := calendar.Parse(entered); err != nil {
+			return nil, UsageError{err}
+		}
+		return entered, nil
+	case len(entered) > 1:
+		return nil, Usagef("a schedule is either %q or a list of times", Continuous)
+	case len(inherited) > 0:
+		// Only an empty list overrides the inherited schedule.
+		return []string{}, nil
+	}
+	return nil, nil
+}
+
+// applyTo sets the given options in folder, and leaves its other settings as they are. Patterns are added.
+func (f *AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (err error) {
+	given := f.Folder
+	folder.Before = cmp.Or(given.Before, folder.Before)
+	folder.After = cmp.Or(given.After, folder.After)
+	folder.User = cmp.Or(given.User, folder.User)
+	if given.ReadFrom != "" {
+		folder.ReadFrom = config.FolderName(Absolute(given.ReadFrom))
+	}
+	for _, pattern := range given.Exclude {
+		if !slices.Contains(folder.Exclude, pattern) {
+			folder.Exclude = append(slices.Clip(folder.Exclude), pattern)
+		}
+	}
+
+	if len(given.Schedule) == 0 {
+		return nil
+	}
+	if slices.Contains(given.Schedule, Continuous) && (folder.Before != "" || folder.After != "") {
+		return errhint.With(Usagef("a folder with --before or --after needs a schedule, or they would run after each change"),
+			"To drop these commands, remove the folder and add it again.")
+	}
+	folder.Schedule, err = storedSchedule(given.Schedule, settings.Schedule)
+	return err
+}
+
+// isZero reports whether no option is given.
+func (f *AddOptions) isZero() bool { return reflect.ValueOf(*f).IsZero() }
+
 // AddFolder adds a source to the configuration. The source is either the output of a command, or a folder together
-// with the databases and other applications found in it. If the folder is already backed up, only newly found
-// applications are added. Applications that cannot be backed up make the result incomplete.
+// with the databases and other applications found in it. Applications that cannot be backed up make the result
+// incomplete.
+//
+// If the source is already backed up, the options change its settings. Without options, only newly found applications
+// are added.
 func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, f *AddOptions) error {
-	folder := f.Folder
-	if err := chooseSource(m.Settings, args, f.As, &folder); err != nil {
+	path, command, err := parseSource(args, f.As)
+	if err != nil {
 		return err
 	}
-	if folder.ReadFrom != "" {
-		folder.ReadFrom = config.FolderName(Absolute(folder.ReadFrom))
+	if known, err := lookupFolder(m.Settings, path); err == nil && !f.isZero() {
+		return a.changeFolder(ctx, m, known, command, f)
+	}
+
+	folder, err := newSource(m.Settings, path, command)
+	if err != nil {
+		return err
+	}
+	if err := f.applyTo(&folder, m.Settings); err != nil {
+		return err
 	}
 
 	// Check the settings before the commands run, which may take an hour.
-	onlyThisFolder := *m.Settings
-	onlyThisFolder.Folders = []config.Folder{folder}
-	complete, err := onlyThisFolder.Completed("/")
+	withDefaults, err := completeFolder(m.Settings, folder)
 	if err != nil {
-		return asUsageError(err)
+		return err
 	}
 
-	withDefaults := complete.Folders[0]
-
 	// Collect the entries to add. With a command or --before, the user takes care of applications themselves.
-	missing := onlyThisFolder.Folders
+	missing := []config.Folder{folder}
 	var notes problem.List
 	if len(folder.Command) == 0 && folder.Before == "" {
 		missing, notes = setup.WithApps(ctx, m.Settings, folder)
-	} else if _, err := lookupFolder(m.Settings, withDefaults.Path); err == nil {
-		missing = nil
 	}
 
 	var gaps []report.Gap
@@ -76,11 +136,9 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 
 	// Test the command first, to keep a failing one out of the configuration.
 	if len(folder.Command) > 0 {
-		size, took, err := apps.TryCommand(ctx, folder)
-		if err != nil {
+		if err := a.tryCommand(ctx, folder); err != nil {
 			return err
 		}
-		a.Done("Test run: %s in %s.", human.Size(size), took.Round(time.Second))
 	}
 
 	if err := config.Add(a.ConfigFile, &config.Settings{Folders: missing}); err != nil {
@@ -112,30 +170,110 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 	return err
 }
 
-// chooseSource fills in folder from the arguments of "coffer add". Normally args holds a single path. If the --as
-// flag gives a name, args is instead a command, whose output is backed up under that name.
-func chooseSource(settings *config.Settings, args []string, as string, folder *config.Folder) error {
-	switch {
-	case as != "" && len(args) > 0:
-		folder.Path = config.FolderName(Absolute(as))
-		folder.Command = args
-		return nil
-	case as != "" || len(args) == 0:
-		return errhint.Advise(Usagef("what should be backed up?"),
-			advice.Do("", action.AddFolder).Do("Or", action.AddCommand))
-	case len(args) > 1:
-		return Usagef("unexpected argument %q: add takes one path", args[1])
+// changeFolder applies the options to a folder that is already backed up. command, if not nil, replaces its command.
+func (a *App) changeFolder(ctx context.Context, m *machine.Machine, known config.Folder, command []string, f *AddOptions) error {
+	if command != nil && len(known.Command) == 0 {
+		return errhint.Do(Usagef("%s is already backed up, and is not the output of a command", known.Name),
+			"Choose another path, or first stop backing it up", action.RemoveFolder.For(known.Name))
+	}
+	change := func(folder *config.Folder) error {
+		if command != nil {
+			folder.Command = command
+		}
+		return f.applyTo(folder, m.Settings)
 	}
 
-	path := Absolute(args[0])
-	defaults, err := setup.NewFolder(path)
+	// Try the change on a copy, to keep a failing command out of the configuration.
+	if err := change(&known); err != nil {
+		return err
+	}
+	changed, err := completeFolder(m.Settings, known)
 	if err != nil {
 		return err
 	}
-	folder.Path = defaults.Path
-	folder.Exclude = append(defaults.Exclude, folder.Exclude...)
-	folder.ExcludeCaches = defaults.ExcludeCaches
-	return settings.CheckNotOwnDir(path)
+	if len(changed.Command) > 0 && (command != nil || f.Folder.User != "") {
+		if err := a.tryCommand(ctx, changed); err != nil {
+			return err
+		}
+	}
+
+	// known contains defaults, which must not be written, so change the folder as the file has it.
+	var failed error
+	err = config.Edit(a.ConfigFile, func(s *config.Settings) {
+		i := slices.IndexFunc(s.Folders, func(in config.Folder) bool { return in.Name == known.Name })
+		if i < 0 {
+			failed = fmt.Errorf("%s was removed in the meantime", known.Name)
+			return
+		}
+		folder := s.Folders[i]
+		if failed = change(&folder); failed == nil {
+			s.Folders[i] = folder
+		}
+	})
+	if err := errors.Join(failed, err); err != nil {
+		return err
+	}
+	if err := a.ReloadService(ctx, m.Settings); err != nil {
+		return err
+	}
+
+	when := "continuously"
+	if len(changed.Schedule) > 0 {
+		when = "at " + human.And(changed.Schedule)
+	}
+	a.tell(ask.Success, fmt.Sprintf("The settings of %s are saved. It is backed up %s.", known.Name, when), nil)
+	return nil
+}
+
+// completeFolder validates folder, and returns it with the defaults that it would have in settings.
+func completeFolder(settings *config.Settings, folder config.Folder) (config.Folder, error) {
+	onlyThisFolder := *settings
+	onlyThisFolder.Folders = []config.Folder{folder}
+	complete, err := onlyThisFolder.Completed("/")
+	if err != nil {
+		return folder, asUsageError(err)
+	}
+	return complete.Folders[0], nil
+}
+
+// tryCommand runs the command of folder once, and discards its output.
+func (a *App) tryCommand(ctx context.Context, folder config.Folder) error {
+	if err := folder.CheckApproved(); err != nil {
+		return err
+	}
+	size, took, err := apps.TryCommand(ctx, folder)
+	if err != nil {
+		return err
+	}
+	a.Done("Test run: %s in %s.", human.Size(size), took.Round(time.Second))
+	return nil
+}
+
+// parseSource interprets the arguments of "coffer add", and returns an absolute path. Normally args holds a single
+// path. If the --as flag gives the path, args is instead a command, whose output is backed up there.
+func parseSource(args []string, as string) (path string, command []string, err error) {
+	switch {
+	case as != "" && len(args) > 0:
+		return Absolute(as), args, nil
+	case as != "" || len(args) == 0:
+		return "", nil, errhint.Advise(Usagef("what should be backed up?"),
+			advice.Do("", action.AddFolder).Do("Or", action.AddCommand))
+	case len(args) > 1:
+		return "", nil, Usagef("unexpected argument %q: add takes one path", args[1])
+	}
+	return Absolute(args[0]), nil, nil
+}
+
+// newSource returns the default settings for the folder at path or, if command is not nil, for its output.
+func newSource(settings *config.Settings, path string, command []string) (config.Folder, error) {
+	if command != nil {
+		return config.Folder{Path: config.FolderName(path), Command: command}, nil
+	}
+	folder, err := setup.NewFolder(path)
+	if err != nil {
+		return folder, err
+	}
+	return folder, settings.CheckNotOwnDir(path)
 }
 
 // warnOfOverlap warns if a new folder overlaps a configured one, so that files would be backed up twice. Overlap is

@@ -32,6 +32,7 @@ type SetupOptions struct {
 	Target   string
 	LockDays int // make the backups in a bucket immutable for this many days
 	Folders  []string
+	Schedule []string // for all folders; may be [Continuous], which is the default
 	Yes      bool
 	Programs bool
 	PaperKey string
@@ -293,7 +294,12 @@ func (a *App) askFolders(ctx context.Context, everything string) ([]string, erro
 }
 
 // chooseFolders determines which folders to back up, and stores them and their total size in plan.
-func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPlan) (err error) {
+func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPlan) error {
+	schedule, err := storedSchedule(f.Schedule, nil)
+	if err != nil {
+		return err
+	}
+
 	everything := "~"
 	if a.ConfigFile == config.SystemFile {
 		everything = "/"
@@ -310,7 +316,7 @@ func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPla
 	}
 
 	// After Back, this step runs again, so forget the earlier answers.
-	*plan = setupPlan{}
+	*plan = setupPlan{settings: config.Settings{Schedule: schedule}}
 	a.showStatus("Measuring your files")
 	for _, p := range paths {
 		folder, err := setup.NewFolder(Absolute(p))

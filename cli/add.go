@@ -13,7 +13,7 @@ func (a *cli) addCommand() *cobra.Command {
 	var f app.AddOptions
 	cmd := &cobra.Command{
 		Use:   "add PATH | --as PATH -- COMMAND",
-		Short: "Back up another folder, or a command's output",
+		Short: "Back up another folder or a command's output, or change its schedule",
 		Long: `Add a folder or file to future backups. Network shares and cloud drives mounted inside a folder
 are excluded unless you add them separately. Caches and trash are excluded from every user's
 home folder.
@@ -24,8 +24,12 @@ ones.
 
 Use --as PATH to back up the output of a command, such as a database dump, as a file at that
 path. The command can run for up to an hour. If it fails, prints nothing or produces a truncated
-dump, the previous version is kept and "coffer status" reports the reason.`,
+dump, the previous version is kept and "coffer status" reports the reason.
+
+To change the settings of a folder, add it again with the flags that should change. Use
+"--schedule continuous" to back it up whenever files change, which is the default.`,
 		Example: `  coffer add /srv/photos
+  coffer add /srv/photos --schedule 12:30 --schedule 'Mon..Fri 20:15'
   coffer add --as /dumps/shop.sql --user postgres --schedule 02:30 -- pg_dump shop
   coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,
 		Args: cobra.ArbitraryArgs,

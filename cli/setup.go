@@ -36,6 +36,8 @@ As root, it also asks about the other database servers on this computer.`,
 	fl.StringVar(&f.Target, "target", "",
 		"back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
 	fl.StringArrayVar(&f.Folders, "folder", nil, "back up this `PATH` instead of the home folder (repeatable)")
+	fl.StringArrayVar(&f.Schedule, "schedule", nil,
+		"back up only at this `TIME`, such as 02:30 or 'Mon..Fri 20:15' (repeatable)")
 	fl.BoolVar(&f.Yes, "yes", false, "run without prompting")
 	addLockFlag(cmd, &f.LockDays)
 	addProgramsFlag(cmd, &f.Programs)

@@ -159,8 +159,10 @@ func TryDump(
 	ctx context.Context, u *config.Settings, s apps.Server, schedule []string, notes *problem.List,
 ) (dump config.Folder, works bool) {
 	dump = s.Dump()
-	dump.Schedule = schedule
-	if len(schedule)+len(u.Schedule) == 0 {
+	switch {
+	case len(schedule) > 0:
+		dump.Schedule = schedule
+	case len(u.Schedule) == 0:
 		dump.Schedule = []string{"03:00"}
 	}
 
