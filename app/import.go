@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 
 	"coffer/backup"
 	"coffer/backup/report"
@@ -15,12 +14,12 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
-	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/restic"
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/machine/setup"
+	"coffer/upstream/open"
 )
 
 // ImportCoffer copies the coffer snapshots at location, which use a different key, to each of m's targets.
@@ -115,12 +114,14 @@ func (a *App) noteOtherMachines(repo *backup.Repo, imported []*snapshot.Snapshot
 	}
 }
 
-// ImportRestic copies the backups of the restic repository at location to each target of this machine.
+// ImportRestic copies the backups of the restic repository at location to each target of this machine. See
+// [restic.ParseLocation] for the forms of location.
 func (a *App) ImportRestic(ctx context.Context, m *machine.Machine, location, passwordFile string) error {
-	files, err := resticFiles(ctx, location)
+	files, release, err := resticFiles(ctx, location)
 	if err != nil {
 		return err
 	}
+	defer release()
 
 	passwordFile = cmp.Or(passwordFile, os.Getenv("RESTIC_PASSWORD_FILE"))
 	password, err := a.readPassword(ctx, passwordFile, "Password for the restic repository")
@@ -138,18 +139,25 @@ func (a *App) ImportRestic(ctx context.Context, m *machine.Machine, location, pa
 	})
 }
 
-// resticFiles opens the folder or the bucket of a restic repository.
-func resticFiles(ctx context.Context, location string) (restic.Files, error) {
-	if strings.HasPrefix(location, "sftp:") || strings.HasPrefix(location, "rclone:") {
-		return nil, errhint.With(Usagef("a restic repository must be in a folder or a bucket"),
-			`Mount it as a folder first, with "sshfs" or "rclone mount".`)
-	}
-	if !strings.Contains(location, "://") {
-		return restic.Folder(Absolute(location))
-	}
-	b, err := machine.OpenBackend(ctx, config.Target{URL: location})
+// resticFiles opens the storage of a restic repository, and returns a function that closes it.
+func resticFiles(ctx context.Context, location string) (files restic.Files, release func(), err error) {
+	dir, address, err := restic.ParseLocation(location)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", location, err)
+		return nil, nil, UsageError{err}
 	}
-	return backup.ResticBackend(b), nil
+	if address == "" {
+		files, err := restic.Folder(Absolute(dir))
+		return files, func() {}, err
+	}
+
+	c, err := open.FromConfig(config.Target{URL: address}, nil)
+	if err != nil {
+		return nil, nil, UsageError{err}
+	}
+	storage, err := open.ConnectForeign(ctx, c)
+	if err != nil {
+		return nil, nil, err
+	}
+	release = func() { _ = storage.Close() } // it was only read
+	return backup.ResticBackend(storage), release, nil
 }

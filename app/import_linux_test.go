@@ -16,7 +16,7 @@ func TestImportFromRestic(t *testing.T) {
 	p.Env = append(p.Env, "RESTIC_REPOSITORY=old", "RESTIC_PASSWORD_FILE=password")
 	p.Sh(restic + " init; " + restic + " backup ~/docs; rm docs/letter")
 
-	p.WantOutput("Mount it as a folder first", cli.ExitUsage, "import", "sftp:nas:/old")
+	p.WantOutput("a REST server is not supported", cli.ExitUsage, "import", "rest:https://nas/old")
 	p.Coffer(cli.ExitOK, "import", "old")
 	p.Coffer(cli.ExitOK, "restore", p.Path("docs/letter"))
 	if got := p.Read("docs/letter"); got != "Dear Anna," {

@@ -22,9 +22,15 @@ import (
 )
 
 // ResticBackend opens the files of a restic repository in a backend.
-func ResticBackend(b upstream.Backend) restic.Files { return resticBackend{b} }
+func ResticBackend(b ResticStorage) restic.Files { return resticBackend{b} }
 
-type resticBackend struct{ backend upstream.Backend }
+// ResticStorage is the part of [upstream.Backend] that reading a restic repository needs.
+type ResticStorage interface {
+	Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error)
+	List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error
+}
+
+type resticBackend struct{ backend ResticStorage }
 
 // Get implements [restic.Files].
 func (r resticBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, error) {

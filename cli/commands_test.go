@@ -197,12 +197,12 @@ func TestWrongArguments(t *testing.T) {
 	defer taken.Close()
 	for want, args := range map[string][]string{
 		"✗ Another program is using " + taken.Addr().String() + ".\n  Choose another port: coffer s3 on --listen 127.0.0.1:PORT\n": {"s3", "on", "--listen", taken.Addr().String()},
-		"✗ \"nonsense\" is not host:port.\n":                                                                                          {"s3", "on", "--listen", "nonsense"},
-		"✗ \"ab\": want 3 to 128 letters, digits, \"-\", \"_\" and \".\".\n":                                                          {"s3", "key", "add", "ab"},
-		"✗ \"s3://a\": want the name of a bucket, such as \"photos\", or a prefix, such as \"photos*\".\n":                            {"s3", "key", "add", "--bucket", "s3://a"},
-		"✗ \"25:00\" is not a time such as \"02:30\", \"Sat 12:00\", \"Mon..Fri 20:15\".\n":                                           {"add", "--as", "/dump", "--schedule", "25:00", "--", "touch", p.Path("ran")},
-		"✗ \"#a#\" would have no effect: # starts a comment.\n  coffer exclude '\\#a#'\n":                                             {"exclude", "#a#"},
-		"✗ A restic repository must be in a folder or a bucket.\n  Mount it as a folder first, with \"sshfs\" or \"rclone mount\".\n": {"import", "rclone:drive:restic"},
+		"✗ \"nonsense\" is not host:port.\n":                                                               {"s3", "on", "--listen", "nonsense"},
+		"✗ \"ab\": want 3 to 128 letters, digits, \"-\", \"_\" and \".\".\n":                               {"s3", "key", "add", "ab"},
+		"✗ \"s3://a\": want the name of a bucket, such as \"photos\", or a prefix, such as \"photos*\".\n": {"s3", "key", "add", "--bucket", "s3://a"},
+		"✗ \"25:00\" is not a time such as \"02:30\", \"Sat 12:00\", \"Mon..Fri 20:15\".\n":                {"add", "--as", "/dump", "--schedule", "25:00", "--", "touch", p.Path("ran")},
+		"✗ \"#a#\" would have no effect: # starts a comment.\n  coffer exclude '\\#a#'\n":                  {"exclude", "#a#"},
+		"✗ An rclone address is rclone:REMOTE:PATH.\n":                                                     {"import", "rclone:restic"},
 	} {
 		if got := p.Coffer(cli.ExitUsage, args...); got != want {
 			t.Errorf("coffer %s prints %q, want %q", strings.Join(args, " "), got, want)

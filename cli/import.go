@@ -18,9 +18,11 @@ func (a *cli) importCommand() *cobra.Command {
 coffer backups that use a different key instead. The originals are not modified, and you can
 resume an interrupted import by running it again.
 
-PLACE is a folder or https://HOST/BUCKET. With --paper-key, it can also be sftp://HOST/PATH or
-rclone:REMOTE:PATH.`,
+For restic, PLACE is what you pass to "restic --repo": a folder, or an address that starts with
+local:, s3:, sftp: or rclone:. With --paper-key, it is a folder, https://HOST/BUCKET,
+sftp://HOST/PATH or rclone:REMOTE:PATH.`,
 		Example: "  coffer import /mnt/restic --password-file restic.password\n" +
+			"  coffer import s3:s3.example.org/restic\n" +
 			"  coffer import /mnt/old --paper-key old.key",
 		Args: argCount(1, 1),
 		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
