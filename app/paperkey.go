@@ -2,6 +2,7 @@ package app
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
@@ -49,7 +51,81 @@ func (a *App) writePaperKey(file string, settings *config.Settings, key seal.Key
 	if err := durable.WriteFile(file, []byte(text+keyring.PaperText(key)), 0o600); err != nil {
 		return fmt.Errorf("writing the paper key: %w", err)
 	}
+	if target := targetHolding(settings, file); target != "" {
+		a.warn("The key is now on %q, so anyone who finds it can read your backups.", target)
+	}
 	return sheet.RecordKey(settings.StateDir, sheet.KeyPage(key, settings.Targets))
+}
+
+// choiceFile is the setup's alternative to a recovery sheet on paper.
+var choiceFile = ask.Choice{Value: "file", Name: "Save it in a file", Detail: "For example on a USB stick", Icon: "folder", Rare: true}
+
+// issueFirstKeyPage is like [App.issueKeyPage], but also offers to save the key in a file.
+func (a *App) issueFirstKeyPage(
+	ctx context.Context, settings *config.Settings, key seal.Key, why string, other ...ask.Choice,
+) (chosen string, err error) {
+	// The step lets Back lead from the folder to the choices.
+	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) (err error) {
+		chosen, err = a.issueKeyPage(ctx, settings, key, why, append([]ask.Choice{choiceFile}, other...)...)
+		if err != nil || chosen != choiceFile.Value {
+			return err
+		}
+		chosen = ""
+		return a.askKeyFile(ctx, settings, key)
+	}})
+	return chosen, err
+}
+
+// askKeyFile asks for a folder until the paper key has been written to a new file in it.
+func (a *App) askKeyFile(ctx context.Context, settings *config.Settings, key seal.Key) error {
+	// The number of the sheet keeps the keys of several machines apart.
+	name := "coffer-key-" + sheet.KeyPage(key, settings.Targets).Number() + ".txt"
+
+	var file string
+	_, err := a.ask(ctx, ask.Question{
+		Title:       "Where should the key be saved?",
+		Text:        "Choose a folder that is not backed up and is not on your backup disk, such as a USB stick.",
+		Fields:      []ask.Field{{Label: "Folder", Kind: ask.Folder, Check: required}},
+		Button:      "Save the key there",
+		AccessEvent: "The key was saved in a file",
+		Check: func(answer ask.Answer) error {
+			file = filepath.Join(Absolute(answer[0]), name)
+			real, err := PaperKeyPath(settings, file)
+			if err != nil {
+				return err
+			}
+			if target := targetHolding(settings, real); target != "" {
+				return errhint.With(fmt.Errorf("anyone who finds %q could then read your backups", target),
+					"Choose another place, for example a USB stick.")
+			}
+			return a.writePaperKey(file, settings, key)
+		},
+	})
+	if err != nil {
+		return err
+	}
+	a.warn("%s opens all your backups. Keep it in a safe place, away from this computer.", config.FolderName(file))
+	return nil
+}
+
+// targetHolding returns the name of the target whose folder or external disk contains path, or "". path must be absolute
+// and free of symlinks.
+func targetHolding(settings *config.Settings, path string) string {
+	for _, t := range settings.Targets {
+		if t.Disk != "" {
+			t.Path = "."
+		}
+		if t.Dir() == "" {
+			continue
+		}
+
+		// A folder that does not exist yet cannot contain anything.
+		dir, err := filepath.EvalSymlinks(t.Dir())
+		if _, inside := config.Within(dir, path); err == nil && inside {
+			return t.Name
+		}
+	}
+	return ""
 }
 
 // PaperKeyPath checks that a paper key may be written to file, and returns the absolute path with symlinks in its

@@ -466,7 +466,7 @@ func (a *App) chooseUnlockMethods(
 
 	paperMethod := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
 	if mayPrompt && !byPassword {
-		chosen, err := a.issueKeyPage(ctx, settings, key, "", choicePassword)
+		chosen, err := a.issueFirstKeyPage(ctx, settings, key, "", choicePassword)
 		if err != nil || chosen != choicePassword.Value {
 			return []keyring.Method{paperMethod}, err
 		}
@@ -487,7 +487,7 @@ func (a *App) chooseUnlockMethods(
 
 	if mayPrompt {
 		const why = "If you ever forget your password, this sheet still opens your backups."
-		_, err = a.issueKeyPage(ctx, settings, key, why)
+		_, err = a.issueFirstKeyPage(ctx, settings, key, why)
 	} else if err = a.writePaperKey(f.PaperKey, settings, key); err == nil {
 		a.warn("%s opens everything. Move it off this computer.", f.PaperKey)
 	}

@@ -46,7 +46,7 @@ func TestRecording(t *testing.T) {
 		s.ExpectExit(0)
 		screen.WriteString(strings.ReplaceAll(testuser.WithoutTestArtifacts(s.Text()), disk, "/media/usb-disk"))
 	}
-	run(laptop, "laptop", "coffer setup --target /media/usb-disk", "of your own.)\n>", "2",
+	run(laptop, "laptop", "coffer setup --target /media/usb-disk", "of your own.)\n>", "3",
 		"Invitation or code:", v.invite("dora"),
 		"New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler")
 	_, card, _ := strings.Cut(laptop.Must("coffer", "password", "--card"), "Your card:")
