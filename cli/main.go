@@ -98,6 +98,9 @@ func run(args []string, a *cli) int {
 func (a *cli) execute(ctx context.Context, args []string) int {
 	root := a.root()
 	root.SetArgs(args)
+	if asksForCompletions(args) {
+		a.addCompletions(root)
+	}
 
 	// cobra stops parsing at the first invalid flag, which may come before --json.
 	usageError := root.FlagErrorFunc()

@@ -60,6 +60,22 @@ func cachedListing(ctx context.Context, t *machine.Target, host string) (*Listin
 	return l.forMachine(host)
 }
 
+// CachedSnapshots returns the snapshots that q.Target and q.Host select, newest first, without contacting any target. It
+// is meant for suggestions, so it leaves out whatever the local cache lacks or cannot read.
+func CachedSnapshots(ctx context.Context, m *machine.Machine, q Query) (all []*snapshot.Snapshot) {
+	for _, t := range m.Targets() {
+		if q.Target != "" && q.Target != t.Name {
+			continue
+		}
+		if l, err := cachedListing(ctx, t, q.Host); err == nil {
+			all = append(all, l.Snapshots...)
+		}
+	}
+	slices.SortFunc(all, snapshot.OldestFirst)
+	slices.Reverse(all)
+	return all
+}
+
 // offlineTarget is what is known locally about an unreachable target.
 type offlineTarget struct {
 	name   string
