@@ -67,6 +67,7 @@ func TestSmallTarget(t *testing.T) {
 
 // Setup accepts a typed folder instead of a number. Enter lists the places again, and b leads back to the list.
 func TestChooseTarget(t *testing.T) {
+	testuser.LockDisks(t) // another disk would change the numbers
 	p := clitest.NewUser(t)
 	if err := os.Mkdir(p.Path("usb"), 0o755); err != nil {
 		t.Fatal(err)
@@ -90,6 +91,7 @@ func TestChooseTarget(t *testing.T) {
 // Setup tries an SSH server at once. If it cannot log in, the user can type the address again.
 func TestChooseServer(t *testing.T) {
 	need.Slow(t)
+	testuser.LockDisks(t) // another disk would change the numbers
 	p, server := clitest.NewUser(t), testssh.Start(t)
 	p.ExtraEnv = []string{"PATH=" + server.Path}
 	s := p.Terminal("setup", "--paper-key", filepath.Join(t.TempDir(), "key"))

@@ -126,3 +126,58 @@ func TestOnlyFriendConfirmsOwnKey(t *testing.T) {
 		t.Errorf("%+v", f.List)
 	}
 }
+
+// Each state of the vault that needs the user's attention yields exactly one finding, with the right severity.
+func TestVaultFindings(t *testing.T) {
+	for _, c := range []struct {
+		change func(*client.Report)
+		want   string // the start of the finding
+	}{
+		{func(r *client.Report) { r.Password.Guesses = 3 }, "warning: Someone has tried 3 of 10 passwords"},
+		{func(r *client.Report) { r.Password.NewCard = true }, "warning: Someone has used up all ten tries. You have a new card"},
+		{func(r *client.Report) { r.Password.Working = 1 }, "error: Your password does not work now"},
+		{func(r *client.Report) { r.Password.RenewalErr = client.ErrUnknownPassword }, "warning: The servers have changed"},
+		{func(r *client.Report) { r.Password.RenewalErr = client.ErrLowerThreshold }, "warning: There are fewer friends now"},
+		{func(r *client.Report) { r.Name, r.IsMember = "", false }, "warning: You were removed"},
+		{
+			func(r *client.Report) { r.Friends[1].OfflineSince = time.Now().Add(-3*day - time.Hour) },
+			"warning: Ben's server has been offline for 3 days",
+		},
+		{func(r *client.Report) { r.Friends[0].DiskFull = true }, "warning: Your server has a full disk"},
+		{func(r *client.Report) { r.Friends[1].WrongDate = true }, "warning: The clock of Ben's server differs"},
+		{func(r *client.Report) { r.Friends[0].NoInbound = true }, "warning: Your friends cannot reach your server"},
+		{func(r *client.Report) { r.Friends[1].NoInbound = true }, "warning: The other servers cannot reach Ben's server"},
+		{func(r *client.Report) { r.Friends[2].Leaderless = true }, "warning: Cleo's server is not connected to the others"},
+		{func(r *client.Report) { r.Friends[2].HasKey = false }, "warning: Cleo's server reports that it has no share"},
+		{func(r *client.Report) { r.Coverage.Former = 2 }, "info: A former server still holds a share of 2 passwords"},
+		{func(r *client.Report) { r.Removals = []client.Removal{{By: "Ben", Name: "Cleo"}} }, "warning: Ben wants to remove Cleo"},
+		{
+			func(r *client.Report) { r.Invitations = []client.SentInvitation{{Name: "Dora", Redeemers: 2}} },
+			"warning: Two people have used your invitation for Dora",
+		},
+		{
+			func(r *client.Report) { r.Invitations = []client.SentInvitation{{Name: "Dora", HasServer: true}} },
+			"warning: Dora has a server",
+		},
+		{
+			func(r *client.Report) {
+				r.Invitations = []client.SentInvitation{{Name: "Dora", HasServer: true, Voted: true, Voters: []string{"Anna"}}}
+			},
+			"info: Dora needs 2 votes and has 1",
+		},
+		{func(r *client.Report) { r.OldKeyIsMember = true }, "info: Your old key still has your vote"},
+	} {
+		r := &client.Report{Name: "Anna", IsMember: true, Threshold: 2, Password: &client.PasswordStatus{Needed: 2, Working: 3}}
+		for _, name := range testvault.Names[:3] {
+			r.Friends = append(r.Friends, client.Friend{Name: name, Address: "192.0.2.1", HasKey: true})
+		}
+		c.change(r)
+
+		f := new(vaultFindings)
+		f.password(r, day)
+		f.servers(r, day)
+		f.coverage(r)
+		f.votes(r)
+		wantFindings(t, f.List, c.want)
+	}
+}

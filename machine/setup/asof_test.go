@@ -14,6 +14,7 @@ import (
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testminio"
+	"coffer/test/testuser"
 	"coffer/test/testvault"
 )
 
@@ -97,6 +98,7 @@ func TestAsOfUsesOnlyChosenTarget(t *testing.T) {
 // The vault names two targets, and the first one has a backdated forgery. The user says which one to trust.
 func TestAsOfAsksWhichTargetToTrust(t *testing.T) {
 	need.Slow(t)
+	testuser.LockDisks(t) // with a card, the recovery opens every disk
 	old, weak, safe := clitest.NewInProcessUser(t), clitest.NewFolder(t, "weak"), clitest.NewFolder(t, "safe")
 	old.Write("letter", "dear")
 	card := old.SetUp(testvault.New(t, 1), weak)

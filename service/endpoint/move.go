@@ -63,7 +63,7 @@ type mover struct {
 	wakeup chan struct{}
 
 	stepsMu sync.Mutex            // held while steps run
-	erased  map[seal.ID]time.Time // when leftovers were first deleted; guarded by working
+	erased  map[seal.ID]time.Time // when leftovers were first deleted; guarded by stepsMu
 
 	mu     sync.Mutex
 	status MoveStatus

@@ -308,9 +308,9 @@ func (r *FlowRun) respond(t *testing.T, sc Script, s Screen) Response {
 	}
 
 	got := respond(s)
-	offered := func(c ask.Choice) bool { return c.Value != "" && len(got.Answer) > 0 && c.Value == got.Answer[0] }
+	offered := len(got.Answer) > 0 && got.Answer[0] != "" && s.Offers(got.Answer[0])
 	answers := !got.Back && !got.Cancel && !got.Kill
-	if got.Back && !s.Back || answers && s.Choices != nil && !slices.ContainsFunc(s.Choices, offered) {
+	if (got.Back && !s.Back) || (answers && s.Choices != nil && !offered) {
 		t.Fatalf("%q does not offer %+v:\n%s", s.Title, got, r.VisibleText())
 	}
 	return got

@@ -1,0 +1,230 @@
+package endpoint
+
+import (
+	"context"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"coffer/internal/config"
+	"coffer/internal/problem"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/machine/setup"
+	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+)
+
+const testSecret = "a-long-enough-secret"
+
+// host is a [Service] with the targets "first" and "second", whose endpoint has the bucket "photos".
+type host struct {
+	t       *testing.T
+	dir     string
+	runner  *Runner
+	machine atomic.Pointer[machine.Machine]
+	address atomic.Pointer[string] // of the latest listener
+}
+
+// startHost runs an endpoint until the test ends.
+func startHost(t *testing.T) *host {
+	h := &host{t: t, dir: t.TempDir()}
+	testfiles.Must(t, os.WriteFile(h.path("secret"), []byte(testSecret), 0o600))
+	settings := &config.Settings{
+		StateDir: h.path("state"),
+		CacheDir: h.path("cache"),
+		Targets:  []config.Target{{Name: "first", Path: h.path("first")}, {Name: "second", Path: h.path("second")}},
+		S3:       config.S3{Listen: "127.0.0.1:1", Keys: []config.S3Key{{AccessKey: "anna", SecretFile: h.path("secret")}}},
+	}
+	_, err := setup.Create(t.Context(), h.path("coffer.toml"), settings, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper})
+	testfiles.Must(t, err)
+	m, err := machine.Open(h.path("coffer.toml"), machine.Options{})
+	testfiles.Must(t, err)
+	h.machine.Store(m)
+	h.runner = NewRunner(h, m, prometheus.NewRegistry())
+
+	ended := make(chan error)
+	go func() { ended <- h.runner.Run(t.Context()) }()
+	t.Cleanup(func() { testfiles.Must(t, <-ended) })
+
+	testfiles.Must(t, h.runner.Test(t.Context()))
+	testfiles.Must(t, h.client(testSecret).MakeBucket(t.Context(), "photos", minio.MakeBucketOptions{}))
+	return h
+}
+
+func (h *host) Machine() *machine.Machine { return h.machine.Load() }
+
+func (h *host) Reload() error {
+	m, err := machine.Open(h.path("coffer.toml"), machine.Options{})
+	if err != nil {
+		return err
+	}
+	h.machine.Store(m)
+	h.runner.Reload(m)
+	return nil
+}
+
+// Listen takes any free port, so that no other test can get in the way.
+func (h *host) Listen(_ context.Context, _ string, tried func(error)) net.Listener {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err == nil {
+		h.address.Store(new(l.Addr().String()))
+	}
+	tried(err)
+	return l
+}
+
+func (h *host) path(name string) string { return filepath.Join(h.dir, name) }
+
+func (h *host) client(secret string) *minio.Client {
+	c, err := minio.New(*h.address.Load(), &minio.Options{Creds: credentials.NewStaticV4("anna", secret, ""), Region: "us-east-1"})
+	testfiles.Must(h.t, err)
+	return c
+}
+
+func (h *host) put(secret, name, content string) error {
+	_, err := h.client(secret).PutObject(h.t.Context(), "photos", name, strings.NewReader(content), int64(len(content)),
+		minio.PutObjectOptions{})
+	return err
+}
+
+func (h *host) wantObject(name, want string) {
+	h.t.Helper()
+	object, err := h.client(testSecret).GetObject(h.t.Context(), "photos", name, minio.GetObjectOptions{})
+	testfiles.Must(h.t, err)
+	defer object.Close()
+	if got, err := io.ReadAll(object); err != nil || string(got) != want {
+		h.t.Errorf("%s contains %q (%v), want %q", name, got, err, want)
+	}
+}
+
+// objectFiles returns the files in which a target stores the content of objects.
+func (h *host) objectFiles(target string) []string {
+	files, err := filepath.Glob(filepath.Join(h.path(target), "s3/*/?/?/*.o*"))
+	testfiles.Must(h.t, err)
+	return files
+}
+
+// move sends q, and returns the status once the request has been refused or the mover is idle.
+func (h *host) move(q MoveRequest) MoveStatus {
+	h.t.Helper()
+	status, err := h.runner.Move(h.t.Context(), &q)
+	testfiles.Must(h.t, err)
+	testuser.Eventually(h.t, "the end of the move", func() bool {
+		if status.Running {
+			status, err = h.runner.Move(h.t.Context(), nil)
+			testfiles.Must(h.t, err)
+		}
+		return !status.Running
+	})
+	return status
+}
+
+// damageObjects changes a byte in each object at a target.
+func (h *host) damageObjects(target string) {
+	h.t.Helper()
+	for _, file := range h.objectFiles(target) {
+		content, err := os.ReadFile(file)
+		testfiles.Must(h.t, err)
+		content[len(content)-1] ^= 1
+		testfiles.Must(h.t, os.WriteFile(file, content, 0o600))
+	}
+}
+
+func TestMoveToOtherTarget(t *testing.T) {
+	h := startHost(t)
+	testfiles.Must(t, h.put(testSecret, "cat", "meow"))
+	if status := h.move(MoveRequest{Cancel: true}); !strings.Contains(status.Error, "no unfinished move") {
+		t.Errorf("canceling nothing: %+v", status)
+	}
+
+	if status := h.move(MoveRequest{Target: "second"}); status.Error != "" || status.Target != "second" {
+		t.Fatalf("the move ends with %+v", status)
+	}
+	testfiles.Must(t, h.runner.Test(t.Context()))
+	h.wantObject("cat", "meow")
+	testfiles.Must(t, h.put(testSecret, "dog", "woof"))
+	if first, second := h.objectFiles("first"), h.objectFiles("second"); len(first) != 0 || len(second) != 2 {
+		t.Errorf("the old target has %q, and the new one %q", first, second)
+	}
+	if all := h.runner.Problems(); len(all) > 0 {
+		t.Errorf("got the problems %+v", all)
+	}
+
+	// A machine that has recovered older settings finds the objects, too.
+	testfiles.Must(t, h.Machine().SetEndpointTarget("first"))
+	outdated, err := machine.Open(h.path("coffer.toml"), machine.Options{})
+	testfiles.Must(t, err)
+	testfiles.Must(t, FollowMoves(t.Context(), outdated))
+	if got := outdated.Settings.S3.Target; got != "second" {
+		t.Errorf("the endpoint uses %q", got)
+	}
+}
+
+// A move never leaves an object behind, so it stops at damage. The endpoint keeps working where it is.
+func TestMoveStopsAtDamagedObject(t *testing.T) {
+	h := startHost(t)
+	testfiles.Must(t, h.put(testSecret, "cat", strings.Repeat("meow", 10_000)))
+	h.damageObjects("first")
+	testfiles.Must(t, h.put(testSecret, "dog", "woof"))
+
+	if status := h.move(MoveRequest{Target: "second"}); status.Error == "" || status.Target != "first" {
+		t.Fatalf("the move ends with %+v", status)
+	}
+	if all := h.runner.Problems(); !slices.ContainsFunc(all, func(p problem.Problem) bool { return p.ID == "move" }) {
+		t.Errorf("the problems do not mention the move: %+v", all)
+	}
+	if !ReceivesObjects(h.Machine().Targets()[1]) {
+		t.Error("the second target is not known as the destination")
+	}
+	testfiles.Must(t, h.put(testSecret, "bird", "tweet"))
+
+	damage, err := h.runner.Check(t.Context(), CheckRequest{Read: true})
+	if err != nil || !slices.Equal(damage.Lost, []string{"s3://photos/cat"}) {
+		t.Errorf("the check finds %+v, %v", damage, err)
+	}
+	_, err = h.runner.Check(t.Context(), CheckRequest{Read: true, GiveUp: true})
+	testfiles.Must(t, err)
+
+	if status := h.move(MoveRequest{Cancel: true}); status.Error != "" || status.Target != "first" {
+		t.Fatalf("canceling ends with %+v", status)
+	}
+	if copies, all := h.objectFiles("second"), h.runner.Problems(); len(copies) > 0 || len(all) > 0 {
+		t.Errorf("the canceled move leaves the files %q and the problems %+v", copies, all)
+	}
+	h.wantObject("dog", "woof")
+	h.wantObject("bird", "tweet")
+}
+
+// A new secret takes effect on the same port. An invalid one is reported, and the endpoint keeps its last valid settings.
+func TestReloadSecret(t *testing.T) {
+	const next = "another-long-secret"
+	h := startHost(t)
+	address := *h.address.Load()
+
+	testfiles.Must(t, os.WriteFile(h.path("secret"), []byte(next), 0o600))
+	testfiles.Must(t, h.Reload())
+	if err := h.put(testSecret, "cat", "meow"); minio.ToErrorResponse(err).Code != "SignatureDoesNotMatch" {
+		t.Errorf("with the old secret: %v", err)
+	}
+
+	testfiles.Must(t, os.WriteFile(h.path("secret"), []byte("short"), 0o600))
+	testfiles.Must(t, h.Reload())
+	if all := h.runner.Problems(); len(all) != 1 || !strings.Contains(all[0].Text, "shorter than 8 characters") {
+		t.Errorf("got the problems %+v", all)
+	}
+	testfiles.Must(t, h.put(next, "cat", "meow"))
+	if health := h.runner.Health(h.Machine().Settings); health.LastWrite.IsZero() || *h.address.Load() != address {
+		t.Errorf("the endpoint has restarted: %+v", health)
+	}
+}
