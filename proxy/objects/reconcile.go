@@ -186,54 +186,106 @@ func (s *Store) reconcileIndexed(
 	ctx context.Context, loc location, found *survey, files []file, opts reconcileOptions,
 ) error {
 	o := found.indexed
-
-	// Only a file in the listing of a comparison has a fingerprint.
-	var listed file
-	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == o.FileGeneration }); i >= 0 {
-		listed = files[i]
+	listed := findFile(files, o.FileGeneration)
+	state, err := s.examineFile(ctx, loc, found, listed, opts.verify)
+	if err != nil {
+		return err
 	}
 
-	// Check the envelope and the size of the file, unless adopt has just read them.
-	var err error
-	switch {
-	case !o.HasMetadata():
-		err = errUnreadable
-	case found.inspected:
-	case listed.fetched != nil:
-		err = s.checkStored(loc, o, listed.fetched.info)
-	default:
-		err = s.readOrRepair(ctx, func(ctx context.Context) error { return s.checkFile(ctx, loc, o) })
+	o.Deleting = o.Deleting || opts.triedToDelete
+	if state == fileMissing && found.explainsMissingFile(opts.takeover) {
+		found.indexed = nil
+		return s.dropDeleted(loc, o)
 	}
+	return s.setLost(ctx, loc, o, state.isLost(o.Lost), listed.fingerprint)
+}
 
-	// Verify the content if the caller selected it. A lost version may have come back, so verify that too, but only
-	// during a comparison, which can afford the time.
+// findFile returns the file with the given generation, or the zero file.
+func findFile(files []file, generation uint64) file {
+	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == generation }); i >= 0 {
+		return files[i]
+	}
+	return file{}
+}
+
+// fileState is the condition of an indexed version's backend file.
+type fileState int
+
+const (
+	fileMissing    fileState = iota
+	fileDamaged              // it does not decrypt, or does not match the index
+	fileUnverified           // its size and metadata match the index, but its content was not read
+	fileVerified             // all of it was read and is intact
+)
+
+// isLost reports whether a version whose file is in this state is lost. A lost version stays lost until its content
+// has been verified.
+func (f fileState) isLost(wasLost bool) bool {
+	if f == fileUnverified {
+		return wasLost
+	}
+	return f != fileVerified
+}
+
+// examineFile returns the state of the file of found.indexed. listed is that file's entry in a listing, if there is
+// one. An error, such as a timeout, says nothing about the file.
+func (s *Store) examineFile(
+	ctx context.Context, loc location, found *survey, listed file, verify Subset,
+) (fileState, error) {
+	o := found.indexed
+
+	// A lost version may have come back, but only a comparison, whose files have fingerprints, has time to verify it.
 	inComparison := listed.fingerprint != ""
-	readContent := opts.verify.has(loc.file(o.FileGeneration)) || (o.Lost && inComparison)
+	readContent := verify.has(loc.file(o.FileGeneration)) || (o.Lost && inComparison)
+
+	err := s.checkMetadata(ctx, loc, found, listed)
 	if err == nil && readContent {
 		err = s.verify(ctx, loc, o)
 	}
 
-	// An error that shows neither loss nor damage, such as a timeout, says nothing about the file.
-	gone := errors.Is(err, upstream.ErrNotExist)
-	if err != nil && !gone && !isDamage(err) {
-		return err
+	switch {
+	case errors.Is(err, upstream.ErrNotExist):
+		return fileMissing, nil
+	case isDamage(err):
+		return fileDamaged, nil
+	case err != nil:
+		return 0, err
+	case readContent:
+		return fileVerified, nil
+	default:
+		return fileUnverified, nil
 	}
+}
 
-	// A file that some endpoint deleted is not lost. However, endpoints delete older files first, so if one remains,
-	// the backend has been rolled back instead.
-	deletedByOther := opts.takeover && !o.Lost && len(found.outdated) == 0
-	o.Deleting = o.Deleting || opts.triedToDelete
-	if gone && (o.Deleting || deletedByOther) {
-		c := s.index.NewBatch()
-		c.DropObject(loc.bucket, loc.key, o)
-		s.addTombstone(c, loc, o.Generation, o.Deleting)
-		found.indexed = nil
-		return c.Commit()
+// checkMetadata is like [Store.checkFile] for found.indexed, but makes no request if the answer is already known.
+func (s *Store) checkMetadata(ctx context.Context, loc location, found *survey, listed file) error {
+	o := found.indexed
+	switch {
+	case !o.HasMetadata():
+		return errUnreadable
+	case found.inspected:
+		return nil
+	case listed.fetched != nil:
+		return s.checkStored(loc, o, listed.fetched.info)
+	default:
+		return s.readOrRepair(ctx, func(ctx context.Context) error { return s.checkFile(ctx, loc, o) })
 	}
+}
 
-	// A version stays lost until its content has been verified.
-	lost := err != nil || (o.Lost && !readContent)
-	return s.setLost(ctx, loc, o, lost, listed.fingerprint)
+// explainsMissingFile reports whether an endpoint may have deleted the indexed version's file on purpose.
+func (found *survey) explainsMissingFile(takeover bool) bool {
+	// Endpoints delete older files first, so if one remains, the backend has been rolled back instead.
+	rolledBack := len(found.outdated) > 0
+	deletedByOther := takeover && !found.indexed.Lost && !rolledBack
+	return found.indexed.Deleting || deletedByOther
+}
+
+// dropDeleted replaces the index entry of a deleted version with a tombstone.
+func (s *Store) dropDeleted(loc location, o *index.Object) error {
+	c := s.index.NewBatch()
+	c.DropObject(loc.bucket, loc.key, o)
+	s.addTombstone(c, loc, o.Generation, o.Deleting)
+	return c.Commit()
 }
 
 // checkFile verifies that the backend file's size and encrypted metadata match the index entry o.
