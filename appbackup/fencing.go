@@ -77,7 +77,6 @@ func (c *call) highestToken(ctx context.Context) (highest fencingToken, err erro
 		return "", err
 	}
 
-	// Counted holds the snapshots that have no tombstone.
 	for _, s := range listing.Live {
 		highest = max(highest, tokenOf(s))
 	}
@@ -143,26 +142,12 @@ func (c *call) checkOwner(ctx context.Context) error {
 		return err
 	}
 
-	// Read the token, because a stale listing may still show it after it was deleted.
-	_, tokenExists, err := c.get(ctx, c.tokensPrefix()+string(c.Token))
+	exists, err := c.backupExists(ctx, newest)
 	if err != nil {
 		return err
 	}
-
-	// newestProfile returns a different repository either because that one is newer or because our own profile was
-	// lost. The creation times tell the two cases apart.
-	otherComesFirst := newest.Repository != c.Profile.Repository
-
-	// A phone that has yet to write its token can only tell from the profile that the backup still exists.
-	if c.TokenPending && !otherComesFirst && !newest.Created.IsZero() {
-		tokenExists = true
-	}
-
-	switch {
-	case otherComesFirst && !tokenExists:
-		return errTokenGone
-	case otherComesFirst && !newest.Created.Before(c.Profile.Created):
-		return fmt.Errorf("%w: another phone has started a backup in this drive", ErrNotOwner)
+	if err := checkNotReplaced(c.Profile, newest, exists); err != nil {
+		return err
 	}
 
 	highest, err := c.highestToken(ctx)
@@ -171,15 +156,44 @@ func (c *call) checkOwner(ctx context.Context) error {
 		return err
 	case highest > c.Token:
 		return errRestoredElsewhere
-	case !tokenExists:
+	case !exists:
 		return errTokenGone
 	}
 	return nil
 }
 
+// backupExists reports whether the drive, whose newest profile is given, still has this phone's backup.
+func (c *call) backupExists(ctx context.Context, newest keyring.Profile) (bool, error) {
+	// Read the token, because a stale listing may still show it after it was deleted.
+	_, hasToken, err := c.get(ctx, c.tokensPrefix()+string(c.Token))
+	if err != nil {
+		return false, err
+	}
+
+	// A phone that has yet to write its token can only tell from the profile.
+	hasProfile := newest.Repository == c.Profile.Repository && !newest.Created.IsZero()
+	return hasToken || (c.TokenPending && hasProfile), nil
+}
+
+// checkNotReplaced returns an error if the drive's newest repository has taken the place of this phone's own.
+func checkNotReplaced(own, newest keyring.Profile, ownExists bool) error {
+	switch {
+	case newest.Repository == own.Repository:
+		return nil
+	case !ownExists:
+		return errTokenGone
+	case newest.Created.Before(own.Created):
+		// The other repository seems to be the newest only because this phone's profile is lost.
+		return nil
+	default:
+		return errStartedElsewhere
+	}
+}
+
 var (
 	errTokenGone         = fmt.Errorf("%w: this phone's backup was deleted, or this is a different drive", ErrNoBackup)
 	errRestoredElsewhere = fmt.Errorf("%w: another phone has restored this backup", ErrNotOwner)
+	errStartedElsewhere  = fmt.Errorf("%w: another phone has started a backup in this drive", ErrNotOwner)
 )
 
 // position orders snapshots across phones. A snapshot with a higher token is newer, regardless of the clocks.

@@ -118,68 +118,102 @@ func (c *call) chooseSnapshot(ctx context.Context, o RestoreOptions) (chosen, ne
 	if err != nil {
 		return nil, nil, err
 	}
-	newestInManifest := m.entryOf(c.Profile.Repository).Newest
-
-	// Damage to some snapshots does not end the search, because it may not affect the chosen backup.
-	all, listErr := c.repo.Snapshots(ctx)
-	if listErr != nil && !isDamage(listErr) {
-		return nil, nil, listErr
+	drive, err := c.listRestorable(ctx)
+	if err != nil {
+		return nil, nil, err
 	}
 
-	// Ignore checkpoints, and the snapshots of computers.
-	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return s.Incomplete || tokenOf(s) == "" })
+	// The listing is stale, or the drive has been rolled back.
+	recorded := m.entryOf(c.Profile.Repository).Newest
+	if !o.AcceptDamage && drive.endsBefore(recorded) {
+		return nil, nil, fmt.Errorf("%w: the drive is missing the backup of %s",
+			ErrDamaged, recorded.Time.Format(time.RFC3339))
+	}
 
-	var newestInDrive position
-	for _, s := range all {
-		if positionOf(s).after(newestInDrive) {
+	chosen, err = c.latestBefore(ctx, drive, o.Before)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	// An unreadable snapshot may be newer than the chosen one.
+	if !o.AcceptDamage && snapshot.MayHide(drive.damage, chosen) {
+		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, drive.damage)
+	}
+	return chosen, drive.newest(), ctx.Err()
+}
+
+// restorable holds the complete snapshots that phones have stored in the drive.
+type restorable struct {
+	snapshots []*snapshot.Snapshot
+	damage    error // why some snapshots are unreadable; nil if none is
+}
+
+// listRestorable lists the snapshots in the drive. Damage is not an error yet, because it may not affect the restore.
+func (c *call) listRestorable(ctx context.Context) (restorable, error) {
+	all, err := c.repo.Snapshots(ctx)
+	if err != nil && !isDamage(err) {
+		return restorable{}, err
+	}
+
+	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool {
+		byPhone := tokenOf(s) != ""
+		return s.Incomplete || !byPhone
+	})
+	return restorable{snapshots: all, damage: err}, nil
+}
+
+// newest returns the snapshot with the highest [position], or nil if there is none.
+func (r restorable) newest() (newest *snapshot.Snapshot) {
+	for _, s := range r.snapshots {
+		if newest == nil || positionOf(s).after(positionOf(newest)) {
 			newest = s
-			newestInDrive = positionOf(s)
 		}
 	}
+	return newest
+}
 
-	// If the manifest records a newer snapshot, the listing is stale or the drive has been rolled back.
-	if newestInManifest.after(newestInDrive) && !o.AcceptDamage {
-		return nil, nil, fmt.Errorf("%w: the drive is missing the backup of %s",
-			ErrDamaged, newestInManifest.Time.Format(time.RFC3339))
+// endsBefore reports whether p is a snapshot's position that is later than all in r.
+func (r restorable) endsBefore(p position) bool {
+	var end position
+	if newest := r.newest(); newest != nil {
+		end = positionOf(newest)
 	}
-
-	candidates := c.candidates(all, o.Before)
-	if len(candidates) == 0 && listErr != nil {
-		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, listErr)
-	}
-	if len(candidates) == 0 {
-		return nil, nil, fmt.Errorf("%w: the drive has no finished backup for this time", ErrNoBackup)
-	}
-
-	selection, err := choose.TopSelection(ctx, candidates, choose.Request{Path: sourcePath})
-	if err != nil {
-		return nil, nil, fmt.Errorf("choosing a backup: %w", err)
-	}
-	chosen = selection.Backup.Snapshot
-
-	// An unreadable snapshot may be newer than the chosen backup.
-	if !o.AcceptDamage && snapshot.MayHide(listErr, chosen) {
-		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, listErr)
-	}
-	return chosen, newest, ctx.Err()
+	return p.after(end)
 }
 
 // candidates returns the snapshots started before the given time, or at any time if it is zero. If they come from
 // several phones, only those of the most recent owner are returned.
-func (c *call) candidates(complete []*snapshot.Snapshot, before time.Time) (all []choose.Backup) {
-	var highest fencingToken
-	for _, s := range complete {
-		tooLate := !before.IsZero() && !s.Time.Before(before)
-		if tooLate || tokenOf(s) < highest {
-			continue
+func (r restorable) candidates(before time.Time) []*snapshot.Snapshot {
+	var inTime []*snapshot.Snapshot
+	var owner fencingToken
+	for _, s := range r.snapshots {
+		if before.IsZero() || s.Time.Before(before) {
+			inTime = append(inTime, s)
+			owner = max(owner, tokenOf(s))
 		}
-		if tokenOf(s) > highest {
-			highest = tokenOf(s)
-			all = nil
-		}
-		all = append(all, choose.Backup{Snapshot: s, LocalDir: sourcePath, Repo: c.repo.Browser})
 	}
-	return all
+	return slices.DeleteFunc(inTime, func(s *snapshot.Snapshot) bool { return tokenOf(s) != owner })
+}
+
+// latestBefore returns the latest of [restorable.candidates]. If there is none, the error is [ErrDamaged] if some
+// snapshots are unreadable, and otherwise [ErrNoBackup].
+func (c *call) latestBefore(ctx context.Context, drive restorable, before time.Time) (*snapshot.Snapshot, error) {
+	var backups []choose.Backup
+	for _, s := range drive.candidates(before) {
+		backups = append(backups, choose.Backup{Snapshot: s, LocalDir: sourcePath, Repo: c.repo.Browser})
+	}
+	if len(backups) == 0 && drive.damage != nil {
+		return nil, fmt.Errorf("%w: %v", ErrDamaged, drive.damage)
+	}
+	if len(backups) == 0 {
+		return nil, fmt.Errorf("%w: the drive has no finished backup for this time", ErrNoBackup)
+	}
+
+	selection, err := choose.TopSelection(ctx, backups, choose.Request{Path: sourcePath})
+	if err != nil {
+		return nil, fmt.Errorf("choosing a backup: %w", err)
+	}
+	return selection.Backup.Snapshot, nil
 }
 
 // isDamage reports whether err was caused by corrupt or missing data in the drive, as opposed to a failed request, a

@@ -255,7 +255,7 @@ func (c *call) openRepo() (err error) {
 func (c *call) newestProfile(ctx context.Context) (keyring.Profile, error) {
 	public, err := keyring.ReadPublic(ctx, c.backend)
 
-	// Look ignores unreadable profiles, but a failed request cancels ctx; see [Backup.do].
+	// ReadPublic ignores unreadable profiles, but a failed request cancels ctx; see [Backup.do].
 	if ctx.Err() != nil {
 		return keyring.Profile{}, ctx.Err()
 	}

@@ -86,9 +86,9 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 	return u.last, cmp.Or(err, c.backend.releaseHeadroom(ctx), u.incompleteErr)
 }
 
-// storeExport runs the first round. It includes a few new files, unless the drive is short of space.
+// storeExport runs the first round, and repeats it with a smaller plan as long as the drive is full.
 func (u *upload) storeExport(ctx context.Context) error {
-	stored, gone, err := u.storedFiles(ctx)
+	stored, err := u.listStoredFiles(ctx)
 	if err != nil {
 		return err
 	}
@@ -97,37 +97,52 @@ func (u *upload) storeExport(ctx context.Context) error {
 		return err
 	}
 
-	// A move to another file system keeps only the size.
-	renamed := func(e *tree.Entry) bool { return stored[stampOf(e.Size, time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)))] }
-	moved := func(e *tree.Entry) bool { return gone[e.Size] || renamed(e) }
-
 	// The first backup has not made its reserve yet.
-	if len(missing) == 0 || u.LastBackup.IsZero() {
-		if err := u.firstRound(ctx, moved, firstRoundBytes); !errors.Is(err, upstream.ErrFull) {
-			return err
+	shortOfSpace := len(missing) > 0 && !u.LastBackup.IsZero()
+	for _, plan := range firstRoundPlans(stored, shortOfSpace) {
+		if err = u.firstRound(ctx, plan); !errors.Is(err, upstream.ErrFull) {
+			break
 		}
 	}
-	if len(gone) > 0 {
-		if err := u.firstRound(upstream.WithReserve(ctx), moved, 0); !errors.Is(err, upstream.ErrFull) {
-			return err
-		}
-	}
-	return u.firstRound(upstream.WithReserve(ctx), renamed, 0)
+	return err
 }
 
-// firstRound stores the export and up to space bytes of new files, and records the others in u.deferred.
-//
-// A file that looks like a stored one is always read, because it needs no room. If it were deferred after the app has
-// renamed it, its only copy would expire with the older snapshots.
-func (u *upload) firstRound(ctx context.Context, looksStored func(*tree.Entry) bool, space int64) error {
+// roundPlan says what the first round stores besides the export.
+type roundPlan struct {
+	// A file that looks like a stored one is always read, because it needs no room. If it were deferred after the app
+	// has renamed it, its only copy would expire with the older snapshots.
+	looksStored func(*tree.Entry) bool
+
+	newBytes   int64 // the limit for all other files
+	useReserve bool  // the round may take the room of the reserve
+}
+
+// firstRoundPlans returns at least one plan, starting with the one that stores most.
+func firstRoundPlans(stored storedFiles, shortOfSpace bool) (plans []roundPlan) {
+	if !shortOfSpace {
+		plans = append(plans, roundPlan{looksStored: stored.mayBeMoved, newBytes: firstRoundBytes})
+	}
+	if len(stored.goneSizes) > 0 {
+		plans = append(plans, roundPlan{looksStored: stored.mayBeMoved, useReserve: true})
+	}
+	return append(plans, roundPlan{looksStored: stored.mayBeRenamed, useReserve: true})
+}
+
+// firstRound stores the export and the files that the plan allows, and records the others in u.deferred.
+func (u *upload) firstRound(ctx context.Context, plan roundPlan) error {
+	if plan.useReserve {
+		ctx = upstream.WithReserve(ctx)
+	}
+
 	var mu sync.Mutex
+	space := plan.newBytes
 	deferred := make(map[string]int64)
 	err := u.round(ctx, func(path string, e *tree.Entry) bool {
 		mu.Lock()
 		defer mu.Unlock()
 
 		switch {
-		case looksStored(e):
+		case plan.looksStored(e):
 		case e.Size <= space:
 			space -= e.Size
 		default:
@@ -280,30 +295,41 @@ func (u *upload) filesError(areas *appSource, result report.Report) error {
 	return nil
 }
 
-// storedFiles describes the files in the newest snapshot and in any later checkpoint. gone has the sizes of those that
-// are no longer at their paths.
-func (u *upload) storedFiles(ctx context.Context) (stored map[fileStamp]bool, gone map[int64]bool, err error) {
+// storedFiles describes the files in the newest snapshot and in any later checkpoint.
+type storedFiles struct {
+	stamps    map[fileStamp]bool
+	goneSizes map[int64]bool // the sizes of those that are no longer at their paths
+}
+
+// mayBeRenamed reports whether e has the size and modification time of a stored file.
+func (s storedFiles) mayBeRenamed(e *tree.Entry) bool {
+	return s.stamps[stampOf(e.Size, time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)))]
+}
+
+// mayBeMoved is like mayBeRenamed, but allows for a move to another file system, which keeps only the size.
+func (s storedFiles) mayBeMoved(e *tree.Entry) bool { return s.goneSizes[e.Size] || s.mayBeRenamed(e) }
+
+func (u *upload) listStoredFiles(ctx context.Context) (storedFiles, error) {
 	all, err := u.phoneSnapshots(ctx)
 	if err != nil {
-		return nil, nil, err
+		return storedFiles{}, err
 	}
 
-	stored = make(map[fileStamp]bool)
-	gone = make(map[int64]bool)
+	stored := storedFiles{stamps: make(map[fileStamp]bool), goneSizes: make(map[int64]bool)}
 	for _, s := range slices.Backward(all) {
 		// An unreadable snapshot must not prevent the backup. Its files merely count as new.
 		_ = u.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
 			if e.Missing {
 				return
 			}
-			stored[stampOf(e.Size, e.ModTime)] = true
+			stored.stamps[stampOf(e.Size, e.ModTime)] = true
 			if _, err := os.Lstat(filepath.Join(u.config.Files, path)); err != nil {
-				gone[e.Size] = true
+				stored.goneSizes[e.Size] = true
 			}
 		})
 		if !s.Incomplete {
 			break
 		}
 	}
-	return stored, gone, ctx.Err()
+	return stored, ctx.Err()
 }
