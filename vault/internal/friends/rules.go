@@ -101,46 +101,61 @@ func (v *Vault) wantedFriends(by protocol.PublicKey) []protocol.Friend {
 	current := v.membership()
 	invitations := v.newestInvitations(by)
 
-	// removed reports whether this friend has signed the removal of f.
-	removed := func(f protocol.Friend) bool {
-		return slices.ContainsFunc(invitations, func(invitation *protocol.Invitation) bool {
-			return invitation.IsRemoval() && invitation.Membership.KeyOf(invitation.Name) == f.Key
-		})
-	}
-
 	kept := slices.Clone(current.Friends)
 	var added []protocol.Friend
 	for _, invitation := range invitations {
-		// Ignore votes from anyone this friend is removing. Such a vote could otherwise give this friend's invitee a
-		// majority, leaving this friend wanting a different membership than the others.
-		key := v.votedFor(invitation)
-		voters := slices.DeleteFunc(v.voters(invitation.Name, key), removed)
-		hasMajority := 2*len(voters) > len(current.Friends)
-		joins := hasMajority && v.server(key) != nil && !current.Has(key)
-
-		// An invitation or a removal only affects the key that had the name when it was signed.
-		holder := current.KeyOf(invitation.Name)
-		nameIsTaken := holder != protocol.PublicKey{}
-		nameHasChangedHands := holder != invitation.Membership.KeyOf(invitation.Name)
-		changesNothing := !joins && !invitation.IsRemoval()
-		if nameIsTaken && (nameHasChangedHands || changesNothing) {
+		if nameHasChangedHands(invitation, current) {
 			continue
 		}
 
 		// The holder of the name, if there is one, is removed or replaced.
-		kept = slices.DeleteFunc(kept, func(f protocol.Friend) bool { return f.Name == invitation.Name })
-		if joins && !slices.ContainsFunc(added, func(f protocol.Friend) bool { return f.Key == key }) {
-			added = append(added, protocol.Friend{Name: invitation.Name, Key: key})
+		invitee, joins := v.electedInvitee(invitation, invitations)
+		if joins || invitation.IsRemoval() {
+			kept = slices.DeleteFunc(kept, func(f protocol.Friend) bool { return f.Name == invitation.Name })
+		}
+		if joins && !slices.ContainsFunc(added, func(f protocol.Friend) bool { return f.Key == invitee.Key }) {
+			added = append(added, invitee)
 		}
 	}
+	return limitGrowth(current, kept, added)
+}
 
+// nameHasChangedHands reports whether the name in an invitation or removal request now belongs to a member who did not
+// have it when i was signed. i does not apply to that member.
+func nameHasChangedHands(i *protocol.Invitation, current *protocol.Membership) bool {
+	holder := current.KeyOf(i.Name)
+	return holder != protocol.PublicKey{} && holder != i.Membership.KeyOf(i.Name)
+}
+
+// electedInvitee returns the person whom the sender of i has voted for, and reports whether they can join: they have a
+// majority and a server, and are not a member yet. bySender holds the sender's newest invitations and removal requests.
+func (v *Vault) electedInvitee(i *protocol.Invitation, bySender []*protocol.Invitation) (_ protocol.Friend, joins bool) {
+	current := v.membership()
+	key := v.votedFor(i)
+
+	// Ignore votes from anyone the sender is removing. Such a vote could otherwise give the invitee a majority, leaving
+	// the sender wanting a different membership than the others.
+	voters := slices.DeleteFunc(v.voters(i.Name, key), func(f protocol.Friend) bool { return removes(bySender, f) })
+	hasMajority := 2*len(voters) > len(current.Friends)
+	return protocol.Friend{Name: i.Name, Key: key}, hasMajority && v.server(key) != nil && !current.Has(key)
+}
+
+// removes reports whether one of the invitations is a request to remove f.
+func removes(invitations []*protocol.Invitation, f protocol.Friend) bool {
+	return slices.ContainsFunc(invitations, func(i *protocol.Invitation) bool {
+		return i.IsRemoval() && i.Membership.KeyOf(i.Name) == f.Key
+	})
+}
+
+// limitGrowth returns the kept members and as many of the added ones as the vault can take, sorted by name.
+func limitGrowth(current *protocol.Membership, kept, added []protocol.Friend) []protocol.Friend {
 	// Grow directly from one friend to three, because two cannot tolerate a server failure.
 	if len(current.Friends) == 1 && len(kept) == 1 && len(added) == 1 {
 		return kept
 	}
 
 	room := ppss.MaxNodes - len(kept)
-	all := append(kept, added[:min(len(added), room)]...)
+	all := slices.Concat(kept, added[:min(len(added), room)])
 	slices.SortFunc(all, func(a, b protocol.Friend) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
