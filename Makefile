@@ -41,7 +41,7 @@ PACKAGES ?= ./...
 # "make check" runs vet.
 TEST_FLAGS := -vet=off -timeout 40m -p 4 -parallel 5
 LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./test/e2e ./test/story ./app ./web ./machine/... ./service ./test/chaos \
-  ./vault ./upstream/...)
+  ./vault/client ./vault/node ./upstream/...)
 GOTESTSUM := $(TOOLS)/gotestsum --format pkgname --format-hide-empty-pkg --hide-summary skipped
 
 ##@ Everyday

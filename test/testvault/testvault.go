@@ -28,9 +28,6 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Token keeps the keys of all servers. Tests that can use cgo set a SoftHSM token.
-var Token node.Token = InMemory{}
-
 // InMemory replaces the HSM. Its records contain the keys, without encryption.
 type InMemory struct{}
 
@@ -62,16 +59,23 @@ var Names = []string{"Anna", "Ben", "Cleo", "Dora", "Emil"}
 type Vault struct {
 	Servers []*Server
 	Laptops []*client.Client
+	Token   node.Token // keeps the keys of all servers
 
 	t     testing.TB
 	ahead atomic.Int64              // of all clocks
 	fixed atomic.Pointer[time.Time] // nil: the clocks run
 }
 
-// New starts a vault of n friends. n must not be 2.
+// New starts a vault of n friends, whose servers keep their keys in memory. n must not be 2.
 func New(t testing.TB, n int) *Vault {
 	t.Helper()
-	v := &Vault{t: t}
+	return NewWithToken(t, n, InMemory{})
+}
+
+// NewWithToken is like [New], but the servers keep their keys in the given token.
+func NewWithToken(t testing.TB, n int, token node.Token) *Vault {
+	t.Helper()
+	v := &Vault{Token: token, t: t}
 	for i, name := range Names[:n] {
 		laptop, server := v.NewLaptop(), v.NewServer()
 		for _, friend := range v.Laptops {
@@ -258,7 +262,7 @@ func (s *Server) Pairing() client.Card { return s.NewPairingCode() }
 func (s *Server) Start() {
 	d := &runListener{Listener: s.port, conns: make(chan net.Conn), closed: make(chan struct{})}
 	n, err := node.New(node.Config{
-		Dir: s.Dir, Listener: d, Certificate: s.certificate, Token: token{Token, s}, Heartbeat: 300 * time.Millisecond, Now: s.v.Now,
+		Dir: s.Dir, Listener: d, Certificate: s.certificate, Token: token{s.v.Token, s}, Heartbeat: 300 * time.Millisecond, Now: s.v.Now,
 		Apps: s.Apps, MaxAccounts: s.MaxAccounts, OrderTimeout: s.OrderTime, RetireEvery: s.RetireEvery,
 		Middleware: func(h http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -20,7 +20,6 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"coffer/ppss"
 	"coffer/test/testfiles"
 	"coffer/test/testvault"
 	"coffer/vault/client"
@@ -29,11 +28,6 @@ import (
 )
 
 var update = flag.Bool("update", false, "write the example files in testdata")
-
-func init() {
-	client.Argon2Cost = ppss.Argon2Params{Time: 1, Memory: 64, Threads: 1}
-	protocol.CardMemory = 64
-}
 
 // examples contains the file of a laptop, and the folder of its server without the token.
 const examples = "testdata/v1"

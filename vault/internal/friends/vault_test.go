@@ -14,8 +14,6 @@ import (
 	"coffer/vault/protocol"
 )
 
-func init() { protocol.CardMemory = 64 }
-
 func newKey() ed25519.PrivateKey {
 	_, key, _ := ed25519.GenerateKey(nil)
 	return key

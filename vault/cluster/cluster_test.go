@@ -1,7 +1,6 @@
-package vault_test
+package cluster_test
 
 import (
-	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"os"
@@ -14,13 +13,16 @@ import (
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/cluster"
+	"coffer/vault/internal/worldtest"
 	"coffer/vault/protocol"
 )
 
+func TestMain(m *testing.M) { worldtest.Main(m) }
+
 // testCluster is a cluster of three servers, named a, b and c, that admits the users of an app.
 type testCluster struct {
-	*world
-	*app
+	*worldtest.World
+	*worldtest.App
 	keys    string
 	servers map[string]*testvault.Server
 }
@@ -28,14 +30,13 @@ type testCluster struct {
 func newTestCluster(t *testing.T) *testCluster {
 	need.Slow(t)
 	t.Parallel()
-	w := &world{Vault: testvault.New(t, 0), t: t}
-	_, key, _ := ed25519.GenerateKey(nil)
-	c := &testCluster{world: w, app: &app{w: w, key: key}, keys: t.TempDir(), servers: make(map[string]*testvault.Server)}
+	w := &worldtest.World{Vault: worldtest.NewVault(t, 0), T: t}
+	c := &testCluster{World: w, App: worldtest.NewUnpinnedApp(w), keys: t.TempDir(), servers: make(map[string]*testvault.Server)}
 
 	servers := c.launch("a", "b", "c")
-	w.must(cluster.Create(t.Context(), c.keys, servers))
-	w.must(cluster.Create(t.Context(), c.keys, servers))
-	c.group = c.inspect().Group
+	w.Must(cluster.Create(t.Context(), c.keys, servers))
+	w.Must(cluster.Create(t.Context(), c.keys, servers))
+	c.Group = c.inspect().Group
 	return c
 }
 
@@ -43,30 +44,30 @@ func newTestCluster(t *testing.T) *testCluster {
 func (c *testCluster) launch(names ...string) (all []cluster.Server) {
 	for _, name := range names {
 		c.servers[name] = c.NewServer()
-		c.admitAt(10, c.servers[name])
+		c.AdmitAt(10, c.servers[name])
 		all = append(all, cluster.Server{Name: name, Pairing: c.servers[name].Pairing()})
 	}
 	return all
 }
 
 func (c *testCluster) inspect() *cluster.Status {
-	status, err := cluster.Inspect(c.t.Context(), c.keys)
-	c.must(err)
+	status, err := cluster.Inspect(c.T.Context(), c.keys)
+	c.Must(err)
 	return status
 }
 
 func (c *testCluster) wantCoverage(want protocol.Coverage) {
-	c.t.Helper()
+	c.T.Helper()
 	s := c.inspect()
 	if got := (protocol.Coverage{Former: s.Former, NoSpare: s.NoSpare, Stranded: s.Stranded}); got != want || !s.Counted {
-		c.t.Fatalf("got %+v, want %+v", s, want)
+		c.T.Fatalf("got %+v, want %+v", s, want)
 	}
 }
 
 func (c *testCluster) wantDependents(s *testvault.Server, want int) {
-	c.t.Helper()
-	c.eventually("the former server counts its dependents", func() error {
-		if got, err := s.Dependents(c.t.Context()); got != want || err != nil {
+	c.T.Helper()
+	c.Eventually("the former server counts its dependents", func() error {
+		if got, err := s.Dependents(c.T.Context()); got != want || err != nil {
 			return fmt.Errorf("got %d, %v, want %d", got, err, want)
 		}
 		return nil
@@ -75,9 +76,9 @@ func (c *testCluster) wantDependents(s *testvault.Server, want int) {
 
 // recovers types the right password on a new phone, which knows only the first membership.
 func (c *testCluster) recovers(card client.Card) error {
-	recovery, err := client.FindInApp(c.t.Context(), card, c.ticket, c.pinned)
+	recovery, err := client.FindInApp(c.T.Context(), card, c.Ticket, c.Pinned)
 	if err == nil {
-		_, err = c.try(recovery, "right")
+		_, err = c.Try(recovery, "right")
 	}
 	return err
 }
@@ -85,16 +86,16 @@ func (c *testCluster) recovers(card client.Card) error {
 func TestReplacementCountsDormantUsers(t *testing.T) {
 	c := newTestCluster(t)
 	ctx := t.Context()
-	active, dormant := c.newPhone(), c.newPhone()
-	c.register(active, "right")
-	card := c.register(dormant, "right")
+	active, dormant := c.NewPhone(), c.NewPhone()
+	c.Register(active, "right")
+	card := c.Register(dormant, "right")
 	c.wantCoverage(protocol.Coverage{})
 
 	oldC := c.servers["c"]
-	c.must(cluster.Replace(ctx, c.keys, c.launch("c"), cluster.ReplaceOptions{}))
+	c.Must(cluster.Replace(ctx, c.keys, c.launch("c"), cluster.ReplaceOptions{}))
 	c.wantCoverage(protocol.Coverage{Former: 2, NoSpare: 2})
 	c.wantDependents(oldC, 2)
-	c.waitWorking(active, 3)
+	c.WaitWorking(active, 3)
 	c.wantDependents(oldC, 1)
 
 	// The counts come from the ledger, so they survive a restart.
@@ -112,7 +113,7 @@ func TestReplacementCountsDormantUsers(t *testing.T) {
 			t.Fatalf("the second replacement: %v", err)
 		}
 	}
-	c.must(cluster.Replace(ctx, c.keys, newB, cluster.ReplaceOptions{Abandon: new(uint64(1))}))
+	c.Must(cluster.Replace(ctx, c.keys, newB, cluster.ReplaceOptions{Abandon: new(uint64(1))}))
 	c.wantCoverage(protocol.Coverage{Former: 2, NoSpare: 1, Stranded: 1})
 	if err := c.recovers(card); !errors.Is(err, client.ErrKeyLost) {
 		t.Fatalf("a stranded password: %v", err)
@@ -120,8 +121,8 @@ func TestReplacementCountsDormantUsers(t *testing.T) {
 
 	// The old server has kept its keys, so the replacement can be undone.
 	back := []cluster.Server{{Name: "b", Pairing: oldB.Pairing()}}
-	c.must(cluster.Replace(ctx, c.keys, back, cluster.ReplaceOptions{}))
-	c.must(c.recovers(card))
+	c.Must(cluster.Replace(ctx, c.keys, back, cluster.ReplaceOptions{}))
+	c.Must(c.recovers(card))
 }
 
 func checkNoKeys(s *testvault.Server) error {
@@ -134,51 +135,51 @@ func checkNoKeys(s *testvault.Server) error {
 // Neither a former server nor one that was down during a deletion keeps the key of an old password.
 func TestOldKeysAreDestroyed(t *testing.T) {
 	c := newTestCluster(t)
-	phone := c.newPhone()
-	c.register(phone, "right")
+	phone := c.NewPhone()
+	c.Register(phone, "right")
 
 	former := c.servers["c"]
-	c.must(cluster.Replace(t.Context(), c.keys, c.launch("c"), cluster.ReplaceOptions{}))
-	c.waitWorking(phone, 3)
+	c.Must(cluster.Replace(t.Context(), c.keys, c.launch("c"), cluster.ReplaceOptions{}))
+	c.WaitWorking(phone, 3)
 	former.Stop()
 	former.RetireEvery = 100 * time.Millisecond
 	former.Start()
-	c.eventually("the former server destroys its key", func() error { return checkNoKeys(former) })
+	c.Eventually("the former server destroys its key", func() error { return checkNoKeys(former) })
 
 	// This server misses the request of the phone.
 	testvault.Refuse(c.servers["a"], protocol.PathPut, protocol.Refusal{Reason: protocol.Busy})
-	c.eventually("the servers have a leader", func() error {
+	c.Eventually("the servers have a leader", func() error {
 		if !c.servers["b"].Status().HasLeader || !c.servers["c"].Status().HasLeader {
 			return errors.New("none")
 		}
 		return nil
 	})
-	c.must(phone.Delete(t.Context()))
-	c.eventually("the deletion reaches the third server", func() error { return checkNoKeys(c.servers["a"]) })
+	c.Must(phone.Delete(t.Context()))
+	c.Eventually("the deletion reaches the third server", func() error { return checkNoKeys(c.servers["a"]) })
 }
 
 // A server that is down may never return, so it does not count as a spare.
 func TestReplacementWhileAnotherServerIsDown(t *testing.T) {
 	c := newTestCluster(t)
-	c.register(c.newPhone(), "right")
+	c.Register(c.NewPhone(), "right")
 	c.servers["a"].Stop()
 	err := cluster.Replace(t.Context(), c.keys, c.launch("b"), cluster.ReplaceOptions{})
 	if !errors.As(err, new(*cluster.StrandingError)) {
 		t.Errorf("replacing a working server: %v", err)
 	}
-	c.must(cluster.Replace(t.Context(), c.keys, c.launch("a"), cluster.ReplaceOptions{}))
+	c.Must(cluster.Replace(t.Context(), c.keys, c.launch("a"), cluster.ReplaceOptions{}))
 }
 
 func TestPhonesFollowSignedChanges(t *testing.T) {
 	c := newTestCluster(t)
 	ctx := t.Context()
-	phone := c.newPhone()
-	card := c.register(phone, "right")
+	phone := c.NewPhone()
+	card := c.Register(phone, "right")
 	loseKey := func(name string) {
 		files, err := filepath.Glob(filepath.Join(c.keys, name+"-*.key"))
-		c.must(err)
+		c.Must(err)
 		for _, file := range files {
-			c.must(os.Remove(file))
+			c.Must(os.Remove(file))
 		}
 	}
 
@@ -187,16 +188,16 @@ func TestPhonesFollowSignedChanges(t *testing.T) {
 	if err := cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{}); !errors.Is(err, cluster.ErrNoOperatorKey) {
 		t.Fatalf("without the operator key: %v", err)
 	}
-	c.must(cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{NewKeys: true}))
+	c.Must(cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{NewKeys: true}))
 	c.wantCoverage(protocol.Coverage{})
 
-	c.must(cluster.Add(ctx, c.keys, c.launch("d", "e")))
-	c.waitWorking(phone, 5)
-	if status := c.inspect(); status.Threshold != 3 || status.Membership != 3 || c.check(phone).Password.Needed != 3 {
+	c.Must(cluster.Add(ctx, c.keys, c.launch("d", "e")))
+	c.WaitWorking(phone, 5)
+	if status := c.inspect(); status.Threshold != 3 || status.Membership != 3 || c.Check(phone).Password.Needed != 3 {
 		t.Errorf("after two changes: %+v", status)
 	}
-	c.must(c.recovers(card))
-	c.eventually("a new phone signs up", func() error { return c.signUp(c.newPhone()) })
+	c.Must(c.recovers(card))
+	c.Eventually("a new phone signs up", func() error { return c.SignUp(c.NewPhone()) })
 
 	for _, name := range []string{"a", "b", "c"} {
 		loseKey(name)
@@ -230,34 +231,7 @@ func TestClusterRefusesMistakes(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	if status := c.inspect(); status.Group != c.group {
+	if status := c.inspect(); status.Group != c.Group {
 		t.Errorf("the cluster has changed: %+v", status)
 	}
-}
-
-// Friends get the same protection: Ben cannot replace his working server while a guest's password needs it.
-func TestFriendCannotStrandGuest(t *testing.T) {
-	need.Slow(t)
-	w := newWorld(t, 3)
-	guest := w.NewLaptop()
-	w.Join(guest, w.Invitation(w.anna, "Guest"))
-	card := w.register(guest, "right")
-
-	w.Replace(2)
-	w.waitWorking(w.anna, 3)
-	if got := w.check(w.anna).Coverage; got != (protocol.Coverage{Former: 1, NoSpare: 1}) {
-		t.Errorf("after the first replacement: %+v", got)
-	}
-
-	if stranded, err := w.anna.StrandedByRemoval(t.Context(), "ben"); stranded != 1 || err != nil {
-		t.Errorf("removing Ben would strand %d passwords: %v", stranded, err)
-	}
-
-	next := w.NewServer()
-	if _, err := w.Laptops[1].Join(t.Context(), next.Pairing(), "", false); !errors.Is(err, client.ErrServerNeeded) {
-		t.Fatalf("the second replacement: %v", err)
-	}
-	w.waitWorking(guest, 3)
-	w.Join(w.Laptops[1], next.Pairing())
-	w.wantRecovers(guest, card, "right")
 }

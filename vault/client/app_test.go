@@ -1,0 +1,101 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"coffer/test/need"
+	"coffer/test/testvault"
+	"coffer/vault/client"
+	"coffer/vault/internal/worldtest"
+	"coffer/vault/protocol"
+)
+
+// Checks and recoveries work without the app's server.
+func TestAppServerIsDown(t *testing.T) {
+	w := worldtest.New(t, 1)
+	chat := worldtest.NewApp(w)
+	chat.AdmitAt(10, w.Servers...)
+	phone := chat.NewPhone()
+	card := w.Register(phone, "right")
+	chat.Down.Store(true)
+
+	w.Check(phone)
+	if err := w.SignUp(chat.NewPhone()); !errors.Is(err, worldtest.ErrAppDown) {
+		t.Errorf("a new user: %v", err)
+	}
+	recovery, err := client.FindInApp(t.Context(), card, chat.Ticket, chat.Pinned)
+	w.Must(err)
+	got, err := w.Try(recovery, "right")
+	if err != nil || got.Key != phone.Keys[0] || !errors.Is(got.Warning, worldtest.ErrAppDown) {
+		t.Errorf("the right password: %+v, %v", got, err)
+	}
+}
+
+// No server knows a card that was made without a ticket, so the user must not get it.
+func TestNewCardNeedsAppServer(t *testing.T) {
+	w := worldtest.New(t, 1)
+	chat := worldtest.NewApp(w)
+	chat.AdmitAt(10, w.Servers...)
+	phone := chat.NewPhone()
+	w.Register(phone, "right")
+
+	chat.Down.Store(true)
+	for _, renew := range []bool{true, false} {
+		if _, err := phone.Card(t.Context(), renew); !errors.Is(err, worldtest.ErrAppDown) {
+			t.Errorf("Card(%v): %v", renew, err)
+		}
+	}
+	if _, err := phone.Check(t.Context()); !errors.Is(err, worldtest.ErrAppDown) {
+		t.Errorf("Check: %v", err)
+	}
+
+	chat.Down.Store(false)
+	card, err := phone.Card(t.Context(), false)
+	w.Must(err)
+	w.Find(card)
+}
+
+// Cleo's server does not admit the app. The user learns the reason, and needs the app's server only for changes.
+func TestOneServerRefusesApp(t *testing.T) {
+	need.Slow(t)
+	w := worldtest.New(t, 3)
+	chat := worldtest.NewApp(w)
+	chat.AdmitAt(10, w.Servers[:2]...)
+	phone := chat.NewPhone()
+
+	_, err := phone.Register(t.Context(), "right", false)
+	tooFew, ok := errors.AsType[*client.QuorumError](err)
+	want := "only 2 of 3 servers took part; 3 are needed (missing: Cleo; Cleo: " + client.ErrTicket.Error()
+	if !ok || !tooFew.NoSpare || !errors.Is(err, client.ErrTicket) || !strings.HasPrefix(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
+	}
+	w.Must(w.SignUp(phone))
+
+	calls := 0
+	phone.Ticket = func(context.Context, protocol.VaultID, protocol.PublicKey) ([]byte, error) {
+		calls++
+		return nil, worldtest.ErrAppDown
+	}
+	w.Check(phone)
+	w.Must(phone.VerifyPassword(t.Context(), "right"))
+
+	calls = 0
+	if err := w.SignUp(phone); !errors.Is(err, worldtest.ErrAppDown) || calls != 1 {
+		t.Errorf("a new password: %v, after %d calls of the app's server", err, calls)
+	}
+}
+
+// A full HSM accepts parts, but refuses keys.
+func TestOneServerRefusesKey(t *testing.T) {
+	need.Slow(t)
+	w := worldtest.New(t, 3)
+	testvault.Refuse(w.Servers[2], protocol.PathKey, protocol.Refusal{Reason: protocol.Full})
+
+	_, err := w.Anna.Register(t.Context(), "new", false)
+	if err == nil || !strings.Contains(err.Error(), "Cleo: the server is full") {
+		t.Errorf("got %v", err)
+	}
+}

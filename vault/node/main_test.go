@@ -1,0 +1,12 @@
+package node_test
+
+import (
+	"testing"
+	"time"
+
+	"coffer/vault/internal/worldtest"
+)
+
+const day = 24 * time.Hour
+
+func TestMain(m *testing.M) { worldtest.Main(m) }
