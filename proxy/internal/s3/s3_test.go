@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"testing"
+
+	"github.com/minio/minio-go/v7"
 )
 
 // TestCombine: the combined CRC of parts is the CRC of the whole, for all part sizes.
@@ -26,6 +28,36 @@ func TestCombine(t *testing.T) {
 		h.Write(data)
 		if got, err := Combine(a, FullObject, parts); err != nil || got != EncodeChecksum(h) {
 			t.Errorf("%s: %s, %v; want %s", a, got, err, EncodeChecksum(h))
+		}
+	}
+}
+
+func TestDeclaredChecksum(t *testing.T) {
+	const crc = "AAAAAA=="
+	for _, c := range []struct {
+		header []string
+		want   ChecksumSpec
+	}{
+		{nil, ChecksumSpec{Algorithm: DefaultAlgorithm}},
+		{[]string{"X-Amz-Checksum-Mode", "ENABLED"}, ChecksumSpec{Algorithm: DefaultAlgorithm}},
+		{[]string{"X-Amz-Checksum-Crc32", crc}, ChecksumSpec{Algorithm: minio.ChecksumCRC32, Value: crc, Chosen: true}},
+		{[]string{"X-Amz-Trailer", "x-amz-checksum-sha1"}, ChecksumSpec{Algorithm: minio.ChecksumSHA1, Trailer: true, Chosen: true}},
+		{[]string{"X-Amz-Sdk-Checksum-Algorithm", "SHA256"}, ChecksumSpec{Algorithm: minio.ChecksumSHA256, Chosen: true}},
+	} {
+		if got, err := DeclaredChecksum(headers(c.header...)); got != c.want || err != nil {
+			t.Errorf("%q: got %+v, %v, want %+v", c.header, got, err, c.want)
+		}
+	}
+
+	// The endpoint would not verify what these clients ask for.
+	for _, header := range [][]string{
+		{"X-Amz-Checksum-Adler32", crc},
+		{"X-Amz-Checksum-Sha256", crc},
+		{"X-Amz-Checksum-Crc32", crc, "X-Amz-Checksum-Crc32c", crc},
+		{"X-Amz-Checksum-Crc32", crc, "X-Amz-Sdk-Checksum-Algorithm", "CRC32C"},
+	} {
+		if _, err := DeclaredChecksum(headers(header...)); !errors.Is(err, ErrInvalidRequest) {
+			t.Errorf("%q: got %v", header, err)
 		}
 	}
 }
