@@ -254,11 +254,20 @@ func TestStatusTestsTheLock(t *testing.T) {
 	p.Coffer(cli.ExitOK, "target", "edit", "pail", "--lock", "30") // the longer locks stay
 	client := server.Client(t)
 	own := keyring.Folder(p.Open().Ring.Profile().Repository)
+	folders := make(map[string]bool)
 	for o := range client.ListObjectsIter(t.Context(), "pail", minio.ListObjectsOptions{Prefix: own, Recursive: true, WithVersions: true}) {
+		p.Check(o.Err)
+		folder, _, _ := strings.Cut(strings.TrimPrefix(o.Key, own), "/")
+		folders[folder] = true
+
 		options := minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: true}
-		if client.RemoveObject(t.Context(), "pail", o.Key, options) == nil {
-			t.Errorf("%s was not locked", o.Key)
+		err := client.RemoveObject(t.Context(), "pail", o.Key, options)
+		if err == nil || !strings.Contains(err.Error(), "WORM protected") {
+			t.Errorf("%s was not locked: %v", o.Key, err)
 		}
+	}
+	if !folders["packs"] || !folders["index"] || !folders["snapshots"] {
+		t.Errorf("the listing lacks a part of the backup: it has only %v", folders)
 	}
 }
 

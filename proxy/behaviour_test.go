@@ -417,6 +417,8 @@ func TestRights(t *testing.T) {
 		}
 	}
 	scoped.must(testRequest{method: "PUT", path: "/team-one"}, 200)
+	scoped.must(testRequest{method: "PUT", path: "/shared"}, 200)
+	scoped.must(testRequest{method: "PUT", path: "/shared-not"}, 403)
 	if a := scoped.do(testRequest{method: "PUT", path: "/team-one/copy", header: header("X-Amz-Copy-Source", "bucket/key")}); a.status != 403 {
 		t.Errorf("a key copies from a bucket that it may not use: %d", a.status)
 	}
@@ -439,6 +441,27 @@ func TestRights(t *testing.T) {
 	}
 	if a := w.send(w.request(testRequest{method: "GET", path: "/bucket/key"})); a.code() != "AccessDenied" {
 		t.Errorf("nobody: %d %s", a.status, a.code())
+	}
+}
+
+func TestReaderIsRefusedEveryChange(t *testing.T) {
+	w := newBucket(t)
+	w.endpoint.SetAccess([]AccessKey{{Key: sign.NewKey(testAccess, testSecret), Rights: "read"}})
+	for route, op := range routes {
+		method, target, _ := strings.Cut(route, " ")
+		path, query, _ := strings.Cut(target, "?")
+		changes := method != "GET" && method != "HEAD"
+		if op.write != changes {
+			t.Errorf("%s needs the right to write: %t", op.name, op.write)
+		}
+
+		// An upload form has its signature in the body.
+		if !changes || op.name == "PostObject" {
+			continue
+		}
+		if a := w.do(testRequest{method: method, path: path, query: query}); a.code() != "AccessDenied" {
+			t.Errorf("%s: %d %s", op.name, a.status, a.code())
+		}
 	}
 }
 

@@ -76,3 +76,14 @@ func (w *rawClient) unsigned(method, path, body string, headers ...string) testR
 	r.Header = header(headers...)
 	return w.send(r)
 }
+
+// A signature that is dated ahead would stay valid for longer than S3 allows.
+func TestSignatureFromFuture(t *testing.T) {
+	w := newBucket(t)
+	for ahead, want := range map[time.Duration]string{10 * time.Minute: "", time.Hour: "RequestTimeTooSkewed"} {
+		date := time.Now().Add(ahead).UTC().Format("20060102T150405Z")
+		if a := w.do(testRequest{method: "GET", path: "/bucket", header: header("X-Amz-Date", date)}); a.code() != want {
+			t.Errorf("%v ahead: %d %s", ahead, a.status, a.code())
+		}
+	}
+}

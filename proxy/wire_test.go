@@ -328,6 +328,9 @@ func TestChunkSignatures(t *testing.T) {
 			return append(append(append([]byte{}, b[frame:2*frame]...), b[:frame]...), b[2*frame:]...)
 		}, "SignatureDoesNotMatch"},
 		{"left out", func(b []byte) []byte { return b[frame:] }, "SignatureDoesNotMatch"},
+		{"last chunk forged", func(b []byte) []byte {
+			return append(b[:3*frame], "0;chunk-signature="+strings.Repeat("0", 64)+"\r\n\r\n"...)
+		}, "SignatureDoesNotMatch"},
 		{"cut in a chunk", func(b []byte) []byte { return b[:frame+100] }, "IncompleteBody"},
 		{"cut between chunks", func(b []byte) []byte { return b[:2*frame] }, "IncompleteBody"},
 		{"no signature", func(b []byte) []byte { return append([]byte("2000"), b[frame-8192-4:]...) }, "SignatureDoesNotMatch"},

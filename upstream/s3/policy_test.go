@@ -92,29 +92,59 @@ func TestAppendOnlyPolicy(t *testing.T) {
 	if err := b.Delete(t.Context(), "repo/pack"); !denied(err) {
 		t.Errorf("an object was hidden: %v", err)
 	}
-	attacker, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(v.AccessKeyID, v.SecretAccessKey, v.SessionToken)})
-	if err != nil {
-		t.Fatal(err)
-	}
+
+	// Only the policy protects a version whose lock has expired.
+	putLocked(t, owner, c, "repo/unlocked", "", 0)
+	attacker := clientWithKey(t, server, v)
 	versions := 0
 	for o := range owner.ListObjects(t.Context(), c.Bucket, minio.ListObjectsOptions{Recursive: true, WithVersions: true}) {
 		if o.Err != nil {
 			t.Fatal(o.Err)
 		}
 		versions++
-		err := attacker.RemoveObject(t.Context(), c.Bucket, o.Key, minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: true})
-		if !denied(err) {
-			t.Errorf("%s: a version was removed: %v", o.Key, err)
-		}
+		options := minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: !strings.HasSuffix(o.Key, "unlocked")}
+		wantOnlyOwnerCan(t, "remove a version of "+o.Key, attacker, owner, func(client *minio.Client) error {
+			return client.RemoveObject(t.Context(), c.Bucket, o.Key, options)
+		})
 	}
-	if versions != 3 {
+	if versions != 4 {
 		t.Errorf("%d versions", versions)
 	}
-	if err := attacker.SuspendVersioning(t.Context(), c.Bucket); err == nil {
-		t.Error("versioning was suspended")
+	wantOnlyOwnerCan(t, "change the lifecycle rules", attacker, owner, func(client *minio.Client) error {
+		return client.SetBucketLifecycle(t.Context(), c.Bucket, nil)
+	})
+
+	// A bucket with object lock lets nobody suspend versioning, so this needs one without.
+	c.Bucket = "versioned"
+	err = errors.Join(owner.MakeBucket(t.Context(), c.Bucket, minio.MakeBucketOptions{}), owner.EnableVersioning(t.Context(), c.Bucket))
+	if err != nil {
+		t.Fatal(err)
 	}
-	if err := attacker.SetBucketLifecycle(t.Context(), c.Bucket, nil); err == nil {
-		t.Error("the lifecycle rules were changed")
+	attacker = clientWithKey(t, server, appendOnly(t, server, c))
+	wantOnlyOwnerCan(t, "suspend versioning", attacker, owner, func(client *minio.Client) error {
+		return client.SuspendVersioning(t.Context(), c.Bucket)
+	})
+}
+
+func clientWithKey(t *testing.T, server *testminio.Server, v credentials.Value) *minio.Client {
+	t.Helper()
+	options := &minio.Options{Creds: credentials.NewStaticV4(v.AccessKeyID, v.SecretAccessKey, v.SessionToken)}
+	client, err := minio.New(strings.TrimPrefix(server.Endpoint, "http://"), options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client
+}
+
+// wantOnlyOwnerCan checks that a request is denied to the attacker. The owner then sends the same request, whose success
+// proves that it was the attacker's policy that stopped them.
+func wantOnlyOwnerCan(t *testing.T, what string, attacker, owner *minio.Client, request func(*minio.Client) error) {
+	t.Helper()
+	if err := request(attacker); !denied(err) {
+		t.Errorf("the attacker may %s: %v", what, err)
+	}
+	if err := request(owner); err != nil {
+		t.Errorf("the owner cannot %s: %v", what, err)
 	}
 }
 

@@ -92,3 +92,27 @@ func TestFirstServerShowsOldRecord(t *testing.T) {
 	w.Servers[0].Fault.Store(&replay)
 	w.WantRecovers(w.Anna, card, "new")
 }
+
+// A server can neither use up the tries nor hide an attacker's guesses, because the client verifies both.
+func TestServerCannotForgeGuessCount(t *testing.T) {
+	w := worldtest.New(t, 1)
+	w.WantWrongPassword(w.Find(w.Card), "a guess")
+	stranger := w.Owner(w.NewLaptop())
+
+	for what, forge := range map[string]func(*protocol.ReadResponse){
+		"a guess": func(r *protocol.ReadResponse) {
+			guess := protocol.NewGuess(stranger, r.Owner.AccountID(), r.State.Numbers.Scope(), worldtest.RandomElement())
+			r.State.Guesses = append(r.State.Guesses, *guess)
+		},
+		"a reset": func(r *protocol.ReadResponse) {
+			number := r.State.Numbers[protocol.KindReset] + 1
+			r.Parts = append(r.Parts, protocol.NewAccountPart(stranger, protocol.KindReset, number, nil))
+		},
+	} {
+		w.Servers[0].Fault.Store(nil)
+		testvault.Forge(w.Servers[0], protocol.PathRead, forge)
+		if left := w.Find(w.Card).TriesLeft(); left != 9 {
+			t.Errorf("the server forges %s, and %d tries are left", what, left)
+		}
+	}
+}

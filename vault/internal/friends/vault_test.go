@@ -274,3 +274,13 @@ func TestStrangerCannotStallServer(t *testing.T) {
 		t.Errorf("a false choice costs %v allocations, and a true one %v", cost(&forged), cost(genuine))
 	}
 }
+
+func TestHalfIsNoMajority(t *testing.T) {
+	c := newTestVault(t)
+	c.signInvitation(c.anna, "Ben", nil)
+	c.signInvitation(c.mallory, "Ben", nil)
+	c.converge("the removal of Ben", c.anna, c.mallory)
+
+	c.signInvitation(c.mallory, "Anna", nil)
+	c.converge("one vote of two", c.anna, c.mallory)
+}

@@ -201,3 +201,29 @@ func TestGuessesWhileRecordSpreads(t *testing.T) {
 		t.Error("the servers have not counted the same ten guesses")
 	}
 }
+
+// Whoever has only the card must not be able to clear the guesses.
+func TestOnlyOwnerClearsGuesses(t *testing.T) {
+	_, owner, _ := ed25519.GenerateKey(nil)
+	_, card, _ := ed25519.GenerateKey(nil)
+	id := protocol.Public(owner).AccountID()
+	spent := Account{Card: protocol.Public(card), Guesses: make([]protocol.Guess, protocol.GuessBudget)}
+	clears := func(claimed ed25519.PrivateKey, part protocol.AccountPart) bool {
+		after, _ := DefaultRules.Judge(id, spent, &protocol.Put{Owner: protocol.Public(claimed), Part: part})
+		return !DefaultRules.Spent(after)
+	}
+
+	for what, sign := range map[string]func(by ed25519.PrivateKey) protocol.AccountPart{
+		"reset": func(by ed25519.PrivateKey) protocol.AccountPart {
+			return protocol.NewAccountPart(by, protocol.KindReset, 1, nil)
+		},
+		"card": func(by ed25519.PrivateKey) protocol.AccountPart { return protocol.NewCardPart(by, card, 1) },
+	} {
+		if clears(owner, sign(card)) || clears(card, sign(card)) {
+			t.Errorf("a %s that the owner has not signed clears the guesses", what)
+		}
+		if !clears(owner, sign(owner)) {
+			t.Errorf("the owner's %s does not clear the guesses", what)
+		}
+	}
+}
