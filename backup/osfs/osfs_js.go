@@ -43,6 +43,7 @@ func (*Dir) Chmod(uint32) error                  { return errNone }
 func (*Dir) OwnedBySelf() bool                   { return false }
 func (*Dir) OwnsNewFiles() bool                  { return false }
 func (*Dir) MakeWritable() uint32                { return 0 }
+func (*Dir) Unlock(string) uint32                { return 0 }
 func (*Dir) Apply(string, *tree.Entry) error     { return errNone }
 func (*Dir) Details(string, *tree.Entry) error   { return errNone }
 func (*File) Stat(*tree.Entry) error             { return errNone }

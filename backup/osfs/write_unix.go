@@ -99,9 +99,9 @@ func (d *Dir) Remove(name string) error {
 // Sync flushes the directory's whole file system to disk.
 func (d *Dir) Sync() error { return d.with(syncFS) }
 
-// Chmod sets the mode of the directory.
+// Chmod sets the mode of the directory. It ignores the bits of the file type.
 func (d *Dir) Chmod(mode uint32) error {
-	return d.with(func(fd int) error { return unix.Fchmod(fd, mode) })
+	return d.with(func(fd int) error { return unix.Fchmod(fd, mode&0o7777) })
 }
 
 // OwnedBySelf reports whether the directory belongs to the user of this process.
@@ -145,6 +145,36 @@ func (d *Dir) MakeWritable() (was uint32) {
 			return err
 		}
 		was = mode
+		return nil
+	})
+	return was
+}
+
+// Unlock gives this user full rights to their own subdirectory if its mode, such as 000, keeps them from listing it. It
+// returns the old mode, including the file type, or 0 if it changed nothing.
+func (d *Dir) Unlock(name string) (was uint32) {
+	uid, _ := processIDs()
+	if uid == 0 {
+		return 0
+	}
+
+	// If this fails, the next operation returns the error.
+	_ = d.with(func(fd int) error {
+		sub, err := openNode(fd, name)
+		if err != nil {
+			return err
+		}
+		defer sub.close()
+
+		var st unix.Stat_t
+		if err := sub.stat(&st); err != nil {
+			return err
+		}
+		mode := uint32(st.Mode)
+		locked := mode&unix.S_IFMT == unix.S_IFDIR && st.Uid == uid && mode&0o500 != 0o500
+		if locked && sub.chmod(mode&0o7777|0o700) == nil {
+			was = mode
+		}
 		return nil
 	})
 	return was

@@ -178,6 +178,9 @@ func (d *Dir) OwnsNewFiles() bool { return true }
 // attribute does not prevent changes in a directory, so MakeWritable changes nothing and returns 0.
 func (d *Dir) MakeWritable() (was uint32) { return 0 }
 
+// Unlock makes a subdirectory with mode 000 readable on Unix systems. On Windows, it changes nothing and returns 0.
+func (d *Dir) Unlock(string) (was uint32) { return 0 }
+
 // Apply sets the modification time and read-only attribute of the named entry from e. An empty name means the
 // directory itself.
 func (d *Dir) Apply(name string, e *tree.Entry) error {

@@ -1,6 +1,8 @@
 package restore
 
 import (
+	"errors"
+
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 )
@@ -123,12 +125,12 @@ func (r *restorer) clearInside(d *outDir, name string) (err error) {
 		rel:      tree.Join(d.rel, name),
 		replaced: d.replaced,
 	}
-	sub.Dir, err = d.Dir.Dir(name)
-	if err != nil {
+	var old tree.Entry
+	if err := d.Stat(name, &old); err != nil {
 		return err
 	}
-	var old tree.Entry
-	if err := sub.Stat("", &old); err != nil {
+	sub.Dir, sub.oldMode, err = openUnlocked(d.Dir, name)
+	if err != nil {
 		return err
 	}
 
@@ -159,11 +161,14 @@ func (r *restorer) protects(in *osfs.Dir, name, rel string) (some, all bool, err
 		return false, false, nil
 	}
 
-	d, err := in.Dir(name)
+	d, oldMode, err := openUnlocked(in, name)
 	if err != nil {
 		return false, false, err
 	}
 	defer d.Close()
+	if oldMode != 0 {
+		defer func() { err = errors.Join(err, d.Chmod(oldMode)) }()
+	}
 	names, err := d.Names()
 	if err != nil {
 		return false, false, err

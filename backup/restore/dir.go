@@ -2,9 +2,11 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -104,7 +106,7 @@ func (r *restorer) openDir(up, d *outDir) error {
 	}
 
 	d.mounted = old.Flags&tree.Mounted != 0
-	d.Dir, err = up.Dir.Dir(d.name)
+	d.Dir, d.oldMode, err = openUnlocked(up.Dir, d.name)
 	if err != nil {
 		return err
 	}
@@ -113,6 +115,24 @@ func (r *restorer) openDir(up, d *outDir) error {
 	}
 	r.noteExistingDir(d, &old)
 	return nil
+}
+
+// openUnlocked opens a subdirectory of in, even if its mode locks its owner out. In that case oldMode is not 0, and the
+// caller must set it again.
+func openUnlocked(in *osfs.Dir, name string) (d *osfs.Dir, oldMode uint32, err error) {
+	oldMode = in.Unlock(name)
+	d, err = in.Dir(name)
+	return d, oldMode, err
+}
+
+// unlockPath is [osfs.Dir.Unlock] for the directory at path.
+func unlockPath(path string) (oldMode uint32) {
+	parent, err := osfs.Open(filepath.Dir(path))
+	if err != nil {
+		return 0 // the caller can still try to open path
+	}
+	defer parent.Close()
+	return parent.Unlock(filepath.Base(path))
 }
 
 // createDir creates and opens the directory d inside the given parent directory, and records the creation in the undo
@@ -151,8 +171,8 @@ func (r *restorer) noteExistingDir(d *outDir, old *tree.Entry) {
 		d.before.Store(old)
 	}
 
-	// Without read and execute permission, even the owner cannot see the files.
-	if old.Mode&0o500 != 0o500 {
+	// The mode has been changed already.
+	if d.oldMode != 0 {
 		r.prepareChange(d)
 	}
 }
@@ -163,7 +183,7 @@ func (r *restorer) prepareChange(d *outDir) {
 	d.prepared.Do(func() {
 		r.recordAttributes(d)
 		if !d.created {
-			d.oldMode = d.MakeWritable()
+			d.oldMode = cmp.Or(d.oldMode, d.MakeWritable())
 		}
 	})
 }

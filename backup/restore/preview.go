@@ -76,7 +76,8 @@ type previewDir struct {
 
 // Preview calls visit for each file that [Run] would create, replace or move with the same arguments, and returns the
 // files that it could not compare. Differences in attributes are not reported, except for [WrongOwner]. Preview changes
-// nothing, although it may create a temporary file to find out which names and owners the file system allows.
+// nothing, although it may create a temporary file to find out which names and owners the file system allows, and unlocks a
+// directory with mode 000 while it reads it.
 //
 // Like a backup, Preview assumes that a file is unchanged if its inode, size, mtime and ctime all match the snapshot.
 // Otherwise, if the size matches, Preview compares the content, because ransomware may preserve both the size and the
@@ -99,7 +100,7 @@ func Preview(
 	if err != nil {
 		return nil, fmt.Errorf("opening %s: %w", o.To, err)
 	}
-	defer top.close()
+	defer p.close(top)
 
 	if len(o.Paths) == 0 {
 		p.compareDir(top, s.Root)
@@ -117,6 +118,7 @@ func (p previewer) openTop() (previewDir, error) {
 	top := previewDir{outDir: &outDir{path: p.options.To}}
 	top.replaced = &replacedDir{top: top.outDir}
 
+	top.oldMode = unlockPath(top.path)
 	dir, err := osfs.Open(top.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		top.created = true
@@ -135,8 +137,9 @@ func (p previewer) openTop() (previewDir, error) {
 	return top, nil
 }
 
-func (d previewDir) close() {
+func (p previewer) close(d previewDir) {
 	if d.Dir != nil {
+		p.restoreMode(d.outDir)
 		d.Close()
 	}
 }
@@ -167,6 +170,7 @@ func (p previewer) comparePath(d previewDir, path string) error {
 			if !ok {
 				return nil
 			}
+			defer p.close(sub)
 			d = sub
 		}
 		saved = &e
@@ -230,7 +234,7 @@ func (p previewer) compare(d previewDir, e *tree.Entry, name string, siblings []
 	if e.Type == tree.Dir {
 		if sub, ok := p.enter(d, e, name); ok {
 			p.compareDir(sub, e)
-			sub.close()
+			p.close(sub)
 		}
 		return
 	}
@@ -335,7 +339,7 @@ func (p previewer) enter(up previewDir, e *tree.Entry, name string) (previewDir,
 		return d, true
 	}
 
-	if d.Dir, err = up.Dir.Dir(name); err != nil {
+	if d.Dir, d.oldMode, err = openUnlocked(up.Dir, name); err != nil {
 		p.log.Failed(d.path, err)
 		return d, false
 	}
@@ -450,10 +454,10 @@ func (p previewer) walkExtra(d previewDir, name string, mayBeProtected bool) err
 	}
 
 	sub := d.child(name, name)
-	if sub.Dir, err = d.Dir.Dir(name); err != nil {
+	if sub.Dir, sub.oldMode, err = openUnlocked(d.Dir, name); err != nil {
 		return err
 	}
-	defer sub.close()
+	defer p.close(sub)
 	names, err := sub.Names()
 	if err != nil {
 		return err

@@ -275,12 +275,12 @@ func move(how mover, from *osfs.Dir, name string, to *osfs.Dir, as string) error
 		return err
 	}
 
-	sub, openErr := from.Dir(name)
+	sub, was, openErr := openUnlocked(from, name)
 	if openErr != nil {
 		return err
 	}
 	defer sub.Close()
-	was := sub.MakeWritable()
+	was = cmp.Or(was, sub.MakeWritable())
 	if was == 0 {
 		return err
 	}

@@ -286,6 +286,7 @@ func (r *restorer) open() (err error) {
 
 	missing := osfs.MissingDirs(r.options.To)
 	r.topIsNew = missing > 0
+	r.top.oldMode = unlockPath(r.options.To)
 	r.top.Dir, err = osfs.MakeAll(r.options.To)
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", r.options.To, err)
@@ -293,6 +294,9 @@ func (r *restorer) open() (err error) {
 	var e tree.Entry
 	if err := r.top.Stat("", &e); err != nil {
 		return fmt.Errorf("opening %s: %w", r.options.To, err)
+	}
+	if r.top.oldMode != 0 {
+		e.Mode = r.top.oldMode & 0o7777
 	}
 
 	if r.topIsNew {

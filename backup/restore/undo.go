@@ -337,12 +337,13 @@ type undoDir struct {
 
 func newUndoer(to string, log *report.Log) *undoer {
 	u := &undoer{to: to, log: log, movedBack: make(map[string]bool)}
+	oldMode := unlockPath(to)
 	top, err := osfs.Open(to)
 	if err != nil {
 		log.Failed(to, err)
 		return u
 	}
-	u.dirs = map[string]*undoDir{".": {Dir: top, mode: top.MakeWritable()}}
+	u.dirs = map[string]*undoDir{".": {Dir: top, mode: cmp.Or(oldMode, top.MakeWritable())}}
 	return u
 }
 
@@ -356,11 +357,11 @@ func (u *undoer) dir(p string) (*undoDir, error) {
 		return nil, err
 	}
 
-	sub, err := up.Dir.Dir(path.Base(p))
+	sub, oldMode, err := openUnlocked(up.Dir, path.Base(p))
 	if err != nil {
 		return nil, err
 	}
-	d := &undoDir{Dir: sub, mode: sub.MakeWritable()}
+	d := &undoDir{Dir: sub, mode: cmp.Or(oldMode, sub.MakeWritable())}
 	u.dirs[p] = d
 	return d, nil
 }
