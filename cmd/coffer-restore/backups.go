@@ -130,10 +130,27 @@ func (c *diskContents) addMachines(ctx context.Context, all []policy.Backup) {
 		c.saved[i].keyAge = all[slices.IndexFunc(all, func(b policy.Backup) bool { return b.Snapshot == s.Snapshot })].KeyAge
 	}
 	numberCollidingMachines(c.saved)
+	c.completeSeparated()
 
 	for _, s := range c.saved[trusted:] {
 		c.addGap(fmt.Sprintf("A backup of %s from %s has an older key, so someone else may have made it. It is kept under %q.",
 			s.Source, human.When(s.Time, time.Now()), s.machine))
+	}
+}
+
+// completeSeparated handles nested folders whose different keys put them into different output directories. The outer folder
+// gets its own copy of the inner one, since it would otherwise have a hole there.
+func (c *diskContents) completeSeparated() {
+	for i := range c.saved {
+		outer := &c.saved[i]
+		for _, inner := range c.saved {
+			nested := inner.lineage == outer.lineage && choose.Within(outer.selection.Path, inner.selection.Path)
+			if nested && inner.machine != outer.machine {
+				outer.selection = outer.selection.Including(inner.selection.Path)
+				c.notes = append(c.notes, fmt.Sprintf("%s was also saved separately, with another key. That copy is under %q.",
+					inner.Source, inner.machine))
+			}
+		}
 	}
 }
 

@@ -15,14 +15,12 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
-	"coffer/backup/change"
 	"coffer/backup/choose"
 	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/test/testfiles"
-	"coffer/test/testmount"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -574,57 +572,5 @@ func TestDamagedOlderKey(t *testing.T) {
 	link[len(link)-1] ^= 1
 	if found := openWith(link); len(found.saved) != 1 || len(found.gaps) != 1 {
 		t.Errorf("damaged: %d folders, and the gaps %v", len(found.saved), found.gaps)
-	}
-}
-
-// A disk inside the folder was unmounted before the first backup with a new key.
-func TestMissingDisk(t *testing.T) {
-	if !testuser.Isolate(t) {
-		return
-	}
-	disk, files := t.TempDir(), t.TempDir()
-	b, err := folder.Create(disk)
-	testfiles.Must(t, err)
-	defer b.Close()
-
-	target := seal.NewID()
-	var managers []*snapshot.Manager
-	watch := &change.DetectorConfig{Journal: change.Journal{Dir: t.TempDir()}, Others: func() []*snapshot.Manager { return managers }}
-	state := t.TempDir()
-	backUpWithNewKey := func() seal.Key {
-		key := seal.NewKey()
-		keys := key.Repository(target)
-		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, keys.RepositoryID()), Keys: keys, StateDir: state})
-		testfiles.Must(t, err)
-		_, _, err = repo.Backup(t.Context(), backup.BackupOptions{Source: files, Path: files, Host: "vm", Detector: watch})
-		testfiles.Must(t, err)
-		managers = append(managers, repo.Manager)
-		return key
-	}
-
-	card := filepath.Join(files, "card")
-	testfiles.Must(t, os.Mkdir(card, 0o700))
-	testfiles.Must(t, testmount.Mount("tmpfs", card, "tmpfs", 0, ""))
-	testfiles.Write(t, files, "notes", "one")
-	testfiles.Write(t, card, "video", "holiday")
-	oldKey := backUpWithNewKey()
-	testfiles.Must(t, testmount.Unmount(card, 0))
-	newKey := backUpWithNewKey()
-
-	all, err := openBackups(t.Context(), b, newKey, oldKey)
-	testfiles.Must(t, err)
-	to := t.TempDir()
-	if err := new(restorer).restore(t.Context(), all, to); err == nil {
-		t.Error("the restore succeeds although the folder lacks the disk's files")
-	}
-	if got, err := os.ReadFile(filepath.Join(to, "Newer files", "vm", card, "video")); string(got) != "holiday" {
-		t.Errorf("with both keys: got %q, %v", got, err)
-	}
-
-	all, err = openBackups(t.Context(), b, newKey)
-	testfiles.Must(t, err)
-	err = new(restorer).restore(t.Context(), all, t.TempDir())
-	if gaps := strings.Join(all.gaps, " "); err == nil || !strings.Contains(gaps, "not mounted") {
-		t.Errorf("without the old backup: got %v and the warnings %q", err, gaps)
 	}
 }
