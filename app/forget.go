@@ -233,26 +233,31 @@ func retentionOptions(ctx context.Context, m *machine.Machine, host string) snap
 	return snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), Host: host, Pins: m.Pins(ctx), DryRun: true}
 }
 
+// unforget brings back the deleted snapshots with the given IDs, or without IDs those that someone else has deleted.
+func (a *App) unforget(ctx context.Context, repo *machine.Repository, ids []string) error {
+	back, err := repo.Unforget(ctx, ids)
+	if lost, _ := repo.DeletedByOthers(); len(ids) == 0 && len(lost) > 0 {
+		gone := fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup"))
+		err = errhint.Do(errors.Join(gone, err), "To accept the loss", action.AcceptDeletion)
+	}
+	if len(back) == 0 {
+		return err
+	}
+
+	var gaps []report.Gap
+	if err != nil {
+		gaps = append(gaps, gapFromError(report.Failed, err))
+	}
+	again := fmt.Sprintf("%s at %q again.", isOrAre(len(back), "backup"), repo.Name)
+	return a.reportOutcome(again, again, gaps)
+}
+
 // forgetInRepo deletes snapshots in one repository, or undeletes them with --undo, and adds the result to r.
 func (a *App) forgetInRepo(
 	ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string, f *ForgetOptions, r *ForgetTargetResult,
 ) error {
 	if f.Undo {
-		back, err := repo.Unforget(ctx, ids)
-		if lost, _ := repo.DeletedByOthers(); len(ids) == 0 && len(lost) > 0 {
-			gone := fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup"))
-			err = errhint.Do(errors.Join(gone, err), "To accept the loss", action.AcceptDeletion)
-		}
-		if len(back) == 0 {
-			return err
-		}
-
-		var gaps []report.Gap
-		if err != nil {
-			gaps = append(gaps, gapFromError(report.Failed, err))
-		}
-		again := fmt.Sprintf("%s at %q again.", isOrAre(len(back), "backup"), repo.Name)
-		return a.reportOutcome(again, again, gaps)
+		return a.unforget(ctx, repo, ids)
 	}
 
 	// Without IDs, apply the retention policy. An empty policy keeps everything.

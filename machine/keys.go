@@ -84,7 +84,7 @@ func (k BackupKeys) NewestRepository() seal.ID {
 // repository, and the argument identifies the newest.
 //
 // Backups switch to a newer repository once it holds every folder that the active one has. The choice is saved in
-// [State.ActiveRepo]. If the target is too full to finish the rotation, choose sets [State.NoSpaceForNewKey].
+// [State.ActiveRepo]. If the target is too full to finish the rotation, it sets [State.NoSpaceForNewKey].
 //
 // It also deletes the incomplete snapshots of abandoned rotations, since the active repository has the same files.
 func (k BackupKeys) selectActive(ctx context.Context, newest seal.ID) error {
