@@ -137,6 +137,9 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 		return h, 0
 	}
 	left = time.Duration(float64(now.Sub(b.startedAt)) * (1 - h.Done) / h.Done)
+	if p.Speed > 0 {
+		left = time.Duration(float64(p.AllBytes-p.Bytes) / float64(p.Speed) * float64(time.Second))
+	}
 	h.Detail = human.Roughly(left) + " left"
 	return h, left
 }
