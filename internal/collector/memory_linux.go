@@ -17,12 +17,14 @@ func machineMemory() int64 {
 	}
 	total := int64(info.Totalram) * int64(info.Unit)
 
-	// Without cgroup v2 or without a limit, there is no number to read.
+	// With cgroup v1, a container sees its own group as the root. Without a limit, there is no number to read.
 	groups, _ := os.ReadFile("/proc/self/cgroup")
 	_, group, _ := strings.Cut(string(groups), "0::")
-	text, _ := os.ReadFile(path.Join("/sys/fs/cgroup", strings.TrimSpace(group), "memory.max"))
-	if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
-		return min(total, limit)
+	for _, file := range []string{path.Join(strings.TrimSpace(group), "memory.max"), "memory/memory.limit_in_bytes"} {
+		text, _ := os.ReadFile(path.Join("/sys/fs/cgroup", file))
+		if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
+			total = min(total, limit)
+		}
 	}
 	return total
 }
