@@ -171,8 +171,8 @@ func (r *restorer) noteExistingDir(d *outDir, old *tree.Entry) {
 		d.before.Store(old)
 	}
 
-	// The mode has been changed already.
-	if d.oldMode != 0 {
+	// Without read and execute permission, even the owner cannot see the files.
+	if old.Mode&0o500 != 0o500 {
 		r.prepareChange(d)
 	}
 }

@@ -279,6 +279,9 @@ func (r *restorer) abandon(cause error) {
 	for _, d := range slices.Backward(r.dirs) {
 		r.restoreMode(d)
 	}
+	if r.top != nil && r.top.Dir != nil {
+		r.restoreMode(r.top) // an early failure comes before it is in the list
+	}
 }
 
 // fail reports a file that cannot be restored, and removes its incomplete data.
