@@ -145,10 +145,10 @@ func (c *diskContents) completeSeparated() {
 		outer := &c.saved[i]
 		for _, inner := range c.saved {
 			nested := inner.lineage == outer.lineage && choose.Within(outer.selection.Path, inner.selection.Path)
-			if nested && inner.machine != outer.machine {
+			if nested && inner.keyAge != outer.keyAge && !outer.sharesOutputDir(&inner) {
 				outer.selection = outer.selection.Including(inner.selection.Path)
-				c.notes = append(c.notes, fmt.Sprintf("%s was also saved separately, with another key. That copy is under %q.",
-					inner.Source, inner.machine))
+				c.notes = append(c.notes, fmt.Sprintf("%s was also saved %s, with another key. That copy is under %q.",
+					inner.Source, human.When(inner.Time, time.Now()), inner.machine))
 			}
 		}
 	}
@@ -314,7 +314,7 @@ func numberCollidingMachines(saved []savedFolder) {
 // directories never collide. Within one such directory, two cases collide: equal source names, and overlapping paths
 // whose snapshots have different keys or were not chosen together.
 func (s *savedFolder) collides(other *savedFolder) bool {
-	if !strings.EqualFold(osfs.EscapePath(other.machine), osfs.EscapePath(s.machine)) {
+	if !s.sharesOutputDir(other) {
 		return false
 	}
 	if other.Source == s.Source {
@@ -324,6 +324,11 @@ func (s *savedFolder) collides(other *savedFolder) bool {
 	ours, theirs := s.topWithSlash(), other.topWithSlash()
 	overlap := strings.HasPrefix(ours, theirs) || strings.HasPrefix(theirs, ours)
 	return overlap && (other.lineage != s.lineage || other.keyAge != s.keyAge)
+}
+
+// sharesOutputDir reports whether both folders are restored below the same directory, even if the disk ignores case.
+func (s *savedFolder) sharesOutputDir(other *savedFolder) bool {
+	return strings.EqualFold(osfs.EscapePath(other.machine), osfs.EscapePath(s.machine))
 }
 
 // topWithSlash returns the clean path of the top directory, which begins and ends with a slash.
