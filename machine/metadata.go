@@ -24,7 +24,7 @@ const ownTargetsFile = "metadata-targets.json"
 // SyncMetadata updates the list of backup targets stored in the vault to match m's configuration. A password recovery
 // returns this metadata along with the backup key, which tells a new machine where the backups are.
 //
-// KeepMetadata does nothing while the key is being replaced. If it fails, the next call completes the update.
+// SyncMetadata does nothing while the key is being replaced. If it fails, the next call completes the update.
 func (m *Machine) SyncMetadata(ctx context.Context) error {
 	// The key may be getting replaced because it was stolen, and the attacker could read new access keys from its
 	// metadata.

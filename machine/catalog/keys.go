@@ -191,7 +191,7 @@ func (o *OldKeySnapshots) Forget(ctx context.Context) (err error) {
 // Latest returns the newest trusted snapshot in the listings, and the newest possibly forged snapshot (see [removeUntrusted])
 // if there is one. The listings must contain at least one snapshot.
 func Latest(all []*Listing) (last, untrusted *snapshot.Snapshot) {
-	// setAside changes its arguments, so it gets copies.
+	// removeUntrusted changes its arguments, so it gets copies.
 	var copies []*Listing
 	for _, l := range all {
 		copies = append(copies, &Listing{Snapshots: slices.Clone(l.Snapshots), repoOf: l.repoOf})

@@ -108,7 +108,7 @@ func TestGuides(t *testing.T) {
 
 		scene, hasScene := guideFixtures[filepath.Base(guide)]
 		if hasScene != (commands != "") {
-			t.Errorf("%s must have both sh blocks and an entry in guideScenes, or neither", guide)
+			t.Errorf("%s must have both sh blocks and an entry in guideFixtures, or neither", guide)
 		}
 		if !hasScene {
 			continue
