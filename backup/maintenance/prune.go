@@ -48,15 +48,15 @@ var ErrDeleted = errors.New("no space was freed because another computer has del
 
 // PruneReport is the result of a prune.
 type PruneReport struct {
-	Removed      int   `json:"removed"`      // packs that were deleted
-	RemovedBytes int64 `json:"removedBytes"` //
-	Marked       int   `json:"marked"`       // packs that a later prune will delete
-	MarkedBytes  int64 `json:"markedBytes"`  //
-	Rewritten    int   `json:"rewritten"`    // how many of the Marked packs had needed data, which was copied
-	Uploaded     int64 `json:"uploaded"`     // bytes sent for these copies
-	Kept         int   `json:"kept"`         // packs that stay
-	Indexes      int   `json:"indexes"`      // index objects that were merged
-	Unerased     int   `json:"-"`            // packs that [PruneOptions.Erase] could not delete
+	Removed      int   `json:"removed"`       // packs that were deleted
+	RemovedBytes int64 `json:"removed_bytes"` //
+	Marked       int   `json:"marked"`        // packs that a later prune will delete
+	MarkedBytes  int64 `json:"marked_bytes"`  //
+	Rewritten    int   `json:"rewritten"`     // how many of the Marked packs had needed data, which was copied
+	Uploaded     int64 `json:"uploaded"`      // bytes sent for these copies
+	Kept         int   `json:"kept"`          // packs that stay
+	Indexes      int   `json:"indexes"`       // index objects that were merged
+	Unerased     int   `json:"-"`             // packs that [PruneOptions.Erase] could not delete
 
 	Problems []ObjectProblem `json:"problems,omitempty"` // packs that are damaged or missing, and lost chunks
 }

@@ -34,14 +34,14 @@ type RepairOptions struct {
 
 // RepairReport is the result of a repair.
 type RepairReport struct {
-	Indexes         []string             `json:"indexes"` // damaged or forged index objects that were replaced
-	IndexedPacks    int                  `json:"packs"`   // packs that were added to the index from their footers
-	Lost            []ObjectProblem      `json:"lost"`    // unreadable objects of which no copy was found
-	DamagedPacks    []string             `json:"again"`   // damaged or missing packs, which were removed
-	FromCache       []string             `json:"cached"`  // damaged snapshots and tombstones that were replaced from the cache
-	RecoveredChunks int                  `json:"healed"`  // chunks of damaged packs that were found elsewhere
-	LostChunks      int                  `json:"chunks"`  // lost chunks; the next backup stores those that its source still has
-	Salvaged        []*snapshot.Snapshot `json:"givenUp"` // copies of snapshots, without the lost files
+	Indexes         []string             `json:"indexes"`          // damaged or forged index objects that were replaced
+	IndexedPacks    int                  `json:"indexed_packs"`    // packs that were added to the index from their footers
+	Lost            []ObjectProblem      `json:"lost"`             // unreadable objects of which no copy was found
+	DamagedPacks    []string             `json:"damaged_packs"`    // damaged or missing packs, which were removed
+	FromCache       []string             `json:"from_cache"`       // damaged snapshots and tombstones that were replaced from the cache
+	RecoveredChunks int                  `json:"recovered_chunks"` // chunks of damaged packs that were found elsewhere
+	LostChunks      int                  `json:"lost_chunks"`      // lost chunks; the next backup stores those that its source still has
+	Salvaged        []*snapshot.Snapshot `json:"salvaged"`         // copies of snapshots, without the lost files
 }
 
 // Repair replaces damaged data if it finds a copy: in other packs, in the undamaged parts of damaged packs, at other
