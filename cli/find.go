@@ -106,7 +106,7 @@ func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 		return a.listFolder(ctx, cat, path, v, until)
 	}
 
-	// unreadErr is the error for backups that could not be searched. The other versions are still listed.
+	// readErr is the error for backups that could not be searched. The other versions are still listed.
 	versions, readErr := cat.Versions(ctx, path)
 	if len(versions) == 0 {
 		return readErr

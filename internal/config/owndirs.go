@@ -37,8 +37,8 @@ func ExactPattern(rel string) string {
 	return "/" + escape.Replace(rel)
 }
 
-// CheckNotOwnDir checks that the backup source at path is not one of coffer's own directories (see [Settings.OwnDirs]). It follows
-// symlinks. The similar check in [Load] does not, because it must not block on an unresponsive disk.
+// CheckNotOwnDir checks that the backup source at path is not one of coffer's own directories (see [Settings.OwnDirs]).
+// It follows symlinks. The similar check in [Load] does not, because it must not block on an unresponsive disk.
 func (s *Settings) CheckNotOwnDir(path string) error {
 	for _, own := range s.OwnDirs() {
 		if rel, ok := Within(path, own); ok && rel == "." {

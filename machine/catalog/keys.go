@@ -34,7 +34,8 @@ func (cat *Catalog) mayHide(problem error, s *snapshot.Snapshot) bool {
 	return snapshot.MayHide(problem, s)
 }
 
-// removeUntrusted removes possibly forged snapshots from the listings and returns them, oldest first. See [policy.SplitUntrusted].
+// removeUntrusted removes possibly forged snapshots from the listings and returns them, oldest first. See
+// [policy.SplitUntrusted].
 func removeUntrusted(rivals func(a, b string) bool, all ...*Listing) []*snapshot.Snapshot {
 	var backups []policy.Backup
 	for _, l := range all {

@@ -44,8 +44,8 @@ func (v *vault) partition(apart bool) {
 	}
 }
 
-// TestPartitionedServers keeps the servers apart, and lets an attacker give each of them other guesses. Each server counts one guess
-// alone, also if it restarts. Afterwards, the attacker has no more than ten.
+// TestPartitionedServers keeps the servers apart, and lets an attacker give each of them other guesses. Each server
+// counts one guess alone, also if it restarts. Afterwards, the attacker has no more than ten.
 func TestPartitionedServers(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
 	th := v.stealCard()

@@ -173,9 +173,9 @@ func (h *home) addressOf(name string) string {
 	return regexp.MustCompile(`(?m)^  ` + name + ` +(\S+)`).FindStringSubmatch(h.screen)[1]
 }
 
-// TestFriendsVaultLifecycle lives through ten years of a vault, on booted machines with the packages. In the first three chapters,
-// three people make a vault, and the founder recovers after a fire. There, they type only what coffer has told them.
-// Later, they also know docs/how-to/run-a-vault.md. With -v, the test prints all screens.
+// TestFriendsVaultLifecycle lives through ten years of a vault, on booted machines with the packages. In the first
+// three chapters, three people make a vault, and the founder recovers after a fire. There, they type only what coffer
+// has told them. Later, they also know docs/how-to/run-a-vault.md. With -v, the test prints all screens.
 func TestFriendsVaultLifecycle(t *testing.T) {
 	t.Parallel()
 	chapter := func(title string) { fmt.Fprintf(t.Output(), "### %s\n\n", title) }

@@ -519,8 +519,8 @@ func (w *world) unnest(int) {
 	w.observed = false
 }
 
-// acceptMissingRaw records that the user does without the raw file, if this machine has never had it. They are about to exclude it
-// in the only folder whose backups have it, or to remove this folder.
+// acceptMissingRaw records that the user does without the raw file, if this machine has never had it. They are about to
+// exclude it in the only folder whose backups have it, or to remove this folder.
 func (w *world) acceptMissingRaw() {
 	const raw = nestedFolder + "/d.raw"
 	if w.observe().files[raw] == "" {

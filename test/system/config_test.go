@@ -13,8 +13,8 @@ import (
 	"coffer/test/testuser"
 )
 
-// TestLoadSettingsWithHungShare: the settings can be loaded while a network disk does not answer. Otherwise, the service would not
-// start. The test starts itself again with the right to mount.
+// TestLoadSettingsWithHungShare: the settings can be loaded while a network disk does not answer. Otherwise, the
+// service would not start. The test starts itself again with the right to mount.
 func TestLoadSettingsWithHungShare(t *testing.T) {
 	if !testuser.Isolate(t) {
 		return

@@ -22,7 +22,7 @@ const maxVisibilityDelay = time.Hour
 // directory, such a backend may also report that a new object does not exist, which callers would mistake for loss or
 // deletion.
 //
-// lateBackend remembers recent writes and returns [upstream.ErrNotVisible] for those that are not visible yet.
+// eventualBackend remembers recent writes and returns [upstream.ErrNotVisible] for those that are not visible yet.
 type eventualBackend struct {
 	upstream.Backend
 
