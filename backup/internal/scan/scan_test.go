@@ -132,6 +132,14 @@ type sourceFile struct {
 	size   int64         // that Stat reports
 	opened chan struct{} // closed when the file is opened; may be nil
 	goOn   chan struct{} // Read waits for this channel before the end of the file; may be nil
+	onRead func()        // called before each Read; may be nil
+	writes int64         // advances the ctime
+}
+
+// overwrite replaces the content with data of the same size, like a program that then sets the mtime back.
+func (f *sourceFile) overwrite(data string) {
+	f.data = data
+	f.writes++
 }
 
 func (s *source) Names() ([]string, error) {
@@ -149,6 +157,7 @@ func (s *source) Stat(name string, e *tree.Entry) error {
 	*e = tree.Entry{Type: tree.Dir, Mode: 0o755, Ctime: tree.Time{Sec: 1}}
 	if f := s.files[s.at+name]; f != nil {
 		e.Type, e.Size = tree.File, f.size
+		e.Ctime.Sec += f.writes
 	}
 	return nil
 }
@@ -174,6 +183,9 @@ type openFile struct {
 }
 
 func (o *openFile) Read(b []byte) (int, error) {
+	if o.f.onRead != nil {
+		o.f.onRead()
+	}
 	if o.r.Len() == 0 && o.f.goOn != nil {
 		<-o.f.goOn
 	}

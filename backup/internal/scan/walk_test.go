@@ -5,6 +5,7 @@ package scan
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -83,6 +84,27 @@ func TestChangedJustBefore(t *testing.T) {
 			t.Errorf("run %d has read %d bytes, want %d", run+1, r.Report.Read, want)
 		}
 	}
+}
+
+// Some programs, such as VeraCrypt, preserve the size and mtime of the files that they write.
+func TestCtimeAloneRevealsChange(t *testing.T) {
+	f := newFixture(t)
+	container := file("first")
+	files := from(&source{files: map[string]*sourceFile{"container": container}})
+	f.scan(files)
+
+	container.overwrite("later")
+	f.want(f.scan(files), map[string]string{"container": "later"})
+}
+
+// If the old content were saved with the new ctime, later scans would consider the file unchanged.
+func TestCtimeAloneRevealsChangeDuringRead(t *testing.T) {
+	f := newFixture(t)
+	container := file("first")
+	container.onRead = sync.OnceFunc(func() { container.overwrite("later") })
+
+	r := f.scan(from(&source{files: map[string]*sourceFile{"container": container}}))
+	f.want(r, map[string]string{"container": "later"})
 }
 
 // highLatencyDir describes a name only when the scan asks for four of them at once.
