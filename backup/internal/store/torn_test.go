@@ -74,6 +74,20 @@ func TestTornObjects(t *testing.T) {
 	}
 }
 
+// A backup must not report success for a pack that the storage has acknowledged but truncated.
+func TestPackTornBeforePublishing(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("photo", backuptest.Random(1, 100<<10))
+	f.Settle()
+	f.Config.Backend = &backuptest.OnPut{Backend: f.Backend, Prefix: store.SnapshotDir, Do: func() {
+		tear(f, store.PackDir, 0.5)
+	}}
+	f.Reopen()
+
+	f.Backup()
+	restoresElsewhere(f)
+}
+
 // A service keeps its Repo. It lists the packs again only if it has a reason.
 func TestSuspectedLoss(t *testing.T) {
 	f := backuptest.NewFixture(t)

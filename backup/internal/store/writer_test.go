@@ -13,6 +13,7 @@ import (
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/table"
+	"coffer/backup/report"
 	"coffer/seal"
 	"coffer/test/need"
 	"coffer/upstream"
@@ -219,5 +220,30 @@ func TestReadAheadFitsCache(t *testing.T) {
 	rec := onlyPack(t, s)
 	if _, err := s.Chunk(t.Context(), rec.Segments[0].Chunks[0].ID, true); err != nil || !s.segments.has(segmentKey{rec.Name, 1}) {
 		t.Errorf("the second segment is not in the cache: %v", err)
+	}
+}
+
+// Encryption authenticates a pack, but only the chunk's ID shows that the index points to the right bytes in it.
+func TestReadPackVerifiesChunkIDs(t *testing.T) {
+	s := newStoreIn(t, t.TempDir())
+	w := s.NewWriter(t.Context())
+	j := NewJob(true)
+	j.Add([]byte("right"), nil, nil)
+	j.Add([]byte("wrong"), nil, nil)
+	w.Fail(w.Submit(j))
+	if err := w.Finish(); err != nil {
+		t.Fatal(err)
+	}
+	at, _ := s.Lookup(s.Sum([]byte("wrong")))
+	info, err := s.Pack(at.Name)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	misplaced := ChunkRequest{ID: s.Sum([]byte("right")), Segment: uint32(at.Segment), Off: at.Off, Len: at.Len}
+	var r SegmentReader
+	err = r.ReadPack(t.Context(), s, info, []ChunkRequest{misplaced}, func(_ int, _ []byte, err error) error { return err })
+	if !errors.Is(err, report.ErrCorrupt) {
+		t.Errorf("got %v, want ErrCorrupt", err)
 	}
 }
