@@ -73,3 +73,18 @@ func (s *scenario) repairs(saved *snapshot.Snapshot) {
 		s.t.Errorf("the repair reports %+v", rep)
 	}
 }
+
+// Otherwise an attacker with the key could make the owner's own prune delete any backup.
+func TestOnlyCheckpointsCanBeReplaced(t *testing.T) {
+	s := newScenario(t)
+	owner, attacker := s.machine(), s.machine()
+	saved := owner.save(1)
+	forged := attacker.store(2)
+	forged.Replaces = []pack.Name{saved.Name}
+	must(t, attacker.begin().Publish(t.Context(), forged))
+
+	owner.prunes()
+	if !s.intact(saved) {
+		t.Error("the prune deleted a complete snapshot")
+	}
+}

@@ -50,6 +50,22 @@ func TestPruneClockAhead(t *testing.T) {
 	}
 }
 
+// If the clock of the backend is slightly ahead, a new tombstone must not count as old.
+func TestGracePeriodWithClockAhead(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Config.Backend = aheadBackend{f.Backend}
+	f.Reopen()
+	f.Write("letter", []byte("dear"))
+	s, _ := f.Backup()
+	_, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
+	must(t, err)
+
+	f.Prune()
+	_, err = f.Repo.Unforget(t.Context(), []string{s.ID})
+	must(t, err)
+	f.VerifyRestore(f.Src)
+}
+
 // fullBackend has only reserved space until a pack is deleted.
 type fullBackend struct {
 	upstream.Backend
