@@ -28,6 +28,15 @@ func TestPinTTL(t *testing.T) {
 	}
 }
 
+// An incomplete snapshot may lack the very files that the pin is meant to protect.
+func TestPinReachesBackToCompleteSnapshot(t *testing.T) {
+	group := []*Snapshot{{Time: at(0)}, {Time: at(1)}, {Time: at(2), Incomplete: true, NoRoom: true}, {Time: at(3)}}
+	keep := Retention{Last: 1}
+	if got := keep.Expired(group, []Pin{{From: at(2), To: at(2)}}); !slices.Equal(got, group[:1]) {
+		t.Errorf("%d backups expire, want only the first", len(got))
+	}
+}
+
 // Nothing closes a loss that 1.0.0-rc.1 has left open, so it must expire.
 func TestOpenLossExpires(t *testing.T) {
 	open := Loss{From: at(1), To: at(2), Files: 50}
