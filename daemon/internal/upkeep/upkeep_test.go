@@ -150,6 +150,21 @@ func TestPrune(t *testing.T) {
 	wantDamage(t, err, "is missing 1 backup")
 }
 
+// While a ransomware alert is open, the scheduled prune must not expire the backups from before the attack.
+func TestPruneKeepsPinnedBackups(t *testing.T) {
+	h := newFixture(t)
+	for i := range 2 {
+		h.write("file", fmt.Sprint("version ", i))
+		h.backup("laptop", time.Date(2026, 3, 1+i, 12, 0, 0, 0, time.UTC))
+	}
+	h.c.Keep = config.Keep{Daily: 1}
+	h.c.pins = func(context.Context) []snapshot.Pin { return []snapshot.Pin{snapshot.PinAll("docs")} }
+
+	if got, err := h.run("prune"); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
 // TestCheck: each check reads a subset of the data. Together, they read everything, and find a flipped byte.
 func TestCheck(t *testing.T) {
 	need.Slow(t)
