@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"coffer/backup/tree"
@@ -61,6 +62,20 @@ func TestSaveDuringDiscard(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Only the mtime reveals an edit in place that keeps the size.
+func TestDiscardKeepsEditOfSameSize(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"doc": "saved"})
+	f.backup()
+	f.write(map[string]string{"doc": "mine"})
+	setOldTime(t, filepath.Join(f.dir, "doc"))
+	beforeMove = sync.OnceFunc(func() { f.write(map[string]string{"doc": "edit"}) })
+	defer func() { beforeMove = func() {} }()
+
+	f.restore(discarding)
+	f.want(map[string]string{"doc": "saved", "Replaced/TIME/doc": "edit"})
 }
 
 // restoreWhileSaving restores with Discard, and calls save before a step. A step is the read of a pack, or a move. It

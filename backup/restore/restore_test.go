@@ -327,6 +327,33 @@ func TestExactAndDiscard(t *testing.T) {
 	f.want(want)
 }
 
+// Moving a cloud-only file out of its folder could delete the only copy, because backups do not contain it.
+func TestExactProtectsCloudOnlyFiles(t *testing.T) {
+	r := &restorer{options: &Options{Exact: true}}
+	for _, inCloud := range []bool{false, true} {
+		if got := r.protectsEntry(&tree.Entry{Type: tree.File, InCloud: inCloud}, "photo"); got != inCloud {
+			t.Errorf("in the cloud: %t, protected: %t", inCloud, got)
+		}
+	}
+}
+
+// A restored file does not displace a folder of the same name that contains coffer's own files.
+func TestFolderWithOwnFilesIsNotReplaced(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"data": "saved"})
+	f.backup()
+	f.dir = t.TempDir()
+	before := map[string]string{"data/state/key": "secret"}
+	f.write(before)
+
+	o := Options{To: f.dir, OwnPaths: []string{filepath.Join(f.dir, "data/state")}}
+	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, o)
+	if err != nil || len(rep.Failed) != 1 {
+		t.Errorf("failed %v, %v; want one failure", rep.Failed, err)
+	}
+	f.want(before)
+}
+
 // The user may have moved the state folder, and left a symlink in its place.
 func TestOwnFolderBehindSymlink(t *testing.T) {
 	f := newFixture(t)
@@ -472,5 +499,36 @@ func TestSplitPack(t *testing.T) {
 		if len(seen) != 20 || len(parts) > n || (n > 1 && len(parts) < 2) {
 			t.Errorf("%d parts wanted: got %d with %d chunks", n, len(parts), len(seen))
 		}
+	}
+}
+
+func TestVerifyReportsWrongContent(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"doc": "saved"})
+	f.backup()
+	f.dir = t.TempDir()
+	beforeMove = func() { f.write(map[string]string{tempName("doc"): "wrong"}) }
+	defer func() { beforeMove = func() {} }()
+
+	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Verify: true})
+	if err != nil || len(rep.Failed) != 1 || !strings.Contains(fmt.Sprint(rep.Failed), "do not match the backup") {
+		t.Errorf("failed %v, %v; want a mismatch", rep.Failed, err)
+	}
+}
+
+// The temporary file may be left from another version, which had data where this one has a hole.
+func TestResumeLeavesNoDataInHoles(t *testing.T) {
+	const size = 4 << 20
+	f := newFixture(t)
+	f.write(map[string]string{"image": "data"})
+	must(t, os.Truncate(filepath.Join(f.dir, "image"), size))
+	f.backup()
+	want := f.files()
+
+	f.dir = t.TempDir()
+	f.write(map[string]string{tempName("image"): strings.Repeat("x", size)})
+	f.restore(func(o *Options) { o.Resume = true })
+	if f.files()["image"] != want["image"] {
+		t.Error("the restored file differs from the saved one")
 	}
 }

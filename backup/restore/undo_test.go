@@ -95,6 +95,21 @@ func TestUndoReadOnlyFolder(t *testing.T) {
 	sameState(t, f.dir, before)
 }
 
+// Only the mtime reveals an edit that keeps the size, as is usual for databases and disk images.
+func TestUndoKeepsEditOfSameSize(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"doc": "saved"})
+	setOldTime(t, filepath.Join(f.dir, "doc"))
+	f.backup()
+	f.dir = t.TempDir()
+	f.restore()
+
+	edited := map[string]string{"doc": "newer"}
+	f.write(edited)
+	f.undo(1)
+	f.want(edited)
+}
+
 // Undo keeps a symlink that was changed since the restore.
 func TestUndoKeepsNewSymlink(t *testing.T) {
 	f := newFixture(t)
