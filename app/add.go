@@ -8,6 +8,7 @@ import (
 	"os"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"coffer/backup/report"
@@ -184,10 +185,11 @@ func (a *App) changeFolder(ctx context.Context, m *machine.Machine, known config
 	}
 
 	// Try the change on a copy, to keep a failing command out of the configuration.
-	if err := change(&known); err != nil {
+	changed := known
+	if err := change(&changed); err != nil {
 		return err
 	}
-	changed, err := completeFolder(m.Settings, known)
+	changed, err := completeFolder(m.Settings, changed)
 	if err != nil {
 		return err
 	}
@@ -217,12 +219,38 @@ func (a *App) changeFolder(ctx context.Context, m *machine.Machine, known config
 		return err
 	}
 
+	// Someone who reuses a path by mistake must learn that the earlier command's data is no longer backed up.
+	for _, old := range replacedCommands(known, changed) {
+		a.warn("%s was already backed up, so this command is replaced and no longer runs: %s", known.Name, old)
+	}
+
 	when := "continuously"
-	if len(changed.Schedule) > 0 {
+	switch {
+	case len(changed.Schedule) > 0:
 		when = "at " + human.And(changed.Schedule)
+	case !changed.OnDisk() || changed.ScanOnly:
+		when = "every " + strings.TrimPrefix(human.Roughly(time.Duration(changed.Scan)), "1 ")
 	}
 	a.tell(ask.Success, fmt.Sprintf("The settings of %s are saved. It is backed up %s.", known.Name, when), nil)
 	return nil
+}
+
+// replacedCommands returns the shell lines of old that changed has replaced.
+func replacedCommands(old, changed config.Folder) (lines []string) {
+	if !slices.Equal(old.Command, changed.Command) {
+		var words []string
+		for _, word := range old.Command {
+			words = append(words, human.ShellWord(word))
+		}
+		lines = append(lines, strings.Join(words, " "))
+	}
+	if old.Before != "" && old.Before != changed.Before {
+		lines = append(lines, old.Before)
+	}
+	if old.After != "" && old.After != changed.After {
+		lines = append(lines, old.After)
+	}
+	return lines
 }
 
 // completeFolder validates folder, and returns it with the defaults that it would have in settings.

@@ -106,3 +106,31 @@ func TestAddChangesCommand(t *testing.T) {
 		t.Errorf("the settings are\n%s", c.settingsText())
 	}
 }
+
+func TestAddReportsReplacedCommands(t *testing.T) {
+	c, docs := setUpWithSchedule(t)
+	add := func(o AddOptions, args ...string) (transcript string) {
+		t.Helper()
+		user := &scriptedUser{t: t}
+		a := &App{ConfigFile: c.file, Frontend: user}
+		testfiles.Must(t, a.AddFolder(t.Context(), c.open(), args, &o))
+		return user.transcript()
+	}
+
+	dump := AddOptions{As: filepath.Join(c.home, "dump")}
+	add(dump, "echo", "shop")
+	if got := add(dump, "echo", "shop"); strings.Contains(got, "replaced") || !strings.Contains(got, "every hour") {
+		t.Errorf("the same command gives\n%s", got)
+	}
+	if got := add(dump, "echo", "wiki"); !strings.Contains(got, "no longer runs: echo shop") {
+		t.Errorf("another command gives\n%s", got)
+	}
+
+	if got := add(AddOptions{Folder: config.Folder{Before: "stop shop", After: "start shop"}}, docs); strings.Contains(got, "replaced") {
+		t.Errorf("the first hooks give\n%s", got)
+	}
+	got := add(AddOptions{Folder: config.Folder{Before: "stop wiki"}}, docs)
+	if !strings.Contains(got, "no longer runs: stop shop") || strings.Contains(got, "start shop") {
+		t.Errorf("another hook gives\n%s", got)
+	}
+}
