@@ -138,6 +138,7 @@ func (a *App) previewPurge(
 	if err != nil {
 		return err
 	}
+	d.effect = "" // "This cannot be undone" would sound as if it had happened
 	a.say("%s would be removed from %s.", name, where)
 	a.sayLines(d.lines())
 
