@@ -176,6 +176,28 @@ func TestAlertStaysOpenForOfflineLaterWork(t *testing.T) {
 	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
 }
 
+// The newest snapshot only repeats an old copy of the file, which it could not read.
+func TestLaterWorkPrefersVersionReadLast(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
+		return
+	}
+	p := clitest.WithFilesFolder(t)
+	p.AddSecondTarget()
+	p.Coffer(cli.ExitOK, "backup")
+	_, good := p.LastBackup("target")
+	p.Write("files/draft", "first")
+	p.Coffer(cli.ExitOK, "backup")
+	p.Write("files/draft", "second")
+	p.BackUpWithOffline("second")
+	p.Sh("chmod 0 files/draft")
+	p.BackUpWithOffline("target")
+
+	p.Check(os.Remove(p.Path("files/draft")))
+	p.Coffer(cli.ExitOK, "restore", "~/files", "--at", good.ID, "--exact")
+	p.WantLaterWork("draft", "second")
+}
+
 func TestRewindClosesAlertDespiteUnreadableFile(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Isolate(t, testuser.DropPrivileges...) {

@@ -55,6 +55,23 @@ type laterFile struct {
 	content  uint64
 }
 
+// seenAt returns the last time at which v is known to have been the file's current version, in the order of the
+// snapshots. A snapshot that did not read the file, for example on a full target, repeats a version that another target
+// may have superseded long before.
+func (v laterFile) seenAt() time.Time {
+	u, unread := v.snapshot.UnreadAt("/" + v.name)
+	if !unread {
+		return u.Order
+	}
+
+	// An entry for a whole directory has the date of its oldest copy, but this file was read after it was written.
+	t := cmp.Or(v.entry.Ctime, v.entry.Mtime)
+	if written := time.Unix(t.Sec, int64(t.Nsec)); written.After(u.Order) && written.Before(v.snapshot.Order()) {
+		return written
+	}
+	return u.Order
+}
+
 // laterSnapshots returns the reachable and trusted snapshots that follow the one of p, newest first. Incomplete
 // snapshots count too, because on a full target they have the only copies. Those of a successor count only for a rewind,
 // since no other restore moves that machine's work away.
@@ -229,16 +246,23 @@ func (s *preflight) laterVersions(
 		err := walk.Walk(ctx, s.fullCatalog.Repository(x).Browser, x, top, func(file string, e *tree.Entry) {
 			name, _ := pathIn(x, file)
 			v := laterFile{snapshot: x, name: name[1:], entry: *e, content: snapshot.ContentHash(e)}
-			known := slices.ContainsFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
+			known := slices.ContainsFunc(versions[file], func(other laterFile) bool {
+				return other.content == v.content && !other.seenAt().Before(v.seenAt())
+			})
 			if known || e.Size == 0 || !choose.Within(p.Path, file) || restoreSkips(r, excluded, v.name) {
 				return
 			}
 			if otherKey && unwritten[stamp{file, e.Size, e.Mtime}] {
 				restored[v.content] = true
 			}
-			versions[file] = append(versions[file], v)
+			others := slices.DeleteFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
+			versions[file] = append(others, v)
 		})
 		failed = cmp.Or(failed, err)
+	}
+
+	for _, all := range versions {
+		slices.SortStableFunc(all, func(a, b laterFile) int { return b.seenAt().Compare(a.seenAt()) })
 	}
 	return versions, restored, failed
 }
