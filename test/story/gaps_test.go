@@ -367,7 +367,8 @@ func (w *world) checkExceptions(r commandResult, got fileSet, folders []string) 
 		if len(got.in(folder)) == 0 {
 			continue
 		}
-		if w.onlyCheckpoint(folder) && !hasGap(said, "unfinished") {
+		// With "other machine", the restored snapshot may be from a machine that was not interrupted.
+		if w.onlyCheckpoint(folder) && !hasGap(said, "unfinished", "other machine") {
 			w.failf(r.name+" hides that the backup was interrupted", "%s: %s", folder, r)
 		}
 		for _, flaky := range flakyPaths {
