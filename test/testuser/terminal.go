@@ -51,7 +51,11 @@ func StartTerminal(t testing.TB, cmd *exec.Cmd) *Terminal {
 	var err error
 	s.tty, err = pty.StartWithSize(cmd, &pty.Winsize{Rows: 50, Cols: 200})
 	must(t, err)
-	t.Cleanup(func() { s.tty.Close() })
+	t.Cleanup(func() {
+		// Closing the terminal does not hang up while a read is pending, so a program at a prompt would stay.
+		_ = cmd.Process.Kill() // it has usually exited
+		s.tty.Close()
+	})
 	go func() {
 		defer close(s.done)
 		b := make([]byte, 4096)
