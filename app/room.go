@@ -129,7 +129,7 @@ func (a *App) targetForRoom(ctx context.Context, m *machine.Machine, name string
 		return nil, errhint.Do(Usagef("which target?"), "List them", action.ListTargets)
 	}
 
-	var choices []ask.Choice
+	var choices, unplugged []ask.Choice
 	for _, t := range targets {
 		c := ask.Choice{Value: t.Name, Name: t.Name, Icon: "disk"}
 		if t.Space().Full() {
@@ -137,8 +137,14 @@ func (a *App) targetForRoom(ctx context.Context, m *machine.Machine, name string
 		} else if len(machine.Forecast(t)) > 0 {
 			c.Warning = "almost full"
 		}
-		choices = append(choices, c)
+		if t.Unplugged() {
+			c.Detail = "not plugged in"
+			unplugged = append(unplugged, c)
+		} else {
+			choices = append(choices, c)
+		}
 	}
+	choices = append(choices, unplugged...)
 	if i := slices.IndexFunc(choices, func(c ask.Choice) bool { return c.Warning != "" }); i >= 0 {
 		choices[i].Suggested = true
 	}
