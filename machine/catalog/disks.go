@@ -52,6 +52,13 @@ func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) 
 	return plan, nil
 }
 
+// fillsMissingDisk reports whether the user has asked for a restore into the place of an unmounted disk.
+func (cat *Catalog) fillsMissingDisk(o RestoreOptions) bool {
+	return o.To == "" && slices.ContainsFunc(cat.Machine.KnownMountPoints(), func(disk string) bool {
+		return choose.Within(disk, o.Path) && !isMountPoint(disk)
+	})
+}
+
 // missingDiskHint says how to get the files that a restore of p has skipped because their disk is not mounted.
 func (cat *Catalog) missingDiskHint(disk string, p PlanEntry, o RestoreOptions) advice.Hint {
 	hint := advice.Say("Connect or mount the disk, and repeat this.").

@@ -120,6 +120,9 @@ func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
 	goal, mode := "Get them", action.RestoreBackup
 	if g.OnlyMissing {
 		goal, mode = "Get the missing files", action.RestoreMissing
+		if cat.fillsMissingDisk(o) {
+			mode = action.RestoreLostDisk
+		}
 	}
 
 	switch {

@@ -168,6 +168,10 @@ func TestOldKeyKeepsLastCopy(t *testing.T) {
 	p.WantOutput("which has the last copy of ~/files/card", cli.ExitOK, "forget", "--old-key", "--yes", "--now")
 	p.RunHint(p.WantGap(cardWarning, cli.ExitIncomplete, "restore", "~/files", "--to", p.Path("out")))
 	p.WantFile("out/files/card/video", "holiday")
+
+	// The disk is gone. Its files come back in their place, although only the old key's backup has them.
+	p.RunHint(p.WantGap(cardWarning, cli.ExitIncomplete, "restore", "~/files/card"))
+	p.WantFile("files/card/video", "holiday")
 }
 
 // withUnpluggedCard returns a person who has unplugged a disk inside their folder after ransomware encrypted both, and the
