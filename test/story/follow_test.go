@@ -25,7 +25,7 @@ import (
 
 const (
 	maxStatusChecks = 10 // looks at the status before the user gives up
-	maxActions      = 8  // commands in a row, each of which the previous one has suggested
+	maxActions      = 12 // commands that follow from one look at the status
 )
 
 // followStatus follows the advice of the status until it is good or has none. It returns the last status, and whether the
@@ -53,7 +53,7 @@ func (w *world) followStatus() (text string, endless bool) {
 		if w.advice.usesWebUI {
 			acted = w.followPages(strings.HasPrefix(text, "✓"))
 		} else {
-			acted = w.followText(text, nil, maxActions)
+			acted = w.followText(text, nil, new(maxActions))
 		}
 		if !acted {
 			return text, false
@@ -80,10 +80,11 @@ var (
 	suggestedFlag    = regexp.MustCompile(`\b[Aa]dd (--[a-z-]+)`)
 )
 
-// followText takes the first suggestion in the output of a command, which is nil for the status, and then those of up to
-// the given number of further commands. It reports whether there was one.
-func (w *world) followText(text string, command []string, left int) bool {
-	if left == 0 {
+// followText takes the first suggestion in the output of a command, which is nil for the status, and then those of
+// further commands while any are left. It reports whether there was one. The count is shared, so that a user who stops in
+// the middle of one step never goes on to the next.
+func (w *world) followText(text string, command []string, left *int) bool {
+	if *left == 0 {
 		return false
 	}
 
@@ -111,9 +112,10 @@ func (w *world) followText(text string, command []string, left int) bool {
 			continue
 		}
 
-		w.followText(w.runSuggested(next), next, left-1)
+		*left--
+		w.followText(w.runSuggested(next), next, left)
 		if then := lines[i+1]; strings.HasPrefix(strings.TrimSpace(then), "Then ") {
-			w.followText(then, next, left-1)
+			w.followText(then, next, left)
 		}
 		return true
 	}
