@@ -198,6 +198,28 @@ func TestLaterWorkPrefersVersionReadLast(t *testing.T) {
 	p.WantLaterWork("draft", "second")
 }
 
+// The newest snapshot repeats the intact version, and an older one on another target has the encrypted one.
+func TestLaterWorkShowsIntactVersion(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
+		return
+	}
+	p := clitest.WithFilesFolder(t)
+	p.AddSecondTarget()
+	p.Coffer(cli.ExitOK, "backup")
+	_, good := p.LastBackup("target")
+	p.Write("files/draft", "intact")
+	p.Coffer(cli.ExitOK, "backup")
+	p.Write("files/draft", string(clitest.NoiseOf(1, 300)))
+	p.BackUpWithOffline("second")
+	p.Sh("chmod 0 files/draft")
+	p.BackUpWithOffline("target")
+
+	p.Check(os.Remove(p.Path("files/draft")))
+	p.Coffer(cli.ExitOK, "restore", "~/files", "--at", good.ID, "--exact")
+	p.WantLaterWork("draft", "intact")
+}
+
 func TestRewindClosesAlertDespiteUnreadableFile(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Isolate(t, testuser.DropPrivileges...) {

@@ -53,23 +53,38 @@ type laterFile struct {
 	name     string // in the snapshot, without a leading slash
 	entry    tree.Entry
 	content  uint64
+	seen     time.Time // the last time at which it is known to have been the current version, as in [snapshot.Snapshot.Order]
 }
 
-// seenAt returns the last time at which v is known to have been the file's current version, in the order of the
-// snapshots. A snapshot that did not read the file, for example on a full target, repeats a version that another target
-// may have superseded long before.
-func (v laterFile) seenAt() time.Time {
-	u, unread := v.snapshot.UnreadAt("/" + v.name)
-	if !unread {
-		return u.Order
-	}
+// newLaterFile returns the version e of the named file in x.
+func newLaterFile(x *snapshot.Snapshot, name string, e *tree.Entry) laterFile {
+	u, _ := x.UnreadAt(name)
+	v := laterFile{snapshot: x, name: name[1:], entry: *e, content: snapshot.ContentHash(e), seen: u.Order}
 
-	// An entry for a whole directory has the date of its oldest copy, but this file was read after it was written.
-	t := cmp.Or(v.entry.Ctime, v.entry.Mtime)
-	if written := time.Unix(t.Sec, int64(t.Nsec)); written.After(u.Order) && written.Before(v.snapshot.Order()) {
-		return written
+	// An exception may have no date, or that of the oldest copy in a directory, but a file is read after it is written.
+	t := cmp.Or(e.Ctime, e.Mtime)
+	if written := time.Unix(t.Sec, int64(t.Nsec)); written.After(x.Order()) {
+		v.seen = x.Order()
+	} else if written.After(v.seen) {
+		v.seen = written
 	}
-	return u.Order
+	return v
+}
+
+func (v laterFile) looksEncrypted() bool { return v.entry.Flags&tree.HighEntropy != 0 }
+
+// sortBySeen sorts the versions of a file, which are in the order of their snapshots, newest first. Between repositories,
+// that order is misleading, because a snapshot that did not read the file, as on a full target, repeats an old copy.
+func (s *preflight) sortBySeen(versions []laterFile) {
+	latest := make(map[*machine.Repository]time.Time)
+	for i, v := range slices.Backward(versions) {
+		repo := s.fullCatalog.Repository(v.snapshot)
+		if v.seen.After(latest[repo]) {
+			latest[repo] = v.seen
+		}
+		versions[i].seen = latest[repo]
+	}
+	slices.SortStableFunc(versions, func(a, b laterFile) int { return b.seen.Compare(a.seen) })
 }
 
 // laterSnapshots returns the reachable and trusted snapshots that follow the one of p, newest first. Incomplete
@@ -196,7 +211,7 @@ func (s *preflight) pickLaterVersions(top string, versions map[string][]laterFil
 		for i, v := range candidates {
 			// If the disk no longer has the encrypted version, that one is the newest. The newest version that does not
 			// look encrypted is then offered as well, so a wrong guess only adds a file.
-			noise := v.entry.Flags&tree.HighEntropy != 0
+			noise := v.looksEncrypted()
 			if (i == 0 || !noise) && !offered[v.content] {
 				chosen[file] = true
 				s.laterFiles = append(s.laterFiles, v)
@@ -245,24 +260,24 @@ func (s *preflight) laterVersions(
 		otherKey := hasOtherKey(x)
 		err := walk.Walk(ctx, s.fullCatalog.Repository(x).Browser, x, top, func(file string, e *tree.Entry) {
 			name, _ := pathIn(x, file)
-			v := laterFile{snapshot: x, name: name[1:], entry: *e, content: snapshot.ContentHash(e)}
-			known := slices.ContainsFunc(versions[file], func(other laterFile) bool {
-				return other.content == v.content && !other.seenAt().Before(v.seenAt())
-			})
-			if known || e.Size == 0 || !choose.Within(p.Path, file) || restoreSkips(r, excluded, v.name) {
+			v := newLaterFile(x, name, e)
+			known := slices.IndexFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
+			if known >= 0 && v.seen.After(versions[file][known].seen) {
+				versions[file][known].seen = v.seen
+			}
+			if known >= 0 || e.Size == 0 || !choose.Within(p.Path, file) || restoreSkips(r, excluded, v.name) {
 				return
 			}
 			if otherKey && unwritten[stamp{file, e.Size, e.Mtime}] {
 				restored[v.content] = true
 			}
-			others := slices.DeleteFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
-			versions[file] = append(others, v)
+			versions[file] = append(versions[file], v)
 		})
 		failed = cmp.Or(failed, err)
 	}
 
 	for _, all := range versions {
-		slices.SortStableFunc(all, func(a, b laterFile) int { return b.seenAt().Compare(a.seenAt()) })
+		s.sortBySeen(all)
 	}
 	return versions, restored, failed
 }
@@ -323,20 +338,29 @@ func matchesLocalFile(ctx context.Context, in *snapshot.Browser, e *tree.Entry, 
 // writeLaterWork restores the later work that the preflight has found, as part of the same undoable operation as the restore o.
 // more says whether that operation continues afterwards.
 func (s *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more bool) (done LaterWork) {
-	names := make(map[*snapshot.Snapshot]map[string]bool)
+	type batch struct {
+		snapshot  *snapshot.Snapshot
+		encrypted uint8
+	}
+	names := make(map[batch]map[string]bool)
 	for _, v := range s.laterFiles {
-		if names[v.snapshot] == nil {
-			names[v.snapshot] = make(map[string]bool)
+		b := batch{v.snapshot, v.entry.Flags & tree.HighEntropy}
+		if names[b] == nil {
+			names[b] = make(map[string]bool)
 		}
 		for name := v.name; name != "."; name = path.Dir(name) {
-			names[v.snapshot][name] = true
+			names[b][name] = true
 		}
 	}
 
-	folders := make(map[string]string) // by the top of the source
+	// Of two versions of a file, one does not look encrypted. It is written last, and so displaces the other.
+	batches := slices.SortedFunc(maps.Keys(names), func(a, b batch) int {
+		return cmp.Or(cmp.Compare(a.encrypted, b.encrypted), snapshot.OldestFirst(a.snapshot, b.snapshot))
+	})
 
-	// Of two versions of a file, the older one does not look encrypted. It comes last, and so displaces the other.
-	for i, x := range slices.Backward(slices.SortedFunc(maps.Keys(names), snapshot.OldestFirst)) {
+	folders := make(map[string]string) // by the top of the source
+	for i, b := range slices.Backward(batches) {
+		x := b.snapshot
 		top := LocalDir(x)
 		if folders[top] == "" {
 			folders[top] = newLaterWorkDir(top)
@@ -345,7 +369,7 @@ func (s *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more b
 
 		// The malware may be among these files.
 		r := restore.Options{To: folders[top], Quarantine: true, UndoLog: o.undoFile(s.cat.Machine), Command: o.Command, MoreFollow: more || i > 0}
-		writeOnly(&r, names[x])
+		writeOnly(&r, names[b])
 		release := s.fullCatalog.listingOf(x).Target.DiskUse().Hold()
 		written, err := s.fullCatalog.Repository(x).Restore(ctx, x, r)
 		release()
