@@ -312,9 +312,15 @@ func (w *world) backUpRetired() bool {
 
 // stoppedBackup describes the disks after a backup has ended with a checkpoint on each of them.
 type stoppedBackup struct {
+	machineID string
 	folder    string
 	snapshots int // the number that had been stored by then
 	disks     []string
+}
+
+// isPassedOver reports whether g says that another machine's backups were restored instead of the interrupted one's.
+func (s *stoppedBackup) isPassedOver(g report.Gap) bool {
+	return g.Kind == report.OtherMachine && strings.Contains(g.Text, s.machineID[:8])
 }
 
 // recordStopped records the checkpoints that the service has written while it read a file. They follow the given number
@@ -322,7 +328,7 @@ type stoppedBackup struct {
 func (w *world) recordStopped(file string, before int) {
 	stored := w.sim.storedSnapshots()
 	folder, _, _ := strings.Cut(file, "/")
-	w.stopped = &stoppedBackup{folder: folder, snapshots: len(stored)}
+	w.stopped = &stoppedBackup{machineID: w.open(w.pc).LocalState().MachineID(), folder: folder, snapshots: len(stored)}
 	for _, s := range stored[before:] {
 		w.stopped.disks = append(w.stopped.disks, s.disk)
 	}
@@ -367,8 +373,7 @@ func (w *world) checkExceptions(r commandResult, got fileSet, folders []string) 
 		if len(got.in(folder)) == 0 {
 			continue
 		}
-		// With "other machine", the restored snapshot may be from a machine that was not interrupted.
-		if w.onlyCheckpoint(folder) && !hasGap(said, "unfinished", "other machine") {
+		if w.onlyCheckpoint(folder) && !hasGap(said, "unfinished") && !slices.ContainsFunc(said, w.stopped.isPassedOver) {
 			w.failf(r.name+" hides that the backup was interrupted", "%s: %s", folder, r)
 		}
 		for _, flaky := range flakyPaths {
