@@ -119,6 +119,8 @@ func TestKeyReplacementWarnings(t *testing.T) {
 	wantFindings(t, Keys(h.Machine), `warning: "disk" still has the old key`, `warning: "nas" `)
 
 	h.reopen()
-	h.backUp()
+	f := h.Settings.Folders[0]
+	_, _, err = h.disk().BackupWithNewKey(t.Context(), f, h.BackupOptions(f))
+	testfiles.Must(t, err)
 	wantFindings(t, Keys(h.Machine), `warning: "nas" `)
 }
