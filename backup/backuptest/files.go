@@ -20,12 +20,14 @@ import (
 func (f *Fixture) WriteAllFileTypes() {
 	tb := f.TB
 	p := func(name string) string { return filepath.Join(f.Src, name) }
+
 	f.WriteFiles()
 	f.Write("name \xff\xfe\n\t\"'$`\\", []byte("not UTF-8"))
 	f.Write(strings.Repeat("n", 255), []byte("long name"))
 	f.Write("setuid", []byte("mode"))
 	testfiles.Must(tb, os.Chmod(p("setuid"), 0o755|os.ModeSetuid))
 	f.Write("secret", []byte("mode 0"))
+
 	testfiles.Must(tb, os.Symlink("../does not\xffexist", p("symlink")))
 	testfiles.Must(tb, os.Symlink("/", p("symlink to root")))
 	testfiles.Must(tb, unix.Mkfifo(p("fifo"), 0o622))
@@ -33,9 +35,11 @@ func (f *Fixture) WriteAllFileTypes() {
 	testfiles.Must(tb, os.Link(p("large"), p("zz hard link")))
 	testfiles.Must(tb, os.Link(p("symlink"), p("zz symlink")))
 	testfiles.Must(tb, os.Link(p("fifo"), p("dir1/fifo")))
+
 	testfiles.Must(tb, os.Mkdir(p("empty dir"), 0o711))
 	testfiles.Must(tb, os.Mkdir(p("sticky"), 0o755))
 	testfiles.Must(tb, os.Chmod(p("sticky"), 0o777|os.ModeSticky|os.ModeSetgid))
+
 	sparse, err := os.Create(p("sparse"))
 	testfiles.Must(tb, err)
 	for _, at := range []int64{1 << 20, 3 << 20, 3<<20 + 4096} {
@@ -44,10 +48,12 @@ func (f *Fixture) WriteAllFileTypes() {
 	}
 	testfiles.Must(tb, sparse.Truncate(8<<20))
 	testfiles.Must(tb, sparse.Close())
+
 	all, err := os.Create(p("all hole"))
 	testfiles.Must(tb, err)
 	testfiles.Must(tb, all.Truncate(1<<20))
 	testfiles.Must(tb, all.Close())
+
 	for _, x := range []string{"user.small", "user.empty"} {
 		testfiles.Must(tb, unix.Setxattr(p("text"), x, Random(7, 100*(len(x)-10)), 0))
 	}
@@ -55,6 +61,7 @@ func (f *Fixture) WriteAllFileTypes() {
 	acl := []byte("\x02\x00\x00\x00\x01\x00\x06\x00\xff\xff\xff\xff\x02\x00\x04\x00\x01\x00\x00\x00\x04\x00\x04\x00\xff\xff\xff\xff\x10\x00\x06\x00\xff\xff\xff\xff\x20\x00\x04\x00\xff\xff\xff\xff")
 	testfiles.Must(tb, unix.Setxattr(p("dir2"), "system.posix_acl_access", bytes.Replace(acl, []byte("\x01\x00\x06"), []byte("\x01\x00\x07"), 1), 0))
 	testfiles.Must(tb, unix.Setxattr(p("dir2/file2"), "system.posix_acl_access", acl, 0))
+
 	if os.Getuid() == 0 {
 		testfiles.Must(tb, unix.Mknod(p("null"), unix.S_IFCHR|0o666, int(unix.Mkdev(1, 3))))
 		testfiles.Must(tb, unix.Mknod(p("disk"), unix.S_IFBLK|0o600, int(unix.Mkdev(7, 300))))
@@ -64,6 +71,7 @@ func (f *Fixture) WriteAllFileTypes() {
 		testfiles.Must(tb, unix.Setxattr(p("text"), "security.capability", []byte("\x01\x00\x00\x02\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00"), 0))
 		testfiles.Must(tb, unix.Lsetxattr(p("symlink"), "trusted.link", []byte("t"), 0))
 	}
+
 	f.deep()
 	for _, name := range []string{"text", "symlink", "fifo", "dir2", "empty dir", "dir1/file1"} {
 		ts := []unix.Timespec{{Sec: 1, Nsec: 1}, {Sec: -86400 * 365 * 30, Nsec: 123456789}}

@@ -43,8 +43,11 @@ func ReadAll(tb testing.TB, r *backup.Repo, s *snapshot.Snapshot, name string, o
 func (f *Fixture) VerifyRestore(want string) {
 	f.TB.Helper()
 	conf := f.Config
-	conf.Backend, conf.CacheDir, conf.StateDir = f.Backend, "", ""
+	conf.Backend = f.Backend
+	conf.CacheDir = ""
+	conf.StateDir = ""
 	fresh := &Fixture{TB: f.TB, Config: conf}
+
 	r := fresh.Reopen()
 	rep, err := r.Check(context.Background(), maintenance.CheckOptions{ReadData: true})
 	if err != nil || len(rep.Problems)+len(rep.Rollbacks) > 0 {
