@@ -701,8 +701,8 @@ func (p *packWrites) split(n int) (parts [][]chunkWrite) {
 	return parts
 }
 
-// fetch reads the batch's packs concurrently. If there are only a few, it splits them into ranges that are read in
-// parallel.
+// fetch reads the batch's packs concurrently. A pack with more than one worker's share of the chunks is split into ranges
+// that are read in parallel.
 func (r *restorer) fetch(ctx context.Context) error {
 	r.undo.write()
 
@@ -721,8 +721,8 @@ func (r *restorer) fetch(ctx context.Context) error {
 			return errors.Join(err, g.Wait())
 		}
 
-		partsPerPack := (workers + len(packs) - 1) / len(packs)
-		for _, part := range r.writes[n].split(partsPerPack) {
+		shares := (len(r.writes[n].list)*workers + r.writeCount - 1) / r.writeCount
+		for _, part := range r.writes[n].split(shares) {
 			readers := large
 			if isSmall(info, part) {
 				readers = small
