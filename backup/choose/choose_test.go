@@ -302,6 +302,8 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h +/h/in in/f@1", "A /h/in +/h f@1", "A /h =2 +/h/in", "A /h/in =2 +/h"}},
 		{name: "succession/the restored backup lacked a file", path: "/h", want: "/h=3 !unrestored 1",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
+		{name: "succession/the unrestored backup lacks a file", path: "/h", want: "/h=3 !unrestored 2 !unrestored 1",
+			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@1 g@?", "B /h =2"}},
 		{name: "succession/no backup had that file", path: "/h", want: "/h=3",
 			backups: []string{"A /h =1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
 		{name: "succession/that file has been restored too", path: "/h", want: "/h=3",
@@ -348,6 +350,8 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1! old"}},
 		{name: "unread/earlier release with one target", path: "/h", want: "/h=2",
 			backups: []string{"A /h f@1 g@1", "A /h f@1! old"}},
+		{name: "unread/named backup has no copy", path: "/h", named: 2, want: "/h=2 !newer 1",
+			backups: []string{"A /h f@1 g@1", "B /h f@1 g@?"}},
 		{name: "unread/file from a checkpoint", path: "/h/f", want: "/h/f=2 ~unfinished",
 			backups: []string{"A /h f@1", "A /h checkpoint f@1"}},
 

@@ -40,12 +40,13 @@ func Unrestored(ctx context.Context, successor *snapshot.Snapshot, source string
 			}
 		}
 
-		// Whoever deals with b also deals with its own predecessors. While it is offline, they are the next best.
+		// Whoever deals with b also deals with its own predecessors, except where it has read nothing. While it is offline,
+		// they are the next best.
 		switch {
 		case !slices.Contains(names, "/"):
 			settled = settled.Inherit(b.Snapshot)
 		case b.Offline == "":
-			settled = settled.WithAll(b.Snapshot)
+			settled = settled.With(b.Snapshot, "/")
 		}
 	}
 	return gaps

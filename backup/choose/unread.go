@@ -71,8 +71,9 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 	g := Gap{Gap: describeUnread(b, u), Path: filepath.Join(b.LocalDir, u.Path)}
 	g.Paths = []string{g.Path}
 
+	// Whoever names a snapshot wants its copy, however old. If it has none, they still need to know where one is.
 	var later []PathCopy
-	if !c.onlyExplicit {
+	if !c.onlyExplicit || (u.Missing && !u.Partial) {
 		later = NewerCopies(ctx, b, u, c.all)
 	}
 	for _, r := range later {

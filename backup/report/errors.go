@@ -32,7 +32,7 @@ var ErrInUse = errors.New("it is in use by another program and will be saved onc
 var ErrStopped = errors.New("the backup was stopped")
 
 // ErrNeverSaved means that a snapshot contains only the name of a file or directory.
-var ErrNeverSaved = errors.New("it was never saved because no backup could read it or had room for it")
+var ErrNeverSaved = errors.New("it was never saved in this backup, because it was unreadable or did not fit")
 
 // ErrNotMounted means that a disk inside a source is not mounted.
 var ErrNotMounted = errors.New("its disk is not mounted")
