@@ -253,8 +253,19 @@ func merge(all, others []Version) []Version {
 			all[i] = v
 		}
 	}
-	slices.SortStableFunc(all, func(a, b Version) int { return snapshot.OldestFirst(b.Snapshot, a.Snapshot) })
+	slices.SortStableFunc(all, func(a, b Version) int {
+		return cmp.Or(b.readOrder().Compare(a.readOrder()), snapshot.OldestFirst(b.Snapshot, a.Snapshot))
+	})
 	return all
+}
+
+// readOrder returns the order of the backup that read v. That is not v's own snapshot if it has carried the file over, as
+// on a full target.
+func (v Version) readOrder() time.Time {
+	if u, unread := v.Snapshot.UnreadAt(v.SnapshotPath); unread && !u.Partial && !u.MaybeNewer && !u.Order.IsZero() {
+		return u.Order
+	}
+	return v.Snapshot.Order()
 }
 
 // CheckStandalone returns an error if the file v is not usable on its own. This is the case for an SQLite database that was
