@@ -157,13 +157,16 @@ type Options []Option
 func (all Options) String() string {
 	var b strings.Builder
 	for _, o := range all {
-		b.WriteString(" --" + o.flag + " " + o.value)
+		b.WriteString(strings.TrimSuffix(" --"+o.flag+" "+o.value, " "))
 	}
 	return b.String()
 }
 
 // To returns the option that makes a restore write its files into dir.
 func To(dir string) Option { return Option{"to", human.ShellPath(dir)} }
+
+// Force is the option that lets a restore of missing files write into the place of an unmounted disk.
+var Force = Option{flag: "force"}
 
 // From selects the backups of another machine.
 func From(host string) Option { return Option{"from", human.ShellWord(host)} }
@@ -181,7 +184,7 @@ func Card(file string) Option { return Option{"card", human.ShellWord(file)} }
 // PasswordFile specifies the file that contains a password.
 func PasswordFile(file string) Option { return Option{"password-file", human.ShellWord(file)} }
 
-// AsOf returns the --rewind option, which ignores backups stored after the given time. It serves to exclude backups
+// AsOf returns the --as-of option, which ignores backups stored after the given time. It serves to exclude backups
 // that an attacker may have made.
 func AsOf(time string) Option { return Option{"as-of", human.ShellWord(time)} }
 

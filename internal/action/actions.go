@@ -49,7 +49,6 @@ var (
 	RestoreMissing    = Action{usage: "coffer restore PATH --at ID --missing"}
 	RestoreUnrestored = Action{usage: "coffer restore PATH --at ID --missing", purpose: "unrestored"}
 	RestoreMissingAt  = Action{usage: "coffer restore PATH --at TIME --missing"}
-	RestoreLostDisk   = Action{usage: "coffer restore PATH --at ID --missing --force"}
 	RestoreExact      = Action{usage: "coffer restore PATH --at ID --exact"}
 	RewindMakingRoom  = Action{usage: "coffer restore PATH --at ID --exact --make-room"}
 	PrintFile         = Action{usage: "coffer restore PATH --to -"}

@@ -59,9 +59,11 @@ func (cat *Catalog) fillsMissingDisk(o RestoreOptions) bool {
 	})
 }
 
+const mountAdvice = "Connect or mount the disk, and repeat this."
+
 // missingDiskHint says how to get the files that a restore of p has skipped because their disk is not mounted.
 func (cat *Catalog) missingDiskHint(disk string, p PlanEntry, o RestoreOptions) advice.Hint {
-	hint := advice.Say("Connect or mount the disk, and repeat this.").
+	hint := advice.Say(mountAdvice).
 		Do("If it is gone, put its files in its place", cat.restoreAction(action.RestoreBackup, o, disk, p.Snapshot.ID))
 
 	// The warning that has led to this restore stays for as long as coffer waits for the disk.

@@ -120,12 +120,18 @@ func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
 	goal, mode := "Get them", action.RestoreBackup
 	if g.OnlyMissing {
 		goal, mode = "Get the missing files", action.RestoreMissing
-		if cat.fillsMissingDisk(o) {
-			mode = action.RestoreLostDisk
-		}
 	}
 
+	inner := o
+	inner.Path = g.Path
 	switch {
+	case g.Other.Snapshot != nil && cat.fillsMissingDisk(inner) && !cat.fillsMissingDisk(o):
+		// This restore skips the disk, which may only be unplugged.
+		if g.Other.Offline != "" {
+			goal = fmt.Sprintf("Connect %q, then %s", g.Other.Offline, strings.ToLower(goal))
+		}
+		g.Hint = advice.Say(mountAdvice).
+			Do("If it is gone, "+strings.ToLower(goal[:1])+goal[1:], cat.restoreAction(mode, inner, g.Path, g.Other.Snapshot.ID))
 	case g.Other.Offline != "":
 		g.Hint = advice.Do("Connect it, then "+strings.ToLower(goal), cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID)).
 			Say(report.KeepUnpluggedAdvice)
@@ -162,6 +168,9 @@ func (cat *Catalog) addTargetFirst(s *snapshot.Snapshot, hint advice.Hint) advic
 // command uses the same destination and the same machine's backups as the current restore.
 func (cat *Catalog) restoreAction(a action.Action, o RestoreOptions, path, id string) action.Action {
 	a = a.For(config.FolderName(path), id)
+	if (a.Is(action.RestoreMissing) || a.Is(action.RestoreMissingAt)) && cat.fillsMissingDisk(o) {
+		a = a.With(action.Force)
+	}
 	if o.To != "" {
 		a = a.With(action.To(config.FolderName(o.folderFor(path))))
 	}

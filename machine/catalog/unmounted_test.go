@@ -169,6 +169,12 @@ func TestOldKeyKeepsLastCopy(t *testing.T) {
 	p.RunHint(p.WantGap(cardWarning, cli.ExitIncomplete, "restore", "~/files", "--to", p.Path("out")))
 	p.WantFile("out/files/card/video", "holiday")
 
+	// The disk may only be unplugged, so the first advice must not fill its mount point.
+	out := p.WantGap(cardWarning, cli.ExitIncomplete, "restore", "~/files")
+	if before, _, _ := strings.Cut(out, "coffer restore"); !strings.HasSuffix(before, "repeat this.\n  If it is gone, get the missing files: ") {
+		t.Errorf("the advice does not ask for the disk first:\n%s", out)
+	}
+
 	// The disk is gone. Its files come back in their place, although only the old key's backup has them.
 	p.RunHint(p.WantGap(cardWarning, cli.ExitIncomplete, "restore", "~/files/card"))
 	p.WantFile("files/card/video", "holiday")
