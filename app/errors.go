@@ -129,7 +129,7 @@ var causes = []struct {
 	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.").Say(report.KeepUnpluggedAdvice)},
 	{upstream.ErrUnavailable, Temporary,
 		advice.Say("Check the network and the address, or plug the disk in. Then try again.")},
-	{upstream.ErrFull, Failed, machine.FullHint},
+	{upstream.ErrFull, Failed, machine.FullHint()},
 }
 
 // Explain returns the cause of err, and the remedy that tells the user what to do. A hint in err takes precedence

@@ -62,7 +62,8 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 	survey, err := room.Analyze(ctx, t)
 	if err != nil && !machine.IsInaccessible(err) && !errors.Is(err, report.ErrVersion) {
 		// A repair needs space too, whereas a move copies what can be read.
-		return nil, errhint.Advise(err, advice.Do("Use a bigger disk", action.MoveTarget).Do("Or repair the backups first", action.Repair))
+		return nil, errhint.Advise(err, advice.Do("Use a bigger disk", action.MoveTarget.For(t.Name)).
+			Do("Or repair the backups first", action.Repair))
 	}
 	if err != nil {
 		return nil, t.Explain(err)
@@ -82,7 +83,7 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 
 	if len(survey.Choices) == 1 {
 		return result, errhint.Advise(fmt.Errorf("%q has no backups whose deletion would make room", t.Name),
-			advice.Say(summary).Do("Use a bigger disk", action.MoveTarget).Do("Or exclude files", action.Exclude))
+			advice.Say(summary).Do("Use a bigger disk", action.MoveTarget.For(t.Name)).Do("Or exclude files", action.Exclude))
 	}
 	if a.Interactive {
 		return result, a.offerRoom(ctx, t, summary, survey)
@@ -145,8 +146,11 @@ func (a *App) targetForRoom(ctx context.Context, m *machine.Machine, name string
 		}
 	}
 	choices = append(choices, unplugged...)
-	if i := slices.IndexFunc(choices, func(c ask.Choice) bool { return c.Warning != "" }); i >= 0 {
-		choices[i].Suggested = true
+	for _, warning := range []string{"full", "almost full"} {
+		if i := slices.IndexFunc(choices, func(c ask.Choice) bool { return c.Warning == warning }); i >= 0 {
+			choices[i].Suggested = true
+			break
+		}
 	}
 	name, err = a.pick(ctx, "Where do you need room?", "", choices...)
 	if err != nil {
@@ -359,7 +363,8 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 		err = fmt.Errorf("the backups are deleted, but their space is not free yet: %w", err)
 		if errors.Is(err, upstream.ErrFull) {
 			// Repeating the same choice would fail in the same way.
-			err = errhint.Advise(err, advice.Do("Use a bigger disk", action.MoveTarget).Do("Or delete more", action.MakeRoom))
+			err = errhint.Advise(err, advice.Do("Use a bigger disk", action.MoveTarget.For(t.Name)).
+				Do("Or delete more", action.MakeRoom.For(t.Name)))
 		}
 		return err
 	}

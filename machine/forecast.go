@@ -98,9 +98,9 @@ func Forecast(t *Target) (f problem.List) {
 		if days >= 14 {
 			left = human.Count(int(days/7), "week")
 		}
-		f.Warn(problem.FillingUp, FullHint, "%q has %s left and will be full in about %s", t.Name, free, left)
+		f.Warn(problem.FillingUp, FullHint(t.Name), "%q has %s left and will be full in about %s", t.Name, free, left)
 	case trend.Last.Free < trend.Used/10:
-		f.Warn(problem.FillingUp, FullHint, "%q is almost full, with %s left", t.Name, free)
+		f.Warn(problem.FillingUp, FullHint(t.Name), "%q is almost full, with %s left", t.Name, free)
 	}
 	return f
 }

@@ -154,6 +154,6 @@ func (p Parity) Degraded() problem.Problem {
 		Kind:     problem.Degraded,
 		Severity: problem.Warning,
 		Text:     fmt.Sprintf("%q has damaged sectors. coffer repairs them as far as its parity allows.", p.target.Name),
-		Hint:     advice.Do("The disk may be failing. Replace it", action.MoveTarget),
+		Hint:     advice.Do("The disk may be failing. Replace it", action.MoveTarget.For(p.target.Name)),
 	}
 }

@@ -357,8 +357,11 @@ func HasBackups(path string) bool {
 	return disk.Exists(file) || disk.Exists(file+"=") || len(repositories) > 0
 }
 
-// FullHint is the advice for a full target, which may not have any snapshots that could be deleted.
-var FullHint = advice.Do("See what you can delete", action.MakeRoom).Do("Or use a bigger disk", action.MoveTarget)
+// FullHint returns the advice for a full target, which may not have any snapshots that could be deleted. Its name may be
+// omitted if it is unknown.
+func FullHint(name ...string) advice.Hint {
+	return advice.Do("See what you can delete", action.MakeRoom.For(name...)).Do("Or use a bigger disk", action.MoveTarget.For(name...))
+}
 
 // MissingFolderHint is the remedy for a target whose folder does not exist. The folder was deleted, or its disk or share
 // is not connected.
@@ -397,7 +400,7 @@ func (t *Target) Explain(err error) error {
 	case errors.Is(err, upstream.ErrFull) && t.Kind() == "bucket":
 		return errhint.Do(err, "Raise the storage limit at the provider, or add another target", action.AddTarget)
 	case errors.Is(err, upstream.ErrFull):
-		return errhint.Advise(err, FullHint)
+		return errhint.Advise(err, FullHint(t.Name))
 	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():
 		// The file system of a pulled disk becomes read-only, like that of a failing one.
 		return t.UnpluggedError()
