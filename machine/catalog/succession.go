@@ -55,7 +55,7 @@ func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, 
 	for _, source := range inheritedSources(m, self, full.Snapshots) {
 		for _, g := range choose.Unrestored(ctx, self, source, earlier) {
 			s := g.Other.Snapshot
-			if slices.ContainsFunc(all, func(u Unrestored) bool { return u.Path == g.Path && u.Other.MachineID != s.MachineID }) {
+			if slices.ContainsFunc(all, func(u Unrestored) bool { return u.comesBefore(g) }) {
 				continue
 			}
 
@@ -70,6 +70,15 @@ func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, 
 		}
 	}
 	return all, err
+}
+
+// comesBefore reports whether u has to be settled before g is worth reporting: u is a later predecessor's backup of the same
+// path, or it is a whole source of which g is a part.
+func (u Unrestored) comesBefore(g choose.Gap) bool {
+	if u.Other.MachineID != g.Other.MachineID {
+		return u.Path == g.Path
+	}
+	return u.Other.Source == g.Other.Source && u.Path == u.Other.LocalPath() && g.Path != u.Path
 }
 
 // inheritedSources returns m's folders, followed by those of its predecessor that m has never had, because it took its
@@ -267,14 +276,11 @@ func (p PlanEntry) hasFiles(name string) bool {
 
 // recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.
 //
-// A restore of a whole source also settles the same machine's other backups within reach, if they have nothing more to
+// A restore also settles the same machine's other backups of that path within reach, if they have nothing more to
 // offer. By choosing an earlier backup, the user declines the later ones, and so does filling in from one before an attack,
 // but only if their later work has been restored.
 func (cat *Catalog) recordRestored(ctx context.Context, p PlanEntry, name string, o RestoreOptions, done RestoreResult) error {
-	var others []choose.Backup
-	if name == "/" {
-		others = slices.DeleteFunc(cat.onlineCandidates(ctx), func(b choose.Backup) bool { return b.MachineID != p.Snapshot.MachineID })
-	}
+	others := slices.DeleteFunc(cat.onlineCandidates(ctx), func(b choose.Backup) bool { return b.MachineID != p.Snapshot.MachineID })
 	declines := cat.declinesLaterSnapshots(p, o)
 
 	self := cat.Machine.LocalState().Placeholder()
@@ -282,6 +288,9 @@ func (cat *Catalog) recordRestored(ctx context.Context, p PlanEntry, name string
 	var also []choose.Gap
 	for range len(others) {
 		gaps := slices.DeleteFunc(choose.Unrestored(ctx, self, p.Snapshot.Source, others), func(g choose.Gap) bool {
+			if name != "/" && !choose.Within(p.Path, g.Path) {
+				return true
+			}
 			beforeAttack := g.Other.Alert != nil && !p.Snapshot.Order().After(g.Other.Alert.BeforeOrder)
 			declined := beforeAttack || (declines && g.Other.Order().After(p.Snapshot.Order()))
 			hasItsWork := slices.Contains(done.searchedIDs, g.Other.ID) && !done.lacksLaterWork
