@@ -308,7 +308,7 @@ func explain(err error) *pageError {
 	case errors.Is(err, report.ErrNeverSaved):
 		return &pageError{
 			status: http.StatusNotFound,
-			Text:   "This file or folder was never saved, because no backup could read it or had room for it.",
+			Text:   "This file or folder was never saved in this backup, because it was unreadable or did not fit.",
 			Hint:   advice.Say("Make it readable so that the next backup can save it."),
 		}
 	case errors.Is(err, report.ErrNotExist), errors.Is(err, snapshot.ErrNoPath),

@@ -404,6 +404,7 @@ func TestChoose(t *testing.T) {
 			}
 			if test.named > 0 {
 				r.Explicit = backups[test.named-1].Snapshot
+				r.Earlier = func() []Backup { return backups[:test.named] }
 			}
 
 			got := describe(Choose(t.Context(), backups, r))

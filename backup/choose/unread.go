@@ -73,8 +73,11 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 
 	// Whoever names a snapshot wants its copy, however old. If it has none, they still need to know where one is.
 	var later []PathCopy
-	if !c.onlyExplicit || (u.Missing && !u.Partial) {
+	switch {
+	case !c.onlyExplicit:
 		later = NewerCopies(ctx, b, u, c.all)
+	case u.Missing && !u.Partial && u.Reason != snapshot.Omitted && c.Earlier != nil:
+		later = NewerCopies(ctx, b, u, c.Earlier())
 	}
 	for _, r := range later {
 		if r.Err != nil {

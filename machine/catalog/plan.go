@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"coffer/backup/choose"
@@ -221,7 +222,9 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 		}
 	}
 
-	chosen, err := choose.Choose(ctx, cat.candidates(), cat.request(o.Path, o.At))
+	r := cat.request(o.Path, o.At)
+	r.Earlier = sync.OnceValue(func() []choose.Backup { return cat.trustedUpTo(ctx, r.Explicit) })
+	chosen, err := choose.Choose(ctx, cat.candidates(), r)
 	if err != nil {
 		return Plan{}, pathError(o.Path, err)
 	}
@@ -255,6 +258,18 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 	}
 	plan.Gaps = report.Distinct(append(suggested, plan.Gaps...))
 	return plan, ctx.Err()
+}
+
+// trustedUpTo returns the trusted snapshots of all targets that are not later than s. A catalog for a named snapshot does not
+// have them, because it lists only that snapshot's target.
+func (cat *Catalog) trustedUpTo(ctx context.Context, s *snapshot.Snapshot) []choose.Backup {
+	query := cat.query
+	query.UntilID = ""
+	full, err := Open(ctx, cat.Machine, query)
+	if err != nil {
+		return nil // the gap is still reported, but points to no copy
+	}
+	return slices.DeleteFunc(full.candidates(), func(b choose.Backup) bool { return b.Order().After(s.Order()) })
 }
 
 // isNamedByID reports whether the user selected s by its ID.

@@ -117,15 +117,21 @@ func (cat *Catalog) ListingGaps() []report.Gap {
 
 // withHint adds a suggested remedy to g, based on the restore options o.
 func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
+	inner := o
+	inner.Path = g.Path
+	onMissingDisk := cat.fillsMissingDisk(inner)
+
 	goal, mode := "Get them", action.RestoreBackup
-	if g.OnlyMissing {
+	switch {
+	case g.OnlyMissing && o.rewinds() && g.Kind != report.Unrestored && !onMissingDisk:
+		// The rewind has left the files there alone, and they may be encrypted under their own names.
+		goal, mode = "Rewind that part too", action.RestoreExact
+	case g.OnlyMissing:
 		goal, mode = "Get the missing files", action.RestoreMissing
 	}
 
-	inner := o
-	inner.Path = g.Path
 	switch {
-	case g.Other.Snapshot != nil && cat.fillsMissingDisk(inner) && !cat.fillsMissingDisk(o):
+	case g.Other.Snapshot != nil && onMissingDisk && !cat.fillsMissingDisk(o):
 		// This restore skips the disk, which may only be unplugged.
 		if g.Other.Offline != "" {
 			goal = fmt.Sprintf("Connect %q, then %s", g.Other.Offline, strings.ToLower(goal))

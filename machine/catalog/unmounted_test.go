@@ -253,3 +253,48 @@ func TestRewindSkipsUnpluggedDisk(t *testing.T) {
 	p.Coffer(cli.ExitOK, "restore", "~/files/card", "--at", good)
 	p.WantFile("files/card/video", "the original")
 }
+
+// The snapshot from before the attack is on a target that has never seen the disk, so rewinding it is not enough.
+func TestRewindPointsToDiskOnAnotherTarget(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t) {
+		return
+	}
+	p := clitest.WithPhotos(t)
+	unmountDisks(p, "files/card")
+	p.Write("files/letter", "only on the second target")
+	p.BackUpWithOffline("target")
+
+	p.Check(testmount.Mount("tmpfs", p.Path("files/card"), "tmpfs", 0, ""))
+	defer p.Sh("umount files/card")
+	p.Write("files/card/video", string(clitest.NoiseOf(99, 300)))
+	p.EncryptAlbum()
+	p.BackUpWithOffline("target")
+
+	good := clitest.SuggestedRewind(p.Coffer(cli.ExitFailed, "status"))
+	p.RunHint(p.WantGap("Rewind that part too", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact"))
+	p.WantAlbum(".")
+	p.WantFile("files/card/video", "files/card")
+}
+
+// The predecessor's last backup lacks a disk, which only its backup on another target has.
+func TestUnrestoredDiskFollowsItsFolder(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t) {
+		return
+	}
+	old := clitest.WithFilesFolder(t)
+	unmountDisks(old, "files/card")
+	old.Write("files/letter", "only on the second target")
+	old.BackUpWithOffline("target")
+
+	next := clitest.NewUser(t)
+	next.Coffer(cli.ExitOK, "recover", "--yes", "--no-files", "--target", old.Path("second"), "--paper-key", old.Path("key"))
+	if status := next.Coffer(cli.ExitFailed, "status"); strings.Contains(status, "--unrestored ~/files/card") {
+		t.Errorf("the status lists the disk, which cannot be settled before its folder:\n%s", status)
+	}
+	next.Coffer(cli.ExitIncomplete, strings.Fields(clitest.RestoreHint.FindStringSubmatch(wantUnrestored(next)[0])[1])...)
+	next.RunHint(wantUnrestored(next)[0])
+	next.WantFile("files/card/video", "files/card")
+	wantAllRestored(next)
+}
