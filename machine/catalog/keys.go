@@ -121,7 +121,7 @@ func (l *Listing) lastCopies(ctx context.Context) (all []LastCopy, err error) {
 		}
 	}
 
-	unrestored, err := FindUnrestored(ctx, l.Target.Machine)
+	unrestored, err := allUnrestored(ctx, l.Target.Machine)
 	for _, u := range unrestored {
 		if i := slices.IndexFunc(l.Snapshots, func(s *snapshot.Snapshot) bool { return s.ID == u.Other.ID }); i >= 0 {
 			all = append(all, LastCopy{u.Path, l.Snapshots[i]})

@@ -34,8 +34,26 @@ type Unrestored struct {
 // FindUnrestored returns the unrestored backups of m's folders, the newest of each folder first. It reads only the local
 // cache, so it knows what the last listing of each target has shown.
 //
-// For each path, it returns those of one predecessor at a time, so that declining them leaves an earlier one's open.
-func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, err error) {
+// For each path, it returns those of one predecessor at a time, so that declining them leaves an earlier one's open. It
+// leaves out a part of a folder for as long as the whole folder is unrestored, because nothing can settle it until then.
+func FindUnrestored(ctx context.Context, m *machine.Machine) (open []Unrestored, err error) {
+	all, err := allUnrestored(ctx, m)
+	for _, u := range all {
+		if !slices.ContainsFunc(open, u.isPartOf) {
+			open = append(open, u)
+		}
+	}
+	return open, err
+}
+
+// isPartOf reports whether whole is all of a source, and u is a path inside that source from the same machine.
+func (u Unrestored) isPartOf(whole Unrestored) bool {
+	sameSeries := u.Other.MachineID == whole.Other.MachineID && u.Other.Source == whole.Other.Source
+	return sameSeries && whole.Path == whole.Other.LocalPath() && u.Path != whole.Path
+}
+
+// allUnrestored is like [FindUnrestored], but includes the parts of unrestored folders.
+func allUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, err error) {
 	self := m.LocalState().Placeholder()
 	if self.Predecessor() == "" {
 		return nil, nil
@@ -55,7 +73,7 @@ func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, 
 	for _, source := range inheritedSources(m, self, full.Snapshots) {
 		for _, g := range choose.Unrestored(ctx, self, source, earlier) {
 			s := g.Other.Snapshot
-			if slices.ContainsFunc(all, func(u Unrestored) bool { return u.comesBefore(g) }) {
+			if slices.ContainsFunc(all, func(u Unrestored) bool { return u.Path == g.Path && u.Other.MachineID != s.MachineID }) {
 				continue
 			}
 
@@ -70,15 +88,6 @@ func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, 
 		}
 	}
 	return all, err
-}
-
-// comesBefore reports whether u has to be settled before g is worth reporting: u is a later predecessor's backup of the same
-// path, or it is a whole source of which g is a part.
-func (u Unrestored) comesBefore(g choose.Gap) bool {
-	if u.Other.MachineID != g.Other.MachineID {
-		return u.Path == g.Path
-	}
-	return u.Other.Source == g.Other.Source && u.Path == u.Other.LocalPath() && g.Path != u.Path
 }
 
 // inheritedSources returns m's folders, followed by those of its predecessor that m has never had, because it took its
