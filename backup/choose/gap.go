@@ -22,6 +22,9 @@ type Gap struct {
 
 	// OnlyMissing means that Other may also have older versions than the plan, so it must not replace any file.
 	OnlyMissing bool
+
+	// Absent means that the plan has nothing at Path, so a restore leaves the files there as they are.
+	Absent bool
 }
 
 func newGap(kind report.GapKind, format string, args ...any) Gap {

@@ -76,7 +76,7 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 	switch {
 	case !c.onlyExplicit:
 		later = NewerCopies(ctx, b, u, c.all)
-	case u.Missing && !u.Partial && u.Reason != snapshot.Omitted && c.Earlier != nil:
+	case u.Missing && u.Reason != snapshot.Omitted && c.Earlier != nil:
 		later = NewerCopies(ctx, b, u, c.Earlier())
 	}
 	for _, r := range later {
@@ -88,8 +88,9 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 		found := g
 		found.Other = r.Backup
 		found.OnlyMissing = u.Missing || u.Partial || u.MaybeNewer || u.Order.IsZero() || !r.Exact
+		found.Absent = u.Missing && !u.Partial
 		has := "has a later one"
-		if u.Missing && !u.Partial {
+		if found.Absent {
 			has = "has a copy"
 		} else if found.OnlyMissing {
 			has = "may have a later copy"

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -50,6 +51,20 @@ func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) 
 		}
 	}
 	return plan, nil
+}
+
+// isRewound reports whether the files at g.Path are exactly those of the copy that g points to. If they cannot be compared,
+// they are not.
+func (cat *Catalog) isRewound(ctx context.Context, g choose.Gap) bool {
+	if g.Other.Offline != "" {
+		return false
+	}
+	other, err := Open(ctx, cat.Machine, Query{Host: cat.query.Host, UntilID: g.Other.ID})
+	if err != nil {
+		return false
+	}
+	p, err := other.Preview(ctx, RestoreOptions{Path: g.Path, Exact: true})
+	return err == nil && p.Missing.Count+p.Skipped.Count+p.Differing.Count+p.Extra.Count == 0
 }
 
 // fillsMissingDisk reports whether the user has asked for a restore into the place of an unmounted disk.

@@ -172,8 +172,8 @@ func (cat *Catalog) isLastClean(s *snapshot.Snapshot, alert change.Alert) bool {
 
 // closeAlerts closes a source's ransomware alert if the restore has returned the whole source to its state before the
 // attack. Only an exact, in-place restore qualifies. It reports whether it has closed any.
-func (cat *Catalog) closeAlerts(entries []PlanEntry, o RestoreOptions, done RestoreResult) (closed bool, err error) {
-	if !o.rewinds() || done.lacksLaterWork || done.retryMayHelp() || !cat.ofThisMachine() {
+func (cat *Catalog) closeAlerts(plan Plan, o RestoreOptions, done RestoreResult) (closed bool, err error) {
+	if !o.rewinds() || len(plan.absentDisks) > 0 || done.lacksLaterWork || done.retryMayHelp() || !cat.ofThisMachine() {
 		return false, nil
 	}
 
@@ -186,7 +186,7 @@ func (cat *Catalog) closeAlerts(entries []PlanEntry, o RestoreOptions, done Rest
 			complete := len(done.Failed) == 0 || cat.isLastClean(p.Snapshot, alert)
 			return whole && complete && cat.predates(p.Snapshot, alert) && !p.inspection.Encrypted.LooksEncrypted()
 		}
-		if !slices.ContainsFunc(entries, rewinds) {
+		if !slices.ContainsFunc(plan.Entries, rewinds) {
 			continue
 		}
 		if err := m.Journal().MarkRewound(alert.Source, LastRestore(m)); err != nil {

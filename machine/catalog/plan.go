@@ -188,7 +188,8 @@ type Plan struct {
 	// appears in Gaps.
 	Suggestions []Suggestion
 
-	skippedSystem []PlanEntry // system folders of another machine, which the restore skips entirely
+	skippedSystem []PlanEntry  // system folders of another machine, which the restore skips entirely
+	absentDisks   []choose.Gap // disks of which only another snapshot has a copy
 }
 
 // PlanEntry is a path and the version to restore it from. It excludes any entries nested inside it.
@@ -234,6 +235,12 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 		plan.Gaps = slices.Clone(session.Gaps)
 	}
 	for _, g := range chosen.Gaps {
+		if g.Absent && g.Kind == report.NotMounted {
+			if o.rewinds() && cat.isRewound(ctx, g) {
+				continue
+			}
+			plan.absentDisks = append(plan.absentDisks, g)
+		}
 		plan.Gaps = append(plan.Gaps, cat.withHint(g, o))
 	}
 	for _, p := range chosen.Selections {

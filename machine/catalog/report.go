@@ -123,7 +123,7 @@ func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
 
 	goal, mode := "Get them", action.RestoreBackup
 	switch {
-	case g.OnlyMissing && o.rewinds() && g.Kind != report.Unrestored && !onMissingDisk:
+	case g.Absent && o.rewinds() && !onMissingDisk:
 		// The rewind has left the files there alone, and they may be encrypted under their own names.
 		goal, mode = "Rewind that part too", action.RestoreExact
 	case g.OnlyMissing:

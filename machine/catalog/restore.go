@@ -147,7 +147,7 @@ func (cat *Catalog) Restore(ctx context.Context, o RestoreOptions) (RestoreResul
 
 	cat.addFindings(&done, plan, o)
 	inheritErr := cat.recordInherited(ctx, plan, o, done)
-	done.ClosedAlert, err = cat.closeAlerts(plan.Entries, o, done)
+	done.ClosedAlert, err = cat.closeAlerts(plan, o, done)
 	return done, errors.Join(inheritErr, err, cat.closeDeletions(plan.Entries, o, done))
 }
 

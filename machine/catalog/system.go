@@ -47,7 +47,8 @@ func coversSystem(path string) bool { return path == "/" || slices.Contains(syst
 // a warning about them. A path inside a system folder is still restored if the user asked for that path or configured
 // it as a source.
 func (cat *Catalog) dropSystemFolders(ctx context.Context, plan Plan) Plan {
-	safe := Plan{Gaps: plan.Gaps, Notes: plan.Notes, Suggestions: plan.Suggestions}
+	safe := plan
+	safe.Entries = nil
 	for _, p := range plan.Entries {
 		if !coversSystem(p.Path) || p.Repo().HasOwnID(p.Snapshot) {
 			safe.Entries = append(safe.Entries, p)

@@ -272,9 +272,15 @@ func TestRewindPointsToDiskOnAnotherTarget(t *testing.T) {
 	p.BackUpWithOffline("target")
 
 	good := clitest.SuggestedRewind(p.Coffer(cli.ExitFailed, "status"))
-	p.RunHint(p.WantGap("Rewind that part too", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact"))
+	out := p.WantGap("Rewind that part too", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact")
+	status := p.Coffer(cli.ExitFailed, "status")
+	p.RunHint(out)
 	p.WantAlbum(".")
 	p.WantFile("files/card/video", "files/card")
+
+	// The alert has stayed open for the disk, and its advice now ends it.
+	p.RunHint(status)
+	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
 }
 
 // The predecessor's last backup lacks a disk, which only its backup on another target has.
@@ -297,4 +303,25 @@ func TestUnrestoredDiskFollowsItsFolder(t *testing.T) {
 	next.RunHint(wantUnrestored(next)[0])
 	next.WantFile("files/card/video", "files/card")
 	wantAllRestored(next)
+}
+
+func TestOldKeyKeepsPredecessorsLastCopy(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t) {
+		return
+	}
+	old := clitest.WithFilesFolder(t)
+	old.Sh("mkdir files/card")
+	old.Check(testmount.Mount("tmpfs", old.Path("files/card"), "tmpfs", 0, ""))
+	old.Write("files/card/video", "holiday")
+	old.Coffer(cli.ExitOK, "backup")
+	old.Check(testmount.Unmount(old.Path("files/card"), 0))
+	old.Coffer(cli.ExitOK, "key", "replace", "--paper-key", old.Path("new key"))
+	old.Coffer(cli.ExitIncomplete, "backup")
+
+	next := clitest.NewUser(t)
+	next.Coffer(cli.ExitOK, "recover", "--yes", "--no-files", "--target", old.Path("target"), "--paper-key", old.Path("new key"))
+	next.Write("files/fresh", "new")
+	next.Coffer(cli.ExitOK, "backup")
+	next.WantOutput("which has the last copy of ~/files/card", cli.ExitOK, "forget", "--old-key", "--yes", "--now")
 }
