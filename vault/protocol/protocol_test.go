@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+	"time"
 
 	"coffer/ppss"
 )
@@ -57,6 +58,41 @@ func TestCrashReportHidesCode(t *testing.T) {
 
 //go:noinline
 func crashReport(Code) string { return string(debug.Stack()) }
+
+func TestParseCredential(t *testing.T) {
+	code := NewCode()
+	for address, valid := range map[string]bool{
+		"vault.example": true, "a.example:99,[::1]": true, "::1": true,
+		"a.example,": false, "a.example/path": false, "user@a.example": false, "a:b:c": false,
+	} {
+		want := Credential{Address: address, Code: code}
+		if got, err := ParseCredential(want.String()); (err == nil) != valid || (valid && got != want) {
+			t.Errorf("%q: got the address %q and %v", address, got.Address, err)
+		}
+	}
+}
+
+func TestCodeHalvesCombine(t *testing.T) {
+	code, half := NewCode(), CardHalf([32]byte{1})
+	other := code.XOR(half)
+	if _, err := ParseCode(other.String()); err != nil || other == code || other.XOR(half) != code {
+		t.Errorf("the halves do not combine to the code: %v", err)
+	}
+}
+
+// A machine whose clock is behind must still be able to replace a password.
+func TestNumbersIncrease(t *testing.T) {
+	now := time.UnixMilli(1e12)
+	first := NextNumber(now, 0)
+	if got := NumberTime(first); !got.Equal(now) {
+		t.Errorf("the number has the time %v, want %v", got, now)
+	}
+
+	renewed, changed := RenewedNumber(first), NextNumber(now.Add(-time.Hour), first)
+	if first >= renewed || renewed >= changed {
+		t.Errorf("got %d, renewed %d and changed %d, want them in that order", first, renewed, changed)
+	}
+}
 
 func TestNamesCanBePrinted(t *testing.T) {
 	for name, ok := range map[string]bool{"Zoë": true, "Ben\x1b[2J": false, "Ben\n✓ Anna": false, "Ben\u202e": false} {
