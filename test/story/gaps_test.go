@@ -228,7 +228,7 @@ func (w *world) alertIsDismissed() bool {
 	}
 
 	// The last clean backup that is left may be from a time when the album was most of its folder.
-	if w.historyShortened && w.pcCount > 1 {
+	if w.historyShortened && (w.pcCount > 1 || len(w.paperKeys) > 1) {
 		return false
 	}
 
