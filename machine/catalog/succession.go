@@ -31,7 +31,7 @@ type Unrestored struct {
 	StillRunning bool               // the predecessor made it after this machine had replaced it
 }
 
-// FindUnrestored returns the unrestored backups of m's folders, the newest of each folder first. It reads only the local
+// FindUnrestored returns the unrestored backups of m's folders, the last predecessor's first. It reads only the local
 // cache, so it knows what the last listing of each target has shown.
 //
 // For each path, it returns those of one predecessor at a time, so that declining them leaves an earlier one's open. It
@@ -71,7 +71,9 @@ func allUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, e
 		}
 	}
 	for _, source := range inheritedSources(m, self, full.Snapshots) {
-		for _, g := range choose.Unrestored(ctx, self, source, earlier) {
+		gaps := choose.Unrestored(ctx, self, source, earlier)
+		slices.SortStableFunc(gaps, successorFirst)
+		for _, g := range gaps {
 			s := g.Other.Snapshot
 			if slices.ContainsFunc(all, func(u Unrestored) bool { return u.Path == g.Path && u.Other.MachineID != s.MachineID }) {
 				continue
@@ -88,6 +90,18 @@ func allUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, e
 		}
 	}
 	return all, err
+}
+
+// successorFirst orders backups by their machines, the latest replacement first, even if an earlier machine has saved more
+// since. A restore reports them in that order, and a dismissal must apply to the backup that the user was told about.
+func successorFirst(a, b choose.Gap) int {
+	switch {
+	case a.Other.Succeeds(b.Other.Snapshot):
+		return -1
+	case b.Other.Succeeds(a.Other.Snapshot):
+		return 1
+	}
+	return 0
 }
 
 // inheritedSources returns m's folders, followed by those of its predecessor that m has never had, because it took its
