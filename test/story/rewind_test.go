@@ -201,7 +201,8 @@ func (w *world) gainedNoise(since int) bool {
 // earlierBackup chooses one of the backups that must exist, or nil if a restore in place cannot be checked exactly.
 func (w *world) earlierBackup(n int) *reportedBackup {
 	available := slices.DeleteFunc(w.requiredBackups(), func(b *reportedBackup) bool {
-		return w.drive(b.disk).damaged || len(b.state.unreadable) > 0 || b.folder == nestedFolder
+		needsFrom := w.retiredWasUsed && b.pc != w.pc && !w.pc.predecessors[b.pc]
+		return needsFrom || w.drive(b.disk).damaged || len(b.state.unreadable) > 0 || b.folder == nestedFolder
 	})
 	if len(available) == 0 || w.picsUnmounted || w.hasUnreadable() {
 		return nil
