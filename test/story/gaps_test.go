@@ -405,7 +405,8 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 		if g.Kind != "outdated" && g.Kind != "newer" {
 			continue
 		}
-		if g.Kind == "outdated" && !w.explainsUnreadable(g.Text) && !r.usedAt && !w.copiedDamage {
+		explained := w.explainsUnreadable(g.Text) || w.retiredCannotRead(g.Text) || r.usedAt || w.copiedDamage
+		if g.Kind == "outdated" && !explained {
 			w.failf(r.name+" calls a path outdated without a cause", "%s", g.Text)
 		}
 
@@ -419,6 +420,14 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 			}
 		}
 	}
+}
+
+// retiredCannotRead reports whether text mentions a path that is unreadable on a replaced machine which is still in use. A
+// recovery may continue that machine.
+func (w *world) retiredCannotRead(text string) bool {
+	return w.retiredWasUsed && slices.ContainsFunc(flakyPaths, func(flaky string) bool {
+		return w.retired.unreadable[flaky] && mentionsPath(text, flaky)
+	})
 }
 
 // couldRead reports whether a backup at the given time, or optionally a later one, would have found files in flaky.
