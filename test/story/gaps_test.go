@@ -148,7 +148,7 @@ func (w *world) everUnreadable() bool {
 }
 
 func (w *world) wasUnreadable(flaky string) bool {
-	return w.pc.unreadable[flaky] || w.anyDrive(func(d *drive) bool {
+	return w.pc.unreadable[flaky] || slices.Contains(w.pc.inheritedDisks, flaky) || w.anyDrive(func(d *drive) bool {
 		return slices.ContainsFunc(d.causes, func(c openCause) bool { return c.path == flaky })
 	})
 }
@@ -586,6 +586,15 @@ func (w *world) checkStatusMentions(problems problem.List) {
 // unrestoredAnswer matches the commands with which the user can answer a question about unrestored files.
 var unrestoredAnswer = regexp.MustCompile(restoreCommand.String() + "|" + dismissCommand.String())
 
+// recordInheritedDisks records the disks that a restored backup was missing, because the new machine now waits for them.
+func (w *world) recordInheritedDisks(gaps []report.Gap) {
+	for _, disk := range []string{sdCard, usbStick} {
+		if slices.ContainsFunc(gaps, func(g report.Gap) bool { return g.Kind == "not mounted" && mentionsPath(g.Text, disk) }) {
+			w.pc.inheritedDisks = append(w.pc.inheritedDisks, disk)
+		}
+	}
+}
+
 // answerStatus makes a backup on a new machine, and answers each question of its status about unrestored files. The digit
 // selects the answer: get the missing files, restore everything, or ignore the backup. No question may return.
 func (w *world) answerStatus(n int) {
@@ -623,9 +632,11 @@ func (w *world) answerStatus(n int) {
 		if add := addTargetHint.FindStringSubmatch(p.Hint.String()); add != nil {
 			w.mustRun("target", "add", w.path("media", add[1]))
 		}
-		if gaps := w.follow(command[1] + command[2]); hasGap(gaps, "skipped") {
+		gaps := w.follow(command[1] + command[2])
+		if hasGap(gaps, "skipped") {
 			wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, gitFolder) })
 		}
+		w.recordInheritedDisks(gaps)
 		problems = w.problems()
 	}
 	if len(answered) == 0 {

@@ -93,6 +93,8 @@ type pc struct {
 	// side by side, of which it continues only one.
 	predecessors map[*pc]bool
 
+	inheritedDisks []string // see [world.recordInheritedDisks]
+
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
 
 	plain      map[string]bool // the disks that are ordinary folders here
