@@ -88,7 +88,8 @@ func (w *world) followText(text string, command []string, left *int) bool {
 		return false
 	}
 
-	var read string
+	// The user knows which target they have just named.
+	read := strings.Join(command, " ") + "\n"
 	lines := strings.Split(text+"\n", "\n")
 	for i, line := range lines {
 		read += line + "\n"
