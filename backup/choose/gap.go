@@ -23,8 +23,9 @@ type Gap struct {
 	// OnlyMissing means that Other may also have older versions than the plan, so it must not replace any file.
 	OnlyMissing bool
 
-	// Absent means that the plan has nothing at Path, so a restore leaves the files there as they are.
-	Absent bool
+	// Absent means that the plan lacks files at Path, so even an exact restore leaves those as they are. Partial means
+	// that it has others there, which may be newer than those of Other.
+	Absent, Partial bool
 }
 
 func newGap(kind report.GapKind, format string, args ...any) Gap {

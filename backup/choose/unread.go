@@ -81,16 +81,18 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 	}
 	for _, r := range later {
 		if r.Err != nil {
-			c.gaps = append(c.gaps, Unreadable(r.Backup, r.Err))
+			unknown := Unreadable(r.Backup, r.Err)
+			unknown.Absent = u.Missing && r.Offline != ""
+			c.gaps = append(c.gaps, unknown)
 			continue
 		}
 
 		found := g
 		found.Other = r.Backup
 		found.OnlyMissing = u.Missing || u.Partial || u.MaybeNewer || u.Order.IsZero() || !r.Exact
-		found.Absent = u.Missing && !u.Partial
+		found.Absent, found.Partial = u.Missing, u.Partial
 		has := "has a later one"
-		if found.Absent {
+		if u.Missing && !u.Partial {
 			has = "has a copy"
 		} else if found.OnlyMissing {
 			has = "may have a later copy"

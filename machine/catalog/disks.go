@@ -56,15 +56,27 @@ func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) 
 // isRewound reports whether the files at g.Path are exactly those of the copy that g points to. If they cannot be compared,
 // they are not.
 func (cat *Catalog) isRewound(ctx context.Context, g choose.Gap) bool {
-	if g.Other.Offline != "" {
+	if g.Other.Snapshot == nil || g.Other.Offline != "" {
 		return false
 	}
 	other, err := Open(ctx, cat.Machine, Query{Host: cat.query.Host, UntilID: g.Other.ID})
 	if err != nil {
 		return false
 	}
-	p, err := other.Preview(ctx, RestoreOptions{Path: g.Path, Exact: true})
-	return err == nil && p.Missing.Count+p.Skipped.Count+p.Differing.Count+p.Extra.Count == 0
+
+	// Planning it as a rewind would examine that snapshot's gaps in turn, which may point back here.
+	plan, err := other.Plan(ctx, RestoreOptions{Path: g.Path})
+	if err != nil {
+		return false
+	}
+	p := plan.Entries[0]
+	r, _, err := entryOptions(p, RestoreOptions{Path: g.Path, Exact: true})
+	if err != nil {
+		return false
+	}
+	same := true
+	_, err = p.Repo().Preview(ctx, p.Snapshot, r, func(d restore.Difference) { same = same && d.Kind == restore.Incomplete })
+	return err == nil && same
 }
 
 // fillsMissingDisk reports whether the user has asked for a restore into the place of an unmounted disk.

@@ -173,7 +173,7 @@ func (cat *Catalog) isLastClean(s *snapshot.Snapshot, alert change.Alert) bool {
 // closeAlerts closes a source's ransomware alert if the restore has returned the whole source to its state before the
 // attack. Only an exact, in-place restore qualifies. It reports whether it has closed any.
 func (cat *Catalog) closeAlerts(plan Plan, o RestoreOptions, done RestoreResult) (closed bool, err error) {
-	if !o.rewinds() || len(plan.absentDisks) > 0 || done.lacksLaterWork || done.retryMayHelp() || !cat.ofThisMachine() {
+	if !o.rewinds() || plan.lacksCopy || done.lacksLaterWork || done.retryMayHelp() || !cat.ofThisMachine() {
 		return false, nil
 	}
 

@@ -188,8 +188,8 @@ type Plan struct {
 	// appears in Gaps.
 	Suggestions []Suggestion
 
-	skippedSystem []PlanEntry  // system folders of another machine, which the restore skips entirely
-	absentDisks   []choose.Gap // disks of which only another snapshot has a copy
+	skippedSystem []PlanEntry // system folders of another machine, which the restore skips entirely
+	lacksCopy     bool        // another snapshot has, or may have, files that a rewind leaves as they are
 }
 
 // PlanEntry is a path and the version to restore it from. It excludes any entries nested inside it.
@@ -235,11 +235,11 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 		plan.Gaps = slices.Clone(session.Gaps)
 	}
 	for _, g := range chosen.Gaps {
-		if g.Absent && g.Kind == report.NotMounted {
-			if o.rewinds() && cat.isRewound(ctx, g) {
+		if g.Absent && o.rewinds() {
+			if cat.isRewound(ctx, g) {
 				continue
 			}
-			plan.absentDisks = append(plan.absentDisks, g)
+			plan.lacksCopy = true
 		}
 		plan.Gaps = append(plan.Gaps, cat.withHint(g, o))
 	}

@@ -155,6 +155,9 @@ func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
 		g.Hint = report.UpdateHint
 	}
 
+	if g.Partial && mode.Is(action.RestoreExact) {
+		g.Hint = g.Hint.Say("Then repeat this, because that backup may have older versions of the other files.")
+	}
 	g.Hint = cat.addTargetFirst(g.Other.Snapshot, g.Hint)
 	return g.Gap
 }

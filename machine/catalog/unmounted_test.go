@@ -325,3 +325,48 @@ func TestOldKeyKeepsPredecessorsLastCopy(t *testing.T) {
 	next.Coffer(cli.ExitOK, "backup")
 	next.WantOutput("which has the last copy of ~/files/card", cli.ExitOK, "forget", "--old-key", "--yes", "--now")
 }
+
+// A snapshot lists a few unreadable files one by one, and many of them as a part of their directory.
+func TestRewindPointsToUnreadableFilesOnAnotherTarget(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t, testuser.DropPrivileges...) {
+		return
+	}
+	for _, count := range []int{1, 150} {
+		p := clitest.WithPhotos(t)
+		letter := func(i int) string { return fmt.Sprintf("files/letters/%d.txt", i) }
+		for i := range count {
+			p.Write(letter(i), letter(i))
+		}
+		p.Coffer(cli.ExitOK, "backup")
+		p.Sh("mkdir second; chmod 0 files/letters/*")
+		p.Coffer(cli.ExitOK, "target", "add", p.Path("second"))
+		p.Write("files/letters/new", "only on the second target")
+		p.BackUpWithOffline("target")
+
+		p.Sh("chmod 600 files/letters/*")
+		for i := range count {
+			p.Write(letter(i), "scrambled, but too short to look encrypted")
+		}
+		p.EncryptAlbum()
+		p.BackUpWithOffline("target")
+
+		rewind := []string{"restore", "~/files", "--at", clitest.SuggestedRewind(p.Coffer(cli.ExitFailed, "status")), "--exact"}
+		out := p.WantGap("Rewind that part too", cli.ExitIncomplete, rewind...)
+		if got, want := strings.Contains(out, "Then repeat this"), count > 1; got != want {
+			t.Errorf("with %d files, asking to repeat the rewind is %t:\n%s", count, got, out)
+		}
+		p.WantOutput("may be ransomware", cli.ExitFailed, "status")
+		p.RunHint(out)
+
+		if out := p.Coffer(cli.ExitIncomplete, rewind...); strings.Contains(out, "Rewind that part too") {
+			t.Errorf("the advice stays after it was followed:\n%s", out)
+		}
+		p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+		p.WantAlbum(".")
+		p.WantFile("files/letters/new", "only on the second target")
+		for i := range count {
+			p.WantFile(letter(i), letter(i))
+		}
+	}
+}
