@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -79,12 +80,22 @@ func TestLongUnreadListCollapses(t *testing.T) {
 	}
 }
 
-func TestExceptionsEncoding(t *testing.T) {
+// withAllExceptions returns the snapshot of the vector "exceptions".
+func withAllExceptions() *Snapshot {
 	s := madeOn(5, readOn(1, "/not UTF-8 \xff"), Unread{Path: "/x", Reason: NoRoom, Missing: true, Partial: true})
+	s.MachineID = strings.Repeat("01", 16)
+	s.Unread[0].MaybeNewer = true
 	s.Mounts = []string{"/", "/\xff"}
-	s.Succession = Succession{{MachineID: "00", Source: "~", Path: "/", Order: onDay(2), Roots: []chunk.ID{{7}}}}
-	s.Alert = &Alert{Files: 12, Time: onDay(4), BeforeID: "ab", BeforeOrder: onDay(3), BeforeTime: onDay(2)}
+	s.Succession = Succession{
+		{MachineID: strings.Repeat("02", 16), Source: "~", Path: "/", Order: onDay(2), Roots: []chunk.ID{{7}}},
+	}
+	s.Alert = &Alert{Files: 12, Time: onDay(4), BeforeID: strings.Repeat("ab", 16), BeforeOrder: onDay(3), BeforeTime: onDay(2)}
 	s.Dismissed = onDay(1)
+	return s
+}
+
+func TestExceptionsEncoding(t *testing.T) {
+	s := withAllExceptions()
 	got := reencoded(t, s)
 	if !reflect.DeepEqual(got.Exceptions, s.Exceptions) {
 		t.Errorf("got %+v, want %+v", got.Exceptions, s.Exceptions)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"testing"
 	"time"
 
@@ -127,7 +128,7 @@ func TestMayHide(t *testing.T) {
 
 func TestVectors(t *testing.T) {
 	decoded := make(map[string]*Snapshot)
-	testvector.Each(t, 8, func(name, expect string, b []byte) {
+	testvector.Each(t, 9, func(name, expect string, b []byte) {
 		s, err := decodeSnapshot(pack.Name{1}, b)
 		if expect == "version" && errors.Is(err, report.ErrVersion) {
 			return
@@ -150,6 +151,10 @@ func TestVectors(t *testing.T) {
 	got := fmt.Sprintln(s.Order().Format(time.RFC3339Nano), s.Host, s.User, s.Source, s.Path, s.Stats, s.Generation)
 	if got != "2027-01-09T02:04:05.500001-01:00 laptop anna ~/docs /home/anna/docs {1 2 3 4 5 6 7 8 9 10 11} 2\n" {
 		t.Errorf("all-keys: %s", got)
+	}
+
+	if got, want := decoded["exceptions"].Exceptions, withAllExceptions().Exceptions; !reflect.DeepEqual(got, want) {
+		t.Errorf("exceptions: got %+v, want %+v", got, want)
 	}
 
 	minimal := decoded["minimal"].fingerprint()
