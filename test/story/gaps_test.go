@@ -131,6 +131,7 @@ func (w *world) dismissDisk(disk string) {
 	w.must(os.RemoveAll(filepath.Join(w.pc.home, "unmounted "+filepath.Base(disk))))
 	delete(w.pc.unreadable, disk)
 	delete(w.pc.wasRead, disk)
+	w.endInheritedDisk(disk)
 	w.pc.plain[disk] = true
 	w.touched(disk)
 	w.acceptFiles(disk)
@@ -228,7 +229,7 @@ func (w *world) alertIsDismissed() bool {
 	}
 
 	// The last clean backup that is left may be from a time when the album was most of its folder.
-	if w.historyShortened && (w.pcCount > 1 || len(w.paperKeys) > 1) {
+	if w.historyShortened && w.pcCount > 1 || w.cleanBackupAtRisk && len(w.paperKeys) > 1 {
 		return false
 	}
 
@@ -423,9 +424,10 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 }
 
 // retiredCannotRead reports whether text mentions a path that is unreadable on a replaced machine which is still in use. A
-// recovery may continue that machine.
+// recovery may continue that machine, but the user's own machine does not.
 func (w *world) retiredCannotRead(text string) bool {
-	return w.retiredWasUsed && slices.ContainsFunc(flakyPaths, func(flaky string) bool {
+	mayContinueRetired := w.retiredWasUsed && w.retired != nil && w.active != w.pc
+	return mayContinueRetired && slices.ContainsFunc(flakyPaths, func(flaky string) bool {
 		return w.retired.unreadable[flaky] && mentionsPath(text, flaky)
 	})
 }
@@ -591,6 +593,23 @@ func (w *world) recordInheritedDisks(gaps []report.Gap) {
 	for _, disk := range []string{sdCard, usbStick} {
 		if slices.ContainsFunc(gaps, func(g report.Gap) bool { return g.Kind == "not mounted" && mentionsPath(g.Text, disk) }) {
 			w.pc.inheritedDisks = append(w.pc.inheritedDisks, disk)
+		}
+	}
+}
+
+// endInheritedDisk records that the user's machine no longer waits for a disk of its predecessor. The backups that it has made
+// meanwhile still lack the disk.
+func (w *world) endInheritedDisk(disk string) {
+	if !slices.Contains(w.pc.inheritedDisks, disk) {
+		return
+	}
+
+	w.pc.inheritedDisks = slices.DeleteFunc(w.pc.inheritedDisks, func(other string) bool { return other == disk })
+	missed := openCause{cause: unreadablePath, folder: filepath.Dir(disk), path: disk}
+	for _, d := range w.drives {
+		d.causes = append(d.causes, missed)
+		if d.clone != nil {
+			d.clone.causes = append(d.clone.causes, missed)
 		}
 	}
 }

@@ -56,6 +56,7 @@ type storyEvents struct {
 	theft          bool
 
 	historyShortened  bool // the user has given up the retention promise, or the backups with an old key
+	cleanBackupAtRisk bool // the user has given up the retention promise, or deleted an old key's backups after an accident
 	forked            bool // a third machine may have replaced the first, because the second one's backups were offline
 	partlyRecovered   bool // a new machine has started without its files, or without one of the disks
 	partlyUndone      bool // some destroyed files are back or replaced, so the rest may be too few for a warning
@@ -364,6 +365,11 @@ func (w *world) recordBackup(target, name, id string, began time.Time) *reported
 	for _, flaky := range flakyPaths {
 		if isIn(flaky, folder) && !now.unreadable[flaky] && len(now.files.in(flaky)) > 0 {
 			w.pc.wasRead[flaky] = true
+
+			// Files in an ordinary folder do not end the wait for a disk.
+			if !w.pc.plain[flaky] {
+				w.endInheritedDisk(flaky)
+			}
 		}
 	}
 

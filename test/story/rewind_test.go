@@ -201,15 +201,27 @@ func (w *world) gainedNoise(since int) bool {
 // earlierBackup chooses one of the backups that must exist, or nil if a restore in place cannot be checked exactly.
 func (w *world) earlierBackup(n int) *reportedBackup {
 	available := slices.DeleteFunc(w.requiredBackups(), func(b *reportedBackup) bool {
-		needsFrom := w.retiredWasUsed && b.pc != w.pc && !w.pc.predecessors[b.pc]
-		return needsFrom || w.drive(b.disk).damaged || len(b.state.unreadable) > 0 || b.folder == nestedFolder
+		return w.drive(b.disk).damaged || len(b.state.unreadable) > 0 || b.folder == nestedFolder
 	})
 	if len(available) == 0 || w.picsUnmounted || w.hasUnreadable() {
 		return nil
 	}
 
 	w.stopService()
-	return available[n*len(available)/10]
+	b := available[n*len(available)/10]
+	if w.needsFrom(b) {
+		return nil
+	}
+	return b
+}
+
+// needsFrom reports whether coffer refuses to restore b without --from, because b is from a machine that the user's machine
+// does not continue.
+func (w *world) needsFrom(b *reportedBackup) bool {
+	if !w.retiredWasUsed || b.pc == w.pc || w.pc.predecessors[b.pc] {
+		return false
+	}
+	return w.coffer("restore", "~/"+b.folder, "--target", b.disk, "--at", b.id, "--dry-run").status == cli.ExitUsage
 }
 
 // rewind returns a folder to one of its backups. With an odd digit, the user then undoes this.

@@ -599,6 +599,7 @@ func (w *world) keepLess(n int) {
 
 	w.pc.keep = rules
 	w.historyShortened = true
+	w.cleanBackupAtRisk = true
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) { u.Keep = rules }))
 	w.sleep(3 * w.sim.SettingsInterval())
 }
@@ -644,6 +645,7 @@ func (w *world) forgetOldKey(int) {
 	}
 
 	w.historyShortened = true
+	w.cleanBackupAtRisk = w.cleanBackupAtRisk || w.accidents > 0
 	r := w.coffer("forget", "--old-key", "--yes", "--now")
 	w.requireCause(r, w.anyDrive((*drive).isFailing) || w.protectsDeleted(r))
 
