@@ -79,10 +79,13 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 	case u.Missing && u.Reason != snapshot.Omitted && c.Earlier != nil:
 		later = NewerCopies(ctx, b, u, c.Earlier())
 	}
+
+	// A list that was too long stands for flagged entries. Other partial exceptions cannot say which files are missing.
+	absent := u.Missing && (!u.Partial || (!b.Inferred && u.Reason != snapshot.NotMounted && u.Reason != snapshot.Interrupted))
 	for _, r := range later {
 		if r.Err != nil {
 			unknown := Unreadable(r.Backup, r.Err)
-			unknown.Absent = u.Missing && r.Offline != ""
+			unknown.Absent = absent && r.Offline != ""
 			c.gaps = append(c.gaps, unknown)
 			continue
 		}
@@ -90,7 +93,7 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 		found := g
 		found.Other = r.Backup
 		found.OnlyMissing = u.Missing || u.Partial || u.MaybeNewer || u.Order.IsZero() || !r.Exact
-		found.Absent, found.Partial = u.Missing, u.Partial
+		found.Absent, found.Partial = absent, u.Partial
 		has := "has a later one"
 		if u.Missing && !u.Partial {
 			has = "has a copy"

@@ -2,7 +2,9 @@ package catalog
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -53,9 +56,9 @@ func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) 
 	return plan, nil
 }
 
-// isRewound reports whether the files at g.Path are exactly those of the copy that g points to. If they cannot be compared,
-// they are not.
-func (cat *Catalog) isRewound(ctx context.Context, g choose.Gap) bool {
+// isRewound reports whether the files at g.Path that own lacks are exactly those of the copy that g points to. They are not
+// if that copy cannot be read. Local files that cannot be read are ignored, because no rewind could change the answer.
+func (cat *Catalog) isRewound(ctx context.Context, g choose.Gap, own PlanEntry) bool {
 	if g.Other.Snapshot == nil || g.Other.Offline != "" {
 		return false
 	}
@@ -75,8 +78,21 @@ func (cat *Catalog) isRewound(ctx context.Context, g choose.Gap) bool {
 		return false
 	}
 	same := true
-	_, err = p.Repo().Preview(ctx, p.Snapshot, r, func(d restore.Difference) { same = same && d.Kind == restore.Incomplete })
+	_, err = p.Repo().Preview(ctx, p.Snapshot, r, func(d restore.Difference) {
+		same = same && (d.Kind == restore.Incomplete || (g.Partial && !own.neverSaved(ctx, d.Name)))
+	})
 	return err == nil && same
+}
+
+// neverSaved reports whether p's snapshot flags the named file, or a directory above it, as missing. It also returns true if
+// that cannot be read.
+func (p PlanEntry) neverSaved(ctx context.Context, name string) bool {
+	for name = path.Join("/", name); ; name = path.Dir(name) {
+		e, err := p.Repo().Stat(ctx, p.Snapshot, name)
+		if !errors.Is(err, snapshot.ErrNoPath) || name == "/" {
+			return err != nil || e.Missing
+		}
+	}
 }
 
 // fillsMissingDisk reports whether the user has asked for a restore into the place of an unmounted disk.

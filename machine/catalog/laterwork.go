@@ -117,16 +117,26 @@ func (s *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind bool
 		}
 	}
 
-	// This gap keeps the alert open, so that those snapshots do not expire when their target returns.
+	var unsearched []string
 	for _, b := range offline {
 		if !reachable[b.Root.Subtree] {
-			s.laterWorkGaps = append(s.laterWorkGaps, report.Gap{
-				Kind: report.Offline,
-				Text: fmt.Sprintf("%q is not connected, and may have more of your later work.", b.Offline),
-				Hint: advice.Say("Connect it once this computer is clean, and repeat this.").
-					Do("If it is gone", action.RemoveTarget.For(b.Offline)),
-			})
+			unsearched = append(unsearched, b.Offline)
 		}
+	}
+	for _, t := range s.fullCatalog.offline {
+		if t.hasUncachedAfter(p.Snapshot) { // ransomware may have encrypted the cache too
+			unsearched = append(unsearched, t.name)
+		}
+	}
+
+	// This gap keeps the alert open, so that those snapshots do not expire when their target returns.
+	for _, target := range unsearched {
+		s.laterWorkGaps = append(s.laterWorkGaps, report.Gap{
+			Kind: report.Offline,
+			Text: fmt.Sprintf("%q is not connected, and may have more of your later work.", target),
+			Hint: advice.Say("Connect it once this computer is clean, and repeat this.").
+				Do("If it is gone", action.RemoveTarget.For(target)),
+		})
 	}
 	s.laterWorkGaps = report.Distinct(s.laterWorkGaps)
 	return later, nil
@@ -170,7 +180,12 @@ func (s *preflight) findOnDisk(
 ) (offered map[uint64]bool) {
 	// An interrupted or earlier rewind has already moved some of the files.
 	top := LocalDir(p.Snapshot)
-	earlier := priorRestoreDirs(top, p.Snapshot.Time)
+	earlier := map[string][]string{top: priorRestoreDirs(top, p.Snapshot.Time)}
+	for _, disk := range s.cat.Machine.KnownMountPoints() {
+		if choose.Within(top, disk) { // each disk has its own Replaced
+			earlier[disk] = priorRestoreDirs(disk, p.Snapshot.Time)
+		}
+	}
 	offered = make(map[uint64]bool)
 	for file, all := range versions {
 		for _, v := range all {
@@ -182,12 +197,12 @@ func (s *preflight) findOnDisk(
 					displaced.backup = &v
 				}
 			}
-			for _, dir := range earlier {
+			for _, moved := range earlierCopies(earlier, file) {
 				found := available
-				if filepath.Dir(dir) == top {
+				if moved.laterWork {
 					found = offered
 				}
-				found[v.content] = found[v.content] || matchesLocalFile(ctx, repo.Browser, &v.entry, filepath.Join(dir, v.name))
+				found[v.content] = found[v.content] || matchesLocalFile(ctx, repo.Browser, &v.entry, moved.path)
 			}
 		}
 	}
@@ -291,6 +306,26 @@ func restoreSkips(r restore.Options, excluded ignore.Rules, file string) bool {
 		}
 	}
 	return false
+}
+
+// earlierCopy is a place to which an earlier restore may have moved or written a file.
+type earlierCopy struct {
+	path      string
+	laterWork bool // otherwise, it is in Replaced
+}
+
+// earlierCopies returns the places for file in dirs, which has the results of [priorRestoreDirs] by their top.
+func earlierCopies(dirs map[string][]string, file string) (copies []earlierCopy) {
+	for top, below := range dirs {
+		rel, err := filepath.Rel(top, file)
+		if err != nil || !filepath.IsLocal(rel) {
+			continue
+		}
+		for _, dir := range below {
+			copies = append(copies, earlierCopy{path: filepath.Join(dir, rel), laterWork: filepath.Dir(dir) == top})
+		}
+	}
+	return copies
 }
 
 // priorRestoreDirs returns the folders at top into which restores have put replaced files or later work since a time.

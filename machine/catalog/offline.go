@@ -83,6 +83,11 @@ type offlineTarget struct {
 	repos  []*backup.Repo // they read only the cache
 }
 
+// hasUncachedAfter reports whether this machine has written a snapshot to t that is later than s and missing from the cache.
+func (t offlineTarget) hasUncachedAfter(s *snapshot.Snapshot) bool {
+	return slices.ContainsFunc(t.repos, func(r *backup.Repo) bool { return r.HasUncachedAfter(s) })
+}
+
 // loadOffline loads what the local cache knows about unreachable targets into cat, so that a restore can report whether
 // they have newer files.
 func (cat *Catalog) loadOffline(ctx context.Context) {

@@ -234,19 +234,21 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 	if session := cat.Machine.ReadOnly; session != nil && cat.query.UntilID == "" {
 		plan.Gaps = slices.Clone(session.Gaps)
 	}
+	for _, p := range chosen.Selections {
+		plan.Entries = append(plan.Entries, PlanEntry{Version: cat.versionOf(p), Path: p.Path, selection: p})
+	}
 	for _, g := range chosen.Gaps {
 		if g.Absent && o.rewinds() {
-			if cat.isRewound(ctx, g) {
+			if cat.isRewound(ctx, g, entryFor(plan.Entries, g.Path)) {
 				continue
 			}
 			plan.lacksCopy = true
 		}
 		plan.Gaps = append(plan.Gaps, cat.withHint(g, o))
 	}
-	for _, p := range chosen.Selections {
-		plan.Entries = append(plan.Entries, PlanEntry{Version: cat.versionOf(p), Path: p.Path, selection: p})
-		if !cat.isNamedByID(p.Backup.Snapshot) {
-			plan.Gaps = append(plan.Gaps, cat.hiddenSnapshotGaps(p.Backup.Snapshot, o)...)
+	for _, p := range plan.Entries {
+		if !cat.isNamedByID(p.Snapshot) {
+			plan.Gaps = append(plan.Gaps, cat.hiddenSnapshotGaps(p.Snapshot, o)...)
 		}
 	}
 

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/backup"
 	"coffer/backup/choose"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -85,8 +84,7 @@ func (cat *Catalog) hiddenSnapshotGaps(s *snapshot.Snapshot, o RestoreOptions) [
 	// or s is from an earlier machine, and this machine has never listed the target.
 	inherited := !cat.listingOf(s).Repo(s).HasOwnID(s)
 	for _, t := range cat.offline {
-		uncached := slices.ContainsFunc(t.repos, func(r *backup.Repo) bool { return r.HasUncachedAfter(s) })
-		if uncached || (inherited && !t.listed) {
+		if t.hasUncachedAfter(s) || (inherited && !t.listed) {
 			gaps = append(gaps, cat.withHint(choose.Offline(t.name), o))
 		}
 	}

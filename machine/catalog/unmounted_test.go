@@ -334,39 +334,80 @@ func TestRewindPointsToUnreadableFilesOnAnotherTarget(t *testing.T) {
 	}
 	for _, count := range []int{1, 150} {
 		p := clitest.WithPhotos(t)
-		letter := func(i int) string { return fmt.Sprintf("files/letters/%d.txt", i) }
+		var files []string
 		for i := range count {
-			p.Write(letter(i), letter(i))
+			files = append(files, fmt.Sprintf("files/bills/%d.txt", i), fmt.Sprintf("files/letters/%d.txt", i))
+		}
+		for _, name := range append(files, "files/letters/deleted") {
+			p.Write(name, name)
 		}
 		p.Coffer(cli.ExitOK, "backup")
-		p.Sh("mkdir second; chmod 0 files/letters/*")
+		p.Sh("mkdir second; rm files/letters/deleted; chmod 0 files/*/*.txt; echo new | tee files/bills/new files/letters/new")
 		p.Coffer(cli.ExitOK, "target", "add", p.Path("second"))
-		p.Write("files/letters/new", "only on the second target")
 		p.BackUpWithOffline("target")
 
-		p.Sh("chmod 600 files/letters/*")
-		for i := range count {
-			p.Write(letter(i), "scrambled, but too short to look encrypted")
+		p.Sh("chmod 600 files/*/*.txt")
+		for _, name := range files {
+			p.Write(name, "scrambled, but too short to look encrypted")
 		}
 		p.EncryptAlbum()
 		p.BackUpWithOffline("target")
 
+		// The user takes the first suggestion each time, so each folder needs a round.
 		rewind := []string{"restore", "~/files", "--at", clitest.SuggestedRewind(p.Coffer(cli.ExitFailed, "status")), "--exact"}
-		out := p.WantGap("Rewind that part too", cli.ExitIncomplete, rewind...)
-		if got, want := strings.Contains(out, "Then repeat this"), count > 1; got != want {
-			t.Errorf("with %d files, asking to repeat the rewind is %t:\n%s", count, got, out)
+		for range 2 {
+			out := p.WantGap("Rewind that part too", cli.ExitIncomplete, rewind...)
+			if got, want := strings.Contains(out, "Then repeat this"), count > 1; got != want {
+				t.Errorf("with %d files, asking to repeat the rewind is %t:\n%s", count, got, out)
+			}
+			p.WantOutput("may be ransomware", cli.ExitFailed, "status")
+			p.RunHint(out)
 		}
-		p.WantOutput("may be ransomware", cli.ExitFailed, "status")
-		p.RunHint(out)
-
 		if out := p.Coffer(cli.ExitIncomplete, rewind...); strings.Contains(out, "Rewind that part too") {
 			t.Errorf("the advice stays after it was followed:\n%s", out)
 		}
+
 		p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
 		p.WantAlbum(".")
-		p.WantFile("files/letters/new", "only on the second target")
-		for i := range count {
-			p.WantFile(letter(i), letter(i))
+		p.WantFile("files/bills/new", "new\n")
+		p.WantFile("files/letters/new", "new\n")
+		p.WantNoFile("files/letters/deleted")
+		for _, name := range files {
+			p.WantFile(name, name)
 		}
 	}
+}
+
+func TestRepeatedRewindOffersNoEncryptedFilesOfADisk(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t) {
+		return
+	}
+	p, good := withUnpluggedCard(t)
+	p.Sh("mount --bind disk files/card")
+	defer p.Sh("umount files/card disk")
+
+	for range 2 {
+		if out := p.Coffer(cli.ExitOK, "restore", "~/files", "--at", good, "--exact"); strings.Contains(out, "Later work") {
+			t.Errorf("the rewind offers later work:\n%s", out)
+		}
+	}
+}
+
+func TestRewindWaitsForOfflineTargetWithoutCache(t *testing.T) {
+	need.Slow(t)
+	p := clitest.WithPhotos(t)
+	p.Coffer(cli.ExitOK, "backup")
+	p.EncryptAlbum()
+	good := clitest.SuggestedRewind(p.Coffer(cli.ExitOK, "backup"))
+	p.Sh("mkdir second")
+	p.Coffer(cli.ExitOK, "target", "add", p.Path("second"))
+	p.Write("files/draft", "later work")
+	p.BackUpWithOffline("target")
+
+	p.Sh("rm -r .cache files/draft; mv second drawer")
+	p.WantGap("may have more of your later work", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact")
+	p.Sh("mv drawer second")
+	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
+	p.WantLaterWork("draft", "later work")
 }
