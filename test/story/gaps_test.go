@@ -416,7 +416,9 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 			continue
 		}
 		for _, flaky := range flakyPaths {
-			if mentionsPath(g.Text, flaky) && !w.couldRead(flaky, got.in(flaky), g.Time, strings.Contains(g.Text, "or later")) {
+			// The date is that of the disk's copy. What the user writes to its bare mount point is backed up as well.
+			orLater := strings.Contains(g.Text, "or later") || slices.Contains(w.pc.inheritedDisks, flaky)
+			if mentionsPath(g.Text, flaky) && !w.couldRead(flaky, got.in(flaky), g.Time, orLater) {
 				w.failf(r.name+" states a wrong date for an earlier copy", "%.20v at %s: %s", got.in(flaky), g.Time, g.Text)
 			}
 		}

@@ -885,7 +885,8 @@ func (w *world) explainsProblem(p problem.Problem) bool {
 		return w.lacksFlakyPath() || w.hadUnreadable() && w.anyDrive((*drive).isFailing)
 	case "missing disk":
 		return slices.ContainsFunc(flakyPaths, func(flaky string) bool {
-			return mentionsPath(p.Text, flaky) && (w.lacks(flaky) || w.wasUnreadable(flaky) && (w.picsUnmounted || w.anyDrive((*drive).isFailing)))
+			awaited := w.lacks(flaky) || slices.Contains(w.pc.inheritedDisks, flaky)
+			return mentionsPath(p.Text, flaky) && (awaited || w.wasUnreadable(flaky) && (w.picsUnmounted || w.anyDrive((*drive).isFailing)))
 		})
 	case "unrestored":
 		return w.explainsUnrestored()
