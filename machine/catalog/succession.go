@@ -337,10 +337,10 @@ func (cat *Catalog) recordRestored(ctx context.Context, p PlanEntry, name string
 	})
 }
 
-// onlineCandidates returns this machine's snapshots on all targets that respond, even if cat is limited to some of them.
+// onlineCandidates returns the snapshots of cat's machine on all targets that respond, even if cat is limited to some of them.
 func (cat *Catalog) onlineCandidates(ctx context.Context) []choose.Backup {
-	if cat.query.Target+cat.query.Host+cat.query.UntilID != "" {
-		full, err := Open(ctx, cat.Machine, Query{})
+	if cat.query.Target+cat.query.UntilID != "" {
+		full, err := Open(ctx, cat.Machine, Query{Host: cat.query.Host})
 		if err != nil {
 			return nil // so nothing is declined
 		}
