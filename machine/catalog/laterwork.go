@@ -180,10 +180,14 @@ func (s *preflight) findOnDisk(
 ) (offered map[uint64]bool) {
 	// An interrupted or earlier rewind has already moved some of the files.
 	top := LocalDir(p.Snapshot)
-	earlier := map[string][]string{top: priorRestoreDirs(top, p.Snapshot.Time)}
-	for _, disk := range s.cat.Machine.KnownMountPoints() {
-		if choose.Within(top, disk) { // each disk has its own Replaced
-			earlier[disk] = priorRestoreDirs(disk, p.Snapshot.Time)
+	tops := append(s.cat.Machine.KnownMountPoints(), top)
+	for _, f := range s.cat.Machine.Settings.Folders {
+		tops = append(tops, f.Path)
+	}
+	earlier := make(map[string][]string)
+	for _, dir := range tops {
+		if choose.Within(top, dir) || choose.Within(dir, top) { // each disk and each nested source has its own Replaced
+			earlier[dir] = priorRestoreDirs(dir, p.Snapshot.Time)
 		}
 	}
 	offered = make(map[uint64]bool)

@@ -411,3 +411,23 @@ func TestRewindWaitsForOfflineTargetWithoutCache(t *testing.T) {
 	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
 	p.WantLaterWork("draft", "later work")
 }
+
+func TestRewindOfNestedSourceOffersNoEncryptedFiles(t *testing.T) {
+	need.Slow(t)
+	p := clitest.WithPhotos(t)
+	p.Coffer(cli.ExitOK, "add", "~/files/album")
+	p.Coffer(cli.ExitOK, "backup")
+	p.EncryptAlbum()
+
+	// Each source has an alert. The outer rewind moves the encrypted files of both to its own Replaced.
+	hints := clitest.RestoreHint.FindAllStringSubmatch(p.Coffer(cli.ExitOK, "backup"), -1)
+	if len(hints) != 2 {
+		t.Fatalf("the suggestions are %q", hints)
+	}
+	for _, hint := range hints {
+		if out := p.Coffer(cli.ExitOK, strings.Fields(hint[1])...); strings.Contains(out, "Later work") {
+			t.Errorf("the rewind offers later work:\n%s", out)
+		}
+	}
+	p.WantAlbum(".")
+}
