@@ -294,6 +294,7 @@ func (w *world) switchToRetired() {
 	w.retiredWasUsed = true
 	w.recordCause(retiredBackup)
 	for flaky := range w.retired.unreadable {
+		w.retiredLacked = append(w.retiredLacked, retiredLack{path: flaky, successor: w.pc})
 		for _, d := range w.drives {
 			d.causes = append(d.causes, openCause{cause: retiredBackup, folder: filepath.Dir(flaky), path: flaky})
 		}
@@ -425,12 +426,17 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 	}
 }
 
-// retiredCannotRead reports whether text mentions a path that is unreadable on a replaced machine which is still in use. A
-// recovery may continue that machine, but the user's own machine does not.
+// retiredLack is a flaky path that a replaced machine could not read while it was still in use.
+type retiredLack struct {
+	path      string
+	successor *pc // the user's machine at that time
+}
+
+// retiredCannotRead reports whether text mentions the path of a [retiredLack]. Any later recovery may continue the replaced
+// machine, but its successor does not.
 func (w *world) retiredCannotRead(text string) bool {
-	mayContinueRetired := w.retiredWasUsed && w.retired != nil && w.active != w.pc
-	return mayContinueRetired && slices.ContainsFunc(flakyPaths, func(flaky string) bool {
-		return w.retired.unreadable[flaky] && mentionsPath(text, flaky)
+	return slices.ContainsFunc(w.retiredLacked, func(l retiredLack) bool {
+		return w.active != l.successor && mentionsPath(text, l.path)
 	})
 }
 

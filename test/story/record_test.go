@@ -54,6 +54,7 @@ type storyEvents struct {
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
 	copiedDamage   bool // a new target has got copies of damaged backups, which lack files
 	theft          bool
+	retiredLacked  []retiredLack
 
 	historyShortened  bool // the user has given up the retention promise, or the backups with an old key
 	cleanBackupAtRisk bool // the user has given up the retention promise, or deleted an old key's backups after an accident
