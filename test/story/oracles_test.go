@@ -606,7 +606,10 @@ func (w *world) checkRestoreAt(r commandResult, got fileSet, folder string, at t
 	if len(gaps) > 0 || w.retiredBackupIsNewest() {
 		candidates = append(candidates, w.statesAt(folder, end, 0, available)...)
 	}
-	if slices.ContainsFunc(gaps, isAboutClock) {
+
+	// Without a backup of its own from that time, a nested folder comes from the outer one, which may be misdated.
+	fromOuter := folder == nestedFolder && oldest < 0 && hasGap(gaps, "no backup")
+	if fromOuter || slices.ContainsFunc(gaps, isAboutClock) {
 		candidates = append(candidates, w.statesAt(folder, end, 0, nil)...)
 	}
 
