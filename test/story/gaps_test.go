@@ -100,6 +100,7 @@ func (w *world) swapReadable(flaky string) {
 		delete(w.pc.unreadable, flaky)
 	} else {
 		w.pc.unreadable[flaky] = true
+		w.madeUnreadable = append(w.madeUnreadable, flaky)
 	}
 	w.touched(flaky)
 }
@@ -164,7 +165,11 @@ func (w *world) lacks(flaky string) bool {
 
 // explainsUnreadable reports whether a warning about unreadable files is true of each flaky path that it mentions.
 func (w *world) explainsUnreadable(text string) bool {
-	return w.hadUnreadable() && !slices.ContainsFunc(flakyPaths, func(flaky string) bool { return mentionsPath(text, flaky) && !w.wasUnreadable(flaky) })
+	explained := func(flaky string) bool {
+		return w.wasUnreadable(flaky) || slices.Contains(w.active.branchMayLack, flaky)
+	}
+	unexplained := func(flaky string) bool { return mentionsPath(text, flaky) && !explained(flaky) }
+	return slices.ContainsFunc(flakyPaths, explained) && !slices.ContainsFunc(flakyPaths, unexplained)
 }
 
 // mentionsPath reports whether a text contains a flaky path.
@@ -294,7 +299,6 @@ func (w *world) switchToRetired() {
 	w.retiredWasUsed = true
 	w.recordCause(retiredBackup)
 	for flaky := range w.retired.unreadable {
-		w.retiredLacked = append(w.retiredLacked, retiredLack{path: flaky, successor: w.pc})
 		for _, d := range w.drives {
 			d.causes = append(d.causes, openCause{cause: retiredBackup, folder: filepath.Dir(flaky), path: flaky})
 		}
@@ -407,7 +411,7 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 		if g.Kind != "outdated" && g.Kind != "newer" {
 			continue
 		}
-		explained := w.explainsUnreadable(g.Text) || w.retiredCannotRead(g.Text) || r.usedAt || w.copiedDamage
+		explained := w.explainsUnreadable(g.Text) || r.usedAt || w.copiedDamage
 		if g.Kind == "outdated" && !explained {
 			w.failf(r.name+" calls a path outdated without a cause", "%s", g.Text)
 		}
@@ -424,20 +428,6 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 			}
 		}
 	}
-}
-
-// retiredLack is a flaky path that a replaced machine could not read while it was still in use.
-type retiredLack struct {
-	path      string
-	successor *pc // the user's machine at that time
-}
-
-// retiredCannotRead reports whether text mentions the path of a [retiredLack]. Any later recovery may continue the replaced
-// machine, but its successor does not.
-func (w *world) retiredCannotRead(text string) bool {
-	return slices.ContainsFunc(w.retiredLacked, func(l retiredLack) bool {
-		return w.active != l.successor && mentionsPath(text, l.path)
-	})
 }
 
 // couldRead reports whether a backup at the given time, or optionally a later one, would have found files in flaky.

@@ -54,7 +54,7 @@ type storyEvents struct {
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
 	copiedDamage   bool // a new target has got copies of damaged backups, which lack files
 	theft          bool
-	retiredLacked  []retiredLack
+	madeUnreadable []string // the flaky paths that any machine has been unable to read
 
 	historyShortened  bool // the user has given up the retention promise, or the backups with an old key
 	cleanBackupAtRisk bool // the user has given up the retention promise, or deleted an old key's backups after an accident

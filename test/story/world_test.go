@@ -95,6 +95,10 @@ type pc struct {
 
 	inheritedDisks []string // see [world.recordInheritedDisks]
 
+	// branchMayLack holds the flaky paths that any earlier machine could not read, if some were in use side by side. The
+	// recovery may have continued any of them.
+	branchMayLack []string
+
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
 
 	plain      map[string]bool // the disks that are ordinary folders here
@@ -372,6 +376,9 @@ func (w *world) newPC() *pc {
 		home: home, activeHome: home,
 		replaced: make(map[string][]string),
 		plain:    make(map[string]bool), unreadable: make(map[string]bool), wasRead: make(map[string]bool),
+	}
+	if w.retiredWasUsed {
+		p.branchMayLack = slices.Clone(w.madeUnreadable)
 	}
 	if w.sameHome {
 		p.activeHome = w.pc.activeHome
