@@ -16,7 +16,9 @@ import (
 // exceptions returns what is wrong with the result of a scan, except for what [change.Detector.Observe] adds.
 func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	unread := slices.Clone(res.Unread)
+	succession := x.repo.Placeholder().Succession
 	if res.Incomplete {
+		succession = succession.ForCheckpoint(x.options.Source, x.reference)
 		unread = append(unread, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partial: true})
 	} else if x.options.Omitted != nil {
 		for _, name := range x.options.Omitted(&res.Report) {
@@ -36,7 +38,7 @@ func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	return snapshot.Exceptions{
 		Unread:     snapshot.DateUnread(unread, x.reference),
 		Mounts:     slices.Compact(mounts),
-		Succession: x.repo.Placeholder().Succession,
+		Succession: succession,
 	}
 }
 

@@ -173,3 +173,34 @@ func TestSuccession(t *testing.T) {
 		}
 	}
 }
+
+func TestSuccessionOfCheckpoint(t *testing.T) {
+	restored, later := madeOn(5, readOn(1, "/card")), madeOn(6)
+	own := madeOn(7)
+	own.MachineID, own.Succession = "new", Succession(nil).With(restored, "/")
+	both := own.Succession.With(later, "/")
+
+	tests := []struct {
+		name    string
+		settled Succession
+		base, s *Snapshot
+		want    []string
+	}{
+		{"it continues what was restored", own.Succession, restored, restored, nil},
+		{"it continues what was not restored", nil, restored, restored, []string{"/"}},
+		{"it continues nothing", own.Succession, nil, restored, []string{"/"}},
+		{"an own backup has saved the files", both, own, restored, nil},
+		{"files were restored since", both, own, later, []string{"/"}},
+		{"a disk was restored since", own.Succession.With(madeOn(3), "/card"), own, madeOn(3), []string{"/card"}},
+		{"both are in use", both.WithDeclined("old"), own, later, nil},
+	}
+	for _, test := range tests {
+		stated := test.settled.ForCheckpoint("~", test.base)
+		if got := stated.Unsettled(test.s); !slices.Equal(got, test.want) || stated.Has(test.s) != test.settled.Has(test.s) {
+			t.Errorf("%s: got %q from %+v, want %q", test.name, got, stated, test.want)
+		}
+	}
+	if got := both.ForCheckpoint("other", nil); !reflect.DeepEqual(got, both) {
+		t.Errorf("a checkpoint of another source states %+v", got)
+	}
+}

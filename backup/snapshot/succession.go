@@ -156,6 +156,35 @@ func (all Succession) WithDeclined(machineID string) Succession {
 	return all.Merge(Succession{{MachineID: machineID, Path: "/", Order: endOfTime}})
 }
 
+// ForCheckpoint returns what a checkpoint of a source may state. It has the files of base, the snapshot that it continues,
+// but may not have reached those that were restored since. base may be nil.
+func (all Succession) ForCheckpoint(source string, base *Snapshot) Succession {
+	var saved Succession
+	if base != nil {
+		saved = base.Succession.With(base, "/")
+	}
+
+	// An entry stays even if it settles nothing, because it also ends the search among a stolen machine's snapshots.
+	limited := slices.Clone(all)
+	for _, e := range saved {
+		if e.Source == source && e.Path != "/" && all.Has(&Snapshot{MachineID: e.MachineID, Source: source}) {
+			limited = append(limited, e)
+		}
+	}
+	for i, e := range limited {
+		if e.Source != source {
+			continue
+		}
+		limited[i].Order = slices.MinFunc([]time.Time{all.until(e), saved.until(e)}, time.Time.Compare)
+		limited[i].Roots = nil
+		if j := slices.IndexFunc(saved, func(other SuccessionEntry) bool { return other.compare(e) == 0 }); j >= 0 {
+			unsaved := func(id chunk.ID) bool { return !slices.Contains(saved[j].Roots, id) }
+			limited[i].Roots = slices.DeleteFunc(slices.Clone(e.Roots), unsaved)
+		}
+	}
+	return limited.Merge(nil)
+}
+
 // of returns the entries that apply to a source.
 func (all Succession) of(source string) Succession {
 	return slices.DeleteFunc(slices.Clone(all), func(e SuccessionEntry) bool { return e.Source != "" && e.Source != source })
