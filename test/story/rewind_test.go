@@ -340,6 +340,6 @@ func (w *world) isLeftToUser(path string, lastSaved int) bool {
 	const lookback = 30 * 24 * time.Hour
 	simple := w.accidents == 1 && time.Since(w.accidentAt) < lookback && !w.clockBack && !w.partlyRecovered &&
 		!w.anyDrive((*drive).isOffline) && !w.anyDrive((*drive).isDamaged) && !w.historyShortened &&
-		!w.partlyUndone && !w.restoredCopies
+		!w.partlyUndone && !w.restoredCopies && !w.deletionMasked
 	return lastSaved <= w.destroyed[path] && !simple
 }
