@@ -280,7 +280,9 @@ func (w *world) toggleManagedFolder(n int) {
 	w.hadThumbnails = w.hadThumbnails || isIn(folder, pics)
 
 	// A restore looks for deletions where a folder has shrunk, so more new files in the same backup hide one.
-	hasMorePhotos := func(d *drive) bool { return d.last[pics] != nil && len(d.last[pics].files.in(w.album)) > len(w.photos()) }
+	hasMorePhotos := func(d *drive) bool {
+		return d.last[pics] != nil && len(d.last[pics].files.in(w.album)) > len(w.photos())
+	}
 	w.deletionMasked = w.deletionMasked || isIn(folder, pics) && w.accidents > 0 && w.anyDrive(hasMorePhotos)
 	for i := range managedFiles {
 		w.set(fmt.Sprintf("%s/%d.jpg", folder, i), fmt.Sprint("thumbnail ", w.sequence))
