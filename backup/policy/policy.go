@@ -44,7 +44,7 @@ func Machines(backups []Backup) (machines [][]Backup) {
 	slices.SortStableFunc(machines, func(a, b []Backup) int {
 		// A stolen machine has the newest key too once its history has been copied, but its last backup does not.
 		lastA, lastB := a[len(a)-1], b[len(b)-1]
-		return cmp.Or(NewestKey(a)-NewestKey(b), lastA.KeyAge-lastB.KeyAge, lastB.Time.Compare(lastA.Time))
+		return cmp.Or(NewestKey(a)-NewestKey(b), lastA.KeyAge-lastB.KeyAge, lastB.Order().Compare(lastA.Order()))
 	})
 	return machines
 }
