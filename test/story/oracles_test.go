@@ -366,6 +366,16 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 		promised = w.requiredDespite(gaps, folders, results)
 	}
 
+	// Once this machine has got its missing files, they count as its unsaved work, and only the warning about deletions
+	// leads to them. That names a backup of the outer folder, which excludes the raw file.
+	const raw = nestedFolder + "/d.raw"
+	onlyOuter := r.name == "restore" && w.partlyRecovered && w.excludesRaw && hasGap(gaps, "deleted")
+	if all := w.versions[raw]; onlyOuter && len(all) > 0 {
+		if last := all[len(all)-1]; last.restored && last.sequence > promised[raw] {
+			delete(promised, raw)
+		}
+	}
+
 	// "Never saved" is no excuse for a file that an intact disk has saved.
 	isNoExcuse := func(g report.Gap) bool { return g.Kind == "never saved" && !w.copiedDamage }
 	promised = withoutNamed(promised, slices.DeleteFunc(slices.Clone(gaps), isNoExcuse))
