@@ -95,8 +95,8 @@ type pc struct {
 
 	inheritedDisks []string // see [world.recordInheritedDisks]
 
-	// branchMayLack holds the flaky paths that any earlier machine could not read, if some were in use side by side. The
-	// recovery may have continued any of them.
+	// branchMayLack holds the flaky paths that any earlier machine could not read, if two of them have diverged. The
+	// recovery may have continued either.
 	branchMayLack []string
 
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
@@ -377,7 +377,7 @@ func (w *world) newPC() *pc {
 		replaced: make(map[string][]string),
 		plain:    make(map[string]bool), unreadable: make(map[string]bool), wasRead: make(map[string]bool),
 	}
-	if w.retiredWasUsed {
+	if w.retiredWasUsed || w.forked {
 		p.branchMayLack = slices.Clone(w.madeUnreadable)
 	}
 	if w.sameHome {
