@@ -200,7 +200,7 @@ func (cat *Catalog) closeAlerts(plan Plan, o RestoreOptions, done RestoreResult)
 // closeDeletions ends the warning about each mass deletion whose folder has been restored in place from the last
 // snapshot before it.
 func (cat *Catalog) closeDeletions(entries []PlanEntry, o RestoreOptions, done RestoreResult) error {
-	skipped := done.Comparison != nil && done.Comparison.Skipped.Count > 0
+	skipped := o.Missing && done.Comparison != nil && done.Comparison.Skipped.Count > 0
 	if o.To != "" || skipped || done.lacksLaterWork || done.retryMayHelp() || !cat.ofThisMachine() {
 		return nil
 	}
