@@ -9,6 +9,7 @@ package policy
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"coffer/backup/choose"
 	"coffer/backup/snapshot"
@@ -35,16 +36,31 @@ func Machines(backups []Backup) (machines [][]Backup) {
 		}
 
 		own := slices.DeleteFunc(Lineage(backups, last.Snapshot), func(b Backup) bool { return b.Host != last.Host })
+		if len(own) == 0 { // a forged snapshot may have no machine ID
+			own = []Backup{last}
+		}
 		for _, b := range own {
 			assigned[b.Snapshot] = true
 		}
 		machines = append(machines, own)
 	}
 
+	// Orders are comparable only within a lineage, so the names of one machine share its latest time.
+	lastSaved := make(map[*snapshot.Snapshot]time.Time)
+	for _, own := range machines {
+		for _, other := range machines {
+			last, theirs := own[len(own)-1].Snapshot, other[len(other)-1].Snapshot
+			if (last == theirs || last.Continues(theirs)) && theirs.Time.After(lastSaved[last]) {
+				lastSaved[last] = theirs.Time
+			}
+		}
+	}
+
 	slices.SortStableFunc(machines, func(a, b []Backup) int {
 		// A stolen machine has the newest key too once its history has been copied, but its last backup does not.
 		lastA, lastB := a[len(a)-1], b[len(b)-1]
-		return cmp.Or(NewestKey(a)-NewestKey(b), lastA.KeyAge-lastB.KeyAge, lastB.Order().Compare(lastA.Order()))
+		return cmp.Or(NewestKey(a)-NewestKey(b), lastA.KeyAge-lastB.KeyAge,
+			lastSaved[lastB.Snapshot].Compare(lastSaved[lastA.Snapshot]), lastB.Order().Compare(lastA.Order()))
 	})
 	return machines
 }
