@@ -147,7 +147,8 @@ func (w *world) userAction(do func()) {
 	w.readTargets()
 
 	// Other restores do not check the space in advance. They would fail, and be repeated once the user has freed some.
-	if size := w.sim.homeSize.Load(); size > 0 && homeBytes() > size && len(m.Alerts()) < alerts {
+	// homeBytes leaves out the files that were put in the place of a lost disk, so moving them would seem to take space.
+	if size := w.sim.homeSize.Load(); size > 0 && homeBytes() > size && len(m.Alerts()) < alerts && !w.advice.sdCardGone {
 		w.failf("a rewind writes more than fits", "%d bytes on a disk of %d", homeBytes(), size)
 	}
 	w.growHomeToFit()
