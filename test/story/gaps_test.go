@@ -220,6 +220,7 @@ func (w *world) encryptOnPurpose(int) {
 		w.edit(fmt.Sprint("pics/notes/", i))
 	}
 	w.backup()
+	w.diskMissedNotes = w.anyDrive((*drive).isOffline)
 	w.encryptAlbum(0)
 	w.dismiss(0)
 	w.edit("pics/e")
@@ -233,8 +234,11 @@ func (w *world) alertIsDismissed() bool {
 		return false
 	}
 
-	// The last clean backup that is left may be from a time when the album was most of its folder.
+	// The last clean backup that is left, or within reach, may be from a time when the album was most of its folder.
 	if w.historyShortened && w.pcCount > 1 || w.cleanBackupAtRisk && len(w.paperKeys) > 1 {
+		return false
+	}
+	if w.diskMissedNotes && w.anyDrive((*drive).isOffline) {
 		return false
 	}
 
