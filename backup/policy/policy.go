@@ -45,13 +45,16 @@ func Machines(backups []Backup) (machines [][]Backup) {
 		machines = append(machines, own)
 	}
 
-	// Orders are comparable only within a lineage, so the names of one machine share its latest time.
+	// Orders are comparable only within a lineage, so the names of one machine share its latest time. A time under an
+	// older key may be forged.
 	lastSaved := make(map[*snapshot.Snapshot]time.Time)
 	for _, own := range machines {
+		last := own[len(own)-1]
+		lastSaved[last.Snapshot] = last.Time
 		for _, other := range machines {
-			last, theirs := own[len(own)-1].Snapshot, other[len(other)-1].Snapshot
-			if (last == theirs || last.Continues(theirs)) && theirs.Time.After(lastSaved[last]) {
-				lastSaved[last] = theirs.Time
+			theirs := other[len(other)-1]
+			if last.Continues(theirs.Snapshot) && theirs.KeyAge <= last.KeyAge && theirs.Time.After(lastSaved[last.Snapshot]) {
+				lastSaved[last.Snapshot] = theirs.Time
 			}
 		}
 	}

@@ -1,22 +1,65 @@
-package policy
+package policy_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/backup/choose"
-	"coffer/backup/snapshot"
+	"coffer/backup/policy"
 )
 
-// A clock that was once ahead leaves a machine's order in the future for good.
-func TestMachinesAreRankedByTime(t *testing.T) {
-	now := time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
-	laptop := &snapshot.Snapshot{Host: "laptop", Time: now}
-	retired := &snapshot.Snapshot{Host: "desktop", Time: now.AddDate(0, -3, 0)}
-	retired.SetOrder(now.AddDate(1, 0, 0))
+func TestOrderOfMachines(t *testing.T) {
+	// Times and orders are in days.
+	type saved struct {
+		machine     int
+		host        string
+		time, order int
+		keyAge      int
+	}
+	tests := []struct {
+		name    string
+		backups []saved // oldest first
+		want    []string
+	}{
+		{
+			"a clock that was once ahead has left a retired machine's order in the future",
+			[]saved{{0, "laptop", 90, 90, 0}, {1, "retired", 1, 365, 0}},
+			[]string{"laptop", "retired"},
+		},
+		{
+			"a machine is renamed while its clock is behind",
+			[]saved{{1, "desktop", 5, 5, 0}, {0, "old name", 9, 9, 0}, {0, "new name", 1, 10, 0}},
+			[]string{"new name", "old name", "desktop"},
+		},
+		{
+			"a forgery with an old key is dated in the future",
+			[]saved{{1, "forged", 365, 1, 1}, {1, "retired", 2, 2, 0}, {0, "laptop", 90, 90, 0}},
+			[]string{"laptop", "retired", "forged"},
+		},
+	}
+	start := time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			machines := []*backuptest.Fixture{backuptest.NewFixture(t), backuptest.NewFixture(t)}
+			var backups []policy.Backup
+			for _, b := range tt.backups {
+				machines[b.machine].Write(b.host, []byte("a change"))
+				s, _ := machines[b.machine].Backup(func(o *backup.BackupOptions) { o.Host = b.host })
+				s.Time = start.AddDate(0, 0, b.time)
+				s.SetOrder(start.AddDate(0, 0, b.order))
+				backups = append(backups, policy.Backup{Backup: choose.Backup{Snapshot: s}, KeyAge: b.keyAge})
+			}
 
-	machines := Machines([]Backup{{Backup: choose.Backup{Snapshot: laptop}}, {Backup: choose.Backup{Snapshot: retired}}})
-	if len(machines) != 2 || machines[0][0].Snapshot != laptop {
-		t.Errorf("got %+v, want the laptop first", machines)
+			var got []string
+			for _, own := range policy.Machines(backups) {
+				got = append(got, own[0].Host)
+			}
+			if !slices.Equal(got, tt.want) {
+				t.Errorf("got %q, want %q", got, tt.want)
+			}
+		})
 	}
 }
