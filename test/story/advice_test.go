@@ -96,7 +96,6 @@ func generateAdviceStory(seed uint64) story {
 // adviceState is the state of a story about advice.
 type adviceState struct {
 	usesWebUI    bool
-	sdCardGone   bool            // the disk at sdCard will never come back
 	sdCardLostAt time.Time       // since when
 	screen       strings.Builder // both output streams of the last command
 
@@ -310,13 +309,13 @@ func (w *world) fillTarget(n int) {
 
 // fillHome leaves less room on the machine than its files take.
 func (w *world) fillHome(n int) {
-	w.sim.homeSize.Store(homeBytes() + pick[int64](n, 2, 8, 14, 20)*workSize)
+	w.sim.homeSize.Store(w.sim.homeBytes() + pick[int64](n, 2, 8, 14, 20)*workSize)
 }
 
 // growHomeToFit grows the machine's disk if the story has written more than it holds.
 func (w *world) growHomeToFit() {
 	if size := w.sim.homeSize.Load(); size > 0 {
-		w.sim.homeSize.Store(max(size, homeBytes()))
+		w.sim.homeSize.Store(max(size, w.sim.homeBytes()))
 	}
 }
 
@@ -325,11 +324,11 @@ const diskBlock = 4 << 10
 func inBlocks(size int64) int64 { return (size + diskBlock - 1) / diskBlock * diskBlock }
 
 // homeBytes returns the space that the user's files take on the machine's own disk.
-func homeBytes() (sum int64) {
+func (s *simulation) homeBytes() (sum int64) {
 	for _, folder := range []string{docs, pics} {
 		// A file may disappear while a restore is running.
 		_ = fs.WalkDir(os.DirFS(os.Getenv("HOME")), folder, func(path string, entry fs.DirEntry, err error) error {
-			if err != nil || entry.IsDir() || isIn(path, sdCard) {
+			if err != nil || entry.IsDir() || isIn(path, sdCard) && !s.sdCardGone.Load() {
 				return nil
 			}
 			if info, err := entry.Info(); err == nil {
@@ -345,14 +344,14 @@ func homeBytes() (sum int64) {
 func (s *simulation) Space(path string) (free, size int64) {
 	home, size := os.Getenv("HOME"), s.homeSize.Load()
 	inFolders := isIn(path, filepath.Join(home, docs)) || isIn(path, filepath.Join(home, pics))
-	if size == 0 || !inFolders || isIn(path, filepath.Join(home, sdCard)) {
+	if size == 0 || !inFolders || isIn(path, filepath.Join(home, sdCard)) && !s.sdCardGone.Load() {
 		return 0, 0
 	}
-	return max(size-homeBytes(), 0), size
+	return max(size-s.homeBytes(), 0), size
 }
 
 func (w *world) toggleSDCard() {
-	if !w.advice.sdCardGone {
+	if !w.sim.sdCardGone.Load() {
 		w.swapReadable(sdCard)
 	}
 }
@@ -360,12 +359,13 @@ func (w *world) toggleSDCard() {
 // loseSDCard destroys the disk that is mounted at sdCard.
 func (w *world) loseSDCard() {
 	// In the web UI, the advice for a dead disk is not a primary button, because it applies only under that condition.
-	if w.pc.unreadable[sdCard] || w.advice.sdCardGone || w.advice.usesWebUI {
+	if w.pc.unreadable[sdCard] || w.sim.sdCardGone.Load() || w.advice.usesWebUI {
 		return
 	}
 	w.recordDamage(w.intactFiles(sdCard))
 	w.swapReadable(sdCard)
-	w.advice.sdCardGone, w.advice.sdCardLostAt = true, time.Now()
+	w.sim.sdCardGone.Store(true)
+	w.advice.sdCardLostAt = time.Now()
 }
 
 // victims returns the intact files of docs, of pics or of both.
@@ -562,7 +562,7 @@ func (w *world) policyKeeps(s *observedSnapshot) bool {
 // filesOnDisks returns the user's files, including those on the unmounted disk.
 func (w *world) filesOnDisks() fileSet {
 	files := maps.Clone(w.observe().files)
-	if w.pc.unreadable[sdCard] && !w.advice.sdCardGone {
+	if w.pc.unreadable[sdCard] && !w.sim.sdCardGone.Load() {
 		for path, data := range w.readFiles(filepath.Join(w.pc.home, "unmounted card"), ".") {
 			files[sdCard+"/"+path] = data
 		}

@@ -59,6 +59,9 @@ type simulation struct {
 	// unlimited.
 	homeSize atomic.Int64
 
+	// sdCardGone is set if the disk at sdCard will never come back. Files in its place then count towards homeSize.
+	sdCardGone atomic.Bool
+
 	mu           sync.Mutex
 	booted       time.Time
 	host         string          // "": the first host name

@@ -68,7 +68,7 @@ func (w *world) recordWarnings(problems problem.List) {
 		w.advice.markNoticed(event.Path, event.Before.Time, event.Time, false)
 	}
 	isMissingDisk := func(p problem.Problem) bool { return p.Kind == problem.MissingDisk }
-	if w.advice.sdCardGone && slices.ContainsFunc(problems, isMissingDisk) {
+	if w.sim.sdCardGone.Load() && slices.ContainsFunc(problems, isMissingDisk) {
 		w.advice.markNoticed("~/"+sdCard, w.advice.sdCardLostAt.Add(-1), w.advice.sdCardLostAt, false)
 	}
 }
@@ -99,7 +99,7 @@ func (w *world) followText(text string, command []string, left *int) bool {
 		switch found, flag := suggestedCommand.FindStringSubmatch(line), suggestedFlag.FindStringSubmatch(line); {
 		case optionalAdvice.MatchString(line), strings.Contains(read, "is on the same disk as"):
 			continue
-		case strings.Contains(line, "If it is gone") && !w.advice.sdCardGone:
+		case strings.Contains(line, "If it is gone") && !w.sim.sdCardGone.Load():
 			continue
 		case found != nil:
 			next = splitCommand(found[1])
@@ -138,7 +138,7 @@ func (w *world) userAction(do func()) {
 	alerts := len(w.open(w.pc).Alerts())
 	do()
 	m := w.open(w.pc)
-	if w.pc.unreadable[sdCard] && !w.advice.sdCardGone && len(w.readFiles(w.pc.home, sdCard)) > 0 {
+	if w.pc.unreadable[sdCard] && !w.sim.sdCardGone.Load() && len(w.readFiles(w.pc.home, sdCard)) > 0 {
 		w.failf("advice fills the mount point of an unplugged disk", "%s", sdCard)
 	}
 
@@ -147,14 +147,14 @@ func (w *world) userAction(do func()) {
 	w.readTargets()
 
 	// Other restores do not check the space in advance. They would fail, and be repeated once the user has freed some.
-	// homeBytes leaves out the files that were put in the place of a lost disk, so moving them would seem to take space.
-	if size := w.sim.homeSize.Load(); size > 0 && homeBytes() > size && len(m.Alerts()) < alerts && !w.advice.sdCardGone {
-		w.failf("a rewind writes more than fits", "%d bytes on a disk of %d", homeBytes(), size)
+	if size := w.sim.homeSize.Load(); size > 0 && w.sim.homeBytes() > size && len(m.Alerts()) < alerts {
+		w.failf("a rewind writes more than fits", "%d bytes on a disk of %d", w.sim.homeBytes(), size)
 	}
 	w.growHomeToFit()
 
 	// The user has given the disk up, or has put its files in its place.
-	if w.advice.sdCardGone && w.pc.unreadable[sdCard] && !slices.Contains(m.KnownMountPoints(), filepath.Join(w.pc.home, sdCard)) {
+	isKnown := slices.Contains(m.KnownMountPoints(), filepath.Join(w.pc.home, sdCard))
+	if w.sim.sdCardGone.Load() && w.pc.unreadable[sdCard] && !isKnown {
 		delete(w.pc.unreadable, sdCard)
 		w.pc.plain[sdCard] = true
 	}
@@ -170,7 +170,7 @@ var (
 // of the line.
 func (w *world) doManualStep(line, read string) bool {
 	switch {
-	case asksForMount.MatchString(line) && w.pc.unreadable[sdCard] && !w.advice.sdCardGone:
+	case asksForMount.MatchString(line) && w.pc.unreadable[sdCard] && !w.sim.sdCardGone.Load():
 		fmt.Fprintln(w.transcript, "(mounts the disk)")
 		w.swapReadable(sdCard)
 		return true
@@ -232,7 +232,7 @@ func (w *world) checkSpaceRequest(text string) {
 
 	// Later work has to leave a safety margin. The ciphertext of one source cannot make room for another, so it counts only
 	// with the size of its original.
-	room := w.sim.homeSize.Load() - homeBytes()
+	room := w.sim.homeSize.Load() - w.sim.homeBytes()
 	if strings.Contains(text, "later versions") {
 		room -= 512 << 10
 	}

@@ -220,7 +220,9 @@ func (w *world) encryptOnPurpose(int) {
 		w.edit(fmt.Sprint("pics/notes/", i))
 	}
 	w.backup()
-	w.diskMissedNotes = w.anyDrive((*drive).isOffline)
+	for _, d := range w.drives {
+		d.missedNotes = d.used && d.isOffline()
+	}
 	w.encryptAlbum(0)
 	w.dismiss(0)
 	w.edit("pics/e")
@@ -238,7 +240,7 @@ func (w *world) alertIsDismissed() bool {
 	if w.historyShortened && w.pcCount > 1 || w.cleanBackupAtRisk && len(w.paperKeys) > 1 {
 		return false
 	}
-	if w.diskMissedNotes && w.anyDrive((*drive).isOffline) {
+	if w.anyDrive(func(d *drive) bool { return d.missedNotes && d.plugged }) && w.anyDrive((*drive).isOffline) {
 		return false
 	}
 

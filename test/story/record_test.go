@@ -62,7 +62,6 @@ type storyEvents struct {
 	partlyRecovered   bool // a new machine has started without its files, or without one of the disks
 	partlyUndone      bool // some destroyed files are back or replaced, so the rest may be too few for a warning
 	deletionMasked    bool // one backup may have both a deletion and more new files
-	diskMissedNotes   bool // a disk was offline for the backup that made the album less than half of its folder
 	restoredCopies    bool // a restore has duplicated files, so their destruction may look like a move
 	bothInUse         bool // the user has said that a replaced machine stays in use
 	busyFileWaited    bool // a backup of the service has postponed a change

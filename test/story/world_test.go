@@ -121,6 +121,8 @@ type drive struct {
 	full    bool
 	diskContents
 	clone *diskContents // of its offline copy, or nil
+
+	missedNotes bool // it was offline for the backup that made the album less than half of its folder
 }
 
 // diskContents is what the story knows about the backups on a disk.
