@@ -45,15 +45,16 @@ func Machines(backups []Backup) (machines [][]Backup) {
 		machines = append(machines, own)
 	}
 
-	// Orders are comparable only within a lineage, so the names of one machine share its latest time. A time under an
-	// older key may be forged.
+	// Orders are comparable only within a lineage, so machines are ranked by time. A clock may have gone back, so a
+	// machine counts as no older than its earlier names. A time under an older key may be forged.
 	lastSaved := make(map[*snapshot.Snapshot]time.Time)
 	for _, own := range machines {
 		last := own[len(own)-1]
 		lastSaved[last.Snapshot] = last.Time
 		for _, other := range machines {
 			theirs := other[len(other)-1]
-			if last.Continues(theirs.Snapshot) && theirs.KeyAge <= last.KeyAge && theirs.Time.After(lastSaved[last.Snapshot]) {
+			isEarlierName := last.Continues(theirs.Snapshot) && !theirs.Order().After(last.Order())
+			if isEarlierName && theirs.KeyAge <= last.KeyAge && theirs.Time.After(lastSaved[last.Snapshot]) {
 				lastSaved[last.Snapshot] = theirs.Time
 			}
 		}

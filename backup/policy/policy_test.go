@@ -35,6 +35,11 @@ func TestOrderOfMachines(t *testing.T) {
 			[]string{"new name", "old name", "desktop"},
 		},
 		{
+			"a former name does not gain from later backups",
+			[]saved{{0, "old name", 1, 1, 0}, {1, "laptop", 50, 50, 0}, {0, "new name", 51, 51, 0}},
+			[]string{"new name", "laptop", "old name"},
+		},
+		{
 			"a forgery with an old key is dated in the future",
 			[]saved{{1, "forged", 365, 1, 1}, {1, "retired", 2, 2, 0}, {0, "laptop", 90, 90, 0}},
 			[]string{"laptop", "retired", "forged"},
