@@ -221,7 +221,7 @@ func (w *world) checkSpaceRequest(text string) {
 	for _, s := range f.snapshots {
 		for path, v := range s.files {
 			switch {
-			case s.gone || isIn(path, sdCard):
+			case s.gone || isIn(path, sdCard) && !w.sim.sdCardGone.Load():
 			case v != current[path]:
 				needed[v] = true
 			case f.versions[v].damaged && w.drive(s.disk).plugged && w.hasAlert(s.source):
