@@ -111,9 +111,8 @@ func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 	if len(versions) == 0 {
 		return readErr
 	}
-	if !until.IsZero() {
-		versions = slices.DeleteFunc(versions, func(v catalog.Version) bool { return v.Time.After(until) })
-	}
+	existed := cat.ExistedAt(until)
+	versions = slices.DeleteFunc(versions, func(v catalog.Version) bool { return !existed(v) })
 
 	result := []version{}
 	t := a.table()

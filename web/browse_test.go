@@ -2,6 +2,7 @@ package web
 
 import (
 	"fmt"
+	"html"
 	"net/http"
 	"net/url"
 	"os"
@@ -266,6 +267,24 @@ func TestResultShowsVersionTime(t *testing.T) {
 	when := u.find(`<h2>Modified ([^<]*2020[^<]*)`)
 	u.submitRestore(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
 	u.checkText("letter.txt is back, as of " + when)
+}
+
+func TestVersionsBeforeFlatBattery(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	now := time.Now()
+	for i, at := range []time.Time{now.Add(-2 * time.Hour), now.Add(-time.Hour), time.Unix(86400, 0)} {
+		s.write("letter.txt", "draft "+strings.Repeat("I", i+1)+".")
+		s.backUp(at)
+	}
+	s.write("letter.txt", "spoiled")
+
+	u.open("/files/file?path=~/letter.txt")
+	u.checkText("draft III.")
+	for _, want := range []string{"draft II.", "draft I."} {
+		u.open(html.UnescapeString(u.find(`aria-label="Older version" href="/\w+([^"]+)"`)))
+		u.checkText(want)
+	}
 }
 
 func TestSlowSearchShowsNewestBackup(t *testing.T) {

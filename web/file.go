@@ -64,7 +64,7 @@ func (w *Web) file(r *http.Request) (page, error) {
 	if err != nil {
 		until = p.At
 	}
-	chosen := max(0, slices.IndexFunc(times, func(t time.Time) bool { return !t.After(until) }))
+	chosen := max(0, slices.IndexFunc(all, cat.ExistedAt(until)))
 	if until.IsZero() && b.Local == 0 && len(all) > 1 {
 		chosen = 1
 	}

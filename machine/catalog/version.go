@@ -73,6 +73,17 @@ func (cat *Catalog) Versions(ctx context.Context, path string) ([]Version, error
 	return all, failed
 }
 
+// ExistedAt returns a predicate that selects the versions that had been backed up by the given time, even if a clock was
+// behind. See [snapshot.AsOf].
+func (cat *Catalog) ExistedAt(until time.Time) func(Version) bool {
+	var all []*snapshot.Snapshot
+	for _, in := range cat.listings {
+		all = append(all, in.Snapshots...)
+	}
+	existed := snapshot.AsOf(all, until)
+	return func(v Version) bool { return existed(v.Snapshot) }
+}
+
 // Previous returns the backed-up version of a file that precedes the version now on disk. If the file is missing or
 // has changed since its last backup, it returns the newest backed-up version.
 func (cat *Catalog) Previous(ctx context.Context, path string) (Version, error) {
