@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"flag"
 	"os"
+	"path"
 	"path/filepath"
 	"reflect"
 	"regexp"
@@ -74,6 +75,18 @@ func schemaOf(t *testing.T, name string, answer any, comments map[string]string)
 		}
 		return nil
 	}}
+
+	// The reflector knows a type only by its name, so two types with one name would share a schema.
+	types := make(map[string]reflect.Type)
+	r.Namer = func(typ reflect.Type) string {
+		name := typ.Name()
+		if other, taken := types[name]; taken && other != typ && name != "" {
+			return path.Base(typ.PkgPath()) + "." + name
+		}
+		types[name] = typ
+		return name
+	}
+
 	s := r.Reflect(answer)
 	s.ID, s.Title = "", `what "coffer `+name+` --json" prints`
 	if name == "error" {
