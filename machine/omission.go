@@ -146,7 +146,8 @@ func (m *Machine) AcceptOmissions(path string, cloudOnly bool) (names []string, 
 			if found && cloudOnly {
 				u.Folders[i].AllowCloudOnly = true
 			} else if found {
-				u.Folders[i].AllowOmitted = append(f.AllowOmitted, rel)
+				u.Folders[i].AllowOmitted = slices.Concat(f.OldAllowOmitted, f.AllowOmitted, []string{rel})
+				u.Folders[i].OldAllowOmitted = nil
 			}
 		}
 	})

@@ -353,6 +353,28 @@ func TestHourlyDefault(t *testing.T) {
 	}
 }
 
+func TestRenamedSetting(t *testing.T) {
+	const text = minimal + "[[folder]]\npath = '/a'\nallow_left_out = ['old']\nallow_not_backed_up = ['new']\n"
+	fromFile, err := Load(write(t, text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	saved, err := ImportSaved(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	fromSnapshot, err := saved.Settings.Completed("/")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, s := range []*Settings{fromFile, fromSnapshot} {
+		if got := strings.Join(s.Folders[0].AllowOmitted, " "); got != "old new" {
+			t.Errorf("allowed %q, want both", got)
+		}
+	}
+}
+
 func TestObsoleteSettings(t *testing.T) {
 	const folder = "[[folder]]\npath = '/a'\nmax_wait = '1m'\n[[folder]]\npath = '/b'\nmax_wait = '1m'\n"
 	for _, text := range []string{

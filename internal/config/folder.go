@@ -16,28 +16,31 @@ import (
 
 // Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 endpoint.
 type Folder struct {
-	Name           string   `toml:"-"`                          // Path as FolderName shortens it
-	Path           string   `toml:"path,omitempty"`             // a directory or file; with Command or Bucket, the path that the backups show
-	Bucket         string   `toml:"bucket,omitempty"`           // back up this bucket of the S3 endpoint; then Path is /s3/BUCKET by default
-	Exclude        []string `toml:"exclude,omitempty"`          // patterns as in .gitignore, relative to Path
-	ExcludeLarger  Size     `toml:"exclude_larger,omitempty"`   // leave out larger files; 0: no limit
-	ExcludeCaches  bool     `toml:"exclude_caches,omitempty"`   // leave out the content of directories with a CACHEDIR.TAG
-	OneFileSystem  bool     `toml:"one_file_system,omitempty"`  // leave out other file systems that are mounted below Path
-	Schedule       []string `toml:"schedule,omitzero"`          // overrides Settings.Schedule, even if it is empty
-	Command        []string `toml:"command,omitempty"`          // back up the output of this program
-	Before         string   `toml:"before,omitempty"`           // shell command to run first; if it fails, there is no backup
-	After          string   `toml:"after,omitempty"`            // shell command that always runs afterwards
-	ReadFrom       string   `toml:"read_from,omitempty"`        // read the files from this file system snapshot of Path, which Before creates
-	User           string   `toml:"user,omitempty"`             // user for the commands; default: the user of the service
-	Unapproved     bool     `toml:"unapproved,omitempty"`       // the commands came from a stolen machine: run none of them, and make no backup
-	ScanOnly       bool     `toml:"scan_only,omitempty"`        // do not watch for changes: for network file systems, and for more folders than the system can watch
-	Quiet          Duration `toml:"quiet,omitempty"`            // back up a file when it has not changed for this time; default 5s
-	MaxWait        Duration `toml:"-"`                          // longest delay for a file that keeps changing; derived from Quiet
-	Scan           Duration `toml:"scan,omitempty"`             // interval of full scans; default 1h, at least 1m
-	PingFile       string   `toml:"ping_file,omitempty"`        // file (0600) with the address of a dead man's switch, such as healthchecks.io
-	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"`  // also back up if the folder is suddenly empty or not a mount point any more
-	AllowOmitted   []string `toml:"allow_left_out,omitempty"`   // do not ask about symlinks and encrypted folders at or below these paths, which are relative to Path
-	AllowCloudOnly bool     `toml:"allow_cloud_only,omitempty"` // do not ask about files that exist only in the cloud
+	Name           string   `toml:"-"`                             // Path as FolderName shortens it
+	Path           string   `toml:"path,omitempty"`                // a directory or file; with Command or Bucket, the path that the backups show
+	Bucket         string   `toml:"bucket,omitempty"`              // back up this bucket of the S3 endpoint; then Path is /s3/BUCKET by default
+	Exclude        []string `toml:"exclude,omitempty"`             // patterns as in .gitignore, relative to Path
+	ExcludeLarger  Size     `toml:"exclude_larger,omitempty"`      // exclude larger files; 0: no limit
+	ExcludeCaches  bool     `toml:"exclude_caches,omitempty"`      // exclude the content of directories with a CACHEDIR.TAG
+	OneFileSystem  bool     `toml:"one_file_system,omitempty"`     // exclude other file systems that are mounted below Path
+	Schedule       []string `toml:"schedule,omitzero"`             // overrides Settings.Schedule, even if it is empty
+	Command        []string `toml:"command,omitempty"`             // back up the output of this program
+	Before         string   `toml:"before,omitempty"`              // shell command to run first; if it fails, there is no backup
+	After          string   `toml:"after,omitempty"`               // shell command that always runs afterwards
+	ReadFrom       string   `toml:"read_from,omitempty"`           // read the files from this file system snapshot of Path, which Before creates
+	User           string   `toml:"user,omitempty"`                // user for the commands; default: the user of the service
+	Unapproved     bool     `toml:"unapproved,omitempty"`          // the commands came from a stolen machine: run none of them, and make no backup
+	ScanOnly       bool     `toml:"scan_only,omitempty"`           // do not watch for changes: for network file systems, and for more folders than the system can watch
+	Quiet          Duration `toml:"quiet,omitempty"`               // back up a file when it has not changed for this time; default 5s
+	MaxWait        Duration `toml:"-"`                             // longest delay for a file that keeps changing; derived from Quiet
+	Scan           Duration `toml:"scan,omitempty"`                // interval of full scans; default 1h, at least 1m
+	PingFile       string   `toml:"ping_file,omitempty"`           // file (0600) with the address of a dead man's switch, such as healthchecks.io
+	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"`     // also back up if the folder is suddenly empty or not a mount point any more
+	AllowOmitted   []string `toml:"allow_not_backed_up,omitempty"` // do not ask about symlinks and encrypted folders at or below these paths, which are relative to Path
+	AllowCloudOnly bool     `toml:"allow_cloud_only,omitempty"`    // do not ask about files that exist only in the cloud
+
+	// OldAllowOmitted is AllowOmitted under its name in 1.0.0-rc.2. Completed settings have both lists in AllowOmitted.
+	OldAllowOmitted []string `toml:"allow_left_out,omitempty"`
 }
 
 // OnDisk reports whether f.Path is a real file or directory. For a backup of a bucket or of a command's output, the
@@ -78,6 +81,8 @@ func FolderName(path string) string {
 // complete applies the folder's defaults and records validation errors in d. Field names in errors get the given
 // prefix, such as "folder[1].". The map tracks the folders seen so far, to detect duplicates.
 func (f *Folder) complete(d *document, at string, schedule []string, names map[string]bool) {
+	f.AllowOmitted, f.OldAllowOmitted = slices.Concat(f.OldAllowOmitted, f.AllowOmitted), nil
+
 	// A bucket cannot be watched for changes, so it is scanned more often than a folder.
 	if f.Bucket != "" {
 		f.Path = cmp.Or(f.Path, "/s3/"+f.Bucket)
