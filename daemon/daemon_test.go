@@ -886,7 +886,7 @@ func TestDiskUnplugged(t *testing.T) {
 		time.Sleep(time.Minute)
 		b.disks.plug()
 		synctest.Wait()
-		if s := b.at(1); s.Failures != 0 || s.State != "waiting" || s.Reason != "away" {
+		if s := b.at(1); s.Failures != 0 || s.State != "waiting" || s.Reason != "offline" {
 			t.Errorf("got %+v", s)
 		}
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)

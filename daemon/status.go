@@ -77,15 +77,15 @@ type TargetStatus struct {
 	Name         string    `json:"name"`
 	Kind         string    `json:"kind"` // "USB disk", "folder", "bucket" and so on
 	Address      string    `json:"address"`
-	Online       bool      `json:"here"`             // false: the disk is not mounted, or the folder is missing
-	MountCommand string    `json:"mount,omitempty"`  // command for mounting the disk, if the service cannot do it
-	Locked       bool      `json:"locked,omitempty"` // the disk is offline, and an encrypted disk is plugged in and locked
-	LastSeen     time.Time `json:"seen,omitzero"`    // when the disk was last plugged in; absent for other targets
-	Saved        time.Time `json:"saved,omitzero"`   // every folder has a backup here that is at least as new as this
-	Busy         bool      `json:"busy"`             // a backup or a task runs, or is about to start
+	Online       bool      `json:"online"`             // false: the disk is not mounted, or the folder is missing
+	MountCommand string    `json:"mount,omitempty"`    // command for mounting the disk, if the service cannot do it
+	Locked       bool      `json:"locked,omitempty"`   // the disk is offline, and an encrypted disk is plugged in and locked
+	LastSeen     time.Time `json:"last_seen,omitzero"` // when the disk was last plugged in; absent for other targets
+	Saved        time.Time `json:"saved,omitzero"`     // every folder has a backup here that is at least as new as this
+	Busy         bool      `json:"busy"`               // a backup or a task runs, or is about to start
 
 	// Unresponsive is set if the target is on an unresponsive network share.
-	Unresponsive bool `json:"silent,omitempty"`
+	Unresponsive bool `json:"unresponsive,omitempty"`
 
 	// SafeToRemove is set if the disk can be unplugged: coffer is not using it, all writes have been flushed, and no
 	// backup or task is due within a minute. Tasks waiting for the maintenance lock are ignored.
@@ -110,7 +110,7 @@ type BackupStatus struct {
 	Waiting  int       `json:"waiting"`          // changed files; -1: unknown
 	Next     time.Time `json:"next,omitzero"`
 
-	// Reason says why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "away",
+	// Reason says why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "offline",
 	// "held", "missing".
 	Reason string `json:"reason,omitempty"`
 

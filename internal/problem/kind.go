@@ -19,7 +19,7 @@ const (
 	CommandFailed  Kind = "command"         // a command that belongs to a backup fails
 	Unapproved     Kind = "unapproved"      // the commands of a source have not been approved after a theft
 	Share          Kind = "share"           // a share inside a folder is not backed up
-	Omission       Kind = "left out"        // a linked folder, an encrypted folder or cloud-only files need a decision
+	Omission       Kind = "not backed up"   // a linked folder, an encrypted folder or cloud-only files need a decision
 	Watch          Kind = "watch"           // changes are found only by the regular scans
 	MassDeletion   Kind = "mass deletion"   // many files have disappeared
 	Ransomware     Kind = "ransomware"      // many files look encrypted
