@@ -277,12 +277,12 @@ func TestStolenAccessKey(t *testing.T) {
 	seaweed := testseaweed.Start(t) // first, because it delays uploads for some seconds after its start
 	t.Run("MinIO", func(t *testing.T) {
 		server := testminio.Start(t)
-		rewind := testWeakCopies(t, server)
-		rewind()
+		readAsOf := testWeakCopies(t, server)
+		readAsOf()
 		testHiddenFolder(t, server)
 	})
 	t.Run("SeaweedFS", func(t *testing.T) {
-		// A renewal resets the timestamp of a version there, so a rewind cannot go back past it.
+		// A renewal resets the timestamp of a version there, so --as-of cannot go back past it.
 		testWeakCopies(t, seaweed)
 		testHiddenFolder(t, seaweed)
 	})
@@ -290,7 +290,7 @@ func TestStolenAccessKey(t *testing.T) {
 
 // testWeakCopies covers each object with a copy that has a weak lock, and hides a pack. Maintenance must lock the real
 // versions, even though a forged tombstone makes the prune fail. The result checks a recovery from before the attack.
-func testWeakCopies(t *testing.T, server *testminio.Server) (rewind func()) {
+func testWeakCopies(t *testing.T, server *testminio.Server) (readAsOf func()) {
 	client := server.Client(t)
 	versions := func() []minio.ObjectInfo {
 		options := minio.ListObjectsOptions{Prefix: "repo/", Recursive: true, WithVersions: true}

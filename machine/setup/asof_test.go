@@ -343,8 +343,8 @@ func TestAsOfBeforePurgeOnDiskIsGap(t *testing.T) {
 	p.Sh("find target -mtime -1 -exec touch -d '24 hours ago' {} +")
 
 	next := clitest.NewUser(t)
-	rewind := []string{"recover", "--yes", "--target", p.Path("target"), "--paper-key", p.Home + ".key", "--as-of"}
-	said := next.WantGap("Your files may be old", cli.ExitIncomplete, append(rewind, "48 hours ago")...)
+	recoverAsOf := []string{"recover", "--yes", "--target", p.Path("target"), "--paper-key", p.Home + ".key", "--as-of"}
+	said := next.WantGap("Your files may be old", cli.ExitIncomplete, append(recoverAsOf, "48 hours ago")...)
 	next.WantFile("letter", "first")
 
 	// The suggested time leads to the newer files, even if the old ones have been backed up in the meantime.
@@ -354,6 +354,6 @@ func TestAsOfBeforePurgeOnDiskIsGap(t *testing.T) {
 	}
 	next.Coffer(cli.ExitOK, "backup")
 	next.Coffer(cli.ExitOK, "off", "--yes")
-	next.Coffer(cli.ExitOK, append(rewind, suggested[1])...)
+	next.Coffer(cli.ExitOK, append(recoverAsOf, suggested[1])...)
 	next.WantFile("letter", "second")
 }
