@@ -111,8 +111,9 @@ func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 	if len(versions) == 0 {
 		return readErr
 	}
-	existed := cat.ExistedAt(until)
-	versions = slices.DeleteFunc(versions, func(v catalog.Version) bool { return !existed(v) })
+	if !until.IsZero() {
+		versions = versions[max(0, v.IndexIn(versions)):]
+	}
 
 	result := []version{}
 	t := a.table()

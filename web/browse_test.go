@@ -285,6 +285,17 @@ func TestVersionsBeforeFlatBattery(t *testing.T) {
 		u.open(html.UnescapeString(u.find(`aria-label="Older version" href="/\w+([^"]+)"`)))
 		u.checkText(want)
 	}
+
+	between := now.Add(-30 * time.Minute).UTC().Format(time.RFC3339)
+	u.open("/files/file?path=~/letter.txt&at=" + between)
+	u.checkText("draft II.")
+	u.open("/activity/changes?path=~&at=" + time.Unix(86400, 0).UTC().Format(time.RFC3339))
+	u.checkText("letter.txt", "Changed", "!Added")
+
+	u.open("/files?path=~&at=" + between)
+	if labels := u.find(`data-labels="([^"]+)"`); strings.Contains(labels, "1970") {
+		t.Errorf("the slider shows %s", labels)
+	}
 }
 
 func TestSlowSearchShowsNewestBackup(t *testing.T) {

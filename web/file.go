@@ -58,13 +58,20 @@ func (w *Web) file(r *http.Request) (page, error) {
 	b.Times = human.Times(times, time.Now())
 	b.Modified = human.Times(modified, time.Now())
 
-	// The versions are sorted with the newest first. Choose the newest version that is not after the requested time. If
-	// there is no such version, choose the newest of all. Without a time, skip the newest if this machine has it.
 	until, err := time.Parse(time.RFC3339Nano, r.FormValue("version"))
 	if err != nil {
 		until = p.At
 	}
-	chosen := max(0, slices.IndexFunc(all, cat.ExistedAt(until)))
+
+	// The page's own links name a version by its exact time. Any other time selects what a restore would take, or else the
+	// newest version. Without a time, skip the newest if this machine has it.
+	chosen := slices.IndexFunc(times, until.Equal)
+	if chosen < 0 && !until.IsZero() {
+		if then, err := cat.At(r.Context(), p.absolute(), until); err == nil {
+			chosen = then.IndexIn(all)
+		}
+	}
+	chosen = max(0, chosen)
 	if until.IsZero() && b.Local == 0 && len(all) > 1 {
 		chosen = 1
 	}

@@ -196,7 +196,8 @@ func (d *dock) addTimeline(folder backupPath, points []catalog.TimelinePoint, in
 	chosen := 0
 	for i, p := range points {
 		d.Unknown = d.Unknown || p.Err != nil
-		if !p.Snapshot.Time.After(d.Time) {
+		best := points[chosen].Snapshot.Time
+		if at := p.Snapshot.Time; !at.After(d.Time) && (!at.Before(best) || best.After(d.Time)) {
 			chosen = i
 		}
 	}
@@ -209,7 +210,21 @@ func (d *dock) addTimeline(folder backupPath, points []catalog.TimelinePoint, in
 	if position.IsZero() {
 		position = d.Time
 	}
-	d.Chart = newChart(points, d.Marks, position, d.Past)
+	if points = inTimeOrder(points); len(points) > 1 {
+		d.Chart = newChart(points, d.Marks, position, d.Past)
+	}
+}
+
+// inTimeOrder returns the points that fit on a time axis, which those from a wrong clock do not.
+func inTimeOrder(points []catalog.TimelinePoint) (kept []catalog.TimelinePoint) {
+	var last time.Time
+	for _, p := range points {
+		if at := p.Snapshot.Time; !at.Before(last) && !at.After(time.Now()) {
+			kept = append(kept, p)
+			last = at
+		}
+	}
+	return kept
 }
 
 // chart draws the changes of a source over time, below a slider. Each step of the slider passes one wide bar.

@@ -139,18 +139,17 @@ func (l *Listing) Summary(ctx context.Context) ([]ChangeSet, error) {
 	return all, err
 }
 
-// ChangesAt describes the changes in the first snapshot of folder made at or after the given time, on any target.
+// ChangesAt describes the changes in the snapshot of folder that is dated at the given time or soonest after, on any target.
 // Changed files are listed by their local paths. It returns [ErrNotBackedUp] if there is no such snapshot.
 func (cat *Catalog) ChangesAt(ctx context.Context, folder string, at time.Time) (ChangeSet, error) {
 	var in *Listing
 	found := 0
 	for _, one := range cat.listings {
-		i := slices.IndexFunc(one.Snapshots, func(s *snapshot.Snapshot) bool {
-			return s.Source == folder && !s.Time.Before(at)
-		})
-		if i >= 0 && (in == nil || one.Snapshots[i].Time.Before(in.Snapshots[found].Time)) {
-			in = one
-			found = i
+		for i, s := range one.Snapshots {
+			if s.Source == folder && !s.Time.Before(at) && (in == nil || s.Time.Before(in.Snapshots[found].Time)) {
+				in = one
+				found = i
+			}
 		}
 	}
 	if in == nil {

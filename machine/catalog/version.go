@@ -73,15 +73,19 @@ func (cat *Catalog) Versions(ctx context.Context, path string) ([]Version, error
 	return all, failed
 }
 
-// ExistedAt returns a predicate that selects the versions that had been backed up by the given time, even if a clock was
-// behind. See [snapshot.AsOf].
-func (cat *Catalog) ExistedAt(until time.Time) func(Version) bool {
-	var all []*snapshot.Snapshot
-	for _, in := range cat.listings {
-		all = append(all, in.Snapshots...)
+// IndexIn returns the position of v, a result of [Catalog.At], in the result of [Catalog.Versions], or -1. Their times do
+// not tell, because a clock may have been wrong and a version may have reached the targets on different days.
+func (v Version) IndexIn(all []Version) int {
+	found := -1
+	for i, other := range all {
+		if sameVersion(v.Entry, other.Entry) {
+			found = i
+			if !other.Snapshot.Order().After(v.Snapshot.Order()) {
+				break
+			}
+		}
 	}
-	existed := snapshot.AsOf(all, until)
-	return func(v Version) bool { return existed(v.Snapshot) }
+	return found
 }
 
 // Previous returns the backed-up version of a file that precedes the version now on disk. If the file is missing or

@@ -20,3 +20,25 @@ func TestMergeSortsByReading(t *testing.T) {
 		t.Errorf("the newest version is from %v, want %v", got[0].Snapshot.Time, newer.Snapshot.Time)
 	}
 }
+
+func TestIndexIn(t *testing.T) {
+	version := func(day int, size int64) Version {
+		s := &snapshot.Snapshot{Time: time.Date(2026, 1, day, 0, 0, 0, 0, time.UTC)}
+		return Version{Snapshot: s, Entry: snapshot.Entry{Size: size}}
+	}
+	all := []Version{version(9, 1), version(6, 2), version(2, 1)}
+	for _, tt := range []struct {
+		name string
+		v    Version
+		want int
+	}{
+		{"restored later", version(3, 1), 2},
+		{"after the restore", version(10, 1), 0},
+		{"saved earlier on another target", version(4, 2), 1},
+		{"unknown", version(7, 3), -1},
+	} {
+		if got := tt.v.IndexIn(all); got != tt.want {
+			t.Errorf("%s: got %d, want %d", tt.name, got, tt.want)
+		}
+	}
+}
