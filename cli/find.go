@@ -112,7 +112,7 @@ func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 		return readErr
 	}
 	if !until.IsZero() {
-		versions = versions[max(0, v.IndexIn(versions)):]
+		versions = versions[cat.IndexAt(ctx, path, versions, until):]
 	}
 
 	result := []version{}

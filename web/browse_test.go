@@ -293,8 +293,8 @@ func TestVersionsBeforeFlatBattery(t *testing.T) {
 	u.checkText("letter.txt", "Changed", "!Added")
 
 	u.open("/files?path=~&at=" + between)
-	if labels := u.find(`data-labels="([^"]+)"`); strings.Contains(labels, "1970") {
-		t.Errorf("the slider shows %s", labels)
+	if labels := u.find(`data-labels="([^"]+)"`); !strings.HasSuffix(labels, longTime(now.Add(-time.Hour))[1:]) {
+		t.Errorf("the slider does not end with the latest date: %s", labels)
 	}
 }
 

@@ -63,15 +63,15 @@ func (w *Web) file(r *http.Request) (page, error) {
 		until = p.At
 	}
 
-	// The page's own links name a version by its exact time. Any other time selects what a restore would take, or else the
-	// newest version. Without a time, skip the newest if this machine has it.
+	// The page's own links name a version by its exact time. Any other time selects the version of that time, or else the
+	// newest. Without a time, skip the newest if this machine has it.
 	chosen := slices.IndexFunc(times, until.Equal)
 	if chosen < 0 && !until.IsZero() {
-		if then, err := cat.At(r.Context(), p.absolute(), until); err == nil {
-			chosen = then.IndexIn(all)
-		}
+		chosen = cat.IndexAt(r.Context(), p.absolute(), all, until)
 	}
-	chosen = max(0, chosen)
+	if chosen < 0 || chosen == len(all) {
+		chosen = 0
+	}
 	if until.IsZero() && b.Local == 0 && len(all) > 1 {
 		chosen = 1
 	}

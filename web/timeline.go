@@ -215,16 +215,14 @@ func (d *dock) addTimeline(folder backupPath, points []catalog.TimelinePoint, in
 	}
 }
 
-// inTimeOrder returns the points that fit on a time axis, which those from a wrong clock do not.
-func inTimeOrder(points []catalog.TimelinePoint) (kept []catalog.TimelinePoint) {
-	var last time.Time
-	for _, p := range points {
-		if at := p.Snapshot.Time; !at.Before(last) && !at.After(time.Now()) {
-			kept = append(kept, p)
-			last = at
-		}
-	}
-	return kept
+// inTimeOrder sorts a copy of points by date, which a wrong clock makes differ from their order. It drops those that are far in
+// the future, because the chart would end there.
+func inTimeOrder(points []catalog.TimelinePoint) []catalog.TimelinePoint {
+	tomorrow := time.Now().AddDate(0, 0, 1)
+	isFuture := func(p catalog.TimelinePoint) bool { return p.Snapshot.Time.After(tomorrow) }
+	points = slices.DeleteFunc(slices.Clone(points), isFuture)
+	slices.SortStableFunc(points, func(a, b catalog.TimelinePoint) int { return a.Snapshot.Time.Compare(b.Snapshot.Time) })
+	return points
 }
 
 // chart draws the changes of a source over time, below a slider. Each step of the slider passes one wide bar.

@@ -73,9 +73,30 @@ func (cat *Catalog) Versions(ctx context.Context, path string) ([]Version, error
 	return all, failed
 }
 
-// IndexIn returns the position of v, a result of [Catalog.At], in the result of [Catalog.Versions], or -1. Their times do
-// not tell, because a clock may have been wrong and a version may have reached the targets on different days.
-func (v Version) IndexIn(all []Version) int {
+// IndexAt returns the index of the newest version that path had by the given time, or len(all) if it had none. all is the
+// result of [Catalog.Versions].
+func (cat *Catalog) IndexAt(ctx context.Context, path string, all []Version, until time.Time) int {
+	var snapshots []*snapshot.Snapshot
+	for _, in := range cat.listings {
+		snapshots = append(snapshots, in.Snapshots...)
+	}
+	existed := snapshot.AsOf(snapshots, until)
+
+	// A version's date is too late if its clock was ahead, or if another target has got the version earlier.
+	restored := -1
+	if then, err := cat.At(ctx, path, until); err == nil { // otherwise, the dates are all that is known
+		restored = then.indexIn(all)
+	}
+	for i, v := range all {
+		if i == restored || existed(v.Snapshot) {
+			return i
+		}
+	}
+	return len(all)
+}
+
+// indexIn returns the position of v, a result of [Catalog.At], in the result of [Catalog.Versions], or -1.
+func (v Version) indexIn(all []Version) int {
 	found := -1
 	for i, other := range all {
 		if sameVersion(v.Entry, other.Entry) {

@@ -37,7 +37,7 @@ func TestIndexIn(t *testing.T) {
 		{"saved earlier on another target", version(4, 2), 1},
 		{"unknown", version(7, 3), -1},
 	} {
-		if got := tt.v.IndexIn(all); got != tt.want {
+		if got := tt.v.indexIn(all); got != tt.want {
 			t.Errorf("%s: got %d, want %d", tt.name, got, tt.want)
 		}
 	}
