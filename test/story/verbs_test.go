@@ -494,7 +494,7 @@ func (w *world) dismiss(int) {
 			}
 		}
 	}
-	w.dismissedAt = w.observe().index
+	w.dismissedAt, w.dismissalDamaged = w.observe().index, false
 }
 
 // nest makes a folder inside docs a folder of its own. Only this folder then saves the file *.raw.
@@ -776,6 +776,7 @@ func (w *world) flipByte(n int) {
 		w.must(os.RemoveAll(dir))
 	}
 	d.damaged = true
+	w.dismissalDamaged = w.dismissedAt > 0
 	w.allowDeletion(d)
 
 	// The snapshot may have been the only one that closes a loss.
