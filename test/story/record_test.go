@@ -51,8 +51,8 @@ type storyEvents struct {
 	// The clock was set back after a dismissal. coffer ignores one that lies in the future, which would blind its detector.
 	dismissalAhead bool
 
-	// A disk was damaged after the last dismissal, so a new machine may find only the alert.
-	dismissalDamaged bool
+	dismissalDamaged bool // a snapshot that was made after the last dismissal is damaged
+	dismissalLost    bool // the machine was then replaced, so the new one may have found only the alert
 
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
 	copiedDamage   bool // a new target has got copies of damaged backups, which lack files

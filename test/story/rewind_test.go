@@ -183,8 +183,7 @@ func (w *world) checkNoAlert() {
 
 // explainsAlert reports whether a file has turned into noise since the user last dismissed an alert.
 func (w *world) explainsAlert() bool {
-	dismissalIsVoid := w.dismissalAhead || (w.dismissalDamaged && w.pcCount > 1)
-	return w.gainedNoise(w.dismissedAt) || (dismissalIsVoid && w.gainedNoise(0))
+	return w.gainedNoise(w.dismissedAt) || ((w.dismissalAhead || w.dismissalLost) && w.gainedNoise(0))
 }
 
 // gainedNoise reports whether a file has turned into noise after the state with this index.

@@ -494,7 +494,8 @@ func (w *world) dismiss(int) {
 			}
 		}
 	}
-	w.dismissedAt, w.dismissalDamaged = w.observe().index, false
+	w.dismissedAt = w.observe().index
+	w.dismissalDamaged, w.dismissalLost = false, false
 }
 
 // nest makes a folder inside docs a folder of its own. Only this folder then saves the file *.raw.
@@ -776,7 +777,7 @@ func (w *world) flipByte(n int) {
 		w.must(os.RemoveAll(dir))
 	}
 	d.damaged = true
-	w.dismissalDamaged = w.dismissedAt > 0
+	w.dismissalDamaged = w.dismissalDamaged || (w.dismissedAt > 0 && kind == "/snapshots/")
 	w.allowDeletion(d)
 
 	// The snapshot may have been the only one that closes a loss.
@@ -1087,6 +1088,7 @@ func (w *world) replaceMachine(flags ...string) bool {
 
 // replaceMachineWith is like replaceMachine, for a new machine with the given disks.
 func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
+	w.dismissalLost = w.dismissalDamaged
 	w.newDisks = disks
 	p, r := w.recover(flags...)
 	w.newDisks = nil
