@@ -313,10 +313,20 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	followed := make(map[string]bool)
 	for i := 0; i < len(gaps); i++ {
 		command := restoreCommand.FindStringSubmatch(gaps[i].Hint.String())
-		if command == nil || followed[command[1]] || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
+		if command == nil || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
 			continue
 		}
-		followed[command[1]] = true
+
+		// A dismissal answers for one predecessor at a time, so one that followed the same command for another gap may have
+		// gone to a later predecessor.
+		key := command[1]
+		if gaps[i].Kind == "unrestored" && w.pcCount > 2 {
+			key += " (unrestored)"
+		}
+		if followed[key] {
+			continue
+		}
+		followed[key] = true
 
 		// This advice only offers a second copy, in a folder that the user has to name.
 		if strings.Contains(gaps[i].Hint.String(), " --to DIR") {
