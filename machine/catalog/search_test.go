@@ -119,3 +119,23 @@ func TestVersionsThatDifferOnlyInWAL(t *testing.T) {
 		}
 	}
 }
+
+// The disk never had the spoiled version, so its only version is dated before that, although it is also the latest.
+func TestFindAtAfterRevert(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	p := clitest.WithFilesFolder(t)
+	p.AddSecondTarget()
+	p.Coffer(cli.ExitOK, "backup")
+	p.Sh("cp -p files/notes good")
+	p.Write("files/notes", "spoiled")
+	p.BackUpWithOffline("second")
+	p.Sh("cp -p good files/notes")
+	p.Coffer(cli.ExitOK, "backup")
+	p.Write("files/other", "makes the disk's backup the newest")
+	p.BackUpWithOffline("target")
+
+	if found := p.Coffer(cli.ExitOK, "find", "~/files/notes", "--at", "today"); strings.Contains(found, "7 B") {
+		t.Errorf("the spoiled version counts as the latest:\n%s", found)
+	}
+}

@@ -84,11 +84,13 @@ func (cat *Catalog) IndexAt(ctx context.Context, path string, all []Version, unt
 
 	// A version's date is too late if its clock was ahead, or if another target has got the version earlier.
 	restored := -1
-	if then, err := cat.At(ctx, path, until); err == nil { // otherwise, the dates are all that is known
+	then, err := cat.At(ctx, path, until)
+	if err == nil { // otherwise, the dates are all that is known
 		restored = then.indexIn(all)
 	}
 	for i, v := range all {
-		if i == restored || existed(v.Snapshot) {
+		// A restore may pass over a later version on an offline target. One from before its backup was reverted.
+		if i == restored || existed(v.Snapshot) && (restored < 0 || v.readOrder().After(then.readOrder())) {
 			return i
 		}
 	}
