@@ -183,6 +183,32 @@ func TestNewerVersionOnOfflineDisk(t *testing.T) {
 	wantAllRestored(next)
 }
 
+// After a look at an older backup, a dismissal would end the report about the last one, which has the thesis.
+func TestDismissalIsOfferedOnlyForReportedBackup(t *testing.T) {
+	need.Slow(t)
+	old := clitest.WithFilesFolder(t)
+	old.Coffer(cli.ExitOK, "backup")
+	_, first := old.LastBackup("target")
+	old.Write("files/thesis", "only in the last backup")
+	old.Coffer(cli.ExitOK, "backup")
+	_, last := old.LastBackup("target")
+
+	next := replaceWithoutFiles(old)
+	next.Write("files/notes", "written on the new machine")
+	fill := func(id string) string { return next.Coffer(cli.ExitIncomplete, "restore", "~/files", "--missing", "--at", id) }
+	const dismiss = "coffer dismiss --unrestored ~/files"
+
+	if said := fill(first.ID); !strings.Contains(said, "changes to 1 file") || strings.Contains(said, dismiss) {
+		t.Errorf("the restore of the older backup says:\n%s", said)
+	}
+	if said := fill(last.ID); !strings.Contains(said, dismiss) {
+		t.Errorf("the restore of the last backup says:\n%s", said)
+	}
+	next.Coffer(cli.ExitOK, "dismiss", "--unrestored", "~/files")
+	next.WantFile("files/thesis", "only in the last backup")
+	wantAllRestored(next)
+}
+
 func TestPredecessorKeepsRunning(t *testing.T) {
 	need.Slow(t)
 	monitor := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))

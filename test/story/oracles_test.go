@@ -310,17 +310,17 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	var results []fileSet
 	var taken []report.Gap
 	final := first
-	followed := make(map[string]bool)
+	followed, undismissed := make(map[string]bool), make(map[string]bool)
 	for i := 0; i < len(gaps); i++ {
 		command := restoreCommand.FindStringSubmatch(gaps[i].Hint.String())
 		if command == nil || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
 			continue
 		}
 
-		// A dismissal answers for one predecessor at a time, so one that followed the same command for another gap may have
-		// gone to a later predecessor.
+		// Predecessors are dismissed one at a time. If the same command ran for another gap before it was this backup's turn,
+		// it could offer no dismissal.
 		key := command[1]
-		if gaps[i].Kind == "unrestored" && w.pcCount > 2 {
+		if gaps[i].Kind == "unrestored" && undismissed[key] {
 			key += " (unrestored)"
 		}
 		if followed[key] {
@@ -343,7 +343,11 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 		if strings.Contains(command[1], "--missing") && !causeMayHaveEnded(gaps[i].Kind) {
 			results = append(results, w.leftInBackup(command[1], dir, folders))
 		}
-		gaps = append(gaps, w.follow(command[1])...)
+		more := w.follow(command[1])
+		undismissed[command[1]] = gaps[i].Kind != "unrestored" && slices.ContainsFunc(more, func(g report.Gap) bool {
+			return g.Kind == "skipped" && !dismissCommand.MatchString(g.Hint.String())
+		})
+		gaps = append(gaps, more...)
 		taken = append(taken, gaps[i])
 		final = w.readFiles(dir, folders...)
 	}
