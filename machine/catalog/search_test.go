@@ -2,6 +2,8 @@ package catalog_test
 
 import (
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -121,7 +123,7 @@ func TestVersionsThatDifferOnlyInWAL(t *testing.T) {
 }
 
 // The disk never had the spoiled version, so its only version is dated before that, although it is also the latest.
-func TestFindAtAfterRevert(t *testing.T) {
+func TestVersionsAfterRevert(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	p := clitest.WithFilesFolder(t)
@@ -135,7 +137,11 @@ func TestFindAtAfterRevert(t *testing.T) {
 	p.Write("files/other", "makes the disk's backup the newest")
 	p.BackUpWithOffline("target")
 
-	if found := p.Coffer(cli.ExitOK, "find", "~/files/notes", "--at", "today"); strings.Contains(found, "7 B") {
-		t.Errorf("the spoiled version counts as the latest:\n%s", found)
+	found := p.Coffer(cli.ExitOK, "find", "~/files/notes", "--at", "today")
+	if sizes := regexp.MustCompile(`\d+ B`).FindAllString(found, -1); !slices.Equal(sizes, []string{"3 B", "7 B", "3 B"}) {
+		t.Errorf("want the good version before and after the spoiled one:\n%s", found)
 	}
+	p.Sh("rm files/notes")
+	p.Coffer(cli.ExitOK, "restore", "~/files/notes", "--previous")
+	p.WantFile("files/notes", "one")
 }

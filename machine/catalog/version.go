@@ -84,13 +84,11 @@ func (cat *Catalog) IndexAt(ctx context.Context, path string, all []Version, unt
 
 	// A version's date is too late if its clock was ahead, or if another target has got the version earlier.
 	restored := -1
-	then, err := cat.At(ctx, path, until)
-	if err == nil { // otherwise, the dates are all that is known
+	if then, err := cat.At(ctx, path, until); err == nil { // otherwise, the dates are all that is known
 		restored = then.indexIn(all)
 	}
 	for i, v := range all {
-		// A restore may pass over a later version on an offline target. One from before its backup was reverted.
-		if i == restored || existed(v.Snapshot) && (restored < 0 || v.readOrder().After(then.readOrder())) {
+		if i == restored || existed(v.Snapshot) {
 			return i
 		}
 	}
@@ -279,22 +277,28 @@ func (v *Version) sameContent(other *Version) bool {
 	return sameVersion(v.Entry, other.Entry)
 }
 
-// merge combines version lists from different targets. For duplicates, it prefers the copy on a reachable target.
-func merge(all, others []Version) []Version {
-	known := len(all)
-	for _, v := range others {
-		i := slices.IndexFunc(all[:known], v.equal)
-		switch {
-		case i < 0:
-			all = append(all, v)
-		case all[i].Listing.Offline && !v.Listing.Offline:
-			all[i] = v
-		}
-	}
-	slices.SortStableFunc(all, func(a, b Version) int {
+// merge adds the versions of another target to all. Of two copies, it keeps the one in all, unless only the other is
+// reachable. A version that has come back after a different one is not a copy, so it is listed again.
+func merge(all, others []Version) (merged []Version) {
+	both := slices.Concat(all, others)
+	slices.SortStableFunc(both, func(a, b Version) int {
 		return cmp.Or(b.readOrder().Compare(a.readOrder()), snapshot.OldestFirst(b.Snapshot, a.Snapshot))
 	})
-	return all
+
+	for _, v := range both {
+		last := len(merged) - 1
+		switch {
+		case last < 0 || !v.equal(merged[last]):
+			merged = append(merged, v)
+		case v.Listing.Offline != merged[last].Listing.Offline:
+			if !v.Listing.Offline {
+				merged[last] = v
+			}
+		case len(others) > 0 && merged[last].Listing == others[0].Listing:
+			merged[last] = v
+		}
+	}
+	return merged
 }
 
 // readOrder returns the order of the backup that read v. That is not v's own snapshot if it has carried the file over, as
