@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"coffer/backup/choose"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -88,7 +89,10 @@ func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, y
 // reported. They can still be restored.
 func (a *App) IgnoreUnrestored(ctx context.Context, m *machine.Machine, paths []string) (*DismissResult, error) {
 	declined, err := catalog.Decline(ctx, m, func(u catalog.Unrestored) bool {
-		return len(paths) == 0 || slices.ContainsFunc(paths, func(path string) bool { return u.AppliesTo(Absolute(path)) })
+		// A folder inside the path is a question of its own.
+		return len(paths) == 0 || slices.ContainsFunc(paths, func(path string) bool {
+			return choose.Within(u.Other.LocalPath(), Absolute(path)) && choose.Within(Absolute(path), u.Path)
+		})
 	})
 	if err != nil {
 		return nil, fmt.Errorf("declining the backups of your previous computer: %w", err)

@@ -139,7 +139,7 @@ func (cat *Catalog) Preview(ctx context.Context, o RestoreOptions) (Preview, err
 
 	s.Gaps = slices.Concat(plan.Gaps, FailedGaps(s.failed), s.laterWorkGaps)
 	if o.Missing {
-		s.Gaps = append(s.Gaps, cat.missingGaps(ctx, s, plan.Entries, o)...)
+		s.Gaps = append(s.Gaps, cat.missingGaps(s, plan.Entries, o)...)
 	}
 
 	writes := s.Missing.Count > 0 || (!o.Missing && s.Skipped.Count+s.Differing.Count > 0)
@@ -363,7 +363,7 @@ func (s *preflight) blocked(o RestoreOptions) error {
 
 // missingGaps returns the warnings for a restore of only the missing files ([RestoreOptions.Missing]). It warns if
 // conflicts block some files, or if nothing was missing.
-func (cat *Catalog) missingGaps(ctx context.Context, s *preflight, entries []PlanEntry, o RestoreOptions) []report.Gap {
+func (cat *Catalog) missingGaps(s *preflight, entries []PlanEntry, o RestoreOptions) []report.Gap {
 	var gaps []report.Gap
 	for _, c := range s.Conflicts {
 		gap := report.Gap{Kind: report.Skipped, Text: c.String()}
@@ -372,15 +372,12 @@ func (cat *Catalog) missingGaps(ctx context.Context, s *preflight, entries []Pla
 			restore := cat.restoreAction(action.RestoreBackup, o, where, entryFor(entries, where).Snapshot.ID)
 			gap.Hint = advice.Do("Get a complete copy from that time", restore.With(action.To("DIR"))).
 				Say("The copy lacks later changes, so swap it in only if what you have now no longer works.")
-			if entry := entryFor(entries, where); cat.inherits(entry, o) {
-				gap.Hint = cat.offerDismissal(ctx, gap.Hint, entry)
-			}
 		}
 		gaps = append(gaps, gap)
 	}
 
 	if s.changedByPredecessor.Count > 0 {
-		gaps = append(gaps, cat.predecessorChangesGap(ctx, s.changedByPredecessor, entries[0], o))
+		gaps = append(gaps, cat.predecessorChangesGap(s.changedByPredecessor, entries[0], o))
 	}
 
 	// A predecessor's backup is restored to make sure that nothing is missing, so that is no failure.
@@ -397,29 +394,17 @@ func (cat *Catalog) missingGaps(ctx context.Context, s *preflight, entries []Pla
 
 // predecessorChangesGap reports the files that a restore of missing files leaves alone although p, which is a
 // predecessor's backup, has later versions.
-func (cat *Catalog) predecessorChangesGap(ctx context.Context, newer FileSet, p PlanEntry, o RestoreOptions) report.Gap {
+//
+// Only the status offers to dismiss that backup. The command names just a path, so here it could apply to another one.
+func (cat *Catalog) predecessorChangesGap(newer FileSet, p PlanEntry, o RestoreOptions) report.Gap {
 	restore := cat.restoreAction(action.RestoreBackup, o, o.Path, p.Snapshot.ID)
-	hint := advice.Do("Get a copy to compare", restore.With(action.To("DIR"))).
-		Do("Or restore all of it, which sets differing files aside", restore)
 	return report.Gap{
 		Kind: report.Skipped,
 		Text: fmt.Sprintf("That backup has changes to %s that you have in another version, such as %s.",
 			human.Count(newer.Count, "file"), config.FolderName(newer.Paths[0])),
-		Hint: cat.offerDismissal(ctx, hint, p),
+		Hint: advice.Do("Get a copy to compare", restore.With(action.To("DIR"))).
+			Do("Or restore all of it, which sets differing files aside", restore),
 	}
-}
-
-// offerDismissal adds a step to hint that declines p, a predecessor's backup, if that is the one which the status reports.
-// The command names only a path, so it would otherwise decline a backup that the user has not looked at.
-func (cat *Catalog) offerDismissal(ctx context.Context, hint advice.Hint, p PlanEntry) advice.Hint {
-	open, err := FindUnrestored(ctx, cat.Machine)
-	reported := slices.ContainsFunc(open, func(u Unrestored) bool {
-		return u.AppliesTo(p.Path) && (u.Other.ID == p.Snapshot.ID || u.FillSource().ID == p.Snapshot.ID)
-	})
-	if err != nil || !reported {
-		return hint // the status has its own advice, and reports the error
-	}
-	return hint.Do("Once you have what you need", action.DismissUnrestored.For(config.FolderName(p.Path)))
 }
 
 // entryFor returns the entry of a restore plan that covers path. If several do, the most deeply nested one wins. If none

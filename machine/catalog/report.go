@@ -31,7 +31,7 @@ func (cat *Catalog) addGaps(ctx context.Context, done *RestoreResult, plan Plan,
 		// No entry may have been written.
 		done.Path, done.Time = before.Path, before.Time
 		done.Failed = append(done.Failed, before.failed...)
-		skipped = cat.missingGaps(ctx, before, plan.Entries, o)
+		skipped = cat.missingGaps(before, plan.Entries, o)
 	}
 	done.Gaps = slices.Concat(plan.Gaps, done.Gaps, cat.failedGaps(ctx, plan.Entries, o, *done), skipped)
 }

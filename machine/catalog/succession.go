@@ -46,11 +46,6 @@ func FindUnrestored(ctx context.Context, m *machine.Machine) (open []Unrestored,
 	return open, err
 }
 
-// AppliesTo reports whether u is what the user means by the absolute path. A folder inside it is a question of its own.
-func (u Unrestored) AppliesTo(path string) bool {
-	return choose.Within(u.Other.LocalPath(), path) && choose.Within(path, u.Path)
-}
-
 // isPartOf reports whether whole is all of a source, and u is a path inside that source from the same machine.
 func (u Unrestored) isPartOf(whole Unrestored) bool {
 	sameSeries := u.Other.MachineID == whole.Other.MachineID && u.Other.Source == whole.Other.Source

@@ -184,7 +184,7 @@ func TestNewerVersionOnOfflineDisk(t *testing.T) {
 }
 
 // After a look at an older backup, a dismissal would end the report about the last one, which has the thesis.
-func TestDismissalIsOfferedOnlyForReportedBackup(t *testing.T) {
+func TestOnlyStatusOffersDismissal(t *testing.T) {
 	need.Slow(t)
 	old := clitest.WithFilesFolder(t)
 	old.Coffer(cli.ExitOK, "backup")
@@ -195,17 +195,18 @@ func TestDismissalIsOfferedOnlyForReportedBackup(t *testing.T) {
 
 	next := replaceWithoutFiles(old)
 	next.Write("files/notes", "written on the new machine")
-	fill := func(id string) string { return next.Coffer(cli.ExitIncomplete, "restore", "~/files", "--missing", "--at", id) }
-	const dismiss = "coffer dismiss --unrestored ~/files"
-
-	if said := fill(first.ID); !strings.Contains(said, "changes to 1 file") || strings.Contains(said, dismiss) {
-		t.Errorf("the restore of the older backup says:\n%s", said)
+	for _, id := range []string{first.ID, last.ID} {
+		said := next.Coffer(cli.ExitIncomplete, "restore", "~/files", "--missing", "--at", id)
+		if !strings.Contains(said, "changes to 1 file") || strings.Contains(said, "dismiss") {
+			t.Errorf("the restore says:\n%s", said)
+		}
 	}
-	if said := fill(last.ID); !strings.Contains(said, dismiss) {
-		t.Errorf("the restore of the last backup says:\n%s", said)
+	next.WantFile("files/thesis", "only in the last backup")
+
+	if steps := wantUnrestored(next); !strings.HasSuffix(steps[2], "coffer dismiss --unrestored ~/files") {
+		t.Fatalf("the advice is %q", steps)
 	}
 	next.Coffer(cli.ExitOK, "dismiss", "--unrestored", "~/files")
-	next.WantFile("files/thesis", "only in the last backup")
 	wantAllRestored(next)
 }
 

@@ -86,7 +86,7 @@ func unrestoredHint(u catalog.Unrestored) advice.Hint {
 	}
 	hint := advice.Do(fill, action.RestoreUnrestored.For(name, u.FillSource().ID).With(from...)).
 		Do("Or restore all of it, which sets differing files aside", action.RestoreBackup.For(name, u.FillSource().ID).With(from...)).
-		Do("If you do not need it", action.DismissUnrestored.For(name))
+		Do("If you need nothing more from it", action.DismissUnrestored.For(name))
 	if u.StillRunning {
 		hint = hint.Do("If both computers stay in use", action.DismissBothInUse)
 	}

@@ -310,23 +310,13 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	var results []fileSet
 	var taken []report.Gap
 	final := first
-	followed, undismissed := make(map[string]bool), make(map[string]bool)
+	followed, compared := make(map[string]bool), make(map[string]bool)
 	for i := 0; i < len(gaps); i++ {
 		command := restoreCommand.FindStringSubmatch(gaps[i].Hint.String())
-		if command == nil || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
+		if command == nil || followed[command[1]] || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
 			continue
 		}
-
-		// Predecessors are dismissed one at a time. If the same command ran for another gap before it was this backup's turn,
-		// it could offer no dismissal.
-		key := command[1]
-		if gaps[i].Kind == "unrestored" && undismissed[key] {
-			key += " (unrestored)"
-		}
-		if followed[key] {
-			continue
-		}
-		followed[key] = true
+		followed[command[1]] = true
 
 		// This advice only offers a second copy, in a folder that the user has to name.
 		if strings.Contains(gaps[i].Hint.String(), " --to DIR") {
@@ -343,11 +333,7 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 		if strings.Contains(command[1], "--missing") && !causeMayHaveEnded(gaps[i].Kind) {
 			results = append(results, w.leftInBackup(command[1], dir, folders))
 		}
-		more := w.follow(command[1])
-		undismissed[command[1]] = gaps[i].Kind != "unrestored" && slices.ContainsFunc(more, func(g report.Gap) bool {
-			return g.Kind == "skipped" && !dismissCommand.MatchString(g.Hint.String())
-		})
-		gaps = append(gaps, more...)
+		gaps = append(gaps, w.follow(command[1], compared)...)
 		taken = append(taken, gaps[i])
 		final = w.readFiles(dir, folders...)
 	}
@@ -467,8 +453,9 @@ func splitCommand(command string) (args []string) {
 	return args
 }
 
-// follow types a command from a hint, and returns its gaps.
-func (w *world) follow(command string) []report.Gap {
+// follow types a command from a hint, and returns its gaps. compared collects the --at options of the backups in which a
+// restore has skipped files.
+func (w *world) follow(command string, compared map[string]bool) []report.Gap {
 	args := splitCommand(command + " --json")
 	r := w.coffer(args...)
 	r.name = "the advice"
@@ -483,14 +470,35 @@ func (w *world) follow(command string) []report.Gap {
 
 	// The user knows now which files were skipped, and does without them.
 	for _, g := range gaps {
-		if command := dismissCommand.FindStringSubmatch(g.Hint.String()); g.Kind == "skipped" && command != nil {
-			w.coffer(splitCommand(command[1])...)
+		if at := snapshotOption(g.Hint.String()); g.Kind == "skipped" && at != "" {
+			compared[at] = true
 		}
 	}
+	w.dismissCompared(compared)
 	if w.active == w.pc {
 		w.acceptRestored()
 	}
 	return gaps
+}
+
+// dismissCompared dismisses each backup that the status reports although the user has taken all they want from it. The
+// status reports one predecessor at a time, so a dismissal may uncover the next.
+func (w *world) dismissCompared(compared map[string]bool) {
+	for len(compared) > 0 {
+		problems := w.problems()
+		i := slices.IndexFunc(problems, func(p problem.Problem) bool {
+			return p.Kind == problem.Unrestored && compared[snapshotOption(p.Hint.String())]
+		})
+		if i < 0 {
+			return
+		}
+
+		hint := problems[i].Hint.String()
+		w.coffer(splitCommand(dismissCommand.FindStringSubmatch(hint)[1])...)
+		if slices.ContainsFunc(w.problems(), func(p problem.Problem) bool { return p.Hint.String() == hint }) {
+			w.failf("a dismissed backup is still reported", "%s", formatProblems(problems))
+		}
+	}
 }
 
 // recordReplaced records the files that a restore has moved to Replaced, and has named in its result.
