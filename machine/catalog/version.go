@@ -277,28 +277,36 @@ func (v *Version) sameContent(other *Version) bool {
 	return sameVersion(v.Entry, other.Entry)
 }
 
-// merge adds the versions of another target to all. Of two copies, it keeps the one in all, unless only the other is
-// reachable. A version that has come back after a different one is not a copy, so it is listed again.
-func merge(all, others []Version) (merged []Version) {
-	both := slices.Concat(all, others)
-	slices.SortStableFunc(both, func(a, b Version) int {
-		return cmp.Or(b.readOrder().Compare(a.readOrder()), snapshot.OldestFirst(b.Snapshot, a.Snapshot))
-	})
-
-	for _, v := range both {
-		last := len(merged) - 1
+// merge combines version lists from different targets. For duplicates, it prefers the copy on a reachable target.
+//
+// A target lists a version twice if it came back after another. Only the closer of the two is a duplicate of a single one.
+func merge(all, others []Version) []Version {
+	known := slices.Clone(all)
+	for j, v := range others {
+		i := v.closestEqual(known)
 		switch {
-		case last < 0 || !v.equal(merged[last]):
-			merged = append(merged, v)
-		case v.Listing.Offline != merged[last].Listing.Offline:
-			if !v.Listing.Offline {
-				merged[last] = v
-			}
-		case len(others) > 0 && merged[last].Listing == others[0].Listing:
-			merged[last] = v
+		case i < 0 || known[i].closestEqual(others) != j:
+			all = append(all, v)
+		case all[i].Listing.Offline && !v.Listing.Offline:
+			all[i] = v
 		}
 	}
-	return merged
+	slices.SortStableFunc(all, func(a, b Version) int {
+		return cmp.Or(b.readOrder().Compare(a.readOrder()), snapshot.OldestFirst(b.Snapshot, a.Snapshot))
+	})
+	return all
+}
+
+// closestEqual returns the index of the version in all that equals v and was read closest to it, or -1.
+func (v Version) closestEqual(all []Version) int {
+	distance := func(i int) time.Duration { return all[i].readOrder().Sub(v.readOrder()).Abs() }
+	closest := -1
+	for i, other := range all {
+		if v.equal(other) && (closest < 0 || distance(i) < distance(closest)) {
+			closest = i
+		}
+	}
+	return closest
 }
 
 // readOrder returns the order of the backup that read v. That is not v's own snapshot if it has carried the file over, as

@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +20,38 @@ func TestMergeSortsByReading(t *testing.T) {
 
 	if got := merge([]Version{carried}, []Version{newer}); got[0].Snapshot != newer.Snapshot {
 		t.Errorf("the newest version is from %v, want %v", got[0].Snapshot.Time, newer.Snapshot.Time)
+	}
+}
+
+func TestMergeDuplicates(t *testing.T) {
+	// A version is written as a letter for its content and a digit for its day. Capitals are on an offline target.
+	parse := func(list string) (all []Version) {
+		for word := range strings.FieldsSeq(list) {
+			lower := strings.ToLower(word)
+			all = append(all, Version{
+				Snapshot: &snapshot.Snapshot{Time: time.Date(2026, 1, int(word[1]-'0'), 0, 0, 0, 0, time.UTC)},
+				Entry:    snapshot.Entry{Size: int64(lower[0])},
+				Listing:  &Listing{Offline: lower != word},
+			})
+		}
+		return all
+	}
+
+	for _, tt := range []struct{ name, first, second, want string }{
+		{"only the second target saw the revert", "a1", "a5 b3 a2", "a5 b3 a1"},
+		{"only the first target saw the revert", "a5 b3 a2", "a1", "a5 b3 a2"},
+		{"both saw it", "a5 b3 a1", "a6 b4 a2", "a5 b3 a1"},
+		{"the target that saw it is offline", "A5 B3 A2", "a1", "a5 b3 a1"},
+		{"a target was added after it", "a7", "a5 b3 a1", "a7 b3 a1"},
+		{"a slow backup read the file late", "c5 b3 a1", "c2", "c5 b3 a1"},
+	} {
+		var got []string
+		for _, v := range merge(parse(tt.first), parse(tt.second)) {
+			got = append(got, fmt.Sprintf("%c%d", rune(v.Entry.Size), v.Snapshot.Time.Day()))
+		}
+		if got := strings.Join(got, " "); got != tt.want {
+			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
+		}
 	}
 }
 
