@@ -294,7 +294,21 @@ func merge(all, others []Version) []Version {
 	slices.SortStableFunc(all, func(a, b Version) int {
 		return cmp.Or(b.readOrder().Compare(a.readOrder()), snapshot.OldestFirst(b.Snapshot, a.Snapshot))
 	})
-	return all
+	return withoutRepeats(all)
+}
+
+// withoutRepeats keeps one of each run of equal versions in all, which is sorted newest first. That is the oldest, unless
+// only a later one is on a reachable target.
+func withoutRepeats(all []Version) (kept []Version) {
+	for _, v := range all {
+		switch last := len(kept) - 1; {
+		case last < 0 || !v.equal(kept[last]):
+			kept = append(kept, v)
+		case !v.Listing.Offline || kept[last].Listing.Offline:
+			kept[last] = v
+		}
+	}
+	return kept
 }
 
 // closestEqual returns the index of the version in all that equals v and was read closest to it, or -1.
