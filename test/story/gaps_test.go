@@ -655,7 +655,7 @@ func (w *world) answerStatus(n int) {
 		if add := addTargetHint.FindStringSubmatch(p.Hint.String()); add != nil {
 			w.mustRun("target", "add", w.path("media", add[1]))
 		}
-		gaps := w.follow(command[1]+command[2], make(map[string]bool))
+		gaps := w.follow(command[1]+command[2], make(map[string]string))
 		if hasGap(gaps, "skipped") {
 			wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, gitFolder) })
 		}

@@ -310,7 +310,7 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	var results []fileSet
 	var taken []report.Gap
 	final := first
-	followed, compared := make(map[string]bool), make(map[string]bool)
+	followed, compared := make(map[string]bool), make(map[string]string)
 	for i := 0; i < len(gaps); i++ {
 		command := restoreCommand.FindStringSubmatch(gaps[i].Hint.String())
 		if command == nil || followed[command[1]] || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
@@ -453,9 +453,9 @@ func splitCommand(command string) (args []string) {
 	return args
 }
 
-// follow types a command from a hint, and returns its gaps. compared collects the --at options of the backups in which a
-// restore has skipped files.
-func (w *world) follow(command string, compared map[string]bool) []report.Gap {
+// follow types a command from a hint, and returns its gaps. compared collects the folders in which a restore has skipped
+// files, by the --at option of the backup.
+func (w *world) follow(command string, compared map[string]string) []report.Gap {
 	args := splitCommand(command + " --json")
 	r := w.coffer(args...)
 	r.name = "the advice"
@@ -471,7 +471,7 @@ func (w *world) follow(command string, compared map[string]bool) []report.Gap {
 	// The user knows now which files were skipped, and does without them.
 	for _, g := range gaps {
 		if at := snapshotOption(g.Hint.String()); g.Kind == "skipped" && at != "" {
-			compared[at] = true
+			compared[at] = args[1]
 		}
 	}
 	w.dismissCompared(compared)
@@ -483,11 +483,13 @@ func (w *world) follow(command string, compared map[string]bool) []report.Gap {
 
 // dismissCompared dismisses each backup that the status reports although the user has taken all they want from it. The
 // status reports one predecessor at a time, so a dismissal may uncover the next.
-func (w *world) dismissCompared(compared map[string]bool) {
+func (w *world) dismissCompared(compared map[string]string) {
 	for len(compared) > 0 {
 		problems := w.problems()
 		i := slices.IndexFunc(problems, func(p problem.Problem) bool {
-			return p.Kind == problem.Unrestored && compared[snapshotOption(p.Hint.String())]
+			// Of a predecessor that is still in use, the status names a later backup than a restore does.
+			later := strings.Contains(p.Text, "is still in use") && slices.Contains(slices.Collect(maps.Values(compared)), p.Folder)
+			return p.Kind == problem.Unrestored && (later || compared[snapshotOption(p.Hint.String())] != "")
 		})
 		if i < 0 {
 			return
