@@ -354,6 +354,15 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 		who += " and its advice"
 	}
 
+	// The recovery has said which of two machines this one replaces. Until it backs up, a restore has only that one's files.
+	if !slices.ContainsFunc(w.backups, func(b *reportedBackup) bool { return b.pc == w.active }) {
+		for _, g := range w.active.recoveryGaps {
+			if g.Kind == "other machine" {
+				gaps = append(gaps, g)
+			}
+		}
+	}
+
 	// While a flaky path is unreadable, no backup can store its files again at a disk that has lost them.
 	promised := w.savedOnline()
 	if hasGap(gaps, "never saved", "not mounted") {

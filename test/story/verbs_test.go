@@ -1093,7 +1093,7 @@ func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
 	p, r := w.recover(flags...)
 	w.newDisks = nil
 	if slices.Contains(flags, "--no-files") {
-		w.checkGaps(r)
+		p.recoveryGaps, _ = w.checkGaps(r)
 	} else {
 		w.checkRestore(r, p.home, docs, pics)
 	}

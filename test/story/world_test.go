@@ -99,6 +99,8 @@ type pc struct {
 	// recovery may have continued either.
 	branchMayLack []string
 
+	recoveryGaps []report.Gap // of a recovery without files
+
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
 
 	plain      map[string]bool // the disks that are ordinary folders here
