@@ -52,7 +52,7 @@ type storyEvents struct {
 	dismissalAhead bool
 
 	dismissalDamaged bool // a snapshot that was made after the last dismissal is damaged
-	dismissalLost    bool // the machine was then replaced, so the new one may have found only the alert
+	dismissalLost    bool // the machine was replaced after that, or before any such snapshot, so only the alert is known
 
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
 	copiedDamage   bool // a new target has got copies of damaged backups, which lack files
