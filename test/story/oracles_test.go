@@ -354,14 +354,7 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 		who += " and its advice"
 	}
 
-	// The recovery has said which of two machines this one replaces. Until it backs up, a restore has only that one's files.
-	if !slices.ContainsFunc(w.backups, func(b *reportedBackup) bool { return b.pc == w.active }) {
-		for _, g := range w.active.recoveryGaps {
-			if g.Kind == "other machine" {
-				gaps = append(gaps, g)
-			}
-		}
-	}
+	folders = slices.DeleteFunc(slices.Clone(folders), func(folder string) bool { return w.isOfOtherMachine(final, folder) })
 
 	// While a flaky path is unreadable, no backup can store its files again at a disk that has lost them.
 	promised := w.savedOnline()
@@ -393,6 +386,23 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	if r.name == "recover" {
 		w.checkWarningsGone(taken)
 	}
+}
+
+// isOfOtherMachine reports whether folder has exactly the files of a machine's last backup, after a recovery without
+// files has warned that two machines are in use. Until the new one backs up, a restore has only those of the one it chose.
+func (w *world) isOfOtherMachine(files fileSet, folder string) bool {
+	last := make(map[*pc]*reportedBackup)
+	for _, b := range w.backups {
+		if b.folder == folder {
+			last[b.pc] = b
+		}
+	}
+	if last[w.active] != nil || !hasGap(w.active.recoveryGaps, "other machine") {
+		return false
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(last)), func(b *reportedBackup) bool {
+		return b.state != nil && maps.Equal(b.state.files.in(folder), files.in(folder))
+	})
 }
 
 // namedPath matches a gap that reports a file or folder as not restored, and captures its path in the story.

@@ -1088,7 +1088,7 @@ func (w *world) replaceMachine(flags ...string) bool {
 
 // replaceMachineWith is like replaceMachine, for a new machine with the given disks.
 func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
-	recordsDismissal := func(b *reportedBackup) bool { return b.state == nil || b.state.index > w.dismissedAt }
+	recordsDismissal := func(b *reportedBackup) bool { return b.state == nil || b.state.index >= w.dismissedAt }
 	w.dismissalLost = w.dismissalDamaged || (w.dismissedAt > 0 && !slices.ContainsFunc(w.backups, recordsDismissal))
 	w.newDisks = disks
 	p, r := w.recover(flags...)
