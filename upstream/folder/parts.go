@@ -36,6 +36,7 @@ func (f *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 
 	id := newUploadID()
 	if err := f.root.Mkdir(partsDir(id), 0o700); err != nil {
+		f.discardTemp(temp)
 		return "", err
 	}
 	if err := f.moveIn(temp, id, "upload"); err != nil {
