@@ -64,6 +64,28 @@ func TestCuts(t *testing.T) {
 	}
 }
 
+// A cut can store the name of a temporary file but not its clusters, which the next backup then takes. TestCuts rarely hits
+// that moment, so this test recreates it by putting an older allocation table back.
+func TestTemporaryFileWithFreeClusters(t *testing.T) {
+	t.Parallel()
+	g := newGuest(t)
+	g.setUp(fat32)
+	g.run(`%scoffer backup; umount $dir
+		head -c $(fsck.fat -nv $dev | awk '/Data area starts/ {print $6}') $dev >tables
+		%s; head -c 1M /dev/urandom >$dir/coffer/.coffer/tmp/interrupted; umount $dir
+		dd if=tables of=$dev bs=1M conv=fsync`, fat32.prelude(), fat32.mount)
+	g.mount(fat32)
+	g.run("%shead -c 200K /dev/urandom >files/photo; coffer backup", fat32.prelude())
+	g.expect(fat32.prelude()+"fsck.fat -n $dev", "share clusters")
+
+	// Temporary files count as abandoned after a day.
+	g.advanceClock(49 * time.Hour)
+	g.run("%secho more >>files/letter; coffer backup; umount $dir", fat32.prelude())
+	g.mount(fat32)
+	g.run(`%scomputer new; coffer recover --yes --target $dir/coffer --paper-key /home/fat32/key
+		diff -r files /home/fat32/files`, fat32.prelude())
+}
+
 type series struct {
 	*guest
 	random *rand.Rand
@@ -91,7 +113,7 @@ type reportedBackup struct{ id, files string }
 // round starts a job on each disk, interrupts it, and looks at the result. Unless early is set, the cut waits for the
 // end of the jobs.
 func (s *series) round(powerCut, early bool) {
-	// Prunes delete what is a day old, and so does the sweep of temporary files.
+	// Prunes delete what is a day old, and so does the sweep of temporary files, where there is one.
 	s.advanceClock(49 * time.Hour)
 
 	limits := make(map[*disk]int)

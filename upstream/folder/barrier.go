@@ -21,6 +21,13 @@ import (
 // interruption between the two must never leave a name whose clusters are free or shared with another name, since
 // removing it would later free another object's clusters. Clusters are therefore persisted before a name refers to
 // them, and freed only after the name is gone.
+//
+// That order cannot be enforced while a file is being written, because the kernel may store its name and size at any
+// time. So a temporary file that outlives its writer is not removed, except on FUSE, where most file systems have no
+// clusters but interruptions are common.
+
+// nativeWithoutJournal reports whether the file system has no journal and is not FUSE.
+func (f *Backend) nativeWithoutJournal() bool { return f.noJournal && !durable.OnFUSE(f.tmp) }
 
 // barrier makes earlier renames durable on a file system without a journal, by flushing the whole file system. It skips
 // the flush if no object was renamed since the last one. The first flush is never skipped, because a previous process
@@ -75,7 +82,7 @@ func (f *Backend) syncTmp() error {
 // journaling file system.
 func (f *Backend) holdClusters(p string) (release func()) {
 	// FUSE would rename an open file to a hidden name, which power loss would leave behind.
-	if !f.noJournal || durable.OnFUSE(f.tmp) {
+	if !f.nativeWithoutJournal() {
 		return func() {}
 	}
 

@@ -80,7 +80,7 @@ func (f *Backend) createTemp(write func(*os.File) error) (temp string, _ fs.File
 	return name, stat, err
 }
 
-// discardTemp removes a file in .coffer/tmp. If this fails, sweep removes the file later.
+// discardTemp removes a file in .coffer/tmp. If this fails, the file is left to sweep.
 func (f *Backend) discardTemp(temp string) { _ = f.discard(layout.Tmp + "/" + temp) }
 
 // commit publishes the temporary file temp as the named object by renaming it into place. The check callback runs
@@ -203,10 +203,17 @@ func (f *Backend) unlink(p, name string) error {
 	return f.root.Remove(p)
 }
 
-// sweep removes temporary files and uploads that have not changed for a long time.
+// sweep removes temporary files and uploads that have not changed for a long time. On FAT and similar file
+// systems, it removes only uploads.
 func (f *Backend) sweep() error {
 	f.swept.Store(time.Now().Unix())
-	for sub, age := range map[string]time.Duration{layout.Tmp: tmpAge, partsFolder: partsAge} {
+	ages := map[string]time.Duration{layout.Tmp: tmpAge, partsFolder: partsAge}
+	if f.nativeWithoutJournal() {
+		// Removing an interrupted file could free another object's clusters; see barrier.go.
+		delete(ages, layout.Tmp)
+	}
+
+	for sub, age := range ages {
 		names, err := f.names(sub)
 		if err != nil {
 			return err

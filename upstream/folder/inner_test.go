@@ -141,6 +141,28 @@ func TestSweep(t *testing.T) {
 	}
 }
 
+// On FAT, the file of an interrupted writer may share clusters with an object. An upload is still removed, because its
+// files were synced before they got there.
+func TestSweepWithoutJournal(t *testing.T) {
+	f, dir := newTestFolder(t)
+	f.noJournal = true
+	temp, upload := filepath.Join(dir, layout.Tmp, "old"), filepath.Join(dir, partsFolder, "old")
+	old := time.Now().Add(-30 * 24 * time.Hour)
+	err := errors.Join(
+		os.WriteFile(temp, []byte("x"), 0o600), os.Chtimes(temp, old, old),
+		os.Mkdir(upload, 0o700), os.Chtimes(upload, old, old),
+		f.sweep(),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	left, err := filepath.Glob(filepath.Join(dir, layout.MetaDir, "*", "*"))
+	if want := []string{temp}; err != nil || !slices.Equal(left, want) {
+		t.Errorf("left %q, %v; want %q", left, err, want)
+	}
+}
+
 // sweptBody is a body. When it has been read for the first time, a process whose clock is years ahead opens the folder.
 type sweptBody struct {
 	*bytes.Reader
