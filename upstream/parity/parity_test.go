@@ -193,10 +193,11 @@ func TestOnlySealedObjectsHaveRecords(t *testing.T) {
 	}
 }
 
-// Whatever a parity file contains, a readable file stays readable.
+// Whatever a parity file contains, a complete object stays readable. A file without a tail may be given another length.
 func FuzzParityFile(f *testing.F) {
 	for _, length := range []int{3, 7 * BlockSize} {
 		f.Add(parityOf(f, pattern(length)), uint16(length))
+		f.Add(parityOf(f, pattern(length)), uint16(91))
 	}
 	f.Fuzz(func(t *testing.T, content []byte, length uint16) {
 		// An attacker can compute the checksum of the table.
@@ -205,9 +206,17 @@ func FuzzParityFile(f *testing.F) {
 			copy(content[end-sumSize:], appendSums(nil, content[:end-sumSize]))
 		}
 
+		parity := stored(withTail(content))
 		file := stored(append(pattern(int(length)), 0)[:max(length, 1)])
 		file.data[0]++
-		if _, err := repaired(file, stored(withTail(content))); err != nil {
+		_, err := repaired(file, parity)
+		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, upstream.ErrDamaged) {
+			t.Fatal(err)
+		}
+
+		size := max(file.Length()-layout.TailSize, 0)
+		tail, _ := layout.NewTail(size, nil)
+		if _, err := repaired(stored(append(file.data[:size], tail...)), parity); err != nil {
 			t.Fatal(err)
 		}
 	})
