@@ -1072,6 +1072,7 @@ func TestSleep(t *testing.T) {
 		clock := newMachineClock()
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.system.clocks = clock.read }, testFolder("docs"))
 		time.Sleep(10 * time.Minute)
+		synctest.Wait() // watchConditions polls at this very instant, and measures sleep only while it waits
 		clock.set(func() { clock.slept = 8 * time.Hour })
 		time.Sleep(31 * time.Second)
 		synctest.Wait()
