@@ -135,7 +135,7 @@ func TestSetupTestsTargetFirst(t *testing.T) {
 	started := p.Path("started")
 	readOnly := t.TempDir()
 	p.Must("mount", "-t", "tmpfs", "-o", "ro", "none", readOnly)
-	t.Cleanup(func() { p.Must("umount", readOnly) })
+	t.Cleanup(func() { p.Must("umount", "--lazy", readOnly) })
 
 	for _, tt := range []struct{ kind, place, want string }{
 		{"A folder", p.Path("missing"), "there is no"},

@@ -23,6 +23,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/test/need"
+	"coffer/test/testmount"
 )
 
 func TestBadExportMakesNoBackup(t *testing.T) {
@@ -511,8 +512,8 @@ func TestAcceptDamage(t *testing.T) {
 	t.Run("full phone", func(t *testing.T) {
 		need.Mounts(t)
 		p := unlockedPhone(t, intact.copy(), nil, key)
-		must(t, unix.Mount("tmpfs", p.config.Files, "tmpfs", 0, "size=64k"))
-		defer func() { must(t, unix.Unmount(p.config.Files, 0)) }()
+		must(t, testmount.Mount("tmpfs", p.config.Files, "tmpfs", 0, "size=64k"))
+		defer func() { must(t, testmount.Unmount(p.config.Files, 0)) }()
 		wantCode(t, p.Restore(ctx, accept), ErrFailed, "no space")
 	})
 	t.Run("no Files", func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/test/need"
+	"coffer/test/testmount"
 )
 
 const uuid = "0b5e1a52-7f2b-4a53-9b0e-5d1c1f3a9e01"
@@ -67,7 +68,7 @@ func TestPlugged(t *testing.T) {
 		if err := Flush(at); err != nil {
 			t.Error(err)
 		}
-		if err := unix.Unmount(at, 0); err != nil {
+		if err := testmount.Unmount(at, 0); err != nil {
 			t.Fatal(err)
 		}
 		mounted = false

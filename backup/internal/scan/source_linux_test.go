@@ -16,6 +16,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 )
 
@@ -51,7 +52,7 @@ func TestMountPointDisappears(t *testing.T) {
 	f.Write("disk/photos/one", []byte("photo"))
 	f.Backup()
 
-	must(t, unix.Unmount(disk, 0))
+	must(t, testmount.Unmount(disk, 0))
 	must(t, os.Remove(disk))
 	for range 2 {
 		s, rep := f.Backup()
