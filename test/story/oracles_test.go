@@ -390,6 +390,7 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 
 // isOfOtherMachine reports whether folder has exactly the files of a machine's last backup, after a recovery without
 // files has warned that two machines are in use. Until the new one backs up, a restore has only those of the one it chose.
+// The model does not predict that choice, so it accepts any machine.
 func (w *world) isOfOtherMachine(files fileSet, folder string) bool {
 	last := make(map[*pc]*reportedBackup)
 	for _, b := range w.backups {
