@@ -41,7 +41,7 @@ linters:
           files: ["${base-path}/internal/**"] # including the tests
           list-mode: lax
           deny: &layers [{pkg: coffer/, desc: imports between layers go downwards only}]
-          allow: [coffer/internal, coffer/test/need]
+          allow: [coffer/internal, coffer/test/need, coffer/test/testmount]
         seal:
           files: ["${base-path}/seal/**", "!$test"]
           list-mode: lax
