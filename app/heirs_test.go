@@ -26,7 +26,7 @@ func newPortableInstall(t *testing.T) portableInstall {
 	m.Write("bin/restore/READ ME.txt", "How to restore")
 	m.Sh("ln " + testuser.Program(t, "coffer") + " bin/coffer || cp " + testuser.Program(t, "coffer") + " bin/coffer")
 	m.Sh("mkdir disk; mount.exfat-fuse " + m.Loop("64M", "mkfs.exfat") + " disk >/dev/null 2>&1")
-	t.Cleanup(func() { m.Run("umount", "disk") })
+	t.Cleanup(func() { m.Must("umount", "--lazy", "disk") })
 	return portableInstall{m.Path("bin/coffer"), m.Path("disk")}
 }
 

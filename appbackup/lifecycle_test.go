@@ -16,6 +16,7 @@ import (
 
 	"coffer/backup/backuptest"
 	"coffer/test/need"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 )
 
@@ -228,7 +229,8 @@ func TestPowerCutAfterTurnOff(t *testing.T) {
 // stopped file system alive. For the same image, mount would return that file system.
 func restorePower(t *testing.T, dir string) {
 	t.Helper()
-	testuser.Shell(t, dir, "umount disk; cp image copy; mount -o loop copy disk")
+	must(t, testmount.Unmount(filepath.Join(dir, "disk"), 0))
+	testuser.Shell(t, dir, "cp image copy; mount -o loop copy disk")
 }
 
 // The values of flush in cutPower.

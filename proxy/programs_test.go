@@ -260,7 +260,7 @@ func TestS3fs(t *testing.T) {
 	unmount := func() {
 		if mounted {
 			mounted = false
-			s.run("fusermount", "-u", mount)
+			s.run("fusermount", "-uz", mount)
 		}
 	}
 	defer unmount()

@@ -20,7 +20,7 @@ export COFFER_NO_SYSTEMD=1 no_proxy=127.0.0.1
 clean_up() {
 	stop_service || true
 	if mountpoint -q "$work/disk"; then
-		umount "$work/disk"
+		umount --lazy "$work/disk"
 	fi
 	rm -rf --one-file-system "$work"
 }

@@ -57,7 +57,7 @@ func TestPlugged(t *testing.T) {
 		mounted := true
 		t.Cleanup(func() {
 			if mounted {
-				_ = unix.Unmount(at, 0)
+				_ = unix.Unmount(at, unix.MNT_DETACH)
 			}
 		})
 		wait(t, changes, func() bool { d, err := Find(strings.ToUpper(uuid)); return err == nil && d.Path == at })
@@ -92,7 +92,7 @@ func TestDrives(t *testing.T) {
 		t.Cleanup(func() { run(t, "losetup", "--detach", loop) })
 		loops = append(loops, filepath.Base(loop))
 	}
-	t.Cleanup(func() { sh("umount --quiet sub 'bound here' btrfs ext4 || true") })
+	t.Cleanup(func() { sh("umount --lazy --quiet sub 'bound here' btrfs ext4 || true") })
 	sh(`a=/dev/` + loops[0] + ` b=/dev/` + loops[1] + `; addpart $a 1 2048 32768; addpart $a 2 40960 500000
 		mkfs.ext4 -q ${a}p1; mkfs.btrfs -q ${a}p2 $b; mkdir ext4 btrfs sub 'bound here'
 		mount ${a}p1 ext4; mkdir ext4/in; mount --bind ext4/in 'bound here'

@@ -149,6 +149,6 @@ func TestHeirs(t *testing.T) {
 
 	m.coffer("heirs", "remove")
 	opens(false, "removed sheets", "PHOTOS", recipe, third)
-	m.Sh("umount PHOTOS")
+	m.Sh("umount --lazy PHOTOS")
 	m.wantOutputOf("Other computers cannot read", "heirs")
 }

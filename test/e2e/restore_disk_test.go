@@ -29,7 +29,7 @@ func (m *machine) exFAT(dir string) {
 	need.FUSE(m.T)
 	need.Programs(m.T, "mkfs.exfat", "mount.exfat-fuse")
 	m.Sh("mkdir " + dir + "; mount.exfat-fuse " + m.Loop("300M", "mkfs.exfat") + " " + dir + " >/dev/null 2>&1") // it runs until the file system is unmounted
-	m.T.Cleanup(func() { m.Run("umount", dir) })
+	m.T.Cleanup(func() { m.Sh("! mountpoint -q " + dir + " || umount --lazy " + dir) })
 }
 
 // TestRestoreProgramsOnDisk restores an exFAT disk in a root directory that has a shell, the disk

@@ -172,7 +172,7 @@ func (a *archive) writeSheets() {
 
 	installed.coffer("heirs", "--output", a.Path("scratch"))
 	a.writeJSON(sheetsFile, installed.readSheets("scratch"))
-	a.Sh("coffer target remove disk; umount scratch/disk; rm -r usr")
+	a.Sh("coffer target remove disk; umount --lazy scratch/disk; rm -r usr")
 }
 
 func (a *archive) writeObjects() {
