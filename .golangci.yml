@@ -36,7 +36,7 @@ linters:
 
     depguard:
       rules:
-        # Layers: each top-level directory may import itself and what its rule allows.
+        # Layers: each may import only what its rule allows.
         internal:
           files: ["${base-path}/internal/**"] # including the tests
           list-mode: lax
@@ -53,10 +53,10 @@ linters:
           deny: *layers
           allow: [coffer/internal, coffer/upstream]
         ppss:
-          files: ["${base-path}/ppss/**", "!$test"]
+          files: ["${base-path}/vault/ppss/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/internal, coffer/ppss]
+          allow: [coffer/internal, coffer/vault/ppss]
         raftstore:
           files: ["${base-path}/raftstore/**", "!$test"]
           list-mode: lax
@@ -66,12 +66,12 @@ linters:
           files: ["${base-path}/hsm/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/hsm, coffer/internal, coffer/ppss]
+          allow: [coffer/hsm, coffer/internal, coffer/vault/ppss]
         vault:
           files: ["${base-path}/vault/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/internal, coffer/ppss, coffer/raftstore, coffer/vault]
+          allow: [coffer/internal, coffer/raftstore, coffer/vault]
         keyring:
           files: ["${base-path}/keyring/**", "!$test"]
           list-mode: lax
@@ -93,15 +93,15 @@ linters:
           deny: *layers
           allow: [coffer/backup, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
         daemon:
-          files: ["${base-path}/daemon/**", "!$test"]
+          files: ["${base-path}/daemon/**", "!${base-path}/daemon/service/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/backup, coffer/daemon, coffer/internal, coffer/machine, coffer/upstream]
+          allow: [coffer/backup, coffer/daemon$, coffer/daemon/internal, coffer/internal, coffer/machine, coffer/upstream]
         service:
-          files: ["${base-path}/service/**", "!$test"]
+          files: ["${base-path}/daemon/service/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/proxy, coffer/seal, coffer/service, coffer/upstream]
+          allow: [coffer/backup, coffer/daemon$, coffer/daemon/service, coffer/internal, coffer/keyring, coffer/machine, coffer/proxy, coffer/seal, coffer/upstream]
         appbackup:
           files: ["${base-path}/appbackup/**", "!${base-path}/appbackup/example/**", "!$test"]
           list-mode: lax
@@ -111,17 +111,17 @@ linters:
           files: ["${base-path}/appbackup/example/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/appbackup, coffer/internal, coffer/ppss, coffer/vault]
+          allow: [coffer/appbackup, coffer/internal, coffer/vault]
         app:
-          files: ["${base-path}/app/**", "!$test"]
+          files: ["${base-path}/app/**", "!${base-path}/app/{cli,web}/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
+          allow: [coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
         web: # only cli may import it
-          files: ["${base-path}/web/**", "!$test"]
+          files: ["${base-path}/app/web/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream]
+          allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream]
         cmd-coffer-restore:
           files: ["${base-path}/cmd/coffer-restore/**", "!$test"]
           list-mode: lax
@@ -136,16 +136,16 @@ linters:
           files: ["${base-path}/cmd/coffer/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/cli]
+          allow: [coffer/app/cli]
         cli:
-          files: ["${base-path}/cli/**", "!$test"]
+          files: ["${base-path}/app/cli/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream, coffer/vault/client, coffer/vault/protocol, coffer/web]
+          allow: [coffer/app$, coffer/app/web, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
         unlisted: # a new directory needs a rule of its own
           files:
             - "!$test"
-            - "!${base-path}/{app,appbackup,backup,cli,daemon,hsm,internal,keyring,machine,ppss,proxy,raftstore,seal,service,upstream,vault,web}/**"
+            - "!${base-path}/{app,appbackup,backup,daemon,hsm,internal,keyring,machine,proxy,raftstore,seal,upstream,vault}/**"
             - "!${base-path}/cmd/{coffer,coffer-restore,coffer-vault}/**"
           list-mode: lax
           deny: *layers
@@ -158,6 +158,8 @@ linters:
         vault-protocol: # the messages depend on neither side
           files: ["${base-path}/vault/protocol/**", "!$test"]
           deny: [{pkg: coffer/raftstore}, {pkg: coffer/vault}]
+          list-mode: lax
+          allow: [coffer/vault/ppss]
         vault-client: # the client must not link the server
           files: ["${base-path}/vault/client/**", "!$test"]
           deny: [{pkg: coffer/raftstore}, {pkg: coffer/vault/node}, {pkg: coffer/vault/internal/ledger}]
@@ -211,7 +213,7 @@ linters:
           files: ["!$test", "!${base-path}/internal/config/*.go"]
           deny: [{pkg: github.com/pelletier/go-toml}]
         cobra:
-          files: ["!$test", "!${base-path}/{cli,cmd}/**"]
+          files: ["!$test", "!${base-path}/{app/cli,cmd}/**"]
           deny: [{pkg: github.com/spf13/cobra}]
         compress:
           files: ["!$test", "!${base-path}/{backup,internal/restic}/**"]
@@ -223,16 +225,16 @@ linters:
           files: ["!$test", "!${base-path}/backup/**"]
           deny: [{pkg: github.com/zeebo/blake3}]
         circl:
-          files: ["!$test", "!${base-path}/ppss/*.go"]
+          files: ["!$test", "!${base-path}/vault/ppss/*.go"]
           deny: [{pkg: github.com/cloudflare/circl}]
         nistec:
-          files: ["!$test", "!${base-path}/{ppss,hsm,hsm/internal/tpm}/*.go"]
+          files: ["!$test", "!${base-path}/{vault/ppss,hsm,hsm/internal/tpm}/*.go"]
           deny: [{pkg: filippo.io/nistec}]
         tpm:
           files: ["!$test", "!${base-path}/hsm/internal/tpm/*.go"]
           deny: [{pkg: github.com/google/go-tpm}]
         fuse:
-          files: ["!$test", "!${base-path}/cli/*.go"]
+          files: ["!$test", "!${base-path}/app/cli/*.go"]
           deny: [{pkg: github.com/hanwen/go-fuse}]
         zxcvbn:
           files: ["!$test", "!${base-path}/internal/strength/**"]
@@ -244,17 +246,17 @@ linters:
           files: ["!$test", "!${base-path}/machine/sheet/*.go"]
           deny: [{pkg: codeberg.org/go-pdf/fpdf}]
         qr:
-          files: ["!$test", "!${base-path}/{machine/sheet,web}/*.go"]
+          files: ["!$test", "!${base-path}/{machine/sheet,app/web}/*.go"]
           deny: [{pkg: rsc.io/qr}]
         imagemeta:
-          files: ["!$test", "!${base-path}/web/*.go"]
+          files: ["!$test", "!${base-path}/app/web/*.go"]
           deny: [{pkg: github.com/bep/imagemeta}]
         systemd:
           files: ["!$test", "!${base-path}/internal/telemetry/*.go"]
           deny: [{pkg: github.com/coreos/go-systemd}]
         prometheus:
-          files: ["!$test", "!${base-path}/{internal/telemetry,machine,proxy,daemon,vault/node,service,service/endpoint,cmd/*}/*.go"]
+          files: ["!$test", "!${base-path}/{internal/telemetry,machine,proxy,daemon,vault/node,daemon/service,daemon/service/endpoint,cmd/*}/*.go"]
           deny: [{pkg: github.com/prometheus/}]
         telemetry:
-          files: ["!$test", "!${base-path}/{machine,daemon,service,service/endpoint,cmd/*}/*.go"]
+          files: ["!$test", "!${base-path}/{machine,daemon,daemon/service,daemon/service/endpoint,cmd/*}/*.go"]
           deny: [{pkg: coffer/internal/telemetry}]

@@ -40,7 +40,7 @@ PACKAGES ?= ./...
 # Many tests mostly wait, so more of them run at once than there are cores, and the longest packages start first.
 # "make check" runs vet.
 TEST_FLAGS := -vet=off -timeout 40m -p 4 -parallel 5
-LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./test/e2e ./test/story ./app ./web ./machine/... ./service ./test/chaos \
+LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./test/e2e ./test/story ./app ./app/web ./machine/... ./daemon/service ./test/chaos \
   ./vault/client ./vault/node ./upstream/...)
 GOTESTSUM := $(TOOLS)/gotestsum --format pkgname --format-hide-empty-pkg --hide-summary skipped
 
@@ -246,7 +246,7 @@ bench-retention: ## the space and time that 30 days of hourly snapshots cost (AR
 
 .PHONY: bench-web
 bench-web: ## the time for the web UI's pages with 200,000 files and 720 snapshots (ARGS="-web.keep DIR" reuses the history)
-	go test -timeout 0 -run '^$$' -bench Pages -benchtime 3s ./web -args $(ARGS)
+	go test -timeout 0 -run '^$$' -bench Pages -benchtime 3s ./app/web -args $(ARGS)
 
 .PHONY: bench-s3
 bench-s3: ## the S3 endpoint against rclone serve s3 over crypt, both over MinIO
@@ -309,7 +309,7 @@ stored-target: need-reader $(TOOLS)/minio ## write testdata/releases/VERSION, on
 pictures: need-full ## save screenshots of the web UI and the wizard in .cache/pictures: wide and narrow, light and dark
 	mkdir -p .cache/pictures
 	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
-		-run 'TestBrowser$$|TestOverviewDuringAttack|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./web
+		-run 'TestBrowser$$|TestOverviewDuringAttack|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./app/web
 
 .PHONY: recording
 recording: need-demo ## record docs/images/recovery.svg from a real session

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/test/clitest"
 	"coffer/test/need"
 )

@@ -12,6 +12,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -22,7 +23,6 @@ import (
 	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/checkup"
-	"coffer/service"
 	"coffer/upstream"
 )
 

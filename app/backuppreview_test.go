@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/test/clitest"
 	"coffer/test/need"
 )

@@ -12,6 +12,8 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
+	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -20,8 +22,6 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/machine"
-	"coffer/service"
-	"coffer/service/endpoint"
 	"coffer/upstream"
 )
 

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
+	"coffer/daemon/service/endpoint"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/service/endpoint"
 	"coffer/test/backendtest"
 	"coffer/test/clitest"
 	"coffer/test/need"

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"coffer/backup/report"
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -15,7 +16,6 @@ import (
 	"coffer/internal/notify"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/service"
 	"coffer/upstream"
 )
 

@@ -14,6 +14,8 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -27,8 +29,6 @@ import (
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
-	"coffer/service"
-	"coffer/service/endpoint"
 )
 
 // Environment variables that configure a container. Secrets may also be passed in files; see [App.secretVariable].

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/ask"
 	"coffer/internal/config"
@@ -17,7 +18,6 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/sheet"
-	"coffer/service"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testvault"

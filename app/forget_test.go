@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/test/clitest"

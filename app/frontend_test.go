@@ -16,11 +16,11 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/daemon"
+	"coffer/daemon/service"
 	"coffer/internal/ask"
 	"coffer/internal/disk"
 	"coffer/internal/env"
 	"coffer/machine"
-	"coffer/service"
 	"coffer/test/testfiles"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/ask"
 	"coffer/test/clitest"
 	"coffer/test/need"

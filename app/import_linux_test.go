@@ -3,7 +3,7 @@ package app_test
 import (
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/test/clitest"
 	"coffer/test/testuser"
 )

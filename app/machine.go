@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"coffer/backup/choose"
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -22,7 +23,6 @@ import (
 	"coffer/internal/errhint"
 	"coffer/machine"
 	"coffer/machine/catalog"
-	"coffer/service"
 )
 
 // Open loads this machine's configuration and key.

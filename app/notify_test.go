@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/config"
 	"coffer/test/clitest"
 	"coffer/test/need"

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 
+	"coffer/daemon/service"
 	"coffer/internal/ask"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/sheet"
-	"coffer/service"
 )
 
 // Off stops the service and removes the key from this machine. Unless yes is set, the user must confirm by typing the

@@ -14,7 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/test/clitest"

@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/report"
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -24,7 +25,6 @@ import (
 	"coffer/machine/apps"
 	"coffer/machine/catalog"
 	"coffer/machine/checkup"
-	"coffer/service"
 )
 
 // RecoverOptions answer the questions that recover would ask.

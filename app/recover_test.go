@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/disk"
 	"coffer/keyring"
 	"coffer/seal"

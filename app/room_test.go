@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testuser"

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"time"
 
+	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -19,8 +21,6 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
-	"coffer/service"
-	"coffer/service/endpoint"
 )
 
 // PrepareEndpoint configures this machine to serve the S3 endpoint. It checks that the port is free, finds and tests

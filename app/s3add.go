@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/machine"
-	"coffer/service"
 )
 
 // AddBucket creates a bucket, its access key and its backup configuration, skipping whatever already exists so that

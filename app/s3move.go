@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"coffer/backup/report"
+	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/machine"
 	"coffer/seal"
-	"coffer/service"
-	"coffer/service/endpoint"
 )
 
 // moveInterval is how often the progress of a move is polled.

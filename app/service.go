@@ -5,8 +5,8 @@ import (
 	"os"
 	"runtime"
 
+	"coffer/daemon/service"
 	"coffer/machine"
-	"coffer/service"
 )
 
 func (a *App) StartService(ctx context.Context, m *machine.Machine) error {

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"coffer/backup/report"
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -24,7 +25,6 @@ import (
 	"coffer/machine/checkup"
 	"coffer/machine/setup"
 	"coffer/seal"
-	"coffer/service"
 )
 
 // SetupOptions answer the questions that setup would ask.

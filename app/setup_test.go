@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/ask"
 	"coffer/keyring"
 	"coffer/test/clitest"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/keyring"

@@ -7,11 +7,11 @@ import (
 	"sync"
 
 	"coffer/daemon"
+	"coffer/daemon/service"
 	"coffer/internal/advice"
 	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/checkup"
-	"coffer/service"
 )
 
 // Status is the state of a machine's backups.

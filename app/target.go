@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"coffer/backup/report"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -22,7 +23,6 @@ import (
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
-	"coffer/service/endpoint"
 )
 
 // targetAddFlow is the web UI's equivalent of "coffer target add": it prompts for a target and adds it.

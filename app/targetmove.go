@@ -11,6 +11,8 @@ import (
 
 	"coffer/backup/report"
 	"coffer/daemon"
+	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -24,8 +26,6 @@ import (
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
-	"coffer/service"
-	"coffer/service/endpoint"
 )
 
 // MoveOptions describe a move of the backups to another target.

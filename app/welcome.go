@@ -6,11 +6,11 @@ import (
 	"errors"
 	"os"
 
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/machine"
-	"coffer/service"
 )
 
 // Welcome asks whether the user wants to set up, recover or just browse, and runs that flow. If the machine is

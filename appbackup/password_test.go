@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"coffer/keyring"
-	"coffer/ppss"
 	"coffer/test/need"
 	"coffer/test/testvault"
 	"coffer/vault/client"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

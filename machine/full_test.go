@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/test/clitest"

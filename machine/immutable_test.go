@@ -18,11 +18,11 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/app/cli"
 	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
-	"coffer/cli"
 	"coffer/daemon/daemontest"
 	"coffer/internal/config"
 	"coffer/keyring"

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/test/clitest"

@@ -15,8 +15,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/app"
+	"coffer/app/cli"
 	"coffer/backup/backuptest"
-	"coffer/cli"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/keyring"

@@ -7,7 +7,7 @@ import (
 	"coffer/seal"
 )
 
-// This file defines what other packages need to know about the S3 endpoint, which is run by package service/endpoint.
+// This file defines what other packages need to know about the S3 endpoint, which is run by package daemon/service/endpoint.
 
 // EndpointObjects gives the regular checks access to the objects of the S3 endpoint.
 type EndpointObjects interface {

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testrclone"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/app/cli"
 	"coffer/backup/report"
-	"coffer/cli"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testuser"

@@ -81,7 +81,7 @@ client() {
 	ln -s coffer "$root/usr/bin/cofferd"
 	page packaging/man/cofferd.8
 	file packaging/coffer.desktop usr/share/applications/coffer.desktop
-	file web/assets/icon.svg usr/share/icons/hicolor/scalable/apps/coffer.svg
+	file app/web/assets/icon.svg usr/share/icons/hicolor/scalable/apps/coffer.svg
 	for u in systemd/system/coffer{,-notify}.service; do file "$u" "usr/lib/systemd/system/${u##*/}"; done
 	for u in systemd/user/*; do file "$u" "usr/lib/systemd/user/${u##*/}"; done
 	printf 'disable %s\n' coffer.service | text usr/lib/systemd/system-preset/90-coffer.preset

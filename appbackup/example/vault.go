@@ -20,9 +20,9 @@ import (
 	"strings"
 	"sync"
 
-	"coffer/ppss"
 	"coffer/vault/cluster"
 	"coffer/vault/node"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

@@ -16,11 +16,11 @@ import (
 	"testing"
 
 	"coffer/hsm/keystore"
-	"coffer/ppss"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/vault/client"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"coffer/hsm/keystore"
-	"coffer/ppss"
 	"coffer/test/need"
 	"coffer/test/testtoken"
 	"coffer/test/testuser"
 	"coffer/vault/client"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 	"coffer/vault/vaulttest"
 )

@@ -1,6 +1,6 @@
 // Coffer makes encrypted backups of a machine. Package [cli] implements it.
 package main
 
-import "coffer/cli"
+import "coffer/app/cli"
 
 func main() { cli.Main() }

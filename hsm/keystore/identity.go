@@ -17,7 +17,7 @@ import (
 	"path/filepath"
 
 	"coffer/internal/durable"
-	"coffer/ppss"
+	"coffer/vault/ppss"
 )
 
 // identity is the content of the file "identity". It contains no secret.

@@ -23,7 +23,7 @@ import (
 	"coffer/hsm/internal/tpm"
 	"coffer/internal/durable"
 	"coffer/internal/secret"
-	"coffer/ppss"
+	"coffer/vault/ppss"
 )
 
 // Settings selects a token. The zero value selects a SoftHSM token in the server's folder.

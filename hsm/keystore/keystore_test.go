@@ -14,9 +14,9 @@ import (
 
 	"coffer/hsm"
 	"coffer/hsm/keystore"
-	"coffer/ppss"
 	"coffer/test/need"
 	"coffer/test/testtoken"
+	"coffer/vault/ppss"
 )
 
 // server is the folder of a server, with its token.

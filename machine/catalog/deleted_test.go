@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/machine"
 	"coffer/test/clitest"
 	"coffer/test/need"

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/test/clitest"
 	"coffer/test/need"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/machine/catalog"
 	"coffer/test/clitest"
 	"coffer/test/need"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/config"
 	"coffer/test/clitest"
 	"coffer/test/need"

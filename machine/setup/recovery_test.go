@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"coffer/app"
+	"coffer/app/cli"
 	"coffer/backup"
 	"coffer/backup/snapshot"
-	"coffer/cli"
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"

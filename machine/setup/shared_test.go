@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testfiles"

@@ -22,8 +22,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"coffer/ppss"
 	"coffer/raftstore"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

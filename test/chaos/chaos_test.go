@@ -20,11 +20,11 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
 	"coffer/test/need"
 	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/node"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 	"coffer/vault/vaulttest"
 )

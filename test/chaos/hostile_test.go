@@ -21,11 +21,11 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/hsm/keystore"
-	"coffer/ppss"
 	"coffer/raftstore"
 	"coffer/test/need"
 	"coffer/test/testuser"
 	"coffer/vault/node"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 	"coffer/vault/vaulttest"
 )

@@ -12,9 +12,9 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/app/cli"
 	"coffer/backup"
 	"coffer/backup/snapshot"
-	"coffer/cli"
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/test/need"

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/test/need"

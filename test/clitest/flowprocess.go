@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/disk"
 	"coffer/internal/env"
 	"coffer/test/testfiles"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine/setup"

@@ -22,7 +22,7 @@ var commandLine = regexp.MustCompile(`\bcoffer (setup|recover|status|find|restor
 
 // Below the front ends, code suggests an action from internal/action, so that the web UI can offer it as a button.
 func TestOnlyFrontEndsSpellCommands(t *testing.T) {
-	exempt := []string{"cli", "cmd", "web", "internal/action", "test", "tools"}
+	exempt := []string{"app/cli", "app/web", "cmd", "internal/action", "test", "tools"}
 
 	// These strings belong to stored formats, and only look like commands.
 	labels := []string{"coffer heirs ", "coffer target", "coffer s3"}

@@ -24,10 +24,10 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 	"coffer/daemon"
+	"coffer/daemon/service"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/notify"
-	"coffer/service"
 	"coffer/upstream"
 	"coffer/upstream/open"
 )

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/ask"
 	"coffer/internal/problem"
 	"coffer/machine/checkup"

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/machine/room"
 	"coffer/test/clitest"
 	"coffer/upstream"

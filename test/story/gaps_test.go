@@ -18,8 +18,8 @@ import (
 	"syscall"
 	"time"
 
+	"coffer/app/cli"
 	"coffer/backup/report"
-	"coffer/cli"
 	"coffer/internal/problem"
 	"coffer/machine/catalog"
 	"coffer/test/clitest"

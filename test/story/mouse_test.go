@@ -20,8 +20,8 @@ import (
 	"golang.org/x/net/html"
 
 	"coffer/app"
-	"coffer/service"
-	"coffer/web"
+	"coffer/app/web"
+	"coffer/daemon/service"
 )
 
 // newStoryPage is like [web.ForService], but offers the flows even if the test runs as root.

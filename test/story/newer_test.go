@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"coffer/app/cli"
 	"coffer/backup/backuptest"
-	"coffer/cli"
 	"coffer/machine"
 	"coffer/machine/catalog"
 )

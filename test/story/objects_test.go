@@ -18,7 +18,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/config"
 )
 

@@ -28,8 +28,8 @@ import (
 	"time"
 
 	"coffer/app"
+	"coffer/app/cli"
 	"coffer/backup/report"
-	"coffer/cli"
 	"coffer/daemon"
 	"coffer/internal/problem"
 	"coffer/machine/catalog"

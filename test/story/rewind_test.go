@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"coffer/app"
+	"coffer/app/cli"
 	"coffer/backup/report"
-	"coffer/cli"
 	"coffer/internal/disk"
 	"coffer/internal/problem"
 )

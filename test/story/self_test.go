@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"coffer/app"
+	"coffer/app/cli"
 	"coffer/backup/report"
-	"coffer/cli"
 	"coffer/test/need"
 )
 

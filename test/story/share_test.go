@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/machine"
 	"coffer/machine/catalog"
 )

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/ask"
 	"coffer/internal/problem"
 	"coffer/keyring"

@@ -27,12 +27,12 @@ import (
 	"testing"
 	"time"
 
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/env"
 	"coffer/internal/problem"
-	"coffer/ppss"
 	"coffer/test/testvault"
 	"coffer/vault/client"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 	"coffer/vault/vaulttest"
 )

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"coffer/app"
-	"coffer/cli"
+	"coffer/app/cli"
 	"coffer/internal/config"
 	"coffer/machine/catalog"
 )

@@ -22,10 +22,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/app"
+	"coffer/app/cli"
 	"coffer/backup/report"
-	"coffer/cli"
+	"coffer/daemon/service"
 	"coffer/internal/config"
-	"coffer/service"
 )
 
 // Paths in a story start at the home folder. The user backs up docs and pics.

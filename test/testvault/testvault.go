@@ -22,9 +22,9 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
 	"coffer/vault/client"
 	"coffer/vault/node"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

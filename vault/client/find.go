@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"coffer/internal/action"
-	"coffer/ppss"
 	"coffer/vault/internal/friends"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

@@ -12,12 +12,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/ppss"
 	"coffer/test/testfiles"
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/internal/friends"
 	"coffer/vault/internal/ledger"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

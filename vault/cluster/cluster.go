@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"coffer/internal/human"
-	"coffer/ppss"
 	"coffer/vault/internal/friends"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

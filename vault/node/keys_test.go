@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/ppss"
 	"coffer/test/testfiles"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
 	"coffer/raftstore"
 	"coffer/test/need"
 	"coffer/test/testfiles"
@@ -22,6 +21,7 @@ import (
 	"coffer/vault/client"
 	"coffer/vault/internal/friends"
 	"coffer/vault/internal/worldtest"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"fmt"
 	"slices"
 
-	"coffer/ppss"
+	"coffer/vault/ppss"
 )
 
 type (
@@ -156,7 +156,7 @@ type Record struct {
 	Memory     uint32     // of Argon2id, in KiB
 	Threads    uint8      // of Argon2id
 	Shares     []RecordShare
-	Envelope   []byte // see ppss/PPSS.md
+	Envelope   []byte // see vault/ppss/PPSS.md
 }
 
 // RecordShare is one server's share in a record.

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"unicode"
 
-	"coffer/ppss"
 	"coffer/test/need"
+	"coffer/vault/ppss"
 )
 
 var update = flag.Bool("update", false, "write the examples in testdata")

@@ -14,7 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"coffer/ppss"
+	"coffer/vault/ppss"
 )
 
 // VaultID is a vault's random identifier, shared by all its memberships.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
+	"coffer/vault/ppss"
 )
 
 func newKey(t *testing.T) ed25519.PrivateKey {

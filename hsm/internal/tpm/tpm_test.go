@@ -8,9 +8,9 @@ import (
 
 	"coffer/hsm"
 	"coffer/hsm/internal/tpm"
-	"coffer/ppss"
 	"coffer/test/need"
 	"coffer/test/testtoken"
+	"coffer/vault/ppss"
 )
 
 // TestToken checks the failures that only a TPM has. Package keystore tests the contract of all tokens.

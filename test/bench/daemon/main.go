@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"coffer/daemon"
-	"coffer/service"
+	"coffer/daemon/service"
 	"coffer/test/bench"
 	"coffer/test/testsqlite"
 	"coffer/test/testuser"

@@ -17,7 +17,7 @@ import (
 
 	"coffer/backup/backuptest"
 	"coffer/daemon"
-	"coffer/service"
+	"coffer/daemon/service"
 	"coffer/test/bench"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"

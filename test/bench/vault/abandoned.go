@@ -12,12 +12,12 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/ppss"
 	"coffer/raftstore"
 	"coffer/test/bench"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/vault/client"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

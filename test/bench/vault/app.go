@@ -16,11 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
 	"coffer/test/bench"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/vault/client"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

@@ -23,11 +23,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"coffer/ppss"
 	"coffer/test/bench"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/vault/client"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 	"coffer/vault/vaulttest"
 )

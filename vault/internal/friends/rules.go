@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/ppss"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

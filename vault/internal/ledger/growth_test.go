@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
 	"coffer/test/need"
 	"coffer/vault/internal/friends"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

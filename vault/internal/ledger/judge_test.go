@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"coffer/ppss"
 	"coffer/test/need"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

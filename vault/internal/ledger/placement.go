@@ -4,7 +4,7 @@ import (
 	"slices"
 	"unique"
 
-	"coffer/ppss"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

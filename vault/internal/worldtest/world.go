@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"coffer/ppss"
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/internal/friends"
 	"coffer/vault/node"
+	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
 

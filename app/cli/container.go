@@ -1,0 +1,91 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/app/web"
+	"coffer/daemon/service"
+	"coffer/internal/disk"
+	"coffer/keyring"
+	"coffer/seal"
+)
+
+func (a *cli) containerCommand() *cobra.Command {
+	cmd := group("container", "Run the service with settings from the environment", &cobra.Command{
+		Use:   "key",
+		Short: "Print a new paper key for a container",
+		Args:  argCount(0, 0),
+		RunE: func(*cobra.Command, []string) error {
+			_, err := fmt.Fprint(a.out, "# coffer paper key. It opens all backups.\n"+keyring.PaperText(seal.NewKey()))
+			return err
+		},
+	})
+	// Only the image runs this command.
+	cmd.Hidden = true
+	cmd.Long = `Run the service with an S3 endpoint and a bucket that is backed up automatically.
+
+  COFFER_TARGETS      space-separated folders and buckets; the first one stores the objects
+  COFFER_BUCKET       the name of the bucket and of its access key
+  COFFER_SECRET_KEY   the secret for that access key
+  COFFER_PAPER_KEY    the output of "coffer container key"
+
+To read the secrets from files, use COFFER_SECRET_KEY_FILE and COFFER_PAPER_KEY_FILE. Without
+COFFER_TARGETS, the service uses the settings stored in the volume.
+
+If the volume is empty and the targets contain backups, the container resumes from them. In that
+case it refuses to start if any target is empty, since its disk may not be mounted.`
+
+	var empty []string
+	cmd.Flags().StringArrayVar(&empty, "empty", nil,
+		"confirm that this `TARGET` is lost or new, initialize the volume and exit")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if len(empty) > 0 {
+			return a.ConfirmEmpty(cmd.Context(), empty)
+		}
+		return a.container(cmd.Context())
+	}
+	return cmd
+}
+
+// container is the entry point of the container image. It applies the settings from environment variables, sets up the
+// requested S3 bucket if necessary, and runs the service. It returns only on error.
+func (a *cli) container(ctx context.Context) error {
+	// serve never returns.
+	serve := func() { os.Exit(service.Main([]string{"--config", a.ConfigFile}, web.ForService)) }
+	if os.Getenv(app.TargetsVariable) == "" && disk.Exists(a.ConfigFile) {
+		serve()
+	}
+
+	c, err := a.ReadContainerSettings()
+	if err != nil {
+		return err
+	}
+	m, err := a.ApplyContainerSettings(ctx, c)
+	if err != nil {
+		return err
+	}
+	if m.Settings.BacksUpBucket(c.Bucket) {
+		serve()
+	}
+
+	// Start the service first, since only it can create a bucket. It exits the process on a signal.
+	go serve()
+	err = app.AwaitService(ctx, m)
+	if err == nil {
+		_, err = a.AddBucket(ctx, m, c.Bucket)
+	}
+	if err != nil && ctx.Err() == nil {
+		return err
+	}
+	if err == nil {
+		a.Done("The bucket %q is ready.", c.Bucket)
+	}
+
+	// The goroutine with the service ends the process.
+	select {}
+}

@@ -1,0 +1,141 @@
+// Package cli is the command-line interface for setting up a machine, backing up, finding and restoring files, and
+// monitoring the service. It parses flags and prints results, leaving the operations to package app.
+//
+// Results go to standard output, and prompts and errors to standard error. With --json, results and errors are
+// printed as JSON; json.go lists the commands that do not support it. Exit statuses are defined in exit.go.
+package cli
+
+import (
+	"context"
+	"io"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/inconshreveable/mousetrap"
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/app/web"
+	"coffer/daemon/service"
+	"coffer/internal/collector"
+	"coffer/upstream"
+)
+
+// Main runs the command line of the process, and exits. When invoked as cofferd, it runs the service.
+func Main() {
+	disableCoreDumps()
+	collector.Tune()
+	if filepath.Base(os.Args[0]) == "cofferd" {
+		// cofferd is a link to this executable.
+		os.Exit(service.Main(os.Args[1:], web.ForService))
+	}
+
+	// Otherwise cobra refuses to run when started by a double-click on Windows.
+	cobra.MousetrapHelpText = ""
+
+	args := os.Args[1:]
+	if startedByClick(args) {
+		closeConsole()
+		os.Exit(run([]string{"web"}, newCLI(os.Stdin, io.Discard, io.Discard)))
+	}
+	os.Exit(run(args, newCLI(os.Stdin, os.Stdout, os.Stderr)))
+}
+
+// Options are the surroundings of a command that [Run] executes.
+type Options struct {
+	Stdin          *os.File
+	Stdout, Stderr io.Writer
+
+	// Prepare, if not nil, may change the application before the command starts, for example to replace its front end.
+	Prepare func(*app.App)
+}
+
+// Run executes one command in this process, reports its error on o.Stderr, and returns the exit status. args lacks the
+// program's name. Cancelling ctx interrupts the command as a signal would.
+func Run(ctx context.Context, args []string, o Options) int {
+	a := newCLI(o.Stdin, o.Stdout, o.Stderr)
+	if o.Prepare != nil {
+		o.Prepare(a.App)
+	}
+	return a.execute(ctx, args)
+}
+
+// Dispatch executes one command with an application that has its own front end. Unlike [Run], it returns the error
+// instead of reporting it. out receives the text that does not pass through the front end, such as tables.
+func Dispatch(ctx context.Context, a *app.App, args []string, out io.Writer) error {
+	root := (&cli{App: a, out: out, err: out}).root()
+	root.SetArgs(args)
+	return root.ExecuteContext(ctx)
+}
+
+// startedByClick reports whether a user of Windows has double-clicked the program, or has chosen it in the Start menu.
+func startedByClick(args []string) bool {
+	opensWebUI := len(args) == 0 || slices.Equal(args, []string{"web"})
+	return opensWebUI && mousetrap.StartedByExplorer()
+}
+
+// run executes one command and returns the exit status.
+func run(args []string, a *cli) int {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	// A second signal ends the program at once.
+	context.AfterFunc(ctx, stop)
+
+	// A command must also clean up when its terminal is closed, which sends several signals. nohup ignores them.
+	if !signal.Ignored(syscall.SIGHUP) {
+		var release context.CancelFunc
+		ctx, release = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer release()
+	}
+	return a.execute(ctx, args)
+}
+
+// execute runs the command in args, reports its error, and returns the exit status. Unlike [run], it handles no
+// signals.
+func (a *cli) execute(ctx context.Context, args []string) int {
+	root := a.root()
+	root.SetArgs(args)
+	if asksForCompletions(args) {
+		a.addCompletions(root)
+	}
+
+	// cobra stops parsing at the first invalid flag, which may come before --json.
+	usageError := root.FlagErrorFunc()
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		a.json = asksForJSON(args)
+		return usageError(cmd, err)
+	})
+
+	// WatchSettings can be called only after cobra has parsed --config.
+	reportChangedSettings := func() {}
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if a.json && !hasJSON(cmd) {
+			return refuseJSON(cmd.CommandPath())
+		}
+		a.jsonPending = a.json
+
+		// A test that has replaced the front end answers without a terminal.
+		a.Interactive = !a.json && (a.Interactive || (isTerminal(a.in) && isTerminal(a.err)))
+
+		// cobra checks this only later, and would not report it as wrong usage.
+		if err := cmd.ValidateFlagGroups(); err != nil {
+			return cmd.FlagErrorFunc()(cmd, err)
+		}
+		if err := a.useHomeOfRoot(); err != nil {
+			return err
+		}
+		reportChangedSettings = a.WatchSettings()
+		return nil
+	}
+	err := a.emitOutcome(root.ExecuteContext(upstream.LongTask(ctx)))
+	reportChangedSettings()
+
+	// After a signal, each error counts as an interruption.
+	if ctx.Err() != nil && err != nil {
+		err = context.Canceled
+	}
+	return a.finish(err)
+}

@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/daemon/service"
+	"coffer/internal/human"
+	"coffer/machine"
+)
+
+func (a *cli) pauseCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:     "pause [DURATION | off]",
+		Short:   `Pause backups, for an hour by default; "pause off" resumes them`,
+		Long:    `Stop any running backup and pause new ones. Changed files are backed up when the pause ends.`,
+		Example: "  coffer pause\n  coffer pause 8h\n  coffer pause off",
+		Args:    argCount(0, 1),
+		RunE:    a.withMachine(a.pause),
+	}
+}
+
+func (a *cli) pause(ctx context.Context, m *machine.Machine, args []string) error {
+	length := cmp.Or(firstArg(args), "1h")
+	client := service.NewClient(m.Settings.Control)
+	if length == "off" {
+		if _, err := client.Resume(ctx); err != nil {
+			return err
+		}
+		a.Done("Backups resumed.")
+		return nil
+	}
+
+	d, err := time.ParseDuration(length)
+	if err != nil || d <= 0 {
+		return withHint(app.Usagef("%q is not a duration", length), "Write it as 90m or 8h.")
+	}
+	st, err := client.Pause(ctx, d)
+	if err != nil {
+		return err
+	}
+	a.printText("‖ Paused until %s.", human.Until(st.PausedUntil, time.Now()))
+	return nil
+}

@@ -1,0 +1,236 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/daemon/service"
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine"
+)
+
+func (a *cli) s3Command() *cobra.Command {
+	var id, listen string
+	var key config.S3Key
+	var readOnly, containers, here, yes bool
+	on := &cobra.Command{
+		Use: "on", Short: "Turn on the S3 endpoint",
+		Long: `Let S3 clients store encrypted objects on a target. The command first writes and reads a test
+object, so you can also use it to test the endpoint. If the service is not running, it saves the
+settings and explains how to start it.
+
+A target can serve only one computer's endpoint. If another computer is using it, you are asked
+whether to take over its objects.
+
+With --containers, Docker and Podman containers on this computer can also connect. Other computers
+can connect only if the settings contain tls_cert or allow_plain.`,
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			if containers {
+				port := portOf(cmp.Or(listen, m.Settings.S3.Listen, config.DefaultS3Listen))
+				listen = net.JoinHostPort("0.0.0.0", port)
+			}
+			if here {
+				if err := app.KeepObjectsHere(ctx, m); err != nil {
+					return err
+				}
+			}
+			return a.s3On(ctx, m, listen, yes)
+		}),
+	}
+	on.Flags().BoolVar(&containers, "containers", false, "let containers on this computer use the endpoint")
+	on.Flags().BoolVar(&here, "here", false,
+		"use this target as it is, even if objects were moved away or have not arrived")
+	on.Flags().BoolVar(&yes, "yes", false, "do not prompt, even to stop another computer's endpoint")
+	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
+
+	off := &cobra.Command{
+		Use: "off", Short: "Turn off the S3 endpoint and remove its access keys",
+		Long: `Turn off the S3 endpoint and, after confirmation, delete its access keys. Buckets are no longer
+backed up, but their objects and existing backups are kept.`,
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.DisableEndpoint(ctx, m, yes) }),
+	}
+	off.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+
+	env := &cobra.Command{
+		Use:   "env",
+		Short: "Print the endpoint, region and access key for an S3 client",
+		Example: "  eval \"$(coffer s3 env)\"\n  aws s3 mb s3://photos\n" +
+			"  restic -r s3:$AWS_ENDPOINT_URL/restic init\n" +
+			"  rclone copy photos :s3:photos --s3-provider Other --s3-env-auth --s3-endpoint $AWS_ENDPOINT_URL",
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Env(ctx, m, id) }),
+	}
+	env.Flags().StringVar(&id, "key", "", "print this access `KEY` instead of the first one")
+
+	add := &cobra.Command{
+		Use:     "add [NAME]",
+		Short:   "Create an access key for an S3 client",
+		Example: "  coffer s3 key add photos --bucket 'photos*' --read-only",
+		Long:    `Create an access key. Use "coffer s3 env" to print it along with its secret.`,
+		Args:    argCount(0, 1),
+		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			key.AccessKey = firstArg(args)
+			if readOnly {
+				key.Rights = "read"
+			}
+			added, err := a.AddAccessKey(ctx, m, key)
+			if added == nil {
+				return err
+			}
+			return errors.Join(a.printAccessKey(*added), err)
+		}),
+	}
+	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil,
+		"limit the key to this `BUCKET`; a trailing * matches anything (repeatable; default all)")
+	add.Flags().BoolVar(&readOnly, "read-only", false, "allow only read access")
+
+	listKeys := &cobra.Command{
+		Use:   "list",
+		Short: "List access keys without their secrets",
+		RunE:  a.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
+	}
+	remove := &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Remove an access key",
+		Args:  argCount(1, 1),
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.RemoveAccessKey(ctx, m, args[0])
+		}),
+	}
+
+	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove)
+	return group("s3", "Manage the S3 endpoint", a.s3AddCommand(), on, off, env, a.s3MoveCommand(), keys)
+}
+
+// s3OnResult is the output of "s3 on" with --json.
+type s3OnResult struct {
+	Endpoint  string `json:"endpoint"`
+	Pending   bool   `json:"pending"`              // the endpoint is not responding until the service is started
+	AccessKey string `json:"access_key,omitempty"` // only if the command has created the first access key
+}
+
+// s3On turns the endpoint on, and creates an access key if there is none.
+func (a *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
+	if err := a.PrepareEndpoint(ctx, m, listen, yes); err != nil {
+		return err
+	}
+	s3 := &m.Settings.S3
+	var first config.S3Key
+	if len(s3.Keys) == 0 {
+		var err error
+		if first, err = a.SaveAccessKey(m, first, app.NewSecret()); err != nil {
+			return err
+		}
+	}
+
+	err := a.TestEndpoint(ctx, m)
+	stopped := errors.Is(err, service.ErrNotRunning)
+	if err != nil && !stopped {
+		return err
+	}
+
+	details := describeEndpoint(s3)
+	if first.AccessKey != "" {
+		details += fmt.Sprintf("\n  Give its new access key to S3 clients: %s", a.evalLine(first.AccessKey))
+	}
+	if stopped {
+		a.printText("○ The S3 endpoint is set up, but the service is not running. %s", app.StartServiceHint())
+		a.printText("  It will listen at %s", details)
+	} else {
+		a.Done("The S3 endpoint is on, at %s", details)
+	}
+	return a.emitJSON(s3OnResult{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
+}
+
+// describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.
+func describeEndpoint(s3 *config.S3) string {
+	lines := []string{
+		s3.URL() + ".",
+		fmt.Sprintf("It stores objects only at %q, which must always be available.", s3.Target) +
+			" A test object was stored there.",
+	}
+	if !s3.OnAllInterfaces() {
+		return strings.Join(append(lines, "For clients in containers: coffer s3 on --containers"), "\n  ")
+	}
+
+	const docker = "Docker needs: --add-host host.docker.internal:host-gateway"
+	lines = append(lines, fmt.Sprintf("In containers, it is %s. %s", urlInContainers(s3), docker))
+	if s3.TLSCert == "" && !s3.AllowPlain {
+		lines = append(lines, "It refuses other computers, because it has no certificate.")
+	}
+	return strings.Join(lines, "\n  ")
+}
+
+// portOf returns the port of HOST:PORT, or "".
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
+}
+
+// s3Env prints the shell variables for the access key id, or for the first key if id is empty.
+func (a *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
+	s3 := &m.Settings.S3
+	if len(s3.Keys) == 0 {
+		return withHint(errors.New("the S3 endpoint is off"), "coffer s3 on")
+	}
+	if id == "" {
+		id = s3.Keys[0].AccessKey
+	}
+
+	e, err := a.AccessOf(ctx, m, id)
+	if err != nil {
+		return err
+	}
+	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\n"+
+		"export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
+		human.ShellWord(e.Endpoint), human.ShellWord(e.Region), e.AccessKey, human.ShellWord(e.SecretKey))
+	return a.emitJSON(e)
+}
+
+// s3KeyAddResult is the output of "s3 key add" with --json.
+type s3KeyAddResult struct {
+	AccessKey  string `json:"access_key"`
+	SecretFile string `json:"secret_file"` // the file that contains the secret key
+}
+
+// printAccessKey prints the name of a new access key, and how to use it.
+func (a *cli) printAccessKey(k config.S3Key) error {
+	label := ""
+	// A script reads only the key.
+	if isTerminal(a.out) {
+		label = ask.CheckMark + " New access key: "
+	}
+	a.printText("%s%s", label, k.AccessKey)
+	a.note("  Give it to S3 clients: %s", a.evalLine(k.AccessKey))
+	return a.emitJSON(s3KeyAddResult{AccessKey: k.AccessKey, SecretFile: k.SecretFile})
+}
+
+// evalLine returns the shell command that exports an access key to the environment.
+func (a *cli) evalLine(accessKey string) string {
+	sudo := ""
+	if os.Getenv("SUDO_USER") != "" && a.ConfigFile == config.SystemFile {
+		sudo = "sudo "
+	}
+	return fmt.Sprintf(`eval "$(%scoffer s3 env --key %s)"`, sudo, accessKey)
+}
+
+func (a *cli) s3KeyList(m *machine.Machine) error {
+	t := a.table()
+	for _, k := range m.Settings.S3.Keys {
+		buckets := strings.Join(k.Buckets, " ")
+		if buckets == "" {
+			buckets = "all buckets"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\n", k.AccessKey, k.Rights, buckets)
+	}
+	return errors.Join(a.emitJSON(m.Settings.S3.Keys), t.Flush())
+}

@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"runtime"
+
+	"github.com/spf13/cobra"
+
+	"coffer/app"
+	"coffer/app/web"
+	"coffer/daemon/service"
+	"coffer/internal/errhint"
+	"coffer/machine"
+)
+
+func (a *cli) serviceCommand() *cobra.Command {
+	var supervise bool
+	cmd := group("service", "Run the service in the foreground", &cobra.Command{
+		Use:   "start",
+		Short: "Start the service now and after every reboot",
+		Long: `Start the service now and after every reboot. On Windows and macOS, this also replaces a running
+service, for example after an update.`,
+		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			err := a.StartService(ctx, m)
+			if errors.Is(err, service.ErrNoSystemd) {
+				return errhint.Advise(err, app.StartServiceHint())
+			}
+			if err == nil {
+				a.Done("%s", app.AutostartMessage())
+			}
+			return err
+		}),
+	})
+
+	// On Linux, people use systemctl. Without systemd, the setup and the status suggest this command.
+	cmd.Hidden = runtime.GOOS == "linux"
+	cmd.Flags().BoolVar(&supervise, "supervise", false, "log to service.log and restart after a crash")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !supervise {
+			os.Exit(service.Main([]string{"--config", a.ConfigFile}, web.ForService))
+		}
+		return service.Supervise(cmd.Context(), a.ConfigFile)
+	}
+	return cmd
+}

@@ -1,0 +1,149 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"os"
+	"time"
+
+	"coffer/daemon/service"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/ask"
+	"coffer/internal/config"
+)
+
+// flowWindow is how long after the sign-in a session may start a flow. Flows show the key and change targets, so a
+// forgotten tab must not be enough.
+const flowWindow = 15 * time.Minute
+
+var errStaleSession = &pageError{http.StatusForbidden, "For your safety, open coffer again from your menu.", nil}
+
+// newWizard returns the wizard that runs interactive flows, such as adding a target, inside the service. Cancelling
+// ctx cancels the flows.
+func (w *Web) newWizard(ctx context.Context) *wizard {
+	z := &wizard{
+		access:   w.access,
+		log:      w.log,
+		ctx:      ctx,
+		leave:    func(context.Context) (string, error) { return "/", nil },
+		mayStart: w.checkSession,
+		button:   func(_ screen, a action.Action) button { return w.buttonFor(a) },
+	}
+	z.idle = newIdleTimer(IdleLimit, z.interrupt)
+	return z
+}
+
+// checkSession requires a recent login for starting an interactive dialogue. It returns an error once the session is
+// older than [flowWindow].
+func (w *Web) checkSession() error {
+	if time.Since(w.access.signedInAt()) >= flowWindow {
+		return errStaleSession
+	}
+	return nil
+}
+
+// startFlow starts the flow requested by the form or, if one is already running, shows that instead.
+func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
+	offer, err := namedOffer(w.config.Flows, r)
+	if err != nil {
+		return err
+	}
+
+	// The browser belongs to an ordinary user, who must not get root's key.
+	if w.config.User == 0 {
+		hint := advice.Do("Type in a terminal", offer.Actions[0].AsRoot())
+		return &pageError{http.StatusForbidden, "These are the backups of the whole computer.", hint}
+	}
+
+	if err := w.wizard.start(w.withAlerts(offer)); err != nil {
+		return err
+	}
+	w.wizard.showNext(rw, r)
+	return nil
+}
+
+// withAlerts adds security alerts to the interactive dialogue o. The owner of the backups is notified if the dialogue
+// shows a secret or changes a storage target; see [alertingFrontend]. The configuration is reloaded when the dialogue
+// ends.
+func (w *Web) withAlerts(o ask.Offer) ask.Flow {
+	return func(ctx context.Context, f ask.Frontend) error {
+		targets := fingerprintTargets(w.config.Machine().File)
+		alertingFrontend := &alertingFrontend{Frontend: f, service: w.config.API, offer: o, targets: targets}
+		defer func() {
+			alertingFrontend.checkTargets()
+
+			// The result can be ignored, because the overview shows configuration errors.
+			w.config.ReloadSettings()
+		}()
+		return o.Flow(ctx, alertingFrontend)
+	}
+}
+
+// alertingFrontend wraps an [ask.Frontend] and alerts the owner if the flow shows a secret or changes a target.
+type alertingFrontend struct {
+	ask.Frontend
+	service  service.API
+	offer    ask.Offer
+	targets  string // see fingerprintTargets
+	reported bool   // a secret was reported
+}
+
+// Ask implements [ask.Frontend]. It alerts the owner before showing a secret, and after an answer that adds an unlock
+// method, such as a new password.
+func (w *alertingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
+	w.checkTargets()
+	if len(s.Papers)+len(s.Secret) > 0 {
+		w.reportSecret(cmp.Or(w.offer.Secret, "Your key") + " was shown")
+	}
+
+	answer, err := w.Frontend.Ask(ctx, s)
+	if s.AccessEvent != "" && err == nil {
+		w.reportSecret(s.AccessEvent)
+	}
+	return answer, err
+}
+
+// reportSecret alerts the owner that the flow has shown a secret or added an unlock method. Only the first call in a
+// flow sends an alert.
+func (w *alertingFrontend) reportSecret(what string) {
+	if !w.reported {
+		w.reported = true
+		w.alert(what, w.offer.Remedy.Or(advice.Do(ifNotYou, action.ReplaceKey)))
+	}
+}
+
+// checkTargets alerts the owner if the targets in the settings file have changed since the last call.
+func (w *alertingFrontend) checkTargets() {
+	now := fingerprintTargets(w.service.Machine().File)
+	if now != w.targets {
+		w.targets = now
+		w.alert("A backup target was changed", advice.Do(ifNotYou, action.ListTargets))
+	}
+}
+
+const ifNotYou = "If that was not you"
+
+func (w *alertingFrontend) alert(what string, remedy advice.Hint) {
+	w.service.Alert(what+" in a browser", remedy)
+}
+
+// fingerprintTargets returns a hash of the targets in a configuration file, including their access keys.
+func fingerprintTargets(file string) string {
+	cfg, err := config.Load(file)
+	if err != nil {
+		return err.Error()
+	}
+
+	hash := sha256.New()
+	for _, t := range cfg.Targets {
+		// A missing file counts as empty.
+		access, _ := os.ReadFile(t.AccessKeyFile)
+		secret, _ := os.ReadFile(t.SecretKeyFile)
+		fmt.Fprintf(hash, "%q %q %q %q %q %q\n", t.Name, t.Path, t.URL, t.Disk, access, secret)
+	}
+	return string(hash.Sum(nil))
+}
