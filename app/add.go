@@ -58,8 +58,8 @@ func storedSchedule(entered, inherited []string) ([]string, error) {
 }
 
 // applyTo sets the given options in folder, and leaves its other settings as they are. Patterns are added.
-func (f *AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (err error) {
-	given := f.Folder
+func (o *AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (err error) {
+	given := o.Folder
 	folder.Before = cmp.Or(given.Before, folder.Before)
 	folder.After = cmp.Or(given.After, folder.After)
 	folder.User = cmp.Or(given.User, folder.User)
@@ -84,7 +84,7 @@ func (f *AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (
 }
 
 // isZero reports whether no option is given.
-func (f *AddOptions) isZero() bool { return reflect.ValueOf(*f).IsZero() }
+func (o *AddOptions) isZero() bool { return reflect.ValueOf(*o).IsZero() }
 
 // AddFolder adds a source to the configuration. The source is either the output of a command, or a folder together
 // with the databases and other applications found in it. Applications that cannot be backed up make the result

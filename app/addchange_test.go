@@ -23,14 +23,14 @@ func setUpWithSchedule(t *testing.T, schedule ...string) (c *testMachine, docs s
 }
 
 // add runs "coffer add".
-func (c *testMachine) add(o AddOptions, args ...string) error {
-	return c.unattended().AddFolder(c.t.Context(), c.open(), args, &o)
+func (tm *testMachine) add(o AddOptions, args ...string) error {
+	return tm.unattended().AddFolder(tm.t.Context(), tm.open(), args, &o)
 }
 
-func (c *testMachine) settingsText() string {
-	c.t.Helper()
-	text, err := os.ReadFile(c.file)
-	testfiles.Must(c.t, err)
+func (tm *testMachine) settingsText() string {
+	tm.t.Helper()
+	text, err := os.ReadFile(tm.file)
+	testfiles.Must(tm.t, err)
 	return string(text)
 }
 

@@ -323,14 +323,14 @@ func (a *App) reportBackups(results []BackupFolderResult) (*BackupResult, error)
 }
 
 // summary returns a one-line description of a successful backup: its folder, size and changed files.
-func (s BackupFolderResult) summary() string {
+func (r BackupFolderResult) summary() string {
 	to := ""
-	if s.Target != "" {
-		to = fmt.Sprintf(" to %q", s.Target)
+	if r.Target != "" {
+		to = fmt.Sprintf(" to %q", r.Target)
 	}
-	r := s.Report
+	rep := r.Report
 	return fmt.Sprintf("%s is backed up%s: %s, %s. %s new or changed.",
-		s.Folder, to, human.Count(r.Files, "file"), human.Size(r.Bytes), human.Count(r.New+r.Changed, "file"))
+		r.Folder, to, human.Count(rep.Files, "file"), human.Size(rep.Bytes), human.Count(rep.New+rep.Changed, "file"))
 }
 
 // backupGaps returns the files that a backup could not read.

@@ -35,33 +35,33 @@ type scriptedUser struct {
 
 type answer func(ask.Screen) (ask.Answer, error)
 
-func (p *scriptedUser) Ask(_ context.Context, s ask.Screen) (ask.Answer, error) {
+func (u *scriptedUser) Ask(_ context.Context, s ask.Screen) (ask.Answer, error) {
 	if s.Mistake != nil {
-		p.t.Fatalf("%q refuses the answer: %v", s.Title, s.Mistake)
+		u.t.Fatalf("%q refuses the answer: %v", s.Title, s.Mistake)
 	}
-	for title, answer := range p.answers {
+	for title, answer := range u.answers {
 		if strings.Contains(s.Title, title) {
 			return answer(s)
 		}
 	}
-	p.t.Fatalf("there is no answer to %q, which follows\n%s", s.Title, p.transcript())
+	u.t.Fatalf("there is no answer to %q, which follows\n%s", s.Title, u.transcript())
 	return nil, nil
 }
 
-func (p *scriptedUser) Tell(m ask.Message) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.messages = append(p.messages, m)
+func (u *scriptedUser) Tell(m ask.Message) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.messages = append(u.messages, m)
 }
 
-func (p *scriptedUser) Progress(ask.Work) {}
+func (u *scriptedUser) Progress(ask.Work) {}
 
 // transcript returns all messages as a terminal would show them.
-func (p *scriptedUser) transcript() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (u *scriptedUser) transcript() string {
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	var b strings.Builder
-	for _, m := range p.messages {
+	for _, m := range u.messages {
 		fmt.Fprintln(&b, m)
 	}
 	return b.String()
@@ -149,40 +149,40 @@ func newTestMachine(t *testing.T) *testMachine {
 }
 
 // run runs an operation as the web UI does, and returns its result. The test fails unless its error is want.
-func (c *testMachine) run(want error, answers map[string]answer, do func(*App, context.Context) error) ask.Result {
-	c.t.Helper()
-	p := &scriptedUser{t: c.t, answers: answers}
-	result, err := ask.Run(c.t.Context(), Flow(c.file, do), p)
+func (tm *testMachine) run(want error, answers map[string]answer, do func(*App, context.Context) error) ask.Result {
+	tm.t.Helper()
+	p := &scriptedUser{t: tm.t, answers: answers}
+	result, err := ask.Run(tm.t.Context(), Flow(tm.file, do), p)
 	if !errors.Is(err, want) {
-		c.t.Fatalf("got %v, want %v, after\n%s", err, want, p.transcript())
+		tm.t.Fatalf("got %v, want %v, after\n%s", err, want, p.transcript())
 	}
 	return result
 }
 
-func (c *testMachine) open() *machine.Machine {
-	c.t.Helper()
-	m, err := machine.Open(c.file, machine.Options{})
-	testfiles.Must(c.t, err)
+func (tm *testMachine) open() *machine.Machine {
+	tm.t.Helper()
+	m, err := machine.Open(tm.file, machine.Options{})
+	testfiles.Must(tm.t, err)
 	return m
 }
 
 // unattended returns an app that asks nothing.
-func (c *testMachine) unattended() *App {
-	return &App{ConfigFile: c.file, Frontend: &scriptedUser{t: c.t}}
+func (tm *testMachine) unattended() *App {
+	return &App{ConfigFile: tm.file, Frontend: &scriptedUser{t: tm.t}}
 }
 
 // saveLetter writes a letter, and backs it up.
-func (c *testMachine) saveLetter(text string) {
-	c.t.Helper()
-	testfiles.Write(c.t, c.home, "docs/letter", text)
-	_, err := c.unattended().Backup(c.t.Context(), c.open(), nil, daemon.BackupRequest{})
-	testfiles.Must(c.t, err)
+func (tm *testMachine) saveLetter(text string) {
+	tm.t.Helper()
+	testfiles.Write(tm.t, tm.home, "docs/letter", text)
+	_, err := tm.unattended().Backup(tm.t.Context(), tm.open(), nil, daemon.BackupRequest{})
+	testfiles.Must(tm.t, err)
 }
 
 // checkLetter checks the text of the letter.
-func (c *testMachine) checkLetter(text string) {
-	c.t.Helper()
-	if got, err := os.ReadFile(filepath.Join(c.home, "docs", "letter")); err != nil || string(got) != text {
-		c.t.Errorf("the letter contains %q, want %q: %v", got, text, err)
+func (tm *testMachine) checkLetter(text string) {
+	tm.t.Helper()
+	if got, err := os.ReadFile(filepath.Join(tm.home, "docs", "letter")); err != nil || string(got) != text {
+		tm.t.Errorf("the letter contains %q, want %q: %v", got, text, err)
 	}
 }

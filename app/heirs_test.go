@@ -31,10 +31,10 @@ func newPortableInstall(t *testing.T) portableInstall {
 }
 
 // newOwner returns a person who backs up to a new folder on the disk.
-func (f portableInstall) newOwner(t *testing.T) (p *clitest.User, place string) {
+func (i portableInstall) newOwner(t *testing.T) (p *clitest.User, place string) {
 	p = clitest.NewUser(t)
-	p.Wrapper = []string{"sh", "-c", `shift && exec "$0" "$@"`, f.program}
-	dir, err := os.MkdirTemp(f.disk, "")
+	p.Wrapper = []string{"sh", "-c", `shift && exec "$0" "$@"`, i.program}
+	dir, err := os.MkdirTemp(i.disk, "")
 	testfiles.Must(t, err)
 	place = filepath.Join(dir, "Photos")
 	testfiles.Must(t, os.Mkdir(place, 0o700))

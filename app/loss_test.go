@@ -31,51 +31,51 @@ func newBackedUpMachine(t *testing.T) *testMachine {
 	return c
 }
 
-func (c *testMachine) doc(name string) string { return filepath.Join(c.home, "docs", name) }
+func (tm *testMachine) doc(name string) string { return filepath.Join(tm.home, "docs", name) }
 
-func (c *testMachine) write(name, text string) { testfiles.Write(c.t, c.doc(""), name, text) }
+func (tm *testMachine) write(name, text string) { testfiles.Write(tm.t, tm.doc(""), name, text) }
 
-func (c *testMachine) remove(name string) { testfiles.Must(c.t, os.RemoveAll(c.doc(name))) }
+func (tm *testMachine) remove(name string) { testfiles.Must(tm.t, os.RemoveAll(tm.doc(name))) }
 
 // backUp makes a backup, and returns the newest snapshot.
-func (c *testMachine) backUp() *snapshot.Snapshot {
-	c.t.Helper()
-	_, err := c.unattended().Backup(c.t.Context(), c.open(), nil, daemon.BackupRequest{})
-	testfiles.Must(c.t, err)
-	all := c.snapshots()
+func (tm *testMachine) backUp() *snapshot.Snapshot {
+	tm.t.Helper()
+	_, err := tm.unattended().Backup(tm.t.Context(), tm.open(), nil, daemon.BackupRequest{})
+	testfiles.Must(tm.t, err)
+	all := tm.snapshots()
 	return all[len(all)-1]
 }
 
-func (c *testMachine) repository() *machine.Repository {
-	c.t.Helper()
-	repos, err := c.open().Targets()[0].Repositories().All(c.t.Context())
-	testfiles.Must(c.t, err)
+func (tm *testMachine) repository() *machine.Repository {
+	tm.t.Helper()
+	repos, err := tm.open().Targets()[0].Repositories().All(tm.t.Context())
+	testfiles.Must(tm.t, err)
 	return repos[0]
 }
 
-func (c *testMachine) snapshots() []*snapshot.Snapshot {
-	c.t.Helper()
-	all, err := c.repository().Snapshots(c.t.Context())
-	testfiles.Must(c.t, err)
+func (tm *testMachine) snapshots() []*snapshot.Snapshot {
+	tm.t.Helper()
+	all, err := tm.repository().Snapshots(tm.t.Context())
+	testfiles.Must(tm.t, err)
 	return all
 }
 
 // runUnattended runs an operation without a terminal, and returns its messages.
-func (c *testMachine) runUnattended(do func(*App, context.Context, *machine.Machine) error) (string, error) {
-	p := &scriptedUser{t: c.t}
-	err := do(&App{ConfigFile: c.file, Frontend: p}, c.t.Context(), c.open())
+func (tm *testMachine) runUnattended(do func(*App, context.Context, *machine.Machine) error) (string, error) {
+	p := &scriptedUser{t: tm.t}
+	err := do(&App{ConfigFile: tm.file, Frontend: p}, tm.t.Context(), tm.open())
 	return p.transcript(), err
 }
 
-func (c *testMachine) purge(name string) (string, error) {
-	return c.runUnattended(func(a *App, ctx context.Context, m *machine.Machine) error {
-		return a.Purge(ctx, m, c.doc(name), PurgeOptions{Yes: true})
+func (tm *testMachine) purge(name string) (string, error) {
+	return tm.runUnattended(func(a *App, ctx context.Context, m *machine.Machine) error {
+		return a.Purge(ctx, m, tm.doc(name), PurgeOptions{Yes: true})
 	})
 }
 
 // packBytes returns the size of the packs on the target.
-func (c *testMachine) packBytes() (sum int64) {
-	testfiles.Must(c.t, filepath.Walk(c.open().Targets()[0].Path, func(path string, info fs.FileInfo, err error) error {
+func (tm *testMachine) packBytes() (sum int64) {
+	testfiles.Must(tm.t, filepath.Walk(tm.open().Targets()[0].Path, func(path string, info fs.FileInfo, err error) error {
 		if err == nil && !info.IsDir() && strings.Contains(filepath.ToSlash(path), "/packs/") {
 			sum += info.Size()
 		}
@@ -204,12 +204,12 @@ func TestPurgeErasesData(t *testing.T) {
 }
 
 // startPurge rewrites the snapshots like a purge that is interrupted before its prune.
-func (c *testMachine) startPurge(name string) {
-	repo := c.repository()
-	found, err := room.Find(c.t.Context(), repo, c.doc(name))
-	testfiles.Must(c.t, err)
-	_, err = repo.Purge(c.t.Context(), found)
-	testfiles.Must(c.t, err)
+func (tm *testMachine) startPurge(name string) {
+	repo := tm.repository()
+	found, err := room.Find(tm.t.Context(), repo, tm.doc(name))
+	testfiles.Must(tm.t, err)
+	_, err = repo.Purge(tm.t.Context(), found)
+	testfiles.Must(tm.t, err)
 }
 
 func TestRoomListsLosslessChoicesFirst(t *testing.T) {

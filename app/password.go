@@ -41,11 +41,11 @@ type PasswordOptions struct {
 }
 
 // newCard returns the recovery card created during this operation, or nil if there is none.
-func (f *PasswordOptions) newCard() *client.Card {
-	if f.registration != nil {
-		return &f.registration.Card
+func (o *PasswordOptions) newCard() *client.Card {
+	if o.registration != nil {
+		return &o.registration.Card
 	}
-	return f.renewed
+	return o.renewed
 }
 
 // passwordFlow offers a menu of password operations, in place of the CLI's flags.

@@ -73,17 +73,17 @@ func EndReadOnlySession(m *machine.Machine) error {
 }
 
 // options returns the options that the user has given to open the backups.
-func (f *RecoverOptions) options() (all action.Options) {
+func (o *RecoverOptions) options() (all action.Options) {
 	add := func(option func(string) action.Option, value string) {
 		if value != "" {
 			all = append(all, option(value))
 		}
 	}
-	add(action.Target, f.Target)
-	add(action.PaperKey, f.PaperKey)
-	add(action.Card, f.Password.Card)
-	add(action.PasswordFile, f.Password.File)
-	add(action.AsOf, f.AsOf)
-	add(action.From, f.From)
+	add(action.Target, o.Target)
+	add(action.PaperKey, o.PaperKey)
+	add(action.Card, o.Password.Card)
+	add(action.PasswordFile, o.Password.File)
+	add(action.AsOf, o.AsOf)
+	add(action.From, o.From)
 	return all
 }

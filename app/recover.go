@@ -51,8 +51,8 @@ type RecoverOptions struct {
 }
 
 // HasKey reports whether the options specify an unlock method.
-func (f *RecoverOptions) HasKey() bool {
-	return f.PaperKey != "" || f.Password.Card != "" || f.Password.File != ""
+func (o *RecoverOptions) HasKey() bool {
+	return o.PaperKey != "" || o.Password.Card != "" || o.Password.File != ""
 }
 
 // RecoverResult is the output of "recover" with --json.

@@ -228,16 +228,16 @@ func newPasswordFixture(t *testing.T, folder string) passwordFixture {
 }
 
 // triesLeft returns the number of tries that the vault allows.
-func (w passwordFixture) triesLeft(t *testing.T) int {
+func (f passwordFixture) triesLeft(t *testing.T) int {
 	t.Helper()
-	r, err := client.Find(t.Context(), w.card)
+	r, err := client.Find(t.Context(), f.card)
 	testfiles.Must(t, err)
 	return r.TriesLeft()
 }
 
 // cardScript returns the answers of a person who types their card.
-func (w passwordFixture) cardScript(password clitest.Responder) clitest.Script {
-	address, code, _ := strings.Cut(w.card.String(), " ")
+func (f passwordFixture) cardScript(password clitest.Responder) clitest.Script {
+	address, code, _ := strings.Cut(f.card.String(), " ")
 	sc := clitest.RecoveryScript("A card and a password")
 	sc[clitest.TitleCard] = clitest.Enter(code, address)
 	sc[clitest.TitlePassword] = password

@@ -14,10 +14,10 @@ import (
 )
 
 // rewind returns the folder "docs" to the snapshot with the given ID.
-func (c *testMachine) rewind(id string) (r catalog.RestoreResult, messages string) {
-	c.t.Helper()
-	q := RestoreRequest{Paths: []string{c.doc("")}, From: catalog.Query{UntilID: id}, Options: catalog.RestoreOptions{Exact: true}}
-	messages, err := c.runUnattended(func(a *App, ctx context.Context, m *machine.Machine) error {
+func (tm *testMachine) rewind(id string) (r catalog.RestoreResult, messages string) {
+	tm.t.Helper()
+	q := RestoreRequest{Paths: []string{tm.doc("")}, From: catalog.Query{UntilID: id}, Options: catalog.RestoreOptions{Exact: true}}
+	messages, err := tm.runUnattended(func(a *App, ctx context.Context, m *machine.Machine) error {
 		result, err := a.Restore(ctx, m, q)
 		if result != nil {
 			r = result.Restored[0]
@@ -25,7 +25,7 @@ func (c *testMachine) rewind(id string) (r catalog.RestoreResult, messages strin
 		return err
 	})
 	if err != nil {
-		c.t.Fatalf("%v after\n%s", err, messages)
+		tm.t.Fatalf("%v after\n%s", err, messages)
 	}
 	return r, messages
 }

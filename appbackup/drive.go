@@ -385,8 +385,8 @@ func contentOf(ctx context.Context, body io.Reader, size int64) ([]byte, error) 
 // sliceCapture captures, without copying, the slice that [bytes.Reader.WriteTo] passes to its single Write call.
 type sliceCapture []byte
 
-func (b *sliceCapture) Write(p []byte) (int, error) {
-	*b = p
+func (c *sliceCapture) Write(p []byte) (int, error) {
+	*c = p
 	return len(p), nil
 }
 

@@ -30,20 +30,20 @@ const (
 
 var tokenPattern = regexp.MustCompile(`^[0-9]{8}-[0-9a-f]{16}$`)
 
-func (c fencingToken) valid() bool { return tokenPattern.MatchString(string(c)) }
+func (t fencingToken) valid() bool { return tokenPattern.MatchString(string(t)) }
 
-// next returns a new fencing token that outranks c. c must be valid or empty.
-func (c fencingToken) next() (fencingToken, error) {
+// next returns a new fencing token that outranks t. t must be valid or empty.
+func (t fencingToken) next() (fencingToken, error) {
 	var number int
-	if c != "" {
-		number, _ = strconv.Atoi(string(c[:tokenDigits]))
+	if t != "" {
+		number, _ = strconv.Atoi(string(t[:tokenDigits]))
 	}
 
 	var random [8]byte
 	rand.Read(random[:])
 	next := fencingToken(fmt.Sprintf("%0*d-%x", tokenDigits, number+1, random))
 	if !next.valid() {
-		return "", fmt.Errorf("%w: no number is left after the fencing token %s; remove it from the drive", ErrDamaged, c)
+		return "", fmt.Errorf("%w: no number is left after the fencing token %s; remove it from the drive", ErrDamaged, t)
 	}
 	return next, nil
 }

@@ -367,18 +367,18 @@ type googleResponse struct {
 	body   []byte
 }
 
-func (a *googleResponse) decode(result any) error {
-	if err := json.Unmarshal(a.body, result); err != nil {
+func (r *googleResponse) decode(result any) error {
+	if err := json.Unmarshal(r.body, result); err != nil {
 		return fmt.Errorf("decoding the answer: %w", err)
 	}
 	return nil
 }
 
 // received returns how many bytes an unfinished upload session has received.
-func (a *googleResponse) received() int {
+func (r *googleResponse) received() int {
 	// The header is absent until the first byte has arrived.
 	var last uint32
-	if _, err := fmt.Sscanf(a.header.Get("Range"), "bytes=0-%d", &last); err != nil || last >= math.MaxInt32 {
+	if _, err := fmt.Sscanf(r.header.Get("Range"), "bytes=0-%d", &last); err != nil || last >= math.MaxInt32 {
 		return 0
 	}
 	return int(last) + 1
@@ -406,8 +406,8 @@ var googleReasons = map[string]error{
 }
 
 // err returns the failure that a reports, or nil. The status 308 of an unfinished upload is no failure.
-func (a *googleResponse) err() error {
-	if a.status/100 == 2 || a.status == http.StatusPermanentRedirect {
+func (r *googleResponse) err() error {
+	if r.status/100 == 2 || r.status == http.StatusPermanentRedirect {
 		return nil
 	}
 
@@ -418,21 +418,21 @@ func (a *googleResponse) err() error {
 			Errors  []struct{ Reason string }
 		}
 	}
-	_ = a.decode(&failure)
+	_ = r.decode(&failure)
 	reason := ""
 	if len(failure.Error.Errors) > 0 {
 		reason = failure.Error.Errors[0].Reason
 	}
 
 	kind := googleReasons[reason]
-	switch a.status {
+	switch r.status {
 	case http.StatusUnauthorized:
 		kind = ErrDenied
 	case http.StatusTooManyRequests:
 		kind = errRateLimit
 	}
 
-	text := fmt.Sprintf("status %d from Google Drive (%s): %.200s", a.status, reason, failure.Error.Message)
+	text := fmt.Sprintf("status %d from Google Drive (%s): %.200s", r.status, reason, failure.Error.Message)
 	if kind == nil {
 		return errors.New(text)
 	}

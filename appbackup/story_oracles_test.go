@@ -40,18 +40,18 @@ type export struct {
 }
 
 // unordered reports whether a phone may have taken over without a way to know of the last owner.
-func (r *oracleState) unordered() bool { return r.wrongTerm && (r.rolledBack || r.lateTerm) }
+func (s *oracleState) unordered() bool { return s.wrongTerm && (s.rolledBack || s.lateTerm) }
 
 // older reports whether the user must regard a as older than b. The backups of a replaced phone are older than those
 // of its successor, even if it has made them later.
-func (r *oracleState) older(a, b *export) bool {
+func (s *oracleState) older(a, b *export) bool {
 	switch {
 	case b == nil:
 		return false
 	case a == nil:
 		return true
 	case a.term != b.term:
-		return a.term < b.term && !r.unordered()
+		return a.term < b.term && !s.unordered()
 	}
 	return a.number < b.number
 }

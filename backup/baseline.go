@@ -40,29 +40,29 @@ var errNeedsFullScan = errors.New("the whole source must be scanned")
 // touchedPaths returns the paths to rescan, or nil if a full scan is needed. All other paths are copied from the parent
 // snapshot. That is safe only if the parent matches the [Baseline], no stored data has been lost since, and the rules
 // for selecting files are unchanged.
-func (x *run) touchedPaths() []string {
-	b := x.options.Baseline
-	if b == nil || x.options.Touched == nil || x.options.RereadAll {
+func (r *run) touchedPaths() []string {
+	b := r.options.Baseline
+	if b == nil || r.options.Touched == nil || r.options.RereadAll {
 		return nil
 	}
 
 	// Untouched directories are not read, so the repository must still have all their data.
-	sameParent := x.parent != nil && x.parent.ID == b.snapshot && !x.parent.SingleFile
-	nothingLost := b.store.Value() == x.repo.Store && b.packLosses == x.packLosses && x.publisher.LostPacks == 0
-	if !sameParent || !nothingLost || !reflect.DeepEqual(b.filter, x.options.filterOptions()) {
+	sameParent := r.parent != nil && r.parent.ID == b.snapshot && !r.parent.SingleFile
+	nothingLost := b.store.Value() == r.repo.Store && b.packLosses == r.packLosses && r.publisher.LostPacks == 0
+	if !sameParent || !nothingLost || !reflect.DeepEqual(b.filter, r.options.filterOptions()) {
 		return nil
 	}
 
 	// The user may have given up a disk, or a backup to another target may have found one.
-	if !slices.Equal(x.mounts, x.parent.Mounts) {
+	if !slices.Equal(r.mounts, r.parent.Mounts) {
 		return nil
 	}
 
 	// The result must be non-nil even if nothing was touched. A path outside the source forces a full scan.
 	paths := []string{}
-	for _, path := range x.options.Touched {
+	for _, path := range r.options.Touched {
 		path = filepath.ToSlash(path)
-		if !strings.HasPrefix(path, strings.TrimSuffix(x.options.Path, "/")+"/") {
+		if !strings.HasPrefix(path, strings.TrimSuffix(r.options.Path, "/")+"/") {
 			return nil
 		}
 		paths = append(paths, path)
@@ -77,22 +77,22 @@ func (x *run) touchedPaths() []string {
 	return paths
 }
 
-// findChanges records in x which paths have changed since the parent snapshot. If only some paths were scanned, it also
+// findChanges records in r which paths have changed since the parent snapshot. If only some paths were scanned, it also
 // extends res to cover the whole source, or returns errNeedsFullScan if it cannot.
-func (x *run) findChanges(ctx context.Context, res *scan.Result) error {
+func (r *run) findChanges(ctx context.Context, res *scan.Result) error {
 	// Until more is known, the whole source counts as changed.
-	x.changed = []string{x.options.Path}
-	if x.options.Baseline == nil || x.parent == nil || res.SingleFile {
+	r.changed = []string{r.options.Path}
+	if r.options.Baseline == nil || r.parent == nil || res.SingleFile {
 		return nil
 	}
 
-	partial := x.touched != nil
-	read := func(id chunk.ID) ([]byte, error) { return x.repo.Store.NodeData(ctx, id) }
-	difference, err := res.Diff(&x.parent.Root, partial, read)
+	partial := r.touched != nil
+	read := func(id chunk.ID) ([]byte, error) { return r.repo.Store.NodeData(ctx, id) }
+	difference, err := res.Diff(&r.parent.Root, partial, read)
 	if err != nil {
-		x.repo.Log.Warn("cannot list the changes since the last backup", zap.Error(err))
+		r.repo.Log.Warn("cannot list the changes since the last backup", zap.Error(err))
 	} else {
-		x.changed = difference.Paths
+		r.changed = difference.Paths
 	}
 	if !partial {
 		return nil
@@ -102,38 +102,38 @@ func (x *run) findChanges(ctx context.Context, res *scan.Result) error {
 	if err != nil || difference.Linked {
 		return errNeedsFullScan
 	}
-	x.addUntouched(res, difference.Totals)
+	r.addUntouched(res, difference.Totals)
 	return nil
 }
 
 // addUntouched extends the result of a partial scan with the statistics, owners and problems of the paths it skipped.
 // delta is the change in the totals since the parent snapshot.
-func (x *run) addUntouched(res *scan.Result, delta report.Statistics) {
-	r := &res.Report
-	addTotals(&r.Statistics, x.parent.Stats, delta)
-	r.Unchanged = max(r.Files-r.New-r.Changed, 0)
+func (r *run) addUntouched(res *scan.Result, delta report.Statistics) {
+	rep := &res.Report
+	addTotals(&rep.Statistics, r.parent.Stats, delta)
+	rep.Unchanged = max(rep.Files-rep.New-rep.Changed, 0)
 
-	res.Users = merged(x.parent.Users, res.Users)
-	res.Groups = merged(x.parent.Groups, res.Groups)
+	res.Users = merged(r.parent.Users, res.Users)
+	res.Groups = merged(r.parent.Groups, res.Groups)
 
 	// Problems from the last backup still apply to paths that this scan did not examine.
-	res.Coverage = x.options.Baseline.coverage.Update(res.Coverage, x.options.Path, x.touched)
-	examined := scan.Visits(x.options.Path, x.touched)
+	res.Coverage = r.options.Baseline.coverage.Update(res.Coverage, r.options.Path, r.touched)
+	examined := scan.Visits(r.options.Path, r.touched)
 	examinedFile := func(f report.FileError) bool { return examined(f.Path) }
-	found := &x.options.Baseline.problems
+	found := &r.options.Baseline.problems
 	kept := report.Report{
 		Failed:   slices.DeleteFunc(slices.Clone(found.Failed), examinedFile),
 		Warnings: slices.DeleteFunc(slices.Clone(found.Warnings), examinedFile),
 		Busy:     slices.DeleteFunc(slices.Clone(found.Busy), func(b report.BusyDatabase) bool { return examined(b.Path) }),
 	}
-	stillPartial := x.parent.Partial && len(kept.Warnings)+len(kept.Busy) > 0
+	stillPartial := r.parent.Partial && len(kept.Warnings)+len(kept.Busy) > 0
 	res.Partial = res.Partial || stillPartial || len(kept.Failed) > 0
 
-	kept.AddErrors(r)
-	r.Failed = kept.Failed
-	r.Warnings = kept.Warnings
-	r.Busy = kept.Busy
-	r.InCloud = max(r.InCloud, found.InCloud)
+	kept.AddErrors(rep)
+	rep.Failed = kept.Failed
+	rep.Warnings = kept.Warnings
+	rep.Busy = kept.Busy
+	rep.InCloud = max(rep.InCloud, found.InCloud)
 }
 
 // merged returns the union of two maps, with newer taking precedence.
@@ -146,13 +146,13 @@ func merged(older, newer map[uint32]string) map[uint32]string {
 
 // updateBaseline records the result of this backup in the caller's [Baseline], so that the next backup can scan only
 // the changed paths. If this backup failed (err is not nil), the next one does a full scan.
-func (x *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error) {
-	b := x.options.Baseline
+func (r *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error) {
+	b := r.options.Baseline
 	if b == nil {
 		return
 	}
 
-	*b = Baseline{Partial: x.touched != nil, Changed: x.changed}
+	*b = Baseline{Partial: r.touched != nil, Changed: r.changed}
 
 	// A partial scan inherits the problems of untouched files from these lists, so they must not be truncated.
 	listsAll := max(len(rep.Failed), len(rep.Warnings)) < report.MaxListed
@@ -161,9 +161,9 @@ func (x *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error
 	}
 
 	b.snapshot = s.ID
-	b.coverage = x.coverage
-	b.store = weak.Make(x.repo.Store)
-	b.packLosses = x.packLosses
-	b.filter = x.options.filterOptions()
+	b.coverage = r.coverage
+	b.store = weak.Make(r.repo.Store)
+	b.packLosses = r.packLosses
+	b.filter = r.options.filterOptions()
 	b.problems = report.Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
 }

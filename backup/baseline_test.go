@@ -42,34 +42,34 @@ func newTracked(t *testing.T) *tracked {
 	return s
 }
 
-func (s *tracked) must(err error) {
-	s.t.Helper()
+func (tr *tracked) must(err error) {
+	tr.t.Helper()
 	if err != nil {
-		s.t.Fatal(err)
+		tr.t.Fatal(err)
 	}
 }
 
 // write gives a file a new content, and returns its path.
-func (s *tracked) write(name string) string {
-	path := filepath.Join(s.options.Path, name)
-	s.must(os.MkdirAll(filepath.Dir(path), 0o700))
-	s.must(os.WriteFile(path, []byte(name+time.Now().String()), 0o600))
+func (tr *tracked) write(name string) string {
+	path := filepath.Join(tr.options.Path, name)
+	tr.must(os.MkdirAll(filepath.Dir(path), 0o700))
+	tr.must(os.WriteFile(path, []byte(name+time.Now().String()), 0o600))
 	return path
 }
 
-func (s *tracked) backup(touched ...string) *snapshot.Snapshot {
-	s.t.Helper()
-	o := s.options
+func (tr *tracked) backup(touched ...string) *snapshot.Snapshot {
+	tr.t.Helper()
+	o := tr.options
 	o.Touched = touched
-	snapshot, _, err := s.repo.Backup(s.t.Context(), o)
-	s.must(err)
+	snapshot, _, err := tr.repo.Backup(tr.t.Context(), o)
+	tr.must(err)
 	return snapshot
 }
 
 // files describes the files below dir whose folder has the name parent. An empty name accepts all.
-func (s *tracked) files(dir, parent string) map[string]fs.FileInfo {
+func (tr *tracked) files(dir, parent string) map[string]fs.FileInfo {
 	all := make(map[string]fs.FileInfo)
-	s.must(filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
+	tr.must(filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
 		if err == nil && !info.IsDir() && (parent == "" || filepath.Base(filepath.Dir(path)) == parent) {
 			all[path] = info
 		}

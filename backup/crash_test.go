@@ -217,16 +217,16 @@ type slowPacks struct {
 	after     func()
 }
 
-func (b *slowPacks) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	i, err := b.Backend.Put(ctx, name, body, size, o)
+func (p *slowPacks) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	i, err := p.Backend.Put(ctx, name, body, size, o)
 	switch backuptest.FolderOf(name) {
 	case "packs":
-		b.packs.Add(1)
+		p.packs.Add(1)
 		time.Sleep(2 * time.Millisecond)
 	case "snapshots":
-		b.snapshots.Add(1)
+		p.snapshots.Add(1)
 	}
-	b.after()
+	p.after()
 	return i, err
 }
 

@@ -14,21 +14,21 @@ import (
 )
 
 // exceptions returns what is wrong with the result of a scan, except for what [change.Detector.Observe] adds.
-func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
+func (r *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	unread := slices.Clone(res.Unread)
-	succession := x.repo.Placeholder().Succession
+	succession := r.repo.Placeholder().Succession
 	if res.Incomplete {
-		succession = succession.ForCheckpoint(x.options.Source, x.reference)
+		succession = succession.ForCheckpoint(r.options.Source, r.reference)
 		unread = append(unread, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partial: true})
-	} else if x.options.Omitted != nil {
-		for _, name := range x.options.Omitted(&res.Report) {
+	} else if r.options.Omitted != nil {
+		for _, name := range r.options.Omitted(&res.Report) {
 			unread = append(unread, snapshot.Unread{Path: name, Reason: snapshot.Omitted, Missing: true})
 		}
 	}
 
 	// A disk stays expected unless the scan has found that its path is now excluded, empty or gone.
 	mounts := slices.Clone(res.Mounts)
-	for _, name := range x.mounts {
+	for _, name := range r.mounts {
 		if slices.ContainsFunc(unread, func(u snapshot.Unread) bool { return snapshot.Within(u.Path, name) }) {
 			mounts = append(mounts, name)
 		}
@@ -36,7 +36,7 @@ func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	slices.Sort(mounts)
 
 	return snapshot.Exceptions{
-		Unread:     snapshot.DateUnread(unread, x.reference),
+		Unread:     snapshot.DateUnread(unread, r.reference),
 		Mounts:     slices.Compact(mounts),
 		Succession: succession,
 	}
@@ -45,12 +45,12 @@ func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 // loadMounts determines where the source has disks. The machine's own list decides, because the parent snapshot knows
 // nothing of the disks that only other targets have seen. The parent helps out if that list is lost or outdated, but not
 // if it comes from a predecessor, which may have had other disks.
-func (x *run) loadMounts(ctx context.Context) error {
-	mounts, changed := x.detector.Mounts(ctx)
-	s := x.reference
-	ownFolder := x.options.Files == nil && s != nil && !s.SingleFile && (x.parent == nil || x.repo.HasOwnID(s))
+func (r *run) loadMounts(ctx context.Context) error {
+	mounts, changed := r.detector.Mounts(ctx)
+	s := r.reference
+	ownFolder := r.options.Files == nil && s != nil && !s.SingleFile && (r.parent == nil || r.repo.HasOwnID(s))
 	if ownFolder && s.Order().After(changed) {
-		more, err := x.repo.Tree(s).MountPoints(ctx)
+		more, err := r.repo.Tree(s).MountPoints(ctx)
 		if err != nil {
 			return fmt.Errorf("finding the disks of the last backup: %w", err)
 		}
@@ -58,26 +58,26 @@ func (x *run) loadMounts(ctx context.Context) error {
 	}
 
 	slices.Sort(mounts)
-	x.mounts = slices.Compact(mounts)
+	r.mounts = slices.Compact(mounts)
 	return nil
 }
 
 // countCheckpoint makes the statistics of the checkpoint s describe the files that it contains, rather than those that
 // the scan has found so far. It compares s with the previous snapshot, so its cost depends only on the change.
-func (x *run) countCheckpoint(ctx context.Context, s *snapshot.Snapshot, res *scan.Result) {
-	before := x.lastCounted
+func (r *run) countCheckpoint(ctx context.Context, s *snapshot.Snapshot, res *scan.Result) {
+	before := r.lastCounted
 	if before == nil {
 		before = new(snapshot.Snapshot)
 	}
-	read := func(id chunk.ID) ([]byte, error) { return x.repo.Store.NodeData(ctx, id) }
+	read := func(id chunk.ID) ([]byte, error) { return r.repo.Store.NodeData(ctx, id) }
 	difference, err := res.Diff(&before.Root, true, read)
 	if err != nil {
-		x.repo.Log.Warn("cannot count the files of a checkpoint", zap.Error(err))
+		r.repo.Log.Warn("cannot count the files of a checkpoint", zap.Error(err))
 		return
 	}
 
 	addTotals(&s.Stats, before.Stats, difference.Totals)
-	x.lastCounted = s
+	r.lastCounted = s
 }
 
 // addTotals sets the numbers of entries and bytes in s to the sums of those in before and delta.

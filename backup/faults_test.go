@@ -48,18 +48,18 @@ type flakyBackend struct {
 	wrong map[string]int // number of faults by kind
 }
 
-func (u *flakyBackend) fault(kinds ...string) string {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if u.rng.IntN(1000) >= u.rate {
+func (f *flakyBackend) fault(kinds ...string) string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.rng.IntN(1000) >= f.rate {
 		return ""
 	}
-	kind := kinds[u.rng.IntN(len(kinds))]
-	u.wrong[kind]++
+	kind := kinds[f.rng.IntN(len(kinds))]
+	f.wrong[kind]++
 	return kind
 }
 
-func (u *flakyBackend) change(kind string, do func() error) error {
+func (f *flakyBackend) change(kind string, do func() error) error {
 	switch kind {
 	case "fails":
 		return fmt.Errorf("refused: %w", upstream.ErrUnavailable)
@@ -73,28 +73,28 @@ func (u *flakyBackend) change(kind string, do func() error) error {
 	return err
 }
 
-func (u *flakyBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
-	err = u.change(u.fault("fails", "hangs", "answer lost"), func() error { i, err = u.Memory.Put(ctx, name, body, size, o); return err })
+func (f *flakyBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (i upstream.Info, err error) {
+	err = f.change(f.fault("fails", "hangs", "answer lost"), func() error { i, err = f.Memory.Put(ctx, name, body, size, o); return err })
 	return i, err
 }
 
-func (u *flakyBackend) Delete(ctx context.Context, name string) error {
-	return u.change(u.fault("fails", "hangs", "answer lost"), func() error { return u.Memory.Delete(ctx, name) })
+func (f *flakyBackend) Delete(ctx context.Context, name string) error {
+	return f.change(f.fault("fails", "hangs", "answer lost"), func() error { return f.Memory.Delete(ctx, name) })
 }
 
-func (u *flakyBackend) Head(ctx context.Context, name string) (i upstream.Info, err error) {
-	err = u.change(u.fault("fails", "hangs"), func() error { i, err = u.Memory.Head(ctx, name); return err })
+func (f *flakyBackend) Head(ctx context.Context, name string) (i upstream.Info, err error) {
+	err = f.change(f.fault("fails", "hangs"), func() error { i, err = f.Memory.Head(ctx, name); return err })
 	return i, err
 }
 
-func (u *flakyBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	kind := u.fault("fails", "list stale")
+func (f *flakyBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	kind := f.fault("fails", "list stale")
 	if kind != "list stale" {
-		return u.change(kind, func() error { return u.Memory.List(ctx, prefix, after, fn) })
+		return f.change(kind, func() error { return f.Memory.List(ctx, prefix, after, fn) })
 	}
-	u.mu.Lock()
-	old := u.old
-	u.mu.Unlock()
+	f.mu.Lock()
+	old := f.old
+	f.mu.Unlock()
 	for _, i := range old {
 		if strings.HasPrefix(i.Name, prefix) && i.Name > after {
 			if err := fn(i); err != nil {
@@ -105,17 +105,17 @@ func (u *flakyBackend) List(ctx context.Context, prefix, after string, fn func(u
 	return nil
 }
 
-func (u *flakyBackend) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
-	kind := u.fault("fails", "hangs", "cut", "shorter", "flipped", "swapped")
+func (f *flakyBackend) Get(ctx context.Context, name string, off, n int64) (rc io.ReadCloser, i upstream.Info, err error) {
+	kind := f.fault("fails", "hangs", "cut", "shorter", "flipped", "swapped")
 	asked := name
 	if kind == "swapped" {
-		u.mu.Lock()
-		if len(u.old) > 0 {
-			name = u.old[u.rng.IntN(len(u.old))].Name
+		f.mu.Lock()
+		if len(f.old) > 0 {
+			name = f.old[f.rng.IntN(len(f.old))].Name
 		}
-		u.mu.Unlock()
+		f.mu.Unlock()
 	}
-	err = u.change(kind, func() error { rc, i, err = u.Memory.Get(ctx, name, off, n); return err })
+	err = f.change(kind, func() error { rc, i, err = f.Memory.Get(ctx, name, off, n); return err })
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
@@ -146,12 +146,12 @@ func (brokenBody) Read([]byte) (int, error) {
 }
 
 // remember keeps the current objects for later faults.
-func (u *flakyBackend) remember() {
+func (f *flakyBackend) remember() {
 	var now []upstream.Info
-	u.Memory.List(context.Background(), "", "", func(i upstream.Info) error { now = append(now, i); return nil })
-	u.mu.Lock()
-	u.old = now
-	u.mu.Unlock()
+	f.Memory.List(context.Background(), "", "", func(i upstream.Info) error { now = append(now, i); return nil })
+	f.mu.Lock()
+	f.old = now
+	f.mu.Unlock()
 }
 
 // isExpectedError reports whether a fault of the backend may cause err.

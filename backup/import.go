@@ -468,11 +468,11 @@ type trackingReader struct {
 	err error
 }
 
-func (w *trackingReader) Read(p []byte) (int, error) {
-	n, err := w.r.Read(p)
-	w.n += int64(n)
+func (r *trackingReader) Read(p []byte) (int, error) {
+	n, err := r.r.Read(p)
+	r.n += int64(n)
 	if err != nil && err != io.EOF {
-		w.err = err
+		r.err = err
 	}
 	return n, err
 }

@@ -210,35 +210,35 @@ type recorder struct {
 	all []string
 }
 
-func (n *recorder) notify(_ *notify.Notifier, _ context.Context, _ *config.Settings, x notify.Notice) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (r *recorder) notify(_ *notify.Notifier, _ context.Context, _ *config.Settings, x notify.Notice) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	line := string(x.Change) + ": " + x.Text
 	for _, p := range x.Problems {
 		line += p.ID + " "
 	}
-	n.all = append(n.all, strings.TrimSpace(line))
+	r.all = append(r.all, strings.TrimSpace(line))
 }
 
-func (n *recorder) ping(_ *notify.Notifier, _ context.Context, m notify.Monitor, failed bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (r *recorder) ping(_ *notify.Notifier, _ context.Context, m notify.Monitor, failed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if failed {
 		m.Folder += "/fail"
 	}
-	n.all = append(n.all, m.Folder)
+	r.all = append(r.all, m.Folder)
 }
 
 // want compares the notices since the last call.
-func (n *recorder) want(t *testing.T, want ...string) {
+func (r *recorder) want(t *testing.T, want ...string) {
 	t.Helper()
 	synctest.Wait()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if fmt.Sprintf("%q", n.all) != fmt.Sprintf("%q", want) {
-		t.Errorf("notified %q, want %q", n.all, want)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if fmt.Sprintf("%q", r.all) != fmt.Sprintf("%q", want) {
+		t.Errorf("notified %q, want %q", r.all, want)
 	}
-	n.all = nil
+	r.all = nil
 }
 
 func testFolder(name string) folderPlan {
@@ -311,12 +311,12 @@ func bothTargets(_ fixture, c *setup) {
 }
 
 // change reports a changed file in the first folder, as the watcher does.
-func (b fixture) change(path string) {
-	b.current.Load().folders[0].changed(path, written)
+func (f fixture) change(path string) {
+	f.current.Load().folders[0].changed(path, written)
 }
 
 // at returns the state of the first folder at a target.
-func (b fixture) at(target int) BackupStatus { return b.Status().Targets[target].Backups[0] }
+func (f fixture) at(target int) BackupStatus { return f.Status().Targets[target].Backups[0] }
 
 // wantRuns checks when backups began, in seconds after start.
 func wantRuns(t *testing.T, r *fakeRepo, start time.Time, want ...float64) {

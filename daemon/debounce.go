@@ -84,11 +84,11 @@ type debounce struct {
 }
 
 // backoffResetAt returns when the path will have been idle long enough to reset its debounce delay.
-func (p debounce) backoffResetAt() time.Time { return p.last.Add(idleFactor * p.initialDelay) }
+func (d debounce) backoffResetAt() time.Time { return d.last.Add(idleFactor * d.initialDelay) }
 
 // busy reports whether the path keeps changing, that is, has triggered two or more backups since its debounce delay was
 // last reset. One is not enough, because a slow file copy can cause that.
-func (p debounce) busy() bool { return p.doublings > 1 }
+func (d debounce) busy() bool { return d.doublings > 1 }
 
 // changeQueue are the changes that a job has not saved yet.
 type changeQueue struct {

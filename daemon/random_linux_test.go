@@ -141,10 +141,10 @@ func newMutator(t *testing.T, seed int) *mutator {
 	return s
 }
 
-func (s *mutator) must(err error) {
-	s.t.Helper()
+func (m *mutator) must(err error) {
+	m.t.Helper()
 	if err != nil {
-		s.t.Fatalf("%v, after:\n%s", err, strings.Join(s.steps, "\n"))
+		m.t.Fatalf("%v, after:\n%s", err, strings.Join(m.steps, "\n"))
 	}
 }
 
@@ -158,16 +158,16 @@ func fill(dir string) error {
 }
 
 // anyPath returns a path in one of the directories. There are few names, so it often exists.
-func (s *mutator) anyPath() string {
+func (m *mutator) anyPath() string {
 	var dirs []string
-	s.must(filepath.WalkDir(s.root, func(path string, e fs.DirEntry, err error) error {
+	m.must(filepath.WalkDir(m.root, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.IsDir() {
 			dirs = append(dirs, path)
 		}
 		return err
 	}))
 	names := []string{"a", "b", "c", "d", "a", "b", "c", "d", "a-shm", "c-shm"}
-	return filepath.Join(dirs[s.random.IntN(len(dirs))], names[s.random.IntN(len(names))])
+	return filepath.Join(dirs[m.random.IntN(len(dirs))], names[m.random.IntN(len(names))])
 }
 
 // operation changes a path. An error only means that it does not apply to this path.
@@ -177,19 +177,19 @@ type operation struct {
 	do     func(path string) error
 }
 
-func (s *mutator) operations() []operation {
-	text := func() []byte { return []byte(strconv.Itoa(s.random.Int())) }
-	elsewhere := func() string { return filepath.Join(s.outside, string(text())) }
+func (m *mutator) operations() []operation {
+	text := func() []byte { return []byte(strconv.Itoa(m.random.Int())) }
+	elsewhere := func() string { return filepath.Join(m.outside, string(text())) }
 	other := func() string {
-		path := s.anyPath()
-		s.steps[len(s.steps)-1] += " " + path
+		path := m.anyPath()
+		m.steps[len(m.steps)-1] += " " + path
 		return path
 	}
 
 	// A change through an excluded name waits for the hourly scan, like one through a name outside the folder.
 	// So does the new number of links, if a name is deleted in a mount point that must stay as it was.
 	links := 4
-	if o := s.folder.config.Options; o.ExcludeCaches || !o.AllowUnmounted {
+	if o := m.folder.config.Options; o.ExcludeCaches || !o.AllowUnmounted {
 		links = 0
 	}
 
@@ -212,13 +212,13 @@ func (s *mutator) operations() []operation {
 		}},
 		{"symlink", 3, func(path string) error { return os.Symlink("/nowhere/at/all", path) }},
 		{"link", links, func(path string) error { return os.Link(path, other()) }},
-		{"mode", 10, func(path string) error { return os.Chmod(path, 0o700|fs.FileMode(s.random.IntN(0o100))) }},
+		{"mode", 10, func(path string) error { return os.Chmod(path, 0o700|fs.FileMode(m.random.IntN(0o100))) }},
 		{"attribute", 10, func(path string) error { return unix.Lsetxattr(path, "user.coffer", text(), 0) }},
-		{"time", 5, func(path string) error { return os.Chtimes(path, time.Unix(1, 0), time.Unix(s.random.Int64N(1e9), 0)) }},
+		{"time", 5, func(path string) error { return os.Chtimes(path, time.Unix(1, 0), time.Unix(m.random.Int64N(1e9), 0)) }},
 		{"cache tag", 3, toggleCacheTag},
-		{"mount", 3, s.mount},
-		{"unmount", 2, s.unmount},
-		{"overflow", 1, s.overflow},
+		{"mount", 3, m.mount},
+		{"unmount", 2, m.unmount},
+		{"overflow", 1, m.overflow},
 	}
 }
 
@@ -230,51 +230,51 @@ func toggleCacheTag(dir string) error {
 	return os.WriteFile(tag, []byte("Signature: 8a477f597d28d172789f06886806bc55"), 0o600)
 }
 
-func (s *mutator) mount(dir string) error {
+func (m *mutator) mount(dir string) error {
 	if err := unix.Mount("none", dir, "tmpfs", 0, ""); err != nil {
 		return err
 	}
 	fd, err := unix.Open(dir, unix.O_PATH, 0)
-	s.must(err)
-	s.mounts = append(s.mounts, fd)
-	s.w.checkMounts()
+	m.must(err)
+	m.mounts = append(m.mounts, fd)
+	m.w.checkMounts()
 	return fill(dir)
 }
 
 // unmount unmounts the file system that was mounted last.
-func (s *mutator) unmount(string) error {
-	if len(s.mounts) == 0 {
+func (m *mutator) unmount(string) error {
+	if len(m.mounts) == 0 {
 		return fs.ErrNotExist
 	}
-	fd := s.mounts[len(s.mounts)-1]
-	s.mounts = s.mounts[:len(s.mounts)-1]
-	s.must(unix.Unmount(fmt.Sprint("/proc/self/fd/", fd), unix.MNT_DETACH))
-	s.must(unix.Close(fd))
-	s.w.checkMounts()
+	fd := m.mounts[len(m.mounts)-1]
+	m.mounts = m.mounts[:len(m.mounts)-1]
+	m.must(unix.Unmount(fmt.Sprint("/proc/self/fd/", fd), unix.MNT_DETACH))
+	m.must(unix.Close(fd))
+	m.w.checkMounts()
 	return nil
 }
 
 // overflow stops the watcher until the kernel drops events, and creates a tree at path meanwhile.
-func (s *mutator) overflow(path string) error {
+func (m *mutator) overflow(path string) error {
 	text, err := os.ReadFile("/proc/sys/fs/inotify/max_queued_events")
-	s.must(err)
+	m.must(err)
 	queue, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	s.must(err)
+	m.must(err)
 
 	// The kernel merges equal events, so two files take turns.
-	files := []string{filepath.Join(s.root, "flood0"), filepath.Join(s.root, "flood1")}
-	write(s.t, files[0], "")
-	write(s.t, files[1], "")
-	s.catchUp()
+	files := []string{filepath.Join(m.root, "flood0"), filepath.Join(m.root, "flood1")}
+	write(m.t, files[0], "")
+	write(m.t, files[1], "")
+	m.catchUp()
 
-	ctx, cancel := context.WithCancel(s.t.Context())
+	ctx, cancel := context.WithCancel(m.t.Context())
 	defer cancel()
-	events := s.daemon.Subscribe(ctx)
+	events := m.daemon.Subscribe(ctx)
 	func() {
-		s.w.mu.Lock()
-		defer s.w.mu.Unlock()
+		m.w.mu.Lock()
+		defer m.w.mu.Unlock()
 		for i := range queue + 3*eventBuffer {
-			s.must(os.Chmod(files[i%2], 0o600))
+			m.must(os.Chmod(files[i%2], 0o600))
 		}
 		err = fill(path)
 	}()
@@ -287,42 +287,42 @@ func (s *mutator) overflow(path string) error {
 }
 
 // catchUp waits until the watcher has handled all events so far, or has asked for a full scan.
-func (s *mutator) catchUp() {
-	marker := filepath.Join(s.root, fmt.Sprint("marker", rand.Int()))
-	write(s.t, marker, "")
-	waits := func(path string) bool { return !s.changes.pending[path].first.IsZero() }
-	s.waitFor(func() bool { return waits(marker) || waits(unknownPath) })
-	s.must(os.Remove(marker))
-	s.waitFor(func() bool { return !waits(marker) || waits(unknownPath) })
+func (m *mutator) catchUp() {
+	marker := filepath.Join(m.root, fmt.Sprint("marker", rand.Int()))
+	write(m.t, marker, "")
+	waits := func(path string) bool { return !m.changes.pending[path].first.IsZero() }
+	m.waitFor(func() bool { return waits(marker) || waits(unknownPath) })
+	m.must(os.Remove(marker))
+	m.waitFor(func() bool { return !waits(marker) || waits(unknownPath) })
 }
 
 // waitFor waits until done returns true. It calls done with the lock of the job.
-func (s *mutator) waitFor(done func() bool) {
+func (m *mutator) waitFor(done func() bool) {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		s.mu.Lock()
+		m.mu.Lock()
 		ok := done()
-		s.mu.Unlock()
+		m.mu.Unlock()
 		if ok {
 			return
 		}
 	}
-	s.must(errors.New("the watcher has missed an event"))
+	m.must(errors.New("the watcher has missed an event"))
 }
 
 // round does some operations, and compares the next backup with a full scan.
-func (s *mutator) round() {
-	s.rounds++
+func (m *mutator) round() {
+	m.rounds++
 	var choices []operation
-	for _, o := range s.operations() {
+	for _, o := range m.operations() {
 		choices = append(choices, slices.Repeat([]operation{o}, o.weight)...)
 	}
-	for range 1 + s.random.IntN(16) {
-		o := choices[s.random.IntN(len(choices))]
-		path := s.anyPath()
-		s.steps = append(s.steps, o.name+" "+path)
+	for range 1 + m.random.IntN(16) {
+		o := choices[m.random.IntN(len(choices))]
+		path := m.anyPath()
+		m.steps = append(m.steps, o.name+" "+path)
 		err := o.do(path)
 		if err != nil {
-			s.steps[len(s.steps)-1] += " (failed)"
+			m.steps[len(m.steps)-1] += " (failed)"
 		}
 
 		// If a new link went again before the backup, the first name would have changed without any event.
@@ -330,21 +330,21 @@ func (s *mutator) round() {
 			break
 		}
 	}
-	s.catchUp()
+	m.catchUp()
 
 	// A scan does not trust the change time of a file that has changed just now.
 	time.Sleep(30 * time.Millisecond)
-	s.backup(s.t.Context())
-	s.must(s.repo.err)
-	got := s.outcome()
-	s.steps = append(s.steps, fmt.Sprint("backup, partial: ", s.baseline.Partial))
+	m.backup(m.t.Context())
+	m.must(m.repo.err)
+	got := m.outcome()
+	m.steps = append(m.steps, fmt.Sprint("backup, partial: ", m.baseline.Partial))
 
-	full := s.folder.config.Folder
+	full := m.folder.config.Folder
 	full.Name = "full"
-	_, _, err := s.repo.Backup(s.t.Context(), full, s.folder.config.Options)
-	s.must(err)
-	if want := s.outcome(); !slices.Equal(got, want) {
-		s.must(fmt.Errorf("the backup has\n%s\nand a full scan has\n%s", without(got, want), without(want, got)))
+	_, _, err := m.repo.Backup(m.t.Context(), full, m.folder.config.Options)
+	m.must(err)
+	if want := m.outcome(); !slices.Equal(got, want) {
+		m.must(fmt.Errorf("the backup has\n%s\nand a full scan has\n%s", without(got, want), without(want, got)))
 	}
 }
 
@@ -355,44 +355,44 @@ func without(lines, others []string) string {
 }
 
 // entries describes an entry of a backup, and all entries below it.
-func (s *mutator) entries(path string, e *tree.Entry) []string {
+func (m *mutator) entries(path string, e *tree.Entry) []string {
 	lines := []string{fmt.Sprintf("%s: %+v", path, *e)}
 	if e.Type != tree.Dir {
 		return lines
 	}
 
-	repo, err := s.repo.open()
-	s.must(err)
-	children, err := repo.Store.Dir(s.t.Context(), e.Subtree)
-	s.must(err)
+	repo, err := m.repo.open()
+	m.must(err)
+	children, err := repo.Store.Dir(m.t.Context(), e.Subtree)
+	m.must(err)
 	for _, child := range children {
-		lines = append(lines, s.entries(path+"/"+child.Name, &child)...)
+		lines = append(lines, m.entries(path+"/"+child.Name, &child)...)
 	}
 	return lines
 }
 
 // outcome describes the last backup.
-func (s *mutator) outcome() []string {
+func (m *mutator) outcome() []string {
 	var failed []string
-	for _, f := range s.repo.report.Failed {
+	for _, f := range m.repo.report.Failed {
 		failed = append(failed, f.Path)
 	}
 	slices.Sort(failed)
 
-	b := s.repo.snapshot
-	if s.madeIn == nil {
-		s.madeIn = make(map[int64]int)
+	b := m.repo.snapshot
+	if m.madeIn == nil {
+		m.madeIn = make(map[int64]int)
 	}
-	if order := b.Order().UnixNano(); s.madeIn[order] == 0 {
-		s.madeIn[order] = s.rounds
+	if order := b.Order().UnixNano(); m.madeIn[order] == 0 {
+		m.madeIn[order] = m.rounds
 	}
 
 	// The two sources are backed up at different times, so the dates are compared by round.
 	var unread []string
 	for _, u := range b.Unread {
-		unread = append(unread, fmt.Sprint(u.Path, u.Reason, u.Missing, u.Partial, s.madeIn[u.Order.UnixNano()]))
+		unread = append(unread, fmt.Sprint(u.Path, u.Reason, u.Missing, u.Partial, m.madeIn[u.Order.UnixNano()]))
 	}
 	totals := []int64{b.Stats.Files, b.Stats.Dirs, b.Stats.Others, b.Stats.Bytes}
-	return append(s.entries("", &b.Root), fmt.Sprintf("totals %v, partial %v, failed %q", totals, b.Partial, failed),
+	return append(m.entries("", &b.Root), fmt.Sprintf("totals %v, partial %v, failed %q", totals, b.Partial, failed),
 		fmt.Sprintf("unread %q, mounts %q", unread, b.Mounts))
 }

@@ -127,9 +127,9 @@ func (d *Daemon) loadState() {
 }
 
 // renameTasks moves the task records that 1.0.0-rc.1 wrote to their current names.
-func (c *stateFile) renameTasks() {
-	for target := range c.Targets {
-		tasks := c.target(target).Tasks
+func (f *stateFile) renameTasks() {
+	for target := range f.Targets {
+		tasks := f.target(target).Tasks
 		for old, current := range map[string]string{"clean": "prune", "rehearse": "restore_test"} {
 			if r, ok := tasks[old]; ok {
 				tasks[current] = r
@@ -140,11 +140,11 @@ func (c *stateFile) renameTasks() {
 }
 
 // target returns the record of a target, and creates it if there is none.
-func (c *stateFile) target(name string) *targetRecord {
-	t := c.Targets[name]
+func (f *stateFile) target(name string) *targetRecord {
+	t := f.Targets[name]
 	if t == nil {
 		t = new(targetRecord)
-		c.Targets[name] = t
+		f.Targets[name] = t
 	}
 	if t.Folders == nil {
 		t.Folders = make(map[string]backupRecord)

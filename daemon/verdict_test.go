@@ -45,9 +45,9 @@ func wantLevel(t *testing.T, b fixture, want Level) {
 }
 
 // backUp backs up folders, or all folders, and waits for the end.
-func (b fixture) backUp(t *testing.T, folders ...string) []Event {
+func (f fixture) backUp(t *testing.T, folders ...string) []Event {
 	t.Helper()
-	last, err := b.Backup(t.Context(), BackupRequest{Folders: folders}, nil)
+	last, err := f.Backup(t.Context(), BackupRequest{Folders: folders}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -117,16 +117,16 @@ func ParsePaper(text string) (seal.Key, error) {
 // paperKeys are keys whose JSON is a list of paper keys.
 type paperKeys []seal.Key
 
-func (all paperKeys) MarshalJSON() ([]byte, error) {
+func (keys paperKeys) MarshalJSON() ([]byte, error) {
 	var texts []string
-	for _, key := range all {
+	for _, key := range keys {
 		lines := Paper(key)
 		texts = append(texts, strings.Join(lines[:], " "))
 	}
 	return json.Marshal(texts)
 }
 
-func (all *paperKeys) UnmarshalJSON(raw []byte) error {
+func (keys *paperKeys) UnmarshalJSON(raw []byte) error {
 	var texts []string
 	if err := json.Unmarshal(raw, &texts); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (all *paperKeys) UnmarshalJSON(raw []byte) error {
 		if err != nil {
 			return err
 		}
-		*all = append(*all, key)
+		*keys = append(*keys, key)
 	}
 	return nil
 }

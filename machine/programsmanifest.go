@@ -109,28 +109,28 @@ func readProgramsManifest(dir string, keys *seal.Keys) (manifest programsManifes
 	return manifest
 }
 
-func (l programsManifest) write(dir string, keys *seal.Keys) error {
-	plain, err := json.Marshal(l)
+func (m programsManifest) write(dir string, keys *seal.Keys) error {
+	plain, err := json.Marshal(m)
 	if err != nil {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(dir, programsManifestFile), keys.Seal(programsManifestFile, plain), 0o600)
 }
 
-// matches reports whether dir matches the manifest l: every listed file has the recorded hash, and dir contains no
+// matches reports whether dir matches the manifest m: every listed file has the recorded hash, and dir contains no
 // unlisted restore program.
-func (l programsManifest) matches(dir string) bool {
+func (m programsManifest) matches(dir string) bool {
 	// On another machine, a symlink may lead to other programs.
 	if info, err := os.Lstat(filepath.Join(dir, programsFolder)); err == nil && !info.IsDir() {
 		return false
 	}
 
-	for name, hash := range l.Files {
+	for name, hash := range m.Files {
 		if programHash(filepath.Join(dir, name)) != hash {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(programsIn(dir), func(name string) bool { return l.Files[name] == "" })
+	return !slices.ContainsFunc(programsIn(dir), func(name string) bool { return m.Files[name] == "" })
 }
 
 // programHash returns the SHA-256 of a file, in hex. A file that is missing, too large or not regular counts as empty.

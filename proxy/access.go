@@ -22,12 +22,12 @@ func NewAccessKey(id, secret string, buckets []string, rights string) AccessKey 
 }
 
 // SetAccess replaces the access keys. Without any, nobody has access.
-func (p *Endpoint) SetAccess(keys []AccessKey) {
+func (e *Endpoint) SetAccess(keys []AccessKey) {
 	access := make(map[string]AccessKey, len(keys))
 	for _, k := range keys {
 		access[k.ID] = k
 	}
-	p.access.Store(&access)
+	e.access.Store(&access)
 }
 
 // mayUse reports whether the key is valid for a bucket.
@@ -48,14 +48,14 @@ func (k *AccessKey) owner() *s3.Owner { return &s3.Owner{ID: k.ID, DisplayName: 
 
 // authenticate verifies the signature of a request, and the rights of its access key. It does not read the body, except
 // for the fields of an upload form.
-func (p *Endpoint) authenticate(rq *request) error {
-	access := *p.access.Load()
+func (e *Endpoint) authenticate(rq *request) error {
+	access := *e.access.Load()
 	verifier := &sign.Verifier{Key: func(id string) *sign.Key { return access[id].Key }}
 
 	var signed sign.Verified
 	var err error
 	if rq.op.name == "PostObject" {
-		signed, err = p.verifyForm(rq, verifier)
+		signed, err = e.verifyForm(rq, verifier)
 	} else {
 		signed, err = verifier.Verify(rq.Request)
 	}

@@ -17,7 +17,7 @@ const privateACL = `<Owner><ID>%[1]s</ID><DisplayName>%[1]s</DisplayName></Owner
 	`<Permission>FULL_CONTROL</Permission></Grant></AccessControlList>`
 
 // getACL reports every bucket and object as private.
-func (p *Endpoint) getACL(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) getACL(w http.ResponseWriter, rq *request) error {
 	if err := checkObjectExists(w.Header(), rq); err != nil {
 		return err
 	}
@@ -28,7 +28,7 @@ func (p *Endpoint) getACL(w http.ResponseWriter, rq *request) error {
 }
 
 // putACL accepts an owner-only ACL as a no-op. ACLs in headers have already been checked by [s3.CheckFeatures].
-func (p *Endpoint) putACL(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) putACL(w http.ResponseWriter, rq *request) error {
 	var in s3.AccessControlPolicy
 	if err := readOptionalXML(rq, &in); err != nil {
 		return err

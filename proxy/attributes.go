@@ -11,7 +11,7 @@ import (
 )
 
 // getAttributes returns the attributes listed in the x-amz-object-attributes header.
-func (p *Endpoint) getAttributes(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) getAttributes(w http.ResponseWriter, rq *request) error {
 	requested := s3.SplitList(rq.Header.Get("X-Amz-Object-Attributes"))
 	if len(requested) == 0 {
 		return s3.ErrInvalidRequest.WithMessage("The x-amz-object-attributes header specifying the attributes to be " +

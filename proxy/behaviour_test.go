@@ -517,8 +517,8 @@ func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 // delayedKeys has no keys until the test stores them.
 type delayedKeys struct{ keys atomic.Pointer[seal.Keys] }
 
-func (l *delayedKeys) Keys() (*seal.Keys, error) {
-	if k := l.keys.Load(); k != nil {
+func (d *delayedKeys) Keys() (*seal.Keys, error) {
+	if k := d.keys.Load(); k != nil {
 		return k, nil
 	}
 	return nil, upstream.ErrUnavailable

@@ -39,14 +39,14 @@ type lengthChecker struct {
 	read   int64
 }
 
-func (m *lengthChecker) Read(b []byte) (int, error) {
-	n, err := m.source.Read(b)
-	m.read += int64(n)
+func (c *lengthChecker) Read(b []byte) (int, error) {
+	n, err := c.source.Read(b)
+	c.read += int64(n)
 
-	tooLong := m.size >= 0 && m.read > m.size
-	tooShort := err == io.EOF && m.read < m.size
+	tooLong := c.size >= 0 && c.read > c.size
+	tooShort := err == io.EOF && c.read < c.size
 	switch {
-	case m.read > m.limit:
+	case c.read > c.limit:
 		return n, s3.ErrEntityTooLarge
 	case tooLong, tooShort:
 		return n, s3.ErrIncompleteBody

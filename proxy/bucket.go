@@ -14,12 +14,12 @@ import (
 const defaultRegion = "us-east-1"
 
 // listBuckets returns, in a single page, all buckets with the requested prefix that the access key may use.
-func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	out := s3.BucketList{Owner: rq.accessKey.owner(), Prefix: rq.query.Get("prefix")}
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
 		if rq.accessKey.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
 			created := s3.Timestamp(time.Unix(0, b.Created))
-			entry := s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: p.config.Region}
+			entry := s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: e.config.Region}
 			out.Buckets = append(out.Buckets, entry)
 		}
 		return true
@@ -31,7 +31,7 @@ func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 }
 
 // createBucket handles CreateBucket. It accepts any region, because the endpoint serves them all.
-func (p *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	var in s3.CreateBucket
 	err := readOptionalXML(rq, &in)
 
@@ -54,7 +54,7 @@ func (p *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	err = rq.store.CreateBucket(rq.Context(), rq.bucket, tags)
 
 	// In us-east-1, S3 lets the owner re-create an existing bucket.
-	if errors.Is(err, objects.ErrBucketExists) && p.config.Region == defaultRegion {
+	if errors.Is(err, objects.ErrBucketExists) && e.config.Region == defaultRegion {
 		rq.fromIndex = true
 		err = checkSameTags(rq, tags)
 	}
@@ -79,12 +79,12 @@ func checkSameTags(rq *request, tags string) error {
 	return nil
 }
 
-func (p *Endpoint) headBucket(w http.ResponseWriter, rq *request) error {
-	w.Header().Set("X-Amz-Bucket-Region", p.config.Region)
+func (e *Endpoint) headBucket(w http.ResponseWriter, rq *request) error {
+	w.Header().Set("X-Amz-Bucket-Region", e.config.Region)
 	return nil
 }
 
-func (p *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 	err := rq.store.DeleteBucket(rq.Context(), rq.bucket)
 	if errors.Is(err, objects.ErrNotEmpty) && rq.bucketSettings.Versioning != "" {
 		return s3.ErrBucketNotEmpty.WithMessage(
@@ -94,20 +94,20 @@ func (p *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 }
 
 // getBucketLocation returns the region. Like S3, it returns an empty name for us-east-1.
-func (p *Endpoint) getBucketLocation(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) getBucketLocation(w http.ResponseWriter, rq *request) error {
 	var out s3.Location
-	if p.config.Region != defaultRegion {
-		out.Location = p.config.Region
+	if e.config.Region != defaultRegion {
+		out.Location = e.config.Region
 	}
 	return writeXML(w, http.StatusOK, out)
 }
 
-func (p *Endpoint) getBucketVersioning(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) getBucketVersioning(w http.ResponseWriter, rq *request) error {
 	out := s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.bucketSettings.Versioning}
 	return writeXML(w, http.StatusOK, out)
 }
 
-func (p *Endpoint) putBucketVersioning(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) putBucketVersioning(w http.ResponseWriter, rq *request) error {
 	var in s3.Versioning
 	if err := readXML(rq, &in); err != nil {
 		return err

@@ -50,7 +50,7 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 
 // copyObject handles CopyObject, copying the ciphertext within the backend where possible (see copyVersion). It
 // retries if the source is replaced concurrently, and keeps the client's connection alive while the copy runs.
-func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	write, err := newWrite(rq)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	err = readSource(rq, func(src *objects.Version) error {
 		setWriteHeaders(w.Header(), write.Version())
 		setSourceHeader(w.Header(), src)
-		return p.keepAlive(rq, func() (err error) {
+		return e.keepAlive(rq, func() (err error) {
 			o, err = copyVersion(rq, write, &requested, src, algorithm)
 			return err
 		})
@@ -212,7 +212,7 @@ func openSource(rq *request, v *objects.Version, span s3.Span) (io.ReadCloser, e
 
 // uploadPartCopy creates a part from an object or a range of it. The content must be re-encrypted, because each
 // object has its own data key.
-func (p *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
 		return err
@@ -226,7 +226,7 @@ func (p *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 			return err
 		}
 		setSourceHeader(w.Header(), src)
-		return p.keepAlive(rq, func() (err error) {
+		return e.keepAlive(rq, func() (err error) {
 			part, err = copyPart(rq, upload, number, src)
 			return err
 		})

@@ -411,13 +411,13 @@ func TestCoreHeaders(t *testing.T) {
 }
 
 // raw signs a request without a body, and adds lines that no client would send.
-func (w *rawClient) raw(method, path, lines string) int {
-	w.t.Helper()
-	r := w.request(testRequest{method: method, path: path})
-	w.sign(r)
-	c, err := net.Dial("tcp", w.endpoint.addr())
+func (rc *rawClient) raw(method, path, lines string) int {
+	rc.t.Helper()
+	r := rc.request(testRequest{method: method, path: path})
+	rc.sign(r)
+	c, err := net.Dial("tcp", rc.endpoint.addr())
 	if err != nil {
-		w.t.Fatal(err)
+		rc.t.Fatal(err)
 	}
 	defer c.Close()
 	fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: %s\r\nConnection: close\r\n%s", method, path, r.URL.Host, lines)
@@ -427,7 +427,7 @@ func (w *rawClient) raw(method, path, lines string) int {
 	io.WriteString(c, "\r\n")
 	res, err := http.ReadResponse(bufio.NewReader(c), r)
 	if err != nil {
-		w.t.Fatalf("%s with %q: %v", path, lines, err)
+		rc.t.Fatalf("%s with %q: %v", path, lines, err)
 	}
 	defer res.Body.Close()
 	return res.StatusCode

@@ -44,6 +44,6 @@ func preflight(w http.ResponseWriter, rq *request) error {
 	return nil
 }
 
-func (p *Endpoint) getCORS(w http.ResponseWriter, _ *request) error {
+func (e *Endpoint) getCORS(w http.ResponseWriter, _ *request) error {
 	return writeXML(w, http.StatusOK, corsRule)
 }

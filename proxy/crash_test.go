@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 // crashingBackend kills its process as soon as an upload has started at the backend.
 type crashingBackend struct{ upstream.ObjectBackend }
 
-func (d crashingBackend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	if _, err := d.ObjectBackend.StartMultipart(ctx, name, o); err != nil {
+func (b crashingBackend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+	if _, err := b.ObjectBackend.StartMultipart(ctx, name, o); err != nil {
 		return "", err
 	}
 	self, err := os.FindProcess(os.Getpid())

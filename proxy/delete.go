@@ -29,7 +29,7 @@ func deleteKey(rq *request, key, id string, c s3.WriteCondition) (objects.Delete
 	return rq.store.Delete(rq.Context(), d)
 }
 
-func (p *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
 	condition := s3.WriteCondition{
 		Match:    rq.Header.Get("If-Match"),
 		Size:     rq.Header.Get("X-Amz-If-Match-Size"),
@@ -50,7 +50,7 @@ func (p *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
 }
 
 // deleteObjects deletes many keys. The response has a result for each of them.
-func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 	in, err := readDeleteRequest(rq)
 	if err != nil {
 		return err
@@ -75,7 +75,7 @@ func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 		switch {
 		case failures[i] != nil:
 			failure := errorResponse(failures[i])
-			p.recordFailedDeletion(rq, o.Key, failure)
+			e.recordFailedDeletion(rq, o.Key, failure)
 			entry := s3.DeleteError{Key: o.Key, VersionID: o.VersionID, Code: failure.Code, Message: failure.Message}
 			out.Errors = append(out.Errors, entry)
 		case !in.Quiet:
@@ -87,10 +87,10 @@ func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 
 // recordFailedDeletion logs and reports that one key in a DeleteObjects request could not be deleted, unless the
 // client is at fault. ServeHTTP cannot do so, because the request as a whole succeeds with status 200.
-func (p *Endpoint) recordFailedDeletion(rq *request, key string, failure *s3.Error) {
-	p.report(rq, failure)
+func (e *Endpoint) recordFailedDeletion(rq *request, key string, failure *s3.Error) {
+	e.report(rq, failure)
 	if needsLogging(failure, failure.Status) {
-		p.log.Warn("deleting an object", zap.String("id", rq.id), zap.Error(failure),
+		e.log.Warn("deleting an object", zap.String("id", rq.id), zap.Error(failure),
 			zap.String("bucket", rq.bucket), zap.String("key", key))
 	}
 }

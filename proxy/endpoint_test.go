@@ -28,7 +28,7 @@ const (
 // knownKeys implements [Keys].
 type knownKeys struct{ keys *seal.Keys }
 
-func (u knownKeys) Keys() (*seal.Keys, error) { return u.keys, nil }
+func (k knownKeys) Keys() (*seal.Keys, error) { return k.keys, nil }
 
 // testEndpoint is a running Endpoint. It stores objects in a folder, unless a test sets another backend.
 type testEndpoint struct {
@@ -63,82 +63,82 @@ func startEndpoint(t testing.TB, change ...func(*Config)) *testEndpoint {
 	return g
 }
 
-func (g *testEndpoint) start() {
-	g.t.Helper()
-	p, err := New(g.config)
+func (e *testEndpoint) start() {
+	e.t.Helper()
+	p, err := New(e.config)
 	if err != nil {
-		g.t.Fatal(err)
+		e.t.Fatal(err)
 	}
-	g.Endpoint = p
-	g.server = httptest.NewServer(p)
-	g.url = g.server.URL
+	e.Endpoint = p
+	e.server = httptest.NewServer(p)
+	e.url = e.server.URL
 }
 
 // restartTLS starts the endpoint again on an https address.
-func (g *testEndpoint) restartTLS() {
-	g.t.Helper()
-	g.stop()
-	p, err := New(g.config)
+func (e *testEndpoint) restartTLS() {
+	e.t.Helper()
+	e.stop()
+	p, err := New(e.config)
 	if err != nil {
-		g.t.Fatal(err)
+		e.t.Fatal(err)
 	}
-	g.Endpoint = p
-	g.server = httptest.NewTLSServer(p)
-	g.url = g.server.URL
+	e.Endpoint = p
+	e.server = httptest.NewTLSServer(p)
+	e.url = e.server.URL
 }
 
 // stop stops the endpoint like the daemon, which first waits for all requests.
-func (g *testEndpoint) stop() {
-	if g.server == nil {
+func (e *testEndpoint) stop() {
+	if e.server == nil {
 		return
 	}
-	g.server.Close()
-	g.server = nil
+	e.server.Close()
+	e.server = nil
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := g.Run(ctx); err != nil {
-		g.t.Errorf("Run: %v", err)
+	if err := e.Run(ctx); err != nil {
+		e.t.Errorf("Run: %v", err)
 	}
 }
 
 // restart stops the endpoint and starts it again on the same state.
-func (g *testEndpoint) restart() {
-	g.t.Helper()
-	g.stop()
-	g.start()
+func (e *testEndpoint) restart() {
+	e.t.Helper()
+	e.stop()
+	e.start()
 }
 
-func (g *testEndpoint) addr() string { return g.server.Listener.Addr().(*net.TCPAddr).String() }
+func (e *testEndpoint) addr() string { return e.server.Listener.Addr().(*net.TCPAddr).String() }
 
 // client returns an S3 client of an independent library.
-func (g *testEndpoint) client() *minio.Client {
-	g.t.Helper()
-	c, err := minio.New(g.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, ""), Region: "us-east-1"})
+func (e *testEndpoint) client() *minio.Client {
+	e.t.Helper()
+	c, err := minio.New(e.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, ""), Region: "us-east-1"})
 	if err != nil {
-		g.t.Fatal(err)
+		e.t.Fatal(err)
 	}
 	return c
 }
 
 // storedName is the name of an object in the backend, as FORMAT.md describes it.
-func (g *testEndpoint) storedName(bucket, key, version string) string {
-	g.t.Helper()
-	keys, err := g.config.Keys.Keys()
+func (e *testEndpoint) storedName(bucket, key, version string) string {
+	e.t.Helper()
+	keys, err := e.config.Keys.Keys()
 	if err != nil {
-		g.t.Fatal(err)
+		e.t.Fatal(err)
 	}
 	hash := keys.HashName(bucket, key)
 	prefix := "s3/" + keys.RepositoryID().String() + "/" + hash[:1] + "/" + hash[1:2] + "/" + hash + ".o"
 	if version != "" {
 		prefix = strings.TrimSuffix(prefix, "o") + "v" + version + "."
 	}
-	return g.fileWith(prefix)
+	return e.fileWith(prefix)
 }
 
 // fileWith returns the name in the backend that begins with prefix, or "" if there is none.
-func (g *testEndpoint) fileWith(prefix string) (name string) {
-	g.t.Helper()
-	err := g.config.Backend.List(g.t.Context(), prefix, "", func(info upstream.Info) error {
+func (e *testEndpoint) fileWith(prefix string) (name string) {
+	e.t.Helper()
+	err := e.config.Backend.List(e.t.Context(), prefix, "", func(info upstream.Info) error {
 		if name != "" || len(info.Name) != len(prefix)+16 {
 			return fmt.Errorf("unexpected file %q", info.Name)
 		}
@@ -146,7 +146,7 @@ func (g *testEndpoint) fileWith(prefix string) (name string) {
 		return nil
 	})
 	if err != nil {
-		g.t.Fatal(err)
+		e.t.Fatal(err)
 	}
 	return name
 }

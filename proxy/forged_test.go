@@ -67,14 +67,14 @@ func TestSignedAsSent(t *testing.T) {
 }
 
 // unsigned sends a request without a signature in its headers.
-func (w *rawClient) unsigned(method, path, body string, headers ...string) testResponse {
-	w.t.Helper()
-	r, err := http.NewRequestWithContext(w.t.Context(), method, w.endpoint.url+path, strings.NewReader(body))
+func (rc *rawClient) unsigned(method, path, body string, headers ...string) testResponse {
+	rc.t.Helper()
+	r, err := http.NewRequestWithContext(rc.t.Context(), method, rc.endpoint.url+path, strings.NewReader(body))
 	if err != nil {
-		w.t.Fatal(err)
+		rc.t.Fatal(err)
 	}
 	r.Header = header(headers...)
-	return w.send(r)
+	return rc.send(r)
 }
 
 // A signature that is dated ahead would stay valid for longer than S3 allows.

@@ -43,8 +43,8 @@ type form struct {
 
 // verifyForm reads the fields of an upload form and verifies its signature and policy. It returns the fields as
 // headers and makes the file the body of rq, so that the request can be handled like a PUT.
-func (p *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Verified, error) {
-	f, err := p.readForm(rq)
+func (e *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Verified, error) {
+	f, err := e.readForm(rq)
 	if err != nil {
 		return sign.Verified{}, err
 	}
@@ -70,9 +70,9 @@ func (p *Endpoint) verifyForm(rq *request, verifier *sign.Verifier) (sign.Verifi
 }
 
 // readForm reads the fields that precede the file.
-func (p *Endpoint) readForm(rq *request) (*form, error) {
-	unverified := p.unverifiedForms.Add(1)
-	defer p.unverifiedForms.Add(-1)
+func (e *Endpoint) readForm(rq *request) (*form, error) {
+	unverified := e.unverifiedForms.Add(1)
+	defer e.unverifiedForms.Add(-1)
 	if unverified > maxUnverifiedForms {
 		return nil, s3.ErrSlowDown.WithMessage("Too many concurrent form uploads. Please try again later.")
 	}
@@ -261,7 +261,7 @@ func formError(err error) error {
 }
 
 // postObject stores the file of an upload form.
-func (p *Endpoint) postObject(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) postObject(w http.ResponseWriter, rq *request) error {
 	o, err := storeBody(w.Header(), rq)
 	if err != nil {
 		return err
@@ -273,7 +273,7 @@ func (p *Endpoint) postObject(w http.ResponseWriter, rq *request) error {
 		return nil
 	}
 
-	location := p.location(rq)
+	location := e.location(rq)
 	w.Header().Set("Location", location)
 	switch rq.form.fields["success_action_status"] {
 	case "200":

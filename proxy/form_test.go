@@ -28,8 +28,8 @@ type testForm struct {
 }
 
 // post signs a form with no code of the endpoint, and sends it.
-func (w *rawClient) post(f testForm) testResponse {
-	w.t.Helper()
+func (rc *rawClient) post(f testForm) testResponse {
+	rc.t.Helper()
 	now := time.Now().UTC()
 	date := now.Format("20060102T150405Z")
 	expiration := now.Add(time.Hour)
@@ -42,8 +42,8 @@ func (w *rawClient) post(f testForm) testResponse {
 		expiration.Format(time.RFC3339), f.conditions))
 	fields := map[string]string{
 		"key": "up/${filename}", "Policy": policy, "X-Amz-Algorithm": "AWS4-HMAC-SHA256", "X-Amz-Date": date,
-		"X-Amz-Credential": w.access + "/" + date[:8] + "/us-east-1/s3/aws4_request",
-		"X-Amz-Signature":  hex.EncodeToString(mac(w.key(date), policy)),
+		"X-Amz-Credential": rc.access + "/" + date[:8] + "/us-east-1/s3/aws4_request",
+		"X-Amz-Signature":  hex.EncodeToString(mac(rc.key(date), policy)),
 	}
 	maps.Copy(fields, f.fields)
 
@@ -60,7 +60,7 @@ func (w *rawClient) post(f testForm) testResponse {
 	}
 	parts.Close()
 
-	return w.unsigned("POST", "/bucket", string(body.Bytes()[:body.Len()-f.cut]),
+	return rc.unsigned("POST", "/bucket", string(body.Bytes()[:body.Len()-f.cut]),
 		"Content-Type", parts.FormDataContentType(), "X-Amz-Meta-Unsigned", "x")
 }
 

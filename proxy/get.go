@@ -96,7 +96,7 @@ func readWithRetry(rq *request, find func() (*objects.Version, error), read func
 }
 
 // getObject handles GetObject and HeadObject.
-func (p *Endpoint) getObject(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) getObject(w http.ResponseWriter, rq *request) error {
 	findObject := func() (*objects.Version, error) { return findRequested(w.Header(), rq) }
 	return readWithRetry(rq, findObject, func(v *objects.Version) error { return sendObject(w, rq, v) })
 }
@@ -254,18 +254,18 @@ type lazyHeaderWriter struct {
 	sendHeader func() // nil after it was called
 }
 
-func (d *lazyHeaderWriter) sendHeaderOnce() {
-	if d.sendHeader != nil {
-		d.sendHeader()
-		d.sendHeader = nil
+func (w *lazyHeaderWriter) sendHeaderOnce() {
+	if w.sendHeader != nil {
+		w.sendHeader()
+		w.sendHeader = nil
 	}
 }
 
 // Write sends the header if necessary, followed by b. Its errors wrap context.Canceled, because they mean that the
 // client disconnected.
-func (d *lazyHeaderWriter) Write(b []byte) (int, error) {
-	d.sendHeaderOnce()
-	n, err := d.response.Write(b)
+func (w *lazyHeaderWriter) Write(b []byte) (int, error) {
+	w.sendHeaderOnce()
+	n, err := w.response.Write(b)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", context.Canceled, err)
 	}

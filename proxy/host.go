@@ -38,10 +38,10 @@ func bucketInHost(host, domain string) string {
 // checkHost rejects requests that seem to use virtual-hosted addressing with an unconfigured domain. An example is
 // photos.example.com when a bucket "photos" exists. The endpoint would otherwise take the bucket name from the path and
 // act on the wrong object.
-func (p *Endpoint) checkHost(rq *request) error {
+func (e *Endpoint) checkHost(rq *request) error {
 	host := rq.hostname()
-	own := host == p.config.Domain || strings.EqualFold(host, p.config.Host)
-	if own || bucketInHost(host, p.config.Domain) != "" || net.ParseIP(host) != nil {
+	own := host == e.config.Domain || strings.EqualFold(host, e.config.Host)
+	if own || bucketInHost(host, e.config.Domain) != "" || net.ParseIP(host) != nil {
 		return nil
 	}
 
@@ -64,14 +64,14 @@ func (p *Endpoint) checkHost(rq *request) error {
 }
 
 // location returns the URL of the object that a POST has created.
-func (p *Endpoint) location(rq *request) string {
+func (e *Endpoint) location(rq *request) string {
 	scheme := "http://"
 	if rq.TLS != nil || rq.Header.Get("X-Forwarded-Proto") == "https" {
 		scheme = "https://"
 	}
 
 	resource := rq.key
-	if bucketInHost(rq.hostname(), p.config.Domain) == "" {
+	if bucketInHost(rq.hostname(), e.config.Domain) == "" {
 		resource = rq.bucket + "/" + rq.key
 	}
 	return scheme + rq.Host + "/" + s3.EscapePath(resource)

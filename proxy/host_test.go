@@ -11,15 +11,15 @@ import (
 )
 
 // doAtHost sends a request with another host name.
-func (w *rawClient) doAtHost(host string, c testRequest) testResponse {
-	w.t.Helper()
-	r := w.request(c)
+func (rc *rawClient) doAtHost(host string, c testRequest) testResponse {
+	rc.t.Helper()
+	r := rc.request(c)
 	address := r.URL.Host
 	r.Host = host
 	r.URL.Host = host
-	w.sign(r)
+	rc.sign(r)
 	r.URL.Host = address
-	return w.send(r)
+	return rc.send(r)
 }
 
 // With a domain, the host name selects the bucket.

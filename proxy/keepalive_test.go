@@ -18,23 +18,23 @@ import (
 )
 
 // keptAlive sends a request that must get status 200, and closes release once a byte has followed the XML declaration.
-func (w *rawClient) keptAlive(c testRequest, release chan<- struct{}) testResponse {
-	w.t.Helper()
-	r := w.request(c)
-	w.sign(r)
+func (rc *rawClient) keptAlive(c testRequest, release chan<- struct{}) testResponse {
+	rc.t.Helper()
+	r := rc.request(c)
+	rc.sign(r)
 	client := http.Client{Timeout: testuser.Timeout}
 	res, err := client.Do(r)
-	testfiles.Must(w.t, err)
+	testfiles.Must(rc.t, err)
 	defer res.Body.Close()
 
 	buffered := bufio.NewReader(res.Body)
 	_, err = buffered.Peek(len(xml.Header) + 1)
 	close(release)
-	testfiles.Must(w.t, err)
+	testfiles.Must(rc.t, err)
 
 	body, err := io.ReadAll(buffered)
 	if err != nil || res.StatusCode != http.StatusOK {
-		w.t.Fatalf("%s %s: status %d, %v\n%s", c.method, c.path, res.StatusCode, err, body)
+		rc.t.Fatalf("%s %s: status %d, %v\n%s", c.method, c.path, res.StatusCode, err, body)
 	}
 	return testResponse{res.StatusCode, res.Header, body}
 }

@@ -85,7 +85,7 @@ func readCount(from interface{ Get(string) string }, name string, fallback int) 
 }
 
 // listObjects handles version 1 of ListObjects.
-func (p *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-keys", "marker")
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func readToken(token string) (name string, err error) {
 	return string(raw[tokenHashSize:]), nil
 }
 
-func (p *Endpoint) listObjectsV2(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) listObjectsV2(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-keys", "start-after")
 	if err != nil {
 		return err
@@ -193,7 +193,7 @@ func storageClass(headers map[string]string) string {
 }
 
 // listVersions handles ListObjectVersions.
-func (p *Endpoint) listVersions(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) listVersions(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-keys", "key-marker")
 	if err != nil {
 		return err
@@ -214,8 +214,8 @@ func (p *Endpoint) listVersions(w http.ResponseWriter, rq *request) error {
 		VersionIDMarker: idMarker,
 		MaxKeys:         l.Max,
 	}
-	for _, e := range page.Entries {
-		out.Versions = append(out.Versions, newVersionEntry(rq, l, e))
+	for _, entry := range page.Entries {
+		out.Versions = append(out.Versions, newVersionEntry(rq, l, entry))
 	}
 	if page.Truncated {
 		out.NextKeyMarker = l.marker(page.Last)

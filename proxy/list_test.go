@@ -69,12 +69,12 @@ func TestPages(t *testing.T) {
 
 // pages lists the bucket page by page: keys and common prefixes in their order. Like the SDKs, it sends start-after
 // with each request.
-func (w *rawClient) pages(version, prefix, delimiter, after string, size int) (all []string) {
-	w.t.Helper()
+func (rc *rawClient) pages(version, prefix, delimiter, after string, size int) (all []string) {
+	rc.t.Helper()
 	decode := func(s string) string {
 		s, err := url.PathUnescape(s)
 		if err != nil {
-			w.t.Fatal(err)
+			rc.t.Fatal(err)
 		}
 		return s
 	}
@@ -92,8 +92,8 @@ func (w *rawClient) pages(version, prefix, delimiter, after string, size int) (a
 			Contents              []struct{ Key string }
 			CommonPrefixes        []struct{ Prefix string }
 		}
-		if err := xml.Unmarshal(w.must(testRequest{method: "GET", path: "/bucket", query: strings.ReplaceAll(q.Encode(), "+", "%20")}, 200).body, &page); err != nil {
-			w.t.Fatal(err)
+		if err := xml.Unmarshal(rc.must(testRequest{method: "GET", path: "/bucket", query: strings.ReplaceAll(q.Encode(), "+", "%20")}, 200).body, &page); err != nil {
+			rc.t.Fatal(err)
 		}
 		type entry struct{ name, shown string }
 		var entries []entry

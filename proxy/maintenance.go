@@ -18,16 +18,16 @@ type Damage struct {
 }
 
 // WithStore calls do with the open store and a context that is canceled when the endpoint closes.
-func (p *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
-	p.storeInUse.RLock()
-	defer p.storeInUse.RUnlock()
+func (e *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
+	e.storeInUse.RLock()
+	defer e.storeInUse.RUnlock()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	detach := context.AfterFunc(p.shutdownCtx, cancel)
+	detach := context.AfterFunc(e.shutdownCtx, cancel)
 	defer detach()
 
-	s, err := p.store(ctx)
+	s, err := e.store(ctx)
 	if err != nil {
 		return err
 	}
@@ -37,8 +37,8 @@ func (p *Endpoint) WithStore(ctx context.Context, do func(context.Context, *obje
 // Check looks for missing or damaged objects in the backend, and returns the damage that remains. It reads the content
 // only of the selected versions. If giveUp is set, it deletes unrecoverable objects and unrecognized files (see
 // [objects.Store.Foreign]).
-func (p *Endpoint) Check(ctx context.Context, verify objects.Subset, giveUp bool) (damage Damage, err error) {
-	err = p.WithStore(ctx, func(ctx context.Context, s *objects.Store) (err error) {
+func (e *Endpoint) Check(ctx context.Context, verify objects.Subset, giveUp bool) (damage Damage, err error) {
+	err = e.WithStore(ctx, func(ctx context.Context, s *objects.Store) (err error) {
 		if err := s.Compare(ctx, verify); err != nil {
 			return err
 		}
@@ -57,8 +57,8 @@ func (p *Endpoint) Check(ctx context.Context, verify objects.Subset, giveUp bool
 
 // Damage returns the damage found by earlier checks and reads. It never blocks, so the result is empty while the
 // store is closed or closing.
-func (p *Endpoint) Damage() (damage Damage) {
-	p.ifOpen(func(s *objects.Store) {
+func (e *Endpoint) Damage() (damage Damage) {
+	e.ifOpen(func(s *objects.Store) {
 		// After an error, closeIfStale replaces the damaged index.
 		damage.Lost, _ = s.Lost()
 		damage.Foreign = s.Foreign()
@@ -68,8 +68,8 @@ func (p *Endpoint) Damage() (damage Damage) {
 
 // Buckets returns the sorted names of all buckets in the index. It returns nil instead of blocking if the store is
 // closed or closing.
-func (p *Endpoint) Buckets() (names []string) {
-	p.ifOpen(func(s *objects.Store) {
+func (e *Endpoint) Buckets() (names []string) {
+	e.ifOpen(func(s *objects.Store) {
 		// After an error, closeIfStale replaces the damaged index.
 		_ = s.Buckets(func(name string, _ *index.Bucket) bool {
 			names = append(names, name)
@@ -80,20 +80,20 @@ func (p *Endpoint) Buckets() (names []string) {
 }
 
 // ifOpen calls do with the store, unless the store is not open, or is being closed.
-func (p *Endpoint) ifOpen(do func(*objects.Store)) {
-	if !p.storeInUse.TryRLock() {
+func (e *Endpoint) ifOpen(do func(*objects.Store)) {
+	if !e.storeInUse.TryRLock() {
 		return
 	}
-	defer p.storeInUse.RUnlock()
+	defer e.storeInUse.RUnlock()
 
-	if s := p.openedStore.Load(); s != nil {
+	if s := e.openedStore.Load(); s != nil {
 		do(s)
 	}
 }
 
 // LastSize returns [objects.Store.LastSize], or 0 while the store is not open.
-func (p *Endpoint) LastSize() int64 {
-	if s := p.openedStore.Load(); s != nil {
+func (e *Endpoint) LastSize() int64 {
+	if s := e.openedStore.Load(); s != nil {
 		return s.LastSize()
 	}
 	return 0
@@ -101,9 +101,9 @@ func (p *Endpoint) LastSize() int64 {
 
 // Freeze rejects new writes with a retryable error and waits for those in progress to finish. Reads are unaffected.
 // Even if Freeze fails, writes are rejected until [Endpoint.Thaw] is called.
-func (p *Endpoint) Freeze(ctx context.Context) error {
-	p.frozen.Store(true)
-	for p.activeWrites.Load() > 0 {
+func (e *Endpoint) Freeze(ctx context.Context) error {
+	e.frozen.Store(true)
+	for e.activeWrites.Load() > 0 {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -114,4 +114,4 @@ func (p *Endpoint) Freeze(ctx context.Context) error {
 }
 
 // Thaw allows writes again after [Endpoint.Freeze].
-func (p *Endpoint) Thaw() { p.frozen.Store(false) }
+func (e *Endpoint) Thaw() { e.frozen.Store(false) }

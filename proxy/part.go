@@ -16,7 +16,7 @@ import (
 )
 
 // uploadPart stores the body as a part of an upload. The size of the part must be known before it is stored.
-func (p *Endpoint) uploadPart(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) uploadPart(w http.ResponseWriter, rq *request) error {
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
 		return err
@@ -84,7 +84,7 @@ func uploadAlgorithm(u *index.Upload) s3.Algorithm {
 }
 
 // completeUpload creates the object of an upload from the parts that the client lists.
-func (p *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 	// Only the preconditions matter here, since the attributes were set when the upload was created.
 	write, err := newWrite(rq)
 	if err != nil {
@@ -108,7 +108,7 @@ func (p *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 		return selectParts(u, stored, in.Parts, expected)
 	}
 	var o *index.Object
-	err = p.keepAlive(rq, func() (err error) {
+	err = e.keepAlive(rq, func() (err error) {
 		o, err = rq.store.Complete(rq.Context(), write, id, choose)
 		return err
 	})
@@ -117,7 +117,7 @@ func (p *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 	}
 
 	return writeXML(w, http.StatusOK, s3.CompleteResult{
-		Location: p.location(rq), Bucket: rq.bucket, Key: rq.key, ETag: s3.Quote(o.ETag),
+		Location: e.location(rq), Bucket: rq.bucket, Key: rq.key, ETag: s3.Quote(o.ETag),
 		Checksum: s3.ChecksumXML(o.Checksum.Algo, o.Checksum.Value, o.Checksum.Type),
 	})
 }

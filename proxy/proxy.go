@@ -106,22 +106,22 @@ func New(c Config) (*Endpoint, error) {
 
 // Run opens the store as soon as the target is reachable and calls [objects.Store.Maintain] every minute. When ctx is
 // done, it waits for active requests, closes the store and returns nil. Later requests fail with 503.
-func (p *Endpoint) Run(ctx context.Context) error {
+func (e *Endpoint) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 
 	for {
-		p.closeIfStale(ctx)
-		s, err := p.store(ctx)
+		e.closeIfStale(ctx)
+		s, err := e.store(ctx)
 		if err == nil {
 			s.Maintain(ctx)
 		} else if ctx.Err() == nil {
-			p.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
+			e.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
 		}
 
 		select {
 		case <-ctx.Done():
-			return p.close()
+			return e.close()
 		case <-tick.C:
 		}
 	}
@@ -129,8 +129,8 @@ func (p *Endpoint) Run(ctx context.Context) error {
 
 // closeIfStale closes the store if its local index can no longer be trusted, because the index is damaged or another
 // endpoint has used the target. The next request reopens the store.
-func (p *Endpoint) closeIfStale(ctx context.Context) {
-	s := p.openedStore.Load()
+func (e *Endpoint) closeIfStale(ctx context.Context) {
+	s := e.openedStore.Load()
 	if s == nil {
 		return
 	}
@@ -140,16 +140,16 @@ func (p *Endpoint) closeIfStale(ctx context.Context) {
 	}
 
 	// The lock waits for running requests.
-	p.storeInUse.Lock()
-	defer p.storeInUse.Unlock()
-	if err := p.closeStore(); err != nil {
-		p.log.Warn("closing the store", zap.Error(err))
+	e.storeInUse.Lock()
+	defer e.storeInUse.Unlock()
+	if err := e.closeStore(); err != nil {
+		e.log.Warn("closing the store", zap.Error(err))
 	}
 }
 
 // closeStore closes the store if it is open. The caller must hold the write lock.
-func (p *Endpoint) closeStore() error {
-	s := p.openedStore.Swap(nil)
+func (e *Endpoint) closeStore() error {
+	s := e.openedStore.Swap(nil)
 	if s == nil {
 		return nil
 	}
@@ -158,50 +158,50 @@ func (p *Endpoint) closeStore() error {
 
 // store returns the store, opening it on first use. Opening is slow if the index must be rebuilt, so it continues in
 // the background when ctx is done. If it fails, the next call tries again.
-func (p *Endpoint) store(ctx context.Context) (*objects.Store, error) {
-	if s := p.openedStore.Load(); s != nil {
+func (e *Endpoint) store(ctx context.Context) (*objects.Store, error) {
+	if s := e.openedStore.Load(); s != nil {
 		return s, nil
 	}
 
-	opened := p.opening.DoChan("", func() (any, error) { return nil, p.openStore() })
+	opened := e.opening.DoChan("", func() (any, error) { return nil, e.openStore() })
 	select {
 	case result := <-opened:
-		return p.openedStore.Load(), result.Err
+		return e.openedStore.Load(), result.Err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
 // openStore opens the store unless it is already open or the endpoint is shutting down.
-func (p *Endpoint) openStore() error {
-	if p.shutdownCtx.Err() != nil {
+func (e *Endpoint) openStore() error {
+	if e.shutdownCtx.Err() != nil {
 		return s3.ErrServiceUnavailable.WithMessage("The endpoint is shutting down.")
 	}
-	if p.openedStore.Load() != nil {
+	if e.openedStore.Load() != nil {
 		return nil
 	}
 
-	keys, err := p.config.Keys.Keys()
+	keys, err := e.config.Keys.Keys()
 	if err != nil {
 		return s3.ErrSlowDown.WithCause(err)
 	}
-	s, err := objects.Open(p.shutdownCtx, objects.Config{
-		Backend: p.config.Backend, Keys: keys, Dir: p.config.StateDir, Log: p.log, Epoch: p.config.Epoch,
+	s, err := objects.Open(e.shutdownCtx, objects.Config{
+		Backend: e.config.Backend, Keys: keys, Dir: e.config.StateDir, Log: e.log, Epoch: e.config.Epoch,
 	})
 	if err != nil {
 		return err
 	}
-	p.openedStore.Store(s)
+	e.openedStore.Store(s)
 	return nil
 }
 
 // close closes the store permanently.
-func (p *Endpoint) close() error {
-	p.shutdown()
-	p.storeInUse.Lock()
-	defer p.storeInUse.Unlock()
+func (e *Endpoint) close() error {
+	e.shutdown()
+	e.storeInUse.Lock()
+	defer e.storeInUse.Unlock()
 
 	// If openStore is running, Do waits for it instead of calling the empty function.
-	_, _, _ = p.opening.Do("", func() (any, error) { return nil, nil })
-	return p.closeStore()
+	_, _, _ = e.opening.Do("", func() (any, error) { return nil, nil })
+	return e.closeStore()
 }

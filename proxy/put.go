@@ -10,7 +10,7 @@ import (
 )
 
 // putObject handles PutObject, leaving encryption and storage to [objects.Store.Put].
-func (p *Endpoint) putObject(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) putObject(w http.ResponseWriter, rq *request) error {
 	_, err := storeBody(w.Header(), rq)
 	return err
 }

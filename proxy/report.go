@@ -15,8 +15,8 @@ type Result struct {
 
 // report passes the result of a request to [Config].Report. It skips client errors and responses served from the
 // index, which say nothing about the backend's health.
-func (p *Endpoint) report(rq *request, err error) {
-	if p.config.Report == nil {
+func (e *Endpoint) report(rq *request, err error) {
+	if e.config.Report == nil {
 		return
 	}
 
@@ -26,8 +26,8 @@ func (p *Endpoint) report(rq *request, err error) {
 	usedBackend := err == nil && rq.op.usesBackend && !rq.fromIndex
 	switch {
 	case ourFault:
-		p.config.Report(Result{Write: rq.op.write, Err: failure.Cause})
+		e.config.Report(Result{Write: rq.op.write, Err: failure.Cause})
 	case usedBackend:
-		p.config.Report(Result{Write: rq.op.write})
+		e.config.Report(Result{Write: rq.op.write})
 	}
 }

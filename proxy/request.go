@@ -81,25 +81,25 @@ func (rec *responseRecorder) Write(b []byte) (int, error) {
 
 // ServeHTTP handles one S3 request. If an error occurs after the response has started, it closes the connection by
 // panicking with [http.ErrAbortHandler].
-func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	start := time.Now()
 	sendContinueIfEmpty(w, r)
 	rq := newRequest(w, r)
 	rec := rq.response
 	setCommonHeaders(w.Header(), rq.id)
-	p.metrics.running.Inc()
-	defer p.metrics.running.Dec()
+	e.metrics.running.Inc()
+	defer e.metrics.running.Dec()
 
 	// The lock is not available while the store is being closed.
 	var err error = errReopening
-	if p.storeInUse.TryRLock() {
-		defer p.storeInUse.RUnlock()
-		err = p.serve(rec, rq)
+	if e.storeInUse.TryRLock() {
+		defer e.storeInUse.RUnlock()
+		err = e.serve(rec, rq)
 	}
 
 	switch {
 	case err != nil:
-		err = p.sendError(rec, rq, err)
+		err = e.sendError(rec, rq, err)
 	case rec.status != 0:
 		// The handler has sent the response.
 	case rq.Method == http.MethodDelete:
@@ -108,8 +108,8 @@ func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		rec.WriteHeader(http.StatusOK)
 	}
 
-	p.logRequest(rec, rq, time.Since(start), err)
-	p.report(rq, err)
+	e.logRequest(rec, rq, time.Since(start), err)
+	e.report(rq, err)
 
 	// sendError sets this status if it cannot send the error.
 	if err != nil && rec.status == statusClientClosed {
@@ -158,14 +158,14 @@ func newRequestID() string {
 }
 
 // serve takes a request through the steps that all operations share, and then calls its handler.
-func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	if rq.Method == http.MethodOptions {
 		return preflight(w, rq)
 	}
-	if err := rq.route(p.config.Domain); err != nil {
+	if err := rq.route(e.config.Domain); err != nil {
 		return err
 	}
-	if err := p.authenticate(rq); err != nil {
+	if err := e.authenticate(rq); err != nil {
 		return err
 	}
 
@@ -177,7 +177,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	leave, err := p.admission.enter(rq.Context(), rq.accessKey.ID)
+	leave, err := e.admission.enter(rq.Context(), rq.accessKey.ID)
 	if err != nil {
 		return err
 	}
@@ -186,32 +186,32 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	// Trust the connection only after admission, or queued requests for a single presigned URL could tie up every
 	// connection.
 	serve.Trust(rq.Request)
-	return p.serveAdmitted(w, rq)
+	return e.serveAdmitted(w, rq)
 }
 
 // serveAdmitted handles a request that has passed authentication and the concurrency limit. It looks up the store and
 // bucket and calls the operation's handler. Writes are rejected while the endpoint is frozen for a move (see
 // [Endpoint.Freeze]) or the state directory's disk is full.
-func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
+func (e *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
 	if !rq.op.hasBody {
 		if err := rejectBody(rq); err != nil {
 			return err
 		}
 	}
 
-	rq.store, err = p.store(rq.Context())
+	rq.store, err = e.store(rq.Context())
 	if err != nil {
 		return err
 	}
-	if err := p.checkHost(rq); err != nil {
+	if err := e.checkHost(rq); err != nil {
 		return err
 	}
 
 	if rq.op.write {
 		// Count the write before the check, so that Freeze cannot miss it.
-		p.activeWrites.Add(1)
-		defer p.activeWrites.Add(-1)
-		if p.frozen.Load() {
+		e.activeWrites.Add(1)
+		defer e.activeWrites.Add(-1)
+		if e.frozen.Load() {
 			return errFrozen
 		}
 		removal := rq.Method == http.MethodDelete || rq.op.name == "DeleteObjects"
@@ -226,12 +226,12 @@ func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error)
 			return err
 		}
 	}
-	return rq.op.handle(p, w, rq)
+	return rq.op.handle(e, w, rq)
 }
 
 // logRequest counts and logs a response. It logs bucket and key only for errors of the endpoint or the backend.
-func (p *Endpoint) logRequest(rec *responseRecorder, rq *request, took time.Duration, err error) {
-	p.metrics.request(rq.op.name, rec.status, took)
+func (e *Endpoint) logRequest(rec *responseRecorder, rq *request, took time.Duration, err error) {
+	e.metrics.request(rq.op.name, rec.status, took)
 
 	serverError := rec.status >= http.StatusInternalServerError
 	level := zap.InfoLevel
@@ -252,7 +252,7 @@ func (p *Endpoint) logRequest(rec *responseRecorder, rq *request, took time.Dura
 			fields = append(fields, zap.Error(err), zap.String("bucket", rq.bucket), zap.String("key", rq.key))
 		}
 	}
-	p.log.Check(level, "request").Write(fields...)
+	e.log.Check(level, "request").Write(fields...)
 }
 
 // needsLogging reports whether a failure should be logged in detail, because the endpoint or the backend caused it

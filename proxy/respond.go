@@ -48,12 +48,12 @@ func writeXML(w http.ResponseWriter, status int, v any) error {
 // keepAlive calls the work function while keeping the client from timing out. If the work is slow, keepAlive starts a
 // 200 XML response and sends whitespace periodically, as S3 does, so a later error has to be sent as an Error element
 // in the body. The caller must set the response headers beforehand, and the work function must not change them.
-func (p *Endpoint) keepAlive(rq *request, work func() error) error {
+func (e *Endpoint) keepAlive(rq *request, work func() error) error {
 	rq.response.assertBodyRead()
 
 	stop := make(chan struct{})
 	var waiting sync.WaitGroup
-	waiting.Go(func() { rq.response.sendSpacesUntil(stop, p.keepAliveEvery) })
+	waiting.Go(func() { rq.response.sendSpacesUntil(stop, e.keepAliveEvery) })
 	defer func() {
 		close(stop)
 		waiting.Wait()
@@ -89,11 +89,11 @@ func (rec *responseRecorder) sendSpacesUntil(stop <-chan struct{}, every time.Du
 // sendError converts err to an S3 error, sends it and returns it. If the response has already started or the client
 // is gone, it makes ServeHTTP close the connection instead, so that a partial response cannot be mistaken for a
 // complete one.
-func (p *Endpoint) sendError(rec *responseRecorder, rq *request, err error) *s3.Error {
+func (e *Endpoint) sendError(rec *responseRecorder, rq *request, err error) *s3.Error {
 	failure := errorResponse(err)
 	corrupt := failure.Code == s3.ErrCorrupt.Code
 	if corrupt {
-		p.metrics.corrupt.Inc()
+		e.metrics.corrupt.Inc()
 	}
 
 	started := rec.status != 0
@@ -105,7 +105,7 @@ func (p *Endpoint) sendError(rec *responseRecorder, rq *request, err error) *s3.
 	// This status makes ServeHTTP close the connection.
 	rec.status = statusClientClosed
 	if corrupt || failure.Status >= http.StatusInternalServerError {
-		p.metrics.aborted.Inc()
+		e.metrics.aborted.Inc()
 	}
 	return failure
 }

@@ -8,13 +8,13 @@ import (
 )
 
 // loseIndex restarts the endpoint without its index.
-func (w *rawClient) loseIndex() {
-	w.t.Helper()
-	w.endpoint.stop()
-	if err := os.RemoveAll(filepath.Join(w.endpoint.config.StateDir, "index")); err != nil {
-		w.t.Fatal(err)
+func (rc *rawClient) loseIndex() {
+	rc.t.Helper()
+	rc.endpoint.stop()
+	if err := os.RemoveAll(filepath.Join(rc.endpoint.config.StateDir, "index")); err != nil {
+		rc.t.Fatal(err)
 	}
-	w.endpoint.start()
+	rc.endpoint.start()
 }
 
 // TestRebuildWithTruncatedObject: a truncated object does not prevent a rebuild of the index. It is damaged, not absent.

@@ -8,7 +8,7 @@ import (
 	"coffer/proxy/objects"
 )
 
-func (p *Endpoint) getTagging(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) getTagging(w http.ResponseWriter, rq *request) error {
 	v, err := findRequested(w.Header(), rq)
 	if err != nil {
 		return err
@@ -22,7 +22,7 @@ func (p *Endpoint) getTagging(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-func (p *Endpoint) putTagging(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) putTagging(w http.ResponseWriter, rq *request) error {
 	var in s3.Tagging
 	if err := readXML(rq, &in); err != nil {
 		return err
@@ -31,11 +31,11 @@ func (p *Endpoint) putTagging(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	return p.setTags(w.Header(), rq, tags)
+	return e.setTags(w.Header(), rq, tags)
 }
 
-func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
-	return p.setTags(w.Header(), rq, "")
+func (e *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
+	return e.setTags(w.Header(), rq, "")
 }
 
 // setTags replaces the tags of the requested object version.
@@ -43,11 +43,11 @@ func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
 // This copies the object, which may outlast the client's timeout. So once the key is locked, the copy continues even if
 // the client disconnects, and a retry finds the new tags in place. It cannot send an early 200 with keepAlive, because
 // clients would overlook a later error.
-func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
+func (e *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 	findObject := func() (*objects.Version, error) { return findRequested(h, rq) }
 	return readWithRetry(rq, findObject, func(v *objects.Version) error {
 		// A client that hangs up cancels the change only until detach is called.
-		ctx, cancel := context.WithCancel(p.shutdownCtx)
+		ctx, cancel := context.WithCancel(e.shutdownCtx)
 		defer cancel()
 		detach := context.AfterFunc(rq.Context(), cancel)
 		defer detach()
@@ -62,7 +62,7 @@ func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 	})
 }
 
-func (p *Endpoint) getBucketTagging(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) getBucketTagging(w http.ResponseWriter, rq *request) error {
 	if rq.bucketSettings.Tags == "" {
 		return s3.ErrNoSuchTagSet
 	}
@@ -73,7 +73,7 @@ func (p *Endpoint) getBucketTagging(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-func (p *Endpoint) putBucketTagging(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) putBucketTagging(w http.ResponseWriter, rq *request) error {
 	var in s3.Tagging
 	if err := readXML(rq, &in); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (p *Endpoint) putBucketTagging(w http.ResponseWriter, rq *request) error {
 	return nil
 }
 
-func (p *Endpoint) deleteBucketTagging(_ http.ResponseWriter, rq *request) error {
+func (e *Endpoint) deleteBucketTagging(_ http.ResponseWriter, rq *request) error {
 	return rq.store.SetBucketTags(rq.Context(), rq.bucket, "")
 }
 

@@ -105,13 +105,13 @@ type blockingCopies struct {
 	begun, released chan struct{}
 }
 
-func (h *blockingCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	h.begun <- struct{}{}
-	<-h.released
+func (c *blockingCopies) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	c.begun <- struct{}{}
+	<-c.released
 	if err := ctx.Err(); err != nil {
 		return upstream.Info{}, err
 	}
-	return h.ObjectBackend.Copy(ctx, dst, src, o)
+	return c.ObjectBackend.Copy(ctx, dst, src, o)
 }
 
 // A change of tags outlasts a client that gives up, so its next try does not begin the copy again.

@@ -41,33 +41,33 @@ func newTamperingBackend() *tamperingBackend {
 	return &tamperingBackend{objects: make(map[string]storedObject), uploads: make(map[string]map[int][]byte), metas: make(map[string]map[string]string)}
 }
 
-func (l *tamperingBackend) call(op, name string, do func() error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.fail != nil {
-		if err := l.fail(op, name); err != nil {
+func (b *tamperingBackend) call(op, name string, do func() error) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.fail != nil {
+		if err := b.fail(op, name); err != nil {
 			return err
 		}
 	}
 	if err := do(); err != nil {
 		return err
 	}
-	if l.after != nil {
-		return l.after(op, name)
+	if b.after != nil {
+		return b.after(op, name)
 	}
 	return nil
 }
 
-func (l *tamperingBackend) store(name string, data []byte, meta map[string]string) {
-	l.count++
-	l.objects[name] = storedObject{data, meta, fmt.Sprint(l.count)}
+func (b *tamperingBackend) store(name string, data []byte, meta map[string]string) {
+	b.count++
+	b.objects[name] = storedObject{data, meta, fmt.Sprint(b.count)}
 }
 
-func (l *tamperingBackend) info(name string, s storedObject) upstream.Info {
+func (b *tamperingBackend) info(name string, s storedObject) upstream.Info {
 	return upstream.Info{Name: name, Size: int64(len(s.data)), ETag: s.etag, Meta: s.meta}
 }
 
-func (l *tamperingBackend) Put(_ context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (b *tamperingBackend) Put(_ context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return upstream.Info{}, err
@@ -75,21 +75,21 @@ func (l *tamperingBackend) Put(_ context.Context, name string, body io.Reader, s
 	if size >= 0 && int64(len(data)) != size {
 		return upstream.Info{}, fmt.Errorf("body of %d bytes, declared %d", len(data), size)
 	}
-	err = l.call("put", name, func() error {
-		if _, there := l.objects[name]; there && o.IfAbsent {
+	err = b.call("put", name, func() error {
+		if _, there := b.objects[name]; there && o.IfAbsent {
 			return upstream.ErrExists
 		}
-		l.store(name, data, o.Meta)
+		b.store(name, data, o.Meta)
 		return nil
 	})
 	return upstream.Info{}, err
 }
 
-func (l *tamperingBackend) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (b *tamperingBackend) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	var body io.ReadCloser
 	var info upstream.Info
-	err := l.call("get", name, func() error {
-		s, ok := l.objects[name]
+	err := b.call("get", name, func() error {
+		s, ok := b.objects[name]
 		if !ok {
 			return upstream.ErrNotExist
 		}
@@ -98,33 +98,33 @@ func (l *tamperingBackend) Get(_ context.Context, name string, off, n int64) (io
 		if n >= 0 {
 			end = min(end, off+n)
 		}
-		body, info = io.NopCloser(bytes.NewReader(s.data[off:end])), l.info(name, s)
+		body, info = io.NopCloser(bytes.NewReader(s.data[off:end])), b.info(name, s)
 		return nil
 	})
 	return body, info, err
 }
 
-func (l *tamperingBackend) Head(_ context.Context, name string) (upstream.Info, error) {
+func (b *tamperingBackend) Head(_ context.Context, name string) (upstream.Info, error) {
 	var info upstream.Info
-	err := l.call("head", name, func() error {
-		s, ok := l.objects[name]
+	err := b.call("head", name, func() error {
+		s, ok := b.objects[name]
 		if !ok {
 			return upstream.ErrNotExist
 		}
-		info = l.info(name, s)
+		info = b.info(name, s)
 		return nil
 	})
 	return info, err
 }
 
-func (l *tamperingBackend) names() []string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.Sorted(maps.Keys(l.objects))
+func (b *tamperingBackend) names() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Sorted(maps.Keys(b.objects))
 }
 
-func (l *tamperingBackend) List(_ context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	for _, name := range l.names() {
+func (b *tamperingBackend) List(_ context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	for _, name := range b.names() {
 		if strings.HasPrefix(name, prefix) && name > after {
 			if err := fn(upstream.Info{Name: name}); err != nil {
 				return err
@@ -141,72 +141,72 @@ func (*tamperingBackend) Close() error               { return nil }
 
 func (*tamperingBackend) Free(context.Context) (int64, error) { return 1 << 40, nil }
 
-func (l *tamperingBackend) Delete(_ context.Context, name string) error {
-	return l.call("delete", name, func() error {
-		delete(l.objects, name)
+func (b *tamperingBackend) Delete(_ context.Context, name string) error {
+	return b.call("delete", name, func() error {
+		delete(b.objects, name)
 		return nil
 	})
 }
 
-func (l *tamperingBackend) Copy(_ context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	return upstream.Info{}, l.call("copy", dst, func() error {
-		s, ok := l.objects[src]
+func (b *tamperingBackend) Copy(_ context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return upstream.Info{}, b.call("copy", dst, func() error {
+		s, ok := b.objects[src]
 		if !ok {
 			return upstream.ErrNotExist
 		}
-		l.store(dst, s.data, o.Meta)
+		b.store(dst, s.data, o.Meta)
 		return nil
 	})
 }
 
-func (l *tamperingBackend) StartMultipart(_ context.Context, name string, o upstream.PutOptions) (string, error) {
+func (b *tamperingBackend) StartMultipart(_ context.Context, name string, o upstream.PutOptions) (string, error) {
 	var id string
-	err := l.call("start", name, func() error {
-		l.count++
-		id = fmt.Sprint(l.count)
-		l.uploads[id], l.metas[id] = make(map[int][]byte), o.Meta
+	err := b.call("start", name, func() error {
+		b.count++
+		id = fmt.Sprint(b.count)
+		b.uploads[id], b.metas[id] = make(map[int][]byte), o.Meta
 		return nil
 	})
 	return id, err
 }
 
-func (l *tamperingBackend) PutPart(_ context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (b *tamperingBackend) PutPart(_ context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
 	data, err := io.ReadAll(body)
 	if err != nil || int64(len(data)) != size {
 		return "", errors.Join(err, fmt.Errorf("part of %d bytes, declared %d", len(data), size))
 	}
-	return "part", l.call("part", name, func() error {
-		if l.uploads[id] == nil {
+	return "part", b.call("part", name, func() error {
+		if b.uploads[id] == nil {
 			return upstream.ErrNotExist
 		}
-		l.uploads[id][number] = data
+		b.uploads[id][number] = data
 		return nil
 	})
 }
 
-func (l *tamperingBackend) CompleteMultipart(_ context.Context, name, id string, parts []upstream.Part, _ upstream.PutOptions) (upstream.Info, error) {
-	return upstream.Info{}, l.call("complete", name, func() error {
-		if l.uploads[id] == nil {
+func (b *tamperingBackend) CompleteMultipart(_ context.Context, name, id string, parts []upstream.Part, _ upstream.PutOptions) (upstream.Info, error) {
+	return upstream.Info{}, b.call("complete", name, func() error {
+		if b.uploads[id] == nil {
 			return upstream.ErrNotExist
 		}
 		var data []byte
 		for _, part := range parts {
-			data = append(data, l.uploads[id][part.Number]...)
+			data = append(data, b.uploads[id][part.Number]...)
 		}
-		l.store(name, data, l.metas[id])
-		delete(l.uploads, id)
+		b.store(name, data, b.metas[id])
+		delete(b.uploads, id)
 		return nil
 	})
 }
 
-func (l *tamperingBackend) AbortMultipart(_ context.Context, name, id string) error {
-	return l.call("abort", name, func() error {
-		delete(l.uploads, id)
+func (b *tamperingBackend) AbortMultipart(_ context.Context, name, id string) error {
+	return b.call("abort", name, func() error {
+		delete(b.uploads, id)
 		return nil
 	})
 }
 
-func (l *tamperingBackend) ListMultipart(context.Context, string, func(upstream.Upload) error) error {
+func (b *tamperingBackend) ListMultipart(context.Context, string, func(upstream.Upload) error) error {
 	return nil
 }
 

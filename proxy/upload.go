@@ -11,7 +11,7 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-func (p *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {
 	algorithm, kind, err := uploadChecksum(rq.Header)
 	if err != nil {
 		return err
@@ -62,12 +62,12 @@ func uploadChecksum(h http.Header) (algorithm, kind string, err error) {
 	return chosen.String(), kind, nil
 }
 
-func (p *Endpoint) abortUpload(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) abortUpload(w http.ResponseWriter, rq *request) error {
 	return rq.store.AbortUpload(rq.Context(), rq.bucket, rq.key, rq.query.Get("uploadId"))
 }
 
 // listParts lists the acknowledged parts of an upload.
-func (p *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
 	u, err := rq.store.Upload(rq.bucket, rq.key, rq.query.Get("uploadId"))
 	if err != nil {
 		return err
@@ -120,7 +120,7 @@ func (p *Endpoint) listParts(w http.ResponseWriter, rq *request) error {
 }
 
 // listUploads lists the unfinished uploads of a bucket, by key and then by start.
-func (p *Endpoint) listUploads(w http.ResponseWriter, rq *request) error {
+func (e *Endpoint) listUploads(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-uploads", "key-marker")
 	if err != nil {
 		return err
@@ -138,10 +138,10 @@ func (p *Endpoint) listUploads(w http.ResponseWriter, rq *request) error {
 		UploadIDMarker: idMarker,
 		MaxUploads:     l.Max,
 	}
-	for _, e := range page.Entries {
-		u := e.Upload
+	for _, entry := range page.Entries {
+		u := entry.Upload
 		out.Uploads = append(out.Uploads, s3.UploadEntry{
-			Key:               l.encode(e.Key),
+			Key:               l.encode(entry.Key),
 			UploadID:          u.ID,
 			Initiator:         rq.accessKey.owner(),
 			Owner:             rq.accessKey.owner(),

@@ -7,9 +7,9 @@ import (
 )
 
 // versioning sets whether /bucket keeps versions: Enabled or Suspended.
-func (w *rawClient) versioning(status string) {
-	w.t.Helper()
-	w.must(testRequest{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>" + status + "</Status></VersioningConfiguration>")}, 200)
+func (rc *rawClient) versioning(status string) {
+	rc.t.Helper()
+	rc.must(testRequest{method: "PUT", path: "/bucket", query: "versioning=", body: []byte("<VersioningConfiguration><Status>" + status + "</Status></VersioningConfiguration>")}, 200)
 }
 
 // TestVersioningEnabledDuringUpload: an upload that began before its bucket kept versions does not replace a

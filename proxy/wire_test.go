@@ -53,21 +53,21 @@ type testResponse struct {
 	body   []byte
 }
 
-func (a testResponse) code() string {
+func (r testResponse) code() string {
 	var e struct{ Code string }
-	_ = xml.Unmarshal(a.body, &e)
+	_ = xml.Unmarshal(r.body, &e)
 	return e.Code
 }
 
-func (w *rawClient) request(c testRequest) *http.Request {
-	w.t.Helper()
-	target := w.endpoint.url + c.path
+func (rc *rawClient) request(c testRequest) *http.Request {
+	rc.t.Helper()
+	target := rc.endpoint.url + c.path
 	if c.query != "" {
 		target += "?" + c.query
 	}
 	r, err := http.NewRequest(c.method, target, bytes.NewReader(c.body))
 	if err != nil {
-		w.t.Fatal(err)
+		rc.t.Fatal(err)
 	}
 	for name, values := range c.header {
 		r.Header[name] = values
@@ -84,11 +84,11 @@ func (w *rawClient) request(c testRequest) *http.Request {
 }
 
 // sign signs r. It uses no code of the endpoint.
-func (w *rawClient) sign(r *http.Request) (seed string) {
+func (rc *rawClient) sign(r *http.Request) (seed string) {
 	date := r.Header.Get("X-Amz-Date")
 	names := []string{"host"}
 	for name := range r.Header {
-		if name != w.omit {
+		if name != rc.omit {
 			names = append(names, strings.ToLower(name))
 		}
 	}
@@ -112,13 +112,13 @@ func (w *rawClient) sign(r *http.Request) (seed string) {
 		strings.Join(names, ";"), r.Header.Get("X-Amz-Content-Sha256")}, "\n")
 	sum := sha256.Sum256([]byte(canonical))
 	scope := date[:8] + "/us-east-1/s3/aws4_request"
-	seed = hex.EncodeToString(mac(w.key(date), "AWS4-HMAC-SHA256\n"+date+"\n"+scope+"\n"+hex.EncodeToString(sum[:])))
-	r.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential="+w.access+"/"+scope+",SignedHeaders="+strings.Join(names, ";")+",Signature="+seed)
+	seed = hex.EncodeToString(mac(rc.key(date), "AWS4-HMAC-SHA256\n"+date+"\n"+scope+"\n"+hex.EncodeToString(sum[:])))
+	r.Header.Set("Authorization", "AWS4-HMAC-SHA256 Credential="+rc.access+"/"+scope+",SignedHeaders="+strings.Join(names, ";")+",Signature="+seed)
 	return seed
 }
 
-func (w *rawClient) key(date string) []byte {
-	return mac(mac(mac(mac([]byte("AWS4"+w.secret), date[:8]), "us-east-1"), "s3"), "aws4_request")
+func (rc *rawClient) key(date string) []byte {
+	return mac(mac(mac(mac([]byte("AWS4"+rc.secret), date[:8]), "us-east-1"), "s3"), "aws4_request")
 }
 
 func mac(key []byte, data string) []byte {
@@ -127,40 +127,40 @@ func mac(key []byte, data string) []byte {
 	return h.Sum(nil)
 }
 
-func (w *rawClient) send(r *http.Request) testResponse {
-	w.t.Helper()
+func (rc *rawClient) send(r *http.Request) testResponse {
+	rc.t.Helper()
 	res, err := http.DefaultTransport.RoundTrip(r)
 	if err != nil {
-		w.t.Fatalf("%s %s: %v", r.Method, r.URL, err)
+		rc.t.Fatalf("%s %s: %v", r.Method, r.URL, err)
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
-		w.t.Fatalf("%s %s: %v", r.Method, r.URL, err)
+		rc.t.Fatalf("%s %s: %v", r.Method, r.URL, err)
 	}
 	return testResponse{res.StatusCode, res.Header, body}
 }
 
-func (w *rawClient) do(c testRequest) testResponse {
-	w.t.Helper()
-	r := w.request(c)
-	w.sign(r)
-	return w.send(r)
+func (rc *rawClient) do(c testRequest) testResponse {
+	rc.t.Helper()
+	r := rc.request(c)
+	rc.sign(r)
+	return rc.send(r)
 }
 
 // must is like do, but the test fails if the response has another status.
-func (w *rawClient) must(c testRequest, status int) testResponse {
-	w.t.Helper()
-	a := w.do(c)
+func (rc *rawClient) must(c testRequest, status int) testResponse {
+	rc.t.Helper()
+	a := rc.do(c)
 	if a.status != status {
-		w.t.Fatalf("%s %s?%s: status %d, want %d\n%s", c.method, c.path, c.query, a.status, status, a.body)
+		rc.t.Fatalf("%s %s?%s: status %d, want %d\n%s", c.method, c.path, c.query, a.status, status, a.body)
 	}
 	return a
 }
 
-func (w *rawClient) get(path string) testResponse {
-	w.t.Helper()
-	return w.must(testRequest{method: "GET", path: path}, 200)
+func (rc *rawClient) get(path string) testResponse {
+	rc.t.Helper()
+	return rc.must(testRequest{method: "GET", path: path}, 200)
 }
 
 func newBucket(t testing.TB, change ...func(*Config)) *rawClient {
@@ -182,7 +182,7 @@ func header(pairs ...string) http.Header {
 
 // chunked frames data as aws-chunked. If seed is not empty, it signs the chunks. trailer has the form
 // "name:value".
-func (w *rawClient) chunked(data []byte, size int, seed, date, trailer string) []byte {
+func (rc *rawClient) chunked(data []byte, size int, seed, date, trailer string) []byte {
 	var b bytes.Buffer
 	scope := date[:8] + "/us-east-1/s3/aws4_request"
 	empty := sha256.Sum256(nil)
@@ -190,7 +190,7 @@ func (w *rawClient) chunked(data []byte, size int, seed, date, trailer string) [
 		extension := ""
 		if seed != "" {
 			sum := sha256.Sum256(chunk)
-			seed = hex.EncodeToString(mac(w.key(date), "AWS4-HMAC-SHA256-PAYLOAD\n"+date+"\n"+scope+"\n"+seed+"\n"+hex.EncodeToString(empty[:])+"\n"+hex.EncodeToString(sum[:])))
+			seed = hex.EncodeToString(mac(rc.key(date), "AWS4-HMAC-SHA256-PAYLOAD\n"+date+"\n"+scope+"\n"+seed+"\n"+hex.EncodeToString(empty[:])+"\n"+hex.EncodeToString(sum[:])))
 			extension = ";chunk-signature=" + seed
 		}
 		fmt.Fprintf(&b, "%x%s\r\n", len(chunk), extension)
@@ -209,7 +209,7 @@ func (w *rawClient) chunked(data []byte, size int, seed, date, trailer string) [
 		b.WriteString(trailer + "\r\n")
 		if seed != "" {
 			sum := sha256.Sum256([]byte(trailer + "\n"))
-			b.WriteString("x-amz-trailer-signature:" + hex.EncodeToString(mac(w.key(date), "AWS4-HMAC-SHA256-TRAILER\n"+date+"\n"+scope+"\n"+seed+"\n"+hex.EncodeToString(sum[:]))) + "\r\n")
+			b.WriteString("x-amz-trailer-signature:" + hex.EncodeToString(mac(rc.key(date), "AWS4-HMAC-SHA256-TRAILER\n"+date+"\n"+scope+"\n"+seed+"\n"+hex.EncodeToString(sum[:]))) + "\r\n")
 		}
 	}
 	b.WriteString("\r\n")
@@ -217,8 +217,8 @@ func (w *rawClient) chunked(data []byte, size int, seed, date, trailer string) [
 }
 
 // putForms sends data in one of the forms that a body can have. bend may change the signed body.
-func (w *rawClient) putForms(form, path, query string, data []byte, mutate func([]byte) []byte) testResponse {
-	w.t.Helper()
+func (rc *rawClient) putForms(form, path, query string, data []byte, mutate func([]byte) []byte) testResponse {
+	rc.t.Helper()
 	date := time.Now().UTC().Format("20060102T150405Z")
 	sum := minio.ChecksumCRC32.Hasher()
 	sum.Write(data)
@@ -240,19 +240,19 @@ func (w *rawClient) putForms(form, path, query string, data []byte, mutate func(
 			c.header.Set("X-Amz-Trailer", "x-amz-checksum-crc32")
 		}
 	}
-	r := w.request(c)
-	seed := w.sign(r)
+	r := rc.request(c)
+	seed := rc.sign(r)
 	if strings.HasPrefix(form, "STREAMING") {
 		if strings.Contains(form, "UNSIGNED") {
 			seed = ""
 		}
-		data = w.chunked(data, 8192, seed, date, trailer)
+		data = rc.chunked(data, 8192, seed, date, trailer)
 	}
 	if mutate != nil {
 		data = mutate(bytes.Clone(data))
 	}
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(data)), int64(len(data))
-	return w.send(r)
+	return rc.send(r)
 }
 
 var forms = []string{
@@ -303,12 +303,12 @@ func TestPayloadForms(t *testing.T) {
 	}
 }
 
-func (w *rawClient) startUpload(path string, pairs ...string) string {
-	w.t.Helper()
-	a := w.must(testRequest{method: "POST", path: path, query: "uploads=", header: header(pairs...)}, 200)
+func (rc *rawClient) startUpload(path string, pairs ...string) string {
+	rc.t.Helper()
+	a := rc.must(testRequest{method: "POST", path: path, query: "uploads=", header: header(pairs...)}, 200)
 	var out struct{ UploadId string }
 	if err := xml.Unmarshal(a.body, &out); err != nil || out.UploadId == "" {
-		w.t.Fatalf("no upload id in %s", a.body)
+		rc.t.Fatalf("no upload id in %s", a.body)
 	}
 	return out.UploadId
 }
@@ -552,8 +552,8 @@ func TestInvalidKeys(t *testing.T) {
 }
 
 // listAll pages through a bucket and returns the decoded keys.
-func (w *rawClient) listAll(query, parameter, element string) []string {
-	w.t.Helper()
+func (rc *rawClient) listAll(query, parameter, element string) []string {
+	rc.t.Helper()
 	var keys []string
 	token := ""
 	for range 1000 {
@@ -561,7 +561,7 @@ func (w *rawClient) listAll(query, parameter, element string) []string {
 		if token != "" {
 			q += "&" + parameter + "=" + url.QueryEscape(token)
 		}
-		a := w.must(testRequest{method: "GET", path: "/bucket", query: q}, 200)
+		a := rc.must(testRequest{method: "GET", path: "/bucket", query: q}, 200)
 		var out struct {
 			IsTruncated           bool
 			NextContinuationToken string
@@ -569,12 +569,12 @@ func (w *rawClient) listAll(query, parameter, element string) []string {
 			Contents              []struct{ Key string }
 		}
 		if err := xml.Unmarshal(a.body, &out); err != nil {
-			w.t.Fatal(err)
+			rc.t.Fatal(err)
 		}
 		for _, c := range out.Contents {
 			key, err := url.QueryUnescape(c.Key)
 			if err != nil {
-				w.t.Fatal(err)
+				rc.t.Fatal(err)
 			}
 			keys = append(keys, key)
 		}
@@ -586,6 +586,6 @@ func (w *rawClient) listAll(query, parameter, element string) []string {
 			token, _ = url.QueryUnescape(out.NextMarker)
 		}
 	}
-	w.t.Fatal("a listing without end")
+	rc.t.Fatal("a listing without end")
 	return nil
 }

@@ -201,9 +201,9 @@ func (l *Log) Status() Status {
 type fsm struct{ log *Log }
 
 // ApplyBatch implements [raft.BatchingFSM].
-func (c fsm) ApplyBatch(entries []*raft.Log) []any {
+func (f fsm) ApplyBatch(entries []*raft.Log) []any {
 	// Raft may call us before Start has set Log.raft, which apply uses.
-	<-c.log.started
+	<-f.log.started
 
 	// Leave out the entries of raft itself, and the empty entries from [Log.apply].
 	var commands [][]byte
@@ -213,12 +213,12 @@ func (c fsm) ApplyBatch(entries []*raft.Log) []any {
 		}
 	}
 
-	if len(commands) > 0 && c.log.Err() == nil {
-		c.log.apply(commands, entries[len(entries)-1].Index)
+	if len(commands) > 0 && f.log.Err() == nil {
+		f.log.apply(commands, entries[len(entries)-1].Index)
 	}
 	return make([]any, len(entries))
 }
 
-func (c fsm) Apply(e *raft.Log) any             { return c.ApplyBatch([]*raft.Log{e})[0] }
+func (f fsm) Apply(e *raft.Log) any             { return f.ApplyBatch([]*raft.Log{e})[0] }
 func (fsm) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
 func (fsm) Restore(io.ReadCloser) error         { return errors.ErrUnsupported }

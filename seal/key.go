@@ -84,14 +84,14 @@ func ParseID(s string) (ID, error) {
 }
 
 // String returns 32 hex digits.
-func (s ID) String() string { return hex.EncodeToString(s[:]) }
+func (id ID) String() string { return hex.EncodeToString(id[:]) }
 
 // MarshalText encodes the id as [ID.String] does.
-func (s ID) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
 
 // UnmarshalText decodes the id as [ParseID] does.
-func (s *ID) UnmarshalText(b []byte) (err error) {
-	*s, err = ParseID(string(b))
+func (id *ID) UnmarshalText(b []byte) (err error) {
+	*id, err = ParseID(string(b))
 	return err
 }
 

@@ -207,17 +207,17 @@ func (o *ObjectKey) fetchFooter(ctx context.Context, src Source, sealedSize int6
 }
 
 // partsEnd returns the offset in the sealed object at which the last part ends, and the footer starts.
-func (b *Object) partsEnd() int64 { return b.sealedOffsets[len(b.parts)] }
+func (o *Object) partsEnd() int64 { return o.sealedOffsets[len(o.parts)] }
 
 // Key returns the data key of the object.
-func (b *Object) Key() *ObjectKey { return b.key }
+func (o *Object) Key() *ObjectKey { return o.key }
 
 // Size returns the size of the plaintext in bytes.
-func (b *Object) Size() int64 { return b.record.Size }
+func (o *Object) Size() int64 { return o.record.Size }
 
 // Record returns the content of the footer. Without a footer, only Size is set.
-func (b *Object) Record() Record { return b.record.clone() }
+func (o *Object) Record() Record { return o.record.clone() }
 
 // Parts returns the parts of the object. Keeping them in a trusted index lets [ObjectKey.Object] reopen the object
 // without a request.
-func (b *Object) Parts() []PartInfo { return slices.Clone(b.parts) }
+func (o *Object) Parts() []PartInfo { return slices.Clone(o.parts) }

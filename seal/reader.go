@@ -56,20 +56,20 @@ func openStream(body io.Reader, plainSize int64, k *Keys, name string) (*Object,
 // NewReader returns a reader for n bytes of plaintext starting at off, or for the rest of the object if n is
 // negative. It fetches only the chunks that overlap the range and verifies them before returning any of their bytes.
 // The range is complete only once the reader has returned io.EOF.
-func (b *Object) NewReader(ctx context.Context, off, n int64) (*ObjectReader, error) {
-	return b.newReader(ctx, off, n, 0)
+func (o *Object) NewReader(ctx context.Context, off, n int64) (*ObjectReader, error) {
+	return o.newReader(ctx, off, n, 0)
 }
 
 // NewWholeReader returns a reader that fetches the whole object in one request. sealedSize is the object's encrypted
 // size. The reader verifies the footer before returning the last chunk, so that a damaged footer cannot go unnoticed.
-func (b *Object) NewWholeReader(ctx context.Context, sealedSize int64) (*ObjectReader, error) {
-	return b.newReader(ctx, 0, -1, sealedSize-b.partsEnd())
+func (o *Object) NewWholeReader(ctx context.Context, sealedSize int64) (*ObjectReader, error) {
+	return o.newReader(ctx, 0, -1, sealedSize-o.partsEnd())
 }
 
 // newReader returns a reader for n bytes of plaintext starting at offset off. The reader verifies the footer at the
 // end, unless footerSize is 0.
-func (b *Object) newReader(ctx context.Context, off, n, footerSize int64) (*ObjectReader, error) {
-	size := b.record.Size
+func (o *Object) newReader(ctx context.Context, off, n, footerSize int64) (*ObjectReader, error) {
+	size := o.record.Size
 	if off < 0 || off > size {
 		return nil, fmt.Errorf("offset %d in an object of %d bytes", off, size)
 	}
@@ -82,30 +82,30 @@ func (b *Object) newReader(ctx context.Context, off, n, footerSize int64) (*Obje
 		return &ObjectReader{err: io.EOF}, nil
 	}
 
-	first := b.firstChunk(off)
-	last := b.lastChunk(off + n)
+	first := o.firstChunk(off)
+	last := o.lastChunk(off + n)
 	r := &ObjectReader{
-		object:     b,
+		object:     o,
 		part:       first.part,
 		pastHeader: first.chunk > 0,
 		endPart:    last.part,
 		endChunk:   last.chunk,
-		skip:       off - b.plainOffsets[first.part] - first.chunk*ChunkSize,
+		skip:       off - o.plainOffsets[first.part] - first.chunk*ChunkSize,
 		left:       n,
 		footerSize: footerSize,
 	}
 	r.startPart(uint64(first.chunk))
 
 	// The header of the first part is fetched only if the range starts right after it.
-	from := b.sealedOffsets[first.part]
+	from := o.sealedOffsets[first.part]
 	if r.pastHeader {
-		from = b.chunkOffset(first)
+		from = o.chunkOffset(first)
 	}
 
 	// The last chunk of a part may be shorter than the others.
-	to := min(b.chunkOffset(last)+chunkSealed, b.sealedOffsets[last.part+1])
+	to := min(o.chunkOffset(last)+chunkSealed, o.sealedOffsets[last.part+1])
 
-	body, err := b.source(ctx, from, to-from+footerSize)
+	body, err := o.source(ctx, from, to-from+footerSize)
 	if err != nil {
 		return nil, err
 	}
@@ -122,28 +122,28 @@ type chunkPosition struct {
 
 // firstChunk returns the position of the chunk that contains the plaintext offset off. Offset 0 always maps to the
 // first part, even an empty one, so that the reader verifies that part too.
-func (b *Object) firstChunk(off int64) chunkPosition {
+func (o *Object) firstChunk(off int64) chunkPosition {
 	if off == 0 {
 		return chunkPosition{}
 	}
-	part := sort.Search(len(b.parts), func(i int) bool { return b.plainOffsets[i]+b.parts[i].Size > off })
-	return chunkPosition{part, (off - b.plainOffsets[part]) / ChunkSize}
+	part := sort.Search(len(o.parts), func(i int) bool { return o.plainOffsets[i]+o.parts[i].Size > off })
+	return chunkPosition{part, (off - o.plainOffsets[part]) / ChunkSize}
 }
 
 // lastChunk returns the position of the last chunk of a plaintext range, given the range's exclusive end offset. The
 // end of the object always maps to the last part, even an empty one.
-func (b *Object) lastChunk(end int64) chunkPosition {
-	if end >= b.record.Size {
-		part := len(b.parts) - 1
-		return chunkPosition{part, chunks(b.parts[part].Size) - 1}
+func (o *Object) lastChunk(end int64) chunkPosition {
+	if end >= o.record.Size {
+		part := len(o.parts) - 1
+		return chunkPosition{part, chunks(o.parts[part].Size) - 1}
 	}
-	part := sort.Search(len(b.parts), func(i int) bool { return b.plainOffsets[i]+b.parts[i].Size >= end })
-	return chunkPosition{part, (end - 1 - b.plainOffsets[part]) / ChunkSize}
+	part := sort.Search(len(o.parts), func(i int) bool { return o.plainOffsets[i]+o.parts[i].Size >= end })
+	return chunkPosition{part, (end - 1 - o.plainOffsets[part]) / ChunkSize}
 }
 
 // chunkOffset returns the offset of a chunk in the sealed object.
-func (b *Object) chunkOffset(at chunkPosition) int64 {
-	return b.sealedOffsets[at.part] + headerSize + at.chunk*chunkSealed
+func (o *Object) chunkOffset(at chunkPosition) int64 {
+	return o.sealedOffsets[at.part] + headerSize + at.chunk*chunkSealed
 }
 
 // ObjectReader reads one range. It is not safe for concurrent use.

@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) addCommand() *cobra.Command {
+func (c *cli) addCommand() *cobra.Command {
 	var f app.AddOptions
 	cmd := &cobra.Command{
 		Use:   "add PATH | --as PATH -- COMMAND",
@@ -33,8 +33,8 @@ To change the settings of a folder, add it again with the flags that should chan
   coffer add --as /dumps/shop.sql --user postgres --schedule 02:30 -- pg_dump shop
   coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,
 		Args: cobra.ArbitraryArgs,
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.AddFolder(ctx, m, args, &f)
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.AddFolder(ctx, m, args, &f)
 		}),
 	}
 	fl := cmd.Flags()
@@ -51,12 +51,12 @@ To change the settings of a folder, add it again with the flags that should chan
 	return cmd
 }
 
-func (a *cli) removeCommand() *cobra.Command {
+func (c *cli) removeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "remove PATH",
 		Short:   "Stop backing up a folder, but keep its existing backups",
 		Example: "  coffer remove /srv/photos",
 		Args:    argCount(1, 1),
-		RunE:    a.withMachine(withArgument(a.RemoveFolder)),
+		RunE:    c.withMachine(withArgument(c.RemoveFolder)),
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) backupCommand() *cobra.Command {
+func (c *cli) backupCommand() *cobra.Command {
 	var q daemon.BackupRequest
 	var dryRun bool
 	cmd := &cobra.Command{
@@ -27,11 +27,11 @@ Exits with status 3 if some files could not be read but everything else was save
 about mass deletion or ransomware do not affect the exit status.`,
 		Example: "  coffer backup\n  coffer backup ~/Documents --keep before-upgrade",
 		Args:    cobra.ArbitraryArgs,
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if dryRun {
-				return a.emitResult(a.PreviewBackup(ctx, m, args))
+				return c.emitResult(c.PreviewBackup(ctx, m, args))
 			}
-			return a.emitResult(a.Backup(ctx, m, args, q))
+			return c.emitResult(c.Backup(ctx, m, args, q))
 		}),
 	}
 	cmd.Flags().BoolVar(&q.Reread, "reread", false, "read all files, even if they look unchanged")

@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) checkCommand() *cobra.Command {
+func (c *cli) checkCommand() *cobra.Command {
 	var f app.CheckOptions
 	cmd := &cobra.Command{
 		Use:   "check",
@@ -21,8 +21,8 @@ checks backups automatically, a portion at a time.
 Exits with status 16 if damage was found, or 3 if something could not be checked, such as an
 unplugged disk.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.emitResult(a.Check(ctx, m, &f))
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return c.emitResult(c.Check(ctx, m, &f))
 		}),
 	}
 

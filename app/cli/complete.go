@@ -16,30 +16,30 @@ func asksForCompletions(args []string) bool {
 
 // addCompletions makes cmd and its subcommands complete targets, folders and snapshot IDs. Call it only if a shell asks
 // for them, because cobra keeps the completions of flags in a global map until the process ends.
-func (a *cli) addCompletions(cmd *cobra.Command) {
+func (c *cli) addCompletions(cmd *cobra.Command) {
 	name := commandName(cmd)
 	switch name {
 	case "room", "target edit", "target remove", "s3 move", "target move":
-		cmd.ValidArgsFunction = onlyFirst(a.completeTarget)
+		cmd.ValidArgsFunction = onlyFirst(c.completeTarget)
 	case "remove", "load", "notify ping":
-		cmd.ValidArgsFunction = onlyFirst(a.completeFolder)
+		cmd.ValidArgsFunction = onlyFirst(c.completeFolder)
 	case "backup", "dismiss":
-		cmd.ValidArgsFunction = a.completeFolder
+		cmd.ValidArgsFunction = c.completeFolder
 	case "forget":
-		cmd.ValidArgsFunction = a.completeSnapshot
+		cmd.ValidArgsFunction = c.completeSnapshot
 	}
 
 	// In these two commands, the flags name something new.
 	if name != "setup" && name != "recover" {
 		for flag, complete := range map[string]cobra.CompletionFunc{
-			"target": a.completeTarget, "folder": a.completeFolder, "at": a.completeSnapshot,
+			"target": c.completeTarget, "folder": c.completeFolder, "at": c.completeSnapshot,
 		} {
 			_ = cmd.RegisterFlagCompletionFunc(flag, complete) // it fails if cmd has no such flag
 		}
 	}
 
-	for _, c := range cmd.Commands() {
-		a.addCompletions(c)
+	for _, sub := range cmd.Commands() {
+		c.addCompletions(sub)
 	}
 }
 
@@ -54,23 +54,23 @@ func onlyFirst(complete cobra.CompletionFunc) cobra.CompletionFunc {
 }
 
 // completeTarget lets the shell complete a file name if no target matches, because a target may be given by its path.
-func (a *cli) completeTarget(_ *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return formatCompletions(a.CompleteTarget(typed)), cobra.ShellCompDirectiveDefault
+func (c *cli) completeTarget(_ *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return formatCompletions(c.CompleteTarget(typed)), cobra.ShellCompDirectiveDefault
 }
 
 // completeFolder lets the shell complete a file name if no folder matches, for example for a relative path.
-func (a *cli) completeFolder(_ *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return formatCompletions(a.CompleteFolder(typed)), cobra.ShellCompDirectiveDefault
+func (c *cli) completeFolder(_ *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return formatCompletions(c.CompleteFolder(typed)), cobra.ShellCompDirectiveDefault
 }
 
-func (a *cli) completeSnapshot(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+func (c *cli) completeSnapshot(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	// A flag that cmd does not have selects nothing.
 	var from catalog.Query
 	from.Target, _ = cmd.Flags().GetString("target")
 	from.Host, _ = cmd.Flags().GetString("from")
 
-	isGiven := func(c app.Completion) bool { return slices.Contains(args, c.Value) }
-	found := slices.DeleteFunc(a.CompleteSnapshot(cmd.Context(), from, typed), isGiven)
+	isGiven := func(v app.Completion) bool { return slices.Contains(args, v.Value) }
+	found := slices.DeleteFunc(c.CompleteSnapshot(cmd.Context(), from, typed), isGiven)
 	return formatCompletions(found), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveKeepOrder
 }
 

@@ -13,35 +13,35 @@ import (
 	"coffer/internal/config"
 )
 
-func (a *cli) configCommand() *cobra.Command {
+func (c *cli) configCommand() *cobra.Command {
 	cmd := group("config", "Show, edit or test the settings",
-		&cobra.Command{Use: "show", Short: "Print all settings as TOML, including defaults", RunE: a.configShow},
-		&cobra.Command{Use: "edit", Short: "Edit the settings file", RunE: a.configEdit},
+		&cobra.Command{Use: "show", Short: "Print all settings as TOML, including defaults", RunE: c.configShow},
+		&cobra.Command{Use: "edit", Short: "Edit the settings file", RunE: c.configEdit},
 		&cobra.Command{Use: "test", Short: "Validate the settings and send a test notification",
-			RunE: func(cmd *cobra.Command, _ []string) error { return a.TestSettings(cmd.Context()) }})
-	cmd.RunE = a.configShow
+			RunE: func(cmd *cobra.Command, _ []string) error { return c.TestSettings(cmd.Context()) }})
+	cmd.RunE = c.configShow
 	return cmd
 }
 
-func (a *cli) configShow(*cobra.Command, []string) error {
-	cfg, err := config.Load(a.ConfigFile)
+func (c *cli) configShow(*cobra.Command, []string) error {
+	cfg, err := config.Load(c.ConfigFile)
 	if err != nil {
-		return a.ExplainSettings(err)
+		return c.ExplainSettings(err)
 	}
 	text, err := cfg.Encode()
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.out, "# %s, with defaults\n%s", a.ConfigFile, text)
+	_, err = fmt.Fprintf(c.out, "# %s, with defaults\n%s", c.ConfigFile, text)
 	return err
 }
 
 // configEdit opens the settings file in the user's editor. If the edited settings are valid, it asks the service to
 // reload them.
-func (a *cli) configEdit(c *cobra.Command, _ []string) error {
-	ctx := c.Context()
-	if _, err := os.Stat(a.ConfigFile); err != nil {
-		return a.ExplainSettings(err)
+func (c *cli) configEdit(cmd *cobra.Command, _ []string) error {
+	ctx := cmd.Context()
+	if _, err := os.Stat(c.ConfigFile); err != nil {
+		return c.ExplainSettings(err)
 	}
 
 	// Debian calls the usual editor "editor".
@@ -49,26 +49,26 @@ func (a *cli) configEdit(c *cobra.Command, _ []string) error {
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), usual[runtime.GOOS], "vi")
 
 	// A shell runs the editor, because the variable may contain arguments.
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", editor+` "$1"`, "sh", a.ConfigFile)
+	editing := exec.CommandContext(ctx, "/bin/sh", "-c", editor+` "$1"`, "sh", c.ConfigFile)
 	if runtime.GOOS == "windows" {
-		cmd = exec.CommandContext(ctx, editor, a.ConfigFile)
+		editing = exec.CommandContext(ctx, editor, c.ConfigFile)
 	}
-	cmd.Stdin = a.in
-	cmd.Stdout = a.out
-	cmd.Stderr = a.err
-	if err := cmd.Run(); err != nil {
+	editing.Stdin = c.in
+	editing.Stdout = c.out
+	editing.Stderr = c.err
+	if err := editing.Run(); err != nil {
 		return fmt.Errorf("running %s: %w", editor, err)
 	}
 
-	cfg, err := config.Load(a.ConfigFile)
+	cfg, err := config.Load(c.ConfigFile)
 	if err == nil {
 		err = cfg.S3.Check()
 	}
 	if err != nil {
 		return withHint(err, "Correct it: coffer config edit")
 	}
-	if err := a.ReloadService(ctx, cfg); err != nil {
+	if err := c.ReloadService(ctx, cfg); err != nil {
 		return err
 	}
-	return a.ReportGaps(app.KeyGaps(cfg))
+	return c.ReportGaps(app.KeyGaps(cfg))
 }

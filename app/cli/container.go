@@ -15,13 +15,13 @@ import (
 	"coffer/seal"
 )
 
-func (a *cli) containerCommand() *cobra.Command {
+func (c *cli) containerCommand() *cobra.Command {
 	cmd := group("container", "Run the service with settings from the environment", &cobra.Command{
 		Use:   "key",
 		Short: "Print a new paper key for a container",
 		Args:  argCount(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			_, err := fmt.Fprint(a.out, "# coffer paper key. It opens all backups.\n"+keyring.PaperText(seal.NewKey()))
+			_, err := fmt.Fprint(c.out, "# coffer paper key. It opens all backups.\n"+keyring.PaperText(seal.NewKey()))
 			return err
 		},
 	})
@@ -45,31 +45,31 @@ case it refuses to start if any target is empty, since its disk may not be mount
 		"confirm that this `TARGET` is lost or new, initialize the volume and exit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(empty) > 0 {
-			return a.ConfirmEmpty(cmd.Context(), empty)
+			return c.ConfirmEmpty(cmd.Context(), empty)
 		}
-		return a.container(cmd.Context())
+		return c.container(cmd.Context())
 	}
 	return cmd
 }
 
 // container is the entry point of the container image. It applies the settings from environment variables, sets up the
 // requested S3 bucket if necessary, and runs the service. It returns only on error.
-func (a *cli) container(ctx context.Context) error {
+func (c *cli) container(ctx context.Context) error {
 	// serve never returns.
-	serve := func() { os.Exit(service.Main([]string{"--config", a.ConfigFile}, web.ForService)) }
-	if os.Getenv(app.TargetsVariable) == "" && disk.Exists(a.ConfigFile) {
+	serve := func() { os.Exit(service.Main([]string{"--config", c.ConfigFile}, web.ForService)) }
+	if os.Getenv(app.TargetsVariable) == "" && disk.Exists(c.ConfigFile) {
 		serve()
 	}
 
-	c, err := a.ReadContainerSettings()
+	settings, err := c.ReadContainerSettings()
 	if err != nil {
 		return err
 	}
-	m, err := a.ApplyContainerSettings(ctx, c)
+	m, err := c.ApplyContainerSettings(ctx, settings)
 	if err != nil {
 		return err
 	}
-	if m.Settings.BacksUpBucket(c.Bucket) {
+	if m.Settings.BacksUpBucket(settings.Bucket) {
 		serve()
 	}
 
@@ -77,13 +77,13 @@ func (a *cli) container(ctx context.Context) error {
 	go serve()
 	err = app.AwaitService(ctx, m)
 	if err == nil {
-		_, err = a.AddBucket(ctx, m, c.Bucket)
+		_, err = c.AddBucket(ctx, m, settings.Bucket)
 	}
 	if err != nil && ctx.Err() == nil {
 		return err
 	}
 	if err == nil {
-		a.Done("The bucket %q is ready.", c.Bucket)
+		c.Done("The bucket %q is ready.", settings.Bucket)
 	}
 
 	// The goroutine with the service ends the process.

@@ -8,7 +8,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) dismissCommand() *cobra.Command {
+func (c *cli) dismissCommand() *cobra.Command {
 	var disk, unrestored, both, omitted, cloudOnly, yes bool
 	cmd := &cobra.Command{
 		Use:   "dismiss [PATH]...",
@@ -36,18 +36,18 @@ or iCloud. Both choices are saved in the settings.`,
 			}
 			return nil
 		},
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, paths []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, paths []string) error {
 			switch {
 			case disk:
-				return a.emitResult(a.GiveUpDisk(ctx, m, paths[0], yes))
+				return c.emitResult(c.GiveUpDisk(ctx, m, paths[0], yes))
 			case unrestored:
-				return a.emitResult(a.IgnoreUnrestored(ctx, m, paths))
+				return c.emitResult(c.IgnoreUnrestored(ctx, m, paths))
 			case both:
-				return a.emitResult(a.KeepBothMachines(ctx, m))
+				return c.emitResult(c.KeepBothMachines(ctx, m))
 			case omitted || cloudOnly:
-				return a.emitResult(a.AcceptOmission(ctx, m, paths[0], cloudOnly))
+				return c.emitResult(c.AcceptOmission(ctx, m, paths[0], cloudOnly))
 			}
-			return a.emitResult(a.Dismiss(m, paths))
+			return c.emitResult(c.Dismiss(m, paths))
 		}),
 	}
 

@@ -8,7 +8,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) excludeCommand() *cobra.Command {
+func (c *cli) excludeCommand() *cobra.Command {
 	var folder string
 	var undo bool
 	cmd := &cobra.Command{
@@ -22,8 +22,8 @@ Without a PATTERN, show what is excluded. Snapper's .snapshots, read-only btrfs 
 .zfs folders are always excluded.`,
 		Example: "  coffer exclude\n  coffer exclude '*.iso' node_modules/\n  coffer exclude --undo '*.iso'",
 		Args:    cobra.ArbitraryArgs,
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.emitResult(a.Exclude(ctx, m, args, folder, undo))
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.emitResult(c.Exclude(ctx, m, args, folder, undo))
 		}),
 	}
 	cmd.Flags().StringVar(&folder, "folder", "", "apply only to the folder at this `PATH`")

@@ -81,7 +81,7 @@ type errorResult struct {
 }
 
 // finish reports err and returns the exit status.
-func (a *cli) finish(err error) int {
+func (c *cli) finish(err error) int {
 	if err == nil {
 		return ExitOK
 	}
@@ -94,16 +94,16 @@ func (a *cli) finish(err error) int {
 	_, unprinted := app.SplitGaps(err)
 	switch {
 	// The command has already printed all that there is to say.
-	case errors.Is(err, errAttention), unprinted == nil && !a.json:
-	case a.json:
+	case errors.Is(err, errAttention), unprinted == nil && !c.json:
+	case c.json:
 		f := errorResult{Error: err.Error(), Hint: remedy, Code: code}
 		if wrong, ok := errors.AsType[*client.WrongPasswordError](err); ok {
 			f.TriesLeft = &wrong.TriesLeft
 		}
 		// There is nowhere to report a failure to write to standard error.
-		_ = json.NewEncoder(a.err).Encode(f)
+		_ = json.NewEncoder(c.err).Encode(f)
 	default:
-		a.printError(errors.Join(unprinted...))
+		c.printError(errors.Join(unprinted...))
 	}
 	return code
 }

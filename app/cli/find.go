@@ -21,7 +21,7 @@ import (
 	"coffer/machine/catalog"
 )
 
-func (a *cli) findCommand() *cobra.Command {
+func (c *cli) findCommand() *cobra.Command {
 	var f fromFlags
 	cmd := &cobra.Command{
 		Use:   "find WORD... | PATH",
@@ -39,8 +39,8 @@ searched.`,
 		Example: "  coffer find cheese cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n" +
 			"  coffer find ~/Recipes --at yesterday",
 		Args: argCount(1, math.MaxInt),
-		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.find(ctx, m, strings.Join(args, " "), &f)
+		RunE: c.withMachineOrReadOnly(&f, c.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.find(ctx, m, strings.Join(args, " "), &f)
 		})),
 	}
 	f.add(cmd)
@@ -64,13 +64,13 @@ const findWait = 5 * time.Second
 
 // find implements "coffer find". It first mentions any offline targets. It then looks up the query as a path if
 // the query looks like one, and otherwise searches file names for it.
-func (a *cli) find(ctx context.Context, m *machine.Machine, what string, f *fromFlags) error {
+func (c *cli) find(ctx context.Context, m *machine.Machine, what string, f *fromFlags) error {
 	until, err := f.until()
 	if err != nil {
 		return err
 	}
 	f.Wait = findWait
-	cat, err := a.OpenCatalog(ctx, m, f.Query)
+	cat, err := c.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
@@ -79,31 +79,31 @@ func (a *cli) find(ctx context.Context, m *machine.Machine, what string, f *from
 		if cat.Primary.Target.Disk != "" {
 			state = "not plugged in"
 		}
-		a.note("  These files are on %q, %s.", cat.Primary.Target.Name, state)
+		c.note("  These files are on %q, %s.", cat.Primary.Target.Name, state)
 	}
 	for _, name := range cat.Offline() {
 		if name != cat.Primary.Target.Name {
-			a.note("  %q is offline and may have more.", name)
+			c.note("  %q is offline and may have more.", name)
 		}
 	}
 
 	isPath := strings.ContainsRune(what, '/') || what == "~" || what == "."
 	if isPath {
-		err = a.findPath(ctx, cat, cat.Resolve(ctx, app.Absolute(what)), until, f)
+		err = c.findPath(ctx, cat, cat.Resolve(ctx, app.Absolute(what)), until, f)
 	} else {
-		err = a.findWord(ctx, cat, what, until)
+		err = c.findWord(ctx, cat, what, until)
 	}
-	return errors.Join(err, a.ReportGaps(cat.ListingGaps()))
+	return errors.Join(err, c.ReportGaps(cat.ListingGaps()))
 }
 
 // findPath lists the contents of a folder, or the versions of a file.
-func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, until time.Time, f *fromFlags) error {
+func (c *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, until time.Time, f *fromFlags) error {
 	v, err := cat.At(ctx, path, until)
 	if err != nil {
 		return app.ExplainNotBackedUp(ctx, cat, path, until, err)
 	}
 	if v.Entry.Dir() {
-		return a.listFolder(ctx, cat, path, v, until)
+		return c.listFolder(ctx, cat, path, v, until)
 	}
 
 	// readErr is the error for backups that could not be searched. The other versions are still listed.
@@ -116,7 +116,7 @@ func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 	}
 
 	result := []version{}
-	t := a.table()
+	t := c.table()
 	times := make([]time.Time, len(versions))
 	for i, v := range versions {
 		times[i] = v.Time
@@ -128,17 +128,17 @@ func (a *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 	}
 
 	// Use the second newest version in the example, and defer it so that it appears below the table.
-	if len(versions) > 1 && f.Host == "" && a.Interactive {
-		defer a.note("  To get an older version back: coffer restore %s --at %q%s",
+	if len(versions) > 1 && f.Host == "" && c.Interactive {
+		defer c.note("  To get an older version back: coffer restore %s --at %q%s",
 			shellPath(path), shown[1], cat.Options())
 	}
-	return errors.Join(a.emitJSON(result), t.Flush(), readErr)
+	return errors.Join(c.emitJSON(result), t.Flush(), readErr)
 }
 
 // findWord lists the backed-up files whose name matches word. It ignores backups after the given time, unless that is
 // zero. Finding nothing is an error, except with --json. If a listed file was unreadable in every backup, it returns
 // [app.ErrIncomplete].
-func (a *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, until time.Time) error {
+func (c *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, until time.Time) error {
 	all, err := cat.Search(ctx, word, until)
 	if err != nil && len(all) == 0 {
 		return err
@@ -147,8 +147,8 @@ func (a *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, u
 		err = cmp.Or(err, app.ErrIncomplete)
 	}
 
-	if a.json {
-		return errors.Join(a.printJSON(all), err)
+	if c.json {
+		return errors.Join(c.printJSON(all), err)
 	}
 	if first := cat.Primary.Snapshots[0].Time; len(all) == 0 && !until.IsZero() {
 		return withHint(fmt.Errorf("no file named %q in the backups up to %s", word, formatTime(until)),
@@ -158,7 +158,7 @@ func (a *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, u
 		return withHint(fmt.Errorf("no file named %q in any backup", word), "See what is excluded: coffer exclude")
 	}
 
-	t := a.table()
+	t := c.table()
 	for _, found := range all {
 		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), formatTime(found.Last))
 		switch {
@@ -183,7 +183,7 @@ const neverSaved = "never saved: it could not be read"
 
 // listFolder prints the contents of the folder at path in the backed-up version v, followed by the folder's recent
 // changes and deleted files.
-func (a *cli) listFolder(
+func (c *cli) listFolder(
 	ctx context.Context, cat *catalog.Catalog, path string, v catalog.Version, until time.Time,
 ) error {
 	entries, err := v.Repo().List(ctx, v.Snapshot, v.SnapshotPath)
@@ -192,7 +192,7 @@ func (a *cli) listFolder(
 	}
 
 	result := []version{}
-	t := a.table()
+	t := c.table()
 	var incomplete error
 	for _, e := range entries {
 		at := filepath.Join(path, e.Name)
@@ -212,22 +212,22 @@ func (a *cli) listFolder(
 	}
 
 	changes, err := v.Listing.Changes(ctx, path, until)
-	for _, c := range changes {
-		for _, p := range c.StillDeleted {
-			result = append(result, version{Path: p, Time: c.Time, Deleted: true})
+	for _, change := range changes {
+		for _, p := range change.StillDeleted {
+			result = append(result, version{Path: p, Time: change.Time, Deleted: true})
 		}
 	}
-	err = errors.Join(err, a.printChanges(path, changes, cat.Options()))
-	a.printDeleted(path, changes, cat.Options())
-	return errors.Join(a.emitJSON(result), cmp.Or(err, incomplete))
+	err = errors.Join(err, c.printChanges(path, changes, cat.Options()))
+	c.printDeleted(path, changes, cat.Options())
+	return errors.Join(c.emitJSON(result), cmp.Or(err, incomplete))
 }
 
 // maxListLines limits the lists below the contents of a folder.
 const maxListLines = 10
 
 // printChanges lists a folder's most recent changes. flags are appended to the suggested command.
-func (a *cli) printChanges(path string, changes []catalog.ChangeSet, flags action.Options) error {
-	t := a.table()
+func (c *cli) printChanges(path string, changes []catalog.ChangeSet, flags action.Options) error {
+	t := c.table()
 	for i, shown := range formatTimes(changes[:min(len(changes), maxListLines)]) {
 		if i == 0 {
 			fmt.Fprint(t, "\nChanges:\n")
@@ -243,25 +243,25 @@ func (a *cli) printChanges(path string, changes []catalog.ChangeSet, flags actio
 
 // printDeleted lists the files that have disappeared from a folder and the commands that restore them, with flags
 // appended.
-func (a *cli) printDeleted(path string, changes []catalog.ChangeSet, flags action.Options) {
-	changes = slices.DeleteFunc(slices.Clone(changes), func(c catalog.ChangeSet) bool { return len(c.StillDeleted) == 0 })
-	for _, c := range changes[:min(len(changes), maxListLines)] {
+func (c *cli) printDeleted(path string, changes []catalog.ChangeSet, flags action.Options) {
+	changes = slices.DeleteFunc(slices.Clone(changes), func(change catalog.ChangeSet) bool { return len(change.StillDeleted) == 0 })
+	for _, change := range changes[:min(len(changes), maxListLines)] {
 		var names []string
-		for _, p := range c.StillDeleted[:min(len(c.StillDeleted), maxListLines)] {
+		for _, p := range change.StillDeleted[:min(len(change.StillDeleted), maxListLines)] {
 			names = append(names, shellPath(p))
 		}
 
-		a.printText("")
-		a.printText("Disappeared %s:", formatTime(c.Time))
+		c.printText("")
+		c.printText("Disappeared %s:", formatTime(change.Time))
 		for _, name := range names {
-			a.printText("  %s", name)
+			c.printText("  %s", name)
 		}
-		if more := len(c.StillDeleted) - len(names); more > 0 {
-			a.printText("  ... and %d more", more)
-			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s",
-				formatTime(c.Since), shellPath(path), c.PreviousID, flags)
+		if more := len(change.StillDeleted) - len(names); more > 0 {
+			c.printText("  ... and %d more", more)
+			c.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s",
+				formatTime(change.Since), shellPath(path), change.PreviousID, flags)
 		} else {
-			a.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), flags)
+			c.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), flags)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) forgetCommand() *cobra.Command {
+func (c *cli) forgetCommand() *cobra.Command {
 	var f app.ForgetOptions
 	cmd := &cobra.Command{
 		Use:   "forget [ID]...",
@@ -34,8 +34,8 @@ The service reclaims the space within three days. Use --now to reclaim it immedi
 cloud drives. If a target is full, "coffer room" shows what else you can delete.`,
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
 		Args:    cobra.ArbitraryArgs,
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.emitResult(a.Forget(ctx, m, args, &f))
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.emitResult(c.Forget(ctx, m, args, &f))
 		}),
 	}
 	addFromFlags(cmd, &f.From)

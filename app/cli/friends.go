@@ -14,9 +14,9 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) friendsCommand() *cobra.Command {
-	show := a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-		return a.listFriends(ctx, m)
+func (c *cli) friendsCommand() *cobra.Command {
+	show := c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		return c.listFriends(ctx, m)
 	})
 
 	var address string
@@ -29,15 +29,15 @@ vote, and membership changes require a majority.
 Nobody can guess your password without your card. An attacker who has the card gets ten guesses,
 or a few more by cutting the servers off from each other for hours. If one of three friends
 helps the attacker, the limit rises to twenty; if two do, there is no limit.`,
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if address != "" {
 				if err := m.VaultClient().SetPublicAddress(ctx, address); err != nil {
 					return err
 				}
-				a.printText("New invitations and cards will use %s. To print your card again: coffer key print",
+				c.printText("New invitations and cards will use %s. To print your card again: coffer key print",
 					address)
 			}
-			return a.listFriends(ctx, m)
+			return c.listFriends(ctx, m)
 		}),
 	}
 	cmd.Flags().StringVar(&address, "address", "", "change your server's public `ADDRESS` in new invitations and cards")
@@ -51,13 +51,13 @@ to their group's servers, while the pairing code from "coffer-vault up" register
 yours, replacing any previous one. If a server has moved, enter its new address without a code.
 In a script, pass the invitation or pairing code on standard input.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := os.Lstat(a.ConfigFile); errors.Is(err, os.ErrNotExist) && a.Interactive {
-				return a.emitResult(a.Setup(cmd.Context(), new(app.SetupOptions)))
+			if _, err := os.Lstat(c.ConfigFile); errors.Is(err, os.ErrNotExist) && c.Interactive {
+				return c.emitResult(c.Setup(cmd.Context(), new(app.SetupOptions)))
 			}
 			run := func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return a.emitVault(a.JoinVault(ctx, m, &f))
+				return c.emitVault(c.JoinVault(ctx, m, &f))
 			}
-			return a.withMachine(run)(cmd, args)
+			return c.withMachine(run)(cmd, args)
 		},
 	}
 	join.Flags().BoolVar(&f.NewVault, "new", false,
@@ -72,8 +72,8 @@ In a script, pass the invitation or pairing code on standard input.`,
 vote, so if the person runs a server and should become a friend, also run
 "coffer friends confirm NAME".`,
 		Args: argCount(1, 1),
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.emitResult(a.Invite(ctx, m, args[0]))
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.emitResult(c.Invite(ctx, m, args[0]))
 		}),
 	}
 
@@ -85,8 +85,8 @@ their computer. Get the code by phone or in person, because it proves who used y
 Once they have a server and a majority of the votes, they become a friend, replacing any friend
 of the same name. In a script, pass the code on standard input.`,
 		Args: argCount(1, 1),
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.emitVault(a.ConfirmFriend(ctx, m, args[0]))
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.emitVault(c.ConfirmFriend(ctx, m, args[0]))
 		}),
 	}
 
@@ -96,12 +96,12 @@ of the same name. In a script, pass the code on standard input.`,
 		Long: `Vote to remove a friend, and revoke the invitations you issued for that name. The removal takes
 effect once a majority of the friends have voted for it.`,
 		Args: argCount(1, 1),
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.emitVault(a.RemoveFriend(ctx, m, args[0]))
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.emitVault(c.RemoveFriend(ctx, m, args[0]))
 		}),
 	}
 
-	cmd.AddCommand(listCmd, join, invite, confirm, remove, a.groupCommand())
+	cmd.AddCommand(listCmd, join, invite, confirm, remove, c.groupCommand())
 	return cmd
 }
 
@@ -120,7 +120,7 @@ type friendResult struct {
 
 // emitVault prints the vault's state as JSON if --json is set and state is not nil. It does so even if the preceding
 // operation failed with err. It returns err, joined with any error from printing.
-func (a *cli) emitVault(state *app.VaultState, err error) error {
+func (c *cli) emitVault(state *app.VaultState, err error) error {
 	if state == nil {
 		return err
 	}
@@ -132,11 +132,11 @@ func (a *cli) emitVault(state *app.VaultState, err error) error {
 	for _, f := range state.Friends {
 		out.Friends = append(out.Friends, friendResult{f.Name, f.Address, f.OfflineSince.IsZero()})
 	}
-	return errors.Join(err, a.emitJSON(out))
+	return errors.Join(err, c.emitJSON(out))
 }
 
 // listFriends checks the vault, and lists the friends and the open invitations.
-func (a *cli) listFriends(ctx context.Context, m *machine.Machine) error {
+func (c *cli) listFriends(ctx context.Context, m *machine.Machine) error {
 	r, err := app.CheckVault(ctx, m)
 	if err != nil {
 		return err
@@ -144,10 +144,10 @@ func (a *cli) listFriends(ctx context.Context, m *machine.Machine) error {
 
 	// The findings are the result here, so even the warnings go to standard output.
 	for _, f := range r.Checks {
-		a.printText("%s", app.VaultMessage(f))
+		c.printText("%s", app.VaultMessage(f))
 	}
-	a.printText("")
-	t := a.table()
+	c.printText("")
+	t := c.table()
 	for _, f := range r.Friends {
 		state := ask.CheckMark
 		switch {
@@ -173,5 +173,5 @@ func (a *cli) listFriends(ctx context.Context, m *machine.Machine) error {
 		}
 		fmt.Fprintf(t, "  %s\t\t%s\n", l.Name, state)
 	}
-	return a.emitVault(r, t.Flush())
+	return c.emitVault(r, t.Flush())
 }

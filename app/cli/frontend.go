@@ -46,6 +46,6 @@ func (terminalFrontend) Progress(ask.Work) {}
 // mayOpenPDF reports whether the CLI may open a PDF that contains secrets, such as the paper key, in a viewer.
 // This requires a desktop and an in-memory directory that is not backed up. Windows and macOS have no such directory,
 // so their users must print from the web UI.
-func (a *cli) mayOpenPDF() bool {
-	return app.HasDesktop() && a.MayHoldKey(filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
+func (c *cli) mayOpenPDF() bool {
+	return app.HasDesktop() && c.MayHoldKey(filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
 }

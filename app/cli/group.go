@@ -8,7 +8,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) groupCommand() *cobra.Command {
+func (c *cli) groupCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "group",
 		Short: "Print the friends' servers for an app",
@@ -17,7 +17,7 @@ secrets. An app's backend passes it to users along with their tickets. Each frie
 allow the app by running:
 
   coffer-vault up --app KEY --max-accounts N`,
-		RunE: a.withMachine(a.printGroup),
+		RunE: c.withMachine(c.printGroup),
 	}
 }
 
@@ -27,15 +27,15 @@ type groupResult struct {
 	Addresses []string `json:"addresses"` // that the group contains
 }
 
-func (a *cli) printGroup(ctx context.Context, m *machine.Machine, _ []string) error {
+func (c *cli) printGroup(ctx context.Context, m *machine.Machine, _ []string) error {
 	group, err := m.VaultClient().Group(ctx)
 	if err != nil {
 		return err
 	}
 
 	for _, address := range group.Addresses {
-		a.note("The users of the app must reach %s.", address)
+		c.note("The users of the app must reach %s.", address)
 	}
-	a.printText("%s", group)
-	return a.emitJSON(groupResult{group.String(), group.Addresses})
+	c.printText("%s", group)
+	return c.emitJSON(groupResult{group.String(), group.Addresses})
 }

@@ -15,14 +15,14 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) heirsCommand() *cobra.Command {
+func (c *cli) heirsCommand() *cobra.Command {
 	var output string
 	var all bool
 	printCommand := &cobra.Command{
 		Use: "print [NAME]", Short: "Reprint a lost sheet", Args: argCount(0, 1),
 		Example: "  coffer heirs print clara\n  coffer heirs print --all --output /media/anna/Stick",
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.PrintHeirSheets(ctx, m, firstArg(args), all, output)
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.PrintHeirSheets(ctx, m, firstArg(args), all, output)
 		}),
 	}
 	printCommand.Flags().BoolVar(&all, "all", false, "print all three sheets")
@@ -32,8 +32,8 @@ func (a *cli) heirsCommand() *cobra.Command {
 		Long: `Create new sheets. Each disk stops accepting the old ones after its next backup, but they can
 still unlock an earlier copy of the disk, so destroy at least two of them. If you cannot, run
 "coffer key replace" first.`,
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.MakeHeirSheets(ctx, m, output)
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return c.MakeHeirSheets(ctx, m, output)
 		}),
 	}
 
@@ -42,15 +42,15 @@ still unlock an earlier copy of the disk, so destroy at least two of them. If yo
 			Use:   "try [NUMBER]",
 			Short: "Check that someone still has their sheet",
 			Args:  argCount(0, 2),
-			RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-				return a.TryHeirSheet(ctx, m, strings.Join(args, ""))
+			RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+				return c.TryHeirSheet(ctx, m, strings.Join(args, ""))
 			}),
 		},
 		printCommand, replace,
 		&cobra.Command{
 			Use: "remove", Short: "Revoke all sheets",
-			RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return a.RemoveHeirSheets(ctx, m)
+			RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+				return c.RemoveHeirSheets(ctx, m)
 			}),
 		})
 	cmd.Long = `Print a sheet for each of three people. With any two sheets and a backup disk, they can open
@@ -58,18 +58,18 @@ your backups in any browser without installing anything. One sheet alone unlocks
 
 Once the sheets exist, this command shows who holds them and which disks accept them. When run
 without a terminal, it reads the names from [heirs] in the settings.`
-	cmd.RunE = a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+	cmd.RunE = c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if m.Ring.Profile().Heirs().Kit == nil {
 			// The JSON is the same list, whether the sheets are new or not.
-			if err := a.MakeHeirSheets(ctx, m, output); err != nil || !a.json {
+			if err := c.MakeHeirSheets(ctx, m, output); err != nil || !c.json {
 				return err
 			}
 		}
-		return a.heirsList(m)
+		return c.heirsList(m)
 	})
 
-	for _, c := range []*cobra.Command{cmd, printCommand, replace} {
-		c.Flags().StringVarP(&output, "output", "o", "", "write the sheets as PDF files into this `DIR`")
+	for _, sub := range []*cobra.Command{cmd, printCommand, replace} {
+		sub.Flags().StringVarP(&output, "output", "o", "", "write the sheets as PDF files into this `DIR`")
 	}
 	return cmd
 }
@@ -88,10 +88,10 @@ type heir struct {
 
 // heirsList prints the heirs, the people who hold printed shares of the backup key. It shows when each was last asked
 // to check their share, and which targets the shares can unlock.
-func (a *cli) heirsList(m *machine.Machine) error {
+func (c *cli) heirsList(m *machine.Machine) error {
 	s := heirsResult{Since: m.Ring.Profile().Heirs().Since, Checks: m.CheckHeirs()}
-	t := a.table()
-	a.printText("Sheets of %s:", keyring.SheetDate(s.Since))
+	t := c.table()
+	c.printText("Sheets of %s:", keyring.SheetDate(s.Since))
 	for i, name := range m.Settings.Heirs.People {
 		p := heir{name, m.HeirConfirmations()[i]}
 		s.People = append(s.People, p)
@@ -104,5 +104,5 @@ func (a *cli) heirsList(m *machine.Machine) error {
 	}
 
 	printProblems(t, s.Checks)
-	return errors.Join(a.emitJSON(s), t.Flush())
+	return errors.Join(c.emitJSON(s), t.Flush())
 }

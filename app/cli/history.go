@@ -15,7 +15,7 @@ import (
 	"coffer/machine/catalog"
 )
 
-func (a *cli) historyCommand() *cobra.Command {
+func (c *cli) historyCommand() *cobra.Command {
 	var f fromFlags
 	cmd := &cobra.Command{
 		Use:   "history [PATH]",
@@ -24,8 +24,8 @@ func (a *cli) historyCommand() *cobra.Command {
 backup ID, which you can pass to "coffer restore --at" and "coffer forget".`,
 		Example: "  coffer history\n  coffer history ~/Recipes",
 		Args:    argCount(0, 1),
-		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.showHistory(ctx, m, firstArg(args), &f)
+		RunE: c.withMachineOrReadOnly(&f, c.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.showHistory(ctx, m, firstArg(args), &f)
 		})),
 	}
 	addFromFlags(cmd, &f.Query)
@@ -36,8 +36,8 @@ backup ID, which you can pass to "coffer restore --at" and "coffer forget".`,
 // showHistory implements "coffer history". It lists the backups at one target or, if path is not empty, the changes
 // to that path. It then prints notes about backups that the list omits: those encrypted with an older key, stored at
 // other targets, or made under a similar machine name.
-func (a *cli) showHistory(ctx context.Context, m *machine.Machine, path string, f *fromFlags) error {
-	cat, err := a.OpenCatalog(ctx, m, f.Query)
+func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, f *fromFlags) error {
+	cat, err := c.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (a *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		return app.ExplainNotBackedUp(ctx, cat, app.Absolute(path), time.Time{}, err)
 	}
 
-	t := a.table()
+	t := c.table()
 	shown := formatTimes(all)
 	for i, b := range all {
 		changes := changeText(b)
@@ -65,10 +65,10 @@ func (a *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		}
 		fmt.Fprintf(t, "%s\t%.8s\t%s\n", shown[i], b.ID, human.Printable(changes))
 	}
-	err = errors.Join(a.emitJSON(all), t.Flush(), cat.Primary.Err)
+	err = errors.Join(c.emitJSON(all), t.Flush(), cat.Primary.Err)
 
 	for _, s := range cat.Untrusted {
-		a.note("! A backup of %s from %s may be forged, so it is not listed. "+
+		c.note("! A backup of %s from %s may be forged, so it is not listed. "+
 			"If it is yours: coffer restore %s --at %.8s%s",
 			s.Source, formatTime(s.Time), human.ShellWord(s.Source), s.ID, cat.Options())
 	}
@@ -80,16 +80,16 @@ func (a *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		if m.ReadOnly != nil {
 			command = "coffer find WORD"
 		}
-		a.note("  These backups are on %q. There are more on %q: %s%s", cat.Primary.Target.Name, name, command, cat.Options())
+		c.note("  These backups are on %q. There are more on %q: %s%s", cat.Primary.Target.Name, name, command, cat.Options())
 	}
 
 	for _, name := range cat.Offline() {
-		a.note("  %q is offline and may have more.", name)
+		c.note("  %q is offline and may have more.", name)
 	}
 	for _, name := range cat.Primary.Hosts {
 		if f.Host == "" && strings.HasPrefix(name, cat.Primary.Host+" ") {
 			// This is another machine, or this one before it lost its state folder.
-			a.note("  There are more backups of %s: coffer history%s --from %s",
+			c.note("  There are more backups of %s: coffer history%s --from %s",
 				cat.Primary.Host, cat.Options(), human.ShellWord(name))
 		}
 	}

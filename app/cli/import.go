@@ -8,7 +8,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) importCommand() *cobra.Command {
+func (c *cli) importCommand() *cobra.Command {
 	var passwordFile, paperKey string
 	var forgotten bool
 	cmd := &cobra.Command{
@@ -25,11 +25,11 @@ sftp://HOST/PATH or rclone:REMOTE:PATH.`,
 			"  coffer import s3:s3.example.org/restic\n" +
 			"  coffer import /mnt/old --paper-key old.key",
 		Args: argCount(1, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if paperKey != "" {
-				return a.ImportCoffer(ctx, m, args[0], paperKey, forgotten)
+				return c.ImportCoffer(ctx, m, args[0], paperKey, forgotten)
 			}
-			return a.ImportRestic(ctx, m, args[0], passwordFile)
+			return c.ImportRestic(ctx, m, args[0], passwordFile)
 		}),
 	}
 	f := cmd.Flags()

@@ -49,19 +49,19 @@ func refuseJSON(what string) error {
 // emitOutcome prints a default JSON result if a command run with --json has printed none. It prints nothing if err is
 // a real failure. If err holds only warnings about missing files, they go into the result. In both cases, err is passed
 // through.
-func (a *cli) emitOutcome(err error) error {
+func (c *cli) emitOutcome(err error) error {
 	gaps, failures := app.SplitGaps(err)
-	if !a.jsonPending || len(failures) > 0 {
+	if !c.jsonPending || len(failures) > 0 {
 		return err
 	}
-	return errors.Join(err, a.printJSON(app.OutcomeOf(gaps)))
+	return errors.Join(err, c.printJSON(app.OutcomeOf(gaps)))
 }
 
 // emitResult prints an operation's result r as JSON if --json is set, and passes the operation's error through. r must be
 // a pointer or a slice; if it is nil, nothing is printed.
-func (a *cli) emitResult(r any, err error) error {
+func (c *cli) emitResult(r any, err error) error {
 	if reflect.ValueOf(r).IsNil() {
 		return err
 	}
-	return errors.Join(err, a.emitJSON(r))
+	return errors.Join(err, c.emitJSON(r))
 }

@@ -18,7 +18,7 @@ import (
 	"coffer/machine/sheet"
 )
 
-func (a *cli) keyCommand() *cobra.Command {
+func (c *cli) keyCommand() *cobra.Command {
 	var output, file string
 	var show bool
 	printCommand := &cobra.Command{
@@ -29,23 +29,23 @@ has it can read all your backups.
 
 The flags output only the key. To get the card without prompts, use "coffer password --card".`,
 		Example: "  coffer key print\n  coffer key print --output /media/anna/Stick/key.pdf",
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.keyPrint(ctx, m, output, show)
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return c.keyPrint(ctx, m, output, show)
 		}),
 	}
 	printCommand.Flags().StringVarP(&output, "output", "o", "", "write the key page to this PDF `FILE`")
 	printCommand.Flags().BoolVar(&show, "show", false, "show the four lines of the key in the terminal")
 	try := &cobra.Command{
 		Use: "try", Short: "Verify your paper key",
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.emitOK(a.TryKey(ctx, m, file))
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return c.emitOK(c.TryKey(ctx, m, file))
 		}),
 	}
 	try.Flags().StringVar(&file, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
-	list := a.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
+	list := c.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return c.keyList(m) })
 	cmd := group("key", "Print, verify or replace the paper key, or list unlock methods",
 		&cobra.Command{Use: "list", Short: "List the unlock methods for your backups", RunE: list},
-		printCommand, try, a.keyReplaceCommand())
+		printCommand, try, c.keyReplaceCommand())
 	cmd.RunE = list
 	return cmd
 }
@@ -56,23 +56,23 @@ type keyPrintResult struct {
 	Lines []string `json:"lines,omitempty"`
 }
 
-func (a *cli) keyPrint(ctx context.Context, m *machine.Machine, output string, show bool) error {
+func (c *cli) keyPrint(ctx context.Context, m *machine.Machine, output string, show bool) error {
 	switch {
 	case show:
-		return a.showKey(m)
+		return c.showKey(m)
 	case output != "":
-		if err := a.WriteKeyPage(m, output); err != nil {
+		if err := c.WriteKeyPage(m, output); err != nil {
 			return err
 		}
-		return a.emitJSON(keyPrintResult{File: output})
-	case !a.Interactive:
+		return c.emitJSON(keyPrintResult{File: output})
+	case !c.Interactive:
 		return withHint(app.Usagef("missing --output FILE or --show"), "For the card: coffer password --card")
 	}
-	return a.PrintSheet(ctx, m)
+	return c.PrintSheet(ctx, m)
 }
 
 // showKey prints the backup key in its four-line paper format, and records that the user now has a paper key.
-func (a *cli) showKey(m *machine.Machine) error {
+func (c *cli) showKey(m *machine.Machine) error {
 	// Standard output may be a file, as in "> FILE". Refuse a file that would be backed up.
 	file, err := os.Readlink("/proc/self/fd/1")
 	if err == nil && filepath.IsAbs(file) && !strings.HasPrefix(file, "/dev/") {
@@ -82,11 +82,11 @@ func (a *cli) showKey(m *machine.Machine) error {
 	}
 
 	key := m.Ring.Key()
-	if a.json {
+	if c.json {
 		lines := keyring.Paper(key)
-		err = a.printJSON(keyPrintResult{Lines: lines[:]})
+		err = c.printJSON(keyPrintResult{Lines: lines[:]})
 	} else {
-		_, err = fmt.Fprint(a.out, keyring.PaperText(key))
+		_, err = fmt.Fprint(c.out, keyring.PaperText(key))
 	}
 	if err != nil {
 		return err
@@ -104,19 +104,19 @@ type unlockMethod struct {
 	Since time.Time `json:"since"`
 }
 
-func (a *cli) keyList(m *machine.Machine) error {
+func (c *cli) keyList(m *machine.Machine) error {
 	names := map[string]string{
 		keyring.MethodPaper:    "paper key",
 		keyring.MethodPassword: "password",
 		keyring.MethodHeirs:    "sheets for your family",
 	}
 	all := []unlockMethod{}
-	t := a.table()
+	t := c.table()
 	for _, method := range m.Ring.Profile().UnlockMethods() {
 		all = append(all, unlockMethod{method.Kind, method.Since})
 		fmt.Fprintf(t, "%s\tsince %s\n", names[method.Kind], method.Since.Local().Format("2 January 2006"))
 	}
 
 	printProblems(t, append(checkup.Keys(m), sheet.Problems(m)...))
-	return errors.Join(a.emitJSON(all), t.Flush())
+	return errors.Join(c.emitJSON(all), t.Flush())
 }

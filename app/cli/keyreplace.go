@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) keyReplaceCommand() *cobra.Command {
+func (c *cli) keyReplaceCommand() *cobra.Command {
 	var f app.ReplaceKeyOptions
 	cmd := &cobra.Command{
 		Use:   "replace",
@@ -23,8 +23,8 @@ its objects are re-encrypted by "coffer s3 move", which this command offers to r
 		Example: `  coffer key replace
   coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --password-file new.password`,
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.emitResult(a.ReplaceKey(ctx, m, &f))
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return c.emitResult(c.ReplaceKey(ctx, m, &f))
 		}),
 	}
 	cmd.Flags().StringVar(&f.PaperKey, "paper-key", "", "write the new paper key to this new `FILE`")

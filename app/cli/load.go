@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) loadCommand() *cobra.Command {
+func (c *cli) loadCommand() *cobra.Command {
 	var f fromFlags
 	var yes bool
 	cmd := &cobra.Command{
@@ -24,12 +24,12 @@ that a database user has stored, so inspect the dump first if you do not trust t
 The command asks for confirmation and stops at the first error. It cannot be undone.`,
 		Example: "  coffer load /var/lib/mysql.sql --at yesterday",
 		Args:    argCount(1, 1),
-		RunE: a.withMachineOrReadOnly(&f, func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withMachineOrReadOnly(&f, func(ctx context.Context, m *machine.Machine, args []string) error {
 			until, err := f.until()
 			if err != nil {
 				return err
 			}
-			return a.LoadDump(ctx, m, app.Absolute(args[0]), f.Query, until, yes)
+			return c.LoadDump(ctx, m, app.Absolute(args[0]), f.Query, until, yes)
 		}),
 	}
 	f.add(cmd)

@@ -29,13 +29,13 @@ func withArgument(do func(context.Context, *machine.Machine, string) error) comm
 }
 
 // withMachine returns a cobra handler that loads this machine's configuration and key and then runs the given command.
-func (a *cli) withMachine(do command) func(*cobra.Command, []string) error {
-	return runWithMachine(a.Open, do)
+func (c *cli) withMachine(do command) func(*cobra.Command, []string) error {
+	return runWithMachine(c.Open, do)
 }
 
 // withWritableMachine is like [cli.withMachine] for commands that change a target. See [app.App.OpenToWrite].
-func (a *cli) withWritableMachine(do command) func(*cobra.Command, []string) error {
-	return runWithMachine(a.OpenToWrite, do)
+func (c *cli) withWritableMachine(do command) func(*cobra.Command, []string) error {
+	return runWithMachine(c.OpenToWrite, do)
 }
 
 func runWithMachine(open func() (*machine.Machine, error), do command) func(*cobra.Command, []string) error {
@@ -109,9 +109,9 @@ func (f *fromFlags) until() (time.Time, error) {
 // useHomeOfRoot sets $HOME to root's home directory when the system-wide configuration is used through sudo, so that
 // "~" means the same to the CLI and the service. Otherwise, under "sudo -E", the caller's folders would be written to
 // the settings as "~/...", which the service would resolve inside root's home.
-func (a *cli) useHomeOfRoot() error {
+func (c *cli) useHomeOfRoot() error {
 	// Only Linux has such a service.
-	if runtime.GOOS != "linux" || os.Getenv("SUDO_USER") == "" || a.ConfigFile != config.SystemFile {
+	if runtime.GOOS != "linux" || os.Getenv("SUDO_USER") == "" || c.ConfigFile != config.SystemFile {
 		return nil
 	}
 

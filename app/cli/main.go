@@ -95,47 +95,47 @@ func run(args []string, a *cli) int {
 
 // execute runs the command in args, reports its error, and returns the exit status. Unlike [run], it handles no
 // signals.
-func (a *cli) execute(ctx context.Context, args []string) int {
-	root := a.root()
+func (c *cli) execute(ctx context.Context, args []string) int {
+	root := c.root()
 	root.SetArgs(args)
 	if asksForCompletions(args) {
-		a.addCompletions(root)
+		c.addCompletions(root)
 	}
 
 	// cobra stops parsing at the first invalid flag, which may come before --json.
 	usageError := root.FlagErrorFunc()
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		a.json = asksForJSON(args)
+		c.json = asksForJSON(args)
 		return usageError(cmd, err)
 	})
 
 	// WatchSettings can be called only after cobra has parsed --config.
 	reportChangedSettings := func() {}
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if a.json && !hasJSON(cmd) {
+		if c.json && !hasJSON(cmd) {
 			return refuseJSON(cmd.CommandPath())
 		}
-		a.jsonPending = a.json
+		c.jsonPending = c.json
 
 		// A test that has replaced the front end answers without a terminal.
-		a.Interactive = !a.json && (a.Interactive || (isTerminal(a.in) && isTerminal(a.err)))
+		c.Interactive = !c.json && (c.Interactive || (isTerminal(c.in) && isTerminal(c.err)))
 
 		// cobra checks this only later, and would not report it as wrong usage.
 		if err := cmd.ValidateFlagGroups(); err != nil {
 			return cmd.FlagErrorFunc()(cmd, err)
 		}
-		if err := a.useHomeOfRoot(); err != nil {
+		if err := c.useHomeOfRoot(); err != nil {
 			return err
 		}
-		reportChangedSettings = a.WatchSettings()
+		reportChangedSettings = c.WatchSettings()
 		return nil
 	}
-	err := a.emitOutcome(root.ExecuteContext(upstream.LongTask(ctx)))
+	err := c.emitOutcome(root.ExecuteContext(upstream.LongTask(ctx)))
 	reportChangedSettings()
 
 	// After a signal, each error counts as an interruption.
 	if ctx.Err() != nil && err != nil {
 		err = context.Canceled
 	}
-	return a.finish(err)
+	return c.finish(err)
 }

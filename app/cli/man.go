@@ -36,7 +36,7 @@ const manTail = `
 
 **Exit status.** `
 
-func (a *cli) manCommand() *cobra.Command {
+func (c *cli) manCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "man DIR", Short: "Write the manual pages", Hidden: true, Args: argCount(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error { return writeManual(cmd.Root(), args[0]) },

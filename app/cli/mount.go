@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) mountCommand() *cobra.Command {
+func (c *cli) mountCommand() *cobra.Command {
 	var f fromFlags
 	cmd := &cobra.Command{
 		Use:   "mount DIR",
@@ -22,8 +22,8 @@ Requires /dev/fuse and, unless you are root, the fuse3 package.`,
 		Example:           "  coffer mount ~/backups",
 		Args:              argCount(1, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
-		RunE: a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.mount(ctx, m, app.Absolute(args[0]), &f)
+		RunE: c.withMachineOrReadOnly(&f, c.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.mount(ctx, m, app.Absolute(args[0]), &f)
 		})),
 	}
 	addFromFlags(cmd, &f.Query)

@@ -22,20 +22,20 @@ import (
 )
 
 // mount shows the backups as folders in dir, until ctx is done or another program unmounts dir.
-func (a *cli) mount(ctx context.Context, m *machine.Machine, dir string, f *fromFlags) error {
+func (c *cli) mount(ctx context.Context, m *machine.Machine, dir string, f *fromFlags) error {
 	if err := prepareMount(dir); err != nil {
 		return err
 	}
-	listing, err := a.OpenCatalog(ctx, m, f.Query)
+	listing, err := c.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
 
-	server, err := a.serveFUSE(ctx, listing, dir)
+	server, err := c.serveFUSE(ctx, listing, dir)
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", dir, err)
 	}
-	a.note("Your backups are in %s. Ctrl-C unmounts them.", dir)
+	c.note("Your backups are in %s. Ctrl-C unmounts them.", dir)
 
 	ended := make(chan struct{})
 	go func() {
@@ -50,7 +50,7 @@ func (a *cli) mount(ctx context.Context, m *machine.Machine, dir string, f *from
 	}
 
 	if server.Unmount() != nil {
-		a.note("A program is still using %s. The folder disappears when the program closes it.", dir)
+		c.note("A program is still using %s. The folder disappears when the program closes it.", dir)
 		return detach(context.WithoutCancel(ctx), dir)
 	}
 	<-ended
@@ -98,14 +98,14 @@ type mountedBackup struct {
 
 // mountedBackups returns the snapshots to show in the mount, oldest first. These are all snapshots at the main backup
 // target, from any machine. It adds this machine's latest snapshot of each source if that is stored elsewhere.
-func (a *cli) mountedBackups(ctx context.Context, cat *catalog.Catalog) ([]mountedBackup, error) {
+func (c *cli) mountedBackups(ctx context.Context, cat *catalog.Catalog) ([]mountedBackup, error) {
 	listing, err := catalog.ListTarget(ctx, cat.Primary.Target, time.Time{})
 	if err != nil {
 		return nil, err
 	}
 	if listing.Err != nil {
 		// Show the backups that can be read.
-		a.printError(listing.Err)
+		c.printError(listing.Err)
 	}
 
 	var there []choose.Backup
@@ -131,8 +131,8 @@ func (a *cli) mountedBackups(ctx context.Context, cat *catalog.Catalog) ([]mount
 }
 
 // serveFUSE mounts the snapshots at dir. It serves them in the background until dir is unmounted.
-func (a *cli) serveFUSE(ctx context.Context, cat *catalog.Catalog, dir string) (*fuse.Server, error) {
-	backups, err := a.mountedBackups(ctx, cat)
+func (c *cli) serveFUSE(ctx context.Context, cat *catalog.Catalog, dir string) (*fuse.Server, error) {
+	backups, err := c.mountedBackups(ctx, cat)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (a *cli) serveFUSE(ctx context.Context, cat *catalog.Catalog, dir string) (
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
 			for _, b := range backups {
-				top := &entryNode{report: a.printError, note: a.note, child: b.repo.RootHandle(b.Snapshot), snapshot: b.ID}
+				top := &entryNode{report: c.printError, note: c.note, child: b.repo.RootHandle(b.Snapshot), snapshot: b.ID}
 				root.addBackup(ctx, b.Snapshot, top, b.latest)
 			}
 		},

@@ -12,7 +12,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) notifyCommand() *cobra.Command {
+func (c *cli) notifyCommand() *cobra.Command {
 	var file string
 	cmd := group("notify", "Set up and test notifications and monitoring pings")
 	cmd.Long = `Each subcommand asks for a URL, sends a test notification and saves the URL if the test
@@ -24,8 +24,8 @@ succeeds. To set up email or remove a URL, use "coffer config edit".`
 			Use:   r.Name,
 			Short: "Send notifications to " + r.Example,
 			Args:  withoutAddress(argCount(0, 0)),
-			RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return a.AddReceiver(ctx, m, r, file)
+			RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+				return c.AddReceiver(ctx, m, r, file)
 			}),
 		})
 	}
@@ -37,13 +37,13 @@ because this computer has failed. The service sends a ping after a backup if all
 to date, and appends /fail to the URL when anything needs attention. With FOLDER, the monitor
 covers only that folder.`,
 		Args: withoutAddress(argCount(0, 1)),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.AddPing(ctx, m, firstArg(args), file)
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.AddPing(ctx, m, firstArg(args), file)
 		}),
 	})
 
-	for _, c := range cmd.Commands() {
-		c.Flags().StringVar(&file, "url-file", "", "read the URL from this `FILE` (- for standard input)")
+	for _, sub := range cmd.Commands() {
+		sub.Flags().StringVar(&file, "url-file", "", "read the URL from this `FILE` (- for standard input)")
 	}
 	return cmd
 }

@@ -8,15 +8,15 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) offCommand() *cobra.Command {
+func (c *cli) offCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "off",
 		Short: "Turn off backups and remove the key from this computer",
 		Long: `Stop the service and remove the key from this computer. Existing backups are kept, and you can
 resume using them by running "coffer recover" with your paper key or password.`,
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return a.Off(ctx, m, yes)
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return c.Off(ctx, m, yes)
 		}),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")

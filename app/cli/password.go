@@ -18,7 +18,7 @@ func addVaultFlag(cmd *cobra.Command, f *app.PasswordOptions) {
 		"read an invitation or pairing code from this `FILE` (- for standard input)")
 }
 
-func (a *cli) passwordCommand() *cobra.Command {
+func (c *cli) passwordCommand() *cobra.Command {
 	var f app.PasswordOptions
 	var try, card, newCard, renew bool
 	cmd := &cobra.Command{
@@ -30,25 +30,25 @@ backup disks, a disk and the password are enough. After ten wrong guesses, the v
 its key.`,
 		Example: `  coffer password
   coffer password --new-card    # if someone else has your card`,
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			switch {
 			case try:
-				return a.emitOK(a.TryPassword(ctx, m, f.File))
+				return c.emitOK(c.TryPassword(ctx, m, f.File))
 			case renew:
-				return a.emitOK(a.RenewPassword(ctx, m))
+				return c.emitOK(c.RenewPassword(ctx, m))
 			case card || newCard:
-				card, err := a.ShowCard(ctx, m, newCard)
+				card, err := c.ShowCard(ctx, m, newCard)
 				if err != nil {
 					return err
 				}
-				return a.emitJSON(passwordResult{OK: true, Card: card.String()})
+				return c.emitJSON(passwordResult{OK: true, Card: card.String()})
 			}
 
-			set, err := a.SetPassword(ctx, m, &f)
+			set, err := c.SetPassword(ctx, m, &f)
 			if err != nil {
 				return err
 			}
-			return a.emitJSON(passwordResult{OK: true, Card: set.Card.String(), Missing: set.Missing})
+			return c.emitJSON(passwordResult{OK: true, Card: set.Card.String(), Missing: set.Missing})
 		}),
 	}
 
@@ -73,9 +73,9 @@ type passwordResult struct {
 }
 
 // emitOK prints the JSON result of a successful password or key test, or returns err if it is not nil.
-func (a *cli) emitOK(err error) error {
+func (c *cli) emitOK(err error) error {
 	if err != nil {
 		return err
 	}
-	return a.emitJSON(passwordResult{OK: true})
+	return c.emitJSON(passwordResult{OK: true})
 }

@@ -13,25 +13,25 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) pauseCommand() *cobra.Command {
+func (c *cli) pauseCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "pause [DURATION | off]",
 		Short:   `Pause backups, for an hour by default; "pause off" resumes them`,
 		Long:    `Stop any running backup and pause new ones. Changed files are backed up when the pause ends.`,
 		Example: "  coffer pause\n  coffer pause 8h\n  coffer pause off",
 		Args:    argCount(0, 1),
-		RunE:    a.withMachine(a.pause),
+		RunE:    c.withMachine(c.pause),
 	}
 }
 
-func (a *cli) pause(ctx context.Context, m *machine.Machine, args []string) error {
+func (c *cli) pause(ctx context.Context, m *machine.Machine, args []string) error {
 	length := cmp.Or(firstArg(args), "1h")
 	client := service.NewClient(m.Settings.Control)
 	if length == "off" {
 		if _, err := client.Resume(ctx); err != nil {
 			return err
 		}
-		a.Done("Backups resumed.")
+		c.Done("Backups resumed.")
 		return nil
 	}
 
@@ -43,6 +43,6 @@ func (a *cli) pause(ctx context.Context, m *machine.Machine, args []string) erro
 	if err != nil {
 		return err
 	}
-	a.printText("‖ Paused until %s.", human.Until(st.PausedUntil, time.Now()))
+	c.printText("‖ Paused until %s.", human.Until(st.PausedUntil, time.Now()))
 	return nil
 }

@@ -28,12 +28,12 @@ type progressLine struct {
 	report.Progress
 }
 
-func (a *cli) newMeter(name string) app.Meter {
-	m := &meter{name: name, out: a.err, json: a.json, every: time.Minute, last: time.Now()}
-	if a.quiet {
+func (c *cli) newMeter(name string) app.Meter {
+	m := &meter{name: name, out: c.err, json: c.json, every: time.Minute, last: time.Now()}
+	if c.quiet {
 		m.out = io.Discard
 	}
-	if !a.json && a.supportsEscapes() {
+	if !c.json && c.supportsEscapes() {
 		m.bar = true
 		m.every = 200 * time.Millisecond
 	}

@@ -30,21 +30,21 @@ func (f *fromFlags) addReadOnlyFlags(cmd *cobra.Command) {
 // withMachineOrReadOnly returns a cobra handler that runs the given command with this machine's settings and key,
 // like [cli.withMachine]. If coffer is not set up on this machine, the handler instead locates and unlocks the backups as "coffer
 // recover" would, and runs the command in a temporary read-only session.
-func (a *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Command, []string) error {
+func (c *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		f := &from.readOnly
 		hasFlags := f.HasKey() || f.AsOf != ""
-		if _, err := os.Lstat(a.ConfigFile); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Lstat(c.ConfigFile); !errors.Is(err, fs.ErrNotExist) {
 			if hasFlags {
 				err := app.Usagef("--paper-key, --card, --password-file and --as-of are for a computer that is not set up")
 				return withHint(err, "To let this computer read the backups of another key: coffer recover --paper-key FILE")
 			}
-			return a.withMachine(do)(cmd, args)
+			return c.withMachine(do)(cmd, args)
 		}
 
 		f.Command = action.Shell(cmd.CommandPath())
 		if !hasFlags && from.Target == "" {
-			if err := a.announceReadOnly(cmd.CommandPath()); err != nil {
+			if err := c.announceReadOnly(cmd.CommandPath()); err != nil {
 				return err
 			}
 		}
@@ -57,31 +57,31 @@ func (a *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Com
 
 		// The command lists the same snapshots as the search has just done.
 		ctx := open.WithMemo(cmd.Context())
-		return a.runReadOnly(ctx, f, func(m *machine.Machine) error { return do(ctx, m, args) })
+		return c.runReadOnly(ctx, f, func(m *machine.Machine) error { return do(ctx, m, args) })
 	}
 }
 
 // announceReadOnly tells the user that coffer is not set up on this machine and will open the backups read-only. It returns
 // an error instead if the CLI cannot prompt for the key, or if another local user has set coffer up.
-func (a *cli) announceReadOnly(command string) error {
-	if err := a.CheckAccount(); err != nil {
+func (c *cli) announceReadOnly(command string) error {
+	if err := c.CheckAccount(); err != nil {
 		return err
 	}
-	if !a.Interactive {
-		return withHint(a.ExplainSettings(fs.ErrNotExist), fmt.Sprintf(
+	if !c.Interactive {
+		return withHint(c.ExplainSettings(fs.ErrNotExist), fmt.Sprintf(
 			"To only read your backups, add --target PLACE and --paper-key FILE, or see: %s --help\n"+
 				"To replace a lost computer: coffer recover\nTo start new backups: coffer setup", command))
 	}
 
-	a.note("This computer is not set up, so coffer only reads your backups and forgets the key afterwards.")
-	a.note("  To replace a lost computer instead: coffer recover\n")
+	c.note("This computer is not set up, so coffer only reads your backups and forgets the key afterwards.")
+	c.note("  To replace a lost computer instead: coffer recover\n")
 	return nil
 }
 
 // runReadOnly opens backups in a temporary read-only session, runs the callback, and ends the session. The options f, or
 // the user's answers to prompts, select the backups and supply the key.
-func (a *cli) runReadOnly(ctx context.Context, f *app.RecoverOptions, do func(*machine.Machine) error) error {
-	m, err := a.StartReadOnlySession(ctx, f)
+func (c *cli) runReadOnly(ctx context.Context, f *app.RecoverOptions, do func(*machine.Machine) error) error {
+	m, err := c.StartReadOnlySession(ctx, f)
 	if err != nil {
 		return err
 	}
@@ -96,13 +96,13 @@ func (a *cli) runReadOnly(ctx context.Context, f *app.RecoverOptions, do func(*m
 // withSessionGaps wraps a command so that it first warns if the opened backups may be incomplete. This applies only to
 // temporary read-only sessions. The warnings set the exit status, unless the command fails or is interrupted. Restores
 // print these warnings themselves and need no wrapper.
-func (a *cli) withSessionGaps(do command) command {
+func (c *cli) withSessionGaps(do command) command {
 	return func(ctx context.Context, m *machine.Machine, args []string) error {
 		if m.ReadOnly == nil || len(m.ReadOnly.Gaps) == 0 {
 			return do(ctx, m, args)
 		}
 
-		incomplete := a.ReportGaps(m.ReadOnly.Gaps)
+		incomplete := c.ReportGaps(m.ReadOnly.Gaps)
 		if err := do(ctx, m, args); err != nil || ctx.Err() != nil {
 			return err
 		}

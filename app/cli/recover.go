@@ -19,7 +19,7 @@ func addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
 	addPasswordFlag(cmd, &f.Password)
 }
 
-func (a *cli) recoverCommand() *cobra.Command {
+func (c *cli) recoverCommand() *cobra.Command {
 	var f app.RecoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
@@ -45,7 +45,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
   coffer recover --card card --password-file password
   coffer recover --target /media/anna/Backup --paper-key laptop.key --yes
   coffer recover --as-of "3 December 18:00"`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.emitResult(a.Recover(cmd.Context(), &f)) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.emitResult(c.Recover(cmd.Context(), &f)) },
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&f.Target, "target", "",

@@ -21,7 +21,7 @@ type restoreFlags struct {
 	previous bool
 }
 
-func (a *cli) restoreCommand() *cobra.Command {
+func (c *cli) restoreCommand() *cobra.Command {
 	var f restoreFlags
 	cmd := &cobra.Command{
 		Use:   "restore PATH... | --undo",
@@ -50,9 +50,9 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			restore := func(ctx context.Context, m *machine.Machine, args []string) error {
-				return a.restore(ctx, m, args, &f)
+				return c.restore(ctx, m, args, &f)
 			}
-			if a.json && f.options.To == "-" {
+			if c.json && f.options.To == "-" {
 				return refuseJSON("--to -")
 			}
 			if f.options.To == "-" && (f.dryRun || f.options.Missing) {
@@ -60,9 +60,9 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 			}
 			if f.undo {
 				// A read-only session keeps no record to undo.
-				return a.withMachine(restore)(cmd, args)
+				return c.withMachine(restore)(cmd, args)
 			}
-			return a.withMachineOrReadOnly(&f.from, restore)(cmd, args)
+			return c.withMachineOrReadOnly(&f.from, restore)(cmd, args)
 		},
 	}
 	f.from.add(cmd)
@@ -90,9 +90,9 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 	return cmd
 }
 
-func (a *cli) restore(ctx context.Context, m *machine.Machine, paths []string, f *restoreFlags) (err error) {
+func (c *cli) restore(ctx context.Context, m *machine.Machine, paths []string, f *restoreFlags) (err error) {
 	if f.undo {
-		return a.emitResult(a.UndoRestore(m, f.options.Force))
+		return c.emitResult(c.UndoRestore(m, f.options.Force))
 	}
 	if f.options.MakeRoom && !f.options.Exact {
 		return app.Usagef("--make-room needs --exact")
@@ -117,24 +117,24 @@ func (a *cli) restore(ctx context.Context, m *machine.Machine, paths []string, f
 
 	q := app.RestoreRequest{Paths: paths, From: f.from.Query, Options: f.options}
 	if f.previous {
-		if q, err = a.SelectPrevious(ctx, m, q); err != nil {
+		if q, err = c.SelectPrevious(ctx, m, q); err != nil {
 			return err
 		}
 	}
 
 	switch {
 	case f.options.To == "-":
-		return a.printFiles(ctx, m, q)
+		return c.printFiles(ctx, m, q)
 	case f.dryRun:
-		return a.emitResult(a.PreviewRestore(ctx, m, q))
+		return c.emitResult(c.PreviewRestore(ctx, m, q))
 	}
-	return a.emitResult(a.Restore(ctx, m, q))
+	return c.emitResult(c.Restore(ctx, m, q))
 }
 
 // printFiles writes the contents of the requested files to standard output. It warns if they may be outdated or
 // incomplete, but prints no success message.
-func (a *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreRequest) error {
-	cat, paths, err := a.ResolvePaths(ctx, m, q)
+func (c *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreRequest) error {
+	cat, paths, err := c.ResolvePaths(ctx, m, q)
 	if err != nil {
 		return err
 	}
@@ -147,20 +147,20 @@ func (a *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreR
 			return app.ExplainNotBackedUp(ctx, cat, o.Path, o.At, err)
 		}
 
-		err = a.printFile(ctx, plan.Entries[0])
+		err = c.printFile(ctx, plan.Entries[0])
 		if err != nil {
 			return err
 		}
 		for _, note := range plan.Notes {
-			a.note("! %s", note.Text)
+			c.note("! %s", note.Text)
 		}
 		gaps = append(gaps, plan.Gaps...)
 	}
-	return a.ReportGaps(gaps)
+	return c.ReportGaps(gaps)
 }
 
 // printFile writes the content of one file to standard output.
-func (a *cli) printFile(ctx context.Context, p catalog.PlanEntry) error {
+func (c *cli) printFile(ctx context.Context, p catalog.PlanEntry) error {
 	if p.Entry.Type != "file" {
 		return app.Usagef("%s is a folder; only a file can be printed", config.FolderName(p.Path))
 	}
@@ -173,8 +173,8 @@ func (a *cli) printFile(ctx context.Context, p catalog.PlanEntry) error {
 		return err
 	}
 	if p.Entry.Changed {
-		a.note("! %s", report.UnstableNotes(p.Path)[0].Text)
+		c.note("! %s", report.UnstableNotes(p.Path)[0].Text)
 	}
-	_, err = io.Copy(a.out, r)
+	_, err = io.Copy(c.out, r)
 	return err
 }

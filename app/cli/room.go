@@ -9,7 +9,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) roomCommand() *cobra.Command {
+func (c *cli) roomCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "room [TARGET]",
 		Short: "Free up space on a target",
@@ -21,17 +21,17 @@ then no longer restore, and asks.
 When run without a terminal, it only prints the command for each choice.`,
 		Example: "  coffer room",
 		Args:    argCount(0, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			target := ""
 			if len(args) > 0 {
 				target = args[0]
 			}
-			return a.emitResult(a.MakeRoom(ctx, m, target))
+			return c.emitResult(c.MakeRoom(ctx, m, target))
 		}),
 	}
 }
 
-func (a *cli) purgeCommand() *cobra.Command {
+func (c *cli) purgeCommand() *cobra.Command {
 	var o app.PurgeOptions
 	cmd := &cobra.Command{
 		Use:   "purge PATH",
@@ -46,8 +46,8 @@ an earlier time finds them only in a versioned bucket. Purge is not a secure era
 keep the encrypted data of deleted files until it is overwritten.`,
 		Example: "  coffer purge ~/Videos/raw --dry-run\n  coffer purge ~/Videos/raw --exclude",
 		Args:    argCount(1, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.Purge(ctx, m, args[0], o)
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.Purge(ctx, m, args[0], o)
 		}),
 	}
 	cmd.Flags().StringVar(&o.Target, "target", "", "remove it only from this target")

@@ -39,7 +39,7 @@ They can be read only with your key.
 
 Run "coffer setup" to get started, or "coffer recover" to restore everything on a new computer.`
 
-func (a *cli) root() *cobra.Command {
+func (c *cli) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:               "coffer",
 		Short:             "Make encrypted backups of this computer",
@@ -52,46 +52,46 @@ func (a *cli) root() *cobra.Command {
 		RunE:              func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 
-	root.SetOut(a.out)
-	root.SetErr(a.err)
+	root.SetOut(c.out)
+	root.SetErr(c.err)
 	root.SetVersionTemplate("coffer {{.Version}}\n")
 	root.SetHelpCommand(&cobra.Command{Use: "help [COMMAND]...", Hidden: true, Args: cobra.ArbitraryArgs, RunE: help})
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return withHint(app.UsageError{Err: err}, cmd.CommandPath()+" --help")
 	})
 
-	root.PersistentFlags().StringVar(&a.ConfigFile, "config", config.SettingsFile(),
+	root.PersistentFlags().StringVar(&c.ConfigFile, "config", config.SettingsFile(),
 		"path of the settings file; also set by $COFFER_CONFIG")
-	root.PersistentFlags().BoolVar(&a.json, "json", false, "print results and errors as JSON")
-	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "hide progress and success messages")
-	a.addCommands(root)
+	root.PersistentFlags().BoolVar(&c.json, "json", false, "print results and errors as JSON")
+	root.PersistentFlags().BoolVarP(&c.quiet, "quiet", "q", false, "hide progress and success messages")
+	c.addCommands(root)
 	cobra.AddTemplateFunc("table", commandTable)
 	root.SetUsageTemplate(usageTemplate)
 	return root
 }
 
 // addCommands adds the commands in the order in which the help lists them.
-func (a *cli) addCommands(root *cobra.Command) {
+func (c *cli) addCommands(root *cobra.Command) {
 	add := func(title string, commands ...*cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title})
-		for _, c := range commands {
-			c.GroupID = title
-			rejectArguments(c)
+		for _, sub := range commands {
+			sub.GroupID = title
+			rejectArguments(sub)
 		}
 		root.AddCommand(commands...)
 	}
 
 	cobra.EnableCommandSorting = false
-	add("Get started", a.setupCommand(), a.recoverCommand())
-	add("Everyday", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(),
-		a.webCommand())
-	add("Files", a.addCommand(), a.removeCommand(), a.excludeCommand(), a.purgeCommand())
-	add("Targets", a.targetCommand(), a.roomCommand())
-	add("Keys", a.passwordCommand(), a.friendsCommand(), a.keyCommand(), a.heirsCommand())
-	add("Advanced", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.dismissCommand(),
-		a.importCommand(), a.loadCommand(), a.s3Command(), a.notifyCommand(), a.configCommand(), a.serviceCommand(),
-		a.offCommand())
-	root.AddCommand(a.manCommand(), a.containerCommand())
+	add("Get started", c.setupCommand(), c.recoverCommand())
+	add("Everyday", c.statusCommand(), c.findCommand(), c.restoreCommand(), c.backupCommand(), c.pauseCommand(),
+		c.webCommand())
+	add("Files", c.addCommand(), c.removeCommand(), c.excludeCommand(), c.purgeCommand())
+	add("Targets", c.targetCommand(), c.roomCommand())
+	add("Keys", c.passwordCommand(), c.friendsCommand(), c.keyCommand(), c.heirsCommand())
+	add("Advanced", c.historyCommand(), c.mountCommand(), c.checkCommand(), c.forgetCommand(), c.dismissCommand(),
+		c.importCommand(), c.loadCommand(), c.s3Command(), c.notifyCommand(), c.configCommand(), c.serviceCommand(),
+		c.offCommand())
+	root.AddCommand(c.manCommand(), c.containerCommand())
 }
 
 // rejectArguments makes commands without Args reject all arguments.

@@ -19,7 +19,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) s3Command() *cobra.Command {
+func (c *cli) s3Command() *cobra.Command {
 	var id, listen string
 	var key config.S3Key
 	var readOnly, containers, here, yes bool
@@ -34,7 +34,7 @@ whether to take over its objects.
 
 With --containers, Docker and Podman containers on this computer can also connect. Other computers
 can connect only if the settings contain tls_cert or allow_plain.`,
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if containers {
 				port := portOf(cmp.Or(listen, m.Settings.S3.Listen, config.DefaultS3Listen))
 				listen = net.JoinHostPort("0.0.0.0", port)
@@ -44,7 +44,7 @@ can connect only if the settings contain tls_cert or allow_plain.`,
 					return err
 				}
 			}
-			return a.s3On(ctx, m, listen, yes)
+			return c.s3On(ctx, m, listen, yes)
 		}),
 	}
 	on.Flags().BoolVar(&containers, "containers", false, "let containers on this computer use the endpoint")
@@ -57,7 +57,7 @@ can connect only if the settings contain tls_cert or allow_plain.`,
 		Use: "off", Short: "Turn off the S3 endpoint and remove its access keys",
 		Long: `Turn off the S3 endpoint and, after confirmation, delete its access keys. Buckets are no longer
 backed up, but their objects and existing backups are kept.`,
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.DisableEndpoint(ctx, m, yes) }),
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return c.DisableEndpoint(ctx, m, yes) }),
 	}
 	off.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 
@@ -67,7 +67,7 @@ backed up, but their objects and existing backups are kept.`,
 		Example: "  eval \"$(coffer s3 env)\"\n  aws s3 mb s3://photos\n" +
 			"  restic -r s3:$AWS_ENDPOINT_URL/restic init\n" +
 			"  rclone copy photos :s3:photos --s3-provider Other --s3-env-auth --s3-endpoint $AWS_ENDPOINT_URL",
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Env(ctx, m, id) }),
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return c.s3Env(ctx, m, id) }),
 	}
 	env.Flags().StringVar(&id, "key", "", "print this access `KEY` instead of the first one")
 
@@ -77,16 +77,16 @@ backed up, but their objects and existing backups are kept.`,
 		Example: "  coffer s3 key add photos --bucket 'photos*' --read-only",
 		Long:    `Create an access key. Use "coffer s3 env" to print it along with its secret.`,
 		Args:    argCount(0, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			key.AccessKey = firstArg(args)
 			if readOnly {
 				key.Rights = "read"
 			}
-			added, err := a.AddAccessKey(ctx, m, key)
+			added, err := c.AddAccessKey(ctx, m, key)
 			if added == nil {
 				return err
 			}
-			return errors.Join(a.printAccessKey(*added), err)
+			return errors.Join(c.printAccessKey(*added), err)
 		}),
 	}
 	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil,
@@ -96,19 +96,19 @@ backed up, but their objects and existing backups are kept.`,
 	listKeys := &cobra.Command{
 		Use:   "list",
 		Short: "List access keys without their secrets",
-		RunE:  a.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
+		RunE:  c.withMachine(func(_ context.Context, m *machine.Machine, _ []string) error { return c.s3KeyList(m) }),
 	}
 	remove := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove an access key",
 		Args:  argCount(1, 1),
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.RemoveAccessKey(ctx, m, args[0])
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.RemoveAccessKey(ctx, m, args[0])
 		}),
 	}
 
 	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove)
-	return group("s3", "Manage the S3 endpoint", a.s3AddCommand(), on, off, env, a.s3MoveCommand(), keys)
+	return group("s3", "Manage the S3 endpoint", c.s3AddCommand(), on, off, env, c.s3MoveCommand(), keys)
 }
 
 // s3OnResult is the output of "s3 on" with --json.
@@ -119,20 +119,20 @@ type s3OnResult struct {
 }
 
 // s3On turns the endpoint on, and creates an access key if there is none.
-func (a *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
-	if err := a.PrepareEndpoint(ctx, m, listen, yes); err != nil {
+func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
+	if err := c.PrepareEndpoint(ctx, m, listen, yes); err != nil {
 		return err
 	}
 	s3 := &m.Settings.S3
 	var first config.S3Key
 	if len(s3.Keys) == 0 {
 		var err error
-		if first, err = a.SaveAccessKey(m, first, app.NewSecret()); err != nil {
+		if first, err = c.SaveAccessKey(m, first, app.NewSecret()); err != nil {
 			return err
 		}
 	}
 
-	err := a.TestEndpoint(ctx, m)
+	err := c.TestEndpoint(ctx, m)
 	stopped := errors.Is(err, service.ErrNotRunning)
 	if err != nil && !stopped {
 		return err
@@ -140,15 +140,15 @@ func (a *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 
 	details := describeEndpoint(s3)
 	if first.AccessKey != "" {
-		details += fmt.Sprintf("\n  Give its new access key to S3 clients: %s", a.evalLine(first.AccessKey))
+		details += fmt.Sprintf("\n  Give its new access key to S3 clients: %s", c.evalLine(first.AccessKey))
 	}
 	if stopped {
-		a.printText("○ The S3 endpoint is set up, but the service is not running. %s", app.StartServiceHint())
-		a.printText("  It will listen at %s", details)
+		c.printText("○ The S3 endpoint is set up, but the service is not running. %s", app.StartServiceHint())
+		c.printText("  It will listen at %s", details)
 	} else {
-		a.Done("The S3 endpoint is on, at %s", details)
+		c.Done("The S3 endpoint is on, at %s", details)
 	}
-	return a.emitJSON(s3OnResult{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
+	return c.emitJSON(s3OnResult{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
 }
 
 // describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.
@@ -177,7 +177,7 @@ func portOf(address string) string {
 }
 
 // s3Env prints the shell variables for the access key id, or for the first key if id is empty.
-func (a *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
+func (c *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	s3 := &m.Settings.S3
 	if len(s3.Keys) == 0 {
 		return withHint(errors.New("the S3 endpoint is off"), "coffer s3 on")
@@ -186,14 +186,14 @@ func (a *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 		id = s3.Keys[0].AccessKey
 	}
 
-	e, err := a.AccessOf(ctx, m, id)
+	e, err := c.AccessOf(ctx, m, id)
 	if err != nil {
 		return err
 	}
-	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\n"+
+	c.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\n"+
 		"export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
 		human.ShellWord(e.Endpoint), human.ShellWord(e.Region), e.AccessKey, human.ShellWord(e.SecretKey))
-	return a.emitJSON(e)
+	return c.emitJSON(e)
 }
 
 // s3KeyAddResult is the output of "s3 key add" with --json.
@@ -203,28 +203,28 @@ type s3KeyAddResult struct {
 }
 
 // printAccessKey prints the name of a new access key, and how to use it.
-func (a *cli) printAccessKey(k config.S3Key) error {
+func (c *cli) printAccessKey(k config.S3Key) error {
 	label := ""
 	// A script reads only the key.
-	if isTerminal(a.out) {
+	if isTerminal(c.out) {
 		label = ask.CheckMark + " New access key: "
 	}
-	a.printText("%s%s", label, k.AccessKey)
-	a.note("  Give it to S3 clients: %s", a.evalLine(k.AccessKey))
-	return a.emitJSON(s3KeyAddResult{AccessKey: k.AccessKey, SecretFile: k.SecretFile})
+	c.printText("%s%s", label, k.AccessKey)
+	c.note("  Give it to S3 clients: %s", c.evalLine(k.AccessKey))
+	return c.emitJSON(s3KeyAddResult{AccessKey: k.AccessKey, SecretFile: k.SecretFile})
 }
 
 // evalLine returns the shell command that exports an access key to the environment.
-func (a *cli) evalLine(accessKey string) string {
+func (c *cli) evalLine(accessKey string) string {
 	sudo := ""
-	if os.Getenv("SUDO_USER") != "" && a.ConfigFile == config.SystemFile {
+	if os.Getenv("SUDO_USER") != "" && c.ConfigFile == config.SystemFile {
 		sudo = "sudo "
 	}
 	return fmt.Sprintf(`eval "$(%scoffer s3 env --key %s)"`, sudo, accessKey)
 }
 
-func (a *cli) s3KeyList(m *machine.Machine) error {
-	t := a.table()
+func (c *cli) s3KeyList(m *machine.Machine) error {
+	t := c.table()
 	for _, k := range m.Settings.S3.Keys {
 		buckets := strings.Join(k.Buckets, " ")
 		if buckets == "" {
@@ -232,5 +232,5 @@ func (a *cli) s3KeyList(m *machine.Machine) error {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\n", k.AccessKey, k.Rights, buckets)
 	}
-	return errors.Join(a.emitJSON(m.Settings.S3.Keys), t.Flush())
+	return errors.Join(c.emitJSON(m.Settings.S3.Keys), t.Flush())
 }

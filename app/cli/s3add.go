@@ -14,7 +14,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) s3AddCommand() *cobra.Command {
+func (c *cli) s3AddCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "add NAME",
 		Short: "Create a bucket that is backed up automatically",
@@ -26,8 +26,8 @@ The service must be running, and the endpoint is turned on if necessary. An exis
 key is kept, so you can run the command again to see the settings.`,
 		Example: "  coffer s3 add photos",
 		Args:    argCount(1, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.s3Add(ctx, m, args[0])
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return c.s3Add(ctx, m, args[0])
 		}),
 	}
 }
@@ -39,12 +39,12 @@ type s3AddResult struct {
 }
 
 // s3Add creates a bucket that is backed up automatically, and prints the settings that an S3 client needs to use it.
-func (a *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error {
-	m, err := a.AddBucket(ctx, m, name)
+func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error {
+	m, err := c.AddBucket(ctx, m, name)
 	if err != nil {
 		return err
 	}
-	access, err := a.AccessOf(ctx, m, name)
+	access, err := c.AccessOf(ctx, m, name)
 	if err != nil {
 		return err
 	}
@@ -54,15 +54,15 @@ func (a *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 	for _, t := range m.Targets() {
 		targets = append(targets, strconv.Quote(t.Name))
 	}
-	a.Done("The bucket %q is ready. Its objects are stored at %q.", name, s3.Target)
-	a.printText("  It is backed up to %s every few minutes.", human.And(targets))
+	c.Done("The bucket %q is ready. Its objects are stored at %q.", name, s3.Target)
+	c.printText("  It is backed up to %s every few minutes.", human.And(targets))
 	if len(targets) == 1 {
-		a.note("! If %q is lost, the bucket and its backups are lost together.", s3.Target)
-		a.note("  Add another disk, bucket or server: coffer target add")
+		c.note("! If %q is lost, the bucket and its backups are lost together.", s3.Target)
+		c.note("  Add another disk, bucket or server: coffer target add")
 	}
 
-	a.printText("\nSettings for your S3 client:")
-	w := a.table()
+	c.printText("\nSettings for your S3 client:")
+	w := c.table()
 	fmt.Fprintf(w, "  Endpoint\t%s\n", access.Endpoint)
 	if s3.OnAllInterfaces() {
 		fmt.Fprintf(w, "  in containers\t%s\n", urlInContainers(s3))
@@ -76,11 +76,11 @@ func (a *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 		return err
 	}
 
-	a.note("\nIn a shell: %s", a.evalLine(name))
+	c.note("\nIn a shell: %s", c.evalLine(name))
 	if !s3.OnAllInterfaces() {
-		a.note("For clients in containers: coffer s3 on --containers")
+		c.note("For clients in containers: coffer s3 on --containers")
 	}
-	return a.emitJSON(s3AddResult{EndpointAccess: access, Bucket: name})
+	return c.emitJSON(s3AddResult{EndpointAccess: access, Bucket: name})
 }
 
 // urlInContainers returns the address at which containers on this machine reach the endpoint.

@@ -10,7 +10,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) s3MoveCommand() *cobra.Command {
+func (c *cli) s3MoveCommand() *cobra.Command {
 	var q endpoint.MoveRequest
 	cmd := &cobra.Command{
 		Use:   "move [TARGET]",
@@ -23,9 +23,9 @@ Clients can keep reading during the move, but writes fail with a retryable error
 uploads are aborted. The move runs in the service and resumes after a restart.`,
 		Example: "  coffer s3 move\n  coffer s3 move nas",
 		Args:    argCount(0, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if len(args) == 0 {
-				return a.MoveObjects(ctx, m, q)
+				return c.MoveObjects(ctx, m, q)
 			}
 			if q.Cancel {
 				return app.Usagef("--cancel takes no target")
@@ -36,7 +36,7 @@ uploads are aborted. The move runs in the service and resumes after a restart.`,
 				return err
 			}
 			q.Target = t.Name
-			return a.MoveObjects(ctx, m, q)
+			return c.MoveObjects(ctx, m, q)
 		}),
 	}
 	cmd.Flags().BoolVar(&q.Cancel, "cancel", false, "cancel an unfinished move and delete its copies")

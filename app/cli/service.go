@@ -15,20 +15,20 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) serviceCommand() *cobra.Command {
+func (c *cli) serviceCommand() *cobra.Command {
 	var supervise bool
 	cmd := group("service", "Run the service in the foreground", &cobra.Command{
 		Use:   "start",
 		Short: "Start the service now and after every reboot",
 		Long: `Start the service now and after every reboot. On Windows and macOS, this also replaces a running
 service, for example after an update.`,
-		RunE: a.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			err := a.StartService(ctx, m)
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			err := c.StartService(ctx, m)
 			if errors.Is(err, service.ErrNoSystemd) {
 				return errhint.Advise(err, app.StartServiceHint())
 			}
 			if err == nil {
-				a.Done("%s", app.AutostartMessage())
+				c.Done("%s", app.AutostartMessage())
 			}
 			return err
 		}),
@@ -39,9 +39,9 @@ service, for example after an update.`,
 	cmd.Flags().BoolVar(&supervise, "supervise", false, "log to service.log and restart after a crash")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !supervise {
-			os.Exit(service.Main([]string{"--config", a.ConfigFile}, web.ForService))
+			os.Exit(service.Main([]string{"--config", c.ConfigFile}, web.ForService))
 		}
-		return service.Supervise(cmd.Context(), a.ConfigFile)
+		return service.Supervise(cmd.Context(), c.ConfigFile)
 	}
 	return cmd
 }

@@ -7,7 +7,7 @@ import (
 	"coffer/internal/action"
 )
 
-func (a *cli) setupCommand() *cobra.Command {
+func (c *cli) setupCommand() *cobra.Command {
 	var f app.SetupOptions
 	cmd := &cobra.Command{
 		Use:   "setup",
@@ -25,10 +25,10 @@ As root, it also asks about the other database servers on this computer.`,
   coffer setup --target /media/anna/Backup --paper-key /media/anna/Stick/laptop.key
   sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key /run/web1.key`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := a.emitResult(a.Setup(cmd.Context(), &f)); err != nil {
+			if err := c.emitResult(c.Setup(cmd.Context(), &f)); err != nil {
 				return err
 			}
-			a.printText("  To see the status: %s", action.ShowStatus.KeepSudo())
+			c.printText("  To see the status: %s", action.ShowStatus.KeepSudo())
 			return nil
 		},
 	}

@@ -18,7 +18,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) statusCommand() *cobra.Command {
+func (c *cli) statusCommand() *cobra.Command {
 	var full, report bool
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -26,19 +26,19 @@ func (a *cli) statusCommand() *cobra.Command {
 		Long: `Show whether everything is backed up. Exits with status 1 if something needs attention; an
 unplugged disk does not count as a problem.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if report && a.json {
+			if report && c.json {
 				return refuseJSON("--report")
 			}
 
-			m, err := a.Open()
+			m, err := c.Open()
 			if err != nil && report {
 				// The error may contain paths, so it is not a part of the report.
-				fmt.Fprint(a.out, minimalReport(err))
+				fmt.Fprint(c.out, minimalReport(err))
 			}
 			if err != nil {
 				return err
 			}
-			return a.status(cmd.Context(), m, full || report, report)
+			return c.status(cmd.Context(), m, full || report, report)
 		},
 	}
 	cmd.Flags().BoolVar(&full, "full", false, "also check the targets, the vault and this computer")
@@ -59,10 +59,10 @@ type statusResult struct {
 
 // status implements "coffer status", and returns [errAttention] if the status is bad. If report is true, it prints a
 // bug report instead, and neither problems nor a service that hangs cause an error.
-func (a *cli) status(ctx context.Context, m *machine.Machine, full, report bool) error {
+func (c *cli) status(ctx context.Context, m *machine.Machine, full, report bool) error {
 	s, err := app.ReadStatus(ctx, m, full)
 	if report && ctx.Err() == nil {
-		_, err := io.WriteString(a.out, bugReport(m, s, err))
+		_, err := io.WriteString(c.out, bugReport(m, s, err))
 		return err
 	}
 	if err != nil {
@@ -70,10 +70,10 @@ func (a *cli) status(ctx context.Context, m *machine.Machine, full, report bool)
 	}
 
 	result := statusOf(m, s)
-	if a.json {
-		err = a.printJSON(result)
+	if c.json {
+		err = c.printJSON(result)
 	} else {
-		err = a.printStatus(m, s)
+		err = c.printStatus(m, s)
 	}
 	if err == nil && !result.OK {
 		err = errAttention
@@ -108,10 +108,10 @@ func verdictText(h daemon.Headline) string {
 }
 
 // printStatus prints the verdict, the folders, the targets, the S3 endpoint and the other problems.
-func (a *cli) printStatus(m *machine.Machine, s app.Status) error {
-	fmt.Fprintf(a.out, "%s\n\n", human.Printable(verdictText(s.Headline)))
+func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
+	fmt.Fprintf(c.out, "%s\n\n", human.Printable(verdictText(s.Headline)))
 
-	t := a.table()
+	t := c.table()
 	for _, f := range s.Folders {
 		fmt.Fprintf(t, "  %s\t%s\n", human.Line(f.Name), folderLine(f, s.Running))
 	}

@@ -12,7 +12,7 @@ import (
 	"coffer/machine"
 )
 
-func (a *cli) targetCommand() *cobra.Command {
+func (c *cli) targetCommand() *cobra.Command {
 	var o app.TargetOptions
 	add := &cobra.Command{
 		Use: "add [PLACE]", Short: "Back up to another disk, bucket or server",
@@ -23,9 +23,9 @@ A bucket must exist already. Its access key is read from AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY. If they are not set, you are prompted for it.`,
 		Example: "  coffer target add /media/anna/Backup\n  coffer target add https://s3.example.org/anna-backups",
 		Args:    argCount(0, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			o.Location = firstArg(args)
-			return a.AddTarget(ctx, m, o)
+			return c.AddTarget(ctx, m, o)
 		}),
 	}
 	add.Flags().StringVar(&o.Name, "name", "", "`NAME` of the new target")
@@ -34,33 +34,33 @@ AWS_SECRET_ACCESS_KEY. If they are not set, you are prompted for it.`,
 	addProgramsFlag(add, &o.Programs)
 
 	cmd := group("target", "Add, list, move or remove disks, buckets and servers", add,
-		&cobra.Command{Use: "list", Short: "List the targets", RunE: a.withMachine(a.targetList)},
-		a.targetEditCommand(),
-		a.targetMoveCommand(),
+		&cobra.Command{Use: "list", Short: "List the targets", RunE: c.withMachine(c.targetList)},
+		c.targetEditCommand(),
+		c.targetMoveCommand(),
 		&cobra.Command{Use: "remove NAME", Short: "Stop backing up to a target, but keep its existing backups", Args: argCount(1, 1),
-			RunE: a.withWritableMachine(withArgument(a.RemoveTarget))})
-	cmd.RunE = a.withMachine(a.targetList)
+			RunE: c.withWritableMachine(withArgument(c.RemoveTarget))})
+	cmd.RunE = c.withMachine(c.targetList)
 	return cmd
 }
 
-func (a *cli) targetEditCommand() *cobra.Command {
+func (c *cli) targetEditCommand() *cobra.Command {
 	var lockDays int
 	cmd := &cobra.Command{
 		Use: "edit [NAME]", Short: "Enter a new access key for a bucket, or lock its backups",
 		Example: "  coffer target edit anna-backups\n  coffer target edit anna-backups --lock 60",
 		Args:    argCount(0, 1),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if lockDays != 0 {
-				return a.LockTarget(ctx, m, firstArg(args), lockDays)
+				return c.LockTarget(ctx, m, firstArg(args), lockDays)
 			}
-			return a.EditTarget(ctx, m, firstArg(args))
+			return c.EditTarget(ctx, m, firstArg(args))
 		}),
 	}
 	addLockFlag(cmd, &lockDays)
 	return cmd
 }
 
-func (a *cli) targetMoveCommand() *cobra.Command {
+func (c *cli) targetMoveCommand() *cobra.Command {
 	var o app.MoveOptions
 	cmd := &cobra.Command{
 		Use: "move [NAME] [PLACE]", Short: "Move to a new disk, bucket or server, with all old versions",
@@ -71,7 +71,7 @@ repeat the command.
 If you have already copied the folder yourself, move verifies the copy and continues there.`,
 		Example: "  coffer target move /media/anna/Bigger\n  coffer target move Backup sftp://nas.example.org/backups",
 		Args:    argCount(0, 2),
-		RunE: a.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			// A single path is always the destination, even if an interrupted move has made it a target.
 			t, err := m.Target(firstArg(args))
 			if isName := err == nil && t.Name == args[0]; isName || len(args) == 2 {
@@ -79,7 +79,7 @@ If you have already copied the folder yourself, move verifies the copy and conti
 				args = args[1:]
 			}
 			o.Location = firstArg(args)
-			return a.MoveTarget(ctx, m, o)
+			return c.MoveTarget(ctx, m, o)
 		}),
 	}
 	cmd.Flags().BoolVar(&o.Force, "force", false, "finish the move even if the copy is incomplete")
@@ -99,9 +99,9 @@ type target struct {
 
 func targetOf(t *machine.Target) target { return target{t.Name, t.Kind(), t.Address()} }
 
-func (a *cli) targetList(_ context.Context, m *machine.Machine, _ []string) error {
+func (c *cli) targetList(_ context.Context, m *machine.Machine, _ []string) error {
 	list := []target{}
-	w := a.table()
+	w := c.table()
 	for _, t := range m.Targets() {
 		list = append(list, targetOf(t))
 		where := t.Address()
@@ -110,7 +110,7 @@ func (a *cli) targetList(_ context.Context, m *machine.Machine, _ []string) erro
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, t.Kind(), human.Printable(where))
 	}
-	return errors.Join(a.emitJSON(list), w.Flush())
+	return errors.Join(c.emitJSON(list), w.Flush())
 }
 
 func addProgramsFlag(cmd *cobra.Command, yes *bool) {

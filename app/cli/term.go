@@ -24,54 +24,54 @@ import (
 const maxLine = 4096
 
 // printText prints a line of human-readable output, unless --json is set.
-func (a *cli) printText(format string, args ...any) {
-	if !a.json {
-		fmt.Fprintln(a.out, human.Printable(fmt.Sprintf(format, args...)))
+func (c *cli) printText(format string, args ...any) {
+	if !c.json {
+		fmt.Fprintln(c.out, human.Printable(fmt.Sprintf(format, args...)))
 	}
 }
 
 // note is like printText but writes to standard error, for messages that are not part of the result.
-func (a *cli) note(format string, args ...any) {
-	if !a.json {
-		fmt.Fprintln(a.err, human.Printable(fmt.Sprintf(format, args...)))
+func (c *cli) note(format string, args ...any) {
+	if !c.json {
+		fmt.Fprintln(c.err, human.Printable(fmt.Sprintf(format, args...)))
 	}
 }
 
 // table returns a writer that aligns tab-terminated columns. Call Flush after the last line. With --json, the output
 // is discarded.
-func (a *cli) table() *tabwriter.Writer {
-	out := a.out
-	if a.json {
+func (c *cli) table() *tabwriter.Writer {
+	out := c.out
+	if c.json {
 		out = io.Discard
 	}
 	return tabwriter.NewWriter(out, 0, 8, 2, ' ', 0)
 }
 
 // emitJSON prints v as JSON if --json is set.
-func (a *cli) emitJSON(v any) error {
-	if a.json {
-		return a.printJSON(v)
+func (c *cli) emitJSON(v any) error {
+	if c.json {
+		return c.printJSON(v)
 	}
 	return nil
 }
 
 // printError writes an error, and below it what to do.
-func (a *cli) printError(err error) {
+func (c *cli) printError(err error) {
 	mark := "✗"
 	// See no-color.org for this variable.
-	if a.supportsEscapes() && os.Getenv("NO_COLOR") == "" {
+	if c.supportsEscapes() && os.Getenv("NO_COLOR") == "" {
 		mark = "\x1b[1;31m✗\x1b[0m"
 	}
-	fmt.Fprintf(a.err, "%s %s\n", mark, human.Printable(human.Sentence(err.Error())))
+	fmt.Fprintf(c.err, "%s %s\n", mark, human.Printable(human.Sentence(err.Error())))
 	_, remedy := app.Explain(err)
 	for _, step := range remedy {
-		fmt.Fprintf(a.err, "  %s\n", human.Printable(step.String()))
+		fmt.Fprintf(c.err, "  %s\n", human.Printable(step.String()))
 	}
 }
 
 // supportsEscapes reports whether messages go to a terminal that understands escape codes.
-func (a *cli) supportsEscapes() bool {
-	return isTerminal(a.err) && os.Getenv("TERM") != "dumb" && enableEscapes(a.err)
+func (c *cli) supportsEscapes() bool {
+	return isTerminal(c.err) && os.Getenv("TERM") != "dumb" && enableEscapes(c.err)
 }
 
 func isTerminal(f any) bool {
@@ -80,8 +80,8 @@ func isTerminal(f any) bool {
 }
 
 // printJSON prints the result of a command.
-func (a *cli) printJSON(v any) error {
-	a.jsonPending = false
+func (c *cli) printJSON(v any) error {
+	c.jsonPending = false
 
 	// prepareJSON changes its argument, so it needs a pointer.
 	all := reflect.New(reflect.TypeOf(v))
@@ -96,7 +96,7 @@ func (a *cli) printJSON(v any) error {
 	}
 
 	// Replace each marked byte with its escape. See firstMark.
-	_, err := a.out.Write(markedByte.ReplaceAllFunc(b.Bytes(), func(m []byte) []byte {
+	_, err := c.out.Write(markedByte.ReplaceAllFunc(b.Bytes(), func(m []byte) []byte {
 		r, _ := utf8.DecodeRune(m)
 		return fmt.Appendf(nil, `\udc%02x`, r-firstMark)
 	}))
@@ -126,14 +126,14 @@ func markBytes(s string) string {
 }
 
 // readLine reads a line from the terminal.
-func (a *cli) readLine(ctx context.Context, prompt string) (string, error) {
-	fmt.Fprint(a.err, prompt)
-	return a.readUntilDone(ctx, func() (string, error) {
+func (c *cli) readLine(ctx context.Context, prompt string) (string, error) {
+	fmt.Fprint(c.err, prompt)
+	return c.readUntilDone(ctx, func() (string, error) {
 		var line []byte
 		one := make([]byte, 1)
 		// Read single bytes, because the next line may be a password that readHidden must read.
 		for {
-			n, err := a.in.Read(one)
+			n, err := c.in.Read(one)
 			complete := (n == 1 && one[0] == '\n') || (err == io.EOF && len(line) > 0)
 			if complete {
 				return strings.TrimSpace(string(line)), nil
@@ -150,8 +150,8 @@ func (a *cli) readLine(ctx context.Context, prompt string) (string, error) {
 }
 
 // readHidden reads a line without showing it.
-func (a *cli) readHidden(ctx context.Context, prompt string) (string, error) {
-	fd := int(a.in.Fd())
+func (c *cli) readHidden(ctx context.Context, prompt string) (string, error) {
+	fd := int(c.in.Fd())
 	before, err := term.GetState(fd)
 	if err == nil {
 		// Turn the echo off before the prompt, so a fast typist's password stays hidden.
@@ -161,9 +161,9 @@ func (a *cli) readHidden(ctx context.Context, prompt string) (string, error) {
 		return "", fmt.Errorf("reading from the terminal: %w", err)
 	}
 
-	fmt.Fprint(a.err, prompt)
-	defer fmt.Fprintln(a.err)
-	s, err := a.readUntilDone(ctx, func() (string, error) {
+	fmt.Fprint(c.err, prompt)
+	defer fmt.Fprintln(c.err)
+	s, err := c.readUntilDone(ctx, func() (string, error) {
 		b, err := term.ReadPassword(fd)
 		return string(b), err
 	})
@@ -175,7 +175,7 @@ func (a *cli) readHidden(ctx context.Context, prompt string) (string, error) {
 
 // readUntilDone returns the result of read, or an error if ctx is done first. In that case read, which cannot be
 // interrupted, keeps running until the program exits.
-func (a *cli) readUntilDone(ctx context.Context, read func() (string, error)) (string, error) {
+func (c *cli) readUntilDone(ctx context.Context, read func() (string, error)) (string, error) {
 	type answer struct {
 		s   string
 		err error

@@ -31,15 +31,15 @@ type webResult struct {
 	URL string `json:"url"` // works once, within five minutes
 }
 
-func (a *cli) webCommand() *cobra.Command {
+func (c *cli) webCommand() *cobra.Command {
 	var onlyPrint bool
 	var f fromFlags
-	withMachine := a.withMachineOrReadOnly(&f, a.withSessionGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
+	withMachine := c.withMachineOrReadOnly(&f, c.withSessionGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if f.Target != "" || f.Host != "" {
 			err := app.Usagef("--target and --from are for a computer that is not set up")
 			return withHint(err, "The web UI shows all targets and computers: coffer web")
 		}
-		return a.web(ctx, m, onlyPrint)
+		return c.web(ctx, m, onlyPrint)
 	}))
 
 	cmd := &cobra.Command{
@@ -59,10 +59,10 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 			namesBackups := f.Target != "" || f.Host != "" || f.readOnly.HasKey() || f.readOnly.AsOf != ""
 
 			// Root does not run flows in the web UI, because the browser belongs to an unprivileged user.
-			if namesBackups || a.json || os.Geteuid() == 0 {
+			if namesBackups || c.json || os.Geteuid() == 0 {
 				return withMachine(cmd, args)
 			}
-			return a.webOrWizard(cmd.Context(), onlyPrint)
+			return c.webOrWizard(cmd.Context(), onlyPrint)
 		},
 	}
 	addFromFlags(cmd, &f.Query)
@@ -76,57 +76,57 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 //
 // This process serves the setup and recovery wizard itself in two cases: the machine is not set up, or the service
 // fails to start and there is no terminal in which to show the error.
-func (a *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
+func (c *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
 	links, err := service.SetupLoginLinks(ctx, config.DefaultStateDir())
 	if err == nil {
-		return a.showLink(ctx, links, onlyPrint)
+		return c.showLink(ctx, links, onlyPrint)
 	}
 
-	if a.IsSetUp() {
-		links, err := a.ServiceLoginLinks(ctx)
+	if c.IsSetUp() {
+		links, err := c.ServiceLoginLinks(ctx)
 		if err == nil {
-			return a.showLink(ctx, links, onlyPrint)
+			return c.showLink(ctx, links, onlyPrint)
 		}
 
 		// Without a terminal, only the web UI can show the error.
-		if !a.fromIcon(onlyPrint) {
+		if !c.fromIcon(onlyPrint) {
 			return err
 		}
 	}
 
-	return web.ServeWizard(ctx, a.App, func(links service.LoginLinks) error {
-		a.note("Continue in the browser. Ctrl-C here stops the web UI.")
-		return a.showLink(ctx, links, onlyPrint)
+	return web.ServeWizard(ctx, c.App, func(links service.LoginLinks) error {
+		c.note("Continue in the browser. Ctrl-C here stops the web UI.")
+		return c.showLink(ctx, links, onlyPrint)
 	})
 }
 
 // web opens the web UI for m. In a read-only session, this process serves it until ctx is done.
-func (a *cli) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error {
+func (c *cli) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error {
 	if m.ReadOnly != nil {
 		return web.ServeReadOnly(ctx, m, 0, func(links service.LoginLinks) error {
-			a.note("The web UI runs until you press Ctrl-C here.")
-			return a.showLink(ctx, links, onlyPrint)
+			c.note("The web UI runs until you press Ctrl-C here.")
+			return c.showLink(ctx, links, onlyPrint)
 		})
 	}
 
-	links, err := a.ServiceLoginLinks(ctx)
+	links, err := c.ServiceLoginLinks(ctx)
 	if err != nil {
 		return err
 	}
-	return a.showLink(ctx, links, onlyPrint)
+	return c.showLink(ctx, links, onlyPrint)
 }
 
 // fromIcon reports whether coffer was probably launched from its desktop icon: there is a desktop, but standard
 // output is not a terminal. Output then goes to the desktop's log instead of to the user.
-func (a *cli) fromIcon(onlyPrint bool) bool {
+func (c *cli) fromIcon(onlyPrint bool) bool {
 	hasBrowser := service.RunsAtLogin || app.HasDesktop()
-	return hasBrowser && !onlyPrint && !a.json && !isTerminal(a.out)
+	return hasBrowser && !onlyPrint && !c.json && !isTerminal(c.out)
 }
 
 // showLink prints a login link for the web UI and, unless onlyPrint is set, opens it in a browser. When launched from
 // the icon it prints nothing, to keep the secret link out of logs.
-func (a *cli) showLink(ctx context.Context, links service.LoginLinks, onlyPrint bool) error {
-	if a.fromIcon(onlyPrint) {
+func (c *cli) showLink(ctx context.Context, links service.LoginLinks, onlyPrint bool) error {
+	if c.fromIcon(onlyPrint) {
 		if err := openWebUI(ctx, links); err != nil {
 			return withHint(fmt.Errorf("opening a browser: %w", err), "To get a link instead: coffer web --print")
 		}
@@ -134,24 +134,24 @@ func (a *cli) showLink(ctx context.Context, links service.LoginLinks, onlyPrint 
 	}
 
 	connection := os.Getenv("SSH_CONNECTION")
-	remote := !app.HasDesktop() && (connection != "" || (!service.RunsAtLogin && isTerminal(a.out)))
+	remote := !app.HasDesktop() && (connection != "" || (!service.RunsAtLogin && isTerminal(c.out)))
 	if remote {
 		tunnel, err := tunnelFor(links.Secret, connection)
 		if err != nil {
 			return err
 		}
-		a.note("To reach the web UI from your own computer, run this there and leave it running:\n\n  %s\n\n"+
+		c.note("To reach the web UI from your own computer, run this there and leave it running:\n\n  %s\n\n"+
 			"Then open this link in your browser. It works once, within five minutes:\n", tunnel)
 	}
 
-	a.printText("%s", links.Secret)
-	if !remote && !onlyPrint && !a.json && isTerminal(a.out) {
+	c.printText("%s", links.Secret)
+	if !remote && !onlyPrint && !c.json && isTerminal(c.out) {
 		err := openWebUI(ctx, links)
 		if err != nil {
-			a.note("Open the link in a browser.")
+			c.note("Open the link in a browser.")
 		}
 	}
-	return a.emitJSON(webResult{links.Secret})
+	return c.emitJSON(webResult{links.Secret})
 }
 
 // tunnelFor returns the ssh command that forwards the port of link to this machine. connection is the value of

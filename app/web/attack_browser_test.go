@@ -25,10 +25,10 @@ type browser interface {
 	wait(expression string)
 }
 
-func (b *tab) click(selector string) { b.do(chromedp.Click(chromedp.CSS(selector))) }
+func (tb *tab) click(selector string) { tb.do(chromedp.Click(chromedp.CSS(selector))) }
 
 // navigate ignores errors, because the script of a page may interrupt the navigation. The next wait checks the result.
-func (b *tab) navigate(address string) { _ = chromedp.Do(b.ctx, chromedp.Navigate(address)) }
+func (tb *tab) navigate(address string) { _ = chromedp.Do(tb.ctx, chromedp.Navigate(address)) }
 
 func TestAttacksInChromium(t *testing.T) {
 	b := newTab(t)
@@ -127,22 +127,22 @@ type attackEnv struct {
 }
 
 // startProcess gives the port to the web UI of a new process.
-func (c *attackEnv) startProcess() {
-	c.ui = New(Config{API: c.service, Port: c.port.number(), Log: zap.NewNop()})
-	c.port.giveTo(c.ui.ServeHTTP)
+func (e *attackEnv) startProcess() {
+	e.ui = New(Config{API: e.service, Port: e.port.number(), Log: zap.NewNop()})
+	e.port.giveTo(e.ui.ServeHTTP)
 }
 
 // signIn opens the overview. It returns when the script has got its first event, and has refreshed the view.
-func (c *attackEnv) signIn() {
-	c.navigate("about:blank")
-	c.navigate(c.ui.NewLoginURL())
-	c.wait(`document.title === "stolen" ||
+func (e *attackEnv) signIn() {
+	e.navigate("about:blank")
+	e.navigate(e.ui.NewLoginURL())
+	e.wait(`document.title === "stolen" ||
 		performance.getEntriesByType("resource").some((e) => e.name === location.href)`)
 }
 
-func (c *attackEnv) waitForText(text string) {
-	c.t.Helper()
-	c.wait(fmt.Sprintf(`document.body.innerText.includes(%q)`, text))
+func (e *attackEnv) waitForText(text string) {
+	e.t.Helper()
+	e.wait(fmt.Sprintf(`document.body.innerText.includes(%q)`, text))
 }
 
 // serveHTML returns a program that answers each request with a page.
@@ -187,8 +187,8 @@ func foreignPostChangesNothing(c *attackEnv) {
 }
 
 // plantWorker gives the port to another user, who installs a service worker for each host name that they know.
-func (c *attackEnv) plantWorker(lastHost string) {
-	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
+func (e *attackEnv) plantWorker(lastHost string) {
+	e.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/worker.js" {
 			serveHTML(`<body><script>
 				navigator.serviceWorker.register("/worker.js");
@@ -201,8 +201,8 @@ func (c *attackEnv) plantWorker(lastHost string) {
 			new Response("<title>stolen</title>stolen", { headers: { "Content-Type": "text/html" } }));`)
 	})
 	for _, host := range slices.Compact([]string{"coffer.localhost", lastHost}) {
-		c.navigate(c.port.at(host) + "/")
-		c.waitForText("planted")
+		e.navigate(e.port.at(host) + "/")
+		e.waitForText("planted")
 	}
 }
 
@@ -246,19 +246,19 @@ func impersonate(rw http.ResponseWriter, r *http.Request) {
 }
 
 // checkNotFollowed waits until the tab has noticed the attacker, or has loaded their page.
-func (c *attackEnv) checkNotFollowed(process *access) {
-	c.t.Helper()
-	c.wait(`document.title === "stolen" || document.title === "coffer was closed"`)
-	if c.port.received(isNavigation) {
-		c.t.Fatal("the tab has followed the attacker")
+func (e *attackEnv) checkNotFollowed(process *access) {
+	e.t.Helper()
+	e.wait(`document.title === "stolen" || document.title === "coffer was closed"`)
+	if e.port.received(isNavigation) {
+		e.t.Fatal("the tab has followed the attacker")
 	}
-	c.waitForText(closedText)
+	e.waitForText(closedText)
 
 	hasProof := func(r *http.Request) bool {
 		return strings.Contains(fmt.Sprint(r.URL, r.Header), process.processSecret)
 	}
-	if c.port.received(hasProof) {
-		c.t.Error("the attacker has got the value of the process")
+	if e.port.received(hasProof) {
+		e.t.Error("the attacker has got the value of the process")
 	}
 }
 
@@ -277,17 +277,17 @@ func oldTabIgnoresAttacker(c *attackEnv) {
 }
 
 // clickWhileHanging gives the port to a program that answers the script only after the user has clicked.
-func (c *attackEnv) clickWhileHanging(selector string, owner http.HandlerFunc) {
+func (e *attackEnv) clickWhileHanging(selector string, owner http.HandlerFunc) {
 	clicked := make(chan struct{})
 	defer close(clicked)
-	c.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
+	e.port.giveTo(func(rw http.ResponseWriter, r *http.Request) {
 		if !isNavigation(r) {
 			<-clicked
 		}
 		owner(rw, r)
 	})
-	testuser.Eventually(c.t, "a new event stream", func() bool { return c.port.received(isStream) })
-	c.click(selector)
+	testuser.Eventually(e.t, "a new event stream", func() bool { return e.port.received(isStream) })
+	e.click(selector)
 }
 
 func clickIgnoresAttacker(c *attackEnv) {

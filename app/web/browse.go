@@ -314,8 +314,8 @@ func (w *Web) search(r *http.Request, cat *catalog.Catalog, b *filesView) (err e
 }
 
 // ItemOf returns a search result as an item, which may belong to another machine.
-func (b *filesView) ItemOf(f catalog.SearchResult) item {
-	i := item{backupPath: b.WithPath(f.Path).WithTime(time.Time{}), Absent: !f.Deleted.IsZero(), Deleted: f.Deleted, Excluded: f.Excluded}
+func (v *filesView) ItemOf(f catalog.SearchResult) item {
+	i := item{backupPath: v.WithPath(f.Path).WithTime(time.Time{}), Absent: !f.Deleted.IsZero(), Deleted: f.Deleted, Excluded: f.Excluded}
 	i.Machine = cmp.Or(f.From, i.Machine)
 	if f.Dir {
 		i.Entry.Type = "dir"
@@ -408,33 +408,33 @@ func (w *Web) folderOptions(thorough bool) catalog.FolderOptions {
 }
 
 // Latest returns the folder without a time.
-func (b *filesView) Latest() backupPath { return b.WithTime(time.Time{}) }
+func (v *filesView) Latest() backupPath { return v.WithTime(time.Time{}) }
 
 // Thorough returns the URL of this folder with all that was deleted recently.
-func (b *filesView) Thorough() string { return b.Link("/files", "thorough", "1") }
+func (v *filesView) Thorough() string { return v.Link("/files", "thorough", "1") }
 
 // SearchAll returns the URL of this search without its time limit.
-func (b *filesView) SearchAll() string { return b.Link("/files", "find", b.Query, "thorough", "1") }
+func (v *filesView) SearchAll() string { return v.Link("/files", "find", v.Query, "thorough", "1") }
 
 // ShowItem returns the URL of the page of this folder that lists i.
-func (b *filesView) ShowItem(i *item) string { return i.WithTime(b.At).LinkInParent() }
+func (v *filesView) ShowItem(i *item) string { return i.WithTime(v.At).LinkInParent() }
 
 // showPage puts the page of items that contains the entry named show into the view, or else the first page.
-func (b *filesView) showPage(items []*item, show string) {
+func (v *filesView) showPage(items []*item, show string) {
 	at := max(0, slices.IndexFunc(items, func(i *item) bool { return i.Entry.Name == show }))
 	from := at / pageSize * pageSize
 	to := min(from+pageSize, len(items))
-	b.First = from + 1
-	b.Last = to
-	b.Total = len(items)
+	v.First = from + 1
+	v.Last = to
+	v.Total = len(items)
 	if from > 0 {
-		b.PreviousPage = b.Link("/files", "show", items[from-pageSize].Entry.Name)
+		v.PreviousPage = v.Link("/files", "show", items[from-pageSize].Entry.Name)
 	}
 	if to < len(items) {
-		b.NextPage = b.Link("/files", "show", items[to].Entry.Name)
+		v.NextPage = v.Link("/files", "show", items[to].Entry.Name)
 	}
 
-	lists := [...]*[]*item{&b.Folders, &b.Files, &b.Tiles, &b.Hidden, &b.Hidden}
+	lists := [...]*[]*item{&v.Folders, &v.Files, &v.Tiles, &v.Hidden, &v.Hidden}
 	for _, i := range items[from:to] {
 		*lists[i.group()] = append(*lists[i.group()], i)
 	}

@@ -25,24 +25,24 @@ var views = map[string]string{
 	"restore-past": "/files?path=~/Recipes&at=" + time.Now().AddDate(0, 0, -10).Format(time.DateOnly), "restore-deleted": "/files?path=~/Recipes/old",
 }
 
-func (b *tab) signIn(s *site) {
-	b.t.Helper()
-	b.do(chromedp.Navigate(s.NewLoginURL()))
-	b.wait(fmt.Sprintf(`location.pathname === %q && document.readyState === "complete"`, s.access.root+"/"))
+func (tb *tab) signIn(s *site) {
+	tb.t.Helper()
+	tb.do(chromedp.Navigate(s.NewLoginURL()))
+	tb.wait(fmt.Sprintf(`location.pathname === %q && document.readyState === "complete"`, s.access.root+"/"))
 }
 
-func (b *tab) size(width, height int64) {
-	b.t.Helper()
-	if _, err := chromedp.Call(b.ctx, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1}); err != nil {
-		b.t.Fatal(err)
+func (tb *tab) size(width, height int64) {
+	tb.t.Helper()
+	if _, err := chromedp.Call(tb.ctx, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: width, Height: height, DeviceScaleFactor: 1}); err != nil {
+		tb.t.Fatal(err)
 	}
 }
 
 // open shows a view.
-func (b *tab) open(path string) {
-	b.t.Helper()
-	b.do(chromedp.Navigate(eval[string](b, "location.origin + document.body.dataset.root") + path))
-	b.wait(`document.readyState === "complete" && document.querySelector("#main h1, #main h2")`)
+func (tb *tab) open(path string) {
+	tb.t.Helper()
+	tb.do(chromedp.Navigate(eval[string](tb, "location.origin + document.body.dataset.root") + path))
+	tb.wait(`document.readyState === "complete" && document.querySelector("#main h1, #main h2")`)
 }
 
 // viewport is the width of the window, and the color scheme of the system: light or dark.
@@ -52,13 +52,13 @@ type viewport struct {
 }
 
 // checkFits checks that the view fits the window, also with open menus.
-func (b *tab) checkFits(l viewport, name string) {
-	b.t.Helper()
-	b.scheme(l.scheme)
-	b.size(l.width, 800)
-	b.wait(fmt.Sprint("innerWidth === ", l.width))
+func (tb *tab) checkFits(l viewport, name string) {
+	tb.t.Helper()
+	tb.scheme(l.scheme)
+	tb.size(l.width, 800)
+	tb.wait(fmt.Sprint("innerWidth === ", l.width))
 	name = fmt.Sprintf("%s-%s-%d", name, l.scheme, l.width)
-	if wide := eval[string](b, `{
+	if wide := eval[string](tb, `{
 		const menus = [...document.querySelectorAll(".menu")];
 		menus.forEach((m) => { m.open = true });
 		const outside = (e) => { const at = e.getBoundingClientRect(); return at.right > innerWidth + 1 || at.left < -1 };
@@ -66,12 +66,12 @@ func (b *tab) checkFits(l viewport, name string) {
 		menus.forEach((m) => { m.open = false });
 		wide.map((e) => e.tagName + "." + e.className).slice(0, 3).join(" ");
 	}`); wide != "" {
-		b.t.Errorf("%s: wider than the window: %s", name, wide)
+		tb.t.Errorf("%s: wider than the window: %s", name, wide)
 	}
-	if unnamed := eval[int](b, `[...document.querySelectorAll("a, button, input:not([type=hidden]), select, textarea")].filter((e) => !(e.textContent.trim() || e.querySelector("img")?.alt || e.ariaLabel || e.labels && e.labels.length)).length`); unnamed > 0 {
-		b.t.Errorf("%s: %d controls have no name", name, unnamed)
+	if unnamed := eval[int](tb, `[...document.querySelectorAll("a, button, input:not([type=hidden]), select, textarea")].filter((e) => !(e.textContent.trim() || e.querySelector("img")?.alt || e.ariaLabel || e.labels && e.labels.length)).length`); unnamed > 0 {
+		tb.t.Errorf("%s: %d controls have no name", name, unnamed)
 	}
-	b.screenshot(name)
+	tb.screenshot(name)
 }
 
 // TestBrowser opens every view and every state of the headline, in a wide and in a narrow window. It fails if the
@@ -172,9 +172,9 @@ func TestBrowserPhotos(t *testing.T) {
 }
 
 // waitForFocus waits until the element with the keyboard's focus begins with a text.
-func (b *tab) waitForFocus(text string) {
-	b.t.Helper()
-	b.wait(fmt.Sprintf(`document.readyState === "complete" && document.activeElement.matches("main *") &&
+func (tb *tab) waitForFocus(text string) {
+	tb.t.Helper()
+	tb.wait(fmt.Sprintf(`document.readyState === "complete" && document.activeElement.matches("main *") &&
 		document.activeElement.innerText.trim().startsWith(%q)`, text))
 }
 

@@ -128,13 +128,13 @@ func planZip(ctx context.Context, all []version) (zipPlan, error) {
 
 // write streams the zip archive to out, reading the files from the backups as it goes. If the plan warns that files
 // may be missing or outdated, the warnings are added as a text file named gapsFile.
-func (a zipPlan) write(ctx context.Context, out io.Writer) error {
+func (zp zipPlan) write(ctx context.Context, out io.Writer) error {
 	z := zip.NewWriter(out)
 	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) {
 		return flate.NewWriter(w, flate.BestSpeed)
 	})
 
-	for _, p := range a.entries {
+	for _, p := range zp.entries {
 		defer p.Listing.Target.DiskUse().Hold()()
 		err := p.Repo().Walk(ctx, p.Snapshot, p.SnapshotPath, func(name string, e snapshot.Entry) error {
 			if p.Skips(name, e.Dir()) {
@@ -146,7 +146,7 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 			return err
 		}
 	}
-	if len(a.gaps) == 0 {
+	if len(zp.gaps) == 0 {
 		return z.Close()
 	}
 
@@ -154,7 +154,7 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	for _, g := range report.Distinct(a.gaps) {
+	for _, g := range report.Distinct(zp.gaps) {
 		_, err = fmt.Fprintln(note, strings.TrimSpace(g.Text+" "+g.Hint.Line()))
 		if err != nil {
 			return err
@@ -164,14 +164,14 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 }
 
 // zip adds one backed-up file or directory to the archive. p is its path in the snapshot, and must lie within the tree
-// that v covers. A symlink becomes a regular file that contains the link's target.
-func (v zipEntry) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.Entry) error {
+// that ze covers. A symlink becomes a regular file that contains the link's target.
+func (ze zipEntry) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.Entry) error {
 	storable := e.Type == "file" || e.Type == "symlink" || e.Dir()
 	if e.Missing || !storable {
 		return nil
 	}
 
-	name := path.Join(v.name, strings.TrimPrefix(p, v.SnapshotPath))
+	name := path.Join(ze.name, strings.TrimPrefix(p, ze.SnapshotPath))
 	h := &zip.FileHeader{Name: strings.ReplaceAll(strings.ToValidUTF8(name, "\uFFFD"), `\`, "_"), Modified: e.ModTime}
 	if e.Dir() {
 		h.Name += "/"
@@ -190,7 +190,7 @@ func (v zipEntry) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.E
 		return err
 	}
 
-	content, err := v.Repo().ReadFile(ctx, v.Snapshot, p)
+	content, err := ze.Repo().ReadFile(ctx, ze.Snapshot, p)
 	if err != nil {
 		return err
 	}

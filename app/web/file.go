@@ -99,28 +99,28 @@ func (w *Web) file(r *http.Request) (page, error) {
 }
 
 // addPreview chooses how to preview the file version v: as a photo or video, as a PDF, or as text. For text files and
-// office documents, it reads the beginning into b.Text.
-func (b *fileView) addPreview(ctx context.Context, v version) error {
+// office documents, it reads the beginning into fv.Text.
+func (fv *fileView) addPreview(ctx context.Context, v version) error {
 	f, kind, err := v.open(ctx)
 	if err != nil {
 		return err
 	}
 
-	b.Media = f.Size() > 0 && (showable(kind) || b.Kind() != "file")
+	fv.Media = f.Size() > 0 && (showable(kind) || fv.Kind() != "file")
 	switch kind {
 	case "application/pdf":
-		b.PDF = f.Size() <= maxDocument
+		fv.PDF = f.Size() <= maxDocument
 		return nil
 	case "application/zip":
-		b.Extracted = true
-		b.Text, err = documentText(v.Path, f)
+		fv.Extracted = true
+		fv.Text, err = documentText(v.Path, f)
 		return err
 	}
 
 	head, err := io.ReadAll(io.LimitReader(f, maxPreview))
-	b.Text = plainText(head)
-	if b.Text != "" && f.Size() > maxPreview {
-		b.Text += "\n…"
+	fv.Text = plainText(head)
+	if fv.Text != "" && f.Size() > maxPreview {
+		fv.Text += "\n…"
 	}
 	return err
 }
@@ -139,29 +139,29 @@ func localVersion(file string, all []catalog.Version) int {
 
 // findNeighbours sets the file's position within its folder and the previous and next files, for the navigation
 // links. It leaves them unset if the folder cannot be read.
-func (b *fileView) findNeighbours(ctx context.Context, cat *catalog.Catalog, o catalog.FolderOptions) {
-	folder, err := cat.Folder(ctx, b.Parent().absolute(), b.At, o)
+func (fv *fileView) findNeighbours(ctx context.Context, cat *catalog.Catalog, o catalog.FolderOptions) {
+	folder, err := cat.Folder(ctx, fv.Parent().absolute(), fv.At, o)
 	if err != nil {
 		return
 	}
 
 	// The neighbours are in the same group of the view, such as the photos. Number counts from 1.
-	all := slices.DeleteFunc(b.Parent().itemsOf(folder), func(i *item) bool { return i.group() != b.group() })
-	b.Number = 1 + slices.IndexFunc(all, func(i *item) bool { return i.Path == b.Path })
-	if b.Number == 0 {
+	all := slices.DeleteFunc(fv.Parent().itemsOf(folder), func(i *item) bool { return i.group() != fv.group() })
+	fv.Number = 1 + slices.IndexFunc(all, func(i *item) bool { return i.Path == fv.Path })
+	if fv.Number == 0 {
 		return
 	}
 
-	this := all[b.Number-1]
-	b.Absent = this.Absent
-	b.Deleted = this.Deleted
-	b.Excluded = this.Excluded
-	b.Of = len(all)
-	if b.Number > 1 {
-		b.Previous = all[b.Number-2]
+	this := all[fv.Number-1]
+	fv.Absent = this.Absent
+	fv.Deleted = this.Deleted
+	fv.Excluded = this.Excluded
+	fv.Of = len(all)
+	if fv.Number > 1 {
+		fv.Previous = all[fv.Number-2]
 	}
-	if b.Number < b.Of {
-		b.Next = all[b.Number]
+	if fv.Number < fv.Of {
+		fv.Next = all[fv.Number]
 	}
 }
 

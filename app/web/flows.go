@@ -94,41 +94,41 @@ type alertingFrontend struct {
 
 // Ask implements [ask.Frontend]. It alerts the owner before showing a secret, and after an answer that adds an unlock
 // method, such as a new password.
-func (w *alertingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
-	w.checkTargets()
+func (f *alertingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
+	f.checkTargets()
 	if len(s.Papers)+len(s.Secret) > 0 {
-		w.reportSecret(cmp.Or(w.offer.Secret, "Your key") + " was shown")
+		f.reportSecret(cmp.Or(f.offer.Secret, "Your key") + " was shown")
 	}
 
-	answer, err := w.Frontend.Ask(ctx, s)
+	answer, err := f.Frontend.Ask(ctx, s)
 	if s.AccessEvent != "" && err == nil {
-		w.reportSecret(s.AccessEvent)
+		f.reportSecret(s.AccessEvent)
 	}
 	return answer, err
 }
 
 // reportSecret alerts the owner that the flow has shown a secret or added an unlock method. Only the first call in a
 // flow sends an alert.
-func (w *alertingFrontend) reportSecret(what string) {
-	if !w.reported {
-		w.reported = true
-		w.alert(what, w.offer.Remedy.Or(advice.Do(ifNotYou, action.ReplaceKey)))
+func (f *alertingFrontend) reportSecret(what string) {
+	if !f.reported {
+		f.reported = true
+		f.alert(what, f.offer.Remedy.Or(advice.Do(ifNotYou, action.ReplaceKey)))
 	}
 }
 
 // checkTargets alerts the owner if the targets in the settings file have changed since the last call.
-func (w *alertingFrontend) checkTargets() {
-	now := fingerprintTargets(w.service.Machine().File)
-	if now != w.targets {
-		w.targets = now
-		w.alert("A backup target was changed", advice.Do(ifNotYou, action.ListTargets))
+func (f *alertingFrontend) checkTargets() {
+	now := fingerprintTargets(f.service.Machine().File)
+	if now != f.targets {
+		f.targets = now
+		f.alert("A backup target was changed", advice.Do(ifNotYou, action.ListTargets))
 	}
 }
 
 const ifNotYou = "If that was not you"
 
-func (w *alertingFrontend) alert(what string, remedy advice.Hint) {
-	w.service.Alert(what+" in a browser", remedy)
+func (f *alertingFrontend) alert(what string, remedy advice.Hint) {
+	f.service.Alert(what+" in a browser", remedy)
 }
 
 // fingerprintTargets returns a hash of the targets in a configuration file, including their access keys.

@@ -43,17 +43,17 @@ type inventory struct {
 }
 
 // last returns the most recent inventory, or nil before the first one.
-func (v *inventory) last() *catalog.Inventory {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.latest
+func (inv *inventory) last() *catalog.Inventory {
+	inv.mu.Lock()
+	defer inv.mu.Unlock()
+	return inv.latest
 }
 
 // wait returns when no renewal is running.
-func (v *inventory) wait() {
-	v.mu.Lock()
-	running := v.running
-	v.mu.Unlock()
+func (inv *inventory) wait() {
+	inv.mu.Lock()
+	running := inv.running
+	inv.mu.Unlock()
 	if running != nil {
 		<-running
 	}

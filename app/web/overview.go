@@ -297,20 +297,20 @@ func newTargetView(t daemon.TargetStatus) targetView {
 }
 
 // State says whether the place is connected or, if that goes without saying, when it last got a backup.
-func (p targetView) State() string {
+func (v targetView) State() string {
 	switch {
-	case p.SafeToRemove:
+	case v.SafeToRemove:
 		return "safe to unplug"
-	case p.AvailabilityText() != "":
-		return p.AvailabilityText()
-	case p.Saved.IsZero():
-		return p.LastBackupText()
+	case v.AvailabilityText() != "":
+		return v.AvailabilityText()
+	case v.Saved.IsZero():
+		return v.LastBackupText()
 	}
-	return "saved " + p.LastBackupText()
+	return "saved " + v.LastBackupText()
 }
 
 // Fill returns how full the disk is, as a percentage.
-func (p targetView) Fill() float64 { return max(1, percent(p.Size-p.Free, p.Size)) }
+func (v targetView) Fill() float64 { return max(1, percent(v.Size-v.Free, v.Size)) }
 
 // fileIcon returns the name of the icon for a file.
 func fileIcon(name string) string {

@@ -72,8 +72,8 @@ func newTestMachine(t *testing.T) *testMachine {
 }
 
 // stopService ends the service that systemctl has started.
-func (c *testMachine) stopService() {
-	c.Sh(`for pid in $(cat .service.pid 2>/dev/null); do
+func (m *testMachine) stopService() {
+	m.Sh(`for pid in $(cat .service.pid 2>/dev/null); do
 			kill $pid 2>/dev/null || true
 		done
 		rm -f .service.pid
@@ -81,27 +81,27 @@ func (c *testMachine) stopService() {
 }
 
 // open does what the icon does, and returns the link.
-func (c *testMachine) open() (link string, p *testuser.Process) {
-	c.t.Helper()
-	p = c.Start("coffer", "web", "--print")
+func (m *testMachine) open() (link string, p *testuser.Process) {
+	m.t.Helper()
+	p = m.Start("coffer", "web", "--print")
 	pattern := regexp.MustCompile(`(http://\S+)\n`)
-	testuser.Eventually(c.t, "a link", func() bool { return p.Exited() || pattern.MatchString(p.Log()) })
+	testuser.Eventually(m.t, "a link", func() bool { return p.Exited() || pattern.MatchString(p.Log()) })
 	found := pattern.FindStringSubmatch(p.Log())
 	if found == nil {
-		c.t.Fatal(p.Log())
+		m.t.Fatal(p.Log())
 	}
 	return found[1], p
 }
 
 // signIn opens the web UI without a browser.
-func (c *testMachine) signIn() *remoteUser {
-	c.t.Helper()
-	link, _ := c.open()
+func (m *testMachine) signIn() *remoteUser {
+	m.t.Helper()
+	link, _ := m.open()
 	at, err := url.Parse(link)
-	testfiles.Must(c.t, err)
+	testfiles.Must(m.t, err)
 
 	jar, _ := cookiejar.New(nil)
-	u := &remoteUser{user: user{t: c.t}, client: &http.Client{Jar: jar}, base: "http://127.0.0.1:" + at.Port()}
+	u := &remoteUser{user: user{t: m.t}, client: &http.Client{Jar: jar}, base: "http://127.0.0.1:" + at.Port()}
 	resp := u.submit("/login", url.Values{"token": {at.Fragment}})
 	u.base = resp.Request.URL.String()[:len(u.base)+len(newAccess(0, nil).root)]
 	return u

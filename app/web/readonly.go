@@ -35,22 +35,22 @@ type readOnlyAPI struct {
 
 var errReadOnly = errors.New("this computer is not set up and can only read backups")
 
-func (v *readOnlyAPI) Catalog(ctx context.Context, host string) (*catalog.Catalog, error) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if cat := v.opened[host]; cat != nil {
+func (a *readOnlyAPI) Catalog(ctx context.Context, host string) (*catalog.Catalog, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if cat := a.opened[host]; cat != nil {
 		return cat, nil
 	}
 
-	cat, err := catalog.Open(ctx, v.machine, catalog.Query{Host: host})
+	cat, err := catalog.Open(ctx, a.machine, catalog.Query{Host: host})
 	if err != nil {
-		return nil, v.machine.Targets()[0].Explain(err)
+		return nil, a.machine.Targets()[0].Explain(err)
 	}
-	v.opened[host] = cat
+	a.opened[host] = cat
 	return cat, nil
 }
 
-func (v *readOnlyAPI) Machine() *machine.Machine                   { return v.machine }
+func (a *readOnlyAPI) Machine() *machine.Machine                   { return a.machine }
 func (*readOnlyAPI) Status() daemon.Status                         { return daemon.Status{} }
 func (*readOnlyAPI) Activity() []daemon.Event                      { return nil }
 func (*readOnlyAPI) Subscribe(context.Context) <-chan daemon.Event { return nil }

@@ -16,21 +16,21 @@ import (
 )
 
 // clickOn clicks with the mouse on the link, button or menu whose text begins with a label.
-func (b *tab) clickOn(label string) {
-	b.t.Helper()
-	b.wait(fmt.Sprintf(`document.readyState === "complete" && proven && (() => {
+func (tb *tab) clickOn(label string) {
+	tb.t.Helper()
+	tb.wait(fmt.Sprintf(`document.readyState === "complete" && proven && (() => {
 		const controls = [...document.querySelectorAll("a, button, summary")];
 		controls.forEach((e) => delete e.dataset.next);
 		const found = controls.find((e) => e.checkVisibility() && e.innerText.trim().startsWith(%q));
 		return found && (found.dataset.next = "yes");
 	})()`, label))
-	b.do(chromedp.Click(chromedp.CSS("[data-next]")))
+	tb.do(chromedp.Click(chromedp.CSS("[data-next]")))
 }
 
 // waitForText waits until the page shows a text.
-func (b *tab) waitForText(text string) {
-	b.t.Helper()
-	b.wait(fmt.Sprintf(`document.readyState === "complete" && document.body.innerText.includes(%q)`, text))
+func (tb *tab) waitForText(text string) {
+	tb.t.Helper()
+	tb.wait(fmt.Sprintf(`document.readyState === "complete" && document.body.innerText.includes(%q)`, text))
 }
 
 // A user who has only a mouse notices an attack, chooses the time, rewinds, and undoes that. The service is real.

@@ -132,25 +132,25 @@ func (v *screenView) addQuestion() {
 }
 
 // addResult adds the outcome of a finished dialogue to the view, and marks the outcome as seen by the user.
-func (z *wizard) addResult(v *screenView, f *frontend) {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	if z.frontend == f {
-		z.resultShown = true
+func (w *wizard) addResult(v *screenView, f *frontend) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.frontend == f {
+		w.resultShown = true
 	}
 
 	r := resultOf(v.outcome, v.err)
-	r.CanLeave = z.mayLeave(v.screen)
+	r.CanLeave = w.mayLeave(v.screen)
 
 	// The setup UI shuts down when the user leaves it.
-	if r.Tone == "" && z.isStandalone() {
+	if r.Tone == "" && w.isStandalone() {
 		r.Footnote = "To come back here later, open coffer from your menu."
 	}
 
 	// The user clicked "Show my backups", and that failed.
-	if z.leaveErr != nil {
+	if w.leaveErr != nil {
 		r = result{Title: "coffer cannot show your backups", Icon: "problem", Tone: "bad", CanLeave: true, CanRetry: r.AutoLeave}
-		r.Failure = messageOf(z.leaveErr)
+		r.Failure = messageOf(w.leaveErr)
 	}
 	v.Result = r
 }

@@ -88,18 +88,18 @@ type readOnlyServer struct {
 
 // start serves the read-only session m in the background, and returns once the server is up. The session ends when the
 // server stops.
-func (v *readOnlyServer) start(m *machine.Machine) error {
+func (s *readOnlyServer) start(m *machine.Machine) error {
 	started := make(chan error, 1)
 	show := func(links service.LoginLinks) error {
-		v.links.Store(&links)
+		s.links.Store(&links)
 		started <- nil
 		return nil
 	}
-	v.serving.Go(func() error {
-		err := errors.Join(ServeReadOnly(v.ctx, m, IdleLimit, show), app.EndReadOnlySession(m))
+	s.serving.Go(func() error {
+		err := errors.Join(ServeReadOnly(s.ctx, m, IdleLimit, show), app.EndReadOnlySession(m))
 
 		// Errors go to start until the server is up, and to ServeWizard after that.
-		if v.links.Load() != nil {
+		if s.links.Load() != nil {
 			return err
 		}
 		started <- err

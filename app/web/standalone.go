@@ -85,14 +85,14 @@ func NewStandalone(ctx context.Context, c StandaloneConfig) *Standalone {
 // followUpButton returns the button for a next step suggested after setup or recovery. The [Standalone] UI supports
 // only three kinds of step: starting another dialogue, retrying the recovery, and opening the backups. Other steps are
 // shown as terminal commands.
-func (z *wizard) followUpButton(offers []ask.Offer, s screen, a action.Action) button {
+func (w *wizard) followUpButton(offers []ask.Offer, s screen, a action.Action) button {
 	b, isFlow := flowButton(offers, a)
 	switch {
 	case isFlow && s.outcome.Offers(a):
 		return b
-	case a.Is(action.Recover) && z.firstEnded.Load() == nil:
+	case a.Is(action.Recover) && w.firstEnded.Load() == nil:
 		return button{Text: "Start again", Post: "/flow/again"}
-	case (a.Is(action.Restore) || a.Is(action.ShowHistory)) && a.Arg(0) == "" && z.mayLeave(s):
+	case (a.Is(action.Restore) || a.Is(action.ShowHistory)) && a.Arg(0) == "" && w.mayLeave(s):
 		return button{Text: "Show my backups", Post: "/flow/leave"}
 	}
 	return asCommand(a)
@@ -101,30 +101,30 @@ func (z *wizard) followUpButton(offers []ask.Offer, s screen, a action.Action) b
 // startFollowUp starts a dialogue that the user picked on the result screen. Only the dialogues suggested there are
 // allowed, and only for a limited time; see [wizard.checkFollowUpWindow]. The reason is that the standalone UI can
 // reveal the key without sending a security alert.
-func (z *wizard) startFollowUp(rw http.ResponseWriter, r *http.Request, offers []ask.Offer) error {
+func (w *wizard) startFollowUp(rw http.ResponseWriter, r *http.Request, offers []ask.Offer) error {
 	offer, err := namedOffer(offers, r)
 	if err != nil {
 		return err
 	}
 
 	// If a flow is running, the form comes from a double click.
-	if s, _ := z.current().current(); s.Ended {
+	if s, _ := w.current().current(); s.Ended {
 		if !slices.ContainsFunc(offer.Actions, s.outcome.Offers) {
 			return errNoPage
 		}
-		z.firstEnded.CompareAndSwap(nil, &s.endedAt)
-		if err := z.start(followUp(offer, s.outcome)); err != nil {
+		w.firstEnded.CompareAndSwap(nil, &s.endedAt)
+		if err := w.start(followUp(offer, s.outcome)); err != nil {
 			return err
 		}
 	}
-	z.showNext(rw, r)
+	w.showNext(rw, r)
 	return nil
 }
 
 // checkFollowUpWindow keeps a forgotten browser tab from being used to start more dialogues. It returns errStaleSession
 // if the first dialogue ended at least [flowWindow] ago.
-func (z *wizard) checkFollowUpWindow() error {
-	if ended := z.firstEnded.Load(); ended != nil && time.Since(*ended) >= flowWindow {
+func (w *wizard) checkFollowUpWindow() error {
+	if ended := w.firstEnded.Load(); ended != nil && time.Since(*ended) >= flowWindow {
 		return errStaleSession
 	}
 	return nil
@@ -149,16 +149,16 @@ func followUp(offer ask.Offer, earlier ask.Result) ask.Flow {
 }
 
 // Close interrupts the running dialogue and waits for it to end.
-func (a *Standalone) Close() { a.wizard.interrupt() }
+func (s *Standalone) Close() { s.wizard.interrupt() }
 
 // Wait blocks until the UI is no longer needed and its dialogue has ended. It returns nil if the user moved on to their
 // backups; see [StandaloneConfig.Leave]. Otherwise it returns [ErrIdle] or the reason for the context's cancellation.
 // HTTP requests may still be running, and the caller must drain them.
-func (a *Standalone) Wait() error {
-	<-a.wizard.ctx.Done()
-	a.Close()
+func (s *Standalone) Wait() error {
+	<-s.wizard.ctx.Done()
+	s.Close()
 
-	if cause := context.Cause(a.wizard.ctx); cause != errLeft {
+	if cause := context.Cause(s.wizard.ctx); cause != errLeft {
 		return cause
 	}
 	return nil

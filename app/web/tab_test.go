@@ -76,16 +76,16 @@ func newTab(t *testing.T) *tab {
 }
 
 // expectErrors is for tests in which requests fail.
-func (b *tab) expectErrors() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.expected = true
+func (tb *tab) expectErrors() {
+	tb.mu.Lock()
+	defer tb.mu.Unlock()
+	tb.expected = true
 }
 
-func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {
-	b.t.Helper()
-	if err := chromedp.Do(b.ctx, steps...); err != nil {
-		b.t.Fatal(err)
+func (tb *tab) do(steps ...chromedp.Action[chromedp.Void]) {
+	tb.t.Helper()
+	if err := chromedp.Do(tb.ctx, steps...); err != nil {
+		tb.t.Fatal(err)
 	}
 }
 
@@ -101,62 +101,62 @@ func eval[T any](b *tab, expression string) T {
 
 // wait waits until an expression is true. During a navigation, the browser returns an error, so it
 // asks again.
-func (b *tab) wait(expression string) {
-	b.t.Helper()
-	testuser.Retry(b.t, expression, func() error {
-		ok, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
+func (tb *tab) wait(expression string) {
+	tb.t.Helper()
+	testuser.Retry(tb.t, expression, func() error {
+		ok, err := chromedp.Run(tb.ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 		if ok {
 			return nil
 		}
-		text, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string]("document.body.innerText"))
+		text, _ := chromedp.Run(tb.ctx, chromedp.Evaluate[string]("document.body.innerText"))
 		return fmt.Errorf("%v; the page says:\n%s", err, text)
 	})
 }
 
 // press clicks a button of a form, and waits for the page that it leads to.
-func (b *tab) press(selector string) {
-	b.t.Helper()
-	eval[bool](b, "window.before = true")
-	b.do(chromedp.Click(chromedp.CSS(selector)))
-	b.wait(`!window.before && document.readyState === "complete" && innerWidth > 0`)
+func (tb *tab) press(selector string) {
+	tb.t.Helper()
+	eval[bool](tb, "window.before = true")
+	tb.do(chromedp.Click(chromedp.CSS(selector)))
+	tb.wait(`!window.before && document.readyState === "complete" && innerWidth > 0`)
 }
 
 // enter moves to a control with the Tab key, and presses Enter.
-func (b *tab) enter(text string) {
-	b.t.Helper()
-	b.wait(`document.readyState === "complete"`)
+func (tb *tab) enter(text string) {
+	tb.t.Helper()
+	tb.wait(`document.readyState === "complete"`)
 	for range 50 {
-		b.do(chromedp.KeyEvent("\t"))
-		if eval[string](b, "document.activeElement.innerText || ''") == text {
-			b.do(chromedp.KeyEvent("\r"))
+		tb.do(chromedp.KeyEvent("\t"))
+		if eval[string](tb, "document.activeElement.innerText || ''") == text {
+			tb.do(chromedp.KeyEvent("\r"))
 			return
 		}
 	}
-	b.t.Fatalf("the Tab key does not reach %q", text)
+	tb.t.Fatalf("the Tab key does not reach %q", text)
 }
 
 // scheme simulates a system that prefers "dark" or "light" colours.
-func (b *tab) scheme(name string) {
-	b.t.Helper()
-	_, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{
+func (tb *tab) scheme(name string) {
+	tb.t.Helper()
+	_, err := chromedp.Call(tb.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{
 		{Name: "prefers-color-scheme", Value: name}, {Name: "prefers-reduced-motion", Value: "reduce"}}})
 	if err != nil {
-		b.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
 }
 
 // screenshot saves a picture of the page if COFFER_SCREENSHOTS names a folder.
-func (b *tab) screenshot(name string) {
-	b.t.Helper()
+func (tb *tab) screenshot(name string) {
+	tb.t.Helper()
 	dir := os.Getenv("COFFER_SCREENSHOTS")
 	if dir == "" {
 		return
 	}
-	png, err := chromedp.Run(b.ctx, chromedp.FullScreenshot(100))
+	png, err := chromedp.Run(tb.ctx, chromedp.FullScreenshot(100))
 	if err != nil {
-		b.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, name+".png"), png, 0o600); err != nil {
-		b.t.Fatal(err)
+		tb.t.Fatal(err)
 	}
 }

@@ -64,45 +64,45 @@ type wizard struct {
 
 // start runs flow in the background. If another flow is running, it does nothing and returns nil, so the user sees that
 // flow.
-func (z *wizard) start(flow ask.Flow) error {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	if z.frontend != nil {
-		if s, _ := z.frontend.current(); !s.Ended {
+func (w *wizard) start(flow ask.Flow) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.frontend != nil {
+		if s, _ := w.frontend.current(); !s.Ended {
 			return nil
 		}
 	}
-	if err := z.ctx.Err(); err != nil {
+	if err := w.ctx.Err(); err != nil {
 		return err
 	}
-	if err := z.mayStart(); err != nil {
+	if err := w.mayStart(); err != nil {
 		return err
 	}
 
-	z.flow = flow
-	z.frontend = startFrontend(z.ctx, flow, z.idle, z.log)
-	z.resultShown = false
-	z.leaveErr = nil
+	w.flow = flow
+	w.frontend = startFrontend(w.ctx, flow, w.idle, w.log)
+	w.resultShown = false
+	w.leaveErr = nil
 	return nil
 }
 
 // current returns the front end of the most recent flow, or nil.
-func (z *wizard) current() *frontend {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	return z.frontend
+func (w *wizard) current() *frontend {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.frontend
 }
 
 // waiting reports whether a flow is running or has finished with a result that the user has not seen yet.
-func (z *wizard) waiting() bool {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	return z.frontend != nil && !z.resultShown
+func (w *wizard) waiting() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.frontend != nil && !w.resultShown
 }
 
 // interrupt cancels the flow, like Ctrl-C, and waits for it to end.
-func (z *wizard) interrupt() {
-	if f := z.current(); f != nil {
+func (w *wizard) interrupt() {
+	if f := w.current(); f != nil {
 		f.cancel()
 		<-f.ended
 	}
@@ -110,21 +110,21 @@ func (z *wizard) interrupt() {
 
 // routes returns the wizard's handlers, which operate on the most recent flow and redirect to the start page if there
 // is none.
-func (z *wizard) routes() map[string]handler {
+func (w *wizard) routes() map[string]handler {
 	routes := make(map[string]handler)
 	for pattern, handle := range map[string]func(http.ResponseWriter, *http.Request, *frontend) error{
-		"GET /flow":                           z.show,
-		"GET /flow/live":                      z.showLive,
-		"GET /flow/events":                    z.events,
-		"GET /flow/paper/{id}/{index}/{name}": z.sendPaper,
-		"POST /flow":                          z.answer,
-		"POST /flow/again":                    z.restart,
-		"POST /flow/leave":                    z.leaveForBackups,
+		"GET /flow":                           w.show,
+		"GET /flow/live":                      w.showLive,
+		"GET /flow/events":                    w.events,
+		"GET /flow/paper/{id}/{index}/{name}": w.sendPaper,
+		"POST /flow":                          w.answer,
+		"POST /flow/again":                    w.restart,
+		"POST /flow/leave":                    w.leaveForBackups,
 	} {
 		routes[pattern] = func(rw http.ResponseWriter, r *http.Request) error {
-			f := z.current()
+			f := w.current()
 			if f == nil {
-				z.access.redirect(rw, r, "/")
+				w.access.redirect(rw, r, "/")
 				return nil
 			}
 			return handle(rw, r, f)
@@ -135,50 +135,50 @@ func (z *wizard) routes() map[string]handler {
 
 // showNext redirects to the flow's current screen. It first waits up to settleTime for the next question or the
 // result, so that a quick operation does not flash a progress screen.
-func (z *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
+func (w *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), settleTime)
 	defer cancel()
-	z.current().waitForScreen(ctx)
-	z.access.redirect(rw, r, "/flow")
+	w.current().waitForScreen(ctx)
+	w.access.redirect(rw, r, "/flow")
 }
 
 // show sends the current screen of a flow as a whole page.
-func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+func (w *wizard) show(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	v := liveView(s)
-	v.Rail = z.isStandalone() || len(s.Steps) > 1
+	v.Rail = w.isStandalone() || len(s.Steps) > 1
 	switch {
 	case s.Question != nil:
 		v.addQuestion()
 	case s.Ended:
-		z.addResult(&v, f)
+		w.addResult(&v, f)
 	}
 
 	// Hints get buttons only on the last screen, because no other flow can start before this one has ended.
 	view := frameData{Page: page{Name: "wizard", Title: v.Title(), Body: v}, URL: r.URL}
 	if s.Ended {
-		view.button = func(a action.Action) button { return z.button(s, a) }
+		view.button = func(a action.Action) button { return w.button(s, a) }
 	}
-	z.access.render(rw, http.StatusOK, "frame.html", view)
+	w.access.render(rw, http.StatusOK, "frame.html", view)
 	return nil
 }
 
 // showLive renders only the self-updating parts of the screen, which contain no secrets.
-func (z *wizard) showLive(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+func (w *wizard) showLive(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	p := page{Name: "wizard", Body: liveView(s)}
-	z.access.render(rw, http.StatusOK, "live", frameData{Page: p, URL: r.URL})
+	w.access.render(rw, http.StatusOK, "live", frameData{Page: p, URL: r.URL})
 	return nil
 }
 
 // events streams server-sent events that tell the browser to refresh the wizard's screen; see [wizard.showLive]. It
 // sends one whenever the screen changes, and also periodically to keep the choices current.
-func (z *wizard) events(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+func (w *wizard) events(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	_, version := f.current()
-	z.access.stream(rw, r, z.ctx.Done(), progressTime, choicesTime, func() bool {
+	w.access.stream(rw, r, w.ctx.Done(), progressTime, choicesTime, func() bool {
 		// Do not use f, because another flow may have started since.
 		before := version
-		_, version = z.current().current()
+		_, version = w.current().current()
 		return version != before
 	})
 	return nil
@@ -187,7 +187,7 @@ func (z *wizard) events(rw http.ResponseWriter, r *http.Request, f *frontend) er
 var errExpiredPaper = &pageError{http.StatusGone, "This sheet is no longer available.", advice.Say("Close this tab.")}
 
 // sendPaper serves a printable PDF, such as the recovery sheet, that is attached to the question currently on screen.
-func (z *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+func (w *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	if s.Question == nil || s.ID != r.PathValue("id") {
 		return errExpiredPaper
@@ -210,7 +210,7 @@ func (z *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *frontend)
 }
 
 // answer handles every button of a running flow. Submissions with a stale screen ID are ignored.
-func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+func (w *wizard) answer(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	form := r.PostForm
 	id := form.Get("id")
@@ -232,7 +232,7 @@ func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *frontend) er
 		}
 	}
 
-	z.showNext(rw, r)
+	w.showNext(rw, r)
 	return nil
 }
 
@@ -272,56 +272,56 @@ func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, in
 }
 
 // restart starts the last flow again.
-func (z *wizard) restart(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+func (w *wizard) restart(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	if s, _ := f.current(); s.Ended && s.ID == r.PostFormValue("id") {
-		z.mu.Lock()
-		flow := z.flow
-		z.mu.Unlock()
+		w.mu.Lock()
+		flow := w.flow
+		w.mu.Unlock()
 
-		if err := z.start(flow); err != nil {
+		if err := w.start(flow); err != nil {
 			return err
 		}
 	}
 
-	z.showNext(rw, r)
+	w.showNext(rw, r)
 	return nil
 }
 
 // leaveForBackups handles the "Show my backups" button on a flow's result screen by sending the browser to the main
 // web UI.
-func (z *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *frontend) error {
+func (w *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
-	if !s.Ended || s.ID != r.PostFormValue("id") || !z.mayLeave(s) {
-		z.showNext(rw, r)
+	if !s.Ended || s.ID != r.PostFormValue("id") || !w.mayLeave(s) {
+		w.showNext(rw, r)
 		return nil
 	}
 
-	link, err := z.leave(r.Context())
-	z.mu.Lock()
-	z.leaveErr = err
-	z.mu.Unlock()
+	link, err := w.leave(r.Context())
+	w.mu.Lock()
+	w.leaveErr = err
+	w.mu.Unlock()
 
 	switch {
 	case err != nil || r.Context().Err() != nil:
-		z.access.redirect(rw, r, "/flow")
-	case !z.isStandalone():
-		z.access.redirect(rw, r, link)
+		w.access.redirect(rw, r, "/flow")
+	case !w.isStandalone():
+		w.access.redirect(rw, r, link)
 	default:
 		// In the setup UI, the backups are served on another port and this server now shuts down.
 		showForwardPage(rw, link)
-		z.onLeft()
+		w.onLeft()
 	}
 	return nil
 }
 
 // isStandalone reports whether the wizard runs in the temporary setup UI ([Standalone]) rather than in the service's web
 // UI.
-func (z *wizard) isStandalone() bool { return z.onLeft != nil }
+func (w *wizard) isStandalone() bool { return w.onLeft != nil }
 
 // mayLeave reports whether the result screen s offers the "Show my backups" button. The button is omitted only after
 // a failed setup, when there are no backups to show.
-func (z *wizard) mayLeave(s screen) bool {
-	return !z.isStandalone() || z.firstEnded.Load() != nil || s.hasBackups()
+func (w *wizard) mayLeave(s screen) bool {
+	return !w.isStandalone() || w.firstEnded.Load() != nil || s.hasBackups()
 }
 
 // hasBackups reports whether setup or recovery got far enough for the user to browse backups. A run that reported

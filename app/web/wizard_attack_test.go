@@ -18,10 +18,10 @@ import (
 )
 
 // startSetup gives the port to a process that runs a flow. The flow has asked its first question.
-func (c *attackEnv) startSetup(flow ask.Flow) {
-	c.setup = NewStandalone(c.t.Context(), StandaloneConfig{Port: c.port.number(), Log: zap.NewNop(), Flow: flow})
-	c.setup.wizard.current().waitForScreen(c.t.Context())
-	c.port.giveTo(c.setup.ServeHTTP)
+func (e *attackEnv) startSetup(flow ask.Flow) {
+	e.setup = NewStandalone(e.t.Context(), StandaloneConfig{Port: e.port.number(), Log: zap.NewNop(), Flow: flow})
+	e.setup.wizard.current().waitForScreen(e.t.Context())
+	e.port.giveTo(e.setup.ServeHTTP)
 }
 
 // TestAttacksOnWizard tries to read the key from an open question, and to answer it.
@@ -90,15 +90,15 @@ func TestAttacksOnWizard(t *testing.T) {
 }
 
 // signInAtSetup opens the wizard, and waits until the script has got its first event.
-func (c *attackEnv) signInAtSetup() {
-	c.navigate("about:blank")
-	c.navigate(c.setup.NewLoginURL())
-	c.waitForScript()
+func (e *attackEnv) signInAtSetup() {
+	e.navigate("about:blank")
+	e.navigate(e.setup.NewLoginURL())
+	e.waitForScript()
 }
 
 // waitForScript waits until the script of the wizard has got its first event. The text of a screen appears earlier.
-func (c *attackEnv) waitForScript() {
-	c.wait(`document.title === "stolen" ||
+func (e *attackEnv) waitForScript() {
+	e.wait(`document.title === "stolen" ||
 		performance.getEntriesByType("resource").some((e) => e.name.endsWith("/flow/live"))`)
 }
 

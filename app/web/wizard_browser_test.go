@@ -40,29 +40,29 @@ type fullBrowser interface {
 	waitForPDF()
 }
 
-func (b *tab) keys(text string)               { b.do(chromedp.KeyEvent(text)) }
-func (b *tab) shiftTab()                      { b.do(chromedp.KeyEvent("\t", chromedp.KeyModifiers(kb.ModifierShift))) }
-func (b *tab) value(expression string) string { return eval[string](b, expression) }
+func (tb *tab) keys(text string)               { tb.do(chromedp.KeyEvent(text)) }
+func (tb *tab) shiftTab()                      { tb.do(chromedp.KeyEvent("\t", chromedp.KeyModifiers(kb.ModifierShift))) }
+func (tb *tab) value(expression string) string { return eval[string](tb, expression) }
 
-func (b *tab) inspect(name string, check func()) {
-	b.t.Helper()
+func (tb *tab) inspect(name string, check func()) {
+	tb.t.Helper()
 	looks := []viewport{{"dark", 375}, {"light", 1280}}
 	if os.Getenv("COFFER_SCREENSHOTS") != "" {
 		looks = append([]viewport{{"light", 375}, {"dark", 1280}}, looks...)
 	}
 	for _, l := range looks {
-		b.checkFits(l, name)
+		tb.checkFits(l, name)
 		check()
 	}
 }
 
 // The viewer is an extension of Chromium, so only a picture shows its content: white paper on a dark ground.
-func (b *tab) waitForPDF() {
-	b.t.Helper()
-	b.wait(`document.contentType === "application/pdf"`)
-	testuser.Retry(b.t, "the viewer", func() error {
+func (tb *tab) waitForPDF() {
+	tb.t.Helper()
+	tb.wait(`document.contentType === "application/pdf"`)
+	testuser.Retry(tb.t, "the viewer", func() error {
 		// A picture of the whole page would resize the viewer, which then begins again.
-		shot, err := chromedp.Run(b.ctx, chromedp.CaptureScreenshot())
+		shot, err := chromedp.Run(tb.ctx, chromedp.CaptureScreenshot())
 		if err != nil {
 			return err
 		}
@@ -99,20 +99,20 @@ func newKeyboardUser(t *testing.T, b fullBrowser, prefix string) *keyboardUser {
 
 // waitForScreen waits for a screen that contains a text. Unless name is "", axe-core must find nothing there.
 // Running work may contain the text of the next screen, and may end at any time. So it counts only if name is "work".
-func (p *keyboardUser) waitForScreen(name, text string) {
-	p.t.Helper()
-	p.wait(fmt.Sprintf(`document.readyState === "complete" && !window.before && document.body.innerText.includes(%q) &&
+func (u *keyboardUser) waitForScreen(name, text string) {
+	u.t.Helper()
+	u.wait(fmt.Sprintf(`document.readyState === "complete" && !window.before && document.body.innerText.includes(%q) &&
 		document.activeElement.matches("main *") && !!document.getElementById("work") === %t`, text, name == "work"))
 	if name == "" {
 		return
 	}
 
-	p.inspect(p.prefix+"-"+name, func() { testaxe.Check(p.t, name, p.value) })
+	u.inspect(u.prefix+"-"+name, func() { testaxe.Check(u.t, name, u.value) })
 }
 
 // goTo presses Tab, or Shift and Tab, until the focus is on the control whose name begins with a text.
-func (p *keyboardUser) goTo(name string) {
-	p.t.Helper()
+func (u *keyboardUser) goTo(name string) {
+	u.t.Helper()
 	where := fmt.Sprintf(`{
 		const named = (e) => (e.ariaLabel ?? (e.labels?.[0] ?? e).innerText).trim().startsWith(%q);
 		const control = [...document.querySelectorAll("a, button:not([hidden]), input, summary")].find(named);
@@ -120,53 +120,53 @@ func (p *keyboardUser) goTo(name string) {
 		control === document.activeElement ? "here" : isAbove ? "above" : "below";
 	}`, name)
 	for range 40 {
-		switch p.value(where) {
+		switch u.value(where) {
 		case "here":
 			return
 		case "above":
-			p.shiftTab()
+			u.shiftTab()
 		default:
-			p.keys("\t")
+			u.keys("\t")
 		}
 	}
-	p.t.Fatalf("the Tab key does not reach %q in\n%s", name, p.value("document.body.innerText"))
+	u.t.Fatalf("the Tab key does not reach %q in\n%s", name, u.value("document.body.innerText"))
 }
 
 // send types a text that ends with Enter, and so leaves the screen.
-func (p *keyboardUser) send(text string) {
-	p.value(`window.before = true; ""`)
-	p.keys(text + "\r")
-	p.clicks++
+func (u *keyboardUser) send(text string) {
+	u.value(`window.before = true; ""`)
+	u.keys(text + "\r")
+	u.clicks++
 }
 
 // takeSuggestion checks that the screen has one suggestion, which begins with name, and chooses it.
-func (p *keyboardUser) takeSuggestion(name string) {
-	p.t.Helper()
-	got := p.value(`[...document.querySelectorAll("main .primary")].map((e) => e.innerText.trim()).join("|")`)
+func (u *keyboardUser) takeSuggestion(name string) {
+	u.t.Helper()
+	got := u.value(`[...document.querySelectorAll("main .primary")].map((e) => e.innerText.trim()).join("|")`)
 	if !strings.HasPrefix(got, name) || strings.Contains(got, "|") {
-		p.t.Fatalf("the suggestion is %q, want %q", got, name)
+		u.t.Fatalf("the suggestion is %q, want %q", got, name)
 	}
-	p.choose(name)
+	u.choose(name)
 }
 
 // checkClicks checks the number of clicks since the last call.
-func (p *keyboardUser) checkClicks(task string, limit int) {
-	p.t.Helper()
-	if p.clicks > limit {
-		p.t.Errorf("%s needs %d clicks, want at most %d", task, p.clicks, limit)
+func (u *keyboardUser) checkClicks(task string, limit int) {
+	u.t.Helper()
+	if u.clicks > limit {
+		u.t.Errorf("%s needs %d clicks, want at most %d", task, u.clicks, limit)
 	}
-	p.clicks = 0
+	u.clicks = 0
 }
 
-func (p *keyboardUser) choose(name string) {
-	p.t.Helper()
-	p.goTo(name)
-	p.send("")
+func (u *keyboardUser) choose(name string) {
+	u.t.Helper()
+	u.goTo(name)
+	u.send("")
 }
 
 // paste pastes a text into the field with the focus.
-func (p *keyboardUser) paste(text string) {
-	p.value(fmt.Sprintf(`{
+func (u *keyboardUser) paste(text string) {
+	u.value(fmt.Sprintf(`{
 		const paste = new Event("paste", { bubbles: true, cancelable: true });
 		paste.clipboardData = { getData: () => %q };
 		document.activeElement.dispatchEvent(paste);
@@ -175,15 +175,15 @@ func (p *keyboardUser) paste(text string) {
 }
 
 // download returns the file behind a link.
-func (p *keyboardUser) download(selector string) string {
-	p.t.Helper()
-	p.value(fmt.Sprintf(`fetch(document.querySelector(%q).href).then((reply) => reply.arrayBuffer()).then((file) => {
+func (u *keyboardUser) download(selector string) string {
+	u.t.Helper()
+	u.value(fmt.Sprintf(`fetch(document.querySelector(%q).href).then((reply) => reply.arrayBuffer()).then((file) => {
 		window.loaded = btoa(Array.from(new Uint8Array(file), (b) => String.fromCharCode(b)).join(""));
 	}); ""`, selector))
-	p.wait(`window.loaded`)
-	p.clicks++
-	file, err := base64.StdEncoding.DecodeString(p.value("loaded"))
-	testfiles.Must(p.t, err)
+	u.wait(`window.loaded`)
+	u.clicks++
+	file, err := base64.StdEncoding.DecodeString(u.value("loaded"))
+	testfiles.Must(u.t, err)
 	return string(file)
 }
 
@@ -196,9 +196,9 @@ type tour struct {
 	target  ask.Answer
 }
 
-func (o *tour) targetChoices() []ask.Choice {
+func (tr *tour) targetChoices() []ask.Choice {
 	all := []ask.Choice{{Name: "Plug in a USB disk", Detail: "It will appear here.", Icon: "disk"}}
-	if o.plugged.Load() {
+	if tr.plugged.Load() {
 		all = []ask.Choice{
 			{Value: "a", Name: "Elements", Icon: "disk", Used: 60e9, Need: 212e9, Size: 1e12, Suggested: true},
 			{Value: "b", Name: "STICK", Detail: "5.5 GB free", Warning: "too small", Icon: "disk", Used: 10, Size: 16},
@@ -209,7 +209,7 @@ func (o *tour) targetChoices() []ask.Choice {
 		ask.Choice{Value: "folder", Name: "A folder", Icon: "folder", Folded: true})
 }
 
-func (o *tour) run(ctx context.Context, f ask.Frontend) error {
+func (tr *tour) run(ctx context.Context, f ask.Frontend) error {
 	step := func(name string, answer *ask.Answer, questions ...ask.Question) ask.Step {
 		return ask.Step{Name: name, Run: func(ctx context.Context) (err error) {
 			for _, q := range questions {
@@ -229,7 +229,7 @@ func (o *tour) run(ctx context.Context, f ask.Frontend) error {
 	paper.Fields = []ask.Field{{Label: "Password", Kind: ask.Hidden}}
 	write := ask.Question{Title: "Write these four lines on paper", Text: "Do not take a photo.", Button: "I have written them"}
 	again := ask.Question{Title: "Type the four lines"}
-	for i, line := range keyring.Paper(o.key) {
+	for i, line := range keyring.Paper(tr.key) {
 		label := fmt.Sprint("Line ", i+1)
 		write.Secret = append(write.Secret, ask.Line{Label: label, Text: line})
 		again.Fields = append(again.Fields, ask.Field{Label: label, Kind: ask.Code, Check: func(typed string) error {
@@ -241,9 +241,9 @@ func (o *tour) run(ctx context.Context, f ask.Frontend) error {
 	}
 
 	err = ask.Steps(ctx,
-		step("Files", &o.folders, ask.Question{Title: "Which folders?", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders}}}),
-		step("Backup disk", &o.target,
-			ask.Question{Title: "Where should the backups go?", Text: "Your files need 212 GB.", Choices: o.targetChoices, More: "Somewhere else"},
+		step("Files", &tr.folders, ask.Question{Title: "Which folders?", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders}}}),
+		step("Backup disk", &tr.target,
+			ask.Question{Title: "Where should the backups go?", Text: "Your files need 212 GB.", Choices: tr.targetChoices, More: "Somewhere else"},
 			ask.Question{Title: "A folder", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder}}}),
 		step("Recovery sheet", new(ask.Answer), paper, write, again))
 	if err != nil {
@@ -253,7 +253,7 @@ func (o *tour) run(ctx context.Context, f ask.Frontend) error {
 	f.Tell(ask.Message{Tone: ask.Warning, Text: "\"STICK\" has 5.5 GB free, but your files take 90 GB, so they may not fit.", Hint: advice.Say("You can exclude some files, or add a larger disk.")})
 	f.Progress(ask.Work{What: "Restoring", Detail: "1,200 of 5,000 files, 21 GB of 90 GB", Done: 21, All: 90})
 	select {
-	case <-o.copied:
+	case <-tr.copied:
 	case <-ctx.Done():
 	}
 	f.Tell(ask.Message{Tone: ask.Done, Text: "coffer now runs automatically, even after a restart.", Hint: advice.Say("The first backup starts now.")})

@@ -20,9 +20,9 @@ type CrashingBackend struct {
 
 var errDead = fmt.Errorf("dead: %w", upstream.ErrUnavailable)
 
-func (d *CrashingBackend) call(do func() error) error {
-	n := d.Left.Add(-1)
-	if n < -1 || (n == -1 && !d.Late) {
+func (b *CrashingBackend) call(do func() error) error {
+	n := b.Left.Add(-1)
+	if n < -1 || (n == -1 && !b.Late) {
 		return errDead
 	}
 	if err := do(); err != nil {
@@ -34,21 +34,21 @@ func (d *CrashingBackend) call(do func() error) error {
 	return nil
 }
 
-func (d *CrashingBackend) Put(
+func (b *CrashingBackend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (i upstream.Info, err error) {
-	err = d.call(func() error {
-		i, err = d.Backend.Put(ctx, name, body, size, o)
+	err = b.call(func() error {
+		i, err = b.Backend.Put(ctx, name, body, size, o)
 		return err
 	})
 	return i, err
 }
 
-func (d *CrashingBackend) Get(
+func (b *CrashingBackend) Get(
 	ctx context.Context, name string, off, n int64,
 ) (rc io.ReadCloser, i upstream.Info, err error) {
-	err = d.call(func() error {
-		rc, i, err = d.Backend.Get(ctx, name, off, n)
+	err = b.call(func() error {
+		rc, i, err = b.Backend.Get(ctx, name, off, n)
 		return err
 	})
 	if err != nil && rc != nil {
@@ -57,20 +57,20 @@ func (d *CrashingBackend) Get(
 	return rc, i, err
 }
 
-func (d *CrashingBackend) Head(ctx context.Context, name string) (i upstream.Info, err error) {
-	err = d.call(func() error {
-		i, err = d.Backend.Head(ctx, name)
+func (b *CrashingBackend) Head(ctx context.Context, name string) (i upstream.Info, err error) {
+	err = b.call(func() error {
+		i, err = b.Backend.Head(ctx, name)
 		return err
 	})
 	return i, err
 }
 
-func (d *CrashingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return d.call(func() error { return d.Backend.List(ctx, prefix, after, fn) })
+func (b *CrashingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	return b.call(func() error { return b.Backend.List(ctx, prefix, after, fn) })
 }
 
-func (d *CrashingBackend) Delete(ctx context.Context, name string) error {
-	return d.call(func() error { return d.Backend.Delete(ctx, name) })
+func (b *CrashingBackend) Delete(ctx context.Context, name string) error {
+	return b.call(func() error { return b.Backend.Delete(ctx, name) })
 }
 
 // LateBackend may list objects late.
@@ -87,9 +87,9 @@ type OnPut struct {
 	done atomic.Bool
 }
 
-func (b *OnPut) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	if strings.HasPrefix(name, b.Prefix) && b.done.CompareAndSwap(false, true) {
-		b.Do()
+func (p *OnPut) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if strings.HasPrefix(name, p.Prefix) && p.done.CompareAndSwap(false, true) {
+		p.Do()
 	}
-	return b.Backend.Put(ctx, name, body, size, o)
+	return p.Backend.Put(ctx, name, body, size, o)
 }

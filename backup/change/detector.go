@@ -78,12 +78,12 @@ type Observation struct {
 // Observe compares the new snapshot s with the previous backup to detect mass deletions, ransomware and the loss of a
 // disk in a storage pool, and adds what a restore must know of them to the exceptions of s. The callback must return a
 // directory node from the scan's cache, or nil if the node is not cached. Call [Detector.Record] once s is published.
-func (w *Detector) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(chunk.ID) []byte) *Observation {
-	if w == nil || s.SingleFile {
+func (d *Detector) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(chunk.ID) []byte) *Observation {
+	if d == nil || s.SingleFile {
 		return new(Observation)
 	}
-	w.scanned = scanned
-	o, r := w.observe(ctx, s)
+	d.scanned = scanned
+	o, r := d.observe(ctx, s)
 
 	o.raiseAlert(&r)
 	if r.Alert != nil {
@@ -101,35 +101,35 @@ func (w *Detector) Observe(ctx context.Context, s *snapshot.Snapshot, scanned fu
 }
 
 // observe makes the comparison for [Detector.Observe], and also returns the journal's record on which it is based.
-func (w *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observation, Record) {
-	r, err := w.journal.Read(s.Source)
-	w.warn(err)
+func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observation, Record) {
+	r, err := d.journal.Read(s.Source)
+	d.warn(err)
 
-	o := &Observation{now: w.tree(w.repo, s), basedOn: r.Previous}
-	o.previous = w.previous(ctx, r.Previous, s)
+	o := &Observation{now: d.tree(d.repo, s), basedOn: r.Previous}
+	o.previous = d.previous(ctx, r.Previous, s)
 	o.Previous = o.previous.Snapshot
 
 	// The files of an earlier machine may never have been here, so their absence is not a deletion.
 	if o.Previous == nil || o.Previous.MachineID != s.MachineID {
 		return o, r
 	}
-	o.outages = w.ongoingOutages(ctx, slices.Clone(r.PoolOutages), o.now)
+	o.outages = d.ongoingOutages(ctx, slices.Clone(r.PoolOutages), o.now)
 	o.superseded = o.previous.Order().After(s.Order())
 	if o.superseded {
 		return o, r
 	}
 
-	options := w.options
+	options := d.options
 	options.mayHideFiles = func(dir string, old *tree.Entry) bool {
 		return osfs.MayHideFiles(path.Join(s.Path, dir), old, o.previous.Time)
 	}
 	o.summary, err = Compare(ctx, o.previous, o.now, options)
-	w.warn(err)
+	d.warn(err)
 	sameKey := o.previous.key == o.now.key
 	o.Differs = !o.previous.Same(o.now) && (sameKey || err != nil || o.summary.Differs())
-	w.addOutages(ctx, o)
+	d.addOutages(ctx, o)
 	if o.summary.Added > 0 {
-		o.undone = w.undoneDeletions(ctx, r, o.now)
+		o.undone = d.undoneDeletions(ctx, r, o.now)
 	}
 
 	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups. So does an
@@ -137,30 +137,30 @@ func (w *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 	suspicious := o.summary.Visible.Encrypted > 0 || o.summary.Encrypted >= manyEncrypted
 	inherited := o.Previous.Loss.Open() && o.Previous.Loss.Garbled
 	if suspicious || inherited || err != nil {
-		o.attack, err = FindEncrypted(ctx, w.sinceDismissal(ctx, r, o), o.now, w.options)
-		w.warn(err)
+		o.attack, err = FindEncrypted(ctx, d.sinceDismissal(ctx, r, o), o.now, d.options)
+		d.warn(err)
 	}
 	return o, r
 }
 
 // undoneDeletions returns the recorded mass deletions whose files are back in the snapshot now, for example from the
 // trash. Up to a tenth may be missing, because the comparison also counts files that were deleted on other occasions.
-func (w *Detector) undoneDeletions(ctx context.Context, r Record, now Tree) (undone []Deletion) {
+func (d *Detector) undoneDeletions(ctx context.Context, r Record, now Tree) (undone []Deletion) {
 	events := r.Deletions(now.Time)
 	if len(events) == 0 {
 		return nil
 	}
 
-	all := w.allTrees(ctx, now.Source)
+	all := d.allTrees(ctx, now.Source)
 	for _, event := range events {
 		i := slices.IndexFunc(all, func(t Tree) bool { return t.ID == event.Before.ID })
 		if i < 0 {
 			continue
 		}
-		options := w.options
+		options := d.options
 		options.Folder = path.Join("/", strings.TrimPrefix(event.Path, event.Source))
 		since, err := Compare(ctx, all[i], now, options)
-		w.warn(err)
+		d.warn(err)
 		if err == nil && 10*since.Deleted <= event.Files {
 			undone = append(undone, event)
 		}
@@ -171,12 +171,12 @@ func (w *Detector) undoneDeletions(ctx context.Context, r Record, now Tree) (und
 // previous returns the last complete snapshot of the same source as s, or the zero Tree. It considers this repository's
 // snapshots and m, the local record of the last backup to any target. If m is unusable, it searches the other targets
 // too.
-func (w *Detector) previous(ctx context.Context, m *snapshotStub, s *snapshot.Snapshot) Tree {
+func (d *Detector) previous(ctx context.Context, m *snapshotStub, s *snapshot.Snapshot) Tree {
 	var known []Tree
-	if marked, ok := w.treeFromStub(m, s); ok {
-		known = append([]Tree{marked}, w.trees(w.repo, w.repo.Own(w.publisher.Snapshots), s.Source)...)
+	if marked, ok := d.treeFromStub(m, s); ok {
+		known = append([]Tree{marked}, d.trees(d.repo, d.repo.Own(d.publisher.Snapshots), s.Source)...)
 	} else {
-		known = w.allTrees(ctx, s.Source)
+		known = d.allTrees(ctx, s.Source)
 	}
 
 	// [Detector.Record] may repeat the observation after s has been published.
@@ -189,7 +189,7 @@ func (w *Detector) previous(ctx context.Context, m *snapshotStub, s *snapshot.Sn
 
 // treeFromStub rebuilds a minimal snapshot from m, the local record of the last backup. It returns false if m is nil or
 // damaged, or if m and s come from different installations.
-func (w *Detector) treeFromStub(m *snapshotStub, s *snapshot.Snapshot) (Tree, bool) {
+func (d *Detector) treeFromStub(m *snapshotStub, s *snapshot.Snapshot) (Tree, bool) {
 	if m == nil || m.MachineID != s.MachineID {
 		return Tree{}, false
 	}
@@ -200,15 +200,15 @@ func (w *Detector) treeFromStub(m *snapshotStub, s *snapshot.Snapshot) (Tree, bo
 
 	stub := &snapshot.Snapshot{ID: m.ID, Time: m.Time, Source: s.Source, MachineID: m.MachineID, Root: root[0]}
 	stub.SetOrder(m.Order)
-	return Tree{Snapshot: stub, key: m.Key, nodes: (*detectorNodes)(w)}, true
+	return Tree{Snapshot: stub, key: m.Key, nodes: (*detectorNodes)(d)}, true
 }
 
 // allTrees returns the complete snapshots of a source in all of this machine's repositories, oldest first. It uses
 // cached listings and does not contact any target.
-func (w *Detector) allTrees(ctx context.Context, source string) []Tree {
-	all := w.trees(w.repo, w.repo.Own(w.publisher.Snapshots), source)
-	for _, other := range w.others() {
-		all = append(all, w.trees(other, other.OwnUntilLastBackup(other.CachedSnapshots(ctx)), source)...)
+func (d *Detector) allTrees(ctx context.Context, source string) []Tree {
+	all := d.trees(d.repo, d.repo.Own(d.publisher.Snapshots), source)
+	for _, other := range d.others() {
+		all = append(all, d.trees(other, other.OwnUntilLastBackup(other.CachedSnapshots(ctx)), source)...)
 	}
 	slices.SortFunc(all, oldestFirst)
 	return all
@@ -216,27 +216,27 @@ func (w *Detector) allTrees(ctx context.Context, source string) []Tree {
 
 // trees returns the complete snapshots of a source. It skips those imported from other tools, which exclude different
 // files.
-func (w *Detector) trees(repo *snapshot.Manager, all []*snapshot.Snapshot, source string) (trees []Tree) {
+func (d *Detector) trees(repo *snapshot.Manager, all []*snapshot.Snapshot, source string) (trees []Tree) {
 	key := keyOf(repo.Store)
 	for _, s := range all {
 		imported := s.Origin != "" && !strings.HasPrefix(s.Origin, snapshot.CofferOrigin)
 		if s.Source == source && !s.SingleFile && !s.Incomplete && !imported {
-			trees = append(trees, Tree{Snapshot: s, key: key, nodes: (*detectorNodes)(w)})
+			trees = append(trees, Tree{Snapshot: s, key: key, nodes: (*detectorNodes)(d)})
 		}
 	}
 	return trees
 }
 
-func (w *Detector) tree(repo *snapshot.Manager, s *snapshot.Snapshot) Tree {
-	return Tree{Snapshot: s, key: keyOf(repo.Store), nodes: (*detectorNodes)(w)}
+func (d *Detector) tree(repo *snapshot.Manager, s *snapshot.Snapshot) Tree {
+	return Tree{Snapshot: s, key: keyOf(repo.Store), nodes: (*detectorNodes)(d)}
 }
 
 func oldestFirst(a, b Tree) int { return snapshot.OldestFirst(a.Snapshot, b.Snapshot) }
 
 // sinceDismissal returns the snapshots in which to search for an attack, omitting those covered by an alert that the
 // user has already dismissed.
-func (w *Detector) sinceDismissal(ctx context.Context, r Record, o *Observation) []Tree {
-	all := append(w.allTrees(ctx, o.now.Source), o.previous)
+func (d *Detector) sinceDismissal(ctx context.Context, r Record, o *Observation) []Tree {
+	all := append(d.allTrees(ctx, o.now.Source), o.previous)
 	all = slices.DeleteFunc(all, func(t Tree) bool { return t.MachineID != o.now.MachineID })
 	period := Lookback
 	if r.DismissedAt != nil && r.DismissedAt.Before(o.now.Time) {
@@ -248,16 +248,16 @@ func (w *Detector) sinceDismissal(ctx context.Context, r Record, o *Observation)
 
 // ongoingOutages takes the directories that lacked a disk of their pool in earlier backups, and returns those whose
 // files have not reappeared in the current snapshot.
-func (w *Detector) ongoingOutages(ctx context.Context, known []poolOutage, now Tree) []poolOutage {
+func (d *Detector) ongoingOutages(ctx context.Context, known []poolOutage, now Tree) []poolOutage {
 	return slices.DeleteFunc(known, func(a poolOutage) bool {
 		dir, err := now.folder(ctx, a.Folder)
-		w.warn(err)
+		d.warn(err)
 		return dir != nil && dir.Count >= a.MinEntries
 	})
 }
 
 // addOutages records in o the directories that have just lost a disk of their pool.
-func (w *Detector) addOutages(ctx context.Context, o *Observation) {
+func (d *Detector) addOutages(ctx context.Context, o *Observation) {
 	for _, folder := range slices.Sorted(maps.Keys(o.summary.lostFromPool)) {
 		if slices.ContainsFunc(o.outages, func(a poolOutage) bool { return a.Folder == folder }) {
 			continue
@@ -265,7 +265,7 @@ func (w *Detector) addOutages(ctx context.Context, o *Observation) {
 
 		a := poolOutage{Folder: folder, Before: refOf(o.Previous), MinEntries: uint64(o.summary.lostFromPool[folder]+1) / 2}
 		dir, err := o.now.folder(ctx, folder)
-		w.warn(err)
+		d.warn(err)
 		if dir != nil {
 			a.MinEntries += dir.Count
 		}
@@ -282,20 +282,20 @@ type Result struct {
 // Record writes the findings of [Detector.Observe] to the journal, and returns the warnings for the user. Pass the
 // snapshot that the backup published, or the previous snapshot if nothing had changed. A checkpoint can raise a
 // ransomware alert but records no deletions, because it may lack files that still exist.
-func (w *Detector) Record(ctx context.Context, o *Observation, saved *snapshot.Snapshot) (result Result) {
+func (d *Detector) Record(ctx context.Context, o *Observation, saved *snapshot.Snapshot) (result Result) {
 	if o.now.Snapshot == nil {
 		return result
 	}
 	for {
 		stale := false
-		err := w.journal.update(saved.Source, func(r *Record) {
+		err := d.journal.update(saved.Source, func(r *Record) {
 			stale = r.Previous != nil && (o.basedOn == nil || o.basedOn.ID != r.Previous.ID)
 			if !stale {
 				result.Notices = o.apply(r, saved)
 			}
 		})
 		if err != nil {
-			w.warn(err)
+			d.warn(err)
 			result.Notices = o.apply(&Record{Source: saved.Source}, saved)
 			break
 		}
@@ -304,7 +304,7 @@ func (w *Detector) Record(ctx context.Context, o *Observation, saved *snapshot.S
 		}
 
 		// A backup to another target has finished meanwhile, and has recorded the changes that it saw.
-		again, _ := w.observe(ctx, o.now.Snapshot)
+		again, _ := d.observe(ctx, o.now.Snapshot)
 		if ctx.Err() != nil {
 			break
 		}
@@ -450,9 +450,9 @@ func (o *Observation) continues(d deletionTally) bool {
 	return snapshot.Within(a, b) || snapshot.Within(b, a)
 }
 
-func (w *Detector) warn(err error) {
+func (d *Detector) warn(err error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
-		w.repo.Log.Warn("a mass deletion or ransomware may go unnoticed", zap.Error(err))
+		d.repo.Log.Warn("a mass deletion or ransomware may go unnoticed", zap.Error(err))
 	}
 }
 
@@ -462,22 +462,22 @@ type detectorNodes Detector
 
 // NodeData returns an encoded directory node from a local cache or, failing that, from the current target. It never
 // contacts other targets, which may hang.
-func (w *detectorNodes) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
-	st := w.repo.Store
-	if node := w.scanned(id); node != nil {
+func (n *detectorNodes) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
+	st := n.repo.Store
+	if node := n.scanned(id); node != nil {
 		return node, nil
 	}
 	if node := st.CachedNode(id); node != nil {
 		return node, nil
 	}
-	for _, other := range w.others() {
+	for _, other := range n.others() {
 		if node := other.Store.CachedNode(id); node != nil {
 			return node, nil
 		}
 	}
 
 	// This target is reachable, so its repositories under other keys can be asked too.
-	for _, other := range w.others() {
+	for _, other := range n.others() {
 		if st.Has(id, nil) || other.Store.TargetID() != st.TargetID() {
 			continue
 		}

@@ -62,24 +62,24 @@ func (r Record) OwnDisks() (names []string) {
 }
 
 // Mounts returns the source's mount points. Only a snapshot that is later than the returned order can know of others.
-func (w *Detector) Mounts(ctx context.Context) (names []string, changed time.Time) {
-	if w == nil {
+func (d *Detector) Mounts(ctx context.Context) (names []string, changed time.Time) {
+	if d == nil {
 		return nil, changed
 	}
-	r, err := w.journal.Read(w.source)
-	w.warn(err)
-	for _, d := range r.Disks {
-		names = append(names, string(d.Path))
+	r, err := d.journal.Read(d.source)
+	d.warn(err)
+	for _, known := range r.Disks {
+		names = append(names, string(known.Path))
 	}
-	w.mounts = slices.Clone(names)
+	d.mounts = slices.Clone(names)
 
 	// After an upgrade, each repository may know of other disks.
 	if r.DisksUnknown {
-		for _, repo := range append([]*snapshot.Manager{w.repo}, w.others()...) {
-			own := w.trees(repo, repo.OwnUntilLastBackup(repo.CachedSnapshots(ctx)), w.source)
+		for _, repo := range append([]*snapshot.Manager{d.repo}, d.others()...) {
+			own := d.trees(repo, repo.OwnUntilLastBackup(repo.CachedSnapshots(ctx)), d.source)
 			if last := len(own) - 1; last >= 0 && repo.HasOwnID(own[last].Snapshot) {
 				found, err := own[last].MountPoints(ctx)
-				w.warn(err)
+				d.warn(err)
 				names = append(names, found...)
 			}
 		}
@@ -125,17 +125,17 @@ func (t Tree) MountPoints(ctx context.Context) (names []string, err error) {
 // RecordMounts updates the list of mount points from s, which is about to be published, and from the paths that its scan
 // did not read. It applies only what has changed since [Detector.Mounts], because the user and backups to other targets may
 // have edited the list meanwhile.
-func (w *Detector) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
-	if w == nil {
+func (d *Detector) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
+	if d == nil {
 		return
 	}
-	w.warn(w.journal.update(w.source, func(r *Record) {
+	d.warn(d.journal.update(d.source, func(r *Record) {
 		r.DisksUnknown = false
-		r.removeDisks(s.Order(), func(d disk) bool {
-			return slices.Contains(w.mounts, string(d.Path)) && !slices.Contains(s.Mounts, string(d.Path))
+		r.removeDisks(s.Order(), func(known disk) bool {
+			return slices.Contains(d.mounts, string(known.Path)) && !slices.Contains(s.Mounts, string(known.Path))
 		})
 		for _, name := range s.Mounts {
-			if r.findDisk(name) < 0 && !slices.Contains(w.mounts, name) {
+			if r.findDisk(name) < 0 && !slices.Contains(d.mounts, name) {
 				r.Disks = append(r.Disks, disk{Path: []byte(name)})
 			}
 
@@ -149,11 +149,11 @@ func (w *Detector) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) 
 			if i < 0 || s.IsCheckpoint() || s.Order().Before(r.LatestOrder) {
 				continue
 			}
-			d := &r.Disks[i]
-			d.Missing = slices.ContainsFunc(unread, func(u snapshot.Unread) bool {
+			known := &r.Disks[i]
+			known.Missing = slices.ContainsFunc(unread, func(u snapshot.Unread) bool {
 				return u.Reason == snapshot.NotMounted && snapshot.Within(u.Path, name)
 			})
-			d.Inherited = d.Inherited && d.Missing
+			known.Inherited = known.Inherited && known.Missing
 		}
 	}))
 }

@@ -175,8 +175,8 @@ type poolOutage struct {
 	MinEntries uint64 `json:"enough"` // the disk is back when the directory has this many entries
 }
 
-func (a poolOutage) exception() snapshot.Unread {
-	return snapshot.Unread{Path: a.Folder, Reason: snapshot.NotMounted, Missing: true, Partial: true}
+func (o poolOutage) exception() snapshot.Unread {
+	return snapshot.Unread{Path: o.Folder, Reason: snapshot.NotMounted, Missing: true, Partial: true}
 }
 
 // isEvent reports whether d is a mass deletion of the past week.

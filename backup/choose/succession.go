@@ -113,14 +113,14 @@ func mayDiffer(ctx context.Context, p Selection, other Backup) bool {
 	return a.Dir() || a.Type != b.Type || a.Size != b.Size || !EqualAfterRounding(a.ModTime, b.ModTime)
 }
 
-// Supersedes reports whether p, which is all of a source, has everything that g offers. g must be a result of
-// [Unrestored] for the machine that made p.
-func (p Selection) Supersedes(ctx context.Context, g Gap) bool {
+// Supersedes reports whether s, which is all of a source, has everything that g offers. g must be a result of
+// [Unrestored] for the machine that made s.
+func (s Selection) Supersedes(ctx context.Context, g Gap) bool {
 	name, _ := g.Other.SnapshotPath(g.Path)
 	if g.Path != g.Other.LocalPath() {
-		_, differs, err := compareAt(ctx, p.Backup, g.Other, name)
+		_, differs, err := compareAt(ctx, s.Backup, g.Other, name)
 		return err == nil && !differs
 	}
-	files, err := new(chooser).countNewer(ctx, p, g.Other)
+	files, err := new(chooser).countNewer(ctx, s, g.Other)
 	return err == nil && files == 0
 }

@@ -43,23 +43,23 @@ type Subset struct {
 // FullWidth is the size of the range that a [Subset] selects from.
 const FullWidth = 1 << 32
 
-// End returns the exclusive end of the range p, which is where the next range starts.
-func (p Subset) End() uint32 { return p.From + p.Width }
+// End returns the exclusive end of the range s, which is where the next range starts.
+func (s Subset) End() uint32 { return s.From + s.Width }
 
-// Covers reports whether the range of packs p contains all of the other range.
-func (p Subset) Covers(other Subset) bool {
-	if p.Width == 0 {
+// Covers reports whether the range of packs s contains all of the other range.
+func (s Subset) Covers(other Subset) bool {
+	if s.Width == 0 {
 		return true
 	}
 
 	// The subtraction wraps around like the subsets, so it is the distance from the start of p to the start of other.
-	return other.Width != 0 && uint64(other.From-p.From)+uint64(other.Width) <= uint64(p.Width)
+	return other.Width != 0 && uint64(other.From-s.From)+uint64(other.Width) <= uint64(s.Width)
 }
 
-// Selects reports whether a pack falls in the range p. The argument is the last four bytes of the pack's name.
-func (p Subset) Selects(value uint32) bool { return p.Covers(Subset{From: value, Width: 1}) }
+// Selects reports whether a pack falls in the range s. The argument is the last four bytes of the pack's name.
+func (s Subset) Selects(value uint32) bool { return s.Covers(Subset{From: value, Width: 1}) }
 
-func (p Subset) selects(n pack.Name) bool { return p.Selects(binary.BigEndian.Uint32(n[len(n)-4:])) }
+func (s Subset) selects(n pack.Name) bool { return s.Selects(binary.BigEndian.Uint32(n[len(n)-4:])) }
 
 // CheckReport is the result of a check.
 type CheckReport struct {
@@ -109,15 +109,15 @@ type checkProgress struct {
 	packsDamaged atomic.Int64
 }
 
-func (x *checkProgress) progress() report.Progress {
+func (p *checkProgress) progress() report.Progress {
 	return report.Progress{
 		Phase:    "check",
-		Started:  x.started,
-		Files:    x.packsDone.Load(),
-		AllFiles: x.packsTotal.Load(),
+		Started:  p.started,
+		Files:    p.packsDone.Load(),
+		AllFiles: p.packsTotal.Load(),
 		Counted:  true,
-		Uploaded: x.bytes.Load(),
-		Failed:   x.packsDamaged.Load(),
+		Uploaded: p.bytes.Load(),
+		Failed:   p.packsDamaged.Load(),
 	}
 }
 

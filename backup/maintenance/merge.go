@@ -148,9 +148,9 @@ func (p *pruner) rewriteIndexes(ctx context.Context, next *pack.Index, seen map[
 
 // writeIndex adds the given pack manifests to the repository's index and marks all damaged index objects as
 // superseded. It returns the names of those damaged objects.
-func (v *survey) writeIndex(ctx context.Context, manifests []*pack.Manifest) (replaced []string, err error) {
+func (s *survey) writeIndex(ctx context.Context, manifests []*pack.Manifest) (replaced []string, err error) {
 	index := pack.Index{Manifests: manifests}
-	for name, object := range v.indexes {
+	for name, object := range s.indexes {
 		if object.err != nil && !object.replaced {
 			index.Replaces = append(index.Replaces, name)
 			replaced = append(replaced, object.Name)
@@ -160,6 +160,6 @@ func (v *survey) writeIndex(ctx context.Context, manifests []*pack.Manifest) (re
 		return nil, nil
 	}
 
-	_, _, err = v.repo.chunkStore.PutIndex(ctx, &index)
+	_, _, err = s.repo.chunkStore.PutIndex(ctx, &index)
 	return replaced, err
 }

@@ -116,14 +116,14 @@ type quota struct {
 	most int64
 }
 
-func (b *quota) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	if !o.Reserve && b.f.PackBytes()+size > b.most {
+func (q *quota) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if !o.Reserve && q.f.PackBytes()+size > q.most {
 		return upstream.Info{}, upstream.ErrFull
 	}
-	return b.Backend.Put(ctx, name, body, size, o)
+	return q.Backend.Put(ctx, name, body, size, o)
 }
 
-func (b *quota) Free(context.Context) (int64, error) { return b.most - b.f.PackBytes(), nil }
+func (q *quota) Free(context.Context) (int64, error) { return q.most - q.f.PackBytes(), nil }
 
 // The daily prune leaves half of the free space to backups, and still frees the disk in some days.
 func TestPruneLeavesRoom(t *testing.T) {

@@ -21,13 +21,13 @@ type recoverer struct {
 
 // chunk reads a chunk from the repository being repaired. If the chunk is lost there, it tries the other backup
 // targets and then the local cache of directory nodes. Targets that share a backup key use the same chunk IDs.
-func (h *recoverer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
-	data, err := h.repo.chunkStore.Chunk(ctx, id, ahead)
+func (r *recoverer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
+	data, err := r.repo.chunkStore.Chunk(ctx, id, ahead)
 	if !report.IsLost(err) {
 		return data, err
 	}
 
-	for _, other := range h.others {
+	for _, other := range r.others {
 		if _, known := other.Store.Lookup(id); !known {
 			continue
 		}
@@ -39,7 +39,7 @@ func (h *recoverer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte,
 		}
 	}
 
-	if node := h.repo.chunkStore.CachedNode(id); node != nil {
+	if node := r.repo.chunkStore.CachedNode(id); node != nil {
 		return node, nil
 	}
 	return nil, err
@@ -47,8 +47,8 @@ func (h *recoverer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte,
 
 // recoverChunks recovers the missing chunks of the given snapshots from any readable copy, and stores them again. It
 // returns the number recovered and the set of chunks that remain lost.
-func (h *recoverer) recoverChunks(ctx context.Context, all []*snapshot.Snapshot) (healed int, lost map[chunk.ID]bool, err error) {
-	for _, other := range h.others {
+func (r *recoverer) recoverChunks(ctx context.Context, all []*snapshot.Snapshot) (healed int, lost map[chunk.ID]bool, err error) {
+	for _, other := range r.others {
 		if err := other.Store.Refresh(ctx); err != nil {
 			return 0, nil, fmt.Errorf("looking for data at another target: %w", err)
 		}
@@ -56,7 +56,7 @@ func (h *recoverer) recoverChunks(ctx context.Context, all []*snapshot.Snapshot)
 
 	lost = make(map[chunk.ID]bool)
 	readNode := func(ctx context.Context, id chunk.ID) ([]byte, error) {
-		data, err := h.chunk(ctx, id, store.ReadAhead)
+		data, err := r.chunk(ctx, id, store.ReadAhead)
 		if report.IsLost(err) {
 			// The chunks below this directory, or in this list, cannot be found.
 			lost[id] = true
@@ -64,12 +64,12 @@ func (h *recoverer) recoverChunks(ctx context.Context, all []*snapshot.Snapshot)
 		}
 		return data, err
 	}
-	missing, err := h.repo.snapshots.MissingChunks(ctx, readNode, all...)
+	missing, err := r.repo.snapshots.MissingChunks(ctx, readNode, all...)
 	if err != nil {
 		return 0, nil, err
 	}
 
-	nowhere, err := h.repo.snapshots.RecoverChunks(ctx, missing, h.chunk)
+	nowhere, err := r.repo.snapshots.RecoverChunks(ctx, missing, r.chunk)
 	for _, id := range nowhere {
 		lost[id] = true
 	}
@@ -123,21 +123,21 @@ type salvager struct {
 	names  []string // of the entries that it has marked
 }
 
-func (g *salvager) anyLost(ids []chunk.ID) bool {
-	return slices.ContainsFunc(ids, func(id chunk.ID) bool { return g.lost[id] })
+func (s *salvager) anyLost(ids []chunk.ID) bool {
+	return slices.ContainsFunc(ids, func(id chunk.ID) bool { return s.lost[id] })
 }
 
 // dir marks the lost files and directories in e as missing. If there are any, it stores the directory again and
 // updates e.
-func (g *salvager) dir(ctx context.Context, name string, e *tree.Entry) (changed bool, err error) {
+func (s *salvager) dir(ctx context.Context, name string, e *tree.Entry) (changed bool, err error) {
 	if e.Flags&tree.Missing != 0 {
 		return false, ctx.Err()
 	}
-	entries, err := g.repo.chunkStore.Dir(ctx, e.Subtree)
+	entries, err := s.repo.chunkStore.Dir(ctx, e.Subtree)
 	if report.IsLost(err) {
 		e.Flags |= tree.Missing
-		g.names = append(g.names, name)
-		return true, g.intake.Dir(e, nil)
+		s.names = append(s.names, name)
+		return true, s.intake.Dir(e, nil)
 	}
 	if err != nil {
 		return false, err
@@ -148,9 +148,9 @@ func (g *salvager) dir(ctx context.Context, name string, e *tree.Entry) (changed
 		childChanged := false
 		switch child.Type {
 		case tree.Dir:
-			childChanged, err = g.dir(ctx, tree.Join(name, child.Name), child)
+			childChanged, err = s.dir(ctx, tree.Join(name, child.Name), child)
 		case tree.File:
-			childChanged, err = g.file(ctx, tree.Join(name, child.Name), child)
+			childChanged, err = s.file(ctx, tree.Join(name, child.Name), child)
 		}
 		if err != nil {
 			return false, err
@@ -161,20 +161,20 @@ func (g *salvager) dir(ctx context.Context, name string, e *tree.Entry) (changed
 	if !changed {
 		return false, nil
 	}
-	return true, g.intake.Dir(e, entries)
+	return true, s.intake.Dir(e, entries)
 }
 
 // file marks e as missing if a part of it is lost.
-func (g *salvager) file(ctx context.Context, name string, e *tree.Entry) (changed bool, err error) {
-	ids, err := g.repo.chunkStore.FileIDs(ctx, e)
+func (s *salvager) file(ctx context.Context, name string, e *tree.Entry) (changed bool, err error) {
+	ids, err := s.repo.chunkStore.FileIDs(ctx, e)
 	if err != nil && !report.IsLost(err) {
 		return false, err
 	}
-	if err == nil && !g.anyLost(ids) {
+	if err == nil && !s.anyLost(ids) {
 		return false, nil
 	}
 
-	g.names = append(g.names, name)
+	s.names = append(s.names, name)
 	e.Flags &^= tree.Indirect | tree.Changed
 	e.Flags |= tree.Missing
 	e.Content = nil

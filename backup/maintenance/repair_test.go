@@ -205,11 +205,11 @@ func TestRepairFromAnotherTarget(t *testing.T) {
 // noPacks is a target that cannot read packs now.
 type noPacks struct{ upstream.Backend }
 
-func (b noPacks) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+func (p noPacks) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if backuptest.FolderOf(name) == "packs" {
 		return nil, upstream.Info{}, upstream.ErrUnavailable
 	}
-	return b.Backend.Get(ctx, name, off, n)
+	return p.Backend.Get(ctx, name, off, n)
 }
 
 // A repair must not give up files as long as another target may have their data, but does not answer.

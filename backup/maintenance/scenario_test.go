@@ -99,44 +99,44 @@ type connection struct {
 // snapshots/".
 func (m *machine) before(prefix string, do func()) { m.conn.prefix, m.conn.do = prefix, do }
 
-func (p *connection) pass(request string) {
-	p.mu.Lock()
-	do := p.do
-	if do == nil || !strings.HasPrefix(request, p.prefix) {
-		p.mu.Unlock()
+func (c *connection) pass(request string) {
+	c.mu.Lock()
+	do := c.do
+	if do == nil || !strings.HasPrefix(request, c.prefix) {
+		c.mu.Unlock()
 		return
 	}
-	p.do = nil
-	p.mu.Unlock()
+	c.do = nil
+	c.mu.Unlock()
 	do()
 }
 
-func (p *connection) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	p.pass("put " + name)
-	return p.Memory.Put(ctx, name, body, size, o)
+func (c *connection) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	c.pass("put " + name)
+	return c.Memory.Put(ctx, name, body, size, o)
 }
 
-func (p *connection) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	p.pass("get " + name)
+func (c *connection) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	c.pass("get " + name)
 	if strings.HasPrefix(name, store.PackDir) {
-		p.reads.Add(1)
+		c.reads.Add(1)
 	}
-	if p.broken[name] {
+	if c.broken[name] {
 		return nil, upstream.Info{}, fmt.Errorf("getting %q: %w", name, upstream.ErrDamaged)
 	}
-	return p.Memory.Get(ctx, name, off, n)
+	return c.Memory.Get(ctx, name, off, n)
 }
 
-func (p *connection) Head(ctx context.Context, name string) (upstream.Info, error) {
-	p.pass("head " + name)
-	return p.Memory.Head(ctx, name)
+func (c *connection) Head(ctx context.Context, name string) (upstream.Info, error) {
+	c.pass("head " + name)
+	return c.Memory.Head(ctx, name)
 }
 
 // List looks at the backend again for each object, so objects may change during the listing.
-func (p *connection) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	p.pass("list " + prefix)
-	if p.stale != nil {
-		for _, i := range p.stale {
+func (c *connection) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	c.pass("list " + prefix)
+	if c.stale != nil {
+		for _, i := range c.stale {
 			if strings.HasPrefix(i.Name, prefix) && i.Name > after {
 				if err := fn(i); err != nil {
 					return err
@@ -147,7 +147,7 @@ func (p *connection) List(ctx context.Context, prefix, after string, fn func(ups
 	}
 	for {
 		var next upstream.Info
-		err := p.Memory.List(ctx, prefix, after, func(i upstream.Info) error {
+		err := c.Memory.List(ctx, prefix, after, func(i upstream.Info) error {
 			next = i
 			return io.EOF
 		})
@@ -158,13 +158,13 @@ func (p *connection) List(ctx context.Context, prefix, after string, fn func(ups
 			return err
 		}
 		after = next.Name
-		p.pass("listed " + after)
+		c.pass("listed " + after)
 	}
 }
 
-func (p *connection) Delete(ctx context.Context, name string) error {
-	p.pass("delete " + name)
-	return p.Memory.Delete(ctx, name)
+func (c *connection) Delete(ctx context.Context, name string) error {
+	c.pass("delete " + name)
+	return c.Memory.Delete(ctx, name)
 }
 
 // text is the content of a file that is one chunk.

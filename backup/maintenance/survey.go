@@ -74,19 +74,19 @@ func (m *Maintainer) FindLostPacks(ctx context.Context) error {
 //
 // Backups upload a pack before indexing it, so build lists the index first and the packs second. An indexed pack that
 // is missing from the listing must therefore be lost or deleted, rather than still being uploaded.
-func (v *survey) build(ctx context.Context) error {
-	chunkStore := v.repo.chunkStore
+func (s *survey) build(ctx context.Context) error {
+	chunkStore := s.repo.chunkStore
 	if err := chunkStore.Refresh(ctx); err != nil {
 		return err
 	}
-	err := chunkStore.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error { return v.load(ctx, listed) })
+	err := chunkStore.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error { return s.load(ctx, listed) })
 	if err != nil {
 		return err
 	}
 
-	v.examineIndexes()
-	for n := range v.table.Packs() {
-		if err := v.checkPackSize(ctx, n); err != nil {
+	s.examineIndexes()
+	for n := range s.table.Packs() {
+		if err := s.checkPackSize(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -94,90 +94,90 @@ func (v *survey) build(ctx context.Context) error {
 }
 
 // load lists the packs in the backend and reads the given index objects into a new chunk table. A damaged index
-// object is only recorded in v.indexes, whereas an object written by a newer coffer is an error.
-func (v *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) error {
-	chunkStore := v.repo.chunkStore
-	v.table = chunkStore.EmptyTable()
-	v.indexes = make(map[pack.Name]*indexObject)
-	v.packs = make(map[pack.Name]listedPack)
-	if err := chunkStore.List(ctx, store.PackDir, v.notePack); err != nil {
+// object is only recorded in s.indexes, whereas an object written by a newer coffer is an error.
+func (s *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) error {
+	chunkStore := s.repo.chunkStore
+	s.table = chunkStore.EmptyTable()
+	s.indexes = make(map[pack.Name]*indexObject)
+	s.packs = make(map[pack.Name]listedPack)
+	if err := chunkStore.List(ctx, store.PackDir, s.notePack); err != nil {
 		return err
 	}
 
 	names := slices.Collect(maps.Keys(listed))
-	return chunkStore.EachIndex(ctx, names, v.read, func(name pack.Name, index *pack.Index, err error) error {
+	return chunkStore.EachIndex(ctx, names, s.read, func(name pack.Name, index *pack.Index, err error) error {
 		if errors.Is(err, report.ErrVersion) {
 			return err
 		}
 
 		object := &indexObject{Info: listed[name], err: err}
-		v.indexes[name] = object
+		s.indexes[name] = object
 		if err != nil {
 			return nil
 		}
 
 		object.replaces = index.Replaces
 		for _, manifest := range index.Manifests {
-			object.packs = append(object.packs, v.add(manifest))
+			object.packs = append(object.packs, s.add(manifest))
 		}
 		return nil
 	})
 }
 
 // examineIndexes marks the superseded index objects. Among the rest, it records a problem for each unreadable one.
-func (v *survey) examineIndexes() {
-	for _, object := range v.indexes {
+func (s *survey) examineIndexes() {
+	for _, object := range s.indexes {
 		for _, name := range object.replaces {
-			if old := v.indexes[name]; old != nil {
+			if old := s.indexes[name]; old != nil {
 				old.replaced = true
 			}
 		}
 	}
 
-	for _, object := range v.indexes {
+	for _, object := range s.indexes {
 		if object.err != nil && !object.replaced {
-			v.problem(object.Name, object.err)
+			s.problem(object.Name, object.err)
 		}
 	}
 }
 
 // notePack records that a pack exists.
-func (v *survey) notePack(n pack.Name, i upstream.Info) {
-	v.packs[n] = listedPack{Size: i.Size, ModTime: i.ModTime}
+func (s *survey) notePack(n pack.Name, i upstream.Info) {
+	s.packs[n] = listedPack{Size: i.Size, ModTime: i.ModTime}
 }
 
 // add adds a pack to the table, and returns its number.
-func (v *survey) add(manifest *pack.Manifest) int {
+func (s *survey) add(manifest *pack.Manifest) int {
 	state := table.Valid
-	if v.repo.chunkStore.Removed(manifest.Name) {
+	if s.repo.chunkStore.Removed(manifest.Name) {
 		state = table.Removed
 	}
-	return v.table.Add(manifest, state)
+	return s.table.Add(manifest, state)
 }
 
 // checkPackSize marks pack number n as lost if it is missing from the backend or has the wrong size. Listings can be stale,
 // so it confirms with a Head request before reporting a problem. Only valid packs are confirmed and reported, since a
 // prune may have deleted others.
-func (v *survey) checkPackSize(ctx context.Context, n int) error {
-	name := v.table.Name(n)
-	size := seal.SealedSize(int64(v.table.Size(n)))
-	if v.packs[name].Size == size {
+func (s *survey) checkPackSize(ctx context.Context, n int) error {
+	name := s.table.Name(n)
+	size := seal.SealedSize(int64(s.table.Size(n)))
+	if s.packs[name].Size == size {
 		return nil
 	}
-	if v.table.State(n) != table.Valid {
-		v.table.SetState(n, table.Lost)
+	if s.table.State(n) != table.Valid {
+		s.table.SetState(n, table.Lost)
 		return nil
 	}
 
 	// Parity may restore the length. If it does not, the pack is reported below.
-	if _, listed := v.packs[name]; listed {
-		if err := v.repo.chunkStore.HealPack(ctx, name, v.table.Size(n), func(string, error) {}); err != nil {
+	if _, listed := s.packs[name]; listed {
+		if err := s.repo.chunkStore.HealPack(ctx, name, s.table.Size(n), func(string, error) {}); err != nil {
 			return err
 		}
 	}
 
 	var damage error
-	info, err := v.repo.chunkStore.Backend().Head(ctx, store.PackName(name))
+	info, err := s.repo.chunkStore.Backend().Head(ctx, store.PackName(name))
 	switch {
 	case errors.Is(err, upstream.ErrNotExist):
 		damage = report.ErrNotExist
@@ -186,46 +186,46 @@ func (v *survey) checkPackSize(ctx context.Context, n int) error {
 	case err != nil:
 		return fmt.Errorf("looking for %s: %w", store.PackName(name), err)
 	default:
-		v.notePack(name, info)
+		s.notePack(name, info)
 		if info.Size == size {
 			return nil
 		}
 		damage = fmt.Errorf("%d bytes, want %d: %w", info.Size, size, report.ErrCorrupt)
 	}
 
-	v.packProblem(name, damage)
-	v.table.SetState(n, table.Lost)
+	s.packProblem(name, damage)
+	s.table.SetState(n, table.Lost)
 	return nil
 }
 
-// readFooters reads the footer of each unindexed pack and adds the pack to v.table. Such packs come from a running or
+// readFooters reads the footer of each unindexed pack and adds the pack to s.table. Such packs come from a running or
 // killed backup, or from the loss of an index object.
-func (v *survey) readFooters(ctx context.Context) error {
-	for n, i := range v.packs {
-		if _, known := v.table.Number(n); known {
+func (s *survey) readFooters(ctx context.Context) error {
+	for n, i := range s.packs {
+		if _, known := s.table.Number(n); known {
 			continue
 		}
 
 		// An empty pack is left by a power cut. Nothing relies on it, and it takes no space.
 		if i.Size == 0 {
-			delete(v.packs, n)
+			delete(s.packs, n)
 			continue
 		}
 
 		// The pack may have been deleted since the listing. A damaged footer matters only if the pack has no
 		// tombstone.
-		manifest, err := v.repo.chunkStore.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
+		manifest, err := s.repo.chunkStore.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
 		switch {
 		case err == nil:
-			v.unindexed = append(v.unindexed, manifest)
-			v.add(manifest)
-			v.repo.chunkStore.AddUnindexed(manifest)
+			s.unindexed = append(s.unindexed, manifest)
+			s.add(manifest)
+			s.repo.chunkStore.AddUnindexed(manifest)
 		case errors.Is(err, report.ErrNotExist):
-			delete(v.packs, n)
+			delete(s.packs, n)
 		case !errors.Is(err, report.ErrCorrupt):
 			return err
-		case !v.repo.chunkStore.Removed(n):
-			v.packProblem(n, err)
+		case !s.repo.chunkStore.Removed(n):
+			s.packProblem(n, err)
 		}
 	}
 	return nil
@@ -233,31 +233,31 @@ func (v *survey) readFooters(ctx context.Context) error {
 
 // findNewerPacks checks the packs that are missing from the index. It records a problem if one is inaccessible or was
 // written by a newer version of coffer. Damaged packs are ignored, because a killed backup may leave them behind.
-func (v *survey) findNewerPacks(ctx context.Context) error {
-	for n, listed := range v.packs {
-		if _, known := v.table.Number(n); known || listed.Size == 0 {
+func (s *survey) findNewerPacks(ctx context.Context) error {
+	for n, listed := range s.packs {
+		if _, known := s.table.Number(n); known || listed.Size == 0 {
 			continue
 		}
 
 		object := store.PackName(n)
-		_, err := v.repo.chunkStore.Footer(ctx, n, upstream.Info{Name: object, Size: listed.Size})
+		_, err := s.repo.chunkStore.Footer(ctx, n, upstream.Info{Name: object, Size: listed.Size})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if err != nil && !report.IsLost(err) {
-			v.problem(object, err)
+			s.problem(object, err)
 		}
 	}
-	return v.inconclusive
+	return s.inconclusive
 }
 
 // eachManifest calls fn once with the number and the manifest of each pack in the table. The survey does not keep the
 // manifests in memory, so it reads the index objects again. Several of them may describe the same pack.
-func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) error) error {
-	seen := make([]bool, v.table.Packs())
+func (s *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) error) error {
+	seen := make([]bool, s.table.Packs())
 	visit := func(manifests []*pack.Manifest) error {
 		for _, manifest := range manifests {
-			number, known := v.table.Number(manifest.Name)
+			number, known := s.table.Number(manifest.Name)
 			if !known || seen[number] {
 				continue
 			}
@@ -268,12 +268,12 @@ func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) 
 		}
 		return nil
 	}
-	if err := visit(v.unindexed); err != nil {
+	if err := visit(s.unindexed); err != nil {
 		return err
 	}
 
 	var readable []pack.Name
-	for name, object := range v.indexes {
+	for name, object := range s.indexes {
 		if object.err == nil {
 			readable = append(readable, name)
 		}
@@ -285,7 +285,7 @@ func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) 
 		}
 		return visit(index.Manifests)
 	}
-	chunkStore := v.repo.chunkStore
+	chunkStore := s.repo.chunkStore
 	return chunkStore.EachIndex(ctx, readable, chunkStore.ReadIndex, visitIndex)
 }
 
@@ -297,39 +297,39 @@ func isInconclusive(err error) bool {
 }
 
 // problem records err as the problem with an object, unless one is already recorded, and returns the record.
-func (v *survey) problem(object string, err error) *ObjectProblem {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.inconclusive == nil && isInconclusive(err) {
-		v.inconclusive = err
+func (s *survey) problem(object string, err error) *ObjectProblem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.inconclusive == nil && isInconclusive(err) {
+		s.inconclusive = err
 	}
-	if v.problems[object] == nil {
-		v.problems[object] = &ObjectProblem{Object: object, Err: err.Error()}
+	if s.problems[object] == nil {
+		s.problems[object] = &ObjectProblem{Object: object, Err: err.Error()}
 	}
-	return v.problems[object]
+	return s.problems[object]
 }
 
 // packProblem records that a pack cannot be read. If err proves that the pack is missing or damaged, it also marks the
-// pack as lost, and adds it to v.damaged for a repair.
-func (v *survey) packProblem(n pack.Name, err error) {
-	v.problem(store.PackName(n), err)
+// pack as lost, and adds it to s.damaged for a repair.
+func (s *survey) packProblem(n pack.Name, err error) {
+	s.problem(store.PackName(n), err)
 	if !report.IsLost(err) {
 		return
 	}
-	v.repo.chunkStore.MarkLost(n)
+	s.repo.chunkStore.MarkLost(n)
 
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.damaged[n] = true
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.damaged[n] = true
 }
 
 // report appends the problems of the survey to list, sorted by object. It skips the objects that list already has.
-func (v *survey) report(list []ObjectProblem) []ObjectProblem {
+func (s *survey) report(list []ObjectProblem) []ObjectProblem {
 	for _, p := range list {
-		delete(v.problems, p.Object)
+		delete(s.problems, p.Object)
 	}
-	for _, object := range slices.Sorted(maps.Keys(v.problems)) {
-		list = append(list, *v.problems[object])
+	for _, object := range slices.Sorted(maps.Keys(s.problems)) {
+		list = append(list, *s.problems[object])
 	}
 	return list
 }

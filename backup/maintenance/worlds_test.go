@@ -295,8 +295,8 @@ type readOnlyBackend struct {
 	w *world
 }
 
-func (s readOnlyBackend) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	return s.w.get(name, off, n)
+func (b readOnlyBackend) Get(_ context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	return b.w.get(name, off, n)
 }
 
 // backup saves the files that the disk has now, and then keeps only the last snapshots.

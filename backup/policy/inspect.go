@@ -119,19 +119,19 @@ func Inspect(ctx context.Context, p choose.Selection, source Source) Inspection 
 }
 
 // findAlert takes the alert from the snapshot now, unless its files are those from before the attack.
-func (x *Inspection) findAlert(all []change.Tree, now change.Tree) {
-	x.alert = change.AlertOf(now.Snapshot)
-	if x.alert == nil {
+func (in *Inspection) findAlert(all []change.Tree, now change.Tree) {
+	in.alert = change.AlertOf(now.Snapshot)
+	if in.alert == nil {
 		return
 	}
 	for _, t := range slices.Backward(all) {
-		if t.Order().After(x.alert.Before.Order) {
+		if t.Order().After(in.alert.Before.Order) {
 			continue
 		}
-		x.clean = t.Snapshot
-		x.alert.Before = change.Ref{ID: t.ID, Time: t.Time, Order: t.Order()}
+		in.clean = t.Snapshot
+		in.alert.Before = change.Ref{ID: t.ID, Time: t.Time, Order: t.Order()}
 		if t.Same(now) {
-			x.alert = nil
+			in.alert = nil
 		}
 		return
 	}
@@ -139,32 +139,32 @@ func (x *Inspection) findAlert(all []change.Tree, now change.Tree) {
 
 // OpenAlert returns the ransomware alert that applies to the selection, or nil. That is the one in its snapshot, or
 // else what the search has found.
-func (x *Inspection) OpenAlert() *change.Alert {
-	if x.alert != nil || !x.Encrypted.LooksEncrypted() {
-		return x.alert
+func (in *Inspection) OpenAlert() *change.Alert {
+	if in.alert != nil || !in.Encrypted.LooksEncrypted() {
+		return in.alert
 	}
-	found := x.Encrypted.Alert(x.selection.Backup.Source)
-	found.Time = x.selection.Backup.Time
+	found := in.Encrypted.Alert(in.selection.Backup.Source)
+	found.Time = in.selection.Backup.Time
 	return &found
 }
 
 // StoredAlert describes the alert that was open when the selection's snapshot was made, unless the search has found the
 // attack too.
-func (x *Inspection) StoredAlert() (loss Loss, ok bool) {
-	if x.alert == nil || x.Encrypted.LooksEncrypted() {
+func (in *Inspection) StoredAlert() (loss Loss, ok bool) {
+	if in.alert == nil || in.Encrypted.LooksEncrypted() {
 		return Loss{}, false
 	}
-	return Loss{Gap: x.alert.RestoreWarning(), Before: x.clean}, true
+	return Loss{Gap: in.alert.RestoreWarning(), Before: in.clean}, true
 }
 
 // DismissedNote returns a note about the files that look encrypted although the user has dismissed their alert.
-func (x *Inspection) DismissedNote() (note report.Gap, ok bool) {
-	found := x.Dismissed
+func (in *Inspection) DismissedNote() (note report.Gap, ok bool) {
+	found := in.Dismissed
 	if !found.LooksEncrypted() {
 		return note, false
 	}
 	text := fmt.Sprintf("%s in %s have looked encrypted since the backup from %s. You dismissed that alert.",
-		human.Count(found.Encrypted, "file"), x.name(x.selection.Path), human.When(found.Before.Time, time.Now()))
+		human.Count(found.Encrypted, "file"), in.name(in.selection.Path), human.When(found.Before.Time, time.Now()))
 	return report.Gap{Kind: report.Ransomware, Text: text}, true
 }
 
@@ -178,25 +178,25 @@ type Loss struct {
 
 // Suspicious reports whether the user probably wants an earlier snapshot instead of the chosen one, because many files
 // look encrypted or most were deleted.
-func (x *Inspection) Suspicious() (loss Loss, ok bool) {
+func (in *Inspection) Suspicious() (loss Loss, ok bool) {
 	switch {
-	case x.Encrypted.LooksEncrypted():
-		text := x.Encrypted.Alert(x.name(x.selection.Path)).String()
-		return Loss{Gap: report.Gap{Kind: report.Ransomware, Text: text}, Before: x.Encrypted.Before.Snapshot}, true
-	case x.Deleted.MostlyDeleted():
-		return x.Deletion(x.Deleted), true
+	case in.Encrypted.LooksEncrypted():
+		text := in.Encrypted.Alert(in.name(in.selection.Path)).String()
+		return Loss{Gap: report.Gap{Kind: report.Ransomware, Text: text}, Before: in.Encrypted.Before.Snapshot}, true
+	case in.Deleted.MostlyDeleted():
+		return in.Deletion(in.Deleted), true
 	}
 	return Loss{}, false
 }
 
-// Deletion describes the files that found, which is x.Deleted or x.DeletedLastHour, counts as deleted.
-func (x *Inspection) Deletion(found change.Finding) Loss {
+// Deletion describes the files that found, which is in.Deleted or in.DeletedLastHour, counts as deleted.
+func (in *Inspection) Deletion(found change.Finding) Loss {
 	files := found.Deletion().Deleted
 	verb := "were"
 	if files == 1 {
 		verb = "was"
 	}
-	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), x.name(x.selection.Path),
+	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), in.name(in.selection.Path),
 		human.When(found.Before.Time, time.Now()), verb)
 	return Loss{Gap: report.Gap{Kind: report.Deleted, Text: text}, Before: found.Before.Snapshot, SingleFile: files == 1}
 }

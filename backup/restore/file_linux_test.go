@@ -18,12 +18,12 @@ import (
 // full NFS server behaves like this.
 type overQuota struct{ *fs.LoopbackNode }
 
-func (n *overQuota) WrapChild(_ context.Context, child fs.InodeEmbedder) fs.InodeEmbedder {
+func (q *overQuota) WrapChild(_ context.Context, child fs.InodeEmbedder) fs.InodeEmbedder {
 	return &overQuota{child.(*fs.LoopbackNode)}
 }
 
-func (n *overQuota) Flush(context.Context, fs.FileHandle) syscall.Errno {
-	name, _ := n.Parent()
+func (q *overQuota) Flush(context.Context, fs.FileHandle) syscall.Errno {
+	name, _ := q.Parent()
 	if name == tempName("letter") {
 		return syscall.EDQUOT
 	}

@@ -93,12 +93,12 @@ func newUndoLog(o *Options) *undoLog {
 }
 
 // open opens the undo log. When an unfinished command is being continued, it appends to that command's log. Otherwise
-// it starts a new log. The caller holds r.mu.
-func (r *undoLog) open() error {
-	if f, err := osfs.AppendFile(r.options.UndoLog); err == nil {
-		if continues(f, r.options.Command) {
+// it starts a new log. The caller holds l.mu.
+func (l *undoLog) open() error {
+	if f, err := osfs.AppendFile(l.options.UndoLog); err == nil {
+		if continues(f, l.options.Command) {
 			// The last line may be incomplete.
-			r.file = f
+			l.file = f
 			_, err = f.Write([]byte("\n"))
 			return err
 		}
@@ -108,15 +108,15 @@ func (r *undoLog) open() error {
 	}
 
 	// The old file is not reused, because another restore may write to it, or another user may own it.
-	if err := osfs.RemoveFile(r.options.UndoLog); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := osfs.RemoveFile(l.options.UndoLog); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	f, err := osfs.AppendFile(r.options.UndoLog)
+	f, err := osfs.AppendFile(l.options.UndoLog)
 	if err != nil {
 		return err
 	}
-	r.file = f
-	return json.NewEncoder(f).Encode(undoHeader{Command: r.options.Command, ID: rand.Text()})
+	l.file = f
+	return json.NewEncoder(f).Encode(undoHeader{Command: l.options.Command, ID: rand.Text()})
 }
 
 // continues reports whether f is the undo log of an unfinished run of command.
@@ -134,85 +134,85 @@ func continues(f io.ReadSeeker, command string) bool {
 }
 
 // plan buffers an undo log entry. The caller must flush it with write before making the change that it describes.
-func (r *undoLog) plan(path string, s undoStep) {
-	if r == nil {
+func (l *undoLog) plan(path string, s undoStep) {
+	if l == nil {
 		return
 	}
 
-	s.To = []byte(r.options.To)
+	s.To = []byte(l.options.To)
 	s.Path = []byte(path)
 	line, err := json.Marshal(s)
 
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.err = cmp.Or(r.err, err)
-	r.planned = append(r.planned, line...)
-	r.planned = append(r.planned, '\n')
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.err = cmp.Or(l.err, err)
+	l.planned = append(l.planned, line...)
+	l.planned = append(l.planned, '\n')
 }
 
 // write flushes the buffered steps to the undo log. One command may start several restores that append to the same
 // log, so write uses a single Write call to keep their lines from interleaving.
-func (r *undoLog) write() {
-	if r == nil {
+func (l *undoLog) write() {
+	if l == nil {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 
-	if r.file == nil && r.err == nil && len(r.planned) > 0 {
-		r.err = r.open()
+	if l.file == nil && l.err == nil && len(l.planned) > 0 {
+		l.err = l.open()
 	}
-	if r.err == nil && len(r.planned) > 0 {
-		_, r.err = r.file.Write(r.planned)
+	if l.err == nil && len(l.planned) > 0 {
+		_, l.err = l.file.Write(l.planned)
 	}
-	r.planned = r.planned[:0]
+	l.planned = l.planned[:0]
 }
 
 // add appends the step s to the undo log and writes the log out immediately.
-func (r *undoLog) add(path string, s undoStep) {
-	r.plan(path, s)
-	r.write()
+func (l *undoLog) add(path string, s undoStep) {
+	l.plan(path, s)
+	l.write()
 }
 
 // creationStep returns the step that records the creation of e.
 func creationStep(e *tree.Entry) undoStep { return undoStep{Type: e.Type, Size: e.Size, Time: e.Mtime} }
 
 // addAttributeChange records the attributes that an existing file or directory had.
-func (r *undoLog) addAttributeChange(path string, old, now *tree.Entry) {
+func (l *undoLog) addAttributeChange(path string, old, now *tree.Entry) {
 	was := *old
 
 	// The encoding needs a valid name, and the destination itself has none.
 	was.Name = "was"
-	r.add(path, undoStep{Was: tree.EncodeEntry(&was), Old: old.Inode, Type: now.Type, Size: now.Size, Time: now.Mtime})
+	l.add(path, undoStep{Was: tree.EncodeEntry(&was), Old: old.Inode, Type: now.Type, Size: now.Size, Time: now.Mtime})
 }
 
 // close closes the undo log; done reports whether the restore ran to the end. One command may run several restores
 // that share the log, so close writes the end marker only after the last restore has completed. If any write failed,
 // it deletes the log and returns the error.
-func (r *undoLog) close(done bool) error {
-	if r == nil {
+func (l *undoLog) close(done bool) error {
+	if l == nil {
 		return nil
 	}
 
 	// Even if nothing has changed, earlier restores of the command may have written steps.
-	if r.file == nil && r.err == nil {
-		if f, err := osfs.AppendFile(r.options.UndoLog); err == nil {
-			r.file = f
-			done = done && continues(f, r.options.Command)
+	if l.file == nil && l.err == nil {
+		if f, err := osfs.AppendFile(l.options.UndoLog); err == nil {
+			l.file = f
+			done = done && continues(f, l.options.Command)
 		}
 	}
 
-	err := r.err
-	if r.file != nil {
-		if err == nil && done && !r.options.MoreFollow {
-			_, err = r.file.Write([]byte(undoEndMarker))
+	err := l.err
+	if l.file != nil {
+		if err == nil && done && !l.options.MoreFollow {
+			_, err = l.file.Write([]byte(undoEndMarker))
 		}
-		err = errors.Join(err, r.file.Close())
+		err = errors.Join(err, l.file.Close())
 	}
 
 	// An incomplete log would undo only part of the restore.
 	if err != nil {
-		_ = osfs.RemoveFile(r.options.UndoLog)
+		_ = osfs.RemoveFile(l.options.UndoLog)
 	}
 	return err
 }

@@ -23,8 +23,8 @@ type Browser struct{ chunkStore *store.Store }
 func NewBrowser(st *store.Store) *Browser { return &Browser{st} }
 
 // Prefetch loads the root directories of many snapshots concurrently to speed up later reads.
-func (r *Browser) Prefetch(ctx context.Context, all []*Snapshot) {
-	r.chunkStore.Prefetch(ctx, Roots(all))
+func (br *Browser) Prefetch(ctx context.Context, all []*Snapshot) {
+	br.chunkStore.Prefetch(ctx, Roots(all))
 }
 
 // Entry describes a file, directory or other object of a snapshot. Names can contain any byte except "/" and NUL.
@@ -107,9 +107,9 @@ func entryOf(e *tree.Entry) Entry {
 // find returns the entry at a path in the snapshot s, where "" and "/" mean the root. If the path leads through a
 // directory that the backup could not read, find returns that directory instead of an error, so that the files inside
 // it are not mistaken for deleted.
-func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entry, error) {
+func (br *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entry, error) {
 	return findWith(s, name, func(dir chunk.ID, name string) (tree.Entry, error) {
-		return r.chunkStore.Child(ctx, dir, name)
+		return br.chunkStore.Child(ctx, dir, name)
 	})
 }
 
@@ -141,8 +141,8 @@ func findWith(s *Snapshot, name string, childOf func(dir chunk.ID, name string) 
 // Stat describes the entry at a path of the snapshot. Paths are relative to its root, with or without a leading "/".
 // If the path leads through a directory that the backup could not read ([Entry.Missing]), Stat describes that
 // directory.
-func (r *Browser) Stat(ctx context.Context, s *Snapshot, name string) (Entry, error) {
-	e, err := r.find(ctx, s, name)
+func (br *Browser) Stat(ctx context.Context, s *Snapshot, name string) (Entry, error) {
+	e, err := br.find(ctx, s, name)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -150,25 +150,25 @@ func (r *Browser) Stat(ctx context.Context, s *Snapshot, name string) (Entry, er
 }
 
 // List returns the entries of a directory, in the byte order of the names.
-func (r *Browser) List(ctx context.Context, s *Snapshot, name string) ([]*Handle, error) {
-	e, err := r.find(ctx, s, name)
+func (br *Browser) List(ctx context.Context, s *Snapshot, name string) ([]*Handle, error) {
+	e, err := br.find(ctx, s, name)
 	if err != nil {
 		return nil, err
 	}
-	return r.handle(s, &e).Children(ctx)
+	return br.handle(s, &e).Children(ctx)
 }
 
 // Walk calls fn for the entry at name and for everything below it: parents first, and each directory
 // in the byte order of its names. Paths begin with "/".
-func (r *Browser) Walk(ctx context.Context, s *Snapshot, name string, fn func(path string, e Entry) error) error {
-	e, err := r.find(ctx, s, name)
+func (br *Browser) Walk(ctx context.Context, s *Snapshot, name string, fn func(path string, e Entry) error) error {
+	e, err := br.find(ctx, s, name)
 	if err != nil {
 		return err
 	}
-	return r.walk(ctx, "/"+strings.Join(tree.Split(name), "/"), &e, fn)
+	return br.walk(ctx, "/"+strings.Join(tree.Split(name), "/"), &e, fn)
 }
 
-func (r *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(string, Entry) error) error {
+func (br *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(string, Entry) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -179,13 +179,13 @@ func (r *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(
 		return nil
 	}
 
-	entries, err := r.chunkStore.Dir(ctx, e.Subtree)
+	entries, err := br.chunkStore.Dir(ctx, e.Subtree)
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
-	r.chunkStore.Prefetch(ctx, store.Subtrees(entries))
+	br.chunkStore.Prefetch(ctx, store.Subtrees(entries))
 	for i := range entries {
-		if err := r.walk(ctx, tree.Join(name, entries[i].Name), &entries[i], fn); err != nil {
+		if err := br.walk(ctx, tree.Join(name, entries[i].Name), &entries[i], fn); err != nil {
 			return err
 		}
 	}
@@ -193,12 +193,12 @@ func (r *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(
 }
 
 // ReadFile returns the content of a file. The data is verified, so the bytes before an error are correct.
-func (r *Browser) ReadFile(ctx context.Context, s *Snapshot, name string) (*io.SectionReader, error) {
-	e, err := r.find(ctx, s, name)
+func (br *Browser) ReadFile(ctx context.Context, s *Snapshot, name string) (*io.SectionReader, error) {
+	e, err := br.find(ctx, s, name)
 	if err != nil {
 		return nil, err
 	}
-	f, err := r.open(ctx, s, name, &e)
+	f, err := br.open(ctx, s, name, &e)
 	if err != nil {
 		return nil, err
 	}

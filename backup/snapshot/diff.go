@@ -24,25 +24,25 @@ type Change struct {
 // Diff compares the named subtree in an old and a new snapshot, and calls fn for each entry that differs, in name
 // order. The old snapshot may be nil, and the subtree need not exist in both. A file counts as absent if the backup
 // could not read it and holds no content for it. Identical subtrees are skipped without being read.
-func (r *Browser) Diff(ctx context.Context, from, to *Snapshot, name string, fn func(Change) error) error {
-	before, err := r.findOrNil(ctx, from, name)
+func (br *Browser) Diff(ctx context.Context, from, to *Snapshot, name string, fn func(Change) error) error {
+	before, err := br.findOrNil(ctx, from, name)
 	if err != nil {
 		return err
 	}
-	after, err := r.findOrNil(ctx, to, name)
+	after, err := br.findOrNil(ctx, to, name)
 	if err != nil {
 		return err
 	}
-	return r.diff(ctx, "/"+strings.Join(tree.Split(name), "/"), before, after, fn)
+	return br.diff(ctx, "/"+strings.Join(tree.Split(name), "/"), before, after, fn)
 }
 
 // findOrNil is like find, but returns nil if s is nil or lacks the path.
-func (r *Browser) findOrNil(ctx context.Context, s *Snapshot, name string) (*tree.Entry, error) {
+func (br *Browser) findOrNil(ctx context.Context, s *Snapshot, name string) (*tree.Entry, error) {
 	if s == nil {
 		return nil, nil
 	}
 
-	e, err := r.find(ctx, s, name)
+	e, err := br.find(ctx, s, name)
 	if errors.Is(err, ErrNoPath) {
 		return nil, nil
 	}
@@ -53,7 +53,7 @@ func (r *Browser) findOrNil(ctx context.Context, s *Snapshot, name string) (*tre
 }
 
 // diff reports the change from a to b at one path, and then the changes below it. Either entry may be nil.
-func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn func(Change) error) error {
+func (br *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn func(Change) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -68,18 +68,18 @@ func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn fu
 		}
 	}
 
-	olds, err := r.below(ctx, a, b)
+	olds, err := br.below(ctx, a, b)
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
-	news, err := r.below(ctx, b, a)
+	news, err := br.below(ctx, b, a)
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
 
-	r.chunkStore.Prefetch(ctx, differingDirs(olds, news))
+	br.chunkStore.Prefetch(ctx, differingDirs(olds, news))
 	for x, y := range tree.Pairs(olds, news) {
-		if err := r.diff(ctx, tree.Join(name, cmp.Or(x, y).Name), x, y, fn); err != nil {
+		if err := br.diff(ctx, tree.Join(name, cmp.Or(x, y).Name), x, y, fn); err != nil {
 			return err
 		}
 	}
@@ -123,14 +123,14 @@ func changeOf(name, kind string, a, b *tree.Entry) Change {
 
 // below returns the children of e that a diff must examine. It returns nil if e is not a directory, or if the other
 // entry is a directory with identical contents.
-func (r *Browser) below(ctx context.Context, e, other *tree.Entry) ([]tree.Entry, error) {
+func (br *Browser) below(ctx context.Context, e, other *tree.Entry) ([]tree.Entry, error) {
 	if e == nil || e.Type != tree.Dir {
 		return nil, nil
 	}
 	if other != nil && other.Type == tree.Dir && other.Subtree == e.Subtree {
 		return nil, nil
 	}
-	return r.chunkStore.Dir(ctx, e.Subtree)
+	return br.chunkStore.Dir(ctx, e.Subtree)
 }
 
 // changeKind returns the [Change] kind for two entries, or "" if they are the same. It ignores the contents of

@@ -115,17 +115,17 @@ func DateUnread(found []Unread, parent *Snapshot) []Unread {
 	return collapseAndSort(byPath)
 }
 
-// WithLost returns x for a copy of its snapshot that lacks the contents of the given paths, because they were damaged.
-func (x Exceptions) WithLost(names []string) Exceptions {
+// WithLost returns e for a copy of its snapshot that lacks the contents of the given paths, because they were damaged.
+func (e Exceptions) WithLost(names []string) Exceptions {
 	byPath := make(map[string]Unread)
-	for _, u := range x.Unread {
+	for _, u := range e.Unread {
 		byPath[u.Path] = u
 	}
 	for _, name := range names {
 		byPath[name] = Unread{Path: name, Missing: true}
 	}
-	x.Unread = collapseAndSort(byPath)
-	return x
+	e.Unread = collapseAndSort(byPath)
+	return e
 }
 
 // collapseAndSort sorts the entries, after collapsing them until there are at most maxUnread.
@@ -195,16 +195,16 @@ func collapseDeepest(byPath map[string]Unread) {
 	}
 }
 
-// Without returns x for a copy of its snapshot from which the path name has been removed.
-func (x Exceptions) Without(name string) Exceptions {
-	x.Unread = slices.DeleteFunc(slices.Clone(x.Unread), func(u Unread) bool { return Within(name, u.Path) })
-	x.Mounts = slices.DeleteFunc(slices.Clone(x.Mounts), func(mount string) bool { return Within(name, mount) })
-	return x
+// Without returns e for a copy of its snapshot from which the path name has been removed.
+func (e Exceptions) Without(name string) Exceptions {
+	e.Unread = slices.DeleteFunc(slices.Clone(e.Unread), func(u Unread) bool { return Within(name, u.Path) })
+	e.Mounts = slices.DeleteFunc(slices.Clone(e.Mounts), func(mount string) bool { return Within(name, mount) })
+	return e
 }
 
-// Equal reports whether x and other would be stored identically.
-func (x Exceptions) Equal(other Exceptions) bool {
-	a, errA := store.Encoding.Marshal(x.document())
+// Equal reports whether e and other would be stored identically.
+func (e Exceptions) Equal(other Exceptions) bool {
+	a, errA := store.Encoding.Marshal(e.document())
 	b, errB := store.Encoding.Marshal(other.document())
 	return errA == nil && errB == nil && bytes.Equal(a, b)
 }
@@ -223,12 +223,12 @@ type unreadDoc struct {
 	Unread
 }
 
-func (x Exceptions) document() *exceptionsDoc {
-	d := &exceptionsDoc{Succession: x.Succession.documents(), Alert: x.Alert, Dismissed: x.Dismissed.UTC()}
-	for _, u := range x.Unread {
+func (e Exceptions) document() *exceptionsDoc {
+	d := &exceptionsDoc{Succession: e.Succession.documents(), Alert: e.Alert, Dismissed: e.Dismissed.UTC()}
+	for _, u := range e.Unread {
 		d.Unread = append(d.Unread, unreadDoc{[]byte(u.Path), u})
 	}
-	for _, name := range x.Mounts {
+	for _, name := range e.Mounts {
 		d.Mounts = append(d.Mounts, []byte(name))
 	}
 	return d

@@ -26,7 +26,7 @@ type File struct {
 	lastData []byte // the last chunk that was read, because the next read often needs it again
 }
 
-func (r *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.Entry) (*File, error) {
+func (br *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.Entry) (*File, error) {
 	if e.Flags&tree.Missing != 0 {
 		return nil, neverRead(s, name)
 	}
@@ -34,11 +34,11 @@ func (r *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.En
 		return nil, fmt.Errorf("%q in snapshot %.8s is a %s, not a file", name, s.ID, typeNames[e.Type])
 	}
 
-	spans, err := r.chunkStore.Spans(ctx, e)
+	spans, err := br.chunkStore.Spans(ctx, e)
 	if err != nil {
 		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, err)
 	}
-	return &File{browser: r, name: name, size: e.Size, spans: spans, lastSpan: -1}, nil
+	return &File{browser: br, name: name, size: e.Size, spans: spans, lastSpan: -1}, nil
 }
 
 // neverRead returns the error for a file or directory that has no content in s because the backup could not read it.
@@ -116,86 +116,86 @@ type Handle struct {
 }
 
 // RootHandle returns the root directory of a snapshot.
-func (r *Browser) RootHandle(s *Snapshot) *Handle { return r.handle(s, &s.Root) }
+func (br *Browser) RootHandle(s *Snapshot) *Handle { return br.handle(s, &s.Root) }
 
-func (r *Browser) handle(s *Snapshot, e *tree.Entry) *Handle {
-	return &Handle{Entry: entryOf(e), browser: r, snapshot: s, raw: *e}
+func (br *Browser) handle(s *Snapshot, e *tree.Entry) *Handle {
+	return &Handle{Entry: entryOf(e), browser: br, snapshot: s, raw: *e}
 }
 
 // Children lists a directory in the byte order of the names. If the backup could not read the
 // directory, the error is ErrNotExist.
-func (c *Handle) Children(ctx context.Context) ([]*Handle, error) {
-	if err := c.checkDir(); err != nil {
+func (h *Handle) Children(ctx context.Context) ([]*Handle, error) {
+	if err := h.checkDir(); err != nil {
 		return nil, err
 	}
-	entries, err := c.browser.chunkStore.Dir(ctx, c.raw.Subtree)
+	entries, err := h.browser.chunkStore.Dir(ctx, h.raw.Subtree)
 	if err != nil {
-		return nil, fmt.Errorf("%q in snapshot %.8s: %w", c.Name, c.snapshot.ID, err)
+		return nil, fmt.Errorf("%q in snapshot %.8s: %w", h.Name, h.snapshot.ID, err)
 	}
 
 	all := make([]*Handle, len(entries))
 	for i := range entries {
-		all[i] = c.browser.handle(c.snapshot, &entries[i])
+		all[i] = h.browser.handle(h.snapshot, &entries[i])
 	}
 	return all, nil
 }
 
 // Child returns the entry with this name.
-func (c *Handle) Child(ctx context.Context, name string) (*Handle, error) {
-	if err := c.checkDir(); err != nil {
+func (h *Handle) Child(ctx context.Context, name string) (*Handle, error) {
+	if err := h.checkDir(); err != nil {
 		return nil, err
 	}
-	e, err := c.browser.chunkStore.Child(ctx, c.raw.Subtree, name)
+	e, err := h.browser.chunkStore.Child(ctx, h.raw.Subtree, name)
 	if err != nil {
-		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, c.snapshot.ID, err)
+		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, h.snapshot.ID, err)
 	}
-	return c.browser.handle(c.snapshot, &e), nil
+	return h.browser.handle(h.snapshot, &e), nil
 }
 
-// checkDir returns an error unless c is a directory that the backup could read.
-func (c *Handle) checkDir() error {
+// checkDir returns an error unless h is a directory that the backup could read.
+func (h *Handle) checkDir() error {
 	switch {
-	case c.raw.Type != tree.Dir:
-		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory: %w", c.Name, c.snapshot.ID, c.Type, ErrNoPath)
-	case c.raw.Flags&tree.Missing != 0:
-		return neverRead(c.snapshot, c.Name)
+	case h.raw.Type != tree.Dir:
+		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory: %w", h.Name, h.snapshot.ID, h.Type, ErrNoPath)
+	case h.raw.Flags&tree.Missing != 0:
+		return neverRead(h.snapshot, h.Name)
 	}
 	return nil
 }
 
 // DataSize returns the size of a file without its holes.
-func (c *Handle) DataSize() int64 {
-	n := c.raw.Size
-	for _, h := range c.raw.Holes {
-		n -= h.Len
+func (h *Handle) DataSize() int64 {
+	n := h.raw.Size
+	for _, hole := range h.raw.Holes {
+		n -= hole.Len
 	}
 	return n
 }
 
-// CarryOver returns an entry that lets a new snapshot reuse c without reading its content again. The entry is meant for a
+// CarryOver returns an entry that lets a new snapshot reuse h without reading its content again. The entry is meant for a
 // [tree.SourceDir], and is valid only in the same repository.
-func (c *Handle) CarryOver() tree.Entry {
-	e := c.raw
+func (h *Handle) CarryOver() tree.Entry {
+	e := h.raw
 	e.CarriedOver = true
 	return e
 }
 
 // ContentID returns a string that is equal for files with the same chunks and holes. IDs are not comparable across
-// backup keys. It returns "" if c is not a file or was never saved.
-func (c *Handle) ContentID() string {
-	if c.raw.Type != tree.File || c.Missing {
+// backup keys. It returns "" if h is not a file or was never saved.
+func (h *Handle) ContentID() string {
+	if h.raw.Type != tree.File || h.Missing {
 		return ""
 	}
 
 	hash := sha256.New()
-	fmt.Fprintln(hash, c.raw.Size, c.raw.Holes)
-	for _, id := range c.raw.Content {
+	fmt.Fprintln(hash, h.raw.Size, h.raw.Holes)
+	for _, id := range h.raw.Content {
 		hash.Write(id[:])
 	}
 	return fmt.Sprintf("%x", hash.Sum(nil)[:16])
 }
 
 // Open opens a file for reading.
-func (c *Handle) Open(ctx context.Context) (*File, error) {
-	return c.browser.open(ctx, c.snapshot, c.Name, &c.raw)
+func (h *Handle) Open(ctx context.Context) (*File, error) {
+	return h.browser.open(ctx, h.snapshot, h.Name, &h.raw)
 }

@@ -95,15 +95,15 @@ func ContentHash(e *tree.Entry) uint64 {
 }
 
 // HasData reports whether the index lists all the data of the file e. The caller must have refreshed the index.
-func (r *Browser) HasData(ctx context.Context, e *tree.Entry) bool {
-	ids, err := r.chunkStore.FileIDs(ctx, e)
-	return err == nil && r.chunkStore.HasAll(ids)
+func (br *Browser) HasData(ctx context.Context, e *tree.Entry) bool {
+	ids, err := br.chunkStore.FileIDs(ctx, e)
+	return err == nil && br.chunkStore.HasAll(ids)
 }
 
 // MatchesFile reports whether the first e.Size bytes of f are the content of the file e. It compares hashes, and so fetches
 // none of the file's data from the target. After an error, the result is false.
-func (r *Browser) MatchesFile(ctx context.Context, e *tree.Entry, f io.ReaderAt) bool {
-	spans, err := r.chunkStore.Spans(ctx, e)
+func (br *Browser) MatchesFile(ctx context.Context, e *tree.Entry, f io.ReaderAt) bool {
+	spans, err := br.chunkStore.Spans(ctx, e)
 	if err != nil {
 		return false
 	}
@@ -120,7 +120,7 @@ func (r *Browser) MatchesFile(ctx context.Context, e *tree.Entry, f io.ReaderAt)
 			if n, _ := f.ReadAt(data, at); n < len(data) || ctx.Err() != nil {
 				return false
 			}
-			if (s.Hole && bytes.Count(data, []byte{0}) < len(data)) || (!s.Hole && r.chunkStore.Sum(data) != s.ID) {
+			if (s.Hole && bytes.Count(data, []byte{0}) < len(data)) || (!s.Hole && br.chunkStore.Sum(data) != s.ID) {
 				return false
 			}
 		}

@@ -61,23 +61,23 @@ type node struct {
 	leaves  []tree.LeafRef
 }
 
-func (x *FolderScan) decode(ctx context.Context, r *Browser, id chunk.ID, keep func(*tree.Entry) bool) (n node, err error) {
+func (fs *FolderScan) decode(ctx context.Context, r *Browser, id chunk.ID, keep func(*tree.Entry) bool) (n node, err error) {
 	const opening = 4 << 10 // opening a file takes as long as decoding this many bytes
 
 	data, err := r.chunkStore.NodeData(ctx, id)
 	if err != nil {
 		return n, err
 	}
-	x.Work += opening + len(data)
+	fs.Work += opening + len(data)
 	n.entries, n.leaves, err = store.Decode(id, data, keep)
 	return n, err
 }
 
 // Stat is like [Browser.Stat], but sets only what [FolderScan.Removed] needs: the type, Missing, and the Content of
 // a directory.
-func (x *FolderScan) Stat(ctx context.Context, r *Browser, s *Snapshot, name string) (Entry, error) {
+func (fs *FolderScan) Stat(ctx context.Context, r *Browser, s *Snapshot, name string) (Entry, error) {
 	e, err := findWith(s, name, func(dir chunk.ID, name string) (tree.Entry, error) {
-		child, err := x.child(ctx, r, childKey{dir, name})
+		child, err := fs.child(ctx, r, childKey{dir, name})
 		if err != nil {
 			return tree.Entry{}, err
 		}
@@ -89,8 +89,8 @@ func (x *FolderScan) Stat(ctx context.Context, r *Browser, s *Snapshot, name str
 	return entryOf(&e), err
 }
 
-func (x *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree.Entry, error) {
-	c := x.Cache
+func (fs *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree.Entry, error) {
+	c := fs.Cache
 	c.mu.Lock()
 	child, known := c.children[key]
 	c.mu.Unlock()
@@ -99,7 +99,7 @@ func (x *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree
 	}
 
 	found, err := store.ReadDir(key.dir, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
-		n, err := x.decode(ctx, r, id, func(e *tree.Entry) bool { return e.Name == key.name })
+		n, err := fs.decode(ctx, r, id, func(e *tree.Entry) bool { return e.Name == key.name })
 		return n.entries, n.leaves, err
 	})
 	if err != nil {
@@ -115,7 +115,7 @@ func (x *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree
 // Removed returns the entries of the directory old, in the repository r, whose names the directory fresh lacks. Both come
 // from [FolderScan.Stat]. If fresh is no directory, it counts as empty. The entries have no extended attributes, and the
 // caller must not change the slice.
-func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh *Browser, fresh Entry) ([]Entry, error) {
+func (fs *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh *Browser, fresh Entry) ([]Entry, error) {
 	if !old.Dir() || (fresh.Dir() && old.Content[0] == fresh.Content[0]) {
 		return nil, nil
 	}
@@ -124,7 +124,7 @@ func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh 
 	if fresh.Dir() {
 		key[1] = fresh.Content[0]
 	}
-	c := x.Cache
+	c := fs.Cache
 	c.mu.Lock()
 	removed, known := c.removed[key]
 	c.mu.Unlock()
@@ -132,7 +132,7 @@ func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh 
 		return removed, nil
 	}
 
-	olds, news, err := x.differing(ctx, [2]*Browser{r, rFresh}, key)
+	olds, news, err := fs.differing(ctx, [2]*Browser{r, rFresh}, key)
 	if err != nil {
 		return nil, fmt.Errorf("comparing two states of a directory: %w", err)
 	}
@@ -155,15 +155,15 @@ func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh 
 
 // Same reports whether [Browser.Diff] would find no change inside two directories from [FolderScan.Stat]. Their IDs may
 // differ nevertheless, because a backup records the ctime of a new file only when it sees that file again.
-func (x *FolderScan) Same(ctx context.Context, r *Browser, a Entry, rOther *Browser, b Entry) (bool, error) {
-	return x.same(ctx, [2]*Browser{r, rOther}, [2]chunk.ID{a.Content[0], b.Content[0]})
+func (fs *FolderScan) Same(ctx context.Context, r *Browser, a Entry, rOther *Browser, b Entry) (bool, error) {
+	return fs.same(ctx, [2]*Browser{r, rOther}, [2]chunk.ID{a.Content[0], b.Content[0]})
 }
 
-func (x *FolderScan) same(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID) (same bool, err error) {
+func (fs *FolderScan) same(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID) (same bool, err error) {
 	if dirs[0] == dirs[1] {
 		return true, nil
 	}
-	c := x.Cache
+	c := fs.Cache
 	c.mu.Lock()
 	same, known := c.same[dirs]
 	c.mu.Unlock()
@@ -171,7 +171,7 @@ func (x *FolderScan) same(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID)
 		return same, nil
 	}
 
-	olds, news, err := x.differing(ctx, in, dirs)
+	olds, news, err := fs.differing(ctx, in, dirs)
 	if err != nil {
 		return false, err
 	}
@@ -179,7 +179,7 @@ func (x *FolderScan) same(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID)
 	for a, b := range tree.Pairs(olds, news) {
 		same = changeKind(a, b) == ""
 		if same && a.Type == tree.Dir {
-			same, err = x.same(ctx, in, [2]chunk.ID{a.Subtree, b.Subtree})
+			same, err = fs.same(ctx, in, [2]chunk.ID{a.Subtree, b.Subtree})
 		}
 		if err != nil {
 			return false, err
@@ -194,16 +194,16 @@ func (x *FolderScan) same(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID)
 
 // differing returns the entries of two directories, except those in leaves that both have. A zero ID is an empty
 // directory.
-func (x *FolderScan) differing(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID) (olds, news []tree.Entry, err error) {
-	earlier := x.recent
-	x.recent = make(map[chunk.ID]node)
+func (fs *FolderScan) differing(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID) (olds, news []tree.Entry, err error) {
+	earlier := fs.recent
+	fs.recent = make(map[chunk.ID]node)
 	load := func(side int, id chunk.ID) (n node, err error) {
 		n, known := earlier[id]
 		if !known && id != (chunk.ID{}) {
-			n, err = x.decode(ctx, in[side], id, nil)
+			n, err = fs.decode(ctx, in[side], id, nil)
 		}
 		if err == nil {
-			x.recent[id] = n
+			fs.recent[id] = n
 		}
 		return n, err
 	}

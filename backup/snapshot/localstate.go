@@ -79,87 +79,87 @@ type LocalState struct {
 }
 
 // view calls fn with the state, which fn must not change.
-func (x *LocalState) view(fn func(*machineState)) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.read()
-	fn(&x.state)
+func (st *LocalState) view(fn func(*machineState)) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.read()
+	fn(&st.state)
 }
 
 // update lets fn modify the state and then saves the result, holding a lock that excludes other processes. It calls
 // fn even if the state cannot be locked or saved. Callers may ignore the error, which is logged.
-func (x *LocalState) update(fn func(*machineState)) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+func (st *LocalState) update(fn func(*machineState)) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
 
-	if x.Dir == "" {
-		x.read()
-		fn(&x.state)
+	if st.Dir == "" {
+		st.read()
+		fn(&st.state)
 		return errors.New("there is no state folder")
 	}
 
-	err := x.updateFile(fn)
+	err := st.updateFile(fn)
 	if err != nil {
-		x.Log.Warn("cannot save this computer's state file", zap.Error(err))
+		st.Log.Warn("cannot save this computer's state file", zap.Error(err))
 	}
 	return err
 }
 
-// updateFile implements [LocalState.update] when x.Dir is set. It writes the state file only if fn changed the state.
-// If the file cannot be locked, fn changes only the state in memory. The caller holds x.mu.
-func (x *LocalState) updateFile(fn func(*machineState)) error {
-	unlock, lockErr := x.lockFile()
+// updateFile implements [LocalState.update] when st.Dir is set. It writes the state file only if fn changed the state.
+// If the file cannot be locked, fn changes only the state in memory. The caller holds st.mu.
+func (st *LocalState) updateFile(fn func(*machineState)) error {
+	unlock, lockErr := st.lockFile()
 	if lockErr == nil {
 		defer unlock()
 	}
 
-	before := x.read()
-	fn(&x.state)
+	before := st.read()
+	fn(&st.state)
 	if lockErr != nil {
 		return lockErr
 	}
 
-	after, err := store.Encoding.Marshal(&x.state)
+	after, err := store.Encoding.Marshal(&st.state)
 	if err != nil {
 		return err
 	}
 	if slices.Equal(before, after) {
 		return nil
 	}
-	return durable.WriteFile(x.path(), after, 0o600)
+	return durable.WriteFile(st.path(), after, 0o600)
 }
 
-func (x *LocalState) path() string { return filepath.Join(x.Dir, StateFile) }
+func (st *LocalState) path() string { return filepath.Join(st.Dir, StateFile) }
 
-// lockFile creates x.Dir if necessary and locks x's file, blocking until the lock is available.
-func (x *LocalState) lockFile() (unlock func(), err error) {
-	if err := durable.MkdirAll(x.Dir, 0o700); err != nil {
+// lockFile creates st.Dir if necessary and locks st's file, blocking until the lock is available.
+func (st *LocalState) lockFile() (unlock func(), err error) {
+	if err := durable.MkdirAll(st.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	return flock.Lock(x.path() + ".lock")
+	return flock.Lock(st.path() + ".lock")
 }
 
 // read reloads the state and returns the raw file content. If the file is unreadable, the last known state is kept.
-func (x *LocalState) read() []byte {
-	raw, err := x.load()
+func (st *LocalState) read() []byte {
+	raw, err := st.load()
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		x.Log.Warn("cannot read this computer's state file", zap.Error(err))
+		st.Log.Warn("cannot read this computer's state file", zap.Error(err))
 	}
 
 	// The open repository always has an entry.
-	repos := map[seal.ID]*repoState{x.Repo: {}}
-	maps.Copy(repos, x.state.Repos)
-	x.state.Repos = repos
-	x.state.repoState = cmp.Or(repos[x.Repo], &repoState{})
+	repos := map[seal.ID]*repoState{st.Repo: {}}
+	maps.Copy(repos, st.state.Repos)
+	st.state.Repos = repos
+	st.state.repoState = cmp.Or(repos[st.Repo], &repoState{})
 	return raw
 }
 
-// load reads the state file into x.state and returns its raw content. On error, x.state is unchanged.
-func (x *LocalState) load() (raw []byte, err error) {
-	if x.Dir == "" {
+// load reads the state file into st.state and returns its raw content. On error, st.state is unchanged.
+func (st *LocalState) load() (raw []byte, err error) {
+	if st.Dir == "" {
 		return nil, os.ErrNotExist
 	}
-	raw, err = os.ReadFile(x.path())
+	raw, err = os.ReadFile(st.path())
 	if err != nil {
 		return raw, err
 	}
@@ -168,7 +168,7 @@ func (x *LocalState) load() (raw []byte, err error) {
 	if err := store.Decoding.Unmarshal(raw, &state); err != nil {
 		return raw, err
 	}
-	x.state = state
+	st.state = state
 	return raw, nil
 }
 
@@ -177,8 +177,8 @@ func (x *LocalState) load() (raw []byte, err error) {
 //
 // If another machine deleted one of this machine's snapshots, the entry stays so that the user can be warned. It is
 // dropped once a copy reappears.
-func (x *LocalState) noteListing(found []*Snapshot, missing []KnownSnapshot, removed func(pack.Name) bool) {
-	_ = x.update(func(m *machineState) {
+func (st *LocalState) noteListing(found []*Snapshot, missing []KnownSnapshot, removed func(pack.Name) bool) {
+	_ = st.update(func(m *machineState) {
 		m.noteFound(found, removed)
 		exists := m.noteGone(missing, removed)
 		m.forgetRemoved(exists, removed)
@@ -216,9 +216,9 @@ func (m *machineState) noteFound(found []*Snapshot, removed func(pack.Name) bool
 }
 
 // uploadTimes returns when the backend received each snapshot, according to the last listing.
-func (x *LocalState) uploadTimes() map[pack.Name]time.Time {
+func (st *LocalState) uploadTimes() map[pack.Name]time.Time {
 	times := make(map[pack.Name]time.Time)
-	x.view(func(m *machineState) {
+	st.view(func(m *machineState) {
 		for _, o := range m.Known {
 			if o.UploadTime != 0 {
 				times[o.Name] = time.Unix(0, o.UploadTime)
@@ -269,8 +269,8 @@ func (m *machineState) forgetRemoved(exists map[fingerprint]bool, removed func(p
 
 // DeletedByOthers returns the IDs of this machine's snapshots that another machine has deleted, and when such a deletion was
 // last noticed. It makes no requests. [Manager.Unforget] and [LocalState.AcceptLoss] clear the list.
-func (x *LocalState) DeletedByOthers() (ids []string, noticed time.Time) {
-	x.view(func(m *machineState) {
+func (st *LocalState) DeletedByOthers() (ids []string, noticed time.Time) {
+	st.view(func(m *machineState) {
 		for _, o := range m.Known {
 			if o.DeletedAt != 0 {
 				ids = append(ids, o.Name.String())
@@ -283,8 +283,8 @@ func (x *LocalState) DeletedByOthers() (ids []string, noticed time.Time) {
 
 // ListedIDs returns the IDs of the snapshots that the repository contained when any process of this machine last listed or
 // changed it. It makes no request.
-func (x *LocalState) ListedIDs() (ids []string) {
-	x.view(func(m *machineState) {
+func (st *LocalState) ListedIDs() (ids []string) {
+	st.view(func(m *machineState) {
 		for _, o := range m.Known {
 			if !o.Missing {
 				ids = append(ids, o.Name.String())
@@ -296,8 +296,8 @@ func (x *LocalState) ListedIDs() (ids []string) {
 
 // AcceptLoss stops the warnings about missing or deleted snapshots. It clears the local record of known snapshots, which
 // the next listing rebuilds. Lost snapshots that reappear are recognised again.
-func (x *LocalState) AcceptLoss() {
-	_ = x.update(func(m *machineState) { m.Known = nil })
+func (st *LocalState) AcceptLoss() {
+	_ = st.update(func(m *machineState) { m.Known = nil })
 }
 
 // Damage lists the damaged or missing objects that this machine has found in a repository.
@@ -318,19 +318,19 @@ func (d Damage) Packs() map[pack.Name]bool {
 }
 
 // Damage returns the damage that has been found and not repaired since. It makes no request.
-func (x *LocalState) Damage() (d Damage) {
-	x.view(func(m *machineState) { d = m.Damage })
+func (st *LocalState) Damage() (d Damage) {
+	st.view(func(m *machineState) { d = m.Damage })
 	return d
 }
 
 // RecordDamage records that the objects are damaged or missing, so that the status reports them and backups store the
 // chunks of such packs again. It first forgets the objects in rechecked, a sorted list of those that the caller has
 // examined anew.
-func (x *LocalState) RecordDamage(objects, rechecked []string) {
+func (st *LocalState) RecordDamage(objects, rechecked []string) {
 	if len(objects)+len(rechecked) == 0 {
 		return
 	}
-	_ = x.update(func(m *machineState) {
+	_ = st.update(func(m *machineState) {
 		d := m.Damage
 		d.Objects = slices.DeleteFunc(slices.Clone(d.Objects), func(object string) bool {
 			_, found := slices.BinarySearch(rechecked, object)

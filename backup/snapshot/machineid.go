@@ -118,22 +118,22 @@ func (m *machineState) advanceClock(now time.Time) {
 }
 
 // Own returns the snapshots that belong to this machine, whether made under its own ID or inherited from a predecessor.
-func (x *LocalState) Own(all []*Snapshot) (own []*Snapshot) {
-	x.view(func(m *machineState) { own = filter(all, m.owns) })
+func (st *LocalState) Own(all []*Snapshot) (own []*Snapshot) {
+	st.view(func(m *machineState) { own = filter(all, m.owns) })
 	return own
 }
 
 // OfOtherMachines returns the snapshots of other machines, including those that this machine has replaced.
-func (x *LocalState) OfOtherMachines(all []*Snapshot) (others []*Snapshot) {
-	x.view(func(m *machineState) {
+func (st *LocalState) OfOtherMachines(all []*Snapshot) (others []*Snapshot) {
+	st.view(func(m *machineState) {
 		others = filter(all, func(s *Snapshot) bool { return s.machineID != m.MachineID })
 	})
 	return others
 }
 
 // OfStolenMachines returns the snapshots that claim to come from a stolen predecessor of this machine.
-func (x *LocalState) OfStolenMachines(all []*Snapshot) (stolen []*Snapshot) {
-	x.view(func(m *machineState) {
+func (st *LocalState) OfStolenMachines(all []*Snapshot) (stolen []*Snapshot) {
+	st.view(func(m *machineState) {
 		stolen = filter(all, func(s *Snapshot) bool { return s.ofStolenPredecessor(m.Predecessors) })
 	})
 	return stolen
@@ -177,8 +177,8 @@ func (m *machineState) arrivedAfterTheft(s *Snapshot) bool {
 // Unvouched returns the genuine snapshots that would look forged to other machines. They were made on a machine that
 // was later stolen, but their upload time is after the theft, perhaps because they were uploaded again. Only this
 // machine's local records show that they are genuine.
-func (x *LocalState) Unvouched(all []*Snapshot) (late []*Snapshot) {
-	x.view(func(m *machineState) {
+func (st *LocalState) Unvouched(all []*Snapshot) (late []*Snapshot) {
+	st.view(func(m *machineState) {
 		late = filter(all, func(s *Snapshot) bool { return m.owns(s) && !s.belongsTo(m.MachineID, m.Predecessors) })
 	})
 	return late
@@ -187,8 +187,8 @@ func (x *LocalState) Unvouched(all []*Snapshot) (late []*Snapshot) {
 // WithoutForged filters out snapshots that an attacker may have forged. If this machine replaced a stolen one, these
 // are the snapshots uploaded in the stolen machine's name after the theft. They must not be copied to another
 // repository, where they could no longer be told apart from genuine ones.
-func (x *LocalState) WithoutForged(all []*Snapshot) (genuine []*Snapshot) {
-	x.view(func(m *machineState) {
+func (st *LocalState) WithoutForged(all []*Snapshot) (genuine []*Snapshot) {
+	st.view(func(m *machineState) {
 		genuine = slices.DeleteFunc(slices.Clone(all), m.arrivedAfterTheft)
 	})
 	return genuine
@@ -309,15 +309,15 @@ func BecomeSuccessor(dir string, last *Snapshot, stolen time.Time) error {
 
 // MachineID returns the current machine ID, which identifies this machine in new snapshots, in the string form used by
 // [Snapshot].
-func (x *LocalState) MachineID() (id string) {
-	x.view(func(m *machineState) { id = m.MachineID.String() })
+func (st *LocalState) MachineID() (id string) {
+	st.view(func(m *machineState) { id = m.MachineID.String() })
 	return id
 }
 
 // OwnUntilLastBackup returns this machine's snapshots, like [LocalState.Own], except those dated after its last backup
 // began. An attacker with an old key may have forged those.
-func (x *LocalState) OwnUntilLastBackup(all []*Snapshot) (past []*Snapshot) {
-	x.view(func(m *machineState) {
+func (st *LocalState) OwnUntilLastBackup(all []*Snapshot) (past []*Snapshot) {
+	st.view(func(m *machineState) {
 		past = filter(all, func(s *Snapshot) bool { return m.owns(s) && !s.Order().After(m.LastOrder) })
 	})
 	return past

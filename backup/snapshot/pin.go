@@ -47,21 +47,21 @@ func Pins(all []*Snapshot) (pins []Pin) {
 	return pins
 }
 
-// pinTTL returns how long a pin protects snapshots from expiry: as long as the longest retention rule in k, but at
+// pinTTL returns how long a pin protects snapshots from expiry: as long as the longest retention rule in r, but at
 // least 30 and at most 365 days.
-func (k *Retention) pinTTL() time.Duration {
-	days := min(max(k.Daily, 7*k.Weekly, 31*k.Monthly), int(maxPinTTL/day))
-	longestRule := max(k.Within, time.Duration(days)*day)
+func (r *Retention) pinTTL() time.Duration {
+	days := min(max(r.Daily, 7*r.Weekly, 31*r.Monthly), int(maxPinTTL/day))
+	longestRule := max(r.Within, time.Duration(days)*day)
 	return min(max(longestRule, minPinTTL), maxPinTTL)
 }
 
 // Pinned returns the snapshots in group that a pin exempts from the retention policy, ignoring pins that have expired
 // at the given time. group must hold the snapshots of one machine at one target, oldest first.
-func (k *Retention) Pinned(group []*Snapshot, pins []Pin, now time.Time) map[*Snapshot]bool {
+func (r *Retention) Pinned(group []*Snapshot, pins []Pin, now time.Time) map[*Snapshot]bool {
 	lasting := slices.DeleteFunc(slices.Clone(group), (*Snapshot).IsCheckpoint)
 	pinned := make(map[*Snapshot]bool)
 	for _, pin := range pins {
-		expired := !pin.Set.IsZero() && now.Sub(pin.Set) > k.pinTTL()
+		expired := !pin.Set.IsZero() && now.Sub(pin.Set) > r.pinTTL()
 		if expired {
 			continue
 		}

@@ -19,16 +19,16 @@ import (
 // change is an addition, a removal, or a new type or content. Matches in the first snapshot count as added.
 //
 // The snapshots must be of one source, oldest first. Each distinct directory is read only once.
-func (r *Browser) Search(
+func (br *Browser) Search(
 	ctx context.Context, snapshots []*Snapshot, match func(name string) bool, fn func(*Snapshot, Change),
 ) error {
 	if len(snapshots) == 0 {
 		return nil
 	}
 	x := searcher{
-		browser: r,
+		browser: br,
 		match:   match,
-		workers: make(chan struct{}, r.chunkStore.Workers()),
+		workers: make(chan struct{}, br.chunkStore.Workers()),
 		dirs:    make(map[chunk.ID]*foundDir),
 	}
 	x.relevant.Keep = func(e *tree.Entry) bool { return e.Type == tree.Dir || match(e.Name) }
@@ -78,10 +78,10 @@ type foundDir struct {
 
 // dir searches a directory recursively and returns its matches, or nil if there are none. Results are cached by
 // directory ID.
-func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
-	x.mu.Lock()
-	d, known := x.dirs[id]
-	x.mu.Unlock()
+func (s *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
+	s.mu.Lock()
+	d, known := s.dirs[id]
+	s.mu.Unlock()
 	if known {
 		return d, nil
 	}
@@ -90,8 +90,8 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	}
 
 	entries, err := store.ReadDir(id, func(node chunk.ID) ([]*tree.Entry, []tree.LeafRef, error) {
-		entries, leaves, err := x.relevant.node(ctx, x.browser, node)
-		x.browser.chunkStore.Prefetch(ctx, store.Leaves(leaves))
+		entries, leaves, err := s.relevant.node(ctx, s.browser, node)
+		s.browser.chunkStore.Prefetch(ctx, store.Leaves(leaves))
 		return entries, leaves, err
 	})
 	if err != nil {
@@ -103,7 +103,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 			dirs = append(dirs, e)
 		}
 	}
-	below, err := x.subdirs(ctx, dirs)
+	below, err := s.subdirs(ctx, dirs)
 	if err != nil {
 		return nil, err
 	}
@@ -122,38 +122,38 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	found.entries = entries
 	if len(found.below) < len(dirs) {
 		found.entries = slices.DeleteFunc(slices.Clone(entries), func(e *tree.Entry) bool {
-			return e.Type == tree.Dir && found.below[e.Name] == nil && !x.match(e.Name)
+			return e.Type == tree.Dir && found.below[e.Name] == nil && !s.match(e.Name)
 		})
 	}
 
 	// Another goroutine may have searched the same directory meanwhile. Use its result, because compare skips equal
 	// directories by their pointers.
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if d, known := x.dirs[id]; known {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if d, known := s.dirs[id]; known {
 		return d, nil
 	}
 	if len(found.entries) > 0 {
 		d = &found
 	}
-	x.dirs[id] = d
+	s.dirs[id] = d
 	return d, nil
 }
 
 // subdirs searches directories, several at a time. The result has one element for each, which is nil unless it has
 // matches.
-func (x *searcher) subdirs(ctx context.Context, entries []*tree.Entry) ([]*foundDir, error) {
-	found, unread := x.known(entries)
+func (s *searcher) subdirs(ctx context.Context, entries []*tree.Entry) ([]*foundDir, error) {
+	found, unread := s.known(entries)
 	var ids []chunk.ID
 	for _, i := range unread {
 		ids = append(ids, entries[i].Subtree)
 	}
-	x.browser.chunkStore.Prefetch(ctx, ids)
+	s.browser.chunkStore.Prefetch(ctx, ids)
 
 	g, ctx := errgroup.WithContext(ctx)
 	for _, i := range unread {
 		search := func() (err error) {
-			found[i], err = x.dir(ctx, entries[i].Subtree)
+			found[i], err = s.dir(ctx, entries[i].Subtree)
 			if err != nil {
 				return fmt.Errorf("%q: %w", entries[i].Name, err)
 			}
@@ -162,9 +162,9 @@ func (x *searcher) subdirs(ctx context.Context, entries []*tree.Entry) ([]*found
 
 		// Search inline if no goroutine is available, since waiting for one could deadlock the recursion.
 		select {
-		case x.workers <- struct{}{}:
+		case s.workers <- struct{}{}:
 			g.Go(func() error {
-				defer func() { <-x.workers }()
+				defer func() { <-s.workers }()
 				return search()
 			})
 		default:
@@ -177,15 +177,15 @@ func (x *searcher) subdirs(ctx context.Context, entries []*tree.Entry) ([]*found
 }
 
 // known returns the results for the directories that have been searched, and the indexes of those that still have to be.
-func (x *searcher) known(dirs []*tree.Entry) (found []*foundDir, unread []int) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+func (s *searcher) known(dirs []*tree.Entry) (found []*foundDir, unread []int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	found = make([]*foundDir, len(dirs))
 	for i, e := range dirs {
 		if e.Type != tree.Dir || e.Flags&tree.Missing != 0 {
 			continue
 		}
-		d, read := x.dirs[e.Subtree]
+		d, read := s.dirs[e.Subtree]
 		found[i] = d
 		if !read {
 			unread = append(unread, i)
@@ -196,7 +196,7 @@ func (x *searcher) known(dirs []*tree.Entry) (found []*foundDir, unread []int) {
 
 // compare calls fn for each matching entry that differs between two states of a directory, at any depth. It ignores
 // changes of metadata.
-func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)) {
+func (s *searcher) compare(before, after *foundDir, path string, fn func(Change)) {
 	if before == after {
 		return
 	}
@@ -206,10 +206,10 @@ func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)
 	for a, b := range tree.Pairs(unshared(before.entries, after.entries)) {
 		name := cmp.Or(a, b).Name
 		kind := changeKind(a, b)
-		if kind != "" && kind != "metadata" && x.match(name) {
+		if kind != "" && kind != "metadata" && s.match(name) {
 			fn(changeOf(tree.Join(path, name), kind, a, b))
 		}
-		x.compare(before.below[name], after.below[name], tree.Join(path, name), fn)
+		s.compare(before.below[name], after.below[name], tree.Join(path, name), fn)
 	}
 }
 

@@ -258,8 +258,8 @@ func (s *Snapshot) Predecessor() string {
 
 // Placeholder returns a placeholder for a snapshot that this machine would make now. Only its machine ID, its
 // predecessors and its [Exceptions.Succession] are set.
-func (x *LocalState) Placeholder() (s *Snapshot) {
-	x.view(func(m *machineState) {
+func (st *LocalState) Placeholder() (s *Snapshot) {
+	st.view(func(m *machineState) {
 		s = &Snapshot{MachineID: m.MachineID.String(), machineID: m.MachineID, predecessors: m.Predecessors}
 		s.Succession = m.succession()
 	})
@@ -280,8 +280,8 @@ func (m *machineState) succession() Succession {
 
 // Settle replaces this machine's [Succession] with the result of change, which may only add to it. If undoID is not
 // empty, it identifies the undo log of the restore that is the reason, so that [LocalState.Unsettle] can revert the change.
-func (x *LocalState) Settle(undoID string, change func(Succession) Succession) error {
-	return x.update(func(m *machineState) {
+func (st *LocalState) Settle(undoID string, change func(Succession) Succession) error {
+	return st.update(func(m *machineState) {
 		if undoID == "" {
 			m.Settled = change(successionOf(m.Settled)).documents()
 			m.Undoable = change(m.succession()).documents()
@@ -297,16 +297,16 @@ func (x *LocalState) Settle(undoID string, change func(Succession) Succession) e
 }
 
 // Unsettle reverts what [LocalState.Settle] has recorded with undoID. If that is nothing, it writes nothing and cannot fail.
-func (x *LocalState) Unsettle(undoID string) error {
+func (st *LocalState) Unsettle(undoID string) error {
 	recorded := false
-	x.view(func(m *machineState) {
+	st.view(func(m *machineState) {
 		recorded = undoID != "" && undoID == m.UndoID && len(m.Undoable)+len(m.Restored) > 0
 	})
 	if !recorded {
 		return nil
 	}
 
-	return x.update(func(m *machineState) {
+	return st.update(func(m *machineState) {
 		// Another restore may have ended meanwhile.
 		if undoID == m.UndoID {
 			m.Undoable, m.Restored = nil, nil
@@ -315,8 +315,8 @@ func (x *LocalState) Unsettle(undoID string) error {
 }
 
 // Revision returns a value that changes whenever this machine learns anything about its snapshots or predecessors.
-func (x *LocalState) Revision() string {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return string(x.read())
+func (st *LocalState) Revision() string {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return string(st.read())
 }

@@ -33,9 +33,9 @@ type Tombstone struct {
 }
 
 // Encode encodes Replaces and Names, each as a uvarint count followed by the names.
-func (x *Tombstone) Encode() []byte {
+func (t *Tombstone) Encode() []byte {
 	var b []byte
-	for _, names := range [][]pack.Name{x.Replaces, x.Names} {
+	for _, names := range [][]pack.Name{t.Replaces, t.Names} {
 		b = binary.AppendUvarint(b, uint64(len(names)))
 		for _, n := range names {
 			b = append(b, n[:]...)

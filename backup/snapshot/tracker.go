@@ -23,15 +23,15 @@ type selectedNode struct {
 }
 
 // node returns the selected entries of a leaf, or the leaves of a branch. It reads each node only once.
-func (x *nodeSelector) node(ctx context.Context, r *Browser, id chunk.ID) ([]*tree.Entry, []tree.LeafRef, error) {
-	if known, ok := x.nodes.Load(id); ok {
+func (s *nodeSelector) node(ctx context.Context, r *Browser, id chunk.ID) ([]*tree.Entry, []tree.LeafRef, error) {
+	if known, ok := s.nodes.Load(id); ok {
 		n := known.(selectedNode)
 		return n.entries, n.leaves, nil
 	}
 
-	entries, leaves, err := r.chunkStore.SelectNode(ctx, id, &x.Selector)
+	entries, leaves, err := r.chunkStore.SelectNode(ctx, id, &s.Selector)
 	if err == nil {
-		x.nodes.Store(id, selectedNode{entries, leaves})
+		s.nodes.Store(id, selectedNode{entries, leaves})
 	}
 	return entries, leaves, err
 }

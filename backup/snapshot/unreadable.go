@@ -75,8 +75,8 @@ func MayHide(err error, s *Snapshot) bool {
 
 // KnowsSnapshots reports whether this machine remembers any snapshot that it has found in the repository. After
 // [LocalState.AcceptLoss], it is false until a listing finds a snapshot again.
-func (x *LocalState) KnowsSnapshots() (saw bool) {
-	x.view(func(m *machineState) { saw = len(m.Known) > 0 })
+func (st *LocalState) KnowsSnapshots() (saw bool) {
+	st.view(func(m *machineState) { saw = len(m.Known) > 0 })
 	return saw
 }
 
@@ -94,7 +94,7 @@ func (m *Manager) HasUncachedAfter(s *Snapshot) (lacks bool) {
 
 // HasOwnID reports whether s carries this machine's current ID, as opposed to that of another machine, such as a
 // replaced one.
-func (x *LocalState) HasOwnID(s *Snapshot) (made bool) {
-	x.view(func(m *machineState) { made = s.machineID == m.MachineID })
+func (st *LocalState) HasOwnID(s *Snapshot) (made bool) {
+	st.view(func(m *machineState) { made = s.machineID == m.MachineID })
 	return made
 }

@@ -105,16 +105,16 @@ type testUser struct {
 	laptop *client.Client
 }
 
-func (p *testUser) wantRecovers() {
-	p.t.Helper()
-	testuser.Retry(p.t, "the right password", func() error {
-		r, err := client.Find(p.t.Context(), p.card)
+func (u *testUser) wantRecovers() {
+	u.t.Helper()
+	testuser.Retry(u.t, "the right password", func() error {
+		r, err := client.Find(u.t.Context(), u.card)
 		if err != nil {
 			return err
 		}
-		got, err := r.Try(p.t.Context(), "right")
-		if err == nil && got.Key != p.key {
-			p.t.Fatal("the vault returns another key")
+		got, err := r.Try(u.t.Context(), "right")
+		if err == nil && got.Key != u.key {
+			u.t.Fatal("the vault returns another key")
 		}
 		return err
 	})

@@ -15,12 +15,12 @@ import (
 )
 
 // triesLeft makes a wrong guess.
-func (p *testUser) triesLeft() int {
-	p.t.Helper()
-	err := p.tryPassword("wrong")
+func (u *testUser) triesLeft() int {
+	u.t.Helper()
+	err := u.tryPassword("wrong")
 	wrong, ok := errors.AsType[*client.WrongPasswordError](err)
 	if !ok {
-		p.t.Fatalf("a wrong password: %v", err)
+		u.t.Fatalf("a wrong password: %v", err)
 	}
 	return wrong.TriesLeft
 }

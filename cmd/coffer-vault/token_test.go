@@ -44,22 +44,22 @@ func (m *machine) copyDisk() (restore func()) {
 }
 
 // tryPassword types a password until the server answers.
-func (p *testUser) tryPassword(password string) (result error) {
-	p.t.Helper()
-	recovery, err := client.Find(p.t.Context(), p.card)
-	must(p.t, err)
-	testuser.Eventually(p.t, "an answer", func() bool {
-		_, result = recovery.Try(p.t.Context(), password)
+func (u *testUser) tryPassword(password string) (result error) {
+	u.t.Helper()
+	recovery, err := client.Find(u.t.Context(), u.card)
+	must(u.t, err)
+	testuser.Eventually(u.t, "an answer", func() bool {
+		_, result = recovery.Try(u.t.Context(), password)
 		return !errors.As(result, new(*client.QuorumError))
 	})
 	return result
 }
 
-func (p *testUser) tryWrongPasswords(times int) {
-	p.t.Helper()
+func (u *testUser) tryWrongPasswords(times int) {
+	u.t.Helper()
 	for range times {
-		if err := p.tryPassword("wrong"); !errors.As(err, new(*client.WrongPasswordError)) {
-			p.t.Fatalf("a wrong password: %v", err)
+		if err := u.tryPassword("wrong"); !errors.As(err, new(*client.WrongPasswordError)) {
+			u.t.Fatalf("a wrong password: %v", err)
 		}
 	}
 }

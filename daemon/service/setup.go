@@ -83,8 +83,8 @@ func ServeSetup(ctx context.Context, p Setup) error {
 
 // serve implements [ServeSetup] in the process that holds the lock. It serves the web UI, and a socket from which
 // later processes can get login links, until the UI is no longer needed or an error occurs.
-func (p Setup) serve(ctx context.Context) error {
-	socket := filepath.Join(p.StateDir, setupSocket)
+func (s Setup) serve(ctx context.Context) error {
+	socket := filepath.Join(s.StateDir, setupSocket)
 	control, err := listenAt(socket)
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", socket, err)
@@ -101,12 +101,12 @@ func (p Setup) serve(ctx context.Context) error {
 	defer stop()
 	serving, ctx := errgroup.WithContext(ctx)
 
-	ui := p.NewWebUI(ctx, portOf(all))
+	ui := s.NewWebUI(ctx, portOf(all))
 	serving.Go(func() error { return serveWebUIOn(ctx, ui, all, zap.NewNop()) })
 	serving.Go(func() error {
 		return serve.Server{Handler: loginLinksHandler(ui), Drain: controlDrain}.Run(ctx, control)
 	})
-	serving.Go(func() error { return p.Show(newLoginLinks(ui, os.Geteuid())) })
+	serving.Go(func() error { return s.Show(newLoginLinks(ui, os.Geteuid())) })
 	serving.Go(func() error {
 		defer stop()
 		return ui.Wait()

@@ -42,26 +42,26 @@ func (p *process) signIn(want string) webClient {
 	return v
 }
 
-func (v webClient) post(path, form, want string) {
-	v.t.Helper()
-	resp, err := v.c.Post(v.base+path, "application/x-www-form-urlencoded", strings.NewReader(form))
-	v.check(path, resp, err, want)
+func (c webClient) post(path, form, want string) {
+	c.t.Helper()
+	resp, err := c.c.Post(c.base+path, "application/x-www-form-urlencoded", strings.NewReader(form))
+	c.check(path, resp, err, want)
 }
 
-func (v webClient) get(path, want string) string {
-	v.t.Helper()
-	resp, err := v.c.Get(v.base + path)
-	return v.check(path, resp, err, want)
+func (c webClient) get(path, want string) string {
+	c.t.Helper()
+	resp, err := c.c.Get(c.base + path)
+	return c.check(path, resp, err, want)
 }
 
-func (v webClient) check(path string, resp *http.Response, err error, want string) string {
-	v.t.Helper()
-	must(v.t, err)
+func (c webClient) check(path string, resp *http.Response, err error, want string) string {
+	c.t.Helper()
+	must(c.t, err)
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
 	text := html.UnescapeString(string(b))
 	if err != nil || !strings.Contains(text, want) {
-		v.t.Errorf("%s: %s, %v; want %q in\n%s", path, resp.Status, err, want, text)
+		c.t.Errorf("%s: %s, %v; want %q in\n%s", path, resp.Status, err, want, text)
 	}
 	return text
 }

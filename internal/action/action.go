@@ -154,10 +154,10 @@ type Option struct{ flag, value string }
 type Options []Option
 
 // String returns the flags for a command line, each preceded by a space.
-func (all Options) String() string {
+func (o Options) String() string {
 	var b strings.Builder
-	for _, o := range all {
-		b.WriteString(strings.TrimSuffix(" --"+o.flag+" "+o.value, " "))
+	for _, option := range o {
+		b.WriteString(strings.TrimSuffix(" --"+option.flag+" "+option.value, " "))
 	}
 	return b.String()
 }

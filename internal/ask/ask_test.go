@@ -16,17 +16,17 @@ type scriptedFrontend struct {
 	screens []Screen
 }
 
-func (p *scriptedFrontend) Tell(Message)  {}
-func (p *scriptedFrontend) Progress(Work) {}
+func (f *scriptedFrontend) Tell(Message)  {}
+func (f *scriptedFrontend) Progress(Work) {}
 
-func (p *scriptedFrontend) Ask(_ context.Context, s Screen) (Answer, error) {
-	p.screens = append(p.screens, s)
-	if len(p.answers) == 0 {
+func (f *scriptedFrontend) Ask(_ context.Context, s Screen) (Answer, error) {
+	f.screens = append(f.screens, s)
+	if len(f.answers) == 0 {
 		return nil, context.Canceled
 	}
 
-	next := p.answers[0]
-	p.answers = p.answers[1:]
+	next := f.answers[0]
+	f.answers = f.answers[1:]
 	if next == "<" {
 		return nil, ErrBack
 	}
@@ -34,9 +34,9 @@ func (p *scriptedFrontend) Ask(_ context.Context, s Screen) (Answer, error) {
 }
 
 // path returns the titles of all screens. "<" marks a screen with Back.
-func (p *scriptedFrontend) path() string {
+func (f *scriptedFrontend) path() string {
 	var titles []string
-	for _, s := range p.screens {
+	for _, s := range f.screens {
 		if s.Back {
 			s.Title = "<" + s.Title
 		}

@@ -39,8 +39,8 @@ type fakeDesktop struct {
 	got chan []any
 }
 
-func (s fakeDesktop) Notify(app string, replaces uint32, icon, title, body string, actions []string, hints map[string]dbus.Variant, expires int32) (uint32, *dbus.Error) {
-	s.got <- []any{app, title, body, hints["urgency"].Value()}
+func (d fakeDesktop) Notify(app string, replaces uint32, icon, title, body string, actions []string, hints map[string]dbus.Variant, expires int32) (uint32, *dbus.Error) {
+	d.got <- []any{app, title, body, hints["urgency"].Value()}
 	return 1, nil
 }
 

@@ -21,7 +21,7 @@ type secretCache struct {
 }
 
 // load reads all the files that u names.
-func (f *secretCache) load(u *config.Settings) {
+func (c *secretCache) load(u *config.Settings) {
 	addresses := []string{u.Notify.PingFile}
 	for _, r := range Receivers {
 		addresses = append(addresses, *r.File(&u.Notify))
@@ -32,30 +32,30 @@ func (f *secretCache) load(u *config.Settings) {
 
 	// The errors are reported when a message needs the file.
 	for _, file := range addresses {
-		_, _ = f.address(file)
+		_, _ = c.address(file)
 	}
-	_, _ = f.password(u.Notify.Mail.PasswordFile)
-	_, _ = f.rootCAs(u.Notify.Mail.CAFile)
+	_, _ = c.password(u.Notify.Mail.PasswordFile)
+	_, _ = c.rootCAs(u.Notify.Mail.CAFile)
 }
 
 // address returns the secret URL in file.
-func (f *secretCache) address(file string) (string, error) {
+func (c *secretCache) address(file string) (string, error) {
 	text, err := secret.Read(file)
 	_, isURL := parseAddress(text)
-	return lastUsable(&f.secrets, file, text, isURL, err)
+	return lastUsable(&c.secrets, file, text, isURL, err)
 }
 
 // password returns the password in file.
-func (f *secretCache) password(file string) (string, error) {
+func (c *secretCache) password(file string) (string, error) {
 	text, err := secret.Read(file)
 	isText := utf8.ValidString(text) && !strings.ContainsFunc(text, unicode.IsControl)
-	return lastUsable(&f.secrets, file, text, isText, err)
+	return lastUsable(&c.secrets, file, text, isText, err)
 }
 
 // rootCAs is like [secret.RootCAs].
-func (f *secretCache) rootCAs(file string) (*x509.CertPool, error) {
+func (c *secretCache) rootCAs(file string) (*x509.CertPool, error) {
 	pool, err := secret.RootCAs(file)
-	return lastUsable(&f.pools, file, pool, true, err)
+	return lastUsable(&c.pools, file, pool, true, err)
 }
 
 // lastUsable stores the content of a file in known and returns it, if it was read and is usable. Otherwise it returns the

@@ -128,9 +128,9 @@ func connect(ctx context.Context) (*client, error) {
 }
 
 // objects returns the properties of every udisks object, keyed by object path and interface name.
-func (u *client) objects() (all map[dbus.ObjectPath]map[string]properties, err error) {
-	manager := u.conn.Object(udisksName, "/org/freedesktop/UDisks2")
-	err = manager.CallWithContext(u.ctx, "org.freedesktop.DBus.ObjectManager.GetManagedObjects", 0).Store(&all)
+func (c *client) objects() (all map[dbus.ObjectPath]map[string]properties, err error) {
+	manager := c.conn.Object(udisksName, "/org/freedesktop/UDisks2")
+	err = manager.CallWithContext(c.ctx, "org.freedesktop.DBus.ObjectManager.GetManagedObjects", 0).Store(&all)
 	if err != nil {
 		return nil, fmt.Errorf("querying udisks: %w", err)
 	}
@@ -139,12 +139,12 @@ func (u *client) objects() (all map[dbus.ObjectPath]map[string]properties, err e
 
 // call invokes a method whose only argument is an options map. It disables password prompts, because the service runs
 // unattended.
-func (u *client) call(path dbus.ObjectPath, method string) error {
+func (c *client) call(path dbus.ObjectPath, method string) error {
 	if !path.IsValid() || path == "/" {
 		return errors.New("udisks cannot find the device")
 	}
 	options := properties{"auth.no_user_interaction": dbus.MakeVariant(true)}
-	return u.conn.Object(udisksName, path).CallWithContext(u.ctx, udisksName+"."+method, 0, options).Err
+	return c.conn.Object(udisksName, path).CallWithContext(c.ctx, udisksName+"."+method, 0, options).Err
 }
 
 // withBlock calls fn with the block device that has the UUID.

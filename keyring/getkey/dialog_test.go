@@ -30,9 +30,9 @@ type testTerminal struct {
 	onWork func(what string) // may be nil
 }
 
-func (k *testTerminal) Progress(w ask.Work) {
-	if k.onWork != nil {
-		k.onWork(w.What)
+func (tt *testTerminal) Progress(w ask.Work) {
+	if tt.onWork != nil {
+		tt.onWork(w.What)
 	}
 }
 
@@ -56,13 +56,13 @@ func newTestTerminal(lines ...string) *testTerminal {
 }
 
 // wantOutput fails unless the texts are on the screen in this order.
-func (k *testTerminal) wantOutput(t *testing.T, texts ...string) {
+func (tt *testTerminal) wantOutput(t *testing.T, texts ...string) {
 	t.Helper()
-	rest := k.screen.String()
+	rest := tt.screen.String()
 	for _, text := range texts {
 		var found bool
 		if _, rest, found = strings.Cut(rest, text); !found {
-			t.Fatalf("%q is missing or too early in\n%s", text, &k.screen)
+			t.Fatalf("%q is missing or too early in\n%s", text, &tt.screen)
 		}
 	}
 }

@@ -153,13 +153,13 @@ type folderScan struct {
 	thorough bool
 }
 
-func (x *folderScan) exhausted(ctx context.Context) bool {
-	return ctx.Err() != nil || (!x.thorough && x.Work > quickScanBudget)
+func (sc *folderScan) exhausted(ctx context.Context) bool {
+	return ctx.Err() != nil || (!sc.thorough && sc.Work > quickScanBudget)
 }
 
 // stat describes the folder in s. If s lacks it, the result is zero.
-func (x *folderScan) stat(ctx context.Context, s *snapshot.Snapshot) (snapshot.Entry, error) {
-	dir, err := x.Stat(ctx, x.cat.Repository(s).Browser, s, x.f.SnapshotPath)
+func (sc *folderScan) stat(ctx context.Context, s *snapshot.Snapshot) (snapshot.Entry, error) {
+	dir, err := sc.Stat(ctx, sc.cat.Repository(s).Browser, s, sc.f.SnapshotPath)
 	if errors.Is(err, snapshot.ErrNoPath) {
 		return snapshot.Entry{}, nil
 	}
@@ -168,17 +168,17 @@ func (x *folderScan) stat(ctx context.Context, s *snapshot.Snapshot) (snapshot.E
 
 // nextState returns the time of the nearest snapshot in a direction, -1 or +1, that has the folder in another state. If
 // the scan cannot tell, it settles for the snapshot at which it has stopped.
-func (x *folderScan) nextState(ctx context.Context, direction int) time.Time {
-	for i := slices.Index(x.series, x.f.Snapshot) + direction; i >= 0 && i < len(x.series); i += direction {
-		s := x.series[i]
-		dir, err := x.stat(ctx, s)
+func (sc *folderScan) nextState(ctx context.Context, direction int) time.Time {
+	for i := slices.Index(sc.series, sc.f.Snapshot) + direction; i >= 0 && i < len(sc.series); i += direction {
+		s := sc.series[i]
+		dir, err := sc.stat(ctx, s)
 		if err == nil && (!dir.Dir() || dir.Missing) {
 			continue
 		}
-		if err != nil || x.exhausted(ctx) {
+		if err != nil || sc.exhausted(ctx) {
 			return s.Time
 		}
-		if same, err := x.Same(ctx, x.cat.Repository(s).Browser, dir, x.f.Repo().Browser, x.f.Entry); err != nil || !same {
+		if same, err := sc.Same(ctx, sc.cat.Repository(s).Browser, dir, sc.f.Repo().Browser, sc.f.Entry); err != nil || !same {
 			return s.Time
 		}
 	}
@@ -187,8 +187,8 @@ func (x *folderScan) nextState(ctx context.Context, direction int) time.Time {
 
 // findDeleted goes backwards from the newest snapshot. It dates the absent entries of a past folder, and adds the
 // deleted ones to a current folder.
-func (x *folderScan) findDeleted(ctx context.Context) {
-	f := x.f
+func (sc *folderScan) findDeleted(ctx context.Context) {
+	f := sc.f
 	if !f.Superseded && f.Snapshot.Incomplete {
 		return // it may lack files only because it has not reached them
 	}
@@ -204,28 +204,28 @@ func (x *folderScan) findDeleted(ctx context.Context) {
 	)
 	listed := len(f.Entries)
 	start := f.Snapshot.Order().Add(-change.Lookback)
-	for _, s := range slices.Backward(x.series) {
+	for _, s := range slices.Backward(sc.series) {
 		switch {
 		case f.Superseded && later == f.Snapshot:
 			return
 		case later != nil && (later.Order().Before(start) || len(f.Entries)-listed >= maxDeleted):
 			f.MoreDeleted = !f.Superseded
 			return
-		case exists && x.exhausted(ctx):
-			f.MoreDeleted, f.Unfinished = !f.Superseded, !x.thorough
+		case exists && sc.exhausted(ctx):
+			f.MoreDeleted, f.Unfinished = !f.Superseded, !sc.thorough
 			return
 		}
 
-		dir, err := x.stat(ctx, s)
+		dir, err := sc.stat(ctx, s)
 		var removed []snapshot.Entry
 		if err == nil && later != nil && !dir.Missing {
-			removed, err = x.Removed(ctx, x.cat.Repository(s).Browser, dir, x.cat.Repository(later).Browser, laterDir)
+			removed, err = sc.Removed(ctx, sc.cat.Repository(s).Browser, dir, sc.cat.Repository(later).Browser, laterDir)
 		}
 		if ctx.Err() != nil {
-			f.MoreDeleted, f.Unfinished = !f.Superseded, !x.thorough
+			f.MoreDeleted, f.Unfinished = !f.Superseded, !sc.thorough
 			return
 		}
-		f.recordScanErr(x.cat.listingOf(s), err)
+		f.recordScanErr(sc.cat.listingOf(s), err)
 		if err != nil || dir.Missing {
 			continue // the entries are unknown rather than deleted
 		}
@@ -233,7 +233,7 @@ func (x *folderScan) findDeleted(ctx context.Context) {
 		if dir.Dir() && !exists && later != nil {
 			f.DeletedAt = later.Time
 		}
-		x.addRemoved(ctx, removed, s, later, index)
+		sc.addRemoved(ctx, removed, s, later, index)
 		later = s
 		laterDir = dir
 		exists = exists || dir.Dir()
@@ -242,11 +242,11 @@ func (x *folderScan) findDeleted(ctx context.Context) {
 
 // addRemoved records the entries that s has and later lacks, unless they have come back since. index has the position of
 // each name in the folder.
-func (x *folderScan) addRemoved(
+func (sc *folderScan) addRemoved(
 	ctx context.Context, removed []snapshot.Entry, s, later *snapshot.Snapshot, index map[string]int,
 ) {
-	f := x.f
-	rules := sync.OnceValue(func() *Exclusions { return x.cat.listingOf(later).Exclusions(s, later) })
+	f := sc.f
+	rules := sync.OnceValue(func() *Exclusions { return sc.cat.listingOf(later).Exclusions(s, later) })
 	for _, old := range removed {
 		if _, known := index[old.Name]; !known && !f.Superseded && !old.Missing {
 			index[old.Name] = len(f.Entries)

@@ -71,14 +71,14 @@ func newLaterFile(x *snapshot.Snapshot, name string, e *tree.Entry) laterFile {
 	return v
 }
 
-func (v laterFile) looksEncrypted() bool { return v.entry.Flags&tree.HighEntropy != 0 }
+func (f laterFile) looksEncrypted() bool { return f.entry.Flags&tree.HighEntropy != 0 }
 
 // sortBySeen sorts the versions of a file, which are in the order of their snapshots, newest first. Between repositories,
 // that order is misleading, because a snapshot that did not read the file, as on a full target, repeats an old copy.
-func (s *preflight) sortBySeen(versions []laterFile) {
+func (pf *preflight) sortBySeen(versions []laterFile) {
 	latest := make(map[*machine.Repository]time.Time)
 	for i, v := range slices.Backward(versions) {
-		repo := s.fullCatalog.Repository(v.snapshot)
+		repo := pf.fullCatalog.Repository(v.snapshot)
 		if v.seen.After(latest[repo]) {
 			latest[repo] = v.seen
 		}
@@ -90,22 +90,22 @@ func (s *preflight) sortBySeen(versions []laterFile) {
 // laterSnapshots returns the reachable and trusted snapshots that follow the one of p, newest first. Incomplete
 // snapshots count too, because on a full target they have the only copies. Those of a successor count only for a rewind,
 // since no other restore moves that machine's work away.
-func (s *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind bool) (later []*snapshot.Snapshot, err error) {
-	if s.fullCatalog == nil {
-		s.fullCatalog = s.cat
+func (pf *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind bool) (later []*snapshot.Snapshot, err error) {
+	if pf.fullCatalog == nil {
+		pf.fullCatalog = pf.cat
 	}
-	if query := s.fullCatalog.query; query.UntilID != "" {
+	if query := pf.fullCatalog.query; query.UntilID != "" {
 		query.UntilID = ""
-		full, err := Open(ctx, s.cat.Machine, query)
+		full, err := Open(ctx, pf.cat.Machine, query)
 		if err != nil {
 			return nil, err
 		}
-		s.fullCatalog = full
+		pf.fullCatalog = full
 	}
 
 	reachable := map[[32]byte]bool{p.Snapshot.Root.Subtree: true}
 	var offline []choose.Backup
-	for _, b := range slices.Backward(s.fullCatalog.candidates()) {
+	for _, b := range slices.Backward(pf.fullCatalog.candidates()) {
 		switch {
 		case b.Source != p.Snapshot.Source || b.LocalDir != LocalDir(p.Snapshot) || b.SingleFile || !b.Order().After(p.Snapshot.Order()):
 		case b.MachineID != p.Snapshot.MachineID && !rewind:
@@ -123,7 +123,7 @@ func (s *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind bool
 			unsearched = append(unsearched, b.Offline)
 		}
 	}
-	for _, t := range s.fullCatalog.offline {
+	for _, t := range pf.fullCatalog.offline {
 		if t.hasUncachedAfter(p.Snapshot) { // ransomware may have encrypted the cache too
 			unsearched = append(unsearched, t.name)
 		}
@@ -131,57 +131,57 @@ func (s *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind bool
 
 	// This gap keeps the alert open, so that those snapshots do not expire when their target returns.
 	for _, target := range unsearched {
-		s.laterWorkGaps = append(s.laterWorkGaps, report.Gap{
+		pf.laterWorkGaps = append(pf.laterWorkGaps, report.Gap{
 			Kind: report.Offline,
 			Text: fmt.Sprintf("%q is not connected, and may have more of your later work.", target),
 			Hint: advice.Say("Connect it once this computer is clean, and repeat this.").
 				Do("If it is gone", action.RemoveTarget.For(target)),
 		})
 	}
-	s.laterWorkGaps = report.Distinct(s.laterWorkGaps)
+	pf.laterWorkGaps = report.Distinct(pf.laterWorkGaps)
 	return later, nil
 }
 
-// findLaterWork adds the later work of p to s, and records which of the displaced files a snapshot holds. Errors
+// findLaterWork adds the later work of p to pf, and records which of the displaced files a snapshot holds. Errors
 // become gaps, because they must not prevent the rewind.
-func (s *preflight) findLaterWork(ctx context.Context, p PlanEntry, r restore.Options) {
-	later, err := s.laterSnapshots(ctx, p, r.Exact)
+func (pf *preflight) findLaterWork(ctx context.Context, p PlanEntry, r restore.Options) {
+	later, err := pf.laterSnapshots(ctx, p, r.Exact)
 	if len(later) > 0 {
-		err = s.collectLaterWork(ctx, p, r, later)
+		err = pf.collectLaterWork(ctx, p, r, later)
 	}
 	for _, x := range later {
-		s.searchedIDs = append(s.searchedIDs, x.ID)
+		pf.searchedIDs = append(pf.searchedIDs, x.ID)
 	}
 	if err != nil {
-		s.laterWorkGaps = append(s.laterWorkGaps, unreadableGap("Some of your later work may be missing", err))
+		pf.laterWorkGaps = append(pf.laterWorkGaps, unreadableGap("Some of your later work may be missing", err))
 	}
 }
 
-func (s *preflight) collectLaterWork(ctx context.Context, p PlanEntry, r restore.Options, later []*snapshot.Snapshot) error {
-	versions, available, failed := s.laterVersions(ctx, p, r, later)
+func (pf *preflight) collectLaterWork(ctx context.Context, p PlanEntry, r restore.Options, later []*snapshot.Snapshot) error {
+	versions, available, failed := pf.laterVersions(ctx, p, r, later)
 
 	indexed := make(map[*machine.Repository]bool)
 	for _, x := range later {
-		if repo := s.fullCatalog.Repository(x); !indexed[repo] {
+		if repo := pf.fullCatalog.Repository(x); !indexed[repo] {
 			indexed[repo] = true
 			failed = cmp.Or(failed, repo.Store.Refresh(ctx))
 		}
 	}
 
-	offered := s.findOnDisk(ctx, p, versions, available)
-	s.pickLaterVersions(LocalDir(p.Snapshot), versions, available, offered, r.Exact)
+	offered := pf.findOnDisk(ctx, p, versions, available)
+	pf.pickLaterVersions(LocalDir(p.Snapshot), versions, available, offered, r.Exact)
 	return cmp.Or(ctx.Err(), failed)
 }
 
 // findOnDisk adds to available the contents of the versions that are in their place or in Replaced. It returns those that
 // are in a folder of later work.
-func (s *preflight) findOnDisk(
+func (pf *preflight) findOnDisk(
 	ctx context.Context, p PlanEntry, versions map[string][]laterFile, available map[uint64]bool,
 ) (offered map[uint64]bool) {
 	// An interrupted or earlier rewind has already moved some of the files.
 	top := LocalDir(p.Snapshot)
-	tops := append(s.cat.Machine.KnownMountPoints(), top)
-	for _, f := range s.cat.Machine.Settings.Folders {
+	tops := append(pf.cat.Machine.KnownMountPoints(), top)
+	for _, f := range pf.cat.Machine.Settings.Folders {
 		tops = append(tops, f.Path)
 	}
 	earlier := make(map[string][]string)
@@ -193,8 +193,8 @@ func (s *preflight) findOnDisk(
 	offered = make(map[uint64]bool)
 	for file, all := range versions {
 		for _, v := range all {
-			repo := s.fullCatalog.Repository(v.snapshot)
-			displaced := s.displaced[file]
+			repo := pf.fullCatalog.Repository(v.snapshot)
+			displaced := pf.displaced[file]
 			if (displaced != nil || !available[v.content]) && matchesLocalFile(ctx, repo.Browser, &v.entry, file) {
 				available[v.content] = true
 				if displaced != nil && !displaced.saved() && !v.snapshot.IsCheckpoint() && repo.HasData(ctx, &v.entry) && displaced.looksEncrypted() {
@@ -213,8 +213,8 @@ func (s *preflight) findOnDisk(
 	return offered
 }
 
-// pickLaterVersions adds to s the newest version of each file that is not available, unless it has been offered before.
-func (s *preflight) pickLaterVersions(top string, versions map[string][]laterFile, available, offered map[uint64]bool, rewind bool) {
+// pickLaterVersions adds to pf the newest version of each file that is not available, unless it has been offered before.
+func (pf *preflight) pickLaterVersions(top string, versions map[string][]laterFile, available, offered map[uint64]bool, rewind bool) {
 	chosen := make(map[string]bool)
 	for _, file := range slices.Sorted(maps.Keys(versions)) {
 		// The logs of a database come back with it.
@@ -233,9 +233,9 @@ func (s *preflight) pickLaterVersions(top string, versions map[string][]laterFil
 			noise := v.looksEncrypted()
 			if (i == 0 || !noise) && !offered[v.content] {
 				chosen[file] = true
-				s.laterFiles = append(s.laterFiles, v)
-				s.LaterWork.add(file, v.entry.Size)
-				s.laterWorkBytes[filepath.ToSlash(top)] += blocksOf(v.entry.Size)
+				pf.laterFiles = append(pf.laterFiles, v)
+				pf.LaterWork.add(file, v.entry.Size)
+				pf.laterWorkBytes[filepath.ToSlash(top)] += blocksOf(v.entry.Size)
 			}
 			if !noise {
 				break
@@ -246,7 +246,7 @@ func (s *preflight) pickLaterVersions(top string, versions map[string][]laterFil
 
 // laterVersions returns the distinct versions of each file of p in the later snapshots, newest first and by local path,
 // and the contents that the rewind itself restores. After an error, the results lack what could not be read.
-func (s *preflight) laterVersions(
+func (pf *preflight) laterVersions(
 	ctx context.Context, p PlanEntry, r restore.Options, later []*snapshot.Snapshot,
 ) (versions map[string][]laterFile, restored map[uint64]bool, failed error) {
 	// Content under different keys cannot be compared, so the size and time have to show that nothing was written.
@@ -256,7 +256,7 @@ func (s *preflight) laterVersions(
 		mtime tree.Time
 	}
 	hasOtherKey := func(x *snapshot.Snapshot) bool {
-		return s.fullCatalog.Repository(x).KeyAge != p.Listing.Repo(p.Snapshot).KeyAge
+		return pf.fullCatalog.Repository(x).KeyAge != p.Listing.Repo(p.Snapshot).KeyAge
 	}
 	keysDiffer := slices.ContainsFunc(later, hasOtherKey)
 	unwritten := make(map[stamp]bool)
@@ -277,7 +277,7 @@ func (s *preflight) laterVersions(
 	excluded := ignore.New(r.Exclude)
 	for _, x := range later {
 		otherKey := hasOtherKey(x)
-		err := walk.Walk(ctx, s.fullCatalog.Repository(x).Browser, x, top, func(file string, e *tree.Entry) {
+		err := walk.Walk(ctx, pf.fullCatalog.Repository(x).Browser, x, top, func(file string, e *tree.Entry) {
 			name, _ := pathIn(x, file)
 			v := newLaterFile(x, name, e)
 			known := slices.IndexFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
@@ -296,7 +296,7 @@ func (s *preflight) laterVersions(
 	}
 
 	for _, all := range versions {
-		s.sortBySeen(all)
+		pf.sortBySeen(all)
 	}
 	return versions, restored, failed
 }
@@ -376,13 +376,13 @@ func matchesLocalFile(ctx context.Context, in *snapshot.Browser, e *tree.Entry, 
 
 // writeLaterWork restores the later work that the preflight has found, as part of the same undoable operation as the restore o.
 // more says whether that operation continues afterwards.
-func (s *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more bool) (done LaterWork) {
+func (pf *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more bool) (done LaterWork) {
 	type batch struct {
 		snapshot  *snapshot.Snapshot
 		encrypted uint8
 	}
 	names := make(map[batch]map[string]bool)
-	for _, v := range s.laterFiles {
+	for _, v := range pf.laterFiles {
 		b := batch{v.snapshot, v.entry.Flags & tree.HighEntropy}
 		if names[b] == nil {
 			names[b] = make(map[string]bool)
@@ -407,17 +407,17 @@ func (s *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more b
 		}
 
 		// The malware may be among these files.
-		r := restore.Options{To: folders[top], Quarantine: true, UndoLog: o.undoFile(s.cat.Machine), Command: o.Command, MoreFollow: more || i > 0}
+		r := restore.Options{To: folders[top], Quarantine: true, UndoLog: o.undoFile(pf.cat.Machine), Command: o.Command, MoreFollow: more || i > 0}
 		writeOnly(&r, names[b])
-		release := s.fullCatalog.listingOf(x).Target.DiskUse().Hold()
-		written, err := s.fullCatalog.Repository(x).Restore(ctx, x, r)
+		release := pf.fullCatalog.listingOf(x).Target.DiskUse().Hold()
+		written, err := pf.fullCatalog.Repository(x).Restore(ctx, x, r)
 		release()
 
 		done.Files += int(written.Files)
 		if err != nil {
 			written.Failed = append(written.Failed, report.NewFileError(r.To, err))
 		}
-		s.laterWorkGaps = append(s.laterWorkGaps, FailedGaps(written.Failed)...)
+		pf.laterWorkGaps = append(pf.laterWorkGaps, FailedGaps(written.Failed)...)
 	}
 	return done
 }
@@ -434,14 +434,14 @@ func newLaterWorkDir(top string) string {
 
 // trimLaterWork drops the later work on a disk that exceeds the given number of bytes, and reports it as a gap. Files that
 // look encrypted go first, which changes only what the user has to fetch by hand.
-func (s *preflight) trimLaterWork(disk, bytes int64) {
-	slices.SortStableFunc(s.laterFiles, func(a, b laterFile) int {
+func (pf *preflight) trimLaterWork(disk, bytes int64) {
+	slices.SortStableFunc(pf.laterFiles, func(a, b laterFile) int {
 		return cmp.Or(cmp.Compare(a.entry.Flags&tree.HighEntropy, b.entry.Flags&tree.HighEntropy), cmp.Compare(a.entry.Size, b.entry.Size))
 	})
 
 	var left []laterFile
-	s.laterFiles = slices.DeleteFunc(s.laterFiles, func(v laterFile) bool {
-		if s.disks[filepath.ToSlash(LocalDir(v.snapshot))] != disk {
+	pf.laterFiles = slices.DeleteFunc(pf.laterFiles, func(v laterFile) bool {
+		if pf.disks[filepath.ToSlash(LocalDir(v.snapshot))] != disk {
 			return false
 		}
 		if size := blocksOf(v.entry.Size); size <= bytes {
@@ -456,11 +456,11 @@ func (s *preflight) trimLaterWork(disk, bytes int64) {
 	}
 
 	first := config.FolderName(filepath.Join(LocalDir(left[0].snapshot), left[0].name))
-	s.laterWorkGaps = append(s.laterWorkGaps, report.Gap{
+	pf.laterWorkGaps = append(pf.laterWorkGaps, report.Gap{
 		Kind: report.NotWritten,
 		Text: fmt.Sprintf("There was no room for the later versions of %s, such as %s. They are still in the backups.",
 			human.Count(len(left), "file"), first),
 		Hint: advice.Say("Free some space, and repeat this.").
-			Do("Or list its versions", action.Find.For(first).With(s.cat.Options()...)),
+			Do("Or list its versions", action.Find.For(first).With(pf.cat.Options()...)),
 	})
 }

@@ -29,10 +29,10 @@ func (f *displacedFile) saved() bool { return f.backup != nil }
 
 // recordDisplaced records a file that the rewind would displace, if deleting it would free space. It has to be examined before
 // it is compared with any snapshot, so that [displacedFile.remove] notices every later change.
-func (s *preflight) recordDisplaced(path, disk string) {
+func (pf *preflight) recordDisplaced(path, disk string) {
 	path = filepath.FromSlash(path)
 	if e, err := osfs.Stat(path); err == nil && e.Type == tree.File && e.Size > 0 && e.Flags&tree.Linked == 0 {
-		s.displaced[path] = &displacedFile{path: path, disk: disk, entry: e}
+		pf.displaced[path] = &displacedFile{path: path, disk: disk, entry: e}
 	}
 }
 
@@ -67,17 +67,17 @@ type DeletedFiles struct {
 
 // makeRoom resolves the preflight's shortages by deleting as few of the displaced files as necessary, as far as the options
 // allow. It then gives up the later work that still does not fit.
-func (s *preflight) makeRoom(ctx context.Context, o RestoreOptions) (deleted DeletedFiles) {
-	for _, short := range s.Shortages {
+func (pf *preflight) makeRoom(ctx context.Context, o RestoreOptions) (deleted DeletedFiles) {
+	for _, short := range pf.Shortages {
 		// Directories, temporary files and the undo log need space too.
 		margin := short.Need/50 + 256<<10
 		lacking := short.Need + margin - short.Free
 
-		for _, f := range s.deletableFiles(short.disk, o) {
+		for _, f := range pf.deletableFiles(short.disk, o) {
 			if lacking <= 0 || (!f.saved() && lacking <= short.LaterWork) {
 				break
 			}
-			if (f.saved() && !s.canReadBack(ctx, f)) || f.remove() != nil {
+			if (f.saved() && !pf.canReadBack(ctx, f)) || f.remove() != nil {
 				continue // the rewind moves it to Replaced as usual
 			}
 			lacking -= blocksOf(f.entry.Size)
@@ -88,7 +88,7 @@ func (s *preflight) makeRoom(ctx context.Context, o RestoreOptions) (deleted Del
 			}
 		}
 		if lacking > 0 {
-			s.trimLaterWork(short.disk, short.LaterWork-lacking+margin/2)
+			pf.trimLaterWork(short.disk, short.LaterWork-lacking+margin/2)
 		}
 	}
 	return deleted
@@ -96,18 +96,18 @@ func (s *preflight) makeRoom(ctx context.Context, o RestoreOptions) (deleted Del
 
 // canReadBack reports whether the backup of f is intact, since the index also lists data that has been damaged. It notes
 // the first failure for the user.
-func (s *preflight) canReadBack(ctx context.Context, f *displacedFile) bool {
-	err := s.readBack(ctx, f.backup)
-	if err != nil && len(s.readBackGaps) == 0 {
+func (pf *preflight) canReadBack(ctx context.Context, f *displacedFile) bool {
+	err := pf.readBack(ctx, f.backup)
+	if err != nil && len(pf.readBackGaps) == 0 {
 		effect := config.FolderName(f.path) + " was kept, because its backup cannot be read"
-		s.readBackGaps = append(s.readBackGaps, unreadableGap(effect, err))
+		pf.readBackGaps = append(pf.readBackGaps, unreadableGap(effect, err))
 	}
 	return err == nil
 }
 
-func (s *preflight) readBack(ctx context.Context, v *laterFile) error {
-	defer s.fullCatalog.listingOf(v.snapshot).Target.DiskUse().Hold()()
-	content, err := s.fullCatalog.Repository(v.snapshot).ReadFile(ctx, v.snapshot, "/"+v.name)
+func (pf *preflight) readBack(ctx context.Context, v *laterFile) error {
+	defer pf.fullCatalog.listingOf(v.snapshot).Target.DiskUse().Hold()()
+	content, err := pf.fullCatalog.Repository(v.snapshot).ReadFile(ctx, v.snapshot, "/"+v.name)
 	if err != nil {
 		return err
 	}
@@ -118,10 +118,10 @@ func (s *preflight) readBack(ctx context.Context, v *laterFile) error {
 // deletableFiles returns the displaced files on a disk that the options allow a rewind to delete. Those that a snapshot holds
 // come first. Within each group, the files that the user is least likely to want come first: those that look encrypted,
 // and then the most recently changed.
-func (s *preflight) deletableFiles(disk int64, o RestoreOptions) []*displacedFile {
-	files := slices.DeleteFunc(slices.Collect(maps.Values(s.displaced)), func(f *displacedFile) bool {
+func (pf *preflight) deletableFiles(disk int64, o RestoreOptions) []*displacedFile {
+	files := slices.DeleteFunc(slices.Collect(maps.Values(pf.displaced)), func(f *displacedFile) bool {
 		allowed := o.Discard || (o.MakeRoom && f.saved())
-		return !allowed || s.disks[f.disk] != disk
+		return !allowed || pf.disks[f.disk] != disk
 	})
 
 	ranks := make(map[*displacedFile]int, len(files))

@@ -203,8 +203,8 @@ func (cat *Catalog) newPreflight() *preflight {
 }
 
 // add compares each entry of the plan with the files on disk and records the differences. It skips buckets.
-func (s *preflight) add(ctx context.Context, entries []PlanEntry, o RestoreOptions) error {
-	s.Path = o.Path
+func (pf *preflight) add(ctx context.Context, entries []PlanEntry, o RestoreOptions) error {
+	pf.Path = o.Path
 	for i, p := range entries {
 		one := o.forEntry(p)
 		if _, ok := bucketOf(p.Listing.Target.Machine, one); ok {
@@ -216,18 +216,18 @@ func (s *preflight) add(ctx context.Context, entries []PlanEntry, o RestoreOptio
 			return err
 		}
 		if i == 0 {
-			s.Path = written
-			s.Time = p.Time
-			s.Snapshot = p.Snapshot.ID
+			pf.Path = written
+			pf.Time = p.Time
+			pf.Snapshot = p.Snapshot.ID
 		}
-		if err := s.addEntry(ctx, p, r, o); err != nil {
+		if err := pf.addEntry(ctx, p, r, o); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *preflight) addEntry(ctx context.Context, p PlanEntry, r restore.Options, o RestoreOptions) error {
+func (pf *preflight) addEntry(ctx context.Context, p PlanEntry, r restore.Options, o RestoreOptions) error {
 	defer p.Listing.Target.DiskUse().Hold()()
 
 	var users map[string][]string
@@ -235,61 +235,61 @@ func (s *preflight) addEntry(ctx context.Context, p PlanEntry, r restore.Options
 		users = openersBelow(r.To)
 	}
 	wanted := make(map[string]bool)
-	s.wanted[p.Path] = wanted
-	inherits := s.cat.inherits(p, o)
-	settled := s.cat.Machine.LocalState().Placeholder().Succession.Until(p.Snapshot)
+	pf.wanted[p.Path] = wanted
+	inherits := pf.cat.inherits(p, o)
+	settled := pf.cat.Machine.LocalState().Placeholder().Succession.Until(p.Snapshot)
 
 	failed, err := p.Repo().Preview(ctx, p.Snapshot, r, func(d restore.Difference) {
 		if o.Missing && d.Kind == restore.WrongOwner {
 			return
 		}
-		s.count(d)
+		pf.count(d)
 		if inherits && d.Kind == restore.Modified && d.Changed.After(settled) {
-			s.changedByPredecessor.add(d.Path, d.Size)
+			pf.changedByPredecessor.add(d.Path, d.Size)
 		}
 		for _, program := range users[d.Path] {
-			s.InUse = addInUse(s.InUse, InUse{Program: program, File: path.Base(d.Path)})
+			pf.InUse = addInUse(pf.InUse, InUse{Program: program, File: path.Base(d.Path)})
 		}
 
 		// Discard deletes a modified file anyway, which spaceFor has allowed for.
 		if o.rewinds() && (d.Kind == restore.Extra || (d.Kind == restore.Modified && !o.Discard)) {
-			s.recordDisplaced(d.Path, d.Disk)
+			pf.recordDisplaced(d.Path, d.Disk)
 		}
 		if !o.Missing {
-			s.neededBytes[d.Disk] += spaceFor(d, o.Discard)
+			pf.neededBytes[d.Disk] += spaceFor(d, o.Discard)
 		} else if d.Kind != restore.Modified && d.Conflict.Kind == "" {
-			s.neededBytes[d.Disk] += spaceFor(d, false)
+			pf.neededBytes[d.Disk] += spaceFor(d, false)
 			for name := d.Name; !wanted[name]; name = path.Dir(name) {
 				wanted[name] = true
 			}
 		}
 	})
-	s.failed = append(s.failed, failed...)
+	pf.failed = append(pf.failed, failed...)
 	if err == nil && o.includesLaterWork() && !p.Snapshot.SingleFile {
-		s.findLaterWork(ctx, p, r)
+		pf.findLaterWork(ctx, p, r)
 	}
 	return err
 }
 
 // count adds the file d to the matching total in the restore preview: missing, modified, extra, or blocked by a
 // conflict.
-func (s *preflight) count(d restore.Difference) {
+func (pf *preflight) count(d restore.Difference) {
 	switch {
 	case d.Kind == restore.Incomplete:
 		// Only its attributes will change.
 	case d.Kind == restore.Extra:
-		s.Extra.add(d.Path, d.OldSize)
+		pf.Extra.add(d.Path, d.OldSize)
 	case d.Kind == restore.Modified || d.Kind == restore.WrongOwner:
-		s.Differing.add(d.Path, d.Size)
+		pf.Differing.add(d.Path, d.Size)
 	case d.Conflict.Kind == "":
-		s.Missing.add(d.Path, d.Size)
+		pf.Missing.add(d.Path, d.Size)
 	default:
-		s.Skipped.add(d.Path, d.Size)
-		if _, known := s.conflicts[d.Conflict]; !known {
-			s.conflicts[d.Conflict] = len(s.Conflicts)
-			s.Conflicts = append(s.Conflicts, Conflict{Conflict: d.Conflict})
+		pf.Skipped.add(d.Path, d.Size)
+		if _, known := pf.conflicts[d.Conflict]; !known {
+			pf.conflicts[d.Conflict] = len(pf.Conflicts)
+			pf.Conflicts = append(pf.Conflicts, Conflict{Conflict: d.Conflict})
 		}
-		s.Conflicts[s.conflicts[d.Conflict]].Files++
+		pf.Conflicts[pf.conflicts[d.Conflict]].Files++
 	}
 }
 
@@ -303,13 +303,13 @@ func spaceFor(d restore.Difference, discard bool) int64 {
 	return blocksOf(size)
 }
 
-// findShortages records in s.Shortages each file system that has too little free space for the restore.
-func (s *preflight) findShortages() error {
+// findShortages records in pf.Shortages each file system that has too little free space for the restore.
+func (pf *preflight) findShortages() error {
 	bySize := make(map[int64]Shortage)
-	for key := range s.laterWorkBytes {
-		s.neededBytes[key] += 0 // the rewind itself may need nothing there
+	for key := range pf.laterWorkBytes {
+		pf.neededBytes[key] += 0 // the rewind itself may need nothing there
 	}
-	for key, need := range s.neededBytes {
+	for key, need := range pf.neededBytes {
 		dir := filepath.FromSlash(key)
 		for !disk.Exists(dir) && dir != filepath.Dir(dir) {
 			dir = filepath.Dir(dir)
@@ -319,43 +319,43 @@ func (s *preflight) findShortages() error {
 		if err != nil {
 			return fmt.Errorf("finding the free space in %s: %w", dir, err)
 		}
-		s.disks[key] = size
-		sum, later := bySize[size], s.laterWorkBytes[key]
+		pf.disks[key] = size
+		sum, later := bySize[size], pf.laterWorkBytes[key]
 		bySize[size] = Shortage{Path: dir, Need: sum.Need + need + later, LaterWork: sum.LaterWork + later, Free: free, disk: size}
 	}
 
-	for _, f := range s.displaced {
-		sum := bySize[s.disks[f.disk]]
+	for _, f := range pf.displaced {
+		sum := bySize[pf.disks[f.disk]]
 		if f.saved() {
 			sum.Saved += blocksOf(f.entry.Size)
 		} else {
 			sum.Unsaved += blocksOf(f.entry.Size)
 		}
-		bySize[s.disks[f.disk]] = sum
+		bySize[pf.disks[f.disk]] = sum
 	}
 
 	for size, short := range bySize {
 		// Some FUSE file systems report neither a size nor free space.
 		if size > 0 && short.Need > short.Free {
-			s.Shortages = append(s.Shortages, short)
+			pf.Shortages = append(pf.Shortages, short)
 		}
 	}
-	slices.SortFunc(s.Shortages, func(a, b Shortage) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortFunc(pf.Shortages, func(a, b Shortage) int { return strings.Compare(a.Path, b.Path) })
 	return nil
 }
 
 // blocking returns the shortages that a restore with the options o cannot resolve by itself.
-func (s *preflight) blocking(o RestoreOptions) []Shortage {
-	return slices.DeleteFunc(slices.Clone(s.Shortages), func(short Shortage) bool { return !short.blocks(o) })
+func (pf *preflight) blocking(o RestoreOptions) []Shortage {
+	return slices.DeleteFunc(slices.Clone(pf.Shortages), func(short Shortage) bool { return !short.blocks(o) })
 }
 
 // blocked returns a [BlockedError] if the restore would run out of disk space or affect files that are in use, unless
 // o.Force is set.
-func (s *preflight) blocked(o RestoreOptions) error {
-	if err := s.findShortages(); err != nil && !o.Force {
+func (pf *preflight) blocked(o RestoreOptions) error {
+	if err := pf.findShortages(); err != nil && !o.Force {
 		return err
 	}
-	if obstacles := (Obstacles{Shortages: s.blocking(o), InUse: s.InUse}); obstacles.Any() && !o.Force {
+	if obstacles := (Obstacles{Shortages: pf.blocking(o), InUse: pf.InUse}); obstacles.Any() && !o.Force {
 		return &BlockedError{obstacles}
 	}
 	return nil

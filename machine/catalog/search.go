@@ -157,34 +157,34 @@ type hit struct {
 type versionKey struct{ size, modified int64 }
 
 // hit returns the search result for path, creating it if necessary.
-func (x *search) hit(path string) *hit {
-	if x.hits[path] == nil {
-		x.hits[path] = &hit{
+func (s *search) hit(path string) *hit {
+	if s.hits[path] == nil {
+		s.hits[path] = &hit{
 			SearchResult: SearchResult{Path: path},
 			countedBy:    make(map[versionKey]*series),
 			lastIn:       make(map[*series]*snapshot.Snapshot),
 		}
 	}
-	return x.hits[path]
+	return s.hits[path]
 }
 
-// read searches the given snapshots and adds the matching paths to x.hits. The snapshots must be either the whole
+// read searches the given snapshots and adds the matching paths to s.hits. The snapshots must be either the whole
 // series or its most recent entries.
-func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snapshot) error {
+func (s *search) read(ctx context.Context, one *series, backups []*snapshot.Snapshot) error {
 	last := backups[len(backups)-1]
 
 	// A snapshot's tree does not include the name of its root, so match that separately.
 	top := LocalDir(last)
-	if !last.SingleFile && x.match(filepath.Base(top)) {
-		hit := x.hit(top)
+	if !last.SingleFile && s.match(filepath.Base(top)) {
+		hit := s.hit(top)
 		hit.rootCount = max(hit.rootCount, len(backups))
 		hit.lastIn[one] = last
 		hit.observe(last.Time, true)
 	}
 
 	var rules *Exclusions
-	return one.listing.Repo(last).Search(ctx, backups, x.match, func(s *snapshot.Snapshot, c snapshot.Change) {
-		hit := x.hit(filepath.Join(LocalDir(s), c.Path))
+	return one.listing.Repo(last).Search(ctx, backups, s.match, func(snap *snapshot.Snapshot, c snapshot.Change) {
+		hit := s.hit(filepath.Join(LocalDir(snap), c.Path))
 		switch {
 		case c.New != nil && !c.New.Missing:
 			// s has a new version. The path counts as present up to the last backup, unless a later change removes it.
@@ -194,16 +194,16 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 			if !countedElsewhere {
 				hit.countedBy[key] = one
 				hit.Versions++
-				hit.observe(s.Time, c.New.Dir())
+				hit.observe(snap.Time, c.New.Dir())
 			}
 		case c.New == nil && !c.Old.Missing:
 			// s lacks the path, so the backup before s is the last one with it.
-			hit.lastIn[one] = backups[slices.Index(backups, s)-1]
-			if rules == nil || rules.after != s {
-				rules = one.listing.Exclusions(hit.lastIn[one], s)
+			hit.lastIn[one] = backups[slices.Index(backups, snap)-1]
+			if rules == nil || rules.after != snap {
+				rules = one.listing.Exclusions(hit.lastIn[one], snap)
 			}
 			if rules.Match(ctx, c.Path, *c.Old) {
-				hit.excludedBy = append(hit.excludedBy, s)
+				hit.excludedBy = append(hit.excludedBy, snap)
 			}
 		}
 	})
@@ -211,20 +211,20 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 
 // observe records when a version of the path was backed up and whether it is a directory, unless a newer version is
 // already recorded.
-func (x *hit) observe(at time.Time, dir bool) {
-	if at.After(x.Last) {
-		x.Last = at
-		x.Dir = dir
+func (h *hit) observe(at time.Time, dir bool) {
+	if at.After(h.Last) {
+		h.Last = at
+		h.Dir = dir
 	}
 }
 
 // firstWithout returns the first snapshot made after the hit's path was deleted or excluded, or nil if the path is
 // still present.
-func (x *hit) firstWithout(all []*series) *snapshot.Snapshot {
+func (h *hit) firstWithout(all []*series) *snapshot.Snapshot {
 	// Find the last backup with the path, in any series.
 	var lastWith *snapshot.Snapshot
 	var lastSeries *series
-	for one, s := range x.lastIn {
+	for one, s := range h.lastIn {
 		if lastWith == nil || snapshot.OldestFirst(s, lastWith) > 0 {
 			lastWith = s
 			lastSeries = one

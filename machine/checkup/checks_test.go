@@ -57,98 +57,98 @@ func newFixture(t *testing.T) *fixture {
 	return h
 }
 
-func (h *fixture) disk() *machine.Target { return h.Targets()[0] }
+func (f *fixture) disk() *machine.Target { return f.Targets()[0] }
 
-func (h *fixture) path(name string) string { return filepath.Join(h.dir, name) }
+func (f *fixture) path(name string) string { return filepath.Join(f.dir, name) }
 
-func (h *fixture) backUp() {
-	h.t.Helper()
-	f := h.Settings.Folders[0]
-	_, _, err := h.disk().Backup(h.t.Context(), f, h.BackupOptions(f))
-	testfiles.Must(h.t, err)
+func (f *fixture) backUp() {
+	f.t.Helper()
+	folder := f.Settings.Folders[0]
+	_, _, err := f.disk().Backup(f.t.Context(), folder, f.BackupOptions(folder))
+	testfiles.Must(f.t, err)
 }
 
 // edit changes the settings file and opens the machine again, like a new command.
-func (h *fixture) edit(change func(text string) string) {
-	h.t.Helper()
-	text, err := os.ReadFile(h.File)
-	testfiles.Must(h.t, err)
-	testfiles.Must(h.t, os.WriteFile(h.File, []byte(change(string(text))), 0o600))
-	h.reopen()
+func (f *fixture) edit(change func(text string) string) {
+	f.t.Helper()
+	text, err := os.ReadFile(f.File)
+	testfiles.Must(f.t, err)
+	testfiles.Must(f.t, os.WriteFile(f.File, []byte(change(string(text))), 0o600))
+	f.reopen()
 }
 
 // change is like edit for the parsed settings.
-func (h *fixture) change(change func(*config.Settings)) {
-	h.t.Helper()
-	testfiles.Must(h.t, config.Edit(h.File, change))
-	h.reopen()
+func (f *fixture) change(change func(*config.Settings)) {
+	f.t.Helper()
+	testfiles.Must(f.t, config.Edit(f.File, change))
+	f.reopen()
 }
 
-func (h *fixture) reopen() {
-	h.t.Helper()
+func (f *fixture) reopen() {
+	f.t.Helper()
 	var err error
-	h.Machine, err = machine.Open(h.File, machine.Options{})
-	testfiles.Must(h.t, err)
+	f.Machine, err = machine.Open(f.File, machine.Options{})
+	testfiles.Must(f.t, err)
 }
 
-func (h *fixture) repo() *backup.Repo {
-	h.t.Helper()
-	repo, err := h.disk().Repositories().Active(h.t.Context())
-	testfiles.Must(h.t, err)
+func (f *fixture) repo() *backup.Repo {
+	f.t.Helper()
+	repo, err := f.disk().Repositories().Active(f.t.Context())
+	testfiles.Must(f.t, err)
 	return repo
 }
 
-func (h *fixture) update(change func(*machine.State)) { testfiles.Must(h.t, h.disk().Update(change)) }
+func (f *fixture) update(change func(*machine.State)) { testfiles.Must(f.t, f.disk().Update(change)) }
 
 // restore restores the folder from the backup with the given ID, or from the newest one.
-func (h *fixture) restore(id string, o catalog.RestoreOptions) catalog.RestoreResult {
-	h.t.Helper()
-	all, err := catalog.Open(h.t.Context(), h.Machine, catalog.Query{UntilID: id})
-	testfiles.Must(h.t, err)
-	o.Path = h.path("home")
-	restored, err := all.Restore(h.t.Context(), o)
-	testfiles.Must(h.t, err)
+func (f *fixture) restore(id string, o catalog.RestoreOptions) catalog.RestoreResult {
+	f.t.Helper()
+	all, err := catalog.Open(f.t.Context(), f.Machine, catalog.Query{UntilID: id})
+	testfiles.Must(f.t, err)
+	o.Path = f.path("home")
+	restored, err := all.Restore(f.t.Context(), o)
+	testfiles.Must(f.t, err)
 	return restored
 }
 
 // writeAlbum writes 60 files, each with the content that the callback returns for its number.
-func (h *fixture) writeAlbum(content func(i int) string) {
+func (f *fixture) writeAlbum(content func(i int) string) {
 	for i := range 60 {
-		testfiles.Write(h.t, h.dir, fmt.Sprintf("home/album/%d.txt", i), content(i))
+		testfiles.Write(f.t, f.dir, fmt.Sprintf("home/album/%d.txt", i), content(i))
 	}
 }
 
-func (h *fixture) saveAlbum() {
-	h.writeAlbum(func(i int) string { return strings.Repeat(fmt.Sprintln("Dear diary, page", i), 20) })
-	h.backUp()
+func (f *fixture) saveAlbum() {
+	f.writeAlbum(func(i int) string { return strings.Repeat(fmt.Sprintln("Dear diary, page", i), 20) })
+	f.backUp()
 }
 
-func (h *fixture) deleteAlbum() {
-	h.saveAlbum()
-	testfiles.Must(h.t, os.Rename(h.path("home/album"), h.path("trash")))
-	h.backUp()
+func (f *fixture) deleteAlbum() {
+	f.saveAlbum()
+	testfiles.Must(f.t, os.Rename(f.path("home/album"), f.path("trash")))
+	f.backUp()
 }
 
 // damagePhoto saves a photo, and then destroys a part of it on the disk beyond what parity can repair.
-func (h *fixture) damagePhoto() {
-	testfiles.Write(h.t, h.dir, "home/photo", randomText(1, 300_000))
-	h.backUp()
-	testuser.Shell(h.t, h.path("disk"), `rm -r repo/*/parity
+func (f *fixture) damagePhoto() {
+	testfiles.Write(f.t, f.dir, "home/photo", randomText(1, 300_000))
+	f.backUp()
+	testuser.Shell(f.t, f.path("disk"), `rm -r repo/*/parity
 		dd if=/dev/zero of="$(ls -S repo/*/packs/*/* | head -1)" bs=100 seek=1500 count=1 conv=notrunc status=none`)
-	h.reopen()
+	f.reopen()
 }
 
-func (h *fixture) check(o maintenance.CheckOptions) {
-	h.t.Helper()
-	_, err := h.repo().Check(h.t.Context(), o)
-	testfiles.Must(h.t, err)
+func (f *fixture) check(o maintenance.CheckOptions) {
+	f.t.Helper()
+	_, err := f.repo().Check(f.t.Context(), o)
+	testfiles.Must(f.t, err)
 }
 
-func (h *fixture) repair() {
-	h.t.Helper()
-	_, err := h.repo().Repair(h.t.Context(), maintenance.RepairOptions{})
-	testfiles.Must(h.t, err)
-	h.check(maintenance.CheckOptions{})
+func (f *fixture) repair() {
+	f.t.Helper()
+	_, err := f.repo().Repair(f.t.Context(), maintenance.RepairOptions{})
+	testfiles.Must(f.t, err)
+	f.check(maintenance.CheckOptions{})
 }
 
 func randomText(seed byte, size int) string {
@@ -159,9 +159,9 @@ func randomText(seed byte, size int) string {
 }
 
 // find returns the problem of the given kind, or nil.
-func (h *fixture) find(kind problem.Kind) *problem.Problem {
-	h.checks.Refresh(h.t.Context(), h.Machine, Local)
-	for _, p := range h.checks.Problems(h.Machine) {
+func (f *fixture) find(kind problem.Kind) *problem.Problem {
+	f.checks.Refresh(f.t.Context(), f.Machine, Local)
+	for _, p := range f.checks.Problems(f.Machine) {
 		if p.Kind == kind {
 			return &p
 		}

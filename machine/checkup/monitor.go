@@ -90,51 +90,51 @@ type result struct {
 }
 
 // Problems returns the machine's problems without blocking. Slow checks contribute the results of their latest run.
-func (x *Monitor) Problems(m *machine.Machine) (all problem.List) {
+func (mon *Monitor) Problems(m *machine.Machine) (all problem.List) {
 	for i := range checks {
 		c := &checks[i]
-		if c.scope == instant && x.isDue(c, m) {
-			all = append(all, x.run(context.Background(), c, m)...)
+		if c.scope == instant && mon.isDue(c, m) {
+			all = append(all, mon.run(context.Background(), c, m)...)
 		} else {
-			all = append(all, x.result(c).found...)
+			all = append(all, mon.result(c).found...)
 		}
 	}
 	return all
 }
 
 // Refresh repeats the slow checks up to the given scope.
-func (x *Monitor) Refresh(ctx context.Context, m *machine.Machine, limit Scope) {
+func (mon *Monitor) Refresh(ctx context.Context, m *machine.Machine, limit Scope) {
 	for i := range checks {
 		if c := &checks[i]; c.scope != instant && c.scope <= limit {
-			x.run(ctx, c, m)
+			mon.run(ctx, c, m)
 		}
 	}
 }
 
 // RunDue repeats the slow checks whose interval has passed or whose input has changed. The service calls it once a
 // minute.
-func (x *Monitor) RunDue(ctx context.Context, m *machine.Machine) {
+func (mon *Monitor) RunDue(ctx context.Context, m *machine.Machine) {
 	for i := range checks {
-		if c := &checks[i]; c.scope != instant && x.isDue(c, m) {
-			x.run(ctx, c, m)
+		if c := &checks[i]; c.scope != instant && mon.isDue(c, m) {
+			mon.run(ctx, c, m)
 		}
 	}
 }
 
-func (x *Monitor) isDue(c *check, m *machine.Machine) bool {
+func (mon *Monitor) isDue(c *check, m *machine.Machine) bool {
 	// This uses the wall clock, because the monotonic one stops while the machine sleeps.
-	last := x.result(c)
+	last := mon.result(c)
 	return time.Now().Round(0).Sub(last.startedAt).Abs() >= c.every || last.input != c.inputOf(m)
 }
 
-func (x *Monitor) result(c *check) result {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.results[c]
+func (mon *Monitor) result(c *check) result {
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
+	return mon.results[c]
 }
 
 // run runs c, and stores and returns its result unless it was interrupted.
-func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) problem.List {
+func (mon *Monitor) run(ctx context.Context, c *check, m *machine.Machine) problem.List {
 	start, input := time.Now(), c.inputOf(m)
 	found := c.problems(ctx, m)
 	if ctx.Err() != nil {
@@ -146,20 +146,20 @@ func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) problem
 		input = c.inputOf(m)
 	}
 
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	mon.mu.Lock()
+	defer mon.mu.Unlock()
 
 	// A target that could not be examined keeps the problems that it had.
-	for _, earlier := range x.results[c].found {
+	for _, earlier := range mon.results[c].found {
 		unexamined := func(p problem.Problem) bool { return p.Transient && p.Target == earlier.Target }
 		if !earlier.Transient && slices.ContainsFunc(found, unexamined) {
 			found = append(found, earlier)
 		}
 	}
 
-	if x.results == nil {
-		x.results = make(map[*check]result)
+	if mon.results == nil {
+		mon.results = make(map[*check]result)
 	}
-	x.results[c] = result{found: found, startedAt: start.Round(0), input: input}
+	mon.results[c] = result{found: found, startedAt: start.Round(0), input: input}
 	return found
 }

@@ -127,13 +127,13 @@ type fileStamp struct {
 
 func stampOf(e *tree.Entry) fileStamp { return fileStamp{e.Inode, e.Size, e.Mtime, e.Ctime} }
 
-// matches reports whether the file that was saved as id is still the file now. A snapshot has no ctime for a file
+// matches reports whether the file that was saved as s is still the file now. A snapshot has no ctime for a file
 // that had changed just before it was read.
-func (id fileStamp) matches(now fileStamp) bool {
-	if id.ctime == (tree.Time{}) {
-		now.ctime = id.ctime
+func (s fileStamp) matches(now fileStamp) bool {
+	if s.ctime == (tree.Time{}) {
+		now.ctime = s.ctime
 	}
-	return id == now
+	return s == now
 }
 
 // assessment collects the files that stay on a target and those that a deletion removes.
@@ -145,7 +145,7 @@ type assessment struct {
 	saved   map[version]time.Time // a snapshot that has each of removed
 }
 
-func (all inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
+func (inv inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 	doomed := idsOf(d.Snapshots)
 	machineIDs := make(map[string]bool)
 	for _, s := range d.Snapshots {
@@ -155,7 +155,7 @@ func (all inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 	// The snapshots that stay come first, so that the walk skips what they share with the others.
 	var keepers, affected []storedSnapshot
 	found := 0
-	for _, s := range all {
+	for _, s := range inv {
 		switch {
 		case doomed[s.ID]:
 			found++
@@ -167,7 +167,7 @@ func (all inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 		}
 	}
 	unknown := found < len(doomed)
-	hasOldKey := slices.ContainsFunc(all, func(s storedSnapshot) bool { return s.repo.KeyAge > 0 })
+	hasOldKey := slices.ContainsFunc(inv, func(s storedSnapshot) bool { return s.repo.KeyAge > 0 })
 
 	a := assessment{
 		kept:    make(map[uint64]bool),
@@ -279,23 +279,23 @@ type lostPath struct {
 	saved time.Time // of the last version
 }
 
-func (s lostPaths) add(path string, bytes int64, saved time.Time) {
-	p := s[path]
+func (l lostPaths) add(path string, bytes int64, saved time.Time) {
+	p := l[path]
 	p.bytes += bytes
 	if saved.After(p.saved) {
 		p.saved = saved
 	}
-	s[path] = p
+	l[path] = p
 }
 
-func (s lostPaths) summary() Files {
-	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(s[b].bytes, s[a].bytes), cmp.Compare(a, b)) }
-	paths := slices.SortedFunc(maps.Keys(s), largestFirst)
-	files := Files{Count: len(s), Examples: append([]string{}, paths[:min(len(paths), maxExamples)]...)}
+func (l lostPaths) summary() Files {
+	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(l[b].bytes, l[a].bytes), cmp.Compare(a, b)) }
+	paths := slices.SortedFunc(maps.Keys(l), largestFirst)
+	files := Files{Count: len(l), Examples: append([]string{}, paths[:min(len(paths), maxExamples)]...)}
 	for _, path := range files.Examples {
-		files.SnapshotTimes = append(files.SnapshotTimes, s[path].saved)
+		files.SnapshotTimes = append(files.SnapshotTimes, l[path].saved)
 	}
-	for _, p := range s {
+	for _, p := range l {
 		files.Bytes += p.bytes
 	}
 	return files

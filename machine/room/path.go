@@ -23,12 +23,12 @@ const maxPaths = 5
 const otherMachines = "/"
 
 // byPath suggests deleting the files and folders that take up the most space in the backups.
-func (s *analyzer) byPath(ctx context.Context) error {
-	if !s.repo.Active {
+func (an *analyzer) byPath(ctx context.Context) error {
+	if !an.repo.Active {
 		return nil
 	}
-	root, err := s.repo.Usage(ctx, s.all, func(x *snapshot.Snapshot) []string {
-		if !slices.Contains(s.own, x) {
+	root, err := an.repo.Usage(ctx, an.all, func(x *snapshot.Snapshot) []string {
+		if !slices.Contains(an.own, x) {
 			return []string{otherMachines}
 		}
 		return strings.Split(strings.TrimSuffix(filepath.ToSlash(catalog.LocalDir(x)), "/"), "/")
@@ -40,30 +40,30 @@ func (s *analyzer) byPath(ctx context.Context) error {
 	var found []Choice
 	for volume, u := range root.Children {
 		if volume != otherMachines {
-			found = append(found, s.largePaths(filepath.FromSlash(volume+"/"), u)...)
+			found = append(found, an.largePaths(filepath.FromSlash(volume+"/"), u)...)
 		}
 	}
 	slices.SortFunc(found, func(a, b Choice) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(a.Path, b.Path)) })
-	s.choices = append(s.choices, found[:min(len(found), maxPaths)]...)
+	an.choices = append(an.choices, found[:min(len(found), maxPaths)]...)
 	return nil
 }
 
 // largePaths returns the large files and folders at or below path as candidates for deletion. A folder is omitted if a
 // single entry accounts for most of its size.
-func (s *analyzer) largePaths(path string, u *snapshot.Usage) (found []Choice) {
-	if !s.worthwhile(u.Bytes) {
+func (an *analyzer) largePaths(path string, u *snapshot.Usage) (found []Choice) {
+	if !an.worthwhile(u.Bytes) {
 		return nil
 	}
 
 	explained := false
 	for name, child := range u.Children {
-		found = append(found, s.largePaths(filepath.Join(path, name), child)...)
+		found = append(found, an.largePaths(filepath.Join(path, name), child)...)
 		explained = explained || child.Bytes > u.Bytes/4*3
 	}
-	if explained || SourceIn(s.target.Machine, path) != "" {
+	if explained || SourceIn(an.target.Machine, path) != "" {
 		return found
 	}
-	return append(found, Choice{Kind: Path, Bytes: u.Bytes, Repo: s.repo, Deletion: Deletion{Path: path}})
+	return append(found, Choice{Kind: Path, Bytes: u.Bytes, Repo: an.repo, Deletion: Deletion{Path: path}})
 }
 
 // SourceIn returns the name of a folder in the settings that is at or inside path, or "" if there is none.

@@ -125,14 +125,14 @@ type analyzer struct {
 	choices  []Choice
 }
 
-func (s *analyzer) run(ctx context.Context) (err error) {
-	s.all, err = s.repo.Snapshots(ctx)
+func (an *analyzer) run(ctx context.Context) (err error) {
+	an.all, err = an.repo.Snapshots(ctx)
 	if err != nil {
 		return err
 	}
-	s.own = s.repo.Own(s.all)
+	an.own = an.repo.Own(an.all)
 
-	for _, step := range []func(context.Context) error{s.expired, s.byAge, s.byKey, s.byMachine, s.byRange, s.byPath} {
+	for _, step := range []func(context.Context) error{an.expired, an.byAge, an.byKey, an.byMachine, an.byRange, an.byPath} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -141,51 +141,51 @@ func (s *analyzer) run(ctx context.Context) (err error) {
 }
 
 // offer suggests deleting the given snapshots, unless that frees too little space or repeats an earlier suggestion.
-func (s *analyzer) offer(ctx context.Context, kind Kind, snapshots []*snapshot.Snapshot) error {
+func (an *analyzer) offer(ctx context.Context, kind Kind, snapshots []*snapshot.Snapshot) error {
 	snapshots = slices.SortedFunc(slices.Values(snapshots), snapshot.OldestFirst)
 	repeats := func(c Choice) bool {
 		return slices.EqualFunc(c.Snapshots, snapshots, func(a, b *snapshot.Snapshot) bool { return a.ID == b.ID })
 	}
-	if len(snapshots) == 0 || slices.ContainsFunc(s.choices, repeats) {
+	if len(snapshots) == 0 || slices.ContainsFunc(an.choices, repeats) {
 		return nil
 	}
 
-	bytes, err := s.repo.FreedBy(ctx, snapshots)
+	bytes, err := an.repo.FreedBy(ctx, snapshots)
 	ofOtherMachine := kind == Machine || kind == MachineOld
-	if err != nil || bytes == 0 || (ofOtherMachine && !s.worthwhile(bytes)) {
+	if err != nil || bytes == 0 || (ofOtherMachine && !an.worthwhile(bytes)) {
 		return err
 	}
-	s.choices = append(s.choices, Choice{Kind: kind, Bytes: bytes, Repo: s.repo, Deletion: Deletion{Snapshots: snapshots}})
+	an.choices = append(an.choices, Choice{Kind: kind, Bytes: bytes, Repo: an.repo, Deletion: Deletion{Snapshots: snapshots}})
 	return nil
 }
 
 // expired suggests applying the retention policy and pruning. That also frees the data of earlier deletions, such as an
 // interrupted purge.
-func (s *analyzer) expired(ctx context.Context) error {
-	m := s.target.Machine
-	expired, err := m.Expire(ctx, s.repo, snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), DryRun: true})
+func (an *analyzer) expired(ctx context.Context) error {
+	m := an.target.Machine
+	expired, err := m.Expire(ctx, an.repo, snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), DryRun: true})
 	if err != nil {
 		return err
 	}
-	if err := s.offer(ctx, Expired, expired); err != nil {
+	if err := an.offer(ctx, Expired, expired); err != nil {
 		return err
 	}
 
-	unused, err := s.repo.Reclaimable(ctx)
+	unused, err := an.repo.Reclaimable(ctx)
 	switch {
 	case err != nil:
 		return err
-	case len(s.choices) > 0:
-		s.choices[0].Bytes += unused
-	case s.worthwhile(unused):
-		s.choices = append(s.choices, Choice{Kind: Expired, Bytes: unused, Repo: s.repo})
+	case len(an.choices) > 0:
+		an.choices[0].Bytes += unused
+	case an.worthwhile(unused):
+		an.choices = append(an.choices, Choice{Kind: Expired, Bytes: unused, Repo: an.repo})
 	}
 	return nil
 }
 
 // byAge suggests deleting the snapshots that would expire under each of two stricter retention policies.
-func (s *analyzer) byAge(ctx context.Context) error {
-	m := s.target.Machine
+func (an *analyzer) byAge(ctx context.Context) error {
+	m := an.target.Machine
 	withoutHourly := machine.RetentionPolicy(m.Settings.Keep)
 	withoutHourly.Hourly = 0
 
@@ -194,37 +194,37 @@ func (s *analyzer) byAge(ctx context.Context) error {
 		Old:    {Hourly: config.PromisedDays, Within: config.PromisedDays * 24 * time.Hour},
 	}
 	for _, kind := range []Kind{Hourly, Old} {
-		expired, err := m.Expire(ctx, s.repo, snapshot.ForgetOptions{Keep: policies[kind], DryRun: true})
+		expired, err := m.Expire(ctx, an.repo, snapshot.ForgetOptions{Keep: policies[kind], DryRun: true})
 		if err != nil {
 			return err
 		}
-		if err := s.offer(ctx, kind, expired); err != nil {
+		if err := an.offer(ctx, kind, expired); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *analyzer) byKey(ctx context.Context) error {
-	if !s.repo.Retired() {
+func (an *analyzer) byKey(ctx context.Context) error {
+	if !an.repo.Retired() {
 		return nil
 	}
-	old, err := catalog.FindOldKeySnapshots(ctx, s.target, "")
+	old, err := catalog.FindOldKeySnapshots(ctx, an.target, "")
 	if err != nil {
 		return err
 	}
 
 	elsewhere := func(x *snapshot.Snapshot) bool {
-		return !slices.ContainsFunc(s.all, func(here *snapshot.Snapshot) bool { return here.ID == x.ID })
+		return !slices.ContainsFunc(an.all, func(here *snapshot.Snapshot) bool { return here.ID == x.ID })
 	}
-	return s.offer(ctx, OldKey, slices.DeleteFunc(old.Replaced, elsewhere))
+	return an.offer(ctx, OldKey, slices.DeleteFunc(old.Replaced, elsewhere))
 }
 
 // byMachine suggests deleting the snapshots of other machines, which this machine's retention policy never expires.
-func (s *analyzer) byMachine(ctx context.Context) error {
-	_, needed := splitLast(s.own)
+func (an *analyzer) byMachine(ctx context.Context) error {
+	_, needed := splitLast(an.own)
 	byMachineID := make(map[string][]*snapshot.Snapshot)
-	for _, x := range s.repo.OfOtherMachines(s.all) {
+	for _, x := range an.repo.OfOtherMachines(an.all) {
 		byMachineID[x.MachineID] = append(byMachineID[x.MachineID], x)
 	}
 
@@ -232,10 +232,10 @@ func (s *analyzer) byMachine(ctx context.Context) error {
 		// Until this machine has backed up a folder, it relies on the snapshot of its predecessor.
 		isNeeded := func(x *snapshot.Snapshot) bool { return slices.Contains(needed, x) }
 		older, _ := splitLast(byMachineID[id])
-		if err := s.offer(ctx, MachineOld, slices.DeleteFunc(older, isNeeded)); err != nil {
+		if err := an.offer(ctx, MachineOld, slices.DeleteFunc(older, isNeeded)); err != nil {
 			return err
 		}
-		if err := s.offer(ctx, Machine, slices.DeleteFunc(byMachineID[id], isNeeded)); err != nil {
+		if err := an.offer(ctx, Machine, slices.DeleteFunc(byMachineID[id], isNeeded)); err != nil {
 			return err
 		}
 	}
@@ -257,16 +257,16 @@ func splitLast(all []*snapshot.Snapshot) (older, last []*snapshot.Snapshot) {
 	return older, last
 }
 
-func (s *analyzer) byRange(ctx context.Context) error {
-	costs, err := s.repo.Costliest(ctx, maxRanges)
+func (an *analyzer) byRange(ctx context.Context) error {
+	costs, err := an.repo.Costliest(ctx, maxRanges)
 	if err != nil {
 		return err
 	}
 	for _, cost := range costs {
-		if !s.worthwhile(cost.Bytes) {
+		if !an.worthwhile(cost.Bytes) {
 			continue
 		}
-		if err := s.offer(ctx, Range, cost.Snapshots); err != nil {
+		if err := an.offer(ctx, Range, cost.Snapshots); err != nil {
 			return err
 		}
 	}
@@ -275,4 +275,4 @@ func (s *analyzer) byRange(ctx context.Context) error {
 
 // worthwhile reports whether a deletion that frees this many bytes is worth suggesting. The threshold is 1% of the
 // repository's size.
-func (s *analyzer) worthwhile(bytes int64) bool { return bytes > s.repo.Store.Used()/100 }
+func (an *analyzer) worthwhile(bytes int64) bool { return bytes > an.repo.Store.Used()/100 }

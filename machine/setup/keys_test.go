@@ -48,20 +48,20 @@ type savedBackup struct {
 	key seal.Key
 }
 
-func (w *keySimulation) must(err error) {
-	w.Helper()
+func (ks *keySimulation) must(err error) {
+	ks.Helper()
 	if err != nil {
-		w.Fatal(err)
+		ks.Fatal(err)
 	}
 }
 
-func (w *keySimulation) path(elem ...string) string {
-	return filepath.Join(append([]string{w.dir}, elem...)...)
+func (ks *keySimulation) path(elem ...string) string {
+	return filepath.Join(append([]string{ks.dir}, elem...)...)
 }
 
-func (w *keySimulation) settings(name, disk string) (file string, u *config.Settings) {
-	return w.path(name, "coffer.toml"), &config.Settings{Host: name, StateDir: w.path(name, "state"), CacheDir: w.path(name, "cache"),
-		Folders: []config.Folder{{Path: w.path("files")}}, Targets: []config.Target{{Name: "disk", Path: w.path(disk)}}}
+func (ks *keySimulation) settings(name, disk string) (file string, u *config.Settings) {
+	return ks.path(name, "coffer.toml"), &config.Settings{Host: name, StateDir: ks.path(name, "state"), CacheDir: ks.path(name, "cache"),
+		Folders: []config.Folder{{Path: ks.path("files")}}, Targets: []config.Target{{Name: "disk", Path: ks.path(disk)}}}
 }
 
 func newKeySimulation(t *testing.T) *keySimulation {
@@ -76,58 +76,58 @@ func newKeySimulation(t *testing.T) *keySimulation {
 	return w
 }
 
-func (w *keySimulation) open(name string) *machine.Machine {
-	m, err := machine.Open(w.path(name, "coffer.toml"), machine.Options{})
-	w.must(err)
+func (ks *keySimulation) open(name string) *machine.Machine {
+	m, err := machine.Open(ks.path(name, "coffer.toml"), machine.Options{})
+	ks.must(err)
 	return m
 }
 
 // save changes the folder, and backs it up.
-func (w *keySimulation) save(m *machine.Machine, newKey bool, stop chan struct{}) (*snapshot.Snapshot, error) {
-	w.edits++
-	w.must(os.WriteFile(w.path("files", "letter"), make([]byte, w.edits), 0o600))
+func (ks *keySimulation) save(m *machine.Machine, newKey bool, stop chan struct{}) (*snapshot.Snapshot, error) {
+	ks.edits++
+	ks.must(os.WriteFile(ks.path("files", "letter"), make([]byte, ks.edits), 0o600))
 	f := m.Settings.Folders[0]
 	o := m.BackupOptions(f)
 	if o.Stop = stop; newKey {
-		s, _, err := m.Targets()[0].BackupWithNewKey(w.Context(), f, o)
+		s, _, err := m.Targets()[0].BackupWithNewKey(ks.Context(), f, o)
 		return s, err
 	}
-	s, _, err := m.Targets()[0].Backup(w.Context(), f, o)
+	s, _, err := m.Targets()[0].Backup(ks.Context(), f, o)
 	return s, err
 }
 
 // step does one step of a schedule, such as "A enters 1". It ignores a step that is not possible now.
-func (w *keySimulation) step(text string) {
-	ctx, words := w.Context(), append(strings.Fields(text), "0", "0")
+func (ks *keySimulation) step(text string) {
+	ctx, words := ks.Context(), append(strings.Fields(text), "0", "0")
 	name, verb := words[0], words[1]
 	paper, _ := strconv.Atoi(words[2])
-	key := w.paperKeys[min(paper, len(w.paperKeys)-1)]
+	key := ks.paperKeys[min(paper, len(ks.paperKeys)-1)]
 	switch {
 	case name == "clone":
-		w.must(errors.Join(os.RemoveAll(w.path("spare")), os.CopyFS(w.path("spare"), os.DirFS(w.path("disk")))))
-		w.must(filepath.WalkDir(w.path("disk"), func(path string, d os.DirEntry, _ error) error { // like cp -a
+		ks.must(errors.Join(os.RemoveAll(ks.path("spare")), os.CopyFS(ks.path("spare"), os.DirFS(ks.path("disk")))))
+		ks.must(filepath.WalkDir(ks.path("disk"), func(path string, d os.DirEntry, _ error) error { // like cp -a
 			info, err := d.Info()
-			return cmp.Or(err, os.Chtimes(strings.Replace(path, w.path("disk"), w.path("spare"), 1), info.ModTime(), info.ModTime()))
+			return cmp.Or(err, os.Chtimes(strings.Replace(path, ks.path("disk"), ks.path("spare"), 1), info.ModTime(), info.ModTime()))
 		}))
-		w.last["spare"] = maps.Clone(w.last["disk"])
-	case name == "swap" && w.last["spare"] != nil:
-		w.must(errors.Join(os.Rename(w.path("disk"), w.path("x")), os.Rename(w.path("spare"), w.path("disk")), os.Rename(w.path("x"), w.path("spare"))))
-		w.last["disk"], w.last["spare"] = w.last["spare"], w.last["disk"]
-	case verb == "forged" && w.stolenMachine != "": // the attacker writes under this machine's ID
-		if file, err := os.ReadFile(w.path(name, "state", "history")); err == nil {
-			w.must(os.WriteFile(w.path(w.stolenMachine, "state", "history"), file, 0o600))
+		ks.last["spare"] = maps.Clone(ks.last["disk"])
+	case name == "swap" && ks.last["spare"] != nil:
+		ks.must(errors.Join(os.Rename(ks.path("disk"), ks.path("x")), os.Rename(ks.path("spare"), ks.path("disk")), os.Rename(ks.path("x"), ks.path("spare"))))
+		ks.last["disk"], ks.last["spare"] = ks.last["spare"], ks.last["disk"]
+	case verb == "forged" && ks.stolenMachine != "": // the attacker writes under this machine's ID
+		if file, err := os.ReadFile(ks.path(name, "state", "history")); err == nil {
+			ks.must(os.WriteFile(ks.path(ks.stolenMachine, "state", "history"), file, 0o600))
 		}
-		s, err := w.save(w.open(w.stolenMachine), false, nil)
-		w.must(err)
-		file, _ := filepath.Glob(w.path("disk", "repo", "*", "snapshots", s.ID+"="))
-		w.must(os.Chtimes(file[0], time.Time{}, w.stolenAt.Add(time.Minute))) // the clock of a file system is coarse
-	case verb == "replaces" && !disk.Exists(w.path(name)) && !w.on[words[3]]:
-		w.recover(name, words[3], key)
+		s, err := ks.save(ks.open(ks.stolenMachine), false, nil)
+		ks.must(err)
+		file, _ := filepath.Glob(ks.path("disk", "repo", "*", "snapshots", s.ID+"="))
+		ks.must(os.Chtimes(file[0], time.Time{}, ks.stolenAt.Add(time.Minute))) // the clock of a file system is coarse
+	case verb == "replaces" && !disk.Exists(ks.path(name)) && !ks.on[words[3]]:
+		ks.recover(name, words[3], key)
 	}
-	if !w.on[name] {
+	if !ks.on[name] {
 		return
 	}
-	m := w.open(name)
+	m := ks.open(name)
 	t := m.Targets()[0]
 	ring := m.Ring.State()
 	switch verb {
@@ -139,128 +139,128 @@ func (w *keySimulation) step(text string) {
 		if verb == "begins" {
 			close(stop)
 		}
-		s, err := w.save(m, verb != "saves", stop)
+		s, err := ks.save(m, verb != "saves", stop)
 		if err != nil && verb == "begins" {
 			return
 		}
-		w.must(err)
+		ks.must(err)
 		own := m.Ring.State().Own
-		w.last["disk"][name] = &savedBackup{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).RepositoryID() == t.State().ActiveRepo })]}
+		ks.last["disk"][name] = &savedBackup{s, own[slices.IndexFunc(own, func(k seal.Key) bool { return k.Repository(t.State().ID).RepositoryID() == t.State().ActiveRepo })]}
 	case "prints":
 		next, err := m.Ring.Next()
-		w.must(err)
-		w.paperKeys = keyring.Union(w.paperKeys, next)
+		ks.must(err)
+		ks.paperKeys = keyring.Union(ks.paperKeys, next)
 	case "uses":
-		if len(ring.Next) > 0 && slices.ContainsFunc(w.paperKeys, ring.Next[0].Equal) {
-			w.must(m.Ring.UseNext(ring.Next[0], name))
+		if len(ring.Next) > 0 && slices.ContainsFunc(ks.paperKeys, ring.Next[0].Equal) {
+			ks.must(m.Ring.UseNext(ring.Next[0], name))
 		}
 	case "seals":
-		w.must(t.BackupKeys().Sync(ctx))
+		ks.must(t.BackupKeys().Sync(ctx))
 	case "enters":
 		if _, err := m.EnterKey(ctx, key); !errors.Is(err, seal.ErrKey) {
-			w.must(err)
+			ks.must(err)
 		}
 	case "keeps":
 		repos, err := t.Repositories().Writable(ctx)
-		w.must(err)
+		ks.must(err)
 		for _, r := range repos {
 			_, err := r.Forget(ctx, snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
-			w.must(err)
+			ks.must(err)
 		}
 	case "ends": // coffer forget --old-key
 		if old, err := catalog.FindOldKeySnapshots(ctx, t, ""); !errors.Is(err, snapshot.ErrRollback) {
-			w.must(err)
-			w.must(old.Forget(ctx))
+			ks.must(err)
+			ks.must(old.Forget(ctx))
 		}
 	case "lost":
-		w.on[name] = false
+		ks.on[name] = false
 	case "stolen":
-		if w.stolenMachine == "" {
-			w.on[name], w.stolenMachine, w.stolenAt, w.firstSafeKey = false, name, time.Now(), len(w.paperKeys)
+		if ks.stolenMachine == "" {
+			ks.on[name], ks.stolenMachine, ks.stolenAt, ks.firstSafeKey = false, name, time.Now(), len(ks.paperKeys)
 			text, err := os.ReadFile(m.File)
-			w.must(errors.Join(err, os.WriteFile(m.File, append(text, "\n[keep]\ndaily = 666\n"...), 0o600)))
+			ks.must(errors.Join(err, os.WriteFile(m.File, append(text, "\n[keep]\ndaily = 666\n"...), 0o600)))
 		}
 	}
 }
 
 // recover lets the machine name replace the machine lost. It must get the last backup, and none of the attacker's.
-func (w *keySimulation) recover(name, lost string, key seal.Key) {
-	ctx, want := w.Context(), w.last["disk"][lost]
+func (ks *keySimulation) recover(name, lost string, key seal.Key) {
+	ctx, want := ks.Context(), ks.last["disk"][lost]
 	var stolen time.Time
-	if lost == w.stolenMachine {
-		stolen = w.stolenAt
+	if lost == ks.stolenMachine {
+		stolen = ks.stolenAt
 	}
-	file, u := w.settings(name, "disk")
+	file, u := ks.settings(name, "disk")
 	r, err := OpenRecovery(ctx, file, u, []seal.Key{key}, stolen)
 	if errors.Is(err, seal.ErrKey) || errors.Is(err, catalog.ErrNoBackups) {
 		return
 	}
-	w.must(err)
+	ks.must(err)
 	i := slices.IndexFunc(r.Machines, func(h *catalog.Listing) bool {
 		return want != nil && slices.ContainsFunc(h.Snapshots, func(s *snapshot.Snapshot) bool { return s.ID == want.ID })
 	})
 	if i < 0 {
 		if want != nil && slices.ContainsFunc(r.keys, want.key.Equal) {
-			w.Fatalf("the last backup of %s is not offered", lost)
+			ks.Fatalf("the last backup of %s is not offered", lost)
 		}
 		i, want = 0, &savedBackup{Snapshot: new(snapshot.Snapshot)} // an old paper key opens only earlier backups
 	}
 	r.ConfirmUntrusted = func(_, later *snapshot.Snapshot) (bool, error) { return later.ID == want.ID, nil }
 	r.ConfirmOldKey = func(*snapshot.Snapshot) error { return nil }
 	m, err := r.Replace(ctx, r.Machines[i])
-	w.must(errors.Join(err, r.Finish()))
+	ks.must(errors.Join(err, r.Finish()))
 	h, err := catalog.Open(ctx, m, catalog.Query{})
-	w.must(err)
-	v, err := h.At(ctx, w.path("files"), time.Time{})
-	w.must(err)
-	if w.on[name] = true; lost == w.stolenMachine && m.Settings.Keep.Daily == 666 {
-		w.Fatal("the new machine has the settings of the thief")
+	ks.must(err)
+	v, err := h.At(ctx, ks.path("files"), time.Time{})
+	ks.must(err)
+	if ks.on[name] = true; lost == ks.stolenMachine && m.Settings.Keep.Daily == 666 {
+		ks.Fatal("the new machine has the settings of the thief")
 	}
 	if snapshot.OldestFirst(v.Snapshot, want.Snapshot) < 0 {
-		w.Fatalf("the last backup of %s is hidden", lost)
+		ks.Fatalf("the last backup of %s is hidden", lost)
 	}
 }
 
 // reachableKeys returns the keys that keys open on all disks.
-func (w *keySimulation) reachableKeys(keys []seal.Key) []seal.Key {
+func (ks *keySimulation) reachableKeys(keys []seal.Key) []seal.Key {
 	for range 2 {
-		for disk := range w.last {
-			b, err := machine.OpenBackend(w.Context(), config.Target{Path: w.path(disk)})
-			w.must(err)
-			id, err := keyring.LoadTarget(w.Context(), b)
-			w.must(err)
-			keys, err = keyring.WithOlderKeys(w.Context(), b, id, keys...)
-			w.must(errors.Join(err, b.Close()))
+		for disk := range ks.last {
+			b, err := machine.OpenBackend(ks.Context(), config.Target{Path: ks.path(disk)})
+			ks.must(err)
+			id, err := keyring.LoadTarget(ks.Context(), b)
+			ks.must(err)
+			keys, err = keyring.WithOlderKeys(ks.Context(), b, id, keys...)
+			ks.must(errors.Join(err, b.Close()))
 		}
 	}
 	return keys
 }
 
 // check fails if the last backup of a machine is lost or locked, or if the attacker gets a newer key.
-func (w *keySimulation) check() {
-	if w.stolenMachine != "" {
-		ring := w.open(w.stolenMachine).Ring.State()
-		for _, key := range w.reachableKeys(keyring.Union(ring.All(), ring.Next...)) {
-			if slices.ContainsFunc(w.paperKeys[w.firstSafeKey:], key.Equal) {
-				w.Fatal("the thief has a key that is newer than the theft")
+func (ks *keySimulation) check() {
+	if ks.stolenMachine != "" {
+		ring := ks.open(ks.stolenMachine).Ring.State()
+		for _, key := range ks.reachableKeys(keyring.Union(ring.All(), ring.Next...)) {
+			if slices.ContainsFunc(ks.paperKeys[ks.firstSafeKey:], key.Equal) {
+				ks.Fatal("the thief has a key that is newer than the theft")
 			}
 		}
 	}
-	for disk, all := range w.last {
+	for disk, all := range ks.last {
 		for name, k := range all {
-			if !slices.ContainsFunc(w.paperKeys, k.key.Equal) {
-				w.Fatalf("%s has used a key that is not on paper", name)
+			if !slices.ContainsFunc(ks.paperKeys, k.key.Equal) {
+				ks.Fatalf("%s has used a key that is not on paper", name)
 			}
-			repos, err := OpenBackups(w.Context(), config.Target{Path: w.path(disk)}, k.key)
-			if w.must(err); disk == "disk" && w.on[name] { // the machine opens it, too
-				repos, err = w.open(name).Targets()[0].Repositories().All(w.Context())
-				w.must(err)
+			repos, err := OpenBackups(ks.Context(), config.Target{Path: ks.path(disk)}, k.key)
+			if ks.must(err); disk == "disk" && ks.on[name] { // the machine opens it, too
+				repos, err = ks.open(name).Targets()[0].Repositories().All(ks.Context())
+				ks.must(err)
 			}
 			if !slices.ContainsFunc(repos, func(r *machine.Repository) bool {
-				all, _ := r.Snapshots(w.Context())
+				all, _ := r.Snapshots(ks.Context())
 				return slices.ContainsFunc(all, func(s *snapshot.Snapshot) bool { return s.ID == k.ID })
 			}) {
-				w.Fatalf("the last backup of %s on %s is lost or locked", name, disk)
+				ks.Fatalf("the last backup of %s on %s is lost or locked", name, disk)
 			}
 		}
 	}

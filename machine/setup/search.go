@@ -98,11 +98,11 @@ func (r *Recovery) knowsAddress(t config.Target) bool {
 	})
 }
 
-// connect opens p's backend read-only. If a time of theft is given, a versioned bucket is read as it was at that
+// connect opens c's backend read-only. If a time of theft is given, a versioned bucket is read as it was at that
 // time. Relative paths are resolved against the directory of the configuration file, which need not exist yet. If
 // withTimeout is set, connect gives up after connectTimeout.
-func (p *candidateTarget) connect(ctx context.Context, file string, stolenAt time.Time, withTimeout bool) error {
-	t, err := withAbsPaths(file, p.Target)
+func (c *candidateTarget) connect(ctx context.Context, file string, stolenAt time.Time, withTimeout bool) error {
+	t, err := withAbsPaths(file, c.Target)
 	if err != nil {
 		return err
 	}
@@ -118,11 +118,11 @@ func (p *candidateTarget) connect(ctx context.Context, file string, stolenAt tim
 	if t, err = AsOf(ctx, t, stolenAt); err != nil && !s3.IsDenied(err) {
 		return err
 	}
-	if p.backend, err = machine.OpenBackend(ctx, t); err != nil {
+	if c.backend, err = machine.OpenBackend(ctx, t); err != nil {
 		return err
 	}
-	public, err := keyring.ReadPublic(ctx, p.backend)
-	p.profile = public.Profile
+	public, err := keyring.ReadPublic(ctx, c.backend)
+	c.profile = public.Profile
 	return err
 }
 
@@ -200,24 +200,24 @@ func (r *Recovery) Opened() (all []config.Target) {
 	return all
 }
 
-// has reports whether p contains the snapshot s.
-func (p *candidateTarget) has(s *snapshot.Snapshot) bool {
-	return slices.ContainsFunc(p.listing.Snapshots, func(other *snapshot.Snapshot) bool { return other.ID == s.ID })
+// has reports whether c contains the snapshot s.
+func (c *candidateTarget) has(s *snapshot.Snapshot) bool {
+	return slices.ContainsFunc(c.listing.Snapshots, func(other *snapshot.Snapshot) bool { return other.ID == s.ID })
 }
 
-// matches reports whether the discovered target p is the configured target t. It compares p's ID with id, which the
+// matches reports whether the discovered target c is the configured target t. It compares c's ID with id, which the
 // backup recorded for t. If id is empty, it compares addresses and names instead.
-func (p *candidateTarget) matches(t config.Target, id string) bool {
+func (c *candidateTarget) matches(t config.Target, id string) bool {
 	if id != "" {
-		return id == p.id.String()
+		return id == c.id.String()
 	}
-	return t.SameAddress(p.Target) || (t.URL == p.URL && t.Name == p.Name)
+	return t.SameAddress(c.Target) || (t.URL == c.URL && t.Name == c.Name)
 }
 
-// settingsFor merges the discovered target p with t, its backed-up settings. The address and access key come from p,
+// settingsFor merges the discovered target c with t, its backed-up settings. The address and access key come from c,
 // and the name from t. Object lock and storage class carry over from t only if the target has not moved.
-func (p *candidateTarget) settingsFor(t config.Target) config.Target {
-	found := p.Target
+func (c *candidateTarget) settingsFor(t config.Target) config.Target {
+	found := c.Target
 	found.Name = t.Name
 
 	// At another address, it is a copy, and may not support these settings.

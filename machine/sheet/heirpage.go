@@ -130,43 +130,43 @@ const (
 )
 
 // write draws a paragraph. indent is in mm.
-func (p heirWriter) write(style string, points, indent float64, format string, args ...any) {
-	p.SetFont(sheetFont, style, points)
-	p.SetX(heirMargin + indent)
-	p.MultiCell(0, points*heirLineHeight, toWindows1252(fmt.Sprintf(format, args...)), "", "L", false)
+func (w heirWriter) write(style string, points, indent float64, format string, args ...any) {
+	w.SetFont(sheetFont, style, points)
+	w.SetX(heirMargin + indent)
+	w.MultiCell(0, points*heirLineHeight, toWindows1252(fmt.Sprintf(format, args...)), "", "L", false)
 }
 
-func (p heirWriter) text(format string, args ...any) { p.write("", p.size, 0, format, args...) }
+func (w heirWriter) text(format string, args ...any) { w.write("", w.size, 0, format, args...) }
 
-func (p heirWriter) emphasis(text string) { p.write("B", p.size, heirIndent, "%s", text) }
+func (w heirWriter) emphasis(text string) { w.write("B", w.size, heirIndent, "%s", text) }
 
-func (p heirWriter) head(format string, args ...any) {
-	p.Ln(3)
-	p.write("B", p.size+2, 0, format, args...)
+func (w heirWriter) head(format string, args ...any) {
+	w.Ln(3)
+	w.write("B", w.size+2, 0, format, args...)
 }
 
-func (p heirWriter) step(n int, format string, args ...any) {
-	p.Ln(1)
-	p.SetFont(sheetFont, "B", p.size)
-	p.Cell(heirIndent, p.size*heirLineHeight, fmt.Sprintf("%d.", n))
-	p.write("", p.size, heirIndent, format, args...)
+func (w heirWriter) step(n int, format string, args ...any) {
+	w.Ln(1)
+	w.SetFont(sheetFont, "B", w.size)
+	w.Cell(heirIndent, w.size*heirLineHeight, fmt.Sprintf("%d.", n))
+	w.write("", w.size, heirIndent, format, args...)
 }
 
 // numbers draws the nine numbers that encode the heir's key share, in three rows.
-func (p heirWriter) numbers(s keyring.HeirSheet) {
+func (w heirWriter) numbers(s keyring.HeirSheet) {
 	for i := range keyring.SheetNumbers {
 		// A row begins with some space, and its third number ends the line.
 		lineBreaks := 0
 		switch i % 3 {
 		case 0:
-			p.Ln(2.5)
+			w.Ln(2.5)
 		case 2:
 			lineBreaks = 1
 		}
 
-		p.SetFont(sheetFont, "", 12)
-		p.CellFormat(25, 11, fmt.Sprintf("Number %d", i+1), "", 0, "R", false, 0, "")
-		p.SetFont(sheetFont, "B", 21)
-		p.CellFormat(34, 11, s.Number(i+1), "1", lineBreaks, "C", false, 0, "")
+		w.SetFont(sheetFont, "", 12)
+		w.CellFormat(25, 11, fmt.Sprintf("Number %d", i+1), "", 0, "R", false, 0, "")
+		w.SetFont(sheetFont, "B", 21)
+		w.CellFormat(34, 11, s.Number(i+1), "1", lineBreaks, "C", false, 0, "")
 	}
 }

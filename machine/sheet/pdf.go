@@ -55,21 +55,21 @@ func newPage(title string, date time.Time) *fpdf.Fpdf {
 }
 
 // KeyPDF returns the page with the backup key.
-func (s Text) KeyPDF(key seal.Key) ([]byte, error) {
+func (t Text) KeyPDF(key seal.Key) ([]byte, error) {
 	code, err := qr.Encode(keyring.QRText(key), qr.M)
 	if err != nil {
 		return nil, fmt.Errorf("drawing the QR code: %w", err)
 	}
 
-	return s.pdf(func(p sheetWriter) {
+	return t.pdf(func(p sheetWriter) {
 		p.head("Your key")
 		p.key(key, code)
 		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
 			"Never give it to anyone who asks for it, and do not take a photo.")
 
-		s.drawTargets(p, "The key alone", func(target TargetText) bool { return target.Remote })
-		s.drawSteps(p, "Then choose “My recovery sheet” and type the four lines.")
-		if slices.ContainsFunc(s.Targets, func(target TargetText) bool { return target.OnDisk }) {
+		t.drawTargets(p, "The key alone", func(target TargetText) bool { return target.Remote })
+		t.drawSteps(p, "Then choose “My recovery sheet” and type the four lines.")
+		if slices.ContainsFunc(t.Targets, func(target TargetText) bool { return target.OnDisk }) {
 			p.text("Without coffer: if the folder on the disk has a file “Open the photos”, double-click that file.")
 		}
 	})
@@ -77,34 +77,34 @@ func (s Text) KeyPDF(key seal.Key) ([]byte, error) {
 
 // CardPDF renders the printed page for password recovery. It shows the secret code and the addresses of the key
 // recovery servers.
-func (s Text) CardPDF(code string) ([]byte, error) {
-	return s.pdf(func(p sheetWriter) {
+func (t Text) CardPDF(code string) ([]byte, error) {
+	return t.pdf(func(p sheetWriter) {
 		p.head("Your card")
 		p.secret("Code", code)
 		p.Ln(1)
-		for _, server := range s.Servers {
+		for _, server := range t.Servers {
 			p.labelled(server.Label(), server.Address)
 		}
 		p.Ln(1)
-		if len(s.Servers) > 1 {
+		if len(t.Servers) > 1 {
 			p.text("Type all addresses, because a server may be off.")
 		}
 		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
 			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
 
-		s.drawTargets(p, "Card and password", func(target TargetText) bool { return target.Remote && !target.InVault })
-		s.drawSteps(p, "Then choose “A card and a password”.")
+		t.drawTargets(p, "Card and password", func(target TargetText) bool { return target.Remote && !target.InVault })
+		t.drawSteps(p, "Then choose “A card and a password”.")
 	})
 }
 
 // Handwritten returns the words that the PDF font cannot print. The page leaves a blank for each, to be filled in by
 // hand.
-func (s Text) Handwritten() []string {
-	texts := []string{s.Host}
-	for _, server := range s.Servers {
+func (t Text) Handwritten() []string {
+	texts := []string{t.Host}
+	for _, server := range t.Servers {
 		texts = append(texts, server.Label(), server.Address)
 	}
-	for _, target := range s.Targets {
+	for _, target := range t.Targets {
 		texts = append(texts, target.Text)
 	}
 
@@ -120,10 +120,10 @@ const (
 
 // pdf renders a document whose content is drawn by the body function, in the largest font size that fits on one page.
 // If even the smallest size does not fit, the text continues on further pages.
-func (s Text) pdf(body func(sheetWriter)) ([]byte, error) {
-	p := s.draw(body, maxFontSize)
+func (t Text) pdf(body func(sheetWriter)) ([]byte, error) {
+	p := t.draw(body, maxFontSize)
 	for p.PageNo() > 1 && p.size > minFontSize {
-		p = s.draw(body, p.size-0.5)
+		p = t.draw(body, p.size-0.5)
 	}
 
 	var b bytes.Buffer
@@ -135,24 +135,24 @@ func (s Text) pdf(body func(sheetWriter)) ([]byte, error) {
 
 // draw lays out a page with the given font size, in points: the title, the content drawn by the body function, and
 // the page's checksum at the bottom.
-func (s Text) draw(body func(sheetWriter), size float64) sheetWriter {
+func (t Text) draw(body func(sheetWriter), size float64) sheetWriter {
 	const title = "coffer recovery sheet"
-	p := sheetWriter{Fpdf: newPage(title, s.Date), size: size}
+	p := sheetWriter{Fpdf: newPage(title, t.Date), size: size}
 	p.SetY(15)
 	p.write(sheetFont, "B", 24, 0, title)
 	p.Ln(1)
-	p.text(fmt.Sprintf("For the computer “%s”. Printed on %s.", s.Host, s.Date.Format("2 January 2006")))
+	p.text(fmt.Sprintf("For the computer “%s”. Printed on %s.", t.Host, t.Date.Format("2 January 2006")))
 
 	body(p)
-	p.number(s.Number)
+	p.number(t.Number)
 	return p
 }
 
 // drawTargets draws the list of backup targets. A target that needs a login gets the warning "<secret> cannot reach
 // this place", where <secret> is a phrase such as "The key alone". A blank follows, for noting where the login is kept.
-func (s Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetText) bool) {
+func (t Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetText) bool) {
 	p.head("Your backups")
-	for _, target := range s.Targets {
+	for _, target := range t.Targets {
 		// The owner may have to type an address, so l, I and 1 must differ.
 		font := sheetFont
 		if target.Remote {
@@ -167,10 +167,10 @@ func (s Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetTe
 }
 
 // drawSteps draws the instructions for starting a recovery. The caller supplies the last sentence.
-func (s Text) drawSteps(p sheetWriter, last string) {
+func (t Text) drawSteps(p sheetWriter, last string) {
 	from := ""
-	if s.Download != "" {
-		from = " from " + s.Download
+	if t.Download != "" {
+		from = " from " + t.Download
 	}
 	p.head("If this computer is lost")
 	p.text("On any computer, install coffer" + from + ", open it, and choose “Get my files back”. " + last)
@@ -186,63 +186,63 @@ type sheetWriter struct {
 const lineHeight = 0.46
 
 // write draws a paragraph. indent is in mm.
-func (p sheetWriter) write(font, style string, points, indent float64, text string) {
-	p.SetFont(font, style, points)
-	p.SetX(sheetMargin + indent)
-	p.MultiCell(0, points*lineHeight, toWindows1252(text), "", "L", false)
+func (w sheetWriter) write(font, style string, points, indent float64, text string) {
+	w.SetFont(font, style, points)
+	w.SetX(sheetMargin + indent)
+	w.MultiCell(0, points*lineHeight, toWindows1252(text), "", "L", false)
 }
 
-func (p sheetWriter) text(text string) { p.write(sheetFont, "", p.size, 0, text) }
+func (w sheetWriter) text(text string) { w.write(sheetFont, "", w.size, 0, text) }
 
-func (p sheetWriter) head(text string) {
-	p.Ln(p.size * 0.45)
-	p.write(sheetFont, "B", p.size+3, 0, text)
-	p.Line(sheetMargin, p.GetY(), sheetMargin+sheetWidth, p.GetY())
-	p.Ln(2)
+func (w sheetWriter) head(text string) {
+	w.Ln(w.size * 0.45)
+	w.write(sheetFont, "B", w.size+3, 0, text)
+	w.Line(sheetMargin, w.GetY(), sheetMargin+sheetWidth, w.GetY())
+	w.Ln(2)
 }
 
 // fillIn draws text followed by a blank for the owner to fill in, which moves to the next line if space is short.
-func (p sheetWriter) fillIn(text string) {
+func (w sheetWriter) fillIn(text string) {
 	const indent, shortest = 5, 70
-	p.write(sheetFont, "", p.size-1, indent, text)
+	w.write(sheetFont, "", w.size-1, indent, text)
 
-	left := sheetMargin + indent + p.GetStringWidth(text) + 3
+	left := sheetMargin + indent + w.GetStringWidth(text) + 3
 	right := sheetMargin + sheetWidth
 	if right-left < shortest {
 		left = sheetMargin + indent + 1
-		p.Ln(p.size * 0.6)
+		w.Ln(w.size * 0.6)
 	}
-	p.Line(left, p.GetY(), right, p.GetY())
+	w.Line(left, w.GetY(), right, w.GetY())
 }
 
 // secret draws a label followed by a line of the paper key or the card's code, in large monospaced type.
-func (p sheetWriter) secret(label, text string) {
+func (w sheetWriter) secret(label, text string) {
 	const height = 11
-	p.SetFont(sheetFont, "", 12)
-	p.CellFormat(17, height, label, "", 0, "", false, 0, "")
-	p.SetFont(sheetMono, "B", 22)
-	p.CellFormat(0, height, text, "", 1, "", false, 0, "")
+	w.SetFont(sheetFont, "", 12)
+	w.CellFormat(17, height, label, "", 0, "", false, 0, "")
+	w.SetFont(sheetMono, "B", 22)
+	w.CellFormat(0, height, text, "", 1, "", false, 0, "")
 }
 
 // labelled draws a label followed by monospaced text that the owner may have to type. The text moves to the next line
 // if the label is long.
-func (p sheetWriter) labelled(label, text string) {
+func (w sheetWriter) labelled(label, text string) {
 	const column = 48
-	p.SetFont(sheetFont, "", p.size)
-	if p.GetStringWidth(toWindows1252(label)) < column-2 {
-		p.CellFormat(column, p.size*lineHeight, toWindows1252(label), "", 0, "", false, 0, "")
+	w.SetFont(sheetFont, "", w.size)
+	if w.GetStringWidth(toWindows1252(label)) < column-2 {
+		w.CellFormat(column, w.size*lineHeight, toWindows1252(label), "", 0, "", false, 0, "")
 	} else {
-		p.text(label)
+		w.text(label)
 	}
-	p.write(sheetMono, "B", p.size, column, text)
+	w.write(sheetMono, "B", w.size, column, text)
 }
 
 // key draws the four lines of the paper key and its QR code.
-func (p sheetWriter) key(key seal.Key, code *qr.Code) {
-	p.Ln(2)
-	top := p.GetY()
+func (w sheetWriter) key(key seal.Key, code *qr.Code) {
+	w.Ln(2)
+	top := w.GetY()
 	for i, line := range keyring.Paper(key) {
-		p.secret(fmt.Sprint("Line ", i+1), line)
+		w.secret(fmt.Sprint("Line ", i+1), line)
 	}
 
 	module := qrSide / float64(code.Size)
@@ -250,20 +250,20 @@ func (p sheetWriter) key(key seal.Key, code *qr.Code) {
 	for y := range code.Size {
 		for x := range code.Size {
 			if code.Black(x, y) {
-				p.Rect(left+float64(x)*module, top+float64(y)*module, module, module, "F")
+				w.Rect(left+float64(x)*module, top+float64(y)*module, module, module, "F")
 			}
 		}
 	}
-	p.SetY(top + qrSide + 5)
+	w.SetY(top + qrSide + 5)
 }
 
 // number draws the footer, which shows the page's checksum in two groups of digits.
-func (p sheetWriter) number(digits string) {
+func (w sheetWriter) number(digits string) {
 	const bottom, height = 254, 11
 	half := len(digits) / 2
-	p.SetY(max(p.GetY()+3, bottom))
-	p.SetFont(sheetFont, "", 12)
-	p.CellFormat(55, height, "The number of this sheet", "T", 0, "", false, 0, "")
-	p.SetFont(sheetMono, "B", 22)
-	p.CellFormat(0, height, digits[:half]+" "+digits[half:], "T", 1, "", false, 0, "")
+	w.SetY(max(w.GetY()+3, bottom))
+	w.SetFont(sheetFont, "", 12)
+	w.CellFormat(55, height, "The number of this sheet", "T", 0, "", false, 0, "")
+	w.SetFont(sheetMono, "B", 22)
+	w.CellFormat(0, height, digits[:half]+" "+digits[half:], "T", 1, "", false, 0, "")
 }

@@ -20,8 +20,8 @@ type hangingBackend struct {
 	writing *atomic.Bool
 }
 
-func (s hangingBackend) wait(ctx context.Context) error {
-	s.writing.Store(true)
+func (b hangingBackend) wait(ctx context.Context) error {
+	b.writing.Store(true)
 	select {
 	case <-time.After(time.Minute):
 		return nil
@@ -30,19 +30,19 @@ func (s hangingBackend) wait(ctx context.Context) error {
 	}
 }
 
-func (s hangingBackend) Put(ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions) (upstream.Info, error) {
+func (b hangingBackend) Put(ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
-	if err = errors.Join(err, s.wait(ctx)); err != nil {
+	if err = errors.Join(err, b.wait(ctx)); err != nil {
 		return upstream.Info{}, err
 	}
-	return s.ObjectBackend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
+	return b.ObjectBackend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
 }
 
-func (s hangingBackend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	if err := s.wait(ctx); err != nil {
+func (b hangingBackend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	if err := b.wait(ctx); err != nil {
 		return upstream.Info{}, err
 	}
-	return s.ObjectBackend.Copy(ctx, dst, src, o)
+	return b.ObjectBackend.Copy(ctx, dst, src, o)
 }
 
 // A write that takes long must not replace the objects of another endpoint, which has taken over the backend meanwhile.

@@ -38,26 +38,26 @@ func newDelayingStore(t *testing.T) (*testStore, *delayingBackend) {
 }
 
 // change calls do now, or keeps it for later.
-func (l *delayingBackend) change(do func() error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.holding {
+func (b *delayingBackend) change(do func() error) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.holding {
 		return do()
 	}
-	l.held = append(l.held, do)
+	b.held = append(b.held, do)
 	return upstream.ErrUnavailable
 }
 
 // delay calls do, whose changes fail. It returns a function that executes them.
-func (l *delayingBackend) delay(t *testing.T, do func() error) (arrive func()) {
+func (b *delayingBackend) delay(t *testing.T, do func() error) (arrive func()) {
 	t.Helper()
-	l.holding = true
+	b.holding = true
 	if err := do(); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Fatalf("the delayed request: %v", err)
 	}
-	held := l.held
-	l.holding = false
-	l.held = nil
+	held := b.held
+	b.holding = false
+	b.held = nil
 
 	return func() {
 		for _, do := range held {
@@ -68,34 +68,34 @@ func (l *delayingBackend) delay(t *testing.T, do func() error) (arrive func()) {
 	}
 }
 
-func (l *delayingBackend) Put(
+func (b *delayingBackend) Put(
 	ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	return upstream.Info{}, l.change(func() error {
-		l.written[name]++
-		if l.hidden != nil {
-			l.hidden[name] = true
+	return upstream.Info{}, b.change(func() error {
+		b.written[name]++
+		if b.hidden != nil {
+			b.hidden[name] = true
 		}
-		_, err := l.ObjectBackend.Put(context.WithoutCancel(ctx), name, bytes.NewReader(data), int64(len(data)), o)
+		_, err := b.ObjectBackend.Put(context.WithoutCancel(ctx), name, bytes.NewReader(data), int64(len(data)), o)
 		return err
 	})
 }
 
-func (l *delayingBackend) Delete(ctx context.Context, name string) error {
-	return l.change(func() error { return l.ObjectBackend.Delete(context.WithoutCancel(ctx), name) })
+func (b *delayingBackend) Delete(ctx context.Context, name string) error {
+	return b.change(func() error { return b.ObjectBackend.Delete(context.WithoutCancel(ctx), name) })
 }
 
-func (l *delayingBackend) EventuallyConsistent() bool { return l.hidden != nil }
+func (b *delayingBackend) EventuallyConsistent() bool { return b.hidden != nil }
 
-func (l *delayingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	return l.ObjectBackend.List(ctx, prefix, after, func(info upstream.Info) error {
-		l.mu.Lock()
-		hidden := l.hidden[info.Name]
-		l.mu.Unlock()
+func (b *delayingBackend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	return b.ObjectBackend.List(ctx, prefix, after, func(info upstream.Info) error {
+		b.mu.Lock()
+		hidden := b.hidden[info.Name]
+		b.mu.Unlock()
 		if hidden {
 			return nil
 		}

@@ -88,19 +88,19 @@ type lossyBackend struct {
 	flip bool // it damages large objects
 }
 
-func (f *lossyBackend) Put(
+func (b *lossyBackend) Put(
 	ctx context.Context, name string, body io.Reader, _ int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	data, err := io.ReadAll(body)
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	if f.flip && len(data) > maxSmallObject {
+	if b.flip && len(data) > maxSmallObject {
 		data[len(data)/2] ^= 1
 	}
 
-	info, err := f.ObjectBackend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
-	if f.left.Add(-1) < 0 {
+	info, err := b.ObjectBackend.Put(ctx, name, bytes.NewReader(data), int64(len(data)), o)
+	if b.left.Add(-1) < 0 {
 		return info, upstream.ErrUnavailable
 	}
 	return info, err

@@ -273,11 +273,11 @@ func (s *Store) checkMetadata(ctx context.Context, loc location, found *survey, 
 }
 
 // explainsMissingFile reports whether an endpoint may have deleted the indexed version's file on purpose.
-func (found *survey) explainsMissingFile(takeover bool) bool {
+func (s *survey) explainsMissingFile(takeover bool) bool {
 	// Endpoints delete older files first, so if one remains, the backend has been rolled back instead.
-	rolledBack := len(found.outdated) > 0
-	deletedByOther := takeover && !found.indexed.Lost && !rolledBack
-	return found.indexed.Deleting || deletedByOther
+	rolledBack := len(s.outdated) > 0
+	deletedByOther := takeover && !s.indexed.Lost && !rolledBack
+	return s.indexed.Deleting || deletedByOther
 }
 
 // dropDeleted replaces the index entry of a deleted version with a tombstone.

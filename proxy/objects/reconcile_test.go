@@ -48,10 +48,10 @@ func TestRollbackDuringTakeoverIsNoDeletion(t *testing.T) {
 // crashAfterPut is a backend that ends the calling goroutine once it has stored a file.
 type crashAfterPut struct{ upstream.ObjectBackend }
 
-func (b crashAfterPut) Put(
+func (p crashAfterPut) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	info, err := b.ObjectBackend.Put(ctx, name, body, size, o)
+	info, err := p.ObjectBackend.Put(ctx, name, body, size, o)
 	if err == nil {
 		runtime.Goexit()
 	}

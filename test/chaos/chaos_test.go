@@ -192,54 +192,54 @@ func call(ctx context.Context, s *vaulttest.Peer, path string, request, answer a
 }
 
 // guess sends the first n guesses to all servers at the same time. Repeated guesses count once.
-func (th *guesser) guess(ctx context.Context, n int) {
+func (g *guesser) guess(ctx context.Context, n int) {
 	var all sync.WaitGroup
-	for _, g := range th.guesses[:n] {
-		for _, s := range th.servers {
-			all.Go(func() { th.send(ctx, s, g) })
+	for _, guess := range g.guesses[:n] {
+		for _, s := range g.servers {
+			all.Go(func() { g.send(ctx, s, guess) })
 		}
 	}
 	all.Wait()
 }
 
 // exhaust guesses until the attacker has ten answers, and then once more.
-func (th *guesser) exhaust(during string) {
-	th.v.t.Helper()
-	testuser.Retry(th.v.t, "the thief uses up the tries during "+during, func() error {
-		th.guess(th.v.t.Context(), len(th.guesses))
-		if n := th.usefulGuesses(0); n < protocol.GuessBudget {
+func (g *guesser) exhaust(during string) {
+	g.v.t.Helper()
+	testuser.Retry(g.v.t, "the thief uses up the tries during "+during, func() error {
+		g.guess(g.v.t.Context(), len(g.guesses))
+		if n := g.usefulGuesses(0); n < protocol.GuessBudget {
 			return fmt.Errorf("it got %d guesses", n)
 		}
 		return nil
 	})
-	th.guess(th.v.t.Context(), len(th.guesses))
+	g.guess(g.v.t.Context(), len(g.guesses))
 }
 
-func (th *guesser) send(ctx context.Context, s *vaulttest.Peer, g *protocol.Guess) {
-	if call(ctx, s, protocol.PathGuess, g, new(protocol.Evaluation)) == nil {
-		th.recordAnswer(s, g)
+func (g *guesser) send(ctx context.Context, s *vaulttest.Peer, guess *protocol.Guess) {
+	if call(ctx, s, protocol.PathGuess, guess, new(protocol.Evaluation)) == nil {
+		g.recordAnswer(s, guess)
 	}
 }
 
 // recordAnswer records that a server has answered a guess.
-func (th *guesser) recordAnswer(s *vaulttest.Peer, g *protocol.Guess) {
-	th.mu.Lock()
-	defer th.mu.Unlock()
-	if th.answered[g.Element] == nil {
-		th.answered[g.Element] = make(map[string]bool)
+func (g *guesser) recordAnswer(s *vaulttest.Peer, guess *protocol.Guess) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.answered[guess.Element] == nil {
+		g.answered[guess.Element] = make(map[string]bool)
 	}
-	th.answered[g.Element][s.Address] = true
+	g.answered[guess.Element][s.Address] = true
 }
 
 // usefulGuesses returns how many passwords the answers of three servers can test. Hostile servers answer everything. An attacker
 // can blind one password differently for each server. So two guesses that only a single server has answered test a
 // password, too, unless it is the same server.
-func (th *guesser) usefulGuesses(hostile int) (passwords int) {
-	th.mu.Lock()
-	defer th.mu.Unlock()
+func (g *guesser) usefulGuesses(hostile int) (passwords int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	singles, most := 0, 0
 	singlesOf := make(map[string]int)
-	for _, servers := range th.answered {
+	for _, servers := range g.answered {
 		if len(servers)+hostile >= 2 {
 			passwords++
 			continue
@@ -254,12 +254,12 @@ func (th *guesser) usefulGuesses(hostile int) (passwords int) {
 }
 
 // report checks the limit of a scenario, and remembers the result for [printMostGuesses].
-func (th *guesser) report(scenario string, hostile, limit int) {
-	th.v.t.Helper()
-	n := th.usefulGuesses(hostile)
+func (g *guesser) report(scenario string, hostile, limit int) {
+	g.v.t.Helper()
+	n := g.usefulGuesses(hostile)
 	mostGuesses[scenario] = max(mostGuesses[scenario], n)
 	if n == 0 || n > limit {
-		th.v.t.Errorf("%s: the attacker got %d guesses, want 1 to %d", scenario, n, limit)
+		g.v.t.Errorf("%s: the attacker got %d guesses, want 1 to %d", scenario, n, limit)
 	}
 }
 

@@ -16,15 +16,15 @@ import (
 
 // guessPerServer sends each server three guesses that the others do not get. It waits long enough for a server to count
 // them without the log. It returns how many guesses the servers have refused with [protocol.RateLimited].
-func (th *guesser) guessPerServer(ctx context.Context) int {
+func (g *guesser) guessPerServer(ctx context.Context) int {
 	var all sync.WaitGroup
 	var slow atomic.Int32
-	for i, g := range th.guesses[:3*len(th.servers)] {
-		s := th.servers[i%len(th.servers)]
+	for i, guess := range g.guesses[:3*len(g.servers)] {
+		s := g.servers[i%len(g.servers)]
 		all.Go(func() {
-			err := s.Call(ctx, protocol.PathGuess, g, new(protocol.Evaluation))
+			err := s.Call(ctx, protocol.PathGuess, guess, new(protocol.Evaluation))
 			if err == nil {
-				th.recordAnswer(s, g)
+				g.recordAnswer(s, guess)
 			}
 			if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.RateLimited {
 				slow.Add(1)

@@ -43,77 +43,77 @@ func newOperator(t *testing.T) *operator {
 }
 
 // newMachine returns a machine that is ready to run a server.
-func (c *operator) newMachine(name string) *Server {
-	s := NewServer(c.t, name, len(c.servers)+1)
+func (o *operator) newMachine(name string) *Server {
+	s := NewServer(o.t, name, len(o.servers)+1)
 	s.Program = []string{
-		c.program, "up", "--foreground", "--dir", s.Dir(), "--address", s.Address, "--metrics", s.Address + ":9470",
-		"--app", protocol.Public(c.app).String(), "--max-accounts", "10",
+		o.program, "up", "--foreground", "--dir", s.Dir(), "--address", s.Address, "--metrics", s.Address + ":9470",
+		"--app", protocol.Public(o.app).String(), "--max-accounts", "10",
 	}
-	c.servers = append(c.servers, s)
-	c.peers = append(c.peers, &vaulttest.Peer{Address: s.Address})
+	o.servers = append(o.servers, s)
+	o.peers = append(o.peers, &vaulttest.Peer{Address: s.Address})
 	return s
 }
 
 // serverLine waits for a server, and returns its line for the cluster commands.
-func (c *operator) serverLine(s *Server) string {
+func (o *operator) serverLine(s *Server) string {
 	var output string
-	testuser.Eventually(c.t, "the server "+s.Name, func() bool {
+	testuser.Eventually(o.t, "the server "+s.Name, func() bool {
 		var status int
-		output, _, status = s.inside.Run(c.program, "up", "--dir", s.Dir())
+		output, _, status = s.inside.Run(o.program, "up", "--dir", s.Dir())
 		return status == 0
 	})
 	lines := strings.Split(strings.TrimSpace(output), "\n")
 
 	// A peer learns the key of its server at the first request, so that must not be a concurrent one.
-	peer := c.peers[slices.Index(c.servers, s)]
-	c.must("", peer.Identify(c.t.Context()))
+	peer := o.peers[slices.Index(o.servers, s)]
+	o.must("", peer.Identify(o.t.Context()))
 	return s.Name + lines[len(lines)-1] + "\n"
 }
 
-func (c *operator) launch(name string) string {
-	s := c.newMachine(name)
+func (o *operator) launch(name string) string {
+	s := o.newMachine(name)
 	s.Start()
-	return c.serverLine(s)
+	return o.serverLine(s)
 }
 
-func (c *operator) run(m *testuser.Machine, status int, want, input string, args ...string) string {
-	c.t.Helper()
-	out, errOut, got := m.Pipe(input, c.program, args...)
+func (o *operator) run(m *testuser.Machine, status int, want, input string, args ...string) string {
+	o.t.Helper()
+	out, errOut, got := m.Pipe(input, o.program, args...)
 	if got != status || !strings.Contains(errOut+out, want) {
-		c.t.Fatalf("%q ends with %d and prints\n%s%s\nwant %d and %q", args, got, errOut, out, status, want)
+		o.t.Fatalf("%q ends with %d and prints\n%s%s\nwant %d and %q", args, got, errOut, out, status, want)
 	}
 	return out
 }
 
-func (c *operator) cluster(status int, want, input string, args ...string) string {
-	c.t.Helper()
-	return c.run(c.admin, status, want, input, slices.Concat([]string{"cluster"}, args, []string{"--keys", "keys"})...)
+func (o *operator) cluster(status int, want, input string, args ...string) string {
+	o.t.Helper()
+	return o.run(o.admin, status, want, input, slices.Concat([]string{"cluster"}, args, []string{"--keys", "keys"})...)
 }
 
-func (c *operator) on(s *Server, status int, want string, args ...string) {
-	c.t.Helper()
-	c.run(s.inside, status, want, "", append(args, "--dir", s.Dir())...)
+func (o *operator) on(s *Server, status int, want string, args ...string) {
+	o.t.Helper()
+	o.run(s.inside, status, want, "", append(args, "--dir", s.Dir())...)
 }
 
-func (c *operator) wantMetric(s *Server, line string) {
-	c.t.Helper()
+func (o *operator) wantMetric(s *Server, line string) {
+	o.t.Helper()
 	response, err := http.Get("http://" + s.Address + ":9470/metrics")
-	c.must("", err)
+	o.must("", err)
 	defer response.Body.Close()
 	if text, err := io.ReadAll(response.Body); err != nil || !strings.Contains(string(text), "\n"+line+"\n") {
-		c.t.Errorf("the metrics of %s lack %q: %v", s.Name, line, err)
+		o.t.Errorf("the metrics of %s lack %q: %v", s.Name, line, err)
 	}
 }
 
-func (c *operator) ticket(_ context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error) {
-	return protocol.NewTicket(c.app, vault, owner), nil
+func (o *operator) ticket(_ context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error) {
+	return protocol.NewTicket(o.app, vault, owner), nil
 }
 
-func (c *operator) signUp(name string, key [32]byte) (phone *client.Client, card client.Card) {
-	phone = &client.Client{Path: filepath.Join(c.dir, name), Keys: [][32]byte{key}, Ticket: c.ticket}
-	c.must("", phone.JoinGroup(c.group))
-	testuser.Retry(c.t, name+" signs up", func() error {
-		r, err := phone.Register(c.t.Context(), "right", client.RequireSpare)
+func (o *operator) signUp(name string, key [32]byte) (phone *client.Client, card client.Card) {
+	phone = &client.Client{Path: filepath.Join(o.dir, name), Keys: [][32]byte{key}, Ticket: o.ticket}
+	o.must("", phone.JoinGroup(o.group))
+	testuser.Retry(o.t, name+" signs up", func() error {
+		r, err := phone.Register(o.t.Context(), "right", client.RequireSpare)
 		if err == nil {
 			card = r.Card
 		}
@@ -124,14 +124,14 @@ func (c *operator) signUp(name string, key [32]byte) (phone *client.Client, card
 
 // recover types the right password on a new phone that is lost again before it can renew anything. For that, it gets
 // no ticket, so each call uses up a try.
-func (c *operator) recover(card client.Card) (err error) {
-	pinned := func(protocol.VaultID) (*protocol.Group, error) { return protocol.ParseGroup(c.group) }
-	testuser.Retry(c.t, "the vault answers", func() error {
+func (o *operator) recover(card client.Card) (err error) {
+	pinned := func(protocol.VaultID) (*protocol.Group, error) { return protocol.ParseGroup(o.group) }
+	testuser.Retry(o.t, "the vault answers", func() error {
 		var recovery *client.Recovery
-		if recovery, err = client.FindInApp(c.t.Context(), card, nil, pinned); err != nil {
+		if recovery, err = client.FindInApp(o.t.Context(), card, nil, pinned); err != nil {
 			return err
 		}
-		if _, err = recovery.Try(c.t.Context(), "right"); errors.As(err, new(*client.QuorumError)) {
+		if _, err = recovery.Try(o.t.Context(), "right"); errors.As(err, new(*client.QuorumError)) {
 			return err
 		}
 		return nil

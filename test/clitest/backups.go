@@ -34,65 +34,65 @@ func WithFilesFolder(t *testing.T) *User {
 	return p
 }
 
-// RecoverOnNewMachine recovers on a new machine from the first target of p, and returns what it prints.
-func (p *User) RecoverOnNewMachine(status int) (*User, string) {
-	p.T.Helper()
-	next := NewUser(p.T)
-	return next, next.Coffer(status, "recover", "--yes", "--target", p.Path("target"), "--paper-key", p.Path("key"))
+// RecoverOnNewMachine recovers on a new machine from the first target of u, and returns what it prints.
+func (u *User) RecoverOnNewMachine(status int) (*User, string) {
+	u.T.Helper()
+	next := NewUser(u.T)
+	return next, next.Coffer(status, "recover", "--yes", "--target", u.Path("target"), "--paper-key", u.Path("key"))
 }
 
 // LastBackup returns the last backup at a target, and its repository.
-func (p *User) LastBackup(target string) (*backup.Repo, *snapshot.Snapshot) {
-	p.T.Helper()
-	p.T.Setenv("HOME", p.Home)
-	m, err := machine.Open(p.Path(".config/coffer/coffer.toml"), machine.Options{})
-	p.Check(err)
+func (u *User) LastBackup(target string) (*backup.Repo, *snapshot.Snapshot) {
+	u.T.Helper()
+	u.T.Setenv("HOME", u.Home)
+	m, err := machine.Open(u.Path(".config/coffer/coffer.toml"), machine.Options{})
+	u.Check(err)
 	t, err := m.Target(target)
-	p.Check(err)
-	repo, err := t.Repositories().Active(p.T.Context())
-	p.Check(err)
-	all, err := repo.Snapshots(p.T.Context())
-	p.Check(err)
+	u.Check(err)
+	repo, err := t.Repositories().Active(u.T.Context())
+	u.Check(err)
+	all, err := repo.Snapshots(u.T.Context())
+	u.Check(err)
 	return repo, slices.MaxFunc(all, snapshot.OldestFirst)
 }
 
 // MakeLastCheckpoint turns the last backup at a target into a checkpoint, as a shutdown before its end would.
-func (p *User) MakeLastCheckpoint(target string) {
-	p.T.Helper()
-	repo, last := p.LastBackup(target)
-	publisher, err := repo.NewPublisher(p.T.Context())
-	p.Check(err)
+func (u *User) MakeLastCheckpoint(target string) {
+	u.T.Helper()
+	repo, last := u.LastBackup(target)
+	publisher, err := repo.NewPublisher(u.T.Context())
+	u.Check(err)
 	checkpoint := *last
 	checkpoint.Incomplete = true
-	p.Check(publisher.Replace(p.T.Context(), last, &checkpoint))
+	u.Check(publisher.Replace(u.T.Context(), last, &checkpoint))
 }
 
 // BackUpWithOffline backs up while a target is not connected.
-func (p *User) BackUpWithOffline(target string) {
-	p.T.Helper()
-	p.Check(os.Rename(p.Path(target), p.Path("drawer")))
-	out, _ := p.Cmd("backup").CombinedOutput() // its status is that of the missing target
-	p.T.Logf("%s", out)
-	p.Check(os.Rename(p.Path("drawer"), p.Path(target)))
+func (u *User) BackUpWithOffline(target string) {
+	u.T.Helper()
+	u.Check(os.Rename(u.Path(target), u.Path("drawer")))
+	out, _ := u.Cmd("backup").CombinedOutput() // its status is that of the missing target
+	u.T.Logf("%s", out)
+	u.Check(os.Rename(u.Path("drawer"), u.Path(target)))
 }
 
 // RemoveParity makes later damage at a target permanent.
-func (p *User) RemoveParity(target string) {
-	testuser.Shell(p.T, p.Home, "rm -r "+target+"/repo/*/parity")
+func (u *User) RemoveParity(target string) {
+	testuser.Shell(u.T, u.Home, "rm -r "+target+"/repo/*/parity")
 }
 
 // Corrupt changes a byte at the start of each file that matches a pattern.
-func (p *User) Corrupt(pattern string) {
-	p.T.Helper()
-	files, err := filepath.Glob(p.Path(pattern))
+func (u *User) Corrupt(pattern string) {
+	u.T.Helper()
+	files, err := filepath.Glob(u.Path(pattern))
 	if err != nil || len(files) == 0 {
-		p.T.Fatalf("%s: %q, %v", pattern, files, err)
+		u.T.Fatalf("%s: %q, %v", pattern, files, err)
 	}
 	for _, file := range files {
 		content, err := os.ReadFile(file)
-		p.Check(err)
+		u.Check(err)
 		content[20] ^= 1
-		p.Check(os.WriteFile(file, content, 0o600))
+		u.Check(os.WriteFile(file, content, 0o600))
 	}
 }
 
@@ -110,56 +110,56 @@ func NewSetUpUser(t *testing.T) *User {
 }
 
 // AddSecondTarget adds the folder "second" as another target.
-func (p *User) AddSecondTarget() {
-	p.T.Helper()
-	if err := os.Mkdir(p.Path("second"), 0o700); err != nil {
-		p.T.Fatal(err)
+func (u *User) AddSecondTarget() {
+	u.T.Helper()
+	if err := os.Mkdir(u.Path("second"), 0o700); err != nil {
+		u.T.Fatal(err)
 	}
-	p.Coffer(cli.ExitOK, "target", "add", p.Path("second"))
+	u.Coffer(cli.ExitOK, "target", "add", u.Path("second"))
 }
 
 // BackUpAt makes a backup of the first folder that bears the given time.
-func (p *User) BackUpAt(at time.Time) {
-	p.T.Helper()
-	m := p.Open()
+func (u *User) BackUpAt(at time.Time) {
+	u.T.Helper()
+	m := u.Open()
 	folder := m.Settings.Folders[0]
 	o := m.BackupOptions(folder)
 	o.Time = at
-	_, _, err := m.Targets()[0].Backup(p.T.Context(), folder, o)
-	p.Check(err)
+	_, _, err := m.Targets()[0].Backup(u.T.Context(), folder, o)
+	u.Check(err)
 }
 
 // MustRecover checks that a new machine restores the file "letter", and returns this machine.
-func (p *User) MustRecover(want, target, paperKey string) *User {
-	p.T.Helper()
-	return p.RecoverWithStatus(cli.ExitOK, want, target, paperKey)
+func (u *User) MustRecover(want, target, paperKey string) *User {
+	u.T.Helper()
+	return u.RecoverWithStatus(cli.ExitOK, want, target, paperKey)
 }
 
 // RecoverWithStatus is like [User.MustRecover], for another exit status. A key that is older or newer than the last backup is
 // a gap.
-func (p *User) RecoverWithStatus(status int, want, target, paperKey string) *User {
-	p.T.Helper()
-	n := NewUser(p.T)
-	n.ExtraEnv = p.ExtraEnv
+func (u *User) RecoverWithStatus(status int, want, target, paperKey string) *User {
+	u.T.Helper()
+	n := NewUser(u.T)
+	n.ExtraEnv = u.ExtraEnv
 	n.Coffer(status, "recover", "--yes", "--target", target, "--paper-key", paperKey)
 	if got, err := os.ReadFile(n.Path("letter")); err != nil || string(got) != want {
-		p.T.Errorf("recovered %q, %v, want %q", got, err, want)
+		u.T.Errorf("recovered %q, %v, want %q", got, err, want)
 	}
 	return n
 }
 
 // SaveLetter writes the file "letter", and backs it up.
-func (p *User) SaveLetter(text string) string {
-	p.T.Helper()
-	p.Write("letter", text)
-	return p.Coffer(cli.ExitOK, "backup")
+func (u *User) SaveLetter(text string) string {
+	u.T.Helper()
+	u.Write("letter", text)
+	return u.Coffer(cli.ExitOK, "backup")
 }
 
 // ReplaceKey replaces the key, and returns the file with the new paper key.
-func (p *User) ReplaceKey() string {
-	p.T.Helper()
-	file := filepath.Join(p.T.TempDir(), "new.key")
-	p.Coffer(cli.ExitOK, "key", "replace", "--paper-key", file)
+func (u *User) ReplaceKey() string {
+	u.T.Helper()
+	file := filepath.Join(u.T.TempDir(), "new.key")
+	u.Coffer(cli.ExitOK, "key", "replace", "--paper-key", file)
 	return file
 }
 
@@ -188,10 +188,10 @@ func TimeOfTheft() string {
 }
 
 // BackUpWithoutWarning backs up, and fails if coffer has anything to report.
-func (p *User) BackUpWithoutWarning() {
-	p.T.Helper()
-	if got := p.Coffer(cli.ExitOK, "backup", "--quiet"); got != "" {
-		p.T.Errorf("the backup prints\n%s", got)
+func (u *User) BackUpWithoutWarning() {
+	u.T.Helper()
+	if got := u.Coffer(cli.ExitOK, "backup", "--quiet"); got != "" {
+		u.T.Errorf("the backup prints\n%s", got)
 	}
 }
 
@@ -281,9 +281,9 @@ func FamilyAt(t *testing.T, place string, env []string, names ...string) map[str
 }
 
 // WantHistoryRecovered checks that a new machine gets the letter and the deleted draft of [FamilyAt].
-func (p *User) WantHistoryRecovered(name, place string) {
-	p.T.Helper()
-	next := p.MustRecover(name, place, p.Home+".key")
+func (u *User) WantHistoryRecovered(name, place string) {
+	u.T.Helper()
+	next := u.MustRecover(name, place, u.Home+".key")
 	next.Coffer(cli.ExitOK, "restore", next.Path("draft"))
 	next.WantFile("draft", "draft of "+name)
 	next.Coffer(cli.ExitOK, "backup")
@@ -297,12 +297,12 @@ func UsedDisk(t *testing.T, name string) string {
 	return dir
 }
 
-// BackupIDs returns the IDs of all backups of p at a target.
-func (p *User) BackupIDs(target string) (ids []string) {
-	p.T.Helper()
+// BackupIDs returns the IDs of all backups of u at a target.
+func (u *User) BackupIDs(target string) (ids []string) {
+	u.T.Helper()
 	var all []catalog.ChangeSet
-	if err := json.Unmarshal([]byte(p.Coffer(cli.ExitOK, "history", "--json", "--target", target)), &all); err != nil {
-		p.T.Fatal(err)
+	if err := json.Unmarshal([]byte(u.Coffer(cli.ExitOK, "history", "--json", "--target", target)), &all); err != nil {
+		u.T.Fatal(err)
 	}
 	for _, b := range all {
 		ids = append(ids, b.ID)

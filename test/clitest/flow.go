@@ -195,20 +195,20 @@ var Jargon = regexp.MustCompile(`(?i)\b(vault|sudo|systemctl|cofferd)|\s--\w|(:|
 const MaxScreens = 40
 
 // Flow runs the command args with a scripted front end instead of the terminal.
-func (p *User) Flow(sc Script, args ...string) *FlowRun {
-	p.T.Helper()
-	return p.flowWith(sc, -1, Response{}, args)
+func (u *User) Flow(sc Script, args ...string) *FlowRun {
+	u.T.Helper()
+	return u.flowWith(sc, -1, Response{}, args)
 }
 
 // flowWith is like [User.Flow], but reacts to the screen with the index at with instead.
-func (p *User) flowWith(sc Script, at int, instead Response, args []string) *FlowRun {
-	t := p.T
+func (u *User) flowWith(sc Script, at int, instead Response, args []string) *FlowRun {
+	t := u.T
 	t.Helper()
 	fromFlow, flowOut := newPipe(t)
 	flowIn, toFlow := newPipe(t)
 
 	var printed strings.Builder
-	cmd := p.Cmd(args...)
+	cmd := u.Cmd(args...)
 	cmd.Env = append(cmd.Env, flowVariable+"=1")
 	cmd.Dir = "/"
 	cmd.ExtraFiles = []*os.File{flowIn, flowOut}
@@ -386,9 +386,9 @@ func RunWithInterruptions(t *testing.T, newCase func(t *testing.T) FlowCase) (st
 }
 
 // runWith reacts to one screen with way, and then finishes the flow. It returns the last run.
-func (tr FlowCase) runWith(t *testing.T, at int, interrupt Response) *FlowRun {
+func (c FlowCase) runWith(t *testing.T, at int, interrupt Response) *FlowRun {
 	t.Helper()
-	first := tr.User.flowWith(tr.Script, at, interrupt, tr.Args)
+	first := c.User.flowWith(c.Script, at, interrupt, c.Args)
 	if len(first.Screens) <= at {
 		t.Fatalf("the flow has not reached the question:\n%s", first.VisibleText())
 	}
@@ -399,16 +399,16 @@ func (tr FlowCase) runWith(t *testing.T, at int, interrupt Response) *FlowRun {
 		t.Errorf("the stopped flow ends with success:\n%s", first.VisibleText())
 	}
 
-	args := tr.Args
-	if tr.Again != nil {
-		args = tr.Again()
+	args := c.Args
+	if c.Again != nil {
+		args = c.Again()
 	}
-	return tr.User.Flow(tr.Script, args...)
+	return c.User.Flow(c.Script, args...)
 }
 
-func (tr FlowCase) describe(last *FlowRun) string {
-	text := fmt.Sprintf("status %d\n%s", last.Status, tr.End(last))
-	return strings.ReplaceAll(text, tr.User.Home, "~")
+func (c FlowCase) describe(last *FlowRun) string {
+	text := fmt.Sprintf("status %d\n%s", last.Status, c.End(last))
+	return strings.ReplaceAll(text, c.User.Home, "~")
 }
 
 // Offers reports whether s has a choice with this value.

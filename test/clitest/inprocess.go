@@ -34,22 +34,22 @@ func NewInProcessUser(t *testing.T) *InProcessUser {
 }
 
 // Coffer runs a command and returns its standard output.
-func (c *InProcessUser) Coffer(status int, args ...string) string {
-	c.T.Helper()
+func (u *InProcessUser) Coffer(status int, args ...string) string {
+	u.T.Helper()
 	for name, value := range map[string]string{
-		"HOME": c.Home, "XDG_CONFIG_HOME": "", "XDG_STATE_HOME": "", "XDG_CACHE_HOME": "", "XDG_RUNTIME_DIR": "", "COFFER_CONFIG": filepath.Join(c.Home, ".config/coffer/coffer.toml"),
-		"AWS_ACCESS_KEY_ID": c.Env["AWS_ACCESS_KEY_ID"], "AWS_SECRET_ACCESS_KEY": c.Env["AWS_SECRET_ACCESS_KEY"], "AWS_CA_BUNDLE": "",
+		"HOME": u.Home, "XDG_CONFIG_HOME": "", "XDG_STATE_HOME": "", "XDG_CACHE_HOME": "", "XDG_RUNTIME_DIR": "", "COFFER_CONFIG": filepath.Join(u.Home, ".config/coffer/coffer.toml"),
+		"AWS_ACCESS_KEY_ID": u.Env["AWS_ACCESS_KEY_ID"], "AWS_SECRET_ACCESS_KEY": u.Env["AWS_SECRET_ACCESS_KEY"], "AWS_CA_BUNDLE": "",
 	} {
-		c.T.Setenv(name, value)
+		u.T.Setenv(name, value)
 	}
 	in, err := os.Open(os.DevNull)
 	if err != nil {
-		c.T.Fatal(err)
+		u.T.Fatal(err)
 	}
 	defer in.Close()
 	var out, errors bytes.Buffer
 	if got := runInProcess(args, cli.Options{Stdin: in, Stdout: &out, Stderr: &errors}); got != status {
-		c.T.Fatalf("coffer %s: exit status %d, want %d\n%s%s", strings.Join(args, " "), got, status, &out, &errors)
+		u.T.Fatalf("coffer %s: exit status %d, want %d\n%s%s", strings.Join(args, " "), got, status, &out, &errors)
 	}
 	return out.String()
 }
@@ -79,81 +79,81 @@ func (noDisks) Shares() []disk.Share { return nil }
 func (noDisks) WatchDisks(ctx context.Context, _ func()) { <-ctx.Done() }
 
 // Write writes a file in the home folder, and returns its path.
-func (c *InProcessUser) Write(name, text string) string {
-	c.T.Helper()
-	path := filepath.Join(c.Home, name)
+func (u *InProcessUser) Write(name, text string) string {
+	u.T.Helper()
+	path := filepath.Join(u.Home, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		c.T.Fatal(err)
+		u.T.Fatal(err)
 	}
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		c.T.Fatal(err)
+		u.T.Fatal(err)
 	}
 	return path
 }
 
 // SetUp backs up one file behind a password, and returns the card.
-func (c *InProcessUser) SetUp(v *testvault.Vault, target string) (card string) {
-	c.T.Helper()
-	c.Write("Recipes/cake.md", "butter")
-	out := c.Coffer(cli.ExitOK, "setup", "--json", "--target", target, "--paper-key", filepath.Join(c.T.TempDir(), "key"),
-		"--vault", c.Write("invitation", v.Invite()), "--password-file", c.Write("password", Password))
+func (u *InProcessUser) SetUp(v *testvault.Vault, target string) (card string) {
+	u.T.Helper()
+	u.Write("Recipes/cake.md", "butter")
+	out := u.Coffer(cli.ExitOK, "setup", "--json", "--target", target, "--paper-key", filepath.Join(u.T.TempDir(), "key"),
+		"--vault", u.Write("invitation", v.Invite()), "--password-file", u.Write("password", Password))
 	var answer app.Installation
 	if err := json.Unmarshal([]byte(out), &answer); err != nil {
-		c.T.Fatal(err)
+		u.T.Fatal(err)
 	}
-	c.Coffer(cli.ExitOK, "backup")
+	u.Coffer(cli.ExitOK, "backup")
 	return answer.Card
 }
 
 // WantTestFile checks the file that [InProcessUser.SetUp] has backed up.
-func (c *InProcessUser) WantTestFile() {
-	c.T.Helper()
-	if b, err := os.ReadFile(filepath.Join(c.Home, "Recipes/cake.md")); err != nil || string(b) != "butter" {
-		c.T.Errorf("after recover: %q, %v", b, err)
+func (u *InProcessUser) WantTestFile() {
+	u.T.Helper()
+	if b, err := os.ReadFile(filepath.Join(u.Home, "Recipes/cake.md")); err != nil || string(b) != "butter" {
+		u.T.Errorf("after recover: %q, %v", b, err)
 	}
 }
 
 // Pipe runs a command that reads a line from standard input, and returns all of its output.
-func (c *InProcessUser) Pipe(status int, line string, args ...string) string {
-	c.T.Helper()
-	c.Coffer(cli.ExitOK, "--version") // sets the environment
-	in, err := os.Open(c.Write("input", line+"\n"))
-	testfiles.Must(c.T, err)
+func (u *InProcessUser) Pipe(status int, line string, args ...string) string {
+	u.T.Helper()
+	u.Coffer(cli.ExitOK, "--version") // sets the environment
+	in, err := os.Open(u.Write("input", line+"\n"))
+	testfiles.Must(u.T, err)
 	defer in.Close()
 
 	var out bytes.Buffer
 	if got := runInProcess(args, cli.Options{Stdin: in, Stdout: &out, Stderr: &out}); got != status {
-		c.T.Fatalf("coffer %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, &out)
+		u.T.Fatalf("coffer %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, &out)
 	}
 	return out.String()
 }
 
 // MustRecover recovers with a card and the usual password, and checks the kinds of the gaps.
-func (c *InProcessUser) MustRecover(card string, gaps []string, flags ...string) app.RecoverResult {
-	c.T.Helper()
+func (u *InProcessUser) MustRecover(card string, gaps []string, flags ...string) app.RecoverResult {
+	u.T.Helper()
 	status := cli.ExitOK
 	if len(gaps) > 0 {
 		status = cli.ExitIncomplete
 	}
-	args := []string{"recover", "--json", "--card", c.Write("card", card), "--password-file", c.Write("password", Password)}
-	out := c.Coffer(status, append(args, flags...)...)
+	args := []string{"recover", "--json", "--card", u.Write("card", card), "--password-file", u.Write("password", Password)}
+	out := u.Coffer(status, append(args, flags...)...)
 
 	var answer app.RecoverResult
-	testfiles.Must(c.T, json.Unmarshal([]byte(out), &answer))
+	testfiles.Must(u.T, json.Unmarshal([]byte(out), &answer))
 	var kinds []string
 	for _, g := range answer.Gaps {
 		kinds = append(kinds, string(g.Kind))
 	}
 	if answer.OK != (status == cli.ExitOK) || !slices.Equal(kinds, gaps) {
-		c.T.Errorf("want the gaps %q, got %s", gaps, out)
+		u.T.Errorf("want the gaps %q, got %s", gaps, out)
 	}
 	return answer
 }
 
 // WantSheetStatus is like [User.WantSheetStatus].
-func (c *InProcessUser) WantSheetStatus(want string) {
-	c.T.Helper()
-	if got := sheetStatusIn(c.T, c.Coffer(cli.ExitFailed, "status", "--json")); got != want {
-		c.T.Fatalf("the sheet is %q, want %q", got, want)
+func (u *InProcessUser) WantSheetStatus(want string) {
+	u.T.Helper()
+	if got := sheetStatusIn(u.T, u.Coffer(cli.ExitFailed, "status", "--json")); got != want {
+		u.T.Fatalf("the sheet is %q, want %q", got, want)
 	}
 }

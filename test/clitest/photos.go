@@ -32,10 +32,10 @@ func WithAlbum(t *testing.T) *User {
 }
 
 // DeletePhotos deletes the first n photos of the album.
-func (p *User) DeletePhotos(n int) {
-	p.T.Helper()
+func (u *User) DeletePhotos(n int) {
+	u.T.Helper()
 	for i := range n {
-		p.Check(os.Remove(p.Path(Album, fmt.Sprint(i, ".jpg"))))
+		u.Check(os.Remove(u.Path(Album, fmt.Sprint(i, ".jpg"))))
 	}
 }
 
@@ -57,9 +57,9 @@ func WithPhotos(t *testing.T) *User {
 }
 
 // EncryptAlbum replaces each photo by random bytes.
-func (p *User) EncryptAlbum() {
+func (u *User) EncryptAlbum() {
 	for i := range LostPhotos {
-		p.Write(PhotoName(i), string(NoiseOf(uint64(i), 300)))
+		u.Write(PhotoName(i), string(NoiseOf(uint64(i), 300)))
 	}
 }
 
@@ -77,23 +77,23 @@ func NoiseOf(seed uint64, n int) []byte {
 }
 
 // WantAlbum checks that the photos of [WithPhotos] are intact below the folder in, which is relative to the home folder.
-func (p *User) WantAlbum(in string) {
-	p.T.Helper()
+func (u *User) WantAlbum(in string) {
+	u.T.Helper()
 	for i := range LostPhotos {
-		p.WantFile(filepath.Join(in, PhotoName(i)), fmt.Sprint("photo ", i))
+		u.WantFile(filepath.Join(in, PhotoName(i)), fmt.Sprint("photo ", i))
 	}
 }
 
 // KeepOnlyLastBackup sets the harshest retention policy.
-func (p *User) KeepOnlyLastBackup() {
-	p.Check(config.Edit(p.Open().File, func(u *config.Settings) { u.Keep = config.Keep{Monthly: 1} }))
+func (u *User) KeepOnlyLastBackup() {
+	u.Check(config.Edit(u.Open().File, func(s *config.Settings) { s.Keep = config.Keep{Monthly: 1} }))
 }
 
 // Contents returns the files of the backed-up folder, without those in Replaced.
-func (p *User) Contents() map[string]string {
+func (u *User) Contents() map[string]string {
 	files := make(map[string]string)
-	top := os.DirFS(p.Path("files"))
-	p.Check(fs.WalkDir(top, ".", func(name string, e fs.DirEntry, err error) error {
+	top := os.DirFS(u.Path("files"))
+	u.Check(fs.WalkDir(top, ".", func(name string, e fs.DirEntry, err error) error {
 		if name == "Replaced" || strings.HasPrefix(name, "Later work ") {
 			return fs.SkipDir
 		}
@@ -108,10 +108,10 @@ func (p *User) Contents() map[string]string {
 }
 
 // WantContents compares [User.Contents] with want.
-func (p *User) WantContents(want map[string]string) {
-	p.T.Helper()
-	if got := p.Contents(); !maps.Equal(got, want) {
-		p.T.Errorf("the files are\n%.12q\nwant\n%.12q", got, want)
+func (u *User) WantContents(want map[string]string) {
+	u.T.Helper()
+	if got := u.Contents(); !maps.Equal(got, want) {
+		u.T.Errorf("the files are\n%.12q\nwant\n%.12q", got, want)
 	}
 }
 
@@ -126,11 +126,11 @@ func SuggestedRewind(output string) string {
 }
 
 // WantLaterWork requires a file in the only folder of later work.
-func (p *User) WantLaterWork(name, want string) {
-	p.T.Helper()
-	found, _ := filepath.Glob(p.Path("files/Later work *"))
+func (u *User) WantLaterWork(name, want string) {
+	u.T.Helper()
+	found, _ := filepath.Glob(u.Path("files/Later work *"))
 	if len(found) != 1 {
-		p.T.Fatalf("the folders of later work are %q", found)
+		u.T.Fatalf("the folders of later work are %q", found)
 	}
-	p.WantFile(filepath.Join("files", filepath.Base(found[0]), name), want)
+	u.WantFile(filepath.Join("files", filepath.Base(found[0]), name), want)
 }

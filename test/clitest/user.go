@@ -59,98 +59,98 @@ func NewUser(t *testing.T) *User {
 }
 
 // Write writes a file in the home folder that everyone may read, and creates the folders above it.
-func (p *User) Write(name, text string) { testfiles.Write(p.T, p.Home, name, text) }
+func (u *User) Write(name, text string) { testfiles.Write(u.T, u.Home, name, text) }
 
 // Cmd returns a command that runs coffer in the user's environment.
-func (p *User) Cmd(args ...string) *exec.Cmd {
-	cmd := p.Command("coffer", args...)
-	cmd.Env = append(cmd.Env, p.ExtraEnv...)
+func (u *User) Cmd(args ...string) *exec.Cmd {
+	cmd := u.Command("coffer", args...)
+	cmd.Env = append(cmd.Env, u.ExtraEnv...)
 	return cmd
 }
 
 // Coffer runs coffer without a terminal and returns what it prints.
-func (p *User) Coffer(status int, args ...string) string {
-	p.T.Helper()
-	cmd := p.Cmd(args...)
+func (u *User) Coffer(status int, args ...string) string {
+	u.T.Helper()
+	cmd := u.Cmd(args...)
 	out, _ := cmd.CombinedOutput()
 	if got := cmd.ProcessState.ExitCode(); got != status {
-		p.T.Fatalf("coffer %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, out)
+		u.T.Fatalf("coffer %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, out)
 	}
 	return testuser.WithoutTestArtifacts(string(out))
 }
 
 // Terminal runs coffer on a terminal.
-func (p *User) Terminal(args ...string) *testuser.Terminal {
-	p.T.Helper()
-	return testuser.StartTerminal(p.T, p.Cmd(args...))
+func (u *User) Terminal(args ...string) *testuser.Terminal {
+	u.T.Helper()
+	return testuser.StartTerminal(u.T, u.Cmd(args...))
 }
 
 // Check stops the test if err is not nil.
-func (p *User) Check(err error) {
-	p.T.Helper()
+func (u *User) Check(err error) {
+	u.T.Helper()
 	if err != nil {
-		p.T.Fatal(err)
+		u.T.Fatal(err)
 	}
 }
 
 // StartService runs the service until the test ends.
-func (p *User) StartService() {
-	p.T.Helper()
-	testuser.StartProcess(p.T, p.Cmd("service")).WaitUntil("the service answers", func() bool {
-		out, _ := p.Cmd("status").Output()
+func (u *User) StartService() {
+	u.T.Helper()
+	testuser.StartProcess(u.T, u.Cmd("service")).WaitUntil("the service answers", func() bool {
+		out, _ := u.Cmd("status").Output()
 		return len(out) > 0 && !bytes.Contains(out, []byte("is not running"))
 	})
 }
 
-// Open opens the machine of p in this process.
-func (p *User) Open() *machine.Machine {
-	p.T.Helper()
+// Open opens the machine of u in this process.
+func (u *User) Open() *machine.Machine {
+	u.T.Helper()
 	for _, name := range []string{"XDG_STATE_HOME", "XDG_CACHE_HOME"} {
-		p.T.Setenv(name, "")
+		u.T.Setenv(name, "")
 	}
-	p.T.Setenv("HOME", p.Home)
-	m, err := machine.Open(p.Path(".config/coffer/coffer.toml"), machine.Options{})
+	u.T.Setenv("HOME", u.Home)
+	m, err := machine.Open(u.Path(".config/coffer/coffer.toml"), machine.Options{})
 	if err != nil {
-		p.T.Fatal(err)
+		u.T.Fatal(err)
 	}
 	return m
 }
 
 // WithSystemd lets the person's commands find a systemd whose systemctl runs a shell script.
-func (p *User) WithSystemd(systemctl string) *User {
-	p.T.Helper()
-	need.Mounts(p.T)
-	dir := p.T.TempDir()
-	testfiles.Must(p.T, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+systemctl+"\n"), 0o700))
-	p.ExtraEnv = append(p.ExtraEnv, "PATH="+dir+":"+os.Getenv("PATH"))
-	p.Env = append(p.Env, "COFFER_NO_SYSTEMD=")
+func (u *User) WithSystemd(systemctl string) *User {
+	u.T.Helper()
+	need.Mounts(u.T)
+	dir := u.T.TempDir()
+	testfiles.Must(u.T, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+systemctl+"\n"), 0o700))
+	u.ExtraEnv = append(u.ExtraEnv, "PATH="+dir+":"+os.Getenv("PATH"))
+	u.Env = append(u.Env, "COFFER_NO_SYSTEMD=")
 
 	const script = `mount -t tmpfs none /run && mkdir -p /run/systemd/system && shift && exec "$0" "$@"`
-	p.Wrapper = []string{"unshare", "--mount", "sh", "-c", script, testuser.Program(p.T, "coffer")}
-	return p
+	u.Wrapper = []string{"unshare", "--mount", "sh", "-c", script, testuser.Program(u.T, "coffer")}
+	return u
 }
 
 // ForSubtest returns the same person for a subtest.
-func (p *User) ForSubtest(t *testing.T) *User {
-	return &User{Machine: p.Machine, T: t, ExtraEnv: p.ExtraEnv}
+func (u *User) ForSubtest(t *testing.T) *User {
+	return &User{Machine: u.Machine, T: t, ExtraEnv: u.ExtraEnv}
 }
 
 // Ring returns the state of the user's keys.
-func (p *User) Ring() keyring.State { return keyring.At(p.Path(".local/state/coffer")).State() }
+func (u *User) Ring() keyring.State { return keyring.At(u.Path(".local/state/coffer")).State() }
 
 // Settings reads the settings file.
-func (p *User) Settings() *config.Settings {
-	p.T.Helper()
-	settings, err := config.Load(p.Path(".config/coffer/coffer.toml"))
-	testfiles.Must(p.T, err)
+func (u *User) Settings() *config.Settings {
+	u.T.Helper()
+	settings, err := config.Load(u.Path(".config/coffer/coffer.toml"))
+	testfiles.Must(u.T, err)
 	return settings
 }
 
 // Problems returns the list of problems that "coffer status" shows.
-func (p *User) Problems() problem.List {
-	p.T.Helper()
-	s, err := app.ReadStatus(p.T.Context(), p.Open(), false)
-	testfiles.Must(p.T, err)
+func (u *User) Problems() problem.List {
+	u.T.Helper()
+	s, err := app.ReadStatus(u.T.Context(), u.Open(), false)
+	testfiles.Must(u.T, err)
 	return s.Problems
 }
 

@@ -99,7 +99,7 @@ func newDelayingProxy(t *testing.T, endpoint string, every int) *delayingProxy {
 	return f
 }
 
-func (f *delayingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *delayingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	changes := r.Method != http.MethodGet && r.Method != http.MethodHead && strings.Contains(r.URL.Path, "/s3/")
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -107,52 +107,52 @@ func (f *delayingProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 
-	if changes && f.keep(r) {
+	if changes && p.keep(r) {
 		w.WriteHeader(http.StatusGatewayTimeout)
 		return
 	}
-	f.proxy.ServeHTTP(w, r)
+	p.proxy.ServeHTTP(w, r)
 }
 
 // keep reports whether it has kept the request for later.
-func (f *delayingProxy) keep(r *http.Request) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !f.holding {
+func (p *delayingProxy) keep(r *http.Request) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.holding {
 		return false
 	}
 
-	f.seen++
-	if (f.seen-1)%f.every != 0 {
+	p.seen++
+	if (p.seen-1)%p.every != 0 {
 		return false
 	}
-	f.held = append(f.held, r.Clone(context.Background()))
+	p.held = append(p.held, r.Clone(context.Background()))
 	return true
 }
 
-func (f *delayingProxy) hold() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.holding = true
+func (p *delayingProxy) hold() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.holding = true
 }
 
-func (f *delayingProxy) release() {
-	f.mu.Lock()
-	held := f.held
-	f.held = nil
-	f.holding = false
-	f.released += len(held)
-	f.mu.Unlock()
+func (p *delayingProxy) release() {
+	p.mu.Lock()
+	held := p.held
+	p.held = nil
+	p.holding = false
+	p.released += len(held)
+	p.mu.Unlock()
 
 	for _, r := range held {
-		f.proxy.ServeHTTP(httptest.NewRecorder(), r)
+		p.proxy.ServeHTTP(httptest.NewRecorder(), r)
 	}
 }
 
-func (f *delayingProxy) count() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.released
+func (p *delayingProxy) count() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.released
 }
 
 // replayedWrites has the effect of writes that a file server executes a second time, after their files were replaced or
@@ -164,34 +164,34 @@ type replayedWrites struct {
 	released int
 }
 
-func (l *replayedWrites) hold() {
-	l.held = make(map[string][]byte)
-	for _, path := range objectFiles(l.dir) {
+func (w *replayedWrites) hold() {
+	w.held = make(map[string][]byte)
+	for _, path := range objectFiles(w.dir) {
 		// The endpoint may just have deleted it.
 		if content, err := os.ReadFile(path); err == nil {
-			l.held[path] = content
+			w.held[path] = content
 		}
 	}
 }
 
-func (l *replayedWrites) release() {
-	temp := filepath.Join(l.dir, "late")
-	for path, content := range l.held {
+func (w *replayedWrites) release() {
+	temp := filepath.Join(w.dir, "late")
+	for path, content := range w.held {
 		if now, _ := os.ReadFile(path); bytes.Equal(now, content) {
 			continue
 		}
 
 		// The endpoint may have deleted the folder, too, and may do so again.
 		_ = os.MkdirAll(filepath.Dir(path), 0o700)
-		must(l.t, os.WriteFile(temp, content, 0o600))
+		must(w.t, os.WriteFile(temp, content, 0o600))
 		if os.Rename(temp, path) == nil {
-			l.released++
+			w.released++
 		}
 	}
-	l.held = nil
+	w.held = nil
 }
 
-func (l *replayedWrites) count() int { return l.released }
+func (w *replayedWrites) count() int { return w.released }
 
 // The backend answers a write or a deletion with 504, and executes it after the program has stored a newer version.
 func TestDelayedRequest(t *testing.T) {

@@ -46,51 +46,51 @@ func newChangingMachine(t *testing.T, rng *rand.Rand, env ...string) *changingMa
 }
 
 // edit creates, changes, moves and deletes some files.
-func (o *changingMachine) edit() {
-	for range 1 + o.rng.IntN(6) {
-		p := o.Path("src", fmt.Sprintf("d%d", o.rng.IntN(3)), fmt.Sprintf("f%d", o.rng.IntN(8)))
+func (m *changingMachine) edit() {
+	for range 1 + m.rng.IntN(6) {
+		p := m.Path("src", fmt.Sprintf("d%d", m.rng.IntN(3)), fmt.Sprintf("f%d", m.rng.IntN(8)))
 		os.MkdirAll(filepath.Dir(p), 0o755)
-		switch o.rng.IntN(6) {
+		switch m.rng.IntN(6) {
 		case 0:
 			os.Remove(p)
 		case 1:
 			os.Rename(p, p+"-moved")
 		case 2:
-			os.Truncate(p, int64(o.rng.IntN(1<<20)))
+			os.Truncate(p, int64(m.rng.IntN(1<<20)))
 		case 3: // many small files
 			for i := range 50 {
-				os.WriteFile(fmt.Sprintf("%s-%d", p, i), fmt.Appendf(nil, "%d %d", i, o.rng.Uint64()), 0o600)
+				os.WriteFile(fmt.Sprintf("%s-%d", p, i), fmt.Appendf(nil, "%d %d", i, m.rng.Uint64()), 0o600)
 			}
 		default:
-			data := make([]byte, o.rng.IntN(3<<20))
-			rand.NewChaCha8([32]byte(fmt.Appendf(nil, "%032d", o.rng.IntN(40)))).Read(data)
+			data := make([]byte, m.rng.IntN(3<<20))
+			rand.NewChaCha8([32]byte(fmt.Appendf(nil, "%032d", m.rng.IntN(40)))).Read(data)
 			os.WriteFile(p, data, 0o644)
 		}
 	}
 }
 
 // runAndKill runs a command of coffer, and kills it at a random moment.
-func (o *changingMachine) runAndKill(args ...string) {
-	o.T.Helper()
-	began, p := time.Now(), o.Start("coffer", args...)
-	if usual, ran := o.took[args[0]]; ran { // the first command of each kind is not killed, to measure its time
-		defer time.AfterFunc(time.Duration(o.rng.Int64N(int64(usual+usual/8))), p.Kill).Stop()
+func (m *changingMachine) runAndKill(args ...string) {
+	m.T.Helper()
+	began, p := time.Now(), m.Start("coffer", args...)
+	if usual, ran := m.took[args[0]]; ran { // the first command of each kind is not killed, to measure its time
+		defer time.AfterFunc(time.Duration(m.rng.Int64N(int64(usual+usual/8))), p.Kill).Stop()
 	}
 	switch p.Wait() {
 	case 0:
-		o.took[args[0]] = time.Since(began)
+		m.took[args[0]] = time.Since(began)
 	case -1:
-		o.kills[args[0]]++
+		m.kills[args[0]]++
 	default:
-		o.T.Fatalf("seed %d, turn %d: coffer %s: %s", *seed, o.turns, strings.Join(args, " "), p.Log())
+		m.T.Fatalf("seed %d, turn %d: coffer %s: %s", *seed, m.turns, strings.Join(args, " "), p.Log())
 	}
 }
 
 // ids lists the snapshots at the target.
-func (o *changingMachine) ids() []string {
-	o.T.Helper()
+func (m *changingMachine) ids() []string {
+	m.T.Helper()
 	var list []struct{ ID string }
-	must(o.T, json.Unmarshal([]byte(o.Must("coffer", "history", "--json")), &list))
+	must(m.T, json.Unmarshal([]byte(m.Must("coffer", "history", "--json")), &list))
 	var ids []string
 	for _, s := range list {
 		ids = append(ids, s.ID)
@@ -99,12 +99,12 @@ func (o *changingMachine) ids() []string {
 }
 
 // checkRestore compares a restored backup with the original files.
-func (o *changingMachine) checkRestore(id string) {
-	o.T.Helper()
-	defer os.RemoveAll(o.Path("out"))
-	o.Must("coffer", "restore", o.Path("src"), "--at", id, "--to", o.Path("out"))
-	if testfiles.WantEqual(o.T, describeTree(o.T, o.Path("out/src")), o.known[id]); o.T.Failed() {
-		o.T.Fatalf("seed %d, turn %d: snapshot %.8s was restored as something else", *seed, o.turns, id)
+func (m *changingMachine) checkRestore(id string) {
+	m.T.Helper()
+	defer os.RemoveAll(m.Path("out"))
+	m.Must("coffer", "restore", m.Path("src"), "--at", id, "--to", m.Path("out"))
+	if testfiles.WantEqual(m.T, describeTree(m.T, m.Path("out/src")), m.known[id]); m.T.Failed() {
+		m.T.Fatalf("seed %d, turn %d: snapshot %.8s was restored as something else", *seed, m.turns, id)
 	}
 }
 
@@ -119,35 +119,35 @@ func describeTree(t testing.TB, dir string) map[string]string {
 
 // verify checks the repository after a kill. All data must be intact, all completed backups must exist,
 // and one of them must restore correctly.
-func (o *changingMachine) verify(forgetting bool) {
-	o.T.Helper()
-	o.Must("coffer", "check")
-	here := o.ids()
+func (m *changingMachine) verify(forgetting bool) {
+	m.T.Helper()
+	m.Must("coffer", "check")
+	here := m.ids()
 	for _, id := range here {
-		if o.known[id] == nil {
-			o.known[id] = describeTree(o.T, o.Path("src"))
+		if m.known[id] == nil {
+			m.known[id] = describeTree(m.T, m.Path("src"))
 		}
 	}
-	if lost := len(o.known) - len(here); lost > 0 && !forgetting {
-		o.T.Fatalf("seed %d, turn %d: %d acknowledged snapshots are gone", *seed, o.turns, lost)
+	if lost := len(m.known) - len(here); lost > 0 && !forgetting {
+		m.T.Fatalf("seed %d, turn %d: %d acknowledged snapshots are gone", *seed, m.turns, lost)
 	}
-	if forgetting && len(here) < min(2, len(o.known)) {
-		o.T.Fatalf("seed %d, turn %d: %d of %d snapshots are left, 2 were to be kept", *seed, o.turns, len(here), len(o.known))
+	if forgetting && len(here) < min(2, len(m.known)) {
+		m.T.Fatalf("seed %d, turn %d: %d of %d snapshots are left, 2 were to be kept", *seed, m.turns, len(here), len(m.known))
 	}
-	maps.DeleteFunc(o.known, func(id string, _ map[string]string) bool { return !slices.Contains(here, id) })
+	maps.DeleteFunc(m.known, func(id string, _ map[string]string) bool { return !slices.Contains(here, id) })
 	if len(here) > 0 {
-		o.checkRestore(here[o.rng.IntN(len(here))])
+		m.checkRestore(here[m.rng.IntN(len(here))])
 	}
 }
 
 // killDaemonDuringBackup kills the daemon while it backs up for a client.
-func (o *changingMachine) killDaemonDuringBackup() {
-	d := o.Start("cofferd")
-	o.waitForService()
-	time.AfterFunc(time.Duration(o.rng.Int64N(int64(o.took["backup"])+1)), d.Kill)
-	o.Run("coffer", "backup") // may fail, because the daemon is killed
+func (m *changingMachine) killDaemonDuringBackup() {
+	d := m.Start("cofferd")
+	m.waitForService()
+	time.AfterFunc(time.Duration(m.rng.Int64N(int64(m.took["backup"])+1)), d.Kill)
+	m.Run("coffer", "backup") // may fail, because the daemon is killed
 	d.Wait()
-	o.kills["daemon"]++
+	m.kills["daemon"]++
 }
 
 // Programs are killed at random moments. No completed backup may be lost or damaged, and the next run
@@ -195,26 +195,26 @@ func TestKilledAtRandom(t *testing.T) {
 }
 
 // backUp backs up and remembers the result. A run may give up if prunes overtake it too often.
-func (o *changingMachine) backUp() {
-	o.T.Helper()
-	o.edit()
-	now := describeTree(o.T, o.Path("src"))
+func (m *changingMachine) backUp() {
+	m.T.Helper()
+	m.edit()
+	now := describeTree(m.T, m.Path("src"))
 
 	// The edits may delete most files, and a second owner never had those of the first.
-	out, errOut, code := o.Run("coffer", "backup", "--json")
-	o.turns++
+	out, errOut, code := m.Run("coffer", "backup", "--json")
+	m.turns++
 	if code != 0 {
 		if !strings.Contains(errOut, "overtaken") {
-			o.T.Errorf("seed %d: coffer backup: exit status %d\n%s%s", *seed, code, out, errOut)
+			m.T.Errorf("seed %d: coffer backup: exit status %d\n%s%s", *seed, code, out, errOut)
 		}
 		return
 	}
 	var done struct{ Backups []struct{ Backup string } }
 	if err := json.Unmarshal([]byte(out), &done); err != nil || len(done.Backups) != 1 {
-		o.T.Errorf("%v: %s", err, out)
+		m.T.Errorf("%v: %s", err, out)
 		return
 	}
-	o.known[done.Backups[0].Backup] = now
+	m.known[done.Backups[0].Backup] = now
 }
 
 // Two machines back up to one target while a third one deletes backups and frees the space

@@ -24,42 +24,42 @@ func newHeirsOwner(t *testing.T) heirsOwner {
 	return m
 }
 
-func (m heirsOwner) coffer(args ...string) string {
-	m.T.Helper()
-	return m.Must(m.Path("usr/bin/coffer"), args...)
+func (o heirsOwner) coffer(args ...string) string {
+	o.T.Helper()
+	return o.Must(o.Path("usr/bin/coffer"), args...)
 }
 
 // wantOutputOf runs coffer, and expects the text want.
-func (m heirsOwner) wantOutputOf(want string, args ...string) {
-	m.T.Helper()
-	if out, errOut, _ := m.Run(m.Path("usr/bin/coffer"), args...); !strings.Contains(out+errOut, want) {
-		m.T.Errorf("coffer %s: want %q in\n%s%s", args, want, out, errOut)
+func (o heirsOwner) wantOutputOf(want string, args ...string) {
+	o.T.Helper()
+	if out, errOut, _ := o.Run(o.Path("usr/bin/coffer"), args...); !strings.Contains(out+errOut, want) {
+		o.T.Errorf("coffer %s: want %q in\n%s%s", args, want, out, errOut)
 	}
 }
 
 // makeSheets answers the questions of "coffer heirs", and returns the numbers of the three sheets.
-func (m heirsOwner) makeSheets() [3][]string {
-	m.Write("viewer/xdg-open", "#!/bin/sh\ncp \"$1\" ~/viewer")
-	m.Sh("chmod +x viewer/xdg-open; mkdir -p run")
-	s := m.StartTerminal("env", "DISPLAY=:0", "PATH="+m.Path("viewer")+":"+os.Getenv("PATH"), "usr/bin/coffer", "heirs")
+func (o heirsOwner) makeSheets() [3][]string {
+	o.Write("viewer/xdg-open", "#!/bin/sh\ncp \"$1\" ~/viewer")
+	o.Sh("chmod +x viewer/xdg-open; mkdir -p run")
+	s := o.StartTerminal("env", "DISPLAY=:0", "PATH="+o.Path("viewer")+":"+os.Getenv("PATH"), "usr/bin/coffer", "heirs")
 	s.Converse("calls you", "Anna", "First person", "Ben, 030 123456", "Second", "Clara, 040 234567")
 	s.Converse("Third", "Emma, 089 345678", "Where the disk", "A black disk with the label PHOTOS, in the desk in my study.")
 	s.Converse("1  Print here", "1", "Number 1 from Ben's sheet: ")
-	sheets := m.readSheets("viewer")
+	sheets := o.readSheets("viewer")
 	s.SendLine(sheets[1][0])
 	s.ExpectMatch("number of another sheet")
 	s.SendLine(sheets[0][0])
 	s.ExpectMatch(`(?s)✓ The sheets are ready.*~/docs/For my family/Letter.txt.*"PHOTOS" accepts the sheets`)
 	s.ExpectExit(0)
-	m.Sh("test -z \"$(find run -name '*.pdf')\"")
+	o.Sh("test -z \"$(find run -name '*.pdf')\"")
 	return sheets
 }
 
 // readSheets returns the numbers in the PDF files of a folder.
-func (m heirsOwner) readSheets(dir string) (sheets [3][]string) {
-	files, _ := filepath.Glob(m.Path(dir, "*.pdf"))
+func (o heirsOwner) readSheets(dir string) (sheets [3][]string) {
+	files, _ := filepath.Glob(o.Path(dir, "*.pdf"))
 	for i, file := range files {
-		for _, found := range regexp.MustCompile(`Number \d +(\d{3} \d{3})`).FindAllStringSubmatch(m.Must("pdftotext", "-layout", file, "-"), -1) {
+		for _, found := range regexp.MustCompile(`Number \d +(\d{3} \d{3})`).FindAllStringSubmatch(o.Must("pdftotext", "-layout", file, "-"), -1) {
 			sheets[i] = append(sheets[i], found[1])
 		}
 	}
@@ -67,11 +67,11 @@ func (m heirsOwner) readSheets(dir string) (sheets [3][]string) {
 }
 
 // canRestore reports whether two sheets restore the file docs/name from a disk.
-func (m heirsOwner) canRestore(disk, name string, a, b []string) bool {
-	to := m.T.TempDir()
-	m.Pipe(strings.Join(slices.Concat(a, b), "\n")+"\n", "coffer-restore", "-from", m.Path(disk), to)
-	found, _ := filepath.Glob(filepath.Join(to, "*", m.Path("docs", name)))
-	return len(found) == 1 && m.Must("cmp", found[0], m.Path("docs", name)) == ""
+func (o heirsOwner) canRestore(disk, name string, a, b []string) bool {
+	to := o.T.TempDir()
+	o.Pipe(strings.Join(slices.Concat(a, b), "\n")+"\n", "coffer-restore", "-from", o.Path(disk), to)
+	found, _ := filepath.Glob(filepath.Join(to, "*", o.Path("docs", name)))
+	return len(found) == 1 && o.Must("cmp", found[0], o.Path("docs", name)) == ""
 }
 
 // TestHeirs follows the sheets through their life, with a second disk that is sometimes offline.

@@ -62,13 +62,13 @@ func newLaptop(t *testing.T, device string) *laptop {
 	return l
 }
 
-// dialAsAlice connects to the port of address on the loopback interface of b.
-func (b *systemdMachine) dialAsAlice(ctx context.Context, _, address string) (conn net.Conn, err error) {
+// dialAsAlice connects to the port of address on the loopback interface of m.
+func (m *systemdMachine) dialAsAlice(ctx context.Context, _, address string) (conn net.Conn, err error) {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, err
 	}
-	network, err := os.Open("/proc/" + b.PID + "/ns/net")
+	network, err := os.Open("/proc/" + m.PID + "/ns/net")
 	if err != nil {
 		return nil, err
 	}

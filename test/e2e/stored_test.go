@@ -317,23 +317,23 @@ type app struct {
 	dir     string
 }
 
-func (p app) Export(_ context.Context, dir string) error {
-	return os.CopyFS(dir, os.DirFS(filepath.Join(p.dir, "database")))
+func (a app) Export(_ context.Context, dir string) error {
+	return os.CopyFS(dir, os.DirFS(filepath.Join(a.dir, "database")))
 }
 
-func (p app) Import(_ context.Context, dir string) error {
-	return os.CopyFS(filepath.Join(p.dir, "database"), os.DirFS(dir))
+func (a app) Import(_ context.Context, dir string) error {
+	return os.CopyFS(filepath.Join(a.dir, "database"), os.DirFS(dir))
 }
 
-func (p app) Load(context.Context) (string, error)  { return p.archive.Read("note"), nil }
-func (p app) Group(context.Context) (string, error) { return p.archive.Read("group"), nil }
+func (a app) Load(context.Context) (string, error)  { return a.archive.Read("note"), nil }
+func (a app) Group(context.Context) (string, error) { return a.archive.Read("group"), nil }
 
-func (p app) Save(_ context.Context, note string) error {
-	p.archive.Write("note", note)
+func (a app) Save(_ context.Context, note string) error {
+	a.archive.Write("note", note)
 	return nil
 }
 
-func (p app) Ticket(_ context.Context, vault, owner string) (string, error) {
+func (a app) Ticket(_ context.Context, vault, owner string) (string, error) {
 	return appbackup.SignTicket(appKey, vault, owner)
 }
 

@@ -6,28 +6,28 @@ import (
 )
 
 // addDevice makes a loop device of the host available.
-func (b *systemdMachine) addDevice(device string) {
-	b.Sh("mknod " + device + " b $(tr : ' ' </sys/block/" + filepath.Base(device) + "/dev)")
+func (m *systemdMachine) addDevice(device string) {
+	m.Sh("mknod " + device + " b $(tr : ' ' </sys/block/" + filepath.Base(device) + "/dev)")
 }
 
 // attach plugs a loop device in as a USB disk: udev, udisks and polkit treat it as one.
-func (b *systemdMachine) attach(device string) {
-	b.T.Helper()
-	b.addDevice(device)
-	b.Write("run/udev/rules.d/99-usb.rules", `KERNEL=="loop*", ENV{UDISKS_SYSTEM}="0"`)
-	b.Write("etc/polkit-1/rules.d/10-usb.rules", `// A loop device is not plugged into the user's seat.
+func (m *systemdMachine) attach(device string) {
+	m.T.Helper()
+	m.addDevice(device)
+	m.Write("run/udev/rules.d/99-usb.rules", `KERNEL=="loop*", ENV{UDISKS_SYSTEM}="0"`)
+	m.Write("etc/polkit-1/rules.d/10-usb.rules", `// A loop device is not plugged into the user's seat.
 polkit.addRule(function (action, subject) {
 	if (action.id.endsWith("-other-seat") && subject.active && subject.local) return "yes";
 });`)
-	b.Must("chmod", "a+r", "/etc/polkit-1/rules.d/10-usb.rules")
-	b.announce(device)
-	b.Must("systemctl", "restart", "polkit.service", "udisks2.service")
+	m.Must("chmod", "a+r", "/etc/polkit-1/rules.d/10-usb.rules")
+	m.announce(device)
+	m.Must("systemctl", "restart", "polkit.service", "udisks2.service")
 }
 
 // announce does what udev does when a device appears. A running systemd-udevd would serve the host's devices, too.
-func (b *systemdMachine) announce(device string) {
-	b.T.Helper()
-	b.Must("udevadm", "test", "/sys/block/"+filepath.Base(device))
+func (m *systemdMachine) announce(device string) {
+	m.T.Helper()
+	m.Must("udevadm", "test", "/sys/block/"+filepath.Base(device))
 }
 
 // runInSession runs a script as a program in the session of a user who is logged in.

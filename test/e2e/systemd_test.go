@@ -75,29 +75,29 @@ func boot(t testing.TB, install ...string) *systemdMachine {
 }
 
 // powerOff cuts the power. The disk is lost, too.
-func (b *systemdMachine) powerOff() {
-	if !b.system.Exited() {
-		testuser.New(b.T).Must("kill", "-KILL", b.PID)
-		b.system.Wait()
+func (m *systemdMachine) powerOff() {
+	if !m.system.Exited() {
+		testuser.New(m.T).Must("kill", "-KILL", m.PID)
+		m.system.Wait()
 	}
 }
 
 // login creates a user who sits at the machine.
-func (b *systemdMachine) login(name string) *machine {
-	b.T.Helper()
+func (m *systemdMachine) login(name string) *machine {
+	m.T.Helper()
 	const uid = "4711"
-	b.Must("useradd", "--create-home", "--uid", uid, "--comment", strings.ToUpper(name[:1])+name[1:], name)
-	b.Must("systemctl", "start", "dbus.socket", "systemd-logind.service")
-	b.Must("systemd-run", "--uid="+name, "-p", "PAMName=login", "-E", "XDG_SEAT=seat0", "-E", "XDG_SESSION_TYPE=wayland", "sleep", "infinity")
-	b.WaitForOutput(0, "", "test", "-S", "/run/user/"+uid+"/bus")
+	m.Must("useradd", "--create-home", "--uid", uid, "--comment", strings.ToUpper(name[:1])+name[1:], name)
+	m.Must("systemctl", "start", "dbus.socket", "systemd-logind.service")
+	m.Must("systemd-run", "--uid="+name, "-p", "PAMName=login", "-E", "XDG_SEAT=seat0", "-E", "XDG_SESSION_TYPE=wayland", "sleep", "infinity")
+	m.WaitForOutput(0, "", "test", "-S", "/run/user/"+uid+"/bus")
 	return &machine{&testuser.Machine{
-		T: b.T, Home: b.Path("home", name), Env: slices.Concat(b.Env, []string{"HOME=/home/" + name, "USER=" + name, "XDG_RUNTIME_DIR=/run/user/" + uid}),
-		Wrapper: slices.Concat(b.Wrapper, []string{"setpriv", "--reuid", name, "--regid", name, "--init-groups", "env", "--chdir", "/home/" + name}),
+		T: m.T, Home: m.Path("home", name), Env: slices.Concat(m.Env, []string{"HOME=/home/" + name, "USER=" + name, "XDG_RUNTIME_DIR=/run/user/" + uid}),
+		Wrapper: slices.Concat(m.Wrapper, []string{"setpriv", "--reuid", name, "--regid", name, "--init-groups", "env", "--chdir", "/home/" + name}),
 	}}
 }
 
 // property returns a property of a systemd unit.
-func (b *systemdMachine) property(unit, name string) string {
-	b.T.Helper()
-	return strings.TrimSpace(b.Must("systemctl", "show", "--value", "-p", name, unit))
+func (m *systemdMachine) property(unit, name string) string {
+	m.T.Helper()
+	return strings.TrimSpace(m.Must("systemctl", "show", "--value", "-p", name, unit))
 }

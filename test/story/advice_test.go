@@ -529,8 +529,8 @@ func (w *world) hasAlert(source string) bool {
 
 // markNoticed records that coffer has warned of the harm in a folder during a period. Only a ransomware alert covers files
 // that were encrypted in place.
-func (f *adviceState) markNoticed(folder string, from, to time.Time, isAlert bool) {
-	for _, d := range f.damaged {
+func (a *adviceState) markNoticed(folder string, from, to time.Time, isAlert bool) {
+	for _, d := range a.damaged {
 		if isIn("~/"+d.path, folder) && d.damagedAt.After(from) && !d.damagedAt.After(to) && (isAlert || !d.inPlace) {
 			d.noticed = true
 		}
@@ -538,8 +538,8 @@ func (f *adviceState) markNoticed(folder string, from, to time.Time, isAlert boo
 }
 
 // holds reports whether a target has a version.
-func (f *adviceState) holds(v versionID) bool {
-	for _, s := range f.snapshots {
+func (a *adviceState) holds(v versionID) bool {
+	for _, s := range a.snapshots {
 		if !s.gone && slices.Contains(slices.Collect(maps.Values(s.files)), v) {
 			return true
 		}

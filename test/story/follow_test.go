@@ -255,16 +255,16 @@ type terminalUser struct {
 	screens int
 }
 
-func (k *terminalUser) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error) {
-	k.w.plugDiskIfAsked(screen.Title)
+func (u *terminalUser) Ask(_ context.Context, screen ask.Screen) (ask.Answer, error) {
+	u.w.plugDiskIfAsked(screen.Title)
 	s := clitest.ScreenOf(screen)
-	k.screens++
-	if s.Mistake != "" || k.screens > clitest.MaxScreens {
-		k.w.failf("a suggested command accepts no answer", "%s", s.AllText())
+	u.screens++
+	if s.Mistake != "" || u.screens > clitest.MaxScreens {
+		u.w.failf("a suggested command accepts no answer", "%s", s.AllText())
 	}
 
-	k.printer.byHand = true
-	r := k.printer.respond(s)
+	u.printer.byHand = true
+	r := u.printer.respond(s)
 	if r.Cancel {
 		r.Answer = nil
 		var values []string
@@ -272,10 +272,10 @@ func (k *terminalUser) Ask(_ context.Context, screen ask.Screen) (ask.Answer, er
 			values = append(values, c.Value)
 		}
 		if len(values) > 0 {
-			r.Answer = ask.Answer{k.w.choose(values)}
+			r.Answer = ask.Answer{u.w.choose(values)}
 		}
 	}
-	fmt.Fprintf(k.w.transcript, "? %s\n> %q\n", s.AllText(), r.Answer)
+	fmt.Fprintf(u.w.transcript, "? %s\n> %q\n", s.AllText(), r.Answer)
 	return r.Answer, nil
 }
 

@@ -156,15 +156,15 @@ type fileVersion struct {
 	restored bool   // a restore has brought it, and the user has made no choice
 }
 
-func (e fileVersion) String() string { return fmt.Sprintf("%d:%.20q", e.sequence, e.data) }
+func (v fileVersion) String() string { return fmt.Sprintf("%d:%.20q", v.sequence, v.data) }
 
 // savedVersions contains the sequence number of the newest version that coffer has called saved, by path.
 type savedVersions map[string]int
 
-// raise adds promises to f.
-func (f savedVersions) raise(promised savedVersions) {
+// raise adds promises to v.
+func (v savedVersions) raise(promised savedVersions) {
 	for path, sequence := range promised {
-		f[path] = max(f[path], sequence)
+		v[path] = max(v[path], sequence)
 	}
 }
 

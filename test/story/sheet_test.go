@@ -149,9 +149,9 @@ type sheetPrinter struct {
 }
 
 // respond reacts to the screens of a page. It cancels at any other screen.
-func (d *sheetPrinter) respond(s clitest.Screen) clitest.Response {
+func (p *sheetPrinter) respond(s clitest.Screen) clitest.Response {
 	method := "print"
-	if d.byHand {
+	if p.byHand {
 		method = "write"
 	}
 
@@ -159,19 +159,19 @@ func (d *sheetPrinter) respond(s clitest.Screen) clitest.Response {
 	case s.Offers(method):
 		return clitest.Response{Answer: ask.Answer{method}}
 	case len(s.Papers) > 0:
-		d.page = clitest.ReadPage(s.Papers[0].PDF)
+		p.page = clitest.ReadPage(s.Papers[0].PDF)
 	case len(s.Secret) > 0:
-		d.page = nil
+		p.page = nil
 		for _, line := range s.Secret {
-			d.page = append(d.page, line.Label, line.Text)
+			p.page = append(p.page, line.Label, line.Text)
 		}
 		return clitest.Response{}
 	case len(s.Fields) == 0:
 		return clitest.CancelFlow(s)
 	}
 
-	d.kept = append(d.kept, d.page)
-	return d.page.Respond(s)
+	p.kept = append(p.kept, p.page)
+	return p.page.Respond(s)
 }
 
 // checkSheets requires that a flow has accepted the pages that it printed, and has not revealed their secrets.

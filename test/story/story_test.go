@@ -209,7 +209,7 @@ type violation struct {
 	detail string
 }
 
-func (c *violation) String() string { return c.kind + ": " + strings.TrimSpace(c.detail) }
+func (v *violation) String() string { return v.kind + ": " + strings.TrimSpace(v.detail) }
 
 // storyRunner runs stories. It owns the environment of the process, so its test must not be parallel.
 type storyRunner struct {

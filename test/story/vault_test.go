@@ -160,31 +160,31 @@ func (w *world) startServer(t *testing.T, s story) (stop func()) {
 	}
 }
 
-func (h *storyServer) TempDir() string { return h.dir }
+func (s *storyServer) TempDir() string { return s.dir }
 
-func (h *storyServer) Cleanup(cleanup func()) { h.cleanups = append(h.cleanups, cleanup) }
+func (s *storyServer) Cleanup(cleanup func()) { s.cleanups = append(s.cleanups, cleanup) }
 
 // outside runs call outside the bubble, and waits for it.
-func (h *storyServer) outside(call func()) {
-	h.calls <- call
-	<-h.returned
+func (s *storyServer) outside(call func()) {
+	s.calls <- call
+	<-s.returned
 }
 
 // setClock gives the server the time of the story. If the user's clock has gone back, it is the wrong one.
-func (h *storyServer) setClock() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+func (s *storyServer) setClock() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
 	now := time.Now().Round(0)
-	if !h.last.IsZero() {
-		h.ahead = max(h.ahead, h.last.Sub(now))
+	if !s.last.IsZero() {
+		s.ahead = max(s.ahead, s.last.Sub(now))
 	}
-	h.last = now.Add(h.ahead)
-	h.vault.SetTime(h.last)
+	s.last = now.Add(s.ahead)
+	s.vault.SetTime(s.last)
 }
 
-func (h *storyServer) DialServer(ctx context.Context, host string, config *tls.Config) (net.Conn, error) {
-	h.setClock()
+func (s *storyServer) DialServer(ctx context.Context, host string, config *tls.Config) (net.Conn, error) {
+	s.setClock()
 	socket, err := net.Dial("tcp", host)
 	if err != nil {
 		return nil, err

@@ -74,46 +74,46 @@ func StartTerminal(t testing.TB, cmd *exec.Cmd) *Terminal {
 
 // Expect waits until the program prints text. text may contain "…" as in [Transcript]. The search starts after the last
 // text that Expect or ExpectMatch has found.
-func (s *Terminal) Expect(text string) {
-	s.t.Helper()
-	s.ExpectMatch(pattern(text))
+func (t *Terminal) Expect(text string) {
+	t.t.Helper()
+	t.ExpectMatch(pattern(text))
 }
 
 // ExpectMatch is like Expect for a regular expression. It returns the groups.
-func (s *Terminal) ExpectMatch(pattern string) (groups []string) {
-	s.t.Helper()
+func (t *Terminal) ExpectMatch(pattern string) (groups []string) {
+	t.t.Helper()
 	re := regexp.MustCompile(pattern)
-	Retry(s.t, pattern, func() error {
-		s.t.Helper()
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		rest := s.out.String()[s.matched:]
+	Retry(t.t, pattern, func() error {
+		t.t.Helper()
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		rest := t.out.String()[t.matched:]
 		if groups = re.FindStringSubmatch(rest); groups != nil {
-			s.matched += re.FindStringIndex(rest)[1]
+			t.matched += re.FindStringIndex(rest)[1]
 			return nil
 		}
 		select {
-		case <-s.done:
-			s.t.Fatalf("the program has ended without %q:\n%s", pattern, &s.out)
+		case <-t.done:
+			t.t.Fatalf("the program has ended without %q:\n%s", pattern, &t.out)
 		default:
 		}
-		return errors.New(s.out.String())
+		return errors.New(t.out.String())
 	})
 	return groups
 }
 
 // Converse plays a dialogue that alternates between text to wait for, as in Expect, and a line to type. The final text
 // needs no answer.
-func (s *Terminal) Converse(dialogue ...string) *Terminal {
-	s.t.Helper()
+func (t *Terminal) Converse(dialogue ...string) *Terminal {
+	t.t.Helper()
 	for i, text := range dialogue {
 		if i%2 == 0 {
-			s.Expect(text)
+			t.Expect(text)
 		} else {
-			s.SendLine(text)
+			t.SendLine(text)
 		}
 	}
-	return s
+	return t
 }
 
 // secretLine matches a line of the key, or the code of a card, on the screen for handwriting.
@@ -121,14 +121,14 @@ var secretLine = regexp.MustCompile(`(Line \d|Code) +([0-9A-Z-]{19})`)
 
 // WriteSheet chooses to copy a page of the recovery sheet by hand and types it back in. It returns the key's four
 // lines or the card's code.
-func (s *Terminal) WriteSheet() (lines []string) {
-	s.t.Helper()
-	s.SendLine(s.ExpectMatch(`(\d)  Write it by hand(?s:.*?)> `)[1])
-	screen := s.ExpectMatch(`(?s)on paper(.*?)I have written them \(Enter\): `)[1]
-	s.SendLine("")
+func (t *Terminal) WriteSheet() (lines []string) {
+	t.t.Helper()
+	t.SendLine(t.ExpectMatch(`(\d)  Write it by hand(?s:.*?)> `)[1])
+	screen := t.ExpectMatch(`(?s)on paper(.*?)I have written them \(Enter\): `)[1]
+	t.SendLine("")
 
 	for _, line := range secretLine.FindAllStringSubmatch(screen, -1) {
-		s.Converse(line[1]+": ", line[2])
+		t.Converse(line[1]+": ", line[2])
 		lines = append(lines, line[2])
 	}
 	return lines
@@ -137,18 +137,18 @@ func (s *Terminal) WriteSheet() (lines []string) {
 var notNow = regexp.MustCompile(`(\d)  Not now(?s:.*?)> `)
 
 // PostponeSheets answers "Not now" to each offer of a new recovery sheet, until the program ends.
-func (s *Terminal) PostponeSheets() {
-	s.t.Helper()
-	Eventually(s.t, "the end of the program", func() bool {
-		s.mu.Lock()
-		offered := notNow.MatchString(s.out.String()[s.matched:])
-		s.mu.Unlock()
+func (t *Terminal) PostponeSheets() {
+	t.t.Helper()
+	Eventually(t.t, "the end of the program", func() bool {
+		t.mu.Lock()
+		offered := notNow.MatchString(t.out.String()[t.matched:])
+		t.mu.Unlock()
 		if offered {
-			s.SendLine(s.ExpectMatch(notNow.String())[1])
+			t.SendLine(t.ExpectMatch(notNow.String())[1])
 		}
 
 		select {
-		case <-s.done:
+		case <-t.done:
 			return true
 		default:
 			return false
@@ -160,34 +160,34 @@ func (s *Terminal) PostponeSheets() {
 var erased = regexp.MustCompile(`[^\n]*\n\x1b\[1A\x1b\[J`)
 
 // Text returns what is on the screen after the program has ended.
-func (s *Terminal) Text() string {
-	return erased.ReplaceAllString(strings.ReplaceAll(s.out.String(), "\r\n", "\n"), "")
+func (t *Terminal) Text() string {
+	return erased.ReplaceAllString(strings.ReplaceAll(t.out.String(), "\r\n", "\n"), "")
 }
 
 // SendLine types a line, and presses Enter.
-func (s *Terminal) SendLine(line string) {
-	s.t.Helper()
-	s.press(line + "\r")
+func (t *Terminal) SendLine(line string) {
+	t.t.Helper()
+	t.press(line + "\r")
 }
 
 // Interrupt presses Ctrl-C.
-func (s *Terminal) Interrupt() {
-	s.t.Helper()
-	s.press("\x03")
+func (t *Terminal) Interrupt() {
+	t.t.Helper()
+	t.press("\x03")
 }
 
-func (s *Terminal) press(keys string) {
-	s.t.Helper()
-	_, err := s.tty.WriteString(keys)
-	must(s.t, err)
+func (t *Terminal) press(keys string) {
+	t.t.Helper()
+	_, err := t.tty.WriteString(keys)
+	must(t.t, err)
 }
 
 // ExpectExit waits for the end of the program. The test fails if the exit status is not status.
-func (s *Terminal) ExpectExit(status int) {
-	s.t.Helper()
-	_ = s.cmd.Wait()
-	<-s.done
-	if got := s.cmd.ProcessState.ExitCode(); got != status {
-		s.t.Fatalf("exit status %d, want %d:\n%s", got, status, s.out.String())
+func (t *Terminal) ExpectExit(status int) {
+	t.t.Helper()
+	_ = t.cmd.Wait()
+	<-t.done
+	if got := t.cmd.ProcessState.ExitCode(); got != status {
+		t.t.Fatalf("exit status %d, want %d:\n%s", got, status, t.out.String())
 	}
 }

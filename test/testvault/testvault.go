@@ -330,26 +330,26 @@ type runListener struct {
 	once   sync.Once
 }
 
-func (d *runListener) pass(conn net.Conn) bool {
+func (l *runListener) pass(conn net.Conn) bool {
 	select {
-	case d.conns <- conn:
+	case l.conns <- conn:
 		return true
-	case <-d.closed:
+	case <-l.closed:
 		return false
 	}
 }
 
-func (d *runListener) Accept() (net.Conn, error) {
+func (l *runListener) Accept() (net.Conn, error) {
 	select {
-	case conn := <-d.conns:
+	case conn := <-l.conns:
 		return conn, nil
-	case <-d.closed:
+	case <-l.closed:
 		return nil, net.ErrClosed
 	}
 }
 
-func (d *runListener) Close() error {
-	d.once.Do(func() { close(d.closed) })
+func (l *runListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 

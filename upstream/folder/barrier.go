@@ -27,21 +27,21 @@ import (
 // clusters but interruptions are common.
 
 // nativeWithoutJournal reports whether the file system has no journal and is not FUSE.
-func (f *Backend) nativeWithoutJournal() bool { return f.noJournal && !durable.OnFUSE(f.tmp) }
+func (b *Backend) nativeWithoutJournal() bool { return b.noJournal && !durable.OnFUSE(b.tmp) }
 
 // barrier makes earlier renames durable on a file system without a journal, by flushing the whole file system. It skips
 // the flush if no object was renamed since the last one. The first flush is never skipped, because a previous process
 // may have been killed before its own.
-func (f *Backend) barrier() error {
-	f.flushing.Lock()
-	defer f.flushing.Unlock()
-	if !f.noJournal || f.flushed.Swap(true) {
+func (b *Backend) barrier() error {
+	b.flushing.Lock()
+	defer b.flushing.Unlock()
+	if !b.noJournal || b.flushed.Swap(true) {
 		return nil
 	}
 
-	err := durable.Flush(f.tmp)
+	err := durable.Flush(b.tmp)
 	if err != nil {
-		f.flushed.Store(false)
+		b.flushed.Store(false)
 	}
 	return err
 }
@@ -49,9 +49,9 @@ func (f *Backend) barrier() error {
 // CreateFolders creates the named directories in advance if the file system has no journal, so that later writes need
 // not create any. On such a file system, power loss during a mkdir can corrupt the directory and make the kernel
 // remount the disk read-only, and no ordering of system calls prevents this.
-func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error) {
+func (b *Backend) CreateFolders(ctx context.Context, names []string) (err error) {
 	defer wrapError(&err, "creating folders")
-	if !f.noJournal {
+	if !b.noJournal {
 		return nil
 	}
 
@@ -59,35 +59,35 @@ func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error)
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := f.root.MkdirAll(layout.Dir(name+"/"), 0o700); err != nil {
+		if err := b.root.MkdirAll(layout.Dir(name+"/"), 0o700); err != nil {
 			return err
 		}
 	}
 
-	f.flushed.Store(false)
-	return errors.Join(f.barrier(), f.syncTmp())
+	b.flushed.Store(false)
+	return errors.Join(b.barrier(), b.syncTmp())
 }
 
 // syncTmp syncs the directory of temporary files if the file system has no journal. This makes the files' disk
 // allocations durable, as well as any removals from the directory.
-func (f *Backend) syncTmp() error {
-	if !f.noJournal {
+func (b *Backend) syncTmp() error {
+	if !b.noJournal {
 		return nil
 	}
-	return durable.SyncOpenDir(f.tmp)
+	return durable.SyncOpenDir(b.tmp)
 }
 
 // holdClusters keeps the file at p open, so that its disk space cannot be reused while a directory entry on disk still
 // points to it. Call the returned function once the file's removal or replacement is durable. It does nothing on a
 // journaling file system.
-func (f *Backend) holdClusters(p string) (release func()) {
+func (b *Backend) holdClusters(p string) (release func()) {
 	// FUSE would rename an open file to a hidden name, which power loss would leave behind.
-	if !f.nativeWithoutJournal() {
+	if !b.nativeWithoutJournal() {
 		return func() {}
 	}
 
 	// A file that cannot be opened is usually absent. Otherwise, the caller gets the error when it changes the file.
-	file, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
+	file, err := b.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
 	if err != nil {
 		return func() {}
 	}
@@ -96,12 +96,12 @@ func (f *Backend) holdClusters(p string) (release func()) {
 
 // discard removes a file or directory that is not an object, such as a temporary file or an upload. On a file system
 // without a journal, it syncs the parent directory before allowing the file's disk space to be freed.
-func (f *Backend) discard(p string) error {
-	if !f.noJournal {
-		return f.root.RemoveAll(p)
+func (b *Backend) discard(p string) error {
+	if !b.noJournal {
+		return b.root.RemoveAll(p)
 	}
 
-	release := f.holdClusters(p)
+	release := b.holdClusters(p)
 	defer release()
-	return errors.Join(f.root.RemoveAll(p), f.dirs.sync(path.Dir(p)))
+	return errors.Join(b.root.RemoveAll(p), b.dirs.sync(path.Dir(p)))
 }

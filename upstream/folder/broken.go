@@ -14,15 +14,15 @@ import (
 
 // readDamagedDir lists a directory after a normal listing failed with a media error. It stats each entry separately and
 // reports broken object files as empty.
-func (f *Backend) readDamagedDir(dir string) ([]fs.DirEntry, error) {
-	names, err := f.names(dir)
+func (b *Backend) readDamagedDir(dir string) ([]fs.DirEntry, error) {
+	names, err := b.names(dir)
 	if err != nil {
 		return nil, err
 	}
 
 	var entries []fs.DirEntry
 	for _, name := range names {
-		info, err := f.root.Lstat(path.Join(dir, name))
+		info, err := b.root.Lstat(path.Join(dir, name))
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			continue
@@ -33,12 +33,12 @@ func (f *Backend) readDamagedDir(dir string) ([]fs.DirEntry, error) {
 		}
 		entries = append(entries, fs.FileInfoToDirEntry(info))
 	}
-	return entries, f.checkMounted()
+	return entries, b.checkMounted()
 }
 
 // names lists a directory without calling stat on its entries.
-func (f *Backend) names(dir string) ([]string, error) {
-	d, err := f.root.Open("./" + dir)
+func (b *Backend) names(dir string) ([]string, error) {
+	d, err := b.root.Open("./" + dir)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (f *Backend) names(dir string) ([]string, error) {
 // period to expire.
 type brokenFile string
 
-func (name brokenFile) Name() string  { return string(name) }
+func (f brokenFile) Name() string     { return string(f) }
 func (brokenFile) Size() int64        { return 0 }
 func (brokenFile) Mode() fs.FileMode  { return 0 }
 func (brokenFile) ModTime() time.Time { return time.Now() }

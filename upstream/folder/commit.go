@@ -23,9 +23,9 @@ type filler func(w io.Writer) (size int64, err error)
 
 // writeTemp writes an object's content and trailer to a new file in .coffer/tmp, and returns the file's name. On
 // return, the data has been synced to disk, but the directory entry may not have been.
-func (f *Backend) writeTemp(meta map[string]string, fill filler) (temp string, info upstream.Info, err error) {
+func (b *Backend) writeTemp(meta map[string]string, fill filler) (temp string, info upstream.Info, err error) {
 	var written int64
-	temp, stat, err := f.createTemp(func(file *os.File) error {
+	temp, stat, err := b.createTemp(func(file *os.File) error {
 		size, err := fill(file)
 		if err != nil {
 			return err
@@ -41,7 +41,7 @@ func (f *Backend) writeTemp(meta map[string]string, fill filler) (temp string, i
 	}
 
 	if stat.Size() != written {
-		f.discardTemp(temp)
+		b.discardTemp(temp)
 		err := fmt.Errorf("file has %d bytes, %d were written: %w", stat.Size(), written, upstream.ErrDamaged)
 		return "", upstream.Info{}, err
 	}
@@ -51,16 +51,16 @@ func (f *Backend) writeTemp(meta map[string]string, fill filler) (temp string, i
 
 // createTemp creates a file in .coffer/tmp, passes it to the write callback, and syncs and closes it. It returns the
 // file's name, or removes the file on error.
-func (f *Backend) createTemp(write func(*os.File) error) (temp string, _ fs.FileInfo, err error) {
+func (b *Backend) createTemp(write func(*os.File) error) (temp string, _ fs.FileInfo, err error) {
 	name := rand.Text()
-	file, err := f.root.OpenFile(layout.Tmp+"/"+name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := b.root.OpenFile(layout.Tmp+"/"+name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", nil, err
 	}
 	defer func() {
 		err = errors.Join(err, file.Close())
 		if err != nil {
-			f.discardTemp(name)
+			b.discardTemp(name)
 		}
 	}()
 
@@ -69,7 +69,7 @@ func (f *Backend) createTemp(write func(*os.File) error) (temp string, _ fs.File
 	}
 
 	// Without a journal, the clusters must be stored before the file refers to them; see barrier.go.
-	if err := f.syncTmp(); err != nil {
+	if err := b.syncTmp(); err != nil {
 		return "", nil, err
 	}
 	if err := file.Sync(); err != nil {
@@ -81,34 +81,34 @@ func (f *Backend) createTemp(write func(*os.File) error) (temp string, _ fs.File
 }
 
 // discardTemp removes a file in .coffer/tmp. If this fails, the file is left to sweep.
-func (f *Backend) discardTemp(temp string) { _ = f.discard(layout.Tmp + "/" + temp) }
+func (b *Backend) discardTemp(temp string) { _ = b.discard(layout.Tmp + "/" + temp) }
 
 // commit publishes the temporary file temp as the named object by renaming it into place. The check callback runs
 // just before the rename and can abort it by returning an error. On success, the object is durable unless o.Deferred
 // is set.
-func (f *Backend) commit(temp, name string, o upstream.PutOptions, check func() error) error {
+func (b *Backend) commit(temp, name string, o upstream.PutOptions, check func() error) error {
 	// Earlier deferred objects must be durable before this object appears.
 	if !o.Deferred {
-		if err := f.barrier(); err != nil {
+		if err := b.barrier(); err != nil {
 			return err
 		}
 	}
 
 	// The new object may replace an old one, whose clusters must stay allocated until its name is durably gone.
-	release := f.holdClusters(layout.Path(name))
+	release := b.holdClusters(layout.Path(name))
 	defer release()
 
 	// A concurrent Delete may remove the empty folder. Then the next attempt creates it again.
 	dir, base := path.Split(layout.Path(name))
 	for range 100 {
-		d, err := f.dirs.open(dir)
+		d, err := b.dirs.open(dir)
 		if err != nil {
 			return err
 		}
 
-		err = f.rename(temp, d, base, name, o.IfAbsent, check)
+		err = b.rename(temp, d, base, name, o.IfAbsent, check)
 		if err == nil {
-			err = f.syncRenamed(d, o.Deferred)
+			err = b.syncRenamed(d, o.Deferred)
 		}
 
 		dirIsGone := errors.Is(err, fs.ErrNotExist) && isDeleted(d)
@@ -122,14 +122,14 @@ func (f *Backend) commit(temp, name string, o upstream.PutOptions, check func() 
 
 // syncRenamed makes the rename of a temporary file into directory d durable. Without a journal, this takes a slow flush
 // of the whole file system; see [Backend.barrier]. If the flag is set, that flush is left to a later operation.
-func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
-	f.flushed.Store(false)
-	if err := f.syncTmp(); err != nil {
+func (b *Backend) syncRenamed(d *os.File, deferred bool) error {
+	b.flushed.Store(false)
+	if err := b.syncTmp(); err != nil {
 		return err
 	}
 
 	if !deferred {
-		if err := f.barrier(); err != nil {
+		if err := b.barrier(); err != nil {
 			return err
 		}
 	}
@@ -138,8 +138,8 @@ func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
 
 // rename calls check and, if that succeeds, atomically moves a temporary file into the directory d. The base argument
 // is the new file name. The named object stays locked during both the check and the move.
-func (f *Backend) rename(temp string, d *os.File, base, name string, ifAbsent bool, check func() error) error {
-	unlock, err := f.lock(name)
+func (b *Backend) rename(temp string, d *os.File, base, name string, ifAbsent bool, check func() error) error {
+	unlock, err := b.lock(name)
 	if err != nil {
 		return err
 	}
@@ -149,8 +149,8 @@ func (f *Backend) rename(temp string, d *os.File, base, name string, ifAbsent bo
 		return err
 	}
 
-	defer f.health.bad.forget(layout.Path(name))
-	err = f.move(temp, d, base, ifAbsent)
+	defer b.health.bad.forget(layout.Path(name))
+	err = b.move(temp, d, base, ifAbsent)
 	if errors.Is(err, fs.ErrExist) {
 		return upstream.ErrExists
 	}
@@ -161,25 +161,25 @@ func (f *Backend) rename(temp string, d *os.File, base, name string, ifAbsent bo
 }
 
 // checkConditions returns an error if the conditions of o do not hold.
-func (f *Backend) checkConditions(ctx context.Context, name string, o upstream.PutOptions) error {
-	return o.CheckConditions(func() (upstream.Info, error) { return f.Head(ctx, name) })
+func (b *Backend) checkConditions(ctx context.Context, name string, o upstream.PutOptions) error {
+	return o.CheckConditions(func() (upstream.Info, error) { return b.Head(ctx, name) })
 }
 
 // remove deletes the object file p and any parent directories that become empty.
-func (f *Backend) remove(p, name string) error {
+func (b *Backend) remove(p, name string) error {
 	// Deferred objects must be durable before anything is deleted.
-	if err := f.barrier(); err != nil {
+	if err := b.barrier(); err != nil {
 		return err
 	}
-	release := f.holdClusters(p)
+	release := b.holdClusters(p)
 	defer release()
 
 	dir := path.Dir(p)
-	d, err := f.root.Open(dir)
+	d, err := b.root.Open(dir)
 	if err != nil {
 		return err
 	}
-	if err := f.unlink(p, name); err != nil {
+	if err := b.unlink(p, name); err != nil {
 		return errors.Join(err, d.Close())
 	}
 	if err := errors.Join(durable.SyncOpenDir(d), d.Close()); err != nil {
@@ -187,45 +187,45 @@ func (f *Backend) remove(p, name string) error {
 	}
 
 	// On FAT, a directory cannot be removed in a crash-safe order, and an empty one is harmless.
-	if !f.noJournal {
-		f.dirs.prune(dir)
+	if !b.noJournal {
+		b.dirs.prune(dir)
 	}
 	return nil
 }
 
 // unlink removes the object file p under the lock for name.
-func (f *Backend) unlink(p, name string) error {
-	unlock, err := f.lock(name)
+func (b *Backend) unlink(p, name string) error {
+	unlock, err := b.lock(name)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	return f.root.Remove(p)
+	return b.root.Remove(p)
 }
 
 // sweep removes temporary files and uploads that have not changed for a long time. On FAT and similar file
 // systems, it removes only uploads.
-func (f *Backend) sweep() error {
-	f.swept.Store(time.Now().Unix())
+func (b *Backend) sweep() error {
+	b.swept.Store(time.Now().Unix())
 	ages := map[string]time.Duration{layout.Tmp: tmpAge, partsFolder: partsAge}
-	if f.nativeWithoutJournal() {
+	if b.nativeWithoutJournal() {
 		// Removing an interrupted file could free another object's clusters; see barrier.go.
 		delete(ages, layout.Tmp)
 	}
 
 	for sub, age := range ages {
-		names, err := f.names(sub)
+		names, err := b.names(sub)
 		if err != nil {
 			return err
 		}
 
 		for _, name := range names {
 			// A file is skipped if it is gone, broken by a power cut, or still in use.
-			info, err := f.root.Lstat(sub + "/" + name)
+			info, err := b.root.Lstat(sub + "/" + name)
 			if err != nil || time.Since(info.ModTime()) < age {
 				continue
 			}
-			if err := f.discard(sub + "/" + name); err != nil {
+			if err := b.discard(sub + "/" + name); err != nil {
 				return err
 			}
 		}
@@ -245,69 +245,69 @@ type dirs struct {
 const maxKnown = 1 << 16
 
 // open opens the folder dir, and creates it if necessary. dir is empty or ends in "/".
-func (s *dirs) open(dir string) (*os.File, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (d *dirs) open(dir string) (*os.File, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 
-	d, err := s.root.Open("./" + dir)
+	f, err := d.root.Open("./" + dir)
 	switch {
-	case err == nil && (s.known[dir] || dir == ""):
-		return d, nil
+	case err == nil && (d.known[dir] || dir == ""):
+		return f, nil
 	case err == nil:
 		// The folder exists, but may not be durable. create opens it again.
-		_ = d.Close()
+		_ = f.Close()
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	}
-	return s.create(dir)
+	return d.create(dir)
 }
 
 // create creates dir and its parents if they are missing, makes them durable, and opens dir. The caller must hold mu.
-func (s *dirs) create(dir string) (*os.File, error) {
+func (d *dirs) create(dir string) (*os.File, error) {
 	parent := "."
 	for piece := range strings.SplitSeq(strings.TrimSuffix(dir, "/"), "/") {
 		child := path.Join(parent, piece)
-		err := s.root.Mkdir(child, 0o700)
+		err := d.root.Mkdir(child, 0o700)
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
 
 		// A folder that this process has not synced may not be durable yet, even if it exists.
 		created := err == nil
-		if created || !s.known[child+"/"] {
-			if err := s.sync(parent); err != nil {
+		if created || !d.known[child+"/"] {
+			if err := d.sync(parent); err != nil {
 				return nil, err
 			}
 		}
 
-		if len(s.known) >= maxKnown {
-			clear(s.known)
+		if len(d.known) >= maxKnown {
+			clear(d.known)
 		}
-		s.known[child+"/"] = true
+		d.known[child+"/"] = true
 		parent = child
 	}
-	return s.root.Open(parent)
+	return d.root.Open(parent)
 }
 
 // sync makes the names in dir durable.
-func (s *dirs) sync(dir string) error {
-	d, err := s.root.Open(dir)
+func (d *dirs) sync(dir string) error {
+	f, err := d.root.Open(dir)
 	if err != nil {
 		return err
 	}
-	return errors.Join(durable.SyncOpenDir(d), d.Close())
+	return errors.Join(durable.SyncOpenDir(f), f.Close())
 }
 
 // prune removes dir and its parents, up to the first folder that is not empty. It ignores errors, because empty folders
 // are harmless.
-func (s *dirs) prune(dir string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (d *dirs) prune(dir string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	for ; dir != "." && dir != "/"; dir = path.Dir(dir) {
-		if err := s.root.Remove(dir); err != nil {
+		if err := d.root.Remove(dir); err != nil {
 			return
 		}
-		delete(s.known, dir+"/")
+		delete(d.known, dir+"/")
 	}
 }
 
@@ -338,14 +338,14 @@ func (l *locks) close() error {
 
 // lock locks the named object against other goroutines and processes. Callers hold the lock only briefly, to rename
 // or remove the object's file.
-func (f *Backend) lock(name string) (unlock func(), err error) {
-	file, err := f.locks.open(f.root)
+func (b *Backend) lock(name string) (unlock func(), err error) {
+	file, err := b.locks.open(b.root)
 	if err != nil {
 		return nil, err
 	}
 
 	number := stripe(name)
-	mutex := &f.locks.mu[number]
+	mutex := &b.locks.mu[number]
 	mutex.Lock()
 	unlockByte, err := lockByte(file, number)
 	if err != nil {

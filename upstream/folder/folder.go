@@ -86,8 +86,8 @@ func Open(dir string) (*Backend, error) { return open(dir, modeWrite, new(health
 // notMountedError is the error for a folder that is not a backend. It contains the path.
 type notMountedError string
 
-func (dir notMountedError) Error() string {
-	return fmt.Sprintf("folder %s is not mounted, or was never set up", string(dir))
+func (e notMountedError) Error() string {
+	return fmt.Sprintf("folder %s is not mounted, or was never set up", string(e))
 }
 
 func (notMountedError) Is(target error) bool { return target == fs.ErrNotExist }
@@ -127,20 +127,20 @@ func open(dir string, m mode, h *health) (*Backend, error) {
 
 // prepare checks that a newly opened folder is a backend, and readies it for use. For a writable folder, it creates any
 // missing internal files and directories, and cleans up after interrupted writes.
-func (f *Backend) prepare(m mode) error {
-	f.form = layout.Detect(func(path string) error {
-		_, err := f.root.Stat(path)
+func (b *Backend) prepare(m mode) error {
+	b.form = layout.Detect(func(path string) error {
+		_, err := b.root.Stat(path)
 		return err
 	})
-	isNew, err := f.checkMarker(m)
+	isNew, err := b.checkMarker(m)
 	if err != nil {
 		return err
 	}
 
-	if m == modeCreate && f.form != layout.Native {
-		return f.form.CheckWritable()
+	if m == modeCreate && b.form != layout.Native {
+		return b.form.CheckWritable()
 	}
-	if m == modeRead || f.form != layout.Native {
+	if m == modeRead || b.form != layout.Native {
 		return nil
 	}
 
@@ -152,7 +152,7 @@ func (f *Backend) prepare(m mode) error {
 	// A copy that cannot be changed stays without the hidden folders and the marker.
 	isCopy := isNew && m != modeCreate
 	for _, sub := range []string{layout.Tmp, partsFolder} {
-		err := f.root.MkdirAll(sub, 0o700)
+		err := b.root.MkdirAll(sub, 0o700)
 		if err != nil && !canRead(err) {
 			return err
 		}
@@ -161,32 +161,32 @@ func (f *Backend) prepare(m mode) error {
 		}
 	}
 	if isNew {
-		if err := f.writeMarker(); err != nil {
+		if err := b.writeMarker(); err != nil {
 			return err
 		}
 	}
 
-	f.tmp, err = f.root.Open(layout.Tmp)
+	b.tmp, err = b.root.Open(layout.Tmp)
 	if err != nil {
 		return err
 	}
-	f.noJournal = durable.NeedsFlush(f.tmp)
+	b.noJournal = durable.NeedsFlush(b.tmp)
 
 	// If the lock file cannot be opened for writing, the folder can only be read, and needs no sweep.
-	_, err = f.locks.open(f.root)
+	_, err = b.locks.open(b.root)
 	if canRead(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return f.sweep()
+	return b.sweep()
 }
 
 // checkMarker verifies that the folder is a backend by reading its marker file. A new backend, or a copy without hidden
 // files, may lack the marker; isNew is then true. A marker with unknown content makes the backend read-only.
-func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
-	marker, err := f.root.ReadFile(layout.Marker)
+func (b *Backend) checkMarker(m mode) (isNew bool, err error) {
+	marker, err := b.root.ReadFile(layout.Marker)
 
 	// A marker counts as missing if a power cut has interrupted its write.
 	isIncomplete := len(marker) < len(layout.Version) && strings.HasPrefix(layout.Version, string(marker))
@@ -195,51 +195,51 @@ func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
 	}
 
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && (m == modeCreate || f.checkMounted() == nil):
+	case errors.Is(err, fs.ErrNotExist) && (m == modeCreate || b.checkMounted() == nil):
 		// Without a marker, checkMounted succeeds only for a copy that lacks the hidden files.
 		return true, nil
-	case isAnyOf(err, mediaErrors) && f.diskResponds(layout.Marker):
+	case isAnyOf(err, mediaErrors) && b.diskResponds(layout.Marker):
 		// A bad sector in the marker must not make the folder unusable. coffer.json still guards against newer
 		// layouts.
-		f.health.records.Report(layout.Marker)
+		b.health.records.Report(layout.Marker)
 		if m != modeRead {
-			_ = f.writeMarker() // the disk may be read-only
+			_ = b.writeMarker() // the disk may be read-only
 		}
 	case err != nil:
 		return false, err
 	case string(marker) != layout.Version:
-		f.form = layout.Unknown
+		b.form = layout.Unknown
 	}
 	return false, nil
 }
 
 // writeMarker durably writes the marker file that identifies the folder as a backend. It syncs .coffer first, so that
 // a crash cannot leave the marker without the subdirectories next to it.
-func (f *Backend) writeMarker() error {
-	if err := f.dirs.sync(layout.MetaDir); err != nil {
+func (b *Backend) writeMarker() error {
+	if err := b.dirs.sync(layout.MetaDir); err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(f.dir, layout.Marker), []byte(layout.Version), 0o600)
+	return durable.WriteFile(filepath.Join(b.dir, layout.Marker), []byte(layout.Version), 0o600)
 }
 
-func (f *Backend) EventuallyConsistent() bool { return false }
+func (b *Backend) EventuallyConsistent() bool { return false }
 
-func (f *Backend) Locker() upstream.Locker { return nil }
+func (b *Backend) Locker() upstream.Locker { return nil }
 
-func (f *Backend) Close() error {
-	err := errors.Join(f.root.Close(), f.locks.close())
-	if f.tmp != nil {
-		err = errors.Join(err, f.tmp.Close())
+func (b *Backend) Close() error {
+	err := errors.Join(b.root.Close(), b.locks.close())
+	if b.tmp != nil {
+		err = errors.Join(err, b.tmp.Close())
 	}
 	return err
 }
 
-func (f *Backend) Put(
+func (b *Backend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	put := f.putPlain
+	put := b.putPlain
 	if o.Reserve || upstream.MayUseReserve(ctx) {
-		put = f.putReserved
+		put = b.putReserved
 	}
 	info, err := put(ctx, name, body, size, o)
 	if err != nil {
@@ -248,7 +248,7 @@ func (f *Backend) Put(
 
 	// The first large object creates the reserve; see reserve.go.
 	if info.Size > minReserve {
-		f.ensureReserve()
+		b.ensureReserve()
 	}
 	return info, nil
 }
@@ -256,50 +256,50 @@ func (f *Backend) Put(
 // putPlain stores body without using the space reserved for a full disk. It retries once if its temporary file
 // disappears and body is seekable. The file can disappear when a wrong clock makes [Backend.sweep] consider it
 // abandoned.
-func (f *Backend) putPlain(
+func (b *Backend) putPlain(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	fill := func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) }
 	rewind := upstream.Rewinder(body)
 
-	info, err := f.put(ctx, name, o, fill)
+	info, err := b.put(ctx, name, o, fill)
 	if errors.Is(err, fs.ErrNotExist) && rewind != nil && rewind() == nil {
-		return f.put(ctx, name, o, fill)
+		return b.put(ctx, name, o, fill)
 	}
 	return info, err
 }
 
 // put stores the named object by calling fill to write the content to a temporary file, and then renaming that file
 // into place. Once a day, it first removes abandoned temporary files.
-func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, fill filler) (upstream.Info, error) {
+func (b *Backend) put(ctx context.Context, name string, o upstream.PutOptions, fill filler) (upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return upstream.Info{}, err
 	}
-	if err := f.form.CheckWritable(); err != nil {
+	if err := b.form.CheckWritable(); err != nil {
 		return upstream.Info{}, err
 	}
 
-	sweepIsDue := time.Now().Unix()-f.swept.Load() > int64(tmpAge/time.Second)
+	sweepIsDue := time.Now().Unix()-b.swept.Load() > int64(tmpAge/time.Second)
 	if sweepIsDue {
-		if err := f.sweep(); err != nil {
+		if err := b.sweep(); err != nil {
 			return upstream.Info{}, folderError(err)
 		}
 	}
 
 	// This check avoids a useless copy. rename checks again.
-	if err := f.checkConditions(ctx, name, o); err != nil {
+	if err := b.checkConditions(ctx, name, o); err != nil {
 		return upstream.Info{}, err
 	}
 
-	temp, info, err := f.writeTemp(o.Meta, fill)
+	temp, info, err := b.writeTemp(o.Meta, fill)
 	if err != nil {
 		return upstream.Info{}, folderError(err)
 	}
-	if err := f.commit(temp, name, o, func() error { return f.checkConditions(ctx, name, o) }); err != nil {
-		f.discardTemp(temp)
+	if err := b.commit(temp, name, o, func() error { return b.checkConditions(ctx, name, o) }); err != nil {
+		b.discardTemp(temp)
 		return upstream.Info{}, folderError(err)
 	}
-	f.health.enqueue(name, queueEntry{size: info.Size})
+	b.health.enqueue(name, queueEntry{size: info.Size})
 
 	info.Name = name
 	return info, nil
@@ -307,10 +307,10 @@ func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, f
 
 // Get implements [upstream.Backend]. Objects in a backup repository can be read even if their file's trailer is
 // damaged; see [layout.Salvageable].
-func (f *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	file, info, err := f.openToRead(ctx, name, layout.Strict)
+func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	file, info, err := b.openToRead(ctx, name, layout.Strict)
 	if layout.Salvageable(name, err) {
-		file, info, err = f.openToRead(ctx, name, layout.WithoutTail)
+		file, info, err = b.openToRead(ctx, name, layout.WithoutTail)
 	}
 	if err != nil {
 		return nil, upstream.Info{}, fmt.Errorf("getting %q: %w", name, err)
@@ -319,18 +319,18 @@ func (f *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 	return &fileBody{ctx: ctx, file: file, off: off, left: n}, info, nil
 }
 
-func (f *Backend) Head(ctx context.Context, name string) (upstream.Info, error) {
-	file, info, err := f.openToRead(ctx, name, layout.Strict)
+func (b *Backend) Head(ctx context.Context, name string) (upstream.Info, error) {
+	file, info, err := b.openToRead(ctx, name, layout.Strict)
 	if err != nil {
 		return upstream.Info{}, fmt.Errorf("describing %q: %w", name, err)
 	}
 	return info, file.Close()
 }
 
-func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	// fnErr keeps an error of fn, which List must return unchanged.
 	var fnErr error
-	err := f.form.List(ctx, prefix, after, 1, f.readDir, func(i upstream.Info) error {
+	err := b.form.List(ctx, prefix, after, 1, b.readDir, func(i upstream.Info) error {
 		fnErr = fn(i)
 		return fnErr
 	})
@@ -339,16 +339,16 @@ func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 }
 
 // readDir implements [layout.ReadDir]. A missing folder counts as empty only if the disk is still mounted.
-func (f *Backend) readDir(dir string) ([]fs.DirEntry, error) {
-	entries, err := f.entries(dir)
+func (b *Backend) readDir(dir string) ([]fs.DirEntry, error) {
+	entries, err := b.entries(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, f.checkMounted()
+		return nil, b.checkMounted()
 	case isAnyOf(err, mediaErrors):
-		entries, err = f.readDamagedDir(dir)
+		entries, err = b.readDamagedDir(dir)
 	}
 
-	if isAnyOf(err, mediaErrors) && f.diskResponds("") {
+	if isAnyOf(err, mediaErrors) && b.diskResponds("") {
 		return nil, errhint.With(err, "The file system is damaged. Copy the disk with a tool such as ddrescue, "+
 			"and repair the copy with fsck or chkdsk.")
 	}
@@ -356,8 +356,8 @@ func (f *Backend) readDir(dir string) ([]fs.DirEntry, error) {
 }
 
 // entries reads the directory dir.
-func (f *Backend) entries(dir string) ([]fs.DirEntry, error) {
-	d, err := f.root.Open("./" + dir)
+func (b *Backend) entries(dir string) ([]fs.DirEntry, error) {
+	d, err := b.root.Open("./" + dir)
 	if err != nil {
 		return nil, err
 	}
@@ -366,27 +366,27 @@ func (f *Backend) entries(dir string) ([]fs.DirEntry, error) {
 }
 
 // Delete implements [upstream.Backend]. A missing file counts as deleted only if the disk is still mounted.
-func (f *Backend) Delete(ctx context.Context, name string) (err error) {
+func (b *Backend) Delete(ctx context.Context, name string) (err error) {
 	defer wrapError(&err, "deleting %q", name)
-	if err := errors.Join(f.form.CheckWritable(), upstream.CheckName(name), ctx.Err()); err != nil {
+	if err := errors.Join(b.form.CheckWritable(), upstream.CheckName(name), ctx.Err()); err != nil {
 		return err
 	}
 
-	f.health.dequeue(name)
-	err = f.remove(layout.Path(name), name)
+	b.health.dequeue(name)
+	err = b.remove(layout.Path(name), name)
 	if err == nil && upstream.MayUseReserve(ctx) {
-		f.ensureReserve() // repay before a backup takes the space
+		b.ensureReserve() // repay before a backup takes the space
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return f.checkMounted()
+		return b.checkMounted()
 	}
 	return err
 }
 
-func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.WrapError(&err, "copying %q to %q", src, dst)
 
-	file, info, err := f.open(ctx, src, layout.Strict)
+	file, info, err := b.open(ctx, src, layout.Strict)
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -396,25 +396,25 @@ func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 		return upstream.Info{}, err
 	}
 	fill := func(w io.Writer) (int64, error) { return info.Size, copyRange(ctx, w, file.File, info.Size) }
-	return f.put(ctx, dst, o, fill)
+	return b.put(ctx, dst, o, fill)
 }
 
 // openToRead opens an object's file like [Backend.open]. If ctx comes from [upstream.WithRepair], reads from the
 // returned file repair damaged blocks in memory, using parity.
-func (f *Backend) openToRead(ctx context.Context, name string, describer layout.Describer) (parity.File, upstream.Info, error) {
+func (b *Backend) openToRead(ctx context.Context, name string, describer layout.Describer) (parity.File, upstream.Info, error) {
 	if !upstream.RepairEnabled(ctx) {
-		return f.open(ctx, name, describer)
+		return b.open(ctx, name, describer)
 	}
 
-	file, stored, err := f.open(ctx, name, anyFile)
+	file, stored, err := b.open(ctx, name, anyFile)
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	view := f.health.records.View(reopeningDisk{f}, name, file)
-	info, err := describer(f.form, view, view.Length())
+	view := b.health.records.View(reopeningDisk{b}, name, file)
+	info, err := describer(b.form, view, view.Length())
 	if err != nil {
 		_ = view.Close() // read-only, so nothing can be lost
-		return nil, upstream.Info{}, fmt.Errorf("file %s: %w", path.Join(f.dir, file.path), err)
+		return nil, upstream.Info{}, fmt.Errorf("file %s: %w", path.Join(b.dir, file.path), err)
 	}
 
 	info.Name = name
@@ -424,14 +424,14 @@ func (f *Backend) openToRead(ctx context.Context, name string, describer layout.
 
 // open opens an object's file, which the caller must close, and reads the object's Info with the given Describer. If
 // the file is missing, it returns [upstream.ErrNotExist], or [upstream.ErrUnavailable] if the whole disk is gone.
-func (f *Backend) open(ctx context.Context, name string, describer layout.Describer) (*objectFile, upstream.Info, error) {
+func (b *Backend) open(ctx context.Context, name string, describer layout.Describer) (*objectFile, upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return nil, upstream.Info{}, err
 	}
 
-	file, info, err := f.openPath(f.form.Path(name), describer)
+	file, info, err := b.openPath(b.form.Path(name), describer)
 	if errors.Is(err, fs.ErrNotExist) {
-		err = cmp.Or(f.checkMounted(), upstream.ErrNotExist)
+		err = cmp.Or(b.checkMounted(), upstream.ErrNotExist)
 	}
 	if err != nil {
 		return nil, upstream.Info{}, folderError(err)
@@ -442,11 +442,11 @@ func (f *Backend) open(ctx context.Context, name string, describer layout.Descri
 }
 
 // openPath opens the file of an object. If the error is [upstream.ErrDamaged], Info contains the size of the file.
-func (f *Backend) openPath(p string, describer layout.Describer) (*objectFile, upstream.Info, error) {
+func (b *Backend) openPath(p string, describer layout.Describer) (*objectFile, upstream.Info, error) {
 	// A link or a FIFO that somebody else has put there must not block the reader.
-	opened, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
-	if isAnyOf(err, mediaErrors) && f.diskResponds(p) {
-		opened, err = f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
+	opened, err := b.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
+	if isAnyOf(err, mediaErrors) && b.diskResponds(p) {
+		opened, err = b.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
 	}
 
 	// On Windows, a missing folder is also ENOTDIR.
@@ -454,24 +454,24 @@ func (f *Backend) openPath(p string, describer layout.Describer) (*objectFile, u
 	if !missing && (errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)) {
 		return nil, upstream.Info{}, fmt.Errorf("%s: %w", err, upstream.ErrDamaged)
 	}
-	if isAnyOf(err, mediaErrors) && f.diskResponds(p) {
+	if isAnyOf(err, mediaErrors) && b.diskResponds(p) {
 		return nil, upstream.Info{}, fmt.Errorf("%w: %w", upstream.ErrDamaged, err)
 	}
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
 
-	file := &objectFile{File: opened, backend: f, path: p}
-	info, err := f.describe(file, describer)
+	file := &objectFile{File: opened, backend: b, path: p}
+	info, err := b.describe(file, describer)
 	if err != nil {
 		_ = file.Close() // read-only, so nothing can be lost
-		return nil, info, fmt.Errorf("file %s: %w", path.Join(f.dir, p), err)
+		return nil, info, fmt.Errorf("file %s: %w", path.Join(b.dir, p), err)
 	}
 	return file, info, nil
 }
 
 // describe returns the Info of the object in file, without its name.
-func (f *Backend) describe(file *objectFile, describer layout.Describer) (upstream.Info, error) {
+func (b *Backend) describe(file *objectFile, describer layout.Describer) (upstream.Info, error) {
 	stat, err := file.Stat()
 	if err != nil {
 		return upstream.Info{}, err
@@ -481,21 +481,21 @@ func (f *Backend) describe(file *objectFile, describer layout.Describer) (upstre
 		return upstream.Info{Size: stat.Size()}, fmt.Errorf("not a regular file: %w", upstream.ErrDamaged)
 	}
 
-	info, err := describer(f.form, file, stat.Size())
+	info, err := describer(b.form, file, stat.Size())
 	info.ModTime = stat.ModTime()
 	return info, err
 }
 
 // checkMounted returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was
 // unplugged. Objects whose files are missing may then still exist on the disk.
-func (f *Backend) checkMounted() error {
+func (b *Backend) checkMounted() error {
 	// A copy without hidden files has no marker, but still has coffer.json.
-	_, err := f.root.Stat(layout.Marker)
+	_, err := b.root.Stat(layout.Marker)
 	if errors.Is(err, fs.ErrNotExist) {
-		_, err = f.root.Stat(f.form.TargetFile())
+		_, err = b.root.Stat(b.form.TargetFile())
 	}
 	if err != nil {
-		return fmt.Errorf("folder %s is gone: %w", f.dir, upstream.ErrUnavailable)
+		return fmt.Errorf("folder %s is gone: %w", b.dir, upstream.ErrUnavailable)
 	}
 	return nil
 }

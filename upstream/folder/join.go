@@ -11,10 +11,10 @@ import (
 // ReadParts passes the concatenated parts of a multipart upload, and the upload's metadata, to the callback. It
 // neither completes nor removes the upload. The reader is valid only during the callback, whose error is returned
 // unchanged.
-func (f *Backend) ReadParts(
+func (b *Backend) ReadParts(
 	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,
 ) error {
-	meta, err := f.uploadOf(name, id)
+	meta, err := b.uploadOf(name, id)
 	if err != nil {
 		return fmt.Errorf("reading the upload of %q: %w", name, folderError(err))
 	}
@@ -23,10 +23,10 @@ func (f *Backend) ReadParts(
 	}
 
 	// Check each part, and note where it ends in the object.
-	joined := &joinedParts{backend: f, id: id, parts: parts}
+	joined := &joinedParts{backend: b, id: id, parts: parts}
 	var size int64
 	for _, part := range parts {
-		file, info, err := f.openPart(id, part)
+		file, info, err := b.openPart(id, part)
 		if err != nil {
 			return fmt.Errorf("reading the upload of %q: %w", name, folderError(err))
 		}

@@ -86,11 +86,11 @@ func (h *health) Pending() int64 {
 }
 
 // Parity implements [upstream.Backend].
-func (f *Backend) Parity() upstream.Parity { return folderParity{f.health, f} }
+func (b *Backend) Parity() upstream.Parity { return folderParity{b.health, b} }
 
 // OnRepair registers a callback that receives the name of each file that has a bad sector or was repaired from
 // parity. A file may be reported more than once. Call OnRepair before any other method.
-func (f *Backend) OnRepair(found func(name string)) { f.health.records.OnDamage = found }
+func (b *Backend) OnRepair(found func(name string)) { b.health.records.OnDamage = found }
 
 // folderParity implements [upstream.Parity] and [parity.Disk] for an open folder.
 type folderParity struct {
@@ -221,8 +221,8 @@ func (p folderParity) protect(ctx context.Context, objects []unprotected, more f
 
 // checkMargin returns [upstream.ErrFull] if the disk is too full to write parity, because the remaining space is needed
 // for backups and for repacking during a prune.
-func (f *Backend) checkMargin() error {
-	free, whole, err := disk.Space(f.dir)
+func (b *Backend) checkMargin() error {
+	free, whole, err := disk.Space(b.dir)
 	if err == nil && free < min(whole/20, maxMargin) {
 		return upstream.ErrFull
 	}
@@ -505,12 +505,12 @@ func (p folderParity) Repair(ctx context.Context, name string) (err error) {
 //
 // Call backdate just before renaming the copy into place. Any earlier, closing the file could reset the time, or
 // [Backend.sweep] could delete the copy as an old temporary file.
-func (f *Backend) backdate(temp string, modTime time.Time) error {
+func (b *Backend) backdate(temp string, modTime time.Time) error {
 	path := layout.Tmp + "/" + temp
-	if err := f.root.Chtimes(path, time.Time{}, modTime); err != nil {
+	if err := b.root.Chtimes(path, time.Time{}, modTime); err != nil {
 		return err
 	}
-	stat, err := f.root.Lstat(path)
+	stat, err := b.root.Lstat(path)
 	if err == nil && !stat.ModTime().Equal(modTime) {
 		return errors.New("the file system did not preserve the repaired file's timestamp")
 	}

@@ -23,26 +23,26 @@ const partsFolder = layout.MetaDir + "/parts"
 
 // StartMultipart implements [upstream.ObjectBackend]. It creates a directory for the parts, and stores the object's
 // name and metadata there in a file called "upload".
-func (f *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
+func (b *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
 	defer wrapError(&err, "starting upload of %q", name)
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return "", err
 	}
 
-	temp, _, err := f.writeTemp(o.Meta, strings.NewReader(name).WriteTo)
+	temp, _, err := b.writeTemp(o.Meta, strings.NewReader(name).WriteTo)
 	if err != nil {
 		return "", err
 	}
 
 	id := newUploadID()
-	if err := f.root.Mkdir(partsDir(id), 0o700); err != nil {
-		f.discardTemp(temp)
+	if err := b.root.Mkdir(partsDir(id), 0o700); err != nil {
+		b.discardTemp(temp)
 		return "", err
 	}
-	if err := f.moveIn(temp, id, "upload"); err != nil {
+	if err := b.moveIn(temp, id, "upload"); err != nil {
 		return "", err
 	}
-	return id, f.dirs.sync(partsFolder)
+	return id, b.dirs.sync(partsFolder)
 }
 
 // uploadIDSize is the number of random bytes in the ID of an upload.
@@ -65,10 +65,10 @@ func partsDir(id string) string { return partsFolder + "/" + id }
 
 // moveIn moves the temporary file temp into the directory of the multipart upload id, under the file name base. On
 // error, it deletes the temporary file.
-func (f *Backend) moveIn(temp, id, base string) error {
-	err := f.moveDurably(temp, partsDir(id), base)
+func (b *Backend) moveIn(temp, id, base string) error {
+	err := b.moveDurably(temp, partsDir(id), base)
 	if err != nil {
-		f.discardTemp(temp)
+		b.discardTemp(temp)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("upload is gone: %w", upstream.ErrNotExist)
@@ -77,29 +77,29 @@ func (f *Backend) moveIn(temp, id, base string) error {
 }
 
 // moveDurably renames a temporary file to dir/base. The directory must already exist.
-func (f *Backend) moveDurably(temp, dir, base string) error {
-	d, err := f.root.Open(dir)
+func (b *Backend) moveDurably(temp, dir, base string) error {
+	d, err := b.root.Open(dir)
 	if err != nil {
 		return err
 	}
 	const ifAbsent = false
-	if err := f.move(temp, d, base, ifAbsent); err != nil {
+	if err := b.move(temp, d, base, ifAbsent); err != nil {
 		return errors.Join(err, d.Close())
 	}
 
 	const deferred = true
-	return errors.Join(f.syncRenamed(d, deferred), d.Close())
+	return errors.Join(b.syncRenamed(d, deferred), d.Close())
 }
 
 // readUpload returns the description of an upload and the metadata for its object, from the file "upload".
-func (f *Backend) readUpload(id string) (upstream.Upload, map[string]string, error) {
+func (b *Backend) readUpload(id string) (upstream.Upload, map[string]string, error) {
 	if !isUploadID(id) {
 		return upstream.Upload{}, nil, fmt.Errorf("upload %.40q: %w", id, upstream.ErrNotExist)
 	}
 
-	file, info, err := f.openPath(partsDir(id)+"/upload", layout.Strict)
+	file, info, err := b.openPath(partsDir(id)+"/upload", layout.Strict)
 	if errors.Is(err, fs.ErrNotExist) {
-		return upstream.Upload{}, nil, fmt.Errorf("upload %s: %w", id, cmp.Or(f.checkMounted(), upstream.ErrNotExist))
+		return upstream.Upload{}, nil, fmt.Errorf("upload %s: %w", id, cmp.Or(b.checkMounted(), upstream.ErrNotExist))
 	}
 	if err != nil {
 		return upstream.Upload{}, nil, err
@@ -113,8 +113,8 @@ func (f *Backend) readUpload(id string) (upstream.Upload, map[string]string, err
 }
 
 // uploadOf returns the metadata of an upload, or an error if the upload is not for the named object.
-func (f *Backend) uploadOf(name, id string) (map[string]string, error) {
-	upload, meta, err := f.readUpload(id)
+func (b *Backend) uploadOf(name, id string) (map[string]string, error) {
+	upload, meta, err := b.readUpload(id)
 	if err != nil {
 		return nil, err
 	}
@@ -124,34 +124,34 @@ func (f *Backend) uploadOf(name, id string) (map[string]string, error) {
 	return meta, nil
 }
 
-func (f *Backend) PutPart(
+func (b *Backend) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (_ string, err error) {
 	defer wrapError(&err, "putting part %d of %q", number, name)
 	if number < 1 || number > upstream.MaxParts {
 		return "", fmt.Errorf("invalid part number, want 1 to %d", upstream.MaxParts)
 	}
-	if _, err := f.uploadOf(name, id); err != nil {
+	if _, err := b.uploadOf(name, id); err != nil {
 		return "", err
 	}
 
 	fill := func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) }
-	temp, info, err := f.writeTemp(nil, fill)
+	temp, info, err := b.writeTemp(nil, fill)
 	if err != nil {
 		return "", err
 	}
-	return info.ETag, f.moveIn(temp, id, partFile(number))
+	return info.ETag, b.moveIn(temp, id, partFile(number))
 }
 
 func partFile(number int) string { return fmt.Sprintf("%05d", number) }
 
 // CompleteMultipart implements [upstream.ObjectBackend]. It copies the parts into one new file, and then removes them.
-func (f *Backend) CompleteMultipart(
+func (b *Backend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (info upstream.Info, err error) {
 	defer upstream.WrapError(&err, "completing upload of %q", name)
 
-	o.Meta, err = f.uploadOf(name, id)
+	o.Meta, err = b.uploadOf(name, id)
 	if err != nil {
 		return upstream.Info{}, folderError(err)
 	}
@@ -159,9 +159,9 @@ func (f *Backend) CompleteMultipart(
 		return upstream.Info{}, err
 	}
 
-	info, err = f.put(ctx, name, o, func(w io.Writer) (size int64, err error) {
+	info, err = b.put(ctx, name, o, func(w io.Writer) (size int64, err error) {
 		for _, part := range parts {
-			n, err := f.copyPart(ctx, w, id, part)
+			n, err := b.copyPart(ctx, w, id, part)
 			if err != nil {
 				return 0, err
 			}
@@ -174,13 +174,13 @@ func (f *Backend) CompleteMultipart(
 	}
 
 	// The object is stored. If the parts cannot be removed now, sweep removes them later.
-	_ = f.discard(partsDir(id))
+	_ = b.discard(partsDir(id))
 	return info, nil
 }
 
 // copyPart copies part p of the multipart upload id to w. It fails if the stored part's ETag differs from p.ETag.
-func (f *Backend) copyPart(ctx context.Context, w io.Writer, id string, p upstream.Part) (int64, error) {
-	file, info, err := f.openPart(id, p)
+func (b *Backend) copyPart(ctx context.Context, w io.Writer, id string, p upstream.Part) (int64, error) {
+	file, info, err := b.openPart(id, p)
 	if err != nil {
 		return 0, err
 	}
@@ -190,8 +190,8 @@ func (f *Backend) copyPart(ctx context.Context, w io.Writer, id string, p upstre
 
 // openPart opens the file that holds part p of the multipart upload id. It fails if the stored part's ETag differs
 // from p.ETag. The caller must close the file.
-func (f *Backend) openPart(id string, p upstream.Part) (*objectFile, upstream.Info, error) {
-	file, info, err := f.openPath(partsDir(id)+"/"+partFile(p.Number), layout.Strict)
+func (b *Backend) openPart(id string, p upstream.Part) (*objectFile, upstream.Info, error) {
+	file, info, err := b.openPath(partsDir(id)+"/"+partFile(p.Number), layout.Strict)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, info, fmt.Errorf("part %d was not uploaded", p.Number)
 	}
@@ -206,10 +206,10 @@ func (f *Backend) openPart(id string, p upstream.Part) (*objectFile, upstream.In
 	return file, info, nil
 }
 
-func (f *Backend) AbortMultipart(ctx context.Context, name, id string) error {
-	_, err := f.uploadOf(name, id)
+func (b *Backend) AbortMultipart(ctx context.Context, name, id string) error {
+	_, err := b.uploadOf(name, id)
 	if err == nil {
-		err = f.discard(partsDir(id))
+		err = b.discard(partsDir(id))
 	}
 
 	err = errors.Join(err, ctx.Err())
@@ -220,14 +220,14 @@ func (f *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 }
 
 // ListMultipart implements [upstream.ObjectBackend]. Uploads of the same name are ordered by their start.
-func (f *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	uploads, err := f.uploads(ctx, prefix)
+func (b *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	uploads, err := b.uploads(ctx, prefix)
 	if err != nil {
 		return fmt.Errorf("listing uploads: %w", folderError(err))
 	}
 
-	slices.SortFunc(uploads, func(a, b upstream.Upload) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), a.Started.Compare(b.Started))
+	slices.SortFunc(uploads, func(x, y upstream.Upload) int {
+		return cmp.Or(cmp.Compare(x.Name, y.Name), x.Started.Compare(y.Started))
 	})
 	for _, upload := range uploads {
 		if err := fn(upload); err != nil {
@@ -238,8 +238,8 @@ func (f *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upst
 }
 
 // uploads returns the unfinished uploads whose names start with prefix.
-func (f *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload, error) {
-	entries, err := fs.ReadDir(f.root.FS(), partsFolder)
+func (b *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload, error) {
+	entries, err := fs.ReadDir(b.root.FS(), partsFolder)
 	if err != nil {
 		return nil, err
 	}
@@ -248,7 +248,7 @@ func (f *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload
 	for _, entry := range entries {
 		// An upload is unreadable while it is being created or removed. If it was abandoned in that state, sweep
 		// deletes it.
-		upload, _, err := f.readUpload(entry.Name())
+		upload, _, err := b.readUpload(entry.Name())
 		if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
 			continue
 		}

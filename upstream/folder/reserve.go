@@ -25,11 +25,11 @@ const shrinkSteps = 8
 
 // putReserved stores an object, using the emergency reserve of disk space if the disk is full. It may use the whole
 // reserve if o.Reserve is set, and otherwise half.
-func (f *Backend) putReserved(
+func (b *Backend) putReserved(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	rewind := upstream.Rewinder(body)
-	info, err := f.putPlain(ctx, name, body, size, o)
+	info, err := b.putPlain(ctx, name, body, size, o)
 	canRepeat := rewind != nil && size >= 0
 	if !errors.Is(err, upstream.ErrFull) || !canRepeat {
 		return info, err
@@ -37,7 +37,7 @@ func (f *Backend) putReserved(
 
 	var keep int64
 	if !o.Reserve {
-		_, whole, roomErr := disk.Space(f.dir)
+		_, whole, roomErr := disk.Space(b.dir)
 		if roomErr != nil {
 			return info, err
 		}
@@ -46,10 +46,10 @@ func (f *Backend) putReserved(
 
 	// One step may not be enough on a file system with large clusters.
 	for range shrinkSteps {
-		if !errors.Is(err, upstream.ErrFull) || !f.shrinkReserve(size, keep) || rewind() != nil {
+		if !errors.Is(err, upstream.ErrFull) || !b.shrinkReserve(size, keep) || rewind() != nil {
 			break
 		}
-		info, err = f.putPlain(ctx, name, body, size, o)
+		info, err = b.putPlain(ctx, name, body, size, o)
 	}
 	return info, err
 }
@@ -58,13 +58,13 @@ func reserveSize(disk int64) int64 { return min(max(disk/1000, minReserve), maxR
 
 // shrinkReserve truncates the reserve file, which holds emergency space, to make room for an object of the given size
 // and its parent directories. keep is the minimum size to leave. It reports whether any space was freed.
-func (f *Backend) shrinkReserve(size, keep int64) bool {
-	file, err := f.root.OpenFile(layout.Reserve, os.O_RDWR, 0)
+func (b *Backend) shrinkReserve(size, keep int64) bool {
+	file, err := b.root.OpenFile(layout.Reserve, os.O_RDWR, 0)
 	if err != nil {
 		return false
 	}
 	defer file.Close()
-	defer f.reserved.Store(false)
+	defer b.reserved.Store(false)
 
 	info, err := file.Stat()
 	if err != nil || info.Size() <= keep {
@@ -78,13 +78,13 @@ func (f *Backend) shrinkReserve(size, keep int64) bool {
 
 // ensureReserve creates or enlarges the reserve file, which holds emergency space, if the disk has room. It ignores
 // errors, because the reserve is not needed until the disk is full.
-func (f *Backend) ensureReserve() {
+func (b *Backend) ensureReserve() {
 	// Try only once, unless the reserve is used or does not fit yet.
-	if f.reserved.Swap(true) {
+	if b.reserved.Swap(true) {
 		return
 	}
 
-	file, err := f.root.OpenFile(layout.Reserve, os.O_RDWR|os.O_CREATE, 0o600)
+	file, err := b.root.OpenFile(layout.Reserve, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return
 	}
@@ -93,7 +93,7 @@ func (f *Backend) ensureReserve() {
 	if err != nil {
 		return
 	}
-	free, whole, err := disk.Space(f.dir)
+	free, whole, err := disk.Space(b.dir)
 	if err != nil {
 		return
 	}
@@ -105,7 +105,7 @@ func (f *Backend) ensureReserve() {
 
 	// The reserve must leave space for other writes. If it does not fit, there may be room later.
 	if free <= 4*(size-info.Size()) {
-		f.reserved.Store(false)
+		b.reserved.Store(false)
 		return
 	}
 	allocate(file, size)
@@ -113,13 +113,13 @@ func (f *Backend) ensureReserve() {
 
 // Free implements [upstream.Backend]. It returns [math.MaxInt64] if the size of the disk is unknown, as on some network
 // and FUSE file systems.
-func (f *Backend) Free(ctx context.Context) (int64, error) {
-	free, whole, err := disk.Space(f.dir)
+func (b *Backend) Free(ctx context.Context) (int64, error) {
+	free, whole, err := disk.Space(b.dir)
 	if err != nil || whole <= 0 {
 		return math.MaxInt64, nil
 	}
 	if upstream.MayUseReserve(ctx) {
-		if info, err := f.root.Stat(layout.Reserve); err == nil {
+		if info, err := b.root.Stat(layout.Reserve); err == nil {
 			free += max(info.Size()-reserveSize(whole)/2, 0)
 		}
 	}

@@ -108,8 +108,8 @@ func (o *objectFile) damaged(off int64, cause error) error {
 	return fmt.Errorf("%w: the disk cannot read the sector at offset %d: %w", upstream.ErrDamaged, off, cause)
 }
 
-func (f *Backend) diskFailed(cause error) error {
-	return fmt.Errorf("folder %s: %w: %w", f.dir, upstream.ErrDiskFailed, cause)
+func (b *Backend) diskFailed(cause error) error {
+	return fmt.Errorf("folder %s: %w: %w", b.dir, upstream.ErrDiskFailed, cause)
 }
 
 // readDirect is like ReadAt for a file opened for direct I/O by bypassCache, which requires aligned offsets, lengths
@@ -130,20 +130,20 @@ func readDirect(file *os.File, p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// openRootAgain returns a new handle for the backend's directory. It works even after f is closed, because open readers
+// openRootAgain returns a new handle for the backend's directory. It works even after b is closed, because open readers
 // may still need to diagnose and repair read errors. It fails if the path now leads to a different directory, as after
 // a remount, which would make the diagnosis meaningless.
-func (f *Backend) openRootAgain() (*os.Root, error) {
-	root, err := f.root.OpenRoot(".")
+func (b *Backend) openRootAgain() (*os.Root, error) {
+	root, err := b.root.OpenRoot(".")
 	if !errors.Is(err, fs.ErrClosed) {
 		return root, err
 	}
 
-	root, err = safepath.OpenRoot(f.dir)
+	root, err = safepath.OpenRoot(b.dir)
 	if err != nil {
 		return nil, err
 	}
-	if stat, err := root.Stat("."); err != nil || f.rootStat == nil || !os.SameFile(stat, f.rootStat) {
+	if stat, err := root.Stat("."); err != nil || b.rootStat == nil || !os.SameFile(stat, b.rootStat) {
 		return nil, errors.Join(errors.New("another folder is at this path now"), err, root.Close())
 	}
 	return root, nil
@@ -152,8 +152,8 @@ func (f *Backend) openRootAgain() (*os.Root, error) {
 // diskResponds reports whether the disk as a whole still works after a read error, which distinguishes a bad sector from a
 // disconnected disk. It tries to read a few other files, bypassing the page cache. failed is the path of the file
 // that had the error.
-func (f *Backend) diskResponds(failed string) bool {
-	root, err := f.openRootAgain()
+func (b *Backend) diskResponds(failed string) bool {
+	root, err := b.openRootAgain()
 	if err != nil {
 		return false
 	}
@@ -161,18 +161,18 @@ func (f *Backend) diskResponds(failed string) bool {
 
 	// Some file systems store small files inside their cached metadata, so these are used only if there are no others.
 	var large []string
-	small := []string{layout.Marker, f.form.TargetFile()}
+	small := []string{layout.Marker, b.form.TargetFile()}
 	read := func(dir string) ([]fs.DirEntry, error) {
 		entries, _ := fs.ReadDir(root.FS(), dir[:len(dir)-1]) // a damaged directory only hides some candidates
 		return entries, nil
 	}
 	for _, prefix := range []string{"repo/", "s3/"} {
-		_ = f.form.List(context.Background(), prefix, "", 1, read, func(i upstream.Info) error {
+		_ = b.form.List(context.Background(), prefix, "", 1, read, func(i upstream.Info) error {
 			if len(large) == maxProbeFiles {
 				return fs.SkipAll
 			}
-			p := f.form.Path(i.Name)
-			if i.Size > blockSize && p != failed && !f.health.bad.has(p) {
+			p := b.form.Path(i.Name)
+			if i.Size > blockSize && p != failed && !b.health.bad.has(p) {
 				large = append(large, p)
 			} else if len(small) < maxProbeFiles {
 				small = append(small, p)

@@ -25,8 +25,8 @@ var (
 
 // move moves a temporary file from .coffer/tmp into toDir under a new name. If the boolean argument is true, Linux
 // refuses to replace an existing file; see renameat. The caller must hold the destination object's lock.
-func (f *Backend) move(temp string, toDir *os.File, to string, absent bool) error {
-	return renameat(int(f.tmp.Fd()), temp, int(toDir.Fd()), to, absent)
+func (b *Backend) move(temp string, toDir *os.File, to string, absent bool) error {
+	return renameat(int(b.tmp.Fd()), temp, int(toDir.Fd()), to, absent)
 }
 
 // isDeleted reports whether the open folder was deleted.

@@ -31,13 +31,13 @@ var (
 
 // move moves a temporary file into toDir, replacing any existing file. The last argument, which forbids replacing on
 // Linux, is ignored. The caller has already locked the destination and checked whether it exists.
-func (f *Backend) move(temp string, toDir *os.File, to string, _ bool) error {
-	dir, err := filepath.Rel(f.root.Name(), toDir.Name())
+func (b *Backend) move(temp string, toDir *os.File, to string, _ bool) error {
+	dir, err := filepath.Rel(b.root.Name(), toDir.Name())
 	if err != nil {
 		return err
 	}
 	// Unlike os.Rename, this can replace a file that is open for reading.
-	return f.root.Rename(filepath.Join(layout.Tmp, temp), filepath.Join(dir, to))
+	return b.root.Rename(filepath.Join(layout.Tmp, temp), filepath.Join(dir, to))
 }
 
 // isDeleted reports whether the open folder was deleted.

@@ -102,22 +102,22 @@ func memoFor(ctx context.Context, name string) *memo {
 	return memoOf(ctx)
 }
 
-func (b memoized) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	m := memoFor(ctx, name)
-	if m == nil || upstream.RepairEnabled(ctx) {
-		return b.Backend.Get(ctx, name, off, n)
+func (m memoized) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	cache := memoFor(ctx, name)
+	if cache == nil || upstream.RepairEnabled(ctx) {
+		return m.Backend.Get(ctx, name, off, n)
 	}
 
-	r := request{account: b.account, name: name}
-	a := m.recent(r)
+	r := request{account: m.account, name: name}
+	a := cache.recent(r)
 	if a.absent != nil {
 		return nil, upstream.Info{}, a.absent
 	}
 	if a.infos == nil {
-		body, info, err := b.Backend.Get(ctx, name, off, n)
+		body, info, err := m.Backend.Get(ctx, name, off, n)
 		if errors.Is(err, upstream.ErrNotExist) {
 			a.absent = err
-			m.responses.Store(r, a)
+			cache.responses.Store(r, a)
 		}
 		if _, length := upstream.ClipRange(off, n, info.Size); err != nil || length != info.Size || length > memoObject {
 			return body, info, err
@@ -128,7 +128,7 @@ func (b memoized) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 		if a.content, err = io.ReadAll(body); err != nil {
 			return nil, upstream.Info{}, err
 		}
-		m.responses.Store(r, a)
+		cache.responses.Store(r, a)
 	}
 
 	off, n = upstream.ClipRange(off, n, int64(len(a.content)))
@@ -136,14 +136,14 @@ func (b memoized) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 }
 
 // List replays what an earlier listing has returned, and asks the bucket only for the rest.
-func (b memoized) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	m := memoFor(ctx, prefix)
-	if m == nil {
-		return b.Backend.List(ctx, prefix, after, fn)
+func (m memoized) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	cache := memoFor(ctx, prefix)
+	if cache == nil {
+		return m.Backend.List(ctx, prefix, after, fn)
 	}
 
-	r := request{account: b.account, list: true, name: prefix, after: after}
-	known := m.recent(r)
+	r := request{account: m.account, list: true, name: prefix, after: after}
+	known := cache.recent(r)
 	for _, info := range known.infos {
 		if err := fn(info); err != nil {
 			return err
@@ -155,13 +155,13 @@ func (b memoized) List(ctx context.Context, prefix, after string, fn func(upstre
 	}
 
 	a := &response{received: known.received, infos: slices.Clone(known.infos)}
-	err := b.Backend.List(ctx, prefix, after, func(info upstream.Info) error {
+	err := m.Backend.List(ctx, prefix, after, func(info upstream.Info) error {
 		if len(a.infos) < memoListing {
 			a.infos = append(a.infos, info)
 		}
 		return fn(info)
 	})
 	a.complete = err == nil && len(a.infos) < memoListing
-	m.responses.Store(r, a)
+	cache.responses.Store(r, a)
 	return err
 }

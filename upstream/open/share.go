@@ -31,11 +31,11 @@ func guardFolder(folder Folder, guard *Guard) *guardedFolder {
 	return &guardedFolder{folder: folder, guard: guard}
 }
 
-func (s *guardedFolder) EventuallyConsistent() bool { return s.folder.EventuallyConsistent() }
+func (f *guardedFolder) EventuallyConsistent() bool { return f.folder.EventuallyConsistent() }
 
-func (s *guardedFolder) Locker() upstream.Locker { return s.folder.Locker() }
+func (f *guardedFolder) Locker() upstream.Locker { return f.folder.Locker() }
 
-func (s *guardedFolder) Parity() upstream.Parity { return guardedParity{s.folder.Parity(), s.guard} }
+func (f *guardedFolder) Parity() upstream.Parity { return guardedParity{f.folder.Parity(), f.guard} }
 
 // guardedParity is like [guardedFolder], for the parity of the folder.
 type guardedParity struct {
@@ -65,100 +65,100 @@ func (p guardedParity) Repair(ctx context.Context, name string) error {
 	return p.guard.Do(ctx, func() error { return p.parity.Repair(ctx, name) })
 }
 
-func (s *guardedFolder) Open(ctx context.Context) error {
-	return s.guard.Do(ctx, func() error { return s.folder.Open(ctx) })
+func (f *guardedFolder) Open(ctx context.Context) error {
+	return f.guard.Do(ctx, func() error { return f.folder.Open(ctx) })
 }
 
-func (s *guardedFolder) Create(ctx context.Context) error {
-	return s.guard.Do(ctx, func() error { return s.folder.Create(ctx) })
+func (f *guardedFolder) Create(ctx context.Context) error {
+	return f.guard.Do(ctx, func() error { return f.folder.Create(ctx) })
 }
 
-func (s *guardedFolder) CreateFolders(ctx context.Context, names []string) error {
-	return s.guard.Do(ctx, func() error { return s.folder.CreateFolders(ctx, names) })
+func (f *guardedFolder) CreateFolders(ctx context.Context, names []string) error {
+	return f.guard.Do(ctx, func() error { return f.folder.CreateFolders(ctx, names) })
 }
 
 // Close closes the folder. It waits only a few seconds for an unresponsive share, because the program may be exiting.
-func (s *guardedFolder) Close() error { return s.guard.Do(canceledContext(), s.folder.Close) }
+func (f *guardedFolder) Close() error { return f.guard.Do(canceledContext(), f.folder.Close) }
 
-func (s *guardedFolder) Free(ctx context.Context) (int64, error) {
-	return Guarded(ctx, s.guard, func() (int64, error) { return s.folder.Free(ctx) })
+func (f *guardedFolder) Free(ctx context.Context) (int64, error) {
+	return Guarded(ctx, f.guard, func() (int64, error) { return f.folder.Free(ctx) })
 }
 
-func (s *guardedFolder) Head(ctx context.Context, name string) (upstream.Info, error) {
-	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Head(ctx, name) })
+func (f *guardedFolder) Head(ctx context.Context, name string) (upstream.Info, error) {
+	return Guarded(ctx, f.guard, func() (upstream.Info, error) { return f.folder.Head(ctx, name) })
 }
 
-func (s *guardedFolder) Delete(ctx context.Context, name string) error {
-	return s.guard.Do(ctx, func() error { return s.folder.Delete(ctx, name) })
+func (f *guardedFolder) Delete(ctx context.Context, name string) error {
+	return f.guard.Do(ctx, func() error { return f.folder.Delete(ctx, name) })
 }
 
-func (s *guardedFolder) Put(
+func (f *guardedFolder) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	return guardedWrite(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
-		return s.folder.Put(ctx, name, body, size, o)
+	return guardedWrite(ctx, f.guard, body, func(body io.Reader) (upstream.Info, error) {
+		return f.folder.Put(ctx, name, body, size, o)
 	})
 }
 
 // Get opens an object for reading. On a network share, both opening and reading time out if the share stops
 // responding.
-func (s *guardedFolder) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	if !s.guard.active() {
-		return s.folder.Get(ctx, name, off, n)
+func (f *guardedFolder) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if !f.guard.active() {
+		return f.folder.Get(ctx, name, off, n)
 	}
 
-	d, err := Guarded(ctx, s.guard, func() (*download, error) {
-		file, info, err := s.folder.Get(ctx, name, off, n)
+	d, err := Guarded(ctx, f.guard, func() (*download, error) {
+		file, info, err := f.folder.Get(ctx, name, off, n)
 		return &download{ReadCloser: file, info: info}, err
 	})
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	return &guardedReader{ctx: ctx, guard: s.guard, file: d.ReadCloser}, d.info, nil
+	return &guardedReader{ctx: ctx, guard: f.guard, file: d.ReadCloser}, d.info, nil
 }
 
 // List lists objects, and times out if the network share stops responding. It never calls fn after returning, even if
 // a timed-out listing is still running in the background.
-func (s *guardedFolder) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (f *guardedFolder) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var l loan
 	defer l.end()
-	return s.guard.Do(ctx, func() error { return s.folder.List(ctx, prefix, after, lendFunc(&l, fn)) })
+	return f.guard.Do(ctx, func() error { return f.folder.List(ctx, prefix, after, lendFunc(&l, fn)) })
 }
 
-func (s *guardedFolder) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
-	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.Copy(ctx, dst, src, o) })
+func (f *guardedFolder) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+	return Guarded(ctx, f.guard, func() (upstream.Info, error) { return f.folder.Copy(ctx, dst, src, o) })
 }
 
-func (s *guardedFolder) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	return Guarded(ctx, s.guard, func() (string, error) { return s.folder.StartMultipart(ctx, name, o) })
+func (f *guardedFolder) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+	return Guarded(ctx, f.guard, func() (string, error) { return f.folder.StartMultipart(ctx, name, o) })
 }
 
-func (s *guardedFolder) PutPart(
+func (f *guardedFolder) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (string, error) {
-	return guardedWrite(ctx, s.guard, body, func(body io.Reader) (string, error) {
-		return s.folder.PutPart(ctx, name, id, number, body, size)
+	return guardedWrite(ctx, f.guard, body, func(body io.Reader) (string, error) {
+		return f.folder.PutPart(ctx, name, id, number, body, size)
 	})
 }
 
-func (s *guardedFolder) CompleteMultipart(
+func (f *guardedFolder) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	return Guarded(ctx, s.guard, func() (upstream.Info, error) {
-		return s.folder.CompleteMultipart(ctx, name, id, parts, o)
+	return Guarded(ctx, f.guard, func() (upstream.Info, error) {
+		return f.folder.CompleteMultipart(ctx, name, id, parts, o)
 	})
 }
 
-func (s *guardedFolder) AbortMultipart(ctx context.Context, name, id string) error {
-	return s.guard.Do(ctx, func() error { return s.folder.AbortMultipart(ctx, name, id) })
+func (f *guardedFolder) AbortMultipart(ctx context.Context, name, id string) error {
+	return f.guard.Do(ctx, func() error { return f.folder.AbortMultipart(ctx, name, id) })
 }
 
 // ListMultipart lists unfinished uploads, timing out if the network share hangs. Like [guardedFolder.List], it never
 // calls fn after returning.
-func (s *guardedFolder) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (f *guardedFolder) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var l loan
 	defer l.end()
-	return s.guard.Do(ctx, func() error { return s.folder.ListMultipart(ctx, prefix, lendFunc(&l, fn)) })
+	return f.guard.Do(ctx, func() error { return f.folder.ListMultipart(ctx, prefix, lendFunc(&l, fn)) })
 }
 
 // download contains the results of a Get.

@@ -108,32 +108,32 @@ type Index struct {
 	cached  int // bytes in spans
 }
 
-// Reset drops the cached contents of x, which frees memory and makes newly written parity records visible.
-func (x *Index) Reset() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.folders = nil
-	x.spans = nil
-	x.cached = 0
+// Reset drops the cached contents of idx, which frees memory and makes newly written parity records visible.
+func (idx *Index) Reset() {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	idx.folders = nil
+	idx.spans = nil
+	idx.cached = 0
 }
 
-// Report passes the name of a damaged but repairable file to the x.OnDamage callback, if one is set.
-func (x *Index) Report(name string) {
-	if x.OnDamage != nil {
-		x.OnDamage(name)
+// Report passes the name of a damaged but repairable file to the idx.OnDamage callback, if one is set.
+func (idx *Index) Report(name string) {
+	if idx.OnDamage != nil {
+		idx.OnDamage(name)
 	}
 }
 
-// read returns the named object's parity record for the given key, or nil if there is none. The caller must hold x.mu.
-func (x *Index) read(disk Disk, name string, key Key) (raw []byte, at Location, err error) {
+// read returns the named object's parity record for the given key, or nil if there is none. The caller must hold idx.mu.
+func (idx *Index) read(disk Disk, name string, key Key) (raw []byte, at Location, err error) {
 	folder := FolderOf(name)
-	if x.folders[folder] == nil {
-		if x.folders == nil {
-			x.folders = make(map[string]*Contents)
+	if idx.folders[folder] == nil {
+		if idx.folders == nil {
+			idx.folders = make(map[string]*Contents)
 		}
-		x.folders[folder] = new(Contents)
+		idx.folders[folder] = new(Contents)
 	}
-	contents := x.folders[folder]
+	contents := idx.folders[folder]
 
 	// Another process may have written the record, or moved it to another file, since the tables were read.
 	// A disk may lack millions of records, so a missing one causes at most one listing per second.
@@ -169,12 +169,12 @@ func (c *Contents) read(disk Disk, key Key) ([]byte, Location, error) {
 
 // Verify reports whether the named object's parity records are correct. The caller must know that the file itself is
 // intact. Verify also returns the newest record's timestamp, which any replacement record must exceed.
-func (x *Index) Verify(disk Disk, name string, file File) (ok bool, written int64, err error) {
+func (idx *Index) Verify(disk Disk, name string, file File) (ok bool, written int64, err error) {
 	ok = true
 	for key := range Keys(name, file.Length()) {
-		x.mu.Lock()
-		stored, at, err := x.read(disk, name, key)
-		x.mu.Unlock()
+		idx.mu.Lock()
+		stored, at, err := idx.read(disk, name, key)
+		idx.mu.Unlock()
 		if err != nil {
 			return false, 0, err
 		}
@@ -190,7 +190,7 @@ func (x *Index) Verify(disk Disk, name string, file File) (ok bool, written int6
 		ok = ok && bytes.Equal(stored, want)
 		written = max(written, at.Written)
 		if !parse(stored, key.shape()).consistent() {
-			x.Report(at.File)
+			idx.Report(at.File)
 		}
 	}
 	return ok, written, nil

@@ -41,19 +41,19 @@ func (c *Contents) findLatest() {
 }
 
 // withOriginalLength returns the file of the named object, cut or extended to the length that it had before any damage.
-func (x *Index) withOriginalLength(disk Disk, name string, file File) File {
+func (idx *Index) withOriginalLength(disk Disk, name string, file File) File {
 	if _, err := layout.ReadTail(file, file.Length()); !errors.Is(err, upstream.ErrDamaged) || FolderOf(name) == "" {
 		return file
 	}
 
 	// If the disk fails, so will the next read.
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	raw, _, err := x.read(disk, name, firstKey(name, file.Length()))
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	raw, _, err := idx.read(disk, name, firstKey(name, file.Length()))
 	if raw != nil || err != nil {
 		return file
 	}
-	if records := x.folders[FolderOf(name)].Latest(name); records != nil {
+	if records := idx.folders[FolderOf(name)].Latest(name); records != nil {
 		return resized{file, records[0].length}
 	}
 	return file

@@ -37,10 +37,10 @@ type View struct {
 
 // View wraps the named object's file in a reader that repairs damaged blocks in memory. Closing the view closes the
 // file.
-func (x *Index) View(disk Disk, name string, file File) *View {
-	file = x.withOriginalLength(disk, name, file)
+func (idx *Index) View(disk Disk, name string, file File) *View {
+	file = idx.withOriginalLength(disk, name, file)
 	first := firstKey(name, file.Length())
-	return &View{File: file, index: x, disk: disk, name: name, first: first, spans: make(map[Key]*spanState)}
+	return &View{File: file, index: idx, disk: disk, name: name, first: first, spans: make(map[Key]*spanState)}
 }
 
 // ReadAt implements [File].
@@ -121,26 +121,26 @@ func (v *View) state(key Key) (*spanState, error) {
 	return state, nil
 }
 
-func (x *Index) state(disk Disk, name string, key Key) (*spanState, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if state := x.spans[key]; state != nil {
+func (idx *Index) state(disk Disk, name string, key Key) (*spanState, error) {
+	idx.mu.Lock()
+	defer idx.mu.Unlock()
+	if state := idx.spans[key]; state != nil {
 		return state, nil
 	}
 
-	raw, _, err := x.read(disk, name, key)
+	raw, _, err := idx.read(disk, name, key)
 	if raw == nil || err != nil {
 		return nil, err
 	}
 	sums := parse(raw, key.shape()).sums
 	state := &spanState{sums: checksums{bytes.Clone(sums[0]), bytes.Clone(sums[1])}}
 
-	if x.spans == nil || x.cached > maxCached {
-		x.spans = make(map[Key]*spanState)
-		x.cached = 0
+	if idx.spans == nil || idx.cached > maxCached {
+		idx.spans = make(map[Key]*spanState)
+		idx.cached = 0
 	}
-	x.spans[key] = state
-	x.cached += 2 * len(sums[0])
+	idx.spans[key] = state
+	idx.cached += 2 * len(sums[0])
 	return state, nil
 }
 

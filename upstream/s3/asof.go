@@ -37,30 +37,30 @@ type asOfObject struct {
 
 // AsOf returns a view of the objects under the given prefixes as they were at the given time. Objects created later are
 // hidden unless harmless(name) returns true. The view lists all object versions on first use.
-func (s *Backend) AsOf(at time.Time, prefixes []string, harmless func(name string) bool) *AsOfView {
-	return &AsOfView{live: s, at: at, prefixes: prefixes, harmless: harmless}
+func (b *Backend) AsOf(at time.Time, prefixes []string, harmless func(name string) bool) *AsOfView {
+	return &AsOfView{live: b, at: at, prefixes: prefixes, harmless: harmless}
 }
 
 // load returns the objects in this view, listing them on first use. After an error, the next call tries again.
-func (p *AsOfView) load(ctx context.Context) ([]asOfObject, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.objects != nil {
-		return p.objects, nil
+func (v *AsOfView) load(ctx context.Context) ([]asOfObject, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.objects != nil {
+		return v.objects, nil
 	}
 
 	versions := make(map[string]*objectVersions)
-	for _, prefix := range p.prefixes {
-		if err := p.listVersions(ctx, prefix, versions); err != nil {
+	for _, prefix := range v.prefixes {
+		if err := v.listVersions(ctx, prefix, versions); err != nil {
 			return nil, err
 		}
 	}
 
-	p.objects = make([]asOfObject, 0, len(versions))
+	v.objects = make([]asOfObject, 0, len(versions))
 	for _, name := range slices.Sorted(maps.Keys(versions)) {
 		h := versions[name]
 		shown := h.asOf
-		if shown == nil && p.harmless(name) {
+		if shown == nil && v.harmless(name) {
 			shown = h.firstAfter
 		}
 		if shown == nil || shown.deleted {
@@ -68,9 +68,9 @@ func (p *AsOfView) load(ctx context.Context) ([]asOfObject, error) {
 		}
 
 		info := upstream.Info{Name: name, Size: shown.size, ModTime: shown.time, ETag: shown.etag}
-		p.objects = append(p.objects, asOfObject{Info: info, version: shown.id, current: h.currentETag == shown.etag})
+		v.objects = append(v.objects, asOfObject{Info: info, version: shown.id, current: h.currentETag == shown.etag})
 	}
-	return p.objects, nil
+	return v.objects, nil
 }
 
 // objectVersions holds the versions of one object that matter to a [AsOfView].
@@ -89,41 +89,41 @@ type version struct {
 
 // listVersions fills the histories map with the version history of each object under prefix. It keeps only the versions
 // just before and just after the view's point in time, plus the current ETag.
-func (p *AsOfView) listVersions(ctx context.Context, prefix string, versions map[string]*objectVersions) error {
-	return p.live.eachVersion(ctx, prefix, func(name string, o minio.ObjectInfo) {
+func (v *AsOfView) listVersions(ctx context.Context, prefix string, versions map[string]*objectVersions) error {
+	return v.live.eachVersion(ctx, prefix, func(name string, o minio.ObjectInfo) {
 		h := versions[name]
 		if h == nil {
 			h = new(objectVersions)
 			versions[name] = h
 		}
 
-		v := &version{id: o.VersionID, etag: unquote(o.ETag), size: o.Size, time: o.LastModified, deleted: o.IsDeleteMarker}
-		if o.IsLatest && !v.deleted {
-			h.currentETag = v.etag
+		ver := &version{id: o.VersionID, etag: unquote(o.ETag), size: o.Size, time: o.LastModified, deleted: o.IsDeleteMarker}
+		if o.IsLatest && !ver.deleted {
+			h.currentETag = ver.etag
 		}
 
 		// Versions are listed newest first, which breaks ties between equal timestamps.
-		switch later := v.time.After(p.at); {
-		case !later && (h.asOf == nil || v.time.After(h.asOf.time)):
-			h.asOf = v
-		case later && !v.deleted && (h.firstAfter == nil || !v.time.After(h.firstAfter.time)):
-			h.firstAfter = v
+		switch later := ver.time.After(v.at); {
+		case !later && (h.asOf == nil || ver.time.After(h.asOf.time)):
+			h.asOf = ver
+		case later && !ver.deleted && (h.firstAfter == nil || !ver.time.After(h.firstAfter.time)):
+			h.firstAfter = ver
 		}
 	})
 }
 
 // eachVersion calls fn for each version and delete marker below prefix. After a failed request the listing starts
 // over, so fn may see a version twice.
-func (s *Backend) eachVersion(ctx context.Context, prefix string, fn func(name string, o minio.ObjectInfo)) (err error) {
+func (b *Backend) eachVersion(ctx context.Context, prefix string, fn func(name string, o minio.ObjectInfo)) (err error) {
 	defer upstream.WrapError(&err, "listing the versions of %q", prefix)
 
-	options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, WithVersions: true}
-	return s.do(ctx, func() error {
-		for o := range s.core.ListObjectsIter(ctx, s.bucket, options) {
+	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, WithVersions: true}
+	return b.do(ctx, func() error {
+		for o := range b.core.ListObjectsIter(ctx, b.bucket, options) {
 			if o.Err != nil {
 				return o.Err
 			}
-			fn(strings.TrimPrefix(o.Key, s.prefix), o)
+			fn(strings.TrimPrefix(o.Key, b.prefix), o)
 		}
 
 		// The iterator returns no error when ctx is done.
@@ -134,8 +134,8 @@ func (s *Backend) eachVersion(ctx context.Context, prefix string, fn func(name s
 func byName(o asOfObject, name string) int { return strings.Compare(o.Name, name) }
 
 // find returns the version of the named object that this point-in-time view shows, or [upstream.ErrNotExist].
-func (p *AsOfView) find(ctx context.Context, name string) (asOfObject, error) {
-	objects, err := p.load(ctx)
+func (v *AsOfView) find(ctx context.Context, name string) (asOfObject, error) {
+	objects, err := v.load(ctx)
 	if err != nil {
 		return asOfObject{}, err
 	}
@@ -147,23 +147,23 @@ func (p *AsOfView) find(ctx context.Context, name string) (asOfObject, error) {
 }
 
 // Get is like [Backend.Get].
-func (p *AsOfView) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	o, err := p.find(ctx, name)
+func (v *AsOfView) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	o, err := v.find(ctx, name)
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	return p.live.getVersion(ctx, name, o.version, off, n)
+	return v.live.getVersion(ctx, name, o.version, off, n)
 }
 
 // Head is like [Backend.Head], but returns no metadata.
-func (p *AsOfView) Head(ctx context.Context, name string) (upstream.Info, error) {
-	o, err := p.find(ctx, name)
+func (v *AsOfView) Head(ctx context.Context, name string) (upstream.Info, error) {
+	o, err := v.find(ctx, name)
 	return o.Info, err
 }
 
 // List is like [Backend.List].
-func (p *AsOfView) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	objects, err := p.load(ctx)
+func (v *AsOfView) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	objects, err := v.load(ctx)
 	if err != nil {
 		return err
 	}
@@ -186,8 +186,8 @@ func (p *AsOfView) List(ctx context.Context, prefix, after string, fn func(upstr
 // RollBack rolls back every object that was overwritten or deleted after the view's point in time. It makes a
 // server-side copy of the earlier version, so the object gets a new modification time and a new object lock. Nothing
 // is deleted, not even objects that were created later.
-func (p *AsOfView) RollBack(ctx context.Context) error {
-	objects, err := p.load(ctx)
+func (v *AsOfView) RollBack(ctx context.Context) error {
+	objects, err := v.load(ctx)
 	if err != nil {
 		return err
 	}
@@ -196,12 +196,12 @@ func (p *AsOfView) RollBack(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(copiers)
 	for _, o := range objects {
-		if o.current || o.ModTime.After(p.at) {
+		if o.current || o.ModTime.After(v.at) {
 			continue
 		}
 		group.Go(func() (err error) {
 			defer upstream.WrapError(&err, "reinstating %q", o.Name)
-			_, err = p.live.copyWhole(ctx, o.Name, o.Info, o.version, upstream.PutOptions{})
+			_, err = v.live.copyWhole(ctx, o.Name, o.Info, o.version, upstream.PutOptions{})
 			return err
 		})
 	}

@@ -32,8 +32,8 @@ var (
 )
 
 // do runs an idempotent request with retries and classifies its error.
-func (s *Backend) do(ctx context.Context, try func() error) error {
-	return s.retry.Do(ctx, upstream.RetryAlways, func() error { return classify(ctx, try()) })
+func (b *Backend) do(ctx context.Context, try func() error) error {
+	return b.retry.Do(ctx, upstream.RetryAlways, func() error { return classify(ctx, try()) })
 }
 
 // responseOf returns the service's error response in err, or the zero value.
@@ -267,14 +267,14 @@ func mayNotBeS3(req *http.Request, resp *http.Response) bool {
 
 // confirmAbsence examines the error of a HEAD request. If its response was not recognizably from the service, a GET
 // request for key, whose response has an error document, decides whether the object or the bucket is missing.
-func (s *Backend) confirmAbsence(ctx context.Context, key, version string, headErr error) error {
+func (b *Backend) confirmAbsence(ctx context.Context, key, version string, headErr error) error {
 	if !errors.Is(headErr, errNotS3) {
 		return headErr
 	}
 
 	options := rangeOptions(0, 1)
 	options.VersionID = version
-	r, _, _, err := s.core.GetObject(ctx, s.bucket, key, options)
+	r, _, _, err := b.core.GetObject(ctx, b.bucket, key, options)
 	if err == nil {
 		return errors.Join(headErr, r.Close())
 	}

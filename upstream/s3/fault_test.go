@@ -40,12 +40,12 @@ type faultyTransport struct {
 	after  func(n int, r *http.Response) (*http.Response, error)
 }
 
-func (w *faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	w.mu.Lock()
-	n := len(w.sent)
-	w.sent = append(w.sent, r.Method)
-	before, after := w.before, w.after
-	w.mu.Unlock()
+func (f *faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	f.mu.Lock()
+	n := len(f.sent)
+	f.sent = append(f.sent, r.Method)
+	before, after := f.before, f.after
+	f.mu.Unlock()
 	if before != nil {
 		if resp, err := before(n, r); resp != nil || err != nil {
 			if r.Body != nil {
@@ -62,16 +62,16 @@ func (w *faultyTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // reset clears the counters and sets new faults.
-func (w *faultyTransport) reset(before func(int, *http.Request) (*http.Response, error), after func(int, *http.Response) (*http.Response, error)) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.sent, w.before, w.after = nil, before, after
+func (f *faultyTransport) reset(before func(int, *http.Request) (*http.Response, error), after func(int, *http.Response) (*http.Response, error)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.sent, f.before, f.after = nil, before, after
 }
 
-func (w *faultyTransport) count() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.sent)
+func (f *faultyTransport) count() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.sent)
 }
 
 func newResponse(r *http.Request, status int, code string) *http.Response {

@@ -29,8 +29,8 @@ const (
 // negotiate sends a request with as many of the desired optional S3 features as the service supports. If the send
 // callback fails with a rejection and canResend is set, negotiate retries with fewer features. It remembers what it had
 // to drop. Trial and error is necessary because error codes vary between services.
-func (s *Backend) negotiate(desired features, canResend bool, send func(use features) error) (err error) {
-	desired &^= features(s.refused.Load())
+func (b *Backend) negotiate(desired features, canResend bool, send func(use features) error) (err error) {
+	desired &^= features(b.refused.Load())
 	for _, without := range []features{0, checksums, conditions, checksums | conditions} {
 		// Only desired features can be left out.
 		if without&^desired != 0 {
@@ -39,7 +39,7 @@ func (s *Backend) negotiate(desired features, canResend bool, send func(use feat
 
 		err = send(desired &^ without)
 		if err == nil {
-			s.refused.Or(uint32(without))
+			b.refused.Or(uint32(without))
 			return nil
 		}
 
@@ -52,7 +52,7 @@ func (s *Backend) negotiate(desired features, canResend bool, send func(use feat
 			continue
 		case notImplemented && desired != 0:
 			// The body cannot be resent, so disable one feature for the caller's next attempt.
-			s.refused.Or(uint32(cmp.Or(desired&checksums, conditions)))
+			b.refused.Or(uint32(cmp.Or(desired&checksums, conditions)))
 			return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 		default:
 			return err
@@ -64,24 +64,24 @@ func (s *Backend) negotiate(desired features, canResend bool, send func(use feat
 // write calls send to create the named object, provided that the preconditions in o hold. Some services reject or
 // ignore conditional writes, so write first checks the preconditions with a HEAD request. The operation is atomic
 // only if the service enforces them too. See [Backend.negotiate] for the last three parameters.
-func (s *Backend) write(
+func (b *Backend) write(
 	ctx context.Context, name string, o upstream.PutOptions, desired features, canResend bool,
 	send func(use features) error,
 ) error {
-	if err := o.CheckConditions(func() (upstream.Info, error) { return s.stat(ctx, name, "") }); err != nil {
+	if err := o.CheckConditions(func() (upstream.Info, error) { return b.stat(ctx, name, "") }); err != nil {
 		return err
 	}
 
 	if o.IfAbsent || o.IfMatch != "" {
 		desired |= conditions
 	}
-	err := s.negotiate(desired, canResend, send)
+	err := b.negotiate(desired, canResend, send)
 
 	// Ceph, which Hetzner and DigitalOcean run, may compare the ETag of If-Match together with its quotes, so that the
 	// condition never holds. A correct service fails only if the ETag has changed.
 	mayBeWrong := o.IfMatch != "" && canResend && responseOf(err).StatusCode == http.StatusPreconditionFailed
-	if mayBeWrong && s.checkConditions(ctx, name, o) == nil {
-		err = s.negotiate(desired&^conditions, canResend, send)
+	if mayBeWrong && b.checkConditions(ctx, name, o) == nil {
+		err = b.negotiate(desired&^conditions, canResend, send)
 	}
 	return classify(ctx, err)
 }
@@ -95,8 +95,8 @@ type regionFallback struct{ http.RoundTripper }
 
 // RoundTrip forwards req. If the service rejects a GetBucketLocation request with an unrecognized error, RoundTrip
 // instead returns a successful response that contains a guessed region.
-func (l regionFallback) RoundTrip(req *http.Request) (*http.Response, error) {
-	resp, err := l.RoundTripper.RoundTrip(req)
+func (f regionFallback) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := f.RoundTripper.RoundTrip(req)
 	refusals := []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}
 	if err != nil || !req.URL.Query().Has("location") || !slices.Contains(refusals, resp.StatusCode) {
 		return resp, err

@@ -15,25 +15,25 @@ import (
 )
 
 // Get implements [upstream.Backend]. It resumes a broken download.
-func (s *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	return s.getVersion(ctx, name, "", off, n)
+func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	return b.getVersion(ctx, name, "", off, n)
 }
 
 // getVersion is like Get for a specific version of an object, or the current one if version is empty.
-func (s *Backend) getVersion(
+func (b *Backend) getVersion(
 	ctx context.Context, name, version string, off, n int64,
 ) (_ io.ReadCloser, _ upstream.Info, err error) {
 	defer upstream.WrapError(&err, "getting %q", name)
 
-	return s.retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
+	return b.retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
 		if n == 0 {
-			return s.getEmpty(ctx, name, version, off, n)
+			return b.getEmpty(ctx, name, version, off, n)
 		}
 
 		// S3 rejects ranges that start past the end, and any range of an empty object.
-		body, info, err := s.get(ctx, name, version, off, n)
+		body, info, err := b.get(ctx, name, version, off, n)
 		if errors.Is(err, errRange) {
-			return s.getEmpty(ctx, name, version, off, n)
+			return b.getEmpty(ctx, name, version, off, n)
 		}
 		return body, info, err
 	})
@@ -42,10 +42,10 @@ func (s *Backend) getVersion(
 // getEmpty handles a Get for an empty byte range, which S3 cannot express. It sends a HEAD request and returns an empty
 // body. Ranges that the service has rejected end up here too. If such a range turns out not to be empty, the error is
 // [upstream.ErrDamaged].
-func (s *Backend) getEmpty(
+func (b *Backend) getEmpty(
 	ctx context.Context, name, version string, off, n int64,
 ) (io.ReadCloser, upstream.Info, error) {
-	info, err := s.stat(ctx, name, version)
+	info, err := b.stat(ctx, name, version)
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
@@ -57,15 +57,15 @@ func (s *Backend) getEmpty(
 
 // get sends a single GET request, without retries, for n bytes of an object at offset off. n must not be 0. The
 // returned body may be longer than requested.
-func (s *Backend) get(ctx context.Context, name, version string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	key, err := s.key(name)
+func (b *Backend) get(ctx context.Context, name, version string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	key, err := b.key(name)
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
 
 	options := rangeOptions(off, n)
 	options.VersionID = version
-	r, found, header, err := s.core.GetObject(ctx, s.bucket, key, options)
+	r, found, header, err := b.core.GetObject(ctx, b.bucket, key, options)
 	if err != nil {
 		return nil, upstream.Info{}, classify(ctx, err)
 	}

@@ -19,20 +19,20 @@ func isArchive(class string) bool {
 
 // checkClass returns an error if the configured storage class is an archive class, whose objects could not be read
 // back. It is checked on writes rather than in New, so that such a setting never blocks a recovery.
-func (s *Backend) checkClass() error {
-	if !isArchive(s.class) {
+func (b *Backend) checkClass() error {
+	if !isArchive(b.class) {
 		return nil
 	}
-	err := fmt.Errorf("storage_class is %q, an archive class from which coffer cannot restore", s.class)
+	err := fmt.Errorf("storage_class is %q, an archive class from which coffer cannot restore", b.class)
 	return errhint.With(err, `Remove it from the settings, or choose a class with instant access, such as "GLACIER_IR".`)
 }
 
 // HasVersionID reports whether an object was written while the bucket kept versions. Unlike [Backend.KeepsVersions], it
 // needs only the permission to read objects.
-func (s *Backend) HasVersionID(ctx context.Context, name string) (bool, error) {
+func (b *Backend) HasVersionID(ctx context.Context, name string) (bool, error) {
 	var found minio.ObjectInfo
-	err := s.do(ctx, func() (err error) {
-		found, err = s.headObject(ctx, s.prefix+name, "")
+	err := b.do(ctx, func() (err error) {
+		found, err = b.headObject(ctx, b.prefix+name, "")
 		return err
 	})
 	if err != nil {
@@ -51,10 +51,10 @@ type Lifecycle struct {
 }
 
 // Lifecycle reads the lifecycle rules. The result is nil if the service or the access key does not allow this.
-func (s *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
+func (b *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
 	var config *lifecycle.Configuration
-	err := s.do(ctx, func() (err error) {
-		config, err = s.core.GetBucketLifecycle(ctx, s.bucket)
+	err := b.do(ctx, func() (err error) {
+		config, err = b.core.GetBucketLifecycle(ctx, b.bucket)
 		return err
 	})
 	switch {
@@ -71,8 +71,8 @@ func (s *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
 		// A rule has its prefix in one of three places. coffer's objects have no tags.
 		filter := rule.RuleFilter
 		prefix := rule.Prefix + filter.Prefix + filter.And.Prefix
-		coversAll := strings.HasPrefix(s.prefix, prefix)
-		coversSome := coversAll || strings.HasPrefix(prefix, s.prefix+"repo") || strings.HasPrefix(prefix, s.prefix+"s3/")
+		coversAll := strings.HasPrefix(b.prefix, prefix)
+		coversSome := coversAll || strings.HasPrefix(prefix, b.prefix+"repo") || strings.HasPrefix(prefix, b.prefix+"s3/")
 		if rule.Status != "Enabled" || !coversSome || !filter.Tag.IsEmpty() || len(filter.And.Tags) > 0 {
 			continue
 		}

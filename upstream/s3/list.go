@@ -28,19 +28,19 @@ const (
 )
 
 // List implements [upstream.Backend].
-func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	if s.listsSorted.Load() {
-		return s.stream(ctx, prefix, after, fn)
+func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	if b.listsSorted.Load() {
+		return b.stream(ctx, prefix, after, fn)
 	}
 
-	all, err := s.collect(ctx, s.prefix+prefix)
+	all, err := b.collect(ctx, b.prefix+prefix)
 	more := errors.Is(err, errSorted)
 	if err != nil && !more {
 		return fmt.Errorf("listing %q: %w", prefix, err)
 	}
 
 	for _, info := range all {
-		info.Name = info.Name[len(s.prefix):]
+		info.Name = info.Name[len(b.prefix):]
 		if info.Name <= after {
 			continue
 		}
@@ -53,7 +53,7 @@ func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 		after = info.Name
 	}
 	if more {
-		return s.stream(ctx, prefix, after, fn)
+		return b.stream(ctx, prefix, after, fn)
 	}
 	return nil
 }
@@ -64,12 +64,12 @@ var errSorted = errors.New("the listing is sorted")
 // collect lists the objects under prefix and sorts them in memory, for services that return unsorted listings. The
 // names in the result are full S3 keys. If the first page is full and sorted, collect returns only that page, along
 // with errSorted.
-func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, error) {
+func (b *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, error) {
 	var all []upstream.Info
-	byName := func(a, b upstream.Info) int { return strings.Compare(a.Name, b.Name) }
-	err := s.do(ctx, func() error {
+	byName := func(x, y upstream.Info) int { return strings.Compare(x.Name, y.Name) }
+	err := b.do(ctx, func() error {
 		all = nil
-		return s.listKeys(ctx, prefix, "", func(info upstream.Info) error {
+		return b.listKeys(ctx, prefix, "", func(info upstream.Info) error {
 			all = append(all, info)
 			switch {
 			case len(all) == pageKeys && slices.IsSortedFunc(all, byName):
@@ -84,14 +84,14 @@ func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, 
 	// Storj treats a prefix that does not end in a slash differently: older projects sort it, and newer ones refuse it.
 	folder := prefix[:strings.LastIndexByte(prefix, '/')+1]
 	if responseOf(err).StatusCode == http.StatusNotImplemented && prefix != folder {
-		all, err = s.collect(ctx, folder)
+		all, err = b.collect(ctx, folder)
 		return slices.DeleteFunc(all, func(i upstream.Info) bool { return !strings.HasPrefix(i.Name, prefix) }), err
 	}
 	if err != nil && !errors.Is(err, errSorted) {
 		return nil, err
 	}
 	if len(all) >= minSortedKeys && prefix == folder && slices.IsSortedFunc(all, byName) {
-		s.listsSorted.Store(true)
+		b.listsSorted.Store(true)
 	}
 
 	slices.SortFunc(all, byName)
@@ -105,23 +105,23 @@ func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, 
 
 // stream implements List without buffering, for services that return sorted listings. After a failed request, it
 // resumes after the last name passed to fn.
-func (s *Backend) stream(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (b *Backend) stream(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	// last is the key after which the next attempt continues.
 	last := ""
 	if after != "" {
-		last = s.prefix + after
+		last = b.prefix + after
 	}
 
 	// An error from fn must not trigger a retry, so save it in fnErr and return errCallback instead.
 	var fnErr error
-	err := s.do(ctx, func() error {
-		return s.listKeys(ctx, s.prefix+prefix, last, func(info upstream.Info) error {
+	err := b.do(ctx, func() error {
+		return b.listKeys(ctx, b.prefix+prefix, last, func(info upstream.Info) error {
 			if info.Name <= last {
 				return fmt.Errorf("storage lists %q after %q: %w", info.Name, last, upstream.ErrDamaged)
 			}
 
 			last = info.Name
-			info.Name = info.Name[len(s.prefix):]
+			info.Name = info.Name[len(b.prefix):]
 			if fnErr = fn(info); fnErr != nil {
 				return errCallback
 			}
@@ -139,9 +139,9 @@ func (s *Backend) stream(ctx context.Context, prefix, after string, fn func(upst
 }
 
 // listKeys lists the bucket once, without retries and in the service's own order, passing full keys to fn.
-func (s *Backend) listKeys(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (b *Backend) listKeys(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	options := minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true, FetchOwner: new(bool)}
-	for object := range s.core.ListObjectsIter(ctx, s.bucket, options) {
+	for object := range b.core.ListObjectsIter(ctx, b.bucket, options) {
 		if object.Err != nil {
 			return object.Err
 		}

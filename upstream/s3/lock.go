@@ -30,16 +30,16 @@ func (l Lock) mode() minio.RetentionMode { return minio.RetentionMode(strings.To
 // until returns the expiry time of a lock that starts now.
 func (l Lock) until() time.Time { return time.Now().AddDate(0, 0, l.Days).UTC().Truncate(time.Second) }
 
-func (s *Backend) Locker() upstream.Locker {
-	if s.lock.Mode == "" {
+func (b *Backend) Locker() upstream.Locker {
+	if b.lock.Mode == "" {
 		return nil
 	}
-	return s
+	return b
 }
 
 // locks reports whether objects of this name are locked when they are written.
-func (s *Backend) locks(name string) bool {
-	return s.lock.Mode != "" && strings.HasPrefix(name, s.lock.Prefix)
+func (b *Backend) locks(name string) bool {
+	return b.lock.Mode != "" && strings.HasPrefix(name, b.lock.Prefix)
 }
 
 // retention is the lock of one version, as the service reports it. The zero value means that there is none.
@@ -65,15 +65,15 @@ func (l Lock) isDue(r retention) bool {
 const renewers = 8
 
 // Renew implements [upstream.Locker]. It sends one request for each version, and two more for each renewal.
-func (s *Backend) Renew(ctx context.Context, prefix string, needed func(name string) bool) (time.Time, error) {
-	earliest := s.lock.until()
+func (b *Backend) Renew(ctx context.Context, prefix string, needed func(name string) bool) (time.Time, error) {
+	earliest := b.lock.until()
 	var refused error
 	var mu sync.Mutex // protects earliest and refused
 
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(renewers)
 	renew := func(o minio.ObjectInfo) error {
-		until, err := s.renewVersion(groupCtx, o.Key, o.VersionID)
+		until, err := b.renewVersion(groupCtx, o.Key, o.VersionID)
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
@@ -90,8 +90,8 @@ func (s *Backend) Renew(ctx context.Context, prefix string, needed func(name str
 		return nil
 	}
 
-	listErr := s.eachVersion(groupCtx, prefix, func(name string, o minio.ObjectInfo) {
-		if !o.IsDeleteMarker && s.locks(name) && needed(name) {
+	listErr := b.eachVersion(groupCtx, prefix, func(name string, o minio.ObjectInfo) {
+		if !o.IsDeleteMarker && b.locks(name) && needed(name) {
 			group.Go(func() error { return renew(o) })
 		}
 	})
@@ -113,33 +113,33 @@ func asNotLocked(err error) error {
 }
 
 // renewVersion renews the lock of one version if it is due, and returns the end of the lock as read from the service.
-func (s *Backend) renewVersion(ctx context.Context, key, version string) (time.Time, error) {
-	was, err := s.retention(ctx, key, version)
-	if err != nil || !s.lock.isDue(was) {
+func (b *Backend) renewVersion(ctx context.Context, key, version string) (time.Time, error) {
+	was, err := b.retention(ctx, key, version)
+	if err != nil || !b.lock.isDue(was) {
 		return was.until, err
 	}
 
 	// A compliance lock can be extended, but not weakened.
-	mode := s.lock.mode()
+	mode := b.lock.mode()
 	if was.mode == minio.Compliance && time.Now().Before(was.until) {
 		mode = minio.Compliance
 	}
-	options := minio.PutObjectRetentionOptions{VersionID: version, Mode: &mode, RetainUntilDate: new(s.lock.until())}
-	put := func() error { return s.core.PutObjectRetention(ctx, s.bucket, key, options) }
-	err = s.do(ctx, put)
+	options := minio.PutObjectRetentionOptions{VersionID: version, Mode: &mode, RetainUntilDate: new(b.lock.until())}
+	put := func() error { return b.core.PutObjectRetention(ctx, b.bucket, key, options) }
+	err = b.do(ctx, put)
 
 	// Replacing a governance lock may count as bypassing it, and always does if that lock is longer.
 	if IsRefusal(err) && was.mode == minio.Governance {
 		options.GovernanceBypass = true
-		err = s.do(ctx, put)
+		err = b.do(ctx, put)
 	}
 	if err != nil && !IsRefusal(err) {
 		return time.Time{}, err
 	}
 
 	// Only the result counts, since another machine may have renewed the lock in the meantime.
-	now, readErr := s.retention(ctx, key, version)
-	if readErr == nil && s.lock.isDue(now) {
+	now, readErr := b.retention(ctx, key, version)
+	if readErr == nil && b.lock.isDue(now) {
 		return time.Time{}, cmp.Or(err, upstream.ErrNotLocked)
 	}
 	return now.until, readErr
@@ -147,22 +147,22 @@ func (s *Backend) renewVersion(ctx context.Context, key, version string) (time.T
 
 // LockedUntil returns when the lock of an object's current version ends. It is the zero time if that version has no
 // lock, or a weaker one than is configured.
-func (s *Backend) LockedUntil(ctx context.Context, name string) (time.Time, error) {
-	key, err := s.key(name)
+func (b *Backend) LockedUntil(ctx context.Context, name string) (time.Time, error) {
+	key, err := b.key(name)
 	if err != nil {
 		return time.Time{}, err
 	}
-	r, err := s.retention(ctx, key, "")
+	r, err := b.retention(ctx, key, "")
 	if err != nil {
 		return time.Time{}, fmt.Errorf("reading the lock of %q: %w", name, err)
 	}
-	return s.lock.expiry(r), nil
+	return b.lock.expiry(r), nil
 }
 
 // retention reads the lock of a version, or of the current one if version is "".
-func (s *Backend) retention(ctx context.Context, key, version string) (r retention, err error) {
-	err = s.do(ctx, func() error {
-		mode, until, err := s.core.GetObjectRetention(ctx, s.bucket, key, version)
+func (b *Backend) retention(ctx context.Context, key, version string) (r retention, err error) {
+	err = b.do(ctx, func() error {
+		mode, until, err := b.core.GetObjectRetention(ctx, b.bucket, key, version)
 		if mode != nil && until != nil {
 			r = retention{mode: *mode, until: *until}
 		}
@@ -177,10 +177,10 @@ func (s *Backend) retention(ctx context.Context, key, version string) (r retenti
 // removableVersion returns the ID of an object's current version, or "" if a retention period or legal hold protects
 // that version. The ID is needed to free the space, because a deletion without a version ID only adds a delete
 // marker.
-func (s *Backend) removableVersion(ctx context.Context, key string) (version string, err error) {
+func (b *Backend) removableVersion(ctx context.Context, key string) (version string, err error) {
 	var found minio.ObjectInfo
-	err = s.do(ctx, func() error {
-		found, err = s.headObject(ctx, key, "")
+	err = b.do(ctx, func() error {
+		found, err = b.headObject(ctx, key, "")
 		return err
 	})
 	if err != nil {
@@ -197,9 +197,9 @@ func (s *Backend) removableVersion(ctx context.Context, key string) (version str
 }
 
 // checkLock returns an error if the bucket has no object lock.
-func (s *Backend) checkLock(ctx context.Context) error {
-	err := s.do(ctx, func() error {
-		_, _, _, _, err := s.core.GetObjectLockConfig(ctx, s.bucket)
+func (b *Backend) checkLock(ctx context.Context) error {
+	err := b.do(ctx, func() error {
+		_, _, _, _, err := b.core.GetObjectLockConfig(ctx, b.bucket)
 		return err
 	})
 	if responseOf(err).StatusCode == http.StatusNotFound {

@@ -19,16 +19,16 @@ import (
 	"coffer/upstream"
 )
 
-func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (id string, err error) {
+func (b *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (id string, err error) {
 	defer upstream.WrapError(&err, "starting upload of %q", name)
 
-	key, err := s.key(name)
-	if err := errors.Join(err, upstream.CheckMeta(o.Meta), s.checkClass()); err != nil {
+	key, err := b.key(name)
+	if err := errors.Join(err, upstream.CheckMeta(o.Meta), b.checkClass()); err != nil {
 		return "", err
 	}
 
-	err = s.do(ctx, func() (err error) {
-		id, err = s.core.NewMultipartUpload(ctx, s.bucket, key, s.writeOptions(name, o))
+	err = b.do(ctx, func() (err error) {
+		id, err = b.core.NewMultipartUpload(ctx, b.bucket, key, b.writeOptions(name, o))
 		return err
 	})
 	if err != nil {
@@ -41,12 +41,12 @@ func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 }
 
 // PutPart implements [upstream.ObjectBackend]. It repeats a failed request only if body can seek.
-func (s *Backend) PutPart(
+func (b *Backend) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (_ string, err error) {
 	defer upstream.WrapError(&err, "putting part %d of %q", number, name)
 
-	key, err := s.key(name)
+	key, err := b.key(name)
 	if err != nil {
 		return "", err
 	}
@@ -61,23 +61,23 @@ func (s *Backend) PutPart(
 
 	var done minio.ObjectPart
 	again := func(error) bool { return src.rewind != nil }
-	err = s.retry.Do(ctx, again, func() error {
+	err = b.retry.Do(ctx, again, func() error {
 		return classify(ctx, src.send(func(r io.Reader) (err error) {
-			done, err = s.core.PutObjectPart(ctx, s.bucket, key, id, number, r, size, minio.PutObjectPartOptions{})
+			done, err = b.core.PutObjectPart(ctx, b.bucket, key, id, number, r, size, minio.PutObjectPartOptions{})
 			return requireETag(done.ETag, err)
 		}))
 	})
 	return unquote(done.ETag), err
 }
 
-func (s *Backend) CompleteMultipart(
+func (b *Backend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	info, err := s.complete(ctx, name, id, parts, o)
+	info, err := b.complete(ctx, name, id, parts, o)
 
 	// With IfMatch, this error may also mean that the upload exists, but the object does not.
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
-		if unmet := s.checkConditions(ctx, name, o); errors.Is(unmet, upstream.ErrExists) {
+		if unmet := b.checkConditions(ctx, name, o); errors.Is(unmet, upstream.ErrExists) {
 			err = unmet
 		}
 	}
@@ -88,10 +88,10 @@ func (s *Backend) CompleteMultipart(
 
 // complete finishes a multipart upload and returns the new object's Info. If a response is lost, it retries and uses
 // the ETag to recognize an object created by the earlier attempt.
-func (s *Backend) complete(
+func (b *Backend) complete(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	key, err := s.key(name)
+	key, err := b.key(name)
 	if err := errors.Join(err, upstream.CheckParts(parts)); err != nil {
 		return upstream.Info{}, err
 	}
@@ -106,13 +106,13 @@ func (s *Backend) complete(
 		return true
 	}
 	var done minio.UploadInfo
-	err = s.retry.Do(ctx, again, func() error {
+	err = b.retry.Do(ctx, again, func() error {
 		const noChecksum features = 0
 		const canResend = true
-		return s.write(ctx, name, o, noChecksum, canResend, func(enabled features) (err error) {
+		return b.write(ctx, name, o, noChecksum, canResend, func(enabled features) (err error) {
 			var options minio.PutObjectOptions
 			setConditions(&options, o, enabled)
-			done, err = s.core.CompleteMultipartUpload(ctx, s.bucket, key, id, list, options)
+			done, err = b.core.CompleteMultipartUpload(ctx, b.bucket, key, id, list, options)
 			return err
 		})
 	})
@@ -120,7 +120,7 @@ func (s *Backend) complete(
 	// An attempt whose response was lost may have succeeded, in which case the upload is gone or the condition no
 	// longer holds.
 	if responseLost && (errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrExists)) {
-		if info, ok := s.findCompleted(ctx, name, parts); ok {
+		if info, ok := b.findCompleted(ctx, name, parts); ok {
 			return info, nil
 		}
 	}
@@ -129,7 +129,7 @@ func (s *Backend) complete(
 	}
 
 	// The response does not contain the size.
-	info, err := s.Head(ctx, name)
+	info, err := b.Head(ctx, name)
 	if err != nil {
 		return info, err
 	}
@@ -141,12 +141,12 @@ func (s *Backend) complete(
 
 // findCompleted checks whether a multipart upload has already been completed. It returns the named object's Info and
 // reports whether the object has the ETag that the given parts would produce.
-func (s *Backend) findCompleted(ctx context.Context, name string, parts []upstream.Part) (_ upstream.Info, ok bool) {
+func (b *Backend) findCompleted(ctx context.Context, name string, parts []upstream.Part) (_ upstream.Info, ok bool) {
 	want := multipartETag(parts)
 	if want == "" {
 		return upstream.Info{}, false
 	}
-	info, err := s.Head(ctx, name)
+	info, err := b.Head(ctx, name)
 	return info, err == nil && info.ETag == want
 }
 
@@ -164,15 +164,15 @@ func multipartETag(parts []upstream.Part) string {
 	return fmt.Sprintf("%x-%d", sum.Sum(nil), len(parts))
 }
 
-func (s *Backend) AbortMultipart(ctx context.Context, name, id string) (err error) {
+func (b *Backend) AbortMultipart(ctx context.Context, name, id string) (err error) {
 	defer upstream.WrapError(&err, "aborting upload of %q", name)
 
-	key, err := s.key(name)
+	key, err := b.key(name)
 	if err != nil {
 		return err
 	}
 
-	err = s.do(ctx, func() error { return s.core.AbortMultipartUpload(ctx, s.bucket, key, id) })
+	err = b.do(ctx, func() error { return b.core.AbortMultipartUpload(ctx, b.bucket, key, id) })
 	if errors.Is(err, upstream.ErrNotExist) {
 		return nil
 	}
@@ -181,13 +181,13 @@ func (s *Backend) AbortMultipart(ctx context.Context, name, id string) (err erro
 
 // ListMultipart implements [upstream.ObjectBackend]. MinIO lists uploads only if the prefix is the whole name
 // of an object.
-func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	uploads, err := s.uploads(ctx, prefix)
+func (b *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	uploads, err := b.uploads(ctx, prefix)
 	if err != nil {
 		return fmt.Errorf("listing uploads: %w", err)
 	}
 
-	slices.SortStableFunc(uploads, func(a, b upstream.Upload) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(uploads, func(x, y upstream.Upload) int { return strings.Compare(x.Name, y.Name) })
 	for _, upload := range uploads {
 		if err := fn(upload); err != nil {
 			return err
@@ -197,13 +197,13 @@ func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upst
 }
 
 // uploads returns the unfinished uploads whose names start with prefix.
-func (s *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload, error) {
+func (b *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload, error) {
 	var uploads []upstream.Upload
 	var keyMarker, idMarker string
 	for {
 		var page minio.ListMultipartUploadsResult
-		err := s.do(ctx, func() (err error) {
-			page, err = s.core.ListMultipartUploads(ctx, s.bucket, s.prefix+prefix, keyMarker, idMarker, "", 1000)
+		err := b.do(ctx, func() (err error) {
+			page, err = b.core.ListMultipartUploads(ctx, b.bucket, b.prefix+prefix, keyMarker, idMarker, "", 1000)
 			return err
 		})
 		if err != nil {
@@ -211,7 +211,7 @@ func (s *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload
 		}
 
 		for _, u := range page.Uploads {
-			if name, ok := strings.CutPrefix(u.Key, s.prefix); ok && strings.HasPrefix(name, prefix) {
+			if name, ok := strings.CutPrefix(u.Key, b.prefix); ok && strings.HasPrefix(name, prefix) {
 				uploads = append(uploads, upstream.Upload{Name: name, ID: u.UploadID, Started: u.Initiated})
 			}
 		}
@@ -228,17 +228,17 @@ func (s *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload
 
 // upload stores an object in parts: it starts an upload, calls send, completes the upload, and checks the size of the
 // object. After an error, it aborts the upload, even if ctx is done.
-func (s *Backend) upload(
+func (b *Backend) upload(
 	ctx context.Context, name string, o upstream.PutOptions, send sendParts,
 ) (upstream.Info, error) {
-	id, err := s.StartMultipart(ctx, name, o)
+	id, err := b.StartMultipart(ctx, name, o)
 	if err != nil {
 		return upstream.Info{}, err
 	}
 	abort := func(cause error) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
-		return errors.Join(cause, s.AbortMultipart(ctx, name, id))
+		return errors.Join(cause, b.AbortMultipart(ctx, name, id))
 	}
 
 	parts, size, err := send(id)
@@ -246,7 +246,7 @@ func (s *Backend) upload(
 		return upstream.Info{}, abort(err)
 	}
 
-	info, err := s.CompleteMultipart(ctx, name, id, parts, o)
+	info, err := b.CompleteMultipart(ctx, name, id, parts, o)
 	if err != nil {
 		return upstream.Info{}, abort(err)
 	}
@@ -272,7 +272,7 @@ func readPart(body io.Reader) ([]byte, error) {
 
 // putUnknown stores a body of unknown size. If the body is shorter than one part, it needs only one PUT request.
 // Otherwise, it becomes a multipart upload.
-func (s *Backend) putUnknown(
+func (b *Backend) putUnknown(
 	ctx context.Context, name string, body io.Reader, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	first, err := readPart(body)
@@ -280,25 +280,25 @@ func (s *Backend) putUnknown(
 		return upstream.Info{}, err
 	}
 	if len(first) < partSize {
-		return s.put(ctx, name, bytes.NewReader(first), int64(len(first)), o)
+		return b.put(ctx, name, bytes.NewReader(first), int64(len(first)), o)
 	}
 
 	// This check avoids a useless upload. CompleteMultipart checks again.
-	if err := s.checkConditions(ctx, name, o); err != nil {
+	if err := b.checkConditions(ctx, name, o); err != nil {
 		return upstream.Info{}, err
 	}
-	return s.upload(ctx, name, o, func(id string) ([]upstream.Part, int64, error) {
+	return b.upload(ctx, name, o, func(id string) ([]upstream.Part, int64, error) {
 		// Drop the closure's reference, so that the buffer can be freed once the first part is sent.
 		data := first
 		first = nil
-		return s.sendStream(ctx, name, id, data, body)
+		return b.sendStream(ctx, name, id, data, body)
 	})
 }
 
 // sendStream uploads a stream as the parts of the multipart upload with the given ID. data is the first part, which
 // the caller has already read, and body supplies the rest. Up to three parts are sent concurrently while the next is
 // read.
-func (s *Backend) sendStream(
+func (b *Backend) sendStream(
 	ctx context.Context, name, id string, data []byte, body io.Reader,
 ) (_ []upstream.Part, size int64, _ error) {
 	group, ctx := errgroup.WithContext(ctx)
@@ -313,7 +313,7 @@ func (s *Backend) sendStream(
 		content := bytes.NewReader(data)
 		size += content.Size()
 		group.Go(func() (err error) {
-			part.ETag, err = s.PutPart(ctx, name, id, part.Number, content, content.Size())
+			part.ETag, err = b.PutPart(ctx, name, id, part.Number, content, content.Size())
 			return err
 		})
 

@@ -15,8 +15,8 @@ import (
 
 // HasObjectLock reports whether the bucket was created with object lock. It returns false if the service does not
 // implement the feature or the access key lacks permission to read the setting.
-func (s *Backend) HasObjectLock(ctx context.Context) (bool, error) {
-	err := s.checkLock(ctx)
+func (b *Backend) HasObjectLock(ctx context.Context) (bool, error) {
+	err := b.checkLock(ctx)
 	if IsRefusal(err) {
 		return false, nil
 	}
@@ -25,10 +25,10 @@ func (s *Backend) HasObjectLock(ctx context.Context) (bool, error) {
 
 // KeepsVersions reports whether versioning is or was enabled for the bucket. It returns false if the service does not
 // implement versioning. If the access key lacks permission to read the setting, the error satisfies [IsDenied].
-func (s *Backend) KeepsVersions(ctx context.Context) (bool, error) {
+func (b *Backend) KeepsVersions(ctx context.Context) (bool, error) {
 	var versioning minio.BucketVersioningConfiguration
-	err := s.do(ctx, func() (err error) {
-		versioning, err = s.core.GetBucketVersioning(ctx, s.bucket)
+	err := b.do(ctx, func() (err error) {
+		versioning, err = b.core.GetBucketVersioning(ctx, b.bucket)
 		return err
 	})
 	if IsRefusal(err) && !IsDenied(err) {
@@ -60,20 +60,20 @@ const (
 // the configured lock mode and tries to delete that version, first normally and then by bypassing governance mode.
 //
 // A false result proves nothing, because the service may offer other ways to destroy a version.
-func (s *Backend) CanDestroy(ctx context.Context) (_ bool, err error) {
+func (b *Backend) CanDestroy(ctx context.Context) (_ bool, err error) {
 	defer upstream.WrapError(&err, "testing whether the access key can destroy backups")
 
-	key := s.prefix + s.lock.Prefix + accessTest
+	key := b.prefix + b.lock.Prefix + accessTest
 	options := minio.PutObjectOptions{SendContentMd5: true}
-	if s.lock.Mode != "" {
-		options.Mode = s.lock.mode()
+	if b.lock.Mode != "" {
+		options.Mode = b.lock.mode()
 		options.RetainUntilDate = time.Now().Add(accessTestLock).UTC().Truncate(time.Second)
 	}
 
 	var stored minio.UploadInfo
-	err = s.do(ctx, func() (err error) {
+	err = b.do(ctx, func() (err error) {
 		const text = "coffer tests whether this access key can destroy backups.\n"
-		stored, err = s.core.Client.PutObject(ctx, s.bucket, key, strings.NewReader(text), int64(len(text)), options)
+		stored, err = b.core.Client.PutObject(ctx, b.bucket, key, strings.NewReader(text), int64(len(text)), options)
 		return err
 	})
 	if err != nil {
@@ -81,7 +81,7 @@ func (s *Backend) CanDestroy(ctx context.Context) (_ bool, err error) {
 	}
 
 	remove := func(o minio.RemoveObjectOptions) (removed bool, err error) {
-		err = s.do(ctx, func() error { return s.core.RemoveObject(ctx, s.bucket, key, o) })
+		err = b.do(ctx, func() error { return b.core.RemoveObject(ctx, b.bucket, key, o) })
 		if IsRefusal(err) {
 			return false, nil
 		}

@@ -19,10 +19,10 @@ import (
 
 // Put implements [upstream.Backend]. A large body of unknown size is sent as a multipart upload, with at most four
 // parts buffered in memory.
-func (s *Backend) Put(
+func (b *Backend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	info, err := s.put(ctx, name, body, size, o)
+	info, err := b.put(ctx, name, body, size, o)
 
 	// No ETag matches an absent object.
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
@@ -34,16 +34,16 @@ func (s *Backend) Put(
 
 // put stores an object with one PUT request, and repeats the request if the body can be rewound. It passes a body of
 // unknown size to putUnknown.
-func (s *Backend) put(
+func (b *Backend) put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	// Refuse an invalid request before the body is read.
-	_, err := s.key(name)
-	if err := errors.Join(err, upstream.CheckMeta(o.Meta), s.checkClass()); err != nil {
+	_, err := b.key(name)
+	if err := errors.Join(err, upstream.CheckMeta(o.Meta), b.checkClass()); err != nil {
 		return upstream.Info{}, err
 	}
 	if size < 0 {
-		return s.putUnknown(ctx, name, body, o)
+		return b.putUnknown(ctx, name, body, o)
 	}
 	if size > upstream.MaxPut {
 		return upstream.Info{}, fmt.Errorf("the object has %d bytes, and one upload can have at most %d",
@@ -57,17 +57,17 @@ func (s *Backend) put(
 
 	// Ask for a CRC32C if the body can be read twice. S3 also demands a checksum for an object with a lock.
 	var desired features
-	lockNeedsChecksum := size > 0 && s.locks(name)
+	lockNeedsChecksum := size > 0 && b.locks(name)
 	if src.canReadTwice() || lockNeedsChecksum {
 		desired = checksums
 	}
 
 	// Retries happen at two levels: retry.Put repeats the write while the service is unavailable, and within each
 	// attempt, write drops any features that the service rejects.
-	return s.retry.Put(ctx, s, name, src.body, func() (upstream.Info, error) {
+	return b.retry.Put(ctx, b, name, src.body, func() (upstream.Info, error) {
 		var etag string
-		err := s.write(ctx, name, o, desired, src.rewind != nil, func(enabled features) (err error) {
-			etag, err = s.sendObject(ctx, name, src, o, enabled)
+		err := b.write(ctx, name, o, desired, src.rewind != nil, func(enabled features) (err error) {
+			etag, err = b.sendObject(ctx, name, src, o, enabled)
 			return err
 		})
 		if err != nil {
@@ -79,16 +79,16 @@ func (s *Backend) put(
 
 // sendObject uploads src in a single PUT request and returns the ETag. It uses only the given optional S3 features. See
 // [Backend] for how the checksum is chosen.
-func (s *Backend) sendObject(
+func (b *Backend) sendObject(
 	ctx context.Context, name string, src *source, o upstream.PutOptions, enabled features,
 ) (etag string, err error) {
-	options := s.writeOptions(name, o)
+	options := b.writeOptions(name, o)
 	setConditions(&options, o, enabled)
 
 	// A body that can be read twice gets its checksum in a header, whereas a stream can only send it in a trailer.
 	// DisableContentSha256 skips computing the body's SHA-256.
 	var crc, md5Sum string
-	unsigned := !src.canReadTwice() && s.sendsUnsignedChunks()
+	unsigned := !src.canReadTwice() && b.sendsUnsignedChunks()
 	switch {
 	case src.canReadTwice() && enabled&checksums != 0:
 		// The library sends this key of the metadata as a header.
@@ -111,17 +111,17 @@ func (s *Backend) sendObject(
 
 	var done minio.UploadInfo
 	err = src.send(func(r io.Reader) (err error) {
-		done, err = s.core.PutObject(ctx, s.bucket, s.prefix+name, r, src.size, md5Sum, "", options)
+		done, err = b.core.PutObject(ctx, b.bucket, b.prefix+name, r, src.size, md5Sum, "", options)
 		return requireETag(done.ETag, err)
 	})
 
 	if unsigned {
-		err = s.checkUnsignedChunks(ctx, done, err)
+		err = b.checkUnsignedChunks(ctx, done, err)
 	}
 
 	// A service that echoes the checksum supports it, so later streams may use unsigned chunks.
 	if crc != "" && done.ChecksumCRC32C == crc {
-		s.echoesCRC.Store(true)
+		b.echoesCRC.Store(true)
 	}
 	return unquote(done.ETag), err
 }
@@ -136,11 +136,11 @@ func requireETag(etag string, err error) error {
 }
 
 // writeOptions returns the attributes of a new object.
-func (s *Backend) writeOptions(name string, o upstream.PutOptions) minio.PutObjectOptions {
-	opts := minio.PutObjectOptions{UserMetadata: metaHeaders(o.Meta), StorageClass: s.class}
-	if s.locks(name) {
-		opts.Mode = s.lock.mode()
-		opts.RetainUntilDate = s.lock.until()
+func (b *Backend) writeOptions(name string, o upstream.PutOptions) minio.PutObjectOptions {
+	opts := minio.PutObjectOptions{UserMetadata: metaHeaders(o.Meta), StorageClass: b.class}
+	if b.locks(name) {
+		opts.Mode = b.lock.mode()
+		opts.RetainUntilDate = b.lock.until()
 	}
 	return opts
 }
@@ -280,19 +280,19 @@ func (b *sentBody) stop(wait bool) error {
 
 // Copy implements [upstream.ObjectBackend]. S3 has no conditions on a copy's destination, so they are checked
 // beforehand, which is not atomic.
-func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.WrapError(&err, "copying %q to %q", src, dst)
 
-	_, srcErr := s.key(src)
-	_, dstErr := s.key(dst)
-	if err := errors.Join(srcErr, dstErr, upstream.CheckMeta(o.Meta), s.checkClass()); err != nil {
+	_, srcErr := b.key(src)
+	_, dstErr := b.key(dst)
+	if err := errors.Join(srcErr, dstErr, upstream.CheckMeta(o.Meta), b.checkClass()); err != nil {
 		return upstream.Info{}, err
 	}
-	if err := s.checkConditions(ctx, dst, o); err != nil {
+	if err := b.checkConditions(ctx, dst, o); err != nil {
 		return upstream.Info{}, err
 	}
 
-	original, err := s.Head(ctx, src)
+	original, err := b.Head(ctx, src)
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -300,17 +300,17 @@ func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 		return upstream.Info{}, err
 	}
 
-	if original.Size > s.maxCopy {
-		return s.copyParts(ctx, dst, original, o)
+	if original.Size > b.maxCopy {
+		return b.copyParts(ctx, dst, original, o)
 	}
-	return s.copyWhole(ctx, dst, original, "", o)
+	return b.copyWhole(ctx, dst, original, "", o)
 }
 
 // copyIfMatch is the header that makes the service copy only the version whose size is known.
 const copyIfMatch = "x-amz-copy-source-if-match"
 
 // copyWhole copies a version of an object, or the current one if version is empty, in a single request.
-func (s *Backend) copyWhole(
+func (b *Backend) copyWhole(
 	ctx context.Context, dst string, src upstream.Info, version string, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	headers := metaHeaders(o.Meta)
@@ -319,13 +319,13 @@ func (s *Backend) copyWhole(
 	headers["Content-Type"] = "application/octet-stream"
 
 	// Add the storage class and the lock of a new object.
-	for key, values := range s.writeOptions(dst, upstream.PutOptions{}).Header() {
+	for key, values := range b.writeOptions(dst, upstream.PutOptions{}).Header() {
 		headers[key] = values[0]
 	}
 
 	var done minio.ObjectInfo
-	err := s.do(ctx, func() (err error) {
-		done, err = s.core.CopyObject(ctx, s.bucket, s.prefix+src.Name, s.bucket, s.prefix+dst,
+	err := b.do(ctx, func() (err error) {
+		done, err = b.core.CopyObject(ctx, b.bucket, b.prefix+src.Name, b.bucket, b.prefix+dst,
 			headers, minio.CopySrcOptions{VersionID: version}, minio.PutObjectOptions{})
 		return requireETag(done.ETag, err)
 	})
@@ -338,22 +338,22 @@ func (s *Backend) copyWhole(
 }
 
 // checkConditions returns an error if the conditions of o do not hold.
-func (s *Backend) checkConditions(ctx context.Context, name string, o upstream.PutOptions) error {
-	return o.CheckConditions(func() (upstream.Info, error) { return s.Head(ctx, name) })
+func (b *Backend) checkConditions(ctx context.Context, name string, o upstream.PutOptions) error {
+	return o.CheckConditions(func() (upstream.Info, error) { return b.Head(ctx, name) })
 }
 
 // copyParts copies an object that is too large for one request.
-func (s *Backend) copyParts(
+func (b *Backend) copyParts(
 	ctx context.Context, dst string, src upstream.Info, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	return s.upload(ctx, dst, o, func(id string) (parts []upstream.Part, size int64, err error) {
-		for off := int64(0); off < src.Size; off += s.maxCopy {
+	return b.upload(ctx, dst, o, func(id string) (parts []upstream.Part, size int64, err error) {
+		for off := int64(0); off < src.Size; off += b.maxCopy {
 			number := len(parts) + 1
-			length := min(s.maxCopy, src.Size-off)
+			length := min(b.maxCopy, src.Size-off)
 
 			var done minio.CompletePart
-			err := s.do(ctx, func() (err error) {
-				done, err = s.core.CopyObjectPart(ctx, s.bucket, s.prefix+src.Name, s.bucket, s.prefix+dst,
+			err := b.do(ctx, func() (err error) {
+				done, err = b.core.CopyObjectPart(ctx, b.bucket, b.prefix+src.Name, b.bucket, b.prefix+dst,
 					id, number, off, length, map[string]string{copyIfMatch: src.ETag})
 				return requireETag(done.ETag, err)
 			})

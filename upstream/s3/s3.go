@@ -80,35 +80,35 @@ func New(c Config) (_ *Backend, err error) {
 }
 
 // Open returns an error if the bucket does not exist or cannot be read.
-func (s *Backend) Open(ctx context.Context) error { return s.check(ctx, false) }
+func (b *Backend) Open(ctx context.Context) error { return b.check(ctx, false) }
 
 // Create is the same as Open, because a prefix needs no preparation. It never creates the bucket: a mistyped name would
 // send the backups to a bucket that lacks the intended lock, policy and region, and that the user does not know of.
-func (s *Backend) Create(ctx context.Context) error { return s.Open(ctx) }
+func (b *Backend) Create(ctx context.Context) error { return b.Open(ctx) }
 
 // Close implements [upstream.Backend]. It does nothing, because idle connections expire on their own.
-func (s *Backend) Close() error { return nil }
+func (b *Backend) Close() error { return nil }
 
 // check verifies that the bucket exists and, if a lock mode is configured, that it has object lock enabled. If create
 // is set, a missing bucket is created.
-func (s *Backend) check(ctx context.Context, create bool) (err error) {
-	defer upstream.WrapError(&err, "s3 bucket %q at %s", s.bucket, s.core.EndpointURL())
+func (b *Backend) check(ctx context.Context, create bool) (err error) {
+	defer upstream.WrapError(&err, "s3 bucket %q at %s", b.bucket, b.core.EndpointURL())
 
-	err = s.do(ctx, func() error {
-		exists, err := s.core.BucketExists(ctx, s.bucket)
+	err = b.do(ctx, func() error {
+		exists, err := b.core.BucketExists(ctx, b.bucket)
 		if err == nil && !exists {
 			return ErrNoBucket
 		}
 
 		// Any key will do, but a missing object says nothing about the bucket.
-		confirmed := s.confirmAbsence(ctx, s.prefix+"coffer.json", "", err)
+		confirmed := b.confirmAbsence(ctx, b.prefix+"coffer.json", "", err)
 		if responseOf(confirmed).Code == minio.NoSuchBucket {
 			return ErrNoBucket
 		}
 		return err
 	})
 	if errors.Is(err, ErrNoBucket) && create {
-		err = s.createBucket(ctx)
+		err = b.createBucket(ctx)
 	}
 	if errors.Is(err, ErrNoBucket) {
 		return errhint.With(err, NoBucketHint)
@@ -117,16 +117,16 @@ func (s *Backend) check(ctx context.Context, create bool) (err error) {
 		return err
 	}
 
-	if s.lock.Mode == "" {
+	if b.lock.Mode == "" {
 		return nil
 	}
-	return s.checkLock(ctx)
+	return b.checkLock(ctx)
 }
 
 // createBucket creates the bucket, and also succeeds if the same account has just created it.
-func (s *Backend) createBucket(ctx context.Context) error {
-	options := minio.MakeBucketOptions{Region: s.region, ObjectLocking: s.lock.Mode != ""}
-	err := s.do(ctx, func() error { return s.core.MakeBucket(ctx, s.bucket, options) })
+func (b *Backend) createBucket(ctx context.Context) error {
+	options := minio.MakeBucketOptions{Region: b.region, ObjectLocking: b.lock.Mode != ""}
+	err := b.do(ctx, func() error { return b.core.MakeBucket(ctx, b.bucket, options) })
 	if responseOf(err).Code == minio.BucketAlreadyOwnedByYou {
 		return nil
 	}
@@ -140,27 +140,27 @@ const (
 )
 
 // key validates an object name and returns its full S3 key, including the backend's prefix.
-func (s *Backend) key(name string) (string, error) {
+func (b *Backend) key(name string) (string, error) {
 	if err := upstream.CheckName(name); err != nil {
 		return "", err
 	}
 
-	key := s.prefix + name
+	key := b.prefix + name
 	if len(key) > upstream.MaxName {
 		return "", fmt.Errorf("object name of %d bytes with its prefix, want at most %d", len(key), upstream.MaxName)
 	}
 	return key, nil
 }
 
-func (s *Backend) EventuallyConsistent() bool { return false }
+func (b *Backend) EventuallyConsistent() bool { return false }
 
-func (s *Backend) Parity() upstream.Parity { return nil }
+func (b *Backend) Parity() upstream.Parity { return nil }
 
-func (s *Backend) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
+func (b *Backend) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
 
-func (s *Backend) Head(ctx context.Context, name string) (info upstream.Info, err error) {
-	err = s.retry.Do(ctx, upstream.RetryAlways, func() error {
-		info, err = s.stat(ctx, name, "")
+func (b *Backend) Head(ctx context.Context, name string) (info upstream.Info, err error) {
+	err = b.retry.Do(ctx, upstream.RetryAlways, func() error {
+		info, err = b.stat(ctx, name, "")
 		return err
 	})
 	return info, err
@@ -168,15 +168,15 @@ func (s *Backend) Head(ctx context.Context, name string) (info upstream.Info, er
 
 // stat returns the metadata of the given version of an object. An empty version means the current one. Unlike
 // [Backend.Head], it does not retry.
-func (s *Backend) stat(ctx context.Context, name, version string) (_ upstream.Info, err error) {
+func (b *Backend) stat(ctx context.Context, name, version string) (_ upstream.Info, err error) {
 	defer upstream.WrapError(&err, "describing %q", name)
 
-	key, err := s.key(name)
+	key, err := b.key(name)
 	if err != nil {
 		return upstream.Info{}, err
 	}
 
-	found, err := s.headObject(ctx, key, version)
+	found, err := b.headObject(ctx, key, version)
 	if err != nil {
 		return upstream.Info{}, classify(ctx, err)
 	}
@@ -187,9 +187,9 @@ func (s *Backend) stat(ctx context.Context, name, version string) (_ upstream.In
 }
 
 // headObject sends a HEAD request for a version of the object with the given full key.
-func (s *Backend) headObject(ctx context.Context, key, version string) (minio.ObjectInfo, error) {
-	found, err := s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{VersionID: version})
-	return found, s.confirmAbsence(ctx, key, version, err)
+func (b *Backend) headObject(ctx context.Context, key, version string) (minio.ObjectInfo, error) {
+	found, err := b.core.StatObject(ctx, b.bucket, key, minio.StatObjectOptions{VersionID: version})
+	return found, b.confirmAbsence(ctx, key, version, err)
 }
 
 // s3Info converts the description of an object. Meta contains only the metadata that coffer has stored.
@@ -209,8 +209,8 @@ func s3Info(name string, found minio.ObjectInfo) upstream.Info {
 
 func unquote(etag string) string { return strings.Trim(etag, `"`) }
 
-func (s *Backend) Delete(ctx context.Context, name string) error {
-	err := s.delete(ctx, name)
+func (b *Backend) Delete(ctx context.Context, name string) error {
+	err := b.delete(ctx, name)
 	if err != nil && !errors.Is(err, upstream.ErrNotExist) {
 		return fmt.Errorf("deleting %q: %w", name, err)
 	}
@@ -219,20 +219,20 @@ func (s *Backend) Delete(ctx context.Context, name string) error {
 
 // delete deletes the named object. For objects that use S3 object lock, it tries to remove the current version
 // permanently. If the lock or the access key forbids that, it adds a delete marker instead.
-func (s *Backend) delete(ctx context.Context, name string) error {
-	key, err := s.key(name)
+func (b *Backend) delete(ctx context.Context, name string) error {
+	key, err := b.key(name)
 	if err != nil {
 		return err
 	}
 	remove := func(version string) error {
 		options := minio.RemoveObjectOptions{VersionID: version}
-		return s.do(ctx, func() error { return s.core.RemoveObject(ctx, s.bucket, key, options) })
+		return b.do(ctx, func() error { return b.core.RemoveObject(ctx, b.bucket, key, options) })
 	}
-	if !s.locks(name) {
+	if !b.locks(name) {
 		return remove("")
 	}
 
-	version, err := s.removableVersion(ctx, key)
+	version, err := b.removableVersion(ctx, key)
 	if err != nil {
 		return err
 	}

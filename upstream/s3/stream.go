@@ -20,15 +20,15 @@ import (
 // sendsUnsignedChunks reports whether streamed uploads can skip signing each chunk and send a CRC32C at the end
 // instead. The service must first have shown that it supports such checksums. Otherwise it might store the chunk
 // framing as part of the object.
-func (s *Backend) sendsUnsignedChunks() bool {
-	refused := features(s.refused.Load())&(checksums|unsignedChunks) != 0
-	return s.core.EndpointURL().Scheme == "http" && s.echoesCRC.Load() && !refused
+func (b *Backend) sendsUnsignedChunks() bool {
+	refused := features(b.refused.Load())&(checksums|unsignedChunks) != 0
+	return b.core.EndpointURL().Scheme == "http" && b.echoesCRC.Load() && !refused
 }
 
 // checkUnsignedChunks falls back to signed chunks if an upload's result suggests that the service cannot handle
 // unsigned ones. The signs are a rejection, a network error or an unconfirmed checksum. After falling back, it returns
 // [upstream.ErrUnavailable] so that the upload is retried. Otherwise it returns err.
-func (s *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
+func (b *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
 	// These two failures say nothing about the service.
 	_, bodyFailed := errors.AsType[*bodyError](err)
 	cancelled := err != nil && ctx.Err() != nil
@@ -44,7 +44,7 @@ func (s *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo
 	}
 
 	// Do not wrap the cause, or a rejection would be treated as permanent.
-	s.refused.Or(uint32(unsignedChunks))
+	b.refused.Or(uint32(unsignedChunks))
 	cause := cmp.Or(err, errors.New("the storage did not confirm the checksum"))
 	return fmt.Errorf("%w: sending unsigned chunks: %v", upstream.ErrUnavailable, cause)
 }

@@ -98,7 +98,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	t.requests(req.Method, strconv.Itoa(resp.StatusCode/100)+"xx").Add(1)
 
-	a := &newResponse{
+	guarded := &guardedBody{
 		ReadCloser: resp.Body,
 		ctx:        ctx,
 		cancel:     cancel,
@@ -108,9 +108,9 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		received:   t.bytes("received"),
 	}
 	if readsObject(req) && resp.StatusCode/100 == 2 {
-		a.remaining = math.MaxInt64
+		guarded.remaining = math.MaxInt64
 	}
-	resp.Body = body{a, t.limits.Download(ctx, a).Read}
+	resp.Body = body{guarded, t.limits.Download(ctx, guarded).Read}
 	if mayNotBeS3(req, resp) {
 		return nil, errors.Join(errNotS3, resp.Body.Close())
 	}
@@ -166,8 +166,8 @@ type body struct {
 
 func (b body) Read(p []byte) (int, error) { return b.read(p) }
 
-// newResponse is the body of a response. It calls idle if fewer than minProgress bytes arrive within timeout.
-type newResponse struct {
+// guardedBody is the body of a response. It calls idle if fewer than minProgress bytes arrive within timeout.
+type guardedBody struct {
 	io.ReadCloser
 	ctx       context.Context
 	cancel    context.CancelCauseFunc
@@ -182,32 +182,32 @@ type newResponse struct {
 
 // Read reads the body of the response. It cancels the request if the body arrives too slowly, and fails if the body is
 // too long. Only the time within Read counts, so a slow caller causes no timeout.
-func (a *newResponse) Read(p []byte) (int, error) {
-	if a.remaining < 0 {
+func (b *guardedBody) Read(p []byte) (int, error) {
+	if b.remaining < 0 {
 		return 0, fmt.Errorf("storage returned more than %d bytes: %w", maxResponse, upstream.ErrDamaged)
 	}
 
 	start := time.Now()
-	timer := time.AfterFunc(a.timeout-a.waited, a.idle)
-	n, err := a.ReadCloser.Read(p)
+	timer := time.AfterFunc(b.timeout-b.waited, b.idle)
+	n, err := b.ReadCloser.Read(p)
 	timer.Stop()
 
-	a.moved += n
-	a.waited += time.Since(start)
-	if a.moved >= minProgress {
-		a.moved = 0
-		a.waited = 0
+	b.moved += n
+	b.waited += time.Since(start)
+	if b.moved >= minProgress {
+		b.moved = 0
+		b.waited = 0
 	}
 
-	a.remaining -= int64(n)
-	a.received.Add(float64(n))
+	b.remaining -= int64(n)
+	b.received.Add(float64(n))
 	if err != nil && err != io.EOF {
-		err = cmp.Or(context.Cause(a.ctx), err)
+		err = cmp.Or(context.Cause(b.ctx), err)
 	}
 	return n, err
 }
 
-func (a *newResponse) Close() error {
-	defer a.cancel(nil)
-	return a.ReadCloser.Close()
+func (b *guardedBody) Close() error {
+	defer b.cancel(nil)
+	return b.ReadCloser.Close()
 }

@@ -128,22 +128,22 @@ type lookupResults struct {
 	denials int           // how many of them failed with [ErrUnknownCard]
 }
 
-// add waits for one server's account lookup, merges the account or the failure into f, and returns the lookup's
+// add waits for one server's account lookup, merges the account or the failure into r, and returns the lookup's
 // error.
-func (f *lookupResults) add(l lookup) error {
+func (r *lookupResults) add(l lookup) error {
 	account, err := l.result()
 	if errors.Is(err, ErrUnknownCard) {
-		f.denials++
+		r.denials++
 	}
 	if err != nil {
-		f.errs = errors.Join(f.errs, err)
+		r.errs = errors.Join(r.errs, err)
 		return err
 	}
 
-	if f.account == nil {
-		f.account = account
+	if r.account == nil {
+		r.account = account
 	}
-	f.account.add(account.Parts[:], nil)
+	r.account.add(account.Parts[:], nil)
 	return nil
 }
 

@@ -46,33 +46,33 @@ func copyAccount(t *testing.T, s *testvault.Server) *stolenAccount {
 }
 
 // opens tests a password offline. If secret is nil, it uses the hash of the password alone.
-func (l *stolenAccount) opens(password string, secret []byte) bool {
-	part := l.parts[protocol.KindRecord]
+func (a *stolenAccount) opens(password string, secret []byte) bool {
+	part := a.parts[protocol.KindRecord]
 	record, err := part.Record()
-	testfiles.Must(l.t, err)
+	testfiles.Must(a.t, err)
 	vault := record.Membership.Vault
 	epoch := binary.BigEndian.AppendUint64(nil, part.Number)
 
-	hash, err := ppss.Stretch(password, record.Salt[:], vault[:], l.account[:], record.Argon())
-	testfiles.Must(l.t, err)
+	hash, err := ppss.Stretch(password, record.Salt[:], vault[:], a.account[:], record.Argon())
+	testfiles.Must(a.t, err)
 	if secret != nil {
 		mixed, err := hkdf.Extract(sha256.New, hash[:], secret)
-		testfiles.Must(l.t, err)
+		testfiles.Must(a.t, err)
 		hash = [32]byte(mixed)
 	}
 
-	blinded, err := ppss.Blind(ppss.Input(vault[:], l.account[:], epoch, hash))
-	testfiles.Must(l.t, err)
-	evaluated, err := ppss.Evaluate(l.key, blinded.Element())
-	testfiles.Must(l.t, err)
+	blinded, err := ppss.Blind(ppss.Input(vault[:], a.account[:], epoch, hash))
+	testfiles.Must(a.t, err)
+	evaluated, err := ppss.Evaluate(a.key, blinded.Element())
+	testfiles.Must(a.t, err)
 	rho, err := blinded.Finalize(evaluated)
-	testfiles.Must(l.t, err)
+	testfiles.Must(a.t, err)
 
 	share := record.Shares[0]
 	bare := *record
 	bare.Envelope = nil
 	bare.Shares = []protocol.RecordShare{{Server: share.Server, Public: share.Public}}
-	header := slices.Concat(l.account[:], epoch, protocol.Encode(&bare))
+	header := slices.Concat(a.account[:], epoch, protocol.Encode(&bare))
 	answers := []ppss.NodeResponse{{ID: share.Server[:], Masked: share.Masked, Rho: rho}}
 	_, err = ppss.Recover(header, epoch, record.Envelope, 1, 1, answers)
 	return err == nil

@@ -150,23 +150,23 @@ func (n *Node) resubmit(ctx context.Context, log *dailyLog, account protocol.Acc
 	return os.Remove(n.local.markPath(account))
 }
 
-func (a *localGuesses) markPath(account protocol.AccountID) string {
-	return filepath.Join(a.dir, hex.EncodeToString(account[:]))
+func (g *localGuesses) markPath(account protocol.AccountID) string {
+	return filepath.Join(g.dir, hex.EncodeToString(account[:]))
 }
 
-func (a *localGuesses) mark(account protocol.AccountID) error {
-	if err := durable.MkdirAll(a.dir, 0o700); err != nil {
+func (g *localGuesses) mark(account protocol.AccountID) error {
+	if err := durable.MkdirAll(g.dir, 0o700); err != nil {
 		return err
 	}
-	if err := os.WriteFile(a.markPath(account), nil, 0o600); err != nil {
+	if err := os.WriteFile(g.markPath(account), nil, 0o600); err != nil {
 		return err
 	}
-	return durable.SyncDir(a.dir)
+	return durable.SyncDir(g.dir)
 }
 
 // marked returns the accounts that have a mark.
-func (a *localGuesses) marked() (accounts []protocol.AccountID, err error) {
-	files, err := os.ReadDir(a.dir)
+func (g *localGuesses) marked() (accounts []protocol.AccountID, err error) {
+	files, err := os.ReadDir(g.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -181,18 +181,18 @@ func (a *localGuesses) marked() (accounts []protocol.AccountID, err error) {
 // timeToWait rate-limits the password guesses that are counted without Raft, returning the delay until the next is
 // allowed. budget identifies an account's current set of ten tries, and the boolean says whether any have been used.
 // The caller must hold a.mu.
-func (a *localGuesses) timeToWait(budget budgetID, guessed bool, now time.Time) time.Duration {
+func (g *localGuesses) timeToWait(budget budgetID, guessed bool, now time.Time) time.Duration {
 	// These times use the monotonic clock, so changing the date does not yield extra guesses.
 	left := func(since time.Time) time.Duration { return max(0, localGuessInterval-now.Sub(since)) }
-	maps.DeleteFunc(a.counted, func(_ budgetID, at time.Time) bool { return left(at) == 0 })
+	maps.DeleteFunc(g.counted, func(_ budgetID, at time.Time) bool { return left(at) == 0 })
 
-	if at, ok := a.counted[budget]; ok {
+	if at, ok := g.counted[budget]; ok {
 		return left(at)
 	}
 
 	// Assume that a guess was counted just before startup, so that a restart does not give an attacker an extra one.
 	if guessed {
-		return left(a.started)
+		return left(g.started)
 	}
 	return 0
 }

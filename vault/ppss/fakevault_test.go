@@ -41,10 +41,10 @@ func TestFakeVaultTestsOnePassword(t *testing.T) {
 	}
 }
 
-func (f *vault) shares(rhos [][32]byte) []Share {
+func (v *vault) shares(rhos [][32]byte) []Share {
 	var all []Share
-	for i, a := range f.responses(rhos) {
-		all = append(all, Share{byte(i + 1), XOR(a.Masked, Mask(a.Rho, a.ID, f.epoch))})
+	for i, a := range v.responses(rhos) {
+		all = append(all, Share{byte(i + 1), XOR(a.Masked, Mask(a.Rho, a.ID, v.epoch))})
 	}
 	return all
 }
@@ -124,9 +124,9 @@ func manyPasswords(t *testing.T, f *vault, secret [32]byte, th int) (candidates 
 	return candidates, sets, masked
 }
 
-func (f *vault) places() []Share {
+func (v *vault) places() []Share {
 	var all []Share
-	for i := range f.keys {
+	for i := range v.keys {
 		all = append(all, Share{X: byte(i + 1)})
 	}
 	return all

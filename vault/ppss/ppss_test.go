@@ -28,18 +28,18 @@ type vault struct {
 func nodeID(i int) []byte { return fmt.Appendf(nil, "node-%d", i) }
 
 // rhos returns the outputs of all nodes for a password.
-func (f *vault) rhos(tb testing.TB, password string) [][32]byte {
+func (v *vault) rhos(tb testing.TB, password string) [][32]byte {
 	tb.Helper()
 	pwh, err := Stretch(password, bytes.Repeat([]byte{7}, 16), []byte("vault"), []byte("anna"), cheap)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	b, err := Blind(Input([]byte("vault"), []byte("anna"), f.epoch, pwh))
+	b, err := Blind(Input([]byte("vault"), []byte("anna"), v.epoch, pwh))
 	if err != nil {
 		tb.Fatal(err)
 	}
 	var out [][32]byte
-	for _, k := range f.keys {
+	for _, k := range v.keys {
 		p, err := Evaluate(k, b.Element())
 		if err != nil {
 			tb.Fatal(err)
@@ -71,10 +71,10 @@ func register(tb testing.TB, n, t int, password string, key [32]byte) *vault {
 	return f
 }
 
-func (f *vault) responses(rhos [][32]byte) []NodeResponse {
+func (v *vault) responses(rhos [][32]byte) []NodeResponse {
 	var as []NodeResponse
 	for i, rho := range rhos {
-		as = append(as, NodeResponse{Index: i, ID: nodeID(i), Masked: f.dealt.Masked[i], Rho: rho})
+		as = append(as, NodeResponse{Index: i, ID: nodeID(i), Masked: v.dealt.Masked[i], Rho: rho})
 	}
 	return as
 }

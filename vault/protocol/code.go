@@ -97,7 +97,7 @@ type Credential struct {
 }
 
 // String returns the text that people copy. It is a secret.
-func (a Credential) String() string { return a.Address + "   " + a.Code.String() }
+func (c Credential) String() string { return c.Address + "   " + c.Code.String() }
 
 // ParseCredential reads an address and a code, separated by spaces.
 func ParseCredential(text string) (Credential, error) {

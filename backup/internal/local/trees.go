@@ -52,8 +52,8 @@ func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
 
 // readAppended indexes the entries appended since the last call. It returns false if the file at path has been
 // replaced.
-func (p *Trees) readAppended(path string) bool {
-	open, openErr := p.file.Stat()
+func (t *Trees) readAppended(path string) bool {
+	open, openErr := t.file.Stat()
 	named, namedErr := os.Stat(path)
 	if openErr != nil || namedErr != nil || !os.SameFile(open, named) {
 		return false
@@ -62,9 +62,9 @@ func (p *Trees) readAppended(path string) bool {
 	// Only the headers are needed, so the buffer is small. ahead has the buffered bytes from the offset p.end on.
 	var buffer [4 << 10]byte
 	var ahead []byte
-	for p.end+entryHeaderSize <= open.Size() {
+	for t.end+entryHeaderSize <= open.Size() {
 		if len(ahead) < entryHeaderSize {
-			n, _ := p.file.ReadAt(buffer[:], p.end)
+			n, _ := t.file.ReadAt(buffer[:], t.end)
 			if n < entryHeaderSize {
 				break
 			}
@@ -75,42 +75,42 @@ func (p *Trees) readAppended(path string) bool {
 		length := entryHeaderSize + int64(nodeSize)
 
 		// The last entry is incomplete. Another process may still be writing it.
-		if p.end+length > open.Size() {
+		if t.end+length > open.Size() {
 			break
 		}
-		p.extents[chunk.ID(ahead)] = extent{off: p.end, n: nodeSize}
-		p.end += length
+		t.extents[chunk.ID(ahead)] = extent{off: t.end, n: nodeSize}
+		t.end += length
 		ahead = ahead[min(length, int64(len(ahead))):]
 	}
 	return true
 }
 
 // Node returns a node, or nil if the cache does not contain it.
-func (p *Trees) Node(id chunk.ID) []byte {
-	at, ok := p.extents[id]
+func (t *Trees) Node(id chunk.ID) []byte {
+	at, ok := t.extents[id]
 	if !ok {
 		return nil
 	}
 
 	data := make([]byte, at.n)
-	if _, err := p.file.ReadAt(data, at.off+entryHeaderSize); err != nil {
+	if _, err := t.file.ReadAt(data, at.off+entryHeaderSize); err != nil {
 		return nil
 	}
 
 	// A damaged node must not get into a snapshot.
-	if p.sum(data) != id {
+	if t.sum(data) != id {
 		return nil
 	}
 	return data
 }
 
 // Close closes the cache, which behaves as empty afterwards.
-func (p *Trees) Close() {
-	if p.file != nil {
-		p.file.Close()
+func (t *Trees) Close() {
+	if t.file != nil {
+		t.file.Close()
 	}
-	p.file = nil
-	p.extents = nil
+	t.file = nil
+	t.extents = nil
 }
 
 // TreeWriter writes the cache for the next run. After an error, there will be no cache.

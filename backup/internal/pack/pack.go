@@ -96,8 +96,8 @@ func PaddedTrailer(segments int, r *Manifest) []byte {
 }
 
 // Trailer returns the footer and the tail of the pack.
-func (r *Manifest) Trailer() []byte {
-	b := r.appendBody(nil)
+func (m *Manifest) Trailer() []byte {
+	b := m.appendBody(nil)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(b)))
 	return append(b, magic...)
 }
@@ -159,10 +159,10 @@ func (s *Segment) Plain() (n int) {
 }
 
 // Each calls fn for each chunk, with the number of its segment and its offset there.
-func (r *Manifest) Each(fn func(segment int, off uint32, c Chunk)) {
-	for i := range r.Segments {
+func (m *Manifest) Each(fn func(segment int, off uint32, c Chunk)) {
+	for i := range m.Segments {
 		off := uint32(0)
-		for _, c := range r.Segments[i].Chunks {
+		for _, c := range m.Segments[i].Chunks {
 			fn(i, off, c)
 			off += c.Len
 		}
@@ -170,21 +170,21 @@ func (r *Manifest) Each(fn func(segment int, off uint32, c Chunk)) {
 }
 
 // Len returns the number of chunks.
-func (r *Manifest) Len() (n int) {
-	for i := range r.Segments {
-		n += len(r.Segments[i].Chunks)
+func (m *Manifest) Len() (n int) {
+	for i := range m.Segments {
+		n += len(m.Segments[i].Chunks)
 	}
 	return n
 }
 
 // maxEncodedLen returns an upper bound on the number of bytes that [Manifest.Append] writes. It allows 5 bytes for each
 // uvarint. The name, size and count take 16+4+5 bytes, each segment 1+5+5, and each chunk 32+5.
-func (r *Manifest) maxEncodedLen() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
+func (m *Manifest) maxEncodedLen() int { return 25 + 11*len(m.Segments) + 37*m.Len() }
 
 // storedSize returns the size of all segments in the pack.
-func (r *Manifest) storedSize() (n int64) {
-	for i := range r.Segments {
-		n += int64(r.Segments[i].Stored)
+func (m *Manifest) storedSize() (n int64) {
+	for i := range m.Segments {
+		n += int64(m.Segments[i].Stored)
 	}
 	return n
 }
@@ -200,17 +200,17 @@ const (
 //	manifest = name 16, size 4, uvarint count, segment*
 //	segment  = flags 1 (1 tree, 2 zstd), uvarint stored, uvarint count, chunk*
 //	chunk    = id 32, uvarint length
-func (r *Manifest) Append(b []byte) []byte {
-	b = slices.Grow(b, r.maxEncodedLen())
-	return r.appendBody(append(b, r.Name[:]...))
+func (m *Manifest) Append(b []byte) []byte {
+	b = slices.Grow(b, m.maxEncodedLen())
+	return m.appendBody(append(b, m.Name[:]...))
 }
 
 // appendBody appends the manifest without its name.
-func (r *Manifest) appendBody(b []byte) []byte {
-	b = binary.LittleEndian.AppendUint32(b, r.Size)
-	b = binary.AppendUvarint(b, uint64(len(r.Segments)))
-	for i := range r.Segments {
-		s := &r.Segments[i]
+func (m *Manifest) appendBody(b []byte) []byte {
+	b = binary.LittleEndian.AppendUint32(b, m.Size)
+	b = binary.AppendUvarint(b, uint64(len(m.Segments)))
+	for i := range m.Segments {
+		s := &m.Segments[i]
 		var flags byte
 		if s.Tree {
 			flags |= flagTree
@@ -237,12 +237,12 @@ type Index struct {
 	Manifests []*Manifest
 }
 
-// Split divides x into one or more indexes of about size bytes each. The list of superseded indexes, x.Replaces, goes
+// Split divides idx into one or more indexes of about size bytes each. The list of superseded indexes, idx.Replaces, goes
 // into the last one only.
-func (x *Index) Split(size int) []*Index {
+func (idx *Index) Split(size int) []*Index {
 	parts := []*Index{{}}
 	filled := 0
-	for _, r := range x.Manifests {
+	for _, r := range idx.Manifests {
 		if filled >= size {
 			parts = append(parts, &Index{})
 			filled = 0
@@ -251,25 +251,25 @@ func (x *Index) Split(size int) []*Index {
 		last.Manifests = append(last.Manifests, r)
 		filled += r.maxEncodedLen()
 	}
-	parts[len(parts)-1].Replaces = x.Replaces
+	parts[len(parts)-1].Replaces = idx.Replaces
 	return parts
 }
 
 // Append appends the encoded index: uvarint count, name*; uvarint count, manifest*.
-func (x *Index) Append(b []byte) []byte {
+func (idx *Index) Append(b []byte) []byte {
 	// The two counts have at most 5 bytes each, and a name has 16.
-	size := 10 + 16*len(x.Replaces)
-	for _, r := range x.Manifests {
+	size := 10 + 16*len(idx.Replaces)
+	for _, r := range idx.Manifests {
 		size += r.maxEncodedLen()
 	}
 	b = slices.Grow(b, size)
 
-	b = binary.AppendUvarint(b, uint64(len(x.Replaces)))
-	for _, n := range x.Replaces {
+	b = binary.AppendUvarint(b, uint64(len(idx.Replaces)))
+	for _, n := range idx.Replaces {
 		b = append(b, n[:]...)
 	}
-	b = binary.AppendUvarint(b, uint64(len(x.Manifests)))
-	for _, r := range x.Manifests {
+	b = binary.AppendUvarint(b, uint64(len(idx.Manifests)))
+	for _, r := range idx.Manifests {
 		b = r.Append(b)
 	}
 	return b

@@ -15,16 +15,16 @@ type halfListed struct {
 	isSubdirectory bool
 }
 
-func (d halfListed) Names() ([]string, error) {
-	names, err := d.SourceDir.Names()
-	if err == nil && d.isSubdirectory {
+func (l halfListed) Names() ([]string, error) {
+	names, err := l.SourceDir.Names()
+	if err == nil && l.isSubdirectory {
 		err = syscall.EIO
 	}
 	return names, err
 }
 
-func (d halfListed) Dir(name string) (tree.SourceDir, error) {
-	sub, err := d.SourceDir.Dir(name)
+func (l halfListed) Dir(name string) (tree.SourceDir, error) {
+	sub, err := l.SourceDir.Dir(name)
 	return halfListed{SourceDir: sub, isSubdirectory: true}, err
 }
 
@@ -52,16 +52,16 @@ type withXattr struct {
 	err error
 }
 
-func (d withXattr) Details(_ string, e *tree.Entry) error {
-	if d.err == nil {
+func (x withXattr) Details(_ string, e *tree.Entry) error {
+	if x.err == nil {
 		e.Xattrs = []tree.Xattr{{Name: "user.tag", Value: []byte("red")}}
 	}
-	return d.err
+	return x.err
 }
 
-func (d withXattr) File(name string) (tree.SourceFile, error) {
-	f, err := d.SourceDir.File(name)
-	return fileWithXattr{SourceFile: f, dir: d}, err
+func (x withXattr) File(name string) (tree.SourceFile, error) {
+	f, err := x.SourceDir.File(name)
+	return fileWithXattr{SourceFile: f, dir: x}, err
 }
 
 type fileWithXattr struct {

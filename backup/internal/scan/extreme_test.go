@@ -31,30 +31,30 @@ type fakeEntry struct {
 	children map[string]*fakeEntry
 }
 
-func (d *fakeEntry) child(name string) *fakeEntry {
+func (f *fakeEntry) child(name string) *fakeEntry {
 	if name == "" {
-		return d
+		return f
 	}
-	return d.children[name]
+	return f.children[name]
 }
 
-func (d *fakeEntry) Names() ([]string, error)                { return slices.Sorted(maps.Keys(d.children)), nil }
-func (d *fakeEntry) Dir(name string) (tree.SourceDir, error) { return d.children[name], nil }
-func (d *fakeEntry) Close() error                            { return nil }
+func (f *fakeEntry) Names() ([]string, error)                { return slices.Sorted(maps.Keys(f.children)), nil }
+func (f *fakeEntry) Dir(name string) (tree.SourceDir, error) { return f.children[name], nil }
+func (f *fakeEntry) Close() error                            { return nil }
 
-func (d *fakeEntry) Stat(name string, e *tree.Entry) error {
-	*e = d.child(name).Entry
+func (f *fakeEntry) Stat(name string, e *tree.Entry) error {
+	*e = f.child(name).Entry
 	e.Xattrs = nil
 	return nil
 }
 
-func (d *fakeEntry) Details(name string, e *tree.Entry) error {
-	e.Xattrs = slices.Clone(d.child(name).Xattrs)
+func (f *fakeEntry) Details(name string, e *tree.Entry) error {
+	e.Xattrs = slices.Clone(f.child(name).Xattrs)
 	return nil
 }
 
-func (d *fakeEntry) File(name string) (tree.SourceFile, error) {
-	return fakeFile{d.children[name], strings.NewReader(d.children[name].data)}, nil
+func (f *fakeEntry) File(name string) (tree.SourceFile, error) {
+	return fakeFile{f.children[name], strings.NewReader(f.children[name].data)}, nil
 }
 
 type fakeFile struct {

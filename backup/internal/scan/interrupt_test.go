@@ -27,12 +27,12 @@ type slowUplink struct {
 	uploading func()
 }
 
-func (b slowUplink) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (u slowUplink) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
 	if strings.HasPrefix(name, store.PackDir) {
-		b.uploading()
+		u.uploading()
 		time.Sleep(200 * time.Millisecond)
 	}
-	return b.Backend.Put(ctx, name, body, size, o)
+	return u.Backend.Put(ctx, name, body, size, o)
 }
 
 // Ctrl-C leaves a checkpoint with the files that have arrived, and the next backup does not send them again.

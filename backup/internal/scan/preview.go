@@ -25,28 +25,28 @@ func Preview(ctx context.Context, st *store.Store, o Options) (report.Preview, e
 
 // loadPrevious loads the previous snapshot's listing of the directory n, so that a dry run can compare against it.
 // Outside a dry run it does nothing.
-func (l *dryRun) loadPrevious(n *dirNode, old *tree.Entry) {
-	if l.preview == nil || l.err != nil || !isListed(old) {
+func (r *dryRun) loadPrevious(n *dirNode, old *tree.Entry) {
+	if r.preview == nil || r.err != nil || !isListed(old) {
 		return
 	}
 
 	var err error
-	if n.previous, err = l.store.Dir(l.ctx, old.Subtree); err != nil {
-		l.err = fmt.Errorf("reading %s in the last backup: %w", n.path, err)
+	if n.previous, err = r.store.Dir(r.ctx, old.Subtree); err != nil {
+		r.err = fmt.Errorf("reading %s in the last backup: %w", n.path, err)
 	}
 }
 
 // unreadable adds an error to the preview, unless it is one that a backup would ignore.
-func (l *dryRun) unreadable(path string, err error) {
-	if l.preview != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.preview.Failed = append(l.preview.Failed, report.NewFileError(path, err))
+func (r *dryRun) unreadable(path string, err error) {
+	if r.preview != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.preview.Failed = append(r.preview.Failed, report.NewFileError(path, err))
 	}
 }
 
 // compare counts the file e of directory n in the preview, and lists the file if it is new or has changed since the
 // previous snapshot. It ignores entries that are not regular files.
-func (l *dryRun) compare(n *dirNode, e *tree.Entry) {
-	p := l.preview
+func (r *dryRun) compare(n *dirNode, e *tree.Entry) {
+	p := r.preview
 	if p == nil || e.Type != tree.File || n.isSharedMemory(e.Name) {
 		return
 	}
@@ -61,7 +61,7 @@ func (l *dryRun) compare(n *dirNode, e *tree.Entry) {
 	path := tree.Join(n.path, e.Name)
 	file, err := n.dir.File(e.Name)
 	if err != nil {
-		l.unreadable(path, err)
+		r.unreadable(path, err)
 		return
 	}
 	file.Close()

@@ -385,9 +385,9 @@ func TestDeepTree(t *testing.T) {
 // checkpoints collects checkpoints.
 type checkpoints struct{ results chan *Result }
 
-func (k *checkpoints) options(o *Options) {
-	k.results = make(chan *Result, 10)
-	o.Checkpoint = func(_ context.Context, r *Result) error { k.results <- r; return nil }
+func (c *checkpoints) options(o *Options) {
+	c.results = make(chan *Result, 10)
+	o.Checkpoint = func(_ context.Context, r *Result) error { c.results <- r; return nil }
 }
 
 // A checkpoint contains the files that are finished. All others are as in the last backup.

@@ -60,19 +60,19 @@ func newPathTrie(paths []string) *pathTrie {
 }
 
 // add inserts a path, given as its components, unless the trie already contains one of its ancestors.
-func (b *pathTrie) add(names []string) {
+func (t *pathTrie) add(names []string) {
 	for i, name := range names {
-		child, known := b.children[name]
+		child, known := t.children[name]
 		switch {
 		case known && child == nil:
 			return
 		case i == len(names)-1:
-			b.children[name] = nil
+			t.children[name] = nil
 		case !known:
 			child = &pathTrie{children: make(map[string]*pathTrie)}
-			b.children[name] = child
+			t.children[name] = child
 		}
-		b = child
+		t = child
 	}
 }
 

@@ -68,19 +68,19 @@ func controlWatchdogs(t *testing.T) (expire func(path string)) {
 	}
 }
 
-func (n *hangingFS) OnAdd(ctx context.Context) {
+func (f *hangingFS) OnAdd(ctx context.Context) {
 	for _, name := range []string{"one", "two"} {
-		n.AddChild(name, n.NewPersistentInode(ctx, &hangingFile{disk: n.disk, name: name}, fs.StableAttr{Mode: syscall.S_IFREG}), false)
+		f.AddChild(name, f.NewPersistentInode(ctx, &hangingFile{disk: f.disk, name: name}, fs.StableAttr{Mode: syscall.S_IFREG}), false)
 	}
 }
 
-func (n *hangingFS) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
-	n.disk.call("list", "")
+func (f *hangingFS) Readdir(context.Context) (fs.DirStream, syscall.Errno) {
+	f.disk.call("list", "")
 	return fs.NewListDirStream([]fuse.DirEntry{{Name: "one", Mode: syscall.S_IFREG}, {Name: "two", Mode: syscall.S_IFREG}}), 0
 }
 
-func (n *hangingFS) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
-	n.disk.call("stat", "")
+func (f *hangingFS) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
+	f.disk.call("stat", "")
 	out.Mode = 0o755
 	return 0
 }

@@ -39,17 +39,17 @@ type justChanged struct {
 	ctime atomic.Pointer[tree.Time] // nil: before the change
 }
 
-func (s *justChanged) Stat(name string, e *tree.Entry) error {
-	err := s.source.Stat(name, e)
-	if ctime := s.ctime.Load(); ctime != nil && e.Type == tree.File {
+func (c *justChanged) Stat(name string, e *tree.Entry) error {
+	err := c.source.Stat(name, e)
+	if ctime := c.ctime.Load(); ctime != nil && e.Type == tree.File {
 		e.Ctime = *ctime
 	}
 	return err
 }
 
-func (s *justChanged) File(name string) (tree.SourceFile, error) {
-	f, err := s.source.File(name)
-	return justChangedFile{SourceFile: f, source: s, name: name}, err
+func (c *justChanged) File(name string) (tree.SourceFile, error) {
+	f, err := c.source.File(name)
+	return justChangedFile{SourceFile: f, source: c, name: name}, err
 }
 
 type justChangedFile struct {

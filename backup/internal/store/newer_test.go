@@ -90,20 +90,20 @@ type staleIndex struct {
 	damaged string
 }
 
-func (b staleIndex) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+func (i staleIndex) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	if prefix == store.IndexDir {
 		if err := fn(upstream.Info{Name: prefix + pack.Name{15: 1}.String(), Size: 500}); err != nil {
 			return err
 		}
 	}
-	return b.Backend.List(ctx, prefix, after, fn)
+	return i.Backend.List(ctx, prefix, after, fn)
 }
 
-func (b staleIndex) Head(ctx context.Context, name string) (upstream.Info, error) {
-	if name == b.damaged {
+func (i staleIndex) Head(ctx context.Context, name string) (upstream.Info, error) {
+	if name == i.damaged {
 		return upstream.Info{}, upstream.ErrDamaged
 	}
-	return b.Backend.Head(ctx, name)
+	return i.Backend.Head(ctx, name)
 }
 
 // No repair replaces a damaged tail, so it must not stop a reader.

@@ -24,8 +24,8 @@ type summary struct {
 func prefix(id chunk.ID) uint32 { return binary.LittleEndian.Uint32(id[:]) }
 
 // mayContain reports whether the summarized manifests may contain the chunk. It has no false negatives.
-func (m summary) mayContain(id chunk.ID) bool {
-	_, found := slices.BinarySearch(m.prefixes, prefix(id))
+func (s summary) mayContain(id chunk.ID) bool {
+	_, found := slices.BinarySearch(s.prefixes, prefix(id))
 	return found
 }
 

@@ -146,12 +146,12 @@ type tearingBackend struct {
 	during, leaves string
 }
 
-func (p tearingBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	if !strings.HasPrefix(name, p.during) {
-		return p.Backend.Put(ctx, name, body, size, o)
+func (b tearingBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if !strings.HasPrefix(name, b.during) {
+		return b.Backend.Put(ctx, name, body, size, o)
 	}
 
-	_, err := p.Backend.Put(ctx, name, strings.NewReader(p.leaves), int64(len(p.leaves)), o)
+	_, err := b.Backend.Put(ctx, name, strings.NewReader(b.leaves), int64(len(b.leaves)), o)
 	return upstream.Info{}, errors.Join(err, upstream.ErrUnavailable)
 }
 
@@ -222,11 +222,11 @@ type stuckName struct {
 	name string
 }
 
-func (b stuckName) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	if name == b.name {
+func (n stuckName) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if name == n.name {
 		return upstream.Info{}, errors.Join(upstream.ErrUnavailable, syscall.EIO)
 	}
-	return b.Backend.Put(ctx, name, body, size, o)
+	return n.Backend.Put(ctx, name, body, size, o)
 }
 
 // Each report of lost packs makes the service back up again.

@@ -37,24 +37,24 @@ const (
 // The last argument selects that fraction. If its Width is zero, checkSubset chooses a size, taking the weekly download
 // budget for remote targets into account. The result says what was read, and how long a retry must wait to stay within
 // the budget.
-func (k runner) checkSubset(
+func (r runner) checkSubset(
 	ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset,
 ) (Result, error) {
 	// The width of the subset depends on the total size of the target, which Used takes from the index loaded by
 	// Refresh. A repository with an unreadable index has an unknown size and fails its check below.
 	var stored int64
 	refreshErrors := make(map[*backup.Repo]error)
-	for _, r := range repos {
-		if err := r.Store.Refresh(ctx); err != nil {
-			refreshErrors[r.Repo] = err
+	for _, repo := range repos {
+		if err := repo.Store.Refresh(ctx); err != nil {
+			refreshErrors[repo.Repo] = err
 		}
-		stored += r.Store.Used()
+		stored += repo.Store.Used()
 	}
 
 	var objectsSize int64
 	var objectsErr error
-	if k.objects != nil {
-		objectsSize, objectsErr = k.objects.Size(ctx, t.Name)
+	if r.objects != nil {
+		objectsSize, objectsErr = r.objects.Size(ctx, t.Name)
 		stored += objectsSize
 	}
 
@@ -66,7 +66,7 @@ func (k runner) checkSubset(
 	if subset.Width == 0 && t.Parity().RepairedRecently() {
 		subset.Width = maintenance.FullWidth / degradedSubsets
 	}
-	subset.Width = cmp.Or(subset.Width, subsetWidth(k.Maintenance, t.Target, stored))
+	subset.Width = cmp.Or(subset.Width, subsetWidth(r.Maintenance, t.Target, stored))
 
 	// Check each repository in the same way, whether new backups go to it or not.
 	var bytesRead int64
@@ -74,20 +74,20 @@ func (k runner) checkSubset(
 		if err := refreshErrors[repo]; err != nil {
 			return "", fmt.Errorf("checking: %w", err)
 		}
-		r, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Subset: subset})
-		bytesRead += r.Bytes
+		result, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Subset: subset})
+		bytesRead += result.Bytes
 		if err != nil {
 			return "", err
 		}
-		text := fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes))
-		return text, k.reportDamage(r)
+		text := fmt.Sprintf("%s checked, %s read back", human.Count(result.Snapshots, "backup"), human.Size(result.Bytes))
+		return text, r.reportDamage(result)
 	}
 	text, err := forEachRepo(ctx, repos, check, check)
 
 	// Read the same subset of the S3 objects, if there are any.
 	if objectsSize > 0 {
 		var objects machine.ObjectCheckResult
-		objects, objectsErr = k.objects.Read(ctx, t.Name, subset.Selects)
+		objects, objectsErr = r.objects.Read(ctx, t.Name, subset.Selects)
 		bytesRead += objects.Bytes
 		text += "; " + describeObjects(objects)
 	}
@@ -101,8 +101,8 @@ func (k runner) checkSubset(
 	if hasBudget(t.Target) {
 		// A failed check is retried early, but only once the budget has recovered from these downloads. The wait is
 		// capped at the regular interval.
-		weeks := float64(bytesRead) / float64(k.Maintenance.Download)
-		result.Cooldown = time.Duration(min(weeks*float64(week), float64(k.Maintenance.Check)))
+		weeks := float64(bytesRead) / float64(r.Maintenance.Download)
+		result.Cooldown = time.Duration(min(weeks*float64(week), float64(r.Maintenance.Check)))
 	}
 	return result, err
 }

@@ -43,9 +43,9 @@ const (
 
 // restoreTestDir returns the private scratch directory for restore tests of repo. Each target has its own because
 // targets are tested concurrently.
-func (k runner) restoreTestDir(repo *backup.Repo) string {
+func (r runner) restoreTestDir(repo *backup.Repo) string {
 	// The name dates from 1.0.0-rc.1, and keeping it ensures that the leftovers of that version are deleted too.
-	return filepath.Join(k.CacheDir, "rehearsal", repo.Store.TargetID())
+	return filepath.Join(r.CacheDir, "rehearsal", repo.Store.TargetID())
 }
 
 // sample is a file chosen for a restore test.
@@ -55,12 +55,12 @@ type sample struct {
 }
 
 // testTarget runs a restore test in the repository that receives new backups.
-func (k runner) testTarget(
+func (r runner) testTarget(
 	ctx context.Context, _ *machine.Target, repos []*machine.Repository, _ Subset,
 ) (Result, error) {
-	for _, r := range repos {
-		if r.Active {
-			return k.restoreTest(ctx, r.Repo)
+	for _, repo := range repos {
+		if repo.Active {
+			return r.restoreTest(ctx, repo.Repo)
 		}
 	}
 	return Result{}, nil
@@ -69,31 +69,31 @@ func (k runner) testTarget(
 // restoreTest checks that the backups in repo can be restored. It restores sample files from each folder's newest
 // snapshot and verifies their metadata. If the original file is unchanged, it compares the contents too. Database dumps
 // are tested by loading them into an empty server. The result has no text if nothing could be tested.
-func (k runner) restoreTest(ctx context.Context, repo *backup.Repo) (Result, error) {
+func (r runner) restoreTest(ctx context.Context, repo *backup.Repo) (Result, error) {
 	all, err := repo.Snapshots(ctx)
 
 	// Continue with the readable snapshots. The "check" task reports the others.
 	if err != nil && len(all) == 0 {
 		return Result{}, err
 	}
-	newest := currentSnapshots(repo, all, k.Host)
+	newest := currentSnapshots(repo, all, r.Host)
 
 	// An interrupted restore test may have left files behind.
-	if err := removeRestored(k.restoreTestDir(repo)); err != nil {
+	if err := removeRestored(r.restoreTestDir(repo)); err != nil {
 		return Result{}, fmt.Errorf("deleting the last restore test: %w", err)
 	}
-	defer removeRestored(k.restoreTestDir(repo))
+	defer removeRestored(r.restoreTestDir(repo))
 
 	files := 0
 	bad := 0
 	var dumps problem.List
 	var rejected error
-	for _, folder := range k.Folders {
+	for _, folder := range r.Folders {
 		s := newest[folder.Name]
 		if s == nil {
 			continue
 		}
-		n, wrong, err := k.testFolder(ctx, repo, s)
+		n, wrong, err := r.testFolder(ctx, repo, s)
 		if err != nil {
 			return Result{}, fmt.Errorf("testing a restore of %s: %w", folder.Name, err)
 		}
@@ -176,16 +176,16 @@ type errorRecorder struct {
 	err    error
 }
 
-func (f *errorRecorder) Read(b []byte) (int, error) {
-	n, err := f.reader.Read(b)
+func (r *errorRecorder) Read(b []byte) (int, error) {
+	n, err := r.reader.Read(b)
 	if err != io.EOF {
-		f.err = cmp.Or(f.err, err)
+		r.err = cmp.Or(r.err, err)
 	}
 	return n, err
 }
 
 // testFolder restores a random sample of files from s, and returns how many it tested and how many failed.
-func (k runner) testFolder(
+func (r runner) testFolder(
 	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot,
 ) (files, bad int, err error) {
 	samples, err := pickSamples(ctx, repo, s)
@@ -193,32 +193,32 @@ func (k runner) testFolder(
 		return 0, 0, err
 	}
 
-	o := restore.Options{To: filepath.Join(k.restoreTestDir(repo), s.ID), Verify: true}
+	o := restore.Options{To: filepath.Join(r.restoreTestDir(repo), s.ID), Verify: true}
 	for _, x := range samples {
 		o.Paths = append(o.Paths, x.name)
 	}
 
-	r, err := repo.Restore(ctx, s, o)
+	result, err := repo.Restore(ctx, s, o)
 	if err != nil {
 		return 0, 0, err
 	}
-	for _, f := range r.Failed {
-		k.log.Error("restore test: not restored", zap.String("file", f.Path), zap.String("error", f.Err))
+	for _, f := range result.Failed {
+		r.log.Error("restore test: not restored", zap.String("file", f.Path), zap.String("error", f.Err))
 	}
 
 	for _, x := range samples {
-		err := compare(restoredPath(o.To, x.name, r.Renamed), filepath.Join(s.TopDir(), x.name), x.entry)
+		err := compare(restoredPath(o.To, x.name, result.Renamed), filepath.Join(s.TopDir(), x.name), x.entry)
 		switch {
 		case errors.Is(err, errOriginalUnreadable):
-			k.log.Warn("restore test", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
+			r.log.Warn("restore test", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
 		case err != nil:
 			bad++
-			k.log.Error("restore test", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
+			r.log.Error("restore test", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
 		}
 	}
 
 	// A file that was not restored usually fails the comparison, too, so the two counts are not added.
-	return len(samples), max(bad, len(r.Failed)), removeRestored(o.To)
+	return len(samples), max(bad, len(result.Failed)), removeRestored(o.To)
 }
 
 // removeRestored is like [os.RemoveAll], but also deletes directories that were restored with a read-only mode, such as

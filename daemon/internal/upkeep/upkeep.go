@@ -157,7 +157,7 @@ func forEachRepo(ctx context.Context, repos []*machine.Repository, active, other
 
 // pruneTarget expires and prunes snapshots in each of a target's repositories, unless the access key cannot delete. It
 // then renews the object locks.
-func (k runner) pruneTarget(
+func (r runner) pruneTarget(
 	ctx context.Context, t *machine.Target, repos []*machine.Repository, _ Subset,
 ) (Result, error) {
 	// The MayDelete probe fails on a full target, where pruning is needed most, so ignore its error. The prune will
@@ -165,7 +165,7 @@ func (k runner) pruneTarget(
 	text := "no space was freed because the access key may not delete"
 	var err error
 	if mayDelete, probeErr := t.Immutability().MayDelete(ctx); probeErr != nil || mayDelete {
-		text, err = forEachRepo(ctx, repos, k.prune, k.prune)
+		text, err = forEachRepo(ctx, repos, r.prune, r.prune)
 	}
 
 	// Renew the locks even if the prune failed, since an attacker can make it fail.
@@ -176,23 +176,23 @@ func (k runner) pruneTarget(
 }
 
 // prune applies the retention policy and frees unused space. In the configuration, this task is called "prune".
-func (k runner) prune(ctx context.Context, repo *backup.Repo) (string, error) {
+func (r runner) prune(ctx context.Context, repo *backup.Repo) (string, error) {
 	// Forget the snapshots kept by neither the retention policy nor a pin. An empty policy keeps everything.
 	forgotten := 0
-	keep := machine.RetentionPolicy(k.Keep)
-	pins := k.pins(ctx)
-	for _, folder := range k.Folders {
+	keep := machine.RetentionPolicy(r.Keep)
+	pins := r.pins(ctx)
+	for _, folder := range r.Folders {
 		if keep.Empty() {
 			break
 		}
-		r, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
+		result, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
 		if err != nil {
 			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
 		}
-		forgotten += len(r.Removed)
+		forgotten += len(result.Removed)
 	}
 
-	r, err := repo.Prune(ctx, maintenance.PruneOptions{ProtectDeleted: true})
+	result, err := repo.Prune(ctx, maintenance.PruneOptions{ProtectDeleted: true})
 	if errors.Is(err, maintenance.ErrDeleted) {
 		// Another machine deleted some of our snapshots, and the prune spared their data. The status already reports
 		// the deletion, so do not fail the task.
@@ -204,25 +204,25 @@ func (k runner) prune(ctx context.Context, repo *backup.Repo) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s forgotten, %s freed", human.Count(forgotten, "old backup"), human.Size(r.RemovedBytes)), nil
+	return fmt.Sprintf("%s forgotten, %s freed", human.Count(forgotten, "old backup"), human.Size(result.RemovedBytes)), nil
 }
 
 // reportDamage logs the first problems that a check found. It returns a [DamageError] if there are problems, or if earlier
 // backups have disappeared.
-func (k runner) reportDamage(r maintenance.CheckReport) error {
-	for i, p := range r.Problems {
+func (r runner) reportDamage(result maintenance.CheckReport) error {
+	for i, p := range result.Problems {
 		if i == 100 {
 			break // "coffer check" lists all
 		}
-		k.log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err),
+		r.log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err),
 			zap.Int("touches", len(p.Affected)))
 	}
 
 	switch {
-	case len(r.Problems) > 0:
-		err := fmt.Errorf("%s damaged or missing", isAre(len(r.Problems), "object"))
+	case len(result.Problems) > 0:
+		err := fmt.Errorf("%s damaged or missing", isAre(len(result.Problems), "object"))
 		return newDamageError(err, advice.Do("Repair them", action.Repair))
-	case len(r.Rollbacks) > 0:
+	case len(result.Rollbacks) > 0:
 		err := errors.New("some earlier backups have disappeared")
 		return newDamageError(err, advice.Do("Is it the right disk? To accept the loss", action.AcceptLoss))
 	}

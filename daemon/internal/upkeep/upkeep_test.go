@@ -67,38 +67,38 @@ func newFixture(t *testing.T) *fixture {
 	return h
 }
 
-func (h *fixture) write(name, text string) {
-	h.t.Helper()
-	file := filepath.Join(h.source, name)
+func (f *fixture) write(name, text string) {
+	f.t.Helper()
+	file := filepath.Join(f.source, name)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		h.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	if err := os.WriteFile(file, []byte(text), 0o640); err != nil {
-		h.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
-func (h *fixture) backup(host string, at time.Time) {
-	h.t.Helper()
-	if _, r, err := h.repo.Backup(h.t.Context(), backup.BackupOptions{Source: "docs", Host: host, Path: h.source, Time: at}); err != nil || len(r.Failed) > 0 {
-		h.t.Fatal(r.Failed, err)
+func (f *fixture) backup(host string, at time.Time) {
+	f.t.Helper()
+	if _, r, err := f.repo.Backup(f.t.Context(), backup.BackupOptions{Source: "docs", Host: host, Path: f.source, Time: at}); err != nil || len(r.Failed) > 0 {
+		f.t.Fatal(r.Failed, err)
 	}
 }
 
 // run runs a task that examines all data.
-func (h *fixture) run(name string) (string, error) {
+func (f *fixture) run(name string) (string, error) {
 	if name == "prune" {
-		return h.c.prune(h.t.Context(), h.repo)
+		return f.c.prune(f.t.Context(), f.repo)
 	}
-	result, err := h.c.restoreTest(h.t.Context(), h.repo)
+	result, err := f.c.restoreTest(f.t.Context(), f.repo)
 	return result.Text, err
 }
 
 // check checks a subset, as if the repository were at target.
-func (h *fixture) check(target config.Target, subset Subset) (Result, error) {
-	repos := []*machine.Repository{{Repo: h.repo, Active: true}}
-	m := &machine.Machine{Settings: h.c.Settings}
-	return h.c.checkSubset(h.t.Context(), &machine.Target{Target: target, Machine: m}, repos, subset)
+func (f *fixture) check(target config.Target, subset Subset) (Result, error) {
+	repos := []*machine.Repository{{Repo: f.repo, Active: true}}
+	m := &machine.Machine{Settings: f.c.Settings}
+	return f.c.checkSubset(f.t.Context(), &machine.Target{Target: target, Machine: m}, repos, subset)
 }
 
 // wantDamage checks that err reports damage, with a hint.
@@ -258,31 +258,31 @@ func TestCycleLength(t *testing.T) {
 }
 
 // packs returns the files of the repository that contain data.
-func (h *fixture) packs() map[string]bool {
-	h.t.Helper()
+func (f *fixture) packs() map[string]bool {
+	f.t.Helper()
 	all := make(map[string]bool)
-	err := filepath.WalkDir(filepath.Join(h.store, "packs"), func(p string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(filepath.Join(f.store, "packs"), func(p string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() {
 			all[p] = true
 		}
 		return err
 	})
 	if err != nil || len(all) == 0 {
-		h.t.Fatalf("%d packs: %v", len(all), err)
+		f.t.Fatalf("%d packs: %v", len(all), err)
 	}
 	return all
 }
 
 // flip changes a byte in the middle of a file, or changes it back.
-func (h *fixture) flip(file string) {
-	h.t.Helper()
+func (f *fixture) flip(file string) {
+	f.t.Helper()
 	b, err := os.ReadFile(file)
 	if err == nil {
 		b[len(b)/2] ^= 1
 		err = errors.Join(os.Chmod(file, 0o600), os.WriteFile(file, b, 0o600))
 	}
 	if err != nil {
-		h.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 

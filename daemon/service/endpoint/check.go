@@ -84,8 +84,8 @@ func (runner *Runner) Read(
 }
 
 // measure counts the selected versions and their bytes.
-func (e *instance) measure(ctx context.Context, selects objects.Subset) (read machine.ObjectCheckResult, err error) {
-	err = e.WithStore(ctx, func(_ context.Context, s *objects.Store) (err error) {
+func (i *instance) measure(ctx context.Context, selects objects.Subset) (read machine.ObjectCheckResult, err error) {
+	err = i.WithStore(ctx, func(_ context.Context, s *objects.Store) (err error) {
 		read.Versions, read.Bytes, err = s.Size(selects)
 		return err
 	})

@@ -237,7 +237,7 @@ func ifForeign(ctx context.Context, t *machine.Target, do func(*claimState) erro
 }
 
 // foreign reports whether another machine owns the S3 objects. A clone of this machine counts as another machine.
-func (k *localClaim) foreign() bool { return k.Number > 0 && k.First == 0 }
+func (c *localClaim) foreign() bool { return c.Number > 0 && c.First == 0 }
 
 // moved reports whether the claim says that the objects are at another location now.
 func (c claim) moved() bool { return c.Moved != machine.ObjectLocation{} }

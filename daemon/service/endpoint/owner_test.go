@@ -145,18 +145,18 @@ func newSharedTarget(t *testing.T) sharedTarget {
 	return p
 }
 
-// target sets up a new machine, and returns its target at p. settings continue its settings file.
-func (p sharedTarget) target(t *testing.T, host string, settings ...string) *machine.Target {
+// target sets up a new machine, and returns its target at s. settings continue its settings file.
+func (s sharedTarget) target(t *testing.T, host string, settings ...string) *machine.Target {
 	dir := t.TempDir()
 	state := filepath.Join(dir, "state")
 	testfiles.Write(t, dir, "coffer.toml", fmt.Sprintf("host = %q\nstate_dir = %q\ncache_dir = %q\n"+
-		"[[target]]\nname = 'target'\npath = %q\n%s", host, state, filepath.Join(dir, "cache"), p.dir, strings.Join(settings, "\n")))
-	testfiles.Must(t, keyring.At(state).Init(keyring.NewProfile(p.key.Repository(p.id), host, time.Now()), p.key))
+		"[[target]]\nname = 'target'\npath = %q\n%s", host, state, filepath.Join(dir, "cache"), s.dir, strings.Join(settings, "\n")))
+	testfiles.Must(t, keyring.At(state).Init(keyring.NewProfile(s.key.Repository(s.id), host, time.Now()), s.key))
 
 	m, err := machine.Open(filepath.Join(dir, "coffer.toml"), machine.Options{})
 	testfiles.Must(t, err)
 	target := m.Targets()[0]
-	testfiles.Must(t, target.SaveID(p.id))
+	testfiles.Must(t, target.SaveID(s.id))
 	return target
 }
 

@@ -381,11 +381,11 @@ func (runner *Runner) URL() string {
 
 // resolveKeys asks the target which key the endpoint uses. It waits a few seconds for the first attempt and, if that
 // fails, keeps retrying in the background.
-func (e *instance) resolveKeys(ctx context.Context) {
+func (i *instance) resolveKeys(ctx context.Context) {
 	ask := func(ctx context.Context) error {
-		_, err := ResolveKeys(ctx, e.target)
+		_, err := ResolveKeys(ctx, i.target)
 		if err != nil {
-			e.health.recordInternal(proxy.Result{Err: err})
+			i.health.recordInternal(proxy.Result{Err: err})
 		}
 		return err
 	}

@@ -22,122 +22,122 @@ type Batch struct {
 func (ix *Index) NewBatch() *Batch { return &Batch{index: ix, batch: ix.db.NewBatch()} }
 
 // set encrypts v and stores it under key.
-func (c *Batch) set(key []byte, v any) {
-	if c.err != nil {
+func (b *Batch) set(key []byte, v any) {
+	if b.err != nil {
 		return
 	}
 	plain, err := encMode.Marshal(v)
 	if err != nil {
-		c.err = fmt.Errorf("encoding a row of the index: %w", err)
+		b.err = fmt.Errorf("encoding a row of the index: %w", err)
 		return
 	}
 
 	// Allocate room to append the ciphertext to the nonce.
-	aead := c.index.aead
+	aead := b.index.aead
 	nonce := make([]byte, aead.NonceSize(), aead.NonceSize()+len(plain)+aead.Overhead())
 	rand.Read(nonce)
-	c.err = c.batch.Set(key, aead.Seal(nonce, nonce, plain, key), nil)
+	b.err = b.batch.Set(key, aead.Seal(nonce, nonce, plain, key), nil)
 }
 
-func (c *Batch) delete(key []byte) {
-	if c.err == nil {
-		c.err = c.batch.Delete(key, nil)
+func (b *Batch) delete(key []byte) {
+	if b.err == nil {
+		b.err = b.batch.Delete(key, nil)
 	}
 }
 
 // ReplaceObject adds the version o and its part table, and removes old if it is not nil.
-func (c *Batch) ReplaceObject(bucket, key string, old, o *Object, parts []seal.PartInfo) {
+func (b *Batch) ReplaceObject(bucket, key string, old, o *Object, parts []seal.PartInfo) {
 	if old != nil {
-		c.DropObject(bucket, key, old)
+		b.DropObject(bucket, key, old)
 	}
-	c.MarkObject(bucket, key, o, o.Lost, o.Fingerprint)
+	b.MarkObject(bucket, key, o, o.Lost, o.Fingerprint)
 	if o.PartCount > 0 {
-		c.set(versionKey(rowPartTable, bucket, key, o.Generation), parts)
+		b.set(versionKey(rowPartTable, bucket, key, o.Generation), parts)
 	}
 }
 
 // MarkObject records whether the backend file of o is lost, meaning missing or damaged. It also records the fingerprint
 // that detects changes to the file. It updates both o and the index.
-func (c *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint string) {
+func (b *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint string) {
 	name := Name{bucket, key, o.Version}
 	if lost {
-		c.set(name.key(rowLost), name)
+		b.set(name.key(rowLost), name)
 	} else if o.Lost {
-		c.delete(name.key(rowLost))
+		b.delete(name.key(rowLost))
 	}
 
 	o.Lost = lost
 	o.Fingerprint = fingerprint
-	c.set(versionKey(rowObject, bucket, key, o.Generation), o)
+	b.set(versionKey(rowObject, bucket, key, o.Generation), o)
 }
 
 // DropObject removes a version.
-func (c *Batch) DropObject(bucket, key string, o *Object) {
-	c.delete(versionKey(rowObject, bucket, key, o.Generation))
+func (b *Batch) DropObject(bucket, key string, o *Object) {
+	b.delete(versionKey(rowObject, bucket, key, o.Generation))
 	if o.PartCount > 0 {
-		c.delete(versionKey(rowPartTable, bucket, key, o.Generation))
+		b.delete(versionKey(rowPartTable, bucket, key, o.Generation))
 	}
 	if o.Lost {
-		c.delete(Name{bucket, key, o.Version}.key(rowLost))
+		b.delete(Name{bucket, key, o.Version}.key(rowLost))
 	}
 }
 
 // PutTombstone records a tombstone for the name n. All writes to n up to the given generation (write sequence number)
 // count as deleted.
-func (c *Batch) PutTombstone(n Name, generation uint64) { c.set(n.key(rowTombstone), generation) }
+func (b *Batch) PutTombstone(n Name, generation uint64) { b.set(n.key(rowTombstone), generation) }
 
 // PutBucket adds or replaces a bucket.
-func (c *Batch) PutBucket(name string, b *Bucket) { c.set(bucketKey(name), b) }
+func (b *Batch) PutBucket(name string, bucket *Bucket) { b.set(bucketKey(name), bucket) }
 
 // DropBucket removes a bucket.
-func (c *Batch) DropBucket(name string) { c.delete(bucketKey(name)) }
+func (b *Batch) DropBucket(name string) { b.delete(bucketKey(name)) }
 
 // PutUpload adds an unfinished upload.
-func (c *Batch) PutUpload(bucket, key string, u *Upload) { c.set(uploadKey(bucket, key, u.ID), u) }
+func (b *Batch) PutUpload(bucket, key string, u *Upload) { b.set(uploadKey(bucket, key, u.ID), u) }
 
 // PutPart adds or replaces a part of an unfinished upload.
-func (c *Batch) PutPart(id string, p *UploadedPart) { c.set(partKey(id, p.Number), p) }
+func (b *Batch) PutPart(id string, p *UploadedPart) { b.set(partKey(id, p.Number), p) }
 
 // DropUpload removes an unfinished upload and its parts.
-func (c *Batch) DropUpload(bucket, key, id string, parts []UploadedPart) {
-	c.delete(uploadKey(bucket, key, id))
+func (b *Batch) DropUpload(bucket, key, id string, parts []UploadedPart) {
+	b.delete(uploadKey(bucket, key, id))
 	for _, p := range parts {
-		c.delete(partKey(id, p.Number))
+		b.delete(partKey(id, p.Number))
 	}
 }
 
 // Resolve removes the intent record that [Index.LogIntent] stored for a write to name. Call it once the write's outcome
 // is known.
-func (c *Batch) Resolve(name Name) {
-	c.delete(name.key(rowIntent))
-	c.resolved = append(c.resolved, name)
+func (b *Batch) Resolve(name Name) {
+	b.delete(name.key(rowIntent))
+	b.resolved = append(b.resolved, name)
 }
 
 // Commit makes the change durable. The change must not be used afterwards.
-func (c *Batch) Commit() error { return c.finish(pebble.Sync) }
+func (b *Batch) Commit() error { return b.finish(pebble.Sync) }
 
 // CommitNoSync is like Commit but does not sync, so a crash may undo the change. Use it only for data that can be read
 // from the backend again.
-func (c *Batch) CommitNoSync() error { return c.finish(pebble.NoSync) }
+func (b *Batch) CommitNoSync() error { return b.finish(pebble.NoSync) }
 
 // finish commits the batch. On success, the writes passed to [Batch.Resolve] no longer count as unresolved.
-func (c *Batch) finish(options *pebble.WriteOptions) error {
-	defer c.batch.Close()
-	if c.err != nil {
-		return c.err
+func (b *Batch) finish(options *pebble.WriteOptions) error {
+	defer b.batch.Close()
+	if b.err != nil {
+		return b.err
 	}
-	if err := c.batch.Commit(options); err != nil {
+	if err := b.batch.Commit(options); err != nil {
 		return fmt.Errorf("writing the endpoint's index: %w", err)
 	}
 
 	// [Index.NextGeneration] commits while holding the lock, so take it only if there are intents to remove.
-	if len(c.resolved) == 0 {
+	if len(b.resolved) == 0 {
 		return nil
 	}
-	c.index.mu.Lock()
-	defer c.index.mu.Unlock()
-	for _, name := range c.resolved {
-		delete(c.index.intents, name)
+	b.index.mu.Lock()
+	defer b.index.mu.Unlock()
+	for _, name := range b.resolved {
+		delete(b.index.intents, name)
 	}
 	return nil
 }

@@ -20,9 +20,9 @@ func (ix *Index) Unidentified(prefix string) (files []UnidentifiedFile, err erro
 }
 
 // PutUnidentified records a backend file that is too damaged to reveal its bucket and key.
-func (c *Batch) PutUnidentified(f UnidentifiedFile) {
-	c.index.hasUnidentified.Store(true)
-	c.set(unidentifiedKey(f.File), f)
+func (b *Batch) PutUnidentified(f UnidentifiedFile) {
+	b.index.hasUnidentified.Store(true)
+	b.set(unidentifiedKey(f.File), f)
 }
 
 // DropUnidentified removes the records of unidentifiable backend files whose file names start with prefix.

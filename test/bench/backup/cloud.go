@@ -73,42 +73,42 @@ func cloud(t *testing.T, rep int) {
 
 // addSnapshots increases the number of snapshots to 200, at any scale. To save time, restic copies most of
 // them, which makes no difference to its listing.
-func (o tool) addSnapshots(source *testuser.Machine) {
+func (t tool) addSnapshots(source *testuser.Machine) {
 	backups, doublings := 198, 0 // coffer has written no snapshot for the backup without changes
-	if o.name == "restic" {
+	if t.name == "restic" {
 		backups, doublings = 22, 3
 	}
 
 	for i := range backups {
 		source.Write(letter, fmt.Sprint("version ", i))
-		o.run("backup")
+		t.run("backup")
 	}
 	for i := range doublings {
-		o.Must(testuser.Program(o.T, "restic"), "rewrite", "--new-host", fmt.Sprint("copy", i))
+		t.Must(testuser.Program(t.T, "restic"), "rewrite", "--new-host", fmt.Sprint("copy", i))
 	}
 }
 
-// onNewMachine returns o on a machine that has only the address and the keys of the repository.
-func (o tool) onNewMachine(server *testminio.Server, source string) tool {
+// onNewMachine returns t on a machine that has only the address and the keys of the repository.
+func (t tool) onNewMachine(server *testminio.Server, source string) tool {
 	file := source + "/" + letter
-	if o.name == "restic" {
-		o.Machine = newResticMachine(o.T, server)
-		o.commands = map[string]string{
-			"restore":  o.commands["restore"],
+	if t.name == "restic" {
+		t.Machine = newResticMachine(t.T, server)
+		t.commands = map[string]string{
+			"restore":  t.commands["restore"],
 			"one-file": "restore -q latest --target out --include " + file,
 			"list":     "snapshots",
 		}
-		return o
+		return t
 	}
 
-	open := " --target " + server.Endpoint + "/coffer --paper-key " + o.Path("key")
-	o.Machine = testuser.New(o.T, server.Env()...)
-	o.commands = map[string]string{
-		"restore":  o.commands["restore"] + open,
+	open := " --target " + server.Endpoint + "/coffer --paper-key " + t.Path("key")
+	t.Machine = testuser.New(t.T, server.Env()...)
+	t.commands = map[string]string{
+		"restore":  t.commands["restore"] + open,
 		"one-file": "restore " + file + " --to out" + open,
 		"list":     "history" + open,
 	}
-	return o
+	return t
 }
 
 // reportCloud expects coffer to be no slower than restic. Where the connection is the limit, the two tie.

@@ -96,25 +96,25 @@ func newResticMachine(t testing.TB, server *testminio.Server) *testuser.Machine 
 	return testuser.New(t, env...)
 }
 
-func (o tool) run(command string) bench.Cost {
-	return bench.Run(o.Machine, testuser.Program(o.T, o.name), strings.Fields(o.commands[command])...)
+func (t tool) run(command string) bench.Cost {
+	return bench.Run(t.Machine, testuser.Program(t.T, t.name), strings.Fields(t.commands[command])...)
 }
 
 // forgetFirst deletes the first of two backups.
-func (o tool) forgetFirst() {
-	if o.name == "restic" {
-		o.run("forget")
+func (t tool) forgetFirst() {
+	if t.name == "restic" {
+		t.run("forget")
 		return
 	}
 
 	// Forget it explicitly, because the retention policy keeps the snapshot before a large deletion.
 	var backups []struct{ ID string }
-	must(o.T, json.Unmarshal([]byte(o.Must("coffer", "history", "--json")), &backups))
-	o.Must("coffer", "forget", "--yes", backups[len(backups)-1].ID)
+	must(t.T, json.Unmarshal([]byte(t.Must("coffer", "history", "--json")), &backups))
+	t.Must("coffer", "forget", "--yes", backups[len(backups)-1].ID)
 }
 
 // verify compares the restored files with the source, and deletes them.
-func (o tool) verify(source string) { o.Sh("diff -rq " + source + " " + o.restored + "; rm -r out") }
+func (t tool) verify(source string) { t.Sh("diff -rq " + source + " " + t.restored + "; rm -r out") }
 
 // repetition runs all steps with both tools against a new server, alternating which tool goes first.
 func repetition(t *testing.T, workload string, rep int) {

@@ -71,8 +71,8 @@ var copyBuffers = sync.Pool{New: func() any { return new([256 << 10]byte) }}
 
 // request sends one signed request. If there is an object, a PUT sends it, and a GET must return as many bytes. The
 // signature does not include the body, because this saves CPU time.
-func (o *target) request(method, path string, object *io.SectionReader, byteRange string) error {
-	req, err := http.NewRequest(method, o.URL+"/"+path, nil)
+func (t *target) request(method, path string, object *io.SectionReader, byteRange string) error {
+	req, err := http.NewRequest(method, t.URL+"/"+path, nil)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (o *target) request(method, path string, object *io.SectionReader, byteRang
 		req.Header.Set("Range", byteRange)
 	}
 
-	resp, err := client.Do(signer.SignV4(*req, o.Access, o.Secret, "", "us-east-1"))
+	resp, err := client.Do(signer.SignV4(*req, t.Access, t.Secret, "", "us-east-1"))
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (o *target) request(method, path string, object *io.SectionReader, byteRang
 	n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, resp.Body, buffer[:])
 	wrongSize := method == "GET" && object != nil && n != object.Size()
 	if resp.StatusCode >= 300 || wrongSize {
-		return fmt.Errorf("%s: %s %s: %s, %d bytes", o.name, method, path, resp.Status, n)
+		return fmt.Errorf("%s: %s %s: %s, %d bytes", t.name, method, path, resp.Status, n)
 	}
 	return err
 }

@@ -45,14 +45,14 @@ func New(b upstream.Backend, dir string) *Backend {
 }
 
 // Close closes the local folder and the backend.
-func (s *Backend) Close() error { return errors.Join(s.uploads.Close(), s.Backend.Close()) }
+func (b *Backend) Close() error { return errors.Join(b.uploads.Close(), b.Backend.Close()) }
 
 // Copy implements [upstream.ObjectBackend] by streaming a download of src into an upload of dst, without using the
 // local disk.
-func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
+func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.WrapError(&err, "copying %q to %q", src, dst)
 
-	body, info, err := s.Get(ctx, src, 0, -1)
+	body, info, err := b.Get(ctx, src, 0, -1)
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -61,7 +61,7 @@ func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 	if err := o.CheckSource(info); err != nil {
 		return upstream.Info{}, err
 	}
-	return s.Put(ctx, dst, body, putSize(info.Size), o)
+	return b.Put(ctx, dst, body, putSize(info.Size), o)
 }
 
 // putSize returns the size to pass to Put. Large objects are declared as being of unknown size, so that a bucket
@@ -75,27 +75,27 @@ func putSize(size int64) int64 {
 
 // StartMultipart implements [upstream.ObjectBackend]. It creates the upload on the local disk, without contacting the
 // remote backend.
-func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	if err := s.prepare(ctx); err != nil {
+func (b *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+	if err := b.prepare(ctx); err != nil {
 		return "", err
 	}
 
-	id, err := s.uploads.StartMultipart(ctx, name, o)
+	id, err := b.uploads.StartMultipart(ctx, name, o)
 	return id, localError(err)
 }
 
 // PutPart implements [upstream.ObjectBackend]. If the local disk has no room, the error is [syscall.ENOSPC].
-func (s *Backend) PutPart(
+func (b *Backend) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (string, error) {
-	if err := s.prepare(ctx); err != nil {
+	if err := b.prepare(ctx); err != nil {
 		return "", err
 	}
 
 	// Parts that are being written at the same time need room, too.
-	inFlight := s.inFlight.Add(size)
-	defer s.inFlight.Add(-size)
-	free, err := s.uploads.Free(ctx)
+	inFlight := b.inFlight.Add(size)
+	defer b.inFlight.Add(-size)
+	free, err := b.uploads.Free(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -103,22 +103,22 @@ func (s *Backend) PutPart(
 		return "", fmt.Errorf("collecting part %d of %q on the local disk: %w", number, name, syscall.ENOSPC)
 	}
 
-	etag, err := s.uploads.PutPart(ctx, name, id, number, body, size)
+	etag, err := b.uploads.PutPart(ctx, name, id, number, body, size)
 	return etag, localError(err)
 }
 
 // CompleteMultipart implements [upstream.ObjectBackend]. It uploads the locally staged parts as one object, so it can
 // take a long time. After an error, the parts are kept so that the caller can try again.
-func (s *Backend) CompleteMultipart(
+func (b *Backend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (info upstream.Info, err error) {
-	if err := s.prepare(ctx); err != nil {
+	if err := b.prepare(ctx); err != nil {
 		return upstream.Info{}, err
 	}
 
-	err = s.uploads.ReadParts(name, id, parts, func(body *io.SectionReader, meta map[string]string) error {
+	err = b.uploads.ReadParts(name, id, parts, func(body *io.SectionReader, meta map[string]string) error {
 		o.Meta = meta
-		info, err = s.Put(ctx, name, body, putSize(body.Size()), o)
+		info, err = b.Put(ctx, name, body, putSize(body.Size()), o)
 		return err
 	})
 	if err != nil {
@@ -126,33 +126,33 @@ func (s *Backend) CompleteMultipart(
 	}
 
 	// The object is stored. If the parts cannot be removed now, the folder removes them after a week.
-	_ = s.uploads.AbortMultipart(context.WithoutCancel(ctx), name, id)
+	_ = b.uploads.AbortMultipart(context.WithoutCancel(ctx), name, id)
 	return info, nil
 }
 
 // AbortMultipart implements [upstream.ObjectBackend]. It deletes the locally staged parts, without contacting the
 // remote backend.
-func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
-	if err := s.prepare(ctx); err != nil {
+func (b *Backend) AbortMultipart(ctx context.Context, name, id string) error {
+	if err := b.prepare(ctx); err != nil {
 		return err
 	}
-	return localError(s.uploads.AbortMultipart(ctx, name, id))
+	return localError(b.uploads.AbortMultipart(ctx, name, id))
 }
 
 // ListMultipart implements [upstream.ObjectBackend]. It lists only the uploads of this machine.
-func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	if err := s.prepare(ctx); err != nil {
+func (b *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+	if err := b.prepare(ctx); err != nil {
 		return err
 	}
-	return s.uploads.ListMultipart(ctx, prefix, fn)
+	return b.uploads.ListMultipart(ctx, prefix, fn)
 }
 
 // prepare creates the folder of the uploads, unless it exists.
-func (s *Backend) prepare(ctx context.Context) error {
-	if s.uploads.Open(ctx) == nil {
+func (b *Backend) prepare(ctx context.Context) error {
+	if b.uploads.Open(ctx) == nil {
 		return nil
 	}
-	return localError(s.uploads.Create(ctx))
+	return localError(b.uploads.Create(ctx))
 }
 
 // localError converts an error of the local folder, so that a full local disk does not look like a full target.

@@ -63,7 +63,7 @@ type (
 
 func majority(s people) int     { return bits.OnesCount8(uint8(s))/2 + 1 }
 func size(s people) int         { return bits.OnesCount8(uint8(s)) }
-func (s people) has(i int) bool { return s>>i&1 > 0 }
+func (p people) has(i int) bool { return p>>i&1 > 0 }
 
 var friendsOf = func() (all [128][]protocol.Friend) {
 	for s := range all {
@@ -77,8 +77,8 @@ var friendsOf = func() (all [128][]protocol.Friend) {
 }()
 
 // real scales the number, so that the largest one is beyond maxJump.
-func (l membership) real() *protocol.Membership {
-	return &protocol.Membership{Number: uint64(l.number) * 2 * maxJump / last, Friends: friendsOf[l.friends]}
+func (m membership) real() *protocol.Membership {
+	return &protocol.Membership{Number: uint64(m.number) * 2 * maxJump / last, Friends: friendsOf[m.friends]}
 }
 
 // signers returns who has signed l. The people in helps sign everything.

@@ -35,67 +35,67 @@ func newTestVault(t *testing.T) *testVault {
 	return c
 }
 
-func (c *testVault) add(i protocol.Item) bool { return c.Add(time.Now(), false, i) }
+func (v *testVault) add(i protocol.Item) bool { return v.Add(time.Now(), false, i) }
 
-func (c *testVault) signInvitation(by ed25519.PrivateKey, name string, invitation *protocol.InvitationKeys) bool {
-	c.number = protocol.NextNumber(time.Now(), c.number)
-	return c.add(protocol.Item{Invitation: protocol.NewInvitation(by, c.Membership(), name, c.number, invitation)})
+func (v *testVault) signInvitation(by ed25519.PrivateKey, name string, invitation *protocol.InvitationKeys) bool {
+	v.number = protocol.NextNumber(time.Now(), v.number)
+	return v.add(protocol.Item{Invitation: protocol.NewInvitation(by, v.Membership(), name, v.number, invitation)})
 }
 
-func (c *testVault) admit(by, key ed25519.PrivateKey) bool {
-	return c.add(protocol.Item{Admission: protocol.NewAdmission(by, c.Membership().Vault, protocol.Public(key))})
+func (v *testVault) admit(by, key ed25519.PrivateKey) bool {
+	return v.add(protocol.Item{Admission: protocol.NewAdmission(by, v.Membership().Vault, protocol.Public(key))})
 }
 
-func (c *testVault) vote(by ed25519.PrivateKey, invitation *protocol.InvitationKeys, user ed25519.PrivateKey) bool {
-	vote := protocol.NewVote(by, c.Membership().Vault, protocol.Public(invitation.Key), protocol.Public(user))
-	return c.add(protocol.Item{Vote: vote})
+func (v *testVault) vote(by ed25519.PrivateKey, invitation *protocol.InvitationKeys, user ed25519.PrivateKey) bool {
+	vote := protocol.NewVote(by, v.Membership().Vault, protocol.Public(invitation.Key), protocol.Public(user))
+	return v.add(protocol.Item{Vote: vote})
 }
 
 // invite is like [testVault.sendInvitation], and also votes for the keys.
-func (c *testVault) invite(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
-	invitation := c.sendInvitation(by, name, keys...)
+func (v *testVault) invite(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
+	invitation := v.sendInvitation(by, name, keys...)
 	for _, key := range keys {
-		c.vote(by, invitation, key)
+		v.vote(by, invitation, key)
 	}
 	return invitation
 }
 
 // sendInvitation lets the keys use a new invitation, and choose a server.
-func (c *testVault) sendInvitation(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
+func (v *testVault) sendInvitation(by ed25519.PrivateKey, name string, keys ...ed25519.PrivateKey) *protocol.InvitationKeys {
 	invitation := protocol.NewInvitationKeys(protocol.NewCode())
-	c.signInvitation(by, name, invitation)
+	v.signInvitation(by, name, invitation)
 	for _, key := range keys {
-		c.admit(invitation.Key, key)
-		c.choose(key, c.confirm(key))
+		v.admit(invitation.Key, key)
+		v.choose(key, v.confirm(key))
 	}
 	return invitation
 }
 
-func (c *testVault) confirm(owner ed25519.PrivateKey) protocol.Confirmation {
-	return c.confirmOn(elliptic.P256(), owner)
+func (v *testVault) confirm(owner ed25519.PrivateKey) protocol.Confirmation {
+	return v.confirmOn(elliptic.P256(), owner)
 }
 
-func (c *testVault) confirmOn(curve elliptic.Curve, owner ed25519.PrivateKey) (confirmation protocol.Confirmation) {
+func (v *testVault) confirmOn(curve elliptic.Curve, owner ed25519.PrivateKey) (confirmation protocol.Confirmation) {
 	key, _ := ecdsa.GenerateKey(curve, rand.Reader)
 	confirmation.PublicKeyInfo, _ = x509.MarshalPKIXPublicKey(key.Public())
-	confirmation.Sig, _ = ecdsa.SignASN1(rand.Reader, key, protocol.ConfirmationHash(c.Membership().Vault, protocol.Public(owner)))
+	confirmation.Sig, _ = ecdsa.SignASN1(rand.Reader, key, protocol.ConfirmationHash(v.Membership().Vault, protocol.Public(owner)))
 	return confirmation
 }
 
-func (c *testVault) choose(owner ed25519.PrivateKey, confirmation protocol.Confirmation) bool {
-	_, number := c.Server(protocol.Public(owner))
-	return c.add(protocol.Item{Server: protocol.NewServerChoice(owner, c.Membership().Vault, number+1, confirmation)})
+func (v *testVault) choose(owner ed25519.PrivateKey, confirmation protocol.Confirmation) bool {
+	_, number := v.Server(protocol.Public(owner))
+	return v.add(protocol.Item{Server: protocol.NewServerChoice(owner, v.Membership().Vault, number+1, confirmation)})
 }
 
 // converge lets the laptops vote, and checks the friends afterwards.
-func (c *testVault) converge(after string, want ...ed25519.PrivateKey) {
-	c.t.Helper()
-	for _, key := range []ed25519.PrivateKey{c.anna, c.ben, c.mallory, c.anna} {
-		c.Vote(key)
+func (v *testVault) converge(after string, want ...ed25519.PrivateKey) {
+	v.t.Helper()
+	for _, key := range []ed25519.PrivateKey{v.anna, v.ben, v.mallory, v.anna} {
+		v.Vote(key)
 	}
 	for _, key := range want {
-		if membership := c.Membership(); !membership.Has(protocol.Public(key)) || len(membership.Friends) != len(want) {
-			c.t.Fatalf("after %s: %+v", after, membership.Friends)
+		if membership := v.Membership(); !membership.Has(protocol.Public(key)) || len(membership.Friends) != len(want) {
+			v.t.Fatalf("after %s: %+v", after, membership.Friends)
 		}
 	}
 }

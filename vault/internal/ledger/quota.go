@@ -105,7 +105,7 @@ type signedGuess struct {
 }
 
 // verify is like DefaultRules.Verify, but skips recently verified guesses.
-func (v *signatureCache) verify(command any, key protocol.PublicKey) bool {
+func (c *signatureCache) verify(command any, key protocol.PublicKey) bool {
 	g, isGuess := command.(*protocol.Guess)
 	if !isGuess {
 		return DefaultRules.Verify(command, key)
@@ -114,7 +114,7 @@ func (v *signatureCache) verify(command any, key protocol.PublicKey) bool {
 	// The first bytes of the signature choose a slot. Another guess may replace the entry, which only costs one more
 	// verification.
 	signed := signedGuess{guess: *g, card: key}
-	slot := &v[int(binary.BigEndian.Uint16(g.Sig[:]))%len(v)]
+	slot := &c[int(binary.BigEndian.Uint16(g.Sig[:]))%len(c)]
 	if known := slot.Load(); known != nil && *known == signed {
 		return true
 	}
