@@ -33,6 +33,8 @@ linters:
       forbid:
         - pattern: ^testing\.\w+\.Skip(f|Now)?$
           msg: declare what the test needs with the package test/need, so that CI can turn the skip into a failure
+        - pattern: ^testing\.Short$
+          msg: use need.Short, so that CI runs the test again in full
 
     depguard:
       rules:

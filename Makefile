@@ -15,7 +15,7 @@ TEST_PACKAGES := softhsm2 acl attr bindfs btrfs-progs busybox-static curl dbus-d
   rclone sqlite3 swtpm zbar-tools
 FULL_PACKAGES := awscli b3sum bubblewrap chromium clang crun default-jdk-headless desktop-file-utils docker-compose docker.io \
   firefox-esr fish gocryptfs \
-  iptables libavcodec59 libglib2.0-bin libxerial-sqlite-jdbc-java mariadb-server podman polkitd \
+  iptables jq libavcodec59 libglib2.0-bin libxerial-sqlite-jdbc-java mariadb-server podman polkitd \
   postgresql prometheus python3-boto3 python3-cbor2 python3-cryptography python3-zstandard rpm ruby ruby-aws-sdk-s3 \
   s3cmd s3fs systemd udisks2 wine wine64 zsh
 READER_PACKAGES := b3sum python3-boto3 python3-cbor2 python3-cryptography python3-zstandard
@@ -69,14 +69,20 @@ build: ## build coffer and coffer-vault into bin/
 	CGO_ENABLED=1 $(COMPILER) build -ldflags '-s -w' -o $(BIN)/ ./cmd/coffer-vault
 
 .PHONY: test
-test: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests, in about three minutes (PACKAGES=./backup/...)
+test: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests (PACKAGES=./backup/...)
 	@GOGC=400 $(GOTESTSUM) --jsonfile .cache/test.json -- -short -exec 'env -u GOGC' $(TEST_FLAGS) $(LONGEST_FIRST) $(PACKAGES)
 
 # The results are not cached because they depend on programs that Go's test cache knows nothing about.
 .PHONY: test-full
 test-full: need-full ## also run the slow tests, with browsers, Wine, Docker, databases and systemd; needs root
 	@$(COMPILER) list -test -export $(PACKAGES) >/dev/null
-	@$(GOTESTSUM) --jsonfile .cache/test.json -- -count=1 $(TEST_FLAGS) -timeout 80m -p 3 $(LONGEST_FIRST) $(PACKAGES)
+	@$(GOTESTSUM) --jsonfile .cache/test.json -- -count=1 $(FULL_FLAGS) $(TEST_FLAGS) -timeout 80m -p 3 $(LONGEST_FIRST) $(PACKAGES)
+
+# gotestsum overwrites the results of "make test", so tools/rest.sh reads a copy.
+.PHONY: test-rest
+test-rest: ## after "make test", run only what "make test-full" adds to it
+	@cp .cache/test.json .cache/short.json
+	@$(MAKE) --no-print-directory test-full FULL_FLAGS="-exec '$(CURDIR)/tools/rest.sh $(CURDIR)/.cache/short.json'"
 
 .PHONY: check
 check: $(TOOLS)/golangci-lint ## run the linters, and check the documentation against the code
@@ -98,13 +104,16 @@ slowest: ## list the slowest tests of the last "make test" or "make test-full"
 cover: need-test $(TOOLS)/minio ## print each package's coverage by the short tests, including the programs they start
 	tools/cover.sh go test -short -count=1 $(TEST_FLAGS) $(LONGEST_FIRST) $(PACKAGES)
 
+# With this tag, Pebble uses the same zstd as in releases, instead of a C library that takes minutes to compile.
+RACE_FLAGS := -race -tags pebblegozstd
+
 # test/e2e and test/chaos only drive other processes, so the race detector would learn nothing from them.
-RACE_TEST := GORACE=atexit_sleep_ms=10 $(GOTESTSUM) -- -race $(TEST_FLAGS) -p 3 -parallel 2
+RACE_TEST := GORACE=atexit_sleep_ms=10 $(GOTESTSUM) -- $(RACE_FLAGS) $(TEST_FLAGS) -p 3 -parallel 2
 RACE_PACKAGES = $(filter-out %/test/e2e %/test/chaos,$(shell go list $(PACKAGES)))
 
 .PHONY: test-race
 test-race: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests with the race detector
-	@$(COMPILER) list -race -test -export $(RACE_PACKAGES) >/dev/null
+	@$(COMPILER) list $(RACE_FLAGS) -test -export $(RACE_PACKAGES) >/dev/null
 	@$(RACE_TEST) -short $(RACE_PACKAGES)
 
 .PHONY: test-reader
@@ -116,22 +125,26 @@ test-reader: need-reader all ## check the independent reader against coffer, and
 test-kernel: .cache/guest/root.img ## pull disks, cut the power and hang shares in a guest with a real kernel (ACCEL=kvm)
 	go test -vet=off -tags kernel -count=1 -timeout 40m -v ./test/kernel
 
+# Code that only Linux calls looks unused elsewhere.
+CROSS_LINT := $(TOOLS)/golangci-lint run --disable unused
+
+cross cross-windows: export CGO_ENABLED = 0
+
+.PHONY: cross-windows
+cross-windows: $(TOOLS)/golangci-lint ## build coffer for Windows, and lint all code and tests for it
+	GOOS=windows $(COMPILER) build -o /dev/null ./cmd/coffer
+	GOOS=windows $(CROSS_LINT)
+
 # Only compile errors matter here, and the compiler is much faster without optimization. Windows keeps it because
 # "make test-full" needs the same packages for Wine.
 UNOPTIMIZED := GOFLAGS="$(GOFLAGS) '-gcflags=all=-N -l -dwarf=false'"
 
-# Code that only Linux calls looks unused elsewhere.
-CROSS_LINT := $(TOOLS)/golangci-lint run --disable unused
-
 .PHONY: cross
-cross: export CGO_ENABLED = 0
-cross: $(TOOLS)/golangci-lint ## build coffer for the other systems, and lint all code and tests for Windows and macOS
+cross: cross-windows ## also build for the other systems, and lint for macOS and WebAssembly
 	GOOS=linux GOARCH=arm64 $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
 	GOOS=freebsd $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
 	GOOS=darwin GOARCH=arm64 $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
 	GOOS=darwin GOARCH=arm64 $(UNOPTIMIZED) $(CROSS_LINT)
-	GOOS=windows $(COMPILER) build -o /dev/null ./cmd/coffer
-	GOOS=windows $(CROSS_LINT)
 	GOOS=js GOARCH=wasm $(CROSS_LINT) ./cmd/coffer-restore
 
 .PHONY: test-release
@@ -332,12 +345,30 @@ need-full: tools $(TOOLS)/weed $(TOOLS)/garage .cache/mysql/bin/mysqld .cache/sd
 	@.ci/need $(TEST_PACKAGES) $(FULL_PACKAGES)
 
 .PHONY: tools
-tools: $(addprefix $(TOOLS)/,gotestsum mc minio rclone restic s5cmd) $(PACKAGING) ## build MinIO, mc, restic and the other tools that the tests use
+tools: $(addprefix $(TOOLS)/,gotestsum mc minio rclone restic s5cmd) $(PACKAGING) ## download or build MinIO, mc, restic and the other tools that the tests use
+
+# Most tools take minutes to build, so they come from conda-forge if it has them and micromamba is installed.
+MICROMAMBA := $(shell command -v micromamba)
+
+# $(call from-conda-forge,PACKAGE) installs the program $@ from that package.
+define from-conda-forge
+	rm -rf $@.conda
+	micromamba create -q -y -p $(CURDIR)/$@.conda -c conda-forge $(1)
+	install $@.conda/bin/$(notdir $@) $@
+	rm -r $@.conda
+endef
 
 # Nobody debugs the tools, and debug information makes their build slower. The standard library keeps its usual flags
 # so that it is compiled only once.
 TOOL_FLAGS := -gcflags=all=-dwarf=false -gcflags=std= -ldflags='-s -w'
 
+ifdef MICROMAMBA
+$(TOOLS)/mc: PKG = minio-client=2025.08.13.08.35.41
+$(TOOLS)/minio: PKG = minio-server=2025.01.20.14.49.07
+$(TOOLS)/s5cmd: PKG = s5cmd=2.3.0
+$(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/s5cmd:
+	$(call from-conda-forge,$(PKG))
+else
 # The go.mod files in tools/ pin the versions. restic and rclone have their own because MinIO needs older libraries.
 $(TOOLS)/mc: PKG = github.com/minio/mc
 $(TOOLS)/minio: PKG = github.com/minio/minio
@@ -345,7 +376,9 @@ $(TOOLS)/s5cmd: PKG = github.com/peak/s5cmd/v2
 $(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/s5cmd: tools/go.mod
 	@echo "tools: building $(notdir $@) (once; up to five minutes)"
 	@$(COMPILER) -C tools build $(TOOL_FLAGS) -o $(CURDIR)/$@ $(PKG)
+endif
 
+# conda-forge's restic is a release behind, whereas the import and the benchmarks must be tested with the current one.
 $(TOOLS)/restic: tools/restic/go.mod
 	@echo "tools: building restic (once; a minute)"
 	@$(COMPILER) -C tools/restic build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/restic/restic/cmd/restic
@@ -364,17 +397,6 @@ INSTALL_TOOL = GOBIN=$(CURDIR)/$(TOOLS) GOTOOLCHAIN=$$(go env GOVERSION) $(COMPI
 
 $(TOOLS)/gotestsum:
 	@$(INSTALL_TOOL) gotest.tools/gotestsum@v1.13.0
-
-# The next two take minutes to build, so they come from conda-forge if micromamba is installed.
-MICROMAMBA := $(shell command -v micromamba)
-
-# $(call from-conda-forge,PACKAGE) installs the program $@ from that package.
-define from-conda-forge
-	rm -rf $@.conda
-	micromamba create -q -y -p $(CURDIR)/$@.conda -c conda-forge $(1)
-	install $@.conda/bin/$(notdir $@) $@
-	rm -r $@.conda
-endef
 
 GOLANGCI_VERSION := 2.12.2
 

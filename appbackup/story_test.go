@@ -44,7 +44,7 @@ func TestPhoneStories(t *testing.T) {
 
 	start := time.Now()
 	count := uint64(0)
-	for ; count < uint64(need.Rounds(3, 16)) || time.Since(start) < *searchFor; count++ {
+	for ; count < uint64(need.Rounds(t, 3, 16)) || time.Since(start) < *searchFor; count++ {
 		runAndShrink(t, server, randomStory(*firstSeed+count))
 	}
 	t.Logf("told the seeds %d to %d", *firstSeed, *firstSeed+count-1)

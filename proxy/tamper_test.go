@@ -306,7 +306,7 @@ func TestTamper(t *testing.T) {
 			wantGetFails(t, c, key, want, what)
 			l.objects[name] = whole
 		}
-		for _, at := range flipOffsets(len(whole.data)) {
+		for _, at := range flipOffsets(t, len(whole.data)) {
 			data := bytes.Clone(whole.data)
 			data[at] ^= 1
 			try(fmt.Sprintf("flipped at %d of %d", at, len(data)), storedObject{data, whole.meta, whole.etag})
@@ -332,10 +332,10 @@ func TestTamper(t *testing.T) {
 
 // flipOffsets returns offsets at which to flip a bit: all of a small object, and the important ones of a
 // large object.
-func flipOffsets(n int) []int {
+func flipOffsets(t *testing.T, n int) []int {
 	var out []int
 	if n <= 2000 {
-		for i := 0; i < n; i += need.Rounds(9, 1) {
+		for i := 0; i < n; i += need.Rounds(t, 9, 1) {
 			out = append(out, i)
 		}
 		return out

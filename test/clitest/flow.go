@@ -356,7 +356,7 @@ func RunWithInterruptions(t *testing.T, newCase func(t *testing.T) FlowCase) (st
 		t.FailNow()
 	}
 
-	if testing.Short() {
+	if need.Short(t) {
 		return straight
 	}
 

@@ -94,7 +94,7 @@ var searchPath = filepath.SplitList(os.Getenv("PATH"))
 // "make test-full" and CI run it.
 func Slow(t testing.TB) {
 	t.Helper()
-	if Short() {
+	if Short(t) {
 		t.Skipf(`slow; "make test-full" runs it`)
 	}
 }
@@ -107,14 +107,19 @@ func Flag(t testing.TB, isSet bool, name string) {
 	}
 }
 
-// Short is like [testing.Short], but also works in benchmark programs, which are not built by "go test".
-func Short() bool {
-	return testing.Testing() && testing.Short()
+// Short is like [testing.Short], but also works in benchmark programs, which are not built by "go test". In a short run
+// it marks t, so that "make test-rest" runs the test again in full.
+func Short(t testing.TB) bool {
+	if !testing.Testing() || !testing.Short() {
+		return false
+	}
+	t.Attr("short", "true")
+	return true
 }
 
 // Rounds returns short with -short, and full otherwise. It lets a test of many rounds stay in "make test".
-func Rounds(short, full int) int {
-	if Short() {
+func Rounds(t testing.TB, short, full int) int {
+	if Short(t) {
 		return short
 	}
 	return full
@@ -133,7 +138,7 @@ func Programs(t testing.TB, names ...string) {
 		switch {
 		case debianPackage == "":
 			t.Fatalf("add %s to a table in test/need, and its package to the Makefile", name)
-		case isHeavy && Short():
+		case isHeavy && Short(t):
 			t.Skipf(`needs %s; "make test-full" runs it`, name)
 		case !Installed(name):
 			missing(t, fmt.Sprintf("%s (Debian package %s)", name, debianPackage))
@@ -166,7 +171,7 @@ func SoftHSM(t testing.TB) {
 func Tool(t testing.TB, path string) {
 	t.Helper()
 	name := filepath.Base(path)
-	if name != "minio" && Short() {
+	if name != "minio" && Short(t) {
 		t.Skipf(`needs %s; "make test-full" runs it`, name)
 	}
 	if os.Getenv(modeVariable) == "" && !exists(path) {
@@ -256,7 +261,7 @@ func privilege(t testing.TB, has bool, what string) {
 		return
 	}
 
-	if Short() && !isRoot() {
+	if Short(t) && !isRoot() {
 		t.Skipf("needs %s", what)
 	}
 	missing(t, what)

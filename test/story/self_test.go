@@ -34,7 +34,7 @@ func TestOraclesNoticeBrokenRestore(t *testing.T) {
 	}
 
 	runner := newStoryRunner(t)
-	for _, tt := range tests[:need.Rounds(1, len(tests))] {
+	for _, tt := range tests[:need.Rounds(t, 1, len(tests))] {
 		play := func(dropped ...string) *violation {
 			if tt.gap.Equal(damageGap) {
 				dropped = append(dropped, "a")

@@ -27,7 +27,7 @@ func Versions(t testing.TB) []Version {
 
 	first := func(program string) string { return filepath.Dir(program) + ":" + os.Getenv("PATH") }
 	versions := []Version{{Name: "Debian", Path: first(debian)}}
-	if !need.Short() {
+	if !need.Short(t) {
 		versions = append(versions, Version{Name: "current", Path: first(testuser.Program(t, "rclone"))})
 	}
 	return versions

@@ -26,7 +26,7 @@ func Isolate(t testing.TB, command ...string) (inside bool) {
 	must(t, statSources()) // the test cache does not see what the second process reads
 
 	args := slices.Concat([]string{"-rm"}, command, []string{os.Args[0], "-test.v", "-test.run=^" + t.Name() + "$"})
-	if need.Short() {
+	if need.Short(t) {
 		args = append(args, "-test.short")
 	}
 	if counterDir != "" {

@@ -106,7 +106,7 @@ func Program(t testing.TB, name string) string {
 	// Releases of coffer are built without cgo. A short run builds it like the tests instead, because every package that
 	// imports net would otherwise be compiled twice.
 	folder, cgo := "test/bin", "CGO_ENABLED=0"
-	if need.Short() {
+	if need.Short(t) {
 		folder, cgo = "test/short", ""
 	}
 	flags := "-trimpath -buildvcs=false -ldflags='-s -w'"

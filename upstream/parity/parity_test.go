@@ -135,7 +135,7 @@ func TestRunsInLargeFiles(t *testing.T) {
 
 // Each block of a parity file, whether it has a table, checksums or parity, may fail together with the object.
 func TestDamagedParity(t *testing.T) {
-	data := pattern(8 << 20)[:need.Rounds(100, 1100)*BlockSize]
+	data := pattern(8 << 20)[:need.Rounds(t, 100, 1100)*BlockSize]
 	content := withTail(parityOf(t, data))
 	for i := range shape(len(content)).blocks() {
 		expect(t, "a read error", stored(data, 0, 50), stored(content, i), data)
