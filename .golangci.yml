@@ -43,7 +43,7 @@ linters:
           files: ["${base-path}/internal/**"] # including the tests
           list-mode: lax
           deny: &layers [{pkg: coffer/, desc: imports between layers go downwards only}]
-          allow: [coffer/internal, coffer/test/need, coffer/test/testmount]
+          allow: [coffer/internal, coffer/test/need, coffer/test/testmount, coffer/test/testtrace]
         seal:
           files: ["${base-path}/seal/**", "!$test"]
           list-mode: lax

@@ -12,7 +12,7 @@ TOOLS := .cache/bin
 DEMO_PACKAGES := softhsm2
 TEST_PACKAGES := softhsm2 acl attr bindfs btrfs-progs busybox-static curl dbus-daemon e2fsprogs exfat-fuse exfatprogs \
   fuse3 iproute2 libnss3-tools mandoc mergerfs openssh-client openssh-server openssl poppler-utils procps python3 \
-  rclone sqlite3 swtpm zbar-tools
+  rclone sqlite3 strace swtpm zbar-tools
 FULL_PACKAGES := awscli b3sum bubblewrap chromium clang crun default-jdk-headless desktop-file-utils docker-compose docker.io \
   firefox-esr fish gocryptfs \
   iptables jq libavcodec59 libglib2.0-bin libxerial-sqlite-jdbc-java mariadb-server podman polkitd \

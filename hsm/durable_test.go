@@ -21,6 +21,7 @@ import (
 	"github.com/miekg/pkcs11"
 
 	"coffer/test/need"
+	"coffer/test/testtrace"
 )
 
 // TestMain runs a child of the kill tests when the environment says so.
@@ -323,4 +324,18 @@ func TestExistingHardwareToken(t *testing.T) {
 	if _, err := Open(wrong); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("no such token: %v, want %v", err, ErrUnavailable)
 	}
+}
+
+// A token that a power cut tears or takes back would lose the keys of every password.
+func TestTokenFileIsDurable(t *testing.T) {
+	need.SoftHSM(t)
+	if !testtrace.Enter(t) {
+		return
+	}
+	dir := t.TempDir()
+	trace := testtrace.Record(t, func() error {
+		provision(t, dir)
+		return nil
+	})
+	trace.Want("sync "+dir+"/*", "rename "+dir+"/* "+dir+"/token", "sync "+dir)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"coffer/seal"
+	"coffer/test/testtrace"
 )
 
 // An interrupted setup continues with the same key, and never overwrites another one.
@@ -141,4 +142,18 @@ func TestForget(t *testing.T) {
 			t.Errorf("left: %v, %v", all, err)
 		}
 	}
+}
+
+// Backups and the vault may depend on a key as soon as it has been handed out.
+func TestKeyIsDurable(t *testing.T) {
+	if !testtrace.Enter(t) {
+		return
+	}
+	top := t.TempDir()
+	dir := filepath.Join(top, "state")
+	trace := testtrace.Record(t, func() error {
+		_, err := FirstKey(dir)
+		return err
+	})
+	trace.Want("mkdir "+dir, "sync "+top, "sync "+dir+"/*", "rename "+dir+"/* "+At(dir).file, "sync "+dir)
 }

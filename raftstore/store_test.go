@@ -2,12 +2,17 @@ package raftstore
 
 import (
 	"bytes"
+	"errors"
+	"os"
 	"runtime"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"coffer/test/need"
+	"coffer/test/testfiles"
 )
 
 // A hostile member can fill the log, so its entries must not stay in memory. This test measures the whole process, so
@@ -50,5 +55,52 @@ func TestEntriesStayOnDisk(t *testing.T) {
 		}
 		m.stop()
 		m.start()
+	}
+}
+
+// A power cut can leave a change that is well-formed but has other bytes in it. Only the checksum shows that.
+func TestTornChangeIsDropped(t *testing.T) {
+	t.Parallel()
+	m := newGroup(t, 3, func(_ int, c *Config) { c.Heartbeat = time.Hour })[0]
+	m.start()
+	err := m.log.Load().store.StoreLog(&raft.Log{Index: 2, Term: 1, Data: []byte("written")})
+	testfiles.Must(t, err)
+	m.stop()
+
+	whole, err := os.ReadFile(m.c.Path)
+	testfiles.Must(t, err)
+	torn := bytes.Replace(whole, []byte("written"), []byte("writ\x00\x00\x00"), 1)
+	testfiles.Must(t, os.WriteFile(m.c.Path, torn, 0o600))
+
+	m.start()
+	if last, err := m.log.Load().store.LastIndex(); last != 1 || err != nil {
+		t.Errorf("the log ends with entry %d, want 1: %v", last, err)
+	}
+}
+
+// After a failed write, nobody knows what the file contains, so the member must not count the entry or write more.
+func TestFailedWriteStopsLog(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	m := newGroup(t, 3, func(_ int, c *Config) {
+		c.Heartbeat = time.Hour
+		c.CheckSpace = func() error {
+			if full.Swap(false) {
+				return ErrFull
+			}
+			return nil
+		}
+	})[0]
+	m.start()
+	l := m.log.Load()
+
+	full.Store(true)
+	for range 2 {
+		if err := l.store.StoreLog(&raft.Log{Index: 2, Term: 1}); !errors.Is(err, ErrFull) {
+			t.Errorf("got %v, want ErrFull", err)
+		}
+	}
+	if last, _ := l.store.LastIndex(); last != 1 || !errors.Is(l.Err(), ErrFull) {
+		t.Errorf("the log ends with entry %d and the error %v", last, l.Err())
 	}
 }

@@ -72,3 +72,21 @@ func expectNames(t *testing.T, dir string, want int) {
 		t.Errorf("%d names in the folder, %v, want %d: %v", len(entries), err, want, entries)
 	}
 }
+
+// The temporary file of an interrupted write may hold the same secret as the file itself.
+func TestRemove(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"keys", ".keys.tmpABC", "keys.lock"} {
+		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if err := durable.Remove(filepath.Join(dir, "keys")); err != nil {
+		t.Fatal(err)
+	}
+	expectNames(t, dir, 1)
+	if _, err := os.Stat(filepath.Join(dir, "keys.lock")); err != nil {
+		t.Error(err)
+	}
+}

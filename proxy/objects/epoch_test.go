@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coffer/proxy/internal/index"
+	"coffer/test/faulty"
 	"coffer/upstream"
 )
 
@@ -86,5 +87,78 @@ func TestEpochEndsLongWrites(t *testing.T) {
 		if got := s.get("key"); string(got) != "key" {
 			t.Errorf("%s: the key has %d bytes", name, len(got))
 		}
+	}
+}
+
+// loseBackendWhen makes another endpoint take over the backend as soon as the condition holds.
+func (s *testStore) loseBackendWhen(condition func() bool) {
+	// The watcher of a long write never gets a turn, so only the checks before and after a request can notice.
+	s.epoch.interval = time.Hour
+	s.epoch.confirmed.Store(0)
+	s.epoch.fetch = func(context.Context) (first, number uint64, err error) {
+		if condition() {
+			return 1, 1, nil
+		}
+		return 0, 0, nil
+	}
+}
+
+// afterPut is a backend that calls a function once it has stored a file.
+type afterPut struct {
+	upstream.ObjectBackend
+	do func()
+}
+
+func (b afterPut) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	defer b.do()
+	return b.ObjectBackend.Put(ctx, name, body, size, o)
+}
+
+func TestNoWriteAfterTakeover(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	s.must(s.put("key", []byte("old")))
+	s.loseBackendWhen(func() bool { return true })
+	s.faults.Reset()
+
+	_, deleteErr := s.Delete(t.Context(), DeleteRequest{Bucket: "bucket", Key: "key"})
+	for what, err := range map[string]error{
+		"a write":              s.put("key", []byte("new")),
+		"a deletion":           deleteErr,
+		"a deferred deletion":  s.deleteFile(t.Context(), s.fileOf("key", "")),
+		"deleting other files": s.deleteForeign(t.Context(), "foreign"),
+	} {
+		if !errors.Is(err, ErrEpochEnded) {
+			t.Errorf("%s: got %v, want ErrEpochEnded", what, err)
+		}
+	}
+	if n := s.faults.Calls(faulty.Put) + s.faults.Calls(faulty.Delete); n > 0 {
+		t.Errorf("%d requests have changed the backend", n)
+	}
+}
+
+// The new owner may have listed the backend before the file arrived, so the client must not be told that it is stored.
+func TestTakeoverDuringUpload(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	var uploaded atomic.Bool
+	s.loseBackendWhen(uploaded.Load)
+	s.backend = afterPut{s.backend, func() {
+		uploaded.Store(true)
+		s.epoch.confirmed.Store(0) // the upload has outlasted the last check
+	}}
+
+	if err := s.put("key", []byte("new")); !errors.Is(err, ErrEpochEnded) || !uploaded.Load() {
+		t.Errorf("got %v, want ErrEpochEnded after the upload", err)
+	}
+}
+
+// The monotonic clock does not count sleep, so the cache of the last check relies on the wall clock, which can go back.
+func TestTakeoverWithClockSetBack(t *testing.T) {
+	s := newStore(t)
+	s.loseBackendWhen(func() bool { return true })
+	s.epoch.confirmed.Store(time.Now().Add(time.Hour).UnixNano())
+	if err := s.CheckEpoch(t.Context()); !errors.Is(err, ErrEpochEnded) {
+		t.Errorf("got %v, want ErrEpochEnded", err)
 	}
 }

@@ -53,6 +53,7 @@ var light = map[string]string{
 	"softhsm2-util":    "softhsm2",
 	"sqlite3":          "sqlite3",
 	"ssh":              "openssh-client",
+	"strace":           "strace",
 	"swtpm":            "swtpm",
 	"zbarimg":          "zbar-tools",
 	SoftHSMLibrary:     "softhsm2",

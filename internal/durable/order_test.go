@@ -1,0 +1,35 @@
+package durable_test
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"coffer/internal/durable"
+	"coffer/test/testtrace"
+)
+
+func TestSyncOrder(t *testing.T) {
+	if !testtrace.Enter(t) {
+		return
+	}
+	top := t.TempDir()
+	dir := top + "/a/b"
+	file := dir + "/file"
+
+	trace := testtrace.Record(t, func() error { return durable.MkdirAll(dir, 0o700) })
+	trace.Want("mkdir "+top+"/a", "sync "+top, "mkdir "+dir, "sync "+top+"/a")
+
+	// The content is durable before it has the name, and the name before WriteFile returns.
+	trace = testtrace.Record(t, func() error { return durable.WriteFile(file, []byte("secret"), 0o600) })
+	trace.Want("write *.tmp*", "sync *.tmp*", "rename *.tmp* "+file, "sync "+dir)
+
+	trace = testtrace.Record(t, func() error {
+		f, err := os.OpenFile(file, os.O_WRONLY, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(durable.Overwrite(f), f.Close())
+	})
+	trace.Want("write "+file, "sync "+file)
+}
