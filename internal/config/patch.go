@@ -16,6 +16,11 @@ import (
 //
 // As a safeguard, the result is parsed and compared with want. If they differ, patch comments out the whole text and
 // appends the new configuration.
+//
+// No library does this job for us. go-toml and BurntSushi/toml drop comments and layout when they decode, and an editor
+// of syntax trees would replace only [parseLines], because most of this file decides which lines correspond to which
+// settings. go-toml's unstable parser supplies nothing but positions, and if an update changed them, TestPatch would
+// fail and the safeguard would still keep the settings correct.
 func patch(text string, want *Settings) (string, error) {
 	wanted, err := want.Encode()
 	if err != nil {

@@ -3,6 +3,11 @@
 // "#" starts a comment and "!" re-includes a file. A trailing "/" restricts a pattern to directories, and a "/"
 // anywhere else anchors it at the folder's root; other patterns match names at any depth. "*" and "?" do not match
 // "/", but "**" does. The last matching pattern wins.
+//
+// The matcher is our own because a change in what a pattern matches would silently change what is backed up, and the
+// maintained libraries differ from it in TestMatch's cases. go-git 5.19 reads "[!a-c]" as if it had no negation and
+// rejects "[-_]", while git-pkgs/gitignore 1.4 matches bytes, so that "M?ller" misses "Müller". Neither exposes the
+// parsed patterns, which [Check] needs to explain why one has no effect.
 package ignore
 
 import (
