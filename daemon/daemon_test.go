@@ -886,7 +886,7 @@ func TestDiskUnplugged(t *testing.T) {
 		time.Sleep(time.Minute)
 		b.disks.plug()
 		synctest.Wait()
-		if s := b.at(1); s.Failures != 0 || s.State != "waiting" || s.Reason != "offline" {
+		if s := b.at(1); s.Failures != 0 || s.State != "waiting" || s.Reason != ReasonOffline {
 			t.Errorf("got %+v", s)
 		}
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
@@ -1050,7 +1050,7 @@ func TestHold(t *testing.T) {
 		time.Sleep(time.Minute)
 		set("on battery, 12 %")
 		time.Sleep(time.Minute)
-		if s := b.at(1); s.Reason != "held" || s.Failures != 0 {
+		if s := b.at(1); s.Reason != ReasonHeld || s.Failures != 0 {
 			t.Errorf("got %+v", s)
 		}
 		b.change("/docs/a")

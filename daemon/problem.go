@@ -227,7 +227,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 			return p, true
 		}
 
-		excused := slices.Contains([]string{"paused", "schedule", "missing"}, b.Reason)
+		excused := slices.Contains([]Reason{ReasonPaused, ReasonSchedule, ReasonMissing}, b.Reason)
 		if b.State == "running" || b.Failures > 0 || excused {
 			continue
 		}

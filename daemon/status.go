@@ -109,10 +109,7 @@ type BackupStatus struct {
 	Changed  time.Time `json:"changed,omitzero"` // the oldest change that is not saved
 	Waiting  int       `json:"waiting"`          // changed files; -1: unknown
 	Next     time.Time `json:"next,omitzero"`
-
-	// Reason says why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "offline",
-	// "held", "missing".
-	Reason string `json:"reason,omitempty"`
+	Reason   Reason    `json:"reason,omitempty"` // why a backup is planned, or why none is
 
 	Failures int              `json:"failures"` // in a row
 	Error    string           `json:"error,omitempty"`
@@ -206,7 +203,7 @@ func (st *Status) DumpTests() (all problem.List) {
 // summarize sets t.Saved from the most outdated folder that still exists, and t.Used from the most recent backup.
 func (t *TargetStatus) summarize() {
 	var newest time.Time
-	existing := slices.DeleteFunc(slices.Clone(t.Backups), func(b BackupStatus) bool { return b.Reason == "missing" })
+	existing := slices.DeleteFunc(slices.Clone(t.Backups), func(b BackupStatus) bool { return b.Reason == ReasonMissing })
 	for i, b := range existing {
 		if i == 0 || b.Saved.Before(t.Saved) {
 			t.Saved = b.Saved
@@ -321,7 +318,7 @@ func (j *job) status(now time.Time) BackupStatus {
 	defer j.mu.Unlock()
 
 	r := j.record
-	if reason == "missing" { // this is a problem of the folder, not a failure of the target
+	if reason == ReasonMissing { // this is a problem of the folder, not a failure of the target
 		r.failureRecord = failureRecord{}
 	}
 	s := r.status(j.folder.config.Name)

@@ -237,14 +237,14 @@ func (b *BackupStatus) upToDate(online bool, now time.Time) bool {
 	case !online:
 		return b.Waiting == 0 && b.Changed.IsZero()
 	}
-	return b.Changed.IsZero() || now.Before(b.overdue) || b.Reason == "schedule"
+	return b.Changed.IsZero() || now.Before(b.overdue) || b.Reason == ReasonSchedule
 }
 
 // surelyUpToDate is like upToDate, but returns false while a scan for changes is postponed, for example on battery
 // power. Files may then have changed unnoticed. That is a reason not to claim success, but not a reason to report a
 // problem.
 func (b *BackupStatus) surelyUpToDate(online bool, now time.Time) bool {
-	scanHeld := b.Reason == "held" && b.Waiting < 0
+	scanHeld := b.Reason == ReasonHeld && b.Waiting < 0
 	return !scanHeld && b.upToDate(online, now)
 }
 

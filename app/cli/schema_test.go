@@ -18,6 +18,7 @@ import (
 
 	"coffer/app"
 	"coffer/backup/report"
+	"coffer/daemon"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/problem"
@@ -68,6 +69,8 @@ func schemaOf(t *testing.T, name string, answer any, comments map[string]string)
 			return enumOf(t, typ, "internal/problem/kind.go")
 		case reflect.TypeFor[problem.Severity]():
 			return &infer.Schema{Type: "string", Enum: []any{"error", "warning", "info", "passed"}}
+		case reflect.TypeFor[daemon.Reason]():
+			return enumOf(t, typ, "daemon/due.go")
 		case reflect.TypeFor[room.Kind]():
 			return enumOf(t, typ, "machine/room/room.go")
 		case reflect.TypeFor[seal.ID]():

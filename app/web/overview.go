@@ -97,7 +97,7 @@ func (o overviewView) FirstBackup() bool {
 // CanBackUp reports whether a connected target lacks changes that a backup could save now.
 func (o overviewView) CanBackUp() bool {
 	waits := func(b daemon.BackupStatus) bool {
-		return b.State != "running" && (b.Failures > 0 || b.Reason == "schedule" || b.Reason == "held" || !b.Changed.IsZero())
+		return b.State != "running" && (b.Failures > 0 || b.Reason == daemon.ReasonSchedule || b.Reason == daemon.ReasonHeld || !b.Changed.IsZero())
 	}
 	return slices.ContainsFunc(o.Targets, func(t daemon.TargetStatus) bool { return t.Online && slices.ContainsFunc(t.Backups, waits) })
 }
@@ -270,7 +270,7 @@ func (o overviewView) problemLink(matches func(problem.Problem) bool) string {
 func (o overviewView) Scheduled() (next time.Time) {
 	for _, t := range o.Targets {
 		for _, b := range t.Backups {
-			if b.Reason == "schedule" && (next.IsZero() || b.Next.Before(next)) {
+			if b.Reason == daemon.ReasonSchedule && (next.IsZero() || b.Next.Before(next)) {
 				next = b.Next
 			}
 		}

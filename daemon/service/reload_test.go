@@ -90,7 +90,7 @@ func TestEachSettingApplies(t *testing.T) {
 		return err == nil && disk.Exists(c.CacheDir)
 	})
 	c.Schedule = []string{"03:00"}
-	applies("schedule", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Reason == "schedule" })
+	applies("schedule", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Reason == daemon.ReasonSchedule })
 	must(t, c.Maintenance.Check.UnmarshalText([]byte("never")))
 	applies("maintenance", func(st daemon.Status) bool { return len(st.Targets[0].Tasks) == 2 })
 	c.Notify.Webhook.URLFile = m.Path("url")
