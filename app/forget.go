@@ -229,8 +229,8 @@ func (a *App) pruneNow(
 
 // retentionOptions returns the options for a dry run of m's retention policy on the snapshots of host, or on
 // those of m if host is empty. If the Keep field of the result is empty, no snapshot expires.
-func retentionOptions(ctx context.Context, m *machine.Machine, host string) snapshot.ForgetOptions {
-	return snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), Host: host, Pins: m.Pins(ctx), DryRun: true}
+func retentionOptions(m *machine.Machine, host string) snapshot.ForgetOptions {
+	return snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), Host: host, Pins: m.Pins(), DryRun: true}
 }
 
 // unforget brings back the deleted snapshots with the given IDs, or without IDs those that someone else has deleted.
@@ -263,7 +263,7 @@ func (a *App) forgetInRepo(
 	// Without IDs, apply the retention policy. An empty policy keeps everything.
 	o := snapshot.ForgetOptions{IDs: ids, DryRun: true}
 	if len(ids) == 0 {
-		if o = retentionOptions(ctx, t.Machine, f.From.Host); o.Keep.Empty() {
+		if o = retentionOptions(t.Machine, f.From.Host); o.Keep.Empty() {
 			return nil
 		}
 	}

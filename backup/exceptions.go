@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"go.uber.org/zap"
@@ -45,21 +44,16 @@ func (r *run) exceptions(res *scan.Result) snapshot.Exceptions {
 // loadMounts determines where the source has disks. The machine's own list decides, because the parent snapshot knows
 // nothing of the disks that only other targets have seen. The parent helps out if that list is lost or outdated, but not
 // if it comes from a predecessor, which may have had other disks.
-func (r *run) loadMounts(ctx context.Context) error {
-	mounts, changed := r.detector.Mounts(ctx)
+func (r *run) loadMounts() {
+	mounts, changed := r.detector.Mounts()
 	s := r.reference
 	ownFolder := r.options.Files == nil && s != nil && !s.SingleFile && (r.parent == nil || r.repo.HasOwnID(s))
 	if ownFolder && s.Order().After(changed) {
-		more, err := r.repo.Tree(s).MountPoints(ctx)
-		if err != nil {
-			return fmt.Errorf("finding the disks of the last backup: %w", err)
-		}
-		mounts = append(mounts, more...)
+		mounts = append(mounts, s.Mounts...)
 	}
 
 	slices.Sort(mounts)
 	r.mounts = slices.Compact(mounts)
-	return nil
 }
 
 // countCheckpoint makes the statistics of the checkpoint s describe the files that it contains, rather than those that

@@ -70,8 +70,8 @@ func saveCard(ctx context.Context, t *Target, card client.Card, maxAge time.Dura
 		return err
 	}
 
-	// With the card, whoever runs the server could use up the ten guesses. 1.0.0-rc.1 stored it there anyway, so
-	// remove it, but only once the owner has a paper key to fall back on.
+	// With the card, whoever runs the server could use up the ten guesses. A disk that has the card may have
+	// become a network share, so remove it, but only once the owner has a paper key to fall back on.
 	if !IsLocal(t.Target) && t.Machine.Ring.Profile().Has(keyring.MethodPaper) {
 		if err := keyring.DeleteCard(ctx, repo); err != nil {
 			return err

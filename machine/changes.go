@@ -124,14 +124,6 @@ func (m *Machine) catalogs() (all []*snapshot.Manager) {
 	return all
 }
 
-// cachedSnapshots returns this machine's snapshots on all targets, reading only the local cache.
-func (m *Machine) cachedSnapshots(ctx context.Context) (all []*snapshot.Snapshot) {
-	for _, c := range m.catalogs() {
-		all = append(all, c.OwnUntilLastBackup(c.CachedSnapshots(ctx))...)
-	}
-	return all
-}
-
 // Relink makes the open warnings name the current IDs of their snapshots. Call it after a command has rewritten
 // snapshots or moved them to another target. It reads only local state.
 func (m *Machine) Relink(ctx context.Context) (err error) {
@@ -148,9 +140,8 @@ func (m *Machine) Relink(ctx context.Context) (err error) {
 // Pins returns the ranges of snapshots that the retention policy must not delete. It reads only local state.
 //
 // While a ransomware alert is open, all snapshots are pinned. Otherwise the pins cover the snapshots needed to recover
-// from a recent mass deletion or a pool's missing disk. Pins set by coffer 1.0.0-rc.1 also apply.
-func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
-	pins := snapshot.Pins(m.cachedSnapshots(ctx))
+// from a recent mass deletion or a pool's missing disk.
+func (m *Machine) Pins() (pins []snapshot.Pin) {
 	alerted := len(m.Alerts()) > 0
 	for _, r := range m.journalRecords() {
 		if alerted {
@@ -161,12 +152,4 @@ func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 		}
 	}
 	return pins
-}
-
-// Pinned returns which of the given snapshots are currently exempt from the retention policy. It applies both
-// [Machine.Pins] and the pins stored in the snapshots. The snapshots must be sorted oldest first, and must all come
-// from the same target and machine. That machine need not be m.
-func (m *Machine) Pinned(ctx context.Context, backups []*snapshot.Snapshot) map[*snapshot.Snapshot]bool {
-	keep := RetentionPolicy(m.Settings.Keep)
-	return keep.Pinned(backups, append(m.Pins(ctx), snapshot.Pins(backups)...), time.Now())
 }

@@ -86,7 +86,7 @@ func (m *Machine) Expire(
 		return nil, nil
 	}
 
-	o.Pins = m.Pins(ctx)
+	o.Pins = m.Pins()
 	for _, f := range m.Settings.Folders {
 		o.Source = f.Name
 		r, err := repo.Forget(ctx, o)

@@ -1,7 +1,6 @@
 package machine
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,9 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup/snapshot"
 	"coffer/internal/config"
-	"coffer/internal/secret"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -270,22 +267,4 @@ func (m *Machine) AccessKeyFiles() (files []string) {
 	}
 	slices.Sort(files)
 	return slices.Compact(files)
-}
-
-// AccessKeyInBackups reports whether the target's current S3 secret key is stored in any snapshot in the local cache.
-// coffer 1.0.0-rc.1 saved that key in snapshots along with the settings. The target is not contacted.
-func (im Immutability) AccessKeyInBackups(ctx context.Context) (bool, error) {
-	t := im.target
-	if t.SecretKeyFile == "" {
-		return false, nil
-	}
-	key, err := secret.Read(t.SecretKeyFile)
-	if err != nil {
-		return false, fmt.Errorf("reading the access key of %q: %w", t.Name, err)
-	}
-
-	// In the settings of a snapshot, each secret is a JSON string that ends with a newline.
-	stored := []byte(`"` + key + `\n"`)
-	hasKey := func(s *snapshot.Snapshot) bool { return bytes.Contains(s.Settings, stored) }
-	return slices.ContainsFunc(t.Machine.cachedSnapshots(ctx), hasKey), nil
 }

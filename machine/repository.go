@@ -230,5 +230,5 @@ func (rs Repositories) CountPinned(ctx context.Context) (int, error) {
 		all = append(all, r.Own(r.CachedSnapshots(ctx))...)
 	}
 	slices.SortFunc(all, snapshot.OldestFirst)
-	return len(rs.target.Machine.Pinned(ctx, all)), nil
+	return len(snapshot.Pinned(all, rs.target.Machine.Pins())), nil
 }

@@ -132,11 +132,9 @@ func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 		o.undone = d.undoneDeletions(ctx, r, o.now)
 	}
 
-	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups. So does an
-	// alert left open by 1.0.0-rc.1.
+	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups.
 	suspicious := o.summary.Visible.Encrypted > 0 || o.summary.Encrypted >= manyEncrypted
-	inherited := o.Previous.Loss.Open() && o.Previous.Loss.Garbled
-	if suspicious || inherited || err != nil {
+	if suspicious || err != nil {
 		o.attack, err = FindEncrypted(ctx, d.sinceDismissal(ctx, r, o), o.now, d.options)
 		d.warn(err)
 	}
@@ -312,10 +310,6 @@ func (d *Detector) Record(ctx context.Context, o *Observation, saved *snapshot.S
 	}
 
 	for _, a := range o.outages {
-		// 1.0.0-rc.2 listed mount points here too, which the scan has already reported.
-		if slices.Contains(saved.Mounts, a.Folder) && !slices.Contains(saved.Unread, a.exception()) && o.now.isUnread(a.Folder) {
-			continue
-		}
 		text := fmt.Sprintf("is missing files from a disk that is not mounted; they were last saved %s or earlier.",
 			when(a.Before.Time))
 		result.Failed = append(result.Failed, report.FileError{

@@ -1,16 +1,10 @@
 package change
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"time"
 
-	"coffer/backup/internal/chunk"
-	"coffer/backup/internal/store"
-	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/tree"
 )
 
 // The machine keeps one list of mount points for each source. Every backup hands it to the scanner and copies it into its
@@ -62,7 +56,7 @@ func (r Record) OwnDisks() (names []string) {
 }
 
 // Mounts returns the source's mount points. Only a snapshot that is later than the returned order can know of others.
-func (d *Detector) Mounts(ctx context.Context) (names []string, changed time.Time) {
+func (d *Detector) Mounts() (names []string, changed time.Time) {
 	if d == nil {
 		return nil, changed
 	}
@@ -72,54 +66,7 @@ func (d *Detector) Mounts(ctx context.Context) (names []string, changed time.Tim
 		names = append(names, string(known.Path))
 	}
 	d.mounts = slices.Clone(names)
-
-	// After an upgrade, each repository may know of other disks.
-	if r.DisksUnknown {
-		for _, repo := range append([]*snapshot.Manager{d.repo}, d.others()...) {
-			own := d.trees(repo, repo.OwnUntilLastBackup(repo.CachedSnapshots(ctx)), d.source)
-			if last := len(own) - 1; last >= 0 && repo.HasOwnID(own[last].Snapshot) {
-				found, err := own[last].MountPoints(ctx)
-				d.warn(err)
-				names = append(names, found...)
-			}
-		}
-	}
 	return names, r.DisksChanged
-}
-
-// MountPoints returns where the machine expected disks when it made t. For a snapshot that does not list them, it reads
-// all directories, and skips those that are lost. The result is incomplete after an error.
-func (t Tree) MountPoints(ctx context.Context) (names []string, err error) {
-	if !t.Inferred {
-		return t.Mounts, nil
-	}
-	for _, u := range t.Unread {
-		if u.Reason == snapshot.NotMounted {
-			names = append(names, u.Path)
-		}
-	}
-
-	var walk func(name string, dir *tree.Entry) error
-	walk = func(name string, dir *tree.Entry) error {
-		if !isDir(dir) || dir.Count == 0 {
-			return nil
-		}
-		if dir.Flags&tree.Mounted != 0 {
-			names = append(names, name)
-		}
-		subdirs, err := store.ReadDir(dir.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
-			return t.node(ctx, id, isDir)
-		})
-		if report.IsLost(err) || errors.Is(err, report.ErrVersion) {
-			return nil
-		}
-		for i := 0; i < len(subdirs) && err == nil; i++ {
-			err = walk(tree.Join(name, subdirs[i].Name), &subdirs[i])
-		}
-		return err
-	}
-	err = walk("/", &t.Root)
-	return names, err
 }
 
 // RecordMounts updates the list of mount points from s, which is about to be published, and from the paths that its scan
@@ -130,7 +77,6 @@ func (d *Detector) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) 
 		return
 	}
 	d.warn(d.journal.update(d.source, func(r *Record) {
-		r.DisksUnknown = false
 		r.removeDisks(s.Order(), func(known disk) bool {
 			return slices.Contains(d.mounts, string(known.Path)) && !slices.Contains(s.Mounts, string(known.Path))
 		})
@@ -184,16 +130,10 @@ func (j Journal) InheritDisks(s *snapshot.Snapshot, name string, isMounted, isRe
 		}
 		r.removeDisks(time.Time{}, func(d disk) bool {
 			dir := string(d.Path)
-			return d.Inherited && snapshot.Within(name, dir) && !lacks(dir) && (s.Inferred || slices.Contains(s.Mounts, dir))
+			return d.Inherited && snapshot.Within(name, dir) && !lacks(dir) && slices.Contains(s.Mounts, dir)
 		})
 
-		dirs := slices.Clone(s.Mounts)
-		for _, u := range s.Unread {
-			if s.Inferred && lacks(u.Path) {
-				dirs = append(dirs, u.Path)
-			}
-		}
-		for _, dir := range dirs {
+		for _, dir := range s.Mounts {
 			if !snapshot.Within(name, dir) || r.findDisk(dir) >= 0 {
 				continue
 			}

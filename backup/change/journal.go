@@ -147,7 +147,6 @@ type Record struct {
 
 	Disks        []disk    `json:"disks,omitempty"`        // see disks.go
 	DisksChanged time.Time `json:"disks_changed,omitzero"` // snapshots up to this order have an outdated list
-	DisksUnknown bool      `json:"upgraded,omitempty"`     // 1.0.0-rc.2 wrote the record, so Disks is still to be filled
 }
 
 // rewind is the last restore that closed an alert, with the state that undoing it returns to.
@@ -233,13 +232,6 @@ func (j Journal) Read(source string) (Record, error) {
 	}
 	if err != nil {
 		return Record{Source: source}, fmt.Errorf("reading the recent changes of %s: %w", source, err)
-	}
-
-	if r.Previous != nil && r.LatestOrder.IsZero() {
-		r.DisksUnknown, r.LatestOrder = true, r.Previous.Order
-		if r.DismissedAt != nil && r.Alert == nil && r.Rewind == nil {
-			r.DismissedOrder = r.LatestOrder
-		}
 	}
 	return r, nil
 }

@@ -1,7 +1,6 @@
 package change_test
 
 import (
-	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -202,26 +201,6 @@ func TestDiskIsGivenUpDuringBackup(t *testing.T) {
 	finish()
 	if s := m.backUp(); len(s.Unread)+len(s.Mounts) > 0 {
 		t.Errorf("the disk is back: %+v", s.Exceptions)
-	}
-}
-
-// 1.0.0-rc.2 kept no list of disks, and the first backup after the upgrade may go to a target that has never seen them.
-func TestUpgradeWhileDiskIsMissing(t *testing.T) {
-	if !testuser.Isolate(t) {
-		return
-	}
-
-	m, second := withoutDisk(t)
-	files, err := filepath.Glob(filepath.Join(m.journal().Dir, "*.json"))
-	m.check(err)
-	var record map[string]json.RawMessage
-	text, err := os.ReadFile(files[0])
-	m.check(errors.Join(err, json.Unmarshal(text, &record)))
-	text, err = json.Marshal(map[string]json.RawMessage{"previous": record["previous"]})
-	m.check(errors.Join(err, os.WriteFile(files[0], text, 0o600)))
-
-	if s, _ := m.backUpTo(second); !slices.Equal(lacks(s), []string{"/disk"}) {
-		t.Errorf("the new target misses %q, want /disk", lacks(s))
 	}
 }
 

@@ -74,7 +74,6 @@ func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, 
 //	+/h/in       another source of the machine
 //	name@3!4     the same file, which the backup could not read and has kept from backup 4; without a number, undated
 //	-dir:4       a disk that was not mounted, and whose files are from backup 4; without a number, there are none
-//	old          made by 1.0.0-rc.2, which does not say what it could not read
 //	=2           made by machine 2
 //	seen1        this machine has restored backup 1 of an earlier one
 //	checkpoint, damaged, offline, dump, bucket, moved (the source had another path), twin (of the backup before)
@@ -102,9 +101,6 @@ func parse(t *testing.T, lines []string) []Backup {
 			case word == "checkpoint":
 				s.Incomplete = true
 				s.Unread = slices.Insert(s.Unread, 0, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partial: true})
-			case word == "old":
-				s.Inferred = true
-				s.Unread = []snapshot.Unread{{Path: "/", Partial: true}}
 			case word[0] == '-':
 				dir, read, saved := strings.Cut(word[1:], ":")
 				disk := snapshot.Unread{Path: "/" + dir, Reason: snapshot.NotMounted, Order: dayOf(read), Missing: !saved}
@@ -346,10 +342,6 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h card/f@1", "B /h card/f@1 card/g@2", "A /h -card:1 card/f@1"}},
 		{name: "unread/disk is a source of its own", path: "/h", want: "/h=2 /h/card=1",
 			backups: []string{"A /h/card +/h f@1", "A /h +/h/card -card f@1"}},
-		{name: "unread/earlier release, and another target differs", path: "/h", want: "/h=3 !newer 2",
-			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1! old"}},
-		{name: "unread/earlier release with one target", path: "/h", want: "/h=2",
-			backups: []string{"A /h f@1 g@1", "A /h f@1! old"}},
 		{name: "unread/named backup has no copy", path: "/h", named: 2, want: "/h=2 !newer 1",
 			backups: []string{"A /h f@1 g@1", "B /h f@1 g@?"}},
 		{name: "unread/file from a checkpoint", path: "/h/f", want: "/h/f=2 ~unfinished",

@@ -81,7 +81,7 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 	}
 
 	// A list that was too long stands for flagged entries. Other partial exceptions cannot say which files are missing.
-	absent := u.Missing && (!u.Partial || (!b.Inferred && u.Reason != snapshot.NotMounted && u.Reason != snapshot.Interrupted))
+	absent := u.Missing && (!u.Partial || (u.Reason != snapshot.NotMounted && u.Reason != snapshot.Interrupted))
 	for _, r := range later {
 		if r.Err != nil {
 			unknown := Unreadable(r.Backup, r.Err)
@@ -115,7 +115,7 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 		// Only a changed file needs room, so the copy is known to be outdated.
 		g.Kind = report.NeverSaved
 		c.gaps = append(c.gaps, g)
-	case !u.Missing && !b.Inferred:
+	case !u.Missing:
 		c.notes = append(c.notes, g.Gap)
 	}
 }
@@ -201,7 +201,7 @@ func copyIn(b Backup, name string) (r PathCopy, ok bool) {
 	}
 
 	// An undated copy is assumed to be recent, which errs towards a warning.
-	return PathCopy{Backup: b, Time: b.Time, order: b.Order()}, !u.Missing || (u.Partial && b.Inferred)
+	return PathCopy{Backup: b, Time: b.Time, order: b.Order()}, !u.Missing
 }
 
 // NewerCopies looks among one machine's backups for a later copy of the path u, which the backup own did not read. It
@@ -220,7 +220,7 @@ func NewerCopies(ctx context.Context, own Backup, u snapshot.Unread, backups []B
 	var best []PathCopy
 	for _, b := range newestFirst(backups, time.Time{}) {
 		r, ok := copyIn(b, u.Path)
-		ownCopy := b.Repo == own.Repo && (!u.Missing || (own.Inferred && u.Partial))
+		ownCopy := b.Repo == own.Repo && !u.Missing
 		if !ok || b.Source != own.Source || b.Snapshot == own.Snapshot || ownCopy || !r.order.After(since) {
 			continue
 		}

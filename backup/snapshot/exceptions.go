@@ -22,10 +22,6 @@ type Exceptions struct {
 
 	// Dismissed is the order of the last snapshot whose signs of ransomware the user has declared harmless.
 	Dismissed time.Time
-
-	// Inferred marks a snapshot from before 1.0.0-rc.3, which states no exceptions. Unread and Succession are then a
-	// crude reading of its other fields, and Mounts is unknown.
-	Inferred bool
 }
 
 // Unread is a path that a backup did not read. The snapshot has what an earlier backup read there, if anything.
@@ -249,20 +245,3 @@ func (d *exceptionsDoc) decode() Exceptions {
 
 // rooted cleans a stored path, so that a forged one cannot lead out of the source.
 func rooted(name []byte) string { return path.Clean("/" + string(name)) }
-
-// inferExceptions reads the exceptions of a snapshot from before 1.0.0-rc.3 from its other fields.
-func (s *Snapshot) inferExceptions() Exceptions {
-	x := Exceptions{Inferred: true, Succession: inferSuccession(s.predecessors, s.Source, s.legacySettled)}
-	switch {
-	case s.IsCheckpoint():
-		// Every checkpoint gets its entry when it is decoded.
-	case s.NoRoom:
-		x.Unread = []Unread{{Path: "/", Reason: NoRoom, Partial: true, Missing: true}}
-	case s.Partial:
-		x.Unread = []Unread{{Path: "/", Partial: true}}
-	}
-	for _, dir := range slices.SortedFunc(slices.Values(s.legacyUnmounted), bytes.Compare) {
-		x.Unread = append(x.Unread, Unread{Path: rooted(dir), Reason: NotMounted, Missing: true})
-	}
-	return x
-}

@@ -101,9 +101,8 @@ func TestExceptionsEncoding(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got.Exceptions, s.Exceptions)
 	}
 
-	// Earlier releases must recognize the versions of a snapshot too.
 	without := *got
-	without.Exceptions = Exceptions{Inferred: true}
+	without.Exceptions = Exceptions{}
 	if got.fingerprint() != without.fingerprint() {
 		t.Error("the exceptions change the fingerprint")
 	}
@@ -124,22 +123,17 @@ func TestLaterVersionCannotChangeExceptions(t *testing.T) {
 	}
 }
 
-func TestEarlierReleasesErrTowardsAWarning(t *testing.T) {
+func TestPartialSnapshotWithoutExceptionsMayLackAnything(t *testing.T) {
 	s := madeOn(5)
-	s.Inferred, s.Partial = true, true
-	s.legacyUnmounted = [][]byte{[]byte("/card")}
-	s.predecessors = []predecessor{{ID: pack.Name{1}, Until: onDay(2)}, {ID: pack.Name{2}, Until: onDay(4)}}
-	s.legacySettled = onDay(3)
-
-	want := Exceptions{
-		Inferred:   true,
-		Unread:     []Unread{{Path: "/", Partial: true}, {Path: "/card", Reason: NotMounted, Missing: true}},
-		Succession: Succession{{MachineID: pack.Name{2}.String(), Source: "~", Path: "/", Order: onDay(3)}},
+	s.Partial = true
+	raw, err := s.encodeWith(nil)
+	if err != nil {
+		t.Fatal(err)
 	}
 
-	// Rewriting such a snapshot must not pass the guess off as a record.
-	if got := reencoded(t, reencoded(t, s)); !reflect.DeepEqual(got.Exceptions, want) {
-		t.Errorf("got %+v, want %+v", got.Exceptions, want)
+	got, err := decodeSnapshot(pack.Name{1}, raw)
+	if want := []Unread{{Path: "/", Missing: true, Partial: true}}; err != nil || !reflect.DeepEqual(got.Unread, want) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }
 

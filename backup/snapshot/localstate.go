@@ -37,10 +37,7 @@ type machineState struct {
 	Undoable []successionDoc `cbor:"12,keyasint,omitempty"`
 	UndoID   string          `cbor:"9,keyasint,omitempty"`
 
-	// 1.0.0-rc.2 wrote these instead; see [inferSuccession]. Key 7 was used by 1.0.0-rc.1.
-	Confirmed map[string]time.Time `cbor:"6,keyasint,omitempty"`
-	Restored  map[string]time.Time `cbor:"8,keyasint,omitempty"`
-	Forked    time.Time            `cbor:"10,keyasint,omitzero"`
+	// Keys 6, 7, 8 and 10 are retired.
 
 	*repoState `cbor:"-"` // the entry of Repos for the open repository
 }

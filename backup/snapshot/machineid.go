@@ -59,10 +59,6 @@ func (p *Publisher) chooseMachineID(ctx context.Context) error {
 			// Snapshots with the old ID belong to this machine only up to now. ensureID chooses the new one.
 			own := SuccessionEntry{MachineID: state.MachineID.String(), Path: "/", Order: state.LastOrder}
 			state.Settled = state.succession().Merge(Succession{own}).documents()
-
-			// These refer to the last predecessor, which is about to change.
-			state.Confirmed, state.Restored = nil, nil
-			state.Forked = time.Time{}
 			state.advanceClock(calendar.Now())
 			state.Predecessors = append(state.Predecessors, predecessor{ID: state.MachineID, Until: state.LastOrder})
 			state.MachineID = pack.Name{}

@@ -48,17 +48,15 @@ func FuzzSnapshot(f *testing.F) {
 	})
 }
 
-// This release drops what a later one has added to keys 12, 27 and 32. The result is still a version of the snapshot.
+// This release drops what a later one has added to keys 12 and 27. The result is still a version of the snapshot.
 func TestVersionIgnoresAdditions(t *testing.T) {
 	const when = "2027-01-09T03:04:05Z"
 	versionOf := func(stats []int64, unknown map[int]any) fingerprint {
 		earlier := map[int]any{1: make([]byte, 16), 2: when, 3: nil}
-		loss := map[int]any{1: when, 2: when}
 		maps.Copy(earlier, unknown)
-		maps.Copy(loss, unknown)
 		root := tree.EncodeEntry(&tree.Entry{Name: "root", Type: tree.Dir})
 
-		raw, err := store.Encoding.Marshal(map[int]any{1: 1, 9: root, 12: stats, 27: []any{earlier}, 32: loss})
+		raw, err := store.Encoding.Marshal(map[int]any{1: 1, 9: root, 12: stats, 27: []any{earlier}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,11 +76,35 @@ func TestVersionIgnoresAdditions(t *testing.T) {
 	}
 }
 
+// Fingerprints are stored in the local state, so they must stay the same for snapshots with retired keys.
+func TestRetiredKeysArePreserved(t *testing.T) {
+	const when = "2027-01-09T03:04:05Z"
+	root := tree.EncodeEntry(&tree.Entry{Name: "root", Type: tree.Dir})
+	for key, value := range map[int]any{32: map[int]any{1: when, 2: when, 3: 50}, 33: when, 35: when} {
+		raw, err := store.Encoding.Marshal(map[int]any{1: 1, 9: root, key: value})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := decodeSnapshot(pack.Name{1}, raw)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		with := s.fingerprint()
+		if reencoded(t, s).fingerprint() != with {
+			t.Errorf("rewriting changes key %d", key)
+		}
+		s.retired = retiredKeys{}
+		if s.fingerprint() == with {
+			t.Errorf("key %d does not count", key)
+		}
+	}
+}
+
 // Key 34 is an array of texts, as FORMAT.md says.
 func TestSourcesEncoding(t *testing.T) {
 	s := &Snapshot{Root: tree.Entry{Name: "root", Type: tree.Dir}, Sources: []string{"/a", "~"}}
-	s.Inferred = true // so that key 34 is the last
-	raw, err := s.encode()
+	raw, err := s.encodeWith(nil) // so that key 34 is the last
 	if err != nil {
 		t.Fatal(err)
 	}

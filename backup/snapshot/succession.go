@@ -209,18 +209,6 @@ func (all Succession) Merge(other Succession) (merged Succession) {
 	return merged
 }
 
-// inferSuccession interprets what releases before 1.0.0-rc.3 recorded for a source: a single order, up to which the last
-// predecessor was settled. An order beyond that predecessor's end declined all of them.
-func inferSuccession(predecessors []predecessor, source string, settled time.Time) (all Succession) {
-	for i, a := range predecessors {
-		last := len(predecessors) - 1
-		if !settled.IsZero() && (i == last || settled.After(predecessors[last].Until)) {
-			all = append(all, SuccessionEntry{MachineID: a.ID.String(), Source: source, Path: "/", Order: settled})
-		}
-	}
-	return all
-}
-
 type successionDoc struct {
 	Name []byte `cbor:"1,keyasint"`
 	SuccessionEntry
@@ -268,14 +256,7 @@ func (st *LocalState) Placeholder() (s *Snapshot) {
 
 // succession returns what is settled, including the restore that can still be undone.
 func (m *machineState) succession() Succession {
-	all := successionOf(m.Settled).Merge(successionOf(m.Undoable))
-	all = all.Merge(inferSuccession(m.Predecessors, "", m.Forked))
-	for _, legacy := range []map[string]time.Time{m.Confirmed, m.Restored} {
-		for source, settled := range legacy {
-			all = all.Merge(inferSuccession(m.Predecessors, source, settled))
-		}
-	}
-	return all
+	return successionOf(m.Settled).Merge(successionOf(m.Undoable))
 }
 
 // Settle replaces this machine's [Succession] with the result of change, which may only add to it. If undoID is not
@@ -300,7 +281,7 @@ func (st *LocalState) Settle(undoID string, change func(Succession) Succession) 
 func (st *LocalState) Unsettle(undoID string) error {
 	recorded := false
 	st.view(func(m *machineState) {
-		recorded = undoID != "" && undoID == m.UndoID && len(m.Undoable)+len(m.Restored) > 0
+		recorded = undoID != "" && undoID == m.UndoID && len(m.Undoable) > 0
 	})
 	if !recorded {
 		return nil
@@ -309,7 +290,7 @@ func (st *LocalState) Unsettle(undoID string) error {
 	return st.update(func(m *machineState) {
 		// Another restore may have ended meanwhile.
 		if undoID == m.UndoID {
-			m.Undoable, m.Restored = nil, nil
+			m.Undoable = nil
 		}
 	})
 }

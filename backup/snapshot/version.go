@@ -29,11 +29,9 @@ func (s *Snapshot) fingerprint() fingerprint {
 	shared.Partial = false
 	shared.HalfReadLists = nil
 	shared.NoRoom = false
-	shared.legacyUnmounted = nil
-	shared.Exceptions = Exceptions{Inferred: true}
 
 	// Encoding succeeds, because s was encoded or decoded before.
-	payload, _ := shared.encode()
+	payload, _ := shared.encodeWith(nil)
 	sum := sha256.Sum256(payload)
 	return fingerprint(sum[:])
 }

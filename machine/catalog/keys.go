@@ -148,7 +148,7 @@ func FindOldKeySnapshots(ctx context.Context, t *machine.Target, host string) (*
 	pinned := make(map[*snapshot.Snapshot]bool)
 	for _, x := range l.Machines() {
 		lineage := snapshotsOf(policy.Lineage(l.policyBackups(), x.newest()))
-		maps.Copy(pinned, t.Machine.Pinned(ctx, lineage))
+		maps.Copy(pinned, snapshot.Pinned(lineage, t.Machine.Pins()))
 	}
 
 	replaced := make(map[[2]string]bool) // by machine ID and folder

@@ -178,7 +178,7 @@ func Omissions(m *machine.Machine, folders []config.Folder) (found problem.List)
 		for _, o := range m.Omissions(f) {
 			summary, reason, choices := o.Explain()
 			found = append(found, problem.Problem{
-				ID:     fmt.Sprintf("left out:%.4x", sha256.Sum256([]byte(o.Path))), // as in the state of 1.0.0-rc.2
+				ID:     fmt.Sprintf("left out:%.4x", sha256.Sum256([]byte(o.Path))),
 				Kind:   problem.Omission,
 				Folder: f.Name,
 				Hint:   choices,

@@ -345,7 +345,7 @@ func TestRestoredDeletionKeepsItsPin(t *testing.T) {
 	h := newFixture(t)
 	h.deleteAlbum()
 	h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{Missing: true})
-	if len(h.Pins(t.Context())) == 0 {
+	if len(h.Pins()) == 0 {
 		t.Error("the snapshot with the deleted files may expire")
 	}
 }

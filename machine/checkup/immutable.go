@@ -76,17 +76,8 @@ func (f *findings) immutability(ctx context.Context, t *machine.Target) {
 	case canDestroy:
 		f.Inform(KindLock, advice.Do("If the bucket supports object lock, turn it on", action.LockTarget.For(t.Name, "DAYS")),
 			"%s: the backups are not immutable, so malware on this computer could destroy them", t.Name)
-		return
 	default:
 		f.unlockedVersions(ctx, t, b)
-	}
-
-	switch exposed, err := t.Immutability().AccessKeyInBackups(ctx); {
-	case err != nil:
-		f.Fail(KindLock, err, nil)
-	case exposed:
-		f.Warn(KindLock, advice.Do("Create a new access key, delete this one, and enter the new one", action.EditTarget.For(t.Name)),
-			"%s: backups made by 1.0.0-rc.1 contain this access key", t.Name)
 	}
 }
 

@@ -59,7 +59,7 @@ func TestAccessKeyAtAbsolutePath(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml")}
-	if !r.findAccessKeys(target, machine.SavedSettings{}) {
+	if !r.hasAccessKeys(*target) {
 		t.Error("the access key was not found")
 	}
 }

@@ -69,7 +69,7 @@ func (d DamageError) Unwrap() error { return d.Err }
 type runner struct {
 	*config.Settings
 	log  *zap.Logger
-	pins func(context.Context) []snapshot.Pin
+	pins func() []snapshot.Pin
 
 	objects machine.EndpointObjects // may be nil
 }
@@ -180,7 +180,7 @@ func (r runner) prune(ctx context.Context, repo *backup.Repo) (string, error) {
 	// Forget the snapshots kept by neither the retention policy nor a pin. An empty policy keeps everything.
 	forgotten := 0
 	keep := machine.RetentionPolicy(r.Keep)
-	pins := r.pins(ctx)
+	pins := r.pins()
 	for _, folder := range r.Folders {
 		if keep.Empty() {
 			break

@@ -62,7 +62,7 @@ func newFixture(t *testing.T) *fixture {
 	h.c = runner{
 		Settings: &config.Settings{Host: "laptop", CacheDir: dir, StateDir: dir, Folders: []config.Folder{{Name: "docs"}}},
 		log:      zap.NewNop(),
-		pins:     func(context.Context) []snapshot.Pin { return nil },
+		pins:     func() []snapshot.Pin { return nil },
 	}
 	return h
 }
@@ -158,7 +158,7 @@ func TestPruneKeepsPinnedBackups(t *testing.T) {
 		h.backup("laptop", time.Date(2026, 3, 1+i, 12, 0, 0, 0, time.UTC))
 	}
 	h.c.Keep = config.Keep{Daily: 1}
-	h.c.pins = func(context.Context) []snapshot.Pin { return []snapshot.Pin{snapshot.PinAll("docs")} }
+	h.c.pins = func() []snapshot.Pin { return []snapshot.Pin{snapshot.PinAll("docs")} }
 
 	if got, err := h.run("prune"); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
 		t.Errorf("%q, %v", got, err)
