@@ -161,7 +161,15 @@ func TestVectors(t *testing.T) {
 		decoded[name] = s
 
 		hasUnknownKey := bytes.HasSuffix(b, []byte("unknown"))
-		if again, err := s.encode(); err != nil || bytes.Equal(again, b) == hasUnknownKey {
+		var stored snapshotDoc
+		if err := store.Decoding.Unmarshal(b, &stored); err != nil {
+			t.Fatal(err)
+		}
+		var exceptions *exceptionsDoc // the oldest vectors have none
+		if stored.Exceptions != nil {
+			exceptions = s.document()
+		}
+		if again, err := s.encodeWith(exceptions); err != nil || bytes.Equal(again, b) == hasUnknownKey {
 			t.Errorf("%s encodes to %x, %v", name, again, err)
 		}
 		if s.vouchedFor(pack.Name(bytes.Repeat([]byte{9}, 16)), nil) != (name == "voucher") {
