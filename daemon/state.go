@@ -1,11 +1,6 @@
 package daemon
 
 import (
-	"cmp"
-	"encoding/json"
-	"errors"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -14,8 +9,8 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/report"
-	"coffer/internal/durable"
 	"coffer/internal/notify"
+	"coffer/internal/statefile"
 	"coffer/machine"
 )
 
@@ -80,7 +75,7 @@ type targetRecord struct {
 
 // state is what the service remembers after a restart: the results of backups and tasks, the problems, and a pause.
 type state struct {
-	file  string
+	file  statefile.File[stateFile]
 	log   *zap.Logger
 	stamp func(*stateFile) // updates the contents before each write
 
@@ -92,15 +87,13 @@ type state struct {
 // openState reads the state file of m. It ignores a damaged file.
 func openState(m *machine.Machine) *state {
 	s := &state{
-		file:  filepath.Join(m.Settings.StateDir, "service.json"),
+		file:  statefile.JSON[stateFile](filepath.Join(m.Settings.StateDir, "service.json")),
 		log:   m.Log.Named("daemon"),
 		stamp: func(*stateFile) {},
 	}
-	if data, err := os.ReadFile(s.file); !errors.Is(err, fs.ErrNotExist) {
-		if err := cmp.Or(err, json.Unmarshal(data, &s.data)); err != nil {
-			s.log.Warn("the state of the service was lost", zap.Error(err))
-			s.data = stateFile{}
-		}
+	var err error
+	if s.data, err = s.file.Read(); err != nil {
+		s.log.Warn("the state of the service was lost", zap.Error(err))
 	}
 
 	c := &s.data
@@ -194,10 +187,7 @@ func (s *state) lastWriteError() error {
 // write writes the file. It only logs errors, because backups must continue when the disk is full. The caller must hold mu.
 func (s *state) write() {
 	s.stamp(&s.data)
-	data, err := json.MarshalIndent(s.data, "", "\t")
-	if err == nil {
-		err = durable.WriteFile(s.file, append(data, '\n'), 0o600)
-	}
+	err := s.file.Write(s.data)
 	if err != nil {
 		s.log.Warn("the state of the service was not written", zap.Error(err))
 	}

@@ -88,12 +88,12 @@ func newMachineClock() *machineClock { return &machineClock{boot: "first", awake
 // changes.
 func simulateKill(t *testing.T, b fixture) (undo func()) {
 	t.Helper()
-	data, err := os.ReadFile(b.state.file)
+	data, err := os.ReadFile(b.state.file.Path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return func() {
-		if err := os.WriteFile(b.state.file, data, 0o600); err != nil {
+		if err := os.WriteFile(b.state.file.Path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}

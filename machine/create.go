@@ -133,7 +133,7 @@ func (m *Machine) TurnOff() error {
 		return err
 	}
 	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)),
-		os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.StateFile))); err != nil {
+		snapshot.ForgetMachine(m.Settings.StateDir)); err != nil {
 		return err
 	}
 	for _, k := range m.Settings.S3.Keys {

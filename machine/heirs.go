@@ -3,7 +3,6 @@ package machine
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -21,6 +20,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
+	"coffer/internal/statefile"
 	"coffer/keyring"
 )
 
@@ -158,8 +158,9 @@ func (m *Machine) HeirsReminders(now time.Time) problem.List {
 	return f
 }
 
-// confirmationsFile is in the state folder, and contains a heirConfirmations.
-const confirmationsFile = "heirs.json"
+func (m *Machine) confirmationsFile() statefile.File[heirConfirmations] {
+	return statefile.JSON[heirConfirmations](filepath.Join(m.Settings.StateDir, "heirs.json"))
+}
 
 // heirConfirmations records when each heir last confirmed having their sheet. The times apply only to the set identified by
 // SheetsVersion.
@@ -171,9 +172,8 @@ type heirConfirmations struct {
 // HeirConfirmations returns when each heir last confirmed that they still have their current recovery sheet. A zero time
 // means never.
 func (m *Machine) HeirConfirmations() [keyring.HeirCount]time.Time {
-	var a heirConfirmations
-	raw, _ := os.ReadFile(filepath.Join(m.Settings.StateDir, confirmationsFile))
-	if json.Unmarshal(raw, &a) != nil || a.SheetsVersion != SheetsVersion(m.Ring.Profile()) {
+	a, err := m.confirmationsFile().Read()
+	if err != nil || a.SheetsVersion != SheetsVersion(m.Ring.Profile()) {
 		return [keyring.HeirCount]time.Time{}
 	}
 	return a.Times
@@ -182,13 +182,13 @@ func (m *Machine) HeirConfirmations() [keyring.HeirCount]time.Time {
 // RecordHeirConfirmation records that an heir has confirmed that they still have their recovery sheet. person identifies the
 // heir and is 1, 2 or 3.
 func (m *Machine) RecordHeirConfirmation(person int, now time.Time) error {
-	a := heirConfirmations{SheetsVersion(m.Ring.Profile()), m.HeirConfirmations()}
-	a.Times[person-1] = now
-	raw, err := json.Marshal(a)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(filepath.Join(m.Settings.StateDir, confirmationsFile), raw, 0o600)
+	version := SheetsVersion(m.Ring.Profile())
+	return m.confirmationsFile().Update(func(a *heirConfirmations) {
+		if a.SheetsVersion != version {
+			*a = heirConfirmations{SheetsVersion: version}
+		}
+		a.Times[person-1] = now
+	})
 }
 
 // WriteLetter creates a template for the owner's letter to their heirs, unless the letter already exists, and returns

@@ -2,18 +2,15 @@ package machine
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 
 	"coffer/internal/config"
-	"coffer/internal/durable"
 	"coffer/internal/secret"
+	"coffer/internal/statefile"
 	"coffer/keyring"
 )
 
@@ -76,7 +73,7 @@ func (m *Machine) SyncMetadata(ctx context.Context) error {
 	if len(own) == len(current) {
 		return accessKeyErr
 	}
-	return errors.Join(accessKeyErr, m.saveOwnTargets(current))
+	return errors.Join(accessKeyErr, m.ownTargets().Update(func(own *[]keyring.MetadataTarget) { *own = current }))
 }
 
 // stripAccessKeys removes dangerous S3 credentials from entries before they are stored in the vault. Anyone with the
@@ -124,36 +121,20 @@ func (m *Machine) ClaimMetadata(targets []config.Target) error {
 // claimMetadata adds the targets to this machine's local list of past and current targets, and returns the whole list.
 // The list keeps this machine from removing other machines' targets from the metadata that they share in the vault.
 func (m *Machine) claimMetadata(targets []config.Target) ([]keyring.MetadataTarget, error) {
-	file := filepath.Join(m.Settings.StateDir, ownTargetsFile)
-	var own []keyring.MetadataTarget
-	raw, err := os.ReadFile(file)
-	if err == nil {
-		err = json.Unmarshal(raw, &own)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("reading %s: %w", file, err)
-	}
-
-	known := len(own)
-	for _, address := range metadataTargets(targets) {
-		if !slices.Contains(own, address) {
-			own = append(own, address)
+	var all []keyring.MetadataTarget
+	err := m.ownTargets().Update(func(own *[]keyring.MetadataTarget) {
+		for _, address := range metadataTargets(targets) {
+			if !slices.Contains(*own, address) {
+				*own = append(*own, address)
+			}
 		}
-	}
-	if len(own) == known {
-		return own, nil
-	}
-	return own, m.saveOwnTargets(own)
+		all = *own
+	})
+	return all, err
 }
 
-// saveOwnTargets overwrites the local file that lists which target addresses in the vault's metadata belong to this
-// machine.
-func (m *Machine) saveOwnTargets(own []keyring.MetadataTarget) error {
-	raw, err := json.Marshal(own)
-	if err != nil {
-		return fmt.Errorf("encoding the addresses of the targets: %w", err)
-	}
-	return durable.WriteFile(filepath.Join(m.Settings.StateDir, ownTargetsFile), raw, 0o600)
+func (m *Machine) ownTargets() statefile.File[[]keyring.MetadataTarget] {
+	return statefile.JSON[[]keyring.MetadataTarget](filepath.Join(m.Settings.StateDir, ownTargetsFile))
 }
 
 // metadataTargets converts targets to vault metadata entries that hold only the address, without a name or

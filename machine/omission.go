@@ -3,11 +3,7 @@ package machine
 import (
 	"cmp"
 	"crypto/sha256"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -16,9 +12,9 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
-	"coffer/internal/durable"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
+	"coffer/internal/statefile"
 	"coffer/machine/apps"
 )
 
@@ -153,27 +149,17 @@ func (m *Machine) AcceptOmissions(path string, cloudOnly bool) (names []string, 
 	})
 }
 
-func (m *Machine) omissionsFile(f config.Folder) string {
-	return filepath.Join(m.Settings.StateDir, fmt.Sprintf("left-out-%.8x.json", sha256.Sum256([]byte(f.Path))))
+func (m *Machine) omissionsFile(f config.Folder) statefile.File[[]Omission] {
+	name := fmt.Sprintf("left-out-%.8x.json", sha256.Sum256([]byte(f.Path)))
+	return statefile.JSON[[]Omission](filepath.Join(m.Settings.StateDir, name))
 }
 
-func (m *Machine) readOmissions(f config.Folder) (all []Omission) {
-	data, err := os.ReadFile(m.omissionsFile(f))
-	if err == nil {
-		err = json.Unmarshal(data, &all)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (m *Machine) readOmissions(f config.Folder) []Omission {
+	all, err := m.omissionsFile(f).Read()
+	if err != nil {
 		m.Log.Warn("the list of files that are not backed up is unavailable until the next full scan", zap.Error(err))
 	}
 	return all
-}
-
-func (m *Machine) writeOmissions(f config.Folder, all []Omission) error {
-	data, err := json.Marshal(all)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(m.omissionsFile(f), data, 0o600)
 }
 
 // below returns path relative to dir, with slashes. Unlike [config.Within], it does not follow symlinks.

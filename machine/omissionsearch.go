@@ -109,7 +109,7 @@ func (s *omissionSearch) record(inCloud int64) (names []string) {
 	earlier := m.readOmissions(s.folder)
 	found := s.result(earlier, inCloud)
 	if !slices.Equal(found, earlier) {
-		if err := m.writeOmissions(s.folder, found); err != nil {
+		if err := m.omissionsFile(s.folder).Write(found); err != nil {
 			m.Log.Warn("could not record what is missing from this backup", zap.Error(err))
 		}
 	}

@@ -2,7 +2,6 @@ package machine
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,9 +21,8 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/disk"
-	"coffer/internal/durable"
 	"coffer/internal/errhint"
-	"coffer/internal/flock"
+	"coffer/internal/statefile"
 	"coffer/internal/telemetry"
 	"coffer/keyring"
 	"coffer/seal"
@@ -130,15 +128,15 @@ type State struct {
 // zeroID is the zero ID, meaning unknown.
 var zeroID seal.ID
 
-// stateFile is in the state folder of a target, and contains its State.
-const stateFile = "target.json"
+// stateFileIn returns the file that holds the State in dir, the state folder of a target.
+func stateFileIn(dir string) statefile.File[State] {
+	return statefile.JSON[State](filepath.Join(dir, "target.json"))
+}
 
-// readState returns the state stored in dir, or the zero value if the file is missing or damaged.
-func readState(dir string) (s State) {
-	raw, _ := os.ReadFile(filepath.Join(dir, stateFile))
-	if json.Unmarshal(raw, &s) != nil {
-		return State{}
-	}
+// readState returns the state stored in dir. If it is unreadable, the result is the zero value, so that the target is
+// asked again.
+func readState(dir string) State {
+	s, _ := stateFileIn(dir).Read()
 	return s
 }
 
@@ -146,30 +144,7 @@ func readState(dir string) (s State) {
 func (t *Target) State() State { return readState(t.StateDir()) }
 
 // Update applies change to the target's state. It is safe to call from several processes at once.
-func (t *Target) Update(change func(*State)) error {
-	file := filepath.Join(t.StateDir(), stateFile)
-	if err := durable.MkdirAll(t.StateDir(), 0o700); err != nil {
-		return err
-	}
-	unlock, err := flock.Lock(file + ".lock")
-	if err != nil {
-		return err
-	}
-	defer unlock()
-
-	before := t.State()
-	s := before
-	change(&s)
-	if s == before {
-		return nil
-	}
-
-	raw, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(file, raw, 0o600)
-}
+func (t *Target) Update(change func(*State)) error { return stateFileIn(t.StateDir()).Update(change) }
 
 // ID returns the ID of the target. It sends requests only the first time. [keyring.ErrNotSetUp] means that the target
 // was never set up.

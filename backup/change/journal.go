@@ -1,14 +1,9 @@
 package change
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -18,9 +13,8 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
-	"coffer/internal/durable"
-	"coffer/internal/flock"
 	"coffer/internal/human"
+	"coffer/internal/statefile"
 )
 
 const (
@@ -221,17 +215,10 @@ func (r Record) SnapshotsToKeep(now time.Time) (refs []Ref) {
 
 // Read returns the record of a source. After an error, the record is empty.
 func (j Journal) Read(source string) (Record, error) {
-	data, err := os.ReadFile(j.file(source))
-	if errors.Is(err, fs.ErrNotExist) {
-		return Record{Source: source}, nil
-	}
-
-	r := Record{Source: source}
-	if err == nil {
-		err = json.Unmarshal(data, &r)
-	}
+	r, err := j.file(source).Read()
+	r.Source = source
 	if err != nil {
-		return Record{Source: source}, fmt.Errorf("reading the recent changes of %s: %w", source, err)
+		return r, fmt.Errorf("reading the recent changes of %s: %w", source, err)
 	}
 	return r, nil
 }
@@ -322,32 +309,13 @@ func (r *Record) closeAlert() {
 
 // update changes the record of a source under a lock. A damaged record is replaced.
 func (j Journal) update(source string, change func(*Record)) error {
-	if err := durable.MkdirAll(j.Dir, 0o700); err != nil {
-		return err
-	}
-	unlock, err := flock.Lock(filepath.Join(j.Dir, "lock"))
-	if err != nil {
-		return err
-	}
-	defer unlock()
-
-	r, err := j.Read(source)
-	if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
-		return err
-	}
-	before, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	change(&r)
-	after, err := json.Marshal(r)
-	if err != nil || bytes.Equal(before, after) {
-		return err
-	}
-	return durable.WriteFile(j.file(source), after, 0o600)
+	return j.file(source).Update(func(r *Record) {
+		r.Source = source
+		change(r)
+	})
 }
 
-// file returns the path of a record. Its name is a hash, because a source may contain slashes.
-func (j Journal) file(source string) string {
-	return filepath.Join(j.Dir, fmt.Sprintf("%.16x.json", sha256.Sum256([]byte(source))))
+// file returns the file of a record. Its name is a hash, because a source may contain slashes.
+func (j Journal) file(source string) statefile.File[Record] {
+	return statefile.JSON[Record](filepath.Join(j.Dir, fmt.Sprintf("%.16x.json", sha256.Sum256([]byte(source)))))
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"maps"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -15,16 +14,21 @@ import (
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
+	"coffer/internal/calendar"
 	"coffer/internal/durable"
-	"coffer/internal/flock"
+	"coffer/internal/statefile"
 	"coffer/seal"
 )
 
-// StateFile is the file in [LocalState.Dir] that stores a machine's ID and its state for all repositories.
-const StateFile = "history" // the name predates the term "machine ID"
+// The files in [LocalState.Dir].
+const (
+	stateFile    = "history"    // the machineState; the name predates the term "machine ID"
+	identityFile = "machine-id" // the identity
+)
 
-// machineState is the content of the state file. It may safely be lost or stale, because only warnings and snapshot
-// selection depend on it.
+// machineState is a machine's ID and its state for all repositories. It may be stale or lost, in which case the machine
+// no longer recognizes its snapshots as written by itself. It then inherits them under a new ID; see
+// [Publisher.chooseMachineID].
 type machineState struct {
 	MachineID    pack.Name              `cbor:"1,keyasint"` // zero until it is needed
 	Predecessors []predecessor          `cbor:"2,keyasint"` // the machines whose snapshots this one inherits
@@ -40,6 +44,33 @@ type machineState struct {
 	// Keys 6, 7, 8 and 10 are retired.
 
 	*repoState `cbor:"-"` // the entry of Repos for the open repository
+}
+
+// identity is a second copy of the fields of [machineState] that say which snapshots belong to the machine. Without it,
+// losing one file would hide all earlier backups.
+type identity struct {
+	MachineID    pack.Name     `cbor:"1,keyasint"`
+	Predecessors []predecessor `cbor:"2,keyasint"`
+	OrderOffset  time.Duration `cbor:"4,keyasint"`
+}
+
+func (id identity) isZero() bool { return id.MachineID == (pack.Name{}) && len(id.Predecessors) == 0 }
+
+func (m *machineState) identity() identity {
+	return identity{m.MachineID, m.Predecessors, m.OrderOffset}
+}
+
+// fileIn returns the named file in the state folder dir.
+func fileIn[T any](dir, name string) statefile.File[T] {
+	return statefile.File[T]{Path: filepath.Join(dir, name), Marshal: store.Encoding.Marshal, Unmarshal: store.Decoding.Unmarshal}
+}
+
+// ForgetMachine deletes the state in dir ([LocalState.Dir]), so that the next backup comes from an unrelated machine.
+func ForgetMachine(dir string) error {
+	if err := durable.Remove(filepath.Join(dir, identityFile)); err != nil {
+		return err
+	}
+	return durable.Remove(filepath.Join(dir, stateFile))
 }
 
 type repoState struct {
@@ -67,7 +98,7 @@ type KnownSnapshot struct {
 // LocalState is a machine's local record of its ID, its predecessors and of the snapshots it has written and seen in a
 // repository. If the state folder is unusable, the record lasts only until the process exits.
 type LocalState struct {
-	Dir  string      // private folder with the StateFile, the same for all repositories; empty: none
+	Dir  string      // private folder, the same for all repositories; empty: none
 	Repo seal.ID     // id of the repository
 	Log  *zap.Logger // required
 
@@ -102,45 +133,56 @@ func (st *LocalState) update(fn func(*machineState)) error {
 	return err
 }
 
-// updateFile implements [LocalState.update] when st.Dir is set. It writes the state file only if fn changed the state.
-// If the file cannot be locked, fn changes only the state in memory. The caller holds st.mu.
+// updateFile implements [LocalState.update] when st.Dir is set. If the file is unavailable, fn changes only the state in
+// memory. The caller holds st.mu.
 func (st *LocalState) updateFile(fn func(*machineState)) error {
-	unlock, lockErr := st.lockFile()
-	if lockErr == nil {
-		defer unlock()
+	called := false
+	err := fileIn[machineState](st.Dir, stateFile).Update(func(stored *machineState) {
+		called = true
+		st.adopt(*stored)
+		fn(&st.state)
+		*stored = st.state
+		st.saveIdentity()
+	})
+	if !called {
+		st.read()
+		fn(&st.state)
 	}
+	return err
+}
 
-	before := st.read()
-	fn(&st.state)
-	if lockErr != nil {
-		return lockErr
-	}
-
-	after, err := store.Encoding.Marshal(&st.state)
+// saveIdentity updates the second copy of the machine's identity. A failure is only logged, because the next update
+// tries again.
+func (st *LocalState) saveIdentity() {
+	err := fileIn[identity](st.Dir, identityFile).Update(func(id *identity) { *id = st.state.identity() })
 	if err != nil {
-		return err
+		st.Log.Warn("cannot save the copy of this computer's ID", zap.Error(err))
 	}
-	if slices.Equal(before, after) {
-		return nil
-	}
-	return durable.WriteFile(st.path(), after, 0o600)
 }
 
-func (st *LocalState) path() string { return filepath.Join(st.Dir, StateFile) }
+// read reloads the state.
+func (st *LocalState) read() { st.adopt(readFile[machineState](st, stateFile)) }
 
-// lockFile creates st.Dir if necessary and locks st's file, blocking until the lock is available.
-func (st *LocalState) lockFile() (unlock func(), err error) {
-	if err := durable.MkdirAll(st.Dir, 0o700); err != nil {
-		return nil, err
+// readFile returns the content of the named file in st.Dir, or the zero value if it is missing or unreadable.
+func readFile[T any](st *LocalState, name string) (value T) {
+	if st.Dir == "" {
+		return value
 	}
-	return flock.Lock(st.path() + ".lock")
-}
-
-// read reloads the state and returns the raw file content. If the file is unreadable, the last known state is kept.
-func (st *LocalState) read() []byte {
-	raw, err := st.load()
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	value, err := fileIn[T](st.Dir, name).Read()
+	if err != nil {
 		st.Log.Warn("cannot read this computer's state file", zap.Error(err))
+	}
+	return value
+}
+
+// adopt makes stored, the content of the state file, the current state. If the file was missing or unreadable, the last
+// known state is kept or, failing that, at least the machine's identity is recovered.
+func (st *LocalState) adopt(stored machineState) {
+	if stored.Repos != nil || !stored.identity().isZero() {
+		st.state = stored
+	}
+	if st.state.identity().isZero() {
+		st.recoverIdentity()
 	}
 
 	// The open repository always has an entry.
@@ -148,25 +190,22 @@ func (st *LocalState) read() []byte {
 	maps.Copy(repos, st.state.Repos)
 	st.state.Repos = repos
 	st.state.repoState = cmp.Or(repos[st.Repo], &repoState{})
-	return raw
 }
 
-// load reads the state file into st.state and returns its raw content. On error, st.state is unchanged.
-func (st *LocalState) load() (raw []byte, err error) {
-	if st.Dir == "" {
-		return nil, os.ErrNotExist
+// recoverIdentity takes the machine's identity from its second copy, if there is one.
+func (st *LocalState) recoverIdentity() {
+	id := readFile[identity](st, identityFile)
+	if id.isZero() {
+		return
 	}
-	raw, err = os.ReadFile(st.path())
-	if err != nil {
-		return raw, err
-	}
+	st.Log.Warn("this computer's state file is lost; continuing its earlier backups from the copy of its ID")
 
-	var state machineState
-	if err := store.Decoding.Unmarshal(raw, &state); err != nil {
-		return raw, err
-	}
-	st.state = state
-	return raw, nil
+	// The time of the last backup is lost too, so all snapshots up to now count as the machine's own.
+	m := &st.state
+	m.MachineID = id.MachineID
+	m.Predecessors = id.Predecessors
+	m.OrderOffset = id.OrderOffset
+	m.advanceClock(calendar.Now())
 }
 
 // noteListing updates the local record of known snapshots after a listing. It adds the found snapshots, flags the

@@ -22,8 +22,8 @@ type predecessor struct {
 }
 
 // chooseMachineID picks the ID that identifies this machine in new snapshots. It keeps the current ID unless unknown
-// snapshots also use it. Such snapshots point to a clone, an attacker, or a rollback of this machine to an old image.
-// The machine then gets a new ID, but still owns the snapshots made so far.
+// snapshots also use it. Such snapshots point to a clone, an attacker, a rollback of this machine to an old image, or
+// the loss of its state. The machine then gets a new ID, but still owns the snapshots made so far.
 func (p *Publisher) chooseMachineID(ctx context.Context) error {
 	m := p.manager
 
@@ -54,7 +54,7 @@ func (p *Publisher) chooseMachineID(ctx context.Context) error {
 			return s.machineID == state.MachineID && !m.Store.Removed(s.Name)
 		})
 		if shared {
-			m.Log.Warn("another computer is using this computer's ID; generating a new one")
+			m.Log.Warn("found backups with this computer's ID that it has no record of; generating a new ID")
 
 			// Snapshots with the old ID belong to this machine only up to now. ensureID chooses the new one.
 			own := SuccessionEntry{MachineID: state.MachineID.String(), Path: "/", Order: state.LastOrder}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 )
 
 // Succession says how far a machine has dealt with the snapshots of its predecessors, by restoring or declining them.
@@ -296,8 +297,11 @@ func (st *LocalState) Unsettle(undoID string) error {
 }
 
 // Revision returns a value that changes whenever this machine learns anything about its snapshots or predecessors.
-func (st *LocalState) Revision() string {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	return string(st.read())
+func (st *LocalState) Revision() (revision string) {
+	st.view(func(m *machineState) {
+		// Encoding succeeds for everything that can be stored.
+		raw, _ := store.Encoding.Marshal(m)
+		revision = string(raw)
+	})
+	return revision
 }

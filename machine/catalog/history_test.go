@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"coffer/app/cli"
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/test/clitest"
 	"coffer/test/need"
@@ -59,13 +60,40 @@ func TestHistoryOfOtherFileSystem(t *testing.T) {
 	p.WantOutput("deleted gone, excluded disk/a\n", cli.ExitOK, "history", p.Path("d"))
 }
 
-// A machine loses its machine ID. "coffer history" still mentions the backups from before.
+// A machine loses the state file with its ID, and continues its earlier backups from the second copy.
+func TestLostStateFile(t *testing.T) {
+	need.Slow(t)
+	for name, lose := range map[string]func(file string) error{
+		"deleted": os.Remove,
+		"damaged": func(file string) error { return os.WriteFile(file, make([]byte, 100), 0o600) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := clitest.NewSetUpUser(t)
+			p.Write("kept.md", "kept")
+			p.Write("letter.md", "letter")
+			p.Coffer(cli.ExitOK, "backup")
+			p.Check(os.Remove(p.Path("letter.md")))
+			p.Coffer(cli.ExitOK, "backup")
+
+			p.Check(lose(p.Path(".local/state/coffer/history")))
+			p.WantTranscript("today … 4 B", "find", p.Path("kept.md"))
+			p.Write("new.md", "new")
+			p.Coffer(cli.ExitOK, "backup")
+			p.Coffer(cli.ExitOK, "restore", p.Path("letter.md"))
+			if got, err := os.ReadFile(p.Path("letter.md")); string(got) != "letter" {
+				t.Errorf("restored %q, %v", got, err)
+			}
+		})
+	}
+}
+
+// A machine loses both copies of its machine ID. "coffer history" still mentions the backups from before.
 func TestLostMachineID(t *testing.T) {
 	need.Slow(t)
 	p := clitest.NewSetUpUser(t)
 	p.Write("cake.md", "one")
 	p.Coffer(cli.ExitOK, "backup")
-	if err := os.RemoveAll(p.Path(".local/state/coffer/history")); err != nil {
+	if err := snapshot.ForgetMachine(p.Path(".local/state/coffer")); err != nil {
 		t.Fatal(err)
 	}
 	from := regexp.MustCompile(`add --from (.+)\n`).FindStringSubmatch(p.Coffer(cli.ExitNoBackups, "history"))

@@ -52,7 +52,7 @@ func Create(
 // unfinished recovery left in stateDir, so that the new setup does not continue the old machine's backups.
 func FirstKey(stateDir string) (seal.Key, error) {
 	if keyring.At(stateDir).State().Recovering {
-		if err := os.RemoveAll(filepath.Join(stateDir, snapshot.StateFile)); err != nil {
+		if err := snapshot.ForgetMachine(stateDir); err != nil {
 			return seal.Key{}, err
 		}
 	}

@@ -1,23 +1,17 @@
 package sheet
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
-	"coffer/internal/durable"
-	"coffer/internal/flock"
 	"coffer/internal/human"
 	"coffer/internal/problem"
+	"coffer/internal/statefile"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
@@ -27,51 +21,15 @@ import (
 // recordFile is in the state folder, and contains [Printed].
 const recordFile = "sheet.json"
 
-// loadRecord reads the record of printed pages from the state directory dir. On error, it returns an empty record.
-func loadRecord(dir string) (Printed, error) {
-	file := filepath.Join(dir, recordFile)
-	raw, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return Printed{}, nil
-	}
-	if err != nil {
-		return Printed{}, err
-	}
-
-	var printed Printed
-	if err := json.Unmarshal(raw, &printed); err != nil {
-		return Printed{}, fmt.Errorf("%s is damaged", file)
-	}
-	return printed, nil
+// recordIn returns the record of printed pages in the state directory dir. If it is lost, its pages count as missing until
+// the owner confirms them again.
+func recordIn(dir string) statefile.File[Printed] {
+	return statefile.JSON[Printed](filepath.Join(dir, recordFile))
 }
 
-// updateRecord applies edit to the record of printed pages in the state directory dir, under a file lock.
+// updateRecord applies edit to the record of printed pages in the state directory dir.
 func updateRecord(dir string, edit func(*Printed)) error {
-	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("recording the recovery sheet: %w", err)
-	}
-	unlock, err := flock.Lock(filepath.Join(dir, "sheet.lock"))
-	if err != nil {
-		return fmt.Errorf("recording the recovery sheet: %w", err)
-	}
-	defer unlock()
-
-	// Start over if the record is unreadable. Its pages then count as missing until the owner confirms them again.
-	printed, _ := loadRecord(dir)
-	before, err := json.Marshal(printed)
-	if err != nil {
-		return fmt.Errorf("encoding the recovery sheet: %w", err)
-	}
-	edit(&printed)
-	after, err := json.Marshal(printed)
-	if err != nil {
-		return fmt.Errorf("encoding the recovery sheet: %w", err)
-	}
-	if bytes.Equal(before, after) {
-		return nil
-	}
-
-	if err := durable.WriteFile(filepath.Join(dir, recordFile), after, 0o600); err != nil {
+	if err := recordIn(dir).Update(edit); err != nil {
 		return fmt.Errorf("recording the recovery sheet: %w", err)
 	}
 	return nil
@@ -108,7 +66,7 @@ func RecordCard(dir string, page Page) error {
 // Replaces reports whether the secret on this page has been printed before, according to the state directory dir. If
 // so, the owner should destroy the old printout, because its secret remains valid.
 func Replaces(dir string, page Page) bool {
-	printed, _ := loadRecord(dir)
+	printed, _ := recordIn(dir).Read()
 	return printed.key(page.ID).ID != "" || printed.Card.ID == page.ID
 }
 
@@ -143,7 +101,7 @@ func CurrentPages(m *machine.Machine) Current {
 // Check returns the reasons, if any, to reprint each of m's pages. It reads only local state and treats a damaged
 // record as empty.
 func Check(m *machine.Machine) Reasons {
-	printed, _ := loadRecord(m.Settings.StateDir)
+	printed, _ := recordIn(m.Settings.StateDir).Read()
 	return Stale(printed, CurrentPages(m))
 }
 
@@ -160,7 +118,7 @@ func Problems(m *machine.Machine) problem.List {
 		Timing: problem.Timing{After: printGrace},
 	}
 
-	printed, err := loadRecord(m.Settings.StateDir)
+	printed, err := recordIn(m.Settings.StateDir).Read()
 	if err != nil {
 		p.Text = human.Sentence("coffer cannot tell whether your recovery sheet is up to date: " + err.Error())
 		return problem.List{p}

@@ -206,7 +206,7 @@ func TestRecordKeyWithoutTargets(t *testing.T) {
 
 	for _, key := range []seal.Key{key, next} {
 		testfiles.Must(t, RecordKeyWithoutTargets(dir, key))
-		printed, err := loadRecord(dir)
+		printed, err := recordIn(dir).Read()
 		testfiles.Must(t, err)
 		if got := Stale(printed, Current{Key: KeyPage(key, targets), HasPaper: true}); got != (Reasons{}) {
 			t.Errorf("got %+v", got)
@@ -231,7 +231,7 @@ func TestRecordReachability(t *testing.T) {
 		_, err := v.Check(ctx)
 		testfiles.Must(t, err)
 		testfiles.Must(t, RecordReachability(m))
-		printed, err := loadRecord(m.Settings.StateDir)
+		printed, err := recordIn(m.Settings.StateDir).Read()
 		testfiles.Must(t, err)
 
 		now := CurrentPages(m)

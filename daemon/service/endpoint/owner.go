@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/internal/jsonkeep"
+	"coffer/internal/statefile"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
@@ -289,14 +289,14 @@ func readClaimsOf(ctx context.Context, t *machine.Target, keys *seal.Keys) (*cla
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
 
-	raw, err := os.ReadFile(c.file)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	var err error
+	c.local, err = statefile.JSON[localClaim](c.file).Read()
+	if err != nil && !errors.Is(err, statefile.ErrDamaged) {
 		return nil, err
 	}
+
 	// Without a readable file, this machine knows no claim, and needs a new ID.
-	if json.Unmarshal(raw, &c.local) != nil {
-		c.local = localClaim{Self: rand.Text()}
-	}
+	c.local.Self = cmp.Or(c.local.Self, rand.Text())
 
 	if c.stored.Number < c.local.Number || c.stored == c.local.claim {
 		return c, nil
@@ -365,8 +365,7 @@ func (c *claimState) put(ctx context.Context) error {
 
 // saveLocal writes c.local, the last known ownership record of the S3 objects, to the state directory.
 func (c *claimState) saveLocal() error {
-	raw, _ := json.Marshal(c.local) // never fails for this type
-	return durable.WriteFile(c.file, raw, 0o600)
+	return statefile.JSON[localClaim](c.file).Write(c.local)
 }
 
 // otherEndpointError wraps [ErrOtherEndpoint] with the names of the target and of the host that owns its S3 objects.
