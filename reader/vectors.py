@@ -69,17 +69,14 @@ def check_seal(fields, body):
 
     if fields["kind"] == "object":
         plain, _ = keys.open(body, name.decode())
-    elif fields["kind"] == "name":
-        plain = keys.open_name(body.decode(), reader.SUM_SEGMENT, bucket)
     elif fields["kind"] == "hashed":
         plain = b"/".join(keys.open_hashed_name(*body.decode().split(" ")))
     else:
-        envelope = keys.open_envelope(body.decode(), keys.sum(reader.SUM_KEY, bucket, b"", name))
+        envelope = keys.open_envelope(body.decode(), keys.sum(reader.SUM_KEY, bucket, name))
         plain = cbor2.dumps(envelope, canonical=True)
 
-    equal("long" if plain is None else "success", fields["expect"])
-    if plain is not None:
-        equal(hashlib.sha256(plain).hexdigest(), fields["plain-sha256"])
+    equal("success", fields["expect"])
+    equal(hashlib.sha256(plain).hexdigest(), fields["plain-sha256"])
 
 
 def unhex(body):
@@ -192,7 +189,7 @@ def check_layout():
 
 
 class ListedTarget(reader.Target):
-    """A target with the objects of vectors.json."""
+    """A target with the objects of vectors2.json."""
 
     def __init__(self, objects):
         self.paths = {item["name"]: item for item in objects}
@@ -217,13 +214,12 @@ class ListedRepository(reader.Repository):
 
 
 def check_versions():
-    """A later release has added to keys 12, 27 and 32. Version 1 drops the additions when it writes another version."""
+    """A later release has added to keys 12 and 27. Version 1 drops the additions when it writes another version."""
     when = "2027-01-09T03:04:05Z"
     root = b"\x01\x00\x01\x04root\x02" + bytes(43)
     earlier = {1: bytes(16), 2: when, 3: None}
-    loss = {1: when, 2: when}
-    first = {1: 1, 2: when, 9: root, 27: [earlier | {99: "later"}], 32: loss | {99: "later"}}
-    second = first | {12: [7] + [0] * 10, 17: bytes(16), 18: 1, 27: [earlier], 32: loss}
+    first = {1: 1, 2: when, 9: root, 27: [earlier | {99: "later"}]}
+    second = first | {12: [7] + [0] * 10, 17: bytes(16), 18: 1, 27: [earlier]}
 
     for statistics, count in ([7], 1), (second[12] + [1], 1), ([7] + [0] * 9 + [1], 2):
         equal(len(ListedRepository([first | {12: statistics}, second]).snapshots()), count)
@@ -302,7 +298,6 @@ def main():
     check_layout()
     check_parity()
     check_versions()
-    check_endpoint("vectors.json")
     check_endpoint("vectors2.json")
 
     if reader.problems:

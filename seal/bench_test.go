@@ -48,9 +48,7 @@ func BenchmarkRead(b *testing.B) {
 func BenchmarkName(b *testing.B) {
 	k := testKeys(b)
 	for b.Loop() {
-		if _, err := k.SealName("bucket", "photos/2026/11/anna.jpg"); err != nil {
-			b.Fatal(err)
-		}
+		k.HashName("bucket", "photos/2026/11/anna.jpg")
 	}
 }
 

@@ -2,11 +2,9 @@ package seal
 
 import (
 	"bytes"
-	"crypto/subtle"
 	"encoding/base64"
 	"fmt"
 	"io"
-	"strings"
 )
 
 // MaxEnvelope is the maximum length of an envelope in characters. It has to fit within S3's limit of 2 KiB of
@@ -32,8 +30,7 @@ type wireEnvelope struct {
 	Replaced   bool              `cbor:"4,keyasint,omitempty"`
 	Headers    map[string]string `cbor:"5,keyasint,omitempty"`
 	Meta       map[string]string `cbor:"6,keyasint,omitempty"`
-	LongKey    string            `cbor:"8,keyasint,omitempty"`  // format 1 only, if the sealed name lacks the key
-	Bucket     []byte            `cbor:"9,keyasint,omitempty"`  // padded; absent in format 1
+	Bucket     []byte            `cbor:"9,keyasint,omitempty"`  // padded
 	Key        []byte            `cbor:"10,keyasint,omitempty"` // likewise
 }
 
@@ -119,22 +116,6 @@ func (k *Keys) OpenHashedName(hashed, envelope string) (bucket, key string, err 
 		return "", "", fmt.Errorf("name in the envelope: %w", ErrCorrupt)
 	}
 	return bucket, key, nil
-}
-
-// OpenLongName recovers an object's S3 key from its envelope (encrypted metadata). Use it when [Keys.OpenName]
-// returns [ErrLongName]. In format 1, a key that was too long for a file name was stored in the envelope instead.
-func (k *Keys) OpenLongName(bucket, sealedName, envelope string) (string, error) {
-	w, err := k.openEnvelopeOf(strings.TrimPrefix(sealedName, longMark), envelope)
-	if err != nil {
-		return "", err
-	}
-
-	// Each S3 key has only one valid sealed name. Refuse a MAC if the S3 key is short enough to be encrypted instead.
-	name, err := k.SealName(bucket, w.LongKey)
-	if err != nil || subtle.ConstantTimeCompare([]byte(name), []byte(sealedName)) != 1 {
-		return "", fmt.Errorf("name in the envelope: %w", ErrCorrupt)
-	}
-	return w.LongKey, nil
 }
 
 // openEnvelopeOf opens an envelope given only the object's hashed name, as returned by [Keys.HashName].

@@ -167,47 +167,40 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// FuzzOpenName checks that each name has only one sealed form that opens.
-func FuzzOpenName(f *testing.F) {
-	var k *Keys
-	for _, v := range readVectors(f) {
-		if v.head["kind"] == "name" {
-			k = v.keys(f)
-			f.Add(string(v.field(f, "bucket")), string(v.body))
-		}
+// FuzzOpenBucket checks that each name has only one sealed form that opens.
+func FuzzOpenBucket(f *testing.F) {
+	k := testKeys(f)
+	s := must(k.SealBucket("photos"))
+	last := len(s) - 1
+	spareBits := s[:last] + string(s[last]+1)
+	otherIV := must(k.SealBucket("other"))[:8] + s[8:]
+	for _, sealed := range []string{s, "", "hello", strings.ToUpper(s), s + "\n", s[:last], spareBits, otherIV} {
+		f.Add(sealed)
 	}
-	f.Fuzz(func(t *testing.T, bucket, sealed string) {
-		key, err := k.OpenName(bucket, sealed)
+	f.Fuzz(func(t *testing.T, sealed string) {
+		bucket, err := k.OpenBucket(sealed)
 		if err != nil {
-			if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrLongName) {
+			if !errors.Is(err, ErrCorrupt) {
 				t.Errorf("got %v", err)
 			}
 			return
 		}
-		if again, err := k.SealName(bucket, key); err != nil || again != sealed {
-			t.Errorf("%q opens to %q, which seals to %q, %v", sealed, key, again, err)
+		if again, err := k.SealBucket(bucket); err != nil || again != sealed {
+			t.Errorf("%q opens to %q, which seals to %q, %v", sealed, bucket, again, err)
 		}
 	})
 }
 
-// FuzzSealName checks that every key of S3 has a sealed name within the limits, and can be recovered.
-func FuzzSealName(f *testing.F) {
+// FuzzHashName checks that every key of S3 can be recovered from its hashed name and its envelope.
+func FuzzHashName(f *testing.F) {
 	k := testKeys(f)
 	for _, key := range oddNames {
 		f.Add("bucket", key)
 	}
 	f.Fuzz(func(t *testing.T, bucket, key string) {
-		if len(bucket) > maxSegment || bucket == "" {
-			return
+		if len(bucket) <= maxBucket && len(key) <= MaxName {
+			checkName(t, k, bucket, key)
 		}
-		sealed, err := k.SealName(bucket, key)
-		if err != nil {
-			if len(key) >= 1 && len(key) <= MaxName {
-				t.Errorf("%q: %v", key, err)
-			}
-			return
-		}
-		checkName(t, k, bucket, key, sealed)
 	})
 }
 
@@ -218,30 +211,9 @@ var oddNames = []string{
 	strings.Repeat("\x80", 127), "x\x80", "x\x00", "\x80\x00\x00",
 }
 
-// checkName checks the limits of a sealed name, and opens it.
-func checkName(t *testing.T, k *Keys, bucket, key, sealed string) {
+// checkName recovers a bucket and a key from their hashed name.
+func checkName(t *testing.T, k *Keys, bucket, key string) {
 	t.Helper()
-	sb, err := k.SealBucket(bucket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if full := "s3/" + sb + "/" + sealed; len(full) > MaxName || len(sealed) > MaxSealedName {
-		t.Errorf("%q: the sealed name has %d bytes, which is too long", key, len(full))
-	}
-	for s := range strings.SplitSeq(sealed, "/") {
-		if len(s) > 255 || len(s) == 0 || strings.Trim(s, "0123456789abcdefghijklmnopqrstuv~") != "" {
-			t.Errorf("%q: segment %q", key, s)
-		}
-	}
-	got, err := k.OpenName(bucket, sealed)
-	if errors.Is(err, ErrLongName) {
-		old := formatOne(k, bucket, key, Envelope{})
-		got, err = k.OpenLongName(bucket, sealed, must(k.sealEnvelope(k.nameTag(bucket, key), old, SuiteAES, freshRandom{})))
-	}
-	if err != nil || got != key {
-		t.Errorf("%q: opening the sealed name returned %q, %v", key, got, err)
-	}
-
 	gotBucket, got, err := k.OpenHashedName(k.HashName(bucket, key), must(k.SealEnvelope(bucket, key, Envelope{})))
 	if err != nil || gotBucket != bucket || got != key {
 		t.Errorf("%q: opening the hashed name returned %q, %q, %v", key, gotBucket, got, err)
@@ -287,12 +259,9 @@ func TestAccumulated(t *testing.T) {
 		if err := w.Close(); err != nil {
 			t.Fatal(err)
 		}
-		name, err := k.SealName("bucket", string(take(1+int(r[5]))))
-		if err != nil {
-			t.Fatal(err)
-		}
-		old := formatOne(k, "bucket", string(r), Envelope{Object: obj.ID(), Generation: uint64(i)})
-		env, err := k.sealEnvelope(k.nameTag("bucket", string(r)), old, o.Suite, in)
+		name := k.HashName("bucket", string(take(1+int(r[5]))))
+		e := Envelope{Object: obj.ID(), Generation: uint64(i)}
+		env, err := k.sealEnvelope(k.nameTag("bucket", string(r)), e.wire("bucket", string(r)), o.Suite, in)
 		if err != nil {
 			t.Fatal(err)
 		}

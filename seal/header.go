@@ -35,7 +35,7 @@ const (
 	flagBound     = 1 << 0 // opens only under its name
 	flagFooter    = 1 << 1 // ends with a footer
 	flagMultipart = 1 << 2 // its parts are listed in the footer
-	flagFence     = 1 << 4 // only makes 1.0.0-rc.1 treat the object as a newer format
+	flagFence     = 1 << 4 // has no effect; 1.0.0-rc.3 set it on the settings of buckets
 	flagsKnown    = flagBound | flagFooter | flagMultipart | flagFence
 )
 

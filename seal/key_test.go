@@ -128,26 +128,18 @@ func TestID(t *testing.T) {
 	}
 }
 
-// Unusual names of S3 have sealed names within the limits, and can be recovered.
+// Unusual names of S3 have distinct hashed names, and can be recovered.
 func TestNames(t *testing.T) {
 	k := testKeys(t)
 	seen := make(map[string]string)
 	for _, key := range oddNames {
 		for _, bucket := range []string{"b", "bucket", strings.Repeat("b", 63)} {
-			sealed, err := k.SealName(bucket, key)
-			if err != nil {
-				t.Fatal(err)
-			}
-			checkName(t, k, bucket, key, sealed)
+			checkName(t, k, bucket, key)
+			sealed := k.HashName(bucket, key)
 			if other, ok := seen[sealed]; ok {
-				t.Errorf("%q and %q have the same sealed name", other, bucket+"/"+key)
+				t.Errorf("%q and %q have the same hashed name", other, bucket+"/"+key)
 			}
 			seen[sealed] = bucket + "/" + key
-		}
-	}
-	for _, key := range []string{"", strings.Repeat("x", MaxName+1)} {
-		if _, err := k.SealName("b", key); err == nil {
-			t.Errorf("a key of %d bytes was sealed", len(key))
 		}
 	}
 	sb, err := k.SealBucket("photos")
@@ -163,32 +155,6 @@ func TestNames(t *testing.T) {
 	for _, b := range []string{"", strings.Repeat("x", 128)} {
 		if _, err := k.SealBucket(b); err == nil {
 			t.Errorf("a bucket of %d bytes was sealed", len(b))
-		}
-	}
-}
-
-// Sealed names form the same tree as the original names.
-func TestNamesKeepPrefixes(t *testing.T) {
-	k := testKeys(t)
-	a, err := k.SealName("b", "photos/2026/a.jpg")
-	if err != nil {
-		t.Fatal(err)
-	}
-	b, err := k.SealName("b", "photos/2026/b.jpg")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := k.SealName("b", "2026/photos/a.jpg")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := func(s string) string { return s[:strings.LastIndexByte(s, '/')] }
-	if dir(a) != dir(b) || a == b {
-		t.Error("names in the same folder are in different sealed folders")
-	}
-	for s := range strings.SplitSeq(c, "/") {
-		if strings.Contains(a, s) {
-			t.Error("a segment has the same sealed form in another folder")
 		}
 	}
 }

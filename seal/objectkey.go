@@ -22,8 +22,6 @@ type Options struct {
 	Multipart bool
 	// Suite is the cipher. Zero means [DefaultSuite].
 	Suite Suite
-
-	fence bool // see [Keys.SealFenced]
 }
 
 // flags returns the header flags that correspond to o.
@@ -37,9 +35,6 @@ func (o Options) flags() byte {
 	}
 	if o.Multipart {
 		flags |= flagMultipart
-	}
-	if o.fence {
-		flags |= flagFence
 	}
 	return flags
 }

@@ -44,20 +44,12 @@ var ErrKey = errors.New("encrypted with another backup key")
 var ErrVersion = errors.New("the format needs a newer coffer")
 
 // Seal encrypts a small object in memory. If a name is given, [Keys.Open] needs the same name to decrypt the result.
-func (k *Keys) Seal(name string, plain []byte) []byte { return k.seal(Options{Name: name}, plain) }
-
-// SealFenced is like Seal, but makes the old release 1.0.0-rc.1 fail with [ErrVersion] when it opens the result. Use it
-// to keep that release away from data in newer formats, which it would mistake for damage.
-func (k *Keys) SealFenced(name string, plain []byte) []byte {
-	return k.seal(Options{Name: name, fence: true}, plain)
-}
-
-func (k *Keys) seal(o Options, plain []byte) []byte {
+func (k *Keys) Seal(name string, plain []byte) []byte {
 	var sealed bytes.Buffer
 	sealed.Grow(int(SealedSize(int64(len(plain)))))
 
 	// Writing to a bytes.Buffer never fails.
-	w := must(NewWriter(&sealed, k, o))
+	w := must(NewWriter(&sealed, k, Options{Name: name}))
 	must(w.Write(plain))
 	must(w, w.Close())
 	return sealed.Bytes()

@@ -89,15 +89,12 @@ func (v vector) open(tb testing.TB) ([]byte, error) {
 		hashed, envelope, _ := strings.Cut(string(v.body), " ")
 		bucket, key, err := k.OpenHashedName(hashed, envelope)
 		return []byte(bucket + "/" + key), err
-	case "name":
-		plain, err := k.OpenName(bucket, string(v.body))
-		return []byte(plain), err
 	}
 	tb.Fatalf("%s: kind %q", v.file, v.head["kind"])
 	return nil, nil
 }
 
-var expectations = map[string]error{"success": nil, "corrupt": ErrCorrupt, "key": ErrKey, "version": ErrVersion, "long": ErrLongName}
+var expectations = map[string]error{"success": nil, "corrupt": ErrCorrupt, "key": ErrKey, "version": ErrVersion}
 
 // Every vector has the expected result. Most vectors must not open.
 func TestVectors(t *testing.T) {
@@ -189,7 +186,6 @@ func makeVectors(t *testing.T) []vector {
 	m.objects()
 	m.multipart()
 	m.envelopes()
-	m.names()
 	m.hashedNames()
 	return m.all
 }
@@ -459,13 +455,10 @@ func (m *vectorMaker) multipart() {
 	}
 }
 
-// formatOne returns e as format 1 of the S3 endpoint encoded it.
-func formatOne(k *Keys, bucket, key string, e Envelope) wireEnvelope {
-	w := e.wire(bucket, key)
+// unnamed returns the encoding of e without the bucket and the key, as in the oldest vectors.
+func unnamed(e Envelope) wireEnvelope {
+	w := e.wire("", "")
 	w.Bucket, w.Key = nil, nil
-	if strings.HasPrefix(must(k.SealName(bucket, key)), longMark) {
-		w.LongKey = key
-	}
 	return w
 }
 
@@ -485,20 +478,13 @@ func (m *vectorMaker) hashedNames() {
 	hashed := m.k.HashName("bk", "key")
 	add("hashed-other", "corrupt", "the envelope of another key", hashed, "kez", e.wire("bk", "kez"))
 	add("hashed-wrong-key", "corrupt", "an envelope that contains another key", hashed, "key", e.wire("bk", "kez"))
-	add("hashed-no-key", "corrupt", "an envelope of format 1", hashed, "key", formatOne(m.k, "bk", "key", e))
+	add("hashed-no-key", "corrupt", "an envelope of format 1", hashed, "key", unnamed(e))
 	add("hashed-case", "corrupt", "upper case", strings.ToUpper(hashed), "key", e.wire("bk", "key"))
-
-	var fenced bytes.Buffer
-	key := must(newObjectKey(m.k, Options{Suite: SuiteAES, fence: true}, random("object-fence")))
-	w := must(key.NewWriter(&fenced))
-	must(w.Write([]byte("settings")))
-	must(w, w.Close())
-	m.add("object-fence", "success", "object", "", "", "flag 16", fenced.Bytes())
 }
 
 func (m *vectorMaker) envelopes() {
 	good := func(file, bucket, name, comment string, e Envelope, s Suite) string {
-		env, err := m.k.sealEnvelope(m.k.nameTag(bucket, name), formatOne(m.k, bucket, name, e), s, random(file))
+		env, err := m.k.sealEnvelope(m.k.nameTag(bucket, name), unnamed(e), s, random(file))
 		if err != nil {
 			m.t.Fatal(err)
 		}
@@ -509,13 +495,10 @@ func (m *vectorMaker) envelopes() {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	long := strings.Repeat("long/", 200)
 	good("envelope-chacha", "bk", "key", "suite 2", Envelope{Object: key.ID(), Generation: 1}, SuiteChaCha)
 	good("envelope-replaced", "bk", "key", "new metadata", Envelope{Object: key.ID(), Generation: 1 << 40,
 		Replaced: true, Meta: map[string]string{"a": "\xff"}}, SuiteAES)
-	env := good("envelope-long", "bk", long, "a name that the envelope holds", Envelope{Object: key.ID(), Generation: 2, Deleted: true}, SuiteAES)
-	m.add("envelope-long-other", "corrupt", "envelope", "bk", long+"x", "under another long name", []byte(env))
-	env = good("envelope", "bk", "key", "the plain case", Envelope{Object: key.ID(), Generation: 1}, SuiteAES)
+	env := good("envelope", "bk", "key", "the plain case", Envelope{Object: key.ID(), Generation: 1}, SuiteAES)
 	bad := func(file, expect, bucket, name, comment string, s string) {
 		m.add(file, expect, "envelope", bucket, name, comment, []byte(s))
 	}
@@ -540,48 +523,4 @@ func (m *vectorMaker) envelopes() {
 	bad("envelope-line", "corrupt", "bk", "key", "a line end", env+"\n")
 	bad("envelope-alphabet", "corrupt", "bk", "key", "the other alphabet of base64", "+"+env[1:])
 	bad("envelope-long-text", "corrupt", "bk", "key", "longer than any envelope", env+strings.Repeat("A", MaxEnvelope))
-}
-
-func (m *vectorMaker) names() {
-	for _, n := range []struct{ file, name string }{
-		{"name", "photos/2026/anna.jpg"}, {"name-one", "a"}, {"name-double-slash", "a//b"}, {"name-slash", "/"}, {"name-folder", "dir/"},
-		{"name-dot", "./x"}, {"name-dots", "a/../b"}, {"name-bytes", "\x00\xff\x80/\x80\x00"}, {"name-15", strings.Repeat("x", 15)},
-		{"name-16", strings.Repeat("x", 16)}, {"name-127", strings.Repeat("y", 127)},
-	} {
-		s, err := m.k.SealName("bk", n.name)
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		m.add(n.file, "success", "name", "bk", "", fmt.Sprintf("%.60q", n.name), []byte(s))
-	}
-	for _, n := range []struct{ file, name string }{{"name-128", strings.Repeat("y", 128)}, {"name-many", strings.Repeat("/", 1024)}} {
-		s, err := m.k.SealName("bk", n.name)
-		if err != nil {
-			m.t.Fatal(err)
-		}
-		m.add(n.file, "long", "name", "bk", "", fmt.Sprintf("%.60q", n.name), []byte(s))
-	}
-	s, err := m.k.SealName("bk", "one/two")
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	one, two, _ := strings.Cut(s, "/")
-	for _, n := range []struct{ file, comment, sealed string }{
-		{"name-bad-case", "upper case", strings.ToUpper(s)}, {"name-bad-line", "a line end", one + "\n/" + two},
-		{"name-bad-cut", "cut", s[:len(s)-1]}, {"name-bad-bits", "bits beyond the last byte", one[:len(one)-1] + string(one[len(one)-1]+1)},
-		{"name-bad-order", "segments swapped", two + "/" + one}, {"name-bad-parent", "a segment without its parent", two},
-		{"name-bad-twice", "a segment twice", one + "/" + one}, {"name-bad-empty", "an empty segment", one + "//" + two},
-		{"name-bad-none", "nothing", ""}, {"name-bad-plain", "a plain name", "hello"},
-		{"name-bad-flip", "one letter", strings.Replace(s, s[30:31], string(rune('0'+(s[30]-'0'+1)%8)), 1)},
-		{"name-bad-root", "sealed nothing", m.k.sealSegment(macSegment, "bk", "", "")},
-		{"name-bad-bucket", "a sealed bucket", m.k.sealSegment(macBucket, "", "", "one")},
-		{"name-bad-long", "longer than any sealed name", strings.Repeat(one+"/", 20) + one},
-	} {
-		m.add(n.file, "corrupt", "name", "bk", "", n.comment, []byte(n.sealed))
-	}
-	other, err := m.k.SealName("other", "one")
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	m.add("name-bad-other", "corrupt", "name", "bk", "", "of another bucket", []byte(other))
 }

@@ -109,7 +109,7 @@ func (s *Store) putBucket(ctx context.Context, loc location, b *index.Bucket) (e
 	}
 
 	name := loc.file(b.Generation)
-	sealed := s.keys.SealFenced(name, plain)
+	sealed := s.keys.Seal(name, plain)
 	send := func(ctx context.Context) error {
 		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
@@ -122,34 +122,6 @@ func (s *Store) putBucket(ctx context.Context, loc location, b *index.Bucket) (e
 	// The write succeeded, so leave a failed deletion for Maintain to retry.
 	if previous != 0 {
 		_ = s.deleteFiles(ctx, loc, []uint64{previous})
-	}
-	return nil
-}
-
-// fenceBuckets locks release 1.0.0-rc.1 out of the store, because that release would not recognize format 2 files as
-// objects. It rewrites old bucket settings with a header that rc.1 rejects. This protects the store even if the
-// target's ownership file is lost.
-//
-// It does nothing until the index has been fully compared with the backend, which may have newer settings.
-func (s *Store) fenceBuckets(ctx context.Context) error {
-	if !s.compared.Load() {
-		return nil
-	}
-	buckets, err := s.allBuckets()
-	if err != nil {
-		return err
-	}
-
-	for name := range buckets {
-		err := s.withBucket(ctx, name, func(loc location, b *index.Bucket) error {
-			if b == nil || b.Generation >= format2Bit {
-				return nil
-			}
-			return s.putBucket(ctx, loc, b)
-		})
-		if err != nil {
-			return fmt.Errorf("updating the settings of bucket %q: %w", name, err)
-		}
 	}
 	return nil
 }

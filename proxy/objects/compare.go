@@ -164,8 +164,7 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 
 // reconcileListing lists the backend and updates the index for files that are new, changed or due for verification.
 //
-// The files of one object version are adjacent in the listing, and are handled as a group. If a version uses both the
-// old and the new naming format, it has two groups, which may run in either order.
+// The files of one object version are adjacent in the listing, and are handled as a group.
 func (c *comparison) reconcileListing(ctx context.Context) error {
 	if c.opts.takeover && len(c.unlisted) == 0 {
 		c.visited = make(map[uint64]bool)

@@ -41,20 +41,17 @@ func prependGenerations(generations []uint64, files []file) []uint64 {
 	return append(others, generations...)
 }
 
-// listFiles lists the backend files of one object version or of a bucket's settings, under both the old and the
-// current naming format.
+// listFiles lists the backend files of one object version or of a bucket's settings.
 func (s *Store) listFiles(ctx context.Context, loc location) ([]file, error) {
 	var files []file
-	for _, prefix := range slices.Compact([]string{loc.oldName, loc.name}) {
-		err := s.backend.List(ctx, prefix, "", func(info upstream.Info) error {
-			if _, generation, ok := cutGeneration(info.Name); ok && loc.file(generation) == info.Name {
-				files = append(files, file{generation: generation, size: info.Size})
-			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
+	err := s.backend.List(ctx, loc.name, "", func(info upstream.Info) error {
+		if _, generation, ok := cutGeneration(info.Name); ok && loc.file(generation) == info.Name {
+			files = append(files, file{generation: generation, size: info.Size})
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return files, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -23,8 +22,6 @@ import (
 //
 // HASH is the MAC of bucket and key, and A and B are its first two characters. So names are short and spread evenly
 // over 1,024 folders, which matters on cloud drives, where each request lists all folders on its path.
-//
-// Format 1 had the sealed BUCKET/KEY in place of A/B/HASH. Its files stay where they are until they are replaced.
 const (
 	bucketObject     = "bucket."
 	nullVersionTag   = ".o"
@@ -33,8 +30,8 @@ const (
 	envelopeKey      = "coffer" // in the metadata of the stored object
 )
 
-// format2Bit is set in each generation that this release assigns, and in none of format 1. A generation therefore says
-// which layout its file has, and the rows, intents and uploads in the index of 1.0.0-rc.1 need no conversion.
+// format2Bit is set in every generation of the current format. A version without it has a name of format 1, which this
+// release refuses; see [ErrFormat1].
 const format2Bit uint64 = 1 << 63
 
 func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.RepositoryID()) }
@@ -42,7 +39,7 @@ func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.Repositor
 // location is one version of one key, or the settings of a bucket. Each write to it creates a new file.
 type location struct {
 	bucket, key, version string // version "" is the null version, key "" the bucket itself
-	name, oldName        string // of its files in the formats 2 and 1, without the generation
+	name                 string // of its files, without the generation
 }
 
 // Name returns the name of the version in the index.
@@ -53,9 +50,6 @@ func (loc location) Name() index.Name {
 // file returns the backend file name for one write of this object version or bucket. The generation is the write's
 // sequence number. For an object version, pass [index.Object.FileGeneration].
 func (loc location) file(generation uint64) string {
-	if generation < format2Bit {
-		return withGeneration(loc.oldName, generation)
-	}
 	return withGeneration(loc.name, generation)
 }
 
@@ -63,28 +57,24 @@ func (loc location) file(generation uint64) string {
 // instead.
 func (s *Store) locate(bucket, key, version string) (location, error) {
 	loc := location{bucket: bucket, key: key, version: version}
+	if len(key) > seal.MaxName {
+		return loc, fmt.Errorf("key of %d bytes, at most %d", len(key), seal.MaxName)
+	}
+	if key != "" {
+		loc.name = s.keyPrefix(s.keys.HashName(bucket, key)) + encodeVersion(version)
+		return loc, nil
+	}
+
 	sealedBucket, err := s.keys.SealBucket(bucket)
 	if err != nil {
 		return loc, err
 	}
-	folder := s.prefix() + sealedBucket + "/"
-	if key == "" {
-		loc.name = folder + bucketObject
-		loc.oldName = loc.name
-		return loc, nil
-	}
-
-	sealedKey, err := s.keys.SealName(bucket, key)
-	if err != nil {
-		return loc, err
-	}
-	loc.name = s.keyPrefix(s.keys.HashName(bucket, key)) + encodeVersion(version)
-	loc.oldName = folder + sealedKey + encodeVersion(version)
+	loc.name = s.prefix() + sealedBucket + "/" + bucketObject
 	return loc, nil
 }
 
-// keyPrefix returns the prefix that all backend file names of one object key share in format 2, the current layout. The
-// hash must come from [seal.Keys.HashName].
+// keyPrefix returns the prefix that all backend file names of one object key share. The hash must come from
+// [seal.Keys.HashName].
 func (s *Store) keyPrefix(hash string) string {
 	return s.prefix() + hash[:1] + "/" + hash[1:2] + "/" + hash
 }
@@ -115,16 +105,15 @@ func cutGeneration(name string) (rest string, generation uint64, ok bool) {
 
 // fileName is a parsed file name.
 type fileName struct {
-	settings   bool
-	bucket     string // sealed; "" for a version of format 2
-	key        string // hashed, or sealed in format 1
+	bucket     string // sealed; only in the name of a bucket's settings
+	key        string // hashed
 	version    string
 	generation uint64
 }
 
 var errForeignName = fmt.Errorf("not one of the endpoint's file names: %w", seal.ErrCorrupt)
 
-// splitName validates and parses a file name.
+// splitName validates and parses a file name. It returns [ErrFormat1] for a version in the folder of a bucket.
 func (s *Store) splitName(name string) (fileName, error) {
 	rest, generation, hasGeneration := cutGeneration(name)
 	rest, hasPrefix := strings.CutPrefix(rest, s.prefix())
@@ -132,12 +121,12 @@ func (s *Store) splitName(name string) (fileName, error) {
 	if !hasGeneration || !hasPrefix || !hasFolder || folder == "" {
 		return fileName{}, errForeignName
 	}
-	n := fileName{settings: rest == bucketObject, bucket: folder, generation: generation}
-	if n.settings {
-		return n, nil
+	if rest == bucketObject {
+		return fileName{bucket: folder, generation: generation}, nil
 	}
 
-	// Neither sealed nor hashed names contain a dot.
+	// A hashed name contains no dot.
+	n := fileName{generation: generation}
 	n.key, _, _ = strings.Cut(rest, ".")
 	if end := rest[len(n.key):]; end != nullVersionTag {
 		n.version = strings.TrimSuffix(strings.TrimPrefix(end, versionTag), ".")
@@ -146,10 +135,12 @@ func (s *Store) splitName(name string) (fileName, error) {
 		}
 	}
 	if generation < format2Bit {
-		return n, nil
+		if _, err := s.keys.OpenBucket(folder); err != nil {
+			return fileName{}, errForeignName
+		}
+		return fileName{}, fmt.Errorf("%s: %w", name, ErrFormat1)
 	}
 
-	n.bucket = ""
 	_, n.key, _ = strings.Cut(n.key, "/")
 	if len(n.key) < 2 || withGeneration(s.keyPrefix(n.key)+encodeVersion(n.version), generation) != name {
 		return fileName{}, errForeignName
@@ -173,37 +164,20 @@ func (s *Store) identifyOnce(ctx context.Context, name string, f *file, whole bo
 	if err != nil {
 		return location{}, err
 	}
-	fetch := func() (err error) {
-		f.fetched, err = s.fetch(ctx, name, whole && f.isSmall())
-		return err
-	}
 
-	if n.bucket == "" {
-		if err := fetch(); err != nil {
-			return location{}, err
-		}
-		bucket, key, err := s.nameFromMetadata(ctx, n.key, f.fetched)
+	if n.bucket != "" {
+		bucket, err := s.keys.OpenBucket(n.bucket)
 		if err != nil {
 			return location{}, err
 		}
-		return s.locate(bucket, key, n.version)
-	}
-
-	bucket, err := s.keys.OpenBucket(n.bucket)
-	if err != nil {
-		return location{}, err
-	}
-	if n.settings {
 		return s.locate(bucket, "", "")
 	}
 
-	key, err := s.keys.OpenName(bucket, n.key)
-	if errors.Is(err, seal.ErrLongName) {
-		if err := fetch(); err != nil {
-			return location{}, err
-		}
-		key, err = s.keys.OpenLongName(bucket, n.key, f.fetched.info.Meta[envelopeKey])
+	f.fetched, err = s.fetch(ctx, name, whole && f.isSmall())
+	if err != nil {
+		return location{}, err
 	}
+	bucket, key, err := s.nameFromMetadata(ctx, n.key, f.fetched)
 	if err != nil {
 		return location{}, err
 	}

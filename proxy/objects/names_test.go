@@ -31,10 +31,8 @@ func FuzzStoredName(f *testing.F) {
 		}
 		var again string
 		switch {
-		case n.settings:
+		case n.bucket != "":
 			again = s.prefix() + n.bucket + "/" + bucketObject
-		case n.generation < format2Bit:
-			again = s.prefix() + n.bucket + "/" + n.key + encodeVersion(n.version)
 		default:
 			again = s.keyPrefix(n.key) + encodeVersion(n.version)
 		}

@@ -66,6 +66,11 @@ var (
 	// ErrNotEmpty means that a bucket with objects cannot be deleted.
 	ErrNotEmpty = errors.New("bucket is not empty")
 
+	// ErrFormat1 means that the store has objects whose files have names of format 1. Without refusing them, this release
+	// would take the objects for lost, and their files for garbage.
+	ErrFormat1 = errors.New(`some S3 objects are still in the format of coffer 1.0.0-rc.1; ` +
+		`convert them with "coffer s3 move" of coffer 1.0.0-rc.3`)
+
 	// ErrVersioningEnabled means that versioning was enabled during a write that would have replaced a version.
 	ErrVersioningEnabled = errors.New("versioning was enabled on the bucket during this write")
 
@@ -141,6 +146,10 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, err
 	}
 
+	if err := ix.CheckOnce(refuseFormat1); err != nil {
+		return nil, errors.Join(err, ix.Close())
+	}
+
 	// The generations of this epoch begin above those of all earlier epochs.
 	ix.ObserveGeneration(format2Bit | number<<epochBits)
 
@@ -162,6 +171,14 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		return nil, errors.Join(err, ix.Close())
 	}
 	return s, nil
+}
+
+// refuseFormat1 returns [ErrFormat1] if the file of o has a name of format 1.
+func refuseFormat1(o *index.Object) error {
+	if o.FileGeneration < format2Bit {
+		return ErrFormat1
+	}
+	return nil
 }
 
 // takeOver updates a new or stale index from the backend. Recent writes by other endpoints may not be listed yet. If
@@ -195,9 +212,8 @@ func (s *Store) Maintain(ctx context.Context) {
 	uploadsErr := s.expireUploads(ctx)
 	straysErr := s.reconcileStrays(ctx, time.Now().Add(-MaxBackendLag))
 	dailyErr := s.maintainDaily(ctx)
-	fenceErr := s.fenceBuckets(ctx)
 
-	err := errors.Join(intentsErr, uploadsErr, straysErr, dailyErr, fenceErr)
+	err := errors.Join(intentsErr, uploadsErr, straysErr, dailyErr)
 	if err != nil && ctx.Err() == nil {
 		s.log.Warn("store cleanup failed; will retry", zap.Error(err))
 	}

@@ -10,7 +10,7 @@ import (
 	"coffer/upstream"
 )
 
-// Endpoint stores the objects of the file proxy/testdata/vectors.json in b. It returns their keys, and the current
+// Endpoint stores the objects of a file in proxy/testdata in b. It returns their keys, and the current
 // content of each S3 key.
 func Endpoint(tb testing.TB, file string, b upstream.Backend) (keys *seal.Keys, current map[string]string) {
 	var vectors struct {

@@ -75,6 +75,7 @@ type head struct {
 	Salt         [32]byte `cbor:"3,keyasint"` // of the key that seals the rows
 	Complete     bool     `cbor:"4,keyasint"` // false until the index was compared with the backend
 	Epoch        uint64   `cbor:"5,keyasint"` // the epoch since which no other index has been used
+	Checked      bool     `cbor:"6,keyasint"` // see [Index.CheckOnce]
 }
 
 var (
@@ -263,6 +264,22 @@ func (ix *Index) MarkComplete() error {
 	return ix.writeHead()
 }
 
+// CheckOnce calls check for each object version and returns its first error. Once all have passed, later calls do nothing,
+// even after a restart, so that only the first start after an upgrade reads the whole index.
+func (ix *Index) CheckOnce(check func(*Object) error) error {
+	if ix.head.Checked {
+		return nil
+	}
+	if err := ix.EachObject(func(_, _ string, o *Object) error { return check(o) }); err != nil {
+		return err
+	}
+
+	ix.mu.Lock()
+	defer ix.mu.Unlock()
+	ix.head.Checked = true
+	return ix.writeHead()
+}
+
 // load initializes the in-memory state from the database. It reads the unfinished writes and the last write sequence
 // number. It also notes whether any files are too damaged to identify.
 func (ix *Index) load() error {
@@ -283,17 +300,12 @@ func (ix *Index) load() error {
 	return err
 }
 
-// loadIntents reads the records of unfinished writes into memory. It also rewrites each record under its current row
-// key, to migrate from the key format of version 1.0.0-rc.1.
+// loadIntents reads the records of unfinished writes into memory.
 func (ix *Index) loadIntents() error {
-	c := ix.NewBatch()
-	err := scan(ix, []byte{rowIntent}, nil, func(key []byte, intent *Intent) (bool, error) {
+	return scan(ix, []byte{rowIntent}, nil, func(_ []byte, intent *Intent) (bool, error) {
 		ix.intents[intent.Name] = *intent
-		c.delete(key)
-		c.set(intent.key(rowIntent), intent)
 		return true, nil
 	})
-	return errors.Join(err, c.Commit())
 }
 
 // ObserveGeneration records, in memory only, that a generation (write sequence number) is in use, so that
