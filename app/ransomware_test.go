@@ -1,7 +1,6 @@
 package app_test
 
 import (
-	"bytes"
 	"encoding/hex"
 	"fmt"
 	"maps"
@@ -422,19 +421,5 @@ func TestCleanupNeverChangesExitStatus(t *testing.T) {
 		tidy()
 		p.Coffer(cli.ExitOK, "backup")
 		p.Coffer(cli.ExitOK, "status")
-	}
-}
-
-func TestObsoleteSettingIsIgnored(t *testing.T) {
-	p := clitest.WithFilesFolder(t)
-	file := p.Open().File
-	text, err := os.ReadFile(file)
-	p.Check(err)
-	p.Check(os.WriteFile(file, bytes.Replace(text, []byte("\n[[folder]]\n"), []byte("\n[[folder]]\nlosses = false\n"), 1), 0o600))
-
-	p.Coffer(cli.ExitOK, "backup")
-	p.WantOutput("folder.losses no longer exists", cli.ExitFailed, "status")
-	if _, out := p.RecoverOnNewMachine(cli.ExitOK); !strings.Contains(out, "folder.losses") {
-		t.Errorf("recover does not mention the setting:\n%s", out)
 	}
 }

@@ -32,7 +32,6 @@ func TestExamples(t *testing.T) {
 			have := keys(t, string(text))
 			want := make(map[string]bool)
 			fields(tt.of, "", want)
-			delete(want, "folder.allow_left_out") // only read, for the settings of 1.0.0-rc.2
 			for k := range want {
 				if !have[k] {
 					t.Errorf("%s is not in the file", k)

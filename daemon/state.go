@@ -19,7 +19,7 @@ type backupRecord struct {
 	Saved    time.Time `json:"saved,omitzero"` // when the last successful backup began
 	Snapshot string    `json:"snapshot,omitempty"`
 
-	// Clock is [Daemon.clock] at the time Saved. It is nil for a backup by a command or by 1.0.0-rc.1.
+	// Clock is [Daemon.clock] at the time Saved. It is nil for a backup by a command.
 	Clock *time.Duration `json:"clock,omitempty"`
 
 	// Listed means that Snapshot was in the listing after the backup. It is false if the listing cannot be stored.
@@ -103,7 +103,6 @@ func openState(m *machine.Machine) *state {
 	if c.PendingCommands == nil {
 		c.PendingCommands = make(map[string]pendingCommand)
 	}
-	c.renameTasks()
 	return s
 }
 
@@ -117,19 +116,6 @@ func (d *Daemon) loadState() {
 	now := d.config.clocks()
 	d.epoch = old.Clock + now.since(old.Written) - now.Up
 	d.pauseEnd.Store(int64(old.Pause))
-}
-
-// renameTasks moves the task records that 1.0.0-rc.1 wrote to their current names.
-func (f *stateFile) renameTasks() {
-	for target := range f.Targets {
-		tasks := f.target(target).Tasks
-		for old, current := range map[string]string{"clean": "prune", "rehearse": "restore_test"} {
-			if r, ok := tasks[old]; ok {
-				tasks[current] = r
-				delete(tasks, old)
-			}
-		}
-	}
 }
 
 // target returns the record of a target, and creates it if there is none.

@@ -427,12 +427,3 @@ func TestTaskFindsNewerFormat(t *testing.T) {
 		}
 	})
 }
-
-func TestTaskRecordsOfRC1(t *testing.T) {
-	tasks := map[string]taskRecord{"clean": {Due: 1}, "check": {Due: 2}, "rehearse": {Due: 3}}
-	c := stateFile{Targets: map[string]*targetRecord{"disk": {Tasks: tasks}, "damaged": nil}}
-	c.renameTasks()
-	if len(tasks) != 3 || tasks["prune"].Due != 1 || tasks["check"].Due != 2 || tasks["restore_test"].Due != 3 {
-		t.Errorf("got %+v", tasks)
-	}
-}

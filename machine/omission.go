@@ -142,8 +142,7 @@ func (m *Machine) AcceptOmissions(path string, cloudOnly bool) (names []string, 
 			if found && cloudOnly {
 				u.Folders[i].AllowCloudOnly = true
 			} else if found {
-				u.Folders[i].AllowOmitted = slices.Concat(f.OldAllowOmitted, f.AllowOmitted, []string{rel})
-				u.Folders[i].OldAllowOmitted = nil
+				u.Folders[i].AllowOmitted = slices.Concat(f.AllowOmitted, []string{rel})
 			}
 		}
 	})

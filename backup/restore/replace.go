@@ -176,7 +176,7 @@ func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s undoStep) (keptDir,
 	r.prepareChange(d)
 	s.Kept = []byte(kept.path + "/" + old.Name)
 	s.Old = old.Inode
-	s.Owner = &old.UID
+	s.Owner = old.UID
 	r.undo.add(d.relPathOf(old.Name), s)
 	return kept, nil
 }

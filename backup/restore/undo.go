@@ -69,7 +69,7 @@ type undoStep struct {
 	Path      []byte    `json:",omitempty"` // below To
 	Kept      []byte    `json:",omitempty"` // where the earlier file goes, below To
 	Old, New  uint64    `json:",omitempty"` // inodes of the earlier file and, with Kept, of the restored file
-	Owner     *uint32   `json:",omitempty"` // with Kept: of the earlier file; nil in the logs of 1.0.0-rc.2
+	Owner     uint32    `json:",omitempty"` // with Kept: of the earlier file
 	Discarded bool      `json:",omitempty"` // the earlier file is deleted
 	Was       []byte    `json:",omitempty"` // the encoded entry from before the restore, if only attributes change
 	Type      tree.Type `json:",omitempty"` // Type, Size and Time describe the restored file; 0: there is no file
@@ -553,7 +553,7 @@ func (u *undoer) moveBack(d *undoDir, p string, s *undoStep, now *tree.Entry, st
 // away, nor to the owner of d.
 func (d *undoDir) isPlanted(kept *tree.Entry, s *undoStep) bool {
 	var dir tree.Entry
-	return isRoot() && s.Owner != nil && kept.UID != *s.Owner && (d.Stat("", &dir) != nil || kept.UID != dir.UID)
+	return isRoot() && kept.UID != s.Owner && (d.Stat("", &dir) != nil || kept.UID != dir.UID)
 }
 
 // exchange replaces a restored file in d with the original, which has the same name in the other directory. If the

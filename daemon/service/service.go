@@ -164,9 +164,6 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	s.Daemon = daemon.Start(ctx,
 		daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
 	m.Log.Info("control socket", zap.String("path", c.Control))
-	if len(c.Obsolete) > 0 {
-		m.Log.Warn("ignoring settings that no longer exist", zap.Strings("settings", c.Obsolete))
-	}
 	s.systemd.Ready()
 
 	control := serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}

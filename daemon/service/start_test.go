@@ -1,7 +1,6 @@
 package service
 
 import (
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -50,15 +49,5 @@ func TestSupervise(t *testing.T) {
 		if log, _ := os.ReadFile(logFile(m.config)); len(log) != c.runs || int(notified.Load()) != c.notified {
 			t.Errorf("%s: %d starts and %d messages, want %d and %d", c.script, len(log), notified.Load(), c.runs, c.notified)
 		}
-	}
-}
-
-func TestRemovedSettingIsLogged(t *testing.T) {
-	m := newTestMachine(t)
-	m.Write("coffer.toml", m.Read("coffer.toml")+"\n[maintenance]\nrehearse = 'never'\n")
-
-	entry := m.start().waitForLog("ignoring settings that no longer exist")
-	if got := fmt.Sprint(entry["settings"]); got != "[maintenance.rehearse]" {
-		t.Errorf("the service logs the settings %s", got)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"coffer/internal/action"
 )
 
-// rc.1 stored hints as strings, and scripts read them as such.
+// Scripts read hints as strings.
 func TestHintIsStringInJSON(t *testing.T) {
 	hint := Do("Was it you?", action.TryPassword).Do("If not", action.ReplaceCard).Say("A name\nadds no line.")
 	data, err := json.Marshal(hint)

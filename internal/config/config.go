@@ -8,7 +8,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -136,34 +135,10 @@ func LoadNotify(file string) *Settings {
 	return s
 }
 
-// obsoleteSettings existed in 1.0.0-rc.1, and are ignored so that an upgrade does not stop the backups. The values are
-// their new names, if any.
-var obsoleteSettings = map[string]string{
-	"folder.losses":        "",
-	"folder.max_wait":      "",
-	"maintenance.rehearse": "restore_test",
-}
-
-// ReplacementFor returns the replacement for an obsolete setting (see [Settings.Obsolete]), or "" if there is none.
-func ReplacementFor(removed string) string { return obsoleteSettings[removed] }
-
 // decode returns the settings that the text contains, without defaults.
 func (d *document) decode() (*Settings, error) {
 	s := new(Settings)
 	err := toml.NewDecoder(strings.NewReader(d.text)).DisallowUnknownFields().Decode(s)
-	if skipped, ok := errors.AsType[*toml.StrictMissingError](err); ok {
-		for _, name := range slices.Sorted(maps.Keys(obsoleteSettings)) {
-			// The decoder reports the keys of an inline table without the table's name.
-			matches := func(e toml.DecodeError) bool { return strings.HasSuffix("."+name, "."+strings.Join(e.Key(), ".")) }
-			if slices.ContainsFunc(skipped.Errors, matches) {
-				skipped.Errors = slices.DeleteFunc(skipped.Errors, matches)
-				s.Obsolete = append(s.Obsolete, name)
-			}
-		}
-		if len(skipped.Errors) == 0 {
-			err = nil
-		}
-	}
 	if err == nil {
 		return s, nil
 	}

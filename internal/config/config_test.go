@@ -334,7 +334,6 @@ func TestKeepPresets(t *testing.T) {
 
 func TestHourlyDefault(t *testing.T) {
 	for rules, want := range map[string]string{
-		// A preset as 1.0.0-rc.1 wrote it.
 		"within = '2d'\ndaily = 30\nweekly = 52": "everything for 2 days, then hourly for a month, weekly for a year",
 
 		"daily = 7":             "daily for 7 days",
@@ -349,48 +348,6 @@ func TestHourlyDefault(t *testing.T) {
 		}
 		if got := u.Keep.String(); got != want {
 			t.Errorf("%q keeps %q, want %q", rules, got, want)
-		}
-	}
-}
-
-func TestRenamedSetting(t *testing.T) {
-	const text = minimal + "[[folder]]\npath = '/a'\nallow_left_out = ['old']\nallow_not_backed_up = ['new']\n"
-	fromFile, err := Load(write(t, text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	saved, err := ImportSaved(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	fromSnapshot, err := saved.Settings.Completed("/")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for _, s := range []*Settings{fromFile, fromSnapshot} {
-		if got := strings.Join(s.Folders[0].AllowOmitted, " "); got != "old new" {
-			t.Errorf("allowed %q, want both", got)
-		}
-	}
-}
-
-func TestObsoleteSettings(t *testing.T) {
-	const folder = "[[folder]]\npath = '/a'\nmax_wait = '1m'\n[[folder]]\npath = '/b'\nmax_wait = '1m'\n"
-	for _, text := range []string{
-		minimal + folder + "[maintenance]\nrehearse = '1d'\nprune = 'never'\n",
-		"maintenance = {rehearse = '1d', prune = 'never'}\n" + minimal + folder,
-	} {
-		u, err := Load(write(t, text))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := strings.Join(u.Obsolete, " "); got != "folder.max_wait maintenance.rehearse" || u.Maintenance.Prune > 0 {
-			t.Errorf("removed %q, left %+v", got, u.Maintenance)
-		}
-		saved, err := ImportSaved(text)
-		if err != nil || len(saved.Skipped) != 2 || saved.Settings.Maintenance.Prune != u.Maintenance.Prune {
-			t.Errorf("from a snapshot: %+v, %v", saved, err)
 		}
 	}
 }

@@ -38,9 +38,6 @@ type Folder struct {
 	AllowUnmounted bool     `toml:"allow_unmounted,omitempty"`     // also back up if the folder is suddenly empty or not a mount point any more
 	AllowOmitted   []string `toml:"allow_not_backed_up,omitempty"` // do not ask about symlinks and encrypted folders at or below these paths, which are relative to Path
 	AllowCloudOnly bool     `toml:"allow_cloud_only,omitempty"`    // do not ask about files that exist only in the cloud
-
-	// OldAllowOmitted is AllowOmitted under its name in 1.0.0-rc.2. Completed settings have both lists in AllowOmitted.
-	OldAllowOmitted []string `toml:"allow_left_out,omitempty"`
 }
 
 // OnDisk reports whether f.Path is a real file or directory. For a backup of a bucket or of a command's output, the
@@ -81,8 +78,6 @@ func FolderName(path string) string {
 // complete applies the folder's defaults and records validation errors in d. Field names in errors get the given
 // prefix, such as "folder[1].". The map tracks the folders seen so far, to detect duplicates.
 func (f *Folder) complete(d *document, at string, schedule []string, names map[string]bool) {
-	f.AllowOmitted, f.OldAllowOmitted = slices.Concat(f.OldAllowOmitted, f.AllowOmitted), nil
-
 	// A bucket cannot be watched for changes, so it is scanned more often than a folder.
 	if f.Bucket != "" {
 		f.Path = cmp.Or(f.Path, "/s3/"+f.Bucket)

@@ -24,8 +24,7 @@ const PromisedDays = 30
 
 // HourlyDays returns the number of days for which hourly backups are kept.
 //
-// Configurations from 1.0.0-rc.1 lack this setting, so it defaults to [PromisedDays]. If even daily backups are not
-// kept that long, the default is 0.
+// It defaults to [PromisedDays], or to 0 if even daily backups are not kept that long.
 func (k Keep) HourlyDays() int {
 	switch {
 	case k.Hourly != nil:

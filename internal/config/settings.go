@@ -36,8 +36,6 @@ type Settings struct {
 	Heirs       Heirs       `toml:"heirs,omitzero"`
 	Log         Log         `toml:"log,omitzero"`
 	Metrics     Metrics     `toml:"metrics,omitzero"`
-
-	Obsolete []string `toml:"-"` // settings in the file that only an earlier version had
 }
 
 // DefaultS3Listen is the default of [S3.Listen].

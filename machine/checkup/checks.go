@@ -25,7 +25,6 @@ const (
 	KindSilentChange problem.Kind = "differed"   // a file has changed but kept its size and timestamp
 	KindDisk         problem.Kind = "disk"       // a target's disk is a poor place for backups
 	KindLock         problem.Kind = "lock"       // backups are not locked against deletion
-	KindObsolete     problem.Kind = "obsolete"   // a setting no longer exists
 	KindReread       problem.Kind = "reread"     // rereading all unchanged files takes too long
 	KindSecrets      problem.Kind = "secrets"    // others can access a secret file
 	KindSpace        problem.Kind = "disk space" // there is little room for coffer's state or cache
@@ -61,8 +60,6 @@ var checks = []check{
 		timing: problem.Timing{After: day}},
 	{anonymized: "a file changed but kept its size and timestamp", run: nonBlocking(silentlyChanged),
 		timing: problem.Timing{Once: true}},
-	{anonymized: "a setting no longer exists", run: nonBlocking(removedSettings),
-		timing: problem.Timing{After: day, Once: true}},
 
 	{anonymized: "a target's disk is a poor place for backups", run: eachTarget(DiskRisk), scope: Local, every: day,
 		timing: problem.Timing{After: day, Once: true}},
@@ -195,19 +192,6 @@ func Unapproved(m *machine.Machine) (found problem.List) {
 			found.Fail(problem.Unapproved, err, errhint.Of(err))
 			found[len(found)-1].Folder = f.Name
 		}
-	}
-	return found
-}
-
-// removedSettings warns of settings that an earlier version had, and that no longer have an effect.
-func removedSettings(m *machine.Machine) (found problem.List) {
-	for _, name := range m.Settings.Obsolete {
-		fix := "Delete the line"
-		if renamed := config.ReplacementFor(name); renamed != "" {
-			fix = "Rename it to " + renamed
-		}
-		found.Warn(KindObsolete, advice.Do(fix, action.EditSettings), "the setting %s no longer exists and is ignored", name)
-		found.SetSubject(name)
 	}
 	return found
 }

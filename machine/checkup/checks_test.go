@@ -172,7 +172,6 @@ func (f *fixture) find(kind problem.Kind) *problem.Problem {
 // Each problem appears with its cause, and disappears once it is solved. The checks that need servers or mounts have
 // tests of their own.
 func TestProblemsComeAndGo(t *testing.T) {
-	const oldSetting = "maintenance.rehearse = \"1d\"\n"
 	for name, c := range map[string]struct {
 		kind         problem.Kind
 		severity     problem.Severity
@@ -294,10 +293,6 @@ func TestProblemsComeAndGo(t *testing.T) {
 				h.change(func(u *config.Settings) { u.Folders[0].Before, u.Folders[0].Unapproved = "true", true })
 			},
 			func(h *fixture) { h.change(func(u *config.Settings) { u.Folders[0].Unapproved = false }) },
-		},
-		"obsolete setting": {KindObsolete, problem.Warning,
-			func(h *fixture) { h.edit(func(text string) string { return oldSetting + text }) },
-			func(h *fixture) { h.edit(func(text string) string { return strings.TrimPrefix(text, oldSetting) }) },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -66,7 +66,9 @@ func TestStoredReleasesWithReader(t *testing.T) {
 			a := unpack(t, release, kind)
 			restoreNewest(a, "target")
 			a.expectFiles("last", "out")
-			a.expectObjectsWithReader(kind)
+			if !hasFormat1Objects(release) {
+				a.expectObjectsWithReader(kind)
+			}
 		}
 
 		phone := unpack(t, release, "phone")
@@ -118,11 +120,15 @@ func buildRelease(t *testing.T, version string) string {
 		CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags='-s -w' -o "$OUT/" ./cmd/coffer`, version))
 }
 
-// TestOldPrograms lets each release and this code take turns to back up and prune one target. Each prune deletes a
-// backup of the other program. Then both restore all backups that are left.
+// TestOldPrograms lets each supported release and this code take turns to back up and prune one target. Each prune
+// deletes a backup of the other program. Then both restore all backups that are left.
 func TestOldPrograms(t *testing.T) {
 	need.Slow(t)
 	forEachRelease(t, func(t *testing.T, release string) {
+		if !isSupported(release) {
+			return
+		}
+
 		// Scripts find coffer by PATH, so each machine runs its own program.
 		old := newMachine(t, "PATH="+buildRelease(t, filepath.Base(release))+":"+os.Getenv("PATH"))
 		current := newMachine(t)

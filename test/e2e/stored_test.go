@@ -82,6 +82,15 @@ func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
 	}
 }
 
+// isSupported reports whether everything that a stored release has written must work. From the others, only the files in
+// snapshots must restore.
+func isSupported(release string) bool {
+	return !slices.Contains([]string{"1.0.0-rc.1", "1.0.0-rc.2"}, filepath.Base(release))
+}
+
+// hasFormat1Objects reports whether the S3 objects of a stored release must be refused.
+func hasFormat1Objects(release string) bool { return filepath.Base(release) == "1.0.0-rc.1" }
+
 // archive is a machine whose home folder has the content of one archive of a stored release.
 type archive struct {
 	*machine
@@ -185,6 +194,10 @@ func TestStoredReleases(t *testing.T) {
 	need.Slow(t)
 	forEachRelease(t, func(t *testing.T, release string) {
 		buckets := testminio.Start(t)
+		if !isSupported(release) {
+			restoreUnsupported(t, release, buckets)
+			return
+		}
 		vault := startStoredVault(t, release)
 
 		for _, kind := range []string{"folder", "bucket"} {
@@ -213,6 +226,51 @@ func TestStoredReleases(t *testing.T) {
 			a.updatePhone(buckets)
 		})
 	})
+}
+
+// restoreUnsupported restores the files of a release whose settings, state and vault are no longer read.
+func restoreUnsupported(t *testing.T, release string, buckets *testminio.Server) {
+	for _, kind := range []string{"folder", "bucket"} {
+		t.Run(kind+" with the restore program", func(t *testing.T) { unpack(t, release, kind).useRestoreProgram() })
+		t.Run(kind+" on a new machine", func(t *testing.T) {
+			t.Parallel()
+			a := unpack(t, release, kind)
+			if kind == "bucket" {
+				a.upload(buckets, "recovery")
+			}
+			fresh := newMachine(t, buckets.Env()...)
+			mustRestore(fresh, "recover", "--yes", "--target", a.target, "--paper-key", a.Path(keyFile))
+			a.expectFiles("last", fresh.Path("src"))
+			if kind == "folder" && hasFormat1Objects(release) {
+				a.expectObjectsRefused(fresh)
+			}
+		})
+	}
+
+	t.Run("phone", func(t *testing.T) {
+		a := unpack(t, release, "phone")
+		a.upload(buckets, "phone")
+		a.restorePhoneWithKey(buckets)
+	})
+}
+
+// expectObjectsRefused lets m take over S3 objects of format 1. It must name the way out, and leave their files alone.
+func (a *archive) expectObjectsRefused(m *machine) {
+	const listObjects = "find target/s3 -type f -print0 | sort -z | xargs -0 sha256sum"
+	before := a.Sh(listObjects)
+
+	m.Must("coffer", "s3", "on", "--yes", "--listen", testuser.FreeAddress(a.T))
+	service := m.Start("cofferd")
+	service.WaitUntil("the refusal", func() bool {
+		out, errOut, _ := m.Run("coffer", "status")
+		return strings.Contains(strings.Join(strings.Fields(out+errOut), " "), `"coffer s3 move" of coffer 1.0.0-rc.3`)
+	})
+	m.Run("coffer", "check", "--repair", "--yes") // only what it deletes matters
+	service.Stop()
+
+	if after := a.Sh(listObjects); after != before {
+		a.T.Errorf("the objects have changed from\n%sto\n%s", before, after)
+	}
 }
 
 // startStoredVault runs the stored server at a new address, which it returns.
@@ -389,16 +447,20 @@ func (a *archive) updatePhone(buckets *testminio.Server) {
 func (a *archive) usePhones(vault string, buckets *testminio.Server) {
 	ctx := a.T.Context()
 	a.replace("note", a.info.Vault, vault)
-	withKey := a.phone("with-key", buckets)
-	must(a.T, withKey.UnlockWithKey(ctx, a.Read(keyFile)))
-	must(a.T, withKey.Restore(ctx, appbackup.RestoreOptions{}))
-	a.expect("phone", a.listPhone("with-key"))
+	a.restorePhoneWithKey(buckets)
 
 	withPassword := a.phone("with-password", buckets)
 	must(a.T, withPassword.UnlockWithPassword(ctx, a.Read(passwordFile)))
 	must(a.T, withPassword.Restore(ctx, appbackup.RestoreOptions{}))
 	a.expect("phone", a.listPhone("with-password"))
 	must(a.T, withPassword.Run(ctx))
+}
+
+func (a *archive) restorePhoneWithKey(buckets *testminio.Server) {
+	phone := a.phone("with-key", buckets)
+	must(a.T, phone.UnlockWithKey(a.T.Context(), a.Read(keyFile)))
+	must(a.T, phone.Restore(a.T.Context(), appbackup.RestoreOptions{}))
+	a.expect("phone", a.listPhone("with-key"))
 }
 
 // mustRestore runs a command that restores files. The history of each sample contains a mass deletion, so the command

@@ -124,7 +124,7 @@ func TestCompact(t *testing.T) {
 		t.Fatalf("after damage to %q, there are %q, and %q was reported", files, p.parityFiles(), p.repaired)
 	}
 
-	// Objects without a record are found, as on a disk of an older coffer.
+	// Objects without a record are found.
 	testfiles.Must(t, upstream.DeleteAll(t.Context(), p, p.parityFiles()))
 	if left, err := p.Parity().Backfill(t.Context(), p.id, 0); err != nil || left != int64(9*len("snapshot 0")) {
 		t.Errorf("without time to catch up: %d bytes are left, %v", left, err)

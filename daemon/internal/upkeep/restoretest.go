@@ -44,7 +44,6 @@ const (
 // restoreTestDir returns the private scratch directory for restore tests of repo. Each target has its own because
 // targets are tested concurrently.
 func (r runner) restoreTestDir(repo *backup.Repo) string {
-	// The name dates from 1.0.0-rc.1, and keeping it ensures that the leftovers of that version are deleted too.
 	return filepath.Join(r.CacheDir, "rehearsal", repo.Store.TargetID())
 }
 

@@ -1,6 +1,6 @@
 // Command retention measures what the hourly retention rule costs. It backs up a simulated home folder once an hour
-// for 30 days, thins one copy of the repository with the default policy and another with hourly = 0, which was the
-// default of 1.0.0-rc.1, and compares their sizes and the time of several commands with a cold cache.
+// for 30 days, thins one copy of the repository with the default policy and another with hourly = 0, and compares
+// their sizes and the time of several commands with a cold cache.
 package main
 
 import (
@@ -30,7 +30,7 @@ var (
 const days = 30
 
 // policies maps the name of each retention policy to its settings.
-var policies = map[string]string{"rc.1": "\n[keep]\nhourly = 0\n", "hourly": ""}
+var policies = map[string]string{"daily": "\n[keep]\nhourly = 0\n", "hourly": ""}
 
 func main() {
 	bench.Main(os.TempDir(), func(t *testing.T) {
@@ -47,7 +47,7 @@ func main() {
 			h.measure(name, samples)
 		}
 
-		ratio := func(name string) float64 { return samples.Median("hourly "+name) / samples.Median("rc.1 "+name) }
+		ratio := func(name string) float64 { return samples.Median("hourly "+name) / samples.Median("daily "+name) }
 		bench.Note("retention/stored", ratio("stored"))
 		bench.Want("retention/recover/cpu", ratio("recover"), "<=", 2)
 

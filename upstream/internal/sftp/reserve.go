@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"time"
 
@@ -57,18 +56,16 @@ func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 
 // sweep removes abandoned temporary files.
 func (b *Backend) sweep(ctx context.Context, s *session) error {
-	// Earlier releases used layout.Tmp on cloud drives as well.
-	for _, dir := range slices.Compact([]string{b.tempDir(), layout.Tmp}) {
-		files, err := s.readDir(ctx, b.path(dir))
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	dir := b.tempDir()
+	files, err := s.readDir(ctx, b.path(dir))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 
-		for _, temp := range files {
-			if strings.HasSuffix(temp.Name(), tempSuffix) && time.Since(temp.ModTime()) > tempAge {
-				if err := s.remove(ctx, b.path(dir+"/"+temp.Name())); err != nil {
-					return err
-				}
+	for _, temp := range files {
+		if strings.HasSuffix(temp.Name(), tempSuffix) && time.Since(temp.ModTime()) > tempAge {
+			if err := s.remove(ctx, b.path(dir+"/"+temp.Name())); err != nil {
+				return err
 			}
 		}
 	}
