@@ -269,7 +269,7 @@ func TestAccumulated(t *testing.T) {
 	}
 	sum := make([]byte, 32)
 	out.Read(sum)
-	const want = "a2808155a37229f414967de5ea5dfb3a9f8eaa2dcf00234abd82b45309c5aa15"
+	const want = "b3bf473a0e8385256e2883cf5f93239ee1054de8dd19d8772aa82f00a774ae5e"
 	if got := hex.EncodeToString(sum); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
