@@ -265,7 +265,7 @@ func (a *archive) expectObjectsRefused(m *machine) {
 		out, errOut, _ := m.Run("coffer", "status")
 		return strings.Contains(strings.Join(strings.Fields(out+errOut), " "), `"coffer s3 move" of coffer 1.0.0-rc.3`)
 	})
-	m.Run("coffer", "check", "--repair", "--yes") // only what it deletes matters
+	m.Run("coffer", "check", "--repair", "--give-up") // only what it deletes matters
 	service.Stop()
 
 	if after := a.Sh(listObjects); after != before {

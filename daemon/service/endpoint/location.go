@@ -3,10 +3,8 @@ package endpoint
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -130,9 +128,8 @@ func hasMoved(m *machine.Machine, from, to seal.ID) bool {
 	for from != to && !seen[from] {
 		seen[from] = true
 
-		var local localClaim
-		raw, err := os.ReadFile(claimFile(m, from))
-		if err != nil || json.Unmarshal(raw, &local) != nil || !local.moved() {
+		local, err := claimFile(m, from).Read()
+		if err != nil || !local.moved() {
 			return false
 		}
 		from = local.Moved.Repository

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"sync/atomic"
 	"time"
@@ -70,7 +69,7 @@ type Owner struct {
 	// sem guards the claim. It is a semaphore rather than a mutex so that waiters can give up during a long
 	// takeover.
 	sem  *semaphore.Weighted
-	file string // of the known claim; "" until this process has made a claim
+	file statefile.File[localClaim] // its Path is "" until this process has made a claim
 }
 
 // NewOwner returns a handle for becoming the only writer of the S3 objects on t. It does not contact the target;
@@ -142,7 +141,7 @@ func (o *Owner) Epoch(ctx context.Context) (first, number uint64, err error) {
 		case local.moved() && (local.foreign() || c.stored == local.claim):
 			// If this machine committed the move but the target lacks that claim, a case below stores it first.
 			return 0, 0, fmt.Errorf("%s: %w", o.target.Name, ErrMoved)
-		case local.foreign() && (o.file != "" || local.Machine != local.Self):
+		case local.foreign() && (o.file.Path != "" || local.Machine != local.Self):
 			// The claim is from another machine, or from a clone that has taken over after this process.
 			return 0, 0, c.otherEndpointError()
 		case c.stored != local.claim && local.Number > 0:
@@ -192,15 +191,16 @@ func (o *Owner) Release() error {
 	}
 	defer o.sem.Release(1)
 
-	c := &claimState{file: o.file}
-	raw, _ := os.ReadFile(c.file)
-	readable := json.Unmarshal(raw, &c.local) == nil
-	hadTarget := readable && c.local.ID == o.id && c.local.LockScope == o.lockScope
+	if o.file.Path == "" {
+		return nil
+	}
+	local, err := o.file.Read()
+	hadTarget := err == nil && local.ID == o.id && local.LockScope == o.lockScope
 	if !hadTarget {
 		return nil
 	}
-	c.local.Ended = true
-	return c.saveLocal()
+	local.Ended = true
+	return o.file.Write(local)
 }
 
 // CheckOwner checks that this machine may serve the S3 objects on t. It returns [ErrOtherEndpoint] if another machine,
@@ -246,7 +246,8 @@ func (c claim) moved() bool { return c.Moved != machine.ObjectLocation{} }
 type claimState struct {
 	target      *machine.Target
 	keys        *seal.Keys
-	name, file  string
+	name        string
+	file        statefile.File[localClaim]
 	stored      claim               // zero if it is missing or fails authentication
 	ifUnchanged upstream.PutOptions // the condition that the stored object is still the same
 	local       localClaim
@@ -276,9 +277,9 @@ func claimsOf(t *machine.Target, keys *seal.Keys) *claimState {
 	return &claimState{target: t, keys: keys, name: claimsFolder + id.String(), file: claimFile(t.Machine, id)}
 }
 
-// claimFile returns the path of the locally saved claim for a repository.
-func claimFile(m *machine.Machine, repository seal.ID) string {
-	return filepath.Join(m.Settings.StateDir, "endpoint-"+repository.String())
+// claimFile returns the file of the locally saved claim for a repository.
+func claimFile(m *machine.Machine, repository seal.ID) statefile.File[localClaim] {
+	return statefile.JSON[localClaim](filepath.Join(m.Settings.StateDir, "endpoint-"+repository.String()))
 }
 
 // readClaimsOf finds out who owns the S3 objects that are encrypted with keys. It reads the ownership record on t and
@@ -290,7 +291,7 @@ func readClaimsOf(ctx context.Context, t *machine.Target, keys *seal.Keys) (*cla
 	}
 
 	var err error
-	c.local, err = statefile.JSON[localClaim](c.file).Read()
+	c.local, err = c.file.Read()
 	if err != nil && !errors.Is(err, statefile.ErrDamaged) {
 		return nil, err
 	}
@@ -365,7 +366,7 @@ func (c *claimState) put(ctx context.Context) error {
 
 // saveLocal writes c.local, the last known ownership record of the S3 objects, to the state directory.
 func (c *claimState) saveLocal() error {
-	return statefile.JSON[localClaim](c.file).Write(c.local)
+	return c.file.Write(c.local)
 }
 
 // otherEndpointError wraps [ErrOtherEndpoint] with the names of the target and of the host that owns its S3 objects.

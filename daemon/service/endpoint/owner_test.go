@@ -53,8 +53,8 @@ func testEndpointEpoch(t *testing.T) {
 	old, err := readClaims(t.Context(), anna)
 	must(err)
 	clone := newTarget("anna")
-	raw, err := os.ReadFile(old.file)
-	must(errors.Join(err, os.WriteFile(filepath.Join(clone.Machine.Settings.StateDir, filepath.Base(old.file)), raw, 0o600)))
+	raw, err := os.ReadFile(old.file.Path)
+	must(errors.Join(err, os.WriteFile(filepath.Join(clone.Machine.Settings.StateDir, filepath.Base(old.file.Path)), raw, 0o600)))
 	a := NewOwner(anna, "here")
 	expect("restart", a, "1 2 0s")
 	old.ifUnchanged = upstream.PutOptions{}
