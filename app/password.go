@@ -417,7 +417,8 @@ func (a *App) TryPassword(ctx context.Context, m *machine.Machine, file string) 
 }
 
 // RenewPassword re-registers the password with the vault's current servers. It does so even if this weakens the
-// protection, meaning that fewer server owners would have to collude to guess the password.
+// protection, meaning that fewer server owners would have to collude to guess the password, or that the old servers
+// could allow ten tries of their own.
 func (a *App) RenewPassword(ctx context.Context, m *machine.Machine) error {
 	if err := m.VaultClient().Renew(ctx); err != nil {
 		return err

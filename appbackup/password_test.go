@@ -43,7 +43,7 @@ func newAppServer(t *testing.T, servers int) *appServer {
 		server.Stop()
 		server.Apps = []protocol.PublicKey{protocol.Public(s.key)}
 		server.MaxAccounts = 1_000_000
-		server.OrderTime = time.Minute // a slow election must not trigger the limit of one guess an hour
+		server.OrderTime = time.Minute // a slow election must not make the servers count different guesses
 		server.Start()
 	}
 	group, err := s.vault.Laptops[0].Group(t.Context())

@@ -39,7 +39,8 @@ type PasswordStatus struct {
 	RenewalError string `json:"renewal,omitempty"`
 
 	// NeedsEntry means that the password has never been typed on this phone, which can therefore neither check it nor
-	// move it to new servers. Ask the user to choose a password and to type it twice, and call [Backup.SetPassword].
+	// move it to new servers, or that so many servers were replaced that moving it would give an attacker more tries.
+	// Ask the user to choose a password and to type it twice, and call [Backup.SetPassword].
 	NeedsEntry bool `json:"needs_entry"`
 }
 
@@ -140,7 +141,7 @@ func passwordStatus(p *client.PasswordStatus, attacked bool) PasswordStatus {
 		Working:    p.Working,
 		Needed:     p.Needed,
 		Servers:    p.Servers,
-		NeedsEntry: !p.Known,
+		NeedsEntry: !p.Known || errors.Is(p.RenewalErr, client.ErrExtraTries),
 	}
 	if p.RenewalErr != nil {
 		status.RenewalError = p.RenewalErr.Error()

@@ -26,9 +26,9 @@ func (c *cli) friendsCommand() *cobra.Command {
 		Long: `Manage the friends whose servers protect your password. Each friend runs one server and has one
 vote, and membership changes require a majority.
 
-Nobody can guess your password without your card. An attacker who has the card gets ten guesses,
-or a few more by cutting the servers off from each other for hours. If one of three friends
-helps the attacker, the limit rises to twenty; if two do, there is no limit.`,
+Nobody can guess your password without your card. An attacker who has the card gets ten guesses.
+If one of three friends helps the attacker, the limit rises to twenty; if two do, there is no
+limit.`,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if address != "" {
 				if err := m.VaultClient().SetPublicAddress(ctx, address); err != nil {

@@ -58,7 +58,7 @@ its key.`,
 	fl.BoolVar(&card, "card", false, "print the card again")
 	fl.BoolVar(&newCard, "new-card", false, "create a new card and revoke the old one")
 	fl.BoolVar(&renew, "renew", false,
-		"use the current servers, even if fewer friends could then guess the password")
+		"use the current servers, even if that makes the password easier to guess")
 	cmd.MarkFlagsMutuallyExclusive("try", "card", "new-card", "renew")
 	addPasswordFlag(cmd, &f)
 	addVaultFlag(cmd, &f)

@@ -31,7 +31,7 @@ import (
 const exportedLedger = "ledger.exported"
 
 // movedFiles are the files of a server, in the order of the archive. The ledger precedes the keys, so that a partial
-// import is recognized by [wasExported].
+// import is recognized by [wasExported]. Only 1.0.0-rc.3 writes and reads "unordered".
 var movedFiles = []string{
 	"server.json", exportedLedger, "identity", "pin", "token", "gossip", "keys", "log", "unordered",
 }

@@ -97,7 +97,7 @@ func describeProblem(s *node.Status) string {
 	case s.Full:
 		return "The disk is full. The server will resume once you free some space."
 	case s.LogError != "":
-		return "This server allows only one guess an hour: " + s.LogError
+		return "This server has no log, so each guess takes a few seconds longer: " + s.LogError
 	case s.NoInbound:
 		return "Your friends cannot reach this server. Forward its TCP port in your router."
 	case !s.HasLeader:

@@ -66,7 +66,7 @@ func TestFirstProblemIsShown(t *testing.T) {
 		{"has no owner", func() { s.Friends = []string{"Anna", "Ben"} }},
 		{"(Anna, Ben) do not use", func() { s.Owner = "Anna" }},
 		{"disk is full", func() { s.Full = false }},
-		{"one guess an hour: no log", func() { s.LogError = "" }},
+		{"seconds longer: no log", func() { s.LogError = "" }},
 		{"cannot reach", func() { s.NoInbound = false }},
 		{"not connected", func() { s.HasLeader = true }},
 	} {

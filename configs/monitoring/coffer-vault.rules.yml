@@ -51,5 +51,5 @@ groups:
         expr: coffer_vault_log_bytes > 96 * 1024 * 1024
         labels: {severity: warning}
         annotations:
-          summary: "today's first Raft log on {{ $labels.instance }} is at least three quarters full"
-          action: "look for abusive accounts; once the spare log is full too, users get one guess an hour until midnight UTC"
+          summary: "today's Raft log on {{ $labels.instance }} is at least three quarters full"
+          action: "look for abusive accounts; once the log is full, each guess takes a few seconds longer until midnight UTC"

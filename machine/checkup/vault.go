@@ -225,6 +225,10 @@ func (f *vaultFindings) passwordRenewal(r *client.Report) {
 		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword),
 			"there are fewer friends now. With your card, %s of them together could guess your password",
 			strings.ToLower(numberWords[r.Threshold]))
+	case errors.Is(p.RenewalErr, client.ErrExtraTries):
+		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword),
+			"your password must move to the new servers, but too many of the old ones are missing. "+
+				"Moving it anyway could give someone with your card ten more tries")
 	case isBlocked:
 		f.blocked(r, blocked)
 	case p.RenewalErr != nil:
@@ -327,8 +331,7 @@ func (f *vaultFindings) servers(r *client.Report, grace time.Duration) {
 		case friend.NoInbound:
 			f.Warn(problem.Vault, advice.Hint{call}, "the other servers cannot reach %s", whose)
 		case friend.Leaderless:
-			f.Warn(problem.Vault, advice.Hint{call}, "%s is not connected to the others, so it allows only one try an hour",
-				whose)
+			f.Warn(problem.Vault, advice.Hint{call}, "%s is not connected to the others", whose)
 		case p != nil && !friend.HasKey && f.mayBeOffline(r) && p.Needed == r.Threshold && p.RenewalErr == nil:
 			// The server has no key share, although the password is not lost and no renewal problem is known.
 			fix := advice.Say("This is normal if the server is new or was off. "+

@@ -137,6 +137,7 @@ func TestVaultFindings(t *testing.T) {
 		{func(r *client.Report) { r.Password.NewCard = true }, "warning: Someone has used up all ten tries. You have a new card"},
 		{func(r *client.Report) { r.Password.Working = 1 }, "error: Your password does not work now"},
 		{func(r *client.Report) { r.Password.RenewalErr = client.ErrUnknownPassword }, "warning: The servers have changed"},
+		{func(r *client.Report) { r.Password.RenewalErr = client.ErrExtraTries }, "warning: Your password must move"},
 		{func(r *client.Report) { r.Password.RenewalErr = client.ErrLowerThreshold }, "warning: There are fewer friends now"},
 		{func(r *client.Report) { r.Name, r.IsMember = "", false }, "warning: You were removed"},
 		{

@@ -133,8 +133,7 @@ func (w *world) startServer(t *testing.T, s story) (stop func()) {
 	h.vault = testvault.New(h, 0)
 	h.server = h.vault.NewServer()
 
-	// On a busy machine, the server would otherwise give up on its log, and allow only one try an hour.
-	h.server.Stop()
+	// On a busy machine, the server would otherwise give up on its log, which changes the order of events.
 	h.server.OrderTime = time.Hour
 	h.server.Start()
 

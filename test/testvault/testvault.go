@@ -3,6 +3,7 @@
 package testvault
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -197,7 +198,7 @@ type Server struct {
 	// These take effect at the next start.
 	Apps        []protocol.PublicKey
 	MaxAccounts int
-	OrderTime   time.Duration // how long a guess waits for the log; 0: as in a real server
+	OrderTime   time.Duration // how long a guess waits for the log; 0: ten seconds, enough for a busy machine
 	RetireEvery time.Duration // how often it looks for moved passwords once it is replaced; 0: as in a real server
 
 	Lies  atomic.Bool                                                            // it evaluates with a wrong key
@@ -263,7 +264,7 @@ func (s *Server) Start() {
 	d := &runListener{Listener: s.port, conns: make(chan net.Conn), closed: make(chan struct{})}
 	n, err := node.New(node.Config{
 		Dir: s.Dir, Listener: d, Certificate: s.certificate, Token: token{s.v.Token, s}, Heartbeat: 300 * time.Millisecond, Now: s.v.Now,
-		Apps: s.Apps, MaxAccounts: s.MaxAccounts, OrderTimeout: s.OrderTime, RetireEvery: s.RetireEvery,
+		Apps: s.Apps, MaxAccounts: s.MaxAccounts, OrderTimeout: cmp.Or(s.OrderTime, 10*time.Second), RetireEvery: s.RetireEvery,
 		Middleware: func(h http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if f := s.Fault.Load(); f != nil {

@@ -187,6 +187,7 @@ func TestServerWithWrongClock(t *testing.T) {
 	w.Replace(0)
 	w.Anna.Now = w.Now
 	w.Replace(0)
+	w.Must(w.Anna.Renew(t.Context()))
 	w.WantRecovers(w.Anna, w.Check(w.Anna).Password.Card, "right")
 }
 

@@ -293,6 +293,7 @@ func TestNewServersKnowGuesses(t *testing.T) {
 		guesses += w.SendAttackerGuesses(w.Card, 3, 1, w.Servers...)
 		w.Check(w.Anna)
 		w.Replace(0)
+		w.Must(w.Anna.Renew(t.Context()))
 	}
 	if guesses += w.SendAttackerGuesses(w.Card, 10, 1, w.Servers...); guesses != 10 {
 		t.Errorf("the attacker got %d guesses", guesses)

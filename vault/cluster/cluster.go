@@ -400,7 +400,7 @@ func problemOf(peer *friends.Peer) string {
 	case peer.Status.NoInbound:
 		return "cannot be reached by the other servers"
 	case peer.Status.Leaderless:
-		return "has no Raft leader, so it allows one guess an hour"
+		return "has no Raft leader, so guesses are slow or fail"
 	}
 	return ""
 }

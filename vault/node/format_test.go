@@ -18,9 +18,6 @@ func TestHashVectors(t *testing.T) {
 	if fmt.Sprintf("%x", id) != "192bc413db3a42dbb3d9988703928930aada635ee5ccc416394e5a6ba8f5c50c" {
 		t.Errorf("the id of the log is %x", id)
 	}
-	if fmt.Sprintf("%x", spareID(id)) != "f622bba5cb792486d21c8d54605fa0a7005880b5d6f51bf3d612b0376d08a5bd" {
-		t.Errorf("the id of the spare log is %x", spareID(id))
-	}
 	if fmt.Sprintf("%x", vault.Sum()) != "2c3e4193206b15a4d0f8a0607c94ae7b2a92877a56ff7fab1125aff7562cfb60" {
 		t.Errorf("the sum of the items is %x", vault.Sum())
 	}

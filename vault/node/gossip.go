@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -41,6 +42,8 @@ func (n *Node) loadGossip() error {
 		return fmt.Errorf("reading %s: %w", n.gossipFile(), err)
 	}
 	n.vault.Store(vault)
+	n.saved = content
+	n.savedServers.Store(new(vault.ServerItems()))
 	return nil
 }
 
@@ -51,16 +54,30 @@ func (n *Node) saveGossip(v *friends.Vault) error {
 	n.saveMu.Lock()
 	defer n.saveMu.Unlock()
 
-	b, _ := v.MarshalBinary()
-	if old, err := os.ReadFile(n.gossipFile()); err == nil && bytes.Equal(old, b) {
-		return nil
+	// Items may arrive between these two calls, in which case the file has more than savedServers claims.
+	servers := v.ServerItems()
+	content, err := v.MarshalBinary()
+	if err != nil {
+		return err
+	}
+	if !bytes.Equal(content, n.saved) {
+		if err := durable.WriteFile(n.gossipFile(), content, 0o600); err != nil {
+			n.config.Log.Warn("saving the list of friends", zap.Error(err))
+			return err
+		}
 	}
 
-	err := durable.WriteFile(n.gossipFile(), b, 0o600)
-	if err != nil {
-		n.config.Log.Warn("saving the list of friends", zap.Error(err))
+	n.saved = content
+	n.savedServers.Store(&servers)
+	return nil
+}
+
+// storeServers returns nil once the current set of servers is on the disk, so that no restart brings an older one back.
+func (n *Node) storeServers(v *friends.Vault) error {
+	if saved := n.savedServers.Load(); saved != nil && slices.Equal(*saved, v.ServerItems()) {
+		return nil
 	}
-	return err
+	return n.saveGossip(v)
 }
 
 func (n *Node) admits(owner protocol.PublicKey) bool {
@@ -150,6 +167,11 @@ func (n *Node) handleGossip(r *http.Request, request *protocol.GossipRequest) (*
 	isFirstOfSeveralPages := request.Skip == 0 && len(items) > protocol.MaxItems
 	if isFirstOfSeveralPages {
 		response.Sum = vault.Sum()
+	}
+
+	// A renewal relies on the servers in this response being stored, so check that last.
+	if n.storeServers(vault) != nil {
+		response.Status.Full = true
 	}
 	return response, nil
 }

@@ -18,7 +18,7 @@ func (n *Node) registerMetrics() {
 		return float64(s.Membership)
 	})
 	gauge("log_applied", "Last entry of the log that was applied.", func(s *Status) float64 { return float64(s.Applied) })
-	gauge("log_bytes", "Size of today's two logs. At 256 MiB, they stop ordering guesses.", func(s *Status) float64 {
+	gauge("log_bytes", "Size of today's log. At 128 MiB, it stops ordering guesses.", func(s *Status) float64 {
 		return float64(s.LogSize)
 	})
 	gauge("has_leader", "1 if the log has a leader.", func(s *Status) float64 {

@@ -40,8 +40,10 @@ func TestLogCannotStart(t *testing.T) {
 func TestWaitingGuesses(t *testing.T) {
 	need.Slow(t)
 	w := worldtest.New(t, 3)
-	w.Servers[1].Stop()
-	w.Servers[2].Stop()
+	blockLog(w)
+	w.Servers[0].Stop()
+	w.Servers[0].OrderTime = time.Minute
+	w.Servers[0].Start()
 	s, account := w.Servers[0], w.Account(w.Servers[0], w.Card)
 	g := protocol.Encode(protocol.NewGuess(protocol.CardKey(w.Card.Code), account.Owner.AccountID(), account.State.Numbers.Scope(), worldtest.RandomElement()))
 	flood := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
@@ -62,7 +64,7 @@ func TestWaitingGuesses(t *testing.T) {
 	})
 }
 
-// Each day, another server is offline and misses the log. Then the attacker tries to give the servers guesses directly.
+// Each day, another server is offline and misses the log. Then the attacker tries to pass guesses off as the owner's.
 func TestGuessesOnSeveralDays(t *testing.T) {
 	need.Slow(t)
 	w := worldtest.New(t, 3)
@@ -83,13 +85,13 @@ func TestGuessesOnSeveralDays(t *testing.T) {
 	account := w.Account(w.Servers[0], card)
 	p := &protocol.PutBatch{Owner: account.Owner, Guesses: []protocol.Guess{*protocol.NewGuess(protocol.CardKey(card.Code), account.Owner.AccountID(), account.State.Numbers.Scope(), worldtest.RandomElement())}}
 	if err := w.Call(w.Servers[0], protocol.PathPut, p, new(protocol.State)); !worldtest.IsRefusal(err, protocol.Malformed) {
-		t.Errorf("a guess that avoids the log: %v", err)
+		t.Errorf("a guess without the owner's signature: %v", err)
 	}
 	p.Owner = protocol.Public(w.Owner(w.Laptops[2]))
 	p.Sign(w.Owner(w.Laptops[2]))
 	w.Call(w.Servers[0], protocol.PathPut, p, new(protocol.State))
 	if len(w.Account(w.Servers[0], card).State.Guesses) > 0 {
-		t.Error("the owner of another account can avoid the log")
+		t.Error("the owner of another account can add guesses")
 	}
 }
 

@@ -19,16 +19,30 @@ const (
 // flood from one address mostly delays its own requests.
 type slots struct {
 	all      chan struct{}
-	networks [1024]chan struct{} // by hash, so that strangers cannot make the table grow
-	seed     maphash.Seed
+	networks *networkSlots
 }
 
 func newSlots() *slots {
-	s := &slots{all: make(chan struct{}, maxRequests), seed: maphash.MakeSeed()}
-	for i := range s.networks {
-		s.networks[i] = make(chan struct{}, maxNetworkRequests)
+	return &slots{all: make(chan struct{}, maxRequests), networks: newNetworkSlots()}
+}
+
+// networkSlots holds a semaphore of maxNetworkRequests for each client network.
+type networkSlots struct {
+	table [1024]chan struct{} // by hash, so that strangers cannot make it grow
+	seed  maphash.Seed
+}
+
+func newNetworkSlots() *networkSlots {
+	s := &networkSlots{seed: maphash.MakeSeed()}
+	for i := range s.table {
+		s.table[i] = make(chan struct{}, maxNetworkRequests)
 	}
 	return s
+}
+
+// of returns the semaphore for the sender of r.
+func (s *networkSlots) of(r *http.Request) chan struct{} {
+	return s.table[maphash.Comparable(s.seed, serve.Network(r))%uint64(len(s.table))]
 }
 
 // freeKey is the context key for the function that releases a request's slot.
@@ -38,7 +52,7 @@ type freeKey struct{}
 // done. It returns a copy of r, which the caller must pass to [freeSlot] to release the slot.
 func (s *slots) take(r *http.Request) (*http.Request, error) {
 	ctx := r.Context()
-	network := s.networks[maphash.Comparable(s.seed, serve.Network(r))%uint64(len(s.networks))]
+	network := s.networks.of(r)
 	select {
 	case network <- struct{}{}:
 	case <-ctx.Done():

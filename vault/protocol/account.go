@@ -215,3 +215,15 @@ func (r *Record) HasShare(server ServerID) bool { return r.ShareIndex(server) >=
 func (r *Record) HasKey(public Element) bool {
 	return slices.ContainsFunc(r.Shares, func(s RecordShare) bool { return s.Public == public })
 }
+
+// CarriesCount reports whether a renewal in which the given servers take part inherits the record's guess count. It
+// does not if the record's other servers reach its threshold, because they can then allow ten guesses of their own.
+func (r *Record) CarriesCount(participants []ServerID) bool {
+	absent := 0
+	for _, share := range r.Shares {
+		if !slices.Contains(participants, share.Server) {
+			absent++
+		}
+	}
+	return absent < r.Membership.Threshold()
+}

@@ -64,8 +64,8 @@ type Status struct {
 	Version    uint64   // highest supported protocol version; see [Version]
 	Membership uint64   // number of its current membership
 	Time       int64    // of its clock, in seconds since 1970
-	Leaderless bool     `json:"Stuck"` // its log has had no leader for minutes, so it allows one guess an hour
-	Full       bool     // its disk is full
+	Leaderless bool     `json:"Stuck"` // its log has had no leader for minutes
+	Full       bool     // its disk is full, or it has failed to store the current set of servers
 	NoInbound  bool     `json:"Unreached"` // it reaches other servers, but none of them reaches it
 }
 

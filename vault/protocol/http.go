@@ -15,7 +15,7 @@ import (
 
 // Version is the highest version number in a server's URL paths. The messages on a path never change, so any new
 // message, item or part requires a path with the next version.
-const Version = 2
+const Version = 3
 
 // The paths of a server. Each takes one encoded message by POST and answers with one, or with a [Refusal] and the
 // status 409 (Conflict).
@@ -28,6 +28,7 @@ const (
 	PathPair   = "/v1/pair"   // PairRequest -> PairResponse
 
 	PathCoverage = "/v2/coverage" // CoverageRequest -> Coverage
+	PathCount    = "/v3/count"    // Guess -> Counted
 )
 
 // KeyExchange is the only TLS key exchange that vaults allow. It is post-quantum, so that recorded traffic stays

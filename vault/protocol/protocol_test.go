@@ -165,3 +165,17 @@ func TestDecodeStoredHasNoLimits(t *testing.T) {
 		t.Errorf("%d lists, %v", len(got), err)
 	}
 }
+
+func TestCarriesCount(t *testing.T) {
+	a, b, c, d := ServerID{1}, ServerID{2}, ServerID{3}, ServerID{4}
+	record := Record{
+		Membership: Membership{Friends: make([]Friend, 3)},
+		Shares:     []RecordShare{{Server: a}, {Server: b}, {Server: c}},
+	}
+	if !record.CarriesCount([]ServerID{a, b, d}) {
+		t.Error("one absent server of three prevents a renewal")
+	}
+	if record.CarriesCount([]ServerID{a, d}) {
+		t.Error("two absent servers of three, which can answer by themselves, do not prevent a renewal")
+	}
+}

@@ -27,6 +27,13 @@ type State struct {
 	HasKey  bool    // the server still has its key for the record
 }
 
+// Counted is a server's list of guesses for an account, with which it answers a forwarded [Guess].
+type Counted struct {
+	_       struct{}   `cbor:",toarray"`
+	Scope   GuessScope // its record, card and reset
+	Guesses []Guess    // counted since the last card or reset
+}
+
 // ReadResponse answers a [ReadRequest].
 type ReadResponse struct {
 	_     struct{} `cbor:",toarray"`
@@ -53,10 +60,10 @@ const (
 	NoKey                         // the server has lost its key for the record
 	NotAdmitted                   // no friend has admitted the owner
 	ClockAhead                    // the record's number is more than a day ahead of the server's clock
-	Unavailable                   // the servers have not ordered the guess in time: send the same bytes again
+	Unavailable                   // the server has not reached a quorum: send the same bytes again
 	Busy                          // too many requests: send it again after Seconds
 	Full                          // the server has no room: on its disk, in its HSM, or for another user of an app
-	RateLimited                   // the log does not work, so one guess an hour counts: send it again after Seconds
+	RateLimited                   // only from 1.0.0-rc.3, whose log does not work: send it again after Seconds
 )
 
 // Refusal is the error with which a server rejects a request.
@@ -74,7 +81,7 @@ var reasonTexts = map[Reason]string{
 	NoKey:       "the server has lost its key",
 	NotAdmitted: "you need a new invitation from a friend",
 	ClockAhead:  "this computer's clock is more than a day ahead of the server's",
-	Unavailable: "the servers did not agree in time",
+	Unavailable: "the server cannot reach enough of the others",
 	Full:        "the server is full",
 	RateLimited: "the servers cannot reach each other, so they allow one try an hour",
 }

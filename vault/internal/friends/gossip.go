@@ -52,7 +52,8 @@ type Peer struct {
 
 	certificate *tls.Certificate // of the caller, if it is a server
 	port        uint16           // at which this caller listens
-	knownItems  map[string]bool  // the [itemID] of each item that it has
+	knownItems  map[string]bool  // the [itemID] of each item that it has, and the [membershipID] of each membership
+	wasFull     bool             // one of its pages of gossip may not have been on its disk
 }
 
 // Call sends one request over a new connection. Account reads and gossip requests time out after [Timeout]. Other
@@ -142,6 +143,7 @@ func (p *Peer) ReadGossip(ctx context.Context, f func(*protocol.GossipResponse) 
 		}
 
 		p.Status = page.Status
+		p.wasFull = p.wasFull || page.Status.Full
 		wantsMore := f(&page)
 		if !wantsMore || len(page.Items) < protocol.MaxItems {
 			break
@@ -395,7 +397,23 @@ func (v *Vault) pullFrom(ctx context.Context, p *Peer) (advertised []string, err
 func (p *Peer) markKnown(items []protocol.Item) {
 	for _, item := range items {
 		p.knownItems[itemID(item)] = true
+		if item.Membership != nil {
+			p.knownItems[membershipID(&item.Membership.Membership)] = true
+		}
 	}
+}
+
+// HasStoredServers reports whether the server showed, during the [Vault.Pull] that returned it, that it had v's current
+// set of servers on its disk.
+func (p *Peer) HasStoredServers(v *Vault) bool {
+	isMissing := func(id string) bool { return !p.knownItems[id] }
+	inForce := p.Status.Membership == v.Membership().Number
+	return inForce && !p.wasFull && !slices.ContainsFunc(v.ServerItems(), isMissing)
+}
+
+// membershipID identifies a membership regardless of its votes, which differ between machines.
+func membershipID(m *protocol.Membership) string {
+	return itemID(protocol.Item{Membership: &protocol.SignedMembership{Membership: *m}})
 }
 
 // itemID returns a short hash that identifies an item.

@@ -151,6 +151,30 @@ func (v *Vault) Members() []Member {
 	return v.members()
 }
 
+// Servers returns the number of friends and the IDs of the [Vault.Members], both as of the same moment.
+func (v *Vault) Servers() (friends int, servers []protocol.ServerID) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, member := range v.members() {
+		servers = append(servers, member.Server)
+	}
+	return len(v.membership().Friends), servers
+}
+
+// ServerItems returns the IDs of the items that determine [Vault.Servers]: the current membership, and each friend's
+// choice of a server.
+func (v *Vault) ServerItems() []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	ids := []string{membershipID(v.membership())}
+	for _, friend := range v.membership().Friends {
+		if choice := v.server(friend.Key); choice != nil {
+			ids = append(ids, itemID(protocol.Item{Server: choice}))
+		}
+	}
+	return ids
+}
+
 // members is [Vault.Members] for a caller that holds v.mu.
 func (v *Vault) members() (all []Member) {
 	for _, friend := range v.membership().Friends {

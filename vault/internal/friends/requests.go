@@ -41,14 +41,13 @@ func (p *Peer) Identify(ctx context.Context) error {
 }
 
 // Coverage asks the members' servers how many passwords are at risk from having too few servers left. It returns the
-// highest counts and the number of responses. To preview the removal of servers, pass their IDs. Peers with protocol
-// version 1 do not support the request and are skipped.
+// highest counts and the number of responses. To preview the removal of servers, pass their IDs.
 func (v *Vault) Coverage(
 	ctx context.Context, peers map[protocol.ServerID]*Peer, without ...protocol.ServerID,
 ) (highest protocol.Coverage, responses int) {
 	for _, member := range v.Members() {
 		peer := peers[member.Server]
-		if peer == nil || peer.Status.Version < 2 {
+		if peer == nil {
 			continue
 		}
 		var coverage protocol.Coverage

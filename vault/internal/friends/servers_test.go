@@ -2,6 +2,7 @@ package friends_test
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"slices"
@@ -139,6 +140,7 @@ func TestRemovalNeedsNoLog(t *testing.T) {
 	w.Remove("Cleo", w.Laptops[1])
 	w.Replace(1)
 	w.WantNames("Anna Ben")
+	w.Must(w.Anna.Renew(t.Context())) // two of the three old servers are gone
 	w.WaitWorking(w.Anna, 2)
 	w.WantRecovers(w.Anna, w.Card, "right")
 	if _, err := guest.Register(t.Context(), "new", true); !errors.Is(err, client.ErrNotAdmitted) {
@@ -162,7 +164,15 @@ func TestAllServersAreLost(t *testing.T) {
 		w.Must(c.AddAddress(t.Context(), w.Servers[0].Address()))
 	}
 	for i, c := range w.Laptops {
-		w.WaitWorking(c, 3)
+		w.Eventually("the owner agrees to the renewal", func() error {
+			if err := c.Renew(t.Context()); err != nil {
+				return err
+			}
+			if p := w.Check(c).Password; p.Working != 3 {
+				return fmt.Errorf("%+v", p)
+			}
+			return nil
+		})
 		cards[i].Address = w.Servers[2].Address()
 		if got := w.WantRecovers(c, cards[i], "right"); got.ForeignGuesses != (i == 0) {
 			t.Errorf("%s: strangers is %v", testvault.Names[i], got.ForeignGuesses)

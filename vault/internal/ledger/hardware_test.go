@@ -70,7 +70,7 @@ func TestCanceledRequestCostsOneEvaluation(t *testing.T) {
 	for range 5 {
 		// The client does not see the results.
 		_, _ = s.MakeKey(connect(), request)
-		_, _ = s.Answer(connect(), guess)
+		_, _ = s.Answer(connect(), guess, s.agreeing(guess))
 	}
 	if s.keys.evaluations != 2 {
 		t.Errorf("two requests have cost %d evaluations", s.keys.evaluations)

@@ -1,9 +1,9 @@
 // Package ledger enforces a vault server's guess limit. It records account updates and guesses in an append-only
-// file, evaluates a guess only after it has been durably counted, and destroys an account's key when its guesses are
-// exhausted. No other package uses the per-account keys.
+// file, evaluates a guess only after a quorum has durably counted it, and destroys an account's key when its guesses
+// are exhausted. No other package uses the per-account keys.
 //
-// Start with judge.go, which decides whether a guess counts and which keys are kept. See package [protocol] for
-// terminology.
+// Start with judge.go, which decides whether a guess counts and which keys are kept, and release.go, which decides
+// whether it is answered. See package [protocol] for terminology.
 package ledger
 
 import (

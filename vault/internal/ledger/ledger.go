@@ -249,7 +249,7 @@ func (l *Ledger) Put(p *protocol.PutBatch) (changed bool, err error) {
 	return changed, l.sync()
 }
 
-// Apply applies Raft log entries in order. It is idempotent.
+// Apply applies entries from the Raft log or from other servers, in order. It is idempotent.
 func (l *Ledger) Apply(entries []*protocol.PutBatch) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -274,9 +274,12 @@ func (l *Ledger) judgeAll(p *protocol.PutBatch) error {
 			return err
 		}
 	}
+	return l.judgeGuesses(id, p.Guesses)
+}
 
-	for _, g := range p.Guesses[:min(len(p.Guesses), protocol.GuessBudget)] {
-		// Skip guesses for other accounts, because the signature of this owner must not vouch for them.
+// judgeGuesses validates and applies the first ten guesses, skipping any for other accounts.
+func (l *Ledger) judgeGuesses(id protocol.AccountID, guesses []protocol.Guess) error {
+	for _, g := range guesses[:min(len(guesses), protocol.GuessBudget)] {
 		if g.Account != id {
 			continue
 		}
@@ -311,8 +314,7 @@ func (l *Ledger) sync() error {
 	return l.file.sync()
 }
 
-// Accepts reports whether a guess could be counted now, in which case the caller should add it to the Raft log.
-// Either way, the caller then calls [Ledger.Answer].
+// Accepts reports whether [Ledger.Count] would count a guess now.
 func (l *Ledger) Accepts(g *protocol.Guess) bool {
 	account, err := l.account(g.Account)
 	if err != nil {
@@ -327,14 +329,37 @@ func (l *Ledger) Accepts(g *protocol.Guess) bool {
 	return accepted
 }
 
-// Answer returns this server's OPRF evaluation of a password guess. It refuses a guess that the ledger has not
-// counted. Asking again for the same guess does not use up another try.
-func (l *Ledger) Answer(ctx context.Context, g *protocol.Guess) (*protocol.Evaluation, error) {
-	account, err := l.account(g.Account)
-	if err != nil {
-		return nil, err
+// Count durably counts a guess, unless it is outdated or [Rules.Judge] rejects it. Neither is an error.
+func (l *Ledger) Count(g *protocol.Guess) error {
+	if !l.Accepts(g) {
+		return nil
 	}
-	if err := l.checkCounted(account, g); err != nil {
+	return l.Merge(g.Account, []protocol.Guess{*g})
+}
+
+// Merge durably counts the guesses in another server's list, skipping any that [Rules.Judge] rejects.
+func (l *Ledger) Merge(id protocol.AccountID, guesses []protocol.Guess) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.judgeGuesses(id, guesses); err != nil {
+		return err
+	}
+	return l.sync()
+}
+
+// Peers reaches the members of the vault, including this server.
+type Peers interface {
+	// Members returns the number of friends, and the servers that they have chosen.
+	Members() (friends int, servers []protocol.ServerID)
+	// Forward asks servers to count a guess and to report their lists. It returns the reports once they are enough, or
+	// no more will come. Each report must answer a request that was sent during this call.
+	Forward(ctx context.Context, servers []protocol.ServerID, g *protocol.Guess, enough func([]Report) bool) []Report
+}
+
+// Answer returns this server's OPRF evaluation of a password guess. It refuses a guess that the ledger has not counted,
+// or that [Rules.Releases] withholds. Asking again for the same guess does not use up another try.
+func (l *Ledger) Answer(ctx context.Context, g *protocol.Guess, peers Peers) (*protocol.Evaluation, error) {
+	if err := l.checkQuorum(ctx, g, peers); err != nil {
 		return nil, err
 	}
 	if cached, ok := l.cache.get(evaluationKey{g.Account, g.Scope[protocol.KindRecord], g.Element}); ok {
@@ -355,6 +380,43 @@ func (l *Ledger) Answer(ctx context.Context, g *protocol.Guess) (*protocol.Evalu
 		return nil, err
 	}
 	return &protocol.Evaluation{Evaluated: evaluated}, nil
+}
+
+// checkQuorum takes the two readings for [Rules.Releases], and returns a [protocol.Refusal] unless it releases g.
+func (l *Ledger) checkQuorum(ctx context.Context, g *protocol.Guess, peers Peers) error {
+	account, err := l.account(g.Account)
+	if err != nil {
+		return err
+	}
+	if err := l.checkCounted(account, g); err != nil {
+		return err
+	}
+
+	// Get the members only now that the guess is counted. If a renewal has stored newer ones, either they apply to this
+	// guess, or the renewal finds the guess in this ledger.
+	q := Quorum{Record: l.Placement(g.Account)}
+	q.Friends, q.Members = peers.Members()
+
+	first := peers.Forward(ctx, q.Members, g, func(reports []Report) bool { return q.hasCounted(g, reports) })
+	var second []Report
+	if q.hasCounted(g, first) {
+		second = peers.Forward(ctx, q.Members, g, func(reports []Report) bool { return q.hasListed(g, reports) })
+	}
+
+	// The account may have changed meanwhile. If its record has not, then neither has the placement in q.
+	if account, err = l.account(g.Account); err != nil {
+		return err
+	}
+	switch {
+	case l.rules.Releases(account, g, q, first, second):
+		return nil
+	case !account.isCurrent(*g):
+		return &protocol.Refusal{Reason: protocol.Stale}
+	case l.rules.exceeded(g.Account, account, slices.Concat(first, second)):
+		return &protocol.Refusal{Reason: protocol.Spent}
+	default:
+		return &protocol.Refusal{Reason: protocol.Unavailable}
+	}
 }
 
 // evaluateGuess returns the answer to a counted guess. The caller holds the key lock of the account.
@@ -398,7 +460,7 @@ func (l *Ledger) checkCounted(account Account, g *protocol.Guess) error {
 	case !g.Verify(account.Card):
 		return &protocol.Refusal{Reason: protocol.Malformed}
 
-	// The guess is valid, but the log has not ordered it yet.
+	// The guess is valid, but has not been counted yet.
 	default:
 		return &protocol.Refusal{Reason: protocol.Unavailable}
 	}

@@ -158,15 +158,7 @@ func (s *server) guess(o *owner, e protocol.Element) protocol.Reason {
 
 func (s *server) answer(g *protocol.Guess) protocol.Reason {
 	s.t.Helper()
-	_, err := s.Answer(s.t.Context(), g)
-	var r *protocol.Refusal
-	if err != nil && !errors.As(err, &r) {
-		s.t.Fatal(err)
-	}
-	if r != nil {
-		return r.Reason
-	}
-	return 0
+	return s.reason(g, s.agreeing(g))
 }
 
 func (s *server) cleanUp() {
@@ -196,7 +188,8 @@ func TestTenGuessesAndNoMore(t *testing.T) {
 		s.restart() // as after kill -9: nothing is lost and nothing is counted twice
 	}
 
-	before, err := s.Answer(t.Context(), o.guess(protocol.GuessScope{5, 1, 0}, typed[9]))
+	tenth := o.guess(protocol.GuessScope{5, 1, 0}, typed[9])
+	before, err := s.Answer(t.Context(), tenth, s.agreeing(tenth))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +199,7 @@ func TestTenGuessesAndNoMore(t *testing.T) {
 	}
 
 	s.restart()
-	after, err := s.Answer(t.Context(), o.guess(protocol.GuessScope{5, 1, 0}, typed[9]))
+	after, err := s.Answer(t.Context(), tenth, s.agreeing(tenth))
 	if err != nil || *after != *before {
 		t.Errorf("the answer to the tenth guess was not written down: %v", err)
 	}
@@ -423,7 +416,7 @@ func TestFailedWriteStopsTheServer(t *testing.T) {
 	if err := s.Apply(o.entry(g)); !errors.Is(err, ErrStopped) {
 		t.Errorf("Apply: %v", err)
 	}
-	if _, err := s.Answer(t.Context(), g); !errors.Is(err, ErrStopped) {
+	if _, err := s.Answer(t.Context(), g, s.agreeing(g)); !errors.Is(err, ErrStopped) {
 		t.Errorf("a guess that is not on the disk is answered: %v", err)
 	}
 	s.Ledger = nil

@@ -8,7 +8,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Placement says where the shares of a record are. It has no effect on which guesses a ledger accepts.
+// Placement says where the shares of a record are.
 type Placement struct {
 	Servers   [ppss.MaxNodes]protocol.ServerID // followed by zeros
 	Threshold int

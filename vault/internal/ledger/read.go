@@ -3,7 +3,6 @@ package ledger
 import (
 	"context"
 	"hash/maphash"
-	"slices"
 
 	"coffer/vault/protocol"
 )
@@ -75,6 +74,15 @@ func (l *Ledger) State(ctx context.Context, id protocol.AccountID) (*protocol.St
 	return &protocol.State{Numbers: v.Numbers, Guesses: v.Guesses, HasKey: l.hasKey(ctx, id, v)}, nil
 }
 
+// List returns the guesses that this server has counted for an account.
+func (l *Ledger) List(id protocol.AccountID) (*protocol.Counted, error) {
+	account, err := l.account(id)
+	if err != nil {
+		return nil, err
+	}
+	return &protocol.Counted{Scope: account.Numbers.Scope(), Guesses: account.Guesses}, nil
+}
+
 // Parts returns the requested parts of an account (record, card, reset or metadata), skipping any that do not exist,
 // along with all counted guesses. The result's Owner field is set only if at least one part is returned.
 func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol.PutBatch, error) {
@@ -112,15 +120,4 @@ func (l *Ledger) Accounts() int {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return len(l.accounts)
-}
-
-// Covers reports whether the ledger has counted all guesses in p, and has each of its parts or a newer one.
-func (l *Ledger) Covers(p *protocol.PutBatch) bool {
-	// An unknown account has no parts and no guesses.
-	account, _ := l.account(p.Owner.AccountID())
-	isNewer := func(part protocol.AccountPart) bool {
-		return part.Kind < protocol.NumKinds && part.Number > account.Numbers[part.Kind]
-	}
-	isUncounted := func(g protocol.Guess) bool { return !account.isCounted(&g) }
-	return !slices.ContainsFunc(p.Parts, isNewer) && !slices.ContainsFunc(p.Guesses, isUncounted)
 }

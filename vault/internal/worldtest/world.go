@@ -202,7 +202,7 @@ func isRetryable(err error) bool {
 	if !errors.As(err, new(*protocol.Refusal)) {
 		return err != nil
 	}
-	return IsRefusal(err, protocol.Busy) || IsRefusal(err, protocol.Unavailable) || IsRefusal(err, protocol.RateLimited)
+	return IsRefusal(err, protocol.Busy) || IsRefusal(err, protocol.Unavailable)
 }
 
 // SendAttackerGuesses sends n new guesses to some servers at once, and returns how many guesses at least enough of them
