@@ -186,7 +186,7 @@ test-watch: ## random operations on a watched folder; each backup of the changed
 .PHONY: chaos
 chaos: ROUNDS ?= 3
 chaos: FLOOD ?= 1m
-chaos: ## the vault under kill -9, partitions, full and restored disks, floods, and a hostile server (ROUNDS=3 FLOOD=1m)
+chaos: ## the vault under kill -9, partitions, full and restored disks, floods, midnights, changing servers, and a hostile server (ROUNDS=3 FLOOD=1m)
 	@.ci/need softhsm2 iproute2
 	go test -tags exhaustive -count=1 -timeout 0 -v ./test/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
 

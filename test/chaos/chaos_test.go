@@ -166,6 +166,7 @@ type guesser struct {
 	guesses  []*protocol.Guess
 	mu       sync.Mutex
 	answered map[protocol.Element]map[string]bool // servers that answered a guess
+	spent    bool                                 // a server has refused a guess because it knows of ten others
 }
 
 func (v *vault) stealCard() *guesser {
@@ -202,12 +203,13 @@ func (g *guesser) guess(ctx context.Context, n int) {
 	all.Wait()
 }
 
-// exhaust guesses until the attacker has ten answers, and then once more.
+// exhaust guesses until the attacker has ten answers or no tries left, and then once more. Servers that have counted
+// different guesses without the log may answer fewer than ten.
 func (g *guesser) exhaust(during string) {
 	g.v.t.Helper()
 	testuser.Retry(g.v.t, "the thief uses up the tries during "+during, func() error {
 		g.guess(g.v.t.Context(), len(g.guesses))
-		if n := g.usefulGuesses(0); n < protocol.GuessBudget {
+		if n := g.usefulGuesses(0); n < protocol.GuessBudget && (n == 0 || !g.spent) {
 			return fmt.Errorf("it got %d guesses", n)
 		}
 		return nil
@@ -216,15 +218,20 @@ func (g *guesser) exhaust(during string) {
 }
 
 func (g *guesser) send(ctx context.Context, s *vaulttest.Peer, guess *protocol.Guess) {
-	if call(ctx, s, protocol.PathGuess, guess, new(protocol.Evaluation)) == nil {
-		g.recordAnswer(s, guess)
-	}
+	g.record(s, guess, call(ctx, s, protocol.PathGuess, guess, new(protocol.Evaluation)))
 }
 
-// recordAnswer records that a server has answered a guess.
-func (g *guesser) recordAnswer(s *vaulttest.Peer, guess *protocol.Guess) {
+// record records the result of sending a guess to a server.
+func (g *guesser) record(s *vaulttest.Peer, guess *protocol.Guess, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.Spent {
+		g.spent = true
+	}
+	if err != nil {
+		return
+	}
+
 	if g.answered[guess.Element] == nil {
 		g.answered[guess.Element] = make(map[string]bool)
 	}
@@ -253,13 +260,12 @@ func (g *guesser) usefulGuesses(hostile int) (passwords int) {
 	return passwords + min(singles/2, singles-most)
 }
 
-// report checks the limit of a scenario, and remembers the result for [printMostGuesses].
-func (g *guesser) report(scenario string, hostile, limit int) {
-	g.v.t.Helper()
-	n := g.usefulGuesses(hostile)
-	mostGuesses[scenario] = max(mostGuesses[scenario], n)
-	if n == 0 || n > limit {
-		g.v.t.Errorf("%s: the attacker got %d guesses, want 1 to %d", scenario, n, limit)
+// tally checks the limit of a scenario, and remembers the result for [printMostGuesses].
+func tally(t *testing.T, scenario string, guesses, limit int) {
+	t.Helper()
+	mostGuesses[scenario] = max(mostGuesses[scenario], guesses)
+	if guesses == 0 || guesses > limit {
+		t.Errorf("%s: the attacker got %d guesses, want 1 to %d", scenario, guesses, limit)
 	}
 }
 
@@ -360,7 +366,7 @@ func TestFaults(t *testing.T) {
 				v.renewPassword("the recovery from " + f.name)
 			}
 			v.mustRecover("the recovery from " + f.name)
-			th.report(f.name, 0, f.limit)
+			tally(t, f.name, th.usefulGuesses(0), f.limit)
 		}
 	}
 }

@@ -221,7 +221,7 @@ func TestHostileServer(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	th.report("a hostile leader", 1, 2*protocol.GuessBudget)
+	tally(t, "a hostile leader", th.usefulGuesses(1), 2*protocol.GuessBudget)
 
 	// The key is gone, because the attacker has used up the tries. The owner's laptop makes a new card, and renews the
 	// record.

@@ -4,35 +4,21 @@ package chaos
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 
-	"coffer/test/testuser"
 	"coffer/vault/protocol"
 )
 
 // guessPerServer sends each server three guesses that the others do not get. It waits long enough for a server to count
-// them without the log. It returns how many guesses the servers have refused with [protocol.RateLimited].
-func (g *guesser) guessPerServer(ctx context.Context) int {
+// them without the log.
+func (g *guesser) guessPerServer(ctx context.Context) {
 	var all sync.WaitGroup
-	var slow atomic.Int32
 	for i, guess := range g.guesses[:3*len(g.servers)] {
 		s := g.servers[i%len(g.servers)]
-		all.Go(func() {
-			err := s.Call(ctx, protocol.PathGuess, guess, new(protocol.Evaluation))
-			if err == nil {
-				g.recordAnswer(s, guess)
-			}
-			if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.RateLimited {
-				slow.Add(1)
-			}
-		})
+		all.Go(func() { g.record(s, guess, s.Call(ctx, protocol.PathGuess, guess, new(protocol.Evaluation))) })
 	}
 	all.Wait()
-	return int(slow.Load())
 }
 
 // partition drops all packets between the servers, but not those of clients. If apart is false, it connects them again.
@@ -44,23 +30,17 @@ func (v *vault) partition(apart bool) {
 	}
 }
 
-// TestPartitionedServers keeps the servers apart, and lets an attacker give each of them other guesses. Each server
-// counts one guess alone, also if it restarts. Afterwards, the attacker has no more than ten.
+// TestPartitionedServers keeps the servers apart, and lets an attacker give each of them other guesses. None
+// answers, even after a restart. Afterwards, the attacker has no more than ten.
 func TestPartitionedServers(t *testing.T) {
 	v := newVault(t, "Anna", "Ben", "Carla")
 	th := v.stealCard()
 	v.partition(true)
 	for _, when := range []string{"at first", "after a restart"} {
-		testuser.Retry(t, "each server refuses two of its three guesses "+when, func() error {
-			slow := th.guessPerServer(t.Context())
-			if len(th.answered) > len(v.servers) {
-				t.Fatalf("%s, the servers have answered %d guesses without the log", when, len(th.answered))
-			}
-			if slow != 2*len(v.servers) || len(th.answered) != len(v.servers) {
-				return fmt.Errorf("they refuse %d, and answer %d", slow, len(th.answered))
-			}
-			return nil
-		})
+		th.guessPerServer(t.Context())
+		if len(th.answered) > 0 {
+			t.Fatalf("%s, the servers have answered %d guesses without a quorum", when, len(th.answered))
+		}
 		for _, s := range v.servers {
 			s.Kill()
 			s.Start()
@@ -69,7 +49,7 @@ func TestPartitionedServers(t *testing.T) {
 
 	v.partition(false)
 	th.exhaust("the time after the separation")
-	th.report("servers that are apart, and restart", 0, protocol.GuessBudget)
+	tally(t, "servers that are apart, and restart", th.usefulGuesses(0), protocol.GuessBudget)
 	v.renewPassword("the time after the separation")
 	v.mustRecover("the separation")
 }
@@ -88,7 +68,7 @@ func TestFloods(t *testing.T) {
 			th.exhaust(what)
 			attacker.Kill()
 			th.exhaust("the calm after " + what)
-			th.report(what, 0, protocol.GuessBudget)
+			tally(t, what, th.usefulGuesses(0), protocol.GuessBudget)
 
 			v.renewPassword("the calm after " + what)
 			v.mustRecover(what)
@@ -96,12 +76,13 @@ func TestFloods(t *testing.T) {
 		})
 	}
 
-	// Each guess now waits ten seconds for the log.
-	t.Run("guesses without a log", func(t *testing.T) {
+	// Each guess of the flood waits for a quorum in vain.
+	t.Run("guesses without a quorum", func(t *testing.T) {
 		v := newVault(t, "Anna", "Ben", "Carla")
 		p := v.planAttack()
 		v.partition(true)
 		attacker := v.flood(p, invitedAttacks...)
-		v.mustRecoverDuring("a flood by an invited person while the servers are apart", attacker)
+		v.partition(false)
+		v.mustRecoverDuring("a flood by an invited person that began while the servers were apart", attacker)
 	})
 }

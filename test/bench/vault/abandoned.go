@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/raftstore"
 	"coffer/test/bench"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
@@ -45,19 +44,15 @@ func measureAbandoned(t *testing.T, abandoned, sample int) {
 	}
 	empty := recoveries("on an empty vault")
 
-	// With these accounts, 1.0.0-rc.2 leaves a full log behind.
 	a.stop()
 	for _, m := range a.machines {
 		a.appendAbandoned(m.Path("server", "ledger"), abandoned)
-		logs, err := filepath.Glob(m.Path("server", "log", "*"))
-		testfiles.Must(t, err)
-		testfiles.Must(t, os.Truncate(logs[0], raftstore.MaxSize))
 	}
 	a.start()
 	if accounts := a.metric(0, "accounts"); accounts != float64(abandoned+sample) {
 		t.Fatalf("the server has %.0f accounts, want %d", accounts, abandoned+sample)
 	}
-	bench.Want("abandoned/slowdown-after-upgrade", empty/recoveries("after an upgrade"), "<=", 1.5)
+	bench.Want("abandoned/slowdown-after-restart", empty/recoveries("after a restart"), "<=", 1.5)
 
 	a.startNewDay()
 	bench.Want("abandoned/slowdown-on-new-day", empty/recoveries("on a new day"), "<=", 1.5)
