@@ -108,11 +108,26 @@ func (a *App) JoinVault(ctx context.Context, m *machine.Machine, f *PasswordOpti
 			return nil, err
 		}
 	}
+	if p := f.joined.Password; p != nil && a.Interactive && errors.Is(p.RenewalErr, client.ErrExtraTries) {
+		if err := a.offerRenewal(ctx, v); err != nil {
+			return nil, err
+		}
+	}
 	state, err := a.reportVault(CheckVault(ctx, m))
 	if err != nil || f.File != "" {
 		return state, err
 	}
 	return state, a.offerSheet(ctx, staleBefore)
+}
+
+// offerRenewal asks whether to renew the password although its guess count cannot be carried over, and does so.
+func (a *App) offerRenewal(ctx context.Context, v *client.Client) error {
+	yes, err := a.confirm(ctx, "Move the password", "Not now", "Move your password to the new server?\n"+
+		"If the old one still runs, someone with your card could get ten tries at each.")
+	if err != nil || !yes {
+		return err
+	}
+	return v.Renew(ctx)
 }
 
 // askInvitation prompts for an invitation to a vault until joining succeeds. The user cannot go back to earlier

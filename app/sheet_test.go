@@ -320,10 +320,14 @@ func TestCardOfReplacedServer(t *testing.T) {
 
 	first.Stop()
 	sc := invitationScript(second.Pairing().String(), nil)
+	sc["Move your password to the new server?"] = clitest.Click("Move the password")
 	sc["Put your card on paper"] = clitest.Click("Not now")
 	run := p.Flow(sc, "page", "friends", "join").WantStatus(t, cli.ExitOK)
 	if strings.Contains(run.MessageText(), "stays the same") || !strings.Contains(run.VisibleText(), string(sheet.ServersOffline)) {
 		t.Errorf("the user sees\n%s", run.VisibleText())
+	}
+	if !strings.Contains(run.VisibleText(), "Move your password") || strings.Contains(run.MessageText(), "does not work") {
+		t.Errorf("the password has not moved:\n%s", run.VisibleText())
 	}
 	p.WantSheetStatus(sheetWarning(sheet.ServersOffline))
 

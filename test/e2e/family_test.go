@@ -284,8 +284,11 @@ func TestFriendsVaultLifecycle(t *testing.T) {
 	}
 	anna.waitForFriends("! Your password does not work now")
 	for _, h := range []*home{anna, ben, dora} {
-		h.converse("friends join", invitationPrompt, h.newServer(), "✓ This server replaces your old one.")
+		// In a terminal, the last of them might be asked to move the password, depending on which servers have met.
+		if out, errOut, _ := h.user.Pipe(h.newServer(), "coffer", "friends", "join"); !strings.Contains(out+errOut, "replaces your old one") {
+			t.Fatalf("%s joins: %s%s", h.name, out, errOut)
+		}
 	}
-	allSee("Anna, Ben and Dora", anna, ben, dora)
+	dayPasses("Anna, Ben and Dora", anna, ben, dora)
 	dora.mustRecover("3  My password", "3")
 }
