@@ -103,6 +103,16 @@ func (a *accountState) record() *protocol.Record {
 	return nil
 }
 
+// serversWithRecord returns how many servers have reported the newest record.
+func (a *accountState) serversWithRecord() (n int) {
+	for _, state := range a.states {
+		if state.Numbers[protocol.KindRecord] == a.number(protocol.KindRecord) {
+			n++
+		}
+	}
+	return n
+}
+
 // missingFrom returns a request that brings a server's copy of the account up to date, given the state that the server
 // reported. Password guesses are omitted if the server has already reached the limit of ten.
 func (a *accountState) missingFrom(state protocol.State) *protocol.PutBatch {

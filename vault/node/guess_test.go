@@ -253,6 +253,11 @@ func TestOneServerRecordAfterGrowth(t *testing.T) {
 	if got, err := w.Try(r, "right"); err != nil || got.Key != guest.Keys[0] {
 		t.Fatalf("%+v, %v", got, err)
 	}
+
+	w.Servers[1].Stop()
+	if p := w.Check(guest).Password; p.Needed != 1 || p.Working != 0 {
+		t.Errorf("the password seems to work without a majority: %+v", p)
+	}
 }
 
 // Like servers of 1.0.0-rc.3, two of the three accept no forwarded guesses.
