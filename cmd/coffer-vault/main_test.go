@@ -84,6 +84,12 @@ func (m *machine) start() {
 	m.WaitUntil("the server", m.online)
 }
 
+// waitForLeader waits until the status reports no problem. A recovery does not wait for the log's election.
+func (m *machine) waitForLeader() {
+	m.t.Helper()
+	m.WaitUntil("the election", func() bool { return m.Succeeds("coffer-vault", "status", "--dir", m.dir) })
+}
+
 // up runs "coffer-vault up" on the machine, and returns the line with address and code.
 func (m *machine) up() string {
 	m.t.Helper()
@@ -144,6 +150,7 @@ func TestUpStatusDown(t *testing.T) {
 	pi.wantOutput(1, "! the server is not running…\n  start it: …", "status")
 	pi.start()
 	anna.wantRecovers()
+	pi.waitForLeader()
 	pi.wantOutput(0, "✓ Anna's server is running and counts guesses for 1 password. Friends: Anna.\nThe keys are on this disk.", "status")
 	pi.wantOutput(2, "! unknown flag: --nonsense\n  see: coffer-vault up --help", "up", "--nonsense")
 	pi.wantOutput(0, `! This is the only server for 1 password. Without it, a lost computer needs its paper key.

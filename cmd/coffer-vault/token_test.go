@@ -87,6 +87,7 @@ func TestEachToken(t *testing.T) {
 			anna := m.registerOnSingleServer()
 			restore := m.copyDisk()
 			anna.wantRecovers()
+			m.waitForLeader()
 			m.wantOutput(0, "✓ Anna's server is running…\n"+sentence, "status")
 			if m.Succeeds("grep", "-rq", "PRIVATE KEY", m.dir) {
 				t.Error("the TLS key is on the disk")
