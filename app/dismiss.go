@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"coffer/backup/choose"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -31,22 +30,28 @@ func (d *DismissResult) add(folder string) {
 	}
 }
 
-// Dismiss closes the ransomware alerts of the folders at paths, or of all folders.
+// Dismiss closes the ransomware alerts of the folders at paths, or of all folders. If the status shows reminders instead, it
+// ends those.
 func (a *App) Dismiss(m *machine.Machine, paths []string) (*DismissResult, error) {
 	folders, err := chosenFolders(m.Settings, paths)
 	if err != nil {
 		return nil, err
 	}
 
+	what, dismiss := "alert", m.Journal().Dismiss
+	if len(m.Reminders()) > 0 {
+		what, dismiss = "reminder", m.Journal().DismissReminder
+	}
+
 	var result DismissResult
 	for _, f := range folders {
-		wasOpen, err := m.Journal().Dismiss(f.Name)
+		wasOpen, err := dismiss(f.Name)
 		if err != nil {
-			return nil, fmt.Errorf("dismissing the alert for %s: %w", f.Name, err)
+			return nil, fmt.Errorf("dismissing the %s for %s: %w", what, f.Name, err)
 		}
 		if wasOpen {
 			result.add(f.Name)
-			a.Done("The alert for %s is dismissed.", f.Name)
+			a.Done("The %s for %s is dismissed.", what, f.Name)
 		}
 	}
 	if len(result.Folders) == 0 {
@@ -85,26 +90,26 @@ func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, y
 	return &result, nil
 }
 
-// IgnoreUnrestored declines the previous machines' backups of the given paths, or all of them, so that they are no longer
+// IgnoreUnrestored dismisses the previous machines' backups of the given paths, or all of them, so that they are no longer
 // reported. They can still be restored.
 func (a *App) IgnoreUnrestored(ctx context.Context, m *machine.Machine, paths []string) (*DismissResult, error) {
-	declined, err := catalog.Decline(ctx, m, func(u catalog.Unrestored) bool {
+	dismissed, err := catalog.DismissUnrestored(ctx, m, func(u catalog.Unrestored) bool {
 		// A folder inside the path is a question of its own.
 		return len(paths) == 0 || slices.ContainsFunc(paths, func(path string) bool {
-			return choose.Within(u.Other.LocalPath(), Absolute(path)) && choose.Within(Absolute(path), u.Path)
+			return Absolute(path) == u.Path
 		})
 	})
 	if err != nil {
-		return nil, fmt.Errorf("declining the backups of your previous computer: %w", err)
+		return nil, fmt.Errorf("dismissing the backups of your previous computer: %w", err)
 	}
 
 	var result DismissResult
-	for _, u := range declined {
+	for _, u := range dismissed {
 		result.add(u.Other.Source)
 		a.Done("The backup of %s from %s is no longer reported. It can still be restored.",
 			config.FolderName(u.Path), formatTime(u.Time))
 	}
-	if len(declined) == 0 {
+	if len(dismissed) == 0 {
 		a.say("No backup of a previous computer is waiting to be restored.")
 	}
 	return &result, nil
@@ -146,7 +151,7 @@ func (a *App) KeepBothMachines(ctx context.Context, m *machine.Machine) (*Dismis
 	} else if err := a.stopInheritedPings(ctx, m, other); err != nil {
 		return nil, err
 	}
-	err = m.LocalState().Settle("", func(settled snapshot.Succession) snapshot.Succession { return settled.WithDeclined(other.MachineID) })
+	err = m.LocalState().RaiseWatermarks(snapshot.Succession{}.WithMachine(other.MachineID))
 	if err != nil {
 		return nil, fmt.Errorf("recording that both computers are in use: %w", err)
 	}

@@ -330,6 +330,9 @@ func (a *App) confirmForget(
 	if len(t.Machine.Alerts()) > 0 {
 		d.notes = append(d.notes, "A ransomware alert is open, so these backups may have the only intact copies of your files.")
 	}
+	if len(t.Machine.Reminders()) > 0 {
+		d.notes = append(d.notes, "If files are still damaged after your rewind, these backups may have their only intact copies.")
+	}
 	return &loss, a.confirmDeletion(ctx, f.Yes || f.DryRun, d)
 }
 

@@ -11,7 +11,6 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
-	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
@@ -70,7 +69,7 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 			a.detail("This only ends when most of them have invited your new key and entered its confirmation code.")
 		}
 		decide := a.confirmRisky
-		if wasAttacked(m) {
+		if len(m.Reminders()) > 0 {
 			decide = a.confirm
 		}
 		sure, err := decide(ctx, "Make a new key", "Keep my key", "Make a new key?\n"+
@@ -101,15 +100,6 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 		result.Card = f.Password.registration.Card.String()
 	}
 	return &result, err
-}
-
-// wasAttacked reports whether a rewind has closed a ransomware alert. It only selects the suggested answer, so an
-// unreadable record counts as none.
-func wasAttacked(m *machine.Machine) bool {
-	return slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool {
-		r, err := m.Journal().Read(f.Name)
-		return err == nil && r.Rewind != nil
-	})
 }
 
 // explainNewKey says what a new key costs, and what it does not protect.

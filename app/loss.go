@@ -14,6 +14,9 @@ import (
 
 var errDeclined = errhint.Reword(context.Canceled, "nothing was deleted")
 
+var errNeedsConfirmation = errhint.With(Usagef("nothing was deleted, because this needs your confirmation"),
+	"Run the command in a terminal. "+yesFlagHint)
+
 // yesFlagHint follows the advice to run a command in a terminal. No command that coffer suggests contains --yes, because
 // whoever pastes it would never see the question.
 const yesFlagHint = "A script can answer with --yes."
@@ -109,8 +112,7 @@ func (a *App) confirmDeletion(ctx context.Context, yes bool, d deletion) error {
 	case yes:
 		return nil
 	case !a.Interactive:
-		return errhint.With(Usagef("nothing was deleted, because this needs your confirmation"),
-			"Run the command in a terminal. "+yesFlagHint)
+		return errNeedsConfirmation
 	}
 
 	sure, err := ask.Decide(ctx, a.Frontend, ask.Decision{

@@ -67,7 +67,7 @@ func (a *App) reportPreview(p catalog.Preview, o catalog.RestoreOptions) {
 	a.say("%s would be written and %d replaced, %s.", human.Count(p.Missing.Count+p.Skipped.Count, "missing file"),
 		p.Differing.Count, human.Size(p.Missing.Bytes+p.Skipped.Bytes+p.Differing.Bytes))
 	if o.Exact {
-		a.say("%s would move to Replaced.", human.Count(p.Extra.Count, "other file"))
+		a.say("%s would move away.", human.Count(p.Extra.Count, "other file"))
 	}
 	if p.LaterWork.Count > 0 {
 		a.say("Later versions of %s would be put in a separate folder.", human.Count(p.LaterWork.Count, "file"))

@@ -150,11 +150,12 @@ func TestRewindUndoesRansomware(t *testing.T) {
 	}
 }
 
-// Only the disk that is offline has the later work, which would expire without the alert.
-func TestAlertStaysOpenForOfflineLaterWork(t *testing.T) {
+// Only the disk that is offline has the later work, which would expire without the reminder.
+func TestReminderKeepsOfflineLaterWork(t *testing.T) {
 	need.Slow(t)
 	p := clitest.WithPhotos(t)
 	p.AddSecondTarget()
+	p.KeepOnlyLastBackup()
 	p.Coffer(cli.ExitOK, "backup")
 	_, good := p.LastBackup("target")
 	p.Write("files/draft", "later work")
@@ -167,12 +168,76 @@ func TestAlertStaysOpenForOfflineLaterWork(t *testing.T) {
 	rewind := []string{"restore", "~/files", "--at", good.ID, "--exact"}
 	p.WantGap("may have more of your later work", cli.ExitIncomplete, rewind...)
 	p.WantAlbum(".")
-	p.WantOutput("look encrypted", cli.ExitFailed, "status")
 
 	p.Check(os.Rename(p.Path("safe"), p.Path("second")))
-	p.Coffer(cli.ExitOK, rewind...)
+	p.Coffer(cli.ExitOK, "backup")
+	p.Coffer(cli.ExitOK, "forget", "--now")
+	p.RunHint(p.Coffer(cli.ExitOK, "status"))
 	p.WantLaterWork("draft", "later work")
-	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+}
+
+const reminderText = "You rewound ~/files after a ransomware alert"
+
+func TestReminderHoldsOnlyTheAttack(t *testing.T) {
+	need.Slow(t)
+	p := clitest.WithPhotos(t)
+	p.KeepOnlyLastBackup()
+	p.EncryptAlbum()
+	p.RunHint(p.Coffer(cli.ExitOK, "backup"))
+	held := p.BackupIDs("target")
+
+	for _, text := range []string{"two", "three"} {
+		p.Write("files/notes", text)
+		p.Coffer(cli.ExitOK, "backup")
+	}
+	_, last := p.LastBackup("target")
+	p.Coffer(cli.ExitOK, "forget", "--now")
+	if got := p.BackupIDs("target"); len(got) != len(held)+1 || last.Alert != nil {
+		t.Errorf("the backups are %q, want %q and the last one, whose alert is %+v", got, held, last.Alert)
+	}
+
+	p.WantOutput("coffer key replace", cli.ExitOK, "status")
+	p.WantOutput("The reminder for ~/files is dismissed", cli.ExitOK, "dismiss")
+	p.Coffer(cli.ExitOK, "forget", "--now")
+	if got := p.BackupIDs("target"); len(got) != 1 {
+		t.Errorf("the backups are %q, want only one", got)
+	}
+}
+
+// The ransomware has also destroyed the connected disk, which had the suggested snapshot.
+func TestRewindOffersEarlierBackupOnOtherDisk(t *testing.T) {
+	need.Slow(t)
+	p := clitest.WithPhotos(t)
+	p.AddSecondTarget()
+	p.Coffer(cli.ExitOK, "backup")
+	p.Write("files/notes", "two")
+	p.BackUpWithOffline("second")
+	p.Sh("mv second drawer")
+	p.EncryptAlbum()
+	good := clitest.SuggestedRewind(p.Coffer(cli.ExitTemporary, "backup"))
+	p.Sh("rm -r target; mv drawer second")
+
+	attacked := p.Contents()
+	out := p.Coffer(cli.ExitTemporary, "restore", "~/files", "--at", good, "--exact")
+	p.WantContents(attacked)
+	_, advice, _ := strings.Cut(out, "If that backup is lost, use the earlier one from")
+	p.Coffer(cli.ExitIncomplete, "restore", "~/files", "--at", clitest.SuggestedRewind(advice), "--exact")
+	p.WantAlbum(".")
+}
+
+// The newest version of the thesis is in no backup, and the attack has missed it.
+func TestLaterWorkHasNewestIntactVersion(t *testing.T) {
+	p := clitest.WithPhotos(t)
+	p.Write("files/thesis", "chapter 2")
+	p.EncryptAlbum()
+	good := clitest.SuggestedRewind(p.Coffer(cli.ExitOK, "backup"))
+	p.Write("files/thesis", "chapter 3")
+
+	p.WantOutput("Later versions of 1 file", cli.ExitOK, "restore", "~/files", "--at", good, "--exact")
+	p.WantLaterWork("thesis", "chapter 3")
+	if got := p.Sh("cat files/Replaced/*/Later*/thesis"); got != "chapter 2" {
+		t.Errorf("Replaced has %q", got)
+	}
 }
 
 // The newest snapshot only repeats an old copy of the file, which it could not read.
@@ -219,7 +284,7 @@ func TestLaterWorkShowsIntactVersion(t *testing.T) {
 	p.WantLaterWork("draft", "intact")
 }
 
-func TestRewindClosesAlertDespiteUnreadableFile(t *testing.T) {
+func TestIncompleteRewindAnswersAlert(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
@@ -232,7 +297,7 @@ func TestRewindClosesAlertDespiteUnreadableFile(t *testing.T) {
 
 	p.WantOutput(".viminfo", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact")
 	p.WantAlbum(".")
-	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+	p.WantOutput("The reminder for ~/files is dismissed", cli.ExitOK, "dismiss")
 }
 
 func TestAlertStopsExpiryUntilDismissed(t *testing.T) {
@@ -303,7 +368,7 @@ func TestUndoneRewindReopensAlert(t *testing.T) {
 	p.EncryptAlbum()
 	good := clitest.SuggestedRewind(p.Coffer(cli.ExitOK, "backup"))
 	p.Coffer(cli.ExitOK, "restore", p.Path("files"), "--at", good, "--exact")
-	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+	p.WantOutput(reminderText, cli.ExitOK, "status")
 
 	p.Coffer(cli.ExitOK, "restore", "--undo")
 	p.WantOutput("look encrypted", cli.ExitOK, "backup")
@@ -335,7 +400,7 @@ func TestRecoverOffersEarlierTime(t *testing.T) {
 	s.Converse(clitest.TitleWasStolen, "n", "Put your files back now?", "y")
 	s.ExpectMatch(`Which backup of ~/files do you want(?s:.*)look encrypted(?s:.*)1  The one from before that(?s:.*)> `)
 	s.SendLine("1")
-	s.ExpectMatch(`Later backups have other versions of 13 files(?s:.*)✓ Your files are back`)
+	s.ExpectMatch(`Later versions of 13 files(?s:.*)✓ Your files are back`)
 	next.WantAlbum("")
 	next.WantLaterWork("draft", "later work")
 }
@@ -353,6 +418,27 @@ func TestRecoverAfterWholeFolderWasDeleted(t *testing.T) {
 	next, out := p.RecoverOnNewMachine(cli.ExitIncomplete)
 	next.RunHint(out)
 	next.WantContents(want)
+}
+
+// A deletion never takes the other files back in time.
+func TestRecoverOffersDeletedFiles(t *testing.T) {
+	need.Slow(t)
+	p := clitest.WithPhotos(t)
+	deleteAlbum(p)
+	p.Write("files/notes", "written after the deletion")
+	p.Coffer(cli.ExitOK, "backup")
+
+	for answer, result := range map[string]string{"y": "✓ Your files are back", "n": "--missing"} {
+		next := clitest.NewUser(t)
+		s := next.Terminal("recover", "--target", p.Path("target"), "--paper-key", p.Path("key"))
+		s.Converse(clitest.TitleWasStolen, "n", "Put your files back now?", "y", "Add the files that were deleted from ~/files/album?", answer, result)
+		next.WantFile("files/notes", "written after the deletion")
+		if answer == "y" {
+			next.WantAlbum("")
+		} else {
+			next.WantNoFile(clitest.PhotoName(0))
+		}
+	}
 }
 
 func TestRecreatedProfileIsNotReportedAsRestored(t *testing.T) {

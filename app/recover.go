@@ -349,7 +349,7 @@ type recoveredFiles struct {
 	notes      []report.Gap
 }
 
-// restoreFolders restores all folders to their original locations, unless the user declines. For buckets and command output,
+// restoreFolders restores all folders to their original locations, unless the user postpones that. For buckets and command output,
 // it only prints instructions. If a folder fails, it records the failure in the result and continues. It stops
 // early only on cancellation or an offline target, after which the recovery can be rerun.
 func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *backupSearch) (recoveredFiles, error) {
@@ -385,7 +385,7 @@ func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *Recover
 		a.note("%s", contents)
 	}
 
-	times, err := a.askForEarlierTimes(ctx, cat, f)
+	times, additions, err := a.askAboutEarlierBackups(ctx, cat, f)
 	if err != nil {
 		return recoveredFiles{}, err
 	}
@@ -393,77 +393,125 @@ func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *Recover
 	restored := recoveredFiles{replaced: make(map[string]int)}
 	for _, folder := range m.Settings.Folders {
 		if folder.OnDisk() {
-			err = a.restoreFolder(ctx, cat, folder, times[folder.Name], &restored)
+			err = a.restoreFolder(ctx, cat, catalog.RestoreOptions{Path: folder.Path, At: times[folder.Name]}, additions, &restored)
 		} else {
 			err = a.suggestManualRestore(ctx, cat, folder, &restored)
 		}
 
-		cause, _ := Explain(err)
-		switch {
-		case ctx.Err() != nil:
-			// The user may have stopped the restore after this folder was complete.
-			return restored, ctx.Err()
-		case cause == Temporary:
+		if err := restored.recordFailure(ctx, folder.Path, err); err != nil {
 			return restored, err
-		case err != nil:
-			restored.gaps = append(restored.gaps, notRestoredGap(folder, err))
-			restored.incomplete = true
+		}
+	}
+
+	for _, deleted := range additions {
+		err := a.addDeletedFiles(ctx, m, from, deleted, &restored)
+		if err := restored.recordFailure(ctx, deleted.Folder, err); err != nil {
+			return restored, err
 		}
 	}
 	return restored, nil
 }
 
-// askForEarlierTimes offers an earlier snapshot for each folder that looks largely deleted or encrypted, and returns
-// the chosen times keyed by folder name.
-func (a *App) askForEarlierTimes(
+// recordFailure records err, which may be nil, as the result of restoring path. It returns an error if the recovery has to stop.
+func (r *recoveredFiles) recordFailure(ctx context.Context, path string, err error) error {
+	cause, _ := Explain(err)
+	switch {
+	case ctx.Err() != nil:
+		// The user may have stopped the restore after this folder was complete.
+		return ctx.Err()
+	case cause == Temporary:
+		return err
+	case err != nil:
+		r.gaps = append(r.gaps, notRestoredGap(path, err))
+		r.incomplete = true
+	}
+	return nil
+}
+
+// askAboutEarlierBackups offers an earlier snapshot instead of each one that looks encrypted, and offers to add the files of
+// each large deletion. It returns the chosen times by folder name, and the deletions to add.
+func (a *App) askAboutEarlierBackups(
 	ctx context.Context, cat *catalog.Catalog, f *RecoverOptions,
-) (map[string]time.Time, error) {
-	times := make(map[string]time.Time)
+) (times map[string]time.Time, additions []catalog.Suggestion, err error) {
 	if !f.mayPrompt {
-		return times, nil
+		return nil, nil, nil
 	}
 
+	times = make(map[string]time.Time)
 	for _, folder := range cat.Machine.Settings.Folders {
-		// The restore itself reports errors, and suggestions that need another target.
-		plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: folder.Path, ImplicitPath: true})
-		i := slices.IndexFunc(plan.Suggestions, func(s catalog.Suggestion) bool {
-			return s.Snapshot.Source == folder.Name && !s.Offline
-		})
-		if err != nil || i < 0 || !folder.OnDisk() {
+		s, newest := suggestionFor(ctx, cat, folder, time.Time{})
+		if s.Kind == report.Ransomware {
+			earlier := suggested(ask.Choice{Value: "earlier", Name: "The one from before that", Detail: formatTime(s.Before.Time)})
+			chosen, err := a.pick(ctx, fmt.Sprintf("Which backup of %s do you want?", folder.Name), s.Text,
+				earlier, ask.Choice{Value: "newest", Name: "The newest one", Detail: formatTime(newest)})
+			if err != nil {
+				return nil, nil, err
+			}
+			if chosen == earlier.Value {
+				times[folder.Name] = s.Before.Time
+				s, _ = suggestionFor(ctx, cat, folder, s.Before.Time)
+			}
+		}
+		if s.Kind != report.Deleted {
 			continue
 		}
 
-		s := plan.Suggestions[i]
-		earlier := suggested(ask.Choice{Value: "earlier", Name: "The one from before that", Detail: formatTime(s.Snapshot.Time)})
-		newest := ask.Choice{Value: "newest", Name: "The newest one", Detail: formatTime(plan.Entries[0].Time)}
-		chosen, err := a.pick(ctx, fmt.Sprintf("Which backup of %s do you want?", folder.Name), s.Text, earlier, newest)
+		add, err := a.confirm(ctx, "Add them", "Leave them out", fmt.Sprintf("Add the files that were deleted from %s?\n"+
+			"%s Your other files come back in their newest versions either way.", config.FolderName(s.Folder), s.Text))
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		if chosen == earlier.Value {
-			times[folder.Name] = s.Snapshot.Time
+		if add {
+			additions = append(additions, s)
 		}
 	}
-	return times, nil
+	return times, additions, nil
 }
 
-// restoreFolder restores one folder as of the given time. The zero time selects the newest snapshot. It adds the
-// outcome to the totals in the given [recoveredFiles].
-func (a *App) restoreFolder(
-	ctx context.Context, cat *catalog.Catalog, folder config.Folder, at time.Time, restored *recoveredFiles,
+// suggestionFor returns the reachable snapshot that a recovery of folder as of at would suggest, or the zero value, and the
+// time of the snapshot that it would restore. The restore itself reports errors, and suggestions that need another target.
+func suggestionFor(ctx context.Context, cat *catalog.Catalog, folder config.Folder, at time.Time) (catalog.Suggestion, time.Time) {
+	plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: folder.Path, At: at, Recovery: true})
+	for _, s := range plan.Suggestions {
+		if err == nil && folder.OnDisk() && s.Before.Source == folder.Name && !s.Offline {
+			return s, plan.Entries[0].Time
+		}
+	}
+	return catalog.Suggestion{}, time.Time{}
+}
+
+// addDeletedFiles restores the missing files of a deletion.
+func (a *App) addDeletedFiles(
+	ctx context.Context, m *machine.Machine, from catalog.Query, deleted catalog.Suggestion, restored *recoveredFiles,
 ) error {
-	meter := a.meter(folder.Name)
-	r, err := cat.Restore(ctx, catalog.RestoreOptions{
-		Path:         folder.Path,
-		At:           at,
-		Command:      "recover",
-		ImplicitPath: true,
-		More:         true,
-		Progress:     meter.Update,
-	})
+	from.UntilID = deleted.Before.ID
+	cat, err := catalog.Open(ctx, m, from)
+	if err != nil {
+		return err
+	}
+	return a.restoreFolder(ctx, cat, catalog.RestoreOptions{Path: deleted.Folder, Missing: true}, nil, restored)
+}
+
+// restoreFolder restores one folder as part of the recovery, and adds the outcome to the totals in restored. It does not
+// warn of the deletions in additions, whose files the recovery adds afterwards.
+func (a *App) restoreFolder(
+	ctx context.Context, cat *catalog.Catalog, o catalog.RestoreOptions, additions []catalog.Suggestion, restored *recoveredFiles,
+) error {
+	meter := a.meter(config.FolderName(o.Path))
+	o.Recovery = true
+	o.Command = "recover"
+	o.More = true
+	o.Progress = meter.Update
+	r, err := cat.Restore(ctx, o)
 	meter.Stop()
 	if note, ok := laterWorkNote(r.LaterWork); ok {
 		r.Notes = append(r.Notes, note)
+	}
+
+	for _, deleted := range additions {
+		isAnswered := func(g report.Gap) bool { return g.Kind == report.Deleted && slices.Equal(g.Paths, deleted.Paths) }
+		r.Gaps = slices.DeleteFunc(r.Gaps, isAnswered)
+		r.Notes = slices.DeleteFunc(r.Notes, isAnswered)
 	}
 
 	// Use the result even on error, since everything but a nested source may have been written.
@@ -498,37 +546,37 @@ func (a *App) suggestManualRestore(ctx context.Context, cat *catalog.Catalog, fo
 		a.suggest(advice.Do(folder.Path+" is the output of a command. To get it", action.PrintFile.For(folder.Path)))
 	}
 
-	plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: folder.Path, ImplicitPath: true})
+	plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: folder.Path, Recovery: true})
 	restored.gaps = append(restored.gaps, plan.Gaps...)
 	return err
 }
 
 // notRestoredGap describes, for the recovery's final report, why folder could not be restored and what the user can do about
 // it.
-func notRestoredGap(folder config.Folder, err error) report.Gap {
-	path := config.FolderName(folder.Path)
+func notRestoredGap(folder string, err error) report.Gap {
+	path := config.FolderName(folder)
 	switch cause, remedy := Explain(err); {
 	case errors.Is(err, catalog.ErrNotBackedUp):
-		return report.Gap{Kind: report.NoBackup, Text: folder.Path + " was not restored: no backup here contains it."}
+		return report.Gap{Kind: report.NoBackup, Text: folder + " was not restored: no backup here contains it."}
 	case errors.Is(err, catalog.ErrForeignPath):
 		return report.Gap{
 			Kind: report.NotWritten,
-			Text: folder.Path + " was on another system.",
+			Text: folder + " was on another system.",
 			Hint: advice.Do("To get it", action.Restore.For(path).With(action.To("DIR"))).
 				Do("To forget it here", action.RemoveFolder.For(path)),
 		}
 	case is[*osfs.BrokenLinkError](err):
 		return catalog.BrokenLinkGap(err) // equal to the gap of an enclosing folder, so it is reported only once
 	case errors.Is(err, report.ErrVersion):
-		return gapFromError(report.NewerFormat, fmt.Errorf("%s was not restored: %w", folder.Path, err))
+		return gapFromError(report.NewerFormat, fmt.Errorf("%s was not restored: %w", folder, err))
 	case cause == Damaged:
-		return report.Gap{Kind: report.Damage, Text: fmt.Sprintf("%s was not restored: %v", folder.Path, err), Hint: remedy}
+		return report.Gap{Kind: report.Damage, Text: fmt.Sprintf("%s was not restored: %v", folder, err), Hint: remedy}
 	}
 
 	// For example, only root may write there.
 	return report.Gap{
 		Kind: report.NotWritten,
-		Text: fmt.Sprintf("%s was not restored: %v", folder.Path, err),
+		Text: fmt.Sprintf("%s was not restored: %v", folder, err),
 		Hint: advice.Do("To get it", action.Restore.For(path).With(action.To("DIR"))),
 	}
 }

@@ -666,8 +666,7 @@ func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog
 }
 
 // chooseMachine selects the machine whose backups to use, and asks the user if several match --from. In
-// non-interactive mode it takes the first match, and adds a warning to s.warnings for each other match that may have
-// newer files.
+// non-interactive mode, all matches but one must have been replaced.
 func (a *App) chooseMachine(ctx context.Context, s *backupSearch, f *RecoverOptions) (*catalog.Listing, error) {
 	var named []*catalog.Listing
 	var names []string
@@ -685,30 +684,18 @@ func (a *App) chooseMachine(ctx context.Context, s *backupSearch, f *RecoverOpti
 		return named[0], nil
 	}
 
-	var choices []ask.Choice
-	var described []string
-	for _, l := range named {
-		c := machineChoice(l)
-		choices = append(choices, c)
-		text := c.Name + ", " + c.Detail
-		if c.Warning != "" {
-			text += " (" + c.Warning + ")"
-		}
-		described = append(described, text)
-	}
-
 	question := "Which computer does this one replace?"
-	choice := "This computer replaces %s, and not %s."
 	if a.readOnly {
 		question = "Which computer's backups do you want?"
-		choice = "These are the backups of %s, and not of %s."
 	}
 	if !f.mayPrompt {
-		a.warn(choice, described[0], strings.Join(described[1:], ", nor "))
-		s.warnings = append(s.warnings, competingMachineGaps(named[0], named[1:])...)
-		return named[0], nil
+		return onlyCurrentMachine(named, question)
 	}
 
+	var choices []ask.Choice
+	for _, l := range named {
+		choices = append(choices, machineChoice(l))
+	}
 	if !a.readOnly {
 		choices = append(choices, choiceNotReplacement)
 	}
@@ -737,23 +724,27 @@ func machineChoice(l *catalog.Listing) ask.Choice {
 	return c
 }
 
-// competingMachineGaps returns a warning for each of the other machines that may have newer files than the chosen machine.
-func competingMachineGaps(chosen *catalog.Listing, others []*catalog.Listing) (gaps []report.Gap) {
-	for _, l := range others {
-		if !chosen.DivergedFrom(l) {
-			continue
-		}
-
-		_, _, last := l.Totals()
-		gaps = append(gaps, report.Gap{
-			Kind: report.OtherMachine,
-			Text: fmt.Sprintf("%s continued the same backups until %s and may have newer files.",
-				l.Name, formatTime(last)),
-			Hint: advice.Do("To look at them", action.Find.With(action.From(l.Name))).
-				Do("To get them", action.Restore.With(action.From(l.Name))),
-		})
+// onlyCurrentMachine returns the one machine that has not been replaced. Otherwise it fails with the question, and lists the
+// answers.
+func onlyCurrentMachine(machines []*catalog.Listing, question string) (*catalog.Listing, error) {
+	current := slices.DeleteFunc(slices.Clone(machines), func(l *catalog.Listing) bool { return l.Replaced })
+	if len(current) == 1 {
+		return current[0], nil
 	}
-	return gaps
+
+	hint := advice.Say(question + " Add one of these:")
+	if len(current) == 0 {
+		current = machines // forged snapshots may claim to replace each other
+	}
+	for _, l := range current {
+		c := machineChoice(l)
+		line := fmt.Sprintf("--from %s, %s", human.ShellWord(l.Name), c.Detail)
+		if c.Warning != "" {
+			line += " (" + c.Warning + ")"
+		}
+		hint = hint.Say(line)
+	}
+	return nil, errhint.Advise(Usagef("there are backups of several computers"), hint)
 }
 
 // preferOldKeySnapshot asks whether to recover from a snapshot that is more recent but encrypted with an old

@@ -40,6 +40,8 @@ type RestoreRequest struct {
 
 	// Options apply to each path. Their Path, Command, More and Progress are ignored.
 	Options catalog.RestoreOptions
+
+	Yes bool // do not ask before an exact restore discards files
 }
 
 // Restore restores the requested paths as a single undoable operation, and reports the result for each. If a path
@@ -51,11 +53,54 @@ func (a *App) Restore(ctx context.Context, m *machine.Machine, q RestoreRequest)
 		return nil, err
 	}
 
+	if q.Options.Exact && q.Options.Discard && !q.Yes {
+		if err := a.confirmDiscard(ctx, cat, paths, q.Options); err != nil {
+			return nil, err
+		}
+	}
+
 	var items []RestoreItem
 	for _, path := range paths {
 		items = append(items, RestoreItem{Path: path, At: q.Options.At})
 	}
 	return a.restoreItems(ctx, cat, items, q.Options)
+}
+
+// confirmDiscard lists the files that an exact restore of paths would delete, and fails unless the user agrees.
+func (a *App) confirmDiscard(ctx context.Context, cat *catalog.Catalog, paths []string, o catalog.RestoreOptions) error {
+	o.To = Absolute(o.To)
+	files := 0
+	for _, o.Path = range paths {
+		p, err := cat.Preview(ctx, o)
+		if err != nil {
+			return ExplainNotBackedUp(ctx, cat, o.Path, o.At, err)
+		}
+		if p.Differing.Count+p.Extra.Count == 0 {
+			continue
+		}
+
+		files += p.Differing.Count + p.Extra.Count
+		a.say("In %s, --discard deletes %s, and if space is short, up to %s that the backup lacks:",
+			config.FolderName(p.Path), human.Count(p.Differing.Count, "changed file"), human.Count(p.Extra.Count, "file"))
+		a.reportFileSet("delete", p.Differing)
+		a.reportFileSet("may delete", p.Extra)
+		if p.Intact.Count > 0 {
+			a.say("Among them, %s not encrypted, and may be your work:", isOrAre(p.Intact.Count, "file"))
+			a.reportFileSet("intact", p.Intact)
+		}
+	}
+
+	switch {
+	case files == 0:
+		return nil
+	case !a.Interactive:
+		return errNeedsConfirmation
+	}
+	sure, err := a.confirmRisky(ctx, "Delete them", "Change nothing", "Delete these files?\nThey may be in no backup, and you cannot undo this.")
+	if err == nil && !sure {
+		return errDeclined
+	}
+	return err
 }
 
 // RestoreItem is a file or folder to restore.
@@ -117,7 +162,7 @@ func (a *App) restoreItems(
 		} else {
 			failures = append(failures, err)
 		}
-		if wrote := r.Files > r.Identical || len(r.KeptIn) > 0 || r.NoUndo != ""; err == nil || wrote {
+		if err == nil || r.Changed() || r.NoUndo != "" {
 			all = append(all, r)
 		}
 		if ctx.Err() != nil || errors.Is(err, upstream.ErrUnavailable) {
@@ -201,10 +246,39 @@ func makeRoomAction(ctx context.Context, cat *catalog.Catalog, o catalog.Restore
 func (a *App) ResolvePaths(ctx context.Context, m *machine.Machine, q RestoreRequest) (*catalog.Catalog, []string, error) {
 	cat, err := a.OpenCatalog(ctx, m, q.From)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, a.suggestEarlier(ctx, m, q, err)
 	}
 	paths, err := expandPaths(ctx, cat, q.Paths, q.Options.At)
 	return cat, paths, err
+}
+
+// suggestEarlier adds the command for an earlier backup to err, which is why the snapshot that q names cannot be opened.
+func (a *App) suggestEarlier(ctx context.Context, m *machine.Machine, q RestoreRequest, err error) error {
+	if q.From.UntilID == "" {
+		return err
+	}
+	cat, openErr := a.OpenCatalog(ctx, m, catalog.Query{Host: q.From.Host})
+	if openErr != nil {
+		return err
+	}
+
+	var earlier advice.Hint
+	o := q.Options
+	for _, path := range q.Paths {
+		o.Path = Absolute(path)
+		earlier = earlier.Then(cat.EarlierHint(ctx, q.From.UntilID, o))
+	}
+	if len(earlier) == 0 {
+		return err
+	}
+
+	// Waiting comes first if that may help, because the earlier backup lacks some work.
+	err = fmt.Errorf("nothing was changed, because that backup is not available: %w", err)
+	cause, remedy := Explain(err)
+	if cause == Temporary {
+		return errhint.Advise(err, remedy.Then(earlier))
+	}
+	return errhint.Advise(err, earlier.Then(remedy))
 }
 
 func expandPaths(ctx context.Context, cat *catalog.Catalog, paths []string, until time.Time) ([]string, error) {
@@ -326,11 +400,11 @@ func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r c
 		a.suggest(advice.Do("List older versions", action.Find.For(config.FolderName(o.Path)).With(cat.Options()...)))
 	}
 	a.reportCaveats(r)
-	if len(r.Replaced) == 1 {
-		a.detail("The file that was here is now %s", config.FolderName(r.Replaced[0].To))
-	} else {
-		for _, folder := range r.KeptIn.Folders() {
-			a.detail("%s now in %s", describeReplaced(r.KeptIn[folder]), config.FolderName(folder))
+	for _, folder := range r.KeptIn.Folders() {
+		if files := r.KeptIn[folder]; files == 1 && len(r.Replaced) == 1 {
+			a.detail("The file that was here is now %s", config.FolderName(r.Replaced[0].To))
+		} else if files > 0 {
+			a.detail("%s now in %s", describeReplaced(files), config.FolderName(folder))
 		}
 	}
 
@@ -465,8 +539,7 @@ func laterWorkNote(later catalog.LaterWork) (note report.Gap, ok bool) {
 	}
 	return report.Gap{
 		Kind: report.LaterWork,
-		Text: fmt.Sprintf("Later backups have other versions of %s, which are now in %s",
-			human.Count(later.Files, "file"), human.And(folders)),
+		Text: fmt.Sprintf("Later versions of %s are now in %s", human.Count(later.Files, "file"), human.And(folders)),
 		Hint: advice.Say("Look there for the work that you did since. Open no programs from there."),
 	}, later.Files > 0
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -54,8 +55,7 @@ func (a *App) RestoreItems(
 		s.Differing = r.Comparison.Differing.Count
 	}
 
-	// An empty folder counts only among the missing entries.
-	s.Changed = r.Files > r.Identical || len(r.KeptIn) > 0 || r.LaterWork.Files > 0 || (r.Comparison != nil && r.Comparison.Missing.Count > 0)
+	s.Changed = slices.ContainsFunc(all.Restored, func(one catalog.RestoreResult) bool { return one.Changed() })
 
 	// If this restore has changed nothing, a new record is that of another one. A restore that continues an interrupted
 	// one adds to its record, so the ID stays the same.
@@ -67,10 +67,11 @@ func (a *App) RestoreItems(
 
 // hintAfterRestore returns what the user should do after the restore r, or nil.
 func hintAfterRestore(r catalog.RestoreResult) advice.Hint {
-	if !r.ClosedAlert {
+	if !r.Reminder {
 		return nil
 	}
-	return advice.Do("The malware may have copied your backup key, so replace it", action.ReplaceKey)
+	return advice.Do(change.ReplaceKeyAdvice, action.ReplaceKey).
+		Do("The backups from the attack are kept until you dismiss the reminder in the status", action.ShowStatus)
 }
 
 // sumRestores returns [RestoreSummary.Total] for at least one restore.

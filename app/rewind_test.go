@@ -45,7 +45,8 @@ func TestRewindRestoresLaterWork(t *testing.T) {
 	for name, text := range want {
 		c.write(name, text)
 	}
-	c.write("intact", "never attacked")
+	want["intact"] = "never attacked"
+	c.write("intact", want["intact"])
 	testfiles.Must(t, os.Chmod(c.doc("script"), 0o755))
 	c.backUp()
 
@@ -62,7 +63,7 @@ func TestRewindRestoresLaterWork(t *testing.T) {
 	attacked := testfiles.Describe(t, c.doc("new"))
 
 	r, messages := c.rewind(id)
-	wantText(t, messages, "other versions of 3 files", "Later work", "coffer key replace")
+	wantText(t, messages, "Later versions of 4 files", "Later work", "coffer key replace")
 	if r.LaterWork.Files != len(want) || len(r.LaterWork.Folders) != 1 {
 		t.Fatalf("the later work is %+v", r.LaterWork)
 	}

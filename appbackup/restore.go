@@ -99,8 +99,7 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 			return fmt.Errorf("continuing the backup history: %w", err)
 		}
 		if !lostFiles {
-			restored := func(all snapshot.Succession) snapshot.Succession { return all.With(chosen, "/") }
-			if err := c.repo.Settle("", restored); err != nil {
+			if err := c.repo.RaiseWatermarks(snapshot.Succession{}.With(chosen)); err != nil {
 				return fmt.Errorf("recording the restore: %w", err)
 			}
 		}

@@ -89,6 +89,21 @@ func (m *Machine) Alerts() (open []change.Alert) {
 	return open
 }
 
+// Reminders returns the alerts that a rewind has answered and that the user has not dismissed since, at most one per folder.
+// It returns none while an alert is open, because the command that dismisses a reminder could dismiss that alert too. It
+// reads only local state.
+func (m *Machine) Reminders() (all []change.Reminder) {
+	for _, r := range m.journalRecords() {
+		if r.Alert != nil {
+			return nil
+		}
+		if r.Reminder != nil {
+			all = append(all, *r.Reminder)
+		}
+	}
+	return all
+}
+
 // Deletions returns the mass deletions of the past week, grouped by folder and oldest first. It reads only local
 // state.
 func (m *Machine) Deletions() (events []change.Deletion) {
@@ -140,16 +155,14 @@ func (m *Machine) Relink(ctx context.Context) (err error) {
 // Pins returns the ranges of snapshots that the retention policy must not delete. It reads only local state.
 //
 // While a ransomware alert is open, all snapshots are pinned. Otherwise the pins cover the snapshots needed to recover
-// from a recent mass deletion or a pool's missing disk.
+// from a rewound attack, a recent mass deletion or a pool's missing disk.
 func (m *Machine) Pins() (pins []snapshot.Pin) {
 	alerted := len(m.Alerts()) > 0
 	for _, r := range m.journalRecords() {
 		if alerted {
 			pins = append(pins, snapshot.PinAll(r.Source))
 		}
-		for _, ref := range r.SnapshotsToKeep(time.Now()) {
-			pins = append(pins, snapshot.Pin{Source: r.Source, From: ref.Order, To: ref.Order})
-		}
+		pins = append(pins, r.Pins(time.Now())...)
 	}
 	return pins
 }

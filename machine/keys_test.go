@@ -20,6 +20,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/keyring"
+	"coffer/machine/catalog"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testminio"
@@ -58,7 +59,9 @@ func TestReplaceKey(t *testing.T) {
 	p.WantTranscript("~/photo deleted today …", "find", "phot")
 	p.Coffer(cli.ExitOK, "check")
 
-	heir := p.RecoverWithStatus(cli.ExitIncomplete, "goodbye", target, next) // the other machine may have newer files
+	_, last := p.LastBackup("target")
+	from := []string{"--from", catalog.LongName(last)} // the other machine is in use too
+	heir := p.RecoverWithStatus(cli.ExitOK, "goodbye", target, next, from...)
 	heir.Coffer(cli.ExitOK, "restore", heir.Path("photo"))
 	clitest.NewUser(t).WantOutput("This key was replaced today", cli.ExitIncomplete, "recover", "--yes", "--no-files", "--target", target, "--paper-key", old)
 

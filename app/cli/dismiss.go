@@ -14,14 +14,15 @@ func (c *cli) dismissCommand() *cobra.Command {
 		Use:   "dismiss [PATH]...",
 		Short: "Dismiss a ransomware alert or a warning about missing files",
 		Long: `Dismiss the ransomware alert for all folders, or for those at PATH, if you encrypted the files
-yourself. While an alert is open, the status reports a problem and no backups expire.
+yourself. While an alert is open, the status reports a problem and no backups expire. A rewind
+turns the alert into a reminder, which keeps the backups from the attack until you dismiss it too.
 
 Use --missing-disk to give up the disk that was mounted at PATH. Its files then count as deleted,
 and the backups that contain them expire as usual.
 
-After a recovery, use --unrestored if you do not need the backups of your previous computer that
-you have not restored. If that computer stays in use, --both-in-use ends such reports permanently
-and stops this computer from pinging its monitor.
+After a recovery, use --unrestored once you need nothing more from the backup of your previous
+computer that the status reports. If that computer stays in use, --both-in-use ends such reports
+permanently and stops this computer from pinging its monitor.
 
 Use --not-backed-up to accept that symlinks or encrypted folders at or below PATH lead to files
 that are not backed up, or --cloud-only to accept that some files in PATH exist only in OneDrive
@@ -52,7 +53,7 @@ or iCloud. Both choices are saved in the settings.`,
 	}
 
 	cmd.Flags().BoolVar(&disk, "missing-disk", false, "stop waiting for a disk that is gone permanently")
-	cmd.Flags().BoolVar(&unrestored, "unrestored", false, "ignore a previous computer's backups that you have not restored")
+	cmd.Flags().BoolVar(&unrestored, "unrestored", false, "stop reporting a previous computer's backup")
 	cmd.Flags().BoolVar(&both, "both-in-use", false, "accept that the previous computer keeps making backups")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before giving up a disk")
 	cmd.Flags().BoolVar(&omitted, "not-backed-up", false, "accept that a linked or encrypted folder is not backed up")

@@ -166,6 +166,8 @@ func (c *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, u
 			state = neverSaved
 		case found.Excluded:
 			state = "excluded " + formatTime(found.Deleted)
+		case found.Moved:
+			state = "moved " + formatTime(found.Deleted)
 		case !found.Deleted.IsZero():
 			state = "deleted " + formatTime(found.Deleted)
 		}

@@ -119,7 +119,7 @@ func changeText(c catalog.ChangeSet) string {
 	kinds := []struct {
 		verb  string
 		names []string
-	}{{"changed", c.Changed}, {"added", c.Added}, {"deleted", c.Deleted}, {"excluded", c.Excluded}}
+	}{{"changed", c.Changed}, {"added", c.Added}, {"deleted", c.Deleted}, {"moved", c.Moved}, {"excluded", c.Excluded}}
 
 	var parts []string
 	for _, kind := range kinds {

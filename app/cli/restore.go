@@ -19,6 +19,7 @@ type restoreFlags struct {
 	dryRun   bool
 	undo     bool
 	previous bool
+	yes      bool
 }
 
 func (c *cli) restoreCommand() *cobra.Command {
@@ -36,11 +37,12 @@ from ransomware, use --exact, which returns the whole folder to its state at the
 preview either with --dry-run.
 
 Existing files that differ are moved to a folder named "Replaced" rather than overwritten, and
---undo reverses the last restore. With --exact, each file that was written since that time also
-comes back in a folder named "Later work", in its newest saved version that was not on the disk.
+--undo reverses the last restore. With --exact, those that do not look encrypted go to a folder
+named "Later work" instead, along with other versions that were saved since that time.
 
 Exits with status 3 if files may be missing or outdated (the lines marked "!" explain why), or
-16 if they are missing or outdated because a backup is damaged.`,
+16 if they are missing or outdated because a backup is damaged. Restoring a folder without --at
+also exits with 3 if there is nothing to write.`,
 		Example: `  coffer restore ~/Recipes/cake.md --previous
   coffer restore ~/Recipes/cake.md --at yesterday
   coffer restore ~/Photos/2024 --to ~/Desktop
@@ -71,7 +73,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 	fl := cmd.Flags()
 	fl.StringVar(&f.options.To, "to", "",
 		"restore into `DIR` instead of the original location (- for standard output)")
-	fl.BoolVar(&f.options.Exact, "exact", false, "also move files that the backup does not contain to Replaced")
+	fl.BoolVar(&f.options.Exact, "exact", false, "also move away files that the backup does not contain")
 	fl.BoolVar(&f.options.Missing, "missing", false, "restore only files that no longer exist or were cut to zero bytes")
 	fl.BoolVar(&f.options.Force, "force", false,
 		"ignore low space, open files and an unmounted disk at PATH; with --undo: ignore its safety checks")
@@ -80,6 +82,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 	fl.BoolVarP(&f.dryRun, "dry-run", "n", false, "show what would change without changing anything")
 	fl.BoolVar(&f.options.Discard, "discard", false,
 		"do not keep replaced files, for example on a full disk")
+	fl.BoolVarP(&f.yes, "yes", "y", false, "with --exact and --discard: do not ask before deleting files")
 	fl.BoolVar(&f.undo, "undo", false, "undo the last restore")
 	fl.BoolVar(&f.previous, "previous", false, "restore the version of a file before the current one")
 	cmd.MarkFlagsMutuallyExclusive("previous", "at")
@@ -115,7 +118,7 @@ func (c *cli) restore(ctx context.Context, m *machine.Machine, paths []string, f
 		return err
 	}
 
-	q := app.RestoreRequest{Paths: paths, From: f.from.Query, Options: f.options}
+	q := app.RestoreRequest{Paths: paths, From: f.from.Query, Options: f.options, Yes: f.yes}
 	if f.previous {
 		if q, err = c.SelectPrevious(ctx, m, q); err != nil {
 			return err

@@ -164,6 +164,7 @@ func (w *Web) changes(r *http.Request) (page, error) {
 		kind("Changed", c.Changed, c.Time),
 		kind("Added", c.Added, c.Time),
 		kind("Deleted", c.Deleted, c.Since),
+		kind("Moved", c.Moved, c.Since),
 		kind("Excluded", c.Excluded, c.Since),
 	}
 	body := map[string]any{"Folder": p.WithTime(c.Time), "Backup": c, "Files": int(c.Files), "Kinds": kinds}

@@ -27,7 +27,7 @@ const (
 	quickSearchTimeout    = 2 * time.Second
 	thoroughSearchTimeout = 30 * time.Second
 
-	nameSearchTimeout = 10 * time.Second // then a search by name settles for the newest backup
+	nameSearchTimeout = 10 * time.Second // then a search by name covers only the newest backup
 )
 
 // item is an entry of a folder.
@@ -38,8 +38,8 @@ type item struct {
 	Offline bool      // its target is offline
 
 	// See [catalog.FolderEntry].
-	Absent, Excluded, Edited bool
-	Deleted                  time.Time
+	Absent, Excluded, Moved, Edited bool
+	Deleted                         time.Time
 }
 
 // Kind returns "folder", "photo", "raw" for a RAW photo, "film" or "file". It is also the name of the item's icon.
@@ -178,7 +178,7 @@ func (p backupPath) itemsOf(f catalog.Folder) []*item {
 		*i = item{
 			backupPath: backupPath{p.Machine, path.Join(p.Path, e.Name), p.At},
 			Entry:      e.Entry, Saved: e.Snapshot.Time, Offline: f.Listing.Offline,
-			Absent: e.Absent, Excluded: e.Excluded, Edited: e.Edited, Deleted: e.DeletedAt,
+			Absent: e.Absent, Excluded: e.Excluded, Moved: e.Moved, Edited: e.Edited, Deleted: e.DeletedAt,
 		}
 		if e.Snapshot != f.Snapshot { // without a time, a link finds the last version
 			i.At = time.Time{}
@@ -220,6 +220,7 @@ type filesView struct {
 
 	DidNotExist bool       // the folder did not exist at the time
 	DeletedAt   time.Time  // see [catalog.Folder]
+	Moved       bool       // the same
 	MoreDeleted bool       // the same
 	Unfinished  bool       // the same
 	OfflineErr  *pageError // why the contents of the files are not available
@@ -315,7 +316,7 @@ func (w *Web) search(r *http.Request, cat *catalog.Catalog, b *filesView) (err e
 
 // ItemOf returns a search result as an item, which may belong to another machine.
 func (v *filesView) ItemOf(f catalog.SearchResult) item {
-	i := item{backupPath: v.WithPath(f.Path).WithTime(time.Time{}), Absent: !f.Deleted.IsZero(), Deleted: f.Deleted, Excluded: f.Excluded}
+	i := item{backupPath: v.WithPath(f.Path).WithTime(time.Time{}), Absent: !f.Deleted.IsZero(), Deleted: f.Deleted, Excluded: f.Excluded, Moved: f.Moved}
 	i.Machine = cmp.Or(f.From, i.Machine)
 	if f.Dir {
 		i.Entry.Type = "dir"
@@ -357,6 +358,7 @@ func (w *Web) listFolder(r *http.Request, cat *catalog.Catalog, b *filesView) er
 	items := b.itemsOf(f)
 	b.showPage(items, r.FormValue("show"))
 	b.DeletedAt = f.DeletedAt
+	b.Moved = f.Moved
 	b.MoreDeleted = f.MoreDeleted
 	b.Unfinished = f.Unfinished
 	b.ReadErr = f.ScanErr

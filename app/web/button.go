@@ -91,6 +91,8 @@ func postButton(a action.Action) button {
 		return button{Text: "Put back from that backup", Post: link("/files", "backup", a.Arg(1)), Path: path}
 	case a.Is(action.AddFolder) && path != "":
 		return button{Text: "Add the folder", Post: "/folders/add", Path: path}
+	case a.Is(action.DismissReminder):
+		return button{Text: "Dismiss the reminder", Post: "/dismiss/rewind", Path: path}
 	case a.Is(action.DismissOmission):
 		return button{Text: "Do not back it up", Post: "/dismiss/folder", Path: path}
 	case a.Is(action.DismissCloudOnly):

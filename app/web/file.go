@@ -156,6 +156,7 @@ func (fv *fileView) findNeighbours(ctx context.Context, cat *catalog.Catalog, o 
 	fv.Absent = this.Absent
 	fv.Deleted = this.Deleted
 	fv.Excluded = this.Excluded
+	fv.Moved = this.Moved
 	fv.Of = len(all)
 	if fv.Number > 1 {
 		fv.Previous = all[fv.Number-2]

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"coffer/backup/change"
+	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/advice"
 	"coffer/internal/calendar"
@@ -35,6 +36,7 @@ type overviewView struct {
 	Worst     problem.Problem // the problem in the headline
 	Remedy    remedy          // for Worst
 	Others    problem.List
+	Reminders []report.Gap
 	Deletions []change.Deletion // newest first
 
 	Tomorrow time.Duration // until tomorrow morning
@@ -53,6 +55,9 @@ func (w *Web) overview(*http.Request) (page, error) {
 		Deletions: m.Deletions(),
 		Tomorrow:  untilMorning(calendar.Now()),
 		CanEject:  canEject,
+	}
+	for _, reminder := range m.Reminders() {
+		b.Reminders = append(b.Reminders, reminder.Notice())
 	}
 	slices.SortStableFunc(b.Deletions, func(x, y change.Deletion) int { return y.Time.Compare(x.Time) })
 

@@ -82,6 +82,7 @@ var banners = map[string]string{
 	"phone":     "Alerts now also go to your phone. A test message was sent.",
 	"told":      "A test message was sent.",
 	"dismissed": "The alert was dismissed.",
+	"released":  "The reminder was dismissed.",
 }
 
 // frame is the template around all views.
@@ -204,7 +205,7 @@ func (w *Web) sidebarStatus() *sidebarStatus {
 
 	st := withoutIncidents(w.config.Status())
 	alerts := len(w.config.Machine().Alerts())
-	p := &sidebarStatus{Icon: st.Headline.State, Problems: alerts}
+	p := &sidebarStatus{Icon: st.Headline.State, Problems: alerts + len(w.config.Machine().Reminders())}
 	for _, x := range st.Problems {
 		if x.Severity <= problem.Warning {
 			p.Problems++

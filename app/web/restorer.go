@@ -118,7 +118,7 @@ func (run *restoreRun) pickedSummary(name, when string) string {
 	many := human.Count(run.Items, run.Noun)
 	incomplete := len(run.Total.Gaps) > 0
 	switch {
-	case run.Total.Comparison != nil && incomplete && !run.Changed: // the deleted items exist again
+	case incomplete && !run.Changed && (run.Total.Comparison != nil || !run.Total.Time.IsZero()): // the items exist already
 		return "No file was put back"
 	case run.Items > 1 && incomplete:
 		return fmt.Sprintf("Some of the %s may be missing or old", many)

@@ -39,9 +39,10 @@ type rewindView struct {
 	Backup   *snapshot.Snapshot
 	Incident *catalog.Incident // the incident that follows Backup
 	Preview  *catalog.Preview
-	Photos   []item     // some of those that would come back
-	Noun     string     // for the missing files
-	Problem  *pageError // why there is no preview
+	Photos   []item      // some of those that would come back
+	Noun     string      // for the missing files
+	Problem  *pageError  // why there is no preview
+	Earlier  advice.Hint // what to do if Backup is lost
 }
 
 // previewLink returns the URL that previews restoring folder from the snapshot with the given ID in modeMissing or
@@ -116,6 +117,9 @@ func (w *Web) rewind(r *http.Request) (page, error) {
 	p := page{Name: "rewind", Title: "Take back " + folder.Name(), Body: v}
 	if err := v.preview(ctx, cat, id); err != nil {
 		v.Problem = explain(err)
+		if lost := errors.Is(err, errBackupExpired) || v.Problem.status == http.StatusServiceUnavailable; lost {
+			v.Earlier = cat.EarlierHint(ctx, id, catalog.RestoreOptions{Path: folder.absolute(), Exact: !v.Missing, Missing: v.Missing})
+		}
 		p.Live = v.Problem.status == http.StatusServiceUnavailable
 	}
 	return p, nil
@@ -282,5 +286,19 @@ func (w *Web) dismiss(r *http.Request) error {
 		return fmt.Errorf("dismissing the alert: %w", err)
 	}
 	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The ransomware alert for " + displayPath(source) + " was dismissed"})
+	return nil
+}
+
+// dismissReminder ends the reminder of the source in the form field "path", so that the backups from the attack can expire.
+func (w *Web) dismissReminder(r *http.Request) error {
+	source := r.FormValue("path")
+	existed, err := w.config.Machine().Journal().DismissReminder(source)
+	if err != nil {
+		return fmt.Errorf("dismissing the reminder: %w", err)
+	}
+	if !existed {
+		return &pageError{http.StatusConflict, "This folder has no reminder.", nil}
+	}
+	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The reminder for " + displayPath(source) + " was dismissed"})
 	return nil
 }

@@ -217,7 +217,7 @@ func TestRewindAfterAttack(t *testing.T) {
 
 	u.submitRewind(u.form("exact"))
 	u.checkText("Your files are back as they were", `data-state="ok"`, "61 files restored", "Replaced/")
-	testfiles.WantEqual(t, u.files("/Replaced"), good)
+	testfiles.WantEqual(t, u.files("/Replaced", "/Later work *"), good)
 	undo := u.undoForm()
 
 	u.open("/")
@@ -257,8 +257,17 @@ func TestRansomwareClicks(t *testing.T) {
 	u.checkSuggestion(">Done<")
 	u.followLink("Done")
 	u.checkText("Everything is backed up")
-	testfiles.Must(t, os.RemoveAll(u.home("Replaced")))
-	testfiles.WantEqual(t, u.contents(), good)
+	restored := u.contents()
+	maps.DeleteFunc(restored, func(name, _ string) bool {
+		return strings.HasPrefix(name, "Replaced/") || strings.HasPrefix(name, "Later work ")
+	})
+	testfiles.WantEqual(t, restored, good)
+
+	// The advice about the key stays until the user dismisses it.
+	u.checkText("Finish up after the attack", "The malware may have copied your backup key")
+	u.submit("/dismiss/rewind", url.Values{"path": {u.find(`dismiss/rewind"(?s:.*?)name="path" value="([^"]+)"`)}}, http.StatusSeeOther)
+	u.open("/")
+	u.checkText("!Finish up after the attack")
 }
 
 // The disk cannot hold both the encrypted files and the restored ones.
@@ -285,7 +294,7 @@ func TestRewindMakesRoom(t *testing.T) {
 		u.checkText("it has only", `!value="exact"`)
 		u.submitRewind(u.form(mode))
 		u.checkText("Your files are back as they were", "To make room", "!Nothing was deleted", `!name="run"`)
-		testfiles.WantEqual(t, testfiles.Describe(t, disk, "/Replaced"), good)
+		testfiles.WantEqual(t, testfiles.Describe(t, disk, "/Replaced", "/Later work *"), good)
 	}
 }
 
@@ -321,6 +330,17 @@ func TestRewindAfterDeletion(t *testing.T) {
 	// Writing nothing is not a success, and must not offer to undo the restore before it.
 	u.submitRewind(form)
 	u.checkText("No file was put back", `data-state="problem"`, `!name="run"`)
+}
+
+func TestRenamedFolderIsNotDeleted(t *testing.T) {
+	u := newRewindUser(t)
+	testfiles.Must(t, os.Rename(u.home("Photos/Rome"), u.home("Photos/Italy")))
+	u.backUp(time.Now())
+
+	u.open("/files?path=~/Photos")
+	u.checkText("Moved today", "!Deleted today", "!was deleted")
+	u.open("/files?path=~/Photos/Rome")
+	u.checkText("was moved or renamed")
 }
 
 func TestDismissAlert(t *testing.T) {
@@ -409,7 +429,7 @@ func TestRewindRefusals(t *testing.T) {
 
 	u.submit("/files/back", form, http.StatusGone)
 	u.open(rewindLink("~", b.ID))
-	u.checkText("This backup no longer exists", `!name="mode"`, "Choose another time")
+	u.checkText("This backup no longer exists", `!name="mode"`, "Choose another time", "use the earlier one from")
 	testfiles.WantEqual(t, u.files(), before)
 }
 
@@ -445,7 +465,7 @@ func TestTimelineFindsSlowAttack(t *testing.T) {
 	u.followLink("20 encrypted")
 	u.followLink("<svg.*Take everything back")
 	u.submitRewind(u.form("exact"))
-	testfiles.WantEqual(t, u.files("/Replaced"), good)
+	testfiles.WantEqual(t, u.files("/Replaced", "/Later work *"), good)
 }
 
 // A hint to restore the missing files must not lead to a button that changes the others, even if no incident is known.

@@ -130,6 +130,7 @@ func (w *Web) routes() http.Handler {
 		"GET /files/result":     w.result,
 		"POST /files/undo":      w.do(w.undo, "/files/result"),
 		"POST /dismiss":         w.do(w.dismiss, "/?done=dismissed"),
+		"POST /dismiss/rewind":  w.do(w.dismissReminder, "/?done=released"),
 		"POST /dismiss/folder":  w.operate(acceptOmission(false), "Saved", "/?done=saved"),
 		"POST /dismiss/cloud":   w.operate(acceptOmission(true), "Saved", "/?done=saved"),
 		"GET /activity":         w.show(w.activity),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
+	"path"
 	"slices"
 
 	"coffer/backup/internal/chunk"
@@ -44,7 +45,7 @@ func Compare(ctx context.Context, old, fresh Tree, o Options) (Summary, error) {
 		return Summary{}, err
 	}
 
-	c := &comparison{Options: o, old: old, fresh: fresh, seed: maphash.MakeSeed(), newContents: make(map[uint64]bool)}
+	c := newComparison(old, fresh, o)
 	if before != nil {
 		c.summary.Total = int(before.Count)
 		c.summary.Visible.Total = int(before.Count)
@@ -62,6 +63,43 @@ func Compare(ctx context.Context, old, fresh Tree, o Options) (Summary, error) {
 	}
 	c.classify()
 	return c.summary, nil
+}
+
+// Moved returns the paths of old that fresh has elsewhere: files whose content has appeared under another name, and
+// directories that have lost only such files. A file that has moved into a hidden directory, such as the trash, counts as
+// deleted instead.
+func Moved(ctx context.Context, old, fresh Tree) (map[string]bool, error) {
+	c := newComparison(old, fresh, Options{})
+	if err := c.walk(ctx, dirContext{path: "/"}, &old.Root, &fresh.Root); err != nil {
+		return nil, err
+	}
+
+	added, visible := make(map[uint64]bool), make(map[uint64]bool)
+	for _, d := range c.dirs {
+		for _, f := range d.added {
+			added[f.content] = true
+			visible[f.content] = visible[f.content] || !d.managed
+		}
+	}
+
+	moved := make(map[string]bool)
+	for _, d := range c.dirs {
+		for _, f := range d.removed {
+			if f.size == 0 { // all empty files look alike
+				continue
+			}
+			found := visible[f.content] || (d.managed && added[f.content])
+			for name := tree.Join(d.path, f.name); name != "/"; name = path.Dir(name) {
+				soFar, known := moved[name]
+				moved[name] = found && (soFar || !known)
+			}
+		}
+	}
+	return moved, nil
+}
+
+func newComparison(old, fresh Tree, o Options) *comparison {
+	return &comparison{Options: o, old: old, fresh: fresh, seed: maphash.MakeSeed(), newContents: make(map[uint64]bool)}
 }
 
 // comparison is the state of one call of [Compare]. It first collects the directories that differ, and classifies

@@ -72,7 +72,6 @@ type Observation struct {
 	summary       Summary
 	attack        Finding
 	outages       []poolOutage
-	undone        []Deletion // earlier mass deletions whose files are back
 }
 
 // Observe compares the new snapshot s with the previous backup to detect mass deletions, ransomware and the loss of a
@@ -128,9 +127,6 @@ func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 	sameKey := o.previous.key == o.now.key
 	o.Differs = !o.previous.Same(o.now) && (sameKey || err != nil || o.summary.Differs())
 	d.addOutages(ctx, o)
-	if o.summary.Added > 0 {
-		o.undone = d.undoneDeletions(ctx, r, o.now)
-	}
 
 	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups.
 	suspicious := o.summary.Visible.Encrypted > 0 || o.summary.Encrypted >= manyEncrypted
@@ -139,31 +135,6 @@ func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 		d.warn(err)
 	}
 	return o, r
-}
-
-// undoneDeletions returns the recorded mass deletions whose files are back in the snapshot now, for example from the
-// trash. Up to a tenth may be missing, because the comparison also counts files that were deleted on other occasions.
-func (d *Detector) undoneDeletions(ctx context.Context, r Record, now Tree) (undone []Deletion) {
-	events := r.Deletions(now.Time)
-	if len(events) == 0 {
-		return nil
-	}
-
-	all := d.allTrees(ctx, now.Source)
-	for _, event := range events {
-		i := slices.IndexFunc(all, func(t Tree) bool { return t.ID == event.Before.ID })
-		if i < 0 {
-			continue
-		}
-		options := d.options
-		options.Folder = path.Join("/", strings.TrimPrefix(event.Path, event.Source))
-		since, err := Compare(ctx, all[i], now, options)
-		d.warn(err)
-		if err == nil && 10*since.Deleted <= event.Files {
-			undone = append(undone, event)
-		}
-	}
-	return undone
 }
 
 // previous returns the last complete snapshot of the same source as s, or the zero Tree. It considers this repository's
@@ -352,14 +323,6 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 		return age > eventRetention || (age > deletionWindow && !d.Summary.ManyDeleted())
 	})
 
-	// From now on, an undone restore shows as a new deletion.
-	for i := range r.Tallies {
-		r.Tallies[i].UndoID = ""
-	}
-	for _, event := range o.undone {
-		r.markRestored(event, "")
-	}
-
 	// Deletions that are part of an attack are undone by the rewind. Later ones are reported even if the alert is ignored.
 	partOfAttack := r.Alert != nil && o.summary.Encrypted > 0
 	if o.Previous != nil && !partOfAttack {
@@ -410,31 +373,29 @@ func (o *Observation) addToTally(r *Record) (event Deletion, isNew bool) {
 // recount replaces the counts of d with those of this backup, which was compared with the same snapshot. Its results are
 // those of [Observation.addToTally].
 func (o *Observation) recount(d *deletionTally, source string) (event Deletion, isNew bool) {
-	wasOpen := d.Summary.ManyDeleted() && !d.Restored
-	if d.Summary.ManyDeleted() && !o.summary.ManyDeleted() {
-		d.Restored = true
+	wasEvent := d.Summary.ManyDeleted()
+	if wasEvent && !o.summary.ManyDeleted() {
 		return Deletion{}, false
 	}
 
 	before := d.event(source)
-	if !wasOpen && o.summary.ManyDeleted() {
+	if !wasEvent && o.summary.ManyDeleted() {
 		d.Time = o.now.Time
 	}
 	d.Summary = o.summary
-	d.Restored = false
 	event = d.event(source)
-	return event, o.summary.ManyDeleted() && (!wasOpen || before.Path != event.Path)
+	return event, o.summary.ManyDeleted() && (!wasEvent || before.Path != event.Path)
 }
 
 // continues reports whether this backup's deletions should be added to d, a running total of recent deletions. It
 // returns false if:
-//   - d started more than deletionWindow ago, or its files are back;
+//   - d started more than deletionWindow ago;
 //   - the source has since grown back to its earlier size, so the snapshot from before d may lack the newly deleted
 //     files; or
 //   - either deletion is large and the two are in unrelated folders.
 func (o *Observation) continues(d deletionTally) bool {
 	grownBack := o.Previous.Root.Count >= d.Entries+uint64(d.Summary.Emptied)
-	if o.now.Time.Sub(d.Time) > deletionWindow || d.Restored || grownBack {
+	if o.now.Time.Sub(d.Time) > deletionWindow || grownBack {
 		return false
 	}
 	if !d.Summary.ManyDeleted() && !o.summary.ManyDeleted() {

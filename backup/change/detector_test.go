@@ -316,6 +316,30 @@ func TestRewindIsNotReportedAsDeletion(t *testing.T) {
 	m.hasEvents()
 }
 
+func TestMoved(t *testing.T) {
+	m := newMachine(t)
+	for _, name := range []string{"Rome/a", "Rome/day/b", "Mixed/moved", "Mixed/deleted", "trashed", "stays"} {
+		m.create("files/" + name)
+	}
+	before := m.backUp()
+	m.move("files/Rome", "files/Italy")
+	m.move("files/Mixed/moved", "files/moved")
+	m.move("files/trashed", "files/.Trash/trashed")
+	m.remove("files/Mixed")
+
+	repo := m.repos[0]
+	got, err := change.Moved(t.Context(), repo.Tree(before), repo.Tree(m.backUp()))
+	m.check(err)
+	for name, want := range map[string]bool{
+		"/Rome": true, "/Rome/day/b": true, "/Mixed/moved": true,
+		"/Mixed": false, "/Mixed/deleted": false, "/trashed": false, "/stays": false,
+	} {
+		if got[name] != want {
+			t.Errorf("%s: moved is %v", name, got[name])
+		}
+	}
+}
+
 // After the user has deleted the encrypted files, the fullest snapshot is not the one to suggest.
 func TestDeletedSkipsEncryptedSnapshot(t *testing.T) {
 	m, first := newMachineWithFiles(t)

@@ -31,7 +31,8 @@ type Ref struct {
 
 func refOf(s *snapshot.Snapshot) Ref { return Ref{ID: s.ID, Time: s.Time, Order: s.Order()} }
 
-// Deletion records that many files have disappeared from a source. It requires no response from the user.
+// Deletion records that many files have disappeared from a source. It is a fact that requires no response, so it stays
+// listed for a week even if the files come back.
 type Deletion struct {
 	Source string
 	Path   string // the affected folder, written like the name of a source, such as "~/Photos"
@@ -50,7 +51,8 @@ func (d Deletion) Notice() report.Gap {
 	}
 }
 
-// Alert is a warning that ransomware may have encrypted files of a source. It stays open until it is dismissed.
+// Alert is a warning that ransomware may have encrypted files of a source. It stays open until it is dismissed, or until a
+// rewind turns it into a [Reminder].
 type Alert struct {
 	Source string    `json:"source"`
 	Files  int       `json:"files"`  // that look encrypted
@@ -134,7 +136,7 @@ type Record struct {
 	Tallies     []deletionTally `json:"declines,omitempty"` // oldest first
 	PoolOutages []poolOutage    `json:"absences,omitempty"`
 	DismissedAt *time.Time      `json:"dismissed,omitempty"` // signs from before this time raise no alert
-	Rewind      *rewind         `json:"rewind,omitempty"`
+	Reminder    *Reminder       `json:"rewind,omitempty"`
 
 	LatestOrder    time.Time `json:"latest,omitzero"`   // the order of the last snapshot at any target, complete or not
 	DismissedOrder time.Time `json:"accepted,omitzero"` // see [snapshot.Exceptions.Dismissed]
@@ -143,21 +145,41 @@ type Record struct {
 	DisksChanged time.Time `json:"disks_changed,omitzero"` // snapshots up to this order have an outdated list
 }
 
-// rewind is the last restore that closed an alert, with the state that undoing it returns to.
-type rewind struct {
+// Reminder is what remains of an alert after a rewind. It holds the snapshots from the last clean one to the rewind, until
+// the user dismisses it.
+type Reminder struct {
+	Alert Alert     `json:"alert"`
+	Until time.Time `json:"until,omitzero"` // the order of the last snapshot before the rewind; zero if 1.0.0-rc.3 made it
+
+	// Undoing the rewind returns to the alert and to these.
 	UndoID      string     `json:"undo_id"`
-	Alert       Alert      `json:"alert"`
 	DismissedAt *time.Time `json:"dismissed,omitempty"`
+	Earlier     *Reminder  `json:"earlier,omitempty"` // of a previous attack; it keeps holding its snapshots
 }
+
+// Notice describes the reminder, with the steps that end it.
+func (r Reminder) Notice() report.Gap {
+	source, before := r.Alert.Source, r.Alert.Before
+	return report.Gap{
+		Kind: report.Ransomware,
+		Text: fmt.Sprintf("You rewound %s after a ransomware alert. The backups from %s up to the rewind are kept for now.",
+			human.Folder(source), when(before.Time)),
+		Hint: advice.Say("Check that your files open.").
+			Do(ReplaceKeyAdvice, action.ReplaceKey).
+			Do("Then let those backups expire", action.DismissReminder.For(source)).
+			Do("If files are still damaged, rewind again first", action.RestoreExact.For(source, before.ID)),
+	}
+}
+
+// ReplaceKeyAdvice introduces the advice to replace the key after an attack.
+const ReplaceKeyAdvice = "The malware may have copied your backup key, so replace it"
 
 // deletionTally accumulates the deletions of consecutive backups. It becomes a [Deletion] once it is large enough.
 type deletionTally struct {
-	Time     time.Time `json:"time"`
-	Before   Ref       `json:"before"`
-	Entries  uint64    `json:"entries"` // in Before
-	Summary  Summary   `json:"summary"`
-	Restored bool      `json:"back,omitempty"` // the files have been restored
-	UndoID   string    `json:"undo,omitempty"` // of that restore, until a backup has seen the files
+	Time    time.Time `json:"time"`
+	Before  Ref       `json:"before"`
+	Entries uint64    `json:"entries"` // in Before
+	Summary Summary   `json:"summary"`
 }
 
 // poolOutage is a directory that has lost files together with a disk of its storage pool. Unlike other disks, that one
@@ -177,10 +199,10 @@ func (d deletionTally) isEvent(now time.Time) bool {
 	return d.Summary.ManyDeleted() && now.Sub(d.Time) < eventRetention
 }
 
-// Deletions returns the mass deletions of the past week whose files are not back, oldest first.
+// Deletions returns the mass deletions of the past week, oldest first.
 func (r Record) Deletions(now time.Time) (events []Deletion) {
 	for _, d := range r.Tallies {
-		if d.isEvent(now) && !d.Restored {
+		if d.isEvent(now) {
 			events = append(events, d.event(r.Source))
 		}
 	}
@@ -198,19 +220,21 @@ func (d deletionTally) event(source string) Deletion {
 	}
 }
 
-// SnapshotsToKeep returns the snapshots to retain because they hold the files of a recent mass deletion or a pool's
-// missing disk. That includes deletions whose files are back, since a few may still be missing and the restore may be
-// undone.
-func (r Record) SnapshotsToKeep(now time.Time) (refs []Ref) {
-	for _, d := range r.Tallies {
-		if d.isEvent(now) {
-			refs = append(refs, d.Before)
-		}
+// Pins returns the snapshots to retain because of a reminder, or because they hold the files of a recent mass deletion or a
+// pool's missing disk.
+func (r Record) Pins(now time.Time) (pins []snapshot.Pin) {
+	pin := func(from, to time.Time) { pins = append(pins, snapshot.Pin{Source: r.Source, From: from, To: to}) }
+	for held := r.Reminder; held != nil; held = held.Earlier {
+		clean := held.Alert.Before.Order
+		pin(clean, slices.MaxFunc([]time.Time{clean, held.Until}, time.Time.Compare))
+	}
+	for _, d := range r.Deletions(now) {
+		pin(d.Before.Order, d.Before.Order)
 	}
 	for _, a := range r.PoolOutages {
-		refs = append(refs, a.Before)
+		pin(a.Before.Order, a.Before.Order)
 	}
-	return refs
+	return pins
 }
 
 // Read returns the record of a source. After an error, the record is empty.
@@ -223,7 +247,7 @@ func (j Journal) Read(source string) (Record, error) {
 	return r, nil
 }
 
-// Dismiss closes the alert of a source, and reports whether one was open.
+// Dismiss closes the alert of a source and declares its signs harmless. It reports whether one was open.
 func (j Journal) Dismiss(source string) (wasOpen bool, err error) {
 	err = j.update(source, func(r *Record) {
 		wasOpen = r.Alert != nil
@@ -249,53 +273,39 @@ func (j Journal) Inherit(s *snapshot.Snapshot, alert *Alert) error {
 	})
 }
 
-// MarkRestored records that the files of a mass deletion have been restored, which ends its warning. undoID identifies that
-// restore for [Journal.MarkUndone].
-func (j Journal) MarkRestored(event Deletion, undoID string) error {
-	return j.update(event.Source, func(r *Record) { r.markRestored(event, undoID) })
+// DismissReminder ends the reminder of a source, and reports whether it had one. The signs of the attack still count against
+// the snapshots that show them.
+func (j Journal) DismissReminder(source string) (existed bool, err error) {
+	err = j.update(source, func(r *Record) {
+		existed = r.Reminder != nil
+		r.Reminder = nil
+	})
+	return existed, err
 }
 
-func (r *Record) markRestored(event Deletion, undoID string) {
-	for i, d := range r.Tallies {
-		if d.Before.ID == event.Before.ID && d.event(r.Source).Path == event.Path {
-			r.Tallies[i].Restored = true
-			r.Tallies[i].UndoID = undoID
-		}
-	}
-}
-
-// MarkRewound closes a source's ransomware alert after the whole source has been restored to a time before the attack.
-// undoID identifies that restore for [Journal.MarkUndone].
+// MarkRewound turns a source's ransomware alert into a reminder, because the source has been rewound to a time before the
+// attack. undoID identifies that restore for [Journal.MarkUndone].
 func (j Journal) MarkRewound(source, undoID string) error {
 	return j.update(source, func(r *Record) {
 		if r.Alert != nil {
-			r.Rewind = &rewind{UndoID: undoID, Alert: *r.Alert, DismissedAt: r.DismissedAt}
+			r.Reminder = &Reminder{Alert: *r.Alert, Until: r.LatestOrder, UndoID: undoID, DismissedAt: r.DismissedAt, Earlier: r.Reminder}
 			r.closeAlert()
 		}
 	})
 }
 
-// MarkUndone reopens the ransomware alert and the mass deletions that were closed by the restore with the given undoID. The
-// next backup cannot be relied on to raise them again: if no backup ran between the restore and the undo, it sees no
-// change.
+// MarkUndone reopens the ransomware alert that the restore with the given undoID has turned into a reminder. The next backup
+// cannot be relied on to raise it again: if no backup ran between the restore and the undo, it sees no change.
 func (j Journal) MarkUndone(source, undoID string) error {
-	closed := func(d deletionTally) bool { return d.UndoID != "" && d.UndoID == undoID }
-
 	// An undo must work on a full disk, where even the lock file may not fit.
-	if r, err := j.Read(source); err == nil && r.Rewind == nil && !slices.ContainsFunc(r.Tallies, closed) {
+	if r, err := j.Read(source); err == nil && r.Reminder == nil {
 		return nil
 	}
 	return j.update(source, func(r *Record) {
-		if r.Rewind != nil && r.Rewind.UndoID == undoID {
-			r.Alert = &r.Rewind.Alert
-			r.DismissedAt = r.Rewind.DismissedAt
-			r.Rewind = nil
-		}
-		for i, d := range r.Tallies {
-			if closed(d) {
-				r.Tallies[i].Restored = false
-				r.Tallies[i].UndoID = ""
-			}
+		if undone := r.Reminder; undone != nil && undone.UndoID == undoID {
+			r.Alert = &undone.Alert
+			r.DismissedAt = undone.DismissedAt
+			r.Reminder = undone.Earlier
 		}
 	})
 }

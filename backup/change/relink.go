@@ -24,8 +24,8 @@ func (j Journal) Relink(source string, all []*snapshot.Snapshot) error {
 		if r.Alert != nil {
 			relink(&r.Alert.Before)
 		}
-		if r.Rewind != nil {
-			relink(&r.Rewind.Alert.Before)
+		if r.Reminder != nil {
+			relink(&r.Reminder.Alert.Before)
 		}
 		for i := range r.Tallies {
 			relink(&r.Tallies[i].Before)

@@ -69,9 +69,10 @@ func (s Summary) LooksEncrypted() bool {
 }
 
 // MostlyDeleted reports whether at least half of the folder is gone.
-func (s Summary) MostlyDeleted() bool {
-	return s.isHalf(s.Deleted) || s.Visible.isHalf(s.Visible.Deleted)
-}
+func (s Summary) MostlyDeleted() bool { return s.isHalf(s.Deleted) || s.MostVisibleDeleted() }
+
+// MostVisibleDeleted is like [Summary.MostlyDeleted], but ignores the directories that programs manage.
+func (s Summary) MostVisibleDeleted() bool { return s.Visible.isHalf(s.Visible.Deleted) }
 
 // ManyDeleted reports whether the deletion is large enough to tell the user.
 func (s Summary) ManyDeleted() bool { return s.Visible.Deleted >= manyDeleted || s.MostlyDeleted() }

@@ -126,7 +126,7 @@ func parse(t *testing.T, lines []string) []Backup {
 			case word[0] == '=':
 				s.MachineID = word
 			case strings.HasPrefix(word, "seen"):
-				s.Succession = s.Succession.With(all[word[4]-'1'].Snapshot, "/")
+				s.Succession = s.Succession.With(all[word[4]-'1'].Snapshot)
 			case changed == "?":
 				s.Unread = append(s.Unread, snapshot.Unread{Path: "/" + name, Missing: true})
 				repo.files[s]["/"+name] = snapshot.Entry{Type: "file", Missing: true}
@@ -268,7 +268,7 @@ func TestChoose(t *testing.T) {
 			backups: []string{"B /h f@1 g@1", "A /h checkpoint f@1", "A /h =2 seen2 f@1"}},
 		{name: "succession/a fresh default does not outrank the predecessor's file", path: "/h/f", want: "/h/f=2 !unrestored 1",
 			backups: []string{"A /h f@1", "A /h =2 f@2"}},
-		{name: "succession/a backup settles nothing", path: "/h", want: "/h=4 !unrestored 2",
+		{name: "succession/a backup sets no watermark", path: "/h", want: "/h=4 !unrestored 2",
 			backups: []string{"A /h f@1", "B /h f@1 g@2", "B /h =2", "A /h =2 new@4"}},
 		{name: "succession/the offline snapshot and the one within reach", path: "/h", want: "/h=4 !unrestored 3 !unrestored 1",
 			backups: []string{"A /h f@1", "B /h offline f@2", "B /h offline f@3", "A /h =2"}},
@@ -296,17 +296,10 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h in/f@1", "A /h =2", "A /h/in =2 f@3"}},
 		{name: "succession/predecessor had both sources", path: "/h/in", want: "/h/in=4 !unrestored 2",
 			backups: []string{"A /h +/h/in in/f@1", "A /h/in +/h f@1", "A /h =2 +/h/in", "A /h/in =2 +/h"}},
-		{name: "succession/the restored backup lacked a file", path: "/h", want: "/h=3 !unrestored 1",
+		{name: "succession/a watermark covers all paths", path: "/h", want: "/h=3",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
-		{name: "succession/the unrestored backup lacks a file", path: "/h", want: "/h=3 !unrestored 2 !unrestored 1",
+		{name: "succession/only the last backup is reported", path: "/h", want: "/h=3 !unrestored 2",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@1 g@?", "B /h =2"}},
-		{name: "succession/no backup had that file", path: "/h", want: "/h=3",
-			backups: []string{"A /h =1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
-		{name: "succession/that file has been restored too", path: "/h", want: "/h=3",
-			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 seen1 f@1 g@3"}},
-		{name: "succession/the restored backup had an old copy of a disk", path: "/h/card", want: "/h/card=4 !unrestored 2",
-			backups: []string{"A /h =1 card/f@1", "B /h =1 card/f@1 card/g@2", "A /h =1 -card:1 card/f@1",
-				"A /h =2 seen3 card/f@1"}},
 
 		{name: "unread/later copy elsewhere", path: "/h", want: "/h=3 !newer 2",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!1"}},

@@ -23,9 +23,8 @@ type Gap struct {
 	// OnlyMissing means that Other may also have older versions than the plan, so it must not replace any file.
 	OnlyMissing bool
 
-	// Absent means that the plan lacks files at Path, so even an exact restore leaves those as they are. Partial means
-	// that it has others there, which may be newer than those of Other.
-	Absent, Partial bool
+	// Absent means that the plan lacks files at Path, so even an exact restore leaves those as they are.
+	Absent bool
 }
 
 func newGap(kind report.GapKind, format string, args ...any) Gap {

@@ -84,16 +84,14 @@ func (c *chooser) checkUnreadPath(ctx context.Context, b Backup, u snapshot.Unre
 	absent := u.Missing && (!u.Partial || (u.Reason != snapshot.NotMounted && u.Reason != snapshot.Interrupted))
 	for _, r := range later {
 		if r.Err != nil {
-			unknown := Unreadable(r.Backup, r.Err)
-			unknown.Absent = absent && r.Offline != ""
-			c.gaps = append(c.gaps, unknown)
+			c.gaps = append(c.gaps, Unreadable(r.Backup, r.Err))
 			continue
 		}
 
 		found := g
 		found.Other = r.Backup
 		found.OnlyMissing = u.Missing || u.Partial || u.MaybeNewer || u.Order.IsZero() || !r.Exact
-		found.Absent, found.Partial = absent, u.Partial
+		found.Absent = absent
 		has := "has a later one"
 		if u.Missing && !u.Partial {
 			has = "has a copy"

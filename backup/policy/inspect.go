@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -173,20 +174,18 @@ func (in *Inspection) DismissedNote() (note report.Gap, ok bool) {
 type Loss struct {
 	report.Gap
 	Before     *snapshot.Snapshot // has the files; nil if no such snapshot is known
+	Folder     string             // the local path that contains them; not set for a stored alert
 	SingleFile bool               // it is only one file
 }
 
-// Suspicious reports whether the user probably wants an earlier snapshot instead of the chosen one, because many files
-// look encrypted or most were deleted.
-func (in *Inspection) Suspicious() (loss Loss, ok bool) {
-	switch {
-	case in.Encrypted.LooksEncrypted():
-		text := in.Encrypted.Alert(in.name(in.selection.Path)).String()
-		return Loss{Gap: report.Gap{Kind: report.Ransomware, Text: text}, Before: in.Encrypted.Before.Snapshot}, true
-	case in.Deleted.MostlyDeleted():
-		return in.Deletion(in.Deleted), true
+// Encryption describes the files that look encrypted, if there are so many that the user probably wants an earlier snapshot
+// instead of the chosen one.
+func (in *Inspection) Encryption() (loss Loss, ok bool) {
+	if !in.Encrypted.LooksEncrypted() {
+		return Loss{}, false
 	}
-	return Loss{}, false
+	text := in.Encrypted.Alert(in.name(in.selection.Path)).String()
+	return Loss{Gap: report.Gap{Kind: report.Ransomware, Text: text}, Before: in.Encrypted.Before.Snapshot, Folder: in.selection.Path}, true
 }
 
 // Deletion describes the files that found, which is in.Deleted or in.DeletedLastHour, counts as deleted.
@@ -196,7 +195,9 @@ func (in *Inspection) Deletion(found change.Finding) Loss {
 	if files == 1 {
 		verb = "was"
 	}
-	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), in.name(in.selection.Path),
+	folder := filepath.Join(in.selection.Backup.LocalDir, found.Deletion().Folder)
+	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), in.name(folder),
 		human.When(found.Before.Time, time.Now()), verb)
-	return Loss{Gap: report.Gap{Kind: report.Deleted, Text: text}, Before: found.Before.Snapshot, SingleFile: files == 1}
+	gap := report.Gap{Kind: report.Deleted, Text: text, Paths: []string{folder}}
+	return Loss{Gap: gap, Before: found.Before.Snapshot, Folder: folder, SingleFile: files == 1}
 }

@@ -9,7 +9,6 @@ package policy
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"coffer/backup/choose"
 	"coffer/backup/snapshot"
@@ -45,28 +44,28 @@ func Machines(backups []Backup) (machines [][]Backup) {
 		machines = append(machines, own)
 	}
 
-	// Orders are comparable only within a lineage, so machines are ranked by time. A clock may have gone back, so a
-	// machine counts as no older than its earlier names. A time under an older key may be forged.
-	lastSaved := make(map[*snapshot.Snapshot]time.Time)
-	for _, own := range machines {
-		last := own[len(own)-1]
-		lastSaved[last.Snapshot] = last.Time
-		for _, other := range machines {
-			theirs := other[len(other)-1]
-			isEarlierName := last.Continues(theirs.Snapshot) && !theirs.Order().After(last.Order())
-			if isEarlierName && theirs.KeyAge <= last.KeyAge && theirs.Time.After(lastSaved[last.Snapshot]) {
-				lastSaved[last.Snapshot] = theirs.Time
-			}
-		}
-	}
-
 	slices.SortStableFunc(machines, func(a, b []Backup) int {
 		// A stolen machine has the newest key too once its history has been copied, but its last backup does not.
 		lastA, lastB := a[len(a)-1], b[len(b)-1]
-		return cmp.Or(NewestKey(a)-NewestKey(b), lastA.KeyAge-lastB.KeyAge,
-			lastSaved[lastB.Snapshot].Compare(lastSaved[lastA.Snapshot]), lastB.Order().Compare(lastA.Order()))
+		return cmp.Or(NewestKey(a)-NewestKey(b), lastA.KeyAge-lastB.KeyAge, lastB.Time.Compare(lastA.Time))
 	})
 	return machines
+}
+
+// IsReplaced reports whether one of machines, the result of [Machines], continues all backups of machine.
+func IsReplaced(machine []Backup, machines [][]Backup) bool {
+	last := machine[len(machine)-1].Snapshot
+	return slices.ContainsFunc(machines, func(other []Backup) bool {
+		// An attacker with an old key could claim to be the successor.
+		theirs := other[len(other)-1].Snapshot
+		keyLead := NewestKey(machine) - NewestKey(other)
+		if keyLead < 0 || !theirs.Continues(last) {
+			return false
+		}
+
+		// A renamed machine is listed under each of its names, and those continue each other.
+		return !last.Continues(theirs) || keyLead > 0 || snapshot.OldestFirst(theirs, last) > 0
+	})
 }
 
 // NewestKey returns the lowest [Backup.KeyAge] among backups, which must not be empty.

@@ -21,8 +21,8 @@ func TestOrderOfMachines(t *testing.T) {
 	}
 	tests := []struct {
 		name    string
-		backups []saved // oldest first
-		want    []string
+		backups []saved  // oldest first
+		want    []string // those that have been replaced end with "*"
 	}{
 		{
 			"a clock that was once ahead has left a retired machine's order in the future",
@@ -32,17 +32,17 @@ func TestOrderOfMachines(t *testing.T) {
 		{
 			"a machine is renamed while its clock is behind",
 			[]saved{{1, "desktop", 5, 5, 0}, {0, "old name", 9, 9, 0}, {0, "new name", 1, 10, 0}},
-			[]string{"new name", "old name", "desktop"},
+			[]string{"old name*", "desktop", "new name"},
 		},
 		{
 			"a former name does not gain from later backups",
 			[]saved{{0, "old name", 1, 1, 0}, {1, "laptop", 50, 50, 0}, {0, "new name", 51, 51, 0}},
-			[]string{"new name", "laptop", "old name"},
+			[]string{"new name", "laptop", "old name*"},
 		},
 		{
 			"a forgery with an old key is dated in the future",
 			[]saved{{1, "forged", 365, 1, 1}, {1, "retired", 2, 2, 0}, {0, "laptop", 90, 90, 0}},
-			[]string{"laptop", "retired", "forged"},
+			[]string{"laptop", "retired", "forged*"},
 		},
 	}
 	start := time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
@@ -59,8 +59,13 @@ func TestOrderOfMachines(t *testing.T) {
 			}
 
 			var got []string
-			for _, own := range policy.Machines(backups) {
-				got = append(got, own[0].Host)
+			all := policy.Machines(backups)
+			for _, own := range all {
+				name := own[0].Host
+				if policy.IsReplaced(own, all) {
+					name += "*"
+				}
+				got = append(got, name)
 			}
 			if !slices.Equal(got, tt.want) {
 				t.Errorf("got %q, want %q", got, tt.want)

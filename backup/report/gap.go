@@ -19,7 +19,7 @@ type Gap struct {
 	Hint advice.Hint `json:"hint,omitempty"` // what to do, if there is a remedy
 
 	// Paths lists the files or directories that damage has kept from being restored, of which Text shows only a few, or
-	// the one that the backup did not read.
+	// the one that the backup did not read, or the folder from which files were deleted.
 	Paths []string `json:"paths,omitempty"`
 
 	// Time is when a backup last read such a path, if that is known.
@@ -45,16 +45,15 @@ const (
 
 // Another snapshot may be a better choice.
 const (
-	Newer        GapKind = "newer"         // it has newer files
-	LaterWork    GapKind = "later work"    // its other versions were put in a separate folder; this is only ever a note
-	Unrestored   GapKind = "unrestored"    // a previous machine made it, and its successor has not restored it
-	Deleted      GapKind = "deleted"       // it has files that were deleted afterwards
-	Ransomware   GapKind = "ransomware"    // it has the originals of files that look encrypted
-	Offline      GapKind = "offline"       // its target is unreachable
-	NoAccessKey  GapKind = "no access key" // its bucket needs an access key, or one with more permissions
-	ReplacedKey  GapKind = "replaced key"  // only a newer key opens it
-	OtherMachine GapKind = "other machine" // another machine has made it
-	Unconfirmed  GapKind = "unconfirmed"   // it may be an attacker's, and nobody was there to decide
+	Newer       GapKind = "newer"         // it has newer files
+	LaterWork   GapKind = "later work"    // its other versions were put in a separate folder; this is only ever a note
+	Unrestored  GapKind = "unrestored"    // a previous machine made it, and its successor has not restored it
+	Deleted     GapKind = "deleted"       // it has files that were deleted afterwards
+	Ransomware  GapKind = "ransomware"    // it has the originals of files that look encrypted
+	Offline     GapKind = "offline"       // its target is unreachable
+	NoAccessKey GapKind = "no access key" // its bucket needs an access key, or one with more permissions
+	ReplacedKey GapKind = "replaced key"  // only a newer key opens it
+	Unconfirmed GapKind = "unconfirmed"   // it may be an attacker's, and nobody was there to decide
 )
 
 // The operation has left something undone.
@@ -62,7 +61,7 @@ const (
 	NotRead        GapKind = "not read"        // a file or a backup could not be read this time
 	NotWritten     GapKind = "not written"     // a file could not be restored
 	Skipped        GapKind = "skipped"         // files were not restored, because restoring them in place would do harm
-	NothingMissing GapKind = "nothing missing" // a restore of missing files has found none
+	NothingMissing GapKind = "nothing missing" // a restore has found nothing to write
 	Blocked        GapKind = "blocked"         // a restore would refuse to start, for lack of space or because of open files
 	Private        GapKind = "private"         // a new directory or a copy is closed to other users; this is only ever a note
 	Failed         GapKind = "failed"          // any other step has failed

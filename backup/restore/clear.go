@@ -108,7 +108,7 @@ func (r *restorer) clear(d *outDir, name string) {
 	case some:
 		err = r.clearInside(d, name)
 	default:
-		err = r.moveToReplaced(d, &tree.Entry{Name: name})
+		err = r.moveExtra(d, name)
 	}
 	if unlessGone(err) != nil {
 		r.log.Failed(tree.Join(d.path, name), err)
@@ -117,8 +117,26 @@ func (r *restorer) clear(d *outDir, name string) {
 
 // clearInside moves the contents of the named subdirectory of d to the Replaced folder entry by entry. It is used
 // when the subdirectory cannot be moved as a whole because some of its files must stay.
-func (r *restorer) clearInside(d *outDir, name string) (err error) {
-	sub := &outDir{
+func (r *restorer) clearInside(d *outDir, name string) error {
+	sub, err := r.openExtra(d, name)
+	if err != nil {
+		return err
+	}
+
+	// finishDirs restores the mode of each directory in the list.
+	r.dirs = append(r.dirs, sub)
+
+	names, err := sub.Names()
+	for _, n := range names {
+		r.clear(sub, n)
+	}
+	return err
+}
+
+// openExtra opens the named subdirectory of d, which the snapshot lacks, in order to move entries out of it. The caller
+// must restore its mode.
+func (r *restorer) openExtra(d *outDir, name string) (sub *outDir, err error) {
+	sub = &outDir{
 		parent:   d,
 		name:     name,
 		path:     tree.Join(d.path, name),
@@ -127,22 +145,14 @@ func (r *restorer) clearInside(d *outDir, name string) (err error) {
 	}
 	var old tree.Entry
 	if err := d.Stat(name, &old); err != nil {
-		return err
+		return nil, err
 	}
 	sub.Dir, sub.oldMode, err = openUnlocked(d.Dir, name)
 	if err != nil {
-		return err
+		return nil, err
 	}
-
-	// finishDirs restores the mode of each directory in the list.
 	r.noteExistingDir(sub, &old)
-	r.dirs = append(r.dirs, sub)
-
-	names, err := sub.Names()
-	for _, n := range names {
-		r.clear(sub, n)
-	}
-	return err
+	return sub, nil
 }
 
 // protects reports whether some or all of the named file or directory is protected from cleanup. The cleanup

@@ -31,6 +31,7 @@ type outDir struct {
 	ownsNewFiles bool         // new files get the owner and group of this process
 	mounted      bool         // something is mounted here
 	replaced     *replacedDir // receives the files that are replaced in this directory
+	later        *outDir      // its counterpart in [Options.Later], once that is needed; guarded by restorer.laterMu
 }
 
 // relPathOf returns the path of name, relative to the folder into which the files are restored.
@@ -139,6 +140,7 @@ func unlockPath(path string) (oldMode uint32) {
 // log. The name must not exist yet.
 func (r *restorer) createDir(up, d *outDir) (err error) {
 	d.created = true
+	r.created.Add(1)
 	r.prepareChange(up)
 	r.undo.add(up.relPathOf(d.name), undoStep{Type: tree.Dir})
 	if err := up.Mkdir(d.name); err != nil {

@@ -33,11 +33,13 @@ type replacedDir struct {
 	dirs map[*outDir]keptDir // by the directory that the files came from; nil: nothing was replaced yet
 }
 
-// keptDir is an open directory at or below Replaced/TIME, which keeps replaced files.
+// keptDir is an open directory at or below Replaced/TIME or [Options.Later], which keeps replaced files.
 type keptDir struct {
 	*osfs.Dir
 	path string // below the destination
 	top  string // the part of path up to Replaced/TIME
+
+	files int // how many are about to move here; see [restorer.prepareMove]
 }
 
 // open returns the folder in which to keep the old versions of d's files. It creates the folder under Replaced/TIME on
@@ -79,7 +81,7 @@ func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
 // make creates the folder Replaced/TIME. If this name is taken, it appends a number.
 func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
 	r.prepareChange(rd.top)
-	parent, err := rd.openParent(r)
+	parent, err := rd.openParent(r, Replaced)
 	if err != nil {
 		return k, err
 	}
@@ -109,24 +111,24 @@ func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
 	return k, nil
 }
 
-// openParent opens the "Replaced" folder, creating it if necessary. An existing folder keeps its attributes, because
-// it may be the user's own.
-func (rd *replacedDir) openParent(r *restorer) (*osfs.Dir, error) {
+// openParent opens the named folder at the top, such as "Replaced", creating it if necessary. An existing folder keeps
+// its attributes, because it may be the user's own.
+func (rd *replacedDir) openParent(r *restorer, name string) (*osfs.Dir, error) {
 	var existing tree.Entry
-	err := rd.top.Stat(Replaced, &existing)
+	err := rd.top.Stat(name, &existing)
 	if err == nil && existing.Type != tree.Dir {
 		return nil, errors.New("a symlink or file has this name: rename it and restore again")
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		r.undo.add(rd.top.relPathOf(Replaced), undoStep{Type: tree.Dir})
-		return r.ensureDir(rd.top.Dir, Replaced, rd.top.Dir, 0o700)
+		r.undo.add(rd.top.relPathOf(name), undoStep{Type: tree.Dir})
+		return r.ensureDir(rd.top.Dir, name, rd.top.Dir, 0o700)
 	}
 
 	var top tree.Entry
 	if err := rd.top.Stat("", &top); err != nil {
 		return nil, err
 	}
-	parent, err := rd.top.Dir.Dir(Replaced)
+	parent, err := rd.top.Dir.Dir(name)
 	if err != nil {
 		return nil, err
 	}
@@ -162,16 +164,23 @@ func (r *restorer) ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode ui
 	return d, nil
 }
 
-// prepareMove logs that the old file is about to move from d to the "Replaced" folder, so that the move can be undone.
-// s is the template for the log entry. The caller must then move the file to the returned directory.
-func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s undoStep) (keptDir, error) {
+// prepareMove logs that the old file is about to move from d to the "Replaced" folder or the later work, so that the move
+// can be undone. s is the template for the log entry. The caller must then move the file to the returned directory.
+func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s undoStep) (kept keptDir, err error) {
 	if r.holdsOwn(old) {
 		return keptDir{}, errHoldsOwn
 	}
-	kept, err := d.replaced.open(r, d)
+
+	files, later := r.countFiles(d.Dir, old.Name, tree.Join(d.rel, old.Name))
+	if later > 0 && later == files {
+		kept, err = r.prepareLater(d, old.Name)
+	} else {
+		kept, err = d.replaced.open(r, d)
+	}
 	if err != nil {
 		return kept, err
 	}
+	kept.files = files
 
 	r.prepareChange(d)
 	s.Kept = []byte(kept.path + "/" + old.Name)
@@ -181,7 +190,8 @@ func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s undoStep) (keptDir,
 	return kept, nil
 }
 
-// moveToReplaced moves an existing file, described by old, from the directory d to the Replaced folder.
+// moveToReplaced moves an existing file, described by old, from the directory d to the Replaced folder or the later
+// work.
 func (r *restorer) moveToReplaced(d *outDir, old *tree.Entry) error {
 	kept, err := r.prepareMove(d, old, undoStep{})
 	if err != nil {
@@ -200,7 +210,7 @@ func (r *restorer) moveAway(d *outDir, name string, kept keptDir) error {
 
 func (r *restorer) reportMoved(d *outDir, name string, kept keptDir) {
 	r.log.Replaced(tree.Join(d.path, name), tree.Join(r.options.To, kept.path+"/"+name))
-	r.log.KeptIn(tree.Join(r.options.To, kept.top))
+	r.log.KeptIn(tree.Join(r.options.To, kept.top), kept.files)
 }
 
 // replace renames a restored file from its temporary name into place, and moves the existing file, described by old,
@@ -325,6 +335,7 @@ func (r *restorer) create(d *outDir, name string, replaces fileVersion, makeAs f
 		return err
 	}
 	e.Name = name
+	r.created.Add(1)
 	const recordedForUndo = false
 	return r.install(d, &e, replaces, recordedForUndo)
 }

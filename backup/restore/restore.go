@@ -64,6 +64,12 @@ type Options struct {
 	// Excluded, if not nil, reports whether a path is excluded from backups, in which case Exact leaves it alone.
 	Excluded func(path string, dir bool, size int64) bool
 
+	// IsLater, if not nil, reports whether an existing file at a path of the snapshot is later work. If the restore moves
+	// such a file away, it goes to the folder named Later instead of Replaced, and whatever it displaces there goes to
+	// Replaced.
+	IsLater func(path string) bool
+	Later   string
+
 	// Skip reports whether to skip a path of the snapshot, like Exclude. It may be nil.
 	Skip func(path string, dir bool) bool
 
@@ -122,7 +128,11 @@ type restorer struct {
 	databases        map[string]bool // paths of the SQLite databases that are planned
 	waitingDatabases []*database
 
+	laterMu      sync.Mutex
+	movedToLater map[string]bool // the new paths of the files that have moved to [Options.Later]
+
 	started                                time.Time
+	created                                atomic.Int64 // directories and links
 	allFiles, allBytes                     atomic.Int64
 	doneFiles, doneBytes, received         atomic.Int64
 	others, dirCount, unchanged, openFiles atomic.Int64
@@ -154,6 +164,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 		ctx:          ctx,
 		rules:        ignore.New(o.Exclude),
 		owners:       newOwners(s.Users, s.Groups),
+		movedToLater: make(map[string]bool),
 		databases:    make(map[string]bool),
 		firstLinks:   make(map[inodeKey]*outFile),
 		reusedInodes: make(map[inodeKey]bool),
@@ -179,6 +190,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 		Bytes:     r.doneBytes.Load(),
 		Dirs:      r.dirCount.Load(),
 		Others:    r.others.Load(),
+		New:       r.created.Load(),
 		Unchanged: r.unchanged.Load(),
 		Read:      r.received.Load(),
 	})
@@ -306,6 +318,7 @@ func (r *restorer) open() (err error) {
 
 		// Unlike other steps, this one is logged afterwards, so that a mistyped destination leaves the previous log intact.
 		r.undo.add("", undoStep{Type: tree.Dir, Size: missing})
+		r.created.Add(1)
 
 		// Some file systems have no modes.
 		_ = r.top.Chmod(unfinishedDirMode)

@@ -651,7 +651,8 @@ func (u *undoer) finish() {
 
 // finish removes incomplete files from a directory, and gives it its attributes back.
 func (d *undoDir) finish() error {
-	err := d.removeTemps()
+	// The directory is gone if an earlier restore of the same command had created it.
+	err := unlessGone(d.removeTemps())
 	return errors.Join(err, d.resetAttributes())
 }
 

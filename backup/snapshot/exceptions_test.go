@@ -87,7 +87,7 @@ func withAllExceptions() *Snapshot {
 	s.Unread[0].MaybeNewer = true
 	s.Mounts = []string{"/", "/\xff"}
 	s.Succession = Succession{
-		{MachineID: strings.Repeat("02", 16), Source: "~", Path: "/", Order: onDay(2), Roots: []chunk.ID{{7}}},
+		{MachineID: strings.Repeat("02", 16), Source: "~", Order: onDay(2), Roots: []chunk.ID{{7}}},
 	}
 	s.Alert = &Alert{Files: 12, Time: onDay(4), BeforeID: strings.Repeat("ab", 16), BeforeOrder: onDay(3), BeforeTime: onDay(2)}
 	s.Dismissed = onDay(1)
@@ -137,61 +137,70 @@ func TestPartialSnapshotWithoutExceptionsMayLackAnything(t *testing.T) {
 	}
 }
 
-func TestSuccession(t *testing.T) {
-	restored := madeOn(5, readOn(1, "/card"))
+func TestWatermarks(t *testing.T) {
+	restored := madeOn(5)
 	twin := madeOn(6)
 	twin.Root = restored.Root
-	settled := Succession(nil).With(restored, "/")
+	otherSource := madeOn(1)
+	otherSource.Source = "/srv"
+	marks := Succession{}.With(restored)
 
 	tests := []struct {
 		name    string
-		settled Succession
+		marks   Succession
 		s       *Snapshot
-		want    []string
+		covered bool
 	}{
-		{"nothing is restored", nil, restored, []string{"/"}},
-		{"the same snapshot", settled, restored, nil},
-		{"the same tree", settled, twin, nil},
-		{"a later one", settled, madeOn(6), []string{"/"}},
-		{"an earlier one", settled, madeOn(1), nil},
-		{"a later reading", settled, madeOn(3), []string{"/card"}},
-		{"that path is restored", settled.With(madeOn(3), "/card"), madeOn(3), nil},
-		{"only a file in it", settled.With(madeOn(3), "/card/f"), madeOn(3), []string{"/card"}},
-		{"a part does not settle the whole", settled.With(madeOn(6), "/card"), madeOn(6), []string{"/"}},
-		{"an earlier restore is not forgotten", settled.With(madeOn(1), "/"), madeOn(4, readOn(1, "/card")), nil},
-		{"both are in use", settled.WithDeclined("old"), madeOn(9), nil},
+		{"there is no watermark", nil, restored, false},
+		{"the same snapshot", marks, restored, true},
+		{"the same tree", marks, twin, true},
+		{"a later one", marks, madeOn(6), false},
+		{"an earlier one", marks, madeOn(1), true},
+		{"another source", marks, otherSource, false},
+		{"a watermark never falls", marks.With(madeOn(1)), madeOn(4), true},
+		{"both are in use", marks.WithMachine("old"), madeOn(9), true},
 	}
 	for _, test := range tests {
-		if got := test.settled.Unsettled(test.s); !slices.Equal(got, test.want) {
-			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
+		if got := test.marks.Covers(test.s); got != test.covered {
+			t.Errorf("%s: covered is %v", test.name, got)
 		}
 	}
 }
 
-func TestSuccessionOfCheckpoint(t *testing.T) {
-	restored, later := madeOn(5, readOn(1, "/card")), madeOn(6)
+// 1.0.0-rc.3 kept the watermarks of its last restore apart, and also had some for paths inside a source.
+func TestWatermarksOfRC3(t *testing.T) {
+	mark := func(path string, day int) successionDoc {
+		return successionDoc{[]byte(path), Watermark{MachineID: "old", Source: "~", Order: onDay(day)}}
+	}
+	state := machineState{Watermarks: []successionDoc{mark("/", 2)}, LastRestore: []successionDoc{mark("/", 5), mark("/card", 9)}}
+	if got, want := state.succession(), (Succession{mark("/", 5).Watermark}); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestWatermarksOfCheckpoint(t *testing.T) {
+	restored, later := madeOn(5), madeOn(6)
 	own := madeOn(7)
-	own.MachineID, own.Succession = "new", Succession(nil).With(restored, "/")
-	both := own.Succession.With(later, "/")
+	own.MachineID, own.Succession = "new", Succession{}.With(restored)
+	both := own.Succession.With(later)
 
 	tests := []struct {
 		name    string
-		settled Succession
+		marks   Succession
 		base, s *Snapshot
-		want    []string
+		covered bool
 	}{
-		{"it continues what was restored", own.Succession, restored, restored, nil},
-		{"it continues what was not restored", nil, restored, restored, []string{"/"}},
-		{"it continues nothing", own.Succession, nil, restored, []string{"/"}},
-		{"an own backup has saved the files", both, own, restored, nil},
-		{"files were restored since", both, own, later, []string{"/"}},
-		{"a disk was restored since", own.Succession.With(madeOn(3), "/card"), own, madeOn(3), []string{"/card"}},
-		{"both are in use", both.WithDeclined("old"), own, later, nil},
+		{"it continues what was restored", own.Succession, restored, restored, true},
+		{"it continues what was not restored", nil, restored, restored, false},
+		{"it continues nothing", own.Succession, nil, restored, false},
+		{"an own backup has saved the files", both, own, restored, true},
+		{"files were restored since", both, own, later, false},
+		{"both are in use", both.WithMachine("old"), own, later, true},
 	}
 	for _, test := range tests {
-		stated := test.settled.ForCheckpoint("~", test.base)
-		if got := stated.Unsettled(test.s); !slices.Equal(got, test.want) || stated.Has(test.s) != test.settled.Has(test.s) {
-			t.Errorf("%s: got %q from %+v, want %q", test.name, got, stated, test.want)
+		stated := test.marks.ForCheckpoint("~", test.base)
+		if got := stated.Covers(test.s); got != test.covered || stated.Has(test.s) != test.marks.Has(test.s) {
+			t.Errorf("%s: covered is %v with %+v", test.name, got, stated)
 		}
 	}
 	if got := both.ForCheckpoint("other", nil); !reflect.DeepEqual(got, both) {

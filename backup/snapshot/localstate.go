@@ -36,10 +36,9 @@ type machineState struct {
 	OrderOffset  time.Duration          `cbor:"4,keyasint"` // how far the clock was set back in total
 	Repos        map[seal.ID]*repoState `cbor:"5,keyasint"`
 
-	// Settled is the machine's [Succession] without the restore that has UndoID, and Undoable is the one with it.
-	Settled  []successionDoc `cbor:"11,keyasint,omitempty"`
-	Undoable []successionDoc `cbor:"12,keyasint,omitempty"`
-	UndoID   string          `cbor:"9,keyasint,omitempty"`
+	// Together, these are the machine's [Succession]. Only 1.0.0-rc.3 wrote LastRestore, along with key 9.
+	Watermarks  []successionDoc `cbor:"11,keyasint,omitempty"`
+	LastRestore []successionDoc `cbor:"12,keyasint,omitempty"`
 
 	// Keys 6, 7, 8 and 10 are retired.
 

@@ -57,8 +57,8 @@ func (p *Publisher) chooseMachineID(ctx context.Context) error {
 			m.Log.Warn("found backups with this computer's ID that it has no record of; generating a new ID")
 
 			// Snapshots with the old ID belong to this machine only up to now. ensureID chooses the new one.
-			own := SuccessionEntry{MachineID: state.MachineID.String(), Path: "/", Order: state.LastOrder}
-			state.Settled = state.succession().Merge(Succession{own}).documents()
+			own := Watermark{MachineID: state.MachineID.String(), Order: state.LastOrder}
+			state.Watermarks = state.succession().Merge(Succession{own}).documents()
 			state.advanceClock(calendar.Now())
 			state.Predecessors = append(state.Predecessors, predecessor{ID: state.MachineID, Until: state.LastOrder})
 			state.MachineID = pack.Name{}

@@ -9,43 +9,35 @@ import (
 	"coffer/backup/internal/store"
 )
 
-// Succession says how far a machine has dealt with the snapshots of its predecessors, by restoring or declining them.
-// Whatever lies beyond may hold files that the machine lacks, which its own snapshots would hide from a restore.
-type Succession []SuccessionEntry
+// Succession has a watermark for each predecessor and source that a machine has recovered, or whose backups the user has
+// dismissed. A snapshot beyond it may hold files that the machine lacks, which its own snapshots would hide from a restore.
+type Succession []Watermark
 
-// SuccessionEntry covers the snapshots of one predecessor up to an order.
-type SuccessionEntry struct {
-	MachineID string `cbor:"2,keyasint"`           // as in [Snapshot.MachineID]
-	Source    string `cbor:"3,keyasint,omitempty"` // empty: all sources
+// Watermark covers the snapshots of one predecessor up to an order.
+type Watermark struct {
+	MachineID string    `cbor:"2,keyasint"`           // as in [Snapshot.MachineID]
+	Source    string    `cbor:"3,keyasint,omitempty"` // empty: all sources
+	Order     time.Time `cbor:"4,keyasint,omitzero"`
 
-	// Path is "/", or a path that the restored snapshot had not read. The innermost entry counts.
-	Path  string    `cbor:"-"`
-	Order time.Time `cbor:"4,keyasint,omitzero"`
-
-	// Roots identifies the restored trees, which another target may have under a later order.
+	// Roots identifies the covered trees, which another target may have under a later order.
 	Roots []chunk.ID `cbor:"5,keyasint,omitempty"`
 }
 
 // endOfTime is later than every order.
 var endOfTime = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
 
-func (e SuccessionEntry) compare(other SuccessionEntry) int {
-	return cmp.Or(cmp.Compare(e.MachineID, other.MachineID), cmp.Compare(e.Source, other.Source), cmp.Compare(e.Path, other.Path))
+func (w Watermark) compare(other Watermark) int {
+	return cmp.Or(cmp.Compare(w.MachineID, other.MachineID), cmp.Compare(w.Source, other.Source))
 }
 
-// until returns the order up to which the machine, source and path of key are settled.
-func (all Succession) until(key SuccessionEntry) time.Time {
-	var everything, innermost time.Time
-	for _, e := range all {
-		switch {
-		case e.MachineID != key.MachineID:
-		case e.Source == "":
-			everything = e.Order
-		case e.Source == key.Source && Within(e.Path, key.Path):
-			innermost = e.Order
+// find returns the watermark with exactly this machine ID and source, or the zero value.
+func (all Succession) find(machineID, source string) Watermark {
+	for _, w := range all {
+		if w.MachineID == machineID && w.Source == source {
+			return w
 		}
 	}
-	return latest(everything, innermost)
+	return Watermark{}
 }
 
 func latest(a, b time.Time) time.Time {
@@ -55,106 +47,45 @@ func latest(a, b time.Time) time.Time {
 	return a
 }
 
-// keyOf returns an entry that identifies the path name in the machine and source of s.
-func keyOf(s *Snapshot, name string) SuccessionEntry {
-	return SuccessionEntry{MachineID: s.MachineID, Source: s.Source, Path: name}
+// Until returns the order up to which the machine and source of s are covered.
+func (all Succession) Until(s *Snapshot) time.Time {
+	return latest(all.find(s.MachineID, "").Order, all.find(s.MachineID, s.Source).Order)
 }
 
-// Until returns the order up to which the machine and source of s are settled.
-func (all Succession) Until(s *Snapshot) time.Time { return all.until(keyOf(s, "/")) }
-
-// Has reports whether any snapshot with the machine and source of s is settled.
-func (all Succession) Has(s *Snapshot) bool {
-	return slices.ContainsFunc(all, func(e SuccessionEntry) bool { return e.MachineID == s.MachineID && e.Source == s.Source })
-}
+// Has reports whether there is a watermark for the machine and source of s.
+func (all Succession) Has(s *Snapshot) bool { return all.find(s.MachineID, s.Source).MachineID != "" }
 
 // Forked reports whether the machine has given up the machine ID of s because another writer was using it, rather than by
 // replacing that machine.
-func (all Succession) Forked(s *Snapshot) bool {
-	return slices.ContainsFunc(all, func(e SuccessionEntry) bool { return e.MachineID == s.MachineID && e.Source == "" })
+func (all Succession) Forked(s *Snapshot) bool { return all.find(s.MachineID, "").MachineID != "" }
+
+// Covers reports whether s, a snapshot of a predecessor, is at or before its watermark, or has the same tree as a snapshot
+// that has set it.
+func (all Succession) Covers(s *Snapshot) bool {
+	return !s.Order().After(all.Until(s)) || slices.Contains(all.find(s.MachineID, s.Source).Roots, s.Root.Subtree)
 }
 
-// Unsettled returns the paths at which s, a snapshot of a predecessor, is later than what has been restored or declined.
-// The path "/" stands for all of it.
-func (all Succession) Unsettled(s *Snapshot) (names []string) {
-	var inner []SuccessionEntry
-	sameTree := false
-	for _, e := range all {
-		if e.MachineID != s.MachineID || e.Source != s.Source {
-			continue
-		}
-		sameTree = sameTree || slices.Contains(e.Roots, s.Root.Subtree)
-		if e.Path != "/" {
-			inner = append(inner, e)
-		}
-	}
-	if sameTree {
-		return nil
-	}
-	if s.Order().After(all.Until(s)) {
-		return []string{"/"}
-	}
+// With raises the watermark for the machine and source of s to s, and adds the watermarks that s has for that source.
+func (all Succession) With(s *Snapshot) Succession {
+	w := Watermark{MachineID: s.MachineID, Source: s.Source, Order: s.Order().UTC(), Roots: []chunk.ID{s.Root.Subtree}}
 
-	for _, e := range inner {
-		reading, _ := s.UnreadAt(e.Path)
-		if (!reading.Missing || reading.Partial) && reading.Order.After(all.until(e)) {
-			names = append(names, e.Path)
-		}
-	}
-	return names
-}
-
-// With returns what is settled once the path name of the snapshot s has been restored or declined.
-func (all Succession) With(s *Snapshot, name string) Succession {
-	paths := []string{"/"}
-	for _, u := range s.Unread {
-		if u.Reason != Omitted {
-			paths = append(paths, u.Path)
-		}
-	}
-
-	var more Succession
-	if name == "/" {
-		more = s.Succession.of(s.Source)
-	} else {
-		// Restoring a part settles nothing but the paths that were open.
-		paths = slices.DeleteFunc(all.Unsettled(s), func(open string) bool { return !Within(name, open) })
-	}
-	for _, path := range slices.Compact(paths) {
-		e := keyOf(s, path)
-		reading, _ := s.UnreadAt(path)
-		e.Order = reading.Order
-		if path == "/" {
-			e.Roots = []chunk.ID{s.Root.Subtree}
-		}
-
-		// A checkpoint stands only for the snapshot that it continues.
-		if path == "/" && !s.IsCheckpoint() {
-			e.Order = s.Order().UTC()
-		}
-		more = append(more, e)
-	}
-	return all.Merge(more)
-}
-
-// Inherit adds what the machine that made s had settled for its source.
-func (all Succession) Inherit(s *Snapshot) Succession { return all.Merge(s.Succession.of(s.Source)) }
-
-// WithAll is like [Succession.With] for all of s, but leaves none of the paths open that s has not read.
-func (all Succession) WithAll(s *Snapshot) Succession {
-	e := keyOf(s, "/")
-	e.Order, e.Roots = s.Order().UTC(), []chunk.ID{s.Root.Subtree}
+	// A checkpoint stands only for the snapshot that it continues.
 	if s.IsCheckpoint() {
 		reading, _ := s.UnreadAt("/")
-		e.Order = reading.Order
+		w.Order = reading.Order
 	}
-	return all.Inherit(s).Merge(Succession{e})
+	return all.Inherit(s).Merge(Succession{w})
 }
 
-// WithDeclined returns what is settled once the snapshots with a machine ID no longer concern this machine, including
-// future ones.
-func (all Succession) WithDeclined(machineID string) Succession {
-	return all.Merge(Succession{{MachineID: machineID, Path: "/", Order: endOfTime}})
+// Inherit adds the watermarks that s has for its source.
+func (all Succession) Inherit(s *Snapshot) Succession {
+	ofOtherSource := func(w Watermark) bool { return w.Source != "" && w.Source != s.Source }
+	return all.Merge(slices.DeleteFunc(slices.Clone(s.Succession), ofOtherSource))
+}
+
+// WithMachine adds a watermark that covers all snapshots with a machine ID, including future ones.
+func (all Succession) WithMachine(machineID string) Succession {
+	return all.Merge(Succession{{MachineID: machineID, Order: endOfTime}})
 }
 
 // ForCheckpoint returns what a checkpoint of a source may state. It has the files of base, the snapshot that it continues,
@@ -162,73 +93,60 @@ func (all Succession) WithDeclined(machineID string) Succession {
 func (all Succession) ForCheckpoint(source string, base *Snapshot) Succession {
 	var saved Succession
 	if base != nil {
-		saved = base.Succession.With(base, "/")
+		saved = base.Succession.With(base)
 	}
 
-	// An entry stays even if it settles nothing, because it also ends the search among a stolen machine's snapshots.
+	// A watermark stays even if it covers nothing, because it also ends the search among a stolen machine's snapshots.
 	limited := slices.Clone(all)
-	for _, e := range saved {
-		if e.Source == source && e.Path != "/" && all.Has(&Snapshot{MachineID: e.MachineID, Source: source}) {
-			limited = append(limited, e)
-		}
-	}
-	for i, e := range limited {
-		if e.Source != source {
+	for i, w := range limited {
+		if w.Source != source {
 			continue
 		}
-		limited[i].Order = slices.MinFunc([]time.Time{all.until(e), saved.until(e)}, time.Time.Compare)
-		limited[i].Roots = nil
-		if j := slices.IndexFunc(saved, func(other SuccessionEntry) bool { return other.compare(e) == 0 }); j >= 0 {
-			unsaved := func(id chunk.ID) bool { return !slices.Contains(saved[j].Roots, id) }
-			limited[i].Roots = slices.DeleteFunc(slices.Clone(e.Roots), unsaved)
+		limit := saved.find(w.MachineID, source)
+		if limit.Order.Before(w.Order) {
+			limited[i].Order = limit.Order
 		}
+		limited[i].Roots = slices.DeleteFunc(slices.Clone(w.Roots), func(id chunk.ID) bool { return !slices.Contains(limit.Roots, id) })
 	}
-	return limited.Merge(nil)
+	return limited
 }
 
-// of returns the entries that apply to a source.
-func (all Succession) of(source string) Succession {
-	return slices.DeleteFunc(slices.Clone(all), func(e SuccessionEntry) bool { return e.Source != "" && e.Source != source })
-}
-
-// Merge returns the sorted entries that settle whatever all or other does.
+// Merge returns the sorted watermarks that cover whatever all or other does.
 func (all Succession) Merge(other Succession) (merged Succession) {
-	ours := Succession(slices.SortedFunc(slices.Values(all), SuccessionEntry.compare))
-	theirs := Succession(slices.SortedFunc(slices.Values(other), SuccessionEntry.compare))
-	for _, e := range slices.SortedStableFunc(slices.Values(slices.Concat(ours, theirs)), SuccessionEntry.compare) {
-		e.Order = latest(ours.until(e), theirs.until(e))
-		last := len(merged) - 1
-		switch {
-		case last >= 0 && merged[last].compare(e) == 0:
-			known := merged[last].Roots
-			merged[last].Roots = slices.Concat(known,
-				slices.DeleteFunc(slices.Clone(e.Roots), func(id chunk.ID) bool { return slices.Contains(known, id) }))
-		case e.Path == "/" || e.Order.Before(merged.until(e)):
-			merged = append(merged, e)
+	for _, w := range slices.SortedStableFunc(slices.Values(slices.Concat(all, other)), Watermark.compare) {
+		if len(merged) == 0 || merged[len(merged)-1].compare(w) != 0 {
+			merged = append(merged, w)
+			continue
 		}
+
+		last := &merged[len(merged)-1]
+		isKnown := func(id chunk.ID) bool { return slices.Contains(last.Roots, id) }
+		last.Order = latest(last.Order, w.Order)
+		last.Roots = slices.Concat(last.Roots, slices.DeleteFunc(slices.Clone(w.Roots), isKnown))
 	}
 	return merged
 }
 
+// successionDoc is a [Watermark] as it is stored.
 type successionDoc struct {
-	Name []byte `cbor:"1,keyasint"`
-	SuccessionEntry
+	Path []byte `cbor:"1,keyasint"` // "/"; 1.0.0-rc.3 also had watermarks for paths inside a source, which are ignored
+	Watermark
 }
 
 func (all Succession) documents() (docs []successionDoc) {
-	for _, e := range all {
-		docs = append(docs, successionDoc{[]byte(e.Path), e})
+	for _, w := range all {
+		docs = append(docs, successionDoc{[]byte("/"), w})
 	}
 	return docs
 }
 
 func successionOf(docs []successionDoc) (all Succession) {
 	for _, d := range docs {
-		d.Path = rooted(d.Name)
-		all = append(all, d.SuccessionEntry)
+		if rooted(d.Path) == "/" {
+			all = append(all, d.Watermark)
+		}
 	}
-	slices.SortStableFunc(all, SuccessionEntry.compare)
-	return all
+	return all.Merge(nil)
 }
 
 // Succeeds reports whether the machine that wrote s has replaced the one that wrote old. Unlike [Snapshot.Continues], it
@@ -255,45 +173,14 @@ func (st *LocalState) Placeholder() (s *Snapshot) {
 	return s
 }
 
-// succession returns what is settled, including the restore that can still be undone.
+// succession returns the machine's watermarks.
 func (m *machineState) succession() Succession {
-	return successionOf(m.Settled).Merge(successionOf(m.Undoable))
+	return successionOf(slices.Concat(m.Watermarks, m.LastRestore))
 }
 
-// Settle replaces this machine's [Succession] with the result of change, which may only add to it. If undoID is not
-// empty, it identifies the undo log of the restore that is the reason, so that [LocalState.Unsettle] can revert the change.
-func (st *LocalState) Settle(undoID string, change func(Succession) Succession) error {
-	return st.update(func(m *machineState) {
-		if undoID == "" {
-			m.Settled = change(successionOf(m.Settled)).documents()
-			m.Undoable = change(m.succession()).documents()
-			return
-		}
-
-		// Only the last restore can be undone, so the result of an earlier one is final.
-		if undoID != m.UndoID {
-			m.Settled, m.UndoID = m.succession().documents(), undoID
-		}
-		m.Undoable = change(m.succession()).documents()
-	})
-}
-
-// Unsettle reverts what [LocalState.Settle] has recorded with undoID. If that is nothing, it writes nothing and cannot fail.
-func (st *LocalState) Unsettle(undoID string) error {
-	recorded := false
-	st.view(func(m *machineState) {
-		recorded = undoID != "" && undoID == m.UndoID && len(m.Undoable) > 0
-	})
-	if !recorded {
-		return nil
-	}
-
-	return st.update(func(m *machineState) {
-		// Another restore may have ended meanwhile.
-		if undoID == m.UndoID {
-			m.Undoable = nil
-		}
-	})
+// RaiseWatermarks merges more into this machine's [Succession].
+func (st *LocalState) RaiseWatermarks(more Succession) error {
+	return st.update(func(m *machineState) { m.Watermarks = m.succession().Merge(more).documents() })
 }
 
 // Revision returns a value that changes whenever this machine learns anything about its snapshots or predecessors.

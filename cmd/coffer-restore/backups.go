@@ -165,18 +165,7 @@ func currentMachines(all []policy.Backup) (current []*snapshot.Snapshot) {
 	})
 
 	for _, machine := range machines {
-		replaces := func(other []policy.Backup) bool {
-			// An attacker with an old key could claim to be the successor.
-			keyLead := policy.NewestKey(machine) - policy.NewestKey(other)
-			if keyLead < 0 || !last(other).Continues(last(machine)) {
-				return false
-			}
-
-			// A renamed machine is listed under each of its names, and those continue each other.
-			same := last(machine).Continues(last(other))
-			return !same || keyLead > 0 || snapshot.OldestFirst(last(other), last(machine)) > 0
-		}
-		if !slices.ContainsFunc(machines, replaces) {
+		if !policy.IsReplaced(machine, machines) {
 			current = append(current, last(machine))
 		}
 	}

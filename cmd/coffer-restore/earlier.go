@@ -49,8 +49,10 @@ func (c *diskContents) findEarlier(ctx context.Context, i int, backups []choose.
 	}
 
 	var losses []policy.Loss
-	if loss, ok := found.Suspicious(); ok {
+	if loss, ok := found.Encryption(); ok {
 		losses = append(losses, loss)
+	} else if found.Deleted.MostlyDeleted() {
+		losses = append(losses, found.Deletion(found.Deleted))
 	}
 	if loss, ok := found.StoredAlert(); ok {
 		losses = append(losses, loss)

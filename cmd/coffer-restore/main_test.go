@@ -95,7 +95,7 @@ func TestMachinesWithSameName(t *testing.T) {
 	old, heir := machine(t.TempDir()), machine(state)
 	last := save(old, "dear")
 	testfiles.Must(t, snapshot.BecomeSuccessor(state, last, time.Time{}))
-	testfiles.Must(t, heir.Settle("", func(all snapshot.Succession) snapshot.Succession { return all.With(last, "/") }))
+	testfiles.Must(t, heir.RaiseWatermarks(snapshot.Succession{}.With(last)))
 	save(heir, "dear Anna")
 	save(old, "dea")
 
@@ -447,7 +447,7 @@ func TestReplacedMachine(t *testing.T) {
 	all, err := openBackups(t.Context(), backend, key)
 	must(err)
 
-	// The backup of the new laptop does not settle the old one's, because none of its files were restored.
+	// The backup of the new laptop does not cover the old one's, because none of its files were restored.
 	err = new(restorer).restore(t.Context(), all, to)
 	if err == nil || !strings.Contains(err.Error(), "some may be missing or old") {
 		t.Errorf("got %v, want a gap", err)

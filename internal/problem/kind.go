@@ -11,7 +11,7 @@ const (
 	FillingUp      Kind = "filling up"      // a target will soon be full
 	MissingFolder  Kind = "missing"         // a folder does not exist, or its disk is not mounted
 	MissingDisk    Kind = "missing disk"    // a disk inside a folder is not mounted
-	Unrestored     Kind = "unrestored"      // a backup of a previous machine has been neither restored nor declined
+	Unrestored     Kind = "unrestored"      // a backup of a previous machine has been neither recovered nor dismissed
 	Unreadable     Kind = "unreadable"      // some files cannot be read
 	Busy           Kind = "busy"            // a database never pauses long enough to be saved
 	Database       Kind = "database"        // a database server or an application is not backed up in a usable form
@@ -22,7 +22,7 @@ const (
 	Omission       Kind = "not backed up"   // a linked folder, an encrypted folder or cloud-only files need a decision
 	Watch          Kind = "watch"           // changes are found only by the regular scans
 	MassDeletion   Kind = "mass deletion"   // many files have disappeared
-	Ransomware     Kind = "ransomware"      // many files look encrypted
+	Ransomware     Kind = "ransomware"      // many files look encrypted; as a warning, the reminder after a rewind
 	Damage         Kind = "damage"          // a target has damaged or missing objects
 	Degraded       Kind = "degraded"        // parity has repaired damage, so the disk should be replaced
 	Unprotected    Kind = "unprotected"     // some backups lack parity

@@ -30,6 +30,7 @@ type ChangeSet struct {
 	Added    []string  `json:"added"`
 	Changed  []string  `json:"changed"`
 	Deleted  []string  `json:"deleted"`
+	Moved    []string  `json:"moved"`    // their old paths; the new ones are among the added
 	Excluded []string  `json:"excluded"` // the previous backup has them, but the settings of this one exclude them
 
 	// Only [Listing.Changes] sets these fields.
@@ -37,7 +38,7 @@ type ChangeSet struct {
 	PreviousID   string   `json:"-"` // ID of the previous backup
 }
 
-// add records the change x in c's list of added, deleted, excluded or changed files. name is the path to display.
+// add records the change x in c's list of added, deleted, moved, excluded or changed files. name is the path to display.
 func (c *ChangeSet) add(name string, x snapshot.Change) {
 	isDir := x.New != nil && x.New.Dir()
 	wasDir := x.Old != nil && x.Old.Dir()
@@ -53,6 +54,8 @@ func (c *ChangeSet) add(name string, x snapshot.Change) {
 		c.Added = append(c.Added, name)
 	case "removed":
 		c.Deleted = append(c.Deleted, name)
+	case kindMoved:
+		c.Moved = append(c.Moved, name)
 	case kindExcluded:
 		c.Excluded = append(c.Excluded, name)
 	case "content", "type":
@@ -107,7 +110,7 @@ func (l *Listing) Changes(ctx context.Context, path string, until time.Time) (al
 			return all, err
 		}
 
-		if len(c.Added)+len(c.Changed)+len(c.Deleted)+len(c.Excluded) > 0 {
+		if len(c.Added)+len(c.Changed)+len(c.Deleted)+len(c.Moved)+len(c.Excluded) > 0 {
 			all = append(all, c)
 		}
 	}

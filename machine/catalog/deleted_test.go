@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,7 +81,31 @@ func TestRestoreIgnoresOldDeletion(t *testing.T) {
 	backUpAgo(p, 31*day)
 	p.Write("files/notes", "two")
 	p.Coffer(cli.ExitOK, "backup")
-	p.Coffer(cli.ExitOK, "restore", p.Path(clitest.Album))
+	p.Coffer(cli.ExitOK, "restore", p.Path(clitest.Album), "--to", p.Path("out"))
+}
+
+// The user repeats an interrupted restore of a deleted folder after a backup has saved the part that was written.
+func TestRestoringNothingIsNoSuccess(t *testing.T) {
+	p := clitest.WithAlbum(t)
+	p.Coffer(cli.ExitOK, "backup")
+	_, s := p.LastBackup("target")
+
+	for _, test := range []struct {
+		flags  []string
+		status int
+	}{
+		{nil, cli.ExitIncomplete},
+		{[]string{"--exact"}, cli.ExitIncomplete},
+		{[]string{"--at", s.ID}, cli.ExitOK},
+		{[]string{"--dry-run"}, cli.ExitOK},
+		{[]string{"--to", p.Path("out")}, cli.ExitOK},
+	} {
+		said := p.Coffer(test.status, append([]string{"restore", p.Path(clitest.Album)}, test.flags...)...)
+		if strings.Contains(said, "Look for deleted files and earlier versions: coffer find") != (test.status == cli.ExitIncomplete) {
+			t.Errorf("with %q:\n%s", test.flags, said)
+		}
+	}
+	p.Coffer(cli.ExitOK, "restore", p.Path(clitest.Album, "0.jpg"))
 }
 
 // Neither of the two deletions takes half of the album.
@@ -104,7 +129,20 @@ func TestMovedAndManagedFilesAreNotDeleted(t *testing.T) {
 	p.Check(os.Mkdir(p.Path(clitest.Album), 0o700))
 	p.Coffer(cli.ExitOK, "backup")
 
-	p.Coffer(cli.ExitOK, "restore", p.Path(clitest.Album))
+	p.Coffer(cli.ExitOK, "restore", p.Path(clitest.Album), "--to", p.Path("out"))
+}
+
+func TestFindCallsRenamedFolderMoved(t *testing.T) {
+	p := clitest.WithAlbum(t)
+	p.Coffer(cli.ExitOK, "backup")
+	p.Check(os.Rename(p.Path(clitest.Album), p.Path("files/archive")))
+	p.Coffer(cli.ExitOK, "backup")
+
+	for _, query := range []string{"0.jpg", "my album"} {
+		if said := p.Coffer(cli.ExitOK, "find", query); !strings.Contains(said, "moved") || strings.Contains(said, "deleted") {
+			t.Errorf("searching for %q:\n%s", query, said)
+		}
+	}
 }
 
 // A backup runs while a folder is being deleted, and sees most of it. The next backup sees nothing of it.
@@ -141,7 +179,7 @@ func TestExcludedFilesWereNotDeleted(t *testing.T) {
 	p.Coffer(cli.ExitOK, "backup")
 	p.Coffer(cli.ExitOK, "exclude", "--folder", p.Path("files"), "*.jpg")
 	p.Coffer(cli.ExitOK, "backup")
-	p.Coffer(cli.ExitOK, "restore", p.Path(clitest.Album))
+	p.Coffer(cli.ExitOK, "restore", p.Path(clitest.Album), "--to", p.Path("out"))
 }
 
 // Two deletions within an hour count as one, so the suggested snapshot lacks the work between them.

@@ -28,7 +28,7 @@ func (f *Folder) Deletion(wanted func(FolderEntry) bool) *FolderDeletion {
 	var d FolderDeletion
 	from := make(map[*snapshot.Snapshot]int)
 	for _, e := range f.Entries {
-		if e.Absent && !e.Excluded && e.Snapshot.Alert == nil && wanted(e) {
+		if e.Absent && !e.Excluded && !e.Moved && e.Snapshot.Alert == nil && wanted(e) {
 			d.Entries = append(d.Entries, e)
 			from[e.Snapshot]++
 		}

@@ -1,10 +1,7 @@
 package catalog
 
 import (
-	"context"
-	"errors"
 	"fmt"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,7 +10,6 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -56,45 +52,6 @@ func (cat *Catalog) dropMissingDisks(plan Plan, o RestoreOptions) (Plan, error) 
 	return plan, nil
 }
 
-// isRewound reports whether the files at g.Path that own lacks are exactly those of the copy that g points to. They are not
-// if that copy cannot be read. Local files that cannot be read are ignored, because no rewind could change the answer.
-func (cat *Catalog) isRewound(ctx context.Context, g choose.Gap, own PlanEntry) bool {
-	if g.Other.Snapshot == nil || g.Other.Offline != "" {
-		return false
-	}
-	other, err := Open(ctx, cat.Machine, Query{Host: cat.query.Host, UntilID: g.Other.ID})
-	if err != nil {
-		return false
-	}
-
-	// Planning it as a rewind would examine that snapshot's gaps in turn, which may point back here.
-	plan, err := other.Plan(ctx, RestoreOptions{Path: g.Path})
-	if err != nil {
-		return false
-	}
-	p := plan.Entries[0]
-	r, _, err := entryOptions(p, RestoreOptions{Path: g.Path, Exact: true})
-	if err != nil {
-		return false
-	}
-	same := true
-	_, err = p.Repo().Preview(ctx, p.Snapshot, r, func(d restore.Difference) {
-		same = same && (d.Kind == restore.Incomplete || (g.Partial && !own.neverSaved(ctx, d.Name)))
-	})
-	return err == nil && same
-}
-
-// neverSaved reports whether p's snapshot flags the named file, or a directory above it, as missing. It also returns true if
-// that cannot be read.
-func (p PlanEntry) neverSaved(ctx context.Context, name string) bool {
-	for name = path.Join("/", name); ; name = path.Dir(name) {
-		e, err := p.Repo().Stat(ctx, p.Snapshot, name)
-		if !errors.Is(err, snapshot.ErrNoPath) || name == "/" {
-			return err != nil || e.Missing
-		}
-	}
-}
-
 // fillsMissingDisk reports whether the user has asked for a restore into the place of an unmounted disk.
 func (cat *Catalog) fillsMissingDisk(o RestoreOptions) bool {
 	return o.To == "" && slices.ContainsFunc(cat.Machine.KnownMountPoints(), func(disk string) bool {
@@ -109,7 +66,7 @@ func (cat *Catalog) missingDiskHint(disk string, p PlanEntry, o RestoreOptions) 
 	hint := advice.Say(mountAdvice).
 		Do("If it is gone, put its files in its place", cat.restoreAction(action.RestoreBackup, o, disk, p.Snapshot.ID))
 
-	// The warning that has led to this restore stays for as long as coffer waits for the disk.
+	// Until then, the restore cannot be complete.
 	if o.Exact || o.Missing {
 		hint = hint.Do("Then stop waiting for it, and repeat this", action.DismissMissingDisk.For(config.FolderName(disk)))
 	}

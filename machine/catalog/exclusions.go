@@ -8,7 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
+	"coffer/backup/change"
 	"coffer/backup/osfs"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
@@ -17,28 +19,36 @@ import (
 	"coffer/machine/apps"
 )
 
-// kindExcluded is the change kind for a path that disappeared because of an exclusion rule.
-const kindExcluded = "excluded"
+// The kinds of change for a path that has disappeared without being deleted.
+const (
+	kindExcluded = "excluded"
+	kindMoved    = "moved"
+)
 
-// diff is like [snapshot.Browser.Diff], but distinguishes excluded files from deleted ones. A path that is absent
+// diff is like [snapshot.Browser.Diff], but distinguishes excluded and moved files from deleted ones. A path that is absent
 // from the newer snapshot s is reported as [kindExcluded] if the configuration stored in s excludes the path.
 func (l *Listing) diff(
 	ctx context.Context, before, s *snapshot.Snapshot, name string, fn func(snapshot.Change) error,
 ) error {
-	var rules *Exclusions
+	rules := sync.OnceValue(func() *Exclusions { return l.Exclusions(before, s) })
+	moved := sync.OnceValue(func() map[string]bool { return movedPaths(ctx, l.Repo(s).Tree(before), l.Repo(s).Tree(s)) })
 	return l.Repo(s).Diff(ctx, before, s, name, func(x snapshot.Change) error {
-		if x.Kind != "removed" {
-			return fn(x)
-		}
-
-		if rules == nil {
-			rules = l.Exclusions(before, s)
-		}
-		if rules.Match(ctx, x.Path, *x.Old) {
+		switch {
+		case x.Kind != "removed":
+		case rules().Match(ctx, x.Path, *x.Old):
 			x.Kind = kindExcluded
+		case moved()[x.Path]:
+			x.Kind = kindMoved
 		}
 		return fn(x)
 	})
+}
+
+// movedPaths is [change.Moved], except that nothing counts as moved if the snapshots cannot be compared. Files are then shown
+// as deleted, which hides none of them.
+func movedPaths(ctx context.Context, before, after change.Tree) map[string]bool {
+	moved, _ := change.Moved(ctx, before, after)
+	return moved
 }
 
 // Exclusions holds the exclusion rules in effect when a snapshot was made.

@@ -48,65 +48,57 @@ func withoutOfflineCopies(backups []choose.Backup) []choose.Backup {
 		func(b choose.Backup) bool { return b.Offline != "" && connected[b.Root.Subtree] })
 }
 
-// Suggestion is an earlier snapshot that the user probably wants instead of the chosen one.
+// Suggestion is an earlier snapshot with files that the chosen one lacks. After an attack, the user probably wants it instead
+// of the chosen one, and after a deletion at most in addition.
 type Suggestion struct {
-	Snapshot *snapshot.Snapshot
-	Offline  bool // its target is offline
-	report.Gap
+	policy.Loss
+	Offline bool // the target of that snapshot is offline
 }
 
-// suggest proposes restoring p from an earlier snapshot if the chosen one looks wrong.
-func (cat *Catalog) suggest(p PlanEntry, o RestoreOptions) (s Suggestion, ok bool) {
-	loss, ok := p.inspection.Suspicious()
-	if !ok {
-		return s, false
+// addFindings adds the notes and suggestions that follow from the inspection of p to the plan. It returns the gaps.
+func (cat *Catalog) addFindings(plan *Plan, p PlanEntry, o RestoreOptions) []report.Gap {
+	found := p.inspection
+	if found.Err != nil {
+		plan.Notes = append(plan.Notes, unreadableGap("Some earlier backups could not be checked for deleted or encrypted files", found.Err))
 	}
-	return Suggestion{Snapshot: loss.Before, Offline: cat.listingOf(loss.Before).Offline, Gap: cat.withRemedy(loss, p, o)}, true
-}
-
-// deletionFindings reports files that had already been deleted when the restored snapshots were made. It skips the
-// folders that [Catalog.suggest] already warns about.
-//
-// A large deletion normally produces only a note. But a user who names a folder and no time probably wants deleted
-// files back. That user gets a warning that the restore is incomplete (a gap) in three cases. At least half of the
-// files were deleted; or the snapshot was made mid-deletion; or the folder shrank and the restore writes nothing.
-func (cat *Catalog) deletionFindings(entries []PlanEntry, o RestoreOptions, writes bool) (gaps, notes []report.Gap) {
-	searching := !o.ImplicitPath && o.At.IsZero() && cat.query.UntilID == ""
-	for _, p := range entries {
-		c := p.inspection
-		if c.Err != nil {
-			notes = append(notes,
-				unreadableGap("Some earlier backups could not be checked for deleted or encrypted files", c.Err))
-		}
-		if note, ok := c.DismissedNote(); ok {
-			notes = append(notes, note)
-		}
-		if _, suggested := cat.suggest(p, o); suggested {
-			continue
-		}
-
-		files := c.Deleted.Visible
-		shrunk := files.Deleted > files.Added
-		half := files.Deleted > 1 && 2*files.Deleted >= files.Total && p.Path == o.Path
-		switch {
-		case searching && (half || (shrunk && !writes)):
-			gaps = append(gaps, cat.deletedGap(c.Deleted, p, o))
-		case searching && c.DeletedLastHour.Visible.Deleted > 0:
-			gaps = append(gaps, cat.deletedGap(c.DeletedLastHour, p, o))
-		case c.Deleted.ManyDeleted():
-			notes = append(notes, cat.deletedGap(c.Deleted, p, o))
-		}
+	if note, ok := found.DismissedNote(); ok {
+		plan.Notes = append(plan.Notes, note)
 	}
-	return gaps, notes
+
+	suggest := func(loss policy.Loss) report.Gap {
+		loss.Gap = cat.withRemedy(loss, p, o)
+		plan.Suggestions = append(plan.Suggestions, Suggestion{Loss: loss, Offline: cat.listingOf(loss.Before).Offline})
+		return loss.Gap
+	}
+	if loss, ok := found.Encryption(); ok {
+		return append([]report.Gap{suggest(loss)}, cat.hiddenSnapshotGaps(loss.Before, o)...)
+	}
+
+	// A large deletion is only a note, unless most visible files are gone. A user who names a folder and no time probably
+	// wants deleted files back, so then the folder may be small, or its snapshot may have been made during the deletion.
+	gaps := cat.alertGaps(p, o)
+	searching := !o.Recovery && !cat.namesTime(o)
+	visible := found.Deleted.Visible
+	half := visible.Deleted > 1 && 2*visible.Deleted >= visible.Total && p.Path == o.Path
+	switch {
+	case found.Deleted.MostVisibleDeleted(), searching && half:
+		return slices.Insert(gaps, 0, suggest(found.Deletion(found.Deleted)))
+	case searching && found.DeletedLastHour.Visible.Deleted > 0:
+		return slices.Insert(gaps, 0, suggest(found.Deletion(found.DeletedLastHour)))
+	case found.Deleted.ManyDeleted():
+		plan.Notes = append(plan.Notes, suggest(found.Deletion(found.Deleted)))
+	}
+	return gaps
 }
 
-// deletedGap warns that the snapshot chosen for p lacks files because they had been deleted earlier.
-func (cat *Catalog) deletedGap(found change.Finding, p PlanEntry, o RestoreOptions) report.Gap {
-	return cat.withRemedy(p.inspection.Deletion(found), p, o)
-}
-
-// withRemedy returns the gap of loss, with the command that restores p's folder from the snapshot before the loss.
+// withRemedy returns the gap of loss, with the command that restores p's folder from the snapshot before the loss. In a
+// recovery, the user has named no folder, so the command is for the one that has lost files.
 func (cat *Catalog) withRemedy(loss policy.Loss, p PlanEntry, o RestoreOptions) report.Gap {
+	folder := p.Path
+	if o.Recovery {
+		folder = loss.Folder
+	}
+
 	goal, mode := "get them back", action.RestoreMissing
 	switch {
 	case loss.Kind == report.Ransomware:
@@ -115,7 +107,7 @@ func (cat *Catalog) withRemedy(loss policy.Loss, p PlanEntry, o RestoreOptions) 
 		goal = "get it back"
 	}
 
-	restore := cat.restoreAction(mode, o, p.Path, loss.Before.ID)
+	restore := cat.restoreAction(mode, o, folder, loss.Before.ID)
 	if in := cat.listingOf(loss.Before); in.Offline {
 		loss.Hint = advice.Do(fmt.Sprintf("Connect %q, then %s", in.Target.Name, goal), restore).Say(report.KeepUnpluggedAdvice)
 	} else {
@@ -170,51 +162,26 @@ func (cat *Catalog) isLastClean(s *snapshot.Snapshot, alert change.Alert) bool {
 	return slices.ContainsFunc(cat.candidates(), hasSameFiles)
 }
 
-// closeAlerts closes a source's ransomware alert if the restore has returned the whole source to its state before the
-// attack. Only an exact, in-place restore qualifies. It reports whether it has closed any.
-func (cat *Catalog) closeAlerts(plan Plan, o RestoreOptions, done RestoreResult) (closed bool, err error) {
-	if !o.rewinds() || plan.lacksCopy || done.lacksLaterWork || done.retryMayHelp() || !cat.ofThisMachine() {
+// markRewound turns the ransomware alert of each source that the restore has rewound to before its attack into a reminder,
+// and reports whether there was one. It does not matter whether the rewind was complete, since the reminder keeps holding the
+// snapshots of the attack.
+func (cat *Catalog) markRewound(plan Plan, o RestoreOptions) (marked bool, err error) {
+	if !o.rewinds() || !cat.ofThisMachine() {
 		return false, nil
 	}
 
 	m := cat.Machine
 	for _, alert := range m.Alerts() {
 		rewinds := func(p PlanEntry) bool {
-			whole := p.Snapshot.Source == alert.Source && p.SnapshotPath == "/" && len(p.missingDisks) == 0
-
-			// A file that an older snapshot lacks may have been saved later, and would still be encrypted.
-			complete := len(done.Failed) == 0 || cat.isLastClean(p.Snapshot, alert)
-			return whole && complete && cat.predates(p.Snapshot, alert) && !p.inspection.Encrypted.LooksEncrypted()
+			return p.Snapshot.Source == alert.Source && p.SnapshotPath == "/" && cat.predates(p.Snapshot, alert)
 		}
 		if !slices.ContainsFunc(plan.Entries, rewinds) {
 			continue
 		}
 		if err := m.Journal().MarkRewound(alert.Source, LastRestore(m)); err != nil {
-			return closed, fmt.Errorf("closing the ransomware alert: %w", err)
+			return marked, fmt.Errorf("recording the rewind: %w", err)
 		}
-		closed = true
+		marked = true
 	}
-	return closed, nil
-}
-
-// closeDeletions ends the warning about each mass deletion whose folder has been restored in place from the last
-// snapshot before it.
-func (cat *Catalog) closeDeletions(entries []PlanEntry, o RestoreOptions, done RestoreResult) error {
-	skipped := o.Missing && done.Comparison != nil && done.Comparison.Skipped.Count > 0
-	if o.To != "" || skipped || done.lacksLaterWork || done.retryMayHelp() || !cat.ofThisMachine() {
-		return nil
-	}
-
-	for _, event := range cat.Machine.Deletions() {
-		restores := func(p PlanEntry) bool {
-			return p.Snapshot.ID == event.Before.ID && choose.Within(p.Path, localPath(event.Path)) && len(p.missingDisks) == 0
-		}
-		if !slices.ContainsFunc(entries, restores) {
-			continue
-		}
-		if err := cat.Machine.Journal().MarkRestored(event, LastRestore(cat.Machine)); err != nil {
-			return fmt.Errorf("ending the warning about deleted files: %w", err)
-		}
-	}
-	return nil
+	return marked, nil
 }

@@ -35,6 +35,7 @@ type Folder struct {
 
 	Superseded bool      // the source has a later snapshot
 	DeletedAt  time.Time // of the first snapshot after the folder was deleted; zero if it exists
+	Moved      bool      // that snapshot has its files elsewhere
 
 	// These are the times of the nearest snapshots with the folder in another state, or zero if there is none.
 	PrevState, NextState time.Time
@@ -52,6 +53,7 @@ type FolderEntry struct {
 	Absent    bool      // it no longer exists, or is no longer backed up
 	DeletedAt time.Time // of the first snapshot without it; zero if that is unknown
 	Excluded  bool      // the settings of that snapshot exclude it, so it may still exist
+	Moved     bool      // that snapshot has it under another name
 	Edited    bool      // it is a file, and the newest snapshot has another version
 }
 
@@ -167,7 +169,7 @@ func (sc *folderScan) stat(ctx context.Context, s *snapshot.Snapshot) (snapshot.
 }
 
 // nextState returns the time of the nearest snapshot in a direction, -1 or +1, that has the folder in another state. If
-// the scan cannot tell, it settles for the snapshot at which it has stopped.
+// the scan cannot tell, it returns the snapshot at which it has stopped.
 func (sc *folderScan) nextState(ctx context.Context, direction int) time.Time {
 	for i := slices.Index(sc.series, sc.f.Snapshot) + direction; i >= 0 && i < len(sc.series); i += direction {
 		s := sc.series[i]
@@ -230,10 +232,14 @@ func (sc *folderScan) findDeleted(ctx context.Context) {
 			continue // the entries are unknown rather than deleted
 		}
 
+		moved := sync.OnceValue(func() map[string]bool {
+			return movedPaths(ctx, sc.cat.Repository(s).Tree(s), sc.cat.Repository(later).Tree(later))
+		})
 		if dir.Dir() && !exists && later != nil {
 			f.DeletedAt = later.Time
+			f.Moved = moved()[f.SnapshotPath]
 		}
-		sc.addRemoved(ctx, removed, s, later, index)
+		sc.addRemoved(ctx, removed, s, later, index, moved)
 		later = s
 		laterDir = dir
 		exists = exists || dir.Dir()
@@ -241,9 +247,9 @@ func (sc *folderScan) findDeleted(ctx context.Context) {
 }
 
 // addRemoved records the entries that s has and later lacks, unless they have come back since. index has the position of
-// each name in the folder.
+// each name in the folder, and moved returns the paths that have moved between the two.
 func (sc *folderScan) addRemoved(
-	ctx context.Context, removed []snapshot.Entry, s, later *snapshot.Snapshot, index map[string]int,
+	ctx context.Context, removed []snapshot.Entry, s, later *snapshot.Snapshot, index map[string]int, moved func() map[string]bool,
 ) {
 	f := sc.f
 	rules := sync.OnceValue(func() *Exclusions { return sc.cat.listingOf(later).Exclusions(s, later) })
@@ -254,8 +260,10 @@ func (sc *folderScan) addRemoved(
 		}
 
 		if i, known := index[old.Name]; known && f.Entries[i].Absent && f.Entries[i].DeletedAt.IsZero() {
+			name := path.Join(f.SnapshotPath, old.Name)
 			f.Entries[i].DeletedAt = later.Time
-			f.Entries[i].Excluded = rules().Match(ctx, path.Join(f.SnapshotPath, old.Name), old)
+			f.Entries[i].Excluded = rules().Match(ctx, name, old)
+			f.Entries[i].Moved = moved()[name]
 		}
 	}
 }

@@ -125,26 +125,31 @@ func TestMachinesWithSameName(t *testing.T) {
 	first.Coffer(cli.ExitOK, "target", "add", first.Path("second"))
 	first.Write("letter", "1")
 	first.Coffer(cli.ExitOK, "backup")
-	recovered := func(status int) *clitest.User {
-		p := clitest.NewUser(t)
-		p.Coffer(status, "recover", "--yes", "--target", first.Path("target"), "--paper-key", first.Home+".key")
-		return p
-	}
-	heir, other := recovered(cli.ExitOK), recovered(cli.ExitOK)
+	recovery := []string{"recover", "--yes", "--target", first.Path("target"), "--paper-key", first.Home + ".key"}
+	heir, other, last := clitest.NewUser(t), clitest.NewUser(t), clitest.NewUser(t)
+	heir.Coffer(cli.ExitOK, recovery...)
+	other.Coffer(cli.ExitOK, recovery...)
 	heir.Write("letter", "22")
 	heir.Coffer(cli.ExitOK, "backup")
 	other.Write("letter", "333")
 	other.Coffer(cli.ExitOK, "backup")
 	first.Write("letter", "4444")
 	first.Coffer(cli.ExitOK, "backup")
-	last := recovered(cli.ExitIncomplete) // replaces the first, but the others may have newer files
+
+	// Nobody guesses which of the three the last one replaces. The first has saved most recently, so it leads the list.
+	choices := regexp.MustCompile(`--from '(.+)', last saved today`)
+	offered := choices.FindAllStringSubmatch(last.Coffer(cli.ExitUsage, recovery...), -1)
+	if len(offered) != 3 {
+		t.Fatalf("the choices are %q", offered)
+	}
+	last.Coffer(cli.ExitOK, append(recovery, "--from", offered[0][1])...)
 	if got := last.Coffer(cli.ExitNoBackups, "history", "--from", "nobody"); !strings.Contains(got, "There are backups of "+host) {
 		t.Errorf("history of an unknown machine: %s", got)
 	}
 	for _, target := range []string{"target", "second"} {
 		last.WantTranscript("today … 4 B\ntoday … 1 B", "find", last.Path("letter"), "--target", target)
 		got := last.Coffer(cli.ExitUsage, "find", last.Path("letter"), "--target", target, "--from", host)
-		names := regexp.MustCompile(`--from '(.+)', last saved today`).FindAllStringSubmatch(got, -1)
+		names := choices.FindAllStringSubmatch(got, -1)
 		if len(names) != 2 {
 			t.Fatalf("got %s", got)
 		}

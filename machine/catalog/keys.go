@@ -102,17 +102,21 @@ type LastCopy struct {
 	Snapshot *snapshot.Snapshot
 }
 
-// lastCopies returns the snapshots in l that the exceptions of the current ones point to. Those that a restore would not
-// trust protect nothing.
+// lastCopies returns the unrestored snapshots in l, and those that their exceptions or the exceptions of the current ones
+// point to. Snapshots that a restore would not trust protect nothing.
 func (l *Listing) lastCopies(ctx context.Context) (all []LastCopy, err error) {
+	unrestored, err := allUnrestored(ctx, l.Target.Machine)
 	for _, x := range l.Machines() {
 		lineage, _ := policy.SplitUntrusted(policy.Lineage(l.policyBackups(), x.newest()), policy.Overlap)
-		var trusted []choose.Backup
+		var trusted, needed []choose.Backup
 		for _, b := range lineage {
 			trusted = append(trusted, b.Backup)
+			if slices.ContainsFunc(unrestored, func(u Unrestored) bool { return u.Other.ID == b.ID }) {
+				needed = append(needed, b.Backup)
+			}
 		}
 
-		for _, b := range choose.Current(trusted, time.Time{}) {
+		for _, b := range append(choose.Current(trusted, time.Time{}), needed...) {
 			for _, u := range b.Unread {
 				for _, later := range choose.NewerCopies(ctx, b, u, trusted) {
 					all = append(all, LastCopy{filepath.Join(b.LocalDir, u.Path), later.Snapshot})
@@ -121,7 +125,6 @@ func (l *Listing) lastCopies(ctx context.Context) (all []LastCopy, err error) {
 		}
 	}
 
-	unrestored, err := allUnrestored(ctx, l.Target.Machine)
 	for _, u := range unrestored {
 		if i := slices.IndexFunc(l.Snapshots, func(s *snapshot.Snapshot) bool { return s.ID == u.Other.ID }); i >= 0 {
 			all = append(all, LastCopy{u.Path, l.Snapshots[i]})

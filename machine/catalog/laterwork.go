@@ -28,10 +28,13 @@ import (
 	"coffer/machine"
 )
 
-// A rewind, which is an exact restore in place, moves everything that was written after its snapshot to Replaced. After
+// A rewind, which is an exact restore in place, moves away everything that was written after its snapshot. After
 // an attack those files are often encrypted, although a later snapshot has them intact. The rewind therefore also
 // restores the later work: for each file, the newest version in a later snapshot that is neither on the disk nor in the
 // rewind's own snapshot. That rule needs no guess about which content is the good one.
+//
+// So that there is one place to look, the files that a rewind moves away join the later work unless they look encrypted. A
+// version that such a file displaces there goes to Replaced, so a wrong guess loses nothing.
 //
 // Other restores include the later work if they pass over later snapshots on coffer's advice: a restore of a previous
 // machine's folder from before an attack, and one of the files that went missing in a mass deletion.
@@ -39,7 +42,7 @@ import (
 // LaterWork says where a rewind has put the later work.
 type LaterWork struct {
 	Files   int      `json:"files"`
-	Folders []string `json:"folders"` // one at the top of each source that has later work
+	Folders []string `json:"folders"` // one at the top of each source or disk that has later work
 }
 
 const laterWorkDirLayout = "Later work 2006-01-02 15.04"
@@ -129,7 +132,6 @@ func (pf *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind boo
 		}
 	}
 
-	// This gap keeps the alert open, so that those snapshots do not expire when their target returns.
 	for _, target := range unsearched {
 		pf.laterWorkGaps = append(pf.laterWorkGaps, report.Gap{
 			Kind: report.Offline,
@@ -148,9 +150,6 @@ func (pf *preflight) findLaterWork(ctx context.Context, p PlanEntry, r restore.O
 	later, err := pf.laterSnapshots(ctx, p, r.Exact)
 	if len(later) > 0 {
 		err = pf.collectLaterWork(ctx, p, r, later)
-	}
-	for _, x := range later {
-		pf.searchedIDs = append(pf.searchedIDs, x.ID)
 	}
 	if err != nil {
 		pf.laterWorkGaps = append(pf.laterWorkGaps, unreadableGap("Some of your later work may be missing", err))
@@ -197,7 +196,7 @@ func (pf *preflight) findOnDisk(
 			displaced := pf.displaced[file]
 			if (displaced != nil || !available[v.content]) && matchesLocalFile(ctx, repo.Browser, &v.entry, file) {
 				available[v.content] = true
-				if displaced != nil && !displaced.saved() && !v.snapshot.IsCheckpoint() && repo.HasData(ctx, &v.entry) && displaced.looksEncrypted() {
+				if displaced != nil && !displaced.saved() && !v.snapshot.IsCheckpoint() && repo.HasData(ctx, &v.entry) && looksEncrypted(file) {
 					displaced.backup = &v
 				}
 			}
@@ -234,7 +233,7 @@ func (pf *preflight) pickLaterVersions(top string, versions map[string][]laterFi
 			if (i == 0 || !noise) && !offered[v.content] {
 				chosen[file] = true
 				pf.laterFiles = append(pf.laterFiles, v)
-				pf.LaterWork.add(file, v.entry.Size)
+				pf.countLaterVersion(file, v)
 				pf.laterWorkBytes[filepath.ToSlash(top)] += blocksOf(v.entry.Size)
 			}
 			if !noise {
@@ -242,6 +241,41 @@ func (pf *preflight) pickLaterVersions(top string, versions map[string][]laterFi
 			}
 		}
 	}
+}
+
+// countLaterVersion adds v, a version of the local file, to the preview, unless the file on the disk takes its place. An empty
+// file never does.
+func (pf *preflight) countLaterVersion(file string, v laterFile) {
+	size, moves := pf.intact[file]
+	if size == 0 {
+		delete(pf.intact, file)
+	}
+	if !moves {
+		pf.LaterWork.add(file, v.entry.Size)
+	}
+}
+
+// recordIntact records the file d, which a rewind would move away or discard, unless it looks encrypted. joins says
+// whether it may then join the later work.
+func (pf *preflight) recordIntact(d restore.Difference, joins bool) {
+	file := filepath.FromSlash(d.Path)
+	if d.OldSize > 0 && looksEncrypted(file) {
+		return
+	}
+	pf.Intact.add(file, d.OldSize)
+	if joins {
+		pf.intact[file] = d.OldSize
+		pf.LaterWork.add(file, d.OldSize)
+	}
+}
+
+// isLater reports whether a local file that a rewind moves away is later work. The logs of a database go with it.
+func (pf *preflight) isLater(file string) bool {
+	if db, isLog := osfs.DatabaseOf(file); isLog {
+		file = db
+	}
+	_, intact := pf.intact[file]
+	return intact
 }
 
 // laterVersions returns the distinct versions of each file of p in the later snapshots, newest first and by local path,
@@ -376,7 +410,7 @@ func matchesLocalFile(ctx context.Context, in *snapshot.Browser, e *tree.Entry, 
 
 // writeLaterWork restores the later work that the preflight has found, as part of the same undoable operation as the restore o.
 // more says whether that operation continues afterwards.
-func (pf *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more bool) (done LaterWork) {
+func (pf *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more bool) {
 	type batch struct {
 		snapshot  *snapshot.Snapshot
 		encrypted uint8
@@ -397,39 +431,66 @@ func (pf *preflight) writeLaterWork(ctx context.Context, o RestoreOptions, more 
 		return cmp.Or(cmp.Compare(a.encrypted, b.encrypted), snapshot.OldestFirst(a.snapshot, b.snapshot))
 	})
 
-	folders := make(map[string]string) // by the top of the source
 	for i, b := range slices.Backward(batches) {
 		x := b.snapshot
-		top := LocalDir(x)
-		if folders[top] == "" {
-			folders[top] = newLaterWorkDir(top)
-			done.Folders = append(done.Folders, folders[top])
-		}
 
 		// The malware may be among these files.
-		r := restore.Options{To: folders[top], Quarantine: true, UndoLog: o.undoFile(pf.cat.Machine), Command: o.Command, MoreFollow: more || i > 0}
+		r := restore.Options{To: pf.laterDir(LocalDir(x)), Quarantine: true, UndoLog: o.undoFile(pf.cat.Machine), Command: o.Command, MoreFollow: more || i > 0}
 		writeOnly(&r, names[b])
 		release := pf.fullCatalog.listingOf(x).Target.DiskUse().Hold()
 		written, err := pf.fullCatalog.Repository(x).Restore(ctx, x, r)
 		release()
 
-		done.Files += int(written.Files)
 		if err != nil {
 			written.Failed = append(written.Failed, report.NewFileError(r.To, err))
 		}
 		pf.laterWorkGaps = append(pf.laterWorkGaps, FailedGaps(written.Failed)...)
 	}
-	return done
 }
 
-// newLaterWorkDir returns an unused path at top for later work.
-func newLaterWorkDir(top string) string {
+// laterDir returns the folder for the later work of the source at top. The first call picks an unused name.
+func (pf *preflight) laterDir(top string) string {
+	if dir, known := pf.laterDirs[top]; known {
+		return dir
+	}
+
 	first := filepath.Join(top, time.Now().Format(laterWorkDirLayout))
 	dir := first
 	for n := 2; disk.Exists(dir); n++ {
 		dir = first + " " + strconv.Itoa(n)
 	}
+	pf.laterDirs[top] = dir
 	return dir
+}
+
+// countLaterWork sets r.LaterWork from the files in the given folders, and in those of r.KeptIn that are for later work.
+func (r *RestoreResult) countLaterWork(written map[string]string) {
+	dirs := slices.Collect(maps.Values(written))
+	for dir := range r.KeptIn {
+		if laterWorkDirPattern.MatchString(path.Base(dir)) {
+			dirs = append(dirs, filepath.FromSlash(dir))
+			delete(r.KeptIn, dir)
+		}
+	}
+	slices.Sort(dirs)
+
+	for _, dir := range slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool { return !disk.Exists(dir) }) {
+		r.LaterWork.Folders = append(r.LaterWork.Folders, dir)
+		r.LaterWork.Files += countFiles(dir)
+	}
+}
+
+// countFiles returns the number of entries below dir that are not directories, as far as they can be read.
+func countFiles(dir string) (files int) {
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if e.IsDir() {
+			files += countFiles(filepath.Join(dir, e.Name()))
+		} else {
+			files++
+		}
+	}
+	return files
 }
 
 // trimLaterWork drops the later work on a disk that exceeds the given number of bytes, and reports it as a gap. Files that

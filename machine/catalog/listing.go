@@ -35,6 +35,8 @@ type Listing struct {
 	Hosts  []string // the names of all machines with backups at the target, the last used first
 	OldKey bool     // the machine has no backup with the newest key
 
+	Replaced bool // another machine continues all its backups; only [Listing.Machines] sets it
+
 	repoOf     map[*snapshot.Snapshot]*machine.Repository
 	activeRepo seal.ID    // the repository that this machine is known to use
 	imported   []*Listing // other machines with imported backups; only set if this machine is selected

@@ -12,12 +12,14 @@ import (
 // Machines splits l into one listing per machine, in the order of [policy.Machines]. A replaced machine with a different
 // host name has a listing of its own, so that the user can still select that name.
 func (l *Listing) Machines() (found []*Listing) {
-	for _, own := range policy.Machines(l.policyBackups()) {
+	machines := policy.Machines(l.policyBackups())
+	for _, own := range machines {
 		found = append(found, &Listing{
 			Target:    l.Target,
 			Snapshots: snapshotsOf(own),
 			Host:      own[0].Host,
 			OldKey:    policy.NewestKey(own) > 0,
+			Replaced:  policy.IsReplaced(own, machines),
 			repoOf:    l.repoOf,
 		})
 	}
@@ -31,17 +33,6 @@ func (l *Listing) Machines() (found []*Listing) {
 		}
 	}
 	return found
-}
-
-// DivergedFrom reports whether two machines share a lineage but have since diverged, as clones do. If so, the other
-// machine may have newer files.
-//
-// A machine that was merely renamed does not count, nor does one whose latest backup follows a known theft. A new clone
-// looks like a rename at first. It is recognized once it backs up again after l's machine has seen it.
-func (l *Listing) DivergedFrom(other *Listing) bool {
-	mine := l.newest()
-	theirs := other.newest()
-	return mine.SharesLineage(theirs) && !mine.Continues(theirs) && !mine.ListsAsStolen(theirs)
 }
 
 // machinesNamed returns the machines that match name, which is either a plain host name or a host name followed by an

@@ -14,7 +14,7 @@ import (
 	"coffer/internal/config"
 )
 
-// displacedFile is a file that a rewind would move to Replaced, where it would still take space.
+// displacedFile is a file that a rewind would move away, after which it would still take space.
 type displacedFile struct {
 	path  string
 	disk  string     // see [restore.Difference.Disk]
@@ -78,7 +78,7 @@ func (pf *preflight) makeRoom(ctx context.Context, o RestoreOptions) (deleted De
 				break
 			}
 			if (f.saved() && !pf.canReadBack(ctx, f)) || f.remove() != nil {
-				continue // the rewind moves it to Replaced as usual
+				continue // the rewind moves it away as usual
 			}
 			lacking -= blocksOf(f.entry.Size)
 			if f.saved() {
@@ -129,7 +129,7 @@ func (pf *preflight) deletableFiles(disk int64, o RestoreOptions) []*displacedFi
 		if !f.saved() {
 			ranks[f] += 2
 		}
-		if !f.looksEncrypted() {
+		if !looksEncrypted(f.path) {
 			ranks[f]++
 		}
 	}
@@ -140,13 +140,14 @@ func (pf *preflight) deletableFiles(disk int64, o RestoreOptions) []*displacedFi
 	return files
 }
 
-func (f *displacedFile) looksEncrypted() bool {
-	dir, err := osfs.Open(filepath.Dir(f.path))
+// looksEncrypted reports whether a local file starts with what looks like random bytes. An unreadable file does not.
+func looksEncrypted(file string) bool {
+	dir, err := osfs.Open(filepath.Dir(file))
 	if err != nil {
 		return false
 	}
 	defer dir.Close()
-	head, err := dir.ReadSmall(filepath.Base(f.path), tree.EntropySample)
+	head, err := dir.ReadSmall(filepath.Base(file), tree.EntropySample)
 	return err == nil && tree.LooksEncrypted(head)
 }
 

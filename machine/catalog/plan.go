@@ -140,7 +140,7 @@ func (cat *Catalog) request(path string, until time.Time) choose.Request {
 		r.Explicit = cat.Primary.newest()
 	}
 	if cat.query.Host == "" {
-		r.Settled = cat.Machine.LocalState().Placeholder().Succession
+		r.Watermarks = cat.Machine.LocalState().Placeholder().Succession
 		r.Excluded = excludedBySettings(cat.Machine.Settings)
 	}
 	return r
@@ -184,12 +184,11 @@ type Plan struct {
 	Gaps    []report.Gap
 	Notes   []report.Gap // remarks that do not make the restore incomplete
 
-	// Suggestions suggests an older snapshot for each entry that looks largely deleted or encrypted. Each suggestion also
-	// appears in Gaps.
+	// Suggestions has an older snapshot for each entry that looks encrypted, or from which many files were deleted. Each
+	// also appears in Gaps or Notes.
 	Suggestions []Suggestion
 
 	skippedSystem []PlanEntry // system folders of another machine, which the restore skips entirely
-	lacksCopy     bool        // another snapshot has, or may have, files that a rewind leaves as they are
 }
 
 // PlanEntry is a path and the version to restore it from. It excludes any entries nested inside it.
@@ -217,7 +216,7 @@ func (p PlanEntry) Skips(name string, dir bool) bool { return p.selection.Skips(
 // about files that may be missing, and suggests commands that restore them to the same destination. Plan returns the
 // same errors as [Catalog.At].
 func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
-	if o.At.IsZero() && cat.query.UntilID == "" {
+	if !cat.namesTime(o) {
 		if err := cat.checkMoved(ctx, o.Path); err != nil {
 			return Plan{}, err
 		}
@@ -238,12 +237,6 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 		plan.Entries = append(plan.Entries, PlanEntry{Version: cat.versionOf(p), Path: p.Path, selection: p})
 	}
 	for _, g := range chosen.Gaps {
-		if g.Absent && o.rewinds() {
-			if cat.isRewound(ctx, g, entryFor(plan.Entries, g.Path)) {
-				continue
-			}
-			plan.lacksCopy = true
-		}
 		plan.Gaps = append(plan.Gaps, cat.withHint(g, o))
 	}
 	for _, p := range plan.Entries {
@@ -252,20 +245,13 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 		}
 	}
 
-	var suggested []report.Gap
+	var findings []report.Gap
 	for i := range plan.Entries {
 		p := &plan.Entries[i]
 		p.inspection = cat.inspect(ctx, *p)
-		if s, ok := cat.suggest(*p, o); ok {
-			plan.Suggestions = append(plan.Suggestions, s)
-			suggested = append(suggested, s.Gap)
-			plan.Gaps = append(plan.Gaps, cat.hiddenSnapshotGaps(s.Snapshot, o)...)
-		}
-		if !p.inspection.Encrypted.LooksEncrypted() {
-			suggested = append(suggested, cat.alertGaps(*p, o)...)
-		}
+		findings = append(findings, cat.addFindings(&plan, *p, o)...)
 	}
-	plan.Gaps = report.Distinct(append(suggested, plan.Gaps...))
+	plan.Gaps = report.Distinct(append(findings, plan.Gaps...))
 	return plan, ctx.Err()
 }
 

@@ -259,7 +259,7 @@ func TestFolderAtOneTarget(t *testing.T) {
 func TestNoGapsAreAnEmptyList(t *testing.T) {
 	p := clitest.WithFilesFolder(t)
 	p.WantOutput(`"gaps": []`, cli.ExitOK, "backup", "--json")
-	p.WantOutput(`"gaps": []`, cli.ExitOK, "restore", p.Path("files"), "--json")
+	p.WantOutput(`"gaps": []`, cli.ExitOK, "restore", p.Path("files"), "--to", p.Path("out"), "--json")
 }
 
 // A pattern must not hide the files that only an unplugged disk has.

@@ -30,10 +30,11 @@ type Preview struct {
 	Differing FileSet `json:"differing"` // files that exist with other content
 	Extra     FileSet `json:"extra"`     // only with --exact: files that the snapshot lacks
 	LaterWork FileSet `json:"later"`     // only with --exact: files of which a later version goes to a separate folder
+	Intact    FileSet `json:"intact"`    // only with --exact in place: differing and extra files that do not look encrypted
 
 	Conflicts []Conflict `json:"conflicts,omitempty"` // why files are skipped
 
-	changedByPredecessor FileSet // the differing files that a predecessor has changed after the backup that this machine has restored
+	changedByPredecessor FileSet // the differing files that a predecessor has changed after its watermark
 
 	Obstacles
 
@@ -141,11 +142,7 @@ func (cat *Catalog) Preview(ctx context.Context, o RestoreOptions) (Preview, err
 	if o.Missing {
 		s.Gaps = append(s.Gaps, cat.missingGaps(s, plan.Entries, o)...)
 	}
-
-	writes := s.Missing.Count > 0 || (!o.Missing && s.Skipped.Count+s.Differing.Count > 0)
-	gaps, notes := cat.deletionFindings(plan.Entries, o, writes)
-	s.Gaps = append(gaps, s.Gaps...)
-	s.Notes = slices.Concat(plan.Notes, notes)
+	s.Notes = plan.Notes
 	return s.Preview, nil
 }
 
@@ -185,7 +182,8 @@ type preflight struct {
 	laterFiles     []laterFile
 	laterWorkBytes map[string]int64 // like need
 	laterWorkGaps  []report.Gap
-	searchedIDs    []string // the IDs of the snapshots in which it has looked for later work
+	laterDirs      map[string]string // by the top of the source
+	intact         map[string]int64  // the sizes of the local files that move to the later work
 
 	readBackGaps []report.Gap // see [preflight.canReadBack]
 }
@@ -195,6 +193,8 @@ func (cat *Catalog) newPreflight() *preflight {
 		cat:            cat,
 		disks:          make(map[string]int64),
 		displaced:      make(map[string]*displacedFile),
+		laterDirs:      make(map[string]string),
+		intact:         make(map[string]int64),
 		laterWorkBytes: make(map[string]int64),
 		conflicts:      make(map[restore.Conflict]int),
 		neededBytes:    make(map[string]int64),
@@ -237,14 +237,14 @@ func (pf *preflight) addEntry(ctx context.Context, p PlanEntry, r restore.Option
 	wanted := make(map[string]bool)
 	pf.wanted[p.Path] = wanted
 	inherits := pf.cat.inherits(p, o)
-	settled := pf.cat.Machine.LocalState().Placeholder().Succession.Until(p.Snapshot)
+	watermark := pf.cat.Machine.LocalState().Placeholder().Succession.Until(p.Snapshot)
 
 	failed, err := p.Repo().Preview(ctx, p.Snapshot, r, func(d restore.Difference) {
 		if o.Missing && d.Kind == restore.WrongOwner {
 			return
 		}
 		pf.count(d)
-		if inherits && d.Kind == restore.Modified && d.Changed.After(settled) {
+		if inherits && d.Kind == restore.Modified && d.Changed.After(watermark) {
 			pf.changedByPredecessor.add(d.Path, d.Size)
 		}
 		for _, program := range users[d.Path] {
@@ -254,6 +254,10 @@ func (pf *preflight) addEntry(ctx context.Context, p PlanEntry, r restore.Option
 		// Discard deletes a modified file anyway, which spaceFor has allowed for.
 		if o.rewinds() && (d.Kind == restore.Extra || (d.Kind == restore.Modified && !o.Discard)) {
 			pf.recordDisplaced(d.Path, d.Disk)
+		}
+		if o.rewinds() && (d.Kind == restore.Extra || d.Kind == restore.Modified) {
+			discarded := d.Kind == restore.Modified && o.Discard
+			pf.recordIntact(d, !discarded && !p.Snapshot.SingleFile)
 		}
 		if !o.Missing {
 			pf.neededBytes[d.Disk] += spaceFor(d, o.Discard)

@@ -197,7 +197,7 @@ func TestRestoreExactPreviewAndUndo(t *testing.T) {
 	p.WantOutput("move away     ~/files/ransom/note", cli.ExitOK, "restore", p.Path("files"), "--at", id, "--exact", "--dry-run")
 
 	p.Coffer(cli.ExitOK, "restore", p.Path("files"), "--at", id, "--exact")
-	testfiles.WantEqual(t, describeFiles(p, "/Replaced"), good)
+	testfiles.WantEqual(t, describeFiles(p, "/Replaced", "/Later work *"), good)
 	p.Coffer(cli.ExitUsage, "restore", "--undo", "--dry-run")
 	p.Coffer(cli.ExitOK, "restore", "--undo")
 	testfiles.WantEqual(t, describeFiles(p), attacked)
@@ -215,7 +215,7 @@ func TestRestoreExactTwice(t *testing.T) {
 	}
 
 	for _, name := range []string{"first", "second"} {
-		if kept, _ := filepath.Glob(p.Path("files/Replaced/*", name)); len(kept) != 1 {
+		if kept, _ := filepath.Glob(p.Path("files/Later work*", name)); len(kept) != 1 {
 			t.Errorf("%s is kept as %q", name, kept)
 		}
 	}
@@ -271,9 +271,23 @@ func TestRestoreExactRefusesFullDisk(t *testing.T) {
 	p.WantGap("not enough space", cli.ExitFailed, "restore", p.Path("files/disk/a"), p.Path("files/disk/b"), "--at", id, "--exact")
 	testfiles.WantEqual(t, describeFiles(p), before)
 
-	p.Coffer(cli.ExitOK, "restore", p.Path("files/disk/a"), "--at", id, "--exact", "--discard")
+	p.Coffer(cli.ExitOK, "restore", p.Path("files/disk/a"), "--at", id, "--exact", "--discard", "--yes")
 	p.Coffer(cli.ExitOK, "restore", p.Path("files"), "--at", id, "--exact")
 	p.WantFile("files/disk/b", good)
+}
+
+func TestDiscardListsFilesAndAsks(t *testing.T) {
+	p := clitest.WithFilesFolder(t)
+	id := snapshotOf(p, map[string]string{"thesis": "chapter 1"})
+	p.Write("files/thesis", "chapter 1 and 2")
+	rewind := []string{"restore", "~/files", "--at", id, "--exact", "--discard"}
+
+	p.WantOutput("delete        ~/files/thesis", cli.ExitUsage, rewind...)
+	p.Terminal(rewind...).Converse("Delete these files?", "n").Expect("Nothing")
+	p.WantFile("files/thesis", "chapter 1 and 2")
+
+	p.Terminal(rewind...).Converse("Delete these files?", "y").Expect("✓")
+	p.WantFile("files/thesis", "chapter 1")
 }
 
 // withFullDisk returns a person whose files fill more than half of a disk and have been encrypted, the original files, and
@@ -314,8 +328,10 @@ func TestRewindMakesRoom(t *testing.T) {
 	for name, text := range good {
 		p.WantFile("files/"+name, text)
 	}
-	if kept, _ := filepath.Glob(p.Path("files/disk/Replaced/*/*saved")); len(kept) != 2 {
-		t.Errorf("of the new files, Replaced has %q", kept)
+	for _, pattern := range []string{"Replaced/*/unsaved", "Later work */saved"} {
+		if kept, _ := filepath.Glob(p.Path("files/disk", pattern)); len(kept) != 1 {
+			t.Errorf("%s matches %q", pattern, kept)
+		}
 	}
 	p.Coffer(cli.ExitFailed, "restore", "--undo")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"coffer/backup/choose"
 	"coffer/backup/report"
@@ -13,6 +14,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/upstream"
 )
 
@@ -36,12 +38,21 @@ func (cat *Catalog) addGaps(ctx context.Context, done *RestoreResult, plan Plan,
 	done.Gaps = slices.Concat(plan.Gaps, done.Gaps, cat.failedGaps(ctx, plan.Entries, o, *done), skipped)
 }
 
-// addFindings adds warnings and notes to a restore's result. They mention files that had already been deleted when
-// the restored snapshots were made, and data that was repaired from parity.
-func (cat *Catalog) addFindings(done *RestoreResult, plan Plan, o RestoreOptions) {
-	gaps, notes := cat.deletionFindings(plan.Entries, o, done.Identical < done.Files)
-	done.Gaps = append(gaps, done.Gaps...)
-	done.Notes = slices.Concat(plan.Notes, done.Notes, notes, cat.repairNotes(cat.openedAt))
+// nothingWrittenGaps warns if a restore of a folder's newest backup has written nothing. The user has probably asked for
+// files that only an earlier backup has, as after a backup of what an interrupted restore had left.
+func (cat *Catalog) nothingWrittenGaps(plan Plan, o RestoreOptions, done RestoreResult) []report.Gap {
+	_, isBucket := bucketOf(cat.Machine, o)
+	isFolder := len(plan.Entries) > 0 && plan.Entries[0].Entry.Dir() && !isBucket
+	if !isFolder || o.Missing || o.Recovery || cat.namesTime(o) || done.Changed() || len(done.Failed) > 0 {
+		return nil
+	}
+
+	name := config.FolderName(o.Path)
+	return []report.Gap{{
+		Kind: report.NothingMissing,
+		Text: fmt.Sprintf("Nothing was restored, because all files in the newest backup of %s are there already.", name),
+		Hint: advice.Do("Look for deleted files and earlier versions", action.Find.For(name).With(cat.Options()...)),
+	}}
 }
 
 // FailedGaps returns a warning for each file that a restore failed to write. Files that are damaged in the backup are
@@ -153,9 +164,6 @@ func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
 		g.Hint = report.UpdateHint
 	}
 
-	if g.Partial && mode.Is(action.RestoreExact) {
-		g.Hint = g.Hint.Say("Then repeat this, because that backup may have older versions of the other files.")
-	}
 	g.Hint = cat.addTargetFirst(g.Other.Snapshot, g.Hint)
 	return g.Gap
 }
@@ -182,6 +190,55 @@ func (cat *Catalog) restoreAction(a action.Action, o RestoreOptions, path, id st
 		a = a.With(action.To(config.FolderName(o.folderFor(path))))
 	}
 	return a.With(cat.Options()...)
+}
+
+// EarlierHint suggests repeating the restore o with the newest complete snapshot that is reachable, trusted and earlier than
+// the one whose ID starts with id. cat must not be limited to that ID. The hint is nil if there is no such snapshot, or if
+// this machine knows nothing about the ID.
+//
+// Advice names a snapshot rather than a time, which could silently go weeks too far. This is the way out when that snapshot
+// is lost.
+func (cat *Catalog) EarlierHint(ctx context.Context, id string, o RestoreOptions) advice.Hint {
+	source, order := cat.describeID(ctx, id)
+	mode := action.RestoreBackup
+	if o.Exact {
+		mode = action.RestoreExact
+	} else if o.Missing {
+		mode = action.RestoreMissing
+	}
+
+	for _, b := range slices.Backward(cat.candidates()) {
+		if b.Source == source && !b.Order().After(order) && !strings.HasPrefix(b.ID, id) && b.Offline == "" && !b.Incomplete {
+			text := fmt.Sprintf("If that backup is lost, use the earlier one from %s", human.When(b.Time, time.Now()))
+			return advice.Do(text, cat.restoreAction(mode, o, o.Path, b.ID))
+		}
+	}
+	return nil
+}
+
+// describeID returns the source and order of the snapshot whose ID starts with id, according to this machine's warnings or
+// its cache. The source is empty if neither knows it.
+func (cat *Catalog) describeID(ctx context.Context, id string) (source string, order time.Time) {
+	alerts := cat.Machine.Alerts()
+	for _, reminder := range cat.Machine.Reminders() {
+		alerts = append(alerts, reminder.Alert)
+	}
+	for _, a := range alerts {
+		if strings.HasPrefix(a.Before.ID, id) {
+			return a.Source, a.Before.Order
+		}
+	}
+	for _, d := range cat.Machine.Deletions() {
+		if strings.HasPrefix(d.Before.ID, id) {
+			return d.Source, d.Before.Order
+		}
+	}
+	for _, s := range CachedSnapshots(ctx, cat.Machine, Query{Host: cat.query.Host}) {
+		if strings.HasPrefix(s.ID, id) {
+			return s.Source, s.Order()
+		}
+	}
+	return "", order
 }
 
 // Options returns the options, such as --from, that a suggested command needs in order to read the same backups as cat.

@@ -20,21 +20,22 @@ var ErrForeignPath = errors.New("it was backed up on another system, and its pat
 
 // RestoreOptions says what to restore, and where.
 type RestoreOptions struct {
-	Path         string    // on this machine
-	At           time.Time // use the last backup up to this time; zero: the newest that contains Path
-	To           string    // folder to write to; "": where the files were
-	Exact        bool      // also move away files that the backup does not contain
-	Missing      bool      // write only the files that do not exist; excludes Exact and Discard
-	Force        bool      // start in spite of [Obstacles], or of a missing disk at Path
-	Discard      bool      // do not keep the files that are replaced
-	MakeRoom     bool      // with Exact: if space is short, do not keep encrypted files that the backups hold
-	Command      string    // Undo reverses all restores with the same Command together; "": only this restore
-	More         bool      // another restore with the same Command follows
-	ImplicitPath bool      // Path was not chosen by the user, so a few deleted files are not a gap
-	Progress     func(report.Progress)
+	Path     string    // on this machine
+	At       time.Time // use the last backup up to this time; zero: the newest that contains Path
+	To       string    // folder to write to; "": where the files were
+	Exact    bool      // also move away files that the backup does not contain
+	Missing  bool      // write only the files that do not exist; excludes Exact and Discard
+	Force    bool      // start in spite of [Obstacles], or of a missing disk at Path
+	Discard  bool      // do not keep the files that are replaced
+	MakeRoom bool      // with Exact: if space is short, do not keep encrypted files that the backups hold
+	Command  string    // Undo reverses all restores with the same Command together; "": only this restore
+	More     bool      // another restore with the same Command follows
+	Recovery bool      // the restore is part of a recovery, which sets the predecessor's watermarks
+	Progress func(report.Progress)
 
 	withLaterWork bool // also restore the later work, as Exact always does; see [LaterWork]
 	noUndo        bool
+	preflight     *preflight // if set, it says which of the files that move away are later work
 }
 
 // rewinds reports whether o returns a folder to an earlier state in place.
@@ -95,11 +96,10 @@ type RestoreResult struct {
 	LaterWork LaterWork `json:"later,omitzero"`
 
 	// Only with --exact in place.
-	Deleted        DeletedFiles `json:"deleted,omitzero"`
-	ClosedAlert    bool         `json:"closed_alert,omitempty"` // the restore has ended a ransomware alert
-	lacksLaterWork bool         // some later work is only in snapshots, which must not expire
+	Deleted  DeletedFiles `json:"deleted,omitzero"`
+	Reminder bool         `json:"reminder,omitempty"` // the restore has turned a ransomware alert into a reminder
 
-	searchedIDs []string // see [preflight]
+	created int64 // directories and links
 
 	NewOwners []report.NewOwner `json:"new_owners,omitempty"` // users and groups whose files belong to others now
 }
@@ -112,7 +112,13 @@ func (r *RestoreResult) Unchanged() bool {
 // retryMayHelp reports whether repeating the restore could fix any of its failures. A file that was never saved cannot
 // come back, however often the user tries.
 func (r *RestoreResult) retryMayHelp() bool {
-	return slices.ContainsFunc(r.Failed, func(f report.FileError) bool { return f.Cause != report.CauseNeverSaved })
+	return slices.ContainsFunc(r.Failed, func(f report.FileError) bool { return f.Cause != report.CauseNeverSaved }) ||
+		slices.ContainsFunc(r.Gaps, func(g report.Gap) bool { return g.Kind == report.NotWritten })
+}
+
+// Changed reports whether the restore has written or moved anything.
+func (r *RestoreResult) Changed() bool {
+	return r.Files > r.Identical || r.created > 0 || len(r.KeptIn) > 0 || r.LaterWork.Files > 0
 }
 
 // Restore restores files from the reachable targets. Existing files that differ are moved to a "Replaced" folder, or
@@ -145,19 +151,27 @@ func (cat *Catalog) Restore(ctx context.Context, o RestoreOptions) (RestoreResul
 		return done, err
 	}
 
-	cat.addFindings(&done, plan, o)
-	inheritErr := cat.recordInherited(ctx, plan, o, done)
-	done.ClosedAlert, err = cat.closeAlerts(plan, o, done)
-	return done, errors.Join(inheritErr, err, cat.closeDeletions(plan.Entries, o, done))
+	done.Gaps = append(done.Gaps, cat.nothingWrittenGaps(plan, o, done)...)
+	done.Notes = slices.Concat(plan.Notes, done.Notes, cat.repairNotes(cat.openedAt))
+
+	inheritErr := cat.recordInherited(plan, o, done)
+	done.Reminder, err = cat.markRewound(plan, o)
+	return done, errors.Join(inheritErr, err)
 }
 
-// bypassesLaterSnapshots reports whether restoring p ends a warning, after which nothing points to the snapshots that follow p.
+// bypassesLaterSnapshots reports whether restoring p follows advice that passes over the snapshots after p: it takes a
+// predecessor's source from an earlier time, or fills in the files of a predecessor or of a mass deletion.
 func (cat *Catalog) bypassesLaterSnapshots(p PlanEntry, o RestoreOptions) bool {
-	if cat.inherits(p, o) && (o.Missing || cat.declinesLaterSnapshots(p, o)) {
-		return true
+	if !o.Missing {
+		return cat.inherits(p, o) && cat.namesTime(o) && p.SnapshotPath == "/"
 	}
 	follows := func(event change.Deletion) bool { return event.Before.ID == p.Snapshot.ID }
-	return o.Missing && slices.ContainsFunc(cat.Machine.Deletions(), follows)
+	return cat.inherits(p, o) || slices.ContainsFunc(cat.Machine.Deletions(), follows)
+}
+
+// namesTime reports whether the user has asked for a certain time or snapshot.
+func (cat *Catalog) namesTime(o RestoreOptions) bool {
+	return !o.At.IsZero() || cat.query.UntilID != ""
 }
 
 // write is [Catalog.writeEntries] with the additional steps of a rewind: it makes room, and restores the later work.
@@ -176,22 +190,20 @@ func (cat *Catalog) write(ctx context.Context, entries []PlanEntry, s *preflight
 
 	// An interrupted rewind must not yet have moved the files with which the later work was compared. In other restores,
 	// the later work can wait for the files that the user has asked for.
-	var later LaterWork
-	if o.Exact {
-		later = s.writeLaterWork(ctx, o, true)
-	}
 	main := o
+	if o.Exact {
+		s.writeLaterWork(ctx, o, true)
+		main.preflight = s
+	}
 	main.More = o.More || (!o.Exact && len(s.laterFiles) > 0)
 	done, skipped, err := cat.writeEntries(ctx, entries, main)
 	if !o.Exact && err == nil {
-		later = s.writeLaterWork(ctx, o, o.More)
+		s.writeLaterWork(ctx, o, o.More)
 	}
 
-	done.LaterWork = later
+	done.countLaterWork(s.laterDirs)
 	done.Notes = append(done.Notes, s.readBackGaps...)
 	done.Deleted = deleted
-	done.searchedIDs = s.searchedIDs
-	done.lacksLaterWork = len(s.laterWorkGaps) > 0
 	done.Gaps = append(done.Gaps, s.laterWorkGaps...)
 	if o.noUndo {
 		done.NoUndo = "files were deleted to make room"

@@ -21,6 +21,7 @@ type SearchResult struct {
 	Last     time.Time `json:"last"`               // time of the newest version
 	Deleted  time.Time `json:"deleted,omitzero"`   // time of the first backup without it
 	Excluded bool      `json:"excluded,omitempty"` // the settings of that backup exclude it, so it may still exist
+	Moved    bool      `json:"moved,omitempty"`    // that backup has it under another name
 	From     string    `json:"from,omitempty"`     // the machine to pass to --from, if the backups were imported
 }
 
@@ -100,6 +101,7 @@ func (cat *Catalog) searchIn(ctx context.Context, listings []*Listing, x search)
 		if s := hit.firstWithout(all); s != nil {
 			hit.Deleted = s.Time
 			hit.Excluded = slices.Contains(hit.excludedBy, s)
+			hit.Moved = slices.Contains(hit.movedBy, s)
 		}
 		found = append(found, hit.SearchResult)
 	}
@@ -151,6 +153,7 @@ type hit struct {
 	countedBy  map[versionKey]*series         // which series has counted a version; the others repeat it
 	lastIn     map[*series]*snapshot.Snapshot // the last backup with the path
 	excludedBy []*snapshot.Snapshot           // backups whose settings have removed the path
+	movedBy    []*snapshot.Snapshot           // backups that have it under another name
 }
 
 // versionKey identifies a version of a file across targets and keys.
@@ -183,7 +186,9 @@ func (s *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 	}
 
 	var rules *Exclusions
-	return one.listing.Repo(last).Search(ctx, backups, s.match, func(snap *snapshot.Snapshot, c snapshot.Change) {
+	var moved map[string]bool
+	repo := one.listing.Repo(last)
+	return repo.Search(ctx, backups, s.match, func(snap *snapshot.Snapshot, c snapshot.Change) {
 		hit := s.hit(filepath.Join(LocalDir(snap), c.Path))
 		switch {
 		case c.New != nil && !c.New.Missing:
@@ -201,6 +206,10 @@ func (s *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 			hit.lastIn[one] = backups[slices.Index(backups, snap)-1]
 			if rules == nil || rules.after != snap {
 				rules = one.listing.Exclusions(hit.lastIn[one], snap)
+				moved = movedPaths(ctx, repo.Tree(hit.lastIn[one]), repo.Tree(snap))
+			}
+			if moved[c.Path] {
+				hit.movedBy = append(hit.movedBy, snap)
 			}
 			if rules.Match(ctx, c.Path, *c.Old) {
 				hit.excludedBy = append(hit.excludedBy, snap)

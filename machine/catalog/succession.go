@@ -14,15 +14,13 @@ import (
 	"coffer/backup/change"
 	"coffer/backup/choose"
 	"coffer/backup/policy"
-	"coffer/backup/report"
-	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/machine"
 	"coffer/seal"
 )
 
-// Unrestored is a backup that may have files which this machine lacks, because its predecessor made it and the user has
-// neither restored nor declined it.
+// Unrestored is a backup that may have files which this machine lacks, because its predecessor made it and no watermark
+// covers it.
 type Unrestored struct {
 	choose.Gap
 	Target       string             // that has the backup
@@ -34,25 +32,14 @@ type Unrestored struct {
 // FindUnrestored returns the unrestored backups of m's folders, the last predecessor's first. It reads only the local
 // cache, so it knows what the last listing of each target has shown.
 //
-// For each path, it returns those of one predecessor at a time, so that declining them leaves an earlier one's open. It
-// leaves out a part of a folder for as long as the whole folder is unrestored, because nothing can settle it until then.
-func FindUnrestored(ctx context.Context, m *machine.Machine) (open []Unrestored, err error) {
+// It returns one backup for each source, so that a dismissal applies only to what the user has been told about, and may
+// uncover the next one.
+func FindUnrestored(ctx context.Context, m *machine.Machine) ([]Unrestored, error) {
 	all, err := allUnrestored(ctx, m)
-	for _, u := range all {
-		if !slices.ContainsFunc(open, u.isPartOf) {
-			open = append(open, u)
-		}
-	}
-	return open, err
+	return slices.CompactFunc(all, func(a, b Unrestored) bool { return a.Other.Source == b.Other.Source }), err
 }
 
-// isPartOf reports whether whole is all of a source, and u is a path inside that source from the same machine.
-func (u Unrestored) isPartOf(whole Unrestored) bool {
-	sameSeries := u.Other.MachineID == whole.Other.MachineID && u.Other.Source == whole.Other.Source
-	return sameSeries && whole.Path == whole.Other.LocalPath() && u.Path != whole.Path
-}
-
-// allUnrestored is like [FindUnrestored], but includes the parts of unrestored folders.
+// allUnrestored is like [FindUnrestored], but returns all unrestored backups, grouped by source.
 func allUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, err error) {
 	self := m.LocalState().Placeholder()
 	if self.Predecessor() == "" {
@@ -71,14 +58,10 @@ func allUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, e
 		}
 	}
 	for _, source := range inheritedSources(m, self, full.Snapshots) {
-		gaps := choose.Unrestored(ctx, self, source, earlier)
+		gaps := choose.Unrestored(self, source, earlier)
 		slices.SortStableFunc(gaps, successorFirst)
 		for _, g := range gaps {
 			s := g.Other.Snapshot
-			if slices.ContainsFunc(all, func(u Unrestored) bool { return u.Path == g.Path && u.Other.MachineID != s.MachineID }) {
-				continue
-			}
-
 			in := listings[slices.IndexFunc(listings, func(l *Listing) bool { return l.Repo(s) != nil })]
 			all = append(all, Unrestored{
 				Gap:          g,
@@ -196,32 +179,22 @@ func trustedListings(ctx context.Context, m *machine.Machine, self *snapshot.Sna
 	return all, failed
 }
 
-// Decline records that the user does not want the unrestored backups that match, and returns them.
-func Decline(ctx context.Context, m *machine.Machine, match func(Unrestored) bool) (declined []Unrestored, err error) {
+// DismissUnrestored raises the watermarks to the results of [FindUnrestored] that match, and returns those.
+func DismissUnrestored(ctx context.Context, m *machine.Machine, match func(Unrestored) bool) ([]Unrestored, error) {
 	all, err := FindUnrestored(ctx, m)
 	if err != nil {
 		return nil, err
 	}
-	declined = slices.DeleteFunc(all, func(u Unrestored) bool { return !match(u) })
-	if len(declined) == 0 {
+	dismissed := slices.DeleteFunc(all, func(u Unrestored) bool { return !match(u) })
+	if len(dismissed) == 0 {
 		return nil, nil
 	}
 
-	return declined, m.LocalState().Settle("", func(settled snapshot.Succession) snapshot.Succession {
-		for _, u := range declined {
-			if u.Path == u.Other.LocalPath() {
-				settled = settled.WithAll(u.Other.Snapshot)
-			} else {
-				settled = settle(settled, u.Gap)
-			}
-		}
-		return settled
-	})
-}
-
-// settle adds the backup of g, a result of [choose.Unrestored], to what is settled.
-func settle(settled snapshot.Succession, g choose.Gap) snapshot.Succession {
-	return settled.With(g.Other.Snapshot, snapshotPath(g.Other, g.Path))
+	var watermarks snapshot.Succession
+	for _, u := range dismissed {
+		watermarks = watermarks.With(u.Other.Snapshot)
+	}
+	return dismissed, m.LocalState().RaiseWatermarks(watermarks)
 }
 
 // snapshotPath returns the name of a local path inside b, which is "/" for the whole source even if that is a single file.
@@ -233,9 +206,9 @@ func snapshotPath(b choose.Backup, path string) string {
 	return name
 }
 
-// recordInherited takes over what a predecessor knew about the entries that have been restored in place: which of its own
-// predecessors it had dealt with, where it had disks, and its ransomware alerts.
-func (cat *Catalog) recordInherited(ctx context.Context, plan Plan, o RestoreOptions, done RestoreResult) (failed error) {
+// recordInherited takes over what a predecessor knew about the entries that have been restored in place: where it had
+// disks, and its ransomware alerts. A recovery that has written all that it could also sets their watermarks.
+func (cat *Catalog) recordInherited(plan Plan, o RestoreOptions, done RestoreResult) (failed error) {
 	journal := cat.Machine.Journal()
 	for _, p := range slices.Concat(plan.Entries, plan.skippedSystem) {
 		if !cat.inherits(p, o) {
@@ -247,11 +220,13 @@ func (cat *Catalog) recordInherited(ctx context.Context, plan Plan, o RestoreOpt
 			return cat.Machine.LocalState().Placeholder().Succession.Has(p.Snapshot) && p.hasFiles(dir)
 		}
 		failed = errors.Join(failed, journal.InheritDisks(p.Snapshot, name, p.isMounted, isRestored))
-		if name == "/" {
-			failed = errors.Join(failed, journal.Inherit(p.Snapshot, p.inspection.OpenAlert()))
+		if name != "/" {
+			continue
 		}
-		if done.hasAllOf(p, o) {
-			failed = errors.Join(failed, cat.recordRestored(ctx, p, name, o, done))
+
+		failed = errors.Join(failed, journal.Inherit(p.Snapshot, p.inspection.OpenAlert()))
+		if o.Recovery && !done.retryMayHelp() {
+			failed = errors.Join(failed, cat.Machine.LocalState().RaiseWatermarks(cat.watermarksOf(p)))
 		}
 	}
 	if failed != nil {
@@ -260,20 +235,16 @@ func (cat *Catalog) recordInherited(ctx context.Context, plan Plan, o RestoreOpt
 	return nil
 }
 
-// hasAllOf reports whether an in-place restore has brought back all that it can of p. With --missing, the user has chosen to
-// keep the files that differ, unless the predecessor has changed them too.
-func (r *RestoreResult) hasAllOf(p PlanEntry, o RestoreOptions) bool {
-	// A path may have been resolved or renamed, so one that belongs to no entry counts for all.
-	belongs := func(path string) bool {
-		name, inside := p.selection.Backup.SnapshotPath(filepath.FromSlash(path))
-		return !choose.Within(o.Path, filepath.FromSlash(path)) || (inside && !p.Skips(name, true))
+// watermarksOf returns the watermarks that cover the reachable snapshots with the machine and source of p.
+func (cat *Catalog) watermarksOf(p PlanEntry) snapshot.Succession {
+	watermarks := snapshot.Succession{}.With(p.Snapshot)
+	for _, b := range slices.Backward(cat.candidates()) {
+		sameSeries := b.MachineID == p.Snapshot.MachineID && b.Source == p.Snapshot.Source
+		if sameSeries && b.Offline == "" && !watermarks.Covers(b.Snapshot) {
+			watermarks = watermarks.With(b.Snapshot)
+		}
 	}
-	if o.Missing && slices.ContainsFunc(slices.Concat(r.Comparison.Skipped.Paths, r.Comparison.changedByPredecessor.Paths), belongs) {
-		return false
-	}
-	return !slices.ContainsFunc(r.Failed, func(f report.FileError) bool {
-		return f.Cause != report.CauseNeverSaved && belongs(f.Path)
-	})
+	return watermarks
 }
 
 // inherits reports whether a restore puts the files of a predecessor in place with p.
@@ -286,65 +257,8 @@ func (p PlanEntry) isMounted(name string) bool {
 	return isMountPoint(filepath.Join(p.selection.Backup.LocalDir, name))
 }
 
-// declinesLaterSnapshots reports whether the user has chosen an earlier backup of p's whole source over the later ones.
-func (cat *Catalog) declinesLaterSnapshots(p PlanEntry, o RestoreOptions) bool {
-	return !o.Missing && (!o.At.IsZero() || cat.query.UntilID != "") && snapshotPath(p.selection.Backup, p.Path) == "/"
-}
-
 // hasFiles reports whether the named directory of p's snapshot has any entries on this machine.
 func (p PlanEntry) hasFiles(name string) bool {
 	entries, err := os.ReadDir(filepath.Join(p.selection.Backup.LocalDir, name))
 	return err == nil && len(entries) > 0
-}
-
-// recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.
-//
-// A restore also settles the same machine's other backups of that path within reach, if they have nothing more to
-// offer. By choosing an earlier backup, the user declines the later ones, and so does filling in from one before an attack,
-// but only if their later work has been restored.
-func (cat *Catalog) recordRestored(ctx context.Context, p PlanEntry, name string, o RestoreOptions, done RestoreResult) error {
-	others := slices.DeleteFunc(cat.onlineCandidates(ctx), func(b choose.Backup) bool { return b.MachineID != p.Snapshot.MachineID })
-	declines := cat.declinesLaterSnapshots(p, o)
-
-	self := cat.Machine.LocalState().Placeholder()
-	self.Succession = self.Succession.With(p.Snapshot, name)
-	var also []choose.Gap
-	for range len(others) {
-		gaps := slices.DeleteFunc(choose.Unrestored(ctx, self, p.Snapshot.Source, others), func(g choose.Gap) bool {
-			if name != "/" && !choose.Within(p.Path, g.Path) {
-				return true
-			}
-			beforeAttack := g.Other.Alert != nil && !p.Snapshot.Order().After(g.Other.Alert.BeforeOrder)
-			declined := beforeAttack || (declines && g.Other.Order().After(p.Snapshot.Order()))
-			hasItsWork := slices.Contains(done.searchedIDs, g.Other.ID) && !done.lacksLaterWork
-			return (!declined || !hasItsWork) && !p.selection.Supersedes(ctx, g)
-		})
-		if len(gaps) == 0 {
-			break
-		}
-
-		// Settling one backup may uncover another.
-		also = append(also, gaps[0])
-		self.Succession = settle(self.Succession, gaps[0])
-	}
-
-	return cat.Machine.LocalState().Settle(restore.UndoID(undoFile(cat.Machine)), func(settled snapshot.Succession) snapshot.Succession {
-		settled = settled.With(p.Snapshot, name)
-		for _, g := range also {
-			settled = settle(settled, g)
-		}
-		return settled
-	})
-}
-
-// onlineCandidates returns the snapshots of cat's machine on all targets that respond, even if cat is limited to some of them.
-func (cat *Catalog) onlineCandidates(ctx context.Context) []choose.Backup {
-	if cat.query.Target+cat.query.UntilID != "" {
-		full, err := Open(ctx, cat.Machine, Query{Host: cat.query.Host})
-		if err != nil {
-			return nil // so nothing is declined
-		}
-		cat = full
-	}
-	return slices.DeleteFunc(cat.candidates(), func(b choose.Backup) bool { return b.Offline != "" })
 }

@@ -15,7 +15,11 @@ import (
 	"coffer/test/need"
 )
 
-const unrestoredText = "that has not been restored"
+// What a restore and the status say about a predecessor's backup.
+const (
+	unrestoredText    = "that has not been restored"
+	unrestoredProblem = "that may have files which are missing here"
+)
 
 // replaceWithoutFiles replaces the machine of p with one that backs up a folder in which the file "notes" is missing.
 func replaceWithoutFiles(p *clitest.User) *clitest.User {
@@ -27,6 +31,14 @@ func replaceWithoutFiles(p *clitest.User) *clitest.User {
 	return next
 }
 
+// dismissPredecessor checks that the status still reports a predecessor's backup of a folder, and that a dismissal ends that.
+func dismissPredecessor(p *clitest.User, folder string) {
+	p.T.Helper()
+	wantUnrestored(p)
+	p.Coffer(cli.ExitOK, "dismiss", "--unrestored", folder)
+	wantAllRestored(p)
+}
+
 // wantNoPredecessor checks that the user may now change the file "notes" without being reminded of its old version.
 func wantNoPredecessor(p *clitest.User) {
 	p.T.Helper()
@@ -35,7 +47,7 @@ func wantNoPredecessor(p *clitest.User) {
 	p.Coffer(cli.ExitOK, "restore", "~/files", "--to", p.Path("checked"))
 }
 
-func TestPredecessorIsReportedUntilRestored(t *testing.T) {
+func TestPredecessorIsReportedUntilDismissed(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	old := clitest.WithFilesFolder(t)
@@ -43,7 +55,7 @@ func TestPredecessorIsReportedUntilRestored(t *testing.T) {
 	next := replaceWithoutFiles(old)
 	restore := []string{"restore", "~/files"}
 
-	// Neither a backup nor a restore that is undone ends the report.
+	// Neither a backup nor a restore ends the report.
 	next.RunHint(next.WantGap(unrestoredText, cli.ExitIncomplete, restore...))
 	next.Coffer(cli.ExitOK, "restore", "--undo")
 	next.Write("files/fresh", "changed")
@@ -51,6 +63,7 @@ func TestPredecessorIsReportedUntilRestored(t *testing.T) {
 
 	next.RunHint(next.WantGap(unrestoredText, cli.ExitIncomplete, restore...))
 	next.WantFile("files/notes", "one")
+	dismissPredecessor(next, "~/files")
 	wantNoPredecessor(next)
 }
 
@@ -65,10 +78,11 @@ func TestPredecessorOutlivesItsSuccessor(t *testing.T) {
 	third.Coffer(cli.ExitOK, "backup")
 	third.RunHint(third.WantGap(unrestoredText, cli.ExitIncomplete, "restore", "~/files"))
 	third.WantFile("files/notes", "one")
+	dismissPredecessor(third, "~/files")
 	wantNoPredecessor(third)
 }
 
-func TestEarlierTimeDeclinesLaterSnapshots(t *testing.T) {
+func TestEarlierTimeKeepsPredecessorsLaterWork(t *testing.T) {
 	need.Slow(t)
 	old := clitest.WithFilesFolder(t)
 	old.Coffer(cli.ExitOK, "backup")
@@ -80,11 +94,11 @@ func TestEarlierTimeDeclinesLaterSnapshots(t *testing.T) {
 	next.Coffer(cli.ExitOK, "restore", "~/files", "--at", first.ID)
 	next.WantFile("files/notes", "one")
 	next.WantLaterWork("notes", "later")
+	dismissPredecessor(next, "~/files")
 	wantNoPredecessor(next)
 }
 
-// Only the backups in which a restore has looked for later work count as declined.
-func TestEarlierTimeOnOneTargetDeclinesNothingOnAnother(t *testing.T) {
+func TestPredecessorOnAnotherTargetStaysReported(t *testing.T) {
 	need.Slow(t)
 	old := clitest.WithFilesFolder(t)
 	old.Check(os.Mkdir(old.Path("second"), 0o700))
@@ -138,17 +152,14 @@ func TestNewerDiskComesOnline(t *testing.T) {
 	wantAllRestored(next)
 	next.Write("files/notes", "newer work")
 	old.Sh("mv away second")
-	next.WantOutput(unrestoredText, cli.ExitOK, "backup")
+	next.WantOutput(unrestoredProblem, cli.ExitOK, "backup")
 
 	next.RunHint(wantUnrestored(next)[0])
 	next.WantFile("files/thesis", "only on the second disk")
 	next.WantFile("files/notes", "newer work")
-	wantAllRestored(next)
 
 	next.Coffer(cli.ExitOK, "restore", "--undo")
-	wantUnrestored(next)
-	next.Coffer(cli.ExitOK, "dismiss", "--unrestored", "~/files")
-	wantAllRestored(next)
+	dismissPredecessor(next, "~/files")
 	next.Coffer(cli.ExitOK, "backup")
 	third, _ := old.RecoverOnNewMachine(cli.ExitOK)
 	wantAllRestored(third)
@@ -180,7 +191,7 @@ func TestNewerVersionOnOfflineDisk(t *testing.T) {
 
 	next.Coffer(cli.ExitOK, restore...)
 	next.WantFile("files/thesis", "final version")
-	wantAllRestored(next)
+	dismissPredecessor(next, "~/files")
 }
 
 // After a look at an older backup, a dismissal would end the report about the last one, which has the thesis.
@@ -228,9 +239,15 @@ func TestPredecessorKeepsRunning(t *testing.T) {
 		spare.Coffer(cli.ExitOK, "backup")
 	}
 	work("monday")
-	spare.RunHint(wantUnrestored(spare)[0])
-	spare.WantFile("files/monday", "monday")
-	wantAllRestored(spare)
+
+	// The computer may be in a thief's hands, so nothing of it is offered in place.
+	advice := wantUnrestored(spare)
+	if !strings.Contains(advice[0], "If you no longer have it: coffer key replace") || strings.Contains(strings.Join(advice, " "), "--missing") {
+		t.Fatalf("the advice is %q", advice)
+	}
+	spare.RunHint(advice[1])
+	spare.WantNoFile("files/monday")
+	dismissPredecessor(spare, "~/files")
 
 	work("tuesday")
 	if steps := wantUnrestored(spare); !strings.HasSuffix(steps[len(steps)-1], "coffer dismiss --both-in-use") {
@@ -273,7 +290,7 @@ func TestAlertsOutliveTheMachine(t *testing.T) {
 	old.EncryptAlbum()
 	old.WantOutput("look encrypted", cli.ExitOK, "backup")
 
-	// Both ways of restoring end the warning, so both have to bring the later work.
+	// The user may dismiss the report after either way of restoring, so both have to bring the later work.
 	for answer := range 2 {
 		cautious := clitest.NewUser(t)
 		cautious.Coffer(cli.ExitOK, "recover", "--yes", "--no-files", "--target", old.Path("target"), "--paper-key", old.Path("key"))
@@ -283,7 +300,7 @@ func TestAlertsOutliveTheMachine(t *testing.T) {
 		cautious.RunHint(wantUnrestored(cautious)[answer])
 		cautious.WantAlbum(".")
 		cautious.WantLaterWork("draft", "later work")
-		wantAllRestored(cautious)
+		dismissPredecessor(cautious, "~/files")
 	}
 
 	next, _ := old.RecoverOnNewMachine(cli.ExitIncomplete)
@@ -314,5 +331,5 @@ func TestFolderOnlyOnOfflineDisk(t *testing.T) {
 	next.Coffer(cli.ExitOK, "backup")
 	next.RunHint(wantUnrestored(next)[0])
 	next.WantFile("projects/plan", "secret")
-	wantAllRestored(next)
+	dismissPredecessor(next, "~/projects")
 }

@@ -54,26 +54,16 @@ func Undo(m *machine.Machine, force bool) (reverted []string, untouched []report
 		}
 	}
 
-	// The undo removes files restored from a predecessor machine, so they must be reported again. Record
-	// that first in case it is interrupted.
-	state := m.LocalState()
-	id := restore.UndoID(undoFile(m))
-	unmarkErr := state.Unsettle(id)
-
+	id := LastRestore(m)
 	r, err := restore.Undo(undoFile(m))
 	for _, moved := range r.Replaced {
 		reverted = append(reverted, moved.To)
 	}
 
-	// A full disk may have space now.
-	if unmarkErr != nil && state.Unsettle(id) != nil {
-		err = errors.Join(err, fmt.Errorf("restores may not report the files that are now removed: %w", unmarkErr))
-	}
-
 	// This comes last so that a full disk cannot prevent the undo.
 	for _, f := range m.Settings.Folders {
 		if reopenErr := m.Journal().MarkUndone(f.Name, id); reopenErr != nil {
-			err = errors.Join(err, fmt.Errorf("reopening the warnings that the restore had ended: %w", reopenErr))
+			err = errors.Join(err, fmt.Errorf("reopening the ransomware alert: %w", reopenErr))
 		}
 	}
 	return reverted, r.Failed, err

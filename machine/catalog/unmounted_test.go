@@ -180,6 +180,8 @@ func TestOldKeyKeepsLastCopy(t *testing.T) {
 	p.WantFile("files/card/video", "holiday")
 }
 
+const reminderDismissed = "The reminder for ~/files is dismissed"
+
 // withUnpluggedCard returns a person who has unplugged a disk inside their folder after ransomware encrypted both, and the
 // snapshot that coffer suggests.
 func withUnpluggedCard(t *testing.T) (p *clitest.User, good string) {
@@ -211,7 +213,7 @@ func TestRewindEndsAlthoughDiskIsGone(t *testing.T) {
 	p.Coffer(cli.ExitOK, rewind...)
 	p.WantAlbum(".")
 	p.WantFile("files/card/video", "the original")
-	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+	p.WantOutput(reminderDismissed, cli.ExitOK, "dismiss")
 }
 
 func TestRewindReportsReplacedFolderOfEachDisk(t *testing.T) {
@@ -243,9 +245,9 @@ func TestRewindSkipsUnpluggedDisk(t *testing.T) {
 	p.WantNoFile("files/card/video")
 
 	p.Sh("mount --bind disk files/card")
-	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
+	p.RunHint(p.Coffer(cli.ExitOK, "status"))
 	p.WantFile("files/card/video", "the original")
-	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+	p.WantOutput(reminderDismissed, cli.ExitOK, "dismiss")
 
 	// The user may ask for the files of a disk that is gone.
 	p.Check(testmount.Unmount(p.Path("files/card"), 0))
@@ -273,14 +275,10 @@ func TestRewindPointsToDiskOnAnotherTarget(t *testing.T) {
 
 	good := clitest.SuggestedRewind(p.Coffer(cli.ExitFailed, "status"))
 	out := p.WantGap("Rewind that part too", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact")
-	status := p.Coffer(cli.ExitFailed, "status")
 	p.RunHint(out)
 	p.WantAlbum(".")
 	p.WantFile("files/card/video", "files/card")
-
-	// The alert has stayed open for the disk, and its advice now ends it.
-	p.RunHint(status)
-	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+	p.WantOutput(reminderDismissed, cli.ExitOK, "dismiss")
 }
 
 // The predecessor's last backup lacks a disk, which only its backup on another target has.
@@ -296,13 +294,9 @@ func TestUnrestoredDiskFollowsItsFolder(t *testing.T) {
 
 	next := clitest.NewUser(t)
 	next.Coffer(cli.ExitOK, "recover", "--yes", "--no-files", "--target", old.Path("second"), "--paper-key", old.Path("key"))
-	if status := next.Coffer(cli.ExitFailed, "status"); strings.Contains(status, "--unrestored ~/files/card") {
-		t.Errorf("the status lists the disk, which cannot be settled before its folder:\n%s", status)
-	}
-	next.Coffer(cli.ExitIncomplete, strings.Fields(clitest.RestoreHint.FindStringSubmatch(wantUnrestored(next)[0])[1])...)
-	next.RunHint(wantUnrestored(next)[0])
+	next.RunHint(next.Coffer(cli.ExitIncomplete, strings.Fields(clitest.RestoreHint.FindStringSubmatch(wantUnrestored(next)[0])[1])...))
 	next.WantFile("files/card/video", "files/card")
-	wantAllRestored(next)
+	dismissPredecessor(next, "~/files")
 }
 
 func TestOldKeyKeepsPredecessorsLastCopy(t *testing.T) {
@@ -353,21 +347,13 @@ func TestRewindPointsToUnreadableFilesOnAnotherTarget(t *testing.T) {
 		p.EncryptAlbum()
 		p.BackUpWithOffline("target")
 
-		// The user takes the first suggestion each time, so each folder needs a round.
 		rewind := []string{"restore", "~/files", "--at", clitest.SuggestedRewind(p.Coffer(cli.ExitFailed, "status")), "--exact"}
-		for range 2 {
-			out := p.WantGap("Rewind that part too", cli.ExitIncomplete, rewind...)
-			if got, want := strings.Contains(out, "Then repeat this"), count > 1; got != want {
-				t.Errorf("with %d files, asking to repeat the rewind is %t:\n%s", count, got, out)
-			}
-			p.WantOutput("may be ransomware", cli.ExitFailed, "status")
-			p.RunHint(out)
-		}
-		if out := p.Coffer(cli.ExitIncomplete, rewind...); strings.Contains(out, "Rewind that part too") {
-			t.Errorf("the advice stays after it was followed:\n%s", out)
+		out := p.WantGap("Rewind that part too", cli.ExitIncomplete, rewind...)
+		for _, hint := range clitest.RestoreHint.FindAllStringSubmatch(out, -1) {
+			p.Coffer(cli.ExitOK, strings.Fields(hint[1])...)
 		}
 
-		p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
+		p.WantOutput(reminderDismissed, cli.ExitOK, "dismiss")
 		p.WantAlbum(".")
 		p.WantFile("files/bills/new", "new\n")
 		p.WantFile("files/letters/new", "new\n")
@@ -394,7 +380,7 @@ func TestRepeatedRewindOffersNoEncryptedFilesOfADisk(t *testing.T) {
 	}
 }
 
-func TestRewindWaitsForOfflineTargetWithoutCache(t *testing.T) {
+func TestReminderOffersRewindOnceTargetIsOnline(t *testing.T) {
 	need.Slow(t)
 	p := clitest.WithPhotos(t)
 	p.Coffer(cli.ExitOK, "backup")
@@ -408,7 +394,7 @@ func TestRewindWaitsForOfflineTargetWithoutCache(t *testing.T) {
 	p.Sh("rm -r .cache files/draft; mv second drawer")
 	p.WantGap("may have more of your later work", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact")
 	p.Sh("mv drawer second")
-	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
+	p.RunHint(p.Coffer(cli.ExitOK, "status"))
 	p.WantLaterWork("draft", "later work")
 }
 

@@ -277,24 +277,12 @@ func (v *Version) sameContent(other *Version) bool {
 	return sameVersion(v.Entry, other.Entry)
 }
 
-// merge combines version lists from different targets. For duplicates, it prefers the copy on a reachable target.
-//
-// A target lists a version twice if it came back after another. Only the closer of the two is a duplicate of a single one.
+// merge combines version lists from different targets, in the order of their snapshots. For duplicates, it prefers the copy
+// on a reachable target.
 func merge(all, others []Version) []Version {
-	known := slices.Clone(all)
-	for j, v := range others {
-		i := v.closestEqual(known)
-		switch {
-		case i < 0 || known[i].closestEqual(others) != j:
-			all = append(all, v)
-		case all[i].Listing.Offline && !v.Listing.Offline:
-			all[i] = v
-		}
-	}
-	slices.SortStableFunc(all, func(a, b Version) int {
+	return withoutRepeats(slices.SortedStableFunc(slices.Values(slices.Concat(all, others)), func(a, b Version) int {
 		return cmp.Or(b.readOrder().Compare(a.readOrder()), snapshot.OldestFirst(b.Snapshot, a.Snapshot))
-	})
-	return withoutRepeats(all)
+	}))
 }
 
 // withoutRepeats keeps one of each run of equal versions in all, which is sorted newest first. That is the oldest, unless
@@ -309,18 +297,6 @@ func withoutRepeats(all []Version) (kept []Version) {
 		}
 	}
 	return kept
-}
-
-// closestEqual returns the index of the version in all that equals v and was read closest to it, or -1.
-func (v Version) closestEqual(all []Version) int {
-	distance := func(i int) time.Duration { return all[i].readOrder().Sub(v.readOrder()).Abs() }
-	closest := -1
-	for i, other := range all {
-		if v.equal(other) && (closest < 0 || distance(i) < distance(closest)) {
-			closest = i
-		}
-	}
-	return closest
 }
 
 // readOrder returns the order of the backup that read v. That is not v's own snapshot if it has carried the file over, as

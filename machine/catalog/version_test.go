@@ -39,13 +39,13 @@ func TestMergeDuplicates(t *testing.T) {
 
 	for _, tt := range []struct{ name, first, second, want string }{
 		{"only the second target saw the revert", "a1", "a5 b3 a2", "a5 b3 a1"},
-		{"only the first target saw the revert", "a5 b3 a2", "a1", "a5 b3 a2"},
+		{"only the first target saw the revert", "a5 b3 a2", "a1", "a5 b3 a1"},
 		{"both saw it", "a5 b3 a1", "a6 b4 a2", "a5 b3 a1"},
 		{"an offline target saw it much later", "a3 b2 a1", "A9 B2 A1", "a3 b2 a1"},
 		{"an offline target saw it much earlier", "A3 B2 A1", "a9 b2 a1", "a9 b2 a1"},
 		{"the target that saw it is offline", "A5 B3 A2", "a1", "a5 b3 a1"},
-		{"a target was added after it", "a7", "a5 b3 a1", "a7 b3 a1"},
-		{"a slow backup read the file late", "c5 b3 a1", "c2", "c5 b3 a1"},
+		{"a target was added after it", "a7", "a5 b3 a1", "a5 b3 a1"},
+		{"a slow backup read the file late", "c5 b3 a1", "c2", "c5 b3 c2 a1"},
 	} {
 		var got []string
 		for _, v := range merge(parse(tt.first), parse(tt.second)) {

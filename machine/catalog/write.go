@@ -69,7 +69,7 @@ func (cat *Catalog) explainBrokenLink(link *osfs.BrokenLinkError, p PlanEntry, o
 	switch {
 	case o.Missing:
 		again = cat.restoreAction(action.RestoreMissing, o, p.Path, p.Snapshot.ID)
-	case !o.At.IsZero() || cat.query.UntilID != "":
+	case cat.namesTime(o):
 		again = cat.restoreAction(action.RestoreBackup, o, p.Path, p.Snapshot.ID)
 	}
 
@@ -90,6 +90,7 @@ func (r *RestoreResult) add(inner RestoreResult) {
 	r.Files += inner.Files
 	r.Bytes += inner.Bytes
 	r.Identical += inner.Identical
+	r.created += inner.created
 	r.KeptIn.Add(inner.KeptIn)
 	r.NoUndo = cmp.Or(r.NoUndo, inner.NoUndo)
 	r.Unowned = r.Unowned || inner.Unowned
@@ -118,6 +119,12 @@ func writeEntry(ctx context.Context, p PlanEntry, o RestoreOptions) (RestoreResu
 	r, written, err := entryOptions(p, o)
 	if err != nil {
 		return RestoreResult{}, err
+	}
+
+	if o.preflight != nil && !p.Snapshot.SingleFile {
+		top := LocalDir(p.Snapshot)
+		r.Later = filepath.Base(o.preflight.laterDir(top))
+		r.IsLater = func(name string) bool { return o.preflight.isLater(filepath.Join(top, name)) }
 	}
 
 	var parents []string
@@ -297,6 +304,7 @@ func restoreResultOf(r report.Report) RestoreResult {
 		Notes:     report.UnstableNotes(r.Unstable...),
 
 		NewOwners: r.NewOwners,
+		created:   r.New,
 	}
 }
 
@@ -314,7 +322,7 @@ func skipNestedEntries(r *restore.Options, p PlanEntry, inPlace bool) {
 	// An exact restore must not move the files of the nested entries away, nor the later work.
 	keep := r.Excluded
 	r.Excluded = func(name string, dir bool, size int64) bool {
-		isLaterWork := dir && laterWorkDirPattern.MatchString(strings.TrimPrefix(name, "/"))
+		isLaterWork := dir && laterWorkDirPattern.MatchString(path.Base(name))
 		return isLaterWork || p.Skips(name, false) || (keep != nil && keep(name, dir, size))
 	}
 }

@@ -37,6 +37,7 @@ const (
 var checks = []check{
 	{anonymized: "many files look encrypted, which may be ransomware", run: nonBlocking(ransomware),
 		timing: problem.Timing{Urgent: true}},
+	{anonymized: "check your files and replace your key after the rewind", run: nonBlocking(reminders)},
 	{anonymized: "many files were deleted", run: nonBlocking(massDeletions),
 		timing: problem.Timing{Urgent: true, Once: true}},
 	{anonymized: "a backup of your previous computer has not been restored", run: unrestored, every: time.Hour, input: snapshotRevision},
@@ -87,7 +88,23 @@ func ransomware(m *machine.Machine) (found problem.List) {
 	return found
 }
 
-// massDeletions warns of the mass deletions of the past week whose files are not back.
+// reminders reports each alert that a rewind has answered, until the user dismisses it.
+func reminders(m *machine.Machine) (found problem.List) {
+	for _, reminder := range m.Reminders() {
+		n := reminder.Notice()
+		found = append(found, problem.Problem{
+			ID:       "rewound",
+			Kind:     problem.Ransomware,
+			Severity: problem.Warning,
+			Folder:   reminder.Alert.Source,
+			Text:     n.Text,
+			Hint:     n.Hint,
+		})
+	}
+	return found
+}
+
+// massDeletions lists the mass deletions of the past week.
 func massDeletions(m *machine.Machine) (found problem.List) {
 	for _, event := range m.Deletions() {
 		n := event.Notice()

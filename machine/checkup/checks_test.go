@@ -178,32 +178,21 @@ func TestProblemsComeAndGo(t *testing.T) {
 		cause, solve func(h *fixture)
 	}{
 		"ransomware": {problem.Ransomware, problem.Error,
+			(*fixture).encryptAlbum,
 			func(h *fixture) {
-				h.saveAlbum()
-				h.writeAlbum(func(i int) string { return randomText(byte(i), 400) })
-				h.backUp()
-			},
-			func(h *fixture) { h.restore(h.Alerts()[0].Before.ID, catalog.RestoreOptions{Exact: true}) },
-		},
-		"deleted files are restored": {problem.MassDeletion, problem.Warning,
-			(*fixture).deleteAlbum,
-			func(h *fixture) { h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{Missing: true}) },
-		},
-		"the restore of deleted files is undone": {problem.MassDeletion, problem.Warning,
-			func(h *fixture) {
-				h.deleteAlbum()
-				testfiles.Write(h.t, h.dir, "home/album/0.txt", "a new page")
-				h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{Exact: true})
-				_, _, err := catalog.Undo(h.Machine, false)
+				_, err := h.Journal().Dismiss(h.Alerts()[0].Source)
 				testfiles.Must(h.t, err)
 			},
-			func(h *fixture) { h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{}) },
 		},
-		"deleted files come back from the trash": {problem.MassDeletion, problem.Warning,
-			(*fixture).deleteAlbum,
+		"the reminder after a rewind": {problem.Ransomware, problem.Warning,
 			func(h *fixture) {
-				testfiles.Must(h.t, os.Rename(h.path("trash"), h.path("home/album")))
+				h.encryptAlbum()
+				h.restore(h.Alerts()[0].Before.ID, catalog.RestoreOptions{Exact: true})
 				h.backUp()
+			},
+			func(h *fixture) {
+				_, err := h.Journal().DismissReminder(h.Reminders()[0].Alert.Source)
+				testfiles.Must(h.t, err)
 			},
 		},
 		"a check finds damage": {problem.Damage, problem.Error,
@@ -335,13 +324,19 @@ func TestBackupSavesDamagedFilesAgain(t *testing.T) {
 	}
 }
 
-// The snapshot stays pinned, because the restore may be undone.
-func TestRestoredDeletionKeepsItsPin(t *testing.T) {
+func (f *fixture) encryptAlbum() {
+	f.saveAlbum()
+	f.writeAlbum(func(i int) string { return randomText(byte(i), 400) })
+	f.backUp()
+}
+
+func TestRestoredDeletionStaysListedAndPinned(t *testing.T) {
 	h := newFixture(t)
 	h.deleteAlbum()
 	h.restore(h.Deletions()[0].Before.ID, catalog.RestoreOptions{Missing: true})
-	if len(h.Pins()) == 0 {
-		t.Error("the snapshot with the deleted files may expire")
+	h.backUp()
+	if h.find(problem.MassDeletion) == nil || len(h.Pins()) != 1 {
+		t.Errorf("the pins are %+v, and the problem is %+v", h.Pins(), h.find(problem.MassDeletion))
 	}
 }
 

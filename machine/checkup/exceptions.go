@@ -33,7 +33,7 @@ func missingDisks(m *machine.Machine) (found problem.List) {
 	return found
 }
 
-// unrestored reports the backups of a previous machine that the user has neither restored nor declined.
+// unrestored reports the backups of a previous machine that lie beyond their watermarks.
 func unrestored(ctx context.Context, m *machine.Machine) (found problem.List) {
 	all, err := catalog.FindUnrestored(ctx, m)
 	if err != nil {
@@ -64,7 +64,7 @@ func describeUnrestored(u catalog.Unrestored) string {
 		who = fmt.Sprintf("Your previous computer, %q, is still in use. It has", u.Other.Host)
 	}
 
-	text := fmt.Sprintf("%s a backup of %s on %q from %s that has not been restored completely.",
+	text := fmt.Sprintf("%s a backup of %s on %q from %s that may have files which are missing here.",
 		who, config.FolderName(u.Path), u.Target, human.When(u.Time, time.Now()))
 	if u.Other.Alert != nil {
 		text += " Many files in it look encrypted, which may be ransomware."
@@ -74,23 +74,25 @@ func describeUnrestored(u catalog.Unrestored) string {
 
 // unrestoredHint returns what the user can do about u. The first step replaces no file.
 func unrestoredHint(u catalog.Unrestored) advice.Hint {
-	name := config.FolderName(u.Path)
-	var from action.Options
+	name, id := config.FolderName(u.Path), u.FillSource().ID
+	dismiss := advice.Do("Once you need nothing more from it", action.DismissUnrestored.For(name))
+
+	// Whoever has that machine may have planted files, so they must not be mixed with the user's.
 	if u.StillRunning {
-		from = action.Options{action.From(catalog.LongName(u.Other.Snapshot))}
+		separate := action.RestoreBackup.For(name, id).With(action.From(catalog.LongName(u.Other.Snapshot)), action.To("DIR"))
+		return advice.Do("If you no longer have it", action.ReplaceKey).
+			Do("To get its files in a separate folder", separate).
+			Then(dismiss).
+			Do("If both computers stay in use", action.DismissBothInUse)
 	}
 
 	fill := "Get the files that are missing here"
 	if u.LastClean != nil {
 		fill += ", as they were before that"
 	}
-	hint := advice.Do(fill, action.RestoreUnrestored.For(name, u.FillSource().ID).With(from...)).
-		Do("Or restore all of it, which sets differing files aside", action.RestoreBackup.For(name, u.FillSource().ID).With(from...)).
-		Do("If you need nothing more from it", action.DismissUnrestored.For(name))
-	if u.StillRunning {
-		hint = hint.Do("If both computers stay in use", action.DismissBothInUse)
-	}
-	return hint
+	return advice.Do(fill, action.RestoreUnrestored.For(name, id)).
+		Do("Or restore all of it, which sets differing files aside", action.RestoreBackup.For(name, id)).
+		Then(dismiss)
 }
 
 // snapshotRevision changes whenever the result of [unrestored] may.

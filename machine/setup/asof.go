@@ -76,7 +76,7 @@ func (r *Recovery) unchosenGaps(ctx context.Context, last *snapshot.Snapshot, fo
 				}
 
 				// A later backup of a successor lacks the files that the successor has not restored.
-				builtOn := own.MachineID == s.MachineID || len(own.Succession.Unsettled(s)) == 0
+				builtOn := own.MachineID == s.MachineID || own.Succession.Covers(s)
 				return (builtOn && snapshot.OldestFirst(s, own) < 0) || haveSameFiles(ctx, chosen, own, at, s)
 			}
 			if slices.ContainsFunc(ours, makesRedundant) {

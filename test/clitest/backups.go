@@ -137,11 +137,11 @@ func (u *User) MustRecover(want, target, paperKey string) *User {
 
 // RecoverWithStatus is like [User.MustRecover], for another exit status. A key that is older or newer than the last backup is
 // a gap.
-func (u *User) RecoverWithStatus(status int, want, target, paperKey string) *User {
+func (u *User) RecoverWithStatus(status int, want, target, paperKey string, flags ...string) *User {
 	u.T.Helper()
 	n := NewUser(u.T)
 	n.ExtraEnv = u.ExtraEnv
-	n.Coffer(status, "recover", "--yes", "--target", target, "--paper-key", paperKey)
+	n.Coffer(status, append([]string{"recover", "--yes", "--target", target, "--paper-key", paperKey}, flags...)...)
 	if got, err := os.ReadFile(n.Path("letter")); err != nil || string(got) != want {
 		u.T.Errorf("recovered %q, %v, want %q", got, err, want)
 	}

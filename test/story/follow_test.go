@@ -9,12 +9,15 @@ package story
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/net/html"
 
 	"coffer/app/cli"
 	"coffer/internal/ask"
@@ -24,36 +27,46 @@ import (
 )
 
 const (
-	maxStatusChecks = 10 // looks at the status before the user gives up
+	maxStatusChecks = 16 // looks at the status before the user gives up
+	maxTries        = 3  // of one restore that leaves files damaged
 	maxActions      = 12 // commands that follow from one look at the status
 )
 
 // followStatus follows the advice of the status until it is good or has none. It returns the last status, and whether the
 // advice has never ended.
 func (w *world) followStatus() (text string, endless bool) {
+	tries := make(map[string]int)
 	for range maxStatusChecks {
 		w.save()
 		var st clitest.Status
 		w.decode(w.coffer("status", "--json"), &st)
 		w.recordWarnings(st.Problems)
 
-		// coffer notices that all the simulated disks are really one.
-		open := slices.DeleteFunc(st.Problems, func(p problem.Problem) bool {
-			return p.Severity > problem.Warning || p.Kind == checkup.KindDisk
-		})
 		text = st.Text
-		for _, p := range open {
-			text += fmt.Sprintf("\n%s\n%s", p.Text, p.Hint)
-		}
-		if strings.HasPrefix(text, "✓") && len(open) == 0 {
-			return text, false
+		var commands []string // that answer the notes and reminders
+		open := 0
+		for _, p := range st.Problems {
+			isNote := p.Kind == problem.MassDeletion || p.Kind == problem.Ransomware && p.Severity == problem.Warning
+			switch {
+			case p.Severity > problem.Warning || p.Kind == checkup.KindDisk: // all the simulated disks are really one
+			case isNote:
+				commands = append(commands, w.answerToNote(p, tries)...)
+			default:
+				text += fmt.Sprintf("\n%s\n%s", p.Text, p.Hint)
+				open++
+			}
 		}
 
+		good := strings.HasPrefix(text, "✓")
 		var acted bool
 		if w.advice.usesWebUI {
-			acted = w.followPages(strings.HasPrefix(text, "✓"))
-		} else {
+			acted = !good && w.followPages(nil)
+		} else if !good || open > 0 {
 			acted = w.followText(text, nil, new(maxActions))
+		}
+		if !acted && len(commands) > 0 {
+			tries[commands[0]]++
+			acted = w.followCommand(commands[0])
 		}
 		if !acted {
 			return text, false
@@ -62,7 +75,39 @@ func (w *world) followStatus() (text string, endless bool) {
 	return text, true
 }
 
-// recordWarnings records the harm of which the user sees a warning. Unlike an alert, that of a deletion ends by itself.
+// answerToNote returns the command, if any, with which the user answers a mass deletion or the reminder after a rewind.
+// Neither ends by itself, so the user looks at their files. They restore while some are damaged, and put off a new key.
+func (w *world) answerToNote(p problem.Problem, tries map[string]int) []string {
+	restore := restoreCommand.FindStringSubmatch(p.Hint.String())[1]
+	lacksFiles := slices.ContainsFunc(w.advice.damaged, func(d *damagedFile) bool {
+		return d.noticed && isIn("~/"+d.path, splitCommand(restore)[1]) && !w.isRecovered(d)
+	})
+	switch {
+	case lacksFiles && tries[restore] < maxTries:
+		return []string{restore}
+	case p.Kind == problem.Ransomware:
+		return []string{"dismiss " + p.Folder}
+	}
+	return nil
+}
+
+// followCommand types a command of the status, or clicks its counterpart on the overview, and follows further advice.
+func (w *world) followCommand(command string) bool {
+	args := splitCommand(command)
+	if !w.advice.usesWebUI {
+		return w.followText("coffer "+command, nil, new(maxActions))
+	}
+
+	return w.followPages(func(n *html.Node) bool {
+		if args[0] == "dismiss" {
+			return strings.HasSuffix(attribute(n, "formaction"), "/dismiss/rewind") && attribute(n, "value") == args[1]
+		}
+		link, err := url.Parse(attribute(n, "href"))
+		return err == nil && link.Query().Get("path") == args[1] && strings.HasPrefix(link.Query().Get("backup"), args[3])
+	})
+}
+
+// recordWarnings records the harm of which the user sees a warning.
 func (w *world) recordWarnings(problems problem.List) {
 	for _, event := range w.open(w.pc).Deletions() {
 		w.advice.markNoticed(event.Path, event.Before.Time, event.Time, false)
@@ -75,7 +120,7 @@ func (w *world) recordWarnings(problems problem.List) {
 
 var (
 	suggestedCommand = regexp.MustCompile(`(?:^\s*|[:?] )coffer (.*[^.])$`)
-	optionalAdvice   = regexp.MustCompile(`If you (need more|no longer need)|: coffer (find|history)`)
+	optionalAdvice   = regexp.MustCompile(`If you (need more|no longer need)|If that backup is lost|: coffer (find|history|key replace|status)`)
 	repeatRequest    = regexp.MustCompile(`repeat|try again`)
 	suggestedFlag    = regexp.MustCompile(`\b[Aa]dd (--[a-z-]+)`)
 )

@@ -3,7 +3,7 @@
 package story
 
 // The verbs and oracles for what a backup could not read, and for what a new machine has not restored. coffer must
-// mention both, say nothing untrue about them, and stop warning once the user has followed its advice.
+// mention both, and say nothing untrue about them.
 
 import (
 	"errors"
@@ -100,7 +100,6 @@ func (w *world) swapReadable(flaky string) {
 		delete(w.pc.unreadable, flaky)
 	} else {
 		w.pc.unreadable[flaky] = true
-		w.madeUnreadable = append(w.madeUnreadable, flaky)
 	}
 	w.touched(flaky)
 }
@@ -163,15 +162,6 @@ func (w *world) lacks(flaky string) bool {
 	return w.pc.unreadable[flaky] || w.retired != nil && w.wasUnreadable(flaky) && len(w.observe().files.in(flaky)) == 0
 }
 
-// explainsUnreadable reports whether a warning about unreadable files is true of each flaky path that it mentions.
-func (w *world) explainsUnreadable(text string) bool {
-	explained := func(flaky string) bool {
-		return w.wasUnreadable(flaky) || slices.Contains(w.active.branchMayLack, flaky)
-	}
-	unexplained := func(flaky string) bool { return mentionsPath(text, flaky) && !explained(flaky) }
-	return slices.ContainsFunc(flakyPaths, explained) && !slices.ContainsFunc(flakyPaths, unexplained)
-}
-
 // mentionsPath reports whether a text contains a flaky path.
 func mentionsPath(text, flaky string) bool { return strings.Contains(text, "/"+filepath.Base(flaky)) }
 
@@ -220,42 +210,10 @@ func (w *world) encryptOnPurpose(int) {
 		w.edit(fmt.Sprint("pics/notes/", i))
 	}
 	w.backup()
-	for _, d := range w.drives {
-		d.missedNotes = d.used && d.isOffline()
-	}
 	w.encryptAlbum(0)
 	w.dismiss(0)
 	w.edit("pics/e")
 	w.backup()
-}
-
-// alertIsDismissed reports whether every backup that a restore can choose knows that the user has dismissed the last
-// alarm. Since malware can dismiss too, that never settles an alarm about most of a folder.
-func (w *world) alertIsDismissed() bool {
-	if w.dismissedAt == 0 || w.explainsAlert() || !w.dismissedAlert || w.accidents > 1 || w.retiredWasUsed || w.partlyRecovered {
-		return false
-	}
-
-	// The last clean backup that is left, or within reach, may be from a time when the album was most of its folder.
-	if w.historyShortened && w.pcCount > 1 || w.cleanBackupAtRisk && len(w.paperKeys) > 1 {
-		return false
-	}
-	if w.anyDrive(func(d *drive) bool { return d.missedNotes && d.plugged }) && w.anyDrive((*drive).isOffline) {
-		return false
-	}
-
-	then := w.states[w.dismissedAt].files
-	noisy := 0
-	for _, data := range then {
-		if isNoise(data) {
-			noisy++
-		}
-	}
-	unaware := func(d *drive) bool {
-		last := d.last[pics]
-		return d.damaged || !d.target || last == nil || maps.Equal(last.files.in(pics), then.in(pics)) || last.index < w.dismissedAt
-	}
-	return 2*noisy < len(then.backedUpWith(pics)) && !w.anyDrive(unaware)
 }
 
 // workOnRetired keeps the replaced machine in use, as if the recovery had only been a drill. The new machine must
@@ -291,9 +249,6 @@ func (w *world) workOnRetired(n int) {
 	w.backUpRetired()
 	w.startService()
 	w.sleep(3 * time.Minute)
-	if problems := w.problems(); w.pcCount == 2 && slices.ContainsFunc(problems, isUnrestored) {
-		w.failf("status asks again about a machine that stays in use", "%s", formatProblems(problems))
-	}
 	w.stopService()
 	if len(w.sim.pings) > 0 {
 		w.failf("a second machine pings the monitor of the first", "%v", w.sim.pings)
@@ -324,15 +279,9 @@ func (w *world) backUpRetired() bool {
 
 // stoppedBackup describes the disks after a backup has ended with a checkpoint on each of them.
 type stoppedBackup struct {
-	machineID string
 	folder    string
 	snapshots int // the number that had been stored by then
 	disks     []string
-}
-
-// isPassedOver reports whether g says that another machine's backups were restored instead of the interrupted one's.
-func (s *stoppedBackup) isPassedOver(g report.Gap) bool {
-	return g.Kind == report.OtherMachine && strings.Contains(g.Text, s.machineID[:8])
 }
 
 // recordStopped records the checkpoints that the service has written while it read a file. They follow the given number
@@ -340,7 +289,7 @@ func (s *stoppedBackup) isPassedOver(g report.Gap) bool {
 func (w *world) recordStopped(file string, before int) {
 	stored := w.sim.storedSnapshots()
 	folder, _, _ := strings.Cut(file, "/")
-	w.stopped = &stoppedBackup{machineID: w.open(w.pc).LocalState().MachineID(), folder: folder, snapshots: len(stored)}
+	w.stopped = &stoppedBackup{folder: folder, snapshots: len(stored)}
 	for _, s := range stored[before:] {
 		w.stopped.disks = append(w.stopped.disks, s.disk)
 	}
@@ -385,7 +334,7 @@ func (w *world) checkExceptions(r commandResult, got fileSet, folders []string) 
 		if len(got.in(folder)) == 0 {
 			continue
 		}
-		if w.onlyCheckpoint(folder) && !hasGap(said, "unfinished") && !slices.ContainsFunc(said, w.stopped.isPassedOver) {
+		if w.onlyCheckpoint(folder) && !hasGap(said, "unfinished") && !r.choseBranch {
 			w.failf(r.name+" hides that the backup was interrupted", "%s: %s", folder, r)
 		}
 		for _, flaky := range flakyPaths {
@@ -416,10 +365,6 @@ func (w *world) checkNotes(r commandResult, got fileSet) {
 	for _, g := range append(w.gaps(r), w.notes(r)...) {
 		if g.Kind != "outdated" && g.Kind != "newer" {
 			continue
-		}
-		explained := w.explainsUnreadable(g.Text) || r.usedAt || w.copiedDamage
-		if g.Kind == "outdated" && !explained {
-			w.failf(r.name+" calls a path outdated without a cause", "%s", g.Text)
 		}
 
 		// The model has neither the files of a replaced machine, nor a single timeline after the clock went back.
@@ -485,33 +430,6 @@ func (w *world) checkAdvice(promised savedVersions, folders []string, before fil
 	}
 }
 
-// checkWarningsGone requires that the next recovery does not repeat the warnings whose advice a new machine has followed.
-// It leaves the heuristics out, which may have more than one accident to report.
-func (w *world) checkWarningsGone(answered []report.Gap) {
-	answered = slices.DeleteFunc(answered, func(g report.Gap) bool { return causeMayHaveEnded(g.Kind) })
-	if len(answered) == 0 || !w.onDiskCopies || w.anyDrive((*drive).isFailing) {
-		return
-	}
-
-	w.coffer("backup")
-	for _, folder := range []string{docs, pics} {
-		r := w.coffer("restore", "--json", "~/"+folder, "--to", w.newFolder("restored"))
-		for _, g := range w.gaps(r) {
-			same := func(old report.Gap) bool {
-				return old.Kind == g.Kind && snapshotOption(old.Hint.String()) == snapshotOption(g.Hint.String())
-			}
-			if slices.ContainsFunc(answered, same) {
-				w.failf(fmt.Sprintf("the gap %q stays after its advice", g.Kind), "%s", r)
-			}
-		}
-	}
-}
-
-var atOption = regexp.MustCompile(`--at [0-9a-f]+`)
-
-// snapshotOption returns the option with which a hint names its first snapshot, or "".
-func snapshotOption(hint string) string { return atOption.FindString(hint) }
-
 // problems types "coffer status".
 func (w *world) problems() problem.List {
 	var result clitest.Status
@@ -528,12 +446,6 @@ func formatProblems(problems problem.List) (text string) {
 
 func isUnrestored(p problem.Problem) bool { return p.Kind == "unrestored" }
 
-// explainsUnrestored reports whether an earlier machine may have a backup that its successor has not restored.
-func (w *world) explainsUnrestored() bool {
-	skippedCheckpoint := w.checkpoint && w.pcCount > 1 // see [world.onlyCheckpoint]
-	return w.partlyRecovered || w.retiredWasUsed || w.forked || skippedCheckpoint
-}
-
 // onlineBackupPCs returns the machines that have a backup on a connected disk, and their predecessors.
 func (w *world) onlineBackupPCs() map[*pc]bool {
 	makers := make(map[*pc]bool)
@@ -546,7 +458,8 @@ func (w *world) onlineBackupPCs() map[*pc]bool {
 	return makers
 }
 
-// unrestored returns the files whose last version only a predecessor has had, and has saved on a connected disk.
+// unrestored returns the files whose last version only a predecessor has had, and has saved on a connected disk. Of a flaky
+// path, only a restore says that another backup has a later copy.
 func (w *world) unrestored() (paths []string) {
 	if w.theft || len(w.paperKeys) > 1 || w.retiredWasUsed {
 		return nil
@@ -561,7 +474,7 @@ func (w *world) unrestored() (paths []string) {
 		for path, sequence := range b.state.versionsIn(b.folder) {
 			last := w.versions[path][len(w.versions[path])-1]
 			wanted := last.sequence == sequence && last.data != "" && w.destroyed[path] < sequence
-			if wanted && now.files[path] != last.data && w.readable(path) && !strings.HasSuffix(path, ".raw") {
+			if wanted && now.files[path] != last.data && flakyPathOf(path) == "" && w.readable(path) && !strings.HasSuffix(path, ".raw") {
 				paths = append(paths, path)
 			}
 		}
@@ -589,8 +502,8 @@ func (w *world) checkStatusMentions(problems problem.List) {
 	}
 }
 
-// unrestoredAnswer matches the commands with which the user can answer a question about unrestored files.
-var unrestoredAnswer = regexp.MustCompile(restoreCommand.String() + "|" + dismissCommand.String())
+// dismissCommand matches the command that ends a question about a predecessor's backup.
+var dismissCommand = regexp.MustCompile(`coffer (dismiss --unrestored \S+)`)
 
 // recordInheritedDisks records the disks that a restored backup was missing, because the new machine now waits for them.
 func (w *world) recordInheritedDisks(gaps []report.Gap) {
@@ -619,7 +532,7 @@ func (w *world) endInheritedDisk(disk string) {
 }
 
 // answerStatus makes a backup on a new machine, and answers each question of its status about unrestored files. The digit
-// selects the answer: get the missing files, restore everything, or ignore the backup. No question may return.
+// selects what the user does before dismissing each backup: get the missing files, restore everything, or nothing.
 func (w *world) answerStatus(n int) {
 	if w.retired == nil {
 		return
@@ -642,24 +555,21 @@ func (w *world) answerStatus(n int) {
 		}
 
 		p := problems[i]
-		commands := unrestoredAnswer.FindAllStringSubmatch(p.Hint.String(), -1)
-		if !w.explainsUnrestored() || len(commands) < 3 {
-			w.failf("status asks about unrestored files without a cause or an answer", "%s", formatProblems(problems))
+		hint := p.Hint.String()
+		if answered[hint] {
+			w.failf("a dismissed backup is still reported", "%s", formatProblems(problems))
 		}
-		if answered[commands[0][1]] {
-			w.failf("a question of the status stays after its answer", "%s", formatProblems(problems))
-		}
-		answered[commands[0][1]] = true
+		answered[hint] = true
 
-		command := commands[n%3]
-		if add := addTargetHint.FindStringSubmatch(p.Hint.String()); add != nil {
-			w.mustRun("target", "add", w.path("media", add[1]))
+		// The user wants nothing from a machine that is still in use, whose files are offered only in a separate folder.
+		if commands := restoreCommand.FindAllStringSubmatch(hint, -1); n%3 < 2 && !strings.Contains(hint, " --to DIR") {
+			gaps := w.follow(commands[n%3][1])
+			if hasGap(gaps, "skipped") {
+				wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, gitFolder) })
+			}
+			w.recordInheritedDisks(gaps)
 		}
-		gaps := w.follow(command[1]+command[2], make(map[string]string))
-		if hasGap(gaps, "skipped") {
-			wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, gitFolder) })
-		}
-		w.recordInheritedDisks(gaps)
+		w.mustRun(splitCommand(dismissCommand.FindStringSubmatch(hint)[1])...)
 		problems = w.problems()
 	}
 	if len(answered) == 0 {
@@ -679,17 +589,14 @@ func (w *world) answerStatus(n int) {
 			w.failf("a file is missing after the advice of the status", "%s", path)
 		}
 	}
-	w.declineOtherVersions(docs)
-	w.declineOtherVersions(pics)
+	w.giveUpOtherVersions(docs)
+	w.giveUpOtherVersions(pics)
 	w.backup()
-	if problems := w.problems(); slices.ContainsFunc(problems, isUnrestored) {
-		w.failf("a question of the status returns after a backup", "%s", formatProblems(problems))
-	}
 }
 
-// declineOtherVersions records that the user does without the other versions that earlier machines have of the files in a folder.
+// giveUpOtherVersions records that the user does without the other versions that earlier machines have of the files in a folder.
 // That does not apply to those that only an offline disk has.
-func (w *world) declineOtherVersions(folder string) {
+func (w *world) giveUpOtherVersions(folder string) {
 	files, offline, visible := w.observe().files, w.savedOn((*drive).isOffline), w.savedOnline()
 	for _, path := range w.paths() {
 		if isIn(path, folder) && w.readable(path) && offline[path] <= visible[path] {

@@ -162,8 +162,8 @@ func (t *storyTab) suggestion() *html.Node {
 }
 
 // followPages starts at the overview, and follows the suggestions until they lead back there. It reports whether there was
-// one. If the status is good, the overview only warns, so the user starts with the link of that warning.
-func (w *world) followPages(good bool) (acted bool) {
+// one. Unless start is nil, the user begins with the element that it selects.
+func (w *world) followPages(start func(*html.Node) bool) (acted bool) {
 	t := w.openTab()
 	overview := t.at.Path
 	for clicks := 0; clicks < maxClicks && (clicks == 0 || t.at.Path != overview); clicks++ {
@@ -189,8 +189,8 @@ func (w *world) followPages(good bool) (acted bool) {
 		}
 
 		next := t.suggestion()
-		if clicks == 0 && good {
-			next = firstElement(t.main, func(n *html.Node) bool { return n.Data == "a" && strings.HasPrefix(textOf(n), "Review") })
+		if clicks == 0 && start != nil {
+			next = firstElement(t.main, start)
 		}
 		if next == nil {
 			break

@@ -37,7 +37,6 @@ type bucketModel struct {
 	// write that has failed.
 	contents map[string][]string
 
-	refused   bool // the last write has failed, which the status may still show
 	abandoned bool // an older copy has replaced the disk
 }
 
@@ -170,9 +169,6 @@ func (w *world) requestEndpoint(method, key, content string) (status int, body s
 func (w *world) changeBucket(method, key, content string) bool {
 	status, body := w.requestEndpoint(method, key, content)
 	succeeded := status < http.StatusMultipleChoices
-
-	// A deletion also works on a full disk, so it proves nothing.
-	w.bucket.refused = !succeeded || (w.bucket.refused && method == http.MethodDelete)
 	if !succeeded && w.bucket.disk.plugged && !w.bucket.disk.full {
 		w.failf("a write to the endpoint fails without a cause", "%s %s: %d %s", method, key, status, body)
 	}

@@ -3,10 +3,10 @@
 package story
 
 // The oracles compare what coffer says with the model of the story. They never ask coffer's own code which backup is
-// the right one.
+// the right one, and they judge files rather than warnings, whose rules have tests in their own packages.
 //
 //  1. After status 0, each saved file is back in that version or a later one, unless the user meant to delete it.
-//  2. Each other status, gap and problem has a cause in the story, and the printed advice satisfies oracle 1.
+//  2. Each failure, and each gap that excuses a file, has a cause in the story. The printed advice satisfies oracle 1.
 //  3. The past is as it was, and exactly the promised backups stay.
 //  4. All forms of the status agree, a ✓ in it is true, and a persistent failure makes it bad.
 
@@ -119,86 +119,6 @@ func (w *world) requireCause(r commandResult, explained bool) {
 	}
 }
 
-// explainsGap reports whether the story contains a cause for a gap.
-func (w *world) explainsGap(g report.Gap) bool {
-	switch g.Kind {
-	case "ransomware":
-		return w.gainedNoise(0) && !w.alertIsDismissed()
-	case "not mounted":
-		return w.explainsUnreadable(g.Text) || w.partlyRecovered && w.interrupted() // the new machine may never have had the card
-	case "nothing missing":
-		return true // the verb restoreMissing compares the files
-	case "skipped":
-		// A recovery that has met damage does not count as having restored its backup.
-		unsettled := w.explainsUnrestored() || w.anyDrive((*drive).isDamaged)
-		return strings.Contains(g.Text, gitFolder) || strings.Contains(g.Text, "in another version") && unsettled
-	case "deleted":
-		hasDeleted := w.hasDeleted() || !w.logDeleted.IsZero() // the states lack the busy log
-		return w.explainsLoss() || w.massChange || w.hadThumbnails || hasDeleted
-	case "unfinished":
-		return w.interrupted()
-	case "no backup":
-		// The recovered settings may have a dump that the user's current machine does not know.
-		return w.lacksBackup() || (strings.HasPrefix(g.Text, dumpName) && w.lacksBackupOf(dumpName))
-	case "newer":
-		lacksContent := w.hadUnreadable() || w.copiedDamage
-		return w.interrupted() || w.anyDrive((*drive).isOffline) || w.hasNested() || lacksContent || w.partlyRecovered
-	case "offline":
-		return w.anyDrive((*drive).isOffline) || (w.nasInSettings && strings.Contains(g.Text, nas))
-	case "never saved":
-		return w.explainsUnreadable(g.Text) || w.copiedDamage
-	case "not read":
-		return w.explainsUnreadable(g.Text)
-	case "unrestored":
-		return w.explainsUnrestored()
-	case "unconfirmed":
-		return len(w.paperKeys) > 1 || (w.theft && strings.Contains(g.Text, "It may be forged"))
-	case "replaced key":
-		return len(w.paperKeys) > 1
-	case "other machine":
-		return w.retiredWasUsed || w.clockBack || w.forked
-	case "failed":
-		return w.explainsFailure("", "")
-	case "damage", "not written":
-		return w.anyDrive((*drive).isDamaged)
-	}
-	return false
-}
-
-// explainsPastGap reports whether a cause that has ended since explains a gap in an earlier backup.
-func (w *world) explainsPastGap(g report.Gap) bool {
-	wasInterrupted := !w.interruptedUntil.IsZero()
-	switch g.Kind {
-	case "ransomware":
-		return w.gainedNoise(0)
-	case "unfinished":
-		return wasInterrupted
-	case "never saved", "not read", "not mounted":
-		return w.everUnreadable()
-	case "newer":
-		return wasInterrupted || w.everUnreadable() || w.clockBack && isAboutClock(g)
-	}
-	return false
-}
-
-func (w *world) explainsLoss() bool {
-	// With a new key, coffer recognises a copy only if it is not older than its original.
-	unrecognisedMove := w.movedBackInTime && len(w.paperKeys) > 1
-	return w.accident || w.retiredWasUsed || w.lastBackupRemoved || w.diskRolledBack || unrecognisedMove
-}
-
-// hasDeleted reports whether a file that the user once had is missing in a later state.
-func (w *world) hasDeleted() bool {
-	for i, later := range w.states[1:] {
-		for path := range w.states[i].files {
-			if later.files[path] == "" {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // hasNested reports whether the story has made a folder inside another one.
 func (w *world) hasNested() bool {
 	return slices.ContainsFunc(w.states, func(m *machineState) bool { return m.excludesRaw })
@@ -227,7 +147,7 @@ func hasGap(gaps []report.Gap, kinds ...report.GapKind) bool {
 	return slices.ContainsFunc(gaps, func(g report.Gap) bool { return slices.Contains(kinds, g.Kind) })
 }
 
-// checkGaps requires a cause for each gap of a command that reads backups, and returns the gaps. If the command has
+// checkGaps checks the exit status of a command that reads backups, and returns its gaps. If the command has
 // failed without gaps, the disks that are plugged in must be damaged or lack a backup, and done is false.
 func (w *world) checkGaps(r commandResult) (gaps []report.Gap, done bool) {
 	gaps = w.gaps(r)
@@ -243,9 +163,16 @@ func (w *world) checkGaps(r commandResult) (gaps []report.Gap, done bool) {
 	return gaps, true
 }
 
+// requireCauses requires a cause for each gap that lets the other oracles accept missing files.
 func (w *world) requireCauses(r commandResult, gaps []report.Gap) {
+	possible := map[report.GapKind]bool{
+		"damage":      w.anyDrive((*drive).isDamaged),
+		"not written": w.anyDrive((*drive).isDamaged),
+		"never saved": w.everUnreadable() || w.copiedDamage,
+		"unconfirmed": len(w.paperKeys) > 1 || w.theft,
+	}
 	for _, g := range gaps {
-		if !(r.usedAt && w.explainsPastGap(g)) && !w.explainsGap(g) {
+		if hasCause, excuses := possible[g.Kind]; excuses && !hasCause {
 			w.failf(fmt.Sprintf("%s has the gap %q without a cause", r.name, g.Kind), "%s", g.Text)
 		}
 	}
@@ -266,15 +193,9 @@ func (w *world) checkBackup(r commandResult, results []app.BackupFolderResult) {
 	if hasGap(gaps, "deleted", "ransomware") {
 		w.failf("a heuristic fails a backup", "%s", r)
 	}
-	if hasGap(w.notices(r), "ransomware") && !w.explainsAlert() {
-		w.failf("a backup suspects ransomware without a cause", "%s", r)
-	}
 	w.requireCause(r, failed || len(gaps) > 0 || w.hasUnreadable())
 	if r.status == cli.ExitOK && (failed || len(gaps) > 0) {
 		w.failf("an incomplete backup exits with 0", "%s", r)
-	}
-	if r.status == cli.ExitOK && slices.ContainsFunc(results, func(s app.BackupFolderResult) bool { return s.Folder == "~/"+pics }) {
-		w.lastBackupRemoved = false
 	}
 }
 
@@ -288,9 +209,6 @@ func (w *world) explainsFailure(target, folder string) bool {
 
 // restoreCommand matches a command in a hint that gets files back. The paths in stories need no quotes.
 var restoreCommand = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z][a-z-]*|[~/]\S*[^\s.]))+)`)
-
-// dismissCommand matches the command that ends a question about a predecessor's backup.
-var dismissCommand = regexp.MustCompile(`coffer (dismiss --unrestored \S+)`)
 
 // addTargetHint matches the first step of a hint whose backup is on a disk that the settings lack.
 var addTargetHint = regexp.MustCompile(`First add "(\w+)" again`)
@@ -308,9 +226,8 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	// Only the final state counts, with two exceptions: a rewind after an attack sets later work aside on purpose, and
 	// --missing leaves it to the user to choose between two versions.
 	var results []fileSet
-	var taken []report.Gap
 	final := first
-	followed, compared := make(map[string]bool), make(map[string]string)
+	followed := make(map[string]bool)
 	for i := 0; i < len(gaps); i++ {
 		command := restoreCommand.FindStringSubmatch(gaps[i].Hint.String())
 		if command == nil || followed[command[1]] || strings.HasPrefix(gaps[i].Hint.String(), "Connect") {
@@ -333,8 +250,7 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 		if strings.Contains(command[1], "--missing") && !causeMayHaveEnded(gaps[i].Kind) {
 			results = append(results, w.leftInBackup(command[1], dir, folders))
 		}
-		gaps = append(gaps, w.follow(command[1], compared)...)
-		taken = append(taken, gaps[i])
+		gaps = append(gaps, w.follow(command[1])...)
 		final = w.readFiles(dir, folders...)
 	}
 	results = append(results, final)
@@ -364,8 +280,8 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 			promised[path] = intact[path]
 		}
 	}
-	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed", "other machine") {
-		promised = w.requiredDespite(gaps, folders, results)
+	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed") || r.choseBranch {
+		promised = w.requiredDespite(r, gaps, folders, results)
 	}
 
 	// Once this machine has got its missing files, they count as its unsaved work, and only the warning about deletions
@@ -383,13 +299,10 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	promised = withoutNamed(promised, slices.DeleteFunc(slices.Clone(gaps), isNoExcuse))
 	w.checkAdvice(promised, folders, first, results)
 	w.checkFiles(who, promised, folders, results...)
-	if r.name == "recover" {
-		w.checkWarningsGone(taken)
-	}
 }
 
 // isOfOtherMachine reports whether folder has exactly the files of a machine's last backup, after a recovery without
-// files has warned that two machines are in use. Until the new one backs up, a restore has only those of the one it chose.
+// files had to choose between two machines. Until the new one backs up, a restore has only those of the one it chose.
 // The model does not predict that choice, so it accepts any machine.
 func (w *world) isOfOtherMachine(files fileSet, folder string) bool {
 	last := make(map[*pc]*reportedBackup)
@@ -398,7 +311,7 @@ func (w *world) isOfOtherMachine(files fileSet, folder string) bool {
 			last[b.pc] = b
 		}
 	}
-	if last[w.active] != nil || !hasGap(w.active.recoveryGaps, "other machine") {
+	if last[w.active] != nil || !w.active.choseBranch {
 		return false
 	}
 	return slices.ContainsFunc(slices.Collect(maps.Values(last)), func(b *reportedBackup) bool {
@@ -422,6 +335,9 @@ func withoutNamed[M ~map[string]V, V any](files M, gaps []report.Gap) M {
 		if named != nil && slices.Contains(kinds, g.Kind) {
 			maps.DeleteFunc(rest, func(path string, _ V) bool { return isIn(path, named[1]) })
 		}
+		if g.Kind == "deleted" {
+			continue
+		}
 		for _, damaged := range g.Paths {
 			if named := namedPath.FindStringSubmatch(strings.ReplaceAll(damaged, "large disk/", "") + ": "); named != nil {
 				maps.DeleteFunc(rest, func(path string, _ V) bool { return isIn(path, named[1]) })
@@ -434,9 +350,9 @@ func withoutNamed[M ~map[string]V, V any](files M, gaps []report.Gap) M {
 // requiredDespite returns what a restore still owes after warning that it may not have used the newest backup. Such a
 // gap names no file, so it excuses none: each folder must be complete, in some state that it once had. If the only
 // doubt is damage, the intact disks also keep their promises.
-func (w *world) requiredDespite(gaps []report.Gap, folders []string, results []fileSet) savedVersions {
+func (w *world) requiredDespite(r commandResult, gaps []report.Gap, folders []string, results []fileSet) savedVersions {
 	promised := savedVersions{}
-	if !hasGap(gaps, "unconfirmed", "other machine") && !w.copiedDamage {
+	if !hasGap(gaps, "unconfirmed") && !r.choseBranch && !w.copiedDamage {
 		promised = w.savedOn(func(d *drive) bool { return d.plugged && !d.damaged })
 	}
 
@@ -473,9 +389,8 @@ func splitCommand(command string) (args []string) {
 	return args
 }
 
-// follow types a command from a hint, and returns its gaps. compared collects the folders in which a restore has skipped
-// files, by the --at option of the backup.
-func (w *world) follow(command string, compared map[string]string) []report.Gap {
+// follow types a command from a hint, and returns its gaps.
+func (w *world) follow(command string) []report.Gap {
 	args := splitCommand(command + " --json")
 	r := w.coffer(args...)
 	r.name = "the advice"
@@ -487,40 +402,10 @@ func (w *world) follow(command string, compared map[string]string) []report.Gap 
 	if slices.Contains(args, "--at") {
 		w.recordReplaced(r)
 	}
-
-	// The user knows now which files were skipped, and does without them.
-	for _, g := range gaps {
-		if at := snapshotOption(g.Hint.String()); g.Kind == "skipped" && at != "" {
-			compared[at] = args[1]
-		}
-	}
-	w.dismissCompared(compared)
 	if w.active == w.pc {
 		w.acceptRestored()
 	}
 	return gaps
-}
-
-// dismissCompared dismisses each backup that the status reports although the user has taken all they want from it. The
-// status reports one predecessor at a time, so a dismissal may uncover the next.
-func (w *world) dismissCompared(compared map[string]string) {
-	for len(compared) > 0 {
-		problems := w.problems()
-		i := slices.IndexFunc(problems, func(p problem.Problem) bool {
-			// Of a predecessor that is still in use, the status names a later backup than a restore does.
-			later := strings.Contains(p.Text, "is still in use") && slices.Contains(slices.Collect(maps.Values(compared)), p.Folder)
-			return p.Kind == problem.Unrestored && (later || compared[snapshotOption(p.Hint.String())] != "")
-		})
-		if i < 0 {
-			return
-		}
-
-		hint := problems[i].Hint.String()
-		w.coffer(splitCommand(dismissCommand.FindStringSubmatch(hint)[1])...)
-		if slices.ContainsFunc(w.problems(), func(p problem.Problem) bool { return p.Hint.String() == hint }) {
-			w.failf("a dismissed backup is still reported", "%s", formatProblems(problems))
-		}
-	}
 }
 
 // recordReplaced records the files that a restore has moved to Replaced, and has named in its result.
@@ -572,12 +457,6 @@ var restoredPath = regexp.MustCompile(`^(.*?)/((?:docs|pics)/.*)$`)
 // checkStandaloneRestore checks the files that coffer-restore has written from a disk.
 func (w *world) checkStandaloneRestore(r commandResult, written fileSet, d *drive) {
 	hasDamage := d.damaged || w.copiedDamage
-
-	lacksFiles := w.lacksBackupOn(d) || (w.accident && (w.lacksLaterVersions(d) || w.retiredWasUsed))
-	neverRestored := w.explainsUnrestored() && strings.Contains(r.stdout, "previous computer")
-	olderKey := len(w.paperKeys) > 1 && strings.Contains(r.stdout, "has an older key")
-	hadUnread := w.hadUnreadable() || strings.Contains(r.stdout, "on laptop 2") && w.everUnreadable()
-	w.requireCause(r, hasDamage || lacksFiles || neverRestored || olderKey || w.interrupted() || w.hasNested() || hadUnread)
 	if r.status != cli.ExitOK && len(written) == 0 {
 		w.requireCause(r, hasDamage || len(d.saved) == 0)
 		return
@@ -618,21 +497,6 @@ func (w *world) checkStandaloneRestore(r commandResult, written fileSet, d *driv
 // notRestoredLine matches a line of coffer-restore about a file that it could not restore.
 var notRestoredLine = regexp.MustCompile(`(?m)^✗ (/[^:]+): `)
 
-// lacksLaterVersions reports whether another disk has a later version of a file than d.
-func (w *world) lacksLaterVersions(d *drive) bool {
-	for path, sequence := range w.savedOn(func(other *drive) bool { return other.used }) {
-		if sequence > d.saved[path] {
-			return true
-		}
-	}
-	return false
-}
-
-// lacksBackupOn reports whether docs, pics or the dump has no reported backup on a disk.
-func (w *world) lacksBackupOn(d *drive) bool {
-	return d.saved["docs/keep"] == 0 || d.saved["pics/keep"] == 0 || w.lacksBackup()
-}
-
 // Oracle 3: the past is as it was.
 
 // checkRestoreAt requires a state that the folder had until at, and that is not older than a backup that must exist.
@@ -654,7 +518,7 @@ func (w *world) checkRestoreAt(r commandResult, got fileSet, folder string, at t
 		return
 	}
 	if oldest >= 0 {
-		w.requireCauses(r, slices.DeleteFunc(slices.Clone(gaps), func(g report.Gap) bool { return causeMayHaveEnded(g.Kind) }))
+		w.requireCauses(r, gaps)
 	}
 	candidates := w.statesAt(folder, end, oldest, available)
 	if len(gaps) > 0 || w.retiredBackupIsNewest() {
@@ -797,12 +661,6 @@ func (w *world) checkStatus(quiet time.Duration) (good bool) {
 		w.failf("a ping disagrees with the status", "%s: %s", folder, st.Headline)
 	}
 
-	for _, p := range st.Problems {
-		if p.Severity == problem.Error && !w.explainsProblem(p) {
-			w.failf(fmt.Sprintf("status has the problem %q without a cause", p.Kind), "%s", p.Text)
-		}
-	}
-
 	w.checkStatusMentions(st.Problems)
 
 	sign := st.Headline.Symbol()
@@ -925,36 +783,6 @@ func (w *world) wrongPing(st *daemon.Status) string {
 	return ""
 }
 
-// explainsProblem reports whether the story contains a cause for a problem that makes the status bad.
-func (w *world) explainsProblem(p problem.Problem) bool {
-	switch p.Kind {
-	case "failing", "late":
-		return w.explainsFailure(p.Target, p.Folder)
-	case "ransomware":
-		return w.explainsAlert()
-	case "endpoint", "objects":
-		return w.explainsEndpointFailure() || w.bucket.refused
-	case "vault":
-		return w.explainsVaultProblem()
-	case "sheet":
-		return w.explainsMissingSheet()
-	case "unreadable":
-		return w.lacksFlakyPath() || w.hadUnreadable() && w.anyDrive((*drive).isFailing)
-	case "missing disk":
-		return slices.ContainsFunc(flakyPaths, func(flaky string) bool {
-			awaited := w.lacks(flaky) || slices.Contains(w.pc.inheritedDisks, flaky)
-			return mentionsPath(p.Text, flaky) && (awaited || w.wasUnreadable(flaky) && (w.picsUnmounted || w.anyDrive((*drive).isFailing)))
-		})
-	case "unrestored":
-		return w.explainsUnrestored()
-	case "damage":
-		return w.drive(p.Target).damaged
-	case "backups deleted":
-		return w.drive(p.Target).damaged || w.retiredWasUsed || w.theft
-	}
-	return false
-}
-
 // persistentFailure describes a failure that keeps changes from a disk that is plugged in, or returns "".
 func (w *world) persistentFailure() string {
 	now := w.observe()
@@ -984,12 +812,9 @@ func (w *world) checkRecoveryAfterOK(r commandResult) {
 	for _, g := range w.gaps(r) {
 		unknowable := g.Kind == "offline" || w.anyDrive((*drive).isDamaged)
 
-		// The status is about this machine. The replaced one may have saved other files since.
-		aboutRetired := g.Kind == "other machine" && w.retiredWasUsed
-
 		// A deletion or a dismissed alert leaves the status good, but each restore runs its own check.
 		ownCheck := g.Kind == "deleted" || g.Kind == "ransomware"
-		if !unknowable && !aboutRetired && !ownCheck {
+		if !unknowable && !ownCheck {
 			w.failf(fmt.Sprintf("status shows ✓, but recover has the gap %q", g.Kind), "%s", g.Text)
 		}
 	}

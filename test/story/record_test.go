@@ -29,11 +29,9 @@ type model struct {
 
 	stopped *stoppedBackup // the last backup that has ended with a checkpoint, or nil
 
-	destroyed      savedVersions // the sequence number at which an accident last hit each file
-	accidents      int           // the number of attacks and accidental deletions
-	accidentAt     time.Time     // of the last one
-	dismissedAt    int           // index of the state in which the user last dismissed an alert
-	dismissedAlert bool          // an alert was open then
+	destroyed  savedVersions // the sequence number at which an accident last hit each file
+	accidents  int           // the number of attacks and accidental deletions
+	accidentAt time.Time     // of the last one
 
 	bucket bucketModel
 	vault  vaultModel
@@ -41,40 +39,27 @@ type model struct {
 	storyEvents
 }
 
-// storyEvents lists the events that can explain a gap or a problem.
+// storyEvents lists the events that limit what coffer can promise.
 type storyEvents struct {
 	accident   bool // files may be missing or garbled, and the user has neither restored them nor accepted it
 	massChange bool // an accident or an edit of many files has happened, even if it is over
 	checkpoint bool // a stopped backup has written a checkpoint
 	clockBack  bool
 
-	// The clock was set back after a dismissal. coffer ignores one that lies in the future, which would blind its detector.
-	dismissalAhead bool
-
-	dismissalDamaged bool // a snapshot that was made after the last dismissal is damaged
-	dismissalLost    bool // the machine was replaced after that, or before any such snapshot, so only the alert is known
-
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
 	copiedDamage   bool // a new target has got copies of damaged backups, which lack files
 	theft          bool
-	madeUnreadable []string // the flaky paths that any machine has been unable to read
 
-	historyShortened  bool // the user has given up the retention promise, or the backups with an old key
-	cleanBackupAtRisk bool // the user has given up the retention promise, or deleted an old key's backups after an accident
-	forked            bool // a third machine may have replaced the first, because the second one's backups were offline
-	partlyRecovered   bool // a new machine has started without its files, or without one of the disks
-	partlyUndone      bool // some destroyed files are back or replaced, so the rest may be too few for a warning
-	deletionMasked    bool // one backup may have both a deletion and more new files
-	restoredCopies    bool // a restore has duplicated files, so their destruction may look like a move
-	bothInUse         bool // the user has said that a replaced machine stays in use
-	busyFileWaited    bool // a backup of the service has postponed a change
-	lastBackupRemoved bool // the only disk with the last backup was removed from the settings
-	diskRolledBack    bool // after a deletion, an older copy has replaced a disk
-	movedBackInTime   bool // the moved photos may look older than their originals, because the clock was set back
-	nasInSettings     bool // the newest backup with the newest key may still list the share that the user has given away
+	historyShortened bool // the user has given up the retention promise, or the backups with an old key
+	forked           bool // a third machine may have replaced the first, because the second one's backups were offline
+	partlyRecovered  bool // a new machine has started without its files, or without one of the disks
+	partlyUndone     bool // some destroyed files are back or replaced, so the rest may be too few for a warning
+	deletionMasked   bool // one backup may have both a deletion and more new files
+	restoredCopies   bool // a restore has duplicated files, so their destruction may look like a move
+	bothInUse        bool // the user has said that a replaced machine stays in use
+	busyFileWaited   bool // a backup of the service has postponed a change
 
 	interruptedUntil time.Time // when the last interruption ended
-	logDeleted       time.Time // when a program has last deleted its busy log
 
 	restoredWithoutDisk bool // the user has restored the album while a disk was offline
 }

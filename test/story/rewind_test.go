@@ -62,13 +62,13 @@ func (w *world) encryptEverything(n int) {
 	case 0, 1:
 	case 2:
 		w.dismiss(0)
-		w.checkNoAlert()
+		w.backup()
 	case 3, 4, 5:
 		w.rewindWith(command, pics, before)
-		w.checkNoAlert()
+		w.backup()
 	case 6, 7:
 		w.rewindWith([]string{"restore", "~/" + pics, "--at", lastGood.Format(time.DateTime), "--exact"}, pics, before)
-		w.checkNoAlert()
+		w.backup()
 	default:
 		w.withDiskCopies(func() {
 			p, r := w.recover()
@@ -173,31 +173,6 @@ func (w *world) checkAlert() {
 	}
 }
 
-// checkNoAlert requires that an answered alert is closed, and that the next backup does not reopen it.
-func (w *world) checkNoAlert() {
-	w.backup()
-	if r := w.coffer("status"); strings.Contains(r.stdout, "look encrypted") {
-		w.failf("an answered alert stays open", "%s", r)
-	}
-}
-
-// explainsAlert reports whether a file has turned into noise since the user last dismissed an alert.
-func (w *world) explainsAlert() bool {
-	return w.gainedNoise(w.dismissedAt) || ((w.dismissalAhead || w.dismissalLost) && w.gainedNoise(0))
-}
-
-// gainedNoise reports whether a file has turned into noise after the state with this index.
-func (w *world) gainedNoise(since int) bool {
-	for i := since + 1; i < len(w.states); i++ {
-		for path, data := range w.states[i].files {
-			if isNoise(data) && w.states[i-1].files[path] != data {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // earlierBackup chooses one of the backups that must exist, or nil if a restore in place cannot be checked exactly.
 func (w *world) earlierBackup(n int) *reportedBackup {
 	available := slices.DeleteFunc(w.requiredBackups(), func(b *reportedBackup) bool {
@@ -248,7 +223,7 @@ func (w *world) rewind(n int) {
 }
 
 // rewindWith runs an exact restore. Afterwards, the folder must have exactly the wanted files, and each file that it
-// had before must be in its place or in Replaced.
+// had before must be in its place, in the later work or in Replaced.
 func (w *world) rewindWith(command []string, folder string, want fileSet) {
 	before := w.observe().files
 	w.checkGaps(w.coffer(append(command, "--json")...))
@@ -301,9 +276,9 @@ func (w *world) restoreMissing(n int) {
 		}
 	}
 
-	// By choosing one of a previous machine's backups, the user declines its later ones, except on offline disks.
+	// By choosing one of a previous machine's backups, the user does without its later ones, except on offline disks.
 	if b.pc != w.pc && w.partlyRecovered {
-		w.declineOtherVersions(b.folder)
+		w.giveUpOtherVersions(b.folder)
 	}
 }
 

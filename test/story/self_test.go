@@ -28,7 +28,6 @@ func TestOraclesNoticeBrokenRestore(t *testing.T) {
 		{damagedDisk + "restore", damageGap},
 		{damagedDisk + "restore", report.Gap{Kind: "damage", Text: "There may have been a newer backup: it is corrupt."}},
 		{"backup, newkey, restore", report.Gap{Kind: "unconfirmed", Text: "A backup has an older key, so it was not used."}},
-		{"backup, lose, twin, restore", report.Gap{Kind: "other machine", Text: "laptop may have newer files."}},
 		{damagedDisk + "edit, backup, byid", damageGap},
 		{damagedDisk + "edit, backup, at", damageGap},
 	}

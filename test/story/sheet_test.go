@@ -379,5 +379,5 @@ func (w *world) openWithCard() {
 	if slices.Contains([]int{cli.ExitWrongKey, cli.ExitKeyDestroyed, cli.ExitVaultOffline}, r.status) || w.pc.card == "" {
 		w.failf("status shows ✓, but the newest card does not open the backups", "%s", r)
 	}
-	v.clearTries()
+	v.tries = 0
 }

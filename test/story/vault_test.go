@@ -222,8 +222,7 @@ type vaultModel struct {
 	oldPasswords []string
 	oldCards     []string // of the same key
 
-	joined       map[*pc]bool // the machines that use the vault
-	workingSince time.Time    // when the password has last started to work again
+	joined map[*pc]bool // the machines that use the vault
 
 	// keyFlags are the flags with which the user opens the backups on a new machine; nil: they take the paper key.
 	keyFlags []string
@@ -240,13 +239,6 @@ func (v *vaultModel) recordCard(card string) {
 		v.oldCards = append(v.oldCards, v.card)
 	}
 	v.card = card
-	v.clearTries()
-}
-
-func (v *vaultModel) clearTries() {
-	if v.triesExhausted() {
-		v.workingSince = time.Now()
-	}
 	v.tries = 0
 }
 
@@ -257,12 +249,6 @@ func (w *world) hasPassword() bool {
 
 // managesPassword reports whether the user's machine looks after the password.
 func (w *world) managesPassword() bool { return w.hasPassword() && w.vault.joined[w.pc] }
-
-// explainsVaultProblem reports whether the password did not work when the service may have asked last.
-func (w *world) explainsVaultProblem() bool {
-	v := &w.vault
-	return v.down || v.triesExhausted() || time.Since(v.workingSince) < checkedWithin
-}
 
 // secretFile returns a new file with a password, a card or a line.
 func (w *world) secretFile(text string) string {
@@ -323,7 +309,7 @@ func (w *world) recordPassword(password string, r commandResult) {
 	v.joined[w.pc] = true
 	w.pc.card = card
 	v.recordCard(card)
-	v.clearTries()
+	v.tries = 0
 }
 
 // setPassword sets or changes the password. The user need not know the old one, and neither does their machine.
@@ -412,7 +398,7 @@ func (w *world) tryPassword(n int) {
 
 	w.mustRun("password", "--try", "--password-file", w.secretFile(v.password))
 	if !v.triesExhausted() {
-		v.clearTries()
+		v.tries = 0
 	}
 }
 
@@ -422,7 +408,6 @@ func (w *world) toggleVault(n int) {
 	if v.down {
 		v.server.outside(v.server.server.Start)
 		v.down = false
-		v.workingSince = time.Now()
 		return
 	}
 
@@ -607,7 +592,7 @@ func (w *world) onNewPCWithPassword(args []string) (p *pc, r commandResult) {
 		}
 		v.recordCard(card)
 	}
-	v.clearTries()
+	v.tries = 0
 	v.joined[p] = true
 	p.card = v.card
 

@@ -231,7 +231,6 @@ func (w *world) moveAlbum(n int) {
 		w.massChange = true
 	}
 
-	w.movedBackInTime = w.movedBackInTime || w.clockBack
 	w.album = pick(slices.Index(albumPlaces, w.album)+1, albumPlaces...)
 	files := w.observe().files
 	w.gradually(n, photos, func(photo string) {
@@ -334,7 +333,6 @@ func (w *world) writeNextToLog(n int) {
 
 	// The program ends, and deletes its log.
 	w.write(busyLog, "")
-	w.logDeleted = time.Now()
 	w.sleep(3 * time.Minute)
 }
 
@@ -481,9 +479,7 @@ func (w *world) dismiss(int) {
 	// The user dismisses only what coffer had a chance to show.
 	w.backup()
 	w.acceptAllFiles()
-	var result app.DismissResult
-	w.decode(w.mustRun("dismiss", "--json"), &result)
-	w.dismissedAlert = len(result.Folders) > 0
+	w.mustRun("dismiss")
 	if w.retired != nil {
 		w.answerStatus(2)
 		for _, p := range w.problems() {
@@ -494,8 +490,6 @@ func (w *world) dismiss(int) {
 			}
 		}
 	}
-	w.dismissedAt = w.observe().index
-	w.dismissalDamaged, w.dismissalLost = false, false
 }
 
 // nest makes a folder inside docs a folder of its own. Only this folder then saves the file *.raw.
@@ -575,7 +569,6 @@ func (w *world) removeTarget(n int) {
 	remaining := w.savedOn(func(d *drive) bool { return d.target })
 	for path, sequence := range removed.saved {
 		if sequence > remaining[path] {
-			w.lastBackupRemoved = true
 			w.massChange = true
 		}
 	}
@@ -606,7 +599,6 @@ func (w *world) keepLess(n int) {
 
 	w.pc.keep = rules
 	w.historyShortened = true
-	w.cleanBackupAtRisk = true
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) { u.Keep = rules }))
 	w.sleep(3 * w.sim.SettingsInterval())
 }
@@ -652,7 +644,6 @@ func (w *world) forgetOldKey(int) {
 	}
 
 	w.historyShortened = true
-	w.cleanBackupAtRisk = w.cleanBackupAtRisk || w.accidents > 0
 	r := w.coffer("forget", "--old-key", "--yes", "--now")
 	w.requireCause(r, w.anyDrive((*drive).isFailing) || w.protectsDeleted(r))
 
@@ -696,7 +687,6 @@ func (w *world) switchOff(n int) {
 // setClockBack restarts the machine with an earlier time.
 func (w *world) setClockBack(n int) {
 	w.clockBack = true
-	w.dismissalAhead = w.dismissedAt > 0
 	w.nextBoot = time.Now().Add(-pick[time.Duration](n, 2, 72, 9000) * time.Hour)
 }
 
@@ -749,10 +739,7 @@ func (w *world) cloneDisk(n int) {
 
 		// The copy may have backups that the machine has forgotten. They look like those of another machine, so the files
 		// that the user has deleted since are absent.
-		if w.hasDeleted() {
-			w.diskRolledBack = true
-			w.massChange = true
-		}
+		w.massChange = true
 	}
 	w.plug(d, true)
 }
@@ -777,7 +764,6 @@ func (w *world) flipByte(n int) {
 		w.must(os.RemoveAll(dir))
 	}
 	d.damaged = true
-	w.dismissalDamaged = w.dismissalDamaged || (w.dismissedAt > 0 && kind == "/snapshots/")
 	w.allowDeletion(d)
 
 	// The snapshot may have been the only one that closes a loss.
@@ -883,7 +869,7 @@ const longestHang = 3 * time.Hour
 
 // hangShare gives the user a NAS as another target, until it hangs. They go on working, and then give it away.
 func (w *world) hangShare(int) {
-	if w.anyDrive((*drive).isFailing) || w.picsUnmounted || w.hasUnreadable() || w.explainsLoss() {
+	if w.anyDrive((*drive).isFailing) || w.picsUnmounted || w.hasUnreadable() || w.accident || w.retiredWasUsed {
 		return
 	}
 
@@ -902,10 +888,7 @@ func (w *world) hangShare(int) {
 	w.must(os.RemoveAll(w.sim.shareFolder()))
 	w.drives = w.drives[:len(w.drives)-1]
 	w.backups = slices.DeleteFunc(w.backups, func(b *reportedBackup) bool { return b.disk == nas })
-
-	// A recovery takes the settings that have the newest key, and such a backup is incomplete while the dump fails.
 	w.backup()
-	w.nasInSettings = w.dumpFails && len(w.paperKeys) > 1
 }
 
 // workDuringHang lets the share hang, while the user backs up, restores and looks at the status.
@@ -1088,13 +1071,12 @@ func (w *world) replaceMachine(flags ...string) bool {
 
 // replaceMachineWith is like replaceMachine, for a new machine with the given disks.
 func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
-	recordsDismissal := func(b *reportedBackup) bool { return b.state == nil || b.state.index >= w.dismissedAt }
-	w.dismissalLost = w.dismissalDamaged || (w.dismissedAt > 0 && !slices.ContainsFunc(w.backups, recordsDismissal))
 	w.newDisks = disks
 	p, r := w.recover(flags...)
 	w.newDisks = nil
 	if slices.Contains(flags, "--no-files") {
-		p.recoveryGaps, _ = w.checkGaps(r)
+		w.checkGaps(r)
+		p.choseBranch = r.choseBranch
 	} else {
 		w.checkRestore(r, p.home, docs, pics)
 	}
@@ -1115,7 +1097,7 @@ func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
 	w.approveCommands()
 	w.picsUnmounted = false
 	w.pcCount++
-	if !hasGap(w.gaps(r), "other machine") {
+	if !r.choseBranch {
 		p.predecessors = w.onlineBackupPCs()
 	}
 	p.keep = w.settings().Keep
@@ -1124,7 +1106,7 @@ func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
 
 	// The new machine may lack files of a backup that it has not restored. After a checkpoint, it cannot be sure.
 	complete := w.acceptRestored()
-	if !complete || r.status != cli.ExitOK || len(flags) > 0 || w.anyDrive((*drive).isOffline) || w.checkpoint {
+	if !complete || r.status != cli.ExitOK || r.choseBranch || len(flags) > 0 || w.anyDrive((*drive).isOffline) || w.checkpoint {
 		w.accident = true
 		w.massChange = true
 	}

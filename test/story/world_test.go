@@ -13,6 +13,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -78,7 +79,6 @@ type world struct {
 	serviceRuns   bool      // it may also run for a single step
 	nextBoot      time.Time // zero: the machine keeps running
 	afterBoot     func()    // the rest of the step that has shut the machine down, or nil
-	onDiskCopies  bool      // see [world.withDiskCopies]
 }
 
 // pc is one of the user's machines.
@@ -95,11 +95,7 @@ type pc struct {
 
 	inheritedDisks []string // see [world.recordInheritedDisks]
 
-	// branchMayLack holds the flaky paths that any earlier machine could not read, if two of them have diverged. The
-	// recovery may have continued either.
-	branchMayLack []string
-
-	recoveryGaps []report.Gap // of a recovery without files
+	choseBranch bool // its recovery without files has chosen one of two machines that had diverged
 
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
 
@@ -123,8 +119,6 @@ type drive struct {
 	full    bool
 	diskContents
 	clone *diskContents // of its offline copy, or nil
-
-	missedNotes bool // it was offline for the backup that made the album less than half of its folder
 }
 
 // diskContents is what the story knows about the backups on a disk.
@@ -269,10 +263,11 @@ func (w *world) startService() {
 // commandResult is the result of a command.
 type commandResult struct {
 	name   string // such as "restore"
-	usedAt bool   // the command had --at
 	status int
 	stdout string
 	stderr string
+
+	choseBranch bool // the user had to choose between machines that have diverged, so the other one's files are not owed
 }
 
 // String returns the output, with JSON on one line.
@@ -312,15 +307,23 @@ func (w *world) coffer(args ...string) commandResult {
 	status := cli.Run(ctx, args, o)
 	w.commands++
 
-	r := commandResult{name: args[0], usedAt: slices.Contains(args, "--at"), status: status, stdout: stdout.String(), stderr: stderr.String()}
+	r := commandResult{name: args[0], status: status, stdout: stdout.String(), stderr: stderr.String()}
 	if w.sabotage != nil {
 		w.sabotage(&r)
 	}
 	fmt.Fprintf(w.transcript, "$ coffer %s\n%s[status %d]\n", strings.Join(args, " "), r, status)
 	w.checkComment(r, a.ConfigFile)
 	w.sleep(0)
+
+	if first := machineOption.FindStringSubmatch(r.String()); first != nil && !slices.Contains(args, "--from") {
+		r = w.coffer(append(slices.Clone(args), "--from", strings.Trim(first[1], "'"))...)
+		r.choseBranch = w.retiredWasUsed || w.clockBack || w.forked
+	}
 	return r
 }
+
+// machineOption matches the first machine that a new one offers, if several have not been replaced.
+var machineOption = regexp.MustCompile(`(?s)Add one of these:.*?--from ('[^']+'|[^ ,]+), last saved`)
 
 // mustRun types a command that has no reason to fail.
 func (w *world) mustRun(args ...string) commandResult {
@@ -380,9 +383,6 @@ func (w *world) newPC() *pc {
 		home: home, activeHome: home,
 		replaced: make(map[string][]string),
 		plain:    make(map[string]bool), unreadable: make(map[string]bool), wasRead: make(map[string]bool),
-	}
-	if w.retiredWasUsed || w.forked {
-		p.branchMayLack = slices.Clone(w.madeUnreadable)
 	}
 	if w.sameHome {
 		p.activeHome = w.pc.activeHome
@@ -573,9 +573,7 @@ func (w *world) withDiskCopies(do func()) {
 	storedAt := maps.Clone(w.sim.storedAt)
 	snapshots := w.sim.storedSnapshots()
 
-	w.onDiskCopies = true
 	do()
-	w.onDiskCopies = false
 
 	w.must(os.RemoveAll(w.sim.media))
 	w.must(os.Rename(original, w.sim.media))

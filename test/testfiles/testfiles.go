@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"coffer/backup/osfs"
@@ -32,7 +33,7 @@ func Write[T string | []byte](t testing.TB, dir, name string, content T) {
 }
 
 // Describe returns everything that a backup saves of a tree, by path. Paths start with "/", and "" is dir itself. Hard
-// links refer to the first of their names. Describe leaves out the paths in skip.
+// links refer to the first of their names. Describe leaves out the paths in skip, in which a final "*" stands for any ending.
 func Describe(t testing.TB, dir string, skip ...string) map[string]string {
 	t.Helper()
 	all, first := make(map[string]string), make(map[uint64]string)
@@ -40,8 +41,11 @@ func Describe(t testing.TB, dir string, skip ...string) map[string]string {
 	visit = func(d *osfs.Dir, name, path string) {
 		var e tree.Entry
 		Must(t, d.Stat(name, &e))
-		skipped := name != "" && slices.Contains(skip, path)
-		if e.Type == 0 || skipped {
+		skipped := slices.ContainsFunc(skip, func(pattern string) bool {
+			prefix, anyEnding := strings.CutSuffix(pattern, "*")
+			return path == pattern || (anyEnding && strings.HasPrefix(path, prefix))
+		})
+		if e.Type == 0 || (skipped && name != "") {
 			return
 		}
 
@@ -68,7 +72,7 @@ func Describe(t testing.TB, dir string, skip ...string) map[string]string {
 		} else if e.Flags&tree.Linked != 0 {
 			first[e.Inode] = path
 		}
-		if !slices.Contains(skip, path) {
+		if !skipped {
 			all[path] = text
 		}
 	}
