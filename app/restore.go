@@ -75,15 +75,16 @@ func (a *App) confirmDiscard(ctx context.Context, cat *catalog.Catalog, paths []
 		if err != nil {
 			return ExplainNotBackedUp(ctx, cat, o.Path, o.At, err)
 		}
-		if p.Differing.Count+p.Extra.Count == 0 {
-			continue
-		}
 
 		files += p.Differing.Count + p.Extra.Count
-		a.say("In %s, --discard deletes %s, and if space is short, up to %s that the backup lacks:",
-			config.FolderName(p.Path), human.Count(p.Differing.Count, "changed file"), human.Count(p.Extra.Count, "file"))
-		a.reportFileSet("delete", p.Differing)
-		a.reportFileSet("may delete", p.Extra)
+		if p.Differing.Count > 0 {
+			a.say("--discard deletes %s in %s:", human.Count(p.Differing.Count, "changed file"), config.FolderName(p.Path))
+			a.reportFileSet("delete", p.Differing)
+		}
+		if p.Extra.Count > 0 {
+			a.say("If space is short, --discard deletes up to %s that the backup lacks:", human.Count(p.Extra.Count, "file"))
+			a.reportFileSet("may delete", p.Extra)
+		}
 		if p.Intact.Count > 0 {
 			a.say("Among them, %s not encrypted, and may be your work:", isOrAre(p.Intact.Count, "file"))
 			a.reportFileSet("intact", p.Intact)

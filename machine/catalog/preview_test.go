@@ -283,7 +283,7 @@ func TestDiscardListsFilesAndAsks(t *testing.T) {
 	rewind := []string{"restore", "~/files", "--at", id, "--exact", "--discard"}
 
 	p.WantOutput("delete        ~/files/thesis", cli.ExitUsage, rewind...)
-	p.Terminal(rewind...).Converse("Delete these files?", "n").Expect("Nothing")
+	p.Terminal(rewind...).Converse("Delete these files?", "n").Expect("Interrupted")
 	p.WantFile("files/thesis", "chapter 1 and 2")
 
 	p.Terminal(rewind...).Converse("Delete these files?", "y").Expect("✓")
