@@ -172,7 +172,7 @@ func TestReminderKeepsOfflineLaterWork(t *testing.T) {
 	p.Check(os.Rename(p.Path("safe"), p.Path("second")))
 	p.Coffer(cli.ExitOK, "backup")
 	p.Coffer(cli.ExitOK, "forget", "--now")
-	p.RunHint(p.Coffer(cli.ExitOK, "status"))
+	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
 	p.WantLaterWork("draft", "later work")
 }
 
@@ -196,7 +196,7 @@ func TestReminderHoldsOnlyTheAttack(t *testing.T) {
 		t.Errorf("the backups are %q, want %q and the last one, whose alert is %+v", got, held, last.Alert)
 	}
 
-	p.WantOutput("coffer key replace", cli.ExitOK, "status")
+	p.WantOutput("coffer key replace", cli.ExitFailed, "status")
 	p.WantOutput("The reminder for ~/files is dismissed", cli.ExitOK, "dismiss")
 	p.Coffer(cli.ExitOK, "forget", "--now")
 	if got := p.BackupIDs("target"); len(got) != 1 {
@@ -368,7 +368,7 @@ func TestUndoneRewindReopensAlert(t *testing.T) {
 	p.EncryptAlbum()
 	good := clitest.SuggestedRewind(p.Coffer(cli.ExitOK, "backup"))
 	p.Coffer(cli.ExitOK, "restore", p.Path("files"), "--at", good, "--exact")
-	p.WantOutput(reminderText, cli.ExitOK, "status")
+	p.WantOutput(reminderText, cli.ExitFailed, "status")
 
 	p.Coffer(cli.ExitOK, "restore", "--undo")
 	p.WantOutput("look encrypted", cli.ExitOK, "backup")

@@ -189,6 +189,7 @@ func (pf *preflight) findOnDisk(
 			earlier[dir] = priorRestoreDirs(dir, p.Snapshot.Time)
 		}
 	}
+
 	offered = make(map[uint64]bool)
 	for file, all := range versions {
 		for _, v := range all {
@@ -200,6 +201,7 @@ func (pf *preflight) findOnDisk(
 					displaced.backup = &v
 				}
 			}
+
 			for _, moved := range earlierCopies(earlier, file) {
 				found := available
 				if moved.laterWork {

@@ -208,6 +208,7 @@ func (s *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 				rules = one.listing.Exclusions(hit.lastIn[one], snap)
 				moved = movedPaths(ctx, repo.Tree(hit.lastIn[one]), repo.Tree(snap))
 			}
+
 			if moved[c.Path] {
 				hit.movedBy = append(hit.movedBy, snap)
 			}

@@ -29,7 +29,7 @@ func undoFile(m *machine.Machine) string { return filepath.Join(m.Settings.State
 // LastRestore identifies the restore that [Undo] would reverse. It is "" if there is none.
 func LastRestore(m *machine.Machine) string { return restore.UndoID(undoFile(m)) }
 
-// CheckUndo returns an error if the user has deleted files from the Replaced folder since the last restore, so that
+// CheckUndo returns an error if the user has deleted files from Replaced or the later work since the last restore, so that
 // undoing it could leave neither the old nor the restored files.
 func CheckUndo(m *machine.Machine) error {
 	vanished, err := restore.MissingOriginals(undoFile(m))

@@ -49,13 +49,13 @@ func TestUndoSurvivesUnwritableDestination(t *testing.T) {
 	p.WantFile("files/letter", "edited")
 }
 
-func TestUndoAfterDeletingReplaced(t *testing.T) {
+func TestUndoAfterDeletingMovedFiles(t *testing.T) {
 	need.Slow(t)
 	for _, attack := range []string{"mv files/album files/album.locked", "rm -r files/album; echo archive >files/album"} {
 		p := clitest.WithPhotos(t)
 		p.Sh(attack)
 		p.Coffer(cli.ExitOK, "restore", "~/files", "--exact")
-		p.Sh("rm -r files/Replaced")
+		p.Sh("rm -r files/Later*")
 
 		p.WantOutput("Nothing was undone", cli.ExitFailed, "restore", "--undo")
 		p.WantAlbum(".")
@@ -64,7 +64,7 @@ func TestUndoAfterDeletingReplaced(t *testing.T) {
 	}
 }
 
-func TestUndoWithUnreadableReplaced(t *testing.T) {
+func TestUndoWithUnreadableMovedFiles(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Isolate(t, testuser.DropPrivileges...) {
 		return
@@ -73,11 +73,11 @@ func TestUndoWithUnreadableReplaced(t *testing.T) {
 	p.Sh("mv files/album files/album.locked")
 	p.Coffer(cli.ExitOK, "restore", "~/files", "--exact")
 
-	p.Sh("chmod 0 files/Replaced")
+	p.Sh("chmod 0 files/Later*")
 	p.WantOutput("Nothing was undone", cli.ExitFailed, "restore", "--undo")
 	p.WantAlbum(".")
 
-	p.Sh("chmod 700 files/Replaced")
+	p.Sh("chmod 700 files/Later*")
 	p.Coffer(cli.ExitOK, "restore", "--undo")
 	p.WantNoFile("files/album")
 }

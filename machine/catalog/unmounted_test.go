@@ -245,7 +245,7 @@ func TestRewindSkipsUnpluggedDisk(t *testing.T) {
 	p.WantNoFile("files/card/video")
 
 	p.Sh("mount --bind disk files/card")
-	p.RunHint(p.Coffer(cli.ExitOK, "status"))
+	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
 	p.WantFile("files/card/video", "the original")
 	p.WantOutput(reminderDismissed, cli.ExitOK, "dismiss")
 
@@ -394,7 +394,7 @@ func TestReminderOffersRewindOnceTargetIsOnline(t *testing.T) {
 	p.Sh("rm -r .cache files/draft; mv second drawer")
 	p.WantGap("may have more of your later work", cli.ExitIncomplete, "restore", "~/files", "--at", good, "--exact")
 	p.Sh("mv drawer second")
-	p.RunHint(p.Coffer(cli.ExitOK, "status"))
+	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
 	p.WantLaterWork("draft", "later work")
 }
 
