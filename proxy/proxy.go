@@ -119,6 +119,11 @@ func (e *Endpoint) Run(ctx context.Context) error {
 			e.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
 		}
 
+		// Waiting does not help here, so the user must know before a client fails.
+		if errors.Is(err, objects.ErrFormat1) && e.config.Report != nil {
+			e.config.Report(Result{Err: objects.ErrFormat1, Write: true})
+		}
+
 		select {
 		case <-ctx.Done():
 			return e.close()
