@@ -22,8 +22,7 @@ import (
 // ErrDamaged means that a file could be opened, but not read or decoded.
 var ErrDamaged = errors.New("is damaged")
 
-// File is a file that holds one value of type T. Several processes may use it at once. Only its owner can read it, and its
-// folder is created when needed.
+// File is a file that holds one value of type T. Several processes may use it at once. Only its owner can read it.
 type File[T any] struct {
 	Path      string
 	Marshal   func(any) ([]byte, error)
@@ -63,7 +62,8 @@ func (f File[T]) read() (value T, raw []byte, err error) {
 	return value, raw, nil
 }
 
-// Update lets change modify the value while no other update can run, and durably stores the result if it differs.
+// Update lets change modify the value while no other update can run, and durably stores the result if it differs. It
+// creates the folder if necessary.
 //
 // If the file cannot be locked or opened, Update fails without calling change, because the file may be intact.
 func (f File[T]) Update(change func(*T)) error {
@@ -94,13 +94,11 @@ func (f File[T]) Update(change func(*T)) error {
 	return durable.WriteFile(f.Path, after, 0o600)
 }
 
-// Write durably replaces the value. It takes no lock, so it must not be used while an Update may be running.
+// Write durably replaces the value. The folder must exist. Write takes no lock, so it must not be used while an Update
+// may be running.
 func (f File[T]) Write(value T) error {
 	raw, err := f.encode(value)
 	if err != nil {
-		return err
-	}
-	if err := durable.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
 		return err
 	}
 	return durable.WriteFile(f.Path, raw, 0o600)

@@ -59,7 +59,7 @@ func TestUnchangedValueIsNotWritten(t *testing.T) {
 func TestDamagedFileCountsAsEmpty(t *testing.T) {
 	for _, content := range []string{"", "\x00\x00\x00", `{"A": 7, "B": "half of it decodes"}`} {
 		f := newFile(t)
-		must(t, f.Write(counts{}))
+		must(t, f.Update(func(c *counts) { c.A++ }))
 		must(t, os.WriteFile(f.Path, []byte(content), 0o600))
 		if got, err := f.Read(); got != (counts{}) || !errors.Is(err, ErrDamaged) {
 			t.Errorf("%q: got %+v, %v", content, got, err)
