@@ -448,7 +448,7 @@ func TestRecreatedProfileIsNotReportedAsRestored(t *testing.T) {
 	p.Write("files/.mozilla/profiles.ini", "new")
 	p.Coffer(cli.ExitOK, "backup")
 
-	p.RunHint(p.WantGap("3 files that ~/files/.mozilla had", cli.ExitIncomplete, "restore", p.Path("files/.mozilla")))
+	p.RunHint(p.WantGap("3 files that ~/files/.mozilla/firefox/x.default had", cli.ExitIncomplete, "restore", p.Path("files/.mozilla")))
 	p.WantFile("files/.mozilla/firefox/x.default/places.sqlite", "SQLite format 3\x00"+string(make([]byte, 4080)))
 }
 

@@ -188,7 +188,7 @@ func TestReadOnlyReportsDeletionWithReplacedKey(t *testing.T) {
 	p := clitest.NewReadOnlyUser(t)
 	out := p.WantGap("This key was replaced today", cli.ExitIncomplete, "restore", p.Path("files"), "--to", p.Path("out"),
 		"--target", old.Path("target"), "--paper-key", old.Path("key"))
-	if !strings.Contains(out, "12 files that ~/files had today") {
+	if !strings.Contains(out, "12 files that ~/files/album had today") {
 		t.Errorf("the deletion is not reported:\n%s", out)
 	}
 }
@@ -246,7 +246,7 @@ func TestRestoreFrontEndsAgree(t *testing.T) {
 	}
 	testfiles.WantEqual(t, testfiles.Describe(t, restored[0]), want)
 
-	deleted := regexp.MustCompile(`12 files that ~/files had today \d\d:\d\d were deleted\.`)
+	deleted := regexp.MustCompile(`12 files that ~/files/album had today \d\d:\d\d were deleted\.`)
 	for name, said := range map[string]string{"the CLI": byCLI, "the web UI": string(byWeb), "coffer-restore": byProgram} {
 		if !deleted.MatchString(said) || !strings.Contains(said, "files/video") {
 			t.Errorf("%s does not report the album and the video:\n%s", name, said)

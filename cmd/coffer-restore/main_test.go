@@ -399,7 +399,7 @@ func TestLostFiles(t *testing.T) {
 	must(os.WriteFile(paper, []byte(keyring.PaperText(key)), 0o600))
 	out, _, _ := testuser.New(t).Run("coffer-restore", "-from", disk, "-paper-key", paper, to)
 	got, err := os.ReadFile(filepath.Join(to, "Earlier files", "vm", files, "album/3.jpg"))
-	if string(got) != "photo 3" || !strings.Contains(out, "! 12 files that "+files+" had") {
+	if string(got) != "photo 3" || !strings.Contains(out, "! 12 files that "+filepath.Join(files, "album")+" had") {
 		t.Errorf("got %q, %v after\n%s", got, err, out)
 	}
 }

@@ -49,7 +49,6 @@ func wantNoPredecessor(p *clitest.User) {
 
 func TestPredecessorIsReportedUntilDismissed(t *testing.T) {
 	need.Slow(t)
-	t.Parallel()
 	old := clitest.WithFilesFolder(t)
 	old.Coffer(cli.ExitOK, "backup")
 	next := replaceWithoutFiles(old)
@@ -69,7 +68,6 @@ func TestPredecessorIsReportedUntilDismissed(t *testing.T) {
 
 func TestPredecessorOutlivesItsSuccessor(t *testing.T) {
 	need.Slow(t)
-	t.Parallel()
 	old := clitest.WithFilesFolder(t)
 	old.Coffer(cli.ExitOK, "backup")
 	replaceWithoutFiles(old)

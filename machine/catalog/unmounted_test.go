@@ -116,7 +116,7 @@ func TestMissingDiskHidesNoOtherWarning(t *testing.T) {
 	p.Sh("cp -a originals/. files/album; rm -r files/letters0")
 	p.Coffer(cli.ExitIncomplete, "backup")
 	got := p.Coffer(cli.ExitIncomplete, "restore", "~/files", "--to", t.TempDir())
-	for _, want := range []string{cardWarning, "may contain files encrypted by ransomware", "60 files that ~/files had"} {
+	for _, want := range []string{cardWarning, "may contain files encrypted by ransomware", "60 files that ~/files/letters0 had"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing from\n%s", want, got)
 		}
@@ -353,6 +353,8 @@ func TestRewindPointsToUnreadableFilesOnAnotherTarget(t *testing.T) {
 			p.Coffer(cli.ExitOK, strings.Fields(hint[1])...)
 		}
 
+		// Those parts are now from the earlier backup. Rewinding again, as the reminder suggests, keeps what only it has saved.
+		p.Coffer(cli.ExitIncomplete, rewind...)
 		p.WantOutput(reminderDismissed, cli.ExitOK, "dismiss")
 		p.WantAlbum(".")
 		p.WantFile("files/bills/new", "new\n")

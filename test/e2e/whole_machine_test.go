@@ -193,7 +193,7 @@ func TestDeletionInOldSystem(t *testing.T) {
 
 	next := newServer(t, disk, "1700")
 	_, said, _ := next.Run("coffer", append([]string{"recover"}, serverFlags...)...)
-	hint := regexp.MustCompile(`290 files that / had .*\n.* --at (\w+) --missing`).FindStringSubmatch(said)
+	hint := regexp.MustCompile(`290 files that /var/www had .*\n.* --at (\w+) --missing`).FindStringSubmatch(said)
 	if hint == nil {
 		t.Fatalf("recover does not report the deletion:\n%s", said)
 	}

@@ -561,8 +561,13 @@ func (w *world) answerStatus(n int) {
 		}
 		answered[hint] = true
 
-		// The user wants nothing from a machine that is still in use, whose files are offered only in a separate folder.
-		if commands := restoreCommand.FindAllStringSubmatch(hint, -1); n%3 < 2 && !strings.Contains(hint, " --to DIR") {
+		// The user wants nothing from a machine that is still in use, whose files are offered only in a separate folder. If the
+		// clock has gone back, the last backup of a retired machine may look like that too.
+		inUse := strings.Contains(hint, " --to DIR")
+		if inUse && w.clockBack {
+			wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, strings.TrimPrefix(p.Folder, "~/")) })
+		}
+		if commands := restoreCommand.FindAllStringSubmatch(hint, -1); n%3 < 2 && !inUse {
 			gaps := w.follow(commands[n%3][1])
 			if hasGap(gaps, "skipped") {
 				wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, gitFolder) })
