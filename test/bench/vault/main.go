@@ -55,8 +55,8 @@ func main() {
 			return v.guesses(t.Context(), *accounts, *clients)
 		})
 
-		// About half of the cost of a guess is reading the account from the other servers.
-		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 700)
+		// Most of the cost of a guess is the three rounds of requests to the other servers.
+		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 400)
 		if *users > 0 {
 			measureApp(t, *users, *sample, *allKeys)
 		}
