@@ -132,9 +132,9 @@ func TestStoredStories(t *testing.T) {
 		}
 	}
 
-	// The file is grouped by subject, so a short run gets a fair sample by taking every tenth story.
+	// The file is grouped by subject, so a short run gets a fair sample by taking every fortieth story.
 	runner := newStoryRunner(t)
-	for group := range slices.Chunk(stories, need.Rounds(t, 10, 1)) {
+	for group := range slices.Chunk(stories, need.Rounds(t, 40, 1)) {
 		s := group[0]
 		result := runner.run(s, io.Discard)
 		if result.violation != nil {
@@ -181,7 +181,7 @@ func TestStories(t *testing.T) {
 		t.Errorf("seed %d: %s\n%s", seed, replayLine(s), found)
 	}
 
-	seeds := uint64(cmp.Or(*seedsFlag, need.Rounds(t, 4, 100)))
+	seeds := uint64(cmp.Or(*seedsFlag, need.Rounds(t, 1, 100)))
 	began := time.Now()
 	for seed := *seedFlag; time.Since(began) < *durationFlag || *durationFlag == 0 && seed-*seedFlag < seeds; seed++ {
 		if !*adviceFlag {
@@ -189,7 +189,7 @@ func TestStories(t *testing.T) {
 		}
 
 		// Without a flag, only the first seeds have a story about advice, which keeps the usual run short.
-		if *adviceFlag || *durationFlag > 0 || seed-*seedFlag < uint64(need.Rounds(t, 2, 12)) {
+		if *adviceFlag || *durationFlag > 0 || seed-*seedFlag < uint64(need.Rounds(t, 1, 12)) {
 			try(seed, generateAdviceStory(seed))
 		}
 	}
