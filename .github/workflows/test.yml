@@ -33,6 +33,9 @@ jobs:
       - name: Test as root, with SoftHSM and MinIO
         if: runner.os == 'Linux'
         run: sudo env "PATH=$PATH" make check test
+      - name: Run the race detector on the most concurrent packages
+        if: runner.os == 'Linux'
+        run: sudo env "PATH=$PATH" make test-race PACKAGES='./daemon ./daemon/service ./proxy ./backup/internal/store'
       - name: Run the tests that need only Go
         if: runner.os != 'Linux'
         run: go test -short -timeout 60m ./...
