@@ -3,6 +3,8 @@ package cli
 import (
 	"bytes"
 	"errors"
+	"io"
+	"strings"
 	"testing"
 
 	"coffer/app"
@@ -25,5 +27,22 @@ func TestConcludeJoinedErrors(t *testing.T) {
 	}
 	if gaps, failures := app.SplitGaps(err); len(gaps) != 2 || len(failures) != 1 {
 		t.Errorf("got %+v and %v", gaps, failures)
+	}
+}
+
+// fullDisk is an output that cannot be written.
+type fullDisk struct{}
+
+func (fullDisk) Write([]byte) (int, error) { return 0, io.ErrShortWrite }
+
+// A script that redirects a result, such as an access key, to a file must learn that the file lacks it.
+func TestLostOutputFailsCommand(t *testing.T) {
+	var messages bytes.Buffer
+	c := newCLI(nil, fullDisk{}, &messages)
+	c.printText("the result")
+
+	status := c.execute(t.Context(), []string{"help"})
+	if status != ExitFailed || !strings.Contains(messages.String(), "write") {
+		t.Errorf("status %d:\n%s", status, &messages)
 	}
 }

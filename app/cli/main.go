@@ -132,6 +132,9 @@ func (c *cli) execute(ctx context.Context, args []string) int {
 	}
 	err := c.emitOutcome(root.ExecuteContext(upstream.LongTask(ctx)))
 	reportChangedSettings()
+	if outErr := c.outErr.Load(); outErr != nil && err == nil {
+		err = *outErr
+	}
 
 	// After a signal, each error counts as an interruption.
 	if ctx.Err() != nil && err != nil {

@@ -21,6 +21,8 @@ type cli struct {
 	in       *os.File
 	out, err io.Writer
 
+	outErr atomic.Pointer[error] // why [cli.printText] could not write a line
+
 	json        bool // --json
 	jsonPending bool // a command runs with --json, and has not printed its result yet
 

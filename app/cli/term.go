@@ -23,10 +23,14 @@ import (
 // maxLine limits the length of an answer.
 const maxLine = 4096
 
-// printText prints a line of human-readable output, unless --json is set.
+// printText prints a line of human-readable output, unless --json is set. If the line cannot be written, the command
+// continues but fails in the end.
 func (c *cli) printText(format string, args ...any) {
-	if !c.json {
-		fmt.Fprintln(c.out, human.Printable(fmt.Sprintf(format, args...)))
+	if c.json {
+		return
+	}
+	if _, err := fmt.Fprintln(c.out, human.Printable(fmt.Sprintf(format, args...))); err != nil {
+		c.outErr.Store(&err)
 	}
 }
 
