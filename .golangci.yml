@@ -15,15 +15,43 @@ issues:
 
 linters:
   default: none
-  enable: [depguard, forbidigo, govet, staticcheck, unused]
+  enable: [depguard, errcheck, forbidigo, govet, staticcheck, unused]
 
   exclusions:
     rules:
       - {path: ^test/need/, linters: [forbidigo]}
       # Test helpers and benchmarks may import anything.
       - {path: '^test/|test/[^/]*$', linters: [depguard]}
+      # Tests check results, which a failed step spoils anyway.
+      - {path: '_test\.go$|^test/|test/[^/]*$', linters: [errcheck]}
+      # A deferred call only cleans up. Code that writes a file must also sync or close it, and check that error.
+      - {source: '^\s*defer .*\b(Close|Remove|RemoveAll)\(', linters: [errcheck]}
+      # Messages, tables whose Flush is checked, and hashes. A command's result goes through printText or printJSON.
+      - {path: '^(app/cli|appbackup/checkdrive|cmd|internal/ask)/', source: 'fmt\.Fprint', linters: [errcheck]}
+      - {source: 'fmt\.Fprint\w*\(hash,', linters: [errcheck]}
+      # Format methods cannot return an error.
+      - {source: 'Format\(f fmt\.State', linters: [errcheck]}
 
   settings:
+    errcheck:
+      exclude-functions:
+        # Closing these cannot lose data. Types that can write files are deliberately not in the list.
+        - (*coffer/backup/osfs.Dir).Close
+        - (*io.PipeReader).Close
+        - (*io.PipeWriter).Close
+        - (io.ReadCloser).Close
+        - (net.Conn).Close
+        - (*net.UDPConn).Close
+        - (net.Listener).Close
+        - (net.PacketConn).Close
+        - golang.org/x/sys/unix.Close # only directories and watches; osfs.File.Close checks it
+        # These never fail, or Flush returns the error again.
+        - (*bufio.Writer).Write
+        - (*github.com/zeebo/blake3.Hasher).Write
+        # These fail only if the client has left.
+        - (net/http.ResponseWriter).Write
+        - io.WriteString(net/http.ResponseWriter)
+
     staticcheck:
       # staticcheck's own defaults, plus package comments (ST1000)
       checks: [all, -QF*, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]

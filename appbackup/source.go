@@ -84,7 +84,7 @@ func (s *appSource) Dir(name string) (tree.SourceDir, error) {
 		return nil, err
 	}
 
-	context.AfterFunc(s.ctx, func() { dir.Close() })
+	context.AfterFunc(s.ctx, func() { _ = dir.Close() })
 	switch {
 	case name == filesName && s.pending != nil:
 		return newOverlayDir(s.ctx, areaTop{dir}, s.pending), nil

@@ -3,6 +3,7 @@ package daemon
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -69,10 +70,8 @@ func (b *bus) logActivity(e Event) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
-
 	_, err = f.Write(encodeLines([]Event{e}))
-	return err
+	return errors.Join(err, f.Close())
 }
 
 func encodeLines(events []Event) []byte {

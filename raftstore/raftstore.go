@@ -93,8 +93,7 @@ func Start(config Config) (*Log, error) {
 		return nil, fmt.Errorf("opening the log: %w", err)
 	}
 	if err := l.startRaft(); err != nil {
-		l.store.file.Close()
-		return nil, fmt.Errorf("starting the log: %w", err)
+		return nil, fmt.Errorf("starting the log: %w", errors.Join(err, l.store.file.Close()))
 	}
 
 	close(l.started)

@@ -64,14 +64,12 @@ func openStore(l *Log) (*store, error) {
 
 	s := &store{log: l, file: file, values: make(map[string][]byte)}
 	if err := s.replay(); err != nil {
-		file.Close()
-		return nil, err
+		return nil, errors.Join(err, file.Close())
 	}
 
 	err = errors.Join(s.checkSpace(), file.Truncate(int64(s.size)), file.Sync(), durable.SyncDir(filepath.Dir(path)))
 	if err != nil {
-		file.Close()
-		return nil, err
+		return nil, errors.Join(err, file.Close())
 	}
 	return s, nil
 }
@@ -247,7 +245,7 @@ func (s *store) DeleteRange(from, to uint64) error {
 // Set stores a value such as the term or vote. It always returns nil, because raft panics on an error. A failure
 // stops the log instead, after which this member sends no more messages.
 func (s *store) Set(key, value []byte) error {
-	s.write(&change{Values: map[string][]byte{string(key): value}})
+	_ = s.write(&change{Values: map[string][]byte{string(key): value}})
 	return nil
 }
 

@@ -108,7 +108,7 @@ func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	cbor.NewEncoder(w).Encode(rep)
+	_ = cbor.NewEncoder(w).Encode(rep) // fails only if the peer has disconnected
 }
 
 // handle validates a message from another member, passes it to Raft and returns Raft's reply.

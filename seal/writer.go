@@ -193,7 +193,7 @@ func (p *PartWriter) Close() error {
 	}
 
 	// This frees the buffer, and makes later calls fail.
-	p.fail(errClosed)
+	_ = p.fail(errClosed)
 	return nil
 }
 

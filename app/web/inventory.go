@@ -197,7 +197,7 @@ func openUnchanged(saved catalog.SavedFile) (*os.File, error) {
 		return nil, err
 	}
 	if opened, err := f.Stat(); err != nil || !os.SameFile(info, opened) {
-		f.Close()
+		_ = f.Close() // read-only, so nothing can be lost
 		return nil, fs.ErrNotExist
 	}
 	return f, nil

@@ -320,7 +320,7 @@ func run(ctx context.Context, address, clusterDir string) error {
 		return err
 	}
 	defer listener.Close()
-	go http.Serve(listener, newServer(privateKey, group))
+	go func() { _ = http.Serve(listener, newServer(privateKey, group)) }() // ends when the listener is closed
 	url := "http://" + listener.Addr().String()
 	if address != "" {
 		fmt.Println("Compile this into your app as Config.Vaults:", group)

@@ -41,7 +41,7 @@ func (d *Dir) Naming(probe string) Naming {
 	// The temporary file changes the time of the directory.
 	var before tree.Entry
 	if d.Stat("", &before) == nil && d.Details("", &before) == nil {
-		defer d.Apply("", &before)
+		defer func() { _ = d.Apply("", &before) }()
 	}
 
 	// A restore that was killed may have left the file.

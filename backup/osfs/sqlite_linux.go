@@ -41,7 +41,7 @@ func (d *Dir) HoldLog(database string) (release func()) {
 	var fs unix.Statfs_t
 	held := shm.locked(connected) && unix.Fstatfs(shm.fd, &fs) == nil && shm.lockAsReader()
 	if !held {
-		shm.Close()
+		_ = shm.Close() // nothing was written
 		return func() {}
 	}
 

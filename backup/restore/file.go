@@ -204,7 +204,7 @@ func (f *outFile) open() (*osfs.File, error) {
 		return nil, err
 	}
 	if identify(file) != f.closedAs {
-		file.Close()
+		_ = file.Close() // nothing was written
 		return nil, errConcurrentRestore
 	}
 	return file, nil

@@ -30,7 +30,7 @@ func socketPath(dir string) string { return filepath.Join(dir, "control") }
 // stop.
 func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.Location, stop func()) error {
 	// Remove a stale socket left by a killed server.
-	os.Remove(socketPath(dir))
+	_ = os.Remove(socketPath(dir)) // if this fails, Listen reports it
 	listener, err := net.Listen("unix", socketPath(dir))
 	if err != nil {
 		return fmt.Errorf("opening the control socket: %w", err)
@@ -42,7 +42,9 @@ func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.L
 
 	mux := http.NewServeMux()
 	handleJSON := func(path string, response func() any) {
-		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(response()) })
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) {
+			_ = json.NewEncoder(w).Encode(response()) // fails only if the client has disconnected
+		})
 	}
 	handleJSON("/pairing", func() any { return n.NewPairingCode().String() })
 	handleJSON("/status", func() any { return n.Status() })
@@ -54,7 +56,7 @@ func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.L
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		json.NewEncoder(w).Encode(dependents)
+		_ = json.NewEncoder(w).Encode(dependents) // fails only if the client has disconnected
 	})
 	mux.HandleFunc("/stop", func(http.ResponseWriter, *http.Request) { stop() })
 	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, listener)

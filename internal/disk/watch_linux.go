@@ -31,10 +31,10 @@ func Watch(ctx context.Context, fn func()) error {
 		return fmt.Errorf("watching for disks: %w", err)
 	}
 	defer r.Close()
-	stop := context.AfterFunc(ctx, func() { w.Close() })
+	stop := context.AfterFunc(ctx, func() { _ = w.Close() })
 	defer func() {
 		if stop() {
-			w.Close()
+			_ = w.Close()
 		}
 	}()
 

@@ -36,10 +36,10 @@ func open(path string, m mode) (unlock func(), err error) {
 		return nil, err
 	}
 	if err := lock(f, m.wait, m.shared); err != nil {
-		f.Close()
+		_ = f.Close() // nothing was written
 		return nil, fmt.Errorf("locking %s: %w", path, err)
 	}
-	return func() { f.Close() }, nil
+	return func() { _ = f.Close() }, nil
 }
 
 // openOrCreate opens the lock file. If root creates it in the folder of another user, the file belongs to that user.

@@ -101,7 +101,7 @@ func inhibitSleep(ctx context.Context) (allow func()) {
 			what, "coffer", "A backup is running", "block").Store(&fd)
 		if err == nil {
 			lock := os.NewFile(uintptr(fd), "inhibitor")
-			return func() { lock.Close() }
+			return func() { _ = lock.Close() }
 		}
 	}
 	return nil

@@ -35,7 +35,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	if victim := l.admit(c); victim != nil {
 		// Close asynchronously, because Close waits for the reader and new connections would queue up during a flood.
 		victim.forget()
-		go victim.Close()
+		go func() { _ = victim.Close() }()
 	}
 	return c, nil
 }
@@ -158,7 +158,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if err != nil {
 		// Without this, TLS would continue to read.
-		c.Close()
+		_ = c.Close()
 	}
 	return n, err
 }

@@ -38,15 +38,14 @@ func (n *Notifier) send(state string) {
 }
 
 // Watchdog pings systemd until ctx is done, but only while alive returns nil. Without pings, systemd kills and restarts
-// the process. If the unit has no WatchdogSec, Watchdog only waits.
-func (n *Notifier) Watchdog(ctx context.Context, alive func() error) error {
+// the process. If the unit has no WatchdogSec, Watchdog returns at once.
+func (n *Notifier) Watchdog(ctx context.Context, alive func() error) {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
 		n.log.Warn("watchdog is off", zap.Error(err))
 	}
 	if interval <= 0 {
-		<-ctx.Done()
-		return nil
+		return
 	}
 
 	tick := time.NewTicker(interval / 2)
@@ -60,7 +59,7 @@ func (n *Notifier) Watchdog(ctx context.Context, alive func() error) error {
 
 		select {
 		case <-ctx.Done():
-			return nil
+			return
 		case <-tick.C:
 		}
 	}

@@ -158,9 +158,12 @@ func TestWatchdog(t *testing.T) {
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan error)
+	done := make(chan struct{})
 	n := NewNotifier(zap.NewNop())
-	go func() { done <- n.Watchdog(ctx, alive) }()
+	go func() {
+		defer close(done)
+		n.Watchdog(ctx, alive)
+	}()
 	for range 3 {
 		if got := next(); got != "WATCHDOG=1" {
 			t.Errorf("got %q, want WATCHDOG=1", got)
@@ -171,9 +174,7 @@ func TestWatchdog(t *testing.T) {
 		<-asked
 	}
 	cancel()
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
+	<-done
 	n.Status("end")
 	for fed := 0; ; fed++ {
 		if got := next(); got == "STATUS=end" {
@@ -187,11 +188,10 @@ func TestWatchdog(t *testing.T) {
 
 func TestWatchdogOff(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "")
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if err := NewNotifier(zap.NewNop()).Watchdog(ctx, nil); err != nil {
-		t.Error(err)
-	}
+	NewNotifier(zap.NewNop()).Watchdog(t.Context(), func() error {
+		t.Fatal("the watchdog runs although the unit has none")
+		return nil
+	})
 }
 
 // TestScopedRegisterer restarts a part of the program several times. Each time, the part registers the same metrics again.

@@ -3,6 +3,7 @@ package objects
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -127,11 +128,7 @@ func (s *Store) spoolPart(ctx context.Context, in *incomingPart) (err error) {
 		}
 	}()
 
-	if err := sealPart(f, in); err != nil {
-		f.Close()
-		return err
-	}
-	if err := f.Close(); err != nil {
+	if err := cmp.Or(sealPart(f, in), f.Close()); err != nil {
 		return err
 	}
 	if err := durable.SyncDir(s.spoolDir()); err != nil {

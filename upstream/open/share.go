@@ -207,7 +207,7 @@ func (r *guardedReader) Close() error {
 	err := r.guard.Do(r.ctx, closeFile)
 	if errors.Is(err, upstream.ErrUnresponsive) {
 		// The guard may not have started the call.
-		go closeFile()
+		go func() { _ = closeFile() }()
 	}
 	return err
 }

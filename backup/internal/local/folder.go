@@ -110,6 +110,6 @@ func AppendShared(dir string, id chunk.ID, node []byte) {
 
 	// A partial entry would hide all later ones from readers, so start over.
 	if errors.Join(writeErr, statErr, closeErr) != nil || info.Size() > maxSharedBytes {
-		os.Remove(path)
+		_ = os.Remove(path) // it is only a cache
 	}
 }

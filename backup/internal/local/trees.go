@@ -107,7 +107,7 @@ func (t *Trees) Node(id chunk.ID) []byte {
 // Close closes the cache, which behaves as empty afterwards.
 func (t *Trees) Close() {
 	if t.file != nil {
-		t.file.Close()
+		_ = t.file.Close() // read-only, so nothing can be lost
 	}
 	t.file = nil
 	t.extents = nil
@@ -228,7 +228,7 @@ func (t *TreeWriter) Abort() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.file != nil {
-		t.file.Close()
-		os.Remove(t.path + tempSuffix)
+		_ = t.file.Close() // the file is discarded
+		_ = os.Remove(t.path + tempSuffix)
 	}
 }

@@ -270,7 +270,7 @@ func (r *run) walkAndStore() (*dirNode, error) {
 	readers.Wait()
 	stopCheckpoints()
 	if top != nil && r.options.Files == nil {
-		top.dir.Close()
+		_ = top.dir.Close()
 	}
 
 	if err := r.writer.Finish(); err != nil {

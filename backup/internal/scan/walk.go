@@ -71,7 +71,7 @@ type dirNode struct {
 // ends, since it may be needed to reach other directories. Closing may block, so the caller must not hold run.gate.
 func (n *dirNode) release() {
 	if n.refs.Add(-1) == 0 && n.parent != nil {
-		n.run.withWatchdog(func() string { return n.path }, func() { n.dir.Close() })
+		n.run.withWatchdog(func() string { return n.path }, func() { _ = n.dir.Close() })
 	}
 }
 

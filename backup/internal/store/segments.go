@@ -34,7 +34,7 @@ func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, en
 		return nil, err
 	}
 	if _, err := io.CopyN(io.Discard, body, off); err != nil {
-		body.Close()
+		_ = body.Close() // read-only, so nothing can be lost
 		return s.openRangeOnly(ctx, n, size, off, end)
 	}
 	return body, nil

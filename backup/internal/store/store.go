@@ -321,7 +321,7 @@ func (s *Store) TrimCache(kind string, names []pack.Name) {
 	}
 	for _, f := range files {
 		if !keep[strings.TrimSuffix(f.Name(), ".new")] {
-			os.Remove(s.CacheFile(kind, f.Name()))
+			_ = os.Remove(s.CacheFile(kind, f.Name())) // the next call tries again
 		}
 	}
 }

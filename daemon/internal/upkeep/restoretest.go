@@ -81,7 +81,7 @@ func (r runner) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	if err := removeRestored(r.restoreTestDir(repo)); err != nil {
 		return Result{}, fmt.Errorf("deleting the last restore test: %w", err)
 	}
-	defer removeRestored(r.restoreTestDir(repo))
+	defer func() { _ = removeRestored(r.restoreTestDir(repo)) }() // the next restore test reports a failure
 
 	files := 0
 	bad := 0
