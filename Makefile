@@ -22,7 +22,8 @@ READER_PACKAGES := b3sum python3-boto3 python3-cbor2 python3-cryptography python
 RELEASE_PACKAGES := gcc-aarch64-linux-gnu libc6-dev-arm64-cross openssh-client zip
 
 # -trimpath is part of the build cache's key. With it everywhere, tests, programs and tools share compiled packages.
-export GOFLAGS := $(sort -trimpath $(shell go env GOFLAGS))
+# With the tag, Pebble uses the same zstd as in releases, instead of a C library that takes minutes to compile.
+export GOFLAGS := $(sort -trimpath -tags=pebblegozstd $(shell go env GOFLAGS))
 
 # The compiler and the linker are noticeably faster when they collect less garbage. Tests must not inherit this setting.
 COMPILER := GOGC=400 go
@@ -88,7 +89,7 @@ test-rest: ## after "make test", run only what "make test-full" adds to it
 check: $(TOOLS)/golangci-lint ## run the linters, and check the documentation against the code
 	$(TOOLS)/golangci-lint fmt --diff
 	$(TOOLS)/golangci-lint run
-	go test -vet=off -count=1 -tags lint ./test/lint
+	go test -vet=off -count=1 -tags lint,pebblegozstd ./test/lint
 
 .PHONY: help
 help: ## list the targets
@@ -104,16 +105,13 @@ slowest: ## list the slowest tests of the last "make test" or "make test-full"
 cover: need-test $(TOOLS)/minio ## print each package's coverage by the short tests, including the programs they start
 	tools/cover.sh go test -short -count=1 $(TEST_FLAGS) $(LONGEST_FIRST) $(PACKAGES)
 
-# With this tag, Pebble uses the same zstd as in releases, instead of a C library that takes minutes to compile.
-RACE_FLAGS := -race -tags pebblegozstd
-
 # test/e2e and test/chaos only drive other processes, so the race detector would learn nothing from them.
-RACE_TEST := GORACE=atexit_sleep_ms=10 $(GOTESTSUM) -- $(RACE_FLAGS) $(TEST_FLAGS) -p 3 -parallel 2
+RACE_TEST := GORACE=atexit_sleep_ms=10 $(GOTESTSUM) -- -race $(TEST_FLAGS) -p 3 -parallel 2
 RACE_PACKAGES = $(filter-out %/test/e2e %/test/chaos,$(shell go list $(PACKAGES)))
 
 .PHONY: test-race
 test-race: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests with the race detector
-	@$(COMPILER) list $(RACE_FLAGS) -test -export $(RACE_PACKAGES) >/dev/null
+	@$(COMPILER) list -race -test -export $(RACE_PACKAGES) >/dev/null
 	@$(RACE_TEST) -short $(RACE_PACKAGES)
 
 .PHONY: test-reader
