@@ -44,7 +44,9 @@ linters:
         - (*net.UDPConn).Close
         - (net.Listener).Close
         - (net.PacketConn).Close
-        - golang.org/x/sys/unix.Close # only directories and watches; osfs.File.Close checks it
+        # Raw handles are directories and watches. osfs.File, which writes through one, returns the error.
+        - golang.org/x/sys/unix.Close
+        - golang.org/x/sys/windows.CloseHandle
         # These never fail, or Flush returns the error again.
         - (*bufio.Writer).Write
         - (*github.com/zeebo/blake3.Hasher).Write

@@ -150,7 +150,7 @@ func (r *lookupResults) add(l lookup) error {
 // appendOtherServers asks peer for the addresses of the vault's other servers and appends any that are not yet in the
 // list. If peer does not respond, the list is returned unchanged.
 func appendOtherServers(ctx context.Context, addresses []string, peer *friends.Peer) []string {
-	peer.ReadGossip(ctx, func(page *protocol.GossipResponse) bool {
+	_ = peer.ReadGossip(ctx, func(page *protocol.GossipResponse) bool {
 		named := page.Addresses[:min(len(page.Addresses), ppss.MaxNodes)]
 		for _, address := range named {
 			// The first address is the server's own.
@@ -173,7 +173,7 @@ type lookup struct {
 func (r *Recovery) startLookup(ctx context.Context, address string) lookup {
 	peer := &friends.Peer{Address: address}
 	result := sync.OnceValues(func() (*accountState, error) { return r.readAccount(ctx, peer) })
-	go result()
+	go func() { _, _ = result() }()
 	return lookup{peer: peer, result: result}
 }
 

@@ -17,7 +17,7 @@ func ServeDiscovery(conn net.PacketConn) {
 			return
 		}
 		if string(b[:n]) == friends.DiscoveryRequest {
-			conn.WriteTo(b[:1], from)
+			_, _ = conn.WriteTo(b[:1], from) // like a lost packet
 		}
 	}
 }

@@ -117,7 +117,7 @@ func (n *Node) gossipOnce(ctx context.Context) (wait time.Duration, pages int) {
 	}
 
 	peers := vault.Pull(ctx, n.caller())
-	n.saveGossip(vault)
+	_ = n.saveGossip(vault) // it logs the error, and the next round tries again
 	vault.Push(ctx, peers, nil, nil)
 	pages = 1 + len(vault.Items())/protocol.MaxItems
 
@@ -151,7 +151,7 @@ func (n *Node) handleGossip(r *http.Request, request *protocol.GossipRequest) (*
 		n.lastInbound.Store(time.Now().Unix())
 	}
 	if changed {
-		n.saveGossip(vault)
+		_ = n.saveGossip(vault) // it logs the error, and the next round tries again
 		n.wakeUp()
 	}
 

@@ -128,13 +128,17 @@ func discover(ctx context.Context) []string {
 		return nil
 	}
 	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 
 	broadcast := netip.MustParseAddrPort("255.255.255.255:" + protocol.DefaultPort)
-	conn.WriteToUDPAddrPort([]byte(DiscoveryRequest), broadcast)
+	if _, err := conn.WriteToUDPAddrPort([]byte(DiscoveryRequest), broadcast); err != nil {
+		return nil
+	}
 
-	conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+	if err := conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond)); err != nil {
+		return nil
+	}
 	return collectSenders(conn.ReadFromUDPAddrPort)
 }
 

@@ -60,8 +60,7 @@ func openFile(path string, replay func(offset int64, h header, payload []byte) e
 
 	f := &entryFile{handle: handle, mark: rand.Uint64()}
 	if err := f.load(replay); err != nil {
-		handle.Close()
-		return nil, err
+		return nil, errors.Join(err, handle.Close())
 	}
 
 	// The last process may have been killed before it synced the last entries.
