@@ -29,5 +29,5 @@ func TestSyncOrder(t *testing.T) {
 	// The undo log knows of a replacement before it happens, in case the restore is killed.
 	f.write(map[string]string{"letter": "later work"})
 	trace := restore(Options{To: f.dir, UndoLog: f.undoLog})
-	trace.Want("mkdir */"+Replaced, "write "+f.undoLog+"*", "rename "+temp+" *")
+	trace.Want("mkdir */"+Replaced+"/*", "write "+f.undoLog+"*", "rename "+temp+" *")
 }
