@@ -236,12 +236,27 @@ func (cat *Catalog) recordInherited(plan Plan, o RestoreOptions, done RestoreRes
 }
 
 // watermarksOf returns the watermarks that cover the reachable snapshots with the machine and source of p.
-func (cat *Catalog) watermarksOf(p PlanEntry) snapshot.Succession {
-	watermarks := snapshot.Succession{}.With(p.Snapshot)
+func (cat *Catalog) watermarksOf(p PlanEntry) (watermarks snapshot.Succession) {
+	watermarks = watermarks.With(p.Snapshot)
+	covered := make(map[choose.Lookup]bool) // only the last snapshot in each repository is ever reported
 	for _, b := range slices.Backward(cat.candidates()) {
-		sameSeries := b.MachineID == p.Snapshot.MachineID && b.Source == p.Snapshot.Source
-		if sameSeries && b.Offline == "" && !watermarks.Covers(b.Snapshot) {
+		if b.MachineID == p.Snapshot.MachineID && b.Source == p.Snapshot.Source && b.Offline == "" && !covered[b.Repo] {
+			covered[b.Repo] = true
 			watermarks = watermarks.With(b.Snapshot)
+		}
+	}
+	if len(cat.OfflineUnlisted) == 0 {
+		return watermarks
+	}
+
+	// Where the snapshot has only an old copy, as of an unmounted disk, an earlier one on an offline target may have a newer
+	// copy. The reachable snapshots stay covered by their trees.
+	i := slices.IndexFunc(watermarks, func(w snapshot.Watermark) bool {
+		return w.MachineID == p.Snapshot.MachineID && w.Source == p.Snapshot.Source
+	})
+	for _, u := range p.Snapshot.Unread {
+		if u.Reason != snapshot.Omitted && u.Order.Before(watermarks[i].Order) {
+			watermarks[i].Order = u.Order
 		}
 	}
 	return watermarks

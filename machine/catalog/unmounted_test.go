@@ -299,6 +299,32 @@ func TestUnrestoredDiskFollowsItsFolder(t *testing.T) {
 	dismissPredecessor(next, "~/files")
 }
 
+// The recovered backup is the newest, but has an older copy of a disk than the one on the offline target.
+func TestNewerCopyOfDiskComesOnline(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t) {
+		return
+	}
+	old := clitest.WithFilesFolder(t)
+	old.AddSecondTarget()
+	old.Sh("mkdir files/card")
+	old.Check(testmount.Mount("tmpfs", old.Path("files/card"), "tmpfs", 0, ""))
+	old.Write("files/card/video", "holiday")
+	old.Coffer(cli.ExitOK, "backup")
+	old.Write("files/card/photo", "only on the second target")
+	old.BackUpWithOffline("target")
+	old.Check(testmount.Unmount(old.Path("files/card"), 0))
+	old.BackUpWithOffline("second")
+
+	old.Sh("mv second away")
+	next, _ := old.RecoverOnNewMachine(cli.ExitIncomplete)
+	wantAllRestored(next)
+	old.Sh("mv away second")
+	next.Coffer(cli.ExitOK, "backup")
+	next.RunHint(wantUnrestored(next)[0])
+	next.WantFile("files/card/photo", "only on the second target")
+}
+
 func TestOldKeyKeepsPredecessorsLastCopy(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Isolate(t) {
