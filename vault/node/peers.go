@@ -49,18 +49,20 @@ func (p *peers) collect(
 	ctx context.Context, servers []protocol.ServerID,
 	ask func(context.Context, protocol.ServerID) (*protocol.Counted, error), enough func([]ledger.Report) bool,
 ) (reports []ledger.Report) {
-	// Anybody can resend a counted guess, and a flood of them must not occupy all connections to the other servers.
-	turn := p.node.readings.of(p.request)
-	select {
-	case turn <- struct{}{}:
-		defer func() { <-turn }()
-	case <-ctx.Done():
-		return nil
-	}
+	// Drop the requests that are still waiting for a slot when this returns.
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
 
 	results := make(chan *ledger.Report, len(servers))
 	for _, server := range servers {
+		// Anybody can resend a counted guess, and a flood of them must not build a queue for a server's connections.
+		slots := p.node.clients.get(server, servers).slots.of(p.request)
 		go func() {
+			if !acquire(ctx, slots) {
+				return
+			}
+			defer func() { <-slots }()
+
 			// Canceling the request to a slower server would close its connection.
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), friends.Timeout)
 			defer cancel()
@@ -87,6 +89,22 @@ func (p *peers) collect(
 		}
 	}
 	return reports
+}
+
+// acquire takes a slot of a semaphore. It returns false if none is free, and ctx is done before one becomes free.
+func acquire(ctx context.Context, slots chan<- struct{}) bool {
+	select {
+	case slots <- struct{}{}:
+		return true
+	default:
+	}
+
+	select {
+	case slots <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // forwardTo asks a member to count g, and returns its list. This server counts the guesses in that list as well, so
@@ -127,7 +145,7 @@ func (n *Node) readFrom(ctx context.Context, server protocol.ServerID, account p
 // call sends one request to another member.
 func (n *Node) call(ctx context.Context, server protocol.ServerID, path string, request, response any) error {
 	_, members := n.members()
-	return protocol.Call(ctx, n.clients.get(server, members), n.addressOf(server), path, request, response)
+	return protocol.Call(ctx, n.clients.get(server, members).Client, n.addressOf(server), path, request, response)
 }
 
 // maxPeerConnections limits the connections over which a server reads lists from another one.
@@ -136,11 +154,17 @@ const maxPeerConnections = 4
 // peerClients keeps the connections to the other members, because a handshake costs far more than reading a list.
 type peerClients struct {
 	mu  sync.Mutex
-	all map[protocol.ServerID]*http.Client
+	all map[protocol.ServerID]*peerClient
+}
+
+// peerClient sends requests to one member.
+type peerClient struct {
+	*http.Client
+	slots *networkSlots // for requests on behalf of clients; each member has its own, so that a slow one delays no other
 }
 
 // get returns the client for a server. Before it adds one, it drops the clients of servers that are no longer members.
-func (c *peerClients) get(server protocol.ServerID, members []protocol.ServerID) *http.Client {
+func (c *peerClients) get(server protocol.ServerID, members []protocol.ServerID) *peerClient {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if client := c.all[server]; client != nil {
@@ -153,7 +177,7 @@ func (c *peerClients) get(server protocol.ServerID, members []protocol.ServerID)
 			delete(c.all, id)
 		}
 	}
-	c.all[server] = &http.Client{
+	client := &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
 			DialContext:         (&net.Dialer{Timeout: friends.Timeout}).DialContext,
@@ -164,6 +188,7 @@ func (c *peerClients) get(server protocol.ServerID, members []protocol.ServerID)
 			IdleConnTimeout:     time.Minute,
 		},
 	}
+	c.all[server] = &peerClient{Client: client, slots: newNetworkSlots()}
 	return c.all[server]
 }
 
