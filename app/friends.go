@@ -108,7 +108,12 @@ func (a *App) JoinVault(ctx context.Context, m *machine.Machine, f *PasswordOpti
 			return nil, err
 		}
 	}
-	if p := f.joined.Password; p != nil && a.Interactive && errors.Is(p.RenewalErr, client.ErrExtraTries) {
+
+	// The question does not mention a lower threshold, so that case is left to the report.
+	p := f.joined.Password
+	onlyExtraTries := p != nil && errors.Is(p.RenewalErr, client.ErrExtraTries) &&
+		!errors.Is(p.RenewalErr, client.ErrLowerThreshold)
+	if onlyExtraTries && a.Interactive {
 		if err := a.offerRenewal(ctx, v); err != nil {
 			return nil, err
 		}

@@ -222,9 +222,12 @@ func (f *vaultFindings) passwordRenewal(r *client.Report) {
 			Do("Or set a new one", action.SetPassword),
 			"the servers have changed, and this computer does not know your password")
 	case errors.Is(p.RenewalErr, client.ErrLowerThreshold):
-		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword),
-			"there are fewer friends now. With your card, %s of them together could guess your password",
+		text := fmt.Sprintf("there are fewer friends now. With your card, %s of them together could guess your password",
 			strings.ToLower(numberWords[r.Threshold]))
+		if errors.Is(p.RenewalErr, client.ErrExtraTries) {
+			text += ", and the old servers could allow ten more tries"
+		}
+		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword), "%s", text)
 	case errors.Is(p.RenewalErr, client.ErrExtraTries):
 		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword),
 			"your password must move to the new servers, but too many of the old ones are missing. "+

@@ -1,6 +1,7 @@
 package checkup
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -139,6 +140,12 @@ func TestVaultFindings(t *testing.T) {
 		{func(r *client.Report) { r.Password.RenewalErr = client.ErrUnknownPassword }, "warning: The servers have changed"},
 		{func(r *client.Report) { r.Password.RenewalErr = client.ErrExtraTries }, "warning: Your password must move"},
 		{func(r *client.Report) { r.Password.RenewalErr = client.ErrLowerThreshold }, "warning: There are fewer friends now"},
+		{
+			func(r *client.Report) {
+				r.Password.RenewalErr = errors.Join(client.ErrLowerThreshold, client.ErrExtraTries)
+			},
+			"warning: There are fewer friends now. With your card, two of them together could guess your password, and the old servers",
+		},
 		{func(r *client.Report) { r.Name, r.IsMember = "", false }, "warning: You were removed"},
 		{
 			func(r *client.Report) { r.Friends[1].OfflineSince = time.Now().Add(-3*day - time.Hour) },

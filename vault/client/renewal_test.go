@@ -92,3 +92,89 @@ func TestExtraTriesNeedConsent(t *testing.T) {
 	w.Must(w.Anna.Renew(t.Context()))
 	w.WantRecovers(w.Anna, w.Check(w.Anna).Password.Card, "right")
 }
+
+// The tenth guess is correct, but Ben's server and Cleo's former one take no part in the renewal that it requires.
+func TestUrgentRenewalNeedsConsent(t *testing.T) {
+	w := worldtest.New(t, 3)
+	anna, ben := w.Servers[0], w.Servers[1]
+	w.Replace(2)
+
+	// Anna's own check would renew the record.
+	w.Eventually("the new server is found", func() error {
+		if !w.Check(w.Laptops[1]).Friends[2].OfflineSince.IsZero() {
+			return client.ErrOffline
+		}
+		return nil
+	})
+
+	before, card := w.Account(anna, w.Card), protocol.CardKey(w.Card.Code)
+	for range protocol.GuessBudget - 1 {
+		g := protocol.NewGuess(card, before.Owner.AccountID(), before.State.Numbers.Scope(), worldtest.RandomElement())
+		w.Must(w.Call(anna, protocol.PathCount, g, new(protocol.Counted)))
+	}
+	testvault.Forge(ben, protocol.PathGossip, func(r *protocol.GossipResponse) { r.Status.Full = true })
+
+	r := w.Find(w.Card)
+	got, err := w.Try(r, "right")
+	w.Must(err)
+	if !errors.Is(got.Warning, client.ErrExtraTries) || !errors.Is(r.Password().RenewalErr, client.ErrExtraTries) {
+		t.Errorf("the warning is %v, and the status is %+v", got.Warning, r.Password())
+	}
+	if after := w.Account(anna, w.Card); after.State.Numbers[protocol.KindRecord] != before.State.Numbers[protocol.KindRecord] {
+		t.Error("the record is renewed")
+	}
+}
+
+// Cleo's server shows each of the laptop's pulls a newer choice of itself, which the other servers cannot have yet.
+func TestChangingChoiceExcludesOnlyItsServer(t *testing.T) {
+	w := worldtest.New(t, 3)
+	cleo, owner := w.Servers[2], w.Owner(w.Laptops[2])
+	vault, err := w.Anna.VaultID()
+	w.Must(err)
+
+	var pulls atomic.Uint64
+	testvault.Forge(cleo, protocol.PathGossip, func(r *protocol.GossipResponse) {
+		for i, item := range r.Items {
+			if item.Server != nil && item.Server.ID() == cleo.ID {
+				r.Items[i].Server = protocol.NewServerChoice(owner, vault, item.Server.Number+pulls.Add(1), item.Server.Confirmation)
+			}
+		}
+	})
+	forged := *cleo.Fault.Load()
+	onlyClients := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
+		if len(r.TLS.PeerCertificates) > 0 {
+			h.ServeHTTP(out, r)
+			return
+		}
+		forged(out, r, h)
+	}
+	cleo.Fault.Store(&onlyClients)
+
+	w.Servers[1].LoseKeys()
+	p := w.Check(w.Anna).Password
+	if blocked, ok := errors.AsType[*client.BlockedError](p.RenewalErr); !ok || !slices.Equal(blocked.Names, []string{"Cleo"}) {
+		t.Errorf("%+v", p)
+	}
+}
+
+func TestShrinkingReportsBothRisks(t *testing.T) {
+	w := worldtest.New(t, 3)
+	for _, name := range []string{"Cleo", "Ben"} {
+		w.Remove(name, w.Laptops[:2]...)
+	}
+	p := w.Check(w.Anna).Password
+	if !errors.Is(p.RenewalErr, client.ErrLowerThreshold) || !errors.Is(p.RenewalErr, client.ErrExtraTries) {
+		t.Errorf("%+v", p)
+	}
+}
+
+// A server without an open port can read the lists of the others, but they cannot read its list.
+func TestUnreachedServerIsNoSpare(t *testing.T) {
+	w := worldtest.New(t, 3)
+	for i, want := range []int{2, 2, 0} {
+		testvault.Forge(w.Servers[i], protocol.PathGossip, func(r *protocol.GossipResponse) { r.Status.NoInbound = true })
+		if p := w.Check(w.Anna).Password; p.Working != want {
+			t.Errorf("with %d such servers: %+v", i+1, p)
+		}
+	}
+}

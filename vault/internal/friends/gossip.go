@@ -404,11 +404,27 @@ func (p *Peer) markKnown(items []protocol.Item) {
 }
 
 // HasStoredServers reports whether the server showed, during the [Vault.Pull] that returned it, that it had v's current
-// set of servers on its disk.
-func (p *Peer) HasStoredServers(v *Vault) bool {
-	isMissing := func(id string) bool { return !p.knownItems[id] }
-	inForce := p.Status.Membership == v.Membership().Number
-	return inForce && !p.wasFull && !slices.ContainsFunc(v.ServerItems(), isMissing)
+// set of servers on its disk. pushed is the result of [Vault.ServerItems] before the preceding [Vault.Push].
+//
+// A malicious friend can show every pull a new choice, which the other servers cannot have yet. A choice that was not
+// pushed therefore disqualifies only the server that it names.
+func (p *Peer) HasStoredServers(v *Vault, pushed []string) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	membership := v.membership()
+	for _, friend := range membership.Friends {
+		choice := v.server(friend.Key)
+		if choice == nil {
+			continue
+		}
+
+		id := itemID(protocol.Item{Server: choice})
+		wasPushed := slices.Contains(pushed, id)
+		if (wasPushed && !p.knownItems[id]) || (!wasPushed && choice.ID() == p.ID) {
+			return false
+		}
+	}
+	return p.Status.Membership == membership.Number && p.knownItems[membershipID(membership)] && !p.wasFull
 }
 
 // membershipID identifies a membership regardless of its votes, which differ between machines.

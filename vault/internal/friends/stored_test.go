@@ -30,7 +30,7 @@ func TestHasStoredServers(t *testing.T) {
 	} {
 		p := &Peer{Status: protocol.Status{Membership: c.membership}, wasFull: c.full, knownItems: make(map[string]bool)}
 		p.markKnown(slices.DeleteFunc(v.Items(), c.lacks))
-		if got := p.HasStoredServers(v); got != c.want {
+		if got := p.HasStoredServers(v, v.ServerItems()); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
