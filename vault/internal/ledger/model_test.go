@@ -40,6 +40,7 @@ type scenario struct {
 	renews          bool     // the laptop may make record i for set i
 	settles         bool     // a set is used only after the servers of all earlier renewals have their records
 	resets          bool     // the owner has signed a reset
+	byCard          bool     // that reset is a new card
 	malicious       string
 	limit           int // of passwords for one reset; 0: the budget
 	size            size
@@ -57,6 +58,7 @@ const (
 var (
 	three       = scenario{name: "three servers", budget: 2, guesses: 3, sets: []string{"abc"}}
 	reset       = scenario{name: "a reset", budget: 2, guesses: 3, sets: []string{"abc"}, resets: true, size: slow}
+	newCard     = scenario{name: "a new card", budget: 2, guesses: 3, sets: []string{"abc"}, resets: true, byCard: true, size: slow}
 	unrenewed   = scenario{name: "a replacement alone", budget: 2, guesses: 3, sets: []string{"abc", "abd"}, size: slow}
 	growth      = scenario{name: "growth", budget: 1, guesses: 2, sets: []string{"a", "abc"}, renews: true}
 	replacement = scenario{name: "a replacement", budget: 1, guesses: 2, sets: []string{"abc", "abd"}, renews: true}
@@ -70,7 +72,7 @@ var (
 	}
 
 	scenarios = []scenario{
-		three, reset, unrenewed, growth, replacement, onlyServer, twice, growthAndReplacement,
+		three, reset, newCard, unrenewed, growth, replacement, onlyServer, twice, growthAndReplacement,
 		{name: "a renewal", budget: 1, guesses: 2, sets: []string{"abc", "abc"}, renews: true},
 		{name: "a malicious server", budget: 1, guesses: 3, sets: []string{"abc"}, malicious: "c", limit: 2},
 		{name: "growth, budget 2", budget: 2, guesses: 3, sets: []string{"a", "abc"}, renews: true, size: release},
@@ -89,6 +91,7 @@ const (
 	limitedUnion   condition = "the union is limited"
 	storedAnswers  condition = "stored answers are checked"
 	sameReset      condition = "a list is for the same reset"
+	sameCard       condition = "a list is for the same card"
 	sameRecord     condition = "a list is for the same record"
 	majority       condition = "a quorum is a majority"
 	recordServers  condition = "a quorum has t of the record's servers"
@@ -96,6 +99,7 @@ const (
 	storedSet      condition = "participants store the servers first"
 	storedRecord   condition = "participants store the old record first"
 	carriedGuesses condition = "the laptop carries the guesses over"
+	lateLookup     condition = "a server looks the members up after counting"
 	fewAbsent      condition = "fewer than t old servers are absent"
 	settled        condition = "a renewal arrives before the next change"
 )
@@ -128,7 +132,10 @@ func (m mask) ids() []protocol.ServerID {
 // version identifies a record and a reset.
 type version struct{ record, reset uint8 }
 
-func (v version) scope() protocol.GuessScope {
+func (c *scenario) scope(v version) protocol.GuessScope {
+	if c.byCard {
+		return protocol.GuessScope{uint64(v.record) + 1, uint64(v.reset) + 1, 0}
+	}
 	return protocol.GuessScope{uint64(v.record) + 1, 1, uint64(v.reset)}
 }
 
@@ -220,7 +227,7 @@ func (e *explorer) visit(s *vaultState) {
 func (e *explorer) threshold(set uint8) int { return len(e.sets[set])/2 + 1 }
 
 func (e *explorer) guess(s *vaultState, g int) protocol.Guess {
-	return protocol.Guess{Scope: s.attempts[g].scope(), Element: protocol.Element{byte(g)}}
+	return protocol.Guess{Scope: e.scope(s.attempts[g].version), Element: protocol.Element{byte(g)}}
 }
 
 func (e *explorer) appendGuesses(all []protocol.Guess, s *vaultState, guesses mask) []protocol.Guess {
@@ -235,7 +242,7 @@ func (e *explorer) appendGuesses(all []protocol.Guess, s *vaultState, guesses ma
 func (e *explorer) account(s *vaultState, server int) Account {
 	e.own = e.appendGuesses(e.own[:0], s, s.list(server))
 	account := Account{Guesses: e.own}
-	scope := s.servers[server].scope()
+	scope := e.scope(s.servers[server])
 	copy(account.Numbers[:], scope[:])
 	return account
 }
@@ -262,11 +269,11 @@ func (e *explorer) report(s *vaultState, server, g int) (_ Report, list mask) {
 	switch e.without {
 	case sameRecord:
 		version.record = s.attempts[g].record
-	case sameReset:
+	case sameReset, sameCard:
 		version.reset = s.attempts[g].reset
 	}
 	e.theirs = e.appendGuesses(e.theirs[:0], s, list)
-	return Report{Server: serverID(server), Scope: version.scope(), Guesses: e.theirs}, list
+	return Report{Server: serverID(server), Scope: e.scope(version), Guesses: e.theirs}, list
 }
 
 // reports rebuilds a reading in which the servers have reported these guesses between them.
@@ -275,7 +282,7 @@ func (e *explorer) reports(s *vaultState, g int, servers, guesses mask) (all []R
 	all = make([]Report, 0, servers.len())
 	for server := range maxServers {
 		if servers.has(server) {
-			all = append(all, Report{Server: serverID(server), Scope: s.attempts[g].scope(), Guesses: list})
+			all = append(all, Report{Server: serverID(server), Scope: e.scope(s.attempts[g].version), Guesses: list})
 		}
 	}
 	return all
@@ -425,7 +432,7 @@ func (e *explorer) readFirst(s *vaultState) {
 func (e *explorer) asking(s *vaultState, g int, set uint8) (servers mask) {
 	a := &s.attempts[g]
 	for server := range maxServers {
-		if a.since[server] <= set {
+		if a.since[server] <= set || e.without == lateLookup {
 			servers |= 1 << server
 		}
 	}
@@ -626,7 +633,7 @@ func explore(c scenario, without condition) (o outcome) {
 	return o
 }
 
-func (c scenario) skipIfTooLarge(t *testing.T) {
+func (c *scenario) skipIfTooLarge(t *testing.T) {
 	if c.size == release && !exhaustive.On {
 		t.Skip("needs the build tag exhaustive")
 	}
@@ -661,6 +668,7 @@ func TestModelNeedsEachCondition(t *testing.T) {
 		limitedUnion:   three,
 		storedAnswers:  three,
 		sameReset:      reset,
+		sameCard:       newCard,
 		sameRecord:     twice,
 		majority:       growth,
 		recordServers:  unrenewed,
@@ -668,6 +676,7 @@ func TestModelNeedsEachCondition(t *testing.T) {
 		storedSet:      replacement,
 		storedRecord:   twice,
 		carriedGuesses: replacement,
+		lateLookup:     replacement,
 		fewAbsent:      onlyServer,
 		settled:        growthAndReplacement,
 	} {
