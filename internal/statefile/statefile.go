@@ -10,7 +10,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -19,7 +18,7 @@ import (
 	"coffer/internal/flock"
 )
 
-// ErrDamaged means that a file could be opened, but not read or decoded.
+// ErrDamaged means that a file could be read, but not decoded.
 var ErrDamaged = errors.New("is damaged")
 
 // File is a file that holds one value of type T. Several processes may use it at once. Only its owner can read it.
@@ -43,20 +42,14 @@ func (f File[T]) Read() (T, error) {
 // read is like Read, but also returns the encoding of the value if it comes from the file.
 func (f File[T]) read() (value T, raw []byte, err error) {
 	var zero T
-	file, err := os.Open(f.Path)
+	raw, err = os.ReadFile(f.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return zero, nil, nil
 	}
 	if err != nil {
 		return zero, nil, err
 	}
-	defer file.Close()
-
-	raw, err = io.ReadAll(file)
-	if err == nil {
-		err = f.Unmarshal(raw, &value)
-	}
-	if err != nil {
+	if err := f.Unmarshal(raw, &value); err != nil {
 		return zero, nil, fmt.Errorf("%s %w: %w", f.Path, ErrDamaged, err)
 	}
 	return value, raw, nil
@@ -65,7 +58,7 @@ func (f File[T]) read() (value T, raw []byte, err error) {
 // Update lets change modify the value while no other update can run, and durably stores the result if it differs. It
 // creates the folder if necessary.
 //
-// If the file cannot be locked or opened, Update fails without calling change, because the file may be intact.
+// If the file cannot be locked or read, Update fails without calling change, because the file may be intact.
 func (f File[T]) Update(change func(*T)) error {
 	if err := durable.MkdirAll(filepath.Dir(f.Path), 0o700); err != nil {
 		return err

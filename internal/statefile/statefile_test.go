@@ -70,9 +70,9 @@ func TestDamagedFileCountsAsEmpty(t *testing.T) {
 	}
 }
 
-func TestFileThatCannotBeOpenedIsNotReplaced(t *testing.T) {
-	f := JSON[counts](filepath.Join(t.TempDir(), "loop"))
-	must(t, os.Symlink("loop", f.Path)) // not even root can open it
+func TestUnreadableFileIsNotReplaced(t *testing.T) {
+	f := newFile(t)
+	must(t, os.MkdirAll(f.Path, 0o700)) // it can be opened, but not even root can read it
 	err := f.Update(func(*counts) { t.Error("the value was taken for empty") })
 	if err == nil || errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
