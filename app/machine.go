@@ -129,6 +129,11 @@ func notFoundHint(cat *catalog.Catalog, path string) advice.Hint {
 	for _, name := range cat.Offline() {
 		hint = hint.Say(fmt.Sprintf("%q is offline and may have it.", name))
 	}
+	if len(cat.Options()) == 0 {
+		for _, name := range cat.Primary.Namesakes() {
+			hint = hint.Do("Look in the other backups of "+cat.Primary.Host, action.Find.For(config.FolderName(path)).With(action.From(name)))
+		}
+	}
 	return hint.Do("Search by name", action.Find.For(filepath.Base(path)).With(cat.Options()...))
 }
 

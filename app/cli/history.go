@@ -86,9 +86,8 @@ func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	for _, name := range cat.Offline() {
 		c.note("  %q is offline and may have more.", name)
 	}
-	for _, name := range cat.Primary.Hosts {
-		if f.Host == "" && strings.HasPrefix(name, cat.Primary.Host+" ") {
-			// This is another machine, or this one before it lost its state folder.
+	if f.Host == "" {
+		for _, name := range cat.Primary.Namesakes() {
 			c.note("  There are more backups of %s: coffer history%s --from %s",
 				cat.Primary.Host, cat.Options(), human.ShellWord(name))
 		}

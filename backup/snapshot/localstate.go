@@ -27,7 +27,7 @@ const (
 )
 
 // machineState is a machine's ID and its state for all repositories. It may be stale or lost, in which case the machine
-// no longer recognizes its snapshots as written by itself. It then inherits them under a new ID; see
+// no longer recognizes its snapshots as written by itself. They then stay its own, but no longer expire; see
 // [Publisher.chooseMachineID].
 type machineState struct {
 	MachineID    pack.Name              `cbor:"1,keyasint"` // zero until it is needed
@@ -39,6 +39,9 @@ type machineState struct {
 	// Together, these are the machine's [Succession]. Only 1.0.0-rc.3 wrote LastRestore, along with key 9.
 	Watermarks  []successionDoc `cbor:"11,keyasint,omitempty"`
 	LastRestore []successionDoc `cbor:"12,keyasint,omitempty"`
+
+	// LostUntil is the order up to which the machine has no record of its snapshots, because it has lost this state.
+	LostUntil time.Time `cbor:"13,keyasint,omitzero"`
 
 	// Keys 6, 7, 8 and 10 are retired.
 
@@ -205,6 +208,7 @@ func (st *LocalState) recoverIdentity() {
 	m.Predecessors = id.Predecessors
 	m.OrderOffset = id.OrderOffset
 	m.advanceClock(calendar.Now())
+	m.LostUntil = m.LastOrder
 }
 
 // noteListing updates the local record of known snapshots after a listing. It adds the found snapshots, flags the

@@ -22,17 +22,18 @@ type predecessor struct {
 }
 
 // chooseMachineID picks the ID that identifies this machine in new snapshots. It keeps the current ID unless unknown
-// snapshots also use it. Such snapshots point to a clone, an attacker, a rollback of this machine to an old image, or
-// the loss of its state. The machine then gets a new ID, but still owns the snapshots made so far.
+// snapshots also use it. Such snapshots point to a clone, an attacker, or a rollback of this machine to an old image.
+// The machine then gets a new ID, but still owns the snapshots made so far.
 func (p *Publisher) chooseMachineID(ctx context.Context) error {
 	m := p.manager
 
-	// Find snapshots that carry our machine ID but that we have no record of writing. Imported copies and snapshots
-	// marked Unrecorded are not evidence of another writer.
+	// Find snapshots that carry our machine ID but that we have no record of writing. Imported copies, and snapshots
+	// whose record was never saved or has been lost, are not evidence of another writer.
 	var foreign []*Snapshot
 	m.view(func(state *machineState) {
 		foreign = filter(p.Snapshots, func(s *Snapshot) bool {
-			return s.machineID == state.MachineID && !s.Unrecorded && s.Origin == "" && !state.wrote(s)
+			unrecorded := s.Unrecorded || s.Origin != "" || !s.Order().After(state.LostUntil)
+			return s.machineID == state.MachineID && !unrecorded && !state.wrote(s)
 		})
 	})
 

@@ -1,6 +1,7 @@
 package catalog_test
 
 import (
+	"errors"
 	"os"
 	"regexp"
 	"strings"
@@ -66,6 +67,7 @@ func TestLostStateFile(t *testing.T) {
 	for name, lose := range map[string]func(file string) error{
 		"deleted": os.Remove,
 		"damaged": func(file string) error { return os.WriteFile(file, make([]byte, 100), 0o600) },
+		"unreadable": func(file string) error { return errors.Join(os.Remove(file), os.Mkdir(file, 0o700)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := clitest.NewSetUpUser(t)
@@ -87,15 +89,15 @@ func TestLostStateFile(t *testing.T) {
 	}
 }
 
-// A machine loses both copies of its machine ID. "coffer history" still mentions the backups from before.
+// A machine loses both copies of its machine ID. "coffer history" and a failed restore still mention the backups from before.
 func TestLostMachineID(t *testing.T) {
 	need.Slow(t)
 	p := clitest.NewSetUpUser(t)
 	p.Write("cake.md", "one")
+	p.Write("pie.md", "one")
 	p.Coffer(cli.ExitOK, "backup")
-	if err := snapshot.ForgetMachine(p.Path(".local/state/coffer")); err != nil {
-		t.Fatal(err)
-	}
+	p.Check(os.Remove(p.Path("pie.md")))
+	p.Check(snapshot.ForgetMachine(p.Path(".local/state/coffer")))
 	from := regexp.MustCompile(`add --from (.+)\n`).FindStringSubmatch(p.Coffer(cli.ExitNoBackups, "history"))
 	if from == nil {
 		t.Fatal("the error does not name the machine")
@@ -108,6 +110,7 @@ func TestLostMachineID(t *testing.T) {
 		t.Fatal("the history does not mention the older backup")
 	}
 	p.WantTranscript("today … 3 B", "find", p.Path("cake.md"), "--from", more[1])
+	p.WantOutput("--from '"+more[1]+"'", cli.ExitFailed, "restore", p.Path("pie.md"))
 }
 
 // Four machines have the same name and the same two targets. At both targets, each machine sees its own history. With

@@ -198,6 +198,12 @@ func (l Listing) forMachine(host string) (*Listing, error) {
 	return nil, fmt.Errorf("%s: %w of %s", t.Name, ErrNoBackups, l.Host)
 }
 
+// Namesakes returns the names of the other machines at the target that have the same host name as the listed one. They may
+// be this machine before it lost its state folder.
+func (l *Listing) Namesakes() []string {
+	return slices.DeleteFunc(slices.Clone(l.Hosts), func(name string) bool { return !strings.HasPrefix(name, l.Host+" ") })
+}
+
 // ambiguousHostError returns the error for an ambiguous host name, with a hint that lists the --from option for each
 // matching machine.
 func ambiguousHostError(named []*Listing) error {
