@@ -154,12 +154,14 @@ func (m *Machine) Relink(ctx context.Context) (err error) {
 
 // Pins returns the ranges of snapshots that the retention policy must not delete. It reads only local state.
 //
-// While a ransomware alert is open, all snapshots are pinned. Otherwise the pins cover the snapshots needed to recover
-// from a rewound attack, a recent mass deletion or a pool's missing disk.
+// While a ransomware alert is open, all snapshots are pinned, and so are those of a folder whose record cannot be read,
+// since it may hold an alert. Otherwise the pins cover the snapshots needed to recover from a rewound attack, a recent mass
+// deletion or a pool's missing disk.
 func (m *Machine) Pins() (pins []snapshot.Pin) {
 	alerted := len(m.Alerts()) > 0
-	for _, r := range m.journalRecords() {
-		if alerted {
+	for _, f := range m.Settings.Folders {
+		r, err := m.Journal().Read(f.Name)
+		if alerted || err != nil {
 			pins = append(pins, snapshot.PinAll(r.Source))
 		}
 		pins = append(pins, r.Pins(time.Now())...)

@@ -1,6 +1,7 @@
 package change
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,6 +72,7 @@ type Observation struct {
 	superseded    bool          // a backup that started later has been recorded already
 	summary       Summary
 	attack        Finding
+	lostAlert     *Alert // was open when the journal was lost
 	outages       []poolOutage
 }
 
@@ -111,6 +113,11 @@ func (d *Detector) observe(ctx context.Context, s *snapshot.Snapshot) (*Observat
 	// The files of an earlier machine may never have been here, so their absence is not a deletion.
 	if o.Previous == nil || o.Previous.MachineID != s.MachineID {
 		return o, r
+	}
+
+	// Without a record of any backup, the journal has been lost, and only the last snapshot remembers an open alert.
+	if r.LatestOrder.IsZero() {
+		o.lostAlert = AlertOf(o.Previous)
 	}
 	o.outages = d.ongoingOutages(ctx, slices.Clone(r.PoolOutages), o.now)
 	o.superseded = o.previous.Order().After(s.Order())
@@ -294,6 +301,8 @@ func (d *Detector) Record(ctx context.Context, o *Observation, saved *snapshot.S
 
 // raiseAlert opens or updates the alert in r if o shows an attack, unless the user has dismissed it during this backup.
 func (o *Observation) raiseAlert(r *Record) {
+	r.Alert = cmp.Or(r.Alert, o.lostAlert)
+
 	dismissed := r.DismissedAt != nil && r.DismissedAt.After(o.now.Time) && !r.DismissedAt.After(time.Now())
 	if !o.attack.LooksEncrypted() || dismissed {
 		return

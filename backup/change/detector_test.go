@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -390,6 +391,20 @@ func TestLostJournalAndCache(t *testing.T) {
 	m.check(os.RemoveAll(m.journal().Dir))
 	m.loseCache()
 	each(letters, 0, many, m.encrypt)
+	m.backUp()
+	m.hasAlert(first)
+}
+
+// Ransomware may destroy coffer's state along with the files.
+func TestLostStateHidesNoAttack(t *testing.T) {
+	m, first := newMachineWithFiles(t)
+	each(letters, 0, many, m.encrypt)
+	m.check(os.WriteFile(filepath.Join(m.state, "history"), nil, 0o600))
+	m.restart()
+	m.backUp()
+	m.hasAlert(first)
+
+	m.check(os.RemoveAll(m.journal().Dir))
 	m.backUp()
 	m.hasAlert(first)
 }

@@ -122,7 +122,7 @@ func (a Alert) Notice() report.Gap {
 func when(t time.Time) string { return human.When(t, time.Now()) }
 
 // Journal stores the deletions, alerts and disks that backups have detected, in one file per source shared by all targets.
-// Losing a file loses its warnings, but no guarantee depends on them. Several processes may use a Journal at once.
+// Losing a file loses its warnings, except for an open alert, which snapshots record too. Several processes may use a Journal at once.
 type Journal struct {
 	Dir string // a private folder, which is created when needed
 }

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -337,6 +338,28 @@ func TestRestoredDeletionStaysListedAndPinned(t *testing.T) {
 	h.backUp()
 	if h.find(problem.MassDeletion) == nil || len(h.Pins()) != 1 {
 		t.Errorf("the pins are %+v, and the problem is %+v", h.Pins(), h.find(problem.MassDeletion))
+	}
+}
+
+func TestDamagedJournalReleasesNoHold(t *testing.T) {
+	h := newFixture(t)
+	h.encryptAlbum()
+	held := h.Pins()
+
+	records, err := filepath.Glob(filepath.Join(h.Journal().Dir, "*.json"))
+	if err != nil || len(records) != 1 || len(held) == 0 {
+		t.Fatalf("the records are %q (%v), and the pins %+v", records, err, held)
+	}
+	if err := os.WriteFile(records[0], nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := h.Pins(); !slices.Equal(got, held) {
+		t.Errorf("the pins are %+v, want %+v", got, held)
+	}
+
+	h.backUp()
+	if len(h.Alerts()) != 1 {
+		t.Error("the next backup has not raised the alert again")
 	}
 }
 
