@@ -47,7 +47,7 @@ func (d Deletion) Notice() report.Gap {
 	return report.Gap{
 		Kind: report.Deleted,
 		Text: fmt.Sprintf("%s disappeared from %s %s.", human.Count(d.Files, "file"), human.Folder(d.Path), when(d.Time)),
-		Hint: advice.Do("If that was a mistake", action.RestoreMissing.For(d.Path, d.Before.ID)),
+		Hint: advice.Do("If that was a mistake and they are still missing", action.RestoreMissing.For(d.Path, d.Before.ID)),
 	}
 }
 
@@ -137,6 +137,7 @@ type Record struct {
 	PoolOutages []poolOutage    `json:"absences,omitempty"`
 	DismissedAt *time.Time      `json:"dismissed,omitempty"` // signs from before this time raise no alert
 	Reminder    *Reminder       `json:"rewind,omitempty"`
+	Released    *Reminder       `json:"released,omitempty"` // the last dismissed reminder, whose rewind can still be undone
 
 	LatestOrder    time.Time `json:"latest,omitzero"`   // the order of the last snapshot at any target, complete or not
 	DismissedOrder time.Time `json:"accepted,omitzero"` // see [snapshot.Exceptions.Dismissed]
@@ -278,6 +279,7 @@ func (j Journal) Inherit(s *snapshot.Snapshot, alert *Alert) error {
 func (j Journal) DismissReminder(source string) (existed bool, err error) {
 	err = j.update(source, func(r *Record) {
 		existed = r.Reminder != nil
+		r.Released = cmp.Or(r.Reminder, r.Released)
 		r.Reminder = nil
 	})
 	return existed, err
@@ -298,15 +300,18 @@ func (j Journal) MarkRewound(source, undoID string) error {
 // cannot be relied on to raise it again: if no backup ran between the restore and the undo, it sees no change.
 func (j Journal) MarkUndone(source, undoID string) error {
 	// An undo must work on a full disk, where even the lock file may not fit.
-	if r, err := j.Read(source); err == nil && r.Reminder == nil {
+	if r, err := j.Read(source); err == nil && r.Reminder == nil && r.Released == nil {
 		return nil
 	}
 	return j.update(source, func(r *Record) {
-		if undone := r.Reminder; undone != nil && undone.UndoID == undoID {
-			r.Alert = &undone.Alert
-			r.DismissedAt = undone.DismissedAt
-			r.Reminder = undone.Earlier
+		undone := cmp.Or(r.Reminder, r.Released)
+		if undone == nil || undone.UndoID != undoID {
+			return
 		}
+		r.Alert = &undone.Alert
+		r.DismissedAt = undone.DismissedAt
+		r.Reminder = undone.Earlier
+		r.Released = nil
 	})
 }
 

@@ -28,6 +28,8 @@ func TestOnlyUserEndsHold(t *testing.T) {
 		{steps: "attack rewind dismiss", held: []string{"1-3"}},
 		{steps: "attack rewind release"},
 		{steps: "attack rewind undo", alert: true},
+		{steps: "attack rewind release undo", alert: true},
+		{steps: "attack rewind release restore undo"},
 		{steps: "attack rewind restore undo", held: []string{"1-3"}},
 		{steps: "attack release", alert: true},
 		{steps: "attack rewind attack", alert: true, held: []string{"1-3"}},

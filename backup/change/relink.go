@@ -24,8 +24,10 @@ func (j Journal) Relink(source string, all []*snapshot.Snapshot) error {
 		if r.Alert != nil {
 			relink(&r.Alert.Before)
 		}
-		if r.Reminder != nil {
-			relink(&r.Reminder.Alert.Before)
+		for _, reminder := range []*Reminder{r.Reminder, r.Released} {
+			if reminder != nil {
+				relink(&reminder.Alert.Before)
+			}
 		}
 		for i := range r.Tallies {
 			relink(&r.Tallies[i].Before)
