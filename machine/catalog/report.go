@@ -50,7 +50,7 @@ func (cat *Catalog) nothingWrittenGaps(plan Plan, o RestoreOptions, done Restore
 	name := config.FolderName(o.Path)
 	return []report.Gap{{
 		Kind: report.NothingMissing,
-		Text: fmt.Sprintf("Nothing was restored, because all files in the newest backup of %s are there already.", name),
+		Text: fmt.Sprintf("No file was written, because all files in the newest backup of %s are there already.", name),
 		Hint: advice.Do("Look for deleted files and earlier versions", action.Find.For(name).With(cat.Options()...)),
 	}}
 }

@@ -243,7 +243,8 @@ func TestPredecessorKeepsRunning(t *testing.T) {
 	if !strings.Contains(advice[0], "If you no longer have it: coffer key replace") || strings.Contains(strings.Join(advice, " "), "--missing") {
 		t.Fatalf("the advice is %q", advice)
 	}
-	spare.RunHint(advice[1])
+	spare.RunHint(strings.Replace(advice[1], "--to DIR", "--to "+spare.Path("look"), 1))
+	spare.WantFile("look/files/monday", "monday")
 	spare.WantNoFile("files/monday")
 	dismissPredecessor(spare, "~/files")
 
