@@ -31,15 +31,15 @@ func (d *DismissResult) add(folder string) {
 }
 
 // Dismiss closes the ransomware alerts of the folders at paths, or of all folders. If the status shows reminders instead, it
-// ends those.
-func (a *App) Dismiss(m *machine.Machine, paths []string) (*DismissResult, error) {
+// ends those. With onlyReminders it never closes an alert, which may have been raised since the user read the status.
+func (a *App) Dismiss(m *machine.Machine, paths []string, onlyReminders bool) (*DismissResult, error) {
 	folders, err := chosenFolders(m.Settings, paths)
 	if err != nil {
 		return nil, err
 	}
 
 	what, dismiss := "alert", m.Journal().Dismiss
-	if len(m.Reminders()) > 0 {
+	if onlyReminders || len(m.Reminders()) > 0 {
 		what, dismiss = "reminder", m.Journal().DismissReminder
 	}
 
@@ -55,7 +55,7 @@ func (a *App) Dismiss(m *machine.Machine, paths []string) (*DismissResult, error
 		}
 	}
 	if len(result.Folders) == 0 {
-		a.say("No alert is open.")
+		a.say("No %s is open.", what)
 	}
 	return &result, nil
 }

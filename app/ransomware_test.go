@@ -197,7 +197,7 @@ func TestReminderHoldsOnlyTheAttack(t *testing.T) {
 	}
 
 	p.WantOutput("coffer key replace", cli.ExitFailed, "status")
-	p.WantOutput("The reminder for ~/files is dismissed", cli.ExitOK, "dismiss")
+	p.WantOutput("The reminder for ~/files is dismissed", cli.ExitOK, "dismiss", "--reminder", p.Path("files"))
 	p.Coffer(cli.ExitOK, "forget", "--now")
 	if got := p.BackupIDs("target"); len(got) != 1 {
 		t.Errorf("the backups are %q, want only one", got)
@@ -317,6 +317,7 @@ func TestAlertStopsExpiryUntilDismissed(t *testing.T) {
 		t.Errorf("the backups are %q, want %q", got, ids)
 	}
 
+	p.WantOutput("No reminder is open", cli.ExitOK, "dismiss", "--reminder")
 	p.WantOutput("The alert for ~/files is dismissed", cli.ExitOK, "dismiss")
 	p.WantOutput("No alert is open", cli.ExitOK, "dismiss")
 	p.Coffer(cli.ExitOK, "forget", "--now")

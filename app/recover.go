@@ -457,7 +457,8 @@ func (a *App) askAboutEarlierBackups(
 		}
 
 		add, err := a.confirm(ctx, "Add them", "Leave them out", fmt.Sprintf("Add the files that were deleted from %s?\n"+
-			"%s Your other files come back in their newest versions either way.", config.FolderName(s.Folder), s.Text))
+			"%s Files that you have moved then come back under their old names too. "+
+			"Your other files come back in their newest versions either way.", config.FolderName(s.Folder), s.Text))
 		if err != nil {
 			return nil, nil, err
 		}

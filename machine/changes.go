@@ -90,8 +90,7 @@ func (m *Machine) Alerts() (open []change.Alert) {
 }
 
 // Reminders returns the alerts that a rewind has answered and that the user has not dismissed since, at most one per folder.
-// It returns none while an alert is open, because the command that dismisses a reminder could dismiss that alert too. It
-// reads only local state.
+// It returns none while an alert is open, because the user must answer that first. It reads only local state.
 func (m *Machine) Reminders() (all []change.Reminder) {
 	for _, r := range m.journalRecords() {
 		if r.Alert != nil {

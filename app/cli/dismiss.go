@@ -9,13 +9,14 @@ import (
 )
 
 func (c *cli) dismissCommand() *cobra.Command {
-	var disk, unrestored, both, omitted, cloudOnly, yes bool
+	var reminder, disk, unrestored, both, omitted, cloudOnly, yes bool
 	cmd := &cobra.Command{
 		Use:   "dismiss [PATH]...",
 		Short: "Dismiss a ransomware alert or a warning about missing files",
 		Long: `Dismiss the ransomware alert for all folders, or for those at PATH, if you encrypted the files
 yourself. While an alert is open, the status reports a problem and no backups expire. A rewind
 turns the alert into a reminder, which keeps the backups from the attack until you dismiss it too.
+With --reminder, only reminders are dismissed, even if a new alert has been raised meanwhile.
 
 Use --missing-disk to give up the disk that was mounted at PATH. Its files then count as deleted,
 and the backups that contain them expire as usual.
@@ -48,16 +49,17 @@ or iCloud. Both choices are saved in the settings.`,
 			case omitted || cloudOnly:
 				return c.emitResult(c.AcceptOmission(ctx, m, paths[0], cloudOnly))
 			}
-			return c.emitResult(c.Dismiss(m, paths))
+			return c.emitResult(c.Dismiss(m, paths, reminder))
 		}),
 	}
 
+	cmd.Flags().BoolVar(&reminder, "reminder", false, "dismiss the reminder after a rewind, but no alert")
 	cmd.Flags().BoolVar(&disk, "missing-disk", false, "stop waiting for a disk that is gone permanently")
 	cmd.Flags().BoolVar(&unrestored, "unrestored", false, "stop reporting a previous computer's backup")
 	cmd.Flags().BoolVar(&both, "both-in-use", false, "accept that the previous computer keeps making backups")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before giving up a disk")
 	cmd.Flags().BoolVar(&omitted, "not-backed-up", false, "accept that a linked or encrypted folder is not backed up")
 	cmd.Flags().BoolVar(&cloudOnly, "cloud-only", false, "accept that cloud-only files are not backed up")
-	cmd.MarkFlagsMutuallyExclusive("missing-disk", "unrestored", "both-in-use", "not-backed-up", "cloud-only")
+	cmd.MarkFlagsMutuallyExclusive("reminder", "missing-disk", "unrestored", "both-in-use", "not-backed-up", "cloud-only")
 	return cmd
 }

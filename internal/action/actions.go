@@ -31,7 +31,7 @@ var (
 	Pause              = Action{usage: "coffer pause"}
 	Resume             = Action{usage: "coffer pause off"}
 	DismissAlert       = Action{usage: "coffer dismiss"}
-	DismissReminder    = Action{usage: "coffer dismiss PATH"}
+	DismissReminder    = Action{usage: "coffer dismiss --reminder PATH"}
 	DismissMissingDisk = Action{usage: "coffer dismiss --missing-disk PATH"}
 	DismissUnrestored  = Action{usage: "coffer dismiss --unrestored PATH"}
 	DismissBothInUse   = Action{usage: "coffer dismiss --both-in-use"}
