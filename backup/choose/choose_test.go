@@ -298,7 +298,7 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h +/h/in in/f@1", "A /h/in +/h f@1", "A /h =2 +/h/in", "A /h/in =2 +/h"}},
 		{name: "succession/a watermark covers all paths", path: "/h", want: "/h=3",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
-		{name: "succession/only the last backup is reported", path: "/h", want: "/h=3 !unrestored 2",
+		{name: "succession/the unrestored backup lacks a file", path: "/h", want: "/h=3 !unrestored 2 !unrestored 1",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@1 g@?", "B /h =2"}},
 
 		{name: "unread/later copy elsewhere", path: "/h", want: "/h=3 !newer 2",

@@ -38,8 +38,14 @@ func Unrestored(successor *snapshot.Snapshot, source string, earlier []Backup) (
 		}
 		gaps = append(gaps, unrestoredGap(b))
 
-		// Whoever restores b also gets what it has from its own predecessors. While it is offline, they are the next best.
-		if b.Offline == "" {
+		// Whoever restores b also gets what it has from earlier backups. While it is offline, they are the next best, and so
+		// are those in other repositories if it has not read everything.
+		isUnread := func(u snapshot.Unread) bool { return u.Reason != snapshot.Omitted && u.Reason != snapshot.Interrupted }
+		switch {
+		case b.Offline != "":
+		case slices.ContainsFunc(b.Unread, isUnread):
+			watermarks = watermarks.Inherit(b.Snapshot)
+		default:
 			watermarks = watermarks.With(b.Snapshot)
 		}
 	}
