@@ -80,6 +80,7 @@ func TestLoadRefusesPlantedFile(t *testing.T) {
 	p.Write("files/db.sql", "planted")
 	p.Coffer(cli.ExitOK, "backup", p.Path("files"))
 	p.Check(os.Remove(p.Path("received")))
+	p.Check(os.Remove(dump))
 
 	if out := p.Coffer(cli.ExitOK, "restore", p.Path("files")); strings.Contains(out, "coffer load") {
 		t.Errorf("the restore recommends the planted file:\n%s", out)
