@@ -397,7 +397,12 @@ func TestLostJournalAndCache(t *testing.T) {
 
 // Ransomware may destroy coffer's state along with the files.
 func TestLostStateHidesNoAttack(t *testing.T) {
-	m, first := newMachineWithFiles(t)
+	m := newMachine(t)
+	m.now = time.Now().Add(-time.Minute) // the loss is dated by the real clock
+	each(letters, 0, many, m.create)
+	first := m.backUp()
+
+	m.now = time.Now()
 	each(letters, 0, many, m.encrypt)
 	m.check(os.WriteFile(filepath.Join(m.state, "history"), nil, 0o600))
 	m.restart()

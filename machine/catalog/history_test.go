@@ -65,8 +65,8 @@ func TestHistoryOfOtherFileSystem(t *testing.T) {
 func TestLostStateFile(t *testing.T) {
 	need.Slow(t)
 	for name, lose := range map[string]func(file string) error{
-		"deleted": os.Remove,
-		"damaged": func(file string) error { return os.WriteFile(file, make([]byte, 100), 0o600) },
+		"deleted":    os.Remove,
+		"damaged":    func(file string) error { return os.WriteFile(file, make([]byte, 100), 0o600) },
 		"unreadable": func(file string) error { return errors.Join(os.Remove(file), os.Mkdir(file, 0o700)) },
 	} {
 		t.Run(name, func(t *testing.T) {
