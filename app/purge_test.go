@@ -9,6 +9,7 @@ import (
 
 	"coffer/app/cli"
 	"coffer/internal/config"
+	"coffer/machine/catalog"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testuser"
@@ -109,6 +110,8 @@ func TestPurgeAfterTheft(t *testing.T) {
 	second.WantOutput("from 1 backup", cli.ExitOK, "purge", "video", "--yes", "--exclude")
 	second.SaveLetter("new")
 
-	third := second.MustRecover("new", target, stolen.Home+".key")
+	_, last := second.LastBackup("target")
+	from := catalog.LongName(last) // the stolen machine looks still in use
+	third := second.RecoverWithStatus(cli.ExitOK, "new", target, stolen.Home+".key", "--from", from)
 	third.WantTranscript("dear", "restore", "~/letter", "--at", third.BackupIDs("target")[1], "--to", "-")
 }

@@ -172,8 +172,10 @@ func TestReminderKeepsOfflineLaterWork(t *testing.T) {
 	p.Check(os.Rename(p.Path("safe"), p.Path("second")))
 	p.Coffer(cli.ExitOK, "backup")
 	p.Coffer(cli.ExitOK, "forget", "--now")
+
+	// The last clean snapshot, to which the reminder offers another rewind, is the one with the draft.
 	p.RunHint(p.Coffer(cli.ExitFailed, "status"))
-	p.WantLaterWork("draft", "later work")
+	p.WantFile("files/draft", "later work")
 }
 
 const reminderText = "You rewound ~/files after a ransomware alert"

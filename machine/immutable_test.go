@@ -27,6 +27,7 @@ import (
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/catalog"
 	"coffer/seal"
 	"coffer/test/clitest"
 	"coffer/test/need"
@@ -202,7 +203,9 @@ func TestMalwareInLockedBucket(t *testing.T) {
 
 			third := clitest.NewUser(t)
 			third.ExtraEnv = server.Env()
-			out, _ = third.Cmd("recover", "--yes", "--target", url, "--paper-key", newKey).CombinedOutput()
+			_, last := next.LastBackup(bucket)
+			from := catalog.LongName(last) // the malware's backups make the laptop look still in use
+			out, _ = third.Cmd("recover", "--yes", "--target", url, "--paper-key", newKey, "--from", from).CombinedOutput()
 			t.Logf("%s", out)
 			third.WantContents(next.Contents())
 		})
