@@ -69,16 +69,7 @@ func (f *fixture) backUp() {
 	testfiles.Must(f.t, err)
 }
 
-// edit changes the settings file and opens the machine again, like a new command.
-func (f *fixture) edit(change func(text string) string) {
-	f.t.Helper()
-	text, err := os.ReadFile(f.File)
-	testfiles.Must(f.t, err)
-	testfiles.Must(f.t, os.WriteFile(f.File, []byte(change(string(text))), 0o600))
-	f.reopen()
-}
-
-// change is like edit for the parsed settings.
+// change changes the settings and opens the machine again, like a new command.
 func (f *fixture) change(change func(*config.Settings)) {
 	f.t.Helper()
 	testfiles.Must(f.t, config.Edit(f.File, change))

@@ -634,8 +634,8 @@ func explore(c scenario, without condition) (o outcome) {
 }
 
 func (c *scenario) skipIfTooLarge(t *testing.T) {
-	if c.size == release && !exhaustive.On {
-		t.Skip("needs the build tag exhaustive")
+	if c.size == release {
+		need.Flag(t, exhaustive.On, "tags exhaustive")
 	}
 	if c.size != short {
 		need.Slow(t)
