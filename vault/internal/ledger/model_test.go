@@ -635,7 +635,7 @@ func explore(c scenario, without condition) (o outcome) {
 
 func (c *scenario) skipIfTooLarge(t *testing.T) {
 	if c.size == release {
-		need.Flag(t, exhaustive.On, "tags exhaustive")
+		need.Flag(t, exhaustive.On, "-tags exhaustive")
 	}
 	if c.size != short {
 		need.Slow(t)
