@@ -76,7 +76,7 @@ func TestRewindWithMouse(t *testing.T) {
 
 	b.clickOn("Take folder back")
 	b.waitForText("docs is back as it was")
-	testfiles.WantEqual(t, testfiles.Describe(t, docs, "/Replaced"), good)
+	testfiles.WantEqual(t, testfiles.Describe(t, docs, "/Replaced", "/Later work*"), good) // the ransom note does not look encrypted
 	c.Must("coffer", "backup")
 	b.clickOn("Done")
 	b.waitForText("Everything is backed up")
