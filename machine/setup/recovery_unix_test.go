@@ -40,6 +40,7 @@ func TestRecoverLinkedFolderWithoutItsDisk(t *testing.T) {
 				t.Fatalf("%s: %v\n%s", command[1], err, out)
 			}
 			p.WantFile(restored, "cat")
+			p.WantOutput("no longer reported", cli.ExitOK, "dismiss", "--unrestored") // the recovery was incomplete
 			p.BackUpWithoutWarning()
 		})
 	}
