@@ -203,9 +203,12 @@ func TestMalwareInLockedBucket(t *testing.T) {
 
 			third := clitest.NewUser(t)
 			third.ExtraEnv = server.Env()
-			_, last := next.LastBackup(bucket)
-			from := catalog.LongName(last) // the malware's backups make the laptop look still in use
-			out, _ = third.Cmd("recover", "--yes", "--target", url, "--paper-key", newKey, "--from", from).CombinedOutput()
+			recovery := []string{"recover", "--yes", "--target", url, "--paper-key", newKey}
+			out, _ = third.Cmd(recovery...).CombinedOutput()
+			if bytes.Contains(out, []byte("several computers")) { // the malware's backups make the laptop look still in use
+				_, last := next.LastBackup(bucket)
+				out, _ = third.Cmd(append(recovery, "--from", catalog.LongName(last))...).CombinedOutput()
+			}
 			t.Logf("%s", out)
 			third.WantContents(next.Contents())
 		})
