@@ -30,6 +30,9 @@ type PruneOptions struct {
 	// Erase, together with Immediate, also replaces the packs that are mostly in use if they hold any data that only deleted
 	// snapshots need.
 	Erase bool
+
+	// SkipCompaction removes only the packs that are entirely unused, which saves the traffic of copying from the others.
+	SkipCompaction bool
 }
 
 const (
@@ -140,6 +143,7 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 		before := result.Marked + result.Removed
 		p := m.newPass(gracePeriod, result)
 		p.protectDeleted = o.ProtectDeleted
+		p.skipCompaction = o.SkipCompaction
 		p.erasure = erasure
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
@@ -173,6 +177,7 @@ type pruner struct {
 	result      *PruneReport
 
 	protectDeleted bool     // see PruneOptions
+	skipCompaction bool     // see PruneOptions
 	erasure        *erasure // nil without [PruneOptions.Erase]
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
@@ -551,7 +556,11 @@ func (p *pruner) choosePacks() map[pack.Name]bool {
 		unused := needed.totalBytes - needed.bytes
 		wasteful := float64(unused) > maxUnused*float64(needed.totalBytes)
 		switch {
-		case needed.chunks == 0, wasteful, p.tainted[name]:
+		case needed.chunks == 0, p.tainted[name]:
+			chosen[name] = true
+		case p.skipCompaction:
+			continue
+		case wasteful:
 			chosen[name] = true
 		case p.repo.chunkStore.IsSmallPack(listed.Size, needed.chunks):
 			small[name] = true

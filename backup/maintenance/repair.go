@@ -2,6 +2,8 @@ package maintenance
 
 import (
 	"context"
+	"crypto/subtle"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -29,6 +31,10 @@ type RepairOptions struct {
 	// run at the same time.
 	GiveUp bool
 
+	// OnlyLoss, if set, is the [RepairReport.Loss] of an earlier repair. GiveUp then drops files only if exactly the same
+	// chunks are still lost.
+	OnlyLoss string
+
 	Progress func(report.Progress)
 }
 
@@ -42,6 +48,8 @@ type RepairReport struct {
 	RecoveredChunks int                  `json:"recovered_chunks"` // chunks of damaged packs that were found elsewhere
 	LostChunks      int                  `json:"lost_chunks"`      // lost chunks; the next backup stores those that its source still has
 	Salvaged        []*snapshot.Snapshot `json:"salvaged"`         // copies of snapshots, without the lost files
+
+	Loss string `json:"-"` // identifies the set of lost chunks, even if it is empty
 }
 
 // Repair replaces damaged data if it finds a copy: in other packs, in the undamaged parts of damaged packs, at other
@@ -187,9 +195,20 @@ func (m *Maintainer) repairChunks(ctx context.Context, o *RepairOptions, rep *Re
 	}
 	rep.RecoveredChunks = healed
 	rep.LostChunks = len(lost)
+	rep.Loss = fingerprintOf(lost)
 
-	if len(lost) > 0 && o.GiveUp {
+	expected := o.OnlyLoss == "" || o.OnlyLoss == rep.Loss
+	if len(lost) > 0 && o.GiveUp && expected {
 		rep.Salvaged, err = m.salvage(ctx, l.Live, lost)
 	}
 	return err
+}
+
+// fingerprintOf identifies a set of chunks. Their IDs are keyed hashes, so different sets have different sums.
+func fingerprintOf(chunks map[chunk.ID]bool) string {
+	var sum chunk.ID
+	for id := range chunks {
+		subtle.XORBytes(sum[:], sum[:], id[:])
+	}
+	return hex.EncodeToString(sum[:])
 }
