@@ -86,7 +86,7 @@ func (a *App) confirmDiscard(ctx context.Context, cat *catalog.Catalog, paths []
 			a.reportFileSet("may delete", p.Extra)
 		}
 		if p.Intact.Count > 0 {
-			a.say("Among them, %s not encrypted, and may be your work:", isOrAre(p.Intact.Count, "file"))
+			a.say("Among them, %s probably not encrypted, and may be your work:", isOrAre(p.Intact.Count, "file"))
 			a.reportFileSet("intact", p.Intact)
 		}
 	}

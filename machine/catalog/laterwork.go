@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path"
@@ -478,21 +479,17 @@ func (r *RestoreResult) countLaterWork(written map[string]string) {
 
 	for _, dir := range slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool { return !disk.Exists(dir) }) {
 		r.LaterWork.Folders = append(r.LaterWork.Folders, dir)
-		r.LaterWork.Files += countFiles(dir)
-	}
-}
-
-// countFiles returns the number of entries below dir that are not directories, as far as they can be read.
-func countFiles(dir string) (files int) {
-	entries, _ := os.ReadDir(dir)
-	for _, e := range entries {
-		if e.IsDir() {
-			files += countFiles(filepath.Join(dir, e.Name()))
-		} else {
-			files++
+		err := filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+			if err == nil && !e.IsDir() {
+				r.LaterWork.Files++
+			}
+			return err
+		})
+		if err != nil {
+			text := fmt.Sprintf("There may be more later work than coffer could count: %v.", err)
+			r.Notes = append(r.Notes, report.Gap{Kind: report.Failed, Text: text})
 		}
 	}
-	return files
 }
 
 // trimLaterWork drops the later work on a disk that exceeds the given number of bytes, and reports it as a gap. Files that
