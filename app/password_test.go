@@ -42,6 +42,45 @@ func TestDiskAndPassword(t *testing.T) {
 	found.Coffer(cli.ExitOK, "password", "--try", "--password-file", filepath.Join(found.Home, "password"))
 }
 
+// The server has another address than the card on the disk, which the owner has never seen.
+func TestPasswordAfterServerMoved(t *testing.T) {
+	need.Slow(t)
+	v, disk := testvault.New(t, 1), t.TempDir()
+	clitest.NewInProcessUser(t).SetUp(v, disk)
+	v.Servers[0].Move()
+	address := v.Servers[0].Address()
+
+	p := clitest.NewUser(t).WithSystemd("")
+	p.Write("password", clitest.Password)
+	p.Write("address", address+"\n")
+	find := []string{"find", "cake", "--target", disk, "--password-file", p.Path("password")}
+	p.WantOutput("If it has a new address", cli.ExitVaultOffline, find...)
+	p.WantOutput("cake.md", cli.ExitOK, append(find, "--card", p.Path("address"))...)
+
+	sc := clitest.RecoveryScript("My password")
+	sc["Is your server switched on?"] = clitest.InSequence(clitest.Enter(""), clitest.Enter("my server"), clitest.Enter(address))
+	sc[clitest.TitlePassword] = clitest.Enter(clitest.Password)
+	run := p.Flow(sc, "recover", "--target", disk).WantStatus(t, cli.ExitOK)
+	p.WantFile("Recipes/cake.md", "butter")
+	if strings.Contains(run.VisibleText(), "dial tcp") {
+		t.Errorf("the user sees\n%s", run.VisibleText())
+	}
+	p.WantSheetStatus("")
+}
+
+// Whatever coffer prints with a card in it can be saved to a file and used as the card.
+func TestSavedCards(t *testing.T) {
+	need.Slow(t)
+	old, disk := clitest.NewInProcessUser(t), t.TempDir()
+	old.SetUp(testvault.New(t, 1), disk)
+	password := old.Write("password", clitest.Password)
+
+	for _, flag := range []string{"--card", "--new-card", "--password-file=" + password} {
+		card := old.Write("card", old.Coffer(cli.ExitOK, "password", flag))
+		clitest.NewUser(t).WantOutput("cake.md", cli.ExitOK, "find", "cake", "--target", disk, "--card", card, "--password-file", password)
+	}
+}
+
 // TestCardAndPassword recovers from a bucket with nothing but card and password. The vault's metadata has the access
 // keys.
 func TestCardAndPassword(t *testing.T) {

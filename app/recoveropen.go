@@ -622,7 +622,7 @@ func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) 
 	f.Password.recovery = d.Recovery
 	f.Password.recovered = d.Recovered
 	f.usedHeirs = d.UsedHeirs
-	f.usedCardOnDisk = f.Password.Card == "" && d.UsedCardOnDisk()
+	f.usedCardOnDisk = d.UsedCardOnDisk
 
 	if d.Recovered != nil && d.Recovered.ForeignGuesses {
 		a.warn("Passwords were tried from another computer. If that was not you, someone has your card.")
@@ -634,20 +634,30 @@ func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) 
 }
 
 // findVault prepares d for recovery by password. It loads the recovery card, which holds the addresses of the password
-// servers, from the file named in f. If f names only a password file, it uses the card on the backup disk.
+// servers, from the file named in f. If that file holds only an address, or f names only a password file, it uses the card
+// on the backup disk.
 func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) error {
-	if f.Password.Card != "" {
-		line, err := a.ReadSecret(f.Password.Card)
-		card, mistake := client.ParseCard(line)
-		if err = cmp.Or(err, mistake); err != nil {
+	var address string
+	switch {
+	case f.Password.Card != "":
+		text, err := a.ReadSecret(f.Password.Card)
+		if err != nil {
 			return err
 		}
-		return d.UseCard(ctx, card)
-	}
+		card, err := client.ParseCard(text)
+		if err == nil {
+			return d.UseCard(ctx, card)
+		}
 
-	if f.PaperKey != "" || f.Password.File == "" {
+		address = strings.TrimSpace(text)
+		diskHasCode := d.Card != nil || len(d.SharedCards) > 0
+		if !diskHasCode || !client.IsAddress(address) {
+			return err
+		}
+	case f.PaperKey != "" || f.Password.File == "":
 		return nil
 	}
+
 	if len(d.SharedCards) > 0 {
 		var err error
 		if d.Card, err = namedCard(f, d.SharedCards); err != nil {
@@ -658,11 +668,13 @@ func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog
 		return nil
 	}
 
-	if err := d.UseCard(ctx, *d.Card); err != nil {
-		err = fmt.Errorf("the card on the disk does not work: %w", err)
-		return errhint.Do(err, "Use your own card, or the paper key", f.Command.With(action.Card("FILE")))
+	err := d.UseCardOnDisk(ctx, *d.Card, address)
+	if errors.Is(err, client.ErrOffline) {
+		withAddress := f.Command.With(action.Card("FILE"), action.PasswordFile("FILE"))
+		return errhint.Advise(err, errhint.Of(err).
+			Do("Is the server on? If it has a new address, a file with only that address serves as the card", withAddress))
 	}
-	return nil
+	return err
 }
 
 // chooseMachine selects the machine whose backups to use, and asks the user if several match --from. In

@@ -481,6 +481,7 @@ func recordUsedPage(m *machine.Machine, f *RecoverOptions, found []config.Target
 		page := sheet.CardPageOf(m, f.Password.recovery.Card)
 		if f.usedCardOnDisk {
 			page.Targets = slices.DeleteFunc(page.Targets, func(p sheet.PrintedTarget) bool { return p.Remote })
+			page.Servers = nil // coffer keeps the addresses on a disk up to date
 		}
 		return sheet.RecordCard(dir, page)
 	case found == nil:

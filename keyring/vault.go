@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"coffer/internal/action"
 	"coffer/internal/jsonkeep"
@@ -54,9 +53,7 @@ func loadCard(ctx context.Context, b upstream.Backend) (*client.Card, error) {
 		return nil, err
 	}
 
-	// The card is the last line. [SaveCard] writes an explanation above it.
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	card, err := client.ParseCard(lines[len(lines)-1])
+	card, err := client.ParseCard(string(text))
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ func addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
 	fl.StringVar(&f.AsOf, "as-of", "", "after a theft: ignore backups stored after this `TIME`")
 	fl.StringVar(&f.PaperKey, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
 	fl.StringVar(&f.Password.Card, "card", "",
-		"read the line on your card from this `FILE` (- for standard input)")
+		"read your card, or only its server's new address, from this `FILE` (- for standard input)")
 	addPasswordFlag(cmd, &f.Password)
 }
 

@@ -53,7 +53,7 @@ func TestInteractiveKeyEntry(t *testing.T) {
 	s.SendLine("correct horse")
 	s.ExpectMatch("✗ (?s:.*)> ")
 	s.SendLine("3")
-	s.ExpectMatch("no server responded at 127.0.0.1:1")
+	s.ExpectMatch("Is your server switched on(?s:.*)none responds at 127.0.0.1:1")
 	s = start()
 	for _, line := range keyring.Paper(seal.NewKey()) {
 		s.SendLine(line)

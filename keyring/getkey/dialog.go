@@ -48,6 +48,8 @@ type Dialog struct {
 	Recovery  *client.Recovery       // set by UseCard
 	Recovered *client.RecoveryResult // set if the key came from the vault
 	UsedHeirs bool                   // set if the key came from two sheets for heirs
+
+	UsedCardOnDisk bool // set if the code for Recovery came from a backup disk
 }
 
 // OwnedCard is a card together with the machine whose key it protects, and a description of where it was found.
@@ -73,18 +75,6 @@ func (d *Dialog) cardsOnDisk() (choices []ask.Choice, cards map[string]*client.C
 		cards[choice.Value] = &c.Card
 	}
 	return choices, cards
-}
-
-// UsedCardOnDisk reports whether the key was recovered by password, using a card (a vault's address and secret code)
-// that is stored on a backup disk.
-func (d *Dialog) UsedCardOnDisk() bool {
-	_, cards := d.cardsOnDisk()
-	for _, card := range cards {
-		if d.Recovered != nil && d.Recovery.Card == *card {
-			return true
-		}
-	}
-	return false
 }
 
 // The unlock methods.
@@ -130,6 +120,7 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 	}
 
 	line, typed := strings.CutPrefix(method, typedMark)
+	_, cards := d.cardsOnDisk()
 	switch {
 	case typed && startsPaper(line):
 		return d.askPaper(ctx, line)
@@ -138,9 +129,12 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 	case method == byHeirs.Value:
 		return d.askHeirs(ctx, "")
 	case method == byCard.Value:
-		if err := d.askCard(ctx); err != nil {
-			return nil, err
-		}
+		err = d.askCard(ctx)
+	case cards[method] != nil && d.Recovery == nil:
+		err = d.askAddress(ctx, *cards[method])
+	}
+	if err != nil {
+		return nil, err
 	}
 
 	// In all remaining cases, the card's vault has been located.
@@ -191,11 +185,11 @@ func (d *Dialog) checkMethod(ctx context.Context, method string) error {
 	_, cards := d.cardsOnDisk()
 	switch {
 	case cards[method] != nil:
-		if err := d.UseCard(ctx, *cards[method]); err != nil {
-			err = fmt.Errorf("the card on the disk does not work: %w", err)
-			return errhint.With(err, "Use your own card, or your recovery sheet.")
+		err := d.UseCardOnDisk(ctx, *cards[method], "")
+		if errors.Is(err, client.ErrOffline) {
+			return nil // the next question deals with it
 		}
-		return nil
+		return err
 	case method == byHeirs.Value, typed && keyring.StartsSheet(line):
 		return d.checkKits()
 	case !typed, startsPaper(line):

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"coffer/internal/action"
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -18,21 +19,30 @@ import (
 // only within one recovery, so the recovery must survive the user going back.
 type Recoveries map[client.Card]*client.Recovery
 
+// addressHint is the hint for a card whose addresses may be out of date.
+var addressHint = `If the server has a new address, enter that with the code on your card. Look it up in your router, ` +
+	`or ask a friend for those that "` + action.ShowFriends.String() + `" shows.`
+
 // UseCard contacts the vault servers listed on card and sets d.Recovery, in preparation for [Dialog.AskPassword]. It
 // does not use up a password attempt.
 func (d *Dialog) UseCard(ctx context.Context, card client.Card) error {
+	d.Recovery = nil
+	d.UsedCardOnDisk = false
 	if d.Recoveries == nil {
 		d.Recoveries = make(Recoveries)
 	}
 
 	code := client.Card{Code: card.Code}
 	if d.Recoveries[code] == nil {
-		d.showProgress("Contacting the servers on your card")
+		d.showProgress("Looking for the server that checks your password")
 		found, err := client.Find(ctx, card)
 		switch {
 		case errors.Is(err, client.ErrUnknownCard):
 			// Another server may have the address now, for example the new server of the same person.
-			return errhint.With(err, "Compare the line with your card. No try was counted. "+client.AddressHint+".")
+			return errhint.With(err, "Compare the line with your card. No try was counted. "+addressHint)
+		case errors.Is(err, client.ErrOffline):
+			err = errhint.Reword(err, "no server responded at "+card.Address)
+			return errhint.With(err, "Is it switched on? No try was counted. "+addressHint)
 		case errors.Is(err, client.ErrOldCard):
 			return errhint.With(err, "Use the newer card, or your recovery sheet. No try was counted.")
 		case err != nil:
@@ -48,6 +58,46 @@ func (d *Dialog) UseCard(ctx context.Context, card client.Card) error {
 	return d.Recovery.TrackGuesses(d.TriesFile)
 }
 
+// UseCardOnDisk is like [Dialog.UseCard] for a card from a backup disk, which the user may never have seen. Unless address
+// is empty, it also looks for the server there.
+func (d *Dialog) UseCardOnDisk(ctx context.Context, card client.Card, address string) error {
+	if address != "" {
+		card.Address = address + "," + card.Address
+	}
+
+	err := d.UseCard(ctx, card)
+	d.UsedCardOnDisk = err == nil
+	switch {
+	case errors.Is(err, client.ErrOffline):
+		return errhint.With(err, "No try was counted. Your recovery sheet works without the server.")
+	case err != nil:
+		err = fmt.Errorf("the card on the disk does not work: %w", err)
+		return errhint.With(err, "Use your recovery sheet, or a newer card if you have one.")
+	}
+	return nil
+}
+
+// askAddress asks the user to switch the server on or to enter its new address, until the card from a disk leads to a vault.
+func (d *Dialog) askAddress(ctx context.Context, card client.Card) error {
+	check := func(text string) error {
+		if text != "" && !client.IsAddress(text) {
+			return errors.New("an address looks like 192.168.1.20 or anna.example.org")
+		}
+		return nil
+	}
+
+	_, err := ask.Ask(ctx, d.Frontend, ask.Question{
+		Title: "Is your server switched on?",
+		Text: "A coffer server checks your password, but none responds at " + card.Address + ". Make sure that it is on, " +
+			"and that this computer is online or in the same network. If the server has a new address, " +
+			"you can find that in your router's list of devices, or ask its owner.",
+		Fields: []ask.Field{{Label: "New address, or blank", Example: "192.168.1.20", Check: check}},
+		Button: "Look again",
+		Check:  func(answer ask.Answer) error { return d.UseCardOnDisk(ctx, card, answer[0]) },
+	})
+	return err
+}
+
 func (d *Dialog) showProgress(what string) { d.Frontend.Progress(ask.Work{What: what}) }
 
 // askCard prompts for the code and server addresses on the user's vault card, and asks again until they lead to a
@@ -55,8 +105,8 @@ func (d *Dialog) showProgress(what string) { d.Frontend.Progress(ask.Work{What: 
 func (d *Dialog) askCard(ctx context.Context) error {
 	// ParseCard needs an address, so any address serves to check the code alone.
 	checkCode := func(code string) error {
-		_, err := client.ParseCard("localhost " + code)
-		return withCompareHint(err)
+		_, err := cardFromFields(code, "localhost")
+		return err
 	}
 
 	_, err := ask.Ask(ctx, d.Frontend, ask.Question{
@@ -67,15 +117,27 @@ func (d *Dialog) askCard(ctx context.Context) error {
 			{Label: "Address", Example: "anna.example.org"},
 		},
 		Check: func(answer ask.Answer) error {
-			addresses := strings.Fields(strings.ReplaceAll(answer[1], ",", " "))
-			card, err := client.ParseCard(strings.Join(addresses, ",") + " " + answer[0])
+			card, err := cardFromFields(answer[0], answer[1])
 			if err != nil {
-				return withCompareHint(err)
+				return err
 			}
 			return d.UseCard(ctx, card)
 		},
 	})
 	return err
+}
+
+// cardFromFields returns the card with the given code and list of addresses. The first field may also hold a whole card
+// that the user has pasted.
+func cardFromFields(code, addresses string) (client.Card, error) {
+	if pasted, err := client.ParseCard(code); err == nil {
+		code = pasted.Code.String()
+		addresses += "," + pasted.Address
+	}
+
+	list := strings.Fields(strings.ReplaceAll(addresses, ",", " "))
+	card, err := client.ParseCard(strings.Join(list, ",") + " " + code)
+	return card, withCompareHint(err)
 }
 
 // AskPassword prompts for the password until the vault accepts it or no attempts are left. It returns the backup key
@@ -91,6 +153,7 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 		label := fmt.Sprintf("Password (%s left)", tries(d.Recovery.TriesLeft()))
 		answer, err := ask.Ask(ctx, d.Frontend, ask.Question{
 			Title:   "Type your password",
+			Text:    "If the last try is wrong too, the password stops working and you need your recovery sheet.",
 			Fields:  []ask.Field{{Label: label, Kind: ask.Hidden, Check: d.checkPassword}},
 			Button:  "Open my backups",
 			Mistake: mistake,

@@ -22,7 +22,7 @@ import (
 type Page struct {
 	ID      string          `json:"id"` // of the key or the card; "" in the zero page
 	Targets []PrintedTarget `json:"targets,omitempty"`
-	Servers []Server        `json:"servers,omitempty"`
+	Servers []Server        `json:"servers,omitempty"` // empty if the owner relies on the card on a disk
 
 	// OfflineSince is when all addresses in Servers became unreachable, or zero if one is reachable.
 	OfflineSince time.Time `json:"silent,omitzero"`

@@ -106,7 +106,7 @@ func staleTargets(printed, now []PrintedTarget) Reason {
 // staleCard returns why the password recovery page needs reprinting, or "" if it does not. It checks only the listed
 // targets and servers. The caller must have checked that the secret code is current.
 func staleCard(printed Page, now Current) Reason {
-	if reason := staleTargets(printed.Targets, now.Card.Targets); reason != "" {
+	if reason := staleTargets(printed.Targets, now.Card.Targets); reason != "" || len(printed.Servers) == 0 {
 		return reason
 	}
 

@@ -418,17 +418,27 @@ func (s *Server) Status() (status node.Status) {
 	return status
 }
 
-// TestNewAddress gives the only server another address in the home network. The laptop finds it by a broadcast.
+// TestNewAddress gives the only server another address in the home network. The laptop finds it by a broadcast, and so
+// does a recovery with the old card.
 func TestNewAddress(t *testing.T) {
 	v := newVault(t, "Anna")
 	s := v.servers[0]
 	v.must("", run("ip", "route", "replace", "default", "dev", "br0"))
+	old, err := v.client.Card(t.Context(), false)
+	v.must("", err)
 	s.Address = "10.77.0.99"
 	s.inside.Sh("ip addr flush dev eth0; ip addr add " + s.Address + "/24 dev eth0")
 	testuser.Retry(v.t, "the card has the new address", func() error {
 		card, err := v.client.Card(t.Context(), false)
 		if err == nil && card.Address != s.Address {
 			err = errors.New(card.Address)
+		}
+		return err
+	})
+	testuser.Retry(v.t, "the old card and the password work", func() error {
+		recovery, err := client.Find(t.Context(), old)
+		if err == nil {
+			_, err = recovery.Try(t.Context(), "right")
 		}
 		return err
 	})

@@ -237,7 +237,7 @@ func TestFriendsVaultLifecycle(t *testing.T) {
 	anna.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
 	anna.destroy(anna.pi)
 	newCard := ben.addressOf("Cleo") + " " + strings.Fields(anna.card)[1]
-	anna.mustRecover("How can you open", anna.card, `server responded at …ask a friend for those that "coffer friends"`, newCard)
+	anna.mustRecover("How can you open", anna.card, "server responded at …\n"+`…ask a friend for those that "coffer friends"`, newCard)
 	anna.waitForFriends("! Your server is offline.…\n…\n…a new server's pairing code, with: coffer friends join")
 	anna.converse("friends join", invitationPrompt, anna.newServer(), "✓ This server replaces your old one.")
 	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)

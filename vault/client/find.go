@@ -8,15 +8,10 @@ import (
 	"strings"
 	"sync"
 
-	"coffer/internal/action"
 	"coffer/vault/internal/friends"
 	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
-
-// AddressHint is the hint shown when the addresses on a card are out of date.
-var AddressHint = `If your card has no other address, ask a friend for those that "` + action.ShowFriends.String() +
-	`" shows. Enter one of them with the code on your card`
 
 // Find starts a recovery by locating and verifying the account that belongs to a recovery card. It needs no password.
 //
@@ -73,17 +68,13 @@ func find(
 	return r, nil
 }
 
-// findAccount asks the servers on the card for the account, falling back to the other servers that they know of. It
-// also returns all the addresses it has learned.
+// findAccount asks the servers on the card for the account, falling back to the other servers that they know of, and
+// then to those on the local network. It also returns all the addresses it has learned.
 func (r *Recovery) findAccount(ctx context.Context, inApp bool) (*accountState, []string, error) {
 	addresses := strings.Split(r.Card.Address, ",")
 	var found lookupResults
 
-	// Query the card's addresses in parallel, because each unresponsive one takes seconds.
-	var onCard []lookup
-	for _, address := range addresses {
-		onCard = append(onCard, r.startLookup(ctx, address))
-	}
+	onCard := r.startLookups(ctx, addresses)
 	for _, l := range onCard {
 		err := found.add(l)
 		if errors.Is(err, protocol.ErrRecordVersion) {
@@ -107,6 +98,21 @@ func (r *Recovery) findAccount(ctx context.Context, inApp bool) (*accountState, 
 		}
 	}
 
+	// The broadcast comes last, because whoever has the card can imitate a vault. A server that does not know the card may
+	// be a neighbour's, so its denial does not count.
+	if found.account == nil && !inApp && slices.ContainsFunc(addresses, friends.InHomeNetwork) {
+		var nearby lookupResults
+		for _, l := range r.startLookups(ctx, friends.Discover(ctx)) {
+			switch err := nearby.add(l); {
+			case errors.Is(err, protocol.ErrRecordVersion):
+				return nil, nil, err
+			case err == nil:
+				addresses = append(addresses, l.peer.Address)
+			}
+		}
+		found.account = nearby.account
+	}
+
 	switch {
 	case found.account != nil:
 		return found.account, addresses, nil
@@ -116,8 +122,7 @@ func (r *Recovery) findAccount(ctx context.Context, inApp bool) (*accountState, 
 	case found.denials > 0:
 		return nil, nil, ErrUnknownCard
 	default:
-		return nil, nil, fmt.Errorf("%w at %s (%w). No try was counted. %s",
-			ErrOffline, r.Card.Address, found.errs, AddressHint)
+		return nil, nil, fmt.Errorf("%w at %s (%w)", ErrOffline, r.Card.Address, found.errs)
 	}
 }
 
@@ -167,6 +172,14 @@ func appendOtherServers(ctx context.Context, addresses []string, peer *friends.P
 type lookup struct {
 	peer   *friends.Peer                 // use it only after result has returned
 	result func() (*accountState, error) // waits for the call
+}
+
+// startLookups asks the servers at all addresses in parallel, because each unresponsive one takes seconds.
+func (r *Recovery) startLookups(ctx context.Context, addresses []string) (all []lookup) {
+	for _, address := range addresses {
+		all = append(all, r.startLookup(ctx, address))
+	}
+	return all
 }
 
 // startLookup asks the server at address for the account in the background.

@@ -121,8 +121,13 @@ func FormatAddress(ip netip.Addr, port uint16) string {
 // byte, which rules out amplification attacks.
 const DiscoveryRequest = "coffer vault?"
 
-// discover finds servers on the local network by sending one broadcast and collecting replies for half a second.
-func discover(ctx context.Context) []string {
+// InHomeNetwork reports whether address is one that a home router assigns, so that [Discover] may find its server after
+// the address has changed.
+func InHomeNetwork(address string) bool { return ipOf(address).IsPrivate() }
+
+// Discover finds servers on the local network by sending one broadcast and collecting replies for half a second. Anyone
+// on that network can reply.
+func Discover(ctx context.Context) []string {
 	conn, err := net.ListenUDP("udp4", nil)
 	if err != nil {
 		return nil

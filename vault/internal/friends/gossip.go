@@ -283,11 +283,10 @@ func (s *serverSearch) widen(ctx context.Context) {
 	_, all := s.vault.candidateAddresses(s.caller.Keys)
 	s.contact(ctx, all)
 
-	inHomeNetwork := func(address string) bool { return ipOf(address).IsPrivate() }
-	if !s.broadcastSent && slices.ContainsFunc(all, inHomeNetwork) {
+	if !s.broadcastSent && slices.ContainsFunc(all, InHomeNetwork) {
 		s.broadcastSent = true
 		s.discovering = true
-		go func() { s.discovered <- discover(ctx) }()
+		go func() { s.discovered <- Discover(ctx) }()
 	}
 }
 
