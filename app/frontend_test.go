@@ -94,7 +94,7 @@ type notepad struct{ lines []string }
 func (n *notepad) with(answers map[string]answer) map[string]answer {
 	all := map[string]answer{
 		"Make your recovery sheet": pickChoice("by hand"),
-		"Put your card on paper":   pickChoice("by hand"),
+		"Keep a copy of your card": pickChoice("by hand"),
 		"Write these": func(s ask.Screen) (ask.Answer, error) {
 			n.lines = nil
 			for _, line := range s.Secret {

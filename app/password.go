@@ -64,7 +64,7 @@ func (a *App) passwordFlow(ctx context.Context) error {
 				"a code that coffer keeps on your backup disks and that you can print.",
 			ask.Choice{Value: "try", Name: "Check that I remember it", Icon: "ok", Suggested: true},
 			ask.Choice{Value: "change", Name: "Change the password", Icon: "locked"},
-			ask.Choice{Value: "card", Name: "Print my card", Icon: "card"},
+			ask.Choice{Value: "card", Name: "Print or save my card", Icon: "card"},
 			ask.Choice{Value: "new card", Name: "Make a new card", Detail: "The old card stops working", Rare: true})
 		switch {
 		case err != nil:
@@ -235,10 +235,6 @@ func (a *App) presentNewCard(ctx context.Context, f *PasswordOptions, m *machine
 			a.say("Because of those tries, you have a new card. The old one no longer works.")
 		}
 		err = a.completeSheet(ctx, m, f.newCard())
-		isOnline := func(t *machine.Target) bool { return t.URL != "" }
-		if card := f.newCard(); err == nil && card != nil && m.DiskHoldsCard(*card) && slices.ContainsFunc(m.Targets(), isOnline) {
-			a.suggest(advice.Do("To use your password even if your backup disk is lost, print your card", action.PrintSheet))
-		}
 	} else if card := f.newCard(); card != nil {
 		a.reportNewCard(f, m.Settings)
 		err = sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, *card))
@@ -269,14 +265,11 @@ func (a *App) reportNewCard(f *PasswordOptions, settings *config.Settings) {
 	a.Done("Your card:   %s", f.registration.Card)
 	onDisk := func(t config.Target) bool { return machine.IsLocal(t) && !settings.Vault.SeparateCard }
 	if slices.ContainsFunc(settings.Targets, onDisk) {
-		a.detail("It is stored on your disks too, so a disk and your password are enough. " +
-			"Without the disk, you need the card:")
-		a.detail("keep it with your passport. " +
-			"It opens nothing by itself, but anyone who finds it can use up your ten tries.")
+		a.detail("It is stored on your disks too, so a disk and your password are enough. Without the disk, you need the card.")
 	} else {
-		a.suggest(advice.Say("You need it together with your password, so keep it with your passport.").
-			Say("It opens nothing by itself, but anyone who finds it can use up your ten tries."))
+		a.detail("You need it together with your password.")
 	}
+	a.suggest(advice.Say(sheet.CardAdvice))
 }
 
 // Values for the renew argument of the functions that fetch the card.

@@ -268,7 +268,7 @@ func TestSetupWithInvitation(t *testing.T) {
 	}).WantStatus(t, cli.ExitOK)
 
 	straight.WantNoSecrets(t, clitest.Password)
-	if slices.Contains(straight.Titles(), "Put your card on paper") {
+	if slices.Contains(straight.Titles(), "Keep a copy of your card") {
 		t.Error("the setup asks for a second printout, although the disk holds the card")
 	}
 	at := slices.Index(straight.Titles(), "Choose a password")

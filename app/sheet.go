@@ -23,10 +23,11 @@ import (
 	"coffer/vault/protocol"
 )
 
-// The ways to get a page on paper.
+// The ways to keep a page. Only the card, which opens nothing by itself, may go into a password manager.
 var (
 	choicePrint = ask.Choice{Value: "print", Name: "Print it", Icon: "print", Prints: true, Suggested: true}
 	choiceWrite = ask.Choice{Value: "write", Name: "Write it by hand", Icon: "pen"}
+	choiceSave  = ask.Choice{Value: "save", Name: "Save it in a password manager", Icon: "locked"}
 )
 
 // choiceNotNow leaves a stale page as it is.
@@ -40,8 +41,9 @@ type sheetPage struct {
 
 	title, why string // of the first screen
 
-	printCheck   ask.Field    // verifies a printed page, together with its checksum
-	write, check ask.Question // show the secret for handwriting, and ask for all of it
+	printCheck   ask.Field     // verifies a printed page, together with its checksum
+	write, check ask.Question  // show the secret for handwriting, and ask for all of it
+	save         *ask.Question // shows the secret for a password manager; nil if it must not go there
 }
 
 // unprintableNote returns a note listing the words that the PDF font cannot print, or "" if there are none.
@@ -60,8 +62,11 @@ func (a *App) issuePage(ctx context.Context, page sheetPage, other []ask.Choice)
 	// The steps run in this order: choose a way, show the page, and check a handwritten page. A printed page is checked
 	// on the screen that shows it.
 	choose := func(ctx context.Context) (err error) {
-		choices := append([]ask.Choice{choicePrint, choiceWrite}, other...)
-		chosen, err = a.pick(ctx, page.title, page.why, choices...)
+		choices := []ask.Choice{choicePrint, choiceWrite}
+		if page.save != nil {
+			choices = append(choices, choiceSave)
+		}
+		chosen, err = a.pick(ctx, page.title, page.why, append(choices, other...)...)
 		return err
 	}
 	show := func(ctx context.Context) (err error) {
@@ -70,6 +75,8 @@ func (a *App) issuePage(ctx context.Context, page sheetPage, other []ask.Choice)
 			err = a.printPage(ctx, page)
 		case choiceWrite.Value:
 			_, err = a.ask(ctx, page.write)
+		case choiceSave.Value:
+			_, err = a.ask(ctx, *page.save)
 		}
 		return err
 	}
@@ -84,7 +91,7 @@ func (a *App) issuePage(ctx context.Context, page sheetPage, other []ask.Choice)
 	if err := ask.Steps(ctx, ask.Step{Run: choose}, ask.Step{Run: show}, ask.Step{Run: check}); err != nil {
 		return "", err
 	}
-	if chosen == choicePrint.Value || chosen == choiceWrite.Value {
+	if chosen == choicePrint.Value || chosen == choiceWrite.Value || chosen == choiceSave.Value {
 		return "", nil
 	}
 	return chosen, nil
@@ -203,9 +210,9 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 		content: content,
 		text:    words,
 		pdf:     func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
-		title:   "Put your card on paper",
-		why: "If this computer is lost, you need this card together with your password. " +
-			"It opens nothing by itself.",
+		title:   "Keep a copy of your card",
+		why: "Your password works only together with your card, a code that coffer never stores online. " +
+			"If this computer is lost and you have no backup disk, you need your own copy.",
 		printCheck: code,
 		write: ask.Question{
 			Title:  "Write these lines on paper",
@@ -218,6 +225,12 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 			Text:   "This confirms that it is right.",
 			Fields: []ask.Field{code},
 			Button: "Check my card",
+		},
+		save: &ask.Question{
+			Title:  "Copy this line into your password manager",
+			Text:   "Choose one that you can open without this computer.",
+			Secret: []ask.Line{{Label: "Your card", Text: card.String()}},
+			Button: "I have saved it",
 		},
 	}
 
@@ -315,7 +328,7 @@ func (a *App) issueCardPage(
 ) (chosen string, err error) {
 	page := newCardPage(m, card)
 	if reason != "" && reason != sheet.NewCard {
-		page.why = stalePageText(reason)
+		page.why = stalePageText(reason) + " " + page.why
 	}
 
 	chosen, err = a.issuePage(ctx, page, other)
@@ -328,8 +341,7 @@ func (a *App) issueCardPage(
 		return "", err
 	}
 
-	a.tell(ask.Done, "Your card is ready.", advice.Say("Keep it with your passport.").
-		Say("It opens nothing by itself, but anyone who finds it can use up your ten tries."))
+	a.tell(ask.Done, "Your card is ready.", advice.Say(sheet.CardAdvice))
 	if hasOldPage {
 		a.suggest(advice.Say("The old card has the same code. Destroy it."))
 	}

@@ -213,7 +213,7 @@ func TestCancelAtCard(t *testing.T) {
 	sc["What should"] = clitest.Click("All my files")
 	sc[clitest.TitleTarget] = clitest.Click("Online storage")
 	sc["Online storage"] = clitest.Enter(s3.Bucket(t, "no-disk"), s3.Access, s3.Secret)
-	sc["Put your card on paper"] = clitest.CancelFlow
+	sc["Keep a copy of your card"] = clitest.CancelFlow
 	run := p.Flow(sc, "setup").WantStatus(t, cli.ExitInterrupted)
 	if _, err := os.Stat(started); err != nil || !strings.Contains(run.MessageText(), "coffer key print") {
 		t.Errorf("the service: %v. The flow ends with\n%s", err, run.MessageText())
@@ -291,10 +291,42 @@ func TestCardAfterMoveToBucket(t *testing.T) {
 	var paper printer
 	sc := clitest.Script{clitest.TitleTarget: clitest.Click("Online storage"), "Online storage": clitest.Enter(s3.Bucket(t, "moved"), s3.Access, s3.Secret), "": paper.respond}
 	run := p.Flow(sc, "page", "target", "move").WantStatus(t, cli.ExitOK)
-	if !slices.Contains(run.Titles(), "Put your card on paper") {
+	if !slices.Contains(run.Titles(), "Keep a copy of your card") {
 		t.Errorf("the move has shown only %q", run.Titles())
 	}
 	p.WantSheetStatus("")
+}
+
+// A bucket is added in case the laptop and the disk are stolen together, so the card on the disk no longer suffices.
+func TestCardAfterAddingBucket(t *testing.T) {
+	need.Slow(t)
+	p, s3 := clitest.NewSetUpUser(t), testminio.Start(t)
+	p.Flow(invitationScript(testvault.New(t, 1).Invite(), nil), "page", "friends", "join").WantStatus(t, cli.ExitOK)
+
+	var paper printer
+	p.Flow(clitest.Script{
+		clitest.TitleTarget:        clitest.Click("Online storage"),
+		"Online storage":           clitest.Enter(s3.Bucket(t, "later"), s3.Access, s3.Secret),
+		"Keep a copy of your card": clitest.Click("Not now"),
+		"":                         paper.respond,
+	}, "page", "target", "add").WantStatus(t, cli.ExitOK)
+	p.WantSheetStatus(sheetWarning(sheet.NewCard))
+
+	manager := clitest.NewNotepad(t)
+	p.Flow(clitest.Script{"Keep a copy of your card": clitest.Click("password manager"), "": manager.Respond}, "key", "print").
+		WantStatus(t, cli.ExitOK)
+	p.WantSheetStatus("")
+	p.SaveLetter("dear")
+	testfiles.Must(t, os.RemoveAll(p.Path("target")))
+
+	testuser.LockDisks(t)
+	found := clitest.NewUser(t).WithSystemd("")
+	sc := clitest.RecoveryScript("A card and a password")
+	sc["Which disk"] = clitest.Click("somewhere else")
+	sc[clitest.TitleCard] = clitest.Enter(manager.Lines["Your card"], "")
+	sc[clitest.TitlePassword] = clitest.Enter(clitest.Password)
+	found.Flow(sc, "recover").WantStatus(t, cli.ExitIncomplete) // the lost disk may have a later backup
+	found.WantFile("letter", "dear")
 }
 
 // With three friends, the founder's card becomes stale.
@@ -321,7 +353,7 @@ func TestCardOfReplacedServer(t *testing.T) {
 	first.Stop()
 	sc := invitationScript(second.Pairing().String(), nil)
 	sc["Move your password to the new server?"] = clitest.Click("Move the password")
-	sc["Put your card on paper"] = clitest.Click("Not now")
+	sc["Keep a copy of your card"] = clitest.Click("Not now")
 	run := p.Flow(sc, "page", "friends", "join").WantStatus(t, cli.ExitOK)
 	if strings.Contains(run.MessageText(), "stays the same") || !strings.Contains(run.VisibleText(), string(sheet.ServersOffline)) {
 		t.Errorf("the user sees\n%s", run.VisibleText())

@@ -14,6 +14,7 @@ import (
 	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/config"
 	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/upstream"
@@ -47,11 +48,18 @@ func (m *Machine) RefreshCard(ctx context.Context, card client.Card, maxAge time
 // holds.
 func cardChecksum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
 
-// DiskHoldsCard reports whether coffer has stored the card on one of the backup disks. It reads only local state.
-func (m *Machine) DiskHoldsCard(card client.Card) bool {
-	// A bucket or server never gets the card, but after a move it inherits the state of a disk that had it.
-	holds := func(t *Target) bool { return t.URL == "" && t.State().CardChecksum == cardChecksum(card) }
-	return !m.Settings.Vault.SeparateCard && slices.ContainsFunc(m.Targets(), holds)
+// DisksSuffice reports whether the owner needs no copy of the card, because all targets are disks and coffer stores the card
+// on them. Any other target never gets the card, and may be all that is left after a theft. It contacts no target.
+func (m *Machine) DisksSuffice(card client.Card) bool {
+	isRemote := func(t *Target) bool {
+		if t.URL != "" || t.Disk != "" {
+			return t.URL != ""
+		}
+		share, _ := config.ShareOf(t.Path)
+		return share.Remote()
+	}
+	holds := func(t *Target) bool { return t.State().CardChecksum == cardChecksum(card) }
+	return !m.Settings.Vault.SeparateCard && slices.ContainsFunc(m.Targets(), holds) && !slices.ContainsFunc(m.Targets(), isRemote)
 }
 
 // saveCard stores the card (the vault's address and a secret code) on target t, if t is a local disk and the

@@ -406,7 +406,7 @@ func TestPasswordInService(t *testing.T) {
 
 	u.startFlow("password")
 	u.answerWith("card")
-	u.checkText("Put your card on paper")
+	u.checkText("Keep a copy of your card")
 	u.answerWith("write")
 	code := u.find(`Code</dt><dd><code>([^<]+)`)
 	u.answerWith()

@@ -111,7 +111,8 @@ func (d *Dialog) askCard(ctx context.Context) error {
 
 	_, err := ask.Ask(ctx, d.Frontend, ask.Question{
 		Title: "Type what is on your card",
-		Text:  "If the card has several addresses, type them all, separated by commas, in case a server is down.",
+		Text: "If the card has several addresses, type them all, separated by commas, in case a server is down. " +
+			"If you have saved it as one line, paste that as the code, and leave the address blank.",
 		Fields: []ask.Field{
 			{Label: "Code", Kind: ask.Code, Check: checkCode},
 			{Label: "Address", Example: "anna.example.org"},

@@ -75,6 +75,10 @@ func (t Text) KeyPDF(key seal.Key) ([]byte, error) {
 	})
 }
 
+// CardAdvice tells the owner where to keep the card, and why.
+const CardAdvice = "Keep it with your passport or in a password manager, but never at the provider that stores your backups. " +
+	"Anyone who finds it gets ten guesses at your password, and can use them up."
+
 // CardPDF renders the printed page for password recovery. It shows the secret code and the addresses of the key
 // recovery servers.
 func (t Text) CardPDF(code string) ([]byte, error) {
@@ -89,8 +93,7 @@ func (t Text) CardPDF(code string) ([]byte, error) {
 		if len(t.Servers) > 1 {
 			p.text("Type all addresses, because a server may be off.")
 		}
-		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
-			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
+		p.text("You need this card together with your password, which you should not write on it. " + CardAdvice)
 
 		t.drawTargets(p, "Card and password", func(target TargetText) bool { return target.Remote && !target.InVault })
 		t.drawSteps(p, "Then choose “A card and a password”.")

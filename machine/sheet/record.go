@@ -93,7 +93,7 @@ func CurrentPages(m *machine.Machine) Current {
 	}
 	if card, servers, ok := knownCard(m); ok {
 		now.Card = CardPage(card, servers, m.Settings.Targets)
-		now.CardOnDisk = m.DiskHoldsCard(card)
+		now.CardOnDisk = m.DisksSuffice(card)
 	}
 	return now
 }
@@ -130,6 +130,8 @@ func Problems(m *machine.Machine) problem.List {
 	reason := cmp.Or(r.Key, r.Card)
 	if r.Card == NewCard {
 		reason = NewCard
+		p.Hint = advice.Say("The card is a code without which your password cannot open an online backup.").
+			Do("Print or save your card", action.PrintSheet)
 	}
 	if !r.Missing && reason == "" {
 		return nil

@@ -32,7 +32,7 @@ type Current struct {
 	Card     Page // zero if this machine knows no card
 	HasPaper bool // the owner has put the key on paper, perhaps on another machine
 
-	CardOnDisk bool // a backup disk holds the card, so that the disk and the password are enough
+	CardOnDisk bool // all targets are disks with the card, so that any backup and the password are enough
 }
 
 // Reason completes the sentence "Print a new recovery sheet, because". It is empty if the page is up to date.
@@ -41,7 +41,7 @@ type Reason string
 // The reasons for a new page, the most urgent first.
 const (
 	NewKey         Reason = "it must show your current key"
-	NewCard        Reason = "it must show your current card"
+	NewCard        Reason = "your password needs your current card"
 	Moved          Reason = "your backups have moved"
 	NoRemoteTarget Reason = "it does not list your online storage"
 	FewFriends     Reason = "it lists too few of your friends"
@@ -72,7 +72,7 @@ func Stale(printed Printed, now Current) Reasons {
 	case hasCard:
 		r.Card = staleCard(printed.Card, now)
 	case now.CardOnDisk && hasKey && printed.Card.ID == "":
-		// If the disk is lost too, the key opens the other targets. Only someone who has printed a card relies on it.
+		// Only someone who has printed a card relies on it.
 	case usesCard:
 		r.Card = NewCard
 	}
