@@ -12,6 +12,9 @@ import (
 // cardOrPassword is the [ask.Offer.Secret] of the vault flows.
 const cardOrPassword = "Your card or a new password"
 
+// PasswordReminderFlow is the ID of the flow to offer while [machine.Machine.PasswordCheckDue] is true.
+const PasswordReminderFlow = "password reminder"
+
 // Offers returns the interactive operations (flows) that the service's web UI offers as buttons. They run inside the
 // service process, so none of them starts the service.
 func Offers(configFile string) []ask.Offer {
@@ -51,6 +54,12 @@ func Offers(configFile string) []ask.Offer {
 			Button:  "Set or check a password",
 			Flow:    Flow(configFile, (*App).passwordFlow),
 			Secret:  cardOrPassword,
+		},
+		{
+			ID:      PasswordReminderFlow,
+			Actions: []action.Action{action.TryPassword},
+			Button:  "Check that I remember it",
+			Flow:    Flow(configFile, (*App).passwordReminderFlow),
 		},
 		{
 			Actions: []action.Action{action.JoinVault},

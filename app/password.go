@@ -358,7 +358,7 @@ func (a *App) readNewPassword(
 	}
 	if singleServer {
 		// Six words of the EFF's list have 77 bits, which is safe even if nothing limits the guesses.
-		q.Text = "As your password, use these six words, which nobody can guess."
+		q.Text = "Use these six words as your password. Even without a limit on tries, guessing them would take far too long."
 		q.Secret = []ask.Line{{Label: "Six words", Text: strings.Join(diceware.MustGenerate(6), " ")}}
 	}
 	answer, err := a.ask(ctx, q)
@@ -383,12 +383,38 @@ func (a *App) passwordToTry(ctx context.Context, file string) (string, error) {
 		return a.readPassword(ctx, file, "")
 	}
 
-	answer, err := a.ask(ctx, ask.Question{
-		Title:  "Do you remember your password?",
-		Fields: []ask.Field{{Label: "Password", Kind: ask.Hidden, Check: required}},
-		Button: "Check the password",
-	})
+	answer, err := a.ask(ctx, rememberQuestion)
 	return answer.First(), err
+}
+
+// rememberQuestion asks for the password on a machine that is set up.
+var rememberQuestion = ask.Question{
+	Title:  "Do you remember your password?",
+	Fields: []ask.Field{{Label: "Password", Kind: ask.Hidden, Check: required}},
+	Button: "Check the password",
+}
+
+// passwordReminderFlow compares the password with the hash on this machine. Unlike [App.TryPassword], it never contacts the
+// vault, so it neither spends a try nor gives an attacker new ones.
+func (a *App) passwordReminderFlow(ctx context.Context) error {
+	m, err := a.Open()
+	if err != nil {
+		return err
+	}
+
+	q := rememberQuestion
+	q.Text = "This is only practice, so you can try as often as you like."
+	q.Check = func(answer ask.Answer) error {
+		if err := m.VaultClient().ComparePassword(answer[0]); err != nil {
+			return errhint.With(err, "If you have forgotten it, cancel and change it in Settings. You do not need the old one for that.")
+		}
+		return nil
+	}
+	if _, err := a.ask(ctx, q); err != nil {
+		return err
+	}
+	a.Done("Correct.")
+	return m.RecordPasswordCheck()
 }
 
 // TryPassword verifies the password with the vault. A wrong password uses up a guess, and the right one resets the
@@ -406,7 +432,7 @@ func (a *App) TryPassword(ctx context.Context, m *machine.Machine, file string) 
 		return err
 	}
 	a.Done("Correct.")
-	return nil
+	return m.RecordPasswordCheck()
 }
 
 // RenewPassword re-registers the password with the vault's current servers. It does so even if this weakens the

@@ -5,19 +5,24 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 
+	"coffer/app"
 	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/problem"
+	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
 )
 
 // ordinaryUser is the ID of a user who may run flows.
@@ -332,4 +337,36 @@ func TestHeadlineWithColonInName(t *testing.T) {
 	_, u := s.serveFlows(t, ordinaryUser)
 	u.get("/")
 	u.checkText(">/Tax: 2025 is not backed up</h1>", ">It is locked.</p>")
+}
+
+// The reminder works while the vault is off, which shows that it neither spends a try nor resets the count.
+func TestPasswordReminder(t *testing.T) {
+	need.Slow(t)
+	const reminder, password = "Do you still remember your password?", "lemon harbour quiet velvet"
+	s, v := emptySite(t), testvault.New(t, 1)
+	m := s.Machine()
+	_, u := s.serveFlows(t, ordinaryUser, app.Offers(m.File)...)
+	waitFor := func(text string) {
+		testuser.Eventually(t, text, func() bool { return strings.Contains(u.get("/flow").Body.String(), text) })
+	}
+
+	// The password is eight days old, but this computer has no hash of it.
+	u.get("/")
+	u.checkText("!" + reminder)
+
+	v.Join(m.VaultClient(), v.Invitation(v.Laptops[0], "Ben"))
+	_, err := m.VaultClient().Register(t.Context(), password, false)
+	testfiles.Must(t, err)
+	v.Servers[0].Stop()
+	u.get("/")
+	u.checkText(reminder)
+
+	u.start(u.find(`value="([^"]+)">Check that I remember it`))
+	waitFor("Do you remember your password?")
+	u.answer("something else")
+	waitFor("That is not the password")
+	u.answer(password)
+	waitFor("<h1>Correct")
+	u.get("/")
+	u.checkText("!" + reminder)
 }

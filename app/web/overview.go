@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"coffer/app"
 	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/daemon"
@@ -38,6 +39,8 @@ type overviewView struct {
 	Others    problem.List
 	Reminders []report.Gap
 	Deletions []change.Deletion // newest first
+
+	PasswordReminder *button // nil unless it is time to practise the password
 
 	Tomorrow time.Duration // until tomorrow morning
 	CanEject bool
@@ -72,6 +75,9 @@ func (w *Web) overview(*http.Request) (page, error) {
 	default:
 		b.Inventory = w.currentInventory(st)
 		b.Photos = w.overviewPhotos(b.Inventory)
+		if w.config.User != 0 && m.PasswordCheckDue() { // root's service runs no flows
+			b.PasswordReminder = &button{Text: "Check that I remember it", Flow: app.PasswordReminderFlow}
+		}
 	}
 	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil
 }

@@ -100,7 +100,7 @@ func emptySite(t *testing.T) *site {
 	m, err := setup.Create(t.Context(), filepath.Join(s.dir, "coffer.toml"), &config.Settings{
 		Host: "laptop", StateDir: filepath.Join(s.dir, "state"), CacheDir: filepath.Join(s.dir, "cache"),
 		Folders: []config.Folder{{Path: "~"}}, Targets: []config.Target{{Name: "Backup", Path: s.disk()}},
-	}, s.key, keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()}, keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})
+	}, s.key, keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()}, keyring.Method{Kind: keyring.MethodPassword, Since: time.Now().AddDate(0, 0, -8)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -340,6 +340,10 @@ func testWizard(t *testing.T, b fullBrowser) {
 	p.waitForPDF()
 	p.navigate(screen)
 	p.waitForScreen("", "Print the sheet")
+	p.goTo("Show what I type")
+	p.keys("\r")
+	p.wait(`document.getElementById("field-0").type === "text"`)
+	p.wait(`dispatchEvent(new KeyboardEvent("keydown", {modifierCapsLock: true})) && document.body.innerText.includes("Caps Lock is on")`)
 	p.goTo("Password")
 	p.send("secret")
 

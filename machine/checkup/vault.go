@@ -143,7 +143,7 @@ func DescribeProtection(r *client.Report) string {
 		return human.And(names) +
 			" protect your password. Without your card, nobody can guess it, not even all of them."
 	case r.IsMember:
-		return "Your server protects your password. Anyone with this server plus your card or a backup disk can guess it."
+		return "Your server protects your password. Anyone with this server plus your card or a backup disk can try to guess it without a limit."
 	}
 	return fmt.Sprintf("%s's server protects your password. "+
 		"If %[1]s ever gets your card or a backup disk, %[1]s can try to guess it without a limit.", names[0])

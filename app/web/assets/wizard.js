@@ -41,6 +41,25 @@ addEventListener("click", (e) => {
   if (e.target.closest(".paper") && document.querySelectorAll(".paper").length === 1) fields[0]?.focus();
 });
 
+// A typo in a password can cost one of ten tries, so the user can look at it, and is warned about Caps Lock.
+const passwords = fields.filter((field) => field.type === "password");
+if (passwords.length) {
+  const aids = document.getElementById("password-aids");
+  const [toggle, capsLock] = aids.children;
+  const reveal = (shown) => {
+    for (const field of passwords) field.type = shown ? "text" : "password";
+    toggle.textContent = shown ? "Hide what I type" : "Show what I type";
+  };
+  const checkCapsLock = (e) => (capsLock.textContent = e.getModifierState?.("CapsLock") ? "Caps Lock is on." : "");
+
+  aids.hidden = false;
+  toggle.addEventListener("click", () => reveal(passwords[0].type === "password"));
+  for (const event of ["keydown", "keyup", "mousedown"]) addEventListener(event, checkCapsLock);
+
+  // Browsers may remember what a text field has sent.
+  addEventListener("submit", (e) => e.defaultPrevented || reveal(false));
+}
+
 // replacePart shows the content of next in part. The focus stays on its button.
 function replacePart(part, next) {
   if (part?.querySelector("details[open]")) next.querySelector("details")?.setAttribute("open", "");
