@@ -359,9 +359,10 @@ func TestTargetFlows(t *testing.T) {
 		buckets++
 		address := s3.Bucket(t, fmt.Sprintf("%s-%d", name, buckets))
 		return clitest.Script{
-			clitest.TitleTarget: clitest.Click("Online storage"),
-			"Online storage":    clitest.Enter(address, s3.Access, s3.Secret),
-			"":                  new(printer).respond,
+			clitest.TitleTarget:   clitest.Click("Online storage"),
+			clitest.TitleProvider: clitest.Click("Another provider"),
+			"Online storage":      clitest.Enter(address, s3.Access, s3.Secret),
+			"":                    new(printer).respond,
 		}
 	}
 	wrongKeys := []string{"AWS_ACCESS_KEY_ID=wrong", "AWS_SECRET_ACCESS_KEY=wrong"}
@@ -411,7 +412,8 @@ func TestTargetFlows(t *testing.T) {
 		p := clitest.NewSetUpUser(t)
 		p.ExtraEnv = []string{"AWS_ACCESS_KEY_ID=" + s3.Access, "AWS_SECRET_ACCESS_KEY=" + s3.Secret}
 		run := p.Flow(clitest.Script{
-			clitest.TitleTarget: clitest.InSequence(clitest.Click("Online storage"), clitest.Click("A folder")),
+			clitest.TitleTarget:   clitest.InSequence(clitest.Click("Online storage"), clitest.Click("A folder")),
+			clitest.TitleProvider: clitest.InSequence(clitest.Click("Another provider"), clitest.GoBack),
 			"Online storage": clitest.InSequence(clitest.Enter(s3.Endpoint+"/no-key", "", ""),
 				func(clitest.Screen) clitest.Response { return clitest.Response{Back: true} }),
 			"A folder": clitest.InSequence(clitest.Enter(p.Path("target")), clitest.Enter(clitest.NewSetUpUser(t).Path("target"))),

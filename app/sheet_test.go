@@ -212,6 +212,7 @@ func TestCancelAtCard(t *testing.T) {
 	sc := invitationScript(testvault.New(t, 1).Invite(), clitest.NewNotepad(t))
 	sc["What should"] = clitest.Click("All my files")
 	sc[clitest.TitleTarget] = clitest.Click("Online storage")
+	sc[clitest.TitleProvider] = clitest.Click("Another provider")
 	sc["Online storage"] = clitest.Enter(s3.Bucket(t, "no-disk"), s3.Access, s3.Secret)
 	sc["Keep a copy of your card"] = clitest.CancelFlow
 	run := p.Flow(sc, "setup").WantStatus(t, cli.ExitInterrupted)
@@ -290,6 +291,7 @@ func TestCardAfterMoveToBucket(t *testing.T) {
 
 	var paper printer
 	sc := clitest.Script{clitest.TitleTarget: clitest.Click("Online storage"), "Online storage": clitest.Enter(s3.Bucket(t, "moved"), s3.Access, s3.Secret), "": paper.respond}
+	sc[clitest.TitleProvider] = clitest.Click("Another provider")
 	run := p.Flow(sc, "page", "target", "move").WantStatus(t, cli.ExitOK)
 	if !slices.Contains(run.Titles(), "Keep a copy of your card") {
 		t.Errorf("the move has shown only %q", run.Titles())
@@ -306,6 +308,7 @@ func TestCardAfterAddingBucket(t *testing.T) {
 	var paper printer
 	p.Flow(clitest.Script{
 		clitest.TitleTarget:        clitest.Click("Online storage"),
+		clitest.TitleProvider:      clitest.Click("Another provider"),
 		"Online storage":           clitest.Enter(s3.Bucket(t, "later"), s3.Access, s3.Secret),
 		"Keep a copy of your card": clitest.Click("Not now"),
 		"":                         paper.respond,

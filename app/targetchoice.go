@@ -276,6 +276,9 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 			return a.askAccessKey(ctx, *typedBucket, accept)
 		}
 
+		if answer[0] == targetKinds[0].choice.Value {
+			return a.askProvider(ctx, accept)
+		}
 		for _, p := range targetKinds {
 			if p.choice.Value == answer[0] {
 				return a.askAddress(ctx, p, accept)
@@ -289,26 +292,28 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 // callback. It repeats the prompt until the callback succeeds.
 func (a *App) askAddress(ctx context.Context, p targetKind, accept acceptTarget) error {
 	q := ask.Question{Title: p.choice.Name, Text: p.text, Fields: p.fields, Button: "Back up there"}
-	q.Check = func(answer ask.Answer) error {
-		t, err := parseTypedTarget(answer[0])
-		if err != nil {
-			return err
-		}
-
-		keys := answer[1:]
-		switch {
-		case isBucket(t) && len(keys) == 0:
-			err := errors.New("this is the address of online storage")
-			return errhint.With(err, fmt.Sprintf("Go back and choose %q.", targetKinds[0].choice.Name))
-		case isBucket(t):
-			if err := a.testAccessKey(ctx, &t, keys[0], keys[1]); err != nil {
-				return err
-			}
-		}
-		return accept(t)
-	}
+	q.Check = func(answer ask.Answer) error { return a.acceptAddress(ctx, answer[0], answer[1:], accept) }
 	_, err := a.ask(ctx, q)
 	return err
+}
+
+// acceptAddress passes the target at a typed address to accept. keys holds the answers to [accessKeyFields], if there are any.
+func (a *App) acceptAddress(ctx context.Context, address string, keys []string, accept acceptTarget) error {
+	t, err := parseTypedTarget(address)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case isBucket(t) && len(keys) == 0:
+		err := errors.New("this is the address of online storage")
+		return errhint.With(err, fmt.Sprintf("Go back and choose %q.", targetKinds[0].choice.Name))
+	case isBucket(t):
+		if err := a.testAccessKey(ctx, &t, keys[0], keys[1]); err != nil {
+			return err
+		}
+	}
+	return accept(t)
 }
 
 // parseTypedTarget is [parseTarget] for interactive input. It rejects rclone options, because they can run arbitrary

@@ -193,6 +193,7 @@ func TestRefusedKey(t *testing.T) {
 	c, u := runningService(t)
 	u.startFlow("target add")
 	u.answerWith("bucket")
+	u.answerWith("other")
 	u.answerWith(server.Endpoint+"/refused-key", server.Access, "a-wrong-secret")
 	u.checkText("Check the access key", "!a-wrong-secret")
 	u.answerWith(server.Endpoint+"/refused-key", server.Access, server.Secret)
@@ -250,6 +251,9 @@ func TestAddressesStartNoProgram(t *testing.T) {
 		u.startFlow("target add")
 		if kind != "" {
 			u.answerWith(kind)
+		}
+		if kind == "bucket" {
+			u.answerWith("other")
 		}
 		for _, address := range addresses {
 			if kind == "" {

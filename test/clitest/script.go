@@ -28,5 +28,8 @@ func SetupScript(folder string, pad *Notepad) Script {
 	}
 }
 
+// TitleProvider is the question that follows the choice of online storage.
+const TitleProvider = "Who is your provider?"
+
 // TitleTarget is the question for a new target.
 const TitleTarget = "Where should the backups go?"

@@ -45,6 +45,7 @@ func TestTranscripts(t *testing.T) {
 
 Where should the backups go?`)
 	s.SendLine(s.ExpectMatch(`(\d)  Online storage \(S3 bucket\)[^>]+> `)[1])
+	s.SendLine(s.ExpectMatch(`(\d)  Another provider[^>]+> `)[1])
 	address := s3.Bucket(t, "anna-backups")
 	s.Converse("Address (such as …): ", address, "Access key: ", s3.Access, "Secret key: ", "a mistake")
 	s.Expect(`✗ The access key was rejected.
