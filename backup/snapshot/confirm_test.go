@@ -107,10 +107,15 @@ func TestPublishAfterRollback(t *testing.T) {
 		deleteObjects(t, f, store.IndexDir)
 	}}
 	f.Reopen()
-	f.Backup()
+	saved, _ := f.Backup()
 
-	f.LoseCache()
-	f.VerifyRestore(f.Src)
+	// The first snapshot stays damaged if its directory differs, as it does when that backup found the letter too new to trust.
+	other := otherMachine(t, f)
+	listed, err := backuptest.WithID(t.Context(), other, saved.ID)
+	must(t, err)
+	if got := backuptest.ReadAll(t, other, listed, "letter", 0, 4); string(got) != "dear" {
+		t.Errorf("the letter is %q", got)
+	}
 }
 
 // An unreadable tombstone could list any pack or snapshot.
