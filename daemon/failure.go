@@ -45,6 +45,8 @@ func (f *failureRecord) add(err error) time.Duration {
 	switch {
 	case errors.Is(err, upstream.ErrDenied):
 		f.Cause = problem.CauseAccess
+	case errors.Is(err, upstream.ErrNoLogin):
+		f.Cause = problem.CauseLogin
 	case errors.Is(err, upstream.ErrFull):
 		f.Cause = problem.CauseFull
 	case errors.Is(err, syscall.EROFS):

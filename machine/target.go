@@ -372,6 +372,8 @@ func (t *Target) Explain(err error) error {
 		return nil
 	case errors.Is(err, upstream.ErrDenied):
 		return errhint.Do(upstream.ErrDenied, "Enter a new one", action.EditTarget.For(t.Name))
+	case errors.Is(err, s3.ErrNoAccessKey):
+		return errhint.Do(err, "Enter one", action.EditTarget.For(t.Name))
 	case errors.Is(err, upstream.ErrFull) && t.Kind() == "bucket":
 		return errhint.Do(err, "Raise the storage limit at the provider, or add another target", action.AddTarget)
 	case errors.Is(err, upstream.ErrFull):

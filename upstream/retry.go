@@ -110,6 +110,9 @@ func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func()
 	var firstFailure time.Time
 	for attempt := 0; ; attempt++ {
 		err := try()
+		if errors.Is(err, ErrNoLogin) {
+			return err
+		}
 		if !errors.Is(err, ErrUnavailable) {
 			p.recordResponse(ctx)
 			return err

@@ -185,6 +185,10 @@ var (
 	// retry later. A write may have succeeded.
 	ErrUnavailable = errors.New("storage is unavailable")
 
+	// ErrNoLogin means that this process lacks something that it needs to log in, such as an access key. It is an
+	// [ErrUnavailable] that is not retried, because it lasts until the user acts.
+	ErrNoLogin = errhint.Reword(ErrUnavailable, "coffer cannot log in")
+
 	// ErrDenied means that the backend does not accept the access key at all.
 	ErrDenied = errors.New("the access key was rejected")
 

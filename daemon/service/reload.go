@@ -133,7 +133,7 @@ func (s *service) reload() error {
 var errRelocated = errors.New("the state folder or the control socket has changed")
 
 // relocate restarts all components because the configuration has a new state directory or control socket path. It
-// first tests the new paths and the targets, so that an error in the configuration cannot stop backups.
+// first tests the new paths, so that an error in the configuration cannot stop backups.
 func (s *service) relocate(old, next *config.Settings) error {
 	if _, err := keyring.Load(next.StateDir); err != nil {
 		return fmt.Errorf("state_dir %s needs the files of %s: %w", next.StateDir, old.StateDir, err)
@@ -156,11 +156,6 @@ func (s *service) relocate(old, next *config.Settings) error {
 		if err != nil && !movedWithFolder {
 			return fmt.Errorf("control socket %s: %w", next.Control, err)
 		}
-	}
-
-	// This test comes last, because it applies the new bandwidth limits if it succeeds.
-	if _, err := s.Machine().With(next); err != nil {
-		return err
 	}
 
 	s.stopComponents(errRelocated)

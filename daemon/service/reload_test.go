@@ -146,8 +146,8 @@ func TestWrongPathsAreRefused(t *testing.T) {
 	p.stop()
 }
 
-// A new socket needs a new start of all parts, which a target without its access key would prevent.
-func TestRelocationTestsTargets(t *testing.T) {
+// A new socket needs a new start of all parts, which a target without its access key must not prevent.
+func TestRelocationWithoutAccessKey(t *testing.T) {
 	m := newTestMachine(t)
 	p := m.start()
 	started := p.waitForBackup(time.Time{}).Started
@@ -159,10 +159,11 @@ func TestRelocationTestsTargets(t *testing.T) {
 		AccessKeyFile: m.Path("missing"),
 		SecretKeyFile: m.Path("s3.secret"),
 	})
-	if got := p.reloadSettings(); !strings.HasPrefix(got, "bucket") {
+	if got := p.reloadSettings(); got != "" {
 		t.Fatalf("the error is %q", got)
 	}
-	p.waitForStatus("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
+	p.Client = NewClient(m.config.Control)
+	p.waitForStatus("the new start", func(st daemon.Status) bool { return st.Started.After(started) })
 	p.stop()
 }
 

@@ -55,6 +55,7 @@ type Cause string
 // The causes.
 const (
 	CauseAccess   Cause = "access"       // the target refuses the access key
+	CauseLogin    Cause = "login"        // the access key or the CA of the target cannot be read
 	CauseFull     Cause = "full"         // the target has no room
 	CauseReadOnly Cause = "read-only"    // the target's file system is read-only
 	CauseDump     Cause = "dump"         // a command has printed nothing, or much less than before

@@ -24,6 +24,9 @@ import (
 // ErrNoBucket means that the service has no bucket with the configured name.
 var ErrNoBucket = errors.New("bucket does not exist")
 
+// ErrUnknownAuthority means that no trusted certificate authority has signed the server's certificate.
+var ErrUnknownAuthority = errors.New("the server's certificate is signed by an unknown authority")
+
 var (
 	errCallback = errors.New("callback failed")
 	errRange    = errors.New("range is outside of the object")
@@ -58,7 +61,10 @@ func notExecuted(err error) bool {
 func classify(ctx context.Context, err error) error {
 	var response minio.ErrorResponse
 	var own *bodyError
+	var request *url.Error
 	switch {
+	case errors.Is(err, upstream.ErrNoLogin) && errors.As(err, &request):
+		return request.Err // the request was never sent
 	case err == nil, isClassified(err):
 		return err
 	case errors.As(err, &own):
@@ -69,8 +75,11 @@ func classify(ctx context.Context, err error) error {
 		return notFromS3(err)
 	case errors.As(err, &response):
 		return classifyResponse(response, err)
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return errhint.With(ErrUnknownAuthority, "If the server has a private CA, pass its certificate with --ca-file FILE.\n"+
+			"For a target that is already set up, set ca_file in the settings.")
 	case isUntrusted(err):
-		return errhint.With(err, "check the address; if the server uses its own certificate authority, set ca_file")
+		return errhint.With(err, "Check the address and the server's certificate. For a private CA, use --ca-file FILE.")
 	case errors.Is(err, errIdle), isNetwork(err):
 		return unreachable(err)
 	}
@@ -144,7 +153,8 @@ func isQuotaError(a minio.ErrorResponse) bool {
 }
 
 // NoBucketHint is the remedy for [ErrNoBucket].
-const NoBucketHint = "Check the address. For new backups, first create the bucket at your provider."
+const NoBucketHint = "Check the address: the bucket belongs in its path, not in its host name. " +
+	"For new backups, first create the bucket at your provider."
 
 // hints are remedies by error code.
 var hints = map[string]string{
@@ -287,10 +297,9 @@ func (b *Backend) confirmAbsence(ctx context.Context, key, version string, headE
 // isUntrusted reports whether err is a TLS failure that retrying cannot fix.
 func isUntrusted(err error) bool {
 	var verify *tls.CertificateVerificationError
-	var authority x509.UnknownAuthorityError
 	var host x509.HostnameError
 	var record tls.RecordHeaderError
-	return errors.As(err, &verify) || errors.As(err, &authority) || errors.As(err, &host) || errors.As(err, &record)
+	return errors.As(err, &verify) || errors.As(err, &host) || errors.As(err, &record)
 }
 
 // isNetwork reports whether err is a network error. net/http wraps those in a url.Error, except while reading a

@@ -38,7 +38,7 @@ type Backend struct {
 	listsSorted atomic.Bool   // the service has shown that it lists in byte order
 }
 
-// New returns the backend for c. It loads the credentials but sends no request.
+// New returns the backend for c. It reads no file and sends no request.
 func New(c Config) (_ *Backend, err error) {
 	defer upstream.WrapError(&err, "s3 bucket %q at %s", c.Bucket, c.Endpoint)
 
@@ -50,15 +50,11 @@ func New(c Config) (_ *Backend, err error) {
 	if err != nil {
 		return nil, err
 	}
-	transport, err := newTransport(c)
-	if err != nil {
-		return nil, err
-	}
 
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds:      creds,
 		Secure:     u.Scheme == "https",
-		Transport:  regionFallback{transport},
+		Transport:  regionFallback{newTransport(c)},
 		Region:     c.Region,
 		MaxRetries: 1, // this package knows which requests may be repeated
 	})

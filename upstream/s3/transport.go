@@ -10,9 +10,11 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"coffer/internal/errhint"
 	"coffer/internal/limit"
 	"coffer/internal/metric"
 	"coffer/internal/secret"
@@ -39,10 +41,47 @@ type transport struct {
 	bytes    metric.Family
 }
 
-func newTransport(c Config) (*transport, error) {
-	authorities, err := secret.RootCAs(c.CAFile)
+func newTransport(c Config) *transport {
+	return &transport{
+		base:     cmp.Or[http.RoundTripper](c.Transport, &lazyTransport{caFile: c.CAFile}),
+		timeout:  cmp.Or(c.Timeout, 30*time.Second),
+		limits:   c.Limits,
+		requests: c.Metrics.Family("requests_total", "Requests sent to the storage.", "method", "result"),
+		bytes: c.Metrics.Family("bytes_total",
+			"Bytes of bodies sent to the storage and received from it.", "direction"),
+	}
+}
+
+// lazyTransport is an [http.Transport] whose requests fail with [upstream.ErrNoLogin] until caFile can be read.
+type lazyTransport struct {
+	caFile string
+
+	mu     sync.Mutex
+	loaded *http.Transport
+}
+
+func (l *lazyTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	base, err := l.load()
+	if err == nil {
+		return base.RoundTrip(req)
+	}
+	if req.Body != nil {
+		req.Body.Close()
+	}
+	return nil, err
+}
+
+func (l *lazyTransport) load() (*http.Transport, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.loaded != nil {
+		return l.loaded, nil
+	}
+
+	authorities, err := secret.RootCAs(l.caFile)
 	if err != nil {
-		return nil, err
+		err = errhint.Reword(upstream.ErrNoLogin, "the target's ca_file cannot be read: "+err.Error())
+		return nil, errhint.With(err, "Put the file back, or correct ca_file in the settings.")
 	}
 
 	base := http.DefaultTransport.(*http.Transport).Clone()
@@ -58,14 +97,8 @@ func newTransport(c Config) (*transport, error) {
 	// Several connections are faster than one.
 	base.ForceAttemptHTTP2 = false
 
-	return &transport{
-		base:     cmp.Or[http.RoundTripper](c.Transport, base),
-		timeout:  cmp.Or(c.Timeout, 30*time.Second),
-		limits:   c.Limits,
-		requests: c.Metrics.Family("requests_total", "Requests sent to the storage.", "method", "result"),
-		bytes: c.Metrics.Family("bytes_total",
-			"Bytes of bodies sent to the storage and received from it.", "direction"),
-	}, nil
+	l.loaded = base
+	return base, nil
 }
 
 // RoundTrip sends a request and cancels it if the upload, the wait for the response or the download stalls. It also
