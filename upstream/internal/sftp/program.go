@@ -81,7 +81,7 @@ func refusedLogin(stderr, login string) error {
 			"Log in once and compare the key: ssh "+login)
 	case strings.Contains(stderr, "Permission denied ("), strings.Contains(stderr, "Too many authentication failures"):
 		return errhint.With(errors.New("the server rejected all of your SSH keys"),
-			"If your key has a passphrase, run ssh-add. To copy the key to the server: ssh-copy-id "+login)
+			"The service needs a key without a passphrase, or an agent of its own.\nTo copy a key to the server: ssh-copy-id "+login)
 	}
 	return nil
 }
@@ -95,18 +95,25 @@ func Rclone(remote string, limits *limit.Limits) Connect {
 	return func() (io.ReadWriteCloser, error) {
 		argument, env := hideOptions(remote)
 
-		// Other cache modes confirm a file before it has been uploaded.
-		cmd := exec.Command("rclone", "serve", "sftp", "--stdio", "--vfs-cache-mode=off",
+		// Other cache modes confirm a file before it has been uploaded. A prompt for a password would read the SFTP stream.
+		cmd := exec.Command("rclone", "serve", "sftp", "--stdio", "--vfs-cache-mode=off", "--ask-password=false",
 			"--dir-cache-time="+listingAge.String(), "--", argument)
 		cmd.Env = append(os.Environ(), env...)
 
-		// rclone may quote the remote in its log, and the options in it may contain a password.
-		withoutRemote := func(stderr string) error {
+		explain := func(stderr string) error {
+			if strings.Contains(stderr, "unable to decrypt configuration") {
+				return errLockedConfig
+			}
+
+			// rclone may quote the remote in its log, and the options in it may contain a password.
 			return tail(strings.ReplaceAll(stderr, strconv.Quote(remote), "the remote")).unavailable()
 		}
-		return start(cmd, limits, `Install rclone and set up the remote with "rclone config".`, withoutRemote)
+		return start(cmd, limits, `Install rclone in a system folder, and set up the remote with "rclone config".`, explain)
 	}
 }
+
+var errLockedConfig = errhint.With(errhint.Reword(upstream.ErrNoLogin, "rclone.conf is encrypted, and rclone lacks its password"),
+	`Remove the password with "rclone config", or set RCLONE_PASSWORD_COMMAND both here and for the service.`)
 
 // hideOptions keeps secrets in an rclone remote, such as "nas,pass=SECRET:PATH", out of the process list. It returns
 // the argument and environment variables to run rclone with. A remote with inline options is passed in the environment,

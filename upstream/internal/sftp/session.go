@@ -13,6 +13,7 @@ import (
 
 	"github.com/pkg/sftp"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/layout"
 )
@@ -85,7 +86,8 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 
 	// Closing the connection unblocks the handshake.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	client, err := sftp.NewClientPipe(conn, conn, sftp.UseConcurrentWrites(!ordered))
+	output := &textDetector{Reader: conn}
+	client, err := sftp.NewClientPipe(output, conn, sftp.UseConcurrentWrites(!ordered))
 
 	// stop returns false if the context has ended, and the connection is being closed.
 	if !stop() {
@@ -93,7 +95,11 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 	}
 	if err != nil {
 		// Close may know why the connection has failed.
-		if reason := conn.Close(); reason != nil {
+		reason := conn.Close()
+		if output.isText && !ordered {
+			return nil, errGreeting
+		}
+		if reason != nil {
 			return nil, reason
 		}
 		return nil, fmt.Errorf("the server does not speak SFTP: %w: %w", upstream.ErrUnavailable, err)
@@ -109,6 +115,24 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 		_ = s.close()
 	}()
 	return s, nil
+}
+
+var errGreeting = errhint.With(errhint.Reword(upstream.ErrNoLogin, "the server's login shell prints text, which breaks SFTP"),
+	"Log in with ssh to read it. If it is a greeting, make scripts such as ~/.bashrc print it only in interactive sessions.")
+
+// textDetector notices if a server sends text instead of its first packet, whose length starts with a zero byte.
+type textDetector struct {
+	io.Reader
+	started, isText bool
+}
+
+func (d *textDetector) Read(p []byte) (int, error) {
+	n, err := d.Reader.Read(p)
+	if n > 0 && !d.started {
+		d.started = true
+		d.isText = p[0] != 0
+	}
+	return n, err
 }
 
 // Close closes the connection. The next call opens a new one.

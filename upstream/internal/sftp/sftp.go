@@ -24,6 +24,7 @@ import (
 	"github.com/pkg/sftp"
 	"golang.org/x/sync/errgroup"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/layout"
 )
@@ -73,7 +74,7 @@ func New(c Config) *Backend {
 
 // Open checks that the folder exists and contains a backend.
 func (b *Backend) Open(ctx context.Context) error {
-	return b.do(ctx, "opening", "", func(s *session) error { return b.checkMounted(ctx, s) })
+	return b.do(ctx, "opening", "", func(s *session) error { return b.explainRoot(ctx, s, b.checkMounted(ctx, s)) })
 }
 
 // Create creates the folder and the files of an empty backend, unless they exist.
@@ -84,8 +85,23 @@ func (b *Backend) Create(ctx context.Context) error {
 		if !markerIsMissing {
 			return cmp.Or(err, s.form.CheckWritable())
 		}
-		return b.writeMarker(ctx, s)
+		return b.explainRoot(ctx, s, b.writeMarker(ctx, s))
 	})
+}
+
+// explainRoot adds to err, which may be nil, that the server lacks even the first folder of the path. Many servers confine
+// SFTP to a directory, so that a NAS's /volume1/backup is /backup there.
+func (b *Backend) explainRoot(ctx context.Context, s *session, err error) error {
+	if err == nil || !path.IsAbs(b.config.Path) || b.config.CloudDrive {
+		return err
+	}
+	first, _, _ := strings.Cut(strings.TrimLeft(b.config.Path, "/"), "/")
+	if !errors.Is(s.stat(ctx, "/"+first), fs.ErrNotExist) {
+		return err
+	}
+	return errhint.With(fmt.Errorf("the server's SFTP root has no folder %q: %w", first, err),
+		"Paths over SFTP may differ from those in a shell. To see them, log in with sftp and type: ls /\n"+
+			"A path in your home folder starts with /~/.")
 }
 
 // writeMarker creates the backend's directories and then writes the marker file that identifies the folder as a

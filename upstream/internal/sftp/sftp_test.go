@@ -17,6 +17,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/test/backendtest"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testssh"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -287,4 +288,37 @@ func TestLayout(t *testing.T) {
 	need.Slow(t)
 	server := startServer(t)
 	backendtest.RunLayout(t, func(dir string) backendtest.FolderBackend { return newBackend(t, server, dir) })
+}
+
+func TestServerMistakesAreNamed(t *testing.T) {
+	need.Slow(t)
+	server := startServer(t)
+	settings, err := os.ReadFile(server.File("sshd_config"))
+	testfiles.Must(t, err)
+
+	for command, want := range map[string]string{
+		"echo Welcome; cat": "login shell prints text",
+		"internal-sftp -R":  `SFTP root has no folder "no-such-volume"`,
+	} {
+		server.Kill()
+		testfiles.Write(t, server.Dir, "sshd_config", string(settings)+"ForceCommand "+command+"\n")
+		server.Restart()
+		err := closeAtEnd(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: "/no-such-volume/backup"}).Create(t.Context())
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v", command, err)
+		}
+	}
+}
+
+func TestEncryptedRcloneConfig(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "/usr/bin/rclone")
+	dir := t.TempDir()
+	testfiles.Write(t, dir, "rclone.conf", "RCLONE_ENCRYPT_V0:\n"+strings.Repeat("A", 80))
+	t.Setenv("RCLONE_CONFIG", dir+"/rclone.conf")
+
+	err := closeAtEnd(t, sftp.Config{Connect: sftp.Rclone("drive:backup", nil), CloudDrive: true}).Open(t.Context())
+	if !errors.Is(err, upstream.ErrNoLogin) || !strings.Contains(err.Error(), "encrypted") {
+		t.Errorf("got %v", err)
+	}
 }
