@@ -99,3 +99,13 @@ func TestOneServerRefusesKey(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestGuessNamesFullDisk(t *testing.T) {
+	w := worldtest.New(t, 1)
+	testvault.Refuse(w.Servers[0], protocol.PathGuess, protocol.Refusal{Reason: protocol.Full})
+
+	_, err := w.Find(w.Card).Try(t.Context(), "any")
+	if err == nil || !strings.Contains(err.Error(), "disk is full") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -82,7 +82,7 @@ var reasonTexts = map[Reason]string{
 	NotAdmitted: "you need a new invitation from a friend",
 	ClockAhead:  "this computer's clock is more than a day ahead of the server's",
 	Unavailable: "the server cannot reach enough of the others",
-	Full:        "the server is full",
+	Full:        "the server is full (its disk, its key store or its quota of users)",
 	RateLimited: "the servers cannot reach each other, so they allow one try an hour",
 }
 
