@@ -64,6 +64,7 @@ type Endpoint struct {
 	keepAliveEvery time.Duration // see keepAlive; shorter in tests
 
 	openedStore atomic.Pointer[objects.Store] // nil until the first request
+	openErr     atomic.Pointer[error]         // see OpenError
 	opening     singleflight.Group
 
 	// storeInUse is read-locked by every request and write-locked to close the store. New requests are rejected
@@ -117,11 +118,6 @@ func (e *Endpoint) Run(ctx context.Context) error {
 			s.Maintain(ctx)
 		} else if ctx.Err() == nil {
 			e.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
-		}
-
-		// Waiting does not help here, so the user must know before a client fails.
-		if errors.Is(err, objects.ErrFormat1) && e.config.Report != nil {
-			e.config.Report(Result{Err: objects.ErrFormat1, Write: true})
 		}
 
 		select {
@@ -193,10 +189,19 @@ func (e *Endpoint) openStore() error {
 	s, err := objects.Open(e.shutdownCtx, objects.Config{
 		Backend: e.config.Backend, Keys: keys, Dir: e.config.StateDir, Log: e.log, Epoch: e.config.Epoch,
 	})
+	e.openErr.Store(&err)
 	if err != nil {
 		return err
 	}
 	e.openedStore.Store(s)
+	return nil
+}
+
+// OpenError returns the error of the last attempt to open the store, or nil if there was none.
+func (e *Endpoint) OpenError() error {
+	if err := e.openErr.Load(); err != nil {
+		return *err
+	}
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,6 +20,7 @@ import (
 
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/test/need"
@@ -214,5 +216,23 @@ func TestEndpointFollowsSettings(t *testing.T) {
 	if st, err := p.Status(t.Context()); err != nil || st.Endpoint != "" {
 		t.Errorf("endpoint %q after it was turned off, %v", st.Endpoint, err)
 	}
+	p.stop()
+}
+
+func TestEndpointWithoutStoreFails(t *testing.T) {
+	m := newTestMachine(t)
+	m.Write("state/s3", "a file in the place of the folder")
+	p := m.start()
+	p.waitForStatus("the failure", func(st daemon.Status) bool {
+		listed := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool { return p.Kind == problem.Endpoint })
+		return listed && st.EndpointHealth.State == daemon.EndpointFailing
+	})
+	if p.TestEndpoint(t.Context()) == nil {
+		t.Error("the endpoint has passed its test")
+	}
+
+	must(t, os.Remove(m.Path("state/s3")))
+	must(t, p.TestEndpoint(t.Context()))
+	p.waitForStatus("the endpoint", func(st daemon.Status) bool { return st.EndpointHealth.State == daemon.EndpointWorking })
 	p.stop()
 }

@@ -158,7 +158,7 @@ func explainFailure(t *machine.Target, err error) (reason string, remedy advice.
 		return fmt.Sprintf("a different target is at the address of %q", t.Name), nil
 	case errors.Is(err, disk.ErrNotMounted):
 		return fmt.Sprintf("the disk or folder of %q is missing", t.Name), remedy.Or(advice.Say("Connect it."))
-	case isOffline(err):
+	case isOffline(err) && !errors.Is(err, upstream.ErrNoLogin):
 		return fmt.Sprintf("%q is offline", t.Name), remedy
 	case errors.Is(err, upstream.ErrFull):
 		return fmt.Sprintf("%q is full", t.Name), advice.Say("Free some space there.")
@@ -166,6 +166,15 @@ func explainFailure(t *machine.Target, err error) (reason string, remedy advice.
 		return "this computer's disk is full", advice.Say("Free space on the disk with " + t.Machine.Settings.StateDir)
 	}
 	return err.Error(), remedy
+}
+
+// storeError returns why the store cannot be opened, which requests to the target do not reveal. It ignores outages,
+// because [health] learns sooner when they end.
+func (i *instance) storeError() error {
+	if err := i.OpenError(); !isOutage(err) && !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
 }
 
 // Health describes the endpoint. It returns nil if the endpoint is off.
@@ -180,6 +189,10 @@ func (runner *Runner) Health(settings *config.Settings) *daemon.EndpointHealth {
 		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings are invalid"}
 	}
 	s := runner.active.health.status(runner.active.target)
+	if err := runner.active.storeError(); err != nil {
+		s.State = daemon.EndpointFailing
+		s.Error, _ = explainFailure(runner.active.target, err)
+	}
 	s.Bytes = runner.active.LastSize()
 	s.WithoutBackup = slices.DeleteFunc(runner.active.Buckets(), settings.BacksUpBucket)
 	return &s
@@ -202,6 +215,10 @@ func (runner *Runner) Test(ctx context.Context) error {
 	// The endpoint works only if it holds the claim. This call waits out a takeover and clears the warning about the
 	// other machine.
 	_, _, err = runner.epoch(e)(ctx)
+	if err == nil && e.storeError() != nil {
+		// The user may have removed the cause since the last attempt.
+		err = e.WithStore(ctx, func(context.Context, *objects.Store) error { return nil })
+	}
 	return err
 }
 

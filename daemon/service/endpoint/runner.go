@@ -87,6 +87,10 @@ func (runner *Runner) Problems() (all problem.List) {
 				Do("To stop the other one and take over its objects", action.EnableEndpoint))
 	} else if runner.active != nil {
 		all = runner.active.health.problems(runner.active.target)
+		if err := runner.active.storeError(); err != nil && len(all) == 0 {
+			reason, remedy := explainFailure(runner.active.target, err)
+			add(problem.Endpoint, "the S3 endpoint is not working", reason, remedy.Do("Test it", action.EnableEndpoint))
+		}
 	}
 	if runner.active == nil {
 		return all
