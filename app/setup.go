@@ -386,8 +386,8 @@ func (a *App) tellStartMessage(tone ask.Tone, r startMessage) {
 }
 
 // startBackups starts the background service. It returns a summary for --json and a message about how backups will run.
-// Without systemd, the message says how to start the service by hand. If starting fails for another reason, it shows
-// the failure and returns an error with an empty message.
+// Without systemd, the message says how to start the service by hand. If starting fails for another reason, or the service
+// cannot use a target, it shows the failure and returns an error with an empty message.
 func (a *App) startBackups(
 	ctx context.Context, m *machine.Machine, f *PasswordOptions,
 ) (answer Installation, ready startMessage, err error) {
@@ -409,6 +409,11 @@ func (a *App) startBackups(
 		incomplete = a.ReportGaps([]report.Gap{gapFromError(report.Failed, errhint.Advise(err, again))})
 	default:
 		ready = startMessage{text: AutostartMessage(), detail: "The first backup starts now."}
+	}
+
+	if gaps := a.testServiceLogins(ctx, m.Targets()...); len(gaps) > 0 {
+		ready = startMessage{}
+		incomplete = errors.Join(incomplete, a.ReportGaps(gaps))
 	}
 
 	answer = Installation{Settings: a.ConfigFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}

@@ -19,7 +19,7 @@ type Status struct {
 	daemon.Status // of the service or, if it is not running, what it and the commands have recorded
 
 	Running bool
-	Passed  problem.List // the checks that have found nothing and are worth mentioning
+	Passed  problem.List // the checks that have found nothing to fix and are worth mentioning
 }
 
 // ReadStatus returns the state of m's backups and its list of problems. If full is set, it also examines the targets,
@@ -27,15 +27,28 @@ type Status struct {
 //
 // If the service does not respond, ReadStatus returns what has been recorded together with the error.
 func ReadStatus(ctx context.Context, m *machine.Machine, full bool) (Status, error) {
+	// The checks may take a while, so a service that hangs has to be recognized first.
+	client := service.NewClient(m.Settings.Control)
+	asking, cancel := context.WithTimeout(ctx, ServiceTimeout)
+	defer cancel()
+	live, err := client.Status(asking)
+
+	testTarget := checkup.Target
+	if err == nil {
+		testTarget = testInService
+	}
+
 	scope := checkup.Local
 	var diagnosis problem.List
 	var diagnosing sync.WaitGroup
 	if full {
 		scope = checkup.Remote
-		diagnosing.Go(func() { diagnosis = checkup.Diagnose(ctx, m) })
+		diagnosing.Go(func() { diagnosis = checkup.Diagnose(ctx, m, testTarget) })
 	}
 
-	live, err := serviceStatus(ctx, m, scope)
+	if err == nil {
+		live, err = client.Recheck(ctx, scope)
+	}
 	s := Status{Status: live, Running: err == nil}
 	if !s.Running {
 		s.Status = recordedStatus(ctx, m)
@@ -50,20 +63,10 @@ func ReadStatus(ctx context.Context, m *machine.Machine, full bool) (Status, err
 	}
 	_, locked := checkup.Locks(m).Split()
 	s.add(slices.Concat(locked, diagnosis, s.DumpTests()))
-	return s, err
-}
-
-// serviceStatus has the service repeat its checks up to the given scope, and returns its status.
-func serviceStatus(ctx context.Context, m *machine.Machine, scope checkup.Scope) (daemon.Status, error) {
-	client := service.NewClient(m.Settings.Control)
-
-	// The checks may take a while, so a service that hangs has to be recognized first.
-	asking, cancel := context.WithTimeout(ctx, ServiceTimeout)
-	defer cancel()
-	if st, err := client.Status(asking); err != nil {
-		return st, err
+	if full && s.HidesTrusted {
+		s.Passed.Inform(problem.Settings, nil, "the service cannot see extended attributes named trusted.*, so it does not back them up")
 	}
-	return client.Recheck(ctx, scope)
+	return s, err
 }
 
 // recordedStatus returns the status of a machine whose service is not running.

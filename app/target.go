@@ -110,6 +110,10 @@ func (a *App) AddTarget(ctx context.Context, m *machine.Machine, o TargetOptions
 	}
 
 	goThere := fmt.Sprintf("Backups now also go to %q", t.Name)
+	if failed := a.testServiceLogins(ctx, added); len(failed) > 0 {
+		gaps = append(gaps, failed...)
+		goThere = fmt.Sprintf("%q was added", t.Name)
+	}
 	incomplete := a.reportOutcome(goThere+".", goThere+", but:", gaps)
 	return errors.Join(incomplete, a.offerSheet(ctx, staleBefore))
 }

@@ -38,6 +38,9 @@ type Status struct {
 	Endpoint       string    `json:"endpoint,omitempty"` // URL of the S3 endpoint
 	NotifyChannels []string  `json:"notified"`           // channels for messages about problems, such as "mail"
 
+	// HidesTrusted means that Linux hides the extended attributes named trusted.* from the service.
+	HidesTrusted bool `json:"trusted_xattrs_hidden,omitempty"`
+
 	// EndpointHealth is absent if the S3 endpoint is off.
 	EndpointHealth *EndpointHealth `json:"endpoint_health,omitempty"`
 

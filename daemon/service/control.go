@@ -82,6 +82,8 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 		response = s.ReloadSettings()
 	case "/notify":
 		response = s.TestNotify(ctx)
+	case "/target":
+		response, err = s.testTarget(ctx, q)
 	case "/login":
 		response, err = s.login(ctx, int(uid))
 	case "/intact":
@@ -111,6 +113,7 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 type request struct {
 	Backup  daemon.BackupRequest  `json:",omitzero"`
 	Target  string                `json:",omitzero"`
+	Full    bool                  `json:",omitzero"`
 	Scope   checkup.Scope         `json:",omitzero"`
 	Pause   time.Duration         `json:",omitzero"`
 	Objects endpoint.CheckRequest `json:",omitzero"`

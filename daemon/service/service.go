@@ -198,6 +198,7 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 // Status returns the daemon's status together with that of the S3 endpoint.
 func (s *service) Status() daemon.Status {
 	st := s.Daemon.Status()
+	st.HidesTrusted = hidesTrusted()
 	st.Endpoint = s.s3.URL()
 	st.EndpointHealth = s.s3.Health(s.Machine().Settings)
 	return st

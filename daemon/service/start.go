@@ -133,7 +133,8 @@ func ignoreMissingUnit(err error) error {
 
 var noUnit = regexp.MustCompile(`coffer\.service (does not exist|not loaded)`)
 
-// Command returns the command that a user types to "start" or "restart" the service.
+// Command returns the command that a user types to "start" or "restart" the service. With systemd, verb may
+// be any command of systemctl.
 func Command(verb string) action.Action {
 	switch {
 	case RunsAtLogin:

@@ -38,14 +38,15 @@ type findings struct {
 }
 
 // Diagnose tests the targets, the vault, the permissions of secret files, free space and swap encryption. The result
-// includes the tests that have passed. It writes and deletes one small object on each target, but does not use up a
-// password guess.
-func Diagnose(ctx context.Context, m *machine.Machine) problem.List {
+// includes the tests that have passed. It does not use up a password guess.
+//
+// testTarget is [Target], or a function that runs it in the service.
+func Diagnose(ctx context.Context, m *machine.Machine, testTarget func(context.Context, *machine.Target) problem.List) problem.List {
 	f := &findings{Machine: m}
 	f.OK(problem.Settings, "%s is valid", m.File)
 	f.OK(problem.Key, "the key is on this computer")
 	for _, t := range m.Targets() {
-		f.target(ctx, t)
+		f.List = append(f.List, testTarget(ctx, t)...)
 	}
 	_, found := Vault(ctx, m, 0)
 	f.List = slices.Concat(f.List, found, rereadPasses(m))
@@ -58,8 +59,34 @@ func Diagnose(ctx context.Context, m *machine.Machine) problem.List {
 // testTimeout is the timeout for probing a target or server. It is a variable for tests.
 var testTimeout = 30 * time.Second
 
-// target checks that coffer can write, read and delete at t, and that the clock of t agrees with this machine's.
-func (f *findings) target(ctx context.Context, t *machine.Target) {
+// Target runs [Probe], and also examines the settings and locks of a bucket.
+func Target(ctx context.Context, t *machine.Target) problem.List {
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
+	defer cancel()
+
+	f := &findings{Machine: t.Machine}
+	err := f.probe(ctx, t)
+	if err == nil && t.Kind() == "bucket" {
+		f.immutability(ctx, t)
+	}
+
+	// Old versions are a likely reason why a bucket is full.
+	if err == nil || errors.Is(err, upstream.ErrFull) {
+		f.List = append(f.List, Bucket(ctx, t)...)
+	}
+	return f.List
+}
+
+// Probe checks that this process can write, read and delete a small object at t, and that the clock of t agrees with
+// this machine's.
+func Probe(ctx context.Context, t *machine.Target) problem.List {
+	var f findings
+	_ = f.probe(ctx, t) // it is in the list
+	return f.List
+}
+
+// probe implements [Probe], and returns the failure that it has listed.
+func (f *findings) probe(ctx context.Context, t *machine.Target) error {
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 
@@ -74,7 +101,7 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	case <-done:
 	case <-time.After(testTimeout + time.Second): // a network disk that hangs ignores ctx
 		f.Warn(KindTarget, advice.Say("check its connection"), "%q is offline", t.Name)
-		return
+		return upstream.ErrUnresponsive
 	}
 
 	may := "write, read and delete there"
@@ -95,7 +122,7 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, upstream.ErrFull):
 		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)).Or(advice.Say("Check its connection.")))
 	case err != nil:
-		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), advice.Do("", action.EditTarget.For(t.Name)))
+		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)).Or(advice.Do("", action.EditTarget.For(t.Name))))
 	case skew.Abs() > maxSkew:
 		f.Warn(KindTarget, advice.Do("", action.Shell("sudo timedatectl set-ntp true")), "%s: the clocks differ by %v",
 			t.Name,
@@ -103,14 +130,7 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	default:
 		f.OK(KindTarget, "%s: coffer can %s", t.Name, may)
 	}
-	if err == nil && t.Kind() == "bucket" {
-		f.immutability(ctx, t)
-	}
-
-	// Old versions are a likely reason why a bucket is full.
-	if err == nil || errors.Is(err, upstream.ErrFull) {
-		f.List = append(f.List, Bucket(ctx, t)...)
-	}
+	return err
 }
 
 // secrets checks who may read the files that contain secrets.

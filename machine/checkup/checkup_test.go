@@ -42,7 +42,7 @@ func TestDiagnoseDeadShare(t *testing.T) {
 	testuser.HungShare(t, filepath.Join(dir, "nas"))
 	defer func(limit time.Duration) { testTimeout = limit }(testTimeout)
 	testTimeout = time.Millisecond
-	if all := Diagnose(t.Context(), m); !slices.ContainsFunc(all, func(f problem.Problem) bool { return f.Text == `"nas" is offline.` }) {
+	if all := Diagnose(t.Context(), m, Target); !slices.ContainsFunc(all, func(f problem.Problem) bool { return f.Text == `"nas" is offline.` }) {
 		t.Errorf("got %+v", all)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -84,7 +84,7 @@ func TestDiagnoseBucket(t *testing.T) {
 	testfiles.Must(t, err)
 	diagnose := func() problem.List {
 		f := &findings{Machine: m}
-		f.target(t.Context(), m.Targets()[0])
+		f.List = Target(t.Context(), m.Targets()[0])
 		return f.List
 	}
 	setRule := func(rule lifecycle.Rule) {
