@@ -33,6 +33,9 @@ type App struct {
 	// Interactive is set if a user is available to answer questions. Otherwise all answers must come from options.
 	Interactive bool
 
+	// Login applies to the bucket that a setup, a new target or a recovery uses.
+	Login BucketLogin
+
 	// Stdin is read in place of the file "-".
 	Stdin io.Reader
 

@@ -243,7 +243,7 @@ func (a *App) containerTarget(ctx context.Context, location string) (config.Targ
 func targetIn(m *machine.Machine, location string) *machine.Target {
 	for _, t := range m.Targets() {
 		_, inside := config.Within(location, t.Dir())
-		if t.URL == location || (t.URL == "" && inside) {
+		if t.URL == nativeAddress(location) || (t.URL == "" && inside) {
 			return t
 		}
 	}

@@ -186,7 +186,8 @@ func (a *App) askMissingKey(ctx context.Context, f *RecoverOptions, t config.Tar
 		}
 		b, err := machine.OpenBackend(ctx, whole.Targets[0])
 		if err != nil {
-			return errhint.With(fmt.Errorf("coffer cannot use %s: %w", t.URL, err), "Check the access key and the secret key.")
+			return errhint.Advise(fmt.Errorf("coffer cannot use %s: %w", t.URL, err),
+				errhint.Of(err).Or(advice.Say("Check the access key and the secret key.")))
 		}
 		return b.Close()
 	}

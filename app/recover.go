@@ -116,6 +116,8 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSe
 		return nil, err
 	}
 
+	source := m.Targets()[0].Name
+
 	// The settings exist from here on, so backups work even if a later step fails.
 	if err := s.Finish(); err != nil {
 		return nil, err
@@ -131,13 +133,32 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSe
 
 	a.tellProblems(checkup.Unapproved(m))
 
-	gaps := slices.Concat(s.gaps(), restored.gaps)
+	gaps := slices.Concat(s.gaps(), restored.gaps, reconnect(ctx, m, source))
 	if restored.folders == 0 {
 		gaps = append(gaps, s.ListingGaps...)
 	}
 	err = errors.Join(failed, a.reportRecovery(restored, gaps))
 	a.adviseOnTheft(m, f, s)
 	return &RecoverResult{Outcome: outcomeFromError(err), Installation: installation, Notes: restored.notes}, err
+}
+
+// reconnect logs in to the named target again, because a restored file such as ~/.ssh/config may have changed how it is
+// reached. It returns a gap if that fails.
+func reconnect(ctx context.Context, m *machine.Machine, name string) []report.Gap {
+	t, err := m.Target(name)
+	if err != nil || t.URL == "" {
+		return nil // it gets no backups, or needs no login
+	}
+
+	b, err := machine.OpenBackend(ctx, t.Target)
+	if err == nil {
+		err = b.Close()
+	}
+	if err != nil {
+		err = fmt.Errorf("with the restored files and settings, coffer can no longer reach %q: %w", name, err)
+		return []report.Gap{gapFromError(report.Failed, err)}
+	}
+	return nil
 }
 
 // reviewCommands lists the commands in the recovered settings. If they are off because of a theft, it asks the user to
@@ -261,6 +282,9 @@ func (a *App) resumeAfterRecovery(
 	}
 	if m.Settings.S3.Listen != "" {
 		a.suggest(advice.Do("To continue with the objects of its S3 endpoint", action.EnableEndpoint.KeepSudo()))
+	}
+	for _, file := range s.LostCAFiles {
+		a.warn("The ca_file %q is missing, so its target now trusts this computer's certificate authorities.", file)
 	}
 	for _, name := range s.LostEndpointKeys {
 		a.tell(ask.Warning, "The backup is missing the secret of the access key "+name+".",

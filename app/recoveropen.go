@@ -422,6 +422,10 @@ func (a *App) targetsOfMetadata(
 
 	f.withoutKey = nil
 	for _, t := range targets {
+		if err := a.applyLoginIfNeeded(ctx, &t); err != nil {
+			return nil, err
+		}
+
 		switch keys := t.Keys; {
 		case keys == nil:
 		case keys.Access == "":

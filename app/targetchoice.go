@@ -87,7 +87,7 @@ func (a *App) chooseTarget(
 
 // parseTarget returns the target configuration for location, which is a folder or an address.
 func parseTarget(location string) (config.Target, error) {
-	path := location
+	path := nativeAddress(location)
 	if !strings.Contains(location, ":") {
 		path = Absolute(location)
 	}
@@ -113,12 +113,20 @@ func (a *App) newTarget(ctx context.Context, location string, lock config.Lock, 
 		return t, err
 	}
 	t.Lock = lock
+	if err := a.applyLogin(&t); err != nil || t.IAM {
+		return t, err
+	}
 
 	// A key with a session token is temporary, so it is not saved.
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" {
+	switch {
+	case access != "" && os.Getenv("AWS_SESSION_TOKEN") == "":
 		err = a.testAccessKey(ctx, &t, access, secret)
-	} else if _, missing := machine.Bucket(t); mayPrompt && errors.Is(missing, s3.ErrNoAccessKey) {
+	case s3.HasDefaultKey():
+	case !mayPrompt:
+		err = errhint.With(fmt.Errorf("there is no access key for %s", t.URL),
+			"Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --iam to use the role of this cloud server.")
+	default:
 		err = a.askAccessKey(ctx, t, func(withKey config.Target) error {
 			t = withKey
 			return nil
@@ -166,7 +174,7 @@ var targetKinds = []targetKind{
 
 func addressField(example string) ask.Field {
 	return ask.Field{Label: "Address", Example: example, Check: func(typed string) error {
-		if _, err := config.ParseURL(typed); err != nil {
+		if _, err := config.ParseURL(nativeAddress(typed)); err != nil {
 			return errhint.With(err, "An address looks like "+example+".")
 		}
 		return nil
@@ -229,6 +237,10 @@ type acceptTarget func(config.Target) error
 // It starts with a menu. Picking a disk or typing an address completes the answer, except that a bucket also needs
 // its access key. Picking a kind of target leads to a prompt for its address.
 func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, accept acceptTarget) error {
+	if a.Login.IAM {
+		return Usagef("--iam needs the address of a bucket")
+	}
+
 	var typedBucket *config.Target
 	list := ask.Question{
 		Title:    question,
@@ -355,6 +367,12 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 	// A hidden field keeps the spaces around a pasted text.
 	secret = strings.TrimSpace(secret)
 
+	// A role would take precedence over the key.
+	t.IAM = false
+	if err := a.applyCA(t); err != nil {
+		return err
+	}
+
 	var mayDelete bool
 	var err error
 	if a.readOnly {
@@ -371,6 +389,9 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 		a.warn("coffer can read the backups there, but cannot add new ones: %v", err)
 		return machine.SaveAccessKeys(a.ConfigFile, t, access, secret)
 	}
+	if hint := bucketInHostHint(t.URL); err != nil && hint != nil {
+		return errhint.Advise(fmt.Errorf("coffer cannot use %s: %w", t.URL, err), hint.Then(errhint.Of(err)))
+	}
 	if errors.Is(err, upstream.ErrDenied) {
 		return errhint.With(upstream.ErrDenied, "Check the access key and the secret key.")
 	}
@@ -378,7 +399,7 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 		at, _ := t.Location() // the request was sent there
 		return errhint.With(errhint.Reword(err, fmt.Sprintf("there is no bucket %q at %s", at.Bucket, at.Endpoint)), s3.NoBucketHint)
 	}
-	if errors.Is(err, upstream.ErrFull) || errors.Is(err, upstream.ErrUnavailable) {
+	if errors.Is(err, upstream.ErrFull) || errors.Is(err, upstream.ErrUnavailable) || errhint.Of(err) != nil {
 		return fmt.Errorf("coffer cannot use %s: %w", t.URL, err)
 	}
 	if err != nil {

@@ -5,9 +5,11 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -22,7 +24,13 @@ import (
 
 // UseAccessKeys tests an access key against the bucket t with [TryAccessKeys] and saves it if it works.
 func UseAccessKeys(ctx context.Context, file string, t *config.Target, access, secret string) (mayDelete bool, err error) {
-	if mayDelete, err = TryAccessKeys(ctx, *t, access, secret); err != nil {
+	resolved := *t
+	if t.CAFile != "" {
+		if resolved.CAFile, err = config.Expand(filepath.Dir(file), t.CAFile); err != nil {
+			return false, err
+		}
+	}
+	if mayDelete, err = TryAccessKeys(ctx, resolved, access, secret); err != nil {
 		return false, err
 	}
 	return mayDelete, SaveAccessKeys(file, t, access, secret)
@@ -44,6 +52,26 @@ func SaveAccessKeys(file string, t *config.Target, access, secret string) error 
 	t.AccessKeyFile = name + accessKeySuffix
 	t.SecretKeyFile = name + secretKeySuffix
 	return errors.Join(SaveSecret(file, t.AccessKeyFile, access), SaveSecret(file, t.SecretKeyFile, secret))
+}
+
+// SaveCA copies the certificates in t.CAFile to [SecretsFolder], from where they enter each snapshot and return with a
+// recovery, and makes t refer to the copy. A private key in the same file is left out.
+func SaveCA(file string, t *config.Target) error {
+	text, err := os.ReadFile(t.CAFile)
+	if err != nil {
+		return err
+	}
+
+	var certificates []byte
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			certificates = append(certificates, pem.EncodeToMemory(block)...)
+		}
+	}
+
+	sum := sha256.Sum256(certificates)
+	t.CAFile = filepath.Join(SecretsFolder, fmt.Sprintf("ca-%x.pem", sum[:8]))
+	return SaveSecret(file, t.CAFile, string(certificates))
 }
 
 // SaveSecret writes secret to path, which is relative to the directory of the given configuration file.

@@ -59,6 +59,9 @@ func (m *Machine) SyncMetadata(ctx context.Context) error {
 			return true
 		}
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
+		if own, err := m.Target(old.URL); err == nil {
+			c.CAFile = own.CAFile
+		}
 		const large = false
 		_, err := tryAccessKeys(ctx, c, old.AccessKey, old.SecretKey, large)
 		return err != nil

@@ -44,7 +44,7 @@ searched.`,
 		})),
 	}
 	f.add(cmd)
-	f.addReadOnlyFlags(cmd)
+	c.addReadOnlyFlags(cmd, &f)
 	return cmd
 }
 

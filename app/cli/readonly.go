@@ -22,8 +22,8 @@ On a computer that is not set up, this command asks for the key, like "coffer re
 --target takes a folder or URL. It changes no backups and leaves no key or settings behind.`
 
 // addReadOnlyFlags adds the flags for reading backups on a machine where coffer is not set up.
-func (f *fromFlags) addReadOnlyFlags(cmd *cobra.Command) {
-	addKeyFlags(cmd, &f.readOnly)
+func (c *cli) addReadOnlyFlags(cmd *cobra.Command, f *fromFlags) {
+	c.addKeyFlags(cmd, &f.readOnly)
 	cmd.Long += readOnlyHelp
 }
 
@@ -33,10 +33,10 @@ func (f *fromFlags) addReadOnlyFlags(cmd *cobra.Command) {
 func (c *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		f := &from.readOnly
-		hasFlags := f.HasKey() || f.AsOf != ""
+		hasFlags := f.HasKey() || f.AsOf != "" || c.Login != app.BucketLogin{}
 		if _, err := os.Lstat(c.ConfigFile); !errors.Is(err, fs.ErrNotExist) {
 			if hasFlags {
-				err := app.Usagef("--paper-key, --card, --password-file and --as-of are for a computer that is not set up")
+				err := app.Usagef("--ca-file, --iam, --paper-key, --card, --password-file and --as-of are for a computer that is not set up")
 				return withHint(err, "To let this computer read the backups of another key: coffer recover --paper-key FILE")
 			}
 			return c.withMachine(do)(cmd, args)

@@ -9,8 +9,9 @@ import (
 	"coffer/internal/human"
 )
 
-// addKeyFlags adds the flags that supply the key, and --as-of.
-func addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
+// addKeyFlags adds the flags that supply the key and the login, and --as-of.
+func (c *cli) addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
+	c.addLoginFlags(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&f.AsOf, "as-of", "", "after a theft: ignore backups stored after this `TIME`")
 	fl.StringVar(&f.PaperKey, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
@@ -53,7 +54,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 	fl.StringVar(&f.From, "from", "", "replace this `COMPUTER`, if there are several")
 	fl.BoolVar(&f.Yes, "yes", false, "restore all files without prompting")
 	fl.BoolVar(&f.NoFiles, "no-files", false, "restore only the settings")
-	addKeyFlags(cmd, &f)
+	c.addKeyFlags(cmd, &f)
 	return cmd
 }
 

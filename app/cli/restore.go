@@ -68,7 +68,7 @@ also exits with 3 if there is nothing to write.`,
 		},
 	}
 	f.from.add(cmd)
-	f.from.addReadOnlyFlags(cmd)
+	c.addReadOnlyFlags(cmd, &f.from)
 
 	fl := cmd.Flags()
 	fl.StringVar(&f.options.To, "to", "",

@@ -39,6 +39,7 @@ As root, it also asks about the other database servers on this computer.`,
 	fl.StringArrayVar(&f.Schedule, "schedule", nil,
 		"back up only at this `TIME`, such as 02:30 or 'Mon..Fri 20:15' (repeatable)")
 	fl.BoolVar(&f.Yes, "yes", false, "run without prompting")
+	c.addLoginFlags(cmd)
 	addLockFlag(cmd, &f.LockDays)
 	addProgramsFlag(cmd, &f.Programs)
 	fl.StringVar(&f.PaperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")

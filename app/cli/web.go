@@ -66,7 +66,7 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 		},
 	}
 	addFromFlags(cmd, &f.Query)
-	addKeyFlags(cmd, &f.readOnly)
+	c.addKeyFlags(cmd, &f.readOnly)
 	cmd.Flags().BoolVar(&onlyPrint, "print", false, "print the link without opening a browser")
 	return cmd
 }

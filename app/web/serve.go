@@ -53,9 +53,13 @@ func ServeReadOnly(ctx context.Context, m *machine.Machine, idleLimit time.Durat
 // returns an error if ctx is done or the user is idle for [IdleLimit].
 func ServeWizard(ctx context.Context, a *app.App, show func(service.LoginLinks) error) error {
 	readOnly := &readOnlyServer{ctx: ctx}
+	welcome := func(flow *app.App, ctx context.Context) error {
+		flow.Login = a.Login
+		return flow.Welcome(ctx, readOnly.start)
+	}
 	c := StandaloneConfig{
 		Log:       zap.NewNop(),
-		Flow:      app.Flow(a.ConfigFile, func(a *app.App, ctx context.Context) error { return a.Welcome(ctx, readOnly.start) }),
+		Flow:      app.Flow(a.ConfigFile, welcome),
 		FollowUps: app.Offers(a.ConfigFile),
 		Leave: func(ctx context.Context) (string, error) {
 			if links := readOnly.links.Load(); links != nil {

@@ -160,6 +160,7 @@ func SetAccessKey(file string, t Target) error {
 		if i := slices.IndexFunc(s.Targets, func(old Target) bool { return old.Name == t.Name }); i >= 0 {
 			s.Targets[i].AccessKeyFile = t.AccessKeyFile
 			s.Targets[i].SecretKeyFile = t.SecretKeyFile
+			s.Targets[i].IAM = false // a role would take precedence
 		}
 	})
 }

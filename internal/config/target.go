@@ -145,7 +145,7 @@ func ParseURL(address string) (Location, error) {
 
 	bucket, prefix, _ := strings.Cut(strings.Trim(u.Path, "/"), "/")
 	if bucket == "" {
-		return Location{}, errors.New("the address has no bucket: use https://HOST/BUCKET")
+		return Location{}, errors.New("the address has no bucket in its path: use https://HOST/BUCKET, not https://BUCKET.HOST")
 	}
 	if prefix != "" {
 		prefix += "/"

@@ -15,6 +15,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -215,7 +216,7 @@ func (c *candidateTarget) matches(t config.Target, id string) bool {
 }
 
 // settingsFor merges the discovered target c with t, its backed-up settings. The address and access key come from c,
-// and the name from t. Object lock and storage class carry over from t only if the target has not moved.
+// and the name from t. The region, object lock and storage class carry over from t only if the target has not moved.
 func (c *candidateTarget) settingsFor(t config.Target) config.Target {
 	found := c.Target
 	found.Name = t.Name
@@ -224,6 +225,7 @@ func (c *candidateTarget) settingsFor(t config.Target) config.Target {
 	was, _ := t.Location()
 	at, _ := found.Location()
 	if at == was {
+		found.Region = t.Region
 		found.Lock = t.Lock
 		found.StorageClass = t.StorageClass
 	}
@@ -293,6 +295,8 @@ func (r *Recovery) OpenHint(t config.Target) advice.Hint {
 func listingGap(name string, err error, hint advice.Hint) report.Gap {
 	gap := report.Gap{Kind: report.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
 	switch {
+	case errors.Is(err, upstream.ErrNoLogin):
+		gap.Hint = errhint.Of(err).Then(hint)
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		gap.Text = fmt.Sprintf("%q is offline and may have newer backups.", name)
 	case errors.Is(err, report.ErrVersion):
