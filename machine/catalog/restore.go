@@ -30,7 +30,7 @@ type RestoreOptions struct {
 	MakeRoom bool      // with Exact: if space is short, do not keep encrypted files that the backups hold
 	Command  string    // Undo reverses all restores with the same Command together; "": only this restore
 	More     bool      // another restore with the same Command follows
-	Recovery bool      // the restore is part of a recovery, which sets the predecessor's watermarks
+	Recovery bool      // the restore is part of a recovery, which keeps logins and sets the predecessor's watermarks
 	Progress func(report.Progress)
 
 	withLaterWork bool // also restore the later work, as Exact always does; see [LaterWork]

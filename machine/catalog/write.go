@@ -127,6 +127,11 @@ func writeEntry(ctx context.Context, p PlanEntry, o RestoreOptions) (RestoreResu
 		r.IsLater = func(name string) bool { return o.preflight.isLater(filepath.Join(top, name)) }
 	}
 
+	var logins keptLogins
+	if o.Recovery {
+		logins.skipIn(ctx, &r, p)
+	}
+
 	var parents []string
 	if o.To == "" && osfs.HasOwners {
 		parents = missingParents(p)
@@ -135,6 +140,9 @@ func writeEntry(ctx context.Context, p PlanEntry, o RestoreOptions) (RestoreResu
 	done := restoreResultOf(report)
 	done.Path = written
 	done.Time = p.Time
+	if err == nil {
+		err = logins.putAside(ctx, p, o, &done)
+	}
 	if err == nil && len(parents) > 0 {
 		done.Notes = append(done.Notes, privateParentsNote(parents))
 	}

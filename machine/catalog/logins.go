@@ -1,0 +1,105 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/human"
+)
+
+// A recovery leaves the new machine's logins alone, because those in the backup may have been revoked. Replacing them would
+// cut the machine off from its targets, or lock its owner out. Their backed-up versions go to a separate folder instead.
+
+// isLogin reports whether a slash-separated path is a login. It may be in any home, since root recovers those of all users.
+func isLogin(file string) bool {
+	name := path.Base(file)
+	return strings.Contains(file+"/", "/.ssh/") || strings.Contains(file+"/", "/.aws/") || name == "rclone.conf" || name == ".rclone.conf"
+}
+
+const oldLoginsLayout = "Old logins 2006-01-02 15.04"
+
+// keptLogins collects the logins that the restore of one plan entry has left alone.
+type keptLogins struct {
+	mu    sync.Mutex
+	names map[string]bool // in the snapshot
+}
+
+// skipIn makes r, the options for restoring p in place, skip the logins that this machine has of its own.
+func (k *keptLogins) skipIn(ctx context.Context, r *restore.Options, p PlanEntry) {
+	k.names = make(map[string]bool)
+	skip := r.Skip
+	top := filepath.ToSlash(LocalDir(p.Snapshot))
+	r.Skip = func(name string, dir bool) bool {
+		if skip(name, dir) {
+			return true
+		}
+		if !isLogin(path.Join(top, name)) || !wouldReplace(ctx, p, name, dir) {
+			return false
+		}
+
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.names[name] = true
+		return true
+	}
+}
+
+// wouldReplace reports whether something else is in the place of an entry of p's snapshot. A file with the entry's size and
+// time does not count, because an interrupted recovery has written it.
+func wouldReplace(ctx context.Context, p PlanEntry, name string, dir bool) bool {
+	info, err := os.Lstat(filepath.Join(LocalDir(p.Snapshot), name))
+	if err != nil || (dir && info.IsDir()) {
+		return false
+	}
+	saved, err := p.Repo().Stat(ctx, p.Snapshot, name)
+	return err != nil || saved.Size != info.Size() || !saved.ModTime.Equal(info.ModTime())
+}
+
+// putAside restores the skipped logins to a folder at the top of p's source, and reports that in done.
+func (k *keptLogins) putAside(ctx context.Context, p PlanEntry, o RestoreOptions, done *RestoreResult) error {
+	if len(k.names) == 0 {
+		return nil
+	}
+
+	top := LocalDir(p.Snapshot)
+	r := restore.Options{
+		To: filepath.Join(top, time.Now().Format(oldLoginsLayout)), Quarantine: true,
+		UndoLog: o.undoFile(p.Listing.Target.Machine), Command: o.Command, MoreFollow: o.More,
+	}
+	names := slices.Sorted(maps.Keys(k.names))
+	r.Skip = func(name string, _ bool) bool {
+		isAboveOrBelow := func(kept string) bool {
+			return strings.HasPrefix(kept+"/", name+"/") || strings.HasPrefix(name, kept+"/")
+		}
+		return !slices.ContainsFunc(names, isAboveOrBelow)
+	}
+	written, err := p.Repo().Restore(ctx, p.Snapshot, r)
+	done.Failed = append(done.Failed, written.Failed...)
+	if err != nil {
+		return fmt.Errorf("putting the old logins aside: %w", err)
+	}
+
+	var shown []string
+	for _, name := range names {
+		shown = append(shown, strconv.Quote(config.FolderName(filepath.Join(top, name))))
+	}
+	done.Notes = append(done.Notes, report.Gap{
+		Kind: report.Skipped,
+		Text: fmt.Sprintf("This computer keeps its own %s.", human.And(shown)),
+		Hint: advice.Sayf("The old versions are in %q. If the old computer was stolen, do not use them again.", config.FolderName(r.To)),
+	})
+	return nil
+}
