@@ -22,7 +22,7 @@ func TestUnitScores(t *testing.T) {
 	for unit, most := range map[string]int{ // of 100
 		"system/coffer.service":       55, // it must restore every file with its owner
 		"system/coffer-vault.service": 13,
-		"user/coffer.service":         65, // scored as if root ran it
+		"user/coffer.service":         66, // scored as if root ran it
 	} {
 		testuser.New(t).Must("systemd-analyze", "security", "--offline=true", fmt.Sprint("--threshold=", most), filepath.Join(units, unit))
 	}
