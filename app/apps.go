@@ -11,6 +11,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/apps"
@@ -37,7 +38,7 @@ func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.
 	for _, s := range apps.Undumped(ctx, &searched) {
 		if !f.Yes && a.Interactive {
 			wanted, err := a.confirm(ctx, "Save a dump each night", "Copy only its files", fmt.Sprintf("Save a dump of your %s server each night?\n"+
-				"It runs in %s. Copies of its files may not work.", s.Name, config.FolderName(s.Dir)))
+				"It runs in %s. Copies of its files may not work.", s.Name, human.Line(config.FolderName(s.Dir))))
 			if err != nil {
 				return err
 			}

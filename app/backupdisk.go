@@ -176,7 +176,7 @@ func mountBackups(ctx context.Context, uuid string) (unreadableFolder string, er
 // the desktop can prompt for an administrator's password.
 func (a *App) askTakeOwnership(ctx context.Context, folder string) error {
 	command := takeOwnershipCommand(folder)
-	what := "all files in " + folder
+	what := "all files in " + human.Line(folder)
 	root := unreadableRoot(folder)
 	if root != "" {
 		command = fmt.Sprintf("sudo chown %d %s && %s", os.Getuid(), human.ShellWord(root), command)

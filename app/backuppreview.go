@@ -57,10 +57,10 @@ func (a *App) PreviewBackup(ctx context.Context, m *machine.Machine, paths []str
 
 func (a *App) reportBackupPreview(p BackupPreview) {
 	for _, path := range p.New {
-		a.say("new      %s", human.Line(config.FolderName(path)))
+		a.say("new      %s", config.FolderName(path))
 	}
 	for _, path := range p.Changed {
-		a.say("changed  %s", human.Line(config.FolderName(path)))
+		a.say("changed  %s", config.FolderName(path))
 	}
 	a.say("%s would be backed up to %q: %s, %s. %s new or changed, %s.", p.Folder, p.Target,
 		human.Count(p.Files, "file"), human.Size(p.Bytes),

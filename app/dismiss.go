@@ -15,6 +15,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
+	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/catalog"
 )
@@ -73,7 +74,7 @@ func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, y
 		return nil, Usagef("missing --yes")
 	case !yes:
 		sure, err := a.confirmRisky(ctx, "Give up the disk", "Keep waiting for it", fmt.Sprintf("Give up the disk at %s?\n"+
-			"Its files then count as deleted, so they can be restored only until the existing backups expire.", name))
+			"Its files then count as deleted, so they can be restored only until the existing backups expire.", human.Line(name)))
 		if err != nil || !sure {
 			return new(DismissResult), err
 		}

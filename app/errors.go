@@ -90,7 +90,8 @@ var causes = []struct {
 	{client.ErrOtherVault, Failed, advice.Do("To leave your vault for this one, run instead", action.JoinOtherVault)},
 	{client.ErrServerTaken, Failed,
 		advice.Do("If it is yours, and your computer is lost, get your backups back", action.Recover).
-			Do("Otherwise, destroy its keys and start over. On the server", action.DestroyServer.And(action.StartServer))},
+			Do("Otherwise, destroy its keys and start over. On the server", action.DestroyServer).
+			Do("Then", action.StartServer)},
 	{client.ErrFriendCode, WrongKey, nil},
 	{client.ErrNotMember, Failed, advice.Do("", action.ShowFriends)},
 	{service.ErrNotRunning, Failed, StartServiceHint()},

@@ -264,8 +264,9 @@ func (a *App) Invite(ctx context.Context, m *machine.Machine, name string) (*Inv
 
 	a.say("Each server needs its own home and owner. " +
 		"Whoever has a card and most of the servers can try passwords without a limit.")
-	a.say("Send %s this invitation, to a number or address that you know. It works once, until %s:\n    %s",
-		i.Name, i.Expires.Format("2 January"), i.Credential)
+	a.say("Send %s this invitation, to a number or address that you know. It works once, until %s:",
+		i.Name, i.Expires.Format("2 January"))
+	a.detail("  %s", i.Credential)
 	return &Invitation{i.Name, i.Credential.String(), i.Expires.UTC()}, nil
 }
 

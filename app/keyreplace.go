@@ -254,9 +254,9 @@ func (a *App) enterKey(ctx context.Context, f *RecoverOptions) error {
 	m, err := a.OpenToWrite()
 	switch {
 	case errors.Is(err, keyring.ErrNotSetUp):
-		moveAway := action.Shell(fmt.Sprintf("mv %s %[1]s.old", shellPath(a.ConfigFile)))
+		moveAway := action.Shell(fmt.Sprintf("mv %s %s", shellPath(a.ConfigFile), shellPath(a.ConfigFile+".old")))
 		return errhint.Advise(errors.New("this computer has its settings, but its key is lost"),
-			advice.Say("Start over. Your files stay as they are:").Do("", moveAway.And(action.RecoverSettings)))
+			advice.Say("Start over. Your files stay as they are:").Do("", moveAway).Do("", action.RecoverSettings))
 	case err != nil:
 		return err
 	case f.AsOf != "":

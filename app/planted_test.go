@@ -66,8 +66,8 @@ func TestRootsCopyInSharedFolderIsPrivate(t *testing.T) {
 	p.Coffer(cli.ExitOK, "backup")
 
 	p.WantOutput("belongs to the user 54321", cli.ExitFailed, "restore", p.Path("anna/letters"), "--to", p.Path("shared/planted"))
-	p.WantOutput("chmod 755", cli.ExitOK, "restore", p.Path("anna/letters"), "--to", p.Path("shared"))
-	p.WantOutput("chmod 644", cli.ExitOK, "restore", p.Path("anna/diary"), "--to", p.Path("shared"))
+	p.WantOutput("had the mode 755", cli.ExitOK, "restore", p.Path("anna/letters"), "--to", p.Path("shared"))
+	p.WantOutput("had the mode 644", cli.ExitOK, "restore", p.Path("anna/diary"), "--to", p.Path("shared"))
 	p.Coffer(cli.ExitOK, "restore", p.Path("anna/letters"), "--to", p.Path("shared/new"))
 
 	got := p.Sh("cd shared; stat -c '%n %a' letters diary new new/letters; ls planted/letters")

@@ -315,7 +315,7 @@ func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path,
 	name := config.FolderName(path)
 	if a.Interactive && !o.Yes && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
 		o.Exclude, err = a.confirmRisky(ctx, "Exclude it from now on", "Keep backing it up", fmt.Sprintf("Exclude %s from future backups, too?\n"+
-			"This applies to all your backups. Otherwise, the next backup will save it again.", name))
+			"This applies to all your backups. Otherwise, the next backup will save it again.", human.Line(name)))
 		if err != nil {
 			return err
 		}

@@ -222,8 +222,8 @@ func (a *App) adviseOnTheft(m *machine.Machine, f *RecoverOptions, s *backupSear
 	case keyIsStolen:
 		a.tell(ask.Warning, "Whoever has the old computer has your key.", advice.Do("Lock them out now", action.ReplaceKey))
 	case s.stolenAt.IsZero() && !f.mayPrompt:
-		again := action.TurnOff.And(action.Recover.With(action.AsOf("TIME")))
-		a.suggest(advice.Do("Was the old computer stolen? Then these settings may be forged", again))
+		a.suggest(advice.Do("Was the old computer stolen? Then these settings may be forged", action.TurnOff).
+			Do("Then", action.Recover.With(action.AsOf("TIME"))))
 	}
 }
 
@@ -466,7 +466,7 @@ func (a *App) askAboutEarlierBackups(
 		s, newest := suggestionFor(ctx, cat, folder, time.Time{})
 		if s.Kind == report.Ransomware {
 			earlier := suggested(ask.Choice{Value: "earlier", Name: "The one from before that", Detail: formatTime(s.Before.Time)})
-			chosen, err := a.pick(ctx, fmt.Sprintf("Which backup of %s do you want?", folder.Name), s.Text,
+			chosen, err := a.pick(ctx, fmt.Sprintf("Which backup of %s do you want?", folder.Name), human.Line(s.Text),
 				earlier, ask.Choice{Value: "newest", Name: "The newest one", Detail: formatTime(newest)})
 			if err != nil {
 				return nil, nil, err
@@ -482,7 +482,8 @@ func (a *App) askAboutEarlierBackups(
 
 		add, err := a.confirm(ctx, "Add them", "Leave them out", fmt.Sprintf("Add the files that were deleted from %s?\n"+
 			"%s Files that you have moved then come back under their old names too. "+
-			"Your other files come back in their newest versions either way.", config.FolderName(s.Folder), s.Text))
+			"Your other files come back in their newest versions either way.",
+			human.Line(config.FolderName(s.Folder)), human.Line(s.Text)))
 		if err != nil {
 			return nil, nil, err
 		}

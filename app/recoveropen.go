@@ -754,7 +754,7 @@ func onlyCurrentMachine(machines []*catalog.Listing, question string) (*catalog.
 	}
 	for _, l := range current {
 		c := machineChoice(l)
-		line := fmt.Sprintf("--from %s, %s", human.ShellWord(l.Name), c.Detail)
+		line := fmt.Sprintf("--from %s, %s", human.ShellArg(l.Name), c.Detail)
 		if c.Warning != "" {
 			line += " (" + c.Warning + ")"
 		}

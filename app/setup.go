@@ -157,7 +157,7 @@ func (a *App) chooseFirstTarget(ctx context.Context, f *SetupOptions, plan *setu
 		}
 		if !mayPrompt {
 			a.noteSharing(plan.settings.Targets[0],
-				advice.Do("If those are from a computer that this one replaces", action.TurnOff.And(action.Recover)))
+				advice.Do("If those are from a computer that this one replaces", action.TurnOff).Do("Then", action.Recover))
 			return nil
 		}
 

@@ -260,10 +260,10 @@ func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []repor
 	if !finish && a.Interactive {
 		lines := []string{"Finish the move without what cannot be copied?"}
 		if files > 0 {
-			lines = append(lines, fmt.Sprintf("%s cannot be read, such as %s", human.Count(files, "file"), gaps[0].Text))
+			lines = append(lines, fmt.Sprintf("%s cannot be read, such as %s", human.Count(files, "file"), human.Line(gaps[0].Text)))
 		}
 		for _, g := range gaps[files:] {
-			lines = append(lines, g.Text)
+			lines = append(lines, human.Line(g.Text))
 		}
 		lines = append(lines, fmt.Sprintf("Everything else is on %q, and nothing is deleted from %q.", plan.to.Name, plan.from.Name))
 		finish, err = a.confirmRisky(ctx, "Finish the move", "Keep using both", strings.Join(lines, "\n"))

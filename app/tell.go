@@ -83,7 +83,7 @@ func (a *App) tellError(err error) {
 // tellProblems reports the results of checks.
 func (a *App) tellProblems(all problem.List) {
 	for _, p := range all {
-		a.tell(ToneOf(p), human.Line(p.Text), p.Hint)
+		a.tell(ToneOf(p), p.Text, p.Hint)
 	}
 }
 

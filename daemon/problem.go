@@ -376,7 +376,7 @@ func busyProblem(f *FolderStatus, now time.Time) problem.Problem {
 	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) && runtime.GOOS == "linux" {
 		separate := action.AddWithHooks.For(dir, "systemctl stop APP", "systemctl start APP")
 		exclude := action.ExcludeIn.For(f.Path, path.Join("/", dir[len(f.Path):]))
-		p.Hint = advice.Do("Stop its app for a moment each night", separate.And(exclude))
+		p.Hint = advice.Do("Stop its app for a moment each night", separate).Do("Then", exclude)
 	}
 	return p
 }

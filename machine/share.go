@@ -45,7 +45,7 @@ func RefuseCloudFolder(t config.Target) error {
 
 	hint := "Run rclone config and use this address instead: rclone:REMOTE:PATH"
 	if address := share.RcloneAddress(real); address != "" {
-		hint = "Use this address instead: " + human.ShellWord(address)
+		hint = "Use this address instead: " + human.ShellArg(address)
 	}
 	return errhint.With(fmt.Errorf("%s %w", dir, ErrCloudFolder), hint)
 }

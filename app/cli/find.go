@@ -235,7 +235,7 @@ func (c *cli) printChanges(path string, changes []catalog.ChangeSet, flags actio
 			fmt.Fprint(t, "\nChanges:\n")
 		}
 		text := changeText(changes[i])
-		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(text))
+		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Line(text))
 	}
 	if len(changes) > maxListLines {
 		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", shellPath(path), flags)

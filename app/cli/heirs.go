@@ -100,7 +100,7 @@ func (c *cli) heirsList(m *machine.Machine) error {
 		if !p.Asked.IsZero() {
 			asked = "asked " + formatTime(p.Asked)
 		}
-		fmt.Fprintf(t, "  %s\t%s\n", human.Printable(name), asked)
+		fmt.Fprintf(t, "  %s\t%s\n", human.Line(name), asked)
 	}
 
 	printProblems(t, s.Checks)

@@ -63,18 +63,18 @@ func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		if path == "" {
 			changes = strings.TrimSuffix(b.Folder+"\t"+changes+"\t"+b.Name, "\t")
 		}
-		fmt.Fprintf(t, "%s\t%.8s\t%s\n", shown[i], b.ID, human.Printable(changes))
+		fmt.Fprintf(t, "%s\t%.8s\t%s\n", shown[i], b.ID, human.Line(changes))
 	}
 	err = errors.Join(c.emitJSON(all), t.Flush(), cat.Primary.Err)
 
 	for _, s := range cat.Untrusted {
 		c.note("! A backup of %s from %s may be forged, so it is not listed. "+
 			"If it is yours: coffer restore %s --at %.8s%s",
-			s.Source, formatTime(s.Time), human.ShellWord(s.Source), s.ID, cat.Options())
+			human.Line(s.Source), formatTime(s.Time), human.ShellArg(s.Source), s.ID, cat.Options())
 	}
 
 	for _, name := range cat.TargetsWithMore() {
-		command := "coffer history --target " + human.ShellWord(name)
+		command := "coffer history --target " + human.ShellArg(name)
 
 		// In a read-only session, --target is only the starting point for finding targets.
 		if m.ReadOnly != nil {
@@ -89,7 +89,7 @@ func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	if f.Host == "" {
 		for _, name := range cat.Primary.Namesakes() {
 			c.note("  There are more backups of %s: coffer history%s --from %s",
-				cat.Primary.Host, cat.Options(), human.ShellWord(name))
+				cat.Primary.Host, cat.Options(), human.ShellArg(name))
 		}
 	}
 	return err

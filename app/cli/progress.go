@@ -52,9 +52,9 @@ func (m *meter) Update(p report.Progress) {
 		_ = json.NewEncoder(m.out).Encode(progressLine{m.name, p})
 	case m.bar:
 		// Temporarily disable line wrapping so that the terminal truncates a long line.
-		fmt.Fprintf(m.out, "\x1b[?7l\r%s [%s] %s\x1b[K\x1b[?7h", human.Printable(m.name), bar(p), app.ProgressText(p))
+		fmt.Fprintf(m.out, "\x1b[?7l\r%s [%s] %s\x1b[K\x1b[?7h", human.Line(m.name), bar(p), app.ProgressText(p))
 	default:
-		fmt.Fprintf(m.out, "coffer: %s: %s\n", human.Printable(m.name), app.ProgressText(p))
+		fmt.Fprintf(m.out, "coffer: %s: %s\n", human.Line(m.name), app.ProgressText(p))
 	}
 }
 

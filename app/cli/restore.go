@@ -9,6 +9,7 @@ import (
 	"coffer/app"
 	"coffer/backup/report"
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/catalog"
 )
@@ -155,7 +156,7 @@ func (c *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreR
 			return err
 		}
 		for _, note := range plan.Notes {
-			c.note("! %s", note.Text)
+			c.note("! %s", human.Line(note.Text))
 		}
 		gaps = append(gaps, plan.Gaps...)
 	}
@@ -176,7 +177,7 @@ func (c *cli) printFile(ctx context.Context, p catalog.PlanEntry) error {
 		return err
 	}
 	if p.Entry.Changed {
-		c.note("! %s", report.UnstableNotes(p.Path)[0].Text)
+		c.note("! %s", human.Line(report.UnstableNotes(p.Path)[0].Text))
 	}
 	_, err = io.Copy(c.out, r)
 	return err

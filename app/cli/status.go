@@ -102,7 +102,7 @@ func statusOf(m *machine.Machine, s app.Status) statusResult {
 func verdictText(h daemon.Headline) string {
 	text := h.Symbol() + " " + h.String()
 	for _, step := range h.Hint {
-		text += "\n  " + human.Line(step.String())
+		text += "\n  " + step.String()
 	}
 	return text
 }
@@ -129,7 +129,7 @@ func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
 	}
 	if health := s.EndpointHealth; health != nil && len(health.BackupAdvice()) > 0 {
-		fmt.Fprintf(t, "  ○ %s\n", human.Line(health.BackupAdvice().Line()))
+		fmt.Fprintf(t, "  ○ %s\n", health.BackupAdvice().Line())
 	}
 	printProblems(t, slices.Concat(s.OtherProblems(), s.Passed))
 	return t.Flush()
@@ -174,7 +174,7 @@ func printProblems(w io.Writer, all problem.List) {
 		}
 		fmt.Fprintf(w, "  %s %s\n", app.ToneOf(p).Mark(), human.Line(p.Text))
 		for _, step := range p.Hint {
-			fmt.Fprintf(w, "    %s\n", human.Line(step.String()))
+			fmt.Fprintf(w, "    %s\n", step.String())
 		}
 	}
 }

@@ -115,7 +115,7 @@ func (c *cli) targetList(_ context.Context, m *machine.Machine, _ []string) erro
 		if t.Disk != "" {
 			where = fmt.Sprintf("in its folder %q", where)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, t.Kind(), human.Printable(where))
+		fmt.Fprintf(w, "%s\t%s\t%s\n", t.Name, t.Kind(), human.Line(where))
 	}
 	return errors.Join(c.emitJSON(list), w.Flush())
 }

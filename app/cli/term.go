@@ -66,11 +66,31 @@ func (c *cli) printError(err error) {
 	if c.supportsEscapes() && os.Getenv("NO_COLOR") == "" {
 		mark = "\x1b[1;31m✗\x1b[0m"
 	}
-	fmt.Fprintf(c.err, "%s %s\n", mark, human.Printable(human.Sentence(err.Error())))
+	for _, line := range errorLines(err) {
+		fmt.Fprintf(c.err, "%s %s\n", mark, human.Sentence(line))
+	}
 	_, remedy := app.Explain(err)
 	for _, step := range remedy {
-		fmt.Fprintf(c.err, "  %s\n", human.Printable(step.String()))
+		fmt.Fprintf(c.err, "  %s\n", step)
 	}
+}
+
+// errorLines returns a line for each of the errors that [errors.Join] has combined in err. Any other line break may come
+// from a file name.
+func errorLines(err error) []string {
+	whole := human.Line(err.Error())
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		var lines []string
+		for _, part := range joined.Unwrap() {
+			lines = append(lines, errorLines(part)...)
+		}
+
+		// A format with several %w verbs also wraps a list, but has a text of its own.
+		if strings.Join(lines, " ") == whole {
+			return lines
+		}
+	}
+	return []string{whole}
 }
 
 // supportsEscapes reports whether messages go to a terminal that understands escape codes.

@@ -121,7 +121,7 @@ func displayPath(path string) string {
 	if path == "~" {
 		return homeName
 	}
-	return human.Printable(strings.TrimPrefix(path, "~/"))
+	return human.Line(strings.TrimPrefix(path, "~/"))
 }
 
 // terminalWords matches what [plainWords] replaces: the "~" or "~/" with which a path begins. It also matches quoted text,

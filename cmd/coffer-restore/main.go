@@ -322,7 +322,8 @@ func restoreEarlier(ctx context.Context, all diskContents, to string) (failed in
 		}
 		sayProblems(result)
 		failed += len(result.Failed)
-		say("! %s\n  The folder as it was before is in %s.", e.text, dir)
+		say("! %s", e.text)
+		say("  The folder as it was before is in %s.", dir)
 	}
 	return failed, nil
 }
@@ -384,11 +385,11 @@ func (r *restorer) eraseProgress() {
 }
 
 // say prints a line, sanitizing it because file names come from the backups.
-func say(format string, args ...any) { fmt.Println(human.Printable(fmt.Sprintf(format, args...))) }
+func say(format string, args ...any) { fmt.Println(human.Line(fmt.Sprintf(format, args...))) }
 
 // sayError writes an error, and what to do about it.
 func sayError(err error) {
-	say("%s", strings.TrimSpace("✗ "+human.Sentence(err.Error())+" "+errhint.Of(err).String()))
+	say("%s", strings.TrimSpace("✗ "+human.Sentence(err.Error())+" "+errhint.Of(err).Join(" ")))
 }
 
 // ask reads a line.

@@ -59,9 +59,6 @@ func (a Action) KeepSudo() Action {
 	return a
 }
 
-// And chains two actions with the shell's &&, so that the argument runs only if the receiver succeeds.
-func (a Action) And(next Action) Action { return Shell(a.String() + " && " + next.String()) }
-
 // IsZero reports whether there is no action.
 func (a Action) IsZero() bool { return a.usage == "" }
 
@@ -89,7 +86,7 @@ func (a Action) Name() string {
 	return strings.Join(words, " ")
 }
 
-// String returns the command line, quoted for a POSIX shell.
+// String returns the command line, quoted for the user's shell.
 func (a Action) String() string {
 	line := a.usage
 	if !a.literal {
@@ -144,7 +141,7 @@ func quote(placeholder, arg string) string {
 	case "ID":
 		arg = arg[:min(len(arg), shortID)]
 	}
-	return human.ShellWord(arg)
+	return human.ShellArg(arg)
 }
 
 // Option says which backups an action reads, how it opens them, or where it writes.
@@ -169,25 +166,25 @@ func To(dir string) Option { return Option{"to", human.ShellPath(dir)} }
 var Force = Option{flag: "force"}
 
 // From selects the backups of another machine.
-func From(host string) Option { return Option{"from", human.ShellWord(host)} }
+func From(host string) Option { return Option{"from", human.ShellArg(host)} }
 
 // Target selects a target by its name, or by its location if the machine is not set up.
-func Target(place string) Option { return Option{"target", human.ShellWord(place)} }
+func Target(place string) Option { return Option{"target", human.ShellArg(place)} }
 
 // PaperKey specifies the file that contains a paper key.
-func PaperKey(file string) Option { return Option{"paper-key", human.ShellWord(file)} }
+func PaperKey(file string) Option { return Option{"paper-key", human.ShellArg(file)} }
 
 // Card returns the --card option. The file must contain the text of the recovery card, which is needed along with the
 // password.
-func Card(file string) Option { return Option{"card", human.ShellWord(file)} }
+func Card(file string) Option { return Option{"card", human.ShellArg(file)} }
 
 // PasswordFile specifies the file that contains a password.
-func PasswordFile(file string) Option { return Option{"password-file", human.ShellWord(file)} }
+func PasswordFile(file string) Option { return Option{"password-file", human.ShellArg(file)} }
 
 // AsOf returns the --as-of option, which ignores backups stored after the given time. It serves to exclude backups
 // that an attacker may have made.
-func AsOf(time string) Option { return Option{"as-of", human.ShellWord(time)} }
+func AsOf(time string) Option { return Option{"as-of", human.ShellArg(time)} }
 
 // Empty returns the --empty option of the container image. It confirms that the backup target at location is expected
 // to be empty, because it is new or has lost its data.
-func Empty(location string) Option { return Option{"empty", human.ShellWord(location)} }
+func Empty(location string) Option { return Option{"empty", human.ShellArg(location)} }

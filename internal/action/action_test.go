@@ -11,7 +11,7 @@ func TestString(t *testing.T) {
 		"sudo coffer target edit 'my bucket'":          EditTarget.For("my bucket").AsRoot(),
 		"coffer forget 01234567 abcdef01":              Forget.For("0123456789", "abcdef0123"),
 		"coffer restore /a --at ID --exact --from old": RestoreExact.For("/a").With(From("old")),
-		"echo A  B && coffer off":                      Shell("echo A  B").And(TurnOff),
+		"echo A  B":                                    Shell("echo A  B"),
 	} {
 		if got := a.String(); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"coffer/internal/action"
+	"coffer/internal/human"
 )
 
 // Step is one piece of advice: a sentence, an action, or an action with the words that introduce it.
@@ -27,7 +28,7 @@ func (s Step) Lead() string {
 // String returns the step as a single line, with its action as a command.
 func (s Step) String() string {
 	line := strings.TrimSpace(s.Lead() + " " + s.Action.String())
-	return strings.ReplaceAll(line, "\n", " ")
+	return human.Line(line)
 }
 
 // Hint is a list of steps. Its methods never modify it, so hints can be shared:

@@ -53,13 +53,14 @@ func (t Tone) Mark() string {
 // String returns the message as a terminal shows it: a mark and the text, and then each step on an indented line.
 func (m Message) String() string {
 	var lines []string
+	text := human.Line(m.Text)
 	switch mark := m.Tone.Mark(); {
 	case mark != "":
-		lines = append(lines, mark+" "+m.Text)
+		lines = append(lines, mark+" "+text)
 	case m.Tone == Detail:
-		lines = append(lines, "  "+m.Text)
+		lines = append(lines, "  "+text)
 	case m.Tone != Next:
-		lines = append(lines, m.Text)
+		lines = append(lines, text)
 	}
 	for _, step := range m.Hint {
 		lines = append(lines, "  "+step.String())
@@ -103,7 +104,7 @@ func (t *Terminal) Ask(ctx context.Context, s Screen) (Answer, error) {
 
 // introduce prints everything that precedes the first prompt.
 func (t *Terminal) introduce(s Screen) {
-	if heading := strings.TrimSpace(s.Title + "\n" + s.Text); heading != "" {
+	if heading := strings.TrimSpace(human.Line(s.Title) + "\n" + s.Text); heading != "" {
 		t.println("\n" + heading)
 	}
 
@@ -203,7 +204,7 @@ func (t *Terminal) list(s Screen) (values []string) {
 		if len(remarks) > 0 {
 			line += "  (" + strings.Join(remarks, ", ") + ")"
 		}
-		t.println(line)
+		t.println(human.Line(line))
 	}
 
 	if s.Back {

@@ -2,7 +2,6 @@
 package human
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -117,36 +116,4 @@ func Folder(name string) string {
 		return "Home"
 	}
 	return name
-}
-
-// ShellPath escapes path for pasting into a shell, leaving a leading "~" to be expanded. Under sudo it spells out
-// root's home directory, because the user's shell would expand "~" to their own.
-func ShellPath(path string) string {
-	inHome := path == "~" || strings.HasPrefix(path, "~/")
-	if inHome && os.Getenv("SUDO_USER") != "" && os.Getenv("HOME") == "/root" {
-		path = "/root" + path[1:]
-	}
-
-	var b strings.Builder
-	for i, r := range path {
-		// A shell drops a newline that follows a backslash.
-		if r == '\n' {
-			b.WriteString(`$'\n'`)
-			continue
-		}
-		if strings.ContainsRune(" \t\\'\"`$&|;<>()[]{}*?!#", r) || (r == '~' && i > 0) {
-			b.WriteByte('\\')
-		}
-		b.WriteRune(r)
-	}
-	return Printable(b.String())
-}
-
-// ShellWord quotes s for a shell if necessary.
-func ShellWord(s string) string {
-	const harmless = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._:-+,@"
-	if s != "" && strings.Trim(s, harmless) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }

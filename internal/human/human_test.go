@@ -2,6 +2,7 @@ package human
 
 import (
 	"math"
+	"os/exec"
 	"testing"
 	"time"
 )
@@ -67,6 +68,34 @@ func TestShellPath(t *testing.T) {
 		t.Setenv("SUDO_USER", sudoUser)
 		if got := ShellPath("~/a b\nc"); got != want {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestPastedArgumentKeepsItsValue(t *testing.T) {
+	for _, name := range []string{"a\nb", "a\tb", "\x1b[2J", "\xff", "\u202e", "~root", "$(id) 'é' `id`;"} {
+		for _, quoted := range []string{ShellPath(name), ShellArg(name)} {
+			got, err := exec.Command("bash", "-c", "printf %s "+Line(quoted)).Output()
+			if err != nil || string(got) != name {
+				t.Errorf("%s is read as %q, want %q: %v", quoted, got, name, err)
+			}
+		}
+	}
+}
+
+func TestWindowsArg(t *testing.T) {
+	for s, want := range map[string]string{
+		`D:\Photos`:      `D:\Photos`,
+		`~/My Photos`:    `"~/My Photos"`,
+		`D:\Tom & Jo's`:  `"D:\Tom & Jo's"`,
+		`D:\a b\`:        `"D:\a b\\"`,
+		`a,b`:            `"a,b"`,
+		`~/$(calc) 100%`: `'~/$(calc) 100%'`,
+		`$(calc) & calc`: `NAME`,
+		`’;calc;”;calc;`: `NAME`,
+	} {
+		if got := windowsArg(s); got != want {
+			t.Errorf("%s: got %s, want %s", s, got, want)
 		}
 	}
 }

@@ -30,15 +30,19 @@ func Sentence(s string) string {
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		control := unicode.IsControl(r) && r != '\n' && r != '\t'
-		if control || unicode.Is(unicode.Bidi_Control, r) {
+		if control || unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp) {
 			return unicode.ReplacementChar
 		}
 		return r
 	}, s)
 }
 
-// Line is like [Printable], but also replaces line breaks and tabs, so that a name cannot add lines to a report.
-func Line(s string) string { return strings.NewReplacer("\n", " ", "\t", " ").Replace(Printable(s)) }
+// Line is like [Printable], but also replaces line breaks and tabs, so that a name cannot add lines to a report. Every
+// text that may contain a path is displayed through it. The front ends apply it to whole messages, hints and errors,
+// because a path can also arrive inside an error of the operating system.
+func Line(s string) string { return blanks.Replace(Printable(s)) }
+
+var blanks = strings.NewReplacer("\n", " ", "\t", " ")
 
 // And joins words, as in "Ben, Clara and Emma".
 func And(words []string) string {

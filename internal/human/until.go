@@ -37,8 +37,12 @@ func parseAgo(s string) (n int, unit string) {
 
 // ParseUntil parses a time as coffer prints it, such as "18:40", "yesterday", "Thursday 18:40", "3 December 14:02",
 // "5 minutes ago" or "2026-12-03", and returns the end of that period: for "yesterday", the last instant of the day.
-// If s omits the year or the day, the most recent match is used.
+// If s omits the year or the day, the most recent match is used. An RFC 3339 time, as in JSON output, is exact.
 func ParseUntil(s string, now time.Time) (time.Time, error) {
+	if at, err := time.Parse(time.RFC3339, s); err == nil {
+		return at, nil
+	}
+
 	words := strings.Fields(strings.ToLower(s))
 	switch n, unit := parseAgo(strings.Join(words, " ")); unit {
 	case "m":

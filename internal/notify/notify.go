@@ -20,6 +20,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
+	"coffer/internal/human"
 	"coffer/internal/problem"
 )
 
@@ -83,7 +84,7 @@ func message(settings *config.Settings, n Notice) Message {
 		if !settings.Notify.Details {
 			p = problem.Problem{Kind: p.Kind, Severity: p.Severity, Since: p.Since, Text: p.Anonymized, Anonymized: p.Anonymized}
 		}
-		line := p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
+		line := human.Line(p.Text) + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
 		switch {
 		case n.Change == Resolved:
 			// A phone may show the text without its title.

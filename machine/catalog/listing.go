@@ -190,7 +190,7 @@ func (l Listing) forMachine(host string) (*Listing, error) {
 		return &l, nil
 	case len(named) > 0:
 		return nil, errhint.With(fmt.Errorf("%s: %w", t.Name, ErrSameHostName),
-			"If those backups are yours, add --from "+human.ShellWord(l.Host))
+			"If those backups are yours, add --from "+human.ShellArg(l.Host))
 	case host != "" && len(all) > 0:
 		return nil, errhint.With(fmt.Errorf("%s: %w %s", t.Name, ErrNoMachine, host),
 			"There are backups of "+strings.Join(l.Hosts, ", ")+".")
@@ -210,7 +210,7 @@ func ambiguousHostError(named []*Listing) error {
 	hint := "Choose one:"
 	for _, l := range named {
 		_, _, last := l.Totals()
-		hint += fmt.Sprintf("\n--from %s, last saved %s", human.ShellWord(l.Name), human.When(last, time.Now()))
+		hint += fmt.Sprintf("\n--from %s, last saved %s", human.ShellArg(l.Name), human.When(last, time.Now()))
 	}
 	return errhint.With(fmt.Errorf("%w %q", ErrAmbiguousHost, named[0].Host), hint)
 }

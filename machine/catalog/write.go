@@ -73,9 +73,7 @@ func (cat *Catalog) explainBrokenLink(link *osfs.BrokenLinkError, p PlanEntry, o
 		again = cat.restoreAction(action.RestoreBackup, o, p.Path, p.Snapshot.ID)
 	}
 
-	removeLink := action.Shell("rm " + human.ShellPath(config.FolderName(link.Link)))
-	hint := advice.Do("To keep the link, mount its disk or create its destination, then run", again).
-		Do("Or replace the link with a regular folder", removeLink.And(again))
+	hint := advice.Do("Mount the link's disk, create its destination or delete the link. Then", again)
 	return errhint.Advise(fmt.Errorf("%s was not restored: %w", name, link), hint)
 }
 
@@ -177,14 +175,10 @@ func missingParents(p PlanEntry) (parents []string) {
 
 // privateParentsNote reports directories that were created with mode 0700.
 func privateParentsNote(parents []string) report.Gap {
-	chmod := "chmod go+rx"
-	for _, dir := range parents {
-		chmod += " " + human.ShellPath(dir)
-	}
 	return report.Gap{
 		Kind: report.Private,
 		Text: fmt.Sprintf("Only you can open %s, which coffer had to create.", human.And(parents)),
-		Hint: advice.Do("If other users or services need access", action.Shell(chmod)),
+		Hint: advice.Say("Change the permissions if other users or services need access."),
 	}
 }
 
@@ -198,12 +192,13 @@ func madePrivate(p PlanEntry, path string) bool {
 	return err == nil && now.Mode&others == 0
 }
 
-// privateCopyNote reports a copy that lacks the original's mode; see [restore.Options.Private].
+// privateCopyNote reports a copy that lacks the original's mode; see [restore.Options.Private]. It suggests no
+// chmod, because the owner could replace the copy with a symlink before root runs the command.
 func privateCopyNote(path string, mode uint32) report.Gap {
 	return report.Gap{
 		Kind: report.Private,
 		Text: fmt.Sprintf("Only its owner can open %s, because other users can enter the folder around it.", path),
-		Hint: advice.Do("If they may read it", action.Shell(fmt.Sprintf("chmod %o %s", mode, human.ShellPath(path)))),
+		Hint: advice.Sayf("The original had the mode %o.", mode),
 	}
 }
 

@@ -461,7 +461,7 @@ func TestLostState(t *testing.T) {
 		t.Fatal(err)
 	}
 	const do = "mv ~/.config/coffer/coffer.toml ~/.config/coffer/coffer.toml.old"
-	if got := p.Coffer(cli.ExitFailed, "recover", "--paper-key", p.Home+".key"); !strings.Contains(got, do+" && coffer recover --no-files\n") {
+	if got := p.Coffer(cli.ExitFailed, "recover", "--paper-key", p.Home+".key"); !strings.Contains(got, do+"\n  coffer recover --no-files\n") {
 		t.Fatalf("got %s", got)
 	}
 	if err := os.Rename(p.Path(".config/coffer/coffer.toml"), p.Path(".config/coffer/coffer.toml.old")); err != nil {

@@ -79,8 +79,8 @@ func TestModesAboveRecoveredSources(t *testing.T) {
 	old.Check(os.RemoveAll(outside))
 
 	p, said := old.RecoverOnNewMachine(cli.ExitOK)
-	want := "chmod go+rx " + outside + " " + outside + "/sites\n"
-	if !strings.Contains(said, want) || strings.Count(said, "chmod") != 1 {
+	want := "Only you can open " + outside + " and " + outside + "/sites,"
+	if !strings.Contains(said, want) || strings.Count(said, "Only you") != 1 || strings.Contains(said, "chmod") {
 		t.Errorf("want only the hint %q, got\n%s", want, said)
 	}
 	p.Coffer(cli.ExitOK, "restore", "~/srv/www/site", "--to", p.Path("copy"))

@@ -1,0 +1,34 @@
+package cli_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"coffer/app/cli"
+	"coffer/test/clitest"
+)
+
+func TestNameAddsNoLine(t *testing.T) {
+	const name = "a\nforged"
+	p := clitest.NewSetUpUser(t)
+	p.Write(name, "text")
+	for _, args := range [][]string{
+		{"backup", "--dry-run"}, {"backup"}, {"history"}, {"find", "forged"}, {"purge", "~/" + name},
+		{"restore", "~/" + name, "--to", t.TempDir()}, {"restore", "~/" + name + "/absent"}, {"add", "~/" + name + "/absent"},
+	} {
+		out, _ := p.Cmd(args...).CombinedOutput()
+		if len(out) == 0 || strings.Contains(string(out), "\nforged") {
+			t.Errorf("coffer %q:\n%s", args, out)
+		}
+	}
+}
+
+func TestAtAcceptsTimeFromJSON(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.SaveLetter("first")
+	var history []struct{ Time string }
+	p.Check(json.Unmarshal([]byte(p.Coffer(cli.ExitOK, "history", "--json")), &history))
+	p.SaveLetter("second")
+	p.WantOutput("first", cli.ExitOK, "restore", "~/letter", "--at", history[0].Time, "--to", "-")
+}
