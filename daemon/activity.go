@@ -10,6 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/internal/advice"
 	"coffer/internal/durable"
 )
 
@@ -19,15 +20,22 @@ const (
 	keptPaths    = 100  // number of paths that an event lists
 )
 
+// storedEvent is a line of the activity log.
+type storedEvent struct {
+	Event
+	Hint advice.Stored `json:"hint,omitempty"`
+}
+
 // loadBus returns a bus initialized with the activity log stored in dir, which holds the past events shown in the web
 // UI.
 func loadBus(dir string, log *zap.Logger) *bus {
 	b := &bus{file: filepath.Join(dir, "activity.jsonl"), log: log, subs: make(map[chan Event]struct{})}
 	data, _ := os.ReadFile(b.file) // without the file, the list is empty
 	for line := range bytes.Lines(data) {
-		var e Event
+		var e storedEvent
 		if json.Unmarshal(line, &e) == nil { // incomplete lines are ignored
-			b.events = append(b.events, e)
+			e.Event.Hint = advice.Hint(e.Hint)
+			b.events = append(b.events, e.Event)
 		}
 	}
 	return b
@@ -78,7 +86,7 @@ func encodeLines(events []Event) []byte {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	for _, e := range events {
-		_ = enc.Encode(e) // never fails for an Event
+		_ = enc.Encode(storedEvent{e, advice.Stored(e.Hint)}) // never fails for an Event
 	}
 	return b.Bytes()
 }

@@ -27,7 +27,7 @@ const (
 type failureRecord struct {
 	Failures    int           `json:"failures,omitempty"`
 	Error       string        `json:"error,omitempty"` // of the last failure, as the fields below
-	Hint        advice.Hint   `json:"hint,omitempty"`
+	Hint        advice.Stored `json:"hint,omitempty"`
 	Cause       problem.Cause `json:"cause,omitempty"`
 	FoundDamage bool          `json:"found,omitempty"` // it was a [upkeep.DamageError]
 }
@@ -38,7 +38,7 @@ func (f *failureRecord) add(err error) time.Duration {
 	*f = failureRecord{
 		Failures:    f.Failures + 1,
 		Error:       truncateError(err),
-		Hint:        errhint.Of(err),
+		Hint:        advice.Stored(errhint.Of(err)),
 		FoundDamage: errors.As(err, new(upkeep.DamageError)),
 	}
 
@@ -55,7 +55,7 @@ func (f *failureRecord) add(err error) time.Duration {
 		f.Cause = problem.CauseDump
 	case errors.Is(err, report.ErrVersion):
 		f.Cause = problem.CauseNewer
-		f.Hint = report.UpdateHint
+		f.Hint = advice.Stored(report.UpdateHint)
 	}
 
 	// The shift is limited, so that it cannot overflow.

@@ -210,7 +210,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 		p.Hint = b.Hint
 		p.After = failingGrace
 		if b.cause == problem.CauseFull {
-			p.Hint = advice.Say(human.Sentence(b.Error)).Then(b.Hint)
+			p.Hint = b.Hint.Say(human.Sentence(b.Error))
 		}
 		if b.cause == problem.CauseFull || b.cause == problem.CauseReadOnly {
 			p.Text = fmt.Sprintf("%q is %s%s.", t.Name, b.cause, upToDateTargetSuffix(st, now))
@@ -340,7 +340,8 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 			Folder:     f.Name,
 			Anonymized: "files cannot be read",
 			Text:       fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), human.Folder(f.Name)),
-			Hint:       advice.Do("List them", action.BackUp.For(f.Name)),
+			Hint: advice.Do("Close the programs that use them, make them readable, or exclude them. To list them",
+				action.ListUnreadable.For(f.Name)),
 		}
 
 		// A locked file is saved when its program ends, so the user need not act.

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -9,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/action"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/notify"
 	"coffer/internal/problem"
 )
@@ -152,4 +155,18 @@ func TestUnsentMessageSurvivesRestart(t *testing.T) {
 	if atWebhook.Load() != 1 || atNtfy.Load() != 1 {
 		t.Errorf("the webhook got %d messages, and ntfy %d; want 1 each", atWebhook.Load(), atNtfy.Load())
 	}
+}
+
+func TestHintKeepsActionsAfterRestart(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		denied := func(b fixture, _ *setup) { b.home.failure = errhint.Do(errors.New("denied"), "", action.EditTarget) }
+		b := startFixture(t, state, denied, testFolder("docs"))
+		time.Sleep(10 * time.Second)
+		b.stop()
+
+		b = startFixture(t, state, nil, testFolder("docs"))
+		if !b.at(0).Hint.Offers(action.EditTarget) || !b.Activity()[0].Hint.Offers(action.EditTarget) {
+			t.Errorf("the status has %#v, and the activity %#v", b.at(0).Hint, b.Activity())
+		}
+	})
 }

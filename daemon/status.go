@@ -277,7 +277,7 @@ func folderStatus(f config.Folder, records []backupRecord) FolderStatus {
 func (r backupRecord) status(folder string) BackupStatus {
 	return BackupStatus{
 		Folder: folder, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot,
-		Failures: r.Failures, Error: r.Error, Hint: r.Hint,
+		Failures: r.Failures, Error: r.Error, Hint: advice.Hint(r.Hint),
 		cause: r.Cause, used: r.Used,
 	}
 }

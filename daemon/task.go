@@ -223,7 +223,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		r.LastRun = now
 		e.Kind = TaskFailed
 		e.Error = r.Error
-		e.Hint = r.Hint
+		e.Hint = advice.Hint(r.Hint)
 		if r.FoundDamage {
 			// The task completed and found damage, so it keeps its regular interval.
 			r.recordSubset(result.Subset, subsetDamaged)
@@ -365,7 +365,7 @@ func (r taskRecord) status(task string) TaskStatus {
 		Result:           r.Result,
 		Dumps:            r.Dumps,
 		Error:            r.Error,
-		Hint:             r.Hint,
+		Hint:             advice.Hint(r.Hint),
 		foundDamage:      r.FoundDamage,
 		foundNewerFormat: r.Cause == problem.CauseNewer,
 	}

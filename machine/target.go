@@ -371,11 +371,12 @@ func (t *Target) Explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, upstream.ErrDenied):
-		return errhint.Do(upstream.ErrDenied, "Enter a new one", action.EditTarget.For(t.Name))
+		return errhint.Do(upstream.ErrDenied, "Create a new one at your provider, and enter it", action.EditTarget.For(t.Name))
 	case errors.Is(err, s3.ErrNoAccessKey):
 		return errhint.Do(err, "Enter one", action.EditTarget.For(t.Name))
 	case errors.Is(err, upstream.ErrFull) && t.Kind() == "bucket":
-		return errhint.Do(err, "Raise the storage limit at the provider, or add another target", action.AddTarget)
+		return errhint.Advise(err, advice.Do("Raise the storage limit at the provider, or see what you can delete",
+			action.MakeRoom.For(t.Name)))
 	case errors.Is(err, upstream.ErrFull):
 		return errhint.Advise(err, FullHint(t.Name))
 	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():

@@ -61,6 +61,8 @@ func linkButton(a action.Action) button {
 		return button{Text: "Show the overview", Link: "/"}
 	case a.Is(action.ShowHistory):
 		return button{Text: "Show the activity", Link: "/activity"}
+	case a.Is(action.ListUnreadable):
+		return button{Text: "See which", Link: "/activity"}
 	case a.Is(action.Restore), a.Is(action.RestoreAt):
 		return button{Text: "Show the files", Link: link("/files", "path", path)}
 	case a.Is(action.Find) && path != "":

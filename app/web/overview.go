@@ -35,7 +35,6 @@ type overviewView struct {
 
 	Attack    *attack         // it takes the place of the headline
 	Worst     problem.Problem // the problem in the headline
-	Remedy    remedy          // for Worst
 	Others    problem.List
 	Reminders []report.Gap
 	Deletions []change.Deletion // newest first
@@ -69,7 +68,6 @@ func (w *Web) overview(*http.Request) (page, error) {
 		b.Others = st.Problems
 	case b.Headline.State == "problem":
 		b.Worst = st.Problems[0]
-		b.Remedy = w.remedyFor(b.Worst, st.Targets)
 		b.Headline.Text = cmp.Or(b.Worst.Summary, b.Headline.Text)
 		b.Headline.Detail = human.Sentence(b.Worst.Reason)
 	default:
@@ -111,6 +109,12 @@ func (o overviewView) CanBackUp() bool {
 		return b.State != "running" && (b.Failures > 0 || b.Reason == daemon.ReasonSchedule || b.Reason == daemon.ReasonHeld || !b.Changed.IsZero())
 	}
 	return slices.ContainsFunc(o.Targets, func(t daemon.TargetStatus) bool { return t.Online && slices.ContainsFunc(t.Backups, waits) })
+}
+
+// CanRetry reports whether another backup may end the worst problem.
+func (o overviewView) CanRetry() bool {
+	kinds := []problem.Kind{problem.Failing, problem.Unreadable, problem.CommandFailed, problem.Busy}
+	return slices.Contains(kinds, o.Worst.Kind)
 }
 
 // Advice returns the steps of the headline's hint, except for the one that has a button of its own.

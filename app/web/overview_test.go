@@ -254,7 +254,7 @@ func TestOverviewSuggestsOneThing(t *testing.T) {
 	_, u := s.serveFlows(t, ordinaryUser, append([]ask.Offer{room, move}, offers...)...)
 	for state, want := range map[string]string{
 		"ok": "Get files back", "paused": "Resume now", "empty": "Back up all my files",
-		"access": `value="target edit"`, "full": `value="room"`, "missing": "Get it back",
+		"access": `value="target edit"`, "full": `value="room"`, "missing": "Show the files",
 	} {
 		s.fakeService.set(state)
 		u.get("/")

@@ -285,12 +285,14 @@ func fakeStatus(name string, now time.Time) daemon.Status {
 		bucket.Backups[0].Failures, bucket.Saved = 3, ago(74*time.Hour)
 		p := problem.Problem{ID: "failing:anna-backups", Target: "anna-backups", Hint: advice.Do("Enter a new one", action.EditTarget.For("anna-backups")), Cause: "access"}
 		p = p.WithReason(`Nothing has reached "anna-backups" since Thursday 18:40`, "the access key was rejected")
-		st.Problems = problem.List{p, {Kind: "unreadable", Text: "3 files in ~ cannot be read.", Hint: advice.Do("List them", action.BackUp.For("'~'"))}}
+		st.Problems = problem.List{p, {Kind: "unreadable", Text: "3 files in ~ cannot be read.", Hint: advice.Do("List them", action.ListUnreadable.For("~"))}}
 		st.Headline = daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
 	case "full", "missing":
 		p := problem.Problem{Folder: "/srv/photos", Text: "/srv/photos is missing on this computer.", Cause: problem.Cause(name)}
+		p.Hint = advice.Do("Get it back", action.Restore.For(p.Folder))
 		if st.Folders[1].Missing = name == "missing"; name == "full" {
 			disk.Free, p.Text = 2e6, `"Backup" is full.`
+			p.Hint = machine.FullHint("Backup")
 		}
 		st.Problems, st.Headline = problem.List{p}, daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, ".")}
 	case "ransomware":

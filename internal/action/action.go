@@ -6,6 +6,7 @@
 package action
 
 import (
+	"encoding/json"
 	"os"
 	"slices"
 	"strings"
@@ -188,3 +189,37 @@ func AsOf(time string) Option { return Option{"as-of", human.ShellArg(time)} }
 // Empty returns the --empty option of the container image. It confirms that the backup target at location is expected
 // to be empty, because it is new or has lost its data.
 func Empty(location string) Option { return Option{"empty", human.ShellArg(location)} }
+
+// stored is the JSON form of an [Action]. It includes the command line, so an action that a later version has dropped can
+// still be shown as a command.
+type stored struct {
+	Usage   string      `json:"usage"`
+	Purpose string      `json:"purpose,omitempty"`
+	Args    []string    `json:"args,omitempty"`
+	Options [][2]string `json:"options,omitempty"` // flags and their values
+	Literal bool        `json:"literal,omitempty"`
+	Sudo    bool        `json:"sudo,omitempty"`
+}
+
+// MarshalJSON implements [json.Marshaler].
+func (a Action) MarshalJSON() ([]byte, error) {
+	s := stored{Usage: a.usage, Purpose: a.purpose, Args: a.args, Literal: a.literal, Sudo: a.sudo}
+	for _, o := range a.options {
+		s.Options = append(s.Options, [2]string{o.flag, o.value})
+	}
+	return json.Marshal(s)
+}
+
+// UnmarshalJSON implements [json.Unmarshaler].
+func (a *Action) UnmarshalJSON(data []byte) error {
+	var s stored
+	if err := json.Unmarshal(data, &s); err != nil {
+		return err
+	}
+
+	*a = Action{usage: s.Usage, purpose: s.Purpose, args: s.Args, literal: s.Literal, sudo: s.Sudo}
+	for _, o := range s.Options {
+		a.options = append(a.options, Option{o[0], o[1]})
+	}
+	return nil
+}

@@ -27,6 +27,7 @@ var (
 	Exclude            = Action{usage: "coffer exclude [PATTERN]"}
 	ExcludeIn          = Action{usage: "coffer exclude --folder PATH PATTERN"}
 	BackUp             = Action{usage: "coffer backup [PATH]"}
+	ListUnreadable     = Action{usage: "coffer backup PATH", purpose: "unreadable"}
 	Reread             = Action{usage: "coffer backup --reread PATH"}
 	Pause              = Action{usage: "coffer pause"}
 	Resume             = Action{usage: "coffer pause off"}

@@ -2,6 +2,7 @@
 package advice
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,8 +13,8 @@ import (
 
 // Step is one piece of advice: a sentence, an action, or an action with the words that introduce it.
 type Step struct {
-	Text   string // before an action, it lacks the final colon
-	Action action.Action
+	Text   string        `json:"text,omitempty"` // before an action, it lacks the final colon
+	Action action.Action `json:"action,omitzero"`
 }
 
 // Lead returns the text to print before the step's command. It appends a colon, unless the text is empty or a question,
@@ -35,7 +36,7 @@ func (s Step) String() string {
 //
 //	advice.Do("Get it back", action.Restore.For(path)).Say("Then start the app again.")
 //
-// In JSON, a hint is a string with one step per line. Decoding therefore keeps its text, but not its actions.
+// In JSON, a hint is a string with one step per line. That loses its actions, so state files use [Stored].
 type Hint []Step
 
 // Say returns a hint without an action. It is empty if text is empty.
@@ -116,4 +117,15 @@ func (h Hint) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
 func (h *Hint) UnmarshalText(text []byte) error {
 	*h = Lines(string(text))
 	return nil
+}
+
+// Stored is a [Hint] whose JSON is a list of steps, so that it keeps its actions.
+type Stored Hint
+
+// UnmarshalJSON implements [json.Unmarshaler]. It also reads the strings that 1.0.0-rc.3 has stored.
+func (s *Stored) UnmarshalJSON(data []byte) error {
+	if strings.HasPrefix(string(data), `"`) {
+		return json.Unmarshal(data, (*Hint)(s))
+	}
+	return json.Unmarshal(data, (*[]Step)(s))
 }

@@ -2,6 +2,7 @@ package advice
 
 import (
 	"encoding/json"
+	"errors"
 	"slices"
 	"testing"
 
@@ -28,5 +29,21 @@ func TestSharedHintStaysUnchanged(t *testing.T) {
 	one, two := shared.Say("One."), shared.Say("Two.")
 	if one.Line() != "First. · One." || two.Line() != "First. · Two." {
 		t.Errorf("got %q and %q", one, two)
+	}
+}
+
+func TestStoredHint(t *testing.T) {
+	restore := action.RestoreUnrestored.With(action.From("old"))
+	hint := Do("Get it", restore.For("/a b").AsRoot()).Do("", action.Shell("ls  A")).Say("Done.")
+	var stored Stored
+	for _, form := range []any{hint, Stored(hint)} {
+		data, err := json.Marshal(form)
+		stored = nil
+		if err := errors.Join(err, json.Unmarshal(data, &stored)); err != nil || Hint(stored).String() != hint.String() {
+			t.Errorf("%s is read as %q: %v", data, stored, err)
+		}
+	}
+	if !Hint(stored).Offers(restore) {
+		t.Error("the action is lost")
 	}
 }

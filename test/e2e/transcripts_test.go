@@ -87,7 +87,7 @@ Where should the backups go?`)
 	anna.Sh("echo expired >secrets/anna-backups-*.secret-key")
 	anna.Start("cofferd")
 	anna.waitForTranscript(1, `! Nothing has reached "anna-backups" since today …: the access key was rejected.
-  Enter a new one: coffer target edit anna-backups
+  Create a new one at your provider, and enter it: coffer target edit anna-backups
 
   ~  … B
 
