@@ -272,7 +272,7 @@ func targetsContaining(
 			gaps = append(gaps, report.Gap{
 				Kind: report.Offline,
 				Text: fmt.Sprintf("%q %s, and may still hold %s.", t.Name, offlineReason(t), name),
-				Hint: advice.Say("Connect it and repeat the removal.").Say(report.KeepUnpluggedAdvice),
+				Hint: advice.Say("Connect it and repeat the removal."),
 			})
 		case err != nil:
 			gaps = append(gaps, gapFromError(report.NotRead, fmt.Errorf("%q may still hold %s: %w", t.Name, name, err)))

@@ -28,7 +28,7 @@ const (
 
 	failingGrace        = time.Hour           // a target may fail for this time before anybody is notified
 	offlineGrace        = 7 * 24 * time.Hour  // a disk may be unplugged for this time,
-	offlineGraceIfSaved = 30 * 24 * time.Hour // or for this time, if another target is up to date
+	offlineGraceIfSaved = 30 * 24 * time.Hour // or for this time, if another target is up to date or has a later backup
 	noBackupGrace       = 3 * 24 * time.Hour  // a target may get no backups for this time
 	stuckGrace          = 24 * time.Hour      // a backup may make no progress for this time, as with a huge file
 	growthGrace         = time.Hour           // a problem that grows is announced again after this time
@@ -186,7 +186,10 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 			_, ok := savedAt(st, f.Name, now, (*BackupStatus).upToDate)
 			return !ok
 		})
-		if allSaved {
+
+		// Of disks that take turns, only the one that was used last is expected back soon.
+		relieved := slices.ContainsFunc(st.Targets, func(other TargetStatus) bool { return other.lastBackup().After(t.lastBackup()) })
+		if allSaved || relieved {
 			limit = offlineGraceIfSaved
 		}
 
@@ -265,6 +268,16 @@ func (t TargetStatus) UpToDate(now time.Time) bool {
 // folders are blamed on those folders rather than on the target.
 func (t *TargetStatus) hasWorkingBackup() bool {
 	return slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return b.Failures == 0 && !b.Saved.IsZero() })
+}
+
+// lastBackup returns the time of the target's latest backup of any folder.
+func (t *TargetStatus) lastBackup() (last time.Time) {
+	for _, b := range t.Backups {
+		if b.Saved.After(last) {
+			last = b.Saved
+		}
+	}
+	return last
 }
 
 // damage returns the first task that has found damage, or nil.
@@ -437,7 +450,9 @@ func (d *Daemon) notifyProblems(st *Status) {
 		if len(about) == 0 {
 			continue
 		}
-		for _, p := range about {
+		var caution report.Caution
+		for i, p := range about {
+			about[i].Hint = caution.Once(p.Hint)
 			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text),
 				zap.String("hint", p.Hint.Line()))
 			d.events.publish(Event{

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -12,9 +13,11 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/notify"
 	"coffer/internal/problem"
+	"coffer/test/need"
 )
 
 // A full disk is one problem, also if a small folder still fits. The text says whether another target has everything.
@@ -168,5 +171,35 @@ func TestHintKeepsActionsAfterRestart(t *testing.T) {
 		if !b.at(0).Hint.Offers(action.EditTarget) || !b.Activity()[0].Hint.Offers(action.EditTarget) {
 			t.Errorf("the status has %#v, and the activity %#v", b.at(0).Hint, b.Activity())
 		}
+	})
+}
+
+// Two disks are swapped every fortnight, and the one at home is plugged in for an hour every other day.
+func TestRotatingDisksAreQuiet(t *testing.T) {
+	need.Slow(t)
+	const days = 30
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		disks := []disk.Disk{usbDisk, usbDisk}
+		disks[0].UUID = "5678-ABCD"
+		b := startFixture(t, state, func(b fixture, c *setup) {
+			bothTargets(b, c)
+			c.targets[0].Disk = disks[0].UUID
+		}, testFolder("docs"))
+
+		for day := 0; day < days; day += 2 {
+			atHome := day / 14 % 2
+			b.disks.plug(disks[atHome])
+			time.Sleep(time.Hour)
+			b.disks.plug()
+			b.change("/docs/letter")
+			time.Sleep(47 * time.Hour)
+
+			name := b.setup.targets[atHome].Name
+			b.notices.want(t, fmt.Sprintf("news: Backing up to %q. Keep it plugged in.", name), fmt.Sprintf("news: Done. You can unplug %q.", name))
+		}
+
+		// A week without any backup is reported, but only for the disk at home.
+		time.Sleep(6 * 24 * time.Hour)
+		b.notices.want(t, "problem: away:home")
 	})
 }

@@ -410,7 +410,7 @@ func mountCommand(device string) string {
 // hint explains how to bring back a target whose disk is not mounted or whose folder is missing.
 func (t *TargetStatus) hint() advice.Hint {
 	if t.MountCommand != "" {
-		return advice.Do("Mount it", action.Shell(t.MountCommand)).Say(report.KeepUnpluggedAdvice)
+		return advice.Do("Mount it", action.Shell(t.MountCommand))
 	}
 	if t.missing() {
 		return machine.MissingFolderHint(t.Name, t.Address)

@@ -11,7 +11,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -111,7 +110,7 @@ func (m *Machine) OutdatedCards(card client.Card) problem.List {
 	var f problem.List
 	for _, t := range m.Targets() {
 		if t.URL == "" && t.State().hasOutdatedCard(card) && !m.Settings.Vault.SeparateCard {
-			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)).Say(report.KeepUnpluggedAdvice),
+			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)),
 				"%q still has the old card", t.Name)
 		}
 	}

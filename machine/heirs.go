@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -37,7 +36,7 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 		}
 		if !t.Online() || !disk.Exists(t.Dir()) {
 			offlineErr = errhint.Advise(fmt.Errorf("%q is not plugged in", t.Name),
-				advice.Say("Plug in the disk and try again.").Say(report.KeepUnpluggedAdvice))
+				advice.Say("Plug in the disk and try again."))
 		} else if why := disk.WhyNotPortable(t.Dir()); why == "" {
 			all = append(all, t)
 		} else {

@@ -103,6 +103,6 @@ func (c *cli) heirsList(m *machine.Machine) error {
 		fmt.Fprintf(t, "  %s\t%s\n", human.Line(name), asked)
 	}
 
-	printProblems(t, s.Checks)
+	c.printProblems(t, s.Checks)
 	return errors.Join(c.emitJSON(s), t.Flush())
 }

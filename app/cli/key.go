@@ -117,6 +117,6 @@ func (c *cli) keyList(m *machine.Machine) error {
 		fmt.Fprintf(t, "%s\tsince %s\n", names[method.Kind], method.Since.Local().Format("2 January 2006"))
 	}
 
-	printProblems(t, append(checkup.Keys(m), sheet.Problems(m)...))
+	c.printProblems(t, append(checkup.Keys(m), sheet.Problems(m)...))
 	return errors.Join(c.emitJSON(all), t.Flush())
 }

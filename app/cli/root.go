@@ -11,6 +11,7 @@ import (
 
 	"coffer"
 	"coffer/app"
+	"coffer/backup/report"
 	"coffer/internal/config"
 )
 
@@ -28,6 +29,8 @@ type cli struct {
 
 	quiet bool        // --quiet
 	muted atomic.Bool // --quiet has hidden the last message, so its details are hidden, too
+
+	caution report.Caution
 }
 
 func newCLI(in *os.File, out, err io.Writer) *cli {

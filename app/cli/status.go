@@ -109,6 +109,7 @@ func verdictText(h daemon.Headline) string {
 
 // printStatus prints the verdict, the folders, the targets, the S3 endpoint and the other problems.
 func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
+	s.Headline.Hint = c.caution.Once(s.Headline.Hint)
 	fmt.Fprintf(c.out, "%s\n\n", human.Printable(verdictText(s.Headline)))
 
 	t := c.table()
@@ -131,7 +132,7 @@ func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 	if health := s.EndpointHealth; health != nil && len(health.BackupAdvice()) > 0 {
 		fmt.Fprintf(t, "  ○ %s\n", health.BackupAdvice().Line())
 	}
-	printProblems(t, slices.Concat(s.OtherProblems(), s.Passed))
+	c.printProblems(t, slices.Concat(s.OtherProblems(), s.Passed))
 	return t.Flush()
 }
 
@@ -167,13 +168,13 @@ func endpointLine(s app.Status, s3 *config.S3) string {
 }
 
 // printProblems lists the results of checks below a table.
-func printProblems(w io.Writer, all problem.List) {
+func (c *cli) printProblems(w io.Writer, all problem.List) {
 	for i, p := range all {
 		if i == 0 {
 			fmt.Fprintln(w)
 		}
 		fmt.Fprintf(w, "  %s %s\n", app.ToneOf(p).Mark(), human.Line(p.Text))
-		for _, step := range p.Hint {
+		for _, step := range c.caution.Once(p.Hint) {
 			fmt.Fprintf(w, "    %s\n", step.String())
 		}
 	}

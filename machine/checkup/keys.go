@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/human"
@@ -63,8 +62,7 @@ func Keys(m *machine.Machine) (found problem.List) {
 func oldKeyWarning(t *machine.Target) problem.Problem {
 	hint := advice.Do("It gets the new key with its next complete backup. If none is running", action.BackUp)
 	if t.Unplugged() {
-		hint = advice.Sayf(`Plug it in and leave it there until %s says "safe to remove".`, action.ShowStatus).
-			Say(report.KeepUnpluggedAdvice)
+		hint = advice.Sayf(`Plug it in and leave it there until %s says "safe to remove".`, action.ShowStatus)
 	}
 
 	text := "%q still has the old key, which also opens its new backups."

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"coffer/app/cli"
+	"coffer/backup/report"
 	"coffer/test/clitest"
 )
 
@@ -31,4 +32,14 @@ func TestAtAcceptsTimeFromJSON(t *testing.T) {
 	p.Check(json.Unmarshal([]byte(p.Coffer(cli.ExitOK, "history", "--json")), &history))
 	p.SaveLetter("second")
 	p.WantOutput("first", cli.ExitOK, "restore", "~/letter", "--at", history[0].Time, "--to", "-")
+}
+
+func TestRansomwareIsMentionedOnce(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.AddSecondTarget()
+	p.Sh("mv target away; mv second elsewhere")
+	out, _ := p.Cmd("backup").CombinedOutput()
+	if strings.Count(string(out), report.KeepUnpluggedAdvice) != 1 {
+		t.Errorf("with two offline targets, coffer says:\n%s", out)
+	}
 }
