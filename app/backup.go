@@ -212,7 +212,7 @@ func (a *App) backupInProcess(
 				return
 			}
 			if name == t.Name {
-				a.recordBackup(daemon.Attempt{Target: t, Folder: f.Name, StartedAt: started, Snapshot: s, Report: report, Err: t.Explain(err)})
+				a.recordBackup(daemon.Attempt{Target: t, Folder: f, StartedAt: started, Snapshot: s, Report: report, Err: t.Explain(err)})
 			}
 			if errors.Is(err, disk.ErrNotMounted) {
 				err = fmt.Errorf("%s is not backed up to %q: %w", f.Name, name, t.UnpluggedError())

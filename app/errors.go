@@ -123,8 +123,6 @@ var causes = []struct {
 	{seal.ErrVersion, Failed, advice.Say("Install a newer coffer.")},
 	{seal.ErrCorrupt, Damaged, advice.Do("", action.Repair)},
 	{report.ErrCorrupt, Damaged, advice.Do("", action.Repair)},
-	{report.ErrUnmounted, Failed,
-		advice.Say("Mount it. If it is meant to be empty, set allow_unmounted = true for the folder.")},
 	{backup.ErrBusy, Failed, advice.Do("Try again when it has finished", action.ShowStatus)},
 	{upstream.ErrDamaged, Damaged, advice.Do("", action.Repair)},
 	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.").Say(report.KeepUnpluggedAdvice)},

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"math/rand/v2"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"sync"
@@ -10,7 +11,10 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup/osfs"
+	"coffer/backup/tree"
 	"coffer/internal/calendar"
+	"coffer/internal/config"
 	"coffer/internal/ignore"
 )
 
@@ -61,6 +65,21 @@ func (f *folder) watches() bool {
 func (f *folder) missing() bool {
 	plain := len(f.config.Command) == 0 && f.config.Bucket == "" && f.config.Before == ""
 	return plain && f.daemon.config.missing(f.config.Path)
+}
+
+// mountPointOf returns the top of the file system that holds f; see [backupRecord.MountPoint].
+func mountPointOf(f config.Folder) string {
+	if !f.OnDisk() || config.OnShare(f.Path) {
+		return ""
+	}
+
+	dir := f.Path
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if e, err := osfs.Stat(dir); err == nil && e.Type == tree.Dir && e.Flags&tree.Mounted != 0 {
+			break
+		}
+	}
+	return dir
 }
 
 // run sets up the watches, unblocks the folder's jobs, and handles events until ctx is done. For a scan-only folder

@@ -19,6 +19,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/notify"
 	"coffer/internal/problem"
+	"coffer/machine"
 	"coffer/upstream/open"
 )
 
@@ -288,8 +289,23 @@ func (t *TargetStatus) damage() *TaskStatus {
 	return nil
 }
 
+var plugInSourceHint = advice.Say("Plug it in to back it up again.")
+
 // folderProblems returns the problems caused by a folder itself rather than by its targets.
 func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.List) {
+	// An archive on an external disk is unplugged most of the time, so it gets as long as a spare backup disk.
+	if f.Unplugged {
+		return problem.List{{
+			ID:         "unplugged",
+			Kind:       problem.MissingFolder,
+			Folder:     f.Name,
+			Timing:     problem.Timing{After: offlineGraceIfSaved},
+			Anonymized: "the disk of a folder has not been plugged in for a long time",
+			Text:       fmt.Sprintf("The disk of %s is not plugged in. Its last backup is from %s.", f.Name, human.When(f.Saved, now)),
+			Hint: plugInSourceHint.Do("If the disk is lost, get its files back", action.Restore.For(f.Path).With(action.To("DIR"))).
+				Do("If you no longer need it", action.RemoveFolder.For(f.Path)),
+		}}
+	}
 	if f.Missing {
 		return problem.List{{
 			Kind:       problem.MissingFolder,
@@ -298,8 +314,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 			Timing:     problem.Timing{After: failingGrace},
 			Anonymized: "a folder is missing",
 			Text:       human.Folder(f.Name) + " is missing on this computer.",
-			Hint: advice.Do("Get it back", action.Restore.For(f.Path)).
-				Do("If you no longer need it", action.RemoveFolder.For(f.Path)),
+			Hint:       machine.MissingSourceHint(f.Path),
 		}}
 	}
 	for _, t := range st.Targets {

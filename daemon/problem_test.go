@@ -203,3 +203,19 @@ func TestRotatingDisksAreQuiet(t *testing.T) {
 		b.notices.want(t, "problem: away:home")
 	})
 }
+
+func TestUnpluggedFolderIsReportedAfterAMonth(t *testing.T) {
+	need.Slow(t)
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var unplugged atomic.Bool
+		b := startFixture(t, state, func(_ fixture, c *setup) { c.missing = func(string) bool { return unplugged.Load() } }, testFolder("archive"))
+		time.Sleep(time.Minute)
+		unplugged.Store(true)
+
+		time.Sleep(29 * 24 * time.Hour)
+		wantHeadline(t, b, "waiting", "The disk of archive is not plugged in")
+		b.notices.want(t)
+		time.Sleep(2 * 24 * time.Hour)
+		b.notices.want(t, "problem: unplugged:archive")
+	})
+}

@@ -36,6 +36,7 @@ func RecordedStatus(m *machine.Machine, others problem.List) Status {
 		status := folderStatus(f.Folder, records)
 		status.Watch.Mode = "off"
 		status.Missing = f.OnDisk() && missing(f.Path)
+		status.Unplugged = status.Missing && status.mountPoint != "" && missing(status.mountPoint)
 		st.Folders = append(st.Folders, status)
 	}
 
@@ -80,7 +81,7 @@ func recordedTarget(c targetPlan, r *targetRecord, p plan) TargetStatus {
 // Attempt is the outcome of a backup that a command has made without the service.
 type Attempt struct {
 	Target    *machine.Target
-	Folder    string
+	Folder    config.Folder
 	StartedAt time.Time
 	Snapshot  *snapshot.Snapshot
 	Report    report.Report
@@ -98,14 +99,15 @@ func RecordBackup(a Attempt) error {
 	s.forgetReplaced(planOf(a.Target))
 	s.update(func(c *stateFile) {
 		records := c.target(a.Target.Name).Folders
-		r := records[a.Folder]
+		r := records[a.Folder.Name]
 		if a.Err == nil {
 			listed := slices.Contains(a.Target.Repositories().ListedIDs(), a.Snapshot.ID)
 			r = savedRecord(a.StartedAt, a.Snapshot, a.Report, listed)
+			r.MountPoint = mountPointOf(a.Folder)
 		} else {
 			r.add(a.Err)
 		}
-		records[a.Folder] = r
+		records[a.Folder.Name] = r
 	})
 	return s.lastWriteError()
 }

@@ -25,6 +25,9 @@ type backupRecord struct {
 	// Listed means that Snapshot was in the listing after the backup. It is false if the listing cannot be stored.
 	Listed bool `json:"listed,omitempty"`
 
+	// MountPoint is where the disk with the folder was mounted. It is empty for a share, a bucket or a command.
+	MountPoint string `json:"mount_point,omitempty"`
+
 	Files      int64               `json:"files,omitempty"`
 	Bytes      int64               `json:"bytes,omitempty"`
 	Unreadable int                 `json:"unreadable,omitempty"` // files

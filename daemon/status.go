@@ -58,12 +58,16 @@ type FolderStatus struct {
 	Missing    bool        `json:"missing"`    // it does not exist on this machine
 	Watch      WatchStatus `json:"watch"`
 
+	// Unplugged means that the folder is missing together with the mount point of its disk.
+	Unplugged bool `json:"unplugged,omitempty"`
+
 	// InCloud is the number of files that are not backed up, because they exist only in the cloud.
 	InCloud int64 `json:"in_cloud,omitempty"`
 
 	inUse      int // those of the unreadable files that other programs have locked
 	busy       report.BusyDatabase
 	settings   config.Folder
+	mountPoint string
 	afterError string // why the command after the last backup failed
 }
 
@@ -245,6 +249,7 @@ func (f *folder) status(jobs []*job) FolderStatus {
 
 	s := folderStatus(f.config.Folder, records)
 	s.Missing = f.missing()
+	s.Unplugged = s.Missing && s.mountPoint != "" && f.daemon.config.missing(s.mountPoint)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s.Watch, s.afterError = f.watch, f.afterError
@@ -270,6 +275,7 @@ func folderStatus(f config.Folder, records []backupRecord) FolderStatus {
 		inUse:      newest.InUse,
 		busy:       newest.Busy,
 		settings:   f,
+		mountPoint: newest.MountPoint,
 	}
 }
 

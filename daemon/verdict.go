@@ -148,8 +148,13 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 // least one target, no target is failing, and no file was skipped because another program had it locked.
 func idleHeadline(st *Status, now time.Time) Headline {
 	var oldest time.Time // among the newest backups of each folder
+	var unplugged []string
 	inUse := 0
 	for _, f := range st.Folders {
+		if f.Unplugged {
+			unplugged = append(unplugged, f.Name)
+			continue
+		}
 		at, ok := savedAt(st, f.Name, now, (*BackupStatus).surelyUpToDate)
 		if !ok {
 			return waitingHeadline(st, f.Name, now)
@@ -167,6 +172,11 @@ func idleHeadline(st *Status, now time.Time) Headline {
 		text := fmt.Sprintf("Waiting for %s in use by other programs", human.Count(inUse, "file"))
 		return Headline{State: "waiting", Text: text,
 			Hint: advice.Say("coffer saves such files after you close their programs.")}
+	}
+
+	if len(unplugged) > 0 {
+		text := fmt.Sprintf("The disk of %s is not plugged in", human.And(unplugged))
+		return Headline{State: "waiting", Text: text, Detail: "but everything else is backed up", Hint: plugInSourceHint}
 	}
 
 	h := Headline{State: "ok", Text: "Everything is backed up", Detail: human.Ago(oldest, now)}

@@ -140,6 +140,8 @@ func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 func folderLine(f daemon.FolderStatus, running bool) string {
 	line := human.Size(f.Bytes)
 	switch {
+	case f.Unplugged:
+		line = "not plugged in"
 	case f.Missing:
 		line = "missing"
 	case f.Saved.IsZero():

@@ -51,6 +51,14 @@ func IsZFSControl(name string, children []string) bool {
 	return slices.Equal(children, []string{"snapshot"}) || slices.Equal(children, []string{"shares", "snapshot"})
 }
 
+// LostAndFound is the directory that mkfs creates at the top of a disk, for the fragments that fsck finds.
+const LostAndFound = "lost+found"
+
+// IsClosedLostAndFound reports whether e is a [LostAndFound] that only root may open, and the user is not root.
+func IsClosedLostAndFound(e *tree.Entry) bool {
+	return e.Name == LostAndFound && e.Type == tree.Dir && e.UID == 0 && e.Mode&0o007 == 0 && os.Geteuid() > 0
+}
+
 // UnknownID stands for an owner that the kernel does not reveal.
 // A restore does not set this owner.
 const UnknownID = ^uint32(0)

@@ -53,7 +53,7 @@ func (r *restorer) extrasIn(d *outDir, entries []tree.Entry) (found extraNames, 
 		isReplacedDir := name == Replaced && d == d.replaced.top
 		db, isLog := osfs.DatabaseOf(name)
 		switch {
-		case isReplacedDir || saved(name):
+		case isReplacedDir || saved(name) || d.isClosedLostAndFound(name):
 			// It stays.
 		case isLog && saved(db) && d.statRegular(name).Type != 0 && d.hasDatabase(db):
 			found.logs = append(found.logs, name)
@@ -64,6 +64,12 @@ func (r *restorer) extrasIn(d *outDir, entries []tree.Entry) (found extraNames, 
 		}
 	}
 	return found, err
+}
+
+// isClosedLostAndFound reports whether backups skip the named entry of d; see [osfs.IsClosedLostAndFound].
+func (d *outDir) isClosedLostAndFound(name string) bool {
+	var e tree.Entry
+	return name == osfs.LostAndFound && d.Stat(name, &e) == nil && osfs.IsClosedLostAndFound(&e)
 }
 
 // savedNames returns a function that reports whether a file name matches one of the entries. The match ignores case if

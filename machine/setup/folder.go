@@ -83,6 +83,7 @@ func isHome(path string) bool {
 // caches, swap and other disks.
 var systemExcludes = []string{
 	"/dev/", "/proc/", "/sys/", "/run/", "/tmp/", "/var/tmp/", "/var/cache/", "/var/lib/docker/overlay2/",
+	"/var/lib/containers/storage/overlay*/", "**/.local/share/containers/storage/overlay*/",
 	"/media/", "/mnt/",
 	"/swapfile", "/swap.img", "/lost+found/", ".cache/", "Trash/", "**/.var/app/*/cache/",
 }

@@ -39,7 +39,7 @@ func TestHomesOfOthers(t *testing.T) {
 	}
 }
 
-func TestCachesOfSnapAndFlatpak(t *testing.T) {
+func TestCachesOfAppsAndContainers(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	excluded := map[string]bool{
@@ -48,6 +48,9 @@ func TestCachesOfSnapAndFlatpak(t *testing.T) {
 		".var/app/org.mozilla.firefox/cache/page":    true,
 		"snap/firefox/common/.mozilla/places.sqlite": false,
 		".var/app/org.mozilla.firefox/data/cache/x":  false,
+
+		".local/share/containers/storage/overlay/5f/diff/x":    true,
+		".local/share/containers/storage/volumes/db/overlay/x": false,
 	}
 
 	for path, prefix := range map[string]string{home: "", "/home": "anna/", "/": "home/anna/"} {

@@ -9,6 +9,9 @@ var homeExcludes = []string{
 	"/.cache/", "/.local/share/Trash/", "/.Trash/", "/Library/Caches/",
 	"/snap/*/*/.cache/",  // Snap
 	"/.var/app/*/cache/", // Flatpak
+
+	// The layers of rootless Podman and Docker, which belong to subordinate user IDs. Volumes are stored beside them.
+	"/.local/share/containers/storage/overlay*/", "/.local/share/containers/storage/vfs*/", "/.local/share/docker/overlay2/",
 }
 
 // checkReadable returns an error if this user cannot read path.

@@ -544,7 +544,7 @@ func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
 	isDir := e.Type == tree.Dir
 	isCacheDir := isDir && e.Inode != 0 && e.Inode == s.cacheDir.Inode && e.Device == s.cacheDir.Device
 	tooLarge := s.options.ExcludeLarger > 0 && e.Type == tree.File && e.Size > s.options.ExcludeLarger
-	return isCacheDir || tooLarge || n.rules.Match(tree.Join(n.rel, e.Name), isDir)
+	return isCacheDir || tooLarge || osfs.IsClosedLostAndFound(e) || n.rules.Match(tree.Join(n.rel, e.Name), isDir)
 }
 
 // scanSubdir opens and scans the subdirectory e of n, which is on the device dev. It skips network shares and the

@@ -1,0 +1,44 @@
+package machine_test
+
+import (
+	"fmt"
+	"testing"
+
+	"coffer/app/cli"
+	"coffer/test/clitest"
+	"coffer/test/need"
+	"coffer/test/testuser"
+)
+
+func TestLostAndFoundOfOrdinaryUser(t *testing.T) {
+	need.Slow(t)
+	need.Root(t)
+	p := clitest.NewUser(t)
+	p.Write("data/photo", "saved")
+	p.Sh("cp -L " + p.Cmd().Path + " coffer")
+	p.Sh(`mkdir target; chmod 755 . ..; chown -R 54321 .; mkdir -m 700 data/lost+found`)
+
+	const coffer = "setpriv --reuid 54321 --regid 54321 --clear-groups ./coffer "
+	p.Sh(coffer + "setup --yes --folder data --target target --paper-key key")
+	p.Sh(coffer + "backup")
+	p.Write("data/photo", "changed")
+	p.Sh(coffer + "restore data --exact --at now; grep saved data/photo; test -d data/lost+found")
+}
+
+func TestFolderOnUnpluggedDisk(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Isolate(t) {
+		return
+	}
+	p := clitest.NewSetUpUser(t)
+	mount := t.TempDir() + "/Archive"
+	p.Sh(fmt.Sprintf("mkdir %s; mount -t tmpfs disk %[1]s; mkdir %[1]s/photos; touch %[1]s/photos/one", mount))
+	p.Coffer(cli.ExitOK, "add", mount+"/photos")
+	p.Coffer(cli.ExitOK, "backup")
+
+	p.Sh("rm -r " + mount + "/photos")
+	p.WantOutput("is missing on this computer", cli.ExitFailed, "status")
+	p.Sh("umount " + mount + "; rmdir " + mount)
+	p.WantOutput("not plugged in", cli.ExitFailed, "status")
+	p.WantOutput("plug the disk in", cli.ExitFailed, "backup")
+}
