@@ -158,7 +158,11 @@ func describeLoss(target string, l room.Loss) []string {
 		return []string{fmt.Sprintf("%q keeps the content of every file and version that it has now.", target)}
 	}
 
-	lines := []string{fmt.Sprintf("%q can then no longer restore:", target)}
+	return append([]string{fmt.Sprintf("%q can then no longer restore:", target)}, listLoss(l)...)
+}
+
+// listLoss returns a line for each part of l.
+func listLoss(l room.Loss) (lines []string) {
 	for _, part := range lossCategories(l) {
 		lines = append(lines, "• "+part.text+": "+listExamples(part.Examples, part.Count))
 	}

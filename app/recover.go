@@ -263,7 +263,7 @@ func (a *App) resumeAfterRecovery(
 	for _, t := range m.Targets() {
 		if t.IsBucketDownload() {
 			a.tell(ask.Warning, fmt.Sprintf("%q is a downloaded bucket, so backups to it will fail.", t.Name),
-				advice.Do("Replace it", action.AddTarget).Do("Then", action.RemoveTarget.For(t.Name)))
+				advice.Do("Replace it", action.MoveTarget.For(t.Name)))
 			ready = startMessage{}
 		}
 	}

@@ -37,7 +37,7 @@ func TestStatusRemembersCommands(t *testing.T) {
 	p.Corrupt("target/repo/*/packs/*/*")
 	p.Coffer(cli.ExitDamaged, "check")
 	p.WantOutput(`Backups on "target" are damaged`, cli.ExitFailed, "status")
-	p.WantOutput("The disk may be failing, so replace it.", cli.ExitOK, "backup")
+	p.WantOutput("The disk may be failing, so replace it: coffer target move target", cli.ExitOK, "backup")
 
 	p.Coffer(cli.ExitOK, "check", "--repair")
 	if clitest.HasKind(p.Problems(), problem.Damage) {

@@ -20,6 +20,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/machine/checkup"
+	"coffer/machine/room"
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
@@ -240,26 +241,23 @@ func (a *App) chooseBucket(ctx context.Context, m *machine.Machine, name string)
 // targetRemoveFlow is "target remove" with a confirmation.
 func targetRemoveFlow(configFile, name string) ask.Flow {
 	return Flow(configFile, func(a *App, ctx context.Context) error {
-		yes, err := a.confirmRisky(ctx, "Stop backing up there", "Keep backing up", fmt.Sprintf("Stop backing up to %q?\nThe backups there are kept.", name))
-		if err != nil {
-			return err
-		}
-		if !yes {
-			a.Done("Backups still go to %q.", name)
-			return nil
-		}
-
 		m, err := a.OpenToWrite()
 		if err != nil {
 			return err
 		}
-		return a.RemoveTarget(ctx, m, name)
+		const alwaysAsk = true
+		return a.removeTarget(ctx, m, name, alwaysAsk)
 	})
 }
 
 // RemoveTarget removes a target from the configuration and the vault's metadata, without deleting its backups. It
-// warns about data that may exist only there and offers a new recovery sheet.
+// says what only that target can restore, in which case it asks first if it can, and offers a new recovery sheet.
 func (a *App) RemoveTarget(ctx context.Context, m *machine.Machine, name string) error {
+	const alwaysAsk = false
+	return a.removeTarget(ctx, m, name, alwaysAsk)
+}
+
+func (a *App) removeTarget(ctx context.Context, m *machine.Machine, name string, alwaysAsk bool) error {
 	t, err := m.Target(name)
 	if err != nil {
 		return err
@@ -273,17 +271,29 @@ func (a *App) RemoveTarget(ctx context.Context, m *machine.Machine, name string)
 		return errhint.Do(err, "Cancel the move first", action.CancelMove)
 	}
 
-	pinned, err := t.Repositories().CountPinned(ctx)
-	if err != nil {
+	a.showStatus("Comparing your backups")
+	only := describeOnlyOn(ctx, t)
+	if err := ctx.Err(); err != nil {
 		return err
+	}
+	if alwaysAsk || (a.Interactive && len(only) > 0) {
+		question := fmt.Sprintf("Stop backing up to %q?\nThe backups there are kept, but coffer no longer looks at them.\n", t.Name)
+		yes, err := a.confirmRisky(ctx, "Stop backing up there", "Keep backing up", question+only.String())
+		if err != nil {
+			return err
+		}
+		if !yes {
+			a.Done("Backups still go to %q.", t.Name)
+			a.suggest(advice.Do("To replace it and keep its backups", action.MoveTarget.For(t.Name)))
+			return nil
+		}
 	}
 	if err := config.Remove(a.ConfigFile, "target", t.Name); err != nil {
 		return err
 	}
 
-	if pinned > 0 {
-		a.warn("%q has %s that you may need to recover deleted, encrypted or unmounted files. "+
-			"Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
+	if len(only) > 0 {
+		a.tell(ask.Warning, fmt.Sprintf("Keep %q if you may need its backups.", t.Name), only)
 	}
 	if leftover := t.State().LeftoverRepo; leftover != (seal.ID{}) {
 		a.warn("A move may have left S3 objects at %q, in the folder s3/%s. They stay there.", t.Name, leftover)
@@ -297,6 +307,26 @@ func (a *App) RemoveTarget(ctx context.Context, m *machine.Machine, name string)
 
 	// m still has the old settings, so sheet.Check says which pages were stale before the removal.
 	return errors.Join(err, a.offerSheet(ctx, sheet.Check(m)))
+}
+
+// describeOnlyOn says what only t can restore, or that this is unknown. It is empty if the other targets have everything.
+func describeOnlyOn(ctx context.Context, t *machine.Target) (lines advice.Hint) {
+	loss, unread, err := room.AssessRemoval(ctx, t)
+	if err != nil {
+		return advice.Sayf("coffer cannot tell what only %q can restore: %v.", t.Name, t.Explain(err))
+	}
+	if !loss.Any() {
+		return nil
+	}
+
+	lines = advice.Sayf("Only %q can restore:", t.Name)
+	for _, item := range listLoss(loss) {
+		lines = lines.Say(item)
+	}
+	for _, name := range unread {
+		lines = lines.Say(fmt.Sprintf("%q cannot be read now, and may have some of these files.", name))
+	}
+	return lines
 }
 
 // metadataTimeout is how long a change of targets waits for the vault.

@@ -105,3 +105,23 @@ func TestChooseServer(t *testing.T) {
 	s.ExpectExit(cli.ExitOK)
 	p.Coffer(cli.ExitOK, "backup")
 }
+
+func TestRemoveSaysWhatOnlyThatTargetHas(t *testing.T) {
+	need.Slow(t)
+	p := clitest.NewSetUpUser(t)
+	p.Write("tax", "deleted later")
+	p.SaveLetter("dear")
+	p.Sh("rm tax")
+	p.Coffer(cli.ExitOK, "target", "add", t.TempDir(), "--name", "copy", "--history")
+	p.Coffer(cli.ExitOK, "target", "add", t.TempDir(), "--name", "new")
+	p.Coffer(cli.ExitOK, "backup")
+	if got := p.Coffer(cli.ExitOK, "target", "remove", "copy"); strings.Contains(got, "can restore") {
+		t.Errorf("another target has everything, but coffer says:\n%s", got)
+	}
+
+	p.Flow(clitest.Script{"Stop backing up": clitest.Click("Keep backing up")}, "target", "remove", "target").WantStatus(t, cli.ExitOK)
+	got := p.Coffer(cli.ExitOK, "target", "remove", "target")
+	if !strings.Contains(got, "1 file no longer on this computer (13 B): ~/tax") || strings.Contains(got, "letter") {
+		t.Errorf("only the deleted file should be listed:\n%s", got)
+	}
+}

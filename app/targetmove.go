@@ -266,7 +266,7 @@ func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []repor
 			lines = append(lines, human.Line(g.Text))
 		}
 		lines = append(lines, fmt.Sprintf("Everything else is on %q, and nothing is deleted from %q.", plan.to.Name, plan.from.Name))
-		finish, err = a.confirmRisky(ctx, "Finish the move", "Keep using both", strings.Join(lines, "\n"))
+		finish, err = a.confirm(ctx, "Finish the move", "Keep using both", strings.Join(lines, "\n"))
 	}
 	if finish || err != nil {
 		return err

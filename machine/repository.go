@@ -216,19 +216,3 @@ func (rs Repositories) LocalStates() (all []*snapshot.LocalState) {
 	}
 	return all
 }
-
-// CountPinned returns how many of this machine's snapshots on the target are pinned, that is, temporarily exempt from
-// the retention policy. It reads only the local cache.
-func (rs Repositories) CountPinned(ctx context.Context) (int, error) {
-	repos, err := rs.Cached()
-	if err != nil {
-		return 0, err
-	}
-
-	var all []*snapshot.Snapshot
-	for _, r := range repos {
-		all = append(all, r.Own(r.CachedSnapshots(ctx))...)
-	}
-	slices.SortFunc(all, snapshot.OldestFirst)
-	return len(snapshot.Pinned(all, rs.target.Machine.Pins())), nil
-}

@@ -137,7 +137,7 @@ func damage(t *machine.Target) problem.List {
 
 	hint := advice.Do("Save the files again that you still have", action.BackUp).Do("Then repair the backups", action.Repair)
 	if t.URL == "" {
-		hint = hint.Do("The disk may be failing, so replace it. Add the new one", action.AddTarget)
+		hint = hint.Do("The disk may be failing, so replace it", action.MoveTarget.For(t.Name))
 	}
 	reason := fmt.Sprintf("%s could not be read %s", human.Count(objects, "object"), human.When(noticed, time.Now()))
 	p := problem.Problem{Kind: problem.Damage, Hint: hint}

@@ -31,7 +31,7 @@ func fragileDisk(t *machine.Target) (all problem.List) {
 	dir := realPath(t.Dir())
 	if dir != "" && disk.IsFragile(dir) {
 		all.Warn(KindDisk,
-			advice.Do("Always eject it before you unplug it. A disk with exFAT or ext4 is safer", action.AddTarget),
+			advice.Do("Always eject it before you unplug it. A disk with exFAT or ext4 is safer", action.MoveTarget.For(t.Name)),
 			"%q uses NTFS, so a pulled cable or a power cut during a backup can damage older backups", t.Name)
 	}
 	return all

@@ -66,6 +66,80 @@ func AssessLoss(ctx context.Context, t *machine.Target, d Deletion) (Loss, error
 	return all.assessLoss(ctx, d)
 }
 
+// AssessRemoval works out which files of this machine only t can restore. It also returns the names of the other targets
+// that it could not read, and that therefore count as empty.
+func AssessRemoval(ctx context.Context, t *machine.Target) (loss Loss, unread []string, err error) {
+	a := newAssessment()
+	err = walkOwn(ctx, t, a.remove)
+	if err != nil && !isDamage(err) {
+		return Loss{}, nil, err
+	}
+	unknown := err != nil
+
+	// Each target has its own chunk IDs, so a file is recognized by its metadata.
+	type file struct {
+		path  string
+		size  int64
+		mtime tree.Time
+	}
+	contents := make(map[file][]uint64)
+	for v, stamps := range a.removed {
+		for _, stamp := range stamps {
+			f := file{v.path, stamp.size, stamp.mtime}
+			contents[f] = append(contents[f], v.content)
+		}
+	}
+	keep := func(path string, e *tree.Entry, in storedSnapshot) {
+		for _, content := range contents[file{path, e.Size, e.Mtime}] {
+			a.kept[content] = a.kept[content] || in.repo.HasData(ctx, e)
+		}
+	}
+	for _, other := range t.Machine.Targets() {
+		if other != t && walkOwn(ctx, other, keep) != nil {
+			unread = append(unread, other.Name)
+		}
+	}
+
+	clear(a.oldKey) // the metadata is the same under every key
+	loss = a.loss()
+	loss.Unknown = unknown
+	return loss, unread, nil
+}
+
+// connectTimeout keeps a dead server from delaying its own removal.
+const connectTimeout = 10 * time.Second
+
+// walkOwn visits the files with content in the retained snapshots of this machine on t. After damage, it visits the rest
+// before it returns that error.
+func walkOwn(ctx context.Context, t *machine.Target, visit func(string, *tree.Entry, storedSnapshot)) (damage error) {
+	connecting, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	if _, err := t.Repositories().All(connecting); err != nil {
+		return err
+	}
+	all, err := takeInventory(ctx, t)
+	if err != nil {
+		return err
+	}
+
+	var walk snapshot.FileWalk
+	for _, s := range all {
+		if !s.own || !s.retained {
+			continue
+		}
+		err := walk.Walk(ctx, s.repo.Browser, s.Snapshot, catalog.LocalDir(s.Snapshot), func(path string, e *tree.Entry) {
+			if e.Size > 0 {
+				visit(path, e, s)
+			}
+		})
+		if err != nil && !isDamage(err) {
+			return err
+		}
+		damage = cmp.Or(damage, err)
+	}
+	return damage
+}
+
 // inventory lists the readable snapshots on a target, newest first within each repository.
 type inventory []storedSnapshot
 
@@ -145,6 +219,16 @@ type assessment struct {
 	saved   map[version]time.Time // a snapshot that has each of removed
 }
 
+func newAssessment() *assessment {
+	return &assessment{
+		kept:    make(map[uint64]bool),
+		rekeyed: make(map[fileStamp]bool),
+		removed: make(map[version][]fileStamp),
+		oldKey:  make(map[version]bool),
+		saved:   make(map[version]time.Time),
+	}
+}
+
 func (inv inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 	doomed := idsOf(d.Snapshots)
 	machineIDs := make(map[string]bool)
@@ -169,13 +253,7 @@ func (inv inventory) assessLoss(ctx context.Context, d Deletion) (Loss, error) {
 	unknown := found < len(doomed)
 	hasOldKey := slices.ContainsFunc(inv, func(s storedSnapshot) bool { return s.repo.KeyAge > 0 })
 
-	a := assessment{
-		kept:    make(map[uint64]bool),
-		rekeyed: make(map[fileStamp]bool),
-		removed: make(map[version][]fileStamp),
-		oldKey:  make(map[version]bool),
-		saved:   make(map[version]time.Time),
-	}
+	a := newAssessment()
 	var walk snapshot.FileWalk
 	for i, s := range slices.Concat(keepers, affected) {
 		keeps := i < len(keepers)

@@ -23,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	"coffer/internal/action"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
@@ -514,7 +515,7 @@ func folderError(err error) error {
 	case isAnyOf(err, fullErrors):
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
 	case isAnyOf(err, readOnlyErrors):
-		return errhint.With(err, "The disk may be failing. Restore from it, then replace it.")
+		return errhint.Do(err, "The disk may be failing, so replace it", action.MoveTarget)
 	case errors.Is(err, fs.ErrPermission):
 		return errhint.With(err, "allow this user to write to the folder")
 	case isAnyOf(err, unavailableErrors):

@@ -27,7 +27,7 @@ const (
 
 // ErrDownload means that a caller tried to change a [Download].
 var ErrDownload = errhint.Advise(errors.New("this folder is a downloaded bucket, so it is read-only"),
-	advice.Do("Add another target for new backups", action.AddTarget))
+	advice.Do("Move its backups to another place", action.MoveTarget))
 
 // ErrUnknown means that a caller tried to change a folder of the form [Unknown].
 var ErrUnknown = errhint.With(errors.New("this folder has an unknown layout, so it is read-only"),
