@@ -19,6 +19,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/ignore"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/room"
@@ -32,6 +33,9 @@ type RoomResult struct {
 	Used    int64        `json:"used"`           // bytes of the backups that this machine's keys open
 	Free    *int64       `json:"free,omitempty"` // bytes; absent if the target does not say
 	Choices []RoomChoice `json:"choices"`        // they overlap, so their sizes do not add up
+
+	// Shortfall is how many more bytes a full target needs, before compression and deduplication.
+	Shortfall int64 `json:"shortfall,omitempty"`
 }
 
 // RoomChoice is one way to free space.
@@ -41,11 +45,15 @@ type RoomChoice struct {
 	Bytes   int64     `json:"bytes"`   // about how much it frees
 	Command string    `json:"command"` // carries it out
 
+	NotEnough bool `json:"not_enough,omitempty"` // it frees less than the shortfall
+
 	// Recommended choices come first, and keep every backup that the retention policy keeps.
 	Recommended bool       `json:"recommended"`
-	Warning     string     `json:"warning,omitempty"` // what is lost; only if it is not recommended
-	Loss        *room.Loss `json:"loss,omitempty"`    // likewise
+	Warning     string     `json:"warning,omitempty"` // what is lost, or no longer backed up
+	Loss        *room.Loss `json:"loss,omitempty"`    // only if it is not recommended
 }
+
+const notEnough = "This alone is not enough."
 
 // MakeRoom shows what takes up the space on a target and the ways to free some. In interactive mode, it also lets the
 // user choose one of those ways and carries it out. The target's name may be empty.
@@ -68,11 +76,14 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 	if err != nil {
 		return nil, t.Explain(err)
 	}
-	result := &RoomResult{Target: t.Name, Used: survey.Used, Choices: []RoomChoice{}}
+	result := &RoomResult{Target: t.Name, Used: survey.Used, Shortfall: survey.Shortfall, Choices: []RoomChoice{}}
 	summary := fmt.Sprintf("Your backups take %s on %q.", human.Size(survey.Used), t.Name)
 	if survey.Free != math.MaxInt64 {
 		result.Free = &survey.Free
 		summary += fmt.Sprintf(" It has %s free.", human.Size(survey.Free))
+	}
+	if survey.Shortfall > 0 {
+		summary += fmt.Sprintf(" The files that did not fit need about %s more.", human.Size(survey.Shortfall))
 	}
 	if setup.SharesDisk(t) {
 		summary += " Other backups share this disk, and their owners can make room, too."
@@ -98,6 +109,9 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 			a.detail("%s", c.Text)
 		} else {
 			a.detail("%s: %s", human.Size(c.Bytes), c.Text)
+		}
+		if c.NotEnough {
+			a.detail("  ! %s", notEnough)
 		}
 		if c.Warning != "" {
 			a.detail("  ! %s", c.Warning)
@@ -160,11 +174,18 @@ func (a *App) targetForRoom(ctx context.Context, m *machine.Machine, name string
 }
 
 func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
-	d := RoomChoice{Kind: c.Kind, Bytes: c.Bytes, Recommended: c.Recommended()}
+	d := RoomChoice{Kind: c.Kind, Bytes: c.Bytes, NotEnough: c.NotEnough, Recommended: c.Recommended()}
 	switch c.Kind {
 	case room.Move:
 		d.Text = "Move to a bigger disk, with all old versions"
 		d.Command = action.MoveTarget.For(t.Name).String()
+		return d
+	case room.Exclude:
+		f, _ := enclosingFolder(t.Machine.Settings, c.Path)
+		rel, _ := config.Within(f.Path, c.Path)
+		d.Text = fmt.Sprintf("Exclude %s, which did not fit", human.Line(config.FolderName(c.Path)))
+		d.Warning = "It is then no longer backed up anywhere."
+		d.Command = action.ExcludeIn.For(config.FolderName(f.Path), ignore.Literal(f.Path, rel)).String()
 		return d
 	case room.Expired:
 		d.Text = "Free the space of deleted backups"
@@ -241,6 +262,8 @@ func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, 
 		switch {
 		case err != nil || chosen.Kind == room.Move:
 			return err
+		case chosen.Kind == room.Exclude:
+			err = a.excludeForRoom(ctx, t, chosen)
 		case chosen.Kind == room.Path:
 			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name, forRoom: true, freedBytes: chosen.Bytes})
 		default:
@@ -288,6 +311,13 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 			choice.Detail = "Nothing is deleted."
 			choice.Icon = "disk"
 		}
+		if c.Kind == room.Exclude {
+			choice.Detail = fmt.Sprintf("Saves about %s. %s", human.Size(d.Bytes), d.Warning)
+			choice.Icon = "folder"
+		}
+		if c.NotEnough {
+			choice.Name += " (not enough)"
+		}
 		if c.Kind == room.Expired {
 			choice.Detail += " This starts at once."
 		}
@@ -320,6 +350,24 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 	return survey.Choices[i], nil
 }
 
+// excludeForRoom excludes a path that did not fit, if the user confirms.
+func (a *App) excludeForRoom(ctx context.Context, t *machine.Target, c room.Choice) error {
+	d := describeChoice(t, c)
+	sure, err := a.confirmRisky(ctx, "Exclude it", "Keep backing it up", d.Text+"?\n"+d.Warning)
+	if err != nil {
+		return err
+	}
+	if !sure {
+		return errDeclined
+	}
+
+	if err := a.excludePath(ctx, t.Machine, c.Path); err != nil {
+		return err
+	}
+	a.Done("The next backup needs about %s less.", human.Size(c.Bytes))
+	return nil
+}
+
 // deleteForRoom deletes exactly the snapshots that the user has been shown, and frees their space.
 func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choice) error {
 	// The settings and the files may have changed while the choices were on the screen.
@@ -338,6 +386,9 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 
 		effect := fmt.Sprintf("This deletes backups %s and frees about %s. It cannot be undone.",
 			describePeriod(c.Snapshots), human.Size(c.Bytes))
+		if c.NotEnough {
+			effect += " " + notEnough
+		}
 		d := deletion{
 			title:  describeChoice(t, c).Text + "?",
 			losses: []targetLoss{{t.Name, loss}},

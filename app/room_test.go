@@ -2,6 +2,7 @@ package app_test
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"coffer/app"
 	"coffer/app/cli"
+	"coffer/machine/room"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testuser"
@@ -90,4 +93,28 @@ func TestRoomOnSharedDisk(t *testing.T) {
 	if got := next.Coffer(cli.ExitOK, "room"); strings.Contains(got, "replaced computer") {
 		t.Errorf("the new machine offers\n%s", got)
 	}
+}
+
+func TestRoomStartsFromShortfall(t *testing.T) {
+	need.Slow(t)
+	p, fill := clitest.WithOldVideo(t)
+	fill("6M")
+	p.Write("our wedding/one", string(clitest.NoiseOf(2, 2*clitest.VideoSize)))
+	p.Write("our wedding/two", string(clitest.NoiseOf(3, 2*clitest.VideoSize)))
+	p.Coffer(cli.ExitIncomplete, "backup")
+
+	var got app.RoomResult
+	p.Check(json.Unmarshal([]byte(p.Coffer(cli.ExitOK, "room", "--json")), &got))
+	if want := 4*clitest.VideoSize*21/20 - *got.Free; got.Shortfall != want {
+		t.Errorf("the shortfall is %d, want %d", got.Shortfall, want)
+	}
+	for _, c := range got.Choices {
+		if helps := c.Kind == room.Move || c.Kind == room.Exclude; helps == c.NotEnough {
+			t.Errorf("wrongly marked: %+v", c)
+		}
+	}
+
+	script := clitest.Script{"Make room": clitest.Click("Exclude ~/our wedding, which did not fit"), "Exclude": clitest.Click("Exclude it")}
+	p.Flow(script, "room").WantStatus(t, cli.ExitOK)
+	p.Coffer(cli.ExitOK, "backup")
 }

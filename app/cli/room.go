@@ -18,6 +18,9 @@ backups, and moving to a bigger disk. You can also delete hourly or old backups,
 replaced computer, or a large file or folder. For those, coffer shows which files the target can
 then no longer restore, and asks.
 
+If the target is full, coffer says how much space is missing, offers to exclude what did not fit,
+and marks the choices that are not enough.
+
 When run without a terminal, it only prints the command for each choice.`,
 		Example: "  coffer room",
 		Args:    argCount(0, 1),

@@ -24,6 +24,7 @@ type Kind string
 const (
 	Expired    Kind = "expired"     // snapshots that the retention policy no longer keeps, and data that none needs
 	Move       Kind = "move"        // nothing is deleted, because the backups move to a bigger disk
+	Exclude    Kind = "exclude"     // nothing is deleted, but a file or folder that did not fit is no longer backed up
 	Hourly     Kind = "hourly"      // those that it would not keep without its hourly rule
 	Old        Kind = "old"         // those that the 30-day promise does not need
 	OldKey     Kind = "old key"     // those that snapshots with a newer key have replaced
@@ -34,7 +35,7 @@ const (
 )
 
 // kindOrder lists the kinds in the order in which an analysis presents them, after it has put those first that lose nothing.
-var kindOrder = []Kind{Expired, Move, Hourly, Old, OldKey, MachineOld, Machine, Range, Path}
+var kindOrder = []Kind{Expired, Move, Exclude, Hourly, Old, OldKey, MachineOld, Machine, Range, Path}
 
 // maxRanges limits the choices of the kind Range in each repository.
 const maxRanges = 2
@@ -43,6 +44,9 @@ const maxRanges = 2
 type Choice struct {
 	Kind  Kind
 	Bytes int64 // an estimate, because a prune keeps packs that are mostly in use
+
+	// NotEnough means that Bytes is less than the [Analysis.Shortfall].
+	NotEnough bool
 
 	Repo     *machine.Repository
 	Deletion      // its snapshots are sorted oldest first
@@ -54,6 +58,9 @@ type Analysis struct {
 	Used    int64 // by the backups that this machine's keys open
 	Free    int64 // math.MaxInt64 if unknown
 	Choices []Choice
+
+	// Shortfall is how much more space a full target needs, before compression and deduplication. It is 0 if unknown.
+	Shortfall int64
 }
 
 // Analyze reports the space used on t and suggests ways to free some. It has to read the directories of all snapshots.
@@ -96,20 +103,29 @@ func Analyze(ctx context.Context, t *machine.Target) (*Analysis, error) {
 	}
 
 	full := t.Space().Full()
+	if full {
+		analysis.addShortfall(ctx, t)
+	}
+	for i, c := range analysis.Choices {
+		analysis.Choices[i].NotEnough = c.Kind != Move && c.Bytes < analysis.Shortfall
+	}
 	slices.SortStableFunc(analysis.Choices, func(a, b Choice) int {
 		return cmp.Or(cmp.Compare(a.rank(full), b.rank(full)), cmp.Compare(b.Bytes, a.Bytes))
 	})
-	return analysis, nil
+	return analysis, ctx.Err()
 }
 
 // Recommended reports whether c keeps every snapshot that the retention policy keeps.
-func (c Choice) Recommended() bool { return c.Kind == Expired || c.Kind == Move }
+func (c Choice) Recommended() bool { return c.Kind == Expired || c.Kind == Move || c.Kind == Exclude }
 
 // rank orders the choices. On a full target, a bigger disk comes first, because a backup that runs out of space deletes
-// expired data by itself, and each incomplete backup leaves a little more of it.
+// expired data by itself, and each incomplete backup leaves a little more of it. Deletions that are not enough come last.
 func (c Choice) rank(full bool) int {
 	if full && c.Kind == Move {
 		return -1
+	}
+	if c.NotEnough && !c.Recommended() {
+		return 2*len(kindOrder) + slices.Index(kindOrder, c.Kind)
 	}
 	if c.Loss.Any() {
 		return len(kindOrder) + slices.Index(kindOrder, c.Kind)

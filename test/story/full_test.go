@@ -125,7 +125,7 @@ func (w *world) makeRoom(disk string, purge bool, size int64) {
 	w.decode(r, &offer)
 
 	for _, c := range offer.Choices {
-		if (c.Kind == room.Path) == purge && c.Bytes > size*9/10 {
+		if c.Kind != room.Exclude && (c.Kind == room.Path) == purge && c.Bytes > size*9/10 {
 			w.mustRun(append(strings.Fields(c.Command)[1:], "--yes")...)
 			return
 		}
