@@ -68,14 +68,18 @@ func (a *App) offerLock(ctx context.Context, t *machine.Target, mayPrompt bool) 
 		return err
 	}
 
+	caveat := ""
+	if b.IsMinIO() {
+		caveat = " " + machine.MinIOCaveat
+	}
 	if !mayPrompt {
-		a.tell(ask.Info, fmt.Sprintf("%q supports object lock.", t.Name),
+		a.tell(ask.Info, fmt.Sprintf("%q supports object lock.%s", t.Name, caveat),
 			advice.Do("To protect its backups from malware", action.LockTarget.For(t.Name, strconv.Itoa(defaultLockDays))))
 		return nil
 	}
 	yes, err := a.confirm(ctx, "Lock the backups", "Leave them unlocked", fmt.Sprintf("Protect these backups from malware?\n"+
 		"%q can lock each backup for %d days. During that time the provider refuses to delete it, even for you, and you pay for its space.",
-		t.Name, defaultLockDays))
+		t.Name, defaultLockDays)+caveat)
 	if err != nil || !yes {
 		return err
 	}
@@ -148,6 +152,9 @@ func (a *App) lockAll(ctx context.Context, t *machine.Target) error {
 	}
 	a.Done("The backups on %q are locked until %s. The service renews the lock as long as it keeps them.",
 		t.Name, human.Day(until, time.Now()))
+	if t.State().ConfirmedLock.MinIO {
+		a.warn("%s", machine.MinIOCaveat)
+	}
 	return nil
 }
 

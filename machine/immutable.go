@@ -70,6 +70,22 @@ type ConfirmedLock struct {
 	URL   string      `json:"url"`            // the bucket at that time; a copy elsewhere does not have its locks
 	Lock  config.Lock `json:"lock"`           // the setting at that time; the record says nothing about another one
 	Until int64       `json:"until,omitzero"` // the earliest end of a lock, in Unix time; 0: a version has no lock
+	MinIO bool        `json:"minio,omitzero"` // see [MinIOCaveat]
+}
+
+// MinIOCaveat accompanies every offer and report of a lock on MinIO. See the threat model.
+const MinIOCaveat = "On MinIO, the lock does not withstand a stolen access key."
+
+// isMinIO asks the bucket which server it runs on. Without an answer, the last one stands.
+func (im Immutability) isMinIO(ctx context.Context) bool {
+	b, err := Bucket(im.target.Target)
+	if err == nil {
+		_, err = b.HasObjectLock(ctx)
+	}
+	if err != nil {
+		return im.target.State().ConfirmedLock.MinIO
+	}
+	return b.IsMinIO()
 }
 
 // Renew reads the object locks of everything that the backups need, renews those that are due, and records and returns
@@ -96,7 +112,7 @@ func (im Immutability) Renew(ctx context.Context) (time.Time, error) {
 		}
 	}
 
-	confirmed := ConfirmedLock{URL: t.URL, Lock: t.Lock}
+	confirmed := ConfirmedLock{URL: t.URL, Lock: t.Lock, MinIO: im.isMinIO(ctx)}
 	switch {
 	case failed == nil:
 		confirmed.Until = earliest.Unix()

@@ -329,6 +329,7 @@ func testWeakCopies(t *testing.T, server *testminio.Server) (readAsOf func()) {
 		t.Error("the prune has accepted the forged tombstone")
 	}
 	p.WantOutput("✓ pail: the backups are locked until", cli.ExitFailed, "status")
+	p.WantOutput(machine.MinIOCaveat, cli.ExitFailed, "status")
 
 	for _, o := range versions() {
 		options := minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: true}

@@ -37,7 +37,11 @@ func Locks(m *machine.Machine) (f problem.List) {
 		default:
 			f.OK(KindLock, "%s: the backups are locked until %s", t.Name, day)
 		}
-		f[len(f)-1].Target = t.Name
+		last := &f[len(f)-1]
+		last.Target = t.Name
+		if known && t.State().ConfirmedLock.MinIO {
+			last.Text += " " + machine.MinIOCaveat
+		}
 	}
 	return f
 }

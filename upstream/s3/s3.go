@@ -26,6 +26,7 @@ import (
 // trailing CRC32C if the service verifies it and SHA-256 signed chunks otherwise.
 type Backend struct {
 	core        minio.Core
+	transport   *transport
 	class       string // storage class
 	lock        Lock
 	bucket      string
@@ -51,10 +52,11 @@ func New(c Config) (_ *Backend, err error) {
 		return nil, err
 	}
 
+	transport := newTransport(c)
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds:      creds,
 		Secure:     u.Scheme == "https",
-		Transport:  regionFallback{newTransport(c)},
+		Transport:  regionFallback{transport},
 		Region:     c.Region,
 		MaxRetries: 1, // this package knows which requests may be repeated
 	})
@@ -64,14 +66,15 @@ func New(c Config) (_ *Backend, err error) {
 
 	retries := max(cmp.Or(c.Retries, upstream.DefaultRetries), 0)
 	return &Backend{
-		core:    *core,
-		class:   c.Class,
-		lock:    c.Lock,
-		bucket:  c.Bucket,
-		prefix:  c.Prefix,
-		region:  c.Region,
-		retry:   upstream.RetryPolicy{Retries: retries, Log: c.Log},
-		maxCopy: maxCopy,
+		core:      *core,
+		transport: transport,
+		class:     c.Class,
+		lock:      c.Lock,
+		bucket:    c.Bucket,
+		prefix:    c.Prefix,
+		region:    c.Region,
+		retry:     upstream.RetryPolicy{Retries: retries, Log: c.Log},
+		maxCopy:   maxCopy,
 	}, nil
 }
 
@@ -81,6 +84,9 @@ func (b *Backend) Open(ctx context.Context) error { return b.check(ctx, false) }
 // Create is the same as Open, because a prefix needs no preparation. It never creates the bucket: a mistyped name would
 // send the backups to a bucket that lacks the intended lock, policy and region, and that the user does not know of.
 func (b *Backend) Create(ctx context.Context) error { return b.Open(ctx) }
+
+// IsMinIO reports whether an earlier response has named MinIO as its server. A reverse proxy may hide that.
+func (b *Backend) IsMinIO() bool { return b.transport.sawMinIO.Load() }
 
 // Close implements [upstream.Backend]. It does nothing, because idle connections expire on their own.
 func (b *Backend) Close() error { return nil }

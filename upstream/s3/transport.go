@@ -10,6 +10,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,7 @@ type transport struct {
 	limits   *limit.Limits
 	requests metric.Family
 	bytes    metric.Family
+	sawMinIO atomic.Bool
 }
 
 func newTransport(c Config) *transport {
@@ -130,6 +132,9 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, cause
 	}
 	t.requests(req.Method, strconv.Itoa(resp.StatusCode/100)+"xx").Add(1)
+	if strings.HasPrefix(resp.Header.Get("Server"), "MinIO") {
+		t.sawMinIO.Store(true)
+	}
 
 	guarded := &guardedBody{
 		ReadCloser: resp.Body,
