@@ -278,7 +278,7 @@ func (a *App) reportBackups(results []BackupFolderResult) (*BackupResult, error)
 	for i, r := range results {
 		// Only a backup that has omitted files for lack of space has both an error and a report.
 		if r.err != nil && r.Report != nil {
-			gaps := append([]report.Gap{{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: machine.FullHint()}},
+			gaps := append([]report.Gap{{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: machine.FullHint(r.Target)}},
 				backupGaps(r.Report)...)
 			all = append(all, gaps...)
 			notices = append(notices, r.Report.Notices...)

@@ -401,8 +401,6 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 	if old.Pinned > 0 {
 		a.tellPending("Kept: %s that you may need to recover deleted, encrypted or unmounted files.",
 			human.Count(old.Pinned, "backup"))
-		a.suggest(advice.Do("To delete them too", action.Forget).
-			Do("The IDs are in", action.ShowHistory))
 	}
 	return r, nil
 }

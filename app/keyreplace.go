@@ -261,7 +261,7 @@ func (a *App) enterKey(ctx context.Context, f *RecoverOptions) error {
 		return err
 	case f.AsOf != "":
 		return errhint.Do(Usagef("--as-of is for a new computer, and this one is set up"),
-			"To get older files back", action.RestoreAt)
+			"To find older versions of your files", action.Find)
 	case !f.HasKey() && !m.Ring.State().Outdated() && len(m.Ring.State().Next) > 0 && f.mayPrompt:
 		return a.finishKeyRotation(ctx, m)
 	case !f.HasKey() && !m.Ring.State().Outdated():

@@ -187,7 +187,7 @@ func (a *App) ReloadService(ctx context.Context, cfg *config.Settings) error {
 		return errhint.Do(fmt.Errorf("the settings are saved, but the service did not read them: %w", err),
 			"", service.Command("restart"))
 	case now.Error != "":
-		return errhint.Do(fmt.Errorf("the service still uses the old settings: %s", now.Error), "", action.TestSettings)
+		return errhint.Do(fmt.Errorf("the service still uses the old settings: %s", now.Error), "Correct them", action.EditSettings)
 	}
 	return nil
 }

@@ -569,7 +569,7 @@ func (a *App) suggestManualRestore(ctx context.Context, cat *catalog.Catalog, fo
 	case isDump:
 		a.suggestLoadingDumps(ctx, cat.Machine, cat, folder.Path, time.Time{})
 	default:
-		a.suggest(advice.Do(folder.Path+" is the output of a command. To get it", action.PrintFile.For(folder.Path)))
+		a.suggest(advice.Do(folder.Path+" is the output of a command. To get it", action.PipeFile.For(folder.Path)))
 	}
 
 	plan, err := cat.Plan(ctx, catalog.RestoreOptions{Path: folder.Path, Recovery: true})

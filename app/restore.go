@@ -117,7 +117,7 @@ func (a *App) trackUndo(m *machine.Machine) func() {
 	finish := catalog.TrackUndo(m)
 	return func() {
 		if err := finish(); err != nil {
-			a.warn("%s would reverse an earlier restore instead of this one: %v", action.UndoRestore, err)
+			a.warn("An undo would reverse an earlier restore instead of this one: %v", err)
 		}
 	}
 }

@@ -192,7 +192,7 @@ func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
 		if len(c.Snapshots) > 0 {
 			d.Text = "Delete " + human.Count(len(c.Snapshots), "expired backup")
 		}
-		d.Command = action.FreeExpired.For(t.Name).String()
+		d.Command = action.ForgetNow.For(t.Name).String()
 		return d
 	}
 

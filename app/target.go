@@ -146,7 +146,7 @@ func (a *App) copySnapshots(ctx context.Context, t *machine.Target) []report.Gap
 	if err != nil {
 		err = fmt.Errorf("not all earlier backups were copied: %w", err)
 		again := advice.Do("To continue", action.RemoveTarget.For(t.Name)).
-			Do("Then add it again", action.AddWithHistory)
+			Do("Then add it again", action.AddWithHistory.For(locationOf(t.Target)))
 		return append(gaps, gapFromError(report.Failed, errhint.Advise(err, again)))
 	}
 	if len(gaps) == 0 {

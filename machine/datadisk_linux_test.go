@@ -18,6 +18,7 @@ func TestLostAndFoundOfOrdinaryUser(t *testing.T) {
 	p.Sh("cp -L " + p.Cmd().Path + " coffer")
 	p.Sh(`mkdir target; chmod 755 . ..; chown -R 54321 .; mkdir -m 700 data/lost+found`)
 
+	p.Env = p.Cmd().Env
 	const coffer = "setpriv --reuid 54321 --regid 54321 --clear-groups ./coffer "
 	p.Sh(coffer + "setup --yes --folder data --target target --paper-key key")
 	p.Sh(coffer + "backup")

@@ -12,7 +12,6 @@ var (
 	ShowStatus      = Action{usage: "coffer status"}
 	ShowFullStatus  = Action{usage: "coffer status --full"}
 	EditSettings    = Action{usage: "coffer config edit"}
-	TestSettings    = Action{usage: "coffer config test"}
 	AddPing         = Action{usage: "coffer notify ping"}
 	RunService      = Action{usage: "coffer service"}
 	StartService    = Action{usage: "coffer service start"}
@@ -24,7 +23,7 @@ var (
 	AddCommand         = Action{usage: "coffer add --as PATH -- COMMAND"}
 	AddWithHooks       = Action{usage: "coffer add PATH --before BEFORE --after AFTER"}
 	RemoveFolder       = Action{usage: "coffer remove PATH"}
-	Exclude            = Action{usage: "coffer exclude [PATTERN]"}
+	Exclude            = Action{usage: "coffer exclude PATTERN"}
 	ExcludeIn          = Action{usage: "coffer exclude --folder PATH PATTERN"}
 	BackUp             = Action{usage: "coffer backup [PATH]"}
 	ListUnreadable     = Action{usage: "coffer backup PATH", purpose: "unreadable"}
@@ -38,7 +37,6 @@ var (
 	DismissBothInUse   = Action{usage: "coffer dismiss --both-in-use"}
 	DismissOmission    = Action{usage: "coffer dismiss --not-backed-up PATH"}
 	DismissCloudOnly   = Action{usage: "coffer dismiss --cloud-only PATH"}
-	Import             = Action{usage: "coffer import PLACE"}
 )
 
 // Finding and restoring files.
@@ -46,17 +44,14 @@ var (
 	Find              = Action{usage: "coffer find PATH"}
 	ShowHistory       = Action{usage: "coffer history [PATH]"}
 	Restore           = Action{usage: "coffer restore PATH"}
-	RestoreAt         = Action{usage: "coffer restore PATH --at TIME"}
 	RestoreBackup     = Action{usage: "coffer restore PATH --at ID"}
 	RestoreMissing    = Action{usage: "coffer restore PATH --at ID --missing"}
 	RestoreUnrestored = Action{usage: "coffer restore PATH --at ID --missing", purpose: "unrestored"}
 	RestoreMissingAt  = Action{usage: "coffer restore PATH --at TIME --missing"}
 	RestoreExact      = Action{usage: "coffer restore PATH --at ID --exact"}
 	RewindMakingRoom  = Action{usage: "coffer restore PATH --at ID --exact --make-room"}
-	PrintFile         = Action{usage: "coffer restore PATH --to -"}
 	PipeFile          = Action{usage: "coffer restore PATH --to - | PROGRAM"}
 	PrintFileOf       = Action{usage: "coffer restore PATH --at ID --to -"}
-	UndoRestore       = Action{usage: "coffer restore --undo"}
 	ForceUndo         = Action{usage: "coffer restore --undo --force"}
 	LoadDump          = Action{usage: "coffer load PATH"}
 	LoadDumpOf        = Action{usage: "coffer load PATH --at ID"}
@@ -76,12 +71,11 @@ var (
 	CheckQuickly   = Action{usage: "coffer check --quick"}
 	Repair         = Action{usage: "coffer check --repair"}
 	GiveUpDamaged  = Action{usage: "coffer check --repair --give-up"}
-	AcceptLoss     = Action{usage: "coffer check --accept"}
+	AcceptLoss     = Action{usage: "coffer check --accept"} // only a full check clears what the service has found
 	AcceptDeletion = Action{usage: "coffer check --quick --accept"}
 	Forget         = Action{usage: "coffer forget ID..."}
 	MakeRoom       = Action{usage: "coffer room [TARGET]"}
-	FreeExpired    = Action{usage: "coffer forget --now --target NAME"}
-	ForgetNow      = Action{usage: "coffer forget --now --target NAME ID..."}
+	ForgetNow      = Action{usage: "coffer forget --now --target NAME [ID]..."}
 	Purge          = Action{usage: "coffer purge PATH"}
 	ForgetOldKey   = Action{usage: "coffer forget --old-key"}
 	Unforget       = Action{usage: "coffer forget --undo [ID]"}

@@ -121,9 +121,9 @@ func (f *findings) probe(ctx context.Context, t *machine.Target) error {
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, upstream.ErrFull):
 		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)).Or(advice.Say("Check its connection.")))
 	case err != nil:
-		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)).Or(advice.Do("", action.EditTarget.For(t.Name))))
+		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)))
 	case skew.Abs() > maxSkew:
-		f.Warn(KindTarget, advice.Do("", action.Shell("sudo timedatectl set-ntp true")), "%s: the clocks differ by %v",
+		f.Warn(KindTarget, advice.Say("Let both computers set their clocks automatically."), "%s: the clocks differ by %v",
 			t.Name,
 			skew.Round(time.Second))
 	default:

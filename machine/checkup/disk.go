@@ -99,7 +99,7 @@ func (f *findings) swap(list string) {
 	}
 
 	if unencrypted := unencryptedSwaps(b); len(unencrypted) > 0 {
-		f.Warn(KindSwap, advice.Do("encrypt it, or use zram", action.Shell("sudo swapoff "+unencrypted[0])),
+		f.Warn(KindSwap, advice.Say("Encrypt it, or use zram."),
 			"swap that may not be encrypted: %s",
 			strings.Join(unencrypted, " "))
 	} else {
