@@ -26,7 +26,7 @@ linters:
       - {path: '_test\.go$|^test/|test/[^/]*$', linters: [errcheck]}
       # A deferred call only cleans up. Code that writes a file must also sync or close it, and check that error.
       - {source: '^\s*defer .*\b(Close|Remove|RemoveAll)\(', linters: [errcheck]}
-      # Messages, tables whose Flush is checked, and hashes. A command's result goes through printText or printJSON.
+      # Messages, tables whose Flush is checked, and hashes. A command's result goes through printText, printJSON or conclude.
       - {path: '^(app/cli|appbackup/checkdrive|cmd|internal/ask)/', source: 'fmt\.Fprint', linters: [errcheck]}
       - {source: 'fmt\.Fprint\w*\(hash,', linters: [errcheck]}
       # Format methods cannot return an error.

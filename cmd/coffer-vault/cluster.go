@@ -87,10 +87,10 @@ func (a *admin) change(
 
 		// The change has succeeded, so the problem of another server does not affect the exit status.
 		status, err := cluster.Inspect(c.Context(), a.keys)
-		if err == nil {
-			printCluster(status)
+		if err != nil {
+			return err
 		}
-		return err
+		return printCluster(status)
 	}
 }
 
@@ -164,9 +164,12 @@ attention.`,
 			return err
 		}
 
-		if !*asJSON {
-			printCluster(status)
-		} else if err := json.NewEncoder(os.Stdout).Encode(status); err != nil {
+		if *asJSON {
+			err = json.NewEncoder(os.Stdout).Encode(status)
+		} else {
+			err = printCluster(status)
+		}
+		if err != nil {
 			return err
 		}
 		if needsAttention(status) {
@@ -181,7 +184,7 @@ func needsAttention(s *cluster.Status) bool {
 	return !s.Counted || slices.ContainsFunc(s.Servers, func(o cluster.ServerStatus) bool { return o.Problem != "" })
 }
 
-func printCluster(s *cluster.Status) {
+func printCluster(s *cluster.Status) error {
 	for _, server := range s.Servers {
 		if server.Problem == "" {
 			fmt.Printf("  %s at %s is healthy.\n", server.Name, server.Address)
@@ -196,9 +199,10 @@ func printCluster(s *cluster.Status) {
 	coverage := protocol.Coverage{Former: s.Former, NoSpare: s.NoSpare, Stranded: s.Stranded}
 	printCoverage(coverage, len(s.Servers))
 	if coverage == (protocol.Coverage{}) && !needsAttention(s) {
-		conclude("A new password needs %d of the %d servers, and every password survives the loss of one.",
+		return conclude("A new password needs %d of the %d servers, and every password survives the loss of one.",
 			s.Threshold, len(s.Servers))
 	}
+	return nil
 }
 
 func (a *admin) group() *cobra.Command {

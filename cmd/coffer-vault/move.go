@@ -181,8 +181,7 @@ func importServer(dir string, in io.Reader) error {
 	if err := renameLedger(dir, exportedLedger, "ledger"); err != nil {
 		return err
 	}
-	conclude("The server was imported. Start it: sudo coffer-vault up")
-	return nil
+	return conclude("The server was imported. Start it: sudo coffer-vault up")
 }
 
 // readArchive extracts a complete archive into dir, and flushes it to the disk.

@@ -49,10 +49,10 @@ func printStatus(dir string) error {
 	if err := callServer(dir, "/coverage", &coverage); err != nil {
 		return err
 	}
-	conclude("%s's server is running and counts guesses for %s. Friends: %s.",
+	err := conclude("%s's server is running and counts guesses for %s. Friends: %s.",
 		status.Owner, human.Count(status.Accounts, "password"), strings.Join(status.Friends, ", "))
 	printCoverage(coverage, len(status.Friends))
-	return nil
+	return err
 }
 
 // printDependents prints how many passwords still have a share on this server, which tells the operator whether a
