@@ -178,3 +178,13 @@ func TestUnreachedServerIsNoSpare(t *testing.T) {
 		}
 	}
 }
+
+func TestRenewalWithoutSpareServerFails(t *testing.T) {
+	w := worldtest.New(t, 3)
+	w.Servers[1].LoseKeys()
+	w.Servers[2].Stop()
+	err := w.Anna.Renew(t.Context())
+	if _, ok := errors.AsType[*client.QuorumError](err); !ok {
+		t.Errorf("got %v, although nothing was renewed", err)
+	}
+}
