@@ -121,7 +121,7 @@ test-reader: need-reader all ## check the independent reader against coffer, and
 
 .PHONY: test-kernel
 test-kernel: .cache/guest/root.img ## pull disks, cut the power and hang shares in a guest with a real kernel (ACCEL=kvm)
-	go test -vet=off -tags kernel -count=1 -timeout 40m -v ./test/kernel
+	go test -vet=off -tags kernel,pebblegozstd -count=1 -timeout 40m -v ./test/kernel
 
 # Code that only Linux calls looks unused elsewhere.
 CROSS_LINT := $(TOOLS)/golangci-lint run --disable unused
@@ -148,7 +148,7 @@ cross: cross-windows ## also build for the other systems, and lint for macOS and
 .PHONY: test-release
 test-release: need-full .cache/debian.tar ## run what CI leaves out: all random rounds, signed releases, Android, and -race on the slow tests
 	@.ci/need libc6-arm64-cross qemu-user
-	$(GOTESTSUM) -- -tags exhaustive $(TEST_FLAGS) -timeout 0 -p 2 -parallel 3 $(PACKAGES)
+	$(GOTESTSUM) -- -tags exhaustive,pebblegozstd $(TEST_FLAGS) -timeout 0 -p 2 -parallel 3 $(PACKAGES)
 	$(RACE_TEST) -timeout 0 -skip Stories $(RACE_PACKAGES)
 
 ##@ Randomized searches
@@ -186,7 +186,7 @@ chaos: ROUNDS ?= 3
 chaos: FLOOD ?= 1m
 chaos: ## the vault under kill -9, partitions, full and restored disks, floods, midnights, changing servers, and a hostile server (ROUNDS=3 FLOOD=1m)
 	@.ci/need softhsm2 iproute2
-	go test -tags exhaustive -count=1 -timeout 0 -v ./test/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
+	go test -tags exhaustive,pebblegozstd -count=1 -timeout 0 -v ./test/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
 
 .PHONY: chaos-backup
 chaos-backup: SEED ?= 1
@@ -208,16 +208,16 @@ chaos-s3: need-test ## the S3 endpoint under kill -9, late requests and a move, 
 chaos-disks: CUTS ?= 40
 chaos-disks: SEED ?= 1
 chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write; on NTFS only after the last one (CUTS=40 SEED=n ACCEL=kvm)
-	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
+	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
 	  -anytime -only=fat32,exfat,ext4,luks
-	go test -tags kernel -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
+	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
 
 .PHONY: chaos-sectors
 chaos-sectors: MEGABYTES ?= 1000
 chaos-sectors: SECTORS ?= 100
 chaos-sectors: SEEDS ?= 20
 chaos-sectors: .cache/guest/root.img ## recover from ext4 and exFAT with bad sectors, with and without parity (MEGABYTES=1000 SECTORS=100 SEEDS=20 ACCEL=kvm)
-	go test -tags kernel -count=1 -timeout 0 -v -run TestScatteredSectors ./test/kernel -args \
+	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestScatteredSectors ./test/kernel -args \
 	  -megabytes=$(MEGABYTES) -sectors=$(SECTORS) -seeds=$(SEEDS)
 
 .PHONY: chaos-hsm
@@ -282,7 +282,7 @@ bench-phone: ## the memory use of an app's backup of 2 GB, the upload for 100 ne
 bench-vault: ## recoveries, guesses, an app with 100,000 users, 200,000 abandoned accounts, and a start with a million accounts (ARGS="-users 5000")
 	@.ci/need softhsm2
 	go run ./test/bench/vault $(ARGS)
-	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyAccounts ./vault/internal/ledger
+	go test -count=1 -tags exhaustive,pebblegozstd -timeout 20m -v -run TestManyAccounts ./vault/internal/ledger
 
 ##@ Packaging and documentation
 
@@ -314,7 +314,7 @@ stored-target: STORED = $(CURDIR)/testdata/releases/$(or $(VERSION),$(error spec
 stored-target: need-reader $(TOOLS)/minio ## write testdata/releases/VERSION, once per release; needs root (VERSION=1.2.3)
 	@test ! -e $(STORED) || { echo "$(STORED) already exists and must never change." >&2; exit 1; }
 	unshare --uts sh -c 'hostname stored-release && exec "$$@"' sh \
-	  go test -count=1 $(TEST_FLAGS) -tags exhaustive -run '^TestStoreRelease$$' ./test/e2e -args -store-in=$(STORED)
+	  go test -count=1 $(TEST_FLAGS) -tags exhaustive,pebblegozstd -run '^TestStoreRelease$$' ./test/e2e -args -store-in=$(STORED)
 
 .PHONY: pictures
 pictures: need-full ## save screenshots of the web UI and the wizard in .cache/pictures: wide and narrow, light and dark
