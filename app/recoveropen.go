@@ -102,6 +102,9 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 	}
 	choose := func(ctx context.Context) (err error) {
 		s.chosen, err = a.chooseMachine(ctx, s, f)
+		if err == nil && !a.readOnly {
+			a.warnOfBranches(s)
+		}
 		return err
 	}
 
@@ -723,6 +726,18 @@ func (a *App) chooseMachine(ctx context.Context, s *backupSearch, f *RecoverOpti
 		return nil, errNotReplacement
 	}
 	return named[slices.IndexFunc(choices, func(c ask.Choice) bool { return c.Value == value })], nil
+}
+
+// warnOfBranches mentions the machines that have continued the same backups as the chosen one. An old laptop that is
+// switched on again has the latest backup, although its successor has the newer files.
+func (a *App) warnOfBranches(s *backupSearch) {
+	last := func(l *catalog.Listing) *snapshot.Snapshot { return l.Snapshots[len(l.Snapshots)-1] }
+	for _, l := range s.Machines {
+		if l != s.chosen && !l.Replaced && !l.OldKey && last(l).SharesLineage(last(s.chosen)) {
+			text := fmt.Sprintf("%q continued the same backups until %s, and may have other files.", l.Name, formatTime(last(l).Time))
+			a.tell(ask.Warning, text, advice.Do("To look at them", action.Find.With(action.From(l.Name))))
+		}
+	}
 }
 
 // machineChoice returns the menu entry for a machine. Its value includes the ID of the last snapshot, because an

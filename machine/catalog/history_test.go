@@ -145,7 +145,7 @@ func TestMachinesWithSameName(t *testing.T) {
 	if len(offered) != 3 {
 		t.Fatalf("the choices are %q", offered)
 	}
-	last.Coffer(cli.ExitOK, append(recovery, "--from", offered[0][1])...)
+	last.WantOutput("continued the same backups", cli.ExitOK, append(recovery, "--from", offered[0][1])...)
 	if got := last.Coffer(cli.ExitNoBackups, "history", "--from", "nobody"); !strings.Contains(got, "There are backups of "+host) {
 		t.Errorf("history of an unknown machine: %s", got)
 	}
