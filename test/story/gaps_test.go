@@ -565,7 +565,10 @@ func (w *world) answerStatus(n int) {
 		// clock has gone back, the last backup of a retired machine may look like that too.
 		inUse := strings.Contains(hint, " --to DIR")
 		if inUse && w.clockBack {
-			wanted = slices.DeleteFunc(wanted, func(path string) bool { return isIn(path, strings.TrimPrefix(p.Folder, "~/")) })
+			to := w.newFolder("restored")
+			w.coffer(append(splitCommand(restoreCommand.FindStringSubmatch(hint)[1]), to)...) // the match ends with --to
+			offered := w.readFiles(to, docs, pics)
+			wanted = slices.DeleteFunc(wanted, func(path string) bool { return offered[path] != "" })
 		}
 		if commands := restoreCommand.FindAllStringSubmatch(hint, -1); n%3 < 2 && !inUse {
 			gaps := w.follow(commands[n%3][1])

@@ -280,8 +280,10 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 			promised[path] = intact[path]
 		}
 	}
-	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed") || r.choseBranch {
+	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed") {
 		promised = w.requiredDespite(r, gaps, folders, results)
+	} else if r.choseBranch {
+		promised = w.closestStates(w.lastStates, promised, gaps, folders, results)
 	}
 
 	// Once this machine has got its missing files, they count as its unsaved work, and only the warning about deletions
@@ -356,18 +358,33 @@ func (w *world) requiredDespite(r commandResult, gaps []report.Gap, folders []st
 		promised = w.savedOn(func(d *drive) bool { return d.plugged && !d.damaged })
 	}
 
-	promised.raise(w.closestStates(w.savedOnline(), gaps, folders, results))
+	promised.raise(w.closestStates(w.allStates, w.savedOnline(), gaps, folders, results))
 	return promised
 }
 
-// closestStates returns, of all states of each folder, the one from which the results lack the fewest files. It leaves
+func (w *world) allStates(string) []*machineState { return w.states }
+
+// lastStates returns what each machine's last reachable backup of a folder holds.
+func (w *world) lastStates(folder string) []*machineState {
+	last := make(map[*pc]*machineState)
+	for _, b := range w.backups {
+		if b.folder == folder && b.state != nil && w.drive(b.disk).plugged {
+			last[b.pc] = b.state
+		}
+	}
+	return slices.Collect(maps.Values(last))
+}
+
+// closestStates returns, of the candidates for each folder, the one from which the results lack the fewest files. It leaves
 // out the files that are not saved, or that a gap names.
-func (w *world) closestStates(saved savedVersions, gaps []report.Gap, folders []string, results []fileSet) savedVersions {
+func (w *world) closestStates(
+	candidates func(folder string) []*machineState, saved savedVersions, gaps []report.Gap, folders []string, results []fileSet,
+) savedVersions {
 	states := savedVersions{}
 	for _, folder := range folders {
 		var closest savedVersions
 		fewest := math.MaxInt
-		for _, m := range w.states {
+		for _, m := range candidates(folder) {
 			required := withoutNamed(m.versionsIn(folder), gaps)
 			maps.DeleteFunc(required, func(path string, _ int) bool { return saved[path] == 0 || flakyPathOf(path) != "" })
 			if missing := len(w.unsatisfied(required, results)); len(required) > 0 && missing < fewest {
@@ -489,7 +506,7 @@ func (w *world) checkStandaloneRestore(r commandResult, written fileSet, d *driv
 			named = append(named, report.Gap{Paths: []string{line[1]}})
 		}
 		folders = slices.DeleteFunc(folders, func(folder string) bool { return !strings.Contains(r.stdout, "~/"+folder+" on ") })
-		promised = w.closestStates(d.saved, named, folders, results)
+		promised = w.closestStates(w.allStates, d.saved, named, folders, results)
 	}
 	w.checkFiles(r.name, promised, folders, results...)
 }
