@@ -494,3 +494,21 @@ func TestFullLogIsNotRead(t *testing.T) {
 		t.Errorf("got %v, want %v", err, ErrFull)
 	}
 }
+
+// Whoever has a member's address must not be able to vote or to acknowledge entries in its name.
+func TestOtherServerAtMembersAddress(t *testing.T) {
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	actual := sha256.Sum256(server.Certificate().RawSubjectPublicKeyInfo)
+
+	for _, key := range [][32]byte{actual, {1}} {
+		client := http.Client{Transport: newPeer(key, newCertificate(t)).Transport}
+		response, err := client.Get(server.URL)
+		if err == nil {
+			response.Body.Close()
+		}
+		if (err == nil) != (key == actual) {
+			t.Errorf("a call to member %x returns %v", key, err)
+		}
+	}
+}

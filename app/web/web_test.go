@@ -109,6 +109,10 @@ func TestUnauthorizedRequests(t *testing.T) {
 		if code := ask(mine, "GET", path, func(r *http.Request) { r.Host = "evil.example.org" }); code != http.StatusMisdirectedRequest {
 			t.Errorf("%s under another name: %d", path, code)
 		}
+		rebound := func(r *http.Request) { r.Host = "localhost.evil.example.org:" + r.URL.Port() }
+		if code := ask(mine, "GET", path, rebound); code != http.StatusMisdirectedRequest {
+			t.Errorf("%s under a name that begins with localhost: %d", path, code)
+		}
 	}
 	for _, path := range writable {
 		if code := ask(new(http.Client), "POST", path, nil); code != http.StatusUnauthorized {

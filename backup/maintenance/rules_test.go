@@ -468,3 +468,21 @@ func retentionKeepsForeign(s *scenario, rule bool) bool {
 	must(s.t, err)
 	return s.intact(&saved)
 }
+
+// With its index gone, a removed pack may hold the only copy of a lost chunk, which a repair can still find there.
+func TestPackOfUnknownContentStaysWhileChunksAreLost(t *testing.T) {
+	s := newScenario(t)
+	m := s.machine()
+	m.save(1)
+	unknown := pack.Name{1}
+	s.writeTombstone(0x80, unknown)
+
+	p := m.pass()
+	m.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed)
+	for _, stuck := range []bool{false, true} {
+		p.stuck = stuck
+		if got := p.mayDeletePack(unknown); got == stuck {
+			t.Errorf("with stuck = %t, mayDeletePack returns %t", stuck, got)
+		}
+	}
+}

@@ -2,9 +2,11 @@ package sign
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 
 	"coffer/proxy/internal/s3"
@@ -43,4 +45,29 @@ func frame(data []byte) []byte {
 		return []byte("0\r\n\r\n")
 	}
 	return fmt.Appendf(nil, "%x\r\n%s\r\n0\r\n\r\n", len(data), data)
+}
+
+// Package proxy tests the signatures of real clients. This test checks that each of them is required.
+func TestEveryChunkIsAuthenticated(t *testing.T) {
+	first := chunkSigner{key: []byte("key"), date: "date", scope: "scope", previous: "seed"}
+	previous := first.previous
+	signed := func(data string) string {
+		lines := []string{"AWS4-HMAC-SHA256-PAYLOAD", first.date, first.scope, previous, sha256Hex(""), sha256Hex(data)}
+		previous = hex.EncodeToString(hmacSHA256(first.key, strings.Join(lines, "\n")))
+		return fmt.Sprintf("%x;chunk-signature=%s\r\n%s\r\n", len(data), previous, data)
+	}
+	one, two, end := signed("one"), signed("two"), signed("")
+
+	for body, want := range map[string]error{
+		one + two + end: nil,
+		one + end:       s3.ErrSignatureMismatch,
+		two + one + end: s3.ErrSignatureMismatch,
+		one + strings.Replace(two, "two", "six", 1) + end: s3.ErrSignatureMismatch,
+		one + two: errIncompleteBody,
+	} {
+		_, err := io.ReadAll(NewChunkReader(strings.NewReader(body), Payload{Kind: SignedChunks, signer: new(first)}))
+		if !errors.Is(err, want) {
+			t.Errorf("%q: got %v, want %v", body, err, want)
+		}
+	}
 }
