@@ -22,6 +22,7 @@ func TestOnlyUserEndsHold(t *testing.T) {
 		harmless bool
 	}{
 		{steps: "attack", alert: true},
+		{steps: "attack inherit", alert: true},
 		{steps: "attack dismiss", harmless: true},
 		{steps: "attack rewind", held: []string{"1-3"}},
 		{steps: "attack rewind rewind", held: []string{"1-3"}},
@@ -48,6 +49,8 @@ func TestOnlyUserEndsHold(t *testing.T) {
 				s := &snapshot.Snapshot{Source: source, Time: day(clean + 2)}
 				err = j.Inherit(s, &change.Alert{Source: source, Before: change.Ref{Order: day(clean)}})
 				clean += 10
+			case "inherit":
+				err = j.Inherit(&snapshot.Snapshot{Source: source, Time: day(1)}, nil)
 			case "restore":
 				lastRestore = fmt.Sprint(i)
 			case "rewind":

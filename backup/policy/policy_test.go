@@ -44,6 +44,11 @@ func TestOrderOfMachines(t *testing.T) {
 			[]saved{{1, "forged", 365, 1, 1}, {1, "retired", 2, 2, 0}, {0, "laptop", 90, 90, 0}},
 			[]string{"laptop", "retired", "forged*"},
 		},
+		{
+			"a forgery with an old key poses as the successor",
+			[]saved{{0, "laptop", 1, 1, 0}, {0, "forged", 2, 2, 1}},
+			[]string{"laptop", "forged*"},
+		},
 	}
 	start := time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
 	for _, tt := range tests {

@@ -23,9 +23,11 @@ import (
 
 // onLockingServers runs test against each of the two servers that implement Object Lock.
 func onLockingServers(t *testing.T, test func(*testing.T, *testminio.Server)) {
-	need.Slow(t)
 	t.Run("MinIO", func(t *testing.T) { test(t, testminio.Start(t)) })
-	t.Run("SeaweedFS", func(t *testing.T) { test(t, testseaweed.Start(t)) })
+	t.Run("SeaweedFS", func(t *testing.T) {
+		need.Slow(t)
+		test(t, testseaweed.Start(t))
+	})
 }
 
 // TestObjectLock runs all lock tests on one server of each kind, because a server is slow to start.

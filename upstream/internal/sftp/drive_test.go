@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,7 @@ type drive struct {
 	duplicates map[string]bool // paths that exist twice
 	hidden     map[string]bool // names that lists do not contain yet
 	created    []string        // folders
+	removed    []string        // folders
 }
 
 func newDrive() *drive {
@@ -50,6 +52,8 @@ func (d *drive) Filecmd(r *pkgsftp.Request) error {
 	case r.Method == "Remove" && d.duplicates[r.Filepath]:
 		delete(d.duplicates, r.Filepath)
 		return nil
+	case r.Method == "Rmdir":
+		d.removed = append(d.removed, r.Filepath)
 	case r.Method == "Mkdir":
 		d.created = append(d.created, r.Filepath)
 	}
@@ -203,4 +207,18 @@ func TestHangingServer(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A cloud drive deletes a folder together with the new files that its lists do not show yet.
+func TestCloudDriveKeepsEmptyFolders(t *testing.T) {
+	d := newDrive()
+	b := mustCreate(t, closeAtEnd(t, sftp.Config{Connect: d.connect, Path: "/", CloudDrive: true}))
+	backendtest.Put(t, b, "s3/day/object", []byte("x"), upstream.PutOptions{})
+	err := b.Delete(t.Context(), "s3/day/object")
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err != nil || slices.Contains(d.removed, "/s3/day") {
+		t.Errorf("removed %q, %v", d.removed, err)
+	}
 }

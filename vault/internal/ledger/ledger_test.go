@@ -586,3 +586,18 @@ func must[T any](v T, err error) T {
 	}
 	return v
 }
+
+// The tenth guess was right, and its reset arrives while the answers are being saved.
+func TestResetDuringCleanUpKeepsKey(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	public := s.register(o, 5)
+	if err := s.Merge(o.id, o.guesses(protocol.GuessScope{5, 1, 0}, protocol.GuessBudget)); err != nil {
+		t.Fatal(err)
+	}
+
+	s.keys.evaluating = sync.OnceFunc(func() { s.put(o, o.part(protocol.KindReset, 1, nil)) })
+	s.cleanUp()
+	if _, kept := s.keys.scalars[public]; !kept {
+		t.Error("the key is destroyed, although the account has ten tries again")
+	}
+}
