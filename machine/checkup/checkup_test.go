@@ -82,11 +82,7 @@ func TestDiagnoseBucket(t *testing.T) {
 	}
 	m, err := setup.Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey())
 	testfiles.Must(t, err)
-	diagnose := func() problem.List {
-		f := &findings{Machine: m}
-		f.List = Target(t.Context(), m.Targets()[0])
-		return f.List
-	}
+	diagnose := func() problem.List { return Target(t.Context(), m.Targets()[0]) }
 	setRule := func(rule lifecycle.Rule) {
 		rule.ID, rule.Status = "rule", "Enabled"
 		testfiles.Must(t, client.SetBucketLifecycle(t.Context(), "pail", &lifecycle.Configuration{Rules: []lifecycle.Rule{rule}}))
