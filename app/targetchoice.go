@@ -389,6 +389,7 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 		a.warn("coffer can read the backups there, but cannot add new ones: %v", err)
 		return machine.SaveAccessKeys(a.ConfigFile, t, access, secret)
 	}
+
 	if hint := bucketInHostHint(t.URL); err != nil && hint != nil {
 		return errhint.Advise(fmt.Errorf("coffer cannot use %s: %w", t.URL, err), hint.Then(errhint.Of(err)))
 	}
@@ -405,6 +406,7 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 	if err != nil {
 		return errhint.With(fmt.Errorf("coffer cannot use %s: %w", t.URL, err), "Check the address and the access key.")
 	}
+
 	switch {
 	case mayDelete:
 		a.say("coffer can write, read and delete there.")
