@@ -31,9 +31,13 @@ type PruneOptions struct {
 	// snapshots need.
 	Erase bool
 
-	// SkipCompaction removes only the packs that are entirely unused, which saves the traffic of copying from the others.
-	SkipCompaction bool
+	// MaxCompaction, unless it is zero, limits the total size in bytes of the partly used packs that are replaced. Entirely
+	// unused packs cost no traffic, and are always removed.
+	MaxCompaction int64
 }
+
+// NoCompaction is a [PruneOptions.MaxCompaction] that no pack fits into.
+const NoCompaction = -1
 
 const (
 	maxUnused         = 0.2 // maximum unneeded part of a pack; a prune replaces packs with more
@@ -143,7 +147,7 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 		before := result.Marked + result.Removed
 		p := m.newPass(gracePeriod, result)
 		p.protectDeleted = o.ProtectDeleted
-		p.skipCompaction = o.SkipCompaction
+		p.maxCompaction = o.MaxCompaction
 		p.erasure = erasure
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
@@ -177,7 +181,7 @@ type pruner struct {
 	result      *PruneReport
 
 	protectDeleted bool     // see PruneOptions
-	skipCompaction bool     // see PruneOptions
+	maxCompaction  int64    // see PruneOptions
 	erasure        *erasure // nil without [PruneOptions.Erase]
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
@@ -491,6 +495,9 @@ func (p *pruner) takeMerged() (names []string) {
 // marks the old packs for deletion by a later pass, along with superseded snapshots of unfinished backups.
 func (p *pruner) repack(ctx context.Context) error {
 	chosen := p.choosePacks()
+	if p.maxCompaction != 0 {
+		p.limitCompaction(chosen)
+	}
 	if err := p.copy(ctx, chosen); err != nil {
 		return err
 	}
@@ -556,11 +563,7 @@ func (p *pruner) choosePacks() map[pack.Name]bool {
 		unused := needed.totalBytes - needed.bytes
 		wasteful := float64(unused) > maxUnused*float64(needed.totalBytes)
 		switch {
-		case needed.chunks == 0, p.tainted[name]:
-			chosen[name] = true
-		case p.skipCompaction:
-			continue
-		case wasteful:
+		case needed.chunks == 0, wasteful, p.tainted[name]:
 			chosen[name] = true
 		case p.repo.chunkStore.IsSmallPack(listed.Size, needed.chunks):
 			small[name] = true
@@ -571,6 +574,21 @@ func (p *pruner) choosePacks() map[pack.Name]bool {
 		maps.Copy(chosen, small)
 	}
 	return chosen
+}
+
+// limitCompaction removes the packs that exceed [PruneOptions.MaxCompaction] from chosen.
+func (p *pruner) limitCompaction(chosen map[pack.Name]bool) {
+	room := p.maxCompaction
+	for number, needed := range p.needed {
+		name := p.table.Name(number)
+		if !chosen[name] || needed.chunks == 0 {
+			continue
+		}
+		room -= p.packs[name].Size
+		if room < 0 {
+			delete(chosen, name)
+		}
+	}
 }
 
 // dropTombstone deletes an unreadable tombstone (a list of objects marked for deletion), so that backups may use the
