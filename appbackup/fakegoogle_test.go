@@ -2,6 +2,7 @@ package appbackup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -9,10 +10,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"mime"
 	"mime/multipart"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,7 +25,8 @@ import (
 
 // fakeGoogle imitates the part of the Drive API that [GoogleDrive] uses, following Google's reference. It keeps the files
 // in a cloud, which supplies the duplicate names, the stale listings, the quota and the outages. It rejects requests
-// that the reference does not allow, and returns only the fields that a request asks for.
+// that the reference does not allow, and returns only the fields that a request asks for. It also accepts
+// the forms of these requests that Google's own client for Go sends.
 type fakeGoogle struct {
 	files *cloud
 
@@ -45,8 +49,8 @@ type fakeGoogle struct {
 
 type uploadSession struct {
 	name   string
-	fields string
-	size   int
+	fields selection
+	size   int // -1 until the client has told it
 	data   []byte
 	id     string // of the file, once it is complete
 }
@@ -112,18 +116,25 @@ func (g *fakeGoogle) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	for name := range r.URL.Query() {
+		if !slices.Contains(googleParameters, name) {
+			writeGoogleError(w, http.StatusBadRequest, "invalidParameter")
+			return
+		}
+	}
+
 	id, ofFile := strings.CutPrefix(r.URL.Path, "/drive/v3/files/")
 	switch route := r.Method + " " + r.URL.Path; {
+	case r.URL.Query().Has("upload_id") && (r.Method == http.MethodPut || r.Method == http.MethodPost):
+		g.continueSession(w, r)
 	case route == "POST /upload/drive/v3/files" && r.URL.Query().Get("uploadType") == "multipart":
 		g.create(w, r)
 	case route == "POST /upload/drive/v3/files" && r.URL.Query().Get("uploadType") == "resumable":
 		g.startSession(w, r)
-	case route == "PUT /upload/drive/v3/files":
-		g.continueSession(w, r)
 	case route == "GET /drive/v3/files":
 		g.list(w, r)
-	case route == "GET /drive/v3/about" && r.URL.Query().Get("fields") == "storageQuota":
-		g.about(w)
+	case route == "GET /drive/v3/about":
+		g.about(w, r)
 	case ofFile && r.Method == http.MethodGet && r.URL.Query().Get("alt") == "media":
 		g.download(w, r, id)
 	case ofFile && r.Method == http.MethodDelete:
@@ -134,6 +145,9 @@ func (g *fakeGoogle) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeGoogleError(w, http.StatusBadRequest, "badRequest")
 	}
 }
+
+// googleParameters lists the query parameters that the imitation understands.
+var googleParameters = []string{"alt", "fields", "pageSize", "pageToken", "prettyPrint", "spaces", "uploadType", "upload_id"}
 
 // limitRate refuses a request above the limit, in each of the ways that Google has.
 func (g *fakeGoogle) limitRate(w http.ResponseWriter) (refused bool) {
@@ -188,32 +202,73 @@ func succeeded(w http.ResponseWriter, err error) bool {
 	return false
 }
 
-// describe returns the requested fields of a file. Like all 64-bit numbers, the size is a string.
-func describe(o Object, fields string) object {
-	all := object{
+// selection lists fields by their paths, such as "files/id".
+type selection []string
+
+// The fields that the imitation knows, and the default ones of a file.
+const (
+	fileFields    = "kind,id,name,mimeType,size,createdTime"
+	defaultFields = "kind,id,name,mimeType"
+	pageFields    = "kind,nextPageToken,incompleteSearch"
+)
+
+// parseFields expands the parameter "fields", in which "a(b,c)" means "a/b,a/c". It supports one level of parentheses.
+func parseFields(text string) selection {
+	text = strings.ReplaceAll(text, " ", "")
+	text = fieldGroup.ReplaceAllStringFunc(text, func(group string) string {
+		parent, children, _ := strings.Cut(strings.TrimSuffix(group, ")"), "(")
+		return parent + "/" + strings.ReplaceAll(children, ",", ","+parent+"/")
+	})
+	return strings.Split(text, ",")
+}
+
+var fieldGroup = regexp.MustCompile(`\w+\([^()]*\)`)
+
+func (s selection) has(path string) bool {
+	parent, _, _ := strings.Cut(path, "/")
+	return slices.Contains(s, path) || slices.Contains(s, parent) || slices.Contains(s, "*")
+}
+
+// filter removes the fields that s lacks from the object at the given prefix, and returns it.
+func (s selection) filter(prefix string, o object) object {
+	maps.DeleteFunc(o, func(field string, _ any) bool { return !s.has(prefix + field) })
+	return o
+}
+
+// requestedFields returns the fields that r asks for. It refuses the request if one of them is not known.
+func requestedFields(w http.ResponseWriter, r *http.Request, known, defaults string) (fields selection, ok bool) {
+	fields = parseFields(cmp.Or(r.URL.Query().Get("fields"), defaults))
+	for _, field := range fields {
+		if !slices.ContainsFunc(parseFields(known), selection{field}.has) {
+			writeGoogleError(w, http.StatusBadRequest, "invalidParameter")
+			return nil, false
+		}
+	}
+	return fields, true
+}
+
+// describe returns all fields of a file. Like all 64-bit numbers, the size is a string.
+func describe(o Object) object {
+	return object{
+		"kind":        "drive#file",
 		"id":          o.ID,
 		"name":        o.Name,
+		"mimeType":    "application/octet-stream",
 		"size":        strconv.FormatInt(o.Size, 10),
 		"createdTime": o.Time.UTC().Format("2006-01-02T15:04:05.000Z"),
 	}
-	if fields == "" {
-		fields = "id,name"
-	}
-
-	chosen := object{}
-	for field := range strings.SplitSeq(fields, ",") {
-		chosen[field] = all[field]
-	}
-	return chosen
 }
 
 // nameOfNewFile reads the metadata of an upload. It refuses a file outside the app's folder, as the scope demands.
 func nameOfNewFile(w http.ResponseWriter, contentType string, body io.Reader) (name string, ok bool) {
 	var metadata struct {
-		Name    string
-		Parents []string
+		Name     string
+		MimeType string
+		Parents  []string
 	}
-	if !strings.HasPrefix(contentType, "application/json") || json.NewDecoder(body).Decode(&metadata) != nil {
+	decoder := json.NewDecoder(body)
+	decoder.DisallowUnknownFields()
+	if !strings.HasPrefix(contentType, "application/json") || decoder.Decode(&metadata) != nil {
 		writeGoogleError(w, http.StatusBadRequest, "parseError")
 		return "", false
 	}
@@ -225,6 +280,10 @@ func nameOfNewFile(w http.ResponseWriter, contentType string, body io.Reader) (n
 }
 
 func (g *fakeGoogle) create(w http.ResponseWriter, r *http.Request) {
+	fields, ok := requestedFields(w, r, fileFields, defaultFields)
+	if !ok {
+		return
+	}
 	kind, parameters, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	parts := multipart.NewReader(r.Body, parameters["boundary"])
 	metadata, err := parts.NextPart()
@@ -247,7 +306,7 @@ func (g *fakeGoogle) create(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if id, err := g.files.Put(r.Context(), name, data); succeeded(w, err) {
-		writeJSON(w, http.StatusOK, describe(Object{ID: id, Size: int64(len(data))}, r.URL.Query().Get("fields")))
+		writeJSON(w, http.StatusOK, fields.filter("", describe(Object{ID: id, Name: name, Size: int64(len(data))})))
 	}
 }
 
@@ -256,9 +315,13 @@ func (g *fakeGoogle) startSession(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	size, _ := strconv.Atoi(r.Header.Get("X-Upload-Content-Length"))
+	fields, ok := requestedFields(w, r, fileFields, defaultFields)
+	if !ok {
+		return
+	}
+	size, _ := strconv.Atoi(cmp.Or(r.Header.Get("X-Upload-Content-Length"), "-1"))
 	id := "secret-" + rand.Text()
-	g.sessions[id] = &uploadSession{name: name, size: size, fields: r.URL.Query().Get("fields")}
+	g.sessions[id] = &uploadSession{name: name, size: size, fields: fields}
 
 	scheme := "https"
 	if r.URL.Scheme == "" {
@@ -274,18 +337,29 @@ func (g *fakeGoogle) continueSession(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	switch r.Header.Get("Content-Range") {
-	case fmt.Sprintf("bytes */%d", s.size):
-	case fmt.Sprintf("bytes %d-%d/%d", len(s.data), s.size-1, s.size):
-		g.receive(s, r.Body)
-	default:
+	span, total, _ := strings.Cut(r.Header.Get("Content-Range"), "/")
+	if size, err := strconv.Atoi(total); err == nil && s.size < 0 {
+		s.size = size
+	}
+
+	// Only the last chunk may end within a block.
+	end := len(s.data) + int(r.ContentLength)
+	isQuery := span == "bytes *" && r.ContentLength == 0
+	isNextChunk := span == fmt.Sprintf("bytes %d-%d", len(s.data), end-1) && (end == s.size || end%uploadBlock == 0)
+	totalFits := total == "*" || total == strconv.Itoa(s.size)
+	if !totalFits || !isQuery && !isNextChunk {
 		writeGoogleError(w, http.StatusBadRequest, "badContent")
 		return
 	}
+	g.receive(s, r.Body)
 
-	if len(s.data) < s.size {
+	if len(s.data) != s.size {
 		if len(s.data) > 0 {
 			w.Header().Set("Range", fmt.Sprintf("bytes=0-%d", len(s.data)-1))
+		}
+		if r.Header.Get("X-GUploader-No-308") == "yes" {
+			w.Header().Set("X-Http-Status-Code-Override", "308")
+			return
 		}
 		w.WriteHeader(http.StatusPermanentRedirect)
 		return
@@ -298,12 +372,13 @@ func (g *fakeGoogle) continueSession(w http.ResponseWriter, r *http.Request) {
 		}
 		s.id = id
 	}
-	writeJSON(w, http.StatusOK, describe(Object{ID: s.id, Size: int64(s.size)}, s.fields))
+	writeJSON(w, http.StatusOK, s.fields.filter("", describe(Object{ID: s.id, Name: s.name, Size: int64(s.size)})))
 }
+
+const uploadBlock = 256 << 10
 
 // receive adds a request's data to a session. If the connection breaks, the session keeps only whole blocks.
 func (g *fakeGoogle) receive(s *uploadSession, body io.Reader) {
-	const block = 256 << 10
 	data, err := io.ReadAll(body)
 	broken := err != nil || g.cutAfter > 0 && len(data) > g.cutAfter
 	if !broken {
@@ -314,7 +389,7 @@ func (g *fakeGoogle) receive(s *uploadSession, body io.Reader) {
 
 	data = data[:min(g.cutAfter, len(data))]
 	g.received += len(data)
-	s.data = append(s.data, data[:len(data)/block*block]...)
+	s.data = append(s.data, data[:len(data)/uploadBlock*uploadBlock]...)
 	panic(http.ErrAbortHandler)
 }
 
@@ -326,8 +401,12 @@ func (g *fakeGoogle) download(w http.ResponseWriter, r *http.Request, id string)
 
 // list returns an empty first page, as the reference allows.
 func (g *fakeGoogle) list(w http.ResponseWriter, r *http.Request) {
+	fields, ok := requestedFields(w, r, pageFields+",files("+fileFields+")", pageFields+",files("+defaultFields+")")
+	if !ok {
+		return
+	}
 	query := r.URL.Query()
-	pageSize, err := strconv.Atoi(query.Get("pageSize"))
+	pageSize, err := strconv.Atoi(cmp.Or(query.Get("pageSize"), "100"))
 	if err != nil || pageSize > 1000 {
 		writeGoogleError(w, http.StatusBadRequest, "invalid")
 		return
@@ -346,13 +425,13 @@ func (g *fakeGoogle) list(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 
-	_, fields, _ := strings.Cut(strings.TrimSuffix(query.Get("fields"), ")"), "files(")
 	files := []object{}
 	for ; len(rest) > 0 && len(files) < min(pageSize, g.pageSize); rest = rest[1:] {
-		files = append(files, describe(rest[0], fields))
+		files = append(files, fields.filter("files/", describe(rest[0])))
 	}
-	page := object{"files": files}
-	if len(rest) > 0 && strings.Contains(query.Get("fields"), "nextPageToken") {
+	page := fields.filter("", object{"kind": "drive#fileList", "incompleteSearch": false})
+	page["files"] = files
+	if len(rest) > 0 && fields.has("nextPageToken") {
 		next := rand.Text() + "+/="
 		g.pages[next] = rest
 		page["nextPageToken"] = next
@@ -361,10 +440,14 @@ func (g *fakeGoogle) list(w http.ResponseWriter, r *http.Request) {
 }
 
 // about leaves out the limit if there is none.
-func (g *fakeGoogle) about(w http.ResponseWriter) {
+func (g *fakeGoogle) about(w http.ResponseWriter, r *http.Request) {
+	fields, ok := requestedFields(w, r, "storageQuota(limit,usage)", "")
+	if !ok {
+		return
+	}
 	quota := object{"usage": strconv.FormatInt(g.files.size(), 10)}
 	if limit := g.files.limit(); limit > 0 {
 		quota["limit"] = strconv.FormatInt(limit, 10)
 	}
-	writeJSON(w, http.StatusOK, object{"storageQuota": quota})
+	writeJSON(w, http.StatusOK, object{"storageQuota": fields.filter("storageQuota/", quota)})
 }
