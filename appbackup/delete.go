@@ -1,7 +1,6 @@
 package appbackup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -218,22 +217,24 @@ func (c *call) deletePassword(ctx context.Context) error {
 // to newest, which stops all phones from writing. Snapshots go next, then their data. The files that describe the
 // repository go last, so that Find can still report what is left.
 func (c *call) deleteObjects(ctx context.Context, repository seal.ID, objects []upstream.Info) error {
-	rank := func(o upstream.Info) int {
-		isProfile := path.Ext(o.Name) == path.Ext(keyring.ProfileName)
+	var tokens, snapshots, data, profiles []string
+	for _, o := range objects {
 		switch {
 		case strings.HasPrefix(o.Name, tokensFolder):
-			return 0
+			tokens = append(tokens, o.Name)
 		case snapshot.IsObject(o.Name):
-			return 1
-		case !isProfile:
-			return 2
+			snapshots = append(snapshots, o.Name)
+		case path.Ext(o.Name) == path.Ext(keyring.ProfileName):
+			profiles = append(profiles, o.Name)
+		default:
+			data = append(data, o.Name)
 		}
-		return 3
 	}
-	slices.SortStableFunc(objects, func(a, b upstream.Info) int { return cmp.Compare(rank(a), rank(b)) })
 
-	for _, o := range objects {
-		if err := c.backend.Delete(ctx, keyring.Folder(repository)+o.Name); err != nil {
+	// The objects of one batch are deleted in parallel.
+	batches := slices.Collect(slices.Chunk(tokens, 1))
+	for _, batch := range append(batches, snapshots, data, profiles) {
+		if err := upstream.DeleteAll(ctx, keyring.Repository(c.backend, repository), batch); err != nil {
 			return err
 		}
 	}
