@@ -5,7 +5,7 @@
 // Pass a [Config] to [Open] to get a [Backup], which is always in one of three states:
 //
 //	Off        the TurnOnWith methods lead to On, and the UnlockWith methods lead to Restoring
-//	Restoring  Restore leads to On
+//	Restoring  Restore leads to On, as does Resume on the phone that turned the backup off
 //	On         Run makes a backup; other methods fetch postponed files, and add, check or remove unlock methods
 //
 // TurnOff and Delete return to Off from any state. A backup is owned by one phone at a time: the one that turned it
@@ -63,7 +63,7 @@ type Config struct {
 	Data Data
 
 	// Files is the optional absolute path of a folder of immutable files, such as photos. It must exist before the
-	// first Run, and must neither overlap with StateDir nor contain a database.
+	// first Run, and must neither overlap with StateDir nor contain a database or a link that leads out of it.
 	Files string
 
 	// Retention is how long a snapshot can be restored, unless the drive is full. Zero means a week. The newest
@@ -79,8 +79,8 @@ type Config struct {
 	// without limit. The phone follows the changes that a majority of the pinned operator keys have signed.
 	Vaults []string
 
-	// Progress, if set, is called from another goroutine several times a second during Run and Restore, with the
-	// number of bytes processed and the number discovered so far. Both restart at zero for each phase.
+	// Progress, if set, is called several times a second during Run, Restore and RestoreFiles, possibly from another
+	// goroutine. Both numbers are bytes, include what earlier calls have transferred, and never decrease during a call.
 	Progress func(done, total int64)
 }
 

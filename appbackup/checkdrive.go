@@ -38,12 +38,13 @@ const (
 // "check-drive/", and removes any that an earlier check left behind.
 //
 // If the drive violates the contract, CheckDrive returns [ErrInput] with a message that says what to fix. If a
-// request keeps failing, it returns [ErrOffline], [ErrFull] or [ErrDenied].
+// request keeps failing, it returns [ErrOffline], [ErrFull], [ErrDenied] or [ErrFailed].
 func CheckDrive(ctx context.Context, drive Drive) error {
 	if drive == nil {
 		return fmt.Errorf("%w: CheckDrive needs a drive", ErrInput)
 	}
 
+	ctx = withCallID(ctx)
 	check := &driveCheck{drive: drive, folder: checkFolder + strings.ToLower(rand.Text()) + "/"}
 	err := check.run(ctx)
 	cleanupErr := check.cleanUp(ctx)
@@ -349,10 +350,8 @@ func retryRequest[T any](ctx context.Context, method string, request func() (T, 
 		switch {
 		case err == nil, errors.Is(err, fs.ErrNotExist):
 			return result, err
-		case errors.Is(err, ErrFull):
-			return none, fmt.Errorf("%w: %s: %v", ErrFull, method, err)
-		case errors.Is(err, ErrDenied):
-			return none, fmt.Errorf("%w: %s: %v", ErrDenied, method, err)
+		case errors.Is(err, ErrFull), isFatal(err):
+			return none, fmt.Errorf("%w: %s: %v", codeOf(err), method, err)
 		case attempt == checkAttempts:
 			return none, fmt.Errorf("%w: %s: %v", ErrOffline, method, err)
 		}

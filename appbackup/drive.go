@@ -22,8 +22,8 @@ import (
 // Drive is one user's storage backend. It sees only encrypted data, sizes and times.
 //
 // Its methods are called from up to 32 goroutines at once. A failed request is retried five times unless the error
-// matches [ErrFull], [ErrDenied] or [fs.ErrNotExist]. A canceled [Backup] call returns without waiting for requests
-// in flight.
+// matches [ErrFull], [ErrDenied], [ErrFailed] or [fs.ErrNotExist]. A canceled [Backup] call returns without waiting
+// for requests in flight.
 type Drive interface {
 	// Put uploads an object of up to 5 MiB and returns its non-empty ID once the server has stored all of it. A drive
 	// that overwrites objects may use the name as the ID; other drives may keep older objects with the same name.
@@ -70,6 +70,8 @@ type driveBackend struct {
 	folder        string // prefix of all names in the drive; see [Config.User]
 	reservePrefix string // prefix of the reserve's names; "" if no repository is open
 
+	keyFiles sync.Map // from Object to []byte, until the next listing; see [driveBackend.readCached]
+
 	mu         sync.Mutex // protects the following fields
 	listedAt   time.Time
 	newestTime time.Time           // of the newest object in the listing
@@ -108,7 +110,8 @@ func callDrive[T any](
 
 	// A permanent failure aborts the whole call; see [Backup.do]. A full drive is the exception, because pruning can
 	// still free space.
-	if ctx.Err() == nil && (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)) {
+	aborts := err != nil && !errors.Is(err, upstream.ErrFull) && !errors.Is(err, upstream.ErrNotExist)
+	if aborts && ctx.Err() == nil {
 		b.onFailure(err)
 	}
 	return result, err
@@ -136,9 +139,12 @@ func await[T any](ctx context.Context, request func() (T, error)) (none T, err e
 	}
 }
 
-// backendErrorKind returns the error of package upstream that corresponds to an error of a [Drive].
+// backendErrorKind returns the error of package upstream that corresponds to an error of a [Drive]. It keeps
+// [ErrFailed], which has no counterpart.
 func backendErrorKind(err error) error {
 	switch {
+	case errors.Is(err, ErrFailed):
+		return ErrFailed
 	case errors.Is(err, ErrFull):
 		return upstream.ErrFull
 	case errors.Is(err, ErrDenied):
@@ -149,10 +155,13 @@ func backendErrorKind(err error) error {
 	return upstream.ErrUnavailable
 }
 
-// temporaryUnlessDenied makes every error except [ErrDenied] count as temporary, by keeping only its message; see
+// isFatal reports whether an error of a [Drive] means that no request can succeed until the user or the developer acts.
+func isFatal(err error) bool { return errors.Is(err, ErrDenied) || errors.Is(err, ErrFailed) }
+
+// temporaryUnlessFatal makes every error that is not fatal count as temporary, by keeping only its message; see
 // [backendErrorKind]. This keeps a failed listing from looking like an empty drive.
-func temporaryUnlessDenied(err error) error {
-	if err == nil || errors.Is(err, ErrDenied) {
+func temporaryUnlessFatal(err error) error {
+	if err == nil || isFatal(err) {
 		return err
 	}
 	return errors.New(err.Error())
@@ -199,7 +208,7 @@ func (b *driveBackend) list(ctx context.Context) error {
 		if slices.ContainsFunc(all, func(o Object) bool { return o.ID == "" || o.Size < 0 }) {
 			return nil, errors.New("an object has no ID, or a negative size")
 		}
-		return slices.Clone(all), temporaryUnlessDenied(err)
+		return slices.Clone(all), temporaryUnlessFatal(err)
 	})
 	if err != nil {
 		return err
@@ -218,6 +227,7 @@ func (b *driveBackend) list(ctx context.Context) error {
 	// the current one.
 	slices.SortFunc(all, func(a, b Object) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID)) })
 	b.listedAt = start
+	b.keyFiles.Clear()
 	b.objects = make(map[string][]Object)
 	for _, o := range all {
 		if name, own := strings.CutPrefix(o.Name, b.folder); own {
@@ -279,6 +289,7 @@ func (b *driveBackend) record(c change) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.apply(c)
+	b.keyFiles.Delete(c.Object)
 	return b.recent.add(c)
 }
 
@@ -362,7 +373,7 @@ func (b *driveBackend) upload(ctx context.Context, name string, content []byte) 
 		if errors.Is(err, ErrFull) {
 			return "", err
 		}
-		return id, temporaryUnlessDenied(err)
+		return id, temporaryUnlessFatal(err)
 	})
 	return Object{ID: id, Name: name, Size: int64(len(content)), Time: time.Now()}, err
 }
@@ -401,9 +412,14 @@ func (b *driveBackend) Delete(ctx context.Context, name string) error {
 // remove deletes objects from the drive and records the deletions. It is not an error if an object is already gone.
 func (b *driveBackend) remove(ctx context.Context, objects []Object) error {
 	for _, o := range objects {
-		request := func() (any, error) { return nil, b.drive.Delete(ctx, o.ID) }
-		_, err := callDrive(ctx, b, "Drive.Delete of "+o.Name, request)
-		if err != nil && !errors.Is(err, upstream.ErrNotExist) {
+		_, err := callDrive(ctx, b, "Drive.Delete of "+o.Name, func() (any, error) {
+			err := b.drive.Delete(ctx, o.ID)
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil, nil
+			}
+			return nil, temporaryUnlessFatal(err)
+		})
+		if err != nil {
 			return err
 		}
 
@@ -423,11 +439,28 @@ func (b *driveBackend) Get(ctx context.Context, name string, off, n int64) (io.R
 	}
 
 	off, n = upstream.ClipRange(off, n, o.Size)
-	data, err := b.read(ctx, o, off, n)
+	data, err := b.readCached(ctx, o, off, n)
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
 	return io.NopCloser(contextReader{ctx, bytes.NewReader(data)}), o.info(), nil
+}
+
+// readCached is like read, but downloads each key file only once per listing. A night needs each of them three times,
+// and a download counts against the app's quota regardless of its size.
+func (b *driveBackend) readCached(ctx context.Context, o Object, offset, length int64) ([]byte, error) {
+	if !strings.HasSuffix(o.Name, ".json") || length != o.Size {
+		return b.read(ctx, o, offset, length)
+	}
+	if data, ok := b.keyFiles.Load(o); ok {
+		return data.([]byte), nil
+	}
+
+	data, err := b.read(ctx, o, offset, length)
+	if err == nil {
+		b.keyFiles.Store(o, data)
+	}
+	return data, err
 }
 
 // read returns length bytes of the object o, starting at offset. The range must lie within the object. A response of
@@ -445,7 +478,7 @@ func (b *driveBackend) read(ctx context.Context, o Object, offset, length int64)
 		case err == nil && int64(len(data)) != length:
 			return nil, fmt.Errorf("it returned %d bytes, not %d", len(data), length)
 		}
-		return data, temporaryUnlessDenied(err)
+		return data, temporaryUnlessFatal(err)
 	})
 }
 
@@ -492,7 +525,7 @@ func (b *driveBackend) Free(ctx context.Context) (int64, error) {
 	}
 	return callDrive(ctx, b, "Drive.Free", func() (int64, error) {
 		free, err := reporter.Free(ctx)
-		return max(free, 0), temporaryUnlessDenied(err)
+		return max(free, 0), temporaryUnlessFatal(err)
 	})
 }
 

@@ -61,7 +61,8 @@ const (
 	// ErrOutdated means that the user must update the app: either a newer version wrote the backup, the password, the
 	// manifest or StateDir, or the user's vault is not in [Config.Vaults]. Nothing is damaged.
 	ErrOutdated Code = "outdated"
-	// ErrFailed covers all other errors, such as failures of Export, Import or the phone's own storage.
+	// ErrFailed covers all other errors, such as failures of Export, Import or the phone's own storage, or a Google
+	// Cloud project in which the Drive API is not enabled.
 	ErrFailed Code = "failed"
 )
 

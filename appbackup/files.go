@@ -3,6 +3,8 @@ package appbackup
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +38,41 @@ func (c *call) walkFiles(ctx context.Context, s *snapshot.Snapshot, visit func(p
 		return nil
 	}
 	return err
+}
+
+// surveyFiles returns the size of [Config.Files] in bytes, and the path of a symlink that leads out of that folder, if
+// there is one. A snapshot has such a link, but not the data behind it.
+func (c *call) surveyFiles() (size int64, outsideLink string, err error) {
+	if c.config.Files == "" {
+		return 0, "", nil
+	}
+	root, err := filepath.EvalSymlinks(c.config.Files)
+	if err != nil {
+		return 0, "", err
+	}
+
+	err = filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+		switch {
+		case err != nil:
+			// The backup reports what it cannot read.
+		case info.Mode().IsRegular():
+			size += info.Size()
+		case info.Mode()&fs.ModeSymlink != 0 && leadsOutOf(root, path):
+			outsideLink = path
+		}
+		return nil
+	})
+	return size, outsideLink, err
+}
+
+// leadsOutOf reports whether a symlink may lead to data outside root. A dangling link leads to none.
+func leadsOutOf(root, link string) bool {
+	target, err := filepath.EvalSymlinks(link)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	rel, err := filepath.Rel(root, target)
+	return err != nil || !filepath.IsLocal(rel)
 }
 
 // recordSnapshot makes s the snapshot that [Backup.Status] describes. The caller must save the state.

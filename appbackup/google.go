@@ -26,27 +26,33 @@ import (
 // GoogleScope is the OAuth scope that [GoogleDrive] needs. It grants access only to the app's own hidden folder.
 const GoogleScope = "https://www.googleapis.com/auth/drive.appdata"
 
-// TokenFunc returns an OAuth access token for [GoogleScope]. Its argument is "" at first, and later the token that
-// Google has rejected, which the app must remove from its cache. If the user has to sign in again, the error must match
-// [ErrDenied].
+// TokenFunc returns an OAuth access token for [GoogleScope]. Each call of a [Backup] method asks for one before its first
+// request, with rejected set to "". If Google rejects the token, the function is called again with that token, which the
+// app must remove from its cache. If the user has to sign in again, the error must match [ErrDenied].
 type TokenFunc func(ctx context.Context, rejected string) (token string, err error)
 
 // GoogleDrive returns a [Drive] that stores backups in the app's hidden folder (appDataFolder) in the user's Google
-// Drive. It sends no request. The drive keeps a token until Google rejects it, so create a new one when the user
-// switches to another Google account.
+// Drive. It sends no request.
 //
 // It has been tested only against an imitation of Google's API, and never against the real service. The command
 // appbackup/checkdrive does that for anyone who has a token.
 func GoogleDrive(token TokenFunc) Drive {
+	// After a change of network, a connection loses all packets without being closed. An unanswered ping closes it,
+	// which fails all its requests at once and makes their retries connect again.
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: googlePingAfter, PingTimeout: googlePingTimeout}
+
 	return &googleDrive{
-		client:   &http.Client{Timeout: googleTimeout},
+		client:   &http.Client{Transport: transport, Timeout: googleTimeout},
 		origin:   "https://www.googleapis.com",
 		newToken: token,
 	}
 }
 
 const (
-	googleTimeout = 10 * time.Minute // for one request, so that a dead connection cannot block a backup forever
+	googlePingAfter   = 10 * time.Second // of silence
+	googlePingTimeout = 30 * time.Second // on a slow link, the ping waits behind uploads
+	googleTimeout     = 10 * time.Minute // for one request, in case a proxy prevents HTTP/2 and its pings
 
 	// An object above this size in bytes is worth the additional request that starts a resumable upload.
 	googleResumableBytes = 512 << 10
@@ -65,8 +71,17 @@ type googleDrive struct {
 	origin   string
 	newToken TokenFunc
 
-	mu    sync.Mutex // protects token, and is held while newToken runs
-	token string
+	mu        sync.Mutex // protects the following fields, and is held while newToken runs
+	token     string
+	tokenCall any // the ID of the call that asked for token; see [withCallID]
+}
+
+type callIDKey struct{}
+
+// withCallID marks the requests of one library call, which share an access token. Between calls, the user may have
+// granted a permission or switched accounts, neither of which makes Google reject the old token as expired.
+func withCallID(ctx context.Context) context.Context {
+	return context.WithValue(ctx, callIDKey{}, rand.Uint64())
 }
 
 // googleFile has the fields of a file that the drive asks for.
@@ -189,7 +204,7 @@ func (d *googleDrive) continueUpload(ctx context.Context, session string, data [
 
 // isPermanent reports whether err is one of the errors of a [Drive] that are not worth a retry.
 func isPermanent(err error) bool {
-	return errors.Is(err, ErrFull) || errors.Is(err, ErrDenied) || errors.Is(err, fs.ErrNotExist)
+	return errors.Is(err, ErrFull) || isFatal(err) || errors.Is(err, fs.ErrNotExist)
 }
 
 func (d *googleDrive) fileURL(id string) string {
@@ -306,23 +321,25 @@ func (d *googleDrive) request(
 // retrying in step.
 func googleBackoff(pauses int) time.Duration { return time.Second<<pauses + rand.N(time.Second) }
 
-// tokenOtherThan returns the current token. It asks the app for a new one if there is none, or if it is the rejected
-// one, so concurrent requests cause only one renewal.
+// tokenOtherThan returns the current call's token. It asks the app if there is none, or if it is the rejected one, so
+// concurrent requests cause only one renewal. A request that belongs to no call always asks.
 func (d *googleDrive) tokenOtherThan(ctx context.Context, rejected string) (string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.token != "" && d.token != rejected {
+	callID := ctx.Value(callIDKey{})
+	if callID != nil && callID == d.tokenCall && d.token != rejected {
 		return d.token, nil
 	}
 
-	token, err := d.newToken(ctx, d.token)
+	token, err := d.newToken(ctx, rejected)
 	if err != nil {
-		return "", temporaryUnlessDenied(fmt.Errorf("getting an access token: %w", err))
+		return "", temporaryUnlessFatal(fmt.Errorf("getting an access token: %w", err))
 	}
 	if token == "" {
 		return "", fmt.Errorf("%w: the app has no access token", ErrDenied)
 	}
 	d.token = token
+	d.tokenCall = callID
 	return token, nil
 }
 
@@ -391,6 +408,9 @@ var errRateLimit = errors.New("too many requests")
 var googleReasons = map[string]error{
 	"notFound": fs.ErrNotExist,
 
+	"accessNotConfigured": ErrFailed, // the Drive API is not enabled in the app's project
+
+	"quotaExceeded":                     ErrFull,
 	"storageQuotaExceeded":              ErrFull,
 	"activeItemCreationLimitExceeded":   ErrFull,
 	"numChildrenInNonRootLimitExceeded": ErrFull,
@@ -405,7 +425,7 @@ var googleReasons = map[string]error{
 	"userRateLimitExceeded": errRateLimit,
 }
 
-// err returns the failure that a reports, or nil. The status 308 of an unfinished upload is no failure.
+// err returns the failure that r reports, or nil. The status 308 of an unfinished upload is no failure.
 func (r *googleResponse) err() error {
 	if r.status/100 == 2 || r.status == http.StatusPermanentRedirect {
 		return nil

@@ -93,26 +93,26 @@ func TestGoogleRenewsTokens(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		g := newFakeGoogle(newCloud())
 		drive := g.drive()
-		var current string
+		var cached string // by the sign-in library
 		var failure error
 		renewals := 0
 		drive.newToken = func(ctx context.Context, rejected string) (string, error) {
-			if rejected != current {
-				t.Error("the app does not learn which token has expired")
+			if rejected != cached {
+				return cached, nil
 			}
 			if failure != nil {
 				return "", failure
 			}
 			renewals++
-			current, _ = g.token(ctx, rejected)
-			return current, nil
+			cached, _ = g.token(ctx, rejected)
+			return cached, nil
 		}
 
 		p, key := firstPhone(t, drive, nil)
 		time.Sleep(day)
 		must(t, p.backUpChat("tuesday"))
 		if renewals != 2 {
-			t.Errorf("the app was asked for %d tokens on two days", renewals)
+			t.Errorf("the app has renewed %d tokens on two days", renewals)
 		}
 
 		time.Sleep(day)
@@ -130,6 +130,64 @@ func TestGoogleRenewsTokens(t *testing.T) {
 	})
 }
 
+// The old account's token stays valid when the user switches to another one.
+func TestGoogleAsksForTokenInEachCall(t *testing.T) {
+	first, second := newFakeGoogle(newCloud()), newFakeGoogle(newCloud())
+	first.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+		_, own := first.tokens[strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")]
+		if !own {
+			second.ServeHTTP(w, r)
+		}
+		return !own
+	}
+	drive := first.drive()
+	p, key := firstPhone(t, drive, nil)
+
+	asked := 0
+	drive.newToken = func(ctx context.Context, rejected string) (string, error) {
+		asked++
+		return second.token(ctx, rejected)
+	}
+	must(t, p.Move(t.Context()))
+	must(t, p.backUpChat("tuesday"))
+	nextPhone(t, second.files, nil, key, "tuesday")
+	if asked != 2 {
+		t.Errorf("two calls have asked for %d tokens", asked)
+	}
+}
+
+func TestGoogleWithoutDriveAPI(t *testing.T) {
+	g := newFakeGoogle(newCloud())
+	g.intercept = func(w http.ResponseWriter, _ *http.Request) bool {
+		writeGoogleError(w, http.StatusForbidden, "accessNotConfigured")
+		return true
+	}
+	_, err := newPhone(t, g.drive(), nil).Find(t.Context())
+	wantCode(t, err, ErrFailed, "accessNotConfigured")
+	wantCode(t, CheckDrive(t.Context(), g.drive()), ErrFailed, "accessNotConfigured")
+}
+
+func TestImitationRejectsUnknownFields(t *testing.T) {
+	drive := newFakeGoogle(newCloud()).drive()
+	for path, valid := range map[string]bool{
+		"files?spaces=appDataFolder&alt=json&prettyPrint=false":           true,
+		"files?spaces=appDataFolder&fields=files(id,+size),nextPageToken": true,
+		"files?spaces=appDataFolder&fields=files(id,fileSize)":            false,
+		"files?spaces=appDataFolder&fields=id":                            false,
+		"files?spaces=appDataFolder&maxResults=5":                         false,
+		"about?fields=storageQuota/limit":                                 true,
+		"about":                                                           false,
+	} {
+		if err := drive.getJSON(t.Context(), "/drive/v3/"+path, new(object)); (err == nil) != valid {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+
+	if _, err := drive.uploadMultipart(t.Context(), []byte(`{"title":"a","parents":["appDataFolder"]}`), nil); err == nil {
+		t.Error("unknown metadata was accepted")
+	}
+}
+
 func TestGoogleErrors(t *testing.T) {
 	for _, c := range []struct {
 		status int
@@ -139,6 +197,9 @@ func TestGoogleErrors(t *testing.T) {
 		{http.StatusNotFound, "notFound", fs.ErrNotExist},
 		{http.StatusNotFound, "", nil},
 		{http.StatusForbidden, "storageQuotaExceeded", ErrFull},
+		{http.StatusForbidden, "quotaExceeded", ErrFull},
+		{http.StatusTooManyRequests, "quotaExceeded", nil},
+		{http.StatusForbidden, "accessNotConfigured", ErrFailed},
 		{http.StatusForbidden, "insufficientPermissions", ErrDenied},
 		{http.StatusForbidden, "userRateLimitExceeded", nil},
 		{http.StatusForbidden, "dailyLimitExceeded", nil},

@@ -32,6 +32,8 @@ type cloud struct {
 	// listingLag returns how long the drive takes to list a change of an object. It may be nil.
 	listingLag func(name string) time.Duration
 
+	omitted map[string]bool // IDs of objects that exist, but that listings leave out
+
 	// fault runs before each request, with its number from 1. It may be nil.
 	fault func(request int) error
 }
@@ -113,7 +115,7 @@ func (c *cloud) List(ctx context.Context) (all []Object, err error) {
 	err = c.request(ctx, func() error {
 		now := time.Now()
 		for _, o := range c.objects {
-			if !o.listed.After(now) && (o.unlisted.IsZero() || o.unlisted.After(now)) {
+			if !c.omitted[o.ID] && !o.listed.After(now) && (o.unlisted.IsZero() || o.unlisted.After(now)) {
 				all = append(all, o.Object)
 			}
 		}
@@ -212,6 +214,16 @@ func (c *cloud) lose(o cloudObject) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.objects, o.ID)
+}
+
+// omit leaves exactly these objects out of the following listings.
+func (c *cloud) omit(objects ...cloudObject) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.omitted = make(map[string]bool)
+	for _, o := range objects {
+		c.omitted[o.ID] = true
+	}
 }
 
 // userAccount is an Account. Only a password needs its server.

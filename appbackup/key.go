@@ -248,7 +248,3 @@ func (c *call) enterRestoring(key seal.Key, profile keyring.Profile, password Pa
 	}
 	return c.eraseOtherStates()
 }
-
-// TurnOff removes the key from this phone and changes the state to [Off], leaving the stored backup and its password
-// intact. It works offline and in any state.
-func (b *Backup) TurnOff(ctx context.Context) error { return b.locked(ctx, b.erase) }

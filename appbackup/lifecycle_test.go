@@ -5,6 +5,7 @@ package appbackup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -101,6 +102,62 @@ func TestBackupDuringRestore(t *testing.T) {
 	}
 }
 
+func TestResume(t *testing.T) {
+	ctx := t.Context()
+	drive := newCloud()
+	account := new(userAccount)
+	p, key := firstPhone(t, drive, account)
+	offAndOn := func() error {
+		must(t, p.TurnOff(ctx))
+		must(t, p.UnlockWithKey(ctx, key))
+		return p.Resume(ctx)
+	}
+
+	before := p.status().LastBackup
+	p.chat = "tuesday"
+	must(t, offAndOn())
+	if got := p.status().LastBackup; !got.Equal(before) {
+		t.Errorf("Status shows %v, want %v", got, before)
+	}
+	must(t, p.Run(ctx))
+
+	// A reinstalled app may still have its device key, but has no data.
+	reinstalled := newPhone(t, drive, account)
+	reinstalled.config.DeviceKey = p.config.DeviceKey
+	reinstalled.restart()
+	must(t, reinstalled.UnlockWithKey(ctx, key))
+	wantCode(t, reinstalled.Resume(ctx), ErrNotOwner)
+
+	nextPhone(t, drive, account, key, "tuesday")
+	wantCode(t, offAndOn(), ErrNotOwner)
+	must(t, p.Restore(ctx, RestoreOptions{}))
+}
+
+// slowDeleter takes a second for each deletion.
+type slowDeleter struct{ *cloud }
+
+func (d slowDeleter) Delete(ctx context.Context, id string) error {
+	time.Sleep(time.Second)
+	return d.cloud.Delete(ctx, id)
+}
+
+func TestDeleteIsParallel(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, _ := firstPhone(t, slowDeleter{drive}, nil)
+		pack := drive.named(backuptest.PackDir)[0]
+		for i := range 200 {
+			drive.Put(t.Context(), fmt.Sprint(pack.Name, i), pack.data)
+		}
+
+		start := time.Now()
+		must(t, p.Delete(t.Context(), p.find().ID))
+		if left := len(drive.named("repo/")); left > 0 || time.Since(start) > time.Minute {
+			t.Errorf("%d objects are left after %v", left, time.Since(start))
+		}
+	})
+}
+
 func TestWrittenKeyOutlastsDeleteOfOldBackup(t *testing.T) {
 	ctx := t.Context()
 	drive := newCloud()
@@ -147,6 +204,8 @@ func TestPartialExportIsNeverImported(t *testing.T) {
 		time.Sleep(day)
 		before := time.Now()
 		wantCode(t, p.Run(t.Context()), ErrDamaged, "older backups")
+		time.Sleep(giveUpAfter)
+		must(t, p.Run(t.Context()))
 		next := unlockedPhone(t, drive, nil, key)
 		wantCode(t, next.Restore(t.Context(), RestoreOptions{Before: before, AcceptDamage: true}), ErrDamaged)
 		nextPhone(t, drive, nil, key, "monday")

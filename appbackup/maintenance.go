@@ -23,8 +23,12 @@ const (
 
 	// A check downloads all metadata and about checkedBytes of data. It is rare, because a drive's quota of requests
 	// applies to the whole app, and because each prune already notices missing and truncated objects in the listing.
+	// Packs are compacted just as rarely, because a database leaves unused pages in almost every pack within days.
 	checkInterval = 30 * 24 * time.Hour
 	checkedBytes  = 32 << 20
+
+	// giveUpAfter is how long data must stay missing before a repair drops it, since a listing may omit existing objects.
+	giveUpAfter = 3 * 24 * time.Hour
 
 	defaultRetention = 7 * 24 * time.Hour
 
@@ -37,11 +41,17 @@ const (
 	previousPhoneRetention = 30 * 24 * time.Hour
 )
 
-var errSnapshotsLost = fmt.Errorf("%w: the drive has lost older backups, or parts of them", ErrDamaged)
+// compactionStep is how many bytes of packs one prune compacts. An interrupted prune starts over, so on a slow link,
+// a month's compaction would never fit into a background task as a whole. Tests reduce it.
+var compactionStep int64 = 16 << 20
+
+var errSnapshotsLost = fmt.Errorf("%w: the drive is missing older backups, or parts of them", ErrDamaged)
 
 // isDue reports whether maintenance should run again, given the time of its last run. A time far in the future
 // indicates a wrong clock and also counts as due.
 func isDue(last time.Time) bool { return time.Since(last).Abs() >= maintenanceInterval }
+
+func (s *state) checkIsDue() bool { return time.Since(s.LastCheck).Abs() >= checkInterval }
 
 // A shortage says what a backup has found no room for.
 type shortage int
@@ -81,7 +91,7 @@ func (c *call) maintain(ctx context.Context, short shortage) error {
 	if err := c.syncKeyFiles(ctx); err != nil {
 		return err
 	}
-	if damaged || time.Since(c.LastCheck).Abs() >= checkInterval {
+	if damaged || c.Loss != "" || c.checkIsDue() {
 		if err := c.checkNextSubset(ctx); err != nil {
 			return err
 		}
@@ -115,7 +125,7 @@ func (c *call) forgetAndPrune(ctx context.Context, short shortage) error {
 	}
 
 	// A prune returns ErrFull if it has no room to compact packs, which can wait.
-	pruned, err := c.repo.Prune(ctx, maintenance.PruneOptions{})
+	pruned, err := c.prune(ctx, short)
 	switch {
 	case err != nil && !errors.Is(err, upstream.ErrFull):
 		return err
@@ -128,6 +138,24 @@ func (c *call) forgetAndPrune(ctx context.Context, short shortage) error {
 		return cmp.Or(err, forgetErr)
 	}
 	return forgetErr
+}
+
+// prune prunes the repository, and returns the last report. It compacts packs only if the drive is full or a check is due.
+func (c *call) prune(ctx context.Context, short shortage) (maintenance.PruneReport, error) {
+	switch {
+	case short != noShortage:
+		// A single prune leaves half of the free space to the next exports.
+		return c.repo.Prune(ctx, maintenance.PruneOptions{})
+	case !c.checkIsDue():
+		return c.repo.Prune(ctx, maintenance.PruneOptions{MaxCompaction: maintenance.NoCompaction})
+	}
+
+	for {
+		pruned, err := c.repo.Prune(ctx, maintenance.PruneOptions{MaxCompaction: compactionStep})
+		if err != nil || pruned.Rewritten == 0 || len(pruned.Problems) > 0 {
+			return pruned, err
+		}
+	}
 }
 
 // checkNextSubset checks the repository, and records that it has.
@@ -152,19 +180,19 @@ func (c *call) check(ctx context.Context, subset maintenance.Subset) error {
 	if err != nil {
 		return err
 	}
-	gaveUp := false
-	if len(report.Problems) > 0 {
-		gaveUp, err = c.repair(ctx, subset)
-		if err != nil && !gaveUp {
+	newLoss := false
+	if len(report.Problems) > 0 || c.Loss != "" {
+		newLoss, err = c.repair(ctx, subset)
+		if err != nil && !newLoss {
 			return err
 		}
 	}
 
 	// Pruning frees nothing until lost snapshots are accepted, and a phone's user cannot be asked to bring them back,
 	// so accept the loss. Later runs will not see it, so report it now, before another step can fail. Maintenance
-	// remains due.
+	// remains due. A snapshot that is listed again within the two nights that a prune waits keeps its data.
 	deleted, _ := c.repo.DeletedByOthers()
-	if gaveUp || len(report.Rollbacks) > 0 || len(deleted) > 0 {
+	if newLoss || len(report.Rollbacks) > 0 || len(deleted) > 0 {
 		c.repo.AcceptLoss()
 
 		// Listing records the snapshots that exist now, so that the next run can detect further losses.
@@ -174,17 +202,21 @@ func (c *call) check(ctx context.Context, subset maintenance.Subset) error {
 	return nil
 }
 
-// repair replaces damaged data from redundant copies and from what is still on the phone. gaveUp reports whether
-// parts of older snapshots had to be abandoned, even if a later step fails.
-func (c *call) repair(ctx context.Context, subset maintenance.Subset) (gaveUp bool, err error) {
+// repair replaces damaged data from redundant copies and from what is still on the phone. newLoss reports whether it
+// has missed data for the first time, even if a later step fails.
+//
+// It drops data from the snapshots once every repair for giveUpAfter has missed exactly the same chunks. While files are
+// pending, it drops nothing, because only the user may abandon those; see [Backup.RestoreFiles].
+func (c *call) repair(ctx context.Context, subset maintenance.Subset) (newLoss bool, err error) {
 	first, err := c.repo.Repair(ctx, maintenance.RepairOptions{ReadData: true, Subset: subset})
 	if err != nil {
 		return false, err
 	}
 
-	// If chunks are still lost, a new backup uploads those that the phone has, and a second repair abandons the rest.
+	// If chunks are still lost, a new backup uploads those that the phone has, and a second repair finds the rest.
 	if first.LostChunks == 0 && len(first.Lost) == 0 {
-		return false, nil
+		c.Loss = ""
+		return false, c.save()
 	}
 
 	s, missing := c.backUp(ctx)
@@ -194,12 +226,18 @@ func (c *call) repair(ctx context.Context, subset maintenance.Subset) (gaveUp bo
 	if err := c.checkOwner(ctx); err != nil {
 		return false, err
 	}
-	second, err := c.repo.Repair(ctx, maintenance.RepairOptions{GiveUp: true})
+	giveUp := c.Loss != "" && time.Since(c.LossSince) >= giveUpAfter && !c.filesPending()
+	second, err := c.repo.Repair(ctx, maintenance.RepairOptions{GiveUp: giveUp, OnlyLoss: c.Loss})
 	if err != nil {
 		return false, err
 	}
 
-	return second.LostChunks > 0, errors.Join(c.updateManifest(ctx, positionOf(s)), missing)
+	if second.Loss != c.Loss {
+		c.Loss = second.Loss
+		c.LossSince = time.Now()
+		newLoss = second.LostChunks > 0
+	}
+	return newLoss, errors.Join(c.save(), c.updateManifest(ctx, positionOf(s)), missing)
 }
 
 // forget marks the expired snapshots as deleted, including those from the user's previous phones. If the drive is

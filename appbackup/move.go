@@ -67,6 +67,7 @@ func (c *call) forgetOldDrive() error {
 
 	c.LastBackup = time.Time{}
 	c.LastCheck = time.Time{}
+	c.Loss = ""
 	c.MissingFiles = nil
 	c.MissingCount = 0
 	return c.save()

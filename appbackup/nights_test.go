@@ -7,19 +7,20 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"coffer/test/need"
+	"coffer/test/testsqlite"
 )
 
 // meteredDrive counts requests and bytes.
 type meteredDrive struct {
 	*cloud
-	reads, writes, others, down, up atomic.Int64
+	reads, writes, lists, deletes, down, up atomic.Int64
 }
 
 func (d *meteredDrive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
@@ -35,67 +36,87 @@ func (d *meteredDrive) Put(ctx context.Context, name string, data []byte) (strin
 }
 
 func (d *meteredDrive) List(ctx context.Context) ([]Object, error) {
-	d.others.Add(1)
+	d.lists.Add(1)
 	return d.cloud.List(ctx)
 }
 
 func (d *meteredDrive) Delete(ctx context.Context, id string) error {
-	d.others.Add(1)
+	d.deletes.Add(1)
 	return d.cloud.Delete(ctx, id)
 }
 
-// runNights backs up mediaBytes of media and a database of a 25th of that size. It then adds photoBytes of photos and
-// changes 20 pages of the database before each of 60 nightly backups, and returns what those have cost.
-func runNights(t *testing.T, mediaBytes, photoBytes int) *meteredDrive {
-	const nights, pageBytes = 60, 4096
-	drive := &meteredDrive{cloud: newCloud()}
+// searchSchema adds full-text search to chatSchema.
+const searchSchema = `
+create virtual table search using fts5(text, content=message, content_rowid=id);
+create trigger index_message after insert on message begin insert into search(rowid, text) values(new.id, new.text); end;`
+
+// runNights backs up 500 MB of media and a database of about 27 MB. It then adds 1 MB of photos and 100 messages before
+// each nightly backup. All these amounts are multiplied by scale. It returns the bytes that each night has transferred.
+func runNights(t *testing.T, drive *meteredDrive, nights int, scale float64) (transferred []int64) {
+	db := testsqlite.Open(t, filepath.Join(t.TempDir(), "chat.db"), chatSchema+searchSchema)
+	db.Do(addMessages(int(72_000*scale), 200))
+	t.Log("bytes in the database:", db.Do("select page_count * page_size from pragma_page_count, pragma_page_size;"))
+
 	withFakeClock(t, func(t *testing.T) {
 		// The fake clock starts in 2000. Files with later times look as if they had just changed, and are read again.
 		time.Sleep(80 * 365 * day)
 
 		p := newPhone(t, drive.cloud, nil)
-		database := randomBytes(mediaBytes / 25 / pageBytes * pageBytes)
-		copy(database, "SQLite format 3\x00")
-		p.onExport = func(dir string) error { return os.WriteFile(filepath.Join(dir, "chat"), database, 0o600) }
-		for i := range mediaBytes / 250_000 {
+		p.onExport = func(dir string) error {
+			db.Do(fmt.Sprintf(".backup '%s'", filepath.Join(dir, "chat")))
+			return nil
+		}
+		for i := range int(2000 * scale) {
 			p.addFile(randomName(i), randomText(250_000))
 		}
 		p.turnOn()
 		must(t, p.backUpChat(""))
 
-		p.config.Drive = drive
-		p.restart()
+		p.switchTo(drive)
+		var peak int64
 		for night := range nights {
 			time.Sleep(day)
 			for i := range 4 {
-				p.addFile(randomName(1e6+4*night+i), randomText(photoBytes/4))
+				p.addFile(randomName(1e6+4*night+i), randomText(int(250_000*scale)))
 			}
-			for range 20 {
-				copy(database[(1+rand.N(len(database)/pageBytes-1))*pageBytes:], randomBytes(pageBytes))
-			}
-			must(t, p.backUpChat(""))
-		}
-	})
+			db.Do(addMessages(max(1, int(100*scale)), 10))
 
-	t.Logf("an average night: %.1f reads of %.2f MB, %.1f writes of %.2f MB, %.1f listings and deletions; stored: %.1f MB",
-		float64(drive.reads.Load())/nights, float64(drive.down.Load())/nights/1e6,
-		float64(drive.writes.Load())/nights, float64(drive.up.Load())/nights/1e6,
-		float64(drive.others.Load())/nights, float64(drive.size())/1e6)
-	return drive
+			before := drive.up.Load() + drive.down.Load()
+			must(t, p.backUpChat(""))
+			transferred = append(transferred, drive.up.Load()+drive.down.Load()-before)
+			peak = max(peak, drive.size())
+		}
+		t.Logf("stored: %.1f MB at the end, and at most %.1f MB", megabytes(drive.size()), megabytes(peak))
+	})
+	return transferred
 }
+
+func megabytes(bytes int64) float64 { return float64(bytes) / 1e6 }
+
+func median(values []int64) int64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // randomName scatters new files over the whole folder, which is the worst case for its metadata.
 func randomName(i int) string { return fmt.Sprintf("%08x-%d.jpg", rand.Uint32(), i) }
 
-// TestNightlyRequestCount is a measurement with -phone.nights, which "make bench-phone" passes.
-func TestNightlyRequestCount(t *testing.T) {
+// TestNightsStayCheap is a measurement with -phone.nights, which "make bench-phone" passes.
+func TestNightsStayCheap(t *testing.T) {
 	need.Slow(t)
-	mediaBytes, photoBytes := 5_000_000, 200_000
+	const nights = 60
+	scale := 0.02
 	if *measureNights {
-		mediaBytes, photoBytes = int(500e6**benchScale), 1_000_000
+		scale = *benchScale
 	}
-	if reads := runNights(t, mediaBytes, photoBytes).reads.Load(); reads > 60*27 {
-		t.Errorf("60 nights have made %d reads", reads)
+	drive := &meteredDrive{cloud: newCloud()}
+	transferred := runNights(t, drive, nights, scale)
+
+	typical, firstWeek := median(transferred), median(transferred[:7])
+	t.Logf("the median night: %.2f MB, and %.2f MB in the first week; the largest: %.1f MB",
+		megabytes(typical), megabytes(firstWeek), megabytes(slices.Max(transferred)))
+	t.Logf("in total: %d reads of %.1f MB, %d writes of %.1f MB, %d listings and %d deletions",
+		drive.reads.Load(), megabytes(drive.down.Load()), drive.writes.Load(), megabytes(drive.up.Load()),
+		drive.lists.Load(), drive.deletes.Load())
+	if typical > 2*firstWeek || drive.reads.Load() > nights*15 {
+		t.Error("the nights cost too much")
 	}
 }
 

@@ -120,7 +120,7 @@ func newOverlayDir(ctx context.Context, local tree.SourceDir, from *snapshot.Han
 	children, err := from.Children(ctx)
 	d.err = err
 	for _, child := range children {
-		// The snapshot has no data for a missing entry, which RestoreFiles reports.
+		// The snapshot has no data for a missing entry, which Restore has reported.
 		if !child.Missing {
 			d.pending[child.Name] = child
 		}

@@ -121,3 +121,30 @@ func TestPendingFilesAfterSnapshotIsLost(t *testing.T) {
 	must(t, p.RestoreFiles(t.Context(), false))
 	wantFiles(t, p, want)
 }
+
+// The omitted pack has the folders too, so the phone knows the names of the files only if it has cached them.
+func TestOnlyTheUserGivesUpPendingFiles(t *testing.T) {
+	for _, cached := range []bool{false, true} {
+		withFakeClock(t, func(t *testing.T) {
+			drive := newCloud()
+			p, _, want := phoneWithPendingFiles(t, drive)
+			if cached {
+				must(t, p.backUpChat("tuesday"))
+			}
+
+			drive.omit(drive.named("packs/")[0])
+			for range 3 {
+				time.Sleep(giveUpAfter)
+				wantCode(t, p.backUpChat("wednesday"), ErrDamaged)
+				if cached {
+					wantMissing(t, p, "2026/summer/video")
+				}
+			}
+			wantCode(t, p.RestoreFiles(t.Context(), false), ErrDamaged)
+
+			drive.omit()
+			must(t, p.RestoreFiles(t.Context(), false))
+			wantFiles(t, p, want)
+		})
+	}
+}

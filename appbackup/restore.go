@@ -67,6 +67,11 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 			return err
 		}
 
+		// Restoring the export reports it if it cannot be found.
+		if export, err := c.repo.Stat(ctx, chosen, "/"+exportName); err == nil {
+			c.progress.total = export.Size
+		}
+
 		lostFiles := false
 		if o.PostponeFiles {
 			err = c.postponeFiles(ctx, chosen)
@@ -93,21 +98,33 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 			return fmt.Errorf("%w: the old phone made a backup during the download; retry the call", ErrBusy)
 		}
 
-		// Continue the old phone's snapshot history. Mark the chosen snapshot as restored only if all its files are
-		// on this phone or will be carried over.
-		if err := snapshot.BecomeSuccessor(c.dir, newest, time.Time{}); err != nil {
-			return fmt.Errorf("continuing the backup history: %w", err)
+		complete := chosen
+		if lostFiles {
+			complete = nil
 		}
-		if !lostFiles {
-			if err := c.repo.RaiseWatermarks(snapshot.Succession{}.With(chosen)); err != nil {
-				return fmt.Errorf("recording the restore: %w", err)
-			}
+		if err := c.continueHistory(newest, complete); err != nil {
+			return err
 		}
 		if err := c.takeOver(ctx, c.tryPutToken); err != nil {
 			return err
 		}
 		return c.importExport(ctx, chosen)
 	})
+}
+
+// continueHistory makes this phone's snapshots the successors of newest. restored is a snapshot whose files are all on
+// this phone or will be carried over, or nil.
+func (c *call) continueHistory(newest, restored *snapshot.Snapshot) error {
+	if err := snapshot.BecomeSuccessor(c.dir, newest, time.Time{}); err != nil {
+		return fmt.Errorf("continuing the backup history: %w", err)
+	}
+	if restored == nil {
+		return nil
+	}
+	if err := c.repo.RaiseWatermarks(snapshot.Succession{}.With(restored)); err != nil {
+		return fmt.Errorf("recording the restore: %w", err)
+	}
+	return nil
 }
 
 // chooseSnapshot returns the snapshot to restore and the newest complete snapshot in the drive. Unless o.AcceptDamage
@@ -264,6 +281,12 @@ func (c *call) restoreFiles(ctx context.Context, s *snapshot.Snapshot, acceptDam
 	err = c.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
 		if e.Missing {
 			neverSaved[path] = true
+			return
+		}
+
+		c.progress.total += e.Size
+		if _, err := os.Lstat(filepath.Join(c.config.Files, path)); err == nil {
+			c.progress.finished += e.Size
 		} else if e.Size >= largeFileBytes {
 			large[path] = true
 		}
@@ -362,7 +385,11 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 	o.Merge = true
 	o.Resume = true
 	o.SyncEach = true
-	o.Progress = c.progress
+	var last report.Progress
+	o.Progress = func(p report.Progress) {
+		last = p
+		c.progress.update(p)
+	}
 
 	result, err := c.repo.Restore(ctx, s, o)
 	switch {
@@ -379,6 +406,7 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 		const text = "%w: %d files cannot be restored, such as %s: %s"
 		return fmt.Errorf(text, ErrDamaged, len(result.Failed), first.Path, first.Err)
 	}
+	c.progress.finish(last.AllBytes)
 	return nil
 }
 

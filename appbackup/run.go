@@ -25,7 +25,8 @@ var checkpointEvery = 30 * time.Second
 //
 // At most once every 20 hours, Run also performs maintenance: it checks the password, and deletes the snapshots that
 // are older than [Config.Retention]. Previous phones' snapshots are deleted 30 days after this phone's first one. Every
-// 30 days, or if it sees signs of damage, Run verifies all metadata and about 32 MiB of the data, and repairs them.
+// 30 days, or if it sees signs of damage, Run verifies all metadata and about 32 MiB of the data, and repairs them. It
+// compacts partly unused packs every 30 days too, and whenever the drive is full.
 //
 // After an error, [Backup.Status] shows whether the export was stored, and which files are missing. Errors include:
 //   - [ErrFull]: the export, some files or the reserve for the next exports do not fit. Run then frees the space of
@@ -33,8 +34,8 @@ var checkpointEvery = 30 * time.Second
 //     phones' snapshots. Freeing space takes two more nights.
 //   - [ErrNotOwner]: another phone owns the backup, or StateDir has been rolled back.
 //   - [ErrNoBackup]: the backup was deleted, or this is a different drive; see [Backup.Move].
-//   - [ErrInput]: Export wrote nothing, or Files is missing or contains a database.
-//   - [ErrDamaged]: the drive has lost older snapshots.
+//   - [ErrInput]: Export wrote nothing, or Files is missing or contains a database or a link that leads out of it.
+//   - [ErrDamaged]: the drive has lost older snapshots or pending files, or does not list them at present.
 //   - [ErrNoTries]: wrong guesses have disabled the password. This is returned until the user sets a new one.
 //   - [ErrFailed]: among other causes, a file is unreadable, or too few vault servers are able to return the key.
 func (b *Backup) Run(ctx context.Context) error { return b.do(ctx, On, (*call).run) }
@@ -100,16 +101,13 @@ func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, backupErr 
 // drive has lost data.
 func (c *call) fileError(failed report.FileError) error {
 	name := strings.TrimPrefix(failed.Path, sourcePath+"/"+filesName)
-	if _, err := os.Lstat(filepath.Join(c.config.Files, name)); c.filesPending() && errors.Is(err, fs.ErrNotExist) {
+
+	// If the phone can read its own folder, the failure concerns the pending entries of that folder.
+	_, err := os.ReadDir(filepath.Join(c.config.Files, name))
+	if c.filesPending() && (err == nil || errors.Is(err, fs.ErrNotExist)) {
 		return fmt.Errorf("%w: carrying over %s: %s", ErrDamaged, failed.Path, failed.Err)
 	}
 	return fmt.Errorf("%w: reading %s: %s", ErrFailed, failed.Path, failed.Err)
-}
-
-func (c *call) progress(p report.Progress) {
-	if c.config.Progress != nil {
-		c.config.Progress(p.Bytes, p.AllBytes)
-	}
 }
 
 // checkFiles returns [ErrInput] unless Files is a folder that does not overlap with StateDir. Unlike Open, it

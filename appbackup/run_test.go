@@ -169,6 +169,47 @@ func TestSnapshotHasNothingOfThisPhone(t *testing.T) {
 	}
 }
 
+func TestLinkOutOfFilesIsReported(t *testing.T) {
+	drive := newCloud()
+	p, key := firstPhone(t, drive, nil)
+	must(t, os.Symlink(t.TempDir(), filepath.Join(p.config.Files, "sdcard")))
+	for range 2 {
+		wantCode(t, p.backUpChat("tuesday"), ErrInput, "sdcard")
+	}
+	nextPhone(t, drive, nil, key, "tuesday")
+}
+
+// The video takes a second round in the backup, and a second pass in the restore.
+func TestProgressDoesNotRestart(t *testing.T) {
+	const size = int64(len("monday") + len("beach") + firstRoundBytes + 1)
+	watch := func(p *phone, call func() error) {
+		var last int64
+		p.config.Progress = func(done, total int64) {
+			if done < last || total != size {
+				t.Errorf("%d of %d bytes follows %d of %d", done, total, last, size)
+			}
+			last = done
+		}
+		p.restart()
+		if err := call(); err != nil || last != size {
+			t.Errorf("the progress ends at %d of %d bytes: %v", last, size, err)
+		}
+	}
+
+	drive := newCloud()
+	old, key := firstPhone(t, drive, nil)
+	old.addFile("video", randomText(firstRoundBytes+1))
+	watch(old, func() error { return old.Run(t.Context()) })
+
+	// The second attempt finds the files in place.
+	p := unlockedPhone(t, drive, nil, key)
+	for range 2 {
+		watch(p, func() error { return p.Restore(t.Context(), RestoreOptions{}) })
+		must(t, p.TurnOff(t.Context()))
+		must(t, p.UnlockWithKey(t.Context(), key))
+	}
+}
+
 // The scan leaves a folder before the readers have opened the files below it.
 func TestManyFolders(t *testing.T) {
 	need.Slow(t)
@@ -350,6 +391,124 @@ func TestMaintenanceRepairsDamage(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Only an older snapshot has the video. Each letter is a night, whose listing is short (s) or complete (c).
+func TestOnlyLastingLossIsGivenUp(t *testing.T) {
+	need.Slow(t)
+	for nights, givenUp := range map[string]bool{"scccc": false, "sssc": false, "sccsc": false, "ssss": true} {
+		withFakeClock(t, func(t *testing.T) {
+			drive := newCloud()
+			p, key := firstPhone(t, drive, nil)
+			p.addFile("video", randomText(100_000))
+			must(t, p.backUpChat("monday"))
+			want := p.files()
+			must(t, os.Remove(filepath.Join(p.config.Files, "video")))
+			deleted := time.Now().Add(time.Hour)
+
+			for i, night := range nights {
+				time.Sleep(day)
+				if night == 's' {
+					drive.omit(slices.DeleteFunc(drive.named(backuptest.PackDir), func(o cloudObject) bool { return o.Size < 100_000 })...)
+				}
+				if err := p.backUpChat("later"); i == 0 || night == 's' && err != nil {
+					wantCode(t, err, ErrDamaged)
+				} else {
+					must(t, err)
+				}
+				drive.omit()
+			}
+
+			old, err := restoredBefore(t, drive, key, deleted)
+			must(t, err)
+			if givenUp {
+				wantMissing(t, old, "video")
+			} else {
+				wantFiles(t, old, want)
+			}
+		})
+	}
+}
+
+// A deleted photo shares its pack with one that stays.
+func TestCompactionWaitsForMonthOrFullDrive(t *testing.T) {
+	need.Slow(t)
+	for _, full := range []bool{false, true} {
+		withFakeClock(t, func(t *testing.T) {
+			drive := newCloud()
+			p, key := firstPhone(t, drive, nil)
+			p.addFile("deleted", randomText(200_000))
+			p.addFile("kept", randomText(50_000))
+			must(t, p.backUpChat("monday"))
+			must(t, os.Remove(filepath.Join(p.config.Files, "deleted")))
+			compactedAfter := func(runs int, pause time.Duration) bool {
+				for range runs {
+					time.Sleep(pause)
+					if err := p.backUpChat("later"); err != nil {
+						wantCode(t, err, ErrFull)
+					}
+				}
+				return drive.named(backuptest.PackDir)[0].Size < 200_000
+			}
+
+			if compactedAfter(7, 3*day) {
+				t.Error("the pack was compacted within three weeks")
+			}
+			if full {
+				drive.setFreeSpace(0)
+			} else {
+				time.Sleep(12 * day)
+			}
+			if !compactedAfter(3, day) {
+				t.Errorf("the deleted photo is still stored; full: %v", full)
+			}
+			wantFiles(t, nextPhone(t, drive, nil, key, "later"), p.files())
+		})
+	}
+}
+
+// Each night's task ends before it has copied the photos of all four packs.
+func TestCompactionSurvivesShortTasks(t *testing.T) {
+	need.Slow(t)
+	defer func(step int64) { compactionStep = step }(compactionStep)
+	compactionStep = 300_000
+
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, _ := firstPhone(t, drive, nil)
+		for i := range 4 {
+			p.addFile(fmt.Sprint(i), randomText(50_000))
+			must(t, p.backUpChat(randomText(200_000)))
+			time.Sleep(time.Hour)
+		}
+
+		// The next check will be the first one after these snapshots have expired.
+		time.Sleep(day)
+		must(t, p.backUpChat("later"))
+		time.Sleep(10 * day)
+		must(t, p.backUpChat("later"))
+
+		metered := &meteredDrive{cloud: drive}
+		p.switchTo(metered)
+		drive.setFault(func(int) error {
+			if metered.up.Load() > 150_000 {
+				return ErrDenied
+			}
+			return nil
+		})
+		time.Sleep(checkInterval)
+		for range 8 {
+			time.Sleep(day)
+			metered.up.Store(0)
+			if err := p.backUpChat("later"); err != nil {
+				wantCode(t, err, ErrDenied)
+			}
+		}
+		must(t, p.backUpChat("later"))
+		if size := drive.named(backuptest.PackDir)[0].Size; size > 200_000 {
+			t.Errorf("a pack of %d bytes is left", size)
+		}
+	})
 }
 
 // denyingDrive refuses to store tombstones, so no backup can be forgotten.

@@ -24,6 +24,7 @@ import (
 const (
 	lockFile   = "lock"
 	recentFile = "recent.json" // survives TurnOff, because listings may not show the last changes yet
+	resumeFile = "resume"      // encrypted; see [resumption]
 	guessFile  = "guesses"     // this phone's blinded guesses, so that they are not taken for an attacker's
 )
 
@@ -64,6 +65,9 @@ type state struct {
 	LastVaultCheck  time.Time `json:"vault_checked,omitzero"` // when the password was last found to work
 	CheckFrom       uint32    `json:"check_from,omitzero"`    // where the next check starts reading
 
+	Loss      string    `json:"loss,omitempty"`      // identifies the data that the last repair could not find; see [call.repair]
+	LossSince time.Time `json:"loss_since,omitzero"` // when a repair first missed exactly that data
+
 	unknown jsonkeep.Unknown
 }
 
@@ -97,9 +101,10 @@ type call struct {
 	*Backup
 	state
 
-	backend *driveBackend
-	key     seal.Key     // set if the state has a Key
-	repo    *backup.Repo // nil until openRepo is called
+	backend  *driveBackend
+	key      seal.Key     // set if the state has a Key
+	repo     *backup.Repo // nil until openRepo is called
+	progress progress
 
 	// stop cancels the call, which then fails with the given cause.
 	stop context.CancelCauseFunc
@@ -144,9 +149,9 @@ func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.
 			return fmt.Errorf("%w: the backup is %q, not %q", ErrState, s.State, wanted)
 		}
 
-		ctx, stop := context.WithCancelCause(ctx)
+		ctx, stop := context.WithCancelCause(withCallID(ctx))
 		defer stop(nil)
-		c := &call{Backup: b, state: s, stop: stop}
+		c := &call{Backup: b, state: s, stop: stop, progress: progress{notify: b.config.Progress}}
 		c.backend = b.newBackend(stop)
 		if s.Key != nil {
 			c.key, err = seal.KeyFromBytes(s.Key)

@@ -25,11 +25,12 @@ type oracleState struct {
 
 	deleted []string // names of the files that the user has deleted
 
-	filled     bool // other apps have filled the drive
-	lacking    bool // a backup has reported that it lacks pending files
-	rolledBack bool // the drive has returned to an older state
-	lateTerm   bool // a term has begun while the drive listed late, or accepted no token
-	wrongTerm  bool // a term has begun with the wrong account
+	filled      bool // other apps have filled the drive
+	lacking     bool // a backup has reported that it lacks pending files
+	shortListed bool // tonight's or last night's listings have omitted objects
+	rolledBack  bool // the drive has returned to an older state
+	lateTerm    bool // a term has begun while the drive listed late, or accepted no token
+	wrongTerm   bool // a term has begun with the wrong account
 }
 
 // export is the data of a phone at one call of Run.
@@ -95,7 +96,7 @@ func (w *storyWorld) checkRun(p *storyPhone, made *export, got outcome) {
 		ErrOffline:  got.interrupted,
 		ErrNoBackup: wrongDrive || deleted || w.rolledBack,
 		ErrNotOwner: p.term < w.terms || wrongAccount || w.unordered(),
-		ErrDamaged:  w.rolledBack || p.pending != nil && (got.late || w.lacking),
+		ErrDamaged:  w.rolledBack || w.shortListed || p.pending != nil && (got.late || w.lacking),
 		ErrFull:     w.filled,
 		ErrNoTries:  w.wrongTries >= MaxTries,
 		ErrFailed:   missesPassword,

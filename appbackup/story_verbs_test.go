@@ -43,6 +43,9 @@ var verbs = []verb{
 	{"video", 2, (*storyWorld).video},
 	{"tidy", 2, (*storyWorld).deleteVideos},
 	{"tasks", 2, (*storyWorld).shortTasks},
+	{"short", 3, (*storyWorld).shortListing},
+	{"dead", 2, (*storyWorld).deadConnection},
+	{"pause", 1, (*storyWorld).pause},
 	{"google", 0, (*storyWorld).useGoogle}, // every other random story starts with it
 }
 
@@ -134,7 +137,7 @@ func (w *storyWorld) fill(variant int) {
 // video adds a file that is too large for the first round of a backup, and makes a backup.
 func (w *storyWorld) video(variant int) {
 	if p := w.phones[variant%2]; p.status().State == On {
-		p.addFile(fmt.Sprintf("videos/%d.mp4", len(w.exports)), randomText(firstRoundBytes+1))
+		p.addFile(fmt.Sprintf("videos/%d-%d.mp4", w.firstTerm, len(w.exports)), randomText(firstRoundBytes+1))
 		w.chat(6 + variant%2)
 	}
 }
@@ -174,16 +177,77 @@ func (w *storyWorld) reserved() (bytes int64) {
 	return bytes
 }
 
+// nextTask returns the step that a phone has to take next: a restore, a download or a backup.
+func (w *storyWorld) nextTask(p *storyPhone) func(variant int) {
+	switch status := p.status(); {
+	case status.FilesPending:
+		return w.fetch
+	case status.State == On:
+		return w.chat
+	}
+	return w.restore
+}
+
+// shortListing leaves some objects out of one night's listings. That backup and the next may fail, but the oracles
+// accept no lasting harm.
+func (w *storyWorld) shortListing(variant int) {
+	p := w.phones[variant%2]
+	if p.status().State != On {
+		return
+	}
+	w.clearFaults()
+	w.shortListed = true
+
+	packs := w.drive.named("packs/")
+	choices := [][]cloudObject{
+		packs, packs[:len(packs)/2], w.drive.named("index/"), w.drive.named("snapshots/"), w.drive.named("tombstones/"),
+	}
+	for _, omitted := range [][]cloudObject{choices[variant/2], nil} {
+		time.Sleep(day)
+		w.drive.omit(omitted...)
+		_ = w.backUp(p, "")
+	}
+
+	w.shortListed = false
+	time.Sleep(day)
+	_ = w.backUp(p, "")
+}
+
+// deadConnection changes a phone's network during its next task, which is no excuse for an error.
+func (w *storyWorld) deadConnection(variant int) {
+	p := w.phones[variant%2]
+	drive, network := newFakeGoogle(p.drive).driveOverNetwork(1 + variant)
+	defer network.server.Close()
+	p.switchTo(drive)
+	defer w.connect(p, p.drive)
+
+	w.next = interruption{}
+	start := time.Now()
+	w.nextTask(p)(variant % 2)
+	if took := time.Since(start); took > 2*time.Minute {
+		violate("a dead connection uses up the task", "it took %v", took)
+	}
+}
+
+// pause turns the owner's backup off and on again, which must change nothing.
+func (w *storyWorld) pause(variant int) {
+	p := w.phones[variant%2]
+	isOwner := p.status().State == On && p.term == w.terms && !w.rolledBack && !w.wrongTerm
+	signedIn := p.drive == w.drive && p.config.Account == w.account
+
+	// Unlocking with the key would make the phone forget the password.
+	if !isOwner || !signedIn || w.password != "" {
+		return
+	}
+	w.expectSuccess("TurnOff", p.TurnOff(w.t.Context()))
+	w.expectSuccess("Unlock", p.UnlockWithKey(w.t.Context(), w.key))
+	w.expectSuccess("Resume", p.Resume(w.t.Context()))
+}
+
 // shortTasks continues a phone's restore, download or backup in background tasks, which the system kills after more
 // and more requests.
 func (w *storyWorld) shortTasks(variant int) {
-	step := w.restore
-	if status := w.phones[variant%2].status(); status.FilesPending {
-		step = w.fetch
-	} else if status.State == On {
-		step = w.chat
-	}
-
+	step := w.nextTask(w.phones[variant%2])
 	for requests := 6 + variant; ; requests += requests / 2 {
 		w.interrupted = false
 		w.next = interruption{at: requests, kill: true}
@@ -275,7 +339,7 @@ func (w *storyWorld) chat(variant int) {
 	if names := slices.Sorted(maps.Keys(p.files())); variant >= 8 && len(names) > 0 {
 		w.deleteFile(p, names[0])
 	} else if variant < 6 {
-		name := fmt.Sprintf("album %d/%d.jpg", variant/2, len(w.exports))
+		name := fmt.Sprintf("album %d/%d-%d.jpg", variant/2, w.firstTerm, len(w.exports))
 		p.addFile(name, strings.Repeat(name, 100))
 	}
 	_ = w.backUp(p, "")

@@ -65,6 +65,12 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 		return nil, err
 	}
 
+	filesBytes, outsideLink, err := c.surveyFiles()
+	if err != nil {
+		return nil, err
+	}
+	c.progress.total = max(c.progress.total, exportBytes+filesBytes)
+
 	u := &upload{call: c, reserve: reservePieces(exportBytes), inodeSalt: rand.Uint64()}
 	if err := u.storeExport(ctx); err != nil {
 		return u.last, err
@@ -80,6 +86,10 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 	if errors.Is(err, upstream.ErrFull) {
 		const text = "the export is stored, but the drive is nearly full (files without room: %d): %w"
 		err = fmt.Errorf(text, len(u.deferred), err)
+	}
+	if outsideLink != "" {
+		const text = "%w: the link %s leads out of Files, so its target is not backed up"
+		u.incompleteErr = cmp.Or(u.incompleteErr, fmt.Errorf(text, ErrInput, outsideLink))
 	}
 
 	// After a cancellation, the headroom stays for the run that continues the upload.
@@ -257,7 +267,7 @@ func (u *upload) round(ctx context.Context, defers func(path string, e *tree.Ent
 		Host:               string(u.Token),
 		Files:              areas,
 		CheckpointInterval: checkpointEvery,
-		Progress:           u.progress,
+		Progress:           u.progress.update,
 	}
 
 	// All rounds have the time of the export, so that [RestoreOptions.Before] skips them together.

@@ -109,6 +109,7 @@ func callApp[T any](ctx context.Context, method func() (T, error)) (T, error) {
 var errorPrefixes = map[string]error{
 	"full:":    appbackup.ErrFull,
 	"denied:":  appbackup.ErrDenied,
+	"failed:":  appbackup.ErrFailed,
 	"missing:": fs.ErrNotExist,
 }
 

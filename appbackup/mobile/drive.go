@@ -14,7 +14,7 @@ import (
 
 // Drive is one user's storage backend. It sees only encrypted data, and is called from up to 32 threads at once.
 //
-// Failed requests are retried unless the error message starts with "full:", "denied:" or "missing:".
+// Failed requests are retried unless the error message starts with "full:", "denied:", "failed:" or "missing:".
 type Drive interface {
 	// Put uploads an object and returns its ID once the server has stored all of it. The drive may keep older objects
 	// with the same name. On iOS, data is valid only until Put returns.
@@ -111,13 +111,14 @@ const GoogleScope = appbackup.GoogleScope
 
 // TokenSource supplies OAuth access tokens for GoogleScope.
 type TokenSource interface {
-	// Token returns an access token. rejected is "" at first, and later the token that Google has refused, which the
-	// app must remove from its cache. If the user needs to sign in again, start the error message with "denied:".
+	// Token returns an access token, and is called for each call of a Backup method that uses the drive. rejected is ""
+	// or a token that Google has refused, which the app must remove from its cache. If the user needs to sign in again,
+	// start the error message with "denied:".
 	Token(rejected string) (string, error)
 }
 
-// GoogleDrive returns a Drive that stores backups in the app's hidden folder in the user's Google Drive. Create a new
-// one when the user switches to another Google account. It has never been tested against the real service.
+// GoogleDrive returns a Drive that stores backups in the app's hidden folder in the user's Google Drive.
+// It has never been tested against the real service.
 func GoogleDrive(tokens TokenSource) (Drive, error) {
 	if tokens == nil {
 		return nil, fmt.Errorf("%w: GoogleDrive needs a TokenSource", appbackup.ErrInput)

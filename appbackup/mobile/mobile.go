@@ -1,5 +1,6 @@
 // Package mobile exposes package appbackup through gomobile to apps written in Kotlin, Java, Swift or Objective-C. It
-// has no logic of its own, so see [appbackup] for the full documentation.
+// has no logic of its own, so see [appbackup] for the full documentation. For Kotlin, kotlin/CofferBackup.kt wraps it
+// in suspending functions.
 //
 // All methods of [Backup] except Status block and should be called on a background thread. The library calls [Drive],
 // [AppData] and [Account] from its own threads.
@@ -148,9 +149,9 @@ type Status struct {
 	// PasswordNeedsEntry means that the user should choose a password for SetPassword on this phone.
 	PasswordNeedsEntry bool
 
-	// Done is the number of bytes that Run or Restore has processed in its current phase.
+	// Done is the number of bytes that Run or Restore has processed. It never decreases during a call.
 	Done int64
-	// Total is the number of bytes discovered so far in the current phase.
+	// Total is the number of bytes that the call has to process.
 	Total int64
 }
 
@@ -323,6 +324,12 @@ func (b *Backup) Restore(task *Task, beforeUnixMillis int64, acceptDamage, postp
 func (b *Backup) RestoreFiles(task *Task, acceptDamage bool) error {
 	b.setProgress(0, 0)
 	return b.backup.RestoreFiles(task.context(), acceptDamage)
+}
+
+// Resume turns the backup on again without a restore, after TurnOff and an unlock on the same phone. It fails with
+// "not-owner:" if the phone has to call Restore instead.
+func (b *Backup) Resume(task *Task) error {
+	return b.backup.Resume(task.context())
 }
 
 // Move continues the backup in the drive that was passed to Open, which must be empty. The key and all unlock methods
