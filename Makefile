@@ -146,7 +146,7 @@ cross: cross-windows ## also build for the other systems, and lint for macOS and
 	GOOS=js GOARCH=wasm $(CROSS_LINT) ./cmd/coffer-restore
 
 .PHONY: test-release
-test-release: need-full .cache/debian.tar ## run what CI leaves out: all random rounds, signed releases, Android, and -race on the slow tests
+test-release: need-full .cache/debian.tar ## run what CI leaves out: all random rounds, signed releases, Android, Kotlin, and -race on the slow tests
 	@.ci/need libc6-arm64-cross qemu-user
 	$(GOTESTSUM) -- -tags exhaustive,pebblegozstd $(TEST_FLAGS) -timeout 0 -p 2 -parallel 3 $(PACKAGES)
 	$(RACE_TEST) -timeout 0 -skip Stories $(RACE_PACKAGES)
@@ -276,7 +276,7 @@ bench-memory: ## the memory use of the service, a restore and recover.html with 
 bench-phone: ## the memory use of an app's backup of 2 GB, the upload for 100 new messages, and the cost of 60 nights (ARGS="-phone.scale 0.1")
 	@.ci/need sqlite3
 	go test -timeout 0 -run '^$$' -bench Phone -benchtime 1x ./appbackup -args $(ARGS)
-	go test -count=1 -timeout 0 -v -run '^TestNightlyRequestCount$$' ./appbackup -args -phone.nights $(ARGS)
+	go test -count=1 -timeout 0 -v -run '^TestNightsStayCheap$$' ./appbackup -args -phone.nights $(ARGS)
 
 .PHONY: bench-vault
 bench-vault: ## recoveries, guesses, an app with 100,000 users, 200,000 abandoned accounts, and a start with a million accounts (ARGS="-users 5000")
@@ -429,11 +429,11 @@ $(TOOLS)/garage:
 	rm -rf .cache/mysql
 	micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
 
-# The AWS SDK for JavaScript, which needs Node.js 20 or newer with npm.
-.cache/sdk/node_modules/.package-lock.json: tools/sdk/package.json tools/sdk/package-lock.json
-	mkdir -p .cache/sdk
-	cp $^ .cache/sdk
-	cd .cache/sdk && npm ci --ignore-scripts --no-audit --no-fund
+# The AWS SDK for JavaScript and the Kotlin compiler, which need Node.js 20 or newer with npm.
+.cache/%/node_modules/.package-lock.json: tools/%/package.json tools/%/package-lock.json
+	mkdir -p .cache/$*
+	cp $^ .cache/$*
+	cd .cache/$* && npm ci --ignore-scripts --no-audit --no-fund
 
 .cache/guest/root.img: test/kernel/build.sh
 	@.ci/need cpio e2fsprogs kmod qemu-system-x86

@@ -70,9 +70,14 @@ func TestObjectiveC(t *testing.T) {
 	testuser.Shell(t, t.TempDir(), fmt.Sprintf("%q %q", script, generate(t)))
 }
 
-func TestJava(t *testing.T) {
+// buildJVM returns the folder with the program "jvm" and the Java classes.
+func buildJVM(t *testing.T) string {
 	need.Programs(t, "javac", "/usr/share/java/sqlite-jdbc.jar")
-	out := testuser.Build(t, "test/jvm", fmt.Sprintf("appbackup/mobile/testdata/jvm/build.sh %q", generate(t)))
+	return testuser.Build(t, "test/jvm", fmt.Sprintf("appbackup/mobile/testdata/jvm/build.sh %q", generate(t)))
+}
+
+func TestJava(t *testing.T) {
+	out := buildJVM(t)
 	classpath := filepath.Join(out, "classes") + ":/usr/share/java/sqlite-jdbc.jar"
 	m := testuser.New(t)
 	url, group := startServers(t)

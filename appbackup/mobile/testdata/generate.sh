@@ -14,7 +14,7 @@ sort -u go.sum tools/gobind/go.sum >"$OUT/go.sum"
 replacements=$(go list -m -f '-replace={{.Path}}={{.Path}}@{{.Version}}' golang.org/x/{crypto,net,sync,sys,text})
 
 cd "$OUT"
-export GOFLAGS=-mod=mod
+export GOFLAGS="${GOFLAGS:-} -mod=mod"
 # shellcheck disable=SC2086
 go mod edit -require="$module@v0.0.0" -replace="$module=$clone" $replacements
 go list -deps "$module/appbackup/mobile" >/dev/null

@@ -30,4 +30,4 @@ package main
 // #cgo LDFLAGS: -rdynamic -L$jdk/lib/server -Wl,-rpath,$jdk/lib/server -ljvm
 import "C"
 END
-GOFLAGS=-mod=mod go build -buildvcs=false -o "$OUT/jvm" .
+GOFLAGS="${GOFLAGS:-} -mod=mod" go build -buildvcs=false -o "$OUT/jvm" .
