@@ -88,7 +88,8 @@ func (b *Backup) saveResumption(s state) error {
 		return err
 	}
 
-	if err := durable.WriteFile(filepath.Join(b.config.StateDir, resumeFile), b.device.Seal(resumeFile, plain), 0o600); err != nil {
+	sealed := b.device.Seal(resumeFile, plain)
+	if err := durable.WriteFile(filepath.Join(b.config.StateDir, resumeFile), sealed, 0o600); err != nil {
 		return fmt.Errorf("the backup is off, but cannot be resumed without a restore: %w", err)
 	}
 	return nil

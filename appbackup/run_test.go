@@ -409,7 +409,8 @@ func TestOnlyLastingLossIsGivenUp(t *testing.T) {
 			for i, night := range nights {
 				time.Sleep(day)
 				if night == 's' {
-					drive.omit(slices.DeleteFunc(drive.named(backuptest.PackDir), func(o cloudObject) bool { return o.Size < 100_000 })...)
+					lacksVideo := func(o cloudObject) bool { return o.Size < 100_000 }
+					drive.omit(slices.DeleteFunc(drive.named(backuptest.PackDir), lacksVideo)...)
 				}
 				if err := p.backUpChat("later"); i == 0 || night == 's' && err != nil {
 					wantCode(t, err, ErrDamaged)
