@@ -291,11 +291,11 @@ func (t *TargetStatus) damage() *TaskStatus {
 
 var plugInSourceHint = advice.Say("Plug it in to back it up again.")
 
-// folderProblems returns the problems caused by a folder itself rather than by its targets.
-func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.List) {
+// missingProblem returns the problem for a folder that does not exist.
+func missingProblem(f *FolderStatus, now time.Time) problem.Problem {
 	// An archive on an external disk is unplugged most of the time, so it gets as long as a spare backup disk.
 	if f.Unplugged {
-		return problem.List{{
+		return problem.Problem{
 			ID:         "unplugged",
 			Kind:       problem.MissingFolder,
 			Folder:     f.Name,
@@ -304,19 +304,26 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.Lis
 			Text:       fmt.Sprintf("The disk of %s is not plugged in. Its last backup is from %s.", f.Name, human.When(f.Saved, now)),
 			Hint: plugInSourceHint.Do("If the disk is lost, get its files back", action.Restore.For(f.Path).With(action.To("DIR"))).
 				Do("If you no longer need it", action.RemoveFolder.For(f.Path)),
-		}}
+		}
 	}
+
+	return problem.Problem{
+		Kind:       problem.MissingFolder,
+		Folder:     f.Name,
+		Cause:      problem.CauseMissing,
+		Timing:     problem.Timing{After: failingGrace},
+		Anonymized: "a folder is missing",
+		Text:       human.Folder(f.Name) + " is missing on this computer.",
+		Hint:       machine.MissingSourceHint(f.Path),
+	}
+}
+
+// folderProblems returns the problems caused by a folder itself rather than by its targets.
+func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.List) {
 	if f.Missing {
-		return problem.List{{
-			Kind:       problem.MissingFolder,
-			Folder:     f.Name,
-			Cause:      problem.CauseMissing,
-			Timing:     problem.Timing{After: failingGrace},
-			Anonymized: "a folder is missing",
-			Text:       human.Folder(f.Name) + " is missing on this computer.",
-			Hint:       machine.MissingSourceHint(f.Path),
-		}}
+		return problem.List{missingProblem(f, now)}
 	}
+
 	for _, t := range st.Targets {
 		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool {
 			return b.Folder == f.Name && b.Failures > 0 && b.cause != problem.CauseFull
