@@ -164,9 +164,6 @@ func link(to string, pairs ...any) string {
 	return strings.TrimSuffix(to+"?"+q.Encode(), "?")
 }
 
-// filesLink returns the address of a folder of this machine in the file browser.
-func filesLink(path string) string { return linkToLocal("/files", path) }
-
 // linkToLocal returns the address of the view for a path on this machine.
 func linkToLocal(view, path string) string {
 	if filepath.IsAbs(path) {
