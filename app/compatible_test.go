@@ -129,4 +129,7 @@ func TestDownloadIsNotReady(t *testing.T) {
 		t.Errorf("recover says: %s", out)
 	}
 	p.WantFile("letter", "january")
+
+	// The suggested move ends with a backup to the new target.
+	p.WantOutput("with all old versions", cli.ExitOK, "target", "move", "target", t.TempDir())
 }

@@ -17,11 +17,11 @@ import (
 
 func TestRecoverLinkedFolderWithoutItsDisk(t *testing.T) {
 	need.Slow(t)
-	for name, hint := range map[string]string{"keep": `: (coffer restore .*)`, "replace": `: (rm .*)`} {
+	for _, name := range []string{"keep", "replace"} {
 		t.Run(name, func(t *testing.T) {
 			p, said := clitest.WithMovedPictures(t, "files/Pictures").RecoverOnNewMachine(cli.ExitIncomplete)
 			p.WantFile("files/notes", "one")
-			command := regexp.MustCompile(hint).FindStringSubmatch(said)
+			command := regexp.MustCompile(`: (coffer restore .*)`).FindStringSubmatch(said)
 			if command == nil || strings.Count(said, "is a link to") != 1 {
 				t.Fatalf("want one warning with a command, got\n%s", said)
 			}
@@ -32,6 +32,8 @@ func TestRecoverLinkedFolderWithoutItsDisk(t *testing.T) {
 			if name == "keep" {
 				p.Sh("mkdir -p disk/Pictures")
 				restored = "disk/Pictures/cat"
+			} else {
+				p.Sh("rm files/Pictures")
 			}
 			coffer := p.Cmd()
 			shell := exec.CommandContext(t.Context(), "sh", "-c", `coffer() { "$0" "$@"; }; `+command[1], coffer.Path)
