@@ -120,6 +120,8 @@ func (f *findings) probe(ctx context.Context, t *machine.Target) error {
 			t.Name)
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, upstream.ErrFull):
 		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)).Or(advice.Say("Check its connection.")))
+	case errors.Is(err, context.DeadlineExceeded):
+		f.Fail(KindTarget, fmt.Errorf("%q did not answer within %v", t.Name, testTimeout), advice.Say("Check its connection."))
 	case err != nil:
 		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)))
 	case skew.Abs() > maxSkew:
