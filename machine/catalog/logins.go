@@ -29,6 +29,13 @@ func isLogin(file string) bool {
 	return strings.Contains(file+"/", "/.ssh/") || strings.Contains(file+"/", "/.aws/") || name == "rclone.conf" || name == ".rclone.conf"
 }
 
+// keepsLogins reports whether restoring p leaves this machine's logins alone. That includes restoring a predecessor's files
+// later, which is how a postponed or incomplete recovery ends, unless the user names a login or wants an exact copy.
+func (cat *Catalog) keepsLogins(p PlanEntry, o RestoreOptions) bool {
+	replacesUnasked := !o.Missing && !o.Exact && !isLogin(filepath.ToSlash(o.Path))
+	return o.Recovery || (replacesUnasked && cat.inherits(p, o))
+}
+
 const oldLoginsLayout = "Old logins 2006-01-02 15.04"
 
 // keptLogins collects the logins that the restore of one plan entry has left alone.
@@ -37,9 +44,13 @@ type keptLogins struct {
 	names map[string]bool // in the snapshot
 }
 
-// skipIn makes r, the options for restoring p in place, skip the logins that this machine has of its own.
-func (k *keptLogins) skipIn(ctx context.Context, r *restore.Options, p PlanEntry) {
-	k.names = make(map[string]bool)
+// skipLogins makes r, the options for restoring p, skip the logins that this machine keeps. The result fills as r is used.
+func skipLogins(ctx context.Context, r *restore.Options, p PlanEntry) *keptLogins {
+	k := &keptLogins{names: make(map[string]bool)}
+	if !p.keepsLogins {
+		return k
+	}
+
 	skip := r.Skip
 	top := filepath.ToSlash(LocalDir(p.Snapshot))
 	r.Skip = func(name string, dir bool) bool {
@@ -55,6 +66,7 @@ func (k *keptLogins) skipIn(ctx context.Context, r *restore.Options, p PlanEntry
 		k.names[name] = true
 		return true
 	}
+	return k
 }
 
 // wouldReplace reports whether something else is in the place of an entry of p's snapshot. A file with the entry's size and
@@ -68,17 +80,21 @@ func wouldReplace(ctx context.Context, p PlanEntry, name string, dir bool) bool 
 	return err != nil || saved.Size != info.Size() || !saved.ModTime.Equal(info.ModTime())
 }
 
-// putAside restores the skipped logins to a folder at the top of p's source, and reports that in done.
+// putAside restores the skipped logins to a folder at the top of p's source, and reports that in done. It returns an
+// error only if the whole restore has to stop, because another user may have taken the name of that folder.
 func (k *keptLogins) putAside(ctx context.Context, p PlanEntry, o RestoreOptions, done *RestoreResult) error {
 	if len(k.names) == 0 {
 		return nil
 	}
 
 	top := LocalDir(p.Snapshot)
-	r := restore.Options{
-		To: filepath.Join(top, time.Now().Format(oldLoginsLayout)), Quarantine: true,
-		UndoLog: o.undoFile(p.Listing.Target.Machine), Command: o.Command, MoreFollow: o.More,
+	r := restore.Options{To: filepath.Join(top, time.Now().Format(oldLoginsLayout)), Quarantine: true}
+	if o.More { // otherwise the undo log is complete, and a new one would replace it
+		r.UndoLog = o.undoFile(p.Listing.Target.Machine)
+		r.Command = o.Command
+		r.MoreFollow = true
 	}
+
 	names := slices.Sorted(maps.Keys(k.names))
 	r.Skip = func(name string, _ bool) bool {
 		isAboveOrBelow := func(kept string) bool {
@@ -89,7 +105,8 @@ func (k *keptLogins) putAside(ctx context.Context, p PlanEntry, o RestoreOptions
 	written, err := p.Repo().Restore(ctx, p.Snapshot, r)
 	done.Failed = append(done.Failed, written.Failed...)
 	if err != nil {
-		return fmt.Errorf("putting the old logins aside: %w", err)
+		done.Failed = append(done.Failed, report.NewFileError(r.To, err))
+		return ctx.Err()
 	}
 
 	var shown []string

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"coffer/app/cli"
 	"coffer/test/clitest"
@@ -35,6 +36,46 @@ func TestRecoveryKeepsLogins(t *testing.T) {
 	next.WantFile(".ssh/other", "only old")
 	next.WantFile("letter", "saved")
 	next.WantNoFile(filepath.Base(aside[0]) + "/letter")
+}
+
+func TestPostponedRecoveryKeepsLogins(t *testing.T) {
+	need.Slow(t)
+	const key = ".ssh/id_ed25519"
+	old, next := clitest.NewSetUpUser(t), clitest.NewUser(t)
+	old.Write(key, "revoked")
+	old.SaveLetter("saved")
+	next.Write(key, "new")
+	next.Coffer(cli.ExitOK, "recover", "--yes", "--no-files", "--target", old.Path("target"), "--paper-key", old.Home+".key")
+
+	if said := next.Coffer(cli.ExitOK, "restore", next.Home, "--dry-run"); strings.Contains(said, key) {
+		t.Errorf("the preview lists the key:\n%s", said)
+	}
+	next.WantOutput("Old logins", cli.ExitOK, "restore", next.Home)
+	next.WantFile(key, "new")
+	next.WantFile("letter", "saved")
+
+	next.Coffer(cli.ExitOK, "restore", "--undo")
+	next.WantNoFile("letter")
+
+	next.Coffer(cli.ExitOK, "restore", next.Path(".ssh"))
+	next.WantFile(key, "revoked")
+}
+
+// Whoever can write to the top of a source can predict the folder's name.
+func TestBlockedOldLoginsFailAlone(t *testing.T) {
+	old, next := clitest.NewSetUpUser(t), clitest.NewUser(t)
+	old.Write(".ssh/config", "revoked")
+	old.SaveLetter("saved")
+	next.Write(".ssh/config", "new")
+	next.ExtraEnv = []string{"TZ=UTC"}
+	now := time.Now().UTC()
+	for minutes := range time.Duration(30) {
+		next.Write(now.Add(minutes*time.Minute).Format("Old logins 2006-01-02 15.04"), "")
+	}
+
+	next.WantIncomplete("Not all of your files", "recover", "--yes", "--target", old.Path("target"), "--paper-key", old.Home+".key")
+	next.WantFile(".ssh/config", "new")
+	next.WantFile("letter", "saved")
 }
 
 // The old computer's SSH settings come back, and make the new one trust no server.

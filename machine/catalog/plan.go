@@ -204,6 +204,7 @@ type PlanEntry struct {
 	wanted      []string
 
 	missingDisks []string // names in the snapshot that a restore leaves alone
+	keepsLogins  bool     // see [Catalog.keepsLogins]
 
 	onlyNames map[string]bool // if not nil, a restore writes only these names of the snapshot
 }

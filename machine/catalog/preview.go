@@ -215,6 +215,7 @@ func (pf *preflight) add(ctx context.Context, entries []PlanEntry, o RestoreOpti
 		if err != nil {
 			return err
 		}
+		skipLogins(ctx, &r, p)
 		if i == 0 {
 			pf.Path = written
 			pf.Time = p.Time

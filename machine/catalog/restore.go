@@ -211,7 +211,7 @@ func (cat *Catalog) write(ctx context.Context, entries []PlanEntry, s *preflight
 	return done, skipped, err
 }
 
-// planRestore is like [Catalog.Plan], but skips the system folders and missing disks that a restore in place must
+// planRestore is like [Catalog.Plan], but skips the system folders, logins and missing disks that a restore in place must
 // not write.
 func (cat *Catalog) planRestore(ctx context.Context, o RestoreOptions) (Plan, error) {
 	if o.Missing && (o.Exact || o.Discard) {
@@ -221,6 +221,9 @@ func (cat *Catalog) planRestore(ctx context.Context, o RestoreOptions) (Plan, er
 	plan, err := cat.Plan(ctx, o)
 	if err != nil || o.To != "" {
 		return plan, err
+	}
+	for i, p := range plan.Entries {
+		plan.Entries[i].keepsLogins = cat.keepsLogins(p, o)
 	}
 	return cat.dropMissingDisks(cat.dropSystemFolders(ctx, plan), o)
 }

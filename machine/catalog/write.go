@@ -125,10 +125,7 @@ func writeEntry(ctx context.Context, p PlanEntry, o RestoreOptions) (RestoreResu
 		r.IsLater = func(name string) bool { return o.preflight.isLater(filepath.Join(top, name)) }
 	}
 
-	var logins keptLogins
-	if o.Recovery {
-		logins.skipIn(ctx, &r, p)
-	}
+	logins := skipLogins(ctx, &r, p)
 
 	var parents []string
 	if o.To == "" && osfs.HasOwners {
