@@ -12,7 +12,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/scan"
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
@@ -87,8 +86,7 @@ func (r *run) findChanges(ctx context.Context, res *scan.Result) error {
 	}
 
 	partial := r.touched != nil
-	read := func(id chunk.ID) ([]byte, error) { return r.repo.Store.NodeData(ctx, id) }
-	difference, err := res.Diff(&r.parent.Root, partial, read)
+	difference, err := res.Diff(ctx, &r.parent.Root, partial)
 	if err != nil {
 		r.repo.Log.Warn("cannot list the changes since the last backup", zap.Error(err))
 	} else {

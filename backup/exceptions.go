@@ -6,7 +6,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/scan"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -63,8 +62,7 @@ func (r *run) countCheckpoint(ctx context.Context, s *snapshot.Snapshot, res *sc
 	if before == nil {
 		before = new(snapshot.Snapshot)
 	}
-	read := func(id chunk.ID) ([]byte, error) { return r.repo.Store.NodeData(ctx, id) }
-	difference, err := res.Diff(&before.Root, true, read)
+	difference, err := res.Diff(ctx, &before.Root, true)
 	if err != nil {
 		r.repo.Log.Warn("cannot count the files of a checkpoint", zap.Error(err))
 		return

@@ -38,14 +38,11 @@ type Detector struct {
 	repo      *snapshot.Manager
 	publisher *snapshot.Publisher
 	others    func() []*snapshot.Manager
-	scanned   func(chunk.ID) []byte
 }
 
 // NewDetector returns a Detector that looks for mass deletions and ransomware during one backup run of source to repo.
 func NewDetector(m DetectorConfig, source string, repo *snapshot.Manager, run *snapshot.Publisher, o Options) *Detector {
-	w := &Detector{journal: m.Journal, source: source, options: o, repo: repo, publisher: run, others: sync.OnceValue(m.Others)}
-	w.scanned = func(chunk.ID) []byte { return nil }
-	return w
+	return &Detector{journal: m.Journal, source: source, options: o, repo: repo, publisher: run, others: sync.OnceValue(m.Others)}
 }
 
 // snapshotStub is the journal's record of a snapshot. It holds enough to compare against that snapshot without listing its
@@ -77,13 +74,12 @@ type Observation struct {
 }
 
 // Observe compares the new snapshot s with the previous backup to detect mass deletions, ransomware and the loss of a
-// disk in a storage pool, and adds what a restore must know of them to the exceptions of s. The callback must return a
-// directory node from the scan's cache, or nil if the node is not cached. Call [Detector.Record] once s is published.
-func (d *Detector) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(chunk.ID) []byte) *Observation {
+// disk in a storage pool, and adds what a restore must know of them to the exceptions of s. Call [Detector.Record]
+// once s is published.
+func (d *Detector) Observe(ctx context.Context, s *snapshot.Snapshot) *Observation {
 	if d == nil || s.SingleFile {
 		return new(Observation)
 	}
-	d.scanned = scanned
 	o, r := d.observe(ctx, s)
 
 	o.raiseAlert(&r)
@@ -428,9 +424,6 @@ type detectorNodes Detector
 // contacts other targets, which may hang.
 func (n *detectorNodes) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 	st := n.repo.Store
-	if node := n.scanned(id); node != nil {
-		return node, nil
-	}
 	if node := st.CachedNode(id); node != nil {
 		return node, nil
 	}

@@ -244,6 +244,7 @@ func (p *pruner) run(ctx context.Context) error {
 		p.repairTorn,
 		p.markUsed,
 		p.findTainted,
+		p.trimCache,
 		p.rescue,
 		p.holdNeeded,
 		p.delete,
@@ -413,6 +414,15 @@ func (p *pruner) measurePacks() error {
 			needed.bytes += int64(loc.Stored)
 		}
 	})
+}
+
+// trimCache lets the local cache drop the directories of expired snapshots.
+func (p *pruner) trimCache(context.Context) error {
+	// A repair may find a lost chunk in the cache.
+	if !p.stuck {
+		p.repo.chunkStore.TrimNodes(p.needs)
+	}
+	return nil
 }
 
 // rescue copies a needed chunk to a new pack if every pack that holds the chunk is marked for deletion. It runs in

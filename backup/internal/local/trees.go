@@ -1,210 +1,268 @@
 // Package local caches encoded directory nodes on the local disk so that later runs need not fetch them from the
 // target. The cache may be deleted at any time.
+//
+// All processes append to one file without a lock. Its content is not trusted: a node is returned only if it matches its
+// ID, so a race or a crash can lose nodes but never falsify one. The file is not memory-mapped, because a disk error would
+// then crash the process.
 package local
 
 import (
 	"bufio"
-	"cmp"
 	"crypto/rand"
 	"encoding/binary"
-	"fmt"
+	"errors"
+	"iter"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"coffer/backup/internal/chunk"
+	"coffer/backup/tree"
 )
 
 const (
-	entryHeaderSize = 32 + 4 // a cache is a sequence of entries: id 32, length 4 (little-endian), node
-	tempSuffix      = ".new" // suffix of a cache that is being written
+	fileName        = "read" // as in 1.0.0-rc.3
+	entryHeaderSize = 32 + 4 // the file is a sequence of entries: id 32, length 4 (little-endian), node
+	tempSuffix      = ".new" // suffix of a file that is being written or deleted
 )
 
-func entryHeader(id chunk.ID, node []byte) []byte {
-	return binary.LittleEndian.AppendUint32(id[:], uint32(len(node)))
+func encodeEntry(id chunk.ID, node []byte) []byte {
+	return append(binary.LittleEndian.AppendUint32(id[:], uint32(len(node))), node...)
 }
 
-// Trees is an open cache file of directory nodes, indexed by ID. The file is not memory-mapped, because a disk error
-// would then crash the process.
+// Trees is the cache of a repository's directory nodes. It has no size limit, because a walk through all snapshots would
+// evict what the next walk needs, and shrinks only through [Trees.Trim]. It is safe for concurrent use.
 type Trees struct {
-	file    *os.File // nil if there is no cache
-	end     int64    // of the entries in extents
-	extents map[chunk.ID]extent
-	sum     func([]byte) chunk.ID
+	Dir string                // empty: nothing is cached
+	Sum func([]byte) chunk.ID // computes the id of a node
+
+	absorb sync.Once
+
+	mu      sync.RWMutex
+	file    *os.File    // nil if it is not open
+	opened  os.FileInfo // identifies file
+	end     int64       // of the entries in extents
+	extents map[key]extent
 }
 
-// extent is where an entry is in the file.
-type extent struct {
-	off int64
-	n   uint32 // bytes of the node
+// key is a prefix of a node's ID, which saves memory. A collision only causes a cache miss.
+type key [8]byte
+
+// extent is where a node is in the file.
+type extent struct{ off, size int64 }
+
+func (t *Trees) path() string { return filepath.Join(t.Dir, fileName) }
+
+// Node returns a node that any process has added, or nil.
+func (t *Trees) Node(id chunk.ID) []byte {
+	if !t.Has(id) {
+		return nil
+	}
+
+	t.mu.RLock()
+	node := t.read(t.file, id, t.extents[key(id[:])])
+	t.mu.RUnlock()
+
+	// Forget a damaged node, so that it can be added again.
+	if node == nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(t.extents, key(id[:]))
+	}
+	return node
 }
 
-// OpenTrees opens the cache at path. If it is missing or damaged, the result is empty. sum computes
-// the id of a node.
-func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
-	p := &Trees{sum: sum, extents: make(map[chunk.ID]extent)}
-
-	// With plain os.Open, Windows would not let Commit rename the file.
-	p.file, _ = os.OpenInRoot(filepath.Split(path))
-	p.readAppended(path)
-	return p
+// read returns a node from file, or nil if it is damaged.
+func (t *Trees) read(file *os.File, id chunk.ID, at extent) []byte {
+	node := make([]byte, at.size)
+	if _, err := file.ReadAt(node, at.off); err != nil || t.Sum(node) != id {
+		return nil
+	}
+	return node
 }
 
-// readAppended indexes the entries appended since the last call. It returns false if the file at path has been
-// replaced.
-func (t *Trees) readAppended(path string) bool {
-	open, openErr := t.file.Stat()
-	named, namedErr := os.Stat(path)
-	if openErr != nil || namedErr != nil || !os.SameFile(open, named) {
+// Has reports whether a node is cached. It does not read the node, so a damaged one may count as present.
+func (t *Trees) Has(id chunk.ID) bool {
+	if t.Dir == "" {
 		return false
 	}
+	t.absorb.Do(t.absorbOtherFiles)
 
-	// Only the headers are needed, so the buffer is small. ahead has the buffered bytes from the offset p.end on.
-	var buffer [4 << 10]byte
-	var ahead []byte
-	for t.end+entryHeaderSize <= open.Size() {
-		if len(ahead) < entryHeaderSize {
-			n, _ := t.file.ReadAt(buffer[:], t.end)
-			if n < entryHeaderSize {
-				break
-			}
-			ahead = buffer[:n]
-		}
-
-		nodeSize := binary.LittleEndian.Uint32(ahead[32:])
-		length := entryHeaderSize + int64(nodeSize)
-
-		// The last entry is incomplete. Another process may still be writing it.
-		if t.end+length > open.Size() {
-			break
-		}
-		t.extents[chunk.ID(ahead)] = extent{off: t.end, n: nodeSize}
-		t.end += length
-		ahead = ahead[min(length, int64(len(ahead))):]
+	t.mu.RLock()
+	indexed := t.indexed(id)
+	t.mu.RUnlock()
+	if indexed {
+		return true
 	}
-	return true
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.catchUp()
+	return t.indexed(id)
 }
 
-// Node returns a node, or nil if the cache does not contain it.
-func (t *Trees) Node(id chunk.ID) []byte {
-	at, ok := t.extents[id]
-	if !ok {
-		return nil
-	}
-
-	data := make([]byte, at.n)
-	if _, err := t.file.ReadAt(data, at.off+entryHeaderSize); err != nil {
-		return nil
-	}
-
-	// A damaged node must not get into a snapshot.
-	if t.sum(data) != id {
-		return nil
-	}
-	return data
+func (t *Trees) indexed(id chunk.ID) bool {
+	_, ok := t.extents[key(id[:])]
+	return ok
 }
 
-// Close closes the cache, which behaves as empty afterwards.
-func (t *Trees) Close() {
-	if t.file != nil {
-		_ = t.file.Close() // read-only, so nothing can be lost
+// Add caches a node unless it is there already. If the file cannot be written, as on a full disk, Add deletes it.
+func (t *Trees) Add(id chunk.ID, node []byte) {
+	if t.Dir == "" || t.Has(id) {
+		return
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.add(id, node)
+}
+
+// add implements Add. The caller holds t.mu.
+func (t *Trees) add(id chunk.ID, node []byte) {
+	if t.indexed(id) {
+		return
+	}
+	err := t.append(id, node)
+
+	// A damaged entry, such as the partial one that a crash leaves, hides all later ones.
+	if err == nil && !t.indexed(id) {
+		err = t.rewrite(func(chunk.ID) bool { return true })
+		if err == nil {
+			err = t.append(id, node)
+		}
+	}
+	if err != nil {
+		t.close()
+		_ = os.Remove(t.path()) // the next call tries again
+	}
+}
+
+// append writes an entry in a single call, so that it cannot interleave with those of other processes.
+func (t *Trees) append(id chunk.ID, node []byte) error {
+	_, err := t.file.Write(encodeEntry(id, node))
+	t.catchUp()
+	return err
+}
+
+// catchUp indexes the entries that were appended since the last call. It starts over if the file has been replaced or
+// truncated. The caller holds t.mu.
+func (t *Trees) catchUp() {
+	info, err := os.Stat(t.path())
+	if err != nil || !os.SameFile(info, t.opened) || info.Size() < t.end {
+		t.close()
+		if err := t.open(); err != nil {
+			return
+		}
+		info = t.opened
+	}
+
+	for id, at := range entries(t.file, t.end, info.Size()) {
+		t.extents[key(id[:])] = at
+		t.end = at.off + at.size
+	}
+}
+
+func (t *Trees) open() error {
+	// Windows can rename or delete an open file only if it was opened in this way.
+	root, err := os.OpenRoot(t.Dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+
+	t.file, err = root.OpenFile(fileName, os.O_CREATE|os.O_RDWR|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	t.extents = make(map[key]extent)
+	t.opened, err = t.file.Stat()
+	return err
+}
+
+func (t *Trees) close() {
+	_ = t.file.Close() // it is only a cache
 	t.file = nil
+	t.opened = nil
+	t.end = 0
 	t.extents = nil
 }
 
-// TreeWriter writes the cache for the next run. After an error, there will be no cache.
-type TreeWriter struct {
-	mu     sync.Mutex
-	path   string
-	file   *os.File
-	buffer *bufio.Writer
-	seen   map[chunk.ID]extent
-	end    int64 // number of bytes that were added
-	err    error
+// entries yields the entries between two offsets of file. It stops at an incomplete one, which another process may still be
+// writing.
+func entries(file *os.File, from, to int64) iter.Seq2[chunk.ID, extent] {
+	return func(yield func(chunk.ID, extent) bool) {
+		// Only the headers are needed, so the buffer is small. ahead has the buffered bytes that start at from.
+		var buffer [4 << 10]byte
+		var ahead []byte
+		for from+entryHeaderSize <= to {
+			if len(ahead) < entryHeaderSize {
+				n, _ := file.ReadAt(buffer[:min(int64(len(buffer)), to-from)], from)
+				if n < entryHeaderSize {
+					return
+				}
+				ahead = buffer[:n]
+			}
+
+			at := extent{off: from + entryHeaderSize, size: int64(binary.LittleEndian.Uint32(ahead[32:]))}
+			from = at.off + at.size
+			if at.size > tree.MaxNode || from > to || !yield(chunk.ID(ahead), at) {
+				return
+			}
+			ahead = ahead[min(entryHeaderSize+at.size, int64(len(ahead))):]
+		}
+	}
 }
 
-// NewTreeWriter starts a new cache file at path. If path is empty, the writer discards everything.
-func NewTreeWriter(path string) *TreeWriter {
-	t := &TreeWriter{path: path, seen: make(map[chunk.ID]extent)}
-	if path == "" {
-		return t
-	}
-
-	t.file, t.err = os.OpenFile(path+tempSuffix, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
-	if t.err != nil {
-		return t
-	}
-	t.buffer = bufio.NewWriterSize(t.file, 64<<10)
-	return t
-}
-
-// Add adds a node.
-func (t *TreeWriter) Add(id chunk.ID, node []byte) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.buffer == nil {
-		return
-	}
-	if _, ok := t.seen[id]; ok {
-		return
-	}
-
-	t.seen[id] = extent{t.end, uint32(len(node))}
-	t.end += entryHeaderSize + int64(len(node))
-	t.buffer.Write(entryHeader(id, node))
-	t.buffer.Write(node)
-}
-
-// Node is like [Trees.Node], but looks only at the nodes added to t. It returns nil after Commit or Abort.
-func (t *TreeWriter) Node(id chunk.ID, sum func([]byte) chunk.ID) []byte {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.buffer == nil || t.buffer.Flush() != nil {
+// Trim removes the nodes that are not needed. To spare the disk, it does so only once they take up a third of the file.
+func (t *Trees) Trim(needed func(chunk.ID) bool) error {
+	if t.Dir == "" {
 		return nil
 	}
-	added := Trees{file: t.file, extents: t.seen, sum: sum}
-	return added.Node(id)
-}
-
-// PreserveOld keeps old snapshots browsable while the target is offline. Its argument is the previous backup's
-// directory cache, which t is about to replace. Directories that t lacks are copied from there to the shared cache; see
-// [AppendShared].
-func (t *TreeWriter) PreserveOld(last *Trees) {
-	if t.file == nil {
-		return
-	}
-	for id := range last.extents {
-		if _, current := t.seen[id]; current {
-			continue
-		}
-		if node := last.Node(id); node != nil {
-			AppendShared(filepath.Dir(t.path), id, node)
-		}
-	}
-}
-
-// Commit replaces the previous run's directory cache with the one that t has written. Processes that have the old
-// cache open can still read it.
-func (t *TreeWriter) Commit() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.file == nil {
-		return t.err
+	t.catchUp()
+
+	var waste int64
+	for id, at := range entries(t.file, 0, t.end) {
+		if !t.isCurrent(id, at) || !needed(id) {
+			waste += entryHeaderSize + at.size
+		}
+	}
+	if waste <= t.end/3 {
+		return nil
+	}
+	return t.rewrite(needed)
+}
+
+// isCurrent reports whether an entry is the one that lookups use, as opposed to a duplicate.
+func (t *Trees) isCurrent(id chunk.ID, at extent) bool { return t.extents[key(id[:])] == at }
+
+// rewrite replaces the file with one that has only the intact nodes that are needed. Other processes can still read the old
+// file. The caller holds t.mu.
+func (t *Trees) rewrite(needed func(chunk.ID) bool) error {
+	temp, err := os.OpenFile(t.path()+tempSuffix, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	defer os.Remove(temp.Name())
+
+	w := bufio.NewWriterSize(temp, 64<<10)
+	for id, at := range entries(t.file, 0, t.end) {
+		if !t.isCurrent(id, at) || !needed(id) {
+			continue
+		}
+		if node := t.read(t.file, id, at); node != nil {
+			w.Write(encodeEntry(id, node))
+		}
+	}
+	if err := errors.Join(w.Flush(), temp.Close()); err != nil {
+		return err
 	}
 
-	flushErr := t.buffer.Flush()
-	closeErr := t.file.Close()
-	t.file = nil
-	t.buffer = nil
-	if err := cmp.Or(flushErr, closeErr); err != nil {
-		return fmt.Errorf("writing the directory cache: %w", err)
-	}
-
-	if err := replace(t.path+tempSuffix, t.path); err != nil {
-		return fmt.Errorf("writing the directory cache: %w", err)
-	}
-	return nil
+	t.close()
+	err = replace(temp.Name(), t.path())
+	t.catchUp()
+	return err
 }
 
 // replace is like [os.Rename], but if the rename fails, it moves the destination aside and tries again. This is
@@ -223,12 +281,33 @@ func replace(from, to string) error {
 	return os.Rename(from, to)
 }
 
-// Abort deletes the new cache.
-func (t *TreeWriter) Abort() {
+// absorbOtherFiles takes over the files that 1.0.0-rc.3 kept for each source, so that the snapshots on an offline target stay
+// browsable after an upgrade.
+func (t *Trees) absorbOtherFiles() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.file != nil {
-		_ = t.file.Close() // the file is discarded
-		_ = os.Remove(t.path + tempSuffix)
+	t.catchUp()
+
+	files, _ := os.ReadDir(t.Dir)
+	for _, f := range files {
+		info, err := f.Info()
+		if err == nil && !strings.HasPrefix(f.Name(), fileName) {
+			t.absorbFile(filepath.Join(t.Dir, f.Name()), info.Size())
+		}
+	}
+}
+
+func (t *Trees) absorbFile(path string, size int64) {
+	defer os.Remove(path)
+	file, err := os.Open(path)
+	if err != nil {
+		return
+	}
+	defer file.Close()
+
+	for id, at := range entries(file, 0, size) {
+		if node := t.read(file, id, at); node != nil {
+			t.add(id, node)
+		}
 	}
 }

@@ -94,14 +94,7 @@ func (r *run) isStored(old *tree.Entry) bool {
 		return true
 	}
 
-	// The scan does not store the lists of an unchanged file again, so it must cache them here.
-	ids, err := old.ChunkIDs(func(id chunk.ID) ([]byte, error) {
-		list, err := r.prevChunk(id)
-		if err == nil {
-			r.cacheNode(id, list)
-		}
-		return list, err
-	})
+	ids, err := old.ChunkIDs(func(id chunk.ID) ([]byte, error) { return r.store.NodeData(r.ctx, id) })
 	return err == nil && r.store.HasAll(ids)
 }
 

@@ -245,16 +245,15 @@ func (r *run) rescan(ctx context.Context, res *Result, paths []string) error {
 		return nil
 	}
 
-	// A nested run scans only these paths, on top of res. It has no checkpoints, progress or cache of its own.
+	// A nested run scans only these paths, on top of res. It has no checkpoints or progress of its own.
 	options := *r.options
-	options.outer = r
+	options.nested = true
 	options.Touched = paths
 	options.Parent = &res.Root
 	if res.Root.Type == 0 {
 		// This is a first backup without a checkpoint.
 		options.Parent = nil
 	}
-	options.TreeCache = ""
 	options.Checkpoint = nil
 	options.Changed = nil
 	options.Stop = nil
@@ -263,7 +262,6 @@ func (r *run) rescan(ctx context.Context, res *Result, paths []string) error {
 	options.Mounts = slices.Concat(options.Mounts, res.Mounts)
 
 	now, err := Run(ctx, r.store, options)
-	defer now.Abort()
 	if err != nil {
 		return err
 	}
@@ -415,6 +413,6 @@ func (r *run) storeNode(node []byte) (chunk.ID, error) {
 	if err := r.writer.AddNode(id, node); err != nil {
 		return id, err
 	}
-	r.cacheNode(id, node)
+	r.store.CacheNode(id, node)
 	return id, nil
 }

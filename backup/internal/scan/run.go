@@ -21,7 +21,6 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/internal/chunk"
-	"coffer/backup/internal/local"
 	"coffer/backup/internal/reread"
 	"coffer/backup/internal/store"
 	"coffer/backup/osfs"
@@ -58,10 +57,9 @@ type Options struct {
 	// ends in "/." stands for a directory without its entries. Nil: scan everything.
 	Touched []string
 
-	Parent    *tree.Entry // root of the previous snapshot, or nil
-	TreeCache string      // path of the cache of directories; "": no cache
-	Log       *zap.Logger // required
-	Progress  func(report.Progress)
+	Parent   *tree.Entry // root of the previous snapshot, or nil
+	Log      *zap.Logger // required
+	Progress func(report.Progress)
 
 	// Checkpoint publishes an incomplete Result. Run calls it regularly, and before Stop ends the run.
 	// The run continues after an error. Nil: no checkpoints.
@@ -71,7 +69,7 @@ type Options struct {
 	Stop               <-chan struct{} // when closed, Run makes a last checkpoint and returns ErrStopped
 	Changed            func() []string // returns the absolute paths that changed since the last call; they are stored first
 
-	outer *run // the run whose result this scan refreshes, or nil
+	nested bool // this scan refreshes the result of another run
 }
 
 // Result describes what a scan has stored.
@@ -85,30 +83,7 @@ type Result struct {
 	HalfReadLists []chunk.ID // in a checkpoint: lists of the chunks of half-read files; see [tree.StoreLists]
 	Report        report.Report
 	Coverage
-	run   *run
-	ended bool // no goroutine of the run reads the old cache any more
-}
-
-// Node returns the encoded directory node with the given ID from the caches of this scan and the previous one, or nil
-// if the node is not cached. It never contacts the backend. Commit and Abort close both caches.
-func (r *Result) Node(id chunk.ID) []byte { return r.run.cachedNode(id) }
-
-// Commit saves the cache for the next run. Call it after the snapshot was published.
-func (r *Result) Commit() error {
-	r.closeOldCache()
-	return r.run.newCache.Commit()
-}
-
-// Abort discards the cache of directory nodes that this scan has built for the next scan.
-func (r *Result) Abort() {
-	r.closeOldCache()
-	r.run.newCache.Abort()
-}
-
-func (r *Result) closeOldCache() {
-	if r.ended {
-		r.run.oldCache.Close()
-	}
+	run *run
 }
 
 // run is the state that scanner, readers and workers share.
@@ -117,8 +92,6 @@ type run struct {
 	options  *Options
 	ctx      context.Context // ends when any part fails
 	writer   *store.Writer
-	oldCache *local.Trees
-	newCache *local.TreeWriter
 	log      report.Log
 	coverage coverage
 	cacheDir tree.Entry // describes Options.ExcludeDir
@@ -155,8 +128,8 @@ type run struct {
 	links   links
 }
 
-// Run scans o.Path and stores new data. The caller must Commit or Abort the Result, even on error. Unresponsive
-// mounts are skipped and reported.
+// Run scans o.Path and stores new data. The Result has a report even on error. Unresponsive mounts
+// are skipped and reported.
 func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	for try := 1; ; try++ {
 		res, err := runOnce(ctx, st, o)
@@ -168,24 +141,15 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		if res.Root.Type != 0 {
 			o.Parent = &res.Root
 		}
-		if err := res.Commit(); err != nil {
-			o.Log.Warn("directories could not be cached", zap.Error(err))
-		}
 	}
 }
 
 // runOnce makes one attempt at the scan. It returns errRestart if a folder is unresponsive.
 func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	o.Targets = append(slices.Clone(o.Targets), st.TargetID())
-	if o.Touched != nil {
-		// A partial scan uses the store's cache instead; see cacheNode.
-		o.TreeCache = ""
-	}
 
 	r := newRun(&o)
 	r.store = st
-	r.oldCache = local.OpenTrees(o.TreeCache, st.Sum)
-	r.newCache = local.NewTreeWriter(o.TreeCache)
 	r.writer = st.NewWriter(ctx)
 	r.ctx = r.writer.Context()
 	stopProgress := report.PollProgress(o.Progress, r.progress)
@@ -200,15 +164,10 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		close(ended)
 	}()
 	if res, err := r.wait(ended); err != nil {
-		// The abandoned walk may still read the old cache.
-		go func() {
-			<-ended
-			r.oldCache.Close()
-		}()
 		return res, err
 	}
 
-	res := &Result{run: r, ended: true, Report: r.log.Report(r.statistics()), Coverage: r.coverage.result()}
+	res := &Result{run: r, Report: r.log.Report(r.statistics()), Coverage: r.coverage.result()}
 	if walkErr != nil {
 		return res, walkErr
 	}
@@ -219,7 +178,6 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 
 	// Checkpoints contain newer versions of files that changed during the run. The result must have them, too.
 	err := r.rescan(ctx, res, slices.Collect(maps.Keys(r.changes.all)))
-	r.newCache.PreserveOld(r.oldCache)
 	return res, err
 }
 
@@ -368,49 +326,10 @@ func (r *run) progress() report.Progress {
 // prevDir returns the entries of a directory in the previous snapshot. After an error it returns nothing, so the files
 // are read again.
 func (r *run) prevDir(id chunk.ID) []tree.Entry {
-	entries, err := store.ReadDir(id, func(node chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
-		data, err := r.prevChunk(node)
-		if err != nil {
-			return nil, nil, err
-		}
-		return tree.Decode(data)
-	})
+	entries, err := r.store.Dir(r.ctx, id)
 	if err != nil {
 		r.options.Log.Warn("a directory of the parent snapshot cannot be read", zap.Error(err))
 		return nil
 	}
 	return entries
-}
-
-// prevChunk returns a metadata chunk of the previous snapshot, which is either a directory node or a large file's
-// list of chunk IDs. It reads from the local caches if possible.
-func (r *run) prevChunk(id chunk.ID) ([]byte, error) {
-	if data := r.cachedNode(id); data != nil {
-		return data, nil
-	}
-	return r.store.Chunk(r.ctx, id, store.ReadAhead)
-}
-
-// cachedNode returns a node that an earlier run or this run has stored, or nil.
-func (r *run) cachedNode(id chunk.ID) []byte {
-	if data := r.oldCache.Node(id); data != nil {
-		return data
-	}
-	if data := r.newCache.Node(id, r.store.Sum); data != nil {
-		return data
-	}
-	return r.store.CachedNode(id)
-}
-
-// cacheNode caches an encoded directory for later backups. A full scan builds a new cache file for its source. A
-// partial scan sees only some directories, so it adds them to the store's shared cache instead.
-func (r *run) cacheNode(id chunk.ID, node []byte) {
-	switch {
-	case r.options.outer != nil:
-		r.options.outer.cacheNode(id, node)
-	case r.options.Touched != nil:
-		r.store.CacheNode(id, node)
-	default:
-		r.newCache.Add(id, node)
-	}
 }

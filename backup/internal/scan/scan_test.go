@@ -610,8 +610,8 @@ func TestOverlayIsNotReadAgain(t *testing.T) {
 	testuser.Shell(t, f.src, `mkdir up both; mount -t tmpfs none up; mkdir up/u up/w; mount -t overlay none -o xino=off,lowerdir=low,upperdir=up/u,workdir=up/w both`)
 	defer testuser.Shell(t, f.src, "umount --lazy both up")
 	time.Sleep(2 * racyWindow)
-	o := func(o *Options) { o.Path, o.TreeCache = f.src+"/both", f.src+"/cache" }
-	must(t, f.scan(o).Commit())
+	o := func(o *Options) { o.Path = f.src + "/both" }
+	f.scan(o)
 	if r := f.scan(o); r.Report.Unchanged != 1 || r.Report.Read != 0 {
 		t.Errorf("%+v", r.Report)
 	}

@@ -2,12 +2,12 @@ package scan
 
 import (
 	"cmp"
+	"context"
 	"path"
 	"reflect"
 	"strings"
 
 	"coffer/backup/internal/chunk"
-	"coffer/backup/internal/store"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/tree"
@@ -105,7 +105,7 @@ func (n *dirNode) canKeepUntouched(prev *tree.Entry) bool {
 	}
 
 	// A nested rescan must be quick, and the outer run covers the rest.
-	if n.run.options.outer != nil {
+	if n.run.options.nested {
 		return true
 	}
 
@@ -128,10 +128,10 @@ type Difference struct {
 const maxDifferent = 10_000
 
 // Diff returns the differences between the scanned tree and an older tree. If count is set, it also computes
-// [Difference.Totals] and [Difference.Linked], which requires reading all added and deleted directories. The read
-// callback fetches directory nodes that are not cached. Call Diff before Commit or Abort.
-func (r *Result) Diff(old *tree.Entry, count bool, read func(chunk.ID) ([]byte, error)) (Difference, error) {
-	c := &comparison{result: r, read: read, counts: count}
+// [Difference.Totals] and [Difference.Linked], which requires reading all added and deleted directories.
+func (r *Result) Diff(ctx context.Context, old *tree.Entry, count bool) (Difference, error) {
+	readDir := func(id chunk.ID) ([]tree.Entry, error) { return r.run.store.Dir(ctx, id) }
+	c := &comparison{readDir: readDir, counts: count}
 	err := c.dirs(r.run.options.Path, old.Subtree, r.Root.Subtree)
 	if len(c.Paths) > maxDifferent {
 		c.Paths = []string{r.run.options.Path}
@@ -142,9 +142,8 @@ func (r *Result) Diff(old *tree.Entry, count bool, read func(chunk.ID) ([]byte, 
 // comparison computes a [Difference].
 type comparison struct {
 	Difference
-	result *Result
-	read   func(chunk.ID) ([]byte, error) // returns a node that the caches lack
-	counts bool
+	readDir func(chunk.ID) ([]tree.Entry, error)
+	counts  bool
 }
 
 // entries returns the entries of a directory. The zero ID stands for an empty one.
@@ -152,16 +151,7 @@ func (c *comparison) entries(dir chunk.ID) ([]tree.Entry, error) {
 	if dir == (chunk.ID{}) {
 		return nil, nil
 	}
-	return store.ReadDir(dir, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
-		if node := c.result.Node(id); node != nil {
-			return tree.Decode(node)
-		}
-		node, err := c.read(id)
-		if err != nil {
-			return nil, nil, err
-		}
-		return tree.Decode(node)
-	})
+	return c.readDir(dir)
 }
 
 // dirs recursively compares two versions of the directory at path and records the differences in c.

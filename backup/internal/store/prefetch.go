@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -19,7 +20,7 @@ func (s *Store) Prefetch(ctx context.Context, nodes []chunk.ID) {
 	if len(nodes) < 2 {
 		return
 	}
-	s.PrefetchStored(ctx, s.nodes.Uncached(nodes))
+	s.PrefetchStored(ctx, slices.DeleteFunc(slices.Clone(nodes), s.nodes.Has))
 }
 
 // PrefetchStored loads directory nodes into memory with concurrent requests. Small backups scatter their directories

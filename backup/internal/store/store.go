@@ -104,7 +104,7 @@ type Store struct {
 	confirming sync.Mutex    // one Confirm at a time
 	searching  sync.Mutex    // see noteLoss
 	segments   *segmentCache // recently read segments, with its own lock
-	nodes      local.Folder  // with its own lock
+	nodes      local.Trees   // with its own lock
 	pacer      pacer         // with its own lock
 }
 

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"coffer/backup/internal/chunk"
-	"coffer/backup/internal/local"
 	"coffer/backup/report"
 	"coffer/backup/tree"
 )
@@ -46,7 +47,7 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	local.AppendShared(s.nodes.Dir, id, data)
+	s.CacheNode(id, data)
 	return data, nil
 }
 
@@ -54,9 +55,12 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id) }
 
 // CacheNode adds an encoded node to the cache folder, unless it is there.
-func (s *Store) CacheNode(id chunk.ID, node []byte) {
-	if s.CachedNode(id) == nil {
-		local.AppendShared(s.nodes.Dir, id, node)
+func (s *Store) CacheNode(id chunk.ID, node []byte) { s.nodes.Add(id, node) }
+
+// TrimNodes lets the cache folder drop the nodes that are not needed. Errors are only logged, since the next call tries again.
+func (s *Store) TrimNodes(needed func(chunk.ID) bool) {
+	if err := s.nodes.Trim(needed); err != nil {
+		s.log.Warn("could not shrink the directory cache", zap.Error(err))
 	}
 }
 
