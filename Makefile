@@ -255,6 +255,10 @@ bench-retention: ## the space and time that 30 days of hourly snapshots cost (AR
 	@.ci/need sqlite3
 	go run ./test/bench/retention $(ARGS)
 
+.PHONY: bench-history
+bench-history: ## CPU time, requests and bytes with 40 and 1,500 snapshots of a mail folder (ARGS="-coffer /path/to/coffer" measures another build)
+	go run ./test/bench/history $(ARGS)
+
 .PHONY: bench-web
 bench-web: ## the time for the web UI's pages with 200,000 files and 720 snapshots (ARGS="-web.keep DIR" reuses the history)
 	go test -timeout 0 -run '^$$' -bench Pages -benchtime 3s ./app/web -args $(ARGS)
