@@ -43,7 +43,7 @@ type machineState struct {
 	// LostUntil is the order up to which the machine has no record of its snapshots, because it has lost this state.
 	LostUntil time.Time `cbor:"13,keyasint,omitzero"`
 
-	// Keys 6, 7, 8 and 10 are retired.
+	// Keys 6, 7, 8 and 10 are retired. A new slice or map, here or in repoState, must be added to [machineState.clone].
 
 	*repoState `cbor:"-"` // the entry of Repos for the open repository
 }
@@ -64,7 +64,7 @@ func (m *machineState) identity() identity {
 
 // fileIn returns the named file in the state folder dir.
 func fileIn[T any](dir, name string) statefile.File[T] {
-	return statefile.File[T]{Path: filepath.Join(dir, name), Marshal: store.Encoding.Marshal, Unmarshal: store.Decoding.Unmarshal}
+	return statefile.File[T]{Path: filepath.Join(dir, name), Marshal: marshalState, Unmarshal: unmarshalState}
 }
 
 // ForgetMachine deletes the state in dir ([LocalState.Dir]), so that the next backup comes from an unrelated machine.
@@ -227,8 +227,8 @@ func (st *LocalState) noteListing(found []*Snapshot, missing []KnownSnapshot, re
 // noteFound adds snapshots to the local record of known snapshots. It flags those that only this machine may delete, so
 // that a deletion by anyone else is reported. Republished copies inherit the flag. Checkpoints are not flagged.
 func (m *machineState) noteFound(found []*Snapshot, removed func(pack.Name) bool) {
-	position := make(map[pack.Name]int)
-	neededVersions := make(map[fingerprint]bool)
+	position := make(map[pack.Name]int, len(m.Known))
+	neededVersions := make(map[fingerprint]bool, len(m.Known))
 	for i, o := range m.Known {
 		position[o.Name] = i
 		if o.Needed {
@@ -271,7 +271,7 @@ func (st *LocalState) uploadTimes() map[pack.Name]time.Time {
 // as deleted. For snapshots that this machine still needs, noteGone also records when the loss was first noticed. It
 // returns the fingerprints of the snapshots that still exist.
 func (m *machineState) noteGone(missing []KnownSnapshot, removed func(pack.Name) bool) (exists map[fingerprint]bool) {
-	exists = make(map[fingerprint]bool)
+	exists = make(map[fingerprint]bool, len(m.Known))
 	for i, o := range m.Known {
 		gone := removed(o.Name) || slices.Contains(missing, o)
 		if gone {

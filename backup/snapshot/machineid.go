@@ -31,9 +31,13 @@ func (p *Publisher) chooseMachineID(ctx context.Context) error {
 	// whose record was never saved or has been lost, are not evidence of another writer.
 	var foreign []*Snapshot
 	m.view(func(state *machineState) {
+		written := make(map[fingerprint]bool, len(state.Written))
+		for _, v := range state.Written {
+			written[v] = true
+		}
 		foreign = filter(p.Snapshots, func(s *Snapshot) bool {
 			unrecorded := s.Unrecorded || s.Origin != "" || !s.Order().After(state.LostUntil)
-			return s.machineID == state.MachineID && !unrecorded && !state.wrote(s)
+			return s.machineID == state.MachineID && !unrecorded && !written[m.decoded.fingerprint(s)]
 		})
 	})
 

@@ -37,6 +37,8 @@ type Manager struct {
 	Store *store.Store
 	*LocalState
 
+	decoded decodedCache
+
 	tombstones struct {
 		sync.Mutex
 		read map[pack.Name]*Tombstone
@@ -205,7 +207,8 @@ func (m *Manager) Listing(ctx context.Context) (*Listing, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.Store.TrimCache("snapshots", slices.Concat(live, l.Removed))
+	cached := m.Store.TrimCache("snapshots", slices.Concat(live, l.Removed))
+	m.decoded.trim(cached)
 
 	if err := m.readSnapshots(ctx, l, live); err != nil {
 		return nil, err
@@ -270,6 +273,10 @@ func (m *Manager) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 	var g errgroup.Group
 	g.SetLimit(store.Fetchers)
 	for i, n := range names {
+		// A goroutine would cost more than the lookup.
+		if found[i] = m.decoded.get(n); found[i] != nil {
+			continue
+		}
 		g.Go(func() error {
 			found[i], errs[i] = m.snapshot(ctx, n)
 			return ctx.Err()
@@ -360,6 +367,10 @@ func (m *Manager) findMissing(ctx context.Context, l *Listing) error {
 
 // snapshot reads one snapshot, from the cache if possible.
 func (m *Manager) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) {
+	if s := m.decoded.get(n); s != nil {
+		return s, nil
+	}
+
 	plain, err := m.Store.CachedDoc(ctx, store.SnapshotDir, n)
 	if err != nil {
 		return nil, err
@@ -368,6 +379,7 @@ func (m *Manager) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) 
 	if err != nil {
 		return nil, store.ReadError(store.SnapshotDir+n.String(), err)
 	}
+	m.decoded.put(s)
 	return s, nil
 }
 

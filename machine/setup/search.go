@@ -162,8 +162,27 @@ func (r *Recovery) listSnapshots(ctx context.Context, p *candidateTarget) {
 	}
 	p.listing, p.err = catalog.ListRepositories(&machine.Target{Target: p.Target}, repos,
 		func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
+			repo.Store.HoldSnapshots()
 			return repo.SnapshotsAsOf(ctx, r.stolenAt)
 		})
+}
+
+// reuseSnapshots saves t from fetching the snapshots that the search has read at its address.
+func (r *Recovery) reuseSnapshots(ctx context.Context, t *machine.Target) {
+	// After a theft, the search may have read an attacker's version of an object that t reads as it was before.
+	i := slices.IndexFunc(r.targets, func(p *candidateTarget) bool { return p.SameAddress(t.Target) })
+	if i < 0 || !r.stolenAt.IsZero() {
+		return
+	}
+
+	repos, _ := t.Repositories().All(ctx) // the listing reports the error
+	for _, repo := range repos {
+		for _, searched := range r.targets[i].listing.Repos {
+			if searched.ID == repo.ID {
+				repo.Store.InheritSnapshots(searched.Store)
+			}
+		}
+	}
 }
 
 // repositories opens one repository per key on the backend b. The name and id are those of the backend's target.

@@ -105,6 +105,7 @@ type Store struct {
 	searching  sync.Mutex    // see noteLoss
 	segments   *segmentCache // recently read segments, with its own lock
 	nodes      local.Trees   // with its own lock
+	held       heldObjects   // with its own lock
 	pacer      pacer         // with its own lock
 }
 
@@ -253,6 +254,7 @@ func (s *Store) CacheFile(elem ...string) string {
 // fetched again.
 func (s *Store) PutCached(kind string, n pack.Name, sealed []byte) {
 	if s.cache == "" {
+		s.held.put(kind, n, sealed)
 		return
 	}
 	if err := replaceFile(s.CacheFile(kind, n.String()), sealed); err != nil {
@@ -272,7 +274,7 @@ func replaceFile(path string, data []byte) error {
 // GetCached returns a cached object.
 func (s *Store) GetCached(kind string, n pack.Name) ([]byte, bool) {
 	if s.cache == "" {
-		return nil, false
+		return s.held.get(kind, n)
 	}
 	sealed, err := os.ReadFile(s.CacheFile(kind, n.String()))
 	return sealed, err == nil
@@ -304,26 +306,32 @@ func (s *Store) CachedNames(kind string) (all []pack.Name) {
 	return all
 }
 
-// TrimCache removes all objects of a kind from the cache, except those in names.
-func (s *Store) TrimCache(kind string, names []pack.Name) {
-	if s.cache == "" {
-		return
-	}
-
-	keep := make(map[string]bool, len(names))
+// TrimCache removes all objects of a kind from the cache, except those in names. It returns those that remain in the cache folder.
+func (s *Store) TrimCache(kind string, names []pack.Name) (cached map[pack.Name]bool) {
+	keep := make(map[pack.Name]bool, len(names))
 	for _, n := range names {
-		keep[n.String()] = true
+		keep[n] = true
+	}
+	s.held.trim(kind, keep)
+	if s.cache == "" {
+		return nil
 	}
 
 	files, err := os.ReadDir(s.CacheFile(kind))
 	if err != nil {
-		return
+		return nil
 	}
+	cached = make(map[pack.Name]bool, len(files))
 	for _, f := range files {
-		if !keep[strings.TrimSuffix(f.Name(), ".new")] {
+		base, unfinished := strings.CutSuffix(f.Name(), ".new")
+		n, err := pack.ParseName(base)
+		if err != nil || !keep[n] {
 			_ = os.Remove(s.CacheFile(kind, f.Name())) // the next call tries again
+		} else if !unfinished {
+			cached[n] = true
 		}
 	}
+	return cached
 }
 
 // TargetID returns the ID of the target, which is stored in coffer.json so that the target is recognised wherever it is
