@@ -113,14 +113,15 @@ func TestSplit(t *testing.T) {
 	if _, err := Encode(entries, store(after)); err != nil {
 		t.Fatal(err)
 	}
-	fresh := 0
+	fresh, size := 0, 0
 	for id := range after {
 		if _, ok := before[id]; !ok {
 			fresh++
+			size += len(after[id])
 		}
 	}
-	if fresh > 3 {
-		t.Errorf("one name changed %d of %d chunks", fresh, len(after))
+	if fresh > 3 || size > 100_000 {
+		t.Errorf("one name changed %d of %d chunks, with %d bytes", fresh, len(after), size)
 	}
 }
 

@@ -33,6 +33,11 @@ const (
 	// maxWriteTime is the time after which a write has certainly ended.
 	maxWriteTime = 24 * time.Hour
 
+	// packsFound is the cache file whose time says when a listing last found all packs. On a bucket, that holds for
+	// packsFoundFor, which is long enough for the daily prune to renew it.
+	packsFound    = "packs-found"
+	packsFoundFor = 36 * time.Hour
+
 	checkDiskHint = "The disk's file system may be damaged. Check it with fsck, or with chkdsk on Windows."
 )
 
@@ -183,6 +188,7 @@ func (s *Store) rewrite(ctx context.Context, object string, n pack.Name) (repair
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	s.sizesVerified = false
+	s.RecordPackListing(false)
 	return true, nil
 }
 
@@ -201,11 +207,12 @@ func (s *Store) SuspectLoss(t time.Time) {
 // Those packs count as lost until the next comparison, so writers store their chunks again. After one comparison,
 // further calls do nothing until a loss is suspected; see [Store.SuspectLoss]. Call [Store.Refresh] first.
 //
-// It does nothing on cloud drives, where a listing may omit new packs and costs a request for each of 256 folders.
+// It does nothing on cloud drives, where a listing may omit new packs and costs a request for each of 256 folders. A bucket
+// cannot be unplugged and takes up to 33 MB per terabyte to list, so there it relies on a recent listing by any process.
 func (s *Store) VerifyPackSizes(ctx context.Context) (lost int, err error) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if s.backend.EventuallyConsistent() || s.sizesVerified {
+	if s.backend.EventuallyConsistent() || s.sizesVerified || s.packsRecentlyFound() {
 		return 0, nil
 	}
 
@@ -234,7 +241,28 @@ func (s *Store) VerifyPackSizes(ctx context.Context) (lost int, err error) {
 	}
 
 	s.sizesVerified = true
+	s.RecordPackListing(len(unseen) == 0)
 	return s.setAbsent(unseen), nil
+}
+
+// RecordPackListing records whether a listing has just found all indexed packs; see [Store.VerifyPackSizes].
+func (s *Store) RecordPackListing(foundAll bool) {
+	if !s.isBucket || s.cache == "" {
+		return
+	}
+
+	err := os.RemoveAll(s.CacheFile(packsFound))
+	if foundAll && len(s.LostObjects()) == 0 {
+		err = os.WriteFile(s.CacheFile(packsFound), nil, 0o600)
+	}
+	if err != nil {
+		s.log.Warn("could not record the result of listing the packs", zap.Error(err))
+	}
+}
+
+func (s *Store) packsRecentlyFound() bool {
+	info, err := os.Stat(s.CacheFile(packsFound))
+	return s.isBucket && err == nil && time.Since(info.ModTime()).Abs() < packsFoundFor
 }
 
 // expectedPacks returns the expected size of each pack in the backend. It includes the packs that the last call to

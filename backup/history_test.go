@@ -1,0 +1,175 @@
+package backup_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"coffer/backup/backuptest"
+	"coffer/backup/internal/store"
+	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
+	"coffer/upstream"
+)
+
+// folderMeter counts the reads and listings of one folder of the repository.
+type folderMeter struct {
+	upstream.Backend
+	dir         string
+	gets, lists atomic.Int64
+}
+
+func meterFolder(f *backuptest.Fixture, dir string) *folderMeter {
+	m := &folderMeter{Backend: f.Backend, dir: dir}
+	f.Config.Backend = m
+	f.Reopen()
+	return m
+}
+
+func (m *folderMeter) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if strings.HasPrefix(name, m.dir) {
+		m.gets.Add(1)
+	}
+	return m.Backend.Get(ctx, name, off, n)
+}
+
+func (m *folderMeter) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	if prefix == m.dir {
+		m.lists.Add(1)
+	}
+	return m.Backend.List(ctx, prefix, after, fn)
+}
+
+// withHistory returns a fixture with ten snapshots, and their IDs.
+func withHistory(t *testing.T) (f *backuptest.Fixture, ids []string) {
+	f = backuptest.NewFixture(t)
+	f.Write("dir/file", []byte("the first version"))
+	f.Backup()
+	backuptest.AddHistory(t, f.Repo, 9)
+	all, err := f.Repo.Snapshots(t.Context())
+	must(t, err)
+	for _, s := range all {
+		ids = append(ids, s.ID)
+	}
+	return f, ids
+}
+
+func TestDirectoryCacheFollowsTheSnapshots(t *testing.T) {
+	f, ids := withHistory(t)
+	cache := func() os.FileInfo {
+		info, err := os.Stat(f.Repo.Store.CacheFile("trees", "read"))
+		must(t, err)
+		return info
+	}
+	f.Settle()
+	f.Backup()
+	full := cache()
+
+	packs := meterFolder(f, store.PackDir)
+	f.Backup()
+	f.Prune()
+	if now := cache(); !os.SameFile(full, now) || now.Size() != full.Size() {
+		t.Error("an unchanged scan or an idle prune has written to the cache")
+	}
+
+	_, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: ids[2:]})
+	must(t, err)
+	f.Prune()
+	if size := cache().Size(); size > full.Size()/2 {
+		t.Errorf("the cache still has %d of %d bytes", size, full.Size())
+	}
+	f.Reopen()
+	f.Prune()
+	if n := packs.gets.Load(); n > 0 {
+		t.Errorf("%d reads of packs, although all directories were cached", n)
+	}
+}
+
+func TestSnapshotsAreDecodedOnce(t *testing.T) {
+	f, ids := withHistory(t)
+	snapshots := meterFolder(f, store.SnapshotDir)
+	all, err := f.Repo.Snapshots(t.Context())
+	must(t, err)
+	all[0].Host = "changed by the caller"
+
+	// Reading this file again would find it damaged, and fetch the snapshot.
+	cached := f.Repo.Store.CacheFile("snapshots", ids[0])
+	must(t, os.WriteFile(cached, nil, 0o600))
+	all, err = f.Repo.Snapshots(t.Context())
+	if err != nil || snapshots.gets.Load() > 0 || all[0].Host != "host" {
+		t.Errorf("%d reads, host %q: %v", snapshots.gets.Load(), all[0].Host, err)
+	}
+
+	must(t, os.Remove(cached))
+	must(t, f.Backend.Delete(t.Context(), store.SnapshotDir+ids[1]))
+	if _, err := f.Repo.Snapshots(t.Context()); !errors.Is(err, snapshot.ErrRollback) {
+		t.Errorf("after a rollback: %v", err)
+	}
+	if n := len(f.Reopen().CachedSnapshots(t.Context())); n != len(ids)-1 {
+		t.Errorf("%d snapshots can be listed offline, want %d", n, len(ids)-1)
+	}
+}
+
+func TestInheritedSnapshotsAreNotFetched(t *testing.T) {
+	for _, cache := range []string{"", t.TempDir()} {
+		f, ids := withHistory(t)
+		f.Config.CacheDir = ""
+		search := f.Reopen()
+		search.Store.HoldSnapshots()
+		_, err := search.Snapshots(t.Context())
+		must(t, err)
+
+		f.Config.CacheDir = cache
+		snapshots := meterFolder(f, store.SnapshotDir)
+		f.Repo.Store.InheritSnapshots(search.Store)
+		must(t, f.Backend.Delete(t.Context(), store.SnapshotDir+ids[1]))
+		all, err := f.Repo.Snapshots(t.Context())
+
+		// The only read looks for the missing snapshot.
+		if len(all) != len(ids)-1 || !errors.Is(err, snapshot.ErrRollback) || snapshots.gets.Load() != 1 {
+			t.Errorf("cache %q: %d snapshots after %d reads: %v", cache, len(all), snapshots.gets.Load(), err)
+		}
+	}
+}
+
+func TestBucketIsListedDaily(t *testing.T) {
+	for _, pruned := range []bool{true, false} {
+		t.Run(fmt.Sprint("pruned=", pruned), func(t *testing.T) {
+			f := backuptest.NewFixture(t)
+			f.Config.IsBucket = true
+			f.Write("file", backuptest.Random(1, 5000))
+			f.Reopen()
+			f.Backup()
+			packs := meterFolder(f, store.PackDir)
+			f.Backup()
+			if packs.lists.Load() > 0 {
+				t.Error("the second backup has listed the packs")
+			}
+
+			for name := range f.Objects() {
+				if strings.HasPrefix(name, store.PackDir) {
+					must(t, f.Backend.Delete(t.Context(), name))
+				}
+			}
+			if !pruned {
+				twoDaysAgo := time.Now().Add(-48 * time.Hour)
+				must(t, os.Chtimes(f.Repo.Store.CacheFile("packs-found"), twoDaysAgo, twoDaysAgo))
+			} else if _, err := f.Repo.Prune(t.Context(), maintenance.PruneOptions{}); err == nil {
+				t.Error("the prune has not noticed the loss")
+			}
+
+			f.Reopen()
+			if _, report := f.Backup(); report.LostPacks == 0 {
+				t.Error("the loss is not reported")
+			}
+			restored, _ := f.Restore()
+			backuptest.WantSame(t, restored, f.Src)
+		})
+	}
+}
