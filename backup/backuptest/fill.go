@@ -21,10 +21,10 @@ import (
 	"coffer/upstream/layout"
 )
 
-// Each photo fills one pack.
+// Each photo fills one pack of [backup.SmallFormat], which needs the most memory per terabyte.
 const (
-	packSize       = 24 << 20
-	chunksPerPack  = 21
+	packSize       = 8 << 20
+	chunksPerPack  = 7
 	chunkSize      = packSize/chunksPerPack - 100
 	packsPerFolder = 1000
 )

@@ -566,7 +566,7 @@ func (p *pruner) choosePacks() map[pack.Name]bool {
 	for number, needed := range p.needed {
 		name := p.table.Name(number)
 		listed := p.packs[name]
-		if p.table.State(number) != table.Valid || !p.isOld(listed.ModTime) {
+		if p.table.State(number) != table.Valid || !p.isOld(time.UnixMicro(listed.ModTime)) {
 			continue
 		}
 

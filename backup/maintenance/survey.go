@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
@@ -40,7 +39,7 @@ type indexReader = func(context.Context, pack.Name) ([]byte, error)
 // listedPack is the part of an [upstream.Info] that a survey keeps for each pack.
 type listedPack struct {
 	Size    int64
-	ModTime time.Time
+	ModTime int64 // Unix microseconds, which take a third of the memory of a time.Time
 }
 
 // indexObject is an index object that the backend lists.
@@ -144,7 +143,7 @@ func (s *survey) examineIndexes() {
 
 // notePack records that a pack exists.
 func (s *survey) notePack(n pack.Name, i upstream.Info) {
-	s.packs[n] = listedPack{Size: i.Size, ModTime: i.ModTime}
+	s.packs[n] = listedPack{Size: i.Size, ModTime: i.ModTime.UnixMicro()}
 }
 
 // add adds a pack to the table, and returns its number.

@@ -57,8 +57,8 @@ type entry struct {
 	number   uint32 // in the pool
 	chunks   uint32
 	segments uint32
-	block    []byte // nil if the block is in the file
-	at       int64  // offset of the block in the file
+	block    *[]byte // nil if the block is in the file, as most are; a slice would enlarge each entry by a third
+	at       int64   // offset of the block in the file
 }
 
 func newPool(c Config) *pool {
@@ -121,7 +121,7 @@ func (p *pool) add(r *pack.Manifest) *entry {
 		number:   uint32(len(p.packs)),
 		chunks:   uint32(r.Len()),
 		segments: uint32(len(r.Segments)),
-		block:    block,
+		block:    &block,
 	}
 	p.bytes += int64(headerSize + len(block))
 
@@ -150,7 +150,7 @@ func (p *pool) spill(e *entry) {
 		p.file = file
 	}
 
-	at, err := p.file.findOrAppend(e.name, e.block)
+	at, err := p.file.findOrAppend(e.name, *e.block)
 	if err != nil {
 		return
 	}
@@ -237,7 +237,7 @@ func (p *pool) segmentRows(e *entry) ([]byte, error) {
 // bytes. Rows read from disk are verified by checksum, and any error marks the pool as broken.
 func (p *pool) read(e *entry, offset, count, size int) ([]byte, error) {
 	if e.block != nil {
-		return e.block[offset : offset+count*size], nil
+		return (*e.block)[offset : offset+count*size], nil
 	}
 
 	rows := make([]byte, count*size)

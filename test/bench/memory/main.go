@@ -1,5 +1,7 @@
-// Command memory measures coffer's memory use with two 4 TB targets: in the service during backups and prunes, in a
+// Command memory measures coffer's memory use with two 2 TB targets: in the service during backups and prunes, in a
 // single-file restore, and in the recovery page. The index and directories are real, but most packs are sparse files.
+//
+// It imitates a computer with 256 MB, which writes packs of 8 MiB and therefore has three times as many as others.
 //
 // It takes about ten minutes, mostly spent waiting for the service to start its tasks.
 package main
@@ -24,7 +26,7 @@ import (
 )
 
 var (
-	terabytes = flag.Float64("terabytes", 4, "size of each target")
+	terabytes = flag.Float64("terabytes", 2, "size of each target")
 	parts     = flag.String("parts", "restore,page,service", "what to measure, separated by commas")
 
 	must = testfiles.Must
@@ -38,7 +40,7 @@ const megabytesPerMiB = 1 << 20 / 1e6
 func main() { bench.Main(os.TempDir(), run) }
 
 func run(t *testing.T) {
-	m := testuser.New(t)
+	m := testuser.New(t, "GOMEMLIMIT=170MiB") // what coffer sets on such a computer
 	m.Write("src/note", "first")
 	m.SetUp(m.Path("one"))
 	m.Sh("mkdir two")
@@ -131,5 +133,5 @@ func measureService(m *testuser.Machine) {
 	})
 	used := bench.Used(process)
 	fmt.Printf("start and two prunes: %.1f s of the processor\n", used.CPU)
-	bench.Want("service-MB", max(firstPeak, used.Peak)*megabytesPerMiB, "<=", 400)
+	bench.Want("service-MB", max(firstPeak, used.Peak)*megabytesPerMiB, "<=", 230)
 }
