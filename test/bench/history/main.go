@@ -64,9 +64,10 @@ func run(t *testing.T) {
 
 func (l *laptop) target() string { return l.meter.url + "/coffer" }
 
+// receiveMail adds a file at a pseudorandom position in the folder, since its last leaf may be unusually small.
 func (l *laptop) receiveMail() {
 	l.mails++
-	name := fmt.Sprintf("src/cur/16000%05d.M%dP77.laptop,S=5000:2,S", l.mails, l.mails)
+	name := fmt.Sprintf("src/cur/16000%05d.M%dP77.laptop,S=5000:2,S", l.mails*7919%100_000, l.mails)
 	l.Write(name, "Subject: "+name)
 }
 
@@ -103,13 +104,14 @@ func (l *laptop) measure(age string) cost {
 	command("manual backup", l.Machine, "backup")
 
 	// Only a file that has vanished makes find look for its new name.
-	l.Sh("mv $(ls src/cur/*.M7?P77* | head -1) src/cur/moved-" + age)
+	moved := fmt.Sprintf("M%dP77", l.mails/2)
+	l.Sh("mv src/cur/*" + moved + "* src/cur/moved-" + age)
 	l.Must(*program, "backup")
-	command("find moved", l.Machine, "find", "M70P77")
+	command("find moved", l.Machine, "find", moved)
 
 	next := testuser.New(l.T, l.server.Env()...)
 	open := []string{"--target", l.target(), "--paper-key", l.Path("key")}
-	command("cold restore", next, append([]string{"restore", l.Path("src"), "--to", "out"}, open...)...)
+	command("cold restore", next, append([]string{"restore", next.Path("src"), "--to", "out"}, open...)...)
 	command("recovery", next, append([]string{"recover", "--yes"}, open...)...)
 	l.Must("diff", "-rq", "src", next.Path("src"))
 
