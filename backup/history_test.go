@@ -173,3 +173,30 @@ func TestBucketIsListedDaily(t *testing.T) {
 		})
 	}
 }
+
+// A leaf that only an older version of a large directory has is checked too.
+func TestCheckFindsLossInOldLeaf(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	name := func(i int) string { return fmt.Sprintf("%0200d", i) }
+	for i := range 400 {
+		f.Write(name(i), nil)
+	}
+	f.Settle()
+	f.Backup()
+	before := f.Objects()
+	f.Write(name(0), []byte("lost"))
+	f.Backup()
+	after := f.Objects()
+	f.Write(name(0), []byte("kept"))
+	f.Backup()
+
+	for object := range after {
+		if before[object] == nil && strings.HasPrefix(object, store.PackDir) {
+			f.Put(object, make([]byte, len(after[object])))
+		}
+	}
+	report, err := f.Reopen().Check(t.Context(), maintenance.CheckOptions{})
+	if err != nil || len(report.Problems) == 0 {
+		t.Errorf("%+v, %v", report, err)
+	}
+}

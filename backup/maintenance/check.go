@@ -80,6 +80,7 @@ type checker struct {
 
 	badSegments sync.Map           // has a segmentKey for each unreadable segment of the table
 	cleanDirs   map[chunk.ID]bool  // directories in which everything is readable
+	cleanLeaves map[chunk.ID]bool  // the leaves of the large ones among them
 	damagedDirs map[walkedDir]bool // all other directories
 	cleanLists  map[chunk.ID]bool  // true for the lists of ids whose chunks are all readable
 	blamed      map[blamedPath]bool
@@ -127,6 +128,7 @@ func (m *Maintainer) newChecker(x *checkProgress) *checker {
 		survey:        m.newSurvey(m.chunkStore.FetchIndex),
 		checkProgress: x,
 		cleanDirs:     make(map[chunk.ID]bool),
+		cleanLeaves:   make(map[chunk.ID]bool),
 		damagedDirs:   make(map[walkedDir]bool),
 		cleanLists:    make(map[chunk.ID]bool),
 		blamed:        make(map[blamedPath]bool),
@@ -439,12 +441,18 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 		return false
 	}
 
+	// The versions of a large directory share most leaves, which are scattered over many packs.
+	var leaves []chunk.ID
 	entries, err := store.ReadDir(e.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) {
+		if c.cleanLeaves[id] {
+			return nil, nil, nil
+		}
 		node, err := c.fetch(ctx, s, path, id)
 		if err != nil {
 			return nil, nil, err
 		}
 		entries, branch, err := store.Decode(id, node, nil)
+		leaves = append(leaves, store.Leaves(branch)...)
 		c.prefetch(ctx, store.Leaves(branch))
 		return entries, branch, err
 	})
@@ -464,6 +472,9 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 
 	if clean {
 		c.cleanDirs[e.Subtree] = true
+		for _, id := range leaves {
+			c.cleanLeaves[id] = true
+		}
 	} else {
 		c.damagedDirs[walkedDir{e.Subtree, path}] = true
 	}
@@ -472,7 +483,8 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 
 // prefetch fetches the nodes that the walk has not seen yet.
 func (c *checker) prefetch(ctx context.Context, nodes []chunk.ID) {
-	c.repo.chunkStore.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.cleanDirs[id] }))
+	seen := func(id chunk.ID) bool { return c.cleanDirs[id] || c.cleanLeaves[id] }
+	c.repo.chunkStore.PrefetchStored(ctx, slices.DeleteFunc(nodes, seen))
 }
 
 // file reports whether the file e can be restored, and records path as damaged if not. A large file stores its chunk

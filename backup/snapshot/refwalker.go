@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -28,7 +29,8 @@ type RefWalker struct {
 
 // Walk reports every chunk that the given snapshots reference to the callbacks u.Dir and u.Data.
 func (w *RefWalker) Walk(ctx context.Context, all ...*Snapshot) error {
-	for _, s := range all {
+	// The directories of neighbouring snapshots share segments, which a walk in any other order would fetch repeatedly.
+	for _, s := range slices.SortedFunc(slices.Values(all), OldestFirst) {
 		if err := errors.Join(w.file(ctx, s.HalfRead()), w.node(ctx, s.Root.Subtree)); err != nil {
 			return fmt.Errorf("snapshot %s: %w", s.ID, err)
 		}
