@@ -273,7 +273,7 @@ bench-daemon: ## the cost of cofferd with a million files, and the latency from 
 	go run ./test/bench/daemon $(ARGS)
 
 .PHONY: bench-memory
-bench-memory: ## the memory use of the service, a restore and recover.html with two targets of 2 TB in small packs; needs Node.js (ARGS="-terabytes 0.5 -parts restore" for a quick run)
+bench-memory: ## the memory use of the service, a restore and recover.html with two targets of 1 TB in small packs; needs Node.js (ARGS="-terabytes 0.5 -parts restore" for a quick run)
 	go run ./test/bench/memory $(ARGS)
 
 .PHONY: bench-phone

@@ -1,4 +1,4 @@
-// Command memory measures coffer's memory use with two 2 TB targets: in the service during backups and prunes, in a
+// Command memory measures coffer's memory use with two 1 TB targets: in the service during backups and prunes, in a
 // single-file restore, and in the recovery page. The index and directories are real, but most packs are sparse files.
 //
 // It imitates a computer with 256 MB, which writes packs of 8 MiB and therefore has three times as many as others.
@@ -26,7 +26,7 @@ import (
 )
 
 var (
-	terabytes = flag.Float64("terabytes", 2, "size of each target")
+	terabytes = flag.Float64("terabytes", 1, "size of each target")
 	parts     = flag.String("parts", "restore,page,service", "what to measure, separated by commas")
 
 	must = testfiles.Must
