@@ -76,11 +76,6 @@ func shortageOf(err error) shortage {
 // maintain applies the retention policy, and checks the repository if that is due or if there are signs of damage. If
 // the drive is full, it frees as much space as it may, and maintenance remains due.
 func (c *call) maintain(ctx context.Context, short shortage) error {
-	// Check ownership again, since the backup may have taken hours.
-	if err := c.checkOwner(ctx); err != nil {
-		return err
-	}
-
 	// The prune goes first, because a repair needs room, and because the operating system may end every run before a
 	// check finishes.
 	err := c.forgetAndPrune(ctx, short)
@@ -116,6 +111,13 @@ func (c *call) forgetAndPrune(ctx context.Context, short shortage) error {
 	}
 	if deleted, _ := c.repo.DeletedByOthers(); len(deleted) > 0 {
 		return snapshot.ErrRollback
+	}
+
+	// If the listing omits the snapshots that have the pending files, the only copy of those files looks unused.
+	if c.filesPending() {
+		if _, err := c.pendingSnapshot(ctx, false); err != nil {
+			return err
+		}
 	}
 
 	// Even without room for a tombstone, the prune can delete what earlier ones have marked.

@@ -108,3 +108,18 @@ func TestInterruptedMove(t *testing.T) {
 		}
 	})
 }
+
+// A token that is renewed during a call may belong to another account.
+func TestSwitchOfDrivesDuringRun(t *testing.T) {
+	drive, account := newCloud(), new(userAccount)
+	signedIn := &struct{ Drive }{drive}
+	p, key := firstPhone(t, signedIn, account)
+	p.onExport = func(dir string) error {
+		signedIn.Drive = newCloud()
+		p.onExport = nil
+		return p.Export(t.Context(), dir)
+	}
+
+	wantCode(t, p.backUpChat("tuesday"), ErrNoBackup)
+	nextPhone(t, drive, account, key, "monday")
+}

@@ -148,3 +148,42 @@ func TestOnlyTheUserGivesUpPendingFiles(t *testing.T) {
 		})
 	}
 }
+
+func TestPendingFilesOutlastUnlistedSnapshots(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, _, want := phoneWithPendingFiles(t, drive)
+		drive.omit(drive.named("snapshots/")...)
+		for range 6 {
+			time.Sleep(day)
+			wantCode(t, p.backUpChat("wednesday"), ErrDamaged)
+		}
+
+		drive.omit()
+		must(t, p.RestoreFiles(t.Context(), false))
+		wantFiles(t, p, want)
+	})
+}
+
+// The second phone is lost after a night in which it could not even learn the names of its pending files.
+func TestRestoreReportsUnlistedPendingFiles(t *testing.T) {
+	for _, folder := range []string{"snapshots/", "packs/"} {
+		withFakeClock(t, func(t *testing.T) {
+			drive := newCloud()
+			p, key, want := phoneWithPendingFiles(t, drive)
+			time.Sleep(day)
+			night := time.Now()
+			p.addFile("new", "selfie")
+			drive.omit(drive.named(folder)...)
+			wantCode(t, p.backUpChat("wednesday"), ErrDamaged)
+
+			third := unlockedPhone(t, drive.copy(), nil, key)
+			wantCode(t, third.Restore(t.Context(), RestoreOptions{}), ErrDamaged, "could not list")
+			must(t, third.Restore(t.Context(), RestoreOptions{AcceptDamage: true}))
+
+			earlier, err := restoredBefore(t, drive, key, night)
+			must(t, err)
+			wantFiles(t, earlier, want)
+		})
+	}
+}

@@ -299,12 +299,29 @@ func (c *call) restoreFiles(ctx context.Context, s *snapshot.Snapshot, acceptDam
 	if len(large) > 0 && (err == nil || errors.Is(err, ErrDamaged)) {
 		err = cmp.Or(c.restoreFilesExcept(ctx, s, func(path string) bool { return neverSaved[path] }), err)
 	}
+	if err == nil {
+		err = c.checkFoldersListed(ctx, s)
+	}
 
 	lost = acceptDamage && errors.Is(err, ErrDamaged)
 	if err != nil && !lost {
 		return false, err
 	}
 	return lost, c.removePartialFiles()
+}
+
+// checkFoldersListed returns [ErrDamaged] if the backup that made s could not list a folder, as when the drive was missing
+// its pending files. Such a snapshot lacks even the names of those files, so [Status.MissingFiles] cannot report them.
+func (c *call) checkFoldersListed(ctx context.Context, s *snapshot.Snapshot) error {
+	if !s.Partial {
+		return nil
+	}
+	return c.repo.Walk(ctx, s, "/", func(path string, e snapshot.Entry) error {
+		if e.Dir() && e.Changed {
+			return fmt.Errorf("%w: this backup could not list %s, so an earlier one may have more files", ErrDamaged, path)
+		}
+		return nil
+	})
 }
 
 // restoreFilesExcept downloads the files of s that are missing from Files, unless skip returns true for their path in

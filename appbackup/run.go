@@ -75,6 +75,12 @@ func (c *call) run(ctx context.Context) error {
 // maintenance if they are due. backupErr is the error from [call.backUp]. afterBackup returns the most important error
 // among backupErr and its own failures.
 func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, backupErr error) error {
+	// The backup may have taken hours. Another phone may have taken over meanwhile, or the user may have switched
+	// accounts, which leaves a part of the snapshot in each drive.
+	if err := c.checkOwner(ctx); err != nil {
+		return err
+	}
+
 	newest := noNewSnapshot
 	if s != nil {
 		newest = positionOf(s)
