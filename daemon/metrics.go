@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics holds the counters, while [collector] provides the gauges. Labels never contain folder names, because every
-// local user can read the metrics.
+// metrics holds the counters, while [collector] provides the gauges. Labels never contain folder names, because anyone
+// who reaches the port can read the metrics.
 type metrics struct {
 	runs      *prometheus.CounterVec
 	duration  prometheus.Histogram
@@ -109,6 +109,12 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for _, t := range st.Targets {
 		target := prometheus.Labels{"target": t.Name}
 		gauge("target_present", "0 while the disk of the target is not plugged in.", target, flag(t.Online))
+		if t.Used > 0 {
+			gauge("target_used_bytes", "Size of the backups at the target, as of the last backup.", target, float64(t.Used))
+		}
+		if free, known := c.freeSpace(&t); known {
+			gauge("target_free_bytes", "Free space at the target, as last measured.", target, float64(free))
+		}
 		for _, x := range t.Tasks {
 			gauge("task_last_success_timestamp_seconds", "When the task last succeeded.",
 				prometheus.Labels{"task": x.Name, "target": t.Name}, seconds(x.LastOK))
@@ -136,6 +142,19 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		gauge("backup_in_progress", "1 while a backup runs.", target, flag(running))
 		gauge("backup_lag_seconds", "Age of the oldest change that is not saved.", target, lag)
 	}
+}
+
+// freeSpace returns the last measurement of a target's free space, without contacting it. A bucket has none.
+func (c collector) freeSpace(status *TargetStatus) (bytes int64, known bool) {
+	if status.Size > 0 {
+		return status.Free, true
+	}
+	t, err := c.daemon.Machine().Target(status.Name)
+	if err != nil {
+		return 0, false // it has just been removed
+	}
+	last := t.State().Trend.Last
+	return last.Free, last.Time != 0
 }
 
 func flag(b bool) float64 {

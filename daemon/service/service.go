@@ -230,7 +230,7 @@ func (s *service) updateSystemdStatus(ctx context.Context) error {
 	}
 }
 
-// serveMetrics serves metrics on a local port, if one is configured.
+// serveMetrics serves metrics at address, if one is configured.
 func (s *service) serveMetrics(ctx context.Context, address string) error {
 	if address == "" {
 		return nil
@@ -240,7 +240,8 @@ func (s *service) serveMetrics(ctx context.Context, address string) error {
 		return nil
 	}
 	s.Machine().Log.Info("metrics", zap.Stringer("listen", l[0].Addr()))
-	return serve.Server{Handler: telemetry.Handler(s.metrics), Drain: time.Second}.Run(ctx, l[0])
+	handler := telemetry.Handler(s.metrics, config.Metrics{Listen: address}.OnLoopback())
+	return serve.Server{Handler: handler, Drain: time.Second}.Run(ctx, l[0])
 }
 
 // endpointHost implements [endpoint.Service].

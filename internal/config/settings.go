@@ -104,10 +104,13 @@ type Log struct {
 	Level string `toml:"level,omitempty"` // "debug", "info" (default), "warn" or "error"
 }
 
-// Metrics configures the local listener for /metrics.
+// Metrics configures the listener for /metrics.
 type Metrics struct {
-	Listen string `toml:"listen,omitempty"` // host:port on loopback; "": no listener
+	Listen string `toml:"listen,omitempty"` // host:port; "": no listener
 }
+
+// OnLoopback reports whether only this machine can reach the listener.
+func (m Metrics) OnLoopback() bool { return isLoopback(m.Listen) }
 
 // Heirs is the text on the sheets of "coffer heirs".
 type Heirs struct {
@@ -166,9 +169,6 @@ func (s *Settings) complete(d *document) {
 	d.checkOneOf("log.level", s.Log.Level, "debug", "info", "warn", "error")
 
 	d.checkAddress("metrics.listen", s.Metrics.Listen)
-	if s.Metrics.Listen != "" && !isLoopback(s.Metrics.Listen) {
-		d.fail("metrics.listen", "%q is not a loopback address such as 127.0.0.1", s.Metrics.Listen)
-	}
 }
 
 func (s *Settings) completePaths(d *document) {

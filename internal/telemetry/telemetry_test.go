@@ -76,7 +76,7 @@ func TestHandler(t *testing.T) {
 		"evil.example/metrics": 421, "10.0.0.1:80/metrics": 421, "localhost/debug/pprof/": 404,
 	} {
 		w := httptest.NewRecorder()
-		Handler(NewRegistry("1.2.3")).ServeHTTP(w, httptest.NewRequest("GET", "http://"+url, nil))
+		Handler(NewRegistry("1.2.3"), true).ServeHTTP(w, httptest.NewRequest("GET", "http://"+url, nil))
 		if w.Code != want || strings.Contains(w.Body.String(), "coffer_build_info{") != (want == 200) {
 			t.Errorf("%s: got %d, want %d\n%s", url, w.Code, want, w.Body)
 		}
