@@ -23,6 +23,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/secret"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/catalog"
@@ -34,6 +35,8 @@ import (
 // Environment variables that configure a container. Secrets may also be passed in files; see [App.secretVariable].
 const (
 	TargetsVariable  = "COFFER_TARGETS"
+	foldersVariable  = "COFFER_FOLDERS"
+	metricsVariable  = "COFFER_METRICS"
 	bucketVariable   = "COFFER_BUCKET"
 	secretVariable   = "COFFER_SECRET_KEY"
 	paperKeyVariable = "COFFER_PAPER_KEY"
@@ -51,7 +54,9 @@ var newKeyHint = advice.Do("Create one", action.MakeContainerKey).Say(
 // containerSettings holds the configuration read from the environment.
 type containerSettings struct {
 	locations []string
-	Bucket    string
+	folders   []string
+	metrics   string // the address to listen on; may be empty
+	Bucket    string // may be empty
 	secret    string
 	key       seal.Key
 
@@ -114,22 +119,18 @@ func AwaitService(ctx context.Context, m *machine.Machine) error {
 // because a key generated inside the container would be lost along with its volume.
 func (a *App) ReadContainerSettings() (c containerSettings, err error) {
 	c.locations = strings.Fields(os.Getenv(TargetsVariable))
+	c.folders = strings.Fields(os.Getenv(foldersVariable))
+	c.metrics = os.Getenv(metricsVariable)
 	c.Bucket = os.Getenv(bucketVariable)
-	if len(c.locations) == 0 || c.Bucket == "" {
-		err := Usagef("the container needs %s and %s", TargetsVariable, bucketVariable)
+	if len(c.locations) == 0 || (len(c.folders) == 0 && c.Bucket == "") {
+		err := Usagef("the container needs %s, and %s or %s", TargetsVariable, foldersVariable, bucketVariable)
 		return c, errhint.Do(err, "All variables", action.ExplainContainer)
 	}
-	// With empty settings, hasBucketKey checks only the name.
-	if _, err := hasBucketKey(new(config.S3), c.Bucket); err != nil {
-		return c, fmt.Errorf("%s: %w", bucketVariable, err)
-	}
-
 	if c.secret, err = a.secretVariable(secretVariable); err != nil {
 		return c, err
 	}
-	if len(c.secret) < minSecret {
-		err := Usagef("%s needs at least %d characters", secretVariable, minSecret)
-		return c, errhint.With(err, "Use a random one, such as the output of: openssl rand -hex 20")
+	if err := c.checkBucket(); err != nil {
+		return c, err
 	}
 
 	paper, err := a.secretVariable(paperKeyVariable)
@@ -144,6 +145,49 @@ func (a *App) ReadContainerSettings() (c containerSettings, err error) {
 		return c, fmt.Errorf("%s: %w", paperKeyVariable, err)
 	}
 	return c, nil
+}
+
+// checkBucket validates the name and the secret of the bucket, if there is one.
+func (c containerSettings) checkBucket() error {
+	if c.Bucket == "" {
+		return nil
+	}
+	if err := machine.CheckBucketName(c.Bucket); err != nil {
+		return fmt.Errorf("%s: %w", bucketVariable, UsageError{err})
+	}
+	if len(c.secret) < minSecret {
+		err := Usagef("%s needs at least %d characters", secretVariable, minSecret)
+		return errhint.With(err, "Use a random one, such as the output of: openssl rand -hex 20")
+	}
+	return nil
+}
+
+// ProtectVolume makes the settings and the secrets private again; see [secret.UndoFSGroup]. It does not walk the whole
+// volume, because the user's own folders may be mounted inside it. A failure is only a warning, since the file may be
+// mounted read-only, and a secret that remains exposed is rejected when it is read.
+func (a *App) ProtectVolume() {
+	// An interrupted first start leaves a key, but no settings. Invalid settings are reported later.
+	stateDir := config.DefaultStateDir()
+	if settings, err := config.Load(a.ConfigFile); err == nil {
+		stateDir = settings.StateDir
+	}
+
+	failed := secret.UndoFSGroup(a.ConfigFile)
+	for _, dir := range []string{stateDir, filepath.Join(filepath.Dir(a.ConfigFile), machine.SecretsFolder)} {
+		entries, err := os.ReadDir(dir)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		failed = errors.Join(failed, err, secret.UndoFSGroup(dir))
+		for _, entry := range entries {
+			if !entry.IsDir() {
+				failed = errors.Join(failed, secret.UndoFSGroup(filepath.Join(dir, entry.Name())))
+			}
+		}
+	}
+	if failed != nil {
+		a.warn("The volume's group still has access to coffer's files: %v", failed)
+	}
 }
 
 // secretVariable returns the value of the environment variable name, or the contents of the file given by name_FILE.
@@ -208,20 +252,52 @@ func (a *App) ApplyContainerSettings(ctx context.Context, c containerSettings) (
 	if err := sheet.RecordKey(m.Settings.StateDir, sheet.KeyPage(c.key, m.Settings.Targets)); err != nil {
 		return nil, err
 	}
-	if m, err = a.enableContainerEndpoint(m, c); err != nil {
-		return nil, err
-	}
-	if !isNew {
-		return m, nil
+	if c.Bucket != "" {
+		if m, err = a.enableContainerEndpoint(m, c); err != nil {
+			return nil, err
+		}
 	}
 
 	// The lost container is still recorded as the endpoint's owner, and may have moved the objects after its last
 	// backup.
-	if err := endpoint.FollowMoves(ctx, m); err != nil {
+	if isNew && m.Settings.S3.Listen != "" {
+		if err := endpoint.FollowMoves(ctx, m); err != nil {
+			return nil, err
+		}
+		const takeOver = true
+		if err := a.claimEndpoint(ctx, m, takeOver); err != nil {
+			return nil, err
+		}
+	}
+
+	// These come last, because the next start would not repeat the takeover after a mistake in them.
+	for _, path := range c.folders {
+		if m, err = a.addContainerFolder(m, Absolute(path)); err != nil {
+			return nil, fmt.Errorf("%s: %w", foldersVariable, err)
+		}
+	}
+	if c.metrics != "" && c.metrics != m.Settings.Metrics.Listen {
+		if err := config.Edit(a.ConfigFile, func(cfg *config.Settings) { cfg.Metrics.Listen = c.metrics }); err != nil {
+			return nil, fmt.Errorf("%s: %w", metricsVariable, err)
+		}
+	}
+	return a.OpenToWrite()
+}
+
+// addContainerFolder adds the folder at path, unless m has it. It returns the machine with the new settings.
+func (a *App) addContainerFolder(m *machine.Machine, path string) (*machine.Machine, error) {
+	if _, err := lookupFolder(m.Settings, path); err == nil {
+		return m, nil
+	}
+
+	folder, err := newSource(m.Settings, path, nil)
+	if err != nil {
 		return nil, err
 	}
-	const takeOver = true
-	return m, a.claimEndpoint(ctx, m, takeOver)
+	if err := config.Add(a.ConfigFile, &config.Settings{Folders: []config.Folder{folder}}); err != nil {
+		return nil, err
+	}
+	return a.OpenToWrite()
 }
 
 // containerTarget returns the target configuration for location, saving the access key if it is a bucket.
@@ -388,7 +464,21 @@ func (a *App) recoverContainer(
 			return fmt.Errorf("%s: %w", location, err)
 		}
 	}
+	if err := a.postponeFolders(ctx, m, s); err != nil {
+		return err
+	}
 	return s.Finish()
+}
+
+// postponeFolders leaves the watched folders as they are, because they may have outlived the container and have newer files.
+// As after any recovery without files, the status reports their last backup until the user restores or dismisses it.
+func (a *App) postponeFolders(ctx context.Context, m *machine.Machine, s *backupSearch) error {
+	if !slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.OnDisk() }) {
+		return nil
+	}
+	a.tell(ask.Warning, "The watched folders were not restored.", advice.Do("To see how to get missing files", action.ShowStatus))
+	_, err := a.restoreFolders(ctx, m, &RecoverOptions{NoFiles: true}, s)
+	return err
 }
 
 // recreateTarget sets up t again after its storage was found empty, and does nothing if t is nil. If t held the data of

@@ -27,12 +27,14 @@ func (c *cli) containerCommand() *cobra.Command {
 	})
 	// Only the image runs this command.
 	cmd.Hidden = true
-	cmd.Long = `Run the service with an S3 endpoint and a bucket that is backed up automatically.
+	cmd.Long = `Run the service with watched folders, an S3 endpoint whose bucket is backed up, or both.
 
   COFFER_TARGETS      space-separated folders and buckets; the first one stores the objects
+  COFFER_FOLDERS      space-separated folders to watch and back up
   COFFER_BUCKET       the name of the bucket and of its access key
   COFFER_SECRET_KEY   the secret for that access key
   COFFER_PAPER_KEY    the output of "coffer container key"
+  COFFER_METRICS      the address for Prometheus, such as 0.0.0.0:9422
 
 To read the secrets from files, use COFFER_SECRET_KEY_FILE and COFFER_PAPER_KEY_FILE. Without
 COFFER_TARGETS, the service uses the settings stored in the volume.
@@ -44,6 +46,7 @@ case it refuses to start if any target is empty, since its disk may not be mount
 	cmd.Flags().StringArrayVar(&empty, "empty", nil,
 		"confirm that this `TARGET` is lost or new, initialize the volume and exit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		c.ProtectVolume()
 		if len(empty) > 0 {
 			return c.ConfirmEmpty(cmd.Context(), empty)
 		}
@@ -69,7 +72,7 @@ func (c *cli) container(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if m.Settings.BacksUpBucket(settings.Bucket) {
+	if settings.Bucket == "" || m.Settings.BacksUpBucket(settings.Bucket) {
 		serve()
 	}
 

@@ -93,3 +93,20 @@ func RootCAs(file string) (*x509.CertPool, error) {
 func Exposed(info os.FileInfo, mask os.FileMode) bool {
 	return runtime.GOOS != "windows" && info.Mode().Perm()&mask != 0
 }
+
+// UndoFSGroup takes all permissions from the group of a file or folder that the group may write to. Kubernetes grants
+// them on the whole volume each time it starts a pod with fsGroup, after which [Read] would reject every secret.
+// Symlinks and missing files are ignored.
+func UndoFSGroup(path string) error {
+	info, err := os.Lstat(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if info.Mode()&os.ModeSymlink != 0 || !Exposed(info, 0o020) {
+		return nil
+	}
+	return os.Chmod(path, info.Mode()&^0o070)
+}

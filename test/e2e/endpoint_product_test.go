@@ -293,3 +293,35 @@ func TestContainerWithUnmountedDisk(t *testing.T) {
 	m.wantRun(0, []string{"has been set up again", "coffer restore /s3/"}, "container", "--empty", m.Path("objects"))
 	m.wantRun(2, []string{"needs an empty volume"}, "container", "--empty", m.Path("objects"))
 }
+
+// A container without a bucket watches its folder, survives Kubernetes' fsGroup, and says what a lost volume leaves to do.
+func TestContainerWatchesFolder(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	m := newMachine(t)
+	metrics := testuser.FreeAddress(t)
+	m.Sh("mkdir files disk volume; coffer container key >paper.key")
+	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path("volume/coffer.toml"), "HOME="+m.Path("volume"), "COFFER_METRICS="+metrics,
+		"COFFER_TARGETS="+m.Path("disk"), "COFFER_FOLDERS="+m.Path("files"), "COFFER_PAPER_KEY_FILE="+m.Path("paper.key"))
+
+	for _, text := range []string{"first letter", "second letter"} {
+		m.Sh("chmod -R g+rwX volume")
+		m.Write("files/letter", text)
+		container := m.Start("coffer", "container")
+		m.WaitForOutput(0, "coffer_target_free_bytes{", "curl", "-fsS", metrics+"/metrics")
+		m.WaitForOutput(0, text, "coffer", "restore", "files/letter", "--to", "-")
+		if out, _, _ := m.Run("coffer", "status", "--full"); !testuser.Contains(out, "you can read the secret files") {
+			t.Errorf("the status is\n%s", out)
+		}
+		container.Stop()
+	}
+
+	m.Sh("rm -r volume files; mkdir volume files")
+	m.Start("coffer", "container")
+	m.waitForService()
+	m.WaitForOutput(1, "may have files which are missing here", "coffer", "status")
+	m.Sh(`eval "$(coffer status | grep -m 1 -o 'coffer restore .*')"`)
+	if got := m.Read("files/letter"); got != "second letter" {
+		t.Errorf("the suggested restore returns %q", got)
+	}
+}
