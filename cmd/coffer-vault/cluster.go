@@ -57,8 +57,10 @@ rather than on a server, because the operator keys determine which servers the a
 		RunE: a.change(cluster.Add),
 	}
 
-	for _, c := range []*cobra.Command{create, add, a.replace(), a.status(), a.group()} {
-		c.Args = noArgs
+	for _, c := range []*cobra.Command{create, add, a.replace(), a.status(), a.group(), a.invite()} {
+		if c.Args == nil {
+			c.Args = noArgs
+		}
 		c.Flags().StringVar(&a.keys, "keys", "", "`DIR` that holds the operator keys and the cluster description")
 		c.PreRunE = func(c *cobra.Command, _ []string) error {
 			if a.keys == "" {
@@ -222,6 +224,24 @@ cluster.`,
 					"see: coffer-vault cluster status")
 			}
 			_, err = fmt.Println(status.Group)
+			return err
+		},
+	}
+}
+
+func (a *admin) invite() *cobra.Command {
+	return &cobra.Command{
+		Use:   "invite NAME",
+		Short: "Print an invitation that lets a computer use the cluster",
+		Long: `Print an invitation for "coffer friends join". It lets one person protect their password with this
+cluster, and gives them no vote. The users of an app need no invitation.`,
+		Args: func(c *cobra.Command, args []string) error { return usageError(c, cobra.ExactArgs(1)(c, args)) },
+		RunE: func(c *cobra.Command, args []string) error {
+			invitation, err := cluster.Invite(c.Context(), a.keys, args[0])
+			if err != nil {
+				return err
+			}
+			_, err = fmt.Println(invitation)
 			return err
 		},
 	}

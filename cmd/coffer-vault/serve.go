@@ -18,6 +18,7 @@ import (
 	"coffer/hsm/keystore"
 	"coffer/internal/collector"
 	"coffer/internal/flock"
+	"coffer/internal/secret"
 	"coffer/internal/telemetry"
 	"coffer/vault/node"
 )
@@ -73,6 +74,12 @@ func openAndRun(ctx context.Context, dir string, s *settings) error {
 	log := telemetry.NewLogger(zap.NewAtomicLevel())
 	registry := telemetry.NewRegistry(coffer.Version())
 
+	// The PIN file of an external HSM belongs to the operator.
+	if s.HSM.Module == "" {
+		if err := secret.UndoFSGroup(s.HSM.PINPath(dir)); err != nil {
+			return err
+		}
+	}
 	keys, err := openKeys(dir, s.HSM)
 	if err != nil {
 		return err

@@ -330,6 +330,44 @@ func (c *cluster) pair(ctx context.Context, o candidate) error {
 	return c.save()
 }
 
+// Invite returns an invitation with which the named person can use the cluster, without becoming a member.
+func Invite(ctx context.Context, dir, name string) (*protocol.Credential, error) {
+	if err := protocol.CheckName(name); err != nil {
+		return nil, err
+	}
+	c, err := connect(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	defer c.unlock()
+
+	keys := slices.DeleteFunc(c.currentKeys(), func(key ed25519.PrivateKey) bool {
+		return c.vault.InvitationsLeft(protocol.Public(key)) <= 0
+	})
+	if len(keys) == 0 {
+		return nil, fmt.Errorf("%s has no operator key with invitations left", dir)
+	}
+
+	code := protocol.NewCode()
+	membership := c.vault.Membership()
+	number := protocol.NextNumber(time.Now(), 0)
+	invitation := protocol.NewInvitation(keys[0], membership, name, number, protocol.NewInvitationKeys(code))
+	if err := c.add(protocol.Item{Invitation: invitation}); err != nil {
+		return nil, err
+	}
+	if updated := c.vault.Push(ctx, c.peers, nil, nil); updated < membership.Threshold() {
+		return nil, fmt.Errorf("the invitation has reached only %d of %d servers", updated, len(membership.Friends))
+	}
+
+	var addresses []string
+	for _, member := range c.vault.Members() {
+		if peer := c.peers[member.Server]; peer != nil {
+			addresses = append(addresses, peer.Address)
+		}
+	}
+	return &protocol.Credential{Address: strings.Join(addresses, ","), Code: code}, c.save()
+}
+
 // Status describes a cluster.
 type Status struct {
 	Membership uint64         `json:"membership"` // increases with each added server or new operator key

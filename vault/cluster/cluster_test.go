@@ -83,6 +83,23 @@ func (c *testCluster) recovers(card client.Card) error {
 	return err
 }
 
+func TestInvite(t *testing.T) {
+	c := newTestCluster(t)
+	invitation, err := cluster.Invite(t.Context(), c.keys, "Anna")
+	c.Must(err)
+	laptop := c.NewLaptop()
+	if joined := c.Join(laptop, *invitation); joined.IsMember {
+		t.Error("an invitation has made its user a member")
+	}
+	c.WantRecovers(laptop, c.Register(laptop, "right"), "right")
+
+	c.servers["a"].Stop()
+	c.servers["b"].Stop()
+	if _, err := cluster.Invite(t.Context(), c.keys, "Ben"); err == nil {
+		t.Error("got an invitation that only one server knows")
+	}
+}
+
 func TestReplacementCountsDormantUsers(t *testing.T) {
 	c := newTestCluster(t)
 	ctx := t.Context()
