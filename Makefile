@@ -14,12 +14,13 @@ TEST_PACKAGES := softhsm2 acl attr bindfs btrfs-progs busybox-static curl dbus-d
   fuse3 iproute2 libnss3-tools mandoc mergerfs openssh-client openssh-server openssl poppler-utils procps python3 \
   rclone sqlite3 strace swtpm zbar-tools
 FULL_PACKAGES := awscli b3sum bubblewrap chromium clang crun default-jdk-headless desktop-file-utils docker-compose docker.io \
-  firefox-esr fish gocryptfs \
+  debian-archive-keyring firefox-esr fish gocryptfs \
   iptables jq libavcodec59 libglib2.0-bin libxerial-sqlite-jdbc-java mariadb-server podman polkitd \
   postgresql prometheus python3-boto3 python3-cbor2 python3-cryptography python3-zstandard rpm ruby ruby-aws-sdk-s3 \
   s3cmd s3fs systemd udisks2 wine wine64 zsh
 READER_PACKAGES := b3sum python3-boto3 python3-cbor2 python3-cryptography python3-zstandard
-RELEASE_PACKAGES := gcc-aarch64-linux-gnu libc6-dev-arm64-cross openssh-client zip
+ARM_PACKAGES := gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+RELEASE_PACKAGES := $(ARM_PACKAGES) debian-archive-keyring openssh-client zip
 
 # -trimpath is part of the build cache's key. With it everywhere, tests, programs and tools share compiled packages.
 # With the tag, Pebble uses the same zstd as in releases, instead of a C library that takes minutes to compile.
@@ -304,12 +305,22 @@ $(PACKAGING): export CGO_ENABLED = 0
 packages: $(PACKAGING) ## build deb and rpm packages of coffer and coffer-vault for this machine into dist/
 	FORMATS="deb rpm" packaging/build.sh dist
 
+# This target and the next download Debian's libraries again, so that the vault's image has their latest security fixes.
+.PHONY: images
+images: HOST_ARCH = $(shell go env GOHOSTARCH)
+images: ARCH = $(HOST_ARCH)
+images: $(TOOLS)/cyclonedx-gomod $(TOOLS)/image ## build the container images of coffer and coffer-vault into dist/ (ARCH=arm64)
+	@.ci/need debian-archive-keyring $(if $(filter-out $(HOST_ARCH),$(ARCH)),$(ARM_PACKAGES))
+	rm -rf .cache/libraries/$(ARCH)
+	GOARCH=$(ARCH) FORMATS=image RESTORE=linux/$(ARCH) LIBHEIF=no packaging/build.sh dist
+
 # A release and its tools are built with exactly the compiler that go.mod specifies.
 .PHONY: release
 release: export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
 release: ## build packages, archives and images for all platforms into dist/ (KEY=FILE signs them with an SSH key)
 	@.ci/need $(RELEASE_PACKAGES)
 	$(MAKE) --no-print-directory --always-make $(PACKAGING)
+	rm -rf .cache/libraries
 	packaging/release.sh dist $(KEY)
 
 # A separate host name keeps the sample backups from being attributed to a computer that runs the tests.
@@ -345,6 +356,7 @@ need-reader:
 	@.ci/need $(TEST_PACKAGES) $(READER_PACKAGES)
 need-full: tools $(TOOLS)/weed $(TOOLS)/garage .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
 	@.ci/need $(TEST_PACKAGES) $(FULL_PACKAGES)
+	@packaging/libraries.sh
 
 .PHONY: tools
 tools: $(addprefix $(TOOLS)/,gotestsum mc minio rclone restic s5cmd) $(PACKAGING) ## download or build MinIO, mc, restic and the other tools that the tests use

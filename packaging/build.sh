@@ -1,7 +1,8 @@
 #!/bin/bash
 # build.sh OUT [NAME...] writes packages of the programs NAME to the folder OUT. Without NAME, it
 # builds coffer and coffer-vault. The same commit and compiler always give the same bytes, because
-# all files get the time of the commit. These variables change what it builds:
+# all files get the time of the commit. The vault's image also depends on Debian's current libraries.
+# These variables change what it builds:
 #   GOOS, GOARCH   the system; default this one
 #   FORMATS        default "deb rpm tar.gz image"
 #   RESTORE        build coffer-restore for these systems, for example "linux/amd64 windows/amd64"
@@ -160,12 +161,18 @@ app() {
 	(cd "$work" && find coffer.app -type f | sort | zip -qX -@ "$out/coffer_darwin_$GOARCH.zip")
 }
 
-# image writes the container image. It has no restore programs.
+# image NAME writes a container image. That of coffer has no restore programs.
 image() {
-	local documents=(usr/share/doc/coffer/LICENCES.txt usr/lib/coffer/restore/specification)
-	mkdir "$work/documents"
-	(cd "$root" && cp -r --parents "${documents[@]}" "$work/documents")
-	"$tools/image" "$root/usr/bin" "$work/documents" "$out/coffer_image_$GOARCH.tar"
+	local documents=("usr/share/doc/$1/LICENCES.txt")
+	mkdir "$work/files"
+	if [[ $1 == coffer ]]; then
+		documents+=(usr/lib/coffer/restore/specification)
+	else
+		packaging/libraries.sh "$GOARCH"
+		cp -a ".cache/libraries/$GOARCH/." "$work/files"
+	fi
+	(cd "$root" && cp -r --parents "${documents[@]}" "$work/files")
+	NAME=$1 "$tools/image" "$root/usr/bin" "$work/files" "$out/$1_image_$GOARCH.tar"
 }
 
 for name in "${names[@]}"; do
@@ -174,7 +181,7 @@ for name in "${names[@]}"; do
 	formats=${FORMATS:-deb rpm tar.gz image}
 	case $name in
 	coffer) client ;;
-	coffer-vault) vault && formats=${formats/tar.gz/} formats=${formats/image/} ;; # it loads the driver of an HSM, so it needs libc
+	coffer-vault) vault && formats=${formats/tar.gz/} ;; # it loads the driver of an HSM, so it needs libc
 	*) echo "build.sh: no package $name" >&2 && exit 2 ;;
 	esac
 	papers "$name"
@@ -186,7 +193,7 @@ for name in "${names[@]}"; do
 			app
 			;;
 		*-tar.gz) archive "$name" ;;
-		linux-image) image ;;
+		linux-image) image "$name" ;;
 		linux-*) package "$name" "$format" ;;
 		esac
 	done

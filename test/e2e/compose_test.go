@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"coffer/test/need"
+	"coffer/test/testuser"
 )
 
 // composeFile matches the example in docs/how-to/s3-endpoint.md.
@@ -100,7 +101,8 @@ func TestComposeLosesContainer(t *testing.T) {
 	objects := map[string]string{"film": video, "cat": "a cat"}
 	wantObjects(objects)
 
-	m.Sh(coffer + "backup; docker-compose restart")
+	// Kubernetes' fsGroup changes the permissions like this before each start.
+	m.Sh(coffer + "backup; docker-compose stop; chmod -R g+rwX docker/volumes/shop_state/_data")
 	start()
 	wantObjects(objects)
 
@@ -112,4 +114,65 @@ func TestComposeLosesContainer(t *testing.T) {
 	m.WaitForOutput(0, "works", "sh", "-c", coffer+"status | grep S3")
 	m.Sh(coffer + "restore /s3/photos")
 	wantObjects(objects)
+}
+
+// composeBlock matches the commands in docs/how-to/containers.md. Unlike a [shellBlock], they need Docker.
+var composeBlock = regexp.MustCompile("(?s)```bash\n(.*?)```")
+
+// composeHelpers lets the guide's commands use Debian's Compose. It also waits for the vault servers, which start sooner than
+// a reader could type.
+const composeHelpers = `
+docker() {
+	if [[ $1 != compose ]]; then
+		command docker "$@"
+	elif [[ $* == *"coffer-vault up" ]]; then
+		timeout 120 sh -c 'until docker-compose "$@"; do sleep 1; done' "$@"
+	else
+		docker-compose "${@:2}"
+	fi
+}
+`
+
+// TestComposeGuide follows docs/how-to/containers.md with the files in configs/compose. The card and the password bring back a
+// file and an object, and the real server keeps its keys when its container is replaced.
+func TestComposeGuide(t *testing.T) {
+	need.Programs(t, "docker", "docker-compose")
+	t.Parallel()
+	testuser.Program(t, "minio")
+	guide, err := os.ReadFile("../../docs/how-to/containers.md")
+	must(t, err)
+	top, err := filepath.Abs("../..")
+	must(t, err)
+
+	m := newMachine(t, "COMPOSE_HTTP_TIMEOUT=600")
+	m.Sh("mkdir clone; ln -s " + top + "/{.cache,configs} clone; ln -s " + packages(t) + " clone/dist")
+	m.startDocker()
+	script := composeHelpers + "cd clone\n"
+	for _, block := range composeBlock.FindAllSubmatch(guide, -1) {
+		script += string(block[1])
+	}
+	if out := m.Sh(script); !strings.Contains(out, "✓ Your files are back") || !strings.HasSuffix(out, "Dear Anna,\na cat") {
+		t.Fatalf("the guide's commands print\n%s", out)
+	}
+
+	// The request comes from another address, and has the host name that another container would use.
+	scrape := []string{"-fsS", "-H", "Host: coffer:9422", "http://127.0.0.1:9422/metrics"}
+	m.WaitForOutput(0, "coffer_verdict 0", "curl", scrape...)
+	metrics := m.Must("curl", scrape...)
+	if !strings.Contains(metrics, "coffer_target_used_bytes{") || strings.Contains(metrics, "coffer_target_free_bytes") {
+		t.Errorf("a bucket must have a size, and no free space:\n%s", metrics)
+	}
+	m.Sh("cd coffer-trial; docker-compose kill")
+
+	m.SetUp(m.Path("disk"))
+	m.Write("password", "walrus pickle lantern orbit")
+	m.Sh(composeHelpers + `
+		cp clone/configs/compose/vault/compose.yaml .
+		echo VAULT_ADDRESS=127.0.0.1 >.env
+		docker compose up -d
+		docker compose exec -T vault coffer-vault up | tail -n 1 | coffer friends join --password-file password
+		docker compose down
+		chmod -R g+rwX docker/volumes/*_keys/_data # as Kubernetes' fsGroup does
+		docker compose up -d`)
+	m.WaitForOutput(0, "Correct", "coffer", "password", "--try", "--password-file", "password")
 }

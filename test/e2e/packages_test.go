@@ -121,7 +121,7 @@ func TestImage(t *testing.T) {
 	}
 	must(t, json.Unmarshal([]byte(m.Must("tar", "-xOf", image, "manifest.json")), &manifest))
 	must(t, json.Unmarshal([]byte(m.Must("tar", "-xOf", image, manifest[0].Config)), &config))
-	m.Sh("tar -xOf " + image + " " + manifest[0].Layers[0] + " | tar -xz; mkdir coffer disk proc")
+	m.Sh("tar -xOf " + image + " " + manifest[0].Layers[0] + " | tar -xz; mkdir disk proc")
 	m.Env = config.Config.Env
 	m.Wrapper = []string{"unshare", "--mount", "bash", "-euc", `mount -t proc proc proc; exec /usr/sbin/chroot . "$@"`, "-"}
 

@@ -1,10 +1,10 @@
-// Image builds a container image that runs the service and writes it as an OCI layout in a tar file.
+// Image builds a container image and writes it as an OCI layout in a tar file.
 //
-//	image PROGRAMS DOCUMENTS OUT
+//	image PROGRAMS FILES OUT
 //
-// PROGRAMS is a folder of statically linked programs, and the files in DOCUMENTS are added under their relative
-// paths. Metadata comes from the environment variables VERSION, GOARCH, ADDRESS and SOURCE_DATE_EPOCH. The tar file
-// also contains a manifest.json, because Docker before version 25 cannot read an OCI layout.
+// The programs in the folder PROGRAMS go to /usr/bin, and the files in FILES are added under their relative paths.
+// Metadata comes from the environment variables NAME (coffer or coffer-vault), VERSION, GOARCH, ADDRESS and
+// SOURCE_DATE_EPOCH. The tar file also contains a manifest.json, because Docker before version 25 cannot read an OCI layout.
 package main
 
 import (
@@ -12,10 +12,12 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"io/fs"
 	"log"
 	"os"
+	"path"
 	"path/filepath"
 	"strconv"
 	"time"
@@ -29,26 +31,52 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-const name = "coffer:latest"
+// service describes what an image runs.
+type service struct {
+	command []string
+	setting string // the environment variable that points the program to its volume
+	volume  string
+	user    int // owns the volume
+}
+
+var services = map[string]service{
+	"coffer": {
+		command: []string{"coffer", "container"},
+		setting: "COFFER_CONFIG=/coffer/coffer.toml",
+		volume:  "/coffer",
+	},
+	"coffer-vault": {
+		command: []string{"coffer-vault", "up", "--foreground"},
+		setting: "COFFER_VAULT_DIR=/vault",
+		volume:  "/vault",
+		user:    65532,
+	},
+}
 
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("image: ")
 	if len(os.Args) != 4 {
-		log.Fatal("usage: image PROGRAMS DOCUMENTS OUT")
+		log.Fatal("usage: image PROGRAMS FILES OUT")
 	}
 	if err := write(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func write(programs, documents, out string) error {
+func write(programs, others, out string) error {
+	s, ok := services[os.Getenv("NAME")]
+	if !ok {
+		return fmt.Errorf("there is no image named %q", os.Getenv("NAME"))
+	}
+	name := os.Getenv("NAME") + ":latest"
+
 	seconds, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)
 	if err != nil {
 		return err
 	}
 	created := time.Unix(seconds, 0).UTC()
-	img, err := build(programs, documents, created)
+	img, err := s.build(programs, others, created)
 	if err != nil {
 		return err
 	}
@@ -86,8 +114,8 @@ func write(programs, documents, out string) error {
 		return err
 	}
 	defer f.Close()
-	a := archive{tar.NewWriter(f), created}
-	if err := a.folder(dir, "", 0o644); err != nil {
+	a := newArchive(f, created)
+	if err := a.folder(dir, ""); err != nil {
 		return err
 	}
 	if err := a.Close(); err != nil {
@@ -97,13 +125,13 @@ func write(programs, documents, out string) error {
 }
 
 // build makes an image with one layer.
-func build(programs, documents string, created time.Time) (v1.Image, error) {
+func (s service) build(programs, others string, created time.Time) (v1.Image, error) {
 	var files bytes.Buffer
-	a := archive{tar.NewWriter(&files), created}
-	if err := a.folder(programs, "usr/bin/", 0o755); err != nil {
+	a := newArchive(&files, created)
+	if err := a.folder(programs, "usr/bin/"); err != nil {
 		return nil, err
 	}
-	if err := a.folder(documents, "", 0o644); err != nil {
+	if err := a.folder(others, ""); err != nil {
 		return nil, err
 	}
 
@@ -122,6 +150,11 @@ func build(programs, documents string, created time.Time) (v1.Image, error) {
 	if err := a.WriteHeader(&tar.Header{Name: "tmp/", Typeflag: tar.TypeDir, Mode: 0o1777, ModTime: created}); err != nil {
 		return nil, err
 	}
+	// Docker gives a new volume the owner of this folder.
+	volume := &tar.Header{Name: s.volume[1:] + "/", Typeflag: tar.TypeDir, Mode: 0o755, Uid: s.user, Gid: s.user, ModTime: created}
+	if err := a.WriteHeader(volume); err != nil {
+		return nil, err
+	}
 	if err := a.Close(); err != nil {
 		return nil, err
 	}
@@ -135,9 +168,10 @@ func build(programs, documents string, created time.Time) (v1.Image, error) {
 	config := &v1.ConfigFile{
 		OS: "linux", Architecture: os.Getenv("GOARCH"), Created: v1.Time{Time: created}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
-			Cmd:     []string{"coffer", "container"},
-			Env:     []string{"PATH=/usr/bin", "HOME=/coffer", "COFFER_CONFIG=/coffer/coffer.toml"},
-			Volumes: map[string]struct{}{"/coffer": {}},
+			Cmd:     s.command,
+			User:    fmt.Sprintf("%d:%[1]d", s.user),
+			Env:     []string{"PATH=/usr/bin", "HOME=" + s.volume, s.setting},
+			Volumes: map[string]struct{}{s.volume: {}},
 			Labels:  map[string]string{"org.opencontainers.image.url": os.Getenv("ADDRESS"), "org.opencontainers.image.version": os.Getenv("VERSION")},
 		},
 	}
@@ -151,7 +185,24 @@ func build(programs, documents string, created time.Time) (v1.Image, error) {
 // archive writes files that belong to root.
 type archive struct {
 	*tar.Writer
-	time time.Time
+	time    time.Time
+	written map[string]bool // the names of the entries
+}
+
+func newArchive(w io.Writer, created time.Time) *archive {
+	return &archive{Writer: tar.NewWriter(w), time: created, written: map[string]bool{".": true}}
+}
+
+// WriteHeader starts an entry, after adding its missing parents. Docker 20 would create them so that only root can enter.
+func (a *archive) WriteHeader(h *tar.Header) error {
+	name := path.Clean(h.Name)
+	if parent := path.Dir(name); !a.written[parent] {
+		if err := a.WriteHeader(&tar.Header{Name: parent + "/", Typeflag: tar.TypeDir, Mode: 0o755, ModTime: a.time}); err != nil {
+			return err
+		}
+	}
+	a.written[name] = true
+	return a.Writer.WriteHeader(h)
 }
 
 func (a *archive) file(name string, mode int64, content []byte) error {
@@ -163,7 +214,7 @@ func (a *archive) file(name string, mode int64, content []byte) error {
 }
 
 // folder writes the files in dir in the order of their names, and puts prefix before each name.
-func (a *archive) folder(dir, prefix string, mode int64) error {
+func (a *archive) folder(dir, prefix string) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -180,6 +231,10 @@ func (a *archive) folder(dir, prefix string, mode int64) error {
 		if err != nil {
 			return err
 		}
-		return a.file(name, mode, content)
+		info, err := d.Info()
+		if err != nil {
+			return err
+		}
+		return a.file(name, int64(info.Mode().Perm()), content)
 	})
 }
