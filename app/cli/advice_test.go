@@ -25,6 +25,14 @@ func TestNameAddsNoLine(t *testing.T) {
 	}
 }
 
+func TestHistoryKeepsItsColumns(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.SaveLetter("first")
+	if out := p.Coffer(cli.ExitOK, "history"); !strings.Contains(out, "  ~  ") {
+		t.Errorf("the folder has no column of its own:\n%s", out)
+	}
+}
+
 func TestAtAcceptsTimeFromJSON(t *testing.T) {
 	p := clitest.NewSetUpUser(t)
 	p.SaveLetter("first")

@@ -55,15 +55,15 @@ func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	t := c.table()
 	shown := formatTimes(all)
 	for i, b := range all {
-		changes := changeText(b)
+		changes := human.Line(changeText(b))
 		if changes == "" {
 			// This is the first backup, or only times and permissions changed.
 			changes = human.Count(b.Files, "file") + ", " + human.Size(b.Bytes)
 		}
 		if path == "" {
-			changes = strings.TrimSuffix(b.Folder+"\t"+changes+"\t"+b.Name, "\t")
+			changes = strings.TrimSuffix(human.Line(b.Folder)+"\t"+changes+"\t"+human.Line(b.Name), "\t")
 		}
-		fmt.Fprintf(t, "%s\t%.8s\t%s\n", shown[i], b.ID, human.Line(changes))
+		fmt.Fprintf(t, "%s\t%.8s\t%s\n", shown[i], b.ID, changes)
 	}
 	err = errors.Join(c.emitJSON(all), t.Flush(), cat.Primary.Err)
 

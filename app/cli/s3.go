@@ -140,26 +140,28 @@ func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 
 	details := describeEndpoint(s3)
 	if first.AccessKey != "" {
-		details += fmt.Sprintf("\n  Give its new access key to S3 clients: %s", c.evalLine(first.AccessKey))
+		details = append(details, "Give its new access key to S3 clients: "+c.evalLine(first.AccessKey))
 	}
 	if stopped {
 		c.printText("○ The S3 endpoint is set up, but the service is not running. %s", app.StartServiceHint())
-		c.printText("  It will listen at %s", details)
+		c.printText("  It will listen at %s.", s3.URL())
 	} else {
-		c.Done("The S3 endpoint is on, at %s", details)
+		c.Done("The S3 endpoint is on, at %s.", s3.URL())
+	}
+	for _, line := range details {
+		c.Frontend.Tell(ask.Message{Tone: ask.Detail, Text: line})
 	}
 	return c.emitJSON(s3OnResult{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
 }
 
-// describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.
-func describeEndpoint(s3 *config.S3) string {
+// describeEndpoint returns lines about the target of the endpoint and who can reach it.
+func describeEndpoint(s3 *config.S3) []string {
 	lines := []string{
-		s3.URL() + ".",
 		fmt.Sprintf("It stores objects only at %q, which must always be available.", s3.Target) +
 			" A test object was stored there.",
 	}
 	if !s3.OnAllInterfaces() {
-		return strings.Join(append(lines, "For clients in containers: coffer s3 on --containers"), "\n  ")
+		return append(lines, "For clients in containers: coffer s3 on --containers")
 	}
 
 	const docker = "Docker needs: --add-host host.docker.internal:host-gateway"
@@ -167,7 +169,7 @@ func describeEndpoint(s3 *config.S3) string {
 	if s3.TLSCert == "" && !s3.AllowPlain {
 		lines = append(lines, "It refuses other computers, because it has no certificate.")
 	}
-	return strings.Join(lines, "\n  ")
+	return lines
 }
 
 // portOf returns the port of HOST:PORT, or "".

@@ -215,7 +215,7 @@ func TestEndpointAfterOldSettings(t *testing.T) {
 
 	m.Start("cofferd")
 	m.waitForService()
-	m.wantRun(0, []string{`only at "disk"`}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
+	m.wantRun(0, []string{"\n  It stores objects only at \"disk\""}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
 	wantObject(t, m.s3Client(), "photos", "cat", "a cat")
 }
 
