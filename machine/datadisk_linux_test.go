@@ -24,6 +24,11 @@ func TestLostAndFoundOfOrdinaryUser(t *testing.T) {
 	p.Sh(coffer + "backup")
 	p.Write("data/photo", "changed")
 	p.Sh(coffer + "restore data --exact --at now; grep saved data/photo; test -d data/lost+found")
+
+	// Once the user's group may read it, its files are backed up like any others.
+	p.Sh("echo rescued >data/lost+found/12; chgrp -R 54321 data/lost+found; chmod -R g+rX data/lost+found")
+	p.Sh(coffer + "backup")
+	p.Sh(coffer + "restore data/lost+found/12 --to - | grep rescued")
 }
 
 func TestFolderOnUnpluggedDisk(t *testing.T) {

@@ -56,7 +56,7 @@ const LostAndFound = "lost+found"
 
 // IsClosedLostAndFound reports whether e is a [LostAndFound] that only root may open, and the user is not root.
 func IsClosedLostAndFound(e *tree.Entry) bool {
-	return e.Name == LostAndFound && e.Type == tree.Dir && e.UID == 0 && e.Mode&0o007 == 0 && os.Geteuid() > 0
+	return e.Name == LostAndFound && e.Type == tree.Dir && e.UID == 0 && e.Mode&0o077 == 0 && os.Geteuid() > 0
 }
 
 // UnknownID stands for an owner that the kernel does not reveal.
