@@ -70,6 +70,9 @@ func (w *Web) overview(*http.Request) (page, error) {
 		b.Worst = st.Problems[0]
 		b.Headline.Text = cmp.Or(b.Worst.Summary, b.Headline.Text)
 		b.Headline.Detail = human.Sentence(b.Worst.Reason)
+
+		inHeadline := func(s advice.Step) bool { return slices.Contains(b.Omissions(), s.Text) }
+		b.Worst.Hint = slices.DeleteFunc(slices.Clone(b.Worst.Hint), inHeadline)
 	default:
 		b.Inventory = w.currentInventory(st)
 		b.Photos = w.overviewPhotos(b.Inventory)
