@@ -200,3 +200,57 @@ func TestCheckFindsLossInOldLeaf(t *testing.T) {
 		t.Errorf("%+v, %v", report, err)
 	}
 }
+
+// Whatever has deleted snapshots, such as a lifecycle rule, may have deleted packs too.
+func TestBucketIsListedAfterRollback(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Config.IsBucket = true
+	f.Write("file", backuptest.Random(1, 5000))
+	f.Reopen()
+	f.Backup()
+	for name := range f.Objects() {
+		if !strings.HasPrefix(name, store.IndexDir) {
+			must(t, f.Backend.Delete(t.Context(), name))
+		}
+	}
+
+	f.Reopen()
+	f.Backup()
+	f.Repo.AcceptLoss()
+	restored, _ := f.Restore()
+	backuptest.WantSame(t, restored, f.Src)
+}
+
+func TestCacheDeletedWhileOpenIsRebuilt(t *testing.T) {
+	f, _ := withHistory(t)
+	everything := meterFolder(f, "")
+	must(t, os.RemoveAll(f.Config.CacheDir))
+	f.Backup()
+	f.Prune()
+
+	everything.gets.Store(0)
+	f.Backup()
+	f.Prune()
+	if n := everything.gets.Load(); n > 0 {
+		t.Errorf("%d objects were read again", n)
+	}
+}
+
+func TestPurgedNamesLeaveTheCache(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("private/diagnosis", nil)
+	for i := range 20 {
+		f.Write(fmt.Sprintf("other/%0100d", i), nil)
+	}
+	s, _ := f.Backup()
+	_, err := f.Repo.Purge(t.Context(), []maintenance.Occurrence{{Snapshot: s, Name: "/private"}})
+	must(t, err)
+	_, err = f.Repo.Prune(t.Context(), maintenance.PruneOptions{Immediate: true, Erase: true})
+	must(t, err)
+
+	cache, err := os.ReadFile(f.Repo.Store.CacheFile("trees", "read"))
+	must(t, err)
+	if strings.Contains(string(cache), "diagnosis") {
+		t.Error("the cache still has the name of a purged file")
+	}
+}

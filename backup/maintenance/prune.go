@@ -416,11 +416,11 @@ func (p *pruner) measurePacks() error {
 	})
 }
 
-// trimCache lets the local cache drop the directories of expired snapshots.
+// trimCache lets the local cache drop the directories of expired snapshots. It is not encrypted, so purged names must go at once.
 func (p *pruner) trimCache(context.Context) error {
 	// A repair may find a lost chunk in the cache.
 	if !p.stuck {
-		p.repo.chunkStore.TrimNodes(p.needs)
+		p.repo.chunkStore.TrimNodes(p.needs, p.erasure != nil)
 	}
 	return nil
 }

@@ -104,6 +104,10 @@ func (p *Publisher) readAll(ctx context.Context) (*Listing, error) {
 		return nil, err
 	}
 
+	// Whatever has deleted snapshots may have deleted packs too.
+	if len(l.Missing) > 0 {
+		m.Store.RecordPackListing(false)
+	}
 	lost, err := m.Store.VerifyPackSizes(ctx)
 	if lost > 0 {
 		m.Log.Warn("packs are missing or truncated; storing their files again", zap.Int("packs", lost))

@@ -100,7 +100,7 @@ func TestProcessesShareNodes(t *testing.T) {
 		t.Errorf("found %d of %d nodes", n, len(all))
 	}
 
-	must(t, open(t, dir).Trim(func(id chunk.ID) bool { return id == sum(all[0]) }))
+	must(t, open(t, dir).Trim(func(id chunk.ID) bool { return id == sum(all[0]) }, false))
 	later := []byte("later")
 	service.Add(sum(later), later)
 	if next := open(t, dir); count(t, next, all[0], later) != 2 || count(t, next, all[1:]...) != 0 {

@@ -213,8 +213,9 @@ func entries(file *os.File, from, to int64) iter.Seq2[chunk.ID, extent] {
 	}
 }
 
-// Trim removes the nodes that are not needed. To spare the disk, it does so only once they take up a third of the file.
-func (t *Trees) Trim(needed func(chunk.ID) bool) error {
+// Trim removes the nodes that are not needed. To spare the disk, it waits until they take up a third of the file, unless
+// erase is set.
+func (t *Trees) Trim(needed func(chunk.ID) bool, erase bool) error {
 	if t.Dir == "" {
 		return nil
 	}
@@ -228,7 +229,7 @@ func (t *Trees) Trim(needed func(chunk.ID) bool) error {
 			waste += entryHeaderSize + at.size
 		}
 	}
-	if waste <= t.end/3 {
+	if waste == 0 || (!erase && waste <= t.end/3) {
 		return nil
 	}
 	return t.rewrite(needed)

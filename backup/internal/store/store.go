@@ -322,6 +322,10 @@ func (s *Store) TrimCache(kind string, names []pack.Name) (cached map[pack.Name]
 
 	files, err := os.ReadDir(s.CacheFile(kind))
 	if err != nil {
+		// The user may delete the cache while the service runs, which would then download the history for every backup.
+		if err := s.createCache(); err != nil {
+			s.log.Warn("the cache folder cannot be used", zap.Error(err))
+		}
 		return nil
 	}
 	cached = make(map[pack.Name]bool, len(files))

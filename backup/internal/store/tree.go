@@ -57,9 +57,10 @@ func (s *Store) CachedNode(id chunk.ID) []byte { return s.nodes.Node(id) }
 // CacheNode adds an encoded node to the cache folder, unless it is there.
 func (s *Store) CacheNode(id chunk.ID, node []byte) { s.nodes.Add(id, node) }
 
-// TrimNodes lets the cache folder drop the nodes that are not needed. Errors are only logged, since the next call tries again.
-func (s *Store) TrimNodes(needed func(chunk.ID) bool) {
-	if err := s.nodes.Trim(needed); err != nil {
+// TrimNodes lets the cache folder drop the nodes that are not needed, and with erase, makes it do so at once. Errors are
+// only logged, since the next call tries again.
+func (s *Store) TrimNodes(needed func(chunk.ID) bool, erase bool) {
+	if err := s.nodes.Trim(needed, erase); err != nil {
 		s.log.Warn("could not shrink the directory cache", zap.Error(err))
 	}
 }
