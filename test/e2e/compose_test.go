@@ -162,6 +162,10 @@ func TestComposeGuide(t *testing.T) {
 	if !strings.Contains(metrics, "coffer_target_used_bytes{") || strings.Contains(metrics, "coffer_target_free_bytes") {
 		t.Errorf("a bucket must have a size, and no free space:\n%s", metrics)
 	}
+
+	// When the host shuts down, the service exits with status 0. Docker must start it again nevertheless.
+	m.Sh(`pid=$(docker inspect -f '{{.State.Pid}}' coffer-trial_coffer_1); ((pid > 0)); kill $pid; tail --pid $pid -f /dev/null`)
+	m.WaitForOutput(0, "coffer_verdict 0", "curl", scrape...)
 	m.Sh("cd coffer-trial; docker-compose kill")
 
 	m.SetUp(m.Path("disk"))

@@ -5,7 +5,7 @@
 services:
   coffer:
     image: coffer
-    restart: on-failure
+    restart: always
     depends_on: [storage]
     environment:
       COFFER_FOLDERS: /files
@@ -25,6 +25,7 @@ services:
   # The target, which sees only encrypted data.
   storage:
     image: coffer-trial-minio
+    restart: always
     command: /minio server --quiet /data
     # Docker creates this folder, which MinIO then serves as a bucket.
     working_dir: /data/backups
@@ -37,14 +38,17 @@ services:
 
   vault-1:
     image: coffer-vault
+    restart: always
     command: coffer-vault up --foreground --address vault-1
     volumes: ["vault-1:/vault"]
   vault-2:
     image: coffer-vault
+    restart: always
     command: coffer-vault up --foreground --address vault-2
     volumes: ["vault-2:/vault"]
   vault-3:
     image: coffer-vault
+    restart: always
     command: coffer-vault up --foreground --address vault-3
     volumes: ["vault-3:/vault"]
 
