@@ -42,18 +42,25 @@ var providers = []provider{
 	},
 }
 
-// hostLabels matches labels of a host name. It leaves out every character that could lead the keys to another host.
-var hostLabels = regexp.MustCompile(`^[a-z0-9-]+(\.[a-z0-9-]+)*$`)
+// hostPart matches the variable part of a host name, which ends in ".eu" for R2's buckets in the EU. It leaves out every
+// character that could lead the keys to another host.
+const hostPart = `([a-z0-9-]+(?:\.eu)?)`
 
-// endpoint returns the address of the service, given the variable part of its host name or the whole address.
+// endpoint returns the address of the service, given the variable part of its host name, or the address of the service or
+// of a bucket. Providers show the latter with the bucket in the host name, where it must not stay.
 func (p provider) endpoint(typed string) (string, error) {
 	prefix, suffix, _ := strings.Cut(p.host, "*")
 	host, _, _ := strings.Cut(strings.TrimPrefix(strings.ToLower(typed), "https://"), "/")
-	part := strings.TrimSuffix(strings.TrimPrefix(host, prefix), suffix)
-	if !hostLabels.MatchString(part) {
+	if !strings.Contains(host, ".") {
+		host = prefix + host + suffix
+	}
+
+	service := regexp.MustCompile(`(?:^|\.)` + regexp.QuoteMeta(prefix) + hostPart + regexp.QuoteMeta(suffix) + `$`)
+	match := service.FindStringSubmatch(host)
+	if match == nil {
 		return "", fmt.Errorf("this should look like %s", p.example)
 	}
-	return "https://" + prefix + part + suffix, nil
+	return "https://" + prefix + match[1] + suffix, nil
 }
 
 // askProvider asks who provides the user's online storage, and then for a bucket there, until accept succeeds.

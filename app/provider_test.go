@@ -16,6 +16,10 @@ func TestProviderEndpoints(t *testing.T) {
 		"https://s3.eu-1.example.org/anna": "https://s3.eu-1.example.org",
 		"":                                 "",
 		"Europe (Frankfurt)":               "",
+		"anna.s3.eu-1.example.org":         "https://s3.eu-1.example.org",
+		"s3.id.eu.example.org":             "https://s3.id.eu.example.org",
+		"s3.example.org":                   "",
+		"s3.eu-1.other.test":               "",
 		"other.test#":                      "",
 		"anna@other.test:443":              "",
 	} {
