@@ -58,11 +58,11 @@ func TestPasswordAfterServerMoved(t *testing.T) {
 	p.WantOutput("cake.md", cli.ExitOK, append(find, "--card", p.Path("address"))...)
 
 	sc := clitest.RecoveryScript("My password")
-	sc["Is your server switched on?"] = clitest.InSequence(clitest.Enter(""), clitest.Enter("my server"), clitest.Enter(address))
+	sc["Is your server switched on?"] = clitest.InSequence(clitest.Enter(""), clitest.Enter("lemon-harbour"), clitest.Enter(address))
 	sc[clitest.TitlePassword] = clitest.Enter(clitest.Password)
 	run := p.Flow(sc, "recover", "--target", disk).WantStatus(t, cli.ExitOK)
 	p.WantFile("Recipes/cake.md", "butter")
-	if strings.Contains(run.VisibleText(), "dial tcp") {
+	if text := run.VisibleText(); strings.Contains(text, "dial tcp") || strings.Contains(text, "at lemon-harbour") {
 		t.Errorf("the user sees\n%s", run.VisibleText())
 	}
 	p.WantSheetStatus("")
