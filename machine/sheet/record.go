@@ -67,7 +67,8 @@ func RecordCard(dir string, page Page) error {
 // so, the owner should destroy the old printout, because its secret remains valid.
 func Replaces(dir string, page Page) bool {
 	printed, _ := recordIn(dir).Read()
-	return printed.key(page.ID).ID != "" || printed.Card.ID == page.ID
+	onlyOnDisk := len(printed.Card.Servers) == 0
+	return printed.key(page.ID).ID != "" || (printed.Card.ID == page.ID && !onlyOnDisk)
 }
 
 // knownCard returns m's card (the code and addresses for password recovery) and its servers. It returns false if the
