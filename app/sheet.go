@@ -228,7 +228,7 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 		},
 		save: &ask.Question{
 			Title:  "Copy this line into your password manager",
-			Text:   "Choose one that you can open without this computer.",
+			Text:   "Choose one that you can open without this computer, and not from the company that stores your backups.",
 			Secret: []ask.Line{{Label: "Your card", Text: card.String()}},
 			Button: "I have saved it",
 		},

@@ -154,7 +154,7 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 		label := fmt.Sprintf("Password (%s left)", tries(d.Recovery.TriesLeft()))
 		answer, err := ask.Ask(ctx, d.Frontend, ask.Question{
 			Title:   "Type your password",
-			Text:    "If the last try is wrong too, the password stops working and you need your recovery sheet.",
+			Text:    "If you run out of tries, the password stops working and you need your recovery sheet.",
 			Fields:  []ask.Field{{Label: label, Kind: ask.Hidden, Check: d.checkPassword}},
 			Button:  "Open my backups",
 			Mistake: mistake,

@@ -53,6 +53,7 @@ if (passwords.length) {
   const checkCapsLock = (e) => (capsLock.textContent = e.getModifierState?.("CapsLock") ? "Caps Lock is on." : "");
 
   aids.hidden = false;
+  toggle.addEventListener("mousedown", (e) => e.preventDefault()); // the field keeps the focus
   toggle.addEventListener("click", () => reveal(passwords[0].type === "password"));
   for (const event of ["keydown", "keyup", "mousedown"]) addEventListener(event, checkCapsLock);
 
