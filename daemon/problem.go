@@ -567,7 +567,13 @@ func (s *state) updateProblems(
 		if record.ResolvedAt == 0 {
 			record.ResolvedAt = now
 		}
-		if now-record.ResolvedAt < after { // it may come back
+
+		// The problem may come back. A warning about a disk vanishes whenever that is unplugged, but is sent only once.
+		memory := after
+		if record.Once && record.Problem.Target != "" {
+			memory = 90 * 24 * time.Hour
+		}
+		if now-record.ResolvedAt < memory {
 			all[id] = record
 		} else if !record.Once {
 			updates[notify.Resolved] = append(updates[notify.Resolved], record.Problem)

@@ -219,3 +219,20 @@ func TestUnpluggedFolderIsReportedAfterAMonth(t *testing.T) {
 		b.notices.want(t, "problem: unplugged:archive")
 	})
 }
+
+func TestWarningAboutRotatingDiskIsSentOnce(t *testing.T) {
+	warning := problem.Problem{ID: "disk", Target: "Offsite", Severity: problem.Warning, Timing: problem.Timing{Once: true}}
+	var s state
+	sent := 0
+	for day := 1; day <= 365; day++ {
+		var found problem.List
+		if pluggedIn := day/14%2 == 0; pluggedIn {
+			found = append(found, warning)
+		}
+		updates, _ := s.updateProblems(found, time.Duration(day)*24*time.Hour, config.Notify{})
+		sent += len(updates)
+	}
+	if sent != 1 {
+		t.Errorf("%d notifications were sent", sent)
+	}
+}
