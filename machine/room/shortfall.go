@@ -58,6 +58,7 @@ func (a *Analysis) addShortfall(ctx context.Context, t *machine.Target) {
 }
 
 // mergeDirectories replaces several paths in sizes with their directory if it has no other entries, as with a new album.
+// It also does so for an album that has fitted in part, whose files are too many to offer one by one.
 func mergeDirectories(sizes map[string]int64, isSource func(string) bool) {
 	for before := -1; before != len(sizes); {
 		before = len(sizes)
@@ -69,7 +70,9 @@ func mergeDirectories(sizes map[string]int64, isSource func(string) bool) {
 
 		for dir, paths := range byDir {
 			entries, err := os.ReadDir(dir)
-			if err != nil || len(entries) != len(paths) || len(paths) == 1 || isSource(dir) {
+			whole := len(paths) == len(entries) && len(paths) > 1
+			partOfAlbum := len(paths) >= 10 && !slices.ContainsFunc(entries, os.DirEntry.IsDir)
+			if err != nil || isSource(dir) || (!whole && !partOfAlbum) {
 				continue
 			}
 			for _, path := range paths {

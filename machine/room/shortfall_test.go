@@ -1,0 +1,30 @@
+package room
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"testing"
+
+	"coffer/test/testfiles"
+)
+
+func TestAlbumThatFittedInPartIsOfferedWhole(t *testing.T) {
+	home := t.TempDir()
+	testfiles.Write(t, home, "Documents/letter", "")
+	testfiles.Write(t, home, "Documents/video", "")
+	video := filepath.Join(home, "Documents", "video")
+	sizes := map[string]int64{video: 50}
+	for i := range 30 {
+		name := fmt.Sprint("Rome/", i)
+		testfiles.Write(t, home, name, "")
+		if i >= 10 {
+			sizes[filepath.Join(home, name)] = 2
+		}
+	}
+
+	mergeDirectories(sizes, func(path string) bool { return path == home })
+	if want := (map[string]int64{video: 50, filepath.Join(home, "Rome"): 40}); !maps.Equal(sizes, want) {
+		t.Errorf("got %v, want %v", sizes, want)
+	}
+}
