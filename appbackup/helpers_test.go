@@ -490,3 +490,9 @@ func offlineFrom(first int) func(int) error {
 		return nil
 	}
 }
+
+// restoredBefore returns a phone that has restored from a copy of the drive, so that the owner stays the same.
+func restoredBefore(t *testing.T, drive *cloud, key string, before time.Time) (*phone, error) {
+	p := unlockedPhone(t, drive.copy(), nil, key)
+	return p, p.Restore(t.Context(), RestoreOptions{Before: before})
+}

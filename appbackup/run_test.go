@@ -260,12 +260,6 @@ func (p *phone) snapshots() (all []*snapshot.Snapshot) {
 	return all
 }
 
-// restoredBefore returns a phone that has restored from a copy of the drive, so that the owner stays the same.
-func restoredBefore(t *testing.T, drive *cloud, key string, before time.Time) (*phone, error) {
-	p := unlockedPhone(t, drive.copy(), nil, key)
-	return p, p.Restore(t.Context(), RestoreOptions{Before: before})
-}
-
 // TestSixtyDays changes the phone after 20 days. On the next day, the user deletes a large video.
 func TestSixtyDays(t *testing.T) {
 	need.Slow(t)
