@@ -329,7 +329,9 @@ func testWeakCopies(t *testing.T, server *testminio.Server) (readAsOf func()) {
 		t.Error("the prune has accepted the forged tombstone")
 	}
 	p.WantOutput("✓ pail: the backups are locked until", cli.ExitFailed, "status")
-	p.WantOutput(machine.MinIOCaveat, cli.ExitFailed, "status")
+	if status := p.Coffer(cli.ExitFailed, "status"); strings.Contains(status, machine.MinIOCaveat) == strings.Contains(t.Name(), "SeaweedFS") {
+		t.Errorf("the caveat belongs to MinIO, and only there:\n%s", status)
+	}
 
 	for _, o := range versions() {
 		options := minio.RemoveObjectOptions{VersionID: o.VersionID, GovernanceBypass: true}
