@@ -258,6 +258,7 @@ func (w *world) workOnRetired(n int) {
 // switchToRetired prepares for a backup of the replaced machine, which may still be unable to read some flaky paths.
 func (w *world) switchToRetired() {
 	w.retiredWasUsed = true
+	w.retiredStates = append(w.retiredStates, w.retired.finalState)
 	w.recordCause(retiredBackup)
 	for flaky := range w.retired.unreadable {
 		for _, d := range w.drives {

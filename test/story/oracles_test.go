@@ -372,7 +372,7 @@ func (w *world) lastStates(folder string) []*machineState {
 			last[b.pc] = b.state
 		}
 	}
-	return slices.Collect(maps.Values(last))
+	return append(slices.Collect(maps.Values(last)), w.retiredStates...)
 }
 
 // closestStates returns, of the candidates for each folder, the one from which the results lack the fewest files. It leaves

@@ -47,8 +47,11 @@ type storyEvents struct {
 	clockBack  bool
 
 	retiredWasUsed bool // a replaced machine has backed up or pruned; never reset, because those snapshots stay
-	copiedDamage   bool // a new target has got copies of damaged backups, which lack files
-	theft          bool
+
+	retiredStates []*machineState // what replaced machines have backed up, which the model does not record otherwise
+
+	copiedDamage bool // a new target has got copies of damaged backups, which lack files
+	theft        bool
 
 	historyShortened bool // the user has given up the retention promise, or the backups with an old key
 	forked           bool // a third machine may have replaced the first, because the second one's backups were offline

@@ -1093,6 +1093,7 @@ func (w *world) replaceMachineWith(disks []string, flags ...string) bool {
 	lacksFiles := slices.Contains(flags, "--no-files") || r.status == cli.ExitDamaged
 	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).isOffline) || lacksFiles
 	w.retired = w.pc
+	w.retired.finalState = w.states[len(w.states)-1]
 	w.pc = p
 	w.approveCommands()
 	w.picsUnmounted = false

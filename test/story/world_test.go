@@ -93,6 +93,8 @@ type pc struct {
 	// side by side, of which it continues only one.
 	predecessors map[*pc]bool
 
+	finalState *machineState // its files when it was replaced
+
 	inheritedDisks []string // see [world.recordInheritedDisks]
 
 	choseBranch bool // its recovery without files has chosen one of two machines that had diverged
