@@ -313,7 +313,7 @@ func (a *App) removeTarget(ctx context.Context, m *machine.Machine, name string,
 func describeOnlyOn(ctx context.Context, t *machine.Target) (lines advice.Hint) {
 	loss, unread, err := room.AssessRemoval(ctx, t)
 	if err != nil {
-		return advice.Sayf("coffer cannot tell what only %q can restore: %v.", t.Name, t.Explain(err))
+		return advice.Sayf("It is not known what only %q can restore: %v.", t.Name, t.Explain(err))
 	}
 	if !loss.Any() {
 		return nil
