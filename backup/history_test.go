@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"coffer/backup/backuptest"
+	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
@@ -144,7 +145,7 @@ func TestBucketIsListedDaily(t *testing.T) {
 	for _, pruned := range []bool{true, false} {
 		t.Run(fmt.Sprint("pruned=", pruned), func(t *testing.T) {
 			f := backuptest.NewFixture(t)
-			f.Config.IsBucket = true
+			f.Config.Bucket = "first"
 			f.Write("file", backuptest.Random(1, 5000))
 			f.Reopen()
 			f.Backup()
@@ -203,24 +204,43 @@ func TestCheckFindsLossInOldLeaf(t *testing.T) {
 	}
 }
 
-// Whatever has deleted snapshots, such as a lifecycle rule, may have deleted packs too.
-func TestBucketIsListedAfterRollback(t *testing.T) {
-	f := backuptest.NewFixture(t)
-	f.Config.IsBucket = true
-	f.Write("file", backuptest.Random(1, 5000))
-	f.Reopen()
-	f.Backup()
-	for name := range f.Objects() {
-		if !strings.HasPrefix(name, store.IndexDir) {
-			must(t, f.Backend.Delete(t.Context(), name))
-		}
+// A recent listing of a bucket's packs proves nothing after a sign of loss, or about another bucket.
+func TestBucketIsListedAgain(t *testing.T) {
+	signs := map[string]func(*backuptest.Fixture){
+		"snapshots are missing too": func(f *backuptest.Fixture) { deleteObjects(f, store.SnapshotDir) },
+		"a restore has failed": func(f *backuptest.Fixture) {
+			f.Repo.RecordDamage([]string{store.PackName(pack.Name{1})}, nil)
+		},
+		"the bucket is an incomplete copy": func(f *backuptest.Fixture) {
+			f.Config.Bucket = "second"
+			f.Reopen()
+		},
 	}
 
-	f.Reopen()
-	f.Backup()
-	f.Repo.AcceptLoss()
-	restored, _ := f.Restore()
-	backuptest.WantSame(t, restored, f.Src)
+	for name, sign := range signs {
+		t.Run(name, func(t *testing.T) {
+			f := backuptest.NewFixture(t)
+			f.Config.Bucket = "first"
+			f.Write("file", backuptest.Random(1, 5000))
+			f.Reopen()
+			f.Backup()
+			deleteObjects(f, store.PackDir)
+			sign(f)
+
+			f.Backup()
+			f.Repo.AcceptLoss()
+			restored, _ := f.Restore()
+			backuptest.WantSame(t, restored, f.Src)
+		})
+	}
+}
+
+func deleteObjects(f *backuptest.Fixture, dir string) {
+	for name := range f.Objects() {
+		if strings.HasPrefix(name, dir) {
+			must(f.TB, f.Backend.Delete(f.TB.Context(), name))
+		}
+	}
 }
 
 func TestCacheDeletedWhileOpenIsRebuilt(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -38,6 +39,7 @@ type Manager struct {
 	*LocalState
 
 	decoded decodedCache
+	losses  atomic.Int64 // missing snapshots and damaged objects at the last backup
 
 	tombstones struct {
 		sync.Mutex

@@ -104,9 +104,9 @@ func (p *Publisher) readAll(ctx context.Context) (*Listing, error) {
 		return nil, err
 	}
 
-	// Whatever has deleted snapshots may have deleted packs too.
-	if len(l.Missing) > 0 {
-		m.Store.RecordPackListing(false)
+	// Whatever has deleted snapshots or damaged some objects may have taken other packs too.
+	if n := int64(len(l.Missing) + len(m.Damage().Objects)); m.losses.Swap(n) < n {
+		m.Store.DistrustPacks()
 	}
 	lost, err := m.Store.VerifyPackSizes(ctx)
 	if lost > 0 {

@@ -59,17 +59,17 @@ type Config struct {
 	Keys     *seal.Keys       // required
 	CacheDir string           // empty: nothing is cached
 	Format   Format           // zero: DefaultFormat
-	IsBucket bool             // see [Store.VerifyPackSizes]
+	Bucket   string           // the address of an S3 bucket, or empty; see [Store.VerifyPackSizes]
 	Log      *zap.Logger
 }
 
 // Store is an open repository of chunks. It is safe for concurrent use.
 type Store struct {
-	backend  upstream.Backend
-	keys     *seal.Keys
-	cache    string
-	isBucket bool
-	log      *zap.Logger
+	backend upstream.Backend
+	keys    *seal.Keys
+	cache   string
+	bucket  string
+	log     *zap.Logger
 
 	format  Format
 	secret  [32]byte // for the chunker and for ids of chunks
@@ -151,7 +151,7 @@ func Open(c Config) (_ *Store, err error) {
 		backend:    c.Backend,
 		keys:       c.Keys,
 		cache:      c.CacheDir,
-		isBucket:   c.IsBucket,
+		bucket:     c.Bucket,
 		log:        cmp.Or(c.Log, zap.NewNop()),
 		format:     cmp.Or(c.Format, DefaultFormat),
 		secret:     c.Keys.DeriveShared("backup chunks v1"),

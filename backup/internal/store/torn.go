@@ -34,7 +34,8 @@ const (
 	maxWriteTime = 24 * time.Hour
 
 	// packsFound is the cache file whose time says when a listing last found all packs. On a bucket, that holds for
-	// packsFoundFor, which is long enough for the daily prune to renew it.
+	// packsFoundFor, which is long enough for the daily prune to renew it. The file names the bucket, because a copy of
+	// the repository shares the cache.
 	packsFound    = "packs-found"
 	packsFoundFor = 36 * time.Hour
 
@@ -185,15 +186,20 @@ func (s *Store) rewrite(ctx context.Context, object string, n pack.Name) (repair
 	}
 
 	// Whatever truncated the document may have truncated packs too.
+	s.DistrustPacks()
+	return true, nil
+}
+
+// DistrustPacks makes the next [Store.VerifyPackSizes] list the packs, even on a bucket. Call it on evidence of a loss.
+func (s *Store) DistrustPacks() {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	s.sizesVerified = false
 	s.RecordPackListing(false)
-	return true, nil
 }
 
-// SuspectLoss makes the next [Store.VerifyPackSizes] check for missing packs again. t is the latest time at which the
-// backend may have lost data. The call has no effect unless t is later than in all previous calls.
+// SuspectLoss makes the next [Store.VerifyPackSizes] check for missing packs again, unless a bucket was listed recently. t is
+// the latest time at which the backend may have lost data. The call has no effect unless t is later than in all previous calls.
 func (s *Store) SuspectLoss(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
@@ -247,13 +253,13 @@ func (s *Store) VerifyPackSizes(ctx context.Context) (lost int, err error) {
 
 // RecordPackListing records whether a listing has just found all indexed packs; see [Store.VerifyPackSizes].
 func (s *Store) RecordPackListing(foundAll bool) {
-	if !s.isBucket || s.cache == "" {
+	if s.bucket == "" || s.cache == "" {
 		return
 	}
 
 	err := os.RemoveAll(s.CacheFile(packsFound))
 	if foundAll && len(s.LostObjects()) == 0 {
-		err = os.WriteFile(s.CacheFile(packsFound), nil, 0o600)
+		err = os.WriteFile(s.CacheFile(packsFound), []byte(s.bucket), 0o600)
 	}
 	if err != nil {
 		s.log.Warn("could not record the result of listing the packs", zap.Error(err))
@@ -261,8 +267,12 @@ func (s *Store) RecordPackListing(foundAll bool) {
 }
 
 func (s *Store) packsRecentlyFound() bool {
+	listed, err := os.ReadFile(s.CacheFile(packsFound))
+	if err != nil || s.bucket == "" || string(listed) != s.bucket {
+		return false
+	}
 	info, err := os.Stat(s.CacheFile(packsFound))
-	return s.isBucket && err == nil && time.Since(info.ModTime()).Abs() < packsFoundFor
+	return err == nil && time.Since(info.ModTime()).Abs() < packsFoundFor
 }
 
 // expectedPacks returns the expected size of each pack in the backend. It includes the packs that the last call to
