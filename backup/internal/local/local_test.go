@@ -129,3 +129,18 @@ func TestHasReadsNoNode(t *testing.T) {
 		t.Error("Has does not report exactly the added node")
 	}
 }
+
+func TestFailedWriteKeepsOtherNodes(t *testing.T) {
+	dir := t.TempDir()
+	trees := open(t, dir, nodes...)
+	readOnly, err := os.Open(trees.path())
+	must(t, err)
+	must(t, trees.file.Close())
+	trees.file = readOnly
+
+	later := []byte("later")
+	trees.Add(sum(later), later)
+	if n := count(t, open(t, dir), nodes...); n != len(nodes) {
+		t.Errorf("found %d of %d nodes", n, len(nodes))
+	}
+}

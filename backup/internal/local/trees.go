@@ -11,6 +11,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"io/fs"
 	"iter"
 	"os"
 	"path/filepath"
@@ -107,7 +108,7 @@ func (t *Trees) indexed(id chunk.ID) bool {
 	return ok
 }
 
-// Add caches a node unless it is there already. If the file cannot be written, as on a full disk, Add deletes it.
+// Add caches a node unless it is there already. If the file cannot be written, as on a full disk, it keeps its other nodes.
 func (t *Trees) Add(id chunk.ID, node []byte) {
 	if t.Dir == "" || t.Has(id) {
 		return
@@ -122,18 +123,17 @@ func (t *Trees) add(id chunk.ID, node []byte) {
 	if t.indexed(id) {
 		return
 	}
-	err := t.append(id, node)
-
-	// A damaged entry, such as the partial one that a crash leaves, hides all later ones.
-	if err == nil && !t.indexed(id) {
-		err = t.rewrite(func(chunk.ID) bool { return true })
-		if err == nil {
-			err = t.append(id, node)
-		}
+	if t.file == nil {
+		_ = os.Remove(t.path()) // it cannot be opened, so the next call starts a new one
+		return
 	}
-	if err != nil {
-		t.close()
-		_ = os.Remove(t.path()) // the next call tries again
+
+	// A partial entry, which a crash or a full disk leaves, hides all later ones. Cutting it off needs no space.
+	if t.append(id, node) == nil && t.indexed(id) {
+		return
+	}
+	if os.Truncate(t.path(), t.end) == nil {
+		_ = t.append(id, node) // the next call tries again
 	}
 }
 
@@ -270,7 +270,7 @@ func (t *Trees) rewrite(needed func(chunk.ID) bool) error {
 // needed on Windows, which cannot replace an open file.
 func replace(from, to string) error {
 	err := os.Rename(from, to)
-	if err == nil {
+	if err == nil || errors.Is(err, fs.ErrNotExist) { // another process has just done the same
 		return nil
 	}
 
