@@ -37,9 +37,14 @@ type TokenFunc func(ctx context.Context, rejected string) (token string, err err
 // It has been tested only against an imitation of Google's API, and never against the real service. The command
 // appbackup/checkdrive does that for anyone who has a token.
 func GoogleDrive(token TokenFunc) Drive {
+	// A tracing library may have wrapped the default transport.
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
+	if standard, ok := http.DefaultTransport.(*http.Transport); ok {
+		transport = standard.Clone()
+	}
+
 	// After a change of network, a connection loses all packets without being closed. An unanswered ping closes it,
 	// which fails all its requests at once and makes their retries connect again.
-	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: googlePingAfter, PingTimeout: googlePingTimeout}
 
 	return &googleDrive{

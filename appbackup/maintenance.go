@@ -23,9 +23,11 @@ const (
 
 	// A check downloads all metadata and about checkedBytes of data. It is rare, because a drive's quota of requests
 	// applies to the whole app, and because each prune already notices missing and truncated objects in the listing.
-	// Packs are compacted just as rarely, because a database leaves unused pages in almost every pack within days.
 	checkInterval = 30 * 24 * time.Hour
 	checkedBytes  = 32 << 20
+
+	// Compaction is rare too, because a database leaves unused pages in almost every pack within days.
+	compactionInterval = 30 * 24 * time.Hour
 
 	// giveUpAfter is how long data must stay missing before a repair drops it, since a listing may omit existing objects.
 	giveUpAfter = 3 * 24 * time.Hour
@@ -50,8 +52,6 @@ var errSnapshotsLost = fmt.Errorf("%w: the drive is missing older backups, or pa
 // isDue reports whether maintenance should run again, given the time of its last run. A time far in the future
 // indicates a wrong clock and also counts as due.
 func isDue(last time.Time) bool { return time.Since(last).Abs() >= maintenanceInterval }
-
-func (s *state) checkIsDue() bool { return time.Since(s.LastCheck).Abs() >= checkInterval }
 
 // A shortage says what a backup has found no room for.
 type shortage int
@@ -86,10 +86,8 @@ func (c *call) maintain(ctx context.Context, short shortage) error {
 	if err := c.syncKeyFiles(ctx); err != nil {
 		return err
 	}
-	if damaged || c.Loss != "" || c.checkIsDue() {
-		if err := c.checkNextSubset(ctx); err != nil {
-			return err
-		}
+	if err := c.checkIfNeeded(ctx, damaged); err != nil {
+		return err
 	}
 	if damaged {
 		if err := c.forgetAndPrune(ctx, short); err != nil {
@@ -142,32 +140,47 @@ func (c *call) forgetAndPrune(ctx context.Context, short shortage) error {
 	return forgetErr
 }
 
-// prune prunes the repository, and returns the last report. It compacts packs only if the drive is full or a check is due.
+// prune prunes the repository, and returns the last report. It compacts packs only if the drive is full or a month has passed.
 func (c *call) prune(ctx context.Context, short shortage) (maintenance.PruneReport, error) {
 	switch {
 	case short != noShortage:
 		// A single prune leaves half of the free space to the next exports.
 		return c.repo.Prune(ctx, maintenance.PruneOptions{})
-	case !c.checkIsDue():
+	case time.Since(c.LastCompaction).Abs() < compactionInterval:
 		return c.repo.Prune(ctx, maintenance.PruneOptions{MaxCompaction: maintenance.NoCompaction})
 	}
 
 	for {
 		pruned, err := c.repo.Prune(ctx, maintenance.PruneOptions{MaxCompaction: compactionStep})
-		if err != nil || pruned.Rewritten == 0 || len(pruned.Problems) > 0 {
+		if err != nil || len(pruned.Problems) > 0 {
 			return pruned, err
+		}
+		if pruned.Rewritten == 0 {
+			c.LastCompaction = time.Now()
+			return pruned, c.save()
 		}
 	}
 }
 
-// checkNextSubset checks the repository, and records that it has.
-func (c *call) checkNextSubset(ctx context.Context) error {
+// checkIfNeeded checks the repository if that is due, or if data is damaged or known to be lost.
+func (c *call) checkIfNeeded(ctx context.Context, damaged bool) error {
+	switch {
+	case c.Loss != "":
+		// A loss can last for weeks, and the metadata shows whether it does.
+		return c.check(ctx, maintenance.CheckOptions{})
+	case damaged:
+		// A repair is expensive, so a second listing has to agree.
+		c.backend.invalidateListing()
+	case time.Since(c.LastCheck).Abs() < checkInterval:
+		return nil
+	}
+
 	// Each check verifies the next subset of the packs. A width of zero selects all of them.
 	subset := maintenance.Subset{From: c.CheckFrom}
 	if used := c.repo.Store.Used(); used > checkedBytes {
 		subset.Width = uint32(maintenance.FullWidth * checkedBytes / used)
 	}
-	if err := c.check(ctx, subset); err != nil {
+	if err := c.check(ctx, maintenance.CheckOptions{ReadData: true, Subset: subset}); err != nil {
 		return err
 	}
 
@@ -176,15 +189,15 @@ func (c *call) checkNextSubset(ctx context.Context) error {
 	return c.save()
 }
 
-// check verifies the metadata and the given subset of the data, and repairs what it can.
-func (c *call) check(ctx context.Context, subset maintenance.Subset) error {
-	report, err := c.repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Subset: subset})
+// check verifies the metadata and the data that o selects, and repairs what it can.
+func (c *call) check(ctx context.Context, o maintenance.CheckOptions) error {
+	report, err := c.repo.Check(ctx, o)
 	if err != nil {
 		return err
 	}
 	newLoss := false
 	if len(report.Problems) > 0 || c.Loss != "" {
-		newLoss, err = c.repair(ctx, subset)
+		newLoss, err = c.repair(ctx, o)
 		if err != nil && !newLoss {
 			return err
 		}
@@ -192,7 +205,7 @@ func (c *call) check(ctx context.Context, subset maintenance.Subset) error {
 
 	// Pruning frees nothing until lost snapshots are accepted, and a phone's user cannot be asked to bring them back,
 	// so accept the loss. Later runs will not see it, so report it now, before another step can fail. Maintenance
-	// remains due. A snapshot that is listed again within the two nights that a prune waits keeps its data.
+	// remains due. A snapshot that is listed again within the day that a prune waits keeps its data.
 	deleted, _ := c.repo.DeletedByOthers()
 	if newLoss || len(report.Rollbacks) > 0 || len(deleted) > 0 {
 		c.repo.AcceptLoss()
@@ -209,8 +222,8 @@ func (c *call) check(ctx context.Context, subset maintenance.Subset) error {
 //
 // It drops data from the snapshots once every repair for giveUpAfter has missed exactly the same chunks. While files are
 // pending, it drops nothing, because only the user may abandon those; see [Backup.RestoreFiles].
-func (c *call) repair(ctx context.Context, subset maintenance.Subset) (newLoss bool, err error) {
-	first, err := c.repo.Repair(ctx, maintenance.RepairOptions{ReadData: true, Subset: subset})
+func (c *call) repair(ctx context.Context, o maintenance.CheckOptions) (newLoss bool, err error) {
+	first, err := c.repo.Repair(ctx, maintenance.RepairOptions{ReadData: o.ReadData, Subset: o.Subset})
 	if err != nil {
 		return false, err
 	}

@@ -68,6 +68,9 @@ func (c *call) pendingSnapshot(ctx context.Context, acceptDamage bool) (*snapsho
 		return nil, err
 	}
 
+	// A later snapshot lacks the files that were deleted in between, and one short listing must not cost those.
+	mayUseLater := acceptDamage || !errors.Is(err, snapshot.ErrRollback)
+
 	var whole, later, newest *snapshot.Snapshot
 	isNewer := func(s, than *snapshot.Snapshot) bool { return than == nil || positionOf(s).after(positionOf(than)) }
 	for _, s := range all {
@@ -80,7 +83,7 @@ func (c *call) pendingSnapshot(ctx context.Context, acceptDamage bool) (*snapsho
 		if tokenOf(s) == c.Token && !s.Partial && isNewer(s, whole) {
 			whole = s
 		}
-		if tokenOf(s) == c.PendingRestore.Token && positionOf(s).after(c.PendingRestore) && isNewer(s, later) {
+		if mayUseLater && tokenOf(s) == c.PendingRestore.Token && positionOf(s).after(c.PendingRestore) && isNewer(s, later) {
 			later = s
 		}
 		if acceptDamage && isNewer(s, newest) {

@@ -3,6 +3,8 @@ package appbackup
 import (
 	"context"
 	"maps"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -186,4 +188,29 @@ func TestRestoreReportsUnlistedPendingFiles(t *testing.T) {
 			wantFiles(t, earlier, want)
 		})
 	}
+}
+
+// A user has gone back to the day before they deleted a video, and one listing omits that day's snapshot.
+func TestLaterSnapshotDoesNotReplaceUnlistedOne(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		old, key := firstPhone(t, drive, nil)
+		old.addFile("video", "beach")
+		must(t, old.backUpChat("tuesday"))
+		want, earlier := old.files(), drive.named("snapshots/")
+
+		time.Sleep(day)
+		deleted := time.Now()
+		must(t, os.Remove(filepath.Join(old.config.Files, "video")))
+		must(t, old.backUpChat("wednesday"))
+
+		p := unlockedPhone(t, drive, nil, key)
+		must(t, p.Restore(t.Context(), RestoreOptions{Before: deleted, PostponeFiles: true}))
+		drive.omit(earlier...)
+		wantCode(t, p.RestoreFiles(t.Context(), false), ErrDamaged)
+
+		drive.omit()
+		must(t, p.RestoreFiles(t.Context(), false))
+		wantFiles(t, p, want)
+	})
 }

@@ -30,11 +30,10 @@ func (b *Backup) TurnOff(ctx context.Context) error {
 	return b.locked(ctx, func() error {
 		// An unreadable state is discarded too.
 		s, err := b.loadState()
-		wasOn := err == nil && s.State == On
-		if err := b.erase(); err != nil || !wasOn {
-			return err
+		if err != nil || s.State != On {
+			return b.erase()
 		}
-		return b.saveResumption(s)
+		return errors.Join(b.saveResumption(s), b.erase())
 	})
 }
 
@@ -90,7 +89,7 @@ func (b *Backup) saveResumption(s state) error {
 
 	sealed := b.device.Seal(resumeFile, plain)
 	if err := durable.WriteFile(filepath.Join(b.config.StateDir, resumeFile), sealed, 0o600); err != nil {
-		return fmt.Errorf("the backup is off, but cannot be resumed without a restore: %w", err)
+		return fmt.Errorf("the backup cannot be resumed without a restore: %w", err)
 	}
 	return nil
 }

@@ -62,6 +62,7 @@ type state struct {
 	FirstBackup     time.Time `json:"first,omitzero"`         // time of this phone's first complete snapshot
 	LastMaintenance time.Time `json:"maintained,omitzero"`    // when maintenance last finished
 	LastCheck       time.Time `json:"checked,omitzero"`       // when the last check finished; zero if there are signs of damage
+	LastCompaction  time.Time `json:"compacted,omitzero"`     // when all packs were last compacted
 	LastVaultCheck  time.Time `json:"vault_checked,omitzero"` // when the password was last found to work
 	CheckFrom       uint32    `json:"check_from,omitzero"`    // where the next check starts reading
 
