@@ -208,7 +208,8 @@ func (a *App) saveVaultCredentials(ctx context.Context, f *PasswordOptions, m *m
 		return nil
 	}
 
-	if err := f.recovery.Save(m.VaultClient()); err != nil || !f.recovered.ForeignGuesses {
+	err := errors.Join(f.recovery.Save(m.VaultClient()), m.RecordPasswordCheck())
+	if err != nil || !f.recovered.ForeignGuesses {
 		return err
 	}
 	card, err := m.Card(ctx, renewCard)

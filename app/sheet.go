@@ -227,8 +227,9 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 			Button: "Check my card",
 		},
 		save: &ask.Question{
-			Title:  "Copy this line into your password manager",
-			Text:   "Choose one that you can open without this computer, and not from the company that stores your backups.",
+			Title: "Copy this line into your password manager",
+			Text: "Choose one that you can open without this computer, and not from the company that stores your backups. " +
+				"Also keep your login for the online storage there.",
 			Secret: []ask.Line{{Label: "Your card", Text: card.String()}},
 			Button: "I have saved it",
 		},
@@ -336,15 +337,11 @@ func (a *App) issueCardPage(
 		return chosen, err
 	}
 
-	hasOldPage := reason != "" && sheet.Replaces(m.Settings.StateDir, page.content)
 	if err := sheet.RecordCard(m.Settings.StateDir, page.content); err != nil {
 		return "", err
 	}
 
 	a.tell(ask.Done, "Your card is ready.", advice.Say(sheet.CardAdvice))
-	if hasOldPage {
-		a.suggest(advice.Say("The old card has the same code. Destroy it."))
-	}
 	return "", nil
 }
 

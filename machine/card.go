@@ -13,7 +13,6 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
-	"coffer/internal/config"
 	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/upstream"
@@ -48,16 +47,10 @@ func (m *Machine) RefreshCard(ctx context.Context, card client.Card, maxAge time
 func cardChecksum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
 
 // DisksSuffice reports whether the owner needs no copy of the card, because all targets are disks and coffer stores the card
-// on them. Any other target never gets the card, and may be all that is left after a theft. It contacts no target.
+// on them. Any other target never gets the card, and may be all that is left after a theft. It uses no network.
 func (m *Machine) DisksSuffice(card client.Card) bool {
-	isRemote := func(t *Target) bool {
-		if t.URL != "" || t.Disk != "" {
-			return t.URL != ""
-		}
-		share, _ := config.ShareOf(t.Path)
-		return share.Remote()
-	}
 	holds := func(t *Target) bool { return t.State().CardChecksum == cardChecksum(card) }
+	isRemote := func(t *Target) bool { return !holds(t) && !IsLocal(t.Target) }
 	return !m.Settings.Vault.SeparateCard && slices.ContainsFunc(m.Targets(), holds) && !slices.ContainsFunc(m.Targets(), isRemote)
 }
 

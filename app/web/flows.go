@@ -97,7 +97,7 @@ type alertingFrontend struct {
 func (f *alertingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	f.checkTargets()
 	if len(s.Papers)+len(s.Secret) > 0 {
-		f.reportSecret(cmp.Or(f.offer.Secret, "Your key") + " was shown")
+		f.reportSecret(cmp.Or(f.offer.Secret, "Your recovery sheet") + " was shown")
 	}
 
 	answer, err := f.Frontend.Ask(ctx, s)

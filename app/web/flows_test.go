@@ -130,10 +130,10 @@ func TestFlowsInService(t *testing.T) {
 		u.start("key print")
 		s.checkCalls(t)
 		u.answer("yes")
-		s.checkCalls(t, "Your key was shown in a browser")
+		s.checkCalls(t, "Your recovery sheet was shown in a browser")
 		u.answer()
 		u.answer()
-		s.checkCalls(t, "Your key was shown in a browser")
+		s.checkCalls(t, "Your recovery sheet was shown in a browser")
 	})
 
 	inBubble(t, "a saved secret causes an alert", func(t *testing.T) {

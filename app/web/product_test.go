@@ -344,7 +344,7 @@ func TestOfferedFlows(t *testing.T) {
 		u.cancel()
 	}
 
-	const alert = "Your key was shown in a browser"
+	const alert = "Your recovery sheet was shown in a browser"
 	testuser.Eventually(t, "the webhook", func() bool { return len(messages) > 0 })
 	want := regexp.MustCompile(alert + ` today \d\d:\d\d\. If that was not you: coffer key replace$`)
 	if got := <-messages; !want.MatchString(got) {

@@ -33,7 +33,7 @@ type Offer struct {
 	// ForArg replaces Flow if the flow needs the first argument of its action, such as a path or the name of a target.
 	ForArg func(arg string) Flow
 
-	// Secret is the subject of the sentence "… was shown in a browser". The default is "Your key".
+	// Secret is the subject of the sentence "… was shown in a browser". The default is "Your recovery sheet".
 	Secret string
 
 	// Remedy tells the owner what to do if someone else has seen that secret. The default is to replace the key.

@@ -129,12 +129,7 @@ func (p Page) Number() string {
 func (p Page) Text(settings *config.Settings) Text {
 	s := Text{Host: settings.Host, Date: time.Now(), Number: p.Number(), Download: coffer.Address}
 	for _, t := range settings.Targets {
-		s.Targets = append(s.Targets, TargetText{
-			Text:    Describe(t),
-			OnDisk:  t.Disk != "",
-			Remote:  t.URL != "",
-			InVault: t.AccessKeyFile != "",
-		})
+		s.Targets = append(s.Targets, TargetText{Text: Describe(t), OnDisk: t.Disk != "", Remote: t.URL != ""})
 	}
 	s.Servers = slices.Clone(p.Servers)
 	return s

@@ -26,10 +26,9 @@ type Text struct {
 
 // TargetText describes a target on a printed page.
 type TargetText struct {
-	Text    string // such as `The disk "Backup", folder coffer`, or an address
-	OnDisk  bool
-	Remote  bool // it needs a login
-	InVault bool // the vault returns this login together with the key
+	Text   string // such as `The disk "Backup", folder coffer`, or an address
+	OnDisk bool
+	Remote bool // it needs a login
 }
 
 const (
@@ -67,7 +66,7 @@ func (t Text) KeyPDF(key seal.Key) ([]byte, error) {
 		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
 			"Never give it to anyone who asks for it, and do not take a photo.")
 
-		t.drawTargets(p, "The key alone", func(target TargetText) bool { return target.Remote })
+		t.drawTargets(p)
 		t.drawSteps(p, "Then choose “My recovery sheet” and type the four lines.")
 		if slices.ContainsFunc(t.Targets, func(target TargetText) bool { return target.OnDisk }) {
 			p.text("Without coffer: if the folder on the disk has a file “Open the photos”, double-click that file.")
@@ -95,7 +94,7 @@ func (t Text) CardPDF(code string) ([]byte, error) {
 		}
 		p.text("You need this card together with your password, which you should not write on it. " + CardAdvice)
 
-		t.drawTargets(p, "Card and password", func(target TargetText) bool { return target.Remote && !target.InVault })
+		t.drawTargets(p)
 		t.drawSteps(p, "Then choose “A card and a password”.")
 	})
 }
@@ -151,9 +150,9 @@ func (t Text) draw(body func(sheetWriter), size float64) sheetWriter {
 	return p
 }
 
-// drawTargets draws the list of backup targets. A target that needs a login gets the warning "<secret> cannot reach
-// this place", where <secret> is a phrase such as "The key alone". A blank follows, for noting where the login is kept.
-func (t Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetText) bool) {
+// drawTargets draws the list of backup targets. Each remote one gets a blank for noting where its login is kept, because
+// even the vault does not store every login.
+func (t Text) drawTargets(p sheetWriter) {
 	p.head("Your backups")
 	for _, target := range t.Targets {
 		// The owner may have to type an address, so l, I and 1 must differ.
@@ -162,8 +161,8 @@ func (t Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetTe
 			font = sheetMono
 		}
 		p.write(font, "B", p.size, 0, target.Text)
-		if needsLogin(target) {
-			p.fillIn(secret + " cannot reach this place. My login for it is kept:")
+		if target.Remote {
+			p.fillIn("You may need a login to reach this place. Mine is kept:")
 		}
 		p.Ln(p.size * 0.2)
 	}

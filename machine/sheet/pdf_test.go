@@ -22,7 +22,7 @@ func typicalSheet() Text {
 		Host: "Jürgens-laptop", Date: time.Date(2026, 11, 25, 4, 0, 0, 0, time.UTC), Number: "042917",
 		Targets: []TargetText{
 			{Text: `The disk "Backup", folder coffer`, OnDisk: true},
-			{Text: "https://s3.example.org/anna-backups", Remote: true, InVault: true},
+			{Text: "https://s3.example.org/anna-backups", Remote: true},
 			{Text: "sftp://anna@nas.example.org/backups", Remote: true},
 		},
 		Servers: []Server{
@@ -67,7 +67,7 @@ func TestSheet(t *testing.T) {
 	lines := keyring.Paper(key)
 	hasAll(t, text, lines[:]...)
 	hasAll(t, text, "coffer recovery sheet", s.Host, "25 November 2026", "042 917", "install coffer, open it",
-		"Get my files back", "Open the photos", s.Targets[0].Text+s.Targets[1].Text+"The key alone cannot reach this place")
+		"Get my files back", "Open the photos", s.Targets[0].Text+s.Targets[1].Text+"You may need a login")
 	if strings.Count(text, "\f") != 1 || strings.Contains(text, s.Servers[0].Address) {
 		t.Errorf("the key must have one page of its own:\n%s", text)
 	}
@@ -87,7 +87,7 @@ func TestCardPage(t *testing.T) {
 
 	hasAll(t, text, testCode, "Anna's server anna.example.org", "Ben's server 203.0.113.7:7443", "Server cleo.example.org",
 		"Type all addresses", "install coffer from "+s.Download, "042 917",
-		s.Targets[1].Text+s.Targets[2].Text+"Card and password cannot reach this place")
+		s.Targets[1].Text+"You may need a login", s.Targets[2].Text+"You may need a login")
 }
 
 // Long names, many targets and seven servers fit on one page. More targets get more pages, and none is dropped.

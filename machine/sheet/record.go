@@ -63,12 +63,11 @@ func RecordCard(dir string, page Page) error {
 	return updateRecord(dir, func(p *Printed) { p.Card = page })
 }
 
-// Replaces reports whether the secret on this page has been printed before, according to the state directory dir. If
-// so, the owner should destroy the old printout, because its secret remains valid.
+// Replaces reports whether the key on this page has been printed before, according to the state directory dir. If
+// so, the owner should destroy the old printout, because it still opens the backups.
 func Replaces(dir string, page Page) bool {
 	printed, _ := recordIn(dir).Read()
-	onlyOnDisk := len(printed.Card.Servers) == 0
-	return printed.key(page.ID).ID != "" || (printed.Card.ID == page.ID && !onlyOnDisk)
+	return printed.key(page.ID).ID != ""
 }
 
 // knownCard returns m's card (the code and addresses for password recovery) and its servers. It returns false if the
@@ -131,7 +130,7 @@ func Problems(m *machine.Machine) problem.List {
 	reason := cmp.Or(r.Key, r.Card)
 	if r.Card == NewCard {
 		reason = NewCard
-		p.Hint = advice.Say("The card is a code without which your password cannot open an online backup.").
+		p.Hint = advice.Say("The card is a code that you need together with your password.").
 			Do("Print or save your card", action.PrintSheet)
 	}
 	if !r.Missing && reason == "" {

@@ -117,8 +117,8 @@ func runWebFlows(alice *machine) {
 		post flow 'value=~/second'
 		coffer backup docs
 		coffer target remove second
-		curl -sS -b cookies "${root}activity" | grep -o 'Your key was shown in a browser'`)
-	for _, want := range []string{"application/pdf", "<h1>Stopped", "<h1>Backups now also go to", "Your key was shown"} {
+		curl -sS -b cookies "${root}activity" | grep -o 'Your recovery sheet was shown in a browser'`)
+	for _, want := range []string{"application/pdf", "<h1>Stopped", "<h1>Backups now also go to", "Your recovery sheet was shown"} {
 		if !strings.Contains(said, want) {
 			alice.T.Errorf("no %q in\n%s", want, said)
 		}
