@@ -82,6 +82,12 @@ func mountPointOf(f config.Folder) string {
 	return dir
 }
 
+// isUnmounted reports whether a former result of [mountPointOf] has no disk now. A desktop removes that directory, whereas
+// one from fstab stays.
+func isUnmounted(mountPoint string, missing func(path string) bool) bool {
+	return mountPoint != "" && (missing(mountPoint) || mountPointOf(config.Folder{Path: mountPoint}) != mountPoint)
+}
+
 // run sets up the watches, unblocks the folder's jobs, and handles events until ctx is done. For a scan-only folder
 // it returns as soon as the jobs are unblocked.
 func (f *folder) run(ctx context.Context) {

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,6 +18,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/ignore"
 	"coffer/internal/notify"
 	"coffer/internal/problem"
 	"coffer/machine"
@@ -411,7 +413,7 @@ func busyProblem(f *FolderStatus, now time.Time) problem.Problem {
 	// If the database is in a subfolder, suggest a separate backup of it. Then the app stops only for this backup.
 	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) && runtime.GOOS == "linux" {
 		separate := action.AddWithHooks.For(dir, "systemctl stop APP", "systemctl start APP")
-		exclude := action.ExcludeIn.For(f.Path, path.Join("/", dir[len(f.Path):]))
+		exclude := action.ExcludeIn.For(f.Path, ignore.Literal(f.Path, strings.TrimPrefix(dir[len(f.Path):], "/")))
 		p.Hint = advice.Do("Stop its app for a moment each night", separate).Do("Then", exclude)
 	}
 	return p
@@ -503,7 +505,7 @@ func (d *Daemon) notifyInfo(text string) {
 }
 
 // Alert warns the owner of a security-sensitive action, in case someone else performed it. It publishes an event and
-// notifies every channel. The first argument describes the action, as in "Your key was shown in a browser". Both
+// notifies every channel. The first argument describes the action, as in "Your recovery sheet was shown in a browser". Both
 // arguments are sent unredacted, so they must not contain private names, such as those of files.
 func (d *Daemon) Alert(what string, hint advice.Hint) {
 	now := time.Now()

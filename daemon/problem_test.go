@@ -220,6 +220,21 @@ func TestUnpluggedFolderIsReportedAfterAMonth(t *testing.T) {
 	})
 }
 
+// Only a good verdict reaches the user's monitor, which would otherwise report an outage.
+func TestUnpluggedFolderLeavesOthersGood(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var unplugged atomic.Bool
+		documents := testFolder("documents")
+		missing := func(path string) bool { return unplugged.Load() && path != documents.Path }
+		b := startFixture(t, state, func(_ fixture, c *setup) { c.missing = missing }, testFolder("archive"), documents)
+		time.Sleep(time.Minute)
+		unplugged.Store(true)
+
+		time.Sleep(2 * time.Hour)
+		wantHeadline(t, b, "ok", "Everything that is plugged in is backed up")
+	})
+}
+
 func TestWarningAboutRotatingDiskIsSentOnce(t *testing.T) {
 	warning := problem.Problem{ID: "disk", Target: "Offsite", Severity: problem.Warning, Timing: problem.Timing{Once: true}}
 	var s state

@@ -36,7 +36,7 @@ func RecordedStatus(m *machine.Machine, others problem.List) Status {
 		status := folderStatus(f.Folder, records)
 		status.Watch.Mode = "off"
 		status.Missing = f.OnDisk() && missing(f.Path)
-		status.Unplugged = status.Missing && status.mountPoint != "" && missing(status.mountPoint)
+		status.Unplugged = status.Missing && isUnmounted(status.mountPoint, missing)
 		st.Folders = append(st.Folders, status)
 	}
 

@@ -58,7 +58,7 @@ type FolderStatus struct {
 	Missing    bool        `json:"missing"`    // it does not exist on this machine
 	Watch      WatchStatus `json:"watch"`
 
-	// Unplugged means that the folder is missing together with the mount point of its disk.
+	// Unplugged means that the folder is missing because its disk is not mounted.
 	Unplugged bool `json:"unplugged,omitempty"`
 
 	// InCloud is the number of files that are not backed up, because they exist only in the cloud.
@@ -249,7 +249,7 @@ func (f *folder) status(jobs []*job) FolderStatus {
 
 	s := folderStatus(f.config.Folder, records)
 	s.Missing = f.missing()
-	s.Unplugged = s.Missing && s.mountPoint != "" && f.daemon.config.missing(s.mountPoint)
+	s.Unplugged = s.Missing && isUnmounted(s.mountPoint, f.daemon.config.missing)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	s.Watch, s.afterError = f.watch, f.afterError

@@ -174,12 +174,16 @@ func idleHeadline(st *Status, now time.Time) Headline {
 			Hint: advice.Say("coffer saves such files after you close their programs.")}
 	}
 
-	if len(unplugged) > 0 {
-		text := fmt.Sprintf("The disk of %s is not plugged in", human.And(unplugged))
-		return Headline{State: "waiting", Text: text, Detail: "but everything else is backed up", Hint: plugInSourceHint}
-	}
-
+	// An archive disk is away for weeks, during which a monitor must keep hearing about the other folders.
 	h := Headline{State: "ok", Text: "Everything is backed up", Detail: human.Ago(oldest, now)}
+	if len(unplugged) > 0 {
+		away := fmt.Sprintf("disk of %s is not plugged in", human.And(unplugged))
+		if len(unplugged) == len(st.Folders) {
+			return Headline{State: "waiting", Text: "The " + away, Hint: plugInSourceHint}
+		}
+		h.Text = "Everything that is plugged in is backed up"
+		h.Detail += "; the " + away
+	}
 	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAnyBackup() }); i >= 0 {
 		// After a recovery, it has the backups of the old machine, so do not call it empty.
 		t := &st.Targets[i]

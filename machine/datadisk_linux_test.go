@@ -44,7 +44,9 @@ func TestFolderOnUnpluggedDisk(t *testing.T) {
 
 	p.Sh("rm -r " + mount + "/photos")
 	p.WantOutput("is missing on this computer", cli.ExitFailed, "status")
-	p.Sh("umount " + mount + "; rmdir " + mount)
+	p.Sh("umount " + mount)
+	p.WantOutput("not plugged in", cli.ExitFailed, "status")
+	p.Sh("rmdir " + mount)
 	p.WantOutput("not plugged in", cli.ExitFailed, "status")
 	p.WantOutput("plug the disk in", cli.ExitFailed, "backup")
 }
