@@ -75,7 +75,7 @@ var causes = []struct {
 		advice.Do("The paper key still opens the backups", action.Recover.With(action.PaperKey("FILE")))},
 	{client.ErrKeyLost, KeyDestroyed,
 		advice.Do("The paper key still opens the backups", action.Recover.With(action.PaperKey("FILE")))},
-	{client.ErrOffline, VaultOffline, advice.Say("Try again later, or use the paper key.")},
+	{client.ErrOffline, VaultOffline, advice.Say("Try again later. To open your backups, you can also use the paper key.")},
 	{client.ErrUnknownCard, WrongKey, advice.Say("Compare the line with your card. No try was counted.")},
 	{client.ErrOldCard, WrongKey, advice.Say("Use the newer card, or the paper key. No try was counted.")},
 	{client.ErrNoPassword, Failed, advice.Do("", action.SetPassword)},
@@ -146,7 +146,7 @@ func Explain(err error) (cause Cause, remedy advice.Hint) {
 	case wrongPassword:
 		cause = WrongKey
 	case is[*client.QuorumError](err):
-		cause, remedy = VaultOffline, advice.Say("Try again later, or use the paper key.")
+		cause, remedy = VaultOffline, advice.Say("Try again later. To open your backups, you can also use the paper key.")
 	case is[*config.Error](err):
 		cause, remedy = BadSettings, advice.Do("", action.Shell("man coffer.toml"))
 	default:

@@ -53,7 +53,7 @@ type RoomChoice struct {
 	Loss        *room.Loss `json:"loss,omitempty"`    // only if it is not recommended
 }
 
-const notEnough = "This alone is not enough."
+const notEnough = "This alone may not be enough."
 
 // MakeRoom shows what takes up the space on a target and the ways to free some. In interactive mode, it also lets the
 // user choose one of those ways and carries it out. The target's name may be empty.
@@ -83,7 +83,7 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 		summary += fmt.Sprintf(" It has %s free.", human.Size(survey.Free))
 	}
 	if survey.Shortfall > 0 {
-		summary += fmt.Sprintf(" The files that did not fit need about %s more.", human.Size(survey.Shortfall))
+		summary += fmt.Sprintf(" The files that did not fit need up to %s more.", human.Size(survey.Shortfall))
 	}
 	if setup.SharesDisk(t) {
 		summary += " Other backups share this disk, and their owners can make room, too."
@@ -316,7 +316,7 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 			choice.Icon = "folder"
 		}
 		if c.NotEnough {
-			choice.Name += " (not enough)"
+			choice.Name += " (may not be enough)"
 		}
 		if c.Kind == room.Expired {
 			choice.Detail += " This starts at once."

@@ -309,17 +309,25 @@ func (a *App) removeTarget(ctx context.Context, m *machine.Machine, name string,
 	return errors.Join(err, a.offerSheet(ctx, sheet.Check(m)))
 }
 
-// describeOnlyOn says what only t can restore, or that this is unknown. It is empty if the other targets have everything.
+// describeOnlyOn says what only t can restore, or that this is unknown. It is empty if the other targets have all files of
+// this machine, and t has no backups of others.
 func describeOnlyOn(ctx context.Context, t *machine.Target) (lines advice.Hint) {
+	var others int
 	loss, unread, err := room.AssessRemoval(ctx, t)
+	if err == nil {
+		others, err = room.CountOthers(ctx, t)
+	}
 	if err != nil {
 		return advice.Sayf("It is not known what only %q can restore: %v.", t.Name, t.Explain(err))
 	}
+	if others > 0 {
+		lines = advice.Sayf("%q has %s of other computers, which your other targets may lack.", t.Name, human.Count(others, "backup"))
+	}
 	if !loss.Any() {
-		return nil
+		return lines
 	}
 
-	lines = advice.Sayf("Only %q can restore:", t.Name)
+	lines = lines.Say(fmt.Sprintf("Only %q can restore:", t.Name))
 	for _, item := range listLoss(loss) {
 		lines = lines.Say(item)
 	}

@@ -341,8 +341,8 @@ func FullHint(name ...string) advice.Hint {
 // MissingFolderHint is the remedy for a target whose folder does not exist. The folder was deleted, or its disk or share
 // is not connected.
 func MissingFolderHint(target, path string) advice.Hint {
-	return advice.Do("Connect the disk or share of "+path+". If the folder was deleted",
-		action.RemoveTarget.For(target)).Say(report.KeepUnpluggedAdvice)
+	return advice.Say("Connect the disk or share of "+path+".").
+		Do("If the folder was deleted", action.RemoveTarget.For(target)).Say(report.KeepUnpluggedAdvice)
 }
 
 // Unplugged reports whether the target is a disk that is not mounted.

@@ -19,7 +19,7 @@ replaced computer, or a large file or folder. For those, coffer shows which file
 then no longer restore, and asks.
 
 If the target is full, coffer says how much space is missing, offers to exclude what did not fit,
-and marks the choices that are not enough.
+and marks the choices that may not be enough.
 
 When run without a terminal, it only prints the command for each choice.`,
 		Example: "  coffer room",

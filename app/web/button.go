@@ -63,7 +63,7 @@ func linkButton(a action.Action) button {
 		return button{Text: "Show the activity", Link: "/activity"}
 	case a.Is(action.ListUnreadable):
 		return button{Text: "See which", Link: "/activity"}
-	case a.Is(action.Restore):
+	case a.Is(action.Restore), a.Is(action.Restore.With(action.To("DIR"))):
 		return button{Text: "Show the files", Link: link("/files", "path", path)}
 	case a.Is(action.Find) && path != "":
 		return button{Text: "Find it", Link: link("/files", "find", filepath.Base(path))}

@@ -40,7 +40,7 @@ func Locks(m *machine.Machine) (f problem.List) {
 		last := &f[len(f)-1]
 		last.Target = t.Name
 		if known && t.State().ConfirmedLock.MinIO {
-			last.Text += " " + machine.MinIOCaveat
+			last.Text += ". " + machine.MinIOCaveat
 		}
 	}
 	return f

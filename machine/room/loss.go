@@ -106,6 +106,12 @@ func AssessRemoval(ctx context.Context, t *machine.Target) (loss Loss, unread []
 	return loss, unread, nil
 }
 
+// CountOthers returns how many snapshots on t belong to other machines, as imported ones do. [AssessRemoval] ignores them.
+func CountOthers(ctx context.Context, t *machine.Target) (int, error) {
+	all, err := takeInventory(ctx, t)
+	return len(slices.DeleteFunc(all, func(s storedSnapshot) bool { return s.own || !s.retained })), err
+}
+
 // connectTimeout keeps a dead server from delaying its own removal.
 const connectTimeout = 10 * time.Second
 

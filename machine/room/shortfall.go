@@ -58,7 +58,7 @@ func (a *Analysis) addShortfall(ctx context.Context, t *machine.Target) {
 }
 
 // mergeDirectories replaces several paths in sizes with their directory if it has no other entries, as with a new album.
-// It also does so for an album that has fitted in part, whose files are too many to offer one by one.
+// It also does so for an album of which less than half has fitted, whose files are too many to offer one by one.
 func mergeDirectories(sizes map[string]int64, isSource func(string) bool) {
 	for before := -1; before != len(sizes); {
 		before = len(sizes)
@@ -71,7 +71,7 @@ func mergeDirectories(sizes map[string]int64, isSource func(string) bool) {
 		for dir, paths := range byDir {
 			entries, err := os.ReadDir(dir)
 			whole := len(paths) == len(entries) && len(paths) > 1
-			partOfAlbum := len(paths) >= 10 && !slices.ContainsFunc(entries, os.DirEntry.IsDir)
+			partOfAlbum := len(paths) >= 10 && 2*len(paths) > len(entries) && !slices.ContainsFunc(entries, os.DirEntry.IsDir)
 			if err != nil || isSource(dir) || (!whole && !partOfAlbum) {
 				continue
 			}

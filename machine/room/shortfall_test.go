@@ -23,8 +23,19 @@ func TestAlbumThatFittedInPartIsOfferedWhole(t *testing.T) {
 		}
 	}
 
+	// Excluding the camera's folder would drop far more saved photos than new ones.
+	want := map[string]int64{video: 50, filepath.Join(home, "Rome"): 40}
+	for i := range 30 {
+		name := fmt.Sprint("Camera/", i)
+		testfiles.Write(t, home, name, "")
+		if i < 10 {
+			sizes[filepath.Join(home, name)] = 2
+			want[filepath.Join(home, name)] = 2
+		}
+	}
+
 	mergeDirectories(sizes, func(path string) bool { return path == home })
-	if want := (map[string]int64{video: 50, filepath.Join(home, "Rome"): 40}); !maps.Equal(sizes, want) {
+	if !maps.Equal(sizes, want) {
 		t.Errorf("got %v, want %v", sizes, want)
 	}
 }
