@@ -78,7 +78,7 @@ var (
 
 // bucketInHostHint returns advice if the address of a bucket that does not work seems to have the bucket in its host name.
 func bucketInHostHint(address string) advice.Hint {
-	const text = "The host name seems to contain the bucket, which belongs in the path: "
+	const text = "If the host name contains the bucket, move that into the path: "
 	switch {
 	case virtualHost.MatchString(address):
 		return advice.Say(text + virtualHost.ReplaceAllString(address, "$1$3/$2"))

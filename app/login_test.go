@@ -110,3 +110,22 @@ func TestPasswordOpensPrivateBucket(t *testing.T) {
 	next.MustRecover(card, nil, "--ca-file", ca)
 	next.WantTestFile()
 }
+
+// The settings name a CA file that was lost with the old computer.
+func TestRecoveryReplacesLostCA(t *testing.T) {
+	need.Slow(t)
+	server := testminio.Start(t)
+	address, ca := privateBucket(t, server)
+	old := clitest.NewSetUpUser(t)
+	old.Env = append(old.Env, server.Env()...)
+	old.Coffer(cli.ExitOK, "target", "add", address, "--ca-file", ca)
+	old.Sh("cp $(find . -name 'ca-*.pem') ca.pem; rm $(find . -name 'ca-*.pem')")
+	old.Sh(fmt.Sprintf(`sed -i 's|^ca_file.*|ca_file = "%s"|' %s`, old.Path("ca.pem"), old.Open().File))
+	old.SaveLetter("first")
+	old.Sh("rm ca.pem")
+
+	next := clitest.NewUser(t)
+	next.Env = append(next.Env, server.Env()...)
+	next.Coffer(cli.ExitOK, "recover", "--yes", "--target", old.Path("target"), "--paper-key", old.Home+".key", "--ca-file", ca)
+	next.WantOutput(`"pail"`, cli.ExitOK, "backup")
+}

@@ -390,11 +390,11 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 		return machine.SaveAccessKeys(a.ConfigFile, t, access, secret)
 	}
 
+	if errors.Is(err, upstream.ErrDenied) {
+		return errhint.Advise(upstream.ErrDenied, advice.Say("Check the access key and the secret key.").Then(bucketInHostHint(t.URL)))
+	}
 	if hint := bucketInHostHint(t.URL); err != nil && hint != nil {
 		return errhint.Advise(fmt.Errorf("coffer cannot use %s: %w", t.URL, err), hint.Then(errhint.Of(err)))
-	}
-	if errors.Is(err, upstream.ErrDenied) {
-		return errhint.With(upstream.ErrDenied, "Check the access key and the secret key.")
 	}
 	if errors.Is(err, s3.ErrNoBucket) {
 		at, _ := t.Location() // the request was sent there

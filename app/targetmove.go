@@ -204,12 +204,17 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 		return nil, err
 	}
 
+	// The old target must stay until the service can back up to the new one.
+	again := advice.Do("To continue", action.MoveTarget.For(from.Name, to.Name))
+	if gaps := a.testServiceLogins(ctx, to); len(gaps) > 0 {
+		return nil, a.reportOutcome("", moveUnfinished, gaps, again...)
+	}
+
 	meter := a.meter(to.Name)
 	copied, err := catalog.CopyTarget(ctx, from, to, meter.Update)
 	to.Parity().Protect(ctx)
 	meter.Stop()
 
-	again := advice.Do("To continue", action.MoveTarget.For(from.Name, to.Name))
 	if ctx.Err() != nil {
 		a.tell(ask.Warning, "The move is not finished, so both places stay in use.", again)
 		return nil, ctx.Err()

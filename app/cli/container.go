@@ -42,6 +42,7 @@ COFFER_TARGETS, the service uses the settings stored in the volume.
 If the volume is empty and the targets contain backups, the container resumes from them. In that
 case it refuses to start if any target is empty, since its disk may not be mounted.`
 
+	c.addLoginFlags(cmd)
 	var empty []string
 	cmd.Flags().StringArrayVar(&empty, "empty", nil,
 		"confirm that this `TARGET` is lost or new, initialize the volume and exit")

@@ -35,7 +35,7 @@ func (c *Client) TestTarget(ctx context.Context, t config.Target, full bool) (pr
 	maps.DeleteFunc(lacking, func(name, digest string) bool { return test.Variables[name] == digest })
 	for i, p := range test.Results {
 		if p.Kind == checkup.KindTarget && p.Severity == problem.Error && len(lacking) > 0 {
-			test.Results[i].Hint = variablesHint(lacking).Then(p.Hint)
+			test.Results[i].Hint = p.Hint.Then(variablesHint(lacking))
 		}
 	}
 	return test.Results, nil
@@ -100,6 +100,9 @@ func describeVariables(variables map[string]string) string {
 // variablesHint says how to give the service the variables that it lacks.
 func variablesHint(lacking map[string]string) advice.Hint {
 	hint := advice.Sayf("The service does not have this shell's %s.", describeVariables(lacking))
+	if lacking["SSH_AUTH_SOCK"] != "" || lacking["AWS_SESSION_TOKEN"] != "" {
+		hint = hint.Say("It needs a login that outlasts your session.")
+	}
 	if !hasSystemd() {
 		return hint.Say("Set what it needs in the environment that starts it.")
 	}

@@ -67,9 +67,10 @@ func checkServiceLogin(b *systemdMachine, alice *machine) {
 	wantSaid(alice.Machine, shell+"coffer setup --yes --folder docs --target sftp:127.0.0.1:nas --paper-key paper.key || echo status $?",
 		lacks, "systemctl --user edit coffer", "status 3")
 	wantSaid(alice.Machine, shell+"coffer target add sftp:127.0.0.1:second || echo status $?", lacks, "status 3")
+	wantSaid(alice.Machine, shell+"coffer target move second sftp:127.0.0.1:third || echo status $?", lacks, "both places stay in use")
 	wantSaid(alice.Machine, shell+"coffer status --full || echo status $?", lacks, "status 1")
 
-	wantSaid(alice.Machine, `coffer target remove second
+	wantSaid(alice.Machine, `coffer target remove second; coffer target remove third
 		echo SSH_AUTH_SOCK=$HOME/agent >variables
 		mkdir -p .config/systemd/user/coffer.service.d
 		printf '[Service]\nEnvironmentFile=%s\n' ~/variables >.config/systemd/user/coffer.service.d/override.conf

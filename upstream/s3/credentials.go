@@ -69,7 +69,7 @@ func (p *profile) RetrieveWithCredContext(c *credentials.CredContext) (credentia
 
 	// The parser's error is left out, because it may quote a line with a secret.
 	err = fmt.Errorf("%w in the settings or AWS_ACCESS_KEY_ID, and no usable profile in %s", ErrNoAccessKey, p.Filename)
-	return key, errhint.With(err, "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
+	return key, errhint.With(err, "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use the role of this cloud server with --iam.")
 }
 
 // role is the credentials provider for the role of a cloud server, container or pod.
