@@ -458,6 +458,7 @@ func (a *App) recoverContainer(
 		a.warn("%s", gap.Text)
 	}
 	a.note("The volume was empty, so the settings come from the last backup.")
+	a.suggestJoiningVault(m)
 
 	for _, location := range empty {
 		if err := a.recreateTarget(ctx, targetIn(m, location)); err != nil {

@@ -132,6 +132,7 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSe
 	installation, failed := a.resumeAfterRecovery(ctx, m, f, s)
 
 	a.tellProblems(checkup.Unapproved(m))
+	a.warnOfBranches(s)
 
 	gaps := slices.Concat(s.gaps(), restored.gaps, reconnect(ctx, m, source))
 	if restored.folders == 0 {
@@ -140,6 +141,14 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSe
 	err = errors.Join(failed, a.reportRecovery(restored, gaps))
 	a.adviseOnTheft(m, f, s)
 	return &RecoverResult{Outcome: outcomeFromError(err), Installation: installation, Notes: restored.notes}, err
+}
+
+// suggestJoiningVault tells someone who has recovered with the paper key that nothing maintains their password.
+func (a *App) suggestJoiningVault(m *machine.Machine) {
+	if m.Ring.Profile().Has(keyring.MethodPassword) && !m.VaultClient().Joined() {
+		a.suggest(advice.Say("This computer does not maintain your password yet, because it does not know your vault.").
+			Do("Get a friend's invitation or your server's pairing code, and type it here", action.JoinVault))
+	}
 }
 
 // reconnect logs in to the named target again, because a restored file such as ~/.ssh/config may have changed how it is
@@ -276,10 +285,7 @@ func (a *App) resumeAfterRecovery(
 	}
 
 	a.noteFullDiskAccess()
-	if m.Ring.Profile().Has(keyring.MethodPassword) && !m.VaultClient().Joined() {
-		a.suggest(advice.Say("This computer does not maintain your password yet, because it does not know your vault.").
-			Do("Get a friend's invitation or your server's pairing code, and type it here", action.JoinVault))
-	}
+	a.suggestJoiningVault(m)
 	if m.Settings.S3.Listen != "" {
 		a.suggest(advice.Do("To continue with the objects of its S3 endpoint", action.EnableEndpoint.KeepSudo()))
 	}

@@ -102,9 +102,6 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 	}
 	choose := func(ctx context.Context) (err error) {
 		s.chosen, err = a.chooseMachine(ctx, s, f)
-		if err == nil && !a.readOnly {
-			a.warnOfBranches(s)
-		}
 		return err
 	}
 

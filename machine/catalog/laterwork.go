@@ -479,13 +479,15 @@ func (r *RestoreResult) countLaterWork(written map[string]string) {
 
 	for _, dir := range slices.DeleteFunc(slices.Compact(dirs), func(dir string) bool { return !disk.Exists(dir) }) {
 		r.LaterWork.Folders = append(r.LaterWork.Folders, dir)
+		var unread error
 		err := filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() {
 				r.LaterWork.Files++
 			}
-			return err
+			unread = cmp.Or(unread, err)
+			return nil
 		})
-		if err != nil {
+		if err := cmp.Or(err, unread); err != nil {
 			text := fmt.Sprintf("There may be more later work than coffer could count: %v.", err)
 			r.Notes = append(r.Notes, report.Gap{Kind: report.Failed, Text: text})
 		}
