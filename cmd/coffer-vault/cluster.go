@@ -234,7 +234,8 @@ func (a *admin) invite() *cobra.Command {
 		Use:   "invite NAME",
 		Short: "Print an invitation that lets a computer use the cluster",
 		Long: `Print an invitation for "coffer friends join". It lets one person protect their password with this
-cluster, and gives them no vote. The users of an app need no invitation.`,
+cluster, and gives them no vote. Send it privately, because anyone can use it for 31 days. The
+users of an app need no invitation.`,
 		Args: func(c *cobra.Command, args []string) error { return usageError(c, cobra.ExactArgs(1)(c, args)) },
 		RunE: func(c *cobra.Command, args []string) error {
 			invitation, err := cluster.Invite(c.Context(), a.keys, args[0])
