@@ -30,7 +30,7 @@ import (
 var (
 	storyFlag    = flag.String("story", "", "TestStories replays only this story, and prints what coffer says")
 	seedFlag     = flag.Uint64("story.seed", 1, "the first seed of TestStories")
-	seedsFlag    = flag.Int("story.seeds", 0, "the number of seeds of TestStories (default 100, or 4 with -short)")
+	seedsFlag    = flag.Int("story.seeds", 0, "the number of seeds of TestStories (default 100, or 1 with -short)")
 	vaultFlag    = flag.Bool("story.vault", false, "each story of TestStories uses the vault, and not one of ten")
 	sheetFlag    = flag.Bool("story.sheet", false, "each story of TestStories has an epilogue about the recovery sheet")
 	oftenFlag    = flag.String("story.often", "", "verbs, separated by spaces, that each story of TestStories may use")
