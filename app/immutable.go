@@ -16,7 +16,6 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
@@ -162,13 +161,6 @@ func (a *App) lockAll(ctx context.Context, t *machine.Target) error {
 // supplyAccessKey fills in missing S3 credentials for the bucket t during a recovery, and reports whether it found any.
 // It prompts for them or, in non-interactive mode, reads the environment. Answers are cached in f.
 func (a *App) supplyAccessKey(ctx context.Context, f *RecoverOptions, t *config.Target) (supplied bool, err error) {
-	// The bucket's CA may have been lost with the old computer.
-	if path, err := config.Expand(filepath.Dir(a.ConfigFile), t.CAFile); t.CAFile != "" && (err != nil || !disk.Exists(path)) {
-		if err := a.applyCA(t); err != nil {
-			return false, err
-		}
-	}
-
 	keys, answered := f.accessKeys[t.URL]
 	if !answered {
 		if keys, err = a.askMissingKey(ctx, f, *t); err != nil {

@@ -22,10 +22,4 @@ func TestImportFromRestic(t *testing.T) {
 	if got := p.Read("docs/letter"); got != "Dear Anna," {
 		t.Errorf("the letter contains %q", got)
 	}
-
-	// A new target gets no history, which includes that of other computers.
-	p.Sh(restic + " backup --host attic ~/docs")
-	p.Coffer(cli.ExitOK, "import", "old")
-	p.AddSecondTarget()
-	p.WantOutput("1 backup of other computers", cli.ExitOK, "target", "remove", "target")
 }

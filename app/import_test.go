@@ -19,6 +19,10 @@ func TestImportWithAnotherKey(t *testing.T) {
 	old.Coffer(cli.ExitOK, "backup")
 	p.WantTranscript("✓ Imported 1 backup to \"target\"; 0 were already there.\nTo see the backups of …: coffer history --from …", "import", old.Path("target"), "--paper-key", old.Home+".key")
 	p.Coffer(cli.ExitWrongKey, "import", old.Path("target"), "--paper-key", p.Home+".key")
+
+	// A new target gets no history, which includes the imported one.
+	p.AddSecondTarget()
+	p.WantOutput("1 backup of other computers", cli.ExitOK, "target", "remove", "target")
 }
 
 // If an import could not read a file, the next import says so again, and how to repeat it.

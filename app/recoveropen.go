@@ -119,6 +119,7 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 		}
 		s.ConfirmOldKey = func(last *snapshot.Snapshot) error { return a.confirmOldKeySnapshot(ctx, f, s, last) }
 		s.SupplyAccessKey = func(t *config.Target) (bool, error) { return a.supplyAccessKey(ctx, f, t) }
+		s.SupplyCA = a.applyCA
 		a.showStatus("Reading your settings")
 		return use(ctx, s)
 	}
