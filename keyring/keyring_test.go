@@ -74,6 +74,24 @@ func TestUseNextTwice(t *testing.T) {
 	}
 }
 
+// An attacker may know an imported key, so only a successor of the current key may encrypt new backups.
+func TestImportOnlySuccessorBecomesCurrent(t *testing.T) {
+	r, ours := At(t.TempDir()), testKey(t)
+	must(t, r.Init(testProfile(t, ours), ours))
+
+	foreign := seal.NewKey()
+	must(t, r.Import(testProfile(t, foreign), []seal.Key{foreign, seal.NewKey()}))
+	if !r.Key().Equal(ours) {
+		t.Fatal("the successor of an unrelated key has replaced the current key")
+	}
+
+	successor := seal.NewKey()
+	must(t, r.Import(testProfile(t, successor), []seal.Key{successor, ours}))
+	if !r.Key().Equal(successor) {
+		t.Error("the successor of the current key has not replaced it")
+	}
+}
+
 // A bad file is refused and never overwritten, but a running service keeps its key.
 func TestLoadRefuses(t *testing.T) {
 	k := testKey(t)

@@ -45,13 +45,14 @@ func copyAccount(t *testing.T, s *testvault.Server) *stolenAccount {
 	return &stolenAccount{t: t, account: protocol.AccountID(id), parts: contents.Parts, key: [32]byte(keys[0].Blob)}
 }
 
-// opens tests a password offline. If secret is nil, it uses the hash of the password alone.
-func (a *stolenAccount) opens(password string, secret []byte) bool {
+// evaluate computes offline what the client passes to package ppss for a password. If secret is nil, it uses the hash
+// of the password alone.
+func (a *stolenAccount) evaluate(password string, secret []byte) (header, epoch []byte, answer ppss.NodeResponse) {
 	part := a.parts[protocol.KindRecord]
 	record, err := part.Record()
 	testfiles.Must(a.t, err)
 	vault := record.Membership.Vault
-	epoch := binary.BigEndian.AppendUint64(nil, part.Number)
+	epoch = binary.BigEndian.AppendUint64(nil, part.Number)
 
 	hash, err := ppss.Stretch(password, record.Salt[:], vault[:], a.account[:], record.Argon())
 	testfiles.Must(a.t, err)
@@ -72,9 +73,16 @@ func (a *stolenAccount) opens(password string, secret []byte) bool {
 	bare := *record
 	bare.Envelope = nil
 	bare.Shares = []protocol.RecordShare{{Server: share.Server, Public: share.Public}}
-	header := slices.Concat(a.account[:], epoch, protocol.Encode(&bare))
-	answers := []ppss.NodeResponse{{ID: share.Server[:], Masked: share.Masked, Rho: rho}}
-	_, err = ppss.Recover(header, epoch, record.Envelope, 1, 1, answers)
+	header = slices.Concat(a.account[:], epoch, protocol.Encode(&bare))
+	return header, epoch, ppss.NodeResponse{ID: share.Server[:], Masked: share.Masked, Rho: rho}
+}
+
+// opens tests a password offline.
+func (a *stolenAccount) opens(password string, secret []byte) bool {
+	record, err := a.parts[protocol.KindRecord].Record()
+	testfiles.Must(a.t, err)
+	header, epoch, answer := a.evaluate(password, secret)
+	_, err = ppss.Recover(header, epoch, record.Envelope, 1, 1, []ppss.NodeResponse{answer})
 	return err == nil
 }
 
@@ -99,6 +107,39 @@ func TestServersCannotGuessWithoutCard(t *testing.T) {
 	secret := card.Secret(protocol.CardKey(set.Card.Code), anna.account)
 	if !anna.opens("right", secret[:]) || anna.opens("wrong", secret[:]) {
 		t.Error("Anna cannot test passwords with the card")
+	}
+}
+
+// A record that is validly signed and opens with the right password must still contain the owner's key. Otherwise the
+// client would encrypt new backups with a key that an attacker may know.
+func TestRecordWithForeignKey(t *testing.T) {
+	v := testvault.New(t, 1)
+	anna := v.Laptops[0]
+	set, err := anna.Register(t.Context(), "right", false)
+	testfiles.Must(t, err)
+	stolen := copyAccount(t, v.Servers[0])
+	card, err := stolen.parts[protocol.KindCard].Card()
+	testfiles.Must(t, err)
+	secret := card.Secret(protocol.CardKey(set.Card.Code), stolen.account)
+
+	header, epoch, answer := stolen.evaluate("right", secret[:])
+	foreignKey := [32]byte{1}
+	dealt, err := ppss.Deal(header, epoch, foreignKey, 1, []ppss.Node{{ID: answer.ID, Rho: answer.Rho}})
+	testfiles.Must(t, err)
+
+	genuine := stolen.parts[protocol.KindRecord]
+	record, err := genuine.Record()
+	testfiles.Must(t, err)
+	record.Shares[0].Masked = dealt.Masked[0]
+	record.Envelope = dealt.Envelope
+	owner := protocol.OwnerKey(anna.Keys[0], record.Membership.Vault)
+	forged := protocol.NewAccountPart(owner, protocol.KindRecord, genuine.Number, protocol.Encode(record))
+	testvault.Forge(v.Servers[0], protocol.PathRead, func(c *protocol.ReadResponse) { c.Parts[protocol.KindRecord] = forged })
+
+	recovery, err := client.Find(t.Context(), set.Card)
+	testfiles.Must(t, err)
+	if _, err := recovery.Try(t.Context(), "right"); !errors.Is(err, client.ErrUnknownCard) {
+		t.Errorf("got %v, want %v", err, client.ErrUnknownCard)
 	}
 }
 

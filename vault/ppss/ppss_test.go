@@ -178,6 +178,23 @@ func TestRecoverRefuses(t *testing.T) {
 	}
 }
 
+// TestRecoverRefusesHalf forges a record that one of two nodes can open, which Deal refuses to do. Two halves need not
+// overlap, so each could test a different password.
+func TestRecoverRefusesHalf(t *testing.T) {
+	header, epoch := []byte("header"), []byte("epoch")
+	secret, key, rho := [32]byte{1}, [32]byte{2}, [32]byte{3}
+	shares, err := Split(secret, 2, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	envelope := sealEnvelope(secret, key, header, shares, [12]byte{})
+	half := []NodeResponse{{ID: nodeID(0), Masked: XOR(shares[0].Y, Mask(rho, nodeID(0), epoch)), Rho: rho}}
+
+	if _, err := Recover(header, epoch, envelope, 2, 1, half); err == nil {
+		t.Error("a threshold of 1 of 2 nodes was accepted")
+	}
+}
+
 // TestSplitCombine checks that any t shares determine the secret and all other shares.
 func TestSplitCombine(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

@@ -107,6 +107,21 @@ func TestCtimeAloneRevealsChangeDuringRead(t *testing.T) {
 	f.want(r, map[string]string{"container": "later"})
 }
 
+// A file that changes during every attempt is saved with its final timestamps, although the copy is outdated or torn.
+// The next scan must replace that copy even if the file has not changed since.
+func TestInconsistentCopyIsReplaced(t *testing.T) {
+	f := newFixture(t)
+	busy := file("000")
+	busy.onRead = func() { busy.overwrite(fmt.Sprintf("%03d", busy.writes+1)) }
+	files := from(&source{files: map[string]*sourceFile{"busy": busy}})
+	if r := f.scan(files); f.entry(r, "busy").Flags&tree.Changed == 0 {
+		t.Fatal("the file is not marked as changed")
+	}
+
+	busy.onRead = nil
+	f.want(f.scan(files), map[string]string{"busy": busy.data})
+}
+
 // highLatencyDir describes a name only when the scan asks for four of them at once.
 type highLatencyDir struct {
 	osDir
