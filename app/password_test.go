@@ -58,12 +58,15 @@ func TestPasswordAfterServerMoved(t *testing.T) {
 	p.WantOutput("cake.md", cli.ExitOK, append(find, "--card", p.Path("address"))...)
 
 	sc := clitest.RecoveryScript("My password")
-	sc["Is your server switched on?"] = clitest.InSequence(clitest.Enter(""), clitest.Enter("lemon-harbour"), clitest.Enter(address))
+	neighbour := testvault.New(t, 1).Servers[0].Address()
+	sc["Is your server switched on?"] = clitest.InSequence(
+		clitest.Enter(""), clitest.Enter("lemon-harbour"), clitest.Enter(neighbour), clitest.Enter(address))
 	sc[clitest.TitlePassword] = clitest.Enter(clitest.Password)
 	run := p.Flow(sc, "recover", "--target", disk).WantStatus(t, cli.ExitOK)
 	p.WantFile("Recipes/cake.md", "butter")
-	if text := run.VisibleText(); strings.Contains(text, "dial tcp") || strings.Contains(text, "at lemon-harbour") {
-		t.Errorf("the user sees\n%s", run.VisibleText())
+	text := run.VisibleText()
+	if strings.Contains(text, "dial tcp") || strings.Contains(text, "at lemon-harbour") || !strings.Contains(text, "Check the address") {
+		t.Errorf("the user sees\n%s", text)
 	}
 	p.WantSheetStatus("")
 }
