@@ -32,6 +32,7 @@ const (
 	failingGrace        = time.Hour           // a target may fail for this time before anybody is notified
 	offlineGrace        = 7 * 24 * time.Hour  // a disk may be unplugged for this time,
 	offlineGraceIfSaved = 30 * 24 * time.Hour // or for this time, if another target is up to date or has a later backup
+	archiveGrace        = 45 * 24 * time.Hour // the disk of a folder may be unplugged for this time, so once a month is enough
 	noBackupGrace       = 3 * 24 * time.Hour  // a target may get no backups for this time
 	stuckGrace          = 24 * time.Hour      // a backup may make no progress for this time, as with a huge file
 	growthGrace         = time.Hour           // a problem that grows is announced again after this time
@@ -295,13 +296,13 @@ var plugInSourceHint = advice.Say("Plug it in to back it up again.")
 
 // missingProblem returns the problem for a folder that does not exist.
 func missingProblem(f *FolderStatus, now time.Time) problem.Problem {
-	// An archive on an external disk is unplugged most of the time, so it gets as long as a spare backup disk.
+	// An archive on an external disk is unplugged most of the time.
 	if f.Unplugged {
 		return problem.Problem{
 			ID:         "unplugged",
 			Kind:       problem.MissingFolder,
 			Folder:     f.Name,
-			Timing:     problem.Timing{After: offlineGraceIfSaved},
+			Timing:     problem.Timing{After: archiveGrace},
 			Anonymized: "the disk of a folder has not been plugged in for a long time",
 			Text:       fmt.Sprintf("The disk of %s is not plugged in. Its last backup is from %s.", f.Name, human.When(f.Saved, now)),
 			Hint: plugInSourceHint.Do("If the disk is lost, get its files back", action.Restore.For(f.Path).With(action.To("DIR"))).

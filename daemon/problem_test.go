@@ -204,7 +204,7 @@ func TestRotatingDisksAreQuiet(t *testing.T) {
 	})
 }
 
-func TestUnpluggedFolderIsReportedAfterAMonth(t *testing.T) {
+func TestUnpluggedFolderIsReportedAfter45Days(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var unplugged atomic.Bool
@@ -212,7 +212,7 @@ func TestUnpluggedFolderIsReportedAfterAMonth(t *testing.T) {
 		time.Sleep(time.Minute)
 		unplugged.Store(true)
 
-		time.Sleep(29 * 24 * time.Hour)
+		time.Sleep(44 * 24 * time.Hour)
 		wantHeadline(t, b, "waiting", "The disk of archive is not plugged in")
 		b.notices.want(t)
 		time.Sleep(2 * 24 * time.Hour)
