@@ -20,9 +20,8 @@ type workload struct {
 	within       int64 // if not 0, the requests read random ranges of the first object, which has this size
 
 	// The limits for coffer. 0 means no limit.
-	minSpeed  float64 // as a multiple of rclone in the same run
-	maxCPU    float64 // as a multiple of rclone in the same run
-	cpuPerGiB float64 // seconds
+	minSpeed float64 // as a multiple of rclone in the same run
+	maxCPU   float64 // as a multiple of rclone in the same run
 }
 
 const parallel = 16 // concurrent requests
@@ -33,8 +32,8 @@ func workloads(scale float64) []workload {
 	mid := int(1000 * scale)
 	small := int(10_000 * scale)
 	return []workload{
-		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 2, cpuPerGiB: 2.6},
-		{name: "get-1GiB", method: "GET", prefix: "big", count: 1, size: big, minSpeed: 2, cpuPerGiB: 0.6},
+		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 2, maxCPU: 1},
+		{name: "get-1GiB", method: "GET", prefix: "big", count: 1, size: big, minSpeed: 2, maxCPU: 1},
 		{name: "ranges-4K", method: "GET", prefix: "big", count: 2 * mid, size: 4 << 10, within: big},
 		{name: "put-64MiB", method: "PUT", prefix: "long", count: parallel, size: big / parallel},
 		{name: "get-64MiB", method: "GET", prefix: "long", count: parallel, size: big / parallel},
