@@ -59,6 +59,11 @@ ifdef FOLDER
 else
 	@echo "demo: compiling the demo. It runs as a test, so every step is verified."
 	@go test -short -vet=off -count=1 -timeout 1h -v -run '^TestDemo$$' ./test/e2e
+	@echo
+	@echo "What to try next:"
+	@echo "  See the web UI with your own files, which it only reads:  make demo FOLDER=~/Documents"
+	@echo "  Run the whole system in containers:                       docs/how-to/containers.md"
+	@echo "  Make a real backup:                                       docs/tutorial.md"
 endif
 
 .PHONY: all
@@ -72,7 +77,9 @@ build: ## build coffer and coffer-vault into bin/
 
 .PHONY: test
 test: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests (PACKAGES=./backup/...)
+	@rm -f .cache/short.json
 	@GOGC=400 $(GOTESTSUM) --jsonfile .cache/test.json -- -short -exec 'env -u GOGC' $(TEST_FLAGS) $(LONGEST_FIRST) $(PACKAGES)
+	@cp .cache/test.json .cache/short.json
 
 # The results are not cached because they depend on programs that Go's test cache knows nothing about.
 .PHONY: test-full
@@ -80,10 +87,9 @@ test-full: need-full ## also run the slow tests, with browsers, Wine, Docker, da
 	@$(COMPILER) list -test -export $(PACKAGES) >/dev/null
 	@$(GOTESTSUM) --jsonfile .cache/test.json -- -count=1 $(FULL_FLAGS) $(TEST_FLAGS) -timeout 80m -p 3 $(LONGEST_FIRST) $(PACKAGES)
 
-# gotestsum overwrites the results of "make test", so tools/rest.sh reads a copy.
+# "make test-full" overwrites the results of "make test", so tools/rest.sh reads a copy.
 .PHONY: test-rest
 test-rest: ## after "make test", run only what "make test-full" adds to it
-	@cp .cache/test.json .cache/short.json
 	@$(MAKE) --no-print-directory test-full FULL_FLAGS="-exec '$(CURDIR)/tools/rest.sh $(CURDIR)/.cache/short.json'"
 
 .PHONY: check
@@ -340,6 +346,15 @@ pictures: need-full ## save screenshots of the web UI and the wizard in .cache/p
 .PHONY: recording
 recording: need-demo ## record docs/images/recovery.svg from a real session
 	go test -count=1 -timeout 1h -run '^TestRecording$$' ./test/e2e -args -picture=$(CURDIR)/docs/images/recovery.svg
+
+# A benchmark that misses a goal still has its results, and tools/chart.sh fails if one is missing.
+.PHONY: chart
+chart: $(TOOLS)/minio $(TOOLS)/rclone $(TOOLS)/restic ## measure backups and the S3 endpoint on an idle machine, and draw docs/images/performance.svg
+	@.ci/need gnuplot-nox sqlite3
+	-go run ./test/bench/backup -tmp /dev/shm -work large,small,cloud $(ARGS) | tee .cache/bench.txt
+	-go run ./test/bench/s3 $(ARGS) | tee -a .cache/bench.txt
+	tools/chart.sh <.cache/bench.txt >.cache/performance.svg
+	mv .cache/performance.svg docs/images/
 
 .PHONY: clean
 clean: ## remove bin/ and dist/
