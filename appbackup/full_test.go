@@ -210,7 +210,13 @@ func TestPendingFilesAfterOldPhoneDeletesSnapshot(t *testing.T) {
 			must(t, old.backUpChat("old phone"))
 		}
 
-		must(t, p.RestoreFiles(t.Context(), false))
+		p.config.Drive = drive
+		p.restart()
+		wantCode(t, p.RestoreFiles(t.Context(), false), ErrDamaged)
+
+		// The newest snapshot is now one without the files.
+		wantCode(t, p.backUpChat("new phone"), ErrDamaged)
+		must(t, p.RestoreFiles(t.Context(), true))
 		wantFiles(t, p, old.files())
 	})
 }

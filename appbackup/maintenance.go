@@ -166,7 +166,8 @@ func (c *call) prune(ctx context.Context, short shortage) (maintenance.PruneRepo
 func (c *call) checkIfNeeded(ctx context.Context, damaged bool) error {
 	switch {
 	case c.Loss != "":
-		// A loss can last for weeks, and the metadata shows whether it does.
+		// The metadata shows whether the loss lasts. The monthly check waits until the repair has dropped the data,
+		// which it does not do while files are pending.
 		return c.check(ctx, maintenance.CheckOptions{})
 	case damaged:
 		// A repair is expensive, so a second listing has to agree.

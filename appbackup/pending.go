@@ -18,7 +18,7 @@ import (
 // continues where it stopped, also within a file.
 //
 // It returns [ErrDamaged] if some files are missing from the drive. With acceptDamage, which needs the user's
-// consent, it abandons those files instead.
+// consent, it restores the files that are available and abandons the others.
 func (b *Backup) RestoreFiles(ctx context.Context, acceptDamage bool) error {
 	return b.do(ctx, On, func(c *call, ctx context.Context) error {
 		if !c.filesPending() {
@@ -60,16 +60,13 @@ func (s *state) filesPending() bool { return s.PendingRestore.Token != "" }
 // pendingSnapshot returns the snapshot from which to finish a postponed restore. It matches by phone and timestamp,
 // because a repair changes snapshot IDs.
 //
-// If that snapshot is lost, it uses this phone's newest complete snapshot, which also has the files, or else a later
-// one of the old phone. As a last resort, acceptDamage allows the newest snapshot from any phone.
+// If that snapshot is not listed, it uses this phone's newest complete snapshot, which also has the files. Any other
+// may lack some of them, so only acceptDamage allows a later one of the old phone, or else the newest from any phone.
 func (c *call) pendingSnapshot(ctx context.Context, acceptDamage bool) (*snapshot.Snapshot, error) {
 	all, err := c.repo.Snapshots(ctx)
 	if err != nil && !isDamage(err) {
 		return nil, err
 	}
-
-	// A later snapshot lacks the files that were deleted in between, and one short listing must not cost those.
-	mayUseLater := acceptDamage || !errors.Is(err, snapshot.ErrRollback)
 
 	var whole, later, newest *snapshot.Snapshot
 	isNewer := func(s, than *snapshot.Snapshot) bool { return than == nil || positionOf(s).after(positionOf(than)) }
@@ -83,7 +80,7 @@ func (c *call) pendingSnapshot(ctx context.Context, acceptDamage bool) (*snapsho
 		if tokenOf(s) == c.Token && !s.Partial && isNewer(s, whole) {
 			whole = s
 		}
-		if mayUseLater && tokenOf(s) == c.PendingRestore.Token && positionOf(s).after(c.PendingRestore) && isNewer(s, later) {
+		if acceptDamage && tokenOf(s) == c.PendingRestore.Token && positionOf(s).after(c.PendingRestore) && isNewer(s, later) {
 			later = s
 		}
 		if acceptDamage && isNewer(s, newest) {

@@ -190,7 +190,7 @@ func TestRestoreReportsUnlistedPendingFiles(t *testing.T) {
 	}
 }
 
-// A user has gone back to the day before they deleted a video, and one listing omits that day's snapshot.
+// A user has gone back to the day before they deleted a video, and the listings of a few nights omit that day's snapshot.
 func TestLaterSnapshotDoesNotReplaceUnlistedOne(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
@@ -207,7 +207,11 @@ func TestLaterSnapshotDoesNotReplaceUnlistedOne(t *testing.T) {
 		p := unlockedPhone(t, drive, nil, key)
 		must(t, p.Restore(t.Context(), RestoreOptions{Before: deleted, PostponeFiles: true}))
 		drive.omit(earlier...)
-		wantCode(t, p.RestoreFiles(t.Context(), false), ErrDamaged)
+		for range 4 {
+			wantCode(t, p.RestoreFiles(t.Context(), false), ErrDamaged)
+			wantCode(t, p.backUpChat("thursday"), ErrDamaged)
+			time.Sleep(day)
+		}
 
 		drive.omit()
 		must(t, p.RestoreFiles(t.Context(), false))
