@@ -208,16 +208,17 @@ func (a *App) saveVaultCredentials(ctx context.Context, f *PasswordOptions, m *m
 		return nil
 	}
 
-	err := errors.Join(f.recovery.Save(m.VaultClient()), m.RecordPasswordCheck())
-	if err != nil || !f.recovered.ForeignGuesses {
+	if err := f.recovery.Save(m.VaultClient()); err != nil {
 		return err
 	}
-	card, err := m.Card(ctx, renewCard)
-	if err != nil {
-		return errhint.Do(fmt.Errorf("replacing your card: %w", err), "", action.ReplaceCard)
+	if f.recovered.ForeignGuesses {
+		card, err := m.Card(ctx, renewCard)
+		if err != nil {
+			return errhint.Do(fmt.Errorf("replacing your card: %w", err), "", action.ReplaceCard)
+		}
+		f.renewed = &card
 	}
-	f.renewed = &card
-	return nil
+	return m.RecordPasswordCheck()
 }
 
 // promptsForCard reports whether a new recovery card should be presented interactively, as a page to print and
