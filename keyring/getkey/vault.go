@@ -71,7 +71,8 @@ func (d *Dialog) UseCardOnDisk(ctx context.Context, card client.Card, address st
 	case errors.Is(err, client.ErrOffline):
 		return errhint.With(err, "No try was counted. Your recovery sheet works without the server.")
 	case errors.Is(err, client.ErrUnknownCard) && address != "":
-		return errhint.With(errhint.Reword(err, "the server at "+address+" does not know your card"), "Check the address. No try was counted.")
+		err = errhint.Reword(err, "no server that responded knows your card")
+		return errhint.With(err, "Check the address, or use your recovery sheet or a newer card. No try was counted.")
 	case err != nil:
 		err = fmt.Errorf("the card on the disk does not work: %w", err)
 		return errhint.With(err, "Use your recovery sheet, or a newer card if you have one.")
