@@ -166,6 +166,9 @@ func TestComposeGuide(t *testing.T) {
 	// When the host shuts down, the service exits with status 0. Docker must start it again nevertheless.
 	m.Sh(`pid=$(docker inspect -f '{{.State.Pid}}' coffer-trial_coffer_1); ((pid > 0)); kill $pid; tail --pid $pid -f /dev/null`)
 	m.WaitForOutput(0, "coffer_verdict 0", "curl", scrape...)
+
+	// One of several servers cannot be retired while the vault needs it.
+	m.WaitForOutput(1, "still uses this server", "sh", "-c", "cd coffer-trial; docker-compose run --rm -T vault-1 coffer-vault down --yes")
 	m.Sh("cd coffer-trial; docker-compose kill")
 
 	m.SetUp(m.Path("disk"))
@@ -179,4 +182,9 @@ func TestComposeGuide(t *testing.T) {
 		chmod -R g+rwX docker/volumes/*_keys/_data # as Kubernetes' fsGroup does
 		docker compose up -d`)
 	m.WaitForOutput(0, "Correct", "coffer", "password", "--try", "--password-file", "password")
+
+	retired := m.Sh("docker-compose run --rm -T vault coffer-vault down --yes && docker-compose down --volumes")
+	if !strings.Contains(retired, "Its keys are destroyed") {
+		t.Errorf("retiring the server prints\n%s", retired)
+	}
 }
