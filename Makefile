@@ -58,7 +58,7 @@ ifdef FOLDER
 	@PATH="$(CURDIR)/$(DEMO_BIN):$$PATH" tools/demo.sh "$$FOLDER"
 else
 	@echo "demo: compiling the demo. It runs as a test, so every step is verified."
-	@go test -short -vet=off -count=1 -timeout 1h -v -run '^TestDemo$$' ./test/e2e
+	@go test -short -vet=off -count=1 -timeout 1h -v -run '^TestDemo$$' ./test/e2e -args -demo
 	@echo
 	@echo "What to try next:"
 	@echo "  See the web UI with your own files, which it only reads:  make demo FOLDER=~/Documents"

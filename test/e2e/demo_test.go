@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,13 +11,20 @@ import (
 	"time"
 
 	"coffer/internal/human"
+	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testminio"
 	"coffer/test/testuser"
 )
+
+var isDemo = flag.Bool("demo", false, `run TestDemo even with -short, as "make demo" does`)
 
 // TestDemo is the narrated scenario behind "make demo". A lost laptop is recovered with only the card and password,
 // and an attacker who guesses at someone else's password makes the vault destroy its key.
 func TestDemo(t *testing.T) {
+	if !*isDemo {
+		need.Slow(t)
+	}
 	t.Parallel()
 	testuser.Program(t, "coffer") // build the programs before the demo starts
 	testuser.Program(t, "coffer-vault")
@@ -101,6 +109,33 @@ func TestDemo(t *testing.T) {
 		reason, _, _ = strings.Cut(reason, "\n")
 		say("%-25s  %s", password, reason)
 	}
+}
+
+// TestRecoverFromBucketByPassword runs the main job with MinIO, SoftHSM and Raft. It has so little data that "make test"
+// can include it.
+func TestRecoverFromBucketByPassword(t *testing.T) {
+	t.Parallel()
+	server := testminio.Start(t)
+	laptop := newMachine(t, server.Env()...)
+	laptop.Write("files/letter", "Dear Anna,")
+	laptop.Write("files/photo", random(3<<20))
+	card := laptop.setUpWithVault(startVault(t), "anna", server.Bucket(t, "backups"), "correct-horse-and-a-stapler")
+	laptop.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
+	service, s3 := laptop.serveS3("letters")
+	must(t, putObject(t, s3, "letters", "to ben", "Dear Ben,"))
+	if got, err := getObject(t, s3, "letters", "to ben"); got != "Dear Ben," {
+		t.Errorf("the S3 endpoint returned %q: %v", got, err)
+	}
+	laptop.Must("coffer", "backup")
+	service.Kill()
+
+	fresh := newMachine(t, server.Env()...)
+	testuser.WithoutDisks(t, func() {
+		if _, errOut, code := fresh.guess(card, "correct-horse-and-a-stapler"); code != 0 {
+			t.Fatalf("recover: exit status %d\n%s", code, errOut)
+		}
+	})
+	testfiles.WantEqual(t, describeTree(t, fresh.Path("files")), describeTree(t, laptop.Path("files")))
 }
 
 // setUpWithVault runs "coffer setup" for the folder "files" with a vault, and returns the card.
