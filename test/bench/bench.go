@@ -37,6 +37,7 @@ func Main(tmp string, run func(t *testing.T)) {
 var missed []string
 
 // Want prints a result for scripts, and fails the benchmark if it is beyond its limit. sign is "<=" or ">=".
+// A result that mostly depends on the machine's speed must be a ratio to another one from the same run, or else use [Note].
 func Want(what string, value float64, sign string, limit float64) {
 	fmt.Printf("ratio %s %.3f want %s %g\n", what, value, sign, limit)
 	met := (sign == "<=" && value <= limit) || (sign == ">=" && value >= limit)

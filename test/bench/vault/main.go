@@ -50,13 +50,13 @@ func main() {
 		}
 
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
-		bench.Want("recovery/ms-without-argon2", recovery, "<=", 100)
+		bench.Note("recovery/ms-without-argon2", recovery)
 		guesses := with(t, "memory", func(v *vault) (float64, error) {
 			return v.guesses(t.Context(), *accounts, *clients)
 		})
 
 		// Most of the cost of a guess is the three rounds of requests to the other servers.
-		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 400)
+		bench.Note("guesses/per-s-of-two-cores", guesses)
 		if *users > 0 {
 			measureApp(t, *users, *sample, *allKeys)
 		}
