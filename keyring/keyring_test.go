@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"coffer/seal"
 	"coffer/test/testtrace"
@@ -60,6 +61,51 @@ func TestAbandonedRecovery(t *testing.T) {
 		if slices.ContainsFunc(r.State().All(), k.Equal) {
 			t.Errorf("the machine uses the key of recovery %d", i+1)
 		}
+	}
+}
+
+// Once a recovery has finished, backups depend on its keys, so no later setup may drop them.
+func TestFinishedRecoveryKeepsKeys(t *testing.T) {
+	r, k, older, other := At(t.TempDir()), testKey(t), seal.NewKey(), seal.NewKey()
+	must(t, r.StartRecovery(testProfile(t, k), k, older))
+	must(t, r.FinishRecovery())
+	if r.Init(testProfile(t, other), other) == nil {
+		t.Fatal("another key has replaced the recovered one")
+	}
+	must(t, r.Init(testProfile(t, k), k))
+	if !slices.ContainsFunc(r.State().Own, older.Equal) {
+		t.Error("the older key is lost")
+	}
+}
+
+// Someone may have seen a key that was offered long ago. But a vault may already hold the first key of a machine.
+func TestUnusedKeyExpires(t *testing.T) {
+	for r, expires := range map[*Ring]bool{At(t.TempDir()): false, newRing(t, testKey(t)): true} {
+		offered, err := r.Next()
+		must(t, err)
+		must(t, r.change(func(s *State) error {
+			s.NextCreated = time.Now().Add(-25 * time.Hour)
+			return nil
+		}))
+		if again, err := r.Next(); err != nil || again.Equal(offered) == expires {
+			t.Errorf("the key should expire: %t; %v", expires, err)
+		}
+	}
+}
+
+// A key that was offered before an import must not open the imported keys. A later key keeps them all.
+func TestUseNextAfterImport(t *testing.T) {
+	r, foreign := newRing(t, testKey(t)), seal.NewKey()
+	offered, err := r.Next()
+	must(t, err)
+	must(t, r.Import(testProfile(t, foreign), []seal.Key{foreign}))
+	if r.UseNext(offered, "h") == nil {
+		t.Fatal("the key from before the import is accepted")
+	}
+
+	replaceKey(t, r)
+	if !slices.ContainsFunc(r.State().All(), foreign.Equal) {
+		t.Error("the imported key is lost")
 	}
 }
 

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"coffer/seal"
 	"coffer/test/testvault"
+	"coffer/vault/client"
 )
 
 func init() { testvault.UseCheapHashes() }
@@ -28,6 +30,24 @@ func TestMetadata(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+// A machine removes only its own former targets, and a recovery gets its older keys.
+func TestMetadataForRecovery(t *testing.T) {
+	c, older := testvault.New(t, 1).Laptops[0], seal.NewKey()
+	c.Keys = append(c.Keys, older.Bytes())
+	all := []MetadataTarget{{Disk: "of another machine"}, {Disk: "current"}, {Disk: "former"}}
+	must(t, UpdateMetadata(t.Context(), c, nil, all, nil))
+	must(t, UpdateMetadata(t.Context(), c, all[1:], all[1:2], nil))
+
+	must(t, c.UpdateMetadata(t.Context(), func(metadata []byte) ([]byte, error) {
+		got, err := ParseMetadata(metadata)
+		keys := RecoveredKeys(&client.RecoveryResult{Key: c.Keys[0], Metadata: metadata})
+		if !slices.Equal(got.Targets, all[:2]) || len(keys) != 2 || !keys[1].Equal(older) {
+			t.Errorf("got %+v and %d keys", got.Targets, len(keys))
+		}
+		return metadata, err
+	}))
 }
 
 func TestMetadataKeepsUnknown(t *testing.T) {
