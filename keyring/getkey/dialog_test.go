@@ -132,6 +132,20 @@ func TestAskSheets(t *testing.T) {
 	k.wantOutput(t, "number 6 has a typing mistake", "Number 6: ", "same sheet twice", "If the sheet is dated 21 December 2026,")
 }
 
+// On a shared disk, two sheets may open the key of other backups than those that the person wants.
+func TestKeyFromSheetsIsVerified(t *testing.T) {
+	key := seal.NewKey()
+	kit := keyring.NewKit(key)
+	k := newTestTerminal(slices.Concat(numbersOf(kit.Sheet(key, 1)), numbersOf(kit.Sheet(key, 2)))...)
+	refuse := func(seal.Key) error { return errors.New("another key") }
+
+	d := &Dialog{Frontend: k, Public: keyring.Public{Kits: keyring.Kits{{Kit: kit}}}, Verify: refuse}
+	if _, err := askInSteps(t.Context(), d); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v", err)
+	}
+	k.wantOutput(t, "✗ another key")
+}
+
 // The same wrong password counts once, although the person goes back and types the card again. Nothing else counts.
 func TestOnlyNewPasswordsCount(t *testing.T) {
 	_, card := vaultWithPassword(t, 1)
