@@ -174,7 +174,9 @@ func FuzzOpenBucket(f *testing.F) {
 	last := len(s) - 1
 	spareBits := s[:last] + string(s[last]+1)
 	otherIV := must(k.SealBucket("other"))[:8] + s[8:]
-	for _, sealed := range []string{s, "", "hello", strings.ToUpper(s), s + "\n", s[:last], spareBits, otherIV} {
+	raw := must(base32hex.DecodeString(s))
+	otherName := base32hex.EncodeToString(set(16, 1)(raw)) // the padding stays valid, so only the MAC reveals this
+	for _, sealed := range []string{s, "", "hello", strings.ToUpper(s), s + "\n", s[:last], spareBits, otherIV, otherName} {
 		f.Add(sealed)
 	}
 	f.Fuzz(func(t *testing.T, sealed string) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"testing"
 
 	"coffer/test/need"
@@ -152,6 +153,16 @@ func TestFooterBelongsToItsPart(t *testing.T) {
 	n := SealedSize(100)
 	mixed := append(bytes.Clone(sealed[0][:n]), sealed[1][n:]...)
 	wantPrefixThenError(t, k, "", mixed, nil, "mixed")
+}
+
+// No reader visits the bytes between the last part and the footer, so there must be none.
+func TestBytesBeforeFooter(t *testing.T) {
+	k := testKeys(t)
+	sealed, _ := multipart(t, k, []int{40})
+	longer := slices.Insert(sealed, int(SealedSize(40)), 0)
+	if _, _, err := readObject(k, "", longer); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("got %v", err)
+	}
 }
 
 // An error of the underlying reader is returned, and never looks like the end of an object.
