@@ -326,6 +326,34 @@ func TestExistingHardwareToken(t *testing.T) {
 	}
 }
 
+// Erasing a server makes its blobs useless. Until then, no other owner can use them, and no other server can erase its keys.
+func TestErase(t *testing.T) {
+	for _, inToken := range []bool{false, true} {
+		empty := partition(t)
+		config := func(server byte) Config {
+			c := empty()
+			c.InToken, c.Server = inToken, [16]byte{server}
+			return c
+		}
+		if err := Provision(config(1)); err != nil {
+			t.Fatal(err)
+		}
+		tok := open(t, config(1))
+		blob, _ := newKey(t, tok, anna)
+		_, err := tok.Evaluate(t.Context(), bob, blob, blinded)
+		if closeErr := tok.Close(); !errors.Is(err, ErrBlob) || closeErr != nil {
+			t.Errorf("in token %t: another owner: %v, %v", inToken, err, closeErr)
+		}
+
+		if Erase(config(2)) == nil {
+			t.Errorf("in token %t: another server has erased the keys", inToken)
+		}
+		if first, second := Erase(config(1)), Erase(config(1)); first != nil || !errors.Is(second, ErrNoKeys) {
+			t.Errorf("in token %t: erasing: %v, and again: %v", inToken, first, second)
+		}
+	}
+}
+
 // A token that a power cut tears or takes back would lose the keys of every password.
 func TestTokenFileIsDurable(t *testing.T) {
 	need.SoftHSM(t)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -347,6 +348,37 @@ func TestWeakKeysRefused(t *testing.T) {
 		}
 		if err := tok.Close(); err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+// Someone with the PIN may replace a key while the server is stopped, so Open checks both keys again.
+func TestOpenRefusesReplacedKey(t *testing.T) {
+	for _, label := range []string{labelWrap, labelMAC} {
+		config := partition(t)
+		if err := Provision(config()); err != nil {
+			t.Fatal(err)
+		}
+		tok := open(t, config())
+		s := tok.session
+
+		// Only the probe notices a missing unwrap template, and only the attributes reveal a missing restriction.
+		old, generate, weak := s.wrapKey, uint(pkcs11.CKM_AES_KEY_GEN), wrapKeyTemplate(s.kwp)
+		if label == labelMAC {
+			old, generate = s.macKey, pkcs11.CKM_GENERIC_SECRET_KEY_GEN
+			weak = slices.DeleteFunc(macKeyTemplate(), func(a *pkcs11.Attribute) bool { return a.Type == pkcs11.CKA_COPYABLE })
+		}
+		s.destroy(old)
+		_, err := s.lib.GenerateKey(s.handle, mechanism(generate, nil), weak)
+		if err := errors.Join(err, tok.Close()); err != nil {
+			t.Fatal(err)
+		}
+
+		if tok, err = Open(config()); err == nil {
+			err = tok.Close()
+		}
+		if !errors.Is(err, ErrProbe) {
+			t.Errorf("%s: got %v, want %v", label, err, ErrProbe)
 		}
 	}
 }
