@@ -319,8 +319,12 @@ func TestDamagedIdentity(t *testing.T) {
 
 	for _, damaged := range [][]byte{nil, intact[:len(intact)/2], []byte("{}")} {
 		must(t, os.WriteFile(file, damaged, 0o600))
+		if !keystore.Created(s.dir) {
+			t.Errorf("with %d bytes: the server counts as new, so its keys would be replaced", len(damaged))
+		}
 		_, openErr := keystore.Open(s.dir, token.Settings)
-		for _, err := range []error{openErr, keystore.Erase(s.dir, token.Settings)} {
+		_, createErr := keystore.Create(s.dir, token.Settings)
+		for _, err := range []error{openErr, createErr, keystore.Erase(s.dir, token.Settings)} {
 			if err == nil || !strings.Contains(err.Error(), file) {
 				t.Errorf("with %d bytes: got %v, want an error that names the file", len(damaged), err)
 			}
@@ -330,4 +334,22 @@ func TestDamagedIdentity(t *testing.T) {
 	must(t, os.WriteFile(file, intact, 0o600))
 	s.restart()
 	s.wantEvaluate(anna, nil)
+}
+
+// Clients pin the TLS key, so a server must not start if its token derives another one.
+func TestOtherTLSKeyIsRefused(t *testing.T) {
+	s := newServer(t, testtoken.Default, testtoken.New(t, testtoken.Default))
+	must(t, s.Close())
+	file := filepath.Join(s.dir, "identity")
+	intact, err := os.ReadFile(file)
+	must(t, err)
+	must(t, os.WriteFile(file, bytes.Replace(intact, []byte(`"id": "`), []byte(`"id": "AAAA`), 1), 0o600))
+
+	store, err := keystore.Open(s.dir, s.token.Settings)
+	if err == nil {
+		must(t, store.Close())
+	}
+	if err == nil || !strings.Contains(err.Error(), "a different key") {
+		t.Errorf("got %v", err)
+	}
 }
