@@ -63,3 +63,29 @@ func TestToken(t *testing.T) {
 	emulator.Clear(testtoken.TPM)
 	evaluates(token, "after the TPM was cleared", hsm.ErrNoKeys)
 }
+
+// A blob needs its owner, the PIN and the TPM. A cleared TPM must not make the keys look lost one by one.
+func TestBlobIsBound(t *testing.T) {
+	emulator := testtoken.New(t, testtoken.TPM)
+	token, err := tpm.Open(emulator.Settings.TPM, hsm.PIN("pin"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	blob, public, err := token.NewKey(t.Context(), []byte("anna"))
+	other, openErr := tpm.Open(emulator.Settings.TPM, hsm.PIN("another pin"))
+	if err := errors.Join(err, openErr); err != nil {
+		t.Fatal(err)
+	}
+	evaluates := func(token *tpm.Token, owner, when string, want error) {
+		t.Helper()
+		if _, err := token.Evaluate(t.Context(), []byte(owner), blob, public); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", when, err, want)
+		}
+	}
+
+	evaluates(other, "anna", "with another PIN", hsm.ErrBlob)
+	evaluates(token, "anna", "after another server has taken the handle of the parent", nil)
+	evaluates(token, "ben", "for another owner", hsm.ErrBlob)
+	emulator.Clear(testtoken.TPM)
+	evaluates(token, "anna", "after the TPM was cleared", hsm.ErrNoKeys)
+}
