@@ -1,6 +1,7 @@
 package durable_test
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"testing"
@@ -16,12 +17,13 @@ func TestSyncOrder(t *testing.T) {
 	top := t.TempDir()
 	dir := top + "/a/b"
 	file := dir + "/file"
+	secret := bytes.Repeat([]byte("secret"), 1000)
 
 	trace := testtrace.Record(t, func() error { return durable.MkdirAll(dir, 0o700) })
 	trace.Want("mkdir "+top+"/a", "sync "+top, "mkdir "+dir, "sync "+top+"/a")
 
 	// The content is durable before it has the name, and the name before WriteFile returns.
-	trace = testtrace.Record(t, func() error { return durable.WriteFile(file, []byte("secret"), 0o600) })
+	trace = testtrace.Record(t, func() error { return durable.WriteFile(file, secret, 0o600) })
 	trace.Want("write *.tmp*", "sync *.tmp*", "rename *.tmp* "+file, "sync "+dir)
 
 	trace = testtrace.Record(t, func() error {
@@ -32,4 +34,7 @@ func TestSyncOrder(t *testing.T) {
 		return errors.Join(durable.Overwrite(f), f.Close())
 	})
 	trace.Want("write "+file, "sync "+file)
+	if got, err := os.ReadFile(file); err != nil || len(got) != len(secret) || bytes.Contains(got, []byte("secret")) {
+		t.Errorf("the file was not overwritten completely: %v", err)
+	}
 }
