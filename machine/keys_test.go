@@ -20,7 +20,9 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/keyring"
+	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/seal"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testminio"
@@ -74,6 +76,27 @@ func TestReplaceKey(t *testing.T) {
 	other.WantOutput("has the new key, too", cli.ExitOK, "recover", "--paper-key", next)
 	other.WantOutput(`"target, new key"`, cli.ExitOK, "backup")
 	other.WantOutput("already has this key", cli.ExitFailed, "recover", "--paper-key", old)
+}
+
+// Backups stay with the old key until the new one has a backup. A recovered machine does not know which key was
+// in use, and must choose the newest, because an attacker may have deleted the backups with it.
+func TestWhichKeyIsActive(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.BackUpAt(time.Now())
+	m := p.Open()
+	target := m.Targets()[0]
+	keys := target.BackupKeys()
+	next, err := m.Ring.Next()
+	p.Check(errors.Join(err, m.Ring.UseNext(next, "laptop"), keys.Sync(t.Context())))
+	if !keys.Rotating() {
+		t.Error("the new key is in use before it has a backup")
+	}
+
+	p.Check(target.Update(func(s *machine.State) { s.ActiveRepo = seal.ID{} }))
+	p.Check(keys.Sync(t.Context()))
+	if !keys.UsesNewest() {
+		t.Error("a recovered machine uses the old key")
+	}
 }
 
 // A machine is lost when only one of its folders has a backup with the new key. Both keys return the files of the
