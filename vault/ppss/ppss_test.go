@@ -195,6 +195,16 @@ func TestRecoverRefusesHalf(t *testing.T) {
 	}
 }
 
+// With a predictable secret, anybody could open the envelope without a password.
+func TestDealChoosesRandomSecret(t *testing.T) {
+	nodes := []Node{{ID: nodeID(0)}}
+	first, firstErr := Deal(nil, nil, [32]byte{}, 1, nodes)
+	second, secondErr := Deal(nil, nil, [32]byte{}, 1, nodes)
+	if err := errors.Join(firstErr, secondErr); err != nil || first.Masked[0] == second.Masked[0] {
+		t.Errorf("want two different shares: %v", err)
+	}
+}
+
 // TestSplitCombine checks that any t shares determine the secret and all other shares.
 func TestSplitCombine(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -208,6 +218,9 @@ func TestSplitCombine(t *testing.T) {
 		some := rapid.Permutation(shares).Draw(t, "order")[:th]
 		if got := interpolate(some, 0); got != secret {
 			t.Fatalf("combined %x, want %x", got, secret)
+		}
+		if th > 1 && interpolate(some[1:], 0) == secret {
+			t.Fatalf("%d shares give the secret", th-1)
 		}
 		if all := extend(some, n); !slices.Equal(all, shares) {
 			t.Fatalf("shares %x, want %x", all, shares)
@@ -377,6 +390,8 @@ func TestStretchBinds(t *testing.T) {
 	for name, f := range map[string]func() ([32]byte, error){
 		"password": func() ([32]byte, error) { return Stretch("pW", salt, []byte("ab"), []byte("c"), cheap) },
 		"salt":     func() ([32]byte, error) { return Stretch("pw", make([]byte, 16), []byte("ab"), []byte("c"), cheap) },
+		"vault":    func() ([32]byte, error) { return Stretch("pw", salt, []byte("xy"), []byte("c"), cheap) },
+		"account":  func() ([32]byte, error) { return Stretch("pw", salt, []byte("ab"), []byte("z"), cheap) },
 		"border":   func() ([32]byte, error) { return Stretch("pw", salt, []byte("a"), []byte("bc"), cheap) },
 		"time": func() ([32]byte, error) {
 			return Stretch("pw", salt, []byte("ab"), []byte("c"), Argon2Params{2, 64, 1})
