@@ -147,6 +147,64 @@ func TestCardNeedsBothKeys(t *testing.T) {
 	}
 }
 
+func TestSignaturesAreVerified(t *testing.T) {
+	defer func(memory uint32) { CardMemory = memory }(CardMemory)
+	CardMemory = 64
+
+	messages, vault := exampleMessages(), VaultID{1}
+	guess, request := messages["Guess"].(*Guess), messages["KeyRequest"].(*KeyRequest)
+	batch, gossip := messages["PutBatch"].(*PutBatch), messages["GossipRequest"].(*GossipRequest)
+	card, reset, items := must(batch.Parts[KindCard].Card()), &batch.Parts[KindReset], gossip.Items
+	signed, invitation, admission := items[0].Membership, items[1].Invitation, items[3].Admission
+	choice, vote := items[4].Server, items[5].Vote
+
+	for name, c := range map[string]struct {
+		sig    *Signature
+		verify func() bool
+	}{
+		"part":        {&reset.Sig, func() bool { return reset.Verify(batch.Owner) }},
+		"guess":       {&guess.Sig, func() bool { return guess.Verify(card.Key) }},
+		"batch":       {&batch.Sig, batch.Verify},
+		"key request": {&request.Sig, request.Verify},
+		"membership":  {&signed.Votes[0].Sig, func() bool { return signed.Membership.Verify(signed.Votes[0]) }},
+		"invitation":  {&invitation.Signed.Sig, invitation.Verify},
+		"admission":   {&admission.Signed.Sig, func() bool { return admission.Verify(vault) }},
+		"choice":      {&choice.Signed.Sig, func() bool { return choice.Verify(vault) }},
+		"vote":        {&vote.Signed.Sig, func() bool { return vote.Verify(vault) }},
+		"gossip":      {&gossip.Signed.Sig, func() bool { return gossip.Sender(choice.ID()) == batch.Owner }},
+	} {
+		c.sig[0]++
+		forged := c.verify()
+		c.sig[0]--
+		if genuine := c.verify(); forged || !genuine {
+			t.Errorf("%s: got %v for a forged signature and %v for the genuine one", name, forged, genuine)
+		}
+	}
+
+	anna := newKey(t)
+	if NewServerChoice(anna, vault, 1, choice.Confirmation).Verify(vault) {
+		t.Error("a server can be chosen by someone whom it has not confirmed")
+	}
+	if NewGuess(anna, AccountID{}, GuessScope{}, Element{}).Verify(Public(anna)) ||
+		NewKeyRequest(anna, ServerID{}, 1, Element{}).Verify() {
+		t.Error("an element that is not on the curve is accepted")
+	}
+}
+
+// A friend who is listed twice would have two votes, and two halves need not overlap.
+func TestMembershipNeedsTrueMajority(t *testing.T) {
+	anna := Friend{Name: "Anna", Key: PublicKey{1}}
+	for second, valid := range map[Friend]bool{
+		{Name: "Ben", Key: PublicKey{2}}:  true,
+		{Name: "Ben", Key: PublicKey{1}}:  false,
+		{Name: "Anna", Key: PublicKey{2}}: false,
+	} {
+		if m := (Membership{Friends: []Friend{anna, second}}); m.Valid() != valid || m.Threshold() != 2 {
+			t.Errorf("with %v: valid is %v, and the threshold is %d", second, m.Valid(), m.Threshold())
+		}
+	}
+}
+
 // FuzzDecode checks that each message has one encoding.
 func FuzzDecode(f *testing.F) {
 	f.Add(Encode(&PutBatch{Guesses: []Guess{{}}}))
