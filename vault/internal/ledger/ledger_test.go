@@ -235,6 +235,50 @@ func TestKeySurvivesUntilAnswersAreWritten(t *testing.T) {
 	}
 }
 
+// A restart skips the clean-up that the file marks as done, which must not include one that has failed.
+func TestFailedCleanUpIsRepeatedAfterRestart(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	old := s.register(o, 5)
+	s.cleanUp()
+	s.register(o, 6)
+	s.keys.failDestroy = errors.New("the HSM refuses")
+	if err := s.CleanUp(t.Context()); !errors.Is(err, s.keys.failDestroy) {
+		t.Fatal(err)
+	}
+	s.put(o, o.part(protocol.KindReset, 1, nil))
+
+	s.keys.failDestroy = nil
+	s.restart()
+	s.cleanUp()
+	if _, kept := s.keys.scalars[old]; kept {
+		t.Error("the key of an old password survives")
+	}
+}
+
+// Nobody without the card can use up a try, and nobody but the owner can have keys made, which evicts older ones.
+func TestForgedRequestsChangeNothing(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.register(o, 5)
+	request := protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())
+	request.Element = element()
+	if _, err := s.MakeKey(t.Context(), request); err == nil {
+		t.Error("a forged request gets a key")
+	}
+
+	g := o.guess(protocol.GuessScope{5, 1, 0}, element())
+	if _, err := s.Put(o.entry(g)[0]); err == nil {
+		t.Error("a batch of guesses is accepted without the owner's signature")
+	}
+	s.order(o, g)
+	g.Element = element() // the signature is in the cache now
+	if s.Accepts(g) {
+		t.Error("one signature is valid for two guesses")
+	}
+	if s.Accepts(o.guess(protocol.GuessScope{4, 1, 0}, element())) {
+		t.Error("a guess for an outdated record costs a try")
+	}
+}
+
 func TestOneAccountDoesNotHoldUpOthers(t *testing.T) {
 	s := newServer(t)
 	broken := newOwner()
@@ -399,12 +443,15 @@ func TestInterruptedWrite(t *testing.T) {
 	}
 
 	s.Close()
-	longer[100] ^= 1
-	if err := os.WriteFile(path, longer, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := Open(s.dir, s.keys, time.Now); err == nil || !strings.Contains(err.Error(), "damaged") {
-		t.Errorf("a damaged ledger opens: %v", err)
+	for entry, at := range map[string]int{"the first entry": 100, "a counted guess": len(whole) - 1} {
+		damaged := slices.Clone(longer)
+		damaged[at] ^= 1
+		if err := os.WriteFile(path, damaged, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(s.dir, s.keys, time.Now); err == nil || !strings.Contains(err.Error(), "damaged") {
+			t.Errorf("the ledger opens with damage in %s: %v", entry, err)
+		}
 	}
 }
 

@@ -147,6 +147,21 @@ func TestAnswerNeedsTwoReadings(t *testing.T) {
 	run("the ledger")
 }
 
+// Two of three members have counted the guess, but only one of them is in the record, which needs two.
+func TestAnswerNeedsRecordsServers(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.register(o, 5)
+	key := must(s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())))
+	part := o.record(6, key.Public, element(), element())
+	record := must(part.Record())
+	record.Shares = slices.Delete(record.Shares, 1, 2)
+	s.put(o, o.part(protocol.KindRecord, 6, protocol.Encode(record)))
+
+	if got := s.guess(o, element()); got != protocol.Unavailable {
+		t.Errorf("reason %d", got)
+	}
+}
+
 func TestResetDuringReadings(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	s.register(o, 5)
