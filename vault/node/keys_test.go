@@ -17,6 +17,7 @@ import (
 type storingToken struct {
 	Token
 	owners map[string]string // by blob
+	fail   error             // what Destroy returns
 }
 
 func (s storingToken) NewKey(_ context.Context, owner []byte) (blob []byte, public [33]byte, err error) {
@@ -27,10 +28,10 @@ func (s storingToken) NewKey(_ context.Context, owner []byte) (blob []byte, publ
 }
 
 func (s storingToken) Destroy(_ context.Context, owner, blob []byte) error {
-	if s.owners[string(blob)] == string(owner) {
+	if s.fail == nil && s.owners[string(blob)] == string(owner) {
 		delete(s.owners, string(blob))
 	}
-	return nil
+	return s.fail
 }
 
 func TestDestroyErasesTokenAndFile(t *testing.T) {
@@ -55,5 +56,18 @@ func TestDestroyErasesTokenAndFile(t *testing.T) {
 	}
 	if keys, err := files.List(account); err != nil || len(keys) != 1 || keys[0].Public != current.Public {
 		t.Errorf("the account has the keys %+v: %v", keys, err)
+	}
+}
+
+// If the file forgot a key that the token still has, nobody would try to destroy it again.
+func TestFailedDestroyKeepsKeyListed(t *testing.T) {
+	files := &keyFiles{dir: t.TempDir(), token: storingToken{owners: make(map[string]string), fail: os.ErrPermission}}
+	account := protocol.AccountID{1}
+	key, err := files.Make(t.Context(), account, 1, protocol.Element{})
+	testfiles.Must(t, err)
+
+	destroyErr := files.Destroy(account, key)
+	if keys, err := files.List(account); destroyErr == nil || len(keys) != 1 {
+		t.Errorf("Destroy returns %v, and the account has %d keys: %v", destroyErr, len(keys), err)
 	}
 }

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"crypto/tls"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -40,4 +41,24 @@ func TestFloodLeavesNoQueue(t *testing.T) {
 			t.Errorf("the slow server got %d requests, want %d", got, maxNetworkRequests)
 		}
 	})
+}
+
+// Whoever has a member's address must not be able to report a list in its name, and so complete a quorum.
+func TestOtherServerAtMembersAddress(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.TLS = &tls.Config{CurvePreferences: []tls.CurveID{protocol.KeyExchange}}
+	server.StartTLS()
+	defer server.Close()
+	actual := protocol.KeyHash(server.Certificate().RawSubjectPublicKeyInfo)
+
+	clients := peerClients{all: make(map[protocol.ServerID]*peerClient)}
+	for _, id := range []protocol.ServerID{actual, {1}} {
+		response, err := clients.get(id, nil).Get(server.URL)
+		if err == nil {
+			response.Body.Close()
+		}
+		if (err == nil) != (id == actual) {
+			t.Errorf("a call to member %x returns %v", id, err)
+		}
+	}
 }

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"coffer/test/need"
+	"coffer/test/testvault"
 	"coffer/vault/internal/worldtest"
+	"coffer/vault/node"
 	"coffer/vault/protocol"
 )
 
@@ -140,6 +142,37 @@ func TestServerRefuses(t *testing.T) {
 	p = &protocol.PutBatch{Owner: protocol.Public(anna), Parts: []protocol.AccountPart{protocol.NewAccountPart(anna, protocol.KindRecord, protocol.NextNumber(time.Now().Add(3000*day), 0), nil)}}
 	w.Must(w.Call(s, protocol.PathPut, p, new(protocol.State)))
 	w.WantRecovers(w.Anna, w.Register(w.Anna, "new"), "new")
+}
+
+// Whoever pairs with a server owns it. An attacker's client would not check the server's proof.
+func TestPairingNeedsCode(t *testing.T) {
+	w := &worldtest.World{Vault: worldtest.NewVault(t, 0), T: t}
+	s := w.NewServer()
+	wantRefusal := func(what string, code protocol.Code) {
+		request := &protocol.PairRequest{Proof: protocol.PairingProof(code, s.ID, protocol.FromClient)}
+		err := w.Call(s, protocol.PathPair, request, new(protocol.PairResponse))
+		if !worldtest.IsRefusal(err, protocol.Malformed) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+
+	wantRefusal("before there is a code", "")
+	pairing := s.Pairing()
+	wantRefusal("another code", protocol.NewCode())
+	w.Join(w.NewLaptop(), pairing)
+	w.Advance(time.Hour)
+	wantRefusal("a used code", pairing.Code)
+}
+
+// An empty ledger would give an attacker ten more guesses at the same keys.
+func TestLostLedgerPreventsStart(t *testing.T) {
+	w := worldtest.New(t, 1)
+	s := w.Servers[0]
+	s.Stop()
+	w.Must(os.Remove(filepath.Join(s.Dir, "ledger")))
+	if _, err := node.New(node.Config{Dir: s.Dir, Certificate: testvault.NewCertificate()}); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("got %v", err)
+	}
 }
 
 // Deleting an account also destroys a copy of its keys from an interrupted write.
