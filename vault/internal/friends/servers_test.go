@@ -13,6 +13,7 @@ import (
 	"coffer/test/need"
 	"coffer/test/testvault"
 	"coffer/vault/client"
+	"coffer/vault/internal/friends"
 	"coffer/vault/internal/worldtest"
 	"coffer/vault/protocol"
 )
@@ -64,6 +65,22 @@ func TestHostileRelayStaysOffCard(t *testing.T) {
 	}
 	if got := w.Check(w.Anna).Password.Card.Address; got != strings.Join(want, ",") {
 		t.Errorf("the card has %s, want %s. Cleo's ports are %s", got, want, relays)
+	}
+}
+
+// A server must have the key that its owner has chosen. A new one must know the pairing code.
+func TestImpostorIsRefused(t *testing.T) {
+	server := worldtest.NewVault(t, 0).NewServer()
+	peer := &friends.Peer{ID: protocol.ServerID{1}, Address: server.Address()}
+	if peer.Identify(t.Context()) == nil {
+		t.Error("a server with another key is accepted")
+	}
+
+	peer.ID = server.ID
+	testvault.Forge(server, protocol.PathPair, func(r *protocol.PairResponse) { r.Proof[0]++ })
+	_, err := peer.Pair(t.Context(), server.Pairing().Code, new(protocol.PairRequest))
+	if !errors.Is(err, friends.ErrPairingCode) {
+		t.Errorf("a server without the code: %v", err)
 	}
 }
 

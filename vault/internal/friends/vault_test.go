@@ -233,6 +233,46 @@ func TestWhichVotesCount(t *testing.T) {
 	c.converge("two votes", c.anna, c.ben, c.mallory, dora)
 }
 
+func TestForgedAndReplayedItems(t *testing.T) {
+	c, stranger := newTestVault(t), newKey()
+	anna, current := protocol.Public(c.anna), c.Membership()
+	removal := protocol.NewInvitation(c.mallory, current, "Ben", 1, nil)
+	admission := protocol.NewAdmission(stranger, current.Vault, protocol.Public(stranger))
+	removal.Signed.By, admission.Signed.By = anna, anna
+	oldChoice := protocol.NewServerChoice(c.anna, current.Vault, 1, c.confirm(c.anna))
+	c.add(protocol.Item{Server: oldChoice})
+	c.choose(c.anna, c.confirm(c.anna))
+	signed := func(vault protocol.VaultID, number uint64) protocol.Item {
+		m := protocol.Membership{Vault: vault, Number: number, Friends: current.Friends[1:]}
+		votes := []protocol.Signed{m.Vote(c.ben), m.Vote(c.mallory)}
+		return protocol.Item{Membership: &protocol.SignedMembership{Membership: m, Votes: votes}}
+	}
+
+	for what, item := range map[string]protocol.Item{
+		"a forged removal":              {Invitation: removal},
+		"a forged admission":            {Admission: admission},
+		"an older choice of a server":   {Server: oldChoice},
+		"a membership of another vault": signed(protocol.VaultID{1}, 2),
+		"a membership that is no newer": signed(current.Vault, 1),
+		"a membership too far ahead":    signed(current.Vault, 2+maxJump),
+	} {
+		if c.add(item) {
+			t.Errorf("the machine accepts %s", what)
+		}
+	}
+}
+
+func TestRemovalRevokesInvitation(t *testing.T) {
+	c, guest := newTestVault(t), newKey()
+	c.sendInvitation(c.anna, "Guest", guest)
+	for _, by := range []ed25519.PrivateKey{c.mallory, c.anna} {
+		c.signInvitation(by, "Guest", nil)
+		if admitted := c.Admits(protocol.Public(guest)); admitted == by.Equal(c.anna) {
+			t.Errorf("only Anna can end the admission of her guest, but admitted is %v", admitted)
+		}
+	}
+}
+
 func TestOneFriendAdmitsMaxAccounts(t *testing.T) {
 	c := newTestVault(t)
 	chain := func(key ed25519.PrivateKey) {
