@@ -58,6 +58,38 @@ func TestNewCardNeedsAppServer(t *testing.T) {
 	w.Find(card)
 }
 
+// The attacker would find a new card where they found the old one.
+func TestAppKeepsSpentCard(t *testing.T) {
+	w := worldtest.New(t, 1)
+	chat := worldtest.NewApp(w)
+	chat.AdmitAt(10, w.Servers...)
+	phone := chat.NewPhone()
+	card := w.Register(phone, "right")
+	countGuesses(w, card, protocol.GuessBudget)
+	if p := w.Check(phone).Password; p.Card.Code != card.Code || p.Guesses != protocol.GuessBudget {
+		t.Errorf("%+v", p)
+	}
+}
+
+// The server has the id of the pinned vault, but no pinned key has chosen it.
+func TestOnlyPinnedServersAreUsed(t *testing.T) {
+	w := worldtest.New(t, 1)
+	group, err := w.Anna.Group(t.Context())
+	w.Must(err)
+	group.Membership.Friends = []protocol.Friend{{Name: "Anna", Key: protocol.PublicKey{1}}}
+	pinned := func(protocol.VaultID) (*protocol.Group, error) { return group, nil }
+
+	recovery, err := client.FindInApp(t.Context(), w.Card, nil, pinned)
+	w.Must(err)
+	if _, err := recovery.Try(t.Context(), "right"); err == nil {
+		t.Error("the server gets a guess")
+	}
+	w.Must(w.Anna.JoinGroup(group.String()))
+	if w.SignUp(w.Anna) == nil {
+		t.Error("the server gets a share of a new password")
+	}
+}
+
 // Cleo's server does not admit the app. The user learns the reason, and needs the app's server only for changes.
 func TestOneServerRefusesApp(t *testing.T) {
 	need.Slow(t)

@@ -115,6 +115,9 @@ func TestInvitations(t *testing.T) {
 	ben := w.NewLaptop()
 	w.Join(ben, used)
 	w.Join(ben, used)
+	if _, err := w.Anna.Confirm(t.Context(), "Ben", protocol.NewCode()); !errors.Is(err, client.ErrFriendCode) {
+		t.Errorf("a vote with the code of another person: %v", err)
+	}
 	fails(w.NewLaptop(), used, "this invitation was already used. Tell Anna")
 	fails(w.NewLaptop(), client.Card{Address: used.Address, Code: protocol.NewCode()}, "does not recognize this code")
 	fails(w.NewLaptop(), w.Servers[0].Pairing(), "belongs to another vault")

@@ -186,6 +186,9 @@ func TestTenthTryIsCorrect(t *testing.T) {
 			t.Fatalf("try %d: %v", i+1, wrong)
 		}
 	}
+	if again := w.WantWrongPassword(r, "wrong0"); again.TriesLeft != 1 {
+		t.Fatalf("the same password has cost another try: %v", again)
+	}
 	w.Servers[2].Stop()
 	if got, err := w.Try(r, "right"); err != nil || got.Warning != nil || got.ForeignGuesses {
 		t.Fatalf("%+v, %v", got, err)
@@ -216,6 +219,53 @@ func TestAttackerReadsEachCard(t *testing.T) {
 	next, err := w.Anna.Card(t.Context(), true)
 	w.Must(err)
 	w.WantRecovers(w.Anna, next, "right")
+}
+
+// countGuesses has Anna's server count n guesses with a card, which is faster than having them answered.
+func countGuesses(w *worldtest.World, card client.Card, n int) {
+	w.T.Helper()
+	account, key := w.Account(w.Servers[0], card), protocol.CardKey(card.Code)
+	for range n {
+		g := protocol.NewGuess(key, account.Owner.AccountID(), account.State.Numbers.Scope(), worldtest.RandomElement())
+		w.Must(w.Call(w.Servers[0], protocol.PathCount, g, new(protocol.Counted)))
+	}
+}
+
+// Within a year, neither the check nor the right password gives an attacker a third set of tries.
+func TestSpentCardIsReplacedOnce(t *testing.T) {
+	w := worldtest.New(t, 1)
+	countGuesses(w, w.Card, protocol.GuessBudget)
+	first := w.Check(w.Anna).Password
+	if first.Card == w.Card || !first.NewCard {
+		t.Fatalf("after ten guesses: %+v", first)
+	}
+
+	countGuesses(w, first.Card, protocol.GuessBudget)
+	w.Advance(364 * day)
+	w.Must(w.Anna.VerifyPassword(t.Context(), "right"))
+	if p := w.Check(w.Anna).Password; p.Card != first.Card || p.Guesses != protocol.GuessBudget {
+		t.Errorf("after twenty guesses: %+v", p)
+	}
+}
+
+func TestServerCannotReviveOldCard(t *testing.T) {
+	w := worldtest.New(t, 1)
+	old := w.Account(w.Servers[0], w.Card)
+	next, err := w.Anna.Card(t.Context(), true)
+	w.Must(err)
+	testvault.Forge(w.Servers[0], protocol.PathRead, func(r *protocol.ReadResponse) { *r = *old })
+	if w.Check(w.Anna).Password.Card != next {
+		t.Error("the laptop returns to the old card")
+	}
+}
+
+func TestHopelessTryIsNotCounted(t *testing.T) {
+	w := worldtest.New(t, 1)
+	w.Servers[0].LoseKeys()
+	_, err := w.Find(w.Card).Try(t.Context(), "right")
+	if left := w.Find(w.Card).TriesLeft(); !errors.Is(err, client.ErrKeyLost) || left != protocol.GuessBudget {
+		t.Errorf("got %v, and %d tries are left", err, left)
+	}
 }
 
 // The owner must not replace their printed card by one that the servers may lack.

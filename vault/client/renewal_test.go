@@ -84,13 +84,32 @@ func TestRenewalCarriesLateGuess(t *testing.T) {
 // The old server may still run, and would allow ten guesses besides those of the new one.
 func TestExtraTriesNeedConsent(t *testing.T) {
 	w := worldtest.New(t, 1)
+	countGuesses(w, w.Card, 1)
+	w.Check(w.Anna)
 	w.Replace(0)
 	if p := w.Check(w.Anna).Password; !errors.Is(p.RenewalErr, client.ErrExtraTries) || p.Working != 0 {
 		t.Errorf("%+v", p)
 	}
 
 	w.Must(w.Anna.Renew(t.Context()))
-	w.WantRecovers(w.Anna, w.Check(w.Anna).Password.Card, "right")
+	if !w.WantRecovers(w.Anna, w.Check(w.Anna).Password.Card, "right").ForeignGuesses {
+		t.Error("the guess that the laptop has seen is not carried over, or not reported")
+	}
+}
+
+// Another machine has changed the password, so a renewal by this one would bring the old password back.
+func TestRenewalNeedsCurrentPassword(t *testing.T) {
+	w := worldtest.New(t, 1)
+	second := w.NewLaptop()
+	second.Keys = w.Anna.Keys
+	w.Join(second, w.Servers[0].Pairing())
+	w.Register(second, "new")
+
+	w.Check(w.Anna)
+	w.Replace(0)
+	if err := w.Anna.Renew(t.Context()); !errors.Is(err, client.ErrUnknownPassword) {
+		t.Errorf("got %v", err)
+	}
 }
 
 // The tenth guess is correct, but Ben's server and Cleo's former one take no part in the renewal that it requires.
@@ -107,11 +126,8 @@ func TestUrgentRenewalNeedsConsent(t *testing.T) {
 		return nil
 	})
 
-	before, card := w.Account(anna, w.Card), protocol.CardKey(w.Card.Code)
-	for range protocol.GuessBudget - 1 {
-		g := protocol.NewGuess(card, before.Owner.AccountID(), before.State.Numbers.Scope(), worldtest.RandomElement())
-		w.Must(w.Call(anna, protocol.PathCount, g, new(protocol.Counted)))
-	}
+	before := w.Account(anna, w.Card)
+	countGuesses(w, w.Card, protocol.GuessBudget-1)
 	testvault.Forge(ben, protocol.PathGossip, func(r *protocol.GossipResponse) { r.Status.Full = true })
 
 	r := w.Find(w.Card)
