@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/cluster"
@@ -185,6 +186,36 @@ func TestReplacementWhileAnotherServerIsDown(t *testing.T) {
 		t.Errorf("replacing a working server: %v", err)
 	}
 	c.Must(cluster.Replace(t.Context(), c.keys, c.launch("a"), cluster.ReplaceOptions{}))
+}
+
+// The operator must agree before a replacement strands a password, and also if no server can tell whether it does.
+func TestStrandingNeedsConsent(t *testing.T) {
+	v, dir := worldtest.NewVault(t, 0), t.TempDir()
+	launch := func(name string) cluster.Server {
+		v.Servers = append(v.Servers, v.NewServer())
+		return cluster.Server{Name: name, Pairing: v.Servers[len(v.Servers)-1].Pairing()}
+	}
+	testfiles.Must(t, cluster.Create(t.Context(), dir, []cluster.Server{launch("a"), launch("b"), launch("c")}))
+	invitation, err := cluster.Invite(t.Context(), dir, "Anna")
+	testfiles.Must(t, err)
+	anna := v.NewLaptop()
+	v.Join(anna, *invitation)
+	_, err = anna.Register(t.Context(), "right", client.RequireSpare)
+	testfiles.Must(t, err)
+
+	v.Servers[0].Stop()
+	next := []cluster.Server{launch("b")}
+	for _, abandon := range []*uint64{nil, new(uint64(0))} {
+		err := cluster.Replace(t.Context(), dir, next, cluster.ReplaceOptions{Abandon: abandon})
+		if !errors.As(err, new(*cluster.StrandingError)) {
+			t.Fatalf("while another server is down: %v", err)
+		}
+	}
+	v.Servers[1].Stop()
+	v.Servers[2].Stop()
+	if err := cluster.Replace(t.Context(), dir, next, cluster.ReplaceOptions{}); !errors.Is(err, cluster.ErrCoverageUnknown) {
+		t.Errorf("while all servers are down: %v", err)
+	}
 }
 
 func TestPhonesFollowSignedChanges(t *testing.T) {
