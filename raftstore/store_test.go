@@ -104,3 +104,27 @@ func TestFailedWriteStopsLog(t *testing.T) {
 		t.Errorf("the log ends with entry %d and the error %v", last, l.Err())
 	}
 }
+
+// Raft is not told that a vote could not be stored. If the member sent it, it could vote again after a restart.
+func TestUnstoredVoteIsNotSent(t *testing.T) {
+	t.Parallel()
+	g := newGroup(t, 3, func(_ int, c *Config) { c.Heartbeat = time.Hour })
+	var full atomic.Bool
+	candidate, voter := g[0], g[1]
+	voter.c.CheckSpace = func() error {
+		if full.Load() {
+			return ErrFull
+		}
+		return nil
+	}
+	candidate.start()
+	voter.start()
+
+	for term := uint64(2); term <= 3; term++ {
+		ballot := &raft.RequestVoteRequest{RPCHeader: candidate.header(), Term: term, LastLogIndex: 1, LastLogTerm: 1}
+		if granted := candidate.attack(voter, &message{Vote: ballot}); granted == full.Load() {
+			t.Errorf("granted is %v while full is %v", granted, full.Load())
+		}
+		full.Store(true)
+	}
+}
