@@ -98,3 +98,12 @@ func TestForgettingLetsPruneContinue(t *testing.T) {
 		t.Errorf("the prune has left %q: %v", left, err)
 	}
 }
+
+// In both cases, this release can open every snapshot, but cannot know which chunks they need.
+func TestNewerWriterStopsPruneAndRepair(t *testing.T) {
+	for _, formatChange := range []backuptest.FormatChange{backuptest.WriteVersion, backuptest.IndexFormat} {
+		r := backuptest.NewMixedRepo(t)
+		r.AddNewer(formatChange)
+		r.WantUnchanged()
+	}
+}

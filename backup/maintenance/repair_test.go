@@ -10,11 +10,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
@@ -295,6 +297,9 @@ func TestRepairLostList(t *testing.T) {
 	if got := backuptest.ReadAll(t, f.Repo, last, "small", 0, -1); string(got) != "small" {
 		t.Errorf("%q", got)
 	}
+	if u, _ := last.UnreadAt("/large"); !u.Missing || !last.Partial {
+		t.Errorf("the snapshot hides the loss: partial %t, unread %+v", last.Partial, last.Unread)
+	}
 }
 
 // Snapshots and tombstones that are damaged are written again by a machine that has read them.
@@ -362,4 +367,26 @@ func TestGiveUpForeignSnapshot(t *testing.T) {
 	}
 	f.Prune(backuptest.PruneNow)
 	f.VerifyRestore(f.Src)
+}
+
+// badSector is a disk that cannot open its tombstones.
+type badSector struct{ upstream.Backend }
+
+func (b badSector) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if strings.HasPrefix(name, store.TombstoneDir) {
+		return nil, upstream.Info{}, syscall.EIO
+	}
+	return b.Backend.Get(ctx, name, off, n)
+}
+
+// A file system check may bring the document back.
+func TestGiveUpNothingAfterDiskError(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Put(store.TombstoneDir+pack.Name{1}.String(), nil)
+	f.Config.Backend = badSector{f.Backend}
+
+	rep, err := f.Reopen().Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
+	if err != nil || len(rep.Lost) != 1 || f.Count(store.TombstoneDir) != 1 {
+		t.Errorf("%d tombstones are left: %+v, %v", f.Count(store.TombstoneDir), rep, err)
+	}
 }
