@@ -75,3 +75,14 @@ func TestBrokenName(t *testing.T) {
 	}
 	f.Backup()
 }
+
+// If the listing omitted the snapshot without an error, a prune would delete its data.
+func TestUnavailableSnapshotFailsListing(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	s, _ := f.Backup()
+	f.Config.Backend = brokenName{Backend: f.Backend, name: store.SnapshotDir + s.ID}
+	f.LoseCache()
+	if _, err := f.Repo.Listing(t.Context()); !errors.Is(err, upstream.ErrUnavailable) {
+		t.Errorf("got %v, want ErrUnavailable", err)
+	}
+}

@@ -133,3 +133,45 @@ func (b *offlineBackend) List(ctx context.Context, prefix, after string, fn func
 	}
 	return b.Backend.List(ctx, prefix, after, fn)
 }
+
+// Neither a checkpoint nor a copy has stored all its chunks itself, so they must be confirmed even if no pack was lost.
+func TestSnapshotWithoutDataReplacesNothing(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	saved, _ := f.Backup()
+	p, err := f.Repo.NewPublisher(t.Context())
+	must(t, err)
+	next := *saved
+	next.Root.Subtree[0]++
+
+	err = p.Save(t.Context(), &snapshot.Snapshot{Root: next.Root, Incomplete: true})
+	if !errors.Is(err, snapshot.ErrConcurrentPrune) {
+		t.Errorf("a checkpoint: got %v, want ErrConcurrentPrune", err)
+	}
+	if err := p.Replace(t.Context(), saved, &next); !errors.Is(err, snapshot.ErrConcurrentPrune) {
+		t.Errorf("a copy: got %v, want ErrConcurrentPrune", err)
+	}
+	if _, err := backuptest.WithID(t.Context(), f.Repo, saved.ID); err != nil {
+		t.Errorf("the original is gone: %v", err)
+	}
+}
+
+// A checkpoint may be the only backup of its source, or of its machine.
+func TestOnlyOwnCheckpointsOfSameSourceAreReleased(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	first, _ := f.Backup()
+	checkpoint := func(repo *backup.Repo, source string) *snapshot.Snapshot {
+		p, err := repo.NewPublisher(t.Context())
+		must(t, err)
+		s := &snapshot.Snapshot{Time: p.Start(time.Time{}), Source: source, Path: first.Path, Root: first.Root, Incomplete: true}
+		must(t, p.Save(t.Context(), s))
+		return s
+	}
+	checkpoint(f.Repo, "other")
+	checkpoint(otherMachine(t, f), "src")
+	own := checkpoint(f.Repo, "src")
+
+	f.Backup()
+	if last, _ := f.Backup(); len(last.Replaces) != 1 || last.Replaces[0] != own.Name {
+		t.Errorf("the backup releases %v, want only %v", last.Replaces, own.Name)
+	}
+}

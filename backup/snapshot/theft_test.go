@@ -50,6 +50,25 @@ func TestTheftAndUndoOfForgedBackup(t *testing.T) {
 	ownsOnly(f, honest)
 }
 
+func TestTheftAndEditOfForgedBackup(t *testing.T) {
+	f, _, honest, forged := afterTheft(t)
+	p, err := f.Repo.NewPublisher(t.Context())
+	must(t, err)
+	edited := *forged
+	edited.Root = honest.Root
+	must(t, p.Replace(t.Context(), forged, &edited))
+	ownsOnly(f, honest)
+}
+
+func TestSnapshotsAsOfTheft(t *testing.T) {
+	f, thief, honest, _ := afterTheft(t)
+	must(t, thief.Drop(t.Context(), honest))
+	all, err := f.Repo.SnapshotsAsOf(t.Context(), time.Now().Add(-day))
+	if err != nil || len(all) != 1 || all[0].ID != honest.ID {
+		t.Errorf("got %d snapshots, want only the honest one: %v", len(all), err)
+	}
+}
+
 func TestTheftAndVersionWithoutVoucher(t *testing.T) {
 	f, thief, honest, _ := afterTheft(t)
 	must(t, thief.Drop(t.Context(), honest))
