@@ -10,6 +10,7 @@ import (
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/pack"
+	"coffer/backup/report"
 	"coffer/seal"
 	"coffer/test/testbackend"
 	"coffer/test/testfiles"
@@ -122,5 +123,65 @@ func TestRemovedPackIsNotReused(t *testing.T) {
 	s.MarkRemoved([]pack.Name{onlyPack(t, s).Name})
 	if s.Has(id, nil) || s.LossCount() == losses {
 		t.Error("the chunk still counts as stored")
+	}
+}
+
+// The storage may go back to an earlier state while a service keeps its Store.
+func TestRefreshFindsLostIndex(t *testing.T) {
+	memory := testbackend.New()
+	s, id, err := writeChunk(t, memory)
+	testfiles.Must(t, err)
+	testfiles.Must(t, s.Confirm(t.Context()))
+
+	clear(memory.Objects)
+	losses := s.LossCount()
+	testfiles.Must(t, s.Refresh(t.Context()))
+	if s.Has(id, nil) || s.LossCount() == losses {
+		t.Error("the chunk still counts as stored")
+	}
+}
+
+// failingHead is a backend whose Head requests all fail with err.
+type failingHead struct {
+	upstream.Backend
+	err error
+}
+
+func (b *failingHead) Head(context.Context, string) (upstream.Info, error) {
+	return upstream.Info{}, b.err
+}
+
+func TestOutageConfirmsNothing(t *testing.T) {
+	backend := &failingHead{testbackend.New(), upstream.ErrUnavailable}
+	s, id, err := writeChunk(t, backend)
+	testfiles.Must(t, err)
+	if err := s.Confirm(t.Context()); !errors.Is(err, upstream.ErrUnavailable) {
+		t.Errorf("got %v, want ErrUnavailable", err)
+	}
+
+	backend.err = upstream.ErrDamaged
+	if err := s.Confirm(t.Context()); err != nil || s.Has(id, nil) {
+		t.Errorf("the next attempt has not found the damage: %v", err)
+	}
+}
+
+// An attacker with the key can write an index object that claims any chunk for any pack.
+func TestForgedIndexSuppliesNoChunk(t *testing.T) {
+	memory := testbackend.New()
+	owner, _, err := writeChunk(t, memory)
+	testfiles.Must(t, err)
+	claimed := owner.Sum([]byte("another"))
+	forged := onlyPack(t, owner)
+	forged.Segments[0].Chunks[0].ID = claimed
+
+	s, err := Open(Config{Backend: memory, Keys: owner.keys})
+	testfiles.Must(t, err)
+	_, _, err = s.PutIndex(t.Context(), &pack.Index{Manifests: []*pack.Manifest{forged}})
+	testfiles.Must(t, err)
+	if err := s.Verify(t.Context(), claimed, nil); err != nil || s.Has(claimed, nil) {
+		t.Errorf("Verify accepts the chunk: %v", err)
+	}
+	if data, err := s.Chunk(t.Context(), claimed, NoReadAhead); !errors.Is(err, report.ErrCorrupt) {
+		t.Errorf("got %q, %v; want ErrCorrupt", data, err)
 	}
 }

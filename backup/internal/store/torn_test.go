@@ -248,6 +248,21 @@ func TestUnrepairableDocumentIsReportedOnce(t *testing.T) {
 	}
 }
 
+// The backup would rely on index entries that exist only in this machine's cache.
+func TestUnrepairableIndexFailsBackup(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Backup()
+	indexes, err := f.Repo.Store.ListNames(t.Context(), store.IndexDir)
+	must(t, err)
+	tear(f, store.IndexDir, 0)
+	f.Config.Backend = stuckName{Backend: f.Backend, name: store.IndexDir + indexes[0].String()}
+
+	_, _, err = f.Reopen().Backup(t.Context(), backup.BackupOptions{Source: "src", Path: f.Src, Host: "host"})
+	if !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v, want EIO", err)
+	}
+}
+
 // A pack with a wrong size is damaged, but the data that still authenticates is not lost.
 func TestResizedPack(t *testing.T) {
 	need.Slow(t)
