@@ -46,6 +46,21 @@ func TestHalfListedDirectoryIsNotMissing(t *testing.T) {
 	}
 }
 
+func TestHalfReadFileKeepsLastVersion(t *testing.T) {
+	f := newFixture(t)
+	letter := file("first")
+	files := from(&source{files: map[string]*sourceFile{"letter": letter}})
+	f.scan(files)
+
+	letter.overwrite("later")
+	letter.err = syscall.EIO
+	r := f.scan(files)
+	f.want(r, map[string]string{"letter": "first"})
+	if len(r.Report.Failed) != 1 || !r.Partial {
+		t.Errorf("failed %v, partial %v", r.Report.Failed, r.Partial)
+	}
+}
+
 // withXattr is a flat source in which the top and each file have an extended attribute. If err is set, reading it fails.
 type withXattr struct {
 	tree.SourceDir

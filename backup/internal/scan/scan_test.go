@@ -134,6 +134,7 @@ type sourceFile struct {
 	goOn   chan struct{} // Read waits for this channel before the end of the file; may be nil
 	onRead func()        // called before each Read; may be nil
 	writes int64         // advances the ctime
+	err    error         // Read returns it instead of io.EOF; may be nil
 }
 
 // overwrite replaces the content with data of the same size, like a program that then sets the mtime back.
@@ -188,6 +189,9 @@ func (o *openFile) Read(b []byte) (int, error) {
 	}
 	if o.r.Len() == 0 && o.f.goOn != nil {
 		<-o.f.goOn
+	}
+	if o.r.Len() == 0 && o.f.err != nil {
+		return 0, o.f.err
 	}
 	return o.r.Read(b)
 }

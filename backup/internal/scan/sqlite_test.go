@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -164,6 +165,29 @@ func TestBusyDatabase(t *testing.T) {
 	f.wantRows(f.scan(), "ok 3000|1", 1)
 	if len(out) > 0 {
 		t.Errorf("sqlite3: %s", out)
+	}
+}
+
+func TestConsistentCopy(t *testing.T) {
+	const db, wal, journal = 0, 1, 2
+	for _, tt := range []struct {
+		name       string
+		header     []byte
+		change     func(*dbState)
+		consistent bool
+	}{
+		{"written without a log", nil, func(s *dbState) { s.files[db].Mtime.Sec++ }, false},
+		{"written with a log", osfs.Magic[osfs.WAL], func(s *dbState) { s.files[db].Mtime.Sec++ }, true},
+		{"log reset", osfs.Magic[osfs.WAL], func(s *dbState) { s.header = append(slices.Clone(s.header), 1) }, false},
+		{"log replaced", osfs.Magic[osfs.WAL], func(s *dbState) { s.files[wal].Inode++ }, false},
+		{"journal written", osfs.Magic[osfs.WAL], func(s *dbState) { s.files[journal].Size++ }, false},
+	} {
+		before := dbState{header: tt.header}
+		after := before
+		tt.change(&after)
+		if got := before.consistentWith(&after); got != tt.consistent {
+			t.Errorf("%s: consistent = %t", tt.name, got)
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 )
@@ -95,6 +96,32 @@ func TestCtimeAloneRevealsChange(t *testing.T) {
 
 	container.overwrite("later")
 	f.want(f.scan(files), map[string]string{"container": "later"})
+}
+
+// Some file systems have no real ctime, so each of the other signs must be enough as well.
+func TestAnySignCausesRead(t *testing.T) {
+	r := &run{ctx: t.Context(), store: newFixture(t).st}
+	lost := chunk.ID{1}
+	in := NewIntake(t.Context(), r.store)
+	list, err := in.storeNode(lost[:])
+	must(t, errors.Join(err, in.Finish()))
+
+	now := tree.Entry{Type: tree.File, Inode: 1, Ctime: tree.Time{Sec: 1}}
+	for sign, change := range map[string]func(old *tree.Entry){
+		"none":                 func(*tree.Entry) {},
+		"size":                 func(old *tree.Entry) { old.Size++ },
+		"mtime":                func(old *tree.Entry) { old.Mtime.Nsec++ },
+		"inode":                func(old *tree.Entry) { old.Inode++ },
+		"never read":           func(old *tree.Entry) { old.Flags = tree.Missing },
+		"lost chunk":           func(old *tree.Entry) { old.Content = []chunk.ID{lost} },
+		"lost chunk in a list": func(old *tree.Entry) { old.Flags, old.Content = tree.Indirect, []chunk.ID{list} },
+	} {
+		old := now
+		change(&old)
+		if got := r.unchanged(&now, &old); got != (sign == "none") {
+			t.Errorf("%s: unchanged = %t", sign, got)
+		}
+	}
 }
 
 // If the old content were saved with the new ctime, later scans would consider the file unchanged.
