@@ -460,3 +460,17 @@ func TestRestoreIntoReadOnlyFolders(t *testing.T) {
 	}
 	backuptest.WantSame(t, out+"/mod", f.Src+"/mod")
 }
+
+// The entry of a file that the backup could not read looks like that of an empty file.
+func TestFileWithoutContentReplacesNothing(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("lost", []byte("mine"))
+	f.Write("never", []byte("mine"))
+
+	s := backuptest.DamagedSnapshot(t, f.Repo, f.Src)
+	rep, err := f.Repo.Restore(t.Context(), s, restore.Options{To: f.Src, Exact: true, Discard: true})
+	got := contents(f.Src, "lost", "never")
+	if err != nil || len(rep.Failed) != 2 || !slices.Equal(got, []string{"mine", "mine"}) {
+		t.Errorf("the files contain %q; failed %v, %v", got, rep.Failed, err)
+	}
+}

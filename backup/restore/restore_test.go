@@ -234,14 +234,14 @@ func TestLinkedFileChangedBetweenNames(t *testing.T) {
 	f.write(map[string]string{"a": "first"})
 	must(t, os.Link(filepath.Join(f.dir, "a"), filepath.Join(f.dir, "b")))
 	f.backup()
-	f.write(map[string]string{"b": "second"})
+	f.write(map[string]string{"b": "later"})
 	o := scan.Options{Path: f.dir, Log: zap.NewNop(), Parent: &f.saved.Root, Touched: []string{filepath.Join(f.dir, "b")}}
 	r, err := scan.Run(f.Context(), f.st, o)
 	must(t, err)
 	f.saved = r
 	f.dir = t.TempDir()
 	f.restore()
-	f.want(map[string]string{"a": "first", "b": "second"})
+	f.want(map[string]string{"a": "first", "b": "later"})
 }
 
 // If a disk that is mounted below the target loses data, the restore fails. This disk is larger than the space that its
@@ -531,4 +531,16 @@ func TestResumeLeavesNoDataInHoles(t *testing.T) {
 	if f.files()["image"] != want["image"] {
 		t.Error("the restored file differs from the saved one")
 	}
+}
+
+func TestResumeVerifiesTemporaryFile(t *testing.T) {
+	f := newFixture(t)
+	want := map[string]string{"changed": "saved", "longer": "saved"}
+	f.write(want)
+	f.backup()
+
+	f.dir = t.TempDir()
+	f.write(map[string]string{tempName("changed"): "wrong", tempName("longer"): "saved, and more"})
+	f.restore(func(o *Options) { o.Resume = true })
+	f.want(want)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"coffer/backup/internal/store"
+	"coffer/backup/osfs"
 	"coffer/test/need"
 	"coffer/test/testsqlite"
 	"coffer/test/testuser"
@@ -135,6 +136,44 @@ func TestDatabaseWithLostLog(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	wantRows(t, db, "ok 3000|3")
+}
+
+// databaseFiles returns files that pass for a database and its log, which are much cheaper than real ones.
+func databaseFiles(version string) map[string]string {
+	return map[string]string{"db": string(osfs.Magic[""]) + version, "db-wal": version}
+}
+
+// Wherever a restore is killed, it leaves no database next to the log of another version.
+func TestDatabaseNeverMeetsOtherLog(t *testing.T) {
+	f := newFixture(t)
+	f.write(databaseFiles("saved"))
+	f.backup()
+	f.write(databaseFiles("mine"))
+
+	beforeMove = func() {
+		if now := f.files(); now["db"] != "" && now["db"] != databaseFiles(now["db-wal"])["db"] {
+			t.Errorf("the database %q has the log %q", now["db"], now["db-wal"])
+		}
+	}
+	defer func() { beforeMove = func() {} }()
+	f.restore()
+}
+
+func TestDiscardKeepsUpdatedDatabase(t *testing.T) {
+	f := newFixture(t)
+	f.write(databaseFiles("saved"))
+	f.backup()
+	f.write(databaseFiles("mine"))
+	f.backend.before = func() {
+		if _, err := os.Stat(filepath.Join(f.dir, tempName("db-wal"))); err == nil {
+			f.write(map[string]string{"db-wal": "updated"})
+		}
+	}
+
+	f.restore(discarding)
+	if got := f.files(); got["Replaced/TIME/db-wal"] != "updated" || got["Replaced/TIME/db"] == "" {
+		t.Errorf("the update is gone: %q", got)
+	}
 }
 
 // Files that only have the names of logs are ordinary files.
