@@ -1,0 +1,63 @@
+package open
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"coffer/internal/config"
+	"coffer/test/testbackend"
+	"coffer/test/testfiles"
+	"coffer/upstream"
+	"coffer/upstream/s3"
+)
+
+// Another target at the same address is not changed, and does not make objects look missing.
+func TestOtherTargetIsRefused(t *testing.T) {
+	ctx, dir := t.Context(), t.TempDir()
+	c := Config{At: config.Location{Kind: config.KindFolder, Path: dir}}
+	c.Verify = func(context.Context, upstream.Backend) error { return upstream.ErrOtherTarget }
+	onDisk, err := Lazy(c)
+	testfiles.Must(t, errors.Join(err, onDisk.Create(ctx)))
+
+	// Nothing listens at this address, so a request that is sent fails with another error.
+	c.At = config.Location{Kind: config.KindS3}
+	c.Config = s3.Config{Endpoint: "http://127.0.0.1:1", Bucket: "bucket", Retries: -1}
+	c.AccessKey, c.SecretKey = "key", s3.NewSecret("secret")
+	bucket, err := Lazy(c)
+	testfiles.Must(t, err)
+	objects := bucket.(upstream.ObjectBackend)
+	empty := verify(openBackend{testbackend.New()}, c.Verify)
+
+	_, copyErr := objects.Copy(ctx, "copy", "object", upstream.PutOptions{})
+	_, startErr := objects.StartMultipart(ctx, "object", upstream.PutOptions{})
+	_, headErr := empty.Head(ctx, "object")
+	_, _, getErr := empty.Get(ctx, "object", 0, -1)
+	for call, err := range map[string]error{
+		"Put to a folder": put(ctx, onDisk, strings.NewReader("x")), "Put": put(ctx, bucket, strings.NewReader("x")),
+		"Delete": bucket.Delete(ctx, "object"), "Copy": copyErr, "StartMultipart": startErr, "Head": headErr, "Get": getErr,
+	} {
+		if !errors.Is(err, upstream.ErrOtherTarget) {
+			t.Errorf("%s returns %v", call, err)
+		}
+	}
+}
+
+// A slow write may have reached a disk that was swapped in after the check.
+func TestTargetIsVerifiedAfterSlowWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := newShare(t)
+		s.delay = verifiedFor
+		b := verify(s, func(context.Context, upstream.Backend) error {
+			if s.calls.Load() > 0 {
+				return upstream.ErrOtherTarget
+			}
+			return nil
+		})
+		if err := put(t.Context(), b, strings.NewReader("x")); !errors.Is(err, upstream.ErrOtherTarget) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
