@@ -1,6 +1,8 @@
 package folder_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -9,6 +11,7 @@ import (
 
 	"coffer/test/backendtest"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -83,4 +86,19 @@ func TestLayout(t *testing.T) {
 	backendtest.RunLayout(t, func(dir string) backendtest.FolderBackend {
 		return folder.NewLazy(func() (string, error) { return dir, nil })
 	})
+}
+
+// Another disk may have been mounted at the same path while the folder was closed.
+func TestLazyVerifiesEachOpening(t *testing.T) {
+	ctx, dir := t.Context(), t.TempDir()
+	var verdict error
+	b := folder.NewLazy(func() (string, error) { return dir, nil })
+	b.Verify = func(context.Context, upstream.Backend) error { return verdict }
+	testfiles.Must(t, errors.Join(b.Create(ctx), b.Open(ctx), b.Close()))
+	verdict = upstream.ErrOtherTarget
+	for range 2 {
+		if err := b.Delete(ctx, "object"); !errors.Is(err, verdict) {
+			t.Errorf("got %v", err)
+		}
+	}
 }
