@@ -20,6 +20,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -117,6 +118,20 @@ func openFaulty(t *testing.T, retries int) (*s3.Backend, *faultyTransport) {
 		t.Fatal(err)
 	}
 	w.reset(nil, nil)
+	return b, w
+}
+
+// openUnreachable is like openFaulty for tests that intercept every request, and so need not wait for a server to start.
+// The S3 library sleeps after some errors, which costs no time under synctest.
+func openUnreachable(t *testing.T) (*s3.Backend, *faultyTransport) {
+	t.Helper()
+	w := &faultyTransport{}
+	c := s3Config(t, &testminio.Server{Endpoint: "http://127.0.0.1:1", Access: "key", Secret: "secret"})
+	c.Transport, c.Retries, c.Region = w, -1, "us-east-1"
+	b, err := s3.New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
 	return b, w
 }
 
@@ -365,8 +380,7 @@ func TestTLS(t *testing.T) {
 
 // Wrong lists and ranges of a server are noticed.
 func TestLyingServer(t *testing.T) {
-	need.Slow(t)
-	b, w := openFaulty(t, -1)
+	b, w := openUnreachable(t)
 	listing := func(keys ...string) func(int, *http.Request) (*http.Response, error) {
 		return func(_ int, r *http.Request) (*http.Response, error) {
 			var x strings.Builder
@@ -417,8 +431,7 @@ func TestLyingServer(t *testing.T) {
 
 // An answer that does not come from an S3 server, such as a login page, counts as an unavailable backend.
 func TestNoS3Server(t *testing.T) {
-	need.Slow(t)
-	b, w := openFaulty(t, -1)
+	b, w := openUnreachable(t)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		page := "<html><p>Welcome & enjoy"
 		return &http.Response{StatusCode: 200, Header: http.Header{"Content-Length": {"24"}}, Body: io.NopCloser(strings.NewReader(page)), ContentLength: 24, Request: r}, nil
@@ -511,9 +524,10 @@ func TestFlippedOnTheWire(t *testing.T) {
 }
 
 // Callers can recognise the errors of a server.
-func TestErrorResponses(t *testing.T) {
-	need.Slow(t)
-	b, w := openFaulty(t, -1)
+func TestErrorResponses(t *testing.T) { synctest.Test(t, testErrorResponses) }
+
+func testErrorResponses(t *testing.T) {
+	b, w := openUnreachable(t)
 	for _, tt := range []struct {
 		status int
 		code   string

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -36,6 +37,7 @@ func TestObjectLock(t *testing.T) {
 		t.Run("writes", func(t *testing.T) { testLock(t, server) })
 		t.Run("renewal", func(t *testing.T) { testRenew(t, server) })
 		t.Run("versions", func(t *testing.T) { testRenewLocksEachVersion(t, server) })
+		t.Run("ignored renewal", func(t *testing.T) { testRenewReadsLockBack(t, server) })
 		t.Run("plain bucket", func(t *testing.T) { testLockNeedsBucket(t, server) })
 		t.Run("full pack", func(t *testing.T) { testAsOfReadsFullPack(t, server) })
 	})
@@ -202,6 +204,21 @@ func testRenewLocksEachVersion(t *testing.T, server *testminio.Server) {
 	}
 }
 
+// A service that accepts a renewal without applying it must not make the backups look locked.
+func testRenewReadsLockBack(t *testing.T, server *testminio.Server) {
+	_, client, c := lockedBucket(t, server, "compliance")
+	putLocked(t, client, c, "repo/pack", minio.Compliance, 1)
+	b := openWith(t, c, func(r *http.Request) (*http.Response, error) {
+		if r.Method == http.MethodPut {
+			return page(r, 200, ""), nil
+		}
+		return nil, nil
+	})
+	if until, err := b.Renew(t.Context(), "repo/", everything); !errors.Is(err, upstream.ErrNotLocked) {
+		t.Errorf("locked until %v, %v", until, err)
+	}
+}
+
 // testLockNeedsBucket checks that a bucket without object lock is refused.
 func testLockNeedsBucket(t *testing.T, server *testminio.Server) {
 	c := s3Config(t, server)
@@ -243,5 +260,32 @@ func testAsOfReadsFullPack(t *testing.T, server *testminio.Server) {
 	defer r.Close()
 	if got, err := io.ReadAll(r); err != nil || !bytes.Equal(got, pack) {
 		t.Errorf("read %d of %d bytes: %v", len(got), len(pack), err)
+	}
+}
+
+// A view of the past shows the versions of that time, whatever an attacker has written or deleted since.
+func TestAsOfIgnoresLaterChanges(t *testing.T) {
+	entry := func(kind, name string, year int) string {
+		const format = "<%s><Key>pre/fix-%s</Key><ETag>%d</ETag><LastModified>%[3]d-01-01T00:00:00Z</LastModified></%[1]s>"
+		return fmt.Sprintf(format, kind, name, year)
+	}
+	listing := entry("Version", "added", 2021) +
+		entry("DeleteMarker", "deleted", 2021) + entry("Version", "deleted", 2019) +
+		entry("DeleteMarker", "expired", 2019) + entry("Version", "expired", 2018) +
+		entry("Version", "pack", 2022) + entry("Version", "pack", 2021) +
+		entry("Version", "replaced", 2021) + entry("Version", "replaced", 2019) + entry("Version", "replaced", 2018)
+	b, w := openUnreachable(t)
+	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
+		return page(r, 200, "<ListVersionsResult>"+listing+"</ListVersionsResult>"), nil
+	}, nil)
+
+	past := b.AsOf(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC), []string{""}, func(name string) bool { return name == "pack" })
+	var got []string
+	err := past.List(t.Context(), "", "", func(info upstream.Info) error {
+		got = append(got, info.Name+" "+info.ETag)
+		return nil
+	})
+	if want := "deleted 2019, pack 2021, replaced 2019"; err != nil || strings.Join(got, ", ") != want {
+		t.Errorf("got %q, %v; want %s", got, err, want)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -59,9 +60,10 @@ func putText(t *testing.T, b upstream.Backend, name string, o upstream.PutOption
 	return err
 }
 
-func TestProviderErrors(t *testing.T) {
-	need.Slow(t)
-	b, w := openFaulty(t, -1)
+func TestProviderErrors(t *testing.T) { synctest.Test(t, testProviderErrors) }
+
+func testProviderErrors(t *testing.T) {
+	b, w := openUnreachable(t)
 	for _, tt := range []struct {
 		provider      string
 		status        int
@@ -237,9 +239,10 @@ func TestEqualParts(t *testing.T) {
 }
 
 // A login page is a problem of the network, however much it looks like an object, an empty listing or a missing object.
-func TestCaptivePortal(t *testing.T) {
-	need.Slow(t)
-	b, w := openFaulty(t, -1)
+func TestCaptivePortal(t *testing.T) { synctest.Test(t, testCaptivePortal) }
+
+func testCaptivePortal(t *testing.T) {
+	b, w := openUnreachable(t)
 	for _, status := range []int{200, 302, 404} {
 		w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 			return page(r, status, "<html><body><p>Please log in.</p></body></html>", "Content-Type", "text/html",
@@ -261,9 +264,10 @@ func TestCaptivePortal(t *testing.T) {
 }
 
 // A reverse proxy answers 404 while the server behind it restarts.
-func TestProxyWithoutRoute(t *testing.T) {
-	need.Slow(t)
-	b, w := openFaulty(t, -1)
+func TestProxyWithoutRoute(t *testing.T) { synctest.Test(t, testProxyWithoutRoute) }
+
+func testProxyWithoutRoute(t *testing.T) {
+	b, w := openUnreachable(t)
 	for text, kind := range map[string]string{
 		"404 page not found\n": "text/plain; charset=utf-8", "": "", `{"message":"no route"}`: "application/json",
 	} {
