@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"coffer/proxy/internal/index"
+	"coffer/seal"
 	"coffer/test/need"
 	"coffer/upstream"
 )
@@ -201,4 +202,22 @@ func TestPartsOfDeletedVersion(t *testing.T) {
 		}
 	}
 	s.must(s.copyVersion(ctx, newStore(t).Store, v))
+}
+
+// A file that the store cannot identify may be the only copy of an object, and the move would erase it afterwards.
+func TestCopyToStopsAtForeignFile(t *testing.T) {
+	s := newStore(t)
+	_, err := s.backend.Put(t.Context(), s.prefix()+"stranger", strings.NewReader("junk"), 4, upstream.PutOptions{})
+	s.must(err)
+	if err := s.CopyTo(t.Context(), newStore(t).Store, func(Progress) {}); !errors.Is(err, ErrNotIntact) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// After a key rotation, the old and the new store are on the same target.
+func TestEraseSparesOtherStore(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	s.must(Erase(t.Context(), s.backend, seal.NewID(), s.config.Dir))
+	s.expectFiles("afterwards", 1)
 }

@@ -336,3 +336,49 @@ func TestDeleteUnknownVersion(t *testing.T) {
 		t.Errorf("%d deletions in the storage", n)
 	}
 }
+
+// arriving is a body that calls a function after its last byte, and returns that function's error.
+type arriving struct {
+	content
+	atEnd func() error
+}
+
+func (a arriving) CopyTo(w io.Writer) error { return errors.Join(a.content.CopyTo(w), a.atEnd()) }
+
+// What happens while a body arrives can still forbid the write, which must then leave the existing object alone.
+func TestPutIsRefusedAtEndOfBody(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	s.must(s.put("key", []byte("old")))
+	errDigest, errCondition := errors.New("wrong digest"), errors.New("failed condition")
+	var condition error
+	for _, size := range []int{1, maxSmallObject + 1} {
+		for want, atEnd := range map[error]func() error{
+			errDigest:            func() error { return errDigest },
+			errCondition:         func() error { condition = errCondition; return nil },
+			ErrVersioningEnabled: func() error { return s.SetVersioning(ctx, "bucket", "Enabled") },
+		} {
+			condition = nil
+			w := &Write{Bucket: "bucket", Key: "key", Check: func(*index.Object) error { return condition }}
+			s.must(errors.Join(s.SetVersioning(ctx, "bucket", "Suspended"), s.PrepareWrite(ctx, w)))
+			_, err := s.Put(ctx, w, arriving{make([]byte, size), atEnd})
+			if !errors.Is(err, want) || string(s.get("key")) != "old" {
+				t.Errorf("%d bytes: got %v, want %v and the old content", size, err, want)
+			}
+		}
+	}
+}
+
+func TestRefusedDeletionsKeepObject(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	s.must(s.put("key", []byte("old")))
+	d := DeleteRequest{Bucket: "bucket", Key: "key", Check: func(*index.Object) error { return upstream.ErrExists }}
+	if _, err := s.Delete(t.Context(), d); !errors.Is(err, upstream.ErrExists) {
+		t.Errorf("a failed condition: %v", err)
+	}
+	if err := s.DeleteBucket(t.Context(), "bucket"); !errors.Is(err, ErrNotEmpty) {
+		t.Errorf("a bucket with an object: %v", err)
+	}
+	s.expect("afterwards", "key, lost:")
+}
