@@ -80,6 +80,9 @@ func testEndpointEpoch(t *testing.T) {
 	must(TakeOver(t.Context(), ben))
 	expect("moved", b, "5 6 20s")
 	expect("after the move", a, "refused")
+	if err := a.commitMove(t.Context(), machine.ObjectLocation{Repository: seal.NewID()}); !errors.Is(err, ErrOtherEndpoint) {
+		t.Errorf("the former owner commits a move: %v", err)
+	}
 	must(lose(t.Context()))
 	expect("restart without a claim", NewOwner(anna, "here"), "refused")
 	b = NewOwner(ben, "later")

@@ -23,6 +23,7 @@ import (
 	"coffer/seal"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
+	"coffer/upstream"
 )
 
 const testSecret = "a-long-enough-secret"
@@ -204,6 +205,45 @@ func TestMoveStopsAtDamagedObject(t *testing.T) {
 	}
 	h.wantObject("dog", "woof")
 	h.wantObject("bird", "tweet")
+}
+
+// A move deletes neither objects in use, nor leftovers that may be the only good copies.
+func TestMoveSparesNeededFiles(t *testing.T) {
+	h, ctx := startHost(t), t.Context()
+	testfiles.Must(t, h.put(testSecret, "cat", "meow"))
+	plant := func(target *machine.Target) string {
+		location, err := newestLocation(ctx, target)
+		testfiles.Must(t, err)
+		name := upstream.ObjectsFolder(location.Repository) + "planted"
+		_, err = target.Backend().Put(ctx, name, strings.NewReader("x"), 1, upstream.PutOptions{})
+		testfiles.Must(t, err)
+		return name
+	}
+	eraseFirst := func() MoveStatus {
+		testfiles.Must(t, h.Machine().Targets()[0].Update(func(s *machine.State) { s.LeftoverRepo = s.EndpointRepo }))
+		return h.move(MoveRequest{})
+	}
+	if status := eraseFirst(); len(h.objectFiles("first")) != 1 {
+		t.Fatalf("the endpoint's own objects were erased: %+v", status)
+	}
+
+	second := h.Machine().Targets()[1]
+	name := plant(second)
+	if status := h.move(MoveRequest{Target: "second"}); !strings.Contains(status.Error, "has other S3 objects") {
+		t.Fatalf("a move onto other objects ends with %+v", status)
+	}
+	testfiles.Must(t, second.Backend().Delete(ctx, name))
+	if status := h.move(MoveRequest{Target: "second"}); status.Error != "" {
+		t.Fatalf("the move ends with %+v", status)
+	}
+
+	first := h.Machine().Targets()[0]
+	name = plant(first)
+	testfiles.Must(t, os.Remove(h.objectFiles("second")[0]))
+	status := eraseFirst()
+	if _, err := first.Backend().Head(ctx, name); err != nil || status.Error == "" {
+		t.Errorf("the leftovers of a damaged endpoint: %v, %+v", err, status)
+	}
 }
 
 // A new secret takes effect on the same port. An invalid one is reported, and the endpoint keeps its last valid settings.
