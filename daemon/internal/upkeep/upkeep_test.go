@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -200,6 +201,30 @@ func TestCheck(t *testing.T) {
 		break
 	}
 	_, err := h.check(config.Target{}, Subset{})
+	wantDamage(t, err, "damaged or missing")
+}
+
+// A check fails for a backup that has disappeared, and for damage that only reading the data reveals.
+func TestCheckReportsLoss(t *testing.T) {
+	h := newFixture(t)
+	h.write("file", randomText(100_000))
+	h.backup("laptop", time.Now())
+	everything := Subset{Width: math.MaxUint32}
+	all, err := h.repo.Snapshots(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := h.backend.Delete(t.Context(), "snapshots/"+all[0].ID); err != nil {
+		t.Fatal(err)
+	}
+	_, err = h.check(config.Target{}, everything)
+	wantDamage(t, err, "have disappeared")
+
+	h.backup("laptop", time.Now())
+	for pack := range h.packs() {
+		h.flip(pack)
+	}
+	_, err = h.check(config.Target{}, everything)
 	wantDamage(t, err, "damaged or missing")
 }
 
