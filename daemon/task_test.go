@@ -311,6 +311,35 @@ func TestTaskSubsets(t *testing.T) {
 	})
 }
 
+func TestDamageLastsUntilSubsetIsIntact(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		c, damage := new(countingTask), upkeep.DamageError{Err: errors.New("damaged")}
+		b := startFixture(t, state, withTask(c, newMachineClock(), time.Hour))
+		for i, run := range []struct {
+			name    string
+			result  error
+			damaged bool
+		}{
+			{"the first check", damage, true},
+			{"a recheck", damage, true},
+			{"a check of another subset", nil, true},
+			{"a recheck that fails", errors.New("no route to host"), true},
+			{"a recheck after the repair", nil, false},
+		} {
+			c.mu.Lock()
+			c.fault = run.result
+			c.mu.Unlock()
+			for c.runs() == i {
+				time.Sleep(pollInterval)
+			}
+			synctest.Wait()
+			if st := b.Status().Targets[0].Tasks[0]; st.foundDamage != run.damaged {
+				t.Errorf("after %s: %+v", run.name, st)
+			}
+		}
+	})
+}
+
 func TestManualCheckEndsDamage(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		damage := upkeep.DamageError{Err: errors.New("damaged")}
