@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"coffer/internal/config"
 	"coffer/test/need"
@@ -58,6 +59,38 @@ func TestStolenLink(t *testing.T) {
 	_, token, _ = strings.Cut(s.NewLoginURL(), "#")
 	if resp := signIn(otherUser); resp.StatusCode != http.StatusSeeOther {
 		t.Errorf("the link of the terminal gets %s", resp.Status)
+	}
+}
+
+// Browsers send cookies to every port of a host, so only the secret path keeps this one from other programs.
+func TestCookieStaysPrivate(t *testing.T) {
+	a, answer := testAccess(), httptest.NewRecorder()
+	a.setCookie(answer, "value")
+	c, err := http.ParseSetCookie(answer.Header().Get("Set-Cookie"))
+	if err != nil || c.Path != a.root+"/" || !c.HttpOnly || c.SameSite != http.SameSiteStrictMode {
+		t.Errorf("got %v, %v", c, err)
+	}
+}
+
+// A page from a backup must not run as part of the web UI, and no other site may frame the UI or learn its address.
+func TestBackedUpPageCannotRun(t *testing.T) {
+	s := emptySite(t)
+	s.write("page.html", "<script></script>")
+	s.backUp(time.Now())
+	c := s.client(t)
+	for path, wanted := range map[string]map[string]string{
+		"/files/download?path=~/page.html": {
+			"Content-Security-Policy": "sandbox;", "Content-Disposition": "attachment",
+			"X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
+		},
+		"/help": {"Content-Security-Policy": "script-src 'self';", "X-Frame-Options": "DENY", "Referrer-Policy": "no-referrer"},
+	} {
+		resp, _ := s.get(t, c, path)
+		for name, want := range wanted {
+			if got := resp.Header.Get(name); !strings.Contains(got, want) {
+				t.Errorf("%s: %s is %q", path, name, got)
+			}
+		}
 	}
 }
 
