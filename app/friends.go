@@ -202,8 +202,7 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 		return nil, err
 	case j.Replaced:
 		a.tell(ask.Done, "This server replaces your old one.",
-			advice.Do("If the old one is still running, retire it once everybody's computer has been on. "+
-				"This command checks that no password needs it", action.DestroyServer))
+			advice.Do("If the old one is still running, retire it once everybody's password has moved", action.DestroyServer))
 	// The user has a password in this vault already, and needs no greeting.
 	case j.Password != nil:
 	case j.OwnServer:

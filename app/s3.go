@@ -176,7 +176,7 @@ func (a *App) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 	if err := a.abandonMoves(ctx, t); err != nil {
 		return err
 	}
-	a.note("Waiting 20 seconds for the other endpoint to stop.")
+	a.note("Once it starts, the endpoint waits 20 seconds for the other one to stop.")
 	return endpoint.TakeOver(ctx, t)
 }
 

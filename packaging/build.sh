@@ -36,7 +36,7 @@ mkdir -p "$out"
 wanted=$(sed -n 's/^toolchain //p' go.mod) actual=$(go env GOVERSION)
 if ! printf '%s\n' "$wanted" "$actual" | sort --version-sort --check=quiet; then
 	echo "WARNING: these packages are built with $actual, which lacks the security fixes of $wanted." >&2
-	echo "Do not distribute them. To use $wanted, run: GOTOOLCHAIN=auto make packages" >&2
+	echo "Do not distribute them. To use $wanted, run the command again with GOTOOLCHAIN=auto." >&2
 fi
 
 # compile PACKAGE FILE

@@ -230,7 +230,7 @@ func (f *vaultFindings) passwordRenewal(r *client.Report) {
 		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword), "%s", text)
 	case errors.Is(p.RenewalErr, client.ErrExtraTries):
 		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword),
-			"your password must move to the new servers, but too many of the old ones are missing. "+
+			"your password must move to the new servers, but too many of the old ones have left the vault. "+
 				"Moving it anyway could give someone with your card ten more tries")
 	case isBlocked:
 		f.blocked(r, blocked)
