@@ -47,7 +47,7 @@ func run(t *testing.T) {
 	largeSaves := large.saveLetters()
 
 	bench.Note("daemon-start-seconds", large.started)
-	bench.Note("daemon-idle-core", core)
+	bench.Want("daemon-idle-core", core, "<=", 0.05) // loose enough for any machine, unless the service spins
 	bench.Want("daemon-idle-MiB", rss, "<=", 200)
 	bench.Want("daemon-peak-MiB", bench.Used(large.service).Peak, "<=", 200)
 	bench.Want("daemon-safe-p50-seconds", largeSaves.Median("safe"), "<=", 10)
