@@ -232,6 +232,7 @@ func TestBlobIsBoundToOwnerAndToken(t *testing.T) {
 		}
 	}
 	refused("another owner", bob, blob)
+	refused("another owner of the same length", []byte("anne"), blob)
 	refused("no owner", nil, blob)
 	refused("another's blob", anna, other)
 	for i := range blob {
