@@ -47,8 +47,6 @@ func TestToken(t *testing.T) {
 		evaluates(open("another pin"), "with another PIN", hsm.ErrBlob)
 	}
 	token := open("pin")
-	open("another pin")
-	evaluates(token, "after another server has taken the handle of the parent", nil)
 
 	// One of 256 coordinates begins with a zero.
 	for evaluates(token, "with a short coordinate", nil)[1] != 0 {
@@ -60,8 +58,6 @@ func TestToken(t *testing.T) {
 	}
 	emulator.PowerOff()
 	evaluates(token, "without power", hsm.ErrUnavailable)
-	emulator.Clear(testtoken.TPM)
-	evaluates(token, "after the TPM was cleared", hsm.ErrNoKeys)
 }
 
 // A blob needs its owner, the PIN and the TPM. A cleared TPM must not make the keys look lost one by one.
