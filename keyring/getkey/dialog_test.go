@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -166,6 +167,26 @@ func TestOnlyNewPasswordsCount(t *testing.T) {
 	k.wantOutput(t, "(10 tries left)", "9 tries left", "password is empty", "not allowed", "no backups here accept sheets",
 		"wrong password. 9 tries left", "wrong password. 9 tries left", "Line 2: ", "line 1 has a typing mistake")
 	wantTriesLeft(t, card, 9)
+}
+
+// A mistake before a restart must not be reported as an attacker's guess.
+func TestOwnTriesSurviveRestart(t *testing.T) {
+	_, card := vaultWithPassword(t, 1)
+	file := filepath.Join(t.TempDir(), "tries")
+	before := &Dialog{Frontend: newTestTerminal("a mistake"), TriesFile: file}
+	must(t, before.UseCard(t.Context(), card))
+	if _, err := before.AskPassword(t.Context()); !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+	wantTriesLeft(t, card, 9)
+
+	after := &Dialog{Frontend: newTestTerminal(), TriesFile: file}
+	must(t, after.UseCard(t.Context(), card))
+	result, err := after.Recovery.Try(t.Context(), goodPassword)
+	must(t, err)
+	if result.ForeignGuesses {
+		t.Error("the mistake counts as someone else's guess")
+	}
 }
 
 // If the person cancels during a try, the right password must still clear the count.
