@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -186,6 +187,24 @@ func testKey(t testing.TB) seal.Key {
 		t.Fatal(err)
 	}
 	return k
+}
+
+// Commands that run at the same time must not overwrite each other's keys.
+func TestConcurrentImportsKeepAllKeys(t *testing.T) {
+	const commands = 8
+	dir := filepath.Dir(newRing(t, testKey(t)).file)
+	var wg sync.WaitGroup
+	for range commands {
+		wg.Go(func() {
+			if err := At(dir).Import(Profile{}, []seal.Key{seal.NewKey()}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	if got := len(At(dir).State().ReadOnly); got != commands {
+		t.Errorf("%d of %d keys are left", got, commands)
+	}
 }
 
 func TestForget(t *testing.T) {

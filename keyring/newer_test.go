@@ -2,6 +2,7 @@ package keyring
 
 import (
 	"bytes"
+	"errors"
 	"testing"
 
 	"coffer/seal"
@@ -26,5 +27,15 @@ func TestNewerHeader(t *testing.T) {
 	must(t, ensureSealed(t.Context(), b, keys, name, nil))
 	if got, err := load(t.Context(), repo, name, maxObject); !bytes.Equal(got, newer) {
 		t.Errorf("the object was replaced: %v", err)
+	}
+}
+
+// A newer target must not pass for an empty one, which a setup would take over.
+func TestNewerTarget(t *testing.T) {
+	b := newTarget(t)
+	newer := []byte(`{"format": "coffer target", "version": 2, "target": ["no longer a string"]}`)
+	must(t, put(t.Context(), b, TargetName, newer, upstream.PutOptions{}))
+	if _, _, err := Open(t.Context(), b, testKey(t)); !errors.Is(err, ErrVersion) {
+		t.Errorf("got %v, want %v", err, ErrVersion)
 	}
 }
