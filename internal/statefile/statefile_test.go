@@ -5,8 +5,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
+
+	"coffer/test/testtrace"
 )
 
 type counts struct{ A, B int }
@@ -76,5 +79,35 @@ func TestUnreadableFileIsNotReplaced(t *testing.T) {
 	err := f.Update(func(*counts) { t.Error("the value was taken for empty") })
 	if err == nil || errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestOnlyOwnerCanRead(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows has no modes")
+	}
+	updated, written := newFile(t), newFile(t)
+	must(t, updated.Update(func(c *counts) { c.A++ }))
+	must(t, os.Mkdir(filepath.Dir(written.Path), 0o700))
+	must(t, written.Write(counts{}))
+	for _, path := range []string{filepath.Dir(updated.Path), updated.Path, written.Path} {
+		if info, err := os.Stat(path); err != nil {
+			t.Error(err)
+		} else if info.Mode()&0o077 != 0 {
+			t.Errorf("%s has mode %v", path, info.Mode())
+		}
+	}
+}
+
+func TestChangesAreDurable(t *testing.T) {
+	if !testtrace.Enter(t) {
+		return
+	}
+	f := newFile(t)
+	dir := filepath.Dir(f.Path)
+	update := func() error { return f.Update(func(c *counts) { c.A++ }) }
+	write := func() error { return f.Write(counts{B: 1}) }
+	for _, change := range []func() error{update, write} {
+		testtrace.Record(t, change).Want("sync "+dir+"/*", "rename "+dir+"/* "+f.Path, "sync "+dir)
 	}
 }
