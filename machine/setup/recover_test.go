@@ -53,6 +53,18 @@ func TestUnreadableState(t *testing.T) {
 	}
 }
 
+// A second setup must not replace the settings that lead to the backups.
+func TestCreateKeepsSettings(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "coffer.toml")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	settings := &config.Settings{StateDir: t.TempDir(), Targets: []config.Target{{Name: "disk", Path: t.TempDir()}}}
+	if _, err := Create(t.Context(), file, settings, seal.NewKey()); !errors.Is(err, ErrSetUp) {
+		t.Errorf("got %v, want %v", err, ErrSetUp)
+	}
+}
+
 func TestAccessKeyAtAbsolutePath(t *testing.T) {
 	target := &config.Target{AccessKeyFile: filepath.Join(t.TempDir(), "key")}
 	if err := os.WriteFile(target.AccessKeyFile, []byte("key"), 0o600); err != nil {
