@@ -99,6 +99,48 @@ func TestWhichKeyIsActive(t *testing.T) {
 	}
 }
 
+// A checkpoint lets the backup with the new key resume. It is useless once an even newer key exists.
+func TestCheckpointOfAbandonedKeyIsDeleted(t *testing.T) {
+	p := clitest.WithFilesFolder(t)
+	p.BackUpAt(time.Now())
+	m := p.Open()
+	target := m.Targets()[0]
+	replaceKey := func() {
+		next, err := m.Ring.Next()
+		p.Check(errors.Join(err, m.Ring.UseNext(next, "laptop"), target.BackupKeys().Sync(t.Context())))
+	}
+	wantSnapshots := func(want ...int) {
+		t.Helper()
+		repos, err := target.Repositories().All(t.Context())
+		p.Check(err)
+		var got []int
+		for _, repo := range repos {
+			all, err := repo.Snapshots(t.Context())
+			p.Check(err)
+			got = append(got, len(all))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("from the newest key to the oldest, there are %v snapshots, want %v", got, want)
+		}
+	}
+
+	replaceKey()
+	repo, err := target.Repositories().Newest(t.Context())
+	p.Check(err)
+	complete, _, err := repo.Backup(t.Context(), m.BackupOptions(m.Settings.Folders[0]))
+	p.Check(err)
+	publisher, err := repo.NewPublisher(t.Context())
+	p.Check(err)
+	checkpoint := *complete
+	checkpoint.Incomplete = true
+	p.Check(publisher.Replace(t.Context(), complete, &checkpoint))
+	p.Check(target.BackupKeys().Sync(t.Context()))
+	wantSnapshots(1, 1)
+
+	replaceKey()
+	wantSnapshots(0, 0, 1)
+}
+
 // A machine is lost when only one of its folders has a backup with the new key. Both keys return the files of the
 // last minute. Backups with the old key contain no access keys.
 func TestLostWithNewKey(t *testing.T) {
