@@ -127,4 +127,9 @@ func TestUnstoredVoteIsNotSent(t *testing.T) {
 		}
 		full.Store(true)
 	}
+
+	// A request that never arrives is not granted either.
+	if err := voter.log.Load().Err(); !errors.Is(err, ErrFull) {
+		t.Errorf("the voter's log has the error %v, want ErrFull", err)
+	}
 }
