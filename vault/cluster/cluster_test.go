@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"coffer/test/need"
-	"coffer/test/testfiles"
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/cluster"
@@ -28,9 +27,14 @@ type testCluster struct {
 	servers map[string]*testvault.Server
 }
 
+// newTestCluster marks the test as slow and parallel, and starts a cluster.
 func newTestCluster(t *testing.T) *testCluster {
 	need.Slow(t)
 	t.Parallel()
+	return startCluster(t)
+}
+
+func startCluster(t *testing.T) *testCluster {
 	w := &worldtest.World{Vault: worldtest.NewVault(t, 0), T: t}
 	c := &testCluster{World: w, App: worldtest.NewUnpinnedApp(w), keys: t.TempDir(), servers: make(map[string]*testvault.Server)}
 
@@ -176,44 +180,31 @@ func TestOldKeysAreDestroyed(t *testing.T) {
 	c.Eventually("the deletion reaches the third server", func() error { return checkNoKeys(c.servers["a"]) })
 }
 
-// A server that is down may never return, so it does not count as a spare.
-func TestReplacementWhileAnotherServerIsDown(t *testing.T) {
-	c := newTestCluster(t)
-	c.Register(c.NewPhone(), "right")
-	c.servers["a"].Stop()
-	err := cluster.Replace(t.Context(), c.keys, c.launch("b"), cluster.ReplaceOptions{})
-	if !errors.As(err, new(*cluster.StrandingError)) {
-		t.Errorf("replacing a working server: %v", err)
-	}
-	c.Must(cluster.Replace(t.Context(), c.keys, c.launch("a"), cluster.ReplaceOptions{}))
-}
-
-// The operator must agree before a replacement strands a password, and also if no server can tell whether it does.
+// The operator must agree before a replacement strands a password, and also if no server can tell whether it does. A
+// server that is down may never return, so it does not count as a spare.
 func TestStrandingNeedsConsent(t *testing.T) {
-	v, dir := worldtest.NewVault(t, 0), t.TempDir()
-	launch := func(name string) cluster.Server {
-		v.Servers = append(v.Servers, v.NewServer())
-		return cluster.Server{Name: name, Pairing: v.Servers[len(v.Servers)-1].Pairing()}
-	}
-	testfiles.Must(t, cluster.Create(t.Context(), dir, []cluster.Server{launch("a"), launch("b"), launch("c")}))
-	invitation, err := cluster.Invite(t.Context(), dir, "Anna")
-	testfiles.Must(t, err)
-	anna := v.NewLaptop()
-	v.Join(anna, *invitation)
-	_, err = anna.Register(t.Context(), "right", client.RequireSpare)
-	testfiles.Must(t, err)
+	t.Parallel()
+	c := startCluster(t)
+	ctx := t.Context()
+	c.Register(c.NewPhone(), "right")
 
-	v.Servers[0].Stop()
-	next := []cluster.Server{launch("b")}
+	c.servers["a"].Stop()
+	oldB := c.servers["b"]
+	newB := c.launch("b")
 	for _, abandon := range []*uint64{nil, new(uint64(0))} {
-		err := cluster.Replace(t.Context(), dir, next, cluster.ReplaceOptions{Abandon: abandon})
+		err := cluster.Replace(ctx, c.keys, newB, cluster.ReplaceOptions{Abandon: abandon})
 		if !errors.As(err, new(*cluster.StrandingError)) {
 			t.Fatalf("while another server is down: %v", err)
 		}
 	}
-	v.Servers[1].Stop()
-	v.Servers[2].Stop()
-	if err := cluster.Replace(t.Context(), dir, next, cluster.ReplaceOptions{}); !errors.Is(err, cluster.ErrCoverageUnknown) {
+
+	// Replacing the server that is down strands nothing.
+	c.Must(cluster.Replace(ctx, c.keys, c.launch("a"), cluster.ReplaceOptions{}))
+
+	c.servers["a"].Stop()
+	oldB.Stop()
+	c.servers["c"].Stop()
+	if err := cluster.Replace(ctx, c.keys, newB, cluster.ReplaceOptions{}); !errors.Is(err, cluster.ErrCoverageUnknown) {
 		t.Errorf("while all servers are down: %v", err)
 	}
 }
