@@ -134,6 +134,29 @@ func TestRecordHasMajority(t *testing.T) {
 	}
 }
 
+// A server with two shares would count twice towards the threshold.
+func TestRecordHasOneSharePerServer(t *testing.T) {
+	_, public := ppss.GenerateKey()
+	friends := []Friend{{Name: "Anna", Key: PublicKey{1}}, {Name: "Ben", Key: PublicKey{2}}}
+	for name, c := range map[string]struct {
+		second RecordShare
+		want   error
+	}{
+		"another server":  {RecordShare{Server: ServerID{2}, Public: public}, nil},
+		"the same server": {RecordShare{Server: ServerID{1}, Public: public}, ErrMalformed},
+		"an invalid key":  {RecordShare{Server: ServerID{2}}, ErrMalformed},
+	} {
+		r := &Record{
+			Version: RecordVersion, Membership: Membership{Friends: friends},
+			Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
+			Shares: []RecordShare{{Server: ServerID{1}, Public: public}, c.second},
+		}
+		if _, err := (&AccountPart{Body: Encode(r)}).Record(); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
+
 func TestCardNeedsBothKeys(t *testing.T) {
 	owner, card := newKey(t), newKey(t)
 	p := NewCardPart(owner, card, 1)
@@ -201,6 +224,21 @@ func TestMembershipNeedsTrueMajority(t *testing.T) {
 	} {
 		if m := (Membership{Friends: []Friend{anna, second}}); m.Valid() != valid || m.Threshold() != 2 {
 			t.Errorf("with %v: valid is %v, and the threshold is %d", second, m.Valid(), m.Threshold())
+		}
+	}
+}
+
+// The CBOR library would decode each of these to the same value.
+func TestDecodeAcceptsOneEncoding(t *testing.T) {
+	for data, want := range map[string]error{
+		"\x42\x01\x00":     nil,
+		"\x58\x02\x01\x00": ErrMalformed, // the length has a byte of its own
+		"\x41\x01":         ErrMalformed, // the last byte is missing
+		"\x43\x01\x00\x07": ErrMalformed, // one byte too many
+		"\x82\x01\x00":     ErrMalformed, // an array of numbers
+	} {
+		if err := Decode([]byte(data), new([2]byte)); !errors.Is(err, want) {
+			t.Errorf("%x: got %v, want %v", data, err, want)
 		}
 	}
 }
