@@ -300,17 +300,71 @@ func TestFullLog(t *testing.T) {
 	}
 }
 
+// A repeated guess is forwarded without a reading before it. The server must count the lists that come back, too.
+func TestForwardingMergesLists(t *testing.T) {
+	w := worldtest.New(t, 3)
+	anna, guesses := w.Servers[0], newGuesses(w, 3)
+	w.Servers[2].Stop()
+	scatter(w, anna, guesses[0])
+	scatter(w, w.Servers[1], guesses[1:]...)
+
+	w.Eventually("the server answers", func() error { return ask(w, anna, guesses[0]) })
+	if counted := w.Account(anna, w.Card).State.Guesses; len(counted) != 3 {
+		t.Errorf("the server has counted %d guesses, want 3", len(counted))
+	}
+}
+
+// replaceOnlyServer gives Anna a new server, and tells the old one, which keeps running.
+func replaceOnlyServer(w *worldtest.World) (old *testvault.Server) {
+	old, next := w.Servers[0], w.NewServer()
+	w.Join(w.Anna, next.Pairing())
+
+	// A server accepts addresses only from its owner, so they must arrive before the news.
+	addresses := &protocol.GossipRequest{Addresses: []string{next.Address()}}
+	addresses.Sign(w.Owner(w.Anna), old.ID)
+	w.Must(w.Call(old, protocol.PathGossip, addresses, new(protocol.GossipResponse)))
+
+	var news protocol.GossipResponse
+	w.Must(w.Call(next, protocol.PathGossip, &protocol.GossipRequest{}, &news))
+	w.Must(w.Call(old, protocol.PathGossip, &protocol.GossipRequest{Items: news.Items}, new(protocol.GossipResponse)))
+	return old
+}
+
 // A server that was replaced may still have its key, but counts and answers nothing.
 func TestReplacedServerCountsNothing(t *testing.T) {
-	need.Slow(t)
-	w := worldtest.New(t, 3)
-	old := w.Servers[1]
-	w.Join(w.Laptops[1], w.NewServer().Pairing())
-	testuser.Eventually(t, "Ben's old server knows of the new one", func() bool { return old.Status().Owner == "" })
+	w := worldtest.New(t, 1)
+	old := replaceOnlyServer(w)
 
 	for _, path := range []string{protocol.PathGuess, protocol.PathCount} {
 		if err := w.Call(old, path, newGuesses(w, 1)[0], nil); !worldtest.IsRefusal(err, protocol.Unavailable) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}
+	if counted := w.Account(old, w.Card).State.Guesses; len(counted) > 0 {
+		t.Errorf("the server has counted %d guesses", len(counted))
+	}
+}
+
+// A replaced server destroys its key once the password has moved. It accepts no reset, which would give new tries.
+func TestReplacedServerFetchesOnlyRecord(t *testing.T) {
+	w := worldtest.New(t, 1)
+	scatter(w, w.Servers[0], newGuesses(w, 1)...)
+	old := replaceOnlyServer(w)
+	if n, err := old.Dependents(t.Context()); n != 1 || err != nil {
+		t.Errorf("before the password has moved, %d depend on the server: %v", n, err)
+	}
+
+	w.Register(w.Anna, "new")
+	if n, err := old.Dependents(t.Context()); n != 0 || err != nil {
+		t.Fatalf("after the password has moved, %d depend on the server: %v", n, err)
+	}
+	if n := len(w.Account(old, w.Card).State.Guesses); n != 1 {
+		t.Errorf("the server has %d guesses, want 1", n)
+	}
+	w.Eventually("the server destroys its key", func() error {
+		if files, err := filepath.Glob(filepath.Join(old.Dir, "keys", "*", "*")); len(files) > 0 || err != nil {
+			return fmt.Errorf("it has %q: %v", files, err)
+		}
+		return nil
+	})
 }

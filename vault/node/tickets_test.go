@@ -69,22 +69,32 @@ func TestTickets(t *testing.T) {
 	w.WaitWorking(phone, 3)
 }
 
-func TestWrongTickets(t *testing.T) {
+func TestMinorityAdmitsApp(t *testing.T) {
 	need.Slow(t)
 	w := worldtest.New(t, 3)
+	chat := worldtest.NewApp(w)
+	chat.AdmitAt(100, w.Servers[0])
+	if err := w.SignUp(chat.NewPhone()); !errors.Is(err, client.ErrTicket) || !strings.Contains(err.Error(), "Ben: ") {
+		t.Errorf("got %v, want that Ben's server refuses the ticket", err)
+	}
+}
+
+func TestWrongTickets(t *testing.T) {
+	w := worldtest.New(t, 1)
 	chat := worldtest.NewApp(w)
 	isRefused := func(what string, phone *client.Client) {
 		t.Helper()
 		err := w.SignUp(phone)
-		if !errors.Is(err, client.ErrTicket) || !strings.Contains(err.Error(), "Ben: ") {
+		if !errors.Is(err, client.ErrTicket) || !strings.Contains(err.Error(), "Anna: ") {
 			t.Errorf("%s: %v", what, err)
+		}
+		if n := w.Servers[0].Status().Accounts; n != 1 {
+			t.Errorf("%s: the server has %d accounts, want only Anna's", what, n)
 		}
 	}
 
 	isRefused("a vault without apps", chat.NewPhone())
 	chat.AdmitAt(100, w.Servers[0])
-	isRefused("one of three servers admits the app", chat.NewPhone())
-	chat.AdmitAt(100, w.Servers[1:]...)
 	isRefused("another app", worldtest.NewApp(w).NewPhone())
 
 	phone := chat.NewPhone()
