@@ -81,12 +81,20 @@ func TestOnlyPinnedServersAreUsed(t *testing.T) {
 
 	recovery, err := client.FindInApp(t.Context(), w.Card, nil, pinned)
 	w.Must(err)
-	if _, err := recovery.Try(t.Context(), "right"); err == nil {
-		t.Error("the server gets a guess")
+	if _, err := recovery.Try(t.Context(), "right"); !errors.As(err, new(*client.QuorumError)) {
+		t.Errorf("a try: %v", err)
 	}
+	before := w.Account(w.Servers[0], w.Card).State
+	if len(before.Guesses) > 0 {
+		t.Error("the server has counted a guess")
+	}
+
 	w.Must(w.Anna.JoinGroup(group.String()))
-	if w.SignUp(w.Anna) == nil {
-		t.Error("the server gets a share of a new password")
+	if err := w.SignUp(w.Anna); !errors.Is(err, client.ErrNotAdmitted) {
+		t.Errorf("a new password: %v", err)
+	}
+	if w.Account(w.Servers[0], w.Card).State.Numbers != before.Numbers {
+		t.Error("the server has got a share of a new password")
 	}
 }
 

@@ -42,6 +42,22 @@ func TestFriendCannotStrandGuest(t *testing.T) {
 	w.WantRecovers(guest, card, "right")
 }
 
+// Anna's own password does not keep her from replacing the only server, because she can renew it. A guest's does.
+func TestOnlyServerIsNeededByGuest(t *testing.T) {
+	w := worldtest.New(t, 1)
+	guest := w.NewLaptop()
+	w.Join(guest, w.Invitation(w.Anna, "Guest"))
+	w.Register(guest, "right")
+	w.Join(w.Anna, w.Servers[0].Pairing())
+
+	next := w.NewServer()
+	if _, err := w.Anna.Join(t.Context(), next.Pairing(), "", false); !errors.Is(err, client.ErrServerNeeded) {
+		t.Fatalf("got %v, want %v", err, client.ErrServerNeeded)
+	}
+	w.Must(guest.Delete(t.Context()))
+	w.Join(w.Anna, next.Pairing())
+}
+
 func TestLowerThresholdNeedsConsent(t *testing.T) {
 	need.Slow(t)
 	w := worldtest.New(t, 5)

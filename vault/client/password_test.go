@@ -422,3 +422,81 @@ func TestTryReportsUndeliveredReset(t *testing.T) {
 		t.Errorf("no server has cleared the count: %v", err)
 	}
 }
+
+// Another machine sets a password just before Anna's request arrives. She must not be told that hers is in effect.
+func TestConcurrentChange(t *testing.T) {
+	for name, path := range map[string]string{"key": protocol.PathKey, "record": protocol.PathPut} {
+		t.Run(name, func(t *testing.T) {
+			w := worldtest.New(t, 1)
+			server, second := w.Servers[0], w.NewLaptop()
+			second.Keys = w.Anna.Keys
+			second.Now = func() time.Time { return w.Now().Add(time.Hour) }
+			w.Join(second, server.Pairing())
+
+			overtake := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
+				if r.URL.Path == path {
+					server.Fault.Store(nil)
+					if _, err := second.Register(t.Context(), "second", client.RequireSpare); err != nil {
+						t.Error(err)
+					}
+				}
+				h.ServeHTTP(out, r)
+			}
+			server.Fault.Store(&overtake)
+			if _, err := w.Anna.Register(t.Context(), "first", client.RequireSpare); !errors.Is(err, client.ErrConcurrentChange) {
+				t.Errorf("got %v, want %v", err, client.ErrConcurrentChange)
+			}
+		})
+	}
+}
+
+// The laptop crashes while a new password is on its way. Some servers may have it, so the laptop must finish the change.
+func TestChangeIsSavedBeforeItIsSent(t *testing.T) {
+	w := worldtest.New(t, 1)
+	var atCrash atomic.Pointer[[]byte]
+	ctx, crash := context.WithCancel(t.Context())
+	defer crash()
+	fault := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
+		if r.URL.Path == protocol.PathPut {
+			file, _ := os.ReadFile(w.Anna.Path)
+			atCrash.CompareAndSwap(nil, &file)
+			crash()
+			panic(http.ErrAbortHandler)
+		}
+		h.ServeHTTP(out, r)
+	}
+	w.Servers[0].Fault.Store(&fault)
+	if _, err := w.Anna.Register(ctx, "new", client.RequireSpare); !errors.As(err, new(*client.QuorumError)) {
+		t.Fatalf("no server has stored the password: %v", err)
+	}
+
+	w.Servers[0].Fault.Store(nil)
+	w.Must(os.WriteFile(w.Anna.Path, *atCrash.Load(), 0o600))
+	w.Check(w.Anna)
+	w.WantRecovers(w.Anna, w.Card, "new")
+}
+
+// The password of a replaced backup key is reported, and then deleted. The new key keeps its password.
+func TestCheckOldKeys(t *testing.T) {
+	w := worldtest.New(t, 1)
+	countGuesses(w, w.Card, 2)
+	w.Anna.Keys = append(w.NewLaptop().Keys, w.Anna.Keys...)
+	card := w.Register(w.Anna, "new")
+	if old, err := w.Anna.CheckOldKeys(t.Context(), false); err != nil || old.Passwords != 1 || old.Guesses != 2 {
+		t.Errorf("got %+v, %v, want one password with two guesses", old, err)
+	}
+
+	w.Servers[0].Stop()
+	if _, err := w.Anna.CheckOldKeys(t.Context(), true); !errors.As(err, new(*client.QuorumError)) {
+		t.Errorf("no server has got the deletion: %v", err)
+	}
+
+	w.Servers[0].Start()
+	if old, err := w.Anna.CheckOldKeys(t.Context(), true); err != nil || old.Passwords != 0 {
+		t.Errorf("after the deletion: %+v, %v", old, err)
+	}
+	if _, err := client.Find(t.Context(), w.Card); !errors.Is(err, client.ErrUnknownCard) {
+		t.Errorf("the old card: %v", err)
+	}
+	w.Find(card)
+}
