@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"coffer/backup/backuptest"
+	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -85,5 +86,28 @@ func TestCheckNamesEveryFile(t *testing.T) {
 	}
 	if len(rep.Problems) != harmed || len(failed) < files/4 || !maps.Equal(named, failed) {
 		t.Errorf("%d of %d damaged packs found; %d files named, %d not restored", len(rep.Problems), harmed, len(named), len(failed))
+	}
+}
+
+// A check without ReadData must not clear the record of damage that only reading the data reveals.
+func TestCheckRereadsKnownDamage(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("file", backuptest.Random(1, 2<<20)) // so large that its chunk IDs are stored in lists
+	s, _ := f.Backup()
+	file, err := f.Repo.Store.Child(t.Context(), s.Root.Subtree, "file")
+	must(t, err)
+	ids, err := f.Repo.Store.FileIDs(t.Context(), &file)
+	must(t, err)
+	first, _ := f.Repo.Store.Lookup(ids[0])
+	name := store.PackName(first.Name)
+	b := f.Objects()[name]
+	b[100] ^= 1
+	f.Put(name, b)
+
+	for _, readData := range []bool{true, false} {
+		rep, err := f.Reopen().Check(t.Context(), maintenance.CheckOptions{ReadData: readData})
+		if err != nil || len(rep.Problems) != 1 || len(rep.Problems[0].Affected) != 1 {
+			t.Errorf("ReadData is %t: %+v, %v", readData, rep, err)
+		}
 	}
 }

@@ -16,25 +16,32 @@ import (
 )
 
 func TestNewerStopsMaintenance(t *testing.T) {
-	need.Slow(t)
-	backuptest.EachFormatChange(t, func(t *testing.T, r *backuptest.MixedRepo, formatChange backuptest.FormatChange) {
-		r.AddNewer(formatChange)
-		result, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
-		r.WantNewer("check", err)
-		if len(result.Problems) > 0 {
-			t.Errorf("the check reports damage: %v", result.Problems)
-		}
-		r.WantUnchanged()
+	formatChanges := backuptest.FormatChanges
+	if need.Short(t) {
+		// In both cases, this release can open every snapshot, but cannot know which chunks they need.
+		formatChanges = []backuptest.FormatChange{backuptest.WriteVersion, backuptest.IndexFormat}
+	}
+	for _, formatChange := range formatChanges {
+		t.Run(string(formatChange), func(t *testing.T) {
+			r := backuptest.NewMixedRepo(t)
+			r.AddNewer(formatChange)
+			result, err := r.Check(t.Context(), maintenance.CheckOptions{ReadData: true})
+			r.WantNewer("check", err)
+			if len(result.Problems) > 0 {
+				t.Errorf("the check reports damage: %v", result.Problems)
+			}
+			r.WantUnchanged()
 
-		// Real damage is not given up either.
-		damaged := store.TombstoneDir + pack.Name{1}.String()
-		r.Put(damaged, []byte("damaged"))
-		_, err = r.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
-		r.WantNewer("repair with damage", err)
-		if len(r.Objects(damaged)) == 0 {
-			t.Error("the repair has deleted a tombstone")
-		}
-	})
+			// Real damage is not given up either.
+			damaged := store.TombstoneDir + pack.Name{1}.String()
+			r.Put(damaged, []byte("damaged"))
+			_, err = r.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
+			r.WantNewer("repair with damage", err)
+			if len(r.Objects(damaged)) == 0 {
+				t.Error("the repair has deleted a tombstone")
+			}
+		})
+	}
 }
 
 // A newer coffer has stored a pack, but no index object yet.
@@ -96,14 +103,5 @@ func TestForgettingLetsPruneContinue(t *testing.T) {
 	_, err = r.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
 	if left := r.Objects(store.SnapshotDir); err != nil || len(left) != 1 {
 		t.Errorf("the prune has left %q: %v", left, err)
-	}
-}
-
-// In both cases, this release can open every snapshot, but cannot know which chunks they need.
-func TestNewerWriterStopsPruneAndRepair(t *testing.T) {
-	for _, formatChange := range []backuptest.FormatChange{backuptest.WriteVersion, backuptest.IndexFormat} {
-		r := backuptest.NewMixedRepo(t)
-		r.AddNewer(formatChange)
-		r.WantUnchanged()
 	}
 }

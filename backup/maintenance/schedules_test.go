@@ -168,6 +168,9 @@ func TestPruneKeepsReadableCopy(t *testing.T) {
 			p := x.pass()
 			x.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed)
 			must(t, p.copy(t.Context(), map[pack.Name]bool{preferred: true}))
+			if p.result.Uploaded == 0 {
+				t.Error("the prune relies on the damaged copy instead of writing a new one")
+			}
 			must(t, x.WriteTombstone(t.Context(), []pack.Name{preferred}, nil))
 		default: // as after a killed backup
 			for name := range s.backend.State() {
@@ -209,5 +212,40 @@ func TestPruneKeepsTinyChunks(t *testing.T) {
 	}
 	if p.result.Marked > 0 || p.result.Kept < 2 {
 		t.Errorf("the second prune removes %d packs and keeps %d", p.result.Marked, p.result.Kept)
+	}
+}
+
+// A tombstone is never revoked, so the one that replaces several must list all their names.
+func TestMergedTombstoneKeepsAllNames(t *testing.T) {
+	s := newScenario(t)
+	m := s.machine()
+	for i := range byte(defaultMinToMerge) {
+		must(t, m.WriteTombstone(t.Context(), []pack.Name{{i, 1}, {i, 2}}, nil))
+	}
+	m.prunes()
+	m.prunes()
+
+	all, err := s.machine().ReadTombstones(t.Context())
+	if err != nil || len(all) != 1 || len(all[0].Names) != 2*defaultMinToMerge {
+		t.Errorf("%d tombstones are left: %v, %v", len(all), all, err)
+	}
+}
+
+// A backup may depend on a pack that a prune has marked for deletion. Although a check does not read such packs as a
+// whole, it must find damage to the chunks that are needed.
+func TestCheckReadsNeededChunkOfMarkedPack(t *testing.T) {
+	s := newScenario(t)
+	m := s.machine()
+	marked := m.orphan(1)
+	m.save(1, 2)
+	must(t, m.WriteTombstone(t.Context(), []pack.Name{marked}, nil))
+	s.backend.Objects[store.PackName(marked)][100] ^= 1
+
+	rep, err := s.machine().Check(t.Context(), CheckOptions{ReadData: true})
+	if err != nil || len(rep.Problems) != 1 || len(rep.Problems[0].Affected) != 1 {
+		t.Fatalf("%+v, %v", rep, err)
+	}
+	if p := rep.Problems[0]; p.Object != store.PackName(marked) || p.Affected[0].Path != "/s/000001" {
+		t.Errorf("the check blames %+v", p)
 	}
 }
