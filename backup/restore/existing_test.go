@@ -468,6 +468,7 @@ func TestFileWithoutContentReplacesNothing(t *testing.T) {
 	f.Write("never", []byte("mine"))
 
 	s := backuptest.DamagedSnapshot(t, f.Repo, f.Src)
+	s.Root.Mode = 0o700
 	rep, err := f.Repo.Restore(t.Context(), s, restore.Options{To: f.Src, Exact: true, Discard: true})
 	got := contents(f.Src, "lost", "never")
 	if err != nil || len(rep.Failed) != 2 || !slices.Equal(got, []string{"mine", "mine"}) {

@@ -544,3 +544,62 @@ func TestResumeVerifiesTemporaryFile(t *testing.T) {
 	f.restore(func(o *Options) { o.Resume = true })
 	f.want(want)
 }
+
+// Even without Options.Resume, a large file reuses the chunks of its temporary file, but only those that are intact.
+func TestLargeFileVerifiesTemporaryFile(t *testing.T) {
+	f := newFixture(t)
+	writeSparse := func(name, start string) {
+		f.write(map[string]string{name: start})
+		file, err := os.OpenFile(filepath.Join(f.dir, name), os.O_WRONLY, 0)
+		must(t, err)
+		_, err = file.WriteAt([]byte("end"), resumeSize)
+		must(t, errors.Join(err, file.Close()))
+	}
+	writeSparse("video", "saved")
+	f.backup()
+
+	f.dir = t.TempDir()
+	writeSparse(tempName("video"), "wrong")
+	f.restore()
+	if got := f.files(); len(got) != 1 || !strings.HasPrefix(got["video"], "saved") {
+		t.Errorf("%d files, and the video starts with %.5q", len(got), got["video"])
+	}
+}
+
+func TestQuarantineRestrictsMode(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"bin/program": "saved"})
+	must(t, os.Chmod(filepath.Join(f.dir, "bin/program"), 0o755|os.ModeSetuid))
+	f.backup()
+
+	f.dir = t.TempDir()
+	f.restore(func(o *Options) { o.Quarantine = true })
+	info, err := os.Stat(filepath.Join(f.dir, "bin/program"))
+	must(t, err)
+	if info.Mode() != 0o600 {
+		t.Errorf("the mode is %v", info.Mode())
+	}
+}
+
+// When root restores a folder to a place that other users can enter, the folder itself must shut them out.
+func TestPrivateRestrictsTopFolder(t *testing.T) {
+	need.Root(t)
+	f := newFixture(t)
+	must(t, os.Chmod(f.dir, 0o755))
+	f.backup()
+
+	// t.TempDir is inside a private folder.
+	parent, err := os.MkdirTemp("/tmp", "")
+	must(t, err)
+	defer os.RemoveAll(parent)
+	for parentMode, want := range map[os.FileMode]os.FileMode{0o700: 0o755, 0o710: 0o700, 0o701: 0o700} {
+		must(t, os.Chmod(parent, parentMode))
+		f.dir = filepath.Join(parent, parentMode.String())
+		f.restore(func(o *Options) { o.Private = true })
+		info, err := os.Stat(f.dir)
+		must(t, err)
+		if got := info.Mode().Perm(); got != want {
+			t.Errorf("in a folder with mode %v: got %v, want %v", parentMode, got, want)
+		}
+	}
+}

@@ -157,6 +157,12 @@ func TestDatabaseNeverMeetsOtherLog(t *testing.T) {
 	}
 	defer func() { beforeMove = func() {} }()
 	f.restore()
+
+	want := databaseFiles("saved")
+	for name, content := range databaseFiles("mine") {
+		want["Replaced/TIME/"+name] = content
+	}
+	f.want(want)
 }
 
 func TestDiscardKeepsUpdatedDatabase(t *testing.T) {

@@ -391,3 +391,53 @@ func TestUndoPartlyCleared(t *testing.T) {
 	f.undo(0)
 	sameState(t, f.dir, before)
 }
+
+// A program saves a restored file after Undo has examined it, but before Undo moves it away.
+func TestUndoKeepsLastMomentEdit(t *testing.T) {
+	for _, existing := range []map[string]string{nil, {"doc": "mine"}} {
+		f := newFixture(t)
+		f.write(map[string]string{"doc": "saved"})
+		f.backup()
+		f.dir = t.TempDir()
+		f.write(existing)
+		f.restore()
+
+		want := f.files()
+		want["doc"] = "edited since"
+		beforeMove = func() {
+			beforeMove = func() {}
+			f.write(map[string]string{"doc": want["doc"]})
+		}
+		f.undo(1)
+		beforeMove = func() {}
+		f.want(want)
+	}
+}
+
+// If the user has deleted Replaced, Undo would remove the restored files without bringing back the earlier ones.
+func TestMissingOriginals(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"photos/cat": "saved"})
+	f.backup()
+	f.dir = t.TempDir()
+	f.write(map[string]string{"photos.locked": "encrypted"})
+	f.restore(func(o *Options) { o.Exact = true })
+
+	must(t, os.RemoveAll(filepath.Join(f.dir, Replaced)))
+	missing, err := MissingOriginals(f.undoLog)
+	if err != nil || len(missing) != 1 || filepath.Base(missing[0]) != "photos.locked" {
+		t.Errorf("got %q, %v", missing, err)
+	}
+}
+
+func TestUndoKeepsFileWhoseOriginalIsGone(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"doc": "saved"})
+	f.backup()
+	f.write(map[string]string{"doc": "mine"})
+	f.restore()
+
+	must(t, os.RemoveAll(filepath.Join(f.dir, Replaced)))
+	f.undo(1)
+	f.want(map[string]string{"doc": "saved"})
+}
