@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
+	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
@@ -171,4 +172,20 @@ func TestForgetDamaged(t *testing.T) {
 	}
 	f.Prune()
 	f.VerifyRestore(f.Src)
+}
+
+// If one ID does not identify exactly one snapshot, not even the snapshots with the other IDs are forgotten.
+func TestForgetRefusesUnclearID(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	s, _ := f.Backup()
+	for _, name := range []pack.Name{{0xab, 1}, {0xab, 2}} {
+		f.Put(store.SnapshotDir+name.String(), []byte("damaged"))
+	}
+
+	for id, want := range map[string]error{"ab": snapshot.ErrAmbiguous, "": snapshot.ErrNoSnapshot} {
+		_, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID, id}})
+		if tombstones := f.Count(store.TombstoneDir); !errors.Is(err, want) || tombstones > 0 {
+			t.Errorf("ID %q: got %v and %d tombstones, want %v", id, err, tombstones, want)
+		}
+	}
 }
