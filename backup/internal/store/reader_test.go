@@ -4,6 +4,7 @@ package store_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,8 +15,11 @@ import (
 
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 )
 
@@ -93,6 +97,21 @@ func TestReadAfterPrunes(t *testing.T) {
 			if string(backuptest.ReadAll(t, reader, last, name(i), 0, -1)) != string(content(i)) {
 				t.Errorf("file %d is wrong after %d prunes", i, prunes+1)
 			}
+		}
+	}
+}
+
+func TestSpansMustAddUpToSize(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("file", []byte("saved"))
+	s, _ := f.Backup()
+	file, err := f.Repo.Store.Child(t.Context(), s.Root.Subtree, "file")
+	testfiles.Must(t, err)
+
+	for _, e := range []tree.Entry{{Size: 4}, {Size: 6}, {Size: 5, Holes: []tree.Hole{{Off: 2, Len: 1}}}} {
+		e.Content = file.Content
+		if _, err := f.Repo.Store.Spans(t.Context(), &e); !errors.Is(err, report.ErrCorrupt) {
+			t.Errorf("size %d, holes %v: got %v, want ErrCorrupt", e.Size, e.Holes, err)
 		}
 	}
 }
