@@ -17,6 +17,7 @@ import (
 
 	"coffer/proxy/internal/index"
 	"coffer/seal"
+	"coffer/test/backendtest"
 	"coffer/test/faulty"
 	"coffer/test/need"
 	"coffer/upstream"
@@ -381,4 +382,30 @@ func TestRefusedDeletionsKeepObject(t *testing.T) {
 		t.Errorf("a bucket with an object: %v", err)
 	}
 	s.expect("afterwards", "key, lost:")
+}
+
+// The storage cannot pass off an earlier file of a key as the current one, not even under the current envelope.
+func TestSwappedFileIsRefused(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	write := func(text string) (*Version, upstream.Info, []byte) {
+		s.must(s.put("key", []byte(text)))
+		v, err := s.Find(ctx, "bucket", "key", "")
+		s.must(err)
+		file, info := backendtest.Get(t, s.backend, v.loc.file(v.Object.FileGeneration), 0, -1)
+		return v, info, file
+	}
+	_, old, oldFile := write("old")
+	v, current, file := write("new")
+	name := v.loc.file(v.Object.FileGeneration)
+
+	backendtest.Put(t, s.backend, name, file, upstream.PutOptions{Meta: old.Meta})
+	if _, err := s.Open(ctx, v, 0, v.Object.Size); !errors.Is(err, ErrWrongObject) {
+		t.Errorf("the current file under the old envelope: %v", err)
+	}
+
+	swapped := backendtest.Put(t, s.backend, name, oldFile, upstream.PutOptions{Meta: current.Meta})
+	if _, _, err := s.readMetadata(ctx, v.loc, swapped, s.unchangedSource(name, swapped)); !errors.Is(err, ErrWrongObject) {
+		t.Errorf("the old file under the current envelope: %v", err)
+	}
 }
