@@ -263,12 +263,11 @@ var forms = []string{
 // TestPayloadForms: PutObject and UploadPart accept all five forms of a body. They refuse a changed
 // body if the form protects it.
 func TestPayloadForms(t *testing.T) {
-	need.Slow(t)
 	w := newBucket(t)
 	flip := func(at int) func([]byte) []byte {
 		return func(b []byte) []byte { b[at] ^= 1; return b }
 	}
-	for _, size := range []int{0, 1, 20000, 2 << 20} {
+	for _, size := range []int{20000, 0, 1, 2 << 20}[:need.Rounds(t, 1, 4)] {
 		data := randomBytes(1, size)
 		sum := md5.Sum(data)
 		for _, form := range forms {
