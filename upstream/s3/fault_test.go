@@ -80,6 +80,11 @@ func newResponse(r *http.Request, status int, code string) *http.Response {
 	return &http.Response{StatusCode: status, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body)), ContentLength: int64(len(body)), Request: r}
 }
 
+func newSuccess(r *http.Request, etag, body string) *http.Response {
+	h := http.Header{"Etag": {etag}, "Last-Modified": {time.Now().UTC().Format(http.TimeFormat)}, "Content-Length": {"0"}}
+	return &http.Response{StatusCode: 200, Header: h, Body: io.NopCloser(strings.NewReader(body)), Request: r}
+}
+
 var errBroken = &net.OpError{Op: "read", Net: "tcp", Err: errors.New("connection reset by peer")}
 
 // dropResponses drops the first answers to requests that change something.
@@ -123,11 +128,11 @@ func openFaulty(t *testing.T, retries int) (*s3.Backend, *faultyTransport) {
 
 // openUnreachable is like openFaulty for tests that intercept every request, and so need not wait for a server to start.
 // The S3 library sleeps after some errors, which costs no time under synctest.
-func openUnreachable(t *testing.T) (*s3.Backend, *faultyTransport) {
+func openUnreachable(t *testing.T, retries int) (*s3.Backend, *faultyTransport) {
 	t.Helper()
 	w := &faultyTransport{}
 	c := s3Config(t, &testminio.Server{Endpoint: "http://127.0.0.1:1", Access: "key", Secret: "secret"})
-	c.Transport, c.Retries, c.Region = w, -1, "us-east-1"
+	c.Transport, c.Retries, c.Region = w, retries, "us-east-1"
 	b, err := s3.New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -281,17 +286,78 @@ func TestCompleteResponseLost(t *testing.T) {
 		}
 		w.reset(nil, nil)
 	}
-	// An object of another writer does not count as success.
-	id, parts := start("other")
-	backendtest.Put(t, b, "other", []byte("x"), upstream.PutOptions{})
-	w.reset(func(n int, r *http.Request) (*http.Response, error) {
-		if n == 0 {
-			return nil, errBroken
+}
+
+// An object of another writer does not count as a completed upload, whether or not a response was lost.
+func TestCompleteChecksETag(t *testing.T) {
+	const partETag, ownETag = "d41d8cd98f00b204e9800998ecf8427e", "59adb24ef3cdbe0297f05b395827453f-1"
+	for _, tt := range []struct {
+		lost   bool
+		stored string
+		want   error
+	}{
+		{true, ownETag, nil},
+		{true, "other", upstream.ErrNotExist},
+		{false, ownETag, nil},
+		{false, "other", upstream.ErrUnavailable},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b, w := openUnreachable(t, 1)
+			w.reset(func(n int, r *http.Request) (*http.Response, error) {
+				switch {
+				case r.Method == http.MethodHead:
+					return newSuccess(r, tt.stored, ""), nil
+				case !tt.lost:
+					return newSuccess(r, "", "<Result><Bucket>bucket</Bucket><ETag>"+ownETag+"</ETag></Result>"), nil
+				case n == 0:
+					return nil, errBroken
+				}
+				return newResponse(r, 404, "NoSuchUpload"), nil
+			}, nil)
+			parts := []upstream.Part{{Number: 1, ETag: partETag}}
+			if _, err := b.CompleteMultipart(t.Context(), "object", "id", parts, upstream.PutOptions{}); !errors.Is(err, tt.want) {
+				t.Errorf("%+v: got %v", tt, err)
+			}
+		})
+	}
+}
+
+// A rollback copies the last version before the given time over each object that has changed since, and reports a failure.
+func TestRollBackChoosesVersions(t *testing.T) {
+	entry := func(kind, name string, year int, latest bool) string {
+		return fmt.Sprintf("<%s><Key>pre/fix-%s</Key><VersionId>%d</VersionId><ETag>%[3]d</ETag><IsLatest>%t</IsLatest>"+
+			"<LastModified>%[3]d-01-01T00:00:00Z</LastModified></%[1]s>", kind, name, year, latest)
+	}
+	listing := "<ListVersionsResult>" + entry("Version", "added", 2030, true) +
+		entry("DeleteMarker", "deleted", 2030, true) + entry("Version", "deleted", 2010, false) +
+		entry("DeleteMarker", "pruned", 2011, true) + entry("Version", "pruned", 2010, false) +
+		entry("Version", "replaced", 2030, true) + entry("Version", "replaced", 2011, false) +
+		entry("Version", "replaced", 2010, false) + entry("Version", "unchanged", 2010, true) + "</ListVersionsResult>"
+
+	b, w := openUnreachable(t, -1)
+	var copied []string
+	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
+		if r.Method == http.MethodGet {
+			return newSuccess(r, "", listing), nil
 		}
-		return nil, nil
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		_, source, _ := strings.Cut(r.Header.Get("X-Amz-Copy-Source"), "fix-")
+		copied = append(copied, source)
+		return newSuccess(r, "", "<CopyObjectResult><ETag>copy</ETag></CopyObjectResult>"), nil
 	}, nil)
-	if _, err := b.CompleteMultipart(t.Context(), "other", id, parts, upstream.PutOptions{IfAbsent: true}); !errors.Is(err, upstream.ErrExists) {
-		t.Errorf("got %v, want ErrExists", err)
+
+	view := b.AsOf(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC), []string{""}, func(string) bool { return false })
+	err := view.RollBack(t.Context())
+	slices.Sort(copied)
+	want := []string{"deleted?versionId=2010", "replaced?versionId=2011"}
+	if !slices.Equal(copied, want) || err != nil {
+		t.Errorf("copied %q, %v", copied, err)
+	}
+
+	w.reset(func(_ int, r *http.Request) (*http.Response, error) { return newResponse(r, 403, "AccessDenied"), nil }, nil)
+	if err := view.RollBack(t.Context()); !s3.IsDenied(err) {
+		t.Errorf("refused copies: %v", err)
 	}
 }
 
@@ -372,15 +438,24 @@ func TestTLS(t *testing.T) {
 			t.Errorf("%s: %d other bytes", name, len(got))
 		}
 	}
-	c.CAFile = ""
-	if _, err := s3.Open(t.Context(), c); err == nil || errors.Is(err, upstream.ErrUnavailable) {
-		t.Errorf("unknown authority: %v", err)
+}
+
+func TestUnknownAuthorityIsRefused(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("an untrusted server has received a request")
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+	_, err := s3.Open(t.Context(), s3Config(t, &testminio.Server{Endpoint: server.URL, Access: "key", Secret: "secret"}))
+	if !strings.Contains(fmt.Sprint(err), "certificate") || errors.Is(err, upstream.ErrUnavailable) {
+		t.Errorf("got %v", err)
 	}
 }
 
 // Wrong lists and ranges of a server are noticed.
 func TestLyingServer(t *testing.T) {
-	b, w := openUnreachable(t)
+	b, w := openUnreachable(t, -1)
 	listing := func(keys ...string) func(int, *http.Request) (*http.Response, error) {
 		return func(_ int, r *http.Request) (*http.Response, error) {
 			var x strings.Builder
@@ -431,7 +506,7 @@ func TestLyingServer(t *testing.T) {
 
 // An answer that does not come from an S3 server, such as a login page, counts as an unavailable backend.
 func TestNoS3Server(t *testing.T) {
-	b, w := openUnreachable(t)
+	b, w := openUnreachable(t, -1)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		page := "<html><p>Welcome & enjoy"
 		return &http.Response{StatusCode: 200, Header: http.Header{"Content-Length": {"24"}}, Body: io.NopCloser(strings.NewReader(page)), ContentLength: 24, Request: r}, nil
@@ -527,7 +602,7 @@ func TestFlippedOnTheWire(t *testing.T) {
 func TestErrorResponses(t *testing.T) { synctest.Test(t, testErrorResponses) }
 
 func testErrorResponses(t *testing.T) {
-	b, w := openUnreachable(t)
+	b, w := openUnreachable(t, -1)
 	for _, tt := range []struct {
 		status int
 		code   string

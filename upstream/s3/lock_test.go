@@ -274,7 +274,7 @@ func TestAsOfIgnoresLaterChanges(t *testing.T) {
 		entry("DeleteMarker", "expired", 2019) + entry("Version", "expired", 2018) +
 		entry("Version", "pack", 2022) + entry("Version", "pack", 2021) +
 		entry("Version", "replaced", 2021) + entry("Version", "replaced", 2019) + entry("Version", "replaced", 2018)
-	b, w := openUnreachable(t)
+	b, w := openUnreachable(t, -1)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		return page(r, 200, "<ListVersionsResult>"+listing+"</ListVersionsResult>"), nil
 	}, nil)

@@ -63,7 +63,7 @@ func putText(t *testing.T, b upstream.Backend, name string, o upstream.PutOption
 func TestProviderErrors(t *testing.T) { synctest.Test(t, testProviderErrors) }
 
 func testProviderErrors(t *testing.T) {
-	b, w := openUnreachable(t)
+	b, w := openUnreachable(t, -1)
 	for _, tt := range []struct {
 		provider      string
 		status        int
@@ -242,7 +242,7 @@ func TestEqualParts(t *testing.T) {
 func TestCaptivePortal(t *testing.T) { synctest.Test(t, testCaptivePortal) }
 
 func testCaptivePortal(t *testing.T) {
-	b, w := openUnreachable(t)
+	b, w := openUnreachable(t, -1)
 	for _, status := range []int{200, 302, 404} {
 		w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 			return page(r, status, "<html><body><p>Please log in.</p></body></html>", "Content-Type", "text/html",
@@ -267,7 +267,7 @@ func testCaptivePortal(t *testing.T) {
 func TestProxyWithoutRoute(t *testing.T) { synctest.Test(t, testProxyWithoutRoute) }
 
 func testProxyWithoutRoute(t *testing.T) {
-	b, w := openUnreachable(t)
+	b, w := openUnreachable(t, -1)
 	for text, kind := range map[string]string{
 		"404 page not found\n": "text/plain; charset=utf-8", "": "", `{"message":"no route"}`: "application/json",
 	} {
