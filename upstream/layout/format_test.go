@@ -3,10 +3,14 @@ package layout
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"coffer/upstream"
 )
 
 // The vectors in FORMAT.md were made without this package.
@@ -34,5 +38,20 @@ func TestVectors(t *testing.T) {
 	info, err := ReadTail(bytes.NewReader(file), int64(len(file)))
 	if err != nil || info.Size != 4 || info.Meta["k"] != "v" || info.ETag != "000102030405060708090a0b0c0d0e0f" {
 		t.Errorf("got %+v, %v", info, err)
+	}
+}
+
+func TestReadTailDetectsDamage(t *testing.T) {
+	tail, _ := NewTail(4, map[string]string{"k": "v"})
+	for name, file := range map[string][]byte{
+		"truncated":        []byte("data"),
+		"shorter content":  slices.Concat([]byte("dat"), tail),
+		"written twice":    slices.Concat([]byte("data"), tail, []byte("data"), tail),
+		"changed metadata": slices.Concat([]byte("dataK"), tail[1:]),
+	} {
+		info, err := ReadTail(bytes.NewReader(file), int64(len(file)))
+		if !errors.Is(err, upstream.ErrDamaged) || info.Size != int64(len(file)) {
+			t.Errorf("%s: got %+v, %v", name, info, err)
+		}
 	}
 }
