@@ -103,6 +103,8 @@ func TestAnySixBlocks(t *testing.T) {
 	for _, length := range []int{1, 300, BlockSize, 6 * BlockSize, 6*BlockSize + 1, 192 * BlockSize, 192*BlockSize + 7} {
 		data := pattern(length)
 		parity := stored(withTail(parityOf(t, data)))
+		expect(t, "the first block", stored(data, 0), parity, data) // needs the padding of a short last block
+
 		blocks := random.Perm(shape(length).blocks())
 		blocks = append(blocks[:min(len(blocks), 5)], len(blocks)-1)
 		expect(t, "a read error", stored(data, blocks...), parity, data)
