@@ -97,15 +97,17 @@ func TestGetRefusedIsNotTruncated(t *testing.T) {
 func TestGetResumesOnlySameObject(t *testing.T) {
 	first := Info{Size: 4, ETag: "first"}
 	for i, second := range []Info{first, {Size: 4, ETag: "second"}, {Size: 5, ETag: "first"}} {
-		r, _, _ := (&RetryPolicy{Retries: 1}).Get(t.Context(), 0, -1, func(off, _ int64) (io.ReadCloser, Info, error) {
-			if off > 0 {
-				return io.NopCloser(strings.NewReader("abcd"[off:])), second, nil
+		synctest.Test(t, func(t *testing.T) {
+			r, _, _ := (&RetryPolicy{Retries: 1}).Get(t.Context(), 0, -1, func(off, _ int64) (io.ReadCloser, Info, error) {
+				if off > 0 {
+					return io.NopCloser(strings.NewReader("abcd"[off:])), second, nil
+				}
+				return io.NopCloser(io.MultiReader(strings.NewReader("ab"), iotest.ErrReader(ErrUnavailable))), first, nil
+			})
+			got, err := io.ReadAll(r)
+			if same := i == 0; (string(got) == "abcd") != same || (err == nil) != same {
+				t.Errorf("continued with %+v: got %q, %v", second, got, err)
 			}
-			return io.NopCloser(io.MultiReader(strings.NewReader("ab"), iotest.ErrReader(ErrUnavailable))), first, nil
 		})
-		got, err := io.ReadAll(r)
-		if same := i == 0; (string(got) == "abcd") != same || (err == nil) != same {
-			t.Errorf("continued with %+v: got %q, %v", second, got, err)
-		}
 	}
 }
