@@ -4,12 +4,14 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -169,6 +171,27 @@ func TestMoveToOtherTarget(t *testing.T) {
 	testfiles.Must(t, FollowMoves(t.Context(), outdated))
 	if got := outdated.Settings.S3.Target; got != "second" {
 		t.Errorf("the endpoint uses %q", got)
+	}
+}
+
+// An object that is stored between the copy and the switch to the new target would be lost.
+func TestCopyLeavesEndpointReadOnly(t *testing.T) {
+	h, ctx := startHost(t), t.Context()
+	e, err := h.runner.current()
+	testfiles.Must(t, err)
+	location, err := newestLocation(ctx, h.Machine().Targets()[1])
+	testfiles.Must(t, err)
+	testfiles.Must(t, h.runner.mover.copy(ctx, e, location))
+
+	url, err := h.client(testSecret).PresignedPutObject(ctx, "photos", "cat", time.Hour) // h.put would retry
+	testfiles.Must(t, err)
+	put, err := http.NewRequestWithContext(ctx, http.MethodPut, url.String(), strings.NewReader("meow"))
+	testfiles.Must(t, err)
+	response, err := http.DefaultClient.Do(put)
+	testfiles.Must(t, err)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("a write gets the status %s", response.Status)
 	}
 }
 
