@@ -23,9 +23,12 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/problem"
+	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -481,5 +484,24 @@ func TestNewerFormatWithOldKey(t *testing.T) {
 	}
 	if _, err := forEachRepo(t.Context(), repos, newer, works); !errors.Is(err, report.ErrVersion) {
 		t.Errorf("with the key in use: %v", err)
+	}
+}
+
+// An attacker who makes every prune fail must not get the object locks to expire.
+func TestLocksAreRenewedAfterFailedPrune(t *testing.T) {
+	h, dir := newFixture(t), t.TempDir()
+	file, disk := filepath.Join(dir, "coffer.toml"), config.Target{Name: "disk", Path: filepath.Join(dir, "disk")}
+	settings := &config.Settings{StateDir: h.c.StateDir, CacheDir: h.c.CacheDir, Targets: []config.Target{disk}}
+	_, err := setup.Create(t.Context(), file, settings, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper})
+	testfiles.Must(t, err)
+	m, err := machine.Open(file, machine.Options{})
+	testfiles.Must(t, err)
+	target := m.Targets()[0]
+	target.Lock.Mode = "compliance"
+
+	testfiles.Must(t, os.RemoveAll(h.store))
+	_, err = h.c.pruneTarget(t.Context(), target, []*machine.Repository{{Repo: h.repo, Active: true}}, Subset{})
+	if confirmed := target.State().ConfirmedLock; !errors.Is(err, upstream.ErrUnavailable) || confirmed.Lock != target.Lock {
+		t.Errorf("got %v, and the confirmed lock %+v", err, confirmed)
 	}
 }
