@@ -329,8 +329,10 @@ func TestDamageLastsUntilSubsetIsIntact(t *testing.T) {
 			c.mu.Lock()
 			c.fault = run.result
 			c.mu.Unlock()
-			for c.runs() == i {
-				time.Sleep(pollInterval)
+			for began := time.Now(); c.runs() == i; time.Sleep(pollInterval) {
+				if time.Since(began) > 48*time.Hour {
+					t.Fatalf("%s does not start", run.name)
+				}
 			}
 			synctest.Wait()
 			if st := b.Status().Targets[0].Tasks[0]; st.foundDamage != run.damaged {
