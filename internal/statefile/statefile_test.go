@@ -83,9 +83,6 @@ func TestUnreadableFileIsNotReplaced(t *testing.T) {
 }
 
 func TestOnlyOwnerCanRead(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("Windows has no modes")
-	}
 	updated, written := newFile(t), newFile(t)
 	must(t, updated.Update(func(c *counts) { c.A++ }))
 	must(t, os.Mkdir(filepath.Dir(written.Path), 0o700))
@@ -93,7 +90,7 @@ func TestOnlyOwnerCanRead(t *testing.T) {
 	for _, path := range []string{filepath.Dir(updated.Path), updated.Path, written.Path} {
 		if info, err := os.Stat(path); err != nil {
 			t.Error(err)
-		} else if info.Mode()&0o077 != 0 {
+		} else if runtime.GOOS != "windows" && info.Mode()&0o077 != 0 {
 			t.Errorf("%s has mode %v", path, info.Mode())
 		}
 	}
