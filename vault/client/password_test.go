@@ -492,7 +492,7 @@ func TestCheckOldKeys(t *testing.T) {
 	}
 
 	w.Servers[0].Start()
-	if old, err := w.Anna.CheckOldKeys(t.Context(), true); err != nil || old.Passwords != 0 {
+	if old, err := w.Anna.CheckOldKeys(t.Context(), false); err != nil || old.Passwords != 0 {
 		t.Errorf("after the deletion: %+v, %v", old, err)
 	}
 	if _, err := client.Find(t.Context(), w.Card); !errors.Is(err, client.ErrUnknownCard) {
