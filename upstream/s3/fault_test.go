@@ -286,6 +286,18 @@ func TestCompleteResponseLost(t *testing.T) {
 		}
 		w.reset(nil, nil)
 	}
+	// An object of another writer does not count as success.
+	id, parts := start("other")
+	backendtest.Put(t, b, "other", []byte("x"), upstream.PutOptions{})
+	w.reset(func(n int, r *http.Request) (*http.Response, error) {
+		if n == 0 {
+			return nil, errBroken
+		}
+		return nil, nil
+	}, nil)
+	if _, err := b.CompleteMultipart(t.Context(), "other", id, parts, upstream.PutOptions{IfAbsent: true}); !errors.Is(err, upstream.ErrExists) {
+		t.Errorf("got %v, want ErrExists", err)
+	}
 }
 
 // An object of another writer does not count as a completed upload, whether or not a response was lost.
