@@ -131,7 +131,6 @@ func TestPartialBackupKeepsNamesOfLogs(t *testing.T) {
 
 // A backup scans everything if it cannot rely on the last one.
 func TestPartialBackupNeedsItsBaseline(t *testing.T) {
-	need.Slow(t)
 	causes := map[string]func(s *tracked){
 		"new rules": func(s *tracked) { s.options.Exclude = []string{"*.tmp"} },
 		"backup by another process": func(s *tracked) {
@@ -155,6 +154,9 @@ func TestPartialBackupNeedsItsBaseline(t *testing.T) {
 	}
 	for name, cause := range causes {
 		t.Run(name, func(t *testing.T) {
+			if name != "hard link" {
+				need.Slow(t)
+			}
 			s := newTracked(t)
 			s.write("2/unreported")
 			cause(s)
