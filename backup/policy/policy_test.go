@@ -9,6 +9,7 @@ import (
 	"coffer/backup/backuptest"
 	"coffer/backup/choose"
 	"coffer/backup/policy"
+	"coffer/backup/snapshot"
 )
 
 func TestOrderOfMachines(t *testing.T) {
@@ -76,5 +77,19 @@ func TestOrderOfMachines(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+// An attacker with an old key invents a folder inside a real one, so that it has no backup with a newer key.
+func TestInventedFolderIsUntrusted(t *testing.T) {
+	saved := func(path string, day, keyAge int) policy.Backup {
+		s := &snapshot.Snapshot{Source: path, Path: path, Time: time.Date(2027, time.January, day, 0, 0, 0, 0, time.UTC)}
+		return policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: path}, KeyAge: keyAge}
+	}
+	home, invented := saved("/home", 1, 0), saved("/home/bin", 2, 1)
+
+	trusted, untrusted := policy.SplitUntrusted([]policy.Backup{home, invented}, policy.Overlap)
+	if len(trusted) != 1 || len(untrusted) != 1 || untrusted[0].Snapshot != invented.Snapshot {
+		t.Errorf("got %d trusted and %d untrusted backups, want only the invented one untrusted", len(trusted), len(untrusted))
 	}
 }
