@@ -354,6 +354,40 @@ func TestErase(t *testing.T) {
 	}
 }
 
+// A token that has been logged out returns empty searches. Its keys must count neither as lost nor as destroyed.
+func TestLoggedOutTokenHidesKeys(t *testing.T) {
+	empty := partition(t)
+	config := func() Config {
+		c := empty()
+		c.InToken = true
+		return c
+	}
+	if err := Provision(config()); err != nil {
+		t.Fatal(err)
+	}
+	tok := open(t, config())
+	blob, _ := newKey(t, tok, anna)
+	newKey(t, tok, bob) // a token without any key would look unplugged
+	logOut := func() {
+		if err := tok.session.lib.Logout(tok.session.handle); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	logOut()
+	if _, err := tok.Evaluate(t.Context(), anna, blob, blinded); err != nil {
+		t.Fatalf("an intact key: %v", err)
+	}
+
+	logOut()
+	if err := errors.Join(tok.Destroy(t.Context(), anna, blob), tok.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := open(t, config()).Evaluate(t.Context(), anna, blob, blinded); !errors.Is(err, ErrBlob) {
+		t.Errorf("a destroyed key: %v, want %v", err, ErrBlob)
+	}
+}
+
 // A token that a power cut tears or takes back would lose the keys of every password.
 func TestTokenFileIsDurable(t *testing.T) {
 	need.SoftHSM(t)
