@@ -98,6 +98,9 @@ func TestKitOnDisk(t *testing.T) {
 			t.Errorf("with %s: %v, %v", content, err, e)
 		}
 	}
+
+	// Only the second copy still has a kit.
+	must(t, put(t.Context(), Repository(b, keys.RepositoryID()), profileNames[0], []byte("?"), upstream.PutOptions{}))
 	must(t, removeKit(t.Context(), b, keys))
 	if public, err := ReadPublic(t.Context(), b); err != nil || len(public.Kits) > 0 {
 		t.Errorf("a kit remains: %v", err)
