@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -36,6 +37,20 @@ func TestWholeQueryIsSigned(t *testing.T) {
 	w.sign(r)
 	if a := w.send(r); a.code() != "InvalidURI" {
 		t.Errorf("a signed header and a semicolon: %d %s", a.status, a.body)
+	}
+}
+
+// TestDocumentIsSigned: a captured request cannot be replayed with another XML document.
+func TestDocumentIsSigned(t *testing.T) {
+	w := newBucket(t)
+	signed := "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+	r := w.request(testRequest{method: "PUT", path: "/bucket", query: "versioning=", body: []byte(signed)})
+	w.sign(r)
+
+	forged := strings.Replace(signed, "Enabled", "Suspended", 1)
+	r.Body, r.ContentLength = io.NopCloser(strings.NewReader(forged)), int64(len(forged))
+	if a := w.send(r); a.code() != "XAmzContentSHA256Mismatch" {
+		t.Errorf("got %d %s", a.status, a.body)
 	}
 }
 
