@@ -1,6 +1,7 @@
 package appbackup
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -265,6 +266,20 @@ func TestAttackBelowTenGuesses(t *testing.T) {
 		t.Error("a new password does not end the warning")
 	}
 	restore()
+}
+
+// Unlocking clears the count of wrong guesses, so only the phone remembers that the card must be replaced.
+func TestNewPasswordReplacesAttackedCard(t *testing.T) {
+	ctx := t.Context()
+	p, drive, account := passwordPhone(t, newAppServer(t, 1))
+	attacker := newPhone(t, drive.copy(), &userAccount{appServer: account.appServer, manifest: account.manifest})
+	must(t, p.do(ctx, On, func(c *call, _ context.Context) error {
+		c.Password.Attacked = true
+		return c.save()
+	}))
+
+	must(t, p.SetPassword(ctx, otherPassword))
+	wantCode(t, attacker.UnlockWithPassword(ctx, otherPassword), ErrNoTries)
 }
 
 // The user has restored with the passkey because they have forgotten the password.
