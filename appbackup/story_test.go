@@ -34,17 +34,19 @@ func TestPhoneStories(t *testing.T) {
 		return
 	}
 
-	stored, err := os.ReadFile("testdata/stories.txt")
-	must(t, err)
-	for line := range strings.Lines(string(stored)) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-			runAndShrink(t, server, strings.Split(line, ", "))
+	if !need.Short(t) {
+		stored, err := os.ReadFile("testdata/stories.txt")
+		must(t, err)
+		for line := range strings.Lines(string(stored)) {
+			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+				runAndShrink(t, server, strings.Split(line, ", "))
+			}
 		}
 	}
 
 	start := time.Now()
 	count := uint64(0)
-	for ; count < uint64(need.Rounds(t, 3, 16)) || time.Since(start) < *searchFor; count++ {
+	for ; count < uint64(need.Rounds(t, 2, 16)) || time.Since(start) < *searchFor; count++ {
 		runAndShrink(t, server, randomStory(*firstSeed+count))
 	}
 	t.Logf("told the seeds %d to %d", *firstSeed, *firstSeed+count-1)

@@ -10,6 +10,7 @@ import (
 
 	"coffer/app/cli"
 	"coffer/test/clitest"
+	"coffer/test/need"
 )
 
 func TestInvalidFlagBeforeJSON(t *testing.T) {
@@ -32,6 +33,7 @@ func TestInvalidFlagBeforeJSON(t *testing.T) {
 
 // Each command has a schema and prints JSON, or refuses --json. The commands run one after the other on one machine.
 func TestEachCommandHasJSONOrRefuses(t *testing.T) {
+	need.Slow(t)
 	p := clitest.NewSetUpUser(t)
 	p.Write("more/letter", "dear")
 	p.Coffer(cli.ExitOK, "backup")

@@ -119,6 +119,7 @@ func generateStory(seed uint64) story {
 
 // TestStoredStories replays each story that has ever failed.
 func TestStoredStories(t *testing.T) {
+	need.Slow(t)
 	text, err := os.ReadFile("testdata/stories.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -132,10 +133,8 @@ func TestStoredStories(t *testing.T) {
 		}
 	}
 
-	// The file is grouped by subject, so a short run gets a fair sample by taking every fortieth story.
 	runner := newStoryRunner(t)
-	for group := range slices.Chunk(stories, need.Rounds(t, 40, 1)) {
-		s := group[0]
+	for _, s := range stories {
 		result := runner.run(s, io.Discard)
 		if result.violation != nil {
 			t.Errorf("%s\n%s", replayLine(s), result.violation)
