@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup/backuptest"
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 	"coffer/test/testfiles"
 )
 
@@ -114,5 +115,37 @@ func TestFileNamedLikeItsFolder(t *testing.T) {
 	must(t, err)
 	if at := s.TopDir(); at != f.Src {
 		t.Errorf("%s was at %s", f.Src, at)
+	}
+}
+
+// A file that the backup could not read must not pass for an empty one, nor a lost one for zeros.
+func TestFileWithoutContentFailsToRead(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	files, err := f.Repo.RootHandle(backuptest.DamagedSnapshot(t, f.Repo, "/src")).Children(t.Context())
+	must(t, err)
+	for _, h := range files {
+		file, err := h.Open(t.Context())
+		if err == nil {
+			_, err = file.ReadAt(t.Context(), make([]byte, file.Size()), 0)
+		}
+		if (err == nil) != (h.Name == "sound") || (h.ContentID() == "") != (h.Name == "never") {
+			t.Errorf("%s: got the content ID %q and the error %v", h.Name, h.ContentID(), err)
+		}
+	}
+}
+
+func TestMatchesFileComparesDataAndHoles(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	s, _ := f.Backup()
+	letter, err := f.Repo.Store.Child(t.Context(), s.Root.Subtree, "letter")
+	must(t, err)
+	letter.Holes = []tree.Hole{{Off: 4, Len: 2}}
+	letter.Size += 2
+
+	for content, want := range map[string]bool{"dear\x00\x00": true, "deer\x00\x00": false, "dear\x00!": false, "dea": false} {
+		if got := f.Repo.MatchesFile(t.Context(), &letter, strings.NewReader(content)); got != want {
+			t.Errorf("%q: got %t", content, got)
+		}
 	}
 }

@@ -158,3 +158,64 @@ func TestForgetKeepsEachSource(t *testing.T) {
 		}
 	}
 }
+
+// Once a check or a restore has recorded damage, backups store the data again, even though the pack has its full size.
+func TestRecordedDamageIsNotReused(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	f.Backup()
+	for name, b := range f.Objects() {
+		if strings.HasPrefix(name, store.PackDir) {
+			f.Put(name, make([]byte, len(b)))
+			f.Repo.RecordDamage([]string{name}, nil)
+		}
+	}
+	f.Repo.RecordDamage(nil, []string{store.IndexDir})
+
+	f.Reopen()
+	s, _ := f.Backup()
+	if got := backuptest.ReadAll(t, otherMachine(t, f), s, "letter", 0, 4); string(got) != "dear" {
+		t.Errorf("the letter is %q", got)
+	}
+}
+
+// Whatever has deleted a snapshot may have deleted packs too, even if this process has verified them before.
+func TestMissingSnapshotMakesPacksSuspect(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	f.Backup()
+	deleteObjects(t, f, store.SnapshotDir)
+	deleteObjects(t, f, store.PackDir)
+
+	p, err := f.Repo.NewPublisher(t.Context())
+	must(t, err)
+	if p.LostPacks == 0 || !errors.Is(p.ListErr, snapshot.ErrRollback) {
+		t.Errorf("got %d lost packs and %v, want some and ErrRollback", p.LostPacks, p.ListErr)
+	}
+}
+
+// forgetful is a backend that acknowledges snapshots, but answers every Head request for one with err.
+type forgetful struct {
+	upstream.Backend
+	err error
+}
+
+func (b forgetful) Head(ctx context.Context, name string) (upstream.Info, error) {
+	if snapshot.IsObject(name) {
+		return upstream.Info{}, b.err
+	}
+	return b.Backend.Head(ctx, name)
+}
+
+func TestBackupFailsUnlessSnapshotIsFound(t *testing.T) {
+	for _, answer := range []error{upstream.ErrNotExist, upstream.ErrDamaged, upstream.ErrUnavailable} {
+		f := backuptest.NewFixture(t)
+		saved, _ := f.Backup()
+		f.Config.Backend = forgetful{f.Backend, answer}
+		p, err := f.Reopen().NewPublisher(t.Context())
+		must(t, err)
+		if p.IsSaved(t.Context(), saved) || p.Save(t.Context(), &snapshot.Snapshot{Root: saved.Root}) == nil {
+			t.Errorf("a snapshot counts as saved after %v", answer)
+		}
+	}
+}

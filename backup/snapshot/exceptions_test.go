@@ -207,3 +207,11 @@ func TestWatermarksOfCheckpoint(t *testing.T) {
 		t.Errorf("a checkpoint of another source states %+v", got)
 	}
 }
+
+func TestDismissalCannotCoverFutureAttacks(t *testing.T) {
+	s := madeOn(5)
+	s.Dismissed = onDay(30)
+	if got := reencoded(t, s).Dismissed; !got.Equal(onDay(5)) {
+		t.Errorf("alerts are dismissed until %v, want the order of the snapshot", got)
+	}
+}

@@ -189,3 +189,66 @@ func TestForgetRefusesUnclearID(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyDeletionsByOthersAreReported(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	first, _ := f.Backup()
+	second, _ := f.Backup()
+	wantDeleted := func(want ...string) {
+		t.Helper()
+		_, err := f.Repo.Snapshots(t.Context())
+		must(t, err)
+		if got, _ := f.Repo.DeletedByOthers(); !slices.Equal(got, want) {
+			t.Errorf("others have deleted %q, want %q", got, want)
+		}
+	}
+
+	must(t, f.Repo.Drop(t.Context(), first))
+	wantDeleted()
+	must(t, otherMachine(t, f).Drop(t.Context(), second))
+	wantDeleted(second.ID)
+
+	back, err := f.Repo.Unforget(t.Context(), nil)
+	if err != nil || len(back) != 1 || back[0].First != second.First {
+		t.Fatalf("%d snapshots came back, want only the second: %v", len(back), err)
+	}
+	wantDeleted()
+	must(t, otherMachine(t, f).Drop(t.Context(), back[0]))
+	wantDeleted(back[0].ID)
+}
+
+func TestUnforgetReportsPrunedData(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	pruned, _ := f.Backup()
+	packs, err := f.Repo.Store.ListNames(t.Context(), store.PackDir)
+	must(t, err)
+	must(t, f.Repo.WriteTombstone(t.Context(), packs, nil))
+	deleteObjects(t, f, store.PackDir)
+	f.Write("letter", []byte("dear Paul"))
+	intact, _ := f.Backup()
+	must(t, f.Repo.Drop(t.Context(), pruned, intact))
+
+	back, err := f.Reopen().Unforget(t.Context(), []string{pruned.ID, intact.ID})
+	if !errors.Is(err, snapshot.ErrConcurrentPrune) || len(back) != 1 || back[0].First != intact.First {
+		t.Errorf("got %d snapshots and %v, want the intact one and ErrConcurrentPrune", len(back), err)
+	}
+}
+
+// A forged snapshot with this machine's ID must not make a genuine one expire.
+func TestForgedSnapshotDisplacesNothing(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	s, _ := f.Backup()
+	p, err := otherMachine(t, f).NewPublisher(t.Context())
+	must(t, err)
+	forged := *s
+	forged.Time = s.Time.Add(time.Hour)
+	must(t, p.Write(t.Context(), &forged))
+
+	for _, host := range []string{"", s.Host} {
+		rep, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}, Host: host})
+		if err != nil || len(rep.Kept) != 2 {
+			t.Errorf("host %q: %d snapshots are kept, want 2: %v", host, len(rep.Kept), err)
+		}
+	}
+}

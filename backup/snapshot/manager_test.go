@@ -6,9 +6,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/pack"
@@ -46,6 +48,22 @@ func TestRollback(t *testing.T) {
 	if err != nil || len(rep.Rollbacks) != 1 || !strings.Contains(rep.Rollbacks[0], s.ID) {
 		t.Errorf("check missed that a snapshot is gone: %+v, %v", rep, err)
 	}
+
+	// Every listing reports the loss until the user forgets the snapshot.
+	all, err := f.Repo.Snapshots(t.Context())
+	if len(all) != 1 || !errors.Is(err, snapshot.ErrRollback) || !snapshot.MayHide(err, all[0]) {
+		t.Fatalf("got %d snapshots and %v, want an ErrRollback that may hide a newer one", len(all), err)
+	}
+	if _, err := f.Repo.SnapshotsAsOf(t.Context(), time.Now()); !errors.Is(err, snapshot.ErrRollback) {
+		t.Errorf("SnapshotsAsOf: got %v, want ErrRollback", err)
+	}
+	if _, err := f.Repo.Originals(t.Context(), false); !errors.Is(err, snapshot.ErrRollback) {
+		t.Errorf("Originals: got %v, want ErrRollback", err)
+	}
+	_, err = f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
+	must(t, err)
+	_, err = f.Repo.Snapshots(t.Context())
+	must(t, err)
 }
 
 // brokenName lists a snapshot that the disk cannot open.
@@ -84,5 +102,45 @@ func TestUnavailableSnapshotFailsListing(t *testing.T) {
 	f.LoseCache()
 	if _, err := f.Repo.Listing(t.Context()); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("got %v, want ErrUnavailable", err)
+	}
+}
+
+// An offline restore must not choose a deleted or forged snapshot, and must know when the cache lacks a newer one.
+func TestCachedSnapshots(t *testing.T) {
+	f, _, honest, _ := afterTheft(t)
+	deleted, _ := f.Backup()
+	must(t, f.Repo.Drop(t.Context(), deleted))
+	if own := f.Reopen().Own(f.Repo.CachedSnapshots(t.Context())); len(own) != 1 || own[0].ID != honest.ID {
+		t.Errorf("the machine owns %d cached snapshots, want only the honest one", len(own))
+	}
+
+	newest, _ := f.Backup()
+	if f.Repo.HasUncachedAfter(honest) {
+		t.Error("a cached snapshot is reported as uncached")
+	}
+	must(t, os.Remove(f.Repo.Store.CacheFile("snapshots", newest.ID)))
+	if !f.Repo.HasUncachedAfter(honest) {
+		t.Error("the absence of the newest snapshot goes unnoticed")
+	}
+}
+
+// Where listings lag, neither the backend's dates nor a single jump of the clock may end a grace period.
+func TestGracePeriodHasTwoHalves(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Config.Backend = backuptest.LateBackend{Backend: f.Backend}
+	must(t, f.Reopen().WriteTombstone(t.Context(), []pack.Name{{1}}, nil))
+	f.Age(10 * day)
+
+	for jumps, want := range []bool{false, false, true} {
+		all, err := f.Repo.ReadTombstones(t.Context())
+		must(t, err)
+		if over := time.Since(all[0].Written) >= snapshot.GracePeriod; over != want {
+			t.Errorf("after %d jumps of the clock, the period is over: %t", jumps, over)
+		}
+		for _, kind := range []string{"tombstones", "waited"} {
+			for _, name := range f.Repo.Store.CachedNames(kind) {
+				must(t, os.Chtimes(f.Repo.Store.CacheFile(kind, name.String()), time.Time{}, time.Now().Add(-10*day)))
+			}
+		}
 	}
 }

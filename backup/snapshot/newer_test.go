@@ -44,6 +44,8 @@ func TestUndoAsksForNewer(t *testing.T) {
 	id := r.AddForgottenNewer(backuptest.ReadVersion)
 	_, err := r.Unforget(t.Context(), []string{id[:8]})
 	r.WantNewer("undo", err)
+	_, err = r.Originals(t.Context(), true)
+	r.WantNewer("copy", err)
 
 	// Other backups still come back.
 	_, err = r.Unforget(t.Context(), []string{r.Last.Parent})

@@ -18,3 +18,18 @@ func TestPinReachesBackToCompleteSnapshot(t *testing.T) {
 		t.Errorf("%d backups expire, want only the first", len(got))
 	}
 }
+
+func TestPinCoversItsPeriodAndSource(t *testing.T) {
+	var group []*Snapshot
+	for i := range 6 {
+		group = append(group, &Snapshot{Source: "~", Time: at(i)})
+	}
+	keep := Retention{Last: 1}
+	pins := []Pin{{Source: "~", From: at(1), To: at(3)}, PinAll("other")}
+	if got := keep.Expired(group, pins); !slices.Equal(got, []*Snapshot{group[0], group[4]}) {
+		t.Errorf("%d backups expire, want those of days 0 and 4", len(got))
+	}
+	if got := keep.Expired(group, []Pin{PinAll("~")}); len(got) > 0 {
+		t.Errorf("%d backups expire although all are pinned", len(got))
+	}
+}

@@ -2,7 +2,9 @@ package snapshot
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"testing"
 
 	"coffer/backup/internal/chunk"
@@ -50,5 +52,35 @@ func TestWalkReportsEveryChunk(t *testing.T) {
 	}
 	if err := walker.Walk(t.Context(), checkpoint); err != nil || len(reported) != len(stored) {
 		t.Errorf("%d of %d chunks were reported: %v", len(reported), len(stored), err)
+	}
+}
+
+// If the walk skipped an unreadable chunk, a prune would delete everything that only this chunk refers to.
+func TestWalkFailsAtUnreadableChunk(t *testing.T) {
+	stored := make(map[chunk.ID][]byte)
+	put := func(data []byte) (chunk.ID, error) {
+		id := chunk.ID{byte(len(stored))}
+		stored[id] = data
+		return id, nil
+	}
+	list, _ := put(make([]byte, len(chunk.ID{})))
+	halfRead, _ := put(stored[list])
+	inner, err := tree.Encode([]tree.Entry{{Name: "f", Type: tree.File, Flags: tree.Indirect, Content: []chunk.ID{list}}}, put)
+	testfiles.Must(t, err)
+	top, err := tree.Encode([]tree.Entry{{Name: "dir", Type: tree.Dir, Subtree: inner}}, put)
+	testfiles.Must(t, err)
+
+	for unreadable := range stored {
+		walker := RefWalker{Data: func(chunk.ID) {}, Dir: func(chunk.ID) (bool, error) { return true, nil }}
+		walker.Read = func(_ context.Context, id chunk.ID) ([]byte, error) {
+			if id == unreadable {
+				return nil, os.ErrPermission
+			}
+			return stored[id], nil
+		}
+		s := &Snapshot{Root: tree.Entry{Subtree: top}, HalfReadLists: []chunk.ID{halfRead}}
+		if err := walker.Walk(t.Context(), s); !errors.Is(err, os.ErrPermission) {
+			t.Errorf("chunk %d: got %v", unreadable[0], err)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package snapshot
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -41,5 +42,11 @@ func TestClockAheadOfBackendExpiresNothing(t *testing.T) {
 	keep := Retention{Within: 7 * day}
 	if got := keep.Expired(group, nil); len(got) > 0 {
 		t.Error("yesterday's snapshot expires")
+	}
+
+	// Without an upload time, the current time is the limit.
+	group = []*Snapshot{{Time: time.Now().Add(-day)}, {Time: time.Now().Add(400 * day)}}
+	if got := keep.Expired(group, nil); len(got) > 0 {
+		t.Error("a snapshot from the future makes yesterday's expire")
 	}
 }

@@ -146,6 +146,12 @@ func TestMayHide(t *testing.T) {
 			t.Errorf("%s: got %v", test.name, got)
 		}
 	}
+
+	// An unreadable tombstone says nothing about which snapshots are affected.
+	unknown := fmt.Errorf("listing: %w", (&Listing{tombstoneErr: ErrBadTombstone}).Err())
+	if !MayHide(errors.Join(&listingError{error: ErrBadSnapshot}, unknown), chosen) {
+		t.Error("an unreadable tombstone hides nothing")
+	}
 }
 
 func TestVectors(t *testing.T) {
