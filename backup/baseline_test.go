@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
 	"coffer/seal"
-	"coffer/test/need"
 	"coffer/upstream/folder"
 )
 
@@ -25,8 +25,8 @@ type tracked struct {
 	options       backup.BackupOptions
 }
 
-// newTracked makes the first backup of a source with 30 directories.
-func newTracked(t *testing.T) *tracked {
+// newTracked makes the first backup of a source with the given number of files, ten in each directory.
+func newTracked(t *testing.T, files int) *tracked {
 	s := &tracked{t: t, target: filepath.Join(t.TempDir(), "target"), cache: t.TempDir()}
 	backend, err := folder.Create(s.target)
 	s.must(err)
@@ -35,7 +35,7 @@ func newTracked(t *testing.T) *tracked {
 	s.must(err)
 
 	s.options = backup.BackupOptions{Source: "docs", Path: t.TempDir(), Baseline: new(backup.Baseline), RereadDir: t.TempDir()}
-	for i := range 300 {
+	for i := range files {
 		s.write(fmt.Sprint(i/10, "/", i%10))
 	}
 	s.backup()
@@ -60,7 +60,7 @@ func (tr *tracked) write(name string) string {
 func (tr *tracked) backup(touched ...string) *snapshot.Snapshot {
 	tr.t.Helper()
 	o := tr.options
-	o.Touched = touched
+	o.Touched = append(o.Touched, touched...)
 	snapshot, _, err := tr.repo.Backup(tr.t.Context(), o)
 	tr.must(err)
 	return snapshot
@@ -80,7 +80,7 @@ func (tr *tracked) files(dir, parent string) map[string]fs.FileInfo {
 
 // A partial backup reads one file, writes two directories to the cache, and does not move the rounds of rereading.
 func TestPartialBackupCostsItsChange(t *testing.T) {
-	s := newTracked(t)
+	s := newTracked(t, 300)
 	before, rounds := s.files(s.cache, "trees"), s.files(s.options.RereadDir, "")
 	s.write("2/unreported")
 	letter := s.write("1/letter")
@@ -114,7 +114,7 @@ func TestPartialBackupCostsItsChange(t *testing.T) {
 
 // A partial backup keeps ordinary files whose names look like those of the logs of a database.
 func TestPartialBackupKeepsNamesOfLogs(t *testing.T) {
-	s := newTracked(t)
+	s := newTracked(t, 40)
 	names := []string{"1-journal", "2-wal", "plain", "plain-shm"}
 	for _, name := range names {
 		s.write(name)
@@ -132,7 +132,21 @@ func TestPartialBackupKeepsNamesOfLogs(t *testing.T) {
 // A backup scans everything if it cannot rely on the last one.
 func TestPartialBackupNeedsItsBaseline(t *testing.T) {
 	causes := map[string]func(s *tracked){
-		"new rules": func(s *tracked) { s.options.Exclude = []string{"*.tmp"} },
+		"new rules":               func(s *tracked) { s.options.Exclude = []string{"*.tmp"} },
+		"rereading everything":    func(s *tracked) { s.options.RereadAll = true },
+		"path outside the source": func(s *tracked) { s.options.Touched = []string{s.options.Path + "2/file"} },
+		"failed backup": func(s *tracked) {
+			o := s.options
+			o.Exclude = []string{"*"}
+			if _, _, err := s.repo.Backup(s.t.Context(), o); err == nil {
+				s.t.Fatal("an empty source was backed up")
+			}
+		},
+		"damage found by a check": func(s *tracked) {
+			packs, err := s.repo.Store.ListNames(s.t.Context(), store.PackDir)
+			s.must(err)
+			s.repo.RecordDamage([]string{store.PackName(packs[0])}, nil)
+		},
 		"backup by another process": func(s *tracked) {
 			o := s.options
 			o.Baseline = nil
@@ -154,15 +168,12 @@ func TestPartialBackupNeedsItsBaseline(t *testing.T) {
 	}
 	for name, cause := range causes {
 		t.Run(name, func(t *testing.T) {
-			if name != "hard link" {
-				need.Slow(t)
-			}
-			s := newTracked(t)
+			s := newTracked(t, 40)
 			s.write("2/unreported")
 			cause(s)
 			got := s.backup(s.write("1/letter"))
-			if s.options.Baseline.Partial || got.Stats.Files != 302 {
-				t.Errorf("the backup has %d files, want 302 from a full scan", got.Stats.Files)
+			if s.options.Baseline.Partial || got.Stats.Files != 42 {
+				t.Errorf("the backup has %d files, want 42 from a full scan", got.Stats.Files)
 			}
 		})
 	}

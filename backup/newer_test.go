@@ -13,9 +13,20 @@ import (
 	"coffer/test/testfiles"
 )
 
+// eachFormatChange is [backuptest.EachFormatChange], but a short run tries only a newer write version and one other change.
+func eachFormatChange(
+	t *testing.T, other backuptest.FormatChange, test func(*testing.T, *backuptest.MixedRepo, backuptest.FormatChange),
+) {
+	if !need.Short(t) {
+		backuptest.EachFormatChange(t, test)
+		return
+	}
+	test(t, backuptest.NewMixedRepo(t), backuptest.WriteVersion)
+	test(t, backuptest.NewMixedRepo(t), other)
+}
+
 func TestNewerIsNotCopied(t *testing.T) {
-	need.Slow(t)
-	backuptest.EachFormatChange(t, func(t *testing.T, r *backuptest.MixedRepo, formatChange backuptest.FormatChange) {
+	eachFormatChange(t, backuptest.ListFormat, func(t *testing.T, r *backuptest.MixedRepo, formatChange backuptest.FormatChange) {
 		r.AddNewer(formatChange)
 		originals, listErr := r.Originals(t.Context(), false)
 		result, err := backup.Import(t.Context(), r.Manager, backuptest.NewMixedRepo(t).Manager, originals, nil)
@@ -27,8 +38,7 @@ func TestNewerIsNotCopied(t *testing.T) {
 }
 
 func TestBackupAfterNewer(t *testing.T) {
-	need.Slow(t)
-	backuptest.EachFormatChange(t, func(t *testing.T, r *backuptest.MixedRepo, formatChange backuptest.FormatChange) {
+	eachFormatChange(t, backuptest.ReadVersion, func(t *testing.T, r *backuptest.MixedRepo, formatChange backuptest.FormatChange) {
 		r.AddNewer(formatChange)
 		s, _, err := r.Backup(t.Context(), r.Options)
 		if formatChange == backuptest.TombstoneFormat {

@@ -10,7 +10,7 @@ import (
 
 // A killed run leaves a checkpoint, but no state of rereading. The checkpoint may still have the old content.
 func TestCheckpointHidesNoKnownDifference(t *testing.T) {
-	s := newTracked(t)
+	s := newTracked(t, 40)
 	s.options.Baseline = nil
 	path := s.write("vault")
 	time.Sleep(50 * time.Millisecond) // a backup reads a file again if it was only just written

@@ -10,11 +10,13 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
 	"coffer/upstream"
 )
 
@@ -71,4 +73,38 @@ func TestBackupStreamStopped(t *testing.T) {
 	if err := f.Backend.List(t.Context(), store.SnapshotDir, "", func(upstream.Info) error { n++; return nil }); err != nil || n != 0 {
 		t.Errorf("%d snapshots, %v", n, err)
 	}
+}
+
+// A dump that has shrunk sharply probably comes from an empty database, and must not become the newest version.
+func TestShrunkStreamIsRefused(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	save := func(source string, size int, allow bool) (*snapshot.Snapshot, error) {
+		o := backup.BackupOptions{Source: source, AllowUnmounted: allow}
+		s, _, err := f.Repo.BackupStream(t.Context(), o, bytes.NewReader(make([]byte, size)))
+		return s, err
+	}
+	wantLimit := func(limit int) *snapshot.Snapshot {
+		t.Helper()
+		before := f.Count(store.SnapshotDir)
+		var shrunk *backup.ShrunkError
+		if _, err := save("dump", limit-1, false); !errors.As(err, &shrunk) || f.Count(store.SnapshotDir) != before {
+			t.Errorf("%d bytes: got %v, want a ShrunkError and no snapshot", limit-1, err)
+		}
+		s, err := save("dump", limit, false)
+		must(t, err)
+		return s
+	}
+
+	_, err := save("dump", 10_000, false)
+	must(t, err)
+	_, err = save("other", 1, false)
+	must(t, err)
+	last := wantLimit(1000)
+
+	// A new machine's limit is 99%.
+	must(t, snapshot.BecomeSuccessor(f.Config.StateDir, last, time.Time{}))
+	f.Reopen()
+	wantLimit(990)
+	_, err = save("dump", 0, true)
+	must(t, err)
 }
