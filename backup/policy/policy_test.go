@@ -1,6 +1,7 @@
 package policy_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -50,6 +51,11 @@ func TestOrderOfMachines(t *testing.T) {
 			[]saved{{0, "laptop", 1, 1, 0}, {0, "forged", 2, 2, 1}},
 			[]string{"laptop", "forged*"},
 		},
+		{
+			"a machine's history was copied to the new key, but its last backup has the old one",
+			[]saved{{1, "stolen", 1, 1, 0}, {0, "laptop", 2, 2, 0}, {1, "stolen", 3, 3, 1}},
+			[]string{"laptop", "stolen"},
+		},
 	}
 	start := time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
 	for _, tt := range tests {
@@ -80,16 +86,91 @@ func TestOrderOfMachines(t *testing.T) {
 	}
 }
 
-// An attacker with an old key invents a folder inside a real one, so that it has no backup with a newer key.
-func TestInventedFolderIsUntrusted(t *testing.T) {
-	saved := func(path string, day, keyAge int) policy.Backup {
-		s := &snapshot.Snapshot{Source: path, Path: path, Time: time.Date(2027, time.January, day, 0, 0, 0, 0, time.UTC)}
-		return policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: path}, KeyAge: keyAge}
-	}
-	home, invented := saved("/home", 1, 0), saved("/home/bin", 2, 1)
+// savedOn returns a complete backup of a folder on a day of January.
+func savedOn(path string, day, keyAge int) policy.Backup {
+	s := &snapshot.Snapshot{Source: path, Path: path, Time: time.Date(2027, time.January, day, 0, 0, 0, 0, time.UTC)}
+	s.ID = fmt.Sprint(keyAge)
+	return policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: path}, KeyAge: keyAge}
+}
 
-	trusted, untrusted := policy.SplitUntrusted([]policy.Backup{home, invented}, policy.Overlap)
-	if len(trusted) != 1 || len(untrusted) != 1 || untrusted[0].Snapshot != invented.Snapshot {
-		t.Errorf("got %d trusted and %d untrusted backups, want only the invented one untrusted", len(trusted), len(untrusted))
+// Each case judges a backup with an old key, which an attacker may have.
+func TestSplitUntrusted(t *testing.T) {
+	home := savedOn("/home", 2, 0)
+	inUse := savedOn("/home", 3, 1)
+	inUse.KeyInUse = true
+	partial := savedOn("/home", 2, 0)
+	partial.Partial = true
+	checkpoint := savedOn("/home", 4, 0)
+	checkpoint.Incomplete = true
+
+	type list = []policy.Backup
+	for _, test := range []struct {
+		name   string
+		others list
+		old    policy.Backup
+		want   string
+	}{
+		{"before the new key", list{home}, savedOn("/home", 1, 1), "trusted"},
+		{"after the new key", list{savedOn("/home", 1, 1), home}, savedOn("/home", 3, 1), "untrusted"},
+		{"its key is still in use", list{home}, inUse, "trusted"},
+		{"superseded by the new key", list{home, savedOn("/home", 4, 0)}, savedOn("/home", 3, 1), "trusted"},
+		{"superseded only by a checkpoint", list{home, checkpoint}, savedOn("/home", 3, 1), "untrusted"},
+		{"only its own folder counts", list{home, savedOn("/home/bin", 4, 0)}, savedOn("/home/bin", 3, 1), "trusted"},
+		{"an invented folder inside", list{home}, savedOn("/home/bin", 3, 1), "untrusted"},
+		{"an invented folder around", list{home}, savedOn("/", 3, 1), "untrusted"},
+		{"an invented folder at the same time", list{home}, savedOn("/home/bin", 2, 1), "untrusted"},
+		{"an unrelated folder", list{home}, savedOn("/homework", 3, 1), "trusted"},
+		{"there is no newer key", list{savedOn("/home", 2, 1)}, savedOn("/home/bin", 3, 1), "trusted"},
+		{"the original of a copy", list{home}, savedOn("/home", 2, 1), "dropped"},
+		{"the original of a copy that lacks files", list{partial}, savedOn("/home", 2, 1), "untrusted"},
+	} {
+		trusted, untrusted := policy.SplitUntrusted(append(test.others, test.old), policy.Overlap)
+		got := "dropped"
+		switch {
+		case slices.Contains(trusted, test.old):
+			got = "trusted"
+		case slices.Contains(untrusted, test.old):
+			got = "untrusted"
+		}
+		if got != test.want {
+			t.Errorf("%s: the backup is %s, want %s", test.name, got, test.want)
+		}
+	}
+
+	if _, untrusted := policy.SplitUntrusted(list{home, savedOn("/srv", 3, 1)}, policy.AnyFolders); len(untrusted) != 1 {
+		t.Error("the settings in an invented folder are trusted")
+	}
+}
+
+// A checkpoint is dropped only if it would hide a complete backup, whose files it has not inherited.
+func TestWithoutUnfinishedFirst(t *testing.T) {
+	f, stranger := backuptest.NewFixture(t), backuptest.NewFixture(t)
+	s, _ := f.Backup()
+	foreign, _ := stranger.Backup()
+	checkpoint, otherSource := *s, *s
+	checkpoint.Incomplete = true
+	otherSource.Source = "other"
+	noRoom := checkpoint
+	noRoom.NoRoom = true
+
+	newKey := func(s *snapshot.Snapshot) policy.Backup {
+		return policy.Backup{Backup: choose.Backup{Snapshot: s, Repo: f.Repo}}
+	}
+	oldKey := func(s *snapshot.Snapshot) policy.Backup {
+		return policy.Backup{Backup: choose.Backup{Snapshot: s, Repo: stranger.Repo}}
+	}
+	for name, backups := range map[string][]policy.Backup{
+		"complete under both keys": {oldKey(s), newKey(s), newKey(&checkpoint)},
+		"never complete":           {oldKey(&checkpoint), newKey(&checkpoint)},
+		"another source":           {oldKey(&otherSource), newKey(&checkpoint)},
+		"another machine":          {oldKey(foreign), newKey(&checkpoint)},
+		"finished without room":    {oldKey(s), newKey(&noRoom)},
+	} {
+		if got := policy.WithoutUnfinishedFirst(backups); !slices.Equal(got, backups) {
+			t.Errorf("%s: a backup was dropped", name)
+		}
+	}
+	if got := policy.WithoutUnfinishedFirst([]policy.Backup{oldKey(s), newKey(&checkpoint)}); len(got) != 1 || got[0].Incomplete {
+		t.Error("the unfinished first backup hides the complete one")
 	}
 }
