@@ -31,6 +31,10 @@ func TestNewerStopsMaintenance(t *testing.T) {
 				t.Errorf("the check reports damage: %v", result.Problems)
 			}
 			r.WantUnchanged()
+			if formatChange == backuptest.WriteVersion {
+				_, err = r.Purge(t.Context(), []maintenance.Occurrence{{Snapshot: r.Last, Name: "/"}})
+				r.WantNewer("purge", err)
+			}
 
 			// Real damage is not given up either.
 			damaged := store.TombstoneDir + pack.Name{1}.String()
