@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/tree"
 )
 
@@ -112,4 +113,62 @@ func TestRefusedXattrsCauseNoSecondRead(t *testing.T) {
 	if r := f.scan(func(o *Options) { o.Files = files }); r.Report.Read > 0 {
 		t.Errorf("the second scan has read %d bytes", r.Report.Read)
 	}
+}
+
+// unopenable is a source whose subdirectories cannot be opened.
+type unopenable struct {
+	tree.SourceDir
+	err error
+}
+
+func (u unopenable) Dir(string) (tree.SourceDir, error) { return nil, u.err }
+
+func TestUnopenableDirectoryKeepsItsFiles(t *testing.T) {
+	for _, test := range []struct {
+		name   string
+		err    error
+		mounts []string
+		kept   bool
+	}{
+		{"unreadable", syscall.EACCES, nil, true},
+		{"just deleted", syscall.ENOENT, nil, false},
+		{"unreachable mount point", syscall.ENOENT, []string{"/nas"}, true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			f := newFixture(t)
+			files := &source{files: map[string]*sourceFile{"nas/photos/one": file("saved")}}
+			f.scan(from(files))
+			r := f.scan(func(o *Options) {
+				o.Files = unopenable{files, test.err}
+				o.Mounts = test.mounts
+			})
+			kept := f.files(r)["nas/photos/one"] == "saved"
+			if kept != test.kept || r.Partial != test.kept || (len(r.Report.Failed) == 1) != test.kept {
+				t.Errorf("kept %t, partial %t, failed %v", kept, r.Partial, r.Report.Failed)
+			}
+		})
+	}
+}
+
+// An entry from another snapshot is not read, so only the index shows whether its content still exists.
+func TestCarriedOverFileNeedsItsContent(t *testing.T) {
+	f := newFixture(t)
+	r := f.scan(func(o *Options) { o.Files = carriedOver{&source{files: map[string]*sourceFile{"letter": file("x")}}} })
+	must(t, f.st.Refresh(t.Context()))
+	letter, err := f.st.Child(t.Context(), r.Root.Subtree, "letter")
+	if err != nil || letter.Flags&tree.Missing == 0 || len(r.Report.Failed) != 1 {
+		t.Errorf("got %+v and the failures %v: %v", letter, r.Report.Failed, err)
+	}
+}
+
+// carriedOver is a flat source whose files refer to a chunk that the repository lacks.
+type carriedOver struct{ tree.SourceDir }
+
+func (c carriedOver) Stat(name string, e *tree.Entry) error {
+	err := c.SourceDir.Stat(name, e)
+	if e.Type == tree.File {
+		e.CarriedOver = true
+		e.Content = []chunk.ID{{1}}
+	}
+	return err
 }

@@ -639,3 +639,50 @@ func TestBtrfsSnapshots(t *testing.T) {
 	f.src, f.last = f.src+"/frozen", nil
 	f.want(f.scan(), map[string]string{"a": ""})
 }
+
+// A file system snapshot that has failed to mount must not make the files look deleted.
+func TestEmptyFileSystemSnapshotDeletesNothing(t *testing.T) {
+	f := newFixture(t)
+	f.write("letter", "live")
+	frozen := t.TempDir()
+	testfiles.Write(t, frozen, "letter", "frozen")
+	f.scan(func(o *Options) { o.ReadFrom = frozen })
+
+	r := f.scan(func(o *Options) { o.ReadFrom = t.TempDir() })
+	if len(r.Report.Failed) == 0 || !r.Partial {
+		t.Errorf("failed %v, partial %v", r.Report.Failed, r.Partial)
+	}
+	f.want(r, map[string]string{"letter": "frozen"})
+}
+
+// A partial scan must also visit the paths whose backup depends on a touched file.
+func TestPartialScanVisitsDependentPaths(t *testing.T) {
+	for touched, dependent := range map[string]string{
+		"/top":                  "/top/any/file",
+		"/top/dir":              "/top/dir/any/file",
+		"/top/dir/db":           "/top/dir/db-wal",
+		"/top/dir/db-wal":       "/top/dir/db",
+		"/top/dir/db-shm":       "/top/dir/db-journal",
+		"/top/dir/CACHEDIR.TAG": "/top/dir/sibling",
+		"/top/dir/coffer.json":  "/top/dir/sibling",
+	} {
+		visits := Visits("/top", []string{touched, touched + "/inner"})
+		if !visits(dependent) || visits("/top/other") != (touched == "/top") {
+			t.Errorf("%s: the scan visits %s: %t, and /top/other: %t", touched, dependent, visits(dependent), visits("/top/other"))
+		}
+	}
+}
+
+// Renaming a directory produces no events for its files, so a partial scan cannot take them from the last snapshot.
+func TestPartialScanNoticesReplacedDirectory(t *testing.T) {
+	f := newFixture(t)
+	f.write("dir/old", "old")
+	f.scan()
+	f.write("next/new", "new")
+	f.write("next/touched", "touched")
+	must(t, os.RemoveAll(filepath.Join(f.src, "dir")))
+	must(t, os.Rename(filepath.Join(f.src, "next"), filepath.Join(f.src, "dir")))
+
+	r := f.scan(func(o *Options) { o.Touched = []string{filepath.Join(f.src, "dir/touched")} })
+	f.want(r, map[string]string{"dir": "/", "dir/new": "new", "dir/touched": "touched"})
+}

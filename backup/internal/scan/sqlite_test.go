@@ -177,6 +177,7 @@ func TestConsistentCopy(t *testing.T) {
 		consistent bool
 	}{
 		{"written without a log", nil, func(s *dbState) { s.files[db].Mtime.Sec++ }, false},
+		{"written with the old mtime", nil, func(s *dbState) { s.files[db].Ctime.Sec++ }, false},
 		{"written with a log", osfs.Magic[osfs.WAL], func(s *dbState) { s.files[db].Mtime.Sec++ }, true},
 		{"log reset", osfs.Magic[osfs.WAL], func(s *dbState) { s.header = append(slices.Clone(s.header), 1) }, false},
 		{"log replaced", osfs.Magic[osfs.WAL], func(s *dbState) { s.files[wal].Inode++ }, false},
