@@ -185,3 +185,21 @@ func TestForgedIndexSuppliesNoChunk(t *testing.T) {
 		t.Errorf("got %q, %v; want ErrCorrupt", data, err)
 	}
 }
+
+// Data counts as lost, and so may be given up by a repair, only if the error proves that.
+func TestOnlyDamageCountsAsLoss(t *testing.T) {
+	for err, want := range map[error]bool{
+		seal.ErrCorrupt:         true,
+		upstream.ErrDamaged:     true,
+		upstream.ErrNotExist:    true,
+		io.ErrUnexpectedEOF:     true,
+		seal.ErrVersion:         false,
+		upstream.ErrUnavailable: false,
+		context.Canceled:        false,
+		errors.Join(io.ErrUnexpectedEOF, upstream.ErrUnavailable): false,
+	} {
+		if got := report.IsLost(ReadError("object", err)); got != want {
+			t.Errorf("%v: lost is %t", err, got)
+		}
+	}
+}
