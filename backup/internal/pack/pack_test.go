@@ -144,3 +144,12 @@ func TestCodec(t *testing.T) {
 		t.Error("random data was compressed")
 	}
 }
+
+// The old index objects may be deleted once one part names them, so that part must be the last to be written.
+func TestOnlyLastPartReplacesIndexes(t *testing.T) {
+	whole := &Index{Replaces: []Name{{1}}, Manifests: []*Manifest{example(), example()}}
+	want := []*Index{{Manifests: whole.Manifests[:1]}, {Manifests: whole.Manifests[1:], Replaces: whole.Replaces}}
+	if got := whole.Split(1); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
