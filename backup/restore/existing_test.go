@@ -23,6 +23,7 @@ import (
 	"coffer/backup/internal/store"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 	"coffer/test/testbackend"
 	"coffer/upstream"
 )
@@ -473,5 +474,22 @@ func TestFileWithoutContentReplacesNothing(t *testing.T) {
 	got := contents(f.Src, "lost", "never")
 	if err != nil || len(rep.Failed) != 2 || !slices.Equal(got, []string{"mine", "mine"}) {
 		t.Errorf("the files contain %q; failed %v, %v", got, rep.Failed, err)
+	}
+}
+
+// A directory that is lost or was never read must not pass for an empty one, which an exact restore would clear.
+func TestDirectoryWithoutContentClearsNothing(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	empty, _ := f.Backup()
+	f.Write("mine", []byte("mine"))
+	lost, neverRead := *empty, *empty
+	lost.Root.Subtree[0]++
+	neverRead.Root.Flags |= tree.Missing
+
+	for name, s := range map[string]*snapshot.Snapshot{"lost": &lost, "never read": &neverRead} {
+		rep, err := f.Repo.Restore(t.Context(), s, restore.Options{To: f.Src, Exact: true, Discard: true})
+		if got := contents(f.Src, "mine"); got[0] != "mine" || (err == nil && len(rep.Failed) == 0) {
+			t.Errorf("%s: the file contains %q; failed %v, %v", name, got, rep.Failed, err)
+		}
 	}
 }

@@ -6,10 +6,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
+	"coffer/backup/internal/scan"
 	"coffer/backup/internal/store"
 	"coffer/backup/osfs"
+	"coffer/backup/tree"
 	"coffer/test/need"
 	"coffer/test/testsqlite"
 	"coffer/test/testuser"
@@ -190,4 +193,27 @@ func TestNoDatabase(t *testing.T) {
 	f.write(map[string]string{"trip": "mine", "trip-journal": "diary", "trip-wal": "notes"})
 	f.restore(func(o *Options) { o.Paths = []string{"trip"} })
 	f.want(map[string]string{"trip": "", "trip-journal": "diary", "trip-wal": "notes", "Replaced/TIME/trip": "mine"})
+}
+
+// A database without its log lacks transactions, so it must not replace the existing one.
+func TestDatabaseWithoutLogReplacesNothing(t *testing.T) {
+	f := newFixture(t)
+	f.write(databaseFiles("saved"))
+	f.backup()
+	f.write(databaseFiles("mine"))
+
+	must(t, f.st.Refresh(t.Context()))
+	files, err := f.st.Dir(t.Context(), f.saved.Root.Subtree)
+	must(t, err)
+	log := slices.IndexFunc(files, func(e tree.Entry) bool { return e.Name == "db-wal" })
+	files[log].Content[0][0]++
+	intake := scan.NewIntake(t.Context(), f.st)
+	must(t, intake.Dir(&f.saved.Root, files))
+	must(t, intake.Finish())
+
+	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir})
+	if err != nil || len(rep.Failed) == 0 {
+		t.Errorf("failed %v, %v", rep.Failed, err)
+	}
+	f.want(databaseFiles("mine"))
 }

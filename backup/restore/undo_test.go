@@ -441,3 +441,16 @@ func TestUndoKeepsFileWhoseOriginalIsGone(t *testing.T) {
 	f.undo(1)
 	f.want(map[string]string{"doc": "saved"})
 }
+
+// The old mtime would hide the edit from programs that compare times.
+func TestUndoLeavesAttributesOfEditedFile(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"file": "same"})
+	f.backup()
+	must(t, os.Chmod(filepath.Join(f.dir, "file"), 0o700))
+	f.restore()
+	f.write(map[string]string{"file": "edited since"})
+	before := state(t, f.dir)
+	f.undo(1)
+	sameState(t, f.dir, before)
+}
