@@ -209,3 +209,17 @@ func TestShortestEntry(t *testing.T) {
 		t.Errorf("%d bytes: %v", len(b), err)
 	}
 }
+
+// A node that readers refuse would make its whole directory unrestorable.
+func TestEncodeRefusesUnreadableNode(t *testing.T) {
+	for _, entries := range [][]Entry{
+		{{Name: "..", Type: File}},
+		{{Name: "a/b", Type: File}},
+		{{Name: "a", Type: File}, {Name: "a", Type: File}},
+	} {
+		_, err := Encode(entries, func([]byte) (chunk.ID, error) { return chunk.ID{}, nil })
+		if !errors.Is(err, ErrFormat) {
+			t.Errorf("%q: got %v, want ErrFormat", entries[0].Name, err)
+		}
+	}
+}
