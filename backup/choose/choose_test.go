@@ -315,6 +315,12 @@ func TestChoose(t *testing.T) {
 			backups: []string{"B /h f@1", "A /h f@2", "B /h f@1!1", "A /h f@2!2"}},
 		{name: "unread/later copy is damaged", path: "/h", want: "/h=3 !damage ~outdated",
 			backups: []string{"A /h f@1", "B /h damaged", "A /h f@1!1"}},
+		{name: "unread/the latest reading in a repository counts", path: "/h", want: "/h=5 !newer 3",
+			backups: []string{"A /h f@1", "B /h f@2", "B /h f@3", "B /h f@2!2", "A /h f@1!1"}},
+		{name: "unread/a later backup without the file hides no copy", path: "/h", want: "/h=4 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@2", "C /h g@3", "A /h f@1!1"}},
+		{name: "unread/an undated copy may be later", path: "/h", want: "/h=3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@2!", "A /h f@1!1"}},
 		{name: "unread/old backups are not read", path: "/h", want: "/h=3 ~outdated",
 			backups: []string{"B /h damaged", "A /h f@1", "A /h f@1!2"}},
 		{name: "unread/offline copy and the one within reach", path: "/h", want: "/h=4 !newer 3 !newer 2",
@@ -487,5 +493,15 @@ func TestSkips(t *testing.T) {
 		if got := plan.Selections[0].Skips(test.name, test.dir); got != test.want {
 			t.Errorf("%+v: got %v", test, got)
 		}
+	}
+}
+
+// Only a changed file needs room, so its old copy is a gap even if no other backup has a later one.
+func TestFileThatDidNotFitIsGap(t *testing.T) {
+	backups := parse(t, []string{"A /h f@1", "A /h f@1!1"})
+	backups[1].Unread[0].Reason = snapshot.NoRoom
+	got := describe(Choose(t.Context(), backups, Request{Path: filepath.FromSlash("/h")}))
+	if want := "/h=2 !" + string(report.NeverSaved); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
