@@ -78,3 +78,34 @@ func TestApplyRefusesSwappedFile(t *testing.T) {
 		}
 	}
 }
+
+// A directory is reopened by its name. If that leads elsewhere or nowhere, a backup must not take its files for deleted.
+func TestReopenedDirectoryIsTheSame(t *testing.T) {
+	top := openWith(t)
+	must(t, top.Mkdir("dir"))
+	sub, err := top.Dir("dir")
+	must(t, err)
+	must(t, sub.Close())
+
+	must(t, top.Move("dir", top, "moved"))
+	if _, err := sub.Names(); !errors.Is(err, ErrMoved) || errors.Is(err, os.ErrNotExist) {
+		t.Errorf("a moved directory: got %v, want only ErrMoved", err)
+	}
+	must(t, top.Mkdir("dir"))
+	if _, err := sub.Names(); !errors.Is(err, ErrMoved) {
+		t.Errorf("a replaced directory: got %v, want ErrMoved", err)
+	}
+}
+
+// A user could plant a hard link to a file of root's, so that a restore changes its mode.
+func TestApplyRefusesHardLink(t *testing.T) {
+	need.Root(t)
+	d := openWith(t, "secret")
+	must(t, d.MakeSpecial(&tree.Entry{Name: "fifo", Type: tree.FIFO}))
+	for name, kind := range map[string]tree.Type{"secret": tree.File, "fifo": tree.FIFO} {
+		must(t, d.Link(name, d, name+" link"))
+		if err := d.Apply(name+" link", &tree.Entry{Type: kind, Mode: 0o666}); !errors.Is(err, errHardLink) {
+			t.Errorf("%s: got %v, want a refusal", name, err)
+		}
+	}
+}
