@@ -221,3 +221,56 @@ func TestEraseSparesOtherStore(t *testing.T) {
 	s.must(Erase(t.Context(), s.backend, seal.NewID(), s.config.Dir))
 	s.expectFiles("afterwards", 1)
 }
+
+// A second attempt also copies what clients have deleted or changed since the first.
+func TestCopyToCatchesUp(t *testing.T) {
+	s, dst, ctx := newStore(t), newStore(t), t.Context()
+	s.openInEpoch(s.config.Dir, 5, 5)
+	s.bucket("bucket", "")
+	s.bucket("deleted", "")
+	s.must(errors.Join(s.put("deleted", nil), s.put("tagged", nil), s.put("replaced", []byte("old"))))
+	s.must(s.complete("parts", s.startUpload("parts")))
+	s.must(s.CopyTo(ctx, dst.Store, func(Progress) {}))
+
+	s.remove("deleted")
+	s.must(errors.Join(s.DeleteBucket(ctx, "deleted"), s.setTags(s.find("tagged"), "a=b"), s.put("replaced", []byte("new"))))
+	s.must(s.SetVersioning(ctx, "bucket", "Enabled"))
+	s.must(s.CopyTo(ctx, dst.Store, func(Progress) {}))
+	if got, want := dst.describeAll(), s.describeAll(); got != want {
+		t.Errorf("the copy has\n%s\nwant\n%s", got, want)
+	}
+
+	dst.must(dst.put("replaced", []byte("newest")))
+	if got := dst.get("replaced"); string(got) != "newest" {
+		t.Errorf("after a write to the copy, the newest version is %q", got)
+	}
+}
+
+// The originals are erased after a copy succeeds, so it must fail unless both stores have the same objects.
+func TestCopyToComparesStores(t *testing.T) {
+	s, dst := newStore(t), newStore(t)
+	s.bucket("bucket", "")
+	for key, changed := range map[string]*testStore{"only in the source": s, "only in the copy": dst} {
+		err := s.CopyTo(t.Context(), dst.Store, func(p Progress) {
+			if p.Verifying {
+				s.must(changed.put(key, nil))
+			}
+		})
+		if !strings.Contains(fmt.Sprint(err), "changed during the move") {
+			t.Errorf("an object is %s: got %v", key, err)
+		}
+	}
+}
+
+func TestCopyToStopsAtDamagedContent(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	s.must(s.put("key", make([]byte, 1000)))
+	_, damage := s.stored("key")
+	damage(500)
+
+	copyErr := s.CopyTo(t.Context(), newStore(t).Store, func(Progress) {})
+	if err := s.CheckIntact(t.Context()); !errors.Is(copyErr, ErrNotIntact) || !errors.Is(err, ErrNotIntact) {
+		t.Errorf("the copy returns %v, and a later check %v", copyErr, err)
+	}
+}

@@ -81,3 +81,40 @@ func TestCrashBeforeCommit(t *testing.T) {
 		}
 	}
 }
+
+// What counts as lost or foreign may be deleted, so a failed request or a takeover must not make a file count as such.
+func TestFailedRequestIsNoLoss(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	s.must(s.put("key", []byte("content")))
+	name := s.fileOf("key", "")
+	failure := errors.New("access denied")
+	s.faults.Add(faulty.Fault{Op: faulty.Get, Err: failure})
+	s.faults.Add(faulty.Fault{Op: faulty.Head, Err: failure})
+
+	_, readErr := s.Recheck(ctx, s.find("key"), failure)
+	for i, err := range []error{readErr, s.Compare(ctx, All), s.deleteForeign(ctx, name)} {
+		if !errors.Is(err, failure) {
+			t.Errorf("call %d returns %v", i, err)
+		}
+	}
+	s.faults.Reset()
+	s.expect("after failed requests", "key, lost:")
+
+	s.loseBackendWhen(func() bool { return true })
+	if _, err := s.Recheck(ctx, s.find("key"), upstream.ErrDamaged); !errors.Is(err, ErrEpochEnded) {
+		t.Errorf("a failed read after a takeover: %v", err)
+	}
+	s.expect("after a takeover", "key, lost:")
+}
+
+// A client may write an object after GiveUp has listed it as lost, or its file as foreign.
+func TestGiveUpSparesNewWrite(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	s.must(s.put("key", []byte("new")))
+	s.must(errors.Join(s.giveUp(ctx, s.find("key").loc), s.deleteForeign(ctx, s.fileOf("key", ""))))
+	if got := s.get("key"); string(got) != "new" {
+		t.Errorf("the object is %q", got)
+	}
+}

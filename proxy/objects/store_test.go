@@ -11,7 +11,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -22,6 +24,7 @@ import (
 	"coffer/test/need"
 	"coffer/upstream"
 	"coffer/upstream/folder"
+	"coffer/upstream/layout"
 )
 
 // content is a body in memory.
@@ -173,10 +176,10 @@ func TestRebuild(t *testing.T) {
 // TestWritesWithUnknownOutcome: a request whose answer was lost may have succeeded or not. The store, a restarted
 // store and one with a new index must agree.
 func TestWritesWithUnknownOutcome(t *testing.T) {
-	need.Slow(t)
+	sizes := []int{10, 2 << 20}[:need.Rounds(t, 1, 2)]
 	for _, op := range []string{faulty.Put, faulty.Delete} {
 		for _, accepted := range []bool{false, true} {
-			for _, size := range []int{10, 2 << 20} {
+			for _, size := range sizes {
 				s := newStore(t)
 				s.bucket("bucket", "")
 				old, young := bytes.Repeat([]byte("o"), size), bytes.Repeat([]byte("y"), size)
@@ -381,6 +384,9 @@ func TestRefusedDeletionsKeepObject(t *testing.T) {
 	if err := s.DeleteBucket(t.Context(), "bucket"); !errors.Is(err, ErrNotEmpty) {
 		t.Errorf("a bucket with an object: %v", err)
 	}
+	if err := s.CreateBucket(t.Context(), "bucket", ""); !errors.Is(err, ErrBucketExists) {
+		t.Errorf("creating the bucket again: %v", err)
+	}
 	s.expect("afterwards", "key, lost:")
 }
 
@@ -407,5 +413,171 @@ func TestSwappedFileIsRefused(t *testing.T) {
 	swapped := backendtest.Put(t, s.backend, name, oldFile, upstream.PutOptions{Meta: current.Meta})
 	if _, _, err := s.readMetadata(ctx, v.loc, swapped, s.unchangedSource(name, swapped)); !errors.Is(err, ErrWrongObject) {
 		t.Errorf("the old file under the current envelope: %v", err)
+	}
+}
+
+func (s *testStore) find(key string) *Version {
+	s.t.Helper()
+	v, err := s.Find(s.t.Context(), "bucket", key, "")
+	s.must(err)
+	return v
+}
+
+func (s *testStore) setTags(v *Version, tags string) error {
+	return s.SetHeaders(s.t.Context(), v, func(map[string]string) map[string]string {
+		return map[string]string{"tags": tags}
+	})
+}
+
+// startUpload returns the ID of a new upload, whose only part contains "part".
+func (s *testStore) startUpload(key string) string {
+	s.t.Helper()
+	u, err := s.StartUpload(s.t.Context(), &Write{Bucket: "bucket", Key: key}, "", "")
+	s.must(err)
+	_, err = s.PutPart(s.t.Context(), "bucket", key, u, 1, content("part"))
+	s.must(err)
+	return u.ID
+}
+
+func (s *testStore) complete(key, id string) error {
+	all := func(_ *index.Upload, parts []index.UploadedPart) (PartList, error) {
+		return PartList{Parts: parts}, nil
+	}
+	_, err := s.Complete(s.t.Context(), &Write{Bucket: "bucket", Key: key}, id, all)
+	return err
+}
+
+// A recent upload outlasts the cleanups and the deletion of another bucket. If the response to its completion is lost,
+// the client's next attempt succeeds.
+func TestUploadIsKept(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.bucket("bucket", "")
+	s.bucket("other", "")
+	id := s.startUpload("key")
+	s.must(errors.Join(s.expireUploads(ctx), s.sweepUploads(ctx), s.DeleteBucket(ctx, "other")))
+
+	s.faults.Add(faulty.Fault{Op: faulty.Complete, After: true, Err: upstream.ErrUnavailable})
+	if err := s.complete("key", id); !errors.Is(err, upstream.ErrUnavailable) {
+		t.Fatalf("with a lost response: %v", err)
+	}
+	s.faults.Reset()
+	s.must(s.complete("key", id))
+	if got := s.get("key"); string(got) != "part" {
+		t.Errorf("the object is %q", got)
+	}
+}
+
+// A bucket that looked empty is not deleted if a write that was already running stores an object in it.
+func TestDeleteBucketWaitsForWrite(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	deleted := make(chan error, 1)
+	s.backend = afterPut{s.backend, func() {
+		go func() { deleted <- s.DeleteBucket(t.Context(), "bucket") }()
+		for lock := s.bucketLock("bucket"); len(deleted) == 0 && lock.TryRLock(); { // until the deletion waits
+			lock.RUnlock()
+			time.Sleep(time.Millisecond)
+		}
+	}}
+	s.must(s.put("key", nil))
+	if err := <-deleted; !errors.Is(err, ErrNotEmpty) {
+		t.Errorf("got %v, want ErrNotEmpty", err)
+	}
+}
+
+// New headers reach the backend even if they do not fit in an envelope. They apply to the current content, and cannot
+// bring a deleted object back.
+func TestSetHeaders(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	s.must(s.put("key", []byte("old")))
+	outdated := *s.find("key")
+	s.must(s.put("key", []byte("new")))
+	for _, tags := range []string{"short", strings.Repeat("long", 1000)} {
+		s.must(s.setTags(new(outdated), tags))
+		s.reopen(true)
+		if got := s.get("key"); string(got) != "new" || s.find("key").Object.Headers["tags"] != tags {
+			t.Errorf("after setting tags of %d bytes, they are missing or the object is %q", len(tags), got)
+		}
+	}
+
+	s.remove("key")
+	if err := s.setTags(&outdated, "late"); !errors.Is(err, ErrNoKey) {
+		t.Errorf("after a deletion: %v", err)
+	}
+}
+
+// A copy gets a new envelope, which must not authenticate a file that the storage has swapped in.
+func TestCopyRefusesSwappedSource(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	s.must(s.put("key", []byte("old")))
+	oldFile, old := backendtest.Get(t, s.backend, s.fileOf("key", ""), 0, -1)
+	s.must(s.put("key", []byte("new")))
+	backendtest.Put(t, s.backend, s.fileOf("key", ""), oldFile, upstream.PutOptions{Meta: old.Meta})
+
+	// Without parity, the store does not read the content before it copies.
+	s.backend = withoutParity{s.backend}
+	w := &Write{Bucket: "bucket", Key: "copy"}
+	_, err := s.Copy(t.Context(), w, s.find("key"), func(*index.Object) error { return nil })
+	if !errors.Is(err, ErrWrongObject) {
+		t.Errorf("got %v, want ErrWrongObject", err)
+	}
+}
+
+type withoutParity struct{ upstream.ObjectBackend }
+
+func (withoutParity) Parity() upstream.Parity { return nil }
+
+// The storage cannot pass off one version of a key as another by renaming its file.
+func TestFileIsBoundToVersion(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "Enabled")
+	s.must(s.put("key", []byte("content")))
+	o := s.find("key").Object
+	name := s.fileOf("key", o.Version)
+	file, info := backendtest.Get(t, s.backend, name, 0, -1)
+	renamed := strings.Replace(name, o.Version, newRandomID(), 1)
+	backendtest.Put(t, s.backend, renamed, file, upstream.PutOptions{Meta: info.Meta})
+	s.must(s.backend.Delete(t.Context(), name))
+
+	s.reopen(true)
+	s.expect("after a rebuild", "key, lost: key")
+}
+
+// A whole read continues with parity after damage, and fails at what it cannot repair, even if that is only the footer.
+func TestReadRepairsOrFails(t *testing.T) {
+	s := newStore(t)
+	s.bucket("bucket", "")
+	want := backendtest.Bytes(3 * seal.ChunkSize)
+	s.must(s.put("key", want))
+	s.must(s.backend.Parity().Protect(t.Context()))
+	name, damage := s.stored("key")
+
+	path := filepath.Join(filepath.Dir(s.config.Dir), "storage", layout.Path(name))
+	rotten, err := os.ReadFile(path)
+	s.must(err)
+	rotten[len(rotten)/2] ^= 1
+	s.must(os.WriteFile(path, rotten, 0o600))
+	v := s.find("key")
+	readAll := func(wrap func(io.Reader) io.Reader) (bool, error) {
+		r, err := s.Open(t.Context(), v, 0, v.Object.Size)
+		s.must(err)
+		defer r.Close()
+		var got bytes.Buffer
+		_, err = io.Copy(&got, wrap(r))
+		return bytes.Equal(got.Bytes(), want), err
+	}
+	withWriteTo := func(r io.Reader) io.Reader { return r }
+	for _, wrap := range []func(io.Reader) io.Reader{withWriteTo, backendtest.Stream} {
+		if equal, err := readAll(wrap); !equal || err != nil {
+			t.Errorf("the content is not repaired: %v", err)
+		}
+	}
+
+	damage(int(v.Object.SealedSize) - 40)
+	s.must(s.backend.Parity().Protect(t.Context()))
+	if _, err := readAll(withWriteTo); !isDamage(err) {
+		t.Errorf("with a damaged footer: %v", err)
 	}
 }
