@@ -261,3 +261,43 @@ func TestMultipartChecksum(t *testing.T) {
 		}
 	}
 }
+
+// A write fails if the endpoint cannot confirm everything that the client has declared about it.
+func TestDeclarationsAreVerified(t *testing.T) {
+	const (
+		sha      = "/N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k=" // of "bar"
+		wrong    = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+		mfa      = "<Status>Enabled</Status><MfaDelete>Enabled</MfaDelete>"
+		complete = "POST {b}/key?uploadId={id} "
+	)
+	part := func(checksum string) string {
+		return "<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag>" + checksum + "</Part>"
+	}
+	list := func(parts string) string {
+		return "<< <CompleteMultipartUpload>" + parts + "</CompleteMultipartUpload>"
+	}
+	right := list(part("<ChecksumSHA256>" + sha + "</ChecksumSHA256>"))
+
+	runCore(t, newBucket(t), []coreScript{{"multipart", "parts and totals", strings.Join([]string{
+		"POST {b}/key?uploads [X-Amz-Checksum-Algorithm: SHA256] -> 200 & id = <UploadId>",
+		"PUT {b}/key?partNumber=1&uploadId={id} [X-Amz-Checksum-Crc32: AAAAAA==] << bar -> 400 InvalidRequest",
+		"PUT {b}/key?partNumber=1&uploadId={id} << bar -> 200 & etag = @Etag",
+		complete + list(part("")) + " -> 400 InvalidRequest",
+		complete + list(part("<ChecksumSHA256>"+wrong+"</ChecksumSHA256>")) + " -> 400 InvalidPart",
+		complete + list(part("<ChecksumSHA1>"+sha+"</ChecksumSHA1>")) + " -> 400 InvalidPart",
+		complete + "[X-Amz-Mp-Object-Size: 4] " + right + " -> 400 InvalidRequest",
+		complete + "[X-Amz-Checksum-Type: FULL_OBJECT] " + right + " -> 400 InvalidRequest",
+		complete + "[X-Amz-Checksum-Sha256: " + wrong + "] " + right + " -> 400 BadDigest",
+		complete + "[X-Amz-Mp-Object-Size: 3] " + right + " -> 200",
+
+		"POST {b}/key?uploads -> 200 & id = <UploadId>",
+		"PUT {b}/key?partNumber=1&uploadId={id} << {5M} -> 200 & etag = @Etag",
+		complete + list(part("")+part("")) + " -> 400 InvalidPartOrder",
+	}, "\n")}, {"object", "requests that cannot be honoured", `
+		PUT {b}/key [X-Amz-Trailer: x-amz-checksum-crc32] << bar -> 400 InvalidRequest
+		PUT {b}/key << bar -> 200
+		PUT {b}/copy [X-Amz-Copy-Source: {b}/key?partNumber=2] -> 400 InvalidArgument
+		PUT {b}?versioning << <VersioningConfiguration><Status>enabled</Status></VersioningConfiguration> -> 400
+		PUT {b}?versioning << <VersioningConfiguration>` + mfa + `</VersioningConfiguration> -> 501`,
+	}})
+}

@@ -134,6 +134,7 @@ func TestFormRefused(t *testing.T) {
 		"key leaves bucket": {set("key", "up/../../a"), "InvalidURI"},
 		"two keys":          {set("KEY", "down/a"), "InvalidArgument"},
 		"another bucket":    {testForm{conditions: `, {"bucket": "other"}`}, "AccessDenied"},
+		"bucket field":      {field("bucket", "other"), "AccessDenied"},
 		"extra field":       {set("Content-Type", "text/html"), "AccessDenied"},
 		"second type":       {images, "AccessDenied"},
 		"type in the name":  {typeInName, "AccessDenied"},

@@ -58,3 +58,17 @@ func TestFreeze(t *testing.T) {
 	w.endpoint.Thaw()
 	w.must(testRequest{method: "DELETE", path: "/bucket/old"}, 204)
 }
+
+// A check only reports a lost object, which may still come back, unless it is asked to give up.
+func TestCheckDeletesOnlyOnRequest(t *testing.T) {
+	w := newBucket(t)
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("data")}, 200)
+	if err := w.endpoint.config.Backend.Delete(t.Context(), w.endpoint.storedName("bucket", "key", "")); err != nil {
+		t.Fatal(err)
+	}
+	for _, giveUp := range []bool{false, true} {
+		if damage, err := w.endpoint.Check(t.Context(), nil, giveUp); err != nil || (len(damage.Lost) == 0) != giveUp {
+			t.Errorf("giving up: %t: got %+v, %v", giveUp, damage, err)
+		}
+	}
+}
