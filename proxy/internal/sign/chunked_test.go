@@ -63,7 +63,11 @@ func TestEveryChunkIsAuthenticated(t *testing.T) {
 		one + end:       s3.ErrSignatureMismatch,
 		two + one + end: s3.ErrSignatureMismatch,
 		one + strings.Replace(two, "two", "six", 1) + end: s3.ErrSignatureMismatch,
-		one + two: errIncompleteBody,
+		one + two:                       errIncompleteBody,
+		one + "0\r\n\r\n":               s3.ErrSignatureMismatch,
+		one + two + end + "x":           errIncompleteBody,
+		one + two + end + "a:b\r\n\r\n": s3.ErrMalformedTrailer,
+		strings.Replace(one, "one", "one!", 1) + two + end: errIncompleteBody,
 	} {
 		_, err := io.ReadAll(NewChunkReader(strings.NewReader(body), Payload{Kind: SignedChunks, signer: new(first)}))
 		if !errors.Is(err, want) {

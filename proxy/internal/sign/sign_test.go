@@ -24,6 +24,14 @@ func TestVerify(t *testing.T) {
 	resign := func(id, secret string) func(*http.Request) {
 		return func(r *http.Request) { *r = *signer.SignV4(*r, id, secret, "", "region") }
 	}
+	set := func(name, value string) func(*http.Request) {
+		return func(r *http.Request) { r.Header.Set(name, value) }
+	}
+	replace := func(old, with string) func(*http.Request) {
+		return func(r *http.Request) {
+			r.Header.Set("Authorization", strings.Replace(r.Header.Get("Authorization"), old, with, 1))
+		}
+	}
 	for name, tt := range map[string]struct {
 		change func(*http.Request)
 		want   error
@@ -34,12 +42,23 @@ func TestVerify(t *testing.T) {
 		"query":       {func(r *http.Request) { r.URL.RawQuery = "tagging" }, s3.ErrSignatureMismatch},
 		"new header":  {func(r *http.Request) { r.Header.Set("X-Amz-Copy-Source", "a/b") }, s3.ErrAccessDenied},
 		"time":        {func(*http.Request) { time.Sleep(maxSkew + time.Second) }, errTimeSkewed},
+		"future":      {set("X-Amz-Date", "20000101T001501Z"), errTimeSkewed},
+		"new date":    {set("X-Amz-Date", "20000101T000001Z"), s3.ErrSignatureMismatch},
+		"payload":     {set("X-Amz-Content-Sha256", sha256Hex("")), s3.ErrSignatureMismatch},
+		"metadata":    {set("X-Amz-Meta-A", "changed"), s3.ErrSignatureMismatch},
+		"repeated":    {func(r *http.Request) { r.Header.Add("X-Amz-Meta-A", "more") }, s3.ErrSignatureMismatch},
+		"anonymous":   {set("Authorization", ""), s3.ErrAccessDenied},
+		"any host":    {replace("host;", ""), s3.ErrAccessDenied},
+		"other day":   {replace("/20000101/", "/19991231/"), errHeaderMalformed},
+		"service":     {replace("/s3/", "/sts/"), errHeaderMalformed},
+		"scope":       {replace("/aws4_request", "/other"), errHeaderMalformed},
 		"secret":      {resign("anna", "guess"), s3.ErrSignatureMismatch},
 		"unknown key": {resign("ben", (*Key)(nil).secretOrDummy()), s3.ErrInvalidAccessKey},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := httptest.NewRequest("PUT", "http://host/bucket/key", nil)
 			r.Header.Set("X-Amz-Content-Sha256", unsignedPayload)
+			r.Header.Set("X-Amz-Meta-A", "signed")
 			resign("anna", "secret")(r)
 			tt.change(r)
 			if _, err := verifier.Verify(r); !errors.Is(err, tt.want) {
@@ -116,6 +135,7 @@ func TestVerifyStreamingBody(t *testing.T) {
 		{http.Header{"X-Amz-Checksum-Crc32": {"right"}}, "", "", nil},
 		{http.Header{"X-Amz-Checksum-Crc32": {"right"}}, "content", "changed", s3.ErrSignatureMismatch},
 		{http.Header{"X-Amz-Checksum-Crc32": {"right"}}, "right", "wrong", s3.ErrSignatureMismatch},
+		{http.Header{"X-Amz-Checksum-Crc32": {"right"}}, "trailer-signature", "other", s3.ErrSignatureMismatch},
 	} {
 		r := httptest.NewRequest("PUT", "http://host/bucket/key", strings.NewReader("content"))
 		r.Trailer = tt.trailer
