@@ -56,3 +56,16 @@ func FuzzPolicy(f *testing.F) {
 		}
 	})
 }
+
+// Ignoring a condition would allow more than the signer intended.
+func TestMalformedConditionIsRefused(t *testing.T) {
+	for _, condition := range []string{
+		`["ends-with", "$key", "a"]`, `["eq", "$key"]`, `["eq", "key", "a"]`, `["starts-with", "$key", 1]`,
+		`{"key": "a", "bucket": "b"}`, `["content-length-range", -1, 9]`, `["content-length-range", 1, "9k"]`,
+	} {
+		document := `{"expiration": "2030-01-01T00:00:00Z", "conditions": [` + condition + `]}`
+		if _, err := ParsePolicy(base64.StdEncoding.EncodeToString([]byte(document))); err == nil {
+			t.Errorf("%s is accepted", condition)
+		}
+	}
+}
