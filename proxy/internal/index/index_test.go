@@ -208,3 +208,17 @@ func TestMovedRowIsRefused(t *testing.T) {
 		t.Errorf("got %+v, %v", o, err)
 	}
 }
+
+// The order of writes decides which file is kept. New tags give a version a new file, but not a new place in that order.
+func TestOrderOfWrites(t *testing.T) {
+	ordered := []*Object{
+		{Generation: 1, FileGeneration: 1}, {Generation: 1, FileGeneration: 9}, {Generation: 5, FileGeneration: 1},
+	}
+	for i, a := range ordered {
+		for j, b := range ordered {
+			if a.NewerThan(b) != (i > j) || a.Same(b) != (i == j) {
+				t.Errorf("write %d against write %d: newer %t, same %t", i, j, a.NewerThan(b), a.Same(b))
+			}
+		}
+	}
+}
