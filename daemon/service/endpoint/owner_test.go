@@ -16,6 +16,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/test/backendtest"
 	"coffer/test/testfiles"
 	"coffer/test/testvector"
 	"coffer/upstream"
@@ -164,3 +165,84 @@ func (s sharedTarget) target(t *testing.T, host string, settings ...string) *mac
 }
 
 func newTestTarget(t *testing.T) *machine.Target { return newSharedTarget(t).target(t, "anna") }
+
+// A process that stops during its pause after a takeover, or that was replaced, cannot vouch that nobody is writing.
+func TestReleaseNeedsOwnership(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		target := newTestTarget(t)
+		first := NewOwner(target, "first")
+		_, _, err := first.Epoch(t.Context())
+		testfiles.Must(t, err)
+
+		impatient := NewOwner(target, "second")
+		limited, cancel := context.WithTimeout(t.Context(), takeoverDelay/2)
+		defer cancel()
+		if _, _, err := impatient.Epoch(limited); !errors.Is(err, ErrOtherEndpoint) {
+			t.Errorf("an interrupted takeover: %v", err)
+		}
+		testfiles.Must(t, errors.Join(impatient.Release(), first.Release()))
+
+		start := time.Now()
+		_, _, err = NewOwner(target, "third").Epoch(t.Context())
+		if err != nil || time.Since(start) < takeoverDelay {
+			t.Errorf("the next process has waited for %v: %v", time.Since(start), err)
+		}
+	})
+}
+
+// Without a new claim, the objects on a full target may be read only if they are complete and still this machine's.
+func TestReadingWithoutClaim(t *testing.T) {
+	elsewhere := machine.ObjectLocation{Repository: seal.NewID()}
+	for name, tt := range map[string]struct {
+		local  localClaim
+		stored uint64
+		want   bool
+	}{
+		"own claim":             {localClaim{First: 3}, 3, true},
+		"other owner":           {localClaim{}, 3, false},
+		"takeover not stored":   {localClaim{First: 3}, 2, false},
+		"unfinished copy":       {localClaim{First: 3, claim: claim{From: seal.NewID()}}, 3, false},
+		"the objects have left": {localClaim{First: 3, claim: claim{Moved: elsewhere}}, 3, false},
+	} {
+		c := claimState{local: tt.local, stored: claim{Number: tt.stored}}
+		if got := c.allowsReading(); got != tt.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
+// After a key rotation, a new machine must find the objects under the old key, or its endpoint would look empty.
+func TestResolveKeysAfterRotation(t *testing.T) {
+	ctx, place, newKey := t.Context(), newSharedTarget(t), seal.NewKey()
+	oldKeys, newKeys := place.key.Repository(place.id), newKey.Repository(place.id)
+	profile := keyring.NewProfile(newKeys, "new", time.Now())
+	expect := func(what string, want *seal.Keys) {
+		t.Helper()
+		target := place.target(t, "new")
+		testfiles.Must(t, target.Machine.Ring.Import(profile, []seal.Key{newKey, place.key}))
+		if _, err := CachedKeys(target); !errors.Is(err, upstream.ErrUnavailable) {
+			t.Errorf("%s: a key is chosen without asking the target: %v", what, err)
+		}
+		if got, err := ResolveKeys(ctx, target); err != nil || got.RepositoryID() != want.RepositoryID() {
+			t.Errorf("%s: got the wrong key, or %v", what, err)
+		}
+	}
+	expect("an unused target", newKeys)
+
+	old := place.target(t, "old")
+	c := claimsOf(old, oldKeys)
+	testfiles.Must(t, c.acquire(ctx, claim{ID: "old"}))
+	expect("a claim", oldKeys)
+
+	testfiles.Must(t, old.Backend().Delete(ctx, c.name))
+	plantObject(t, old, oldKeys.RepositoryID())
+	expect("objects whose claim is lost", oldKeys)
+
+	testfiles.Must(t, claimsOf(old, newKeys).acquire(ctx, claim{ID: "mover", From: oldKeys.RepositoryID()}))
+	plantObject(t, old, newKeys.RepositoryID())
+	expect("an unfinished copy", oldKeys)
+}
+
+func plantObject(t *testing.T, target *machine.Target, repository seal.ID) {
+	backendtest.Put(t, target.Backend(), upstream.ObjectsFolder(repository)+"planted", []byte("x"), upstream.PutOptions{})
+}

@@ -37,6 +37,7 @@ type host struct {
 	runner  *Runner
 	machine atomic.Pointer[machine.Machine]
 	address atomic.Pointer[string] // of the latest listener
+	remote  atomic.Bool            // new connections seem to come from another machine
 }
 
 // startHost runs an endpoint until the test ends.
@@ -84,8 +85,25 @@ func (h *host) Listen(_ context.Context, _ string, tried func(error)) net.Listen
 		h.address.Store(new(l.Addr().String()))
 	}
 	tried(err)
-	return l
+	return hostListener{l, h}
 }
+
+type hostListener struct {
+	net.Listener
+	host *host
+}
+
+func (l hostListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil && l.host.remote.Load() {
+		return remoteConn{conn}, nil
+	}
+	return conn, err
+}
+
+type remoteConn struct{ net.Conn }
+
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(203, 0, 113, 7), Port: 1} }
 
 func (h *host) path(name string) string { return filepath.Join(h.dir, name) }
 
@@ -211,6 +229,9 @@ func TestMoveStopsAtDamagedObject(t *testing.T) {
 	if !ReceivesObjects(h.Machine().Targets()[1]) {
 		t.Error("the second target is not known as the destination")
 	}
+	if status := h.move(MoveRequest{Target: "first"}); !strings.Contains(status.Error, "another move") {
+		t.Errorf("a second move gets %+v", status)
+	}
 	testfiles.Must(t, h.put(testSecret, "bird", "tweet"))
 
 	damage, err := h.runner.Check(t.Context(), CheckRequest{Read: true})
@@ -289,5 +310,16 @@ func TestReloadSecret(t *testing.T) {
 	testfiles.Must(t, h.put(next, "cat", "meow"))
 	if health := h.runner.Health(h.Machine().Settings); health.LastWrite.IsZero() || *h.address.Load() != address {
 		t.Errorf("the endpoint has restarted: %+v", health)
+	}
+}
+
+// Without TLS, objects would cross the network unencrypted.
+func TestPlainEndpointRefusesOtherMachines(t *testing.T) {
+	h := startHost(t)
+	h.remote.Store(true)
+	client := http.Client{Transport: new(http.Transport)}
+	if response, err := client.Get("http://" + *h.address.Load()); err == nil {
+		response.Body.Close()
+		t.Errorf("another machine gets the status %s", response.Status)
 	}
 }
