@@ -220,3 +220,64 @@ func TestHugeSparseFile(t *testing.T) {
 		t.Error("the other object has no parity")
 	}
 }
+
+// After a key is stolen, only files that predate the theft are trusted, so a repair must keep the time of a file.
+func TestRepairRestoresFile(t *testing.T) {
+	p := newParityFixture(t)
+	p.put("snapshots/a", "content")
+	p.protect()
+	name := p.name("snapshots/a")
+	path, intact := filepath.Join(p.dir, layout.Path(name)), p.content(name)
+	written := time.Date(2020, 1, 2, 3, 4, 6, 0, time.UTC)
+
+	for what, damage := range map[string]func(){
+		"flipped":   func() { p.flip(name, 0) },
+		"truncated": func() { testfiles.Must(t, os.Truncate(path, int64(len(intact))-3)) },
+	} {
+		damage()
+		testfiles.Must(t, os.Chtimes(path, written, written))
+
+		// Neither task may replace the record with one of the damaged file.
+		p.compact()
+		_, err := p.Parity().Backfill(t.Context(), p.id, time.Hour)
+		testfiles.Must(t, errors.Join(err, p.Parity().Repair(t.Context(), name)))
+		info, err := p.Head(t.Context(), name)
+		if err != nil || !info.ModTime.Equal(written) || !bytes.Equal(p.content(name), intact) {
+			t.Errorf("the %s file is now %+v, %v", what, info, err)
+		}
+	}
+}
+
+func TestRepairNeedsRecord(t *testing.T) {
+	p := newParityFixture(t)
+	p.put("index/a", "content")
+	if err := p.Parity().Repair(t.Context(), p.name("index/a")); !errors.Is(err, upstream.ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
+	}
+}
+
+// A repair does not undo a write or a deletion that happens while it runs.
+func TestRepairYieldsToOtherChanges(t *testing.T) {
+	earlier := time.Date(2020, 1, 2, 3, 4, 6, 0, time.UTC)
+	for what, change := range map[string]func(path string) error{
+		"deleted":   os.Remove,
+		"same size": func(path string) error { return os.Chtimes(path, time.Time{}, earlier.Add(time.Hour)) },
+		"same time": func(path string) error {
+			return errors.Join(os.Truncate(path, 1000), os.Chtimes(path, time.Time{}, earlier))
+		},
+	} {
+		p := newParityFixture(t)
+		p.put("older/a", "content")
+		p.protect()
+		name := p.name("older/a")
+		path := filepath.Join(p.dir, layout.Path(name))
+		p.flip(name, 0)
+		testfiles.Must(t, os.Chtimes(path, time.Time{}, earlier))
+
+		p.OnRepair(func(string) { testfiles.Must(t, change(path)) })
+		err := p.Parity().Repair(t.Context(), name)
+		if !errors.Is(err, upstream.ErrExists) && !errors.Is(err, upstream.ErrNotExist) {
+			t.Errorf("%s: got %v", what, err)
+		}
+	}
+}
