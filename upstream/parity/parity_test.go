@@ -238,3 +238,38 @@ func TestKeysOfLongestFile(t *testing.T) {
 		t.Fatalf("got %+v, which no table can store", key)
 	}
 }
+
+// A record is replaced unless it matches the intact file exactly.
+func TestVerify(t *testing.T) {
+	data := pattern(20 * BlockSize)
+	disk := memoryDisk{Folder(repository) + "p": stored(withTail(parityOf(t, data)))}
+	for name, tt := range map[string]struct {
+		file []byte
+		want bool
+	}{"current": {data, true}, "stale": {make([]byte, len(data)), false}, "missing": {data[1:], false}} {
+		if ok, _, err := new(Index).Verify(disk, object, stored(tt.file)); ok != tt.want || err != nil {
+			t.Errorf("a %s record: got %t, %v", name, ok, err)
+		}
+	}
+}
+
+// Damage can change the length of a file. A complete file of another length, however, is a newer write.
+func TestLengthIsRestored(t *testing.T) {
+	complete := func(size int) []byte {
+		tail, _ := layout.NewTail(int64(size), nil)
+		return append(pattern(size), tail...)
+	}
+	original, newer := complete(20*BlockSize), complete(10*BlockSize)
+	disk := memoryDisk{Folder(repository) + "p": stored(withTail(parityOf(t, original)))}
+	for name, tt := range map[string]struct{ file, want []byte }{
+		"truncated": {original[:19*BlockSize], original},
+		"padded":    {slices.Concat(original, make([]byte, 100)), original},
+		"newer":     {newer, newer},
+	} {
+		view := new(Index).View(disk, object, stored(tt.file))
+		got, err := io.ReadAll(io.NewSectionReader(view, 0, view.Length()))
+		if err != nil || !bytes.Equal(got, tt.want) || (view.Unverified > 0) != (name == "newer") {
+			t.Errorf("the %s file has %d bytes and %d unverified blocks, %v", name, len(got), view.Unverified, err)
+		}
+	}
+}
