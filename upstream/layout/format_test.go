@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"errors"
+	"io/fs"
 	"os"
 	"regexp"
 	"slices"
@@ -52,6 +53,26 @@ func TestReadTailDetectsDamage(t *testing.T) {
 		info, err := ReadTail(bytes.NewReader(file), int64(len(file)))
 		if !errors.Is(err, upstream.ErrDamaged) || info.Size != int64(len(file)) {
 			t.Errorf("%s: got %+v, %v", name, info, err)
+		}
+	}
+}
+
+// A folder counts as a downloaded bucket only if it certainly has none of coffer's own files. Nothing is written to it.
+func TestDetect(t *testing.T) {
+	for _, own := range []string{"", Marker, Native.TargetFile()} {
+		for _, result := range []error{nil, fs.ErrPermission} {
+			form := Detect(func(path string) error {
+				switch path {
+				case Download.TargetFile():
+					return nil
+				case own:
+					return result
+				}
+				return fs.ErrNotExist
+			})
+			if isDownload := own == ""; (form == Download) != isDownload || (form.CheckWritable() != nil) != isDownload {
+				t.Errorf("if looking for %q returns %v, the form is %d", own, result, form)
+			}
 		}
 	}
 }
