@@ -54,17 +54,19 @@ func TestMemo(t *testing.T) {
 		}
 
 		// Neither a part of an object nor the start of a listing passes for the whole.
-		putAll("old", "snapshots/a", "snapshots/b", "index/a")
+		putAll("old", "snapshots/a", "snapshots/b", "index/a", "packs/a")
 		wantContent(ctx, "snapshots/a", 1, "ld")
 		wantContent(ctx, "snapshots/a", 0, "old")
 		wantContent(ctx, "index/a", 0, "old")
+		wantContent(ctx, "packs/a", 0, "old")
 		wantNames(1, "a")
 		wantNames(9, "a", "b")
 
-		putAll("new", "snapshots/a", "snapshots/c", "index/a")
+		putAll("new", "snapshots/a", "snapshots/c", "index/a", "packs/a")
 		wantContent(ctx, "snapshots/a", 1, "ld")
 		wantNames(9, "a", "b")
 		wantContent(ctx, "index/a", 0, "new")
+		wantContent(ctx, "packs/a", 0, "new")
 		wantContent(WithoutMemo(ctx), "snapshots/a", 0, "new")
 
 		time.Sleep(memoAge)

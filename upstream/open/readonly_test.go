@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"coffer/internal/config"
 	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/layout"
+	"coffer/upstream/s3"
 )
 
 // A read-only backend refuses each change. It does not even complete a copy that lacks the hidden files.
@@ -49,5 +51,18 @@ func TestReadOnly(t *testing.T) {
 	}
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) != 1 {
 		t.Errorf("the folder contains %v, %v", entries, err)
+	}
+}
+
+func TestReadOnlyBucket(t *testing.T) {
+	for _, c := range []Config{{ReadOnly: true}, {AsOf: time.Now()}} {
+		c.At = config.Location{Kind: config.KindS3}
+		c.Config = s3.Config{Endpoint: "http://127.0.0.1:1", Bucket: "bucket", Retries: -1}
+		c.AccessKey, c.SecretKey = "key", s3.NewSecret("secret")
+		b, err := Lazy(c)
+		testfiles.Must(t, err)
+		if err := b.Delete(t.Context(), "object"); !errors.Is(err, ErrReadOnly) {
+			t.Errorf("as of %v: got %v", c.AsOf, err)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"coffer/internal/config"
 	"coffer/test/testbackend"
@@ -33,11 +34,13 @@ func TestOtherTargetIsRefused(t *testing.T) {
 
 	_, copyErr := objects.Copy(ctx, "copy", "object", upstream.PutOptions{})
 	_, startErr := objects.StartMultipart(ctx, "object", upstream.PutOptions{})
+	_, completeErr := objects.CompleteMultipart(ctx, "object", "id", nil, upstream.PutOptions{})
 	_, headErr := empty.Head(ctx, "object")
 	_, _, getErr := empty.Get(ctx, "object", 0, -1)
 	for call, err := range map[string]error{
 		"Put to a folder": put(ctx, onDisk, strings.NewReader("x")), "Put": put(ctx, bucket, strings.NewReader("x")),
 		"Delete": bucket.Delete(ctx, "object"), "Copy": copyErr, "StartMultipart": startErr, "Head": headErr, "Get": getErr,
+		"CompleteMultipart": completeErr,
 	} {
 		if !errors.Is(err, upstream.ErrOtherTarget) {
 			t.Errorf("%s returns %v", call, err)
@@ -60,4 +63,14 @@ func TestTargetIsVerifiedAfterSlowWrite(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 	})
+}
+
+// The time of the last check is on the wall clock, which can go back.
+func TestTargetIsVerifiedWithClockSetBack(t *testing.T) {
+	b := &verified{Backend: openBackend{testbackend.New()}}
+	b.check = func(context.Context, upstream.Backend) error { return upstream.ErrOtherTarget }
+	b.last.Store(time.Now().Add(time.Hour).UnixNano())
+	if err := b.Delete(t.Context(), "object"); !errors.Is(err, upstream.ErrOtherTarget) {
+		t.Errorf("got %v", err)
+	}
 }
