@@ -341,12 +341,9 @@ func TestArchiveClassIsRefused(t *testing.T) {
 }
 
 func TestLifecycle(t *testing.T) {
-	need.Slow(t)
 	var status int
 	var body string
-	c := s3Config(t, testminio.Start(t))
-	c.Prefix = "anna/"
-	b := openWith(t, c, func(r *http.Request) (*http.Response, error) { return page(r, status, body), nil })
+	b := scripted(t, s3.Config{Prefix: "anna/"}, func(r *http.Request) *http.Response { return page(r, status, body) })
 
 	const (
 		on       = "<Status>Enabled</Status>"
