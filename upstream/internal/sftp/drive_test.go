@@ -16,6 +16,7 @@ import (
 	pkgsftp "github.com/pkg/sftp"
 
 	"coffer/test/backendtest"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/internal/sftp"
 )
@@ -220,5 +221,63 @@ func TestCloudDriveKeepsEmptyFolders(t *testing.T) {
 	defer d.mu.Unlock()
 	if err != nil || slices.Contains(d.removed, "/s3/day") {
 		t.Errorf("removed %q, %v", d.removed, err)
+	}
+}
+
+// beforeRead is an empty reader that calls a function when it is read.
+type beforeRead func()
+
+func (do beforeRead) Read([]byte) (int, error) {
+	do()
+	return 0, io.EOF
+}
+
+// A condition must still hold when the upload ends. The other machine's cleanup also has to spare the running upload.
+func TestConditionIsCheckedAfterUpload(t *testing.T) {
+	settings := sftp.Config{Connect: newDrive().connect, Path: "/"}
+	b := mustCreate(t, closeAtEnd(t, settings))
+	first := backendtest.Put(t, b, "endpoint/old", []byte("first"), upstream.PutOptions{})
+	for name, o := range map[string]upstream.PutOptions{
+		"endpoint/new": {IfAbsent: true}, "endpoint/old": {IfMatch: first.ETag},
+	} {
+		overtake := func() {
+			other := closeAtEnd(t, settings)
+			testfiles.Must(t, other.Delete(t.Context(), name)) // this server cannot replace a file
+			backendtest.Put(t, other, name, []byte("faster"), upstream.PutOptions{})
+		}
+		_, err := b.Put(t.Context(), name, io.MultiReader(beforeRead(overtake), strings.NewReader("slow")), 4, o)
+		if got, _ := backendtest.Get(t, b, name, 0, -1); !errors.Is(err, upstream.ErrExists) || string(got) != "faster" {
+			t.Errorf("%s contains %q after %v", name, got, err)
+		}
+	}
+}
+
+// losingWrites is a server that confirms the writes to temporary files without storing them, while it is armed.
+type losingWrites struct {
+	pkgsftp.FileWriter
+	armed atomic.Bool
+}
+
+func (l *losingWrites) Filewrite(r *pkgsftp.Request) (io.WriterAt, error) {
+	file, err := l.FileWriter.Filewrite(r)
+	if l.armed.Load() {
+		return l, err
+	}
+	return file, err
+}
+
+func (*losingWrites) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
+
+func TestShortFileIsNotStored(t *testing.T) {
+	d := newDrive()
+	server := &losingWrites{FileWriter: d.FilePut}
+	d.FilePut = server
+	b := mustCreate(t, closeAtEnd(t, sftp.Config{Connect: d.connect, Path: "/"}))
+	backendtest.Put(t, b, "repo/key.json", []byte("old"), upstream.PutOptions{})
+
+	server.armed.Store(true)
+	_, err := b.Put(t.Context(), "repo/key.json", strings.NewReader("new"), 3, upstream.PutOptions{})
+	if got, _ := backendtest.Get(t, b, "repo/key.json", 0, -1); !errors.Is(err, upstream.ErrDamaged) || string(got) != "old" {
+		t.Errorf("the object contains %q after %v", got, err)
 	}
 }

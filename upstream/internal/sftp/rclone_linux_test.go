@@ -10,8 +10,10 @@ import (
 
 	"coffer/test/backendtest"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testrclone"
 	"coffer/upstream"
+	"coffer/upstream/internal/sftp"
 	"coffer/upstream/layout"
 )
 
@@ -46,5 +48,24 @@ func testRcloneOptionsNotInProcessList(t *testing.T) {
 	}
 	if !sawRclone {
 		t.Error("rclone is not in the process list")
+	}
+}
+
+// rclone must not confirm a file before it is uploaded. A password appears neither in its arguments nor in our errors.
+func TestRcloneArguments(t *testing.T) {
+	dir := t.TempDir()
+	script := `#!/bin/sh
+		echo "$*" >"$0.arguments"
+		echo "cannot open \"$RCLONE_CONFIG_COFFER_ALIAS_REMOTE\"" >&2`
+	testfiles.Must(t, os.WriteFile(filepath.Join(dir, "rclone"), []byte(script), 0o700))
+	t.Setenv("PATH", dir)
+
+	b := closeAtEnd(t, sftp.Config{Connect: sftp.Rclone(":webdav,pass=SECRET:folder", nil), Path: "/"})
+	failure := b.Open(t.Context())
+	arguments, err := os.ReadFile(filepath.Join(dir, "rclone.arguments"))
+	testfiles.Must(t, err)
+	got := fmt.Sprint(string(arguments), failure)
+	if strings.Contains(got, "SECRET") || !strings.Contains(got, "--vfs-cache-mode=off") {
+		t.Errorf("the arguments and the error are %q", got)
 	}
 }

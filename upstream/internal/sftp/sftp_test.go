@@ -285,7 +285,6 @@ func TestFullDisk(t *testing.T) {
 }
 
 func TestLayout(t *testing.T) {
-	need.Slow(t)
 	server := startServer(t)
 	backendtest.RunLayout(t, func(dir string) backendtest.FolderBackend { return newBackend(t, server, dir) })
 }
@@ -320,5 +319,15 @@ func TestEncryptedRcloneConfig(t *testing.T) {
 	err := closeAtEnd(t, sftp.Config{Connect: sftp.Rclone("drive:backup", nil), CloudDrive: true}).Open(t.Context())
 	if !errors.Is(err, upstream.ErrNoLogin) || !strings.Contains(err.Error(), "encrypted") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// ssh may pass the user and the host to a shell, through ProxyCommand.
+func TestUnsafeLoginIsRefused(t *testing.T) {
+	t.Setenv("PATH", "")
+	for user, host := range map[string]string{"$(id)": "host", "anna": "`id`"} {
+		if _, err := sftp.SSH(user, host, nil)(); !strings.Contains(fmt.Sprint(err), "not safe") {
+			t.Errorf("%s@%s: got %v", user, host, err)
+		}
 	}
 }
