@@ -281,3 +281,19 @@ func TestEventuallyConsistentDrive(t *testing.T) {
 		}
 	})
 }
+
+// Neither a copy nor an upload stores content other than what the caller has named.
+func TestOtherContentIsRefused(t *testing.T) {
+	s, ctx := open(t, newFolder(t), t.TempDir()), t.Context()
+	backendtest.Put(t, s, "source", []byte("x"), upstream.PutOptions{Meta: map[string]string{"id": "new"}})
+	id := backendtest.StartMultipart(t, s, "big")
+	replaced := backendtest.PutPart(t, s, "big", id, 1, []byte("old"))
+	current := backendtest.PutPart(t, s, "big", id, 1, []byte("new"))
+
+	_, copyErr := s.Copy(ctx, "copy", "source", upstream.PutOptions{Source: map[string]string{"id": "old"}})
+	_, partErr := s.CompleteMultipart(ctx, "big", id, []upstream.Part{replaced}, upstream.PutOptions{})
+	_, nameErr := s.CompleteMultipart(ctx, "other", id, []upstream.Part{current}, upstream.PutOptions{})
+	if names := backendtest.List(t, s, "", ""); len(names) != 1 || copyErr == nil || partErr == nil || nameErr == nil {
+		t.Errorf("the target has %q, and the errors are %v; %v; %v", names, copyErr, partErr, nameErr)
+	}
+}
