@@ -227,3 +227,19 @@ func TestOnlyOwnerClearsGuesses(t *testing.T) {
 		}
 	}
 }
+
+// These rules must not depend on signatures, which a restart does not verify and which anybody can forge for the zero key.
+func TestJudgeWithoutSignatures(t *testing.T) {
+	o := newOwner()
+	rules := Rules{Budget: protocol.GuessBudget, Verify: func(any, protocol.PublicKey) bool { return true }}
+	for what, command := range map[string]any{
+		"a guess without a card":   o.guess(protocol.GuessScope{5, 0, 0}, element()),
+		"a part of a fifth kind":   o.put(o.part(protocol.NumKinds, 1, nil)),
+		"a card that is malformed": o.put(o.part(protocol.KindCard, 1, nil)),
+		"no command":               nil,
+	} {
+		if _, accepted := rules.Judge(o.id, Account{Numbers: protocol.Numbers{5}}, command); accepted {
+			t.Errorf("%s is accepted", what)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,8 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"coffer/test/testfiles"
 	"coffer/vault/ppss"
 	"coffer/vault/protocol"
 )
@@ -269,6 +272,10 @@ func TestForgedRequestsChangeNothing(t *testing.T) {
 	if _, err := s.Put(o.entry(g)[0]); err == nil {
 		t.Error("a batch of guesses is accepted without the owner's signature")
 	}
+	s.order(newOwner(), g)
+	if len(must(s.List(o.id)).Guesses) > 0 {
+		t.Error("the owner of another account can add guesses")
+	}
 	s.order(o, g)
 	g.Element = element() // the signature is in the cache now
 	if s.Accepts(g) {
@@ -412,6 +419,11 @@ func TestRead(t *testing.T) {
 	s.register(attacker, 6)
 	if c, err := s.Read(t.Context(), &protocol.ReadRequest{Card: protocol.Public(o.card)}); err != nil || c.Owner != protocol.Public(o.key) {
 		t.Errorf("an attacker with the card hides the owner's account: %v", err)
+	}
+
+	s.put(o, protocol.NewCardPart(o.key, newOwner().card, 2))
+	if _, err := s.Read(t.Context(), &protocol.ReadRequest{Card: protocol.Public(o.card)}); err == nil {
+		t.Error("a replaced card still finds the account")
 	}
 }
 
@@ -646,5 +658,119 @@ func TestResetDuringCleanUpKeepsKey(t *testing.T) {
 	s.cleanUp()
 	if _, kept := s.keys.scalars[public]; !kept {
 		t.Error("the key is destroyed, although the account has ten tries again")
+	}
+}
+
+// Run destroys an obsolete key without being asked, and tries again if the HSM refuses.
+func TestRunDestroysKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, o := newServer(t), newOwner()
+		s.register(o, 5)
+		s.keys.failDestroy = errors.New("the HSM refuses")
+		go s.Run(t.Context(), func(error) { s.keys.failDestroy = nil })
+		synctest.Wait()
+
+		s.put(o, o.part(protocol.KindRecord, 6, nil))
+		time.Sleep(time.Minute)
+		if keys := must(s.keys.List(o.id)); len(keys) > 0 {
+			t.Error("the key survives the deletion of the account")
+		}
+	})
+}
+
+// A key that the HSM cannot use now may work again later, so it must not outlast ten guesses.
+func TestLostKeyIsDestroyedAfterTenGuesses(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.register(o, 5)
+	testfiles.Must(t, s.Merge(o.id, o.guesses(protocol.GuessScope{5, 1, 0}, protocol.GuessBudget)))
+	s.keys.fail = ErrKeyLost
+	s.cleanUp()
+	if len(s.keys.scalars) > 0 {
+		t.Error("the key survives")
+	}
+}
+
+// Guesses for other records count, but the key never evaluates them, because its answers stay on the disk.
+func TestOnlyGuessesAtKeyAreSaved(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.register(o, 5)
+	guesses := append(o.guesses(protocol.GuessScope{4, 1, 0}, 9), *o.guess(protocol.GuessScope{5, 1, 0}, element()))
+	testfiles.Must(t, s.Merge(o.id, guesses))
+	s.keys.evaluations = 0
+	s.cleanUp()
+	if s.keys.evaluations != 1 || len(s.keys.scalars) > 0 {
+		t.Errorf("%d evaluations, and %d keys are left", s.keys.evaluations, len(s.keys.scalars))
+	}
+}
+
+// A record cannot extend the life of a key that was made for another record.
+func TestKeyServesOneRecord(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.put(o, o.record(6, s.register(o, 5)))
+	if got := s.guess(o, element()); got != protocol.NoKey {
+		t.Errorf("reason %d", got)
+	}
+}
+
+// A record that was built from another key's evaluation could never be opened, so neither the cache nor a repeated
+// request may mix up keys.
+func TestEvaluationBelongsToKey(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.register(o, 5)
+	e := element()
+	s.guess(o, e)
+
+	// The last request repeats the first, whose key has been evicted by then.
+	var key *protocol.KeyResponse
+	for _, number := range []uint64{6, 7, 8, 9, 6} {
+		key = must(s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, number, e)))
+		if key.Evaluated != must(ppss.Evaluate(s.keys.scalars[key.Public], e)) {
+			t.Errorf("the key request for record %d gets the evaluation of another key", number)
+		}
+	}
+
+	s.put(o, o.record(6, key.Public))
+	g := o.guess(protocol.GuessScope{6, 1, 0}, e)
+	s.order(o, g)
+	if must(s.Answer(t.Context(), g, s.agreeing(g))).Evaluated != key.Evaluated {
+		t.Error("a guess gets the evaluation of another key")
+	}
+}
+
+// If a restart skipped an entry that it rejects, the server could forget a counted guess.
+func TestRejectedEntryPreventsStart(t *testing.T) {
+	o := newOwner()
+	for what, e := range map[string]*entry{
+		"a guess for an unknown reset": {Guess: o.guess(protocol.GuessScope{5, 1, 1}, element())},
+		"answers without guesses":      {Answers: &savedAnswers{Account: o.id, Evaluated: make([]protocol.Element, 1)}},
+	} {
+		s := newServer(t)
+		s.register(o, 5)
+		s.file.append(protocol.Encode(e))
+		testfiles.Must(t, s.file.sync())
+		if _, err := Open(s.dir, s.keys, time.Now); err == nil {
+			t.Errorf("the ledger opens with %s", what)
+		}
+	}
+}
+
+// Operators decide from the placements whether a server can go, so each account counts once, with its current record.
+func TestPlacementsFollowRecords(t *testing.T) {
+	s := newServer(t)
+	moved, deleted, other := newOwner(), newOwner(), newOwner()
+	for _, o := range []*owner{moved, deleted, other} {
+		s.put(o, o.record(5, element()))
+	}
+	s.put(moved, moved.record(6, element(), element(), element()))
+	s.put(deleted, deleted.part(protocol.KindRecord, 6, nil))
+	s.restart()
+
+	byThreshold := make(map[int]uint64)
+	s.Placements(func(p Placement, records uint64) { byThreshold[p.Threshold] += records })
+	if !maps.Equal(byThreshold, map[int]uint64{1: 1, 2: 1}) {
+		t.Errorf("the records by threshold are %v", byThreshold)
+	}
+	if got := s.PlacedOn(protocol.ServerID{2}); !slices.Equal(got, []protocol.AccountID{moved.id}) {
+		t.Errorf("the third server has shares of %v", got)
 	}
 }

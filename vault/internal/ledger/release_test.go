@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"coffer/vault/protocol"
 )
@@ -188,5 +189,36 @@ func TestUncountedGuessAsksNobody(t *testing.T) {
 	s.register(o, 5)
 	if got := s.reason(o.guess(protocol.GuessScope{5, 1, 0}, element()), nil); got != protocol.Unavailable {
 		t.Errorf("reason %d", got)
+	}
+}
+
+// A guess for the old record must not be evaluated with the key of a record that arrives while it waits for the HSM.
+func TestRecordChangesWhileGuessWaits(t *testing.T) {
+	s, o := newServer(t), newOwner()
+	s.register(o, 5)
+	next := must(s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6, element())))
+	g := o.guess(protocol.GuessScope{5, 1, 0}, element())
+	s.order(o, g)
+
+	unlock := must(s.keyLocks.lock(o.id, 0))
+	answered := make(chan error, 1)
+	go func() {
+		_, err := s.Answer(t.Context(), g, s.agreeing(g))
+		answered <- err
+	}()
+	isWaiting := func() bool {
+		s.keyLocks.mu.Lock()
+		defer s.keyLocks.mu.Unlock()
+		return s.keyLocks.accounts[o.id].users > 1
+	}
+	for !isWaiting() && len(answered) == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	s.put(o, o.record(6, next.Public))
+	unlock()
+
+	err := <-answered
+	if refusal, ok := errors.AsType[*protocol.Refusal](err); !ok || refusal.Reason != protocol.Stale {
+		t.Errorf("got %v, want a refusal of the outdated guess", err)
 	}
 }

@@ -78,7 +78,8 @@ func TestGuessIsSyncedFirst(t *testing.T) {
 		_, listErr := s.List(o.id)
 		_, stateErr := s.State(t.Context(), o.id)
 		_, answerErr := s.Answer(t.Context(), g, s.agreeing(g))
-		for i, err := range []error{countErr, listErr, stateErr, answerErr} {
+		_, partsErr := s.Parts(o.id)
+		for i, err := range []error{countErr, listErr, stateErr, answerErr, partsErr} {
 			if !errors.Is(err, ErrStopped) {
 				t.Errorf("%s, call %d: %v", name, i+1, err)
 			}
