@@ -5,7 +5,12 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -273,5 +278,107 @@ func TestCarriesCount(t *testing.T) {
 	}
 	if record.CarriesCount([]ServerID{a, d}) {
 		t.Error("two absent servers of three, which can answer by themselves, do not prevent a renewal")
+	}
+}
+
+// A renewal must not give new tries, whereas a new card or a reset must.
+func TestSameBudget(t *testing.T) {
+	for other, want := range map[GuessScope]bool{{1, 1, 1}: true, {2, 1, 1}: true, {1, 2, 1}: false, {1, 1, 2}: false} {
+		if got := other.SameBudget(GuessScope{1, 1, 1}); got != want {
+			t.Errorf("%v: got %v", other, got)
+		}
+	}
+}
+
+// A signature does not make a part valid. Servers would store a record that nobody can open in place of a good one.
+func TestMalformedPartsAreRefused(t *testing.T) {
+	owner := newKey(t)
+	_, public := ppss.GenerateKey()
+	record := func(change func(*Record)) []byte {
+		r := &Record{
+			Version: RecordVersion, Membership: Membership{Friends: []Friend{{Name: "Anna"}}},
+			Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
+			Shares: []RecordShare{{Public: public}},
+		}
+		change(r)
+		return Encode(r)
+	}
+
+	for what, c := range map[string]struct {
+		kind  Kind
+		body  []byte
+		valid bool
+	}{
+		"a record":              {KindRecord, record(func(*Record) {}), true},
+		"a deletion":            {KindRecord, nil, true},
+		"metadata":              {KindMetadata, make([]byte, MetadataSize), true},
+		"version 0":             {KindRecord, record(func(r *Record) { r.Version = 0 }), false},
+		"too few shares":        {KindRecord, record(func(r *Record) { r.Shares = nil }), false},
+		"a short envelope":      {KindRecord, record(func(r *Record) { r.Envelope = r.Envelope[1:] }), false},
+		"a friend without name": {KindRecord, record(func(r *Record) { r.Membership.Friends[0].Name = "" }), false},
+		"an impossible cost":    {KindRecord, record(func(r *Record) { r.Memory = 1 << 31 }), false},
+		"a reset with a body":   {KindReset, []byte{0}, false},
+		"short metadata":        {KindMetadata, make([]byte, MetadataSize-1), false},
+		"a fifth kind":          {NumKinds, nil, false},
+	} {
+		if part := NewAccountPart(owner, c.kind, 1, c.body); part.Verify(Public(owner)) != c.valid {
+			t.Errorf("%s: want valid to be %v", what, c.valid)
+		}
+	}
+}
+
+func TestMembershipSize(t *testing.T) {
+	var m Membership
+	for n := range byte(ppss.MaxNodes + 2) {
+		if m.Valid() != (n >= 1 && n <= ppss.MaxNodes) {
+			t.Errorf("with %d friends, valid is %v", n, m.Valid())
+		}
+		m.Friends = append(m.Friends, Friend{Name: fmt.Sprint(n), Key: PublicKey{n}})
+	}
+}
+
+// The MAC covers neither the key nor the signature of an invitation, so Match must check them itself.
+func TestMatchChecksKeyAndSignature(t *testing.T) {
+	anna := newKey(t)
+	keys := &InvitationKeys{Key: newKey(t), macKey: []byte("secret")}
+	genuine := NewInvitation(anna, &Membership{Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}, "Ben", 1, keys)
+
+	otherKey, unsigned := *genuine, *genuine
+	otherKey.Key[0]++
+	otherKey.Signed = sign(anna, otherKey.signed())
+	unsigned.Signed.Sig[0]++
+	if !keys.Match(genuine) || keys.Match(&otherKey) || keys.Match(&unsigned) {
+		t.Errorf("genuine: %v, another key: %v, unsigned: %v",
+			keys.Match(genuine), keys.Match(&otherKey), keys.Match(&unsigned))
+	}
+}
+
+// Only the pinned server may answer, and only the status 200 means success.
+func TestCall(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, _ := strconv.Atoi(r.URL.Path[1:])
+		w.WriteHeader(status)
+		w.Write(Encode(&Refusal{Reason: Spent}))
+	}))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+	call := func(pinned ServerID, path string) error {
+		c := &http.Client{Transport: &http.Transport{TLSClientConfig: ServerTLS(&pinned), DisableKeepAlives: true}}
+		return Call(t.Context(), c, server.Listener.Addr().String(), path, 0, new(Refusal))
+	}
+
+	id := KeyHash(server.Certificate().RawSubjectPublicKeyInfo)
+	if err := call(id, "/200"); err != nil {
+		t.Fatal(err)
+	}
+	if call(ServerID{1}, "/200") == nil {
+		t.Error("another server than the pinned one is accepted")
+	}
+	if call(id, "/500") == nil {
+		t.Error("a failure counts as a success")
+	}
+	if refusal, ok := errors.AsType[*Refusal](call(id, "/409")); !ok || refusal.Reason != Spent {
+		t.Errorf("a refusal arrives as %v", refusal)
 	}
 }
