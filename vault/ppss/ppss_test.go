@@ -566,3 +566,10 @@ func BenchmarkStretch(b *testing.B) {
 		}
 	}
 }
+
+// Half of the servers could otherwise test passwords without the other half counting them.
+func TestDealRefusesHalf(t *testing.T) {
+	if _, err := Deal(nil, nil, [32]byte{}, 2, make([]Node, 4)); err == nil {
+		t.Error("two of four nodes are accepted as a threshold")
+	}
+}
