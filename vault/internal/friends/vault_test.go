@@ -8,6 +8,8 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"fmt"
+	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -75,8 +77,12 @@ func (v *testVault) confirm(owner ed25519.PrivateKey) protocol.Confirmation {
 	return v.confirmOn(elliptic.P256(), owner)
 }
 
-func (v *testVault) confirmOn(curve elliptic.Curve, owner ed25519.PrivateKey) (confirmation protocol.Confirmation) {
+func (v *testVault) confirmOn(curve elliptic.Curve, owner ed25519.PrivateKey) protocol.Confirmation {
 	key, _ := ecdsa.GenerateKey(curve, rand.Reader)
+	return v.confirmWith(key, owner)
+}
+
+func (v *testVault) confirmWith(key *ecdsa.PrivateKey, owner ed25519.PrivateKey) (confirmation protocol.Confirmation) {
 	confirmation.PublicKeyInfo, _ = x509.MarshalPKIXPublicKey(key.Public())
 	confirmation.Sig, _ = ecdsa.SignASN1(rand.Reader, key, protocol.ConfirmationHash(v.Membership().Vault, protocol.Public(owner)))
 	return confirmation
@@ -239,6 +245,7 @@ func TestForgedAndReplayedItems(t *testing.T) {
 	removal := protocol.NewInvitation(c.mallory, current, "Ben", 1, nil)
 	admission := protocol.NewAdmission(stranger, current.Vault, protocol.Public(stranger))
 	removal.Signed.By, admission.Signed.By = anna, anna
+	foreign := protocol.Membership{Vault: protocol.VaultID{1}, Friends: current.Friends}
 	oldChoice := protocol.NewServerChoice(c.anna, current.Vault, 1, c.confirm(c.anna))
 	c.add(protocol.Item{Server: oldChoice})
 	c.choose(c.anna, c.confirm(c.anna))
@@ -249,6 +256,8 @@ func TestForgedAndReplayedItems(t *testing.T) {
 	}
 
 	for what, item := range map[string]protocol.Item{
+		"a removal in another vault":    {Invitation: protocol.NewInvitation(c.anna, &foreign, "Ben", 1, nil)},
+		"a stranger's server":           {Server: protocol.NewServerChoice(stranger, current.Vault, 1, c.confirm(stranger))},
 		"a forged removal":              {Invitation: removal},
 		"a forged admission":            {Admission: admission},
 		"an older choice of a server":   {Server: oldChoice},
@@ -323,4 +332,64 @@ func TestHalfIsNoMajority(t *testing.T) {
 
 	c.signInvitation(c.mallory, "Anna", nil)
 	c.converge("one vote of two", c.anna, c.mallory)
+}
+
+// A server that two friends have chosen must not count twice in a quorum, and a friend without a server still counts.
+func TestServerCountsOnce(t *testing.T) {
+	c := newTestVault(t)
+	tlsKey, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	for _, owner := range []ed25519.PrivateKey{c.ben, c.mallory} {
+		if !c.choose(owner, c.confirmWith(tlsKey, owner)) {
+			t.Fatal("the choice is refused")
+		}
+	}
+	c.sendInvitation(c.anna, "Guest", newKey())
+	if friends, servers := c.Servers(); friends != 3 || len(servers) != 1 {
+		t.Errorf("%d friends have %d servers, want 3 and 1", friends, len(servers))
+	}
+}
+
+// Machines must agree on the servers in whichever order they learn of two choices with the same number.
+func TestEqualChoicesHaveOneWinner(t *testing.T) {
+	c := newTestVault(t)
+	other, _ := New(c.Memberships()...)
+	first := protocol.Item{Server: protocol.NewServerChoice(c.anna, c.Membership().Vault, 1, c.confirm(c.anna))}
+	second := protocol.Item{Server: protocol.NewServerChoice(c.anna, c.Membership().Vault, 1, c.confirm(c.anna))}
+	c.Add(time.Now(), false, first, second)
+	other.Add(time.Now(), false, second, first)
+	if !slices.Equal(c.ServerItems(), other.ServerItems()) {
+		t.Error("the machines disagree")
+	}
+}
+
+// Two friends could not recover a key if one server failed, so the second waits for a third.
+func TestOneFriendGrowsToThree(t *testing.T) {
+	c, dora, emil := newTestVault(t), newKey(), newKey()
+	c.Vault, _ = New(protocol.SignedMembership{Membership: protocol.Membership{Friends: c.Membership().Friends[:1]}})
+	c.invite(c.anna, "Dora", dora)
+	c.converge("one invitee", c.anna)
+
+	invitation := c.sendInvitation(c.anna, "Emil")
+	c.admit(invitation.Key, emil)
+	c.vote(c.anna, invitation, emil)
+	c.converge("a second invitee without a server", c.anna)
+
+	c.choose(emil, c.confirm(emil))
+	c.converge("two invitees with servers", c.anna, dora, emil)
+}
+
+// Only a friend can vouch that an expired invitation was redeemed in time.
+func TestExpiredInvitationNeedsFriend(t *testing.T) {
+	c, guest := newTestVault(t), newKey()
+	admission := protocol.NewAdmission(c.sendInvitation(c.anna, "Guest").Key, c.Membership().Vault, protocol.Public(guest))
+	self, late := protocol.ServerID{1}, time.Now().Add(32*24*time.Hour)
+
+	for _, sender := range []ed25519.PrivateKey{guest, c.ben} {
+		request := &protocol.GossipRequest{Items: []protocol.Item{{Admission: admission}}}
+		request.Sign(sender, self)
+		c.HandleGossip(late, request, self, protocol.ServerID{}, netip.Addr{})
+		if admitted := c.Admits(protocol.Public(guest)); admitted != sender.Equal(c.ben) {
+			t.Errorf("admitted is %v after a request by %q", admitted, c.Name(protocol.Public(sender)))
+		}
+	}
 }
