@@ -43,4 +43,15 @@ func TestGossipReportsOnlyStoredServers(t *testing.T) {
 	if _, err := os.Stat(n.gossipFile()); err != nil {
 		t.Errorf("the server has answered without storing the servers: %v", err)
 	}
+
+	next := *vault.Membership()
+	next.Number++
+	vault, err = friends.New(protocol.SignedMembership{Membership: next})
+	testfiles.Must(t, err)
+	n.vault.Store(vault)
+	testfiles.Must(t, os.Remove(n.gossipFile()))
+	testfiles.Must(t, os.Mkdir(n.gossipFile(), 0o700))
+	if !isFull() {
+		t.Error("the server takes the servers that it stored earlier for the current ones")
+	}
 }

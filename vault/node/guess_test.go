@@ -368,3 +368,68 @@ func TestReplacedServerFetchesOnlyRecord(t *testing.T) {
 		return nil
 	})
 }
+
+// Ben's server accepts no forwarded guesses, so Anna's reads its list instead. Cleo's is down.
+func TestListThatIsOnlyRead(t *testing.T) {
+	w := worldtest.New(t, 3)
+	anna, ben, guesses := w.Servers[0], w.Servers[1], newGuesses(w, 4)
+	w.Servers[2].Stop()
+	scatter(w, anna, guesses[:2]...)
+	scatter(w, ben, guesses[0], guesses[2])
+	forge := func(change func(*protocol.ReadResponse)) {
+		testvault.Refuse(ben, protocol.PathCount, protocol.Refusal{Reason: protocol.Full})
+		testvault.Forge(ben, protocol.PathRead, change)
+	}
+	wantRefusal := func(what string, g *protocol.Guess, why protocol.Reason) {
+		t.Helper()
+		if err := ask(w, anna, g); !worldtest.IsRefusal(err, why) {
+			t.Errorf("%s: got %v, want reason %d", what, err, why)
+		}
+	}
+
+	forge(func(*protocol.ReadResponse) {})
+	w.Eventually("the server answers", func() error { return ask(w, anna, guesses[0]) })
+	wantRefusal("a guess that is not in Ben's list", guesses[1], protocol.Unavailable)
+
+	forge(func(r *protocol.ReadResponse) { r.Owner[0]++ })
+	wantRefusal("the list of another account", guesses[0], protocol.Unavailable)
+
+	forge(func(r *protocol.ReadResponse) { r.State.Numbers[protocol.KindRecord]-- })
+	wantRefusal("the list of another record", guesses[0], protocol.Unavailable)
+	wantRefusal("a new guess, for whose record there is no quorum", guesses[3], protocol.Unavailable)
+	if counted := w.Account(anna, w.Card).State.Guesses; len(counted) != 3 {
+		t.Errorf("the server has counted %d guesses, want its own two and one from Ben's list", len(counted))
+	}
+
+	owner := w.Owner(w.Anna)
+	newCard := protocol.NewCardPart(owner, owner, 2)
+	forge(func(r *protocol.ReadResponse) { r.Parts[protocol.KindCard] = newCard })
+	wantRefusal("a card that only Ben's server knows to be replaced", guesses[0], protocol.Stale)
+}
+
+// A list for a newer record must not pass for a confirmation, and the guess must not cost a try.
+func TestForwardedGuessForOldRecord(t *testing.T) {
+	w := worldtest.New(t, 1)
+	s, outdated := w.Servers[0], newGuesses(w, 1)[0]
+	s.LoseKeys()
+	w.Must(w.Anna.Renew(t.Context()))
+
+	err := w.Call(s, protocol.PathCount, outdated, new(protocol.Counted))
+	if counted := w.Account(s, w.Card).State.Guesses; !worldtest.IsRefusal(err, protocol.Stale) || len(counted) > 0 {
+		t.Errorf("got %v, and %d guesses are counted", err, len(counted))
+	}
+}
+
+// Nobody has to ask a replaced server to destroy the key of a password that has moved.
+func TestReplacedServerRetiresKeys(t *testing.T) {
+	w := worldtest.New(t, 1)
+	old := replaceOnlyServer(w)
+	w.Register(w.Anna, "new")
+	old.Stop()
+	old.RetireEvery = 20 * time.Millisecond
+	old.Start()
+	testuser.Eventually(t, "the server destroys its key", func() bool {
+		files, err := filepath.Glob(filepath.Join(old.Dir, "keys", "*", "*"))
+		return len(files) == 0 && err == nil
+	})
+}

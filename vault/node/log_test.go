@@ -11,7 +11,8 @@ import (
 
 // A hostile server writes to the log directly. This begins no account for a stranger.
 func TestLogAdmitsNobody(t *testing.T) {
-	n, err := New(Config{Dir: t.TempDir(), Certificate: tls.Certificate{Leaf: new(x509.Certificate)}})
+	apps := []protocol.PublicKey{{1}}
+	n, err := New(Config{Dir: t.TempDir(), Apps: apps, Certificate: tls.Certificate{Leaf: new(x509.Certificate)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -162,6 +163,10 @@ func TestPairingNeedsCode(t *testing.T) {
 	w.Join(w.NewLaptop(), pairing)
 	w.Advance(time.Hour)
 	wantRefusal("a used code", pairing.Code)
+
+	unused := s.Pairing()
+	w.Advance(day + time.Minute)
+	wantRefusal("an expired code", unused.Code)
 }
 
 // An empty ledger would give an attacker ten more guesses at the same keys.
@@ -188,4 +193,41 @@ func TestNoCopyOfDestroyedKey(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// Even with its pairing code, nobody can put a server with accounts under the membership of another vault.
+func TestPairingKeepsVault(t *testing.T) {
+	w := worldtest.New(t, 1)
+	s := w.Servers[0]
+	other := protocol.Membership{Number: 9, Friends: []protocol.Friend{{Name: "Mallory", Key: protocol.PublicKey{1}}}}
+	request := &protocol.PairRequest{
+		Proof:       protocol.PairingProof(s.Pairing().Code, s.ID, protocol.FromClient),
+		Memberships: []protocol.SignedMembership{{Membership: other}},
+	}
+	err := w.Call(s, protocol.PathPair, request, new(protocol.PairResponse))
+	if !worldtest.IsRefusal(err, protocol.Malformed) {
+		t.Errorf("got %v", err)
+	}
+
+	other.Vault, err = w.Anna.VaultID()
+	w.Must(err)
+	request.Memberships[0].Membership = other
+	w.Must(w.Call(s, protocol.PathPair, request, new(protocol.PairResponse)))
+	if got := s.Status().Friends; !slices.Equal(got, []string{"Anna"}) {
+		t.Errorf("an unsigned membership has made %v the friends", got)
+	}
+}
+
+// Friends and operators rely on these counts before they give up a server.
+func TestCoverage(t *testing.T) {
+	w := worldtest.New(t, 1)
+	s := w.Servers[0]
+	if got := s.Coverage(); got != (protocol.Coverage{NoSpare: 1}) {
+		t.Errorf("with the only server: %+v", got)
+	}
+	var got protocol.Coverage
+	w.Must(w.Call(s, protocol.PathCoverage, &protocol.CoverageRequest{Without: []protocol.ServerID{s.ID}}, &got))
+	if got != (protocol.Coverage{Former: 1, Stranded: 1}) {
+		t.Errorf("without it: %+v", got)
+	}
 }
