@@ -149,3 +149,32 @@ func TestGuessNamesFullDisk(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// An app's user has nothing to reprint, so their new password locks out whoever may have the old card.
+func TestNewPasswordReplacesSuspectCardInApp(t *testing.T) {
+	w := worldtest.New(t, 1)
+	chat := worldtest.NewApp(w)
+	chat.AdmitAt(10, w.Servers...)
+	phone := chat.NewPhone()
+	first := w.Register(phone, "right")
+
+	countGuesses(w, first, 1)
+	second := w.Register(phone, "right")
+	if second.Code == first.Code {
+		t.Error("the card survives a guess")
+	}
+	w.Must(phone.Delete(t.Context()))
+	if w.Register(phone, "right").Code == second.Code {
+		t.Error("the card of a deleted password works again")
+	}
+}
+
+func TestJoinGroupKeepsVault(t *testing.T) {
+	w := worldtest.New(t, 1)
+	group, err := w.Anna.Group(t.Context())
+	w.Must(err)
+	group.Membership.Vault[0]++
+	if err := w.Anna.JoinGroup(group.String()); !errors.Is(err, client.ErrOtherVault) {
+		t.Errorf("got %v", err)
+	}
+}

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -97,11 +98,24 @@ func TestFirstServerShowsOldRecord(t *testing.T) {
 func TestServerCannotForgeGuessCount(t *testing.T) {
 	w := worldtest.New(t, 1)
 	w.WantWrongPassword(w.Find(w.Card), "a guess")
-	stranger := w.Owner(w.NewLaptop())
+	stranger, card := w.Owner(w.NewLaptop()), protocol.CardKey(w.Card.Code)
 
 	for what, forge := range map[string]func(*protocol.ReadResponse){
 		"a guess": func(r *protocol.ReadResponse) {
 			guess := protocol.NewGuess(stranger, r.Owner.AccountID(), r.State.Numbers.Scope(), worldtest.RandomElement())
+			r.State.Guesses = append(r.State.Guesses, *guess)
+		},
+		"a repeated guess": func(r *protocol.ReadResponse) {
+			r.State.Guesses = append(r.State.Guesses, r.State.Guesses...)
+		},
+		"a guess for another account": func(r *protocol.ReadResponse) {
+			guess := protocol.NewGuess(card, protocol.AccountID{1}, r.State.Numbers.Scope(), worldtest.RandomElement())
+			r.State.Guesses = append(r.State.Guesses, *guess)
+		},
+		"a guess from before the reset": func(r *protocol.ReadResponse) {
+			scope := r.State.Numbers.Scope()
+			scope[protocol.KindReset]--
+			guess := protocol.NewGuess(card, r.Owner.AccountID(), scope, worldtest.RandomElement())
 			r.State.Guesses = append(r.State.Guesses, *guess)
 		},
 		"a reset": func(r *protocol.ReadResponse) {
@@ -113,6 +127,45 @@ func TestServerCannotForgeGuessCount(t *testing.T) {
 		testvault.Forge(w.Servers[0], protocol.PathRead, forge)
 		if left := w.Find(w.Card).TriesLeft(); left != 9 {
 			t.Errorf("the server forges %s, and %d tries are left", what, left)
+		}
+	}
+}
+
+// A hostile server must not get a password guessed at an account that does not belong to the card.
+func TestAccountOfAnotherCard(t *testing.T) {
+	w := worldtest.New(t, 1)
+	annas := w.Account(w.Servers[0], w.Card)
+	guest := w.NewLaptop()
+	w.Join(guest, w.Invitation(w.Anna, "Guest"))
+	card := w.Register(guest, "right")
+
+	testvault.Forge(w.Servers[0], protocol.PathRead, func(r *protocol.ReadResponse) { *r = *annas })
+	if _, err := client.Find(t.Context(), card); !errors.Is(err, client.ErrUnknownCard) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// An app may discard a card that is unknown, so a minority of the servers must not be able to declare that.
+func TestMinorityCannotDenyCardInApp(t *testing.T) {
+	w := &worldtest.World{Vault: worldtest.NewVault(t, 0), T: t}
+	chat, denying := worldtest.NewUnpinnedApp(w), w.NewServer().Address()
+	for addresses, want := range map[string]error{
+		denying + ",127.0.0.1:1,127.0.0.1:2": client.ErrOffline,
+		denying + ",127.0.0.1:1":             client.ErrUnknownCard,
+		"127.0.0.1:1":                        client.ErrOffline,
+	} {
+		card := client.Card{Address: addresses, Code: protocol.NewCode()}
+		if _, err := client.FindInApp(t.Context(), card, chat.Ticket, chat.Pinned); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", addresses, err, want)
+		}
+	}
+}
+
+// A password that is typed at the wrong prompt must not reach a DNS server.
+func TestSingleWordIsNoAddress(t *testing.T) {
+	for text, want := range map[string]bool{"vault.example": true, "nas:8470": true, "hunter2": false, "my pass.word": false} {
+		if client.IsAddress(text) != want {
+			t.Errorf("%q: want %v", text, want)
 		}
 	}
 }

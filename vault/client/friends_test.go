@@ -234,3 +234,26 @@ func TestInvitationIsNoVote(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 }
+
+// Once two keys have used an invitation, even the right code gets no vote. A removal needs a server that receives it.
+func TestVotesThatMustFail(t *testing.T) {
+	w := worldtest.New(t, 1)
+	invitation, ben := w.Invitation(w.Anna, "Ben"), w.NewLaptop()
+	w.Join(ben, invitation)
+	code, err := ben.FriendCode()
+	w.Must(err)
+	vault, err := ben.VaultID()
+	w.Must(err)
+
+	stolen := protocol.NewAdmission(protocol.NewInvitationKeys(invitation.Code).Key, vault, protocol.PublicKey{1})
+	news := &protocol.GossipRequest{Items: []protocol.Item{{Admission: stolen}}}
+	w.Must(w.Call(w.Servers[0], protocol.PathGossip, news, new(protocol.GossipResponse)))
+	if _, err := w.Anna.Confirm(t.Context(), "Ben", code); !errors.Is(err, client.ErrFriendCode) {
+		t.Errorf("a vote after the theft: %v", err)
+	}
+
+	w.Servers[0].Stop()
+	if _, err := w.Anna.Remove(t.Context(), "Ben"); !errors.As(err, new(*client.QuorumError)) {
+		t.Errorf("a removal without a server: %v", err)
+	}
+}

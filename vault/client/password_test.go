@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -246,6 +247,12 @@ func TestSpentCardIsReplacedOnce(t *testing.T) {
 	if p := w.Check(w.Anna).Password; p.Card != first.Card || p.Guesses != protocol.GuessBudget {
 		t.Errorf("after twenty guesses: %+v", p)
 	}
+	if _, err := w.Anna.Card(t.Context(), false); !errors.Is(err, client.ErrSpent) {
+		t.Errorf("a card without tries is offered for printing: %v", err)
+	}
+	if _, err := w.Find(first.Card).Try(t.Context(), "right"); !errors.Is(err, client.ErrSpent) {
+		t.Errorf("the eleventh try: %v", err)
+	}
 }
 
 func TestServerCannotReviveOldCard(t *testing.T) {
@@ -373,7 +380,6 @@ func TestTooFewServers(t *testing.T) {
 
 // While one server lies and another one is offline, the right password looks wrong. It counts once.
 func TestOneServerLies(t *testing.T) {
-	need.Slow(t)
 	w := worldtest.New(t, 3)
 	w.Servers[0].Lies.Store(true)
 	testvault.Forge(w.Servers[0], protocol.PathPut, func(s *protocol.State) { s.Numbers[protocol.KindRecord]++ })
@@ -389,7 +395,9 @@ func TestOneServerLies(t *testing.T) {
 		_, err := r.Try(t.Context(), "right")
 		return err
 	})
-	w.WantRecovers(w.Anna, w.Register(w.Anna, "new"), "new")
+	if !need.Short(t) {
+		w.WantRecovers(w.Anna, w.Register(w.Anna, "new"), "new")
+	}
 }
 
 // Cleo's server claims that its key is lost, and spoils each renewal. This must not use up the keys of the day.
@@ -499,4 +507,117 @@ func TestCheckOldKeys(t *testing.T) {
 		t.Errorf("the old card: %v", err)
 	}
 	w.Find(card)
+}
+
+// One server of three is no majority, so nothing that it alone has confirmed may be reported as done.
+func TestMinorityConfirmsNothing(t *testing.T) {
+	w := worldtest.New(t, 3)
+	ctx := t.Context()
+	wantQuorumError := func(what string, err error) {
+		t.Helper()
+		if !errors.As(err, new(*client.QuorumError)) {
+			t.Errorf("%s: got %v, want too few servers", what, err)
+		}
+	}
+
+	w.Servers[2].Stop()
+	w.Servers[1].LoseKeys()
+	_, err := w.Find(w.Card).Try(ctx, "right")
+	wantQuorumError("a try with one key", err)
+	if left := w.Find(w.Card).TriesLeft(); left != protocol.GuessBudget {
+		t.Errorf("the hopeless try has left %d", left)
+	}
+
+	testvault.Forge(w.Servers[1], protocol.PathKey, func(k *protocol.KeyResponse) { k.Public = protocol.Element{1} })
+	_, err = w.Anna.Register(ctx, "new", client.AllowNoSpare)
+	wantQuorumError("a password with one valid key", err)
+	w.Must(w.Anna.ComparePassword("right"))
+
+	testvault.Refuse(w.Servers[1], protocol.PathPut, protocol.Refusal{Reason: protocol.Full})
+	_, err = w.Anna.Card(ctx, true)
+	wantQuorumError("a new card", err)
+	if card, _, err := w.Anna.KnownCard(); err != nil || card.Code != w.Card.Code {
+		t.Errorf("the card that one server has is known to work: %v", err)
+	}
+
+	w.Servers[1].Stop()
+	_, err = w.Anna.Group(ctx)
+	wantQuorumError("the group", err)
+	wantQuorumError("a renewal", w.Anna.Renew(ctx))
+	wantQuorumError("a deletion", w.Anna.Delete(ctx))
+	wantQuorumError("the same deletion again", w.Anna.Delete(ctx))
+}
+
+// A recovery that began with a card ends when the owner replaces the card or deletes the password.
+func TestRecoveryNoticesRevocation(t *testing.T) {
+	w := worldtest.New(t, 1)
+	first := w.Find(w.Card)
+	next, err := w.Anna.Card(t.Context(), true)
+	w.Must(err)
+	second := w.Find(next)
+	for range 2 {
+		if _, err := first.Try(t.Context(), "right"); !errors.Is(err, client.ErrOldCard) {
+			t.Errorf("a replaced card: %v", err)
+		}
+	}
+
+	w.Must(w.Anna.Delete(t.Context()))
+	if _, err := second.Try(t.Context(), "right"); !errors.Is(err, client.ErrOldCard) {
+		t.Errorf("a deleted password: %v", err)
+	}
+	if err := w.Anna.VerifyPassword(t.Context(), "right"); !errors.Is(err, client.ErrNoPassword) {
+		t.Errorf("verifying a deleted password: %v", err)
+	}
+	if _, _, err := w.Anna.KnownCard(); !errors.Is(err, client.ErrNoPassword) {
+		t.Errorf("the card of a deleted password: %v", err)
+	}
+}
+
+// A machine on which the current password was never typed must ask the vault, and must not accept the old password.
+func TestVerifyUnknownPassword(t *testing.T) {
+	w := worldtest.New(t, 1)
+	r, second := w.Find(w.Card), w.NewLaptop()
+	second.Keys = w.Anna.Keys
+	_, err := w.Try(r, "right")
+	w.Must(errors.Join(err, r.Save(second)))
+	if !second.KnowsPassword() {
+		t.Error("the recovered machine could not renew the password")
+	}
+
+	w.Register(second, "new")
+	if err := w.Anna.VerifyPassword(t.Context(), "right"); !errors.As(err, new(*client.WrongPasswordError)) {
+		t.Errorf("the old password: %v", err)
+	}
+	if err := w.Anna.ComparePassword("right"); !errors.Is(err, client.ErrUnknownPassword) || w.Anna.KnowsPassword() {
+		t.Errorf("the old password, offline: %v", err)
+	}
+
+	testvault.Refuse(w.Servers[0], protocol.PathPut, protocol.Refusal{Reason: protocol.Full})
+	if err := w.Anna.VerifyPassword(t.Context(), "new"); !worldtest.IsRefusal(err, protocol.Full) {
+		t.Errorf("the right password has not cleared the count, but the error is %v", err)
+	}
+}
+
+// The metadata holds access keys. The servers cannot read it, it is never cut short, and it is not changed blindly.
+func TestMetadata(t *testing.T) {
+	w := worldtest.New(t, 1)
+	set := func(content []byte) error {
+		return w.Anna.UpdateMetadata(t.Context(), func([]byte) ([]byte, error) { return content, nil })
+	}
+	longest := bytes.Repeat([]byte("ab"), 1009)
+	w.Must(set(longest))
+	if err := set(append(longest, 'c')); !errors.Is(err, client.ErrMetadataSize) {
+		t.Errorf("one byte too many: %v", err)
+	}
+	if bytes.Contains(protocol.Encode(w.Account(w.Servers[0], w.Card)), longest[:16]) {
+		t.Error("the server can read the metadata")
+	}
+	if got := w.WantRecovers(w.Anna, w.Card, "right").Metadata; !bytes.Equal(got, longest) {
+		t.Errorf("a recovery gets %d other bytes", len(got))
+	}
+
+	w.Servers[0].Stop()
+	if err := set([]byte("new")); !errors.As(err, new(*client.QuorumError)) {
+		t.Errorf("without a server: %v", err)
+	}
 }

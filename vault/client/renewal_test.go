@@ -204,3 +204,27 @@ func TestRenewalWithoutSpareServerFails(t *testing.T) {
 		t.Errorf("got %v, although nothing was renewed", err)
 	}
 }
+
+// A server that keeps losing its key must not use up the daily quota of changes, which a new password needs, too.
+func TestWorkingPasswordIsRenewedOnceADay(t *testing.T) {
+	w := worldtest.New(t, 3)
+	w.Servers[2].LoseKeys()
+	w.WaitWorking(w.Anna, 3)
+	w.Servers[2].LoseKeys()
+	if p := w.Check(w.Anna).Password; p.Working != 2 {
+		t.Errorf("with a spare key lost again: %+v", p)
+	}
+
+	// Now the password does not work, so the renewal cannot wait.
+	testvault.Forge(w.Servers[1], protocol.PathRead, func(r *protocol.ReadResponse) { r.State.HasKey = false })
+	w.WaitWorking(w.Anna, 3)
+	w.Servers[1].Fault.Store(nil)
+
+	// A key for another record is no help.
+	outdated := func(s *protocol.State) { s.Numbers[protocol.KindRecord]-- }
+	testvault.Forge(w.Servers[1], protocol.PathRead, func(r *protocol.ReadResponse) { outdated(&r.State) })
+	testvault.Forge(w.Servers[1], protocol.PathPut, outdated)
+	if p := w.Check(w.Anna).Password; p.Working != 2 {
+		t.Errorf("with a server that lacks the record: %+v", p)
+	}
+}
