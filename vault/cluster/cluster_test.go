@@ -274,3 +274,37 @@ func TestClusterRefusesMistakes(t *testing.T) {
 		t.Errorf("the cluster has changed: %+v", status)
 	}
 }
+
+// Neither a minority of the operator keys nor a minority of the servers is enough for a change.
+func TestChangesNeedMajority(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	ctx := t.Context()
+	for _, name := range []string{"a", "b"} {
+		files, err := filepath.Glob(filepath.Join(c.keys, name+"-*.key"))
+		c.Must(err)
+		c.Must(os.Remove(files[0]))
+	}
+
+	same := []cluster.Server{{Name: "a", Pairing: c.servers["a"].Pairing()}}
+	if err := cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{}); !errors.Is(err, cluster.ErrNoOperatorKey) {
+		t.Errorf("without the server's operator key: %v", err)
+	}
+	if cluster.Replace(ctx, c.keys, same, cluster.ReplaceOptions{NewKeys: true}) == nil || c.inspect().Membership != 1 {
+		t.Error("one operator key of three changes the membership")
+	}
+
+	// Add would replace the server without asking whether that strands passwords.
+	if cluster.Add(ctx, c.keys, c.launch("c")) == nil {
+		t.Error("an added server takes the name of another")
+	}
+
+	c.servers["a"].Stop()
+	c.servers["b"].Stop()
+	if _, err := cluster.Invite(ctx, c.keys, "Anna"); err == nil {
+		t.Error("got an invitation that only one server knows")
+	}
+	if c.inspect().Group != "" {
+		t.Error("got a group to pin that only one server confirms")
+	}
+}
