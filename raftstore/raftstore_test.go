@@ -512,3 +512,56 @@ func TestOtherServerAtMembersAddress(t *testing.T) {
 		}
 	}
 }
+
+// Raft trusts its peers, so each of these messages must be refused before it gets there.
+func TestValidate(t *testing.T) {
+	header := raft.RPCHeader{ID: []byte("a"), Addr: []byte("a")}
+	appending := func(entries ...*raft.Log) message {
+		return message{Append: &raft.AppendEntriesRequest{
+			RPCHeader: header, Term: 5, PrevLogEntry: 1, PrevLogTerm: 3, Entries: entries,
+		}}
+	}
+	voting := func(id, address string) message {
+		return message{Vote: &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte(id), Addr: []byte(address)}}}
+	}
+	for _, m := range []message{voting("a", "a"), appending(&raft.Log{Index: 2, Term: 3}, &raft.Log{Index: 3, Term: 5})} {
+		if _, err := m.validate("a"); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for what, m := range map[string]message{
+		"a missing entry":      appending(nil),
+		"a gap":                appending(&raft.Log{Index: 3, Term: 5}),
+		"an earlier term":      appending(&raft.Log{Index: 2, Term: 2}),
+		"a falling term":       appending(&raft.Log{Index: 2, Term: 5}, &raft.Log{Index: 3, Term: 4}),
+		"a future term":        appending(&raft.Log{Index: 2, Term: 6}),
+		"extensions":           appending(&raft.Log{Index: 2, Term: 5, Extensions: []byte{1}}),
+		"another id":           voting("b", "a"),
+		"another address":      voting("a", "b"),
+		"a transfer":           {Vote: &raft.RequestVoteRequest{RPCHeader: header, LeadershipTransfer: true}},
+		"the highest pre-vote": {PreVote: &raft.RequestPreVoteRequest{RPCHeader: header, Term: math.MaxUint64}},
+	} {
+		if _, err := m.validate("a"); err == nil {
+			t.Errorf("a message with %s is accepted", what)
+		}
+	}
+}
+
+// Propose succeeds only for a command that this member has applied.
+func TestProposeReportsFailure(t *testing.T) {
+	t.Parallel()
+	failed := errors.New("the ledger cannot be written")
+	broken := startGroup(t, 1, func(_ int, c *Config) { c.Apply = func([][]byte) error { return failed } })[0]
+	if err := broken.log.Load().Propose(t.Context(), []byte("a")); !errors.Is(err, failed) {
+		t.Errorf("a command that cannot be applied: %v", err)
+	}
+
+	alone := newGroup(t, 3, nil)[0]
+	alone.start()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := alone.log.Load().Propose(ended, []byte("a")); !errors.Is(err, context.Canceled) {
+		t.Errorf("a command without a majority: %v", err)
+	}
+}
