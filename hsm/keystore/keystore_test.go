@@ -340,6 +340,9 @@ func TestDamagedIdentity(t *testing.T) {
 func TestOtherTLSKeyIsRefused(t *testing.T) {
 	s := newServer(t, testtoken.Default, testtoken.New(t, testtoken.Default))
 	must(t, s.Close())
+	if !keystore.Created(s.dir) {
+		t.Error("a complete server counts as new, so its keys would be replaced")
+	}
 	file := filepath.Join(s.dir, "identity")
 	intact, err := os.ReadFile(file)
 	must(t, err)
@@ -351,5 +354,22 @@ func TestOtherTLSKeyIsRefused(t *testing.T) {
 	}
 	if err == nil || !strings.Contains(err.Error(), "a different key") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// Erasing a server destroys its own keys in a shared token, and no others. Unlike TestTokens, this test is short.
+func TestEraseInSharedToken(t *testing.T) {
+	checkSharedToken(newServer(t, testtoken.SoftHSM, testtoken.New(t, testtoken.SoftHSM)))
+}
+
+// A server whose first start was interrupted has no keys to lose, and must not run with a part of them.
+func TestIncompleteIdentity(t *testing.T) {
+	dir := t.TempDir()
+	for _, when := range []string{"before the first start", "after an interrupted one"} {
+		_, err := keystore.Open(dir, keystore.Settings{})
+		if !errors.Is(err, keystore.ErrNoIdentity) || keystore.Created(dir) {
+			t.Errorf("%s: %v", when, err)
+		}
+		must(t, os.WriteFile(filepath.Join(dir, "identity"), []byte(`{"name": "AAAAAAAAAAAAAAAAAAAAAA=="}`), 0o600))
 	}
 }
