@@ -401,3 +401,24 @@ func TestTokenFileIsDurable(t *testing.T) {
 	})
 	trace.Want("sync "+dir+"/*", "rename "+dir+"/* "+dir+"/token", "sync "+dir)
 }
+
+// A key that someone with the PIN could copy out of the token would survive its destruction.
+func TestKeyCannotLeaveToken(t *testing.T) {
+	empty := partition(t)
+	config := func() Config {
+		c := empty()
+		c.InToken = true
+		return c
+	}
+	if err := Provision(config()); err != nil {
+		t.Fatal(err)
+	}
+	tok := open(t, config())
+	newKey(t, tok, anna)
+
+	keys, err := tok.session.search(attr(pkcs11.CKA_CLASS, pkcs11.CKO_PRIVATE_KEY), attr(pkcs11.CKA_PRIVATE, true),
+		attr(pkcs11.CKA_SENSITIVE, true), attr(pkcs11.CKA_EXTRACTABLE, false))
+	if err != nil || len(keys) != 1 {
+		t.Errorf("the token has %d protected keys: %v", len(keys), err)
+	}
+}
