@@ -31,7 +31,7 @@ func wantPrefixThenError(t *testing.T, k *Keys, name string, sealed, plain []byt
 
 // A change of any byte is noticed.
 func TestFlipEveryByte(t *testing.T) {
-	need.Slow(t)
+	masks := []byte{1, 0x80}[:need.Rounds(t, 1, 2)]
 	k := testKeys(t)
 	plain := noise(3, 100)
 	small, _ := multipart(t, k, []int{40, 0, 60})
@@ -49,7 +49,7 @@ func TestFlipEveryByte(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range c.sealed {
-			for _, x := range []byte{1, 0x80} {
+			for _, x := range masks {
 				b := bytes.Clone(c.sealed)
 				b[i] ^= x
 				wantPrefixThenError(t, k, c.name, b, whole, c.what)
@@ -252,6 +252,24 @@ func TestNewerObjectOfAnySize(t *testing.T) {
 		size := headerSize + chunkSealed + extra
 		if _, err := k.Open("name", sealed[:size]); !errors.Is(err, ErrVersion) {
 			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}
+
+// A transfer that ends between two chunks must not look like the end of the object.
+func TestSourceEndsEarly(t *testing.T) {
+	k := testKeys(t)
+	sealed := write(t, k, Options{}, noise(5, 2*ChunkSize), 1<<20, Record{})
+	for _, n := range []int{0, headerSize, headerSize + chunkSealed} {
+		src := func(context.Context, int64, int64) (io.ReadCloser, error) {
+			return io.NopCloser(bytes.NewReader(sealed[:n])), nil
+		}
+		r, err := ReadStart(t.Context(), src, int64(len(sealed)), maxSize, k, "")
+		if err == nil {
+			_, err = io.ReadAll(r)
+		}
+		if !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("after %d bytes: got %v", n, err)
 		}
 	}
 }
