@@ -283,3 +283,28 @@ func must(t *testing.T, err error) {
 		t.Fatal(err)
 	}
 }
+
+// On a shared disk, a password must cost only the tries of the person who was chosen.
+func TestSharedDiskUsesChosenCard(t *testing.T) {
+	_, annas := vaultWithPassword(t, 1)
+	_, bens := vaultWithPassword(t, 1)
+	d := &Dialog{Frontend: newTestTerminal("3", "a mistake"), SharedCards: []OwnedCard{{Card: annas}, {Card: bens}}}
+	if _, err := askInSteps(t.Context(), d); !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+	wantTriesLeft(t, annas, 9)
+	wantTriesLeft(t, bens, 10)
+}
+
+// A person who expects the password prompt may type the password as the address. It must not be looked up or shown.
+func TestPasswordIsNoAddress(t *testing.T) {
+	k := newTestTerminal("3", goodPassword)
+	card := client.Card{Address: "127.0.0.1:1", Code: protocol.NewCode()}
+	if _, err := askInSteps(t.Context(), &Dialog{Frontend: k, Public: keyring.Public{Card: &card}}); !errors.Is(err, io.EOF) {
+		t.Fatal(err)
+	}
+	k.wantOutput(t, "✗ an address looks like")
+	if strings.Contains(k.screen.String(), goodPassword) {
+		t.Error("the password is on the screen")
+	}
+}
