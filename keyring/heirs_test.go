@@ -58,8 +58,8 @@ func TestOneSheetOpensNothing(t *testing.T) {
 
 // Each wrong digit, any two swapped digits, and a number of another place are found in their number.
 func TestSheetTypos(t *testing.T) {
-	need.Slow(t)
-	for v := 1 << 14; v < 1<<16; v += 1999 {
+	step := need.Rounds(t, 19999, 1999)
+	for v := 1 << 14; v < 1<<16; v += step {
 		for n := 1; n <= SheetNumbers; n++ {
 			var s HeirSheet
 			right := fmt.Sprintf("%06d", v*13+n)

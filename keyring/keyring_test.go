@@ -240,3 +240,28 @@ func TestKeyIsDurable(t *testing.T) {
 	})
 	trace.Want("mkdir "+dir, "sync "+top, "sync "+dir+"/*", "rename "+dir+"/* "+At(dir).file, "sync "+dir)
 }
+
+// A sync may finish after the key was replaced. What it has learned about the old key must not describe the new one.
+func TestLateUpdateIsDropped(t *testing.T) {
+	old := testKey(t)
+	r := newRing(t, old)
+	replaceKey(t, r)
+	must(t, r.update(old, func(s *State) { s.Profile = s.Profile.With(Method{Kind: MethodPaper}) }))
+	if _, err := Load(filepath.Dir(r.file)); err != nil || r.Profile().Has(MethodPaper) {
+		t.Errorf("the new key seems to be on paper, or the file is unusable: %v", err)
+	}
+}
+
+// Someone may have seen a key that was dropped, and a key that is only in memory would be lost.
+func TestUnusableKeysAreRefused(t *testing.T) {
+	k := testKey(t)
+	r := newRing(t, k)
+	dropped, err := r.Next()
+	must(t, errors.Join(err, r.DropNext()))
+	if r.UseNext(dropped, "h") == nil {
+		t.Error("a dropped key is accepted")
+	}
+	if _, err := InMemory(testProfile(t, k), k).Next(); err == nil {
+		t.Error("a ring without a file offers a new key")
+	}
+}

@@ -74,7 +74,6 @@ func TestOpen(t *testing.T) {
 // Two machines change their methods and merge them, in all orders. One clock is ahead, and the backend may show an
 // older file. A method that was replaced never comes back.
 func TestMerge(t *testing.T) {
-	need.Slow(t)
 	type world struct {
 		copies   [2]Profile
 		now, old Profile
@@ -105,7 +104,7 @@ func TestMerge(t *testing.T) {
 			}
 		}
 	}
-	search(world{}, 5)
+	search(world{}, need.Rounds(t, 3, 5))
 }
 
 // The profile is public, so it must not help to guess the key.
@@ -183,5 +182,19 @@ func TestRemovedPasswordIsNotListed(t *testing.T) {
 	}
 	if got := p.With(Method{Kind: MethodPassword, Removed: true}).UnlockMethods(); len(got) != 0 {
 		t.Errorf("after the removal: %v", got)
+	}
+}
+
+// Whoever can write to the target must not be able to make a recovered machine believe in an unlock method.
+func TestLoadProfileIgnoresForgery(t *testing.T) {
+	ctx, b, k := t.Context(), newTarget(t), testKey(t)
+	keys := k.Repository(seal.NewID())
+	genuine := NewProfile(keys, "old", time.Now(), Method{Kind: MethodPaper})
+	forged := genuine.With(Method{Kind: MethodPassword})
+	for host, stored := range map[string]Profile{"old": genuine, "new": forged} {
+		must(t, put(ctx, Repository(b, keys.RepositoryID()), profileNames[0], encode(stored), upstream.PutOptions{}))
+		if p, err := LoadProfile(ctx, b, keys, "new"); err != nil || p.Host != host || p.Has(MethodPassword) {
+			t.Errorf("got %+v, %v, want the profile of %q", p, err, host)
+		}
 	}
 }

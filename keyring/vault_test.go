@@ -63,3 +63,12 @@ func TestMetadataKeepsUnknown(t *testing.T) {
 		return metadata, nil
 	}))
 }
+
+// Metadata that this version cannot read may list another machine's targets and keys.
+func TestUnreadableMetadataIsKept(t *testing.T) {
+	c := testvault.New(t, 1).Laptops[0]
+	must(t, c.UpdateMetadata(t.Context(), func([]byte) ([]byte, error) { return []byte(`{"targets": 1}`), nil }))
+	if UpdateMetadata(t.Context(), c, nil, []MetadataTarget{{Disk: "1234"}}, nil) == nil {
+		t.Error("the metadata is overwritten")
+	}
+}
