@@ -4,7 +4,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
+	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/test/testfiles"
 	"coffer/vault/client"
@@ -61,5 +63,36 @@ func TestWhichTargetsHoldTheCard(t *testing.T) {
 		if got := err == nil; got != c.want {
 			t.Errorf("%s: it holds the card: %t", c.name, got)
 		}
+	}
+}
+
+// A recent check spares a disk only while the card stays the same, and a server never gets the card.
+func TestRefreshCard(t *testing.T) {
+	target := newTestTarget(t)
+	target.Path = t.TempDir()
+	m := target.Machine
+	m.targets = []*Target{target}
+	for _, card := range []client.Card{
+		{Address: "anna:8470", Code: "old"}, {Address: "anna:8470", Code: "new"}, {Address: "ben:8470", Code: "new"},
+	} {
+		testfiles.Must(t, saveCard(t.Context(), target, card, time.Hour))
+		if !m.DisksSuffice(card) || len(m.OutdatedCards(card)) > 0 {
+			t.Errorf("the disk lacks the card %+v", card)
+		}
+	}
+
+	renewed := client.Card{Address: "ben:8470", Code: "renewed"}
+	target.URL = "sftp://nas/backups"
+	testfiles.Must(t, saveCard(t.Context(), target, renewed, 0))
+	target.URL = ""
+	if m.DisksSuffice(renewed) || len(m.OutdatedCards(renewed)) != 1 {
+		t.Error("a server got the card, or the outdated one is not reported")
+	}
+
+	// After a theft, the server may be all that is left.
+	testfiles.Must(t, saveCard(t.Context(), target, renewed, 0))
+	m.targets = append(m.targets, &Target{Target: config.Target{Name: "nas", URL: "sftp://nas/backups"}, Machine: m})
+	if m.DisksSuffice(renewed) {
+		t.Error("the owner is told that they need no copy of the card, although one target lacks it")
 	}
 }

@@ -1,12 +1,15 @@
 package machine
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/testfiles"
 )
 
 // The owner is reminded on each anniversary of the sheets, unless they have just asked.
@@ -34,6 +37,23 @@ func TestHeirsReminder(t *testing.T) {
 			if err := m.RecordHeirConfirmation(tt.asked, tt.now); err != nil {
 				t.Fatal(err)
 			}
+		}
+	}
+}
+
+// Until a target has learned of new or revoked sheets, it accepts the earlier ones, and the owner must know.
+func TestOutdatedSheetsAreReported(t *testing.T) {
+	target := newTestTarget(t)
+	m := target.Machine
+	m.targets = []*Target{target}
+	isOutdated := func(p problem.Problem) bool { return p.Kind == OutdatedSheets }
+	for i, kit := range []*keyring.Kit{keyring.NewKit(m.Ring.Key()), nil} {
+		since := time.Now().Add(time.Duration(i) * time.Minute)
+		testfiles.Must(t, m.Ring.Add(keyring.Method{Kind: keyring.MethodHeirs, Since: since, Kit: kit}))
+		before := slices.ContainsFunc(m.CheckHeirs(), isOutdated)
+		testfiles.Must(t, target.BackupKeys().Sync(t.Context()))
+		if after := slices.ContainsFunc(m.CheckHeirs(), isOutdated); !before || after {
+			t.Errorf("change %d: reported before the target has it: %t, afterwards: %t", i, before, after)
 		}
 	}
 }

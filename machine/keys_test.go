@@ -27,6 +27,7 @@ import (
 	"coffer/test/need"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
+	"coffer/upstream"
 )
 
 func TestReplaceKey(t *testing.T) {
@@ -366,4 +367,92 @@ func TestNewerObjectsOfAttacker(t *testing.T) {
 	next := clitest.NewUser(t)
 	next.Coffer(cli.ExitOK, "recover", "--yes", "--target", p.Path("target"), "--paper-key", paper)
 	next.WantFile("files/letter", "later")
+}
+
+// No backup contains an access key, and one with a key that may be stolen contains no secret at all.
+func TestSecretsInBackups(t *testing.T) {
+	const secrets = ".config/coffer/" + machine.SecretsFolder + "/"
+	accessKeys := []string{secrets + "removed.access-key", secrets + "removed.secret-key", "aws-id", "aws-secret"}
+	p := clitest.NewSetUpUser(t)
+	for _, name := range append(accessKeys, secrets+"webhook") {
+		p.Write(name, "secret")
+	}
+	m := p.Open()
+	m.Settings.Targets[0].AccessKeyFile = p.Path("aws-id")
+	m.Settings.Targets[0].SecretKeyFile = p.Path("aws-secret")
+	home, target := m.Settings.Folders[0], m.Targets()[0]
+
+	check := func(when string, newKey, withSecrets bool) {
+		t.Helper()
+		backUp, open := target.Backup, target.Repositories().Active
+		if newKey {
+			backUp, open = target.BackupWithNewKey, target.Repositories().Newest
+		}
+		s, _, err := backUp(t.Context(), home, m.BackupOptions(home))
+		p.Check(err)
+		repo, err := open(t.Context())
+		p.Check(err)
+
+		var saved machine.SavedSettings
+		p.Check(json.Unmarshal(s.Settings, &saved))
+		for _, name := range append(accessKeys, secrets+"webhook") {
+			want := withSecrets && !slices.Contains(accessKeys, name)
+			_, err := repo.Stat(t.Context(), s, "/"+name)
+			_, inSettings := saved.Secrets[filepath.Base(name)]
+			if (err == nil) != want || inSettings != want {
+				t.Errorf("%s: %s is in the files: %t, in the settings: %t", when, name, err == nil, inSettings)
+			}
+		}
+	}
+	check("with the only key", false, true)
+
+	next, err := m.Ring.Next()
+	p.Check(err)
+	check("while the key is being replaced", false, false)
+
+	p.Check(m.Ring.UseNext(next, "laptop"))
+	check("with the old key", false, false)
+	check("with the new key", true, true)
+}
+
+// A rotation waits while the target is too full for it, and ends with the first complete backup with the new key.
+func TestRotationNeedsSpaceAndBackup(t *testing.T) {
+	p := clitest.WithFilesFolder(t)
+	p.BackUpAt(time.Now())
+	m := p.Open()
+	next, err := m.Ring.Next()
+	p.Check(errors.Join(err, m.Ring.UseNext(next, "laptop")))
+	folder, target := m.Settings.Folders[0], m.Targets()[0]
+	wantDone := func(when string, want bool) {
+		t.Helper()
+		if got, err := target.BackupKeys().HasBackupWithNewest(t.Context()); err != nil || got != want {
+			t.Errorf("%s: the target has a backup with the new key: %t, %v", when, got, err)
+		}
+	}
+
+	full := p.Open().Targets()[0]
+	machine.Fill(full)
+	_, _, err = full.BackupWithNewKey(t.Context(), folder, m.BackupOptions(folder))
+	if !errors.Is(err, upstream.ErrFull) || full.BackupKeys().Rotating() {
+		t.Errorf("on a full target: got %v, and the rotation goes on: %t", err, full.BackupKeys().Rotating())
+	}
+
+	other := config.Folder{Name: "other", Path: t.TempDir()}
+	_, _, err = target.BackupWithNewKey(t.Context(), other, m.BackupOptions(other))
+	p.Check(err)
+	wantDone("after a backup of another folder", false)
+
+	_, _, err = target.BackupWithNewKey(t.Context(), folder, m.BackupOptions(folder))
+	p.Check(err)
+	wantDone("after a backup of the folder", true)
+
+	// Restores distrust a later snapshot with the old key, so it has to be superseded even if no file has changed.
+	repos, err := target.Repositories().All(t.Context())
+	p.Check(err)
+	late, _, err := repos[1].Backup(t.Context(), m.BackupOptions(folder))
+	p.Check(err)
+	s, _, err := target.Backup(t.Context(), folder, m.BackupOptions(folder))
+	if err != nil || !s.Time.After(late.Time) {
+		t.Errorf("the snapshot with the old key is still the latest: %v", err)
+	}
 }

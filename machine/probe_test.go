@@ -2,10 +2,13 @@ package machine
 
 import (
 	"context"
+	"errors"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
+	"coffer/test/faulty"
 	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/open"
@@ -62,5 +65,33 @@ func TestProbeOnEventuallyConsistentDrive(t *testing.T) {
 		if len(left) != 1 {
 			t.Fatalf("the drive has the test objects %v", left)
 		}
+	}
+}
+
+// garblingDrive returns the wrong content for every object.
+type garblingDrive struct{ upstream.Backend }
+
+func (d garblingDrive) Get(ctx context.Context, name string, _, _ int64) (io.ReadCloser, upstream.Info, error) {
+	info, err := d.Head(ctx, name)
+	return io.NopCloser(strings.NewReader(strings.Repeat("?", int(info.Size)))), info, err
+}
+
+// A target passes its tests only if it stores, returns and deletes an object.
+func TestProbesNoticeFaults(t *testing.T) {
+	target := newTestTarget(t)
+	wantPass := func(what string, b upstream.Backend, want bool) {
+		t.Helper()
+		_, err := Probe(t.Context(), b)
+		objectsErr := probeObjects(t.Context(), target, open.Staged(b, t.TempDir()))
+		if (err == nil) != want || (objectsErr == nil) != want || errors.Is(err, ErrCannotDelete) {
+			t.Errorf("%s: got %v, and for the endpoint %v", what, err, objectsErr)
+		}
+	}
+	wantPass("a working target", target.Backend(), true)
+	wantPass("wrong content", garblingDrive{target.Backend()}, false)
+	for _, op := range []string{faulty.Put, faulty.Get, faulty.Delete} {
+		b := faulty.New(open.Staged(target.Backend(), t.TempDir()))
+		b.Add(faulty.Fault{Op: op, Err: errors.New("broken"), After: true})
+		wantPass("a failing "+op, b, false)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"coffer/app/cli"
+	"coffer/internal/config"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testuser"
@@ -101,5 +102,35 @@ func TestCommandOutput(t *testing.T) {
 		if _, err := os.Stat(p.Path(name)); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// Commands that may be forged never run, and the failure of a command fails the backup.
+func TestCommandsAroundBackup(t *testing.T) {
+	p := clitest.WithFilesFolder(t)
+	m := p.Open()
+	touch := "touch " + p.Path("ran")
+	for _, c := range []struct {
+		name, before, after    string
+		unapproved, runs, save bool
+	}{
+		{name: "unapproved", before: touch, after: touch, unapproved: true},
+		{name: "the first command fails", before: "false", after: touch, runs: true},
+		{name: "the last command fails", before: touch, after: "false", runs: true, save: true},
+	} {
+		f := m.Settings.Folders[0]
+		f.Before = c.before
+		f.After = c.after
+		f.Unapproved = c.unapproved
+		s, _, err := m.Targets()[0].Backup(t.Context(), f, m.BackupOptions(f))
+		ran := os.Remove(p.Path("ran")) == nil
+		if err == nil || ran != c.runs || (s != nil) != c.save {
+			t.Errorf("%s: got %v; a command ran: %t; there is a snapshot: %t", c.name, err, ran, s != nil)
+		}
+	}
+
+	dump := config.Folder{Name: "/dump", Path: "/dump", Command: []string{"sh", "-c", "echo half; false"}}
+	if s, _, err := m.Targets()[0].Backup(t.Context(), dump, m.BackupOptions(dump)); err == nil || s != nil {
+		t.Errorf("the output of a failed command was saved: %v", err)
 	}
 }

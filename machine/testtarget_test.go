@@ -5,6 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"coffer/backup"
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/seal"
@@ -20,8 +24,11 @@ func newTestTarget(t *testing.T) *Target {
 	key, id, dir := seal.NewKey(), seal.NewID(), t.TempDir()
 	testfiles.Must(t, keyring.At(dir).Init(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key))
 	ring, err := keyring.Load(dir)
-	m := &Machine{Settings: &config.Settings{StateDir: dir}, Ring: ring}
+	m := &Machine{Settings: &config.Settings{StateDir: dir}, Ring: ring, Log: zap.NewNop()}
 	target := &Target{Target: config.Target{Name: "target"}, Machine: m, backend: backend}
+	target.guard = open.NewGuard(dir)
+	target.repos = make(map[seal.ID]*backup.Repo)
+	target.metrics.Registerer = prometheus.NewRegistry()
 	testfiles.Must(t, errors.Join(err, target.SaveID(id)))
 	testfiles.Must(t, keyring.SaveTarget(t.Context(), backend, id, upstream.PutOptions{}))
 	return target
