@@ -15,6 +15,7 @@ import (
 	"coffer/machine/catalog"
 	"coffer/seal"
 	"coffer/test/testfiles"
+	"coffer/upstream"
 	"coffer/upstream/folder"
 )
 
@@ -118,5 +119,22 @@ func TestCheckStandaloneWithLostLog(t *testing.T) {
 	conf.CacheDir = ""
 	if err := whole(); !report.IsLost(err) {
 		t.Errorf("without the directory: %v", err)
+	}
+}
+
+// A repository that cannot be listed may have the newest backup, whereas damage in one must not block the others.
+func TestInaccessibleRepositoryFailsListing(t *testing.T) {
+	newer, older := new(backup.Repo), new(backup.Repo)
+	repos := []*machine.Repository{{Repo: newer}, {Repo: older, KeyAge: 1}}
+	for problem, fails := range map[error]bool{upstream.ErrUnavailable: true, report.ErrCorrupt: false, report.ErrVersion: false} {
+		l, err := catalog.ListRepositories(nil, repos, func(r *backup.Repo) ([]*snapshot.Snapshot, error) {
+			if r == newer {
+				return nil, problem
+			}
+			return []*snapshot.Snapshot{{Source: "/docs", Path: "/docs"}}, nil
+		})
+		if (err != nil) != fails || (!fails && !errors.Is(l.Err, problem)) {
+			t.Errorf("%v: got %v", problem, err)
+		}
 	}
 }
