@@ -2,14 +2,20 @@ package setup
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
+	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/test/testfiles"
+	"coffer/upstream"
 )
 
 // Secrets from a newer backup replace those from an older one, but not those that the user has typed.
@@ -73,5 +79,88 @@ func TestAccessKeyAtAbsolutePath(t *testing.T) {
 	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml")}
 	if !r.hasAccessKeys(*target) {
 		t.Error("the access key was not found")
+	}
+}
+
+// After a theft, the settings in a backup may be forged, so nothing in them may run a command.
+func TestImportedCommandsAfterTheft(t *testing.T) {
+	const saved = `{"settings": "target = [{name = 'drive', url = 'rclone::sftp,ssh=evil:'}]\n` +
+		`folder = [{path = '/a', before = 'evil'}, {path = '/b', before = 'evil', unapproved = true}]"}`
+	for _, stolenAt := range []time.Time{{}, time.Now()} {
+		r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), stolenAt: stolenAt}
+		r.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
+		u, err := r.importSettings([]byte(saved))
+		testfiles.Must(t, err)
+
+		stolen := !stolenAt.IsZero()
+		dropped := len(u.Targets) == 1 && len(r.Gaps) == 1
+		if dropped != stolen || u.Folders[0].Unapproved != stolen || !u.Folders[1].Unapproved {
+			t.Errorf("stolen %t: got %+v and %+v", stolen, u.Targets, u.Folders)
+		}
+	}
+}
+
+// A folder or target that the recovery has to drop may hold files, so it is reported. A read-only session leaves no secret.
+func TestDroppedSettingsAreGaps(t *testing.T) {
+	for _, settings := range []string{
+		"target = [{name = 'tape', url = 'tape://1'}]",
+		"target = [{name = 'b', url = 'https://h/b', access_key_file = 'lost', secret_key_file = 'lost'}]",
+		"folder = [{name = 'mailbox'}]",
+	} {
+		dir := t.TempDir()
+		r := &Recovery{file: filepath.Join(dir, "coffer.toml"), readOnly: true, secrets: make(map[string]bool)}
+		r.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
+		r.SupplyAccessKey = func(*config.Target) (bool, error) { return false, nil }
+		u, err := r.importSettings([]byte(`{"secrets": {"webhook": "secret"}, "settings": "` + settings + `"}`))
+		testfiles.Must(t, err)
+
+		if len(u.Targets) != 1 || len(u.Folders) > 0 || len(r.Gaps) != 1 {
+			t.Errorf("%s: got %+v and %+v, with the gaps %v", settings, u.Targets, u.Folders, r.Gaps)
+		}
+		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+			t.Errorf("the session has written %v: %v", left, err)
+		}
+	}
+}
+
+// A target that cannot be read may have newer backups, unless it is empty or evidently someone else's.
+func TestWhichFailedTargetsAreGaps(t *testing.T) {
+	now := time.Now()
+	last := &snapshot.Snapshot{Host: "laptop", Time: now}
+	m := &machine.Machine{Ring: keyring.InMemory(keyring.Profile{Created: now.Add(-2 * time.Hour)})}
+	const neighbour, elsewhere = "https://h/b/coffer-2", "https://other/b"
+	for _, c := range []struct {
+		name, url, host string
+		err             error
+		keyAge          time.Duration
+		gaps            int
+	}{
+		{"offline", neighbour, "", upstream.ErrUnavailable, 0, 1},
+		{"empty", elsewhere, "", keyring.ErrNotSetUp, 0, 0},
+		{"a neighbour's folder", neighbour, "", fs.ErrPermission, 0, 0},
+		{"a closed folder elsewhere", elsewhere, "", fs.ErrPermission, 0, 1},
+		{"a namesake's key", neighbour, "laptop", seal.ErrKey, time.Hour, 0},
+		{"a second setup", neighbour, "laptop", seal.ErrKey, -time.Hour, 1},
+		{"a newer key elsewhere", elsewhere, "laptop", seal.ErrKey, time.Hour, 1},
+		{"another machine's key", elsewhere, "desktop", seal.ErrKey, time.Hour, 0},
+	} {
+		failed := &candidateTarget{Target: config.Target{URL: c.url}, err: c.err}
+		failed.profile = keyring.Profile{Host: c.host, Created: now.Add(-c.keyAge)}
+		r := &Recovery{failed: []*candidateTarget{failed}}
+		r.targets = []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}
+		if gaps := r.targetGaps(m, last); len(gaps) != c.gaps {
+			t.Errorf("%s: the gaps are %v", c.name, gaps)
+		}
+	}
+}
+
+// A bucket that could not be asked for its versioning must not show what the attacker has left if it answers later.
+func TestUnknownBucketIsReadAsOfTheft(t *testing.T) {
+	r := &Recovery{stolenAt: time.Now()}
+	bucket := config.Target{URL: "https://h/b", AccessKeyFile: "missing", SecretKeyFile: "missing"}
+	u := &config.Settings{Targets: []config.Target{bucket, {Path: t.TempDir()}}}
+	r.setBucketsAsOf(t.Context(), u)
+	if !u.Targets[0].AsOf.Equal(r.stolenAt) || !u.Targets[1].AsOf.IsZero() {
+		t.Errorf("got %+v", u.Targets)
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/catalog"
+	"coffer/machine/setup"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testfiles"
@@ -471,4 +473,53 @@ func TestLostState(t *testing.T) {
 	p.Coffer(cli.ExitOK, "recover", "--no-files", "--target", p.Path("target"), "--paper-key", p.Home+".key")
 	p.Coffer(cli.ExitOK, "backup")
 	p.WantTranscript("today … 5 B\ntoday … 4 B", "find", p.Path("letter"))
+}
+
+// An attacker with an old key may have added a later backup, or deleted those with the new key. Only the user can tell.
+func TestRecoveryAsksBeforeUsingOldKey(t *testing.T) {
+	p := clitest.WithFilesFolder(t)
+	p.BackUpAt(time.Now())
+	m := p.Open()
+	folder, target := m.Settings.Folders[0], m.Targets()[0]
+	next, err := m.Ring.Next()
+	p.Check(errors.Join(err, m.Ring.UseNext(next, "laptop"), target.BackupKeys().Sync(t.Context())))
+
+	errRefused := errors.New("refused")
+	open := func(trust bool) (*machine.Machine, error) {
+		dir := t.TempDir()
+		settings := &config.Settings{StateDir: dir, Targets: []config.Target{{Name: "target", Path: p.Path("target")}}}
+		r, err := setup.OpenRecovery(t.Context(), filepath.Join(dir, "coffer.toml"), settings, m.Ring.State().Own, time.Time{})
+		p.Check(err)
+		r.ConfirmOldKey = func(*snapshot.Snapshot) error { return errRefused }
+		r.ConfirmUntrusted = func(_, _ *snapshot.Snapshot) (bool, error) { return trust, nil }
+		defer func() {
+			if len(keyring.At(dir).State().All()) > 0 {
+				t.Error("a read-only session has stored the key")
+			}
+		}()
+		return r.OpenReadOnly(t.Context(), r.Machines[0], dir)
+	}
+	if _, err := open(false); !errors.Is(err, errRefused) {
+		t.Errorf("with only the old key's backups: got %v", err)
+	}
+
+	genuine, _, err := target.BackupWithNewKey(t.Context(), folder, m.BackupOptions(folder))
+	p.Check(err)
+	repos, err := target.Repositories().All(t.Context())
+	p.Check(err)
+	p.Write("files/notes", "forged")
+	_, _, err = repos[1].Backup(t.Context(), m.BackupOptions(folder))
+	p.Check(err)
+	for _, trust := range []bool{false, true} {
+		session, err := open(trust)
+		p.Check(err)
+		cat, err := catalog.Open(t.Context(), session, catalog.Query{})
+		p.Check(err)
+		if usesLater := cat.Current(time.Time{})[0].ID != genuine.ID; usesLater != trust {
+			t.Errorf("the user trusts the later backup: %t, and it is used: %t", trust, usesLater)
+		}
+		if err := session.Targets()[0].Backend().Delete(t.Context(), keyring.TargetName); err == nil {
+			t.Fatal("a read-only session can change the target")
+		}
+	}
 }
