@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/change"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -422,6 +423,12 @@ func TestRestoreTestDumpWithoutServer(t *testing.T) {
 	if f := got.Dumps[0]; f.Severity != problem.Warning || !strings.HasPrefix(f.Text, "Docs was not loaded: ") {
 		t.Errorf("%+v", f)
 	}
+
+	// The command of a folder that may be forged must not be used to start a server.
+	h.c.Folders[0].Unapproved = true
+	if got, err := h.c.restoreTest(t.Context(), h.repo); err != nil || len(got.Dumps) > 0 {
+		t.Errorf("unapproved: %+v, %v", got, err)
+	}
 }
 
 // With small inodes, ext4 stores only whole seconds, and no time after 2038. That is no damage of the backup.
@@ -503,5 +510,83 @@ func TestLocksAreRenewedAfterFailedPrune(t *testing.T) {
 	_, err = h.c.pruneTarget(t.Context(), target, []*machine.Repository{{Repo: h.repo, Active: true}}, Subset{})
 	if confirmed := target.State().ConfirmedLock; !errors.Is(err, upstream.ErrUnavailable) || confirmed.Lock != target.Lock {
 		t.Errorf("got %v, and the confirmed lock %+v", err, confirmed)
+	}
+}
+
+// unreadableObjects is an S3 endpoint whose objects cannot be listed or read.
+type unreadableObjects struct{ size int64 }
+
+func (o unreadableObjects) Size(context.Context, string) (int64, error) {
+	if o.size == 0 {
+		return 0, upstream.ErrUnavailable
+	}
+	return o.size, nil
+}
+
+func (unreadableObjects) Read(context.Context, string, func(uint32) bool) (machine.ObjectCheckResult, error) {
+	return machine.ObjectCheckResult{}, upstream.ErrUnavailable
+}
+
+// A check or restore test that could not read something must not pass, and must not hide damage either.
+func TestUnreadableDataFailsTasks(t *testing.T) {
+	h := newFixture(t)
+	h.write("file", "text")
+	h.backup("laptop", time.Now())
+	for _, size := range []int64{0, 1} {
+		h.c.objects = unreadableObjects{size}
+		if _, err := h.check(config.Target{}, Subset{}); !errors.Is(err, upstream.ErrUnavailable) {
+			t.Errorf("with %d bytes of objects: got %v", size, err)
+		}
+	}
+
+	for pack := range h.packs() {
+		testfiles.Must(t, os.Remove(pack))
+	}
+	_, err := h.check(config.Target{}, Subset{})
+	wantDamage(t, err, "damaged or missing")
+
+	h.c.objects = nil
+	testfiles.Must(t, os.RemoveAll(h.store))
+	if _, err := h.check(config.Target{}, Subset{}); err == nil {
+		t.Error("the check of a missing target passes")
+	}
+	if _, err := h.run("restore_test"); err == nil {
+		t.Error("the restore test of a missing target passes")
+	}
+}
+
+// The scheduled prune must get the machine's pins and the lock that keeps it from running alongside a check.
+func TestScheduledPruneRespectsAlert(t *testing.T) {
+	h, dir := newFixture(t), t.TempDir()
+	h.write("file", "first")
+	file := filepath.Join(dir, "coffer.toml")
+	_, err := setup.Create(t.Context(), file, &config.Settings{
+		StateDir: h.c.StateDir, CacheDir: h.c.CacheDir, Folders: []config.Folder{{Path: h.source}},
+		Targets: []config.Target{{Name: "disk", Path: filepath.Join(dir, "disk")}},
+	}, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper})
+	testfiles.Must(t, err)
+	m, err := machine.Open(file, machine.Options{Service: true})
+	testfiles.Must(t, err)
+	m.Settings.Keep = config.Keep{Daily: 1}
+	docs := m.Settings.Folders[0]
+	for i := range 2 {
+		h.write(fmt.Sprint("file ", i), "text")
+		o := m.BackupOptions(docs)
+		o.Time = time.Date(2026, 3, 1+i, 12, 0, 0, 0, time.UTC)
+		_, _, err := m.Targets()[0].Backup(t.Context(), docs, o)
+		testfiles.Must(t, err)
+	}
+
+	tasks := Tasks(m)
+	if tasks[0].TryLockMaintenance == nil || tasks[1].TryLockMaintenance == nil {
+		t.Error("the prune and the check can run at the same time")
+	}
+	testfiles.Must(t, m.Journal().Inherit(&snapshot.Snapshot{Source: docs.Name}, &change.Alert{Source: docs.Name}))
+	for _, want := range []string{"0 old backups forgotten", "1 old backup forgotten"} {
+		if got, err := tasks[0].Run(t.Context(), "disk", Subset{}); err != nil || !strings.HasPrefix(got.Text, want) {
+			t.Errorf("got %q, %v; want %q", got.Text, err, want)
+		}
+		_, err := m.Journal().Dismiss(docs.Name)
+		testfiles.Must(t, err)
 	}
 }
