@@ -95,6 +95,7 @@ type fakeRepo struct {
 	differs         []string  // see [backup.Baseline]
 	limited         bool      // in the options of the last backup
 	lossSuspectedAt time.Time // in the options of the last backup
+	lostPacks       int       // in the report of the next backup
 }
 
 func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOptions) (*snapshot.Snapshot, report.Report, error) {
@@ -116,7 +117,9 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 	}
 	r.maxConcurrent = max(r.maxConcurrent, all)
 	id := fmt.Sprintf("snapshot-%d", len(r.starts))
-	takes, fault, failed := r.takes[f.Name], r.failure, r.failed
+	takes, fault := r.takes[f.Name], r.failure
+	result := report.Report{Failed: r.failed, LostPacks: r.lostPacks}
+	r.lostPacks = 0
 	if takes == 0 {
 		takes = time.Second
 	}
@@ -134,7 +137,7 @@ func (r *fakeRepo) Backup(_ context.Context, f config.Folder, o backup.BackupOpt
 		return nil, report.Report{}, fault
 	}
 	o.Baseline.Changed = r.differs
-	return &snapshot.Snapshot{ID: id, Stats: report.Statistics{Files: 3, Bytes: 84e9}}, report.Report{Failed: failed}, nil
+	return &snapshot.Snapshot{ID: id, Stats: report.Statistics{Files: 3, Bytes: 84e9}}, result, nil
 }
 
 func (r *fakeRepo) set(fn func()) {
@@ -1375,6 +1378,41 @@ func TestStopWaitsForPendingCommand(t *testing.T) {
 		startFixture(t, state, func(_ fixture, c *setup) { c.shell = shell }, testFolder("docs")).stop()
 		if !finished {
 			t.Error("the stop has interrupted the command")
+		}
+	})
+}
+
+// A folder whose commands may be forged is not backed up, and neither of its commands runs.
+func TestUnapprovedCommandsDoNotRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		docs := testFolder("docs")
+		docs.Before = "before"
+		docs.After = "after"
+		docs.Unapproved = true
+		f := startFixture(t, t.TempDir(), func(_ fixture, c *setup) {
+			c.shell = func(_ context.Context, _, command string) error {
+				t.Errorf("%q ran", command)
+				return nil
+			}
+		}, docs)
+		time.Sleep(time.Minute)
+		wantRuns(t, f.home, time.Now())
+	})
+}
+
+// Data that one backup finds missing may belong to any folder, so all are saved again, and the user is told.
+func TestLostPacksCauseNewBackups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := startFixture(t, t.TempDir(), nil, testFolder("docs"), testFolder("photos"))
+		time.Sleep(10 * time.Minute)
+		before := len(f.home.runs())
+		f.home.set(func() { f.home.lostPacks = 1 })
+		f.change("/docs/letter")
+		time.Sleep(10 * time.Minute)
+
+		synctest.Wait()
+		if !slices.Contains(f.home.folders[before:], "photos") || !strings.Contains(fmt.Sprint(f.notices.all), "has lost data") {
+			t.Errorf("the backups were %q, and the notices %q", f.home.folders, f.notices.all)
 		}
 	})
 }
