@@ -51,7 +51,6 @@ func (d brokenDrive) List(ctx context.Context) ([]Object, error) {
 }
 
 func TestBrokenDrives(t *testing.T) {
-	need.Slow(t)
 	for name, c := range map[string]struct {
 		drive brokenDrive
 		code  Code
@@ -66,6 +65,9 @@ func TestBrokenDrives(t *testing.T) {
 		"the app has another code": {brokenDrive{putErr: fmt.Errorf("%w: of the app", ErrNotOwner)}, ErrOffline},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if pretendsSuccess := c.drive.noID || c.drive.shortGet; !pretendsSuccess {
+				need.Slow(t)
+			}
 			withFakeClock(t, func(t *testing.T) {
 				c.drive.cloud = newCloud()
 				p, key := firstPhone(t, c.drive.cloud, nil)

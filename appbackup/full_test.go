@@ -463,3 +463,31 @@ func TestDownloadsResume(t *testing.T) {
 		wantFiles(t, p, old.files())
 	})
 }
+
+// A full drive gives up only files that the app has deleted, not those that may have moved or are yet to be restored.
+func TestWhichFilesArePurged(t *testing.T) {
+	drive := newCloud()
+	p, key := firstPhone(t, drive, nil)
+	p.addFile("deleted", "no longer needed")
+	p.addFile("moved", "still here")
+	must(t, p.backUpChat("tuesday"))
+	saved := p.files()
+	must(t, os.Remove(filepath.Join(p.config.Files, "deleted")))
+	must(t, os.Rename(filepath.Join(p.config.Files, "moved"), filepath.Join(p.config.Files, "renamed")))
+
+	for _, pending := range []bool{true, false} {
+		must(t, p.do(t.Context(), On, func(c *call, ctx context.Context) error {
+			if pending {
+				c.PendingRestore.Token = c.Token
+			}
+			must(t, c.openRepo())
+			all, err := c.phoneSnapshots(ctx)
+			must(t, err)
+			return c.purgeDeletedFiles(ctx, all[len(all)-1])
+		}))
+		if !pending {
+			delete(saved, "deleted")
+		}
+		wantFiles(t, nextPhone(t, drive.copy(), nil, key, "tuesday"), saved)
+	}
+}

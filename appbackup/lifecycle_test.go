@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/backuptest"
+	"coffer/backup/snapshot"
+	"coffer/keyring"
+	"coffer/seal"
 	"coffer/test/need"
 	"coffer/test/testmount"
 	"coffer/test/testuser"
@@ -309,4 +313,45 @@ func cutPower(t *testing.T, disk string, flush int) {
 	if err != nil {
 		t.Error(err)
 	}
+}
+
+// The backups of a previous phone expire only a month after this phone's first one, and never while files are pending.
+func TestWhenPreviousPhonesExpire(t *testing.T) {
+	const earlier, own, later = "00000001-0000000000000000", "00000002-0000000000000000", "00000003-0000000000000000"
+	var all []*snapshot.Snapshot
+	for _, token := range []string{earlier, own, later} {
+		all = append(all, &snapshot.Snapshot{ID: token, Host: token, Source: sourcePath})
+	}
+	longAgo := time.Now().Add(-31 * day)
+	for _, test := range []struct {
+		name        string
+		firstBackup time.Time
+		pending     bool
+		want        []string
+	}{
+		{"no backup yet", time.Time{}, false, nil},
+		{"too early", time.Now().Add(-29 * day), false, nil},
+		{"files are pending", longAgo, true, nil},
+		{"after a month", longAgo, false, []string{earlier}},
+	} {
+		c := new(call)
+		c.Token = own
+		c.FirstBackup = test.firstBackup
+		if test.pending {
+			c.PendingRestore.Token = earlier
+		}
+		if got := c.expiredOfPreviousPhones(all); !slices.Equal(got, test.want) {
+			t.Errorf("%s: %q expire", test.name, got)
+		}
+	}
+}
+
+// A phone stops only for a newer backup. An older one may seem the newest because this phone's profile is lost.
+func TestWhichBackupReplacesOwn(t *testing.T) {
+	own := keyring.Profile{Repository: seal.NewID(), Created: time.Now()}
+	older := keyring.Profile{Repository: seal.NewID(), Created: own.Created.Add(-time.Hour)}
+	newer := keyring.Profile{Repository: seal.NewID(), Created: own.Created.Add(time.Hour)}
+	must(t, checkNotReplaced(own, older, true))
+	wantCode(t, checkNotReplaced(own, older, false), ErrNoBackup)
+	wantCode(t, checkNotReplaced(own, newer, true), ErrNotOwner)
 }

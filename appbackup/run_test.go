@@ -337,7 +337,6 @@ func TestDeletedFilesStayForAWeek(t *testing.T) {
 }
 
 func TestMaintenanceRepairsDamage(t *testing.T) {
-	need.Slow(t)
 	for name, c := range map[string]struct {
 		folder string
 		spoil  func(*cloud, cloudObject)
@@ -351,6 +350,9 @@ func TestMaintenanceRepairsDamage(t *testing.T) {
 		"damaged profile":  {"key.json", (*cloud).damage, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "lost pack" {
+				need.Slow(t)
+			}
 			withFakeClock(t, func(t *testing.T) {
 				drive := newCloud()
 				p := newPhone(t, drive, nil)
@@ -389,8 +391,11 @@ func TestMaintenanceRepairsDamage(t *testing.T) {
 
 // Only an older snapshot has the video. Each letter is a night, whose listing is short (s) or complete (c).
 func TestOnlyLastingLossIsGivenUp(t *testing.T) {
-	need.Slow(t)
-	for nights, givenUp := range map[string]bool{"scccc": false, "sssc": false, "sccsc": false, "ssss": true} {
+	cases := map[string]bool{"scccc": false, "sssc": false, "sccsc": false, "ssss": true}
+	if need.Short(t) {
+		cases = map[string]bool{"sssc": false}
+	}
+	for nights, givenUp := range cases {
 		withFakeClock(t, func(t *testing.T) {
 			drive := newCloud()
 			p, key := firstPhone(t, drive, nil)
