@@ -75,6 +75,11 @@ func (b *Backend) get(ctx context.Context, name, version string, off, n int64) (
 	}
 
 	read := func(p []byte) (int, error) {
+		// net/http closes the connection in the background, and until then goes on delivering data.
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+
 		// Treat EOF as a broken connection, so that a truncated download is resumed. [upstream.RetryPolicy.Get]
 		// ignores the error at the end of the range.
 		n, err := r.Read(p)
