@@ -37,13 +37,16 @@ func newDrive() *drive {
 }
 
 func (d *drive) connect() (io.ReadWriteCloser, error) {
+	return serve(pkgsftp.Handlers{FileGet: d.FileGet, FilePut: d.FilePut, FileCmd: d, FileList: d}), nil
+}
+
+// serve starts an SFTP server in memory and returns the connection to it.
+func serve(handlers pkgsftp.Handlers) io.ReadWriteCloser {
 	client, server := net.Pipe()
 	go func() {
-		_ = pkgsftp.NewRequestServer(server, pkgsftp.Handlers{
-			FileGet: d.FileGet, FilePut: d.FilePut, FileCmd: d, FileList: d,
-		}).Serve() // ends when the test closes the pipe
+		_ = pkgsftp.NewRequestServer(server, handlers).Serve() // ends when the test closes the pipe
 	}()
-	return client, nil
+	return client
 }
 
 func (d *drive) Filecmd(r *pkgsftp.Request) error {
@@ -249,6 +252,54 @@ func TestConditionIsCheckedAfterUpload(t *testing.T) {
 		if got, _ := backendtest.Get(t, b, name, 0, -1); !errors.Is(err, upstream.ErrExists) || string(got) != "faster" {
 			t.Errorf("%s contains %q after %v", name, got, err)
 		}
+	}
+}
+
+// overtaking is a server that calls a function just before its next rename. Like OpenSSH, it replaces an existing file
+// only with the extension posix-rename.
+type overtaking struct {
+	pkgsftp.PosixRenameFileCmder
+	next chan func()
+}
+
+func (o overtaking) overtake() {
+	select {
+	case do := <-o.next:
+		do()
+	default:
+	}
+}
+
+func (o overtaking) Filecmd(r *pkgsftp.Request) error {
+	if r.Method == "Rename" {
+		o.overtake()
+	}
+	return o.PosixRenameFileCmder.Filecmd(r)
+}
+
+func (o overtaking) PosixRename(r *pkgsftp.Request) error {
+	o.overtake()
+	return o.PosixRenameFileCmder.PosixRename(r)
+}
+
+// Another machine may create the object after the last check of IfAbsent, so the rename itself must not replace it.
+func TestIfAbsentHoldsDuringRename(t *testing.T) {
+	handlers := pkgsftp.InMemHandler()
+	server := overtaking{handlers.FileCmd.(pkgsftp.PosixRenameFileCmder), make(chan func(), 1)}
+	handlers.FileCmd = server
+	settings := sftp.Config{Path: "/", Connect: func() (io.ReadWriteCloser, error) { return serve(handlers), nil }}
+	b := mustCreate(t, closeAtEnd(t, settings))
+	other := closeAtEnd(t, settings)
+
+	ifAbsent := upstream.PutOptions{IfAbsent: true}
+	server.next <- func() {
+		if _, err := other.Put(t.Context(), "repo/key.json", strings.NewReader("faster"), 6, ifAbsent); err != nil {
+			t.Errorf("the other machine's write: %v", err)
+		}
+	}
+	_, err := b.Put(t.Context(), "repo/key.json", strings.NewReader("slow"), 4, ifAbsent)
+	if got, _ := backendtest.Get(t, b, "repo/key.json", 0, -1); !errors.Is(err, upstream.ErrExists) || string(got) != "faster" {
+		t.Errorf("the object contains %q after %v", got, err)
 	}
 }
 
