@@ -53,10 +53,10 @@ script=$(
 	set -e
 	cat <<-'END'
 		set terminal svg size 880, 440 font 'Helvetica,12' background 'white' noenhanced
-		set multiplot layout 2, 2 title 'Time taken by coffer, divided by that of the other tool'
+		set multiplot layout 2, 2 title 'Time taken by coffer, divided by that of the other tool (lower is faster)'
 		set logscale x 2
-		set xrange [0.1 : 5]
-		set xtics ('¼' 0.25, '½' 0.5, '1' 1, '2' 2, '4' 4) nomirror
+		set xrange [0.05 : 8]
+		set xtics ('⅛' 0.125, '¼' 0.25, '½' 0.5, '1' 1, '2' 2, '4' 4) nomirror
 		set ytics scale 0
 		set border 1
 		set grid xtics
