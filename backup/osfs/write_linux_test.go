@@ -95,7 +95,8 @@ func TestSparseFileRoundTrip(t *testing.T) {
 	w, err = d.Reopen("sparse")
 	must(t, err)
 	_, err = w.WriteAt(slices.Repeat([]byte{1}, mebibyte), mebibyte)
-	must(t, errors.Join(err, w.Flush(), w.Sync(), w.Close()))
+	must(t, errors.Join(err, w.Flush(), w.Sync()))
+	must(t, errors.Join(node(w.fd).chmod(0o600), w.Close())) // only root can read an unfinished file
 
 	r, err := d.File("sparse")
 	must(t, err)

@@ -65,8 +65,8 @@ func TestRestoreTestUnreadableOriginal(t *testing.T) {
 }
 
 func TestRestoreTestWithCacheOnExFAT(t *testing.T) {
+	need.Disks(t) // first, because an ordinary user's PATH lacks the programs
 	need.Programs(t, "mkfs.exfat", "mount.exfat-fuse")
-	need.Disks(t)
 	need.FUSE(t)
 	m := testuser.New(t)
 	m.Sh("mkdir cache; mount.exfat-fuse " + m.Loop("16M", "mkfs.exfat") + " cache >/dev/null 2>&1")
