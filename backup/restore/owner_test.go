@@ -26,9 +26,9 @@ func TestNewOwners(t *testing.T) {
 		{"same user", daemon, "daemon", ""},
 		{"same name with another number", free, "daemon", ""},
 		{"same number without a name", free, "", ""},
-		{"number of somebody else", daemon, "anna", "The restored files of the user anna now belong to you (root)."},
-		{"number of nobody", free, "anna", "The restored files of the user anna keep the ID 54321, " +
-			"but this computer has no such user. Create anna with this ID."},
+		{"number of somebody else", daemon, "retiree", "The restored files of the user retiree now belong to you (root)."},
+		{"number of nobody", free, "retiree", "The restored files of the user retiree keep the ID 54321, " +
+			"but this computer has no such user. Create retiree with this ID."},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFixture(t)
@@ -91,8 +91,8 @@ func TestOwnerOfTopFolder(t *testing.T) {
 	if owner, changes := restore("daemon"); owner != daemon || len(changes) > 0 {
 		t.Errorf("the folder of daemon belongs to %d; new owners: %v", owner, changes)
 	}
-	if _, changes := restore("anna"); len(changes) != 1 || changes[0].Was != "anna" {
-		t.Errorf("new owners of the folder of anna: %v", changes)
+	if _, changes := restore("retiree"); len(changes) != 1 || changes[0].Was != "retiree" {
+		t.Errorf("new owners of the folder of an unknown user: %v", changes)
 	}
 }
 
