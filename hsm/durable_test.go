@@ -354,8 +354,9 @@ func TestErase(t *testing.T) {
 	}
 }
 
-// A token that has been logged out returns empty searches. Its keys must count neither as lost nor as destroyed.
-func TestLoggedOutTokenHidesKeys(t *testing.T) {
+// provisionInToken is like partition, but also provisions the token to store the keys itself.
+func provisionInToken(t *testing.T) func() Config {
+	t.Helper()
 	empty := partition(t)
 	config := func() Config {
 		c := empty()
@@ -365,6 +366,12 @@ func TestLoggedOutTokenHidesKeys(t *testing.T) {
 	if err := Provision(config()); err != nil {
 		t.Fatal(err)
 	}
+	return config
+}
+
+// A token that has been logged out returns empty searches. Its keys must count neither as lost nor as destroyed.
+func TestLoggedOutTokenHidesKeys(t *testing.T) {
+	config := provisionInToken(t)
 	tok := open(t, config())
 	blob, _ := newKey(t, tok, anna)
 	newKey(t, tok, bob) // a token without any key would look unplugged
@@ -404,16 +411,7 @@ func TestTokenFileIsDurable(t *testing.T) {
 
 // A key that someone with the PIN could copy out of the token would survive its destruction.
 func TestKeyCannotLeaveToken(t *testing.T) {
-	empty := partition(t)
-	config := func() Config {
-		c := empty()
-		c.InToken = true
-		return c
-	}
-	if err := Provision(config()); err != nil {
-		t.Fatal(err)
-	}
-	tok := open(t, config())
+	tok := open(t, provisionInToken(t)())
 	newKey(t, tok, anna)
 
 	keys, err := tok.session.search(attr(pkcs11.CKA_CLASS, pkcs11.CKO_PRIVATE_KEY), attr(pkcs11.CKA_PRIVATE, true),
