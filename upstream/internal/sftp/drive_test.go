@@ -303,7 +303,7 @@ func TestIfAbsentHoldsDuringRename(t *testing.T) {
 	}
 }
 
-// losingWrites is a server that confirms the writes to temporary files without storing them, while it is armed.
+// losingWrites is a server that confirms writes without storing them, while it is armed.
 type losingWrites struct {
 	pkgsftp.FileWriter
 	armed atomic.Bool
