@@ -6,7 +6,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -102,6 +105,40 @@ func TestSnapshotWithPrunedDataIsForgotten(t *testing.T) {
 	f.Reopen()
 	f.Backup()
 	f.Prune(backuptest.PruneNow)
+	f.VerifyRestore(f.Src)
+}
+
+// packBackend is a Backend that calls afterPack between storing a pack and acknowledging it, and can refuse packs.
+type packBackend struct {
+	upstream.Backend
+	afterPack func()
+	full      atomic.Bool
+}
+
+func (b *packBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	isPack := strings.HasPrefix(name, store.PackDir)
+	if isPack && b.full.Load() {
+		return upstream.Info{}, upstream.ErrFull
+	}
+	info, err := b.Backend.Put(ctx, name, body, size, o)
+	if isPack && b.afterPack != nil {
+		b.afterPack()
+	}
+	return info, err
+}
+
+// The service prunes a full target while it backs up another folder. The prune can delete a pack before its upload is
+// acknowledged, so that the backup never sees it as valid.
+func TestPackPrunedDuringItsUpload(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	f.Config.Backend = &packBackend{Backend: f.Backend, afterPack: sync.OnceFunc(func() {
+		if rep, err := f.Repo.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || rep.Removed == 0 {
+			t.Errorf("prune: %+v, %v", rep, err)
+		}
+	})}
+	f.Reopen()
+	f.Backup()
 	f.VerifyRestore(f.Src)
 }
 

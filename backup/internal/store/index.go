@@ -396,8 +396,9 @@ func (s *Store) setState(n int, described bool) {
 	s.table.SetState(n, state)
 }
 
-// LossCount returns a counter that increases whenever a valid pack is lost or marked for deletion. If two calls return
-// the same value, every chunk that was in a valid pack at the first call is still in one at the second.
+// LossCount returns a counter that increases whenever a valid or newly uploaded pack is lost or marked for deletion.
+// If two calls return the same value, every chunk that was in a valid pack at the first call, or has been uploaded since,
+// is in a valid pack at the second.
 func (s *Store) LossCount() int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -422,7 +423,11 @@ func (s *Store) notePackStored(manifest *pack.Manifest) {
 	s.pending = append(s.pending, manifest)
 	size := seal.SealedSize(int64(manifest.Size))
 	s.unconfirmed = append(s.unconfirmed, writtenObject{object: PackName(manifest.Name), size: size, name: manifest.Name})
-	s.add(manifest)
+
+	// A prune may have marked the pack during its upload. It has then never been valid, but its writer relies on it.
+	if n := s.add(manifest); s.table.State(n) != table.Valid {
+		s.lossCount++
+	}
 }
 
 // publish adds newly uploaded packs to the repository's index and returns the number of bytes sent. It does nothing
