@@ -100,7 +100,7 @@ func (r *Repo) stream(
 	}
 
 	r.metrics.count(&rep)
-	return s, rep, r.publish(ctx, publisher, s)
+	return s, rep, publisher.Save(ctx, s)
 }
 
 // minSizeAfter returns the minimum size, in bytes, that a new backup of a stream must have to be accepted. The

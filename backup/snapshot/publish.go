@@ -26,6 +26,8 @@ var (
 	// ErrConcurrentPrune means that a prune deleted data that the snapshot needs, so it has to be read from the source
 	// again.
 	ErrConcurrentPrune = errors.New("a prune removed data that this run relied on")
+
+	errNotStoredAgain = errors.New("storing pruned data again")
 )
 
 // MaxPublishAttempts is the number of times that a run tries to publish a snapshot.
@@ -135,6 +137,7 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 
 	p.manager.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
 	if err := p.Publish(ctx, s); err != nil {
+		p.withdraw(ctx, s, err)
 		return err
 	}
 
@@ -147,6 +150,19 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 		}
 	})
 	return nil
+}
+
+// withdraw deletes the new snapshot s if the failure to publish it has left some of its data lost or marked for deletion,
+// so that a damaged snapshot cannot pass for a complete one. Repeating the backup would not reliably repair s, because the
+// files may have changed or the target may be full.
+func (p *Publisher) withdraw(ctx context.Context, s *Snapshot, failure error) {
+	lacksData := errors.Is(failure, ErrConcurrentPrune) || errors.Is(failure, errNotStoredAgain)
+	if !lacksData || errors.Is(failure, report.ErrVersion) {
+		return
+	}
+	if err := p.manager.Drop(ctx, s); err != nil {
+		p.manager.Log.Warn("could not remove a partially saved snapshot", zap.Error(err))
+	}
 }
 
 // IsSaved reports whether s still exists with all its data. If an error prevents the check, it returns false.
@@ -318,7 +334,7 @@ func (m *Manager) storeAgain(ctx context.Context, missing ChunkSet) error {
 		return fmt.Errorf("%w: %w", ErrConcurrentPrune, err)
 	}
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w", errNotStoredAgain, err)
 	}
 	if len(lost) > 0 {
 		return fmt.Errorf("%w: %w", ErrConcurrentPrune, m.Store.MissingChunkError(lost[0]))

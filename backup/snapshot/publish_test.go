@@ -142,6 +142,27 @@ func TestPackPrunedDuringItsUpload(t *testing.T) {
 	f.VerifyRestore(f.Src)
 }
 
+// A prune has marked the packs of a running backup, and the target has no room to store their chunks again. That prune may
+// delete them without ever seeing the snapshot.
+func TestSnapshotWithUnrescuedDataIsForgotten(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	pruner := f.Reopen()
+	disk := &packBackend{Backend: f.Backend}
+	f.Config.Backend = &backuptest.OnPut{Backend: disk, Prefix: store.SnapshotDir, Do: func() {
+		f.Age(25 * time.Hour)
+		_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{})
+		must(t, err)
+		disk.full.Store(true)
+	}}
+	if _, _, err := f.Reopen().Backup(t.Context(), backup.BackupOptions{Source: "src", Path: f.Src}); !errors.Is(err, upstream.ErrFull) {
+		t.Errorf("got %v, want ErrFull", err)
+	}
+	if all, err := pruner.Snapshots(t.Context()); err != nil || len(all) > 0 {
+		t.Errorf("got %d snapshots and %v, want none", len(all), err)
+	}
+}
+
 // If the connection is lost before a backup is confirmed, the backup has failed, and is repeated.
 func TestConnectionLostBeforeConfirming(t *testing.T) {
 	f := backuptest.NewFixture(t)
