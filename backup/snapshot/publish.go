@@ -27,6 +27,8 @@ var (
 	// again.
 	ErrConcurrentPrune = errors.New("a prune removed data that this run relied on")
 
+	// errNotStoredAgain means that a snapshot needs packs which are marked for deletion, and that copying their chunks
+	// has failed, for example because the target is full.
 	errNotStoredAgain = errors.New("storing pruned data again")
 )
 
@@ -41,10 +43,12 @@ type Publisher struct {
 
 	manager *Manager
 
-	// These are the values of [store.Store.LossCount] when all chunks of this run's complete snapshots, and of its
-	// checkpoints, were last known to be stored. While the value stays the same, confirm need not walk a snapshot.
-	completeLosses   int
-	checkpointLosses int
+	// lossCount is [store.Store.LossCount] at the beginning. While it stays the same, confirm need not walk a snapshot.
+	// After a loss it walks every one, because each may rely on other chunks.
+	lossCount int
+
+	// A checkpoint may contain directories that the run has not read, so confirm must walk the first one.
+	checkpointWalked bool
 
 	machineID    pack.Name
 	predecessors []predecessor
@@ -60,8 +64,7 @@ const unknownLosses = -1
 // metadata, checks for lost data ([store.Store.VerifyPackSizes]) and repairs interrupted writes. It also picks the ID that
 // identifies this machine in the new snapshots.
 func (m *Manager) NewPublisher(ctx context.Context) (*Publisher, error) {
-	// A checkpoint may contain directories that the run has not read, so confirm must walk the first one.
-	p := &Publisher{manager: m, checkpointLosses: unknownLosses}
+	p := &Publisher{manager: m}
 	l, err := p.readAll(ctx)
 	if err != nil {
 		return nil, err
@@ -89,7 +92,7 @@ func (m *Manager) NewPublisher(ctx context.Context) (*Publisher, error) {
 		m.Store.MarkLost(name)
 	}
 
-	p.completeLosses = m.Store.LossCount()
+	p.lossCount = m.Store.LossCount()
 	p.Snapshots = l.Live
 	return p, p.chooseMachineID(ctx)
 }
@@ -137,7 +140,6 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 
 	p.manager.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
 	if err := p.Publish(ctx, s); err != nil {
-		p.withdraw(ctx, s, err)
 		return err
 	}
 
@@ -152,19 +154,6 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 	return nil
 }
 
-// withdraw deletes the new snapshot s if the failure to publish it has left some of its data lost or marked for deletion,
-// so that a damaged snapshot cannot pass for a complete one. Repeating the backup would not reliably repair s, because the
-// files may have changed or the target may be full.
-func (p *Publisher) withdraw(ctx context.Context, s *Snapshot, failure error) {
-	lacksData := errors.Is(failure, ErrConcurrentPrune) || errors.Is(failure, errNotStoredAgain)
-	if !lacksData || errors.Is(failure, report.ErrVersion) {
-		return
-	}
-	if err := p.manager.Drop(ctx, s); err != nil {
-		p.manager.Log.Warn("could not remove a partially saved snapshot", zap.Error(err))
-	}
-}
-
 // IsSaved reports whether s still exists with all its data. If an error prevents the check, it returns false.
 func (p *Publisher) IsSaved(ctx context.Context, s *Snapshot) bool {
 	intact, _, err := p.confirm(ctx, s)
@@ -174,7 +163,13 @@ func (p *Publisher) IsSaved(ctx context.Context, s *Snapshot) bool {
 // Publish writes the snapshot s and then verifies that all its chunks are in packs that are not marked for deletion.
 // After that, a concurrent prune cannot destroy the data: a pack is marked by one prune and deleted only by a later
 // prune, which will see s and rescue its chunks. FORMAT.md has the proof.
-func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
+//
+// If a prune has taken data that cannot be stored again, Publish fails, and deletes s unless it was stored before.
+func (p *Publisher) Publish(ctx context.Context, s *Snapshot) (err error) {
+	if s.Name == (pack.Name{}) {
+		defer func() { p.withdraw(ctx, s, err) }()
+	}
+
 	// A forged snapshot may have a zero machine ID. When it is copied or rewritten, it must not receive this
 	// machine's ID.
 	var none pack.Name
@@ -208,8 +203,22 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 		if err := p.manager.storeAgain(ctx, missing); err != nil {
 			return err
 		}
+		s.olderVersions = append(s.olderVersions, s.Name)
 	}
 	return errors.New("the storage keeps losing newly written snapshots")
+}
+
+// withdraw deletes the new snapshot s if the failure to publish it has left some of its data lost or marked for deletion,
+// so that a damaged snapshot cannot pass for a complete one. Repeating the run would not reliably repair s, because the
+// files may have changed or the target may be full.
+func (p *Publisher) withdraw(ctx context.Context, s *Snapshot, failure error) {
+	lacksData := errors.Is(failure, ErrConcurrentPrune) || errors.Is(failure, errNotStoredAgain)
+	if !lacksData || errors.Is(failure, report.ErrVersion) {
+		return
+	}
+	if err := p.manager.Drop(ctx, s); err != nil {
+		p.manager.Log.Warn("could not remove a partially saved snapshot", zap.Error(err))
+	}
 }
 
 // Write uploads the snapshot s under a new ID, which it sets in s. If s was stored before, Write increments
@@ -294,17 +303,11 @@ func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (intact bool, miss
 }
 
 // missingChunks returns the chunks that s needs but the repository lacks. To save time, it skips the search if no pack
-// file has been lost or marked for deletion since the last successful check.
+// file has been lost or marked for deletion during the run.
 func (p *Publisher) missingChunks(ctx context.Context, s *Snapshot) (ChunkSet, error) {
 	m := p.manager
-
-	// Losses counts the packs that have stopped being valid. checked is this count at the last successful check.
-	checked := &p.completeLosses
-	if s.Incomplete {
-		checked = &p.checkpointLosses
-	}
-	losses := m.Store.LossCount()
-	if losses == *checked {
+	firstCheckpoint := s.Incomplete && !p.checkpointWalked
+	if m.Store.LossCount() == p.lossCount && !firstCheckpoint {
 		return nil, nil
 	}
 
@@ -316,8 +319,8 @@ func (p *Publisher) missingChunks(ctx context.Context, s *Snapshot) (ChunkSet, e
 		return nil, err
 	}
 
-	if len(missing) == 0 {
-		*checked = losses
+	if firstCheckpoint && len(missing) == 0 {
+		p.checkpointWalked = true
 	}
 	return missing, nil
 }

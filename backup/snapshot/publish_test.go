@@ -9,7 +9,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
+	"coffer/seal"
 	"coffer/test/need"
 	"coffer/upstream"
 )
@@ -108,23 +108,32 @@ func TestSnapshotWithPrunedDataIsForgotten(t *testing.T) {
 	f.VerifyRestore(f.Src)
 }
 
-// packBackend is a Backend that calls afterPack between storing a pack and acknowledging it, and can refuse packs.
-type packBackend struct {
+// hookedBackend is a Backend that calls functions around each write below a prefix. They get the number of that write,
+// starting at 1, and may be nil. An error from before fails the write.
+type hookedBackend struct {
 	upstream.Backend
-	afterPack func()
-	full      atomic.Bool
+	prefix string
+	before func(n int) error
+	after  func(n int)
+
+	writes atomic.Int32
 }
 
-func (b *packBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	isPack := strings.HasPrefix(name, store.PackDir)
-	if isPack && b.full.Load() {
-		return upstream.Info{}, upstream.ErrFull
+func (b *hookedBackend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if !strings.HasPrefix(name, b.prefix) {
+		return b.Backend.Put(ctx, name, body, size, o)
 	}
-	info, err := b.Backend.Put(ctx, name, body, size, o)
-	if isPack && b.afterPack != nil {
-		b.afterPack()
+
+	n := int(b.writes.Add(1))
+	if b.before != nil {
+		if err := b.before(n); err != nil {
+			return upstream.Info{}, err
+		}
 	}
-	return info, err
+	if b.after != nil {
+		defer b.after(n)
+	}
+	return b.Backend.Put(ctx, name, body, size, o)
 }
 
 // The service prunes a full target while it backs up another folder. The prune can delete a pack before its upload is
@@ -132,34 +141,99 @@ func (b *packBackend) Put(ctx context.Context, name string, body io.Reader, size
 func TestPackPrunedDuringItsUpload(t *testing.T) {
 	f := backuptest.NewFixture(t)
 	f.Write("letter", []byte("dear"))
-	f.Config.Backend = &packBackend{Backend: f.Backend, afterPack: sync.OnceFunc(func() {
+	f.Config.Backend = &hookedBackend{Backend: f.Backend, prefix: store.PackDir, after: func(n int) {
+		if n > 1 {
+			return
+		}
 		if rep, err := f.Repo.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || rep.Removed == 0 {
 			t.Errorf("prune: %+v, %v", rep, err)
 		}
-	})}
+	}}
 	f.Reopen()
 	f.Backup()
 	f.VerifyRestore(f.Src)
 }
 
-// A prune has marked the packs of a running backup, and the target has no room to store their chunks again. That prune may
-// delete them without ever seeing the snapshot.
+// Prunes keep marking the packs of a running backup, until the target has no room to store their chunks again. Such a prune
+// may delete the packs without ever seeing the snapshot, so no version of it may stay.
 func TestSnapshotWithUnrescuedDataIsForgotten(t *testing.T) {
+	for _, versions := range []int{1, 2} {
+		f := backuptest.NewFixture(t)
+		f.Write("letter", []byte("dear"))
+		pruner := f.Reopen()
+
+		var full error
+		disk := &hookedBackend{Backend: f.Backend, prefix: store.PackDir, before: func(int) error { return full }}
+		f.Config.Backend = &hookedBackend{Backend: disk, prefix: store.SnapshotDir, after: func(n int) {
+			packs, err := pruner.Store.ListNames(t.Context(), store.PackDir)
+			must(t, err)
+			must(t, pruner.WriteTombstone(t.Context(), packs, nil))
+			if n == versions {
+				full = upstream.ErrFull
+			}
+		}}
+
+		_, _, err := f.Reopen().Backup(t.Context(), backup.BackupOptions{Source: "src", Path: f.Src})
+		if !errors.Is(err, upstream.ErrFull) {
+			t.Errorf("%d versions: got %v, want ErrFull", versions, err)
+		}
+		if all, err := pruner.Snapshots(t.Context()); err != nil || len(all) > 0 {
+			t.Errorf("%d versions: got %d snapshots and %v, want none", versions, len(all), err)
+		}
+	}
+}
+
+// If a copy whose data was pruned stayed at the destination, the next attempt would skip it as done.
+func TestCopyWithPrunedDataIsRepeated(t *testing.T) {
+	from := backuptest.NewFixture(t)
+	from.Write("letter", []byte("dear"))
+	original, _ := from.Backup()
+	to := from.SecondTarget(seal.NewKey())
+	pruner := to.Reopen()
+	to.Config.Backend = &backuptest.OnPut{Backend: to.Backend, Prefix: store.SnapshotDir, Do: func() {
+		_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: true})
+		must(t, err)
+	}}
+	to.Reopen()
+
+	for _, want := range []error{snapshot.ErrConcurrentPrune, nil} {
+		_, err := backup.Import(t.Context(), from.Repo.Manager, to.Repo.Manager, []*snapshot.Snapshot{original}, nil)
+		if !errors.Is(err, want) {
+			t.Fatalf("got %v, want %v", err, want)
+		}
+	}
+	to.VerifyRestore(from.Src)
+}
+
+// A prune marks the pack with the new directories of two purged snapshots. Rescuing those of the first does not save the
+// second, which the next prune would leave without its directory.
+func TestEachSnapshotIsWalkedAfterLoss(t *testing.T) {
 	f := backuptest.NewFixture(t)
-	f.Write("letter", []byte("dear"))
+	f.Write("secret", []byte("secret"))
+	var found []maintenance.Occurrence
+	for _, text := range []string{"dear", "dear Paul"} {
+		f.Write("letter", []byte(text))
+		s, _ := f.Backup()
+		found = append(found, maintenance.Occurrence{Snapshot: s, Name: "/secret"})
+	}
+
+	// The first two writes are versions of the first snapshot.
 	pruner := f.Reopen()
-	disk := &packBackend{Backend: f.Backend}
-	f.Config.Backend = &backuptest.OnPut{Backend: disk, Prefix: store.SnapshotDir, Do: func() {
+	f.Config.Backend = &hookedBackend{Backend: f.Backend, prefix: store.SnapshotDir, before: func(n int) error {
+		if n != 1 && n != 3 {
+			return nil
+		}
 		f.Age(25 * time.Hour)
 		_, err := pruner.Prune(t.Context(), maintenance.PruneOptions{})
-		must(t, err)
-		disk.full.Store(true)
+		return err
 	}}
-	if _, _, err := f.Reopen().Backup(t.Context(), backup.BackupOptions{Source: "src", Path: f.Src}); !errors.Is(err, upstream.ErrFull) {
-		t.Errorf("got %v, want ErrFull", err)
-	}
-	if all, err := pruner.Snapshots(t.Context()); err != nil || len(all) > 0 {
-		t.Errorf("got %d snapshots and %v, want none", len(all), err)
+	_, err := f.Reopen().Purge(t.Context(), found)
+	must(t, err)
+
+	f.LoseCache()
+	rep, err := f.Reopen().Check(t.Context(), maintenance.CheckOptions{})
+	if err != nil || len(rep.Problems) > 0 {
+		t.Errorf("check: %+v, %v", rep, err)
 	}
 }
 

@@ -68,9 +68,7 @@ func newestVersions(all []*Snapshot) []*Snapshot {
 // Rewrite publishes an existing snapshot again under a new ID. The snapshot's chunks may have been stored long ago,
 // so Rewrite always checks that they still exist.
 func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
-	p.completeLosses = unknownLosses
-	p.checkpointLosses = unknownLosses
-
+	p.lossCount = unknownLosses
 	err := p.Publish(ctx, s)
 	if errors.Is(err, ErrConcurrentPrune) && !errors.Is(err, report.ErrVersion) {
 		return fmt.Errorf("the data of snapshot %.8s is gone: %w", s.ID, err)
