@@ -316,12 +316,20 @@ func (f *file) finish() error {
 	})
 }
 
-// abandon closes and removes an incomplete file in the background.
+// abandon closes and removes an incomplete file. It waits for that unless the write was canceled, because space that is
+// freed later could keep the next write from recognizing a full disk.
 func (f *file) abandon() {
+	removed := make(chan struct{})
 	go func() {
+		defer close(removed)
 		_ = f.remote.Close()
-		_ = f.session.Remove(f.remote.Name()) // if this fails, tidy removes the file later
+		_ = f.session.Remove(f.remote.Name()) // if this fails, a sweep removes the file later
 	}()
+
+	_ = call(f.ctx, f.session, func() error {
+		<-removed
+		return nil
+	})
 }
 
 // reader is a file that is being read.
