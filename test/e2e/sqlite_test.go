@@ -7,8 +7,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -65,24 +63,17 @@ func TestSQLite(t *testing.T) {
 }
 
 // startWriter starts writer.py, and waits for its first transaction.
-func (m *machine) startWriter(args string) (kill func()) {
+func (m *machine) startWriter(kind string) (kill func()) {
 	before := m.committed()
-	count, err := os.OpenFile(m.Path("committed"), os.O_CREATE|os.O_WRONLY, 0o600)
-	must(m.T, err)
-	defer count.Close()
-	var noticed strings.Builder
-	cmd := exec.Command("/usr/bin/python3", append([]string{"testdata/writer.py", m.Path("src", "app.db")}, strings.Fields(args)...)...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = count, &noticed, testuser.DiesWithTest(syscall.SIGKILL)
-	must(m.T, cmd.Start())
-	kill = sync.OnceFunc(func() {
-		cmd.Process.Kill()
-		if cmd.Wait(); noticed.Len() > 0 {
-			m.T.Errorf("the app noticed something: %s", &noticed)
+	args := append([]string{"testdata/writer.py", m.Path("src", "app.db"), m.Path("committed")}, strings.Fields(kind)...)
+	writer := testuser.StartProcess(m.T, exec.Command("/usr/bin/python3", args...))
+	writer.WaitUntil("the first transaction", func() bool { return m.committed() > before })
+	return func() {
+		writer.Kill()
+		if noticed := writer.Log(); noticed != "" {
+			m.T.Errorf("the app noticed something: %s", noticed)
 		}
-	})
-	m.T.Cleanup(kill)
-	testuser.Eventually(m.T, "the app writes", func() bool { return m.committed() > before })
-	return kill
+	}
 }
 
 // committed returns the number of the last transaction that writer.py has reported.

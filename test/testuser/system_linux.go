@@ -18,6 +18,7 @@ func TransportOf(uid int) *http.Transport {
 }
 
 // DiesWithTest returns the attributes of a process that gets a signal when the thread that has started it ends.
+// Start the process with [StartProcess]: other tests end threads at any time.
 func DiesWithTest(signal syscall.Signal) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: signal}
 }

@@ -1,12 +1,13 @@
-"""Writes to an SQLite database until it is killed. Usage: writer.py DB PAUSE PRAGMA...
+"""Writes to an SQLite database until it is killed. Usage: writer.py DB REPORT PAUSE PRAGMA...
 
 No statement may fail, although the timeout is 0. Each transaction moves money between accounts, and adds a row to the
-table log. Then its number is written to standard output.
+table log. Then its number is written to the file REPORT.
 """
 import os, random, sqlite3, sys, time
 
+report = os.open(sys.argv[2], os.O_CREAT | os.O_WRONLY, 0o600)
 c = sqlite3.connect(sys.argv[1], timeout=0, isolation_level=None)
-for s in sys.argv[3:] + ["synchronous=off"]:
+for s in sys.argv[4:] + ["synchronous=off"]:
     c.execute("pragma " + s).fetchall()
 c.execute("begin immediate")
 if not c.execute("select 1 from sqlite_master").fetchall():
@@ -24,5 +25,5 @@ while True:
             c.execute("update account set money=money+? where id=?", (money, b))
         n = c.execute("insert into log values(null)").lastrowid
         c.execute("commit")
-        os.pwrite(1, b"%12d" % n, 0)
-    time.sleep(float(sys.argv[2]) * random.random() * 2)
+        os.pwrite(report, b"%12d" % n, 0)
+    time.sleep(float(sys.argv[3]) * random.random() * 2)
