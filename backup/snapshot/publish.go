@@ -164,7 +164,8 @@ func (p *Publisher) IsSaved(ctx context.Context, s *Snapshot) bool {
 // After that, a concurrent prune cannot destroy the data: a pack is marked by one prune and deleted only by a later
 // prune, which will see s and rescue its chunks. FORMAT.md has the proof.
 //
-// If a prune has taken data that cannot be stored again, Publish fails, and deletes s unless it was stored before.
+// If a prune has taken data that cannot be stored again, Publish fails. It then deletes s, unless s was stored before
+// or a newer version of coffer may be able to read the data.
 func (p *Publisher) Publish(ctx context.Context, s *Snapshot) (err error) {
 	if s.Name == (pack.Name{}) {
 		defer func() { p.withdraw(ctx, s, err) }()
