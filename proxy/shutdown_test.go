@@ -31,13 +31,21 @@ func TestShutdownDeadline(t *testing.T) {
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	life, end := context.WithCancel(context.Background())
+
+	// A client can write megabytes into a connection that nobody has accepted yet, so only the handler can tell that a
+	// transfer is under way.
+	arrived := make(chan struct{})
+	handler := http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		arrived <- struct{}{}
+		p.ServeHTTP(rw, r)
+	})
 	var servers errgroup.Group
 	start := func(drain time.Duration) (url string) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
-		servers.Go(func() error { return serve.Server{Handler: p, Drain: drain}.Run(ctx, l) })
+		servers.Go(func() error { return serve.Server{Handler: handler, Drain: drain}.Run(ctx, l) })
 		return "http://" + l.Addr().String()
 	}
 	patient, impatient := start(time.Minute), start(time.Second) // on a busy machine, the whole transfer may take seconds
@@ -74,6 +82,9 @@ func TestShutdownDeadline(t *testing.T) {
 				res.Body.Close()
 			}
 		})
+	}
+	for range transfers {
+		<-arrived
 	}
 	for range transfers {
 		<-halfway
