@@ -1,5 +1,5 @@
 # "make demo" shows what coffer does, and "make test" tests it. As root, both first install missing Debian packages.
-# "make help" lists all targets.
+# "make help" lists the everyday targets, which are in this file. The others are in tools/more.mk.
 
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -46,7 +46,7 @@ LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./test/e2e ./test/story ./app 
   ./vault/client ./vault/node ./upstream/...)
 GOTESTSUM := $(TOOLS)/gotestsum --format pkgname --format-hide-empty-pkg --hide-summary skipped
 
-##@ Everyday
+##@ Try it
 
 .PHONY: demo
 demo: DEMO_BIN := .cache/test/short
@@ -66,31 +66,46 @@ else
 	@echo "  Make a real backup:                                       docs/tutorial.md"
 endif
 
-.PHONY: all
-all: build restore
-
-.PHONY: build
-build: ## build coffer and coffer-vault into bin/
-	CGO_ENABLED=0 $(COMPILER) build -ldflags '-s -w' -o $(BIN)/ ./cmd/coffer
-	ln -sf coffer $(BIN)/cofferd
-	CGO_ENABLED=1 $(COMPILER) build -ldflags '-s -w' -o $(BIN)/ ./cmd/coffer-vault
-
 .PHONY: test
 test: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests (PACKAGES=./backup/...)
 	@rm -f .cache/short.json
 	@GOGC=400 $(GOTESTSUM) --jsonfile .cache/test.json -- -short -exec 'env -u GOGC' $(TEST_FLAGS) $(LONGEST_FIRST) $(PACKAGES)
 	@cp .cache/test.json .cache/short.json
 
-# The results are not cached because they depend on programs that Go's test cache knows nothing about.
-.PHONY: test-full
-test-full: need-full ## also run the slow tests, with browsers, Wine, Docker, databases and systemd; needs root
-	@$(COMPILER) list -test -export $(PACKAGES) >/dev/null
-	@$(GOTESTSUM) --jsonfile .cache/test.json -- -count=1 $(FULL_FLAGS) $(TEST_FLAGS) -timeout 80m -p 3 $(LONGEST_FIRST) $(PACKAGES)
+##@ Build
 
-# "make test-full" overwrites the results of "make test", so tools/rest.sh reads a copy.
-.PHONY: test-rest
-test-rest: ## after "make test", run only what "make test-full" adds to it
-	@$(MAKE) --no-print-directory test-full FULL_FLAGS="-exec '$(CURDIR)/tools/rest.sh $(CURDIR)/.cache/short.json'"
+.PHONY: all
+all: build restore ## build all programs into bin/, including those for backup disks
+
+.PHONY: build
+build: ## build only coffer and coffer-vault
+	CGO_ENABLED=0 $(COMPILER) build -ldflags '-s -w' -o $(BIN)/ ./cmd/coffer
+	ln -sf coffer $(BIN)/cofferd
+	CGO_ENABLED=1 $(COMPILER) build -ldflags '-s -w' -o $(BIN)/ ./cmd/coffer-vault
+
+PACKAGING := $(TOOLS)/cyclonedx-gomod $(TOOLS)/image $(TOOLS)/nfpm
+# Packages contain a checksum of cyclonedx-gomod, so its build must give the same bytes on every machine.
+$(PACKAGING): export GOFLAGS = -trimpath -buildvcs=false
+$(PACKAGING): export CGO_ENABLED = 0
+
+.PHONY: packages
+packages: $(PACKAGING) ## build deb and rpm packages into dist/; needs npm, or LIBHEIF=no
+	FORMATS="deb rpm" packaging/build.sh dist
+
+# This target and the next download Debian's libraries again, so that the vault's image has their latest security fixes.
+.PHONY: images
+images: HOST_ARCH = $(shell go env GOHOSTARCH)
+images: ARCH = $(HOST_ARCH)
+images: $(TOOLS)/cyclonedx-gomod $(TOOLS)/image ## build the container images into dist/ (ARCH=arm64)
+	@.ci/need debian-archive-keyring $(if $(filter-out $(HOST_ARCH),$(ARCH)),$(ARM_PACKAGES))
+	rm -rf .cache/libraries/$(ARCH)
+	GOARCH=$(ARCH) FORMATS=image RESTORE=linux/$(ARCH) LIBHEIF=no packaging/build.sh dist
+
+.PHONY: clean
+clean: ## remove bin/ and dist/
+	rm -rf $(BIN) dist
+
+##@ Contribute
 
 .PHONY: check
 check: $(TOOLS)/golangci-lint ## run the linters, and check the documentation against the code
@@ -98,19 +113,11 @@ check: $(TOOLS)/golangci-lint ## run the linters, and check the documentation ag
 	$(TOOLS)/golangci-lint run
 	go test -vet=off -count=1 -tags lint,pebblegozstd ./test/lint
 
-.PHONY: help
-help: ## list the targets
-	@awk -F ':.*## ' '/^##@/ { print "\n" substr($$0, 5) } NF == 2 && /^[a-z]/ { printf "  %-16s %s\n", $$1, $$2 }' Makefile
-
-##@ More tests
-
-.PHONY: slowest
-slowest: ## list the slowest tests of the last "make test" or "make test-full"
-	@$(TOOLS)/gotestsum tool slowest --jsonfile .cache/test.json --num 30
-
-.PHONY: cover
-cover: need-test $(TOOLS)/minio ## print each package's coverage by the short tests, including the programs they start
-	tools/cover.sh go test -short -count=1 $(TEST_FLAGS) $(LONGEST_FIRST) $(PACKAGES)
+# The results are not cached because they depend on programs that Go's test cache knows nothing about.
+.PHONY: test-full
+test-full: need-full ## also run the slow tests; needs root, npm and micromamba
+	@$(COMPILER) list -test -export $(PACKAGES) >/dev/null
+	@$(GOTESTSUM) --jsonfile .cache/test.json -- -count=1 $(FULL_FLAGS) $(TEST_FLAGS) -timeout 80m -p 3 $(LONGEST_FIRST) $(PACKAGES)
 
 # test/e2e and test/chaos only drive other processes, so the race detector would learn nothing from them.
 RACE_TEST := GORACE=atexit_sleep_ms=10 $(GOTESTSUM) -- -race $(TEST_FLAGS) -p 3 -parallel 2
@@ -121,359 +128,15 @@ test-race: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests wi
 	@$(COMPILER) list -race -test -export $(RACE_PACKAGES) >/dev/null
 	@$(RACE_TEST) -short $(RACE_PACKAGES)
 
-.PHONY: test-reader
-test-reader: need-reader all ## check the independent reader against coffer, and coffer against later formats; needs root
-	reader/try.sh
-	reader/newer.sh
+# $(call list-targets,FILES) prints the "##@" headings and the "##" descriptions in FILES.
+list-targets = awk -F ':.*\#\# ' '/^\#\#@/ { print "\n" substr($$0, 5) } NF == 2 && /^[a-z]/ { printf "  %-16s %s\n", $$1, $$2 }' $(1)
 
-.PHONY: test-kernel
-test-kernel: .cache/guest/root.img ## pull disks, cut the power and hang shares in a guest with a real kernel (ACCEL=kvm)
-	go test -vet=off -tags kernel,pebblegozstd -count=1 -timeout 40m -v ./test/kernel
+.PHONY: help
+help:
+	@$(call list-targets,Makefile)
 
-# Code that only Linux calls looks unused elsewhere.
-CROSS_LINT := $(TOOLS)/golangci-lint run --disable unused
+.PHONY: help-more
+help-more: ## list the other targets: more tests, randomized searches, benchmarks and releases
+	@$(call list-targets,tools/more.mk tools/dependencies.mk)
 
-cross cross-windows: export CGO_ENABLED = 0
-
-.PHONY: cross-windows
-cross-windows: $(TOOLS)/golangci-lint ## build coffer for Windows, and lint all code and tests for it
-	GOOS=windows $(COMPILER) build -o /dev/null ./cmd/coffer
-	GOOS=windows $(CROSS_LINT)
-
-# Only compile errors matter here, and the compiler is much faster without optimization. Windows keeps it because
-# "make test-full" needs the same packages for Wine.
-UNOPTIMIZED := GOFLAGS="$(GOFLAGS) '-gcflags=all=-N -l -dwarf=false'"
-
-.PHONY: cross
-cross: cross-windows ## also build for the other systems, and lint for macOS and WebAssembly
-	GOOS=linux GOARCH=arm64 $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
-	GOOS=freebsd $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
-	GOOS=darwin GOARCH=arm64 $(UNOPTIMIZED) $(COMPILER) build -o /dev/null ./cmd/coffer
-	GOOS=darwin GOARCH=arm64 $(UNOPTIMIZED) $(CROSS_LINT)
-	GOOS=js GOARCH=wasm $(CROSS_LINT) ./cmd/coffer-restore
-
-.PHONY: test-release
-test-release: need-full .cache/debian.tar ## run what CI leaves out: all random rounds, signed releases, Android, Kotlin, and -race on the slow tests
-	@.ci/need libc6-arm64-cross qemu-user
-	$(GOTESTSUM) -- -tags exhaustive,pebblegozstd $(TEST_FLAGS) -timeout 0 -p 2 -parallel 3 $(PACKAGES)
-	$(RACE_TEST) -timeout 0 -skip Stories $(RACE_PACKAGES)
-
-##@ Randomized searches
-
-.PHONY: stories
-stories: SEED ?= 101
-stories: DURATION ?= 1h
-stories: ## run random usage scenarios ("stories") against the CLI and the service; prints each failure as one line (SEED=n DURATION=1h OFTEN='wipe rescue')
-	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./test/story \
-	  -args -story.seed=$(SEED) -story.time=$(DURATION) -story.often='$(OFTEN)'
-
-.PHONY: story
-story: ## replay one story and show coffer's output (STORY='backup, wipe, lose')
-	go test -count=1 -v -run '^TestStories$$' ./test/story -args -story='$(or $(STORY),backup)'
-
-.PHONY: phone-stories
-phone-stories: SEED ?= 101
-phone-stories: DURATION ?= 1h
-phone-stories: ## run random stories of two phones with unreliable storage; prints each failure as one line (SEED=n DURATION=1h)
-	go test -count=1 -timeout 0 -v -run '^TestPhoneStories$$' ./appbackup \
-	  -args -story.seed=$(SEED) -story.time=$(DURATION)
-
-.PHONY: phone-story
-phone-story: ## replay one story of two phones and show each call (STORY='chat 0, rollback 0, restore 1')
-	go test -count=1 -v -run '^TestPhoneStories$$' ./appbackup -args -story='$(or $(STORY),chat 0)'
-
-.PHONY: test-watch
-test-watch: SEED ?= 3
-test-watch: ROUNDS ?= 10000
-test-watch: ## random operations on a watched folder; each backup of the changed paths must equal a full scan (SEED=n ROUNDS=n)
-	go test -count=1 -timeout 0 -v -run '^TestChangedPathsEqualFullScan$$' ./daemon -args -watch.seed=$(SEED) -watch.rounds=$(ROUNDS)
-
-.PHONY: chaos
-chaos: ROUNDS ?= 3
-chaos: FLOOD ?= 1m
-chaos: ## the vault under kill -9, partitions, full and restored disks, floods, midnights, changing servers, and a hostile server (ROUNDS=3 FLOOD=1m)
-	@.ci/need softhsm2 iproute2
-	go test -tags exhaustive,pebblegozstd -count=1 -timeout 0 -v ./test/chaos -args -rounds=$(ROUNDS) -flood=$(FLOOD)
-
-.PHONY: chaos-backup
-chaos-backup: SEED ?= 1
-chaos-backup: ROUNDS ?= 10000
-chaos-backup: KILLS ?= 200
-chaos-backup: DURATION ?= 10m
-chaos-backup: $(TOOLS)/minio ## machines that back up, prune, delete and forge in random order, wrong clocks, and kill -9 (SEED=n ROUNDS=10000 KILLS=200 DURATION=10m)
-	go test -count=1 -timeout 0 -v -run TestWorlds ./backup/maintenance -args -worlds=$(ROUNDS) -worlds-seed=$(SEED)
-	go test -count=1 -timeout 0 -v -run 'TestUnreliableBackend|TestHostileMachine' ./backup -args -rounds=400 -rounds-seed=$(SEED)
-	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./test/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
-
-.PHONY: chaos-s3
-chaos-s3: SEED ?= 1
-chaos-s3: OPS ?= 10000
-chaos-s3: need-test ## the S3 endpoint under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
-	go test -count=1 -timeout 0 -v -run TestEndpointKilled ./test/e2e -args -seed=$(SEED) -ops=$(OPS)
-
-.PHONY: chaos-disks
-chaos-disks: CUTS ?= 40
-chaos-disks: SEED ?= 1
-chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write; on NTFS only after the last one (CUTS=40 SEED=n ACCEL=kvm)
-	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) \
-	  -anytime -only=fat32,exfat,ext4,luks
-	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestCuts ./test/kernel -args -cuts=$(CUTS) -seed=$(SEED) -only=ntfs
-
-.PHONY: chaos-sectors
-chaos-sectors: MEGABYTES ?= 1000
-chaos-sectors: SECTORS ?= 100
-chaos-sectors: SEEDS ?= 20
-chaos-sectors: .cache/guest/root.img ## recover from ext4 and exFAT with bad sectors, with and without parity (MEGABYTES=1000 SECTORS=100 SEEDS=20 ACCEL=kvm)
-	go test -tags kernel,pebblegozstd -count=1 -timeout 0 -v -run TestScatteredSectors ./test/kernel -args \
-	  -megabytes=$(MEGABYTES) -sectors=$(SECTORS) -seeds=$(SEEDS)
-
-.PHONY: chaos-hsm
-chaos-hsm: KILLS ?= 500
-chaos-hsm: ## kill -9 while SoftHSM logs in, evaluates and is provisioned (KILLS=500)
-	@.ci/need softhsm2
-	COFFER_HSM_KILLS=$(KILLS) go test -count=1 -timeout 0 -v -run Killed ./hsm
-
-FUZZTIME ?= 60s
-
-# Before Go 1.27, the end of -fuzztime can itself count as a failure (go.dev/issue/75804). That error stands alone on its
-# line, whereas a test's own errors begin with a file name. It can hide a crash that was still being minimized.
-.PHONY: fuzz
-fuzz: ## run each fuzz target for FUZZTIME
-	@grep -rl --include='*_test.go' '^func Fuzz' . | while read -r file; do \
-	  sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' "$$file" | while read -r name; do \
-	    echo "fuzz: $$(dirname "$$file") $$name"; \
-	    said=$$(go test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s \
-	      "$$(dirname "$$file")" </dev/null 2>&1) || \
-	      { grep -qx '    context deadline exceeded' <<<"$$said" && ! grep -q 'failing input' <<<"$$said"; } || \
-	      { echo "$$said"; exit 1; }; \
-	    grep 'execs:' <<<"$$said" | tail -n 1 || { echo "$$said"; echo "fuzzing never began: raise FUZZTIME"; exit 1; }; \
-	  done || exit 1; \
-	done
-
-##@ Benchmarks
-
-.PHONY: bench-backup
-bench-backup: ## coffer against restic over the same MinIO (ARGS="-scale 0.1 -reps 1" for a quick run)
-	@.ci/need sqlite3
-	go run ./test/bench/backup $(ARGS)
-
-.PHONY: bench-retention
-bench-retention: ## the space and time that 30 days of hourly snapshots cost (ARGS="-scale 0.1 -reps 1" for a quick run)
-	@.ci/need sqlite3
-	go run ./test/bench/retention $(ARGS)
-
-.PHONY: bench-history
-bench-history: ## CPU time, requests and bytes with 40 and 1,500 snapshots of a mail folder (ARGS="-coffer /path/to/coffer" measures another build)
-	go run ./test/bench/history $(ARGS)
-
-.PHONY: bench-web
-bench-web: ## the time for the web UI's pages with 200,000 files and 720 snapshots (ARGS="-web.keep DIR" reuses the history)
-	go test -timeout 0 -run '^$$' -bench Pages -benchtime 3s ./app/web -args $(ARGS)
-
-.PHONY: bench-s3
-bench-s3: ## the S3 endpoint against rclone serve s3 over crypt, both over MinIO
-	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'
-	go run ./test/bench/s3 $(ARGS)
-
-.PHONY: bench-daemon
-bench-daemon: ## the cost of cofferd with a million files, and the latency from save to backup while other files are busy (ARGS="-scale 0.05" for a quick run)
-	go run ./test/bench/daemon $(ARGS)
-
-.PHONY: bench-memory
-bench-memory: ## the memory use of the service, a restore and recover.html with two targets of 1 TB in small packs; needs Node.js (ARGS="-terabytes 0.5 -parts restore" for a quick run)
-	go run ./test/bench/memory $(ARGS)
-
-.PHONY: bench-phone
-bench-phone: ## the memory use of an app's backup of 2 GB, the upload for 100 new messages, and the cost of 60 nights (ARGS="-phone.scale 0.1")
-	@.ci/need sqlite3
-	go test -timeout 0 -run '^$$' -bench Phone -benchtime 1x ./appbackup -args $(ARGS)
-	go test -count=1 -timeout 0 -v -run '^TestNightsStayCheap$$' ./appbackup -args -phone.nights $(ARGS)
-
-.PHONY: bench-vault
-bench-vault: ## recoveries, guesses, an app with 100,000 users, 200,000 abandoned accounts, and a start with a million accounts (ARGS="-users 5000")
-	@.ci/need softhsm2
-	go run ./test/bench/vault $(ARGS)
-	go test -count=1 -tags exhaustive,pebblegozstd -timeout 20m -v -run TestManyAccounts ./vault/internal/ledger
-
-##@ Packaging and documentation
-
-.PHONY: restore
-restore: ## build the recovery page and the restore program for disks into bin/restore/; tries to download the HEIC decoder once
-	LIBHEIF=$(or $(LIBHEIF),optional) VERSION=development ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) \
-	  packaging/restore.sh $(BIN)/restore $$(go env GOOS)/$$(go env GOARCH)
-
-PACKAGING := $(TOOLS)/cyclonedx-gomod $(TOOLS)/image $(TOOLS)/nfpm
-# Packages contain a checksum of cyclonedx-gomod, so its build must give the same bytes on every machine.
-$(PACKAGING): export GOFLAGS = -trimpath -buildvcs=false
-$(PACKAGING): export CGO_ENABLED = 0
-
-.PHONY: packages
-packages: $(PACKAGING) ## build deb and rpm packages of coffer and coffer-vault for this machine into dist/
-	FORMATS="deb rpm" packaging/build.sh dist
-
-# This target and the next download Debian's libraries again, so that the vault's image has their latest security fixes.
-.PHONY: images
-images: HOST_ARCH = $(shell go env GOHOSTARCH)
-images: ARCH = $(HOST_ARCH)
-images: $(TOOLS)/cyclonedx-gomod $(TOOLS)/image ## build the container images of coffer and coffer-vault into dist/ (ARCH=arm64)
-	@.ci/need debian-archive-keyring $(if $(filter-out $(HOST_ARCH),$(ARCH)),$(ARM_PACKAGES))
-	rm -rf .cache/libraries/$(ARCH)
-	GOARCH=$(ARCH) FORMATS=image RESTORE=linux/$(ARCH) LIBHEIF=no packaging/build.sh dist
-
-# A release and its tools are built with exactly the compiler that go.mod specifies.
-.PHONY: release
-release: export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
-release: ## build packages, archives and images for all platforms into dist/ (KEY=FILE signs them with an SSH key)
-	@.ci/need $(RELEASE_PACKAGES)
-	$(MAKE) --no-print-directory --always-make $(PACKAGING)
-	rm -rf .cache/libraries
-	packaging/release.sh dist $(KEY)
-
-# A separate host name keeps the sample backups from being attributed to a computer that runs the tests.
-.PHONY: stored-target
-stored-target: STORED = $(CURDIR)/testdata/releases/$(or $(VERSION),$(error specify the release: VERSION=1.2.3))
-stored-target: need-reader $(TOOLS)/minio ## write testdata/releases/VERSION, once per release; needs root (VERSION=1.2.3)
-	@test ! -e $(STORED) || { echo "$(STORED) already exists and must never change." >&2; exit 1; }
-	unshare --uts sh -c 'hostname stored-release && exec "$$@"' sh \
-	  go test -count=1 $(TEST_FLAGS) -tags exhaustive,pebblegozstd -run '^TestStoreRelease$$' ./test/e2e -args -store-in=$(STORED)
-
-.PHONY: pictures
-pictures: need-full ## save screenshots of the web UI and the wizard in .cache/pictures: wide and narrow, light and dark
-	mkdir -p .cache/pictures
-	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
-		-run 'TestBrowser$$|TestOverviewDuringAttack|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./app/web
-
-.PHONY: recording
-recording: need-demo ## record docs/images/recovery.svg from a real session
-	go test -count=1 -timeout 1h -run '^TestRecording$$' ./test/e2e -args -picture=$(CURDIR)/docs/images/recovery.svg
-
-# A benchmark that misses a goal still has its results, and tools/chart.sh fails if one is missing.
-.PHONY: chart
-chart: $(TOOLS)/minio $(TOOLS)/rclone $(TOOLS)/restic ## measure backups and the S3 endpoint on an idle machine, and draw docs/images/performance.svg
-	@.ci/need gnuplot-nox sqlite3
-	-go run ./test/bench/backup -tmp /dev/shm -work large,small,cloud $(ARGS) | tee .cache/bench.txt
-	-go run ./test/bench/s3 $(ARGS) | tee -a .cache/bench.txt
-	tools/chart.sh <.cache/bench.txt >.cache/performance.svg
-	mv .cache/performance.svg docs/images/
-
-.PHONY: clean
-clean: ## remove bin/ and dist/
-	rm -rf $(BIN) dist
-
-##@ Dependencies
-
-.PHONY: need-demo need-test need-reader need-full
-need-demo:
-	@.ci/need $(DEMO_PACKAGES)
-need-test:
-	@.ci/need $(TEST_PACKAGES)
-need-reader:
-	@.ci/need $(TEST_PACKAGES) $(READER_PACKAGES)
-need-full: tools $(TOOLS)/weed $(TOOLS)/garage .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
-	@.ci/need $(TEST_PACKAGES) $(FULL_PACKAGES)
-	@packaging/libraries.sh
-
-.PHONY: tools
-tools: $(addprefix $(TOOLS)/,gotestsum mc minio rclone restic s5cmd) $(PACKAGING) ## download or build MinIO, mc, restic and the other tools that the tests use
-
-# Most tools take minutes to build, so they come from conda-forge if it has them and micromamba is installed.
-MICROMAMBA := $(shell command -v micromamba)
-
-# $(call from-conda-forge,PACKAGE) installs the program $@ from that package.
-define from-conda-forge
-	rm -rf $@.conda
-	micromamba create -q -y -p $(CURDIR)/$@.conda -c conda-forge $(1)
-	install $@.conda/bin/$(notdir $@) $@
-	rm -r $@.conda
-endef
-
-# Nobody debugs the tools, and debug information makes their build slower. The standard library keeps its usual flags
-# so that it is compiled only once.
-TOOL_FLAGS := -gcflags=all=-dwarf=false -gcflags=std= -ldflags='-s -w'
-
-ifdef MICROMAMBA
-$(TOOLS)/mc: PKG = minio-client=2025.08.13.08.35.41
-$(TOOLS)/minio: PKG = minio-server=2025.01.20.14.49.07
-$(TOOLS)/s5cmd: PKG = s5cmd=2.3.0
-$(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/s5cmd:
-	$(call from-conda-forge,$(PKG))
-else
-# The go.mod files in tools/ pin the versions. restic and rclone have their own because MinIO needs older libraries.
-$(TOOLS)/mc: PKG = github.com/minio/mc
-$(TOOLS)/minio: PKG = github.com/minio/minio
-$(TOOLS)/s5cmd: PKG = github.com/peak/s5cmd/v2
-$(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/s5cmd: tools/go.mod
-	@echo "tools: building $(notdir $@) (once; up to five minutes)"
-	@$(COMPILER) -C tools build $(TOOL_FLAGS) -o $(CURDIR)/$@ $(PKG)
-endif
-
-# conda-forge's restic is a release behind, whereas the import and the benchmarks must be tested with the current one.
-$(TOOLS)/restic: tools/restic/go.mod
-	@echo "tools: building restic (once; a minute)"
-	@$(COMPILER) -C tools/restic build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/restic/restic/cmd/restic
-
-$(TOOLS)/nfpm: PKG = github.com/goreleaser/nfpm/v2/cmd/nfpm
-$(TOOLS)/cyclonedx-gomod: PKG = github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod
-$(TOOLS)/nfpm $(TOOLS)/cyclonedx-gomod: tools/packaging/go.mod
-	@echo "tools: building $(notdir $@) (once; a minute)"
-	@$(COMPILER) -C tools/packaging build -o $(CURDIR)/$@ $(PKG)
-
-$(TOOLS)/image: tools/image/go.mod tools/image/main.go
-	@$(COMPILER) -C tools/image build -o $(CURDIR)/$@ .
-
-# "go install" ignores the toolchain in go.mod, and golangci-lint cannot check code that is newer than its own compiler.
-INSTALL_TOOL = GOBIN=$(CURDIR)/$(TOOLS) GOTOOLCHAIN=$$(go env GOVERSION) $(COMPILER) install
-
-$(TOOLS)/gotestsum:
-	@$(INSTALL_TOOL) gotest.tools/gotestsum@v1.13.0
-
-GOLANGCI_VERSION := 2.12.2
-
-$(TOOLS)/golangci-lint:
-ifdef MICROMAMBA
-	$(call from-conda-forge,golangci-lint=$(GOLANGCI_VERSION))
-else
-	@echo "tools: building golangci-lint (once; a few minutes)"
-	@$(INSTALL_TOOL) github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION)
-endif
-
-# The tests use a current rclone as well as Debian's old one.
-$(TOOLS)/rclone: tools/rclone/go.mod
-ifdef MICROMAMBA
-	$(call from-conda-forge,rclone)
-else
-	@echo "tools: building rclone (once; a few minutes)"
-	@$(COMPILER) -C tools/rclone build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/rclone/rclone
-endif
-
-# SeaweedFS, the second S3 server of the slow tests.
-$(TOOLS)/weed:
-	$(if $(MICROMAMBA),,$(error SeaweedFS comes from conda-forge because Debian does not have it: install micromamba))
-	$(call from-conda-forge,seaweedfs=4.18)
-
-$(TOOLS)/garage:
-	$(if $(MICROMAMBA),,$(error Garage comes from conda-forge because Debian does not have it: install micromamba))
-	$(call from-conda-forge,garage=2.2.0)
-
-.cache/mysql/bin/mysqld:
-	$(if $(MICROMAMBA),,$(error MySQL 8 comes from conda-forge because Debian has only MariaDB: install micromamba))
-	rm -rf .cache/mysql
-	micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
-
-# The AWS SDK for JavaScript and the Kotlin compiler, which need Node.js 20 or newer with npm.
-.cache/%/node_modules/.package-lock.json: tools/%/package.json tools/%/package-lock.json
-	mkdir -p .cache/$*
-	cp $^ .cache/$*
-	cd .cache/$* && npm ci --ignore-scripts --no-audit --no-fund
-
-.cache/guest/root.img: test/kernel/build.sh
-	@.ci/need cpio e2fsprogs kmod qemu-system-x86
-	test/kernel/build.sh .cache/guest
-
-# A fresh Debian root file system, in which a test installs coffer's packages.
-.cache/debian.tar:
-	@.ci/need debootstrap
-	rm -rf .cache/debian
-	debootstrap --variant=minbase bookworm .cache/debian
-	tar -C .cache/debian -cf $@.new . && mv $@.new $@
-	rm -r .cache/debian
+include tools/more.mk tools/dependencies.mk
