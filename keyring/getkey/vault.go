@@ -239,8 +239,12 @@ func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
 // explainTry converts the error from a password attempt into the message to show with the next prompt. It returns nil
 // if err is nil or prompting again cannot help.
 func explainTry(err error) error {
-	// The same password counts only once in this recovery. In a new one, it would count again.
-	if _, offline := errors.AsType[*client.QuorumError](err); offline {
+	if offline, ok := errors.AsType[*client.QuorumError](err); ok {
+		if !offline.GuessSent {
+			return errhint.With(err, "Enter the password again when more servers work.")
+		}
+
+		// The same password counts only once in this recovery. In a new one, it would count again.
 		return errhint.With(err, "Leave this program open and enter the same password here later. "+
 			"Restarting it may cost a try.")
 	}

@@ -103,14 +103,19 @@ func (a *accountState) record() *protocol.Record {
 	return nil
 }
 
-// serversWithRecord returns how many servers have reported the newest record.
-func (a *accountState) serversWithRecord() (n int) {
-	for _, state := range a.states {
-		if state.Numbers[protocol.KindRecord] == a.number(protocol.KindRecord) {
-			n++
+// isOn reports whether a server has reported the newest record.
+func (a *accountState) isOn(server protocol.ServerID) bool {
+	return a.states[server].Numbers[protocol.KindRecord] == a.number(protocol.KindRecord)
+}
+
+// latestGuess returns the last counted guess at the newest record, or nil.
+func (a *accountState) latestGuess() *protocol.Guess {
+	for _, g := range slices.Backward(a.Guesses) {
+		if g.Scope == a.numbers().Scope() {
+			return &g
 		}
 	}
-	return n
+	return nil
 }
 
 // missingFrom returns a request that brings a server's copy of the account up to date, given the state that the server
@@ -272,8 +277,6 @@ func (s *session) upToDate() []server {
 // share in the record, an up-to-date copy of it, and the matching server key.
 func (s *session) working(record *protocol.Record) []server {
 	return slices.DeleteFunc(s.servers(), func(o server) bool {
-		state := s.account.states[o.ID]
-		hasRecord := state.Numbers[protocol.KindRecord] == s.account.number(protocol.KindRecord)
-		return !record.HasShare(o.ID) || !hasRecord || !state.HasKey
+		return !record.HasShare(o.ID) || !s.account.isOn(o.ID) || !s.account.states[o.ID].HasKey
 	})
 }

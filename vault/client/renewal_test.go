@@ -14,16 +14,19 @@ import (
 	"coffer/vault/protocol"
 )
 
+// hideServers makes a server seem not to know the friends' servers, which excludes it from renewals.
+func hideServers(r *protocol.GossipResponse) {
+	r.Items = slices.DeleteFunc(r.Items, func(i protocol.Item) bool { return i.Server != nil })
+}
+
 // Ben's server first seems not to have stored the current servers, and then not to know them.
 func TestRenewalNeedsStoredServers(t *testing.T) {
 	w := worldtest.New(t, 3)
 	ben := w.Servers[1]
 	w.Servers[2].LoseKeys()
 	for name, change := range map[string]func(*protocol.GossipResponse){
-		"a full disk": func(r *protocol.GossipResponse) { r.Status.Full = true },
-		"unknown servers": func(r *protocol.GossipResponse) {
-			r.Items = slices.DeleteFunc(r.Items, func(i protocol.Item) bool { return i.Server != nil })
-		},
+		"a full disk":     func(r *protocol.GossipResponse) { r.Status.Full = true },
+		"unknown servers": hideServers,
 	} {
 		testvault.Forge(ben, protocol.PathGossip, change)
 		p := w.Check(w.Anna).Password
@@ -128,7 +131,7 @@ func TestUrgentRenewalNeedsConsent(t *testing.T) {
 
 	before := w.Account(anna, w.Card)
 	countGuesses(w, w.Card, protocol.GuessBudget-1)
-	testvault.Forge(ben, protocol.PathGossip, func(r *protocol.GossipResponse) { r.Status.Full = true })
+	testvault.Forge(ben, protocol.PathGossip, hideServers)
 
 	r := w.Find(w.Card)
 	got, err := w.Try(r, "right")
@@ -188,7 +191,7 @@ func TestShrinkingReportsBothRisks(t *testing.T) {
 func TestUnreachedServerIsNoSpare(t *testing.T) {
 	w := worldtest.New(t, 3)
 	for i, want := range []int{2, 2, 0} {
-		testvault.Forge(w.Servers[i], protocol.PathGossip, func(r *protocol.GossipResponse) { r.Status.NoInbound = true })
+		report(w.Servers[i], unreached)
 		if p := w.Check(w.Anna).Password; p.Working != want {
 			t.Errorf("with %d such servers: %+v", i+1, p)
 		}

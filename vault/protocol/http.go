@@ -17,6 +17,9 @@ import (
 // message, item or part requires a path with the next version.
 const Version = 3
 
+// QuorumVersion is the first [Version] in which a server answers a guess only after a quorum has counted it.
+const QuorumVersion = 3
+
 // The paths of a server. Each takes one encoded message by POST and answers with one, or with a [Refusal] and the
 // status 409 (Conflict).
 const (
