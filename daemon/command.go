@@ -42,7 +42,7 @@ func (f *folder) runBefore(ctx context.Context) (finish func(), err error) {
 		// Persist the After command first, so that it still runs on restart if the service is killed.
 		f.daemon.state.update(func(c *stateFile) { c.PendingCommands[f.config.Name] = pendingCommand{f.config.After, f.config.User} })
 		if f.config.Before != "" {
-			err = f.daemon.config.shell(ctx, f.config.User, f.config.Before)
+			err = f.daemon.config.shell(ctx, f.daemon.Machine().Settings.StateDir, f.config.User, f.config.Before)
 		}
 
 		// Before may have partly succeeded, so run After anyway.
@@ -82,7 +82,7 @@ type pendingCommand struct {
 // success. Either way, the command is no longer recorded as pending.
 func (d *Daemon) runAfterCommand(folder string, o pendingCommand) (failure string) {
 	if o.After != "" {
-		if err := d.config.shell(context.WithoutCancel(d.ctx), o.User, o.After); err != nil {
+		if err := d.config.shell(context.WithoutCancel(d.ctx), d.Machine().Settings.StateDir, o.User, o.After); err != nil {
 			d.log.Error("the command after the backup failed", zap.String("folder", folder), zap.Error(err))
 			failure = truncateError(err)
 		}

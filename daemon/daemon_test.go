@@ -548,7 +548,7 @@ func TestDiskBeforeBackup(t *testing.T) {
 		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			b.disks.plugged = []disk.Disk{usbDisk}
-			c.shell = func(context.Context, string, string) error { time.Sleep(time.Minute); return nil }
+			c.shell = func(context.Context, string, string, string) error { time.Sleep(time.Minute); return nil }
 		}, testFolder("docs"))
 		time.Sleep(30 * time.Second)
 		if st := b.Status().Targets[1]; st.SafeToRemove || !st.Busy || len(b.usb.runs()) > 0 {
@@ -653,7 +653,7 @@ func TestCommandsOnce(t *testing.T) {
 			b := startFixture(t, state, func(b fixture, c *setup) {
 				bothTargets(b, c)
 				b.disks.plugged = []disk.Disk{usbDisk}
-				c.shell = func(context.Context, string, string) error { ran.Add(1); return nil }
+				c.shell = func(context.Context, string, string, string) error { ran.Add(1); return nil }
 			}, wiki)
 			time.Sleep(24 * time.Hour)
 			b.stop()
@@ -670,7 +670,7 @@ func TestProblemsHideCommands(t *testing.T) {
 		wiki := testFolder("wiki")
 		wiki.Before = "stop -pcanary"
 		wiki.After = "start -pcanary"
-		fail := func(context.Context, string, string) error { return errors.New("exit status 1") }
+		fail := func(context.Context, string, string, string) error { return errors.New("exit status 1") }
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.shell = fail }, wiki)
 		time.Sleep(2 * time.Hour)
 
@@ -704,7 +704,7 @@ func TestCommandsAcrossReload(t *testing.T) {
 			c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "bucket"})
 			c.stores["usb"] = new(slowToStop)
 			b.home.takes["wiki"] = time.Minute
-			c.shell = func(_ context.Context, _, command string) error {
+			c.shell = func(_ context.Context, _, _, command string) error {
 				ran.mu.Lock()
 				defer ran.mu.Unlock()
 				ran.all = append(ran.all, command)
@@ -1339,7 +1339,7 @@ func TestFailedPendingCommandIsProblem(t *testing.T) {
 		}
 		docs := testFolder("docs")
 		docs.After = "next"
-		shell := func(_ context.Context, _, command string) error {
+		shell := func(_ context.Context, _, _, command string) error {
 			if command == "owed" {
 				return errors.New("the server does not start")
 			}
@@ -1369,7 +1369,7 @@ func TestStopWaitsForPendingCommand(t *testing.T) {
 			t.Fatal(err)
 		}
 		finished := false
-		shell := func(ctx context.Context, _, _ string) error {
+		shell := func(ctx context.Context, _, _, _ string) error {
 			time.Sleep(time.Minute)
 			finished = ctx.Err() == nil
 			return ctx.Err()
@@ -1390,7 +1390,7 @@ func TestUnapprovedCommandsDoNotRun(t *testing.T) {
 		docs.After = "after"
 		docs.Unapproved = true
 		f := startFixture(t, t.TempDir(), func(_ fixture, c *setup) {
-			c.shell = func(_ context.Context, _, command string) error {
+			c.shell = func(_ context.Context, _, _, command string) error {
 				t.Errorf("%q ran", command)
 				return nil
 			}

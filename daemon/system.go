@@ -40,7 +40,7 @@ type system struct {
 	eject      func(ctx context.Context, uuid string) error
 	missing    func(path string) bool
 	holdReason func(context.Context, config.Power) string
-	shell      func(ctx context.Context, user, line string) error
+	shell      func(ctx context.Context, stateDir, user, line string) error
 	notify     func(*notify.Notifier, context.Context, *config.Settings, notify.Notice)
 	ping       func(n *notify.Notifier, ctx context.Context, m notify.Monitor, failed bool)
 }
@@ -65,7 +65,7 @@ var realSystem = system{
 	eject:      udisks.Eject,
 	missing:    missing,
 	holdReason: power.DeferReason,
-	shell:      apps.RunShell,
+	shell:      apps.RunHook,
 	notify:     (*notify.Notifier).Notify,
 	ping:       (*notify.Notifier).Ping,
 }

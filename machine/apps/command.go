@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
-	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -22,15 +21,8 @@ import (
 // stopTimeout is how long a command may still run after SIGTERM, before it is killed.
 const stopTimeout = 10 * time.Second
 
-// RunShell runs a configured command line in a shell as username ("" for the current user), with a timeout of one
-// hour. Errors omit the command line because it may contain a password.
-func RunShell(ctx context.Context, username, line string) error {
-	args := []string{"/bin/sh", "-c", line}
-	if runtime.GOOS == "windows" {
-		args = []string{"cmd.exe", "/c", line}
-	}
-	return run(ctx, username, args, nil, io.Discard)
-}
+// stderrLimit is how many bytes of a command's standard error its error includes.
+const stderrLimit = 1000
 
 // ErrNoOutput means that the command whose output is backed up has failed.
 var ErrNoOutput = errors.New("nothing was saved")
@@ -71,8 +63,9 @@ func runUnlimited(ctx context.Context, username string, args []string, in io.Rea
 	if err != nil {
 		return err
 	}
+	defer stopGroup(cmd)
 
-	stderr := tail{limit: 1000}
+	stderr := tail{limit: stderrLimit}
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Stderr = &stderr
@@ -85,21 +78,28 @@ func runUnlimited(ctx context.Context, username string, args []string, in io.Rea
 // prepare returns a command that is ready to run. If username is empty, the command runs as the current user. The
 // service runs the command in a separate systemd unit, because the sandbox of the service would restrict it.
 func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, error) {
-	if me, err := user.Current(); err == nil && me.Username == username {
-		username = ""
+	if underSystemd() {
+		return prepareUnit(ctx, username, args, "--pipe", "--wait")
 	}
 
-	// systemd sets this variable for the processes of a service.
-	if os.Getenv("INVOCATION_ID") != "" {
-		return prepareUnit(ctx, username, args)
+	if !isCurrentUser(username) {
+		// This process may have access keys in its environment.
+		return stoppable(ctx, asUser(username, args), []string{"PATH=" + os.Getenv("PATH")})
 	}
+	cmd, err := stoppable(ctx, args, nil)
+	if err != nil {
+		return nil, err
+	}
+	newGroup(cmd)
+	return cmd, nil
+}
 
-	var env []string // nil: that of this process
-	if username != "" {
-		args = asUser(username, args)
-		env = []string{"PATH=" + os.Getenv("PATH")} // this process may have access keys in its environment
-	}
-	return stoppable(ctx, args, env)
+// underSystemd reports whether this process belongs to a service, for which systemd sets the variable.
+func underSystemd() bool { return os.Getenv("INVOCATION_ID") != "" }
+
+func isCurrentUser(username string) bool {
+	me, err := user.Current()
+	return username == "" || (err == nil && me.Username == username)
 }
 
 // asUser returns the arguments with which root runs args as another user.
@@ -108,9 +108,9 @@ func asUser(username string, args []string) []string {
 	return append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
 }
 
-// prepareUnit returns a command that runs args as the given user in a transient systemd unit, using systemd-run.
-// Canceling ctx stops the unit and waits for it to exit.
-func prepareUnit(ctx context.Context, username string, args []string) (*exec.Cmd, error) {
+// prepareUnit returns a command that runs args as the given user in a transient systemd unit, using systemd-run with
+// the given options. Canceling ctx stops the unit and waits for it to exit.
+func prepareUnit(ctx context.Context, username string, args []string, options ...string) (*exec.Cmd, error) {
 	unit := "coffer-command-" + rand.Text()
 	manager := "--system"
 	if os.Geteuid() != 0 {
@@ -118,16 +118,19 @@ func prepareUnit(ctx context.Context, username string, args []string) (*exec.Cmd
 	}
 
 	wrapped := []string{
-		"systemd-run", manager, "--quiet", "--pipe", "--wait", "--collect", "--unit=" + unit,
+		"systemd-run", manager, "--quiet", "--collect", "--unit=" + unit,
 		"--property=TimeoutStopSec=" + stopTimeout.String(),
 
 		// The journal shows the description. Its default is the command line, which may contain a password.
 		"--description=Command from coffer's settings",
 	}
+	wrapped = append(wrapped, options...)
 
 	// System units get $HOME, where programs look for passwords, only if --uid is given.
-	if username != "" || os.Geteuid() == 0 {
-		wrapped = append(wrapped, "--uid="+cmp.Or(username, "0"))
+	if !isCurrentUser(username) {
+		wrapped = append(wrapped, "--uid="+username)
+	} else if os.Geteuid() == 0 {
+		wrapped = append(wrapped, "--uid=0")
 	}
 	wrapped = append(wrapped, "--", args[0])
 	for _, arg := range args[1:] {
@@ -150,7 +153,7 @@ func prepareUnit(ctx context.Context, username string, args []string) (*exec.Cmd
 }
 
 // stoppable returns a command that gets SIGTERM when ctx is done. If the command does not then exit within stopTimeout,
-// it is killed.
+// it is killed. A nil env stands for the environment of this process.
 func stoppable(ctx context.Context, args, env []string) (*exec.Cmd, error) {
 	path, err := exec.LookPath(args[0])
 	if err != nil {

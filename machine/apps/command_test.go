@@ -21,7 +21,7 @@ func TestCommandOfOtherUser(t *testing.T) {
 // The error of a command line does not repeat the line, which may contain a password.
 func TestErrorHidesLine(t *testing.T) {
 	t.Setenv("INVOCATION_ID", "")
-	err := RunShell(t.Context(), "", "echo canary && exit 3")
+	err := RunHook(t.Context(), t.TempDir(), "", "echo canary && exit 3")
 	if err == nil || err.Error() != "exit status 3" {
 		t.Errorf("got %v", err)
 	}

@@ -39,6 +39,27 @@ func TestUnits(t *testing.T) {
 		test "$(coffer restore /usr/lib/modules/test/module --to -)" = code`)
 	checkMetadata(b, b.Machine, "/srv/data/all", "root")
 	checkTargetFailsAlone(b)
+	checkHookProcesses(b.Machine, "/srv/shop", "--user alice")
+	checkHookProcesses(alice.Machine, "/home/alice/shop", "")
+}
+
+// checkHookProcesses has a service run hooks and a dump that start servers, of which only that of a successful hook may
+// survive. It works in the new folder dir, and passes flags to "coffer add".
+func checkHookProcesses(m *testuser.Machine, dir, flags string) {
+	m.Sh(`coffer pause; install -d -m 755 -o alice ` + dir + `; cd ` + dir + `; mkdir good bad; touch good/file bad/file
+		printf '%s\n' '#!/bin/sh' "setsid sh -c 'while echo out && echo error >&2; do sleep 0.1; done' \$1 &" >start; chmod 755 start
+		coffer add good ` + flags + ` --before true --after "$PWD/start $PWD/good-server"
+		coffer add bad ` + flags + ` --before "$PWD/start $PWD/bad-server >/dev/null 2>&1; echo \"no \$USER\" >&2; exit 7"
+		coffer add --as $PWD/dump ` + flags + ` -- sh -c "$PWD/start $PWD/dump-server >/dev/null 2>&1; echo dump"
+		coffer backup good $PWD/dump`)
+	wantSaid(m, "coffer backup "+dir+"/bad || true", "the command before the backup failed: exit status 7: no alice")
+
+	// The server must not depend on the service, nor keep the next hook from running.
+	m.Sh(`systemctl $([ $UID = 0 ] || echo --user) restart coffer; coffer backup ` + dir + `/good`)
+	if servers := m.Must("pgrep", "--list-full", "--full", dir+"/.*-server$"); strings.Count(servers, "good-server") < 2 ||
+		strings.Contains(servers, "bad-server") || strings.Contains(servers, "dump-server") {
+		m.T.Errorf("these servers are running:\n%s", servers)
+	}
 }
 
 // wantSaid runs a script, which must print all of want.
