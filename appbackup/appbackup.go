@@ -91,6 +91,7 @@ type Data interface {
 	Export(ctx context.Context, dir string) error
 
 	// Import installs the data in dir, a complete copy of what Export wrote, and may move files out of dir to do so.
+	// It replaces or merges the data that the app has, and must not prefer that data because it is newer.
 	// If it fails or the app is killed, the next Restore calls it again with a fresh copy.
 	Import(ctx context.Context, dir string) error
 }

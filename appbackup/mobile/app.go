@@ -18,6 +18,7 @@ type AppData interface {
 	// ExportTo writes a consistent copy into the empty folder dir.
 	ExportTo(dir string) error
 	// ImportFrom moves a restored copy from dir into place. It is called again if it fails or the app is killed.
+	// It replaces or merges the data that the app has, and must not prefer that data because it is newer.
 	ImportFrom(dir string) error
 }
 

@@ -328,6 +328,8 @@ func (b *Backup) RestoreFiles(task *Task, acceptDamage bool) error {
 
 // Resume turns the backup on again without a restore, after TurnOff and an unlock on the same phone. It fails with
 // "not-owner:" if the phone has to call Restore instead.
+//
+// Never call it if the app has discarded its data, as at a logout. Backups of the empty app would replace the earlier ones.
 func (b *Backup) Resume(task *Task) error {
 	return b.backup.Resume(task.context())
 }

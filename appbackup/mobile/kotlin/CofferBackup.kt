@@ -75,6 +75,8 @@ class CofferBackup(
 
     suspend fun move() = call { backup.move(it) }
     suspend fun turnOff() = call { backup.turnOff(it) }
+
+    /** Never call this if the app has discarded its data, as at a logout: backups of the empty app would replace the earlier ones. */
     suspend fun resume() = call { backup.resume(it) }
     suspend fun delete(id: String) = call { backup.delete(it, id) }
 }
