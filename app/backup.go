@@ -216,6 +216,8 @@ func (a *App) backupInProcess(
 			}
 			if errors.Is(err, disk.ErrNotMounted) {
 				err = fmt.Errorf("%s is not backed up to %q: %w", f.Name, name, t.UnpluggedError())
+			} else if errors.Is(err, upstream.ErrNoLogin) {
+				err = t.Explain(err)
 			}
 
 			result := BackupFolderResult{Folder: f.Name, Target: name, Took: time.Since(started), err: err}

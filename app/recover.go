@@ -91,13 +91,12 @@ func (a *App) Recover(ctx context.Context, f *RecoverOptions) (*RecoverResult, e
 // replaceMachine sets this machine up with the settings and files of the lost machine, s.chosen. It then starts the
 // backups, reports anything that could not be recovered, and says what to do if the lost machine was stolen.
 func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSearch) (*RecoverResult, error) {
-	used := s.Opened()
 	m, err := s.Replace(ctx, s.chosen)
 	if err != nil {
 		return nil, err
 	}
 	a.noteUnknownSettings(s.UnknownSettings)
-	if err := recordUsedPage(m, f, used); err != nil {
+	if err := recordUsedPage(m, f, m.Settings.Targets); err != nil {
 		return nil, err
 	}
 	if err := a.reviewCommands(ctx, m, f, s); err != nil {

@@ -477,9 +477,9 @@ func (a *App) completeSheet(ctx context.Context, m *machine.Machine, made *clien
 }
 
 // recordUsedPage notes that the user has a copy of the key or recovery card they just recovered with. This keeps
-// "coffer status" from asking them to print one. The slice lists the targets that the user supplied, or is nil if the
-// machine was already set up.
-func recordUsedPage(m *machine.Machine, f *RecoverOptions, found []config.Target) error {
+// "coffer status" from asking them to print one. The sheet is assumed to list the recovered targets, since the old machine
+// has asked for such a sheet. They are nil if this machine was already set up.
+func recordUsedPage(m *machine.Machine, f *RecoverOptions, recovered []config.Target) error {
 	dir := m.Settings.StateDir
 	switch {
 	case f.usedHeirs:
@@ -493,8 +493,8 @@ func recordUsedPage(m *machine.Machine, f *RecoverOptions, found []config.Target
 			page.Servers = nil // coffer keeps the addresses on a disk up to date
 		}
 		return sheet.RecordCard(dir, page)
-	case found == nil:
+	case recovered == nil:
 		return sheet.RecordKeyWithoutTargets(dir, m.Ring.Key())
 	}
-	return sheet.RecordKey(dir, sheet.KeyPage(m.Ring.Key(), found))
+	return sheet.RecordKey(dir, sheet.KeyPage(m.Ring.Key(), recovered))
 }

@@ -418,7 +418,7 @@ func TestRecoveryFromDiskAlone(t *testing.T) {
 		status int
 		want   string
 	}{
-		// Only the vault has the access key of the bucket, so this machine must add it again.
+		// Only the vault has the access key of the bucket. The owner has a sheet, which may well list the bucket.
 		{[]string{"--paper-key", paper}, cli.ExitIncomplete, ""},
 		{password, cli.ExitOK, sheetWarning(sheet.NoRemoteTarget)},
 		{append([]string{"--card", card}, password...), cli.ExitOK, ""},

@@ -405,10 +405,10 @@ func TestBackupsContainNoAccessKey(t *testing.T) {
 
 	next := clitest.NewUser(t)
 	out := next.Coffer(cli.ExitIncomplete, "recover", "--yes", "--target", disk, "--paper-key", key)
-	if !strings.Contains(out, `The access key of "pail" is not known`) || !strings.Contains(out, url) {
+	if !strings.Contains(out, `The access key of "pail" is not known`) || !strings.Contains(out, "coffer target edit pail") {
 		t.Errorf("the recovery does not report the bucket:\n%s", out)
 	}
-	next.Coffer(cli.ExitOK, "restore", next.Home, "--to", next.Path("all"))
+	next.WantIncomplete("access key", "restore", next.Home, "--to", next.Path("all"))
 	next.Check(filepath.WalkDir(next.Home, func(file string, _ fs.DirEntry, err error) error {
 		if data, _ := os.ReadFile(file); bytes.Contains(data, []byte(server.Secret)) { // directories have no data
 			t.Errorf("%s has the secret key", file)
@@ -424,6 +424,33 @@ func TestBackupsContainNoAccessKey(t *testing.T) {
 	if !slices.ContainsFunc(withKey.Settings().Targets, func(t config.Target) bool { return t.URL == url }) {
 		t.Error("the bucket is no target")
 	}
+}
+
+// The access key is often in a password file that is being restored, so the bucket must wait for it.
+func TestRecoveryKeepsBucketWithoutAccessKey(t *testing.T) {
+	need.Slow(t)
+	server := testminio.Start(t)
+	p, _, key := clitest.WithBucket(t, server, server, "pail")
+	disk := t.TempDir()
+	p.Coffer(cli.ExitOK, "target", "add", disk)
+	p.SaveLetter("dear")
+	p.Write("trip", "only in the bucket")
+	connect := clitest.MakeOffline(t, disk)
+	p.Coffer(cli.ExitTemporary, "backup")
+	connect()
+
+	next := clitest.NewUser(t)
+	const enterKey = "coffer target edit pail"
+	next.WantIncomplete(enterKey, "recover", "--yes", "--target", disk, "--paper-key", key)
+	next.WantNoFile("trip")
+	next.WantSheetStatus("")
+	next.WantOutput(enterKey, cli.ExitTemporary, "backup")
+	next.WantOutput(enterKey, cli.ExitFailed, "status")
+
+	next.ExtraEnv = server.Env()
+	next.Coffer(cli.ExitOK, "target", "edit", "pail")
+	next.RunHint(next.Coffer(cli.ExitOK, "backup"))
+	next.WantFile("trip", "only in the bucket")
 }
 
 // The attacker can still write to the second target, and deletes the backups with the new key there.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -30,12 +31,13 @@ func (m *Machine) SyncMetadata(ctx context.Context) error {
 	}
 
 	// An unreadable access key does not stop the update. Its target is still listed, and the error is returned at the
-	// end.
+	// end, unless the key has not been entered yet, as after a recovery. The status reports that for the target.
 	var targets []keyring.MetadataTarget
 	var accessKeyErr error
 	for _, t := range m.Settings.Targets {
 		entry, err := metadataTarget(t)
-		if err != nil {
+		entry.AskForKey = err != nil
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			accessKeyErr = errors.Join(accessKeyErr, fmt.Errorf("reading the access key of %q: %w", t.Name, err))
 		}
 		targets = append(targets, entry)
@@ -102,6 +104,9 @@ func (m *Machine) stripAccessKeys(
 	unversioned = make(map[string]bool)
 	for i := range entries {
 		e := &entries[i]
+		if e.AskForKey {
+			continue // this machine has no key, so the vault keeps the one that it has
+		}
 		if !dangerous[e.AccessKey] && !unknown[e.AccessKey] {
 			unversioned[e.URL] = e.URL != ""
 			continue

@@ -49,3 +49,13 @@ func TestNoMetadataForRetiringKey(t *testing.T) {
 		t.Errorf("the vault was used: %v", err)
 	}
 }
+
+// A machine that has not been given a bucket's access key leaves the one in the vault alone.
+func TestMissingAccessKeyReplacesNothing(t *testing.T) {
+	const url = "https://s3.example.org/anna"
+	m := &Machine{Settings: &config.Settings{Targets: []config.Target{{URL: url}}}}
+	versioned, unversioned := m.stripAccessKeys(t.Context(), []keyring.MetadataTarget{{URL: url, AskForKey: true}})
+	if versioned[url] || unversioned[url] {
+		t.Errorf("the entry may be replaced: %v, %v", versioned, unversioned)
+	}
+}

@@ -199,7 +199,7 @@ func TestRefusedKey(t *testing.T) {
 	u.answerWith(server.Endpoint+"/refused-key", server.Access, server.Secret)
 	u.checkText("There is no bucket", "first create the bucket at your provider")
 	u.answerWith(server.Bucket(t, "refused-key"), server.Access, server.Secret)
-	u.checkText("it does not list your online storage")
+	u.checkText("it must list your online storage")
 	u.answerWith("print")
 	u.printSheet()
 	u.checkText(`<h1>Backups now also go to "`)

@@ -59,10 +59,11 @@ type Catalog struct {
 
 	query          Query
 	openedAt       time.Time
-	listings       []*Listing      // one for each target that has backups of the machine, beginning with Primary
-	cachedListings []*Listing      // the same for the targets in OfflineUnlisted, from the cache
-	offline        []offlineTarget // all offline targets
-	listErrors     []error         // one for each target with damaged or missing snapshots
+	listings       []*Listing       // one for each target that has backups of the machine, beginning with Primary
+	cachedListings []*Listing       // the same for the targets in OfflineUnlisted, from the cache
+	offline        []offlineTarget  // all offline targets
+	listErrors     []error          // one for each target with damaged or missing snapshots
+	offlineErrors  map[string]error // why each target in OfflineUnlisted was not listed
 }
 
 // Query selects backups. The zero value selects the backups of this machine at all targets.
@@ -103,7 +104,7 @@ func Open(ctx context.Context, m *machine.Machine, q Query) (*Catalog, error) {
 		slices.SortFunc(untrusted, snapshot.OldestFirst)
 	}
 
-	cat := &Catalog{Machine: m, Untrusted: untrusted, query: q, openedAt: start}
+	cat := &Catalog{Machine: m, Untrusted: untrusted, query: q, openedAt: start, offlineErrors: make(map[string]error)}
 	for i, l := range found {
 		if err := cat.add(targets[i], l, errs[i]); err != nil {
 			return nil, err
@@ -142,6 +143,7 @@ func (cat *Catalog) add(t *machine.Target, found *Listing, err error) error {
 		cat.listErrors = append(cat.listErrors, err)
 	case !errors.Is(err, ErrNoBackups) && !errors.Is(err, snapshot.ErrNoSnapshot):
 		cat.OfflineUnlisted = append(cat.OfflineUnlisted, t.Name)
+		cat.offlineErrors[t.Name] = t.Explain(err)
 	}
 	return nil
 }

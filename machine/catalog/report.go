@@ -14,8 +14,10 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/upstream"
+	"coffer/upstream/s3"
 )
 
 // This file finds out what the result of a restore lacks, and what the user can do about it. findings.go and damage.go
@@ -95,11 +97,26 @@ func (cat *Catalog) hiddenSnapshotGaps(s *snapshot.Snapshot, o RestoreOptions) [
 	// or s is from an earlier machine, and this machine has never listed the target.
 	inherited := !cat.listingOf(s).Repo(s).HasOwnID(s)
 	for _, t := range cat.offline {
-		if t.hasUncachedAfter(s) || (inherited && !t.listed) {
+		if !t.hasUncachedAfter(s) && (!inherited || t.listed) {
+			continue
+		}
+		if err := cat.offlineErrors[t.name]; errors.Is(err, upstream.ErrNoLogin) {
+			gaps = append(gaps, LoginGap(t.name, err))
+		} else {
 			gaps = append(gaps, cat.withHint(choose.Offline(t.name), o))
 		}
 	}
 	return gaps
+}
+
+// LoginGap warns that the named target may have newer backups. err is the [upstream.ErrNoLogin] that prevented its listing.
+func LoginGap(target string, err error) report.Gap {
+	gap := report.Gap{Kind: report.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: errhint.Of(err)}
+	if errors.Is(err, s3.ErrNoAccessKey) {
+		gap.Kind = report.NoAccessKey
+		gap.Text = fmt.Sprintf("The access key of %q is not known, and it may have newer backups.", target)
+	}
+	return gap
 }
 
 var checkHint = advice.Do("See what is damaged", action.Check)

@@ -15,7 +15,6 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
-	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -315,7 +314,8 @@ func listingGap(name string, err error, hint advice.Hint) report.Gap {
 	gap := report.Gap{Kind: report.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
 	switch {
 	case errors.Is(err, upstream.ErrNoLogin):
-		gap.Hint = errhint.Of(err).Then(hint)
+		gap = catalog.LoginGap(name, err)
+		gap.Hint = gap.Hint.Then(hint)
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		gap.Text = fmt.Sprintf("%q is offline and may have newer backups.", name)
 	case errors.Is(err, report.ErrVersion):

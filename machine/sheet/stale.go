@@ -43,7 +43,7 @@ const (
 	NewKey         Reason = "it must show your current key"
 	NewCard        Reason = "your password needs your current card"
 	Moved          Reason = "your backups have moved"
-	NoRemoteTarget Reason = "it does not list your online storage"
+	NoRemoteTarget Reason = "it must list your online storage"
 	FewFriends     Reason = "it lists too few of your friends"
 	ServersOffline Reason = "no server responds at its addresses"
 )

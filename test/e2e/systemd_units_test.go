@@ -50,12 +50,14 @@ func checkHookProcesses(m *testuser.Machine, dir, flags string) {
 		printf '%s\n' '#!/bin/sh' "setsid sh -c 'while echo out && echo error >&2; do sleep 0.1; done' \$1 &" >start; chmod 755 start
 		coffer add good ` + flags + ` --before true --after "$PWD/start $PWD/good-server"
 		coffer add bad ` + flags + ` --before "$PWD/start $PWD/bad-server >/dev/null 2>&1; echo \"no \$USER\" >&2; exit 7"
-		coffer add --as $PWD/dump ` + flags + ` -- sh -c "$PWD/start $PWD/dump-server >/dev/null 2>&1; echo dump"
+		coffer add --as $PWD/dump ` + flags + ` -- sh -c "[ -z \$INVOCATION_ID ] || $PWD/start $PWD/dump-server >/dev/null 2>&1; echo dump"
 		coffer backup good $PWD/dump`)
-	wantSaid(m, "coffer backup "+dir+"/bad || true", "the command before the backup failed: exit status 7: no alice")
+	wantSaid(m, "coffer backup "+dir+"/bad || true", "before the backup failed: exit status 7: no alice")
 
-	// The server must not depend on the service, nor keep the next hook from running.
-	m.Sh(`systemctl $([ $UID = 0 ] || echo --user) restart coffer; coffer backup ` + dir + `/good`)
+	// The server must not depend on the service, nor keep the next hook from running. Only units with a server remain.
+	wantSaid(m, `manager=$([ $UID = 0 ] || echo --user)
+		systemctl $manager restart coffer; coffer backup `+dir+`/good
+		echo $(systemctl $manager list-units --all --no-legend 'coffer-command-*' | wc -l) units`, "\n2 units")
 	if servers := m.Must("pgrep", "--list-full", "--full", dir+"/.*-server$"); strings.Count(servers, "good-server") < 2 ||
 		strings.Contains(servers, "bad-server") || strings.Contains(servers, "dump-server") {
 		m.T.Errorf("these servers are running:\n%s", servers)
