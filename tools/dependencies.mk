@@ -21,10 +21,11 @@ MICROMAMBA := $(shell command -v micromamba)
 
 # $(call from-conda-forge,PACKAGE) installs the program $@ from that package.
 define from-conda-forge
-	rm -rf $@.conda
-	micromamba create -q -y -p $(CURDIR)/$@.conda -c conda-forge $(1)
-	install $@.conda/bin/$(notdir $@) $@
-	rm -r $@.conda
+	@rm -rf $@.conda
+	@tools/quietly.sh "tools: downloading $(notdir $@) from conda-forge (once)" \
+	  micromamba create -q -y -p $(CURDIR)/$@.conda -c conda-forge $(1)
+	@install $@.conda/bin/$(notdir $@) $@
+	@rm -r $@.conda
 endef
 
 # Nobody debugs the tools, and debug information makes their build slower. The standard library keeps its usual flags
@@ -43,8 +44,8 @@ $(TOOLS)/mc: PKG = github.com/minio/mc
 $(TOOLS)/minio: PKG = github.com/minio/minio
 $(TOOLS)/s5cmd: PKG = github.com/peak/s5cmd/v2
 $(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/s5cmd: tools/go.mod
-	@echo "tools: building $(notdir $@) (once; up to five minutes)"
-	@$(COMPILER) -C tools build $(TOOL_FLAGS) -o $(CURDIR)/$@ $(PKG)
+	@tools/quietly.sh "tools: building $(notdir $@) (once; up to three minutes)" \
+	  env $(COMPILER) -C tools build $(TOOL_FLAGS) -o $(CURDIR)/$@ $(PKG)
 endif
 
 # conda-forge's restic is a release behind, whereas the import and the benchmarks must be tested with the current one.
@@ -65,7 +66,7 @@ $(TOOLS)/image: tools/image/go.mod tools/image/main.go
 INSTALL_TOOL = GOBIN=$(CURDIR)/$(TOOLS) GOTOOLCHAIN=$$(go env GOVERSION) $(COMPILER) install
 
 $(TOOLS)/gotestsum:
-	@$(INSTALL_TOOL) gotest.tools/gotestsum@v1.13.0
+	@tools/quietly.sh "tools: building gotestsum (once)" env $(INSTALL_TOOL) gotest.tools/gotestsum@v1.13.0
 
 GOLANGCI_VERSION := 2.12.2
 
