@@ -9,7 +9,7 @@ BIN   := bin
 TOOLS := .cache/bin
 
 # Debian packages that the targets need besides Go and gcc
-DEMO_PACKAGES := softhsm2
+DEMO_PACKAGES := rclone softhsm2
 TEST_PACKAGES := softhsm2 acl attr bindfs btrfs-progs busybox-static curl dbus-daemon e2fsprogs exfat-fuse exfatprogs \
   fuse3 iproute2 libnss3-tools mandoc mergerfs openssh-client openssh-server openssl poppler-utils procps python3 \
   rclone sqlite3 strace swtpm zbar-tools
@@ -49,21 +49,15 @@ GOTESTSUM := $(TOOLS)/gotestsum --format pkgname --format-hide-empty-pkg --hide-
 ##@ Try it
 
 .PHONY: demo
-demo: DEMO_BIN := .cache/test/short
-demo: $(if $(FOLDER),,need-demo) ## back up, lose the laptop and recover by password; or FOLDER=DIR for your own files
-	@echo "demo: compiling coffer. The first time, Go downloads and compiles the libraries, which takes a few minutes."
-	@$(COMPILER) build -buildvcs=false -ldflags '-s -w' -o $(DEMO_BIN)/ ./cmd/coffer $(if $(FOLDER),,./cmd/coffer-vault)
-	@ln -sf coffer $(DEMO_BIN)/cofferd
+demo: DEMO_BIN := $(CURDIR)/.cache/demo
+demo: $(if $(FOLDER),,need-demo $(TOOLS)/minio) ## show the whole system at work (KEEP=1 leaves it running; FOLDER=DIR backs up your files)
+	@tools/quietly.sh "demo: compiling coffer, which takes a few minutes the first time" \
+	  env $(COMPILER) build -buildvcs=false -ldflags '-s -w' -o "$(DEMO_BIN)/" ./cmd/coffer $(if $(FOLDER),,./cmd/coffer-vault)
 ifdef FOLDER
-	@PATH="$(CURDIR)/$(DEMO_BIN):$$PATH" tools/demo.sh "$$FOLDER"
+	@PATH="$(DEMO_BIN):$$PATH" exec tools/demo/folder.sh "$$FOLDER"
 else
-	@echo "demo: compiling the demo. It runs as a test, so every step is verified."
-	@go test -short -vet=off -count=1 -timeout 1h -v -run '^TestDemo$$' ./test/e2e -args -demo
-	@echo
-	@echo "What to try next:"
-	@echo "  See the web UI with your own files, which it only reads:  make demo FOLDER=~/Documents"
-	@echo "  Run the whole system in containers:                       docs/how-to/containers.md"
-	@echo "  Make a real backup:                                       docs/tutorial.md"
+	@ln -sf ../bin/minio "$(DEMO_BIN)/"
+	@PATH="$(DEMO_BIN):$$PATH" exec tools/demo/tour.sh $(if $(filter-out 0,$(KEEP)),--keep)
 endif
 
 .PHONY: test

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,7 +16,7 @@ func TestDemoWithFolder(t *testing.T) {
 	need.Slow(t)
 	need.Linux(t)
 	t.Parallel()
-	script, err := filepath.Abs("../../tools/demo.sh")
+	script, err := filepath.Abs("../../tools/demo/folder.sh")
 	must(t, err)
 
 	for _, way := range []string{"mount", "copy"} {
@@ -55,9 +54,7 @@ func TestDemoWithFolder(t *testing.T) {
 			demo.ExpectExit(0)
 
 			testfiles.WantEqual(t, describeTree(t, m.Home), before)
-			if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
-				t.Errorf("the demo has left %v (%v)", left, err)
-			}
+			wantDemoGone(t, temporary)
 		})
 	}
 }

@@ -1,159 +1,153 @@
 package e2e
 
 import (
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"coffer/internal/human"
 	"coffer/test/need"
-	"coffer/test/testfiles"
-	"coffer/test/testminio"
 	"coffer/test/testuser"
 )
 
-var isDemo = flag.Bool("demo", false, `run TestDemo even with -short, as "make demo" does`)
+var updateDemo = flag.Bool("update", false, "write the output of TestDemo to testdata/demo.txt")
 
-// TestDemo is the narrated scenario behind "make demo". A lost laptop is recovered with only the card and password,
-// and an attacker who guesses at someone else's password makes the vault destroy its key.
+// demoMasks replace what differs between two runs of the demo.
+var demoMasks = []struct{ pattern, mask string }{
+	{`127\.0\.0\.1:\d+`, "127.0.0.1:PORT"},
+	{`(today|yesterday) [\d:]+  [0-9a-f]{8}`, "TIME  ID"},
+	{`just now|\d+ minutes? ago`, "TIME"},
+	{`\d+ files, [\d.]+ .B`, "N files, SIZE"},
+	{`(?m)^ +\d+ (repo|s3)/`, "       SIZE $1/"},
+	{`(/[0-9a-z]{1,2})*/[0-9a-z]{12}…`, "/ID"},
+	{`\b[0-9A-Z]{4}(-[0-9A-Z]{4}){3}\b`, "CODE"},
+	{`kill -KILL \d+`, "kill -KILL PID"},
+}
+
+// TestDemo compares everything that "make demo" prints with testdata/demo.txt. After changing a message, run
+//
+//	go test ./test/e2e -run 'TestDemo$' -update
+//
+// and read the difference, because the demo picks the lines that it shows by patterns.
 func TestDemo(t *testing.T) {
-	if !*isDemo {
-		need.Slow(t)
-	}
+	needDemo(t)
 	t.Parallel()
-	testuser.Program(t, "coffer") // build the programs before the demo starts
-	testuser.Program(t, "coffer-vault")
-	began := time.Now()
-	say := func(format string, args ...any) {
-		fmt.Fprintf(t.Output(), "[%3.0f s] %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
+	temporary := t.TempDir()
+	demo := exec.Command("make", "--no-print-directory", "--directory=../..", "demo", "FOLDER=", "KEEP=")
+	demo.Env = append(os.Environ(), "MAKEFLAGS=", "TMPDIR="+temporary)
+	out, err := demo.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
+	wantDemoGone(t, temporary)
 
-	say("Three friends each run a vault server, with its keys in SoftHSM. Recovery needs any two of them.")
-	v := startVault(t)
-
-	say("A laptop holds the Go source tree and 64 MB of incompressible data.")
-	laptop, target, photos := newMachine(t), t.TempDir(), random(64<<20)
-	goroot := strings.TrimSpace(laptop.Must("go", "env", "GOROOT"))
-	must(t, os.CopyFS(laptop.Path("files", "go"), os.DirFS(filepath.Join(goroot, "src"))))
-	laptop.Write("files/photos.raw", photos)
-	card := laptop.setUpWithVault(v, "anna", target, "correct-horse-and-a-stapler")
-	laptop.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
-	service, s3 := laptop.serveS3("letters")
-	type version struct {
-		ID                 string
-		Files, Bytes, Sent int64
+	for _, m := range demoMasks {
+		out = regexp.MustCompile(m.pattern).ReplaceAll(out, []byte(m.mask))
 	}
-	var newest version
-	backup := func() {
-		t.Helper()
-		testuser.Eventually(t, "a new backup", func() bool {
-			var all []version
-			out, _, _ := laptop.Run("coffer", "history", "--json")
-			if err := json.Unmarshal([]byte(out), &all); err != nil || len(all) == 0 || all[0].ID == newest.ID {
-				return false
+	const expected = "testdata/demo.txt"
+	if *updateDemo {
+		must(t, os.WriteFile(expected, out, 0o644))
+	}
+	diff := exec.Command("diff", "--unified", expected, "-")
+	diff.Stdin = strings.NewReader(string(out))
+	if difference, err := diff.CombinedOutput(); err != nil {
+		t.Errorf("the demo's output has changed; if that is intended, run this test with -update (%v)\n%s", err, difference)
+	}
+}
+
+// TestDemoKeepsRunning uses everything that "make demo KEEP=1" offers.
+func TestDemoKeepsRunning(t *testing.T) {
+	needDemo(t)
+	t.Parallel()
+	temporary := t.TempDir()
+	demo := startTour(t, temporary, "--keep")
+	folder := demo.ExpectMatch(`Watched folder +(\S+)\s`)[1]
+	gateway := demo.ExpectMatch(`(http://\S+), region (\S+), bucket (\S+)\s+Access key +(\S+)\s+Secret key +(\S+)\s`)
+	password := demo.ExpectMatch(`Password +(\S+)\s`)[1]
+	shell := demo.ExpectMatch(`Command line +(\S+)\s`)[1]
+	demo.Expect("Press Enter for a new one")
+	demo.SendLine("")
+	ask, login := webClient(t, demo.ExpectMatch(`(http://\S+)\s`)[1])
+
+	ask("/login", login)
+	must(t, os.WriteFile(filepath.Join(folder, "postcard.txt"), []byte("Dear Cleo,"), 0o600))
+	testuser.Eventually(t, "the new file in the web UI", func() bool {
+		_, page := ask("/files?find=postcard", nil)
+		return strings.Contains(page, "postcard.txt")
+	})
+
+	const settings = `{"endpoint": %q, "region": %q, "access_key": %q, "secret_key": %q}`
+	s3 := s3Client(t, fmt.Sprintf(settings, gateway[1], gateway[2], gateway[4], gateway[5]))
+	if got, err := getObject(t, s3, gateway[3], "march.txt"); !strings.HasPrefix(got, "Ben owes") {
+		t.Errorf("the gateway returned %q: %v", got, err)
+	}
+	newMachine(t).Must(shell, "-c", "coffer password --try --password-file - <<<"+password)
+
+	demo.Interrupt()
+	demo.ExpectExit(0)
+	wantDemoGone(t, temporary)
+}
+
+// TestDemoIsInterrupted presses Ctrl-C while servers start, during a backup and during a recovery.
+func TestDemoIsInterrupted(t *testing.T) {
+	needDemo(t)
+	t.Parallel()
+	for _, moment := range []string{"minio server", "coffer service", "coffer recover"} {
+		t.Run(moment, func(t *testing.T) {
+			temporary := t.TempDir()
+			demo := startTour(t, temporary)
+			demo.Expect("$ " + moment)
+			demo.Interrupt()
+			demo.ExpectExit(0)
+			wantDemoGone(t, temporary)
+			if strings.Contains(demo.Text(), "What to try next") {
+				t.Errorf("the demo has continued:\n%s", demo.Text())
 			}
-			newest = all[0]
-			return true
 		})
 	}
-	backup()
-	say("The service backed up %d files (%s).", newest.Files, human.Size(newest.Bytes))
-	laptop.Append("files/go/net/http/server.go", "\n// edited on the laptop\n")
-	if backup(); newest.Sent > 4<<20 {
-		t.Errorf("after an edit of one line, %d bytes were uploaded", newest.Sent)
-	}
-	say("After a one-line edit, the next backup uploaded only %s.", human.Size(newest.Sent))
-
-	must(t, putObject(t, s3, "letters", "2026/to anna.raw", photos))
-	if got, err := getObject(t, s3, "letters", "2026/to anna.raw"); got != photos {
-		t.Errorf("the S3 endpoint returned another object: %v", err)
-	}
-	wantNoPlaintext(t, target, "Copyright 2009 The Go Authors", "package http", "server.go", "photos.raw", "letters", "to anna", "stapler", photos[:32])
-	say("An S3 client stored an object and read it back. No names or contents are readable on the target.")
-
-	service.Kill()
-	want := describeTree(t, laptop.Path("files"))
-	must(t, os.RemoveAll(laptop.Home))
-	say("The laptop is lost. Its owner recovers on a new computer with only the card and the password.")
-	fresh := newMachine(t)
-	testuser.WithoutDisks(t, func() {
-		if _, errOut, code := fresh.guess(card, "correct-horse-and-a-stapler"); code != 0 {
-			t.Fatalf("recover: exit status %d\n%s", code, errOut)
-		}
-	})
-	testfiles.WantEqual(t, describeTree(t, fresh.Path("files")), want)
-	say("Restored all %d files with identical contents, permissions and timestamps.", len(want))
-
-	say("An attacker with someone else's card guesses wrong ten times. After that, even the right password fails.")
-	bert, attacker := newMachine(t), newMachine(t)
-	bert.Write("files/diary.txt", "Dear diary")
-	card = bert.setUpWithVault(v, "bert", t.TempDir(), "violet-umbrella-forty-two")
-	for n := 1; n <= 11; n++ {
-		password, status := fmt.Sprintf("violet-umbrella-%d", n), 12
-		if n > 10 {
-			password = "violet-umbrella-forty-two"
-		}
-		if n >= 10 {
-			status = 15
-		}
-		_, errOut, code := attacker.guess(card, password)
-		if code != status {
-			t.Fatalf("guess %d: exit status %d, want %d\n%s", n, code, status, errOut)
-		}
-		_, reason, _ := strings.Cut(errOut, "✗ ")
-		reason, _, _ = strings.Cut(reason, "\n")
-		say("%-25s  %s", password, reason)
-	}
 }
 
-// TestRecoverFromBucketByPassword runs the main job with MinIO, SoftHSM and Raft. It has so little data that "make test"
-// can include it.
-func TestRecoverFromBucketByPassword(t *testing.T) {
-	t.Parallel()
-	server := testminio.Start(t)
-	laptop := newMachine(t, server.Env()...)
-	laptop.Write("files/letter", "Dear Anna,")
-	laptop.Write("files/photo", random(3<<20))
-	card := laptop.setUpWithVault(startVault(t), "anna", server.Bucket(t, "backups"), "correct-horse-and-a-stapler")
-	laptop.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(t))
-	service, s3 := laptop.serveS3("letters")
-	must(t, putObject(t, s3, "letters", "to ben", "Dear Ben,"))
-	if got, err := getObject(t, s3, "letters", "to ben"); got != "Dear Ben," {
-		t.Errorf("the S3 endpoint returned %q: %v", got, err)
+// needDemo declares the demo's needs, and builds MinIO so that the demo has no reason to mention it.
+func needDemo(t *testing.T) {
+	t.Helper()
+	need.Slow(t)
+	need.Linux(t)
+	need.SoftHSM(t)
+	need.Programs(t, "/usr/bin/rclone")
+	testuser.Program(t, "minio")
+}
+
+// startTour runs the script behind "make demo" on a terminal, with its files in the folder temporary.
+func startTour(t *testing.T, temporary string, args ...string) *testuser.Terminal {
+	t.Helper()
+	script, err := filepath.Abs("../../tools/demo/tour.sh")
+	must(t, err)
+
+	programs := t.TempDir()
+	for _, name := range []string{"coffer", "coffer-vault", "minio"} {
+		must(t, os.Symlink(testuser.Program(t, name), filepath.Join(programs, name)))
 	}
-	laptop.Must("coffer", "backup")
-	service.Kill()
+	return testuser.New(t, "TMPDIR="+temporary, "PATH="+programs+":"+os.Getenv("PATH")).StartTerminal(script, args...)
+}
 
-	fresh := newMachine(t, server.Env()...)
-	testuser.WithoutDisks(t, func() {
-		if _, errOut, code := fresh.guess(card, "correct-horse-and-a-stapler"); code != 0 {
-			t.Fatalf("recover: exit status %d\n%s", code, errOut)
+// wantDemoGone checks that a demo that has ended has left no file in the folder temporary, and no process whose home
+// was there.
+func wantDemoGone(t *testing.T, temporary string) {
+	t.Helper()
+	if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
+		t.Errorf("the demo has left %v (%v)", left, err)
+	}
+
+	environments, err := filepath.Glob("/proc/[0-9]*/environ")
+	must(t, err)
+	for _, name := range environments {
+		environment, _ := os.ReadFile(name) // the process may have ended, or belong to another user
+		if strings.Contains(string(environment), "HOME="+temporary+"/") {
+			t.Errorf("the demo has left the process %s", filepath.Dir(name))
 		}
-	})
-	testfiles.WantEqual(t, describeTree(t, fresh.Path("files")), describeTree(t, laptop.Path("files")))
-}
-
-// setUpWithVault runs "coffer setup" for the folder "files" with a vault, and returns the card.
-func (m *machine) setUpWithVault(v *vault, person, target, password string) (card string) {
-	m.T.Helper()
-	m.Write("password", password+"\n")
-	m.Write("invitation", v.invite(person))
-	out := m.Must("coffer", "setup", "--yes", "--folder", m.Path("files"), "--target", target,
-		"--paper-key", filepath.Join(m.T.TempDir(), "key"), "--vault", m.Path("invitation"), "--password-file", m.Path("password"))
-	_, card, _ = strings.Cut(out, "Your card:")
-	card, _, _ = strings.Cut(card, "\n")
-	return strings.TrimSpace(card)
-}
-
-// guess runs "coffer recover" with a card and a password.
-func (m *machine) guess(card, password string) (stdout, stderr string, code int) {
-	m.T.Helper()
-	m.Write("password", password+"\n")
-	m.Write("card", card)
-	return m.Run("coffer", "recover", "--yes", "--card", m.Path("card"), "--password-file", m.Path("password"))
+	}
 }

@@ -1,15 +1,11 @@
 #!/bin/bash
-# demo.sh FOLDER backs up FOLDER into a temporary target, and serves the web UI until Ctrl-C. Then it deletes the
-# target, the key and the settings. coffer and cofferd must be in PATH.
+# folder.sh FOLDER backs up FOLDER into a temporary target, and serves the web UI until Ctrl-C. Then it deletes the
+# target, the key and the settings. coffer must be in PATH.
 #
 # Even "Put back" in the web UI must not change FOLDER, so coffer sees it through a read-only mount. If the user may not
 # create that mount, coffer sees only a copy.
 set -euo pipefail
-
-fail() {
-	echo "demo: $1" >&2
-	exit 1
-}
+source "$(dirname "$0")/common.sh"
 
 # read_only FOLDER COMMAND... runs a command for which FOLDER and all mounts below it are read-only.
 read_only() {
@@ -25,30 +21,13 @@ read_only() {
 	exec unshare --map-root-user --mount bash -euc "$script" "$1" unshare --map-user=$EUID --map-group="$(id -g)" "${@:2}"
 }
 
-[[ $(uname) == Linux ]] || fail "this demo needs Linux"
 folder=${1/#\~\//$HOME/}
 [[ -d $folder ]] || fail "$folder is not a folder"
 folder=$(realpath -- "$folder")
 
-# /tmp is often in memory, and the target may be large.
-temporary=$(realpath -- "${TMPDIR:-/var/tmp}")
 [[ $temporary/ != "${folder%/}"/* ]] || fail "the target would be inside $folder. Set TMPDIR to a folder outside of it."
-work=$(mktemp -d "$temporary/coffer-demo-XXXXXX")
-
-finish() {
-	trap '' INT TERM HUP
-	jobs -p | xargs -r kill 2>/dev/null || true
-	wait
-	chmod -R u+rwX "$work"
-	rm -rf "$work"
-	echo "demo: the backup, its key and its settings have been deleted."
-}
-trap finish EXIT
-trap 'exit 0' INT TERM HUP
-
-# This environment hides the user's own coffer, desktop and systemd.
-apart=(env -i "PATH=$PATH" "LANG=${LANG:-C.UTF-8}" "TERM=${TERM:-dumb}" "HOME=$work/home"
-	"COFFER_CONFIG=$work/home/coffer.toml" COFFER_NO_SYSTEMD=1)
+create_work_folder
+apart+=("HOME=$work/home" "COFFER_CONFIG=$work/home/coffer.toml")
 mkdir "$work/home" "$work/target"
 
 guard=(read_only "$folder")
@@ -65,17 +44,11 @@ echo "demo: creating a key and a target in $work."
 ("${guard[@]}" "${apart[@]}" coffer setup --yes --folder "$folder" --target "$work/target" \
 	--paper-key "$work/paper-key") >"$work/log" 2>&1 || fail "$(<"$work/log")"
 
-"${guard[@]}" "${apart[@]}" cofferd >"$work/log" 2>&1 &
+"${guard[@]}" "${tethered[@]}" "${apart[@]}" coffer service >"$work/log" 2>&1 &
 until "${apart[@]}" coffer web --print >/dev/null 2>&1; do
 	kill -0 $! 2>/dev/null || fail "$(<"$work/log")"
 	sleep 0.2
 done
 
 echo "demo: the first backup is running. You can follow it in the web UI."
-while true; do
-	echo
-	"${apart[@]}" coffer web --print
-	echo "demo: open this single-use link. Press Enter for a new one, or Ctrl-C to end the demo."
-	read -r || break
-done
-wait
+offer_links "${apart[@]}" coffer web --print
