@@ -159,7 +159,7 @@ func (n *Node) handleGossip(r *http.Request, request *protocol.GossipRequest) (*
 	items = items[min(uint32(len(items)), request.Skip):]
 	response := &protocol.GossipResponse{
 		Items:     items[:min(len(items), protocol.MaxItems)],
-		Addresses: vault.Addresses(n.address()),
+		Addresses: vault.Advertise(n.address(), from.Addr()),
 		Status:    n.Status().Status,
 	}
 

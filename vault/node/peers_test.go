@@ -22,8 +22,8 @@ func TestFloodLeavesNoQueue(t *testing.T) {
 
 		var requests atomic.Int32
 		answer := make(chan struct{})
-		ask := func(_ context.Context, server protocol.ServerID) (*protocol.Counted, error) {
-			if server == slow {
+		ask := func(_ context.Context, to route) (*protocol.Counted, error) {
+			if to.server == slow {
 				requests.Add(1)
 				<-answer
 			}

@@ -29,7 +29,7 @@ type GossipRequest struct {
 	Items     []Item
 	Skip      uint32   // how many of the server's items the sender does not want
 	Port      uint16   // at which the sender listens, if it is a server
-	Addresses []string // at which the sender expects servers
+	Addresses []string // at which the sender expects servers; the first is repeated if it is the recipient's public address
 	Signed    Signed   // by an owner key, or zero
 }
 

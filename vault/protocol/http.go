@@ -92,36 +92,45 @@ const maxAddress = 100
 
 // Call sends a message to a server and decodes the answer. A [Refusal] is returned as an error.
 func Call(ctx context.Context, c *http.Client, address, path string, request, response any) error {
-	host, err := HostPort(address)
+	answer, err := Send(ctx, c, address, path, Encode(request))
 	if err != nil {
 		return err
 	}
+	return Decode(answer, response)
+}
 
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+host+path, bytes.NewReader(Encode(request)))
+// Send is like [Call], but takes and returns encoded messages.
+func Send(ctx context.Context, c *http.Client, address, path string, request []byte) ([]byte, error) {
+	host, err := HostPort(address)
 	if err != nil {
-		return err
+		return nil, err
+	}
+
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+host+path, bytes.NewReader(request))
+	if err != nil {
+		return nil, err
 	}
 	r.Header.Set("Content-Type", "application/cbor")
 
 	resp, err := c.Do(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, MaxMessage+1))
 	if err != nil {
-		return err
+		return nil, err
 	}
 
 	switch resp.StatusCode {
 	case http.StatusOK:
-		return Decode(body, response)
+		return body, nil
 	case http.StatusConflict:
 		var refusal Refusal
 		if err := Decode(body, &refusal); err != nil {
-			return err
+			return nil, err
 		}
-		return &refusal
+		return nil, &refusal
 	}
-	return fmt.Errorf("%s returned status %d", host, resp.StatusCode)
+	return nil, fmt.Errorf("%s returned status %d", host, resp.StatusCode)
 }

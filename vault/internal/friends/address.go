@@ -22,6 +22,10 @@ type addressBook struct {
 	Manual     []string                        // by the user, or passed on by the owner of this server; newest first
 }
 
+// thisServer is the key under which a server keeps its public address in [addressBook.Advertised]. Its owner's key may
+// still have the addresses of a predecessor.
+var thisServer protocol.PublicKey
+
 // set stores a value in a map that may be nil.
 func set[V any](m *map[protocol.PublicKey]V, key protocol.PublicKey, value V) {
 	if *m == nil {
@@ -67,6 +71,94 @@ func (v *Vault) Addresses(first ...string) []string {
 	}
 	all = append(all, book.Manual...)
 	return validAddresses(protocol.MaxAddresses, all...)
+}
+
+// AddressesForOwnServer returns the addresses that a laptop sends to its owner's server. public is that server's public
+// address, or "". It is listed twice, which marks it as the recipient's own in a way that older servers ignore.
+func (v *Vault) AddressesForOwnServer(public string) []string {
+	if public == "" {
+		return v.Addresses()
+	}
+	return append([]string{public}, v.Addresses(public)...)
+}
+
+// addFromOwner stores the result of [Vault.AddressesForOwnServer], and reports whether it was new. The public address
+// stays until the owner sends another, because a recovered laptop does not know it.
+func (b *addressBook) addFromOwner(addresses []string) (changed bool) {
+	if manual := validAddresses(protocol.MaxAddresses, addresses...); len(manual) > 0 {
+		changed = !slices.Equal(manual, b.Manual)
+		b.Manual = manual
+	}
+
+	if len(addresses) > 1 && addresses[0] == addresses[1] {
+		public := validAddresses(1, addresses[0])
+		changed = changed || !slices.Equal(public, b.Advertised[thisServer])
+		set(&b.Advertised, thisServer, public)
+	}
+	return changed
+}
+
+// maxOwnAddresses is how many of the addresses that a server advertises can be its own. They come first.
+const maxOwnAddresses = 2
+
+// Advertise returns the addresses that a server reports to a caller, starting with its own. These are the configured
+// one, and the public one that its owner has given it, which comes first unless the caller is in the home network.
+func (v *Vault) Advertise(configured string, caller netip.Addr) []string {
+	public := v.publicAddress()
+	if caller.Unmap().IsPrivate() && !IsPrivate(public) {
+		return v.Addresses(configured, public)
+	}
+	return v.Addresses(public, configured)
+}
+
+// publicAddress returns the address that the owner has given this server, or "".
+func (v *Vault) publicAddress() string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if own := v.state.Book.Advertised[thisServer]; len(own) > 0 {
+		return own[0]
+	}
+	return ""
+}
+
+// Fallbacks returns the addresses at which a server tries another one if the stored address fails: those that it
+// advertises as its own, which no third party can displace, and the one from which it last called.
+func (v *Vault) Fallbacks(id protocol.ServerID) []string { return v.fallbacks(id, false) }
+
+// fallbacks implements [Vault.Fallbacks]. A client also tries the addresses that the user has entered, such as those on
+// the card, and all that the server advertises. A server does not, because strangers can make it send requests.
+func (v *Vault) fallbacks(id protocol.ServerID, isClient bool) []string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	book := &v.state.Book
+
+	var all []string
+	for _, owner := range v.owners(id) {
+		advertised := book.Advertised[owner]
+		if !isClient {
+			advertised = advertised[:min(len(advertised), maxOwnAddresses)]
+		}
+		all = append(all, advertised...)
+		all = append(all, book.Observed[owner])
+	}
+	if isClient {
+		all = append(all, book.Manual...)
+	}
+
+	// Skip the address that has failed, and those at which other servers answer.
+	for _, choice := range v.state.Servers {
+		all = slices.DeleteFunc(all, func(address string) bool { return address == book.Working[choice.Signed.By] })
+	}
+	return validAddresses(len(all), all...)
+}
+
+// SetWorking stores the address at which a server has just answered.
+func (v *Vault) SetWorking(id protocol.ServerID, address string) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, owner := range v.owners(id) {
+		set(&v.state.Book.Working, owner, address)
+	}
 }
 
 // candidateAddresses returns the addresses at which to look for the vault's servers. The first list has each server's

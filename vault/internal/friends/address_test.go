@@ -28,3 +28,27 @@ func TestDiscoveryKeepsOneAddressPerHost(t *testing.T) {
 		t.Errorf("got %q, want %q", found, want)
 	}
 }
+
+func TestAdvertise(t *testing.T) {
+	const configured = "192.168.1.2"
+	atHome, outside := netip.MustParseAddr("192.168.1.7"), netip.MustParseAddr("203.0.113.7")
+	server, laptop := newTestVault(t), newTestVault(t)
+	laptop.AddAddresses("cleo.example.org")
+
+	for _, step := range []struct {
+		public string
+		caller netip.Addr
+		want   []string
+	}{
+		{"", outside, []string{configured, "cleo.example.org"}},
+		{"ben.example.org", outside, []string{"ben.example.org", configured}},
+		{"ben.example.org", atHome, []string{configured, "ben.example.org"}},
+		{"", outside, []string{"ben.example.org", configured}}, // from a recovered laptop
+		{"10.8.0.2", netip.MustParseAddr("10.8.0.1"), []string{"10.8.0.2", configured}},
+	} {
+		server.state.Book.addFromOwner(laptop.AddressesForOwnServer(step.public))
+		if got := server.Advertise(configured, step.caller)[:2]; !slices.Equal(got, step.want) {
+			t.Errorf("%+v: got %q", step, got)
+		}
+	}
+}

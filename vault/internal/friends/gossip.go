@@ -1,6 +1,7 @@
 package friends
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
@@ -29,6 +30,8 @@ const (
 	// retryLimit is how long each exchange spends trying the advertised address of a server that is already known at
 	// another one.
 	retryLimit = time.Second
+	// FallbackDelay is how long a request waits at a server's stored address before it is sent to the others as well.
+	FallbackDelay = 2 * time.Second
 	// maxPages is enough for all items that the limits permit.
 	maxPages = 400
 )
@@ -50,6 +53,7 @@ type Peer struct {
 	Address string
 	Status  protocol.Status
 
+	fallbacks   []string         // other addresses that may lead to the server; set by [Vault.Pull]
 	certificate *tls.Certificate // of the caller, if it is a server
 	port        uint16           // at which this caller listens
 	knownItems  map[string]bool  // the [itemID] of each item that it has, and the [membershipID] of each membership
@@ -58,7 +62,69 @@ type Peer struct {
 
 // Call sends one request over a new connection. Account reads and gossip requests time out after [Timeout]. Other
 // requests get three times as long, so that the client does not give up while the server is still waiting for Raft.
+//
+// p.Address may be a malicious friend's relay that drops or delays the requests that matter. If the request fails there
+// or takes [FallbackDelay], a peer from [Vault.Pull] therefore repeats it at the server's other addresses, and uses the
+// first answer. If there is none, the error is that of p.Address.
 func (p *Peer) Call(ctx context.Context, path string, request, response any) error {
+	send := p.send
+	if len(p.fallbacks) > 0 {
+		send = p.sendWithFallbacks
+	}
+
+	answer, err := send(ctx, path, protocol.Encode(request))
+	if err != nil {
+		return err
+	}
+	return protocol.Decode(answer, response)
+}
+
+// sendWithFallbacks is [Peer.send] for a peer with fallbacks. Repeating a request is harmless, because all are idempotent.
+func (p *Peer) sendWithFallbacks(ctx context.Context, path string, request []byte) (_ []byte, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	type result struct {
+		address string
+		answer  []byte
+		err     error
+	}
+	results := make(chan result, 1+len(p.fallbacks))
+	running := 0
+	start := func(addresses ...string) {
+		for _, address := range addresses {
+			running++
+			at := &Peer{ID: p.ID, Address: address, certificate: p.certificate}
+			go func() {
+				answer, err := at.send(ctx, path, request)
+				results <- result{address, answer, err}
+			}()
+		}
+	}
+	fallBack := sync.OnceFunc(func() { start(p.fallbacks...) })
+
+	start(p.Address)
+	slow := time.After(FallbackDelay)
+	for running > 0 {
+		select {
+		case r := <-results:
+			running--
+			if _, refused := errors.AsType[*protocol.Refusal](r.err); refused || r.err == nil {
+				return r.answer, r.err
+			}
+			if r.address == p.Address {
+				err = r.err
+				fallBack()
+			}
+		case <-slow:
+			fallBack()
+		}
+	}
+	return nil, err
+}
+
+// send sends an encoded request to p.Address, and returns the encoded answer.
+func (p *Peer) send(ctx context.Context, path string, request []byte) ([]byte, error) {
 	limit := 3 * Timeout
 	if path == protocol.PathRead || path == protocol.PathGossip {
 		limit = Timeout
@@ -68,7 +134,7 @@ func (p *Peer) Call(ctx context.Context, path string, request, response any) err
 
 	conn, err := p.dial(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer conn.Close()
 
@@ -80,7 +146,7 @@ func (p *Peer) Call(ctx context.Context, path string, request, response any) err
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	return protocol.Call(ctx, client, p.Address, path, request, response)
+	return protocol.Send(ctx, client, p.Address, path, request)
 }
 
 // dial opens a TLS connection and verifies that the server's key matches p.ID. If p.ID is zero, dial accepts any
@@ -186,6 +252,10 @@ func (v *Vault) Pull(ctx context.Context, caller Caller) map[protocol.ServerID]*
 	cancel()
 	for range len(s.running) {
 		<-s.results
+	}
+
+	for id, peer := range s.peers {
+		peer.fallbacks = v.fallbacks(id, caller.Certificate == nil)
 	}
 	return s.peers
 }
@@ -320,46 +390,50 @@ func (s *serverSearch) record(result attempt) {
 }
 
 // preferredAddress chooses which address to remember for the server p. It prefers the address that the server
-// advertises, advertised[0], if that works. The fallback is p.Address. That could be a hostile member's relay, which
-// should stay off recovery cards.
+// advertises, advertised[0], and then the stored one, if they work. The last resort is p.Address. That could be a
+// hostile member's relay, which should stay off recovery cards.
 func (v *Vault) preferredAddress(ctx context.Context, p Peer, advertised []string) string {
-	reached := p.Address
-	if len(advertised) == 0 {
-		return reached
-	}
-
-	// The first advertised address is the server's own. Skip it if it is private and the address we reached is public
-	// or already stored.
-	named := advertised[0]
-	reachedIsStored := !v.isNewAddress(p.ID, reached)
-	onlyAtHome := IsPrivate(named) && (reachedIsStored || !IsPrivate(reached))
-	if named == reached || onlyAtHome {
+	reached, stored := p.Address, v.storedAddress(p.ID)
+	if len(advertised) == 0 || advertised[0] == reached {
 		return reached
 	}
 
 	// A public host name that failed before may work now, for example after a dynamic DNS update.
 	limit := Timeout
-	if reachedIsStored {
+	if reached == stored {
 		limit = retryLimit
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 
-	p.Address = named
-	conn, err := p.dial(ctx)
-	if err != nil {
-		return reached
+	// Skip the advertised address if it is private and the address we reached is public or already stored.
+	named := advertised[0]
+	onlyAtHome := IsPrivate(named) && (reached == stored || !IsPrivate(reached))
+	if !onlyAtHome && p.answersAt(ctx, named, limit) {
+		return named
 	}
-	conn.Close()
-	return named
+
+	// A relay can hold a connection while the server restarts, and so be the only address that seems to work.
+	if reached != stored && p.answersAt(ctx, stored, retryLimit) {
+		return stored
+	}
+	return reached
 }
 
-// isNewAddress reports whether address differs from the last working address stored for the given server.
-func (v *Vault) isNewAddress(id protocol.ServerID, address string) bool {
+// answersAt reports whether the server completes a handshake at address within the time limit.
+func (p *Peer) answersAt(ctx context.Context, address string, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	there := &Peer{ID: p.ID, Address: address, certificate: p.certificate}
+	return there.Identify(ctx) == nil
+}
+
+// storedAddress returns the last working address of a server, or "".
+func (v *Vault) storedAddress(id protocol.ServerID) (address string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	hasOtherAddress := func(owner protocol.PublicKey) bool { return v.state.Book.Working[owner] != address }
-	return slices.ContainsFunc(v.owners(id), hasOtherAddress)
+	for _, owner := range v.owners(id) {
+		address = cmp.Or(address, v.state.Book.Working[owner])
+	}
+	return address
 }
 
 // pullFrom merges one server's gossip into v, records in p which items the server has, and returns the addresses it
@@ -581,10 +655,7 @@ func (v *Vault) HandleGossip(
 	book := &v.state.Book
 
 	// Only the owner of this server can give it addresses.
-	manual := validAddresses(protocol.MaxAddresses, request.Addresses...)
-	areNew := len(manual) > 0 && !slices.Equal(manual, book.Manual)
-	if areNew && slices.Contains(v.owners(self), sender) {
-		book.Manual = manual
+	if slices.Contains(v.owners(self), sender) && book.addFromOwner(request.Addresses) {
 		changed = true
 	}
 

@@ -64,6 +64,21 @@ func TestRelayLeavesCardWhenNameWorks(t *testing.T) {
 	t.Error("the relay stays")
 }
 
+// A relay has won the race while the server restarted. The server names no public address, but the stored one works again.
+func TestStoredAddressOutlastsRestart(t *testing.T) {
+	c, server := withBensServer(t)
+	c.recordAddress(&server, nil)
+	relay := Peer{ID: server.ID, Address: "mallory.example.org"}
+
+	// On a busy machine, an attempt may take too long.
+	for range 100 {
+		if c.preferredAddress(t.Context(), relay, []string{"192.168.1.9"}) == server.Address {
+			return
+		}
+	}
+	t.Error("the relay replaces the address")
+}
+
 // A server takes part in a renewal only if it has shown that the current membership and servers are on its disk.
 func TestPullShowsStoredServers(t *testing.T) {
 	var page atomic.Pointer[protocol.GossipResponse]

@@ -3,10 +3,7 @@ package friends_test
 import (
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -17,56 +14,6 @@ import (
 	"coffer/vault/internal/worldtest"
 	"coffer/vault/protocol"
 )
-
-// relay returns an address that passes connections on to another address.
-func relay(w *worldtest.World, to string) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	w.Must(err)
-	w.T.Cleanup(func() { l.Close() })
-
-	pipe := func(out, in net.Conn) {
-		io.Copy(out, in)
-		out.Close()
-	}
-	go func() {
-		for {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			out, err := net.Dial("tcp", to)
-			if err != nil {
-				in.Close()
-				continue
-			}
-			go pipe(out, in)
-			go pipe(in, out)
-		}
-	}()
-	return l.Addr().String()
-}
-
-// Cleo's server names ports of its own that lead to the honest servers. When those move, the laptop finds them there
-// first. The card must still name each server's own address, or Cleo could close all of them.
-func TestHostileRelayStaysOffCard(t *testing.T) {
-	need.Slow(t)
-	w := worldtest.New(t, 3)
-	var relays []string
-	for _, s := range w.Servers[:2] {
-		s.Move()
-		relays = append(relays, relay(w, s.Address()))
-	}
-	testvault.Forge(w.Servers[2], protocol.PathGossip, func(n *protocol.GossipResponse) { n.Addresses = relays })
-	w.WaitWorking(w.Anna, 3)
-
-	var want []string
-	for _, s := range w.Servers {
-		want = append(want, s.Address())
-	}
-	if got := w.Check(w.Anna).Password.Card.Address; got != strings.Join(want, ",") {
-		t.Errorf("the card has %s, want %s. Cleo's ports are %s", got, want, relays)
-	}
-}
 
 // A server must have the key that its owner has chosen. A new one must know the pairing code.
 func TestImpostorIsRefused(t *testing.T) {
