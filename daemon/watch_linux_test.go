@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fsnotify/fsnotify"
+
 	"coffer/internal/config"
 	"coffer/internal/ignore"
 	"coffer/test/testuser"
@@ -46,60 +48,27 @@ func watch(t *testing.T, root string, change func(*folderPlan)) watchFixture {
 
 func (w watchFixture) state() WatchStatus { return w.folder.status(nil).Watch }
 
-// sawChange reports whether the watcher has reported a change since the last call. It waits for one, and longer if must is
-// set.
-func (w watchFixture) sawChange(t *testing.T, must bool) bool {
-	t.Helper()
-	limit := testuser.Timeout
-	if !must {
-		limit = 50 * time.Millisecond
-	}
-	for end := time.Now().Add(limit); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		w.mu.Lock()
-		noted := len(w.changes.pending) > 0
-		w.mu.Unlock()
-		if noted {
-			if must {
-				w.settle()
-			}
-			return true
-		}
-	}
-	return false
-}
-
-// settle waits until there are no more events, and forgets them.
-func (w watchFixture) settle() {
-	for {
-		w.mu.Lock()
-		quiet := true
-		for _, p := range w.changes.pending {
-			quiet = quiet && time.Since(p.last) > 100*time.Millisecond // a busy machine delivers events late
-		}
-		if quiet {
-			w.changes = newChangeQueue(w.folder.config.Folder)
-		}
-		w.mu.Unlock()
-		if quiet {
-			return
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
-}
-
+// want checks that a change has been noted since the last call.
 func (w watchFixture) want(t *testing.T, what string) {
 	t.Helper()
-	if !w.sawChange(t, true) {
+	if len(w.drain(t)) == 0 {
 		t.Errorf("%s: not seen", what)
 	}
 }
 
-func (w watchFixture) wantNot(t *testing.T, what string) {
+// awaitPath waits until a change of path has been noted, and forgets all changes. It is for folders in which
+// [watchFixture.drain] cannot watch a marker.
+func (w watchFixture) awaitPath(t *testing.T, path string) {
 	t.Helper()
-	if w.sawChange(t, false) {
-		t.Errorf("%s: seen", what)
-		w.settle()
-	}
+	testuser.Eventually(t, "a change of "+path, func() bool {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if _, noted := w.changes.pending[path]; !noted {
+			return false
+		}
+		w.changes = newChangeQueue(w.folder.config.Folder)
+		return true
+	})
 }
 
 // ignores checks that action causes no change to be noted.
@@ -298,16 +267,22 @@ func TestWatchFile(t *testing.T) {
 	write(t, file, "1")
 	w := watch(t, file, nil)
 	write(t, file+".new", "2")
-	w.wantNot(t, "other file")
+	w.w.handle(fsnotify.Event{Name: file + ".new", Op: fsnotify.Write})
+	w.mu.Lock()
+	if len(w.changes.pending) > 0 {
+		t.Errorf("another file has caused the changes %v", w.changes.pending)
+	}
+	w.mu.Unlock()
+
 	rename(t, file+".new", file)
-	w.want(t, "replaced")
+	w.awaitPath(t, file)
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(file, link); err != nil {
 		t.Fatal(err)
 	}
 	w = watch(t, link, nil)
 	write(t, file, "3")
-	w.want(t, "write behind a link")
+	w.awaitPath(t, link)
 }
 
 // TestWatchRoot: a missing folder is not fatal. It is watched again after the next scan that finds it.
@@ -323,12 +298,13 @@ func TestWatchRoot(t *testing.T) {
 		if st := w.state(); st.Mode != "watching" || st.Directories != 2 {
 			t.Errorf("got %+v", st)
 		}
+		w.drain(t)
 		write(t, filepath.Join(root, "a/f"), "1")
 		w.want(t, "write")
 		if err := os.RemoveAll(root); err != nil {
 			t.Fatal(err)
 		}
-		w.want(t, "removal")
+		w.awaitPath(t, unknownPath)
 	}
 }
 
@@ -344,12 +320,12 @@ func TestWatchOverflow(t *testing.T) {
 	w.want(t, "directory")
 	w.w.eventsLost.Store(true)
 	w.w.wakeup.send()
-	w.want(t, "overflow")
 	for e := range events {
 		if e.Kind == Overflow {
 			break
 		}
 	}
+	w.want(t, "overflow")
 	w.w.mu.Lock()
 	same := w.w.fs == old
 	w.w.mu.Unlock()
