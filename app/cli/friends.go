@@ -28,7 +28,7 @@ vote, and membership changes require a majority.
 
 Nobody can guess your password without your card. An attacker who has the card gets ten guesses.
 If one of three friends helps the attacker, the limit rises to twenty; if two do, there is no
-limit. Replacing a server or the password can allow more guesses.`,
+limit. Replacing a server can allow more guesses.`,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if address != "" {
 				if err := m.VaultClient().SetPublicAddress(ctx, address); err != nil {

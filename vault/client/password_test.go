@@ -318,6 +318,64 @@ func TestNewPasswordAfterTenTries(t *testing.T) {
 	w.WantRecovers(w.Anna, next, "new")
 }
 
+// An attacker with the card delivers the owner's parts in any order, so a reset that a new password's server still
+// lacks would be worth ten more guesses. Ben's server misses the reset, and Cleo's could be lying about it.
+func TestNewPasswordFollowsItsReset(t *testing.T) {
+	w := worldtest.New(t, 3)
+	anna, ben := w.Servers[0], w.Servers[1]
+	numbers := func() protocol.Numbers { return w.Account(anna, w.Card).State.Numbers }
+	first := numbers()
+	w.Register(w.Anna, "second")
+	second := numbers()
+	if second[protocol.KindReset] != first[protocol.KindReset] {
+		t.Error("a reset is signed although no guess was counted")
+	}
+
+	countGuesses(w, w.Card, 1)
+	w.Check(w.Anna)
+	testvault.Refuse(ben, protocol.PathPut, protocol.Refusal{Reason: protocol.Busy})
+	if _, err := w.Anna.Register(t.Context(), "third", client.RequireSpare); !errors.As(err, new(*client.QuorumError)) {
+		t.Fatalf("without Ben's confirmation of the reset: %v", err)
+	}
+	w.Must(w.Anna.ComparePassword("second"))
+	if got := numbers(); got[protocol.KindRecord] != second[protocol.KindRecord] || got[protocol.KindReset] != second[protocol.KindReset]+1 {
+		t.Errorf("the parts are %v after %v, want only a new reset", got, second)
+	}
+
+	ben.Fault.Store(nil)
+	countGuesses(w, w.Card, 1)
+	if card := w.Register(w.Anna, "third"); card != w.Card || w.Find(card).TriesLeft() != protocol.GuessBudget {
+		t.Error("the new password has another card, or fewer than ten tries")
+	}
+}
+
+// A change that cannot begin gives an attacker no new tries at the old password.
+func TestRefusedPasswordKeepsCount(t *testing.T) {
+	w := worldtest.New(t, 3)
+	countGuesses(w, w.Card, 1)
+	w.Servers[2].Stop()
+	if _, err := w.Anna.Register(t.Context(), "new", client.RequireSpare); err == nil || w.Find(w.Card).TriesLeft() != 9 {
+		t.Errorf("got %v, and %d tries are left", err, w.Find(w.Card).TriesLeft())
+	}
+}
+
+// The card is replaced before the new password fails, so the owner has not seen it.
+func TestFailedPasswordReportsNewCard(t *testing.T) {
+	w := worldtest.New(t, 1)
+	countGuesses(w, w.Card, protocol.GuessBudget)
+	testvault.Refuse(w.Servers[0], protocol.PathKey, protocol.Refusal{Reason: protocol.Full})
+	if _, err := w.Anna.Register(t.Context(), "new", client.RequireSpare); err == nil {
+		t.Fatal("the password is set without a key")
+	}
+
+	w.Servers[0].Fault.Store(nil)
+	p := w.Check(w.Anna).Password
+	if !p.NewCard {
+		t.Errorf("%+v", p)
+	}
+	w.WantRecovers(w.Anna, p.Card, "right")
+}
+
 // Cleo replaces her server again and again, and claims that its key is lost. She answers each guess of an attacker, who
 // tries each other server. The renewals give them no new guesses.
 func TestFriendHelpsAttacker(t *testing.T) {

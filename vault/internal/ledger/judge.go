@@ -132,8 +132,8 @@ func (r Rules) Spent(account Account) bool { return len(account.Guesses) >= r.Bu
 // A key for a future record is kept, because the owner may already have signed that record. The current key is kept
 // until the password guesses run out. Other keys are discarded.
 //
-// The current key also survives if every guess was for another record. This happens when a new record arrives ahead of
-// the update that clears the guesses.
+// The current key also survives if every guess was for another record. This happens when the guesses run out while
+// the owner is replacing the record.
 func (r Rules) KeepsKey(account Account, number uint64, inRecord bool) bool {
 	current := account.Numbers[protocol.KindRecord]
 	if number > current {

@@ -17,7 +17,7 @@ import (
 // is no log, because the attacker's choices include everything that a log could do. Judge, Releases and CarriesCount make
 // the decisions, as they do in real servers and laptops.
 //
-// Five simplifications keep the number of states low:
+// Six simplifications keep the number of states low:
 //   - For the first reading, each server is asked as soon as it would confirm the guess, and its answer stays usable.
 //   - A server may use any set of servers that is at least as new as the one it had stored when it counted the guess.
 //     That covers late gossip as well as restarts.
@@ -25,6 +25,7 @@ import (
 //   - A server hears of a record and its guesses only if it can be in a quorum for them. Anything else only disables it.
 //   - The laptop updates a server's set and record in the step in which it reads the server's list, and sends the
 //     guesses in the step in which it signs the record. Doing either earlier would only hinder the attacker.
+//   - When the password changes, the attacker guesses only the new one. Other guesses would only fill the lists.
 
 const (
 	maxServers = 5
@@ -41,8 +42,9 @@ type scenario struct {
 	settles         bool     // a set is used only after the servers of all earlier renewals have their records
 	resets          bool     // the owner has signed a reset
 	byCard          bool     // that reset is a new card
+	changes         bool     // record 1 has a new password, and the reset belongs to that change
 	malicious       string
-	limit           int // of passwords for one reset; 0: the budget
+	limit           int // of passwords for one reset, or for the new password; 0: the budget
 	size            size
 }
 
@@ -70,9 +72,17 @@ var (
 		name: "growth and a replacement", budget: 1, guesses: 2, sets: []string{"a", "abc", "abd"}, renews: true,
 		settles: true, size: slow,
 	}
+	newPassword = scenario{
+		name: "a new password", budget: 2, guesses: 3, sets: []string{"abc", "abc"}, resets: true, changes: true, size: slow,
+	}
+	newPasswordWithLiar = scenario{
+		name: "a new password and a malicious server", budget: 1, guesses: 3, sets: []string{"abc", "abc"}, resets: true,
+		changes: true, malicious: "c", limit: 2,
+	}
 
 	scenarios = []scenario{
 		three, reset, newCard, unrenewed, growth, replacement, onlyServer, twice, growthAndReplacement,
+		newPassword, newPasswordWithLiar,
 		{name: "a renewal", budget: 1, guesses: 2, sets: []string{"abc", "abc"}, renews: true},
 		{name: "a malicious server", budget: 1, guesses: 3, sets: []string{"abc"}, malicious: "c", limit: 2},
 		{name: "growth, budget 2", budget: 2, guesses: 3, sets: []string{"a", "abc"}, renews: true, size: release},
@@ -102,6 +112,8 @@ const (
 	lateLookup     condition = "a server looks the members up after counting"
 	fewAbsent      condition = "fewer than t old servers are absent"
 	settled        condition = "a renewal arrives before the next change"
+	resetFirst     condition = "the reset comes before a new password"
+	holdersReset   condition = "all servers of a new password have the reset"
 )
 
 // mask is a set of servers or of guesses.
@@ -339,6 +351,9 @@ func (e *explorer) steps(s *vaultState) {
 	if e.renews {
 		e.renew(s)
 	}
+	if e.changes && s.record == 0 {
+		e.changePassword(s)
+	}
 
 	for g := range e.guesses {
 		if s.attempts[g].signed {
@@ -349,7 +364,7 @@ func (e *explorer) steps(s *vaultState) {
 		// The attacker signs the next guess, for any record and reset, in the step that first uses it.
 		for record, holders := range s.holders {
 			for reset := range uint8(2) {
-				if holders != 0 && (reset == 0 || e.resets) {
+				if holders != 0 && (reset == 0 || e.resets) && (record > 0 || !e.changes) {
 					t := *s
 					t.attempts[g] = attempt{version: version{uint8(record), reset}, signed: true, released: e.liars}
 					e.attack(&t, g)
@@ -569,9 +584,40 @@ func (e *explorer) sign(s vaultState) {
 	e.visit(&s)
 }
 
+// changePassword signs a new password's record for each group of servers that the laptop would accept. A malicious
+// server confirms the reset without applying it.
+func (e *explorer) changePassword(s *vaultState) {
+	confirmed := e.liars
+	for server := range maxServers {
+		if s.servers[server].reset == 1 {
+			confirmed |= 1 << server
+		}
+	}
+	if e.without == resetFirst || (e.without == holdersReset && confirmed.len() >= e.threshold(1)) {
+		confirmed = e.all
+	}
+
+	for holders := range e.all + 1 {
+		if holders&^confirmed == 0 && holders.len() >= e.threshold(1) {
+			t := *s
+			t.record, t.holders[1] = 1, holders
+			e.visit(&t)
+		}
+	}
+}
+
 // passwords returns the most passwords that the released evaluations test for one reset, and how many of all tested
-// passwords belong to a renewed record or the later reset.
+// passwords belong to a renewed record or the later reset. For a new password, both are the sum over all resets.
 func (e *explorer) passwords(s *vaultState) (most, later int) {
+	if e.changes {
+		var released [maxGuesses]mask
+		for g, a := range s.attempts {
+			released[g] = a.released
+		}
+		n := combine(released, e.threshold(1))
+		return n, n
+	}
+
 	for reset := range uint8(2) {
 		sum := 0
 		for record := range uint8(len(e.sets)) {
@@ -679,12 +725,14 @@ func TestModelNeedsEachCondition(t *testing.T) {
 		lateLookup:     replacement,
 		fewAbsent:      onlyServer,
 		settled:        growthAndReplacement,
+		resetFirst:     newPassword,
+		holdersReset:   newPasswordWithLiar,
 	} {
 		t.Run(string(without), func(t *testing.T) {
 			c.skipIfTooLarge(t)
 			o := explore(c, without)
 			t.Logf("%d states", o.states)
-			if o.most <= c.budget {
+			if o.most <= cmp.Or(c.limit, c.budget) {
 				t.Errorf("the attacker tests only %d passwords without this condition", o.most)
 			}
 		})
