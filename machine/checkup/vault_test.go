@@ -21,9 +21,9 @@ func init() { testvault.UseCheapHashes() }
 func TestBlockedRenewalReportsCause(t *testing.T) {
 	need.Slow(t)
 	for name, turnHostile := range map[string]func(*testvault.Server){
-		"it denies that it has the reset": func(s *testvault.Server) {
-			testvault.Forge(s, protocol.PathRead, func(c *protocol.ReadResponse) { c.State.Numbers[protocol.KindReset] = 0 })
-			testvault.Forge(s, protocol.PathPut, func(s *protocol.State) { s.Numbers[protocol.KindReset] = 0 })
+		"it denies that it has the card": func(s *testvault.Server) {
+			testvault.Forge(s, protocol.PathRead, func(c *protocol.ReadResponse) { c.State.Numbers[protocol.KindCard] = 0 })
+			testvault.Forge(s, protocol.PathPut, func(s *protocol.State) { s.Numbers[protocol.KindCard] = 0 })
 		},
 		"it spoils its new key": func(s *testvault.Server) {
 			testvault.Forge(s, protocol.PathKey, func(k *protocol.KeyResponse) { k.Public = protocol.Element{} })
