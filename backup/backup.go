@@ -48,7 +48,6 @@ type Config struct {
 	Log      *zap.Logger      // nil logs nothing
 	Metrics  metric.Registry  // nil registers nothing
 	Format   store.Format     // zero: [store.DefaultFormat]
-	Bucket   string           // the backend's address if it is an S3 bucket, whose packs are listed only about once a day
 }
 
 // SmallFormat is for machines with little memory. It has the default chunks, so it deduplicates against the backups of
@@ -90,7 +89,6 @@ func Open(c Config) (*Repo, error) {
 		Keys:     c.Keys,
 		CacheDir: c.CacheDir,
 		Format:   c.Format,
-		Bucket:   c.Bucket,
 		Log:      log,
 	})
 	if err != nil {

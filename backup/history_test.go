@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/pack"
@@ -141,40 +140,26 @@ func TestInheritedSnapshotsAreNotFetched(t *testing.T) {
 	}
 }
 
-func TestBucketIsListedDaily(t *testing.T) {
-	for _, pruned := range []bool{true, false} {
-		t.Run(fmt.Sprint("pruned=", pruned), func(t *testing.T) {
-			f := backuptest.NewFixture(t)
-			f.Config.Bucket = "first"
-			f.Write("file", backuptest.Random(1, 5000))
-			f.Reopen()
-			f.Backup()
-			packs := meterFolder(f, store.PackDir)
-			f.Backup()
-			if packs.lists.Load() > 0 {
-				t.Error("the second backup has listed the packs")
-			}
-
-			for name := range f.Objects() {
-				if strings.HasPrefix(name, store.PackDir) {
-					must(t, f.Backend.Delete(t.Context(), name))
-				}
-			}
-			if !pruned {
-				twoDaysAgo := time.Now().Add(-48 * time.Hour)
-				must(t, os.Chtimes(f.Repo.Store.CacheFile("packs-found"), twoDaysAgo, twoDaysAgo))
-			} else if _, err := f.Repo.Prune(t.Context(), maintenance.PruneOptions{}); err == nil {
-				t.Error("the prune has not noticed the loss")
-			}
-
-			f.Reopen()
-			if _, report := f.Backup(); report.LostPacks == 0 {
-				t.Error("the loss is not reported")
-			}
-			restored, _ := f.Restore()
-			backuptest.WantSame(t, restored, f.Src)
-		})
+// A new process does not rely on the packs that an earlier one has found.
+func TestEachProcessListsPacks(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("file", backuptest.Random(1, 5000))
+	f.Backup()
+	packs := meterFolder(f, store.PackDir)
+	f.Backup()
+	packs.lists.Store(0)
+	f.Backup()
+	if packs.lists.Load() > 0 {
+		t.Error("the second backup of a process has listed the packs")
 	}
+
+	deleteObjects(f, store.PackDir)
+	f.Reopen()
+	if _, report := f.Backup(); report.LostPacks == 0 {
+		t.Error("the loss is not reported")
+	}
+	restored, _ := f.Restore()
+	backuptest.WantSame(t, restored, f.Src)
 }
 
 // A leaf that only an older version of a large directory has is checked too.
@@ -204,25 +189,19 @@ func TestCheckFindsLossInOldLeaf(t *testing.T) {
 	}
 }
 
-// A recent listing of a bucket's packs proves nothing after a sign of loss, or about another bucket.
-func TestBucketIsListedAgain(t *testing.T) {
+// An earlier listing of the packs proves nothing after a sign of loss.
+func TestPacksAreListedAgain(t *testing.T) {
 	signs := map[string]func(*backuptest.Fixture){
 		"snapshots are missing too": func(f *backuptest.Fixture) { deleteObjects(f, store.SnapshotDir) },
 		"a restore has failed": func(f *backuptest.Fixture) {
 			f.Repo.RecordDamage([]string{store.PackName(pack.Name{1})}, nil)
-		},
-		"the bucket is an incomplete copy": func(f *backuptest.Fixture) {
-			f.Config.Bucket = "second"
-			f.Reopen()
 		},
 	}
 
 	for name, sign := range signs {
 		t.Run(name, func(t *testing.T) {
 			f := backuptest.NewFixture(t)
-			f.Config.Bucket = "first"
 			f.Write("file", backuptest.Random(1, 5000))
-			f.Reopen()
 			f.Backup()
 			deleteObjects(f, store.PackDir)
 			sign(f)

@@ -112,9 +112,6 @@ func (rs Repositories) config(keys *seal.Keys) backup.Config {
 	u := rs.target.Machine.Settings
 	c := backup.Config{Backend: keyring.Repository(rs.target.backend, keys.RepositoryID()), Keys: keys,
 		StateDir: u.StateDir, Log: rs.target.Machine.Log.Named("backup")}
-	if rs.target.Kind() == "bucket" {
-		c.Bucket = rs.target.Address()
-	}
 	if collector.LowMemory() {
 		c.Format = backup.SmallFormat()
 	}

@@ -89,7 +89,6 @@ func (s *survey) build(ctx context.Context) error {
 			return err
 		}
 	}
-	chunkStore.RecordPackListing(len(s.damaged) == 0)
 	return nil
 }
 

@@ -59,7 +59,6 @@ type Config struct {
 	Keys     *seal.Keys       // required
 	CacheDir string           // empty: nothing is cached
 	Format   Format           // zero: DefaultFormat
-	Bucket   string           // the address of an S3 bucket, or empty; see [Store.VerifyPackSizes]
 	Log      *zap.Logger
 }
 
@@ -68,7 +67,6 @@ type Store struct {
 	backend upstream.Backend
 	keys    *seal.Keys
 	cache   string
-	bucket  string
 	log     *zap.Logger
 
 	format  Format
@@ -151,7 +149,6 @@ func Open(c Config) (_ *Store, err error) {
 		backend:    c.Backend,
 		keys:       c.Keys,
 		cache:      c.CacheDir,
-		bucket:     c.Bucket,
 		log:        cmp.Or(c.Log, zap.NewNop()),
 		format:     cmp.Or(c.Format, DefaultFormat),
 		secret:     c.Keys.DeriveShared("backup chunks v1"),

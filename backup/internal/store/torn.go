@@ -33,12 +33,6 @@ const (
 	// maxWriteTime is the time after which a write has certainly ended.
 	maxWriteTime = 24 * time.Hour
 
-	// packsFound is the cache file whose time says when a listing last found all packs. On a bucket, that holds for
-	// packsFoundFor, which is long enough for the daily prune to renew it. The file names the bucket, because a copy of
-	// the repository shares the cache.
-	packsFound    = "packs-found"
-	packsFoundFor = 36 * time.Hour
-
 	checkDiskHint = "The disk's file system may be damaged. Check it with fsck, or with chkdsk on Windows."
 )
 
@@ -190,16 +184,15 @@ func (s *Store) rewrite(ctx context.Context, object string, n pack.Name) (repair
 	return true, nil
 }
 
-// DistrustPacks makes the next [Store.VerifyPackSizes] list the packs, even on a bucket. Call it on evidence of a loss.
+// DistrustPacks makes the next [Store.VerifyPackSizes] list the packs. Call it on evidence of a loss.
 func (s *Store) DistrustPacks() {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
 	s.sizesVerified = false
-	s.RecordPackListing(false)
 }
 
-// SuspectLoss makes the next [Store.VerifyPackSizes] check for missing packs again, unless a bucket was listed recently. t is
-// the latest time at which the backend may have lost data. The call has no effect unless t is later than in all previous calls.
+// SuspectLoss makes the next [Store.VerifyPackSizes] check for missing packs again. t is the latest time at which the
+// backend may have lost data. The call has no effect unless t is later than in all previous calls.
 func (s *Store) SuspectLoss(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
@@ -213,12 +206,11 @@ func (s *Store) SuspectLoss(t time.Time) {
 // Those packs count as lost until the next comparison, so writers store their chunks again. After one comparison,
 // further calls do nothing until a loss is suspected; see [Store.SuspectLoss]. Call [Store.Refresh] first.
 //
-// It does nothing on cloud drives, where a listing may omit new packs and costs a request for each of 256 folders. A bucket
-// cannot be unplugged and takes up to 33 MB per terabyte to list, so there it relies on a recent listing by any process.
+// It does nothing on cloud drives, where a listing may omit new packs and costs a request for each of 256 folders.
 func (s *Store) VerifyPackSizes(ctx context.Context) (lost int, err error) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if s.backend.EventuallyConsistent() || s.sizesVerified || s.packsRecentlyFound() {
+	if s.backend.EventuallyConsistent() || s.sizesVerified {
 		return 0, nil
 	}
 
@@ -247,32 +239,7 @@ func (s *Store) VerifyPackSizes(ctx context.Context) (lost int, err error) {
 	}
 
 	s.sizesVerified = true
-	s.RecordPackListing(len(unseen) == 0)
 	return s.setAbsent(unseen), nil
-}
-
-// RecordPackListing records whether a listing has just found all indexed packs; see [Store.VerifyPackSizes].
-func (s *Store) RecordPackListing(foundAll bool) {
-	if s.bucket == "" || s.cache == "" {
-		return
-	}
-
-	err := os.RemoveAll(s.CacheFile(packsFound))
-	if foundAll && len(s.LostObjects()) == 0 {
-		err = os.WriteFile(s.CacheFile(packsFound), []byte(s.bucket), 0o600)
-	}
-	if err != nil {
-		s.log.Warn("could not record the result of listing the packs", zap.Error(err))
-	}
-}
-
-func (s *Store) packsRecentlyFound() bool {
-	listed, err := os.ReadFile(s.CacheFile(packsFound))
-	if err != nil || s.bucket == "" || string(listed) != s.bucket {
-		return false
-	}
-	info, err := os.Stat(s.CacheFile(packsFound))
-	return err == nil && time.Since(info.ModTime()).Abs() < packsFoundFor
 }
 
 // expectedPacks returns the expected size of each pack in the backend. It includes the packs that the last call to
