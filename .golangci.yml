@@ -20,6 +20,8 @@ linters:
   exclusions:
     rules:
       - {path: ^test/need/, linters: [forbidigo]}
+      # The engine, the library for apps and tests have no maintenance lock.
+      - {path: '^(backup|appbackup|test)/|^machine/maintenance\.go$|_test\.go$', linters: [forbidigo], text: MaintenanceLock}
       # Test helpers and benchmarks may import anything.
       - {path: '^test/|test/[^/]*$', linters: [depguard]}
       # Tests check results, which a failed step spoils anyway.
@@ -65,6 +67,8 @@ linters:
           msg: declare what the test needs with the package test/need, so that CI can turn the skip into a failure
         - pattern: ^testing\.Short$
           msg: use need.Short, so that CI runs the test again in full
+        - pattern: ^(backup\.Import(Restic)?|(backup\.Repo|machine\.Repository|snapshot\.Manager|maintenance\.Maintainer)\.(Check|Drop|Forget|NewPublisher|Prune|Purge|PurgeFiles|Repair|Republish|Unforget))$
+          msg: use a method of machine.MaintenanceLock, or this can lose backups beside another operation
 
     depguard:
       rules:

@@ -60,12 +60,27 @@ type CheckTargetResult struct {
 // Check checks or repairs each repository of the chosen targets, and the objects of the S3 endpoint. A failure at one
 // target does not stop the others.
 func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*CheckResult, error) {
-	targets, err := chosenTargets(m, f.Target)
-	if err != nil {
+	if _, err := chosenTargets(m, f.Target); err != nil {
 		return nil, err
 	}
 	if f.GiveUp && !f.Repair {
 		return nil, Usagef("--give-up needs --repair")
+	}
+
+	what := "a check"
+	if f.Repair {
+		what = "a repair"
+	}
+	lock, err := a.lockMaintenance(ctx, m, what)
+	if err != nil {
+		return nil, err
+	}
+	defer lock.Release()
+
+	m = lock.Machine()
+	targets, err := chosenTargets(m, f.Target)
+	if err != nil {
+		return nil, err
 	}
 
 	all := []CheckTargetResult{}
@@ -91,7 +106,7 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 
 		var checked []*machine.Repository
 		for _, repo := range repos {
-			c, err := a.checkRepository(ctx, m, t, repo, f)
+			c, err := a.checkRepository(ctx, lock, t, repo, f)
 
 			// Check the objects once: at the endpoint's target, together with the repository that is in use.
 			if s3 := m.Settings.S3; s3.Listen != "" && s3.Target == t.Name && repo.Active {
@@ -153,41 +168,15 @@ func chosenTargets(m *machine.Machine, name string) ([]*machine.Target, error) {
 	return []*machine.Target{t}, err
 }
 
-// awaitMaintenanceLock acquires the maintenance lock, telling the user if it has to wait for another check or prune.
-// The caller must call release when done.
-func (a *App) awaitMaintenanceLock(ctx context.Context, m *machine.Machine) (release func(), err error) {
-	for first := true; ; first = false {
-		if release, ok := m.TryLockMaintenance(); ok {
-			return release, nil
-		}
-		if first {
-			a.tell(ask.Commentary, "Waiting for another check or prune.",
-				advice.Do("If the service is running it, you can stop it by pausing all backups for an hour", action.Pause).
-					Do("To resume sooner", action.Resume))
-		}
-
-		select {
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		case <-time.After(time.Second):
-		}
-	}
-}
-
 // checkRepository repairs one repository if f says so, checks it, and reports the result. It returns [errDamaged] for
 // damage, and [snapshot.ErrRollback] if the only problem is that backups have disappeared.
 func (a *App) checkRepository(
-	ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *CheckOptions,
+	ctx context.Context, lock *machine.MaintenanceLock, t *machine.Target, repo *machine.Repository, f *CheckOptions,
 ) (result CheckTargetResult, err error) {
 	result.Target = repo.Name
 	if f.Accept {
 		repo.AcceptLoss()
 	}
-	release, err := a.awaitMaintenanceLock(ctx, m)
-	if err != nil {
-		return result, err
-	}
-	defer release()
 
 	stopParity := t.Parity().ProtectInBackground(ctx)
 	defer stopParity()
@@ -195,10 +184,10 @@ func (a *App) checkRepository(
 	meter := a.meter(repo.Name)
 	if f.Repair {
 		var repaired maintenance.RepairReport
-		repaired, err = repo.Repair(ctx, maintenance.RepairOptions{
+		repaired, err = lock.Repair(ctx, repo, maintenance.RepairOptions{
 			ReadData: !f.Quick,
 			GiveUp:   f.GiveUp,
-			Others:   m.RepairSources(ctx, t),
+			Others:   t.Machine.RepairSources(ctx, t),
 			Progress: meter.Update,
 		})
 		result.Repaired = &repaired
@@ -206,7 +195,7 @@ func (a *App) checkRepository(
 
 	var report maintenance.CheckReport
 	if err == nil {
-		report, err = repo.Check(ctx, maintenance.CheckOptions{ReadData: !f.Quick, Progress: meter.Update})
+		report, err = lock.Check(ctx, repo.Repo, maintenance.CheckOptions{ReadData: !f.Quick, Progress: meter.Update})
 	}
 
 	// Stop the bar first, because it would overwrite the result.

@@ -47,6 +47,8 @@ type ForgetTargetResult struct {
 
 	// Loss is set if the retention policy would have kept some of the deleted backups.
 	Loss *room.Loss `json:"loss,omitempty"`
+
+	gaps []report.Gap
 }
 
 // Forget deletes snapshots from each selected target, or undeletes them with --undo. Snapshot IDs differ from target
@@ -86,6 +88,7 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 			failed = errors.Join(failed, err)
 		default:
 			all = append(all, result)
+			failed = errors.Join(failed, a.ReportGaps(result.gaps))
 		}
 	}
 
@@ -146,8 +149,9 @@ func (a *App) forgetInTarget(ctx context.Context, t *machine.Target, ids []strin
 	}
 
 	if f.FreeNow && !f.DryRun {
-		freed, err := a.pruneNow(ctx, t, repos, maintenance.PruneOptions{})
+		freed, err := a.freeSpace(ctx, t, repos)
 		r.Freed += freed.deleted
+		r.gaps = append(r.gaps, freed.damageGaps(t)...)
 		if _, renewErr := t.Immutability().Renew(ctx); renewErr != nil {
 			err = errors.Join(err, renewErr)
 		}
@@ -186,29 +190,54 @@ func (a *App) tolerateNewerFormat(repo *machine.Repository, err error) error {
 type pruneTotals struct {
 	deleted, copied int64
 	unerased        bool // data of deleted snapshots may remain; see [maintenance.PruneOptions.Erase]
+	damaged         bool // it has found data damaged or missing
 }
 
 func (p pruneTotals) net() int64 { return p.deleted - p.copied }
 
+func (p *pruneTotals) add(other pruneTotals) {
+	p.deleted += other.deleted
+	p.copied += other.copied
+	p.unerased = p.unerased || other.unerased
+	p.damaged = p.damaged || other.damaged
+}
+
+// damageGaps reports the damage that the prune has found on t, if any.
+func (p pruneTotals) damageGaps(t *machine.Target) []report.Gap {
+	if !p.damaged {
+		return nil
+	}
+	var gaps []report.Gap
+	for _, found := range checkup.Damage(t) {
+		gaps = append(gaps, report.Gap{Kind: report.Damage, Text: found.Text, Hint: found.Hint})
+	}
+	return gaps
+}
+
+// freeSpace runs [App.pruneNow] under the maintenance lock.
+func (a *App) freeSpace(ctx context.Context, t *machine.Target, repos []*machine.Repository) (pruneTotals, error) {
+	lock, err := a.lockTarget(ctx, t, fmt.Sprintf("a prune of %q", t.Name))
+	if err != nil {
+		return pruneTotals{}, err
+	}
+	defer lock.Release()
+	return a.pruneNow(ctx, lock, t, repos, maintenance.PruneOptions{})
+}
+
 // pruneNow immediately frees the space of deleted snapshots in repos. It returns the bytes freed, even on error. Of
 // the options, only Erase is used.
 func (a *App) pruneNow(
-	ctx context.Context, t *machine.Target, repos []*machine.Repository, o maintenance.PruneOptions,
+	ctx context.Context, lock *machine.MaintenanceLock, t *machine.Target, repos []*machine.Repository, o maintenance.PruneOptions,
 ) (freed pruneTotals, err error) {
 	o.Immediate = true
-	o.ProtectDeleted = true
 	for _, repo := range repos {
-		release, err := a.awaitMaintenanceLock(ctx, t.Machine)
-		if err != nil {
-			return freed, err
-		}
 		meter := a.meter(repo.Name)
 		o.Progress = meter.Update
-		report, err := repo.Prune(ctx, o)
+		report, err := lock.Prune(ctx, repo, o)
 		freed.unerased = freed.unerased || err != nil || report.Unerased > 0
+		freed.damaged = freed.damaged || len(report.Lost) > 0
 		t.Parity().Protect(ctx) // for the packs that the prune has written
 		meter.Stop()
-		release()
 
 		// A cloud drive cannot free space at once. This is not a failure, because the service frees it later.
 		if errors.Is(err, maintenance.ErrListsLate) {
@@ -227,15 +256,21 @@ func (a *App) pruneNow(
 	return freed, nil
 }
 
-// retentionOptions returns the options for a dry run of m's retention policy on the snapshots of host, or on
+// retentionOptions returns the options that select by m's retention policy on the snapshots of host, or on
 // those of m if host is empty. If the Keep field of the result is empty, no snapshot expires.
 func retentionOptions(m *machine.Machine, host string) snapshot.ForgetOptions {
-	return snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), Host: host, Pins: m.Pins(), DryRun: true}
+	return snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), Host: host, Pins: m.Pins()}
 }
 
 // unforget brings back the deleted snapshots with the given IDs, or without IDs those that someone else has deleted.
-func (a *App) unforget(ctx context.Context, repo *machine.Repository, ids []string) error {
-	back, err := repo.Unforget(ctx, ids)
+func (a *App) unforget(ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string) error {
+	lock, err := a.lockTarget(ctx, t, "the undoing of a deletion")
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+
+	back, err := lock.Undelete(ctx, repo, ids)
 	if lost, _ := repo.DeletedByOthers(); len(ids) == 0 && len(lost) > 0 {
 		gone := fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup"))
 		err = errhint.Do(errors.Join(gone, err), "To accept the loss", action.AcceptDeletion)
@@ -257,37 +292,39 @@ func (a *App) forgetInRepo(
 	ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string, f *ForgetOptions, r *ForgetTargetResult,
 ) error {
 	if f.Undo {
-		return a.unforget(ctx, repo, ids)
+		return a.unforget(ctx, t, repo, ids)
+	}
+	if len(ids) == 0 && f.From.Host == "" {
+		return a.expireInRepo(ctx, t, repo, f, r)
 	}
 
-	// Without IDs, apply the retention policy. An empty policy keeps everything.
-	o := snapshot.ForgetOptions{IDs: ids, DryRun: true}
+	// Without IDs, apply the retention policy to the other machine. An empty policy keeps everything.
+	o := snapshot.ForgetOptions{IDs: ids}
 	if len(ids) == 0 {
 		if o = retentionOptions(t.Machine, f.From.Host); o.Keep.Empty() {
 			return nil
 		}
 	}
-	report, err := repo.Forget(ctx, o)
+	report, err := repo.Select(ctx, o)
 	if err != nil {
 		return repo.Explain(err)
 	}
 
 	unexpired, err := filterUnexpired(ctx, t.Machine, repo, report.Removed)
-	switch {
-	case err != nil:
+	if err != nil {
 		return repo.Explain(err)
-	case len(ids) == 0 && f.From.Host == "":
-		// Like the service, leave the folders alone that are no longer in the settings, since nothing pins their snapshots.
-		report.Removed = slices.DeleteFunc(report.Removed, func(s *snapshot.Snapshot) bool { return slices.Contains(unexpired, s) })
-		report.Kept = append(report.Kept, unexpired...)
-	case len(unexpired) > 0:
+	}
+	if len(unexpired) > 0 {
 		title := fmt.Sprintf("Delete %s from %q?", human.Count(len(report.Removed), "backup"), t.Name)
 		if r.Loss, err = a.confirmForget(ctx, t, title, unexpired, f); err != nil {
 			return err
 		}
 	}
-	if !f.DryRun {
-		if err := repo.Delete(ctx, report.Removed, func(*snapshot.Snapshot) bool { return true }); err != nil {
+	if !f.DryRun && len(report.Removed) > 0 {
+		report.Removed, err = a.deleteConfirmed(ctx, t, report.Removed, r, func(lock *machine.MaintenanceLock) ([]*snapshot.Snapshot, error) {
+			return lock.Delete(ctx, repo, report.Removed)
+		})
+		if err != nil {
 			return repo.Explain(err)
 		}
 	}
@@ -304,6 +341,77 @@ func (a *App) forgetInRepo(
 	return nil
 }
 
+// expireInRepo applies the retention policy to this machine's snapshots in repo, and adds the result to r. That needs no
+// confirmation, so the snapshots are chosen under the lock.
+func (a *App) expireInRepo(ctx context.Context, t *machine.Target, repo *machine.Repository, f *ForgetOptions, r *ForgetTargetResult) error {
+	m := t.Machine
+	var lock *machine.MaintenanceLock
+	if !f.DryRun {
+		var err error
+		if lock, err = a.lockTarget(ctx, t, "the deletion of old backups"); err != nil {
+			return err
+		}
+		defer lock.Release()
+		m = lock.Machine()
+	}
+
+	o := retentionOptions(m, "")
+	if o.Keep.Empty() {
+		return nil
+	}
+	all, err := repo.Select(ctx, o)
+	if err != nil {
+		return repo.Explain(err)
+	}
+
+	// Like the service, leave the folders alone that are no longer in the settings, since nothing pins their snapshots.
+	expired, err := m.Expired(ctx, repo, o.Keep)
+	if err == nil && !f.DryRun {
+		expired, err = lock.Delete(ctx, repo, expired)
+	}
+	if err != nil {
+		return repo.Explain(err)
+	}
+
+	r.Kept += len(all.Kept) + len(all.Removed) - len(expired)
+	for _, s := range slices.SortedFunc(slices.Values(expired), snapshot.OldestFirst) {
+		r.Deleted = append(r.Deleted, catalog.Summarize(s))
+	}
+	return nil
+}
+
+// deleteConfirmed takes the maintenance lock and calls remove, which deletes those of the confirmed snapshots that still
+// exist and returns them. The others become a gap in r.
+func (a *App) deleteConfirmed(
+	ctx context.Context, t *machine.Target, confirmed []*snapshot.Snapshot, r *ForgetTargetResult,
+	remove func(*machine.MaintenanceLock) ([]*snapshot.Snapshot, error),
+) ([]*snapshot.Snapshot, error) {
+	lock, err := a.lockTarget(ctx, t, "the deletion of backups")
+	if err != nil {
+		return nil, err
+	}
+	defer lock.Release()
+
+	deleted, err := remove(lock)
+	if err == nil {
+		r.gaps = append(r.gaps, overtakenGaps(t, len(confirmed)-len(deleted))...)
+	}
+	return deleted, err
+}
+
+// overtakenGaps reports that n snapshots on t were gone by the time they could be deleted. If a purge or a repair has
+// rewritten them, the backups still exist under other IDs.
+func overtakenGaps(t *machine.Target, n int) []report.Gap {
+	if n == 0 {
+		return nil
+	}
+	return []report.Gap{{
+		Kind: report.Failed,
+		Text: fmt.Sprintf("Another operation has deleted or rewritten %s on %q meanwhile.", human.Count(n, "chosen backup"), t.Name),
+		Hint: advice.Do("See what is left", action.ShowHistory.With(action.Target(t.Name))),
+	}}
+}
+
 // filterUnexpired returns those of the snapshots in repo that m's retention policy would not delete.
 func filterUnexpired(
 	ctx context.Context, m *machine.Machine, repo *machine.Repository, all []*snapshot.Snapshot,
@@ -311,7 +419,7 @@ func filterUnexpired(
 	if len(all) == 0 {
 		return nil, nil
 	}
-	expired, err := m.Expire(ctx, repo, snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), DryRun: true})
+	expired, err := m.Expired(ctx, repo, machine.RetentionPolicy(m.Settings.Keep))
 	return slices.DeleteFunc(slices.Clone(all), func(s *snapshot.Snapshot) bool {
 		return slices.ContainsFunc(expired, func(x *snapshot.Snapshot) bool { return x.ID == s.ID })
 	}), err
@@ -363,10 +471,13 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 	case f.DryRun:
 		a.say("%s with an old key would be deleted from %q.", count, t.Name)
 	default:
-		if err := old.Forget(ctx); err != nil {
+		old.Replaced, err = a.deleteConfirmed(ctx, t, old.Replaced, &r, func(lock *machine.MaintenanceLock) ([]*snapshot.Snapshot, error) {
+			return old.Forget(ctx, lock)
+		})
+		if err != nil {
 			return r, err
 		}
-		if !f.FreeNow {
+		if !f.FreeNow && len(r.gaps) == 0 {
 			a.Done("%s deleted from %q. The space will be freed within three days.", count, t.Name)
 		}
 	}

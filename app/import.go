@@ -37,8 +37,8 @@ func (a *App) ImportCoffer(ctx context.Context, m *machine.Machine, location, pa
 		return err
 	}
 
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (catalog.CopyResult, error) {
-		return catalog.Copy(ctx, repos, to, forgotten, progress)
+	return a.importTo(ctx, m, func(lock *machine.MaintenanceLock, to *backup.Repo, meter Meter) (catalog.CopyResult, error) {
+		return catalog.Copy(ctx, lock, repos, to, forgotten, meter.Update)
 	})
 }
 
@@ -46,10 +46,16 @@ func (a *App) ImportCoffer(ctx context.Context, m *machine.Machine, location, pa
 // repository that uses the newest key. It continues past a target that cannot be opened, but stops if run returns an
 // error.
 func (a *App) importTo(
-	ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (catalog.CopyResult, error),
+	ctx context.Context, m *machine.Machine, run func(*machine.MaintenanceLock, *backup.Repo, Meter) (catalog.CopyResult, error),
 ) error {
+	lock, err := a.lockMaintenance(ctx, m, "an import")
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+
 	var failed error
-	for _, t := range m.Targets() {
+	for _, t := range lock.Machine().Targets() {
 		repo, err := t.Repositories().Newest(ctx)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("nothing was imported to %q: %w", t.Name, err))
@@ -57,7 +63,7 @@ func (a *App) importTo(
 		}
 
 		meter := a.meter(t.Name)
-		r, err := run(repo, meter.Update)
+		r, err := run(lock, repo, meter)
 		t.Parity().Protect(ctx)
 		meter.Stop()
 		if err != nil {
@@ -133,8 +139,8 @@ func (a *App) ImportRestic(ctx context.Context, m *machine.Machine, location, pa
 		return err
 	}
 
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (catalog.CopyResult, error) {
-		imported, err := backup.ImportRestic(ctx, from, to.Manager, config.FolderName, progress)
+	return a.importTo(ctx, m, func(lock *machine.MaintenanceLock, to *backup.Repo, meter Meter) (catalog.CopyResult, error) {
+		imported, err := lock.ImportRestic(ctx, from, to, meter.Update)
 		return catalog.CopyResult{ImportReport: imported}, err
 	})
 }

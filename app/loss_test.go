@@ -271,11 +271,12 @@ func TestForgetKeepsRemovedFolder(t *testing.T) {
 	before := len(c.snapshots())
 
 	m := c.open()
-	m.Settings.Keep = config.Keep{Monthly: 1}
-	configured := m.Settings.Folders
-	for _, folders := range [][]config.Folder{nil, configured} {
-		m.Settings.Folders = folders
-		_, err := c.unattended().Forget(t.Context(), m, nil, &ForgetOptions{FreeNow: true})
+	for _, folders := range [][]config.Folder{nil, {{Path: m.Settings.Folders[0].Path}}} {
+		testfiles.Must(t, config.Edit(m.File, func(u *config.Settings) {
+			u.Keep = config.Keep{Monthly: 1}
+			u.Folders = folders
+		}))
+		_, err := c.unattended().Forget(t.Context(), c.open(), nil, &ForgetOptions{FreeNow: true})
 		testfiles.Must(t, err)
 		if left := len(c.snapshots()); (left == before) != (folders == nil) {
 			t.Errorf("with %d folders, %d of %d snapshots are left", len(folders), left, before)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"coffer/backup/choose"
 	"coffer/backup/maintenance"
@@ -20,7 +19,6 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
-	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/machine/room"
@@ -67,12 +65,8 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 	if len(holders) == 0 {
 		return a.reportOutcome("", "Nothing was removed.", gaps)
 	}
-	others, err := duplicatePaths(ctx, holders, path)
-	if err != nil {
-		return err
-	}
 	if o.DryRun {
-		return a.previewPurge(ctx, holders, path, where, others, gaps, o)
+		return a.previewPurge(ctx, holders, path, where, gaps, o)
 	}
 	if err := a.confirmPurge(ctx, holders, path, where, &o); err != nil {
 		return err
@@ -93,7 +87,35 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		a.warn("%s is still on this computer, so the next backup will save it again.", name)
 	}
 
-	if err := a.awaitBackups(ctx, targets); err != nil {
+	// A running backup may have read the path before it was excluded or deleted.
+	if err := a.awaitBackups(ctx, targets...); err != nil {
+		return err
+	}
+	lock, err := a.lockMaintenance(ctx, m, "a purge")
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+	return a.purge(ctx, lock, path, o)
+}
+
+// purge is the part of [App.Purge] that follows the confirmation. Since then, another operation may have copied the path to
+// further snapshots or targets, so it searches again.
+func (a *App) purge(ctx context.Context, lock *machine.MaintenanceLock, path string, o PurgeOptions) error {
+	m, name := lock.Machine(), config.FolderName(path)
+	if err := requireNoAlert(m); err != nil {
+		return err
+	}
+	targets, err := chosenTargets(m, o.Target)
+	if err != nil {
+		return err
+	}
+	holders, where, gaps := targetsContaining(ctx, targets, path)
+	if len(holders) == 0 {
+		return a.reportOutcome(name+" is no longer in your backups.", "Nothing was removed.", gaps)
+	}
+	others, err := duplicatePaths(ctx, holders, path)
+	if err != nil {
 		return err
 	}
 
@@ -101,12 +123,13 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 	var purged []*machine.Target
 	for _, t := range holders {
 		a.showStatus("Removing " + name)
-		unerased, err := a.purgeInTarget(ctx, t, path)
+		pruned, err := a.purgeInTarget(ctx, lock, t, path)
 		if err != nil {
 			gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("%q still holds data of %s: %w", t.Name, name, err)))
 			continue
 		}
-		if unerased {
+		gaps = append(gaps, pruned.damageGaps(t)...)
+		if pruned.unerased {
 			text := fmt.Sprintf("%q no longer restores %s, but may still hold some of its encrypted data.", t.Name, name)
 			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: text})
 		}
@@ -129,11 +152,15 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 }
 
 // previewPurge is the dry run of [App.Purge]. It shows the same losses as the confirmation, and reports as gaps where
-// the data would remain. others are the [duplicatePaths], and gaps those of the search.
+// the data would remain, starting with those of the search.
 func (a *App) previewPurge(
-	ctx context.Context, holders []*machine.Target, path, where string, others []string, gaps []report.Gap, o PurgeOptions,
+	ctx context.Context, holders []*machine.Target, path, where string, gaps []report.Gap, o PurgeOptions,
 ) error {
 	m, name := holders[0].Machine, config.FolderName(path)
+	others, err := duplicatePaths(ctx, holders, path)
+	if err != nil {
+		return err
+	}
 	d, err := a.describePurge(ctx, holders, path, where, o)
 	if err != nil {
 		return err
@@ -219,28 +246,6 @@ func (a *App) reportDuplicatePaths(m *machine.Machine, paths []string, o PurgeOp
 		gap.Hint = gap.Hint.Do("If it must", purge)
 	}
 	return []report.Gap{gap}
-}
-
-// awaitBackups waits for running backups to finish on the given targets. A running backup may have read a file before
-// the file was excluded or deleted.
-func (a *App) awaitBackups(ctx context.Context, targets []*machine.Target) error {
-	for _, t := range targets {
-		running, err := machine.BackupRunning(t)
-		if running {
-			a.tell(ask.Commentary, fmt.Sprintf("Waiting for the backup to %q to finish.", t.Name),
-				advice.Do("If the service is running it, you can stop it", action.Pause))
-		}
-		for running {
-			if !sleep.For(ctx, 100*time.Millisecond) {
-				return context.Cause(ctx)
-			}
-			running, err = machine.BackupRunning(t)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // reappearedGaps checks whether a backup saved path again while the path was being purged. It searches the targets once
@@ -382,47 +387,45 @@ func (a *App) excludePath(ctx context.Context, m *machine.Machine, path string) 
 	return a.ReloadService(ctx, m.Settings)
 }
 
-// purgeInTarget removes path from the snapshots on t, and erases its data. unerased reports that some of the data may remain,
-// because t is a cloud drive or has no room to rewrite the packs that it shares with other files.
-func (a *App) purgeInTarget(ctx context.Context, t *machine.Target, path string) (unerased bool, err error) {
+// purgeInTarget removes path from the snapshots on t, and erases its data. Some of that may remain if t is a cloud drive or
+// has no room to rewrite the packs that it shares with other files.
+func (a *App) purgeInTarget(ctx context.Context, lock *machine.MaintenanceLock, t *machine.Target, path string) (all pruneTotals, err error) {
 	repos, err := t.Repositories().All(ctx)
 	if err != nil {
-		return false, err
+		return all, err
 	}
 
-	var freed int64
 	for _, repo := range repos {
 		left, err := room.Find(ctx, repo, path)
 		if err != nil {
-			return false, err
+			return all, err
 		}
 		if len(left) > 0 && repo.ReadOnly {
-			return false, errors.New("some backups use a key that is read-only on this computer")
+			return all, errors.New("some backups use a key that is read-only on this computer")
 		}
 		lingers, err := room.InDeletedSnapshots(ctx, repo, path)
 		if err != nil {
-			return false, err
+			return all, err
 		}
 
 		// On a full target, each prune frees the space needed to rewrite the next snapshots.
 		for again := len(left) > 0 || (lingers && !repo.ReadOnly); again; again = len(left) > 0 {
-			done, err := repo.Purge(ctx, left)
+			done, err := lock.Purge(ctx, repo, left)
 			if err != nil && (done == 0 || !errors.Is(err, upstream.ErrFull)) {
-				return false, err
+				return all, err
 			}
 			left = left[done:]
 
-			more, err := a.pruneNow(ctx, t, []*machine.Repository{repo}, maintenance.PruneOptions{Erase: true})
+			more, err := a.pruneNow(ctx, lock, t, []*machine.Repository{repo}, maintenance.PruneOptions{Erase: true})
 			if err != nil && (len(left) == 0 || !errors.Is(err, upstream.ErrFull)) {
-				return false, err
+				return all, err
 			}
-			freed += more.net()
-			unerased = unerased || more.unerased
+			all.add(more)
 		}
 	}
 
-	a.say("%s", describeFreed(ctx, t, freed))
-	return unerased, nil
+	a.say("%s", describeFreed(ctx, t, all.net()))
+	return all, nil
 }
 
 // retainedVersions returns a warning if t is a versioned or locked bucket, because purged data remains there until it

@@ -368,48 +368,44 @@ func (a *App) excludeForRoom(ctx context.Context, t *machine.Target, c room.Choi
 	return nil
 }
 
-// deleteForRoom deletes exactly the snapshots that the user has been shown, and frees their space.
+// deleteForRoom deletes only snapshots that the user has been shown, and frees their space.
 func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choice) error {
-	// The settings and the files may have changed while the choices were on the screen.
-	if c.Recommended() {
-		kept, err := filterUnexpired(ctx, t.Machine, c.Repo, c.Snapshots)
-		if err != nil {
-			return c.Repo.Explain(err)
-		}
-		c.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s *snapshot.Snapshot) bool { return slices.Contains(kept, s) })
-	} else {
-		a.showStatus("Working out what you would lose")
-		loss, err := room.AssessLoss(ctx, t, c.Deletion)
-		if err != nil {
+	if !c.Recommended() {
+		if err := a.confirmRoom(ctx, t, c); err != nil {
 			return err
 		}
-
-		effect := fmt.Sprintf("This deletes backups %s and frees about %s. It cannot be undone.",
-			describePeriod(c.Snapshots), human.Size(c.Bytes))
-		if c.NotEnough {
-			effect += " " + notEnough
-		}
-		d := deletion{
-			title:  describeChoice(t, c).Text + "?",
-			losses: []targetLoss{{t.Name, loss}},
-			notes:  describeTags(c.Snapshots),
-			effect: effect,
-		}
-		const yes = false
-		if err := a.confirmDeletion(ctx, yes, d); err != nil {
-			return err
-		}
-	}
-	if err := requireNoAlert(t.Machine); err != nil {
-		return err
 	}
 
 	ask.DisableBack(ctx)
+	lock, err := a.lockTarget(ctx, t, "the deletion of backups")
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+
+	// The settings and the files may have changed while the choices were on the screen.
+	if err := requireNoAlert(lock.Machine()); err != nil {
+		return err
+	}
+	if c.Recommended() {
+		now, err := c.Repo.Snapshots(ctx)
+		if err == nil {
+			now, err = filterUnexpired(ctx, lock.Machine(), c.Repo, now)
+		}
+		if err != nil {
+			return c.Repo.Explain(err)
+		}
+		c.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s *snapshot.Snapshot) bool {
+			return slices.ContainsFunc(now, func(kept *snapshot.Snapshot) bool { return kept.ID == s.ID })
+		})
+	}
+
 	a.showStatus("Making room")
-	if err := c.Repo.Delete(ctx, c.Snapshots, func(*snapshot.Snapshot) bool { return true }); err != nil {
+	deleted, err := lock.Delete(ctx, c.Repo, c.Snapshots)
+	if err != nil {
 		return c.Repo.Explain(err)
 	}
-	freed, err := a.pruneNow(ctx, t, []*machine.Repository{c.Repo}, maintenance.PruneOptions{})
+	freed, err := a.pruneNow(ctx, lock, t, []*machine.Repository{c.Repo}, maintenance.PruneOptions{})
 	if err != nil {
 		err = fmt.Errorf("the backups are deleted, but their space is not free yet: %w", err)
 		if errors.Is(err, upstream.ErrFull) {
@@ -420,9 +416,38 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 		return err
 	}
 
-	a.Done("%s", describeFreed(ctx, t, freed.net()))
+	gaps := append(overtakenGaps(t, len(c.Snapshots)-len(deleted)), freed.damageGaps(t)...)
+	result := describeFreed(ctx, t, freed.net())
+	var incomplete error
+	if len(gaps) == 0 {
+		a.Done("%s", result)
+	} else {
+		incomplete = a.reportOutcome("", result, gaps)
+	}
 	a.tellProblems(checkup.Bucket(ctx, t))
-	return a.afterFreeingSpace(ctx, t)
+	return errors.Join(incomplete, a.afterFreeingSpace(ctx, t))
+}
+
+// confirmRoom shows what t loses with the choice c, and returns an error unless the user agrees.
+func (a *App) confirmRoom(ctx context.Context, t *machine.Target, c room.Choice) error {
+	a.showStatus("Working out what you would lose")
+	loss, err := room.AssessLoss(ctx, t, c.Deletion)
+	if err != nil {
+		return err
+	}
+
+	effect := fmt.Sprintf("This deletes backups %s and frees about %s. It cannot be undone.",
+		describePeriod(c.Snapshots), human.Size(c.Bytes))
+	if c.NotEnough {
+		effect += " " + notEnough
+	}
+	const yes = false
+	return a.confirmDeletion(ctx, yes, deletion{
+		title:  describeChoice(t, c).Text + "?",
+		losses: []targetLoss{{t.Name, loss}},
+		notes:  describeTags(c.Snapshots),
+		effect: effect,
+	})
 }
 
 // describeFreed returns a message saying how much space a prune freed. For a versioned bucket, it explains that the

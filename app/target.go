@@ -137,11 +137,7 @@ func sizeOfFolders(ctx context.Context, m *machine.Machine) (size int64) {
 // copySnapshots copies the existing snapshots from another target to t. The result describes anything that was not
 // copied.
 func (a *App) copySnapshots(ctx context.Context, t *machine.Target) []report.Gap {
-	meter := a.meter(t.Name)
-	r, err := catalog.CopyTo(ctx, t, meter.Update)
-	t.Parity().Protect(ctx)
-	meter.Stop()
-
+	r, err := a.copyTo(ctx, t)
 	gaps := copyGaps(r)
 	if err != nil {
 		err = fmt.Errorf("not all earlier backups were copied: %w", err)
@@ -153,6 +149,24 @@ func (a *App) copySnapshots(ctx context.Context, t *machine.Target) []report.Gap
 		a.Done("Copied %s.", human.Count(len(r.Snapshots), "backup"))
 	}
 	return gaps
+}
+
+// copyTo runs [catalog.CopyTo] under the maintenance lock.
+func (a *App) copyTo(ctx context.Context, t *machine.Target) (r catalog.CopyResult, err error) {
+	lock, err := a.lockMaintenance(ctx, t.Machine, fmt.Sprintf("the copying of your backups to %q", t.Name))
+	if err != nil {
+		return r, err
+	}
+	defer lock.Release()
+	if t, err = lock.Target(t); err != nil {
+		return r, err
+	}
+
+	meter := a.meter(t.Name)
+	defer meter.Stop()
+	r, err = catalog.CopyTo(ctx, lock, t, meter.Update)
+	t.Parity().Protect(ctx)
+	return r, err
 }
 
 // targetEditFlow is the web UI's equivalent of "coffer target edit": it prompts for a bucket's new access key.

@@ -147,14 +147,7 @@ func (a *App) runMove(ctx context.Context, plan move) error {
 	if plan.copied {
 		replace = a.adoptCopy
 	}
-
-	// A prune of the old target would delete data while it is being read.
-	release, err := a.awaitMaintenanceLock(ctx, plan.from.Machine)
-	if err != nil {
-		return err
-	}
 	gaps, err := replace(ctx, plan)
-	release()
 	if err != nil {
 		return err
 	}
@@ -195,23 +188,86 @@ func (a *App) openTarget(name string) (*machine.Target, error) {
 	return m.Target(name)
 }
 
+// lockMove takes the maintenance lock, and returns plan's old target as it is then.
+func (a *App) lockMove(ctx context.Context, plan move) (*machine.MaintenanceLock, *machine.Target, error) {
+	lock, err := a.lockMaintenance(ctx, plan.from.Machine, fmt.Sprintf("the move to %q", plan.to.Name))
+	if err != nil {
+		return nil, nil, err
+	}
+	from, err := lock.Target(plan.from)
+	if err != nil {
+		lock.Release()
+		return nil, nil, err
+	}
+	return lock, from, nil
+}
+
 // copyAndReplace copies the backups, and removes the old target from the settings if nothing is left behind, or if
 // the user accepts that the rest cannot be copied.
 func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, error) {
-	from := plan.from
 	to, err := a.openTarget(plan.to.Name)
 	if err != nil {
 		return nil, err
 	}
 
 	// The old target must stay until the service can back up to the new one.
-	again := advice.Do("To continue", action.MoveTarget.For(from.Name, to.Name))
 	if gaps := a.testServiceLogins(ctx, to); len(gaps) > 0 {
-		return nil, a.reportOutcome("", moveUnfinished, gaps, again...)
+		return nil, a.reportOutcome("", moveUnfinished, gaps, plan.continueHint()...)
 	}
 
+	// Backups that start from now on go to both targets, so only the running ones could be left behind.
+	if err := a.ReloadService(ctx, to.Machine.Settings); err != nil {
+		return nil, err
+	}
+	if err := a.awaitBackups(ctx, plan.from); err != nil {
+		return nil, err
+	}
+
+	gaps, err := a.tryMove(ctx, plan, to)
+	incomplete, ok := errors.AsType[*incompleteCopy](err)
+	if !ok {
+		return gaps, err
+	}
+
+	// The lock is free during the question, so whatever changes meanwhile has to be copied too.
+	if err := a.confirmIncompleteMove(ctx, plan, incomplete); err != nil {
+		return nil, err
+	}
+	plan.force = true
+	gaps, err = a.tryMove(ctx, plan, to)
+	if err != nil {
+		return nil, err
+	}
+	return append(slices.Clone(incomplete.gaps[:incomplete.files]), gaps...), nil
+}
+
+func (plan move) continueHint() advice.Hint {
+	return advice.Do("To continue", action.MoveTarget.For(plan.from.Name, plan.to.Name))
+}
+
+// incompleteCopy means that a move has copied all that it can, and needs the user's consent to finish without the rest.
+type incompleteCopy struct {
+	gaps  []report.Gap
+	files int // the number of unreadable files, with which gaps starts
+}
+
+func (e *incompleteCopy) Error() string { return e.gaps[0].Text }
+
+// tryMove is the part of [App.copyAndReplace] that holds the maintenance lock. Unless plan.force is set, it returns an
+// [incompleteCopy] if something cannot be copied.
+func (a *App) tryMove(ctx context.Context, plan move, to *machine.Target) ([]report.Gap, error) {
+	lock, from, err := a.lockMove(ctx, plan)
+	if err != nil {
+		return nil, err
+	}
+	defer lock.Release()
+	if to, err = lock.Target(to); err != nil {
+		return nil, err
+	}
+
+	again := plan.continueHint()
 	meter := a.meter(to.Name)
-	copied, err := catalog.CopyTarget(ctx, from, to, meter.Update)
+	copied, err := catalog.CopyTarget(ctx, lock, from, to, meter.Update)
 	to.Parity().Protect(ctx)
 	meter.Stop()
 
@@ -239,10 +295,10 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 		next := again.Do(fmt.Sprintf("Or give up the backups that only %q has", from.Name), action.RemoveTarget.For(from.Name))
 		return nil, a.reportOutcome("", moveUnfinished, gaps, next...)
 	}
+	if len(gaps) > 0 && !plan.force {
+		return nil, &incompleteCopy{gaps, len(copied.Failed)}
+	}
 	if len(gaps) > 0 {
-		if err := a.confirmIncompleteMove(ctx, plan, gaps, len(copied.Failed)); err != nil {
-			return nil, err
-		}
 		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: fmt.Sprintf("Keep %q, which has what was not copied.", from.Name)})
 	}
 
@@ -258,11 +314,11 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 const moveUnfinished = "The move is not finished, so both places stay in use:"
 
 // confirmIncompleteMove returns an error unless the user wants to finish a move without what cannot be copied. Repeating
-// the move would not replace an incomplete copy, and finishing it deletes nothing. The gaps start with the given number of
-// unreadable files.
-func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []report.Gap, files int) (err error) {
-	finish := plan.force
-	if !finish && a.Interactive {
+// the move would not replace an incomplete copy, and finishing it deletes nothing.
+func (a *App) confirmIncompleteMove(ctx context.Context, plan move, copied *incompleteCopy) (err error) {
+	gaps, files := copied.gaps, copied.files
+	var finish bool
+	if a.Interactive {
 		lines := []string{"Finish the move without what cannot be copied?"}
 		if files > 0 {
 			lines = append(lines, fmt.Sprintf("%s cannot be read, such as %s", human.Count(files, "file"), human.Line(gaps[0].Text)))
@@ -288,36 +344,51 @@ func servesObjects(t *machine.Target) bool {
 // adoptCopy verifies a copy of a target that the user made by hand, and makes the copy replace the original target.
 // If the copy has defects, the user must confirm or force its use, and adoptCopy returns those defects.
 func (a *App) adoptCopy(ctx context.Context, plan move) ([]report.Gap, error) {
-	copied, err := machine.OpenCopy(plan.from, plan.to)
+	lock, from, err := a.lockMove(ctx, plan)
+	if err != nil {
+		return nil, err
+	}
+	defer lock.Release()
+	copied, err := machine.OpenCopy(from, plan.to)
 	if err != nil {
 		return nil, err
 	}
 
 	// The original may be gone or failing, so only the check decides whether the copy is good enough.
 	a.showStatus("Completing your copy")
-	catchUpErr := copied.CatchUp(ctx)
+	catchUpErr := copied.CatchUp(ctx, lock)
 	meter := a.meter(plan.to.Name)
-	defects, err := copied.Check(ctx, meter.Update)
+	defects, err := copied.Check(ctx, lock, meter.Update)
 	meter.Stop()
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", plan.to.Name, err)
 	}
 
-	gaps := defectGaps(plan.from, defects)
+	gaps := defectGaps(from, defects)
 	if len(gaps) > 0 && !plan.force {
+		lock.Release()
 		if err := a.confirmDefects(ctx, plan, gaps, catchUpErr); err != nil {
 			return nil, err
 		}
+		if lock, _, err = a.lockMove(ctx, plan); err != nil {
+			return nil, err
+		}
+		defer lock.Release()
 	}
 
 	// The check may have taken hours, during which the backups have gone on.
 	if catchUpErr == nil {
-		if err := copied.CatchUp(ctx); err != nil {
+		if err := copied.CatchUp(ctx, lock); err != nil {
 			return nil, err
 		}
 	}
 	if err := copied.Adopt(); err != nil {
 		return nil, err
+	}
+	if catchUpErr == nil {
+		if err := a.copyLastBackups(ctx, lock, from, copied); err != nil {
+			gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("the last backup to %q may be missing: %w", from.Name, err)))
+		}
 	}
 
 	if defects.Snapshots > 0 {
@@ -326,6 +397,17 @@ func (a *App) adoptCopy(ctx context.Context, plan move) ([]report.Gap, error) {
 		}
 	}
 	return gaps, nil
+}
+
+// copyLastBackups adds to an adopted copy the backups that were still running on its original.
+func (a *App) copyLastBackups(ctx context.Context, lock *machine.MaintenanceLock, original *machine.Target, copied *machine.Copy) error {
+	if err := a.ReloadService(ctx, original.Machine.Settings); err != nil {
+		return err
+	}
+	if err := a.awaitBackups(ctx, original); err != nil {
+		return err
+	}
+	return copied.CatchUp(ctx, lock)
 }
 
 func defectGaps(original *machine.Target, defects machine.CopyDefects) (gaps []report.Gap) {

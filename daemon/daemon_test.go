@@ -589,7 +589,7 @@ func TestTaskBeforeUnplugging(t *testing.T) {
 func TestUnplugWhileTaskWaits(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		task := new(countingTask).task("check", time.Hour)
-		task.TryLockMaintenance = func() (func(), bool) { return nil, false }
+		task.TryLock = func(string) (*machine.MaintenanceLock, error) { return nil, machine.ErrMaintenanceBusy }
 		b := startFixture(t, state, func(b fixture, c *setup) {
 			bothTargets(b, c)
 			c.targets = c.targets[1:]

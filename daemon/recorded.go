@@ -7,6 +7,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/daemon/internal/upkeep"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/problem"
@@ -71,7 +72,7 @@ func recordedTarget(c targetPlan, r *targetRecord, p plan) TargetStatus {
 	for _, f := range p.folders {
 		s.Backups = append(s.Backups, r.Folders[f.Name].status(f.Name))
 	}
-	for _, task := range p.tasks {
+	for _, task := range upkeep.For(c.Name, p.tasks) {
 		s.Tasks = append(s.Tasks, r.Tasks[task.Name].status(task.Name))
 	}
 	s.summarize()

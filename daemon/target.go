@@ -65,7 +65,7 @@ type target struct {
 	released            time.Time // identifies the last holder whose writes were flushed; see usedByOthers
 
 	tasksNotBefore time.Duration // on the clock; no task starts earlier
-	lockWait       time.Duration // how long the due task has waited for the maintenance lock
+	waitsForLock   bool          // a due task has found the maintenance lock held
 	task           string        // the running task
 	cancelTask     context.CancelCauseFunc
 }
@@ -525,8 +525,7 @@ func (t *target) expectsWork() bool {
 	if t.config.Disk == "" {
 		return t.backupDue(0)
 	}
-	_, taskDue := t.dueTask(unplugGrace)
-	return (taskDue && !t.waitsForLock()) || t.backupDue(unplugGrace)
+	return t.expectsTask(unplugGrace) || t.backupDue(unplugGrace)
 }
 
 // backupDue reports whether a backup to the target is running or is due within the given duration.

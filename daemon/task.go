@@ -12,16 +12,13 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/disk"
 	"coffer/internal/problem"
+	"coffer/machine"
 	"coffer/upstream"
 )
 
 const (
 	// taskStartDelay is how long tasks wait after a start and after sleep, so that backups go first.
 	taskStartDelay = 5 * time.Minute
-
-	// maxLockWait is how long a task waits for the maintenance lock before running without it. The lock only saves
-	// memory, and a hung check must not block pruning and object lock renewal on other targets.
-	maxLockWait = 12 * time.Hour
 
 	// parityInterval is how long the objects of small backups and of the S3 endpoint may wait for their parity.
 	parityInterval = time.Hour
@@ -80,7 +77,7 @@ func (t *target) tasks() []upkeep.Task {
 	if t.isSecondary() {
 		return nil
 	}
-	return t.daemon.current.Load().tasks
+	return upkeep.For(t.config.Name, t.daemon.current.Load().tasks)
 }
 
 // record returns the persisted state of a task on this target. As a side effect, it schedules the first run of a new
@@ -111,11 +108,8 @@ func (t *target) delayTasks() {
 	defer t.mu.Unlock()
 	t.tasksNotBefore = t.daemon.clock() + jitter(taskStartDelay, 2)
 
-	// The user may be waiting to unplug the disk, so restart the wait for the maintenance lock. See
-	// [target.tryLockMaintenance].
-	if t.config.Disk != "" {
-		t.lockWait = 0
-	}
+	// After the disk has been plugged in again, the user must learn again that a waiting task does not need it.
+	t.waitsForLock = false
 }
 
 // runTasks runs the tasks that are due, one at a time, until ctx is done.
@@ -127,8 +121,8 @@ func (t *target) runTasks(ctx context.Context) {
 			return
 		case <-time.After(pollInterval):
 		}
-		if task, due := t.dueTask(0); due && !t.tasksDelayed() {
-			t.runTask(ctx, task)
+		if due := t.dueTasks(0); len(due) > 0 && !t.tasksDelayed() {
+			t.runFirst(ctx, due)
 		}
 		if now := t.daemon.clock(); now-protectedAt >= parityInterval {
 			protectedAt = now
@@ -158,26 +152,42 @@ func (t *target) tasksDelayed() bool {
 	return early && (t.config.Disk == "" || t.backupDue(0))
 }
 
-// dueTask returns the first task that is due within the given duration. due is false if there is none, if the target
-// is offline, or if backups are paused or on hold.
-func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
-	for _, task := range t.tasks() {
-		if t.record(task).Due <= t.daemon.clock()+within {
-			return task, t.isOnline() && t.pauseLeft() == 0 && t.holdReason() == ""
-		}
+// dueTasks returns the tasks that are due within the given duration. There are none if the target is offline, or if backups
+// are paused or on hold.
+func (t *target) dueTasks(within time.Duration) []upkeep.Task {
+	due := slices.DeleteFunc(t.tasks(), func(task upkeep.Task) bool { return t.record(task).Due > t.daemon.clock()+within })
+	if len(due) == 0 || !t.isOnline() || t.pauseLeft() != 0 || t.holdReason() != "" {
+		return nil
 	}
-	return next, false
+	return due
 }
 
-// runTask runs a task, records the result and schedules the next run. A task that cannot get the maintenance lock
-// remains due.
-func (t *target) runTask(ctx context.Context, task upkeep.Task) {
-	release, ok := t.tryLockMaintenance(task)
-	if !ok {
+// runFirst runs the first of the due tasks that does not have to wait for the maintenance lock. The others stay due, however
+// long that takes, because they could lose backups without it.
+func (t *target) runFirst(ctx context.Context, due []upkeep.Task) {
+	for _, task := range due {
+		lock, err := task.Lock(t.config.Name)
+		busy := errors.Is(err, machine.ErrMaintenanceBusy)
+		if task.TryLock != nil {
+			t.setWaitsForLock(task, busy)
+		}
+		if busy {
+			continue
+		}
+
+		t.runTask(ctx, task, func(ctx context.Context, subset upkeep.Subset) (upkeep.Result, error) {
+			if err != nil {
+				return upkeep.Result{}, err
+			}
+			defer lock.Release()
+			return task.Run(ctx, lock, t.config.Name, subset)
+		})
 		return
 	}
-	defer release()
+}
 
+// runTask runs a task by calling run, records the result and schedules the next run.
+func (t *target) runTask(ctx context.Context, task upkeep.Task, run func(context.Context, upkeep.Subset) (upkeep.Result, error)) {
 	done := t.startWork()
 	defer done()
 
@@ -189,7 +199,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	log := t.daemon.log.With(zap.String("task", task.Name), zap.String("target", t.config.Name))
 	log.Info("task started")
 	start := time.Now()
-	result, err := task.Run(ctx, t.config.Name, r.next())
+	result, err := run(ctx, r.next())
 	t.setTask("", nil)
 	if errors.Is(err, disk.ErrNotMounted) {
 		t.markOffline()
@@ -273,30 +283,14 @@ func (t *targetRecord) clearDamage(now time.Duration) (found bool) {
 	return found
 }
 
-// tryLockMaintenance tries, without blocking, to acquire the maintenance lock for a due task. If ok is true, the caller
-// must call release afterwards; otherwise it should try again later. The lock allows only one prune or check at a time
-// across all targets, because they use a lot of memory. After waiting for maxLockWait, a task runs without it.
-func (t *target) tryLockMaintenance(task upkeep.Task) (release func(), ok bool) {
-	if task.TryLockMaintenance == nil {
-		return func() {}, true
-	}
-	release, hasLock := task.TryLockMaintenance()
-
+// setWaitsForLock records whether a due task has found the maintenance lock held.
+func (t *target) setWaitsForLock(task upkeep.Task, waits bool) {
 	t.mu.Lock()
-
-	// runTasks calls this once per pollInterval, so each call adds that much waiting time.
-	first := t.lockWait == 0
-	t.lockWait += pollInterval
-	mayRun := hasLock || t.lockWait > maxLockWait
-	if mayRun {
-		t.lockWait = 0
-	}
+	started := waits && !t.waitsForLock
+	t.waitsForLock = waits
 	t.mu.Unlock()
 
-	if hasLock {
-		return release, true
-	}
-	if first {
+	if started {
 		t.daemon.log.Info("task waiting for the lock", zap.String("task", task.Name), zap.String("target", t.config.Name))
 
 		// A waiting task does not need the disk. This empty use makes [target.endUse] tell the user that they can
@@ -304,14 +298,14 @@ func (t *target) tryLockMaintenance(task upkeep.Task) (release func(), ok bool) 
 		done := t.startUse()
 		done()
 	}
-	return func() {}, mayRun
 }
 
-// waitsForLock reports whether a due task is waiting for another prune or check to finish.
-func (t *target) waitsForLock() bool {
+// expectsTask reports whether a task can start within the given duration.
+func (t *target) expectsTask(within time.Duration) bool {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.lockWait > 0
+	waits := t.waitsForLock
+	t.mu.Unlock()
+	return slices.ContainsFunc(t.dueTasks(within), func(task upkeep.Task) bool { return !waits || task.TryLock == nil })
 }
 
 func (t *target) setTask(name string, cancel context.CancelCauseFunc) {

@@ -10,11 +10,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+
 	"coffer/backup/report"
 	"coffer/daemon/internal/upkeep"
+	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/problem"
+	"coffer/machine"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 )
 
 // machineClock simulates the clocks of a machine that sleeps and restarts, and whose wall clock
@@ -50,7 +55,7 @@ type countingTask struct {
 }
 
 func (c *countingTask) task(name string, every time.Duration) upkeep.Task {
-	return upkeep.Task{Name: name, Interval: every, Run: func(ctx context.Context, _ string, part upkeep.Subset) (upkeep.Result, error) {
+	return upkeep.Task{Name: name, Interval: every, Run: func(ctx context.Context, _ *machine.MaintenanceLock, _ string, part upkeep.Subset) (upkeep.Result, error) {
 		part.Width = 1
 		round := int(part.From)
 		c.mu.Lock()
@@ -289,8 +294,8 @@ func TestTaskSubsets(t *testing.T) {
 		b := startFixture(t, state, func(b fixture, cfg *setup) {
 			task := c.task("read", 24*time.Hour)
 			run := task.Run
-			task.Run = func(ctx context.Context, _ string, part upkeep.Subset) (upkeep.Result, error) {
-				result, err := run(ctx, "", part)
+			task.Run = func(ctx context.Context, _ *machine.MaintenanceLock, _ string, part upkeep.Subset) (upkeep.Result, error) {
+				result, err := run(ctx, nil, "", part)
 				if part.From == 1 {
 					return result, bad
 				}
@@ -372,47 +377,48 @@ func TestReadClocks(t *testing.T) {
 	}
 }
 
-// withMaintenanceLock adds a task that is due within some hours, and needs lock.
-func withMaintenanceLock(c *countingTask, lock *sync.Mutex) func(fixture, *setup) {
-	return func(b fixture, cfg *setup) {
-		withTask(c, newMachineClock(), 24*time.Hour)(b, cfg)
-		cfg.tasks[0].TryLockMaintenance = func() (func(), bool) { return lock.Unlock, lock.TryLock() }
-	}
-}
-
-// A task that needs the maintenance lock stays due while another one has it. Then it runs, and releases the lock.
+// A task that needs the maintenance lock stays due for as long as another operation has it, without delaying the tasks
+// that need none. Then it runs, and releases the lock.
 func TestTaskWaitsForLock(t *testing.T) {
+	m := &machine.Machine{Settings: &config.Settings{StateDir: t.TempDir()}, Log: zap.NewNop()}
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		var lock sync.Mutex
-		c := new(countingTask)
-		lock.Lock()
-		startFixture(t, state, withMaintenanceLock(c, &lock))
+		held, err := m.TryLockMaintenance("an import")
+		testfiles.Must(t, err)
+		prune, renewal := new(countingTask), new(countingTask)
+		startFixture(t, state, func(_ fixture, cfg *setup) {
+			cfg.tasks = []upkeep.Task{prune.task("prune", 24*time.Hour), renewal.task("renew_locks", 24*time.Hour)}
+			cfg.tasks[0].TryLock = m.TryLockMaintenance
+			cfg.system.clocks = newMachineClock().read
+		})
 
-		time.Sleep(maxLockWait / 2)
-		if n := c.runs(); n != 0 {
-			t.Fatalf("%d runs without the lock", n)
+		time.Sleep(40 * time.Hour)
+		if prune.runs() != 0 || renewal.runs() != 2 {
+			t.Fatalf("%d prunes and %d renewals while the lock was held", prune.runs(), renewal.runs())
 		}
 
-		lock.Unlock()
+		held.Release()
 		time.Sleep(2 * pollInterval)
 		synctest.Wait()
-		if n := c.runs(); n != 1 || !lock.TryLock() {
-			t.Errorf("%d runs, or the task has kept the lock", n)
+		lock, err := m.TryLockMaintenance("a purge")
+		defer lock.Release()
+		if n := prune.runs(); n != 1 || err != nil {
+			t.Errorf("%d prunes, and then the lock gives %v", n, err)
 		}
 	})
 }
 
-// A check that hangs does not stop the tasks of other targets permanently.
-func TestTaskEventuallyRunsWithoutLock(t *testing.T) {
+// If the lock cannot be taken at all, the task fails instead of running without it.
+func TestTaskFailsWithoutLock(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
-		var lock sync.Mutex
 		c := new(countingTask)
-		lock.Lock()
-		startFixture(t, state, withMaintenanceLock(c, &lock))
+		b := startFixture(t, state, func(b fixture, cfg *setup) {
+			withTask(c, newMachineClock(), 24*time.Hour)(b, cfg)
+			cfg.tasks[0].TryLock = func(string) (*machine.MaintenanceLock, error) { return nil, errors.New("no lock") }
+		})
 
-		time.Sleep(maxLockWait + 6*time.Hour)
-		if n := c.runs(); n != 1 || lock.TryLock() {
-			t.Errorf("%d runs, or the task has released a lock that it did not have", n)
+		time.Sleep(6 * time.Hour)
+		if task := b.Status().Targets[0].Tasks[0]; c.runs() != 0 || task.Error != "no lock" {
+			t.Errorf("%d runs, and the status %+v", c.runs(), task)
 		}
 	})
 }
@@ -425,8 +431,8 @@ func TestFailedTaskWaitsForBudget(t *testing.T) {
 		startFixture(t, state, func(b fixture, cfg *setup) {
 			task := c.task("check", 24*time.Hour)
 			run := task.Run
-			task.Run = func(ctx context.Context, target string, part upkeep.Subset) (upkeep.Result, error) {
-				_, err := run(ctx, target, part)
+			task.Run = func(ctx context.Context, _ *machine.MaintenanceLock, target string, part upkeep.Subset) (upkeep.Result, error) {
+				_, err := run(ctx, nil, target, part)
 				return upkeep.Result{Cooldown: rest}, err
 			}
 			cfg.tasks = []upkeep.Task{task}

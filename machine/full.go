@@ -52,7 +52,7 @@ func saveWhatFits(
 }
 
 // reclaim applies the retention policy and prunes without the usual waiting period. It does nothing while a ransomware
-// alert is open or another prune or check runs, nor in a versioned bucket, where deleting frees no space.
+// alert is open or the maintenance lock is held, nor in a versioned bucket, where deleting frees no space.
 func reclaim(ctx context.Context, t *Target) (freed int64, err error) {
 	m := t.Machine
 	if len(m.Alerts()) > 0 {
@@ -61,41 +61,23 @@ func reclaim(ctx context.Context, t *Target) (freed int64, err error) {
 	if versioned, err := KeepsVersions(ctx, t.Target); err == nil && versioned {
 		return 0, nil
 	}
-	release, ok := m.TryLockMaintenance()
-	if !ok {
+	lock, err := m.TryLockMaintenance("the clean-up of a full target")
+	if errors.Is(err, ErrMaintenanceBusy) {
 		return 0, nil
 	}
-	defer release()
+	if err != nil {
+		return 0, err
+	}
+	defer lock.Release()
 
 	repos, failed := t.Repositories().Writable(ctx)
 	for _, repo := range repos {
-		_, forgetErr := m.Expire(ctx, repo, snapshot.ForgetOptions{Keep: RetentionPolicy(m.Settings.Keep)})
-		pruned, pruneErr := repo.Prune(ctx, maintenance.PruneOptions{Immediate: true, ProtectDeleted: true})
+		_, forgetErr := lock.Expire(ctx, repo)
+		pruned, pruneErr := lock.Prune(ctx, repo, maintenance.PruneOptions{Immediate: true})
 		freed += pruned.RemovedBytes - pruned.Uploaded
 		failed = errors.Join(failed, forgetErr, pruneErr)
 	}
 	return freed, failed
-}
-
-// Expire applies the retention policy o.Keep to the snapshots of each configured folder in repo, sparing those
-// protected by [Machine.Pins]. It returns the snapshots that it removed.
-func (m *Machine) Expire(
-	ctx context.Context, repo *Repository, o snapshot.ForgetOptions,
-) (expired []*snapshot.Snapshot, err error) {
-	if o.Keep.Empty() {
-		return nil, nil
-	}
-
-	o.Pins = m.Pins()
-	for _, f := range m.Settings.Folders {
-		o.Source = f.Name
-		r, err := repo.Forget(ctx, o)
-		if err != nil {
-			return expired, err
-		}
-		expired = append(expired, r.Removed...)
-	}
-	return expired, nil
 }
 
 // omittedFiles summarizes the files that did not fit, as in "~/a.mp4 and 2 other files".

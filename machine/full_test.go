@@ -196,9 +196,9 @@ func TestWhenFullTargetExpiresSnapshots(t *testing.T) {
 	wantSnapshots("with keep.all", 2)
 
 	m.Settings.Keep = config.Keep{Monthly: 1, Hourly: new(0)}
-	release, _ := m.TryLockMaintenance()
+	lock := clitest.LockMaintenance(t, m)
 	wantSnapshots("during a prune or check", 2)
-	release()
+	lock.Release()
 
 	m.Settings.Folders = append(m.Settings.Folders, config.Folder{Name: "other"})
 	p.Check(m.Journal().Inherit(&snapshot.Snapshot{Source: "other"}, &change.Alert{Source: "other"}))

@@ -328,6 +328,13 @@ func testWeakCopies(t *testing.T, server *testminio.Server) (readAsOf func()) {
 	if _, err := daemontest.RunTask(t.Context(), p.Open(), "prune", "pail", maintenance.Subset{}); err == nil {
 		t.Error("the prune has accepted the forged tombstone")
 	}
+
+	// Neither that failure nor a long import may let the locks expire.
+	m := p.Open()
+	lock := clitest.LockMaintenance(t, m)
+	_, err = daemontest.RunTask(t.Context(), m, "renew_locks", "pail", maintenance.Subset{})
+	t.Log("the renewal returns", err)
+	lock.Release()
 	p.WantOutput("✓ pail: the backups are locked until", cli.ExitFailed, "status")
 	if status := p.Coffer(cli.ExitFailed, "status"); strings.Contains(status, machine.MinIOCaveat) == strings.Contains(t.Name(), "SeaweedFS") {
 		t.Errorf("the caveat belongs to MinIO, and only there:\n%s", status)

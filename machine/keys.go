@@ -138,7 +138,7 @@ func (k BackupKeys) selectActive(ctx context.Context, newest seal.ID) error {
 	// Abandon the keys between the newest and the active one, and the newest too if there is no room for it.
 	for i := range active {
 		if i > 0 || !fits {
-			deleteErr := repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool { return s.Incomplete })
+			deleteErr := t.Machine.deleteCheckpoints(ctx, repos[i], own[i])
 
 			// Checkpoints cannot be deleted from a repository that a newer coffer has written to.
 			if !errors.Is(deleteErr, report.ErrVersion) {
@@ -146,6 +146,27 @@ func (k BackupKeys) selectActive(ctx context.Context, newest seal.ID) error {
 			}
 		}
 	}
+	return err
+}
+
+// deleteCheckpoints deletes the incomplete ones of the given snapshots in repo. A backup must not wait for the maintenance
+// lock, so if that is held, they stay until the next one.
+func (m *Machine) deleteCheckpoints(ctx context.Context, repo *Repository, all []*snapshot.Snapshot) error {
+	checkpoints := slices.DeleteFunc(slices.Clone(all), func(s *snapshot.Snapshot) bool { return !s.Incomplete })
+	if len(checkpoints) == 0 {
+		return nil
+	}
+
+	lock, err := m.TryLockMaintenance("a change of the key")
+	if errors.Is(err, ErrMaintenanceBusy) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+
+	_, err = lock.Delete(ctx, repo, checkpoints)
 	return err
 }
 

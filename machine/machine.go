@@ -30,6 +30,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/config"
 	"coffer/internal/durable"
+	"coffer/internal/flock"
 	"coffer/internal/limit"
 	"coffer/keyring"
 	"coffer/upstream/open"
@@ -103,6 +104,9 @@ func New(file string, settings *config.Settings, ring *keyring.Ring, o Options) 
 	m.metrics = o.Metrics
 	m.isService = o.Service
 	m.holds = o.Holds
+
+	// The lock is needed most on a full disk, where its file could no longer be created. Taking it reports an error.
+	_ = flock.Create(m.maintenanceLockFile())
 	return m, m.addTargets()
 }
 

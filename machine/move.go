@@ -28,6 +28,8 @@ type Copy struct {
 	original *Target
 	settings config.Target
 	target   *Target // has no state until it replaces the original
+
+	folders []string // of the original's repositories, once CatchUp has reached it
 }
 
 // OpenCopy opens the location c, to which the user has copied the files of the original target. Call it after
@@ -47,16 +49,24 @@ func OpenCopy(original *Target, c config.Target) (*Copy, error) {
 
 // CatchUp brings the copy up to date with the original target by transferring any missing or truncated objects. The
 // copy may be behind because copying was interrupted or backups have continued since. CatchUp deletes nothing.
-func (c *Copy) CatchUp(ctx context.Context) error {
-	repos, err := c.original.Repositories().Writable(ctx)
-	if err != nil {
-		return err
+//
+// It may be called once more after [Copy.Adopt], for the backups that were still running.
+func (c *Copy) CatchUp(ctx context.Context, lock *MaintenanceLock) error {
+	lock.mustHold()
+
+	// After Adopt, the original has no state from which to tell its repositories.
+	if c.folders == nil {
+		repos, err := c.original.Repositories().Writable(ctx)
+		if err != nil {
+			return err
+		}
+		for _, repo := range repos {
+			c.folders = append(c.folders, keyring.Folder(repo.ID))
+		}
 	}
 	defer c.target.Parity().Protect(ctx)
 
-	for _, repo := range repos {
-		folder := keyring.Folder(repo.ID)
-
+	for _, folder := range c.folders {
 		// Snapshots are listed first and copied last, so that none arrives without its data.
 		var lacking []string
 		for _, kind := range []string{"snapshots/", "tombstones/", "index/", "packs/"} {
@@ -125,7 +135,7 @@ type CopyDefects struct {
 
 // Check reads and verifies all data in this machine's repositories on the copied target. The original target need not
 // be connected.
-func (c *Copy) Check(ctx context.Context, progress func(report.Progress)) (defects CopyDefects, err error) {
+func (c *Copy) Check(ctx context.Context, lock *MaintenanceLock, progress func(report.Progress)) (defects CopyDefects, err error) {
 	missing := c.original.Repositories().ListedIDs()
 	for _, key := range c.original.Machine.Ring.State().Own {
 		// The cache would hide damage, and the state must keep describing the original.
@@ -136,7 +146,7 @@ func (c *Copy) Check(ctx context.Context, progress func(report.Progress)) (defec
 			return defects, err
 		}
 
-		checked, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Progress: progress})
+		checked, err := lock.Check(ctx, repo, maintenance.CheckOptions{ReadData: true, Progress: progress})
 		if err != nil {
 			return defects, err
 		}

@@ -20,10 +20,12 @@ func TestDefectsOfCopy(t *testing.T) {
 	p.Check(os.CopyFS(p.Path("copy"), os.DirFS(p.Path("target"))))
 	p.Write("files/late", "only at the original")
 	p.BackUpAt(time.Now())
-	copied, err := machine.OpenCopy(p.Open().Targets()[0], config.Target{Name: "copy", Path: p.Path("copy")})
+	m := p.Open()
+	lock := clitest.LockMaintenance(t, m)
+	copied, err := machine.OpenCopy(m.Targets()[0], config.Target{Name: "copy", Path: p.Path("copy")})
 	p.Check(err)
 	check := func() machine.CopyDefects {
-		defects, err := copied.Check(t.Context(), nil)
+		defects, err := copied.Check(t.Context(), lock, nil)
 		p.Check(err)
 		return defects
 	}
@@ -34,7 +36,7 @@ func TestDefectsOfCopy(t *testing.T) {
 	packs, err := filepath.Glob(p.Path("copy/repo/*/packs/*/*"))
 	p.Check(err)
 	p.Check(os.Truncate(packs[0], 100))
-	p.Check(copied.CatchUp(t.Context()))
+	p.Check(copied.CatchUp(t.Context(), lock))
 	p.RemoveParity("copy")
 	if got := check(); got != (machine.CopyDefects{}) {
 		t.Errorf("after catching up, the copy has the defects %+v", got)

@@ -171,22 +171,6 @@ func IsInaccessible(err error) bool {
 	return !slices.ContainsFunc(content, func(e error) bool { return errors.Is(err, e) })
 }
 
-// Delete removes from r those of the given snapshots that match the predicate. Their data stays until it is pruned.
-func (r *Repository) Delete(
-	ctx context.Context, all []*snapshot.Snapshot, chosen func(*snapshot.Snapshot) bool,
-) (err error) {
-	var ids []string
-	for _, s := range all {
-		if chosen(s) {
-			ids = append(ids, s.ID)
-		}
-	}
-	if len(ids) > 0 {
-		_, err = r.Forget(ctx, snapshot.ForgetOptions{IDs: ids})
-	}
-	return err
-}
-
 // Cached is like [Repositories.All], but the repositories read only from the cache of this machine.
 func (rs Repositories) Cached() ([]*Repository, error) {
 	return rs.list(func(keys *seal.Keys) (*backup.Repo, error) {

@@ -24,7 +24,9 @@ const (
 )
 
 // taskNames says in plain words what each maintenance task has done.
-var taskNames = map[string]string{"prune": "Tidied up", "check": "Checked", "restore_test": "Tested a restore from"}
+var taskNames = map[string]string{
+	"prune": "Tidied up", "renew_locks": "Renewed the lock of", "check": "Checked", "restore_test": "Tested a restore from",
+}
 
 // activityLine is one row of the activity log.
 type activityLine struct {

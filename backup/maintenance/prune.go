@@ -66,6 +66,10 @@ type PruneReport struct {
 	Unerased     int   `json:"-"`             // packs that [PruneOptions.Erase] could not delete
 
 	Problems []ObjectProblem `json:"problems,omitempty"` // packs that are damaged or missing, and lost chunks
+
+	// Lost lists those objects in Problems that are certainly damaged or missing, and that the index relies on. It is
+	// filled in even if the prune fails.
+	Lost []string `json:"-"`
 }
 
 // Prune deletes data that no snapshot references. Deleting a pack takes two prunes: the first lists it in a
@@ -267,6 +271,18 @@ func (p *pruner) run(ctx context.Context) error {
 
 // close adds the problems of this pass to the result.
 func (p *pruner) close() {
+	// A pack that no index describes may be the remains of a killed backup, which nothing needs.
+	for name := range p.damaged {
+		if _, indexed := p.table.Number(name); indexed {
+			p.result.Lost = append(p.result.Lost, store.PackName(name))
+		}
+	}
+	if len(p.result.Lost) == 0 && p.problems[store.PackDir] != nil {
+		p.result.Lost = []string{store.PackDir}
+	}
+	slices.Sort(p.result.Lost)
+	p.result.Lost = slices.Compact(p.result.Lost)
+
 	p.result.Problems = p.report(p.result.Problems)
 }
 
@@ -380,6 +396,9 @@ func (p *pruner) markUsed(ctx context.Context) error {
 	err := walker.Walk(ctx, p.snapshots.Live...)
 	if p.table.Broken() {
 		return table.ErrDamaged
+	}
+	if report.IsLost(err) {
+		p.problem(store.PackDir, err)
 	}
 	if err != nil {
 		return err

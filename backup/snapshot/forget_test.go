@@ -57,6 +57,26 @@ func TestForgetKeepsTags(t *testing.T) {
 	}
 }
 
+// A listing that is made during a purge has each backup twice, and the purge goes on to delete the originals.
+func TestForgetKeepsOriginalWithItsCopy(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("video", []byte("large"))
+	publisher, err := f.Repo.NewPublisher(t.Context())
+	must(t, err)
+	for range 2 {
+		original, _ := f.Backup()
+		edited := *original
+		edited.Stats.Files--
+		must(t, publisher.Publish(t.Context(), &edited))
+	}
+
+	rep, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Retention{Last: 1}})
+	must(t, err)
+	if len(rep.Kept) != 2 || len(rep.Removed) != 2 || rep.Kept[0].First != rep.Kept[1].First {
+		t.Errorf("kept %v, removed %v", rep.Kept, rep.Removed)
+	}
+}
+
 func TestForget(t *testing.T) {
 	f := backuptest.NewFixture(t)
 	f.WriteFiles()

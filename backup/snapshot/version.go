@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"coffer/backup/internal/pack"
 	"coffer/backup/report"
 )
 
@@ -117,6 +118,26 @@ func (p *Publisher) ReplaceAll(ctx context.Context, all []Replacement) (int, err
 		return 0, errors.Join(failed, err)
 	}
 	return len(replaced), failed
+}
+
+// WithoutSplitPairs removes from chosen each snapshot whose original or modified copy is in all but not in chosen. While
+// [Publisher.ReplaceAll] runs, a listing has both. A choice from it must not take one for a spare of the other, because the
+// original is about to be deleted.
+func WithoutSplitPairs(chosen, all []*Snapshot) []*Snapshot {
+	type backup struct {
+		first pack.Name
+		time  int64
+	}
+	backupOf := func(s *Snapshot) backup { return backup{s.First, s.Time.UnixNano()} }
+
+	unchosen := make(map[backup]int)
+	for _, s := range all {
+		unchosen[backupOf(s)]++
+	}
+	for _, s := range chosen {
+		unchosen[backupOf(s)]--
+	}
+	return slices.DeleteFunc(chosen, func(s *Snapshot) bool { return unchosen[backupOf(s)] > 0 })
 }
 
 // Replace is [Publisher.ReplaceAll] for a single snapshot.

@@ -156,7 +156,7 @@ func ParseURL(address string) (Location, error) {
 // Lock configures object lock, which protects backups from deletion.
 type Lock struct {
 	Mode string `toml:"mode,omitempty"` // "governance" or "compliance"; default: no lock
-	Days int    `toml:"days,omitempty"` // number of days from each write; prune extends the lock of needed objects
+	Days int    `toml:"days,omitempty"` // number of days from each write; the service extends the lock of needed objects
 }
 
 // Limit is a bandwidth limit that applies between two times of day.

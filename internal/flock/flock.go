@@ -26,6 +26,15 @@ func LockShared(path string) (unlock func(), err error) {
 	return open(path, mode{wait: true, shared: true})
 }
 
+// Create creates the file at path unless it exists, so that it can be locked once the disk is full.
+func Create(path string) error {
+	f, err := openOrCreate(path)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
 // mode says how a lock is taken.
 type mode struct{ wait, shared bool }
 

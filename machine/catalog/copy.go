@@ -30,7 +30,7 @@ type CopyResult struct {
 }
 
 // CopyTo copies the snapshots from the first other reachable target to t.
-func CopyTo(ctx context.Context, t *machine.Target, progress func(report.Progress)) (CopyResult, error) {
+func CopyTo(ctx context.Context, lock *machine.MaintenanceLock, t *machine.Target, progress func(report.Progress)) (CopyResult, error) {
 	to, err := t.Repositories().Active(ctx)
 	if err != nil {
 		return CopyResult{}, err
@@ -41,14 +41,16 @@ func CopyTo(ctx context.Context, t *machine.Target, progress func(report.Progres
 			continue
 		}
 		if repos, err := other.Repositories().Writable(ctx); err == nil {
-			return Copy(ctx, repos, to, false, progress)
+			return Copy(ctx, lock, repos, to, false, progress)
 		}
 	}
 	return CopyResult{}, fmt.Errorf("no other target is online: %w", upstream.ErrUnavailable)
 }
 
 // CopyTarget copies the backups of one target to another, except those that were copied before.
-func CopyTarget(ctx context.Context, from, to *machine.Target, progress func(report.Progress)) (CopyResult, error) {
+func CopyTarget(
+	ctx context.Context, lock *machine.MaintenanceLock, from, to *machine.Target, progress func(report.Progress),
+) (CopyResult, error) {
 	repos, err := from.Repositories().Writable(ctx)
 	if err != nil {
 		return CopyResult{}, from.Explain(err)
@@ -57,7 +59,7 @@ func CopyTarget(ctx context.Context, from, to *machine.Target, progress func(rep
 	if err != nil {
 		return CopyResult{}, to.Explain(err)
 	}
-	return Copy(ctx, repos, repo, false, progress)
+	return Copy(ctx, lock, repos, repo, false, progress)
 }
 
 // Copy copies snapshots from one target's repositories, ordered newest key first, to another repository. The boolean
@@ -68,7 +70,8 @@ func CopyTarget(ctx context.Context, from, to *machine.Target, progress func(rep
 // restores trust them. This check can miss a forgery, for example if the target still uses the old key or the attacker
 // has deleted the new key's snapshots.
 func Copy(
-	ctx context.Context, from []*machine.Repository, to *backup.Repo, forgotten bool, progress func(report.Progress),
+	ctx context.Context, lock *machine.MaintenanceLock, from []*machine.Repository, to *backup.Repo, forgotten bool,
+	progress func(report.Progress),
 ) (CopyResult, error) {
 	l, err := ListRepositories(nil, from,
 		func(r *backup.Repo) ([]*snapshot.Snapshot, error) { return r.Originals(ctx, forgotten) })
@@ -104,7 +107,7 @@ func Copy(
 	// Import keeps only one snapshot per origin, and an attacker can claim any origin, so finish the newer keys
 	// before starting on an older one.
 	for _, repo := range from {
-		result, err := backup.Import(ctx, repo.Manager, to.Manager, l.snapshotsIn(repo), withTotal)
+		result, err := lock.Import(ctx, repo, to, l.snapshotsIn(repo), withTotal)
 		all.Add(result)
 		if err != nil {
 			return all, errors.Join(err, l.Err)

@@ -178,18 +178,21 @@ func FindOldKeySnapshots(ctx context.Context, t *machine.Target, host string) (*
 			old.Replaced = append(old.Replaced, s)
 		}
 	}
+	old.Replaced = snapshot.WithoutSplitPairs(old.Replaced, l.Snapshots)
 	return old, nil
 }
 
-// Forget deletes the snapshots in o.Replaced. They have been superseded by snapshots that use the newest key.
-func (o *OldKeySnapshots) Forget(ctx context.Context) (err error) {
+// Forget deletes those snapshots in o.Replaced that still exist, and returns them.
+func (o *OldKeySnapshots) Forget(ctx context.Context, lock *machine.MaintenanceLock) (all []*snapshot.Snapshot, err error) {
 	for _, r := range o.listing.Repos {
-		deleteErr := r.Delete(ctx, o.Replaced, func(s *snapshot.Snapshot) bool { return o.listing.repoOf[s] == r })
+		elsewhere := func(s *snapshot.Snapshot) bool { return o.listing.repoOf[s] != r }
+		deleted, deleteErr := lock.Delete(ctx, r, slices.DeleteFunc(slices.Clone(o.Replaced), elsewhere))
 		if deleteErr != nil {
 			err = errors.Join(err, r.Explain(deleteErr))
 		}
+		all = append(all, deleted...)
 	}
-	return err
+	return all, err
 }
 
 // Latest returns the newest trusted snapshot in the listings, and the newest possibly forged snapshot (see [removeUntrusted])

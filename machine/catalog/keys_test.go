@@ -82,7 +82,8 @@ func TestLaterSnapshotWithOldKeyIsNotUsed(t *testing.T) {
 	forged, _, err := repos[1].Backup(t.Context(), m.BackupOptions(m.Settings.Folders[0]))
 	p.Check(err)
 
-	copied, err := catalog.CopyTarget(t.Context(), m.Targets()[0], m.Targets()[1], nil)
+	lock := clitest.LockMaintenance(t, m)
+	copied, err := catalog.CopyTarget(t.Context(), lock, m.Targets()[0], m.Targets()[1], nil)
 	if err != nil || copied.Untrusted != 1 || !copied.Finished {
 		t.Errorf("the copy has the result %+v, %v", copied, err)
 	}
@@ -97,7 +98,7 @@ func TestLaterSnapshotWithOldKeyIsNotUsed(t *testing.T) {
 	}
 
 	// But the original must not be dropped while it has snapshots that could not be copied.
-	if copied, err = catalog.CopyTarget(t.Context(), m.Targets()[0], m.Targets()[1], nil); err == nil || copied.Finished {
+	if copied, err = catalog.CopyTarget(t.Context(), lock, m.Targets()[0], m.Targets()[1], nil); err == nil || copied.Finished {
 		t.Errorf("with a newer format, the copy has the result %+v, %v", copied, err)
 	}
 }

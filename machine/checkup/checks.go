@@ -21,15 +21,16 @@ import (
 
 // The kinds of problems that only this package reports.
 const (
-	KindBucket       problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
-	KindSilentChange problem.Kind = "differed"   // a file has changed but kept its size and timestamp
-	KindDisk         problem.Kind = "disk"       // a target's disk is a poor place for backups
-	KindLock         problem.Kind = "lock"       // backups are not locked against deletion
-	KindReread       problem.Kind = "reread"     // rereading all unchanged files takes too long
-	KindSecrets      problem.Kind = "secrets"    // others can access a secret file
-	KindSpace        problem.Kind = "disk space" // there is little room for coffer's state or cache
-	KindSwap         problem.Kind = "swap"       // swap may not be encrypted
-	KindTarget       problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
+	KindBucket       problem.Kind = "bucket"      // a bucket's lifecycle rules waste space or endanger backups
+	KindSilentChange problem.Kind = "differed"    // a file has changed but kept its size and timestamp
+	KindDisk         problem.Kind = "disk"        // a target's disk is a poor place for backups
+	KindLock         problem.Kind = "lock"        // backups are not locked against deletion
+	KindMaintenance  problem.Kind = "maintenance" // an operation holds the maintenance lock
+	KindReread       problem.Kind = "reread"      // rereading all unchanged files takes too long
+	KindSecrets      problem.Kind = "secrets"     // others can access a secret file
+	KindSpace        problem.Kind = "disk space"  // there is little room for coffer's state or cache
+	KindSwap         problem.Kind = "swap"        // swap may not be encrypted
+	KindTarget       problem.Kind = "target"      // a test write to a target has failed, or its clock is wrong
 )
 
 // checks lists every check of the machine. To add one, add an entry here and write its function below. The status, the
@@ -43,7 +44,7 @@ var checks = []check{
 	{anonymized: "a backup of your previous computer has not been restored", run: unrestored, every: time.Hour, input: snapshotRevision},
 	{anonymized: "a disk is not mounted", run: nonBlocking(missingDisks),
 		timing: problem.Timing{MinReminderInterval: 30 * day}},
-	{anonymized: "some backups are damaged", run: eachTarget(damage)},
+	{anonymized: "some backups are damaged", run: eachTarget(Damage)},
 	{anonymized: "someone deleted backups", run: eachTarget(DeletedBackups)},
 	{anonymized: "a target will soon be full", run: eachTarget(machine.Forecast),
 		timing: problem.Timing{MinReminderInterval: 14 * day}},
@@ -59,6 +60,8 @@ var checks = []check{
 	{anonymized: "some files are not backed up", run: nonBlocking(omissions)},
 	{anonymized: "commands need your approval", run: nonBlocking(Unapproved)},
 	{anonymized: "backups are not locked", run: nonBlocking(Locks),
+		timing: problem.Timing{After: day}},
+	{anonymized: "maintenance has been waiting for days", run: nonBlocking(maintenanceHolder),
 		timing: problem.Timing{After: day}},
 	{anonymized: "a file changed but kept its size and timestamp", run: nonBlocking(silentlyChanged),
 		timing: problem.Timing{Once: true}},
@@ -121,8 +124,8 @@ func massDeletions(m *machine.Machine) (found problem.List) {
 	return found
 }
 
-// damage reports the damage that a check or a restore has found on t, until a check no longer finds it.
-func damage(t *machine.Target) problem.List {
+// Damage reports the damage that a check, a prune or a restore has found on t, until a check no longer finds it.
+func Damage(t *machine.Target) problem.List {
 	objects := 0
 	var noticed time.Time
 	for _, state := range t.Repositories().LocalStates() {
@@ -178,6 +181,27 @@ func unprotected(t *machine.Target) (found problem.List) {
 	if n := t.State().Unprotected; n > 0 {
 		hint := advice.Do("If the disk is full, make room on it. Then add the protection", action.Check)
 		found.Warn(problem.Unprotected, hint, "%s on %q is not yet protected against bad sectors", human.Size(n), t.Name)
+	}
+	return found
+}
+
+// maintenanceGrace is how long one operation may postpone the maintenance of all targets without a warning.
+const maintenanceGrace = 3 * day
+
+// maintenanceHolder says which command holds the maintenance lock, and warns if anything has held it for days.
+func maintenanceHolder(m *machine.Machine) (found problem.List) {
+	holder, held := m.MaintenanceHolder()
+	since := human.When(holder.Since, time.Now())
+	switch {
+	case !held:
+	case time.Since(holder.Since) >= maintenanceGrace:
+		hint := advice.Say("Backups continue. If it is stuck, stop it and start it again.")
+		if holder.Service {
+			hint = advice.Do("Backups continue. If it is stuck, stop it", action.Pause).Do("Then", action.Resume)
+		}
+		found.Warn(KindMaintenance, hint, "prunes and checks have been waiting since %s for %s", since, holder)
+	case !holder.Service:
+		found.Inform(KindMaintenance, advice.Say("Backups continue."), "prunes and checks wait for %s, which started %s", holder, since)
 	}
 	return found
 }

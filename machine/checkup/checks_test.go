@@ -49,6 +49,7 @@ type fixture struct {
 	t      *testing.T
 	dir    string
 	checks Monitor
+	lock   *machine.MaintenanceLock
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -143,6 +144,12 @@ func (f *fixture) repair() {
 	f.check(maintenance.CheckOptions{})
 }
 
+func (f *fixture) lockMaintenance() {
+	var err error
+	f.lock, err = f.TryLockMaintenance("an import")
+	testfiles.Must(f.t, err)
+}
+
 func randomText(seed byte, size int) string {
 	data := make([]byte, size)
 	rand.NewChaCha8([32]byte{seed}).Read(data)
@@ -186,6 +193,17 @@ func TestProblemsComeAndGo(t *testing.T) {
 				_, err := h.Journal().DismissReminder(h.Reminders()[0].Alert.Source)
 				testfiles.Must(h.t, err)
 			},
+		},
+		"a command holds the maintenance lock": {KindMaintenance, problem.Info,
+			(*fixture).lockMaintenance,
+			func(h *fixture) { h.lock.Release() },
+		},
+		"the maintenance lock has been held for days": {KindMaintenance, problem.Warning,
+			func(h *fixture) {
+				h.lockMaintenance()
+				testfiles.Write(h.t, h.dir, "state/upkeep.json", `{"what": "a check", "service": true, "since": "2026-01-01T00:00:00Z"}`)
+			},
+			func(h *fixture) { h.lock.Release() },
 		},
 		"a check finds damage": {problem.Damage, problem.Error,
 			func(h *fixture) {

@@ -52,7 +52,7 @@ func endsSoon(t *machine.Target, until time.Time) bool {
 }
 
 func renewLocksHint(t *machine.Target) advice.Hint {
-	return advice.Do("The service renews locks when it prunes. To do it now",
+	return advice.Do("The service renews locks daily. To do it now",
 		action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days)))
 }
 

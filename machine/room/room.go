@@ -158,7 +158,7 @@ func (an *analyzer) run(ctx context.Context) (err error) {
 
 // offer suggests deleting the given snapshots, unless that frees too little space or repeats an earlier suggestion.
 func (an *analyzer) offer(ctx context.Context, kind Kind, snapshots []*snapshot.Snapshot) error {
-	snapshots = slices.SortedFunc(slices.Values(snapshots), snapshot.OldestFirst)
+	snapshots = snapshot.WithoutSplitPairs(slices.SortedFunc(slices.Values(snapshots), snapshot.OldestFirst), an.all)
 	repeats := func(c Choice) bool {
 		return slices.EqualFunc(c.Snapshots, snapshots, func(a, b *snapshot.Snapshot) bool { return a.ID == b.ID })
 	}
@@ -179,7 +179,7 @@ func (an *analyzer) offer(ctx context.Context, kind Kind, snapshots []*snapshot.
 // interrupted purge.
 func (an *analyzer) expired(ctx context.Context) error {
 	m := an.target.Machine
-	expired, err := m.Expire(ctx, an.repo, snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), DryRun: true})
+	expired, err := m.Expired(ctx, an.repo, machine.RetentionPolicy(m.Settings.Keep))
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (an *analyzer) byAge(ctx context.Context) error {
 		Old:    {Hourly: config.PromisedDays, Within: config.PromisedDays * 24 * time.Hour},
 	}
 	for _, kind := range []Kind{Hourly, Old} {
-		expired, err := m.Expire(ctx, an.repo, snapshot.ForgetOptions{Keep: policies[kind], DryRun: true})
+		expired, err := m.Expired(ctx, an.repo, policies[kind])
 		if err != nil {
 			return err
 		}

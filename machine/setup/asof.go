@@ -238,8 +238,14 @@ func republish(ctx context.Context, repo *machine.Repository, listing *catalog.L
 	if len(own) == 0 {
 		return nil
 	}
-	_, err := repo.Republish(ctx, own)
-	return err
+
+	// The machine is not set up yet, so only a second recovery can hold the lock.
+	lock, err := listing.Target.Machine.TryLockMaintenance("a recovery")
+	if err != nil {
+		return err
+	}
+	defer lock.Release()
+	return lock.Republish(ctx, repo, own)
 }
 
 func (r *Recovery) addNotRecoveredGap(target string, err error, hint advice.Hint) {

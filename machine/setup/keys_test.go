@@ -170,7 +170,11 @@ func (ks *keySimulation) step(text string) {
 	case "ends": // coffer forget --old-key
 		if old, err := catalog.FindOldKeySnapshots(ctx, t, ""); !errors.Is(err, snapshot.ErrRollback) {
 			ks.must(err)
-			ks.must(old.Forget(ctx))
+			lock, err := t.Machine.TryLockMaintenance("a test")
+			ks.must(err)
+			defer lock.Release()
+			_, err = old.Forget(ctx, lock)
+			ks.must(err)
 		}
 	case "lost":
 		ks.on[name] = false
@@ -399,7 +403,7 @@ func TestUnfinishedFirstBackup(t *testing.T) {
 	// Stopping a backup races with its completion, so a complete one is replaced with a checkpoint of the same files.
 	complete, _, err := repos[0].Backup(t.Context(), target.Machine.BackupOptions(target.Machine.Settings.Folders[0]))
 	w.must(err)
-	w.must(repos[0].Delete(t.Context(), parts(), func(*snapshot.Snapshot) bool { return true }))
+	w.must(repos[0].Drop(t.Context(), parts()...))
 	publisher, err := repos[0].NewPublisher(t.Context())
 	w.must(err)
 	w.must(publisher.Save(t.Context(), &snapshot.Snapshot{

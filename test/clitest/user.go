@@ -116,6 +116,15 @@ func (u *User) Open() *machine.Machine {
 	return m
 }
 
+// LockMaintenance takes the maintenance lock of m until the test ends.
+func LockMaintenance(t *testing.T, m *machine.Machine) *machine.MaintenanceLock {
+	t.Helper()
+	lock, err := m.TryLockMaintenance("a test")
+	testfiles.Must(t, err)
+	t.Cleanup(lock.Release)
+	return lock
+}
+
 // WithSystemd lets the person's commands find a systemd whose systemctl runs a shell script.
 func (u *User) WithSystemd(systemctl string) *User {
 	u.T.Helper()

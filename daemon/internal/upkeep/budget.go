@@ -7,7 +7,6 @@ import (
 	"math"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -43,10 +42,10 @@ func (r runner) checkSubset(
 	// The width of the subset depends on the total size of the target, which Used takes from the index loaded by
 	// Refresh. A repository with an unreadable index has an unknown size and fails its check below.
 	var stored int64
-	refreshErrors := make(map[*backup.Repo]error)
+	refreshErrors := make(map[*machine.Repository]error)
 	for _, repo := range repos {
 		if err := repo.Store.Refresh(ctx); err != nil {
-			refreshErrors[repo.Repo] = err
+			refreshErrors[repo] = err
 		}
 		stored += repo.Store.Used()
 	}
@@ -70,11 +69,11 @@ func (r runner) checkSubset(
 
 	// Check each repository in the same way, whether new backups go to it or not.
 	var bytesRead int64
-	check := func(ctx context.Context, repo *backup.Repo) (string, error) {
+	check := func(ctx context.Context, repo *machine.Repository) (string, error) {
 		if err := refreshErrors[repo]; err != nil {
 			return "", fmt.Errorf("checking: %w", err)
 		}
-		result, err := repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Subset: subset})
+		result, err := r.lock.Check(ctx, repo.Repo, maintenance.CheckOptions{ReadData: true, Subset: subset})
 		bytesRead += result.Bytes
 		if err != nil {
 			return "", err

@@ -6,14 +6,15 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
-	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -31,13 +32,30 @@ type Task struct {
 	Name     string        // unique
 	Interval time.Duration // plus or minus a tenth
 
-	// Run examines one subset of a target's data, choosing the width itself if subset has none. The result identifies the
-	// subset even when the error is a [DamageError].
-	Run func(ctx context.Context, target string, subset Subset) (Result, error)
+	// Targets names the targets that have this task. If it is nil, all do.
+	Targets []string
 
-	// TryLockMaintenance is [machine.Machine.TryLockMaintenance] if Run needs the machine-wide maintenance lock, and
-	// nil otherwise.
-	TryLockMaintenance func() (release func(), ok bool)
+	// TryLock acquires the maintenance lock without waiting; see [machine.Machine.TryLockMaintenance]. It is nil if the task
+	// does not need the lock.
+	TryLock func(target string) (*machine.MaintenanceLock, error)
+
+	// Run examines one subset of a target's data, choosing the width itself if subset has none. The result identifies the
+	// subset even when the error is a [DamageError]. lock comes from [Task.Lock].
+	Run func(ctx context.Context, lock *machine.MaintenanceLock, target string, subset Subset) (Result, error)
+}
+
+// Lock acquires the lock that t needs in order to run on the target, or returns [machine.ErrMaintenanceBusy]. The result is
+// nil if t needs none.
+func (t Task) Lock(target string) (*machine.MaintenanceLock, error) {
+	if t.TryLock == nil {
+		return nil, nil
+	}
+	return t.TryLock(target)
+}
+
+// For returns those of the tasks that the named target has.
+func For(target string, all []Task) []Task {
+	return slices.DeleteFunc(slices.Clone(all), func(t Task) bool { return t.Targets != nil && !slices.Contains(t.Targets, target) })
 }
 
 // Check is the name of the task that reads the stored data back.
@@ -68,17 +86,16 @@ func (d DamageError) Unwrap() error { return d.Err }
 // runner runs the tasks of a machine.
 type runner struct {
 	*config.Settings
-	log  *zap.Logger
-	pins func() []snapshot.Pin
-
-	objects machine.EndpointObjects // may be nil
+	log     *zap.Logger
+	objects machine.EndpointObjects  // may be nil
+	lock    *machine.MaintenanceLock // nil in a task that does not need it
 }
 
 // repoFunc is the work of a task in one repository.
-type repoFunc func(ctx context.Context, repo *backup.Repo) (result string, err error)
+type repoFunc func(ctx context.Context, repo *machine.Repository) (result string, err error)
 
 // targetFunc is the work of a task in all repositories of a target.
-type targetFunc func(ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset) (Result, error)
+type targetFunc func(r runner, ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset) (Result, error)
 
 // Tasks returns the enabled tasks, in the order in which they run when all are due.
 func Tasks(m *machine.Machine) (all []Task) {
@@ -86,7 +103,7 @@ func Tasks(m *machine.Machine) (all []Task) {
 	// disables the task.
 	add := func(task Task, interval config.Interval, do targetFunc) {
 		task.Interval = time.Duration(interval)
-		task.Run = func(ctx context.Context, target string, subset Subset) (Result, error) {
+		task.Run = func(ctx context.Context, lock *machine.MaintenanceLock, target string, subset Subset) (Result, error) {
 			t, err := m.Target(target)
 			if err != nil {
 				return Result{}, err
@@ -95,19 +112,38 @@ func Tasks(m *machine.Machine) (all []Task) {
 			if err != nil {
 				return Result{}, t.Explain(err)
 			}
-			return do(ctx, t, repos, subset)
+			return do(runner{m.Settings, m.Log.Named("upkeep"), m.Objects, lock}, ctx, t, repos, subset)
 		}
 		if interval > 0 {
 			all = append(all, task)
 		}
 	}
 
-	k := runner{m.Settings, m.Log.Named("upkeep"), m.Pins, m.Objects}
-	add(Task{Name: "prune", TryLockMaintenance: m.TryLockMaintenance}, k.Maintenance.Prune, thenParity(k.pruneTarget))
-	add(Task{Name: Check, TryLockMaintenance: m.TryLockMaintenance}, k.Maintenance.Check, thenParity(k.checkSubset))
-	add(Task{Name: "restore_test"}, k.Maintenance.RestoreTest, k.testTarget)
+	lockFor := func(what string) func(string) (*machine.MaintenanceLock, error) {
+		return func(target string) (*machine.MaintenanceLock, error) {
+			return m.TryLockMaintenance(fmt.Sprintf("%s of %q", what, target))
+		}
+	}
+
+	var locked []string
+	for _, t := range m.Targets() {
+		if t.Lock.Mode != "" {
+			locked = append(locked, t.Name)
+		}
+	}
+
+	intervals := m.Settings.Maintenance
+	add(Task{Name: "prune", TryLock: lockFor("a prune")}, intervals.Prune, thenParity(runner.pruneTarget))
+	if len(locked) > 0 {
+		add(Task{Name: "renew_locks", Targets: locked}, renewalInterval, runner.renewLocks)
+	}
+	add(Task{Name: Check, TryLock: lockFor("a check")}, intervals.Check, thenParity(runner.checkSubset))
+	add(Task{Name: "restore_test"}, intervals.RestoreTest, runner.testTarget)
 	return all
 }
+
+// renewalInterval is how often object locks are read, and renewed if they are due.
+const renewalInterval = config.Interval(24 * time.Hour)
 
 // parityTimeLimit bounds how long a task adds parity to older backups, because the user may be waiting to unplug the disk.
 const parityTimeLimit = 5 * time.Minute
@@ -115,9 +151,9 @@ const parityTimeLimit = 5 * time.Minute
 // thenParity wraps a task function so that the target's parity data is updated after the task, even if the task
 // fails.
 func thenParity(do targetFunc) targetFunc {
-	return func(ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset) (Result, error) {
+	return func(r runner, ctx context.Context, t *machine.Target, repos []*machine.Repository, subset Subset) (Result, error) {
 		stopParity := t.Parity().ProtectInBackground(ctx)
-		result, err := do(ctx, t, repos, subset)
+		result, err := do(r, ctx, t, repos, subset)
 		stopParity()
 		if ctx.Err() == nil && !errors.Is(err, report.ErrVersion) {
 			t.Parity().CatchUp(ctx, repos, parityTimeLimit)
@@ -135,9 +171,9 @@ func forEachRepo(ctx context.Context, repos []*machine.Repository, active, other
 	for _, r := range repos {
 		var stepErr error
 		if r.Active {
-			result, stepErr = active(ctx, r.Repo)
+			result, stepErr = active(ctx, r)
 		} else if others != nil {
-			_, stepErr = others(ctx, r.Repo)
+			_, stepErr = others(ctx, r)
 		}
 
 		// A newer format in a retired key's repository is not treated as a failure. Otherwise this subset would be
@@ -155,56 +191,50 @@ func forEachRepo(ctx context.Context, repos []*machine.Repository, active, other
 	return result, err
 }
 
-// pruneTarget expires and prunes snapshots in each of a target's repositories, unless the access key cannot delete. It
-// then renews the object locks.
+// pruneTarget expires and prunes snapshots in each of a target's repositories, unless the access key cannot delete.
 func (r runner) pruneTarget(
 	ctx context.Context, t *machine.Target, repos []*machine.Repository, _ Subset,
 ) (Result, error) {
 	// The MayDelete probe fails on a full target, where pruning is needed most, so ignore its error. The prune will
 	// report any other cause.
-	text := "no space was freed because the access key may not delete"
-	var err error
-	if mayDelete, probeErr := t.Immutability().MayDelete(ctx); probeErr != nil || mayDelete {
-		text, err = forEachRepo(ctx, repos, r.prune, r.prune)
+	if mayDelete, err := t.Immutability().MayDelete(ctx); err == nil && !mayDelete {
+		return Result{Text: "no space was freed because the access key may not delete"}, nil
 	}
-
-	// Renew the locks even if the prune failed, since an attacker can make it fail.
-	if _, renewErr := t.Immutability().Renew(ctx); renewErr != nil {
-		err = errors.Join(err, renewErr)
-	}
+	text, err := forEachRepo(ctx, repos, r.prune, r.prune)
 	return Result{Text: text}, err
 }
 
 // prune applies the retention policy and frees unused space. In the configuration, this task is called "prune".
-func (r runner) prune(ctx context.Context, repo *backup.Repo) (string, error) {
-	// Forget the snapshots kept by neither the retention policy nor a pin. An empty policy keeps everything.
-	forgotten := 0
-	keep := machine.RetentionPolicy(r.Keep)
-	pins := r.pins()
-	for _, folder := range r.Folders {
-		if keep.Empty() {
-			break
-		}
-		result, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
-		if err != nil {
-			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
-		}
-		forgotten += len(result.Removed)
+func (r runner) prune(ctx context.Context, repo *machine.Repository) (string, error) {
+	forgotten, err := r.lock.Expire(ctx, repo)
+	if err != nil {
+		return "", fmt.Errorf("forgetting old backups: %w", err)
 	}
 
-	result, err := repo.Prune(ctx, maintenance.PruneOptions{ProtectDeleted: true})
-	if errors.Is(err, maintenance.ErrDeleted) {
+	result, err := r.lock.Prune(ctx, repo, maintenance.PruneOptions{})
+	switch {
+	case errors.Is(err, maintenance.ErrDeleted):
 		// Another machine deleted some of our snapshots, and the prune spared their data. The status already reports
 		// the deletion, so do not fail the task.
 		return err.Error(), nil
-	}
-	if errors.Is(err, snapshot.ErrRollback) || errors.Is(err, snapshot.ErrBadSnapshot) {
-		err = newDamageError(err, advice.Do("See what is missing", action.Check))
-	}
-	if err != nil {
+	case errors.Is(err, snapshot.ErrRollback), errors.Is(err, snapshot.ErrBadSnapshot):
+		return "", newDamageError(err, advice.Do("See what is missing", action.Check))
+	case len(result.Lost) > 0:
+		return "", newDamageError(cmp.Or(err, errors.New("stored data is damaged or missing")), advice.Do("Repair it", action.Repair))
+	case err != nil:
 		return "", err
 	}
-	return fmt.Sprintf("%s forgotten, %s freed", human.Count(forgotten, "old backup"), human.Size(result.RemovedBytes)), nil
+	return fmt.Sprintf("%s forgotten, %s freed", human.Count(len(forgotten), "old backup"), human.Size(result.RemovedBytes)), nil
+}
+
+// renewLocks renews the object locks of a target. It is a task of its own so that neither the maintenance lock nor a
+// failing prune, which an attacker can provoke, lets them expire.
+func (r runner) renewLocks(ctx context.Context, t *machine.Target, _ []*machine.Repository, _ Subset) (Result, error) {
+	until, err := t.Immutability().Renew(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	return Result{Text: "locked until " + human.Day(until, time.Now())}, nil
 }
 
 // reportDamage logs the first problems that a check found. It returns a [DamageError] if there are problems, or if earlier

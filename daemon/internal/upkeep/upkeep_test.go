@@ -43,6 +43,7 @@ type fixture struct {
 	source  string
 	store   string
 	backend upstream.Backend
+	machine *machine.Machine
 	c       runner
 }
 
@@ -67,8 +68,11 @@ func newFixture(t *testing.T) *fixture {
 	h.c = runner{
 		Settings: &config.Settings{Host: "laptop", CacheDir: dir, StateDir: dir, Folders: []config.Folder{{Name: "docs"}}},
 		log:      zap.NewNop(),
-		pins:     func() []snapshot.Pin { return nil },
 	}
+	h.machine = &machine.Machine{Settings: h.c.Settings, Log: zap.NewNop()}
+	h.c.lock, err = h.machine.TryLockMaintenance("a test")
+	testfiles.Must(t, err)
+	t.Cleanup(h.c.lock.Release)
 	return h
 }
 
@@ -93,7 +97,7 @@ func (f *fixture) backup(host string, at time.Time) {
 // run runs a task that examines all data.
 func (f *fixture) run(name string) (string, error) {
 	if name == "prune" {
-		return f.c.prune(f.t.Context(), f.repo)
+		return f.c.prune(f.t.Context(), &machine.Repository{Repo: f.repo})
 	}
 	result, err := f.c.restoreTest(f.t.Context(), f.repo)
 	return result.Text, err
@@ -102,8 +106,7 @@ func (f *fixture) run(name string) (string, error) {
 // check checks a subset, as if the repository were at target.
 func (f *fixture) check(target config.Target, subset Subset) (Result, error) {
 	repos := []*machine.Repository{{Repo: f.repo, Active: true}}
-	m := &machine.Machine{Settings: f.c.Settings}
-	return f.c.checkSubset(f.t.Context(), &machine.Target{Target: target, Machine: m}, repos, subset)
+	return f.c.checkSubset(f.t.Context(), &machine.Target{Target: target, Machine: f.machine}, repos, subset)
 }
 
 // wantDamage checks that err reports damage, with a hint.
@@ -163,7 +166,7 @@ func TestPruneKeepsPinnedBackups(t *testing.T) {
 		h.backup("laptop", time.Date(2026, 3, 1+i, 12, 0, 0, 0, time.UTC))
 	}
 	h.c.Keep = config.Keep{Daily: 1}
-	h.c.pins = func() []snapshot.Pin { return []snapshot.Pin{snapshot.PinAll("docs")} }
+	testfiles.Must(t, h.machine.Journal().Inherit(&snapshot.Snapshot{Source: "docs"}, &change.Alert{Source: "docs"}))
 
 	if got, err := h.run("prune"); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
 		t.Errorf("%q, %v", got, err)
@@ -399,7 +402,7 @@ func TestRestoreTestSingleFile(t *testing.T) {
 
 func TestFailureHidesNoDamage(t *testing.T) {
 	fail := func(err error) repoFunc {
-		return func(context.Context, *backup.Repo) (string, error) { return "", err }
+		return func(context.Context, *machine.Repository) (string, error) { return "", err }
 	}
 	_, err := forEachRepo(t.Context(), []*machine.Repository{{Active: true}, {}}, fail(io.EOF), fail(DamageError{io.EOF}))
 	if !errors.As(err, new(DamageError)) {
@@ -481,8 +484,8 @@ func TestCompareNoticesWrongMetadata(t *testing.T) {
 
 // An attacker with an old key cannot make a task fail with objects that look newer.
 func TestNewerFormatWithOldKey(t *testing.T) {
-	works := func(context.Context, *backup.Repo) (string, error) { return "done", nil }
-	newer := func(context.Context, *backup.Repo) (string, error) { return "", report.ErrVersion }
+	works := func(context.Context, *machine.Repository) (string, error) { return "done", nil }
+	newer := func(context.Context, *machine.Repository) (string, error) { return "", report.ErrVersion }
 	repos := []*machine.Repository{{Active: true}, {KeyAge: 1}}
 
 	text, err := forEachRepo(t.Context(), repos, works, newer)
@@ -494,22 +497,60 @@ func TestNewerFormatWithOldKey(t *testing.T) {
 	}
 }
 
-// An attacker who makes every prune fail must not get the object locks to expire.
-func TestLocksAreRenewedAfterFailedPrune(t *testing.T) {
+// Object locks must not expire because an attacker makes every prune fail, or because an import holds the maintenance lock.
+func TestLocksAreRenewedIndependently(t *testing.T) {
 	h, dir := newFixture(t), t.TempDir()
-	file, disk := filepath.Join(dir, "coffer.toml"), config.Target{Name: "disk", Path: filepath.Join(dir, "disk")}
-	settings := &config.Settings{StateDir: h.c.StateDir, CacheDir: h.c.CacheDir, Targets: []config.Target{disk}}
-	_, err := setup.Create(t.Context(), file, settings, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper})
+	settings := &config.Settings{StateDir: h.c.StateDir, CacheDir: h.c.CacheDir, Targets: []config.Target{
+		{Name: "locked", Path: filepath.Join(dir, "locked")},
+		{Name: "plain", Path: filepath.Join(dir, "plain")},
+	}}
+	m, err := setup.Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey(), keyring.Method{Kind: keyring.MethodPaper})
 	testfiles.Must(t, err)
-	m, err := machine.Open(file, machine.Options{})
-	testfiles.Must(t, err)
+	m.Settings.Maintenance = config.Maintenance{} // no prunes
 	target := m.Targets()[0]
 	target.Lock.Mode = "compliance"
 
-	testfiles.Must(t, os.RemoveAll(h.store))
-	_, err = h.c.pruneTarget(t.Context(), target, []*machine.Repository{{Repo: h.repo, Active: true}}, Subset{})
-	if confirmed := target.State().ConfirmedLock; !errors.Is(err, upstream.ErrUnavailable) || confirmed.Lock != target.Lock {
+	tasks := For("locked", Tasks(m))
+	if len(tasks) != 1 || len(For("plain", Tasks(m))) != 0 {
+		t.Fatalf("the tasks are %+v", Tasks(m))
+	}
+	lock, err := tasks[0].Lock("locked") // the fixture holds the maintenance lock
+	testfiles.Must(t, err)
+	_, err = tasks[0].Run(t.Context(), lock, "locked", Subset{})
+	if confirmed := target.State().ConfirmedLock; err != nil || confirmed.Lock != target.Lock {
 		t.Errorf("got %v, and the confirmed lock %+v", err, confirmed)
+	}
+}
+
+// A prune is the only task that lists all packs every day, so it must not keep a loss to itself.
+func TestPruneReportsLostPacks(t *testing.T) {
+	for name, loses := range map[string]func(size int64) bool{
+		"file content": func(size int64) bool { return size > 100<<10 },
+		"directories":  func(int64) bool { return true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newFixture(t)
+			h.write("photo", randomText(256<<10))
+			h.backup("laptop", time.Now())
+			first, err := h.repo.Snapshots(t.Context())
+			testfiles.Must(t, err)
+			h.write("letter", "later")
+			h.backup("laptop", time.Now())
+			testfiles.Must(t, h.repo.Drop(t.Context(), first...))
+
+			for pack := range h.packs() {
+				info, err := os.Stat(pack)
+				testfiles.Must(t, err)
+				if loses(info.Size()) {
+					testfiles.Must(t, os.Remove(pack))
+				}
+			}
+			_, err = h.run("prune")
+			wantDamage(t, err, "")
+			if len(h.repo.Damage().Packs()) == 0 {
+				t.Error("the status and the next backup will not know of the loss")
+			}
+		})
 	}
 }
 
@@ -555,7 +596,7 @@ func TestUnreadableDataFailsTasks(t *testing.T) {
 	}
 }
 
-// The scheduled prune must get the machine's pins and the lock that keeps it from running alongside a check.
+// The scheduled prune must get the machine's pins and the maintenance lock.
 func TestScheduledPruneRespectsAlert(t *testing.T) {
 	h, dir := newFixture(t), t.TempDir()
 	h.write("file", "first")
@@ -578,12 +619,19 @@ func TestScheduledPruneRespectsAlert(t *testing.T) {
 	}
 
 	tasks := Tasks(m)
-	if tasks[0].TryLockMaintenance == nil || tasks[1].TryLockMaintenance == nil {
-		t.Error("the prune and the check can run at the same time")
+	for _, task := range tasks[:2] {
+		if _, err := task.Lock("disk"); !errors.Is(err, machine.ErrMaintenanceBusy) {
+			t.Errorf("%s beside another operation: %v", task.Name, err)
+		}
 	}
+	h.c.lock.Release()
+	lock, err := tasks[0].Lock("disk")
+	testfiles.Must(t, err)
+	defer lock.Release()
+
 	testfiles.Must(t, m.Journal().Inherit(&snapshot.Snapshot{Source: docs.Name}, &change.Alert{Source: docs.Name}))
 	for _, want := range []string{"0 old backups forgotten", "1 old backup forgotten"} {
-		if got, err := tasks[0].Run(t.Context(), "disk", Subset{}); err != nil || !strings.HasPrefix(got.Text, want) {
+		if got, err := tasks[0].Run(t.Context(), lock, "disk", Subset{}); err != nil || !strings.HasPrefix(got.Text, want) {
 			t.Errorf("got %q, %v; want %q", got.Text, err, want)
 		}
 		_, err := m.Journal().Dismiss(docs.Name)
