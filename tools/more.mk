@@ -99,6 +99,10 @@ chaos-backup: $(TOOLS)/minio ## machines that back up, prune, delete and forge i
 	go test -count=1 -timeout 0 -v -run 'TestUnreliableBackend|TestHostileMachine' ./backup -args -rounds=400 -rounds-seed=$(SEED)
 	go test -count=1 -timeout 0 -v -run 'TestKilledAtRandom|TestTwoWritersAndPruner' ./test/e2e -args -seed=$(SEED) -kills=$(KILLS) -duration=$(DURATION)
 
+.PHONY: test-pairs
+test-pairs: ## run each writing operation at every storage call of each other one, also with kills (PAIRS='purge/move')
+	go test -count=1 -timeout 0 -v -run '^TestPairs$$/$(PAIRS)' ./test/pairs -args -pairs.all
+
 .PHONY: chaos-s3
 chaos-s3: SEED ?= 1
 chaos-s3: OPS ?= 10000

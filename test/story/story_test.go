@@ -24,6 +24,7 @@ import (
 	"coffer/backup/backuptest"
 	"coffer/internal/env"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
@@ -218,7 +219,7 @@ type storyRunner struct {
 }
 
 func newStoryRunner(t *testing.T) *storyRunner {
-	runner := &storyRunner{t: t, dir: fastTempDir(t)}
+	runner := &storyRunner{t: t, dir: testfiles.FastTempDir(t, "coffer-stories")}
 	t.Cleanup(func() { env.Set(nil) })
 
 	// The world sets the first two variables. The others would lead coffer to the folders and services of the real user.
@@ -247,21 +248,6 @@ func newStoryRunner(t *testing.T) *storyRunner {
 func emptyPools() {
 	runtime.GC()
 	runtime.GC()
-}
-
-// fastTempDir returns a temporary folder, in memory if possible, because coffer syncs each file that it writes.
-func fastTempDir(t *testing.T) string {
-	dir, err := os.MkdirTemp("/dev/shm", "coffer-stories")
-	if err != nil {
-		return t.TempDir()
-	}
-
-	t.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
 }
 
 // storyResult is the result of a story.

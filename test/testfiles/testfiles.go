@@ -108,3 +108,19 @@ func WantEqual(t testing.TB, got, want map[string]string) {
 		}
 	}
 }
+
+// FastTempDir returns a temporary folder whose name starts with prefix. It is in memory if possible, because coffer syncs
+// each file that it writes.
+func FastTempDir(t testing.TB, prefix string) string {
+	dir, err := os.MkdirTemp("/dev/shm", prefix)
+	if err != nil {
+		return t.TempDir()
+	}
+
+	t.Cleanup(func() {
+		if err := os.RemoveAll(dir); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
+}
