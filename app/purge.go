@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup/choose"
 	"coffer/backup/maintenance"
+	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -359,7 +360,7 @@ func (a *App) describePurge(ctx context.Context, holders []*machine.Target, path
 
 func willBeBackedUp(m *machine.Machine, path string) bool {
 	_, err := os.Lstat(path)
-	return err == nil && machine.FolderContaining(m.Settings, path) != ""
+	return err == nil && machine.FolderContaining(m.Settings, path) != "" && !osfs.IsVaultServerAt(path)
 }
 
 // excludePath excludes path from future backups by adding a literal pattern to each configured folder that contains

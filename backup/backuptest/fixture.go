@@ -80,6 +80,11 @@ func (f *Fixture) LoseCache() {
 // Write writes a file in the source folder, creating its parents if necessary.
 func (f *Fixture) Write(name string, data []byte) { testfiles.Write(f.TB, f.Src, name, data) }
 
+// MarkVaultServer gives a folder of the source the settings of a vault server, and returns its path.
+func (f *Fixture) MarkVaultServer(name string) string {
+	return testfiles.MarkVaultServer(f.TB, filepath.Join(f.Src, name))
+}
+
 // Settle waits until the files are old enough that the next run trusts their times.
 func (f *Fixture) Settle() { time.Sleep(25 * time.Millisecond) }
 

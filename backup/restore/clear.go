@@ -104,6 +104,9 @@ func isCache(d *osfs.Dir) bool {
 	return err == nil && osfs.IsCacheTag(b)
 }
 
+// isVaultServer reports whether d is the existing folder of a vault server, whose content a restore must not change.
+func (d *outDir) isVaultServer() bool { return !d.created && osfs.IsVaultServer(d.Dir) }
+
 // clear moves an unwanted file or directory from d to the "Replaced" folder. Protected files, such as those excluded
 // from backups, stay in place; see [restorer.protects]. Errors are recorded in the restore's report.
 func (r *restorer) clear(d *outDir, name string) {
@@ -196,7 +199,8 @@ func (r *restorer) protects(in *osfs.Dir, name, rel string) (some, all bool, err
 	for _, child := range names {
 		marksCache := r.options.KeepCaches && child == osfs.CacheTag && isCache(d)
 		marksTarget := osfs.IsTargetFile(child) && r.isTarget(d, child)
-		if marksCache || marksTarget {
+		marksVault := child == osfs.VaultSettings && osfs.IsVaultServer(d)
+		if marksCache || marksTarget || marksVault {
 			return true, true, nil
 		}
 

@@ -496,6 +496,14 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 		return nil
 	}
 
+	// Backups store a vault server's folder empty, but those of 1.0.0-rc.4 and earlier have its files.
+	if d.isVaultServer() {
+		if len(entries) > 0 {
+			r.log.Warn(d.path, osfs.ErrVaultServer)
+		}
+		return nil
+	}
+
 	r.store.Prefetch(ctx, store.Subtrees(entries))
 
 	// First move away the existing files that must go.

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"coffer/backup/osfs"
 )
 
 // Settings of format 1 must stay readable, and a new server writes this format.
@@ -22,6 +24,15 @@ func TestExampleSettings(t *testing.T) {
 	written, err := readSettings(dir)
 	if err != nil || written.Format != example.Format {
 		t.Errorf("a new server has %+v, %v", written, err)
+	}
+}
+
+func TestBackupsRecognizeFolder(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "vault")
+	_, err := new(settings).storeFlags(dir)
+	must(t, err)
+	if !osfs.IsVaultServerAt(dir) {
+		t.Error("a backup would include the folder of a new server")
 	}
 }
 

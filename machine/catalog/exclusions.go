@@ -119,7 +119,7 @@ func (e *Exclusions) tooLarge(name string, old snapshot.Entry) bool {
 }
 
 // excludesContents reports whether backups skip the contents of dir because dir or one of its ancestors is an excluded
-// cache directory or mount point.
+// cache directory, an excluded mount point or a vault server's folder.
 func (e *Exclusions) excludesContents(ctx context.Context, dir string) bool {
 	if excluded, known := e.excludedDirs[dir]; known {
 		return excluded
@@ -139,7 +139,22 @@ func (e *Exclusions) excludesContents(ctx context.Context, dir string) bool {
 		old, _ := repo.Stat(ctx, e.before, dir)
 		excluded = old.Device != 0
 	}
+	if !excluded {
+		excluded = e.isVaultServer(ctx, dir)
+	}
 
 	e.excludedDirs[dir] = excluded
 	return excluded
+}
+
+// isVaultServer reports whether the later snapshot has dir as an empty folder because a vault server lives there. Only the
+// disk shows the reason.
+func (e *Exclusions) isVaultServer(ctx context.Context, dir string) bool {
+	if now, err := e.listing.Repo(e.after).Stat(ctx, e.after, dir); err != nil || now.Count > 0 {
+		return false
+	}
+
+	// Avoid network shares, which may hang.
+	local := filepath.Join(LocalDir(e.after), dir)
+	return !config.OnShare(local) && osfs.IsVaultServerAt(local)
 }

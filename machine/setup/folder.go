@@ -37,6 +37,9 @@ func NewFolder(path string) (config.Folder, error) {
 	if _, err := safepath.Resolve(path); errors.As(err, &planted) {
 		return config.Folder{}, planted
 	}
+	if osfs.IsVaultServerAt(path) {
+		return config.Folder{}, fmt.Errorf("%s: %w", path, osfs.ErrVaultServer)
+	}
 
 	f := config.Folder{Path: config.FolderName(path)}
 	switch {
@@ -143,6 +146,11 @@ func WithApps(ctx context.Context, u *config.Settings, folder config.Folder) (al
 
 	for _, v := range volumes {
 		f := config.Folder{Path: config.FolderName(v.Path), Schedule: folder.Schedule}
+		if osfs.IsVaultServerAt(v.Path) {
+			notes.OK(problem.Database, "The Docker project %s runs a vault server, whose keys in %s must not be backed up", v.Project, f.Path)
+			continue
+		}
+
 		size, _ := EstimateSize(ctx, f) // the backup reports errors
 		notes.OK(problem.Database, "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project,
 			f.Path, human.Size(size))

@@ -124,3 +124,13 @@ func FastTempDir(t testing.TB, prefix string) string {
 	})
 	return dir
 }
+
+// MarkVaultServer gives dir, which it creates if necessary, the settings and the modes of a vault server's folder. It
+// returns dir.
+func MarkVaultServer(t testing.TB, dir string) string {
+	t.Helper()
+	Must(t, os.MkdirAll(dir, 0o700))
+	Must(t, os.Chmod(dir, 0o700))
+	Must(t, os.WriteFile(filepath.Join(dir, "server.json"), []byte(`{"format": 1, "listen": ":8470", "hsm": {}}`), 0o600))
+	return dir
+}

@@ -83,6 +83,10 @@ func (r *dryRun) walkDir(n *dirNode) {
 		r.result.Snapshots = append(r.result.Snapshots, n.path)
 		return
 	}
+	if n.parent != nil && n.isVaultServer(all) {
+		r.countExcluded(n.parent, n, &tree.Entry{Name: path.Base(n.path), Type: tree.Dir})
+		return
+	}
 	kept, err := r.names(n)
 	if err != nil {
 		return

@@ -13,6 +13,8 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
+	"coffer/internal/action"
+	"coffer/internal/errhint"
 	"coffer/internal/ignore"
 )
 
@@ -228,6 +230,9 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	if isTarget && n.parent == nil {
 		return false, fmt.Errorf("%s: %w", n.path, err)
 	}
+	if errors.Is(err, osfs.ErrVaultServer) {
+		return false, errhint.Do(err, "Stop backing it up", action.RemoveFolder.For(n.path))
+	}
 	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mounts.has(n.parent, path.Base(n.path))
 	if isTarget || vanished {
 		*n.self() = tree.Entry{}
@@ -306,8 +311,9 @@ func (s *scanner) scanEntries(n *dirNode) error {
 }
 
 // names returns the names to visit in the directory n, including former mount points that have vanished. For ZFS's
-// snapshot directory, it returns no names. For an excluded cache directory, it returns only CACHEDIR.TAG. If n is
-// itself a backup target, it fails with errTarget.
+// snapshot directory and a vault server's folder, it returns no names. For an excluded cache directory, it returns only
+// CACHEDIR.TAG. It fails with errTarget if n is itself a backup target, and with [osfs.ErrVaultServer] if the whole source is
+// a vault server's folder.
 func (s *scanner) names(n *dirNode) ([]string, error) {
 	names, err := n.dir.Names()
 	if err != nil || n.onlyFile != "" {
@@ -319,6 +325,13 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 		}
 	}
 	if n.parent != nil && osfs.IsZFSControl(path.Base(n.path), names) {
+		s.reportIfNewlyExcluded(n.path, n.previous)
+		return nil, nil
+	}
+	if n.isVaultServer(names) {
+		if n.parent == nil {
+			return nil, osfs.ErrVaultServer
+		}
 		s.reportIfNewlyExcluded(n.path, n.previous)
 		return nil, nil
 	}
@@ -335,6 +348,13 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 		}
 	}
 	return s.withMountPoints(n, names), nil
+}
+
+// isVaultServer reports whether n, which contains the given names, is the folder of a vault server. A bucket never is,
+// because its objects have no owners, so any client could hide the others.
+func (n *dirNode) isVaultServer(names []string) bool {
+	_, hasSettings := slices.BinarySearch(names, osfs.VaultSettings)
+	return hasSettings && n.run.options.Files == nil && osfs.IsVaultServer(n.dir)
 }
 
 // reportIfNewlyExcluded reports an excluded directory if it had content in the previous snapshot.
