@@ -76,7 +76,7 @@ var causes = []struct {
 	{client.ErrKeyLost, KeyDestroyed,
 		advice.Do("The paper key still opens the backups", action.Recover.With(action.PaperKey("FILE")))},
 	{client.ErrOffline, VaultOffline, advice.Say("Try again later. To open your backups, you can also use the paper key.")},
-	{client.ErrUnknownCard, WrongKey, advice.Say("Compare the line with your card. No try was counted.")},
+	{client.ErrUnknownCard, WrongKey, advice.Say("Use your newest card, or the paper key. No try was counted.")},
 	{client.ErrOldCard, WrongKey, advice.Say("Use the newer card, or the paper key. No try was counted.")},
 	{client.ErrNoPassword, Failed, advice.Do("", action.SetPassword)},
 	{client.ErrConcurrentChange, Failed, advice.Do("Use the password of that computer, or set one again", action.SetPassword)},

@@ -230,6 +230,11 @@ func TestOldCardOnDisk(t *testing.T) {
 	}
 	attacker.Coffer(cli.ExitKeyDestroyed, "recover", "--yes", "--card", card, "--password-file", attacker.Write("wrong", "something else entirely"))
 	says("Someone has used up all ten tries. You have a new card", `"Travel" still has the old card.`)
+	if out := attacker.Pipe(cli.ExitWrongKey, clitest.Password, "recover", "--yes", "--card", card, "--password-file", "-"); !strings.Contains(out, "has been replaced") ||
+		!strings.Contains(out, "paper key") || strings.Contains(out, "router") {
+		t.Errorf("the old card gets:\n%s", out)
+	}
+
 	testfiles.Must(t, os.Rename(disk+".away", disk))
 	c.Coffer(cli.ExitOK, "password", "--card")
 	says()

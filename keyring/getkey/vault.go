@@ -23,6 +23,10 @@ type Recoveries map[client.Card]*client.Recovery
 var addressHint = `If the server has a new address, enter that with the code on your card. Look it up in your router, ` +
 	`or ask a friend for those that "` + action.ShowFriends.String() + `" shows.`
 
+// replacedHint is the hint for a card that has been replaced.
+const replacedHint = "Use your newest card, or the paper key on your recovery sheet. " +
+	"coffer replaces a card by itself after ten wrong passwords. No try was counted."
+
 // UseCard contacts the vault servers listed on card and sets d.Recovery, in preparation for [Dialog.AskPassword]. It
 // does not use up a password attempt.
 func (d *Dialog) UseCard(ctx context.Context, card client.Card) error {
@@ -38,13 +42,13 @@ func (d *Dialog) UseCard(ctx context.Context, card client.Card) error {
 		found, err := client.Find(ctx, card)
 		switch {
 		case errors.Is(err, client.ErrUnknownCard):
-			// Another server may have the address now, for example the new server of the same person.
-			return errhint.With(err, "Compare the line with your card. No try was counted. "+addressHint)
+			// Another server may also have the address now, for example the new server of the same person.
+			return errhint.With(err, replacedHint+" If only the server's address has changed, enter the new one with the card's code.")
 		case errors.Is(err, client.ErrOffline):
 			err = errhint.Reword(err, "no server responded at "+card.Address)
 			return errhint.With(err, "Is it switched on? No try was counted. "+addressHint)
 		case errors.Is(err, client.ErrOldCard):
-			return errhint.With(err, "Use the newer card, or your recovery sheet. No try was counted.")
+			return errhint.With(err, replacedHint)
 		case err != nil:
 			return err
 		}
@@ -75,7 +79,7 @@ func (d *Dialog) UseCardOnDisk(ctx context.Context, card client.Card, address st
 		return errhint.With(err, "Check the address, or use your recovery sheet or a newer card. No try was counted.")
 	case err != nil:
 		err = fmt.Errorf("the card on the disk does not work: %w", err)
-		return errhint.With(err, "Use your recovery sheet, or a newer card if you have one.")
+		return errhint.With(err, "Use the paper key on your recovery sheet, or a newer card if you have one.")
 	}
 	return nil
 }

@@ -54,6 +54,8 @@ var checks = []check{
 		timing: problem.Timing{Once: true}},
 	{anonymized: "the key has not been replaced everywhere", run: nonBlocking(Keys),
 		timing: problem.Timing{After: keyGrace}},
+	{anonymized: "someone has used up the ten tries for your password", run: nonBlocking(lockout),
+		timing: problem.Timing{Urgent: true}},
 	{anonymized: "you need a new recovery sheet", run: nonBlocking(sheet.Problems)},
 	{anonymized: "a share is not backed up", run: nonBlocking(shares),
 		timing: problem.Timing{Once: true}},
@@ -264,6 +266,7 @@ func worstVaultProblem(ctx context.Context, m *machine.Machine) problem.List {
 		m.Log.Warn("cannot monitor the addresses on the card", zap.Error(err))
 	}
 
+	found = withoutLockout(found)
 	found.Sort()
 	if len(found) == 0 || found[0].Severity > problem.Warning {
 		return nil

@@ -181,13 +181,40 @@ func (f *vaultFindings) password(r *client.Report, grace time.Duration) {
 	f.passwordServers(r, grace)
 }
 
-// passwordGuesses warns if someone has used up some or all of the ten password attempts that the vault allows.
+// passwordGuesses reports that someone has used up some or all of the ten password attempts that the vault allows. Fewer
+// than ten are only a warning, because they may be the owner's typos.
 func (f *vaultFindings) passwordGuesses(r *client.Report) {
 	p := r.Password
+	found := describeLockout(f.Machine, p.Guesses, p.NewCard)
+	if len(found) == 0 && p.Guesses > 0 {
+		found.Warn(problem.Vault, advice.Do("Was it you?", action.TryPassword).
+			Do("If not", action.ReplaceCard),
+			"someone has tried %d of 10 passwords with your card", p.Guesses)
+	}
+	f.List = append(f.List, found...)
+}
+
+// lockoutID is the [problem.Problem.ID] of the results of [describeLockout].
+const lockoutID = "lockout"
+
+// lockout reports what the last check of the vault has recorded about a lockout. It contacts no server, so the status
+// stays bad even while the service is not running.
+func lockout(m *machine.Machine) problem.List {
+	guesses, newCard, err := m.VaultClient().KnownGuesses()
+	if err != nil {
+		// VaultVote reports a file that cannot be read.
+		return nil
+	}
+	return describeLockout(m, guesses, newCard)
+}
+
+// describeLockout returns an error if all guesses are used up, or if the card was replaced for that reason and the owner
+// has not seen the new one. Its only copy may then be on the machine that the password is meant to replace.
+func describeLockout(m *machine.Machine, guesses int, newCard bool) (f problem.List) {
 	switch {
-	case p.Guesses == protocol.GuessBudget:
+	case guesses == protocol.GuessBudget:
 		var disks []string
-		for _, t := range f.Targets() {
+		for _, t := range m.Targets() {
 			if t.State().CardChecksum != 0 {
 				disks = append(disks, fmt.Sprintf("%q", t.Name))
 			}
@@ -198,14 +225,20 @@ func (f *vaultFindings) passwordGuesses(r *client.Report) {
 		}
 		f.Fail(problem.Vault, errors.New("someone has used up all ten tries, so your password does not work. "+
 			"Find out how they got your card"), fix)
-	case p.NewCard:
-		f.Warn(problem.Vault, advice.Do("Your password stays the same. Print the card", action.PrintSheet),
-			"someone has used up all ten tries. You have a new card, and the old one no longer works")
-	case p.Guesses > 0:
-		f.Warn(problem.Vault, advice.Do("Was it you?", action.TryPassword).
-			Do("If not", action.ReplaceCard),
-			"someone has tried %d of 10 passwords with your card", p.Guesses)
+	case newCard:
+		f.Fail(problem.Vault, errors.New("someone has used up all ten tries. You have a new card, and the old one no longer works"),
+			advice.Do("Your password stays the same. Print the card", action.PrintSheet).Do("Or show it as text", action.PrintCard))
+	default:
+		return nil
 	}
+
+	f[0].ID = lockoutID
+	return f
+}
+
+// withoutLockout removes from the findings of [Vault] what [lockout] reports as well.
+func withoutLockout(found problem.List) problem.List {
+	return slices.DeleteFunc(found, func(p problem.Problem) bool { return p.ID == lockoutID })
 }
 
 // passwordRenewal adds a warning if coffer cannot renew the password, that is, register it again with the vault's

@@ -3,11 +3,13 @@ package checkup
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"coffer/internal/problem"
+	"coffer/machine/sheet"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testvault"
@@ -86,6 +88,48 @@ func TestBlockedRenewalReportsRefusal(t *testing.T) {
 	}
 }
 
+// A lockout is an error, also without the service, until the owner has a copy of the card that replaces the spent one.
+func TestLockoutLastsUntilCardIsSeen(t *testing.T) {
+	need.Slow(t)
+	v := testvault.New(t, 1)
+	m, _ := machineWithNAS(t)
+	laptop := m.VaultClient()
+	v.Join(laptop, v.Invitation(v.Laptops[0], "Guest"))
+	registration, err := laptop.Register(t.Context(), "right", client.RequireSpare)
+	testfiles.Must(t, err)
+
+	lockOut := func(card client.Card) {
+		recovery, err := client.Find(t.Context(), card)
+		testfiles.Must(t, err)
+		for i := range protocol.GuessBudget {
+			if _, err := recovery.Try(t.Context(), fmt.Sprint("wrong", i)); !errors.As(err, new(*client.WrongPasswordError)) {
+				t.Fatal(err)
+			}
+		}
+
+		// The service's hourly check records the lockout, and must not report it a second time.
+		wantFindings(t, worstVaultProblem(t.Context(), m))
+	}
+	want := func(texts ...string) {
+		t.Helper()
+		isOther := func(p problem.Problem) bool { return p.Kind != problem.Vault }
+		wantFindings(t, slices.DeleteFunc(new(Monitor).Problems(m), isOther), texts...)
+	}
+
+	want()
+	lockOut(registration.Card)
+
+	// Fetching the card, as a move to another disk does, shows it to nobody.
+	card, err := m.Card(t.Context(), false)
+	testfiles.Must(t, err)
+	want("error: Someone has used up all ten tries. You have a new card")
+	testfiles.Must(t, sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, card)))
+	want()
+
+	lockOut(card)
+	want("error: Someone has used up all ten tries, so your password does not work")
+}
+
 // A holiday without a network is only a warning. The service takes a failure for a bad status.
 func TestOfflineVault(t *testing.T) {
 	const day = 24 * time.Hour
@@ -135,7 +179,7 @@ func TestVaultFindings(t *testing.T) {
 		want   string // the start of the finding
 	}{
 		{func(r *client.Report) { r.Password.Guesses = 3 }, "warning: Someone has tried 3 of 10 passwords"},
-		{func(r *client.Report) { r.Password.NewCard = true }, "warning: Someone has used up all ten tries. You have a new card"},
+		{func(r *client.Report) { r.Password.NewCard = true }, "error: Someone has used up all ten tries. You have a new card"},
 		{func(r *client.Report) { r.Password.Working = 1 }, "error: Your password does not work now"},
 		{func(r *client.Report) { r.Password.RenewalErr = client.ErrUnknownPassword }, "warning: The servers have changed"},
 		{func(r *client.Report) { r.Password.RenewalErr = client.ErrExtraTries }, "warning: Your password must move"},

@@ -60,7 +60,10 @@ func RecordKeyWithoutTargets(dir string, key seal.Key) error {
 
 // RecordCard records in the state directory dir that the owner has printed the given password recovery page.
 func RecordCard(dir string, page Page) error {
-	return updateRecord(dir, func(p *Printed) { p.Card = page })
+	if err := updateRecord(dir, func(p *Printed) { p.Card = page }); err != nil {
+		return err
+	}
+	return keyring.Vault(dir).MarkCardSeen()
 }
 
 // Replaces reports whether the key on this page has been printed before, according to the state directory dir. If
