@@ -139,7 +139,7 @@ func TestSetupWithPasswordInChromium(t *testing.T) {
 	p.checkClicks("the setup with a password", 6+3)
 }
 
-// The owner of a server invites someone, who can then set a password. A guest is told whom to ask.
+// The owner of a server invites someone, who can then set a password. A guest is not offered that.
 func TestInviteInService(t *testing.T) {
 	need.Slow(t)
 	joins := func(u *remoteUser, line string) {
@@ -152,6 +152,7 @@ func TestInviteInService(t *testing.T) {
 	c, anna := runningService(t)
 	joins(anna, testvault.New(t, 0).NewServer().Pairing().String())
 
+	anna.waitForText("/settings", "Invite someone")
 	anna.startFlow("friends invite")
 	anna.answerWith("Ben")
 	anna.checkText("How does Ben reach your server?")
@@ -169,6 +170,8 @@ func TestInviteInService(t *testing.T) {
 
 	_, ben := runningService(t)
 	joins(ben, invitation)
+	ben.waitForText("/settings", "Test or change")
+	ben.checkText("!Invite someone")
 	ben.startFlow("friends invite")
 	ben.checkText("Only someone with a coffer server can invite people")
 }

@@ -39,6 +39,8 @@ type settingsView struct {
 	// When each unlock method was added. The time is zero if there is no such method.
 	Sheet, Password, Heirs time.Time
 
+	MayInvite bool // the user is a member of their vault, and not only a guest
+
 	Saved string     // the name of the setting that has just been changed
 	Undo  url.Values // the form that reverts this change; nil if there is none
 }
@@ -64,6 +66,7 @@ func (w *Web) settingsPage(name, title string) func(*http.Request) (page, error)
 			}
 		}
 
+		v.MayInvite = m.VaultClient().IsMember()
 		v.Saved = r.FormValue("saved")
 		if was := r.FormValue("was"); was != "" {
 			v.Undo = url.Values{"name": {v.Saved}, "value": {was}}
