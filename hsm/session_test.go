@@ -60,6 +60,28 @@ func TestConcurrentRecycle(t *testing.T) {
 	}
 }
 
+// A key that stayed in the session would outlive its blob, and go on answering after the ledger has destroyed it.
+func TestNoKeyStaysInSession(t *testing.T) {
+	tok := open(t, provisioned(t)())
+	wantNoObjects := func(after string) {
+		t.Helper()
+		s := tok.session
+		err := s.lib.FindObjectsInit(s.handle, attributes{attr(pkcs11.CKA_TOKEN, false)})
+		left, _, findErr := s.lib.FindObjects(s.handle, 100)
+		if err := errors.Join(err, findErr, s.lib.FindObjectsFinal(s.handle)); err != nil || len(left) > 0 {
+			t.Errorf("after %s, the session has %d objects: %v", after, len(left), err)
+		}
+	}
+
+	wantNoObjects("opening the token")
+	blob, _ := newKey(t, tok, anna)
+	wantNoObjects("a new key")
+	if _, err := tok.Evaluate(t.Context(), anna, blob, blinded); err != nil {
+		t.Fatal(err)
+	}
+	wantNoObjects("an evaluation")
+}
+
 // TestCloseWaits closes the token while 8 goroutines use it. Each operation must succeed or report the
 // closed token. If Close did not wait, SoftHSM would crash.
 func TestCloseWaits(t *testing.T) {
