@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/internal/human"
 	"coffer/vault/cluster"
 	"coffer/vault/protocol"
 )
@@ -118,7 +119,7 @@ func readServers(in io.Reader) (servers []cluster.Server, err error) {
 }
 
 func (a *admin) replace() *cobra.Command {
-	var o cluster.ReplaceOptions
+	o := cluster.ReplaceOptions{InvitationsEnded: warnOfEndedInvitations}
 	c := &cobra.Command{
 		Use:   "replace",
 		Short: "Replace servers with new ones",
@@ -130,7 +131,7 @@ Until "coffer-vault down" has destroyed the keys of an old server, replacing it 
 	}
 	abandon := c.Flags().Uint64("abandon", 0, "proceed even if up to `N` passwords stop working")
 	c.Flags().BoolVar(&o.NewKeys, "new-key", false,
-		"also replace the operator key, using a majority of the keys; the server may stay the same")
+		"also replace the operator key, using a majority of the keys, which ends its invitations; the server may stay the same")
 
 	c.RunE = a.change(func(ctx context.Context, dir string, servers []cluster.Server) error {
 		if c.Flags().Changed("abandon") {
@@ -150,6 +151,13 @@ Until "coffer-vault down" has destroyed the keys of an old server, replacing it 
 		return err
 	})
 	return c
+}
+
+// warnOfEndedInvitations tells the operator who must be invited again.
+func warnOfEndedInvitations(names []string) {
+	fmt.Fprintf(os.Stderr, "! Replacing the operator key ends its invitations for %s.\n"+
+		"  Until they enter a new one, they cannot change their password, and each recovery uses up one of their ten tries.\n"+
+		"  Invite each of them again: coffer-vault cluster invite NAME --keys DIR\n", human.And(names))
 }
 
 func (a *admin) status() *cobra.Command {

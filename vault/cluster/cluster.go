@@ -95,6 +95,10 @@ type ReplaceOptions struct {
 
 	// NewKeys also replaces the operator keys of these servers, for example after a key was lost or exposed.
 	NewKeys bool
+
+	// InvitationsEnded, if not nil, is called with the sorted names of the people whose invitations end with the old
+	// keys, if there are any. The call comes before the change is saved, because a repeated command cannot find them.
+	InvitationsEnded func(names []string)
 }
 
 // StrandingError means that a replacement would leave passwords with too few servers.
@@ -131,11 +135,44 @@ func Replace(ctx context.Context, dir string, servers []Server, o ReplaceOptions
 		return err
 	}
 	if o.NewKeys {
+		before := c.guests()
 		if err := c.changeMembership(joining); err != nil {
 			return err
 		}
+		if ended := c.namesNotAdmitted(before); len(ended) > 0 && o.InvitationsEnded != nil {
+			o.InvitationsEnded(ended)
+		}
 	}
 	return c.pairAll(ctx, joining)
+}
+
+// guests returns the names of the invited people by the key that each is admitted with. For an invitation that is still
+// unused, that is its own key.
+func (c *cluster) guests() map[protocol.PublicKey]string {
+	names := make(map[protocol.PublicKey]string)
+	for _, operator := range c.vault.Membership().Friends {
+		for _, invitation := range c.vault.Invitations(operator.Key) {
+			redeemers, open := c.vault.Redeemers(invitation.Key)
+			if open && len(redeemers) == 0 && time.Now().Before(invitation.Expires()) {
+				names[invitation.Key] = invitation.Name
+			}
+			for _, key := range redeemers {
+				names[key] = invitation.Name
+			}
+		}
+	}
+	return names
+}
+
+// namesNotAdmitted returns the sorted names of those guests whom the cluster no longer admits.
+func (c *cluster) namesNotAdmitted(guests map[protocol.PublicKey]string) (names []string) {
+	for key, name := range guests {
+		if !c.vault.Admits(key) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // checkStranding returns an error if swapping in the new servers would break too many passwords. The limit is *abandon,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -86,6 +87,30 @@ func (c *testCluster) recovers(card client.Card) error {
 		_, err = c.Try(recovery, "right")
 	}
 	return err
+}
+
+// The first operator key has signed all invitations, so only its replacement ends any.
+func TestNewKeyReportsEndedInvitations(t *testing.T) {
+	c := newTestCluster(t)
+	invite := func(name string) client.Card {
+		invitation, err := cluster.Invite(t.Context(), c.keys, name)
+		c.Must(err)
+		return *invitation
+	}
+	replaceKey := func(name string) (ended []string) {
+		o := cluster.ReplaceOptions{NewKeys: true, InvitationsEnded: func(names []string) { ended = names }}
+		c.Must(cluster.Replace(t.Context(), c.keys, []cluster.Server{{Name: name, Pairing: c.servers[name].Pairing()}}, o))
+		return ended
+	}
+	c.Join(c.NewLaptop(), invite("Ben"))
+	invite("Anna")
+
+	if ended := replaceKey("b"); ended != nil {
+		t.Errorf("another operator's key ends the invitations of %q", ended)
+	}
+	if ended := replaceKey("a"); !slices.Equal(ended, []string{"Anna", "Ben"}) {
+		t.Errorf("got %q", ended)
+	}
 }
 
 func TestInvite(t *testing.T) {
