@@ -360,10 +360,11 @@ func expandGlobOffline(ctx context.Context, cat *catalog.Catalog, path string, u
 
 // reportRestored reports the outcome of restoring one path.
 func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r catalog.RestoreResult) {
-	name := filepath.Base(r.Path)
-	if o.To != "" {
-		name = config.FolderName(r.Path)
+	name := config.FolderName(r.Path)
+	if o.To == "" && name != "~" {
+		name = filepath.Base(r.Path)
 	}
+	name = human.Folder(name)
 	when := formatTime(r.Time)
 
 	var done string
@@ -392,13 +393,18 @@ func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r c
 		done, partly = missingSummary(name, r)
 	}
 
-	incomplete := a.reportOutcome(done, partly, r.Gaps)
+	if r.Overlaid && len(r.Gaps) == 0 {
+		a.say("%s", overlaySummary(name, r))
+	} else {
+		_ = a.reportOutcome(done, partly, r.Gaps) // the caller returns the gaps of all paths
+	}
 	if o.Missing && r.Comparison != nil {
 		a.reportFileSet("not restored", r.Comparison.Skipped)
 		a.reportDiffering(r.Comparison.Differing)
 	}
-	if incomplete == nil && r.Unchanged() {
-		a.suggest(advice.Do("List older versions", action.Find.For(config.FolderName(o.Path)).With(cat.Options()...)))
+	find := action.Find.For(config.FolderName(o.Path)).With(cat.Options()...)
+	if !r.Overlaid && len(r.Gaps) == 0 && r.Unchanged() {
+		a.suggest(advice.Do("List older versions", find))
 	}
 	a.reportCaveats(r)
 	for _, folder := range r.KeptIn.Folders() {
@@ -410,11 +416,22 @@ func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r c
 	}
 
 	a.reportRewind(r)
+	if r.Overlaid {
+		a.suggest(advice.Do("To list the files that were deleted before that backup", find))
+	}
 
 	if m := cat.Machine; o.To == "" && !r.Time.IsZero() && m.ReadOnly == nil && !isBackedUp(m.Settings, o.Path) {
 		a.tell(ask.Warning, "It is not backed up on this computer.",
 			advice.Do("To change this", action.AddFolder.For(config.FolderName(o.Path))))
 	}
+}
+
+// overlaySummary states what a restore over an existing folder has written, without claiming that the folder is back.
+func overlaySummary(name string, r catalog.RestoreResult) string {
+	if written := r.Files - r.Identical; written > 0 {
+		return fmt.Sprintf("Restored %s in %s from the backup of %s.", human.Count(written, "file"), name, formatTime(r.Time))
+	}
+	return fmt.Sprintf("No file was written, because %s has all files from the backup of %s.", name, formatTime(r.Time))
 }
 
 func describeReplaced(files int) string {

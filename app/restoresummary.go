@@ -81,6 +81,7 @@ func sumRestores(all []catalog.RestoreResult) catalog.RestoreResult {
 	for _, r := range all[1:] {
 		sum.Files += r.Files
 		sum.Identical += r.Identical
+		sum.Overlaid = sum.Overlaid || r.Overlaid
 		sum.KeptIn.Add(r.KeptIn)
 		sum.NoUndo = cmp.Or(sum.NoUndo, r.NoUndo)
 		sum.Failed = append(sum.Failed, r.Failed...)

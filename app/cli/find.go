@@ -30,8 +30,8 @@ func (c *cli) findCommand() *cobra.Command {
 in imported backups. Word order, case and accents are ignored. A WORD that contains * must match
 the whole name, so '*.md' finds names that end in .md.
 
-Given the PATH of a file, list its versions. Given a folder, list its contents, recent changes
-and deleted files. You can pass any listed path to "coffer restore", and any listed time, in
+Given the PATH of a file, list its versions. Given a folder, list its deleted files, recent
+changes and contents. You can pass any listed path to "coffer restore", and any listed time, in
 quotes, to --at.
 
 Exits with status 3 if a listed file was never saved, or 16 if damaged backups could not be
@@ -183,13 +183,22 @@ func (c *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, u
 
 const neverSaved = "never saved: it could not be read"
 
-// listFolder prints the contents of the folder at path in the backed-up version v, followed by the folder's recent
-// changes and deleted files.
+// listFolder prints the deleted files and recent changes of the folder at path, followed by its contents in the backed-up
+// version v.
 func (c *cli) listFolder(
 	ctx context.Context, cat *catalog.Catalog, path string, v catalog.Version, until time.Time,
 ) error {
 	entries, err := v.Repo().List(ctx, v.Snapshot, v.SnapshotPath)
 	if err != nil {
+		return err
+	}
+
+	changes, changesErr := v.Listing.Changes(ctx, path, until)
+	deletions := slices.DeleteFunc(slices.Clone(changes), func(change catalog.ChangeSet) bool { return len(change.StillDeleted) == 0 })
+	for _, deletion := range deletions[:min(len(deletions), maxListLines)] {
+		c.printDeleted(path, deletion, cat.Options())
+	}
+	if err := c.printChanges(path, changes, cat.Options()); err != nil {
 		return err
 	}
 
@@ -213,18 +222,22 @@ func (c *cli) listFolder(
 		return err
 	}
 
-	changes, err := v.Listing.Changes(ctx, path, until)
-	for _, change := range changes {
-		for _, p := range change.StillDeleted {
-			result = append(result, version{Path: p, Time: change.Time, Deleted: true})
+	// In a terminal, the start of a long list has scrolled away.
+	if len(deletions) > 0 && c.Interactive && !c.json {
+		latest := deletions[0]
+		c.note("\nDeleted files are listed first. To get back those from %s: %s",
+			formatTime(latest.Time), undeleteCommand(path, latest, cat.Options()))
+	}
+
+	for _, deletion := range deletions {
+		for _, p := range deletion.StillDeleted {
+			result = append(result, version{Path: p, Time: deletion.Time, Deleted: true})
 		}
 	}
-	err = errors.Join(err, c.printChanges(path, changes, cat.Options()))
-	c.printDeleted(path, changes, cat.Options())
-	return errors.Join(c.emitJSON(result), cmp.Or(err, incomplete))
+	return errors.Join(c.emitJSON(result), cmp.Or(changesErr, incomplete))
 }
 
-// maxListLines limits the lists below the contents of a folder.
+// maxListLines limits the lists above the contents of a folder.
 const maxListLines = 10
 
 // printChanges lists a folder's most recent changes. flags are appended to the suggested command.
@@ -232,7 +245,7 @@ func (c *cli) printChanges(path string, changes []catalog.ChangeSet, flags actio
 	t := c.table()
 	for i, shown := range formatTimes(changes[:min(len(changes), maxListLines)]) {
 		if i == 0 {
-			fmt.Fprint(t, "\nChanges:\n")
+			fmt.Fprint(t, "Changes:\n")
 		}
 		text := changeText(changes[i])
 		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Line(text))
@@ -240,32 +253,36 @@ func (c *cli) printChanges(path string, changes []catalog.ChangeSet, flags actio
 	if len(changes) > maxListLines {
 		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", shellPath(path), flags)
 	}
+	if len(changes) > 0 {
+		fmt.Fprintln(t)
+	}
 	return t.Flush()
 }
 
-// printDeleted lists the files that have disappeared from a folder and the commands that restore them, with flags
-// appended.
-func (c *cli) printDeleted(path string, changes []catalog.ChangeSet, flags action.Options) {
-	changes = slices.DeleteFunc(slices.Clone(changes), func(change catalog.ChangeSet) bool { return len(change.StillDeleted) == 0 })
-	for _, change := range changes[:min(len(changes), maxListLines)] {
-		var names []string
-		for _, p := range change.StillDeleted[:min(len(change.StillDeleted), maxListLines)] {
-			names = append(names, shellPath(p))
-		}
-
-		c.printText("")
-		c.printText("Disappeared %s:", formatTime(change.Time))
-		for _, name := range names {
-			c.printText("  %s", name)
-		}
-		if more := len(change.StillDeleted) - len(names); more > 0 {
-			c.printText("  ... and %d more", more)
-			c.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s",
-				formatTime(change.Since), shellPath(path), change.PreviousID, flags)
-		} else {
-			c.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), flags)
-		}
+// printDeleted lists the files that have disappeared from a folder with one backup, and the command that restores them.
+func (c *cli) printDeleted(path string, change catalog.ChangeSet, flags action.Options) {
+	c.printText("Disappeared %s:", formatTime(change.Time))
+	for _, p := range change.StillDeleted[:min(len(change.StillDeleted), maxListLines)] {
+		c.printText("  %s", shellPath(p))
 	}
+	if more := len(change.StillDeleted) - maxListLines; more > 0 {
+		c.printText("  ... and %d more", more)
+	}
+	c.printText("  Get back: %s\n", undeleteCommand(path, change, flags))
+}
+
+// undeleteCommand returns the command that restores the files which have disappeared from a folder with one backup, with
+// flags appended. It replaces no other file.
+func undeleteCommand(path string, change catalog.ChangeSet, flags action.Options) string {
+	if len(change.StillDeleted) > maxListLines {
+		return action.RestoreMissing.For(config.FolderName(path), change.PreviousID).With(flags...).String()
+	}
+
+	var names []string
+	for _, p := range change.StillDeleted {
+		names = append(names, shellPath(p))
+	}
+	return fmt.Sprintf("coffer restore %s%s", strings.Join(names, " "), flags)
 }
 
 // shellPath quotes a path so that it can be pasted into a shell.

@@ -26,8 +26,14 @@ func TestFindFolder(t *testing.T) {
 	for i := range cli.MaxListLines {
 		many += fmt.Sprintf("  ~/Photos/many%d\n", 10+i)
 	}
-	p.WantTranscript(`~/Photos/again 0 B
-~/Photos/kept 0 B
+	p.WantTranscript(`Disappeared today …:
+  ~/Photos/lost
+  ~/Photos/trip
+  Get back: coffer restore ~/Photos/lost ~/Photos/trip
+
+Disappeared today …:
+`+many+`  ... and 2 more
+  Get back: coffer restore ~/Photos --at … --missing
 
 Changes:
   today … added again
@@ -35,18 +41,19 @@ Changes:
   today … deleted many10, many11 and 10 more
   today … added again, kept and 15 more
 
-Disappeared today …:
-  ~/Photos/lost
-  ~/Photos/trip
-  Get back: coffer restore ~/Photos/lost ~/Photos/trip
+~/Photos/again 0 B
+~/Photos/kept 0 B`, "find", p.Path("Photos"))
+	_, second, _ := strings.Cut(p.Coffer(cli.ExitOK, "find", p.Path("Photos")), "... and 2 more")
 
-Disappeared today …:
-`+many+`  ... and 2 more
-  Put the whole folder back as it was today …: coffer restore ~/Photos --at …`, "find", p.Path("Photos"))
-	words := strings.Fields(p.Coffer(cli.ExitOK, "find", p.Path("Photos")))
+	// A terminal shows the end of the list.
+	s := p.Terminal("find", p.Path("Photos"))
+	s.Expect("~/Photos/kept")
+	s.Expect("coffer restore ~/Photos/lost ~/Photos/trip")
+	s.ExpectExit(cli.ExitOK)
+
 	p.Coffer(cli.ExitOK, "restore", "Photos/lost", "Photos/trip")
 	testuser.Shell(t, p.Path("Photos"), "ls lost trip/b")
-	p.Coffer(cli.ExitOK, "restore", "Photos", "--at", words[len(words)-1])
+	p.RunHint(second)
 	testuser.Shell(t, p.Path("Photos"), "ls many21")
 }
 
@@ -133,4 +140,22 @@ func TestTimes(t *testing.T) {
 			t.Errorf("%s prints\n%s", command, got)
 		}
 	}
+}
+
+// The newest backup usually lacks what the user has lost, so restoring it over a folder earns no check mark.
+func TestRestoreOverExistingFolder(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.Sh("mkdir Cloud; cd Cloud; echo 1 | tee lost kept other sync.db")
+	p.Coffer(cli.ExitOK, "backup")
+	p.Sh("rm Cloud/lost")
+	p.Coffer(cli.ExitOK, "backup")
+
+	const hint = "  To list the files that were deleted before that backup: coffer find ~/Cloud"
+	p.Sh("echo 22 >Cloud/sync.db")
+	p.WantTranscript("Restored 1 file in Cloud from the backup of today …\n  The file that was here is now …\n"+hint, "restore", "Cloud")
+	p.WantTranscript("No file was written, because Cloud has all files from the backup of today …\n"+hint, "restore", "Cloud")
+	p.WantOutput("because Home has all files", cli.ExitOK, "restore", p.Home)
+
+	p.Sh("rm -r Cloud")
+	p.WantTranscript("✓ Cloud is back, as of today …", "restore", "Cloud")
 }

@@ -30,7 +30,8 @@ func (c *cli) restoreCommand() *cobra.Command {
 		Short: "Restore files to their original location or another folder",
 		Long: `Restore files and folders from the newest backup that contains them. In a name, * matches any
 text. To undo a change to a file, use --previous to get the version before your current one, and
-repeat the command to go further back.
+repeat the command to go further back. The newest backup of a folder lacks the files that were
+deleted before it, which "coffer find FOLDER" lists.
 
 To undo a deletion, use --missing, which restores only files that no longer exist. To recover
 from ransomware, use --exact, which returns the whole folder to its state at the time given with
@@ -42,8 +43,7 @@ Existing files that differ are moved to a folder named "Replaced" rather than ov
 named "Later work" instead, along with other versions that were saved since that time.
 
 Exits with status 3 if files may be missing or outdated (the lines marked "!" explain why), or
-16 if they are missing or outdated because a backup is damaged. Restoring a folder without --at
-also exits with 3 if there is nothing to write.`,
+16 if they are missing or outdated because a backup is damaged.`,
 		Example: `  coffer restore ~/Recipes/cake.md --previous
   coffer restore ~/Recipes/cake.md --at yesterday
   coffer restore ~/Photos/2024 --to ~/Desktop

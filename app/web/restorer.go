@@ -89,7 +89,7 @@ func (run *restoreRun) Summary() string {
 		return human.Count(run.Failed, "file") + " could not be restored"
 
 	case run.Mode == "":
-		return run.pickedSummary(run.Path.Name(), when)
+		return run.pickedSummary(human.Folder(run.Path.Name()), when)
 	case run.Mode == modeExact && len(run.Total.Gaps) > 0:
 		return subject + " " + then + ", but check the warnings below"
 	case run.Mode == modeExact:
@@ -122,6 +122,10 @@ func (run *restoreRun) pickedSummary(name, when string) string {
 		return "No file was put back"
 	case run.Items > 1 && incomplete:
 		return fmt.Sprintf("Some of the %s may be missing or old", many)
+	case run.Total.Overlaid && !incomplete && !run.Changed:
+		return "No file was put back"
+	case run.Total.Overlaid && !incomplete:
+		return "Put back " + human.Count(run.Total.Files-run.Total.Identical, "file")
 	case run.Items > 1 && run.To != "":
 		return fmt.Sprintf("%s are in %s", many, displayPath(run.To))
 	case run.Items > 1 && run.Time.IsZero():

@@ -72,7 +72,7 @@ const (
 	NotRead        GapKind = "not read"        // a file or a backup could not be read this time
 	NotWritten     GapKind = "not written"     // a file could not be restored
 	Skipped        GapKind = "skipped"         // files were not restored, because restoring them in place would do harm
-	NothingMissing GapKind = "nothing missing" // a restore has found nothing to write
+	NothingMissing GapKind = "nothing missing" // a restore of missing files has found none
 	Blocked        GapKind = "blocked"         // a restore would refuse to start, for lack of space or because of open files
 	Private        GapKind = "private"         // a new directory or a copy is closed to other users; this is only ever a note
 	Failed         GapKind = "failed"          // any other step has failed

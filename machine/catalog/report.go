@@ -40,23 +40,6 @@ func (cat *Catalog) addGaps(ctx context.Context, done *RestoreResult, plan Plan,
 	done.Gaps = slices.Concat(plan.Gaps, done.Gaps, cat.failedGaps(ctx, plan.Entries, o, *done), skipped)
 }
 
-// nothingWrittenGaps warns if a restore of a folder's newest backup has written nothing. The user has probably asked for
-// files that only an earlier backup has, as after a backup of what an interrupted restore had left.
-func (cat *Catalog) nothingWrittenGaps(plan Plan, o RestoreOptions, done RestoreResult) []report.Gap {
-	_, isBucket := bucketOf(cat.Machine, o)
-	isFolder := len(plan.Entries) > 0 && plan.Entries[0].Entry.Dir() && !isBucket
-	if !isFolder || o.Missing || o.Recovery || cat.namesTime(o) || done.Changed() || len(done.Failed) > 0 {
-		return nil
-	}
-
-	name := config.FolderName(o.Path)
-	return []report.Gap{{
-		Kind: report.NothingMissing,
-		Text: fmt.Sprintf("No file was written, because all files in the newest backup of %s are there already.", name),
-		Hint: advice.Do("Look for deleted files and earlier versions", action.Find.For(name).With(cat.Options()...)),
-	}}
-}
-
 // FailedGaps returns a warning for each file that a restore failed to write. Files that are damaged in the backup are
 // combined into a single warning, which comes first, because one bad sector can affect thousands of files.
 func FailedGaps(failed []report.FileError) []report.Gap {

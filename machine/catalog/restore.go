@@ -12,6 +12,7 @@ import (
 	"coffer/backup/change"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
+	"coffer/internal/disk"
 	"coffer/machine"
 )
 
@@ -90,6 +91,10 @@ type RestoreResult struct {
 	// Remarks that do not make the restore incomplete, such as a large deletion before the backup.
 	Notes []report.Gap `json:"notes,omitempty"`
 
+	// Overlaid is set if the newest backup of a folder was restored over that folder. With continuous backups, it usually
+	// lacks what the user has lost, so a front end must not say that the folder is back.
+	Overlaid bool `json:"-"`
+
 	// With --missing or --exact: how the files differed from the snapshot before the restore.
 	Comparison *Preview `json:"before,omitempty"`
 
@@ -142,6 +147,7 @@ func (cat *Catalog) Restore(ctx context.Context, o RestoreOptions) (RestoreResul
 	}
 
 	// Write.
+	overlays := cat.overlaysFolder(plan, o)
 	done, skipped, err := cat.write(ctx, entries, before, o)
 	plan.Entries = slices.DeleteFunc(plan.Entries, func(p PlanEntry) bool { return slices.Contains(skipped, p.Path) })
 
@@ -151,12 +157,19 @@ func (cat *Catalog) Restore(ctx context.Context, o RestoreOptions) (RestoreResul
 		return done, err
 	}
 
-	done.Gaps = append(done.Gaps, cat.nothingWrittenGaps(plan, o, done)...)
+	done.Overlaid = overlays
 	done.Notes = slices.Concat(plan.Notes, done.Notes, cat.repairNotes(cat.openedAt))
 
 	inheritErr := cat.recordInherited(plan, o, done)
 	done.Reminder, err = cat.markRewound(plan, o)
 	return done, errors.Join(inheritErr, err)
+}
+
+// overlaysFolder reports whether the restore that is about to start is [RestoreResult.Overlaid].
+func (cat *Catalog) overlaysFolder(plan Plan, o RestoreOptions) bool {
+	_, isBucket := bucketOf(cat.Machine, o)
+	isFolder := len(plan.Entries) > 0 && plan.Entries[0].Entry.Dir() && !isBucket
+	return isFolder && o.To == "" && !o.Missing && !cat.namesTime(o) && disk.Exists(o.Path)
 }
 
 // bypassesLaterSnapshots reports whether restoring p follows advice that passes over the snapshots after p: it takes a
