@@ -125,7 +125,7 @@ var causes = []struct {
 	{report.ErrCorrupt, Damaged, advice.Do("", action.Repair)},
 	{backup.ErrBusy, Failed, advice.Do("Try again when it has finished", action.ShowStatus)},
 	{upstream.ErrDamaged, Damaged, advice.Do("", action.Repair)},
-	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.").Say(report.KeepUnpluggedAdvice)},
+	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.")},
 	{upstream.ErrUnavailable, Temporary,
 		advice.Say("Check the network and the address, or plug the disk in. Then try again.")},
 	{upstream.ErrFull, Failed, machine.FullHint()},

@@ -3,7 +3,6 @@ package app
 import (
 	"context"
 
-	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -171,7 +170,7 @@ func (a *App) checkFlow(ctx context.Context) error {
 		return err
 	}
 
-	chosen, err := a.pick(ctx, "Check your backups", "Connect all your backup disks first. "+report.KeepUnpluggedAdvice,
+	chosen, err := a.pick(ctx, "Check your backups", "Connect all your backup disks first.",
 		ask.Choice{Value: "quick", Name: "Quick check", Detail: "Makes sure that nothing is missing.", Icon: "search"},
 		ask.Choice{Value: "full", Name: "Full check", Detail: "Reads all data, which can take hours.", Icon: "shield"},
 		ask.Choice{Value: "repair", Name: "Full check and repair", Detail: "Also fixes damage where possible.", Icon: "restore"})

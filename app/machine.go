@@ -15,6 +15,7 @@ import (
 
 	"coffer/backup/choose"
 	"coffer/daemon/service"
+	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -151,8 +152,10 @@ func explainUnplugged(m *machine.Machine, target string, err error) error {
 		}
 		names = append(names, strconv.Quote(t.Name))
 	}
-	return errhint.Reword(disk.ErrNotMounted,
+	err = errhint.Reword(disk.ErrNotMounted,
 		"the backups are on "+strings.Join(names, " and ")+", "+disk.OfflineReason(disk.AnyLocked()))
+	_, plugIn := Explain(err)
+	return errhint.Advise(err, plugIn.Say(report.KeepUnpluggedAdvice))
 }
 
 // Absolute makes a path from the command line absolute. An empty path stays empty.

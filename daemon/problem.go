@@ -81,11 +81,22 @@ func allProblems(st *Status, others problem.List) problem.List {
 			continue
 		}
 
+		if p.ID == awayID && slices.ContainsFunc(others, isAttack) {
+			p.Hint = advice.Say("Leave it unplugged until this computer is clean.")
+		}
+
 		// A failure without a known cause may be an outage.
 		p.Transient = p.Cause == "" && p.Kind != problem.Dump
 		found = append(found, p)
 	}
 	return append(found, others...).Ranked()
+}
+
+// awayID identifies the problem of a disk that has been unplugged for too long.
+const awayID = "away"
+
+func isAttack(p problem.Problem) bool {
+	return p.Kind == problem.Ransomware && p.Severity == problem.Error
 }
 
 // withoutBackupsOf returns a copy of st in which the targets have no record of the folder.
@@ -198,7 +209,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 		}
 
 		// Use a separate ID, or the time offline would count toward the "late" problem once the disk returns.
-		p.ID = "away"
+		p.ID = awayID
 		p.After = limit
 		p.Text = fmt.Sprintf("%q has not been plugged in since %s.", t.Name, human.When(t.LastSeen, now))
 		p.Hint = t.hint()
@@ -475,9 +486,7 @@ func (d *Daemon) notifyProblems(st *Status) {
 		if len(about) == 0 {
 			continue
 		}
-		var caution report.Caution
-		for i, p := range about {
-			about[i].Hint = caution.Once(p.Hint)
+		for _, p := range about {
 			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text),
 				zap.String("hint", p.Hint.Line()))
 			d.events.publish(Event{

@@ -422,12 +422,12 @@ func (t *TargetStatus) hint() advice.Hint {
 		return machine.MissingFolderHint(t.Name, t.Address)
 	}
 	if t.Locked {
-		return advice.Say("Unlock the encrypted disk, or plug it in: the backup starts automatically.").Say(report.KeepUnpluggedAdvice)
+		return advice.Say("Unlock the encrypted disk, or plug it in: the backup starts automatically.")
 	}
 	return plugInHint
 }
 
-var plugInHint = advice.Say("Plug it in: the backup starts automatically.").Say(report.KeepUnpluggedAdvice)
+var plugInHint = advice.Say("Plug it in: the backup starts automatically.")
 
 // SpaceText describes the target's free or used space, or returns "" if neither is known.
 func (t TargetStatus) SpaceText() string {

@@ -342,7 +342,7 @@ func FullHint(name ...string) advice.Hint {
 // is not connected.
 func MissingFolderHint(target, path string) advice.Hint {
 	return advice.Say("Connect the disk or share of "+path+".").
-		Do("If the folder was deleted", action.RemoveTarget.For(target)).Say(report.KeepUnpluggedAdvice)
+		Do("If the folder was deleted", action.RemoveTarget.For(target))
 }
 
 // Unplugged reports whether the target is a disk that is not mounted.
@@ -361,7 +361,7 @@ func (t *Target) UnpluggedError() error {
 		return disk.ErrNotMounted
 	}
 	return errhint.Advise(errhint.Reword(disk.ErrNotMounted, "the disk is "+disk.OfflineReason(true)),
-		advice.Say("Unlock the encrypted disk or plug it in, then try again.").Say(report.KeepUnpluggedAdvice))
+		advice.Say("Unlock the encrypted disk or plug it in, then try again."))
 }
 
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"coffer/app/cli"
-	"coffer/backup/report"
 	"coffer/test/clitest"
 	"coffer/test/need"
 	"coffer/test/testuser"
@@ -82,7 +81,7 @@ func TestDeletedTarget(t *testing.T) {
 	if err := os.RemoveAll(p.Path("target")); err != nil {
 		t.Fatal(err)
 	}
-	want := "✗ target: " + p.Path("target") + " is not there.\n  Connect the disk or share of " + p.Path("target") + ".\n  If the folder was deleted: coffer target remove target\n  " + report.KeepUnpluggedAdvice + "\n"
+	want := "✗ target: " + p.Path("target") + " is not there.\n  Connect the disk or share of " + p.Path("target") + ".\n  If the folder was deleted: coffer target remove target\n"
 	if got := p.Coffer(cli.ExitTemporary, "backup"); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"coffer/app/cli"
-	"coffer/backup/report"
 	"coffer/test/clitest"
 )
 
@@ -42,12 +41,13 @@ func TestAtAcceptsTimeFromJSON(t *testing.T) {
 	p.WantOutput("first", cli.ExitOK, "restore", "~/letter", "--at", history[0].Time, "--to", "-")
 }
 
-func TestRansomwareIsMentionedOnce(t *testing.T) {
+func TestMissingTargetIsNoSignOfRansomware(t *testing.T) {
 	p := clitest.NewSetUpUser(t)
 	p.AddSecondTarget()
-	p.Sh("mv target away; mv second elsewhere")
-	out, _ := p.Cmd("backup").CombinedOutput()
-	if strings.Count(string(out), report.KeepUnpluggedAdvice) != 1 {
-		t.Errorf("with two offline targets, coffer says:\n%s", out)
+	p.Sh("mv second elsewhere")
+	for _, args := range [][]string{{"backup"}, {"status"}, {"check"}} {
+		if out, _ := p.Cmd(args...).CombinedOutput(); !strings.Contains(string(out), "second") || strings.Contains(string(out), "ransomware") {
+			t.Errorf("coffer %s prints\n%s", args[0], out)
+		}
 	}
 }

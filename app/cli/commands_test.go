@@ -70,7 +70,7 @@ func TestDiskAndPaperKey(t *testing.T) {
 	other.WantTranscript("~/Recipes/cake.md 1 version, last today …", "find", "CAKE")
 
 	disk.Unplug()
-	if got := other.Coffer(cli.ExitTemporary, "backup"); got != "✗ ~ is not backed up to \"Backup\": the disk is not plugged in.\n  Plug the disk in and try again.\n  "+report.KeepUnpluggedAdvice+"\n" {
+	if got := other.Coffer(cli.ExitTemporary, "backup"); got != "✗ ~ is not backed up to \"Backup\": the disk is not plugged in.\n  Plug the disk in and try again.\n" {
 		t.Errorf("backup without the disk: %s", got)
 	}
 	const offline = "✗ The backups are on \"Backup\", not plugged in.\n  Plug the disk in and try again.\n  " + report.KeepUnpluggedAdvice + "\n"

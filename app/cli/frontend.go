@@ -32,7 +32,6 @@ func (f terminalFrontend) Tell(m ask.Message) {
 		return
 	}
 
-	m.Hint = f.caution.Once(m.Hint)
 	if m.IsProblem() || m.Tone == ask.Commentary {
 		f.note("%s", m)
 	} else {

@@ -11,7 +11,6 @@ import (
 
 	"coffer"
 	"coffer/app"
-	"coffer/backup/report"
 	"coffer/internal/config"
 )
 
@@ -29,8 +28,6 @@ type cli struct {
 
 	quiet bool        // --quiet
 	muted atomic.Bool // --quiet has hidden the last message, so its details are hidden, too
-
-	caution report.Caution
 }
 
 func newCLI(in *os.File, out, err io.Writer) *cli {

@@ -109,7 +109,6 @@ func verdictText(h daemon.Headline) string {
 
 // printStatus prints the verdict, the folders, the targets, the S3 endpoint and the other problems.
 func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
-	s.Headline.Hint = c.caution.Once(s.Headline.Hint)
 	fmt.Fprintf(c.out, "%s\n\n", human.Printable(verdictText(s.Headline)))
 
 	t := c.table()
@@ -176,7 +175,7 @@ func (c *cli) printProblems(w io.Writer, all problem.List) {
 			fmt.Fprintln(w)
 		}
 		fmt.Fprintf(w, "  %s %s\n", app.ToneOf(p).Mark(), human.Line(p.Text))
-		for _, step := range c.caution.Once(p.Hint) {
+		for _, step := range p.Hint {
 			fmt.Fprintf(w, "    %s\n", step.String())
 		}
 	}

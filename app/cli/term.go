@@ -70,7 +70,7 @@ func (c *cli) printError(err error) {
 		fmt.Fprintf(c.err, "%s %s\n", mark, human.Sentence(line))
 	}
 	_, remedy := app.Explain(err)
-	for _, step := range c.caution.Once(remedy) {
+	for _, step := range remedy {
 		fmt.Fprintf(c.err, "  %s\n", step)
 	}
 }

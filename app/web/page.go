@@ -95,8 +95,7 @@ var frame = sync.OnceValue(func() *template.Template {
 		"labelled": labelled, "plain": plainWords, "capital": capitalize, "place": newTargetView, "iconFor": fileIcon, "photo": photoLink,
 		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
 
-		// render replaces these four.
-		"once":   new(report.Caution).Once,
+		// render replaces these three.
 		"root":   func() string { return "" },
 		"button": asCommand,
 		"flow":   func(string, ...string) *button { return nil },
@@ -249,7 +248,7 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 // error never produces a partial page.
 func (a *access) render(rw http.ResponseWriter, status int, name string, f frameData) {
 	f.Process = a.processSecret
-	funcs := template.FuncMap{"root": func() string { return a.root }, "once": new(report.Caution).Once}
+	funcs := template.FuncMap{"root": func() string { return a.root }}
 	if f.button != nil {
 		funcs["button"] = f.button
 	}

@@ -2,25 +2,14 @@ package report
 
 import (
 	"fmt"
-	"slices"
-	"sync/atomic"
 	"time"
 
 	"coffer/internal/advice"
 )
 
-// KeepUnpluggedAdvice accompanies a request to connect an offline disk for a backup or a restore. Such a disk is safe from
-// an attack that no backup has seen yet, and only the user can tell whether one is under way.
+// KeepUnpluggedAdvice accompanies a request to connect a disk without which the user cannot get their files back. The disk is
+// safe from an attack that no backup has seen yet, and only the user can tell whether that is why they want the files.
 const KeepUnpluggedAdvice = "If your files will not open, that may be ransomware: leave the disk unplugged until this computer is clean."
-
-// Caution keeps a command, a page or a notification from repeating [KeepUnpluggedAdvice]. The zero value is ready for
-// use, also concurrently.
-type Caution struct{ said atomic.Bool }
-
-// Once returns h, without that sentence if an earlier call has returned it.
-func (c *Caution) Once(h advice.Hint) advice.Hint {
-	return slices.DeleteFunc(slices.Clone(h), func(s advice.Step) bool { return s.Text == KeepUnpluggedAdvice && c.said.Swap(true) })
-}
 
 // Gap is a known reason why a result may be missing files or contain outdated ones. A result with a gap is reported
 // as incomplete.

@@ -91,6 +91,9 @@ func (cat *Catalog) addFindings(plan *Plan, p PlanEntry, o RestoreOptions) []rep
 	return gaps
 }
 
+// connectWhenClean introduces a restore from an offline target after an attack, which may still be under way.
+const connectWhenClean = "Connect %q once this computer is clean, then %s"
+
 // withRemedy returns the gap of loss, with the command that restores p's folder from the snapshot before the loss. In a
 // recovery, the user has named no folder, so the command is for the one that has lost files.
 func (cat *Catalog) withRemedy(loss policy.Loss, p PlanEntry, o RestoreOptions) report.Gap {
@@ -100,16 +103,18 @@ func (cat *Catalog) withRemedy(loss policy.Loss, p PlanEntry, o RestoreOptions) 
 	}
 
 	goal, mode := "get them back", action.RestoreMissing
+	connect := "Connect %q, then %s"
 	switch {
 	case loss.Kind == report.Ransomware:
 		goal, mode = "rewind to it", action.RestoreExact
+		connect = connectWhenClean
 	case loss.SingleFile:
 		goal = "get it back"
 	}
 
 	restore := cat.restoreAction(mode, o, folder, loss.Before.ID)
 	if in := cat.listingOf(loss.Before); in.Offline {
-		loss.Hint = advice.Do(fmt.Sprintf("Connect %q, then %s", in.Target.Name, goal), restore).Say(report.KeepUnpluggedAdvice)
+		loss.Hint = advice.Do(fmt.Sprintf(connect, in.Target.Name, goal), restore)
 	} else {
 		loss.Hint = cat.addTargetFirst(loss.Before, advice.Do("To "+goal, restore))
 	}
@@ -124,7 +129,7 @@ func (cat *Catalog) alertGaps(p PlanEntry, o RestoreOptions) []report.Gap {
 		g.Hint = advice.Do("To restore that one", restore)
 		for _, b := range cat.candidates() {
 			if b.ID == id && b.Offline != "" {
-				g.Hint = advice.Do(fmt.Sprintf("Connect %q, then restore that one", b.Offline), restore).Say(report.KeepUnpluggedAdvice)
+				g.Hint = advice.Do(fmt.Sprintf(connectWhenClean, b.Offline, "restore that one"), restore)
 			}
 		}
 		return []report.Gap{g}

@@ -148,14 +148,13 @@ func (cat *Catalog) withHint(g choose.Gap, o RestoreOptions) report.Gap {
 		g.Hint = advice.Say(mountAdvice).
 			Do("If it is gone, "+strings.ToLower(goal[:1])+goal[1:], cat.restoreAction(mode, inner, g.Path, g.Other.Snapshot.ID))
 	case g.Other.Offline != "":
-		g.Hint = advice.Do("Connect it, then "+strings.ToLower(goal), cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID)).
-			Say(report.KeepUnpluggedAdvice)
+		g.Hint = advice.Do("Connect it, then "+strings.ToLower(goal), cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID))
 	case g.Other.Snapshot != nil && (g.Kind == report.Newer || g.OnlyMissing):
 		g.Hint = advice.Do(goal, cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID))
 	case g.Other.Snapshot != nil:
 		g.Hint = advice.Do("Another backup has some of them", cat.restoreAction(mode, o, g.Path, g.Other.Snapshot.ID))
 	case g.Kind == report.Offline:
-		g.Hint = advice.Say("Connect it to see which files it has.").Say(report.KeepUnpluggedAdvice)
+		g.Hint = advice.Say("Connect it to see which files it has.")
 	case g.Kind == report.NotMounted:
 		g.Hint = advice.Say("Look for them on that disk, or at a target that has older backups.")
 	case g.Kind == report.Damage:

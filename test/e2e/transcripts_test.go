@@ -109,7 +109,6 @@ Where should the backups go?`)
 	anna.Write("Recipes/bread.md", "flour")
 	anna.waitForTranscript(0, `○ … waiting for "Backup", not plugged in since today ….
   Plug it in: the backup starts automatically.
-  If your files will not open, that may be ransomware: …
 …
   Backup  USB disk  …  not plugged in`, "status")
 	anna.Must("coffer", "pause")
