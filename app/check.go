@@ -51,7 +51,7 @@ type CheckTargetResult struct {
 	Repaired    *maintenance.RepairReport `json:"repaired,omitempty"`     // with --repair
 	LostObjects []string                  `json:"lost_objects,omitempty"` // of the S3 endpoint; at most 100
 	Error       string                    `json:"error,omitempty"`
-	Degraded    bool                      `json:"degraded,omitempty"` // parity has repaired damage, so the disk should be replaced
+	Degraded    bool                      `json:"degraded,omitempty"` // damage was repaired, so the disk should be replaced
 
 	// Files among the objects of the S3 endpoint that are damaged beyond recognition, or not from coffer; at most 100.
 	ForeignFiles []string `json:"foreign_files,omitempty"`
@@ -191,6 +191,9 @@ func (a *App) checkRepository(
 			Progress: meter.Update,
 		})
 		result.Repaired = &repaired
+		if repaired.FoundDamage() && t.URL == "" {
+			t.Parity().RecordDamage()
+		}
 	}
 
 	var report maintenance.CheckReport
@@ -239,12 +242,11 @@ func (a *App) reportRepair(r *maintenance.RepairReport) {
 		return
 	}
 
-	repaired := len(r.Indexes) + len(r.DamagedPacks) + len(r.FromCache)
 	switch {
 	case len(r.Salvaged) > 0:
 		a.say("Gave up on the lost files of %s.", human.Count(len(r.Salvaged), "backup"))
-	case repaired > 0:
-		a.Done("Repaired %s.", human.Count(repaired, "damaged file"))
+	case r.FoundDamage():
+		a.Done("Repaired the damaged backups.")
 	}
 }
 

@@ -403,7 +403,7 @@ func TestRecoverOffersEarlierTime(t *testing.T) {
 	s.Converse(clitest.TitleWasStolen, "n", "Put your files back now?", "y")
 	s.ExpectMatch(`Which backup of ~/files do you want(?s:.*)look encrypted(?s:.*)1  The one from before that(?s:.*)> `)
 	s.SendLine("1")
-	s.ExpectMatch(`Later versions of 13 files(?s:.*)✓ Your files are back`)
+	s.ExpectMatch(`Later versions of 13 files(?s:.*)✓ Your files are back(?s:.*)coffer key replace`)
 	next.WantAlbum("")
 	next.WantLaterWork("draft", "later work")
 }
@@ -434,7 +434,7 @@ func TestRecoverOffersDeletedFiles(t *testing.T) {
 	for answer, result := range map[string]string{"y": "✓ Your files are back", "n": "--missing"} {
 		next := clitest.NewUser(t)
 		s := next.Terminal("recover", "--target", p.Path("target"), "--paper-key", p.Path("key"))
-		s.Converse(clitest.TitleWasStolen, "n", "Put your files back now?", "y", "Add the files that were deleted from ~/files/album?", answer, result)
+		s.Converse(clitest.TitleWasStolen, "n", "lacks files that earlier ones have", "y", "Add the files that were deleted from ~/files/album?", answer, result)
 		next.WantFile("files/notes", "written after the deletion")
 		if answer == "y" {
 			next.WantAlbum("")

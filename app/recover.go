@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/change"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/daemon/service"
@@ -139,6 +140,9 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSe
 	}
 	err = errors.Join(failed, a.reportRecovery(restored, gaps))
 	a.adviseOnTheft(m, f, s)
+	if restored.afterAttack && s.stolenAt.IsZero() {
+		a.suggest(advice.Do(change.ReplaceKeyAdvice, action.ReplaceKey))
+	}
 	return &RecoverResult{Outcome: outcomeFromError(err), Installation: installation, Notes: restored.notes}, err
 }
 
@@ -370,12 +374,13 @@ func (a *App) reportRecovery(restored recoveredFiles, gaps []report.Gap) error {
 
 // recoveredFiles is the result of [App.restoreFolders].
 type recoveredFiles struct {
-	postponed  bool           // the user wants no files now
-	folders    int            // number of folders that were restored, perhaps with gaps
-	incomplete bool           // files or whole folders could not be restored
-	replaced   map[string]int // number of files that were moved away, by their new folder
-	gaps       []report.Gap
-	notes      []report.Gap
+	postponed   bool           // the user wants no files now
+	folders     int            // number of folders that were restored, perhaps with gaps
+	incomplete  bool           // files or whole folders could not be restored
+	afterAttack bool           // the user has chosen a backup from before ransomware, so no alert will advise them
+	replaced    map[string]int // number of files that were moved away, by their new folder
+	gaps        []report.Gap
+	notes       []report.Gap
 }
 
 // restoreFolders restores all folders to their original locations, unless the user postpones that. For buckets and command output,
@@ -401,7 +406,12 @@ func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *Recover
 	files, bytes, last := cat.Primary.Totals()
 	contents := fmt.Sprintf("The backup has %s (%s), last saved %s.",
 		human.Count(files, "file"), human.Size(bytes), formatTime(last))
+	var offers map[string]earlierBackup
 	if f.mayPrompt {
+		if offers = earlierBackups(ctx, cat); len(offers) > 0 {
+			contents = fmt.Sprintf("The newest backup, from %s, lacks files that earlier ones have. "+
+				"You can get those too in the next step.", formatTime(last))
+		}
 		yes, err := a.confirm(ctx, "Put my files back", "Do it later", "Put your files back now?\n"+contents+
 			` Nothing here is deleted. If a different file is in the way, coffer moves it to the folder "Replaced".`)
 		if err != nil {
@@ -414,12 +424,12 @@ func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *Recover
 		a.note("%s", contents)
 	}
 
-	times, additions, err := a.askAboutEarlierBackups(ctx, cat, f)
+	times, additions, err := a.askAboutEarlierBackups(ctx, cat, offers)
 	if err != nil {
 		return recoveredFiles{}, err
 	}
 
-	restored := recoveredFiles{replaced: make(map[string]int)}
+	restored := recoveredFiles{afterAttack: len(times) > 0, replaced: make(map[string]int)}
 	for _, folder := range m.Settings.Folders {
 		if folder.OnDisk() {
 			err = a.restoreFolder(ctx, cat, catalog.RestoreOptions{Path: folder.Path, At: times[folder.Name]}, additions, &restored)
@@ -457,18 +467,31 @@ func (r *recoveredFiles) recordFailure(ctx context.Context, path string, err err
 	return nil
 }
 
+// earlierBackup is a snapshot that a recovery offers instead of a folder's newest one, or in addition to it.
+type earlierBackup struct {
+	catalog.Suggestion
+	newest time.Time // of the folder's newest snapshot
+}
+
+// earlierBackups returns what a recovery has to offer, by folder name.
+func earlierBackups(ctx context.Context, cat *catalog.Catalog) map[string]earlierBackup {
+	offers := make(map[string]earlierBackup)
+	for _, folder := range cat.Machine.Settings.Folders {
+		if s, newest := suggestionFor(ctx, cat, folder, time.Time{}); s.Before != nil {
+			offers[folder.Name] = earlierBackup{s, newest}
+		}
+	}
+	return offers
+}
+
 // askAboutEarlierBackups offers an earlier snapshot instead of each one that looks encrypted, and offers to add the files of
 // each large deletion. It returns the chosen times by folder name, and the deletions to add.
 func (a *App) askAboutEarlierBackups(
-	ctx context.Context, cat *catalog.Catalog, f *RecoverOptions,
+	ctx context.Context, cat *catalog.Catalog, offers map[string]earlierBackup,
 ) (times map[string]time.Time, additions []catalog.Suggestion, err error) {
-	if !f.mayPrompt {
-		return nil, nil, nil
-	}
-
 	times = make(map[string]time.Time)
 	for _, folder := range cat.Machine.Settings.Folders {
-		s, newest := suggestionFor(ctx, cat, folder, time.Time{})
+		s, newest := offers[folder.Name].Suggestion, offers[folder.Name].newest
 		if s.Kind == report.Ransomware {
 			earlier := suggested(ask.Choice{Value: "earlier", Name: "The one from before that", Detail: formatTime(s.Before.Time)})
 			chosen, err := a.pick(ctx, fmt.Sprintf("Which backup of %s do you want?", folder.Name), human.Line(s.Text),

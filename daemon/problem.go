@@ -212,7 +212,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 		p.ID = awayID
 		p.After = limit
 		p.Text = fmt.Sprintf("%q has not been plugged in since %s.", t.Name, human.When(t.LastSeen, now))
-		p.Hint = t.hint()
+		p.Hint = t.overdueHint()
 		return p, true
 	}
 
@@ -587,7 +587,7 @@ func (s *state) updateProblems(
 		}
 		if now-record.ResolvedAt < memory {
 			all[id] = record
-		} else if !record.Once {
+		} else if !record.Once && record.Problem.Kind != problem.FillingUp { // a forecast also ends by coming true
 			updates[notify.Resolved] = append(updates[notify.Resolved], record.Problem)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -249,5 +250,29 @@ func TestWarningAboutRotatingDiskIsSentOnce(t *testing.T) {
 	}
 	if sent != 1 {
 		t.Errorf("%d notifications were sent", sent)
+	}
+}
+
+// The warning that a target will be full also ends when it is full, so its end is no good news.
+func TestForecastIsNeverSolved(t *testing.T) {
+	var s state
+	s.updateProblems(problem.List{{ID: "soon", Kind: problem.FillingUp}}, time.Hour, config.Notify{})
+	if updates, _ := s.updateProblems(nil, 2*time.Hour, config.Notify{}); len(updates) > 0 {
+		t.Errorf("got %v", updates)
+	}
+}
+
+// A disk that stays away may be lost, and is safest where it is during an attack.
+func TestAdviceForAbsentDisk(t *testing.T) {
+	st := &Status{Targets: []TargetStatus{{Name: "Blue"}}, now: time.Now()}
+	for want, others := range map[string]problem.List{
+		"If it is gone: coffer target remove Blue": nil,
+		"Leave it unplugged":                       {{Kind: problem.Ransomware}},
+	} {
+		all := allProblems(st, others)
+		i := slices.IndexFunc(all, func(p problem.Problem) bool { return p.Target == "Blue" })
+		if i < 0 || !strings.Contains(all[i].Hint.String(), want) {
+			t.Errorf("got %+v, want %q", all, want)
+		}
 	}
 }

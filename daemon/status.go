@@ -427,6 +427,14 @@ func (t *TargetStatus) hint() advice.Hint {
 	return plugInHint
 }
 
+// overdueHint is like hint, for a disk that may never come back.
+func (t *TargetStatus) overdueHint() advice.Hint {
+	if t.MountCommand != "" || t.missing() {
+		return t.hint()
+	}
+	return t.hint().Then(machine.GoneHint(t.Name))
+}
+
 var plugInHint = advice.Say("Plug it in: the backup starts automatically.")
 
 // SpaceText describes the target's free or used space, or returns "" if neither is known.

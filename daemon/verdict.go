@@ -189,7 +189,7 @@ func idleHeadline(st *Status, now time.Time) Headline {
 		t := &st.Targets[i]
 		h.Detail += fmt.Sprintf("; %q is waiting for its first backup from this computer", t.Name)
 		if !t.Online {
-			h.Hint = t.hint()
+			h.Hint = t.overdueHint()
 		}
 	}
 	return h

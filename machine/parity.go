@@ -124,7 +124,11 @@ func (p Parity) warn(text string, err error) {
 // recordRepair records that a file of the target has a bad sector, or was repaired with parity.
 func (p Parity) recordRepair(name string) {
 	p.target.Machine.Log.Warn("a file is damaged", zap.String("target", p.target.Name), zap.String("file", name))
+	p.RecordDamage()
+}
 
+// RecordDamage records that the target has lost data just now, so that the advice to replace its disk outlasts a repair.
+func (p Parity) RecordDamage() {
 	// The state is written at most once a second, because a failing disk may cause many repairs.
 	now := time.Now().Unix()
 	if p.target.repairedAt.Swap(now) != now {
@@ -148,12 +152,12 @@ func (p Parity) RepairedSince(then time.Time) bool {
 // RepairedRecently reports whether the last repair is recent enough for the disk to count as failing.
 func (p Parity) RepairedRecently() bool { return p.RepairedSince(time.Now().Add(-degradedFor)) }
 
-// Degraded returns the warning that the target has damaged sectors. Use it when [Parity.RepairedSince] is true.
+// Degraded returns the warning that the disk of the target may be failing. Use it when [Parity.RepairedSince] is true.
 func (p Parity) Degraded() problem.Problem {
 	return problem.Problem{
 		Kind:     problem.Degraded,
 		Severity: problem.Warning,
-		Text:     fmt.Sprintf("%q has damaged sectors. coffer repairs them as far as its parity allows.", p.target.Name),
+		Text:     fmt.Sprintf("coffer has found damage on %q, and repairs it as far as it can.", p.target.Name),
 		Hint:     advice.Do("The disk may be failing. Replace it", action.MoveTarget.For(p.target.Name)),
 	}
 }

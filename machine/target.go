@@ -345,6 +345,11 @@ func MissingFolderHint(target, path string) advice.Hint {
 		Do("If the folder was deleted", action.RemoveTarget.For(target))
 }
 
+// GoneHint ends a request to connect a target, which would otherwise be repeated for ever if the target is lost.
+func GoneHint(target string) advice.Hint {
+	return advice.Do("If it is gone", action.RemoveTarget.For(target))
+}
+
 // Unplugged reports whether the target is a disk that is not mounted.
 func (t *Target) Unplugged() bool {
 	if t.Disk == "" {

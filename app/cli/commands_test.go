@@ -172,7 +172,7 @@ func TestCheckOnTerminal(t *testing.T) {
 		args   []string
 	}{
 		{cli.ExitDamaged, "! target: some backups are damaged.", []string{"check"}},
-		{cli.ExitOK, "✓ Repaired 1 damaged file.\n✓ \"target\" is intact: 1 backup, ", []string{"check", "--repair"}},
+		{cli.ExitOK, "✓ Repaired the damaged backups.\n✓ \"target\" is intact: 1 backup, ", []string{"check", "--repair"}},
 		{cli.ExitOK, "✓ \"target\" is intact: 1 backup, ", []string{"check"}},
 	} {
 		s := p.Terminal(step.args...)
@@ -181,6 +181,9 @@ func TestCheckOnTerminal(t *testing.T) {
 			t.Errorf("coffer %s shows %q, want %q", strings.Join(step.args, " "), got, step.want)
 		}
 	}
+
+	// The repair has not mended the disk.
+	p.WantOutput("The disk may be failing. Replace it: coffer target move", cli.ExitFailed, "status")
 }
 
 // Mistakes in arguments are found before a command changes or runs anything.

@@ -34,19 +34,24 @@ func refOf(s *snapshot.Snapshot) Ref { return Ref{ID: s.ID, Time: s.Time, Order:
 // Deletion records that many files have disappeared from a source. It is a fact that requires no response, so it stays
 // listed for a week even if the files come back.
 type Deletion struct {
-	Source string
-	Path   string // the affected folder, written like the name of a source, such as "~/Photos"
-	Files  int
-	Time   time.Time // of the first backup that lacked files
-	Before Ref       // the last snapshot that has them
+	Source  string
+	Path    string // the affected folder, written like the name of a source, such as "~/Photos"
+	Files   int
+	Emptied int       // how many of them still exist, with zero bytes
+	Time    time.Time // of the first backup that lacked files
+	Before  Ref       // the last snapshot that has them
 }
 
 // Notice returns a warning about the deletion, with the command that restores the files. The command specifies the
 // snapshot by ID, so that it fails if the snapshot has expired instead of restoring from a different one.
 func (d Deletion) Notice() report.Gap {
+	what := "disappeared from"
+	if d.Emptied > 0 {
+		what = "were " + Counts{Deleted: d.Files, Emptied: d.Emptied}.Fate() + " in"
+	}
 	return report.Gap{
 		Kind: report.Deleted,
-		Text: fmt.Sprintf("%s disappeared from %s %s.", human.Count(d.Files, "file"), human.Folder(d.Path), when(d.Time)),
+		Text: fmt.Sprintf("%s %s %s %s.", human.Count(d.Files, "file"), what, human.Folder(d.Path), when(d.Time)),
 		Hint: advice.Do("If that was a mistake and they are still missing", action.RestoreMissing.For(d.Path, d.Before.ID)),
 	}
 }
@@ -213,11 +218,12 @@ func (r Record) Deletions(now time.Time) (events []Deletion) {
 func (d deletionTally) event(source string) Deletion {
 	counts := d.Summary.Deletion()
 	return Deletion{
-		Source: source,
-		Path:   path.Join(source, counts.Folder),
-		Files:  counts.Deleted,
-		Time:   d.Time,
-		Before: d.Before,
+		Source:  source,
+		Path:    path.Join(source, counts.Folder),
+		Files:   counts.Deleted,
+		Emptied: counts.Emptied,
+		Time:    d.Time,
+		Before:  d.Before,
 	}
 }
 

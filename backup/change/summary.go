@@ -87,6 +87,17 @@ func (s Summary) Deletion() Counts {
 	return s.Visible
 }
 
+// Fate says what has happened to the files that count as deleted: "deleted", "emptied" or "deleted or emptied".
+func (c Counts) Fate() string {
+	switch {
+	case c.Emptied == 0:
+		return "deleted"
+	case c.Emptied < c.Deleted:
+		return "deleted or emptied"
+	}
+	return "emptied"
+}
+
 func (c Counts) isHalf(files int) bool { return files >= minFilesForHalf && 2*files >= c.Total }
 
 // add adds the given counts to c, leaving c.Total unchanged. It sets c.Folder to the common ancestor of both folders.

@@ -52,6 +52,11 @@ type RepairReport struct {
 	Loss string `json:"-"` // identifies the set of lost chunks, even if it is empty
 }
 
+// FoundDamage reports whether the repair has met a damaged or missing object.
+func (r *RepairReport) FoundDamage() bool {
+	return len(r.Indexes)+len(r.DamagedPacks)+len(r.FromCache)+len(r.Lost) > 0
+}
+
 // Repair replaces damaged data if it finds a copy: in other packs, in the undamaged parts of damaged packs, at other
 // targets or in the cache of this machine. It stops with [report.ErrVersion] if a newer coffer has written an object.
 func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairReport, err error) {

@@ -196,8 +196,8 @@ func (in *Inspection) Deletion(found change.Finding) Loss {
 		verb = "was"
 	}
 	folder := filepath.Join(in.selection.Backup.LocalDir, found.Deletion().Folder)
-	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), in.name(folder),
-		human.When(found.Before.Time, time.Now()), verb)
+	text := fmt.Sprintf("%s that %s had %s %s %s.", human.Count(files, "file"), in.name(folder),
+		human.When(found.Before.Time, time.Now()), verb, found.Deletion().Fate())
 	gap := report.Gap{Kind: report.Deleted, Text: text, Paths: []string{folder}}
 	return Loss{Gap: gap, Before: found.Before.Snapshot, Folder: folder, SingleFile: files == 1}
 }

@@ -91,17 +91,18 @@ func TestRestoringNothingIsNoSuccess(t *testing.T) {
 	_, s := p.LastBackup("target")
 
 	for _, test := range []struct {
-		flags  []string
-		status int
+		flags    []string
+		overlays bool
 	}{
-		{nil, cli.ExitIncomplete},
-		{[]string{"--exact"}, cli.ExitIncomplete},
-		{[]string{"--at", s.ID}, cli.ExitOK},
-		{[]string{"--dry-run"}, cli.ExitOK},
-		{[]string{"--to", p.Path("out")}, cli.ExitOK},
+		{nil, true},
+		{[]string{"--exact"}, true},
+		{[]string{"--at", s.ID}, false},
+		{[]string{"--dry-run"}, false},
+		{[]string{"--to", p.Path("out")}, false},
 	} {
-		said := p.Coffer(test.status, append([]string{"restore", p.Path(clitest.Album)}, test.flags...)...)
-		if strings.Contains(said, "Look for deleted files and earlier versions: coffer find") != (test.status == cli.ExitIncomplete) {
+		said := p.Coffer(cli.ExitOK, append([]string{"restore", p.Path(clitest.Album)}, test.flags...)...)
+		advises := strings.Contains(said, "deleted before that backup: coffer find")
+		if advises != test.overlays || (advises && strings.Contains(said, "✓")) {
 			t.Errorf("with %q:\n%s", test.flags, said)
 		}
 	}
@@ -223,6 +224,11 @@ func TestEmptiedFilesAreRestored(t *testing.T) {
 	warning := p.Coffer(cli.ExitOK, "backup")
 	p.Write("files/new", "written later")
 	p.Coffer(cli.ExitOK, "backup")
+
+	said := warning + p.Coffer(cli.ExitIncomplete, "restore", "~/files", "--missing")
+	if strings.Count(said, "were emptied") != 2 || strings.Contains(said, "is missing") {
+		t.Errorf("coffer says:\n%s", said)
+	}
 
 	next, recovered := p.RecoverOnNewMachine(cli.ExitIncomplete)
 	for who, advice := range map[*clitest.User]string{p: warning, next: recovered} {

@@ -137,8 +137,7 @@ func (pf *preflight) laterSnapshots(ctx context.Context, p PlanEntry, rewind boo
 		pf.laterWorkGaps = append(pf.laterWorkGaps, report.Gap{
 			Kind: report.Offline,
 			Text: fmt.Sprintf("%q is not connected, and may have more of your later work.", target),
-			Hint: advice.Say("Connect it once this computer is clean, and repeat this.").
-				Do("If it is gone", action.RemoveTarget.For(target)),
+			Hint: advice.Say("Connect it once this computer is clean, and repeat this.").Then(machine.GoneHint(target)),
 		})
 	}
 	pf.laterWorkGaps = report.Distinct(pf.laterWorkGaps)

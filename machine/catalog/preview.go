@@ -140,7 +140,7 @@ func (cat *Catalog) Preview(ctx context.Context, o RestoreOptions) (Preview, err
 
 	s.Gaps = slices.Concat(plan.Gaps, FailedGaps(s.failed), s.laterWorkGaps)
 	if o.Missing {
-		s.Gaps = append(s.Gaps, cat.missingGaps(s, plan.Entries, o)...)
+		s.Gaps = append(s.Gaps, cat.missingGaps(s, plan, o)...)
 	}
 	s.Notes = plan.Notes
 	return s.Preview, nil
@@ -368,7 +368,8 @@ func (pf *preflight) blocked(o RestoreOptions) error {
 
 // missingGaps returns the warnings for a restore of only the missing files ([RestoreOptions.Missing]). It warns if
 // conflicts block some files, or if nothing was missing.
-func (cat *Catalog) missingGaps(s *preflight, entries []PlanEntry, o RestoreOptions) []report.Gap {
+func (cat *Catalog) missingGaps(s *preflight, plan Plan, o RestoreOptions) []report.Gap {
+	entries := plan.Entries
 	var gaps []report.Gap
 	for _, c := range s.Conflicts {
 		gap := report.Gap{Kind: report.Skipped, Text: c.String()}
@@ -383,6 +384,11 @@ func (cat *Catalog) missingGaps(s *preflight, entries []PlanEntry, o RestoreOpti
 
 	if s.changedByPredecessor.Count > 0 {
 		gaps = append(gaps, cat.predecessorChangesGap(s.changedByPredecessor, entries[0], o))
+	}
+
+	// "No file is missing" would contradict a gap that names the deleted files.
+	if slices.ContainsFunc(plan.Gaps, func(g report.Gap) bool { return g.Kind == report.Deleted }) {
+		return gaps
 	}
 
 	// A predecessor's backup is restored to make sure that nothing is missing, so that is no failure.

@@ -16,6 +16,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/machine"
 	"coffer/upstream"
 	"coffer/upstream/s3"
 )
@@ -35,7 +36,7 @@ func (cat *Catalog) addGaps(ctx context.Context, done *RestoreResult, plan Plan,
 		// No entry may have been written.
 		done.Path, done.Time = before.Path, before.Time
 		done.Failed = append(done.Failed, before.failed...)
-		skipped = cat.missingGaps(before, plan.Entries, o)
+		skipped = cat.missingGaps(before, plan, o)
 	}
 	done.Gaps = slices.Concat(plan.Gaps, done.Gaps, cat.failedGaps(ctx, plan.Entries, o, *done), skipped)
 }
@@ -83,11 +84,14 @@ func (cat *Catalog) hiddenSnapshotGaps(s *snapshot.Snapshot, o RestoreOptions) [
 		if !t.hasUncachedAfter(s) && (!inherited || t.listed) {
 			continue
 		}
+		gap := cat.withHint(choose.Offline(t.name), o)
 		if err := cat.offlineErrors[t.name]; errors.Is(err, upstream.ErrNoLogin) {
-			gaps = append(gaps, LoginGap(t.name, err))
-		} else {
-			gaps = append(gaps, cat.withHint(choose.Offline(t.name), o))
+			gap = LoginGap(t.name, err)
 		}
+		if cat.Machine.ReadOnly == nil {
+			gap.Hint = gap.Hint.Then(machine.GoneHint(t.name))
+		}
+		gaps = append(gaps, gap)
 	}
 	return gaps
 }

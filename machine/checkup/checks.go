@@ -170,7 +170,7 @@ func DeletedBackups(t *machine.Target) (found problem.List) {
 	return found
 }
 
-// degraded warns if parity has recently repaired damage on t.
+// degraded warns if damage on t has recently been repaired, from parity or by "coffer check --repair".
 func degraded(t *machine.Target) problem.List {
 	if !t.Parity().RepairedRecently() {
 		return nil

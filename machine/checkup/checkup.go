@@ -113,7 +113,7 @@ func (f *findings) probe(ctx context.Context, t *machine.Target) error {
 	case errors.Is(err, context.DeadlineExceeded) && t.Kind() == "folder":
 		f.Warn(KindTarget, advice.Say("check its connection"), "%q is offline", t.Name)
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
-		f.Warn(KindTarget, advice.Say("plug it in: the backup starts automatically"),
+		f.Warn(KindTarget, advice.Say("Plug it in: the backup starts automatically.").Then(machine.GoneHint(t.Name)),
 			"%q is %s", t.Name, disk.OfflineReason(disk.AnyLocked()))
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":
 		f.Warn(KindTarget, errhint.Of(err).Or(machine.MissingFolderHint(t.Name, t.Path)), "the folder of %q is missing",

@@ -62,7 +62,8 @@ func Keys(m *machine.Machine) (found problem.List) {
 func oldKeyWarning(t *machine.Target) problem.Problem {
 	hint := advice.Do("It gets the new key with its next complete backup. If none is running", action.BackUp)
 	if t.Unplugged() {
-		hint = advice.Sayf(`Plug it in and leave it there until %s says "safe to remove".`, action.ShowStatus)
+		hint = advice.Sayf(`Plug it in and leave it there until %s says "safe to remove".`, action.ShowStatus).
+			Then(machine.GoneHint(t.Name))
 	}
 
 	text := "%q still has the old key, which also opens its new backups."
