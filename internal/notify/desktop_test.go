@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"encoding/json"
 	"encoding/xml"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -12,6 +14,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 )
 
 // sessionBus starts a real bus and returns its address.
@@ -93,4 +96,27 @@ func TestDesktopQuoting(t *testing.T) {
 	if args := windows.String() + mac.String(); strings.Contains(args, "calc") {
 		t.Errorf("the name is in the arguments: %s", args)
 	}
+}
+
+// Only what leaves the computer or reaches another user is anonymized.
+func TestOwnDesktopGetsDetails(t *testing.T) {
+	wantDetails := func(address string, want bool) {
+		t.Helper()
+		t.Setenv("DBUS_SESSION_BUS_ADDRESS", address)
+		settings := newSettings(config.Notify{Desktop: new(true), Webhook: config.NotifyWebhook{URLFile: "url"}})
+		for _, ch := range channels(&settings.Notify) {
+			text := message(settings, ch, notice).Text
+			if strings.Contains(text, "letters") != (want && ch.name == "desktop") {
+				t.Errorf("with the bus %s, %s gets\n%s", address, ch.name, text)
+			}
+		}
+	}
+
+	need.Root(t)
+	socket := filepath.Join(t.TempDir(), "bus")
+	testfiles.Must(t, os.WriteFile(socket, nil, 0o600))
+	wantDetails("unix:path="+socket+",guid=1", true)
+	wantDetails("tcp:host=example.org,port=1", false)
+	testfiles.Must(t, os.Chown(socket, 4711, 4711))
+	wantDetails("unix:path="+socket, false)
 }

@@ -1,8 +1,9 @@
 // Package notify reports backup problems by webhook, email and desktop notification. It also pings a dead man's
 // switch, an external service that raises an alarm when the pings stop.
 //
-// Messages omit identifying names, such as those of folders and the host, unless notify.details is enabled. URLs and
-// passwords are read from their files on each use (see secrets.go) and never appear in logs or errors.
+// Messages omit identifying names, such as those of folders and the host, unless notify.details is enabled or
+// they stay on the user's own desktop. URLs and passwords are read from their files on each use (see secrets.go) and never
+// appear in logs or errors.
 package notify
 
 import (
@@ -66,8 +67,9 @@ type Message struct {
 	Problems problem.List `json:"problems"`
 }
 
-// message renders a notice, omitting identifying names unless notify.details is enabled.
-func message(settings *config.Settings, n Notice) Message {
+// message renders a notice for a channel. It omits identifying names unless the channel is private or notify.details is
+// enabled.
+func message(settings *config.Settings, ch channel, n Notice) Message {
 	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: problem.List{}}
 	if n.Change == News {
 		// News stays on this desktop, so it may contain names.
@@ -81,7 +83,7 @@ func message(settings *config.Settings, n Notice) Message {
 
 	var lines []string
 	for _, p := range n.Problems {
-		if !settings.Notify.Details {
+		if !ch.private && !settings.Notify.Details {
 			p = problem.Problem{Kind: p.Kind, Severity: p.Severity, Since: p.Since, Text: p.Anonymized, Anonymized: p.Anonymized}
 		}
 		line := human.Line(p.Text) + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
@@ -95,7 +97,7 @@ func message(settings *config.Settings, n Notice) Message {
 		lines = append(lines, "- "+line)
 		m.Problems = append(m.Problems, p)
 	}
-	if n.Change != Resolved && len(n.Problems) > 0 {
+	if n.Change != Resolved && len(n.Problems) > 0 && !ch.private {
 		lines = append(lines, fmt.Sprintf("Run %q on that computer for details.", action.ShowStatus))
 	}
 
@@ -133,20 +135,22 @@ func (m *Message) subject() string {
 type channel struct {
 	name string
 	send func(context.Context, *config.Notify, *secretCache, Message) error
+
+	private bool // its messages neither leave this computer nor reach another user
 }
 
 // channels returns the channels that are enabled in c.
 func channels(c *config.Notify) (all []channel) {
 	for _, r := range Receivers {
 		if *r.File(c) != "" {
-			all = append(all, channel{r.Name, r.send})
+			all = append(all, channel{name: r.Name, send: r.send})
 		}
 	}
 	if c.Mail.Server != "" {
-		all = append(all, channel{"mail", sendMail})
+		all = append(all, channel{name: "mail", send: sendMail})
 	}
 	if c.OnDesktop() {
-		all = append(all, channel{"desktop", sendDesktop})
+		all = append(all, channel{name: "desktop", send: sendDesktop, private: ownsDesktop()})
 	}
 	return all
 }
@@ -200,12 +204,11 @@ func (n *Notifier) Notify(ctx context.Context, settings *config.Settings, notice
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	m := message(settings, notice)
 	for _, ch := range channels(&settings.Notify) {
 		if notice.Change == News && ch.name != "desktop" {
 			continue
 		}
-		n.enqueue(ctx, settings, ch, m)
+		n.enqueue(ctx, settings, ch, message(settings, ch, notice))
 	}
 }
 
@@ -354,7 +357,6 @@ func Send(ctx context.Context, settings *config.Settings, notice Notice) []Deliv
 // deliver sends a notice on all channels concurrently and waits for the results. delays is each channel's retry
 // schedule.
 func deliver(ctx context.Context, settings *config.Settings, notice Notice, delays []time.Duration) []Delivery {
-	m := message(settings, notice)
 	on := channels(&settings.Notify)
 	all := make([]Delivery, len(on))
 
@@ -362,6 +364,7 @@ func deliver(ctx context.Context, settings *config.Settings, notice Notice, dela
 	for i, ch := range on {
 		senders.Go(func() {
 			all[i].Channel = ch.name
+			m := message(settings, ch, notice)
 			send := func(ctx context.Context) error { return ch.send(ctx, &settings.Notify, new(secretCache), m) }
 			if err := retry(ctx, delays, send); err != nil {
 				all[i].Error = err.Error()

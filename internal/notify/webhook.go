@@ -102,7 +102,7 @@ func (r Receiver) send(ctx context.Context, c *config.Notify, f *secretCache, m 
 
 // Try sends a test message to an address that is not in the settings yet.
 func (r Receiver) Try(ctx context.Context, u *config.Settings, address string) error {
-	p, err := r.encode(message(u, Notice{Change: "test"}))
+	p, err := r.encode(message(u, channel{name: r.Name}, Notice{Change: "test"}))
 	if err != nil {
 		return fmt.Errorf("encoding a notification: %w", err)
 	}
