@@ -207,6 +207,13 @@ func (c *call) deletePassword(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// If the caller is interrupted, the backups go on, and must not pass for ones that this password opens.
+	c.LastVaultCheck = time.Time{}
+	c.Password.Working = 0
+	if err := c.save(); err != nil {
+		return err
+	}
 	if err := vault.Delete(ctx); err != nil {
 		return fmt.Errorf("deleting the password: %w", err)
 	}

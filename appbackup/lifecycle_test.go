@@ -106,6 +106,29 @@ func TestBackupDuringRestore(t *testing.T) {
 	}
 }
 
+// racingDrive calls beforePut ahead of each upload.
+type racingDrive struct {
+	*cloud
+	beforePut func()
+}
+
+func (d racingDrive) Put(ctx context.Context, name string, data []byte) (string, error) {
+	d.beforePut()
+	return d.cloud.Put(ctx, name, data)
+}
+
+// Without an account, only the drive can tell the old phone that the new one lacks its last backup.
+func TestRestoreDuringBackup(t *testing.T) {
+	drive := newCloud()
+	old, key := firstPhone(t, drive, nil)
+	p := unlockedPhone(t, drive, nil, key)
+	var restoreErr error
+	old.switchTo(racingDrive{drive, sync.OnceFunc(func() { restoreErr = p.Restore(t.Context(), RestoreOptions{}) })})
+
+	wantCode(t, old.backUpChat("tuesday"), ErrNotOwner)
+	must(t, restoreErr)
+}
+
 func TestResume(t *testing.T) {
 	ctx := t.Context()
 	drive := newCloud()

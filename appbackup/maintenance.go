@@ -150,8 +150,18 @@ func (c *call) prune(ctx context.Context, short shortage) (maintenance.PruneRepo
 		return c.repo.Prune(ctx, maintenance.PruneOptions{MaxCompaction: maintenance.NoCompaction})
 	}
 
-	for {
-		pruned, err := c.repo.Prune(ctx, maintenance.PruneOptions{MaxCompaction: compactionStep})
+	// The replaced packs stay for two more nights, so all steps together may take only half of the free space.
+	free, err := c.backend.Free(ctx)
+	if err != nil {
+		return maintenance.PruneReport{}, err
+	}
+	for budget := free / 2; ; {
+		step := min(compactionStep, budget)
+		if step <= 0 {
+			step = maintenance.NoCompaction
+		}
+		pruned, err := c.repo.Prune(ctx, maintenance.PruneOptions{MaxCompaction: step})
+		budget -= pruned.Uploaded
 		if err != nil || len(pruned.Problems) > 0 {
 			return pruned, err
 		}

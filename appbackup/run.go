@@ -76,7 +76,10 @@ func (c *call) run(ctx context.Context) error {
 // among backupErr and its own failures.
 func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, backupErr error) error {
 	// The backup may have taken hours. Another phone may have taken over meanwhile, or the user may have switched
-	// accounts, which leaves a part of the snapshot in each drive.
+	// accounts, which leaves a part of the snapshot in each drive. Without an account, only a new listing shows a takeover.
+	if c.config.Account == nil {
+		c.backend.invalidateListing()
+	}
 	if err := c.checkOwner(ctx); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -507,6 +508,45 @@ func TestCompactionSurvivesShortTasks(t *testing.T) {
 		must(t, p.backUpChat("later"))
 		if size := drive.named(backuptest.PackDir)[0].Size; size > 200_000 {
 			t.Errorf("a pack of %d bytes is left", size)
+		}
+	})
+}
+
+// reportingDrive implements [SpaceReporter].
+type reportingDrive struct{ *cloud }
+
+func (d reportingDrive) Free(context.Context) (int64, error) {
+	if d.limit() == 0 {
+		return math.MaxInt64, nil
+	}
+	return d.limit() - d.size(), nil
+}
+
+func TestCompactionLeavesHalfOfFreeSpace(t *testing.T) {
+	need.Slow(t)
+	defer func(step int64) { compactionStep = step }(compactionStep)
+	compactionStep = 300_000
+
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, _ := firstPhone(t, reportingDrive{drive}, nil)
+		for i := range 12 {
+			p.addFile(fmt.Sprint(i), randomText(100_000))
+			must(t, p.backUpChat(randomText(50_000)))
+			time.Sleep(time.Hour)
+		}
+		for _, pause := range []time.Duration{day, 10 * day, day, day, day} {
+			time.Sleep(pause)
+			must(t, p.backUpChat("later"))
+		}
+
+		const free = 1_000_000
+		drive.setFreeSpace(free)
+		before := drive.size()
+		time.Sleep(compactionInterval)
+		must(t, p.backUpChat("later"))
+		if copied := drive.size() - before; copied < free/4 || copied > free/2 {
+			t.Errorf("the compaction has taken %d of %d free bytes", copied, free)
 		}
 	})
 }

@@ -202,6 +202,32 @@ func TestPasswordReminder(t *testing.T) {
 	}
 }
 
+// undeletableDrive refuses all deletions.
+type undeletableDrive struct{ *cloud }
+
+func (undeletableDrive) Delete(context.Context, string) error { return ErrDenied }
+
+// Delete has removed the password and nothing else, and the user keeps the backups.
+func TestInterruptedDeleteFailsRunUntilNewPassword(t *testing.T) {
+	ctx := t.Context()
+	p, drive, account := passwordPhone(t, newAppServer(t, 1))
+	must(t, p.backUpChat("monday"))
+	p.switchTo(undeletableDrive{drive})
+	wantCode(t, p.Delete(ctx, p.find().ID), ErrDenied)
+
+	p.switchTo(drive)
+	for range 2 {
+		wantCode(t, p.backUpChat("tuesday"), ErrFailed, "SetPassword")
+	}
+	if status := p.status().Password; status.Working > 0 {
+		t.Errorf("the password seems to work: %+v", status)
+	}
+
+	must(t, p.SetPassword(ctx, otherPassword))
+	must(t, p.backUpChat("wednesday"))
+	must(t, newPhone(t, drive, account).UnlockWithPassword(ctx, otherPassword))
+}
+
 func TestRemovePassword(t *testing.T) {
 	ctx := t.Context()
 	p, drive, account := passwordPhone(t, newAppServer(t, 1))
