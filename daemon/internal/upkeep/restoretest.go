@@ -27,6 +27,7 @@ import (
 	"coffer/backup/tree"
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/internal/safepath"
@@ -203,6 +204,12 @@ func (r runner) testFolder(
 	}
 	for _, f := range result.Failed {
 		r.log.Error("restore test: not restored", zap.String("file", f.Path), zap.String("error", f.Err))
+	}
+
+	// Other failures, such as a lack of space on this machine, say nothing about the backup.
+	isDamage := func(f report.FileError) bool { return f.Cause == report.CauseDamaged }
+	if len(result.Failed) > 0 && !slices.ContainsFunc(result.Failed, isDamage) {
+		return 0, 0, errhint.With(errors.New(result.Failed[0].Err), "The test needs free space on the disk with "+r.CacheDir+".")
 	}
 
 	for _, x := range samples {

@@ -5,13 +5,16 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"coffer/internal/errhint"
 	"coffer/test/need"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 )
 
@@ -78,5 +81,22 @@ func TestRestoreTestWithCacheOnExFAT(t *testing.T) {
 	h.backup("laptop", time.Now())
 	if got, err := h.run("restore_test"); err != nil || !strings.Contains(got, "1 of 1") {
 		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+func TestRestoreTestOnFullComputer(t *testing.T) {
+	need.Mounts(t)
+	h := newFixture(t)
+	h.c.CacheDir = t.TempDir()
+	if err := testmount.Mount("cache", h.c.CacheDir, "tmpfs", 0, "size=16k"); err != nil {
+		t.Fatal(err)
+	}
+	defer testmount.Unmount(h.c.CacheDir, syscall.MNT_DETACH)
+
+	h.write("photo", randomText(100_000))
+	h.backup("laptop", time.Now())
+	_, err := h.run("restore_test")
+	if err == nil || errors.As(err, new(DamageError)) || !strings.Contains(errhint.Of(err).String(), "free space") {
+		t.Errorf("got %v, with the hint %q", err, errhint.Of(err))
 	}
 }
