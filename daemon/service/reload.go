@@ -13,7 +13,6 @@ import (
 
 	"coffer/daemon"
 	"coffer/internal/config"
-	"coffer/internal/disk"
 	"coffer/internal/env"
 	"coffer/internal/flock"
 	"coffer/keyring"
@@ -24,7 +23,7 @@ import (
 const settingsPollInterval = 5 * time.Second
 
 // watchSettings reloads on each SIGHUP, and when the settings file, the keys or the S3 endpoint's certificate have
-// changed.
+// changed. It also reloads when the control socket is gone.
 func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error {
 	interval := settingsPollInterval
 	if e, simulated := env.As[Env](); simulated {
@@ -39,7 +38,7 @@ func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error
 		case <-time.After(interval):
 			before := state
 			m := s.Machine()
-			state = fingerprintFiles(m.File) + fingerprintKeys(m)
+			state = fingerprintFiles(m.File) + fingerprintKeys(m) + s.fingerprintSocket()
 
 			// Reload only if the files have changed and have been stable for two checks, since an editor may still be
 			// writing.
@@ -72,6 +71,14 @@ func fingerprintKeys(m *machine.Machine) string {
 	return state
 }
 
+// fingerprintSocket returns a string that is empty unless the service has lost its control socket.
+func (s *service) fingerprintSocket() string {
+	if s.lostSocket() {
+		return "no socket"
+	}
+	return ""
+}
+
 // ReloadSettings reloads the configuration and the S3 endpoint's certificate. If the file is invalid, the previous
 // configuration stays in effect.
 func (s *service) ReloadSettings() daemon.ReloadResult {
@@ -84,7 +91,7 @@ func (s *service) ReloadSettings() daemon.ReloadResult {
 	state := fingerprintFiles(s.Machine().File) // before reading, so that a later change is noticed
 	err := s.reload()
 	m := s.Machine()
-	s.loadedFingerprint.Store(state + fingerprintKeys(m))
+	s.loadedFingerprint.Store(state + fingerprintKeys(m) + s.fingerprintSocket())
 	s.s3.Reload(m) // even if the file is invalid, because the certificate may be new
 
 	s.mu.Lock()
@@ -105,7 +112,8 @@ func (s *service) ReloadSettings() daemon.ReloadResult {
 }
 
 // reload loads the configuration file and applies it to the daemon. If the state directory or control socket has
-// changed, it restarts all components instead.
+// changed or the socket is gone, it restarts all components instead. While the settings or the key are missing too, as after
+// a wiped home directory, the service keeps running so that it can report the loss.
 func (s *service) reload() error {
 	m := s.Machine()
 	next, err := config.Load(m.File)
@@ -113,7 +121,7 @@ func (s *service) reload() error {
 		return err
 	}
 
-	if next.StateDir != m.Settings.StateDir || next.Control != m.Settings.Control {
+	if next.StateDir != m.Settings.StateDir || next.Control != m.Settings.Control || s.lostSocket() {
 		return s.relocate(m.Settings, next)
 	}
 
@@ -147,13 +155,14 @@ func (s *service) relocate(old, next *config.Settings) error {
 		return fmt.Errorf("state_dir %s: %w", next.StateDir, err)
 	}
 
-	if next.Control != old.Control {
+	if next.Control != old.Control || s.lostSocket() {
 		socket, err := listen(context.Background(), next.Control)
 		if err == nil {
 			err = socket.Close()
 		}
-		movedWithFolder := errors.Is(err, errRunning) && !disk.Exists(old.Control)
-		if err != nil && !movedWithFolder {
+
+		// A socket that answers there has moved with its folder, or belongs to a service that has replaced this one.
+		if err != nil && !(errors.Is(err, errRunning) && s.lostSocket()) {
 			return fmt.Errorf("control socket %s: %w", next.Control, err)
 		}
 	}

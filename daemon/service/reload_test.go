@@ -3,8 +3,10 @@ package service
 import (
 	"net"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -165,6 +167,38 @@ func TestRelocationWithoutAccessKey(t *testing.T) {
 	p.Client = NewClient(m.config.Control)
 	p.waitForStatus("the new start", func(st daemon.Status) bool { return st.Started.After(started) })
 	p.stop()
+}
+
+// Without its socket, the service would count as stopped, and yet could not be started.
+func TestDeletedSocketIsOpenedAgain(t *testing.T) {
+	need.Slow(t)
+	m := newTestMachine(t)
+	p := m.start()
+	started := p.waitForBackup(time.Time{}).Started
+
+	must(t, os.Remove(m.config.Control))
+	p.waitForStatus("the new start", func(st daemon.Status) bool { return st.Started.After(started) })
+	p.stop()
+}
+
+// A service whose socket and lock have been deleted gives way to one that has started since.
+func TestReplacedServiceEnds(t *testing.T) {
+	need.Slow(t)
+	m := newTestMachine(t)
+	old := m.start()
+	started := old.waitForBackup(time.Time{}).Started
+
+	pid := strconv.Itoa(old.program.Cmd.Process.Pid)
+	m.Sh("kill -STOP " + pid)
+	must(t, os.Remove(m.config.Control))
+	must(t, os.Remove(filepath.Join(m.config.StateDir, lockName)))
+	next := m.start()
+	started = next.waitForStatus("the second service", func(st daemon.Status) bool { return st.Started.After(started) }).Started
+
+	m.Sh("kill -CONT " + pid)
+	old.program.Wait()
+	next.waitForStatus("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
+	next.stop()
 }
 
 // systemd is not told that the parts stop for a relocation, so it expects pings while they finish their work.

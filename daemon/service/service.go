@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"net/http"
 	"os"
@@ -43,6 +44,7 @@ type service struct {
 	metrics        *prometheus.Registry
 	stop           func() // ends the process
 	stopComponents context.CancelCauseFunc
+	socket         os.FileInfo // of the control socket when it was opened; may be nil
 
 	newWebUI    NewWebUI // nil: there is no web UI
 	webUIWanted chan struct{}
@@ -154,7 +156,12 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	if err != nil {
 		return fmt.Errorf("control socket %s: %w", c.Control, err)
 	}
-	defer os.Remove(c.Control)
+	s.socket, _ = os.Lstat(c.Control) // a simulated socket is no file
+	defer func() {
+		if !s.lostSocket() {
+			_ = os.Remove(c.Control) // otherwise, the next service does
+		}
+	}()
 
 	ctx, s.stopComponents = context.WithCancelCause(ctx)
 	defer s.stopComponents(nil)
@@ -193,6 +200,15 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	defer endPings()
 	go s.systemd.Watchdog(pinging, s.Alive)
 	return group.Wait()
+}
+
+// lostSocket reports whether the control socket has been deleted or replaced, so that no command can reach this service.
+func (s *service) lostSocket() bool {
+	if s.socket == nil {
+		return false
+	}
+	now, err := os.Lstat(s.Machine().Settings.Control)
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(now, s.socket))
 }
 
 // Status returns the daemon's status together with that of the S3 endpoint.
