@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/fsnotify/fsnotify"
 	"go.uber.org/zap"
@@ -84,6 +85,31 @@ func (w *watcher) checkMounts() {
 	now := w.readMounts(before.root)
 	if !maps.Equal(before.table, now.table) {
 		w.mounts.CompareAndSwap(before, now)
+		w.eventsLost.Store(true)
+		w.folder.changed(unknownPath, written)
+	}
+}
+
+// rootCheckInterval is the time between two calls of [watcher.checkRoot].
+const rootCheckInterval = 20 * time.Second
+
+// checkRoot requests a full scan if the folder's path no longer leads to what is being watched. inotify has no event for a
+// renamed parent directory or a changed symlink.
+func (w *watcher) checkRoot() {
+	w.mu.Lock()
+	root, only := w.root, w.onlyFile
+	watched, ok := w.dirs[root]
+	w.mu.Unlock()
+	if !ok || w.eventsLost.Load() {
+		return
+	}
+
+	info, err := os.Stat(root)
+	same := err == nil && inodeOf(info) == watched
+	if file, err := filepath.EvalSymlinks(w.folder.config.Path); err == nil && only != "" {
+		same = same && file == filepath.Join(root, only)
+	}
+	if !same {
 		w.eventsLost.Store(true)
 		w.folder.changed(unknownPath, written)
 	}
@@ -273,6 +299,9 @@ func (w *watcher) run(ctx context.Context) {
 		w.close()
 		w.mu.Unlock()
 	}()
+
+	tick := time.NewTicker(rootCheckInterval)
+	defer tick.Stop()
 	for {
 		w.mu.Lock()
 		var events <-chan fsnotify.Event
@@ -284,6 +313,8 @@ func (w *watcher) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-tick.C:
+			w.checkRoot()
 		case <-w.wakeup:
 			if w.eventsLost.Load() {
 				w.sync()

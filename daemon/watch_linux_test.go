@@ -308,6 +308,27 @@ func TestWatchRoot(t *testing.T) {
 	}
 }
 
+// A deployment swaps a parent directory or a symlink, for which inotify has no event.
+func TestWatchSwappedPath(t *testing.T) {
+	for _, c := range []struct{ path, swap string }{
+		{"site/uploads", "mv site old; mv new site"},
+		{"current/uploads", "ln -sfn new current"},
+		{"current/uploads/order", "ln -sfn new current"},
+		{"site/uploads/order", "mv site old; mv new site"},
+	} {
+		dir := t.TempDir()
+		testuser.Shell(t, dir, "mkdir -p {site,new}/uploads; touch {site,new}/uploads/order; ln -s site current")
+		w := watch(t, filepath.Join(dir, c.path), nil)
+		if w.w.checkRoot(); w.w.eventsLost.Load() {
+			t.Errorf("%s: a scan was requested before the swap", c.path)
+		}
+
+		testuser.Shell(t, dir, c.swap)
+		w.w.checkRoot()
+		w.awaitPath(t, unknownPath)
+	}
+}
+
 // TestWatchOverflow: after lost events, the folder is scanned and watched correctly.
 func TestWatchOverflow(t *testing.T) {
 	root := t.TempDir()
