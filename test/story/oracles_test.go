@@ -283,7 +283,12 @@ func (w *world) checkRestore(r commandResult, dir string, folders ...string) {
 	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed") {
 		promised = w.requiredDespite(r, gaps, folders, results)
 	} else if r.choseBranch {
-		promised = w.closestStates(w.lastStates, promised, gaps, folders, results)
+		// The machine that the user has chosen may have backed up only the bare mount point of a folder.
+		wasEmpty := func(folder string) bool {
+			isEmpty := func(m *machineState) bool { return len(m.files.in(folder)) == 0 }
+			return len(final.in(folder)) == 0 && slices.ContainsFunc(w.lastStates(folder), isEmpty)
+		}
+		promised = w.closestStates(w.lastStates, promised, gaps, slices.DeleteFunc(slices.Clone(folders), wasEmpty), results)
 	}
 
 	// Once this machine has got its missing files, they count as its unsaved work, and only the warning about deletions
