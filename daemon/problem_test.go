@@ -264,7 +264,7 @@ func TestForecastIsNeverSolved(t *testing.T) {
 
 // A disk that stays away may be lost, and is safest where it is during an attack.
 func TestAdviceForAbsentDisk(t *testing.T) {
-	st := &Status{Targets: []TargetStatus{{Name: "Blue"}}, now: time.Now()}
+	st := &Status{Targets: []TargetStatus{{Name: "Blue", LastSeen: time.Now()}}, now: time.Now()}
 	for want, others := range map[string]problem.List{
 		"If it is gone: coffer target remove Blue": nil,
 		"Leave it unplugged":                       {{Kind: problem.Ransomware}},

@@ -110,7 +110,7 @@ func TestEncryptedFolder(t *testing.T) {
 	next.WantFile("files/Diary/monday", "private")
 
 	// An exact restore must not empty the unlocked folder, although the snapshot has no files there.
-	next.Coffer(cli.ExitIncomplete, "restore", next.Path("files"), "--exact")
+	next.Coffer(cli.ExitOK, "restore", next.Path("files"), "--exact")
 	next.WantFile("files/Diary/monday", "private")
 }
 

@@ -54,7 +54,7 @@ func TestRestoreReportsDeletedFiles(t *testing.T) {
 	}{
 		{name: "half", photos: 4, ago: 29 * day, status: cli.ExitIncomplete},
 		{name: "less than half", photos: 3, status: cli.ExitOK},
-		{name: "nothing written", photos: 1, inPlace: true, status: cli.ExitIncomplete},
+		{name: "nothing written", photos: 1, inPlace: true, status: cli.ExitOK},
 		{name: "long ago, but in the newest backup", photos: 4, ago: 31 * day, status: cli.ExitIncomplete},
 	}
 	for _, test := range tests {

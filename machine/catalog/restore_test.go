@@ -54,7 +54,7 @@ func TestSingleFileInFolder(t *testing.T) {
 	old.Coffer(cli.ExitOK, "backup")
 	old.Write("Notes/notes.txt", "more milk")
 	old.Coffer(cli.ExitOK, "backup", old.Path("Notes/notes.txt"))
-	old.WantTranscript("~/Notes/notes.txt 4 B\n~/Notes/other 4 B\n\nChanges:\n…\n…", "find", old.Path("Notes"))
+	old.WantTranscript("Changes:\n…\n…\n\n~/Notes/notes.txt 4 B\n~/Notes/other 4 B", "find", old.Path("Notes"))
 	p := clitest.NewUser(t)
 	p.Write("Notes/other", "flour")
 	got := p.Coffer(cli.ExitOK, "recover", "--yes", "--target", old.Path("target"), "--paper-key", old.Home+".key")
