@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"coffer/backup/choose"
-	"coffer/daemon/service"
 	"coffer/backup/report"
+	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"

@@ -14,7 +14,6 @@ import (
 
 	"coffer/internal/config"
 	"coffer/test/need"
-	"coffer/test/testfiles"
 )
 
 // sessionBus starts a real bus and returns its address.
@@ -114,9 +113,13 @@ func TestOwnDesktopGetsDetails(t *testing.T) {
 
 	need.Root(t)
 	socket := filepath.Join(t.TempDir(), "bus")
-	testfiles.Must(t, os.WriteFile(socket, nil, 0o600))
+	if err := os.WriteFile(socket, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	wantDetails("unix:path="+socket+",guid=1", true)
 	wantDetails("tcp:host=example.org,port=1", false)
-	testfiles.Must(t, os.Chown(socket, 4711, 4711))
+	if err := os.Chown(socket, 4711, 4711); err != nil {
+		t.Fatal(err)
+	}
 	wantDetails("unix:path="+socket, false)
 }

@@ -8,11 +8,14 @@ import (
 	"syscall"
 )
 
+// terminal opens only if this process has a controlling terminal. Tests replace it.
+var terminal = "/dev/tty"
+
 // newGroup makes cmd start a process group for [stopGroup]. In a terminal it does nothing, because only the foreground
 // group can prompt for a password.
 func newGroup(cmd *exec.Cmd) {
-	if tty, err := os.Open("/dev/tty"); err == nil {
-		tty.Close()
+	if tty, err := os.Open(terminal); err == nil {
+		defer tty.Close()
 		return
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

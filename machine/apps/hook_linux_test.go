@@ -37,10 +37,8 @@ func TestHookLeavesServerRunning(t *testing.T) {
 }
 
 func TestOtherCommandsLeaveNothingRunning(t *testing.T) {
-	if tty, err := os.Open("/dev/tty"); err == nil {
-		tty.Close()
-		t.Skip("in a terminal, commands stay in the foreground process group")
-	}
+	defer func(path string) { terminal = path }(terminal)
+	terminal = ""
 	t.Setenv("INVOCATION_ID", "")
 	for name, run := range map[string]func(line string){
 		"failed hook": func(line string) {

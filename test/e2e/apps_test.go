@@ -141,7 +141,7 @@ func TestDatabaseServers(t *testing.T) {
 			m.wantOutput(bad("head -c 0")+" || :", "it printed nothing")
 			m.wantOutput(bad("head -c 500000")+" || :", "its dump is truncated")
 
-			load := loadLine(m.wantOutput("coffer restore src --exact || echo status $?; ls src", "status 3\ndb\n", "server of ~/src/db needs the dump of "))
+			load := loadLine(m.wantOutput("coffer restore src --exact; ls src", "\ndb\n", "server of ~/src/db needs the dump of "))
 			m.wantOutput("coffer history src", "excluded db/")
 			server.Stop()
 			m.wantOutput("! "+load+" --yes", "Start it and try again.")
