@@ -149,15 +149,17 @@ func TestRecentUploadsAreVerified(t *testing.T) {
 	})
 }
 
+// Without an account, a backup lists the drive again to notice a takeover.
 func TestRequestsOfSmallBackup(t *testing.T) {
-	drive := newCloud()
-	p, _ := firstPhone(t, drive, nil)
-	drive.setFault(nil)
-	must(t, p.backUpChat("tuesday"))
-	if drive.requests > 11 {
-		t.Errorf("%d requests", drive.requests)
+	for most, account := range map[int]Account{11: new(userAccount), 13: nil} {
+		drive := newCloud()
+		p, _ := firstPhone(t, drive, account)
+		drive.setFault(nil)
+		must(t, p.backUpChat("tuesday"))
+		if drive.requests > most {
+			t.Errorf("%d requests, want at most %d", drive.requests, most)
+		}
 	}
-	t.Logf("%d requests", drive.requests)
 }
 
 // hangingDrive ignores the context, like a drive behind a binding.
