@@ -199,11 +199,13 @@ func TestKilled(t *testing.T) {
 			f.Write(fmt.Sprintf("big%d", j), backuptest.Random(uint64(round*20+j)+500, 300<<10))
 		}
 		f.Settle()
-		if err := run(whole * time.Duration(killed+1) / 8); err != nil {
+		err := run(whole * time.Duration(killed+1) / 8)
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok && !exit.Exited() {
 			killed++
-		} else {
-			whole /= 2 // the machine has become faster since the first run
+			continue
 		}
+		must(t, err)
+		whole /= 2 // the machine has become faster since the first run
 	}
 	must(t, run(time.Minute))
 	f.VerifyRestore(f.Src)
