@@ -24,6 +24,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/test/need"
+	"coffer/test/testuser"
 )
 
 // s3 runs an S3 client. Its environment variables contain the address of the endpoint and the access key.
@@ -145,10 +146,7 @@ func TestBucketAsFolder(t *testing.T) {
 	need.Programs(t, "curl")
 	m := newTestMachine(t)
 	m.config.Folders = []config.Folder{{Bucket: "photos", ScanOnly: true}}
-	free, err := net.Listen("tcp", "127.0.0.1:0") // the backup finds the port in the settings
-	must(t, err)
-	m.config.S3.Listen = free.Addr().String()
-	free.Close()
+	m.config.S3.Listen = testuser.FreeAddress(t) // the backup finds the port in the settings
 	m.writeConfig()
 	p := m.start()
 	url := "http://" + p.waitForLog("S3 endpoint")["listen"].(string)

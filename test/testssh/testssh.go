@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"coffer/test/need"
+	"coffer/test/testuser"
 )
 
 // Server is an OpenSSH server. Its keys, known_hosts and client settings are in Dir.
@@ -32,12 +33,7 @@ type Server struct {
 func Start(tb testing.TB) *Server {
 	tb.Helper()
 	need.Programs(tb, "/usr/sbin/sshd")
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		tb.Fatal(err)
-	}
-	s := &Server{Address: l.Addr().String(), Dir: tb.TempDir(), tb: tb}
-	_ = l.Close() // it has only found a free port
+	s := &Server{Address: testuser.FreeAddress(tb), Dir: tb.TempDir(), tb: tb}
 	host, port, _ := net.SplitHostPort(s.Address)
 
 	for _, key := range []string{"host", "client"} {
@@ -76,7 +72,12 @@ Subsystem sftp internal-sftp
 		}
 	}
 	s.Restart()
-	tb.Cleanup(s.Kill)
+	tb.Cleanup(func() {
+		s.Kill()
+		if text := s.log.String(); tb.Failed() {
+			tb.Logf("sshd:\n%s", text[max(0, len(text)-4000):])
+		}
+	})
 	return s
 }
 
