@@ -58,7 +58,7 @@ func storedSchedule(entered, inherited []string) ([]string, error) {
 }
 
 // applyTo sets the given options in folder, and leaves its other settings as they are. Patterns are added.
-func (o *AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (err error) {
+func (o AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (err error) {
 	given := o.Folder
 	folder.Before = cmp.Or(given.Before, folder.Before)
 	folder.After = cmp.Or(given.After, folder.After)
@@ -84,7 +84,7 @@ func (o *AddOptions) applyTo(folder *config.Folder, settings *config.Settings) (
 }
 
 // isZero reports whether no option is given.
-func (o *AddOptions) isZero() bool { return reflect.ValueOf(*o).IsZero() }
+func (o AddOptions) isZero() bool { return reflect.ValueOf(o).IsZero() }
 
 // AddFolder adds a source to the configuration. The source is either the output of a command, or a folder together
 // with the databases and other applications found in it. Applications that cannot be backed up make the result
@@ -92,20 +92,20 @@ func (o *AddOptions) isZero() bool { return reflect.ValueOf(*o).IsZero() }
 //
 // If the source is already backed up, the options change its settings. Without options, only newly found applications
 // are added.
-func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, f *AddOptions) error {
-	path, command, err := parseSource(args, f.As)
+func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, o AddOptions) error {
+	path, command, err := parseSource(args, o.As)
 	if err != nil {
 		return err
 	}
-	if known, err := lookupFolder(m.Settings, path); err == nil && !f.isZero() {
-		return a.changeFolder(ctx, m, known, command, f)
+	if known, err := lookupFolder(m.Settings, path); err == nil && !o.isZero() {
+		return a.changeFolder(ctx, m, known, command, o)
 	}
 
 	folder, err := newSource(m.Settings, path, command)
 	if err != nil {
 		return err
 	}
-	if err := f.applyTo(&folder, m.Settings); err != nil {
+	if err := o.applyTo(&folder, m.Settings); err != nil {
 		return err
 	}
 
@@ -172,7 +172,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 }
 
 // changeFolder applies the options to a folder that is already backed up. command, if not nil, replaces its command.
-func (a *App) changeFolder(ctx context.Context, m *machine.Machine, known config.Folder, command []string, f *AddOptions) error {
+func (a *App) changeFolder(ctx context.Context, m *machine.Machine, known config.Folder, command []string, o AddOptions) error {
 	if command != nil && len(known.Command) == 0 {
 		return errhint.Do(Usagef("%s is already backed up, and is not the output of a command", known.Name),
 			"Choose another path, or first stop backing it up", action.RemoveFolder.For(known.Name))
@@ -181,7 +181,7 @@ func (a *App) changeFolder(ctx context.Context, m *machine.Machine, known config
 		if command != nil {
 			folder.Command = command
 		}
-		return f.applyTo(folder, m.Settings)
+		return o.applyTo(folder, m.Settings)
 	}
 
 	// Try the change on a copy, to keep a failing command out of the configuration.
@@ -193,7 +193,7 @@ func (a *App) changeFolder(ctx context.Context, m *machine.Machine, known config
 	if err != nil {
 		return err
 	}
-	if len(changed.Command) > 0 && (command != nil || f.Folder.User != "") {
+	if len(changed.Command) > 0 && (command != nil || o.Folder.User != "") {
 		if err := a.tryCommand(ctx, changed); err != nil {
 			return err
 		}

@@ -17,14 +17,14 @@ func setUpWithSchedule(t *testing.T, schedule ...string) (c *testMachine, docs s
 	testfiles.Write(t, c.home, "docs/letter", "")
 	docs = filepath.Join(c.home, "docs")
 	o := SetupOptions{Target: t.TempDir(), Folders: []string{docs}, Schedule: schedule, PaperKey: filepath.Join(t.TempDir(), "key")}
-	_, err := c.unattended().Setup(t.Context(), &o)
+	_, err := c.unattended().Setup(t.Context(), o)
 	testfiles.Must(t, err)
 	return c, docs
 }
 
 // add runs "coffer add".
 func (tm *testMachine) add(o AddOptions, args ...string) error {
-	return tm.unattended().AddFolder(tm.t.Context(), tm.open(), args, &o)
+	return tm.unattended().AddFolder(tm.t.Context(), tm.open(), args, o)
 }
 
 func (tm *testMachine) settingsText() string {
@@ -113,7 +113,7 @@ func TestAddReportsReplacedCommands(t *testing.T) {
 		t.Helper()
 		user := &scriptedUser{t: t}
 		a := &App{ConfigFile: c.file, Frontend: user}
-		testfiles.Must(t, a.AddFolder(t.Context(), c.open(), args, &o))
+		testfiles.Must(t, a.AddFolder(t.Context(), c.open(), args, o))
 		return user.transcript()
 	}
 

@@ -16,12 +16,8 @@ package app
 
 import (
 	"io"
-	"time"
 
-	"coffer/backup/report"
 	"coffer/internal/ask"
-	"coffer/internal/config"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 )
 
@@ -33,20 +29,11 @@ type App struct {
 	// Interactive is set if a user is available to answer questions. Otherwise all answers must come from options.
 	Interactive bool
 
-	// Login applies to the bucket that a setup, a new target or a recovery uses.
-	Login BucketLogin
-
 	// Stdin is read in place of the file "-".
 	Stdin io.Reader
 
 	// NewMeter returns a display for the progress of long work. If it is nil, Frontend shows the progress.
 	NewMeter func(name string) Meter
 
-	diskHolds       *machine.DiskHolds // the disks that a flow has used; nil in a command
-	readOnly        bool               // this is a read-only session, so neither the machine nor a target may change
-	overviewFollows bool               // the overview comes next, unless a suggested step adds a result screen
-	asOf            time.Time          // if not zero, versioned buckets are read as they were then
-	vaults          getkey.Recoveries  // outlasts Back to the welcome screen, so that the same password costs only one try
-	plannedSettings *config.Settings   // the settings that a running setup will write
-	reportedOwners  []report.NewOwner  // the changes of ownership that have been reported
+	diskHolds *machine.DiskHolds // the disks that a flow has used; nil in a command
 }

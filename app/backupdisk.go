@@ -43,14 +43,14 @@ const (
 )
 
 // askDisk asks the user which disk holds their backups, and stores the reply in *got. It skips the question if a
-// readable backup disk is already connected, or if f specifies a target or key. Whichever disk the user picks, the
+// readable backup disk is already connected, or if the options specify a target or key. Whichever disk the user picks, the
 // recovery later opens all connected disks.
 //
 // If the backups belong to another user, askDisk offers to take ownership of them. If the user types a bucket address,
 // it asks for the access key.
-func (a *App) askDisk(ctx context.Context, f *RecoverOptions, got *diskAnswer) error {
-	targetIsNamed := f.foundTarget != nil || f.Target != ""
-	keyIsNamed := f.Password.Card != "" || f.PaperKey != ""
+func (r *recovery) askDisk(ctx context.Context, a *App, got *diskAnswer) error {
+	targetIsNamed := r.foundTarget != nil || r.Target != ""
+	keyIsNamed := r.Password.Card != "" || r.PaperKey != ""
 	if targetIsNamed || keyIsNamed || !a.Interactive {
 		return nil
 	}
@@ -96,7 +96,7 @@ func (a *App) askDisk(ctx context.Context, f *RecoverOptions, got *diskAnswer) e
 	case unreadableFolder != "":
 		return a.askTakeOwnership(ctx, unreadableFolder)
 	case got.target != nil && isBucket(*got.target):
-		return a.askAccessKey(ctx, *got.target, func(t config.Target) error {
+		return r.connector.askAccessKey(ctx, a, *got.target, func(t config.Target) error {
 			got.target = &t
 			return nil
 		})

@@ -30,16 +30,16 @@ func TestMistypedBucketIsNotCreated(t *testing.T) {
 	refused("moving", c.unattended().MoveTarget(t.Context(), c.open(), MoveOptions{Location: typo}))
 
 	c = newTestMachine(t)
-	_, err := c.unattended().Recover(t.Context(), &RecoverOptions{Target: typo, PaperKey: key})
+	_, err := c.unattended().Recover(t.Context(), RecoverOptions{Target: typo, PaperKey: key})
 	refused("a recovery", err)
-	_, err = c.unattended().Setup(t.Context(), &SetupOptions{Target: typo, PaperKey: key})
+	_, err = c.unattended().Setup(t.Context(), SetupOptions{Target: typo, PaperKey: key})
 	refused("a setup", err)
 
 	// A key from the credentials file is not tested and saved first.
 	testfiles.Write(t, c.home, ".aws/credentials",
 		"[default]\naws_access_key_id="+server.Access+"\naws_secret_access_key="+server.Secret+"\n")
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
-	_, err = c.unattended().Setup(t.Context(), &SetupOptions{Target: typo, PaperKey: key})
+	_, err = c.unattended().Setup(t.Context(), SetupOptions{Target: typo, PaperKey: key})
 	refused("a setup with a credentials file", err)
 
 	if buckets, err := server.Client(t).ListBuckets(t.Context()); err != nil || len(buckets) > 0 {

@@ -59,16 +59,16 @@ type CheckTargetResult struct {
 
 // Check checks or repairs each repository of the chosen targets, and the objects of the S3 endpoint. A failure at one
 // target does not stop the others.
-func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*CheckResult, error) {
-	if _, err := chosenTargets(m, f.Target); err != nil {
+func (a *App) Check(ctx context.Context, m *machine.Machine, o CheckOptions) (*CheckResult, error) {
+	if _, err := chosenTargets(m, o.Target); err != nil {
 		return nil, err
 	}
-	if f.GiveUp && !f.Repair {
+	if o.GiveUp && !o.Repair {
 		return nil, Usagef("--give-up needs --repair")
 	}
 
 	what := "a check"
-	if f.Repair {
+	if o.Repair {
 		what = "a repair"
 	}
 	lock, err := a.lockMaintenance(ctx, m, what)
@@ -78,7 +78,7 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 	defer lock.Release()
 
 	m = lock.Machine()
-	targets, err := chosenTargets(m, f.Target)
+	targets, err := chosenTargets(m, o.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -106,11 +106,11 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 
 		var checked []*machine.Repository
 		for _, repo := range repos {
-			c, err := a.checkRepository(ctx, lock, t, repo, f)
+			c, err := a.checkRepository(ctx, lock, t, repo, o)
 
 			// Check the objects once: at the endpoint's target, together with the repository that is in use.
 			if s3 := m.Settings.S3; s3.Listen != "" && s3.Target == t.Name && repo.Active {
-				damage, lost := a.checkObjects(ctx, m, f)
+				damage, lost := a.checkObjects(ctx, m, o)
 				c.LostObjects = damage.Lost
 				c.ForeignFiles = damage.Foreign
 				err = errors.Join(err, lost)
@@ -125,7 +125,7 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 			c.Degraded = t.Parity().RepairedSince(started)
 			all = append(all, c)
 		}
-		if !f.Quick && len(failures) == earlierFailures {
+		if !o.Quick && len(failures) == earlierFailures {
 			a.markIntact(ctx, t)
 		}
 		t.Parity().CatchUp(ctx, checked, parityLimit)
@@ -168,13 +168,13 @@ func chosenTargets(m *machine.Machine, name string) ([]*machine.Target, error) {
 	return []*machine.Target{t}, err
 }
 
-// checkRepository repairs one repository if f says so, checks it, and reports the result. It returns [errDamaged] for
+// checkRepository repairs one repository if o says so, checks it, and reports the result. It returns [errDamaged] for
 // damage, and [snapshot.ErrRollback] if the only problem is that backups have disappeared.
 func (a *App) checkRepository(
-	ctx context.Context, lock *machine.MaintenanceLock, t *machine.Target, repo *machine.Repository, f *CheckOptions,
+	ctx context.Context, lock *machine.MaintenanceLock, t *machine.Target, repo *machine.Repository, o CheckOptions,
 ) (result CheckTargetResult, err error) {
 	result.Target = repo.Name
-	if f.Accept {
+	if o.Accept {
 		repo.AcceptLoss()
 	}
 
@@ -182,11 +182,11 @@ func (a *App) checkRepository(
 	defer stopParity()
 
 	meter := a.meter(repo.Name)
-	if f.Repair {
+	if o.Repair {
 		var repaired maintenance.RepairReport
 		repaired, err = lock.Repair(ctx, repo, maintenance.RepairOptions{
-			ReadData: !f.Quick,
-			GiveUp:   f.GiveUp,
+			ReadData: !o.Quick,
+			GiveUp:   o.GiveUp,
 			Others:   t.Machine.RepairSources(ctx, t),
 			Progress: meter.Update,
 		})
@@ -198,7 +198,7 @@ func (a *App) checkRepository(
 
 	var report maintenance.CheckReport
 	if err == nil {
-		report, err = lock.Check(ctx, repo.Repo, maintenance.CheckOptions{ReadData: !f.Quick, Progress: meter.Update})
+		report, err = lock.Check(ctx, repo.Repo, maintenance.CheckOptions{ReadData: !o.Quick, Progress: meter.Update})
 	}
 
 	// Stop the bar first, because it would overwrite the result.
@@ -226,9 +226,9 @@ func (a *App) checkRepository(
 		return result, nil
 	}
 
-	a.reportDamage(report.Problems, f.brief)
+	a.reportDamage(report.Problems, o.brief)
 	err = fmt.Errorf("%s: %w", repo.Name, errDamaged)
-	if f.Repair && !f.GiveUp {
+	if o.Repair && !o.GiveUp {
 		err = errhint.Advise(err, advice.Do("To replace the damaged data from your current files", action.BackUp).
 			Do("Then connect your other targets and repair again. To give up on data that no target has", action.GiveUpDamaged))
 	}
@@ -278,8 +278,8 @@ func (a *App) reportDamage(problems []maintenance.ObjectProblem, brief bool) {
 }
 
 // checkObjects asks the service to verify the S3 endpoint's objects, because only the service can open their index.
-func (a *App) checkObjects(ctx context.Context, m *machine.Machine, f *CheckOptions) (endpoint.Damage, error) {
-	q := endpoint.CheckRequest{Read: !f.Quick, GiveUp: f.GiveUp}
+func (a *App) checkObjects(ctx context.Context, m *machine.Machine, o CheckOptions) (endpoint.Damage, error) {
+	q := endpoint.CheckRequest{Read: !o.Quick, GiveUp: o.GiveUp}
 	damage, err := service.NewClient(m.Settings.Control).CheckObjects(ctx, q)
 	switch {
 	case errors.Is(err, service.ErrNotRunning):

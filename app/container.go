@@ -53,6 +53,7 @@ var newKeyHint = advice.Do("Create one", action.MakeContainerKey).Say(
 
 // containerSettings holds the configuration read from the environment.
 type containerSettings struct {
+	connector Connector
 	locations []string
 	folders   []string
 	metrics   string // the address to listen on; may be empty
@@ -66,11 +67,7 @@ type containerSettings struct {
 // ConfirmEmpty sets up a new container after the user has confirmed that the given backup locations are meant to be
 // empty. Confirmation is needed because an unmounted disk looks empty too. It is a one-time command because an
 // environment variable would stay set and disable the check permanently.
-func (a *App) ConfirmEmpty(ctx context.Context, locations []string) error {
-	c, err := a.ReadContainerSettings()
-	if err != nil {
-		return err
-	}
+func (a *App) ConfirmEmpty(ctx context.Context, c containerSettings, locations []string) error {
 	for _, location := range locations {
 		if !slices.Contains(c.locations, location) {
 			return Usagef("%s does not contain %s", TargetsVariable, location)
@@ -117,7 +114,8 @@ func AwaitService(ctx context.Context, m *machine.Machine) error {
 
 // ReadContainerSettings reads and validates the container's environment variables. They must supply the backup key,
 // because a key generated inside the container would be lost along with its volume.
-func (a *App) ReadContainerSettings() (c containerSettings, err error) {
+func (a *App) ReadContainerSettings(login BucketLogin) (c containerSettings, err error) {
+	c.connector.Login = login
 	c.locations = strings.Fields(os.Getenv(TargetsVariable))
 	c.folders = strings.Fields(os.Getenv(foldersVariable))
 	c.metrics = os.Getenv(metricsVariable)
@@ -243,7 +241,7 @@ func (a *App) ApplyContainerSettings(ctx context.Context, c containerSettings) (
 	}
 
 	for _, location := range c.locations {
-		if m, err = a.addContainerTarget(ctx, m, location); err != nil {
+		if m, err = a.addContainerTarget(ctx, c, m, location); err != nil {
 			return nil, err
 		}
 	}
@@ -301,9 +299,9 @@ func (a *App) addContainerFolder(m *machine.Machine, path string) (*machine.Mach
 }
 
 // containerTarget returns the target configuration for location, saving the access key if it is a bucket.
-func (a *App) containerTarget(ctx context.Context, location string) (config.Target, error) {
+func (a *App) containerTarget(ctx context.Context, c containerSettings, location string) (config.Target, error) {
 	const mayPrompt = false
-	t, err := a.newTarget(ctx, location, config.Lock{}, mayPrompt)
+	t, err := c.connector.newTarget(ctx, a, location, config.Lock{}, mayPrompt)
 	switch {
 	case errors.Is(err, setup.ErrNoFolder):
 		return t, errhint.With(err,
@@ -327,12 +325,12 @@ func targetIn(m *machine.Machine, location string) *machine.Target {
 }
 
 // addContainerTarget adds the target at location, unless m has it. It returns the machine with the new settings.
-func (a *App) addContainerTarget(ctx context.Context, m *machine.Machine, location string) (*machine.Machine, error) {
+func (a *App) addContainerTarget(ctx context.Context, c containerSettings, m *machine.Machine, location string) (*machine.Machine, error) {
 	if targetIn(m, location) != nil {
 		return m, nil
 	}
 
-	t, err := a.containerTarget(ctx, location)
+	t, err := a.containerTarget(ctx, c, location)
 	if err != nil {
 		return nil, err
 	}
@@ -381,14 +379,14 @@ func (a *App) setUpContainer(ctx context.Context, c containerSettings) error {
 	var all, used []config.Target
 	var empty []string
 	for _, location := range c.locations {
-		t, err := a.containerTarget(ctx, location)
+		t, err := a.containerTarget(ctx, c, location)
 		if err != nil {
 			return err
 		}
 		all = append(all, t)
 
 		// An offline target must be an error, or the container might start over and serve an empty bucket.
-		_, err = a.inspectTarget(ctx, t, c.key)
+		_, err = c.connector.inspectTarget(ctx, a, t, c.key)
 		switch {
 		case err == nil:
 			used = append(used, t)
@@ -426,8 +424,9 @@ func (a *App) recoverContainer(
 		targets[i].Name = fmt.Sprintf("%s %d", targets[i].Name, i+1)
 	}
 
+	r := &recovery{RecoverOptions: RecoverOptions{From: containerHost, NoFiles: true}}
 	s := new(backupSearch)
-	if err := a.openRecovery(ctx, new(RecoverOptions), s, &config.Settings{Targets: targets}, []seal.Key{c.key}); err != nil {
+	if err := r.openRecovery(ctx, a, s, &config.Settings{Targets: targets}, []seal.Key{c.key}); err != nil {
 		return err
 	}
 
@@ -438,7 +437,7 @@ func (a *App) recoverContainer(
 		return errhint.Do(refuse, "If it is yours", action.RecoverContainer)
 	}
 
-	chosen, err := a.chooseMachine(ctx, s, &RecoverOptions{From: containerHost})
+	chosen, err := r.chooseMachine(ctx, a, s)
 	if err != nil {
 		return errhint.With(err, "These backups belong to another computer. Give the container its own targets.")
 	}
@@ -465,7 +464,7 @@ func (a *App) recoverContainer(
 			return fmt.Errorf("%s: %w", location, err)
 		}
 	}
-	if err := a.postponeFolders(ctx, m, s); err != nil {
+	if err := r.postponeFolders(ctx, a, m, s); err != nil {
 		return err
 	}
 	return s.Finish()
@@ -473,12 +472,12 @@ func (a *App) recoverContainer(
 
 // postponeFolders leaves the watched folders as they are, because they may have outlived the container and have newer files.
 // As after any recovery without files, the status reports their last backup until the user restores or dismisses it.
-func (a *App) postponeFolders(ctx context.Context, m *machine.Machine, s *backupSearch) error {
+func (r *recovery) postponeFolders(ctx context.Context, a *App, m *machine.Machine, s *backupSearch) error {
 	if !slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.OnDisk() }) {
 		return nil
 	}
 	a.tell(ask.Warning, "The watched folders were not restored.", advice.Do("To see how to get missing files", action.ShowStatus))
-	_, err := a.restoreFolders(ctx, m, &RecoverOptions{NoFiles: true}, s)
+	_, err := r.restoreFolders(ctx, a, m, s)
 	return err
 }
 

@@ -155,7 +155,7 @@ func (a *App) keyReplaceFlow(ctx context.Context) error {
 		return err
 	}
 
-	result, err := a.ReplaceKey(ctx, m, new(ReplaceKeyOptions))
+	result, err := a.ReplaceKey(ctx, m, ReplaceKeyOptions{})
 	if result == nil && err == nil {
 		a.Done("You keep your current key.")
 	}
@@ -178,7 +178,7 @@ func (a *App) checkFlow(ctx context.Context) error {
 		return err
 	}
 
-	_, err = a.Check(ctx, m, &CheckOptions{Quick: chosen == "quick", Repair: chosen == "repair", brief: true})
+	_, err = a.Check(ctx, m, CheckOptions{Quick: chosen == "quick", Repair: chosen == "repair", brief: true})
 	cause, _ := Explain(err)
 	switch {
 	case err == nil && chosen == "quick":
@@ -199,6 +199,6 @@ func (a *App) enterKeyFlow(ctx context.Context) error {
 	if _, err := a.Open(); err != nil {
 		return err
 	}
-	_, err := a.Recover(ctx, new(RecoverOptions))
+	_, err := a.Recover(ctx, RecoverOptions{})
 	return err
 }

@@ -37,7 +37,7 @@ func setUp(t *testing.T) (c *testMachine, targetDir string, key *notepad) {
 
 	// Nothing can start the service here, which the setup must not call a success.
 	result := c.run(ask.ErrIncomplete, answers, func(a *App, ctx context.Context) error {
-		_, err := a.Setup(ctx, new(SetupOptions))
+		_, err := a.Setup(ctx, SetupOptions{})
 		return err
 	})
 	if result.Headline != "" || !result.Offers(service.Command("start")) {
@@ -53,7 +53,7 @@ func recoverFrom(t *testing.T, targetDir string, want error, answers map[string]
 	maps.Copy(all, answers)
 	c := newTestMachine(t)
 	return c, c.run(want, all, func(a *App, ctx context.Context) error {
-		_, err := a.Recover(ctx, &RecoverOptions{Target: targetDir})
+		_, err := a.Recover(ctx, RecoverOptions{Target: targetDir})
 		return err
 	})
 }
@@ -119,7 +119,7 @@ func TestReplacedKeyOpensNewBackups(t *testing.T) {
 	next := new(notepad)
 	answers := next.with(map[string]answer{"Make a new key?": pickChoice("Yes")})
 	result := c.run(nil, answers, func(a *App, ctx context.Context) error {
-		_, err := a.ReplaceKey(ctx, c.open(), new(ReplaceKeyOptions))
+		_, err := a.ReplaceKey(ctx, c.open(), ReplaceKeyOptions{})
 		return err
 	})
 	checkHeadline(t, result, "Your new key is ready.")

@@ -53,17 +53,17 @@ type ForgetTargetResult struct {
 
 // Forget deletes snapshots from each selected target, or undeletes them with --undo. Snapshot IDs differ from target
 // to target, so the given IDs are reported as unknown only if no target has them.
-func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *ForgetOptions) (*ForgetResult, error) {
-	targets, err := chosenTargets(m, f.From.Target)
+func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, o ForgetOptions) (*ForgetResult, error) {
+	targets, err := chosenTargets(m, o.From.Target)
 	if err != nil {
 		return nil, err
 	}
-	if f.OldKey && len(ids) > 0 {
+	if o.OldKey && len(ids) > 0 {
 		return nil, Usagef("--old-key takes no IDs")
 	}
 
 	// Without IDs, --undo applies to the targets at which another machine has deleted backups.
-	if f.Undo && len(ids) == 0 {
+	if o.Undo && len(ids) == 0 {
 		targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.DeletedBackups(t)) == 0 })
 		if len(targets) == 0 {
 			return nil, errhint.Do(Usagef("which backups?"),
@@ -75,7 +75,7 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 	var unknown, failed error
 	var without []string // targets that do not have these backups
 	for _, t := range targets {
-		result, err := a.forgetInTarget(ctx, t, ids, f)
+		result, err := a.forgetInTarget(ctx, t, ids, o)
 		switch {
 		case errors.Is(err, snapshot.ErrNoSnapshot):
 			unknown = err
@@ -92,18 +92,18 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 		}
 	}
 
-	if f.Undo {
+	if o.Undo {
 		a.relink(ctx, m)
 	}
 
 	switch {
 	case len(all) == 0 && failed != nil:
 		return nil, failed
-	case len(all) == 0 && f.Undo:
+	case len(all) == 0 && o.Undo:
 		return nil, errhint.With(unknown, "Pass the ID you used to delete it. Its data is kept for only a few days.")
 	case len(all) == 0:
 		return nil, unknown
-	case !f.Undo:
+	case !o.Undo:
 		for _, name := range without {
 			a.tell(ask.Warning, fmt.Sprintf("Nothing changed at %q: each target has its own IDs.", name),
 				advice.Do("List them", action.ShowHistory.With(action.Target(name))))
@@ -114,41 +114,41 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 
 // forgetInTarget runs [App.Forget] on one target and reports the result. With --now, it also prunes and, if the target is
 // full, suggests further deletions.
-func (a *App) forgetInTarget(ctx context.Context, t *machine.Target, ids []string, f *ForgetOptions) (r ForgetTargetResult, err error) {
+func (a *App) forgetInTarget(ctx context.Context, t *machine.Target, ids []string, o ForgetOptions) (r ForgetTargetResult, err error) {
 	repos, err := t.Repositories().Writable(ctx)
 	if err != nil {
 		return r, err
 	}
 
 	switch {
-	case f.OldKey:
-		r, err = a.forgetOldKey(ctx, t, f)
+	case o.OldKey:
+		r, err = a.forgetOldKey(ctx, t, o)
 	case len(ids) > 0:
 		// The IDs belong to one repository.
 		for _, repo := range repos {
-			if err = a.forgetInRepo(ctx, t, repo, ids, f, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
+			if err = a.forgetInRepo(ctx, t, repo, ids, o, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
 				break
 			}
 		}
 	default:
 		for _, repo := range repos {
-			err = errors.Join(err, a.tolerateNewerFormat(repo, a.forgetInRepo(ctx, t, repo, nil, f, &r)))
+			err = errors.Join(err, a.tolerateNewerFormat(repo, a.forgetInRepo(ctx, t, repo, nil, o, &r)))
 		}
 	}
 	r.Target = t.Name
-	if err != nil || f.Undo {
+	if err != nil || o.Undo {
 		return r, err
 	}
 
 	verb := "deleted"
-	if f.DryRun {
+	if o.DryRun {
 		verb = "would be deleted"
 		for _, d := range r.Deleted {
 			a.say("%s  %s", formatTime(d.Time), d.Folder)
 		}
 	}
 
-	if f.FreeNow && !f.DryRun {
+	if o.FreeNow && !o.DryRun {
 		freed, err := a.freeSpace(ctx, t, repos)
 		r.Freed += freed.deleted
 		r.gaps = append(r.gaps, freed.damageGaps(t)...)
@@ -161,14 +161,14 @@ func (a *App) forgetInTarget(ctx context.Context, t *machine.Target, ids []strin
 	}
 
 	// forgetOldKey has reported its own result, which lacks only the freed space.
-	if !f.OldKey || f.FreeNow {
+	if !o.OldKey || o.FreeNow {
 		a.say("%s: %s %s, %s kept, %s freed.",
 			t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
 	}
 	if r.Freed > 0 {
 		a.tellProblems(checkup.Bucket(ctx, t))
 	}
-	if f.FreeNow && len(ids) == 0 && t.Space().Full() {
+	if o.FreeNow && len(ids) == 0 && t.Space().Full() {
 		a.suggest(advice.Do(fmt.Sprintf("%q was full at the last backup. If you need more space", t.Name),
 			action.MakeRoom.For(t.Name)))
 	}
@@ -289,23 +289,23 @@ func (a *App) unforget(ctx context.Context, t *machine.Target, repo *machine.Rep
 
 // forgetInRepo deletes snapshots in one repository, or undeletes them with --undo, and adds the result to r.
 func (a *App) forgetInRepo(
-	ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string, f *ForgetOptions, r *ForgetTargetResult,
+	ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string, o ForgetOptions, r *ForgetTargetResult,
 ) error {
-	if f.Undo {
+	if o.Undo {
 		return a.unforget(ctx, t, repo, ids)
 	}
-	if len(ids) == 0 && f.From.Host == "" {
-		return a.expireInRepo(ctx, t, repo, f, r)
+	if len(ids) == 0 && o.From.Host == "" {
+		return a.expireInRepo(ctx, t, repo, o, r)
 	}
 
 	// Without IDs, apply the retention policy to the other machine. An empty policy keeps everything.
-	o := snapshot.ForgetOptions{IDs: ids}
+	selection := snapshot.ForgetOptions{IDs: ids}
 	if len(ids) == 0 {
-		if o = retentionOptions(t.Machine, f.From.Host); o.Keep.Empty() {
+		if selection = retentionOptions(t.Machine, o.From.Host); selection.Keep.Empty() {
 			return nil
 		}
 	}
-	report, err := repo.Select(ctx, o)
+	report, err := repo.Select(ctx, selection)
 	if err != nil {
 		return repo.Explain(err)
 	}
@@ -316,11 +316,11 @@ func (a *App) forgetInRepo(
 	}
 	if len(unexpired) > 0 {
 		title := fmt.Sprintf("Delete %s from %q?", human.Count(len(report.Removed), "backup"), t.Name)
-		if r.Loss, err = a.confirmForget(ctx, t, title, unexpired, f); err != nil {
+		if r.Loss, err = a.confirmForget(ctx, t, title, unexpired, o); err != nil {
 			return err
 		}
 	}
-	if !f.DryRun && len(report.Removed) > 0 {
+	if !o.DryRun && len(report.Removed) > 0 {
 		report.Removed, err = a.deleteConfirmed(ctx, t, report.Removed, r, func(lock *machine.MaintenanceLock) ([]*snapshot.Snapshot, error) {
 			return lock.Delete(ctx, repo, report.Removed)
 		})
@@ -332,8 +332,8 @@ func (a *App) forgetInRepo(
 	r.Kept += len(report.Kept)
 
 	// The other machine will notice that its backups are gone, and warn its user.
-	if others := len(report.Removed) - len(repo.Own(report.Removed)); others > 0 && !f.DryRun && f.From.Host != "" {
-		a.suggest(advice.Do(f.From.Host+" will report this. To dismiss the report there", action.AcceptDeletion))
+	if others := len(report.Removed) - len(repo.Own(report.Removed)); others > 0 && !o.DryRun && o.From.Host != "" {
+		a.suggest(advice.Do(o.From.Host+" will report this. To dismiss the report there", action.AcceptDeletion))
 	}
 	for _, s := range report.Removed {
 		r.Deleted = append(r.Deleted, catalog.Summarize(s))
@@ -343,10 +343,10 @@ func (a *App) forgetInRepo(
 
 // expireInRepo applies the retention policy to this machine's snapshots in repo, and adds the result to r. That needs no
 // confirmation, so the snapshots are chosen under the lock.
-func (a *App) expireInRepo(ctx context.Context, t *machine.Target, repo *machine.Repository, f *ForgetOptions, r *ForgetTargetResult) error {
+func (a *App) expireInRepo(ctx context.Context, t *machine.Target, repo *machine.Repository, o ForgetOptions, r *ForgetTargetResult) error {
 	m := t.Machine
 	var lock *machine.MaintenanceLock
-	if !f.DryRun {
+	if !o.DryRun {
 		var err error
 		if lock, err = a.lockTarget(ctx, t, "the deletion of old backups"); err != nil {
 			return err
@@ -355,18 +355,18 @@ func (a *App) expireInRepo(ctx context.Context, t *machine.Target, repo *machine
 		m = lock.Machine()
 	}
 
-	o := retentionOptions(m, "")
-	if o.Keep.Empty() {
+	retention := retentionOptions(m, "")
+	if retention.Keep.Empty() {
 		return nil
 	}
-	all, err := repo.Select(ctx, o)
+	all, err := repo.Select(ctx, retention)
 	if err != nil {
 		return repo.Explain(err)
 	}
 
 	// Like the service, leave the folders alone that are no longer in the settings, since nothing pins their snapshots.
-	expired, err := m.Expired(ctx, repo, o.Keep)
-	if err == nil && !f.DryRun {
+	expired, err := m.Expired(ctx, repo, retention.Keep)
+	if err == nil && !o.DryRun {
 		expired, err = lock.Delete(ctx, repo, expired)
 	}
 	if err != nil {
@@ -428,7 +428,7 @@ func filterUnexpired(
 // confirmForget shows what t loses with the snapshots, and returns that loss. Unless this is a dry run, it fails
 // without the user's consent.
 func (a *App) confirmForget(
-	ctx context.Context, t *machine.Target, title string, snapshots []*snapshot.Snapshot, f *ForgetOptions,
+	ctx context.Context, t *machine.Target, title string, snapshots []*snapshot.Snapshot, o ForgetOptions,
 ) (*room.Loss, error) {
 	loss, err := room.AssessLoss(ctx, t, room.Deletion{Snapshots: snapshots})
 	if err != nil {
@@ -441,34 +441,34 @@ func (a *App) confirmForget(
 	if len(t.Machine.Reminders()) > 0 {
 		d.notes = append(d.notes, "If files are still damaged after your rewind, these backups may have their only intact copies.")
 	}
-	return &loss, a.confirmDeletion(ctx, f.Yes || f.DryRun, d)
+	return &loss, a.confirmDeletion(ctx, o.Yes || o.DryRun, d)
 }
 
 // forgetOldKey deletes the snapshots on t that are encrypted with an old key and have been superseded by snapshots
-// with the new key. It asks for confirmation unless f.Yes is set, and then explains which old snapshots were kept and
+// with the new key. It asks for confirmation unless o.Yes is set, and then explains which old snapshots were kept and
 // why.
-func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOptions) (r ForgetTargetResult, err error) {
-	old, err := catalog.FindOldKeySnapshots(ctx, t, f.From.Host)
+func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, o ForgetOptions) (r ForgetTargetResult, err error) {
+	old, err := catalog.FindOldKeySnapshots(ctx, t, o.From.Host)
 	if err != nil {
 		return r, err
 	}
 
 	count := human.Count(len(old.Replaced), "backup")
-	if f.From.Host != "" {
-		count += fmt.Sprintf(" of %q", f.From.Host)
+	if o.From.Host != "" {
+		count += fmt.Sprintf(" of %q", o.From.Host)
 	}
 	if len(old.Replaced) > 0 {
 		title := fmt.Sprintf("Delete %s with an old key from %q?", count, t.Name)
-		if r.Loss, err = a.confirmForget(ctx, t, title, old.Replaced, f); err != nil {
+		if r.Loss, err = a.confirmForget(ctx, t, title, old.Replaced, o); err != nil {
 			return r, err
 		}
 	}
 	switch {
-	case len(old.Replaced)+len(old.Unreplaced)+len(old.LastCopies)+old.Tagged+old.Pinned == 0 && f.From.Host == "":
+	case len(old.Replaced)+len(old.Unreplaced)+len(old.LastCopies)+old.Tagged+old.Pinned == 0 && o.From.Host == "":
 		a.say("%q has no backups with an old key.", t.Name)
 	case len(old.Replaced) == 0:
 		a.say("Nothing was deleted from %q.", t.Name)
-	case f.DryRun:
+	case o.DryRun:
 		a.say("%s with an old key would be deleted from %q.", count, t.Name)
 	default:
 		old.Replaced, err = a.deleteConfirmed(ctx, t, old.Replaced, &r, func(lock *machine.MaintenanceLock) ([]*snapshot.Snapshot, error) {
@@ -477,7 +477,7 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 		if err != nil {
 			return r, err
 		}
-		if !f.FreeNow && len(r.gaps) == 0 {
+		if !o.FreeNow && len(r.gaps) == 0 {
 			a.Done("%s deleted from %q. The space will be freed within three days.", count, t.Name)
 		}
 	}

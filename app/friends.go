@@ -79,7 +79,7 @@ func (a *App) joinFlow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := a.JoinVault(ctx, m, new(PasswordOptions)); err != nil {
+	if _, err := a.JoinVault(ctx, m, PasswordOptions{}); err != nil {
 		return err
 	}
 	a.tell(ask.Success, "Your invitation is accepted.", nil)
@@ -91,35 +91,36 @@ func (a *App) joinFlow(ctx context.Context) error {
 //
 // If the user has no password there yet, it sets one from the password file or, if possible, a prompt. Without a
 // password file, it also offers to reprint outdated pages of the recovery sheet.
-func (a *App) JoinVault(ctx context.Context, m *machine.Machine, f *PasswordOptions) (_ *VaultState, err error) {
+func (a *App) JoinVault(ctx context.Context, m *machine.Machine, o PasswordOptions) (_ *VaultState, err error) {
+	p := &passwordDialog{PasswordOptions: o}
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
 	if a.Interactive {
-		f.joined, err = a.askInvitation(ctx, v, f.NewVault)
+		p.joined, err = p.askInvitation(ctx, a, v)
 	} else {
-		f.joined, err = a.readInvitation(ctx, v, "-", f.NewVault)
+		p.joined, err = p.readInvitation(ctx, a, v, "-")
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	if f.joined.Password == nil && (a.Interactive || f.File != "") {
-		if err := a.setNewPassword(ctx, m, f); err != nil {
+	if p.joined.Password == nil && (a.Interactive || p.File != "") {
+		if err := p.setNewPassword(ctx, a, m); err != nil {
 			return nil, err
 		}
 	}
 
 	// The question does not mention a lower threshold, so that case is left to the report.
-	p := f.joined.Password
-	onlyExtraTries := p != nil && errors.Is(p.RenewalErr, client.ErrExtraTries) &&
-		!errors.Is(p.RenewalErr, client.ErrLowerThreshold)
+	password := p.joined.Password
+	onlyExtraTries := password != nil && errors.Is(password.RenewalErr, client.ErrExtraTries) &&
+		!errors.Is(password.RenewalErr, client.ErrLowerThreshold)
 	if onlyExtraTries && a.Interactive {
 		if err := a.offerRenewal(ctx, v); err != nil {
 			return nil, err
 		}
 	}
 	state, err := a.reportVault(CheckVault(ctx, m))
-	if err != nil || f.File != "" {
+	if err != nil || p.File != "" {
 		return state, err
 	}
 	return state, a.offerSheet(ctx, staleBefore)
@@ -137,7 +138,7 @@ func (a *App) offerRenewal(ctx context.Context, v *client.Client) error {
 
 // askInvitation prompts for an invitation to a vault until joining succeeds. The user cannot go back to earlier
 // questions afterwards, because an invitation works only once.
-func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool) (j *client.JoinResult, err error) {
+func (p *passwordDialog) askInvitation(ctx context.Context, a *App, v *client.Client) (j *client.JoinResult, err error) {
 	q := ask.Question{
 		Title: "Enter your invitation",
 		Text: "A password needs a coffer server, which stops anyone from guessing it. " +
@@ -147,7 +148,7 @@ func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool
 	}
 	q.Check = func(answer ask.Answer) (err error) {
 		a.showStatus("Contacting the server")
-		j, err = a.useInvitation(ctx, v, answer[0], newVault)
+		j, err = p.useInvitation(ctx, a, v, answer[0])
 		return err
 	}
 	if _, err := a.ask(ctx, q); err != nil {
@@ -158,19 +159,18 @@ func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool
 	return j, nil
 }
 
-// readInvitation is like [App.useInvitation] but reads the invitation from file, where "-" is standard input.
-func (a *App) readInvitation(ctx context.Context, v *client.Client, file string, newVault bool) (*client.JoinResult, error) {
+// readInvitation is like [passwordDialog.useInvitation] but reads the invitation from file, where "-" is standard input.
+func (p *passwordDialog) readInvitation(ctx context.Context, a *App, v *client.Client, file string) (*client.JoinResult, error) {
 	line, err := a.ReadSecret(file)
 	if err != nil {
 		return nil, err
 	}
-	return a.useInvitation(ctx, v, line, newVault)
+	return p.useInvitation(ctx, a, v, line)
 }
 
 // useInvitation joins a vault with the invitation in text (an address and a code) and reports the result. If this
-// machine already has a vault, text may instead be just a server's new address. newVault permits switching to a
-// different vault.
-func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, newVault bool) (*client.JoinResult, error) {
+// machine already has a vault, text may instead be just a server's new address.
+func (p *passwordDialog) useInvitation(ctx context.Context, a *App, v *client.Client, text string) (*client.JoinResult, error) {
 	_, codeErr := protocol.ParseCode(text)
 	text = strings.TrimSpace(text)
 	onlyAddress := text != "" && !strings.Contains(text, " ") && codeErr != nil
@@ -192,7 +192,7 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 		return nil, err
 	}
 
-	j, err := v.Join(ctx, line, firstName(), newVault)
+	j, err := v.Join(ctx, line, firstName(), p.NewVault)
 	switch {
 	case is[*net.OpError](err):
 		return nil, errhint.With(err, "Is the server on? If it is in another home, "+
@@ -209,7 +209,7 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 		a.Done("%s", checkup.DescribeProtection(j.Report))
 	default:
 		a.Done("Hello %s. %s", j.Name, checkup.DescribeProtection(j.Report))
-		if j.Server == "" && !a.overviewFollows {
+		if j.Server == "" && !p.NoSuggestions {
 			a.suggest(advice.Do("Do you have a server, too? Enter its code later", action.JoinVault))
 		}
 	}

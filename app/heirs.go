@@ -260,20 +260,26 @@ func (a *App) issueHeirSheets(
 // copy a number from the paper into the given input field, to confirm that the printout is readable.
 func (a *App) printOrSaveHeirSheets(ctx context.Context, m *machine.Machine, files []ask.Paper, number ask.Field) error {
 	sheets := human.Count(len(files), "sheet")
-	chosen, err := a.pick(ctx, "Make "+sheets, "Each sheet needs its own piece of paper.",
-		ask.Choice{Value: "print", Name: "Print here", Prints: true},
-		ask.Choice{Value: "save", Name: "Save as PDF files", Detail: "To print on another computer", Rare: true})
+	chosen, err := a.ask(ctx, ask.Question{
+		Title: "Make " + sheets,
+		Text:  "Each sheet needs its own piece of paper.",
+		Choices: ask.FixedChoices(
+			ask.Choice{Value: "print", Name: "Print here", Prints: true},
+			ask.Choice{Value: "save", Name: "Save as PDF files", Detail: "To print on another computer", Rare: true}),
+		MayHoldPaper: outsideBackups(m.Settings),
+	})
 	if err != nil {
 		return err
 	}
 
 	q := ask.Question{
-		Title:  "Print " + sheets,
-		Text:   "Then type this from the paper to confirm that it is readable.",
-		Papers: files,
-		Fields: []ask.Field{number},
+		Title:        "Print " + sheets,
+		Text:         "Then type this from the paper to confirm that it is readable.",
+		Papers:       files,
+		MayHoldPaper: outsideBackups(m.Settings),
+		Fields:       []ask.Field{number},
 	}
-	if chosen == "save" {
+	if chosen.First() == "save" {
 		q = ask.Question{
 			Title:       "Where should the PDF files go?",
 			Text:        "Choose a folder that is not backed up, for example on a USB stick.",

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"coffer/backup/snapshot"
@@ -18,9 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/keyring"
 	"coffer/machine"
-	"coffer/seal"
 )
 
 // defaultLockDays leaves about a month to notice an attack, because a lock is renewed when half of it has passed.
@@ -156,87 +151,4 @@ func (a *App) lockAll(ctx context.Context, t *machine.Target) error {
 		a.warn("%s", machine.MinIOCaveat)
 	}
 	return nil
-}
-
-// supplyAccessKey fills in missing S3 credentials for the bucket t during a recovery, and reports whether it found any.
-// It prompts for them or, in non-interactive mode, reads the environment. Answers are cached in f.
-func (a *App) supplyAccessKey(ctx context.Context, f *RecoverOptions, t *config.Target) (supplied bool, err error) {
-	keys, answered := f.accessKeys[t.URL]
-	if !answered {
-		if keys, err = a.askMissingKey(ctx, f, *t); err != nil {
-			return false, err
-		}
-		if f.accessKeys == nil {
-			f.accessKeys = make(map[string]*config.AccessKeys)
-		}
-		f.accessKeys[t.URL] = keys
-	}
-
-	switch {
-	case keys == nil:
-		return false, nil
-	case a.readOnly:
-		t.Keys = keys
-		return true, nil
-	}
-	return true, machine.SaveAccessKeys(a.ConfigFile, t, keys.Access, keys.Secret)
-}
-
-// askMissingKey asks the user for an access key that can read the bucket t. In non-interactive mode, it tries the key
-// in the environment instead. It returns nil if no working key is available.
-func (a *App) askMissingKey(ctx context.Context, f *RecoverOptions, t config.Target) (*config.AccessKeys, error) {
-	try := func(access, secret string) error {
-		t.Keys = &config.AccessKeys{Access: access, Secret: strings.TrimSpace(secret)}
-		whole, err := (&config.Settings{Targets: []config.Target{t}}).Completed(filepath.Dir(a.ConfigFile))
-		if err != nil {
-			return err
-		}
-		b, err := machine.OpenBackend(ctx, whole.Targets[0])
-		if err != nil {
-			return errhint.Advise(fmt.Errorf("coffer cannot use %s: %w", t.URL, err),
-				errhint.Of(err).Or(advice.Say("Check the access key and the secret key.")))
-		}
-		return b.Close()
-	}
-
-	// The environment has a key for at most one provider, so a failure is no surprise. The web UI must not use the
-	// environment of the service.
-	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if !f.mayPrompt && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" && try(access, secret) == nil {
-		return t.Keys, nil
-	}
-	if !f.mayPrompt {
-		return nil, nil
-	}
-
-	yes, err := a.confirm(ctx, "Enter an access key", "Continue without it", fmt.Sprintf("Do you have an access key for %q?\n"+
-		"There may be backups at %s. If that address is yours, your provider can give you a new key.", t.Name, t.URL))
-	if err != nil || !yes {
-		return nil, err
-	}
-
-	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: accessKeyFields}
-	q.Check = func(answer ask.Answer) error { return try(answer[0], answer[1]) }
-	if _, err := a.ask(ctx, q); err != nil {
-		return nil, err
-	}
-	return t.Keys, nil
-}
-
-// suggestAsOf adds advice about --as-of to an error that malware could have caused, since a versioned bucket can
-// still be read as it was before the attack.
-func (a *App) suggestAsOf(ctx context.Context, t config.Target, err error) error {
-	hint := advice.Do("If malware has attacked this bucket, read it as it was before", action.Recover.With(action.AsOf("TIME")))
-	if !t.AsOf.IsZero() {
-		hint = advice.Say("The bucket is read as it was at that time, so check the time, and use the key that was valid then.")
-	}
-
-	causes := []error{keyring.ErrNotSetUp, keyring.ErrVersion, seal.ErrKey}
-	if !slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
-		return err
-	}
-	if versioned, _ := machine.KeepsVersions(ctx, t); !versioned { // without an answer, err stays as it is
-		return err
-	}
-	return errhint.Advise(err, errhint.Of(err).Then(hint))
 }

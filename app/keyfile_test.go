@@ -45,7 +45,7 @@ func TestSetupSavesKeyInFile(t *testing.T) {
 		},
 	}}}
 	a := &App{ConfigFile: c.file, Frontend: user, Interactive: true}
-	_, err := a.Setup(t.Context(), &SetupOptions{Target: targetDir, Folders: []string{docs}})
+	_, err := a.Setup(t.Context(), SetupOptions{Target: targetDir, Folders: []string{docs}})
 	testfiles.Must(t, err)
 
 	wants := []string{"must not be in a backup", "could then read your backups", "does not exist"}
@@ -73,7 +73,7 @@ func TestSetupSavesKeyInFile(t *testing.T) {
 
 	c.saveLetter("Dear Anna")
 	c = newTestMachine(t)
-	_, err = c.unattended().Recover(t.Context(), &RecoverOptions{Target: targetDir, PaperKey: files[0], Yes: true})
+	_, err = c.unattended().Recover(t.Context(), RecoverOptions{Target: targetDir, PaperKey: files[0], Yes: true})
 	testfiles.Must(t, err)
 	c.checkLetter("Dear Anna")
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"coffer/backup/report"
@@ -15,11 +14,9 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/keyring"
-	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/machine/checkup"
-	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -39,22 +36,22 @@ type ReplaceKeyResult struct {
 }
 
 // ReplaceKey rotates the backup key after explaining the cost and asking for confirmation. It then reloads the service,
-// shows any new recovery card and offers to re-encrypt the S3 objects. If f names a paper key or password file, it asks
+// shows any new recovery card and offers to re-encrypt the S3 objects. If o names a paper key or password file, it asks
 // no questions.
-func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptions) (*ReplaceKeyResult, error) {
-	mayPrompt := f.PaperKey == "" && f.Password.File == ""
+func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, o ReplaceKeyOptions) (*ReplaceKeyResult, error) {
+	mayPrompt := o.PaperKey == "" && o.Password.File == ""
 	switch {
 	case mayPrompt && !a.Interactive:
 		return nil, errhint.Do(Usagef("what should open the backups if this computer is lost?"),
 			"", action.ReplaceKey.With(action.PaperKey("FILE")))
-	case f.PaperKey != "" && a.hasPaperKey(f.PaperKey, m.Ring.Key()):
+	case o.PaperKey != "" && a.hasPaperKey(o.PaperKey, m.Ring.Key()):
 		// An earlier run was interrupted after the switch.
 		err := a.syncKeyToTargets(ctx, m,
-			f.PaperKey+" contains the key that is in use. For another new key, choose a new file.")
+			o.PaperKey+" contains the key that is in use. For another new key, choose a new file.")
 		err = errors.Join(err, a.ReloadService(ctx, m.Settings))
 		return &ReplaceKeyResult{Outcome: outcomeFromError(err), Problems: checkup.Keys(m)}, err
-	case f.PaperKey != "":
-		if _, err := PaperKeyPath(m.Settings, f.PaperKey); err != nil {
+	case o.PaperKey != "":
+		if _, err := PaperKeyPath(m.Settings, o.PaperKey); err != nil {
 			return nil, err
 		}
 	}
@@ -85,19 +82,20 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 
 	// rotateKey may fail after the switch. Then the remaining steps must still run.
 	old := m.Ring.Key()
-	err := a.rotateKey(ctx, m, f)
+	password := &passwordDialog{PasswordOptions: o.Password}
+	err := a.rotateKey(ctx, m, o.PaperKey, password)
 	if m.Ring.Key().Equal(old) {
 		return nil, err
 	}
 
 	err = errors.Join(err, a.ReloadService(ctx, m.Settings))
-	err = errors.Join(err, a.presentNewCard(ctx, &f.Password, m))
+	err = errors.Join(err, password.presentNewCard(ctx, a, m))
 	if mayPrompt && ctx.Err() == nil {
 		err = errors.Join(err, a.offerMove(ctx, m))
 	}
 	result := ReplaceKeyResult{Outcome: outcomeFromError(err), Problems: append(checkup.Keys(m), checkup.VaultVote(m)...)}
-	if f.Password.registration != nil {
-		result.Card = f.Password.registration.Card.String()
+	if password.registration != nil {
+		result.Card = password.registration.Card.String()
 	}
 	return &result, err
 }
@@ -142,13 +140,15 @@ func (a *App) explainNewKey(ctx context.Context, m *machine.Machine) {
 
 // rotateKey generates a backup key, has the user print it or protect it with a password, and makes it the current key.
 // It also updates the targets and stores any new recovery card on the backup disks. If the key has changed, the
-// caller must call [App.presentNewCard], even if rotateKey returned an error.
-func (a *App) rotateKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptions) error {
+// caller must call [passwordDialog.presentNewCard], even if rotateKey returned an error.
+//
+// If paperKey is not empty, the key is written to that file instead of being printed.
+func (a *App) rotateKey(ctx context.Context, m *machine.Machine, paperKey string, password *passwordDialog) error {
 	next, err := m.Ring.Next()
 	if err != nil {
 		return err
 	}
-	methods, err := a.protectNextKey(ctx, f, m, next)
+	methods, err := a.protectNextKey(ctx, m, next, paperKey, password)
 	if err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (a *App) rotateKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOp
 	// therefore not a suggestion.
 	steps = steps.Say("The older backups are kept.")
 	incomplete := a.syncKeyToTargets(ctx, m, "Your new key is ready.", steps...)
-	return errors.Join(incomplete, a.saveVaultCredentials(ctx, &f.Password, m), a.warnOfOldVote(m))
+	return errors.Join(incomplete, password.saveVaultCredentials(ctx, a, m), a.warnOfOldVote(m))
 }
 
 // warnOfOldVote warns, after a key rotation, if the old key can still vote in the user's name. Such votes decide who
@@ -206,21 +206,21 @@ func (a *App) syncKeyToTargets(ctx context.Context, m *machine.Machine, done str
 	return incomplete
 }
 
-// protectNextKey sets up and returns the unlock methods for the new key, as specified by f. By default it prints the
-// key, and also asks for a password if the old key had one.
+// protectNextKey sets up and returns the unlock methods for the new key. Unless paperKey or password names a file, it
+// prints the key, and also asks for a password if the old key had one.
 func (a *App) protectNextKey(
-	ctx context.Context, f *ReplaceKeyOptions, m *machine.Machine, next seal.Key,
+	ctx context.Context, m *machine.Machine, next seal.Key, paperKey string, password *passwordDialog,
 ) (methods []keyring.Method, err error) {
-	mayPrompt := f.PaperKey == "" && f.Password.File == ""
+	mayPrompt := paperKey == "" && password.File == ""
 	before := m.Ring.Profile()
 	own := m.Ring.State().Own
 
 	asksPassword := mayPrompt && before.Has(keyring.MethodPassword) && keyring.Vault(m.Settings.StateDir).Joined()
-	if f.Password.File != "" || asksPassword {
+	if password.File != "" || asksPassword {
 		if mayPrompt {
 			a.say("The new key needs a different password, because each card has its own ten tries.")
 		}
-		method, err := a.protectWithPassword(ctx, &f.Password, m.Settings, append([]seal.Key{next}, own...)...)
+		method, err := password.protectWithPassword(ctx, a, m.Settings, append([]seal.Key{next}, own...)...)
 		if offline := new(client.QuorumError); errors.As(err, &offline) {
 			return nil, errhint.Do(err, "Try again later, or use a paper key now",
 				action.ReplaceKey.With(action.PaperKey("FILE")))
@@ -232,9 +232,9 @@ func (a *App) protectNextKey(
 	}
 
 	switch {
-	case f.PaperKey != "":
-		if err = a.writePaperKey(f.PaperKey, m.Settings, next); err == nil {
-			a.warn("%s opens everything. Move it off this computer.", f.PaperKey)
+	case paperKey != "":
+		if err = a.writePaperKey(paperKey, m.Settings, next); err == nil {
+			a.warn("%s opens everything. Move it off this computer.", paperKey)
 		}
 	case mayPrompt:
 		a.say("Keep no file or photo of the new paper on this computer. " +
@@ -244,84 +244,4 @@ func (a *App) protectNextKey(
 		return methods, nil
 	}
 	return append(methods, keyring.Method{Kind: keyring.MethodPaper, Since: now()}), err
-}
-
-// enterKey adds another machine's backup key to the keyring. This is what "coffer recover" does on a machine that is
-// already set up. A successor to the current key replaces it; any other key is used only for reading.
-//
-// If f specifies no key, enterKey may instead finish an interrupted key rotation.
-func (a *App) enterKey(ctx context.Context, f *RecoverOptions) error {
-	m, err := a.OpenToWrite()
-	switch {
-	case errors.Is(err, keyring.ErrNotSetUp):
-		moveAway := action.Shell(fmt.Sprintf("mv %s %s", shellPath(a.ConfigFile), shellPath(a.ConfigFile+".old")))
-		return errhint.Advise(errors.New("this computer has its settings, but its key is lost"),
-			advice.Say("Start over. Your files stay as they are:").Do("", moveAway).Do("", action.RecoverSettings))
-	case err != nil:
-		return err
-	case f.AsOf != "":
-		return errhint.Do(Usagef("--as-of is for a new computer, and this one is set up"),
-			"To find older versions of your files", action.Find)
-	case !f.HasKey() && !m.Ring.State().Outdated() && len(m.Ring.State().Next) > 0 && f.mayPrompt:
-		return a.finishKeyRotation(ctx, m)
-	case !f.HasKey() && !m.Ring.State().Outdated():
-		return errhint.Advise(errors.New("this computer is set up and has its key"),
-			advice.Do("To get files back", action.Restore).
-				Do("To type the paper key of another computer", action.Recover.With(action.PaperKey("-"))))
-	}
-
-	key, p, err := a.askOtherKey(ctx, f, m)
-	if err != nil {
-		return err
-	}
-
-	// The ring's profile describes its newest key. If that is not the entered key, the machine has kept its own.
-	if !m.Ring.Profile().MatchesKey(key) {
-		a.tell(ask.Done, "This computer can also read the backups"+p.OfHost()+". It keeps its own key.",
-			advice.Do("To give both computers the same key", action.ReplaceKey).
-				Say(fmt.Sprintf("Then run %q on the other one.", action.Recover)))
-		return a.ReloadService(ctx, m.Settings)
-	}
-
-	unrecorded := recordUsedPage(m, f, nil)
-	incomplete := a.syncKeyToTargets(ctx, m, "This computer has the new key, too.")
-	err = errors.Join(unrecorded, incomplete, a.saveVaultCredentials(ctx, &f.Password, m))
-	err = errors.Join(err, a.ReloadService(ctx, m.Settings))
-	f.Password.yes = f.Yes
-	return errors.Join(err, a.presentNewCard(ctx, &f.Password, m))
-}
-
-// askOtherKey obtains a backup key that this machine does not have yet, from the options or by prompting, and adds it
-// to the keyring. It returns the key and its profile.
-func (a *App) askOtherKey(ctx context.Context, f *RecoverOptions, m *machine.Machine) (
-	key seal.Key, p keyring.Profile, err error,
-) {
-	// enter tests a key by adding it to the ring. So it must succeed only once, which entered records.
-	var entered bool
-	enter := func(typed seal.Key) (err error) {
-		if slices.ContainsFunc(m.Ring.State().Own, typed.Equal) {
-			err := errors.New("this computer is set up and already has this key")
-			return errhint.Do(err, "To get files back", action.Restore)
-		}
-		key = typed
-		p, err = m.EnterKey(ctx, key)
-		entered = err == nil
-		return err
-	}
-
-	// Ignore a failing target, since there are other unlock methods.
-	public, _ := setup.ReadPublic(ctx, m.Settings.Targets[0])
-	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		keys, err := a.getKeys(ctx, f, &getkey.Dialog{Public: public, Verify: enter})
-		if err != nil || entered {
-			return err
-		}
-
-		// The dialog calls Opens only for a typed paper. A key from a file or from the vault is entered here.
-		return enter(keys[0])
-	}})
-	if err == nil {
-		ask.DisableBack(ctx)
-	}
-	return key, p, err
 }

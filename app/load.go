@@ -1,6 +1,7 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -26,7 +28,7 @@ func (a *App) LoadDump(
 	if err != nil {
 		return err
 	}
-	if err := a.requireApproved(m.Settings, path, yes); err != nil {
+	if err := requireApproved(m, path, yes); err != nil {
 		return err
 	}
 
@@ -55,7 +57,7 @@ func (a *App) LoadDump(
 		return err
 	}
 
-	name, err := a.identifyServer(ctx, server, yes)
+	name, err := a.identifyServer(ctx, m, server, yes)
 	if err != nil {
 		return err
 	}
@@ -92,9 +94,9 @@ func (a *App) LoadDump(
 
 // identifyServer contacts the database server that a dump would be loaded into and returns its display name. If the
 // dump came from a different server, it prints a warning or, under --yes, returns an error.
-func (a *App) identifyServer(ctx context.Context, server apps.Server, yes bool) (string, error) {
+func (a *App) identifyServer(ctx context.Context, m *machine.Machine, server apps.Server, yes bool) (string, error) {
 	// In a read-only session, the configuration could have been written by anyone with the key.
-	if a.readOnly && !yes {
+	if m.ReadOnly != nil && !yes {
 		question := fmt.Sprintf("Do you trust this command from the backup?\n%q\n"+
 			"coffer runs a part of it to reach the server.", server.Dump().Command)
 		if err := a.confirmLoad(ctx, "Run the command", question); err != nil {
@@ -117,12 +119,13 @@ func (a *App) identifyServer(ctx context.Context, server apps.Server, yes bool) 
 
 // requireApproved returns an error if the command of the dump at path came from a stolen machine and has not been
 // approved. A read-only session has no settings to edit, so it asks in [App.identifyServer] instead.
-func (a *App) requireApproved(cfg *config.Settings, path string, yes bool) error {
+func requireApproved(m *machine.Machine, path string, yes bool) error {
+	cfg := m.Settings
 	i := slices.IndexFunc(cfg.Folders, func(f config.Folder) bool { return f.Path == path })
 	switch err := cfg.Folders[i].CheckApproved(); {
-	case err == nil, a.readOnly && !yes:
+	case err == nil, m.ReadOnly != nil && !yes:
 		return nil
-	case a.readOnly:
+	case m.ReadOnly != nil:
 		return errhint.With(errors.New("the command that reaches the server may be forged"), "To read it first, run this without --yes.")
 	default:
 		return errhint.Advise(fmt.Errorf("you have not approved the command of %s", cfg.Folders[i].Name), errhint.Of(err))
@@ -158,4 +161,33 @@ func dumpAt(cfg *config.Settings, path string) (s apps.Server, dump string, err 
 			Then(remedy)
 	}
 	return s, "", errhint.Advise(Usagef("the settings list no database server for %s", config.FolderName(path)), remedy)
+}
+
+// suggestLoadingDumps tells the user how to get their databases back after restoring path. Restoring files does not
+// repopulate a database, so it suggests a command for each database server under path. The command loads the newest
+// dump as of the given time.
+func (a *App) suggestLoadingDumps(
+	ctx context.Context, m *machine.Machine, cat *catalog.Catalog, path string, until time.Time,
+) {
+	for _, f := range m.Settings.Folders {
+		s, ok := apps.ServerOf(f)
+		_, inside := config.Within(path, s.Dir)
+		restoresServer := ok && (inside || path == f.Path)
+		if !restoresServer {
+			continue
+		}
+
+		v, err := cat.At(ctx, f.Path, until)
+		if err != nil || !v.Snapshot.IsStream() {
+			// At that time, the server's files were backed up instead of a dump. Anyone may have written a file with
+			// the dump's name.
+			continue
+		}
+
+		// Select the snapshot by ID, because the service may dump the new, empty server in the meantime.
+		a.tell(ask.Warning, fmt.Sprintf("The %s server of %s needs the dump of %s. Start only %s, then:", s.Name,
+			config.FolderName(s.Dir), formatTime(v.Time), cmp.Or(s.Container, "the server")),
+			advice.Do("",
+				action.LoadDumpOf.For(config.FolderName(f.Path), v.Snapshot.ID).With(cat.Options()...).KeepSudo()))
+	}
 }

@@ -3,14 +3,24 @@ package app
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
+	"time"
 
+	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/restic"
 	"coffer/internal/secret"
+	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/setup"
+	"coffer/seal"
 	"coffer/upstream/s3"
 )
 
@@ -20,40 +30,48 @@ type BucketLogin struct {
 	IAM    bool   // use the role of this cloud server or container instead of an access key
 }
 
-// applyLogin applies a.Login to the bucket t, which the user has named.
-func (a *App) applyLogin(t *config.Target) error {
-	t.IAM = a.Login.IAM
-	return a.applyCA(t)
+// A Connector finds, tests and reads targets that are not in the settings yet. The zero value uses access keys and the
+// system's certificate authorities, and saves the credentials that it has tested next to the settings file.
+type Connector struct {
+	Login    BucketLogin
+	ReadOnly bool      // test only reading, and keep credentials in memory
+	AsOf     time.Time // if not zero, versioned buckets are read as they were then
 }
 
-// applyCA makes t trust a.Login.CAFile, if that is set.
-func (a *App) applyCA(t *config.Target) error {
-	if a.Login.CAFile == "" {
+// applyLogin applies c.Login to the bucket t, which the user has named.
+func (c Connector) applyLogin(a *App, t *config.Target) error {
+	t.IAM = c.Login.IAM
+	return c.applyCA(a, t)
+}
+
+// applyCA makes t trust c.Login.CAFile, if that is set.
+func (c Connector) applyCA(a *App, t *config.Target) error {
+	if c.Login.CAFile == "" {
 		return nil
 	}
 
-	t.CAFile = Absolute(a.Login.CAFile)
+	t.CAFile = Absolute(c.Login.CAFile)
 	if _, err := secret.RootCAs(t.CAFile); err != nil {
 		return Usagef("--ca-file: %v", err)
 	}
-	if a.readOnly {
+	if c.ReadOnly {
 		return nil
 	}
 	return machine.SaveCA(a.ConfigFile, t)
 }
 
-// applyLoginIfNeeded applies a.Login to a target from the vault, which stores neither a CA nor a role. Since the vault
+// applyLoginIfNeeded applies c.Login to a target from the vault, which stores neither a CA nor a role. Since the vault
 // may list several buckets, each gets only what it lacks.
-func (a *App) applyLoginIfNeeded(ctx context.Context, t *config.Target) error {
-	t.IAM = a.Login.IAM && isBucket(*t) && t.Keys == nil
-	if !isBucket(*t) || a.Login.CAFile == "" {
+func (c Connector) applyLoginIfNeeded(ctx context.Context, a *App, t *config.Target) error {
+	t.IAM = c.Login.IAM && isBucket(*t) && t.Keys == nil
+	if !isBucket(*t) || c.Login.CAFile == "" {
 		return nil
 	}
 
 	// The certificate is verified before the access key, which may still be unknown.
 	anonymous := config.Target{Name: t.Name, URL: t.URL, Keys: &config.AccessKeys{Access: "none", Secret: "none"}}
 	if _, err := machine.KeepsVersions(ctx, anonymous); errors.Is(err, s3.ErrUnknownAuthority) {
-		return a.applyCA(t)
+		return c.applyCA(a, t)
 	}
 	return nil
 }
@@ -86,4 +104,56 @@ func bucketInHostHint(address string) advice.Hint {
 		return advice.Say(text + "https://HOST/" + strings.TrimPrefix(address, "s3://"))
 	}
 	return nil
+}
+
+// inspectTarget reads the files on target that are readable without a key. If keys are given, it also checks that they
+// unlock the backups. For a disk or folder, errors about missing backups or permissions come with advice.
+func (c Connector) inspectTarget(ctx context.Context, a *App, target config.Target, keys ...seal.Key) (keyring.Public, error) {
+	// The files of the access key have relative paths.
+	whole, err := (&config.Settings{Targets: []config.Target{target}}).Completed(filepath.Dir(a.ConfigFile))
+	if err != nil {
+		return keyring.Public{}, err
+	}
+
+	// If the bucket does not say whether it has versions, ReadPublic reports the cause, or the recovery does.
+	t, _ := setup.AsOf(ctx, whole.Targets[0], c.AsOf)
+	public, err := setup.ReadPublic(ctx, t, keys...)
+	switch {
+	case t.URL != "":
+		err = suggestAsOf(ctx, t, err)
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNotSetUp):
+		err = errhint.With(keyring.ErrNotSetUp,
+			"Plug the disk in. If it is here, choose the folder of the backups itself.")
+	default:
+		err = explainPermission(t.Dir(), err)
+	}
+	return public, err
+}
+
+// explainPermission replaces a permission error with an error that says the backup folder belongs to another user and
+// suggests how to take ownership. Other errors are returned unchanged.
+func explainPermission(folder string, err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	err = fmt.Errorf("%s belongs to another user of this computer", folder)
+	return errhint.Do(err, "If these are your backups", action.Shell(takeOwnershipCommand(folder)))
+}
+
+// suggestAsOf adds advice about --as-of to an error that malware could have caused, since a versioned bucket can
+// still be read as it was before the attack.
+func suggestAsOf(ctx context.Context, t config.Target, err error) error {
+	hint := advice.Do("If malware has attacked this bucket, read it as it was before", action.Recover.With(action.AsOf("TIME")))
+	if !t.AsOf.IsZero() {
+		hint = advice.Say("The bucket is read as it was at that time, so check the time, and use the key that was valid then.")
+	}
+
+	causes := []error{keyring.ErrNotSetUp, keyring.ErrVersion, seal.ErrKey}
+	if !slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
+		return err
+	}
+	if versioned, _ := machine.KeepsVersions(ctx, t); !versioned { // without an answer, err stays as it is
+		return err
+	}
+	return errhint.Advise(err, errhint.Of(err).Then(hint))
 }

@@ -25,7 +25,7 @@ import (
 func newBackedUpMachine(t *testing.T) *testMachine {
 	c := newTestMachine(t)
 	c.write("letter", "dear")
-	o := &SetupOptions{Yes: true, Folders: []string{c.doc("")}, Target: t.TempDir(), PaperKey: filepath.Join(t.TempDir(), "key")}
+	o := SetupOptions{Yes: true, Folders: []string{c.doc("")}, Target: t.TempDir(), PaperKey: filepath.Join(t.TempDir(), "key")}
 	_, err := c.unattended().Setup(t.Context(), o)
 	testfiles.Must(t, err)
 	return c
@@ -145,7 +145,7 @@ func TestForgetAsksFirst(t *testing.T) {
 	before := len(c.snapshots())
 
 	forget := func(a *App, ctx context.Context) error {
-		_, err := a.Forget(ctx, c.open(), []string{id}, &ForgetOptions{FreeNow: true})
+		_, err := a.Forget(ctx, c.open(), []string{id}, ForgetOptions{FreeNow: true})
 		return err
 	}
 	if err := forget(c.unattended(), t.Context()); err == nil {
@@ -198,7 +198,7 @@ func TestPurgeErasesData(t *testing.T) {
 		if after := c.packBytes(); err != nil || after > before-size/2 {
 			t.Errorf("interrupted %v: %v, and the packs went from %d to %d bytes after\n%s", interrupted, err, before, after, got)
 		}
-		_, err = c.unattended().Check(t.Context(), c.open(), &CheckOptions{})
+		_, err = c.unattended().Check(t.Context(), c.open(), CheckOptions{})
 		testfiles.Must(t, err)
 	}
 }
@@ -276,7 +276,7 @@ func TestForgetKeepsRemovedFolder(t *testing.T) {
 			u.Keep = config.Keep{Monthly: 1}
 			u.Folders = folders
 		}))
-		_, err := c.unattended().Forget(t.Context(), c.open(), nil, &ForgetOptions{FreeNow: true})
+		_, err := c.unattended().Forget(t.Context(), c.open(), nil, ForgetOptions{FreeNow: true})
 		testfiles.Must(t, err)
 		if left := len(c.snapshots()); (left == before) != (folders == nil) {
 			t.Errorf("with %d folders, %d of %d snapshots are left", len(folders), left, before)

@@ -201,17 +201,10 @@ func (a *App) ReadSecret(path string) (string, error) {
 // maxSecret limits the bytes that [App.ReadSecret] reads.
 const maxSecret = 64 << 10
 
-// MayHoldKey reports whether a file containing the key may be written at path. Paths that would be backed up are not
-// allowed.
-func (a *App) MayHoldKey(path string) bool {
-	// During a setup, there is no settings file yet.
-	settings := a.plannedSettings
-	if settings == nil {
-		var err error
-		if settings, err = config.Load(a.ConfigFile); err != nil {
-			return false
-		}
+// outsideBackups returns an [ask.Question.MayHoldPaper] that refuses the paths which settings would back up.
+func outsideBackups(settings *config.Settings) func(path string) bool {
+	return func(path string) bool {
+		_, err := PaperKeyPath(settings, path)
+		return err == nil
 	}
-	_, err := PaperKeyPath(settings, path)
-	return err == nil
 }

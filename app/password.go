@@ -24,28 +24,38 @@ import (
 	"coffer/vault/client"
 )
 
-// PasswordOptions holds the vault and password options, along with the results of the steps that used them.
+// PasswordOptions answer the questions about a password and its vault.
 type PasswordOptions struct {
-	File     string
+	File     string // file with the password
 	Vault    string // file with an invitation from a friend or from the user's own server
 	Card     string // file with the line on a card
 	NewVault bool   // allow switching to a different vault
-	yes      bool   // the command has --yes
+}
 
-	// Each result is nil until its step has run.
-	joined       *client.JoinResult     // the result of joining a vault
-	recovery     *client.Recovery       // the vault of the card in a recovery
-	recovered    *client.RecoveryResult // the answer of that vault to the right password
-	registration *client.Registration   // the result of setting a new password
-	renewed      *client.Card           // replaces a card that somebody else has used
+// A passwordDialog follows the password through one operation, which may set a new one or open backups with it. Either
+// can result in a new card, so the operation must call [passwordDialog.saveVaultCredentials] once the machine has the
+// key, and end with [passwordDialog.presentNewCard]. Both do little if no password was involved.
+type passwordDialog struct {
+	PasswordOptions
+	Yes           bool // print a new card as text instead of asking the user to copy it
+	NoSuggestions bool // omit optional next steps, for which the web UI would show a result screen
+
+	// A recovery sets these two if the password has opened the backups.
+	Recovery  *client.Recovery       // the vault of the card
+	Recovered *client.RecoveryResult // its answer to the right password
+
+	// Each of these is nil until its step has run.
+	joined       *client.JoinResult   // the result of joining a vault
+	registration *client.Registration // the result of setting a new password
+	renewed      *client.Card         // replaces a card that somebody else has used
 }
 
 // newCard returns the recovery card created during this operation, or nil if there is none.
-func (o *PasswordOptions) newCard() *client.Card {
-	if o.registration != nil {
-		return &o.registration.Card
+func (p *passwordDialog) newCard() *client.Card {
+	if p.registration != nil {
+		return &p.registration.Card
 	}
-	return o.renewed
+	return p.renewed
 }
 
 // passwordFlow offers a menu of password operations, in place of the CLI's flags.
@@ -55,7 +65,7 @@ func (a *App) passwordFlow(ctx context.Context) error {
 		return err
 	}
 	if !m.Ring.Profile().Has(keyring.MethodPassword) {
-		return a.setNewPassword(ctx, m, new(PasswordOptions))
+		return new(passwordDialog).setNewPassword(ctx, a, m)
 	}
 
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
@@ -72,7 +82,7 @@ func (a *App) passwordFlow(ctx context.Context) error {
 		case chosen == "try":
 			return a.TryPassword(ctx, m, "")
 		case chosen == "change":
-			return a.setNewPassword(ctx, m, new(PasswordOptions))
+			return new(passwordDialog).setNewPassword(ctx, a, m)
 		case chosen == "card":
 			return a.issueCard(ctx, m, sameCard)
 		}
@@ -92,29 +102,30 @@ func (a *App) passwordFlow(ctx context.Context) error {
 
 // SetPassword protects m's backup key with a new password. The result includes the recovery card, which the user needs
 // along with the password to get the key back.
-func (a *App) SetPassword(ctx context.Context, m *machine.Machine, f *PasswordOptions) (*client.Registration, error) {
-	err := a.setNewPassword(ctx, m, f)
-	return f.registration, err
+func (a *App) SetPassword(ctx context.Context, m *machine.Machine, o PasswordOptions) (*client.Registration, error) {
+	p := &passwordDialog{PasswordOptions: o}
+	err := p.setNewPassword(ctx, a, m)
+	return p.registration, err
 }
 
 // setNewPassword sets a new password on a machine that is already set up, and updates its targets. A password works
 // only together with a recovery card, so it also saves the card on the backup disks and shows it to the user.
-func (a *App) setNewPassword(ctx context.Context, m *machine.Machine, f *PasswordOptions) error {
+func (p *passwordDialog) setNewPassword(ctx context.Context, a *App, m *machine.Machine) error {
 	isFirst := !m.Ring.Profile().Has(keyring.MethodPassword)
-	method, err := a.protectWithPassword(ctx, f, m.Settings, m.Ring.State().Own...)
+	method, err := p.protectWithPassword(ctx, a, m.Settings, m.Ring.State().Own...)
 	if err != nil {
 		return err
 	}
 	if err := m.AddUnlockMethod(ctx, method); err != nil {
 		a.warn("%s", human.Sentence(err.Error()))
 	}
-	if err := a.saveVaultCredentials(ctx, f, m); err != nil {
+	if err := p.saveVaultCredentials(ctx, a, m); err != nil {
 		return err
 	}
 
 	switch stale := sheet.Check(m).Card; {
 	// presentNewCard reports the result together with the card.
-	case !a.promptsForCard(f), stale == sheet.NewCard:
+	case !p.promptsForCard(a), stale == sheet.NewCard:
 	case stale == "" && isFirst:
 		a.Done("Your password is ready. With it and your backup disk, you can get your files back.")
 	case stale == "":
@@ -122,33 +133,33 @@ func (a *App) setNewPassword(ctx context.Context, m *machine.Machine, f *Passwor
 	default:
 		a.Done("Your new password is ready.")
 	}
-	return a.presentNewCard(ctx, f, m)
+	return p.presentNewCard(ctx, a, m)
 }
 
 // protectWithPassword obtains a new password and has the vault servers protect the backup key with it. It joins a vault
 // first if necessary. The first key is the one to protect; the rest are the user's older keys. The resulting recovery
-// card is kept in f for [App.presentNewCard].
-func (a *App) protectWithPassword(
-	ctx context.Context, f *PasswordOptions, settings *config.Settings, keys ...seal.Key,
+// card is kept in p for [passwordDialog.presentNewCard].
+func (p *passwordDialog) protectWithPassword(
+	ctx context.Context, a *App, settings *config.Settings, keys ...seal.Key,
 ) (method keyring.Method, err error) {
 	v := keyring.Vault(settings.StateDir, keys...)
 	switch {
-	case f.joined != nil:
-	case f.Vault != "":
-		f.joined, err = a.readInvitation(ctx, v, f.Vault, f.NewVault)
+	case p.joined != nil:
+	case p.Vault != "":
+		p.joined, err = p.readInvitation(ctx, a, v, p.Vault)
 	case v.Joined():
 	case !a.Interactive:
 		err = errhint.Do(Usagef("which vault?"), "", action.SetPasswordAt)
 	default:
-		f.joined, err = a.askInvitation(ctx, v, f.NewVault)
+		p.joined, err = p.askInvitation(ctx, a, v)
 	}
 	if err != nil {
 		return method, err
 	}
 
 	// With a threshold of 1, a single server protects the password.
-	singleServer := f.joined != nil && f.joined.Threshold == 1
-	password, err := a.readNewPassword(ctx, f.File, singleServer, func(password string) error {
+	singleServer := p.joined != nil && p.joined.Threshold == 1
+	password, err := a.readNewPassword(ctx, p.File, singleServer, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).ComparePassword(password) == nil {
 			return errhint.With(errors.New("this is the password of your old key"), "Choose another one. "+
 				"Anyone who steals your computer can find out the old one, so change it wherever else you use it.")
@@ -162,7 +173,7 @@ func (a *App) protectWithPassword(
 	ask.DisableBack(ctx)
 	a.showStatus("Protecting your key with the password")
 	const needSpareServer, acceptNoSpareServer = false, true
-	f.registration, err = v.Register(ctx, password, needSpareServer)
+	p.registration, err = v.Register(ctx, password, needSpareServer)
 
 	// If enough servers answer, but none to spare, the user may accept this risk.
 	var missing *client.QuorumError
@@ -172,7 +183,7 @@ func (a *App) protectWithPassword(
 		if e != nil || !yes {
 			return method, errors.Join(err, e)
 		}
-		f.registration, err = v.Register(ctx, password, acceptNoSpareServer)
+		p.registration, err = v.Register(ctx, password, acceptNoSpareServer)
 	}
 	if errors.As(err, &missing) {
 		err = errhint.Advise(err, advice.Say("Try again later.").Then(checkup.SeeFriendsHint))
@@ -181,9 +192,9 @@ func (a *App) protectWithPassword(
 		return method, err
 	}
 
-	if len(f.registration.Missing) > 0 {
+	if len(p.registration.Missing) > 0 {
 		a.warn("Offline: %s. coffer will send them the new password when they are back.",
-			strings.Join(f.registration.Missing, ", "))
+			strings.Join(p.registration.Missing, ", "))
 	}
 	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
@@ -194,29 +205,29 @@ func (a *App) protectWithPassword(
 // vault credentials needed to renew the password. In that case it also replaces the card if someone else has used it to
 // guess passwords.
 //
-// Call it only after switching to the key that the password protects, then call [App.presentNewCard].
-func (a *App) saveVaultCredentials(ctx context.Context, f *PasswordOptions, m *machine.Machine) error {
-	if f.registration != nil {
+// Call it only after switching to the key that the password protects, then call [passwordDialog.presentNewCard].
+func (p *passwordDialog) saveVaultCredentials(ctx context.Context, a *App, m *machine.Machine) error {
+	if p.registration != nil {
 		// The password works despite an error here, and the hourly check will retry.
-		if err := m.StoreCard(ctx, f.registration.Card); err != nil {
+		if err := m.StoreCard(ctx, p.registration.Card); err != nil {
 			a.warn("%s", human.Sentence(err.Error()))
 		}
-		a.tellProblems(m.OutdatedCards(f.registration.Card))
+		a.tellProblems(m.OutdatedCards(p.registration.Card))
 		return nil
 	}
-	if f.recovered == nil {
+	if p.Recovered == nil {
 		return nil
 	}
 
-	if err := f.recovery.Save(m.VaultClient()); err != nil {
+	if err := p.Recovery.Save(m.VaultClient()); err != nil {
 		return err
 	}
-	if f.recovered.ForeignGuesses {
+	if p.Recovered.ForeignGuesses {
 		card, err := m.Card(ctx, renewCard)
 		if err != nil {
 			return errhint.Do(fmt.Errorf("replacing your card: %w", err), "", action.ReplaceCard)
 		}
-		f.renewed = &card
+		p.renewed = &card
 	}
 	return m.RecordPasswordCheck()
 }
@@ -224,47 +235,47 @@ func (a *App) saveVaultCredentials(ctx context.Context, f *PasswordOptions, m *m
 // promptsForCard reports whether a new recovery card should be presented interactively, as a page to print and
 // confirm. If no user is present or flags supply the answers, the card is written to the output as a line of text
 // instead.
-func (a *App) promptsForCard(f *PasswordOptions) bool {
-	return a.Interactive && f.File == "" && f.Vault == "" && !f.yes
+func (p *passwordDialog) promptsForCard(a *App) bool {
+	return a.Interactive && p.File == "" && p.Vault == "" && !p.Yes
 }
 
 // presentNewCard presents the recovery card that the current operation created, if any, and records that the owner has it.
 // Call it last, because the user may abort the operation when asked to print the card.
-func (a *App) presentNewCard(ctx context.Context, f *PasswordOptions, m *machine.Machine) error {
+func (p *passwordDialog) presentNewCard(ctx context.Context, a *App, m *machine.Machine) error {
 	var err error
-	if a.promptsForCard(f) {
-		if f.renewed != nil {
+	if p.promptsForCard(a) {
+		if p.renewed != nil {
 			a.say("Because of those tries, you have a new card. The old one no longer works.")
 		}
-		err = a.completeSheet(ctx, m, f.newCard())
-	} else if card := f.newCard(); card != nil {
-		a.reportNewCard(f, m.Settings)
+		err = a.completeSheet(ctx, m, p.newCard())
+	} else if card := p.newCard(); card != nil {
+		p.reportNewCard(a, m.Settings)
 		err = sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, *card))
 	}
 
-	if f.newCard() != nil {
+	if p.newCard() != nil {
 		for _, t := range m.Targets() {
 			a.warnOfSharedCard(t)
 		}
 	}
 
 	// The user has just created a vault with only one server.
-	if err == nil && f.registration != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 && !a.overviewFollows {
+	if err == nil && p.registration != nil && p.joined != nil && p.joined.IsMember && len(p.joined.Friends) == 1 && !p.NoSuggestions {
 		a.suggest(advice.Do("With the servers of two friends, one server may fail. To invite one", action.InviteFriend))
 	}
 	return err
 }
 
 // reportNewCard prints the new recovery card as text, with advice on storing it. Only the CLI uses this method. The
-// caller must ensure that there is a new card, meaning that f.newCard returns non-nil.
-func (a *App) reportNewCard(f *PasswordOptions, settings *config.Settings) {
-	if f.registration == nil {
+// caller must ensure that there is a new card, meaning that p.newCard returns non-nil.
+func (p *passwordDialog) reportNewCard(a *App, settings *config.Settings) {
+	if p.registration == nil {
 		a.Done("Because of those tries, you have a new card. The old one no longer works:")
-		a.detail("%s", *f.renewed)
+		a.detail("%s", *p.renewed)
 		return
 	}
 
-	a.Done("Your card:   %s", f.registration.Card)
+	a.Done("Your card:   %s", p.registration.Card)
 	onDisk := func(t config.Target) bool { return machine.IsLocal(t) && !settings.Vault.SeparateCard }
 	if slices.ContainsFunc(settings.Targets, onDisk) {
 		a.detail("It is stored on your disks too, so a disk and your password are enough. Without the disk, you need the card.")

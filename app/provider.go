@@ -64,7 +64,7 @@ func (p provider) endpoint(typed string) (string, error) {
 }
 
 // askProvider asks who provides the user's online storage, and then for a bucket there, until accept succeeds.
-func (a *App) askProvider(ctx context.Context, accept acceptTarget) error {
+func (c Connector) askProvider(ctx context.Context, a *App, accept acceptTarget) error {
 	var chosen string
 	choose := func(ctx context.Context) (err error) {
 		var choices []ask.Choice
@@ -78,16 +78,16 @@ func (a *App) askProvider(ctx context.Context, accept acceptTarget) error {
 	locate := func(ctx context.Context) error {
 		for _, p := range providers {
 			if p.name == chosen {
-				return a.askBucketAt(ctx, p, accept)
+				return c.askBucketAt(ctx, a, p, accept)
 			}
 		}
-		return a.askAddress(ctx, targetKinds[0], accept)
+		return c.askAddress(ctx, a, targetKinds[0], accept)
 	}
 	return ask.Steps(ctx, ask.Step{Run: choose}, ask.Step{Run: locate})
 }
 
 // askBucketAt asks for a bucket at p and its access key, until accept succeeds.
-func (a *App) askBucketAt(ctx context.Context, p provider, accept acceptTarget) error {
+func (c Connector) askBucketAt(ctx context.Context, a *App, p provider, accept acceptTarget) error {
 	checkPart := func(typed string) error {
 		_, err := p.endpoint(typed)
 		return err
@@ -103,7 +103,7 @@ func (a *App) askBucketAt(ctx context.Context, p provider, accept acceptTarget) 
 		if err != nil {
 			return err
 		}
-		return a.acceptAddress(ctx, endpoint+"/"+answer[0], answer[2:], accept)
+		return c.acceptAddress(ctx, a, endpoint+"/"+answer[0], answer[2:], accept)
 	}
 	_, err := a.ask(ctx, q)
 	return err

@@ -10,13 +10,18 @@ import (
 	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/ask"
+	"coffer/keyring/getkey"
 	"coffer/machine"
 )
 
 // BrowseReadOnly implements "Only look at my backups". It starts a read-only session, which the caller must end with
 // [EndReadOnlySession].
 func (a *App) BrowseReadOnly(ctx context.Context) (*machine.Machine, error) {
-	m, err := a.StartReadOnlySession(ctx, &RecoverOptions{Command: action.OpenWebUI})
+	return newRecovery(a, RecoverOptions{}, make(getkey.Recoveries)).browse(ctx, a)
+}
+
+func (r *recovery) browse(ctx context.Context, a *App) (*machine.Machine, error) {
+	m, err := r.openReadOnly(ctx, a, action.OpenWebUI)
 	if err != nil || len(m.ReadOnly.Gaps) == 0 {
 		return m, err
 	}
@@ -37,12 +42,16 @@ func (a *App) BrowseReadOnly(ctx context.Context) (*machine.Machine, error) {
 	return m, nil
 }
 
-// StartReadOnlySession starts a read-only session on the backups specified by f or by the user. The caller must end it with
-// [EndReadOnlySession].
-func (a *App) StartReadOnlySession(ctx context.Context, f *RecoverOptions) (m *machine.Machine, err error) {
-	a.readOnly = true
-	f.mayPrompt = a.Interactive
-	err = a.searchBackups(ctx, f, func(ctx context.Context, s *backupSearch) error {
+// StartReadOnlySession starts a read-only session on the backups specified by o or by the user. The caller must end it with
+// [EndReadOnlySession]. command is what the user is doing, which hints suggest again with other options.
+func (a *App) StartReadOnlySession(ctx context.Context, command action.Action, o RecoverOptions) (*machine.Machine, error) {
+	return newRecovery(a, o, make(getkey.Recoveries)).openReadOnly(ctx, a, command)
+}
+
+func (r *recovery) openReadOnly(ctx context.Context, a *App, command action.Action) (m *machine.Machine, err error) {
+	r.command = command
+	r.connector.ReadOnly = true
+	err = r.searchBackups(ctx, a, func(ctx context.Context, s *backupSearch) error {
 		dir, err := os.MkdirTemp("", "coffer-visit-")
 		if err != nil {
 			return fmt.Errorf("making a temporary folder: %w", err)
@@ -53,12 +62,10 @@ func (a *App) StartReadOnlySession(ctx context.Context, f *RecoverOptions) (m *m
 
 		a.noteUnknownSettings(s.UnknownSettings)
 		m.ReadOnly.Gaps = s.gaps()
-		m.ReadOnly.Options = f.options()
+		m.ReadOnly.Options = r.options()
 		return nil
 	})
 	if err != nil {
-		// After Back, the user may choose a recovery instead.
-		a.readOnly = false
 		return nil, err
 	}
 	return m, nil
@@ -73,7 +80,7 @@ func EndReadOnlySession(m *machine.Machine) error {
 }
 
 // options returns the options that the user has given to open the backups.
-func (o *RecoverOptions) options() (all action.Options) {
+func (o RecoverOptions) options() (all action.Options) {
 	add := func(option func(string) action.Option, value string) {
 		if value != "" {
 			all = append(all, option(value))

@@ -22,37 +22,28 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/keyring"
+	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/catalog"
 	"coffer/machine/checkup"
+	"coffer/machine/sheet"
 )
 
-// RecoverOptions answer the questions that recover would ask.
+// RecoverOptions answer the questions that a recovery or a read-only session would ask.
 type RecoverOptions struct {
-	Target   string
-	From     string
-	AsOf     string
-	PaperKey string
+	Target   string // a folder or an address; if it is empty, the connected disks are searched
+	Login    BucketLogin
+	From     string // the name of the old machine
+	AsOf     string // after a theft, the time when the user last had that machine
+	PaperKey string // file with the paper key
 	Password PasswordOptions
-	Yes      bool
-	NoFiles  bool
-
-	// foundTarget overrides Target when setup has found existing backups.
-	foundTarget *config.Target
-
-	Command   action.Action // what the user is doing, which hints suggest again with other options
-	mayPrompt bool          // a user answers the questions that no flag answers
-
-	accessKeys map[string]*config.AccessKeys // that the user has supplied, by address; nil if they have none
-	withoutKey []config.Target               // buckets in the vault's metadata for which the user has no access key
-
-	usedHeirs      bool // the key has come from two sheets for the family
-	usedCardOnDisk bool // the user has typed only the password
+	Yes      bool // ask nothing
+	NoFiles  bool // restore only the settings
 }
 
 // HasKey reports whether the options specify an unlock method.
-func (o *RecoverOptions) HasKey() bool {
+func (o RecoverOptions) HasKey() bool {
 	return o.PaperKey != "" || o.Password.Card != "" || o.Password.File != ""
 }
 
@@ -63,26 +54,59 @@ type RecoverResult struct {
 	Notes []report.Gap `json:"notes,omitempty"` // remarks that do not make the recovery incomplete
 }
 
+// recovery is one run of a recovery, or of the search with which a read-only session starts.
+type recovery struct {
+	RecoverOptions
+	command     action.Action  // what the user is doing, which hints suggest again with other options
+	mayPrompt   bool           // a user answers the questions that no flag answers
+	foundTarget *config.Target // overrides Target if a setup has found existing backups
+
+	connector Connector
+	password  passwordDialog
+	vaults    getkey.Recoveries // may come from an earlier run, so that the same password costs only one try
+
+	accessKeys map[string]*config.AccessKeys // that the user has supplied, by address; nil if they have none
+	withoutKey []config.Target               // buckets in the vault's metadata for which the user has no access key
+
+	usedHeirs      bool // the key has come from two sheets for the family
+	usedCardOnDisk bool // the user has typed only the password
+}
+
+func newRecovery(a *App, o RecoverOptions, vaults getkey.Recoveries) *recovery {
+	return &recovery{
+		RecoverOptions: o,
+		command:        action.Recover,
+		mayPrompt:      !o.Yes && a.Interactive,
+		connector:      Connector{Login: o.Login},
+		password:       passwordDialog{PasswordOptions: o.Password, Yes: o.Yes},
+		vaults:         vaults,
+	}
+}
+
 // Recover finds the key and the backups and makes this machine the replacement for a lost one. On a machine that is
 // already set up, it only adds a key.
-func (a *App) Recover(ctx context.Context, f *RecoverOptions) (*RecoverResult, error) {
-	f.Command = action.Recover
-	f.mayPrompt = !f.Yes && a.Interactive
+func (a *App) Recover(ctx context.Context, o RecoverOptions) (*RecoverResult, error) {
+	return newRecovery(a, o, make(getkey.Recoveries)).run(ctx, a)
+}
+
+func (r *recovery) run(ctx context.Context, a *App) (*RecoverResult, error) {
 	if _, err := os.Lstat(a.ConfigFile); err == nil {
-		return nil, a.enterKey(ctx, f)
+		return nil, r.enterKey(ctx, a)
 	}
 
 	var result *RecoverResult
-	err := a.searchBackups(ctx, f, func(ctx context.Context, s *backupSearch) (err error) {
-		result, err = a.replaceMachine(ctx, f, s)
+	err := r.searchBackups(ctx, a, func(ctx context.Context, s *backupSearch) (err error) {
+		result, err = r.replaceMachine(ctx, a, s)
 		return err
 	})
 
 	// If a setup has started this recovery, that setup continues.
-	if !errors.Is(err, errNotReplacement) || f.foundTarget != nil {
+	if !errors.Is(err, errNotReplacement) || r.foundTarget != nil {
 		return result, err
 	}
-	setUp, err := a.Setup(ctx, &SetupOptions{declinedRecovery: true})
+	instead := newSetup(SetupOptions{Login: r.Login}, r.vaults)
+	instead.declinedRecovery = true
+	setUp, err := instead.run(ctx, a)
 	if setUp == nil {
 		return nil, err
 	}
@@ -91,19 +115,19 @@ func (a *App) Recover(ctx context.Context, f *RecoverOptions) (*RecoverResult, e
 
 // replaceMachine sets this machine up with the settings and files of the lost machine, s.chosen. It then starts the
 // backups, reports anything that could not be recovered, and says what to do if the lost machine was stolen.
-func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSearch) (*RecoverResult, error) {
+func (r *recovery) replaceMachine(ctx context.Context, a *App, s *backupSearch) (*RecoverResult, error) {
 	m, err := s.Replace(ctx, s.chosen)
 	if err != nil {
 		return nil, err
 	}
 	a.noteUnknownSettings(s.UnknownSettings)
-	if err := recordUsedPage(m, f, m.Settings.Targets); err != nil {
+	if err := r.recordUsedPage(m, m.Settings.Targets); err != nil {
 		return nil, err
 	}
-	if err := a.reviewCommands(ctx, m, f, s); err != nil {
+	if err := r.reviewCommands(ctx, a, m, s); err != nil {
 		return nil, err
 	}
-	restored, err := a.restoreFolders(ctx, m, f, s)
+	restored, err := r.restoreFolders(ctx, a, m, s)
 	if err != nil {
 		a.tell(ask.Warning, "Not all files are back.",
 			advice.Do("To continue", action.Recover).
@@ -129,7 +153,7 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSe
 		a.tell(ask.Warning, fmt.Sprintf("Your settings do not list %q, so it will not receive new backups.", t.Name),
 			advice.Do("To change this", action.AddTarget))
 	}
-	installation, failed := a.resumeAfterRecovery(ctx, m, f, s)
+	installation, failed := r.resumeAfterRecovery(ctx, a, m, s)
 
 	a.tellProblems(checkup.Unapproved(m))
 	a.warnOfBranches(s)
@@ -139,7 +163,7 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *backupSe
 		gaps = append(gaps, s.ListingGaps...)
 	}
 	err = errors.Join(failed, a.reportRecovery(restored, gaps))
-	a.adviseOnTheft(m, f, s)
+	r.adviseOnTheft(a, m, s)
 	if restored.afterAttack && s.stolenAt.IsZero() {
 		a.suggest(advice.Do(change.ReplaceKeyAdvice, action.ReplaceKey))
 	}
@@ -175,12 +199,12 @@ func reconnect(ctx context.Context, m *machine.Machine, name string) []report.Ga
 
 // reviewCommands lists the commands in the recovered settings. If they are off because of a theft, it asks the user to
 // approve them. Nothing but that answer turns them on.
-func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *backupSearch) error {
+func (r *recovery) reviewCommands(ctx context.Context, a *App, m *machine.Machine, s *backupSearch) error {
 	list := strings.Join(commandsIn(m.Settings), "\n")
 	if list == "" {
 		return nil
 	}
-	if len(checkup.Unapproved(m)) == 0 || !f.mayPrompt {
+	if len(checkup.Unapproved(m)) == 0 || !r.mayPrompt {
 		a.say("Your settings contain these commands:")
 		for line := range strings.SplitSeq(list, "\n") {
 			a.detail("%s", line)
@@ -226,14 +250,14 @@ func commandsIn(cfg *config.Settings) (lines []string) {
 
 // adviseOnTheft warns at the end of a recovery if an attacker still has the current backup key. A non-interactive recovery
 // cannot ask whether the old machine was stolen, so it prints what to do if it was.
-func (a *App) adviseOnTheft(m *machine.Machine, f *RecoverOptions, s *backupSearch) {
+func (r *recovery) adviseOnTheft(a *App, m *machine.Machine, s *backupSearch) {
 	keyIsStolen := len(m.Ring.State().Next) > 0 // a new key was generated, but is not in use yet
 	switch {
-	case keyIsStolen && f.mayPrompt:
+	case keyIsStolen && r.mayPrompt:
 		a.tell(ask.Warning, "The stolen computer still has your key.", advice.Do("To finish replacing it", action.EnterNewKey))
 	case keyIsStolen:
 		a.tell(ask.Warning, "Whoever has the old computer has your key.", advice.Do("Lock them out now", action.ReplaceKey))
-	case s.stolenAt.IsZero() && !f.mayPrompt:
+	case s.stolenAt.IsZero() && !r.mayPrompt:
 		a.suggest(advice.Do("Was the old computer stolen? Then these settings may be forged", action.TurnOff).
 			Do("Then", action.Recover.With(action.AsOf("TIME"))))
 	}
@@ -252,8 +276,8 @@ func (a *App) noteUnknownSettings(names []string) {
 // resumeAfterRecovery puts a recovered machine into service: it saves the vault credentials, replaces the key if it
 // was stolen, and starts the backups. It then lists what remains for the user to do and presents any new recovery
 // cards. Every step is attempted even if an earlier one fails.
-func (a *App) resumeAfterRecovery(
-	ctx context.Context, m *machine.Machine, f *RecoverOptions, s *backupSearch,
+func (r *recovery) resumeAfterRecovery(
+	ctx context.Context, a *App, m *machine.Machine, s *backupSearch,
 ) (Installation, error) {
 	// If a target has another address on this machine, its old address must leave the vault's metadata. A
 	// target that the recovery has dropped stays there, with its access key.
@@ -262,16 +286,16 @@ func (a *App) resumeAfterRecovery(
 		return err != nil
 	}
 	failed := m.ClaimMetadata(slices.DeleteFunc(slices.Clone(s.SavedTargets), isDropped))
-	failed = errors.Join(failed, a.saveVaultCredentials(ctx, &f.Password, m))
+	failed = errors.Join(failed, r.password.saveVaultCredentials(ctx, a, m))
 
-	var replaced ReplaceKeyOptions
-	if !s.stolenAt.IsZero() && f.mayPrompt {
+	var newPassword passwordDialog // of the key that replaces a stolen one
+	if !s.stolenAt.IsZero() && r.mayPrompt {
 		a.say("Whoever has the old computer has your key, so you need a new one.")
 		a.explainNewKey(ctx, m)
-		failed = errors.Join(failed, a.rotateKey(ctx, m, &replaced))
+		failed = errors.Join(failed, a.rotateKey(ctx, m, "", &newPassword))
 	}
 
-	installation, ready, err := a.startBackups(ctx, m, &f.Password)
+	installation, ready, err := a.startBackups(ctx, m, &r.password)
 	for _, t := range m.Targets() {
 		if t.IsBucketDownload() {
 			a.tell(ask.Warning, fmt.Sprintf("%q is a downloaded bucket, so backups to it will fail.", t.Name),
@@ -280,7 +304,7 @@ func (a *App) resumeAfterRecovery(
 		}
 	}
 	switch {
-	case ready.text != "" && !installation.Service && f.mayPrompt:
+	case ready.text != "" && !installation.Service && r.mayPrompt:
 		a.tell(ask.Warning, "This computer has no systemd.",
 			advice.Do("Backups happen only while this program runs", service.Command("start")))
 	case ready.text != "":
@@ -301,38 +325,11 @@ func (a *App) resumeAfterRecovery(
 	}
 
 	// The recovery sheet comes last, because the user may abort there.
-	f.Password.yes = f.Yes
-	failed = errors.Join(failed, a.presentNewCard(ctx, &f.Password, m))
-	if ctx.Err() == nil && replaced.Password.registration != nil {
-		failed = errors.Join(failed, a.presentNewCard(ctx, &replaced.Password, m))
+	failed = errors.Join(failed, r.password.presentNewCard(ctx, a, m))
+	if ctx.Err() == nil && newPassword.newCard() != nil {
+		failed = errors.Join(failed, newPassword.presentNewCard(ctx, a, m))
 	}
 	return installation, errors.Join(failed, err)
-}
-
-// finishKeyRotation completes the key rotation that the user interrupted while recovering from a theft.
-func (a *App) finishKeyRotation(ctx context.Context, m *machine.Machine) error {
-	a.say("Your new key is not in use yet.")
-	a.explainNewKey(ctx, m)
-	var f ReplaceKeyOptions
-	incomplete := a.rotateKey(ctx, m, &f)
-
-	// Gaps do not stop the flow, but other errors do.
-	if _, failed := SplitGaps(incomplete); failed != nil {
-		return incomplete
-	}
-
-	// Do not restart a running service, since this flow may be running inside it.
-	_, err := service.NewClient(m.Settings.Control).Status(ctx)
-	if errors.Is(err, service.ErrNotRunning) {
-		var ready startMessage
-		_, ready, err = a.startBackups(ctx, m, &f.Password)
-		if ready.text != "" {
-			a.tellStartMessage(ask.Info, ready)
-		}
-	} else {
-		err = a.ReloadService(ctx, m.Settings)
-	}
-	return errors.Join(incomplete, err, a.presentNewCard(ctx, &f.Password, m))
 }
 
 // reportRecovery reports the result of a recovery.
@@ -372,7 +369,7 @@ func (a *App) reportRecovery(restored recoveredFiles, gaps []report.Gap) error {
 	return err
 }
 
-// recoveredFiles is the result of [App.restoreFolders].
+// recoveredFiles is the result of [recovery.restoreFolders].
 type recoveredFiles struct {
 	postponed   bool           // the user wants no files now
 	folders     int            // number of folders that were restored, perhaps with gaps
@@ -381,12 +378,13 @@ type recoveredFiles struct {
 	replaced    map[string]int // number of files that were moved away, by their new folder
 	gaps        []report.Gap
 	notes       []report.Gap
+	caveats     caveats
 }
 
 // restoreFolders restores all folders to their original locations, unless the user postpones that. For buckets and command output,
 // it only prints instructions. If a folder fails, it records the failure in the result and continues. It stops
 // early only on cancellation or an offline target, after which the recovery can be rerun.
-func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *backupSearch) (recoveredFiles, error) {
+func (r *recovery) restoreFolders(ctx context.Context, a *App, m *machine.Machine, s *backupSearch) (recoveredFiles, error) {
 	var from catalog.Query
 	if !s.stolenAt.IsZero() {
 		from.Target = m.Targets()[0].Name
@@ -398,7 +396,7 @@ func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *Recover
 	if err != nil {
 		return recoveredFiles{}, err
 	}
-	if f.NoFiles {
+	if r.NoFiles {
 		return recoveredFiles{postponed: true}, cat.InheritAlerts()
 	}
 
@@ -407,7 +405,7 @@ func (a *App) restoreFolders(ctx context.Context, m *machine.Machine, f *Recover
 	contents := fmt.Sprintf("The backup has %s (%s), last saved %s.",
 		human.Count(files, "file"), human.Size(bytes), formatTime(last))
 	var offers map[string]earlierBackup
-	if f.mayPrompt {
+	if r.mayPrompt {
 		if offers = earlierBackups(ctx, cat); len(offers) > 0 {
 			contents = fmt.Sprintf("The newest backup, from %s, lacks files that earlier ones have. "+
 				"You can get those too in the next step.", formatTime(last))
@@ -575,7 +573,7 @@ func (a *App) restoreFolder(
 	for folder, n := range r.KeptIn {
 		restored.replaced[filepath.Dir(folder)] += n
 	}
-	a.reportCaveats(r)
+	restored.caveats.reportCaveats(a, r)
 	if err != nil {
 		return err
 	}
@@ -633,4 +631,27 @@ func notRestoredGap(folder string, err error) report.Gap {
 		Text: fmt.Sprintf("%s was not restored: %v", folder, err),
 		Hint: advice.Do("To get it", action.Restore.For(path).With(action.To("DIR"))),
 	}
+}
+
+// recordUsedPage notes that the user has a copy of the key or recovery card they just recovered with. This keeps
+// "coffer status" from asking them to print one. The sheet is assumed to list the recovered targets, since the old machine
+// has asked for such a sheet. They are nil if this machine was already set up.
+func (r *recovery) recordUsedPage(m *machine.Machine, recovered []config.Target) error {
+	dir := m.Settings.StateDir
+	switch {
+	case r.usedHeirs:
+		// Heirs' sheets do not prove that the owner has a recovery sheet.
+		return nil
+	case r.password.Recovered != nil:
+		// A card on paper leads to all targets, because the vault returns them. A card on a disk is lost with the disk.
+		page := sheet.CardPageOf(m, r.password.Recovery.Card)
+		if r.usedCardOnDisk {
+			page.Targets = slices.DeleteFunc(page.Targets, func(p sheet.PrintedTarget) bool { return p.Remote })
+			page.Servers = nil // coffer keeps the addresses on a disk up to date
+		}
+		return sheet.RecordCard(dir, page)
+	case recovered == nil:
+		return sheet.RecordKeyWithoutTargets(dir, m.Ring.Key())
+	}
+	return sheet.RecordKey(dir, sheet.KeyPage(m.Ring.Key(), recovered))
 }

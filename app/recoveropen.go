@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -30,7 +29,7 @@ import (
 	"coffer/vault/client"
 )
 
-// backupSearch is the state of [App.searchBackups].
+// backupSearch is the state of [recovery.searchBackups].
 type backupSearch struct {
 	*setup.Recovery
 	chosen   *catalog.Listing // the machine whose backups the user wants
@@ -72,15 +71,15 @@ func (s *backupSearch) gaps() []report.Gap {
 }
 
 // searchBackups runs the steps that a recovery and a read-only session share: it obtains the key, finds all targets
-// with backups and selects a machine. It then passes the result to the use callback. Answers come from f or from the
+// with backups and selects a machine. It then passes the result to the use callback. Answers come from the options or from the
 // user, who can go back to earlier questions until the callback starts.
-func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(context.Context, *backupSearch) error) error {
-	stolen, err := parseTheftTime(f.AsOf)
+func (r *recovery) searchBackups(ctx context.Context, a *App, use func(context.Context, *backupSearch) error) error {
+	stolen, err := parseTheftTime(r.AsOf)
 	if err != nil {
 		return err
 	}
 
-	a.asOf = stolen
+	r.connector.AsOf = stolen
 
 	// The closures below are the steps, in their order: wait for a disk, get the key, open the backups, choose a
 	// machine, and call use. Each step leaves its result in one of these variables for the next. Back runs a step
@@ -88,20 +87,20 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 	var onDisk diskAnswer
 	var found foundBackups
 	var s *backupSearch
-	waitForDisk := func(ctx context.Context) error { return a.askDisk(ctx, f, &onDisk) }
+	waitForDisk := func(ctx context.Context) error { return r.askDisk(ctx, a, &onDisk) }
 	find := func(ctx context.Context) (err error) {
-		found, err = a.findBackups(ctx, f, onDisk)
+		found, err = r.findBackups(ctx, a, onDisk)
 
 		// The typed line answers the question for the key only once, and not again after Back.
 		onDisk.typed = ""
 		return err
 	}
 	openAll := func(ctx context.Context) error {
-		s = &backupSearch{stolenAt: stolen, withoutKey: f.withoutKey}
-		return a.openBackups(ctx, f, s, found)
+		s = &backupSearch{stolenAt: stolen, withoutKey: r.withoutKey}
+		return r.openBackups(ctx, a, s, found)
 	}
 	choose := func(ctx context.Context) (err error) {
-		s.chosen, err = a.chooseMachine(ctx, s, f)
+		s.chosen, err = r.chooseMachine(ctx, a, s)
 		return err
 	}
 
@@ -111,15 +110,15 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 	}
 	finish := func(ctx context.Context) error {
 		ask.DisableBack(ctx)
-		if !a.readOnly {
+		if !r.connector.ReadOnly {
 			ctx = open.WithoutMemo(ctx) // a recovery writes to the targets
 		}
 		s.ConfirmUntrusted = func(last, oldKeySnapshot *snapshot.Snapshot) (bool, error) {
-			return a.preferOldKeySnapshot(ctx, f, s, last, oldKeySnapshot)
+			return r.preferOldKeySnapshot(ctx, a, s, last, oldKeySnapshot)
 		}
-		s.ConfirmOldKey = func(last *snapshot.Snapshot) error { return a.confirmOldKeySnapshot(ctx, f, s, last) }
-		s.SupplyAccessKey = func(t *config.Target) (bool, error) { return a.supplyAccessKey(ctx, f, t) }
-		s.SupplyCA = a.applyCA
+		s.ConfirmOldKey = func(last *snapshot.Snapshot) error { return r.confirmOldKeySnapshot(ctx, a, s, last) }
+		s.SupplyAccessKey = func(t *config.Target) (bool, error) { return r.supplyAccessKey(ctx, a, t) }
+		s.SupplyCA = func(t *config.Target) error { return r.connector.applyCA(a, t) }
 		a.showStatus("Reading your settings")
 		return use(ctx, s)
 	}
@@ -132,23 +131,23 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 
 // openBackups asks whether the old machine was stolen, then opens the backups as s.Recovery. After a theft, the user
 // must first confirm the target addresses returned by the vault, which an attacker may have changed.
-func (a *App) openBackups(ctx context.Context, f *RecoverOptions, s *backupSearch, found foundBackups) (err error) {
-	if s.stolenAt.IsZero() && f.mayPrompt {
-		if s.stolenAt, err = a.askTheft(ctx); err != nil {
+func (r *recovery) openBackups(ctx context.Context, a *App, s *backupSearch, found foundBackups) (err error) {
+	if s.stolenAt.IsZero() && r.mayPrompt {
+		if s.stolenAt, err = r.askTheft(ctx, a); err != nil {
 			return err
 		}
 	}
 
 	settings := &config.Settings{Targets: slices.Clone(found.targets)}
 	if !s.stolenAt.IsZero() {
-		if err := a.confirmAddresses(ctx, f, s, settings, found.fromVault); err != nil {
+		if err := r.confirmAddresses(ctx, a, s, settings, found.fromVault); err != nil {
 			return err
 		}
-		if err := a.chooseTrustedTarget(ctx, f, s, settings, found.keys); err != nil {
+		if err := r.chooseTrustedTarget(ctx, a, s, settings, found.keys); err != nil {
 			return err
 		}
 	}
-	if err := a.openRecovery(ctx, f, s, settings, found.keys); err != nil {
+	if err := r.openRecovery(ctx, a, s, settings, found.keys); err != nil {
 		return err
 	}
 
@@ -167,16 +166,17 @@ func (a *App) openBackups(ctx context.Context, f *RecoverOptions, s *backupSearc
 // chooseTrustedTarget moves the one target that a recovery after a theft will use to the front of settings. Unless the user
 // has named it already, it asks which of the targets that the keys open it should be. If nobody can be asked, it takes
 // the first of them.
-func (a *App) chooseTrustedTarget(
-	ctx context.Context, f *RecoverOptions, s *backupSearch, settings *config.Settings, keys []seal.Key,
+func (r *recovery) chooseTrustedTarget(
+	ctx context.Context, a *App, s *backupSearch, settings *config.Settings, keys []seal.Key,
 ) error {
-	if f.Target != "" || f.foundTarget != nil || len(settings.Targets) == 1 {
+	if r.Target != "" || r.foundTarget != nil || len(settings.Targets) == 1 {
 		return nil
 	}
 
+	beforeTheft := Connector{AsOf: s.stolenAt}
 	var choices []ask.Choice
 	for i, t := range settings.Targets {
-		if _, err := a.inspectTargetAsOf(ctx, t, s.stolenAt, keys...); err == nil {
+		if _, err := beforeTheft.inspectTarget(ctx, a, t, keys...); err == nil {
 			address := config.HideOptions(cmp.Or(t.URL, t.Dir()))
 			choices = append(choices, ask.Choice{Value: strconv.Itoa(i), Name: t.Name, Detail: address})
 		}
@@ -186,7 +186,7 @@ func (a *App) chooseTrustedTarget(
 	}
 
 	value := choices[0].Value
-	if f.mayPrompt && len(choices) > 1 {
+	if r.mayPrompt && len(choices) > 1 {
 		var err error
 		value, err = a.pick(ctx, "Which backups can you trust?",
 			"Choose a disk that the thief never had, or a locked bucket. coffer uses no other backups.", choices...)
@@ -203,15 +203,15 @@ func (a *App) chooseTrustedTarget(
 // openRecovery opens the backups for a recovery and stores them in s. If the old machine was stolen, only snapshots
 // from before the theft count. If there are none, it asks again when the theft happened, so that the user need not
 // start over and retype the key.
-func (a *App) openRecovery(
-	ctx context.Context, f *RecoverOptions, s *backupSearch, settings *config.Settings, keys []seal.Key,
+func (r *recovery) openRecovery(
+	ctx context.Context, a *App, s *backupSearch, settings *config.Settings, keys []seal.Key,
 ) (err error) {
-	mayAskAgain := !s.stolenAt.IsZero() && f.mayPrompt && f.AsOf == ""
+	mayAskAgain := !s.stolenAt.IsZero() && r.mayPrompt && r.AsOf == ""
 	for {
 		a.showStatus("Opening your backups")
 		s.Recovery, err = setup.OpenRecovery(ctx, a.ConfigFile, settings, keys, s.stolenAt)
 		if err != nil && len(s.unconfirmed) > 0 {
-			return errors.Join(unconfirmedAddressError(f, s.unconfirmed[0]), err)
+			return errors.Join(r.unconfirmedAddressError(s.unconfirmed[0]), err)
 		}
 		if !errors.Is(err, catalog.ErrNoBackups) || !mayAskAgain {
 			return err
@@ -228,8 +228,8 @@ func (a *App) openRecovery(
 //
 // Unconfirmed targets are removed from settings. In non-interactive mode, none is confirmed, and they are recorded in s
 // for a later warning.
-func (a *App) confirmAddresses(
-	ctx context.Context, f *RecoverOptions, s *backupSearch, settings *config.Settings, fromVault []config.Target,
+func (r *recovery) confirmAddresses(
+	ctx context.Context, a *App, s *backupSearch, settings *config.Settings, fromVault []config.Target,
 ) error {
 	first := settings.Targets[0]
 	var confirmed []config.Target
@@ -238,7 +238,7 @@ func (a *App) confirmAddresses(
 		switch {
 		case !remote || !slices.Contains(fromVault, t):
 			confirmed = append(confirmed, t)
-		case !f.mayPrompt:
+		case !r.mayPrompt:
 			s.unconfirmed = append(s.unconfirmed, t)
 		default:
 			yours, err := a.confirmRisky(ctx, "Use this address", "Do not use it", fmt.Sprintf("Is this address yours?\n"+
@@ -253,7 +253,7 @@ func (a *App) confirmAddresses(
 	}
 
 	if len(confirmed) == 0 {
-		return unconfirmedAddressError(f, first)
+		return r.unconfirmedAddressError(first)
 	}
 	settings.Targets = confirmed
 	return nil
@@ -261,9 +261,9 @@ func (a *App) confirmAddresses(
 
 // unconfirmedAddressError returns the error that stops a recovery when t's address is unconfirmed and may belong to an
 // attacker.
-func unconfirmedAddressError(f *RecoverOptions, t config.Target) error {
+func (r *recovery) unconfirmedAddressError(t config.Target) error {
 	err := Usagef("the address %q may be an attacker's", cmp.Or(t.URL, t.Path))
-	return errhint.Do(err, "Specify your own storage", f.Command.With(action.Target("PLACE")))
+	return errhint.Do(err, "Specify your own storage", r.command.With(action.Target("PLACE")))
 }
 
 // parseTheftTime parses the time when the user last had the old machine. "" means that it was not stolen.
@@ -283,11 +283,11 @@ func parseTheftTime(text string) (time.Time, error) {
 }
 
 // askTheft returns the time when the user last had the old machine, or the zero time if it was not stolen.
-func (a *App) askTheft(ctx context.Context) (time.Time, error) {
+func (r *recovery) askTheft(ctx context.Context, a *App) (time.Time, error) {
 	notStolen, stolen := ask.No("No, it was not stolen"), ask.Yes("Yes, someone else may have it")
 	notStolen.Icon, stolen.Icon = "computer", "problem"
 	choices := []ask.Choice{notStolen, stolen}
-	if !a.readOnly {
+	if !r.connector.ReadOnly {
 		choices = append(choices, choiceNotReplacement)
 	}
 	answer, err := a.ask(ctx, ask.Question{
@@ -336,7 +336,7 @@ func (a *App) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 	return at, err
 }
 
-// foundBackups is the result of [App.findBackups].
+// foundBackups is the result of [recovery.findBackups].
 type foundBackups struct {
 	targets   []config.Target
 	fromVault []config.Target // the targets from the vault's metadata
@@ -348,10 +348,10 @@ type foundBackups struct {
 // If only one target is possible, findBackups reads it before asking for the key, because the target may hold the
 // recovery card needed to use a password. Otherwise it asks for the key first, because a vault returns the targets'
 // addresses along with the key.
-func (a *App) findBackups(ctx context.Context, f *RecoverOptions, onDisk diskAnswer) (found foundBackups, err error) {
+func (r *recovery) findBackups(ctx context.Context, a *App, onDisk diskAnswer) (found foundBackups, err error) {
 	a.showStatus("Looking for your backups")
-	named := cmp.Or(f.foundTarget, onDisk.target)
-	targets, err := a.findTargets(ctx, f, named)
+	named := cmp.Or(r.foundTarget, onDisk.target)
+	targets, err := r.findTargets(ctx, a, named)
 	if err != nil {
 		return found, err
 	}
@@ -359,30 +359,30 @@ func (a *App) findBackups(ctx context.Context, f *RecoverOptions, onDisk diskAns
 	d := &getkey.Dialog{FirstAnswer: onDisk.typed}
 
 	// Unless the target is clear, the dialog gets the public files of all targets.
-	isNamed := f.Target != "" || named != nil
-	onDisks := len(targets) > 0 && f.Password.Card == "" && !onDisk.elsewhere
+	isNamed := r.Target != "" || named != nil
+	onDisks := len(targets) > 0 && r.Password.Card == "" && !onDisk.elsewhere
 	isOneStorage := (isNamed || onDisks) && setup.SameStorage(targets[0], targets[len(targets)-1])
 	targetIsClear := isOneStorage && len(targets) == 1
 	var first config.Target
 	if targetIsClear {
-		if first, d.Public, err = a.chooseBackups(ctx, f, targets); err != nil {
+		if first, d.Public, err = r.chooseBackups(ctx, a, targets); err != nil {
 			return found, err
 		}
 		targets = []config.Target{first}
 	} else {
-		a.inspectTargets(ctx, targets, d)
+		r.inspectTargets(ctx, a, targets, d)
 	}
 	if isOneStorage {
 		d.Verify = func(key seal.Key) error {
-			_, _, err := a.firstUnlockable(ctx, targets, key)
+			_, _, err := r.firstUnlockable(ctx, a, targets, key)
 			return err
 		}
 	}
 
-	if found.keys, err = a.getKeys(ctx, f, d); err != nil {
+	if found.keys, err = r.getKeys(ctx, a, d); err != nil {
 		return found, err
 	}
-	if found.fromVault, err = a.targetsOfMetadata(ctx, f, targets); err != nil {
+	if found.fromVault, err = r.targetsOfMetadata(ctx, a, targets); err != nil {
 		return found, err
 	}
 	targets = slices.Concat(targets, found.fromVault)
@@ -390,13 +390,13 @@ func (a *App) findBackups(ctx context.Context, f *RecoverOptions, onDisk diskAns
 	// Test the keys now, so that a wrong key fails before the next question.
 	a.showStatus("Looking for your backups")
 	if targetIsClear {
-		_, err = a.inspectNamedTarget(ctx, first, found.keys...)
+		_, err = r.inspectNamedTarget(ctx, a, first, found.keys...)
 	}
 
 	// If a key from the vault does not open the first target, look at the others, unless --target names that one.
-	mayTryOthers := d.Recovered != nil && f.Target == "" && f.mayPrompt
+	mayTryOthers := d.Recovered != nil && r.Target == "" && r.mayPrompt
 	if !targetIsClear || (err != nil && mayTryOthers) {
-		first, _, err = a.chooseBackups(ctx, f, targets, found.keys...)
+		first, _, err = r.chooseBackups(ctx, a, targets, found.keys...)
 	}
 	if err != nil {
 		return found, err
@@ -410,20 +410,20 @@ func (a *App) findBackups(ctx context.Context, f *RecoverOptions, onDisk diskAns
 // targetsOfMetadata returns the additional backup targets learned from a recovery by password. The vault sends their
 // addresses along with the key. Known targets are omitted, and the result is nil if no vault was used. S3 credentials
 // are saved to files, except in a read-only session.
-func (a *App) targetsOfMetadata(
-	ctx context.Context, f *RecoverOptions, known []config.Target,
+func (r *recovery) targetsOfMetadata(
+	ctx context.Context, a *App, known []config.Target,
 ) (usable []config.Target, err error) {
-	if f.Password.recovered == nil {
+	if r.password.Recovered == nil {
 		return nil, nil
 	}
-	targets, err := machine.TargetsOfMetadata(f.Password.recovered.Metadata, known...)
+	targets, err := machine.TargetsOfMetadata(r.password.Recovered.Metadata, known...)
 	if err != nil {
 		return nil, err
 	}
 
-	f.withoutKey = nil
+	r.withoutKey = nil
 	for _, t := range targets {
-		if err := a.applyLoginIfNeeded(ctx, &t); err != nil {
+		if err := r.connector.applyLoginIfNeeded(ctx, a, &t); err != nil {
 			return nil, err
 		}
 
@@ -431,15 +431,15 @@ func (a *App) targetsOfMetadata(
 		case keys == nil:
 		case keys.Access == "":
 			t.Keys = nil
-			supplied, err := a.supplyAccessKey(ctx, f, &t)
+			supplied, err := r.supplyAccessKey(ctx, a, &t)
 			if err != nil {
 				return nil, err
 			}
 			if !supplied {
-				f.withoutKey = append(f.withoutKey, t)
+				r.withoutKey = append(r.withoutKey, t)
 				continue
 			}
-		case !a.readOnly:
+		case !r.connector.ReadOnly:
 			t.Keys = nil
 			if err := machine.SaveAccessKeys(a.ConfigFile, &t, keys.Access, keys.Secret); err != nil {
 				return nil, fmt.Errorf("saving the access key of %q: %w", t.Name, err)
@@ -448,25 +448,25 @@ func (a *App) targetsOfMetadata(
 		usable = append(usable, t)
 	}
 
-	if len(usable)+len(known) == 0 && len(f.withoutKey) > 0 && !f.mayPrompt {
-		err := Usagef("your backups are at %s, which needs an access key", f.withoutKey[0].URL)
+	if len(usable)+len(known) == 0 && len(r.withoutKey) > 0 && !r.mayPrompt {
+		err := Usagef("your backups are at %s, which needs an access key", r.withoutKey[0].URL)
 		return nil, errhint.With(err, "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
 	}
 	return usable, nil
 }
 
 // findTargets returns the targets that may hold the user's backups. It searches the location of the given target or,
-// if that is nil, the address in f.Target. If neither is set, it searches all connected disks.
-func (a *App) findTargets(ctx context.Context, f *RecoverOptions, named *config.Target) ([]config.Target, error) {
+// if that is nil, the address in r.Target. If neither is set, it searches all connected disks.
+func (r *recovery) findTargets(ctx context.Context, a *App, named *config.Target) ([]config.Target, error) {
 	if named != nil {
-		return a.findTargetsAt(ctx, *named)
+		return r.findTargetsAt(ctx, a, *named)
 	}
-	if f.Target != "" {
-		t, err := a.newTarget(ctx, f.Target, config.Lock{}, f.mayPrompt)
+	if r.Target != "" {
+		t, err := r.connector.newTarget(ctx, a, r.Target, config.Lock{}, r.mayPrompt)
 		if err != nil {
 			return nil, err
 		}
-		return a.findTargetsAt(ctx, t)
+		return r.findTargetsAt(ctx, a, t)
 	}
 	disks, _, err := setup.FindOnDisks()
 	return disks, err
@@ -475,18 +475,18 @@ func (a *App) findTargets(ctx context.Context, f *RecoverOptions, named *config.
 // chooseBackups returns the first of the targets that holds backups, along with its public key files. If keys are
 // given, only a target that they unlock qualifies. If no target qualifies, chooseBackups asks the user for another
 // location, or fails if --target was given or it cannot prompt.
-func (a *App) chooseBackups(ctx context.Context, f *RecoverOptions, targets []config.Target, keys ...seal.Key) (
+func (r *recovery) chooseBackups(ctx context.Context, a *App, targets []config.Target, keys ...seal.Key) (
 	chosen config.Target, public keyring.Public, err error,
 ) {
 	choose := func(among []config.Target) (err error) {
-		if chosen, public, err = a.firstUnlockable(ctx, among, keys...); err != nil {
+		if chosen, public, err = r.firstUnlockable(ctx, a, among, keys...); err != nil {
 			return err
 		}
 		a.note("Found backups%s on %q.", public.Profile.OfHost(), chosen.Name)
 		return nil
 	}
 	accept := func(t config.Target) error {
-		there, err := a.findTargetsAt(ctx, t)
+		there, err := r.findTargetsAt(ctx, a, t)
 		if err != nil {
 			return err
 		}
@@ -503,64 +503,25 @@ func (a *App) chooseBackups(ctx context.Context, f *RecoverOptions, targets []co
 			return chosen, public, nil
 		}
 	}
-	if f.Target != "" || !f.mayPrompt || ctx.Err() != nil {
+	if r.Target != "" || !r.mayPrompt || ctx.Err() != nil {
 		return chosen, public, cmp.Or(failed,
-			errhint.Do(Usagef("where are the backups?"), "", f.Command.With(action.Target("PLACE"))))
+			errhint.Do(Usagef("where are the backups?"), "", r.command.With(action.Target("PLACE"))))
 	}
 
 	if failed != nil {
 		a.tellError(failed)
 	}
-	err = a.askTarget(ctx, "Where are your backups?", diskMenu{}, accept)
+	err = r.connector.askTarget(ctx, a, "Where are your backups?", diskMenu{}, accept)
 	return chosen, public, err
 }
 
-// inspectNamedTarget is like [App.inspectTarget] but adds the target's name to errors.
-func (a *App) inspectNamedTarget(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
-	public, err := a.inspectTarget(ctx, target, keys...)
+// inspectNamedTarget is like [Connector.inspectTarget] but adds the target's name to errors.
+func (r *recovery) inspectNamedTarget(ctx context.Context, a *App, target config.Target, keys ...seal.Key) (keyring.Public, error) {
+	public, err := r.connector.inspectTarget(ctx, a, target, keys...)
 	if err != nil {
 		return public, fmt.Errorf("%s: %w", target.Name, err)
 	}
 	return public, nil
-}
-
-// inspectTarget reads the files on target that are readable without a key. If keys are given, it also checks that they
-// unlock the backups. For a disk or folder, errors about missing backups or permissions come with advice.
-func (a *App) inspectTarget(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
-	return a.inspectTargetAsOf(ctx, target, a.asOf, keys...)
-}
-
-// inspectTargetAsOf implements [App.inspectTarget]. Unless at is zero, it reads a versioned bucket as it was at that time.
-func (a *App) inspectTargetAsOf(ctx context.Context, target config.Target, at time.Time, keys ...seal.Key) (keyring.Public, error) {
-	// The files of the access key have relative paths.
-	whole, err := (&config.Settings{Targets: []config.Target{target}}).Completed(filepath.Dir(a.ConfigFile))
-	if err != nil {
-		return keyring.Public{}, err
-	}
-
-	// If the bucket does not say whether it has versions, Look reports the cause, or the recovery does.
-	t, _ := setup.AsOf(ctx, whole.Targets[0], at)
-	public, err := setup.ReadPublic(ctx, t, keys...)
-	switch {
-	case t.URL != "":
-		err = a.suggestAsOf(ctx, t, err)
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNotSetUp):
-		err = errhint.With(keyring.ErrNotSetUp,
-			"Plug the disk in. If it is here, choose the folder of the backups itself.")
-	default:
-		err = explainPermission(t.Dir(), err)
-	}
-	return public, err
-}
-
-// explainPermission replaces a permission error with an error that says the backup folder belongs to another user and
-// suggests how to take ownership. Other errors are returned unchanged.
-func explainPermission(folder string, err error) error {
-	if !errors.Is(err, fs.ErrPermission) {
-		return err
-	}
-	err = fmt.Errorf("%s belongs to another user of this computer", folder)
-	return errhint.Do(err, "If these are your backups", action.Shell(takeOwnershipCommand(folder)))
 }
 
 // waitForNextAttempt waits until the given time, when the vault allows the next password attempt, and tells the user why. It
@@ -577,44 +538,41 @@ func (a *App) waitForNextAttempt(ctx context.Context, until time.Time) error {
 	}
 }
 
-// getKeys obtains the backup keys for a recovery, from the files named in f or by prompting. It records in f how they
-// were obtained, and warns if someone else has tried to guess the password. The caller sets the dialog's Public, Typed
-// and Opens fields.
-func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) (keys []seal.Key, err error) {
+// getKeys obtains the backup keys for a recovery, from the files named in the options or by prompting. It records how they
+// were obtained, and warns if someone else has tried to guess the password. The caller sets the dialog's Public,
+// FirstAnswer and Verify fields.
+func (r *recovery) getKeys(ctx context.Context, a *App, d *getkey.Dialog) (keys []seal.Key, err error) {
 	// On a terminal, "-" leads to the questions below.
-	if f.PaperKey != "" && (f.PaperKey != "-" || !a.Interactive) {
-		key, err := a.readPaperKey(f.PaperKey)
+	if r.PaperKey != "" && (r.PaperKey != "-" || !a.Interactive) {
+		key, err := a.readPaperKey(r.PaperKey)
 		return []seal.Key{key}, err
 	}
 
-	if a.vaults == nil {
-		a.vaults = make(getkey.Recoveries)
-	}
-	d.Recoveries = a.vaults
+	d.Recoveries = r.vaults
 	d.Frontend = a.Frontend
 	d.Wait = a.waitForNextAttempt
-	if !a.readOnly {
+	if !r.connector.ReadOnly {
 		d.TriesFile = filepath.Join(filepath.Dir(a.ConfigFile), "tries")
 	}
 
-	if err := a.findVault(ctx, f, d); err != nil {
+	if err := r.findVault(ctx, a, d); err != nil {
 		return nil, err
 	}
 
 	if d.Recovery == nil && !a.Interactive {
 		return nil, errhint.Advise(Usagef("what opens the backups?"),
-			advice.Do("", f.Command.With(action.PaperKey("FILE"))).
-				Do("Or", f.Command.With(action.Card("FILE"), action.PasswordFile("FILE"))))
+			advice.Do("", r.command.With(action.PaperKey("FILE"))).
+				Do("Or", r.command.With(action.Card("FILE"), action.PasswordFile("FILE"))))
 	}
-	if f.Password.File == "" && !a.Interactive {
+	if r.Password.File == "" && !a.Interactive {
 		return nil, Usagef("missing --password-file")
 	}
-	if f.Password.File != "" {
-		if d.Password, err = a.ReadSecret(f.Password.File); err != nil {
+	if r.Password.File != "" {
+		if d.Password, err = a.ReadSecret(r.Password.File); err != nil {
 			return nil, err
 		} else if keyring.IsPaperLine(d.Password) {
-			return nil, errhint.Do(Usagef(`"%s" contains a line of a paper key, not the password`, f.Password.File),
-				"", f.Command.With(action.PaperKey("FILE")))
+			return nil, errhint.Do(Usagef(`"%s" contains a line of a paper key, not the password`, r.Password.File),
+				"", r.command.With(action.PaperKey("FILE")))
 		}
 	}
 
@@ -624,10 +582,10 @@ func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) 
 		keys, err = d.Keys(ctx)
 	}
 
-	f.Password.recovery = d.Recovery
-	f.Password.recovered = d.Recovered
-	f.usedHeirs = d.UsedHeirs
-	f.usedCardOnDisk = d.UsedCardOnDisk
+	r.password.Recovery = d.Recovery
+	r.password.Recovered = d.Recovered
+	r.usedHeirs = d.UsedHeirs
+	r.usedCardOnDisk = d.UsedCardOnDisk
 
 	if d.Recovered != nil && d.Recovered.ForeignGuesses {
 		a.warn("Passwords were tried from another computer. If that was not you, someone has your card.")
@@ -639,13 +597,13 @@ func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) 
 }
 
 // findVault prepares d for recovery by password. It loads the recovery card, which holds the addresses of the password
-// servers, from the file named in f. If that file holds only an address, or f names only a password file, it uses the card
+// servers, from the file named in the options. If that file holds only an address, or they name only a password file, it uses the card
 // on the backup disk.
-func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) error {
+func (r *recovery) findVault(ctx context.Context, a *App, d *getkey.Dialog) error {
 	var address string
 	switch {
-	case f.Password.Card != "":
-		text, err := a.ReadSecret(f.Password.Card)
+	case r.Password.Card != "":
+		text, err := a.ReadSecret(r.Password.Card)
 		if err != nil {
 			return err
 		}
@@ -659,13 +617,13 @@ func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog
 		if !diskHasCode || !client.IsAddress(address) {
 			return err
 		}
-	case f.PaperKey != "" || f.Password.File == "":
+	case r.PaperKey != "" || r.Password.File == "":
 		return nil
 	}
 
 	if len(d.SharedCards) > 0 {
 		var err error
-		if d.Card, err = namedCard(f, d.SharedCards); err != nil {
+		if d.Card, err = r.namedCard(d.SharedCards); err != nil {
 			return err
 		}
 	}
@@ -675,7 +633,7 @@ func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog
 
 	err := d.UseCardOnDisk(ctx, *d.Card, address)
 	if errors.Is(err, client.ErrOffline) {
-		withAddress := f.Command.With(action.Card("FILE"), action.PasswordFile("FILE"))
+		withAddress := r.command.With(action.Card("FILE"), action.PasswordFile("FILE"))
 		return errhint.Advise(err, errhint.Of(err).
 			Do("Is the server on? If it has a new address, a file with only that address serves as the card", withAddress))
 	}
@@ -684,17 +642,17 @@ func (a *App) findVault(ctx context.Context, f *RecoverOptions, d *getkey.Dialog
 
 // chooseMachine selects the machine whose backups to use, and asks the user if several match --from. In
 // non-interactive mode, all matches but one must have been replaced.
-func (a *App) chooseMachine(ctx context.Context, s *backupSearch, f *RecoverOptions) (*catalog.Listing, error) {
+func (r *recovery) chooseMachine(ctx context.Context, a *App, s *backupSearch) (*catalog.Listing, error) {
 	var named []*catalog.Listing
 	var names []string
 	for _, l := range s.Machines {
 		names = append(names, l.Name)
-		if f.From == "" || f.From == l.Host || f.From == l.Name {
+		if r.From == "" || r.From == l.Host || r.From == l.Name {
 			named = append(named, l)
 		}
 	}
 	if len(named) == 0 {
-		return nil, errhint.With(Usagef("there are no backups of %q", f.From),
+		return nil, errhint.With(Usagef("there are no backups of %q", r.From),
 			"There are backups of "+strings.Join(names, ", ")+".")
 	}
 	if len(named) == 1 {
@@ -702,10 +660,10 @@ func (a *App) chooseMachine(ctx context.Context, s *backupSearch, f *RecoverOpti
 	}
 
 	question := "Which computer does this one replace?"
-	if a.readOnly {
+	if r.connector.ReadOnly {
 		question = "Which computer's backups do you want?"
 	}
-	if !f.mayPrompt {
+	if !r.mayPrompt {
 		return onlyCurrentMachine(named, question)
 	}
 
@@ -713,7 +671,7 @@ func (a *App) chooseMachine(ctx context.Context, s *backupSearch, f *RecoverOpti
 	for _, l := range named {
 		choices = append(choices, machineChoice(l))
 	}
-	if !a.readOnly {
+	if !r.connector.ReadOnly {
 		choices = append(choices, choiceNotReplacement)
 	}
 	value, err := a.pick(ctx, question, "", choices...)
@@ -782,10 +740,10 @@ func onlyCurrentMachine(machines []*catalog.Listing, question string) (*catalog.
 //
 // It returns true if the user picks the old-key snapshot. In non-interactive mode, it records a warning and returns
 // false.
-func (a *App) preferOldKeySnapshot(
-	ctx context.Context, f *RecoverOptions, s *backupSearch, last, oldKeySnapshot *snapshot.Snapshot,
+func (r *recovery) preferOldKeySnapshot(
+	ctx context.Context, a *App, s *backupSearch, last, oldKeySnapshot *snapshot.Snapshot,
 ) (bool, error) {
-	if !f.mayPrompt {
+	if !r.mayPrompt {
 		restore := action.RestoreBackup.For(oldKeySnapshot.Source, oldKeySnapshot.ID)
 		if !last.Continues(oldKeySnapshot) {
 			// It comes from another successor of the old machine, so this machine does not inherit it.
@@ -817,13 +775,13 @@ func (a *App) preferOldKeySnapshot(
 // confirmOldKeySnapshot asks whether to trust the latest snapshot, which uses an older key than the one the user
 // entered. Anyone with the old key could have forged that snapshot. It returns nil if the snapshot should be used. In
 // non-interactive mode, it accepts the snapshot and adds a warning to s.warnings.
-func (a *App) confirmOldKeySnapshot(ctx context.Context, f *RecoverOptions, s *backupSearch, last *snapshot.Snapshot) error {
+func (r *recovery) confirmOldKeySnapshot(ctx context.Context, a *App, s *backupSearch, last *snapshot.Snapshot) error {
 	doubt := report.Gap{
 		Kind: report.Unconfirmed,
 		Text: fmt.Sprintf("The last backup here is from %s and has an older key than yours.", formatTime(last.Time)),
 		Hint: advice.Say("Anyone with that key may have written its files and settings."),
 	}
-	if !f.mayPrompt {
+	if !r.mayPrompt {
 		s.warnings = append(s.warnings, doubt)
 		return nil
 	}
@@ -832,5 +790,5 @@ func (a *App) confirmOldKeySnapshot(ctx context.Context, f *RecoverOptions, s *b
 		return err
 	}
 	return errhint.Do(errors.New("nothing was recovered"),
-		"Specify a time when only you had the old key", f.Command.With(action.AsOf("TIME")))
+		"Specify a time when only you had the old key", r.command.With(action.AsOf("TIME")))
 }

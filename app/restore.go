@@ -144,6 +144,7 @@ func (a *App) restoreItems(
 	var all []catalog.RestoreResult
 	var gaps []report.Gap
 	var failures []error
+	var told caveats
 	allMissing := o.Missing
 	for i, item := range items {
 		o.Missing = allMissing || item.Missing
@@ -158,7 +159,7 @@ func (a *App) restoreItems(
 
 		r, err := a.restorePath(ctx, cat, o)
 		if err == nil {
-			a.reportRestored(cat, o, r)
+			a.reportRestored(cat, o, r, &told)
 			gaps = append(gaps, r.Gaps...)
 		} else {
 			failures = append(failures, err)
@@ -359,7 +360,7 @@ func expandGlobOffline(ctx context.Context, cat *catalog.Catalog, path string, u
 }
 
 // reportRestored reports the outcome of restoring one path.
-func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r catalog.RestoreResult) {
+func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r catalog.RestoreResult, told *caveats) {
 	name := config.FolderName(r.Path)
 	if o.To == "" && name != "~" {
 		name = filepath.Base(r.Path)
@@ -406,7 +407,7 @@ func (a *App) reportRestored(cat *catalog.Catalog, o catalog.RestoreOptions, r c
 	if !r.Overlaid && len(r.Gaps) == 0 && r.Unchanged() {
 		a.suggest(advice.Do("List older versions", find))
 	}
-	a.reportCaveats(r)
+	told.reportCaveats(a, r)
 	for _, folder := range r.KeptIn.Folders() {
 		if files := r.KeptIn[folder]; files == 1 && len(r.Replaced) == 1 {
 			a.detail("The file that was here is now %s", config.FolderName(r.Replaced[0].To))
@@ -467,9 +468,14 @@ func isBackedUp(u *config.Settings, path string) bool {
 	return err == nil || inside
 }
 
+// caveats reports the caveats of the restores of one operation. The zero value is ready for use.
+type caveats struct {
+	owners []report.NewOwner // the changes of ownership that have been reported
+}
+
 // reportCaveats reports the caveats of a restore: owners, permissions and names that this system could not store,
 // programs that still have a replaced file open, and whether undo is unavailable.
-func (a *App) reportCaveats(r catalog.RestoreResult) {
+func (c *caveats) reportCaveats(a *App, r catalog.RestoreResult) {
 	a.tellNotices(r.Notes)
 	if r.NoUndo != "" {
 		a.warn("This restore cannot be undone: %s", r.NoUndo)
@@ -480,7 +486,7 @@ func (a *App) reportCaveats(r catalog.RestoreResult) {
 	if r.Unowned {
 		a.suggest(advice.Say("Owners and permissions are not restored, because Windows does not have them."))
 	}
-	a.reportNewOwners(r.NewOwners)
+	c.reportNewOwners(a, r.NewOwners)
 	tellEach(a, fileWarnings(r.Warnings), a.Frontend.Tell)
 
 	tellEach(a, r.Renamed, func(x report.Rename) {
@@ -491,11 +497,11 @@ func (a *App) reportCaveats(r catalog.RestoreResult) {
 }
 
 // reportNewOwners reports each ownership change once, even if the command restores several folders.
-func (a *App) reportNewOwners(all []report.NewOwner) {
-	isNamed := func(o report.NewOwner) bool { return slices.Contains(a.reportedOwners, o) }
+func (c *caveats) reportNewOwners(a *App, all []report.NewOwner) {
+	isNamed := func(o report.NewOwner) bool { return slices.Contains(c.owners, o) }
 	tellEach(a, slices.DeleteFunc(slices.Clone(all), isNamed), func(o report.NewOwner) {
 		a.detail("%s", o)
-		a.reportedOwners = append(a.reportedOwners, o)
+		c.owners = append(c.owners, o)
 	})
 }
 

@@ -21,30 +21,43 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/keyring"
+	"coffer/keyring/getkey"
 	"coffer/machine"
+	"coffer/machine/apps"
 	"coffer/machine/checkup"
 	"coffer/machine/setup"
 	"coffer/seal"
 )
 
-// SetupOptions answer the questions that setup would ask.
+// SetupOptions answer the questions that a setup would ask.
 type SetupOptions struct {
-	Target   string
+	Target   string // a folder or an address
+	Login    BucketLogin
 	LockDays int // make the backups in a bucket immutable for this many days
 	Folders  []string
 	Schedule []string // for all folders; may be [Continuous], which is the default
-	Yes      bool
-	Programs bool
-	PaperKey string
+	Yes      bool     // ask nothing
+	Programs bool     // copy the restore programs to the target, even if nobody is asked
+	PaperKey string   // file to write the paper key to
 	Password PasswordOptions
+}
 
-	declinedRecovery bool // the user has already declined a recovery
+// setupRun is one run of a setup.
+type setupRun struct {
+	SetupOptions
+	password         passwordDialog
+	vaults           getkey.Recoveries // for a recovery that the setup turns into
+	declinedRecovery bool              // the user has already declined one
+}
+
+func newSetup(o SetupOptions, vaults getkey.Recoveries) *setupRun {
+	return &setupRun{SetupOptions: o, password: passwordDialog{PasswordOptions: o.Password, Yes: o.Yes}, vaults: vaults}
 }
 
 // guided reports whether the setup is fully interactive, with no answers supplied by flags. Such a user may never
 // have used a terminal, so the setup avoids suggesting commands.
-func (a *App) guided(f *SetupOptions) bool {
-	answered := f.Yes || f.Target != "" || len(f.Folders) > 0 || f.PaperKey != "" || f.Password.Vault != ""
+func (r *setupRun) guided(a *App) bool {
+	answered := r.Yes || r.Target != "" || len(r.Folders) > 0 || r.PaperKey != "" || r.Password.Vault != ""
 	return !answered && a.Interactive
 }
 
@@ -77,18 +90,22 @@ var errRecovered = errors.New("the computer is recovered")
 // Setup asks for the folders, the first target and the unlock methods, and only then writes the configuration,
 // initializes the target and starts the service. If the target already has backups, the user may recover them
 // instead.
-func (a *App) Setup(ctx context.Context, f *SetupOptions) (*SetupResult, error) {
+func (a *App) Setup(ctx context.Context, o SetupOptions) (*SetupResult, error) {
+	return newSetup(o, make(getkey.Recoveries)).run(ctx, a)
+}
+
+func (r *setupRun) run(ctx context.Context, a *App) (*SetupResult, error) {
 	if _, err := os.Lstat(a.ConfigFile); err == nil {
 		return nil, setup.ErrSetUp
 	}
 
 	var plan setupPlan
 	var result *SetupResult
-	folders := func(ctx context.Context) error { return a.chooseFolders(ctx, f, &plan) }
-	target := func(ctx context.Context) error { return a.chooseFirstTarget(ctx, f, &plan) }
-	protect := func(ctx context.Context) error { return a.protectKey(ctx, f, &plan) }
+	folders := func(ctx context.Context) error { return r.chooseFolders(ctx, a, &plan) }
+	target := func(ctx context.Context) error { return r.chooseFirstTarget(ctx, a, &plan) }
+	protect := func(ctx context.Context) error { return r.protectKey(ctx, a, &plan) }
 	start := func(ctx context.Context) (err error) {
-		result, err = a.applySetup(ctx, f, &plan)
+		result, err = r.applySetup(ctx, a, &plan)
 		return err
 	}
 	err := ask.Steps(ctx,
@@ -104,31 +121,31 @@ func (a *App) Setup(ctx context.Context, f *SetupOptions) (*SetupResult, error) 
 }
 
 // applySetup sets the machine up as planned, and starts its backups.
-func (a *App) applySetup(ctx context.Context, f *SetupOptions, plan *setupPlan) (*SetupResult, error) {
+func (r *setupRun) applySetup(ctx context.Context, a *App, plan *setupPlan) (*SetupResult, error) {
 	ask.DisableBack(ctx)
 	a.showStatus("Preparing your backups")
 	m, err := setup.Create(ctx, a.ConfigFile, &plan.settings, plan.key, plan.methods...)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.saveVaultCredentials(ctx, &f.Password, m); err != nil {
+	if err := r.password.saveVaultCredentials(ctx, a, m); err != nil {
 		return nil, err
 	}
 
 	// The machine is set up now, so its service must start even if the lock fails.
-	lockErr := a.offerLock(ctx, m.Targets()[0], !f.Yes && a.Interactive)
-	a.warnInSetup(f, checkup.DiskRisk(m.Targets()[0]))
-	a.prepareNewTarget(ctx, m.Targets()[0], plan.size, f.Programs || f.Yes)
-	result, err := a.finishSetup(ctx, m, f)
+	lockErr := a.offerLock(ctx, m.Targets()[0], !r.Yes && a.Interactive)
+	r.warnInSetup(a, checkup.DiskRisk(m.Targets()[0]))
+	a.prepareNewTarget(ctx, m.Targets()[0], plan.size, r.Programs || r.Yes)
+	result, err := r.finishSetup(ctx, a, m)
 	return result, errors.Join(err, lockErr)
 }
 
 // warnInSetup shows the warnings found during setup. A fully interactive setup omits the suggested commands, because
 // the status shows them later.
-func (a *App) warnInSetup(f *SetupOptions, found problem.List) {
+func (r *setupRun) warnInSetup(a *App, found problem.List) {
 	for _, finding := range found {
 		hint := finding.Hint
-		if a.guided(f) {
+		if r.guided(a) {
 			hint = hint.WithoutActions()
 		}
 		a.tell(ask.Warning, finding.Text, hint)
@@ -138,13 +155,14 @@ func (a *App) warnInSetup(f *SetupOptions, found problem.List) {
 // chooseFirstTarget has the user choose the first target, and stores that target and the backup key in plan. An
 // interactive setup also tests the target, so that the user does not print a recovery sheet listing a target that
 // does not work. If the target already has backups, the user may recover them or back up alongside them.
-func (a *App) chooseFirstTarget(ctx context.Context, f *SetupOptions, plan *setupPlan) error {
-	location := f.Target
-	mayPrompt := !f.Yes && a.Interactive
+func (r *setupRun) chooseFirstTarget(ctx context.Context, a *App, plan *setupPlan) error {
+	connector := Connector{Login: r.Login}
+	location := r.Target
+	mayPrompt := !r.Yes && a.Interactive
 	for {
 		var chosen config.Target
 		var shared bool
-		err := a.chooseTarget(ctx, location, f.LockDays, f.Yes, diskMenu{backupSize: plan.size}, func(t config.Target) (err error) {
+		err := connector.chooseTarget(ctx, a, location, r.LockDays, r.Yes, diskMenu{backupSize: plan.size}, func(t config.Target) (err error) {
 			chosen = t
 			shared, err = a.planTarget(ctx, plan, t)
 			if err != nil || shared || !mayPrompt {
@@ -161,7 +179,7 @@ func (a *App) chooseFirstTarget(ctx context.Context, f *SetupOptions, plan *setu
 			return nil
 		}
 
-		shares, err := a.offerSharing(ctx, f, chosen)
+		shares, err := r.offerSharing(ctx, a, chosen)
 		if err != nil {
 			return err
 		}
@@ -202,8 +220,8 @@ func (a *App) tryPlannedTarget(ctx context.Context, plan *setupPlan) error {
 // offerSharing asks what to do about the backups that setup found on t, and reports whether the user wants to back up
 // alongside them. If the user chooses to recover them instead, it runs the recovery and returns errRecovered on
 // success.
-func (a *App) offerSharing(ctx context.Context, f *SetupOptions, t config.Target) (bool, error) {
-	if f.declinedRecovery {
+func (r *setupRun) offerSharing(ctx context.Context, a *App, t config.Target) (bool, error) {
+	if r.declinedRecovery {
 		return true, nil
 	}
 
@@ -226,7 +244,9 @@ func (a *App) offerSharing(ctx context.Context, f *SetupOptions, t config.Target
 		return chosen == share.Value, err
 	}
 
-	_, err = a.Recover(ctx, &RecoverOptions{foundTarget: &t})
+	instead := newRecovery(a, RecoverOptions{Login: r.Login}, r.vaults)
+	instead.foundTarget = &t
+	_, err = instead.run(ctx, a)
 	if errors.Is(err, errNotReplacement) {
 		return true, nil
 	}
@@ -235,23 +255,21 @@ func (a *App) offerSharing(ctx context.Context, f *SetupOptions, t config.Target
 
 // protectKey warns about network shares that will not be backed up, then sets up the key's unlock methods and stores
 // them in plan.methods.
-func (a *App) protectKey(ctx context.Context, f *SetupOptions, plan *setupPlan) error {
+func (r *setupRun) protectKey(ctx context.Context, a *App, plan *setupPlan) error {
 	whole, err := plan.settings.Completed(filepath.Dir(a.ConfigFile))
 	if err != nil {
 		return err
 	}
-	a.plannedSettings = whole
-	defer func() { a.plannedSettings = nil }()
 
 	shares := machine.OmittedShares(whole.Folders)
-	if a.guided(f) {
+	if r.guided(a) {
 		for i := range shares {
 			shares[i].Hint = advice.Say("You can add it as a folder later.")
 		}
 	}
 	a.tellProblems(shares)
 
-	plan.methods, err = a.chooseUnlockMethods(ctx, f, whole, plan.key)
+	plan.methods, err = a.chooseUnlockMethods(ctx, whole, plan.key, r.PaperKey, &r.password)
 	return err
 }
 
@@ -294,8 +312,8 @@ func (a *App) askFolders(ctx context.Context, everything string) ([]string, erro
 }
 
 // chooseFolders determines which folders to back up, and stores them and their total size in plan.
-func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPlan) error {
-	schedule, err := storedSchedule(f.Schedule, nil)
+func (r *setupRun) chooseFolders(ctx context.Context, a *App, plan *setupPlan) error {
+	schedule, err := storedSchedule(r.Schedule, nil)
 	if err != nil {
 		return err
 	}
@@ -305,8 +323,8 @@ func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPla
 		everything = "/"
 	}
 
-	paths := f.Folders
-	if a.guided(f) {
+	paths := r.Folders
+	if r.guided(a) {
 		if paths, err = a.askFolders(ctx, everything); err != nil {
 			return err
 		}
@@ -343,16 +361,15 @@ func (a *App) chooseFolders(ctx context.Context, f *SetupOptions, plan *setupPla
 			a.say("%s will be backed up: %s.", folder.Path, shown)
 		}
 	}
-	return a.offerDumps(ctx, f, &plan.settings)
+	return r.offerDumps(ctx, a, &plan.settings)
 }
 
 // finishSetup starts the service, and concludes the setup.
-func (a *App) finishSetup(ctx context.Context, m *machine.Machine, f *SetupOptions) (*SetupResult, error) {
-	answer, ready, err := a.startBackups(ctx, m, &f.Password)
+func (r *setupRun) finishSetup(ctx context.Context, a *App, m *machine.Machine) (*SetupResult, error) {
+	answer, ready, err := a.startBackups(ctx, m, &r.password)
 
 	// Start the backups before presenting the card, because the owner may abort at that prompt.
-	f.Password.yes = f.Yes
-	err = errors.Join(err, a.presentNewCard(ctx, &f.Password, m))
+	err = errors.Join(err, r.password.presentNewCard(ctx, a, m))
 
 	// Gaps do not stop the setup, but other errors do.
 	if _, failed := SplitGaps(err); failed != nil {
@@ -360,7 +377,7 @@ func (a *App) finishSetup(ctx context.Context, m *machine.Machine, f *SetupOptio
 	}
 
 	// A script starts the service in its own way. A person who has only answered questions would have no backups.
-	if ready.text != "" && !answer.Service && a.guided(f) {
+	if ready.text != "" && !answer.Service && r.guided(a) {
 		ready = startMessage{}
 		err = a.ReportGaps([]report.Gap{{
 			Kind: report.Failed,
@@ -389,7 +406,7 @@ func (a *App) tellStartMessage(tone ask.Tone, r startMessage) {
 // Without systemd, the message says how to start the service by hand. If starting fails for another reason, or the service
 // cannot use a target, it shows the failure and returns an error with an empty message.
 func (a *App) startBackups(
-	ctx context.Context, m *machine.Machine, f *PasswordOptions,
+	ctx context.Context, m *machine.Machine, password *passwordDialog,
 ) (answer Installation, ready startMessage, err error) {
 	// Without systemd, "coffer off" leaves the service running.
 	if err := a.ReloadService(ctx, m.Settings); err != nil {
@@ -417,7 +434,7 @@ func (a *App) startBackups(
 	}
 
 	answer = Installation{Settings: a.ConfigFile, Service: err == nil || errors.Is(err, service.ErrOnlyAtLogin)}
-	if card := f.newCard(); card != nil {
+	if card := password.newCard(); card != nil {
 		answer.Card = card.String()
 	}
 	for _, f := range m.Settings.Folders {
@@ -439,72 +456,54 @@ func (a *App) noteFullDiskAccess() {
 	}
 }
 
-// choicePassword is offered next to the recovery sheet, so that a setup without a password needs no further question.
-var choicePassword = ask.Choice{
-	Value: "password", Name: "Add a password first", Icon: "locked",
-	Detail: "With your backup disk, it opens your files without the sheet. You need an invitation from someone with a " +
-		"coffer server, or a server of your own.",
-}
-
-// chooseUnlockMethods sets up and returns the key's unlock methods: a paper key and, optionally, a password. The paper
-// key is mandatory because malware on this machine could change the password and then erase the key.
-func (a *App) chooseUnlockMethods(
-	ctx context.Context, f *SetupOptions, settings *config.Settings, key seal.Key,
-) (methods []keyring.Method, err error) {
-	// Check the file before the user chooses a password.
-	if f.PaperKey != "" {
-		if _, err := PaperKeyPath(settings, f.PaperKey); err != nil {
-			return nil, err
-		}
-	}
-
-	byPassword := f.Password.Vault != ""
-
-	// An earlier setup may have left another vault.
-	f.Password.NewVault = true
-
-	mayPrompt := f.PaperKey == "" && !f.Yes && a.Interactive
-	if f.PaperKey == "" && !mayPrompt {
-		return nil, errhint.Do(Usagef("what should open the backups if this computer is lost?"),
-			"", action.Setup.With(action.PaperKey("FILE")))
-	}
-
-	paperMethod := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
-	if mayPrompt && !byPassword {
-		chosen, err := a.issueFirstKeyPage(ctx, settings, key, "", choicePassword)
-		if err != nil || chosen != choicePassword.Value {
-			return []keyring.Method{paperMethod}, err
-		}
-		f.Password.joined, err = a.askInvitation(ctx, keyring.Vault(settings.StateDir, key), f.Password.NewVault)
-		if err != nil {
-			return nil, err
-		}
-		byPassword = true
-	}
-
-	if byPassword {
-		method, err := a.protectWithPassword(ctx, &f.Password, settings, key)
-		if err != nil {
-			return nil, err
-		}
-		methods = append(methods, method)
-	}
-
-	if mayPrompt {
-		const why = "If you ever forget your password, this sheet still opens your backups."
-		_, err = a.issueFirstKeyPage(ctx, settings, key, why)
-	} else if err = a.writePaperKey(f.PaperKey, settings, key); err == nil {
-		a.warn("%s opens everything. Move it off this computer.", f.PaperKey)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return append(methods, paperMethod), nil
-}
-
 func userName() string {
 	if u, err := user.Current(); err == nil {
 		return u.Username
 	}
 	return ""
+}
+
+// offerDumps offers, during setup, to add a nightly dump for each database server in the chosen folders. If the user
+// declines or a test dump fails, no dump is added and the status keeps warning about the server.
+//
+// A system-wide setup also offers dumps for servers outside those folders. If it cannot prompt, it only warns about
+// these servers.
+func (r *setupRun) offerDumps(ctx context.Context, a *App, settings *config.Settings) error {
+	chosen := config.Settings{Folders: slices.Clone(settings.Folders)}
+	for i, folder := range chosen.Folders {
+		chosen.Folders[i].Path = Absolute(folder.Path)
+	}
+
+	searched := chosen
+	if a.ConfigFile == config.SystemFile {
+		searched.Folders = []config.Folder{{Path: "/"}}
+	}
+
+	for _, s := range apps.Undumped(ctx, &searched) {
+		if !r.Yes && a.Interactive {
+			wanted, err := a.confirm(ctx, "Save a dump each night", "Copy only its files", fmt.Sprintf("Save a dump of your %s server each night?\n"+
+				"It runs in %s. Copies of its files may not work.", s.Name, human.Line(config.FolderName(s.Dir))))
+			if err != nil {
+				return err
+			}
+			if !wanted {
+				continue
+			}
+		} else if !s.InFolders(&chosen) {
+			a.tell(ask.Warning, "The "+s.Name+" server is outside your folders.",
+				advice.Do("To save a dump each night", action.AddFolder.For(config.FolderName(s.Dir)).KeepSudo()))
+			continue
+		}
+
+		a.showStatus("Testing the dump")
+		var notes problem.List
+		dump, works := setup.TryDump(ctx, settings, s, nil, &notes)
+		if !works {
+			a.tellProblems(notes)
+			continue
+		}
+		settings.Folders = append(settings.Folders, dump)
+		a.say("A dump of the %s server will be backed up each night, as %s.", s.Name, dump.Path)
+	}
+	return nil
 }

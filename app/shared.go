@@ -52,8 +52,8 @@ func (a *App) warnOfSharedCard(t *machine.Target) {
 
 // findTargetsAt returns all targets on the disk, bucket or server that t points to. It fails only if that storage is
 // offline; other errors are ignored because opening t later reports them more clearly.
-func (a *App) findTargetsAt(ctx context.Context, t config.Target) ([]config.Target, error) {
-	all, err := setup.FindAt(ctx, a.ConfigFile, t, a.asOf)
+func (r *recovery) findTargetsAt(ctx context.Context, a *App, t config.Target) ([]config.Target, error) {
+	all, err := setup.FindAt(ctx, a.ConfigFile, t, r.connector.AsOf)
 	if errors.Is(err, upstream.ErrUnavailable) {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
@@ -65,11 +65,11 @@ func (a *App) findTargetsAt(ctx context.Context, t config.Target) ([]config.Targ
 //
 // If no target qualifies, it returns the error for targets[0]. That error also carries the advice for the
 // other targets on the same disk or bucket, since any of them may be the user's.
-func (a *App) firstUnlockable(
-	ctx context.Context, targets []config.Target, keys ...seal.Key,
+func (r *recovery) firstUnlockable(
+	ctx context.Context, a *App, targets []config.Target, keys ...seal.Key,
 ) (_ config.Target, _ keyring.Public, failed error) {
 	for _, t := range targets {
-		public, err := a.inspectNamedTarget(ctx, t, keys...)
+		public, err := r.inspectNamedTarget(ctx, a, t, keys...)
 		switch hint := errhint.Of(err); {
 		case err == nil:
 			return t, public, nil
@@ -87,7 +87,7 @@ func (a *App) firstUnlockable(
 //
 // For a password, the file is a recovery card, and the wrong card wastes a guess. A card is therefore preselected only
 // if all cards agree. On a disk shared by several people, the user must choose.
-func (a *App) inspectTargets(ctx context.Context, targets []config.Target, d *getkey.Dialog) {
+func (r *recovery) inspectTargets(ctx context.Context, a *App, targets []config.Target, d *getkey.Dialog) {
 	var cards []getkey.OwnedCard
 	shared := false
 	for i, t := range targets {
@@ -95,7 +95,7 @@ func (a *App) inspectTargets(ctx context.Context, targets []config.Target, d *ge
 		shared = shared || slices.ContainsFunc(targets[:i], isNeighbour)
 
 		// Ignore a failing target, because other unlock methods remain.
-		found, _ := a.inspectTarget(ctx, t)
+		found, _ := r.connector.inspectTarget(ctx, a, t)
 		d.Kits = append(d.Kits, found.Kits...)
 		isKnown := func(c getkey.OwnedCard) bool { return c.Code == found.Card.Code }
 		if found.Card != nil && !slices.ContainsFunc(cards, isKnown) {
@@ -113,19 +113,19 @@ func (a *App) inspectTargets(ctx context.Context, targets []config.Target, d *ge
 
 // namedCard selects, among the recovery cards on a shared disk, the card of the machine named by --from. It fails
 // unless exactly one card matches.
-func namedCard(f *RecoverOptions, cards []getkey.OwnedCard) (*client.Card, error) {
+func (r *recovery) namedCard(cards []getkey.OwnedCard) (*client.Card, error) {
 	var named []client.Card
 	var hint advice.Hint
 	for _, c := range cards {
-		hint = hint.Do("For the card in "+c.Where, f.Command.With(action.From(c.Host), action.PasswordFile("FILE")))
-		if f.From != "" && f.From == c.Host {
+		hint = hint.Do("For the card in "+c.Where, r.command.With(action.From(c.Host), action.PasswordFile("FILE")))
+		if r.From != "" && r.From == c.Host {
 			named = append(named, c.Card)
 		}
 	}
 
 	if len(named) != 1 {
 		return nil, errhint.Advise(Usagef("several people share this disk, so whose password is this?"),
-			hint.Do("Or use your own card", f.Command.With(action.Card("FILE"), action.PasswordFile("FILE"))))
+			hint.Do("Or use your own card", r.command.With(action.Card("FILE"), action.PasswordFile("FILE"))))
 	}
 	return &named[0], nil
 }

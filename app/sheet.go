@@ -38,6 +38,7 @@ type sheetPage struct {
 	content sheet.Page
 	text    sheet.Text
 	pdf     func() ([]byte, error)
+	mayHold func(path string) bool // see [ask.Question.MayHoldPaper]
 
 	title, why string // of the first screen
 
@@ -61,12 +62,18 @@ func (p sheetPage) unprintableNote() string {
 func (a *App) issuePage(ctx context.Context, page sheetPage, other []ask.Choice) (chosen string, err error) {
 	// The steps run in this order: choose a way, show the page, and check a handwritten page. A printed page is checked
 	// on the screen that shows it.
-	choose := func(ctx context.Context) (err error) {
+	choose := func(ctx context.Context) error {
 		choices := []ask.Choice{choicePrint, choiceWrite}
 		if page.save != nil {
 			choices = append(choices, choiceSave)
 		}
-		chosen, err = a.pick(ctx, page.title, page.why, append(choices, other...)...)
+		answer, err := a.ask(ctx, ask.Question{
+			Title:        page.title,
+			Text:         page.why,
+			Choices:      ask.FixedChoices(append(choices, other...)...),
+			MayHoldPaper: page.mayHold,
+		})
+		chosen = answer.First()
 		return err
 	}
 	show := func(ctx context.Context) (err error) {
@@ -106,11 +113,12 @@ func (a *App) printPage(ctx context.Context, page sheetPage) error {
 
 	const text = "Afterwards, type two things from the paper to confirm that it is readable."
 	_, err = a.ask(ctx, ask.Question{
-		Title:  "Print the sheet",
-		Text:   strings.TrimSpace(text + "\n" + page.unprintableNote()),
-		Papers: []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}},
-		Fields: []ask.Field{page.printCheck, checksumField(page.content)},
-		Button: "Check my sheet",
+		Title:        "Print the sheet",
+		Text:         strings.TrimSpace(text + "\n" + page.unprintableNote()),
+		Papers:       []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}},
+		MayHoldPaper: page.mayHold,
+		Fields:       []ask.Field{page.printCheck, checksumField(page.content)},
+		Button:       "Check my sheet",
 	})
 	return err
 }
@@ -156,6 +164,7 @@ func newKeyPage(settings *config.Settings, key seal.Key) sheetPage {
 		content:    content,
 		text:       words,
 		pdf:        func() ([]byte, error) { return words.KeyPDF(key) },
+		mayHold:    outsideBackups(settings),
 		title:      "Make your recovery sheet",
 		why:        "If this computer is lost, this sheet opens your backups. Nobody can replace it for you.",
 		printCheck: lineField(typedLine, key),
@@ -210,6 +219,7 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 		content: content,
 		text:    words,
 		pdf:     func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
+		mayHold: outsideBackups(m.Settings),
 		title:   "Keep a copy of your card",
 		why: "Your password works only together with your card, a code that coffer never stores online. " +
 			"If this computer is lost and you have no backup disk, you need your own copy.",
@@ -474,27 +484,4 @@ func (a *App) completeSheet(ctx context.Context, m *machine.Machine, made *clien
 			advice.Do("Print it", action.PrintSheet))
 	}
 	return err
-}
-
-// recordUsedPage notes that the user has a copy of the key or recovery card they just recovered with. This keeps
-// "coffer status" from asking them to print one. The sheet is assumed to list the recovered targets, since the old machine
-// has asked for such a sheet. They are nil if this machine was already set up.
-func recordUsedPage(m *machine.Machine, f *RecoverOptions, recovered []config.Target) error {
-	dir := m.Settings.StateDir
-	switch {
-	case f.usedHeirs:
-		// Heirs' sheets do not prove that the owner has a recovery sheet.
-		return nil
-	case f.Password.recovered != nil:
-		// A card on paper leads to all targets, because the vault returns them. A card on a disk is lost with the disk.
-		page := sheet.CardPageOf(m, f.Password.recovery.Card)
-		if f.usedCardOnDisk {
-			page.Targets = slices.DeleteFunc(page.Targets, func(p sheet.PrintedTarget) bool { return p.Remote })
-			page.Servers = nil // coffer keeps the addresses on a disk up to date
-		}
-		return sheet.RecordCard(dir, page)
-	case recovered == nil:
-		return sheet.RecordKeyWithoutTargets(dir, m.Ring.Key())
-	}
-	return sheet.RecordKey(dir, sheet.KeyPage(m.Ring.Key(), recovered))
 }

@@ -42,6 +42,7 @@ type TargetOptions struct {
 	LockDays      int    // make the backups in a bucket immutable for this many days
 	CopySnapshots bool   // copy the existing backups there
 	Programs      bool   // copy the restore programs there, even if nobody is asked
+	Login         BucketLogin
 }
 
 // AddTarget adds a target and then offers to print a recovery sheet that lists it.
@@ -53,7 +54,8 @@ func (a *App) AddTarget(ctx context.Context, m *machine.Machine, o TargetOptions
 	var t config.Target
 	var shared, isCopy bool
 	var copied machine.CopyError
-	err := a.chooseTarget(ctx, o.Location, o.LockDays, false, diskMenu{backupSize: need}, func(chosen config.Target) (err error) {
+	connector := Connector{Login: o.Login}
+	err := connector.chooseTarget(ctx, a, o.Location, o.LockDays, false, diskMenu{backupSize: need}, func(chosen config.Target) (err error) {
 		chosen.Name = cmp.Or(o.Name, chosen.Name)
 		m.UniqueName(&chosen)
 
@@ -182,6 +184,7 @@ func (a *App) targetEditFlow(ctx context.Context) error {
 // set, it takes the key from them, and otherwise it prompts. The web UI never passes a name, so it cannot save a key
 // from the service's environment.
 func (a *App) EditTarget(ctx context.Context, m *machine.Machine, name string) error {
+	var connector Connector
 	var edited config.Target
 	keep := func(t config.Target) error {
 		edited = t
@@ -197,10 +200,10 @@ func (a *App) EditTarget(ctx context.Context, m *machine.Machine, name string) e
 		access := os.Getenv("AWS_ACCESS_KEY_ID")
 		secret := os.Getenv("AWS_SECRET_ACCESS_KEY")
 		if name == "" || access == "" || secret == "" {
-			return a.askAccessKey(ctx, t.Target, keep)
+			return connector.askAccessKey(ctx, a, t.Target, keep)
 		}
 		edited = t.Target
-		return a.testAccessKey(ctx, &edited, access, secret)
+		return connector.testAccessKey(ctx, a, &edited, access, secret)
 	}})
 	if err != nil {
 		return err

@@ -38,8 +38,8 @@ func (m diskMenu) tooSmall(d disk.Disk) bool { return d.Free < m.backupSize || d
 
 // chooseTarget resolves location to a target and passes that target to the accept callback. If location is empty, it
 // prompts for targets until the callback succeeds, or fails if it cannot prompt or --yes was given.
-func (a *App) chooseTarget(
-	ctx context.Context, location string, lockDays int, yes bool, menu diskMenu, accept acceptTarget,
+func (c Connector) chooseTarget(
+	ctx context.Context, a *App, location string, lockDays int, yes bool, menu diskMenu, accept acceptTarget,
 ) error {
 	if err := checkLockDays(lockDays); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (a *App) chooseTarget(
 	}
 
 	if location != "" {
-		t, err := a.newTarget(ctx, location, complianceLock(lockDays), !yes && a.Interactive)
+		t, err := c.newTarget(ctx, a, location, complianceLock(lockDays), !yes && a.Interactive)
 		if err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func (a *App) chooseTarget(
 	}
 
 	// Attach a remedy to input errors that have no hint of their own.
-	return a.askTarget(ctx, targetQuestion, menu, func(t config.Target) error {
+	return c.askTarget(ctx, a, targetQuestion, menu, func(t config.Target) error {
 		err := use(t)
 		_, remedy := Explain(err)
 		switch at, _ := t.Location(); {
@@ -105,15 +105,15 @@ func isBucket(t config.Target) bool {
 }
 
 // newTarget returns the target configuration for location. For a bucket, it tests and stores the access key from the
-// environment (see [App.testAccessKey]). If this machine has no credentials at all and the last argument is true, it
+// environment (see [Connector.testAccessKey]). If this machine has no credentials at all and the last argument is true, it
 // prompts for an access key.
-func (a *App) newTarget(ctx context.Context, location string, lock config.Lock, mayPrompt bool) (config.Target, error) {
+func (c Connector) newTarget(ctx context.Context, a *App, location string, lock config.Lock, mayPrompt bool) (config.Target, error) {
 	t, err := parseTarget(location)
 	if err != nil || !isBucket(t) {
 		return t, err
 	}
 	t.Lock = lock
-	if err := a.applyLogin(&t); err != nil || t.IAM {
+	if err := c.applyLogin(a, &t); err != nil || t.IAM {
 		return t, err
 	}
 
@@ -121,13 +121,13 @@ func (a *App) newTarget(ctx context.Context, location string, lock config.Lock, 
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	switch {
 	case access != "" && os.Getenv("AWS_SESSION_TOKEN") == "":
-		err = a.testAccessKey(ctx, &t, access, secret)
+		err = c.testAccessKey(ctx, a, &t, access, secret)
 	case s3.HasDefaultKey():
 	case !mayPrompt:
 		err = errhint.With(fmt.Errorf("there is no access key for %s", t.URL),
 			"Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or add --iam to use the role of this cloud server.")
 	default:
-		err = a.askAccessKey(ctx, t, func(withKey config.Target) error {
+		err = c.askAccessKey(ctx, a, t, func(withKey config.Target) error {
 			t = withKey
 			return nil
 		})
@@ -236,8 +236,8 @@ type acceptTarget func(config.Target) error
 //
 // It starts with a menu. Picking a disk or typing an address completes the answer, except that a bucket also needs
 // its access key. Picking a kind of target leads to a prompt for its address.
-func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, accept acceptTarget) error {
-	if a.Login.IAM {
+func (c Connector) askTarget(ctx context.Context, a *App, question string, menu diskMenu, accept acceptTarget) error {
+	if c.Login.IAM {
 		return Usagef("--iam needs the address of a bucket")
 	}
 
@@ -285,15 +285,15 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 			return err
 		}
 		if typedBucket != nil {
-			return a.askAccessKey(ctx, *typedBucket, accept)
+			return c.askAccessKey(ctx, a, *typedBucket, accept)
 		}
 
 		if answer[0] == targetKinds[0].choice.Value {
-			return a.askProvider(ctx, accept)
+			return c.askProvider(ctx, a, accept)
 		}
 		for _, p := range targetKinds {
 			if p.choice.Value == answer[0] {
-				return a.askAddress(ctx, p, accept)
+				return c.askAddress(ctx, a, p, accept)
 			}
 		}
 		return nil
@@ -302,15 +302,15 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 
 // askAddress prompts for the address of a target of the given kind, and passes the resulting target to the accept
 // callback. It repeats the prompt until the callback succeeds.
-func (a *App) askAddress(ctx context.Context, p targetKind, accept acceptTarget) error {
+func (c Connector) askAddress(ctx context.Context, a *App, p targetKind, accept acceptTarget) error {
 	q := ask.Question{Title: p.choice.Name, Text: p.text, Fields: p.fields, Button: "Back up there"}
-	q.Check = func(answer ask.Answer) error { return a.acceptAddress(ctx, answer[0], answer[1:], accept) }
+	q.Check = func(answer ask.Answer) error { return c.acceptAddress(ctx, a, answer[0], answer[1:], accept) }
 	_, err := a.ask(ctx, q)
 	return err
 }
 
 // acceptAddress passes the target at a typed address to accept. keys holds the answers to [accessKeyFields], if there are any.
-func (a *App) acceptAddress(ctx context.Context, address string, keys []string, accept acceptTarget) error {
+func (c Connector) acceptAddress(ctx context.Context, a *App, address string, keys []string, accept acceptTarget) error {
 	t, err := parseTypedTarget(address)
 	if err != nil {
 		return err
@@ -321,7 +321,7 @@ func (a *App) acceptAddress(ctx context.Context, address string, keys []string, 
 		err := errors.New("this is the address of online storage")
 		return errhint.With(err, fmt.Sprintf("Go back and choose %q.", targetKinds[0].choice.Name))
 	case isBucket(t):
-		if err := a.testAccessKey(ctx, &t, keys[0], keys[1]); err != nil {
+		if err := c.testAccessKey(ctx, a, &t, keys[0], keys[1]); err != nil {
 			return err
 		}
 	}
@@ -340,14 +340,14 @@ func parseTypedTarget(location string) (config.Target, error) {
 
 // askAccessKey prompts for the access key of the bucket t, tests the key, and passes the updated target to the accept
 // callback. It repeats the prompt until both the test and the callback succeed.
-func (a *App) askAccessKey(ctx context.Context, t config.Target, accept acceptTarget) error {
+func (c Connector) askAccessKey(ctx context.Context, a *App, t config.Target, accept acceptTarget) error {
 	if !a.Interactive {
 		return errhint.With(Usagef("missing access key"), "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
 	}
 
 	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: accessKeyFields, Button: "Use this key"}
 	q.Check = func(answer ask.Answer) error {
-		if err := a.testAccessKey(ctx, &t, answer[0], answer[1]); err != nil {
+		if err := c.testAccessKey(ctx, a, &t, answer[0], answer[1]); err != nil {
 			return err
 		}
 		return accept(t)
@@ -361,7 +361,7 @@ func (a *App) askAccessKey(ctx context.Context, t config.Target, accept acceptTa
 //
 // So that recovery stays possible, being able to read the backups is enough in two cases: the bucket is full, or it
 // refuses writes and this machine is not set up yet.
-func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secret string) error {
+func (c Connector) testAccessKey(ctx context.Context, a *App, t *config.Target, access, secret string) error {
 	a.showStatus("Testing the access key")
 
 	// A hidden field keeps the spaces around a pasted text.
@@ -369,15 +369,15 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 
 	// A role would take precedence over the key.
 	t.IAM = false
-	if err := a.applyCA(t); err != nil {
+	if err := c.applyCA(a, t); err != nil {
 		return err
 	}
 
 	var mayDelete bool
 	var err error
-	if a.readOnly {
+	if c.ReadOnly {
 		t.Keys = &config.AccessKeys{Access: access, Secret: secret}
-		_, err = a.inspectTarget(ctx, *t)
+		_, err = c.inspectTarget(ctx, a, *t)
 	} else {
 		mayDelete, err = machine.UseAccessKeys(ctx, a.ConfigFile, t, access, secret)
 	}
@@ -385,7 +385,7 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 	// A machine that is set up must not exchange its key for one that cannot back up.
 	_, noSettings := os.Lstat(a.ConfigFile)
 	readingSuffices := errors.Is(err, upstream.ErrFull) || (machine.IsWriteRefused(err) && noSettings != nil)
-	if readingSuffices && a.readsBackups(ctx, *t, access, secret) {
+	if readingSuffices && c.readsBackups(ctx, a, *t, access, secret) {
 		a.warn("coffer can read the backups there, but cannot add new ones: %v", err)
 		return machine.SaveAccessKeys(a.ConfigFile, t, access, secret)
 	}
@@ -410,16 +410,16 @@ func (a *App) testAccessKey(ctx context.Context, t *config.Target, access, secre
 	switch {
 	case mayDelete:
 		a.say("coffer can write, read and delete there.")
-	case !a.readOnly:
+	case !c.ReadOnly:
 		a.say("coffer can write and read there. This access key cannot delete, so another computer must free space.")
 	}
 	return nil
 }
 
 // readsBackups reports whether the given S3 credentials can read backups from the bucket t.
-func (a *App) readsBackups(ctx context.Context, t config.Target, access, secret string) bool {
+func (c Connector) readsBackups(ctx context.Context, a *App, t config.Target, access, secret string) bool {
 	t.Keys = &config.AccessKeys{Access: access, Secret: secret}
-	_, err := a.inspectTarget(ctx, t)
+	_, err := c.inspectTarget(ctx, a, t)
 	return err == nil
 }
 

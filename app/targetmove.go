@@ -33,6 +33,7 @@ type MoveOptions struct {
 	From     string // the name of the old target; may be empty if there is only one
 	Location string // a folder, an address or the name of a target; if it is empty, MoveTarget asks
 	Force    bool   // finish the move even if the copy is incomplete
+	Login    BucketLogin
 }
 
 func (a *App) targetMoveFlow(ctx context.Context) error {
@@ -73,7 +74,7 @@ func (a *App) MoveTarget(ctx context.Context, m *machine.Machine, o MoveOptions)
 				plan.from.Name)
 		}
 		menu := diskMenu{moveSize: plan.from.State().Trend.Used, excludeUUID: plan.from.Disk}
-		return a.chooseTarget(ctx, o.Location, 0, false, menu, accept)
+		return Connector{Login: o.Login}.chooseTarget(ctx, a, o.Location, 0, false, menu, accept)
 	}
 	if err := ask.Steps(ctx, ask.Step{Run: chooseOld}, ask.Step{Run: chooseNew}); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
+	"coffer/keyring/getkey"
 	"coffer/machine"
 )
 
@@ -17,7 +18,7 @@ import (
 // already set up, it only starts the service, so that the web UI can show any failure and offer to retry.
 //
 // If the user only wants to browse, Welcome passes the read-only session to browse, which must see to [EndReadOnlySession].
-func (a *App) Welcome(ctx context.Context, browse func(*machine.Machine) error) error {
+func (a *App) Welcome(ctx context.Context, login BucketLogin, browse func(*machine.Machine) error) error {
 	if a.IsSetUp() {
 		a.showStatus("Starting coffer")
 		if _, err := a.ServiceLoginLinks(ctx); err != nil {
@@ -30,6 +31,8 @@ func (a *App) Welcome(ctx context.Context, browse func(*machine.Machine) error) 
 		a.tell(ask.Commentary, "The administrator has set coffer up for this whole computer.",
 			advice.Do("To see those backups", action.OpenWebUI.AsRoot()))
 	}
+	// Back may lead here from any flow, after which the same password must not cost another try.
+	vaults := make(getkey.Recoveries)
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
 		task, err := a.askTask(ctx)
 		switch {
@@ -39,13 +42,13 @@ func (a *App) Welcome(ctx context.Context, browse func(*machine.Machine) error) 
 			// The machine was set up from a terminal in the meantime.
 			return ask.ErrRedirect
 		case task == "setup":
-			return a.setupThenOverview(ctx)
+			return newSetup(SetupOptions{Login: login}, vaults).runThenShowOverview(ctx, a)
 		case task == "recover":
-			_, err = a.Recover(ctx, new(RecoverOptions))
+			_, err = newRecovery(a, RecoverOptions{Login: login}, vaults).run(ctx, a)
 			return err
 		}
 
-		m, err := a.BrowseReadOnly(ctx)
+		m, err := newRecovery(a, RecoverOptions{Login: login}, vaults).browse(ctx, a)
 		if err != nil {
 			return err
 		}
@@ -53,12 +56,11 @@ func (a *App) Welcome(ctx context.Context, browse func(*machine.Machine) error) 
 	}})
 }
 
-// setupThenOverview runs the setup, and then sends the user to the overview, which shows the progress of the first backup.
-func (a *App) setupThenOverview(ctx context.Context) error {
-	a.overviewFollows = true
-	defer func() { a.overviewFollows = false }()
+// runThenShowOverview runs the setup, and then sends the user to the overview, which shows the progress of the first backup.
+func (r *setupRun) runThenShowOverview(ctx context.Context, a *App) error {
+	r.password.NoSuggestions = true
 
-	result, err := a.Setup(ctx, new(SetupOptions))
+	result, err := r.run(ctx, a)
 	if result == nil || err != nil {
 		// The setup has failed, or has become a recovery with a result of its own.
 		return err

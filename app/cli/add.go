@@ -34,7 +34,7 @@ To change the settings of a folder, add it again with the flags that should chan
   coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,
 		Args: cobra.ArbitraryArgs,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.AddFolder(ctx, m, args, &f)
+			return c.AddFolder(ctx, m, args, f)
 		}),
 	}
 	fl := cmd.Flags()

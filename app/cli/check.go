@@ -22,7 +22,7 @@ Exits with status 16 if damage was found, or 3 if something could not be checked
 unplugged disk.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return c.emitResult(c.Check(ctx, m, &f))
+			return c.emitResult(c.Check(ctx, m, f))
 		}),
 	}
 

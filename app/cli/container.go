@@ -42,30 +42,36 @@ COFFER_TARGETS, the service uses the settings stored in the volume.
 If the volume is empty and the targets contain backups, the container resumes from them. In that
 case it refuses to start if any target is empty, since its disk may not be mounted.`
 
-	c.addLoginFlags(cmd)
+	var login app.BucketLogin
+	addLoginFlags(cmd, &login)
 	var empty []string
 	cmd.Flags().StringArrayVar(&empty, "empty", nil,
 		"confirm that this `TARGET` is lost or new, initialize the volume and exit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c.ProtectVolume()
-		if len(empty) > 0 {
-			return c.ConfirmEmpty(cmd.Context(), empty)
+		if len(empty) == 0 {
+			return c.container(cmd.Context(), login)
 		}
-		return c.container(cmd.Context())
+
+		settings, err := c.ReadContainerSettings(login)
+		if err != nil {
+			return err
+		}
+		return c.ConfirmEmpty(cmd.Context(), settings, empty)
 	}
 	return cmd
 }
 
 // container is the entry point of the container image. It applies the settings from environment variables, sets up the
 // requested S3 bucket if necessary, and runs the service. It returns only on error.
-func (c *cli) container(ctx context.Context) error {
+func (c *cli) container(ctx context.Context, login app.BucketLogin) error {
 	// serve never returns.
 	serve := func() { os.Exit(service.Main([]string{"--config", c.ConfigFile}, web.ForService)) }
 	if os.Getenv(app.TargetsVariable) == "" && disk.Exists(c.ConfigFile) {
 		serve()
 	}
 
-	settings, err := c.ReadContainerSettings()
+	settings, err := c.ReadContainerSettings(login)
 	if err != nil {
 		return err
 	}

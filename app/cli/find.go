@@ -44,7 +44,7 @@ searched.`,
 		})),
 	}
 	f.add(cmd)
-	c.addReadOnlyFlags(cmd, &f)
+	addReadOnlyFlags(cmd, &f)
 	return cmd
 }
 

@@ -35,7 +35,7 @@ cloud drives. If a target is full, "coffer room" shows what else you can delete.
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
 		Args:    cobra.ArbitraryArgs,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.emitResult(c.Forget(ctx, m, args, &f))
+			return c.emitResult(c.Forget(ctx, m, args, f))
 		}),
 	}
 	addFromFlags(cmd, &f.From)

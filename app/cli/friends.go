@@ -52,10 +52,10 @@ yours, replacing any previous one. If a server has moved, enter its new address 
 In a script, pass the invitation or pairing code on standard input.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := os.Lstat(c.ConfigFile); errors.Is(err, os.ErrNotExist) && c.Interactive {
-				return c.emitResult(c.Setup(cmd.Context(), new(app.SetupOptions)))
+				return c.emitResult(c.Setup(cmd.Context(), app.SetupOptions{}))
 			}
 			run := func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return c.emitVault(c.JoinVault(ctx, m, &f))
+				return c.emitVault(c.JoinVault(ctx, m, f))
 			}
 			return c.withMachine(run)(cmd, args)
 		},

@@ -15,7 +15,7 @@ type terminalFrontend struct{ *cli }
 // Ask implements [ask.Frontend].
 func (f terminalFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	t := &ask.Terminal{Out: f.err, ReadLine: f.readLine, ReadHidden: f.readHidden, ShowError: f.printError}
-	if f.mayOpenPDF() {
+	if mayOpenPDF(s.Question) {
 		t.ShowPaper = func(ctx context.Context, p ask.Paper) (func(), error) {
 			return openFile(ctx, p.Name+".pdf", p.PDF)
 		}
@@ -46,6 +46,6 @@ func (terminalFrontend) Progress(ask.Work) {}
 // mayOpenPDF reports whether the CLI may open a PDF that contains secrets, such as the paper key, in a viewer.
 // This requires a desktop and an in-memory directory that is not backed up. Windows and macOS have no such directory,
 // so their users must print from the web UI.
-func (c *cli) mayOpenPDF() bool {
-	return app.HasDesktop() && c.MayHoldKey(filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
+func mayOpenPDF(q ask.Question) bool {
+	return app.HasDesktop() && q.MayHoldPaper != nil && q.MayHoldPaper(filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
 }

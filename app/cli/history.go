@@ -29,7 +29,7 @@ backup ID, which you can pass to "coffer restore --at" and "coffer forget".`,
 		})),
 	}
 	addFromFlags(cmd, &f.Query)
-	c.addReadOnlyFlags(cmd, &f)
+	addReadOnlyFlags(cmd, &f)
 	return cmd
 }
 

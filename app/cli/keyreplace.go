@@ -24,7 +24,7 @@ its objects are re-encrypted by "coffer s3 move", which this command offers to r
   coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --password-file new.password`,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return c.emitResult(c.ReplaceKey(ctx, m, &f))
+			return c.emitResult(c.ReplaceKey(ctx, m, f))
 		}),
 	}
 	cmd.Flags().StringVar(&f.PaperKey, "paper-key", "", "write the new paper key to this new `FILE`")

@@ -33,7 +33,7 @@ The command asks for confirmation and stops at the first error. It cannot be und
 		}),
 	}
 	f.add(cmd)
-	c.addReadOnlyFlags(cmd, &f)
+	addReadOnlyFlags(cmd, &f)
 	cmd.Flags().BoolVar(&yes, "yes", false, "replace the data without asking")
 	return cmd
 }

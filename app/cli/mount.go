@@ -27,6 +27,6 @@ Requires /dev/fuse and, unless you are root, the fuse3 package.`,
 		})),
 	}
 	addFromFlags(cmd, &f.Query)
-	c.addReadOnlyFlags(cmd, &f)
+	addReadOnlyFlags(cmd, &f)
 	return cmd
 }

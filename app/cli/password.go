@@ -44,7 +44,7 @@ its key.`,
 				return c.emitJSON(passwordResult{OK: true, Card: card.String()})
 			}
 
-			set, err := c.SetPassword(ctx, m, &f)
+			set, err := c.SetPassword(ctx, m, f)
 			if err != nil {
 				return err
 			}

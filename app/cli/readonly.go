@@ -22,8 +22,8 @@ On a computer that is not set up, this command asks for the key, like "coffer re
 --target takes a folder or URL. It changes no backups and leaves no key or settings behind.`
 
 // addReadOnlyFlags adds the flags for reading backups on a machine where coffer is not set up.
-func (c *cli) addReadOnlyFlags(cmd *cobra.Command, f *fromFlags) {
-	c.addKeyFlags(cmd, &f.readOnly)
+func addReadOnlyFlags(cmd *cobra.Command, f *fromFlags) {
+	addKeyFlags(cmd, &f.readOnly)
 	cmd.Long += readOnlyHelp
 }
 
@@ -33,7 +33,7 @@ func (c *cli) addReadOnlyFlags(cmd *cobra.Command, f *fromFlags) {
 func (c *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		f := &from.readOnly
-		hasFlags := f.HasKey() || f.AsOf != "" || c.Login != app.BucketLogin{}
+		hasFlags := f.HasKey() || f.AsOf != "" || f.Login != app.BucketLogin{}
 		if _, err := os.Lstat(c.ConfigFile); !errors.Is(err, fs.ErrNotExist) {
 			if hasFlags {
 				err := app.Usagef("--ca-file, --iam, --paper-key, --card, --password-file and --as-of are for a computer that is not set up")
@@ -42,7 +42,6 @@ func (c *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Com
 			return c.withMachine(do)(cmd, args)
 		}
 
-		f.Command = action.Shell(cmd.CommandPath())
 		if !hasFlags && from.Target == "" {
 			if err := c.announceReadOnly(cmd.CommandPath()); err != nil {
 				return err
@@ -57,7 +56,7 @@ func (c *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Com
 
 		// The command lists the same snapshots as the search has just done.
 		ctx := open.WithMemo(cmd.Context())
-		return c.runReadOnly(ctx, f, func(m *machine.Machine) error { return do(ctx, m, args) })
+		return c.runReadOnly(ctx, action.Shell(cmd.CommandPath()), *f, func(m *machine.Machine) error { return do(ctx, m, args) })
 	}
 }
 
@@ -78,10 +77,10 @@ func (c *cli) announceReadOnly(command string) error {
 	return nil
 }
 
-// runReadOnly opens backups in a temporary read-only session, runs the callback, and ends the session. The options f, or
+// runReadOnly opens backups in a temporary read-only session, runs the callback, and ends the session. The options, or
 // the user's answers to prompts, select the backups and supply the key.
-func (c *cli) runReadOnly(ctx context.Context, f *app.RecoverOptions, do func(*machine.Machine) error) error {
-	m, err := c.StartReadOnlySession(ctx, f)
+func (c *cli) runReadOnly(ctx context.Context, command action.Action, o app.RecoverOptions, do func(*machine.Machine) error) error {
+	m, err := c.StartReadOnlySession(ctx, command, o)
 	if err != nil {
 		return err
 	}

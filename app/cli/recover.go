@@ -10,8 +10,8 @@ import (
 )
 
 // addKeyFlags adds the flags that supply the key and the login, and --as-of.
-func (c *cli) addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
-	c.addLoginFlags(cmd)
+func addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
+	addLoginFlags(cmd, &f.Login)
 	fl := cmd.Flags()
 	fl.StringVar(&f.AsOf, "as-of", "", "after a theft: ignore backups stored after this `TIME`")
 	fl.StringVar(&f.PaperKey, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
@@ -46,7 +46,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
   coffer recover --card card --password-file password
   coffer recover --target /media/anna/Backup --paper-key laptop.key --yes
   coffer recover --as-of "3 December 18:00"`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return c.emitResult(c.Recover(cmd.Context(), &f)) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.emitResult(c.Recover(cmd.Context(), f)) },
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&f.Target, "target", "",
@@ -54,7 +54,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 	fl.StringVar(&f.From, "from", "", "replace this `COMPUTER`, if there are several")
 	fl.BoolVar(&f.Yes, "yes", false, "restore all files without prompting")
 	fl.BoolVar(&f.NoFiles, "no-files", false, "restore only the settings")
-	c.addKeyFlags(cmd, &f)
+	addKeyFlags(cmd, &f)
 	return cmd
 }
 

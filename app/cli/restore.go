@@ -69,7 +69,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 		},
 	}
 	f.from.add(cmd)
-	c.addReadOnlyFlags(cmd, &f.from)
+	addReadOnlyFlags(cmd, &f.from)
 
 	fl := cmd.Flags()
 	fl.StringVar(&f.options.To, "to", "",

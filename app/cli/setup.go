@@ -25,7 +25,7 @@ As root, it also asks about the other database servers on this computer.`,
   coffer setup --target /media/anna/Backup --paper-key /media/anna/Stick/laptop.key
   sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key /run/web1.key`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.emitResult(c.Setup(cmd.Context(), &f)); err != nil {
+			if err := c.emitResult(c.Setup(cmd.Context(), f)); err != nil {
 				return err
 			}
 			c.printText("  To see the status: %s", action.ShowStatus.KeepSudo())
@@ -39,7 +39,7 @@ As root, it also asks about the other database servers on this computer.`,
 	fl.StringArrayVar(&f.Schedule, "schedule", nil,
 		"back up only at this `TIME`, such as 02:30 or 'Mon..Fri 20:15' (repeatable)")
 	fl.BoolVar(&f.Yes, "yes", false, "run without prompting")
-	c.addLoginFlags(cmd)
+	addLoginFlags(cmd, &f.Login)
 	addLockFlag(cmd, &f.LockDays)
 	addProgramsFlag(cmd, &f.Programs)
 	fl.StringVar(&f.PaperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")

@@ -30,7 +30,7 @@ AWS_SECRET_ACCESS_KEY. If they are not set, you are prompted for it.`,
 	}
 	add.Flags().StringVar(&o.Name, "name", "", "`NAME` of the new target")
 	add.Flags().BoolVar(&o.CopySnapshots, "history", false, "also copy your existing backups")
-	c.addLoginFlags(add)
+	addLoginFlags(add, &o.Login)
 	addLockFlag(add, &o.LockDays)
 	addProgramsFlag(add, &o.Programs)
 
@@ -84,13 +84,13 @@ If you have already copied the folder yourself, move verifies the copy and conti
 		}),
 	}
 	cmd.Flags().BoolVar(&o.Force, "force", false, "finish the move even if the copy is incomplete")
-	c.addLoginFlags(cmd)
+	addLoginFlags(cmd, &o.Login)
 	return cmd
 }
 
-func (c *cli) addLoginFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&c.Login.CAFile, "ca-file", "", "trust the private CA in this PEM `FILE` for the bucket")
-	cmd.Flags().BoolVar(&c.Login.IAM, "iam", false, "log in to the bucket with the role of this cloud server or container")
+func addLoginFlags(cmd *cobra.Command, login *app.BucketLogin) {
+	cmd.Flags().StringVar(&login.CAFile, "ca-file", "", "trust the private CA in this PEM `FILE` for the bucket")
+	cmd.Flags().BoolVar(&login.IAM, "iam", false, "log in to the bucket with the role of this cloud server or container")
 }
 
 func addLockFlag(cmd *cobra.Command, days *int) {

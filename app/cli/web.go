@@ -62,11 +62,11 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 			if namesBackups || c.json || os.Geteuid() == 0 {
 				return withMachine(cmd, args)
 			}
-			return c.webOrWizard(cmd.Context(), onlyPrint)
+			return c.webOrWizard(cmd.Context(), f.readOnly.Login, onlyPrint)
 		},
 	}
 	addFromFlags(cmd, &f.Query)
-	c.addKeyFlags(cmd, &f.readOnly)
+	addKeyFlags(cmd, &f.readOnly)
 	cmd.Flags().BoolVar(&onlyPrint, "print", false, "print the link without opening a browser")
 	return cmd
 }
@@ -76,7 +76,7 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 //
 // This process serves the setup and recovery wizard itself in two cases: the machine is not set up, or the service
 // fails to start and there is no terminal in which to show the error.
-func (c *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
+func (c *cli) webOrWizard(ctx context.Context, login app.BucketLogin, onlyPrint bool) error {
 	links, err := service.SetupLoginLinks(ctx, config.DefaultStateDir())
 	if err == nil {
 		return c.showLink(ctx, links, onlyPrint)
@@ -94,7 +94,7 @@ func (c *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
 		}
 	}
 
-	return web.ServeWizard(ctx, c.App, func(links service.LoginLinks) error {
+	return web.ServeWizard(ctx, c.App, login, func(links service.LoginLinks) error {
 		c.note("Continue in the browser. Ctrl-C here stops the web UI.")
 		return c.showLink(ctx, links, onlyPrint)
 	})

@@ -104,7 +104,7 @@ func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error 
 		if err != nil {
 			return err
 		}
-		err = a.AddFolder(r.Context(), w.config.Machine(), []string{whole}, new(app.AddOptions))
+		err = a.AddFolder(r.Context(), w.config.Machine(), []string{whole}, app.AddOptions{})
 		if errors.Is(err, app.ErrAlreadyAdded) {
 			continue // the user has clicked twice
 		}

@@ -51,11 +51,10 @@ func ServeReadOnly(ctx context.Context, m *machine.Machine, idleLimit time.Durat
 // ServeWizard serves the web UI for setup and recovery, and passes its login links to show. It returns when the user
 // moves on to the service's web UI or, if they chose "Only look at my backups", when that read-only session ends. It
 // returns an error if ctx is done or the user is idle for [IdleLimit].
-func ServeWizard(ctx context.Context, a *app.App, show func(service.LoginLinks) error) error {
+func ServeWizard(ctx context.Context, a *app.App, login app.BucketLogin, show func(service.LoginLinks) error) error {
 	readOnly := &readOnlyServer{ctx: ctx}
 	welcome := func(flow *app.App, ctx context.Context) error {
-		flow.Login = a.Login
-		return flow.Welcome(ctx, readOnly.start)
+		return flow.Welcome(ctx, login, readOnly.start)
 	}
 	c := StandaloneConfig{
 		Log:       zap.NewNop(),

@@ -67,6 +67,10 @@ type Question struct {
 	Papers []Paper
 	Secret []Line
 
+	// MayHoldPaper reports whether a front end may write a [Paper] to the file at path in order to show it. Questions
+	// with Papers or with a choice that [Choice.Prints] must set it.
+	MayHoldPaper func(path string) bool
+
 	// AccessEvent is set if answering gives access to the key even though the screen shows no secret. It describes the
 	// event for an alert, as in "A new password was chosen".
 	AccessEvent string

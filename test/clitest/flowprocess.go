@@ -68,11 +68,13 @@ func mainOrFlow() {
 // webFlows are the flows that start differently in the web UI than on the command line.
 var webFlows = map[string]func(*app.App, context.Context) error{
 	"setup": func(a *app.App, ctx context.Context) error {
-		_, err := a.Setup(ctx, new(app.SetupOptions))
+		_, err := a.Setup(ctx, app.SetupOptions{})
 		return err
 	},
-	"page first": func(a *app.App, ctx context.Context) error { return a.Welcome(ctx, app.EndReadOnlySession) },
-	"page look":  readOnlyFlow,
+	"page first": func(a *app.App, ctx context.Context) error {
+		return a.Welcome(ctx, app.BucketLogin{}, app.EndReadOnlySession)
+	},
+	"page look": readOnlyFlow,
 }
 
 // flowNamed returns the flow of a command line. After the word "page", it returns the flow that the service offers.

@@ -265,7 +265,7 @@ func (w *world) replaceKeyInWebUI(n int) {
 		if err != nil {
 			return err
 		}
-		_, err = a.ReplaceKey(ctx, m, new(app.ReplaceKeyOptions))
+		_, err = a.ReplaceKey(ctx, m, app.ReplaceKeyOptions{})
 		return err
 	}
 	d := &sheetPrinter{byHand: n%2 == 1}
@@ -350,7 +350,7 @@ func (w *world) recoverInWebUI(n int) {
 	}
 	respond := func(s clitest.Screen) clitest.Response { return answers.Find(s)(s) }
 	recoverFlow := func(a *app.App, ctx context.Context) error {
-		_, err := a.Recover(ctx, new(app.RecoverOptions))
+		_, err := a.Recover(ctx, app.RecoverOptions{})
 		return err
 	}
 
