@@ -22,6 +22,8 @@ linters:
       - {path: ^test/need/, linters: [forbidigo]}
       # The engine, the library for apps and tests have no maintenance lock.
       - {path: '^(backup|appbackup|test)/|^machine/maintenance\.go$|_test\.go$', linters: [forbidigo], text: MaintenanceLock}
+      - {path-except: ^app/web/, linters: [forbidigo], text: through an operation}
+      - {path: _test\.go$, linters: [forbidigo], text: through an operation}
       # Test helpers and benchmarks may import anything.
       - {path: '^test/|test/[^/]*$', linters: [depguard]}
       # Tests check results, which a failed step spoils anyway.
@@ -69,6 +71,8 @@ linters:
           msg: use need.Short, so that CI runs the test again in full
         - pattern: ^(backup\.Import(Restic)?|(backup\.Repo|machine\.Repository|snapshot\.Manager|maintenance\.Maintainer)\.(Check|Drop|Forget|NewPublisher|Prune|Purge|PurgeFiles|Repair|Republish|Unforget))$
           msg: use a method of machine.MaintenanceLock, or this can lose backups beside another operation
+        - pattern: ^(config\.(Add|Edit|Remove|SetAccessKey|SetS3Listen)|machine\.Machine\.Journal)$
+          msg: the web UI changes things only through an operation in app, so that it cannot differ from the CLI
 
     depguard:
       rules:

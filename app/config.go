@@ -122,3 +122,11 @@ func KeepsLess(next, current config.Keep) bool {
 	return next.Within < current.Within || next.HourlyDays() < current.HourlyDays() ||
 		next.Daily < current.Daily || next.Weekly < current.Weekly || next.Monthly < current.Monthly
 }
+
+// ChangeSettings applies change to the settings file, and makes the service reload it.
+func (a *App) ChangeSettings(ctx context.Context, m *machine.Machine, change func(*config.Settings)) error {
+	if err := config.Edit(m.File, change); err != nil {
+		return err
+	}
+	return a.ReloadService(ctx, m.Settings)
+}

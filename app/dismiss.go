@@ -39,16 +39,16 @@ func (a *App) Dismiss(m *machine.Machine, paths []string, onlyReminders bool) (*
 		return nil, err
 	}
 
-	what, dismiss := "alert", m.Journal().Dismiss
+	what, dismiss := "alert", DismissAlert
 	if onlyReminders || len(m.Reminders()) > 0 {
-		what, dismiss = "reminder", m.Journal().DismissReminder
+		what, dismiss = "reminder", DismissReminder
 	}
 
 	var result DismissResult
 	for _, f := range folders {
-		wasOpen, err := dismiss(f.Name)
+		wasOpen, err := dismiss(m, f.Name)
 		if err != nil {
-			return nil, fmt.Errorf("dismissing the %s for %s: %w", what, f.Name, err)
+			return nil, err
 		}
 		if wasOpen {
 			result.add(f.Name)
@@ -59,6 +59,22 @@ func (a *App) Dismiss(m *machine.Machine, paths []string, onlyReminders bool) (*
 		a.say("No %s is open.", what)
 	}
 	return &result, nil
+}
+
+// DismissAlert closes the ransomware alert of the folder with this name, but not those of the folders inside it.
+func DismissAlert(m *machine.Machine, folder string) (wasOpen bool, err error) {
+	if wasOpen, err = m.Journal().Dismiss(folder); err != nil {
+		return false, fmt.Errorf("dismissing the alert for %s: %w", folder, err)
+	}
+	return wasOpen, nil
+}
+
+// DismissReminder ends the reminder of the folder with this name, so that the backups from the attack can expire.
+func DismissReminder(m *machine.Machine, folder string) (wasOpen bool, err error) {
+	if wasOpen, err = m.Journal().DismissReminder(folder); err != nil {
+		return false, fmt.Errorf("dismissing the reminder for %s: %w", folder, err)
+	}
+	return wasOpen, nil
 }
 
 // GiveUpDisk stops waiting for the disk that was mounted at path. That amounts to deleting its files, so it asks first

@@ -99,8 +99,5 @@ func (a *App) saveAddress(
 	if err := machine.SaveSecret(m.File, secret, address); err != nil {
 		return fmt.Errorf("saving the address: %w", err)
 	}
-	if err := config.Edit(m.File, use); err != nil {
-		return err
-	}
-	return a.ReloadService(ctx, m.Settings)
+	return a.ChangeSettings(ctx, m, use)
 }

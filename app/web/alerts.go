@@ -96,12 +96,13 @@ func (w *Web) addPhone(r *http.Request) error {
 }
 
 // removePhone stops the messages to ntfy. The file with the address stays, because the last message still needs it.
-func (w *Web) removePhone(*http.Request) error {
+func (w *Web) removePhone(r *http.Request) error {
 	if err := w.mayChangeAlerts(); err != nil {
 		return err
 	}
 	w.alertOwner("Alerts on a phone were turned off")
-	return w.reload(config.Edit(w.config.Machine().File, func(cfg *config.Settings) { cfg.Notify.Ntfy.URLFile = "" }))
+	a, _ := w.newApp()
+	return w.reload(a.ChangeSettings(r.Context(), w.config.Machine(), func(cfg *config.Settings) { cfg.Notify.Ntfy.URLFile = "" }))
 }
 
 // testNotify sends a test message on every notification channel.

@@ -49,11 +49,11 @@ type overviewView struct {
 // target. Its only access is the status's probe of folder targets, which the service makes every minute anyway.
 func (w *Web) overview(*http.Request) (page, error) {
 	m := w.config.Machine()
-	st := withoutIncidents(w.config.Status())
+	st := w.config.Status()
 	b := overviewView{
 		Status:    st,
 		Attack:    w.attackOf(m.Alerts(), st),
-		Others:    st.OtherProblems(),
+		Others:    withoutIncidents(st.OtherProblems()),
 		Deletions: m.Deletions(),
 		Tomorrow:  untilMorning(calendar.Now()),
 		CanEject:  canEject,
@@ -65,7 +65,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 
 	switch {
 	case b.Attack != nil:
-		b.Others = st.Problems
+		b.Others = withoutIncidents(st.Problems)
 	case b.Headline.State == "problem":
 		b.Worst = st.Problems[0]
 		b.Headline.Text = cmp.Or(b.Worst.Summary, b.Headline.Text)
@@ -83,17 +83,11 @@ func (w *Web) overview(*http.Request) (page, error) {
 	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil
 }
 
-// withoutIncidents returns st without its ransomware and mass-deletion problems. The overview reads those directly from
-// the change journal, so that an alert disappears as soon as the user has dealt with it.
-func withoutIncidents(st daemon.Status) daemon.Status {
-	alerted := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool { return p.Kind == problem.Ransomware })
-	st.Problems = slices.DeleteFunc(slices.Clone(st.Problems), func(p problem.Problem) bool {
+// withoutIncidents returns all but the ransomware and mass-deletion problems, which have sections of their own.
+func withoutIncidents(all problem.List) problem.List {
+	return slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool {
 		return p.Kind == problem.Ransomware || p.Kind == problem.MassDeletion
 	})
-	if alerted {
-		st.Headline = daemon.Verdict(&st)
-	}
-	return st
 }
 
 // untilMorning returns the time until six o'clock tomorrow.

@@ -200,21 +200,20 @@ func (w *Web) sidebarStatus() *sidebarStatus {
 		return nil
 	}
 
-	st := withoutIncidents(w.config.Status())
-	alerts := len(w.config.Machine().Alerts())
-	p := &sidebarStatus{Icon: st.Headline.State, Problems: alerts + len(w.config.Machine().Reminders())}
+	st := w.config.Status()
+	p := &sidebarStatus{Icon: st.Headline.State}
 	for _, x := range st.Problems {
-		if x.Severity <= problem.Warning {
+		if x.Severity <= problem.Warning && x.Kind != problem.MassDeletion { // a deletion needs no answer
 			p.Problems++
 		}
 	}
 
-	switch state := st.Headline.State; {
-	case alerts > 0, state == "problem":
+	switch state := st.Headline.State; state {
+	case "problem":
 		p.Icon = "problem"
 		p.Tone = "bad"
 		p.Text = "Needs you now"
-	case state == "ok":
+	case "ok":
 		p.Icon = "good"
 		p.Tone = "ok"
 		p.Text = "All backed up"

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"coffer/app"
 	"coffer/backup/change"
 	"coffer/backup/choose"
 	"coffer/backup/report"
@@ -282,8 +283,8 @@ func (w *Web) dismiss(r *http.Request) error {
 		return &pageError{http.StatusConflict, "This folder has no open alert.", nil}
 	}
 
-	if _, err := m.Journal().Dismiss(source); err != nil {
-		return fmt.Errorf("dismissing the alert: %w", err)
+	if _, err := app.DismissAlert(m, source); err != nil {
+		return err
 	}
 	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The ransomware alert for " + displayPath(source) + " was dismissed"})
 	return nil
@@ -292,9 +293,9 @@ func (w *Web) dismiss(r *http.Request) error {
 // dismissReminder ends the reminder of the source in the form field "path", so that the backups from the attack can expire.
 func (w *Web) dismissReminder(r *http.Request) error {
 	source := r.FormValue("path")
-	existed, err := w.config.Machine().Journal().DismissReminder(source)
+	existed, err := app.DismissReminder(w.config.Machine(), source)
 	if err != nil {
-		return fmt.Errorf("dismissing the reminder: %w", err)
+		return err
 	}
 	if !existed {
 		return &pageError{http.StatusConflict, "This folder has no reminder.", nil}

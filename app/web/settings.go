@@ -260,7 +260,8 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 		w.alertOwner("Alerts on this computer were turned off")
 	}
 
-	err = config.Edit(w.config.Machine().File, func(cfg *config.Settings) { setValue(cfg, name, value) })
+	a, _ := w.newApp()
+	err = a.ChangeSettings(r.Context(), w.config.Machine(), func(cfg *config.Settings) { setValue(cfg, name, value) })
 	if err := w.reload(err); err != nil {
 		return err
 	}
