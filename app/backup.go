@@ -35,7 +35,7 @@ type BackupFolderResult struct {
 	Error  string         `json:"error,omitempty"`
 	Report *report.Report `json:"report,omitempty"`
 
-	err error // Error with its hint
+	Err error `json:"-"` // Error with its hint
 }
 
 // BackupResult is the output of "backup --json".
@@ -46,8 +46,7 @@ type BackupResult struct {
 	Previews []BackupPreview `json:"previews,omitempty"` // only with --dry-run
 }
 
-// Backup backs up the folders selected by paths, or all folders, and reports the results. It delegates to the service
-// if that is running, and otherwise does the work in this process.
+// Backup backs up the folders selected by paths, or all folders, and reports the results.
 func (a *App) Backup(
 	ctx context.Context, m *machine.Machine, paths []string, q daemon.BackupRequest,
 ) (*BackupResult, error) {
@@ -59,10 +58,7 @@ func (a *App) Backup(
 	// Naming a path confirms that the output of its command may be much smaller than last time.
 	q.AllowShrunk = len(paths) > 0
 
-	results, err := a.backupInService(ctx, m.Settings, folders, q)
-	if errors.Is(err, service.ErrNotRunning) {
-		results, err = a.backupInProcess(ctx, m, folders, q)
-	}
+	results, err := a.runBackups(ctx, m, folders, q)
 	if err != nil {
 		return nil, err
 	}
@@ -77,6 +73,18 @@ func (a *App) Backup(
 		}
 	}
 	return result, err
+}
+
+// runBackups backs up folders and shows the progress, but leaves the results to the caller. It delegates to the service if
+// that is running, and otherwise does the work in this process.
+func (a *App) runBackups(
+	ctx context.Context, m *machine.Machine, folders []config.Folder, q daemon.BackupRequest,
+) ([]BackupFolderResult, error) {
+	results, err := a.backupInService(ctx, m.Settings, folders, q)
+	if errors.Is(err, service.ErrNotRunning) {
+		return a.backupInProcess(ctx, m, folders, q)
+	}
+	return results, err
 }
 
 // tellOpenProblems shows the machine's problems after a backup of the given folders, for users who never look at the
@@ -172,9 +180,9 @@ func (a *App) backupInService(
 		}
 		switch {
 		case e.Kind == daemon.Stopped && e.Target != "":
-			s.err = errhint.Advise(fmt.Errorf("%s is not backed up to %q: %s", e.Folder, e.Target, e.Error), e.Hint)
+			s.Err = errhint.Advise(fmt.Errorf("%s is not backed up to %q: %s", e.Folder, e.Target, e.Error), e.Hint)
 		case e.Error != "":
-			s.err = errhint.Advise(errors.New(e.Error), e.Hint)
+			s.Err = errhint.Advise(errors.New(e.Error), e.Hint)
 		}
 		all = append(all, s)
 	}
@@ -220,7 +228,7 @@ func (a *App) backupInProcess(
 				err = t.Explain(err)
 			}
 
-			result := BackupFolderResult{Folder: f.Name, Target: name, Took: time.Since(started), err: err}
+			result := BackupFolderResult{Folder: f.Name, Target: name, Took: time.Since(started), Err: err}
 			if err != nil {
 				result.Error = err.Error()
 			} else {
@@ -241,7 +249,7 @@ func (a *App) backupInProcess(
 	// After a key rotation, the first backups with the new key run last, because they may take days.
 	for _, t := range m.Targets() {
 		offline := func(s BackupFolderResult) bool {
-			return s.Target == t.Name && errors.Is(s.err, upstream.ErrUnavailable)
+			return s.Target == t.Name && errors.Is(s.Err, upstream.ErrUnavailable)
 		}
 		if t.BackupKeys().Rotating() && !slices.ContainsFunc(all, offline) {
 			run(t, machine.NewKeyName(t.Name), t.BackupWithNewKey)
@@ -279,7 +287,7 @@ func (a *App) reportBackups(results []BackupFolderResult) (*BackupResult, error)
 	var all, notices []report.Gap
 	for i, r := range results {
 		// Only a backup that has omitted files for lack of space has both an error and a report.
-		if r.err != nil && r.Report != nil {
+		if r.Err != nil && r.Report != nil {
 			gaps := append([]report.Gap{{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: machine.FullHint(r.Target)}},
 				backupGaps(r.Report)...)
 			all = append(all, gaps...)
@@ -287,13 +295,13 @@ func (a *App) reportBackups(results []BackupFolderResult) (*BackupResult, error)
 			incomplete = cmp.Or(a.reportOutcome("", fmt.Sprintf("%s is partly backed up to %q.", r.Folder, r.Target), gaps), incomplete)
 			continue
 		}
-		if r.err != nil {
+		if r.Err != nil {
 			// The first error is returned and printed at the end. Only the later ones are printed here.
 			if failed != nil {
-				a.tellError(r.err)
+				a.tellError(r.Err)
 			}
-			failed = cmp.Or(failed, r.err)
-			all = append(all, report.Gap{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: errhint.Of(r.err)})
+			failed = cmp.Or(failed, r.Err)
+			all = append(all, report.Gap{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: errhint.Of(r.Err)})
 			continue
 		}
 		if r.Report == nil {

@@ -38,6 +38,7 @@ const (
 	foundPrefix      = "found:"
 	unmountedPrefix  = "unmounted:"
 	unreadablePrefix = "closed:"
+	placePrefix      = "typed:"
 	keyPrefix        = "key:"
 	notOnDisk        = "elsewhere"
 )
@@ -82,7 +83,7 @@ func (r *recovery) askDisk(ctx context.Context, a *App, got *diskAnswer) error {
 			unreadableFolder = rest
 		case unmountedPrefix:
 			unreadableFolder, err = mountBackups(ctx, rest)
-		case typedPrefix:
+		case placePrefix:
 			got.target = new(config.Target)
 			*got.target, err = parseTypedTarget(rest)
 		}
@@ -109,7 +110,7 @@ func (r *recovery) askDisk(ctx context.Context, a *App, got *diskAnswer) error {
 // them apart from paths. It is an [ask.Question.Shortcut].
 func parseDiskShortcut(line string) (value string, ok bool) {
 	if strings.ContainsAny(line, `/\`) || strings.HasPrefix(line, "rclone:") {
-		return typedPrefix + line, true
+		return placePrefix + line, true
 	}
 	return keyPrefix + line, getkey.MayStartKey(line)
 }

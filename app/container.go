@@ -251,7 +251,7 @@ func (a *App) ApplyContainerSettings(ctx context.Context, c containerSettings) (
 		return nil, err
 	}
 	if c.Bucket != "" {
-		if m, err = a.enableContainerEndpoint(m, c); err != nil {
+		if m, err = a.enableContainerEndpoint(m, c.Bucket, c.secret); err != nil {
 			return nil, err
 		}
 	}
@@ -341,10 +341,10 @@ func (a *App) addContainerTarget(ctx context.Context, c containerSettings, m *ma
 	return a.OpenToWrite()
 }
 
-// enableContainerEndpoint enables the S3 endpoint and sets the secret of the bucket's access key. It returns the
-// machine with the new configuration.
-func (a *App) enableContainerEndpoint(m *machine.Machine, c containerSettings) (*machine.Machine, error) {
-	hasKey, err := hasBucketKey(&m.Settings.S3, c.Bucket)
+// enableContainerEndpoint enables the S3 endpoint for other containers, and sets the secret of the bucket's
+// access key. It returns the machine with the new configuration.
+func (a *App) enableContainerEndpoint(m *machine.Machine, bucket, secret string) (*machine.Machine, error) {
+	hasKey, err := hasBucketKey(&m.Settings.S3, bucket)
 	if err != nil {
 		return nil, err
 	}
@@ -363,9 +363,9 @@ func (a *App) enableContainerEndpoint(m *machine.Machine, c containerSettings) (
 	}
 
 	if hasKey {
-		err = machine.SaveSecret(a.ConfigFile, secretFileOf(c.Bucket), c.secret)
+		err = machine.SaveSecret(a.ConfigFile, secretFileOf(bucket), secret)
 	} else {
-		_, err = a.SaveAccessKey(m, bucketKey(c.Bucket), c.secret)
+		_, err = a.SaveAccessKey(m, bucketKey(bucket), secret)
 	}
 	if err != nil {
 		return nil, err
@@ -409,7 +409,7 @@ func (a *App) setUpContainer(ctx context.Context, c containerSettings) error {
 
 	// The setup takes only the first target. The caller adds the others.
 	settings := &config.Settings{Host: containerHost, Targets: all[:1]}
-	paper := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
+	paper := paperMethod()
 	_, err := setup.Create(ctx, a.ConfigFile, settings, c.key, paper)
 	return err
 }

@@ -43,11 +43,11 @@ func (a *App) chooseUnlockMethods(
 			"", action.Setup.With(action.PaperKey("FILE")))
 	}
 
-	paperMethod := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
+	paper := paperMethod()
 	if mayPrompt && !byPassword {
 		chosen, err := a.issueFirstKeyPage(ctx, settings, key, "", choicePassword)
 		if err != nil || chosen != choicePassword.Value {
-			return []keyring.Method{paperMethod}, err
+			return []keyring.Method{paper}, err
 		}
 		password.joined, err = password.askInvitation(ctx, a, keyring.Vault(settings.StateDir, key))
 		if err != nil {
@@ -73,5 +73,5 @@ func (a *App) chooseUnlockMethods(
 	if err != nil {
 		return nil, err
 	}
-	return append(methods, paperMethod), nil
+	return append(methods, paper), nil
 }

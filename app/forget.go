@@ -283,7 +283,7 @@ func (a *App) unforget(ctx context.Context, t *machine.Target, repo *machine.Rep
 	if err != nil {
 		gaps = append(gaps, gapFromError(report.Failed, err))
 	}
-	again := fmt.Sprintf("%s at %q again.", isOrAre(len(back), "backup"), repo.Name)
+	again := fmt.Sprintf("%s at %q again.", human.IsOrAre(len(back), "backup"), repo.Name)
 	return a.reportOutcome(again, again, gaps)
 }
 

@@ -10,14 +10,6 @@ import (
 	"coffer/machine"
 )
 
-// isOrAre counts things, as in "1 file is" and "2 files are".
-func isOrAre(n int, thing string) string {
-	if n == 1 {
-		return "1 " + thing + " is"
-	}
-	return human.Count(n, thing) + " are"
-}
-
 // formatTime formats a time relative to now, for example "today 18:40".
 func formatTime(t time.Time) string { return human.When(t, time.Now()) }
 

@@ -194,7 +194,7 @@ func (p *passwordDialog) useInvitation(ctx context.Context, a *App, v *client.Cl
 
 	j, err := v.Join(ctx, line, firstName(), p.NewVault)
 	switch {
-	case is[*net.OpError](err):
+	case errors.As(err, new(*net.OpError)):
 		return nil, errhint.With(err, "Is the server on? If it is in another home, "+
 			"that router must forward TCP port "+invitationPort(line)+" to it.\n"+
 			"Then type the same address and code again.")
@@ -225,7 +225,8 @@ func (p *passwordDialog) useInvitation(ctx context.Context, a *App, v *client.Cl
 func invitationPort(line client.Card) string {
 	first, _, _ := strings.Cut(line.Address, ",")
 	address, _ := protocol.HostPort(first)
-	return portOf(address)
+	_, port, _ := net.SplitHostPort(address)
+	return port
 }
 
 // firstName returns the first name of the user, or else the name of the account.
@@ -381,7 +382,7 @@ func (a *App) ConfirmFriend(ctx context.Context, m *machine.Machine, name string
 
 	_, err = v.Confirm(ctx, name, code)
 	switch {
-	case is[*client.OtherInviteeError](err):
+	case errors.As(err, new(*client.OtherInviteeError)):
 		return nil, errhint.With(err, "Ask for "+name+"'s confirmation code again. "+
 			"If it is the same, your invitations were mixed up.\nThen invite both again.")
 	case errors.Is(err, client.ErrFriendCode):

@@ -322,7 +322,7 @@ func (a *App) writeHeirSheets(m *machine.Machine, dir string, files []ask.Paper)
 			return err
 		}
 	}
-	a.Done("%s in %s. Print on separate pieces of paper, then delete the files.", isOrAre(len(files), "sheet"), dir)
+	a.Done("%s in %s. Print on separate pieces of paper, then delete the files.", human.IsOrAre(len(files), "sheet"), dir)
 	return nil
 }
 

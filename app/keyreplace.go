@@ -243,5 +243,5 @@ func (a *App) protectNextKey(
 	default:
 		return methods, nil
 	}
-	return append(methods, keyring.Method{Kind: keyring.MethodPaper, Since: now()}), err
+	return append(methods, paperMethod()), err
 }

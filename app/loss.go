@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"coffer/internal/ask"
-	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine/room"
@@ -84,7 +83,7 @@ func (d deletion) details() *ask.Deletion {
 		if !l.Any() {
 			parts.Notes = append(parts.Notes, describeLoss(l.target, l.Loss)...)
 		} else if l.OtherKey {
-			parts.Notes = append(parts.Notes, otherKeyNote)
+			parts.Notes = append(parts.Notes, room.OtherKeyNote)
 		}
 	}
 	parts.Notes = append(parts.Notes, d.notes...)
@@ -98,8 +97,6 @@ func (d deletion) button() string {
 	}
 	return "Delete permanently"
 }
-
-const otherKeyNote = "Backups with different keys cannot be compared, so the newer ones may have some of these files."
 
 // confirmDeletion explains a deletion, and returns nil if the user agrees or has passed --yes. The error is errDeclined
 // if the user says no, and a usage error if there is nobody to ask.
@@ -134,60 +131,13 @@ func (a *App) sayLines(lines []string) {
 	}
 }
 
-// lostFiles is one part of a [room.Loss], with its description.
-type lostFiles struct {
-	room.Files
-	text string
-}
-
-func lossCategories(l room.Loss) (parts []lostFiles) {
-	add := func(files room.Files, noun, rest string) {
-		if files.Count > 0 {
-			parts = append(parts, lostFiles{files, fmt.Sprintf("%s %s (%s)", human.Count(files.Count, noun), rest, human.Size(files.Bytes))})
-		}
-	}
-	add(l.Gone, "file", "no longer on this computer")
-	add(l.Versions, "earlier version", "of changed files")
-	add(l.Unchanged, "file", "still on this computer")
-	return parts
-}
-
 // describeLoss returns the lines that tell the user what a target can no longer restore after a deletion.
 func describeLoss(target string, l room.Loss) []string {
 	if !l.Any() {
 		return []string{fmt.Sprintf("%q keeps the content of every file and version that it has now.", target)}
 	}
 
-	return append([]string{fmt.Sprintf("%q can then no longer restore:", target)}, listLoss(l)...)
-}
-
-// listLoss returns a line for each part of l.
-func listLoss(l room.Loss) (lines []string) {
-	for _, part := range lossCategories(l) {
-		lines = append(lines, "• "+part.text+": "+listExamples(part.Examples, part.Count))
-	}
-	if l.Unknown {
-		lines = append(lines, "• any files in the parts of these backups that cannot be read now")
-	}
-	if l.OtherKey {
-		lines = append(lines, otherKeyNote)
-	}
-	return lines
-}
-
-// summarizeLoss describes a loss in one sentence.
-func summarizeLoss(l room.Loss) string {
-	var texts []string
-	for _, part := range lossCategories(l) {
-		texts = append(texts, part.text)
-	}
-	if l.Unknown {
-		texts = append(texts, "files that cannot be listed")
-	}
-	if len(texts) == 0 {
-		return "No file's content is lost."
-	}
-	return "You lose the backups of " + human.And(texts) + "."
+	return append([]string{fmt.Sprintf("%q can then no longer restore:", target)}, l.Lines()...)
 }
 
 // briefLoss describes a loss in a few words. It returns a warning if this machine has no copy of what is lost, and
@@ -204,16 +154,4 @@ func briefLoss(l room.Loss) (warning, remark string) {
 		return "", "The files stay on this computer."
 	}
 	return "", "No file's content is lost."
-}
-
-// listExamples lists paths, with an ellipsis if there are more in all.
-func listExamples(paths []string, all int) string {
-	var names []string
-	for _, path := range paths {
-		names = append(names, human.Line(config.FolderName(path)))
-	}
-	if all > len(paths) {
-		names = append(names, "...")
-	}
-	return strings.Join(names, ", ")
 }

@@ -19,7 +19,7 @@ import (
 func (r *recovery) supplyAccessKey(ctx context.Context, a *App, t *config.Target) (supplied bool, err error) {
 	keys, answered := r.accessKeys[t.URL]
 	if !answered {
-		if keys, err = r.askMissingKey(ctx, a, *t); err != nil {
+		if keys, err = a.askMissingKey(ctx, *t, r.mayPrompt); err != nil {
 			return false, err
 		}
 		if r.accessKeys == nil {
@@ -38,9 +38,9 @@ func (r *recovery) supplyAccessKey(ctx context.Context, a *App, t *config.Target
 	return true, machine.SaveAccessKeys(a.ConfigFile, t, keys.Access, keys.Secret)
 }
 
-// askMissingKey asks the user for an access key that can read the bucket t. In non-interactive mode, it tries the key
+// askMissingKey asks the user for an access key that can read the bucket t. If it may not prompt, it tries the key
 // in the environment instead. It returns nil if no working key is available.
-func (r *recovery) askMissingKey(ctx context.Context, a *App, t config.Target) (*config.AccessKeys, error) {
+func (a *App) askMissingKey(ctx context.Context, t config.Target, mayPrompt bool) (*config.AccessKeys, error) {
 	try := func(access, secret string) error {
 		t.Keys = &config.AccessKeys{Access: access, Secret: strings.TrimSpace(secret)}
 		whole, err := (&config.Settings{Targets: []config.Target{t}}).Completed(filepath.Dir(a.ConfigFile))
@@ -58,10 +58,10 @@ func (r *recovery) askMissingKey(ctx context.Context, a *App, t config.Target) (
 	// The environment has a key for at most one provider, so a failure is no surprise. The web UI must not use the
 	// environment of the service.
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if !r.mayPrompt && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" && try(access, secret) == nil {
+	if !mayPrompt && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" && try(access, secret) == nil {
 		return t.Keys, nil
 	}
-	if !r.mayPrompt {
+	if !mayPrompt {
 		return nil, nil
 	}
 

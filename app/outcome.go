@@ -21,6 +21,9 @@ func OutcomeOf(gaps []report.Gap) Outcome {
 // gapsError indicates an incomplete result. The reasons (gaps) have already been shown to the user.
 type gapsError struct{ gaps []report.Gap }
 
+// ReportedGaps returns the error of an operation that has shown these gaps, of which there must be at least one.
+func ReportedGaps(gaps []report.Gap) error { return &gapsError{gaps} }
+
 func (e *gapsError) Error() string { return e.gaps[0].Text }
 
 // Unwrap returns the error that decides the exit status.

@@ -30,6 +30,9 @@ import (
 // now returns the current time as coffer records it: in UTC, truncated to seconds.
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
+// paperMethod returns the unlock method for a paper key that the user has got just now.
+func paperMethod() keyring.Method { return keyring.Method{Kind: keyring.MethodPaper, Since: now()} }
+
 // writePaperKey saves the backup key and the list of targets to a printable text file. It records that the owner now
 // has an up-to-date copy of both. An existing file is an error unless it holds the same key, as it may after an
 // interrupted run.

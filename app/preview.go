@@ -88,7 +88,7 @@ func (a *App) reportFileSet(action string, set catalog.FileSet) {
 func (a *App) reportDiffering(set catalog.FileSet) {
 	if set.Count > 0 {
 		a.detail("%s different from the backup. --missing replaces nothing; --exact does.",
-			isOrAre(set.Count, "existing file"))
+			human.IsOrAre(set.Count, "existing file"))
 	}
 }
 
@@ -102,7 +102,7 @@ func missingSummary(name string, r catalog.RestoreResult) (done, partly string) 
 	case len(r.Failed) > 0:
 		return "", fmt.Sprintf("Not all missing files of %s are back, as of %s.", name, formatTime(r.Time))
 	}
-	back := fmt.Sprintf("%s back in %s, as of %s", isOrAre(written, "missing file"), name, formatTime(r.Time))
+	back := fmt.Sprintf("%s back in %s, as of %s", human.IsOrAre(written, "missing file"), name, formatTime(r.Time))
 	return back + ".", back + ", but:"
 }
 

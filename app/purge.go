@@ -224,7 +224,8 @@ func (a *App) reportDuplicatePaths(m *machine.Machine, paths []string, o PurgeOp
 		}
 	}
 	describe := func(paths []string) string {
-		return human.Count(len(paths), "file") + ": " + listExamples(paths[:min(len(paths), shown)], len(paths))
+		files := room.Files{Count: len(paths), Examples: paths[:min(len(paths), shown)]}
+		return human.Count(files.Count, "file") + ": " + files.ListExamples()
 	}
 
 	if len(existing) > 0 {

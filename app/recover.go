@@ -617,7 +617,7 @@ func notRestoredGap(folder string, err error) report.Gap {
 			Hint: advice.Do("To get it", action.Restore.For(path).With(action.To("DIR"))).
 				Do("To forget it here", action.RemoveFolder.For(path)),
 		}
-	case is[*osfs.BrokenLinkError](err):
+	case errors.As(err, new(*osfs.BrokenLinkError)):
 		return catalog.BrokenLinkGap(err) // equal to the gap of an enclosing folder, so it is reported only once
 	case errors.Is(err, report.ErrVersion):
 		return gapFromError(report.NewerFormat, fmt.Errorf("%s was not restored: %w", folder, err))

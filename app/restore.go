@@ -86,7 +86,7 @@ func (a *App) confirmDiscard(ctx context.Context, cat *catalog.Catalog, paths []
 			a.reportFileSet("may delete", p.Extra)
 		}
 		if p.Intact.Count > 0 {
-			a.say("Among them, %s probably not encrypted, and may be your work:", isOrAre(p.Intact.Count, "file"))
+			a.say("Among them, %s probably not encrypted, and may be your work:", human.IsOrAre(p.Intact.Count, "file"))
 			a.reportFileSet("intact", p.Intact)
 		}
 	}
@@ -174,7 +174,7 @@ func (a *App) restoreItems(
 
 	// Each path has reported its gaps. Damage in any of them decides the cause.
 	if len(gaps) > 0 {
-		failures = append(failures, &gapsError{gaps})
+		failures = append(failures, ReportedGaps(gaps))
 	}
 	err := errors.Join(failures...)
 	if len(all) == 0 {
@@ -548,9 +548,9 @@ func (a *App) UndoRestore(m *machine.Machine, force bool) (*RestoreResult, error
 
 	done := "The last restore was undone."
 	if len(back) > 0 {
-		done = fmt.Sprintf("The last restore was undone: %s back.", isOrAre(len(back), "file"))
+		done = fmt.Sprintf("The last restore was undone: %s back.", human.IsOrAre(len(back), "file"))
 	}
-	partly := fmt.Sprintf("Only part of the last restore was undone: %s back.", isOrAre(len(back), "file"))
+	partly := fmt.Sprintf("Only part of the last restore was undone: %s back.", human.IsOrAre(len(back), "file"))
 	gaps := catalog.FailedGaps(stay)
 	return &RestoreResult{Outcome: OutcomeOf(gaps), Undone: back}, a.reportOutcome(done, partly, gaps)
 }

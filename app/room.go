@@ -197,7 +197,7 @@ func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
 	}
 
 	d.Loss = &c.Loss
-	d.Warning = summarizeLoss(c.Loss)
+	d.Warning = c.Loss.Summary()
 	if c.Kind == room.Path {
 		d.Text = fmt.Sprintf("Remove %s from the backups", config.FolderName(c.Path))
 		d.Command = action.Purge.For(config.FolderName(c.Path)).With(action.Target(t.Name)).String()

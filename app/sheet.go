@@ -326,7 +326,7 @@ func AddPaperMethod(m *machine.Machine) error {
 	if m.Ring.Profile().Has(keyring.MethodPaper) {
 		return nil
 	}
-	return m.Ring.Add(keyring.Method{Kind: keyring.MethodPaper, Since: now()})
+	return m.Ring.Add(paperMethod())
 }
 
 // issueCardPage asks the owner to print or hand-copy the card page of the recovery sheet. A non-empty reason says why

@@ -345,7 +345,7 @@ func describeOnlyOn(ctx context.Context, t *machine.Target) (lines advice.Hint) 
 	}
 
 	lines = lines.Say(fmt.Sprintf("Only %q can restore:", t.Name))
-	for _, item := range listLoss(loss) {
+	for _, item := range loss.Lines() {
 		lines = lines.Say(item)
 	}
 	for _, name := range unread {

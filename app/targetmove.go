@@ -11,7 +11,6 @@ import (
 
 	"coffer/backup/report"
 	"coffer/daemon"
-	"coffer/daemon/service"
 	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -500,7 +499,8 @@ func (a *App) prepareMovedTarget(ctx context.Context, t, old *machine.Target) {
 	if m.VaultClient().Joined() && m.Ring.Profile().Has(keyring.MethodPassword) {
 		ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 		defer cancel()
-		if _, err := m.Card(ctx, sameCard); err != nil {
+		const renew = false
+		if _, err := m.Card(ctx, renew); err != nil {
 			a.warn("Your vault is offline, so your password may not open %q until the next check: %v", t.Name, err)
 		}
 	}
@@ -519,13 +519,10 @@ func (a *App) backUpAfterMove(ctx context.Context, t *machine.Target) (gaps []re
 		return nil
 	}
 
-	results, err := a.backupInService(ctx, m.Settings, m.Settings.Folders, daemon.BackupRequest{})
-	if errors.Is(err, service.ErrNotRunning) {
-		results, err = a.backupInProcess(ctx, m, m.Settings.Folders, daemon.BackupRequest{})
-	}
-	for _, s := range append(results, BackupFolderResult{err: err}) {
-		if s.err != nil && (s.Target == t.Name || s.Target == "") {
-			gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("the first new backup failed: %w", s.err)))
+	results, err := a.runBackups(ctx, m, m.Settings.Folders, daemon.BackupRequest{})
+	for _, r := range append(results, BackupFolderResult{Err: err}) {
+		if r.Err != nil && (r.Target == t.Name || r.Target == "") {
+			gaps = append(gaps, gapFromError(report.Failed, fmt.Errorf("the first new backup failed: %w", r.Err)))
 		}
 	}
 	return gaps

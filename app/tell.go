@@ -66,7 +66,7 @@ func (a *App) ReportGaps(gaps []report.Gap) error {
 		return nil
 	}
 	a.tellNotices(gaps)
-	return &gapsError{report.Distinct(gaps)}
+	return ReportedGaps(report.Distinct(gaps))
 }
 
 // tellNotices shows each distinct notice as a warning.

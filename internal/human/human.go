@@ -110,6 +110,14 @@ func Count[N int | int64](n N, one string) string {
 	return humanize.Comma(int64(n)) + " " + one + "s"
 }
 
+// IsOrAre is like [Count], but adds the verb, as in "1 file is" and "2 files are".
+func IsOrAre(n int, thing string) string {
+	if n == 1 {
+		return Count(n, thing) + " is"
+	}
+	return Count(n, thing) + " are"
+}
+
 // Folder returns a folder's display name: "Home" for "~", and otherwise the name itself.
 func Folder(name string) string {
 	if name == "~" {
