@@ -156,12 +156,12 @@ linters:
           files: ["${base-path}/app/**", "!${base-path}/app/{cli,web}/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
-        web: # only cli may import it
+          allow: [coffer/app/, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
+        web:
           files: ["${base-path}/app/web/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream]
+          allow: [coffer/app$, coffer/app/, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream]
         cmd-coffer-restore:
           files: ["${base-path}/cmd/coffer-restore/**", "!$test"]
           list-mode: lax
@@ -181,7 +181,7 @@ linters:
           files: ["${base-path}/app/cli/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/app$, coffer/app/web, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
+          allow: [coffer/app$, coffer/app/, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
         unlisted: # a new directory needs a rule of its own
           files:
             - "!$test"
@@ -190,6 +190,51 @@ linters:
           list-mode: lax
           deny: *layers
           allow: [coffer/internal]
+
+        # The features in app import each other in the order of app/doc.go, and never a front end.
+        app-op:
+          files: ["${base-path}/app/op/**", "!$test"]
+          deny: &features [{pkg: coffer/app, desc: a feature imports only those before it in app/doc.go}]
+        app-sources:
+          files: ["${base-path}/app/sources/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/op]
+        app-gateway:
+          files: ["${base-path}/app/gateway/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/op]
+        app-restore:
+          files: ["${base-path}/app/restore/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/op, coffer/app/sources]
+        app-dismiss:
+          files: ["${base-path}/app/dismiss/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/op, coffer/app/sources]
+        app-keys:
+          files: ["${base-path}/app/keys/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/gateway, coffer/app/op]
+        app-targets:
+          files: ["${base-path}/app/targets/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/keys, coffer/app/op, coffer/app/sources]
+        app-space:
+          files: ["${base-path}/app/space/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/op, coffer/app/sources, coffer/app/targets]
+        app-install:
+          files: ["${base-path}/app/install/**", "!$test"]
+          list-mode: lax
+          deny: *features
+          allow: [coffer/app/gateway, coffer/app/keys, coffer/app/op, coffer/app/restore, coffer/app/sources, coffer/app/targets]
 
         # Boundaries inside a layer
         vault-internal: # Raft orders commands but does not authorize them
@@ -215,6 +260,7 @@ linters:
         test-only:
           files: ["!$test"]
           deny:
+            - pkg: coffer/app/apptest
             - pkg: coffer/backup/backuptest
             - pkg: coffer/daemon/daemontest
             - pkg: coffer/vault/vaulttest

@@ -42,7 +42,7 @@ PACKAGES ?= ./...
 # Many tests mostly wait, so more of them run at once than there are cores, and the longest packages start first.
 # "make check" runs vet.
 TEST_FLAGS := -vet=off -timeout 40m -p 4 -parallel 5
-LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./test/e2e ./test/story ./app ./app/web ./machine/... ./daemon/service ./test/chaos \
+LONGEST_FIRST := $(if $(filter ./...,$(PACKAGES)),./test/e2e ./test/story ./app/... ./machine/... ./daemon/service ./test/chaos \
   ./vault/client ./vault/node ./upstream/...)
 GOTESTSUM := $(TOOLS)/gotestsum --format pkgname --format-hide-empty-pkg --hide-summary skipped
 

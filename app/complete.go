@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"coffer/app/op"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/catalog"
@@ -20,8 +21,8 @@ type Completion struct {
 }
 
 // CompleteTarget returns the names of the targets.
-func (a *App) CompleteTarget(typed string) (all []Completion) {
-	settings, err := config.Load(a.ConfigFile)
+func CompleteTarget(s *op.Session, typed string) (all []Completion) {
+	settings, err := config.Load(s.ConfigFile)
 	if err != nil {
 		return nil
 	}
@@ -34,8 +35,8 @@ func (a *App) CompleteTarget(typed string) (all []Completion) {
 }
 
 // CompleteFolder returns the paths of the folders that are backed up. They are absolute unless typed starts with "~".
-func (a *App) CompleteFolder(typed string) (all []Completion) {
-	settings, err := config.Load(a.ConfigFile)
+func CompleteFolder(s *op.Session, typed string) (all []Completion) {
+	settings, err := config.Load(s.ConfigFile)
 	if err != nil {
 		return nil
 	}
@@ -57,16 +58,16 @@ func (a *App) CompleteFolder(typed string) (all []Completion) {
 const maxSnapshotCompletions = 50
 
 // CompleteSnapshot returns the short IDs of the newest cached snapshots that from selects, newest first.
-func (a *App) CompleteSnapshot(ctx context.Context, from catalog.Query, typed string) (all []Completion) {
+func CompleteSnapshot(ctx context.Context, s *op.Session, from catalog.Query, typed string) (all []Completion) {
 	// Opening a cache may create files, which root must not do in another user's folder.
-	m, err := a.OpenToWrite()
+	m, err := s.OpenToWrite()
 	if err != nil {
 		return nil
 	}
-	for _, s := range catalog.CachedSnapshots(ctx, m, from) {
-		id := fmt.Sprintf("%.8s", s.ID)
+	for _, snap := range catalog.CachedSnapshots(ctx, m, from) {
+		id := fmt.Sprintf("%.8s", snap.ID)
 		if strings.HasPrefix(id, typed) && len(all) < maxSnapshotCompletions {
-			all = append(all, Completion{Value: id, About: formatTime(s.Time) + ", " + human.Line(s.Source)})
+			all = append(all, Completion{Value: id, About: op.FormatTime(snap.Time) + ", " + human.Line(snap.Source)})
 		}
 	}
 	return all

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"coffer/app/op"
+	"coffer/app/targets"
 	"coffer/daemon"
 	"coffer/daemon/service"
 	"coffer/internal/advice"
@@ -29,13 +31,13 @@ type Status struct {
 func ReadStatus(ctx context.Context, m *machine.Machine, full bool) (Status, error) {
 	// The checks may take a while, so a service that hangs has to be recognized first.
 	client := service.NewClient(m.Settings.Control)
-	asking, cancel := context.WithTimeout(ctx, ServiceTimeout)
+	asking, cancel := context.WithTimeout(ctx, op.ServiceTimeout)
 	defer cancel()
 	live, err := client.Status(asking)
 
 	testTarget := checkup.Target
 	if err == nil {
-		testTarget = testInService
+		testTarget = targets.CheckInService
 	}
 
 	scope := checkup.Local

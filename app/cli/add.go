@@ -5,12 +5,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/sources"
 	"coffer/machine"
 )
 
 func (c *cli) addCommand() *cobra.Command {
-	var f app.AddOptions
+	var o sources.AddOptions
 	cmd := &cobra.Command{
 		Use:   "add PATH | --as PATH -- COMMAND",
 		Short: "Back up another folder or a command's output, or change its schedule",
@@ -34,20 +34,20 @@ To change the settings of a folder, add it again with the flags that should chan
   coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,
 		Args: cobra.ArbitraryArgs,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.AddFolder(ctx, m, args, f)
+			return sources.Add(ctx, c.session, m, args, o)
 		}),
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&f.As, "as", "", "back up the output of a command as this `PATH`")
-	fl.StringArrayVar(&f.Folder.Schedule, "schedule", nil,
+	fl.StringVar(&o.As, "as", "", "back up the output of a command as this `PATH`")
+	fl.StringArrayVar(&o.Folder.Schedule, "schedule", nil,
 		"back up only at this `TIME`, such as 02:30 or 'Mon..Fri 20:15' (repeatable)")
-	fl.StringVar(&f.Folder.Before, "before", "",
+	fl.StringVar(&o.Folder.Before, "before", "",
 		"run this shell `COMMAND` before each backup; --schedule then defaults to 03:00")
-	fl.StringVar(&f.Folder.After, "after", "", "run this shell `COMMAND` after each backup")
-	fl.StringVar(&f.Folder.ReadFrom, "read-from", "",
+	fl.StringVar(&o.Folder.After, "after", "", "run this shell `COMMAND` after each backup")
+	fl.StringVar(&o.Folder.ReadFrom, "read-from", "",
 		"read the files from the ZFS, btrfs or LVM snapshot that --before creates at this `PATH`")
-	fl.StringVar(&f.Folder.User, "user", "", "run the commands as this `USER` (requires root)")
-	fl.StringArrayVar(&f.Folder.Exclude, "exclude", nil, "exclude files that match this `PATTERN` (repeatable)")
+	fl.StringVar(&o.Folder.User, "user", "", "run the commands as this `USER` (requires root)")
+	fl.StringArrayVar(&o.Folder.Exclude, "exclude", nil, "exclude files that match this `PATTERN` (repeatable)")
 	return cmd
 }
 
@@ -57,6 +57,6 @@ func (c *cli) removeCommand() *cobra.Command {
 		Short:   "Stop backing up a folder, but keep its existing backups",
 		Example: "  coffer remove /srv/photos",
 		Args:    argCount(1, 1),
-		RunE:    c.withMachine(withArgument(c.RemoveFolder)),
+		RunE:    c.withMachine(c.withArgument(sources.Remove)),
 	}
 }

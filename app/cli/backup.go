@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/app/sources"
 	"coffer/daemon"
 	"coffer/machine"
 )
@@ -29,9 +30,9 @@ about mass deletion or ransomware do not affect the exit status.`,
 		Args:    cobra.ArbitraryArgs,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if dryRun {
-				return c.emitResult(c.PreviewBackup(ctx, m, args))
+				return c.emitResult(sources.PreviewBackup(ctx, c.session, m, args))
 			}
-			return c.emitResult(c.Backup(ctx, m, args, q))
+			return c.emitResult(sources.Backup(ctx, c.session, m, args, q))
 		}),
 	}
 	cmd.Flags().BoolVar(&q.Reread, "reread", false, "read all files, even if they look unchanged")

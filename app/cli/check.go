@@ -5,12 +5,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/targets"
 	"coffer/machine"
 )
 
 func (c *cli) checkCommand() *cobra.Command {
-	var f app.CheckOptions
+	var o targets.CheckOptions
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Verify backups and repair damage",
@@ -22,17 +22,17 @@ Exits with status 16 if damage was found, or 3 if something could not be checked
 unplugged disk.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return c.emitResult(c.Check(ctx, m, f))
+			return c.emitResult(targets.Check(ctx, c.session, m, o))
 		}),
 	}
 
 	fl := cmd.Flags()
-	fl.StringVar(&f.Target, "target", "", "check only this `TARGET`")
-	fl.BoolVar(&f.Quick, "quick", false, "check that all data is present without reading file contents")
-	fl.BoolVar(&f.Repair, "repair", false, "repair damaged data using your other targets")
-	fl.BoolVar(&f.GiveUp, "give-up", false,
+	fl.StringVar(&o.Target, "target", "", "check only this `TARGET`")
+	fl.BoolVar(&o.Quick, "quick", false, "check that all data is present without reading file contents")
+	fl.BoolVar(&o.Repair, "repair", false, "repair damaged data using your other targets")
+	fl.BoolVar(&o.GiveUp, "give-up", false,
 		"with --repair: abandon files, backups and S3 objects that no target has, and foreign S3 files")
-	fl.BoolVar(&f.Accept, "accept", false,
+	fl.BoolVar(&o.Accept, "accept", false,
 		"accept that backups are missing, for example after a disk was replaced or another computer deleted them")
 	return cmd
 }

@@ -55,12 +55,12 @@ func onlyFirst(complete cobra.CompletionFunc) cobra.CompletionFunc {
 
 // completeTarget lets the shell complete a file name if no target matches, because a target may be given by its path.
 func (c *cli) completeTarget(_ *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return formatCompletions(c.CompleteTarget(typed)), cobra.ShellCompDirectiveDefault
+	return formatCompletions(app.CompleteTarget(c.session, typed)), cobra.ShellCompDirectiveDefault
 }
 
 // completeFolder lets the shell complete a file name if no folder matches, for example for a relative path.
 func (c *cli) completeFolder(_ *cobra.Command, _ []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
-	return formatCompletions(c.CompleteFolder(typed)), cobra.ShellCompDirectiveDefault
+	return formatCompletions(app.CompleteFolder(c.session, typed)), cobra.ShellCompDirectiveDefault
 }
 
 func (c *cli) completeSnapshot(cmd *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -70,7 +70,7 @@ func (c *cli) completeSnapshot(cmd *cobra.Command, args []string, typed string) 
 	from.Host, _ = cmd.Flags().GetString("from")
 
 	isGiven := func(v app.Completion) bool { return slices.Contains(args, v.Value) }
-	found := slices.DeleteFunc(c.CompleteSnapshot(cmd.Context(), from, typed), isGiven)
+	found := slices.DeleteFunc(app.CompleteSnapshot(cmd.Context(), c.session, from, typed), isGiven)
 	return formatCompletions(found), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveKeepOrder
 }
 

@@ -18,21 +18,21 @@ func (c *cli) configCommand() *cobra.Command {
 		&cobra.Command{Use: "show", Short: "Print all settings as TOML, including defaults", RunE: c.configShow},
 		&cobra.Command{Use: "edit", Short: "Edit the settings file", RunE: c.configEdit},
 		&cobra.Command{Use: "test", Short: "Validate the settings and send a test notification",
-			RunE: func(cmd *cobra.Command, _ []string) error { return c.TestSettings(cmd.Context()) }})
+			RunE: func(cmd *cobra.Command, _ []string) error { return app.CheckSettings(cmd.Context(), c.session) }})
 	cmd.RunE = c.configShow
 	return cmd
 }
 
 func (c *cli) configShow(*cobra.Command, []string) error {
-	cfg, err := config.Load(c.ConfigFile)
+	cfg, err := config.Load(c.session.ConfigFile)
 	if err != nil {
-		return c.ExplainSettings(err)
+		return c.session.ExplainSettings(err)
 	}
 	text, err := cfg.Encode()
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.out, "# %s, with defaults\n%s", c.ConfigFile, text)
+	_, err = fmt.Fprintf(c.out, "# %s, with defaults\n%s", c.session.ConfigFile, text)
 	return err
 }
 
@@ -40,8 +40,8 @@ func (c *cli) configShow(*cobra.Command, []string) error {
 // reload them.
 func (c *cli) configEdit(cmd *cobra.Command, _ []string) error {
 	ctx := cmd.Context()
-	if _, err := os.Stat(c.ConfigFile); err != nil {
-		return c.ExplainSettings(err)
+	if _, err := os.Stat(c.session.ConfigFile); err != nil {
+		return c.session.ExplainSettings(err)
 	}
 
 	// Debian calls the usual editor "editor".
@@ -49,9 +49,9 @@ func (c *cli) configEdit(cmd *cobra.Command, _ []string) error {
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), usual[runtime.GOOS], "vi")
 
 	// A shell runs the editor, because the variable may contain arguments.
-	editing := exec.CommandContext(ctx, "/bin/sh", "-c", editor+` "$1"`, "sh", c.ConfigFile)
+	editing := exec.CommandContext(ctx, "/bin/sh", "-c", editor+` "$1"`, "sh", c.session.ConfigFile)
 	if runtime.GOOS == "windows" {
-		editing = exec.CommandContext(ctx, editor, c.ConfigFile)
+		editing = exec.CommandContext(ctx, editor, c.session.ConfigFile)
 	}
 	editing.Stdin = c.in
 	editing.Stdout = c.out
@@ -60,15 +60,15 @@ func (c *cli) configEdit(cmd *cobra.Command, _ []string) error {
 		return fmt.Errorf("running %s: %w", editor, err)
 	}
 
-	cfg, err := config.Load(c.ConfigFile)
+	cfg, err := config.Load(c.session.ConfigFile)
 	if err == nil {
 		err = cfg.S3.Check()
 	}
 	if err != nil {
 		return withHint(err, "Correct it: coffer config edit")
 	}
-	if err := c.ReloadService(ctx, cfg); err != nil {
+	if err := c.session.ReloadService(ctx, cfg); err != nil {
 		return err
 	}
-	return c.ReportGaps(app.KeyGaps(cfg))
+	return c.session.ReportGaps(app.KeyGaps(cfg))
 }

@@ -7,7 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/gateway"
+	"coffer/app/install"
+	"coffer/app/targets"
 	"coffer/app/web"
 	"coffer/daemon/service"
 	"coffer/internal/disk"
@@ -42,40 +44,40 @@ COFFER_TARGETS, the service uses the settings stored in the volume.
 If the volume is empty and the targets contain backups, the container resumes from them. In that
 case it refuses to start if any target is empty, since its disk may not be mounted.`
 
-	var login app.BucketLogin
+	var login targets.Login
 	addLoginFlags(cmd, &login)
 	var empty []string
 	cmd.Flags().StringArrayVar(&empty, "empty", nil,
 		"confirm that this `TARGET` is lost or new, initialize the volume and exit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c.ProtectVolume()
+		install.ProtectVolume(c.session)
 		if len(empty) == 0 {
 			return c.container(cmd.Context(), login)
 		}
 
-		settings, err := c.ReadContainerSettings(login)
+		settings, err := install.ReadContainerSettings(c.session, login)
 		if err != nil {
 			return err
 		}
-		return c.ConfirmEmpty(cmd.Context(), settings, empty)
+		return install.ConfirmEmpty(cmd.Context(), c.session, settings, empty)
 	}
 	return cmd
 }
 
 // container is the entry point of the container image. It applies the settings from environment variables, sets up the
 // requested S3 bucket if necessary, and runs the service. It returns only on error.
-func (c *cli) container(ctx context.Context, login app.BucketLogin) error {
+func (c *cli) container(ctx context.Context, login targets.Login) error {
 	// serve never returns.
-	serve := func() { os.Exit(service.Main([]string{"--config", c.ConfigFile}, web.ForService)) }
-	if os.Getenv(app.TargetsVariable) == "" && disk.Exists(c.ConfigFile) {
+	serve := func() { os.Exit(service.Main([]string{"--config", c.session.ConfigFile}, web.ForService)) }
+	if os.Getenv(install.TargetsVariable) == "" && disk.Exists(c.session.ConfigFile) {
 		serve()
 	}
 
-	settings, err := c.ReadContainerSettings(login)
+	settings, err := install.ReadContainerSettings(c.session, login)
 	if err != nil {
 		return err
 	}
-	m, err := c.ApplyContainerSettings(ctx, settings)
+	m, err := install.ApplyContainerSettings(ctx, c.session, settings)
 	if err != nil {
 		return err
 	}
@@ -85,15 +87,15 @@ func (c *cli) container(ctx context.Context, login app.BucketLogin) error {
 
 	// Start the service first, since only it can create a bucket. It exits the process on a signal.
 	go serve()
-	err = app.AwaitService(ctx, m)
+	err = install.AwaitService(ctx, m)
 	if err == nil {
-		_, err = c.AddBucket(ctx, m, settings.Bucket)
+		_, err = gateway.AddBucket(ctx, c.session, m, settings.Bucket)
 	}
 	if err != nil && ctx.Err() == nil {
 		return err
 	}
 	if err == nil {
-		c.Done("The bucket %q is ready.", settings.Bucket)
+		c.session.Done("The bucket %q is ready.", settings.Bucket)
 	}
 
 	// The goroutine with the service ends the process.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/app/dismiss"
 	"coffer/machine"
 )
 
@@ -41,15 +42,15 @@ or iCloud. Both choices are saved in the settings.`,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, paths []string) error {
 			switch {
 			case disk:
-				return c.emitResult(c.GiveUpDisk(ctx, m, paths[0], yes))
+				return c.emitResult(dismiss.MissingDisk(ctx, c.session, m, paths[0], yes))
 			case unrestored:
-				return c.emitResult(c.IgnoreUnrestored(ctx, m, paths))
+				return c.emitResult(dismiss.Unrestored(ctx, c.session, m, paths))
 			case both:
-				return c.emitResult(c.KeepBothMachines(ctx, m))
+				return c.emitResult(dismiss.BothInUse(ctx, c.session, m))
 			case omitted || cloudOnly:
-				return c.emitResult(c.AcceptOmission(ctx, m, paths[0], cloudOnly))
+				return c.emitResult(dismiss.Omission(ctx, c.session, m, paths[0], cloudOnly))
 			}
-			return c.emitResult(c.Dismiss(m, paths, reminder))
+			return c.emitResult(dismiss.Alerts(c.session, m, paths, reminder))
 		}),
 	}
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/app/sources"
 	"coffer/machine"
 )
 
@@ -23,7 +24,7 @@ Without a PATTERN, show what is excluded. Snapper's .snapshots, read-only btrfs 
 		Example: "  coffer exclude\n  coffer exclude '*.iso' node_modules/\n  coffer exclude --undo '*.iso'",
 		Args:    cobra.ArbitraryArgs,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.emitResult(c.Exclude(ctx, m, args, folder, undo))
+			return c.emitResult(sources.Exclude(ctx, c.session, m, args, folder, undo))
 		}),
 	}
 	cmd.Flags().StringVar(&folder, "folder", "", "apply only to the folder at this `PATH`")

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/internal/advice"
 	"coffer/internal/errhint"
 	"coffer/vault/client"
@@ -47,22 +47,22 @@ var exitTexts = []struct {
 
 // exitStatuses maps the cause of an error to the exit status.
 var exitStatuses = [...]int{
-	app.Failed:       ExitFailed,
-	app.BadRequest:   ExitUsage,
-	app.Incomplete:   ExitIncomplete,
-	app.NoBackups:    ExitNoBackups,
-	app.WrongKey:     ExitWrongKey,
-	app.VaultOffline: ExitVaultOffline,
-	app.KeyDestroyed: ExitKeyDestroyed,
-	app.Damaged:      ExitDamaged,
-	app.Temporary:    ExitTemporary,
-	app.BadSettings:  ExitConfig,
-	app.Interrupted:  ExitInterrupted,
+	op.Failed:       ExitFailed,
+	op.BadRequest:   ExitUsage,
+	op.Incomplete:   ExitIncomplete,
+	op.NoBackups:    ExitNoBackups,
+	op.WrongKey:     ExitWrongKey,
+	op.VaultOffline: ExitVaultOffline,
+	op.KeyDestroyed: ExitKeyDestroyed,
+	op.Damaged:      ExitDamaged,
+	op.Temporary:    ExitTemporary,
+	op.BadSettings:  ExitConfig,
+	op.Interrupted:  ExitInterrupted,
 }
 
 // Explain returns the exit status of err, and what the user can do about it.
 func Explain(err error) (status int, remedy advice.Hint) {
-	cause, remedy := app.Explain(err)
+	cause, remedy := op.Explain(err)
 	return exitStatuses[cause], remedy
 }
 
@@ -91,7 +91,7 @@ func (c *cli) finish(err error) int {
 		err = errors.New("interrupted")
 	}
 
-	_, unprinted := app.SplitGaps(err)
+	_, unprinted := op.SplitGaps(err)
 	switch {
 	// The command has already printed all that there is to say.
 	case errors.Is(err, errAttention), unprinted == nil && !c.json:

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/backup/report"
 )
 
@@ -16,8 +16,8 @@ func TestConcludeJoinedErrors(t *testing.T) {
 	var out bytes.Buffer
 	a := newCLI(nil, &out, &out)
 	err := errors.Join(
-		a.ReportGaps([]report.Gap{{Kind: "other", Text: "One is missing."}}),
-		a.ReportGaps([]report.Gap{{Kind: report.Damage, Text: "One is damaged."}}),
+		a.session.ReportGaps([]report.Gap{{Kind: "other", Text: "One is missing."}}),
+		a.session.ReportGaps([]report.Gap{{Kind: report.Damage, Text: "One is damaged."}}),
 		errors.New("the third has failed"),
 	)
 
@@ -25,7 +25,7 @@ func TestConcludeJoinedErrors(t *testing.T) {
 	if status := a.finish(err); status != ExitDamaged || out.String() != want {
 		t.Errorf("status %d:\n%s", status, &out)
 	}
-	if gaps, failures := app.SplitGaps(err); len(gaps) != 2 || len(failures) != 1 {
+	if gaps, failures := op.SplitGaps(err); len(gaps) != 2 || len(failures) != 1 {
 		t.Errorf("got %+v and %v", gaps, failures)
 	}
 }

@@ -13,7 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
+	"coffer/app/restore"
 	"coffer/internal/action"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -70,7 +71,7 @@ func (c *cli) find(ctx context.Context, m *machine.Machine, what string, f *from
 		return err
 	}
 	f.Wait = findWait
-	cat, err := c.OpenCatalog(ctx, m, f.Query)
+	cat, err := c.session.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
@@ -89,18 +90,18 @@ func (c *cli) find(ctx context.Context, m *machine.Machine, what string, f *from
 
 	isPath := strings.ContainsRune(what, '/') || what == "~" || what == "."
 	if isPath {
-		err = c.findPath(ctx, cat, cat.Resolve(ctx, app.Absolute(what)), until, f)
+		err = c.findPath(ctx, cat, cat.Resolve(ctx, op.Absolute(what)), until, f)
 	} else {
 		err = c.findWord(ctx, cat, what, until)
 	}
-	return errors.Join(err, c.ReportGaps(cat.ListingGaps()))
+	return errors.Join(err, c.session.ReportGaps(cat.ListingGaps()))
 }
 
 // findPath lists the contents of a folder, or the versions of a file.
 func (c *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, until time.Time, f *fromFlags) error {
 	v, err := cat.At(ctx, path, until)
 	if err != nil {
-		return app.ExplainNotBackedUp(ctx, cat, path, until, err)
+		return restore.ExplainNotBackedUp(ctx, cat, path, until, err)
 	}
 	if v.Entry.Dir() {
 		return c.listFolder(ctx, cat, path, v, until)
@@ -124,35 +125,35 @@ func (c *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 	shown := human.Times(times, time.Now())
 	for i, v := range versions {
 		result = append(result, version{Path: path, Time: v.Time, Size: v.Entry.Size})
-		fmt.Fprintf(t, "%s\tmodified %s\t%s\n", shown[i], formatTime(v.Modified()), human.Size(v.Entry.Size))
+		fmt.Fprintf(t, "%s\tmodified %s\t%s\n", shown[i], op.FormatTime(v.Modified()), human.Size(v.Entry.Size))
 	}
 
 	// Use the second newest version in the example, and defer it so that it appears below the table.
-	if len(versions) > 1 && f.Host == "" && c.Interactive {
+	if len(versions) > 1 && f.Host == "" && c.session.Interactive {
 		defer c.note("  To get an older version back: coffer restore %s --at %q%s",
-			shellPath(path), shown[1], cat.Options())
+			op.ShellPath(path), shown[1], cat.Options())
 	}
 	return errors.Join(c.emitJSON(result), t.Flush(), readErr)
 }
 
 // findWord lists the backed-up files whose name matches word. It ignores backups after the given time, unless that is
 // zero. Finding nothing is an error, except with --json. If a listed file was unreadable in every backup, it returns
-// [app.ErrIncomplete].
+// [op.ErrIncomplete].
 func (c *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, until time.Time) error {
 	all, err := cat.Search(ctx, word, until)
 	if err != nil && len(all) == 0 {
 		return err
 	}
 	if slices.ContainsFunc(all, func(f catalog.SearchResult) bool { return f.Versions == 0 }) {
-		err = cmp.Or(err, app.ErrIncomplete)
+		err = cmp.Or(err, op.ErrIncomplete)
 	}
 
 	if c.json {
 		return errors.Join(c.printJSON(all), err)
 	}
 	if first := cat.Primary.Snapshots[0].Time; len(all) == 0 && !until.IsZero() {
-		return withHint(fmt.Errorf("no file named %q in the backups up to %s", word, formatTime(until)),
-			"The first backup is from "+formatTime(first)+".")
+		return withHint(fmt.Errorf("no file named %q in the backups up to %s", word, op.FormatTime(until)),
+			"The first backup is from "+op.FormatTime(first)+".")
 	}
 	if len(all) == 0 {
 		return withHint(fmt.Errorf("no file named %q in any backup", word), "See what is excluded: coffer exclude")
@@ -160,23 +161,23 @@ func (c *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, u
 
 	t := c.table()
 	for _, found := range all {
-		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), formatTime(found.Last))
+		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), op.FormatTime(found.Last))
 		switch {
 		case found.Versions == 0:
 			state = neverSaved
 		case found.Excluded:
-			state = "excluded " + formatTime(found.Deleted)
+			state = "excluded " + op.FormatTime(found.Deleted)
 		case found.Moved:
-			state = "moved " + formatTime(found.Deleted)
+			state = "moved " + op.FormatTime(found.Deleted)
 		case !found.Deleted.IsZero():
-			state = "deleted " + formatTime(found.Deleted)
+			state = "deleted " + op.FormatTime(found.Deleted)
 		}
 
 		var from action.Options
 		if found.From != "" {
 			from = append(from, action.From(found.From))
 		}
-		fmt.Fprintf(t, "%s%s\t%s\n", shellPath(found.Path), from, state)
+		fmt.Fprintf(t, "%s%s\t%s\n", op.ShellPath(found.Path), from, state)
 	}
 	return errors.Join(t.Flush(), err)
 }
@@ -210,12 +211,12 @@ func (c *cli) listFolder(
 		result = append(result, version{Path: at, Time: v.Time, Size: e.Size, Dir: e.Dir(), NeverSaved: e.Missing})
 		switch {
 		case e.Missing:
-			incomplete = app.ErrIncomplete
-			fmt.Fprintf(t, "%s\t%s\n", shellPath(at), neverSaved)
+			incomplete = op.ErrIncomplete
+			fmt.Fprintf(t, "%s\t%s\n", op.ShellPath(at), neverSaved)
 		case e.Dir():
-			fmt.Fprintf(t, "%s/\t\n", shellPath(at))
+			fmt.Fprintf(t, "%s/\t\n", op.ShellPath(at))
 		default:
-			fmt.Fprintf(t, "%s\t%s\n", shellPath(at), human.Size(e.Size))
+			fmt.Fprintf(t, "%s\t%s\n", op.ShellPath(at), human.Size(e.Size))
 		}
 	}
 	if err := t.Flush(); err != nil {
@@ -223,10 +224,10 @@ func (c *cli) listFolder(
 	}
 
 	// In a terminal, the start of a long list has scrolled away.
-	if len(deletions) > 0 && c.Interactive && !c.json {
+	if len(deletions) > 0 && c.session.Interactive && !c.json {
 		latest := deletions[0]
 		c.note("\nDeleted files are listed first. To get back those from %s: %s",
-			formatTime(latest.Time), undeleteCommand(path, latest, cat.Options()))
+			op.FormatTime(latest.Time), undeleteCommand(path, latest, cat.Options()))
 	}
 
 	for _, deletion := range deletions {
@@ -251,7 +252,7 @@ func (c *cli) printChanges(path string, changes []catalog.ChangeSet, flags actio
 		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Line(text))
 	}
 	if len(changes) > maxListLines {
-		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", shellPath(path), flags)
+		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", op.ShellPath(path), flags)
 	}
 	if len(changes) > 0 {
 		fmt.Fprintln(t)
@@ -261,9 +262,9 @@ func (c *cli) printChanges(path string, changes []catalog.ChangeSet, flags actio
 
 // printDeleted lists the files that have disappeared from a folder with one backup, and the command that restores them.
 func (c *cli) printDeleted(path string, change catalog.ChangeSet, flags action.Options) {
-	c.printText("Disappeared %s:", formatTime(change.Time))
+	c.printText("Disappeared %s:", op.FormatTime(change.Time))
 	for _, p := range change.StillDeleted[:min(len(change.StillDeleted), maxListLines)] {
-		c.printText("  %s", shellPath(p))
+		c.printText("  %s", op.ShellPath(p))
 	}
 	if more := len(change.StillDeleted) - maxListLines; more > 0 {
 		c.printText("  ... and %d more", more)
@@ -280,10 +281,7 @@ func undeleteCommand(path string, change catalog.ChangeSet, flags action.Options
 
 	var names []string
 	for _, p := range change.StillDeleted {
-		names = append(names, shellPath(p))
+		names = append(names, op.ShellPath(p))
 	}
 	return fmt.Sprintf("coffer restore %s%s", strings.Join(names, " "), flags)
 }
-
-// shellPath quotes a path so that it can be pasted into a shell.
-func shellPath(path string) string { return human.ShellPath(config.FolderName(path)) }

@@ -5,12 +5,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/space"
 	"coffer/machine"
 )
 
 func (c *cli) forgetCommand() *cobra.Command {
-	var f app.ForgetOptions
+	var o space.ForgetOptions
 	cmd := &cobra.Command{
 		Use:   "forget [ID]...",
 		Short: "Delete backups",
@@ -35,15 +35,15 @@ cloud drives. If a target is full, "coffer room" shows what else you can delete.
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
 		Args:    cobra.ArbitraryArgs,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.emitResult(c.Forget(ctx, m, args, f))
+			return c.emitResult(space.Forget(ctx, c.session, m, args, o))
 		}),
 	}
-	addFromFlags(cmd, &f.From)
-	cmd.Flags().BoolVar(&f.FreeNow, "now", false, "reclaim the space immediately")
-	cmd.Flags().BoolVar(&f.Undo, "undo", false, "recover deleted backups whose data still exists")
-	cmd.Flags().BoolVarP(&f.DryRun, "dry-run", "n", false, "show what would be deleted without deleting it")
-	cmd.Flags().BoolVar(&f.OldKey, "old-key", false, "delete backups superseded by those made with the new key")
-	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
+	addFromFlags(cmd, &o.From)
+	cmd.Flags().BoolVar(&o.FreeNow, "now", false, "reclaim the space immediately")
+	cmd.Flags().BoolVar(&o.Undo, "undo", false, "recover deleted backups whose data still exists")
+	cmd.Flags().BoolVarP(&o.DryRun, "dry-run", "n", false, "show what would be deleted without deleting it")
+	cmd.Flags().BoolVar(&o.OldKey, "old-key", false, "delete backups superseded by those made with the new key")
+	cmd.Flags().BoolVar(&o.Yes, "yes", false, "do not ask for confirmation")
 	cmd.MarkFlagsMutuallyExclusive("old-key", "undo")
 	cmd.MarkFlagsMutuallyExclusive("dry-run", "undo")
 	return cmd

@@ -8,7 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/install"
+	"coffer/app/keys"
 	"coffer/internal/ask"
 	"coffer/internal/problem"
 	"coffer/machine"
@@ -42,7 +43,7 @@ limit. Replacing a server can allow more guesses.`,
 	}
 	cmd.Flags().StringVar(&address, "address", "", "change your server's public `ADDRESS` in new invitations and cards")
 
-	var f app.PasswordOptions
+	var o keys.PasswordOptions
 	join := &cobra.Command{
 		Use:   "join",
 		Short: "Enter a friend's invitation or your server's pairing code",
@@ -51,18 +52,18 @@ to their group's servers, while the pairing code from "coffer-vault up" register
 yours, replacing any previous one. If a server has moved, enter its new address without a code.
 In a script, pass the invitation or pairing code on standard input.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, err := os.Lstat(c.ConfigFile); errors.Is(err, os.ErrNotExist) && c.Interactive {
-				return c.emitResult(c.Setup(cmd.Context(), app.SetupOptions{}))
+			if _, err := os.Lstat(c.session.ConfigFile); errors.Is(err, os.ErrNotExist) && c.session.Interactive {
+				return c.emitResult(install.Setup(cmd.Context(), c.session, install.SetupOptions{}))
 			}
 			run := func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return c.emitVault(c.JoinVault(ctx, m, f))
+				return c.emitVault(keys.JoinVault(ctx, c.session, m, o))
 			}
 			return c.withMachine(run)(cmd, args)
 		},
 	}
-	join.Flags().BoolVar(&f.NewVault, "new", false,
+	join.Flags().BoolVar(&o.NewVault, "new", false,
 		"switch to the vault in the invitation, or start a new vault with your server")
-	addPasswordFlag(join, &f)
+	addPasswordFlag(join, &o)
 
 	listCmd := &cobra.Command{Use: "list", Short: "Show friends, their servers and anything that needs attention", RunE: show}
 	invite := &cobra.Command{
@@ -73,7 +74,7 @@ vote, so if the person runs a server and should become a friend, also run
 "coffer friends confirm NAME".`,
 		Args: argCount(1, 1),
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.emitResult(c.Invite(ctx, m, args[0]))
+			return c.emitResult(keys.Invite(ctx, c.session, m, args[0]))
 		}),
 	}
 
@@ -86,7 +87,7 @@ Once they have a server and a majority of the votes, they become a friend, repla
 of the same name. In a script, pass the code on standard input.`,
 		Args: argCount(1, 1),
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.emitVault(c.ConfirmFriend(ctx, m, args[0]))
+			return c.emitVault(keys.ConfirmFriend(ctx, c.session, m, args[0]))
 		}),
 	}
 
@@ -97,7 +98,7 @@ of the same name. In a script, pass the code on standard input.`,
 effect once a majority of the friends have voted for it.`,
 		Args: argCount(1, 1),
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.emitVault(c.RemoveFriend(ctx, m, args[0]))
+			return c.emitVault(keys.RemoveFriend(ctx, c.session, m, args[0]))
 		}),
 	}
 
@@ -120,7 +121,7 @@ type friendResult struct {
 
 // emitVault prints the vault's state as JSON if --json is set and state is not nil. It does so even if the preceding
 // operation failed with err. It returns err, joined with any error from printing.
-func (c *cli) emitVault(state *app.VaultState, err error) error {
+func (c *cli) emitVault(state *keys.VaultState, err error) error {
 	if state == nil {
 		return err
 	}
@@ -137,14 +138,14 @@ func (c *cli) emitVault(state *app.VaultState, err error) error {
 
 // listFriends checks the vault, and lists the friends and the open invitations.
 func (c *cli) listFriends(ctx context.Context, m *machine.Machine) error {
-	r, err := app.CheckVault(ctx, m)
+	r, err := keys.CheckVault(ctx, m)
 	if err != nil {
 		return err
 	}
 
 	// The findings are the result here, so even the warnings go to standard output.
 	for _, f := range r.Checks {
-		c.printText("%s", app.VaultMessage(f))
+		c.printText("%s", keys.VaultMessage(f))
 	}
 	c.printText("")
 	t := c.table()

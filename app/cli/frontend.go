@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/internal/ask"
 )
 
@@ -47,5 +47,5 @@ func (terminalFrontend) Progress(ask.Work) {}
 // This requires a desktop and an in-memory directory that is not backed up. Windows and macOS have no such directory,
 // so their users must print from the web UI.
 func mayOpenPDF(q ask.Question) bool {
-	return app.HasDesktop() && q.MayHoldPaper != nil && q.MayHoldPaper(filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
+	return op.HasDesktop() && q.MayHoldPaper != nil && q.MayHoldPaper(filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/app/keys"
+	"coffer/app/op"
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/keyring"
@@ -22,7 +24,7 @@ func (c *cli) heirsCommand() *cobra.Command {
 		Use: "print [NAME]", Short: "Reprint a lost sheet", Args: argCount(0, 1),
 		Example: "  coffer heirs print clara\n  coffer heirs print --all --output /media/anna/Stick",
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.PrintHeirSheets(ctx, m, firstArg(args), all, output)
+			return keys.PrintHeirSheets(ctx, c.session, m, firstArg(args), all, output)
 		}),
 	}
 	printCommand.Flags().BoolVar(&all, "all", false, "print all three sheets")
@@ -33,7 +35,7 @@ func (c *cli) heirsCommand() *cobra.Command {
 still unlock an earlier copy of the disk, so destroy at least two of them. If you cannot, run
 "coffer key replace" first.`,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return c.MakeHeirSheets(ctx, m, output)
+			return keys.MakeHeirSheets(ctx, c.session, m, output)
 		}),
 	}
 
@@ -43,14 +45,14 @@ still unlock an earlier copy of the disk, so destroy at least two of them. If yo
 			Short: "Check that someone still has their sheet",
 			Args:  argCount(0, 2),
 			RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-				return c.TryHeirSheet(ctx, m, strings.Join(args, ""))
+				return keys.TryHeirSheet(ctx, c.session, m, strings.Join(args, ""))
 			}),
 		},
 		printCommand, replace,
 		&cobra.Command{
 			Use: "remove", Short: "Revoke all sheets",
 			RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return c.RemoveHeirSheets(ctx, m)
+				return keys.RemoveHeirSheets(ctx, c.session, m)
 			}),
 		})
 	cmd.Long = `Print a sheet for each of three people. With any two sheets and a backup disk, they can open
@@ -61,7 +63,7 @@ without a terminal, it reads the names from [heirs] in the settings.`
 	cmd.RunE = c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if m.Ring.Profile().Heirs().Kit == nil {
 			// The JSON is the same list, whether the sheets are new or not.
-			if err := c.MakeHeirSheets(ctx, m, output); err != nil || !c.json {
+			if err := keys.MakeHeirSheets(ctx, c.session, m, output); err != nil || !c.json {
 				return err
 			}
 		}
@@ -98,7 +100,7 @@ func (c *cli) heirsList(m *machine.Machine) error {
 
 		asked := "not asked yet"
 		if !p.Asked.IsZero() {
-			asked = "asked " + formatTime(p.Asked)
+			asked = "asked " + op.FormatTime(p.Asked)
 		}
 		fmt.Fprintf(t, "  %s\t%s\n", human.Line(name), asked)
 	}

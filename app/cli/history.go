@@ -9,7 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
+	"coffer/app/restore"
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/catalog"
@@ -37,7 +38,7 @@ backup ID, which you can pass to "coffer restore --at" and "coffer forget".`,
 // to that path. It then prints notes about backups that the list omits: those encrypted with an older key, stored at
 // other targets, or made under a similar machine name.
 func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, f *fromFlags) error {
-	cat, err := c.OpenCatalog(ctx, m, f.Query)
+	cat, err := c.session.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
@@ -46,10 +47,10 @@ func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	if path == "" {
 		all, err = cat.Primary.Summary(ctx)
 	} else {
-		all, err = changesAt(ctx, cat, cat.Resolve(ctx, app.Absolute(path)))
+		all, err = changesAt(ctx, cat, cat.Resolve(ctx, op.Absolute(path)))
 	}
 	if err != nil {
-		return app.ExplainNotBackedUp(ctx, cat, app.Absolute(path), time.Time{}, err)
+		return restore.ExplainNotBackedUp(ctx, cat, op.Absolute(path), time.Time{}, err)
 	}
 
 	t := c.table()
@@ -70,7 +71,7 @@ func (c *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	for _, s := range cat.Untrusted {
 		c.note("! A backup of %s from %s may be forged, so it is not listed. "+
 			"If it is yours: coffer restore %s --at %.8s%s",
-			human.Line(s.Source), formatTime(s.Time), human.ShellArg(s.Source), s.ID, cat.Options())
+			human.Line(s.Source), op.FormatTime(s.Time), human.ShellArg(s.Source), s.ID, cat.Options())
 	}
 
 	for _, name := range cat.TargetsWithMore() {

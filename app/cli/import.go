@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/app/targets"
 	"coffer/machine"
 )
 
@@ -27,9 +28,9 @@ sftp://HOST/PATH or rclone:REMOTE:PATH.`,
 		Args: argCount(1, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if paperKey != "" {
-				return c.ImportCoffer(ctx, m, args[0], paperKey, forgotten)
+				return targets.ImportCoffer(ctx, c.session, m, args[0], paperKey, forgotten)
 			}
-			return c.ImportRestic(ctx, m, args[0], passwordFile)
+			return targets.ImportRestic(ctx, c.session, m, args[0], passwordFile)
 		}),
 	}
 	f := cmd.Flags()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
 )
 
 // withoutJSON lists the commands that refuse --json. They print a text in another format, or run until they are
@@ -43,18 +43,18 @@ func asksForJSON(args []string) (asks bool) {
 
 // refuseJSON returns the error for a command or flag that does not support --json.
 func refuseJSON(what string) error {
-	return withHint(app.Usagef("%q does not support JSON output", what), "Run it without --json.")
+	return withHint(op.Usagef("%q does not support JSON output", what), "Run it without --json.")
 }
 
 // emitOutcome prints a default JSON result if a command run with --json has printed none. It prints nothing if err is
 // a real failure. If err holds only warnings about missing files, they go into the result. In both cases, err is passed
 // through.
 func (c *cli) emitOutcome(err error) error {
-	gaps, failures := app.SplitGaps(err)
+	gaps, failures := op.SplitGaps(err)
 	if !c.jsonPending || len(failures) > 0 {
 		return err
 	}
-	return errors.Join(err, c.printJSON(app.OutcomeOf(gaps)))
+	return errors.Join(err, c.printJSON(op.OutcomeOf(gaps)))
 }
 
 // emitResult prints an operation's result r as JSON if --json is set, and passes the operation's error through. r must be

@@ -11,7 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/keys"
+	"coffer/app/op"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/checkup"
@@ -38,7 +39,7 @@ The flags output only the key. To get the card without prompts, use "coffer pass
 	try := &cobra.Command{
 		Use: "try", Short: "Verify your paper key",
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return c.emitOK(c.TryKey(ctx, m, file))
+			return c.emitOK(keys.TryPaperKey(ctx, c.session, m, file))
 		}),
 	}
 	try.Flags().StringVar(&file, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
@@ -61,14 +62,14 @@ func (c *cli) keyPrint(ctx context.Context, m *machine.Machine, output string, s
 	case show:
 		return c.showKey(m)
 	case output != "":
-		if err := c.WriteKeyPage(m, output); err != nil {
+		if err := keys.WriteKeyPage(c.session, m, output); err != nil {
 			return err
 		}
 		return c.emitJSON(keyPrintResult{File: output})
-	case !c.Interactive:
-		return withHint(app.Usagef("missing --output FILE or --show"), "For the card: coffer password --card")
+	case !c.session.Interactive:
+		return withHint(op.Usagef("missing --output FILE or --show"), "For the card: coffer password --card")
 	}
-	return c.PrintSheet(ctx, m)
+	return keys.PrintSheet(ctx, c.session, m)
 }
 
 // showKey prints the backup key in its four-line paper format, and records that the user now has a paper key.
@@ -76,7 +77,7 @@ func (c *cli) showKey(m *machine.Machine) error {
 	// Standard output may be a file, as in "> FILE". Refuse a file that would be backed up.
 	file, err := os.Readlink("/proc/self/fd/1")
 	if err == nil && filepath.IsAbs(file) && !strings.HasPrefix(file, "/dev/") {
-		if _, err := app.PaperKeyPath(m.Settings, file); errors.As(err, new(app.UsageError)) {
+		if _, err := keys.PaperKeyPath(m.Settings, file); errors.As(err, new(op.UsageError)) {
 			return err
 		}
 	}
@@ -95,7 +96,7 @@ func (c *cli) showKey(m *machine.Machine) error {
 	if err := sheet.RecordKeyWithoutTargets(m.Settings.StateDir, key); err != nil {
 		return err
 	}
-	return app.AddPaperMethod(m)
+	return keys.AddPaperMethod(m)
 }
 
 // unlockMethod is one element in the output of "key list --json".

@@ -5,12 +5,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/keys"
 	"coffer/machine"
 )
 
 func (c *cli) keyReplaceCommand() *cobra.Command {
-	var f app.ReplaceKeyOptions
+	var o keys.ReplaceOptions
 	cmd := &cobra.Command{
 		Use:   "replace",
 		Short: "Replace the key, for example after a theft",
@@ -24,11 +24,11 @@ its objects are re-encrypted by "coffer s3 move", which this command offers to r
   coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --password-file new.password`,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return c.emitResult(c.ReplaceKey(ctx, m, f))
+			return c.emitResult(keys.Replace(ctx, c.session, m, o))
 		}),
 	}
-	cmd.Flags().StringVar(&f.PaperKey, "paper-key", "", "write the new paper key to this new `FILE`")
-	addPasswordFlag(cmd, &f.Password)
-	addVaultFlag(cmd, &f.Password)
+	cmd.Flags().StringVar(&o.PaperKey, "paper-key", "", "write the new paper key to this new `FILE`")
+	addPasswordFlag(cmd, &o.Password)
+	addVaultFlag(cmd, &o.Password)
 	return cmd
 }

@@ -5,7 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
+	"coffer/app/restore"
 	"coffer/machine"
 )
 
@@ -29,7 +30,7 @@ The command asks for confirmation and stops at the first error. It cannot be und
 			if err != nil {
 				return err
 			}
-			return c.LoadDump(ctx, m, app.Absolute(args[0]), f.Query, until, yes)
+			return restore.LoadDump(ctx, c.session, m, op.Absolute(args[0]), f.Query, until, yes)
 		}),
 	}
 	f.add(cmd)

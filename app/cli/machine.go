@@ -12,7 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/install"
+	"coffer/app/op"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -22,20 +23,22 @@ import (
 // command is the body of a command that operates on an opened machine.
 type command func(ctx context.Context, m *machine.Machine, args []string) error
 
-// withArgument adapts a function that takes one string to a [command]. The function receives the first command-line
+// withArgument adapts an operation that takes one string to a [command]. The operation receives the first command-line
 // argument, or "" if there is none.
-func withArgument(do func(context.Context, *machine.Machine, string) error) command {
-	return func(ctx context.Context, m *machine.Machine, args []string) error { return do(ctx, m, firstArg(args)) }
+func (c *cli) withArgument(do func(context.Context, *op.Session, *machine.Machine, string) error) command {
+	return func(ctx context.Context, m *machine.Machine, args []string) error {
+		return do(ctx, c.session, m, firstArg(args))
+	}
 }
 
 // withMachine returns a cobra handler that loads this machine's configuration and key and then runs the given command.
 func (c *cli) withMachine(do command) func(*cobra.Command, []string) error {
-	return runWithMachine(c.Open, do)
+	return runWithMachine(c.session.Open, do)
 }
 
-// withWritableMachine is like [cli.withMachine] for commands that change a target. See [app.App.OpenToWrite].
+// withWritableMachine is like [cli.withMachine] for commands that change a target. See [op.Session.OpenToWrite].
 func (c *cli) withWritableMachine(do command) func(*cobra.Command, []string) error {
-	return runWithMachine(c.OpenToWrite, do)
+	return runWithMachine(c.session.OpenToWrite, do)
 }
 
 func runWithMachine(open func() (*machine.Machine, error), do command) func(*cobra.Command, []string) error {
@@ -52,7 +55,7 @@ func runWithMachine(open func() (*machine.Machine, error), do command) func(*cob
 type fromFlags struct {
 	catalog.Query
 	at       string
-	readOnly app.RecoverOptions // for a machine that is not set up
+	readOnly install.RecoverOptions // for a machine that is not set up
 }
 
 // add adds --at, --from and --target to cmd. Set cmd.Args first, because add wraps it.
@@ -71,7 +74,7 @@ func (f *fromFlags) add(cmd *cobra.Command) {
 			}
 			whole := f.at + " " + arg
 			if _, err := human.ParseUntil(whole, time.Now()); err == nil {
-				return withHint(app.Usagef("%q is not part of the time", arg),
+				return withHint(op.Usagef("%q is not part of the time", arg),
 					fmt.Sprintf("Put the time in quotes: --at %q", whole))
 			}
 		}
@@ -80,15 +83,15 @@ func (f *fromFlags) add(cmd *cobra.Command) {
 }
 
 // addFromFlags adds --from and --target to cmd.
-func addFromFlags(cmd *cobra.Command, f *catalog.Query) {
-	cmd.Flags().StringVar(&f.Host, "from", "", "use the backups of another `COMPUTER`")
-	cmd.Flags().StringVar(&f.Target, "target", "", "use the backups at this `TARGET`")
+func addFromFlags(cmd *cobra.Command, q *catalog.Query) {
+	cmd.Flags().StringVar(&q.Host, "from", "", "use the backups of another `COMPUTER`")
+	cmd.Flags().StringVar(&q.Target, "target", "", "use the backups at this `TARGET`")
 }
 
 var backupID = regexp.MustCompile(`^[0-9a-f]{8,32}$`)
 
 // until returns the time given with --at, or the zero time if there is none. The flag may hold a snapshot ID instead,
-// which this method copies to f.Until. The time is then zero too. Call it before [app.App.OpenCatalog], which reads
+// which this method copies to f.Until. The time is then zero too. Call it before [op.Session.OpenCatalog], which reads
 // that field.
 func (f *fromFlags) until() (time.Time, error) {
 	if backupID.MatchString(f.at) {
@@ -101,7 +104,7 @@ func (f *fromFlags) until() (time.Time, error) {
 
 	at, err := human.ParseUntil(f.at, time.Now())
 	if err != nil {
-		err = app.UsageError{Err: err}
+		err = op.UsageError{Err: err}
 	}
 	return at, err
 }
@@ -111,7 +114,7 @@ func (f *fromFlags) until() (time.Time, error) {
 // the settings as "~/...", which the service would resolve inside root's home.
 func (c *cli) useHomeOfRoot() error {
 	// Only Linux has such a service.
-	if runtime.GOOS != "linux" || os.Getenv("SUDO_USER") == "" || c.ConfigFile != config.SystemFile {
+	if runtime.GOOS != "linux" || os.Getenv("SUDO_USER") == "" || c.session.ConfigFile != config.SystemFile {
 		return nil
 	}
 

@@ -1,8 +1,18 @@
 // Package cli is the command-line interface for setting up a machine, backing up, finding and restoring files, and
-// monitoring the service. It parses flags and prints results, leaving the operations to package app.
+// monitoring the service. It parses flags and prints results, leaving the operations to the packages under app.
 //
 // Results go to standard output, and prompts and errors to standard error. With --json, results and errors are
 // printed as JSON; json.go lists the commands that do not support it. Exit statuses are defined in exit.go.
+//
+// # Adding a command or a flag
+//
+// Each command, or group of commands, has a file of its name here, and root.go lists them. The operation that it calls is
+// in the package of its feature; see [coffer/app]. For a new flag, add a field to the operation's options there, and bind it to
+// the flag here. Then regenerate the reference, as you must after any change to a help text or a JSON type:
+//
+//	go test ./app/cli -run 'TestCommandReference|TestSchemas' -update
+//
+// Test the command beside its operation, with test/clitest.
 package cli
 
 import (
@@ -17,7 +27,7 @@ import (
 	"github.com/inconshreveable/mousetrap"
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/app/web"
 	"coffer/daemon/service"
 	"coffer/internal/collector"
@@ -49,24 +59,24 @@ type Options struct {
 	Stdin          *os.File
 	Stdout, Stderr io.Writer
 
-	// Prepare, if not nil, may change the application before the command starts, for example to replace its front end.
-	Prepare func(*app.App)
+	// Prepare, if not nil, may change the session before the command starts, for example to replace its front end.
+	Prepare func(*op.Session)
 }
 
 // Run executes one command in this process, reports its error on o.Stderr, and returns the exit status. args lacks the
 // program's name. Cancelling ctx interrupts the command as a signal would.
 func Run(ctx context.Context, args []string, o Options) int {
-	a := newCLI(o.Stdin, o.Stdout, o.Stderr)
+	c := newCLI(o.Stdin, o.Stdout, o.Stderr)
 	if o.Prepare != nil {
-		o.Prepare(a.App)
+		o.Prepare(c.session)
 	}
-	return a.execute(ctx, args)
+	return c.execute(ctx, args)
 }
 
-// Dispatch executes one command with an application that has its own front end. Unlike [Run], it returns the error
+// Dispatch executes one command in a session that has its own front end. Unlike [Run], it returns the error
 // instead of reporting it. out receives the text that does not pass through the front end, such as tables.
-func Dispatch(ctx context.Context, a *app.App, args []string, out io.Writer) error {
-	root := (&cli{App: a, out: out, err: out}).root()
+func Dispatch(ctx context.Context, s *op.Session, args []string, out io.Writer) error {
+	root := (&cli{session: s, out: out, err: out}).root()
 	root.SetArgs(args)
 	return root.ExecuteContext(ctx)
 }
@@ -78,7 +88,7 @@ func startedByClick(args []string) bool {
 }
 
 // run executes one command and returns the exit status.
-func run(args []string, a *cli) int {
+func run(args []string, c *cli) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	// A second signal ends the program at once.
@@ -90,7 +100,7 @@ func run(args []string, a *cli) int {
 		ctx, release = signal.NotifyContext(ctx, syscall.SIGHUP)
 		defer release()
 	}
-	return a.execute(ctx, args)
+	return c.execute(ctx, args)
 }
 
 // execute runs the command in args, reports its error, and returns the exit status. Unlike [run], it handles no
@@ -118,7 +128,7 @@ func (c *cli) execute(ctx context.Context, args []string) int {
 		c.jsonPending = c.json
 
 		// A test that has replaced the front end answers without a terminal.
-		c.Interactive = !c.json && (c.Interactive || (isTerminal(c.in) && isTerminal(c.err)))
+		c.session.Interactive = !c.json && (c.session.Interactive || (isTerminal(c.in) && isTerminal(c.err)))
 
 		// cobra checks this only later, and would not report it as wrong usage.
 		if err := cmd.ValidateFlagGroups(); err != nil {
@@ -127,7 +137,7 @@ func (c *cli) execute(ctx context.Context, args []string) int {
 		if err := c.useHomeOfRoot(); err != nil {
 			return err
 		}
-		reportChangedSettings = c.WatchSettings()
+		reportChangedSettings = c.session.WatchSettings()
 		return nil
 	}
 	err := c.emitOutcome(root.ExecuteContext(upstream.LongTask(ctx)))

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/machine"
 )
 
@@ -23,7 +23,7 @@ Requires /dev/fuse and, unless you are root, the fuse3 package.`,
 		Args:              argCount(1, 1),
 		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs),
 		RunE: c.withMachineOrReadOnly(&f, c.withSessionGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.mount(ctx, m, app.Absolute(args[0]), &f)
+			return c.mount(ctx, m, op.Absolute(args[0]), &f)
 		})),
 	}
 	addFromFlags(cmd, &f.Query)

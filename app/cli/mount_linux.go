@@ -13,7 +13,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/backup/choose"
 	"coffer/backup/snapshot"
 	"coffer/internal/safepath"
@@ -26,7 +26,7 @@ func (c *cli) mount(ctx context.Context, m *machine.Machine, dir string, f *from
 	if err := prepareMount(dir); err != nil {
 		return err
 	}
-	listing, err := c.OpenCatalog(ctx, m, f.Query)
+	listing, err := c.session.OpenCatalog(ctx, m, f.Query)
 	if err != nil {
 		return err
 	}
@@ -72,9 +72,9 @@ func prepareMount(dir string) error {
 	switch {
 	case err != nil:
 		return withHint(fmt.Errorf("mounting: %w", err),
-			"If an old mount is left there, remove it: fusermount3 -uz "+shellPath(dir))
+			"If an old mount is left there, remove it: fusermount3 -uz "+op.ShellPath(dir))
 	case len(entries) > 0:
-		return withHint(app.Usagef("%s is not empty", dir), "Choose an empty folder, because a mount hides the files below it.")
+		return withHint(op.Usagef("%s is not empty", dir), "Choose an empty folder, because a mount hides the files below it.")
 	}
 
 	f, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)

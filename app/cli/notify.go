@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/app"
+	"coffer/app/op"
 	"coffer/internal/notify"
 	"coffer/machine"
 )
@@ -25,7 +26,7 @@ succeeds. To set up email or remove a URL, use "coffer config edit".`
 			Short: "Send notifications to " + r.Example,
 			Args:  withoutAddress(argCount(0, 0)),
 			RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-				return c.AddReceiver(ctx, m, r, file)
+				return app.AddReceiver(ctx, c.session, m, r, file)
 			}),
 		})
 	}
@@ -38,7 +39,7 @@ to date, and appends /fail to the URL when anything needs attention. With FOLDER
 covers only that folder.`,
 		Args: withoutAddress(argCount(0, 1)),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.AddPing(ctx, m, firstArg(args), file)
+			return app.AddPing(ctx, c.session, m, firstArg(args), file)
 		}),
 	})
 
@@ -53,7 +54,7 @@ covers only that folder.`,
 func withoutAddress(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "://") }) {
-			return withHint(app.Usagef("the address is a secret, and other users can see a command line"),
+			return withHint(op.Usagef("the address is a secret, and other users can see a command line"),
 				"Run the command without it, and you will be prompted for it. Scripts can use --url-file.")
 		}
 		return check(cmd, args)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"coffer/app/install"
 	"coffer/machine"
 )
 
@@ -16,7 +17,7 @@ func (c *cli) offCommand() *cobra.Command {
 		Long: `Stop the service and remove the key from this computer. Existing backups are kept, and you can
 resume using them by running "coffer recover" with your paper key or password.`,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			return c.Off(ctx, m, yes)
+			return install.Off(ctx, c.session, m, yes)
 		}),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")

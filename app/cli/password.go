@@ -5,21 +5,21 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/keys"
 	"coffer/machine"
 )
 
-func addPasswordFlag(cmd *cobra.Command, f *app.PasswordOptions) {
-	cmd.Flags().StringVar(&f.File, "password-file", "", "read the password from this `FILE` (- for standard input)")
+func addPasswordFlag(cmd *cobra.Command, o *keys.PasswordOptions) {
+	cmd.Flags().StringVar(&o.File, "password-file", "", "read the password from this `FILE` (- for standard input)")
 }
 
-func addVaultFlag(cmd *cobra.Command, f *app.PasswordOptions) {
-	cmd.Flags().StringVar(&f.Vault, "vault", "",
+func addVaultFlag(cmd *cobra.Command, o *keys.PasswordOptions) {
+	cmd.Flags().StringVar(&o.Vault, "vault", "",
 		"read an invitation or pairing code from this `FILE` (- for standard input)")
 }
 
 func (c *cli) passwordCommand() *cobra.Command {
-	var f app.PasswordOptions
+	var o keys.PasswordOptions
 	var try, card, newCard, renew bool
 	cmd := &cobra.Command{
 		Use:   "password",
@@ -33,18 +33,18 @@ its key.`,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			switch {
 			case try:
-				return c.emitOK(c.TryPassword(ctx, m, f.File))
+				return c.emitOK(keys.TryPassword(ctx, c.session, m, o.File))
 			case renew:
-				return c.emitOK(c.RenewPassword(ctx, m))
+				return c.emitOK(keys.RenewPassword(ctx, c.session, m))
 			case card || newCard:
-				card, err := c.ShowCard(ctx, m, newCard)
+				card, err := keys.ShowCard(ctx, c.session, m, newCard)
 				if err != nil {
 					return err
 				}
 				return c.emitJSON(passwordResult{OK: true, Card: card.String()})
 			}
 
-			set, err := c.SetPassword(ctx, m, f)
+			set, err := keys.SetPassword(ctx, c.session, m, o)
 			if err != nil {
 				return err
 			}
@@ -60,8 +60,8 @@ its key.`,
 	fl.BoolVar(&renew, "renew", false,
 		"use the current servers, even if that makes the password easier to guess")
 	cmd.MarkFlagsMutuallyExclusive("try", "card", "new-card", "renew")
-	addPasswordFlag(cmd, &f)
-	addVaultFlag(cmd, &f)
+	addPasswordFlag(cmd, &o)
+	addVaultFlag(cmd, &o)
 	return cmd
 }
 

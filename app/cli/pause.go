@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/daemon/service"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -31,13 +31,13 @@ func (c *cli) pause(ctx context.Context, m *machine.Machine, args []string) erro
 		if _, err := client.Resume(ctx); err != nil {
 			return err
 		}
-		c.Done("Backups resumed.")
+		c.session.Done("Backups resumed.")
 		return nil
 	}
 
 	d, err := time.ParseDuration(length)
 	if err != nil || d <= 0 {
-		return withHint(app.Usagef("%q is not a duration", length), "Write it as 90m or 8h.")
+		return withHint(op.Usagef("%q is not a duration", length), "Write it as 90m or 8h.")
 	}
 	st, err := client.Pause(ctx, d)
 	if err != nil {

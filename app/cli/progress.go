@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/backup/report"
 	"coffer/internal/human"
 )
@@ -28,7 +28,7 @@ type progressLine struct {
 	report.Progress
 }
 
-func (c *cli) newMeter(name string) app.Meter {
+func (c *cli) newMeter(name string) op.Meter {
 	m := &meter{name: name, out: c.err, json: c.json, every: time.Minute, last: time.Now()}
 	if c.quiet {
 		m.out = io.Discard
@@ -52,9 +52,9 @@ func (m *meter) Update(p report.Progress) {
 		_ = json.NewEncoder(m.out).Encode(progressLine{m.name, p})
 	case m.bar:
 		// Temporarily disable line wrapping so that the terminal truncates a long line.
-		fmt.Fprintf(m.out, "\x1b[?7l\r%s [%s] %s\x1b[K\x1b[?7h", human.Line(m.name), bar(p), app.ProgressText(p))
+		fmt.Fprintf(m.out, "\x1b[?7l\r%s [%s] %s\x1b[K\x1b[?7h", human.Line(m.name), bar(p), op.ProgressText(p))
 	default:
-		fmt.Fprintf(m.out, "coffer: %s: %s\n", human.Line(m.name), app.ProgressText(p))
+		fmt.Fprintf(m.out, "coffer: %s: %s\n", human.Line(m.name), op.ProgressText(p))
 	}
 }
 

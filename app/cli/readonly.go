@@ -9,7 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/install"
+	"coffer/app/op"
+	"coffer/app/targets"
 	"coffer/internal/action"
 	"coffer/machine"
 	"coffer/upstream/open"
@@ -32,11 +34,11 @@ func addReadOnlyFlags(cmd *cobra.Command, f *fromFlags) {
 // recover" would, and runs the command in a temporary read-only session.
 func (c *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		f := &from.readOnly
-		hasFlags := f.HasKey() || f.AsOf != "" || f.Login != app.BucketLogin{}
-		if _, err := os.Lstat(c.ConfigFile); !errors.Is(err, fs.ErrNotExist) {
+		o := &from.readOnly
+		hasFlags := o.HasKey() || o.AsOf != "" || o.Login != targets.Login{}
+		if _, err := os.Lstat(c.session.ConfigFile); !errors.Is(err, fs.ErrNotExist) {
 			if hasFlags {
-				err := app.Usagef("--ca-file, --iam, --paper-key, --card, --password-file and --as-of are for a computer that is not set up")
+				err := op.Usagef("--ca-file, --iam, --paper-key, --card, --password-file and --as-of are for a computer that is not set up")
 				return withHint(err, "To let this computer read the backups of another key: coffer recover --paper-key FILE")
 			}
 			return c.withMachine(do)(cmd, args)
@@ -49,25 +51,25 @@ func (c *cli) withMachineOrReadOnly(from *fromFlags, do command) func(*cobra.Com
 		}
 
 		// The session sees only the chosen backups, so the filters are not needed afterwards.
-		f.Target = from.Target
-		f.From = from.Host
+		o.Target = from.Target
+		o.From = from.Host
 		from.Target = ""
 		from.Host = ""
 
 		// The command lists the same snapshots as the search has just done.
 		ctx := open.WithMemo(cmd.Context())
-		return c.runReadOnly(ctx, action.Shell(cmd.CommandPath()), *f, func(m *machine.Machine) error { return do(ctx, m, args) })
+		return c.runReadOnly(ctx, action.Shell(cmd.CommandPath()), *o, func(m *machine.Machine) error { return do(ctx, m, args) })
 	}
 }
 
 // announceReadOnly tells the user that coffer is not set up on this machine and will open the backups read-only. It returns
 // an error instead if the CLI cannot prompt for the key, or if another local user has set coffer up.
 func (c *cli) announceReadOnly(command string) error {
-	if err := c.CheckAccount(); err != nil {
+	if err := c.session.CheckAccount(); err != nil {
 		return err
 	}
-	if !c.Interactive {
-		return withHint(c.ExplainSettings(fs.ErrNotExist), fmt.Sprintf(
+	if !c.session.Interactive {
+		return withHint(c.session.ExplainSettings(fs.ErrNotExist), fmt.Sprintf(
 			"To only read your backups, add --target PLACE and --paper-key FILE, or see: %s --help\n"+
 				"To replace a lost computer: coffer recover\nTo start new backups: coffer setup", command))
 	}
@@ -79,14 +81,14 @@ func (c *cli) announceReadOnly(command string) error {
 
 // runReadOnly opens backups in a temporary read-only session, runs the callback, and ends the session. The options, or
 // the user's answers to prompts, select the backups and supply the key.
-func (c *cli) runReadOnly(ctx context.Context, command action.Action, o app.RecoverOptions, do func(*machine.Machine) error) error {
-	m, err := c.StartReadOnlySession(ctx, command, o)
+func (c *cli) runReadOnly(ctx context.Context, command action.Action, o install.RecoverOptions, do func(*machine.Machine) error) error {
+	m, err := install.StartReadOnly(ctx, c.session, command, o)
 	if err != nil {
 		return err
 	}
 
 	err = do(m)
-	if failed := app.EndReadOnlySession(m); failed != nil {
+	if failed := install.EndReadOnly(m); failed != nil {
 		return errors.Join(err, failed)
 	}
 	return err
@@ -101,7 +103,7 @@ func (c *cli) withSessionGaps(do command) command {
 			return do(ctx, m, args)
 		}
 
-		incomplete := c.ReportGaps(m.ReadOnly.Gaps)
+		incomplete := c.session.ReportGaps(m.ReadOnly.Gaps)
 		if err := do(ctx, m, args); err != nil || ctx.Err() != nil {
 			return err
 		}

@@ -1,27 +1,24 @@
 package cli
 
 import (
-	"time"
-
 	"github.com/spf13/cobra"
 
-	"coffer/app"
-	"coffer/internal/human"
+	"coffer/app/install"
 )
 
 // addKeyFlags adds the flags that supply the key and the login, and --as-of.
-func addKeyFlags(cmd *cobra.Command, f *app.RecoverOptions) {
-	addLoginFlags(cmd, &f.Login)
+func addKeyFlags(cmd *cobra.Command, o *install.RecoverOptions) {
+	addLoginFlags(cmd, &o.Login)
 	fl := cmd.Flags()
-	fl.StringVar(&f.AsOf, "as-of", "", "after a theft: ignore backups stored after this `TIME`")
-	fl.StringVar(&f.PaperKey, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
-	fl.StringVar(&f.Password.Card, "card", "",
+	fl.StringVar(&o.AsOf, "as-of", "", "after a theft: ignore backups stored after this `TIME`")
+	fl.StringVar(&o.PaperKey, "paper-key", "", "read the paper key from this `FILE` (- for standard input)")
+	fl.StringVar(&o.Password.Card, "card", "",
 		"read your card, or only its server's new address, from this `FILE` (- for standard input)")
-	addPasswordFlag(cmd, &f.Password)
+	addPasswordFlag(cmd, &o.Password)
 }
 
 func (c *cli) recoverCommand() *cobra.Command {
-	var f app.RecoverOptions
+	var o install.RecoverOptions
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Recover your files and settings on a new computer",
@@ -46,17 +43,16 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
   coffer recover --card card --password-file password
   coffer recover --target /media/anna/Backup --paper-key laptop.key --yes
   coffer recover --as-of "3 December 18:00"`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return c.emitResult(c.Recover(cmd.Context(), f)) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.emitResult(install.Recover(cmd.Context(), c.session, o))
+		},
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&f.Target, "target", "",
+	fl.StringVar(&o.Target, "target", "",
 		"look for backups at this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
-	fl.StringVar(&f.From, "from", "", "replace this `COMPUTER`, if there are several")
-	fl.BoolVar(&f.Yes, "yes", false, "restore all files without prompting")
-	fl.BoolVar(&f.NoFiles, "no-files", false, "restore only the settings")
-	addKeyFlags(cmd, &f)
+	fl.StringVar(&o.From, "from", "", "replace this `COMPUTER`, if there are several")
+	fl.BoolVar(&o.Yes, "yes", false, "restore all files without prompting")
+	fl.BoolVar(&o.NoFiles, "no-files", false, "restore only the settings")
+	addKeyFlags(cmd, &o)
 	return cmd
 }
-
-// formatTime formats a time relative to now, for example "today 18:40".
-func formatTime(t time.Time) string { return human.When(t, time.Now()) }

@@ -6,7 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/op"
+	"coffer/app/restore"
 	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -59,7 +60,7 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 				return refuseJSON("--to -")
 			}
 			if f.options.To == "-" && (f.dryRun || f.options.Missing) {
-				return app.Usagef("--dry-run and --missing need a folder after --to")
+				return op.Usagef("--dry-run and --missing need a folder after --to")
 			}
 			if f.undo {
 				// A read-only session keeps no record to undo.
@@ -96,32 +97,32 @@ Exits with status 3 if files may be missing or outdated (the lines marked "!" ex
 
 func (c *cli) restore(ctx context.Context, m *machine.Machine, paths []string, f *restoreFlags) (err error) {
 	if f.undo {
-		return c.emitResult(c.UndoRestore(m, f.options.Force))
+		return c.emitResult(restore.Undo(c.session, m, f.options.Force))
 	}
 	if f.options.MakeRoom && !f.options.Exact {
-		return app.Usagef("--make-room needs --exact")
+		return op.Usagef("--make-room needs --exact")
 	}
 	if len(paths) == 0 {
 		all := "For everything: coffer restore"
 		for _, f := range m.Settings.Folders {
 			// The output of a command was never on a disk.
 			if len(f.Command) == 0 {
-				all += " " + shellPath(f.Path)
+				all += " " + op.ShellPath(f.Path)
 			}
 		}
 		if m.ReadOnly != nil {
 			all += m.ReadOnly.Options.String()
 		}
-		return withHint(app.Usagef("which file or folder?"), all)
+		return withHint(op.Usagef("which file or folder?"), all)
 	}
 
 	if f.options.At, err = f.from.until(); err != nil {
 		return err
 	}
 
-	q := app.RestoreRequest{Paths: paths, From: f.from.Query, Options: f.options, Yes: f.yes}
+	q := restore.Request{Paths: paths, From: f.from.Query, Options: f.options, Yes: f.yes}
 	if f.previous {
-		if q, err = c.SelectPrevious(ctx, m, q); err != nil {
+		if q, err = restore.SelectPrevious(ctx, c.session, m, q); err != nil {
 			return err
 		}
 	}
@@ -130,15 +131,15 @@ func (c *cli) restore(ctx context.Context, m *machine.Machine, paths []string, f
 	case f.options.To == "-":
 		return c.printFiles(ctx, m, q)
 	case f.dryRun:
-		return c.emitResult(c.PreviewRestore(ctx, m, q))
+		return c.emitResult(restore.Preview(ctx, c.session, m, q))
 	}
-	return c.emitResult(c.Restore(ctx, m, q))
+	return c.emitResult(restore.Run(ctx, c.session, m, q))
 }
 
 // printFiles writes the contents of the requested files to standard output. It warns if they may be outdated or
 // incomplete, but prints no success message.
-func (c *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreRequest) error {
-	cat, paths, err := c.ResolvePaths(ctx, m, q)
+func (c *cli) printFiles(ctx context.Context, m *machine.Machine, q restore.Request) error {
+	cat, paths, err := restore.ResolvePaths(ctx, c.session, m, q)
 	if err != nil {
 		return err
 	}
@@ -148,7 +149,7 @@ func (c *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreR
 	for _, o.Path = range paths {
 		plan, err := cat.Plan(ctx, o)
 		if err != nil {
-			return app.ExplainNotBackedUp(ctx, cat, o.Path, o.At, err)
+			return restore.ExplainNotBackedUp(ctx, cat, o.Path, o.At, err)
 		}
 
 		err = c.printFile(ctx, plan.Entries[0])
@@ -160,13 +161,13 @@ func (c *cli) printFiles(ctx context.Context, m *machine.Machine, q app.RestoreR
 		}
 		gaps = append(gaps, plan.Gaps...)
 	}
-	return c.ReportGaps(gaps)
+	return c.session.ReportGaps(gaps)
 }
 
 // printFile writes the content of one file to standard output.
 func (c *cli) printFile(ctx context.Context, p catalog.PlanEntry) error {
 	if p.Entry.Type != "file" {
-		return app.Usagef("%s is a folder; only a file can be printed", config.FolderName(p.Path))
+		return op.Usagef("%s is a folder; only a file can be printed", config.FolderName(p.Path))
 	}
 	if err := p.CheckStandalone(ctx); err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/space"
 	"coffer/machine"
 )
 
@@ -29,13 +29,13 @@ When run without a terminal, it only prints the command for each choice.`,
 			if len(args) > 0 {
 				target = args[0]
 			}
-			return c.emitResult(c.MakeRoom(ctx, m, target))
+			return c.emitResult(space.MakeRoom(ctx, c.session, m, target))
 		}),
 	}
 }
 
 func (c *cli) purgeCommand() *cobra.Command {
-	var o app.PurgeOptions
+	var o space.PurgeOptions
 	cmd := &cobra.Command{
 		Use:   "purge PATH",
 		Short: "Remove a file or folder from all backups",
@@ -50,7 +50,7 @@ keep the encrypted data of deleted files until it is overwritten.`,
 		Example: "  coffer purge ~/Videos/raw --dry-run\n  coffer purge ~/Videos/raw --exclude",
 		Args:    argCount(1, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.Purge(ctx, m, args[0], o)
+			return space.Purge(ctx, c.session, m, args[0], o)
 		}),
 	}
 	cmd.Flags().StringVar(&o.Target, "target", "", "remove it only from this target")

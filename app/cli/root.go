@@ -10,13 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer"
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/internal/config"
 )
 
-// cli is one run of the command line. It parses flags, calls the application, and prints the results.
+// cli is one run of the command line. It parses flags, calls an operation, and prints the results.
 type cli struct {
-	*app.App
+	session *op.Session
 
 	in       *os.File
 	out, err io.Writer
@@ -31,9 +31,9 @@ type cli struct {
 }
 
 func newCLI(in *os.File, out, err io.Writer) *cli {
-	a := &cli{in: in, out: out, err: err}
-	a.App = &app.App{Frontend: terminalFrontend{a}, Stdin: in, NewMeter: a.newMeter}
-	return a
+	c := &cli{in: in, out: out, err: err}
+	c.session = &op.Session{Frontend: terminalFrontend{c}, Stdin: in, NewMeter: c.newMeter}
+	return c
 }
 
 const rootHelp = `coffer makes encrypted backups of this computer on disks, buckets and SSH servers.
@@ -59,10 +59,10 @@ func (c *cli) root() *cobra.Command {
 	root.SetVersionTemplate("coffer {{.Version}}\n")
 	root.SetHelpCommand(&cobra.Command{Use: "help [COMMAND]...", Hidden: true, Args: cobra.ArbitraryArgs, RunE: help})
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return withHint(app.UsageError{Err: err}, cmd.CommandPath()+" --help")
+		return withHint(op.UsageError{Err: err}, cmd.CommandPath()+" --help")
 	})
 
-	root.PersistentFlags().StringVar(&c.ConfigFile, "config", config.SettingsFile(),
+	root.PersistentFlags().StringVar(&c.session.ConfigFile, "config", config.SettingsFile(),
 		"path of the settings file; also set by $COFFER_CONFIG")
 	root.PersistentFlags().BoolVar(&c.json, "json", false, "print results and errors as JSON")
 	root.PersistentFlags().BoolVarP(&c.quiet, "quiet", "q", false, "hide progress and success messages")
@@ -178,7 +178,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 
-	err := app.Usagef("unknown command %q", cmd.CommandPath()+" "+args[0])
+	err := op.Usagef("unknown command %q", cmd.CommandPath()+" "+args[0])
 	cmd.SuggestionsMinimumDistance = 2
 	near := cmd.SuggestionsFor(args[0])
 	if known := foreignCommands[args[0]]; known != "" && !cmd.HasParent() {
@@ -195,9 +195,9 @@ func argCount(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return withHint(app.Usagef("missing argument"), "Usage: "+cmd.UseLine())
+			return withHint(op.Usagef("missing argument"), "Usage: "+cmd.UseLine())
 		case len(args) > most:
-			return withHint(app.Usagef("unexpected argument %q", args[most]), "Usage: "+cmd.UseLine())
+			return withHint(op.Usagef("unexpected argument %q", args[most]), "Usage: "+cmd.UseLine())
 		}
 		return nil
 	}

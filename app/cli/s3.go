@@ -11,7 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/gateway"
+	"coffer/app/op"
 	"coffer/daemon/service"
 	"coffer/internal/ask"
 	"coffer/internal/config"
@@ -40,7 +41,7 @@ can connect only if the settings contain tls_cert or allow_plain.`,
 				listen = net.JoinHostPort("0.0.0.0", port)
 			}
 			if here {
-				if err := app.KeepObjectsHere(ctx, m); err != nil {
+				if err := gateway.KeepObjectsHere(ctx, m); err != nil {
 					return err
 				}
 			}
@@ -57,7 +58,9 @@ can connect only if the settings contain tls_cert or allow_plain.`,
 		Use: "off", Short: "Turn off the S3 endpoint and remove its access keys",
 		Long: `Turn off the S3 endpoint and, after confirmation, delete its access keys. Buckets are no longer
 backed up, but their objects and existing backups are kept.`,
-		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error { return c.DisableEndpoint(ctx, m, yes) }),
+		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return gateway.Disable(ctx, c.session, m, yes)
+		}),
 	}
 	off.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 
@@ -82,7 +85,7 @@ backed up, but their objects and existing backups are kept.`,
 			if readOnly {
 				key.Rights = "read"
 			}
-			added, err := c.AddAccessKey(ctx, m, key)
+			added, err := gateway.AddAccessKey(ctx, c.session, m, key)
 			if added == nil {
 				return err
 			}
@@ -103,7 +106,7 @@ backed up, but their objects and existing backups are kept.`,
 		Short: "Remove an access key",
 		Args:  argCount(1, 1),
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.RemoveAccessKey(ctx, m, args[0])
+			return gateway.RemoveAccessKey(ctx, c.session, m, args[0])
 		}),
 	}
 
@@ -120,19 +123,19 @@ type s3OnResult struct {
 
 // s3On turns the endpoint on, and creates an access key if there is none.
 func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
-	if err := c.PrepareEndpoint(ctx, m, listen, yes); err != nil {
+	if err := gateway.Prepare(ctx, c.session, m, listen, yes); err != nil {
 		return err
 	}
 	s3 := &m.Settings.S3
 	var first config.S3Key
 	if len(s3.Keys) == 0 {
 		var err error
-		if first, err = c.SaveAccessKey(m, first, app.NewSecret()); err != nil {
+		if first, err = gateway.SaveAccessKey(c.session, m, first, gateway.NewSecret()); err != nil {
 			return err
 		}
 	}
 
-	err := c.TestEndpoint(ctx, m)
+	err := gateway.Verify(ctx, c.session, m)
 	stopped := errors.Is(err, service.ErrNotRunning)
 	if err != nil && !stopped {
 		return err
@@ -143,13 +146,13 @@ func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 		details = append(details, "Give its new access key to S3 clients: "+c.evalLine(first.AccessKey))
 	}
 	if stopped {
-		c.printText("○ The S3 endpoint is set up, but the service is not running. %s", app.StartServiceHint())
+		c.printText("○ The S3 endpoint is set up, but the service is not running. %s", op.StartServiceHint())
 		c.printText("  It will listen at %s.", s3.URL())
 	} else {
-		c.Done("The S3 endpoint is on, at %s.", s3.URL())
+		c.session.Done("The S3 endpoint is on, at %s.", s3.URL())
 	}
 	for _, line := range details {
-		c.Frontend.Tell(ask.Message{Tone: ask.Detail, Text: line})
+		c.session.Frontend.Tell(ask.Message{Tone: ask.Detail, Text: line})
 	}
 	return c.emitJSON(s3OnResult{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
 }
@@ -188,7 +191,7 @@ func (c *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 		id = s3.Keys[0].AccessKey
 	}
 
-	e, err := c.AccessOf(ctx, m, id)
+	e, err := gateway.AccessOf(ctx, c.session, m, id)
 	if err != nil {
 		return err
 	}
@@ -219,7 +222,7 @@ func (c *cli) printAccessKey(k config.S3Key) error {
 // evalLine returns the shell command that exports an access key to the environment.
 func (c *cli) evalLine(accessKey string) string {
 	sudo := ""
-	if os.Getenv("SUDO_USER") != "" && c.ConfigFile == config.SystemFile {
+	if os.Getenv("SUDO_USER") != "" && c.session.ConfigFile == config.SystemFile {
 		sudo = "sudo "
 	}
 	return fmt.Sprintf(`eval "$(%scoffer s3 env --key %s)"`, sudo, accessKey)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/gateway"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -34,17 +34,17 @@ key is kept, so you can run the command again to see the settings.`,
 
 // s3AddResult is the output of "s3 add" with --json.
 type s3AddResult struct {
-	app.EndpointAccess
+	gateway.EndpointAccess
 	Bucket string `json:"bucket"`
 }
 
 // s3Add creates a bucket that is backed up automatically, and prints the settings that an S3 client needs to use it.
 func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error {
-	m, err := c.AddBucket(ctx, m, name)
+	m, err := gateway.AddBucket(ctx, c.session, m, name)
 	if err != nil {
 		return err
 	}
-	access, err := c.AccessOf(ctx, m, name)
+	access, err := gateway.AccessOf(ctx, c.session, m, name)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 	for _, t := range m.Targets() {
 		targets = append(targets, strconv.Quote(t.Name))
 	}
-	c.Done("The bucket %q is ready. Its objects are stored at %q.", name, s3.Target)
+	c.session.Done("The bucket %q is ready. Its objects are stored at %q.", name, s3.Target)
 	c.printText("  It is backed up to %s every few minutes.", human.And(targets))
 	if len(targets) == 1 {
 		c.note("! If %q is lost, the bucket and its backups are lost together.", s3.Target)

@@ -5,7 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/gateway"
+	"coffer/app/op"
 	"coffer/daemon/service/endpoint"
 	"coffer/machine"
 )
@@ -25,10 +26,10 @@ uploads are aborted. The move runs in the service and resumes after a restart.`,
 		Args:    argCount(0, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if len(args) == 0 {
-				return c.MoveObjects(ctx, m, q)
+				return gateway.MoveObjects(ctx, c.session, m, q)
 			}
 			if q.Cancel {
-				return app.Usagef("--cancel takes no target")
+				return op.Usagef("--cancel takes no target")
 			}
 
 			t, err := m.Target(args[0])
@@ -36,7 +37,7 @@ uploads are aborted. The move runs in the service and resumes after a restart.`,
 				return err
 			}
 			q.Target = t.Name
-			return c.MoveObjects(ctx, m, q)
+			return gateway.MoveObjects(ctx, c.session, m, q)
 		}),
 	}
 	cmd.Flags().BoolVar(&q.Cancel, "cancel", false, "cancel an unfinished move and delete its copies")

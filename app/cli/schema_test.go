@@ -16,7 +16,15 @@ import (
 
 	infer "github.com/invopop/jsonschema"
 
-	"coffer/app"
+	"coffer/app/dismiss"
+	"coffer/app/gateway"
+	"coffer/app/install"
+	"coffer/app/keys"
+	"coffer/app/op"
+	"coffer/app/restore"
+	"coffer/app/sources"
+	"coffer/app/space"
+	"coffer/app/targets"
 	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/advice"
@@ -31,13 +39,13 @@ var update = flag.Bool("update", false, "regenerate docs/json and the command re
 
 // jsonResults are what the commands print with --json.
 var jsonResults = map[string]any{
-	"backup": app.BackupResult{}, "check": app.CheckResult{}, "find": []catalog.SearchResult{},
-	"dismiss": app.DismissResult{}, "forget": app.ForgetResult{}, "heirs": heirsResult{}, "history": []catalog.ChangeSet{}, "key": []unlockMethod{}, "key print": keyPrintResult{}, "key replace": app.ReplaceKeyResult{}, "key try": passwordResult{},
-	"friends": friendsResult{}, "friends group": groupResult{}, "friends invite": app.Invitation{},
-	"password": passwordResult{}, "recover": app.RecoverResult{}, "restore": app.RestoreResult{},
-	"s3 env": app.EndpointAccess{}, "s3 key add": s3KeyAddResult{}, "s3 key list": []config.S3Key{}, "setup": app.SetupResult{}, "exclude": []app.ExcludeResult{}, "status": statusResult{},
-	"room": app.RoomResult{}, "s3 add": s3AddResult{}, "s3 on": s3OnResult{},
-	"target": []target{}, "web": webResult{}, "error": errorResult{}, "outcome": app.Outcome{},
+	"backup": sources.BackupResult{}, "check": targets.CheckResult{}, "find": []catalog.SearchResult{},
+	"dismiss": dismiss.DismissResult{}, "forget": space.ForgetResult{}, "heirs": heirsResult{}, "history": []catalog.ChangeSet{}, "key": []unlockMethod{}, "key print": keyPrintResult{}, "key replace": keys.ReplaceKeyResult{}, "key try": passwordResult{},
+	"friends": friendsResult{}, "friends group": groupResult{}, "friends invite": keys.Invitation{},
+	"password": passwordResult{}, "recover": install.RecoverResult{}, "restore": restore.RestoreResult{},
+	"s3 env": gateway.EndpointAccess{}, "s3 key add": s3KeyAddResult{}, "s3 key list": []config.S3Key{}, "setup": install.SetupResult{}, "exclude": []sources.ExcludeResult{}, "status": statusResult{},
+	"room": space.RoomResult{}, "s3 add": s3AddResult{}, "s3 on": s3OnResult{},
+	"target": []target{}, "web": webResult{}, "error": errorResult{}, "outcome": op.Outcome{},
 }
 
 // sameSchemaAs maps a command to another one that prints the same type.

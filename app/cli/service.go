@@ -8,7 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/install"
+	"coffer/app/op"
 	"coffer/app/web"
 	"coffer/daemon/service"
 	"coffer/internal/errhint"
@@ -23,12 +24,12 @@ func (c *cli) serviceCommand() *cobra.Command {
 		Long: `Start the service now and after every reboot. On Windows and macOS, this also replaces a running
 service, for example after an update.`,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-			err := c.StartService(ctx, m)
+			err := install.StartService(ctx, c.session, m)
 			if errors.Is(err, service.ErrNoSystemd) {
-				return errhint.Advise(err, app.StartServiceHint())
+				return errhint.Advise(err, op.StartServiceHint())
 			}
 			if err == nil {
-				c.Done("%s", app.AutostartMessage())
+				c.session.Done("%s", install.AutostartMessage())
 			}
 			return err
 		}),
@@ -39,9 +40,9 @@ service, for example after an update.`,
 	cmd.Flags().BoolVar(&supervise, "supervise", false, "log to service.log and restart after a crash")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !supervise {
-			os.Exit(service.Main([]string{"--config", c.ConfigFile}, web.ForService))
+			os.Exit(service.Main([]string{"--config", c.session.ConfigFile}, web.ForService))
 		}
-		return service.Supervise(cmd.Context(), c.ConfigFile)
+		return service.Supervise(cmd.Context(), c.session.ConfigFile)
 	}
 	return cmd
 }

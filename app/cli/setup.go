@@ -3,12 +3,12 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/install"
 	"coffer/internal/action"
 )
 
 func (c *cli) setupCommand() *cobra.Command {
-	var f app.SetupOptions
+	var o install.SetupOptions
 	cmd := &cobra.Command{
 		Use:   "setup",
 		Short: "Start backing up this computer",
@@ -25,7 +25,7 @@ As root, it also asks about the other database servers on this computer.`,
   coffer setup --target /media/anna/Backup --paper-key /media/anna/Stick/laptop.key
   sudo coffer setup --yes --target s3://s3.example.org/web1 --paper-key /run/web1.key`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := c.emitResult(c.Setup(cmd.Context(), f)); err != nil {
+			if err := c.emitResult(install.Setup(cmd.Context(), c.session, o)); err != nil {
 				return err
 			}
 			c.printText("  To see the status: %s", action.ShowStatus.KeepSudo())
@@ -33,17 +33,17 @@ As root, it also asks about the other database servers on this computer.`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&f.Target, "target", "",
+	fl.StringVar(&o.Target, "target", "",
 		"back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
-	fl.StringArrayVar(&f.Folders, "folder", nil, "back up this `PATH` instead of the home folder (repeatable)")
-	fl.StringArrayVar(&f.Schedule, "schedule", nil,
+	fl.StringArrayVar(&o.Folders, "folder", nil, "back up this `PATH` instead of the home folder (repeatable)")
+	fl.StringArrayVar(&o.Schedule, "schedule", nil,
 		"back up only at this `TIME`, such as 02:30 or 'Mon..Fri 20:15' (repeatable)")
-	fl.BoolVar(&f.Yes, "yes", false, "run without prompting")
-	addLoginFlags(cmd, &f.Login)
-	addLockFlag(cmd, &f.LockDays)
-	addProgramsFlag(cmd, &f.Programs)
-	fl.StringVar(&f.PaperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")
-	addPasswordFlag(cmd, &f.Password)
-	addVaultFlag(cmd, &f.Password)
+	fl.BoolVar(&o.Yes, "yes", false, "run without prompting")
+	addLoginFlags(cmd, &o.Login)
+	addLockFlag(cmd, &o.LockDays)
+	addProgramsFlag(cmd, &o.Programs)
+	fl.StringVar(&o.PaperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")
+	addPasswordFlag(cmd, &o.Password)
+	addVaultFlag(cmd, &o.Password)
 	return cmd
 }

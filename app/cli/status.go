@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/app"
+	"coffer/app/op"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -30,7 +31,7 @@ unplugged disk does not count as a problem.`,
 				return refuseJSON("--report")
 			}
 
-			m, err := c.Open()
+			m, err := c.session.Open()
 			if err != nil && report {
 				// The error may contain paths, so it is not a part of the report.
 				fmt.Fprint(c.out, minimalReport(err))
@@ -174,7 +175,7 @@ func (c *cli) printProblems(w io.Writer, all problem.List) {
 		if i == 0 {
 			fmt.Fprintln(w)
 		}
-		fmt.Fprintf(w, "  %s %s\n", app.ToneOf(p).Mark(), human.Line(p.Text))
+		fmt.Fprintf(w, "  %s %s\n", op.ToneOf(p).Mark(), human.Line(p.Text))
 		for _, step := range p.Hint {
 			fmt.Fprintf(w, "    %s\n", step.String())
 		}

@@ -7,13 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/targets"
 	"coffer/internal/human"
 	"coffer/machine"
 )
 
 func (c *cli) targetCommand() *cobra.Command {
-	var o app.TargetOptions
+	var o targets.AddOptions
 	add := &cobra.Command{
 		Use: "add [PLACE]", Short: "Back up to another disk, bucket or server",
 		Long: `Add a target that holds its own complete backups. PLACE is a folder, a disk,
@@ -25,7 +25,7 @@ AWS_SECRET_ACCESS_KEY. If they are not set, you are prompted for it.`,
 		Args:    argCount(0, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			o.Location = firstArg(args)
-			return c.AddTarget(ctx, m, o)
+			return targets.Add(ctx, c.session, m, o)
 		}),
 	}
 	add.Flags().StringVar(&o.Name, "name", "", "`NAME` of the new target")
@@ -39,7 +39,7 @@ AWS_SECRET_ACCESS_KEY. If they are not set, you are prompted for it.`,
 		c.targetEditCommand(),
 		c.targetMoveCommand(),
 		&cobra.Command{Use: "remove NAME", Short: "Stop backing up to a target, but keep its existing backups", Args: argCount(1, 1),
-			RunE: c.withWritableMachine(withArgument(c.RemoveTarget))})
+			RunE: c.withWritableMachine(c.withArgument(targets.Remove))})
 	cmd.RunE = c.withMachine(c.targetList)
 	return cmd
 }
@@ -52,9 +52,9 @@ func (c *cli) targetEditCommand() *cobra.Command {
 		Args:    argCount(0, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if lockDays != 0 {
-				return c.LockTarget(ctx, m, firstArg(args), lockDays)
+				return targets.Lock(ctx, c.session, m, firstArg(args), lockDays)
 			}
-			return c.EditTarget(ctx, m, firstArg(args))
+			return targets.Edit(ctx, c.session, m, firstArg(args))
 		}),
 	}
 	addLockFlag(cmd, &lockDays)
@@ -62,7 +62,7 @@ func (c *cli) targetEditCommand() *cobra.Command {
 }
 
 func (c *cli) targetMoveCommand() *cobra.Command {
-	var o app.MoveOptions
+	var o targets.MoveOptions
 	cmd := &cobra.Command{
 		Use: "move [NAME] [PLACE]", Short: "Move to a new disk, bucket or server, with all old versions",
 		Long: `Copy the backups of the target NAME to PLACE, which then replaces it. NAME is optional
@@ -80,7 +80,7 @@ If you have already copied the folder yourself, move verifies the copy and conti
 				args = args[1:]
 			}
 			o.Location = firstArg(args)
-			return c.MoveTarget(ctx, m, o)
+			return targets.Move(ctx, c.session, m, o)
 		}),
 	}
 	cmd.Flags().BoolVar(&o.Force, "force", false, "finish the move even if the copy is incomplete")
@@ -88,7 +88,7 @@ If you have already copied the folder yourself, move verifies the copy and conti
 	return cmd
 }
 
-func addLoginFlags(cmd *cobra.Command, login *app.BucketLogin) {
+func addLoginFlags(cmd *cobra.Command, login *targets.Login) {
 	cmd.Flags().StringVar(&login.CAFile, "ca-file", "", "trust the private CA in this PEM `FILE` for the bucket")
 	cmd.Flags().BoolVar(&login.IAM, "iam", false, "log in to the bucket with the role of this cloud server or container")
 }

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/term"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/internal/human"
 )
 
@@ -69,7 +69,7 @@ func (c *cli) printError(err error) {
 	for _, line := range errorLines(err) {
 		fmt.Fprintf(c.err, "%s %s\n", mark, human.Sentence(line))
 	}
-	_, remedy := app.Explain(err)
+	_, remedy := op.Explain(err)
 	for _, step := range remedy {
 		fmt.Fprintf(c.err, "  %s\n", step)
 	}

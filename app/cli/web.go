@@ -16,7 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app"
+	"coffer/app/install"
+	"coffer/app/op"
+	"coffer/app/targets"
 	"coffer/app/web"
 	"coffer/daemon/service"
 	"coffer/internal/config"
@@ -36,7 +38,7 @@ func (c *cli) webCommand() *cobra.Command {
 	var f fromFlags
 	withMachine := c.withMachineOrReadOnly(&f, c.withSessionGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if f.Target != "" || f.Host != "" {
-			err := app.Usagef("--target and --from are for a computer that is not set up")
+			err := op.Usagef("--target and --from are for a computer that is not set up")
 			return withHint(err, "The web UI shows all targets and computers: coffer web")
 		}
 		return c.web(ctx, m, onlyPrint)
@@ -76,14 +78,14 @@ session, which runs until you press Ctrl-C and leaves no key or settings behind.
 //
 // This process serves the setup and recovery wizard itself in two cases: the machine is not set up, or the service
 // fails to start and there is no terminal in which to show the error.
-func (c *cli) webOrWizard(ctx context.Context, login app.BucketLogin, onlyPrint bool) error {
+func (c *cli) webOrWizard(ctx context.Context, login targets.Login, onlyPrint bool) error {
 	links, err := service.SetupLoginLinks(ctx, config.DefaultStateDir())
 	if err == nil {
 		return c.showLink(ctx, links, onlyPrint)
 	}
 
-	if c.IsSetUp() {
-		links, err := c.ServiceLoginLinks(ctx)
+	if install.IsSetUp(c.session) {
+		links, err := install.ServiceLoginLinks(ctx, c.session)
 		if err == nil {
 			return c.showLink(ctx, links, onlyPrint)
 		}
@@ -94,7 +96,7 @@ func (c *cli) webOrWizard(ctx context.Context, login app.BucketLogin, onlyPrint 
 		}
 	}
 
-	return web.ServeWizard(ctx, c.App, login, func(links service.LoginLinks) error {
+	return web.ServeWizard(ctx, c.session, login, func(links service.LoginLinks) error {
 		c.note("Continue in the browser. Ctrl-C here stops the web UI.")
 		return c.showLink(ctx, links, onlyPrint)
 	})
@@ -109,7 +111,7 @@ func (c *cli) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error
 		})
 	}
 
-	links, err := c.ServiceLoginLinks(ctx)
+	links, err := install.ServiceLoginLinks(ctx, c.session)
 	if err != nil {
 		return err
 	}
@@ -119,7 +121,7 @@ func (c *cli) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error
 // fromIcon reports whether coffer was probably launched from its desktop icon: there is a desktop, but standard
 // output is not a terminal. Output then goes to the desktop's log instead of to the user.
 func (c *cli) fromIcon(onlyPrint bool) bool {
-	hasBrowser := service.RunsAtLogin || app.HasDesktop()
+	hasBrowser := service.RunsAtLogin || op.HasDesktop()
 	return hasBrowser && !onlyPrint && !c.json && !isTerminal(c.out)
 }
 
@@ -134,7 +136,7 @@ func (c *cli) showLink(ctx context.Context, links service.LoginLinks, onlyPrint 
 	}
 
 	connection := os.Getenv("SSH_CONNECTION")
-	remote := !app.HasDesktop() && (connection != "" || (!service.RunsAtLogin && isTerminal(c.out)))
+	remote := !op.HasDesktop() && (connection != "" || (!service.RunsAtLogin && isTerminal(c.out)))
 	if remote {
 		tunnel, err := tunnelFor(links.Secret, connection)
 		if err != nil {
@@ -191,7 +193,7 @@ func tunnelFor(link, connection string) (string, error) {
 func openWebUI(ctx context.Context, links service.LoginLinks) error {
 	// Prefer a link, because Ubuntu's sandboxed browsers cannot read coffer's files.
 	if links.UserBound != "" {
-		if !app.HasDesktop() {
+		if !op.HasDesktop() {
 			return errNoDesktop
 		}
 		return launch(ctx, "xdg-open", links.UserBound)
@@ -213,7 +215,7 @@ var errNoDesktop = errors.New("there is no desktop")
 // openFile opens secret content in the desktop's default viewer, through an in-memory file that only this user can
 // read. Call remove once the viewer has read it.
 func openFile(ctx context.Context, name string, content []byte) (remove func(), err error) {
-	if !app.HasDesktop() {
+	if !op.HasDesktop() {
 		return func() {}, errNoDesktop
 	}
 	file := filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer", name)

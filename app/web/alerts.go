@@ -12,6 +12,7 @@ import (
 
 	"rsc.io/qr"
 
+	"coffer/app"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -81,8 +82,8 @@ func (w *Web) addPhone(r *http.Request) error {
 	}
 
 	ntfy := notify.Receivers[slices.IndexFunc(notify.Receivers, func(r notify.Receiver) bool { return r.Name == "ntfy" })]
-	a, _ := w.newApp()
-	err := w.reload(a.SetReceiver(r.Context(), m, ntfy, strings.TrimSpace(r.PostFormValue("address"))))
+	s, _ := w.newSession()
+	err := w.reload(app.SetReceiver(r.Context(), s, m, ntfy, strings.TrimSpace(r.PostFormValue("address"))))
 	if _, offline := errors.AsType[*net.OpError](err); offline {
 		return &pageError{http.StatusBadGateway, "The test message could not be sent.",
 			advice.Say("Check your internet connection, and try again.")}
@@ -101,8 +102,8 @@ func (w *Web) removePhone(r *http.Request) error {
 		return err
 	}
 	w.alertOwner("Alerts on a phone were turned off")
-	a, _ := w.newApp()
-	return w.reload(a.ChangeSettings(r.Context(), w.config.Machine(), func(cfg *config.Settings) { cfg.Notify.Ntfy.URLFile = "" }))
+	s, _ := w.newSession()
+	return w.reload(app.ChangeSettings(r.Context(), s, w.config.Machine(), func(cfg *config.Settings) { cfg.Notify.Ntfy.URLFile = "" }))
 }
 
 // testNotify sends a test message on every notification channel.

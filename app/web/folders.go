@@ -13,7 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"coffer/app"
+	"coffer/app/dismiss"
+	"coffer/app/op"
+	"coffer/app/sources"
 	"coffer/backup/change"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -26,12 +28,12 @@ import (
 // measureTimeout limits the time spent measuring folder sizes.
 const measureTimeout = 2 * time.Second
 
-func removeFolder(r *http.Request, a *app.App, m *machine.Machine) error {
+func removeFolder(r *http.Request, s *op.Session, m *machine.Machine) error {
 	f, err := namedFolder(r, m.Settings)
 	if err != nil {
 		return err
 	}
-	return a.RemoveFolder(r.Context(), m, f.Name)
+	return sources.Remove(r.Context(), s, m, f.Name)
 }
 
 // subfolder is a folder that can be backed up or excluded.
@@ -94,7 +96,7 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 }
 
 // addFolders adds the selected folders to the backups.
-func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error {
+func (w *Web) addFolders(r *http.Request, s *op.Session, _ *machine.Machine) error {
 	if len(r.Form["path"]) == 0 {
 		return &pageError{http.StatusBadRequest, "No folder is selected.", advice.Say("Go back and tick at least one.")}
 	}
@@ -104,8 +106,8 @@ func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error 
 		if err != nil {
 			return err
 		}
-		err = a.AddFolder(r.Context(), w.config.Machine(), []string{whole}, app.AddOptions{})
-		if errors.Is(err, app.ErrAlreadyAdded) {
+		err = sources.Add(r.Context(), s, w.config.Machine(), []string{whole}, sources.AddOptions{})
+		if errors.Is(err, sources.ErrAlreadyAdded) {
 			continue // the user has clicked twice
 		}
 		if err := w.reload(withoutGaps(err)); err != nil {
@@ -116,9 +118,9 @@ func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error 
 }
 
 // acceptOmission returns the operation that accepts that the path in the "path" form field is not backed up. See
-// [app.App.AcceptOmission].
+// [dismiss.Omission].
 func acceptOmission(cloudOnly bool) operation {
-	return func(r *http.Request, a *app.App, m *machine.Machine) error {
+	return func(r *http.Request, s *op.Session, m *machine.Machine) error {
 		if r.FormValue("path") == "" {
 			return &pageError{http.StatusBadRequest, "No folder is selected.", nil}
 		}
@@ -127,7 +129,7 @@ func acceptOmission(cloudOnly bool) operation {
 			return err
 		}
 
-		_, err = a.AcceptOmission(r.Context(), m, path, cloudOnly)
+		_, err = dismiss.Omission(r.Context(), s, m, path, cloudOnly)
 		return err
 	}
 }
@@ -201,7 +203,7 @@ func listExclusions(r *http.Request, source config.Folder) (*exclusionChooser, e
 // excludeSubfolder excludes a subfolder from backups or includes it again, and redirects back to the subfolder list. The
 // "exclude" form field holds an exclude pattern to add, and the "include" field a pattern to remove.
 func (w *Web) excludeSubfolder(rw http.ResponseWriter, r *http.Request) error {
-	change := func(r *http.Request, a *app.App, m *machine.Machine) error {
+	change := func(r *http.Request, s *op.Session, m *machine.Machine) error {
 		f, err := namedFolder(r, m.Settings)
 		if err != nil {
 			return err
@@ -209,7 +211,7 @@ func (w *Web) excludeSubfolder(rw http.ResponseWriter, r *http.Request) error {
 
 		undo := r.FormValue("exclude") == ""
 		pattern := cmp.Or(r.FormValue("exclude"), r.FormValue("include"))
-		_, err = a.ChangeExclusions(r.Context(), m, []string{pattern}, f.Name, undo)
+		_, err = sources.ChangeExclusions(r.Context(), s, m, []string{pattern}, f.Name, undo)
 		return err
 	}
 
@@ -218,7 +220,7 @@ func (w *Web) excludeSubfolder(rw http.ResponseWriter, r *http.Request) error {
 }
 
 // replaceExclusions replaces a folder's exclude patterns with the lines of the "patterns" form field.
-func replaceExclusions(r *http.Request, a *app.App, m *machine.Machine) error {
+func replaceExclusions(r *http.Request, s *op.Session, m *machine.Machine) error {
 	f, err := namedFolder(r, m.Settings)
 	if err != nil {
 		return err
@@ -230,5 +232,5 @@ func replaceExclusions(r *http.Request, a *app.App, m *machine.Machine) error {
 			patterns = append(patterns, line)
 		}
 	}
-	return a.ReplaceExclusions(r.Context(), m, patterns, f.Name)
+	return sources.ReplaceExclusions(r.Context(), s, m, patterns, f.Name)
 }

@@ -16,8 +16,8 @@ const (
 	maxDepth    = 4  // of the tree
 )
 
-// sources are the folders and files that a catalog has backups of.
-type sources struct {
+// sourceList contains the folders and files that a catalog has backups of.
+type sourceList struct {
 	catalog *catalog.Catalog
 	current []choose.Backup
 
@@ -26,8 +26,8 @@ type sources struct {
 	top string
 }
 
-func sourcesOf(cat *catalog.Catalog) sources {
-	s := sources{catalog: cat, current: cat.Current(time.Time{})}
+func sourcesOf(cat *catalog.Catalog) sourceList {
+	s := sourceList{catalog: cat, current: cat.Current(time.Time{})}
 	for _, i := range s.others(backupPath{}) {
 		if i.Entry.Dir() && (i.Path == "~" || len(s.current) == 1) {
 			s.top = i.Path
@@ -37,7 +37,7 @@ func sourcesOf(cat *catalog.Catalog) sources {
 }
 
 // others returns the sources except s.top, with the machine and time of p.
-func (s sources) others(p backupPath) (all []item) {
+func (s sourceList) others(p backupPath) (all []item) {
 	for _, b := range s.current {
 		e := snapshot.Entry{Type: "dir", Size: b.Stats.Bytes, Count: b.Root.Count, ModTime: b.Time}
 		if b.File() != "" {
@@ -67,7 +67,7 @@ type branch struct {
 }
 
 // navigate returns the navigation for a folder.
-func (s sources) navigate(ctx context.Context, folder backupPath) navigation {
+func (s sourceList) navigate(ctx context.Context, folder backupPath) navigation {
 	n := navigation{Top: folder.WithPath(""), IsTop: folder.Path == s.top, Crumbs: s.crumbs(folder)}
 	if s.top != "" {
 		n.Tree = branches(ctx, s.catalog, folder.WithPath(s.top), folder, maxDepth)
@@ -83,7 +83,7 @@ func (s sources) navigate(ctx context.Context, folder backupPath) navigation {
 }
 
 // crumbs returns the backed-up folders above p, outermost first, except s.top.
-func (s sources) crumbs(p backupPath) []backupPath {
+func (s sourceList) crumbs(p backupPath) []backupPath {
 	outermost := p.absolute()
 	for _, b := range s.current {
 		if p.Path != "" && choose.Within(b.LocalPath(), outermost) {

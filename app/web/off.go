@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/app"
+	"coffer/app/install"
 	"coffer/daemon"
 	"coffer/daemon/service"
 	"coffer/internal/advice"
@@ -21,7 +21,7 @@ func isWorking(st daemon.Status) bool {
 	return slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Busy })
 }
 
-// turnOff calls [app.TurnOff] from within the service. Since a stopped service cannot answer, it only pauses until then.
+// turnOff calls [install.TurnOff] from within the service. Since a stopped service cannot answer, it only pauses until then.
 func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
 	if err := w.mayChangeAlerts(); err != nil {
 		return err
@@ -53,7 +53,7 @@ func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
 	}
 
 	m := w.config.Machine()
-	if err := app.TurnOff(ctx, m, sendLastAlert); err != nil {
+	if err := install.TurnOff(ctx, m, sendLastAlert); err != nil {
 		return err
 	}
 	w.access.render(rw, http.StatusOK, "frame.html", frameData{Page: page{Name: "ended", Title: "coffer is off", Body: st}, URL: r.URL})

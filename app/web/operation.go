@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"slices"
 
-	"coffer/app"
+	"coffer/app/op"
 	"coffer/backup/report"
 	"coffer/internal/ask"
 	"coffer/machine"
@@ -17,13 +17,13 @@ type transcript struct {
 	messages []ask.Message
 }
 
-// newApp returns an [app.App] that reports to a new transcript.
-func (w *Web) newApp() (*app.App, *transcript) {
+// newSession returns a session that reports to a new transcript.
+func (w *Web) newSession() (*op.Session, *transcript) {
 	t := new(transcript)
-	return &app.App{ConfigFile: w.config.Machine().File, Frontend: t}, t
+	return &op.Session{ConfigFile: w.config.Machine().File, Frontend: t}, t
 }
 
-// Ask implements [ask.Frontend]. An App that is not interactive never calls it.
+// Ask implements [ask.Frontend]. A session that is not interactive never calls it.
 func (*transcript) Ask(context.Context, ask.Screen) (ask.Answer, error) {
 	return nil, errors.New("this operation cannot ask questions here")
 }
@@ -43,12 +43,12 @@ func (t *transcript) warnings(shown ...report.Gap) []ask.Message {
 
 // withoutGaps returns err without its gaps, which the operation has already reported as warnings.
 func withoutGaps(err error) error {
-	_, failures := app.SplitGaps(err)
+	_, failures := op.SplitGaps(err)
 	return errors.Join(failures...)
 }
 
-// operation applies a submitted form by calling a method of a.
-type operation func(r *http.Request, a *app.App, m *machine.Machine) error
+// operation applies a submitted form by calling an operation.
+type operation func(r *http.Request, s *op.Session, m *machine.Machine) error
 
 // operate returns a handler that runs an operation which changes the settings. If the operation has more to say than
 // its outcome, the handler shows its messages under the given title. Otherwise, it redirects to the URL next.
@@ -59,8 +59,8 @@ func (w *Web) operate(do operation, title, next string) handler {
 		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
 		defer cancel()
 
-		a, t := w.newApp()
-		if err := w.reload(withoutGaps(do(r.WithContext(ctx), a, w.config.Machine()))); err != nil {
+		s, t := w.newSession()
+		if err := w.reload(withoutGaps(do(r.WithContext(ctx), s, w.config.Machine()))); err != nil {
 			return err
 		}
 

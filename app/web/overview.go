@@ -13,7 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"coffer/app"
+	"coffer/app/keys"
 	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/daemon"
@@ -77,7 +77,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 		b.Inventory = w.currentInventory(st)
 		b.Photos = w.overviewPhotos(b.Inventory)
 		if w.config.User != 0 && m.PasswordCheckDue() { // root's service runs no flows
-			b.PasswordReminder = &button{Text: "Check that I remember it", Flow: app.PasswordReminderFlow}
+			b.PasswordReminder = &button{Text: "Check that I remember it", Flow: keys.PasswordReminderFlow}
 		}
 	}
 	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil

@@ -20,7 +20,8 @@ import (
 	"go.uber.org/zap"
 
 	"coffer"
-	"coffer/app"
+	"coffer/app/op"
+	"coffer/app/sources"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
@@ -90,7 +91,7 @@ var frame = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
 		"icon": icon, "link": link, "home": displayPath, "name": displayName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
-		"lost": lostItem, "unreadHint": app.UnreadableHint,
+		"lost": lostItem, "unreadHint": sources.UnreadableHint,
 
 		"labelled": labelled, "plain": plainWords, "capital": capitalize, "place": newTargetView, "iconFor": fileIcon, "photo": photoLink,
 		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
@@ -296,7 +297,7 @@ func explain(err error) *pageError {
 			Text:   "This version is on a disk that is not plugged in.",
 			Hint:   advice.Say("Plug it in; this page will update automatically.").Say(report.KeepUnpluggedAdvice),
 		}
-	case errors.As(err, new(app.UsageError)):
+	case errors.As(err, new(op.UsageError)):
 		return &pageError{http.StatusBadRequest, human.Sentence(err.Error()), errhint.Of(err)}
 	case len(errhint.Of(err)) > 0:
 		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}

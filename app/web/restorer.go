@@ -12,7 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"coffer/app"
+	"coffer/app/op"
+	"coffer/app/restore"
 	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/advice"
@@ -44,7 +45,7 @@ type restoreRun struct {
 	Started  int             // items
 	Progress report.Progress // of the item that was started last
 
-	app.RestoreSummary
+	restore.ItemsResult
 	Warnings []ask.Message // other than those in Total.Gaps and Total.Notes
 	Failure  *pageError    // why it did not start or finish
 
@@ -245,13 +246,13 @@ func (w *Web) restorePicked(r *http.Request) error {
 	}
 
 	run := restoreRun{Path: all[0].backupPath, Time: all[0].Time, To: o.To}
-	var items []app.RestoreItem
+	var items []restore.Item
 	var picked []*item
 	for _, v := range all {
 		// A restore into a bucket writes only the missing objects anyway.
 		isBucket := func(f config.Folder) bool { return f.Bucket != "" && f.Name == v.Snapshot.Source }
 		missing := v.deleted && o.To == "" && !slices.ContainsFunc(w.config.Machine().Settings.Folders, isBucket)
-		items = append(items, app.RestoreItem{Path: v.absolute(), At: v.At, Missing: missing})
+		items = append(items, restore.Item{Path: v.absolute(), At: v.At, Missing: missing})
 
 		i := item{backupPath: v.backupPath, Entry: v.Entry, Saved: v.Time}
 		picked = append(picked, &i)
@@ -307,11 +308,11 @@ func (w *Web) startRewind(r *http.Request) error {
 	if o.Missing {
 		run.Mode = modeMissing
 	}
-	return w.restore(run, cat, []app.RestoreItem{{Path: folder.absolute()}}, o)
+	return w.restore(run, cat, []restore.Item{{Path: folder.absolute()}}, o)
 }
 
 // restore starts a run. It waits a moment, so that a quick one goes straight to its result.
-func (w *Web) restore(run restoreRun, cat *catalog.Catalog, items []app.RestoreItem, o catalog.RestoreOptions) error {
+func (w *Web) restore(run restoreRun, cat *catalog.Catalog, items []restore.Item, o catalog.RestoreOptions) error {
 	run.Items = len(items)
 	done, err := w.restorer.start(run, func(ctx context.Context) { w.runRestore(ctx, cat, items, o) })
 	if err != nil {
@@ -325,20 +326,20 @@ func (w *Web) restore(run restoreRun, cat *catalog.Catalog, items []app.RestoreI
 	return nil
 }
 
-func (w *Web) runRestore(ctx context.Context, cat *catalog.Catalog, items []app.RestoreItem, o catalog.RestoreOptions) {
-	a, t := w.newApp()
-	a.NewMeter = func(string) app.Meter {
+func (w *Web) runRestore(ctx context.Context, cat *catalog.Catalog, items []restore.Item, o catalog.RestoreOptions) {
+	s, t := w.newSession()
+	s.NewMeter = func(string) op.Meter {
 		w.restorer.update(func(run *restoreRun) {
 			run.Started++
 			run.Progress = report.Progress{}
 		})
 		return restoreMeter{w.restorer}
 	}
-	summary, err := a.RestoreItems(ctx, cat, items, o)
+	summary, err := restore.Items(ctx, s, cat, items, o)
 	result := summary.Total
 
 	final := *w.restorer.last()
-	final.RestoreSummary = summary
+	final.ItemsResult = summary
 	if len(items) == 1 && !result.Time.IsZero() {
 		final.Time = result.Time
 	}
@@ -464,8 +465,8 @@ func (w *Web) undo(r *http.Request) error {
 			advice.Say("Only the last restore can be undone, and only once.")}
 	}
 
-	a, _ := w.newApp()
-	result, err := a.UndoRestore(m, false)
+	s, _ := w.newSession()
+	result, err := restore.Undo(s, m, false)
 	if result == nil {
 		return err
 	}

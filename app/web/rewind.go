@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"coffer/app"
+	"coffer/app/dismiss"
 	"coffer/backup/change"
 	"coffer/backup/choose"
 	"coffer/backup/report"
@@ -283,7 +283,7 @@ func (w *Web) dismiss(r *http.Request) error {
 		return &pageError{http.StatusConflict, "This folder has no open alert.", nil}
 	}
 
-	if _, err := app.DismissAlert(m, source); err != nil {
+	if _, err := dismiss.Alert(m, source); err != nil {
 		return err
 	}
 	w.config.Publish(daemon.Event{Kind: daemon.Alerted, Result: "The ransomware alert for " + displayPath(source) + " was dismissed"})
@@ -293,7 +293,7 @@ func (w *Web) dismiss(r *http.Request) error {
 // dismissReminder ends the reminder of the source in the form field "path", so that the backups from the attack can expire.
 func (w *Web) dismissReminder(r *http.Request) error {
 	source := r.FormValue("path")
-	existed, err := app.DismissReminder(w.config.Machine(), source)
+	existed, err := dismiss.Reminder(w.config.Machine(), source)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/app"
+	"coffer/app/restore"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/action"
@@ -368,8 +368,8 @@ func TestUndoOnlyOwnRewind(t *testing.T) {
 	u.submitRewind(u.form("exact"))
 	undo := u.undoForm()
 
-	a, _ := u.newApp()
-	_, err := a.Restore(t.Context(), u.Machine(), app.RestoreRequest{
+	s, _ := u.newSession()
+	_, err := restore.Run(t.Context(), s, u.Machine(), restore.Request{
 		Paths: []string{u.home("Photos/Rome/1.jpg")}, Options: catalog.RestoreOptions{To: u.home("Desktop"), At: time.Now().Add(-time.Hour)},
 	})
 	testfiles.Must(t, err)

@@ -11,6 +11,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/app"
+	"coffer/app/install"
+	"coffer/app/op"
+	"coffer/app/targets"
 	"coffer/daemon/service"
 	"coffer/internal/config"
 	"coffer/machine"
@@ -51,21 +54,21 @@ func ServeReadOnly(ctx context.Context, m *machine.Machine, idleLimit time.Durat
 // ServeWizard serves the web UI for setup and recovery, and passes its login links to show. It returns when the user
 // moves on to the service's web UI or, if they chose "Only look at my backups", when that read-only session ends. It
 // returns an error if ctx is done or the user is idle for [IdleLimit].
-func ServeWizard(ctx context.Context, a *app.App, login app.BucketLogin, show func(service.LoginLinks) error) error {
+func ServeWizard(ctx context.Context, s *op.Session, login targets.Login, show func(service.LoginLinks) error) error {
 	readOnly := &readOnlyServer{ctx: ctx}
-	welcome := func(flow *app.App, ctx context.Context) error {
-		return flow.Welcome(ctx, login, readOnly.start)
+	welcome := func(ctx context.Context, s *op.Session) error {
+		return install.Welcome(ctx, s, login, readOnly.start)
 	}
 	c := StandaloneConfig{
 		Log:       zap.NewNop(),
-		Flow:      app.Flow(a.ConfigFile, welcome),
-		FollowUps: app.Offers(a.ConfigFile),
+		Flow:      op.Flow(s.ConfigFile, welcome),
+		FollowUps: app.Offers(s.ConfigFile),
 		Leave: func(ctx context.Context) (string, error) {
 			if links := readOnly.links.Load(); links != nil {
 				return links.Secret, nil
 			}
-			links, err := a.ServiceLoginLinks(ctx)
-			return links.Secret, app.WithRemedy(err)
+			links, err := install.ServiceLoginLinks(ctx, s)
+			return links.Secret, op.WithRemedy(err)
 		},
 	}
 
@@ -99,7 +102,7 @@ func (s *readOnlyServer) start(m *machine.Machine) error {
 		return nil
 	}
 	s.serving.Go(func() error {
-		err := errors.Join(ServeReadOnly(s.ctx, m, IdleLimit, show), app.EndReadOnlySession(m))
+		err := errors.Join(ServeReadOnly(s.ctx, m, IdleLimit, show), install.EndReadOnly(m))
 
 		// Errors go to start until the server is up, and to ServeWizard after that.
 		if s.links.Load() != nil {

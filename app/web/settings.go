@@ -260,8 +260,8 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 		w.alertOwner("Alerts on this computer were turned off")
 	}
 
-	a, _ := w.newApp()
-	err = a.ChangeSettings(r.Context(), w.config.Machine(), func(cfg *config.Settings) { setValue(cfg, name, value) })
+	s, _ := w.newSession()
+	err = app.ChangeSettings(r.Context(), s, w.config.Machine(), func(cfg *config.Settings) { setValue(cfg, name, value) })
 	if err := w.reload(err); err != nil {
 		return err
 	}

@@ -20,8 +20,8 @@
 // The random path prefix is called the root. Routes and [backupPath.Link] omit it, so templates must put {{root}}
 // before every URL except those of assets.
 //
-// The UI is a front end for package app, like the CLI, and changes files and settings only through its operations
-// (operation.go). serve.go has the entry points.
+// Like the CLI, the UI is a front end for the packages under app. It changes files and settings only through their
+// operations (operation.go). serve.go has the entry points.
 //
 // A flow is an interactive dialogue, such as "target add", and is displayed by a [wizard]. [Standalone] serves the
 // setup flow before a configuration or service exists.

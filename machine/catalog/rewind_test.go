@@ -79,8 +79,8 @@ func TestWhichFilesMakeRoom(t *testing.T) {
 	o := catalog.RestoreOptions{Path: p.Path("files"), Exact: true, MakeRoom: true}
 	done, err := openCatalog(p, catalog.Query{UntilID: good.ID}).RewindOnFullDisk(t.Context(), o)
 	p.Check(err)
-	wantSet(p, "deleted saved files", done.Deleted.Saved, "encrypted")
-	wantSet(p, "deleted unsaved files", done.Deleted.Unsaved)
+	p.WantFileSet("deleted saved files", done.Deleted.Saved, "encrypted")
+	p.WantFileSet("deleted unsaved files", done.Deleted.Unsaved)
 	if !hasGap(done.Notes, report.Damage) {
 		t.Errorf("the damage is not reported: %v", done.Notes)
 	}

@@ -11,6 +11,9 @@ import (
 
 	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/install"
+	"coffer/app/op"
+	"coffer/app/targets"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
@@ -66,13 +69,13 @@ func mainOrFlow() {
 }
 
 // webFlows are the flows that start differently in the web UI than on the command line.
-var webFlows = map[string]func(*app.App, context.Context) error{
-	"setup": func(a *app.App, ctx context.Context) error {
-		_, err := a.Setup(ctx, app.SetupOptions{})
+var webFlows = map[string]func(context.Context, *op.Session) error{
+	"setup": func(ctx context.Context, s *op.Session) error {
+		_, err := install.Setup(ctx, s, install.SetupOptions{})
 		return err
 	},
-	"page first": func(a *app.App, ctx context.Context) error {
-		return a.Welcome(ctx, app.BucketLogin{}, app.EndReadOnlySession)
+	"page first": func(ctx context.Context, s *op.Session) error {
+		return install.Welcome(ctx, s, targets.Login{}, install.EndReadOnly)
 	},
 	"page look": readOnlyFlow,
 }
@@ -85,10 +88,10 @@ func flowNamed(args []string) ask.Flow {
 		}
 	}
 	if do := webFlows[strings.Join(args, " ")]; do != nil {
-		return app.Flow(config.SettingsFile(), do)
+		return op.Flow(config.SettingsFile(), do)
 	}
-	return app.Flow(config.SettingsFile(), func(a *app.App, ctx context.Context) error {
-		return cli.Dispatch(ctx, a, args, frontendWriter{a.Frontend})
+	return op.Flow(config.SettingsFile(), func(ctx context.Context, s *op.Session) error {
+		return cli.Dispatch(ctx, s, args, frontendWriter{s.Frontend})
 	})
 }
 
@@ -147,10 +150,10 @@ func (f *scriptedFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, e
 }
 
 // readOnlyFlow is "Only look at my backups" without its page.
-func readOnlyFlow(a *app.App, ctx context.Context) error {
-	m, err := a.BrowseReadOnly(ctx)
+func readOnlyFlow(ctx context.Context, s *op.Session) error {
+	m, err := install.BrowseReadOnly(ctx, s)
 	if err != nil {
 		return err
 	}
-	return app.EndReadOnlySession(m)
+	return install.EndReadOnly(m)
 }

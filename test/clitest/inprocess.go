@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/install"
 	"coffer/internal/disk"
 	"coffer/internal/env"
 	"coffer/test/testfiles"
@@ -97,7 +97,7 @@ func (u *InProcessUser) SetUp(v *testvault.Vault, target string) (card string) {
 	u.Write("Recipes/cake.md", "butter")
 	out := u.Coffer(cli.ExitOK, "setup", "--json", "--target", target, "--paper-key", filepath.Join(u.T.TempDir(), "key"),
 		"--vault", u.Write("invitation", v.Invite()), "--password-file", u.Write("password", Password))
-	var answer app.Installation
+	var answer install.Installation
 	if err := json.Unmarshal([]byte(out), &answer); err != nil {
 		u.T.Fatal(err)
 	}
@@ -129,7 +129,7 @@ func (u *InProcessUser) Pipe(status int, line string, args ...string) string {
 }
 
 // MustRecover recovers with a card and the usual password, and checks the kinds of the gaps.
-func (u *InProcessUser) MustRecover(card string, gaps []string, flags ...string) app.RecoverResult {
+func (u *InProcessUser) MustRecover(card string, gaps []string, flags ...string) install.RecoverResult {
 	u.T.Helper()
 	status := cli.ExitOK
 	if len(gaps) > 0 {
@@ -138,7 +138,7 @@ func (u *InProcessUser) MustRecover(card string, gaps []string, flags ...string)
 	args := []string{"recover", "--json", "--card", u.Write("card", card), "--password-file", u.Write("password", Password)}
 	out := u.Coffer(status, append(args, flags...)...)
 
-	var answer app.RecoverResult
+	var answer install.RecoverResult
 	testfiles.Must(u.T, json.Unmarshal([]byte(out), &answer))
 	var kinds []string
 	for _, g := range answer.Gaps {

@@ -102,3 +102,15 @@ func (page PrintedPage) Card() string {
 	server := slices.IndexFunc(page, func(text string) bool { return strings.HasSuffix(text, "'s server") })
 	return page[server+1] + "   " + page.After("Code")
 }
+
+// Printer prints each page that a flow offers.
+type Printer struct{ Last PrintedPage }
+
+// Respond reacts to all screens of a printed page.
+func (p *Printer) Respond(s Screen) Response {
+	if s.Choices != nil {
+		return Click("Print it")(s)
+	}
+	p.Last = ReadPage(s.Papers[0].PDF)
+	return p.Last.Respond(s)
+}

@@ -134,3 +134,10 @@ func (u *User) WantLaterWork(name, want string) {
 	}
 	u.WantFile(filepath.Join("files", filepath.Base(found[0]), name), want)
 }
+
+// DeleteAlbum deletes the photos of [WithPhotos], and makes the backup that reports it.
+func (u *User) DeleteAlbum() {
+	u.T.Helper()
+	u.Check(os.RemoveAll(u.Path("files/album")))
+	u.WantOutput("! 12 files disappeared from ~/files/album today", cli.ExitOK, "backup")
+}

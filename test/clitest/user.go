@@ -1,10 +1,10 @@
 // Package clitest tests a package through coffer's commands. The test binary doubles as coffer, so that the commands
 // count towards the package's coverage:
 //
-//	func TestMain(m *testing.M) { clitest.Main(m) }
+//	func TestMain(m *testing.M) { Main(m) }
 //
 //	func TestRestoreLetter(t *testing.T) {
-//		p := clitest.NewSetUpUser(t)
+//		p := NewSetUpUser(t)
 //		p.SaveLetter("dear")
 //		p.Write("letter", "spoiled")
 //		p.Coffer(cli.ExitOK, "restore", p.Path("letter"))
@@ -23,6 +23,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"fmt"
 
 	"coffer/app"
 	"coffer/daemon"
@@ -174,4 +176,14 @@ type Status struct {
 	Text     string         `json:"text"`
 	Problems problem.List   `json:"problems"`
 	Service  *daemon.Status `json:"service"`
+}
+
+// WrongTries tests the person's password, and says how many wrong tries the vault had counted before.
+func (u *User) WrongTries(password string) string {
+	u.T.Helper()
+	v := keyring.Vault(u.Path(".local/state/coffer"), u.Ring().Own...)
+	r, err := v.Check(u.T.Context())
+	testfiles.Must(u.T, err)
+	testfiles.Must(u.T, v.VerifyPassword(u.T.Context(), password))
+	return fmt.Sprint("\nwrong tries: ", r.Password.Guesses)
 }

@@ -14,6 +14,7 @@ import (
 	"coffer/app/cli"
 	"coffer/internal/problem"
 	"coffer/keyring"
+	"coffer/machine/catalog"
 	"coffer/machine/setup"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
@@ -150,5 +151,18 @@ func WantOnlyFiles(t *testing.T, dir string, want ...string) {
 	}))
 	if !slices.Equal(got[1:], want) {
 		t.Errorf("the machine has %q, want %q", got[1:], want)
+	}
+}
+
+// WantFileSet checks the paths of a set, relative to ~/files.
+func (u *User) WantFileSet(what string, set catalog.FileSet, want ...string) {
+	u.T.Helper()
+	var got []string
+	for _, path := range set.Paths {
+		got = append(got, strings.TrimPrefix(path, u.Path("files")+"/"))
+	}
+	slices.Sort(got)
+	if !slices.Equal(got, want) || set.Count != len(want) {
+		u.T.Errorf("%s: got %d, %q; want %q", what, set.Count, got, want)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/op"
 	"coffer/backup/maintenance"
 	"coffer/daemon/daemontest"
 	"coffer/internal/ask"
@@ -66,9 +66,9 @@ func runOperation(args []string) int {
 	default:
 		o := cli.Options{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 		if choice := os.Getenv(choiceVariable); choice != "" {
-			o.Prepare = func(a *app.App) {
-				a.Frontend = user{a.Frontend, choice}
-				a.Interactive = true
+			o.Prepare = func(s *op.Session) {
+				s.Frontend = user{s.Frontend, choice}
+				s.Interactive = true
 			}
 		}
 		return cli.Run(ctx, args, o)

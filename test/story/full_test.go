@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/space"
 	"coffer/machine/room"
 	"coffer/test/clitest"
 	"coffer/upstream"
@@ -120,7 +120,7 @@ func (w *world) fillDisk(n int) {
 
 // makeRoom runs the command of the first choice that frees about size bytes, by a purge or else by deleting backups.
 func (w *world) makeRoom(disk string, purge bool, size int64) {
-	var offer app.RoomResult
+	var offer space.RoomResult
 	r := w.mustRun("room", disk, "--json")
 	w.decode(r, &offer)
 

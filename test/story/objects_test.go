@@ -17,8 +17,8 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/gateway"
 	"coffer/internal/config"
 )
 
@@ -141,7 +141,7 @@ func (w *world) useEndpoint() bool {
 
 // requestEndpoint sends a request for an object, or with an empty key, for the bucket.
 func (w *world) requestEndpoint(method, key, content string) (status int, body string) {
-	var access app.EndpointAccess
+	var access gateway.EndpointAccess
 	w.decode(w.mustRun("s3", "env", "--json"), &access)
 
 	url := strings.TrimSuffix(access.Endpoint+"/"+bucketName+"/"+key, "/")

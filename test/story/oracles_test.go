@@ -27,8 +27,9 @@ import (
 	"strings"
 	"time"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/restore"
+	"coffer/app/sources"
 	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/problem"
@@ -82,7 +83,7 @@ func (w *world) isAtOldPlace(photo string, lastSaved int, results []fileSet) boo
 // checkBackupComplete requires that "coffer backup" has saved docs and pics on each healthy disk and on the given ones, and
 // that these backups restore the current files. Earlier damage is no excuse.
 func (w *world) checkBackupComplete(r commandResult, disks ...*drive) {
-	var result app.BackupResult
+	var result sources.BackupResult
 	w.decode(r, &result)
 
 	for _, s := range result.Backups {
@@ -179,7 +180,7 @@ func (w *world) requireCauses(r commandResult, gaps []report.Gap) {
 }
 
 // checkBackup requires a cause for each failure and gap of "coffer backup".
-func (w *world) checkBackup(r commandResult, results []app.BackupFolderResult) {
+func (w *world) checkBackup(r commandResult, results []sources.BackupFolderResult) {
 	failed := false
 	for _, s := range results {
 		if s.Error != "" && !w.explainsFailure(s.Target, s.Folder) {
@@ -432,7 +433,7 @@ func (w *world) follow(command string) []report.Gap {
 
 // recordReplaced records the files that a restore has moved to Replaced, and has named in its result.
 func (w *world) recordReplaced(r commandResult) {
-	var result app.RestoreResult
+	var result restore.RestoreResult
 	w.decode(r, &result)
 	for _, restored := range result.Restored {
 		for _, moved := range restored.Replaced {

@@ -12,8 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/sources"
+	"coffer/app/space"
 	"coffer/backup/report"
 	"coffer/internal/disk"
 	"coffer/internal/problem"
@@ -141,7 +142,7 @@ func (w *world) requireNotice(r commandResult, kind report.GapKind) []string {
 
 // notices returns the warnings of a backup that do not make it incomplete.
 func (w *world) notices(r commandResult) (all []report.Gap) {
-	var result app.BackupResult
+	var result sources.BackupResult
 	w.decode(r, &result)
 	for _, s := range result.Backups {
 		if s.Report != nil {
@@ -162,7 +163,7 @@ func (w *world) checkAlert() {
 	}
 	w.stopService()
 
-	var result app.ForgetResult
+	var result space.ForgetResult
 	w.decode(w.coffer("forget", "--dry-run", "--json"), &result)
 	for _, t := range result.Targets {
 		for _, b := range t.Deleted {

@@ -10,8 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/op"
+	"coffer/app/restore"
 	"coffer/backup/report"
 	"coffer/test/need"
 )
@@ -54,7 +55,7 @@ func TestOraclesNoticeBrokenRestore(t *testing.T) {
 
 // breakRestore deletes files that a restore of docs has written, and adds a gap to its reply.
 func breakRestore(t *testing.T, r *commandResult, gap report.Gap, dropped []string) {
-	var result app.RestoreResult
+	var result restore.RestoreResult
 	if r.name != "restore" || json.Unmarshal([]byte(r.stdout), &result) != nil {
 		return
 	}
@@ -69,7 +70,7 @@ func breakRestore(t *testing.T, r *commandResult, gap report.Gap, dropped []stri
 			t.Error(err)
 		}
 	}
-	result.Outcome = app.OutcomeOf(append(result.Gaps, gap))
+	result.Outcome = op.OutcomeOf(append(result.Gaps, gap))
 	text, err := json.Marshal(result)
 	if err != nil {
 		t.Error(err)

@@ -19,8 +19,10 @@ import (
 	"sync"
 	"time"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/install"
+	"coffer/app/keys"
+	"coffer/app/op"
 	"coffer/internal/ask"
 	"coffer/internal/problem"
 	"coffer/keyring"
@@ -106,7 +108,7 @@ func (f *storyFrontend) Ask(_ context.Context, screen ask.Screen) (ask.Answer, e
 
 // runFlow runs a flow on the current machine. The digits 4 to 6 press Back at the second to fourth screen, and the
 // digits 7 to 9 press Cancel at the first to third one.
-func (w *world) runFlow(name string, do func(*app.App, context.Context) error, n int, respond clitest.Responder) *clitest.FlowRun {
+func (w *world) runFlow(name string, do func(context.Context, *op.Session) error, n int, respond clitest.Responder) *clitest.FlowRun {
 	w.observe()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -121,7 +123,7 @@ func (w *world) runFlow(name string, do func(*app.App, context.Context) error, n
 		frontend.override.Back = true
 	}
 
-	err := app.Flow(os.Getenv("COFFER_CONFIG"), do)(ctx, frontend)
+	err := op.Flow(os.Getenv("COFFER_CONFIG"), do)(ctx, frontend)
 	run := &frontend.run
 	if err != nil {
 		run.Error = err.Error()
@@ -207,19 +209,19 @@ func (w *world) printSheet(n int) {
 		return
 	}
 
-	printSheet := func(a *app.App, ctx context.Context) error {
-		m, err := a.Open()
+	printSheet := func(ctx context.Context, s *op.Session) error {
+		m, err := s.Open()
 		if err != nil {
 			return err
 		}
-		return a.PrintSheet(ctx, m)
+		return keys.PrintSheet(ctx, s, m)
 	}
 	d := &sheetPrinter{byHand: n%2 == 1}
-	run := w.runFlow("key print", printSheet, n, func(s clitest.Screen) clitest.Response {
-		if s.Offers("card") {
+	run := w.runFlow("key print", printSheet, n, func(screen clitest.Screen) clitest.Response {
+		if screen.Offers("card") {
 			return clitest.Response{Answer: ask.Answer{pick(n/2, "card", "key")}}
 		}
-		return d.respond(s)
+		return d.respond(screen)
 	})
 	w.checkSheets("key print", d, run)
 	cancelled := n >= 7 && run.Status == cli.ExitInterrupted
@@ -260,23 +262,23 @@ func (w *world) replaceKeyInWebUI(n int) {
 		return
 	}
 
-	replace := func(a *app.App, ctx context.Context) error {
-		m, err := a.OpenToWrite()
+	replace := func(ctx context.Context, s *op.Session) error {
+		m, err := s.OpenToWrite()
 		if err != nil {
 			return err
 		}
-		_, err = a.ReplaceKey(ctx, m, app.ReplaceKeyOptions{})
+		_, err = keys.Replace(ctx, s, m, keys.ReplaceOptions{})
 		return err
 	}
 	d := &sheetPrinter{byHand: n%2 == 1}
-	run := w.runFlow("key replace", replace, n, func(s clitest.Screen) clitest.Response {
+	run := w.runFlow("key replace", replace, n, func(screen clitest.Screen) clitest.Response {
 		switch {
-		case s.Title == "Make a new key?":
-			return clitest.Click("Yes")(s)
-		case s.Offers("no"):
-			return clitest.Click("No")(s)
+		case screen.Title == "Make a new key?":
+			return clitest.Click("Yes")(screen)
+		case screen.Offers("no"):
+			return clitest.Click("No")(screen)
 		}
-		return d.respond(s)
+		return d.respond(screen)
 	})
 	w.checkSheets("key replace", d, run)
 
@@ -348,9 +350,9 @@ func (w *world) recoverInWebUI(n int) {
 		// The verb drill has the doubtful cases, such as several machines.
 		"": clitest.CancelFlow,
 	}
-	respond := func(s clitest.Screen) clitest.Response { return answers.Find(s)(s) }
-	recoverFlow := func(a *app.App, ctx context.Context) error {
-		_, err := a.Recover(ctx, app.RecoverOptions{})
+	respond := func(screen clitest.Screen) clitest.Response { return answers.Find(screen)(screen) }
+	recoverFlow := func(ctx context.Context, s *op.Session) error {
+		_, err := install.Recover(ctx, s, install.RecoverOptions{})
 		return err
 	}
 
@@ -359,8 +361,8 @@ func (w *world) recoverInWebUI(n int) {
 		run = w.runFlow("recover", recoverFlow, 0, respond)
 	}
 
-	typed := slices.ContainsFunc(run.Screens, func(s clitest.Screen) bool { return strings.HasPrefix(s.Title, "Type the key") })
-	refused := slices.ContainsFunc(run.Screens, func(s clitest.Screen) bool { return s.Mistake != "" })
+	typed := slices.ContainsFunc(run.Screens, func(screen clitest.Screen) bool { return strings.HasPrefix(screen.Title, "Type the key") })
+	refused := slices.ContainsFunc(run.Screens, func(screen clitest.Screen) bool { return screen.Mistake != "" })
 	if !typed || refused || run.Status == cli.ExitWrongKey {
 		w.failf("status shows ✓, but the newest key does not open the backups", "%s", run.VisibleText())
 	}

@@ -17,8 +17,8 @@ import (
 	"syscall"
 	"time"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/sources"
 	"coffer/internal/config"
 	"coffer/machine/catalog"
 )
@@ -415,7 +415,7 @@ func (w *world) roundTimes(resolution time.Duration) {
 func (w *world) backup(flags ...string) commandResult {
 	began := time.Now()
 	r := w.coffer(append([]string{"backup", "--json"}, flags...)...)
-	var result app.BackupResult
+	var result sources.BackupResult
 	w.decode(r, &result)
 
 	for _, s := range result.Backups {

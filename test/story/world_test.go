@@ -22,8 +22,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/app"
 	"coffer/app/cli"
+	"coffer/app/op"
 	"coffer/backup/report"
 	"coffer/daemon/service"
 	"coffer/internal/config"
@@ -293,17 +293,17 @@ func (w *world) coffer(args ...string) commandResult {
 	defer nothing.Close()
 
 	var stdout, stderr bytes.Buffer
-	var a *app.App
+	var s *op.Session
 	o := cli.Options{Stdin: nothing, Stdout: &stdout, Stderr: &stderr}
 	if f := w.advice; f != nil {
 		f.screen.Reset()
 		o.Stdout, o.Stderr = io.MultiWriter(&stdout, &f.screen), io.MultiWriter(&stderr, &f.screen)
 	}
-	o.Prepare = func(prepared *app.App) {
-		a = prepared
+	o.Prepare = func(prepared *op.Session) {
+		s = prepared
 		if w.advice != nil {
-			a.Interactive = true
-			a.Frontend = &terminalUser{Frontend: a.Frontend, w: w}
+			s.Interactive = true
+			s.Frontend = &terminalUser{Frontend: s.Frontend, w: w}
 		}
 	}
 	status := cli.Run(ctx, args, o)
@@ -314,7 +314,7 @@ func (w *world) coffer(args ...string) commandResult {
 		w.sabotage(&r)
 	}
 	fmt.Fprintf(w.transcript, "$ coffer %s\n%s[status %d]\n", strings.Join(args, " "), r, status)
-	w.checkComment(r, a.ConfigFile)
+	w.checkComment(r, s.ConfigFile)
 	w.sleep(0)
 
 	if first := machineOption.FindStringSubmatch(r.String()); first != nil && !slices.Contains(args, "--from") {
@@ -350,7 +350,7 @@ func (w *world) decode(r commandResult, result any) {
 
 // gaps returns the gaps in the JSON result of a command.
 func (w *world) gaps(r commandResult) []report.Gap {
-	var result app.Outcome
+	var result op.Outcome
 	w.decode(r, &result)
 	return result.Gaps
 }

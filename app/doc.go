@@ -1,0 +1,17 @@
+// Package app is the top of coffer's operations: everything that a user can ask for, implemented once for both front
+// ends, app/cli and app/web. It contains the few operations that concern the machine as a whole, which are the status,
+// the settings, the notifications and the shell's completions. Each other feature has a package below it, which may
+// import only those listed before it:
+//
+//	op       the session, through which operations ask, tell and open the machine
+//	sources  adding, excluding and backing up folders
+//	gateway  the S3 endpoint's buckets, access keys and moves
+//	restore  restores, their previews and undo, and loading dumps
+//	dismiss  ending the warnings that wait for the user
+//	keys     the recovery sheet, the password, friends, heirs and key replacement
+//	targets  adding, moving, locking, checking and importing into targets
+//	space    forget, purge and making room
+//	install  setup, recovery, read-only sessions and containers
+//
+// Package [coffer/app/op] explains how to write an operation, and package app/cli how to give it a command or a flag.
+package app

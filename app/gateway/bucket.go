@@ -1,0 +1,116 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"net"
+
+	"coffer/app/op"
+	"coffer/daemon/service"
+	"coffer/internal/action"
+	"coffer/internal/config"
+	"coffer/internal/errhint"
+	"coffer/machine"
+)
+
+// AddBucket creates a bucket, its access key and its backup configuration, skipping whatever already exists so that
+// it can be rerun after an interruption. It returns the machine with the new configuration.
+func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string) (*machine.Machine, error) {
+	hasKey, err := hasBucketKey(&m.Settings.S3, name)
+	if err != nil {
+		return nil, err
+	}
+
+	// Only the service can create a bucket, so change nothing unless it runs.
+	if _, err := service.NewClient(m.Settings.Control).Status(ctx); err != nil {
+		return nil, fmt.Errorf("creating the bucket %q: %w", name, err)
+	}
+
+	const listen, takeOver = "", false
+	if err := Prepare(ctx, s, m, listen, takeOver); err != nil {
+		return nil, err
+	}
+	if !hasKey {
+		if _, err := SaveAccessKey(s, m, bucketKey(name), NewSecret()); err != nil {
+			return nil, err
+		}
+	}
+
+	// Read the settings again, because they now contain the endpoint and the key.
+	if m, err = s.OpenToWrite(); err != nil {
+		return nil, err
+	}
+	if err := Verify(ctx, s, m); err != nil {
+		return nil, err
+	}
+
+	// Create the bucket with the client's own key, which proves that the printed settings work.
+	if err := m.CreateBucket(ctx, name); err != nil {
+		return nil, err
+	}
+
+	if !m.Settings.BacksUpBucket(name) {
+		if err := config.Add(s.ConfigFile, &config.Settings{Folders: []config.Folder{{Bucket: name}}}); err != nil {
+			return nil, err
+		}
+	}
+	return m, s.ReloadService(ctx, m.Settings)
+}
+
+// bucketKey returns the access key that belongs to a bucket.
+func bucketKey(name string) config.S3Key {
+	return config.S3Key{AccessKey: name, Buckets: []string{name}}
+}
+
+// hasBucketKey reports whether the bucket has an access key of the same name. Such a key must grant write access to
+// this bucket only. Different permissions or an invalid name are an error.
+func hasBucketKey(s3 *config.S3, name string) (bool, error) {
+	if err := machine.CheckBucketName(name); err != nil {
+		return false, op.UsageError{Err: err}
+	}
+
+	k, notFoundErr := findKey(s3, name)
+	if notFoundErr != nil {
+		return false, nil
+	}
+	if k.Rights == "read" || !slices.Equal(k.Buckets, []string{name}) {
+		err := op.Usagef("access key %q already exists with different permissions", name)
+		return false, errhint.With(err, fmt.Sprintf("For a new bucket, choose another name.\n"+
+			"To back up an existing bucket, add these lines with %s:\n[[folder]]\nbucket = %q", action.EditSettings, name))
+	}
+	return true, nil
+}
+
+// EnableInContainer enables the S3 endpoint for other containers, and sets the secret of the bucket's
+// access key. It returns the machine with the new configuration.
+func EnableInContainer(s *op.Session, m *machine.Machine, bucket, secret string) (*machine.Machine, error) {
+	hasKey, err := hasBucketKey(&m.Settings.S3, bucket)
+	if err != nil {
+		return nil, err
+	}
+
+	// Other containers arrive through the network interface of this one, so they look like other machines. The
+	// container's network and its published ports decide who can connect.
+	if m.Settings.S3.Listen == "" {
+		err := config.Edit(s.ConfigFile, func(cfg *config.Settings) {
+			cfg.S3.Listen = net.JoinHostPort("0.0.0.0", portOf(config.DefaultS3Listen))
+			cfg.S3.Target = m.Settings.S3.Target
+			cfg.S3.AllowPlain = true
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if hasKey {
+		err = machine.SaveSecret(s.ConfigFile, secretFileOf(bucket), secret)
+	} else {
+		_, err = SaveAccessKey(s, m, bucketKey(bucket), secret)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.OpenToWrite()
+}

@@ -1,0 +1,364 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"net"
+
+	"coffer/app/op"
+	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/errhint"
+	"coffer/internal/human"
+	"coffer/machine"
+)
+
+// Prepare configures this machine to serve the S3 endpoint. It checks that the port is free, finds and tests
+// the target that stores the endpoint's objects, and makes sure that no other machine serves them. If takeOver is
+// set, another machine's endpoint is stopped without asking.
+//
+// The listen address is then saved in the configuration file and in m. An empty address selects the current one, or
+// else the default.
+func Prepare(ctx context.Context, s *op.Session, m *machine.Machine, listen string, takeOver bool) error {
+	s3 := &m.Settings.S3
+
+	// A new address may fix an invalid configuration, which is checked again below.
+	if err := s3.Check(); err != nil && listen == "" {
+		return errhint.Do(err, "Correct it", action.EditSettings)
+	}
+	next := *m.Settings
+	next.S3.Listen = cmp.Or(listen, s3.Listen, config.DefaultS3Listen)
+	if err := checkS3Settings(&next); err != nil {
+		return err
+	}
+
+	// The service itself may use the old port.
+	if portOf(next.S3.Listen) != portOf(s3.Listen) && service.PortIsTaken(ctx, next.S3.Listen) {
+		err := op.Usagef("another program is using %s", next.S3.Listen)
+		return errhint.Do(err, "Choose another port", action.EnableEndpointAt.For("127.0.0.1:PORT"))
+	}
+
+	if err := findEndpointTarget(ctx, s, m); err != nil {
+		return err
+	}
+	if err := endpoint.FollowMoves(ctx, m); err != nil {
+		return err
+	}
+	t, err := m.EndpointTarget()
+	if err != nil {
+		return err
+	}
+	if err := machine.ProbeObjects(ctx, t); err != nil {
+		return err
+	}
+	if err := Claim(ctx, s, m, takeOver); err != nil {
+		return err
+	}
+
+	s3.Listen = next.S3.Listen
+	return config.SetS3Listen(s.ConfigFile, s3.Listen)
+}
+
+// searchTimeout is how long a target may take to say whether it has objects of an S3 endpoint.
+const searchTimeout = 30 * time.Second
+
+// findEndpointTarget looks for the target where coffer's S3 server used to store its data. A configuration restored from an
+// old backup may lack this setting. The first match is saved in the configuration file and in m. It does nothing if the
+// server is enabled or its target is set explicitly.
+func findEndpointTarget(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	s3 := &m.Settings.S3
+	if s3.Listen != "" || len(m.Targets()) == 1 {
+		return nil
+	}
+
+	// m.Settings has the first target as a default. Only the file shows whether the user has named one.
+	text, err := os.ReadFile(s.ConfigFile)
+	if err != nil {
+		return err
+	}
+	written, err := config.Parse(string(text))
+	if err != nil || written.S3.Target != "" {
+		return err
+	}
+
+	var offline []string
+	for _, t := range m.Targets() {
+		limited, cancel := context.WithTimeout(ctx, searchTimeout)
+		used, err := endpoint.WasUsed(limited, t)
+		cancel()
+		if used {
+			s3.Target = t.Name
+			return m.SetEndpointTarget(t.Name)
+		}
+		if err != nil && t.Name != s3.Target {
+			offline = append(offline, strconv.Quote(t.Name))
+		}
+	}
+	if len(offline) > 0 && ctx.Err() == nil {
+		s.Tell(ask.Warning,
+			fmt.Sprintf("coffer cannot look for objects of an earlier S3 endpoint at %s.", human.And(offline)),
+			advice.Do("If there are any, set target under [s3] and run the command again", action.EditSettings))
+	}
+	return ctx.Err()
+}
+
+// Verify makes the service reload its configuration and test its S3 endpoint.
+func Verify(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	if err := s.ReloadService(ctx, m.Settings); err != nil {
+		return err
+	}
+
+	err := service.NewClient(m.Settings.Control).TestEndpoint(ctx)
+	if err == nil || errors.Is(err, service.ErrNotRunning) {
+		return err
+	}
+	err = fmt.Errorf("the settings are saved, but the S3 endpoint is not working in the service: %w", err)
+	return errhint.With(err, "Fix the problem and run the command again.")
+}
+
+// checkS3Settings checks new settings of the S3 endpoint before they are saved.
+func checkS3Settings(next *config.Settings) error {
+	complete, err := next.Completed("/")
+	if err == nil {
+		err = complete.S3.Check()
+	}
+	return op.AsUsageError(err)
+}
+
+// Claim ensures that this machine is the only one serving the stored S3 objects. If another machine serves
+// them, it takes over, which stops that machine's S3 server. It asks the user first unless takeOver is set.
+func Claim(ctx context.Context, s *op.Session, m *machine.Machine, takeOver bool) error {
+	t, err := m.EndpointTarget()
+	if err != nil {
+		// The endpoint's configuration is invalid, which later steps report.
+		return nil
+	}
+
+	limited, cancel := context.WithTimeout(ctx, op.ServiceTimeout)
+	defer cancel()
+	err = endpoint.CheckOwner(limited, t)
+
+	// Anyone who can write to the target can make the endpoint choose an older key, so the user must know.
+	if t.BackupKeys().EndpointUsesOld() {
+		s.Tell(ask.Warning,
+			fmt.Sprintf("The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name),
+			advice.Do("If it has no bucket, it gets the new key automatically. Otherwise", action.MoveObjects))
+	}
+	if errors.Is(err, endpoint.ErrUnfinishedCopy) {
+		return err
+	}
+	if !errors.Is(err, endpoint.ErrOtherEndpoint) {
+		// The service retries after any other error.
+		return nil
+	}
+
+	if !takeOver && !s.Interactive {
+		return errhint.With(err, "To stop it and continue with its objects here, run the command in a terminal. "+op.YesFlagHint)
+	}
+	if !takeOver {
+		s.Warn("%v", err)
+		takeOver, err = s.ConfirmRisky(ctx, "Continue here", "Leave it running", "Stop it and continue with its objects here?")
+		if err != nil || !takeOver {
+			return cmp.Or(err, errors.New("nothing was changed"))
+		}
+	}
+
+	if err := abandonMoves(ctx, s, t); err != nil {
+		return err
+	}
+	s.Note("Once it starts, the endpoint waits 20 seconds for the other one to stop.")
+	return endpoint.TakeOver(ctx, t)
+}
+
+// Disable turns the endpoint off, and removes its access keys and buckets from the settings. It deletes the secret files
+// that coffer has created. If there are access keys, it asks first, unless yes is set.
+func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) error {
+	s3 := &m.Settings.S3
+	if !yes && len(s3.Keys) > 0 {
+		if err := confirmS3Off(ctx, s, s3); err != nil {
+			return err
+		}
+	}
+
+	if err := config.SetS3Listen(s.ConfigFile, ""); err != nil {
+		return err
+	}
+	for _, k := range s3.Keys {
+		if err := m.RemoveSecret(k.SecretFile); err != nil {
+			return err
+		}
+	}
+	if err := s.ReloadService(ctx, m.Settings); err != nil {
+		return err
+	}
+
+	s.Done("The S3 endpoint is off. Its objects stay at %q.", s3.Target)
+	for _, f := range m.Settings.Folders {
+		if f.Bucket != "" {
+			s.Suggest(advice.Do(fmt.Sprintf("The backups of the bucket %q are also kept. To use it again", f.Bucket),
+				action.AddBucket.For(f.Bucket)))
+		}
+	}
+	return nil
+}
+
+// confirmS3Off returns nil if the user wants to delete all access keys.
+func confirmS3Off(ctx context.Context, s *op.Session, s3 *config.S3) error {
+	var names []string
+	for _, k := range s3.Keys {
+		names = append(names, strconv.Quote(k.AccessKey))
+	}
+	keys := "the access key " + human.And(names)
+	if len(names) > 1 {
+		keys = "the access keys " + human.And(names)
+	}
+	if !s.Interactive {
+		return errhint.With(op.Usagef("this would delete %s", keys), "Run the command in a terminal. "+op.YesFlagHint)
+	}
+
+	s.Note("This deletes %s. To use the endpoint again, your S3 clients will need new secrets.", keys)
+	sure, err := s.ConfirmRisky(ctx, "Turn it off", "Keep it on", "Turn the S3 endpoint off?")
+	if err == nil && !sure {
+		return errors.New("nothing was changed")
+	}
+	return err
+}
+
+// EndpointAccess is the output of "s3 env" with --json.
+type EndpointAccess struct {
+	Endpoint  string `json:"endpoint"`
+	Region    string `json:"region"`
+	AccessKey string `json:"access_key"`
+	SecretKey string `json:"secret_key"`
+}
+
+// endpointURL returns the URL of the S3 endpoint and whether the service is serving it. The URL comes from the
+// service if possible, and otherwise from the configuration.
+func endpointURL(ctx context.Context, cfg *config.Settings) (url string, serving bool) {
+	ctx, cancel := context.WithTimeout(ctx, op.ServiceTimeout)
+	defer cancel()
+	if st, err := service.NewClient(cfg.Control).Status(ctx); err == nil && st.Endpoint != "" {
+		return st.Endpoint, true
+	}
+	return cfg.S3.URL(), false
+}
+
+// AccessOf returns the settings that an S3 client needs to use the access key id. It warns if the service is not
+// running.
+func AccessOf(ctx context.Context, s *op.Session, m *machine.Machine, id string) (EndpointAccess, error) {
+	s3 := &m.Settings.S3
+	k, err := findKey(s3, id)
+	if err != nil {
+		return EndpointAccess{}, err
+	}
+	secret, err := s.ReadSecret(k.SecretFile)
+	if err != nil {
+		return EndpointAccess{}, fmt.Errorf("reading the secret key of the S3 endpoint: %w", err)
+	}
+
+	url, serving := endpointURL(ctx, m.Settings)
+	if !serving {
+		s.Warn("Nothing is listening at %s yet. %s", url, op.StartServiceHint())
+	}
+	return EndpointAccess{Endpoint: url, Region: s3.Region, AccessKey: k.AccessKey, SecretKey: secret}, nil
+}
+
+func findKey(s3 *config.S3, id string) (config.S3Key, error) {
+	i := slices.IndexFunc(s3.Keys, func(k config.S3Key) bool { return k.AccessKey == id })
+	if i < 0 {
+		return config.S3Key{}, errhint.Do(op.Usagef("there is no access key %q", id), "", action.ListAccessKeys)
+	}
+	return s3.Keys[i], nil
+}
+
+// AddAccessKey creates the access key k with a new secret, and returns it. It turns the endpoint on if it is off.
+func AddAccessKey(ctx context.Context, s *op.Session, m *machine.Machine, k config.S3Key) (*config.S3Key, error) {
+	if err := m.Settings.S3.Check(); err != nil {
+		return nil, errhint.Do(err, "Correct it", action.EditSettings)
+	}
+	if err := findEndpointTarget(ctx, s, m); err != nil {
+		return nil, err
+	}
+
+	k, err := SaveAccessKey(s, m, k, NewSecret())
+	if err != nil {
+		return nil, err
+	}
+	if m.Settings.S3.Listen == "" {
+		// The first key turns the endpoint on.
+		if err := config.SetS3Listen(s.ConfigFile, config.DefaultS3Listen); err != nil {
+			return nil, err
+		}
+	}
+	return &k, s.ReloadService(ctx, m.Settings)
+}
+
+// NewSecret returns a secret for an access key.
+func NewSecret() string { return rand.Text() + rand.Text() }
+
+// secretFileOf returns the file for the secret of an access key, relative to the configuration directory.
+func secretFileOf(accessKey string) string {
+	return filepath.Join(machine.SecretsFolder, "s3-key-"+accessKey)
+}
+
+// SaveAccessKey writes secret to a file, adds the access key k to the settings file, and returns the key. A key without
+// a name gets a random one. m.Settings does not change.
+func SaveAccessKey(s *op.Session, m *machine.Machine, k config.S3Key, secret string) (config.S3Key, error) {
+	if k.AccessKey == "" {
+		k.AccessKey = "COFFER" + rand.Text()[:14]
+	}
+	k.SecretFile = secretFileOf(k.AccessKey)
+	if _, err := findKey(&m.Settings.S3, k.AccessKey); err == nil {
+		return k, errhint.Do(op.Usagef("access key %q already exists", k.AccessKey), "", action.ListAccessKeys)
+	}
+
+	// Check the name before it becomes part of a file name.
+	next := *m.Settings
+	next.S3.Keys = append(slices.Clone(next.S3.Keys), k)
+	if err := checkS3Settings(&next); err != nil {
+		return k, err
+	}
+
+	if err := machine.SaveSecret(s.ConfigFile, k.SecretFile, secret); err != nil {
+		return k, err
+	}
+	if err := config.Add(s.ConfigFile, &config.Settings{S3: config.S3{Keys: []config.S3Key{k}}}); err != nil {
+		return k, errors.Join(err, os.Remove(filepath.Join(filepath.Dir(s.ConfigFile), k.SecretFile)))
+	}
+	return k, nil
+}
+
+// RemoveAccessKey removes an access key from the settings, and deletes its secret.
+func RemoveAccessKey(ctx context.Context, s *op.Session, m *machine.Machine, id string) error {
+	k, err := findKey(&m.Settings.S3, id)
+	if err != nil {
+		return err
+	}
+	if err := config.Remove(s.ConfigFile, "s3.key", id); err != nil {
+		return err
+	}
+	if err := m.RemoveSecret(k.SecretFile); err != nil {
+		return err
+	}
+	s.Note("%s was removed.", id)
+	return s.ReloadService(ctx, m.Settings)
+}
+
+// portOf returns the port of HOST:PORT, or "".
+func portOf(address string) string {
+	_, port, _ := net.SplitHostPort(address)
+	return port
+}

@@ -1,0 +1,21 @@
+// Package install brings coffer onto a machine, and takes it off again.
+//
+// [Setup] starts new backups, [Recover] continues those of a lost machine, and [StartReadOnly] only opens them. The first
+// two can turn into each other, and [Welcome] offers all three in the web UI. A container does the same from its
+// environment, without questions; see [ApplyContainerSettings]. This package holds the dialogues, while machine/setup
+// changes the settings and the repositories.
+//
+// # Adding a step to the recovery
+//
+// A recovery has two phases:
+//
+//  1. searchBackups (recoveropen.go) finds the target, obtains the key, opens the repositories and selects the machine.
+//     Each of these is an [ask.Step], which runs again if the user goes back. Read-only sessions share this phase, so
+//     add a step here only if it is needed to open the backups.
+//  2. replaceMachine (recover.go) is where most new steps belong. It takes over the old machine's settings, restores the
+//     files, writes the settings file, replaces a stolen key and starts the service.
+//
+// An interrupted recovery repeats everything that comes before the settings file, so such a step must be idempotent. A
+// step may ask only if recovery.mayPrompt is set, and must otherwise decide by itself, as with --yes. flows_test.go shows
+// how to test it without starting a program.
+package install

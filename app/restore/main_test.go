@@ -1,0 +1,9 @@
+package restore_test
+
+import (
+	"testing"
+
+	"coffer/test/clitest"
+)
+
+func TestMain(m *testing.M) { clitest.Main(m) }

@@ -1,0 +1,9 @@
+package sources_test
+
+import (
+	"testing"
+
+	"coffer/test/clitest"
+)
+
+func TestMain(m *testing.M) { clitest.Main(m) }

@@ -1,0 +1,3 @@
+package space
+
+var DescribeLoss = describeLoss

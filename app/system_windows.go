@@ -1,8 +1,0 @@
-package app
-
-import "fmt"
-
-// takeOwnershipCommand returns the command that lets this user read and write a folder of another user.
-func takeOwnershipCommand(folder string) string {
-	return fmt.Sprintf(`icacls "%s" /grant "%s:(OI)(CI)F" /T`, folder, userName())
-}
