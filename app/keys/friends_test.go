@@ -207,7 +207,7 @@ func TestOldInvitationsOnNewMachine(t *testing.T) {
 	recovers := func(status int) string {
 		return clitest.NewInProcessUser(t).Pipe(status, card, "recover", "--yes", "--card", "-", "--password-file", password)
 	}
-	f.wantOutput(recovers(cli.ExitWrongKey), "ask a friend for those")
+	f.wantOutput(recovers(cli.ExitWrongKey), "enter the new one with the card's code")
 	other.Stop()
 	f.wantOutput(recovers(cli.ExitVaultOffline), "ask a friend for those")
 }
