@@ -213,7 +213,23 @@ func CheckOwner(ctx context.Context, t *machine.Target) error {
 // TakeOver claims the S3 objects on t for this machine if another machine or a clone owns them, which makes the other
 // endpoint stop. Like [CheckOwner], it fails if the objects have moved away or a move to t is unfinished.
 func TakeOver(ctx context.Context, t *machine.Target) error {
-	return ifForeign(ctx, t, func(c *claimState) error { return c.acquire(ctx, claim{ID: rand.Text()}) })
+	putErr := ifForeign(ctx, t, func(c *claimState) error { return c.acquire(ctx, claim{ID: rand.Text()}) })
+	if !errors.Is(putErr, upstream.ErrExists) {
+		return putErr
+	}
+
+	// Another process has stored a claim first. That may be this machine's service, which uploads the new claim as soon
+	// as it finds it in the state directory.
+	c, err := readClaims(ctx, t)
+	switch {
+	case err != nil:
+		return err
+	case c.local.foreign():
+		return c.otherEndpointError()
+	case c.stored.Number < c.local.First:
+		return putErr
+	}
+	return nil
 }
 
 // ifForeign calls the function do if another machine, or a clone of this machine, owns the S3 objects on t. It fails

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/env"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
@@ -91,6 +93,49 @@ func testEndpointEpoch(t *testing.T) {
 	must(b.Release())
 	expect("reboot", NewOwner(ben, "still later"), "5 8 0s")
 	expect("second power cut", NewOwner(ben, "last"), "5 9 20s")
+}
+
+// interposer runs a function before the next upload to a folder.
+type interposer struct{ before func() }
+
+func (i *interposer) WrapBackend(_ string, b open.Folder) open.Folder { return interposed{b, i} }
+
+type interposed struct {
+	open.Folder
+	*interposer
+}
+
+func (i interposed) Put(ctx context.Context, name string, r io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	if before := i.before; before != nil {
+		i.before = nil
+		before()
+	}
+	return i.Folder.Put(ctx, name, r, size, o)
+}
+
+// A takeover saves its claim locally and then uploads it. In between, this machine's service may upload that claim, which
+// completes the takeover, or the former owner may restart, which defeats it.
+func TestTakeOverIsOvertaken(t *testing.T) {
+	var uploads interposer
+	env.Set(&uploads)
+	defer env.Set(nil)
+
+	for overtaker, want := range map[string]error{"ben": nil, "anna": ErrOtherEndpoint} {
+		synctest.Test(t, func(t *testing.T) {
+			place := newSharedTarget(t)
+			targets := map[string]*machine.Target{"anna": place.target(t, "anna"), "ben": place.target(t, "ben")}
+			startService := func(host string) {
+				_, _, err := NewOwner(targets[host], host).Epoch(t.Context())
+				testfiles.Must(t, err)
+			}
+			startService("anna")
+
+			uploads.before = func() { startService(overtaker) }
+			if err := TakeOver(t.Context(), targets["ben"]); !errors.Is(err, want) {
+				t.Errorf("%s's service was faster: got %v, want %v", overtaker, err, want)
+			}
+		})
+	}
 }
 
 // A program leaves the objects of a newer format alone.
