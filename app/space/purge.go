@@ -15,6 +15,7 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -61,7 +62,8 @@ func Purge(ctx context.Context, s *op.Session, m *machine.Machine, path string, 
 	}
 
 	s.ShowStatus("Looking through your backups")
-	holders, where, gaps := targetsContaining(ctx, selected, path)
+	found, gaps := search(ctx, selected, path)
+	holders, where := found.holders, found.where
 	if len(holders) == 0 && len(gaps) == 0 {
 		return fmt.Errorf("%s: %w", name, catalog.ErrNotBackedUp)
 	}
@@ -113,7 +115,8 @@ func purge(ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, pa
 	if err != nil {
 		return err
 	}
-	holders, where, gaps := targetsContaining(ctx, selected, path)
+	found, gaps := search(ctx, selected, path)
+	holders := found.holders
 	if len(holders) == 0 {
 		return s.ReportOutcome(name+" is no longer in your backups.", "Nothing was removed.", gaps)
 	}
@@ -122,11 +125,22 @@ func purge(ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, pa
 		return err
 	}
 
+	content, err := contentOf(ctx, holders, path)
+	if err != nil {
+		return err
+	}
+	erase := maintenance.PruneOptions{Erase: true, EraseAlso: content}
+
+	// These come first, because once the snapshots are rewritten, a repeated purge could not tell what to look for.
+	for _, t := range found.others {
+		gaps = append(gaps, eraseUploads(ctx, s, lock, t, name, erase)...)
+	}
+
 	defer targets.Relink(ctx, s, m)
 	var purged []*machine.Target
 	for _, t := range holders {
 		s.ShowStatus("Removing " + name)
-		pruned, err := purgeInTarget(ctx, s, lock, t, path)
+		pruned, err := purgeInTarget(ctx, s, lock, t, path, erase)
 		if err != nil {
 			gaps = append(gaps, op.GapFromError(report.Failed, fmt.Errorf("%q still holds data of %s: %w", t.Name, name, err)))
 			continue
@@ -151,7 +165,7 @@ func purge(ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, pa
 			gaps = append(gaps, op.GapFromError(report.Failed, err))
 		}
 	}
-	return s.ReportOutcome(fmt.Sprintf("%s was removed from %s.", name, where), name+" is not removed everywhere yet.", gaps)
+	return s.ReportOutcome(fmt.Sprintf("%s was removed from %s.", name, found.where), name+" is not removed everywhere yet.", gaps)
 }
 
 // previewPurge is the dry run of [Purge]. It shows the same losses as the confirmation, and reports as gaps where
@@ -248,9 +262,9 @@ func reportDuplicatePaths(s *op.Session, m *machine.Machine, paths []string, o P
 // reappearedGaps checks whether a backup saved path again while the path was being purged. It searches the targets once
 // more, and returns warnings unless the path is gone from all of them.
 func reappearedGaps(ctx context.Context, selected []*machine.Target, path string) []report.Gap {
-	holders, _, gaps := targetsContaining(ctx, selected, path)
+	found, gaps := search(ctx, selected, path)
 	name := config.FolderName(path)
-	for _, t := range holders {
+	for _, t := range found.holders {
 		gaps = append(gaps, report.Gap{
 			Kind: report.Failed,
 			Text: fmt.Sprintf("A backup saved %s to %q while it was being removed.", name, t.Name),
@@ -260,11 +274,15 @@ func reappearedGaps(ctx context.Context, selected []*machine.Target, path string
 	return gaps
 }
 
-// targetsContaining returns the targets whose snapshots contain path, along with a summary for the user such as `3 backups
-// on "Disk"`. Targets that cannot be searched are reported in gaps.
-func targetsContaining(
-	ctx context.Context, selected []*machine.Target, path string,
-) (holders []*machine.Target, where string, gaps []report.Gap) {
+// searchResult says which targets have a path in their snapshots.
+type searchResult struct {
+	holders []*machine.Target
+	where   string            // a summary of the holders for the user, such as `3 backups on "Disk"`
+	others  []*machine.Target // those that were searched in vain
+}
+
+// search looks for path in the snapshots of the targets. Those that cannot be searched are reported in gaps.
+func search(ctx context.Context, selected []*machine.Target, path string) (found searchResult, gaps []report.Gap) {
 	name := config.FolderName(path)
 	var counts []string
 	for _, t := range selected {
@@ -279,12 +297,71 @@ func targetsContaining(
 		case err != nil:
 			gaps = append(gaps, op.GapFromError(report.NotRead, fmt.Errorf("%q may still hold %s: %w", t.Name, name, err)))
 		case n > 0:
-			holders = append(holders, t)
+			found.holders = append(found.holders, t)
 			counts = append(counts, fmt.Sprintf("%s on %q", human.Count(n, "backup"), t.Name))
-			where = human.And(counts)
+			found.where = human.And(counts)
+		default:
+			found.others = append(found.others, t)
 		}
 	}
-	return holders, where, gaps
+	return found, gaps
+}
+
+// contentOf returns the chunks that path has in any snapshot on the given targets.
+func contentOf(ctx context.Context, holders []*machine.Target, path string) (snapshot.ChunkSet, error) {
+	content := make(snapshot.ChunkSet)
+	for _, t := range holders {
+		repos, err := t.Repositories().All(ctx)
+		if err != nil {
+			return nil, err
+		}
+		for _, repo := range repos {
+			found, err := room.Find(ctx, repo, path)
+			if err != nil {
+				return nil, err
+			}
+			for _, o := range found {
+				if err := repo.AddContent(ctx, content, o.Snapshot, o.Name); err != nil {
+					return nil, repo.Explain(err)
+				}
+			}
+		}
+	}
+	return content, nil
+}
+
+// eraseUploads erases the content of the path called name from t, where no snapshot has it. An interrupted copy or backup
+// leaves such data behind, and a user who wants a file gone may well have interrupted one for that reason.
+func eraseUploads(
+	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, t *machine.Target, name string, o maintenance.PruneOptions,
+) (gaps []report.Gap) {
+	failed := func(err error) []report.Gap {
+		return append(gaps, op.GapFromError(report.Failed, fmt.Errorf("%q may hold encrypted data of %s: %w", t.Name, name, err)))
+	}
+	repos, err := t.Repositories().Writable(ctx)
+	if err != nil {
+		return failed(err)
+	}
+
+	for _, repo := range repos {
+		has, err := repo.HasUnneeded(ctx, o.EraseAlso)
+		if err != nil {
+			return failed(err)
+		}
+		if !has {
+			continue
+		}
+
+		pruned, err := pruneNow(ctx, s, lock, t, []*machine.Repository{repo}, o)
+		if err == nil && pruned.unerased {
+			err = errors.New("an interrupted upload cannot be erased yet")
+		}
+		if err != nil {
+			return failed(err)
+		}
+		gaps = append(gaps, retainedVersions(ctx, t, name)...)
+	}
+	return gaps
 }
 
 func countOccurrences(ctx context.Context, t *machine.Target, path string) (n int, err error) {
@@ -387,7 +464,7 @@ func excludePath(ctx context.Context, s *op.Session, m *machine.Machine, path st
 // purgeInTarget removes path from the snapshots on t, and erases its data. Some of that may remain if t is a cloud drive or
 // has no room to rewrite the packs that it shares with other files.
 func purgeInTarget(
-	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, t *machine.Target, path string,
+	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, t *machine.Target, path string, erase maintenance.PruneOptions,
 ) (all pruneTotals, err error) {
 	repos, err := t.Repositories().All(ctx)
 	if err != nil {
@@ -415,7 +492,7 @@ func purgeInTarget(
 			}
 			left = left[done:]
 
-			more, err := pruneNow(ctx, s, lock, t, []*machine.Repository{repo}, maintenance.PruneOptions{Erase: true})
+			more, err := pruneNow(ctx, s, lock, t, []*machine.Repository{repo}, erase)
 			if err != nil && (len(left) == 0 || !errors.Is(err, upstream.ErrFull)) {
 				return all, err
 			}

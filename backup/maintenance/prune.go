@@ -31,6 +31,10 @@ type PruneOptions struct {
 	// snapshots need.
 	Erase bool
 
+	// EraseAlso lists further chunks for Erase, such as those that an interrupted copy has uploaded without their snapshot.
+	// The needed ones stay.
+	EraseAlso snapshot.ChunkSet
+
 	// MaxCompaction, unless it is zero, limits the total size in bytes of the partly used packs that are replaced. Entirely
 	// unused packs cost no traffic, and are always removed.
 	MaxCompaction int64
@@ -143,7 +147,7 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 
 	var erasure *erasure
 	if o.Erase {
-		erasure = newErasure()
+		erasure = newErasure(o.EraseAlso)
 	}
 
 	var full error

@@ -8,6 +8,7 @@ import (
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
+	"coffer/backup/report"
 	"coffer/backup/tree"
 )
 
@@ -167,4 +168,29 @@ func Roots(all []*Snapshot) (nodes []chunk.ID) {
 		}
 	}
 	return nodes
+}
+
+// AddContent adds to all the chunks at and below the path name in s. It skips what a lost directory hides.
+func (br *Browser) AddContent(ctx context.Context, all ChunkSet, s *Snapshot, name string) error {
+	e, err := br.find(ctx, s, name)
+	if err != nil {
+		return err
+	}
+
+	walker := RefWalker{
+		Data: func(id chunk.ID) { all[id] = false },
+		Dir: func(id chunk.ID) (fresh bool, err error) {
+			_, seen := all[id]
+			all[id] = true
+			return !seen, nil
+		},
+		Read: func(ctx context.Context, id chunk.ID) ([]byte, error) {
+			node, err := br.chunkStore.NodeData(ctx, id)
+			if report.IsLost(err) {
+				return nil, ErrSkip
+			}
+			return node, err
+		},
+	}
+	return walker.entry(ctx, &e)
 }

@@ -116,6 +116,7 @@ func (w *world) try(s schedule) bool {
 	waited := second.runUntil("Waiting for")
 	if s.kill {
 		first.resume(dieWord)
+		w.killed = true
 	} else {
 		first.resume("")
 	}
@@ -210,6 +211,11 @@ func differences(got outcome, serial []outcome) (all []string) {
 		all = append(all, fmt.Sprintf("unlike a serial run, it lacks [%s] and has [%s]", without(want, have), without(have, want)))
 	}
 	return all
+}
+
+// Someone remembers a secret while it is being uploaded to a new target, interrupts the copy and purges the file.
+func TestPurgeAfterInterruptedCopy(t *testing.T) {
+	newWorld(t, 0).try(schedule{operationNamed("add history"), operationNamed("purge"), "put packs 1", true})
 }
 
 // An immediate prune deletes the data of a running backup, which is killed before it can notice. That takes a race and a kill, so

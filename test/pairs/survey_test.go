@@ -62,17 +62,21 @@ func (w *world) survey() outcome {
 	return result
 }
 
-// open opens the repositories at a target with the newest key that has reached it.
-func (w *world) open(target config.Target) []*machine.Repository {
+// open opens the repositories at a target with the newest key that has reached it. After a kill, the user cannot know which
+// that is, and so tries all.
+func (w *world) open(target config.Target) (all []*machine.Repository) {
 	for _, key := range keyring.At(w.Path(".local/state/coffer")).State().All() {
 		repos, err := setup.OpenBackups(w.t.Context(), target, key)
 		if errors.Is(err, seal.ErrKey) || errors.Is(err, keyring.ErrNotSetUp) {
 			continue
 		}
 		testfiles.Must(w.t, err)
-		return repos
+		all = append(all, repos...)
+		if !w.killed {
+			break
+		}
 	}
-	return nil
+	return all
 }
 
 // readBackup adds the files of s to result.

@@ -36,6 +36,7 @@ type world struct {
 	initial   string // a copy of the home folder
 	variables map[string]string
 	createdAt time.Time
+	killed    bool // an operation has been killed since the last reset
 
 	serial map[string]outcome // by the names of the operations
 	chunks purgeableChunks
@@ -183,6 +184,7 @@ func (w *world) startOperation(o *operation, stop string) *process {
 
 // reset returns the machine and its targets to their initial state.
 func (w *world) reset() {
+	w.killed = false
 	testfiles.Must(w.t, os.RemoveAll(w.Home))
 	copyTree(w.t, w.initial, w.Home)
 }
