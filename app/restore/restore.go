@@ -368,37 +368,11 @@ func reportRestored(s *op.Session, cat *catalog.Catalog, o catalog.RestoreOption
 		name = filepath.Base(r.Path)
 	}
 	name = human.Folder(name)
-	when := op.FormatTime(r.Time)
-
-	var done string
-	switch {
-	case r.Unchanged():
-		done = fmt.Sprintf("%s is already as it was %s.", name, when)
-	case o.To != "" && r.Files != 1:
-		done = fmt.Sprintf("%s, %s, are in %s.", human.Count(r.Files, "file"), human.Size(r.Bytes), name)
-	case o.To != "":
-		done = fmt.Sprintf("%s is now %s, as of %s.", filepath.Base(o.Path), name, when)
-	default:
-		done = fmt.Sprintf("%s is back, as of %s.", name, when)
-	}
-
-	var partly string
-	switch {
-	case r.Time.IsZero():
-		// Nothing was restored.
-	case len(r.Failed) > 0:
-		partly = fmt.Sprintf("%s is not completely back, as of %s.", name, when)
-	default:
-		partly = fmt.Sprintf("%s is as it was %s, but:", name, when)
-	}
-
-	if o.Missing && r.Comparison != nil {
-		done, partly = missingSummary(name, r)
-	}
 
 	if r.Overlaid && len(r.Gaps) == 0 {
 		s.Say("%s", overlaySummary(name, r))
 	} else {
+		done, partly := restoredSummary(name, o, r)
 		_ = s.ReportOutcome(done, partly, r.Gaps) // the caller returns the gaps of all paths
 	}
 	if o.Missing && r.Comparison != nil {
@@ -427,6 +401,35 @@ func reportRestored(s *op.Session, cat *catalog.Catalog, o catalog.RestoreOption
 		s.Tell(ask.Warning, "It is not backed up on this computer.",
 			advice.Do("To change this", action.AddFolder.For(config.FolderName(o.Path))))
 	}
+}
+
+// restoredSummary returns the two possible final messages of a restore: one for a complete and one for an incomplete restore.
+func restoredSummary(name string, o catalog.RestoreOptions, r catalog.RestoreResult) (done, partly string) {
+	if o.Missing && r.Comparison != nil {
+		return missingSummary(name, r)
+	}
+
+	when := op.FormatTime(r.Time)
+	switch {
+	case r.Unchanged():
+		done = fmt.Sprintf("%s is already as it was %s.", name, when)
+	case o.To != "" && r.Files != 1:
+		done = fmt.Sprintf("%s, %s, are in %s.", human.Count(r.Files, "file"), human.Size(r.Bytes), name)
+	case o.To != "":
+		done = fmt.Sprintf("%s is now %s, as of %s.", filepath.Base(o.Path), name, when)
+	default:
+		done = fmt.Sprintf("%s is back, as of %s.", name, when)
+	}
+
+	switch {
+	case r.Time.IsZero():
+		// Nothing was restored.
+	case len(r.Failed) > 0:
+		partly = fmt.Sprintf("%s is not completely back, as of %s.", name, when)
+	default:
+		partly = fmt.Sprintf("%s is as it was %s, but:", name, when)
+	}
+	return done, partly
 }
 
 // overlaySummary states what a restore over an existing folder has written, without claiming that the folder is back.
