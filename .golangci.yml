@@ -24,6 +24,7 @@ linters:
       - {path: '^(backup|appbackup|test)/|^machine/maintenance\.go$|_test\.go$', linters: [forbidigo], text: MaintenanceLock}
       - {path-except: ^app/web/, linters: [forbidigo], text: through an operation}
       - {path: _test\.go$, linters: [forbidigo], text: through an operation}
+      - {path: '_test\.go$|^test/|test/[^/]*$', linters: [forbidigo], text: simulate the machine}
       # Test helpers and benchmarks may import anything.
       - {path: '^test/|test/[^/]*$', linters: [depguard]}
       # Tests check results, which a failed step spoils anyway.
@@ -73,6 +74,8 @@ linters:
           msg: use a method of machine.MaintenanceLock, or this can lose backups beside another operation
         - pattern: ^(config\.(Add|Edit|Remove|SetAccessKey|SetS3Listen)|machine\.Machine\.Journal)$
           msg: the web UI changes things only through an operation in app, so that it cannot differ from the CLI
+        - pattern: ^env\.Set$
+          msg: only tests may simulate the machine
 
     depguard:
       rules:
@@ -245,6 +248,9 @@ linters:
           deny: [{pkg: coffer/raftstore}, {pkg: coffer/vault}]
           list-mode: lax
           allow: [coffer/vault/ppss]
+        no-commands: # they return typed errors, and the layers above add the advice; see machine.HintOf
+          files: ["${base-path}/{proxy,seal,upstream,vault/protocol}/**", "!$test"]
+          deny: [{pkg: coffer/internal/action, desc: storage and protocols know nothing about commands}]
         vault-client: # the client must not link the server
           files: ["${base-path}/vault/client/**", "!$test"]
           deny: [{pkg: coffer/raftstore}, {pkg: coffer/vault/node}, {pkg: coffer/vault/internal/ledger}]

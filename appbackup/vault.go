@@ -51,7 +51,7 @@ const MaxTries = protocol.GuessBudget
 func parseVaults(texts []string) (map[protocol.VaultID]protocol.Group, error) {
 	vaults := make(map[protocol.VaultID]protocol.Group)
 	for _, text := range texts {
-		group, err := protocol.ParseGroup(text)
+		group, err := client.ParseGroup(text)
 		if err != nil {
 			return nil, fmt.Errorf("%w: Vaults: %v", ErrInput, err)
 		}
@@ -119,7 +119,7 @@ func (c *call) selectVault(ctx context.Context) (id protocol.VaultID, addresses 
 	if err != nil {
 		return id, nil, accountError("Group", err)
 	}
-	group, err := protocol.ParseGroup(text)
+	group, err := client.ParseGroup(text)
 	if err != nil {
 		return id, nil, fmt.Errorf("%w: Account.Group: %v", ErrInput, err)
 	}

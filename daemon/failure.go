@@ -11,8 +11,8 @@ import (
 	"coffer/backup/report"
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/advice"
-	"coffer/internal/errhint"
 	"coffer/internal/problem"
+	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/upstream"
 )
@@ -38,7 +38,7 @@ func (f *failureRecord) add(err error) time.Duration {
 	*f = failureRecord{
 		Failures:    f.Failures + 1,
 		Error:       truncateError(err),
-		Hint:        advice.Stored(errhint.Of(err)),
+		Hint:        advice.Stored(machine.HintOf(err)),
 		FoundDamage: errors.As(err, new(upkeep.DamageError)),
 	}
 

@@ -74,7 +74,7 @@ func (e *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 	for i, o := range in.Objects {
 		switch {
 		case failures[i] != nil:
-			failure := errorResponse(failures[i])
+			failure := e.explain(failures[i])
 			e.recordFailedDeletion(rq, o.Key, failure)
 			entry := s3.DeleteError{Key: o.Key, VersionID: o.VersionID, Code: failure.Code, Message: failure.Message}
 			out.Errors = append(out.Errors, entry)

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"syscall"
 
-	"coffer/internal/action"
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
@@ -22,8 +21,7 @@ var (
 		"Free some space on this computer and try again. Nothing was written.")
 	errArchived = &s3.Error{Code: "InvalidObjectState", Status: http.StatusForbidden,
 		Message: "The target's provider has moved this object to archive storage. Restore it there."}
-	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage(
-		"Another computer's S3 endpoint uses this target. Run %q for details.", action.ShowStatus)
+	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage("Another computer's S3 endpoint uses this target.")
 )
 
 // errorMappings maps errors from the lower layers to S3 errors. The first match wins, so ErrUnavailable must precede
@@ -77,4 +75,13 @@ func errorResponse(err error) *s3.Error {
 		}
 	}
 	return s3.ErrInternal.WithCause(err)
+}
+
+// explain is like [errorResponse], but adds [Config.TakeoverAdvice] where it applies.
+func (e *Endpoint) explain(err error) *s3.Error {
+	failure := errorResponse(err)
+	if advice := e.config.TakeoverAdvice; advice != "" && errors.Is(err, objects.ErrEpochEnded) {
+		return failure.WithMessage("%s %s", failure.Message, advice)
+	}
+	return failure
 }

@@ -44,6 +44,9 @@ type Config struct {
 	Domain string // host name of the endpoint; if it is set, the host name BUCKET.DOMAIN selects a bucket
 	Host   string // another host name of the endpoint; names below it select no bucket
 
+	// TakeoverAdvice is a sentence for the clients whose requests fail because Epoch has ended. It may be empty.
+	TakeoverAdvice string
+
 	Report func(Result) // called after each request that has used the backend, or has failed; may be nil
 
 	Log     *zap.Logger           // nil logs nothing

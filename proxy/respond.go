@@ -90,7 +90,7 @@ func (rec *responseRecorder) sendSpacesUntil(stop <-chan struct{}, every time.Du
 // is gone, it makes ServeHTTP close the connection instead, so that a partial response cannot be mistaken for a
 // complete one.
 func (e *Endpoint) sendError(rec *responseRecorder, rq *request, err error) *s3.Error {
-	failure := errorResponse(err)
+	failure := e.explain(err)
 	corrupt := failure.Code == s3.ErrCorrupt.Code
 	if corrupt {
 		e.metrics.corrupt.Inc()

@@ -317,6 +317,9 @@ var ErrUnresponsive = errhint.Reword(ErrUnavailable, "the share is not respondin
 var ErrDiskFailed = errhint.With(errhint.Reword(ErrUnavailable, "the disk is not responding"),
 	"Check its cable, plug it in again, and repeat the command.")
 
+// ErrWriteProtected means that a folder's file system is read-only, which is how a kernel reacts to a failing disk.
+var ErrWriteProtected = errors.New("the disk is read-only")
+
 // ErrArchived means that an object is in an archive storage class. It is an [ErrRetrievalBlocked].
 var ErrArchived = errhint.Reword(ErrRetrievalBlocked, "the provider has moved the data to archive storage")
 

@@ -157,7 +157,7 @@ func Explain(err error) (cause Cause, remedy advice.Hint) {
 			}
 		}
 	}
-	return cause, errhint.Of(err).Or(remedy)
+	return cause, machine.HintOf(err).Or(remedy)
 }
 
 // NoKeyHint is for a machine that has settings, but no key. "coffer setup" would refuse this machine.

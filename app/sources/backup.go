@@ -266,7 +266,7 @@ func reportBackups(s *op.Session, results []BackupFolderResult) (*BackupResult, 
 				s.TellError(r.Err)
 			}
 			failed = cmp.Or(failed, r.Err)
-			all = append(all, report.Gap{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: errhint.Of(r.Err)})
+			all = append(all, report.Gap{Kind: report.Failed, Text: human.Sentence(r.Error), Hint: machine.HintOf(r.Err)})
 			continue
 		}
 		if r.Report == nil {

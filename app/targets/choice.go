@@ -74,7 +74,7 @@ func (c Connector) Choose(
 		err := use(t)
 		_, remedy := op.Explain(err)
 		switch at, _ := t.Location(); {
-		case err == nil || errhint.Of(err) != nil:
+		case err == nil || machine.HintOf(err) != nil:
 			return err
 		case at.Kind == config.KindRclone:
 			remedy = advice.Do("Check the address. A cloud drive needs its own setup first",

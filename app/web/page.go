@@ -32,6 +32,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
+	"coffer/machine"
 	"coffer/machine/catalog"
 )
 
@@ -299,8 +300,8 @@ func explain(err error) *pageError {
 		}
 	case errors.As(err, new(op.UsageError)):
 		return &pageError{http.StatusBadRequest, human.Sentence(err.Error()), errhint.Of(err)}
-	case len(errhint.Of(err)) > 0:
-		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
+	case len(machine.HintOf(err)) > 0:
+		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), machine.HintOf(err)}
 	case errors.Is(err, report.ErrVersion):
 		return &pageError{http.StatusUnprocessableEntity, "This backup was made by a newer coffer.", report.UpdateHint}
 	case errors.Is(err, report.ErrNeverSaved):

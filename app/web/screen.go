@@ -13,8 +13,8 @@ import (
 
 	"coffer/internal/advice"
 	"coffer/internal/ask"
-	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/machine"
 )
 
 // screenView is the template data for a screen.
@@ -208,7 +208,7 @@ func messageOf(err error) *ask.Message {
 	if err == nil {
 		return nil
 	}
-	return &ask.Message{Tone: ask.Failure, Text: human.Sentence(err.Error()), Hint: errhint.Of(err)}
+	return &ask.Message{Tone: ask.Failure, Text: human.Sentence(err.Error()), Hint: machine.HintOf(err)}
 }
 
 // toneClass returns the CSS class for a message.

@@ -119,11 +119,11 @@ func (f *findings) probe(ctx context.Context, t *machine.Target) error {
 		f.Warn(KindTarget, errhint.Of(err).Or(machine.MissingFolderHint(t.Name, t.Path)), "the folder of %q is missing",
 			t.Name)
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, upstream.ErrFull):
-		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)).Or(advice.Say("Check its connection.")))
+		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), machine.HintOf(t.Explain(err)).Or(advice.Say("Check its connection.")))
 	case errors.Is(err, context.DeadlineExceeded):
 		f.Fail(KindTarget, fmt.Errorf("%q did not answer within %v", t.Name, testTimeout), advice.Say("Check its connection."))
 	case err != nil:
-		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), errhint.Of(t.Explain(err)))
+		f.Fail(KindTarget, fmt.Errorf("%s: %w", t.Name, err), machine.HintOf(t.Explain(err)))
 	case skew.Abs() > maxSkew:
 		f.Warn(KindTarget, advice.Say("Let both computers set their clocks automatically."), "%s: the clocks differ by %v",
 			t.Name,

@@ -32,6 +32,9 @@ func TestTwoEndpoints(t *testing.T) {
 				out, _, _ := other.Run("coffer", "status")
 				return strings.Contains(out, "another computer's S3 endpoint uses this target")
 			})
+			if err := store(other, "same"); err == nil || !strings.Contains(err.Error(), `uses this target. Run "coffer status"`) {
+				t.Errorf("a client of the other endpoint gets %v", err)
+			}
 			for key, want := range map[string]string{"same": m.Home, "first": anna.Home} {
 				if got, err := getObject(t, m.s3Client(), "photos", key); got != want {
 					t.Errorf("%s: %q, %v, want %q", key, got, err, want)

@@ -23,7 +23,6 @@ import (
 	"syscall"
 	"time"
 
-	"coffer/internal/action"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
@@ -515,7 +514,7 @@ func folderError(err error) error {
 	case isAnyOf(err, fullErrors):
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
 	case isAnyOf(err, readOnlyErrors):
-		return errhint.Do(err, "The disk may be failing, so replace it", action.MoveTarget)
+		return errhint.Reword(errors.Join(upstream.ErrWriteProtected, err), err.Error())
 	case errors.Is(err, fs.ErrPermission):
 		return errhint.With(err, "allow this user to write to the folder")
 	case isAnyOf(err, unavailableErrors):

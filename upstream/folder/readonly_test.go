@@ -58,7 +58,7 @@ func TestFolderReadOnly(t *testing.T) {
 	}
 	_, errPut := f.Put(t.Context(), "object", strings.NewReader("new"), 3, upstream.PutOptions{})
 	for _, err := range []error{errPut, f.Delete(t.Context(), "object")} {
-		if !errors.Is(err, syscall.EROFS) {
+		if !errors.Is(err, syscall.EROFS) || !errors.Is(err, upstream.ErrWriteProtected) {
 			t.Errorf("writing: %v", err)
 		}
 	}

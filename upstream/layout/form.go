@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"strings"
 
-	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/errhint"
 	"coffer/upstream"
 )
@@ -26,8 +24,7 @@ const (
 )
 
 // ErrDownload means that a caller tried to change a [Download].
-var ErrDownload = errhint.Advise(errors.New("this folder is a downloaded bucket, so it is read-only"),
-	advice.Do("Move its backups to another place", action.MoveTarget))
+var ErrDownload = errors.New("this folder is a downloaded bucket, so it is read-only")
 
 // ErrUnknown means that a caller tried to change a folder of the form [Unknown].
 var ErrUnknown = errhint.With(errors.New("this folder has an unknown layout, so it is read-only"),

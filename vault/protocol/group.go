@@ -3,11 +3,8 @@ package protocol
 import (
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"regexp"
 	"strings"
-
-	"coffer/internal/action"
 )
 
 // Group tells an app's users which servers protect their passwords. It is not secret, but clients trust its
@@ -28,22 +25,24 @@ func (g *Group) String() string {
 	return groupPrefix + base64.RawURLEncoding.EncodeToString(Encode(g))
 }
 
+// ErrNotGroup means that a text is not the result of [Group.String].
+var ErrNotGroup = errors.New("this is not a vault's group")
+
 // ParseGroup reads the result of [Group.String].
 func ParseGroup(text string) (*Group, error) {
 	if newerGroup.MatchString(text) {
 		return nil, errors.New("a newer coffer created this group. Update coffer")
 	}
 
-	invalid := fmt.Errorf("this is not the output of %q or %q", action.PrintClusterGroup, action.PrintGroup)
 	encoded, hasPrefix := strings.CutPrefix(strings.TrimSpace(text), groupPrefix)
 	raw, err := base64.RawURLEncoding.DecodeString(encoded)
 	if !hasPrefix || err != nil {
-		return nil, invalid
+		return nil, ErrNotGroup
 	}
 
 	g := new(Group)
 	if Decode(raw, g) != nil || !g.Membership.Valid() || len(g.Addresses) == 0 {
-		return nil, invalid
+		return nil, ErrNotGroup
 	}
 	return g, nil
 }

@@ -14,7 +14,6 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/disk"
-	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/internal/sleep"
@@ -150,7 +149,7 @@ func (h *health) problems(t *machine.Target) problem.List {
 // uses the raw error message only as a last resort, because the message contains an unreadable encrypted object name.
 func explainFailure(t *machine.Target, err error) (reason string, remedy advice.Hint) {
 	err = t.Explain(err)
-	remedy = errhint.Of(err)
+	remedy = machine.HintOf(err)
 	switch {
 	case errors.Is(err, objects.ErrEpochEnded):
 		return "another computer's endpoint uses its target", nil

@@ -114,7 +114,7 @@ func (runner *Runner) Move(ctx context.Context, q *MoveRequest) (MoveStatus, err
 		runner.mover.wake()
 	}
 	if err != nil {
-		return MoveStatus{Error: err.Error(), Hint: errhint.Of(err)}, nil
+		return MoveStatus{Error: err.Error(), Hint: machine.HintOf(err)}, nil
 	}
 	return runner.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
 }
@@ -370,7 +370,7 @@ func (mv *mover) attempt(ctx context.Context, e *instance) error {
 		*s = MoveStatus{Running: len(mv.wakeup) > 0}
 		if err != nil {
 			s.Error = err.Error()
-			s.Hint = errhint.Of(err)
+			s.Hint = machine.HintOf(err)
 			s.fenced = errors.Is(err, objects.ErrEpochEnded) || errors.Is(err, ErrOtherEndpoint)
 		}
 	})

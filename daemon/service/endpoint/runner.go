@@ -240,6 +240,7 @@ func (runner *Runner) start(
 		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Access: keys, Report: e.health.recordRequest,
 		StateDir: stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
 		Log: runner.log, Metrics: &runner.metrics,
+		TakeoverAdvice: fmt.Sprintf("Run %q for details.", action.ShowStatus),
 	})
 	return err
 }
