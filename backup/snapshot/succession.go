@@ -9,17 +9,41 @@ import (
 	"coffer/backup/internal/store"
 )
 
-// Succession has a watermark for each predecessor and source that a machine has recovered, or whose backups the user has
-// dismissed. A snapshot beyond it may hold files that the machine lacks, which its own snapshots would hide from a restore.
+// Succession records how much of its predecessors' backups a machine has received, so that coffer can warn about the rest.
+//
+// A machine that replaces another, its predecessor, continues that machine's backups. A restore takes the newest snapshot
+// and never merges snapshots, so the new machine's first backup hides all of the old ones. That is harmless only if the new
+// machine has their files. Suppose that a laptop backs up ~ to two disks before it is lost:
+//
+//	Monday     laptop   snapshot 1, on the disk at home
+//	Tuesday    laptop   snapshot 2, on the disk at the office, with a new letter
+//	Wednesday  desktop  recovers snapshot 1 at home, and backs up as snapshot 3
+//	Thursday   desktop  has the disk from the office plugged in
+//
+// Snapshot 3 is the newest and lacks the letter, which looks just as if the user had deleted it. To tell the difference, the
+// recovery has set a [Watermark], which says that the desktop has the laptop's ~ up to snapshot 1. Snapshot 1 is then
+// covered, whereas snapshot 2 is unrestored. The status and each restore of ~ report it until the user dismisses it, which
+// raises the watermark to snapshot 2. Nothing else does, not even restoring the letter, because coffer does not try to prove
+// that the user has all they need.
+//
+// The watermarks are kept in the machine's [LocalState], and copied into each of its snapshots. If the desktop is lost too,
+// its successor therefore knows what the desktop had of the laptop, and goes on reporting snapshot 2.
+//
+// Three files share the work: this one stores and combines watermarks, backup/choose/succession.go compares them with a
+// predecessor's snapshots, and machine/catalog/succession.go sets them after a recovery or a dismissal, and finds the
+// unrestored snapshots for the status. Which snapshots a machine inherits at all is a separate question; see machineid.go.
+//
+// A Succession has at most one watermark for each predecessor and source. Its methods never change the receiver.
 type Succession []Watermark
 
-// Watermark covers the snapshots of one predecessor up to an order.
+// A Watermark covers the snapshots of one predecessor and source up to a [Snapshot.Order].
 type Watermark struct {
 	MachineID string    `cbor:"2,keyasint"`           // as in [Snapshot.MachineID]
 	Source    string    `cbor:"3,keyasint,omitempty"` // empty: all sources
 	Order     time.Time `cbor:"4,keyasint,omitzero"`
 
-	// Roots identifies the covered trees, which another target may have under a later order.
+	// Roots are the root directories of the snapshots that have set the watermark. A snapshot with one of them has the same
+	// files, so it is covered whatever its order. This happens if the predecessor saved the same state to another target later.
 	Roots []chunk.ID `cbor:"5,keyasint,omitempty"`
 }
 
@@ -55,21 +79,23 @@ func (all Succession) Until(s *Snapshot) time.Time {
 // Has reports whether there is a watermark for the machine and source of s.
 func (all Succession) Has(s *Snapshot) bool { return all.find(s.MachineID, s.Source).MachineID != "" }
 
-// Forked reports whether the machine has given up the machine ID of s because another writer was using it, rather than by
-// replacing that machine.
+// Forked reports whether there is a watermark for all sources of the machine that made s. A machine sets one when it finds
+// that a clone or an attacker is using its ID, and so becomes its own successor under a new ID. [Succession.WithMachine] sets
+// one too.
 func (all Succession) Forked(s *Snapshot) bool { return all.find(s.MachineID, "").MachineID != "" }
 
-// Covers reports whether s, a snapshot of a predecessor, is at or before its watermark, or has the same tree as a snapshot
-// that has set it.
+// Covers reports whether the machine has received or dismissed s, a snapshot of a predecessor. That is so if s is no later
+// than its watermark, or has one of the [Watermark.Roots].
 func (all Succession) Covers(s *Snapshot) bool {
 	return !s.Order().After(all.Until(s)) || slices.Contains(all.find(s.MachineID, s.Source).Roots, s.Root.Subtree)
 }
 
-// With raises the watermark for the machine and source of s to s, and adds the watermarks that s has for that source.
+// With returns the watermarks of a machine that has received the files of s. They cover s, and whatever the machine that made
+// s had received of the same source from its own predecessors.
 func (all Succession) With(s *Snapshot) Succession {
 	w := Watermark{MachineID: s.MachineID, Source: s.Source, Order: s.Order().UTC(), Roots: []chunk.ID{s.Root.Subtree}}
 
-	// A checkpoint stands only for the snapshot that it continues.
+	// A checkpoint may have stopped before it reached the changed files, so only the last complete backup counts as received.
 	if s.IsCheckpoint() {
 		reading, _ := s.UnreadAt("/")
 		w.Order = reading.Order
@@ -77,26 +103,29 @@ func (all Succession) With(s *Snapshot) Succession {
 	return all.Inherit(s).Merge(Succession{w})
 }
 
-// Inherit adds the watermarks that s has for its source.
+// Inherit is like [Succession.With], but does not cover s itself.
 func (all Succession) Inherit(s *Snapshot) Succession {
 	ofOtherSource := func(w Watermark) bool { return w.Source != "" && w.Source != s.Source }
 	return all.Merge(slices.DeleteFunc(slices.Clone(s.Succession), ofOtherSource))
 }
 
-// WithMachine adds a watermark that covers all snapshots with a machine ID, including future ones.
+// WithMachine adds a watermark that covers all snapshots with a machine ID, including future ones, for a predecessor that
+// the user keeps using.
 func (all Succession) WithMachine(machineID string) Succession {
 	return all.Merge(Succession{{MachineID: machineID, Order: endOfTime}})
 }
 
-// ForCheckpoint returns what a checkpoint of a source may state. It has the files of base, the snapshot that it continues,
-// but may not have reached those that were restored since. base may be nil.
+// ForCheckpoint returns the watermarks to store in a checkpoint of source. A snapshot's watermarks promise that it has the
+// files which they cover, but a checkpoint may have stopped before it reached those that were recovered last. It can only
+// promise what base, the snapshot that it continues, has. base may be nil.
 func (all Succession) ForCheckpoint(source string, base *Snapshot) Succession {
 	var saved Succession
 	if base != nil {
 		saved = base.Succession.With(base)
 	}
 
-	// A watermark stays even if it covers nothing, because it also ends the search among a stolen machine's snapshots.
+	// Keep a watermark even if it no longer covers anything. For a stolen predecessor, its mere existence means that no
+	// further snapshots are reported.
 	limited := slices.Clone(all)
 	for i, w := range limited {
 		if w.Source != source {
@@ -149,10 +178,10 @@ func successionOf(docs []successionDoc) (all Succession) {
 	return all.Merge(nil)
 }
 
-// Succeeds reports whether the machine that wrote s has replaced the one that wrote old. Unlike [Snapshot.Continues], it
-// is also true if that machine made old afterwards.
+// Succeeds reports whether the machine that made old is a predecessor of the one that made s. Unlike [Snapshot.Continues],
+// it is also true if old was made after that machine had been replaced or stolen.
 func (s *Snapshot) Succeeds(old *Snapshot) bool {
-	return slices.ContainsFunc(s.predecessors, func(a predecessor) bool { return a.ID == old.machineID })
+	return slices.ContainsFunc(s.predecessors, func(p predecessor) bool { return p.ID == old.machineID })
 }
 
 // Predecessor returns the ID of the machine that the writer of s has replaced, or "" if there is none.
@@ -163,8 +192,8 @@ func (s *Snapshot) Predecessor() string {
 	return s.predecessors[len(s.predecessors)-1].ID.String()
 }
 
-// Placeholder returns a placeholder for a snapshot that this machine would make now. Only its machine ID, its
-// predecessors and its [Exceptions.Succession] are set.
+// Placeholder returns a stand-in for the next snapshot of this machine, so that methods such as [Snapshot.Succeeds] work before
+// its first backup. Only its machine ID, its predecessors and its [Exceptions.Succession] are set.
 func (st *LocalState) Placeholder() (s *Snapshot) {
 	st.view(func(m *machineState) {
 		s = &Snapshot{MachineID: m.MachineID.String(), machineID: m.MachineID, predecessors: m.Predecessors}

@@ -19,12 +19,12 @@ import (
 	"coffer/seal"
 )
 
-// Unrestored is a backup that may have files which this machine lacks, because its predecessor made it and no watermark
-// covers it.
+// Unrestored is a predecessor's backup that no watermark covers, and that may therefore have files which this machine lacks.
+// [snapshot.Succession] explains these terms with an example.
 type Unrestored struct {
 	choose.Gap
 	Target       string             // that has the backup
-	Forked       bool               // it is really from a clone or an earlier state of this machine, or from an attacker
+	Forked       bool               // it has an earlier ID of this machine, which a clone, an old disk image or an attacker has used
 	LastClean    *snapshot.Snapshot // if it has a ransomware alert, the target's last backup before that; may be nil
 	StillRunning bool               // the predecessor made it after this machine had replaced it
 }
@@ -75,8 +75,8 @@ func allUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, e
 	return all, err
 }
 
-// successorFirst orders backups by their machines, the latest replacement first, even if an earlier machine has saved more
-// since. A restore reports them in that order, and a dismissal must apply to the backup that the user was told about.
+// successorFirst puts a machine's backups before those of its predecessors, even if a predecessor has kept running and has
+// newer ones. A restore reports them in that order, and a dismissal must apply to the backup that the user was told about.
 func successorFirst(a, b choose.Gap) int {
 	switch {
 	case a.Other.Succeeds(b.Other.Snapshot):
@@ -87,8 +87,9 @@ func successorFirst(a, b choose.Gap) int {
 	return 0
 }
 
-// inheritedSources returns m's folders, followed by those of its predecessor that m has never had, because it took its
-// settings from an older backup. all must be sorted oldest first.
+// inheritedSources returns the sources whose backups may be unrestored. Besides m's folders, these are the predecessor's
+// folders that m has never backed up, as happens if the predecessor added one after the backup from which m took its settings.
+// all must be sorted oldest first.
 func inheritedSources(m *machine.Machine, self *snapshot.Snapshot, all []*snapshot.Snapshot) (sources []string) {
 	for _, f := range m.Settings.Folders {
 		sources = append(sources, f.Name)
@@ -139,8 +140,8 @@ func LastOfPredecessors(ctx context.Context, m *machine.Machine) (*snapshot.Snap
 	return nil, err
 }
 
-// InheritAlerts opens the ransomware alerts that the current snapshots of a predecessor state. A recovery that restores no
-// files calls it, whereas a restore does this itself.
+// InheritAlerts opens on this machine the ransomware alerts that are recorded in the predecessor's latest snapshots. Only a
+// recovery that restores no files needs to call it, because a restore does the same.
 func (cat *Catalog) InheritAlerts() (failed error) {
 	for _, b := range cat.Current(time.Time{}) {
 		failed = errors.Join(failed, cat.Machine.Journal().Inherit(b.Snapshot, change.AlertOf(b.Snapshot)))
@@ -206,8 +207,9 @@ func snapshotPath(b choose.Backup, path string) string {
 	return name
 }
 
-// recordInherited takes over what a predecessor knew about the entries that have been restored in place: where it had
-// disks, and its ransomware alerts. A recovery that has written all that it could also sets their watermarks.
+// recordInherited runs after a restore. For each source of a predecessor that was restored in place, this machine takes over
+// the predecessor's list of disks and its ransomware alert. A recovery also sets the watermarks, unless repeating it could
+// bring back more files.
 func (cat *Catalog) recordInherited(plan Plan, o RestoreOptions, done RestoreResult) (failed error) {
 	journal := cat.Machine.Journal()
 	for _, p := range slices.Concat(plan.Entries, plan.skippedSystem) {
@@ -235,7 +237,8 @@ func (cat *Catalog) recordInherited(plan Plan, o RestoreOptions, done RestoreRes
 	return nil
 }
 
-// watermarksOf returns the watermarks that cover the reachable snapshots with the machine and source of p.
+// watermarksOf returns the watermarks to set after recovering p. They cover p's snapshot and all reachable ones of the same
+// machine and source, since the recovery has already seen those, and reported any that have something better.
 func (cat *Catalog) watermarksOf(p PlanEntry) (watermarks snapshot.Succession) {
 	watermarks = watermarks.With(p.Snapshot)
 	covered := make(map[choose.Lookup]bool) // only the last snapshot in each repository is ever reported
@@ -249,8 +252,9 @@ func (cat *Catalog) watermarksOf(p PlanEntry) (watermarks snapshot.Succession) {
 		return watermarks
 	}
 
-	// Where the snapshot has only an old copy, as of an unmounted disk, an earlier one on an offline target may have a newer
-	// copy. The reachable snapshots stay covered by their trees.
+	// An offline target may have something better even in an earlier snapshot. If a disk was not mounted on Friday, Friday's
+	// snapshot carries its files over from Monday, while the offline target may have them from Wednesday. So lower the
+	// watermark to Monday. The reachable snapshots after Monday are still covered, because their roots are in the watermark.
 	i := slices.IndexFunc(watermarks, func(w snapshot.Watermark) bool {
 		return w.MachineID == p.Snapshot.MachineID && w.Source == p.Snapshot.Source
 	})
@@ -262,7 +266,7 @@ func (cat *Catalog) watermarksOf(p PlanEntry) (watermarks snapshot.Succession) {
 	return watermarks
 }
 
-// inherits reports whether a restore puts the files of a predecessor in place with p.
+// inherits reports whether the restore o puts p, a folder from a predecessor, back at its own path on this machine.
 func (cat *Catalog) inherits(p PlanEntry, o RestoreOptions) bool {
 	return o.To == "" && cat.Machine.ReadOnly == nil && p.selection.Backup.OnDisk() && cat.Machine.LocalState().Placeholder().Succeeds(p.Snapshot)
 }
