@@ -100,14 +100,14 @@ func (s State) hasOutdatedCard(current client.Card) bool {
 // argument is the current card. OutdatedCards reads only local state, and returns nothing if the configuration forbids
 // storing cards on disks.
 func (m *Machine) OutdatedCards(card client.Card) problem.List {
-	var f problem.List
+	var found problem.List
 	for _, t := range m.Targets() {
 		if t.URL == "" && t.State().hasOutdatedCard(card) && !m.Settings.Vault.SeparateCard {
-			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)),
+			found.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)),
 				"%q still has the old card", t.Name)
 		}
 	}
-	return f
+	return found
 }
 
 // Card returns the card, that is, the vault address and secret code needed to recover with a password. It also stores

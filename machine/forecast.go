@@ -86,7 +86,7 @@ func sampleFreeSpace(ctx context.Context, t *Target, used int64, first bool) {
 
 // Forecast warns if t is expected to be full within two months, or if its free space is less than a tenth of the size
 // of its backups. It reads only local state.
-func Forecast(t *Target) (f problem.List) {
+func Forecast(t *Target) (found problem.List) {
 	trend := t.State().Trend
 	days := trend.daysLeft()
 	free := human.Size(trend.Last.Free)
@@ -98,9 +98,9 @@ func Forecast(t *Target) (f problem.List) {
 		if days >= 14 {
 			left = human.Count(int(days/7), "week")
 		}
-		f.Warn(problem.FillingUp, FullHint(t.Name), "%q has %s left and will be full in about %s", t.Name, free, left)
+		found.Warn(problem.FillingUp, FullHint(t.Name), "%q has %s left and will be full in about %s", t.Name, free, left)
 	case trend.Last.Free < trend.Used/10:
-		f.Warn(problem.FillingUp, FullHint(t.Name), "%q is almost full, with %s left", t.Name, free)
+		found.Warn(problem.FillingUp, FullHint(t.Name), "%q is almost full, with %s left", t.Name, free)
 	}
-	return f
+	return found
 }

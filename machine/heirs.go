@@ -60,7 +60,7 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 //
 // If method.Kit is nil, SetHeirs revokes all sheets instead. Offline targets are updated by their next backup.
 func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, method keyring.Method) error {
-	if err := config.Edit(m.File, func(u *config.Settings) { u.Heirs = heirs }); err != nil {
+	if err := config.Edit(m.File, func(cfg *config.Settings) { cfg.Heirs = heirs }); err != nil {
 		return err
 	}
 	m.Settings.Heirs = heirs
@@ -80,7 +80,7 @@ const OutdatedSheets problem.Kind = "outdated sheets" // a target still accepts 
 // CheckHeirs checks that the owner's heirs could unlock the backups. It reports whether each target accepts their
 // latest recovery sheets, and warns if fewer than two disks are usable. It sends no requests.
 func (m *Machine) CheckHeirs() problem.List {
-	f := problem.List{}
+	found := problem.List{}
 	p := m.Ring.Profile()
 	disks := 0
 	for _, t := range m.Targets() {
@@ -88,12 +88,12 @@ func (m *Machine) CheckHeirs() problem.List {
 		usable := t.URL == "" && (!t.Online() || !disk.Exists(t.Dir()) || disk.WhyNotPortable(t.Dir()) == "")
 		switch current := t.State().SheetsVersion == SheetsVersion(p); {
 		case !current && p.Heirs().Kit == nil:
-			f.Warn(OutdatedSheets, nil, "%q still accepts the sheets until its next backup", t.Name)
+			found.Warn(OutdatedSheets, nil, "%q still accepts the sheets until its next backup", t.Name)
 		case !current:
-			f.Warn(OutdatedSheets, nil,
+			found.Warn(OutdatedSheets, nil,
 				"%q will accept these sheets after its next backup. Until then, it accepts any earlier ones", t.Name)
 		case usable && p.Heirs().Kit != nil:
-			f.OK(problem.Heirs, "%q accepts the sheets", t.Name)
+			found.OK(problem.Heirs, "%q accepts the sheets", t.Name)
 		}
 		if usable {
 			disks++
@@ -101,10 +101,10 @@ func (m *Machine) CheckHeirs() problem.List {
 	}
 
 	if disks < 2 && p.Heirs().Kit != nil {
-		f.Warn(problem.Heirs, advice.Do("Add one and keep it in another home", action.AddTarget.For("FOLDER")),
+		found.Warn(problem.Heirs, advice.Do("Add one and keep it in another home", action.AddTarget.For("FOLDER")),
 			"your family has no second disk, and a disk may fail after some years")
 	}
-	return f
+	return found
 }
 
 // HeirsReminders returns the reminders that are due about the recovery sheets held by the owner's heirs. The owner is
@@ -112,13 +112,13 @@ func (m *Machine) CheckHeirs() problem.List {
 // their sheet.
 func (m *Machine) HeirsReminders(now time.Time) problem.List {
 	const general = "the sheets for your family need attention"
-	f := problem.List{}
+	found := problem.List{}
 	sheets := m.Ring.Profile().Heirs()
 	names := m.Settings.Heirs.Names()
 
 	// Heirs are configured but the current key has never had sheets, so theirs belong to an older key.
 	if sheets.Kind == "" && len(names) > 0 {
-		f = append(f, problem.Problem{
+		found = append(found, problem.Problem{
 			ID:         "old sheets",
 			Kind:       problem.Heirs,
 			Severity:   problem.Warning,
@@ -145,7 +145,7 @@ func (m *Machine) HeirsReminders(now time.Time) problem.List {
 		}
 	}
 	if due != nil {
-		f = append(f, problem.Problem{
+		found = append(found, problem.Problem{
 			Kind:       problem.Heirs,
 			Severity:   problem.Warning,
 			Text:       fmt.Sprintf("It is time to ask %s about the sheet.", human.And(due)),
@@ -154,7 +154,7 @@ func (m *Machine) HeirsReminders(now time.Time) problem.List {
 			Timing:     problem.Timing{MinReminderInterval: 365 * 24 * time.Hour},
 		})
 	}
-	return f
+	return found
 }
 
 func (m *Machine) confirmationsFile() statefile.File[heirConfirmations] {

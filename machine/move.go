@@ -183,14 +183,14 @@ func (c *Copy) Adopt() error {
 	}
 
 	m := c.original.Machine
-	return config.Edit(m.File, func(u *config.Settings) {
+	return config.Edit(m.File, func(cfg *config.Settings) {
 		// Only appending a new name preserves the comments in the file.
-		u.Targets = slices.DeleteFunc(u.Targets, func(t config.Target) bool { return t.Name == c.original.Name })
-		u.Targets = append(u.Targets, c.settings)
+		cfg.Targets = slices.DeleteFunc(cfg.Targets, func(t config.Target) bool { return t.Name == c.original.Name })
+		cfg.Targets = append(cfg.Targets, c.settings)
 
-		usesEndpoint := u.S3.Target != "" || u.S3.Listen != ""
+		usesEndpoint := cfg.S3.Target != "" || cfg.S3.Listen != ""
 		if usesEndpoint && m.Settings.S3.Target == c.original.Name {
-			u.S3.Target = c.settings.Name
+			cfg.S3.Target = c.settings.Name
 		}
 	})
 }

@@ -32,5 +32,5 @@ type ObjectLocation struct {
 
 // SetEndpointTarget writes the target of the S3 endpoint to the settings file.
 func (m *Machine) SetEndpointTarget(name string) error {
-	return config.Edit(m.File, func(u *config.Settings) { u.S3.Target = name })
+	return config.Edit(m.File, func(cfg *config.Settings) { cfg.S3.Target = name })
 }

@@ -136,13 +136,13 @@ func (m *Machine) AcceptOmissions(path string, cloudOnly bool) (names []string, 
 		return nil, nil
 	}
 
-	return names, config.Edit(m.File, func(u *config.Settings) {
-		for i, f := range u.Folders {
+	return names, config.Edit(m.File, func(cfg *config.Settings) {
+		for i, f := range cfg.Folders {
 			rel, found := relative[f.Name]
 			if found && cloudOnly {
-				u.Folders[i].AllowCloudOnly = true
+				cfg.Folders[i].AllowCloudOnly = true
 			} else if found {
-				u.Folders[i].AllowOmitted = slices.Concat(f.AllowOmitted, []string{rel})
+				cfg.Folders[i].AllowOmitted = slices.Concat(f.AllowOmitted, []string{rel})
 			}
 		}
 	})

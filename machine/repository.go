@@ -109,14 +109,14 @@ func (rs Repositories) open(keys *seal.Keys) (*backup.Repo, error) {
 
 // config returns the [backup.Config] for the target's repository with the given keys.
 func (rs Repositories) config(keys *seal.Keys) backup.Config {
-	u := rs.target.Machine.Settings
+	cfg := rs.target.Machine.Settings
 	c := backup.Config{Backend: keyring.Repository(rs.target.backend, keys.RepositoryID()), Keys: keys,
-		StateDir: u.StateDir, Log: rs.target.Machine.Log.Named("backup")}
+		StateDir: cfg.StateDir, Log: rs.target.Machine.Log.Named("backup")}
 	if collector.LowMemory() {
 		c.Format = backup.SmallFormat()
 	}
-	if u.CacheDir != "" {
-		c.CacheDir = filepath.Join(u.CacheDir, keys.RepositoryID().String())
+	if cfg.CacheDir != "" {
+		c.CacheDir = filepath.Join(cfg.CacheDir, keys.RepositoryID().String())
 	}
 	return c
 }

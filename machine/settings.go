@@ -23,9 +23,9 @@ type SavedSettings struct {
 // recovery, it returns the text that is currently in effect instead.
 func (m *Machine) settingsText() string {
 	text, err := os.ReadFile(m.File)
-	u, parseErr := config.Parse(string(text))
+	cfg, parseErr := config.Parse(string(text))
 	if parseErr == nil {
-		_, parseErr = u.Completed(filepath.Dir(m.File))
+		_, parseErr = cfg.Completed(filepath.Dir(m.File))
 	}
 	if err != nil || parseErr != nil {
 		return m.loadedText

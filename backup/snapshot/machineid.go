@@ -240,7 +240,7 @@ func (s *Snapshot) ListsAsStolen(old *Snapshot) bool {
 		// If a machine was stolen before its first backup, its own ID is unknown, and s lists only its predecessor p.
 		// Its snapshots are recognized by inheriting from p, not recording this theft, and having been uploaded after
 		// the theft.
-		unaware := func(q predecessor) bool { return q.ID == p.ID && q.Stolen.Before(p.Stolen) }
+		unaware := func(theirs predecessor) bool { return theirs.ID == p.ID && theirs.Stolen.Before(p.Stolen) }
 		return p.ID == old.machineID || (slices.ContainsFunc(old.predecessors, unaware) && !old.uploadedBy(p.Stolen))
 	})
 }
@@ -253,15 +253,15 @@ func (s *Snapshot) belongsTo(machineID pack.Name, predecessors []predecessor) bo
 		return true
 	}
 
-	return slices.ContainsFunc(predecessors, func(a predecessor) bool {
-		return s.madeBy(a) && (s.uploadedBy(a.Stolen) || s.vouchedFor(machineID, predecessors))
+	return slices.ContainsFunc(predecessors, func(p predecessor) bool {
+		return s.madeBy(p) && (s.uploadedBy(p.Stolen) || s.vouchedFor(machineID, predecessors))
 	})
 }
 
 // madeBy reports whether s was made by the given old machine before that machine was replaced. It trusts the ID and
 // timestamp in s, so it does not detect forgeries.
-func (s *Snapshot) madeBy(a predecessor) bool {
-	return s.machineID == a.ID && !s.Order().After(a.Until)
+func (s *Snapshot) madeBy(p predecessor) bool {
+	return s.machineID == p.ID && !s.Order().After(p.Until)
 }
 
 // UploadTime returns when the backend received s, or the zero time if that is unknown.

@@ -58,10 +58,10 @@ func withVoucher(payload, mac []byte) ([]byte, error) {
 // only if it was uploaded before the theft.
 func (s *Snapshot) vouchedFor(machineID pack.Name, predecessors []predecessor) bool {
 	for _, v := range s.vouchers {
-		vouches := func(a predecessor) bool {
+		vouches := func(p predecessor) bool {
 			// Anybody could compute the MAC for a machine that has no ID yet.
-			known := a.ID != pack.Name{}
-			return known && arrivedBy(v.uploadTime, a.Stolen) && hmac.Equal(v.mac, voucherMAC(a.ID, v.payload))
+			known := p.ID != pack.Name{}
+			return known && arrivedBy(v.uploadTime, p.Stolen) && hmac.Equal(v.mac, voucherMAC(p.ID, v.payload))
 		}
 		if vouches(predecessor{ID: machineID}) || slices.ContainsFunc(predecessors, vouches) {
 			return true
@@ -72,5 +72,5 @@ func (s *Snapshot) vouchedFor(machineID pack.Name, predecessors []predecessor) b
 
 // ofStolenPredecessor reports whether s claims to come from a stolen machine among the given predecessors.
 func (s *Snapshot) ofStolenPredecessor(predecessors []predecessor) bool {
-	return slices.ContainsFunc(predecessors, func(a predecessor) bool { return a.ID == s.machineID && !a.Stolen.IsZero() })
+	return slices.ContainsFunc(predecessors, func(p predecessor) bool { return p.ID == s.machineID && !p.Stolen.IsZero() })
 }

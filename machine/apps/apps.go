@@ -36,14 +36,14 @@ func output(ctx context.Context, username string, in io.Reader, args ...string) 
 // Volume is a folder in which a Docker project stores files.
 type Volume struct{ Project, Path string }
 
-// Discover finds the Docker volumes and databases that a backup of dir also needs. It omits those that the configuration u
+// Discover finds the Docker volumes and databases that a backup of dir also needs. It omits those that cfg
 // already covers.
 //
 // The volumes belong to Docker Compose projects in dir, but are stored elsewhere. The servers are running databases
 // with data in dir or in those projects' volumes.
 //
 // An error means that Docker could not be queried. The other results are still valid.
-func Discover(ctx context.Context, u *config.Settings, dir string) (volumes []Volume, servers []Server, err error) {
+func Discover(ctx context.Context, cfg *config.Settings, dir string) (volumes []Volume, servers []Server, err error) {
 	ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 	defer cancel()
 
@@ -63,18 +63,18 @@ func Discover(ctx context.Context, u *config.Settings, dir string) (volumes []Vo
 			continue
 		}
 		for _, p := range c.Folders() {
-			if !inPlaces(p) && folderContaining(u, p) == nil {
+			if !inPlaces(p) && folderContaining(cfg, p) == nil {
 				volumes = append(volumes, Volume{project, p})
 			}
 			places = append(places, p)
 		}
 	}
-	return volumes, FindServers(ctx, func(p string) bool { return inPlaces(p) && !hasDump(u, p) }), err
+	return volumes, FindServers(ctx, func(p string) bool { return inPlaces(p) && !hasDump(cfg, p) }), err
 }
 
 // folderContaining returns a configured folder whose backups include dir, or nil.
-func folderContaining(u *config.Settings, dir string) *config.Folder {
-	for _, f := range u.Folders {
+func folderContaining(cfg *config.Settings, dir string) *config.Folder {
+	for _, f := range cfg.Folders {
 		at, in := config.Within(f.Path, dir)
 		// The backups lack dir if a pattern excludes dir or a folder above it.
 		for rules := ignore.Folder(f.Path, f.Exclude); in && at != "."; at = path.Dir(at) {
@@ -88,11 +88,11 @@ func folderContaining(u *config.Settings, dir string) *config.Folder {
 }
 
 // InFolders reports whether the server's files are inside a configured folder.
-func (s Server) InFolders(u *config.Settings) bool { return folderContaining(u, s.Dir) != nil }
+func (s Server) InFolders(cfg *config.Settings) bool { return folderContaining(cfg, s.Dir) != nil }
 
 // hasDump reports whether the settings include a dump of the database server whose data is in dir. See [Server.Dump].
-func hasDump(u *config.Settings, dir string) bool {
-	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
+func hasDump(cfg *config.Settings, dir string) bool {
+	return slices.ContainsFunc(cfg.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
 }
 
 // Undumped returns the running database servers that need a dump but have none configured. A server needs a dump if
@@ -101,15 +101,15 @@ func hasDump(u *config.Settings, dir string) bool {
 // Undumped ignores an unreachable server in a hidden directory, because many desktop programs run a private database
 // as a cache. It also ignores folders with a pre-backup command, which may stop the server and so make its files safe
 // to copy.
-func Undumped(ctx context.Context, u *config.Settings) []Server {
+func Undumped(ctx context.Context, cfg *config.Settings) []Server {
 	ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 	defer cancel()
 	all := FindServers(ctx, func(p string) bool {
-		f := folderContaining(u, p)
-		return f != nil && f.Before == "" && !hasDump(u, p)
+		f := folderContaining(cfg, p)
+		return f != nil && f.Before == "" && !hasDump(cfg, p)
 	})
 	return slices.DeleteFunc(all, func(s Server) bool {
-		return s.Err != nil && isHidden(folderContaining(u, s.Dir), s.Dir)
+		return s.Err != nil && isHidden(folderContaining(cfg, s.Dir), s.Dir)
 	})
 }
 
@@ -142,8 +142,8 @@ func dumpPatterns(folder string, dump config.Folder) []string {
 
 // DumpedExcludes returns exclude patterns for the backup of the given folder. The patterns match the files of each
 // database server that is backed up as a dump instead. See [dumpPatterns].
-func DumpedExcludes(u *config.Settings, folder string) (patterns []string) {
-	for _, f := range u.Folders {
+func DumpedExcludes(cfg *config.Settings, folder string) (patterns []string) {
+	for _, f := range cfg.Folders {
 		patterns = append(patterns, dumpPatterns(folder, f)...)
 	}
 	return patterns
@@ -156,15 +156,15 @@ const dumpFailureGrace = 24 * time.Hour
 
 // failureFile returns the path of a marker that exists while dumps of f are failing. Its mtime is the time of the
 // first failure.
-func failureFile(u *config.Settings, f config.Folder) string {
-	return filepath.Join(u.StateDir, fmt.Sprintf("dump-failed-%.8x", sha256.Sum256([]byte(f.Name))))
+func failureFile(cfg *config.Settings, f config.Folder) string {
+	return filepath.Join(cfg.StateDir, fmt.Sprintf("dump-failed-%.8x", sha256.Sum256([]byte(f.Name))))
 }
 
 // RecordDumpResult records whether f's dump command is failing, given the result err of its backup. [IncludeUndumped] uses this
 // record to fall back to copying the database's files. Errors in writing the record are ignored, because the failing
 // backup is reported anyway.
-func RecordDumpResult(u *config.Settings, f config.Folder, err error) {
-	if file := failureFile(u, f); err == nil {
+func RecordDumpResult(cfg *config.Settings, f config.Folder, err error) {
+	if file := failureFile(cfg, f); err == nil {
 		_ = os.Remove(file)
 	} else if errors.Is(err, ErrNoOutput) && !disk.Exists(file) {
 		_ = os.WriteFile(file, nil, 0o600)
@@ -176,8 +176,8 @@ func RecordDumpResult(u *config.Settings, f config.Folder, err error) {
 //
 // The fallback applies if repo has no dump, if dumps have been failing for over a day, or if the data directory no
 // longer holds a database.
-func IncludeUndumped(ctx context.Context, u *config.Settings, repo *backup.Repo, folder string, o *backup.BackupOptions) {
-	for _, f := range u.Folders {
+func IncludeUndumped(ctx context.Context, cfg *config.Settings, repo *backup.Repo, folder string, o *backup.BackupOptions) {
+	for _, f := range cfg.Folders {
 		patterns := dumpPatterns(folder, f)
 		if patterns == nil {
 			continue
@@ -185,7 +185,7 @@ func IncludeUndumped(ctx context.Context, u *config.Settings, repo *backup.Repo,
 
 		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
 		saved := slices.ContainsFunc(repo.Own(all), func(s *snapshot.Snapshot) bool { return s.Source == f.Name })
-		failure, err := os.Stat(failureFile(u, f))
+		failure, err := os.Stat(failureFile(cfg, f))
 		failing := err == nil && time.Since(failure.ModTime()).Abs() > dumpFailureGrace
 		if s, _ := ServerOf(f); !saved || failing || !s.Exists() {
 			o.AlwaysExclude = slices.DeleteFunc(slices.Clone(o.AlwaysExclude), func(p string) bool {

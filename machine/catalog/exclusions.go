@@ -69,24 +69,24 @@ func (l *Listing) Exclusions(before, after *snapshot.Snapshot) *Exclusions {
 	if json.Unmarshal(after.Settings, &saved) != nil {
 		return e
 	}
-	u, _, err := config.ParseSaved(saved.Settings)
+	cfg, _, err := config.ParseSaved(saved.Settings)
 	if err != nil {
 		return e
 	}
 
-	for i, f := range u.Folders {
+	for i, f := range cfg.Folders {
 		// An invalid path becomes empty and matches nothing.
-		u.Folders[i].Path, _ = config.Expand(filepath.Dir(l.Target.Machine.File), f.Path)
+		cfg.Folders[i].Path, _ = config.Expand(filepath.Dir(l.Target.Machine.File), f.Path)
 	}
 
 	top := LocalDir(after)
-	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool {
+	i := slices.IndexFunc(cfg.Folders, func(f config.Folder) bool {
 		return f.Path == top || f.Path == after.Path || "/s3/"+f.Bucket == after.Source
 	})
 	if i >= 0 {
-		e.folder = u.Folders[i]
+		e.folder = cfg.Folders[i]
 	}
-	e.patterns = append(ignore.Folder(after.Path, e.folder.Exclude), ignore.New(apps.DumpedExcludes(u, top))...)
+	e.patterns = append(ignore.Folder(after.Path, e.folder.Exclude), ignore.New(apps.DumpedExcludes(cfg, top))...)
 	return e
 }
 

@@ -128,38 +128,38 @@ func (cat *Catalog) Preview(ctx context.Context, o RestoreOptions) (Preview, err
 		return Preview{}, fmt.Errorf("%s is a bucket, and only a restore to a folder can be previewed", o.Path)
 	}
 
-	s := cat.newPreflight()
-	if err := s.add(ctx, plan.Entries, o); err != nil {
+	pf := cat.newPreflight()
+	if err := pf.add(ctx, plan.Entries, o); err != nil {
 		return Preview{}, err
 	}
-	if err := s.findShortages(); err != nil {
+	if err := pf.findShortages(); err != nil {
 		return Preview{}, err
 	}
 
-	s.Shortages = s.blocking(o)
+	pf.Shortages = pf.blocking(o)
 
-	s.Gaps = slices.Concat(plan.Gaps, FailedGaps(s.failed), s.laterWorkGaps)
+	pf.Gaps = slices.Concat(plan.Gaps, FailedGaps(pf.failed), pf.laterWorkGaps)
 	if o.Missing {
-		s.Gaps = append(s.Gaps, cat.missingGaps(s, plan, o)...)
+		pf.Gaps = append(pf.Gaps, cat.missingGaps(pf, plan, o)...)
 	}
-	s.Notes = plan.Notes
-	return s.Preview, nil
+	pf.Notes = plan.Notes
+	return pf.Preview, nil
 }
 
 // CheckExact returns a [BlockedError] if an exact restore of all the paths would run out of disk space or affect
 // files that are in use. [Catalog.Restore] checks only one path at a time, so a caller with several paths should call
 // CheckExact before restoring any of them.
 func (cat *Catalog) CheckExact(ctx context.Context, paths []string, o RestoreOptions) error {
-	s := cat.newPreflight()
+	pf := cat.newPreflight()
 	for _, o.Path = range paths {
 		// A path that cannot be planned needs no space, and its restore reports the error.
 		if plan, err := cat.planRestore(ctx, o); err == nil {
-			if err := s.add(ctx, plan.Entries, o); err != nil {
+			if err := pf.add(ctx, plan.Entries, o); err != nil {
 				return err
 			}
 		}
 	}
-	return s.blocked(o)
+	return pf.blocked(o)
 }
 
 // preflight builds a [Preview] from the differences between the entries of a plan and the files on disk.
@@ -368,10 +368,10 @@ func (pf *preflight) blocked(o RestoreOptions) error {
 
 // missingGaps returns the warnings for a restore of only the missing files ([RestoreOptions.Missing]). It warns if
 // conflicts block some files, or if nothing was missing.
-func (cat *Catalog) missingGaps(s *preflight, plan Plan, o RestoreOptions) []report.Gap {
+func (cat *Catalog) missingGaps(pf *preflight, plan Plan, o RestoreOptions) []report.Gap {
 	entries := plan.Entries
 	var gaps []report.Gap
-	for _, c := range s.Conflicts {
+	for _, c := range pf.Conflicts {
 		gap := report.Gap{Kind: report.Skipped, Text: c.String()}
 		if o.To == "" {
 			where := filepath.FromSlash(c.Path)
@@ -382,8 +382,8 @@ func (cat *Catalog) missingGaps(s *preflight, plan Plan, o RestoreOptions) []rep
 		gaps = append(gaps, gap)
 	}
 
-	if s.changedByPredecessor.Count > 0 {
-		gaps = append(gaps, cat.predecessorChangesGap(s.changedByPredecessor, entries[0], o))
+	if pf.changedByPredecessor.Count > 0 {
+		gaps = append(gaps, cat.predecessorChangesGap(pf.changedByPredecessor, entries[0], o))
 	}
 
 	// "No file is missing" would contradict a gap that names the deleted files.
@@ -392,11 +392,11 @@ func (cat *Catalog) missingGaps(s *preflight, plan Plan, o RestoreOptions) []rep
 	}
 
 	// A predecessor's backup is restored to make sure that nothing is missing, so that is no failure.
-	if s.Missing.Count+s.Skipped.Count+len(s.failed) == 0 && len(entries) > 0 && !cat.inherits(entries[0], o) {
+	if pf.Missing.Count+pf.Skipped.Count+len(pf.failed) == 0 && len(entries) > 0 && !cat.inherits(entries[0], o) {
 		name := config.FolderName(o.Path)
 		gaps = append(gaps, report.Gap{
 			Kind: report.NothingMissing,
-			Text: fmt.Sprintf("No file that %s had %s is missing.", name, human.When(s.Time, time.Now())),
+			Text: fmt.Sprintf("No file that %s had %s is missing.", name, human.When(pf.Time, time.Now())),
 			Hint: advice.Do("Find a time before the deletion", action.Find.For(name).With(cat.Options()...)),
 		})
 	}

@@ -188,7 +188,7 @@ func (cat *Catalog) namesTime(o RestoreOptions) bool {
 }
 
 // write is [Catalog.writeEntries] with the additional steps of a rewind: it makes room, and restores the later work.
-func (cat *Catalog) write(ctx context.Context, entries []PlanEntry, s *preflight, o RestoreOptions) (RestoreResult, []string, error) {
+func (cat *Catalog) write(ctx context.Context, entries []PlanEntry, pf *preflight, o RestoreOptions) (RestoreResult, []string, error) {
 	if !o.includesLaterWork() {
 		return cat.writeEntries(ctx, entries, o)
 	}
@@ -197,7 +197,7 @@ func (cat *Catalog) write(ctx context.Context, entries []PlanEntry, s *preflight
 	}
 
 	// An undo would remove the restored files without bringing back the deleted ones.
-	deleted := s.makeRoom(ctx, o)
+	deleted := pf.makeRoom(ctx, o)
 	o.noUndo = deleted.Saved.Count+deleted.Unsaved.Count > 0
 	o.Command = cmp.Or(o.Command, rand.Text())
 
@@ -205,19 +205,19 @@ func (cat *Catalog) write(ctx context.Context, entries []PlanEntry, s *preflight
 	// the later work can wait for the files that the user has asked for.
 	main := o
 	if o.Exact {
-		s.writeLaterWork(ctx, o, true)
-		main.preflight = s
+		pf.writeLaterWork(ctx, o, true)
+		main.preflight = pf
 	}
-	main.More = o.More || (!o.Exact && len(s.laterFiles) > 0)
+	main.More = o.More || (!o.Exact && len(pf.laterFiles) > 0)
 	done, skipped, err := cat.writeEntries(ctx, entries, main)
 	if !o.Exact && err == nil {
-		s.writeLaterWork(ctx, o, o.More)
+		pf.writeLaterWork(ctx, o, o.More)
 	}
 
-	done.countLaterWork(s.laterDirs)
-	done.Notes = append(done.Notes, s.readBackGaps...)
+	done.countLaterWork(pf.laterDirs)
+	done.Notes = append(done.Notes, pf.readBackGaps...)
 	done.Deleted = deleted
-	done.Gaps = append(done.Gaps, s.laterWorkGaps...)
+	done.Gaps = append(done.Gaps, pf.laterWorkGaps...)
 	if o.noUndo {
 		done.NoUndo = "files were deleted to make room"
 	}

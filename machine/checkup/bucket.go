@@ -19,30 +19,30 @@ const versionDays = 30
 // Bucket warns if the bucket of a target keeps the data that coffer deletes, or has lifecycle rules that delete or
 // archive backups. It finds nothing for other kinds of targets.
 func Bucket(ctx context.Context, t *machine.Target) problem.List {
-	var f problem.List
+	var found problem.List
 	if t.Kind() != "bucket" {
 		return nil
 	}
 
 	versioned, rules, err := bucketSettings(ctx, t)
 	if err != nil {
-		f.Warn(KindBucket, advice.Do("Try again", action.ShowFullStatus), "the settings of %q could not be read: %v", t.Name, err)
-		f.SetSubject("unread")
-		f[0].Timing = problem.Timing{Transient: true, After: 3 * day, Once: true}
-		return f
+		found.Warn(KindBucket, advice.Do("Try again", action.ShowFullStatus), "the settings of %q could not be read: %v", t.Name, err)
+		found.SetSubject("unread")
+		found[0].Timing = problem.Timing{Transient: true, After: 3 * day, Once: true}
+		return found
 	}
 
 	switch {
 	case versioned && rules == nil:
-		f.Warn(KindBucket, advice.Say("coffer cannot see whether such a rule exists.").Then(versionRuleHint(t)),
+		found.Warn(KindBucket, advice.Say("coffer cannot see whether such a rule exists.").Then(versionRuleHint(t)),
 			"%q keeps old versions, so deleted backups are billed until a lifecycle rule removes them", t.Name)
-		f.SetSubject("versions")
+		found.SetSubject("versions")
 	case versioned && !rules.ExpiresVersions:
-		f.Warn(KindBucket, versionRuleHint(t), "%q keeps old versions forever, so deleting backups frees no space", t.Name)
-		f.SetSubject("versions")
+		found.Warn(KindBucket, versionRuleHint(t), "%q keeps old versions forever, so deleting backups frees no space", t.Name)
+		found.SetSubject("versions")
 	}
 	if rules == nil {
-		return f
+		return found
 	}
 
 	// The service looks only once a day.
@@ -50,20 +50,20 @@ func Bucket(ctx context.Context, t *machine.Target) problem.List {
 	instant := advice.Say("Remove that rule at the provider, or switch it to a class with instant access.").Then(recheck)
 	if rules.Deletes {
 		err := fmt.Errorf("a lifecycle rule deletes objects at %q by age, which destroys new backups, too", t.Name)
-		f.Fail(KindBucket, err, advice.Say("Remove that rule at the provider. coffer deletes old backups itself.").Then(recheck))
-		f.SetSubject("deletes")
+		found.Fail(KindBucket, err, advice.Say("Remove that rule at the provider. coffer deletes old backups itself.").Then(recheck))
+		found.SetSubject("deletes")
 	}
 	if rules.Archive != "" {
 		err := fmt.Errorf("a lifecycle rule moves the backups at %q to %s, from which coffer cannot restore",
 			t.Name, rules.Archive)
-		f.Fail(KindBucket, err, instant)
-		f.SetSubject("archives")
+		found.Fail(KindBucket, err, instant)
+		found.SetSubject("archives")
 	}
 	if rules.ArchivesVersions {
-		f.Warn(KindBucket, instant, "a lifecycle rule archives old versions at %q, so coffer could not undo an attack", t.Name)
-		f.SetSubject("archives versions")
+		found.Warn(KindBucket, instant, "a lifecycle rule archives old versions at %q, so coffer could not undo an attack", t.Name)
+		found.SetSubject("archives versions")
 	}
-	return f
+	return found
 }
 
 // bucketSettings returns whether t's bucket is versioned, and its lifecycle rules. rules is nil if the server does not

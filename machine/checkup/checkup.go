@@ -136,13 +136,13 @@ func (f *findings) probe(ctx context.Context, t *machine.Target) error {
 
 // secrets checks who may read the files that contain secrets.
 func (f *findings) secrets() {
-	u := f.Settings
-	files := []string{f.File, u.StateDir, filepath.Join(u.StateDir, "backup.key"),
-		filepath.Join(u.StateDir, "password.check")}
-	for _, up := range u.Targets {
+	cfg := f.Settings
+	files := []string{f.File, cfg.StateDir, filepath.Join(cfg.StateDir, "backup.key"),
+		filepath.Join(cfg.StateDir, "password.check")}
+	for _, up := range cfg.Targets {
 		files = append(files, up.AccessKeyFile, up.SecretKeyFile)
 	}
-	for _, k := range u.S3.Keys {
+	for _, k := range cfg.S3.Keys {
 		files = append(files, k.SecretFile)
 	}
 
@@ -152,7 +152,7 @@ func (f *findings) secrets() {
 			continue
 		}
 		info, err := os.Stat(file)
-		if errors.Is(err, fs.ErrNotExist) && filepath.Dir(file) == filepath.Clean(u.StateDir) {
+		if errors.Is(err, fs.ErrNotExist) && filepath.Dir(file) == filepath.Clean(cfg.StateDir) {
 			continue // not every machine has all of these files
 		}
 

@@ -16,7 +16,7 @@ import (
 
 // Locks reports, for each target with object lock, the date until which maintenance has confirmed the locks. It fails
 // if that date is near, which means that they are not being renewed. It does not contact any target.
-func Locks(m *machine.Machine) (f problem.List) {
+func Locks(m *machine.Machine) (found problem.List) {
 	for _, t := range m.Targets() {
 		if t.Lock.Mode == "" {
 			continue
@@ -25,25 +25,25 @@ func Locks(m *machine.Machine) (f problem.List) {
 		day := human.Day(until, time.Now())
 		switch {
 		case !known:
-			f.Warn(KindLock, renewLocksHint(t), "%s: coffer has not confirmed yet that the backups are locked", t.Name)
+			found.Warn(KindLock, renewLocksHint(t), "%s: coffer has not confirmed yet that the backups are locked", t.Name)
 		case until.IsZero():
-			f.Fail(KindLock, fmt.Errorf("%s: some backups could not be locked", t.Name), renewLocksHint(t))
+			found.Fail(KindLock, fmt.Errorf("%s: some backups could not be locked", t.Name), renewLocksHint(t))
 		case until.Before(time.Now()):
-			f.Fail(KindLock, fmt.Errorf("%s: the locks were not renewed, and began to expire %s", t.Name, day), renewLocksHint(t))
+			found.Fail(KindLock, fmt.Errorf("%s: the locks were not renewed, and began to expire %s", t.Name, day), renewLocksHint(t))
 		case endsSoon(t, until):
-			f.Fail(KindLock, fmt.Errorf("%s: the locks are not being renewed, and last only until %s", t.Name, day), renewLocksHint(t))
+			found.Fail(KindLock, fmt.Errorf("%s: the locks are not being renewed, and last only until %s", t.Name, day), renewLocksHint(t))
 		case t.Lock.Mode == "governance":
-			f.OK(KindLock, "%s: the backups are locked until %s, in a mode that some access keys can bypass", t.Name, day)
+			found.OK(KindLock, "%s: the backups are locked until %s, in a mode that some access keys can bypass", t.Name, day)
 		default:
-			f.OK(KindLock, "%s: the backups are locked until %s", t.Name, day)
+			found.OK(KindLock, "%s: the backups are locked until %s", t.Name, day)
 		}
-		last := &f[len(f)-1]
+		last := &found[len(found)-1]
 		last.Target = t.Name
 		if known && t.State().ConfirmedLock.MinIO {
 			last.Text += ". " + machine.MinIOCaveat
 		}
 	}
-	return f
+	return found
 }
 
 // endsSoon reports whether less than a quarter of t's lock period remains. A lock is renewed when half of it remains.

@@ -96,16 +96,16 @@ func (f *vaultFindings) olderPasswords(ctx context.Context, r *client.Report) {
 
 // VaultVote reminds the user, after a key rotation, to transfer their voting right in the vault to the new backup key. It
 // also reports unreadable local vault state. Unlike [Vault], it does not contact any server.
-func VaultVote(m *machine.Machine) (f problem.List) {
+func VaultVote(m *machine.Machine) (found problem.List) {
 	oldKeyVotes, err := m.VaultClient().OldKeyIsMember()
 	switch {
 	case errors.Is(err, client.ErrNoVault):
 	case err != nil:
-		f.Fail(problem.Vault, err, errhint.Of(err))
+		found.Fail(problem.Vault, err, errhint.Of(err))
 	case oldKeyVotes:
-		f.Inform(problem.Vault, nil, `your old key still has your vote in the vault. %q explains how to move it`, action.ShowFriends)
+		found.Inform(problem.Vault, nil, `your old key still has your vote in the vault. %q explains how to move it`, action.ShowFriends)
 	}
-	return f
+	return found
 }
 
 // vaultModTime returns a value that changes whenever any process on this machine uses the vault.
@@ -210,7 +210,7 @@ func lockout(m *machine.Machine) problem.List {
 
 // describeLockout returns an error if all guesses are used up, or if the card was replaced for that reason and the owner
 // has not seen the new one. Its only copy may then be on the machine that the password is meant to replace.
-func describeLockout(m *machine.Machine, guesses int, newCard bool) (f problem.List) {
+func describeLockout(m *machine.Machine, guesses int, newCard bool) (found problem.List) {
 	switch {
 	case guesses == protocol.GuessBudget:
 		var disks []string
@@ -223,17 +223,17 @@ func describeLockout(m *machine.Machine, guesses int, newCard bool) (f problem.L
 		if len(disks) > 0 {
 			fix = advice.Say("The card is on " + human.And(disks) + ". Who can read it there?").Then(fix)
 		}
-		f.Fail(problem.Vault, errors.New("someone has used up all ten tries, so your password does not work. "+
+		found.Fail(problem.Vault, errors.New("someone has used up all ten tries, so your password does not work. "+
 			"Find out how they got your card"), fix)
 	case newCard:
-		f.Fail(problem.Vault, errors.New("someone has used up all ten tries. You have a new card, and the old one no longer works"),
+		found.Fail(problem.Vault, errors.New("someone has used up all ten tries. You have a new card, and the old one no longer works"),
 			advice.Do("Your password stays the same. Print the card", action.PrintSheet).Do("Or show it as text", action.PrintCard))
 	default:
 		return nil
 	}
 
-	f[0].ID = lockoutID
-	return f
+	found[0].ID = lockoutID
+	return found
 }
 
 // withoutLockout removes from the findings of [Vault] what [lockout] reports as well.

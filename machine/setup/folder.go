@@ -113,9 +113,9 @@ func EstimateSize(ctx context.Context, f config.Folder) (int64, error) {
 }
 
 // WithApps returns the sources needed to back up a folder and its application data, such as Docker volumes. It omits
-// sources that u already has. For a database server, a dump replaces the data directory. The notes tell the user what
+// sources that cfg already has. For a database server, a dump replaces the data directory. The notes tell the user what
 // was added and what cannot be saved.
-func WithApps(ctx context.Context, u *config.Settings, folder config.Folder) (all []config.Folder, notes problem.List) {
+func WithApps(ctx context.Context, cfg *config.Settings, folder config.Folder) (all []config.Folder, notes problem.List) {
 	// absPath returns the path of f with "~" expanded.
 	absPath := func(f config.Folder) string {
 		path, _ := config.Expand("/", f.Path)
@@ -123,7 +123,7 @@ func WithApps(ctx context.Context, u *config.Settings, folder config.Folder) (al
 	}
 
 	all = []config.Folder{folder}
-	volumes, servers, err := apps.Discover(ctx, u, absPath(folder))
+	volumes, servers, err := apps.Discover(ctx, cfg, absPath(folder))
 
 	// An unreachable Docker is worth a warning only if the folder has a Compose file.
 	if files, _ := filepath.Glob(filepath.Join(absPath(folder), "*compose.y*ml")); err != nil && len(files) > 0 {
@@ -131,7 +131,7 @@ func WithApps(ctx context.Context, u *config.Settings, folder config.Folder) (al
 	}
 
 	for _, s := range servers {
-		dump, works := TryDump(ctx, u, s, folder.Schedule, &notes)
+		dump, works := TryDump(ctx, cfg, s, folder.Schedule, &notes)
 		if !works {
 			continue
 		}
@@ -158,20 +158,20 @@ func WithApps(ctx context.Context, u *config.Settings, folder config.Folder) (al
 	}
 
 	return slices.DeleteFunc(all, func(f config.Folder) bool {
-		return slices.ContainsFunc(u.Folders, func(known config.Folder) bool { return known.Path == absPath(f) })
+		return slices.ContainsFunc(cfg.Folders, func(known config.Folder) bool { return known.Path == absPath(f) })
 	}), notes
 }
 
 // TryDump tests whether the database server s can be dumped, and adds the outcome to notes. It returns the settings for
-// backing up that dump. The dump runs nightly unless the caller or u supplies a schedule.
+// backing up that dump. The dump runs nightly unless the caller or cfg supplies a schedule.
 func TryDump(
-	ctx context.Context, u *config.Settings, s apps.Server, schedule []string, notes *problem.List,
+	ctx context.Context, cfg *config.Settings, s apps.Server, schedule []string, notes *problem.List,
 ) (dump config.Folder, works bool) {
 	dump = s.Dump()
 	switch {
 	case len(schedule) > 0:
 		dump.Schedule = schedule
-	case len(u.Schedule) == 0:
+	case len(cfg.Schedule) == 0:
 		dump.Schedule = []string{"03:00"}
 	}
 

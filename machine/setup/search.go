@@ -44,27 +44,27 @@ func (r *Recovery) openTargets(ctx context.Context) []*candidateTarget {
 	var targets []*candidateTarget
 	var connecting sync.WaitGroup
 	for i, t := range r.settings.Targets {
-		p := &candidateTarget{Target: t}
-		targets = append(targets, p)
+		c := &candidateTarget{Target: t}
+		targets = append(targets, c)
 		withTimeout := i > 0
-		connecting.Go(func() { p.err = p.connect(ctx, r.file, r.stolenAt, withTimeout) })
+		connecting.Go(func() { c.err = c.connect(ctx, r.file, r.stolenAt, withTimeout) })
 	}
 	connecting.Wait()
 
 	// Unlock in two passes. A disk that was long unplugged may need an older key, which only a later target reveals.
-	for _, p := range targets {
-		if p.err == nil {
-			p.err = r.unlock(ctx, p)
+	for _, c := range targets {
+		if c.err == nil {
+			c.err = r.unlock(ctx, c)
 		}
 	}
-	for _, p := range targets {
-		if errors.Is(p.err, seal.ErrKey) {
-			p.err = r.unlock(ctx, p)
+	for _, c := range targets {
+		if errors.Is(c.err, seal.ErrKey) {
+			c.err = r.unlock(ctx, c)
 		}
 	}
 
-	for _, p := range targets {
-		r.listSnapshots(ctx, p)
+	for _, c := range targets {
+		r.listSnapshots(ctx, c)
 	}
 	return targets
 }
@@ -73,19 +73,19 @@ func (r *Recovery) openTargets(ctx context.Context) []*candidateTarget {
 // address could be an outdated copy. Each address is tried once. Failures are not reported, because the target may
 // really have moved.
 func (r *Recovery) listFormerAddresses(ctx context.Context) (found []*catalog.Listing) {
-	for _, p := range r.formerAddresses {
-		if p.err != nil || p.listing != nil {
+	for _, c := range r.formerAddresses {
+		if c.err != nil || c.listing != nil {
 			continue
 		}
 		const withTimeout = true
-		p.err = p.connect(ctx, r.file, r.stolenAt, withTimeout)
-		if p.err == nil {
-			p.err = r.unlock(ctx, p)
+		c.err = c.connect(ctx, r.file, r.stolenAt, withTimeout)
+		if c.err == nil {
+			c.err = r.unlock(ctx, c)
 		}
-		r.listSnapshots(ctx, p)
-		if p.err == nil {
-			r.targets = append(r.targets, p)
-			found = append(found, p.listing)
+		r.listSnapshots(ctx, c)
+		if c.err == nil {
+			r.targets = append(r.targets, c)
+			found = append(found, c.listing)
 		}
 	}
 	return found
@@ -93,8 +93,8 @@ func (r *Recovery) listFormerAddresses(ctx context.Context) (found []*catalog.Li
 
 // knowsAddress reports whether the recovery has already tried or noted the address of t.
 func (r *Recovery) knowsAddress(t config.Target) bool {
-	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.formerAddresses), func(p *candidateTarget) bool {
-		return p.SameAddress(t)
+	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.formerAddresses), func(c *candidateTarget) bool {
+		return c.SameAddress(t)
 	})
 }
 
@@ -126,40 +126,40 @@ func (c *candidateTarget) connect(ctx context.Context, file string, stolenAt tim
 	return err
 }
 
-// unlock opens the target p with the known keys and records its ID. It also collects any older keys stored there. If
+// unlock opens the target c with the known keys and records its ID. It also collects any older keys stored there. If
 // the target says that the user's key has been replaced, r keeps the most recent such notice.
-func (r *Recovery) unlock(ctx context.Context, p *candidateTarget) error {
-	id, keys, err := keyring.Open(ctx, p.backend, r.keys...)
+func (r *Recovery) unlock(ctx context.Context, c *candidateTarget) error {
+	id, keys, err := keyring.Open(ctx, c.backend, r.keys...)
 	if err != nil {
 		return err
 	}
-	p.id = id
+	c.id = id
 	r.keys = keys
 
-	newer, err := keyring.FindReplacement(ctx, p.backend, keys[0].Repository(id))
+	newer, err := keyring.FindReplacement(ctx, c.backend, keys[0].Repository(id))
 	if newer.Since.After(r.newerKey.Since) {
 		r.newerKey = newer
 	}
 	return err
 }
 
-// listSnapshots lists the snapshots on the target p under all known keys, and stores the result in p.listing or p.err. It skips
-// the listing if p.err is already set, but always closes p's backend.
-func (r *Recovery) listSnapshots(ctx context.Context, p *candidateTarget) {
-	if p.backend != nil {
-		defer p.backend.Close()
+// listSnapshots lists the snapshots on the target c under all known keys, and stores the result in c.listing or c.err. It skips
+// the listing if c.err is already set, but always closes c's backend.
+func (r *Recovery) listSnapshots(ctx context.Context, c *candidateTarget) {
+	if c.backend != nil {
+		defer c.backend.Close()
 	}
-	if p.err != nil {
-		p.err = fmt.Errorf("%s: %w", p.Name, p.err)
+	if c.err != nil {
+		c.err = fmt.Errorf("%s: %w", c.Name, c.err)
 		return
 	}
 
-	repos, err := repositories(p.backend, p.Name, p.id, r.keys)
+	repos, err := repositories(c.backend, c.Name, c.id, r.keys)
 	if err != nil {
-		p.err = fmt.Errorf("%s: %w", p.Name, err)
+		c.err = fmt.Errorf("%s: %w", c.Name, err)
 		return
 	}
-	p.listing, p.err = catalog.ListRepositories(&machine.Target{Target: p.Target}, repos,
+	c.listing, c.err = catalog.ListRepositories(&machine.Target{Target: c.Target}, repos,
 		func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
 			repo.Store.HoldSnapshots()
 			return repo.SnapshotsAsOf(ctx, r.stolenAt)
@@ -169,7 +169,7 @@ func (r *Recovery) listSnapshots(ctx context.Context, p *candidateTarget) {
 // reuseSnapshots saves t from fetching the snapshots that the search has read at its address.
 func (r *Recovery) reuseSnapshots(ctx context.Context, t *machine.Target) {
 	// After a theft, the search may have read an attacker's version of an object that t reads as it was before.
-	i := slices.IndexFunc(r.targets, func(p *candidateTarget) bool { return p.SameAddress(t.Target) })
+	i := slices.IndexFunc(r.targets, func(c *candidateTarget) bool { return c.SameAddress(t.Target) })
 	if i < 0 || !r.stolenAt.IsZero() {
 		return
 	}
@@ -213,8 +213,8 @@ func OpenBackups(ctx context.Context, t config.Target, key seal.Key) ([]*machine
 
 // Opened returns the targets whose backups the recovery was able to list.
 func (r *Recovery) Opened() (all []config.Target) {
-	for _, p := range r.targets {
-		all = append(all, p.Target)
+	for _, c := range r.targets {
+		all = append(all, c.Target)
 	}
 	return all
 }
@@ -262,22 +262,22 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 		gaps = append(gaps, report.Gap{Kind: report.ReplacedKey, Text: text, Hint: useNewKey})
 	}
 
-	for _, p := range r.failed {
+	for _, c := range r.failed {
 		switch {
-		case slices.ContainsFunc(r.SavedTargets, p.SameAddress):
+		case slices.ContainsFunc(r.SavedTargets, c.SameAddress):
 			// It is configured, so it was either found elsewhere or is already in r.ListingGaps or r.Gaps.
-		case errors.Is(p.err, keyring.ErrNotSetUp):
+		case errors.Is(c.err, keyring.ErrNotSetUp):
 			// It is reachable but has no backups.
-		case r.belongsToOtherUser(p, last):
+		case r.belongsToOtherUser(c, last):
 			// It is not the user's.
-		case !errors.Is(p.err, seal.ErrKey):
-			gaps = append(gaps, listingGap(p.Name, p.err, r.OpenHint(p.Target)))
-		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
+		case !errors.Is(c.err, seal.ErrKey):
+			gaps = append(gaps, listingGap(c.Name, c.err, r.OpenHint(c.Target)))
+		case c.profile.Host == last.Host && c.profile.Created.After(m.Ring.Profile().Created):
 			// Host names are not unique, so nothing tells whether the user has run setup again or these are a neighbour's.
 			gaps = append(gaps, report.Gap{
 				Kind: report.ReplacedKey,
 				Text: fmt.Sprintf("%q has backups that your key does not open. A computer that is also called %q started them %s.",
-					p.Name, last.Host, human.When(p.profile.Created, time.Now())),
+					c.Name, last.Host, human.When(c.profile.Created, time.Now())),
 				Hint: useNewKey.Say("If they are someone else's, you have all your backups."),
 			})
 		}
@@ -285,15 +285,15 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 	return gaps
 }
 
-// belongsToOtherUser reports whether the unreadable target p belongs to someone else on the same storage. Host names need not be
+// belongsToOtherUser reports whether the unreadable target c belongs to someone else on the same storage. Host names need not be
 // unique, so it looks for other evidence: a permission error, or a different key.
 //
 // A different key counts only if it predates the user's last backup. A newer one could mean that the user ran setup
 // again.
-func (r *Recovery) belongsToOtherUser(p *candidateTarget, last *snapshot.Snapshot) bool {
-	isNeighbour := slices.ContainsFunc(r.targets, func(own *candidateTarget) bool { return SameStorage(own.Target, p.Target) })
-	usedAlongside := errors.Is(p.err, seal.ErrKey) && p.profile.Created.Before(last.Time)
-	return isNeighbour && (usedAlongside || errors.Is(p.err, fs.ErrPermission))
+func (r *Recovery) belongsToOtherUser(c *candidateTarget, last *snapshot.Snapshot) bool {
+	isNeighbour := slices.ContainsFunc(r.targets, func(own *candidateTarget) bool { return SameStorage(own.Target, c.Target) })
+	usedAlongside := errors.Is(c.err, seal.ErrKey) && c.profile.Created.Before(last.Time)
+	return isNeighbour && (usedAlongside || errors.Is(c.err, fs.ErrPermission))
 }
 
 // OpenHint explains how to access the backups on t, which is not one of the machine's targets.
