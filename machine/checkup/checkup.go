@@ -2,6 +2,24 @@
 //
 // checks.go lists the checks whose results make up the list of problems, and a [Monitor] runs them. [Diagnose] adds
 // tests that run only on request.
+//
+// # Adding a check
+//
+// coffer has one [problem.List], which the status, the web UI, notifications, pings, metrics and the exit status only
+// render. daemon/problem.go contributes the backups and tasks that fail or are overdue, and daemon/service/problems.go the
+// failures of the running process, such as a port that is in use. Anything else that is wrong with the machine, its targets
+// or its keys belongs here:
+//
+//  1. Write a function that returns a [problem.List]. Give each problem a [problem.Kind] and a hint that says what to do.
+//     The severity Error makes the status bad, while a Warning is only listed and notified.
+//  2. Add it to the table in checks.go, with a text for notifications that contains no names. By default it runs whenever
+//     the list is shown, so it may read only coffer's own state. If it has to ask the system or a target, give it a [Scope]
+//     and an interval. If it should run only for "coffer status --full", call it from [Diagnose] instead.
+//  3. Add a case to TestProblemsComeAndGo, which raises the problem and solves it. A check that needs a server or a mount
+//     gets a test of its own.
+//
+// A check should report a recorded fact instead of inferring one. Record the fact where it is learned, whether or not the
+// service is running, as checks and restores do with damage in snapshot.LocalState.
 package checkup
 
 import (
