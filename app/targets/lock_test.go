@@ -44,7 +44,7 @@ const fullPolicy = `{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", 
 
 // appendOnlyPolicy returns the policy of the guide, for all buckets.
 func appendOnlyPolicy(t *testing.T) string {
-	text, err := os.ReadFile("../docs/how-to/immutable-backups.md")
+	text, err := os.ReadFile("../../docs/how-to/immutable-backups.md")
 	policy := regexp.MustCompile(`(?s)\{"Version": "2012-10-17".*?\}\]\}\n`).Find(text)
 	if policy == nil {
 		t.Fatalf("the guide has no policy: %v", err)
