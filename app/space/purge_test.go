@@ -86,11 +86,10 @@ func TestPurgeDuringBackup(t *testing.T) {
 	purge.WaitUntil("the purge waits", func() bool { return strings.Contains(purge.Log(), "Waiting for the backup") })
 	testuser.Shell(t, signals, "touch go")
 
-	// The second target did not have the file when the user agreed to the purge.
-	if backup.Wait() != cli.ExitOK || purge.Wait() != cli.ExitIncomplete || !strings.Contains(purge.Log(), "~/video --target second") {
+	// The second target did not have the file when the user agreed to the purge, which must find it there by itself.
+	if backup.Wait() != cli.ExitOK || purge.Wait() != cli.ExitOK || !strings.Contains(purge.Log(), `1 backup on "second"`) {
 		t.Fatalf("backup:\n%s\npurge:\n%s", backup.Log(), purge.Log())
 	}
-	p.Coffer(cli.ExitOK, "purge", "~/video", "--target", "second", "--yes")
 	p.Coffer(cli.ExitFailed, "restore", "~/video", "--to", "-")
 	p.WantOutput("first", cli.ExitOK, "restore", "~/letter", "--to", "-")
 }
