@@ -218,6 +218,18 @@ func TestPurgeAfterInterruptedCopy(t *testing.T) {
 	newWorld(t, 0).try(schedule{operationNamed("add history"), operationNamed("purge"), "put packs 1", true})
 }
 
+// A backup never waits, so it can save a file again that is being purged without --exclude.
+func TestBackupDuringPurgeIsReported(t *testing.T) {
+	w := newWorld(t, 0)
+	purge := w.startOperation(&operation{command: "purge files/video --yes"}, "put tombstones 1")
+	purge.runUntil(stoppedLine)
+	w.must("backup")
+	purge.resume("")
+	if purge.wait().status != cli.ExitIncomplete || !strings.Contains(purge.String(), "while it was being removed") {
+		t.Error(purge)
+	}
+}
+
 // An immediate prune deletes the data of a running backup, which is killed before it can notice. That takes a race and a kill, so
 // the snapshot stays. It blocks all prunes, and the status has to lead to the way out.
 func TestKilledBackupIsReported(t *testing.T) {
