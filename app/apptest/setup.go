@@ -16,7 +16,9 @@ import (
 // SetUp answers the questions of the setup on a new machine, and makes a first backup. It returns the folder of the
 // target, and the notepad with the key.
 func SetUp(t *testing.T) (m *Machine, targetDir string, key *Notepad) {
-	m, targetDir, key = NewMachine(t), t.TempDir(), new(Notepad)
+	m = NewMachine(t)
+	targetDir = t.TempDir()
+	key = new(Notepad)
 	testfiles.Write(t, m.Home, "docs/letter", "")
 	answers := key.With(Answers{
 		"What should coffer back up?": Pick("Only some folders"),

@@ -43,7 +43,7 @@ const (
 //
 // If the backups belong to another user, askDisk offers to take ownership of them. If the user types a bucket address,
 // it asks for the access key.
-func (r *recovery) askDisk(ctx context.Context, s *op.Session, got *diskAnswer) error {
+func (r *recoveryRun) askDisk(ctx context.Context, s *op.Session, got *diskAnswer) error {
 	targetIsNamed := r.foundTarget != nil || r.Target != ""
 	keyIsNamed := r.Password.Card != "" || r.PaperKey != ""
 	if targetIsNamed || keyIsNamed || !s.Interactive {

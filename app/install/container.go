@@ -31,6 +31,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/recovery"
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
@@ -387,33 +388,26 @@ func recoverContainer(
 		used[i].Name = fmt.Sprintf("%s %d", used[i].Name, i+1)
 	}
 
-	r := &recovery{RecoverOptions: RecoverOptions{From: containerHost, NoFiles: true}}
-	search := new(backupSearch)
-	if err := r.openRecovery(ctx, s, search, &config.Settings{Targets: used}, []seal.Key{c.key}); err != nil {
+	r := &recoveryRun{RecoverOptions: RecoverOptions{From: containerHost, NoFiles: true}}
+	search, err := r.openTargets(ctx, s, used, []seal.Key{c.key}, time.Time{})
+	if err != nil {
 		return err
 	}
-
-	// There is nobody to ask, so never use a snapshot with a replaced key, which an attacker may have forged.
-	refuse := errors.New("the last backup has a key that was replaced")
-	search.ConfirmUntrusted = func(_, _ *snapshot.Snapshot) (bool, error) { return false, nil }
-	search.ConfirmOldKey = func(*snapshot.Snapshot) error {
-		return errhint.Do(refuse, "If it is yours", action.RecoverContainer)
-	}
-
-	chosen, err := r.chooseMachine(ctx, s, search)
+	chosen, err := r.chooseMachine(ctx, s, search.Machines)
 	if err != nil {
 		return errhint.With(err, "These backups belong to another computer. Give the container its own targets.")
 	}
 	if err := c.checkEmpty(empty); err != nil {
 		return err
 	}
-	m, err := search.Replace(ctx, chosen)
+	takeover, err := search.TakeOver(ctx, chosen, unattended{})
 	if err != nil {
 		return err
 	}
+	m := takeover.Machine
 
-	noteUnknownSettings(s, search.UnknownSettings)
-	for _, gap := range search.gaps() {
+	noteUnknownSettings(s, takeover.UnknownSettings)
+	for _, gap := range takeover.Gaps {
 		if gap.Kind == report.ReplacedKey {
 			return errhint.With(errors.New(gap.Text), "Put the new paper key into "+paperKeyVariable+".")
 		}
@@ -427,20 +421,38 @@ func recoverContainer(
 			return fmt.Errorf("%s: %w", location, err)
 		}
 	}
-	if err := r.postponeFolders(ctx, s, m, search); err != nil {
+	if err := r.postponeFolders(ctx, s, takeover.Plan); err != nil {
 		return err
 	}
-	return search.Finish()
+	_, err = takeover.Finish(ctx)
+	return err
 }
+
+// unattended is the [recovery.Prompter] of a container. There is nobody to ask, so it never uses a snapshot with a replaced
+// key, which an attacker may have forged.
+type unattended struct{}
+
+func (unattended) PreferUntrusted(_ context.Context, _, _ *snapshot.Snapshot) (bool, error) {
+	return false, nil
+}
+
+func (unattended) ConfirmOldKey(context.Context, *snapshot.Snapshot) error {
+	return errhint.Do(errors.New("the last backup has a key that was replaced"), "If it is yours", action.RecoverContainer)
+}
+
+func (unattended) SupplyAccessKey(context.Context, *config.Target) (bool, error) { return false, nil }
+
+func (unattended) SupplyCA(*config.Target) error { return nil }
 
 // postponeFolders leaves the watched folders as they are, because they may have outlived the container and have newer files.
 // As after any recovery without files, the status reports their last backup until the user restores or dismisses it.
-func (r *recovery) postponeFolders(ctx context.Context, s *op.Session, m *machine.Machine, search *backupSearch) error {
-	if !slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.OnDisk() }) {
+func (r *recoveryRun) postponeFolders(ctx context.Context, s *op.Session, plan *recovery.Plan) error {
+	if !slices.ContainsFunc(plan.Machine.Settings.Folders, func(f config.Folder) bool { return f.OnDisk() }) {
 		return nil
 	}
 	s.Tell(ask.Warning, "The watched folders were not restored.", advice.Do("To see how to get missing files", action.ShowStatus))
-	_, err := r.restoreFolders(ctx, s, m, search)
+	const stolen = false
+	_, err := r.restoreFolders(ctx, s, plan, stolen)
 	return err
 }
 

@@ -3,7 +3,7 @@
 // [Setup] starts new backups, [Recover] continues those of a lost machine, and [StartReadOnly] only opens them. The first
 // two can turn into each other, and [Welcome] offers all three in the web UI. A container does the same from its
 // environment, without questions; see [ApplyContainerSettings]. This package holds the dialogues, while machine/setup
-// changes the settings and the repositories.
+// and machine/recovery change the settings and the repositories.
 //
 // # Adding a step to the recovery
 //
@@ -12,10 +12,11 @@
 //  1. searchBackups (recoveropen.go) finds the target, obtains the key, opens the repositories and selects the machine.
 //     Each of these is an [ask.Step], which runs again if the user goes back. Read-only sessions share this phase, so
 //     add a step here only if it is needed to open the backups.
-//  2. replaceMachine (recover.go) is where most new steps belong. It takes over the old machine's settings, restores the
-//     files, writes the settings file, replaces a stolen key and starts the service.
+//  2. replaceMachine (recover.go) is where most new steps belong. It starts a [recovery.Takeover], restores the files,
+//     and finishes the takeover, which writes the settings file. resumeAfterRecovery then replaces a stolen key, starts
+//     the service and lists what remains for the user to do.
 //
 // An interrupted recovery repeats everything that comes before the settings file, so such a step must be idempotent. A
-// step may ask only if recovery.mayPrompt is set, and must otherwise decide by itself, as with --yes. flows_test.go shows
+// step may ask only if recoveryRun.mayPrompt is set, and must otherwise decide by itself, as with --yes. flows_test.go shows
 // how to test it without starting a program.
 package install

@@ -24,7 +24,7 @@ import (
 // already set up. A successor to the current key replaces it; any other key is used only for reading.
 //
 // If the options specify no key, enterKey may instead finish an interrupted key rotation.
-func (r *recovery) enterKey(ctx context.Context, s *op.Session) error {
+func (r *recoveryRun) enterKey(ctx context.Context, s *op.Session) error {
 	m, err := s.OpenToWrite()
 	switch {
 	case errors.Is(err, keyring.ErrNotSetUp):
@@ -66,7 +66,7 @@ func (r *recovery) enterKey(ctx context.Context, s *op.Session) error {
 
 // askOtherKey obtains a backup key that this machine does not have yet, from the options or by prompting, and adds it
 // to the keyring. It returns the key and its profile.
-func (r *recovery) askOtherKey(ctx context.Context, s *op.Session, m *machine.Machine) (
+func (r *recoveryRun) askOtherKey(ctx context.Context, s *op.Session, m *machine.Machine) (
 	key seal.Key, p keyring.Profile, err error,
 ) {
 	// enter tests a key by adding it to the ring. So it must succeed only once, which entered records.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"coffer/app/op"
@@ -21,7 +22,7 @@ func BrowseReadOnly(ctx context.Context, s *op.Session) (*machine.Machine, error
 	return newRecovery(s, RecoverOptions{}, make(getkey.Recoveries)).browse(ctx, s)
 }
 
-func (r *recovery) browse(ctx context.Context, s *op.Session) (*machine.Machine, error) {
+func (r *recoveryRun) browse(ctx context.Context, s *op.Session) (*machine.Machine, error) {
 	m, err := r.openReadOnly(ctx, s, action.OpenWebUI)
 	if err != nil || len(m.ReadOnly.Gaps) == 0 {
 		return m, err
@@ -49,20 +50,23 @@ func StartReadOnly(ctx context.Context, s *op.Session, command action.Action, o 
 	return newRecovery(s, o, make(getkey.Recoveries)).openReadOnly(ctx, s, command)
 }
 
-func (r *recovery) openReadOnly(ctx context.Context, s *op.Session, command action.Action) (m *machine.Machine, err error) {
+func (r *recoveryRun) openReadOnly(ctx context.Context, s *op.Session, command action.Action) (m *machine.Machine, err error) {
 	r.command = command
 	r.connector.ReadOnly = true
-	err = r.searchBackups(ctx, s, func(ctx context.Context, search *backupSearch) error {
+	err = r.searchBackups(ctx, s, func(ctx context.Context, old oldMachine) error {
 		dir, err := os.MkdirTemp("", "coffer-visit-")
 		if err != nil {
 			return fmt.Errorf("making a temporary folder: %w", err)
 		}
-		if m, err = search.OpenReadOnly(ctx, search.chosen, dir); err != nil {
+		questions := &prompter{run: r, session: s}
+		plan, err := old.OpenReadOnly(ctx, old.listing, questions, dir)
+		if err != nil {
 			return errors.Join(err, os.RemoveAll(dir))
 		}
 
-		noteUnknownSettings(s, search.UnknownSettings)
-		m.ReadOnly.Gaps = search.gaps()
+		noteUnknownSettings(s, plan.UnknownSettings)
+		m = plan.Machine
+		m.ReadOnly.Gaps = slices.Concat(questions.gaps, plan.Gaps, old.unopenedGaps(plan))
 		m.ReadOnly.Options = r.options()
 		return nil
 	})

@@ -31,6 +31,7 @@ import (
 	"coffer/machine/apps"
 	"coffer/machine/catalog"
 	"coffer/machine/checkup"
+	"coffer/machine/recovery"
 	"coffer/machine/sheet"
 )
 
@@ -58,8 +59,8 @@ type RecoverResult struct {
 	Notes []report.Gap `json:"notes,omitempty"` // remarks that do not make the recovery incomplete
 }
 
-// recovery is one run of a recovery, or of the search with which a read-only session starts.
-type recovery struct {
+// recoveryRun is one run of a recovery, or of the search with which a read-only session starts.
+type recoveryRun struct {
 	RecoverOptions
 	command     action.Action  // what the user is doing, which hints suggest again with other options
 	mayPrompt   bool           // a user answers the questions that no flag answers
@@ -76,8 +77,8 @@ type recovery struct {
 	usedCardOnDisk bool // the user has typed only the password
 }
 
-func newRecovery(s *op.Session, o RecoverOptions, vaults getkey.Recoveries) *recovery {
-	return &recovery{
+func newRecovery(s *op.Session, o RecoverOptions, vaults getkey.Recoveries) *recoveryRun {
+	return &recoveryRun{
 		RecoverOptions: o,
 		command:        action.Recover,
 		mayPrompt:      !o.Yes && s.Interactive,
@@ -93,14 +94,14 @@ func Recover(ctx context.Context, s *op.Session, o RecoverOptions) (*RecoverResu
 	return newRecovery(s, o, make(getkey.Recoveries)).run(ctx, s)
 }
 
-func (r *recovery) run(ctx context.Context, s *op.Session) (*RecoverResult, error) {
+func (r *recoveryRun) run(ctx context.Context, s *op.Session) (*RecoverResult, error) {
 	if _, err := os.Lstat(s.ConfigFile); err == nil {
 		return nil, r.enterKey(ctx, s)
 	}
 
 	var result *RecoverResult
-	err := r.searchBackups(ctx, s, func(ctx context.Context, search *backupSearch) (err error) {
-		result, err = r.replaceMachine(ctx, s, search)
+	err := r.searchBackups(ctx, s, func(ctx context.Context, old oldMachine) (err error) {
+		result, err = r.replaceMachine(ctx, s, old)
 		return err
 	})
 
@@ -117,21 +118,23 @@ func (r *recovery) run(ctx context.Context, s *op.Session) (*RecoverResult, erro
 	return &RecoverResult{Outcome: setUp.Outcome, Installation: setUp.Installation}, err
 }
 
-// replaceMachine sets this machine up with the settings and files of the lost machine, s.chosen. It then starts the
-// backups, reports anything that could not be recovered, and says what to do if the lost machine was stolen.
-func (r *recovery) replaceMachine(ctx context.Context, s *op.Session, search *backupSearch) (*RecoverResult, error) {
-	m, err := search.Replace(ctx, search.chosen)
+// replaceMachine sets this machine up with the settings and files of the lost machine. It then starts the backups, reports
+// anything that could not be recovered, and says what to do if the lost machine was stolen.
+func (r *recoveryRun) replaceMachine(ctx context.Context, s *op.Session, old oldMachine) (*RecoverResult, error) {
+	stolen := !old.StolenAt.IsZero()
+	questions := &prompter{run: r, session: s}
+	takeover, err := old.TakeOver(ctx, old.listing, questions)
 	if err != nil {
 		return nil, err
 	}
-	noteUnknownSettings(s, search.UnknownSettings)
-	if err := r.recordUsedPage(m, m.Settings.Targets); err != nil {
+	noteUnknownSettings(s, takeover.UnknownSettings)
+	if err := r.recordUsedPage(takeover.Machine, takeover.Machine.Settings.Targets); err != nil {
 		return nil, err
 	}
-	if err := r.reviewCommands(ctx, s, m, search); err != nil {
+	if err := r.reviewCommands(ctx, s, takeover); err != nil {
 		return nil, err
 	}
-	restored, err := r.restoreFolders(ctx, s, m, search)
+	restored, err := r.restoreFolders(ctx, s, takeover.Plan, stolen)
 	if err != nil {
 		s.Tell(ask.Warning, "Not all files are back.",
 			advice.Do("To continue", action.Recover).
@@ -140,35 +143,34 @@ func (r *recovery) replaceMachine(ctx context.Context, s *op.Session, search *ba
 	}
 
 	s.ShowStatus("Checking your backups")
-	if err := search.RollBack(ctx); err != nil {
+	finished, err := takeover.Finish(ctx)
+	if err != nil {
 		return nil, err
 	}
-
-	source := m.Targets()[0].Name
 
 	// The settings exist from here on, so backups work even if a later step fails.
-	if err := search.Finish(); err != nil {
+	m, err := s.Open()
+	if err != nil {
 		return nil, err
 	}
-	if m, err = s.Open(); err != nil {
-		return nil, err
-	}
-	for _, t := range search.UnusedTargets {
+	for _, t := range takeover.UnusedTargets {
 		s.Tell(ask.Warning, fmt.Sprintf("Your settings do not list %q, so it will not receive new backups.", t.Name),
 			advice.Do("To change this", action.AddTarget))
 	}
-	installation, failed := r.resumeAfterRecovery(ctx, s, m, search)
+	installation, failed := r.resumeAfterRecovery(ctx, s, m, takeover.Plan, finished, stolen)
 
 	s.TellProblems(checkup.Unapproved(m))
-	warnOfBranches(s, search)
+	warnOfBranches(s, old)
 
-	gaps := slices.Concat(search.gaps(), restored.gaps, reconnect(ctx, m, source))
+	source := takeover.Machine.Targets()[0].Name
+	gaps := slices.Concat(questions.gaps, takeover.Gaps, finished.Gaps, old.unopenedGaps(takeover.Plan), restored.gaps,
+		reconnect(ctx, m, source))
 	if restored.folders == 0 {
-		gaps = append(gaps, search.ListingGaps...)
+		gaps = append(gaps, takeover.ListingGaps...)
 	}
 	err = errors.Join(failed, reportRecovery(s, restored, gaps))
-	r.adviseOnTheft(s, m, search)
-	if restored.afterAttack && search.stolenAt.IsZero() {
+	r.adviseOnTheft(s, m, stolen)
+	if restored.afterAttack && !stolen {
 		s.Suggest(advice.Do(change.ReplaceKeyAdvice, action.ReplaceKey))
 	}
 	return &RecoverResult{Outcome: op.OutcomeFromError(err), Installation: installation, Notes: restored.notes}, err
@@ -203,7 +205,8 @@ func reconnect(ctx context.Context, m *machine.Machine, name string) []report.Ga
 
 // reviewCommands lists the commands in the recovered settings. If they are off because of a theft, it asks the user to
 // approve them. Nothing but that answer turns them on.
-func (r *recovery) reviewCommands(ctx context.Context, s *op.Session, m *machine.Machine, search *backupSearch) error {
+func (r *recoveryRun) reviewCommands(ctx context.Context, s *op.Session, takeover *recovery.Takeover) error {
+	m := takeover.Machine
 	list := strings.Join(commandsIn(m.Settings), "\n")
 	if list == "" {
 		return nil
@@ -219,7 +222,7 @@ func (r *recovery) reviewCommands(ctx context.Context, s *op.Session, m *machine
 	approved, err := s.ConfirmRisky(ctx, "Run these commands", "Leave them turned off", "Are all of these commands yours?\n"+
 		"They come from the settings of the stolen computer, and would run on this one.\n"+list)
 	if approved {
-		search.ApproveCommands()
+		takeover.ApproveCommands()
 	}
 	return err
 }
@@ -254,14 +257,14 @@ func commandsIn(cfg *config.Settings) (lines []string) {
 
 // adviseOnTheft warns at the end of a recovery if an attacker still has the current backup key. A non-interactive recovery
 // cannot ask whether the old machine was stolen, so it prints what to do if it was.
-func (r *recovery) adviseOnTheft(s *op.Session, m *machine.Machine, search *backupSearch) {
+func (r *recoveryRun) adviseOnTheft(s *op.Session, m *machine.Machine, stolen bool) {
 	keyIsStolen := len(m.Ring.State().Next) > 0 // a new key was generated, but is not in use yet
 	switch {
 	case keyIsStolen && r.mayPrompt:
 		s.Tell(ask.Warning, "The stolen computer still has your key.", advice.Do("To finish replacing it", action.EnterNewKey))
 	case keyIsStolen:
 		s.Tell(ask.Warning, "Whoever has the old computer has your key.", advice.Do("Lock them out now", action.ReplaceKey))
-	case search.stolenAt.IsZero() && !r.mayPrompt:
+	case !stolen && !r.mayPrompt:
 		s.Suggest(advice.Do("Was the old computer stolen? Then these settings may be forged", action.TurnOff).
 			Do("Then", action.Recover.With(action.AsOf("TIME"))))
 	}
@@ -280,8 +283,8 @@ func noteUnknownSettings(s *op.Session, names []string) {
 // resumeAfterRecovery puts a recovered machine into service: it saves the vault credentials, replaces the key if it
 // was stolen, and starts the backups. It then lists what remains for the user to do and presents any new recovery
 // cards. Every step is attempted even if an earlier one fails.
-func (r *recovery) resumeAfterRecovery(
-	ctx context.Context, s *op.Session, m *machine.Machine, search *backupSearch,
+func (r *recoveryRun) resumeAfterRecovery(
+	ctx context.Context, s *op.Session, m *machine.Machine, plan *recovery.Plan, finished recovery.Result, stolen bool,
 ) (Installation, error) {
 	// If a target has another address on this machine, its old address must leave the vault's metadata. A
 	// target that the recovery has dropped stays there, with its access key.
@@ -289,11 +292,11 @@ func (r *recovery) resumeAfterRecovery(
 		_, err := m.Target(t.Name)
 		return err != nil
 	}
-	failed := m.ClaimMetadata(slices.DeleteFunc(slices.Clone(search.SavedTargets), isDropped))
+	failed := m.ClaimMetadata(slices.DeleteFunc(slices.Clone(plan.SavedTargets), isDropped))
 	failed = errors.Join(failed, r.password.SaveCredentials(ctx, s, m))
 
 	var newPassword keys.PasswordDialog // of the key that replaces a stolen one
-	if !search.stolenAt.IsZero() && r.mayPrompt {
+	if stolen && r.mayPrompt {
 		s.Say("Whoever has the old computer has your key, so you need a new one.")
 		keys.ExplainNewKey(ctx, s, m)
 		failed = errors.Join(failed, keys.Rotate(ctx, s, m, "", &newPassword))
@@ -320,10 +323,10 @@ func (r *recovery) resumeAfterRecovery(
 	if m.Settings.S3.Listen != "" {
 		s.Suggest(advice.Do("To continue with the objects of its S3 endpoint", action.EnableEndpoint.KeepSudo()))
 	}
-	for _, file := range search.LostCAFiles {
+	for _, file := range finished.LostCAFiles {
 		s.Warn("The ca_file %q is missing, so its target now trusts this computer's certificate authorities.", file)
 	}
-	for _, name := range search.LostEndpointKeys {
+	for _, name := range plan.LostEndpointKeys {
 		s.Tell(ask.Warning, "The backup is missing the secret of the access key "+name+".",
 			advice.Do("Give its S3 client a new one", action.AddAccessKey))
 	}
@@ -373,7 +376,7 @@ func reportRecovery(s *op.Session, restored recoveredFiles, gaps []report.Gap) e
 	return err
 }
 
-// recoveredFiles is the result of [recovery.restoreFolders].
+// recoveredFiles is the result of [recoveryRun.restoreFolders].
 type recoveredFiles struct {
 	postponed   bool           // the user wants no files now
 	folders     int            // number of folders that were restored, perhaps with gaps
@@ -388,12 +391,13 @@ type recoveredFiles struct {
 // restoreFolders restores all folders to their original locations, unless the user postpones that. For buckets and
 // command output, it only prints instructions. If a folder fails, it records the failure in the result and continues. It
 // stops early only on cancellation or an offline target, after which the recovery can be rerun.
-func (r *recovery) restoreFolders(ctx context.Context, s *op.Session, m *machine.Machine, search *backupSearch) (recoveredFiles, error) {
+func (r *recoveryRun) restoreFolders(ctx context.Context, s *op.Session, plan *recovery.Plan, stolen bool) (recoveredFiles, error) {
+	m := plan.Machine
 	var from catalog.Query
-	if !search.stolenAt.IsZero() {
+	if stolen {
 		from.Target = m.Targets()[0].Name
 	}
-	for _, t := range search.UnusedTargets {
+	for _, t := range plan.UnusedTargets {
 		from.UnusedTargets = append(from.UnusedTargets, t.Name)
 	}
 	cat, err := catalog.Open(ctx, m, from)
@@ -453,7 +457,8 @@ func (r *recovery) restoreFolders(ctx context.Context, s *op.Session, m *machine
 	return restored, nil
 }
 
-// recordFailure records err, which may be nil, as the result of restoring path. It returns an error if the recovery has to stop.
+// recordFailure records err, which may be nil, as the result of restoring path. It returns an error if the recovery has to
+// stop.
 func (r *recoveredFiles) recordFailure(ctx context.Context, path string, err error) error {
 	cause, _ := op.Explain(err)
 	switch {
@@ -640,7 +645,7 @@ func notRestoredGap(folder string, err error) report.Gap {
 // recordUsedPage notes that the user has a copy of the key or recovery card they just recovered with. This keeps
 // "coffer status" from asking them to print one. The sheet is assumed to list the recovered targets, since the old machine
 // has asked for such a sheet. They are nil if this machine was already set up.
-func (r *recovery) recordUsedPage(m *machine.Machine, recovered []config.Target) error {
+func (r *recoveryRun) recordUsedPage(m *machine.Machine, recovered []config.Target) error {
 	dir := m.Settings.StateDir
 	switch {
 	case r.usedHeirs:

@@ -26,48 +26,51 @@ import (
 	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/recovery"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/upstream/open"
 	"coffer/vault/client"
 )
 
-// backupSearch is the state of [recovery.searchBackups].
-type backupSearch struct {
-	*setup.Recovery
-	chosen   *catalog.Listing // the machine whose backups the user wants
-	stolenAt time.Time        // when the user last had that machine; zero: it was not stolen
+// openedBackups is the result of [recoveryRun.openBackups].
+type openedBackups struct {
+	*recovery.Search
 
-	warnings    []report.Gap    // one for each question about a backup that nobody could answer
-	unconfirmed []config.Target // addresses from the vault that may be an attacker's and were not opened
-	withoutKey  []config.Target // buckets from the vault for which the user has no access key
+	// The vault has named these targets, but they were not opened.
+	unconfirmed []config.Target // the address may be an attacker's
+	withoutKey  []config.Target // the user has no access key
 }
 
-// gaps returns warnings about newer backups that the search may have missed. Call it only once
-// s has started a recovery or a read-only session.
-func (s *backupSearch) gaps() []report.Gap {
-	gaps := slices.Concat(s.warnings, s.Gaps)
-	unconfirmed := slices.Clone(s.unconfirmed)
-	for _, t := range s.withoutKey {
+// oldMachine is the result of [recoveryRun.searchBackups].
+type oldMachine struct {
+	openedBackups
+	listing *catalog.Listing // the one of Machines whose backups the user wants
+}
+
+// unopenedGaps warns that the targets which were not opened may have newer backups, unless plan has dealt with them.
+func (b openedBackups) unopenedGaps(plan *recovery.Plan) (gaps []report.Gap) {
+	unconfirmed := slices.Clone(b.unconfirmed)
+	for _, t := range b.withoutKey {
 		switch {
-		case slices.ContainsFunc(s.SavedTargets, t.SameAddress):
+		case slices.ContainsFunc(plan.SavedTargets, t.SameAddress):
 			// The recovery reports it.
-		case s.stolenAt.IsZero():
-			gaps = append(gaps, s.NoAccessKeyGap(t))
+		case b.StolenAt.IsZero():
+			gaps = append(gaps, plan.NoAccessKeyGap(t))
 		default:
 			unconfirmed = append(unconfirmed, t)
 		}
 	}
 
 	for _, t := range unconfirmed {
-		if slices.ContainsFunc(s.SavedTargets, t.SameAddress) {
+		if slices.ContainsFunc(plan.SavedTargets, t.SameAddress) {
 			// Settings from before the theft confirm it.
 			continue
 		}
 		gaps = append(gaps, report.Gap{
 			Kind: report.Unconfirmed,
 			Text: fmt.Sprintf("The address %q may be an attacker's, so its backups are not used.", cmp.Or(t.URL, t.Path)),
-			Hint: s.OpenHint(t),
+			Hint: plan.OpenHint(t),
 		})
 	}
 	return gaps
@@ -76,7 +79,7 @@ func (s *backupSearch) gaps() []report.Gap {
 // searchBackups runs the steps that a recovery and a read-only session share: it obtains the key, finds all targets
 // with backups and selects a machine. It then passes the result to the use callback. Answers come from the options or
 // from the user, who can go back to earlier questions until the callback starts.
-func (r *recovery) searchBackups(ctx context.Context, s *op.Session, use func(context.Context, *backupSearch) error) error {
+func (r *recoveryRun) searchBackups(ctx context.Context, s *op.Session, use func(context.Context, oldMachine) error) error {
 	stolen, err := parseTheftTime(r.AsOf)
 	if err != nil {
 		return err
@@ -89,7 +92,7 @@ func (r *recovery) searchBackups(ctx context.Context, s *op.Session, use func(co
 	// again.
 	var onDisk diskAnswer
 	var found foundBackups
-	var search *backupSearch
+	var old oldMachine
 	waitForDisk := func(ctx context.Context) error { return r.askDisk(ctx, s, &onDisk) }
 	find := func(ctx context.Context) (err error) {
 		found, err = r.findBackups(ctx, s, onDisk)
@@ -98,12 +101,12 @@ func (r *recovery) searchBackups(ctx context.Context, s *op.Session, use func(co
 		onDisk.typed = ""
 		return err
 	}
-	openAll := func(ctx context.Context) error {
-		search = &backupSearch{stolenAt: stolen, withoutKey: r.withoutKey}
-		return r.openBackups(ctx, s, search, found)
+	openAll := func(ctx context.Context) (err error) {
+		old.openedBackups, err = r.openBackups(ctx, s, found, stolen)
+		return err
 	}
 	choose := func(ctx context.Context) (err error) {
-		search.chosen, err = r.chooseMachine(ctx, s, search)
+		old.listing, err = r.chooseMachine(ctx, s, old.Machines)
 		return err
 	}
 
@@ -116,14 +119,8 @@ func (r *recovery) searchBackups(ctx context.Context, s *op.Session, use func(co
 		if !r.connector.ReadOnly {
 			ctx = open.WithoutMemo(ctx) // a recovery writes to the targets
 		}
-		search.ConfirmUntrusted = func(last, oldKeySnapshot *snapshot.Snapshot) (bool, error) {
-			return r.preferOldKeySnapshot(ctx, s, search, last, oldKeySnapshot)
-		}
-		search.ConfirmOldKey = func(last *snapshot.Snapshot) error { return r.confirmOldKeySnapshot(ctx, s, search, last) }
-		search.SupplyAccessKey = func(t *config.Target) (bool, error) { return r.supplyAccessKey(ctx, s, t) }
-		search.SupplyCA = func(t *config.Target) error { return r.connector.ApplyCA(s, t) }
 		s.ShowStatus("Reading your settings")
-		return use(ctx, search)
+		return use(ctx, old)
 	}
 	return ask.Steps(open.WithMemo(ctx),
 		ask.Step{Name: "Backup disk", About: "Where your files are", Run: waitForDisk},
@@ -132,60 +129,68 @@ func (r *recovery) searchBackups(ctx context.Context, s *op.Session, use func(co
 		ask.Step{Name: "Your files", About: "Back where they were", Run: finish})
 }
 
-// openBackups asks whether the old machine was stolen, then opens the backups as s.Recovery. After a theft, the user
-// must first confirm the target addresses returned by the vault, which an attacker may have changed.
-func (r *recovery) openBackups(ctx context.Context, s *op.Session, search *backupSearch, found foundBackups) (err error) {
-	if search.stolenAt.IsZero() && r.mayPrompt {
-		if search.stolenAt, err = r.askTheft(ctx, s); err != nil {
-			return err
+// openBackups asks whether the old machine was stolen, unless stolenAt already says so, and then opens the backups. After a
+// theft, the user must first confirm the target addresses returned by the vault, which an attacker may have changed.
+func (r *recoveryRun) openBackups(
+	ctx context.Context, s *op.Session, found foundBackups, stolenAt time.Time,
+) (opened openedBackups, err error) {
+	if stolenAt.IsZero() && r.mayPrompt {
+		if stolenAt, err = r.askTheft(ctx, s); err != nil {
+			return opened, err
 		}
 	}
 
-	settings := &config.Settings{Targets: slices.Clone(found.targets)}
-	if !search.stolenAt.IsZero() {
-		if err := r.confirmAddresses(ctx, s, search, settings, found.fromVault); err != nil {
-			return err
+	opened.withoutKey = r.withoutKey
+	candidates := slices.Clone(found.targets)
+	if !stolenAt.IsZero() {
+		if candidates, opened.unconfirmed, err = r.confirmAddresses(ctx, s, found); err != nil {
+			return opened, err
 		}
-		if err := r.chooseTrustedTarget(ctx, s, search, settings, found.keys); err != nil {
-			return err
+		if candidates, err = r.chooseTrustedTarget(ctx, s, candidates, found.keys, stolenAt); err != nil {
+			return opened, err
 		}
-	}
-	if err := r.openRecovery(ctx, s, search, settings, found.keys); err != nil {
-		return err
 	}
 
-	for _, t := range search.Opened() {
+	opened.Search, err = r.openTargets(ctx, s, candidates, found.keys, stolenAt)
+	if err != nil && len(opened.unconfirmed) > 0 {
+		err = errors.Join(r.unconfirmedAddressError(opened.unconfirmed[0]), err)
+	}
+	if err != nil {
+		return opened, err
+	}
+
+	for _, t := range opened.Opened() {
 		if !t.SameAddress(found.targets[0]) {
 			s.Note("Found backups on %q, too.", t.Name)
 		}
 	}
-	if !search.stolenAt.IsZero() {
-		s.Note("Backups that were stored after %s are ignored.", op.FormatTime(search.stolenAt))
-		s.Note("Files and settings come only from %q.", settings.Targets[0].Name)
+	if !opened.StolenAt.IsZero() {
+		s.Note("Backups that were stored after %s are ignored.", op.FormatTime(opened.StolenAt))
+		s.Note("Files and settings come only from %q.", candidates[0].Name)
 	}
-	return nil
+	return opened, nil
 }
 
-// chooseTrustedTarget moves the one target that a recovery after a theft will use to the front of settings. Unless the user
+// chooseTrustedTarget moves the one target that a recovery after a theft will use to the front of candidates. Unless the user
 // has named it already, it asks which of the targets that the keys open it should be. If nobody can be asked, it takes
 // the first of them.
-func (r *recovery) chooseTrustedTarget(
-	ctx context.Context, s *op.Session, search *backupSearch, settings *config.Settings, keys []seal.Key,
-) error {
-	if r.Target != "" || r.foundTarget != nil || len(settings.Targets) == 1 {
-		return nil
+func (r *recoveryRun) chooseTrustedTarget(
+	ctx context.Context, s *op.Session, candidates []config.Target, keys []seal.Key, stolenAt time.Time,
+) ([]config.Target, error) {
+	if r.Target != "" || r.foundTarget != nil || len(candidates) == 1 {
+		return candidates, nil
 	}
 
-	beforeTheft := targets.Connector{AsOf: search.stolenAt}
+	beforeTheft := targets.Connector{AsOf: stolenAt}
 	var choices []ask.Choice
-	for i, t := range settings.Targets {
+	for i, t := range candidates {
 		if _, err := beforeTheft.Inspect(ctx, s, t, keys...); err == nil {
 			address := config.HideOptions(cmp.Or(t.URL, t.Dir()))
 			choices = append(choices, ask.Choice{Value: strconv.Itoa(i), Name: t.Name, Detail: address})
 		}
 	}
 	if len(choices) == 0 {
-		return nil // opening the first target reports why
+		return candidates, nil // opening the first target reports why
 	}
 
 	value := choices[0].Value
@@ -194,34 +199,28 @@ func (r *recovery) chooseTrustedTarget(
 		value, err = s.Pick(ctx, "Which backups can you trust?",
 			"Choose a disk that the thief never had, or a locked bucket. coffer uses no other backups.", choices...)
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
 	i, _ := strconv.Atoi(value) // it is one of the choices
-	all := settings.Targets
-	settings.Targets = slices.Concat(all[i:i+1], all[:i], all[i+1:])
-	return nil
+	return slices.Concat(candidates[i:i+1], candidates[:i], candidates[i+1:]), nil
 }
 
-// openRecovery opens the backups for a recovery and stores them in s. If the old machine was stolen, only snapshots
-// from before the theft count. If there are none, it asks again when the theft happened, so that the user need not
-// start over and retype the key.
-func (r *recovery) openRecovery(
-	ctx context.Context, s *op.Session, search *backupSearch, settings *config.Settings, keys []seal.Key,
-) (err error) {
-	mayAskAgain := !search.stolenAt.IsZero() && r.mayPrompt && r.AsOf == ""
+// openTargets lists the backups on the candidates. If the old machine was stolen, only snapshots from before the theft count.
+// If there are none, it asks again when the theft happened, so that the user need not start over and retype the key.
+func (r *recoveryRun) openTargets(
+	ctx context.Context, s *op.Session, candidates []config.Target, keys []seal.Key, stolenAt time.Time,
+) (*recovery.Search, error) {
+	mayAskAgain := !stolenAt.IsZero() && r.mayPrompt && r.AsOf == ""
 	for {
 		s.ShowStatus("Opening your backups")
-		search.Recovery, err = setup.OpenRecovery(ctx, s.ConfigFile, settings, keys, search.stolenAt)
-		if err != nil && len(search.unconfirmed) > 0 {
-			return errors.Join(r.unconfirmedAddressError(search.unconfirmed[0]), err)
-		}
+		search, err := recovery.Find(ctx, s.ConfigFile, &config.Settings{Targets: candidates}, keys, stolenAt)
 		if !errors.Is(err, catalog.ErrNoBackups) || !mayAskAgain {
-			return err
+			return search, err
 		}
 
-		if search.stolenAt, err = askTheftTime(ctx, s, err); err != nil {
-			return err
+		if stolenAt, err = askTheftTime(ctx, s, err); err != nil {
+			return nil, err
 		}
 	}
 }
@@ -229,25 +228,23 @@ func (r *recovery) openRecovery(
 // confirmAddresses asks the user, after a theft, to confirm each remote backup address supplied by the vault. The attacker
 // could have planted the address of a server with forged, backdated snapshots.
 //
-// Unconfirmed targets are removed from settings. In non-interactive mode, none is confirmed, and they are recorded in s
-// for a later warning.
-func (r *recovery) confirmAddresses(
-	ctx context.Context, s *op.Session, search *backupSearch, settings *config.Settings, fromVault []config.Target,
-) error {
-	first := settings.Targets[0]
-	var confirmed []config.Target
-	for _, t := range settings.Targets {
+// A target that the user rejects is dropped. If nobody can be asked, all such targets are returned as unconfirmed, for a
+// later warning.
+func (r *recoveryRun) confirmAddresses(
+	ctx context.Context, s *op.Session, found foundBackups,
+) (confirmed, unconfirmed []config.Target, err error) {
+	for _, t := range found.targets {
 		remote := t.URL != "" || strings.HasPrefix(filepath.ToSlash(t.Path), "//")
 		switch {
-		case !remote || !slices.Contains(fromVault, t):
+		case !remote || !slices.Contains(found.fromVault, t):
 			confirmed = append(confirmed, t)
 		case !r.mayPrompt:
-			search.unconfirmed = append(search.unconfirmed, t)
+			unconfirmed = append(unconfirmed, t)
 		default:
 			yours, err := s.ConfirmRisky(ctx, "Use this address", "Do not use it", fmt.Sprintf("Is this address yours?\n"+
 				"Your backups seem to be at %q, but an attacker may have changed this address.", cmp.Or(t.URL, t.Path)))
 			if err != nil {
-				return err
+				return nil, nil, err
 			}
 			if yours {
 				confirmed = append(confirmed, t)
@@ -256,15 +253,14 @@ func (r *recovery) confirmAddresses(
 	}
 
 	if len(confirmed) == 0 {
-		return r.unconfirmedAddressError(first)
+		return nil, nil, r.unconfirmedAddressError(found.targets[0])
 	}
-	settings.Targets = confirmed
-	return nil
+	return confirmed, unconfirmed, nil
 }
 
 // unconfirmedAddressError returns the error that stops a recovery when t's address is unconfirmed and may belong to an
 // attacker.
-func (r *recovery) unconfirmedAddressError(t config.Target) error {
+func (r *recoveryRun) unconfirmedAddressError(t config.Target) error {
 	err := op.Usagef("the address %q may be an attacker's", cmp.Or(t.URL, t.Path))
 	return errhint.Do(err, "Specify your own storage", r.command.With(action.Target("PLACE")))
 }
@@ -286,7 +282,7 @@ func parseTheftTime(text string) (time.Time, error) {
 }
 
 // askTheft returns the time when the user last had the old machine, or the zero time if it was not stolen.
-func (r *recovery) askTheft(ctx context.Context, s *op.Session) (time.Time, error) {
+func (r *recoveryRun) askTheft(ctx context.Context, s *op.Session) (time.Time, error) {
 	notStolen, stolen := ask.No("No, it was not stolen"), ask.Yes("Yes, someone else may have it")
 	notStolen.Icon, stolen.Icon = "computer", "problem"
 	choices := []ask.Choice{notStolen, stolen}
@@ -339,7 +335,7 @@ func askTheftTime(ctx context.Context, s *op.Session, mistake error) (at time.Ti
 	return at, err
 }
 
-// foundBackups is the result of [recovery.findBackups].
+// foundBackups is the result of [recoveryRun.findBackups].
 type foundBackups struct {
 	targets   []config.Target
 	fromVault []config.Target // the targets from the vault's metadata
@@ -351,7 +347,7 @@ type foundBackups struct {
 // If only one target is possible, findBackups reads it before asking for the key, because the target may hold the
 // recovery card needed to use a password. Otherwise it asks for the key first, because a vault returns the targets'
 // addresses along with the key.
-func (r *recovery) findBackups(ctx context.Context, s *op.Session, onDisk diskAnswer) (found foundBackups, err error) {
+func (r *recoveryRun) findBackups(ctx context.Context, s *op.Session, onDisk diskAnswer) (found foundBackups, err error) {
 	s.ShowStatus("Looking for your backups")
 	named := cmp.Or(r.foundTarget, onDisk.target)
 	candidates, err := r.findTargets(ctx, s, named)
@@ -413,7 +409,7 @@ func (r *recovery) findBackups(ctx context.Context, s *op.Session, onDisk diskAn
 // targetsOfMetadata returns the additional backup targets learned from a recovery by password. The vault sends their
 // addresses along with the key. Known targets are omitted, and the result is nil if no vault was used. S3 credentials
 // are saved to files, except in a read-only session.
-func (r *recovery) targetsOfMetadata(
+func (r *recoveryRun) targetsOfMetadata(
 	ctx context.Context, s *op.Session, known []config.Target,
 ) (usable []config.Target, err error) {
 	if r.password.Recovered == nil {
@@ -458,9 +454,33 @@ func (r *recovery) targetsOfMetadata(
 	return usable, nil
 }
 
+// supplyAccessKey fills in missing S3 credentials for the bucket t during a recovery, and reports whether it found any.
+// It prompts for them or, in non-interactive mode, reads the environment. Answers are cached in r.
+func (r *recoveryRun) supplyAccessKey(ctx context.Context, s *op.Session, t *config.Target) (supplied bool, err error) {
+	keys, answered := r.accessKeys[t.URL]
+	if !answered {
+		if keys, err = targets.AskMissingKey(ctx, s, *t, r.mayPrompt); err != nil {
+			return false, err
+		}
+		if r.accessKeys == nil {
+			r.accessKeys = make(map[string]*config.AccessKeys)
+		}
+		r.accessKeys[t.URL] = keys
+	}
+
+	switch {
+	case keys == nil:
+		return false, nil
+	case r.connector.ReadOnly:
+		t.Keys = keys
+		return true, nil
+	}
+	return true, machine.SaveAccessKeys(s.ConfigFile, t, keys.Access, keys.Secret)
+}
+
 // findTargets returns the targets that may hold the user's backups. It searches the location of the given target or,
 // if that is nil, the address in r.Target. If neither is set, it searches all connected disks.
-func (r *recovery) findTargets(ctx context.Context, s *op.Session, named *config.Target) ([]config.Target, error) {
+func (r *recoveryRun) findTargets(ctx context.Context, s *op.Session, named *config.Target) ([]config.Target, error) {
 	if named != nil {
 		return r.findTargetsAt(ctx, s, *named)
 	}
@@ -478,7 +498,7 @@ func (r *recovery) findTargets(ctx context.Context, s *op.Session, named *config
 // chooseBackups returns the first of the targets that holds backups, along with its public key files. If keys are
 // given, only a target that they unlock qualifies. If no target qualifies, chooseBackups asks the user for another
 // location, or fails if --target was given or it cannot prompt.
-func (r *recovery) chooseBackups(ctx context.Context, s *op.Session, candidates []config.Target, keys ...seal.Key) (
+func (r *recoveryRun) chooseBackups(ctx context.Context, s *op.Session, candidates []config.Target, keys ...seal.Key) (
 	chosen config.Target, public keyring.Public, err error,
 ) {
 	choose := func(among []config.Target) (err error) {
@@ -519,7 +539,9 @@ func (r *recovery) chooseBackups(ctx context.Context, s *op.Session, candidates 
 }
 
 // inspectNamedTarget is like [targets.Connector.Inspect] but adds the target's name to errors.
-func (r *recovery) inspectNamedTarget(ctx context.Context, s *op.Session, target config.Target, keys ...seal.Key) (keyring.Public, error) {
+func (r *recoveryRun) inspectNamedTarget(
+	ctx context.Context, s *op.Session, target config.Target, keys ...seal.Key,
+) (keyring.Public, error) {
 	public, err := r.connector.Inspect(ctx, s, target, keys...)
 	if err != nil {
 		return public, fmt.Errorf("%s: %w", target.Name, err)
@@ -544,7 +566,7 @@ func waitForNextAttempt(ctx context.Context, s *op.Session, until time.Time) err
 // getKeys obtains the backup keys for a recovery, from the files named in the options or by prompting. It records how they
 // were obtained, and warns if someone else has tried to guess the password. The caller sets the dialog's Public,
 // FirstAnswer and Verify fields.
-func (r *recovery) getKeys(ctx context.Context, s *op.Session, d *getkey.Dialog) (backupKeys []seal.Key, err error) {
+func (r *recoveryRun) getKeys(ctx context.Context, s *op.Session, d *getkey.Dialog) (backupKeys []seal.Key, err error) {
 	// On a terminal, "-" leads to the questions below.
 	if r.PaperKey != "" && (r.PaperKey != "-" || !s.Interactive) {
 		key, err := keys.ReadPaperKey(s, r.PaperKey)
@@ -602,7 +624,7 @@ func (r *recovery) getKeys(ctx context.Context, s *op.Session, d *getkey.Dialog)
 // findVault prepares d for recovery by password. It loads the recovery card, which holds the addresses of the password
 // servers, from the file named in the options. If that file holds only an address, or they name only a password file,
 // it uses the card on the backup disk.
-func (r *recovery) findVault(ctx context.Context, s *op.Session, d *getkey.Dialog) error {
+func (r *recoveryRun) findVault(ctx context.Context, s *op.Session, d *getkey.Dialog) error {
 	var address string
 	switch {
 	case r.Password.Card != "":
@@ -645,10 +667,10 @@ func (r *recovery) findVault(ctx context.Context, s *op.Session, d *getkey.Dialo
 
 // chooseMachine selects the machine whose backups to use, and asks the user if several match --from. In
 // non-interactive mode, all matches but one must have been replaced.
-func (r *recovery) chooseMachine(ctx context.Context, s *op.Session, search *backupSearch) (*catalog.Listing, error) {
+func (r *recoveryRun) chooseMachine(ctx context.Context, s *op.Session, machines []*catalog.Listing) (*catalog.Listing, error) {
 	var named []*catalog.Listing
 	var names []string
-	for _, l := range search.Machines {
+	for _, l := range machines {
 		names = append(names, l.Name)
 		if r.From == "" || r.From == l.Host || r.From == l.Name {
 			named = append(named, l)
@@ -689,10 +711,10 @@ func (r *recovery) chooseMachine(ctx context.Context, s *op.Session, search *bac
 
 // warnOfBranches mentions the machines that have continued the same backups as the chosen one. An old laptop that is
 // switched on again has the latest backup, although its successor has the newer files.
-func warnOfBranches(s *op.Session, search *backupSearch) {
+func warnOfBranches(s *op.Session, old oldMachine) {
 	last := func(l *catalog.Listing) *snapshot.Snapshot { return l.Snapshots[len(l.Snapshots)-1] }
-	for _, l := range search.Machines {
-		if l != search.chosen && !l.Replaced && !l.OldKey && last(l).SharesLineage(last(search.chosen)) {
+	for _, l := range old.Machines {
+		if l != old.listing && !l.Replaced && !l.OldKey && last(l).SharesLineage(last(old.listing)) {
 			text := fmt.Sprintf("%q continued the same backups until %s, and may have other files.", l.Name, op.FormatTime(last(l).Time))
 			s.Tell(ask.Warning, text, advice.Do("To look at them", action.Find.With(action.From(l.Name))))
 		}
@@ -735,63 +757,4 @@ func onlyCurrentMachine(machines []*catalog.Listing, question string) (*catalog.
 		hint = hint.Say(line)
 	}
 	return nil, errhint.Advise(op.Usagef("there are backups of several computers"), hint)
-}
-
-// preferOldKeySnapshot asks whether to recover from a snapshot that is more recent but encrypted with an old
-// key. The owner may have kept using that key, or an attacker may have forged the snapshot. The alternative is the
-// latest snapshot with the newest key.
-//
-// It returns true if the user picks the old-key snapshot. In non-interactive mode, it records a warning and returns
-// false.
-func (r *recovery) preferOldKeySnapshot(
-	ctx context.Context, s *op.Session, search *backupSearch, last, oldKeySnapshot *snapshot.Snapshot,
-) (bool, error) {
-	if !r.mayPrompt {
-		restore := action.RestoreBackup.For(oldKeySnapshot.Source, oldKeySnapshot.ID)
-		if !last.Continues(oldKeySnapshot) {
-			// It comes from another successor of the old machine, so this machine does not inherit it.
-			restore = restore.With(action.From(catalog.LongName(oldKeySnapshot)))
-		}
-		search.warnings = append(search.warnings, report.Gap{
-			Kind: report.Unconfirmed,
-			Text: fmt.Sprintf("A backup of %s from %s has an older key, so it was not used.",
-				oldKeySnapshot.Source, op.FormatTime(oldKeySnapshot.Time)),
-			Hint: advice.Do("If it is yours", restore).
-				Do("Other folders may have such backups. To list them", action.ShowHistory),
-		})
-		return false, nil
-	}
-
-	describe := func(value string, snap *snapshot.Snapshot) ask.Choice {
-		detail := human.Size(snap.Stats.Bytes) + " in " + snap.Source
-		return ask.Choice{Value: value, Name: "The backup from " + op.FormatTime(snap.Time), Detail: detail, Icon: "computer"}
-	}
-	doubtful := describe("older key", oldKeySnapshot)
-	doubtful.Warning = "with an older key"
-
-	value, err := s.Pick(ctx, fmt.Sprintf("There are two newest backups of %q. Which one is yours?", last.Host),
-		"Choose the backup with the older key only if you still used this computer at that time.",
-		describe("newest key", last), doubtful)
-	return value == doubtful.Value, err
-}
-
-// confirmOldKeySnapshot asks whether to trust the latest snapshot, which uses an older key than the one the user
-// entered. Anyone with the old key could have forged that snapshot. It returns nil if the snapshot should be used. In
-// non-interactive mode, it accepts the snapshot and adds a warning to s.warnings.
-func (r *recovery) confirmOldKeySnapshot(ctx context.Context, s *op.Session, search *backupSearch, last *snapshot.Snapshot) error {
-	doubt := report.Gap{
-		Kind: report.Unconfirmed,
-		Text: fmt.Sprintf("The last backup here is from %s and has an older key than yours.", op.FormatTime(last.Time)),
-		Hint: advice.Say("Anyone with that key may have written its files and settings."),
-	}
-	if !r.mayPrompt {
-		search.warnings = append(search.warnings, doubt)
-		return nil
-	}
-
-	if sure, err := s.ConfirmRisky(ctx, "Use this backup", "Stop the recovery", "Is this backup yours?\n"+doubt.Text+" "+doubt.Hint.Line()); sure || err != nil {
-		return err
-	}
-	return errhint.Do(errors.New("nothing was recovered"),
-		"Specify a time when only you had the old key", r.command.With(action.AsOf("TIME")))
 }

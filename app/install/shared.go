@@ -34,7 +34,7 @@ var choiceNotReplacement = ask.Choice{
 
 // findTargetsAt returns all targets on the disk, bucket or server that t points to. It fails only if that storage is
 // offline; other errors are ignored because opening t later reports them more clearly.
-func (r *recovery) findTargetsAt(ctx context.Context, s *op.Session, t config.Target) ([]config.Target, error) {
+func (r *recoveryRun) findTargetsAt(ctx context.Context, s *op.Session, t config.Target) ([]config.Target, error) {
 	all, err := setup.FindAt(ctx, s.ConfigFile, t, r.connector.AsOf)
 	if errors.Is(err, upstream.ErrUnavailable) {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
@@ -47,7 +47,7 @@ func (r *recovery) findTargetsAt(ctx context.Context, s *op.Session, t config.Ta
 //
 // If no target qualifies, it returns the error for candidates[0]. That error also carries the advice for the
 // other targets on the same disk or bucket, since any of them may be the user's.
-func (r *recovery) firstUnlockable(
+func (r *recoveryRun) firstUnlockable(
 	ctx context.Context, s *op.Session, candidates []config.Target, keys ...seal.Key,
 ) (_ config.Target, _ keyring.Public, failed error) {
 	for _, t := range candidates {
@@ -69,7 +69,7 @@ func (r *recovery) firstUnlockable(
 //
 // For a password, the file is a recovery card, and the wrong card wastes a guess. A card is therefore preselected only
 // if all cards agree. On a disk shared by several people, the user must choose.
-func (r *recovery) inspectTargets(ctx context.Context, s *op.Session, candidates []config.Target, d *getkey.Dialog) {
+func (r *recoveryRun) inspectTargets(ctx context.Context, s *op.Session, candidates []config.Target, d *getkey.Dialog) {
 	var cards []getkey.OwnedCard
 	shared := false
 	for i, t := range candidates {
@@ -95,7 +95,7 @@ func (r *recovery) inspectTargets(ctx context.Context, s *op.Session, candidates
 
 // namedCard selects, among the recovery cards on a shared disk, the card of the machine named by --from. It fails
 // unless exactly one card matches.
-func (r *recovery) namedCard(cards []getkey.OwnedCard) (*client.Card, error) {
+func (r *recoveryRun) namedCard(cards []getkey.OwnedCard) (*client.Card, error) {
 	var named []client.Card
 	var hint advice.Hint
 	for _, c := range cards {

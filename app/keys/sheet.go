@@ -68,6 +68,7 @@ func issuePage(ctx context.Context, s *op.Session, page sheetPage, other []ask.C
 		if page.save != nil {
 			choices = append(choices, choiceSave)
 		}
+
 		answer, err := s.Ask(ctx, ask.Question{
 			Title:        page.title,
 			Text:         page.why,
@@ -216,6 +217,7 @@ func newCardPage(m *machine.Machine, card client.Card) sheetPage {
 	content := sheet.CardPageOf(m, card)
 	words := content.Text(m.Settings)
 	code := codeField(card)
+
 	page := sheetPage{
 		content: content,
 		text:    words,

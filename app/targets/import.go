@@ -20,7 +20,7 @@ import (
 	"coffer/internal/restic"
 	"coffer/machine"
 	"coffer/machine/catalog"
-	"coffer/machine/setup"
+	"coffer/machine/recovery"
 	"coffer/upstream/open"
 )
 
@@ -34,7 +34,7 @@ func ImportCoffer(ctx context.Context, s *op.Session, m *machine.Machine, locati
 	if err != nil {
 		return err
 	}
-	repos, err := setup.OpenBackups(ctx, from, key)
+	repos, err := recovery.OpenBackups(ctx, from, key)
 	if err != nil {
 		return err
 	}

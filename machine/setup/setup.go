@@ -1,5 +1,6 @@
-// Package setup initializes this machine, either with a new key ([Create]) or from existing backups ([Recovery]). It
-// also converts the folders, disks and addresses that a user enters into configuration.
+// Package setup initializes this machine with a new key ([Create]), whereas machine/recovery continues existing backups.
+// For both, it converts the folders, disks and addresses that a user enters into configuration, and looks at targets that
+// are not configured yet.
 package setup
 
 import (
@@ -26,7 +27,11 @@ var ErrSetUp = errors.New("this computer is already set up")
 func Create(
 	ctx context.Context, file string, settings *config.Settings, key seal.Key, methods ...keyring.Method,
 ) (*machine.Machine, error) {
-	m, err := prepare(file, settings)
+	resolved, err := settings.Completed(filepath.Dir(file))
+	if err != nil {
+		return nil, err
+	}
+	m, err := NewMachine(file, resolved)
 	if err != nil {
 		return nil, err
 	}
@@ -96,18 +101,9 @@ func tryFolder(dir string) error {
 	return nil
 }
 
-// prepare returns a Machine for a machine that is still being set up and may have no key yet. It returns [ErrSetUp]
-// if the settings file already exists.
-func prepare(file string, settings *config.Settings) (*machine.Machine, error) {
-	resolved, err := settings.Completed(filepath.Dir(file))
-	if err != nil {
-		return nil, err
-	}
-	return newMachine(file, resolved)
-}
-
-// newMachine is like [prepare], but takes settings that have already passed through [config.Settings.Completed].
-func newMachine(file string, resolved *config.Settings) (*machine.Machine, error) {
+// NewMachine returns a Machine that is still being set up and may have no key yet. Its settings must have passed through
+// [config.Settings.Completed]. It returns [ErrSetUp] if the settings file already exists.
+func NewMachine(file string, resolved *config.Settings) (*machine.Machine, error) {
 	if _, err := os.Lstat(file); err == nil {
 		return nil, fmt.Errorf("%w: %s", ErrSetUp, file)
 	}

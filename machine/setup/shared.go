@@ -137,7 +137,7 @@ func isUnreadable(dir string) bool { return errors.Is(checkReadable(dir), fs.Err
 func remoteFolders(
 	ctx context.Context, file string, t config.Target, create bool, asOf time.Time,
 ) (folders []string, err error) {
-	if t, err = withAbsPaths(file, t); err != nil {
+	if t, err = WithAbsPaths(file, t); err != nil {
 		return nil, err
 	}
 	c, err := open.FromConfig(t, nil)
@@ -183,9 +183,9 @@ func remoteFolders(
 	return folders, nil
 }
 
-// withAbsPaths returns t with the paths of its access key files made absolute, using the settings file's directory as
+// WithAbsPaths returns t with the paths of its access key files made absolute, using the settings file's directory as
 // the base.
-func withAbsPaths(file string, t config.Target) (config.Target, error) {
+func WithAbsPaths(file string, t config.Target) (config.Target, error) {
 	resolved, err := (&config.Settings{Targets: []config.Target{t}}).Completed(filepath.Dir(file))
 	if err != nil {
 		return t, err
@@ -206,7 +206,7 @@ func OwnTarget(
 	}
 
 	for _, found := range all {
-		resolved, err := withAbsPaths(file, found)
+		resolved, err := WithAbsPaths(file, found)
 		if err != nil {
 			return own, false, err
 		}

@@ -12,7 +12,7 @@ import (
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/machine/setup"
+	"coffer/machine/recovery"
 	"coffer/seal"
 	"coffer/test/testfiles"
 )
@@ -66,7 +66,7 @@ func (w *world) survey() outcome {
 // that is, and so tries all.
 func (w *world) open(target config.Target) (all []*machine.Repository) {
 	for _, key := range keyring.At(w.Path(".local/state/coffer")).State().All() {
-		repos, err := setup.OpenBackups(w.t.Context(), target, key)
+		repos, err := recovery.OpenBackups(w.t.Context(), target, key)
 		if errors.Is(err, seal.ErrKey) || errors.Is(err, keyring.ErrNotSetUp) {
 			continue
 		}

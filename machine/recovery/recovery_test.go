@@ -1,4 +1,4 @@
-package setup_test
+package recovery_test
 
 import (
 	"errors"
@@ -9,9 +9,8 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/keyring"
-	"coffer/machine"
 	"coffer/machine/catalog"
-	"coffer/machine/setup"
+	"coffer/machine/recovery"
 	"coffer/test/clitest"
 )
 
@@ -25,19 +24,18 @@ func TestRecoveryAsksBeforeUsingOldKey(t *testing.T) {
 	p.Check(errors.Join(err, m.Ring.UseNext(next, "laptop"), target.BackupKeys().Sync(t.Context())))
 
 	errRefused := errors.New("refused")
-	open := func(trust bool) (*machine.Machine, error) {
+	open := func(trust bool) (*recovery.Plan, error) {
 		dir := t.TempDir()
 		settings := &config.Settings{StateDir: dir, Targets: []config.Target{{Name: "target", Path: p.Path("target")}}}
-		r, err := setup.OpenRecovery(t.Context(), filepath.Join(dir, "coffer.toml"), settings, m.Ring.State().Own, time.Time{})
+		search, err := recovery.Find(t.Context(), filepath.Join(dir, "coffer.toml"), settings, m.Ring.State().Own, time.Time{})
 		p.Check(err)
-		r.ConfirmOldKey = func(*snapshot.Snapshot) error { return errRefused }
-		r.ConfirmUntrusted = func(_, _ *snapshot.Snapshot) (bool, error) { return trust, nil }
+		answers := recovery.Answers{Prefers: func(*snapshot.Snapshot) bool { return trust }, OldKeyErr: errRefused}
 		defer func() {
 			if len(keyring.At(dir).State().All()) > 0 {
 				t.Error("a read-only session has stored the key")
 			}
 		}()
-		return r.OpenReadOnly(t.Context(), r.Machines[0], dir)
+		return search.OpenReadOnly(t.Context(), search.Machines[0], answers, dir)
 	}
 	if _, err := open(false); !errors.Is(err, errRefused) {
 		t.Errorf("with only the old key's backups: got %v", err)
@@ -51,8 +49,9 @@ func TestRecoveryAsksBeforeUsingOldKey(t *testing.T) {
 	_, _, err = repos[1].Backup(t.Context(), m.BackupOptions(folder))
 	p.Check(err)
 	for _, trust := range []bool{false, true} {
-		session, err := open(trust)
+		plan, err := open(trust)
 		p.Check(err)
+		session := plan.Machine
 		cat, err := catalog.Open(t.Context(), session, catalog.Query{})
 		p.Check(err)
 		if usesLater := cat.Current(time.Time{})[0].ID != genuine.ID; usesLater != trust {

@@ -1,4 +1,4 @@
-package setup
+package recovery
 
 import (
 	"cmp"
@@ -21,6 +21,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/test/exhaustive"
 	"coffer/test/need"
@@ -70,7 +71,7 @@ func newKeySimulation(t *testing.T) *keySimulation {
 	w.must(os.Mkdir(w.path("files"), 0o700))
 	for name := range w.on {
 		file, u := w.settings(name, "disk")
-		_, err := Create(t.Context(), file, u, w.paperKeys[0])
+		_, err := setup.Create(t.Context(), file, u, w.paperKeys[0])
 		w.must(err)
 	}
 	return w
@@ -195,7 +196,7 @@ func (ks *keySimulation) recover(name, lost string, key seal.Key) {
 		stolen = ks.stolenAt
 	}
 	file, u := ks.settings(name, "disk")
-	r, err := OpenRecovery(ctx, file, u, []seal.Key{key}, stolen)
+	r, err := Find(ctx, file, u, []seal.Key{key}, stolen)
 	if errors.Is(err, seal.ErrKey) || errors.Is(err, catalog.ErrNoBackups) {
 		return
 	}
@@ -209,10 +210,11 @@ func (ks *keySimulation) recover(name, lost string, key seal.Key) {
 		}
 		i, want = 0, &savedBackup{Snapshot: new(snapshot.Snapshot)} // an old paper key opens only earlier backups
 	}
-	r.ConfirmUntrusted = func(_, later *snapshot.Snapshot) (bool, error) { return later.ID == want.ID, nil }
-	r.ConfirmOldKey = func(*snapshot.Snapshot) error { return nil }
-	m, err := r.Replace(ctx, r.Machines[i])
-	ks.must(errors.Join(err, r.Finish()))
+	takeover, err := r.TakeOver(ctx, r.Machines[i], Answers{Prefers: func(later *snapshot.Snapshot) bool { return later.ID == want.ID }})
+	ks.must(err)
+	_, err = takeover.Finish(ctx)
+	ks.must(err)
+	m := takeover.Machine
 	h, err := catalog.Open(ctx, m, catalog.Query{})
 	ks.must(err)
 	v, err := h.At(ctx, ks.path("files"), time.Time{})
@@ -343,7 +345,9 @@ func TestRecoveryAfterOtherTarget(t *testing.T) {
 	w := newKeySimulation(t)
 	w.step("A saves")
 	file, settings := w.settings("C", "disk")
-	interrupted, err := prepare(file, settings)
+	resolved, err := settings.Completed(filepath.Dir(file))
+	w.must(err)
+	interrupted, err := setup.NewMachine(file, resolved)
 	w.must(err)
 	w.must(interrupted.Targets()[0].SaveID(seal.NewID()))
 

@@ -1,4 +1,4 @@
-package setup_test
+package recovery_test
 
 import (
 	"testing"

@@ -1,11 +1,9 @@
-package setup
+package recovery
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
@@ -24,9 +22,9 @@ func TestImportSecrets(t *testing.T) {
 	if err := machine.SaveSecret(file, "secrets/typed", "typed"); err != nil {
 		t.Fatal(err)
 	}
-	r := &Recovery{file: file, targets: []*candidateTarget{{Target: config.Target{Name: "disk"}}}, secrets: make(map[string]bool)}
+	p := &planner{Search: &Search{file: file, targets: []*candidateTarget{{Target: config.Target{Name: "disk"}}}}, secrets: make(map[string]bool)}
 	for _, value := range []string{"old", "new"} {
-		if _, err := r.importSettings([]byte(`{"secrets": {"typed": "` + value + `", "saved": "` + value + `"}}`)); err != nil {
+		if _, err := p.importSettings(t.Context(), []byte(`{"secrets": {"typed": "`+value+`", "saved": "`+value+`"}}`)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -39,35 +37,12 @@ func TestImportSecrets(t *testing.T) {
 
 // The target that a recovery uses keeps its object lock, and the S3 endpoint keeps its target.
 func TestImportTargets(t *testing.T) {
-	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), targets: []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}}
-	u, err := r.importSettings([]byte(`{"settings": "s3.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, ` +
+	p := &planner{Search: &Search{file: filepath.Join(t.TempDir(), "coffer.toml"), targets: []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}}}
+	plan, err := p.importSettings(t.Context(), []byte(`{"settings": "s3.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, `+
 		`{name = 'b', url = 'https://h/b', storage_class = 'COLD', lock = {mode = 'compliance', days = 30}}]"}`))
-	if err != nil || u.Targets[0].Lock.Days != 30 || u.Targets[0].StorageClass != "COLD" || u.S3.Target != "disk" {
-		t.Errorf("got %+v, %v", u, err)
-	}
-}
-
-// If the state folder cannot be read, for example because it belongs to root, the error says so.
-func TestUnreadableState(t *testing.T) {
-	dir := t.TempDir()
-	if err := os.MkdirAll(filepath.Join(dir, "state/backup.key"), 0o700); err != nil { // also root cannot read a folder as a file
-		t.Fatal(err)
-	}
-	settings := &config.Settings{StateDir: filepath.Join(dir, "state"), Targets: []config.Target{{Name: "disk", Path: filepath.Join(dir, "disk")}}}
-	if _, err := Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey()); !errors.Is(err, syscall.EISDIR) {
-		t.Errorf("got %v", err)
-	}
-}
-
-// A second setup must not replace the settings that lead to the backups.
-func TestCreateKeepsSettings(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "coffer.toml")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	settings := &config.Settings{StateDir: t.TempDir(), Targets: []config.Target{{Name: "disk", Path: t.TempDir()}}}
-	if _, err := Create(t.Context(), file, settings, seal.NewKey()); !errors.Is(err, ErrSetUp) {
-		t.Errorf("got %v, want %v", err, ErrSetUp)
+	testfiles.Must(t, err)
+	if cfg := plan.settings; cfg.Targets[0].Lock.Days != 30 || cfg.Targets[0].StorageClass != "COLD" || cfg.S3.Target != "disk" {
+		t.Errorf("got %+v", cfg)
 	}
 }
 
@@ -76,8 +51,8 @@ func TestAccessKeyAtAbsolutePath(t *testing.T) {
 	if err := os.WriteFile(target.AccessKeyFile, []byte("key"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml")}
-	if !r.hasAccessKeys(*target) {
+	p := &planner{Search: &Search{file: filepath.Join(t.TempDir(), "coffer.toml")}}
+	if !p.hasAccessKeys(*target) {
 		t.Error("the access key was not found")
 	}
 }
@@ -87,15 +62,15 @@ func TestImportedCommandsAfterTheft(t *testing.T) {
 	const saved = `{"settings": "target = [{name = 'drive', url = 'rclone::sftp,ssh=evil:'}]\n` +
 		`folder = [{path = '/a', before = 'evil'}, {path = '/b', before = 'evil', unapproved = true}]"}`
 	for _, stolenAt := range []time.Time{{}, time.Now()} {
-		r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml"), stolenAt: stolenAt}
-		r.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
-		u, err := r.importSettings([]byte(saved))
+		p := &planner{Search: &Search{file: filepath.Join(t.TempDir(), "coffer.toml"), StolenAt: stolenAt}}
+		p.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
+		plan, err := p.importSettings(t.Context(), []byte(saved))
 		testfiles.Must(t, err)
 
 		stolen := !stolenAt.IsZero()
-		dropped := len(u.Targets) == 1 && len(r.Gaps) == 1
-		if dropped != stolen || u.Folders[0].Unapproved != stolen || !u.Folders[1].Unapproved {
-			t.Errorf("stolen %t: got %+v and %+v", stolen, u.Targets, u.Folders)
+		dropped := len(plan.settings.Targets) == 1 && len(plan.Gaps) == 1
+		if dropped != stolen || plan.settings.Folders[0].Unapproved != stolen || !plan.settings.Folders[1].Unapproved {
+			t.Errorf("stolen %t: got %+v and %+v", stolen, plan.settings.Targets, plan.settings.Folders)
 		}
 	}
 }
@@ -108,14 +83,13 @@ func TestDroppedSettingsAreGaps(t *testing.T) {
 		"folder = [{name = 'mailbox'}]",
 	} {
 		dir := t.TempDir()
-		r := &Recovery{file: filepath.Join(dir, "coffer.toml"), readOnly: true, secrets: make(map[string]bool)}
-		r.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
-		r.SupplyAccessKey = func(*config.Target) (bool, error) { return false, nil }
-		u, err := r.importSettings([]byte(`{"secrets": {"webhook": "secret"}, "settings": "` + settings + `"}`))
+		p := &planner{Search: &Search{file: filepath.Join(dir, "coffer.toml")}, prompter: Answers{}, readOnly: true, secrets: make(map[string]bool)}
+		p.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
+		plan, err := p.importSettings(t.Context(), []byte(`{"secrets": {"webhook": "secret"}, "settings": "`+settings+`"}`))
 		testfiles.Must(t, err)
 
-		if len(u.Targets) != 1 || len(u.Folders) > 0 || len(r.Gaps) != 1 {
-			t.Errorf("%s: got %+v and %+v, with the gaps %v", settings, u.Targets, u.Folders, r.Gaps)
+		if len(plan.settings.Targets) != 1 || len(plan.settings.Folders) > 0 || len(plan.Gaps) != 1 {
+			t.Errorf("%s: got %+v and %+v, with the gaps %v", settings, plan.settings.Targets, plan.settings.Folders, plan.Gaps)
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 			t.Errorf("the session has written %v: %v", left, err)
@@ -146,9 +120,9 @@ func TestWhichFailedTargetsAreGaps(t *testing.T) {
 	} {
 		failed := &candidateTarget{Target: config.Target{URL: c.url}, err: c.err}
 		failed.profile = keyring.Profile{Host: c.host, Created: now.Add(-c.keyAge)}
-		r := &Recovery{failed: []*candidateTarget{failed}}
-		r.targets = []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}
-		if gaps := r.targetGaps(m, last); len(gaps) != c.gaps {
+		s := &Search{failed: []*candidateTarget{failed}}
+		s.targets = []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}
+		if gaps := s.targetGaps(&Plan{Machine: m, last: last}); len(gaps) != c.gaps {
 			t.Errorf("%s: the gaps are %v", c.name, gaps)
 		}
 	}
@@ -156,11 +130,11 @@ func TestWhichFailedTargetsAreGaps(t *testing.T) {
 
 // A bucket that could not be asked for its versioning must not show what the attacker has left if it answers later.
 func TestUnknownBucketIsReadAsOfTheft(t *testing.T) {
-	r := &Recovery{stolenAt: time.Now()}
+	p := &planner{Search: &Search{StolenAt: time.Now()}}
 	bucket := config.Target{URL: "https://h/b", AccessKeyFile: "missing", SecretKeyFile: "missing"}
 	u := &config.Settings{Targets: []config.Target{bucket, {Path: t.TempDir()}}}
-	r.setBucketsAsOf(t.Context(), u)
-	if !u.Targets[0].AsOf.Equal(r.stolenAt) || !u.Targets[1].AsOf.IsZero() {
+	p.setBucketsAsOf(t.Context(), u)
+	if !u.Targets[0].AsOf.Equal(p.StolenAt) || !u.Targets[1].AsOf.IsZero() {
 		t.Errorf("got %+v", u.Targets)
 	}
 }

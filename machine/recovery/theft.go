@@ -1,9 +1,10 @@
-package setup
+package recovery
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -18,38 +19,25 @@ import (
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/setup"
 	"coffer/upstream"
 	"coffer/upstream/s3"
 )
 
 // After a theft, a recovery reads each versioned bucket as it was at that time, so nothing that the attacker has done
-// there can affect the restore. Only when the files are back does it write to the bucket, in [Recovery.RollBack].
-
-// AsOf returns a copy of the target t that reads a versioned bucket as it was at the given time. It returns t
-// unchanged if t is not a versioned bucket, if the time is zero, or on error. The error satisfies [s3.IsDenied] if
-// the access key may not query versioning.
-func AsOf(ctx context.Context, t config.Target, at time.Time) (config.Target, error) {
-	if at.IsZero() {
-		return t, nil
-	}
-	versioned, err := machine.KeepsVersions(ctx, t)
-	if versioned {
-		t.AsOf = at
-	}
-	return t, err
-}
+// there can affect the restore. Only when the files are back does it write to the bucket, in [Takeover.Finish].
 
 // setBucketsAsOf switches each versioned bucket in the configuration to a read-only view from the time of the theft. See
-// [AsOf].
-func (r *Recovery) setBucketsAsOf(ctx context.Context, resolved *config.Settings) {
+// [setup.AsOf].
+func (p *planner) setBucketsAsOf(ctx context.Context, resolved *config.Settings) (gaps []report.Gap) {
 	for i, t := range resolved.Targets {
 		ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-		past, err := AsOf(ctx, t, r.stolenAt)
+		past, err := setup.AsOf(ctx, t, p.StolenAt)
 		cancel()
 
 		switch {
 		case s3.IsDenied(err):
-			r.Gaps = append(r.Gaps, report.Gap{
+			gaps = append(gaps, report.Gap{
 				Kind: report.NoAccessKey,
 				Text: fmt.Sprintf("The access key of %q cannot read earlier versions, "+
 					"so backups that were deleted or overwritten there are not used.", t.Name),
@@ -57,19 +45,20 @@ func (r *Recovery) setBucketsAsOf(ctx context.Context, resolved *config.Settings
 			})
 		case err != nil:
 			// If the bucket answers the next request after all, it must not show what the attacker has left.
-			past.AsOf = r.stolenAt
+			past.AsOf = p.StolenAt
 		}
 		resolved.Targets[i] = past
 	}
+	return gaps
 }
 
 // unchosenGaps warns, after a theft, of the backups on other targets that a restore would have used if it were not
 // limited to the chosen one. They may be the user's, or backdated forgeries.
-func (r *Recovery) unchosenGaps(ctx context.Context, last *snapshot.Snapshot, found []*catalog.Listing) (gaps []report.Gap) {
-	chosen := found[0]
-	ours := latestOfEach(chosen, last)
-	for _, at := range slices.Concat(found[1:], r.listFormerAddresses(ctx)) {
-		for _, s := range latestOfEach(at, last) {
+func (p *planner) unchosenGaps(ctx context.Context, plan *Plan) (gaps []report.Gap) {
+	chosen := plan.listings[0]
+	ours := latestOfEach(chosen, plan.last)
+	for _, at := range slices.Concat(plan.listings[1:], p.listFormerAddresses(ctx)) {
+		for _, s := range latestOfEach(at, plan.last) {
 			makesRedundant := func(own *snapshot.Snapshot) bool {
 				if own.Source != s.Source {
 					return false
@@ -86,7 +75,7 @@ func (r *Recovery) unchosenGaps(ctx context.Context, last *snapshot.Snapshot, fo
 				Kind: report.Unconfirmed,
 				Text: fmt.Sprintf("%q has a backup of %s from %s that may have newer files. It may be forged, so it was not used.",
 					at.Target.Name, s.Source, human.When(s.Time, time.Now())),
-				Hint: r.unchosenHint(at, s, slices.Contains(found, at)),
+				Hint: plan.unchosenHint(at, s, slices.Contains(plan.listings, at)),
 			})
 		}
 	}
@@ -95,12 +84,12 @@ func (r *Recovery) unchosenGaps(ctx context.Context, last *snapshot.Snapshot, fo
 
 // unchosenHint explains how to restore s from a target that the recovery after a theft did not use. known says whether the
 // target is among those of the recovery's Machine.
-func (r *Recovery) unchosenHint(at *catalog.Listing, s *snapshot.Snapshot, known bool) advice.Hint {
+func (plan *Plan) unchosenHint(at *catalog.Listing, s *snapshot.Snapshot, known bool) advice.Hint {
 	const safe = "If the attacker could not write there"
 	restore := action.RestoreBackup.For(s.Source, s.ID)
-	isUnused := slices.ContainsFunc(r.UnusedTargets, func(t config.Target) bool { return t.Name == at.Target.Name })
+	isUnused := slices.ContainsFunc(plan.UnusedTargets, func(t config.Target) bool { return t.Name == at.Target.Name })
 	switch {
-	case r.readOnly:
+	case plan.readOnly:
 		return advice.Say(safe + ", open that target instead.")
 	case !known || isUnused:
 		return advice.Do(safe+", add it", action.AddTarget).Do("Then", restore)
@@ -132,12 +121,12 @@ func haveSameFiles(ctx context.Context, inA *catalog.Listing, a *snapshot.Snapsh
 // rewrittenGaps warns when a recovery after a theft will restore unexpectedly old files. This happens if the latest
 // snapshots were rewritten after the theft, for example to purge a file. The recovery ignores such snapshots as
 // possibly forged. at lists the target that the user chose.
-func (r *Recovery) rewrittenGaps(ctx context.Context, last *snapshot.Snapshot, at *catalog.Listing) []report.Gap {
+func (p *planner) rewrittenGaps(ctx context.Context, last *snapshot.Snapshot, at *catalog.Listing) []report.Gap {
 	isMissed := func(s *snapshot.Snapshot) bool {
-		supersedes := func(t *snapshot.Snapshot) bool {
-			return t.Source == s.Source && t.SharesLineage(s) && !t.Order().Before(s.Order())
+		supersedes := func(other *snapshot.Snapshot) bool {
+			return other.Source == s.Source && other.SharesLineage(s) && !other.Order().Before(s.Order())
 		}
-		return r.isRewritten(s, last) && !slices.ContainsFunc(at.Snapshots, supersedes)
+		return p.isRewritten(s, last) && !slices.ContainsFunc(at.Snapshots, supersedes)
 	}
 
 	all, err := catalog.ListRepositories(at.Target, at.Repos, func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
@@ -152,18 +141,18 @@ func (r *Recovery) rewrittenGaps(ctx context.Context, last *snapshot.Snapshot, a
 	return []report.Gap{{
 		Kind: report.Unconfirmed,
 		Text: fmt.Sprintf("Your files may be old: %q has newer backups, which are ignored because they were changed "+
-			"after %s.", at.Target.Name, human.When(r.stolenAt, time.Now())),
-		Hint: r.laterAsOfHint(all.Snapshots, last),
+			"after %s.", at.Target.Name, human.When(p.StolenAt, time.Now())),
+		Hint: p.laterAsOfHint(all.Snapshots, last),
 	}}
 }
 
 // laterAsOfHint advises the user to recover again with a later --as-of time, so that snapshots rewritten after the theft
 // are included. It suggests the earliest time that works. A later one could admit an attacker's snapshots, or new
-// backups of the outdated files. See [Recovery.isRewritten].
-func (r *Recovery) laterAsOfHint(all []*snapshot.Snapshot, last *snapshot.Snapshot) advice.Hint {
-	changed := r.stolenAt
+// backups of the outdated files. See [planner.isRewritten].
+func (p *planner) laterAsOfHint(all []*snapshot.Snapshot, last *snapshot.Snapshot) advice.Hint {
+	changed := p.StolenAt
 	for _, s := range all {
-		if r.isRewritten(s, last) && s.UploadTime().After(changed) {
+		if p.isRewritten(s, last) && s.UploadTime().After(changed) {
 			changed = s.UploadTime()
 		}
 	}
@@ -175,57 +164,61 @@ func (r *Recovery) laterAsOfHint(all []*snapshot.Snapshot, last *snapshot.Snapsh
 
 // isRewritten reports whether s was made before the theft and has been rewritten, for example by a purge. It returns
 // false if the two snapshots come from unrelated machines; see [snapshot.Snapshot.SharesLineage].
-func (r *Recovery) isRewritten(s, last *snapshot.Snapshot) bool {
-	return s.Generation > 0 && s.Time.Before(r.stolenAt) && s.SharesLineage(last)
+func (p *planner) isRewritten(s, last *snapshot.Snapshot) bool {
+	return s.Generation > 0 && s.Time.Before(p.StolenAt) && s.SharesLineage(last)
 }
 
-// RollBack undoes an attacker's changes to the versioned buckets, so that earlier snapshots stay readable and new
-// backups can follow. Call it after [Recovery.Replace] and the restore. If it returns an error, such as a network
-// failure, the recovery can be restarted. Failures that a retry would not fix are added to r.Gaps instead.
-func (r *Recovery) RollBack(ctx context.Context) error {
-	if len(r.asOfListings) == 0 {
-		return nil
+// rollBackBuckets undoes an attacker's changes to the versioned buckets, so that earlier snapshots stay readable and new
+// backups can follow. Failures that a retry would not fix are gaps instead of an error.
+func (t *Takeover) rollBackBuckets(ctx context.Context) (gaps []report.Gap, err error) {
+	if len(t.pastBuckets) == 0 {
+		return nil, nil
 	}
-	live, err := prepare(r.file, r.settings)
+	resolved, err := t.settings.Completed(filepath.Dir(t.search.file))
 	if err != nil {
-		return err
+		return nil, err
+	}
+	live, err := setup.NewMachine(t.search.file, resolved)
+	if err != nil {
+		return nil, err
 	}
 
-	for _, past := range r.asOfListings {
-		t, err := live.Target(past.Target.Name)
+	for _, past := range t.pastBuckets {
+		bucket, err := live.Target(past.Target.Name)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		err = r.rollBack(ctx, t, past)
+		err = rollBack(ctx, bucket, past, t.search.StolenAt)
 		if errors.Is(err, upstream.ErrUnavailable) {
-			return errhint.With(fmt.Errorf("repairing %q: %w", t.Name, err), "Run the same command again.")
+			return nil, errhint.With(fmt.Errorf("repairing %q: %w", bucket.Name, err), "Run the same command again.")
 		}
 		if err != nil {
-			r.addNotRecoveredGap(t.Name, err, advice.Do("With an access key that may delete, start over", action.TurnOff).
-				Do("Then", action.Recover.With(action.AsOf("TIME"))))
+			startOver := advice.Do("With an access key that may delete, start over", action.TurnOff).
+				Do("Then", action.Recover.With(action.AsOf("TIME")))
+			gaps = append(gaps, notRecoveredGap(bucket.Name, err, startOver))
 		}
 	}
-	return ctx.Err()
+	return gaps, ctx.Err()
 }
 
 // rollBack undoes an attacker's changes to the live bucket t and brings back the deleted snapshots. The past listing
 // shows the same bucket as it was at the time of the theft.
-func (r *Recovery) rollBack(ctx context.Context, t *machine.Target, past *catalog.Listing) error {
+func rollBack(ctx context.Context, t *machine.Target, past *catalog.Listing, stolenAt time.Time) error {
 	if err := t.SaveID(past.Target.State().ID); err != nil {
 		return err
 	}
-	if err := t.Immutability().RollBack(ctx, r.stolenAt); err != nil {
+	if err := t.Immutability().RollBack(ctx, stolenAt); err != nil {
 		return err
 	}
 
 	// Removing the attacker's objects needs the right to delete. Without it, reviving may still succeed.
-	failed := t.Immutability().HideUndecryptable(ctx, r.stolenAt)
+	failed := t.Immutability().HideUndecryptable(ctx, stolenAt)
 	repos, err := t.Repositories().Writable(ctx)
 	if err != nil {
 		return err
 	}
 	for _, repo := range repos {
-		_, err := repo.DropForgedIndexes(ctx, r.stolenAt)
+		_, err := repo.DropForgedIndexes(ctx, stolenAt)
 		failed = errors.Join(failed, err, republish(ctx, repo, past))
 	}
 	return failed
@@ -248,7 +241,7 @@ func republish(ctx context.Context, repo *machine.Repository, listing *catalog.L
 	return lock.Republish(ctx, repo, own)
 }
 
-func (r *Recovery) addNotRecoveredGap(target string, err error, hint advice.Hint) {
+func notRecoveredGap(target string, err error, hint advice.Hint) report.Gap {
 	text := fmt.Sprintf("Some backups were deleted from %q and were not recovered: %s.", target, human.Line(err.Error()))
-	r.Gaps = append(r.Gaps, report.Gap{Kind: report.Failed, Text: text, Hint: hint})
+	return report.Gap{Kind: report.Failed, Text: text, Hint: hint}
 }

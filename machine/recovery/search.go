@@ -1,32 +1,87 @@
-package setup
+package recovery
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"sync"
 	"time"
 
 	"coffer/backup"
-	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/setup"
 	"coffer/seal"
-	"coffer/upstream"
 	"coffer/upstream/open"
 	"coffer/upstream/s3"
 )
 
 // connectTimeout is how long a recovery waits for the first response of a target, unless it is the first target.
 const connectTimeout = 30 * time.Second
+
+// A Search is the first stage of a recovery. It has read the backups that the user's keys open, and has written nothing.
+type Search struct {
+	Machines []*catalog.Listing // all machines with backups at the targets, by the age of their key and then by date
+	StolenAt time.Time          // when the user last had the old machine; zero if it was not stolen
+
+	file     string              // the settings file, which does not exist yet
+	local    *config.Settings    // the targets to start with, and where this machine keeps its state
+	keys     []seal.Key          // the newest first
+	newerKey keyring.Replacement // says that the key was replaced; may be zero
+
+	targets         []*candidateTarget // those that the keys open
+	failed          []*candidateTarget
+	formerAddresses []*candidateTarget // addresses in the old machine's settings of targets that were found elsewhere
+}
+
+// Find opens the backups on the targets of settings without writing anything to this machine. The keys must be
+// ordered newest first. If no target has backups, Find returns the first target's error.
+//
+// If a nonzero time of theft is given, snapshots uploaded after that time are ignored, and files and settings come only
+// from the first target. The attacker may have been able to backdate a forgery on any of the others.
+func Find(
+	ctx context.Context, file string, settings *config.Settings, keys []seal.Key, stolenAt time.Time,
+) (*Search, error) {
+	s := &Search{StolenAt: stolenAt, file: file, local: settings, keys: keys}
+	targets := s.openTargets(ctx)
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+
+	var found []*catalog.Listing
+	for i, c := range targets {
+		if c.err != nil {
+			s.failed = append(s.failed, c)
+			continue
+		}
+		s.targets = append(s.targets, c)
+		if len(c.listing.Snapshots) > 0 && (stolenAt.IsZero() || i == 0) {
+			found = append(found, c.listing)
+		}
+	}
+
+	first := targets[0]
+	switch {
+	case len(found) > 0:
+		s.Machines = catalog.MergeListings(found).Machines()
+		return s, nil
+	case first.err != nil:
+		return nil, first.err
+	case !stolenAt.IsZero():
+		err := fmt.Errorf("%s: %w that were stored by %s", first.Name, catalog.ErrNoBackups,
+			human.When(stolenAt, time.Now()))
+		return nil, errhint.With(err,
+			"Check the time. If this is a copy of your backups, use the original: a copy is dated when it was made. "+
+				"Backups from which a file was removed are dated at that removal.")
+	}
+	return nil, fmt.Errorf("%s: %w", first.Name, catalog.ErrNoBackups)
+}
 
 // candidateTarget is an address at which a recovery looks for backups.
 type candidateTarget struct {
@@ -39,32 +94,32 @@ type candidateTarget struct {
 	listing *catalog.Listing // the backups of all machines
 }
 
-// openTargets lists the backups at all targets of r.settings. It adds the older keys that it finds to r.keys.
-func (r *Recovery) openTargets(ctx context.Context) []*candidateTarget {
+// openTargets lists the backups at all targets of s.local. It adds the older keys that it finds to s.keys.
+func (s *Search) openTargets(ctx context.Context) []*candidateTarget {
 	var targets []*candidateTarget
 	var connecting sync.WaitGroup
-	for i, t := range r.settings.Targets {
+	for i, t := range s.local.Targets {
 		c := &candidateTarget{Target: t}
 		targets = append(targets, c)
 		withTimeout := i > 0
-		connecting.Go(func() { c.err = c.connect(ctx, r.file, r.stolenAt, withTimeout) })
+		connecting.Go(func() { c.err = c.connect(ctx, s.file, s.StolenAt, withTimeout) })
 	}
 	connecting.Wait()
 
 	// Unlock in two passes. A disk that was long unplugged may need an older key, which only a later target reveals.
 	for _, c := range targets {
 		if c.err == nil {
-			c.err = r.unlock(ctx, c)
+			c.err = s.unlock(ctx, c)
 		}
 	}
 	for _, c := range targets {
 		if errors.Is(c.err, seal.ErrKey) {
-			c.err = r.unlock(ctx, c)
+			c.err = s.unlock(ctx, c)
 		}
 	}
 
 	for _, c := range targets {
-		r.listSnapshots(ctx, c)
+		s.listSnapshots(ctx, c)
 	}
 	return targets
 }
@@ -72,19 +127,19 @@ func (r *Recovery) openTargets(ctx context.Context) []*candidateTarget {
 // listFormerAddresses lists the snapshots at the old addresses of targets that seem to have moved. The target at the new
 // address could be an outdated copy. Each address is tried once. Failures are not reported, because the target may
 // really have moved.
-func (r *Recovery) listFormerAddresses(ctx context.Context) (found []*catalog.Listing) {
-	for _, c := range r.formerAddresses {
+func (s *Search) listFormerAddresses(ctx context.Context) (found []*catalog.Listing) {
+	for _, c := range s.formerAddresses {
 		if c.err != nil || c.listing != nil {
 			continue
 		}
 		const withTimeout = true
-		c.err = c.connect(ctx, r.file, r.stolenAt, withTimeout)
+		c.err = c.connect(ctx, s.file, s.StolenAt, withTimeout)
 		if c.err == nil {
-			c.err = r.unlock(ctx, c)
+			c.err = s.unlock(ctx, c)
 		}
-		r.listSnapshots(ctx, c)
+		s.listSnapshots(ctx, c)
 		if c.err == nil {
-			r.targets = append(r.targets, c)
+			s.targets = append(s.targets, c)
 			found = append(found, c.listing)
 		}
 	}
@@ -92,8 +147,8 @@ func (r *Recovery) listFormerAddresses(ctx context.Context) (found []*catalog.Li
 }
 
 // knowsAddress reports whether the recovery has already tried or noted the address of t.
-func (r *Recovery) knowsAddress(t config.Target) bool {
-	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.formerAddresses), func(c *candidateTarget) bool {
+func (s *Search) knowsAddress(t config.Target) bool {
+	return slices.ContainsFunc(slices.Concat(s.targets, s.failed, s.formerAddresses), func(c *candidateTarget) bool {
 		return c.SameAddress(t)
 	})
 }
@@ -102,7 +157,7 @@ func (r *Recovery) knowsAddress(t config.Target) bool {
 // time. Relative paths are resolved against the directory of the configuration file, which need not exist yet. If
 // withTimeout is set, connect gives up after connectTimeout.
 func (c *candidateTarget) connect(ctx context.Context, file string, stolenAt time.Time, withTimeout bool) error {
-	t, err := withAbsPaths(file, c.Target)
+	t, err := setup.WithAbsPaths(file, c.Target)
 	if err != nil {
 		return err
 	}
@@ -114,8 +169,8 @@ func (c *candidateTarget) connect(ctx context.Context, file string, stolenAt tim
 		defer cancel()
 	}
 
-	// A denied request becomes a gap in [Recovery.setBucketsAsOf].
-	if t, err = AsOf(ctx, t, stolenAt); err != nil && !s3.IsDenied(err) {
+	// A denied request becomes a gap in [planner.setBucketsAsOf].
+	if t, err = setup.AsOf(ctx, t, stolenAt); err != nil && !s3.IsDenied(err) {
 		return err
 	}
 	if c.backend, err = machine.OpenBackend(ctx, t); err != nil {
@@ -127,25 +182,25 @@ func (c *candidateTarget) connect(ctx context.Context, file string, stolenAt tim
 }
 
 // unlock opens the target c with the known keys and records its ID. It also collects any older keys stored there. If
-// the target says that the user's key has been replaced, r keeps the most recent such notice.
-func (r *Recovery) unlock(ctx context.Context, c *candidateTarget) error {
-	id, keys, err := keyring.Open(ctx, c.backend, r.keys...)
+// the target says that the user's key has been replaced, s keeps the most recent such notice.
+func (s *Search) unlock(ctx context.Context, c *candidateTarget) error {
+	id, keys, err := keyring.Open(ctx, c.backend, s.keys...)
 	if err != nil {
 		return err
 	}
 	c.id = id
-	r.keys = keys
+	s.keys = keys
 
 	newer, err := keyring.FindReplacement(ctx, c.backend, keys[0].Repository(id))
-	if newer.Since.After(r.newerKey.Since) {
-		r.newerKey = newer
+	if newer.Since.After(s.newerKey.Since) {
+		s.newerKey = newer
 	}
 	return err
 }
 
 // listSnapshots lists the snapshots on the target c under all known keys, and stores the result in c.listing or c.err. It skips
 // the listing if c.err is already set, but always closes c's backend.
-func (r *Recovery) listSnapshots(ctx context.Context, c *candidateTarget) {
+func (s *Search) listSnapshots(ctx context.Context, c *candidateTarget) {
 	if c.backend != nil {
 		defer c.backend.Close()
 	}
@@ -154,7 +209,7 @@ func (r *Recovery) listSnapshots(ctx context.Context, c *candidateTarget) {
 		return
 	}
 
-	repos, err := repositories(c.backend, c.Name, c.id, r.keys)
+	repos, err := repositories(c.backend, c.Name, c.id, s.keys)
 	if err != nil {
 		c.err = fmt.Errorf("%s: %w", c.Name, err)
 		return
@@ -162,21 +217,21 @@ func (r *Recovery) listSnapshots(ctx context.Context, c *candidateTarget) {
 	c.listing, c.err = catalog.ListRepositories(&machine.Target{Target: c.Target}, repos,
 		func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
 			repo.Store.HoldSnapshots()
-			return repo.SnapshotsAsOf(ctx, r.stolenAt)
+			return repo.SnapshotsAsOf(ctx, s.StolenAt)
 		})
 }
 
 // reuseSnapshots saves t from fetching the snapshots that the search has read at its address.
-func (r *Recovery) reuseSnapshots(ctx context.Context, t *machine.Target) {
+func (s *Search) reuseSnapshots(ctx context.Context, t *machine.Target) {
 	// After a theft, the search may have read an attacker's version of an object that t reads as it was before.
-	i := slices.IndexFunc(r.targets, func(c *candidateTarget) bool { return c.SameAddress(t.Target) })
-	if i < 0 || !r.stolenAt.IsZero() {
+	i := slices.IndexFunc(s.targets, func(c *candidateTarget) bool { return c.SameAddress(t.Target) })
+	if i < 0 || !s.StolenAt.IsZero() {
 		return
 	}
 
 	repos, _ := t.Repositories().All(ctx) // the listing reports the error
 	for _, repo := range repos {
-		for _, searched := range r.targets[i].listing.Repos {
+		for _, searched := range s.targets[i].listing.Repos {
 			if searched.ID == repo.ID {
 				repo.Store.InheritSnapshots(searched.Store)
 			}
@@ -212,8 +267,8 @@ func OpenBackups(ctx context.Context, t config.Target, key seal.Key) ([]*machine
 }
 
 // Opened returns the targets whose backups the recovery was able to list.
-func (r *Recovery) Opened() (all []config.Target) {
-	for _, c := range r.targets {
+func (s *Search) Opened() (all []config.Target) {
+	for _, c := range s.targets {
 		all = append(all, c.Target)
 	}
 	return all
@@ -248,81 +303,4 @@ func (c *candidateTarget) settingsFor(t config.Target) config.Target {
 		found.StorageClass = t.StorageClass
 	}
 	return found
-}
-
-// targetGaps returns a warning for each reason why the recovery may miss some backups, such as a replaced key or an
-// unreadable target. The machine m must have been opened with the configuration stored in the given snapshot.
-func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps []report.Gap) {
-	useNewKey := advice.Say("The paper key from that day also opens the later backups.")
-	if !r.readOnly {
-		useNewKey = useNewKey.Do("Enter it, then restore again", action.Recover.With(action.PaperKey("-")))
-	}
-	if n := r.newerKey; !n.Since.IsZero() {
-		text := fmt.Sprintf("This key was replaced %s, on %q.", human.When(n.Since, time.Now()), n.Host)
-		gaps = append(gaps, report.Gap{Kind: report.ReplacedKey, Text: text, Hint: useNewKey})
-	}
-
-	for _, c := range r.failed {
-		switch {
-		case slices.ContainsFunc(r.SavedTargets, c.SameAddress):
-			// It is configured, so it was either found elsewhere or is already in r.ListingGaps or r.Gaps.
-		case errors.Is(c.err, keyring.ErrNotSetUp):
-			// It is reachable but has no backups.
-		case r.belongsToOtherUser(c, last):
-			// It is not the user's.
-		case !errors.Is(c.err, seal.ErrKey):
-			gaps = append(gaps, listingGap(c.Name, c.err, r.OpenHint(c.Target)))
-		case c.profile.Host == last.Host && c.profile.Created.After(m.Ring.Profile().Created):
-			// Host names are not unique, so nothing tells whether the user has run setup again or these are a neighbour's.
-			gaps = append(gaps, report.Gap{
-				Kind: report.ReplacedKey,
-				Text: fmt.Sprintf("%q has backups that your key does not open. A computer that is also called %q started them %s.",
-					c.Name, last.Host, human.When(c.profile.Created, time.Now())),
-				Hint: useNewKey.Say("If they are someone else's, you have all your backups."),
-			})
-		}
-	}
-	return gaps
-}
-
-// belongsToOtherUser reports whether the unreadable target c belongs to someone else on the same storage. Host names need not be
-// unique, so it looks for other evidence: a permission error, or a different key.
-//
-// A different key counts only if it predates the user's last backup. A newer one could mean that the user ran setup
-// again.
-func (r *Recovery) belongsToOtherUser(c *candidateTarget, last *snapshot.Snapshot) bool {
-	isNeighbour := slices.ContainsFunc(r.targets, func(own *candidateTarget) bool { return SameStorage(own.Target, c.Target) })
-	usedAlongside := errors.Is(c.err, seal.ErrKey) && c.profile.Created.Before(last.Time)
-	return isNeighbour && (usedAlongside || errors.Is(c.err, fs.ErrPermission))
-}
-
-// OpenHint explains how to access the backups on t, which is not one of the machine's targets.
-func (r *Recovery) OpenHint(t config.Target) advice.Hint {
-	address := "PLACE"
-	if at, _ := t.Location(); t.URL != "" && !at.HasOptions() {
-		address = t.URL
-	}
-	if r.readOnly {
-		return advice.Sayf("To read it, connect it and add%s", action.Options{action.Target(address)})
-	}
-	return advice.Do("Connect it and add it", action.AddTarget.For(address))
-}
-
-// listingGap builds the warning that the named target may have newer backups, because listing its snapshots failed
-// with err.
-func listingGap(name string, err error, hint advice.Hint) report.Gap {
-	gap := report.Gap{Kind: report.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
-	switch {
-	case errors.Is(err, upstream.ErrNoLogin):
-		gap = catalog.LoginGap(name, err)
-		gap.Hint = gap.Hint.Then(hint)
-	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-		gap.Text = fmt.Sprintf("%q is offline and may have newer backups.", name)
-	case errors.Is(err, report.ErrVersion):
-		gap.Kind = report.NewerFormat
-		gap.Hint = report.UpdateHint
-	case !machine.IsInaccessible(err):
-		gap.Kind = report.Damage
-	}
-	return gap
 }
