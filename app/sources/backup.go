@@ -166,6 +166,7 @@ func backupInProcess(
 	for _, t := range m.Targets() {
 		defer machine.MarkBackupRunning(t)()
 	}
+	folders = withCurrentExclusions(m, folders)
 
 	type saveFunc func(context.Context, config.Folder, backup.BackupOptions) (*snapshot.Snapshot, report.Report, error)
 	var all []BackupFolderResult
@@ -221,6 +222,23 @@ func backupInProcess(
 		}
 	}
 	return all, ctx.Err()
+}
+
+// withCurrentExclusions gives the folders their exclusions from the settings file, to which a purge may have added since m was
+// opened. If the file cannot be read now, the backup goes ahead with those that it has.
+func withCurrentExclusions(m *machine.Machine, folders []config.Folder) []config.Folder {
+	current, err := config.Load(m.File)
+	if err != nil {
+		return folders
+	}
+
+	folders = slices.Clone(folders)
+	for i, f := range folders {
+		if j := slices.IndexFunc(current.Folders, func(c config.Folder) bool { return c.Name == f.Name }); j >= 0 {
+			folders[i].Exclude = current.Folders[j].Exclude
+		}
+	}
+	return folders
 }
 
 // recordBackup saves the outcome of a backup for the status. The backup itself is unaffected if that fails.

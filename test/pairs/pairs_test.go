@@ -218,6 +218,22 @@ func TestPurgeAfterInterruptedCopy(t *testing.T) {
 	newWorld(t, 0).try(schedule{operationNamed("add history"), operationNamed("purge"), "put packs 1", true})
 }
 
+// A move ends with a backup, for which it has read the settings earlier.
+func TestBackupAfterMoveRespectsPurge(t *testing.T) {
+	w := newWorld(t, 0)
+	move := operationNamed("move")
+	calls := w.startOperation(move, "").wait().calls
+
+	// The move lists the new target between releasing the lock and starting its backup.
+	var listings []string
+	for _, call := range calls {
+		if strings.HasPrefix(call, "list snapshots") {
+			listings = append(listings, call)
+		}
+	}
+	w.try(schedule{move, operationNamed("purge"), listings[len(listings)-2], false})
+}
+
 // A backup never waits, so it can save a file again that is being purged without --exclude.
 func TestBackupDuringPurgeIsReported(t *testing.T) {
 	w := newWorld(t, 0)
