@@ -207,7 +207,7 @@ linters:
           files: ["${base-path}/app/gateway/**", "!$test"]
           list-mode: lax
           deny: *features
-          allow: [coffer/app/op]
+          allow: [coffer/app/op, coffer/app/sources]
         app-restore:
           files: ["${base-path}/app/restore/**", "!$test"]
           list-mode: lax
@@ -232,7 +232,7 @@ linters:
           files: ["${base-path}/app/space/**", "!$test"]
           list-mode: lax
           deny: *features
-          allow: [coffer/app/op, coffer/app/sources, coffer/app/targets]
+          allow: [coffer/app/gateway, coffer/app/op, coffer/app/sources, coffer/app/targets]
         app-install:
           files: ["${base-path}/app/install/**", "!$test"]
           list-mode: lax

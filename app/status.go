@@ -115,11 +115,7 @@ func (s *Status) checkRounds(m *machine.Machine) (all problem.List) {
 			continue
 		}
 
-		var objectBytes int64
-		if endpoint := s.EndpointHealth; endpoint != nil && m.Settings.S3.Target == t.Name {
-			objectBytes = endpoint.Bytes
-		}
-		if length, planned := state.CheckCycle(m.Settings.Maintenance, t.Target, objectBytes); planned {
+		if length, planned := state.CheckCycle(m.Settings.Maintenance, t.Target); planned {
 			all.OK(problem.TaskFailed, "the checks of %q are planned to read all its data in %s", t.Name, length)
 		}
 	}

@@ -101,6 +101,9 @@ type TargetStatus struct {
 	Size         int64 `json:"size,omitempty"`
 	Used         int64 `json:"used,omitempty"` // bytes that all backups use
 
+	// ObjectBytes is what the S3 gateway stores here, in addition to Used.
+	ObjectBytes int64 `json:"object_bytes,omitempty"`
+
 	RotationProgress string `json:"new_key,omitempty"` // progress of the first backups with a new key, as a text
 
 	Backups []BackupStatus `json:"backups"` // one for each folder
@@ -442,8 +445,8 @@ func (t TargetStatus) SpaceText() string {
 	switch {
 	case t.Online && t.Size > 0:
 		return human.Size(t.Free) + " free"
-	case t.Online && t.Used > 0:
-		return human.Size(t.Used) + " used"
+	case t.Online && t.Used+t.ObjectBytes > 0:
+		return human.Size(t.Used+t.ObjectBytes) + " used"
 	}
 	return ""
 }
@@ -469,14 +472,14 @@ func (t TargetStatus) AvailabilityText() string {
 }
 
 // CheckCycle describes how long the periodic integrity checks take to get through all data on the target. The data
-// consists of the backups plus objectBytes of S3 objects. It returns false if the target has no backups or a
+// consists of the backups and the S3 objects. It returns false if the target has no backups or a
 // maintenance task is failing.
-func (s TargetStatus) CheckCycle(settings config.Maintenance, t config.Target, objectBytes int64) (string, bool) {
+func (s TargetStatus) CheckCycle(settings config.Maintenance, t config.Target) (string, bool) {
 	failing := slices.ContainsFunc(s.Tasks, func(task TaskStatus) bool { return task.Error != "" })
 	if s.Used == 0 || failing {
 		return "", false
 	}
-	return upkeep.CycleLength(settings, t, s.Used+objectBytes), true
+	return upkeep.CycleLength(settings, t, s.Used+s.ObjectBytes), true
 }
 
 // OutOfSpace reports whether the last backup did not fit on the target.

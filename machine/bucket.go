@@ -13,7 +13,7 @@ import (
 
 // CreateBucket creates a bucket on the S3 endpoint if it does not exist. It authenticates with the access key named
 // after the bucket, which also proves that the key works.
-func (m *Machine) CreateBucket(ctx context.Context, name string) error {
+func (m *Machine) CreateBucket(ctx context.Context, name string) (created bool, err error) {
 	endpoint := m.Settings.S3
 	isOther := func(key config.S3Key) bool { return key.AccessKey != name }
 	endpoint.Keys = slices.DeleteFunc(slices.Clone(endpoint.Keys), isOther)

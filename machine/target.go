@@ -78,9 +78,8 @@ func (t *Target) Backend() upstream.Backend { return t.backend }
 // cloud drives and Cloudflare R2 cannot accept arbitrary multipart uploads, so for them the parts are staged in the
 // local state directory.
 func (t *Target) ObjectBackend() upstream.ObjectBackend {
-	at, _ := t.Location() // the settings have been checked
-	if backend, ok := t.Backend().(upstream.ObjectBackend); ok && !s3.NeedsEqualParts(at.Endpoint) {
-		return backend
+	if !t.StagesUploads() {
+		return t.Backend().(upstream.ObjectBackend)
 	}
 
 	// All callers share one backend, because it counts the parts that are arriving.
@@ -90,6 +89,13 @@ func (t *Target) ObjectBackend() upstream.ObjectBackend {
 		t.staging = open.Staged(t.backend, filepath.Join(t.StateDir(), "staging"))
 	}
 	return t.staging
+}
+
+// StagesUploads reports whether the parts of unfinished multipart uploads wait in the state folder instead of at the target.
+func (t *Target) StagesUploads() bool {
+	at, _ := t.Location() // the settings have been checked
+	_, hasMultipart := t.Backend().(upstream.ObjectBackend)
+	return !hasMultipart || s3.NeedsEqualParts(at.Endpoint)
 }
 
 // targetsFolder is in the state folder. It contains a folder for each target.

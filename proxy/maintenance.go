@@ -91,14 +91,6 @@ func (e *Endpoint) ifOpen(do func(*objects.Store)) {
 	}
 }
 
-// LastSize returns [objects.Store.LastSize], or 0 while the store is not open.
-func (e *Endpoint) LastSize() int64 {
-	if s := e.openedStore.Load(); s != nil {
-		return s.LastSize()
-	}
-	return 0
-}
-
 // Freeze rejects new writes with a retryable error and waits for those in progress to finish. Reads are unaffected.
 // Even if Freeze fails, writes are rejected until [Endpoint.Thaw] is called.
 func (e *Endpoint) Freeze(ctx context.Context) error {

@@ -60,6 +60,7 @@ type Endpoint struct {
 	log       *zap.Logger
 	metrics   *metrics
 	admission *admission
+	usage     usageCache
 
 	// unverifiedForms counts the upload forms whose fields are being read.
 	unverifiedForms atomic.Int64

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"coffer/app/gateway"
 	"coffer/app/install"
 	"coffer/app/targets"
 	"coffer/app/web"
@@ -29,11 +28,12 @@ func (c *cli) containerCommand() *cobra.Command {
 	})
 	// Only the image runs this command.
 	cmd.Hidden = true
-	cmd.Long = `Run the service with watched folders, an S3 endpoint whose bucket is backed up, or both.
+	cmd.Long = `Run the service with watched folders, an S3 gateway with one bucket, or both.
 
   COFFER_TARGETS      space-separated folders and buckets; the first one stores the objects
   COFFER_FOLDERS      space-separated folders to watch and back up
   COFFER_BUCKET       the name of the bucket and of its access key
+  COFFER_NO_BACKUP    "true" leaves out the bucket's backup, which takes its size on each target
   COFFER_SECRET_KEY   the secret for that access key
   COFFER_PAPER_KEY    the output of "coffer container key"
   COFFER_METRICS      the address for Prometheus, such as 0.0.0.0:9422
@@ -77,25 +77,15 @@ func (c *cli) container(ctx context.Context, login targets.Login) error {
 	if err != nil {
 		return err
 	}
-	m, err := install.ApplyContainerSettings(ctx, c.session, settings)
+	m, err := install.ApplyContainerSettings(ctx, c.session, &settings)
 	if err != nil {
 		return err
-	}
-	if settings.Bucket == "" || m.Settings.BacksUpBucket(settings.Bucket) {
-		serve()
 	}
 
 	// Start the service first, since only it can create a bucket. It exits the process on a signal.
 	go serve()
-	err = install.AwaitService(ctx, m)
-	if err == nil {
-		_, err = gateway.AddBucket(ctx, c.session, m, settings.Bucket)
-	}
-	if err != nil && ctx.Err() == nil {
+	if err := install.PrepareBucket(ctx, c.session, m, settings); err != nil && ctx.Err() == nil {
 		return err
-	}
-	if err == nil {
-		c.session.Done("The bucket %q is ready.", settings.Bucket)
 	}
 
 	// The goroutine with the service ends the process.

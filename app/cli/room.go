@@ -13,10 +13,10 @@ func (c *cli) roomCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "room [TARGET]",
 		Short: "Free up space on a target",
-		Long: `Show the ways to get more space on a target. Those that lose nothing come first: deleting expired
-backups, and moving to a bigger disk. You can also delete hourly or old backups, those of a
-replaced computer, or a large file or folder. For those, coffer shows which files the target can
-then no longer restore, and asks.
+		Long: `Show the ways to get more space on a target. Those that lose nothing come first: aborting
+unfinished uploads to the S3 gateway, deleting expired backups, and moving to a bigger disk. You
+can also delete hourly or old backups, those of a replaced computer, or a large file or folder.
+For those, coffer shows which files the target can then no longer restore, and asks.
 
 If the target is full, coffer says how much space is missing, offers to exclude what did not fit,
 and marks the choices that may not be enough.

@@ -111,7 +111,23 @@ backed up, but their objects and existing backups are kept.`,
 	}
 
 	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove)
-	return group("s3", "Manage the S3 endpoint", c.s3AddCommand(), on, off, env, c.s3MoveCommand(), keys)
+	return group("s3", "Manage the S3 endpoint", c.s3AddCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), keys)
+}
+
+func (c *cli) s3AbortCommand() *cobra.Command {
+	var all bool
+	cmd := &cobra.Command{
+		Use:   "abort",
+		Short: "Free the space of abandoned uploads",
+		Long: `Abort the multipart uploads that have received nothing for an hour, and free their space. An S3
+client leaves such uploads behind when it crashes, and the gateway removes them by itself only
+after a week. Objects are not affected.`,
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return gateway.AbortUploads(ctx, c.session, m, all)
+		}),
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "abort all unfinished uploads, even those that are still running")
+	return cmd
 }
 
 // s3OnResult is the output of "s3 on" with --json.

@@ -9,38 +9,55 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/app/gateway"
+	"coffer/internal/action"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
 )
 
 func (c *cli) s3AddCommand() *cobra.Command {
-	return &cobra.Command{
+	var backup, noBackup bool
+	cmd := &cobra.Command{
 		Use:   "add NAME",
-		Short: "Create a bucket that is backed up automatically",
+		Short: "Create a bucket with an access key and a backup",
 		Long: `Create the bucket NAME and an access key of the same name that is limited to it, then print the
-settings for your S3 client, including the secret key. The service backs up the bucket to all
-targets.
+settings for your S3 client, including the secret key.
 
-The service must be running, and the endpoint is turned on if necessary. An existing bucket or
-key is kept, so you can run the command again to see the settings.`,
-		Example: "  coffer s3 add photos",
+The service backs up the bucket to all targets, so that you can get back objects that were deleted
+or overwritten. This second copy takes about the bucket's size on each target, including the one
+that stores the objects. Use --no-backup for a cache, or for another program's backups.
+
+The service must be running, and the S3 gateway is turned on if necessary. You can run the command
+again to see the settings, or to turn the backup on or off. The bucket, its key and its existing
+backups are kept.`,
+		Example: "  coffer s3 add photos\n  coffer s3 add build-cache --no-backup",
 		Args:    argCount(1, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return c.s3Add(ctx, m, args[0])
+			choice := gateway.BackupIfNew
+			if backup {
+				choice = gateway.BackupOn
+			} else if noBackup {
+				choice = gateway.BackupOff
+			}
+			return c.s3Add(ctx, m, args[0], choice)
 		}),
 	}
+	cmd.Flags().BoolVar(&backup, "backup", false, "back up the bucket (the default for a new one)")
+	cmd.Flags().BoolVar(&noBackup, "no-backup", false, "do not back up the bucket, and keep only one copy")
+	cmd.MarkFlagsMutuallyExclusive("backup", "no-backup")
+	return cmd
 }
 
 // s3AddResult is the output of "s3 add" with --json.
 type s3AddResult struct {
 	gateway.EndpointAccess
-	Bucket string `json:"bucket"`
+	Bucket   string `json:"bucket"`
+	BackedUp bool   `json:"backed_up"`
 }
 
-// s3Add creates a bucket that is backed up automatically, and prints the settings that an S3 client needs to use it.
-func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error {
-	m, err := gateway.AddBucket(ctx, c.session, m, name)
+// s3Add creates a bucket, and prints the settings that an S3 client needs to use it.
+func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup gateway.BackupChoice) error {
+	m, err := gateway.AddBucket(ctx, c.session, m, name, backup)
 	if err != nil {
 		return err
 	}
@@ -50,16 +67,8 @@ func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 	}
 
 	s3 := &m.Settings.S3
-	var targets []string
-	for _, t := range m.Targets() {
-		targets = append(targets, strconv.Quote(t.Name))
-	}
 	c.session.Done("The bucket %q is ready. Its objects are stored at %q.", name, s3.Target)
-	c.printText("  It is backed up to %s every few minutes.", human.And(targets))
-	if len(targets) == 1 {
-		c.note("! If %q is lost, the bucket and its backups are lost together.", s3.Target)
-		c.note("  Add another disk, bucket or server: coffer target add")
-	}
+	c.describeBucketBackup(m, name)
 
 	c.printText("\nSettings for your S3 client:")
 	w := c.table()
@@ -80,7 +89,29 @@ func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 	if !s3.OnAllInterfaces() {
 		c.note("For clients in containers: coffer s3 on --containers")
 	}
-	return c.emitJSON(s3AddResult{EndpointAccess: access, Bucket: name})
+	return c.emitJSON(s3AddResult{EndpointAccess: access, Bucket: name, BackedUp: m.Settings.BacksUpBucket(name)})
+}
+
+// describeBucketBackup says whether a bucket is backed up, what that costs, and how to change it.
+func (c *cli) describeBucketBackup(m *machine.Machine, name string) {
+	if !m.Settings.BacksUpBucket(name) {
+		c.printText("  It is not backed up, so deleted or overwritten objects cannot be restored.")
+		c.note("  To back it up: %s", action.BackUpBucket.For(name))
+		return
+	}
+
+	var targets []string
+	for _, t := range m.Targets() {
+		targets = append(targets, strconv.Quote(t.Name))
+	}
+	home := m.Settings.S3.Target
+	c.printText("  It is backed up to %s every few minutes.", human.And(targets))
+	c.printText("  With this second copy, it takes about twice its size at %q.", home)
+	c.note("  To do without the backup: %s", action.SkipBucketBackup.For(name))
+	if len(targets) == 1 {
+		c.note("! If %q is lost, the bucket and its backups are lost together.", home)
+		c.note("  Add another disk, bucket or server: coffer target add")
+	}
 }
 
 // urlInContainers returns the address at which containers on this machine reach the endpoint.

@@ -129,6 +129,9 @@ func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 	if line := endpointLine(s, &m.Settings.S3); line != "" {
 		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
 	}
+	if health := s.EndpointHealth; health != nil && health.Contents() != "" {
+		fmt.Fprintf(t, "  It stores %s at %q.\n", health.Contents(), human.Line(health.Target))
+	}
 	if health := s.EndpointHealth; health != nil && len(health.BackupAdvice()) > 0 {
 		fmt.Fprintf(t, "  ○ %s\n", health.BackupAdvice().Line())
 	}

@@ -1,13 +1,15 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"slices"
 
-	"net"
-
 	"coffer/app/op"
+	"coffer/app/sources"
 	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/config"
@@ -15,9 +17,19 @@ import (
 	"coffer/machine"
 )
 
+// BackupChoice says whether a bucket is backed up.
+type BackupChoice int
+
+// The choices for a bucket's backup.
+const (
+	BackupIfNew BackupChoice = iota // on if the bucket or its access key is new, and otherwise as it is
+	BackupOn
+	BackupOff
+)
+
 // AddBucket creates a bucket, its access key and its backup configuration, skipping whatever already exists so that
 // it can be rerun after an interruption. It returns the machine with the new configuration.
-func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string) (*machine.Machine, error) {
+func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice) (*machine.Machine, error) {
 	hasKey, err := hasBucketKey(&m.Settings.S3, name)
 	if err != nil {
 		return nil, err
@@ -36,6 +48,7 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 		if _, err := SaveAccessKey(s, m, bucketKey(name), NewSecret()); err != nil {
 			return nil, err
 		}
+		backup = cmp.Or(backup, BackupOn)
 	}
 
 	// Read the settings again, because they now contain the endpoint and the key.
@@ -46,17 +59,46 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 		return nil, err
 	}
 
-	// Create the bucket with the client's own key, which proves that the printed settings work.
-	if err := m.CreateBucket(ctx, name); err != nil {
+	if _, err := CreateBucket(ctx, s, m, name, backup); err != nil {
 		return nil, err
 	}
+	return s.OpenToWrite()
+}
 
-	if !m.Settings.BacksUpBucket(name) {
-		if err := config.Add(s.ConfigFile, &config.Settings{Folders: []config.Folder{{Bucket: name}}}); err != nil {
-			return nil, err
-		}
+// CreateBucket creates a bucket unless it exists, applies the choice of its backup, and reports whether it is backed up now.
+// It uses the access key of the same name, which proves that the key works.
+func CreateBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice) (bool, error) {
+	created, err := m.CreateBucket(ctx, name)
+	if err != nil {
+		return false, err
 	}
-	return m, s.ReloadService(ctx, m.Settings)
+
+	on := backup == BackupOn
+	if backup == BackupIfNew {
+		on = created || m.Settings.BacksUpBucket(name)
+	}
+	return on, SetBackup(ctx, s, m, name, on)
+}
+
+// SetBackup turns the backup of a bucket on or off. The existing backups are kept in either case.
+func SetBackup(ctx context.Context, s *op.Session, m *machine.Machine, name string, on bool) error {
+	if on == m.Settings.BacksUpBucket(name) {
+		return nil
+	}
+	if !on {
+		var err error
+		for _, f := range m.Settings.Folders {
+			if f.Bucket == name {
+				err = errors.Join(err, sources.Remove(ctx, s, m, f.Path))
+			}
+		}
+		return err
+	}
+
+	if err := config.Add(s.ConfigFile, &config.Settings{Folders: []config.Folder{{Bucket: name}}}); err != nil {
+		return err
+	}
+	return s.ReloadService(ctx, m.Settings)
 }
 
 // bucketKey returns the access key that belongs to a bucket.

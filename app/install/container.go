@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -28,6 +30,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/secret"
+	"coffer/internal/sleep"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/catalog"
@@ -43,6 +46,7 @@ const (
 	foldersVariable  = "COFFER_FOLDERS"
 	metricsVariable  = "COFFER_METRICS"
 	bucketVariable   = "COFFER_BUCKET"
+	noBackupVariable = "COFFER_NO_BACKUP"
 	secretVariable   = "COFFER_SECRET_KEY"
 	paperKeyVariable = "COFFER_PAPER_KEY"
 )
@@ -61,8 +65,9 @@ type ContainerSettings struct {
 	connector targets.Connector
 	locations []string
 	folders   []string
-	metrics   string // the address to listen on; may be empty
-	Bucket    string // may be empty
+	metrics   string               // the address to listen on; may be empty
+	bucket    string               // may be empty
+	backup    gateway.BackupChoice // of the bucket
 	secret    string
 	key       seal.Key
 
@@ -84,7 +89,7 @@ func ConfirmEmpty(ctx context.Context, s *op.Session, c ContainerSettings, locat
 	}
 
 	c.confirmed = locations
-	if _, err := ApplyContainerSettings(ctx, s, c); err != nil {
+	if _, err := ApplyContainerSettings(ctx, s, &c); err != nil {
 		return err
 	}
 	s.Say("Now start the container: docker compose up -d")
@@ -107,8 +112,46 @@ func (c ContainerSettings) checkEmpty(empty []string) error {
 		advice.Say("Mount the disk and start the container again.").Do("If it is lost or new", confirm))
 }
 
-// AwaitService waits until the service answers.
-func AwaitService(ctx context.Context, m *machine.Machine) error {
+// PrepareBucket creates the container's bucket if necessary, once the service answers. It turns the backup on only for a new
+// bucket, so that a restart keeps the user's choice. It keeps trying while the S3 gateway's target is offline.
+func PrepareBucket(ctx context.Context, s *op.Session, m *machine.Machine, c ContainerSettings) error {
+	// If a bucket with a backup is gone, an empty one would mislead the clients until it is restored.
+	if c.bucket == "" || (m.Settings.BacksUpBucket(c.bucket) && c.backup != gateway.BackupOff) {
+		return nil
+	}
+	if err := awaitService(ctx, m); err != nil {
+		return err
+	}
+
+	for {
+		backedUp := false
+		err := service.NewClient(m.Settings.Control).TestEndpoint(ctx)
+		if err == nil {
+			backedUp, err = gateway.CreateBucket(ctx, s, m, c.bucket, c.backup)
+		}
+		if err == nil {
+			reportBucket(s, c.bucket, backedUp)
+			return nil
+		}
+
+		s.Warn("The bucket %q cannot be used yet: %v", c.bucket, err)
+		if !sleep.For(ctx, time.Minute) {
+			return ctx.Err()
+		}
+	}
+}
+
+func reportBucket(s *op.Session, name string, backedUp bool) {
+	s.Done("The bucket %q is ready.", name)
+	if backedUp {
+		s.Detail("Its backup is a second copy, which takes about its size on each target. %s=true leaves it out.", noBackupVariable)
+	} else {
+		s.Suggest(advice.Do("It is not backed up. To change this", action.BackUpBucket.For(name)))
+	}
+}
+
+// awaitService waits until the service answers.
+func awaitService(ctx context.Context, m *machine.Machine) error {
 	for {
 		if _, err := service.NewClient(m.Settings.Control).Status(ctx); !errors.Is(err, service.ErrNotRunning) {
 			return err
@@ -124,10 +167,17 @@ func ReadContainerSettings(s *op.Session, login targets.Login) (c ContainerSetti
 	c.locations = strings.Fields(os.Getenv(TargetsVariable))
 	c.folders = strings.Fields(os.Getenv(foldersVariable))
 	c.metrics = os.Getenv(metricsVariable)
-	c.Bucket = os.Getenv(bucketVariable)
-	if len(c.locations) == 0 || (len(c.folders) == 0 && c.Bucket == "") {
+	c.bucket = os.Getenv(bucketVariable)
+	if len(c.locations) == 0 || (len(c.folders) == 0 && c.bucket == "") {
 		err := op.Usagef("the container needs %s, and %s or %s", TargetsVariable, foldersVariable, bucketVariable)
 		return c, errhint.Do(err, "All variables", action.ExplainContainer)
+	}
+	noBackup, err := strconv.ParseBool(cmp.Or(os.Getenv(noBackupVariable), "false"))
+	if err != nil {
+		return c, op.Usagef(`%s must be "true" or "false"`, noBackupVariable)
+	}
+	if noBackup {
+		c.backup = gateway.BackupOff
 	}
 	if c.secret, err = secretFromEnv(s, secretVariable); err != nil {
 		return c, err
@@ -152,10 +202,10 @@ func ReadContainerSettings(s *op.Session, login targets.Login) (c ContainerSetti
 
 // checkBucket validates the name and the secret of the bucket, if there is one.
 func (c ContainerSettings) checkBucket() error {
-	if c.Bucket == "" {
+	if c.bucket == "" {
 		return nil
 	}
-	if err := machine.CheckBucketName(c.Bucket); err != nil {
+	if err := machine.CheckBucketName(c.bucket); err != nil {
 		return fmt.Errorf("%s: %w", bucketVariable, op.UsageError{Err: err})
 	}
 	if len(c.secret) < minSecret {
@@ -220,13 +270,13 @@ func inVolume(s *op.Session, path string) bool {
 
 // ApplyContainerSettings configures coffer from the environment of its Docker or Podman container. It runs the setup on
 // the first start, and always verifies that c has the right encryption key. It then adds the settings in c to the
-// configuration file, without removing any.
+// configuration file, without removing any, and notes in c whether the bucket is new.
 //
 // If c has not changed since the last start, no target is contacted, so the container can start while one is offline.
-func ApplyContainerSettings(ctx context.Context, s *op.Session, c ContainerSettings) (*machine.Machine, error) {
+func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSettings) (*machine.Machine, error) {
 	isNew := !disk.Exists(s.ConfigFile)
 	if isNew {
-		if err := setUpContainer(ctx, s, c); err != nil {
+		if err := setUpContainer(ctx, s, *c); err != nil {
 			return nil, err
 		}
 	}
@@ -246,7 +296,7 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c ContainerSetti
 	}
 
 	for _, location := range c.locations {
-		if m, err = addContainerTarget(ctx, s, c, m, location); err != nil {
+		if m, err = addContainerTarget(ctx, s, *c, m, location); err != nil {
 			return nil, err
 		}
 	}
@@ -255,8 +305,12 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c ContainerSetti
 	if err := sheet.RecordKey(m.Settings.StateDir, sheet.KeyPage(c.key, m.Settings.Targets)); err != nil {
 		return nil, err
 	}
-	if c.Bucket != "" {
-		if m, err = gateway.EnableInContainer(s, m, c.Bucket, c.secret); err != nil {
+	if c.bucket != "" {
+		// A client may create a new bucket before PrepareBucket does, which must not cost it its backup.
+		if !slices.ContainsFunc(m.Settings.S3.Keys, func(k config.S3Key) bool { return k.AccessKey == c.bucket }) {
+			c.backup = cmp.Or(c.backup, gateway.BackupOn)
+		}
+		if m, err = gateway.EnableInContainer(s, m, c.bucket, c.secret); err != nil {
 			return nil, err
 		}
 	}

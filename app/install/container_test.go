@@ -24,7 +24,7 @@ func TestContainerKeepsBucketWithoutAccessKey(t *testing.T) {
 		t.Setenv("COFFER_PAPER_KEY", paperKey)
 		settings, err := install.ReadContainerSettings(m.Unattended(), targets.Login{})
 		testfiles.Must(t, err)
-		_, err = install.ApplyContainerSettings(t.Context(), m.Unattended(), settings)
+		_, err = install.ApplyContainerSettings(t.Context(), m.Unattended(), &settings)
 		testfiles.Must(t, err)
 		return m
 	}

@@ -37,6 +37,9 @@ type RoomResult struct {
 	Free    *int64       `json:"free,omitempty"` // bytes; absent if the target does not say
 	Choices []RoomChoice `json:"choices"`        // they overlap, so their sizes do not add up
 
+	// ObjectBytes is the size of the S3 gateway's objects, old versions and unfinished uploads, which Used does not include.
+	ObjectBytes int64 `json:"object_bytes,omitempty"`
+
 	// Shortfall is how many more bytes a full target needs, before compression and deduplication.
 	Shortfall int64 `json:"shortfall,omitempty"`
 }
@@ -84,6 +87,10 @@ func MakeRoom(ctx context.Context, s *op.Session, m *machine.Machine, name strin
 	if survey.Free != math.MaxInt64 {
 		result.Free = &survey.Free
 		summary += fmt.Sprintf(" It has %s free.", human.Size(survey.Free))
+	}
+	if gateway := surveyGateway(ctx, s, t, survey); gateway != nil && gateway.Contents() != "" {
+		result.ObjectBytes = gateway.Bytes
+		summary += fmt.Sprintf(" The S3 gateway also stores %s.", gateway.Contents())
 	}
 	if survey.Shortfall > 0 {
 		summary += fmt.Sprintf(" The files that did not fit need up to %s more.", human.Size(survey.Shortfall))
@@ -190,6 +197,15 @@ func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
 		d.Warning = "It is then no longer backed up anywhere."
 		d.Command = action.ExcludeIn.For(config.FolderName(f.Path), ignore.Literal(f.Path, rel)).String()
 		return d
+	case room.AbandonedUploads:
+		d.Text = "Abort the uploads that S3 clients have abandoned"
+		d.Command = action.AbortUploads.String()
+		return d
+	case room.AllUploads:
+		d.Text = "Abort all unfinished uploads to the S3 gateway"
+		d.Warning = "Some were active in the last hour. A client that is still uploading has to start again."
+		d.Command = action.AbortAllUploads.String()
+		return d
 	case room.Expired:
 		d.Text = "Free the space of deleted backups"
 		if len(c.Snapshots) > 0 {
@@ -267,6 +283,8 @@ func offerRoom(ctx context.Context, s *op.Session, t *machine.Target, summary st
 			return err
 		case chosen.Kind == room.Exclude:
 			err = excludeForRoom(ctx, s, t, chosen)
+		case chosen.Kind == room.AbandonedUploads, chosen.Kind == room.AllUploads:
+			err = abortForRoom(ctx, s, t, chosen)
 		case chosen.Kind == room.Path:
 			err = Purge(ctx, s, t.Machine, chosen.Path, PurgeOptions{Target: t.Name, forRoom: true, freedBytes: chosen.Bytes})
 		default:
@@ -321,7 +339,7 @@ func chooseRoom(ctx context.Context, s *op.Session, t *machine.Target, summary s
 		if c.NotEnough {
 			choice.Name += " (may not be enough)"
 		}
-		if c.Kind == room.Expired {
+		if c.Kind == room.Expired || c.Kind == room.AbandonedUploads {
 			choice.Detail += " This starts at once."
 		}
 		if choice.Rare {

@@ -83,6 +83,11 @@ func (c *Client) CheckObjects(ctx context.Context, q endpoint.CheckRequest) (end
 	return call[endpoint.Damage](ctx, c, math.MaxInt64, "/objects", request{Objects: q})
 }
 
+// AbortUploads aborts unfinished uploads to the S3 gateway, and returns their amount.
+func (c *Client) AbortUploads(ctx context.Context, q endpoint.AbortRequest) (daemon.Amount, error) {
+	return call[daemon.Amount](ctx, c, math.MaxInt64, "/abort", request{Abort: q})
+}
+
 // MoveObjects starts, resumes or cancels a move of the S3 endpoint's objects, without waiting for it to finish. If q
 // is nil, it only returns the status.
 func (c *Client) MoveObjects(ctx context.Context, q *endpoint.MoveRequest) (endpoint.MoveStatus, error) {

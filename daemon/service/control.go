@@ -92,6 +92,8 @@ func (s *service) control(w http.ResponseWriter, r *http.Request) {
 
 	case "/objects":
 		response, err = s.s3.Check(upstream.LongTask(ctx), q.Objects)
+	case "/abort":
+		response, err = s.s3.AbortUploads(ctx, q.Abort)
 	case "/endpoint":
 		response, err = struct{}{}, s.s3.Test(ctx)
 	case "/move":
@@ -117,6 +119,7 @@ type request struct {
 	Scope   checkup.Scope         `json:",omitzero"`
 	Pause   time.Duration         `json:",omitzero"`
 	Objects endpoint.CheckRequest `json:",omitzero"`
+	Abort   endpoint.AbortRequest `json:",omitzero"`
 	Move    *endpoint.MoveRequest `json:",omitzero"`
 }
 

@@ -217,6 +217,11 @@ func (s *service) Status() daemon.Status {
 	st.HidesTrusted = hidesTrusted()
 	st.Endpoint = s.s3.URL()
 	st.EndpointHealth = s.s3.Health(s.Machine().Settings)
+	for i, t := range st.Targets {
+		if health := st.EndpointHealth; health != nil && health.Target == t.Name {
+			st.Targets[i].ObjectBytes = health.Bytes
+		}
+	}
 	return st
 }
 

@@ -123,6 +123,10 @@ var (
 	KeepEndpointHere = Action{usage: "coffer s3 on --here"}
 	DisableEndpoint  = Action{usage: "coffer s3 off"}
 	AddBucket        = Action{usage: "coffer s3 add NAME"}
+	BackUpBucket     = Action{usage: "coffer s3 add NAME --backup"}
+	SkipBucketBackup = Action{usage: "coffer s3 add NAME --no-backup"}
+	AbortUploads     = Action{usage: "coffer s3 abort"}
+	AbortAllUploads  = Action{usage: "coffer s3 abort --all"}
 	AddAccessKey     = Action{usage: "coffer s3 key add"}
 	AddBucketKey     = Action{usage: "coffer s3 key add --bucket NAME"}
 	ListAccessKeys   = Action{usage: "coffer s3 key list"}

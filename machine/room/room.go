@@ -32,6 +32,10 @@ const (
 	Machine    Kind = "machine"     // the same, including its last ones
 	Range      Kind = "range"       // consecutive snapshots of a source that share much data
 	Path       Kind = "path"        // a file or folder in all snapshots of this machine
+
+	// Only the service knows the uploads of the S3 gateway, so [Analyze] leaves these kinds to its caller.
+	AbandonedUploads Kind = "abandoned uploads" // the unfinished uploads that have been idle for a long time
+	AllUploads       Kind = "all uploads"       // all unfinished uploads
 )
 
 // kindOrder lists the kinds in the order in which an analysis presents them, after it has put those first that lose nothing.
@@ -116,7 +120,9 @@ func Analyze(ctx context.Context, t *machine.Target) (*Analysis, error) {
 }
 
 // Recommended reports whether c keeps every snapshot that the retention policy keeps.
-func (c Choice) Recommended() bool { return c.Kind == Expired || c.Kind == Move || c.Kind == Exclude }
+func (c Choice) Recommended() bool {
+	return slices.Contains([]Kind{Expired, Move, Exclude, AbandonedUploads, AllUploads}, c.Kind)
+}
 
 // rank orders the choices. On a full target, a bigger disk comes first, because a backup that runs out of space deletes
 // expired data by itself, and each incomplete backup leaves a little more of it. Deletions that are not enough come last.

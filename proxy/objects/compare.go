@@ -54,7 +54,6 @@ type comparison struct {
 	// unlisted holds the indexed versions that have not appeared in the listing yet, keyed by a hash of file name and
 	// fingerprint. The value is true if a matching entry can be accepted without fetching the file.
 	unlisted map[uint64]bool
-	bytes    int64 // of the files of all versions
 
 	mu           sync.Mutex // guards the fields below while the listing is reconciled
 	buckets      map[string]*listedBucket
@@ -97,7 +96,6 @@ func (s *Store) compare(ctx context.Context, opts reconcileOptions) error {
 
 	slices.Sort(foreign)
 	s.foreign.Store(&foreign)
-	s.lastSize.Store(c.bytes)
 
 	// An eventually consistent listing may omit files written before the store was opened until MaxBackendLag has passed.
 	if !s.backend.EventuallyConsistent() || start.Sub(s.opened) >= MaxBackendLag {
@@ -272,12 +270,11 @@ func (c *comparison) isFirstVisit(loc location) bool {
 }
 
 // reconcileUnlisted asks the backend directly for each indexed version that the listing omitted, since an eventually
-// consistent listing can omit files that exist. While scanning the index, it also totals the sizes and notes which
-// buckets have versioned objects.
+// consistent listing can omit files that exist. While scanning the index, it also notes which buckets have
+// versioned objects.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	return inParallel(ctx, func(start func(task) error) error {
 		return c.eachVersion(func(loc location, o *index.Object) error {
-			c.bytes += o.SealedSize
 			b := c.bucket(loc.bucket)
 			b.hasVersions = b.hasVersions || loc.version != ""
 			if _, unlisted := c.unlisted[c.hash(loc.file(o.FileGeneration), o.Fingerprint)]; !unlisted {
@@ -392,9 +389,6 @@ func (s *Store) Size(subset Subset) (versions, bytes int64, err error) {
 	})
 	return versions, bytes, err
 }
-
-// LastSize returns the total stored size of all versions, in bytes, as of the last comparison.
-func (s *Store) LastSize() int64 { return s.lastSize.Load() }
 
 // GiveUp discards unrecoverable data. It deletes the object versions whose files are missing or damaged, and the
 // files that the last comparison could not assign to any object. Lost delete markers are rewritten instead, so that

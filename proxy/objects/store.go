@@ -118,7 +118,6 @@ type Store struct {
 	compared atomic.Bool // the index knows all files, except for strays
 	strays   strays
 	foreign  atomic.Pointer[[]string] // found by the last comparison
-	lastSize atomic.Int64             // see LastSize
 
 	// The daily tasks run a day after this time. Only Maintain uses it.
 	lastDailyRun time.Time

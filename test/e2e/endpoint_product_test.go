@@ -294,6 +294,33 @@ func TestContainerWithUnmountedDisk(t *testing.T) {
 	m.wantRun(2, []string{"needs an empty volume"}, "container", "--empty", m.Path("objects"))
 }
 
+// A restart of the container never turns its bucket's backup on again, and a bucket without one survives a lost volume.
+func TestContainerWithoutBackup(t *testing.T) {
+	need.Slow(t)
+	need.Mounts(t)
+	need.Programs(t, "ip")
+	t.Parallel()
+	m := newMachine(t)
+	m.Sh("mkdir objects volume; coffer container key >paper.key")
+	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path("volume/coffer.toml"), "HOME="+m.Path("volume"),
+		"COFFER_TARGETS="+m.Path("objects"), "COFFER_BUCKET=photos",
+		"COFFER_SECRET_KEY=0123456789", "COFFER_PAPER_KEY_FILE="+m.Path("paper.key"))
+	run := func(variable, want string, then ...string) {
+		t.Helper()
+		container := m.Start("unshare", "--net", "sh", "-c", "ip link set lo up && "+variable+" exec coffer container")
+		container.WaitUntil("the bucket", func() bool { return strings.Contains(container.Log(), want) })
+		m.WaitForOutput(0, "", "coffer", then...)
+		container.Stop()
+	}
+
+	run("COFFER_NO_BACKUP=true", "It is not backed up", "status")
+	m.Sh("rm -r volume; mkdir volume")
+	run("", "COFFER_NO_BACKUP=true leaves it out", "remove", "/s3/photos")
+	run("", "It is not backed up", "status")
+	m.Append("volume/coffer.toml", "\n[[folder]]\nbucket = 'photos'\n")
+	run("COFFER_NO_BACKUP=true", "/s3/photos is no longer backed up", "status")
+}
+
 // A container without a bucket watches its folder, survives Kubernetes' fsGroup, and says what a lost volume leaves to do.
 func TestContainerWatchesFolder(t *testing.T) {
 	need.Slow(t)

@@ -13,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
+	"coffer/app/gateway"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -50,10 +51,10 @@ func (m *machine) s3Client(args ...string) *minio.Client {
 
 func s3Client(t testing.TB, env string) *minio.Client {
 	t.Helper()
-	var e map[string]string
+	var e gateway.EndpointAccess
 	must(t, json.Unmarshal([]byte(env), &e))
-	c, err := minio.New(strings.TrimPrefix(e["endpoint"], "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(e["access_key"], e["secret_key"], ""), Region: "us-east-1", MaxRetries: 1,
+	c, err := minio.New(strings.TrimPrefix(e.Endpoint, "http://"), &minio.Options{
+		Creds: credentials.NewStaticV4(e.AccessKey, e.SecretKey, ""), Region: "us-east-1", MaxRetries: 1,
 		Transport: new(http.Transport),
 	})
 	must(t, err)

@@ -72,7 +72,7 @@ var harmless = map[string][]string{
 		"friends confirm", "friends remove", "friends group",
 	},
 	"only extends object locks":           {"target edit", "task renew_locks"},
-	"concerns only the gateway's objects": {"s3 add", "s3 on", "s3 off", "s3 env", "s3 move", "s3 key add", "s3 key list", "s3 key remove"},
+	"concerns only the gateway's objects": {"s3 abort", "s3 add", "s3 on", "s3 off", "s3 env", "s3 move", "s3 key add", "s3 key list", "s3 key remove"},
 	"runs before the machine is set up":   {"setup", "recover"},
 }
 

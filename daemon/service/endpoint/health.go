@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -192,8 +191,7 @@ func (runner *Runner) Health(settings *config.Settings) *daemon.EndpointHealth {
 		s.State = daemon.EndpointFailing
 		s.Error, _ = explainFailure(runner.active.target, err)
 	}
-	s.Bytes = runner.active.LastSize()
-	s.WithoutBackup = slices.DeleteFunc(runner.active.Buckets(), settings.BacksUpBucket)
+	runner.active.addUsage(&s, settings)
 	return &s
 }
 

@@ -10,12 +10,12 @@ import (
 )
 
 // Create creates a bucket, unless it exists. It uses the first access key that has write permission for the bucket.
-func Create(ctx context.Context, settings config.S3, name string) error {
+func Create(ctx context.Context, settings config.S3, name string) (created bool, err error) {
 	c, err := connect(ctx, settings, name, forWriting)
 	if err != nil {
-		return err
+		return false, err
 	}
-	return c.create(ctx)
+	return !c.exists, c.create(ctx)
 }
 
 // create creates the bucket of c, unless it exists.

@@ -129,6 +129,7 @@ func (b *Batch) finish(options *pebble.WriteOptions) error {
 	if err := b.batch.Commit(options); err != nil {
 		return fmt.Errorf("writing the endpoint's index: %w", err)
 	}
+	b.index.commits.Add(1)
 
 	// [Index.NextGeneration] commits while holding the lock, so take it only if there are intents to remove.
 	if len(b.resolved) == 0 {
@@ -141,6 +142,9 @@ func (b *Batch) finish(options *pebble.WriteOptions) error {
 	}
 	return nil
 }
+
+// Commits returns the number of batches that have been committed since the index was opened.
+func (ix *Index) Commits() uint64 { return ix.commits.Load() }
 
 // LogIntent durably records the intent to write, before the write touches the backend. If the process crashes before
 // [Batch.Resolve] removes the record, [Index.Unresolved] reports the write after the restart.

@@ -56,6 +56,7 @@ type Index struct {
 
 	damaged         atomic.Bool
 	hasUnidentified atomic.Bool
+	commits         atomic.Uint64
 
 	mu sync.Mutex // guards the fields below
 
