@@ -570,9 +570,9 @@ func TestBackendDown(t *testing.T) {
 	}
 }
 
-// TestLogHasNoSecrets: at level info, the log contains neither names nor secrets.
+// TestLogHasNoSecrets: even at level debug, the log contains neither names nor secrets.
 func TestLogHasNoSecrets(t *testing.T) {
-	core, lines := observer.New(zapcore.InfoLevel)
+	core, lines := observer.New(zapcore.DebugLevel)
 	w := newRawClient(t, startEndpoint(t, func(c *Config) { c.Log = zap.New(core) }))
 	w.must(testRequest{method: "PUT", path: "/canarybucket"}, 200)
 	w.must(testRequest{method: "PUT", path: "/canarybucket/canarykey", body: []byte("canarybody"), header: header("X-Amz-Meta-Canary", "canarymeta")}, 200)

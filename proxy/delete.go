@@ -75,7 +75,7 @@ func (e *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 		switch {
 		case failures[i] != nil:
 			failure := e.explain(failures[i])
-			e.recordFailedDeletion(rq, o.Key, failure)
+			e.recordFailedDeletion(rq, failure)
 			entry := s3.DeleteError{Key: o.Key, VersionID: o.VersionID, Code: failure.Code, Message: failure.Message}
 			out.Errors = append(out.Errors, entry)
 		case !in.Quiet:
@@ -87,11 +87,10 @@ func (e *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 
 // recordFailedDeletion logs and reports that one key in a DeleteObjects request could not be deleted, unless the
 // client is at fault. ServeHTTP cannot do so, because the request as a whole succeeds with status 200.
-func (e *Endpoint) recordFailedDeletion(rq *request, key string, failure *s3.Error) {
+func (e *Endpoint) recordFailedDeletion(rq *request, failure *s3.Error) {
 	e.report(rq, failure)
-	if needsLogging(failure, failure.Status) {
-		e.log.Warn("deleting an object", zap.String("id", rq.id), zap.Error(failure),
-			zap.String("bucket", rq.bucket), zap.String("key", key))
+	if isOurFault(failure) {
+		e.log.Warn("deleting an object", zap.String("id", rq.id), zap.Error(failure), zap.String("bucket", rq.bucket))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -16,6 +17,7 @@ import (
 
 	"coffer/proxy/internal/sign"
 	"coffer/seal"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -69,6 +71,8 @@ func (e *testEndpoint) start() {
 	if err != nil {
 		e.t.Fatal(err)
 	}
+	p.openWait = testuser.Timeout
+	p.epochInterval = 10 * time.Millisecond
 	e.Endpoint = p
 	e.server = httptest.NewServer(p)
 	e.url = e.server.URL

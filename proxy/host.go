@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 	"net"
+	"net/http"
 	"net/url"
 	"strings"
 
@@ -16,8 +17,8 @@ const hostHint = "If the client puts the bucket in the host name, set 'domain' u
 	"settings, or switch the client to path-style addressing."
 
 // hostname returns the host name of the request, in lower case and without a port or a final dot.
-func (rq *request) hostname() string {
-	address := url.URL{Host: rq.Host}
+func hostname(r *http.Request) string {
+	address := url.URL{Host: r.Host}
 	return strings.TrimSuffix(strings.ToLower(address.Hostname()), ".")
 }
 
@@ -39,7 +40,7 @@ func bucketInHost(host, domain string) string {
 // photos.example.com when a bucket "photos" exists. The endpoint would otherwise take the bucket name from the path and
 // act on the wrong object.
 func (e *Endpoint) checkHost(rq *request) error {
-	host := rq.hostname()
+	host := hostname(rq.Request)
 	own := host == e.config.Domain || strings.EqualFold(host, e.config.Host)
 	if own || bucketInHost(host, e.config.Domain) != "" || net.ParseIP(host) != nil {
 		return nil
@@ -71,7 +72,7 @@ func (e *Endpoint) location(rq *request) string {
 	}
 
 	resource := rq.key
-	if bucketInHost(rq.hostname(), e.config.Domain) == "" {
+	if bucketInHost(hostname(rq.Request), e.config.Domain) == "" {
 		resource = rq.bucket + "/" + rq.key
 	}
 	return scheme + rq.Host + "/" + s3.EscapePath(resource)

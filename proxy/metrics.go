@@ -15,6 +15,8 @@ type metrics struct {
 	running  prometheus.Gauge
 	aborted  prometheus.Counter
 	corrupt  prometheus.Counter
+
+	unauthenticated *prometheus.CounterVec
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -35,6 +37,10 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "corrupt_objects_total",
 			Help: "Requests that failed because the target returned data that differs from what was written.",
 		}),
+		unauthenticated: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "unauthenticated_requests_total",
+			Help: "Requests that were refused without a valid signature, by S3 error code. They are not logged.",
+		}, []string{"code"}),
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 
 	"coffer/proxy/internal/s3"
 	"coffer/proxy/objects"
@@ -66,10 +67,18 @@ type Endpoint struct {
 	unverifiedForms atomic.Int64
 
 	keepAliveEvery time.Duration // see keepAlive; shorter in tests
+	openWait       time.Duration // maxOpenWait, except in tests
+	epochInterval  time.Duration // see [objects.Config]; 0, except in tests
 
 	openedStore atomic.Pointer[objects.Store] // nil until the first request
 	openErr     atomic.Pointer[error]         // see OpenError
 	opening     singleflight.Group
+
+	rebuild      atomic.Pointer[objects.Rebuild] // nil unless the store is being opened
+	openForProbe rate.Sometimes
+
+	// endRound makes Run check at once whether the store is stale. It is nil unless Run has been called.
+	endRound atomic.Pointer[context.CancelFunc]
 
 	// storeInUse is read-locked by every request and write-locked to close the store. New requests are rejected
 	// rather than queued in the meantime, because running uploads may take hours.
@@ -103,6 +112,8 @@ func New(c Config) (*Endpoint, error) {
 		metrics:        newMetrics(c.Metrics),
 		admission:      newAdmission(maxRequests),
 		keepAliveEvery: keepAliveEvery,
+		openWait:       maxOpenWait,
+		openForProbe:   rate.Sometimes{Interval: probeOpenInterval},
 	}
 	p.SetAccess(c.Access)
 	p.shutdownCtx, p.shutdown = context.WithCancel(context.Background())
@@ -115,20 +126,30 @@ func (e *Endpoint) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 
-	for {
+	for ctx.Err() == nil {
 		e.closeIfStale(ctx)
-		s, err := e.store(ctx)
-		if err == nil {
-			s.Maintain(ctx)
-		} else if ctx.Err() == nil {
-			e.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
-		}
+		e.runRound(ctx, tick.C)
+	}
+	return e.close()
+}
 
-		select {
-		case <-ctx.Done():
-			return e.close()
-		case <-tick.C:
-		}
+// runRound opens and maintains the store, and then waits for a tick. It ends early if a request finds that another endpoint
+// has taken over.
+func (e *Endpoint) runRound(ctx context.Context, tick <-chan time.Time) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	e.endRound.Store(&cancel)
+
+	s, err := e.store(ctx)
+	if err == nil {
+		s.Maintain(ctx)
+	} else if ctx.Err() == nil {
+		e.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
+	}
+
+	select {
+	case <-ctx.Done():
+	case <-tick:
 	}
 }
 
@@ -139,7 +160,7 @@ func (e *Endpoint) closeIfStale(ctx context.Context) {
 	if s == nil {
 		return
 	}
-	stale := s.Damaged() || errors.Is(s.CheckEpoch(ctx), objects.ErrEpochEnded)
+	stale := s.Damaged() || errors.Is(s.CheckCurrent(ctx), objects.ErrEpochEnded)
 	if !stale {
 		return
 	}
@@ -168,13 +189,17 @@ func (e *Endpoint) store(ctx context.Context) (*objects.Store, error) {
 		return s, nil
 	}
 
-	opened := e.opening.DoChan("", func() (any, error) { return nil, e.openStore() })
 	select {
-	case result := <-opened:
+	case result := <-e.startOpening():
 		return e.openedStore.Load(), result.Err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// startOpening calls openStore in the background, unless it is already running. The caller need not read the result.
+func (e *Endpoint) startOpening() <-chan singleflight.Result {
+	return e.opening.DoChan("", func() (any, error) { return nil, e.openStore() })
 }
 
 // openStore opens the store unless it is already open or the endpoint is shutting down.
@@ -190,8 +215,13 @@ func (e *Endpoint) openStore() error {
 	if err != nil {
 		return s3.ErrSlowDown.WithCause(err)
 	}
+
+	rebuild := new(objects.Rebuild)
+	e.rebuild.Store(rebuild)
+	defer e.rebuild.Store(nil)
 	s, err := objects.Open(e.shutdownCtx, objects.Config{
-		Backend: e.config.Backend, Keys: keys, Dir: e.config.StateDir, Log: e.log, Epoch: e.config.Epoch,
+		Backend: e.config.Backend, Keys: keys, Dir: e.config.StateDir, Log: e.log, Rebuild: rebuild,
+		Epoch: e.config.Epoch, EpochInterval: e.epochInterval,
 	})
 	e.openErr.Store(&err)
 	if err != nil {

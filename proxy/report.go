@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"errors"
 	"net/http"
 
 	"coffer/proxy/internal/s3"
@@ -14,16 +13,15 @@ type Result struct {
 }
 
 // report passes the result of a request to [Config].Report. It skips client errors and responses served from the
-// index, which say nothing about the backend's health.
-func (e *Endpoint) report(rq *request, err error) {
+// index, which say nothing about the backend's health. failure is nil if the request has succeeded.
+func (e *Endpoint) report(rq *request, failure *s3.Error) {
 	if e.config.Report == nil {
 		return
 	}
 
 	// A status of 5xx without a cause is a deliberate refusal, such as "not implemented".
-	failure, failed := errors.AsType[*s3.Error](err)
-	ourFault := failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil
-	usedBackend := err == nil && rq.op.usesBackend && !rq.fromIndex
+	ourFault := failure != nil && failure.Status >= http.StatusInternalServerError && failure.Cause != nil
+	usedBackend := failure == nil && rq.op.usesBackend && !rq.fromIndex
 	switch {
 	case ourFault:
 		e.config.Report(Result{Write: rq.op.write, Err: failure.Cause})

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
@@ -10,17 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.uber.org/zap"
-
 	"coffer/internal/serve"
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
 	"coffer/proxy/internal/sign"
 	"coffer/proxy/objects"
 )
-
-var errReopening = s3.ErrServiceUnavailable.WithMessage(
-	"The endpoint will reopen its index once active requests have finished. Try again later.")
 
 // request is an S3 request. It is verified and authorized before a handler gets it.
 type request struct {
@@ -79,9 +75,14 @@ func (rec *responseRecorder) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// ServeHTTP handles one S3 request. If an error occurs after the response has started, it closes the connection by
+// ServeHTTP handles one S3 request or health probe. If an error occurs after the response has started, it closes the connection by
 // panicking with [http.ErrAbortHandler].
 func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if e.isProbe(r) {
+		serve.AnswerProbe(w, r, e.isReady)
+		return
+	}
+
 	start := time.Now()
 	sendContinueIfEmpty(w, r)
 	rq := newRequest(w, r)
@@ -90,16 +91,10 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	e.metrics.running.Inc()
 	defer e.metrics.running.Dec()
 
-	// The lock is not available while the store is being closed.
-	var err error = errReopening
-	if e.storeInUse.TryRLock() {
-		defer e.storeInUse.RUnlock()
-		err = e.serve(rec, rq)
-	}
-
-	switch {
+	var failure *s3.Error
+	switch err := e.serve(rec, rq); {
 	case err != nil:
-		err = e.sendError(rec, rq, err)
+		failure = e.sendError(rec, rq, err)
 	case rec.status != 0:
 		// The handler has sent the response.
 	case rq.Method == http.MethodDelete:
@@ -108,11 +103,11 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		rec.WriteHeader(http.StatusOK)
 	}
 
-	e.logRequest(rec, rq, time.Since(start), err)
-	e.report(rq, err)
+	e.logRequest(rq, time.Since(start), failure)
+	e.report(rq, failure)
 
 	// sendError sets this status if it cannot send the error.
-	if err != nil && rec.status == statusClientClosed {
+	if failure != nil && rec.status == statusClientClosed {
 		panic(http.ErrAbortHandler)
 	}
 }
@@ -162,10 +157,10 @@ func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	if rq.Method == http.MethodOptions {
 		return preflight(w, rq)
 	}
-	if err := rq.route(e.config.Domain); err != nil {
-		return err
-	}
-	if err := e.authenticate(rq); err != nil {
+
+	// Authenticate even a request without a route, so that its refusal is logged.
+	routeErr := rq.route(e.config.Domain)
+	if err := cmp.Or(routeErr, e.authenticate(rq)); err != nil {
 		return err
 	}
 
@@ -186,23 +181,26 @@ func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	// Trust the connection only after admission, or queued requests for a single presigned URL could tie up every
 	// connection.
 	serve.Trust(rq.Request)
-	return e.serveAdmitted(w, rq)
-}
-
-// serveAdmitted handles a request that has passed authentication and the concurrency limit. It looks up the store and
-// bucket and calls the operation's handler. Writes are rejected while the endpoint is frozen for a move (see
-// [Endpoint.Freeze]) or the state directory's disk is full.
-func (e *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
 	if !rq.op.hasBody {
 		if err := rejectBody(rq); err != nil {
 			return err
 		}
 	}
 
-	rq.store, err = e.store(rq.Context())
-	if err != nil {
-		return err
+	err = e.withCurrentStore(rq.Context(), func(s *objects.Store) error {
+		rq.store = s
+		return e.serveAdmitted(w, rq)
+	})
+	if errors.Is(err, ErrOpening) {
+		return e.openingResponse()
 	}
+	return err
+}
+
+// serveAdmitted handles a request that has passed authentication and the concurrency limit, and has a store. It looks up
+// the bucket and calls the operation's handler. Writes are rejected while the endpoint is frozen for a move (see
+// [Endpoint.Freeze]) or the state directory's disk is full.
+func (e *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
 	if err := e.checkHost(rq); err != nil {
 		return err
 	}
@@ -227,36 +225,4 @@ func (e *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error)
 		}
 	}
 	return rq.op.handle(e, w, rq)
-}
-
-// logRequest counts and logs a response. It logs bucket and key only for errors of the endpoint or the backend.
-func (e *Endpoint) logRequest(rec *responseRecorder, rq *request, took time.Duration, err error) {
-	e.metrics.request(rq.op.name, rec.status, took)
-
-	serverError := rec.status >= http.StatusInternalServerError
-	level := zap.InfoLevel
-	if serverError && rec.status != http.StatusNotImplemented {
-		level = zap.WarnLevel
-	}
-
-	fields := []zap.Field{
-		zap.String("id", rq.id), zap.String("operation", rq.op.name), zap.Int("status", rec.status),
-		zap.Int64("sent", rec.sent), zap.Duration("took", took),
-	}
-	if rq.accessKey != nil {
-		fields = append(fields, zap.String("access_key", rq.accessKey.ID))
-	}
-	if failure, ok := errors.AsType[*s3.Error](err); ok {
-		fields = append(fields, zap.String("code", failure.Code))
-		if needsLogging(failure, rec.status) {
-			fields = append(fields, zap.Error(err), zap.String("bucket", rq.bucket), zap.String("key", rq.key))
-		}
-	}
-	e.log.Check(level, "request").Write(fields...)
-}
-
-// needsLogging reports whether a failure should be logged in detail, because the endpoint or the backend caused it
-// rather than the client. The status is the response's HTTP status.
-func needsLogging(failure *s3.Error, status int) bool {
-	return (status >= http.StatusInternalServerError && failure.Cause != nil) || failure.Code == s3.ErrCorrupt.Code
 }

@@ -121,6 +121,9 @@ func writeError(rec *responseRecorder, rq *request, failure *s3.Error) {
 	for _, name := range contentHeaders {
 		h.Del(name)
 	}
+	if failure.Status == http.StatusServiceUnavailable {
+		h.Set("Retry-After", "1")
+	}
 
 	// These two responses have no body.
 	if failure.Status == http.StatusNotModified {
@@ -135,9 +138,6 @@ func writeError(rec *responseRecorder, rq *request, failure *s3.Error) {
 
 	h.Del("Etag")
 	h.Del("Last-Modified")
-	if failure.Status == http.StatusServiceUnavailable {
-		h.Set("Retry-After", "1")
-	}
 
 	// This fails only if the client is gone. The log has the failure in any case.
 	_ = writeXML(rec, failure.Status, s3.ErrorResponse{

@@ -126,7 +126,7 @@ func (rq *request) route(domain string) (err error) {
 	}
 
 	resource := strings.TrimPrefix(rq.URL.Path, "/")
-	if bucket := bucketInHost(rq.hostname(), domain); bucket != "" {
+	if bucket := bucketInHost(hostname(rq.Request), domain); bucket != "" {
 		resource = bucket + "/" + resource
 	}
 	rq.bucket, rq.key, _ = strings.Cut(resource, "/")

@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -10,6 +11,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +24,16 @@ import (
 
 // maxReported limits the lists of lost and foreign names.
 const maxReported = 100
+
+// A comparison spends most of its time waiting for the backend, so its speed depends on how many files it examines at
+// once. Clients wait for a takeover, whereas other comparisons must leave the backend to them.
+const (
+	backgroundWorkers = 16
+	takeoverWorkers   = 128
+
+	// queuedTasks is how far the listing may get ahead of the workers, so that they do not wait for its next page.
+	queuedTasks = 2000
+)
 
 // Subset samples versions by a uniformly distributed hash of their file name. A nil Subset selects none.
 type Subset func(number uint32) bool
@@ -42,14 +54,15 @@ func (s Subset) has(name string) bool {
 // also verifies the content of the selected object versions. Afterwards, [Store.Lost] reports missing or damaged
 // versions, and [Store.Foreign] reports unrecognized files.
 func (s *Store) Compare(ctx context.Context, subset Subset) error {
-	return s.compare(ctx, reconcileOptions{verify: subset})
+	return s.compare(ctx, reconcileOptions{verify: subset}, new(Rebuild))
 }
 
 // comparison holds the state of one run of [Store.compare].
 type comparison struct {
 	*Store
-	opts reconcileOptions
-	seed maphash.Seed
+	opts     reconcileOptions
+	progress *Rebuild
+	seed     maphash.Seed
 
 	// unlisted holds the indexed versions that have not appeared in the listing yet, keyed by a hash of file name and
 	// fingerprint. The value is true if a matching entry can be accepted without fetching the file.
@@ -75,7 +88,7 @@ type listedBucket struct {
 
 // compare lists the backend and updates the index to match, fetching only objects that have changed since the last
 // listing. It then records the total stored size and the foreign files, which are those that belong to no object.
-func (s *Store) compare(ctx context.Context, opts reconcileOptions) error {
+func (s *Store) compare(ctx context.Context, opts reconcileOptions, progress *Rebuild) error {
 	start := time.Now().Round(0)
 	var mu sync.Mutex
 	var foreign []string
@@ -86,7 +99,7 @@ func (s *Store) compare(ctx context.Context, opts reconcileOptions) error {
 	}
 
 	c := &comparison{
-		Store: s, opts: opts, seed: maphash.MakeSeed(),
+		Store: s, opts: opts, progress: progress, seed: maphash.MakeSeed(),
 		unlisted: make(map[uint64]bool), buckets: make(map[string]*listedBucket),
 		unidentified: make(map[string][]listedFile),
 	}
@@ -168,7 +181,7 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 		c.visited = make(map[uint64]bool)
 	}
 
-	return inParallel(ctx, func(start func(task) error) error {
+	return c.inParallel(ctx, func(start func(task) error) error {
 		var current string
 		var files []listedFile
 		flush := func() error {
@@ -177,12 +190,18 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 			if len(collected) == 0 {
 				return nil
 			}
-			return start(func(ctx context.Context) error { return c.reconcileGroup(ctx, collected) })
+			return start(func(ctx context.Context) error {
+				defer c.progress.addDone(len(collected))
+				return c.reconcileGroup(ctx, collected)
+			})
 		}
 
-		err := c.backend.List(ctx, c.prefix(), "", func(info upstream.Info) error {
+		prefix := c.prefix()
+		err := c.backend.List(ctx, prefix, "", func(info upstream.Info) error {
+			c.progress.addListed(strings.TrimPrefix(info.Name, prefix))
 			f, changed := c.markListed(info)
 			if !changed {
+				c.progress.addDone(1)
 				return nil
 			}
 			name, generation, _ := cutGeneration(info.Name)
@@ -199,6 +218,7 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		c.progress.endListing()
 		return flush()
 	})
 }
@@ -273,7 +293,7 @@ func (c *comparison) isFirstVisit(loc location) bool {
 // consistent listing can omit files that exist. While scanning the index, it also notes which buckets have
 // versioned objects.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
-	return inParallel(ctx, func(start func(task) error) error {
+	return c.inParallel(ctx, func(start func(task) error) error {
 		return c.eachVersion(func(loc location, o *index.Object) error {
 			b := c.bucket(loc.bucket)
 			b.hasVersions = b.hasVersions || loc.version != ""
@@ -289,20 +309,43 @@ func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 
 type task func(context.Context) error
 
-// inParallel calls walk(start), where start launches a task in the background, and then waits for all tasks. It
-// returns the first error from a task or, if no task failed, the error returned by walk.
-func inParallel(ctx context.Context, walk func(start func(task) error) error) error {
+// inParallel calls walk(start), where start queues a task for the workers, and then waits for all tasks. It returns the
+// first error from a task or, if no task failed, the error returned by walk.
+func (c *comparison) inParallel(ctx context.Context, walk func(start func(task) error) error) error {
+	workers := backgroundWorkers
+	if c.opts.takeover {
+		workers = takeoverWorkers
+	}
+
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(16)
+	queue := make(chan task, queuedTasks)
+	for range workers {
+		group.Go(func() error { return runTasks(ctx, queue) })
+	}
 
 	err := walk(func(do task) error {
-		group.Go(func() error { return do(ctx) })
-		return context.Cause(ctx)
+		select {
+		case queue <- do:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	})
-	if failed := group.Wait(); failed != nil {
-		return failed
+	close(queue)
+	return cmp.Or(group.Wait(), err)
+}
+
+// runTasks runs tasks until the queue is closed and empty, a task fails or ctx is done.
+func runTasks(ctx context.Context, queue <-chan task) error {
+	for do := range queue {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if err := do(ctx); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // repairBuckets reconciles the settings of all buckets and rewrites those that the backend has lost.

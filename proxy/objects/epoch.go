@@ -3,10 +3,9 @@ package objects
 import (
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/singleflight"
 )
 
 // epochCheckInterval is how often the store rechecks whether another endpoint has written to the backend.
@@ -28,8 +27,32 @@ type epochGuard struct {
 	interval        time.Duration // epochCheckInterval; shorter in tests
 	soleWriterSince uint64        // see [Epoch]
 	number          uint64        // of the epoch in which the store was opened
-	confirmed       atomic.Int64  // in Unix nanoseconds, because the monotonic clock stops while the machine sleeps
-	fetching        singleflight.Group
+
+	// confirmed holds the start of the last check that has allowed each kind of access. It is in Unix nanoseconds, because
+	// the monotonic clock stops while the machine sleeps.
+	confirmed [accessKinds]atomic.Int64
+
+	life context.Context // of the checks, which are shared and therefore belong to no caller
+	stop context.CancelFunc
+
+	mu      sync.Mutex
+	running *epochCheck // nil: none
+}
+
+// access is what the store wants to do with the backend.
+type access int
+
+const (
+	toRead access = iota
+	toWrite
+	accessKinds
+)
+
+// epochCheck is one call of an [Epoch] function.
+type epochCheck struct {
+	started int64 // in Unix nanoseconds
+	done    chan struct{}
+	errs    [accessKinds]error // valid once done is closed
 }
 
 // inEpoch runs the callback, and cancels its context if another S3 endpoint takes over the backend. A new owner waits
@@ -67,36 +90,96 @@ func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) 
 	}
 }
 
-// CheckEpoch returns an error if another endpoint owns the backend or has written to it since the store was opened. A
-// successful check is cached for epochCheckInterval, and concurrent callers share one request.
+// CheckEpoch returns an error if the store may not change the backend, above all because another endpoint owns it or has
+// written to it since the store was opened. A successful check is cached for epochCheckInterval, and concurrent callers
+// share one request. It ignores the cancellation of ctx, so that a finished write can still be committed.
 func (s *Store) CheckEpoch(ctx context.Context) error {
-	age := time.Duration(time.Now().UnixNano() - s.epoch.confirmed.Load())
-	checkedRecently := age >= 0 && age < s.epoch.interval
-	if s.epoch.fetch == nil || checkedRecently {
+	return s.epoch.confirm(context.WithoutCancel(ctx), toWrite)
+}
+
+// CheckCurrent returns an error unless the backend has confirmed, within the last epochCheckInterval, that no other endpoint
+// has taken over. Call it before answering from the index, which lacks the other endpoint's writes. Unlike
+// [Store.CheckEpoch], it succeeds on a backend that is full or read-only.
+func (s *Store) CheckCurrent(ctx context.Context) error { return s.epoch.confirm(ctx, toRead) }
+
+// confirm returns the result of a check that started at most g.interval before the call.
+func (g *epochGuard) confirm(ctx context.Context, a access) error {
+	if g.fetch == nil {
 		return nil
 	}
 
-	_, err, _ := s.epoch.fetching.Do("", func() (any, error) { return nil, s.epoch.confirm(ctx) })
-	return err
-}
-
-// confirm fetches the current epoch and returns ErrEpochEnded if another endpoint has owned the backend since the store
-// was opened.
-func (g *epochGuard) confirm(ctx context.Context) error {
-	// The request is shared with other callers, so the first must not be able to cancel it.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
-	defer cancel()
-
 	now := time.Now().UnixNano()
-	first, _, err := g.fetch(ctx)
-	if err != nil {
+	if age := time.Duration(now - g.confirmed[a].Load()); age >= 0 && age < g.interval {
+		// Renew the result early, so that a busy endpoint never stalls for it.
+		if age >= g.interval/2 {
+			g.start()
+		}
+		return nil
+	}
+
+	// A check that is already running may be too old, for example if the process was suspended.
+	check := g.start()
+	if err := check.wait(ctx, a); err != nil || time.Duration(now-check.started) < g.interval {
 		return err
 	}
+	return g.start().wait(ctx, a)
+}
 
-	// first is the epoch since which this endpoint has been the only writer, so it changes if another one intervened.
-	if first != g.soleWriterSince {
-		return ErrEpochEnded
+// wait returns the result of c for a kind of access.
+func (c *epochCheck) wait(ctx context.Context, a access) error {
+	select {
+	case <-c.done:
+		return c.errs[a]
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-	g.confirmed.Store(now)
-	return nil
+}
+
+// start returns the running check, after starting one if there is none.
+func (g *epochGuard) start() *epochCheck {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.running == nil {
+		g.running = &epochCheck{started: time.Now().UnixNano(), done: make(chan struct{})}
+		go g.run(g.running)
+	}
+	return g.running
+}
+
+// run fetches the current epoch, and records in c and g what it allows.
+func (g *epochGuard) run(c *epochCheck) {
+	ctx, cancel := context.WithTimeout(g.life, resolveTimeout)
+	defer cancel()
+
+	first, number, err := g.fetch(ctx)
+	switch {
+	case err != nil && number == 0:
+		c.errs = [...]error{toRead: err, toWrite: err}
+	case first != g.soleWriterSince:
+		// first is the epoch since which this endpoint has been the only writer, so it changes if another one intervened.
+		c.errs = [...]error{toRead: ErrEpochEnded, toWrite: ErrEpochEnded}
+	default:
+		c.errs[toWrite] = err
+	}
+	for a, err := range c.errs {
+		if err == nil {
+			g.confirmed[a].Store(c.started)
+		}
+	}
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.running = nil
+	close(c.done)
+}
+
+// close cancels the running check and waits for it.
+func (g *epochGuard) close() {
+	g.stop()
+	g.mu.Lock()
+	running := g.running
+	g.mu.Unlock()
+	if running != nil {
+		<-running.done
+	}
 }

@@ -7,10 +7,12 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"coffer/proxy/internal/index"
 	"coffer/test/faulty"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 )
 
@@ -94,7 +96,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 func (s *testStore) loseBackendWhen(condition func() bool) {
 	// The watcher of a long write never gets a turn, so only the checks before and after a request can notice.
 	s.epoch.interval = time.Hour
-	s.epoch.confirmed.Store(0)
+	s.epoch.confirmed[toWrite].Store(0)
 	s.epoch.fetch = func(context.Context) (first, number uint64, err error) {
 		if condition() {
 			return 1, 1, nil
@@ -145,7 +147,7 @@ func TestTakeoverDuringUpload(t *testing.T) {
 	s.loseBackendWhen(uploaded.Load)
 	s.backend = afterPut{s.backend, func() {
 		uploaded.Store(true)
-		s.epoch.confirmed.Store(0) // the upload has outlasted the last check
+		s.epoch.confirmed[toWrite].Store(0) // the upload has outlasted the last check
 	}}
 
 	if err := s.put("key", []byte("new")); !errors.Is(err, ErrEpochEnded) || !uploaded.Load() {
@@ -157,8 +159,58 @@ func TestTakeoverDuringUpload(t *testing.T) {
 func TestTakeoverWithClockSetBack(t *testing.T) {
 	s := newStore(t)
 	s.loseBackendWhen(func() bool { return true })
-	s.epoch.confirmed.Store(time.Now().Add(time.Hour).UnixNano())
+	s.epoch.confirmed[toWrite].Store(time.Now().Add(time.Hour).UnixNano())
 	if err := s.CheckEpoch(t.Context()); !errors.Is(err, ErrEpochEnded) {
 		t.Errorf("got %v, want ErrEpochEnded", err)
 	}
+}
+
+// slowEpoch returns a guard whose checks take the given time, and find another endpoint if they start after takenOver is set.
+func slowEpoch(t *testing.T, delay time.Duration, takenOver *atomic.Bool) *epochGuard {
+	g := &epochGuard{interval: epochCheckInterval}
+	g.life, g.stop = context.WithCancel(t.Context())
+	t.Cleanup(g.close)
+	g.fetch = func(context.Context) (first, number uint64, err error) {
+		if takenOver.Load() {
+			err = ErrEpochEnded
+		}
+		time.Sleep(delay)
+		return 0, 0, err
+	}
+	return g
+}
+
+func TestBusyEndpointNeverWaitsForCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var takenOver atomic.Bool
+		g := slowEpoch(t, time.Second, &takenOver)
+		testfiles.Must(t, g.confirm(t.Context(), toRead))
+		for range 100 {
+			time.Sleep(300 * time.Millisecond)
+			start := time.Now()
+			if err := g.confirm(t.Context(), toRead); err != nil || time.Since(start) > 0 {
+				t.Fatalf("a request has waited for %v: %v", time.Since(start), err)
+			}
+		}
+
+		takenOver.Store(true)
+		time.Sleep(epochCheckInterval)
+		if err := g.confirm(t.Context(), toRead); !errors.Is(err, ErrEpochEnded) {
+			t.Errorf("got %v, want ErrEpochEnded", err)
+		}
+	})
+}
+
+// A suspended process may receive the answer to a check long after another endpoint has taken over.
+func TestOldCheckConfirmsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var takenOver atomic.Bool
+		g := slowEpoch(t, time.Minute, &takenOver)
+		g.start()
+		time.Sleep(30 * time.Second)
+		takenOver.Store(true)
+		if err := g.confirm(t.Context(), toRead); !errors.Is(err, ErrEpochEnded) {
+			t.Errorf("got %v, want ErrEpochEnded", err)
+		}
+	})
 }

@@ -33,6 +33,7 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,7 +90,11 @@ type Config struct {
 	Keys    *seal.Keys
 	Dir     string // state folder: index and spool
 	Log     *zap.Logger
-	Epoch   Epoch // nil: nobody else writes to the backend
+	Epoch   Epoch    // nil: nobody else writes to the backend
+	Rebuild *Rebuild // receives the progress of [Open]; may be nil
+
+	// EpochInterval is how long a result of Epoch is relied on. It is for tests, and 0 means five seconds.
+	EpochInterval time.Duration
 }
 
 // Epoch returns the number of the current epoch, a period in which this endpoint is the backend's only writer, and
@@ -124,7 +129,7 @@ type Store struct {
 }
 
 // Open opens the store. If the local index is missing or another endpoint has written to the backend, Open first
-// updates the index from the backend, at the cost of one request per unknown object. Otherwise, the first call of
+// updates the index from the backend, at the cost of up to three requests per unknown object. Otherwise, the first call of
 // Maintain compares the index with the backend.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := os.MkdirAll(spoolPath(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
@@ -152,22 +157,24 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	// The generations of this epoch begin above those of all earlier epochs.
 	ix.ObserveGeneration(format2Bit | number<<epochBits)
 
+	interval := cmp.Or(c.EpochInterval, epochCheckInterval)
 	s := &Store{
 		backend: c.Backend,
 		keys:    c.Keys,
 		index:   ix,
 		dir:     c.Dir,
 		log:     c.Log,
-		epoch:   epochGuard{fetch: c.Epoch, interval: epochCheckInterval, soleWriterSince: first, number: number},
+		epoch:   epochGuard{fetch: c.Epoch, interval: interval, soleWriterSince: first, number: number},
 		opened:  time.Now().Round(0),
 	}
+	s.epoch.life, s.epoch.stop = context.WithCancel(context.WithoutCancel(ctx))
 	if !complete {
-		if err := s.takeOver(ctx); err != nil {
-			return nil, errors.Join(err, ix.Close())
+		if err := s.takeOver(ctx, cmp.Or(c.Rebuild, new(Rebuild))); err != nil {
+			return nil, errors.Join(err, s.Close())
 		}
 	}
 	if err := s.cleanSpool(); err != nil {
-		return nil, errors.Join(err, ix.Close())
+		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil
 }
@@ -182,7 +189,7 @@ func refuseFormat1(o *index.Object) error {
 
 // takeOver updates a new or stale index from the backend. Recent writes by other endpoints may not be listed yet. If
 // such writes are possible, it records the time, so that [Store.CopyTo] knows when listings can be trusted.
-func (s *Store) takeOver(ctx context.Context) error {
+func (s *Store) takeOver(ctx context.Context, progress *Rebuild) error {
 	// In the first epoch, nobody else can have written anything.
 	if s.epoch.number > 1 {
 		if err := s.index.SetTakeover(s.opened); err != nil {
@@ -190,18 +197,23 @@ func (s *Store) takeOver(ctx context.Context) error {
 		}
 	}
 
+	s.log.Info("updating the index from the storage before serving requests")
+
 	// The comparison finds the unidentified files again.
 	if err := s.index.DropUnidentified(""); err != nil {
 		return err
 	}
-	return s.compare(ctx, reconcileOptions{takeover: true})
+	return s.compare(ctx, reconcileOptions{takeover: true}, progress)
 }
 
 // Damaged reports whether the index is corrupt, in which case reopening the store rebuilds it.
 func (s *Store) Damaged() bool { return s.index.Damaged() }
 
 // Close closes the store. No other method may run during or after Close.
-func (s *Store) Close() error { return s.index.Close() }
+func (s *Store) Close() error {
+	s.epoch.close()
+	return s.index.Close()
+}
 
 // Maintain resolves writes with an unknown outcome and removes abandoned uploads. On the first call and daily thereafter,
 // it also runs [Store.Compare]. Call it every few minutes.

@@ -1,0 +1,109 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"coffer/internal/serve"
+	"coffer/proxy/internal/s3"
+	"coffer/proxy/objects"
+)
+
+const (
+	// maxOpenWait is how long a request waits for the store to open. That covers an ordinary start, and lets a client with
+	// few retries outlast a takeover.
+	maxOpenWait = 10 * time.Second
+
+	// probeOpenInterval is the least time between two attempts to open the store that probes cause, since anyone can send those.
+	probeOpenInterval = 5 * time.Second
+)
+
+// ErrOpening means that the store is being opened or reopened, which takes long if its index has to be rebuilt.
+var ErrOpening = errors.New("the S3 gateway is opening its index")
+
+// Ready returns nil if the endpoint can answer S3 requests, and otherwise the error that they would get. Like them, it
+// waits a few seconds for the store to open before it returns [ErrOpening].
+func (e *Endpoint) Ready(ctx context.Context) error {
+	return e.withCurrentStore(ctx, func(*objects.Store) error { return nil })
+}
+
+// IsOpen reports whether the store is open, without contacting the backend.
+func (e *Endpoint) IsOpen() bool { return e.openedStore.Load() != nil }
+
+// RebuildProgress returns [objects.Rebuild.Progress] while the store is being opened, and zeros at any other time.
+func (e *Endpoint) RebuildProgress() (done, total int64) {
+	if r := e.rebuild.Load(); r != nil {
+		return r.Progress()
+	}
+	return 0, 0
+}
+
+// withCurrentStore calls do with the store, provided that no other endpoint has taken over the backend. Otherwise, even a
+// read from the index could deny an object that the other one has stored.
+func (e *Endpoint) withCurrentStore(ctx context.Context, do func(*objects.Store) error) error {
+	// The lock is not available while the store is being closed.
+	if !e.storeInUse.TryRLock() {
+		return ErrOpening
+	}
+	defer e.storeInUse.RUnlock()
+
+	s, err := e.awaitStore(ctx)
+	if err != nil {
+		return err
+	}
+
+	err = s.CheckCurrent(ctx)
+	if endRound := e.endRound.Load(); endRound != nil && errors.Is(err, objects.ErrEpochEnded) {
+		(*endRound)()
+	}
+	if err != nil {
+		return err
+	}
+	return do(s)
+}
+
+// awaitStore is like [Endpoint.store], but gives up after e.openWait.
+func (e *Endpoint) awaitStore(ctx context.Context) (*objects.Store, error) {
+	if s := e.openedStore.Load(); s != nil {
+		return s, nil
+	}
+
+	limited, cancel := context.WithTimeout(ctx, e.openWait)
+	defer cancel()
+	s, err := e.store(limited)
+	if err == nil || limited.Err() == nil || ctx.Err() != nil {
+		return s, err
+	}
+
+	// An attempt that hangs because the target is offline must not pass for a slow start.
+	if _, total := e.RebuildProgress(); total == 0 && e.OpenError() != nil {
+		return nil, e.OpenError()
+	}
+	return nil, ErrOpening
+}
+
+// openingResponse returns the S3 error for [ErrOpening].
+func (e *Endpoint) openingResponse() *s3.Error {
+	if _, total := e.RebuildProgress(); total > 0 {
+		return s3.ErrServiceUnavailable.WithMessage("The S3 gateway is rebuilding its index. Try again later.")
+	}
+	return s3.ErrServiceUnavailable.WithMessage("The S3 gateway is opening its index. Try again later.")
+}
+
+// isReady answers the readiness probe, which never waits for the store to open.
+func (e *Endpoint) isReady(ctx context.Context) bool {
+	if e.IsOpen() {
+		return e.Ready(ctx) == nil
+	}
+
+	// A load balancer sends no client until the probe succeeds, so the probe has to repeat a failed attempt.
+	e.openForProbe.Do(func() { e.startOpening() })
+	return false
+}
+
+// isProbe reports whether r is a health probe. If the host name selects a bucket, a probe's path is the key of an object.
+func (e *Endpoint) isProbe(r *http.Request) bool {
+	return serve.IsProbe(r) && bucketInHost(hostname(r), e.config.Domain) == ""
+}
