@@ -9,12 +9,15 @@ import (
 	"coffer/app/op"
 	"coffer/backup/report"
 	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/upstream"
@@ -82,7 +85,19 @@ func CheckSettings(ctx context.Context, s *op.Session) error {
 	case err != nil:
 		return err
 	}
-	return reportSettingsTest(s, deliveries, settingsGaps(ctx, s, cfg))
+	return reportSettingsTest(s, deliveries, append(settingsGaps(ctx, s, cfg), certificateGaps(s, cfg.S3)...))
+}
+
+// certificateGaps returns the reasons why S3 clients would reject the gateway's certificate. It shows warnings itself.
+func certificateGaps(s *op.Session, s3 config.S3) (gaps []report.Gap) {
+	for _, p := range endpoint.CheckCertificate(s3) {
+		if p.Severity == problem.Error {
+			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: p.Text, Hint: p.Hint})
+		} else {
+			s.Tell(ask.Warning, p.Text, p.Hint)
+		}
+	}
+	return gaps
 }
 
 // settingsGaps returns the reasons why backups would fail with the valid settings cfg: a key that cannot be loaded, or a

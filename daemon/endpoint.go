@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"time"
 
 	"coffer/internal/human"
@@ -8,21 +9,48 @@ import (
 
 // The states of an [EndpointHealth].
 const (
-	EndpointStarting = "starting"
-	EndpointWorking  = "working"
-	EndpointFailing  = "failing"
+	EndpointStarting   = "starting"   // it is opening its port and its index, or waiting for its predecessor to stop
+	EndpointRebuilding = "rebuilding" // it refuses requests until its index has caught up with the target
+	EndpointWorking    = "working"
+	EndpointStandby    = "standby" // it refuses requests because another computer's gateway uses the target
+	EndpointFailing    = "failing"
 )
+
+// EndpointStates lists all states of an [EndpointHealth].
+var EndpointStates = []string{EndpointStarting, EndpointRebuilding, EndpointWorking, EndpointStandby, EndpointFailing}
 
 // EndpointHealth is the state of the S3 endpoint, derived from its most recent requests.
 type EndpointHealth struct {
-	State     string    `json:"state"`               // "starting", "working" or "failing"
-	Error     string    `json:"error,omitempty"`     // why it fails
+	State     string    `json:"state"`               // "starting", "rebuilding", "working", "standby" or "failing"
+	Error     string    `json:"error,omitempty"`     // why it fails or is on standby
 	LastWrite time.Time `json:"last_write,omitzero"` // when an S3 client last stored something; absent after a restart
 
 	Target  string         `json:"target,omitempty"`  // the target that stores its objects
 	Buckets []BucketStatus `json:"buckets,omitempty"` // sorted by name
 	Bytes   int64          `json:"bytes,omitempty"`   // of its objects, old versions and unfinished uploads at the target
 	Counted bool           `json:"counted"`           // false: it has just started, so Bytes and the buckets' amounts are still 0
+
+	Owner       string               `json:"owner,omitempty"`       // on standby: the computer whose gateway uses the target
+	Rebuild     *EndpointRebuild     `json:"rebuild,omitempty"`     // only while it is rebuilding
+	Certificate *EndpointCertificate `json:"certificate,omitempty"` // absent without TLS
+}
+
+// EndpointRebuild is the progress of rebuilding the S3 gateway's index. It counts the versions of objects.
+type EndpointRebuild struct {
+	Done  int64 `json:"done"`
+	Total int64 `json:"total"` // an estimate, which is never 0 or less than Done
+}
+
+// String returns the progress in a form such as "12% of about 100,000 objects". It stops at 99%, because the buckets' settings
+// are read after the objects.
+func (r EndpointRebuild) String() string {
+	return fmt.Sprintf("%d%% of about %s", min(100*r.Done/r.Total, 99), human.Count(r.Total, "object"))
+}
+
+// EndpointCertificate describes the TLS certificate that the S3 gateway serves.
+type EndpointCertificate struct {
+	Host    string    `json:"host,omitempty"` // the name or IP address to give to clients; absent if it covers none that coffer knows
+	Expires time.Time `json:"expires"`        // the earliest expiry in its chain
 }
 
 // String returns a human-readable state, such as "works, last write 2 minutes ago".
@@ -30,6 +58,10 @@ func (h EndpointHealth) String() string {
 	switch {
 	case h.State == EndpointFailing:
 		return "is not working: " + h.Error
+	case h.State == EndpointStandby:
+		return "is on standby: " + h.Error
+	case h.Rebuild != nil:
+		return "is rebuilding its index: " + h.Rebuild.String()
 	case h.State == EndpointStarting:
 		return "is starting"
 	case h.LastWrite.IsZero():

@@ -14,6 +14,7 @@ import (
 	"coffer/app/gateway"
 	"coffer/app/op"
 	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -157,20 +158,21 @@ func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 		return err
 	}
 
+	url := endpoint.ClientURL(*s3)
 	details := describeEndpoint(s3)
 	if first.AccessKey != "" {
 		details = append(details, "Give its new access key to S3 clients: "+c.evalLine(first.AccessKey))
 	}
 	if stopped {
 		c.printText("○ The S3 endpoint is set up, but the service is not running. %s", op.StartServiceHint())
-		c.printText("  It will listen at %s.", s3.URL())
+		c.printText("  It will listen at %s.", url)
 	} else {
-		c.session.Done("The S3 endpoint is on, at %s.", s3.URL())
+		c.session.Done("The S3 endpoint is on, at %s.", url)
 	}
 	for _, line := range details {
 		c.session.Frontend.Tell(ask.Message{Tone: ask.Detail, Text: line})
 	}
-	return c.emitJSON(s3OnResult{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
+	return c.emitJSON(s3OnResult{Endpoint: url, Pending: stopped, AccessKey: first.AccessKey})
 }
 
 // describeEndpoint returns lines about the target of the endpoint and who can reach it.

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/app/gateway"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -116,5 +117,9 @@ func (c *cli) describeBucketBackup(m *machine.Machine, name string) {
 
 // urlInContainers returns the address at which containers on this machine reach the endpoint.
 func urlInContainers(s3 *config.S3) string {
+	// A certificate is valid only for its own names.
+	if s3.TLSCert != "" {
+		return endpoint.ClientURL(*s3)
+	}
 	return strings.Replace(s3.URL(), "127.0.0.1", "host.docker.internal", 1)
 }

@@ -15,6 +15,7 @@ import (
 	"net"
 
 	"coffer/app/op"
+	"coffer/daemon"
 	"coffer/daemon/service"
 	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
@@ -23,6 +24,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/sleep"
 	"coffer/machine"
 )
 
@@ -115,18 +117,52 @@ func findEndpointTarget(ctx context.Context, s *op.Session, m *machine.Machine) 
 	return ctx.Err()
 }
 
-// Verify makes the service reload its configuration and test its S3 endpoint.
+// Verify makes the service reload its configuration and test its S3 endpoint. If the endpoint has to rebuild its
+// index, Verify waits for that and shows the progress.
 func Verify(ctx context.Context, s *op.Session, m *machine.Machine) error {
 	if err := s.ReloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 
-	err := service.NewClient(m.Settings.Control).TestEndpoint(ctx)
-	if err == nil || errors.Is(err, service.ErrNotRunning) {
+	err := testWhenRebuilt(ctx, s, service.NewClient(m.Settings.Control))
+	if err == nil || errors.Is(err, service.ErrNotRunning) || ctx.Err() != nil {
 		return err
 	}
 	err = fmt.Errorf("the settings are saved, but the S3 endpoint is not working in the service: %w", err)
 	return errhint.With(err, "Fix the problem and run the command again.")
+}
+
+// testWhenRebuilt tests the S3 gateway. If that starts a rebuild of its index, it repeats the test afterwards.
+func testWhenRebuilt(ctx context.Context, s *op.Session, client *service.Client) error {
+	if err := client.TestEndpoint(ctx); err != nil {
+		return err
+	}
+	rebuild, err := rebuildOf(ctx, client)
+	if rebuild == nil {
+		return err
+	}
+
+	s.Note("The S3 gateway is rebuilding its index, and continues even if you stop this command.")
+	defer s.Frontend.Progress(ask.Work{})
+	for rebuild != nil {
+		s.Frontend.Progress(ask.Work{What: "Rebuilding the index", Detail: rebuild.String(), Done: rebuild.Done, All: rebuild.Total})
+		if !sleep.For(ctx, time.Second) {
+			return ctx.Err()
+		}
+		if rebuild, err = rebuildOf(ctx, client); err != nil {
+			return err
+		}
+	}
+	return client.TestEndpoint(ctx)
+}
+
+// rebuildOf returns the progress of rebuilding the gateway's index, or nil if the service is not doing that.
+func rebuildOf(ctx context.Context, client *service.Client) (*daemon.EndpointRebuild, error) {
+	status, err := client.Status(ctx)
+	if err != nil || status.EndpointHealth == nil {
+		return nil, err
+	}
+	return status.EndpointHealth.Rebuild, nil
 }
 
 // checkS3Settings checks new settings of the S3 endpoint before they are saved.
@@ -253,7 +289,7 @@ func endpointURL(ctx context.Context, cfg *config.Settings) (url string, serving
 	if st, err := service.NewClient(cfg.Control).Status(ctx); err == nil && st.Endpoint != "" {
 		return st.Endpoint, true
 	}
-	return cfg.S3.URL(), false
+	return endpoint.ClientURL(cfg.S3), false
 }
 
 // AccessOf returns the settings that an S3 client needs to use the access key id. It warns if the service is not

@@ -2,14 +2,10 @@ package service
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
-	"math/big"
-	"net"
+	"errors"
 	"net/http"
 	"os"
 	"slices"
@@ -24,6 +20,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/catalog"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
@@ -52,19 +49,9 @@ func (m *testMachine) mustS3(url string, name string, args ...string) string {
 // certificate writes a new self-signed certificate for 127.0.0.1, and returns a pool that contains it.
 func (m *testMachine) certificate() *x509.CertPool {
 	m.t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(m.t, err)
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(time.Now().UnixNano()), NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	must(m.t, err)
-	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
-	must(m.t, err)
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
-	m.Write("tls.crt", string(text))
-	m.Write("tls.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs8})))
+	cert, key := testfiles.Certificate(m.t, time.Now().Add(-time.Hour), time.Now().Add(time.Hour), "127.0.0.1")
+	text, err := os.ReadFile(cert)
+	must(m.t, errors.Join(err, os.Rename(cert, m.Path("tls.crt")), os.Rename(key, m.Path("tls.key"))))
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(text)
 	return pool

@@ -39,6 +39,8 @@ const (
 	Stopped  Kind = "stopped"  // the service is not running
 	Endpoint Kind = "endpoint" // the S3 endpoint does not work
 	Objects  Kind = "objects"  // its objects are damaged, or their move is stuck
+
+	Certificate Kind = "certificate" // clients reject the S3 gateway's certificate, or soon will
 )
 
 // Problems of the unlock methods.

@@ -167,36 +167,76 @@ func explainFailure(t *machine.Target, err error) (reason string, remedy advice.
 }
 
 // storeError returns why the store cannot be opened, which requests to the target do not reveal. It ignores outages,
-// because [health] learns sooner when they end.
+// because [health] learns sooner when they end, and an earlier failure while the index is being rebuilt.
 func (i *instance) storeError() error {
-	if err := i.OpenError(); !isOutage(err) && !errors.Is(err, context.Canceled) {
+	_, rebuilding := i.RebuildProgress()
+	if err := i.OpenError(); rebuilding == 0 && !isOutage(err) && !errors.Is(err, context.Canceled) {
 		return err
 	}
 	return nil
 }
 
+// rebuildProblem is listed while the index is being rebuilt. That ends by itself, so nobody is notified unless it takes long.
+var rebuildProblem = problem.Problem{
+	ID: "rebuild", Kind: problem.Endpoint, Severity: problem.Warning, Timing: problem.Timing{After: time.Hour},
+	Anonymized: "the S3 gateway is rebuilding its index",
+	Text:       "The S3 gateway refuses requests until it has rebuilt its index.",
+}
+
 // Health describes the endpoint. It returns nil if the endpoint is off.
 func (runner *Runner) Health(settings *config.Settings) *daemon.EndpointHealth {
+	s, e := runner.state()
+	if e != nil {
+		e.addUsage(s, settings)
+	}
+	return s
+}
+
+// state is like [Runner.Health], but leaves out what the index knows. It also returns the running endpoint, if there is one.
+func (runner *Runner) state() (*daemon.EndpointHealth, *instance) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 
+	e := runner.active
 	switch {
-	case runner.active == nil && runner.settingsErr == nil:
-		return nil
-	case runner.active == nil:
-		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings are invalid"}
+	case e == nil && runner.settingsErr == nil:
+		return nil, nil
+	case e == nil:
+		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings are invalid"}, nil
 	}
-	s := runner.active.health.status(runner.active.target)
-	if err := runner.active.storeError(); err != nil {
+
+	s := e.health.status(e.target)
+	cert := e.cert.Load()
+	s.Certificate = cert.status()
+	certFailure := cert.failure(time.Now())
+	owned, isStandby := errors.AsType[*ownedError](runner.otherEndpointErr)
+	done, total := e.RebuildProgress()
+	storeErr := e.storeError()
+
+	switch {
+	case isStandby:
+		s.State = daemon.EndpointStandby
+		s.Owner = owned.host
+		s.Error = fmt.Sprintf("the computer %q serves its objects", owned.host)
+	case storeErr != nil:
 		s.State = daemon.EndpointFailing
-		s.Error, _ = explainFailure(runner.active.target, err)
+		s.Error, _ = explainFailure(e.target, storeErr)
+	case s.State == daemon.EndpointFailing:
+	case certFailure != "":
+		s.State = daemon.EndpointFailing
+		s.Error = certFailure
+	case total > 0:
+		s.State = daemon.EndpointRebuilding
+		s.Rebuild = &daemon.EndpointRebuild{Done: done, Total: total}
+	case !e.IsOpen():
+		s.State = daemon.EndpointStarting
 	}
-	runner.active.addUsage(&s, settings)
-	return &s
+	return &s, e
 }
 
 // Test checks that the S3 endpoint works. It waits for the port to open, then writes and reads a test object on the
-// storage target. It also confirms that no other machine has taken over the target.
+// storage target. It also confirms that no other machine has taken over the target, and waits for the store to open,
+// unless that needs a rebuild of the index, which [Runner.Health] reports.
 func (runner *Runner) Test(ctx context.Context) error {
 	e, err := runner.listening(ctx)
 	if err != nil {
@@ -209,14 +249,29 @@ func (runner *Runner) Test(ctx context.Context) error {
 		return err
 	}
 
-	// The endpoint works only if it holds the claim. This call waits out a takeover and clears the warning about the
-	// other machine.
-	_, _, err = runner.epoch(e)(ctx)
-	if err == nil && e.storeError() != nil {
-		// The user may have removed the cause since the last attempt.
-		err = e.WithStore(ctx, func(context.Context, *objects.Store) error { return nil })
+	if reason := e.cert.Load().failure(time.Now()); reason != "" {
+		return errors.New(reason)
 	}
-	return err
+
+	for {
+		// The endpoint works only if it holds the claim. This call waits out a takeover and clears the warning about the
+		// other machine.
+		if _, _, err := runner.epoch(e)(ctx); err != nil {
+			return err
+		}
+
+		// A store from before the takeover has to be closed and opened again.
+		err := e.Ready(ctx)
+		if !errors.Is(err, proxy.ErrOpening) && !errors.Is(err, objects.ErrEpochEnded) {
+			return err
+		}
+		if _, total := e.RebuildProgress(); total > 0 {
+			return nil
+		}
+		if !sleep.For(ctx, 100*time.Millisecond) {
+			return ctx.Err()
+		}
+	}
 }
 
 // listening waits until the most recently configured endpoint has tried to open its port. It returns an error if that

@@ -385,7 +385,16 @@ func (c *claimState) saveLocal() error {
 	return c.file.Write(c.local)
 }
 
-// otherEndpointError wraps [ErrOtherEndpoint] with the names of the target and of the host that owns its S3 objects.
+// otherEndpointError returns the [ErrOtherEndpoint] for the host that owns the S3 objects.
 func (c *claimState) otherEndpointError() error {
-	return fmt.Errorf("%s: %w: %q", c.target.Name, ErrOtherEndpoint, c.local.Host)
+	return &ownedError{target: c.target.Name, host: c.local.Host}
 }
+
+// ownedError is an [ErrOtherEndpoint] that names the other machine.
+type ownedError struct{ target, host string }
+
+func (e *ownedError) Error() string {
+	return fmt.Sprintf("%s: %v: %q", e.target, ErrOtherEndpoint, e.host)
+}
+
+func (e *ownedError) Unwrap() error { return ErrOtherEndpoint }

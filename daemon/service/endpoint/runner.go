@@ -3,7 +3,7 @@
 //
 // The objects live at a location, which is one key's repository on one target (keys.go, location.go). An ownership
 // record stored there, the claim, identifies the only process that may write, and an [Owner] acquires and confirms it
-// (owner.go). The [Runner] serves the endpoint as configured (runner.go), reports on it (health.go, check.go), and
+// (owner.go). The [Runner] serves the endpoint as configured (runner.go), reports on it (health.go, certificate.go, check.go), and
 // moves the objects to another location on request (move.go).
 package endpoint
 
@@ -63,7 +63,7 @@ type instance struct {
 	settings config.S3 // without Keys, which may change while the endpoint runs
 	target   *machine.Target
 	owner    *Owner
-	cert     atomic.Pointer[tls.Certificate] // nil: plain HTTP
+	cert     atomic.Pointer[certificate] // nil: plain HTTP
 	health   health
 	moved    atomic.Bool // its objects may be at another location now
 }
@@ -94,6 +94,11 @@ func (runner *Runner) Problems() (all problem.List) {
 	}
 	if runner.active == nil {
 		return all
+	}
+
+	all = append(all, runner.active.cert.Load().problems(time.Now())...)
+	if _, total := runner.active.RebuildProgress(); total > 0 {
+		all = append(all, rebuildProblem)
 	}
 
 	damage := runner.active.Damage()
@@ -171,6 +176,7 @@ func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner
 	runner.mover = newMover(runner)
 	runner.metrics.Registerer = telemetry.Prefix(reg, "s3")
 	runner.Reload(m)
+	runner.metrics.MustRegister(collector{runner})
 	return runner
 }
 
@@ -206,7 +212,7 @@ func (runner *Runner) apply(m *machine.Machine) error {
 	if err != nil {
 		return err
 	}
-	cert, err := certificate(c.S3)
+	cert, err := readCertificate(c.S3)
 	if err != nil {
 		return err
 	}
@@ -253,26 +259,6 @@ func hostOf(c config.S3) string {
 
 // stateDir returns the state directory of the endpoint.
 func stateDir(c *config.Settings) string { return filepath.Join(c.StateDir, "s3") }
-
-// certificate reads the TLS certificate of the endpoint. It returns nil if the settings contain none.
-func certificate(c config.S3) (*tls.Certificate, error) {
-	if c.TLSCert == "" {
-		return nil, nil
-	}
-	key, err := secret.Read(c.TLSKey)
-	if err != nil {
-		return nil, fmt.Errorf("private key of the endpoint's certificate: %w", err)
-	}
-	cert, err := os.ReadFile(c.TLSCert)
-	if err != nil {
-		return nil, fmt.Errorf("certificate of the endpoint: %w", err)
-	}
-	pair, err := tls.X509KeyPair(cert, []byte(key))
-	if err != nil {
-		return nil, fmt.Errorf("certificate of the endpoint, %s with %s: %w", c.TLSCert, c.TLSKey, err)
-	}
-	return &pair, nil
-}
 
 // accessKeys returns the access keys in c with their secrets.
 func accessKeys(c *config.Settings) ([]proxy.AccessKey, error) {
@@ -343,7 +329,7 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 
 		// Without TLS, only this machine may connect, unless the settings allow more.
 		if e.cert.Load() != nil {
-			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
+			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &e.cert.Load().Certificate, nil }
 			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"},
 				MinVersion: tls.VersionTLS12}
 		} else if !e.settings.AllowPlain {
@@ -375,13 +361,13 @@ func (runner *Runner) current() (*instance, error) {
 	return runner.active, nil
 }
 
-// URL returns the address of the endpoint for programs on this machine, or "" if the endpoint is off.
+// URL returns the address to give to clients (see [ClientURL]), or "" if the endpoint is off.
 func (runner *Runner) URL() string {
 	e, err := runner.current()
 	if err != nil {
 		return ""
 	}
-	return e.settings.URL()
+	return clientURL(e.settings, e.cert.Load())
 }
 
 // resolveKeys asks the target which key the endpoint uses. It waits a few seconds for the first attempt and, if that

@@ -35,6 +35,7 @@ type host struct {
 	t       *testing.T
 	dir     string
 	runner  *Runner
+	metrics *prometheus.Registry
 	machine atomic.Pointer[machine.Machine]
 	address atomic.Pointer[string] // of the latest listener
 	remote  atomic.Bool            // new connections seem to come from another machine
@@ -42,7 +43,7 @@ type host struct {
 
 // startHost runs an endpoint until the test ends.
 func startHost(t *testing.T) *host {
-	h := &host{t: t, dir: t.TempDir()}
+	h := &host{t: t, dir: t.TempDir(), metrics: prometheus.NewRegistry()}
 	testfiles.Must(t, os.WriteFile(h.path("secret"), []byte(testSecret), 0o600))
 	settings := &config.Settings{
 		StateDir: h.path("state"),
@@ -55,7 +56,7 @@ func startHost(t *testing.T) *host {
 	m, err := machine.Open(h.path("coffer.toml"), machine.Options{})
 	testfiles.Must(t, err)
 	h.machine.Store(m)
-	h.runner = NewRunner(h, m, prometheus.NewRegistry())
+	h.runner = NewRunner(h, m, h.metrics)
 
 	ended := make(chan error)
 	go func() { ended <- h.runner.Run(t.Context()) }()
