@@ -35,6 +35,8 @@ type segmentCache struct {
 	items   map[segmentKey]*list.Element
 	bytes   int
 	objects map[pack.Name]*seal.Object
+
+	fetching map[segmentKey]chan struct{} // each channel is closed when that fetch has ended
 }
 
 // forget removes an open pack from the cache, because its cached header may be damaged.
@@ -51,10 +53,42 @@ type cachedSegment struct {
 
 func newSegmentCache() *segmentCache {
 	return &segmentCache{
-		order:   list.New(),
-		items:   make(map[segmentKey]*list.Element),
-		objects: make(map[pack.Name]*seal.Object),
+		order:    list.New(),
+		items:    make(map[segmentKey]*list.Element),
+		objects:  make(map[pack.Name]*seal.Object),
+		fetching: make(map[segmentKey]chan struct{}),
 	}
+}
+
+// lockFetch waits until nobody else is fetching the segment k, and makes others wait until unlock is called.
+func (c *segmentCache) lockFetch(ctx context.Context, k segmentKey) (unlock func(), err error) {
+	for {
+		ended, mine := c.tryLockFetch(k)
+		if mine {
+			return func() {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				delete(c.fetching, k)
+				close(ended)
+			}, nil
+		}
+
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+func (c *segmentCache) tryLockFetch(k segmentKey) (ended chan struct{}, mine bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ended := c.fetching[k]; ended != nil {
+		return ended, false
+	}
+	c.fetching[k] = make(chan struct{})
+	return c.fetching[k], true
 }
 
 // object returns the cached handle for reading the pack named n, or nil if there is none.
@@ -198,9 +232,21 @@ func (s *Store) opened(n pack.Name) bool { return s.segments.object(n) != nil }
 // segment returns a segment, decompressed. If ahead is set, the same request also fetches the next segments of the
 // same kind (directories or file data) into the cache.
 func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, error) {
-	if data, ok := s.segments.get(segmentKey{l.Name, l.Segment}); ok {
+	key := segmentKey{l.Name, l.Segment}
+	if data, ok := s.segments.get(key); ok {
 		return data, nil
 	}
+
+	// Concurrent readers of small files often need the same segment.
+	unlock, err := s.segments.lockFetch(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	if data, ok := s.segments.get(key); ok {
+		return data, nil
+	}
+
 	p, err := s.Pack(l.Name)
 	if err != nil {
 		return nil, err

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
@@ -62,6 +64,39 @@ func TestDirectoriesAreCached(t *testing.T) {
 		if n := count.packs.Swap(0); changes != 11 || cached != (n == 0) {
 			t.Errorf("cached %v: %d changes, %d packs read", cached, changes, n)
 		}
+	}
+}
+
+// Concurrent readers of the small files in one segment fetch it no more often than a single reader.
+func TestConcurrentReadersShareSegment(t *testing.T) {
+	f := backuptest.NewFixture(t)
+	f.Write("file", []byte("content"))
+	s, _ := f.Backup()
+	count := &countingBackend{Backend: f.Backend}
+	f.Config.Backend = count
+
+	fetches := func(readers int) int64 {
+		r := f.Reopen()
+		var files []io.Reader
+		for range readers {
+			file, err := r.ReadFile(t.Context(), s, "file")
+			must(t, err)
+			files = append(files, file)
+		}
+
+		count.packs.Store(0)
+		var group errgroup.Group
+		for _, file := range files {
+			group.Go(func() error {
+				_, err := io.ReadAll(file)
+				return err
+			})
+		}
+		must(t, group.Wait())
+		return count.packs.Load()
+	}
+	if one, many := fetches(1), fetches(32); one == 0 || many > one {
+		t.Errorf("32 readers make %d requests, and one makes %d", many, one)
 	}
 }
 
