@@ -18,6 +18,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -109,13 +110,29 @@ func (t Tree) entries(ctx context.Context, l, other listing) ([]tree.Entry, erro
 	leaves := slices.DeleteFunc(slices.Clone(l.leaves), shared)
 	t.nodes.Prefetch(ctx, leaves)
 
-	entries := l.entries
+	// A bucket may have a million objects in one directory, so allocate the result once, and keep only what a comparison needs.
+	count := 0
+	for _, id := range leaves {
+		_, _, err := t.node(ctx, id, func(*tree.Entry) bool {
+			count++
+			return false
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	entries := slices.Grow(l.entries, count)
 	for _, id := range leaves {
 		more, _, err := t.node(ctx, id, nil)
 		if err != nil {
 			return nil, err
 		}
-		entries = append(entries, more...)
+		for _, e := range more {
+			e.Name = strings.Clone(e.Name) // it shares memory with the whole node
+			e.Xattrs = nil
+			entries = append(entries, e)
+		}
 	}
 	return entries, nil
 }

@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"bytes"
 	"encoding/binary"
 	"strings"
 
@@ -85,8 +86,9 @@ func (e *Entry) Append(b []byte) []byte {
 // the decoding itself.
 type decoder struct {
 	field.Reader
-	text string     // everything that Reader reads; if it is empty, each string gets its own memory
-	ids  []chunk.ID // the content of the entries so far
+	text  string     // everything that Reader reads; if it is empty, each string gets its own memory
+	ids   []chunk.ID // the content of the entries so far
+	value []byte     // of the last extended attribute, which the next one often repeats
 }
 
 // string reads a length-prefixed string as a substring of d.text if possible, which saves an allocation.
@@ -221,7 +223,10 @@ func (d *decoder) xattrs(e *Entry) {
 	for i := range e.Xattrs {
 		name := d.string()
 		value := d.Bytes(d.Length(1))
-		e.Xattrs[i] = Xattr{Name: name, Value: append([]byte(nil), value...)}
+		if !bytes.Equal(value, d.value) {
+			d.value = append([]byte(nil), value...)
+		}
+		e.Xattrs[i] = Xattr{Name: name, Value: d.value[:len(d.value):len(d.value)]}
 		if name <= last {
 			d.Fail("extended attributes")
 			return
