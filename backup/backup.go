@@ -126,12 +126,12 @@ func (r *Repo) Restore(ctx context.Context, s *snapshot.Snapshot, o restore.Opti
 
 	rep, err := restore.Run(ctx, r.Store, restoreSource(s), o)
 	r.metrics.restored.Add(float64(rep.Bytes))
-	r.recordRestoreDamage(rep.Failed)
+	r.RecordRestoreDamage(rep.Failed)
 	return rep, err
 }
 
-// recordRestoreDamage records the damage that has kept a restore from reading files, if any.
-func (r *Repo) recordRestoreDamage(failed []report.FileError) {
+// RecordRestoreDamage records the damage that has kept a restore from reading files, if any.
+func (r *Repo) RecordRestoreDamage(failed []report.FileError) {
 	if !slices.ContainsFunc(failed, func(f report.FileError) bool { return f.Cause == report.CauseDamaged }) {
 		return
 	}

@@ -34,10 +34,21 @@ func (r *run) exceptions(res *scan.Result) snapshot.Exceptions {
 	slices.Sort(mounts)
 
 	return snapshot.Exceptions{
-		Unread:     snapshot.DateUnread(unread, r.reference),
-		Mounts:     slices.Compact(mounts),
-		Succession: succession,
+		Unread:           snapshot.DateUnread(unread, r.reference),
+		Mounts:           slices.Compact(mounts),
+		Succession:       succession,
+		ChangedMeanwhile: res.Report.ChangedMeanwhile,
 	}
+}
+
+// countConcurrentChanges sets [report.Report.ChangedMeanwhile]. If the scan has found the same files as the last one, they
+// have been stable in between, so it saves the work.
+func (r *run) countConcurrentChanges(ctx context.Context, res *scan.Result) (err error) {
+	if r.options.CountChanges == nil || (r.parent != nil && sameRoot(&r.parent.Root, &res.Root)) {
+		return nil
+	}
+	res.Report.ChangedMeanwhile, err = r.options.CountChanges(ctx)
+	return err
 }
 
 // loadMounts determines where the source has disks. The machine's own list decides, because the parent snapshot knows

@@ -1,13 +1,23 @@
 package machine
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/internal/action"
+	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
+	"coffer/internal/sleep"
 	"coffer/machine/internal/bucket"
 )
 
@@ -26,4 +36,52 @@ func CheckBucketName(name string) error {
 		return fmt.Errorf(`%q is not a valid bucket name: use 3 to 63 lower-case letters, digits, "-" and "."`, name)
 	}
 	return nil
+}
+
+// saveBucket is [Target.save] for a bucket.
+func (t *Target) saveBucket(
+	ctx context.Context, repo *backup.Repo, f config.Folder, o backup.BackupOptions,
+) (*snapshot.Snapshot, report.Report, error) {
+	source, err := bucket.Open(ctx, t.Machine.Settings.S3, f.Bucket)
+	if err != nil {
+		return nil, report.Report{}, err
+	}
+
+	o.Files = source
+	o.CountChanges = source.CountChanges
+	s, r, err := repo.Backup(ctx, o)
+	if errors.Is(err, report.ErrUnmounted) {
+		err = errhint.Advise(errhint.Reword(err, f.Path+" is unexpectedly empty"),
+			advice.Do("Get its objects back", action.Restore.For(f.Path)).
+				Say("If that is intended, set allow_unmounted = true for it."))
+	}
+	return s, r, err
+}
+
+// BeforeRestoreTag marks the snapshots of [Target.BackUpBeforeRestore]. Like any tag, it exempts them from the retention policy.
+const BeforeRestoreTag = "before-restore"
+
+// BackUpBeforeRestore saves the bucket f because a restore is about to replace or delete some of its objects. f need not be in
+// the settings. It waits for a running backup of f, but never for the maintenance lock, and deletes nothing to make room.
+//
+// It does not run the commands of f, which might start the application that the user has stopped for the restore.
+func (t *Target) BackUpBeforeRestore(
+	ctx context.Context, f config.Folder, progress func(report.Progress),
+) (*backup.Repo, *snapshot.Snapshot, error) {
+	f.Before, f.After = "", ""
+	o := t.Machine.BackupOptions(f)
+	o.Tags = []string{BeforeRestoreTag}
+	o.SkipUnchanged = false
+	o.Progress = progress
+
+	const newKey = false
+	s, _, err := t.backupWith(ctx, f, o, newKey)
+	for errors.Is(err, backup.ErrBusy) && sleep.For(ctx, time.Second) {
+		s, _, err = t.backupWith(ctx, f, o, newKey)
+	}
+	if err != nil {
+		return nil, nil, cmp.Or(ctx.Err(), t.Explain(err))
+	}
+	repo, err := t.Repositories().Active(ctx)
+	return repo, s, err
 }

@@ -43,6 +43,9 @@ Existing files that differ are moved to a folder named "Replaced" rather than ov
 --undo reverses the last restore. With --exact, those that do not look encrypted go to a folder
 named "Later work" instead, along with other versions that were saved since that time.
 
+In a bucket, such as /s3/photos, only --at, --previous and --exact replace objects. They back up
+the bucket first, and print the command that goes back to that backup in place of --undo.
+
 Exits with status 3 if files may be missing or outdated (the lines marked "!" explain why), or
 16 if they are missing or outdated because a backup is damaged.`,
 		Example: `  coffer restore ~/Recipes/cake.md --previous

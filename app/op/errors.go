@@ -103,6 +103,7 @@ var causes = []struct {
 	{restic.ErrNotExist, NoBackups, advice.Say(`Use the folder that contains "config".`)},
 	{restic.ErrCorrupt, Damaged, advice.Do("", action.Shell("restic check"))},
 	{machine.ErrNoTarget, BadRequest, advice.Do("", action.ListTargets)},
+	{catalog.ErrBucketOption, BadRequest, nil},
 	{catalog.ErrAmbiguousHost, BadRequest, nil},
 	{catalog.ErrNoMachine, NoBackups, nil},
 	{catalog.ErrSameHostName, NoBackups, nil},

@@ -24,6 +24,11 @@ type ItemsResult struct {
 	Differing int  // files that differ from the backup, and that a restore of missing files has left alone
 	Changed   bool // something was written or moved
 
+	Written int64 // files
+
+	// GoBack restores what the buckets had before, with one step for each item whose objects were replaced or deleted.
+	GoBack advice.Hint
+
 	UndoID string      // identifies the restore as in [catalog.LastRestore]; "" if there is nothing to undo
 	Next   advice.Hint // what the user should do now, if anything
 }
@@ -56,11 +61,19 @@ func Items(
 		result.Differing = r.Comparison.Differing.Count
 	}
 
-	result.Changed = slices.ContainsFunc(all.Restored, func(one catalog.RestoreResult) bool { return one.Changed() })
+	inBucket := false
+	for _, one := range all.Restored {
+		result.Changed = result.Changed || one.Changed()
+		result.Written += one.Written()
+		inBucket = inBucket || one.Bucket != nil
+		if one.Bucket != nil && one.Bucket.SavedIn != "" {
+			result.GoBack = result.GoBack.Do("To go back to it", one.Bucket.GoBack)
+		}
+	}
 
 	// If this restore has changed nothing, a new record is that of another one. A restore that continues an interrupted
 	// one adds to its record, so the ID stays the same.
-	if latest := catalog.LastRestore(cat.Machine); result.Changed && (latest != earlier || r.NoUndo == "") {
+	if latest := catalog.LastRestore(cat.Machine); result.Changed && !inBucket && (latest != earlier || r.NoUndo == "") {
 		result.UndoID = latest
 	}
 	return result, err

@@ -55,15 +55,25 @@ func reportPreview(s *op.Session, p catalog.Preview, o catalog.RestoreOptions) {
 
 	s.Say("%s, as of %s:", config.FolderName(p.Path), op.FormatTime(p.Time))
 	reportFileSet(s, "write", p.Missing)
-	if o.Missing {
+	if p.OnlyAdds {
 		reportFileSet(s, "not restored", p.Skipped)
 		s.Say("%s would be written, %s.", human.Count(p.Missing.Count, "missing file"), human.Size(p.Missing.Bytes))
-		reportDiffering(s, p.Differing)
+		if o.Missing {
+			reportDiffering(s, p.Differing)
+		}
 		return
 	}
 
 	reportFileSet(s, "write", p.Skipped)
 	reportFileSet(s, "replace", p.Differing)
+	if p.Bucket {
+		reportFileSet(s, "delete", p.Extra)
+		s.Say("%s would be added, %d replaced and %d deleted.", human.Count(p.Missing.Count, "object"), p.Differing.Count, p.Extra.Count)
+		if p.Differing.Count+p.Extra.Count > 0 {
+			s.Say("The bucket would be backed up first.")
+		}
+		return
+	}
 	reportFileSet(s, "move away", p.Extra)
 	s.Say("%s would be written and %d replaced, %s.", human.Count(p.Missing.Count+p.Skipped.Count, "missing file"),
 		p.Differing.Count, human.Size(p.Missing.Bytes+p.Skipped.Bytes+p.Differing.Bytes))
@@ -100,7 +110,7 @@ func missingSummary(name string, r catalog.RestoreResult) (done, partly string) 
 	switch {
 	case written == 0:
 		return fmt.Sprintf("No file that %s had %s is missing.", name, op.FormatTime(r.Time)), "Nothing was restored."
-	case len(r.Failed) > 0:
+	case len(r.Failed) > 0, r.Bucket != nil && r.Written() < int64(written):
 		return "", fmt.Sprintf("Not all missing files of %s are back, as of %s.", name, op.FormatTime(r.Time))
 	}
 	back := fmt.Sprintf("%s back in %s, as of %s", human.IsOrAre(written, "missing file"), name, op.FormatTime(r.Time))

@@ -135,6 +135,7 @@ func restoreItems(
 
 	// Undo reverses all restores with the same Command. No path contains a zero byte.
 	o.Command = strings.Join(append(paths, o.To), "\x00")
+	o.SavedBuckets = new(catalog.SavedBuckets)
 
 	// An obstacle at a later path must not stop the restore halfway.
 	if o.Exact && !o.Force && len(paths) > 1 {
@@ -164,9 +165,10 @@ func restoreItems(
 			reportRestored(s, cat, o, r, &told)
 			gaps = append(gaps, r.Gaps...)
 		} else {
+			reportStoppedInBucket(s, r)
 			failures = append(failures, err)
 		}
-		if err == nil || r.Changed() || r.NoUndo != "" {
+		if err == nil || r.Changed() || r.NoUndo != "" || r.Bucket != nil {
 			all = append(all, r)
 		}
 		if ctx.Err() != nil || errors.Is(err, upstream.ErrUnavailable) {
@@ -392,12 +394,13 @@ func reportRestored(s *op.Session, cat *catalog.Catalog, o catalog.RestoreOption
 		}
 	}
 
+	reportReplacedObjects(s, r.Bucket)
 	reportRewind(s, r)
 	if r.Overlaid {
 		s.Suggest(advice.Do("To list the files that were deleted before that backup", find))
 	}
 
-	if m := cat.Machine; o.To == "" && !r.Time.IsZero() && m.ReadOnly == nil && !isBackedUp(m.Settings, o.Path) {
+	if m := cat.Machine; o.To == "" && !r.Time.IsZero() && m.ReadOnly == nil && r.Bucket == nil && !isBackedUp(m.Settings, o.Path) {
 		s.Tell(ask.Warning, "It is not backed up on this computer.",
 			advice.Do("To change this", action.AddFolder.For(config.FolderName(o.Path))))
 	}
@@ -424,7 +427,9 @@ func restoredSummary(name string, o catalog.RestoreOptions, r catalog.RestoreRes
 	switch {
 	case r.Time.IsZero():
 		// Nothing was restored.
-	case len(r.Failed) > 0:
+	case r.Bucket != nil && !r.Changed() && r.Identical < r.Files:
+		partly = "Nothing was restored."
+	case len(r.Failed) > 0, r.Bucket != nil && slices.ContainsFunc(r.Gaps, leavesObjects):
 		partly = fmt.Sprintf("%s is not completely back, as of %s.", name, when)
 	default:
 		partly = fmt.Sprintf("%s is as it was %s, but:", name, when)
@@ -434,7 +439,7 @@ func restoredSummary(name string, o catalog.RestoreOptions, r catalog.RestoreRes
 
 // overlaySummary states what a restore over an existing folder has written, without claiming that the folder is back.
 func overlaySummary(name string, r catalog.RestoreResult) string {
-	if written := r.Files - r.Identical; written > 0 {
+	if written := r.Written(); written > 0 {
 		return fmt.Sprintf("Restored %s in %s from the backup of %s.", human.Count(written, "file"), name, op.FormatTime(r.Time))
 	}
 	return fmt.Sprintf("No file was written, because %s has all files from the backup of %s.", name, op.FormatTime(r.Time))
@@ -514,6 +519,10 @@ func (c *Caveats) reportNewOwners(s *op.Session, all []report.NewOwner) {
 // the last restore left nothing to undo, Undo fails unless force is true, in which case it reverses the
 // previous restore. force also skips [catalog.CheckUndo].
 func Undo(s *op.Session, m *machine.Machine, force bool) (*RestoreResult, error) {
+	if err := catalog.CheckBucketUndo(m); err != nil && !force {
+		// Its hint would also skip the other check.
+		return nil, errors.Join(err, catalog.CheckUndo(m))
+	}
 	if restored, stale := catalog.StaleUndo(m); stale && !force {
 		// The hint below would also skip this check, so the user has to see its result first.
 		if err := catalog.CheckUndo(m); err != nil {

@@ -294,6 +294,9 @@ func reportBackups(s *op.Session, results []BackupFolderResult) (*BackupResult, 
 		warnings = append(warnings, backupWarnings(r.Report)...)
 		notes = append(notes, backupNotes(r.Report)...)
 		notices = append(notices, r.Report.Notices...)
+		if n := r.Report.ChangedMeanwhile; n > 0 {
+			notices = append(notices, report.BusyBucketNote(r.Folder, n))
+		}
 		gaps := backupGaps(r.Report)
 		all = append(all, gaps...)
 

@@ -82,7 +82,7 @@ func (run *restoreRun) Summary() string {
 		return "Undone, except for " + human.Count(len(run.NotUndone), "file")
 	case run.Undone:
 		return "Undone: your files are as they were before"
-	case run.Failure != nil && run.UndoID == "" && run.Total.NoUndo == "":
+	case run.Failure != nil && run.UndoID == "" && run.Total.NoUndo == "" && run.Total.Bucket == nil:
 		return "Nothing was changed"
 	case run.Failure != nil:
 		return "Stopped before all files were back"
@@ -126,7 +126,7 @@ func (run *restoreRun) pickedSummary(name, when string) string {
 	case run.Total.Overlaid && !incomplete && !run.Changed:
 		return "No file was put back"
 	case run.Total.Overlaid && !incomplete:
-		return "Put back " + human.Count(run.Total.Files-run.Total.Identical, "file")
+		return "Put back " + human.Count(run.Written, "file")
 	case run.Items > 1 && run.To != "":
 		return fmt.Sprintf("%s are in %s", many, displayPath(run.To))
 	case run.Items > 1 && run.Time.IsZero():
@@ -249,10 +249,7 @@ func (w *Web) restorePicked(r *http.Request) error {
 	var items []restore.Item
 	var picked []*item
 	for _, v := range all {
-		// A restore into a bucket writes only the missing objects anyway.
-		isBucket := func(f config.Folder) bool { return f.Bucket != "" && f.Name == v.Snapshot.Source }
-		missing := v.deleted && o.To == "" && !slices.ContainsFunc(w.config.Machine().Settings.Folders, isBucket)
-		items = append(items, restore.Item{Path: v.absolute(), At: v.At, Missing: missing})
+		items = append(items, restore.Item{Path: v.absolute(), At: v.At, Missing: v.deleted && o.To == ""})
 
 		i := item{backupPath: v.backupPath, Entry: v.Entry, Saved: v.Time}
 		picked = append(picked, &i)
@@ -407,9 +404,6 @@ func (v resultView) Done() float64 {
 	}
 	return (float64(max(v.Started-1, 0)) + min(part, 1)) / float64(v.Items)
 }
-
-// Written returns the number of files that the run has written.
-func (v resultView) Written() int { return int(v.Total.Files - v.Total.Identical) }
 
 // ReturnLink returns the URL of the place where the user has come from.
 func (v resultView) ReturnLink() string {

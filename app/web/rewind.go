@@ -59,7 +59,7 @@ func rewindLink(folder, id string) string { return previewLink(folder, id, "") }
 
 var errBackupExpired = &pageError{http.StatusGone, "This backup no longer exists.", advice.Say("Choose another time.")}
 
-// sourceOf returns the name of the closest configured folder on a disk that contains p, or "" if there is none. Only
+// sourceOf returns the name of the closest configured folder or bucket that contains p, or "" if there is none. Only
 // such a path can be taken back.
 func (w *Web) sourceOf(p backupPath) string {
 	if p.Machine != "" || p.Path == "" || w.isReadOnly() {
@@ -68,8 +68,7 @@ func (w *Web) sourceOf(p backupPath) string {
 
 	var innermost config.Folder
 	for _, f := range w.config.Machine().Settings.Folders {
-		onDisk := f.Bucket == "" && len(f.Command) == 0
-		if _, inside := config.Within(f.Path, p.absolute()); onDisk && inside && len(f.Path) > len(innermost.Path) {
+		if _, inside := config.Within(f.Path, p.absolute()); inside && len(f.Command) == 0 && len(f.Path) > len(innermost.Path) {
 			innermost = f
 		}
 	}

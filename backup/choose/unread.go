@@ -15,8 +15,12 @@ import (
 	"coffer/internal/human"
 )
 
-// checkUnread reports the paths in p that its backup did not read, as the snapshot lists them.
+// checkUnread reports the paths in p that its backup did not read, as the snapshot lists them, and whether others
+// changed while it ran.
 func (c *chooser) checkUnread(ctx context.Context, p Selection) {
+	if n := p.Backup.ChangedMeanwhile; n > 0 && p.Entry.Dir() {
+		c.notes = append(c.notes, report.BusyBucketNote(p.Backup.Source, n))
+	}
 	if u, unread := p.Backup.UnreadAt(p.Name); unread {
 		c.checkUnreadSelection(ctx, p, u)
 	}

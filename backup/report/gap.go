@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"coffer/internal/advice"
+	"coffer/internal/human"
 )
 
 // KeepUnpluggedAdvice accompanies a request to connect a disk without which the user cannot get their files back. The disk is
@@ -108,4 +109,14 @@ func UnstableNotes(paths ...string) (notes []Gap) {
 		})
 	}
 	return notes
+}
+
+// BusyBucketNote says that n objects of the source, which is a bucket, changed while it was backed up.
+func BusyBucketNote(source string, n int64) Gap {
+	return Gap{
+		Kind: Unstable,
+		Text: fmt.Sprintf("%s in %s changed or vanished during this backup, so it may have one object without another that belongs to it.",
+			human.Count(n, "object"), source),
+		Hint: advice.Say("A backup is consistent if the application does not write while it runs."),
+	}
 }

@@ -192,13 +192,69 @@ func (br *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func
 	return nil
 }
 
+// WalkFiles calls fn for each entry at or below name that is not a directory, in the order of [Browser.Walk]. fn may keep
+// the entry. An entry that the backup could not read comes with [report.ErrNeverSaved], and so does such a directory. If the
+// repository has lost a directory, fn gets that with the error, and the walk continues.
+func (br *Browser) WalkFiles(ctx context.Context, s *Snapshot, name string, fn func(path string, e *tree.Entry, err error)) error {
+	e, err := br.find(ctx, s, name)
+	if err != nil {
+		return err
+	}
+	return br.walkFiles(ctx, "/"+strings.Join(tree.Split(name), "/"), &e, fn)
+}
+
+func (br *Browser) walkFiles(ctx context.Context, name string, e *tree.Entry, fn func(string, *tree.Entry, error)) error {
+	if e.Flags&tree.Missing != 0 {
+		fn(name, e, report.ErrNeverSaved)
+		return ctx.Err()
+	}
+	if e.Type != tree.Dir {
+		fn(name, e, nil)
+		return ctx.Err()
+	}
+
+	entries, err := br.chunkStore.Dir(ctx, e.Subtree)
+	if report.IsLost(err) {
+		fn(name, e, err)
+		return ctx.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("directory %q: %w", name, err)
+	}
+	br.chunkStore.Prefetch(ctx, store.Subtrees(entries))
+	for i := range entries {
+		if err := br.walkFiles(ctx, tree.Join(name, entries[i].Name), &entries[i], fn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Position returns a number by which files can be sorted, so that reading them in that order fetches each segment of the
+// repository only once. It is 0 for a file without data, or whose data cannot be found.
+func (br *Browser) Position(ctx context.Context, e *tree.Entry) uint64 {
+	if len(e.Content) == 0 {
+		return 0
+	}
+	at, err := br.chunkStore.Locate(ctx, e.Content[0])
+	if err != nil {
+		return 0
+	}
+	return uint64(at.Pack)<<32 | uint64(at.Segment)
+}
+
 // ReadFile returns the content of a file. The data is verified, so the bytes before an error are correct.
 func (br *Browser) ReadFile(ctx context.Context, s *Snapshot, name string) (*io.SectionReader, error) {
 	e, err := br.find(ctx, s, name)
 	if err != nil {
 		return nil, err
 	}
-	f, err := br.open(ctx, s, name, &e)
+	return br.ReadEntry(ctx, s, name, &e)
+}
+
+// ReadEntry is like [Browser.ReadFile] for a caller that already has the file's entry.
+func (br *Browser) ReadEntry(ctx context.Context, s *Snapshot, name string, e *tree.Entry) (*io.SectionReader, error) {
+	f, err := br.open(ctx, s, name, e)
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,9 @@ type Exceptions struct {
 
 	// Dismissed is the order of the last snapshot whose signs of ransomware the user has declared harmless.
 	Dismissed time.Time
+
+	// ChangedMeanwhile is the number of objects that were written or deleted during the backup of a bucket.
+	ChangedMeanwhile int64
 }
 
 // Unread is a path that a backup did not read. The snapshot has what an earlier backup read there, if anything.
@@ -212,6 +215,7 @@ type exceptionsDoc struct {
 	Succession []successionDoc `cbor:"3,keyasint,omitempty"`
 	Alert      *Alert          `cbor:"4,keyasint,omitempty"`
 	Dismissed  time.Time       `cbor:"5,keyasint,omitzero"`
+	Changed    int64           `cbor:"6,keyasint,omitempty"`
 }
 
 type unreadDoc struct {
@@ -220,7 +224,7 @@ type unreadDoc struct {
 }
 
 func (e Exceptions) document() *exceptionsDoc {
-	d := &exceptionsDoc{Succession: e.Succession.documents(), Alert: e.Alert, Dismissed: e.Dismissed.UTC()}
+	d := &exceptionsDoc{Succession: e.Succession.documents(), Alert: e.Alert, Dismissed: e.Dismissed.UTC(), Changed: e.ChangedMeanwhile}
 	for _, u := range e.Unread {
 		d.Unread = append(d.Unread, unreadDoc{[]byte(u.Path), u})
 	}
@@ -231,7 +235,7 @@ func (e Exceptions) document() *exceptionsDoc {
 }
 
 func (d *exceptionsDoc) decode() Exceptions {
-	x := Exceptions{Succession: successionOf(d.Succession), Alert: d.Alert, Dismissed: d.Dismissed}
+	x := Exceptions{Succession: successionOf(d.Succession), Alert: d.Alert, Dismissed: d.Dismissed, ChangedMeanwhile: d.Changed}
 	for _, u := range d.Unread {
 		u.Path = rooted(u.Name)
 		x.Unread = append(x.Unread, u.Unread)

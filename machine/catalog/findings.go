@@ -169,8 +169,8 @@ func (cat *Catalog) isLastClean(s *snapshot.Snapshot, alert change.Alert) bool {
 
 // markRewound turns the ransomware alert of each source that the restore has rewound to before its attack into a reminder,
 // and reports whether there was one. It does not matter whether the rewind was complete, since the reminder keeps holding the
-// snapshots of the attack.
-func (cat *Catalog) markRewound(plan Plan, o RestoreOptions) (marked bool, err error) {
+// snapshots of the attack. Undoing the restore with the given ID opens the alerts again.
+func (cat *Catalog) markRewound(plan Plan, o RestoreOptions, undoID string) (marked bool, err error) {
 	if !o.rewinds() || !cat.ofThisMachine() {
 		return false, nil
 	}
@@ -183,7 +183,7 @@ func (cat *Catalog) markRewound(plan Plan, o RestoreOptions) (marked bool, err e
 		if !slices.ContainsFunc(plan.Entries, rewinds) {
 			continue
 		}
-		if err := m.Journal().MarkRewound(alert.Source, LastRestore(m)); err != nil {
+		if err := m.Journal().MarkRewound(alert.Source, undoID); err != nil {
 			return marked, fmt.Errorf("recording the rewind: %w", err)
 		}
 		marked = true

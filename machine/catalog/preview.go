@@ -25,6 +25,9 @@ type Preview struct {
 	Time     time.Time `json:"time"`     // of the snapshot
 	Snapshot string    `json:"snapshot"` // its ID
 
+	Bucket   bool `json:"bucket,omitempty"`    // the files are objects in a bucket
+	OnlyAdds bool `json:"only_adds,omitempty"` // the restore would leave the differing files as they are
+
 	Missing   FileSet `json:"missing"`   // files that do not exist now, except the skipped ones
 	Skipped   FileSet `json:"skipped"`   // files that do not exist now, but that --missing does not write
 	Differing FileSet `json:"differing"` // files that exist with other content
@@ -124,8 +127,8 @@ func (cat *Catalog) Preview(ctx context.Context, o RestoreOptions) (Preview, err
 	if err != nil {
 		return Preview{}, err
 	}
-	if _, ok := bucketOf(cat.Machine, o); ok {
-		return Preview{}, fmt.Errorf("%s is a bucket, and only a restore to a folder can be previewed", o.Path)
+	if f, ok := cat.writesToBucket(plan, o); ok {
+		return cat.previewBucket(ctx, f, plan, o)
 	}
 
 	pf := cat.newPreflight()
@@ -143,6 +146,7 @@ func (cat *Catalog) Preview(ctx context.Context, o RestoreOptions) (Preview, err
 		pf.Gaps = append(pf.Gaps, cat.missingGaps(pf, plan, o)...)
 	}
 	pf.Notes = plan.Notes
+	pf.OnlyAdds = o.Missing
 	return pf.Preview, nil
 }
 
@@ -153,10 +157,12 @@ func (cat *Catalog) CheckExact(ctx context.Context, paths []string, o RestoreOpt
 	pf := cat.newPreflight()
 	for _, o.Path = range paths {
 		// A path that cannot be planned needs no space, and its restore reports the error.
-		if plan, err := cat.planRestore(ctx, o); err == nil {
-			if err := pf.add(ctx, plan.Entries, o); err != nil {
-				return err
-			}
+		plan, err := cat.planRestore(ctx, o)
+		if _, isBucket := cat.writesToBucket(plan, o); err != nil || isBucket {
+			continue
+		}
+		if err := pf.add(ctx, plan.Entries, o); err != nil {
+			return err
 		}
 	}
 	return pf.blocked(o)
@@ -202,15 +208,11 @@ func (cat *Catalog) newPreflight() *preflight {
 	}
 }
 
-// add compares each entry of the plan with the files on disk and records the differences. It skips buckets.
+// add compares each entry of the plan with the files on disk and records the differences.
 func (pf *preflight) add(ctx context.Context, entries []PlanEntry, o RestoreOptions) error {
 	pf.Path = o.Path
 	for i, p := range entries {
 		one := o.forEntry(p)
-		if _, ok := bucketOf(p.Listing.Target.Machine, one); ok {
-			continue
-		}
-
 		r, written, err := entryOptions(p, one)
 		if err != nil {
 			return err

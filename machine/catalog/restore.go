@@ -34,6 +34,8 @@ type RestoreOptions struct {
 	Recovery bool      // the restore is part of a recovery, which keeps logins and sets the predecessor's watermarks
 	Progress func(report.Progress)
 
+	SavedBuckets *SavedBuckets // shared by the restores of one command; may be nil
+
 	withLaterWork bool // also restore the later work, as Exact always does; see [LaterWork]
 	noUndo        bool
 	preflight     *preflight // if set, it says which of the files that move away are later work
@@ -104,6 +106,8 @@ type RestoreResult struct {
 	Deleted  DeletedFiles `json:"deleted,omitzero"`
 	Reminder bool         `json:"reminder,omitempty"` // the restore has turned a ransomware alert into a reminder
 
+	Bucket *BucketResult `json:"bucket,omitempty"` // only for a restore into a bucket
+
 	created int64 // directories and links
 
 	NewOwners []report.NewOwner `json:"new_owners,omitempty"` // users and groups whose files belong to others now
@@ -111,7 +115,15 @@ type RestoreResult struct {
 
 // Unchanged reports whether all files were already present and identical.
 func (r *RestoreResult) Unchanged() bool {
-	return r.Files > 0 && r.Identical == r.Files && len(r.Replaced) == 0
+	return r.Files > 0 && r.Identical == r.Files && len(r.Replaced) == 0 && (r.Bucket == nil || r.Bucket.Deleted == 0)
+}
+
+// Written returns the number of files that the restore has written.
+func (r *RestoreResult) Written() int64 {
+	if r.Bucket != nil {
+		return r.Bucket.Created + r.Bucket.Replaced
+	}
+	return r.Files - r.Identical
 }
 
 // retryMayHelp reports whether repeating the restore could fix any of its failures. A file that was never saved cannot
@@ -123,12 +135,17 @@ func (r *RestoreResult) retryMayHelp() bool {
 
 // Changed reports whether the restore has written or moved anything.
 func (r *RestoreResult) Changed() bool {
+	if r.Bucket != nil {
+		return r.Written()+r.Bucket.Deleted > 0
+	}
 	return r.Files > r.Identical || r.created > 0 || len(r.KeptIn) > 0 || r.LaterWork.Files > 0
 }
 
 // Restore restores files from the reachable targets. Existing files that differ are moved to a "Replaced" folder, or
 // deleted if o.Discard is set. It does not overwrite coffer's own configuration and state, and an in-place restore
 // skips system directories such as /etc that come from another machine.
+//
+// In a bucket, existing objects are replaced only if o names a time or is exact, and are then kept in a new backup.
 //
 // A nil error does not mean that the restore is complete; check the result's Gaps. With o.Exact, Restore first checks
 // for obstacles and returns a [BlockedError] if it finds any.
@@ -139,6 +156,9 @@ func (cat *Catalog) Restore(ctx context.Context, o RestoreOptions) (RestoreResul
 	plan, err := cat.planRestore(ctx, o)
 	if err != nil {
 		return RestoreResult{}, err
+	}
+	if f, ok := cat.writesToBucket(plan, o); ok {
+		return cat.restoreBucket(ctx, f, plan, o)
 	}
 	o.withLaterWork = slices.ContainsFunc(plan.Entries, func(p PlanEntry) bool { return cat.bypassesLaterSnapshots(p, o) })
 	entries, before, err := cat.selectFiles(ctx, plan.Entries, o)
@@ -161,14 +181,13 @@ func (cat *Catalog) Restore(ctx context.Context, o RestoreOptions) (RestoreResul
 	done.Notes = slices.Concat(plan.Notes, done.Notes, cat.repairNotes(cat.openedAt))
 
 	inheritErr := cat.recordInherited(plan, o, done)
-	done.Reminder, err = cat.markRewound(plan, o)
+	done.Reminder, err = cat.markRewound(plan, o, LastRestore(cat.Machine))
 	return done, errors.Join(inheritErr, err)
 }
 
 // overlaysFolder reports whether the restore that is about to start is [RestoreResult.Overlaid].
 func (cat *Catalog) overlaysFolder(plan Plan, o RestoreOptions) bool {
-	_, isBucket := bucketOf(cat.Machine, o)
-	isFolder := len(plan.Entries) > 0 && plan.Entries[0].Entry.Dir() && !isBucket
+	isFolder := len(plan.Entries) > 0 && plan.Entries[0].Entry.Dir()
 	return isFolder && o.To == "" && !o.Missing && !cat.namesTime(o) && disk.Exists(o.Path)
 }
 
@@ -230,6 +249,9 @@ func (cat *Catalog) planRestore(ctx context.Context, o RestoreOptions) (Plan, er
 	if o.Missing && (o.Exact || o.Discard) {
 		return Plan{}, errors.New("a restore of missing files cannot be exact or discard files")
 	}
+	if err := cat.checkDestination(o); err != nil {
+		return Plan{}, err
+	}
 
 	plan, err := cat.Plan(ctx, o)
 	if err != nil || o.To != "" {
@@ -251,9 +273,6 @@ func (cat *Catalog) selectFiles(
 ) (entries []PlanEntry, before *preflight, err error) {
 	if !o.Missing && !o.Exact && !o.includesLaterWork() {
 		return all, nil, nil
-	}
-	if _, isBucket := bucketOf(cat.Machine, o); isBucket && o.Missing {
-		return nil, nil, errors.New("--missing is for folders; a plain restore of a bucket writes only missing objects")
 	}
 
 	before = cat.newPreflight()

@@ -17,6 +17,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/statefile"
 	"coffer/machine"
 )
 
@@ -88,6 +89,9 @@ func undoState(m *machine.Machine) (state string, written time.Time) {
 // returned function afterwards. If the command has logged nothing, that function marks the existing log as stale for
 // [StaleUndo].
 func TrackUndo(m *machine.Machine) (finish func() error) {
+	// If the record stays, an undo merely asks for --force.
+	_ = os.Remove(bucketUndoFile(m).Path)
+
 	before, _ := undoState(m)
 	return func() error {
 		if after, _ := undoState(m); after == "" || after != before {
@@ -95,6 +99,56 @@ func TrackUndo(m *machine.Machine) (finish func() error) {
 		}
 		return durable.WriteFile(staleFile(m), []byte(before), 0o600)
 	}
+}
+
+// bucketUndoID stands for [LastRestore] in the reminder that the rewind of a bucket leaves. No undo log has this ID.
+const bucketUndoID = "bucket"
+
+// bucketUndo records that the last restore has written to a bucket, which [Undo] cannot reverse.
+type bucketUndo struct {
+	Path    string `json:"path"`
+	IsDir   bool   `json:"dir"`
+	SavedIn string `json:"saved_in"` // see [BucketResult.SavedIn]
+}
+
+// action returns the command that restores the state before the restore. SavedIn must be set.
+func (u bucketUndo) action() action.Action {
+	if u.IsDir {
+		return action.RestoreExact.For(config.FolderName(u.Path), u.SavedIn)
+	}
+	return action.RestoreBackup.For(config.FolderName(u.Path), u.SavedIn)
+}
+
+func bucketUndoFile(m *machine.Machine) statefile.File[[]bucketUndo] {
+	return statefile.JSON[[]bucketUndo](undoFile(m) + ".buckets")
+}
+
+func recordBucketRestore(m *machine.Machine, u bucketUndo) error {
+	return bucketUndoFile(m).Update(func(all *[]bucketUndo) { *all = append(*all, u) })
+}
+
+// CheckBucketUndo returns an error if the last restore has written to a bucket. Its hint says how to get the earlier objects back.
+func CheckBucketUndo(m *machine.Machine) error {
+	all, err := bucketUndoFile(m).Read()
+	if err != nil {
+		return errhint.Do(fmt.Errorf("the last restore may have written to a bucket: %w", err), "To undo the last restore of files",
+			action.ForceUndo)
+	}
+	if len(all) == 0 {
+		return nil
+	}
+
+	var hint advice.Hint
+	for _, u := range all {
+		if u.SavedIn != "" {
+			hint = hint.Do("To get back what it has replaced", u.action())
+		}
+	}
+	hint = hint.Or(advice.Say("It has only added objects, which you can delete with an S3 client."))
+	if _, restored := undoState(m); !restored.IsZero() {
+		hint = hint.Do("To undo the restore of files from "+human.When(restored, time.Now()), action.ForceUndo)
+	}
+	return errhint.Advise(errors.New("nothing was undone, because the last restore wrote to a bucket"), hint)
 }
 
 // StaleUndo reports whether the undo log may be out of date, in which case [Undo] would reverse an older restore

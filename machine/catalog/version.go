@@ -124,18 +124,14 @@ func (cat *Catalog) Previous(ctx context.Context, path string) (Version, error) 
 		return Version{}, fmt.Errorf("%s is not a regular file, so choose a time instead", config.FolderName(path))
 	}
 
-	info, err := os.Lstat(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return all[0], nil
-	}
-	if err != nil {
-		return Version{}, err
-	}
-
 	// A restored version is backed up again. Starting from its first appearance lets repeated restores go further back.
 	previous := 0
 	for i, v := range all {
-		if v.MatchesFile(path, info) {
+		current, err := cat.isCurrent(ctx, v, path)
+		if err != nil {
+			return Version{}, err
+		}
+		if current {
 			previous = i + 1
 		}
 	}
@@ -143,6 +139,19 @@ func (cat *Catalog) Previous(ctx context.Context, path string) (Version, error) 
 		return Version{}, fmt.Errorf("the backups have no earlier version of %s", config.FolderName(path))
 	}
 	return all[previous], nil
+}
+
+// isCurrent reports whether the file or object at path is now the version v.
+func (cat *Catalog) isCurrent(ctx context.Context, v Version, path string) (bool, error) {
+	if f, ok := cat.bucketOf(v.Snapshot); ok {
+		return cat.matchesObject(ctx, f, v)
+	}
+
+	info, err := os.Lstat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil && v.MatchesFile(path, info), err
 }
 
 // MatchesFile reports whether v has the size and modification time of the local file at path, whose metadata is info. For

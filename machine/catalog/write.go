@@ -9,7 +9,6 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"coffer/backup/osfs"
 	"coffer/backup/report"
@@ -22,7 +21,6 @@ import (
 	"coffer/internal/ignore"
 	"coffer/machine"
 	"coffer/machine/apps"
-	"coffer/machine/internal/bucket"
 )
 
 // writeEntries carries out a restore plan as a single undoable operation.
@@ -106,13 +104,10 @@ func (r *RestoreResult) add(inner RestoreResult) {
 }
 
 // writeEntry restores one path of a restore plan from its snapshot. If o.To is empty, files return to their original
-// location and S3 objects to their bucket.
+// location.
 func writeEntry(ctx context.Context, p PlanEntry, o RestoreOptions) (RestoreResult, error) {
 	// A command holds the disk anyway, but a restore from the web UI runs in the service.
 	defer p.Listing.Target.DiskUse().Hold()()
-	if f, ok := bucketOf(p.Listing.Target.Machine, o); ok {
-		return restoreBucket(ctx, f, p.Version, o.Path)
-	}
 
 	r, written, err := entryOptions(p, o)
 	if err != nil {
@@ -199,29 +194,10 @@ func privateCopyNote(path string, mode uint32) report.Gap {
 	}
 }
 
-// bucketOf returns the configured bucket that a restore with options o writes to, if any.
-func bucketOf(m *machine.Machine, o RestoreOptions) (config.Folder, bool) {
-	for _, f := range m.Settings.Folders {
-		if o.To == "" && f.Bucket != "" && (o.Path == f.Path || strings.HasPrefix(o.Path, f.Path+"/")) {
-			return f, true
-		}
-	}
-	return config.Folder{}, false
-}
-
 // entryOptions returns the [restore.Options] for restoring p, and the path that p will be written to.
 func entryOptions(p PlanEntry, o RestoreOptions) (r restore.Options, written string, err error) {
 	m := p.Listing.Target.Machine
 	v := p.Version
-
-	// Otherwise, the objects would be written to the folder /s3 of this machine.
-	name, inS3 := strings.CutPrefix(v.Snapshot.Path, "/s3/")
-	if o.To == "" && inS3 && !v.Snapshot.SingleFile && !p.selection.Backup.OnDisk() {
-		err := fmt.Errorf("the bucket %q is not in this computer's settings", name)
-		do := advice.Do("Add it first", action.AddBucket.For(name)).
-			Do("Or write its objects to a folder", action.Restore.For(o.Path).With(action.To("DIR")))
-		return r, "", errhint.Advise(err, do)
-	}
 
 	top := LocalDir(v.Snapshot)
 	if o.To == "" && !filepath.IsAbs(top) {
@@ -325,15 +301,6 @@ func skipNestedEntries(r *restore.Options, p PlanEntry, inPlace bool) {
 		isLaterWork := dir && laterWorkDirPattern.MatchString(path.Base(name))
 		return isLaterWork || p.Skips(name, false) || (keep != nil && keep(name, dir, size))
 	}
-}
-
-// restoreBucket restores a bucket's missing or lost objects and leaves all others untouched.
-func restoreBucket(ctx context.Context, f config.Folder, v Version, path string) (RestoreResult, error) {
-	if path != f.Path {
-		return RestoreResult{}, fmt.Errorf("%s is in a bucket: restore all of %s, or restore to a folder", path, f.Path)
-	}
-	n, failed, err := bucket.Restore(ctx, v.Listing.Target.Machine.Settings.S3, f.Bucket, v.Repo(), v.Snapshot)
-	return RestoreResult{Path: path, Time: v.Time, Files: n, Failed: failed}, err
 }
 
 // keepExcluded configures r to keep the files that are excluded from backups. An exact restore would otherwise

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -83,6 +84,9 @@ var checks = []check{
 func ransomware(m *machine.Machine) (found problem.List) {
 	for _, alert := range m.Alerts() {
 		n := alert.Notice()
+		if slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == alert.Source && f.Bucket != "" }) {
+			n.Hint = advice.Do("Stop the applications that use this bucket, and replace their access keys", action.ListAccessKeys).Then(n.Hint)
+		}
 		found = append(found, problem.Problem{
 			Kind:   problem.Ransomware,
 			Folder: alert.Source,

@@ -79,6 +79,16 @@ var guideFixtures = map[string]struct{ before, after, output string }{
 		before: `set_up; write bin/dump-shop $'#!/bin/sh\necho orders'; chmod +x ~/bin/*; PATH=~/bin:$PATH`,
 		after:  "contains shop.dump orders",
 	},
+	"restore-a-bucket.md": {
+		before: `set_up; cofferd 2> ~/cofferd.log &
+			coffer s3 add letters; eval "$(coffer s3 env --key letters)"
+			s3() { aws --endpoint-url $AWS_ENDPOINT_URL s3 "$@"; }
+			for name in anna ben; do echo "Dear $name," | s3 cp - s3://letters/2026/$name.txt; done
+			coffer backup /s3/letters; spoil_letter
+			s3 rm s3://letters/2026/anna.txt; echo spoiled | s3 cp - s3://letters/2026/ben.txt; coffer backup /s3/letters`,
+		after:  "s3 cp s3://letters/2026/anna.txt -; s3 cp s3://letters/2026/ben.txt -",
+		output: `(?s)1 missing file is back.*Dear anna,\nDear ben,`,
+	},
 	"s3-endpoint.md": {
 		before: "set_up; cofferd 2> ~/cofferd.log &",
 		after:  "aws --endpoint-url $AWS_ENDPOINT_URL s3 cp s3://letters/2026/anna.txt -",

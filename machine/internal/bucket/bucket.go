@@ -1,25 +1,23 @@
-// Package bucket backs up and restores buckets of the S3 endpoint. It acts as an ordinary S3 client, so the service
+// Package bucket backs up and restores buckets of the S3 gateway. It acts as an ordinary S3 client, so the service
 // must be running.
 //
 // A bucket is presented as a directory tree in which each object is a file, with its headers, metadata and tags in an
 // extended attribute. A snapshot contains only the current version of each object; older versions are found in
 // earlier snapshots.
+//
+// A backup lists the whole bucket and then reads the changed objects one after another, so its snapshot shows a single
+// moment only if nobody has written meanwhile. [Source.CountChanges] finds that out.
 package bucket
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"hash/crc64"
 	"io"
 	"io/fs"
-	"maps"
 	"net/http"
 	"os"
 	"slices"
 	"strings"
-
-	"github.com/minio/minio-go/v7"
 
 	"coffer/backup/tree"
 	"coffer/internal/action"
@@ -28,19 +26,17 @@ import (
 	"coffer/internal/errhint"
 )
 
-// headersXattr is the name of the extended attribute that contains the headers of an object, in JSON.
-const headersXattr = "user.coffer.s3"
-
-// dir presents the keys with a common prefix as a directory.
-type dir struct {
+// Source is a bucket as it was listed by [Open]. It is the root directory of a backup.
+type Source struct {
+	dir
 	ctx     context.Context
 	client  *client
-	files   map[string]minio.ObjectInfo // by file name
-	folders map[string]string           // prefixes by folder name
+	headers headerCache
+	owner   struct{ uid, gid uint32 } // the current user, because objects have no owner on this machine
 }
 
-// Open returns the named bucket as a backup source.
-func Open(ctx context.Context, settings config.S3, name string) (tree.SourceDir, error) {
+// Open lists the named bucket, and returns it as a backup source.
+func Open(ctx context.Context, settings config.S3, name string) (*Source, error) {
 	c, err := connect(ctx, settings, name, forReading)
 	if err != nil {
 		return nil, err
@@ -49,61 +45,92 @@ func Open(ctx context.Context, settings config.S3, name string) (tree.SourceDir,
 		err := fmt.Errorf("the S3 endpoint has no bucket %q", name)
 		return nil, errhint.Advise(err, advice.Do("Get it back", action.Restore.For("/s3/"+name)))
 	}
-	return c.list(ctx, "")
+
+	s := &Source{ctx: ctx, client: c}
+	s.source = s
+	s.owner.uid = uint32(os.Getuid())
+	s.owner.gid = uint32(os.Getgid())
+	s.objects, err = c.list(ctx, "")
+	return s, err
 }
 
-// list lists the objects whose keys start with prefix and presents them as a directory.
-func (c *client) list(ctx context.Context, prefix string) (tree.SourceDir, error) {
-	d := &dir{ctx: ctx, client: c, files: make(map[string]minio.ObjectInfo), folders: make(map[string]string)}
-	var files []minio.ObjectInfo
-	for o := range c.ListObjectsIter(ctx, c.bucket, minio.ListObjectsOptions{Prefix: prefix, WithMetadata: true}) {
-		if o.Err != nil {
-			return nil, fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
-		}
-		if segment, isFolder := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/"); isFolder {
-			d.folders[escape(segment)] = o.Key
-		} else {
-			files = append(files, o)
-		}
-	}
+// CountChanges lists the bucket again, and returns the number of objects that have been written or deleted since [Open].
+func (s *Source) CountChanges(ctx context.Context) (n int64, err error) {
+	err = s.client.eachChange(ctx, "", s.objects, func(string, *object) { n++ })
+	return n, err
+}
 
-	// The name of a file depends on whether a folder has the same name, so the files come last.
-	for _, o := range files {
-		name := escape(strings.TrimPrefix(o.Key, prefix))
-		if d.folders[name] != "" {
-			name += conflictSuffix
-		}
-		d.files[name] = o
-	}
+// describe fills e with the metadata of an object. The inode number is the hash of its version, so that a backup notices
+// when that changes.
+func (s *Source) describe(v version, e *tree.Entry) {
+	e.Type = tree.File
+	e.Mode = 0o600
+	e.UID, e.GID = s.owner.uid, s.owner.gid
+	e.Size = v.size
+	e.Mtime = tree.Time{Sec: v.modified}
+	e.Ctime = e.Mtime
+	e.Inode = v.hash
+}
 
-	// A listing ends without an error when ctx is done.
-	return d, ctx.Err()
+// versionOf is the inverse of [Source.describe].
+func versionOf(e *tree.Entry) version {
+	return version{size: e.Size, modified: e.Mtime.Sec, hash: e.Inode}
+}
+
+// dir presents the objects with a common prefix as a directory.
+type dir struct {
+	source  *Source
+	prefix  string // "" or with a trailing slash
+	objects listing
 }
 
 func (d *dir) Names() ([]string, error) {
-	names := slices.AppendSeq(slices.Collect(maps.Keys(d.files)), maps.Keys(d.folders))
+	var names []string
+	for rest := d.objects; len(rest) > 0; {
+		segment, _, isFolder := strings.Cut(rest[0].key[len(d.prefix):], "/")
+		name := escape(segment)
+		if isFolder {
+			rest = rest[len(rest.below(d.prefix+segment+"/")):]
+		} else {
+			name += rest.suffixOf(rest[0].key)
+			rest = rest[1:]
+		}
+		names = append(names, name)
+	}
 	slices.Sort(names)
 	return names, nil
 }
 
-// Stat describes an object or a folder in d. The empty name means d itself.
-func (d *dir) Stat(name string, e *tree.Entry) error {
-	if o, ok := d.files[name]; ok {
-		return file{info: o}.Stat(e)
+// lookup returns the folder or else the object that has the given name in d. Both results are nil if there is neither.
+func (d *dir) lookup(name string) (*dir, *object) {
+	segment, ok := unescape(name)
+	if !ok {
+		return nil, nil
 	}
-	if name != "" && d.folders[name] == "" {
-		return fs.ErrNotExist
+
+	key := d.prefix + segment
+	if below := d.objects.below(key + "/"); len(below) > 0 && !strings.HasSuffix(name, conflictSuffix) {
+		return &dir{source: d.source, prefix: key + "/", objects: below}, nil
 	}
-	e.Type = tree.Dir
-	e.Mode = 0o700
-	setOwner(e)
-	return nil
+	if i, found := d.objects.find(key); found {
+		return nil, &d.objects[i]
+	}
+	return nil, nil
 }
 
-// setOwner makes the current user the owner of e, because objects have no owner on this machine.
-func setOwner(e *tree.Entry) {
-	e.UID = uint32(os.Getuid())
-	e.GID = uint32(os.Getgid())
+// Stat describes an object or a folder in d. The empty name means d itself.
+func (d *dir) Stat(name string, e *tree.Entry) error {
+	switch folder, o := d.lookup(name); {
+	case o != nil:
+		d.source.describe(o.version, e)
+	case folder != nil || name == "":
+		e.Type = tree.Dir
+		e.Mode = 0o700
+		e.UID, e.GID = d.source.owner.uid, d.source.owner.gid
+	default:
+		return fs.ErrNotExist
+	}
+	return nil
 }
 
 // Details does nothing, because an object's headers are only available once it is opened. [file.Details] adds them to
@@ -111,30 +138,30 @@ func setOwner(e *tree.Entry) {
 func (d *dir) Details(string, *tree.Entry) error { return nil }
 
 func (d *dir) Dir(name string) (tree.SourceDir, error) {
-	if d.folders[name] == "" {
+	folder, _ := d.lookup(name)
+	if folder == nil {
 		return nil, fs.ErrNotExist
 	}
-	return d.client.list(d.ctx, d.folders[name])
+	return folder, nil
 }
 
 func (d *dir) File(name string) (tree.SourceFile, error) {
-	o, ok := d.files[name]
-	if !ok {
+	_, o := d.lookup(name)
+	if o == nil {
 		return nil, fs.ErrNotExist
 	}
 
-	core := minio.Core{Client: d.client.Client}
-	body, info, header, err := core.GetObject(d.ctx, d.client.bucket, o.Key, getOptions())
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+	s := d.source
+	r, err := s.client.send(s.ctx, request{method: http.MethodGet, key: o.key})
+	if statusOf(err) == http.StatusNotFound {
 		return nil, fs.ErrNotExist
 	}
 	if err != nil {
-		return nil, fmt.Errorf("object %q: %w", o.Key, err)
+		return nil, fmt.Errorf("object %q: %w", o.key, err)
 	}
 
 	// Only a listing contains the tags.
-	info.UserTags = o.UserTags
-	return file{body, info, header}, nil
+	return &file{ReadCloser: r.Body, source: s, state: stateOf(r, o.tags)}, nil
 }
 
 func (d *dir) Close() error { return nil }
@@ -142,44 +169,18 @@ func (d *dir) Close() error { return nil }
 // file is an object that is being read.
 type file struct {
 	io.ReadCloser
-	info   minio.ObjectInfo
-	header http.Header
+	source *Source
+	state  state
 }
 
-// Stat describes the object as a file in e. It sets the inode number to a hash of the ETag and tags, so that a backup
-// notices when either changes. The modification time alone would miss changes, because S3 reports whole seconds and
-// does not update the time when tags change.
-func (f file) Stat(e *tree.Entry) error {
-	modified := tree.Time{Sec: f.info.LastModified.Unix()}
-	e.Type = tree.File
-	e.Mode = 0o600
-	setOwner(e)
-	e.Size = f.info.Size
-	e.Mtime = modified
-	e.Ctime = modified
-	e.Inode = crc64.Checksum([]byte(f.info.ETag+encodeTags(f.info.UserTags)), crc64.MakeTable(crc64.ISO))
+func (f *file) Stat(e *tree.Entry) error {
+	f.source.describe(f.state.version, e)
 	return nil
 }
 
-// storedHeaders are the headers that a backup keeps, besides the metadata.
-var storedHeaders = []string{
-	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type",
-	"X-Amz-Storage-Class",
-}
-
 // Details puts the headers, metadata and tags of the object into an extended attribute.
-func (f file) Details(e *tree.Entry) error {
-	headers := make(map[string]string)
-	for name := range f.header {
-		if strings.HasPrefix(name, "X-Amz-Meta-") || slices.Contains(storedHeaders, name) {
-			headers[name] = f.header.Get(name)
-		}
-	}
-	if len(f.info.UserTags) > 0 {
-		headers[tagsHeader] = encodeTags(f.info.UserTags)
-	}
-
-	value, err := json.Marshal(headers)
-	e.Xattrs = []tree.Xattr{{Name: headersXattr, Value: value}}
+func (f *file) Details(e *tree.Entry) error {
+	value, err := f.state.headers.encode()
+	e.Xattrs = []tree.Xattr{{Name: headersXattr, Value: f.source.headers.share(value)}}
 	return err
 }

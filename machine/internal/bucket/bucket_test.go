@@ -3,25 +3,23 @@ package bucket
 import (
 	"crypto/tls"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
-	"github.com/minio/minio-go/v7"
-
 	"coffer/backup"
-	"coffer/backup/backuptest"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/proxy"
-	"coffer/proxy/objects"
 	"coffer/seal"
-	"coffer/upstream"
 	"coffer/upstream/folder"
 )
 
@@ -32,142 +30,175 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// endpoint starts an S3 endpoint with TLS. Only its second access key opens all buckets.
-func endpoint(t *testing.T, target *folder.Backend) (*proxy.Endpoint, config.S3) {
-	dir, keys := t.TempDir(), seal.NewKey().Keys(seal.NewID())
-	p := must(proxy.New(proxy.Config{
-		Backend: target, Keys: fixedKeys{keys}, StateDir: dir,
+// fixture is a gateway with TLS and the bucket "photos", and a repository for its backups. Only the gateway's second access key
+// opens that bucket.
+type fixture struct {
+	t        *testing.T
+	gateway  *proxy.Endpoint
+	target   *folder.Backend
+	settings config.S3
+	client   *client
+	repo     *backup.Repo
+
+	// intercept, if set, handles the requests in place of the gateway.
+	intercept atomic.Pointer[http.HandlerFunc]
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t, target: must(folder.Create(t.TempDir()))}
+	dir := t.TempDir()
+	f.gateway = must(proxy.New(proxy.Config{
+		Backend: f.target, Keys: fixedKeys{seal.NewKey().Keys(seal.NewID())}, StateDir: dir,
 		Access: []proxy.AccessKey{
 			proxy.NewAccessKey("notes", "password", []string{"notes"}, ""),
 			proxy.NewAccessKey("all", "password", nil, ""),
 		},
 	}))
-	server := httptest.NewTLSServer(p)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if handle := f.intercept.Load(); handle != nil {
+			(*handle)(w, r)
+			return
+		}
+		f.gateway.ServeHTTP(w, r)
+	}))
 	t.Cleanup(server.Close)
+
 	secret, cert := filepath.Join(dir, "secret"), filepath.Join(dir, "cert")
 	must(0, os.WriteFile(secret, []byte("password"), 0o600))
 	must(0, os.WriteFile(cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	return p, config.S3{
+	f.settings = config.S3{
 		Listen: server.Listener.Addr().String(), Region: "us-east-1", TLSCert: cert,
 		Keys: []config.S3Key{{AccessKey: "notes", SecretFile: secret}, {AccessKey: "all", SecretFile: secret}},
 	}
+	f.client = must(connect(t.Context(), f.settings, "photos", forWriting))
+	must(0, f.client.create(t.Context()))
+	f.repo = must(backup.Open(backup.Config{
+		Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: t.TempDir(),
+	}))
+	return f
 }
 
 type fixedKeys struct{ keys *seal.Keys }
 
 func (f fixedKeys) Keys() (*seal.Keys, error) { return f.keys, nil }
 
-// A bucket with unusual keys and headers can be backed up, and restored to a bucket or a folder.
-func TestRoundTrip(t *testing.T) {
-	ctx, target := t.Context(), must(folder.Create(t.TempDir()))
-	p, g := endpoint(t, target)
-	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: t.TempDir()}))
-	c := must(connect(ctx, g, "photos", true))
-	must(0, c.MakeBucket(ctx, "photos", minio.MakeBucketOptions{}))
-	want := map[string]string{
-		"a": "object", "a/b": "below it", "a/": "placeholder", "a//b": "empty segment", "/": "slash", "//": "slashes", "empty": "",
-		"x/../y": "parent within", ".": "this", "100%.txt": "percent", "a=": "equals", "Üben/Bild 1.JPG": "people read this", "x\x01": "control",
-		"large": strings.Repeat("0123456789", 300_000),
+func (f *fixture) handle(h http.HandlerFunc) { f.intercept.Store(&h) }
+
+// put stores an object with the given headers.
+func (f *fixture) put(key, content string, h headers) {
+	body := io.NewSectionReader(strings.NewReader(content), 0, int64(len(content)))
+	must(f.client.exchange(f.t.Context(), request{method: http.MethodPut, key: key, header: h, body: body}))
+}
+
+// putAll stores objects whose content is their key.
+func (f *fixture) putAll(keys ...string) {
+	for _, key := range keys {
+		f.put(key, key, nil)
 	}
-	put := func(key, content string) {
-		h := map[string]string{"Content-Encoding": "gzip", "Expires": "0", "X-Amz-Meta-K": "v"}
-		must(minio.Core{Client: c.Client}.PutObject(ctx, "photos", key, strings.NewReader(content), int64(len(content)), "", "", minio.PutObjectOptions{UserMetadata: h}))
+}
+
+func (f *fixture) delete(key string) {
+	must(f.client.exchange(f.t.Context(), request{method: http.MethodDelete, key: key}))
+}
+
+// get returns the content and headers of an object.
+func (f *fixture) get(key string) (string, headers) {
+	r := must(f.client.send(f.t.Context(), request{method: http.MethodGet, key: key}))
+	defer r.Body.Close()
+	return string(must(io.ReadAll(r.Body))), stateOf(r, must(f.client.tags(f.t.Context(), key))).headers
+}
+
+func (f *fixture) wantContents(want map[string]string) {
+	f.t.Helper()
+	got := make(map[string]string)
+	for _, o := range must(f.client.list(f.t.Context(), "")) {
+		got[o.key], _ = f.get(o.key)
 	}
-	for key, content := range want {
-		put(key, content)
+	if !maps.Equal(got, want) {
+		f.t.Errorf("the bucket contains %.30q, want %.30q", got, want)
 	}
-	save := func(read int) *snapshot.Snapshot {
-		t.Helper()
-		s, r, err := repo.Backup(ctx, backup.BackupOptions{Source: "photos", Path: "/photos", Files: must(Open(ctx, g, "photos"))})
-		if err != nil || len(r.Failed) > 0 || r.New != int64(read) {
-			t.Fatalf("%v, %+v; want %d new files", err, r, read)
-		}
-		return s
+}
+
+func (f *fixture) open() *Source { return must(Open(f.t.Context(), f.settings, "photos")) }
+
+func (f *fixture) backUp() *snapshot.Snapshot { return f.backUpFrom(f.open()) }
+
+func (f *fixture) backUpFrom(source *Source) *snapshot.Snapshot {
+	f.t.Helper()
+	o := backup.BackupOptions{Source: "photos", Path: "/photos", Files: source, CountChanges: source.CountChanges}
+	s, r, err := f.repo.Backup(f.t.Context(), o)
+	if err != nil || len(r.Failed)+len(r.Warnings) > 0 {
+		f.t.Fatalf("backup: %v, %+v", err, r)
 	}
-	restoreBucket := func(bucket string, s *snapshot.Snapshot, want int) {
-		t.Helper()
-		if n, failed, err := Restore(ctx, g, bucket, repo, s); err != nil || len(failed) > 0 || n != int64(want) {
-			t.Fatalf("%s: restored %d objects, want %d; %v", bucket, n, want, err)
-		}
-	}
-	first := save(len(want))
-	put("a", "OBJECT")
-	put("new", "new")
-	second := save(1)
-	restoreBucket("restored", first, len(want))
-	restoreBucket("restored", second, 1)
-	restoreBucket("photos", first, 0)
-	want["new"] = "new"
-	for key, content := range want {
-		body, _, h, err := minio.Core{Client: c.Client}.GetObject(ctx, "restored", key, minio.GetObjectOptions{})
-		if got := must(io.ReadAll(must(body, err))); string(got) != content || h.Get("X-Amz-Meta-K") != "v" || h.Get("Content-Encoding") != "gzip" {
-			t.Errorf("%q has %d bytes, want %d; %v", key, len(got), len(content), h)
-		}
-		body.Close()
+	return s
+}
+
+// oddObjects has keys that are not valid paths, or that sort differently from their paths.
+var oddObjects = map[string]string{
+	"a": "object", "a/b": "below it", "a/": "placeholder", "a//b": "empty segment", "a.b": "before the slash", "a0": "after it",
+	"/": "slash", "//": "slashes", "empty": "", "x/../y": "parent within", ".": "this", "100%.txt": "percent", "a=": "equals",
+	"Üben/Bild 1.JPG": "people read this", "x\x01\x00": "control", " ": "blank", "q?a=b&c+d#e": "query",
+	"large": strings.Repeat("0123456789", 300_000),
+}
+
+func TestRestoreToFolder(t *testing.T) {
+	f := newFixture(t)
+	for key, content := range oddObjects {
+		f.put(key, content, nil)
 	}
 
 	to := t.TempDir()
-	must(repo.Restore(ctx, second, restore.Options{To: to}))
-	for name, content := range map[string]string{"Üben/Bild 1.JPG": "people read this", "a=": "OBJECT", "a/b": "below it", "a%3d": "equals", "x/%2e%2e/y": "parent within"} {
-		if got, err := os.ReadFile(filepath.Join(to, name)); err != nil || string(got) != content {
+	must(f.repo.Restore(t.Context(), f.backUp(), restore.Options{To: to}))
+	for name, key := range map[string]string{
+		"Üben/Bild 1.JPG": "Üben/Bild 1.JPG", "a=": "a", "a/b": "a/b", "a%3d": "a=", "x/%2e%2e/y": "x/../y", "a/%/b": "a//b",
+	} {
+		if got, err := os.ReadFile(filepath.Join(to, name)); err != nil || string(got) != oddObjects[key] {
 			t.Errorf("file %s: %q, %v", name, got, err)
 		}
 	}
-
-	must(0, target.List(ctx, "s3/", "", func(i upstream.Info) error { return target.Delete(ctx, i.Name) }))
-	must(p.Check(ctx, nil, false))
-	restoreBucket("photos", second, len(want))
-	if lost := must(p.Check(ctx, objects.All, false)).Lost; len(lost) != len(want) || lost[0].Bucket != "restored" {
-		t.Errorf("still lost: %v", lost)
-	}
 }
 
-// A backup notices new tags, although the content and the time of the object stay the same. A restore brings them back.
-func TestTags(t *testing.T) {
-	ctx := t.Context()
-	_, g := endpoint(t, must(folder.Create(t.TempDir())))
-	repo := must(backup.Open(backup.Config{
-		Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: t.TempDir(),
-	}))
-	c := must(connect(ctx, g, "photos", true))
-	must(0, c.MakeBucket(ctx, "photos", minio.MakeBucketOptions{}))
-	tagged := minio.PutObjectOptions{UserTags: map[string]string{"city": "New York", "empty": ""}}
-	must(c.PutObject(ctx, "photos", "key", strings.NewReader("x"), 1, tagged))
+// The number of listings depends only on the number of objects, and not on their prefixes.
+func TestBackupListsOnce(t *testing.T) {
+	f := newFixture(t)
+	for i := range 20 {
+		f.putAll(fmt.Sprintf("lfs/%d/%d/object", i, i))
+	}
 
-	roundTrip := func(to string, want map[string]string) {
-		t.Helper()
-		options := backup.BackupOptions{Source: "photos", Path: "/photos", Files: must(Open(ctx, g, "photos"))}
-		s, _, err := repo.Backup(ctx, options)
-		must(0, err)
-		n, _, err := Restore(ctx, g, to, repo, s)
-		must(0, err)
-
-		got := <-c.ListObjects(ctx, to, minio.ListObjectsOptions{WithMetadata: true})
-		if n != 1 || !maps.Equal(got.UserTags, want) {
-			t.Errorf("restored %d objects with the tags %v, want %v", n, got.UserTags, want)
+	var listings atomic.Int64
+	f.handle(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("list-type") {
+			listings.Add(1)
 		}
+		f.gateway.ServeHTTP(w, r)
+	})
+	if s := f.backUp(); s.Stats.Files != 20 || listings.Load() != 2 {
+		t.Errorf("%d listings for %d objects, want one before and one after reading", listings.Load(), s.Stats.Files)
 	}
-	roundTrip("first", tagged.UserTags)
-
-	changed := map[string]string{"city": "Zürich"}
-	must(0, c.completeTags(ctx, "key", changed))
-	roundTrip("second", changed)
 }
 
-// A restore reports the objects that a backup lacks or has lost, and continues with the others.
-func TestRestoreContinues(t *testing.T) {
-	ctx := t.Context()
-	_, g := endpoint(t, must(folder.Create(t.TempDir())))
-	repo := must(backup.Open(backup.Config{Backend: must(folder.Create(t.TempDir())), Keys: seal.NewKey().Keys(seal.NewID())}))
-	s := backuptest.DamagedSnapshot(t, repo, "/photos")
-	if n, failed, err := Restore(ctx, g, "photos", repo, s); err != nil || n != 1 || len(failed) != 2 || failed[0].Path != "/photos/lost" {
-		t.Errorf("restored %d objects, and not %v; %v", n, failed, err)
+func TestBackupCountsConcurrentChanges(t *testing.T) {
+	f := newFixture(t)
+	f.putAll("deleted", "kept", "overwritten", "z-deleted")
+	source := f.open()
+	f.delete("deleted")
+	f.delete("z-deleted")
+	f.putAll("new")
+	f.put("overwritten", "other", nil)
+
+	s := f.backUpFrom(source)
+	stored := must(f.repo.Snapshots(t.Context()))[0]
+	if s.Stats.Files != 2 || stored.ChangedMeanwhile != 4 {
+		t.Errorf("the snapshot has %d files and %d changes, want 2 and 4", s.Stats.Files, stored.ChangedMeanwhile)
+	}
+	if n := f.backUp().ChangedMeanwhile; n != 0 {
+		t.Errorf("the backup of a quiet bucket has %d changes", n)
 	}
 }
 
 // Another server on the port of the endpoint gets no request.
 func TestOtherCertificate(t *testing.T) {
-	_, g := endpoint(t, must(folder.Create(t.TempDir())))
+	g := newFixture(t).settings
 	must(0, os.WriteFile(g.TLSCert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("another")}), 0o600))
 	if conn, err := tls.Dial("tcp", g.Listen, pinnedTLSConfig(g.TLSCert)); err == nil {
 		conn.Close()

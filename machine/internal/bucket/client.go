@@ -31,6 +31,8 @@ type client struct {
 	transport http.RoundTripper
 	bucket    string
 	exists    bool
+
+	accessKey, secretKey, region string
 }
 
 // Values for the write argument of [connect].
@@ -65,6 +67,9 @@ func connect(ctx context.Context, settings config.S3, bucket string, write bool)
 			BucketLookup: minio.BucketLookupPath,
 		})
 		if err == nil {
+			c.accessKey = key.AccessKey
+			c.secretKey = secretKey
+			c.region = settings.Region
 			return c, nil
 		}
 		if minio.ToErrorResponse(err).StatusCode != http.StatusForbidden {
@@ -93,7 +98,7 @@ func newClient(ctx context.Context, host, bucket string, options *minio.Options)
 // newTransport returns a transport that checks the identity of the endpoint: by its certificate, or on Linux by the
 // owner of its port.
 func newTransport(settings config.S3) *http.Transport {
-	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 16, IdleConnTimeout: time.Minute}
+	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: parallelism, IdleConnTimeout: time.Minute}
 	if settings.TLSCert != "" {
 		transport.TLSClientConfig = pinnedTLSConfig(settings.TLSCert)
 	} else if runtime.GOOS == "linux" {
@@ -144,11 +149,4 @@ func pinnedTLSConfig(file string) *tls.Config {
 		return errors.Join(fmt.Errorf("the server does not have the certificate in %s", file), err)
 	}
 	return &tls.Config{InsecureSkipVerify: true, VerifyConnection: verify}
-}
-
-// getOptions returns the options for a GET or HEAD. They override the Expires header, because minio-go rejects the
-// common value "0"; as a result, that header is not backed up.
-func getOptions() (o minio.GetObjectOptions) {
-	o.SetReqParam("response-expires", "Thu, 01 Jan 1970 00:00:00 GMT")
-	return o
 }

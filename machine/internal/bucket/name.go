@@ -13,6 +13,8 @@ const (
 	conflictSuffix = "="
 )
 
+var escaper = strings.NewReplacer("%", "%25", "\x00", "%00")
+
 // escape converts a key segment to a file name.
 func escape(segment string) string {
 	switch segment {
@@ -24,7 +26,7 @@ func escape(segment string) string {
 		return "%2e%2e"
 	}
 
-	name := strings.NewReplacer("%", "%25", "\x00", "%00").Replace(segment)
+	name := escaper.Replace(segment)
 	if rest, ok := strings.CutSuffix(name, "="); ok {
 		name = rest + "%3d"
 	}
@@ -42,9 +44,9 @@ func unescape(name string) (segment string, ok bool) {
 	return segment, err == nil && segment != ""
 }
 
-// keyOf returns the key of an object from the path of its file in the backup.
+// keyOf returns the key of an object from the path of its file in the backup, which has a leading slash.
 func keyOf(path string) (key string, ok bool) {
-	segments := strings.Split(path, "/")
+	segments := strings.Split(strings.TrimPrefix(path, "/"), "/")
 	for i, name := range segments {
 		segments[i], ok = unescape(name)
 		if !ok {
@@ -52,4 +54,21 @@ func keyOf(path string) (key string, ok bool) {
 		}
 	}
 	return strings.Join(segments, "/"), true
+}
+
+// nameOf is the inverse of [keyOf] for a backup of the objects in l.
+func (l listing) nameOf(key string) string {
+	segments := strings.Split(key, "/")
+	for i, segment := range segments {
+		segments[i] = escape(segment)
+	}
+	return "/" + strings.Join(segments, "/") + l.suffixOf(key)
+}
+
+// suffixOf returns [conflictSuffix] if the file for key needs it, and otherwise "".
+func (l listing) suffixOf(key string) string {
+	if len(l.below(key+"/")) > 0 {
+		return conflictSuffix
+	}
+	return ""
 }

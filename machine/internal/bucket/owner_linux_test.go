@@ -12,14 +12,13 @@ import (
 	"time"
 
 	"coffer/test/need"
-	"coffer/upstream/folder"
 )
 
 // Without TLS, only a program of the same user gets a request. The test must run as root.
 func TestOtherUser(t *testing.T) {
 	need.Slow(t)
 	need.Root(t)
-	_, g := endpoint(t, must(folder.Create(t.TempDir())))
+	g := newFixture(t).settings
 	for _, address := range []string{"127.0.0.1:0", ":0"} {
 		for _, user := range []int{0, 12345} {
 			l := must(net.Listen("tcp", address))

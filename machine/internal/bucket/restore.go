@@ -2,141 +2,290 @@ package bucket
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
-	"path"
+	"io"
+	"net/http"
+	"slices"
 	"strings"
+	"sync"
 
-	"github.com/minio/minio-go/v7"
+	"golang.org/x/sync/errgroup"
 
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 	"coffer/internal/config"
 )
 
-const (
-	// lostHeader is the header with which the endpoint marks an object that its target has lost or damaged.
-	lostHeader = "X-Coffer-Lost"
+// parallelism is the number of objects that a restore works on at a time. Each waits mostly for the gateway's target.
+const parallelism = 32
 
-	maxPut = 5 << 30 // bytes in one PUT
+// Selection is what to restore: a whole snapshot of a bucket, a folder in it, or a single object.
+type Selection struct {
+	Repo     *backup.Repo
+	Snapshot *snapshot.Snapshot
+	Name     string // path in the snapshot, with a leading slash
+	IsDir    bool
+}
+
+// Mode says which differences a restore removes.
+type Mode int
+
+// The modes. Each includes those before it.
+const (
+	AddMissing Mode = iota
+	Replace         // also replace modified objects
+	Exact           // also delete extra objects
 )
 
-// Restore writes the objects in s back to the named bucket, creating it if necessary. Existing objects are replaced
-// only if they are marked as lost. It returns the number of objects written, and the objects that are missing or
-// damaged in the snapshot.
-func Restore(
-	ctx context.Context, settings config.S3, name string, repo *backup.Repo, s *snapshot.Snapshot,
-) (n int64, failed []report.FileError, err error) {
+// Kind says how an object differs from the snapshot.
+type Kind int
+
+// The kinds of differences.
+const (
+	Missing  Kind = iota // the bucket lacks the object, or its target has lost the data
+	Modified             // the object has other content, headers or tags
+	Extra                // the snapshot lacks the object
+)
+
+// Difference is an object that a restore may have to write or delete.
+type Difference struct {
+	Kind    Kind
+	Name    string // path in the snapshot, with a leading slash
+	Size    int64  // in the snapshot; of an extra object, in the bucket
+	Emptied bool   // a modified object has no content any more
+
+	key     string
+	listed  *object     // nil if the bucket had no such object
+	wanted  *tree.Entry // in the snapshot; nil for an extra object
+	saved   *tree.Entry // in the backup that was made for this restore, if any
+	outcome outcome
+}
+
+// Restore is a comparison of a bucket with a snapshot, and the restore that follows from it. Its steps are [Compare], then
+// [Restore.MarkSaved] if existing objects are to be replaced or deleted, and finally [Restore.Write].
+type Restore struct {
+	Files, Bytes int64 // the objects of the selection
+	Identical    int64 // those that the bucket has already
+	Existing     int   // the objects that the bucket has in the place of the selection
+
+	Differences []*Difference // sorted by name; it includes modified objects in every mode
+
+	Failed   []report.FileError // objects or folders that the snapshot cannot supply, by their path in it
+	Unstable []string           // paths of the objects that the backup could not read, and of which it has an earlier copy
+
+	from       Selection
+	mode       Mode
+	client     *client
+	prefix     string  // of the keys of the selection; the whole key of a single object
+	objects    listing // those with the prefix, at the start
+	inSnapshot []bool  // for each of objects
+
+	mu sync.Mutex // guards Identical, Differences and Failed while a step runs
+}
+
+// Compare finds the differences between the named bucket and a selection of its snapshot. It changes nothing, even if the
+// bucket does not exist.
+//
+// In the mode [Exact], excluded reports whether backups leave out the object with a given path and size, which then does not
+// count as extra.
+func Compare(
+	ctx context.Context, settings config.S3, name string, from Selection, mode Mode, excluded func(name string, size int64) bool,
+) (*Restore, error) {
 	c, err := connect(ctx, settings, name, forWriting)
 	if err != nil {
-		return 0, nil, err
-	}
-	if err := c.create(ctx); err != nil {
-		return 0, nil, err
+		return nil, err
 	}
 
-	err = repo.Walk(ctx, s, "", func(file string, e snapshot.Entry) error {
-		if e.Dir() && !e.Missing {
-			return nil
+	r := &Restore{from: from, mode: mode, client: c}
+	if r.prefix, err = prefixOf(from); err != nil {
+		return nil, err
+	}
+	if c.exists {
+		if r.objects, err = c.list(ctx, r.prefix); err != nil {
+			return nil, err
 		}
-		file = strings.TrimPrefix(path.Clean(file), "/")
-		written, err := c.restore(ctx, repo, s, file, e)
-		if isGap(err) {
-			failed = append(failed, report.FileError{Path: path.Join(s.Path, file), Err: err.Error()})
-		} else if err != nil {
-			return fmt.Errorf("restoring %q to bucket %q: %w", file, name, err)
+	}
+
+	r.inSnapshot = make([]bool, len(r.objects))
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelism)
+	walkErr := from.Repo.WalkFiles(groupCtx, from.Snapshot, from.Name, func(name string, e *tree.Entry, err error) {
+		d := &Difference{Name: name, Size: e.Size, wanted: e}
+		key, valid := keyOf(name)
+		if i, exists := r.objects.find(key); exists && e.Type != tree.Dir {
+			r.inSnapshot[i] = true
+			d.listed = &r.objects[i]
 		}
-		if written {
-			n++
+		if err == nil && (!valid || e.Type != tree.File) {
+			err = errors.New("is not an object")
 		}
-		return nil
+		if err != nil {
+			r.fail(name, err)
+			return
+		}
+
+		d.key = key
+		r.count(d)
+		group.Go(func() error { return r.classify(groupCtx, d) })
 	})
-	return n, failed, err
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	if walkErr != nil {
+		return nil, walkErr
+	}
+
+	r.addExtra(excluded)
+	slices.SortFunc(r.Differences, func(a, b *Difference) int { return strings.Compare(a.Name, b.Name) })
+	return r, nil
 }
 
-// isGap reports whether err means that a file is missing or damaged in the snapshot.
-func isGap(err error) bool {
-	return errors.Is(err, report.ErrNeverSaved) ||
-		errors.Is(err, report.ErrCorrupt) ||
-		errors.Is(err, report.ErrNotExist)
+// prefixOf returns [Restore.prefix] for a selection.
+func prefixOf(from Selection) (string, error) {
+	if from.Name == "/" {
+		return "", nil
+	}
+	key, ok := keyOf(from.Name)
+	if !ok {
+		return "", fmt.Errorf("%q is not the name of an object", from.Name)
+	}
+	if from.IsDir {
+		key += "/"
+	}
+	return key, nil
 }
 
-// restore uploads one file from the snapshot s as an object. It overwrites an existing object only if the endpoint
-// reports that object's data as lost.
-func (c *client) restore(
-	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e snapshot.Entry,
-) (written bool, err error) {
-	if e.Missing {
-		return false, report.ErrNeverSaved
-	}
-	key, ok := keyOf(file)
-	if !ok || e.Type != "file" {
-		return false, fs.ErrInvalid
-	}
-	options, err := putOptions(e)
-	if err != nil {
-		return false, err
-	}
+// covers reports whether the selection includes a key that starts with r.prefix.
+func (r *Restore) covers(key string) bool { return r.from.IsDir || key == r.prefix }
 
-	// The conditional PUT protects an object that a client writes after this HEAD.
-	current, err := c.StatObject(ctx, c.bucket, key, getOptions())
-	switch {
-	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
-		options.SetMatchETagExcept("*")
-	case err != nil:
-		return false, err
-	case current.Headers.Get(lostHeader) != "":
-		options.SetMatchETag(current.ETag)
-	default:
-		return false, nil
+func (r *Restore) count(d *Difference) {
+	r.Files++
+	r.Bytes += d.Size
+	if d.wanted.Flags&tree.Changed != 0 && len(r.Unstable) < report.MaxListed {
+		r.Unstable = append(r.Unstable, d.Name)
 	}
-
-	content, err := repo.ReadFile(ctx, s, file)
-	if err != nil {
-		return false, err
-	}
-	_, err = c.PutObject(ctx, c.bucket, key, content, e.Size, options)
-	if minio.ToErrorResponse(err).Code == minio.PreconditionFailed {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	return true, c.completeTags(ctx, key, options.UserTags)
 }
 
-// putOptions returns the options of the PUT that restores a file with its headers.
-func putOptions(e snapshot.Entry) (minio.PutObjectOptions, error) {
-	var h map[string]string
-	if value, ok := e.Xattrs[headersXattr]; ok {
-		if err := json.Unmarshal(value, &h); err != nil {
-			return minio.PutObjectOptions{}, fmt.Errorf("headers: %w", err)
+func (r *Restore) fail(name string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Failed = append(r.Failed, report.NewFileError(name, err))
+}
+
+// classify adds d to the differences, unless the bucket has the object as it is in the snapshot.
+func (r *Restore) classify(ctx context.Context, d *Difference) (err error) {
+	var now *state
+	if d.listed != nil {
+		if now, err = r.client.head(ctx, d.key); err != nil {
+			return fmt.Errorf("comparing %q: %w", d.key, err)
 		}
 	}
-	userTags, err := decodeTags(h[tagsHeader])
+	identical := r.isRestored(ctx, d, now)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if identical {
+		r.Identical++
+		return nil
+	}
+	if now != nil && !now.lost {
+		d.Kind = Modified
+		d.Emptied = now.size == 0 && d.Size > 0
+	}
+	r.Differences = append(r.Differences, d)
+	return nil
+}
+
+// isRestored reports whether an object, whose state is now, has the content and headers that d wants. now may be nil.
+func (r *Restore) isRestored(ctx context.Context, d *Difference, now *state) bool {
+	if now == nil || now.lost || now.size != d.wanted.Size || !now.headers.matches(d.wanted) {
+		return false
+	}
+	if now.hash == d.wanted.Inode {
+		return true
+	}
+
+	// The same content has another ETag if it was uploaded in other parts, for example by an earlier restore.
+	response, err := r.client.send(ctx, request{method: http.MethodGet, key: d.key, header: ifMatch(now)})
 	if err != nil {
-		return minio.PutObjectOptions{}, err
+		return false
 	}
-	delete(h, tagsHeader)
+	defer response.Body.Close()
+	return r.from.Repo.MatchesFile(ctx, d.wanted, inOrder{response.Body})
+}
 
-	o := minio.PutObjectOptions{
-		CacheControl:       h["Cache-Control"],
-		ContentDisposition: h["Content-Disposition"],
-		ContentEncoding:    h["Content-Encoding"],
-		ContentLanguage:    h["Content-Language"],
-		ContentType:        h["Content-Type"],
-		StorageClass:       h["X-Amz-Storage-Class"],
-		UserTags:           userTags,
-		DisableMultipart:   e.Size <= maxPut,
+// inOrder is an [io.ReaderAt] for a caller that reads from start to end.
+type inOrder struct{ io.Reader }
+
+func (r inOrder) ReadAt(p []byte, _ int64) (int, error) { return io.ReadFull(r, p) }
+
+// addExtra counts the existing objects, and in the mode [Exact] adds those that are not in the snapshot. It leaves out those of
+// which the snapshot cannot tell whether they existed, because the backup did not read their folder or has lost it.
+func (r *Restore) addExtra(excluded func(name string, size int64) bool) {
+	failed := make(map[string]bool)
+	for _, f := range r.Failed {
+		failed[f.Path] = true
+	}
+	isUnknown := func(name string) bool {
+		if u, unread := r.from.Snapshot.UnreadAt(name); unread && (u.Missing || u.Reason == snapshot.Interrupted) {
+			return true
+		}
+		for i := range len(name) {
+			if name[i] == '/' && failed[name[:max(i, 1)]] {
+				return true
+			}
+		}
+		return false
 	}
 
-	// The remaining headers are the metadata.
-	for _, name := range storedHeaders {
-		delete(h, name)
+	for i := range r.objects {
+		o := &r.objects[i]
+		if !r.covers(o.key) {
+			continue
+		}
+		r.Existing++
+		if r.inSnapshot[i] || r.mode != Exact {
+			continue
+		}
+		if name := r.objects.nameOf(o.key); !isUnknown(name) && !excluded(name, o.size) {
+			r.Differences = append(r.Differences, &Difference{Kind: Extra, Name: name, Size: o.size, key: o.key, listed: o})
+		}
 	}
-	o.UserMetadata = h
-	return o, nil
+}
+
+// removes reports whether the restore's mode includes the difference d.
+func (r *Restore) removes(d *Difference) bool {
+	return d.Kind == Missing || r.mode != AddMissing
+}
+
+// HasWork reports whether [Restore.Write] will try to write or delete any object.
+func (r *Restore) HasWork() bool { return slices.ContainsFunc(r.Differences, r.removes) }
+
+// NeedsBackup reports whether the restore would replace or delete an object that the last snapshot given to
+// [Restore.MarkSaved], if any, does not have as it was listed.
+func (r *Restore) NeedsBackup() bool {
+	return slices.ContainsFunc(r.Differences, func(d *Difference) bool {
+		return d.Kind != Missing && r.removes(d) && (d.saved == nil || d.listed.version != versionOf(d.saved))
+	})
+}
+
+// MarkSaved allows [Restore.Write] to replace or delete the objects that the snapshot s of the bucket contains, in exactly
+// the versions that it contains.
+func (r *Restore) MarkSaved(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) error {
+	byKey := make(map[string]*Difference)
+	for _, d := range r.Differences {
+		d.saved = nil
+		if d.Kind != Missing && r.removes(d) {
+			byKey[d.key] = d
+		}
+	}
+	return repo.WalkFiles(ctx, s, "/", func(name string, e *tree.Entry, err error) {
+		key, _ := keyOf(name)
+		if d := byKey[key]; d != nil && err == nil && e.Type == tree.File {
+			d.saved = e
+		}
+	})
 }

@@ -1,0 +1,36 @@
+package restore
+
+import (
+	"coffer/app/op"
+	"coffer/backup/report"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/ask"
+	"coffer/internal/human"
+	"coffer/machine/catalog"
+)
+
+// leavesObjects reports whether g means that a restore has left objects in a bucket which differ from the backup.
+func leavesObjects(g report.Gap) bool { return g.Kind == report.Skipped || g.Kind == report.NotWritten }
+
+// reportReplacedObjects says where the objects are that a restore into a bucket has replaced or deleted. b may be nil.
+func reportReplacedObjects(s *op.Session, b *catalog.BucketResult) {
+	if b == nil || b.SavedIn == "" {
+		return
+	}
+	s.Detail("%s added, %d replaced and %d deleted. A new backup keeps the bucket as it was before.",
+		human.Count(b.Created, "object"), b.Replaced, b.Deleted)
+	s.Suggest(advice.Do("To go back to it", b.GoBack).Do("Once you no longer need it", action.Forget.For(b.SavedIn)))
+}
+
+// reportStoppedInBucket says how to go on if r is the result of a restore that has failed or was interrupted in a bucket.
+func reportStoppedInBucket(s *op.Session, r catalog.RestoreResult) {
+	if r.Bucket == nil {
+		return
+	}
+	hint := advice.Do("To continue", r.Bucket.Resume)
+	if r.Bucket.SavedIn != "" {
+		hint = hint.Do("To go back to how it was before", r.Bucket.GoBack)
+	}
+	s.Tell(ask.Warning, "The restore has stopped, so the bucket may be only partly restored.", hint)
+}

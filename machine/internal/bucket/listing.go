@@ -1,0 +1,106 @@
+package bucket
+
+import (
+	"context"
+	"fmt"
+	"hash/crc64"
+	"slices"
+	"sort"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// version identifies what an object contains, as far as a listing can tell.
+type version struct {
+	size     int64
+	modified int64 // seconds since 1970
+
+	// hash covers the ETag and the tags. The time alone would miss changes, because S3 reports whole seconds and does not
+	// update the time when tags change.
+	hash uint64
+}
+
+// hashOf returns [version.hash] for an ETag without quotes, and tags in the form of [encodeTags].
+func hashOf(etag, tags string) uint64 {
+	return crc64.Checksum([]byte(etag+tags), crc64.MakeTable(crc64.ISO))
+}
+
+// object is an entry of a listing. It is kept small, because a backup holds one for each object in the bucket.
+type object struct {
+	key  string
+	tags string // see [encodeTags]
+	version
+}
+
+// listing holds objects in the byte order of their keys.
+type listing []object
+
+// list returns all objects whose keys start with prefix. It needs one request per thousand objects.
+func (c *client) list(ctx context.Context, prefix string) (listing, error) {
+	// Appending to a single slice would copy it many times, and leave spare capacity.
+	const pageSize = 1024
+	pages := []listing{nil}
+	err := c.eachObject(ctx, prefix, func(o object) {
+		if len(pages[len(pages)-1]) == pageSize {
+			pages = append(pages, make(listing, 0, pageSize))
+		}
+		pages[len(pages)-1] = append(pages[len(pages)-1], o)
+	})
+	return slices.Concat(pages...), err
+}
+
+// eachObject calls fn for each object whose key starts with prefix, in the order of the keys.
+func (c *client) eachObject(ctx context.Context, prefix string, fn func(object)) error {
+	options := minio.ListObjectsOptions{Prefix: prefix, Recursive: true, WithMetadata: true}
+	for o := range c.ListObjectsIter(ctx, c.bucket, options) {
+		if o.Err != nil {
+			return fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
+		}
+		tags := encodeTags(o.UserTags)
+		fn(object{key: o.Key, tags: tags, version: version{size: o.Size, modified: o.LastModified.Unix(), hash: hashOf(o.ETag, tags)}})
+	}
+
+	// A listing ends without an error when ctx is done.
+	return ctx.Err()
+}
+
+// eachChange lists the prefix again, and calls fn for each key that has been written or deleted since the listing l. now is
+// nil for a deleted object.
+func (c *client) eachChange(ctx context.Context, prefix string, l listing, fn func(key string, now *object)) error {
+	err := c.eachObject(ctx, prefix, func(now object) {
+		for len(l) > 0 && l[0].key < now.key {
+			fn(l[0].key, nil)
+			l = l[1:]
+		}
+
+		unchanged := false
+		if len(l) > 0 && l[0].key == now.key {
+			unchanged = l[0].version == now.version
+			l = l[1:]
+		}
+		if !unchanged {
+			fn(now.key, &now)
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, gone := range l {
+		fn(gone.key, nil)
+	}
+	return nil
+}
+
+// find returns the index of a key in l, or the index at which it would be inserted.
+func (l listing) find(key string) (i int, found bool) {
+	return sort.Find(len(l), func(i int) int { return strings.Compare(key, l[i].key) })
+}
+
+// below returns the objects whose keys start with prefix.
+func (l listing) below(prefix string) listing {
+	first, _ := l.find(prefix)
+	l = l[first:]
+	return l[:sort.Search(len(l), func(i int) bool { return !strings.HasPrefix(l[i].key, prefix) })]
+}
