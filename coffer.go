@@ -1,6 +1,6 @@
 // Package coffer holds the version and other project-wide metadata of coffer, a backup system that encrypts
 // everything before it leaves the machine. The system has three parts: a service that backs up folders as files
-// change, an S3 endpoint that encrypts what S3 clients store, and a vault that protects the backup key with a
+// change, an S3 gateway that encrypts what S3 clients store, and a vault that protects the backup key with a
 // password.
 //
 // The formats are specified in seal/FORMAT.md (encrypted objects), backup/FORMAT.md (the repository) and

@@ -5,7 +5,7 @@
 //
 //	op       the session, through which operations ask, tell and open the machine
 //	sources  adding, excluding and backing up folders
-//	gateway  the S3 endpoint's buckets, access keys and moves
+//	gateway  the S3 gateway's buckets, access keys and moves
 //	restore  restores, their previews and undo, and loading dumps
 //	dismiss  ending the warnings that wait for the user
 //	keys     the recovery sheet, the password, friends, heirs and key replacement

@@ -69,7 +69,7 @@ func CheckSettings(ctx context.Context, s *op.Session) error {
 		return s.ExplainSettings(err)
 	}
 	if err := cfg.S3.Check(); err != nil {
-		return errhint.Do(err, "Backups continue, but the S3 endpoint is not running. Correct it", action.EditSettings)
+		return errhint.Do(err, "Backups continue, but the S3 gateway is not running. Correct it", action.EditSettings)
 	}
 
 	if err := s.ReloadService(ctx, cfg); err != nil {

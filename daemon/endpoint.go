@@ -19,7 +19,7 @@ const (
 // EndpointStates lists all states of an [EndpointHealth].
 var EndpointStates = []string{EndpointStarting, EndpointRebuilding, EndpointWorking, EndpointStandby, EndpointFailing}
 
-// EndpointHealth is the state of the S3 endpoint, derived from its most recent requests.
+// EndpointHealth is the state of the S3 gateway, derived from its most recent requests.
 type EndpointHealth struct {
 	State     string    `json:"state"`               // "starting", "rebuilding", "working", "standby" or "failing"
 	Error     string    `json:"error,omitempty"`     // why it fails or is on standby

@@ -35,13 +35,13 @@ type Status struct {
 	PID            int       `json:"pid"`
 	Started        time.Time `json:"started"`
 	Seq            uint64    `json:"seq"`                // of the newest event
-	Endpoint       string    `json:"endpoint,omitempty"` // URL of the S3 endpoint
+	Endpoint       string    `json:"endpoint,omitempty"` // URL of the S3 gateway
 	NotifyChannels []string  `json:"notified"`           // channels for messages about problems, such as "mail"
 
 	// HidesTrusted means that Linux hides the extended attributes named trusted.* from the service.
 	HidesTrusted bool `json:"trusted_xattrs_hidden,omitempty"`
 
-	// EndpointHealth is absent if the S3 endpoint is off.
+	// EndpointHealth is absent if the S3 gateway is off.
 	EndpointHealth *EndpointHealth `json:"endpoint_health,omitempty"`
 
 	now time.Time // the moment that the status describes

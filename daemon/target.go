@@ -483,7 +483,7 @@ func (t *target) endUse() {
 	}
 }
 
-// usedByOthers reports whether a command, the web UI or the S3 endpoint is using the disk (see
+// usedByOthers reports whether a command, the web UI or the S3 gateway is using the disk (see
 // [machine.DiskUse.Hold]). If such a use has ended since the last call, it starts a flush and waits briefly for it.
 func (t *target) usedByOthers() bool {
 	if t.config.Disk == "" || t.isSecondary() {

@@ -20,7 +20,7 @@ const (
 	// taskStartDelay is how long tasks wait after a start and after sleep, so that backups go first.
 	taskStartDelay = 5 * time.Minute
 
-	// parityInterval is how long the objects of small backups and of the S3 endpoint may wait for their parity.
+	// parityInterval is how long the objects of small backups and of the S3 gateway may wait for their parity.
 	parityInterval = time.Hour
 )
 

@@ -21,7 +21,7 @@ import (
 	"coffer/machine/internal/bucket"
 )
 
-// CreateBucket creates a bucket on the S3 endpoint if it does not exist. It authenticates with the access key named
+// CreateBucket creates a bucket on the S3 gateway if it does not exist. It authenticates with the access key named
 // after the bucket, which also proves that the key works.
 func (m *Machine) CreateBucket(ctx context.Context, name string) (created bool, err error) {
 	endpoint := m.Settings.S3

@@ -125,7 +125,7 @@ func (m *Machine) checkNoOverlap(c *config.Target) error {
 	return nil
 }
 
-// TurnOff removes the key, the target state, the machine ID and the S3 endpoint's secrets from this machine, and
+// TurnOff removes the key, the target state, the machine ID and the S3 gateway's secrets from this machine, and
 // renames the configuration file with an ".off" suffix (numbered if necessary). It does not delete any backups, or
 // any secret file outside [SecretsFolder].
 func (m *Machine) TurnOff() error {

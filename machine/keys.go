@@ -226,7 +226,7 @@ func (k BackupKeys) Rotating() bool {
 	return !k.UsesNewest() && s.ActiveRepo != zeroID && !s.NoSpaceForNewKey
 }
 
-// EndpointUsesOld reports whether the S3 endpoint is known to use a key other than the newest.
+// EndpointUsesOld reports whether the S3 gateway is known to use a key other than the newest.
 func (k BackupKeys) EndpointUsesOld() bool {
 	used := k.target.State().EndpointRepo
 	return used != zeroID && used != k.NewestRepository()

@@ -146,7 +146,7 @@ func (m *Machine) Target(name string) (*Target, error) {
 	return nil, fmt.Errorf("%q: %w", name, ErrNoTarget)
 }
 
-// EndpointTarget returns the target where the S3 endpoint stores its objects.
+// EndpointTarget returns the target where the S3 gateway stores its objects.
 func (m *Machine) EndpointTarget() (*Target, error) { return m.Target(m.Settings.S3.Target) }
 
 // RepairSources opens the repositories on all reachable targets except t, for use in repairing t.

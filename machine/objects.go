@@ -7,11 +7,11 @@ import (
 	"coffer/seal"
 )
 
-// This file defines what other packages need to know about the S3 endpoint, which is run by package daemon/service/endpoint.
+// This file defines what other packages need to know about the S3 gateway, which is run by package daemon/service/endpoint.
 
-// EndpointObjects gives the regular checks access to the objects of the S3 endpoint.
+// EndpointObjects gives the regular checks access to the objects of the S3 gateway.
 type EndpointObjects interface {
-	// Size returns the bytes that the objects occupy on a target, or 0 if the endpoint does not use it.
+	// Size returns the bytes that the objects occupy on a target, or 0 if the gateway does not use it.
 	Size(ctx context.Context, target string) (int64, error)
 
 	// Read verifies the objects at a target whose random number is selected.
@@ -24,13 +24,13 @@ type ObjectCheckResult struct {
 	Intact          bool // nothing is known to be lost or foreign, also outside of the selection
 }
 
-// ObjectLocation identifies the target that stores the S3 endpoint's objects and the key that encrypts them.
+// ObjectLocation identifies the target that stores the S3 gateway's objects and the key that encrypts them.
 type ObjectLocation struct {
 	Target     seal.ID `json:"target"`
 	Repository seal.ID `json:"repository"` // of the key at this target
 }
 
-// SetEndpointTarget writes the target of the S3 endpoint to the settings file.
+// SetEndpointTarget writes the target of the S3 gateway to the settings file.
 func (m *Machine) SetEndpointTarget(name string) error {
 	return config.Edit(m.File, func(cfg *config.Settings) { cfg.S3.Target = name })
 }

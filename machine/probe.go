@@ -16,10 +16,10 @@ import (
 // staleProbeAge is the age at which a test object is considered abandoned.
 const staleProbeAge = time.Hour
 
-// ProbeObjects tests whether coffer's S3 endpoint can store objects on target t. It uploads a small multipart object
+// ProbeObjects tests whether coffer's S3 gateway can store objects on target t. It uploads a small multipart object
 // with metadata, reads it back and deletes it.
 //
-// On a cloud drive, a new object may stay invisible for an hour. The endpoint tolerates this, so only the upload is
+// On a cloud drive, a new object may stay invisible for an hour. The gateway tolerates this, so only the upload is
 // tested in that case. The service exercises reads later anyway.
 func ProbeObjects(ctx context.Context, t *Target) error {
 	if _, err := t.identify(ctx, withoutRepair); err != nil {

@@ -46,7 +46,7 @@ func (d *eventualDrive) List(ctx context.Context, prefix, after string, fn func(
 	})
 }
 
-// The test of the endpoint works on a drive that hides new objects. The next test deletes the object of the last one.
+// The test of the gateway works on a drive that hides new objects. The next test deletes the object of the last one.
 func TestProbeOnEventuallyConsistentDrive(t *testing.T) {
 	target := newTestTarget(t)
 	drive := &eventualDrive{Backend: target.Backend(), old: make(map[string]bool)}
@@ -84,7 +84,7 @@ func TestProbesNoticeFaults(t *testing.T) {
 		_, err := Probe(t.Context(), b)
 		objectsErr := probeObjects(t.Context(), target, open.Staged(b, t.TempDir()))
 		if (err == nil) != want || (objectsErr == nil) != want || errors.Is(err, ErrCannotDelete) {
-			t.Errorf("%s: got %v, and for the endpoint %v", what, err, objectsErr)
+			t.Errorf("%s: got %v, and for the gateway %v", what, err, objectsErr)
 		}
 	}
 	wantPass("a working target", target.Backend(), true)

@@ -74,7 +74,7 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 // fails with [upstream.ErrUnavailable].
 func (t *Target) Backend() upstream.Backend { return t.backend }
 
-// ObjectBackend returns the backend through which coffer's S3 endpoint stores objects on the target. SSH servers,
+// ObjectBackend returns the backend through which coffer's S3 gateway stores objects on the target. SSH servers,
 // cloud drives and Cloudflare R2 cannot accept arbitrary multipart uploads, so for them the parts are staged in the
 // local state directory.
 func (t *Target) ObjectBackend() upstream.ObjectBackend {
@@ -110,7 +110,7 @@ func (t *Target) StateDir() string {
 type State struct {
 	ID               seal.ID `json:"id"`
 	ActiveRepo       seal.ID `json:"using,omitzero"`    // the repository that backups go to
-	EndpointRepo     seal.ID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
+	EndpointRepo     seal.ID `json:"endpoint,omitzero"` // the repository whose key the S3 gateway uses
 	NoSpaceForNewKey bool    `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
 	OutOfSpaceFolder string  `json:"full,omitzero"`     // a folder whose last backup ran out of space
 	RecoverySource   bool    `json:"rewound,omitzero"`  // the user chose this target for the recovery after a theft
@@ -119,7 +119,7 @@ type State struct {
 	Trend         Trend         `json:"trend,omitzero"`
 	ConfirmedLock ConfirmedLock `json:"confirmed_lock,omitzero"`
 
-	MoveTo       ObjectLocation `json:"move_to,omitzero"`  // where the objects of the S3 endpoint are being moved
+	MoveTo       ObjectLocation `json:"move_to,omitzero"`  // where the objects of the S3 gateway are being moved
 	LeftoverRepo seal.ID        `json:"leftover,omitzero"` // the repository whose S3 objects a move has left behind here
 
 	RepairedAt  int64 `json:"repaired,omitzero"`    // when a bad sector was last found or repaired, in Unix time

@@ -9,7 +9,7 @@ import (
 	"coffer/proxy/internal/sign"
 )
 
-// AccessKey grants an S3 client access to the endpoint's objects and nothing else.
+// AccessKey grants an S3 client access to the gateway's objects and nothing else.
 type AccessKey struct {
 	*sign.Key
 	Buckets []string // allowed buckets; "*" at the end of a name matches any ending; empty allows all

@@ -535,7 +535,7 @@ func TestKeysArriveAfterStart(t *testing.T) {
 	w.must(testRequest{method: "PUT", path: "/bucket"}, 200)
 }
 
-// TestBackendDown: clients get 503 while the backend is offline. Afterwards, the endpoint finds out
+// TestBackendDown: clients get 503 while the backend is offline. Afterwards, the gateway finds out
 // whether an interrupted write succeeded.
 func TestBackendDown(t *testing.T) {
 	g, l := startTampering(t)
@@ -691,7 +691,7 @@ func TestAbandonedUpload(t *testing.T) {
 	}
 }
 
-// TestStop: an endpoint that stops completes running requests, and refuses new ones.
+// TestStop: a gateway that stops completes running requests, and refuses new ones.
 func TestStop(t *testing.T) {
 	w := newBucket(t)
 	ctx, cancel := context.WithCancel(t.Context())

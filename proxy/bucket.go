@@ -30,12 +30,12 @@ func (e *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-// createBucket handles CreateBucket. It accepts any region, because the endpoint serves them all.
+// createBucket handles CreateBucket. It accepts any region, because the gateway serves them all.
 func (e *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	var in s3.CreateBucket
 	err := readOptionalXML(rq, &in)
 
-	// This may really be a virtual-hosted PutObject for a domain that the endpoint does not know.
+	// This may really be a virtual-hosted PutObject for a domain that the gateway does not know.
 	if errors.Is(err, s3.ErrMalformedXML) || errors.Is(err, s3.ErrEntityTooLarge) {
 		return s3.ErrMalformedXML.WithMessage("The request creates a bucket, but its body is not a "+
 			"CreateBucketConfiguration. %s", hostHint)

@@ -45,7 +45,7 @@ func TestRemovedWhileWriting(t *testing.T) {
 }
 
 // TestDeleteBucketWithLostResponse: the answer to the deletion of a bucket is lost, so the bucket may be gone from the
-// backend. The endpoint must treat it as gone. Otherwise, a client could add objects that a rebuilt index would not
+// backend. The gateway must treat it as gone. Otherwise, a client could add objects that a rebuilt index would not
 // find.
 func TestDeleteBucketWithLostResponse(t *testing.T) {
 	for _, atOnce := range []bool{true, false} {

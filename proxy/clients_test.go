@@ -12,7 +12,7 @@ import (
 	"coffer/test/need"
 )
 
-// shell runs client programs against an endpoint.
+// shell runs client programs against a gateway.
 type shell struct {
 	t   testing.TB
 	dir string

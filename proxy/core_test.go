@@ -37,7 +37,7 @@ type coreScript struct {
 	script string
 }
 
-// runCore runs scripts against an endpoint.
+// runCore runs scripts against a gateway.
 func runCore(t *testing.T, w *rawClient, scripts []coreScript) {
 	for i, s := range scripts {
 		t.Run(s.group+"/"+strings.ReplaceAll(s.says, " ", "_"), func(t *testing.T) {
@@ -218,7 +218,7 @@ func (l coreList) check(w *rawClient, bucket string) {
 	}
 }
 
-// TestCore: behaviour that Ceph's s3-tests expect, except for features that the endpoint does not have.
+// TestCore: behaviour that Ceph's s3-tests expect, except for features that the gateway does not have.
 func TestCore(t *testing.T) {
 	w := newRawClient(t, startEndpoint(t))
 	made := make(map[string]string)

@@ -9,7 +9,7 @@ import (
 )
 
 // corsRule applies to all buckets. Allowing any origin is safe because a web page can do nothing without a signature.
-// Credentialed requests are not allowed, since the endpoint uses no cookies.
+// Credentialed requests are not allowed, since the gateway uses no cookies.
 var corsRule = s3.CORS{
 	Origin:  "*",
 	Methods: []string{"GET", "HEAD", "PUT", "POST", "DELETE"},

@@ -23,7 +23,7 @@ import (
 	"coffer/upstream/folder"
 )
 
-// A test starts this program again as an endpoint, and kills it. Then TestMain runs the endpoint instead of the tests.
+// A test starts this program again as a gateway, and kills it. Then TestMain runs the gateway instead of the tests.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("COFFER_TEST_ENDPOINT"); dir != "" {
 		fmt.Fprintln(os.Stderr, startUploadAndCrash(dir, os.Getenv("COFFER_TEST_KEY")))
@@ -56,7 +56,7 @@ func (a agedUploads) ListMultipart(ctx context.Context, prefix string, fn func(u
 	})
 }
 
-// crashConfig describes an endpoint whose state and backend are in dir.
+// crashConfig describes a gateway whose state and backend are in dir.
 func crashConfig(dir, key string) (Config, error) {
 	raw, err := hex.DecodeString(key)
 	if err != nil {
@@ -73,7 +73,7 @@ func crashConfig(dir, key string) (Config, error) {
 	}, err
 }
 
-// startUploadAndCrash starts an endpoint and an upload, which kills the endpoint.
+// startUploadAndCrash starts a gateway and an upload, which kills the gateway.
 func startUploadAndCrash(dir, key string) error {
 	c, err := crashConfig(dir, key)
 	if err != nil {
@@ -99,7 +99,7 @@ func startUploadAndCrash(dir, key string) error {
 	return err
 }
 
-// TestKilledStartingUpload: if the endpoint is killed while it starts an upload, the upload is deleted
+// TestKilledStartingUpload: if the gateway is killed while it starts an upload, the upload is deleted
 // at the backend later.
 func TestKilledStartingUpload(t *testing.T) {
 	dir := t.TempDir()
@@ -122,7 +122,7 @@ func TestKilledStartingUpload(t *testing.T) {
 		return n
 	}
 	for info := range g.client().ListIncompleteUploads(t.Context(), "bucket", "", true) {
-		t.Errorf("the endpoint lists %+v", info)
+		t.Errorf("the gateway lists %+v", info)
 	}
 	tidy := func() {
 		store, err := g.store(t.Context())

@@ -59,7 +59,7 @@ func TestErrorResponses(t *testing.T) {
 	}
 }
 
-// TestRegion: a client may sign for any region, or ask for the region of the endpoint.
+// TestRegion: a client may sign for any region, or ask for the region of the gateway.
 func TestRegion(t *testing.T) {
 	w := newRawClient(t, startEndpoint(t, func(c *Config) { c.Region = "eu-central-1" }))
 	w.must(testRequest{method: "GET", path: "/"}, 200)
@@ -262,7 +262,7 @@ func TestMultipartChecksum(t *testing.T) {
 	}
 }
 
-// A write fails if the endpoint cannot confirm everything that the client has declared about it.
+// A write fails if the gateway cannot confirm everything that the client has declared about it.
 func TestDeclarationsAreVerified(t *testing.T) {
 	const (
 		sha      = "/N4rLtula/QIYB+3If6bXDONEO5CnqBPrlURto+/j7k=" // of "bar"

@@ -42,7 +42,7 @@ type testEndpoint struct {
 	server     *httptest.Server
 }
 
-// startEndpoint starts an endpoint over a new folder. change may alter its
+// startEndpoint starts a gateway over a new folder. change may alter its
 // configuration.
 func startEndpoint(t testing.TB, change ...func(*Config)) *testEndpoint {
 	t.Helper()
@@ -78,7 +78,7 @@ func (e *testEndpoint) start() {
 	e.url = e.server.URL
 }
 
-// restartTLS starts the endpoint again on an https address.
+// restartTLS starts the gateway again on an https address.
 func (e *testEndpoint) restartTLS() {
 	e.t.Helper()
 	e.stop()
@@ -91,7 +91,7 @@ func (e *testEndpoint) restartTLS() {
 	e.url = e.server.URL
 }
 
-// stop stops the endpoint like the daemon, which first waits for all requests.
+// stop stops the gateway like the daemon, which first waits for all requests.
 func (e *testEndpoint) stop() {
 	if e.server == nil {
 		return
@@ -105,7 +105,7 @@ func (e *testEndpoint) stop() {
 	}
 }
 
-// restart stops the endpoint and starts it again on the same state.
+// restart stops the gateway and starts it again on the same state.
 func (e *testEndpoint) restart() {
 	e.t.Helper()
 	e.stop()

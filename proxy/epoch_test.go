@@ -35,7 +35,7 @@ var (
 	readyRequest   = testRequest{method: "GET", path: serve.ReadyPath}
 )
 
-// configure makes an endpoint use e, which starts with ownEpoch.
+// configure makes a gateway use e, which starts with ownEpoch.
 func (e *testEpoch) configure(c *Config) {
 	e.result.Store(ownEpoch)
 	c.Epoch = func(context.Context) (first, number uint64, err error) {
@@ -52,7 +52,7 @@ func (rc *rawClient) await(c testRequest, status int) {
 	})
 }
 
-// The index lacks what another endpoint has written, so nothing may be answered from it without a confirmed claim.
+// The index lacks what another gateway has written, so nothing may be answered from it without a confirmed claim.
 func TestNoAnswerWithoutClaim(t *testing.T) {
 	for _, result := range []*epochResult{takenOver, unanswered} {
 		var epoch testEpoch
@@ -94,7 +94,7 @@ func TestFullTargetServesReads(t *testing.T) {
 	w.must(readyRequest, 200)
 }
 
-// An endpoint that gets its target back reopens its store at once, although no client asks a server that is not ready.
+// A gateway that gets its target back reopens its store at once, although no client asks a server that is not ready.
 func TestReadyAfterTakingBack(t *testing.T) {
 	var epoch testEpoch
 	w := newBucket(t, epoch.configure)
@@ -109,14 +109,14 @@ func TestReadyAfterTakingBack(t *testing.T) {
 		return w.do(readyRequest).status == 200 && w.endpoint.openedStore.Load() != before
 	})
 	if time.Since(start) >= time.Minute {
-		t.Error("the endpoint has waited for its next maintenance")
+		t.Error("the gateway has waited for its next maintenance")
 	}
 	stop()
 	testfiles.Must(t, <-ended)
 }
 
-// TestEpochChangeDuringUpload: during a long upload, the endpoint answers other requests. That is an error while the backend
-// does not say whether another endpoint uses it, and from the moment that another one does.
+// TestEpochChangeDuringUpload: during a long upload, the gateway answers other requests. That is an error while the backend
+// does not say whether another gateway uses it, and from the moment that another one does.
 func TestEpochChangeDuringUpload(t *testing.T) {
 	for result, status := range map[*epochResult]int{unanswered: http.StatusOK, takenOver: http.StatusServiceUnavailable} {
 		var epoch testEpoch
@@ -154,7 +154,7 @@ func TestEpochChangeDuringUpload(t *testing.T) {
 	}
 }
 
-// waitsToClose reports whether the endpoint is waiting for running requests in order to close its store.
+// waitsToClose reports whether the gateway is waiting for running requests in order to close its store.
 func waitsToClose(p *Endpoint) bool {
 	if !p.storeInUse.TryRLock() {
 		return true

@@ -21,7 +21,7 @@ var (
 		"Free some space on this computer and try again. Nothing was written.")
 	errArchived = &s3.Error{Code: "InvalidObjectState", Status: http.StatusForbidden,
 		Message: "The target's provider has moved this object to archive storage. Restore it there."}
-	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage("Another computer's S3 endpoint uses this target.")
+	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage("Another computer's S3 gateway uses this target.")
 )
 
 // errorMappings maps errors from the lower layers to S3 errors. The first match wins, so ErrUnavailable must precede

@@ -54,7 +54,7 @@ func TestDocumentIsSigned(t *testing.T) {
 	}
 }
 
-// TestSignedAsSent: a signature is valid in each form that clients use. The endpoint acts on exactly what is signed.
+// TestSignedAsSent: a signature is valid in each form that clients use. The gateway acts on exactly what is signed.
 func TestSignedAsSent(t *testing.T) {
 	w := newBucket(t)
 	for _, key := range []string{"a", "a,b"} {

@@ -27,7 +27,7 @@ type testForm struct {
 	cut        int    // bytes that are missing at the end of the body
 }
 
-// post signs a form with no code of the endpoint, and sends it.
+// post signs a form with no code of the gateway, and sends it.
 func (rc *rawClient) post(f testForm) testResponse {
 	rc.t.Helper()
 	now := time.Now().UTC()

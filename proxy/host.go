@@ -11,7 +11,7 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-// hostHint is the advice for a client that uses virtual-hosted addressing with a domain that the endpoint does not
+// hostHint is the advice for a client that uses virtual-hosted addressing with a domain that the gateway does not
 // know.
 const hostHint = "If the client puts the bucket in the host name, set 'domain' under [s3] in coffer's " +
 	"settings, or switch the client to path-style addressing."
@@ -37,7 +37,7 @@ func bucketInHost(host, domain string) string {
 }
 
 // checkHost rejects requests that seem to use virtual-hosted addressing with an unconfigured domain. An example is
-// photos.example.com when a bucket "photos" exists. The endpoint would otherwise take the bucket name from the path and
+// photos.example.com when a bucket "photos" exists. The gateway would otherwise take the bucket name from the path and
 // act on the wrong object.
 func (e *Endpoint) checkHost(rq *request) error {
 	host := hostname(rq.Request)
@@ -55,7 +55,7 @@ func (e *Endpoint) checkHost(rq *request) error {
 		_, err := rq.store.Bucket(bucket)
 		if err == nil {
 			return s3.ErrInvalidRequest.WithMessage("The host name starts with the bucket '%s'. Set 'domain' under "+
-				"[s3] in coffer's settings to the endpoint's own host name.", bucket)
+				"[s3] in coffer's settings to the gateway's own host name.", bucket)
 		}
 		if !errors.Is(err, index.ErrNoBucket) {
 			return err

@@ -70,7 +70,7 @@ func TestUnknownHost(t *testing.T) {
 
 }
 
-// The name on which the endpoint listens always works. Unlike a domain, it does not make buckets of the names below it.
+// The name on which the gateway listens always works. Unlike a domain, it does not make buckets of the names below it.
 func TestOwnHost(t *testing.T) {
 	w := newBucket(t, func(c *Config) { c.Host = "Bucket.home" })
 	for _, host := range []string{"bucket.home", "s3.bucket.home"} {

@@ -105,7 +105,7 @@ func (e *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, result)
 }
 
-// A continuation token starts with tokenHashSize bytes of a hash, so that the endpoint detects tokens that it did not
+// A continuation token starts with tokenHashSize bytes of a hash, so that the gateway detects tokens that it did not
 // issue.
 const tokenHashSize = 6
 
@@ -115,7 +115,7 @@ func newToken(name string) string {
 	return base64.RawURLEncoding.EncodeToString(append(sum[:tokenHashSize:tokenHashSize], name...))
 }
 
-// readToken is the inverse of newToken. It refuses a token that the endpoint did not issue.
+// readToken is the inverse of newToken. It refuses a token that the gateway did not issue.
 func readToken(token string) (name string, err error) {
 	if token == "" {
 		return "", nil

@@ -11,7 +11,7 @@ import (
 )
 
 // logRequest counts and logs a response. failure is nil if the request has succeeded. The line never contains the key of an
-// object, and contains the bucket only if the endpoint or the backend is at fault.
+// object, and contains the bucket only if the gateway or the backend is at fault.
 func (e *Endpoint) logRequest(rq *request, took time.Duration, failure *s3.Error) {
 	rec := rq.response
 	e.metrics.request(rq.op.name, rec.status, took)
@@ -53,7 +53,7 @@ func logLevel(rq *request, failure *s3.Error) zapcore.Level {
 	return zap.DebugLevel
 }
 
-// isOurFault reports whether the endpoint or the backend has caused a failure, rather than the client.
+// isOurFault reports whether the gateway or the backend has caused a failure, rather than the client.
 func isOurFault(failure *s3.Error) bool {
 	return (failure.Status >= http.StatusInternalServerError && failure.Cause != nil) || failure.Code == s3.ErrCorrupt.Code
 }

@@ -17,7 +17,7 @@ type Damage struct {
 	Foreign []string // see [objects.Store.Foreign]
 }
 
-// WithStore calls do with the open store and a context that is canceled when the endpoint closes.
+// WithStore calls do with the open store and a context that is canceled when the gateway closes.
 func (e *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
 	e.storeInUse.RLock()
 	defer e.storeInUse.RUnlock()

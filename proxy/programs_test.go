@@ -42,7 +42,7 @@ func forEachBackend(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
 	t.Run("minio", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t, withMinIO(t))) })
 }
 
-// withMinIO starts an endpoint that stores its objects in MinIO.
+// withMinIO starts a gateway that stores its objects in MinIO.
 func withMinIO(t testing.TB) func(*Config) {
 	server := testminio.Start(t)
 	backend, err := s3.Open(t.Context(), s3.Config{
@@ -55,7 +55,7 @@ func withMinIO(t testing.TB) func(*Config) {
 	return func(c *Config) { c.Backend = backend }
 }
 
-// TestAWS: the endpoint works with both major versions of the AWS command line, if they are installed.
+// TestAWS: the gateway works with both major versions of the AWS command line, if they are installed.
 func TestAWS(t *testing.T) {
 	need.Programs(t, "aws")
 	forEachBackend(t, func(t *testing.T, g *testEndpoint) {
@@ -161,7 +161,7 @@ func TestS3cmd(t *testing.T) {
 	s.run("s3cmd", "rb", "s3://cmd")
 }
 
-// TestRestic: restic can store its repository in the endpoint.
+// TestRestic: restic can store its repository in the gateway.
 func TestRestic(t *testing.T) {
 	restic := testuser.Program(t, "restic")
 	forEachBackend(t, func(t *testing.T, g *testEndpoint) {

@@ -1,4 +1,4 @@
-// Package proxy implements the S3 endpoint, an HTTP server that transparently encrypts the objects of any S3 client.
+// Package proxy implements the S3 gateway, an HTTP server that transparently encrypts the objects of any S3 client.
 // Clients work unmodified because they see the names, sizes, ETags and checksums of the plaintext.
 //
 // This package contains the routing, the limits and a handler for each S3 operation; request.go is a good place to
@@ -6,7 +6,7 @@
 // protocol. FORMAT.md specifies the stored format.
 //
 // Unsupported operations return 501. A request never succeeds with part of its body unread, and clients never receive
-// unverified data: if an error occurs in the middle of a response, the endpoint closes the connection.
+// unverified data: if an error occurs in the middle of a response, the gateway closes the connection.
 package proxy
 
 import (
@@ -33,7 +33,7 @@ type Keys interface {
 	Keys() (*seal.Keys, error)
 }
 
-// Config describes an endpoint.
+// Config describes a gateway.
 type Config struct {
 	Backend  upstream.ObjectBackend // required: where the encrypted objects are stored
 	Keys     Keys                   // required
@@ -41,9 +41,9 @@ type Config struct {
 	StateDir string                 // required: folder for the index and the spool
 	Access   []AccessKey            // client credentials; see SetAccess
 
-	Region string // region that the endpoint reports; "" means us-east-1. Clients may sign for any region
-	Domain string // host name of the endpoint; if it is set, the host name BUCKET.DOMAIN selects a bucket
-	Host   string // another host name of the endpoint; names below it select no bucket
+	Region string // region that the gateway reports; "" means us-east-1. Clients may sign for any region
+	Domain string // host name of the gateway; if it is set, the host name BUCKET.DOMAIN selects a bucket
+	Host   string // another host name of the gateway; names below it select no bucket
 
 	// TakeoverAdvice is a sentence for the clients whose requests fail because Epoch has ended. It may be empty.
 	TakeoverAdvice string
@@ -87,15 +87,15 @@ type Endpoint struct {
 	frozen       atomic.Bool  // see Freeze
 	activeWrites atomic.Int64 // requests that may change something
 
-	// shutdownCtx is the context for work that outlives a request. It is canceled when the endpoint closes.
+	// shutdownCtx is the context for work that outlives a request. It is canceled when the gateway closes.
 	shutdownCtx context.Context
 	shutdown    context.CancelFunc
 }
 
-// New validates c and returns an endpoint. The store is opened later, by Run or the first request.
+// New validates c and returns a gateway. The store is opened later, by Run or the first request.
 func New(c Config) (*Endpoint, error) {
 	if c.Backend == nil || c.Keys == nil || c.StateDir == "" {
-		return nil, errors.New("endpoint: Backend, Keys and StateDir are required")
+		return nil, errors.New("proxy: Backend, Keys and StateDir are required")
 	}
 
 	c.Domain = strings.ToLower(c.Domain)
@@ -133,7 +133,7 @@ func (e *Endpoint) Run(ctx context.Context) error {
 	return e.close()
 }
 
-// runRound opens and maintains the store, and then waits for a tick. It ends early if a request finds that another endpoint
+// runRound opens and maintains the store, and then waits for a tick. It ends early if a request finds that another gateway
 // has taken over.
 func (e *Endpoint) runRound(ctx context.Context, tick <-chan time.Time) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -144,7 +144,7 @@ func (e *Endpoint) runRound(ctx context.Context, tick <-chan time.Time) {
 	if err == nil {
 		s.Maintain(ctx)
 	} else if ctx.Err() == nil {
-		e.log.Warn("the endpoint's store cannot be opened yet", zap.Error(err))
+		e.log.Warn("the gateway's store cannot be opened yet", zap.Error(err))
 	}
 
 	select {
@@ -154,7 +154,7 @@ func (e *Endpoint) runRound(ctx context.Context, tick <-chan time.Time) {
 }
 
 // closeIfStale closes the store if its local index can no longer be trusted, because the index is damaged or another
-// endpoint has used the target. The next request reopens the store.
+// gateway has used the target. The next request reopens the store.
 func (e *Endpoint) closeIfStale(ctx context.Context) {
 	s := e.openedStore.Load()
 	if s == nil {
@@ -202,10 +202,10 @@ func (e *Endpoint) startOpening() <-chan singleflight.Result {
 	return e.opening.DoChan("", func() (any, error) { return nil, e.openStore() })
 }
 
-// openStore opens the store unless it is already open or the endpoint is shutting down.
+// openStore opens the store unless it is already open or the gateway is shutting down.
 func (e *Endpoint) openStore() error {
 	if e.shutdownCtx.Err() != nil {
-		return s3.ErrServiceUnavailable.WithMessage("The endpoint is shutting down.")
+		return s3.ErrServiceUnavailable.WithMessage("The gateway is shutting down.")
 	}
 	if e.openedStore.Load() != nil {
 		return nil

@@ -23,7 +23,7 @@ const (
 // ErrOpening means that the store is being opened or reopened, which takes long if its index has to be rebuilt.
 var ErrOpening = errors.New("the S3 gateway is opening its index")
 
-// Ready returns nil if the endpoint can answer S3 requests, and otherwise the error that they would get. Like them, it
+// Ready returns nil if the gateway can answer S3 requests, and otherwise the error that they would get. Like them, it
 // waits a few seconds for the store to open before it returns [ErrOpening].
 func (e *Endpoint) Ready(ctx context.Context) error {
 	return e.withCurrentStore(ctx, func(*objects.Store) error { return nil })
@@ -40,7 +40,7 @@ func (e *Endpoint) RebuildProgress() (done, total int64) {
 	return 0, 0
 }
 
-// withCurrentStore calls do with the store, provided that no other endpoint has taken over the backend. Otherwise, even a
+// withCurrentStore calls do with the store, provided that no other gateway has taken over the backend. Otherwise, even a
 // read from the index could deny an object that the other one has stored.
 func (e *Endpoint) withCurrentStore(ctx context.Context, do func(*objects.Store) error) error {
 	// The lock is not available while the store is being closed.

@@ -6,7 +6,7 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-// Result reports whether the endpoint and its backend handled a request successfully.
+// Result reports whether the gateway and its backend handled a request successfully.
 type Result struct {
 	Write bool  // the request stores data
 	Err   error // nil: the backend has done its part

@@ -50,7 +50,7 @@ type responseRecorder struct {
 // every successful response, so that a bug in a handler cannot acknowledge data that was dropped.
 func (rec *responseRecorder) assertBodyRead() {
 	if !rec.body.eof {
-		panic("endpoint: internal error: success although the body of the request is unread")
+		panic("proxy: internal error: success although the body of the request is unread")
 	}
 }
 
@@ -198,7 +198,7 @@ func (e *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 }
 
 // serveAdmitted handles a request that has passed authentication and the concurrency limit, and has a store. It looks up
-// the bucket and calls the operation's handler. Writes are rejected while the endpoint is frozen for a move (see
+// the bucket and calls the operation's handler. Writes are rejected while the gateway is frozen for a move (see
 // [Endpoint.Freeze]) or the state directory's disk is full.
 func (e *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
 	if err := e.checkHost(rq); err != nil {

@@ -10,7 +10,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// TestSDKs runs the AWS SDKs with their default settings, in a region that the endpoint does not report. With a host
+// TestSDKs runs the AWS SDKs with their default settings, in a region that the gateway does not report. With a host
 // name, the SDKs for JavaScript and Ruby put the bucket into it.
 func TestSDKs(t *testing.T) {
 	need.Programs(t, "ruby", "/usr/lib/python3/dist-packages/boto3")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// loseIndex restarts the endpoint without its index.
+// loseIndex restarts the gateway without its index.
 func (rc *rawClient) loseIndex() {
 	rc.t.Helper()
 	rc.endpoint.stop()

@@ -18,7 +18,7 @@ import (
 	"coffer/internal/serve"
 )
 
-// TestShutdownDeadline: an endpoint that stops completes transfers that end in time. The others leave nothing
+// TestShutdownDeadline: a gateway that stops completes transfers that end in time. The others leave nothing
 // behind.
 func TestShutdownDeadline(t *testing.T) {
 	w := newBucket(t)

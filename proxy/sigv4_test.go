@@ -57,7 +57,7 @@ func vectors(t testing.TB) []vector {
 	return out
 }
 
-// example is an endpoint that knows the access key of Amazon's documentation.
+// example is a gateway that knows the access key of Amazon's documentation.
 func example(t testing.TB) *Endpoint {
 	t.Helper()
 	p, err := New(Config{

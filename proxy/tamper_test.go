@@ -210,7 +210,7 @@ func (b *tamperingBackend) ListMultipart(context.Context, string, func(upstream.
 	return nil
 }
 
-// startTampering starts an endpoint over a liar.
+// startTampering starts a gateway over a liar.
 func startTampering(t testing.TB) (*testEndpoint, *tamperingBackend) {
 	l := newTamperingBackend()
 	return startEndpoint(t, func(c *Config) { c.Backend = l }), l

@@ -59,7 +59,7 @@ func (e *Endpoint) countIfStale(s *objects.Store) {
 
 	buckets, err := s.Usage(e.shutdownCtx)
 	if err != nil {
-		// Either the endpoint is stopping, or closeIfStale will replace the damaged index.
+		// Either the gateway is stopping, or closeIfStale will replace the damaged index.
 		e.log.Debug("counting the objects", zap.Error(err))
 		return
 	}

@@ -83,7 +83,7 @@ func (rc *rawClient) request(c testRequest) *http.Request {
 	return r
 }
 
-// sign signs r. It uses no code of the endpoint.
+// sign signs r. It uses no code of the gateway.
 func (rc *rawClient) sign(r *http.Request) (seed string) {
 	date := r.Header.Get("X-Amz-Date")
 	names := []string{"host"}

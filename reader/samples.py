@@ -108,7 +108,7 @@ def upload_parts(client, bucket, key):
 
 
 def objects(url, expected):
-    """Fills an S3 endpoint. Writes all versions that it then serves to the folder expected, as reader.py would."""
+    """Fills an S3 gateway. Writes all versions that it then serves to the folder expected, as reader.py would."""
     import boto3
 
     client = boto3.client("s3", endpoint_url=url)

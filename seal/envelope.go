@@ -11,8 +11,8 @@ import (
 // metadata per object, which includes the field names.
 const MaxEnvelope = 1920
 
-// Envelope binds an object of the S3 endpoint to its bucket and key. Because it is stored in the object's metadata,
-// the endpoint can copy or rename an object, or change its attributes, without re-encrypting the content.
+// Envelope binds an object of the S3 gateway to its bucket and key. Because it is stored in the object's metadata,
+// the gateway can copy or rename an object, or change its attributes, without re-encrypting the content.
 type Envelope struct {
 	Object     ObjectID // the object that the envelope belongs to
 	Generation uint64   // grows with each write of this name; a lower number than before shows a rollback

@@ -27,7 +27,7 @@ const (
 )
 
 // HashName returns the MAC of a bucket name and an object key, as 52 evenly distributed characters from 0-9 and a-v.
-// The S3 endpoint uses the result to name the object's files. [Keys.OpenHashedName] recovers the bucket and the key
+// The S3 gateway uses the result to name the object's files. [Keys.OpenHashedName] recovers the bucket and the key
 // from a file's envelope.
 func (k *Keys) HashName(bucket, key string) string {
 	tag := k.nameTag(bucket, key)

@@ -13,7 +13,7 @@ import (
 // Options describes a new object. The zero value is a single-part object that has no footer and is not bound to a
 // name.
 type Options struct {
-	// Name binds the object to a name. The S3 endpoint uses an [Envelope] instead, so that it can copy and rename
+	// Name binds the object to a name. The S3 gateway uses an [Envelope] instead, so that it can copy and rename
 	// objects without changing their bytes.
 	Name string
 	// Footer adds a [Record] after the last chunk.

@@ -22,7 +22,7 @@
 // just the chunks it needs and still detect any that were reordered, repeated or dropped. The optional footer holds
 // the object's attributes and its table of parts, also encrypted.
 //
-// For the S3 endpoint, the package also hides object names ([Keys.HashName]) and seals the envelope that binds an
+// For the S3 gateway, the package also hides object names ([Keys.HashName]) and seals the envelope that binds an
 // object to its name ([Keys.SealEnvelope]). The format is specified in FORMAT.md.
 package seal
 

@@ -462,7 +462,7 @@ func unnamed(e Envelope) wireEnvelope {
 	return w
 }
 
-// hashedNames makes the vectors of format 2 of the S3 endpoint.
+// hashedNames makes the vectors of format 2 of the S3 gateway.
 func (m *vectorMaker) hashedNames() {
 	add := func(file, expect, comment, hashed, key string, w wireEnvelope) {
 		envelope := must(m.k.sealEnvelope(m.k.nameTag("bk", key), w, SuiteAES, random(file)))

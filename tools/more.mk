@@ -106,7 +106,7 @@ test-pairs: ## run each writing operation at every storage call of each other on
 .PHONY: chaos-s3
 chaos-s3: SEED ?= 1
 chaos-s3: OPS ?= 10000
-chaos-s3: need-test ## the S3 endpoint under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
+chaos-s3: need-test ## the S3 gateway under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
 	go test -count=1 -timeout 0 -v -run TestEndpointKilled ./test/e2e -args -seed=$(SEED) -ops=$(OPS)
 
 .PHONY: chaos-disks
@@ -169,7 +169,7 @@ bench-web: ## the time for the web UI's pages with 200,000 files and 720 snapsho
 	go test -timeout 0 -run '^$$' -bench Pages -benchtime 3s ./app/web -args $(ARGS)
 
 .PHONY: bench-s3
-bench-s3: ## the S3 endpoint against rclone serve s3 over crypt, both over MinIO
+bench-s3: ## the S3 gateway against rclone serve s3 over crypt, both over MinIO
 	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'
 	go run ./test/bench/s3 $(ARGS)
 
@@ -229,7 +229,7 @@ recording: need-demo ## record docs/images/recovery.svg from a real session
 
 # A benchmark that misses a goal still has its results, and tools/chart.sh fails if one is missing.
 .PHONY: chart
-chart: $(TOOLS)/minio $(TOOLS)/rclone $(TOOLS)/restic ## measure backups and the S3 endpoint on an idle machine, and draw docs/images/performance.svg
+chart: $(TOOLS)/minio $(TOOLS)/rclone $(TOOLS)/restic ## measure backups and the S3 gateway on an idle machine, and draw docs/images/performance.svg
 	@.ci/need gnuplot-nox sqlite3
 	-go run ./test/bench/backup -tmp /dev/shm -work large,small,cloud $(ARGS) | tee .cache/bench.txt
 	-go run ./test/bench/s3 $(ARGS) | tee -a .cache/bench.txt

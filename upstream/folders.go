@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// ObjectsFolder returns the prefix under which the S3 endpoint stores a repository's objects.
+// ObjectsFolder returns the prefix under which the S3 gateway stores a repository's objects.
 func ObjectsFolder(repository fmt.Stringer) string { return "s3/" + repository.String() + "/" }
 
 // HasAny reports whether b lists a name that starts with prefix.

@@ -19,7 +19,7 @@ type Parity interface {
 	// [ErrFull] if there is no room beyond that. Unless it was interrupted, the queue is empty afterwards.
 	Protect(ctx context.Context) error
 
-	// Backfill writes the missing parity records for the objects of a repository and its S3 endpoint, even if they
+	// Backfill writes the missing parity records for the objects of a repository and its S3 gateway, even if they
 	// were never queued for Protect. It starts no new object once the time limit has passed. left is the total size
 	// of the objects that still lack a record, and is valid even with ErrFull.
 	Backfill(ctx context.Context, repository fmt.Stringer, limit time.Duration) (left int64, err error)

@@ -2,7 +2,7 @@
 // target's objects.
 //
 // Backups need only a [Backend], which writes objects atomically and reads, lists and deletes them. The methods that
-// protect data are part of that interface too, so that no implementation or wrapper can omit them. The S3 endpoint
+// protect data are part of that interface too, so that no implementation or wrapper can omit them. The S3 gateway
 // needs the richer [ObjectBackend], which package staging can emulate on top of any Backend.
 //
 // Backends retry individual requests with a [RetryPolicy], so a long upload repeats only the part that failed. Every
@@ -71,7 +71,7 @@ type Backend interface {
 	Close() error
 }
 
-// ObjectBackend is a Backend with the metadata, copies and multipart uploads that the S3 endpoint needs.
+// ObjectBackend is a Backend with the metadata, copies and multipart uploads that the S3 gateway needs.
 type ObjectBackend interface {
 	Backend
 

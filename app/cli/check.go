@@ -14,7 +14,7 @@ func (c *cli) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Verify backups and repair damage",
-		Long: `Read and verify all backups on each target, along with the objects of the S3 endpoint. On disks
+		Long: `Read and verify all backups on each target, along with the objects of the S3 gateway. On disks
 and folders, bad sectors are repaired from parity data even without --repair. The service also
 checks backups automatically, a portion at a time.
 

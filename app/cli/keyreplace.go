@@ -18,7 +18,7 @@ func (c *cli) keyReplaceCommand() *cobra.Command {
 continue until the new set is complete. After that they remain readable with either key until
 you delete them with "coffer forget --old-key".
 
-A disk that has no room for a second set keeps using the old key. So does the S3 endpoint until
+A disk that has no room for a second set keeps using the old key. So does the S3 gateway until
 its objects are re-encrypted by "coffer s3 move", which this command offers to run.`,
 		Example: `  coffer key replace
   coffer key replace --paper-key /media/anna/Stick/new.key

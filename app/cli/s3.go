@@ -26,12 +26,12 @@ func (c *cli) s3Command() *cobra.Command {
 	var key config.S3Key
 	var readOnly, containers, here, yes bool
 	on := &cobra.Command{
-		Use: "on", Short: "Turn on the S3 endpoint",
+		Use: "on", Short: "Turn on the S3 gateway",
 		Long: `Let S3 clients store encrypted objects on a target. The command first writes and reads a test
-object, so you can also use it to test the endpoint. If the service is not running, it saves the
+object, so you can also use it to test the gateway. If the service is not running, it saves the
 settings and explains how to start it.
 
-A target can serve only one computer's endpoint. If another computer is using it, you are asked
+A target can serve only one computer's gateway. If another computer is using it, you are asked
 whether to take over its objects.
 
 With --containers, Docker and Podman containers on this computer can also connect. Other computers
@@ -49,15 +49,15 @@ can connect only if the settings contain tls_cert or allow_plain.`,
 			return c.s3On(ctx, m, listen, yes)
 		}),
 	}
-	on.Flags().BoolVar(&containers, "containers", false, "let containers on this computer use the endpoint")
+	on.Flags().BoolVar(&containers, "containers", false, "let containers on this computer use the gateway")
 	on.Flags().BoolVar(&here, "here", false,
 		"use this target as it is, even if objects were moved away or have not arrived")
-	on.Flags().BoolVar(&yes, "yes", false, "do not prompt, even to stop another computer's endpoint")
+	on.Flags().BoolVar(&yes, "yes", false, "do not prompt, even to stop another computer's gateway")
 	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
 
 	off := &cobra.Command{
-		Use: "off", Short: "Turn off the S3 endpoint and remove its access keys",
-		Long: `Turn off the S3 endpoint and, after confirmation, delete its access keys. Buckets are no longer
+		Use: "off", Short: "Turn off the S3 gateway and remove its access keys",
+		Long: `Turn off the S3 gateway and, after confirmation, delete its access keys. Buckets are no longer
 backed up, but their objects and existing backups are kept.`,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			return gateway.Disable(ctx, c.session, m, yes)
@@ -112,7 +112,7 @@ backed up, but their objects and existing backups are kept.`,
 	}
 
 	keys := group("key", "Manage the access keys of S3 clients", add, listKeys, remove)
-	return group("s3", "Manage the S3 endpoint", c.s3AddCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), keys)
+	return group("s3", "Manage the S3 gateway", c.s3AddCommand(), on, off, env, c.s3MoveCommand(), c.s3AbortCommand(), keys)
 }
 
 func (c *cli) s3AbortCommand() *cobra.Command {
@@ -134,11 +134,11 @@ after a week. Objects are not affected.`,
 // s3OnResult is the output of "s3 on" with --json.
 type s3OnResult struct {
 	Endpoint  string `json:"endpoint"`
-	Pending   bool   `json:"pending"`              // the endpoint is not responding until the service is started
+	Pending   bool   `json:"pending"`              // the gateway is not responding until the service is started
 	AccessKey string `json:"access_key,omitempty"` // only if the command has created the first access key
 }
 
-// s3On turns the endpoint on, and creates an access key if there is none.
+// s3On turns the gateway on, and creates an access key if there is none.
 func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
 	if err := gateway.Prepare(ctx, c.session, m, listen, yes); err != nil {
 		return err
@@ -164,10 +164,10 @@ func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 		details = append(details, "Give its new access key to S3 clients: "+c.evalLine(first.AccessKey))
 	}
 	if stopped {
-		c.printText("○ The S3 endpoint is set up, but the service is not running. %s", op.StartServiceHint())
+		c.printText("○ The S3 gateway is set up, but the service is not running. %s", op.StartServiceHint())
 		c.printText("  It will listen at %s.", url)
 	} else {
-		c.session.Done("The S3 endpoint is on, at %s.", url)
+		c.session.Done("The S3 gateway is on, at %s.", url)
 	}
 	for _, line := range details {
 		c.session.Frontend.Tell(ask.Message{Tone: ask.Detail, Text: line})
@@ -175,7 +175,7 @@ func (c *cli) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	return c.emitJSON(s3OnResult{Endpoint: url, Pending: stopped, AccessKey: first.AccessKey})
 }
 
-// describeEndpoint returns lines about the target of the endpoint and who can reach it.
+// describeEndpoint returns lines about the target of the gateway and who can reach it.
 func describeEndpoint(s3 *config.S3) []string {
 	lines := []string{
 		fmt.Sprintf("It stores objects only at %q, which must always be available.", s3.Target) +
@@ -203,7 +203,7 @@ func portOf(address string) string {
 func (c *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	s3 := &m.Settings.S3
 	if len(s3.Keys) == 0 {
-		return withHint(errors.New("the S3 endpoint is off"), "coffer s3 on")
+		return withHint(errors.New("the S3 gateway is off"), "coffer s3 on")
 	}
 	if id == "" {
 		id = s3.Keys[0].AccessKey

@@ -115,7 +115,7 @@ func (c *cli) describeBucketBackup(m *machine.Machine, name string) {
 	}
 }
 
-// urlInContainers returns the address at which containers on this machine reach the endpoint.
+// urlInContainers returns the address at which containers on this machine reach the gateway.
 func urlInContainers(s3 *config.S3) string {
 	// A certificate is valid only for its own names.
 	if s3.TLSCert != "" {

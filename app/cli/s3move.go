@@ -18,7 +18,7 @@ func (c *cli) s3MoveCommand() *cobra.Command {
 		Short: "Move the objects to another target or key",
 		Long: `Copy all objects and their versions to TARGET, encrypting them with your newest key. Without
 TARGET, they are re-encrypted on their current target. You need space for both sets, because the
-originals are deleted only after the copies are verified and the endpoint has switched over.
+originals are deleted only after the copies are verified and the gateway has switched over.
 
 Clients can keep reading during the move, but writes fail with a retryable error and unfinished
 uploads are aborted. The move runs in the service and resumes after a restart.`,

@@ -108,7 +108,7 @@ func verdictText(h daemon.Headline) string {
 	return text
 }
 
-// printStatus prints the verdict, the folders, the targets, the S3 endpoint and the other problems.
+// printStatus prints the verdict, the folders, the targets, the S3 gateway and the other problems.
 func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 	fmt.Fprintf(c.out, "%s\n\n", human.Printable(verdictText(s.Headline)))
 
@@ -162,17 +162,17 @@ func folderLine(f daemon.FolderStatus, running bool) string {
 	return line
 }
 
-// endpointLine describes the S3 endpoint. It returns "" if the endpoint is off.
+// endpointLine describes the S3 gateway. It returns "" if the gateway is off.
 func endpointLine(s app.Status, s3 *config.S3) string {
 	switch {
 	case !s.Running && s3.Listen != "":
-		return "The S3 endpoint is not running."
+		return "The S3 gateway is not running."
 	case s.EndpointHealth == nil:
 		return ""
 	case s.Endpoint == "":
-		return fmt.Sprintf("The S3 endpoint %v.", s.EndpointHealth)
+		return fmt.Sprintf("The S3 gateway %v.", s.EndpointHealth)
 	}
-	return fmt.Sprintf("The S3 endpoint at %s %v.", s.Endpoint, s.EndpointHealth)
+	return fmt.Sprintf("The S3 gateway at %s %v.", s.Endpoint, s.EndpointHealth)
 }
 
 // printProblems lists the results of checks below a table.

@@ -51,7 +51,7 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 		backup = cmp.Or(backup, BackupOn)
 	}
 
-	// Read the settings again, because they now contain the endpoint and the key.
+	// Read the settings again, because they now contain the gateway and the key.
 	if m, err = s.OpenToWrite(); err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func hasBucketKey(s3 *config.S3, name string) (bool, error) {
 	return true, nil
 }
 
-// EnableInContainer enables the S3 endpoint for other containers, and sets the secret of the bucket's
+// EnableInContainer enables the S3 gateway for other containers, and sets the secret of the bucket's
 // access key. It returns the machine with the new configuration.
 func EnableInContainer(s *op.Session, m *machine.Machine, bucket, secret string) (*machine.Machine, error) {
 	hasKey, err := hasBucketKey(&m.Settings.S3, bucket)

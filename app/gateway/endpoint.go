@@ -28,9 +28,9 @@ import (
 	"coffer/machine"
 )
 
-// Prepare configures this machine to serve the S3 endpoint. It checks that the port is free, finds and tests
-// the target that stores the endpoint's objects, and makes sure that no other machine serves them. If takeOver is
-// set, another machine's endpoint is stopped without asking.
+// Prepare configures this machine to serve the S3 gateway. It checks that the port is free, finds and tests
+// the target that stores the gateway's objects, and makes sure that no other machine serves them. If takeOver is
+// set, another machine's gateway is stopped without asking.
 //
 // The listen address is then saved in the configuration file and in m. An empty address selects the current one, or
 // else the default.
@@ -74,7 +74,7 @@ func Prepare(ctx context.Context, s *op.Session, m *machine.Machine, listen stri
 	return config.SetS3Listen(s.ConfigFile, s3.Listen)
 }
 
-// searchTimeout is how long a target may take to say whether it has objects of an S3 endpoint.
+// searchTimeout is how long a target may take to say whether it has objects of an S3 gateway.
 const searchTimeout = 30 * time.Second
 
 // findEndpointTarget looks for the target where coffer's S3 server used to store its data. A configuration restored from an
@@ -111,13 +111,13 @@ func findEndpointTarget(ctx context.Context, s *op.Session, m *machine.Machine) 
 	}
 	if len(offline) > 0 && ctx.Err() == nil {
 		s.Tell(ask.Warning,
-			fmt.Sprintf("coffer cannot look for objects of an earlier S3 endpoint at %s.", human.And(offline)),
+			fmt.Sprintf("coffer cannot look for objects of an earlier S3 gateway at %s.", human.And(offline)),
 			advice.Do("If there are any, set target under [s3] and run the command again", action.EditSettings))
 	}
 	return ctx.Err()
 }
 
-// Verify makes the service reload its configuration and test its S3 endpoint. If the endpoint has to rebuild its
+// Verify makes the service reload its configuration and test its S3 gateway. If the gateway has to rebuild its
 // index, Verify waits for that and shows the progress.
 func Verify(ctx context.Context, s *op.Session, m *machine.Machine) error {
 	if err := s.ReloadService(ctx, m.Settings); err != nil {
@@ -128,7 +128,7 @@ func Verify(ctx context.Context, s *op.Session, m *machine.Machine) error {
 	if err == nil || errors.Is(err, service.ErrNotRunning) || ctx.Err() != nil {
 		return err
 	}
-	err = fmt.Errorf("the settings are saved, but the S3 endpoint is not working in the service: %w", err)
+	err = fmt.Errorf("the settings are saved, but the S3 gateway is not working in the service: %w", err)
 	return errhint.With(err, "Fix the problem and run the command again.")
 }
 
@@ -165,7 +165,7 @@ func rebuildOf(ctx context.Context, client *service.Client) (*daemon.EndpointReb
 	return status.EndpointHealth.Rebuild, nil
 }
 
-// checkS3Settings checks new settings of the S3 endpoint before they are saved.
+// checkS3Settings checks new settings of the S3 gateway before they are saved.
 func checkS3Settings(next *config.Settings) error {
 	complete, err := next.Completed("/")
 	if err == nil {
@@ -179,7 +179,7 @@ func checkS3Settings(next *config.Settings) error {
 func Claim(ctx context.Context, s *op.Session, m *machine.Machine, takeOver bool) error {
 	t, err := m.EndpointTarget()
 	if err != nil {
-		// The endpoint's configuration is invalid, which later steps report.
+		// The gateway's configuration is invalid, which later steps report.
 		return nil
 	}
 
@@ -187,10 +187,10 @@ func Claim(ctx context.Context, s *op.Session, m *machine.Machine, takeOver bool
 	defer cancel()
 	err = endpoint.CheckOwner(limited, t)
 
-	// Anyone who can write to the target can make the endpoint choose an older key, so the user must know.
+	// Anyone who can write to the target can make the gateway choose an older key, so the user must know.
 	if t.BackupKeys().EndpointUsesOld() {
 		s.Tell(ask.Warning,
-			fmt.Sprintf("The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name),
+			fmt.Sprintf("The S3 gateway at %q has an older key, which also opens its new objects.", t.Name),
 			advice.Do("If it has no bucket, it gets the new key automatically. Otherwise", action.MoveObjects))
 	}
 	if errors.Is(err, endpoint.ErrUnfinishedCopy) {
@@ -215,11 +215,11 @@ func Claim(ctx context.Context, s *op.Session, m *machine.Machine, takeOver bool
 	if err := abandonMoves(ctx, s, t); err != nil {
 		return err
 	}
-	s.Note("Once it starts, the endpoint waits 20 seconds for the other one to stop.")
+	s.Note("Once it starts, the gateway waits 20 seconds for the other one to stop.")
 	return endpoint.TakeOver(ctx, t)
 }
 
-// Disable turns the endpoint off, and removes its access keys and buckets from the settings. It deletes the secret files
+// Disable turns the gateway off, and removes its access keys and buckets from the settings. It deletes the secret files
 // that coffer has created. If there are access keys, it asks first, unless yes is set.
 func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) error {
 	s3 := &m.Settings.S3
@@ -241,7 +241,7 @@ func Disable(ctx context.Context, s *op.Session, m *machine.Machine, yes bool) e
 		return err
 	}
 
-	s.Done("The S3 endpoint is off. Its objects stay at %q.", s3.Target)
+	s.Done("The S3 gateway is off. Its objects stay at %q.", s3.Target)
 	for _, f := range m.Settings.Folders {
 		if f.Bucket != "" {
 			s.Suggest(advice.Do(fmt.Sprintf("The backups of the bucket %q are also kept. To use it again", f.Bucket),
@@ -265,8 +265,8 @@ func confirmS3Off(ctx context.Context, s *op.Session, s3 *config.S3) error {
 		return errhint.With(op.Usagef("this would delete %s", keys), "Run the command in a terminal. "+op.YesFlagHint)
 	}
 
-	s.Note("This deletes %s. To use the endpoint again, your S3 clients will need new secrets.", keys)
-	sure, err := s.ConfirmRisky(ctx, "Turn it off", "Keep it on", "Turn the S3 endpoint off?")
+	s.Note("This deletes %s. To use the gateway again, your S3 clients will need new secrets.", keys)
+	sure, err := s.ConfirmRisky(ctx, "Turn it off", "Keep it on", "Turn the S3 gateway off?")
 	if err == nil && !sure {
 		return errors.New("nothing was changed")
 	}
@@ -281,7 +281,7 @@ type EndpointAccess struct {
 	SecretKey string `json:"secret_key"`
 }
 
-// endpointURL returns the URL of the S3 endpoint and whether the service is serving it. The URL comes from the
+// endpointURL returns the URL of the S3 gateway and whether the service is serving it. The URL comes from the
 // service if possible, and otherwise from the configuration.
 func endpointURL(ctx context.Context, cfg *config.Settings) (url string, serving bool) {
 	ctx, cancel := context.WithTimeout(ctx, op.ServiceTimeout)
@@ -302,7 +302,7 @@ func AccessOf(ctx context.Context, s *op.Session, m *machine.Machine, id string)
 	}
 	secret, err := s.ReadSecret(k.SecretFile)
 	if err != nil {
-		return EndpointAccess{}, fmt.Errorf("reading the secret key of the S3 endpoint: %w", err)
+		return EndpointAccess{}, fmt.Errorf("reading the secret key of the S3 gateway: %w", err)
 	}
 
 	url, serving := endpointURL(ctx, m.Settings)
@@ -320,7 +320,7 @@ func findKey(s3 *config.S3, id string) (config.S3Key, error) {
 	return s3.Keys[i], nil
 }
 
-// AddAccessKey creates the access key k with a new secret, and returns it. It turns the endpoint on if it is off.
+// AddAccessKey creates the access key k with a new secret, and returns it. It turns the gateway on if it is off.
 func AddAccessKey(ctx context.Context, s *op.Session, m *machine.Machine, k config.S3Key) (*config.S3Key, error) {
 	if err := m.Settings.S3.Check(); err != nil {
 		return nil, errhint.Do(err, "Correct it", action.EditSettings)
@@ -334,7 +334,7 @@ func AddAccessKey(ctx context.Context, s *op.Session, m *machine.Machine, k conf
 		return nil, err
 	}
 	if m.Settings.S3.Listen == "" {
-		// The first key turns the endpoint on.
+		// The first key turns the gateway on.
 		if err := config.SetS3Listen(s.ConfigFile, config.DefaultS3Listen); err != nil {
 			return nil, err
 		}

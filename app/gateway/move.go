@@ -21,10 +21,10 @@ import (
 // moveInterval is how often the progress of a move is polled.
 const moveInterval = 100 * time.Millisecond
 
-// MoveObjects asks the service to move the S3 endpoint's objects and waits for it to finish.
+// MoveObjects asks the service to move the S3 gateway's objects and waits for it to finish.
 func MoveObjects(ctx context.Context, s *op.Session, m *machine.Machine, q endpoint.MoveRequest) error {
 	if m.Settings.S3.Listen == "" {
-		return errhint.Do(errors.New("the S3 endpoint is off"), "", action.EnableEndpoint)
+		return errhint.Do(errors.New("the S3 gateway is off"), "", action.EnableEndpoint)
 	}
 
 	// The service may not have seen a new target or key yet.
@@ -47,7 +47,7 @@ func MoveObjects(ctx context.Context, s *op.Session, m *machine.Machine, q endpo
 	case status.Error != "":
 		return errors.New(status.Error)
 	case q.Cancel:
-		s.Done("The move was cancelled. The objects of the S3 endpoint stay at %q.", status.Target)
+		s.Done("The move was cancelled. The objects of the S3 gateway stay at %q.", status.Target)
 		return nil
 	}
 
@@ -60,7 +60,7 @@ func MoveObjects(ctx context.Context, s *op.Session, m *machine.Machine, q endpo
 		err := fmt.Errorf("the move was cancelled, or the key was replaced meanwhile; the objects are at %q", t.Name)
 		return errhint.With(err, "Run the command again.")
 	}
-	s.Done("The objects of the S3 endpoint are at %q, with your newest key.", t.Name)
+	s.Done("The objects of the S3 gateway are at %q, with your newest key.", t.Name)
 	return nil
 }
 
@@ -91,14 +91,14 @@ func awaitMove(ctx context.Context, s *op.Session, c *service.Client, status end
 	return status, nil
 }
 
-// OfferMove offers to re-encrypt the S3 endpoint's objects with the new key.
+// OfferMove offers to re-encrypt the S3 gateway's objects with the new key.
 func OfferMove(ctx context.Context, s *op.Session, m *machine.Machine) error {
 	t, err := m.EndpointTarget()
 	if err != nil || m.Settings.S3.Listen == "" || !t.BackupKeys().EndpointUsesOld() {
 		return nil
 	}
 
-	s.Say("While the S3 endpoint's objects are being re-encrypted, clients can read but not write.")
+	s.Say("While the S3 gateway's objects are being re-encrypted, clients can read but not write.")
 	now, err := s.Confirm(ctx, "Encrypt them now", "Do it later", "Encrypt them with the new key now?")
 	if err != nil || !now {
 		return err
@@ -125,14 +125,14 @@ func abandonMoves(ctx context.Context, s *op.Session, t *machine.Target) error {
 			s.Warn("coffer cannot look for S3 objects that a move has left at %q: %v", other.Name, other.Explain(err))
 		case leftover != seal.ID{}:
 			s.Tell(ask.Warning, fmt.Sprintf("An unfinished move has left S3 objects at %q. "+
-				"The endpoint does not use them.", other.Name),
+				"The gateway does not use them.", other.Name),
 				advice.Do("If your S3 clients are not missing any objects, delete these", action.CancelMove))
 		}
 	}
 	return nil
 }
 
-// KeepObjectsHere forces the S3 endpoint to use its configured storage target. It discards any record that the objects
+// KeepObjectsHere forces the S3 gateway to use its configured storage target. It discards any record that the objects
 // have moved away or have not all arrived yet.
 func KeepObjectsHere(ctx context.Context, m *machine.Machine) error {
 	t, err := m.EndpointTarget()

@@ -38,7 +38,7 @@ func TestNewerTargetIsNotChanged(t *testing.T) {
 		p.WantOutput("newer coffer. If there is none, the file coffer.json", cli.ExitFailed, strings.Fields(command)...)
 	}
 	if _, _, err := endpoint.NewOwner(p.Open().Targets()[0], "here").Epoch(t.Context()); !errors.Is(err, keyring.ErrVersion) {
-		t.Errorf("the S3 endpoint gets %v", err)
+		t.Errorf("the S3 gateway gets %v", err)
 	}
 	testfiles.WantEqual(t, testfiles.Describe(t, p.Path("target")), before)
 }

@@ -315,7 +315,7 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSett
 		}
 	}
 
-	// The lost container is still recorded as the endpoint's owner, and may have moved the objects after its last
+	// The lost container is still recorded as the gateway's owner, and may have moved the objects after its last
 	// backup.
 	if isNew && m.Settings.S3.Listen != "" {
 		if err := endpoint.FollowMoves(ctx, m); err != nil {
@@ -511,7 +511,7 @@ func (r *recoveryRun) postponeFolders(ctx context.Context, s *op.Session, plan *
 }
 
 // recreateTarget sets up t again after its storage was found empty, and does nothing if t is nil. If t held the data of
-// coffer's S3 endpoint, the endpoint's buckets are not recreated. Until the user restores them, S3 clients then get an
+// coffer's S3 gateway, the gateway's buckets are not recreated. Until the user restores them, S3 clients then get an
 // error rather than a misleading empty listing.
 func recreateTarget(ctx context.Context, s *op.Session, t *machine.Target) error {
 	if t == nil {

@@ -321,7 +321,7 @@ func (r *recoveryRun) resumeAfterRecovery(
 	noteFullDiskAccess(s)
 	suggestJoiningVault(s, m)
 	if m.Settings.S3.Listen != "" {
-		s.Suggest(advice.Do("To continue with the objects of its S3 endpoint", action.EnableEndpoint.KeepSudo()))
+		s.Suggest(advice.Do("To continue with the objects of its S3 gateway", action.EnableEndpoint.KeepSudo()))
 	}
 	for _, file := range finished.LostCAFiles {
 		s.Warn("The ca_file %q is missing, so its target now trusts this computer's certificate authorities.", file)
@@ -599,8 +599,8 @@ func suggestManualRestore(ctx context.Context, s *op.Session, cat *catalog.Catal
 	switch {
 	case folder.Bucket != "":
 		// Only the service can restore a bucket.
-		s.Suggest(advice.Do(fmt.Sprintf("The bucket %q is as the S3 endpoint left it. "+
-			"To restore missing objects once the endpoint is running", folder.Bucket), action.Restore.For(folder.Path).KeepSudo()))
+		s.Suggest(advice.Do(fmt.Sprintf("The bucket %q is as the S3 gateway left it. "+
+			"To restore missing objects once the gateway is running", folder.Bucket), action.Restore.For(folder.Path).KeepSudo()))
 	case isDump:
 		restore.SuggestLoadingDumps(ctx, s, cat.Machine, cat, folder.Path, time.Time{})
 	default:

@@ -136,7 +136,7 @@ func ExplainNewKey(ctx context.Context, s *op.Session, m *machine.Machine) {
 	}
 
 	if m.Settings.S3.Listen != "" {
-		s.Detail("The S3 endpoint keeps the old key, even for new objects, until its objects are re-encrypted.")
+		s.Detail("The S3 gateway keeps the old key, even for new objects, until its objects are re-encrypted.")
 	}
 }
 

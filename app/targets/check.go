@@ -51,15 +51,15 @@ type CheckTargetResult struct {
 	Target      string                    `json:"target"`
 	Report      *maintenance.CheckReport  `json:"report,omitempty"`
 	Repaired    *maintenance.RepairReport `json:"repaired,omitempty"`     // with --repair
-	LostObjects []string                  `json:"lost_objects,omitempty"` // of the S3 endpoint; at most 100
+	LostObjects []string                  `json:"lost_objects,omitempty"` // of the S3 gateway; at most 100
 	Error       string                    `json:"error,omitempty"`
 	Degraded    bool                      `json:"degraded,omitempty"` // damage was repaired, so the disk should be replaced
 
-	// Files among the objects of the S3 endpoint that are damaged beyond recognition, or not from coffer; at most 100.
+	// Files among the objects of the S3 gateway that are damaged beyond recognition, or not from coffer; at most 100.
 	ForeignFiles []string `json:"foreign_files,omitempty"`
 }
 
-// Check checks or repairs each repository of the chosen targets, and the objects of the S3 endpoint. A failure at one
+// Check checks or repairs each repository of the chosen targets, and the objects of the S3 gateway. A failure at one
 // target does not stop the others.
 func Check(ctx context.Context, s *op.Session, m *machine.Machine, o CheckOptions) (*CheckResult, error) {
 	if _, err := Select(m, o.Target); err != nil {
@@ -110,7 +110,7 @@ func Check(ctx context.Context, s *op.Session, m *machine.Machine, o CheckOption
 		for _, repo := range repos {
 			c, err := checkRepository(ctx, s, lock, t, repo, o)
 
-			// Check the objects once: at the endpoint's target, together with the repository that is in use.
+			// Check the objects once: at the gateway's target, together with the repository that is in use.
 			if s3 := m.Settings.S3; s3.Listen != "" && s3.Target == t.Name && repo.Active {
 				damage, lost := checkObjects(ctx, s, m, o)
 				c.LostObjects = damage.Lost
@@ -270,18 +270,18 @@ func reportDamage(s *op.Session, problems []maintenance.ObjectProblem, brief boo
 	}
 }
 
-// checkObjects asks the service to verify the S3 endpoint's objects, because only the service can open their index.
+// checkObjects asks the service to verify the S3 gateway's objects, because only the service can open their index.
 func checkObjects(ctx context.Context, s *op.Session, m *machine.Machine, o CheckOptions) (endpoint.Damage, error) {
 	q := endpoint.CheckRequest{Read: !o.Quick, GiveUp: o.GiveUp}
 	damage, err := service.NewClient(m.Settings.Control).CheckObjects(ctx, q)
 	switch {
 	case errors.Is(err, service.ErrNotRunning):
-		err = errors.New("the objects of the S3 endpoint were not checked because the service is not running")
+		err = errors.New("the objects of the S3 gateway were not checked because the service is not running")
 		return damage, errhint.Advise(err, op.StartServiceHint())
 	case err != nil:
-		return damage, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
+		return damage, fmt.Errorf("checking the objects of the S3 gateway: %w", err)
 	case len(damage.Lost)+len(damage.Foreign) == 0:
-		s.Done("The S3 endpoint's objects are intact.")
+		s.Done("The S3 gateway's objects are intact.")
 		return damage, nil
 	}
 
@@ -293,4 +293,4 @@ func checkObjects(ctx context.Context, s *op.Session, m *machine.Machine, o Chec
 }
 
 // errObjectsLost has the exit status of ErrDamaged.
-var errObjectsLost = errhint.Reword(op.ErrDamaged, "objects of the S3 endpoint are lost or damaged")
+var errObjectsLost = errhint.Reword(op.ErrDamaged, "objects of the S3 gateway are lost or damaged")

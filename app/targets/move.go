@@ -273,7 +273,7 @@ func tryMove(ctx context.Context, s *op.Session, plan move, to *machine.Target) 
 	if hasObjects {
 		gaps = append(gaps, report.Gap{
 			Kind: report.Failed,
-			Text: fmt.Sprintf("The S3 endpoint still keeps its objects on %q.", from.Name),
+			Text: fmt.Sprintf("The S3 gateway still keeps its objects on %q.", from.Name),
 			Hint: advice.Do("Move them first", action.MoveObjects.For(to.Name)),
 		})
 	}
@@ -289,7 +289,7 @@ func tryMove(ctx context.Context, s *op.Session, plan move, to *machine.Target) 
 	}
 
 	if from.State().EndpointRepo != (seal.ID{}) {
-		s.Warn("Any objects that the S3 endpoint has left on %q were not copied.", from.Name)
+		s.Warn("Any objects that the S3 gateway has left on %q were not copied.", from.Name)
 	}
 	if from.Lock.Mode != "" && to.Lock.Mode == "" {
 		s.Warn("Unlike on %q, the backups on %q are not locked against deletion.", from.Name, to.Name)
@@ -413,7 +413,7 @@ func defectGaps(original *machine.Target, defects machine.CopyDefects) (gaps []r
 		gaps = append(gaps, report.Gap{Kind: report.Unconfirmed, Text: text})
 	}
 	if servesObjects(original) {
-		text := "The copy is missing any objects that the S3 endpoint has stored since it was made."
+		text := "The copy is missing any objects that the S3 gateway has stored since it was made."
 		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: text})
 	}
 	return gaps

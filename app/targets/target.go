@@ -256,7 +256,7 @@ func removeTarget(ctx context.Context, s *op.Session, m *machine.Machine, name s
 			advice.Do("To replace it and keep its backups", action.MoveTarget).Do("Or add another one first", action.AddTarget))
 	}
 	if endpoint.ReceivesObjects(t) {
-		err := fmt.Errorf("the objects of the S3 endpoint are being moved to %q", t.Name)
+		err := fmt.Errorf("the objects of the S3 gateway are being moved to %q", t.Name)
 		return errhint.Do(err, "Cancel the move first", action.CancelMove)
 	}
 

@@ -261,7 +261,7 @@ func (o overviewView) TargetProblemLink(t daemon.TargetStatus) string {
 	return o.problemLink(concerns)
 }
 
-// EndpointProblemLink returns the link to what is wrong with the S3 endpoint.
+// EndpointProblemLink returns the link to what is wrong with the S3 gateway.
 func (o overviewView) EndpointProblemLink() string {
 	return o.problemLink(func(p problem.Problem) bool { return p.Kind == problem.Endpoint })
 }

@@ -26,7 +26,7 @@ var ErrNotRunning = errors.New("the service is not running")
 const (
 	responseTimeout = 30 * time.Second // for requests that the service answers at once
 	stopTimeout     = 90 * time.Second // running backups write a checkpoint first
-	testTimeout     = 5 * time.Minute  // the endpoint with the earlier settings finishes its requests first
+	testTimeout     = 5 * time.Minute  // the gateway with the earlier settings finishes its requests first
 )
 
 // Client talks to a service over its control socket.
@@ -78,7 +78,7 @@ func (c *Client) MarkIntact(ctx context.Context, target string) error {
 	return err
 }
 
-// CheckObjects checks the objects of the S3 endpoint.
+// CheckObjects checks the objects of the S3 gateway.
 func (c *Client) CheckObjects(ctx context.Context, q endpoint.CheckRequest) (endpoint.Damage, error) {
 	return call[endpoint.Damage](ctx, c, math.MaxInt64, "/objects", request{Objects: q})
 }
@@ -88,14 +88,14 @@ func (c *Client) AbortUploads(ctx context.Context, q endpoint.AbortRequest) (dae
 	return call[daemon.Amount](ctx, c, math.MaxInt64, "/abort", request{Abort: q})
 }
 
-// MoveObjects starts, resumes or cancels a move of the S3 endpoint's objects, without waiting for it to finish. If q
+// MoveObjects starts, resumes or cancels a move of the S3 gateway's objects, without waiting for it to finish. If q
 // is nil, it only returns the status.
 func (c *Client) MoveObjects(ctx context.Context, q *endpoint.MoveRequest) (endpoint.MoveStatus, error) {
 	return call[endpoint.MoveStatus](ctx, c, math.MaxInt64, "/move", request{Move: q})
 }
 
-// TestEndpoint waits for the S3 endpoint to listen, then has the service write and read a test object on the
-// endpoint's storage target. The test must run in the service, whose environment may lack things that the user's
+// TestEndpoint waits for the S3 gateway to listen, then has the service write and read a test object on the
+// gateway's storage target. The test must run in the service, whose environment may lack things that the user's
 // shell has, such as an SSH agent.
 func (c *Client) TestEndpoint(ctx context.Context) error {
 	_, err := call[struct{}](ctx, c, testTimeout, "/endpoint", request{})

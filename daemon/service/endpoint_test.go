@@ -24,7 +24,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// s3 runs an S3 client. Its environment variables contain the address of the endpoint and the access key.
+// s3 runs an S3 client. Its environment variables contain the address of the gateway and the access key.
 func (m *testMachine) s3(url string, name string, args ...string) (string, error) {
 	cmd := m.Command(name, args...)
 	cmd.Env = append(cmd.Env, "AWS_ACCESS_KEY_ID=anna", "AWS_SECRET_ACCESS_KEY="+secretKey, "AWS_DEFAULT_REGION=us-east-1",
@@ -67,7 +67,7 @@ func TestEndpointOverTLS(t *testing.T) {
 	m.writeConfig()
 	old := m.certificate()
 	p := m.start()
-	address := p.waitForLog("S3 endpoint")["listen"].(string)
+	address := p.waitForLog("S3 gateway")["listen"].(string)
 	url := "https://" + address
 	random := make([]byte, 20<<20)
 	rand.Read(random)
@@ -105,7 +105,7 @@ func TestEndpointOverTLS(t *testing.T) {
 	}
 	m.Write("tls.key", "no key")
 	p.program.Signal(syscall.SIGHUP)
-	p.waitForLog("the S3 endpoint's settings are invalid; backups continue")
+	p.waitForLog("the S3 gateway's settings are invalid; backups continue")
 	p.waitForLog("configuration reloaded")
 	if _, err := get(fresh); err != nil {
 		t.Errorf("the last valid certificate is not used any more: %v", err)
@@ -136,7 +136,7 @@ func TestBucketAsFolder(t *testing.T) {
 	m.config.S3.Listen = testuser.FreeAddress(t) // the backup finds the port in the settings
 	m.writeConfig()
 	p := m.start()
-	url := "http://" + p.waitForLog("S3 endpoint")["listen"].(string)
+	url := "http://" + p.waitForLog("S3 gateway")["listen"].(string)
 	curl := func(args ...string) string {
 		t.Helper()
 		return m.mustS3(url, "curl", append([]string{"-sS", "--path-as-is", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "anna:" + secretKey,
@@ -172,7 +172,7 @@ func TestBucketAsFolder(t *testing.T) {
 	p.stop()
 }
 
-// TestEndpointFollowsSettings: the endpoint is turned on, changed and turned off while the service runs.
+// TestEndpointFollowsSettings: the gateway is turned on, changed and turned off while the service runs.
 func TestEndpointFollowsSettings(t *testing.T) {
 	need.Programs(t, "aws")
 	m := newTestMachine(t)
@@ -191,7 +191,7 @@ func TestEndpointFollowsSettings(t *testing.T) {
 	for _, name := range []string{"first", "second"} {
 		on.AllowPlain = name == "second" // any change of the settings
 		apply(on)
-		url := "http://" + p.waitForLog("S3 endpoint")["listen"].(string)
+		url := "http://" + p.waitForLog("S3 gateway")["listen"].(string)
 		m.mustS3(url, "aws", "s3", "mb", "s3://"+name)
 		if got := m.mustS3(url, "aws", "s3", "ls"); !strings.Contains(got, name) {
 			t.Errorf("%s settings: buckets %q", name, got)
@@ -213,11 +213,11 @@ func TestEndpointWithoutStoreFails(t *testing.T) {
 		return listed && st.EndpointHealth.State == daemon.EndpointFailing
 	})
 	if p.TestEndpoint(t.Context()) == nil {
-		t.Error("the endpoint has passed its test")
+		t.Error("the gateway has passed its test")
 	}
 
 	must(t, os.Remove(m.Path("state/s3")))
 	must(t, p.TestEndpoint(t.Context()))
-	p.waitForStatus("the endpoint", func(st daemon.Status) bool { return st.EndpointHealth.State == daemon.EndpointWorking })
+	p.waitForStatus("the gateway", func(st daemon.Status) bool { return st.EndpointHealth.State == daemon.EndpointWorking })
 	p.stop()
 }

@@ -1,4 +1,4 @@
-// Package service runs the backup scheduler (package daemon) and the S3 endpoint (package proxy) in one process,
+// Package service runs the backup scheduler (package daemon) and the S3 gateway (package proxy) in one process,
 // serves the web UI that its caller provides, and lets commands control it over a socket with a [Client]. service.go
 // wires the parts together.
 //

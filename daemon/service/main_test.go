@@ -375,7 +375,7 @@ func TestMetrics(t *testing.T) {
 }
 
 // TestAddedTarget: a target that is added while the service runs has metrics, and the metrics of other targets stay.
-// The S3 endpoint still works.
+// The S3 gateway still works.
 func TestAddedTarget(t *testing.T) {
 	need.Slow(t)
 	need.Programs(t, "curl")
@@ -383,7 +383,7 @@ func TestAddedTarget(t *testing.T) {
 	m.Write("docs/file", "x")
 	p := m.start()
 	p.waitForBackup(time.Time{})
-	s3, metrics := p.address("S3 endpoint"), p.address("metrics")
+	s3, metrics := p.address("S3 gateway"), p.address("metrics")
 	m.mkdir("second")
 	now, err := machine.Open(m.Path("coffer.toml"), machine.Options{})
 	must(t, err)
@@ -405,7 +405,7 @@ func TestAddedTarget(t *testing.T) {
 	}
 	list := []string{"-sSf", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "anna:" + secretKey, s3}
 	if out, err := m.s3(s3, "curl", list...); err != nil {
-		t.Errorf("the S3 endpoint: %v\n%s", err, out)
+		t.Errorf("the S3 gateway: %v\n%s", err, out)
 	}
 	p.stop()
 }
@@ -575,7 +575,7 @@ func TestExit(t *testing.T) {
 	p.stop()
 }
 
-// The service notices a new key by itself. It backs up with both keys, and then only with the new one. Its S3 endpoint
+// The service notices a new key by itself. It backs up with both keys, and then only with the new one. Its S3 gateway
 // keeps the old key, and the status says so.
 func TestNewKey(t *testing.T) {
 	need.Slow(t)
@@ -609,7 +609,7 @@ func TestNewKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	if keys, err := endpoint.CachedKeys(m.Targets()[0]); err != nil || keys.KeyID() != before.KeyID() {
-		t.Errorf("the endpoint has another key: %v", err)
+		t.Errorf("the gateway has another key: %v", err)
 	}
 }
 

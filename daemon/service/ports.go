@@ -31,7 +31,7 @@ type ports struct {
 const portRetry = 2 * time.Second
 
 // open retries the callback until it can listen, and returns the listeners. It returns nil if ctx is done first. While
-// it retries, the service's status shows the latest error with the server's name, such as "S3 endpoint".
+// it retries, the service's status shows the latest error with the server's name, such as "S3 gateway".
 func (p *ports) open(
 	ctx context.Context, what string, listen func(context.Context) ([]net.Listener, error),
 ) []net.Listener {

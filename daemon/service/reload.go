@@ -22,7 +22,7 @@ import (
 // settingsPollInterval is the interval at which the files are checked for changes.
 const settingsPollInterval = 5 * time.Second
 
-// watchSettings reloads on each SIGHUP, and when the settings file, the keys or the S3 endpoint's certificate have
+// watchSettings reloads on each SIGHUP, and when the settings file, the keys or the S3 gateway's certificate have
 // changed. It also reloads when the control socket is gone.
 func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error {
 	interval := settingsPollInterval
@@ -61,7 +61,7 @@ func fingerprintFiles(files ...string) (state string) {
 }
 
 // fingerprintKeys returns a string that changes when the service must reload its keys. That happens when the S3
-// endpoint's TLS files or the backup key change. It also happens when a target starts or stops needing backups with a
+// gateway's TLS files or the backup key change. It also happens when a target starts or stops needing backups with a
 // new key.
 func fingerprintKeys(m *machine.Machine) string {
 	state := fingerprintFiles(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Repository.String()
@@ -79,7 +79,7 @@ func (s *service) fingerprintSocket() string {
 	return ""
 }
 
-// ReloadSettings reloads the configuration and the S3 endpoint's certificate. If the file is invalid, the previous
+// ReloadSettings reloads the configuration and the S3 gateway's certificate. If the file is invalid, the previous
 // configuration stays in effect.
 func (s *service) ReloadSettings() daemon.ReloadResult {
 	s.reloading.Lock()

@@ -211,7 +211,7 @@ func (s *service) lostSocket() bool {
 	return errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(now, s.socket))
 }
 
-// Status returns the daemon's status together with that of the S3 endpoint.
+// Status returns the daemon's status together with that of the S3 gateway.
 func (s *service) Status() daemon.Status {
 	st := s.Daemon.Status()
 	st.HidesTrusted = hidesTrusted()
@@ -276,7 +276,7 @@ func (h endpointHost) Reload() error {
 }
 
 func (h endpointHost) Listen(ctx context.Context, address string, tried func(error)) net.Listener {
-	all := h.ports.open(ctx, "S3 endpoint", func(ctx context.Context) ([]net.Listener, error) {
+	all := h.ports.open(ctx, "S3 gateway", func(ctx context.Context) ([]net.Listener, error) {
 		all, err := listenOn(address)(ctx)
 		tried(err)
 		return all, err

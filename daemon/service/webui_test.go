@@ -75,10 +75,10 @@ func TestWebUI(t *testing.T) {
 	p.waitForBackup(time.Time{})
 	v := p.signIn("Everything is backed up")
 	v.get("/settings", "<b>docs</b>")
-	p.waitForStatus("the endpoint", func(st daemonStatus) bool { return st.EndpointHealth.String() == "works" })
+	p.waitForStatus("the gateway", func(st daemonStatus) bool { return st.EndpointHealth.String() == "works" })
 	v.get("/", ", works</small>")
 	if strings.Contains(p.program.Log(), "cannot be opened yet") {
-		t.Error("the endpoint has needed a second attempt")
+		t.Error("the gateway has needed a second attempt")
 	}
 	v.get("/files", "Recipes")
 	v.get("/files?path=~/docs/Recipes", "cake.md")

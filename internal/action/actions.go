@@ -116,7 +116,7 @@ var (
 	ExplainExport     = Action{usage: "coffer-vault export --help"}
 )
 
-// The S3 endpoint.
+// The S3 gateway.
 var (
 	EnableEndpoint   = Action{usage: "coffer s3 on"}
 	EnableEndpointAt = Action{usage: "coffer s3 on --listen ADDRESS"}

@@ -302,7 +302,7 @@ func TestLoadNotify(t *testing.T) {
 	}
 }
 
-// Backups do not depend on the S3 endpoint, so a wrong value in its settings does not make the other settings invalid.
+// Backups do not depend on the S3 gateway, so a wrong value in its settings does not make the other settings invalid.
 func TestInvalidS3Settings(t *testing.T) {
 	file := write(t, minimal+"[s3]\ntarget = 'gone'\n")
 	if err := Add(file, &Settings{Folders: []Folder{{Path: "/a"}}}); err != nil {

@@ -52,12 +52,12 @@ func Edit(file string, change func(*Settings)) error {
 	}
 	change(s)
 
-	// The S3 endpoint's target can be removed only while the endpoint is off, in which case the reference is cleared.
+	// The S3 gateway's target can be removed only while the gateway is off, in which case the reference is cleared.
 	s3 := completed.S3
 	removesS3Target := completed.hasTarget(s3.Target) && !s.hasTarget(s3.Target) && !s.hasTarget(s.S3.Target)
 	if removesS3Target {
 		if s3.Listen != "" {
-			return errhint.Do(fmt.Errorf("the S3 endpoint stores its buckets at %q", s3.Target),
+			return errhint.Do(fmt.Errorf("the S3 gateway stores its buckets at %q", s3.Target),
 				"Turn it off first", action.DisableEndpoint)
 		}
 		s.S3.Target = ""
@@ -129,7 +129,7 @@ func (s *Settings) Encode() (string, error) {
 	return string(text), err
 }
 
-// Add appends the folders, targets and S3 endpoint keys in the given settings to the configuration file.
+// Add appends the folders, targets and S3 gateway keys in the given settings to the configuration file.
 func Add(file string, more *Settings) error {
 	return Edit(file, func(s *Settings) {
 		s.Folders = append(s.Folders, more.Folders...)
@@ -165,10 +165,10 @@ func SetAccessKey(file string, t Target) error {
 	})
 }
 
-// SetS3Listen sets the S3 endpoint's listen address in the configuration file. If the endpoint has no storage target
+// SetS3Listen sets the S3 gateway's listen address in the configuration file. If the gateway has no storage target
 // yet, it is pinned to the first one, so that reordering the targets is harmless.
 //
-// An empty address turns the endpoint off. This removes its settings and access keys, and stops backups of its buckets.
+// An empty address turns the gateway off. This removes its settings and access keys, and stops backups of its buckets.
 // The target name is kept, so that the objects can be found again later.
 func SetS3Listen(file, listen string) error {
 	return Edit(file, func(s *Settings) {

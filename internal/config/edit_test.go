@@ -90,7 +90,7 @@ func TestEditAsRoot(t *testing.T) {
 	}
 }
 
-// The S3 endpoint keeps its target if the user changes the order of the targets.
+// The S3 gateway keeps its target if the user changes the order of the targets.
 func TestSetS3Listen(t *testing.T) {
 	file := write(t, minimal+"[[s3.key]]\naccess_key = 'one'\nsecret_file = '/s'\n")
 	if err := SetS3Listen(file, DefaultS3Listen); err != nil || !strings.Contains(content(file), "target = 'disk'") {
@@ -101,7 +101,7 @@ func TestSetS3Listen(t *testing.T) {
 	err := errors.Join(Add(file, more), SetS3Listen(file, ""))
 	got := content(file)
 	if err != nil || !strings.HasSuffix(got, "[s3]\ntarget = 'disk'\n") || strings.Contains(got, "photos") {
-		t.Errorf("after the S3 endpoint was turned off: %v\n%s", err, got)
+		t.Errorf("after the S3 gateway was turned off: %v\n%s", err, got)
 	}
 	if err := Remove(file, "target", "disk"); err != nil || strings.Contains(content(file), "[s3]") {
 		t.Errorf("after its target was removed: %v\n%s", err, content(file))

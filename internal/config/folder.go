@@ -14,11 +14,11 @@ import (
 	"coffer/internal/errhint"
 )
 
-// Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 endpoint.
+// Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 gateway.
 type Folder struct {
 	Name           string   `toml:"-"`                             // Path as FolderName shortens it
 	Path           string   `toml:"path,omitempty"`                // a directory or file; with Command or Bucket, the path that the backups show
-	Bucket         string   `toml:"bucket,omitempty"`              // back up this bucket of the S3 endpoint; then Path is /s3/BUCKET by default
+	Bucket         string   `toml:"bucket,omitempty"`              // back up this bucket of the S3 gateway; then Path is /s3/BUCKET by default
 	Exclude        []string `toml:"exclude,omitempty"`             // patterns as in .gitignore, relative to Path
 	ExcludeLarger  Size     `toml:"exclude_larger,omitempty"`      // exclude larger files; 0: no limit
 	ExcludeCaches  bool     `toml:"exclude_caches,omitempty"`      // exclude the content of directories with a CACHEDIR.TAG
@@ -56,7 +56,7 @@ func (f *Folder) CheckApproved() error {
 		`Read them, and if they are yours, delete the line "unapproved = true"`, action.EditSettings)
 }
 
-// BacksUpBucket reports whether the named bucket of the S3 endpoint is configured as a backup source.
+// BacksUpBucket reports whether the named bucket of the S3 gateway is configured as a backup source.
 func (s *Settings) BacksUpBucket(name string) bool {
 	return slices.ContainsFunc(s.Folders, func(f Folder) bool { return f.Bucket == name })
 }

@@ -16,12 +16,12 @@ import (
 
 // Settings is the content of coffer.toml.
 type Settings struct {
-	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the S3 endpoint
+	StateDir string `toml:"state_dir,omitempty"` // key, state of the service and index of the S3 gateway
 	CacheDir string `toml:"cache_dir,omitempty"` // may be deleted at any time
 	Control  string `toml:"control,omitempty"`   // unix socket of the service; default control.sock in StateDir
 	Host     string `toml:"host,omitempty"`      // name of this machine in the backups; default: the host name
 
-	Folders  []Folder `toml:"folder,omitempty"`   // what to back up; none for a machine that only restores or runs the S3 endpoint
+	Folders  []Folder `toml:"folder,omitempty"`   // what to back up; none for a machine that only restores or runs the S3 gateway
 	Targets  []Target `toml:"target,omitempty"`   // where to back up; each target has complete backups
 	Schedule []string `toml:"schedule,omitempty"` // back up only at these times, such as "02:30" or "Mon..Fri 20:15"; default: when files change
 	Keep     Keep     `toml:"keep,omitzero"`      // retention policy
@@ -41,25 +41,25 @@ type Settings struct {
 // DefaultS3Listen is the default of [S3.Listen].
 const DefaultS3Listen = "127.0.0.1:9421"
 
-// S3 is the local S3 endpoint.
+// S3 is the local S3 gateway.
 type S3 struct {
 	Target     string  `toml:"target,omitempty"`      // name of the target that stores the objects; default: the first
 	Listen     string  `toml:"listen,omitempty"`      // host:port; default 127.0.0.1:9421 if there is a key
 	TLSCert    string  `toml:"tls_cert,omitempty"`    // PEM file with the certificate and its intermediates; read again when it changes; "": no TLS
 	TLSKey     string  `toml:"tls_key,omitempty"`     // PEM file (0600) with its private key
 	AllowPlain bool    `toml:"allow_plain,omitempty"` // accept plain HTTP from other machines
-	Region     string  `toml:"region,omitempty"`      // region that the endpoint reports; default "us-east-1"
-	Domain     string  `toml:"domain,omitempty"`      // host name of the endpoint; allows BUCKET.DOMAIN
-	Keys       []S3Key `toml:"key,omitempty"`         // access keys of the clients that may use the S3 endpoint
+	Region     string  `toml:"region,omitempty"`      // region that the gateway reports; default "us-east-1"
+	Domain     string  `toml:"domain,omitempty"`      // host name of the gateway; allows BUCKET.DOMAIN
+	Keys       []S3Key `toml:"key,omitempty"`         // access keys of the clients that may use the S3 gateway
 
 	err error // see Check
 }
 
-// Check returns the first error in the S3 endpoint's configuration. [Load] does not report such errors, so that
-// backups keep running without the endpoint.
+// Check returns the first error in the S3 gateway's configuration. [Load] does not report such errors, so that
+// backups keep running without the gateway.
 func (s3 *S3) Check() error { return s3.err }
 
-// URL returns the address of the S3 endpoint for programs on this machine.
+// URL returns the address of the S3 gateway for programs on this machine.
 func (s3 *S3) URL() string {
 	scheme := "http://"
 	if s3.TLSCert != "" {
@@ -74,7 +74,7 @@ func (s3 *S3) URL() string {
 	return scheme + net.JoinHostPort("127.0.0.1", port)
 }
 
-// OnAllInterfaces reports whether the S3 endpoint listens on all interfaces, which makes it reachable from containers.
+// OnAllInterfaces reports whether the S3 gateway listens on all interfaces, which makes it reachable from containers.
 // Other machines still need TLS or AllowPlain.
 func (s3 *S3) OnAllInterfaces() bool {
 	host, _, err := net.SplitHostPort(s3.Listen)
@@ -221,8 +221,8 @@ func (s *Settings) completeLimits(d *document) {
 	}
 }
 
-// completeS3 applies the S3 endpoint's defaults and validates its settings. It saves any error for [S3.Check] to report
-// later, so that a misconfigured endpoint does not prevent backups. d must be separate from the document that collects
+// completeS3 applies the S3 gateway's defaults and validates its settings. It saves any error for [S3.Check] to report
+// later, so that a misconfigured gateway does not prevent backups. d must be separate from the document that collects
 // the other settings' errors.
 func (s *Settings) completeS3(d document) {
 	s3 := &s.S3

@@ -31,13 +31,13 @@ const (
 	TaskFailed     Kind = "task"            // a prune, a check or a restore test fails
 )
 
-// Problems of the service and its S3 endpoint.
+// Problems of the service and its S3 gateway.
 const (
 	Settings Kind = "settings" // the configuration file is invalid
 	State    Kind = "state"    // the state cannot be saved
 	Listen   Kind = "listen"   // a port cannot be opened
 	Stopped  Kind = "stopped"  // the service is not running
-	Endpoint Kind = "endpoint" // the S3 endpoint does not work
+	Endpoint Kind = "endpoint" // the S3 gateway does not work
 	Objects  Kind = "objects"  // its objects are damaged, or their move is stuck
 
 	Certificate Kind = "certificate" // clients reject the S3 gateway's certificate, or soon will

@@ -2,7 +2,7 @@
 //
 // All of them follow one policy: a file that is missing or damaged counts as empty, and the next change replaces it. A
 // file must therefore hold nothing whose loss would go unnoticed and cost more than time. Keys, the vault's ledger and
-// the S3 endpoint's index have stricter rules, and do not use this package.
+// the S3 gateway's index have stricter rules, and do not use this package.
 package statefile
 
 import (

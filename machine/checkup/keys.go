@@ -52,7 +52,7 @@ func Keys(m *machine.Machine) (found problem.List) {
 
 	if t, err := m.EndpointTarget(); err == nil && m.Settings.S3.Listen != "" && t.BackupKeys().EndpointUsesOld() {
 		found = append(found, keyWarning("endpoint key",
-			"The S3 endpoint still has the old key, which also opens its new objects.",
+			"The S3 gateway still has the old key, which also opens its new objects.",
 			advice.Do("Encrypt its objects with the new key", action.MoveObjects)))
 	}
 	return append(found, m.HeirsReminders(time.Now())...)

@@ -357,7 +357,7 @@ func TestRecoveryAfterOtherTarget(t *testing.T) {
 	}
 }
 
-// An attacker who makes the S3 endpoint use the old key is noticed.
+// An attacker who makes the S3 gateway use the old key is noticed.
 func TestEndpointWithOldKey(t *testing.T) {
 	w := newKeySimulation(t)
 	for _, step := range []string{"A saves", "A prints", "A uses", "A seals"} {
@@ -385,7 +385,7 @@ func TestEndpointWithLostClaim(t *testing.T) {
 	keys, err := endpoint.ResolveKeys(t.Context(), target)
 	w.must(err)
 	if keys.RepositoryID() != old {
-		t.Errorf("the endpoint uses %s, but the objects are in %s", keys.RepositoryID(), old)
+		t.Errorf("the gateway uses %s, but the objects are in %s", keys.RepositoryID(), old)
 	}
 }
 

@@ -35,7 +35,7 @@ func TestImportSecrets(t *testing.T) {
 	}
 }
 
-// The target that a recovery uses keeps its object lock, and the S3 endpoint keeps its target.
+// The target that a recovery uses keeps its object lock, and the S3 gateway keeps its target.
 func TestImportTargets(t *testing.T) {
 	p := &planner{Search: &Search{file: filepath.Join(t.TempDir(), "coffer.toml"), targets: []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}}}
 	plan, err := p.importSettings(t.Context(), []byte(`{"settings": "s3.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, `+

@@ -42,7 +42,7 @@ func (p *planner) importSettings(ctx context.Context, raw []byte) (*Plan, error)
 
 	usesEndpoint := cfg.S3.Listen != "" || len(cfg.S3.Keys) > 0
 	if usesEndpoint && cfg.S3.Target == "" && len(cfg.Targets) > 0 {
-		// The S3 endpoint defaults to the first target. Make that explicit, because importTargets may reorder them.
+		// The S3 gateway defaults to the first target. Make that explicit, because importTargets may reorder them.
 		cfg.S3.Target = cfg.Targets[0].Name
 	}
 	if cfg.Targets, err = p.importTargets(ctx, plan, saved); err != nil {

@@ -104,7 +104,7 @@ func (s *Store) compare(ctx context.Context, opts reconcileOptions, progress *Re
 		unidentified: make(map[string][]listedFile),
 	}
 	if err := c.run(ctx); err != nil {
-		return fmt.Errorf("comparing the endpoint's index with the storage: %w", err)
+		return fmt.Errorf("comparing the gateway's index with the storage: %w", err)
 	}
 
 	slices.Sort(foreign)
@@ -371,7 +371,7 @@ func (c *comparison) repairBucket(ctx context.Context, loc location, listed *lis
 		return err
 	}
 
-	// Another endpoint could only have deleted an empty bucket, so if there are objects, missing settings were lost.
+	// Another gateway could only have deleted an empty bucket, so if there are objects, missing settings were lost.
 	opts := c.opts
 	opts.takeover = opts.takeover && empty
 	found, err := c.reconcileBucket(ctx, loc, listed.settings, opts)
@@ -379,7 +379,7 @@ func (c *comparison) repairBucket(ctx context.Context, loc location, listed *lis
 		return err
 	}
 
-	// Unreadable settings may belong to a bucket that another endpoint created.
+	// Unreadable settings may belong to a bucket that another gateway created.
 	createdByOther := opts.takeover && len(found.damaged) > 0
 	if found.indexed == nil && (!empty || createdByOther) {
 		c.log.Warn("a bucket's settings were lost; inferring them from its objects",

@@ -132,7 +132,7 @@ func TestLost(t *testing.T) {
 	s.expect("given up, and a new index", "missing older undamaged, lost:")
 }
 
-// The backend brings back deleted objects and buckets in vain, also after another endpoint has used it.
+// The backend brings back deleted objects and buckets in vain, also after another gateway has used it.
 func TestDeletedStaysDeleted(t *testing.T) {
 	s, ctx := newStore(t), t.Context()
 	s.bucket("bucket", "")

@@ -8,18 +8,18 @@ import (
 	"time"
 )
 
-// epochCheckInterval is how often the store rechecks whether another endpoint has written to the backend.
+// epochCheckInterval is how often the store rechecks whether another gateway has written to the backend.
 const epochCheckInterval = 5 * time.Second
 
-// epochBits is the bit position of the epoch number within a generation. Putting the epoch in the high bits gives an
-// endpoint higher generations than all its predecessors, even if it cannot see their objects.
+// epochBits is the bit position of the epoch number within a generation. Putting the epoch in the high bits gives a
+// gateway higher generations than all its predecessors, even if it cannot see their objects.
 const epochBits = 40
 
 // epochOf returns the [Epoch] in which a generation, the sequence number of a write, was assigned.
 func epochOf(generation uint64) uint64 { return (generation &^ format2Bit) >> epochBits }
 
-// ErrEpochEnded means that another endpoint has written to the backend, so the store must be reopened.
-var ErrEpochEnded = errors.New("another endpoint has used the storage in the meantime")
+// ErrEpochEnded means that another gateway has written to the backend, so the store must be reopened.
+var ErrEpochEnded = errors.New("another gateway has used the storage in the meantime")
 
 // epochGuard detects when the store is no longer the backend's only writer; see [Epoch].
 type epochGuard struct {
@@ -55,7 +55,7 @@ type epochCheck struct {
 	errs    [accessKinds]error // valid once done is closed
 }
 
-// inEpoch runs the callback, and cancels its context if another S3 endpoint takes over the backend. A new owner waits
+// inEpoch runs the callback, and cancels its context if another S3 gateway takes over the backend. A new owner waits
 // before its first write, so a slow request is canceled before it can overwrite that owner's data.
 func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) error {
 	if s.epoch.fetch == nil {
@@ -73,7 +73,7 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 	return err
 }
 
-// watchEpoch calls cancel when another endpoint takes over the backend. It returns when ctx is done.
+// watchEpoch calls cancel when another gateway takes over the backend. It returns when ctx is done.
 func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(s.epoch.interval)
 	defer tick.Stop()
@@ -90,15 +90,15 @@ func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) 
 	}
 }
 
-// CheckEpoch returns an error if the store may not change the backend, above all because another endpoint owns it or has
+// CheckEpoch returns an error if the store may not change the backend, above all because another gateway owns it or has
 // written to it since the store was opened. A successful check is cached for epochCheckInterval, and concurrent callers
 // share one request. It ignores the cancellation of ctx, so that a finished write can still be committed.
 func (s *Store) CheckEpoch(ctx context.Context) error {
 	return s.epoch.confirm(context.WithoutCancel(ctx), toWrite)
 }
 
-// CheckCurrent returns an error unless the backend has confirmed, within the last epochCheckInterval, that no other endpoint
-// has taken over. Call it before answering from the index, which lacks the other endpoint's writes. Unlike
+// CheckCurrent returns an error unless the backend has confirmed, within the last epochCheckInterval, that no other gateway
+// has taken over. Call it before answering from the index, which lacks the other gateway's writes. Unlike
 // [Store.CheckEpoch], it succeeds on a backend that is full or read-only.
 func (s *Store) CheckCurrent(ctx context.Context) error { return s.epoch.confirm(ctx, toRead) }
 
@@ -110,7 +110,7 @@ func (g *epochGuard) confirm(ctx context.Context, a access) error {
 
 	now := time.Now().UnixNano()
 	if age := time.Duration(now - g.confirmed[a].Load()); age >= 0 && age < g.interval {
-		// Renew the result early, so that a busy endpoint never stalls for it.
+		// Renew the result early, so that a busy gateway never stalls for it.
 		if age >= g.interval/2 {
 			g.start()
 		}
@@ -156,7 +156,7 @@ func (g *epochGuard) run(c *epochCheck) {
 	case err != nil && number == 0:
 		c.errs = [...]error{toRead: err, toWrite: err}
 	case first != g.soleWriterSince:
-		// first is the epoch since which this endpoint has been the only writer, so it changes if another one intervened.
+		// first is the epoch since which this gateway has been the only writer, so it changes if another one intervened.
 		c.errs = [...]error{toRead: ErrEpochEnded, toWrite: ErrEpochEnded}
 	default:
 		c.errs[toWrite] = err

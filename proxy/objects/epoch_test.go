@@ -48,7 +48,7 @@ func (b hangingBackend) Copy(ctx context.Context, dst, src string, o upstream.Pu
 	return b.ObjectBackend.Copy(ctx, dst, src, o)
 }
 
-// A write that takes long must not replace the objects of another endpoint, which has taken over the backend meanwhile.
+// A write that takes long must not replace the objects of another gateway, which has taken over the backend meanwhile.
 func TestEpochEndsLongWrites(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
@@ -62,7 +62,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 	s.epoch.interval = 100 * time.Millisecond
 	s.epoch.fetch = func(context.Context) (first, number uint64, err error) {
 		if writing.Load() {
-			first = 1 // the other endpoint has the backend now
+			first = 1 // the other gateway has the backend now
 		}
 		return first, first, nil
 	}
@@ -92,7 +92,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 	}
 }
 
-// loseBackendWhen makes another endpoint take over the backend as soon as the condition holds.
+// loseBackendWhen makes another gateway take over the backend as soon as the condition holds.
 func (s *testStore) loseBackendWhen(condition func() bool) {
 	// The watcher of a long write never gets a turn, so only the checks before and after a request can notice.
 	s.epoch.interval = time.Hour
@@ -165,7 +165,7 @@ func TestTakeoverWithClockSetBack(t *testing.T) {
 	}
 }
 
-// slowEpoch returns a guard whose checks take the given time, and find another endpoint if they start after takenOver is set.
+// slowEpoch returns a guard whose checks take the given time, and find another gateway if they start after takenOver is set.
 func slowEpoch(t *testing.T, delay time.Duration, takenOver *atomic.Bool) *epochGuard {
 	g := &epochGuard{interval: epochCheckInterval}
 	g.life, g.stop = context.WithCancel(t.Context())
@@ -201,7 +201,7 @@ func TestBusyEndpointNeverWaitsForCheck(t *testing.T) {
 	})
 }
 
-// A suspended process may receive the answer to a check long after another endpoint has taken over.
+// A suspended process may receive the answer to a check long after another gateway has taken over.
 func TestOldCheckConfirmsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var takenOver atomic.Bool

@@ -90,7 +90,7 @@ func (s *Store) deleteFiles(ctx context.Context, loc location, generations []uin
 	return nil
 }
 
-// deleteFile deletes a file, unless another endpoint has taken over the backend.
+// deleteFile deletes a file, unless another gateway has taken over the backend.
 func (s *Store) deleteFile(ctx context.Context, name string) error {
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err

@@ -24,9 +24,9 @@ const copyWorkers = 4
 
 var (
 	// ErrNotIntact means that a store has lost versions or foreign files, so a copy would be incomplete.
-	ErrNotIntact = errors.New("objects of the S3 endpoint are lost or damaged")
+	ErrNotIntact = errors.New("objects of the S3 gateway are lost or damaged")
 
-	// ErrStaleListing means that the backend's eventually consistent listing may not show another endpoint's last writes
+	// ErrStaleListing means that the backend's eventually consistent listing may not show another gateway's last writes
 	// yet.
 	ErrStaleListing = errors.New("the drive may not list its newest objects yet, so try again in an hour")
 )

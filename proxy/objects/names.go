@@ -111,7 +111,7 @@ type fileName struct {
 	generation uint64
 }
 
-var errForeignName = fmt.Errorf("not one of the endpoint's file names: %w", seal.ErrCorrupt)
+var errForeignName = fmt.Errorf("not one of the gateway's file names: %w", seal.ErrCorrupt)
 
 // splitName validates and parses a file name. It returns [ErrFormat1] for a version in the folder of a bucket.
 func (s *Store) splitName(name string) (fileName, error) {

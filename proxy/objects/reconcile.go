@@ -20,8 +20,8 @@ const maxSmallFile = 128 << 10
 
 // reconcileOptions says why and how [Store.reconcile] looks at the files of a location.
 type reconcileOptions struct {
-	triedToDelete bool // this endpoint has tried to delete the object
-	takeover      bool // another endpoint may have written or deleted it
+	triedToDelete bool // this gateway has tried to delete the object
+	takeover      bool // another gateway may have written or deleted it
 	notIndexed    bool // the index is known to lack the version, so adopt need not search it
 
 	verify    Subset            // the versions whose content is verified, too
@@ -41,7 +41,7 @@ type survey struct {
 // refers to as well as the given candidate files. It is the only way in which backend state enters the index:
 //
 //   - A file is indexed if it decrypts and is newer than both the indexed version and any tombstone.
-//   - A version without a file is dropped only if an endpoint may have deleted it.
+//   - A version without a file is dropped only if a gateway may have deleted it.
 //   - Any other version whose file is missing or damaged stays in the index, marked as lost.
 //   - Older files are deleted, unless the version is lost.
 //
@@ -145,7 +145,7 @@ func (s *Store) adopt(ctx context.Context, loc location, files []file, opts reco
 }
 
 // reconcileUnreadable handles a backend file that cannot be decrypted. Normally it reports the file as unrecognized.
-// During a takeover from another endpoint, however, the file may be the object's latest write. It is then indexed as
+// During a takeover from another gateway, however, the file may be the object's latest write. It is then indexed as
 // lost, so that clients learn of the damage.
 func (s *Store) reconcileUnreadable(loc location, found *survey, f file, opts reconcileOptions) error {
 	// The generation in the name is unauthenticated, so it must not displace a row or exceed the current epoch.
@@ -181,7 +181,7 @@ func (s *Store) reportForeign(name string, opts reconcileOptions) {
 }
 
 // reconcileIndexed checks that an indexed object version (found.indexed) still has an intact backend file, and records
-// the result. If an endpoint deleted the file on purpose, the version is removed from the index instead.
+// the result. If a gateway deleted the file on purpose, the version is removed from the index instead.
 func (s *Store) reconcileIndexed(
 	ctx context.Context, loc location, found *survey, files []file, opts reconcileOptions,
 ) error {
@@ -272,7 +272,7 @@ func (s *Store) checkMetadata(ctx context.Context, loc location, found *survey, 
 	}
 }
 
-// explainsMissingFile reports whether an endpoint may have deleted the indexed version's file on purpose.
+// explainsMissingFile reports whether a gateway may have deleted the indexed version's file on purpose.
 func (s *survey) explainsMissingFile(takeover bool) bool {
 	// Endpoints delete older files first, so if one remains, the backend has been rolled back instead.
 	rolledBack := len(s.outdated) > 0
@@ -299,7 +299,7 @@ func (s *Store) checkFile(ctx context.Context, loc location, o *index.Object) er
 
 // deleteOutdated deletes the backend files with the given generations, whose contents have been superseded or
 // deleted. If the backend refuses a deletion, deleteOutdated reports the file as belonging to no object and
-// continues, so that the store stays usable. It fails only if the backend is unavailable, another endpoint has taken
+// continues, so that the store stays usable. It fails only if the backend is unavailable, another gateway has taken
 // over, or ctx is done.
 func (s *Store) deleteOutdated(ctx context.Context, loc location, generations []uint64, opts reconcileOptions) error {
 	for _, generation := range generations {
@@ -319,7 +319,7 @@ func (s *Store) deleteOutdated(ctx context.Context, loc location, generations []
 // of its listing entry.
 func (s *Store) setLost(ctx context.Context, loc location, o *index.Object, lost bool, fingerprint string) error {
 	if lost {
-		// The file is not lost if another endpoint has taken over and deleted it.
+		// The file is not lost if another gateway has taken over and deleted it.
 		if err := s.CheckEpoch(ctx); err != nil {
 			return err
 		}
@@ -330,13 +330,13 @@ func (s *Store) setLost(ctx context.Context, loc location, o *index.Object, lost
 	return c.CommitNoSync()
 }
 
-// addOwnTombstone adds to the batch c a tombstone for an object version or bucket that this endpoint
+// addOwnTombstone adds to the batch c a tombstone for an object version or bucket that this gateway
 // deleted. The tombstone covers all writes started so far, so a delayed write cannot undo the deletion.
 func (s *Store) addOwnTombstone(c *index.Batch, loc location) {
 	c.PutTombstone(loc.Name(), s.index.LastGeneration())
 }
 
-// addTombstone adds a tombstone for an object version to c. If this endpoint requested the deletion (ownDeletion),
+// addTombstone adds a tombstone for an object version to c. If this gateway requested the deletion (ownDeletion),
 // the tombstone covers all writes so far. Otherwise the file may yet reappear, so it covers only writes before the
 // given sequence number.
 func (s *Store) addTombstone(c *index.Batch, loc location, generation uint64, ownDeletion bool) {
@@ -376,7 +376,7 @@ func (s *Store) reconcileBucket(
 		return found, err
 	}
 
-	// The settings are not lost if an endpoint deleted the bucket. If an older file remains, however, the backend has
+	// The settings are not lost if a gateway deleted the bucket. If an older file remains, however, the backend has
 	// been rolled back instead.
 	deletedByOther := opts.takeover && len(outdated) == 0
 	if gone && (opts.triedToDelete || deletedByOther) {

@@ -27,7 +27,7 @@ func TestIntactMetadataDoesNotClearLoss(t *testing.T) {
 	s.expect("after a failed write", "key, lost: key")
 }
 
-// Another endpoint would have deleted the older file first, so it cannot be the reason why the newer one is gone.
+// Another gateway would have deleted the older file first, so it cannot be the reason why the newer one is gone.
 func TestRollbackDuringTakeoverIsNoDeletion(t *testing.T) {
 	s := newStore(t)
 	s.openInEpoch(s.config.Dir, 1, 1)

@@ -1,4 +1,4 @@
-// Package objects stores the S3 endpoint's objects, encrypted, on an untrusted backend.
+// Package objects stores the S3 gateway's objects, encrypted, on an untrusted backend.
 //
 // A [Store] implements buckets, objects, versions and multipart uploads independently of HTTP, and is safe for
 // concurrent use. A write succeeds only once the whole object is in the backend and recorded in the local index.
@@ -21,8 +21,8 @@
 // [index.Object.Generation] if the upload started before the version became visible or the file was rewritten later.
 // Encrypted parts that cannot be uploaded yet wait in the spool, a local directory.
 //
-// An epoch is a period during which one endpoint is the backend's only writer; [Store.CheckEpoch] detects its end. In
-// a takeover, an endpoint imports the writes of its predecessors into its index.
+// An epoch is a period during which one gateway is the backend's only writer; [Store.CheckEpoch] detects its end. In
+// a takeover, a gateway imports the writes of its predecessors into its index.
 //
 // An intent is a write-ahead record in the index, and resolving it means asking the backend whether the write
 // arrived. Reconciling a location corrects the index to match its files, and a comparison does so for the whole
@@ -97,12 +97,12 @@ type Config struct {
 	EpochInterval time.Duration
 }
 
-// Epoch returns the number of the current epoch, a period in which this endpoint is the backend's only writer, and
-// first, the epoch since which no other endpoint has written. Epoch numbers always increase. It returns an error if
-// another endpoint currently owns the backend, since two writers with separate indexes would overwrite each other's
+// Epoch returns the number of the current epoch, a period in which this gateway is the backend's only writer, and
+// first, the epoch since which no other gateway has written. Epoch numbers always increase. It returns an error if
+// another gateway currently owns the backend, since two writers with separate indexes would overwrite each other's
 // objects.
 //
-// An error with a nonzero number means that the endpoint may read but not write.
+// An error with a nonzero number means that the gateway may read but not write.
 type Epoch func(ctx context.Context) (first, number uint64, err error)
 
 // Store is the encrypted object store.
@@ -128,12 +128,12 @@ type Store struct {
 	lastDailyRun time.Time
 }
 
-// Open opens the store. If the local index is missing or another endpoint has written to the backend, Open first
+// Open opens the store. If the local index is missing or another gateway has written to the backend, Open first
 // updates the index from the backend, at the cost of up to three requests per unknown object. Otherwise, the first call of
 // Maintain compares the index with the backend.
 func Open(ctx context.Context, c Config) (*Store, error) {
 	if err := os.MkdirAll(spoolPath(c.Dir, c.Keys.RepositoryID()), 0o700); err != nil {
-		return nil, fmt.Errorf("creating the endpoint's state folder: %w", err)
+		return nil, fmt.Errorf("creating the gateway's state folder: %w", err)
 	}
 
 	var first, number uint64
@@ -187,7 +187,7 @@ func refuseFormat1(o *index.Object) error {
 	return nil
 }
 
-// takeOver updates a new or stale index from the backend. Recent writes by other endpoints may not be listed yet. If
+// takeOver updates a new or stale index from the backend. Recent writes by other gateways may not be listed yet. If
 // such writes are possible, it records the time, so that [Store.CopyTo] knows when listings can be trusted.
 func (s *Store) takeOver(ctx context.Context, progress *Rebuild) error {
 	// In the first epoch, nobody else can have written anything.

@@ -30,7 +30,7 @@ func (c *comparison) addUnidentified(f listedFile) {
 // reconcileUnidentified tries to find the objects that badly damaged files belong to. It matches the hash in each file
 // name against the keys in the index, and updates those objects. The remaining files are reported as unrecognized.
 //
-// After a takeover from another endpoint, such a file may belong to a key that the index has never seen. It is then
+// After a takeover from another gateway, such a file may belong to a key that the index has never seen. It is then
 // also saved for [Store.resolveUnidentified].
 func (c *comparison) reconcileUnidentified(ctx context.Context) error {
 	if len(c.unidentified) == 0 {
@@ -86,7 +86,7 @@ func (s *Store) eachLocation(bucket, key string, files []listedFile, fn func(loc
 }
 
 // unidentifiedOf returns the unidentified, damaged files that belong to an object, judging by the hash in their names. It
-// searches only the files recorded when this endpoint last took over the backend.
+// searches only the files recorded when this gateway last took over the backend.
 func (s *Store) unidentifiedOf(bucket, key string) ([]listedFile, error) {
 	if !s.index.HasUnidentified() {
 		return nil, nil

@@ -145,7 +145,7 @@ const noNewFile = 0
 func (s *Store) write(
 	ctx context.Context, loc location, generation uint64, do backendChange, updateIndex func(*index.Batch),
 ) error {
-	// Only the endpoint of the current epoch may write.
+	// Only the gateway of the current epoch may write.
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func (s *Store) write(
 		return err
 	}
 
-	// If another endpoint has taken over during a long write, its index may lack this object.
+	// If another gateway has taken over during a long write, its index may lack this object.
 	if err := s.CheckEpoch(ctx); err != nil {
 		s.resolveFailed(ctx, loc, intent)
 		return err

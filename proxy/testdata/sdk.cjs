@@ -1,4 +1,4 @@
-// Uses the endpoint like a web application, with the default settings of the AWS SDK for JavaScript.
+// Uses the gateway like a web application, with the default settings of the AWS SDK for JavaScript.
 const assert = require("node:assert/strict");
 const crypto = require("node:crypto");
 const fs = require("node:fs");

@@ -1,4 +1,4 @@
-"""Uses the endpoint like a Django application, with the default settings of boto3."""
+"""Uses the gateway like a Django application, with the default settings of boto3."""
 
 import io
 import os

@@ -1,4 +1,4 @@
-# Uses the endpoint like a Rails application, with the default settings of the AWS SDK for Ruby.
+# Uses the gateway like a Rails application, with the default settings of the AWS SDK for Ruby.
 require "aws-sdk-s3"
 require "net/http"
 

@@ -80,7 +80,7 @@ func TestBucketRefuses(t *testing.T) {
 	m.Write("src/second", "more")
 	m.wantRun(1, []string{"is full"}, "backup")
 
-	// The endpoint starts although it cannot store its claim, and writes again as soon as there is room.
+	// The gateway starts although it cannot store its claim, and writes again as soon as there is room.
 	m.Start("cofferd")
 	expectObject(t, c, "cat", "a cat")
 	if err := putObject(t, c, "photos", "dog", "a dog"); minio.ToErrorResponse(err).StatusCode != http.StatusInsufficientStorage {

@@ -89,7 +89,7 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 	_, err = s3.PutObject(t.Context(), name, name+"/a", strings.NewReader(content), int64(len(content)),
 		minio.PutObjectOptions{UserMetadata: map[string]string{"owner": name}})
 	if got, e := getObject(t, s3, name, name+"/a"); got != content {
-		t.Errorf("the S3 endpoint returns %q: %v, %v", got, err, e)
+		t.Errorf("the S3 gateway returns %q: %v, %v", got, err, e)
 	}
 	getObject(t, s3, name, name+"/none")
 
@@ -148,7 +148,7 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 
 	key, err := keyring.ParsePaper(m.Read("key"))
 	if err != nil || len(secret) < 8 || login == "" {
-		t.Fatalf("no paper key, no access key of the S3 endpoint, or no login token: %v", err)
+		t.Fatalf("no paper key, no access key of the S3 gateway, or no login token: %v", err)
 	}
 	pin, err := os.ReadFile(filepath.Join(v.dir, "0", "pin"))
 	must(t, err)
@@ -158,7 +158,7 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 		{what: "the password", needles: encodings([]byte(password)), files: []string{"/password"}},
 		{what: "a wrong password", needles: encodings([]byte(wrong)), files: []string{"/wrong"}},
 		{what: "the backup key", needles: append(encodings(raw[:]), lines[:]...), files: []string{"/key", state + "backup.key"}},
-		{what: "the S3 endpoint's secret", needles: encodings([]byte(secret)), files: []string{"/secrets/s3-key-" + access}},
+		{what: "the S3 gateway's secret", needles: encodings([]byte(secret)), files: []string{"/secrets/s3-key-" + access}},
 		{what: "the PIN of a server's HSM", needles: []string{string(pin)}, files: []string{"/0/pin"}},
 		{what: "the page's login token", needles: []string{login}},
 		{what: "a content", needles: []string{content, "the milk is in"}, files: []string{"/" + name + ".txt"}},

@@ -13,7 +13,7 @@ import (
 	"coffer/test/testuser"
 )
 
-// composeFile matches the example in docs/how-to/s3-endpoint.md.
+// composeFile matches the example in docs/how-to/s3-gateway.md.
 var composeFile = regexp.MustCompile("(?s)```yaml\n(# compose.yaml\n.*?)```")
 
 // startDocker starts Docker in namespaces that end with the test, and lets all commands of m run there.
@@ -35,7 +35,7 @@ func TestComposeLosesContainer(t *testing.T) {
 	need.Programs(t, "docker", "docker-compose")
 	t.Parallel()
 	image := filepath.Join(packages(t), "coffer_image_"+runtime.GOARCH+".tar")
-	guide, err := os.ReadFile("../../docs/how-to/s3-endpoint.md")
+	guide, err := os.ReadFile("../../docs/how-to/s3-gateway.md")
 	must(t, err)
 
 	m := newMachine(t, "COMPOSE_PROJECT_NAME=shop")
@@ -49,7 +49,7 @@ func TestComposeLosesContainer(t *testing.T) {
 	m.Write(".env", "S3_SECRET="+secret+"\n")
 	m.Sh("docker run --rm --log-driver none coffer coffer container key >paper.key")
 
-	// The requests come through the published port, so the endpoint sees another machine.
+	// The requests come through the published port, so the gateway sees another machine.
 	const url = "http://127.0.0.1:9421/photos/"
 	s3 := func(args ...string) []string {
 		return append([]string{"-fsS", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "photos:" + secret,

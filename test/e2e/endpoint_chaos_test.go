@@ -23,7 +23,7 @@ import (
 )
 
 // "make chaos-s3" sets a larger number.
-var operations = flag.Int("ops", 40, "how many operations the endpoint acknowledges while it is killed")
+var operations = flag.Int("ops", 40, "how many operations the gateway acknowledges while it is killed")
 
 // s3Worker writes to its own keys, and remembers the possible contents of each; "" means no object.
 type s3Worker struct {
@@ -83,7 +83,7 @@ func (w *s3Worker) step(ctx context.Context, c *minio.Core) error {
 	return err
 }
 
-// read checks an object while the faults happen. The endpoint may be unavailable, but must not give a wrong answer.
+// read checks an object while the faults happen. The gateway may be unavailable, but must not give a wrong answer.
 func (w *s3Worker) read(c *minio.Core, key string, may []string) error {
 	got, err := getObject(w.t, c.Client, "chaos", key)
 	answer := minio.ToErrorResponse(err)
@@ -140,7 +140,7 @@ func TestEndpointKilled(t *testing.T) {
 	}
 }
 
-// endpointChaos is a machine whose S3 endpoint suffers faults.
+// endpointChaos is a machine whose S3 gateway suffers faults.
 type endpointChaos struct {
 	*machine
 	t       *testing.T
@@ -194,13 +194,13 @@ func (c *endpointChaos) round(length time.Duration) {
 	c.service, _ = c.serveS3("chaos")
 }
 
-// verify compares the objects with the possible contents. The check first lets the endpoint see all late requests.
+// verify compares the objects with the possible contents. The check first lets the gateway see all late requests.
 func (c *endpointChaos) verify() {
 	c.Must("coffer", "check", "--quick")
 	verifyObjects(c.t, c.client, c.workers)
 }
 
-// runUntil runs rounds until the endpoint has acknowledged a number of writes, and an upload in parts.
+// runUntil runs rounds until the gateway has acknowledged a number of writes, and an upload in parts.
 func (c *endpointChaos) runUntil(writes int) {
 	for n := 0; !c.t.Failed(); n++ {
 		hasParts := counted(c.workers)["multipart"] > 0
@@ -244,7 +244,7 @@ func (c *endpointChaos) move() {
 		c.moveKills++
 	}
 	c.WaitForOutput(0, `are at "second", with your newest key`, "coffer", "s3", "move", "second")
-	c.service.WaitUntil("the S3 endpoint", func() bool {
+	c.service.WaitUntil("the S3 gateway", func() bool {
 		exists, _ := c.client.BucketExists(c.t.Context(), "chaos")
 		return exists
 	})

@@ -21,7 +21,7 @@ import (
 	"coffer/test/testssh"
 )
 
-// delayingBackend is a backend that executes some requests of the S3 endpoint late. It has room for several targets.
+// delayingBackend is a backend that executes some requests of the S3 gateway late. It has room for several targets.
 type delayingBackend struct {
 	address string // append "/NAME" for a target
 	dir     string // contains the folder NAME
@@ -62,11 +62,11 @@ var delayingBackends = map[string]func(*testing.T) delayingBackend{
 	},
 }
 
-// objectFiles returns the files of the S3 endpoint below dir. In MinIO's folder, each object has a file xl.meta.
+// objectFiles returns the files of the S3 gateway below dir. In MinIO's folder, each object has a file xl.meta.
 func objectFiles(dir string) []string {
 	var files []string
 
-	// The endpoint may delete folders meanwhile.
+	// The gateway may delete folders meanwhile.
 	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {
 		isObject := strings.HasSuffix(path, "=") || filepath.Base(path) == "xl.meta"
 		if isObject && strings.Contains(strings.TrimPrefix(path, dir), "/s3/") {
@@ -167,7 +167,7 @@ type replayedWrites struct {
 func (w *replayedWrites) hold() {
 	w.held = make(map[string][]byte)
 	for _, path := range objectFiles(w.dir) {
-		// The endpoint may just have deleted it.
+		// The gateway may just have deleted it.
 		if content, err := os.ReadFile(path); err == nil {
 			w.held[path] = content
 		}
@@ -181,7 +181,7 @@ func (w *replayedWrites) release() {
 			continue
 		}
 
-		// The endpoint may have deleted the folder, too, and may do so again.
+		// The gateway may have deleted the folder, too, and may do so again.
 		_ = os.MkdirAll(filepath.Dir(path), 0o700)
 		must(w.t, os.WriteFile(temp, content, 0o600))
 		if os.Rename(temp, path) == nil {
@@ -204,7 +204,7 @@ func TestDelayedRequest(t *testing.T) {
 	m.setUpS3(front.URL + "/backups")
 	_, c := m.serveS3("bucket")
 
-	// Their results do not matter, because the endpoint may repeat the request.
+	// Their results do not matter, because the gateway may repeat the request.
 	for name, delayed := range map[string]func(){
 		"write":    func() { _ = putObject(t, c, "bucket", "state", "state 1") },
 		"deletion": func() { _ = removeObject(t, c, "bucket", "state") },

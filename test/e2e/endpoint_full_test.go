@@ -61,7 +61,7 @@ func TestEndpointFull(t *testing.T) {
 			m.Start("cofferd") // on the full disk
 			m.waitForService()
 			must(t, os.Remove(m.Path(folder, "filler")))
-			testuser.Retry(t, "the S3 endpoint", func() error { return put("stream", 3<<20) })
+			testuser.Retry(t, "the S3 gateway", func() error { return put("stream", 3<<20) })
 			must(t, put("before", 2000))
 			holds(map[string]int{"before": 2000, "stream": 3 << 20})
 		})

@@ -20,10 +20,10 @@ func removeObject(t testing.TB, c *minio.Client, bucket, key string) error {
 	return c.RemoveObject(t.Context(), bucket, key, minio.RemoveObjectOptions{})
 }
 
-// expectObject waits until the endpoint answers, and compares the content of an object in the bucket "photos".
+// expectObject waits until the gateway answers, and compares the content of an object in the bucket "photos".
 func expectObject(t *testing.T, c *minio.Client, key, want string) {
 	t.Helper()
-	testuser.Retry(t, "the S3 endpoint", func() error {
+	testuser.Retry(t, "the S3 gateway", func() error {
 		_, err := c.BucketExists(t.Context(), "photos")
 		return err
 	})
@@ -81,11 +81,11 @@ func TestDamageOnNewMachine(t *testing.T) {
 	m.wantRun(16, []string{`"s3://photos/damaged.jpg" is lost`, `/stranger" is damaged or not from coffer`}, "check")
 
 	m.Must("coffer", "check", "--repair", "--give-up")
-	m.wantRun(0, []string{"The S3 endpoint's objects are intact."}, "check")
+	m.wantRun(0, []string{"The S3 gateway's objects are intact."}, "check")
 	expectObject(t, c, "sound.jpg", "another photo")
 }
 
-// Two disks take turns at one path, on this machine or on a server. The endpoint stores nothing on the wrong one.
+// Two disks take turns at one path, on this machine or on a server. The gateway stores nothing on the wrong one.
 func TestEndpointRefusesOtherDisk(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -111,7 +111,7 @@ func TestEndpointRefusesOtherDisk(t *testing.T) {
 
 			swap()
 			var err error
-			service.WaitUntil("the S3 endpoint answers", func() bool {
+			service.WaitUntil("the S3 gateway answers", func() bool {
 				err = putObject(t, c, "photos", "new", "new")
 				return err == nil || minio.ToErrorResponse(err).StatusCode != 0
 			})
@@ -159,7 +159,7 @@ func TestMoveToNewKey(t *testing.T) {
 	attacker := newMachine(t)
 	attacker.Run("coffer", "recover", "--yes", "--no-files", "--target", target, "--paper-key", m.Path("key"))
 	if out, errs, code := attacker.Run("coffer", "s3", "on", "--yes"); code == 0 {
-		t.Errorf("the old key is enough for the endpoint: %s%s", out, errs)
+		t.Errorf("the old key is enough for the gateway: %s%s", out, errs)
 	}
 
 	heir := recoverEndpoint(t, target, m.Path("new key"))
@@ -191,7 +191,7 @@ func TestKeyReplaceOffersMove(t *testing.T) {
 	expectObject(t, c, "cat", "a cat")
 }
 
-// An endpoint without buckets gets a new key by itself, before a program can store anything.
+// A gateway without buckets gets a new key by itself, before a program can store anything.
 func TestEmptyEndpointGetsNewKey(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -206,7 +206,7 @@ func TestEmptyEndpointGetsNewKey(t *testing.T) {
 	m.Must("coffer", "key", "replace", "--paper-key", m.Path("new key"))
 	m.serveS3("photos")
 
-	// On a busy machine, the endpoint answers first, and finishes the move in the background.
+	// On a busy machine, the gateway answers first, and finishes the move in the background.
 	testuser.Retry(t, "the bucket has the new key", func() error {
 		if files := objectFiles(target); len(files) != 1 || strings.HasPrefix(files[0], oldPlace) {
 			return fmt.Errorf("the new bucket is in %v, and the old key opens %s", files, oldPlace)
@@ -268,7 +268,7 @@ func TestMoveToOtherTarget(t *testing.T) {
 	expectObject(t, heir.s3Client(), "dog", second)
 }
 
-// The new target dies after a move. The old target can have an endpoint again, and its backups bring the objects back.
+// The new target dies after a move. The old target can have a gateway again, and its backups bring the objects back.
 func TestNewTargetDiesAfterMove(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -390,7 +390,7 @@ func TestMachineLostDuringMove(t *testing.T) {
 	// The lost machine comes back. Its move fails, but this is no problem of its own.
 	service := m.Start("cofferd")
 	service.WaitUntil("the move fails", func() bool { return strings.Contains(service.Log(), "moving the objects failed") })
-	m.WaitForOutput(1, "another computer's S3 endpoint uses this target", "coffer", "status")
+	m.WaitForOutput(1, "another computer's S3 gateway uses this target", "coffer", "status")
 	if out, _, _ := m.Run("coffer", "status", "--json"); strings.Contains(out, "is not finished") {
 		t.Errorf("the status is\n%s", out)
 	}

@@ -22,7 +22,7 @@ func wantObject(t *testing.T, c *minio.Client, bucket, key, want string) {
 	}
 }
 
-// The endpoint works on an SSH server and on a cloud drive. A new machine finds each answered write there.
+// The gateway works on an SSH server and on a cloud drive. A new machine finds each answered write there.
 func TestEndpointOnRemoteTargets(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -111,14 +111,14 @@ func TestStatusShowsEndpoint(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	m.setUpS3(m.Path("disk"))
-	m.WaitForOutput(1, "The S3 endpoint is not running.", "coffer", "status")
+	m.WaitForOutput(1, "The S3 gateway is not running.", "coffer", "status")
 	_, c := m.serveS3("photos")
 	must(t, putObject(t, c, "photos", "cat", "cat"))
-	m.WaitForOutput(0, "The S3 endpoint at http://… works, last write", "coffer", "status")
+	m.WaitForOutput(0, "The S3 gateway at http://… works, last write", "coffer", "status")
 
 	// The service keeps the folder open for a moment.
 	m.Sh("mv disk away")
-	testuser.Eventually(t, "the endpoint loses its folder", func() bool {
+	testuser.Eventually(t, "the gateway loses its folder", func() bool {
 		m.Sh("sleep 1.1")
 		return putObject(t, c, "photos", "dog", "dog") != nil
 	})
@@ -126,7 +126,7 @@ func TestStatusShowsEndpoint(t *testing.T) {
 	// The index answers this request, so it proves nothing.
 	listObjects(t, c, "photos")
 	out, _, status := m.Run("coffer", "status")
-	if status != 1 || !strings.HasPrefix(out, `! The S3 endpoint is not working: the disk or folder of "disk"`) {
+	if status != 1 || !strings.HasPrefix(out, `! The S3 gateway is not working: the disk or folder of "disk"`) {
 		t.Errorf("status exits with %d, and prints\n%s", status, out)
 	}
 
@@ -162,9 +162,9 @@ func TestAddBucket(t *testing.T) {
 	wantObject(t, c, "photos", "cat", "a cat")
 
 	m.WaitForOutput(2, `would delete the access keys "photos" and "films"`, "coffer", "s3", "off")
-	m.StartTerminal("coffer", "s3", "off").Converse("Turn the S3 endpoint off?", "n").ExpectExit(1)
+	m.StartTerminal("coffer", "s3", "off").Converse("Turn the S3 gateway off?", "n").ExpectExit(1)
 	wantObject(t, c, "photos", "cat", "a cat")
-	m.StartTerminal("coffer", "s3", "off").Converse("Turn the S3 endpoint off?", "y").ExpectExit(0)
+	m.StartTerminal("coffer", "s3", "off").Converse("Turn the S3 gateway off?", "y").ExpectExit(0)
 	m.Must("coffer", "backup")
 	m.WaitForOutput(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
 	m.wantRun(1, []string{"coffer s3 add photos"}, "restore", "/s3/photos")

@@ -62,7 +62,7 @@ func TestAccessKeys(t *testing.T) {
 		return err
 	}
 	all := add("all")
-	testuser.Retry(t, "the S3 endpoint", func() error { return create(all, "films") })
+	testuser.Retry(t, "the S3 gateway", func() error { return create(all, "films") })
 	must(t, errors.Join(create(all, "photos-old"), putObject(t, all, "photos-old", "a", "milk, bread")))
 	reader, writer := add("reader", "--bucket", "photos*", "--read-only"), add("writer", "--bucket", "photos*")
 	m.WaitForOutput(0, "reader…photos*", "coffer", "s3", "key", "list")
@@ -87,7 +87,7 @@ func TestAccessKeys(t *testing.T) {
 	must(t, read(add("all"), "photos-old"))
 }
 
-// An object that the target has lost is reported until the user gives it up. Turning the endpoint off leaves no secret.
+// An object that the target has lost is reported until the user gives it up. Turning the gateway off leaves no secret.
 func TestLostObject(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()

@@ -9,8 +9,8 @@ import (
 	"coffer/test/testuser"
 )
 
-// Two machines with S3 endpoints have the same target. Only one of the endpoints stores objects there, until the user
-// moves the objects to the other endpoint. Then the other endpoint has all of them.
+// Two machines with S3 gateways have the same target. Only one of the gateways stores objects there, until the user
+// moves the objects to the other gateway. Then the other gateway has all of them.
 func TestTwoEndpoints(t *testing.T) {
 	need.Slow(t)
 	forEachBackend(t, func(t *testing.T, up testBackend) {
@@ -24,16 +24,16 @@ func TestTwoEndpoints(t *testing.T) {
 		store := func(m *machine, key string) error { return putObject(t, m.s3Client(), "photos", key, m.Home) }
 		check := func(m, other *machine) {
 			t.Helper()
-			testuser.Eventually(t, "the endpoint stores objects", func() bool { return store(m, "same") == nil })
-			testuser.Eventually(t, "the other machine says why its endpoint does not", func() bool {
+			testuser.Eventually(t, "the gateway stores objects", func() bool { return store(m, "same") == nil })
+			testuser.Eventually(t, "the other machine says why its gateway does not", func() bool {
 				if store(other, "same") == nil {
-					t.Fatal("both endpoints store objects")
+					t.Fatal("both gateways store objects")
 				}
 				out, _, _ := other.Run("coffer", "status")
-				return strings.Contains(out, "another computer's S3 endpoint uses this target")
+				return strings.Contains(out, "another computer's S3 gateway uses this target")
 			})
 			if err := store(other, "same"); err == nil || !strings.Contains(err.Error(), `uses this target. Run "coffer status"`) {
-				t.Errorf("a client of the other endpoint gets %v", err)
+				t.Errorf("a client of the other gateway gets %v", err)
 			}
 			for key, want := range map[string]string{"same": m.Home, "first": anna.Home} {
 				if got, err := getObject(t, m.s3Client(), "photos", key); got != want {
@@ -44,7 +44,7 @@ func TestTwoEndpoints(t *testing.T) {
 		must(t, store(anna, "first"))
 		check(anna, ben)
 		if _, said, code := ben.Run("coffer", "s3", "on"); code == 0 || !strings.Contains(said, "answer with --yes") {
-			t.Errorf("a second endpoint: exit status %d, %s", code, said)
+			t.Errorf("a second gateway: exit status %d, %s", code, said)
 		}
 		ben.Must("coffer", "s3", "on", "--yes")
 		if out, _, _ := ben.Run("coffer", "status"); strings.Contains(out, "is not working") {

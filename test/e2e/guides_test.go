@@ -89,7 +89,7 @@ var guideFixtures = map[string]struct{ before, after, output string }{
 		after:  "s3 cp s3://letters/2026/anna.txt -; s3 cp s3://letters/2026/ben.txt -",
 		output: `(?s)1 missing file is back.*Dear anna,\nDear ben,`,
 	},
-	"s3-endpoint.md": {
+	"s3-gateway.md": {
 		before: "set_up; cofferd 2> ~/cofferd.log &",
 		after:  "aws --endpoint-url $AWS_ENDPOINT_URL s3 cp s3://letters/2026/anna.txt -",
 		output: `(?s)11 2026/anna\.txt.*Dear Anna,`,

@@ -53,7 +53,7 @@ func TestLostLaptop(t *testing.T) {
 
 	must(t, putObject(t, s3, "letters", "2026/to anna.raw", photos))
 	if got, err := getObject(t, s3, "letters", "2026/to anna.raw"); got != photos {
-		t.Errorf("the S3 endpoint returned another object: %v", err)
+		t.Errorf("the S3 gateway returned another object: %v", err)
 	}
 	wantNoPlaintext(t, target, "Copyright 2009 The Go Authors", "package http", "server.go", "photos.raw", "letters", "to anna", "stapler", photos[:32])
 
@@ -100,7 +100,7 @@ func TestRecoverFromBucketByPassword(t *testing.T) {
 	service, s3 := laptop.serveS3("letters")
 	must(t, putObject(t, s3, "letters", "to ben", "Dear Ben,"))
 	if got, err := getObject(t, s3, "letters", "to ben"); got != "Dear Ben," {
-		t.Errorf("the S3 endpoint returned %q: %v", got, err)
+		t.Errorf("the S3 gateway returned %q: %v", got, err)
 	}
 	laptop.Must("coffer", "backup")
 	service.Kill()

@@ -36,14 +36,14 @@ func (m *machine) waitForService() {
 	m.WaitForOutput(0, "http://", "coffer", "web", "--print")
 }
 
-// setUpS3 is SetUp with an S3 endpoint.
+// setUpS3 is SetUp with an S3 gateway.
 func (m *machine) setUpS3(target string) {
 	m.T.Helper()
 	m.SetUp(target)
 	m.Must("coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
 }
 
-// s3Client returns a client of the S3 endpoint that does not repeat requests. args are for "coffer s3 env".
+// s3Client returns a client of the S3 gateway that does not repeat requests. args are for "coffer s3 env".
 func (m *machine) s3Client(args ...string) *minio.Client {
 	m.T.Helper()
 	return s3Client(m.T, m.Must("coffer", append([]string{"s3", "env", "--json"}, args...)...))
@@ -61,11 +61,11 @@ func s3Client(t testing.TB, env string) *minio.Client {
 	return c
 }
 
-// serveS3 starts the service, and waits until its S3 endpoint has a bucket.
+// serveS3 starts the service, and waits until its S3 gateway has a bucket.
 func (m *machine) serveS3(bucket string) (*testuser.Process, *minio.Client) {
 	m.T.Helper()
 	service, c := m.Start("cofferd"), m.s3Client()
-	service.WaitUntil("the S3 endpoint", func() bool {
+	service.WaitUntil("the S3 gateway", func() bool {
 		exists, err := c.BucketExists(m.T.Context(), bucket)
 		return exists || err == nil && c.MakeBucket(m.T.Context(), bucket, minio.MakeBucketOptions{}) == nil
 	})

@@ -9,7 +9,7 @@ import (
 	"coffer/test/testseaweed"
 )
 
-// The S3 servers that people run at home work as targets, and under the S3 endpoint.
+// The S3 servers that people run at home work as targets, and under the S3 gateway.
 func TestOtherS3Servers(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()

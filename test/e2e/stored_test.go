@@ -40,7 +40,7 @@ const (
 type archiveInfo struct {
 	Home     string // its home folder
 	Target   string // the path or URL of its target
-	Endpoint string // the address of its S3 endpoint
+	Endpoint string // the address of its S3 gateway
 	Vault    string // the address of the vault's server
 	First    string // the ID of its first backup, which has the old key and is kept permanently
 	Last     string // the ID of its last backup
@@ -202,7 +202,7 @@ func TestStoredReleases(t *testing.T) {
 
 		for _, kind := range []string{"folder", "bucket"} {
 			open := func(t *testing.T, bucket string) *archive {
-				// The S3 endpoint of a new machine waits 20 seconds for the old one.
+				// The S3 gateway of a new machine waits 20 seconds for the old one.
 				t.Parallel()
 				a := unpack(t, release, kind)
 				if kind == "bucket" {

@@ -141,7 +141,7 @@ Where should the backups go?`)
 	s.ExpectExit(0)
 }
 
-// TestDiskInUse: a disk is not safe to remove while a command or the S3 endpoint uses it.
+// TestDiskInUse: a disk is not safe to remove while a command or the S3 gateway uses it.
 func TestDiskInUse(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()

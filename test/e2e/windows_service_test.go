@@ -90,17 +90,17 @@ func TestWindowsService(t *testing.T) {
 
 	w.must("s3", "on", "--listen", testuser.FreeAddress(t))
 	s3 := s3Client(t, w.must("s3", "env", "--json"))
-	testuser.Retry(t, "the S3 endpoint", func() error {
+	testuser.Retry(t, "the S3 gateway", func() error {
 		_ = s3.MakeBucket(t.Context(), "notes", minio.MakeBucketOptions{})
 		return putObject(t, s3, "notes", "a/b", "milk")
 	})
 	if got, err := getObject(t, s3, "notes", "a/b"); got != "milk" {
-		t.Errorf("the S3 endpoint returns %q, %v", got, err)
+		t.Errorf("the S3 gateway returns %q, %v", got, err)
 	}
 	for _, noFileName := range []string{"2025-01-02T03:04:05Z.log", "c:/sha256:00", "logs/nul", `..\a`} {
 		must(t, putObject(t, s3, "notes", noFileName, "eggs"))
 		if got, err := getObject(t, s3, "notes", noFileName); got != "eggs" {
-			t.Errorf("for the key %s, the S3 endpoint returns %q, %v", noFileName, got, err)
+			t.Errorf("for the key %s, the S3 gateway returns %q, %v", noFileName, got, err)
 		}
 	}
 
@@ -130,7 +130,7 @@ func TestWindowsService(t *testing.T) {
 
 	w.waitForOutput(0, "Everything is backed up", "status")
 	page := w.openWebUI()
-	page("/", "keep it plugged in", "safe to unplug") // the S3 endpoint uses the disk
+	page("/", "keep it plugged in", "safe to unplug") // the S3 gateway uses the disk
 	page("/files?find=new.txt", "Post/2025", "Never saved")
 	page("/files/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
 

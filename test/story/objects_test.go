@@ -2,7 +2,7 @@
 
 package story
 
-// This file contains the verbs of the S3 endpoint, and their oracle: each object is as the last answered write has
+// This file contains the verbs of the S3 gateway, and their oracle: each object is as the last answered write has
 // left it, also on a new machine, and after a move.
 
 import (
@@ -29,7 +29,7 @@ var objectKeys = []string{"a", "a/b", "c"}
 
 // bucketModel is what the story knows about the bucket of a program.
 type bucketModel struct {
-	disk     *drive // has the objects; nil until the endpoint was turned on
+	disk     *drive // has the objects; nil until the gateway was turned on
 	servedBy *pc    // the last machine on which "s3 on" has succeeded
 	created  bool   // the creation of the bucket was answered
 
@@ -97,7 +97,7 @@ func (w *world) moveObjects(n int) {
 	w.checkObjects()
 }
 
-// useEndpoint starts the service, and turns the endpoint on, unless this machine has done so. It reports whether
+// useEndpoint starts the service, and turns the gateway on, unless this machine has done so. It reports whether
 // programs can expect their objects.
 func (w *world) useEndpoint() bool {
 	b := &w.bucket
@@ -109,7 +109,7 @@ func (w *world) useEndpoint() bool {
 		return true
 	}
 
-	// The sockets of the simulation have no IP addresses. A new machine may have settings from before the endpoint came
+	// The sockets of the simulation have no IP addresses. A new machine may have settings from before the gateway came
 	// to its disk, so the user names it.
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) {
 		u.S3.AllowPlain = true
@@ -170,13 +170,13 @@ func (w *world) changeBucket(method, key, content string) bool {
 	status, body := w.requestEndpoint(method, key, content)
 	succeeded := status < http.StatusMultipleChoices
 	if !succeeded && w.bucket.disk.plugged && !w.bucket.disk.full {
-		w.failf("a write to the endpoint fails without a cause", "%s %s: %d %s", method, key, status, body)
+		w.failf("a write to the gateway fails without a cause", "%s %s: %d %s", method, key, status, body)
 	}
 	return succeeded
 }
 
 // checkObjects requires that each object is as the last acknowledged write has left it. If the disk is offline, the
-// endpoint may refuse to answer.
+// gateway may refuse to answer.
 func (w *world) checkObjects() {
 	b := &w.bucket
 	if !b.created {
@@ -212,7 +212,7 @@ func (w *world) holdsObjects(d *drive) bool {
 	return d == w.bucket.disk || (g.Listen != "" && d == w.drive(g.Target))
 }
 
-// explainsEndpointFailure reports whether the story keeps the endpoint of this machine from working.
+// explainsEndpointFailure reports whether the story keeps the gateway of this machine from working.
 func (w *world) explainsEndpointFailure() bool {
 	g := w.settings().S3
 	if g.Listen == "" {

@@ -127,7 +127,7 @@ func (w *world) moveToBiggerDisk(n int) {
 		if r := w.coffer(move...); r.status != cli.ExitOK {
 			unconfirmed := len(w.paperKeys) > 1 && strings.Contains(r.String(), "with an older key")
 			undated := w.theft && n%2 == 1 && strings.Contains(r.String(), "from before the theft")
-			w.requireCause(r, unconfirmed || undated || strings.Contains(r.String(), "S3 endpoint"))
+			w.requireCause(r, unconfirmed || undated || strings.Contains(r.String(), "S3 gateway"))
 			return
 		}
 

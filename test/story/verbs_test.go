@@ -42,7 +42,7 @@ var verbs = map[string]func(w *world, n int){
 	"lock":   func(w *world, n int) { w.toggleReadable(pick(n, lockedFolder, lockedFile)) },
 	"crypt":  (*world).encryptOnPurpose,
 
-	// A program uses the S3 endpoint.
+	// A program uses the S3 gateway.
 	"object": (*world).changeObject,
 	"s3move": (*world).moveObjects,
 

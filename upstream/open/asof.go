@@ -13,7 +13,7 @@ import (
 // targetFile is the only object of the backups outside the repositories.
 const targetFile = "coffer.json"
 
-// asOfBucket reads the backups in a versioned bucket as they were at some time. It has no objects of the S3 endpoint.
+// asOfBucket reads the backups in a versioned bucket as they were at some time. It has no objects of the S3 gateway.
 type asOfBucket struct {
 	reader // the bucket itself, for the methods that do not depend on the time
 	view   *s3.AsOfView

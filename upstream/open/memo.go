@@ -94,7 +94,7 @@ func (c Config) account() account {
 func (c Config) usesMemo() bool { return c.ReadOnly && c.At.Kind == config.KindS3 && c.AsOf.IsZero() }
 
 // memoFor returns the memo for an object or a prefix, or nil. Readers of the index and the packs must notice a
-// concurrent prune, and the objects of the S3 endpoint are not read twice.
+// concurrent prune, and the objects of the S3 gateway are not read twice.
 func memoFor(ctx context.Context, name string) *memo {
 	if strings.Contains(name, "/index/") || strings.Contains(name, "/packs/") || strings.HasPrefix(name, "s3/") {
 		return nil

@@ -13,7 +13,7 @@ import (
 // tools pad it to a whole cluster. Such a file has no valid tail, and counts as having the length of its latest record.
 
 // Latest returns the records that were most recently made for the named object, whatever the length of its file is now.
-// It returns nil for an object of the S3 endpoint. Such an object can be rewritten, so the records may be for an earlier
+// It returns nil for an object of the S3 gateway. Such an object can be rewritten, so the records may be for an earlier
 // version.
 func (c *Contents) Latest(name string) (records []Location) {
 	if !strings.HasPrefix(name, "repo/") {

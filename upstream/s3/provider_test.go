@@ -192,7 +192,7 @@ func TestIfMatchNeverHolds(t *testing.T) {
 	}
 }
 
-// R2 joins only parts of equal size, but the S3 endpoint adds a footer after the client's shorter last part.
+// R2 joins only parts of equal size, but the S3 gateway adds a footer after the client's shorter last part.
 func TestEqualParts(t *testing.T) {
 	need.Slow(t)
 	if !s3.NeedsEqualParts("https://0123.eu.r2.cloudflarestorage.com") || s3.NeedsEqualParts("https://s3.amazonaws.com") {

@@ -93,7 +93,7 @@ func (r runner) checkSubset(
 
 	// Only one error is returned, and that of the backups is more urgent.
 	if objectsErr != nil && err == nil {
-		err = fmt.Errorf("checking the objects of the S3 endpoint: %w", objectsErr)
+		err = fmt.Errorf("checking the objects of the S3 gateway: %w", objectsErr)
 	}
 
 	result := Result{Text: text, Subset: subset}
@@ -107,9 +107,9 @@ func (r runner) checkSubset(
 }
 
 // describeObjects returns a one-line summary of an integrity check of S3 objects. It mentions any losses, but raising
-// an alarm is left to the S3 endpoint.
+// an alarm is left to the S3 gateway.
 func describeObjects(r machine.ObjectCheckResult) string {
-	text := fmt.Sprintf("%s of the S3 endpoint read back, %s", human.Count(r.Versions, "object"), human.Size(r.Bytes))
+	text := fmt.Sprintf("%s of the S3 gateway read back, %s", human.Count(r.Versions, "object"), human.Size(r.Bytes))
 	if !r.Intact {
 		text += "; some objects are lost or damaged"
 	}

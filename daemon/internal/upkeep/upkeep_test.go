@@ -554,7 +554,7 @@ func TestPruneReportsLostPacks(t *testing.T) {
 	}
 }
 
-// unreadableObjects is an S3 endpoint whose objects cannot be listed or read.
+// unreadableObjects is an S3 gateway whose objects cannot be listed or read.
 type unreadableObjects struct{ size int64 }
 
 func (o unreadableObjects) Size(context.Context, string) (int64, error) {

@@ -39,19 +39,19 @@ func readCertificate(c config.S3) (*certificate, error) {
 	}
 	key, err := secret.Read(c.TLSKey)
 	if err != nil {
-		return nil, fmt.Errorf("private key of the endpoint's certificate: %w", err)
+		return nil, fmt.Errorf("private key of the gateway's certificate: %w", err)
 	}
 	text, err := os.ReadFile(c.TLSCert)
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the endpoint: %w", err)
+		return nil, fmt.Errorf("certificate of the gateway: %w", err)
 	}
 	pair, err := tls.X509KeyPair(text, []byte(key))
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the endpoint, %s with %s: %w", c.TLSCert, c.TLSKey, err)
+		return nil, fmt.Errorf("certificate of the gateway, %s with %s: %w", c.TLSCert, c.TLSKey, err)
 	}
 	chain, err := x509.ParseCertificates(slices.Concat(pair.Certificate...))
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the endpoint, %s: %w", c.TLSCert, err)
+		return nil, fmt.Errorf("certificate of the gateway, %s: %w", c.TLSCert, err)
 	}
 
 	firstToEnd := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })

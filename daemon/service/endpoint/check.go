@@ -8,7 +8,7 @@ import (
 	"coffer/proxy/objects"
 )
 
-// CheckRequest requests a check of the S3 endpoint's objects.
+// CheckRequest requests a check of the S3 gateway's objects.
 type CheckRequest struct {
 	Read   bool `json:"read"`    // verify their content, too
 	GiveUp bool `json:"give_up"` // delete the objects that are lost, and foreign files
@@ -20,7 +20,7 @@ type Damage struct {
 	Foreign []string `json:"foreign"` // files at the target that belong to no object
 }
 
-// Check verifies the objects of the endpoint.
+// Check verifies the objects of the gateway.
 func (runner *Runner) Check(ctx context.Context, q CheckRequest) (Damage, error) {
 	e, err := runner.current()
 	if err != nil {
@@ -39,7 +39,7 @@ func (runner *Runner) Check(ctx context.Context, q CheckRequest) (Damage, error)
 	return result, err
 }
 
-// endpointAt returns the running endpoint if it uses the named target, and nil otherwise.
+// endpointAt returns the running gateway if it uses the named target, and nil otherwise.
 func (runner *Runner) endpointAt(target string) *instance {
 	if e, err := runner.current(); err == nil && e.target.Name == target {
 		return e
@@ -47,7 +47,7 @@ func (runner *Runner) endpointAt(target string) *instance {
 	return nil
 }
 
-// Size implements [machine.EndpointObjects]. It returns the bytes of all S3 objects at a target, or 0 if the endpoint of this
+// Size implements [machine.EndpointObjects]. It returns the bytes of all S3 objects at a target, or 0 if the gateway of this
 // machine does not use the target.
 func (runner *Runner) Size(ctx context.Context, target string) (int64, error) {
 	e := runner.endpointAt(target)
@@ -70,7 +70,7 @@ func (runner *Runner) Read(
 ) (machine.ObjectCheckResult, error) {
 	e := runner.endpointAt(target)
 	if e == nil {
-		return machine.ObjectCheckResult{}, errors.New("the endpoint has stopped")
+		return machine.ObjectCheckResult{}, errors.New("the gateway has stopped")
 	}
 	read, err := e.measure(ctx, selects)
 	if err != nil {

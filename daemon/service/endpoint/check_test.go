@@ -20,7 +20,7 @@ import (
 	"coffer/test/testfiles"
 )
 
-// The weekly checks read each object of the endpoint once in a round, and count the objects towards their budget.
+// The weekly checks read each object of the gateway once in a round, and count the objects towards their budget.
 func TestWeeklyCheckReadsObjects(t *testing.T) {
 	const objects, size = 3, 100_000
 	const secretKey = "a-long-enough-secret"

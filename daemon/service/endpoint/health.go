@@ -26,17 +26,17 @@ import (
 // request fails. Laptops are often offline.
 const idleOutageGrace = time.Hour
 
-// health summarizes the results of an endpoint's recent requests. It stays current even without clients, because the
-// endpoint rereads its ownership claim from the target every minute.
+// health summarizes the results of a gateway's recent requests. It stays current even without clients, because the
+// gateway rereads its ownership claim from the target every minute.
 type health struct {
 	mu sync.Mutex
 
-	portTried bool  // the endpoint has tried to open its port
+	portTried bool  // the gateway has tried to open its port
 	portError error // the result of the last try
 
 	targetSeen    bool      // the target has been online at least once
 	lastWrite     time.Time // the last successful write by a client
-	failure       error     // nil: the endpoint works
+	failure       error     // nil: the gateway works
 	requestFailed bool      // the failure was returned to a client
 	needsWrite    bool      // only a write can show that the failure is over, for example on a full disk
 }
@@ -56,7 +56,7 @@ func (h *health) port() (tried bool, err error) {
 	return h.portTried, h.portError
 }
 
-// recordRequest updates the endpoint's health with the result of a client's request. Some failures, such as a full disk,
+// recordRequest updates the gateway's health with the result of a client's request. Some failures, such as a full disk,
 // affect only writes. Those stay recorded until a write succeeds.
 func (h *health) recordRequest(r proxy.Result) {
 	h.mu.Lock()
@@ -74,7 +74,7 @@ func (h *health) recordRequest(r proxy.Result) {
 	h.succeed(r.Write)
 }
 
-// recordInternal updates the endpoint's health with the result of an internal request, such as a self-test. An internal error
+// recordInternal updates the gateway's health with the result of an internal request, such as a self-test. An internal error
 // never replaces the recorded error of a client's request.
 func (h *health) recordInternal(r proxy.Result) {
 	h.mu.Lock()
@@ -99,7 +99,7 @@ func (h *health) succeed(write bool) {
 	}
 }
 
-// isOutage reports whether err means that the endpoint can neither read nor write now.
+// isOutage reports whether err means that the gateway can neither read nor write now.
 func isOutage(err error) bool { return isOffline(err) || errors.Is(err, objects.ErrEpochEnded) }
 
 // isOffline reports whether err means that the target is offline or unplugged.
@@ -107,7 +107,7 @@ func isOffline(err error) bool {
 	return errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)
 }
 
-// status describes the endpoint at the target t.
+// status describes the gateway at the target t.
 func (h *health) status(t *machine.Target) daemon.EndpointHealth {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -126,7 +126,7 @@ func (h *health) status(t *machine.Target) daemon.EndpointHealth {
 	return s
 }
 
-// problems returns the failure of the endpoint at the target t, if there is one.
+// problems returns the failure of the gateway at the target t, if there is one.
 func (h *health) problems(t *machine.Target) problem.List {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -134,7 +134,7 @@ func (h *health) problems(t *machine.Target) problem.List {
 		return nil
 	}
 
-	const general = "the S3 endpoint is not working"
+	const general = "the S3 gateway is not working"
 	reason, remedy := explainFailure(t, h.failure)
 	p := problem.Problem{Kind: problem.Endpoint, Anonymized: general, Text: human.Sentence(general + ": " + reason)}
 	p.Hint = remedy.Do("Test it", action.EnableEndpoint)
@@ -144,14 +144,14 @@ func (h *health) problems(t *machine.Target) problem.List {
 	return problem.List{p}
 }
 
-// explainFailure describes the endpoint's failure on target t for the user, and suggests a remedy if one is known. It
+// explainFailure describes the gateway's failure on target t for the user, and suggests a remedy if one is known. It
 // uses the raw error message only as a last resort, because the message contains an unreadable encrypted object name.
 func explainFailure(t *machine.Target, err error) (reason string, remedy advice.Hint) {
 	err = t.Explain(err)
 	remedy = machine.HintOf(err)
 	switch {
 	case errors.Is(err, objects.ErrEpochEnded):
-		return "another computer's endpoint uses its target", nil
+		return "another computer's gateway uses its target", nil
 	case errors.Is(err, machine.ErrOtherTarget):
 		return fmt.Sprintf("a different target is at the address of %q", t.Name), nil
 	case errors.Is(err, disk.ErrNotMounted):
@@ -183,7 +183,7 @@ var rebuildProblem = problem.Problem{
 	Text:       "The S3 gateway refuses requests until it has rebuilt its index.",
 }
 
-// Health describes the endpoint. It returns nil if the endpoint is off.
+// Health describes the gateway. It returns nil if the gateway is off.
 func (runner *Runner) Health(settings *config.Settings) *daemon.EndpointHealth {
 	s, e := runner.state()
 	if e != nil {
@@ -192,7 +192,7 @@ func (runner *Runner) Health(settings *config.Settings) *daemon.EndpointHealth {
 	return s
 }
 
-// state is like [Runner.Health], but leaves out what the index knows. It also returns the running endpoint, if there is one.
+// state is like [Runner.Health], but leaves out what the index knows. It also returns the running gateway, if there is one.
 func (runner *Runner) state() (*daemon.EndpointHealth, *instance) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
@@ -234,7 +234,7 @@ func (runner *Runner) state() (*daemon.EndpointHealth, *instance) {
 	return &s, e
 }
 
-// Test checks that the S3 endpoint works. It waits for the port to open, then writes and reads a test object on the
+// Test checks that the S3 gateway works. It waits for the port to open, then writes and reads a test object on the
 // storage target. It also confirms that no other machine has taken over the target, and waits for the store to open,
 // unless that needs a rebuild of the index, which [Runner.Health] reports.
 func (runner *Runner) Test(ctx context.Context) error {
@@ -254,7 +254,7 @@ func (runner *Runner) Test(ctx context.Context) error {
 	}
 
 	for {
-		// The endpoint works only if it holds the claim. This call waits out a takeover and clears the warning about the
+		// The gateway works only if it holds the claim. This call waits out a takeover and clears the warning about the
 		// other machine.
 		if _, _, err := runner.epoch(e)(ctx); err != nil {
 			return err
@@ -274,8 +274,8 @@ func (runner *Runner) Test(ctx context.Context) error {
 	}
 }
 
-// listening waits until the most recently configured endpoint has tried to open its port. It returns an error if that
-// failed, or if the endpoint is disabled or misconfigured.
+// listening waits until the most recently configured gateway has tried to open its port. It returns an error if that
+// failed, or if the gateway is disabled or misconfigured.
 func (runner *Runner) listening(ctx context.Context) (*instance, error) {
 	for {
 		runner.mu.Lock()

@@ -40,7 +40,7 @@ func TestEndpointHealth(t *testing.T) {
 		step.note(step.result)
 		status, problems := h.status(target), h.problems(target)
 		if !strings.Contains(status.String(), step.want) {
-			t.Errorf("after %s, the endpoint %v, want %q", step.what, status, step.want)
+			t.Errorf("after %s, the gateway %v, want %q", step.what, status, step.want)
 		}
 
 		failing := status.State == daemon.EndpointFailing

@@ -10,7 +10,7 @@ import (
 	"coffer/upstream"
 )
 
-// ResolveKeys returns the keys that encrypt the S3 endpoint's objects on t. If t has never held an endpoint, it chooses
+// ResolveKeys returns the keys that encrypt the S3 gateway's objects on t. If t has never held a gateway, it chooses
 // the newest backup key. The choice is saved locally, so only the first call queries the target. It changes only when
 // the objects are moved.
 func ResolveKeys(ctx context.Context, t *machine.Target) (*seal.Keys, error) {
@@ -33,7 +33,7 @@ func ResolveKeys(ctx context.Context, t *machine.Target) (*seal.Keys, error) {
 	return CachedKeys(t)
 }
 
-// WasUsed reports whether an S3 endpoint with one of this machine's keys has used the target.
+// WasUsed reports whether an S3 gateway with one of this machine's keys has used the target.
 func WasUsed(ctx context.Context, t *machine.Target) (bool, error) {
 	id, err := t.ID(ctx)
 	if err != nil {
@@ -46,7 +46,7 @@ func WasUsed(ctx context.Context, t *machine.Target) (bool, error) {
 // claimedRepository finds the repository that holds the S3 objects on t, given t's ID. It returns the zero ID if there
 // is none.
 //
-// There is one candidate per backup key, and the newest is tried first. It looks for an endpoint's ownership record,
+// There is one candidate per backup key, and the newest is tried first. It looks for a gateway's ownership record,
 // ignoring destinations of unfinished moves. The record may have been lost, so it falls back to looking for objects
 // without one.
 func claimedRepository(ctx context.Context, t *machine.Target, id seal.ID) (seal.ID, error) {
@@ -66,7 +66,7 @@ func claimedRepository(ctx context.Context, t *machine.Target, id seal.ID) (seal
 		}
 	}
 
-	// The claim may have been lost, so look for objects too, or the endpoint could pick another key and appear empty.
+	// The claim may have been lost, so look for objects too, or the gateway could pick another key and appear empty.
 	for _, repository := range unclaimed {
 		found, err := hasObjects(ctx, t, repository)
 		if err != nil {
@@ -79,7 +79,7 @@ func claimedRepository(ctx context.Context, t *machine.Target, id seal.ID) (seal
 	return zeroID, nil
 }
 
-// CachedKeys returns the keys that encrypt the S3 endpoint's objects on t, using only local state. It returns
+// CachedKeys returns the keys that encrypt the S3 gateway's objects on t, using only local state. It returns
 // [upstream.ErrUnavailable] if the target would have to be queried; see [ResolveKeys].
 func CachedKeys(t *machine.Target) (*seal.Keys, error) {
 	if keys := t.BackupKeys().ForRepository(t.State().EndpointRepo); keys != nil {

@@ -14,8 +14,8 @@ import (
 	"coffer/upstream"
 )
 
-// ErrMoved means that the objects of the S3 endpoint have been moved to another target or key.
-var ErrMoved = errors.New("the objects of the S3 endpoint have moved")
+// ErrMoved means that the objects of the S3 gateway have been moved to another target or key.
+var ErrMoved = errors.New("the objects of the S3 gateway have moved")
 
 // ErrUnfinishedCopy means that the objects at a target come from a move that may not have copied all of them.
 var ErrUnfinishedCopy = errors.New("its S3 objects are copies from an unfinished move, and some may be missing or old")
@@ -89,13 +89,13 @@ func (o *Owner) keyChanged() bool {
 	return keys != nil && used != zeroID && used != keys.RepositoryID()
 }
 
-// objectsRole classifies the S3 objects in a repository relative to a given endpoint.
+// objectsRole classifies the S3 objects in a repository relative to a given gateway.
 type objectsRole int
 
 const (
-	objectsInUse  objectsRole = iota // an endpoint may need them, or there are none
-	objectsMoved                     // they have all been moved to this endpoint
-	objectsCopied                    // they are an unfinished copy of this endpoint's objects
+	objectsInUse  objectsRole = iota // a gateway may need them, or there are none
+	objectsMoved                     // they have all been moved to this gateway
+	objectsCopied                    // they are an unfinished copy of this gateway's objects
 )
 
 // roleOf tells live S3 objects from the leftovers of a move. It classifies the given repository on t as one of three
@@ -137,7 +137,7 @@ func hasMoved(m *machine.Machine, from, to seal.ID) bool {
 	return from == to
 }
 
-// refuseUnfinishedCopy keeps the S3 endpoint from serving an incomplete set of objects. It returns [ErrUnfinishedCopy] if the
+// refuseUnfinishedCopy keeps the S3 gateway from serving an incomplete set of objects. It returns [ErrUnfinishedCopy] if the
 // repository holds objects from an unfinished move.
 func (c *claimState) refuseUnfinishedCopy(ctx context.Context) error {
 	repository := c.keys.RepositoryID()
@@ -205,7 +205,7 @@ func (o *Owner) startMove(ctx context.Context, t *machine.Target, keys *seal.Key
 		return nil, c.otherEndpointError()
 	}
 
-	// If no earlier process can still write there, the new endpoint need not wait. See [Owner.Epoch].
+	// If no earlier process can still write there, the new gateway need not wait. See [Owner.Epoch].
 	if local.Number == 0 || local.Ended || local.moved() {
 		local.LockScope = next.lockScope
 	}
@@ -273,7 +273,7 @@ func followMove(ctx context.Context, t *machine.Target) (*machine.Target, error)
 	return next, t.Machine.SetEndpointTarget(next.Name)
 }
 
-// FollowMoves updates m and its configuration file if the S3 endpoint's objects have moved to another target. A newly
+// FollowMoves updates m and its configuration file if the S3 gateway's objects have moved to another target. A newly
 // set up machine needs this, because its configuration may be older than the move.
 func FollowMoves(ctx context.Context, m *machine.Machine) error {
 	// There is one location per target and key, which bounds the length of a chain of moves.
@@ -302,8 +302,8 @@ func DropMovePlan(t *machine.Target) error {
 	return t.Update(func(s *machine.State) { s.MoveTo = machine.ObjectLocation{} })
 }
 
-// ForgetMove makes t usable for an S3 endpoint again by erasing its record of a move. An endpoint normally refuses a
-// target whose objects have moved away or have only partly arrived. No objects are transferred, so the endpoint sees
+// ForgetMove makes t usable for an S3 gateway again by erasing its record of a move. A gateway normally refuses a
+// target whose objects have moved away or have only partly arrived. No objects are transferred, so the gateway sees
 // only what is on t.
 func ForgetMove(ctx context.Context, t *machine.Target) error {
 	c, err := readClaims(ctx, t)
@@ -316,7 +316,7 @@ func ForgetMove(ctx context.Context, t *machine.Target) error {
 	return c.acquire(ctx, claim{ID: rand.Text()})
 }
 
-// ReceivesObjects reports whether t is the destination of an unfinished move of the S3 endpoint's objects.
+// ReceivesObjects reports whether t is the destination of an unfinished move of the S3 gateway's objects.
 func ReceivesObjects(t *machine.Target) bool {
 	from, err := t.Machine.EndpointTarget()
 	if err != nil || from == t || t.Machine.Settings.S3.Listen == "" {

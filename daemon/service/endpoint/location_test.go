@@ -11,8 +11,8 @@ import (
 	"coffer/test/testfiles"
 )
 
-// What a move has left behind may be deleted only by the endpoint that has got the objects, also through further moves.
-// If their new target dies and an endpoint starts again elsewhere, they are the only copy.
+// What a move has left behind may be deleted only by the gateway that has got the objects, also through further moves.
+// If their new target dies and a gateway starts again elsewhere, they are the only copy.
 func TestRoleOfMovedObjects(t *testing.T) {
 	ctx := t.Context()
 	file := newTestTarget(t).Machine.File
@@ -40,7 +40,7 @@ func TestRoleOfMovedObjects(t *testing.T) {
 	expect := func(asking int, want objectsRole) {
 		t.Helper()
 		if got, err := endpoints[asking].roleOf(ctx, targets[0], places[0].Repository); err != nil || got != want {
-			t.Errorf("the endpoint at %q gets the role %d, %v; want %d", targets[asking].Name, got, err, want)
+			t.Errorf("the gateway at %q gets the role %d, %v; want %d", targets[asking].Name, got, err, want)
 		}
 	}
 

@@ -22,20 +22,20 @@ import (
 	"coffer/upstream"
 )
 
-// rekeyTimeout limits how long clients wait at startup while an empty endpoint switches to the newest key.
+// rekeyTimeout limits how long clients wait at startup while an empty gateway switches to the newest key.
 const rekeyTimeout = 10 * time.Second
 
 // The phases of a move, for [MoveStatus].
 const (
 	MoveCopying   = "copy"
 	MoveVerifying = "verify"
-	MoveDeleting  = "delete" // the endpoint works, and the files that it does not use are deleted
+	MoveDeleting  = "delete" // the gateway works, and the files that it does not use are deleted
 )
 
-// errSwitched stops work on an endpoint whose objects have moved. Its replacement continues from there.
-var errSwitched = errors.New("the endpoint has switched to the new location")
+// errSwitched stops work on a gateway whose objects have moved. Its replacement continues from there.
+var errSwitched = errors.New("the gateway has switched to the new location")
 
-// MoveRequest asks for the S3 endpoint's objects to be moved to a target and encrypted with the newest key.
+// MoveRequest asks for the S3 gateway's objects to be moved to a target and encrypted with the newest key.
 type MoveRequest struct {
 	Target string `json:"target"` // "" means that of an unfinished move, or the current one
 	Cancel bool   `json:"cancel"` // abandon an unfinished move instead
@@ -46,17 +46,17 @@ type MoveStatus struct {
 	objects.Progress
 	Running bool        `json:"running"`
 	Phase   string      `json:"phase"`
-	Target  string      `json:"target"` // that the endpoint uses now
+	Target  string      `json:"target"` // that the gateway uses now
 	Error   string      `json:"error"`  // why the move has stopped
 	Hint    advice.Hint `json:"hint"`
 
-	fenced bool // the cause of Error is the endpoint of another machine
+	fenced bool // the cause of Error is the gateway of another machine
 }
 
-// mover moves the endpoint's objects to another target or key, following the steps in proxy/DESIGN.md. It derives the
+// mover moves the gateway's objects to another target or key, following the steps in proxy/DESIGN.md. It derives the
 // next step from the targets' saved state and claims, so it can resume after a crash.
 //
-// The endpoint is frozen, rejecting writes, during the copy. Afterwards the mover deletes the leftovers: the
+// The gateway is frozen, rejecting writes, during the copy. Afterwards the mover deletes the leftovers: the
 // originals of a completed move, or the copies of a canceled one.
 type mover struct {
 	runner *Runner
@@ -94,7 +94,7 @@ func (mv *mover) update(change func(*MoveStatus)) MoveStatus {
 	return mv.status
 }
 
-// Move schedules or cancels a move of the S3 endpoint's objects, and wakes the background mover. If q is nil, it only
+// Move schedules or cancels a move of the S3 gateway's objects, and wakes the background mover. If q is nil, it only
 // returns the status. A rejected request is reported in the status instead of as an error, because the status can
 // carry a hint.
 func (runner *Runner) Move(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
@@ -173,7 +173,7 @@ func (mv *mover) plan(ctx context.Context, e *instance, target string) error {
 	return e.target.Update(func(s *machine.State) { s.MoveTo = location })
 }
 
-// checkUnused checks that moving e's S3 objects to t would not replace another endpoint's live objects.
+// checkUnused checks that moving e's S3 objects to t would not replace another gateway's live objects.
 func checkUnused(ctx context.Context, e *instance, t *machine.Target) error {
 	own, err := e.owner.Keys()
 	if err != nil {
@@ -263,7 +263,7 @@ func (mv *mover) cancel(ctx context.Context, e *instance) error {
 // also cleans up after moves that another machine started. It returns an error if it finds nothing or cannot search a
 // target.
 func (mv *mover) findLeftovers(ctx context.Context, e *instance) error {
-	// Make sure that this machine owns the endpoint, because another owner could be in the middle of a move.
+	// Make sure that this machine owns the gateway, because another owner could be in the middle of a move.
 	if _, _, err := e.owner.Epoch(ctx); err != nil {
 		return err
 	}
@@ -296,7 +296,7 @@ func (mv *mover) findLeftovers(ctx context.Context, e *instance) error {
 	return nil
 }
 
-// rekeyEmpty switches the S3 endpoint e to the newest backup key if e has no buckets yet, so that clients never store
+// rekeyEmpty switches the S3 gateway e to the newest backup key if e has no buckets yet, so that clients never store
 // anything under an old key. It reports whether e was replaced by a new instance.
 func (mv *mover) rekeyEmpty(ctx context.Context, e *instance) (switched bool) {
 	if !e.target.BackupKeys().EndpointUsesOld() {
@@ -380,7 +380,7 @@ func (mv *mover) attempt(ctx context.Context, e *instance) error {
 	return err
 }
 
-// advance carries out any pending move of e's S3 objects: it copies them, commits the move, and switches the endpoint
+// advance carries out any pending move of e's S3 objects: it copies them, commits the move, and switches the gateway
 // to the new location. If no move is pending, it deletes the leftovers of earlier moves.
 func (mv *mover) advance(ctx context.Context, e *instance) error {
 	if e.moved.Load() {
@@ -413,7 +413,7 @@ func (mv *mover) advance(ctx context.Context, e *instance) error {
 }
 
 // switchEndpoint checks with the target whether e's objects have moved. If so, it reloads the configuration, which
-// starts an endpoint at the new location, and returns errSwitched. Otherwise, it re-enables writes on e and returns
+// starts a gateway at the new location, and returns errSwitched. Otherwise, it re-enables writes on e and returns
 // nil.
 func (mv *mover) switchEndpoint(ctx context.Context, e *instance) error {
 	// The settings of e may lack the new target.
@@ -435,7 +435,7 @@ func (mv *mover) switchEndpoint(ctx context.Context, e *instance) error {
 		return errhint.Do(err, "Correct the settings", action.EditSettings)
 	}
 	if now, err := mv.runner.current(); err == nil && now == e {
-		return errhint.Do(errors.New("the endpoint cannot start at its new location"), "", action.ShowStatus)
+		return errhint.Do(errors.New("the gateway cannot start at its new location"), "", action.ShowStatus)
 	}
 	return errSwitched
 }
@@ -459,7 +459,7 @@ func (mv *mover) copy(ctx context.Context, e *instance, location machine.ObjectL
 	log := mv.runner.log
 	defer func() {
 		if err := claim.Release(); err != nil {
-			log.Warn("the next start of the S3 endpoint may be delayed", zap.Error(err))
+			log.Warn("the next start of the S3 gateway may be delayed", zap.Error(err))
 		}
 	}()
 	copies, err := objects.Open(ctx, objects.Config{
@@ -490,7 +490,7 @@ func (mv *mover) progress(p objects.Progress) {
 }
 
 // clearDestination prepares a repository on t to receive e's S3 objects, by deleting the leftovers of earlier moves.
-// Copies made by the current move are kept. It fails if t holds another endpoint's live objects.
+// Copies made by the current move are kept. It fails if t holds another gateway's live objects.
 func (mv *mover) clearDestination(ctx context.Context, e *instance, t *machine.Target, repository seal.ID) error {
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
@@ -578,13 +578,13 @@ func (mv *mover) problems(e *instance) problem.List {
 	p := problem.Problem{ID: "move", Kind: problem.Objects}
 	switch {
 	case status.Phase == MoveCopying, status.Phase == MoveVerifying:
-		p.Anonymized = "the objects of the S3 endpoint are being moved, so clients can only read"
+		p.Anonymized = "the objects of the S3 gateway are being moved, so clients can only read"
 		p.Text = human.Sentence(p.Anonymized)
 		p.Hint = advice.Do("To follow its progress", action.MoveObjects)
 		p.Severity = problem.Warning
 		p.Timing = problem.Timing{Transient: true, After: objects.MaxBackendLag}
 	case status.Error != "" && (e.moved.Load() || !status.fenced):
-		p.Anonymized = "the move of the S3 endpoint's objects is not finished"
+		p.Anonymized = "the move of the S3 gateway's objects is not finished"
 		p.Text = human.Sentence(p.Anonymized + ": " + status.Error)
 		p.Hint = advice.Do("To continue it", action.MoveObjects)
 		if !e.moved.Load() {

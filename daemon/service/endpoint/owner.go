@@ -24,10 +24,10 @@ import (
 	"coffer/upstream"
 )
 
-// ErrOtherEndpoint means that another S3 endpoint stores its objects at the target, or may still do so.
-var ErrOtherEndpoint = errors.New("another computer's S3 endpoint uses this target")
+// ErrOtherEndpoint means that another S3 gateway stores its objects at the target, or may still do so.
+var ErrOtherEndpoint = errors.New("another computer's S3 gateway uses this target")
 
-// takeoverDelay is how long an endpoint waits after taking over from a process that may still be running, so that the
+// takeoverDelay is how long a gateway waits after taking over from a process that may still be running, so that the
 // process can notice and finish its last writes.
 const takeoverDelay = 20 * time.Second
 
@@ -82,7 +82,7 @@ func NewOwner(t *machine.Target, lockScope string) *Owner {
 		sem: semaphore.NewWeighted(1)}
 }
 
-// Keys returns the encryption keys of the endpoint's objects. It caches the first successful result of [CachedKeys],
+// Keys returns the encryption keys of the gateway's objects. It caches the first successful result of [CachedKeys],
 // so the keys stay the same even if the objects are later moved to another repository.
 func (o *Owner) Keys() (*seal.Keys, error) {
 	if keys := o.keys.Load(); keys != nil {
@@ -96,7 +96,7 @@ func (o *Owner) Keys() (*seal.Keys, error) {
 	return o.keys.Load(), nil
 }
 
-// readClaims reads the ownership records of this endpoint's objects, from both the target and the local state
+// readClaims reads the ownership records of this gateway's objects, from both the target and the local state
 // directory. It first resolves the encryption keys if they are not known yet.
 func (o *Owner) readClaims(ctx context.Context) (*claimState, error) {
 	if o.keys.Load() == nil {
@@ -181,7 +181,7 @@ func (o *Owner) Epoch(ctx context.Context) (first, number uint64, err error) {
 			return 0, 0, err
 		}
 	}
-	return 0, 0, fmt.Errorf("%s did not store the S3 endpoint's claim: %w", o.target.Name, upstream.ErrUnavailable)
+	return 0, 0, fmt.Errorf("%s did not store the S3 gateway's claim: %w", o.target.Name, upstream.ErrUnavailable)
 }
 
 // Release records that this process has stopped writing, so that the next one need not wait, even after a reboot.
@@ -211,7 +211,7 @@ func CheckOwner(ctx context.Context, t *machine.Target) error {
 }
 
 // TakeOver claims the S3 objects on t for this machine if another machine or a clone owns them, which makes the other
-// endpoint stop. Like [CheckOwner], it fails if the objects have moved away or a move to t is unfinished.
+// gateway stop. Like [CheckOwner], it fails if the objects have moved away or a move to t is unfinished.
 func TakeOver(ctx context.Context, t *machine.Target) error {
 	putErr := ifForeign(ctx, t, func(c *claimState) error { return c.acquire(ctx, claim{ID: rand.Text()}) })
 	if !errors.Is(putErr, upstream.ErrExists) {
@@ -276,7 +276,7 @@ func (c *claimState) allowsReading() bool {
 	return k.First > 0 && c.stored.Number >= k.First && k.From == zeroID && !k.moved()
 }
 
-// readClaims reads the claim (ownership record) for the S3 endpoint's objects on t. It returns both the copy stored
+// readClaims reads the claim (ownership record) for the S3 gateway's objects on t. It returns both the copy stored
 // on the target and this machine's local copy.
 func readClaims(ctx context.Context, t *machine.Target) (*claimState, error) {
 	keys, err := ResolveKeys(ctx, t)
@@ -341,7 +341,7 @@ func (c *claimState) get(ctx context.Context) error {
 
 	// Check the format first, because a newer claim's other fields may have different types.
 	if errors.Is(openErr, seal.ErrVersion) || jsonkeep.Version(plain, "format") > claimFormat {
-		return errhint.Reword(keyring.ErrVersion, "the objects of the S3 endpoint need a newer coffer")
+		return errhint.Reword(keyring.ErrVersion, "the objects of the S3 gateway need a newer coffer")
 	}
 
 	// Report a failed read. If the read succeeded, err is nil and the invalid claim is ignored.
@@ -370,7 +370,7 @@ func (c *claimState) acquire(ctx context.Context, next claim) error {
 }
 
 // put uploads the local ownership record to the target. On a full disk it may use the emergency reserve, because the
-// endpoint must own the objects before it can delete any to make room.
+// gateway must own the objects before it can delete any to make room.
 func (c *claimState) put(ctx context.Context) error {
 	plain, _ := json.Marshal(c.local.claim) // never fails for this type
 	sealed := c.keys.Seal(c.name, plain)

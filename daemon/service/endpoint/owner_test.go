@@ -157,7 +157,7 @@ func TestNewerClaim(t *testing.T) {
 	}
 }
 
-// No endpoint serves the copies of an unfinished move, unless the user accepts them.
+// No gateway serves the copies of an unfinished move, unless the user accepts them.
 func TestUnfinishedCopy(t *testing.T) {
 	target := newTestTarget(t)
 	c, err := readClaims(t.Context(), target)
@@ -256,7 +256,7 @@ func TestReadingWithoutClaim(t *testing.T) {
 	}
 }
 
-// After a key rotation, a new machine must find the objects under the old key, or its endpoint would look empty.
+// After a key rotation, a new machine must find the objects under the old key, or its gateway would look empty.
 func TestResolveKeysAfterRotation(t *testing.T) {
 	ctx, place, newKey := t.Context(), newSharedTarget(t), seal.NewKey()
 	oldKeys, newKeys := place.key.Repository(place.id), newKey.Repository(place.id)

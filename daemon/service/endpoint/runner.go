@@ -1,9 +1,9 @@
-// Package endpoint runs the S3 endpoint inside the service. Package proxy speaks S3 and stores the objects; this
+// Package endpoint runs the S3 gateway inside the service. Package proxy speaks S3 and stores the objects; this
 // package decides which process may do so, on which target and with which key. proxy/DESIGN.md explains the protocol.
 //
 // The objects live at a location, which is one key's repository on one target (keys.go, location.go). An ownership
 // record stored there, the claim, identifies the only process that may write, and an [Owner] acquires and confirms it
-// (owner.go). The [Runner] serves the endpoint as configured (runner.go), reports on it (health.go, certificate.go, check.go), and
+// (owner.go). The [Runner] serves the gateway as configured (runner.go), reports on it (health.go, certificate.go, check.go), and
 // moves the objects to another location on request (move.go).
 package endpoint
 
@@ -43,24 +43,24 @@ import (
 // drainTime is how long active requests have to finish when the service stops.
 const drainTime = time.Minute
 
-// Runner runs the S3 endpoint. Errors in the endpoint's configuration do not stop the service from making backups.
+// Runner runs the S3 gateway. Errors in the gateway's configuration do not stop the service from making backups.
 type Runner struct {
 	service Service
-	metrics telemetry.ScopedRegisterer // of the running endpoint
+	metrics telemetry.ScopedRegisterer // of the running gateway
 	log     *zap.Logger
 	mover   *mover
 
 	mu               sync.Mutex
-	active           *instance // the endpoint that should run; nil: none
-	stopServing      func()    // stops the running endpoint; then run starts the new one
+	active           *instance // the gateway that should run; nil: none
+	stopServing      func()    // stops the running gateway; then run starts the new one
 	settingsErr      error     // the error in the latest configuration, if any
-	otherEndpointErr error     // not nil: another machine's endpoint uses the target
+	otherEndpointErr error     // not nil: another machine's gateway uses the target
 }
 
-// instance is an S3 endpoint and the settings that it was started with.
+// instance is an S3 gateway and the settings that it was started with.
 type instance struct {
 	*proxy.Endpoint
-	settings config.S3 // without Keys, which may change while the endpoint runs
+	settings config.S3 // without Keys, which may change while the gateway runs
 	target   *machine.Target
 	owner    *Owner
 	cert     atomic.Pointer[certificate] // nil: plain HTTP
@@ -68,7 +68,7 @@ type instance struct {
 	moved    atomic.Bool // its objects may be at another location now
 }
 
-// Problems reports endpoint failures, damaged objects and unfinished moves.
+// Problems reports failures of the gateway, damaged objects and unfinished moves.
 func (runner *Runner) Problems() (all problem.List) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
@@ -79,17 +79,17 @@ func (runner *Runner) Problems() (all problem.List) {
 	}
 
 	if runner.settingsErr != nil {
-		add(problem.Endpoint, "the S3 endpoint is not working: its settings are invalid", runner.settingsErr,
+		add(problem.Endpoint, "the S3 gateway is not working: its settings are invalid", runner.settingsErr,
 			advice.Do("", action.EditSettings))
 	} else if runner.active != nil && runner.otherEndpointErr != nil {
-		add(problem.Endpoint, "the S3 endpoint is not working", runner.otherEndpointErr,
-			advice.Do("To turn off the endpoint here", action.DisableEndpoint).
+		add(problem.Endpoint, "the S3 gateway is not working", runner.otherEndpointErr,
+			advice.Do("To turn off the gateway here", action.DisableEndpoint).
 				Do("To stop the other one and take over its objects", action.EnableEndpoint))
 	} else if runner.active != nil {
 		all = runner.active.health.problems(runner.active.target)
 		if err := runner.active.storeError(); err != nil && len(all) == 0 {
 			reason, remedy := explainFailure(runner.active.target, err)
-			add(problem.Endpoint, "the S3 endpoint is not working", reason, remedy.Do("Test it", action.EnableEndpoint))
+			add(problem.Endpoint, "the S3 gateway is not working", reason, remedy.Do("Test it", action.EnableEndpoint))
 		}
 	}
 	if runner.active == nil {
@@ -107,10 +107,10 @@ func (runner *Runner) Problems() (all problem.List) {
 		if len(lost) > 1 {
 			first += " and others"
 		}
-		add(problem.Objects, "objects of the S3 endpoint are lost or damaged", first,
+		add(problem.Objects, "objects of the S3 gateway are lost or damaged", first,
 			advice.Do("To list them", action.CheckQuickly))
 	} else if len(damage.Foreign) > 0 {
-		add(problem.Objects, "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", runner.active.target.Name),
+		add(problem.Objects, "the S3 gateway has files that it cannot read", fmt.Sprintf("at %q", runner.active.target.Name),
 			advice.Do("To list them", action.CheckQuickly))
 	}
 	return append(all, runner.mover.problems(runner.active)...)
@@ -157,7 +157,7 @@ func lockScope(dir string) string {
 	return fmt.Sprintf("%s %d %d", bytes.TrimSpace(boot), folder.Device, folder.Inode)
 }
 
-// Service is what the endpoint needs from the process that runs it.
+// Service is what the gateway needs from the process that runs it.
 type Service interface {
 	// Machine returns the machine with the current settings.
 	Machine() *machine.Machine
@@ -165,12 +165,12 @@ type Service interface {
 	// Reload reads the configuration file again, and passes the result to [Runner.Reload].
 	Reload() error
 
-	// Listen opens the port of the endpoint. It keeps trying until ctx is done, in which case it returns nil, and calls
+	// Listen opens the port of the gateway. It keeps trying until ctx is done, in which case it returns nil, and calls
 	// tried with the result of each attempt.
 	Listen(ctx context.Context, address string, tried func(error)) net.Listener
 }
 
-// NewRunner prepares the endpoint that the settings of m describe. [Runner.Run] serves it.
+// NewRunner prepares the gateway that the settings of m describe. [Runner.Run] serves it.
 func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner {
 	runner := &Runner{service: s, log: m.Log.Named("s3"), stopServing: func() {}}
 	runner.mover = newMover(runner)
@@ -181,17 +181,17 @@ func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner
 }
 
 // Reload applies the configuration of m. New access keys and certificates take effect without interrupting requests,
-// while other changes restart the endpoint. If the configuration is invalid, the endpoint keeps running as before.
+// while other changes restart the gateway. If the configuration is invalid, the gateway keeps running as before.
 func (runner *Runner) Reload(m *machine.Machine) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 	runner.settingsErr = runner.apply(m)
 	if runner.settingsErr != nil {
-		runner.log.Error("the S3 endpoint's settings are invalid; backups continue", zap.Error(runner.settingsErr))
+		runner.log.Error("the S3 gateway's settings are invalid; backups continue", zap.Error(runner.settingsErr))
 	}
 }
 
-// apply applies the configuration of m by disabling the endpoint, updating its access keys and certificate, or
+// apply applies the configuration of m by disabling the gateway, updating its access keys and certificate, or
 // replacing it. On error, nothing changes. The caller must hold runner.mu.
 func (runner *Runner) apply(m *machine.Machine) error {
 	c := m.Settings
@@ -217,7 +217,7 @@ func (runner *Runner) apply(m *machine.Machine) error {
 		return err
 	}
 
-	// If only access keys or the certificate differ, the running endpoint continues with the new ones.
+	// If only access keys or the certificate differ, the running gateway continues with the new ones.
 	next := &instance{settings: c.S3, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
@@ -251,13 +251,13 @@ func (runner *Runner) start(
 	return err
 }
 
-// hostOf returns the host name in the address at which the endpoint listens.
+// hostOf returns the host name in the address at which the gateway listens.
 func hostOf(c config.S3) string {
 	host, _, _ := net.SplitHostPort(c.Listen) // the settings are checked
 	return host
 }
 
-// stateDir returns the state directory of the endpoint.
+// stateDir returns the state directory of the gateway.
 func stateDir(c *config.Settings) string { return filepath.Join(c.StateDir, "s3") }
 
 // accessKeys returns the access keys in c with their secrets.
@@ -276,7 +276,7 @@ func accessKeys(c *config.Settings) ([]proxy.AccessKey, error) {
 	return keys, nil
 }
 
-// Run serves the endpoint until ctx is done, switching to a new instance when the configuration changes.
+// Run serves the gateway until ctx is done, switching to a new instance when the configuration changes.
 func (runner *Runner) Run(ctx context.Context) (err error) {
 	for ctx.Err() == nil && err == nil {
 		round, end := context.WithCancel(ctx)
@@ -294,7 +294,7 @@ func (runner *Runner) Run(ctx context.Context) (err error) {
 	return err
 }
 
-// serve runs the S3 endpoint e until ctx is done. On shutdown, it stops the HTTP server and any move of objects before
+// serve runs the S3 gateway e until ctx is done. On shutdown, it stops the HTTP server and any move of objects before
 // closing the store. It then records that e has stopped writing.
 //
 // It returns early if e is replaced at startup; see [mover.rekeyEmpty].
@@ -325,7 +325,7 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 			return nil
 		}
 		s := serve.Server{Handler: e.Endpoint, Drain: drainTime}
-		runner.log.Info("S3 endpoint", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
+		runner.log.Info("S3 gateway", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
 
 		// Without TLS, only this machine may connect, unless the settings allow more.
 		if e.cert.Load() != nil {
@@ -346,22 +346,22 @@ func (runner *Runner) serve(ctx context.Context, e *instance) error {
 	group.Go(func() error { return e.Run(life) })
 	err := group.Wait()
 	if failed := e.owner.Release(); failed != nil {
-		runner.log.Warn("the next start of the S3 endpoint may be delayed", zap.Error(failed))
+		runner.log.Warn("the next start of the S3 gateway may be delayed", zap.Error(failed))
 	}
 	return err
 }
 
-// current returns the endpoint, or an error if it is off.
+// current returns the gateway, or an error if it is off.
 func (runner *Runner) current() (*instance, error) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 	if runner.active == nil {
-		return nil, errors.New("the S3 endpoint is not running")
+		return nil, errors.New("the S3 gateway is not running")
 	}
 	return runner.active, nil
 }
 
-// URL returns the address to give to clients (see [ClientURL]), or "" if the endpoint is off.
+// URL returns the address to give to clients (see [ClientURL]), or "" if the gateway is off.
 func (runner *Runner) URL() string {
 	e, err := runner.current()
 	if err != nil {
@@ -370,7 +370,7 @@ func (runner *Runner) URL() string {
 	return clientURL(e.settings, e.cert.Load())
 }
 
-// resolveKeys asks the target which key the endpoint uses. It waits a few seconds for the first attempt and, if that
+// resolveKeys asks the target which key the gateway uses. It waits a few seconds for the first attempt and, if that
 // fails, keeps retrying in the background.
 func (i *instance) resolveKeys(ctx context.Context) {
 	ask := func(ctx context.Context) error {

@@ -30,7 +30,7 @@ import (
 
 const testSecret = "a-long-enough-secret"
 
-// host is a [Service] with the targets "first" and "second", whose endpoint has the bucket "photos".
+// host is a [Service] with the targets "first" and "second", whose gateway has the bucket "photos".
 type host struct {
 	t       *testing.T
 	dir     string
@@ -41,7 +41,7 @@ type host struct {
 	remote  atomic.Bool            // new connections seem to come from another machine
 }
 
-// startHost runs an endpoint until the test ends.
+// startHost runs a gateway until the test ends.
 func startHost(t *testing.T) *host {
 	h := &host{t: t, dir: t.TempDir(), metrics: prometheus.NewRegistry()}
 	testfiles.Must(t, os.WriteFile(h.path("secret"), []byte(testSecret), 0o600))
@@ -189,7 +189,7 @@ func TestMoveToOtherTarget(t *testing.T) {
 	testfiles.Must(t, err)
 	testfiles.Must(t, FollowMoves(t.Context(), outdated))
 	if got := outdated.Settings.S3.Target; got != "second" {
-		t.Errorf("the endpoint uses %q", got)
+		t.Errorf("the gateway uses %q", got)
 	}
 }
 
@@ -214,7 +214,7 @@ func TestCopyLeavesEndpointReadOnly(t *testing.T) {
 	}
 }
 
-// A move never leaves an object behind, so it stops at damage. The endpoint keeps working where it is.
+// A move never leaves an object behind, so it stops at damage. The gateway keeps working where it is.
 func TestMoveStopsAtDamagedObject(t *testing.T) {
 	h := startHost(t)
 	testfiles.Must(t, h.put(testSecret, "cat", strings.Repeat("meow", 10_000)))
@@ -269,7 +269,7 @@ func TestMoveSparesNeededFiles(t *testing.T) {
 		return h.move(MoveRequest{})
 	}
 	if status := eraseFirst(); len(h.objectFiles("first")) != 1 {
-		t.Fatalf("the endpoint's own objects were erased: %+v", status)
+		t.Fatalf("the gateway's own objects were erased: %+v", status)
 	}
 
 	second := h.Machine().Targets()[1]
@@ -287,11 +287,11 @@ func TestMoveSparesNeededFiles(t *testing.T) {
 	testfiles.Must(t, os.Remove(h.objectFiles("second")[0]))
 	status := eraseFirst()
 	if _, err := first.Backend().Head(ctx, name); err != nil || status.Error == "" {
-		t.Errorf("the leftovers of a damaged endpoint: %v, %+v", err, status)
+		t.Errorf("the leftovers of a damaged gateway: %v, %+v", err, status)
 	}
 }
 
-// A new secret takes effect on the same port. An invalid one is reported, and the endpoint keeps its last valid settings.
+// A new secret takes effect on the same port. An invalid one is reported, and the gateway keeps its last valid settings.
 func TestReloadSecret(t *testing.T) {
 	const next = "another-long-secret"
 	h := startHost(t)
@@ -310,7 +310,7 @@ func TestReloadSecret(t *testing.T) {
 	}
 	testfiles.Must(t, h.put(next, "cat", "meow"))
 	if health := h.runner.Health(h.Machine().Settings); health.LastWrite.IsZero() || *h.address.Load() != address {
-		t.Errorf("the endpoint has restarted: %+v", health)
+		t.Errorf("the gateway has restarted: %+v", health)
 	}
 }
 

@@ -42,7 +42,7 @@ func Open(ctx context.Context, settings config.S3, name string) (*Source, error)
 		return nil, err
 	}
 	if !c.exists {
-		err := fmt.Errorf("the S3 endpoint has no bucket %q", name)
+		err := fmt.Errorf("the S3 gateway has no bucket %q", name)
 		return nil, errhint.Advise(err, advice.Do("Get it back", action.Restore.For("/s3/"+name)))
 	}
 

@@ -196,7 +196,7 @@ func TestBackupCountsConcurrentChanges(t *testing.T) {
 	}
 }
 
-// Another server on the port of the endpoint gets no request.
+// Another server on the port of the gateway gets no request.
 func TestOtherCertificate(t *testing.T) {
 	g := newFixture(t).settings
 	must(0, os.WriteFile(g.TLSCert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("another")}), 0o600))

@@ -25,7 +25,7 @@ import (
 	"coffer/internal/serve"
 )
 
-// client is an S3 client for one bucket of this machine's endpoint.
+// client is an S3 client for one bucket of this machine's gateway.
 type client struct {
 	*minio.Client
 	transport http.RoundTripper
@@ -41,7 +41,7 @@ const (
 	forWriting = true
 )
 
-// connect returns a client with the first access key that the endpoint accepts for the bucket. If write is set, it
+// connect returns a client with the first access key that the gateway accepts for the bucket. If write is set, it
 // skips the keys that may only read.
 func connect(ctx context.Context, settings config.S3, bucket string, write bool) (*client, error) {
 	address, err := url.Parse(settings.URL())
@@ -73,12 +73,12 @@ func connect(ctx context.Context, settings config.S3, bucket string, write bool)
 			return c, nil
 		}
 		if minio.ToErrorResponse(err).StatusCode != http.StatusForbidden {
-			err = fmt.Errorf("asking the S3 endpoint for bucket %q: %w", bucket, err)
+			err = fmt.Errorf("asking the S3 gateway for bucket %q: %w", bucket, err)
 			return nil, errhint.Do(err, "The service must be running. To check on it", action.ShowStatus)
 		}
 	}
 
-	err = fmt.Errorf("the S3 endpoint has no access key for bucket %q", bucket)
+	err = fmt.Errorf("the S3 gateway has no access key for bucket %q", bucket)
 	return nil, errhint.Do(err, "", action.AddBucketKey.For(bucket))
 }
 
@@ -95,7 +95,7 @@ func newClient(ctx context.Context, host, bucket string, options *minio.Options)
 	return &client{Client: api, transport: options.Transport, bucket: bucket, exists: exists}, nil
 }
 
-// newTransport returns a transport that checks the identity of the endpoint: by its certificate, or on Linux by the
+// newTransport returns a transport that checks the identity of the gateway: by its certificate, or on Linux by the
 // owner of its port.
 func newTransport(settings config.S3) *http.Transport {
 	transport := &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: parallelism, IdleConnTimeout: time.Minute}

@@ -127,7 +127,7 @@ func (b *Batch) finish(options *pebble.WriteOptions) error {
 		return b.err
 	}
 	if err := b.batch.Commit(options); err != nil {
-		return fmt.Errorf("writing the endpoint's index: %w", err)
+		return fmt.Errorf("writing the gateway's index: %w", err)
 	}
 	b.index.commits.Add(1)
 

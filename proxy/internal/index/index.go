@@ -1,4 +1,4 @@
-// Package index is the S3 endpoint's local Pebble database. It keeps object names and versions in byte order, so that
+// Package index is the S3 gateway's local Pebble database. It keeps object names and versions in byte order, so that
 // listings need no backend requests, and tracks unfinished writes and multipart uploads. Everything but the uploads
 // can be rebuilt from the backend.
 //
@@ -38,7 +38,7 @@ const (
 var (
 	// ErrDamaged means that the index is corrupt or has been tampered with. Closing and reopening it creates a new
 	// one.
-	ErrDamaged = errors.New("the endpoint's index is damaged")
+	ErrDamaged = errors.New("the gateway's index is damaged")
 
 	// ErrNoBucket means that there is no bucket of that name.
 	ErrNoBucket = errors.New("bucket does not exist")
@@ -113,7 +113,7 @@ func Path(dir string, id seal.ID) string { return filepath.Join(dir, "index", id
 func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, err error) {
 	ix = &Index{path: Path(dir, keys.RepositoryID()), intents: make(map[Name]Intent)}
 	if err := ix.openDB(); err != nil {
-		return nil, false, fmt.Errorf("opening the endpoint's index: %w", err)
+		return nil, false, fmt.Errorf("opening the gateway's index: %w", err)
 	}
 	if err := ix.prepare(keys, epoch); err != nil {
 		return nil, false, errors.Join(err, ix.Close())
@@ -122,7 +122,7 @@ func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, 
 }
 
 // prepare initializes a freshly opened index. It validates the metadata row, derives the row encryption key, and
-// loads the in-memory state. If the stored epoch differs from the given one, another endpoint may have written to the
+// loads the in-memory state. If the stored epoch differs from the given one, another gateway may have written to the
 // backend, so the index is marked as incomplete.
 func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 	if err := ix.readHead(keys.RepositoryID()); err != nil {
@@ -138,7 +138,7 @@ func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 	}
 	ix.aead = aead
 
-	// Another endpoint may have written since the recorded epoch, so the index must be compared with the backend
+	// Another gateway may have written since the recorded epoch, so the index must be compared with the backend
 	// again.
 	if ix.head.Epoch != epoch {
 		ix.head.Complete = false
@@ -366,7 +366,7 @@ func (ix *Index) raw(key []byte) ([]byte, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading the endpoint's index: %w", err)
+		return nil, fmt.Errorf("reading the gateway's index: %w", err)
 	}
 	defer closer.Close()
 	return bytes.Clone(value), nil
@@ -410,7 +410,7 @@ func (ix *Index) decode(key, value []byte, v any) error {
 func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more bool, err error)) error {
 	rows, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: successor(prefix)})
 	if err != nil {
-		return fmt.Errorf("reading the endpoint's index: %w", err)
+		return fmt.Errorf("reading the gateway's index: %w", err)
 	}
 	defer rows.Close()
 
@@ -429,7 +429,7 @@ func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more
 	}
 
 	if err := rows.Error(); err != nil {
-		return fmt.Errorf("reading the endpoint's index: %w", err)
+		return fmt.Errorf("reading the gateway's index: %w", err)
 	}
 	return nil
 }

@@ -69,7 +69,7 @@ func TestNewEpochNeedsComparison(t *testing.T) {
 	}
 	for range 2 {
 		if ix.reopen(2) {
-			t.Error("the index is complete, although another endpoint may have written")
+			t.Error("the index is complete, although another gateway may have written")
 		}
 	}
 }

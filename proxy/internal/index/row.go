@@ -98,7 +98,7 @@ func (b *Bucket) Marshal() ([]byte, error) { return encMode.Marshal(b) }
 // Unmarshal decodes what Marshal returned.
 func (b *Bucket) Unmarshal(data []byte) error { return decMode.Unmarshal(data, b) }
 
-// Intent is a write-ahead record of a write. While its outcome is unknown, the endpoint must check the backend before
+// Intent is a write-ahead record of a write. While its outcome is unknown, the gateway must check the backend before
 // using the name again.
 type Intent struct {
 	Name
@@ -186,7 +186,7 @@ func (ix *Index) EachTombstone(fn func(Name) error) error {
 	})
 }
 
-// SetTakeover records when the index last imported another endpoint's writes. A backend with eventually consistent
+// SetTakeover records when the index last imported another gateway's writes. A backend with eventually consistent
 // listings may hide some of them for a while afterwards.
 func (ix *Index) SetTakeover(when time.Time) error {
 	c := ix.NewBatch()
@@ -194,7 +194,7 @@ func (ix *Index) SetTakeover(when time.Time) error {
 	return c.Commit()
 }
 
-// Takeover returns the time at which the index last imported another endpoint's writes, or the zero time if none is
+// Takeover returns the time at which the index last imported another gateway's writes, or the zero time if none is
 // recorded. See [Index.SetTakeover].
 func (ix *Index) Takeover() (time.Time, error) {
 	seconds, err := get[int64](ix, takeoverKey)

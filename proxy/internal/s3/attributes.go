@@ -84,7 +84,7 @@ func withoutChunked(encodings string) string {
 var privateACLs = []string{"private", "bucket-owner-read", "bucket-owner-full-control"}
 
 // unsupportedFeatures lists the headers that request unsupported features. The harmless values are accepted because
-// they ask only for what the endpoint does anyway.
+// they ask only for what the gateway does anyway.
 var unsupportedFeatures = []struct {
 	prefix   string // of the names of the headers
 	harmless []string

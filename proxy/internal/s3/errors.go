@@ -44,7 +44,7 @@ func (e *Error) WithMessage(format string, args ...any) *Error {
 	return &changed
 }
 
-// S3 errors that the endpoint returns.
+// S3 errors that the gateway returns.
 var (
 	ErrAccessDenied = &Error{
 		Code: "AccessDenied", Status: 403,

@@ -49,7 +49,7 @@ func TestDeclaredChecksum(t *testing.T) {
 		}
 	}
 
-	// The endpoint would not verify what these clients ask for.
+	// The gateway would not verify what these clients ask for.
 	for _, header := range [][]string{
 		{"X-Amz-Checksum-Adler32", crc},
 		{"X-Amz-Checksum-Sha256", crc},

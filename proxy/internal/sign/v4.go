@@ -240,7 +240,7 @@ func canonicalPaths(u *url.URL) []string {
 // canonicalQuery returns the query in the form that a signature covers: sorted by name and value, and without
 // X-Amz-Signature.
 func canonicalQuery(u *url.URL) string {
-	// Query drops malformed parameters, but the endpoint refuses such a request.
+	// Query drops malformed parameters, but the gateway refuses such a request.
 	q := u.Query()
 	q.Del("X-Amz-Signature")
 	for _, values := range q {

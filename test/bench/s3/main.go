@@ -1,5 +1,5 @@
-// Command s3 compares coffer's endpoint with "rclone serve s3" over a crypt remote. Both store their objects on the
-// same MinIO server. It also measures this server without an endpoint, which shows the best possible ratio.
+// Command s3 compares coffer's S3 gateway with "rclone serve s3" over a crypt remote. Both store their objects on the
+// same MinIO server. It also measures this server without a gateway, which shows the best possible ratio.
 package main
 
 import (
@@ -24,7 +24,7 @@ var (
 	must = testfiles.Must
 )
 
-// target is one S3 endpoint. Each has the bucket "bench".
+// target is one S3 gateway. Each has the bucket "bench".
 type target struct {
 	name    string
 	URL     string `json:"endpoint"`
@@ -76,7 +76,7 @@ func run(t *testing.T) {
 	bench.Want("coffer/peak-MiB-over-idle", bench.Used(coffer.process).Peak-coffer.idle, "<=", 64)
 	bench.Note("rclone/peak-MiB-over-idle", bench.Used(rclone.process).Peak-rclone.idle)
 
-	// Without its index, the endpoint builds a new one before it answers.
+	// Without its index, the gateway builds a new one before it answers.
 	coffer.process.Kill()
 	m.Must("rm", "-r", ".local/state/coffer/s3/index")
 	began := time.Now()
@@ -112,7 +112,7 @@ func (w workload) report(samples bench.Samples) {
 func startCoffer(m *testuser.Machine, server *testminio.Server) *target {
 	m.SetUp(server.Bucket(m.T, "coffer"))
 	o := &target{name: "coffer", process: m.Start("cofferd")}
-	m.WaitForOutput(0, "The S3 endpoint is on", "coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
+	m.WaitForOutput(0, "The S3 gateway is on", "coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
 	must(m.T, json.Unmarshal([]byte(m.Must("coffer", "s3", "env", "--json")), o))
 	return o
 }

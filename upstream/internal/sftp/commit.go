@@ -11,7 +11,7 @@ import (
 )
 
 // repositories is the prefix of the names that several machines write at the same time. The other folders belong to the
-// S3 endpoint, which has only one writer.
+// S3 gateway, which has only one writer.
 const repositories = "repo/"
 
 // nameLocks is the number of locks that the names of objects share.
@@ -68,7 +68,7 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 	}
 	switch {
 	case !strings.HasPrefix(dst, repositories):
-		// The S3 endpoint creates and removes its folders one at a time.
+		// The S3 gateway creates and removes its folders one at a time.
 		return b.folders.hold(ctx, createAndRename)
 	case len(b.config.Folders) == 0:
 		return createAndRename()
@@ -78,7 +78,7 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 	return err
 }
 
-// removeEmptyFolders removes the empty parent directories of a deleted S3 endpoint object. Clients may use a new
+// removeEmptyFolders removes the empty parent directories of a deleted S3 gateway object. Clients may use a new
 // directory per upload or per day, and each leftover directory costs a request when listing.
 //
 // It does nothing on cloud drives. Their listings can be stale and they delete directories recursively, so removing a

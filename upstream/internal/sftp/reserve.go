@@ -42,7 +42,7 @@ func (b *Backend) cleanUp(ctx context.Context, s *session) error {
 	})
 }
 
-// sweepDaily removes abandoned temporary files, at most once a day. The S3 endpoint can leave very large temporary
+// sweepDaily removes abandoned temporary files, at most once a day. The S3 gateway can leave very large temporary
 // files behind when it is killed, and its writes do not trigger the usual cleanup in [Backend.cleanUp].
 func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 	now := time.Now()

@@ -192,7 +192,7 @@ func TestLeftoversOfKillsAreRemoved(t *testing.T) {
 	}
 }
 
-// The index of the endpoint is on the same disk, and stops the process if the disk is full.
+// The index of the gateway is on the same disk, and stops the process if the disk is full.
 func TestPartDoesNotFillLocalDisk(t *testing.T) {
 	s := open(t, newFolder(t), t.TempDir())
 	id := backendtest.StartMultipart(t, s, "big")
