@@ -6,18 +6,21 @@
 package serve
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"log"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
+	"regexp"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // newConnGrace is how long a stopping server waits for the first request of a new connection.
@@ -45,7 +48,7 @@ func (s Server) build() *http.Server {
 
 	return &http.Server{
 		Handler:           handler,
-		ErrorLog:          log.New(panicLog{}, "", 0),
+		ErrorLog:          log.New(newPanicLog(os.Stderr), "", 0),
 		ReadHeaderTimeout: headerTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    headerBytes,
@@ -66,15 +69,25 @@ func (s Server) build() *http.Server {
 	}
 }
 
-// panicLog is an error log for net/http that keeps only panics, so that attackers cannot fill the disk with client
-// errors.
-type panicLog struct{}
+// panicLog is an error log for net/http that keeps only a few panics an hour, so that attackers cannot fill the disk with
+// client errors or with a bug. It leaves out the client's address, which a vault server must not record.
+type panicLog struct {
+	out   io.Writer
+	limit *rate.Limiter
+}
 
-func (panicLog) Write(b []byte) (int, error) {
-	if bytes.HasPrefix(b, []byte("http: panic")) || bytes.HasPrefix(b, []byte("http2: panic")) {
-		return os.Stderr.Write(b)
+func newPanicLog(out io.Writer) panicLog {
+	return panicLog{out: out, limit: rate.NewLimiter(rate.Every(10*time.Minute), 10)}
+}
+
+// panicPrefix matches the start of net/http's report of a panic.
+var panicPrefix = regexp.MustCompile(`^http2?: panic serving \S*: `)
+
+func (l panicLog) Write(b []byte) (n int, err error) {
+	if panicPrefix.Match(b) && l.limit.Allow() {
+		_, err = l.out.Write(panicPrefix.ReplaceAll(b, []byte("http: panic: ")))
 	}
-	return len(b), nil
+	return len(b), err
 }
 
 // Run serves on l until ctx is done and then shuts down gracefully: it closes l, waits for active requests, closes
