@@ -18,10 +18,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"go.uber.org/zap"
-	"golang.org/x/time/rate"
 )
 
 // Config describes a log and this member of its group. Fields are required unless their comment gives a default.
@@ -41,7 +39,9 @@ type Config struct {
 	CheckSpace func() error
 
 	Heartbeat time.Duration // how long a member waits for the leader before an election; 0: 3 s
-	Log       *zap.Logger
+
+	// Log receives Raft's warnings and errors. It should limit their rate, because they repeat while a member is down.
+	Log *zap.Logger
 }
 
 const (
@@ -128,6 +128,7 @@ func (l *Log) raftConfig() *raft.Config {
 	config.MaxAppendEntries = maxEntries
 	config.BatchApplyCh = true
 	config.NoLegacyTelemetry = true
+	config.Logger = newRaftLogger(l.config.Log)
 
 	// An idle leader asks the others for commands this often.
 	config.CommitTimeout = 50 * time.Millisecond
@@ -136,14 +137,6 @@ func (l *Log) raftConfig() *raft.Config {
 	config.SnapshotThreshold = 1 << 62
 	config.NoSnapshotRestoreOnStart = true
 
-	// Without a limit, raft would report a dead member every second.
-	warnings := rate.NewLimiter(rate.Every(time.Hour), 20)
-	config.Logger = hclog.New(&hclog.LoggerOptions{
-		Output:      zap.NewStdLog(l.config.Log.Named("raft")).Writer(),
-		Level:       hclog.Warn,
-		DisableTime: true,
-		Exclude:     func(hclog.Level, string, ...any) bool { return !warnings.Allow() },
-	})
 	return config
 }
 

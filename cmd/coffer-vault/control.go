@@ -62,14 +62,18 @@ func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.L
 	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, listener)
 }
 
-// serveMetrics serves Prometheus metrics until ctx is done.
-func serveMetrics(ctx context.Context, address string, registry *prometheus.Registry) error {
+// serveMetrics serves Prometheus metrics until ctx is done. It also answers the health probes, because many tools lack the key
+// exchange that the server's own port requires.
+func serveMetrics(ctx context.Context, address string, registry *prometheus.Registry, n *node.Node) error {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return fmt.Errorf("opening the metrics port: %w", err)
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	probe := func(w http.ResponseWriter, r *http.Request) { httpserve.AnswerProbe(w, r, n.Ready) }
+	mux.HandleFunc("GET "+httpserve.HealthyPath, probe)
+	mux.HandleFunc("GET "+httpserve.ReadyPath, probe)
 	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
 }
 

@@ -49,7 +49,7 @@ func (a *app) root() *cobra.Command {
 	root.SetFlagErrorFunc(usageError)
 
 	dir := cmp.Or(os.Getenv("COFFER_VAULT_DIR"), defaultDir)
-	for _, c := range []*cobra.Command{a.up(), a.status(), a.down(), a.export(), a.importCommand()} {
+	for _, c := range []*cobra.Command{a.up(), a.status(), a.probe(), a.down(), a.export(), a.importCommand()} {
 		c.Args = noArgs
 		c.Flags().StringVar(&a.dir, "dir", dir, "`FOLDER` that holds the server's data; also set by $COFFER_VAULT_DIR")
 		root.AddCommand(c)

@@ -128,7 +128,7 @@ func (s *server) run(ctx context.Context) error {
 	wg.Go(func() { cancel(s.keys.Watch(ctx)) })
 	wg.Go(func() { cancel(serveControl(ctx, s.dir, s.node, s.keys.Location, func() { cancel(nil) })) })
 	if s.settings.Metrics != "" {
-		wg.Go(func() { cancel(serveMetrics(ctx, s.settings.Metrics, s.registry)) })
+		wg.Go(func() { cancel(serveMetrics(ctx, s.settings.Metrics, s.registry, s.node)) })
 	}
 
 	// Discovery is optional, because clients on the local network can also reach the server by address.

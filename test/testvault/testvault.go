@@ -23,6 +23,8 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
 	"coffer/vault/client"
 	"coffer/vault/node"
 	"coffer/vault/ppss"
@@ -200,6 +202,7 @@ type Server struct {
 	MaxAccounts int
 	OrderTime   time.Duration // how long a guess waits for the log; 0: ten seconds, enough for a busy machine
 	RetireEvery time.Duration // how often it looks for moved passwords once it is replaced; 0: as in a real server
+	Log         *zap.Logger   // nil: none
 
 	Lies  atomic.Bool                                                            // it evaluates with a wrong key
 	Hangs atomic.Bool                                                            // while it is stopped, connections get no answer
@@ -264,6 +267,7 @@ func (s *Server) Start() {
 	d := &runListener{Listener: s.port, conns: make(chan net.Conn), closed: make(chan struct{})}
 	n, err := node.New(node.Config{
 		Dir: s.Dir, Listener: d, Certificate: s.certificate, Token: token{s.v.Token, s}, Heartbeat: 300 * time.Millisecond, Now: s.v.Now,
+		Log:  s.Log,
 		Apps: s.Apps, MaxAccounts: s.MaxAccounts, OrderTimeout: cmp.Or(s.OrderTime, 10*time.Second), RetireEvery: s.RetireEvery,
 		Middleware: func(h http.Handler) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

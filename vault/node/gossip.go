@@ -43,6 +43,7 @@ func (n *Node) loadGossip() error {
 	}
 	n.vault.Store(vault)
 	n.saved = content
+	n.loggedMembers = memberListOf(vault)
 	n.savedServers.Store(new(vault.ServerItems()))
 	return nil
 }
@@ -53,6 +54,7 @@ func (n *Node) loadGossip() error {
 func (n *Node) saveGossip(v *friends.Vault) error {
 	n.saveMu.Lock()
 	defer n.saveMu.Unlock()
+	n.logMembership(v)
 
 	// Items may arrive between these two calls, in which case the file has more than savedServers claims.
 	servers := v.ServerItems()

@@ -55,6 +55,19 @@ func (n *Node) registerMetrics() {
 		}
 		return 1
 	})
+	gauge("ready", "0 while the server refuses writes, because its disk is full.", func(s *Status) float64 {
+		if s.Full {
+			return 0
+		}
+		return 1
+	})
+
+	n.lockouts = f.NewCounter(prometheus.CounterOpts{Name: "lockouts_total", Help: "Times that an account's last guess was counted."})
+	n.unauthenticated = f.NewCounterVec(prometheus.CounterOpts{
+		Name: "unauthenticated_requests_total",
+		Help: "Requests that were refused for lack of a valid signature, card, invitation or pairing code, by path.",
+	}, []string{"path"})
+	n.unauthenticated.WithLabelValues(otherPath)
 
 	requests := prometheus.CounterOpts{Name: "requests_total", Help: "Requests by path and result."}
 	n.requests = f.NewCounterVec(requests, []string{"path", "result"})

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
+
 	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
@@ -32,6 +34,7 @@ func (n *Node) NewPairingCode() protocol.Credential {
 	defer p.mu.Unlock()
 	p.code = protocol.NewCode()
 	p.until = n.config.Now().Add(pairingCodeTTL)
+	n.config.Log.Info("pairing code issued")
 	return protocol.Credential{Address: n.address(), Code: p.code}
 }
 
@@ -44,8 +47,11 @@ func (n *Node) handlePair(_ *http.Request, request *protocol.PairRequest) (*prot
 
 	// No rate limit is needed, because a code has 75 random bits.
 	want := protocol.PairingProof(p.code, n.id, protocol.FromClient)
-	if n.config.Now().After(p.until) || !hmac.Equal(want[:], request.Proof[:]) {
+	if p.code == "" || !hmac.Equal(want[:], request.Proof[:]) {
 		return nil, &protocol.Refusal{Reason: protocol.Malformed}
+	}
+	if n.config.Now().After(p.until) {
+		return nil, n.refusePairing("the code has expired")
 	}
 
 	response := &protocol.PairResponse{Proof: protocol.PairingProof(p.code, n.id, protocol.FromServer), Name: n.config.Name}
@@ -70,7 +76,11 @@ func (n *Node) handlePair(_ *http.Request, request *protocol.PairRequest) (*prot
 
 	response.Vault = vault.Membership().Vault
 	response.Confirmation, err = n.confirm(response.Vault, request.Owner)
-	return response, err
+	if err != nil {
+		return nil, err
+	}
+	n.config.Log.Info("server paired", zap.Stringer("owner", request.Owner.AccountID()))
+	return response, nil
 }
 
 // join makes this server join the vault described in the pairing request, and records the request's addresses. If the
@@ -79,14 +89,14 @@ func (n *Node) handlePair(_ *http.Request, request *protocol.PairRequest) (*prot
 func (n *Node) join(request *protocol.PairRequest) (*friends.Vault, error) {
 	offered, err := friends.New(request.Memberships...)
 	if err != nil {
-		return nil, &protocol.Refusal{Reason: protocol.Malformed}
+		return nil, n.refusePairing("the membership is not valid")
 	}
 	vault := n.vault.Load()
 	if vault == nil {
 		vault = offered
 	}
 	if vault.Membership().Vault != offered.Membership().Vault {
-		return nil, &protocol.Refusal{Reason: protocol.Malformed}
+		return nil, n.refusePairing("the server belongs to another vault")
 	}
 
 	vault.AddAddresses(request.Addresses...)

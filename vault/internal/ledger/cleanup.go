@@ -126,6 +126,7 @@ func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *
 
 	// The key file no longer lists the key, so the mark from prepareDestroy is not needed any more.
 	l.lostKeys.Delete(keyID{id, k.Number})
+	l.observer(Event{KeyDestroyed, id, len(v.Guesses)})
 	return nil
 }
 

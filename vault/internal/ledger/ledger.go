@@ -51,6 +51,7 @@ type Ledger struct {
 	wake     chan struct{}    // tells Run that keys may have to be destroyed
 	now      func() time.Time // only for the limits of changes and of key tests
 	cache    evaluationCache
+	observer func(Event) // see Observe
 
 	keyTests *rate.Limiter // of hasKey and lost keys, because hardware evaluates only a few elements a second
 	lostKeys sync.Map      // the [keyID] of each key that the HSM cannot use, or is destroying
@@ -61,6 +62,7 @@ type Ledger struct {
 	cards        map[uint64]int64 // offset of each card part in the file, by hash of the card's key
 	seed         maphash.Seed
 	cleanupQueue []cleanupTask // changes that CleanUp has not handled, in the order of the file
+	events       []Event       // of the entries that have not been synced
 
 	placements map[placementHandle]uint64 // how many records have each placement
 }
@@ -95,6 +97,7 @@ func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 		keyLocks: keyLocks{accounts: make(map[protocol.AccountID]*keyLock)},
 		wake:     make(chan struct{}, 1),
 		now:      now,
+		observer: func(Event) {},
 		keyTests: rate.NewLimiter(rate.Every(10*time.Second), 30),
 		accounts: make(map[protocol.AccountID]*storedAccount),
 		cards:    make(map[uint64]int64),
@@ -295,9 +298,13 @@ func (l *Ledger) applyAndAppend(e *entry) error {
 	if l.file.err != nil {
 		return l.file.err
 	}
+
+	id, _ := e.command()
+	before := l.accountOrZero(id)
 	if !l.apply(l.rules, l.file.next(), e) {
 		return nil
 	}
+	l.events = append(l.events, l.rules.eventsOf(e, before, l.accountOrZero(id))...)
 
 	if e.Put != nil {
 		l.accounts[e.Put.Owner.AccountID()].takeChange(l.now())
@@ -306,12 +313,29 @@ func (l *Ledger) applyAndAppend(e *entry) error {
 	return nil
 }
 
-// sync writes the appended entries to the disk, and wakes [Ledger.Run] if keys may have to be destroyed.
+// accountOrZero returns a copy of an account, which is zero if there is none. The caller must hold l.mu.
+func (l *Ledger) accountOrZero(id protocol.AccountID) Account {
+	if stored := l.accounts[id]; stored != nil {
+		return stored.Account
+	}
+	return Account{}
+}
+
+// sync writes the appended entries to the disk and reports their events. It wakes [Ledger.Run] if keys may have to be
+// destroyed.
 func (l *Ledger) sync() error {
 	if len(l.cleanupQueue) > 0 {
 		l.wakeUp()
 	}
-	return l.file.sync()
+	if err := l.file.sync(); err != nil {
+		return err
+	}
+
+	for _, event := range l.events {
+		l.observer(event)
+	}
+	l.events = nil
+	return nil
 }
 
 // Accepts reports whether [Ledger.Count] would count a guess now.
