@@ -34,6 +34,9 @@ ignored, because an attacker may have tampered with their files and settings. On
 used, so choose one that the attacker could not change. Commands in the settings stay off until
 you approve them, even with --yes.
 
+If the old computer ran the S3 gateway, the command asks whether to take it over, which stops the
+old one. With --yes, it leaves that to "coffer s3 on".
+
 On a computer that is already set up, the command adopts a new key from another computer, or
 completes the key replacement after a theft.
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/app/gateway"
 	"coffer/app/keys"
 	"coffer/app/op"
 	"coffer/app/restore"
@@ -281,8 +282,8 @@ func noteUnknownSettings(s *op.Session, names []string) {
 }
 
 // resumeAfterRecovery puts a recovered machine into service: it saves the vault credentials, replaces the key if it
-// was stolen, and starts the backups. It then lists what remains for the user to do and presents any new recovery
-// cards. Every step is attempted even if an earlier one fails.
+// was stolen, starts the backups and offers to take over the S3 gateway. It then lists what remains for the user to do
+// and presents any new recovery cards. Every step is attempted even if an earlier one fails.
 func (r *recoveryRun) resumeAfterRecovery(
 	ctx context.Context, s *op.Session, m *machine.Machine, plan *recovery.Plan, finished recovery.Result, stolen bool,
 ) (Installation, error) {
@@ -320,9 +321,7 @@ func (r *recoveryRun) resumeAfterRecovery(
 
 	noteFullDiskAccess(s)
 	suggestJoiningVault(s, m)
-	if m.Settings.S3.Listen != "" {
-		s.Suggest(advice.Do("To continue with the objects of its S3 gateway", action.EnableEndpoint.KeepSudo()))
-	}
+	failed = errors.Join(failed, gateway.OfferTakeover(ctx, s, m, r.mayPrompt))
 	for _, file := range finished.LostCAFiles {
 		s.Warn("The ca_file %q is missing, so its target now trusts this computer's certificate authorities.", file)
 	}

@@ -31,7 +31,13 @@ func WithGateway(t *testing.T, flags ...string) (*User, *Bucket) {
 	u.StartService()
 	u.Coffer(cli.ExitOK, "pause")
 
-	out, err := u.Cmd(append([]string{"s3", "add", "app", "--json"}, flags...)...).Output()
+	u.Coffer(cli.ExitOK, append([]string{"s3", "add", "app"}, flags...)...)
+	return u, u.Bucket("app")
+}
+
+// Bucket returns a bucket that "s3 add" has created.
+func (u *User) Bucket(name string) *Bucket {
+	out, err := u.Cmd("s3", "env", "--key", name, "--json").Output()
 	u.Check(err)
 	var access gateway.EndpointAccess
 	u.Check(json.Unmarshal(out, &access))
@@ -39,7 +45,7 @@ func WithGateway(t *testing.T, flags ...string) (*User, *Bucket) {
 		Creds: credentials.NewStaticV4(access.AccessKey, access.SecretKey, ""), Region: access.Region,
 	})
 	u.Check(err)
-	return u, &Bucket{Core: minio.Core{Client: client}, Name: "app", user: u}
+	return &Bucket{Core: minio.Core{Client: client}, Name: name, user: u}
 }
 
 // Put stores an object.

@@ -83,8 +83,8 @@ func (runner *Runner) Problems() (all problem.List) {
 			advice.Do("", action.EditSettings))
 	} else if runner.active != nil && runner.otherEndpointErr != nil {
 		add(problem.Endpoint, "the S3 gateway is not working", runner.otherEndpointErr,
-			advice.Do("To turn off the gateway here", action.DisableEndpoint).
-				Do("To stop the other one and take over its objects", action.EnableEndpoint))
+			advice.Do("To stop the other one and take over its objects", action.EnableEndpoint).
+				Do("To turn off the gateway here and delete its access keys", action.DisableEndpoint))
 	} else if runner.active != nil {
 		all = runner.active.health.problems(runner.active.target)
 		if err := runner.active.storeError(); err != nil && len(all) == 0 {
