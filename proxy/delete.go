@@ -58,17 +58,19 @@ func (e *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 
 	results := make([]objects.DeleteResult, len(in.Objects))
 	failures := make([]error, len(in.Objects))
-	var group errgroup.Group
-	group.SetLimit(parallelDeletes)
-	for i, o := range in.Objects {
-		group.Go(func() error {
-			results[i], failures[i] = deleteEntry(rq, o)
-			return nil
-		})
-	}
 
-	// The errors are in failures.
-	_ = group.Wait()
+	// On a cloud drive, this can take many minutes. The errors are in failures.
+	_ = e.keepAlive(rq, func() error {
+		var group errgroup.Group
+		group.SetLimit(parallelDeletes)
+		for i, o := range in.Objects {
+			group.Go(func() error {
+				results[i], failures[i] = deleteEntry(rq, o)
+				return nil
+			})
+		}
+		return group.Wait()
+	})
 
 	var out s3.DeleteResult
 	for i, o := range in.Objects {

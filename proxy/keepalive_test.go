@@ -95,3 +95,35 @@ func TestKeepAlive(t *testing.T) {
 		}
 	}
 }
+
+// A bulk deletion on a cloud drive outlasts the timeouts of clients.
+func TestKeepAliveDuringBulkDeletion(t *testing.T) {
+	var slow *faulty.Backend
+	w := newBucket(t, func(c *Config) {
+		slow = faulty.New(c.Backend)
+		c.Backend = slow
+	})
+	w.must(testRequest{method: "PUT", path: "/bucket/key", body: []byte("data")}, 200)
+	w.endpoint.keepAliveEvery = 10 * time.Millisecond
+	deletion := testRequest{method: "POST", path: "/bucket", query: "delete=", body: []byte("<Delete><Object><Key>key</Key></Object></Delete>")}
+
+	for _, tt := range []struct {
+		err     error
+		element string
+		status  int // of a GET afterwards
+	}{
+		{errors.New("broken"), "<Error><Key>key</Key>", 200},
+		{nil, "<Deleted><Key>key</Key>", 404},
+	} {
+		release := make(chan struct{})
+		slow.Add(faulty.Fault{Op: faulty.Delete, Until: release, Err: tt.err})
+		a := w.keptAlive(deletion, release)
+		var got struct {
+			XMLName xml.Name `xml:"DeleteResult"`
+		}
+		if err := xml.Unmarshal(a.body, &got); err != nil || !bytes.Contains(a.body, []byte(tt.element)) {
+			t.Errorf("with the error %v: %v in\n%s", tt.err, err, a.body)
+		}
+		w.must(testRequest{method: "GET", path: "/bucket/key"}, tt.status)
+	}
+}

@@ -63,6 +63,9 @@ func describePart(part *index.UploadedPart, d Digests, sealer *seal.PartWriter) 
 
 // streamPart streams a part to the backend. It sends the final chunk under the part's lock, so that the backend and
 // the index agree on which of two concurrent attempts won.
+//
+// From then on, it ignores the cancellation of ctx. The backend may already have replaced an earlier attempt, and would
+// refuse every completion of the upload if the index still described that one.
 func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 	upload := in.upload
 	part := in.part
@@ -71,10 +74,15 @@ func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 		return err
 	}
 
+	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	detach := context.AfterFunc(ctx, cancel)
+	defer detach()
+
 	name := loc.file(upload.Object.FileGeneration)
 	request := startTransfer(func(sealed io.Reader) (err error) {
 		size := seal.SealedSize(in.body.Size())
-		part.BackendETag, err = s.backend.PutPart(ctx, name, upload.BackendID, part.Number, sealed, size)
+		part.BackendETag, err = s.backend.PutPart(sending, name, upload.BackendID, part.Number, sealed, size)
 		return wrapNoUpload(err)
 	})
 
@@ -93,13 +101,16 @@ func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 	}
 	defer unlock()
 
+	if !detach() {
+		return request.abort(ctx.Err())
+	}
 	if err := sealer.Close(); err != nil {
 		return request.abort(err)
 	}
 	if err := request.close(); err != nil {
 		return err
 	}
-	return s.recordPart(ctx, in)
+	return s.recordPart(sending, in)
 }
 
 // wrapNoUpload wraps err in index.ErrNoUpload if the backend no longer has the upload because it was completed,
