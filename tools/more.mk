@@ -106,8 +106,10 @@ test-pairs: ## run each writing operation at every storage call of each other on
 .PHONY: chaos-s3
 chaos-s3: SEED ?= 1
 chaos-s3: OPS ?= 10000
-chaos-s3: need-test ## the S3 gateway under kill -9, late requests and a move, over a folder, MinIO, SFTP and rclone (SEED=n OPS=10000)
+chaos-s3: TAKEOVERS ?= 30
+chaos-s3: need-test $(TOOLS)/minio ## the S3 gateway under kill -9, late requests, a move and takeovers (SEED=n OPS=10000 TAKEOVERS=30)
 	go test -count=1 -timeout 0 -v -run TestEndpointKilled ./test/e2e -args -seed=$(SEED) -ops=$(OPS)
+	go test -count=1 -timeout 0 -v -run TestEndpointLinearizable ./test/e2e -args -seed=$(SEED) -takeovers=$(TAKEOVERS)
 
 .PHONY: chaos-disks
 chaos-disks: CUTS ?= 40
