@@ -40,8 +40,9 @@ import (
 	"coffer/proxy/objects"
 )
 
-// drainTime is how long active requests have to finish when the service stops.
-const drainTime = time.Minute
+// drainTime is how long active requests have to finish when the service stops. The port is closed meanwhile, so one slow
+// upload keeps all other clients out for this long. Docker kills a stopping container after 10 seconds, and Kubernetes after 30.
+const drainTime = 5 * time.Second
 
 // Runner runs the S3 gateway. Errors in the gateway's configuration do not stop the service from making backups.
 type Runner struct {
