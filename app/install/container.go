@@ -372,12 +372,16 @@ func containerTarget(ctx context.Context, s *op.Session, c ContainerSettings, lo
 	return t, err
 }
 
-// addContainerTarget adds the target at location, unless m has it. It returns the machine with the new settings.
+// addContainerTarget adds the target at location. If m has it, only its access key is updated. It returns the machine with
+// the new settings.
 func addContainerTarget(
 	ctx context.Context, s *op.Session, c ContainerSettings, m *machine.Machine, location string,
 ) (*machine.Machine, error) {
-	if targets.At(m, location) != nil {
-		return m, nil
+	if t := targets.At(m, location); t != nil {
+		if err := targets.AdoptAccessKey(s, t.Target); err != nil {
+			return nil, fmt.Errorf("saving the access key for %s: %w", location, err)
+		}
+		return s.OpenToWrite()
 	}
 
 	t, err := containerTarget(ctx, s, c, location)

@@ -113,10 +113,9 @@ func (c Connector) Resolve(ctx context.Context, s *op.Session, location string, 
 		return t, err
 	}
 
-	// A key with a session token is temporary, so it is not saved.
-	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+	access, secret, ok := accessKeyFromEnv()
 	switch {
-	case access != "" && os.Getenv("AWS_SESSION_TOKEN") == "":
+	case ok:
 		err = c.testAccessKey(ctx, s, &t, access, secret)
 	case s3.HasDefaultKey():
 	case !mayPrompt:
@@ -129,6 +128,13 @@ func (c Connector) Resolve(ctx context.Context, s *op.Session, location string, 
 		})
 	}
 	return t, err
+}
+
+// accessKeyFromEnv returns the access key in the environment, and whether there is one to save. A key with a session token is
+// temporary, so it is not saved.
+func accessKeyFromEnv() (access, secret string, ok bool) {
+	access, secret = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+	return access, secret, access != "" && os.Getenv("AWS_SESSION_TOKEN") == ""
 }
 
 // targetKind is a kind of target that needs an address or a path.

@@ -203,6 +203,30 @@ func Edit(ctx context.Context, s *op.Session, m *machine.Machine, name string) e
 	return nil
 }
 
+// AdoptAccessKey replaces the saved access key of t with the one in the environment, if it differs. Unlike [Edit], it does not
+// test the key, so that a container can start while the bucket is offline.
+func AdoptAccessKey(s *op.Session, t config.Target) error {
+	access, secret, ok := accessKeyFromEnv()
+	if !ok || secret == "" || t.IAM || t.AccessKeyFile == "" {
+		return nil
+	}
+
+	// A file that cannot be read is replaced too.
+	contains := func(file, want string) bool {
+		got, err := s.ReadSecret(file)
+		return err == nil && got == want
+	}
+	if contains(t.AccessKeyFile, access) && contains(t.SecretKeyFile, secret) {
+		return nil
+	}
+
+	if err := machine.SaveAccessKeys(s.ConfigFile, &t, access, secret); err != nil {
+		return err
+	}
+	s.Note("The access key for %q has changed to the one in AWS_ACCESS_KEY_ID.", t.Name)
+	return config.SetAccessKey(s.ConfigFile, t)
+}
+
 // chooseBucket returns the named target, which must be a bucket. If name is empty, which is allowed only in
 // interactive mode, it returns the only bucket or asks the user to choose.
 func chooseBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string) (*machine.Target, error) {
