@@ -261,11 +261,26 @@ func (c *comparison) reconcileGroup(ctx context.Context, listed []listedFile) er
 		c.addSettings(loc.bucket, files)
 		return nil
 	}
-	return c.locked(ctx, loc, func() error {
+	return c.withKey(ctx, loc, func() error {
 		opts := c.opts
 		opts.notIndexed = c.isFirstVisit(loc)
 		return c.reconcile(ctx, loc, files, opts)
 	})
+}
+
+// withKey is like [Store.locked], but a takeover leaves interrupted writes for later. Resolving one with a stale index would
+// report an object that the other gateway has deleted as lost.
+func (c *comparison) withKey(ctx context.Context, loc location, do func() error) error {
+	if !c.opts.takeover {
+		return c.locked(ctx, loc, do)
+	}
+
+	unlock, err := c.lockKey(ctx, loc.bucket, loc.key)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return do()
 }
 
 func (c *comparison) addSettings(bucket string, files []file) {
@@ -301,7 +316,7 @@ func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 				return nil
 			}
 			return start(func(ctx context.Context) error {
-				return c.locked(ctx, loc, func() error { return c.reconcile(ctx, loc, nil, c.opts) })
+				return c.withKey(ctx, loc, func() error { return c.reconcile(ctx, loc, nil, c.opts) })
 			})
 		})
 	})

@@ -349,3 +349,80 @@ func TestSubsetsCoverAllObjects(t *testing.T) {
 		t.Errorf("%d objects were read", read)
 	}
 }
+
+// A gateway is cut off from the backend in the middle of a request, and another one takes over and changes the same object.
+// When the first one takes the objects back, its failed request must not undo that change, or make it look like a loss.
+func TestFailedRequestBeforeTakeover(t *testing.T) {
+	remove := func(s *testStore) error {
+		_, err := s.Delete(s.t.Context(), DeleteRequest{Bucket: "bucket", Key: "key"})
+		return err
+	}
+	write := func(s *testStore) error { return s.put("key", []byte("new")) }
+
+	for _, tt := range []struct {
+		name          string
+		failed, later func(*testStore) error
+		listsLate     bool
+		want          string
+	}{
+		{"a deletion, then a write", remove, write, false, "key, lost:"},
+		{"a deletion, then a write that is listed late", remove, write, true, "key, lost:"},
+		{"a write, then a deletion", write, remove, false, ", lost:"},
+		{"two writes", write, write, false, "key, lost:"},
+		{"two deletions", remove, remove, false, ", lost:"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			second := t.TempDir()
+			s, backend := newDelayingStore(t)
+			first := s.config.Dir
+			s.openInEpoch(first, 1, 1)
+			s.must(s.put("key", []byte("old")))
+			for _, op := range []string{faulty.Put, faulty.Delete, faulty.Head, faulty.Get} {
+				s.faults.Add(faulty.Fault{Op: op, Err: upstream.ErrUnavailable})
+			}
+			if err := tt.failed(s); !errors.Is(err, upstream.ErrUnavailable) {
+				t.Fatal(err)
+			}
+			s.faults.Reset()
+
+			s.openInEpoch(second, 2, 2)
+			if tt.listsLate {
+				backend.hidden = make(map[string]bool)
+			}
+			s.must(tt.later(s))
+
+			s.openInEpoch(first, 3, 3)
+			s.Maintain(t.Context())
+			clear(backend.hidden)
+			s.must(s.Compare(t.Context(), All))
+			s.expect("afterwards", tt.want)
+			if got := s.get("key"); got != nil && string(got) != "new" {
+				t.Errorf("the object contains %q", got)
+			}
+		})
+	}
+}
+
+// Likewise, a failed deletion of a bucket must not remove the settings that another gateway has written since.
+func TestFailedBucketDeletionBeforeTakeover(t *testing.T) {
+	second := t.TempDir()
+	s := newStore(t)
+	first := s.config.Dir
+	s.openInEpoch(first, 1, 1)
+	s.bucket("bucket", "")
+	for _, op := range []string{faulty.Delete, faulty.Get} {
+		s.faults.Add(faulty.Fault{Op: op, Err: upstream.ErrUnavailable})
+	}
+	if err := s.DeleteBucket(t.Context(), "bucket"); !errors.Is(err, upstream.ErrUnavailable) {
+		t.Fatal(err)
+	}
+	s.faults.Reset()
+
+	s.openInEpoch(second, 2, 2)
+	s.must(s.SetVersioning(t.Context(), "bucket", "Enabled"))
+
+	s.openInEpoch(first, 3, 3)
+	if b, err := s.index.Bucket("bucket"); err != nil || b.Versioning != "Enabled" {
+		t.Errorf("the bucket is %+v, %v", b, err)
+	}
+}

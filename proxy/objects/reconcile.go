@@ -336,17 +336,19 @@ func (s *Store) addOwnTombstone(c *index.Batch, loc location) {
 	c.PutTombstone(loc.Name(), s.index.LastGeneration())
 }
 
-// addTombstone adds a tombstone for an object version to c. If this gateway requested the deletion (ownDeletion),
-// the tombstone covers all writes so far. Otherwise the file may yet reappear, so it covers only writes before the
-// given sequence number.
+// addTombstone adds to c a tombstone for the version with the given generation, whose file is missing. ownDeletion means
+// that this gateway has requested its deletion, without learning the result.
 func (s *Store) addTombstone(c *index.Batch, loc location, generation uint64, ownDeletion bool) {
-	if ownDeletion {
+	switch {
+	case !ownDeletion:
+		// The backend may only have hidden the version. Refuse only older writes, so that the version can come back.
+		c.PutTombstone(loc.Name(), generation-1)
+	case epochOf(generation) < s.epoch.soleWriterSince:
+		// The file may be missing because another gateway has replaced it after that request, and its write must stay.
+		c.PutTombstone(loc.Name(), generation)
+	default:
 		s.addOwnTombstone(c, loc)
-		return
 	}
-
-	// The backend may only have hidden the version. Refuse only older writes, so that the version can come back.
-	c.PutTombstone(loc.Name(), generation-1)
 }
 
 // bucketSurvey is what [Store.reconcileBucket] has found out.

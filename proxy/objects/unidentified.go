@@ -42,7 +42,7 @@ func (c *comparison) reconcileUnidentified(ctx context.Context) error {
 		files := c.unidentified[hash]
 		delete(c.unidentified, hash)
 		return c.eachLocation(bucket, key, files, func(loc location, files []file) error {
-			return c.locked(ctx, loc, func() error { return c.reconcile(ctx, loc, files, c.opts) })
+			return c.withKey(ctx, loc, func() error { return c.reconcile(ctx, loc, files, c.opts) })
 		})
 	})
 	if err != nil {
