@@ -219,9 +219,9 @@ func (f *frontend) revise(id string, entered draft, inputErr error) {
 	f.show(s)
 }
 
-// MayStop reports whether the screen has a Cancel button. Questions and tasks of known length have one. Other tasks do
-// not, because they may be checking a password, and cancelling could waste one of the user's limited attempts.
-func (s screen) MayStop() bool { return s.Question != nil || s.Work.All > 0 }
+// MayStop reports whether the screen has a Cancel button. Questions, waits and tasks of known length have one. Other
+// tasks do not, because they may be checking a password, and cancelling could waste one of the user's limited attempts.
+func (s screen) MayStop() bool { return s.Question != nil || s.Work.Waiting || s.Work.All > 0 }
 
 // stop cancels the flow, like Ctrl-C in a terminal. It does nothing if id is stale or the screen has no Cancel
 // button.
@@ -256,6 +256,11 @@ func (f *frontend) Progress(w ask.Work) {
 	defer f.mu.Unlock()
 	if f.screen.Ended {
 		return
+	}
+
+	// The screen must not go on saying what the flow has waited for.
+	if f.screen.Work.Waiting {
+		f.screen.Messages = slices.DeleteFunc(slices.Clone(f.screen.Messages), func(m ask.Message) bool { return m.Tone == ask.Commentary })
 	}
 	f.screen.Work = w
 	f.version++

@@ -22,9 +22,12 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"coffer/app/op"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
+	"coffer/internal/config"
 	"coffer/internal/errhint"
+	"coffer/machine"
 	"coffer/test/testfiles"
 )
 
@@ -382,6 +385,40 @@ func TestCancel(t *testing.T) {
 		u.checkText("Restoring", "1 of 2 files", "Cancel")
 		u.post("/flow", "stop", "1")
 		u.checkText("<h1>Stopped", "!has failed")
+	})
+}
+
+// A flow that waits for a long import keeps all others from starting, so the user must be able to cancel it.
+func TestCancelWhileWaiting(t *testing.T) {
+	dir := t.TempDir()
+	testfiles.Write(t, dir, "coffer.toml", "state_dir = 'state'\ncache_dir = 'cache'\n[[target]]\nname = 'disk'\npath = 'disk'\n")
+	settings, err := config.Load(filepath.Join(dir, "coffer.toml"))
+	testfiles.Must(t, err)
+	m, err := machine.New(filepath.Join(dir, "coffer.toml"), settings, nil, machine.Options{})
+	testfiles.Must(t, err)
+	holder, err := m.TryLockMaintenance("an import")
+	testfiles.Must(t, err)
+	defer holder.Release()
+
+	synctest.Test(t, func(t *testing.T) {
+		_, u := runStandalone(t, StandaloneConfig{Flow: func(ctx context.Context, f ask.Frontend) error {
+			lock, err := (&op.Session{Frontend: f}).LockMaintenance(ctx, m, "a check")
+			if err != nil {
+				return err
+			}
+			defer lock.Release()
+			<-ctx.Done()
+			return ctx.Err()
+		}})
+		u.checkText("Waiting for an import", "Cancel")
+		u.post("/flow", "stop", "1")
+		u.checkText("<h1>Stopped")
+
+		u.post("/flow/again")
+		holder.Release()
+		time.Sleep(time.Second)
+		u.get("/flow")
+		u.checkText("One moment", "!Waiting", "!Cancel")
 	})
 }
 

@@ -30,6 +30,7 @@ type Work struct {
 	What      string // short enough for a heading
 	Detail    string // figures such as the number of files; may be empty
 	Done, All int64  // All is 0 if the amount is unknown
+	Waiting   bool   // the flow only waits for another operation, which may take days
 }
 
 // Flow is an interactive command.
