@@ -47,8 +47,8 @@ type move struct {
 }
 
 // Move moves the backups, with all their snapshots, from one target to another. It deletes nothing, and the old
-// target stays in the configuration until the new target has every snapshot. An interrupted move therefore needs no
-// saved state, and is resumed by running it again.
+// target stays in the configuration until the new target has every snapshot that existed at the start. An interrupted move
+// therefore needs no saved state, and is resumed by running it again.
 func Move(ctx context.Context, s *op.Session, m *machine.Machine, o MoveOptions) error {
 	plan := move{force: o.Force}
 	chooseOld := func(ctx context.Context) (err error) {
@@ -143,8 +143,15 @@ func runMove(ctx context.Context, s *op.Session, plan move) error {
 		replace = adoptCopy
 	}
 	gaps, err := replace(ctx, s, plan)
+	if errors.Is(err, context.Canceled) && !plan.copied {
+		s.Tell(ask.Warning, "The move is not finished, so both places stay in use.", plan.continueHint())
+	}
 	if err != nil {
 		return err
+	}
+	if ctx.Err() != nil {
+		s.TellNotices(gaps)
+		return ctx.Err()
 	}
 
 	t, err := openTarget(s, plan.to.Name)
@@ -201,7 +208,7 @@ func copyAndReplace(ctx context.Context, s *op.Session, plan move) ([]report.Gap
 		return nil, s.ReportOutcome("", moveUnfinished, gaps, plan.continueHint()...)
 	}
 
-	// Backups that start from now on go to both targets, so only the running ones could be left behind.
+	// Backups that start from now on know of the new target.
 	if err := s.ReloadService(ctx, to.Machine.Settings); err != nil {
 		return nil, err
 	}
@@ -251,14 +258,12 @@ func tryMove(ctx context.Context, s *op.Session, plan move, to *machine.Target) 
 		return nil, err
 	}
 
-	again := plan.continueHint()
-	meter := s.Meter(to.Name)
-	copied, err := catalog.CopyTarget(ctx, lock, from, to, meter.Update)
-	to.Parity().Protect(ctx)
-	meter.Stop()
-
+	var copied catalog.CopyResult
+	transfer, err := catalog.OpenTargetCopy(ctx, from, to)
+	if err == nil {
+		copied, err = runTransfer(ctx, s, lock, transfer, to)
+	}
 	if ctx.Err() != nil {
-		s.Tell(ask.Warning, "The move is not finished, so both places stay in use.", again)
 		return nil, ctx.Err()
 	}
 
@@ -278,7 +283,8 @@ func tryMove(ctx context.Context, s *op.Session, plan move, to *machine.Target) 
 		})
 	}
 	if hasObjects || (err != nil && !copied.Finished) {
-		next := again.Do(fmt.Sprintf("Or give up the backups that only %q has", from.Name), action.RemoveTarget.For(from.Name))
+		next := plan.continueHint().
+			Do(fmt.Sprintf("Or give up the backups that only %q has", from.Name), action.RemoveTarget.For(from.Name))
 		return nil, s.ReportOutcome("", moveUnfinished, gaps, next...)
 	}
 	if len(gaps) > 0 && !plan.force {
@@ -294,7 +300,35 @@ func tryMove(ctx context.Context, s *op.Session, plan move, to *machine.Target) 
 	if from.Lock.Mode != "" && to.Lock.Mode == "" {
 		s.Warn("Unlike on %q, the backups on %q are not locked against deletion.", from.Name, to.Name)
 	}
-	return gaps, config.Remove(s.ConfigFile, "target", from.Name)
+
+	// Removing a target takes no lock.
+	if _, err := openTarget(s, to.Name); err != nil {
+		return nil, fmt.Errorf("the backups stay on %q: %w", from.Name, err)
+	}
+	if err := config.Remove(s.ConfigFile, "target", from.Name); err != nil {
+		return nil, err
+	}
+
+	lastGaps := copyLastBackups(ctx, s, from, func() error {
+		last, err := runTransfer(ctx, s, lock, transfer, to)
+		if len(last.Failed) > 0 {
+			return fmt.Errorf("%s cannot be read", human.Count(len(last.Failed), "file"))
+		}
+		if last.Finished && plan.force {
+			return nil // the first run has reported the damaged backups
+		}
+		return err
+	})
+	return append(gaps, lastGaps...), nil
+}
+
+func runTransfer(
+	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, transfer *catalog.TargetCopy, to *machine.Target,
+) (catalog.CopyResult, error) {
+	meter := s.Meter(to.Name)
+	defer meter.Stop()
+	defer to.Parity().Protect(ctx)
+	return transfer.Run(ctx, lock, meter.Update)
 }
 
 const moveUnfinished = "The move is not finished, so both places stay in use:"
@@ -372,9 +406,7 @@ func adoptCopy(ctx context.Context, s *op.Session, plan move) ([]report.Gap, err
 		return nil, err
 	}
 	if catchUpErr == nil {
-		if err := copyLastBackups(ctx, s, lock, from, copied); err != nil {
-			gaps = append(gaps, op.GapFromError(report.Failed, fmt.Errorf("the last backup to %q may be missing: %w", from.Name, err)))
-		}
+		gaps = append(gaps, copyLastBackups(ctx, s, from, func() error { return copied.CatchUp(ctx, lock) })...)
 	}
 
 	if defects.Snapshots > 0 {
@@ -385,17 +417,22 @@ func adoptCopy(ctx context.Context, s *op.Session, plan move) ([]report.Gap, err
 	return gaps, nil
 }
 
-// copyLastBackups adds to an adopted copy the backups that were still running on its original.
-func copyLastBackups(
-	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, original *machine.Target, copied *machine.Copy,
-) error {
-	if err := s.ReloadService(ctx, original.Machine.Settings); err != nil {
-		return err
+// copyLastBackups waits until nothing backs up to old, which has just left the settings, and then calls catchUp. Backups never
+// wait for a move, and old may have received some that the new target has not.
+func copyLastBackups(ctx context.Context, s *op.Session, old *machine.Target, catchUp func() error) []report.Gap {
+	err := s.ReloadService(ctx, old.Machine.Settings)
+	if err == nil {
+		err = s.AwaitBackups(ctx, old)
 	}
-	if err := s.AwaitBackups(ctx, original); err != nil {
-		return err
+	if err == nil {
+		err = catchUp()
 	}
-	return copied.CatchUp(ctx, lock)
+	if err == nil {
+		return nil
+	}
+
+	err = fmt.Errorf("keep %q, because the backups that it got during the move may not have been copied: %w", old.Name, err)
+	return []report.Gap{op.GapFromError(report.Failed, err)}
 }
 
 func defectGaps(original *machine.Target, defects machine.CopyDefects) (gaps []report.Gap) {

@@ -47,19 +47,29 @@ func CopyTo(ctx context.Context, lock *machine.MaintenanceLock, t *machine.Targe
 	return CopyResult{}, fmt.Errorf("no other target is online: %w", upstream.ErrUnavailable)
 }
 
-// CopyTarget copies the backups of one target to another, except those that were copied before.
-func CopyTarget(
-	ctx context.Context, lock *machine.MaintenanceLock, from, to *machine.Target, progress func(report.Progress),
-) (CopyResult, error) {
+// TargetCopy copies the backups of one target to another. It keeps to the keys that they used when it was opened, so that a
+// later run cannot store backups with a new key under the one that it has replaced.
+type TargetCopy struct {
+	from []*machine.Repository
+	to   *backup.Repo
+}
+
+// OpenTargetCopy opens the repositories of both targets.
+func OpenTargetCopy(ctx context.Context, from, to *machine.Target) (*TargetCopy, error) {
 	repos, err := from.Repositories().Writable(ctx)
 	if err != nil {
-		return CopyResult{}, from.Explain(err)
+		return nil, from.Explain(err)
 	}
 	repo, err := to.Repositories().Active(ctx)
 	if err != nil {
-		return CopyResult{}, to.Explain(err)
+		return nil, to.Explain(err)
 	}
-	return Copy(ctx, lock, repos, repo, false, progress)
+	return &TargetCopy{from: repos, to: repo}, nil
+}
+
+// Run copies the backups that have not been copied before.
+func (c *TargetCopy) Run(ctx context.Context, lock *machine.MaintenanceLock, progress func(report.Progress)) (CopyResult, error) {
+	return Copy(ctx, lock, c.from, c.to, false, progress)
 }
 
 // Copy copies snapshots from one target's repositories, ordered newest key first, to another repository. The boolean

@@ -83,7 +83,9 @@ func TestLaterSnapshotWithOldKeyIsNotUsed(t *testing.T) {
 	p.Check(err)
 
 	lock := clitest.LockMaintenance(t, m)
-	copied, err := catalog.CopyTarget(t.Context(), lock, m.Targets()[0], m.Targets()[1], nil)
+	transfer, err := catalog.OpenTargetCopy(t.Context(), m.Targets()[0], m.Targets()[1])
+	p.Check(err)
+	copied, err := transfer.Run(t.Context(), lock, nil)
 	if err != nil || copied.Untrusted != 1 || !copied.Finished {
 		t.Errorf("the copy has the result %+v, %v", copied, err)
 	}
@@ -98,7 +100,7 @@ func TestLaterSnapshotWithOldKeyIsNotUsed(t *testing.T) {
 	}
 
 	// But the original must not be dropped while it has snapshots that could not be copied.
-	if copied, err = catalog.CopyTarget(t.Context(), lock, m.Targets()[0], m.Targets()[1], nil); err == nil || copied.Finished {
+	if copied, err = transfer.Run(t.Context(), lock, nil); err == nil || copied.Finished {
 		t.Errorf("with a newer format, the copy has the result %+v, %v", copied, err)
 	}
 }

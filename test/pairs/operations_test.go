@@ -21,6 +21,10 @@ type operation struct {
 	// task of the service.
 	command string
 
+	// oneTarget makes it a backup to the first target alone. The service backs up to each target at its own pace, and the restore
+	// of a bucket saves what it replaces to only one.
+	oneTarget bool
+
 	needs    trouble
 	full     bool   // the target refuses the first pack as if it were full
 	chooses  string // a part of the choice that the user makes
@@ -33,6 +37,7 @@ type operation struct {
 var operations = []*operation{
 	{name: "backup", command: "backup --keep first", backsUp: true, tag: "first"},
 	{name: "another backup", command: "backup --keep second", backsUp: true, tag: "second"},
+	{name: "one target", command: "backup", backsUp: true, tag: "third", oneTarget: true},
 	{name: "full target", command: "backup --keep second", backsUp: true, tag: "second", full: true, orSimply: "another backup"},
 	{name: "service prune", command: "task prune"},
 	{name: "service check", command: "task check"},
@@ -61,8 +66,9 @@ func operationNamed(name string) *operation {
 // harmless lists the commands and tasks that are not in the matrix, by the reason why they cannot affect a snapshot.
 var harmless = map[string][]string{
 	"only reads the targets": {
-		"status", "find", "restore", "history", "mount", "load", "target list", "key list", "key try", "heirs try", "task restore_test",
+		"status", "find", "history", "mount", "load", "target list", "key list", "key try", "heirs try", "task restore_test",
 	},
+	"writes only a backup to one target, which is in the matrix": {"restore"},
 	"changes only this machine": {
 		"pause", "web", "add", "remove", "exclude", "dismiss", "off", "target remove", "config show", "config edit", "config test",
 		"notify ntfy", "notify gotify", "notify webhook", "notify ping",

@@ -24,6 +24,7 @@ type schedule struct {
 // shortPairs are those that have lost or broken backups in 1.0.0-rc.4.
 var shortPairs = []string{
 	"purge/prune now", "purge/another purge", "add history/purge", "undelete/prune now", "backup/move", "import/prune now",
+	"move/one target",
 }
 
 func TestPairs(t *testing.T) {
@@ -272,5 +273,19 @@ func TestKilledBackupIsReported(t *testing.T) {
 	w.must("task prune")
 	if status := w.start("status").wait(); strings.Contains(status.String(), "damaged") {
 		t.Error(status)
+	}
+}
+
+// Nothing holds the destination of a move in the settings, and without it the old target has to stay.
+func TestMoveToRemovedTarget(t *testing.T) {
+	w := newWorld(t, 0)
+	w.mkdir("third")
+	w.must("target add third")
+	move := w.startOperation(operationNamed("move"), "put snapshots 1")
+	move.runUntil(stoppedLine)
+	w.must("target remove cloud")
+	move.resume("")
+	if move.wait().status == cli.ExitOK || !strings.Contains(w.must("target list"), w.Path("disk")) {
+		t.Errorf("the old target is gone, or the move has succeeded: %s", move)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"regexp"
 	"slices"
 	"strings"
@@ -36,7 +37,8 @@ const (
 	stopVariable   = "PAIRS_STOP"   // the call before which it stops, such as "put snapshots 2"
 	fullVariable   = "PAIRS_FULL"   // see [operation]
 	choiceVariable = "PAIRS_CHOICE" // likewise
-	timeVariable   = "PAIRS_TIME"   // makes a backup that bears this time
+	timeVariable   = "PAIRS_TIME"   // makes a backup to the first target that bears this time
+	tagVariable    = "PAIRS_TAG"    // names that backup
 )
 
 // The process prints callPrefix and the call before each storage call, and stoppedLine once it has stopped. It continues at
@@ -55,7 +57,8 @@ func TestMain(m *testing.M) {
 // runOperation is the main function of an operation's process.
 func runOperation(args []string) int {
 	env.Set(&storage{stop: os.Getenv(stopVariable), counts: make(map[string]int)})
-	ctx := context.Background()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
 
 	var err error
 	switch {
@@ -111,6 +114,7 @@ func backUpAt(ctx context.Context, at string) error {
 	}
 	folder := m.Settings.Folders[0]
 	o := m.BackupOptions(folder)
+	o.Tags = strings.Fields(os.Getenv(tagVariable))
 	if o.Time, err = time.Parse(time.RFC3339, at); err != nil {
 		return err
 	}

@@ -179,6 +179,9 @@ func (w *world) startOperation(o *operation, stop string) *process {
 	if o.full {
 		env = append(env, fullVariable+"=yes")
 	}
+	if o.oneTarget {
+		env = append(env, timeVariable+"="+time.Now().Format(time.RFC3339Nano), tagVariable+"="+o.tag)
+	}
 	return w.start(o.command, env...)
 }
 
