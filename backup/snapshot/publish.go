@@ -115,6 +115,13 @@ func (p *Publisher) readAll(ctx context.Context) (*Listing, error) {
 	}
 	lost, err := m.Store.VerifyPackSizes(ctx)
 	if lost > 0 {
+		// A prune may have marked and deleted these packs since the tombstones were read.
+		if l, err = m.Listing(ctx); err == nil {
+			err = m.Store.Refresh(ctx)
+		}
+		lost = m.Store.CountAbsent()
+	}
+	if lost > 0 {
 		m.Log.Warn("packs are missing or truncated; storing their files again", zap.Int("packs", lost))
 	}
 	p.LostPacks += lost

@@ -289,3 +289,15 @@ func TestMoveToRemovedTarget(t *testing.T) {
 		t.Errorf("the old target is gone, or the move has succeeded: %s", move)
 	}
 }
+
+// The packs that a prune deletes while a backup is listing them are not lost.
+func TestPruneDuringBackupIsNoLoss(t *testing.T) {
+	w := newWorld(t, 0)
+	backup := w.startOperation(operationNamed("backup"), "list packs 1")
+	backup.runUntil(stoppedLine)
+	w.must("forget --now")
+	backup.resume("")
+	if backup.wait().status != cli.ExitOK || strings.Contains(backup.String(), "lost data") {
+		t.Error(backup)
+	}
+}

@@ -242,6 +242,18 @@ func (s *Store) VerifyPackSizes(ctx context.Context) (lost int, err error) {
 	return s.setAbsent(unseen), nil
 }
 
+// CountAbsent returns how many of the packs that [Store.VerifyPackSizes] has found missing are not marked for deletion.
+func (s *Store) CountAbsent() (n int) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for name := range s.absent {
+		if !s.removed.has(name) {
+			n++
+		}
+	}
+	return n
+}
+
 // expectedPacks returns the expected size of each pack in the backend. It includes the packs that the last call to
 // [Store.VerifyPackSizes] did not find, since they may have reappeared.
 func (s *Store) expectedPacks() map[pack.Name]int64 {
