@@ -92,6 +92,10 @@ func (m *Machine) tryLock() (*MaintenanceLock, error) {
 // The previous holder may have changed the targets, so the caller must continue with [MaintenanceLock.Machine], for
 // which LockMaintenance reads the settings again.
 func (m *Machine) LockMaintenance(ctx context.Context, what string, waiting func()) (*MaintenanceLock, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+
 	lock, err := m.TryLockMaintenance(what)
 	if errors.Is(err, ErrMaintenanceBusy) {
 		waiting()

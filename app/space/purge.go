@@ -92,6 +92,15 @@ func Purge(ctx context.Context, s *op.Session, m *machine.Machine, path string, 
 		s.Warn("%s is still on this computer, so the next backup will save it again.", name)
 	}
 
+	err = purgeInTurn(ctx, s, m, selected, path, o)
+	if errors.Is(err, context.Canceled) {
+		s.Tell(ask.Warning, name+" is not removed everywhere yet.", advice.Say("Repeat the removal to finish it."))
+	}
+	return err
+}
+
+// purgeInTurn runs [purge] once the running backups to the selected targets have ended and the maintenance lock is free.
+func purgeInTurn(ctx context.Context, s *op.Session, m *machine.Machine, selected []*machine.Target, path string, o PurgeOptions) error {
 	// A running backup may have read the path before it was excluded or deleted.
 	if err := s.AwaitBackups(ctx, selected...); err != nil {
 		return err
@@ -141,6 +150,9 @@ func purge(ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, pa
 	for _, t := range holders {
 		s.ShowStatus("Removing " + name)
 		pruned, err := purgeInTarget(ctx, s, lock, t, path, erase)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 		if err != nil {
 			gaps = append(gaps, op.GapFromError(report.Failed, fmt.Errorf("%q still holds data of %s: %w", t.Name, name, err)))
 			continue

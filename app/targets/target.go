@@ -101,6 +101,10 @@ func Add(ctx context.Context, s *op.Session, m *machine.Machine, o AddOptions) e
 	if o.CopySnapshots {
 		gaps = append(gaps, copySnapshots(ctx, s, added)...)
 	}
+	if ctx.Err() != nil {
+		s.TellNotices(gaps)
+		return ctx.Err()
+	}
 	if err := s.ReloadService(ctx, m.Settings); err != nil {
 		return err
 	}
