@@ -30,8 +30,8 @@ func (e *Endpoint) SetAccess(keys []AccessKey) {
 	e.access.Store(&access)
 }
 
-// mayUse reports whether the key is valid for a bucket.
-func (k *AccessKey) mayUse(bucket string) bool {
+// MayUse reports whether the key is valid for a bucket.
+func (k *AccessKey) MayUse(bucket string) bool {
 	if len(k.Buckets) == 0 {
 		return true
 	}
@@ -66,7 +66,7 @@ func (e *Endpoint) authenticate(rq *request) error {
 	key := access[signed.Key.ID]
 	rq.accessKey = &key
 	rq.payload = signed.Payload
-	if rq.bucket != "" && !key.mayUse(rq.bucket) {
+	if rq.bucket != "" && !key.MayUse(rq.bucket) {
 		return s3.ErrAccessDenied.WithMessage("The access key is not valid for bucket '%s'. %s", rq.bucket, hostHint)
 	}
 	if rq.op.write && key.Rights == "read" {

@@ -8,8 +8,8 @@ func TestBucketPatterns(t *testing.T) {
 		"photos": true, "photos-old": false, "my-photos": false,
 		"app-data": true, "app": false, "other-app-data": false,
 	} {
-		if got := k.mayUse(bucket); got != want {
-			t.Errorf("mayUse(%q) = %t", bucket, got)
+		if got := k.MayUse(bucket); got != want {
+			t.Errorf("MayUse(%q) = %t", bucket, got)
 		}
 	}
 }

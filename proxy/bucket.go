@@ -17,7 +17,7 @@ const defaultRegion = "us-east-1"
 func (e *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	out := s3.BucketList{Owner: rq.accessKey.owner(), Prefix: rq.query.Get("prefix")}
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
-		if rq.accessKey.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
+		if rq.accessKey.MayUse(name) && strings.HasPrefix(name, out.Prefix) {
 			created := s3.Timestamp(time.Unix(0, b.Created))
 			entry := s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: e.config.Region}
 			out.Buckets = append(out.Buckets, entry)

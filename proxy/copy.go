@@ -42,7 +42,7 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 	if err != nil || key == "" || checkKey(key) != nil {
 		return nil, s3.ErrInvalidArgument.WithMessage("Invalid copy source object key")
 	}
-	if !rq.accessKey.mayUse(bucket) {
+	if !rq.accessKey.MayUse(bucket) {
 		return nil, s3.ErrAccessDenied
 	}
 	return findVersion(make(http.Header), rq, bucket, key, id)

@@ -49,7 +49,7 @@ func (e *Endpoint) checkHost(rq *request) error {
 	// The name of a bucket may contain dots, so try the text before each dot.
 	for end, c := range host {
 		bucket := host[:end]
-		if c != '.' || !rq.accessKey.mayUse(bucket) {
+		if c != '.' || !rq.accessKey.MayUse(bucket) {
 			continue
 		}
 		_, err := rq.store.Bucket(bucket)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"coffer/proxy/internal/s3"
@@ -89,12 +90,14 @@ func (a *admission) leave(client string) {
 // clientBody wraps a request body so that read errors are attributed to the client rather than the backend.
 type clientBody struct {
 	io.ReadCloser
-	eof bool // all bytes are read
+	eof      bool         // all bytes are read
+	received atomic.Int64 // bytes; after a failure, a goroutine may still be reading
 }
 
 // Read records the end of the body, and converts each failure to an S3 error that blames the client.
 func (c *clientBody) Read(b []byte) (int, error) {
 	n, err := c.ReadCloser.Read(b)
+	c.received.Add(int64(n))
 	switch {
 	case err == io.EOF:
 		c.eof = true

@@ -15,6 +15,7 @@ import (
 func (e *Endpoint) logRequest(rq *request, took time.Duration, failure *s3.Error) {
 	rec := rq.response
 	e.metrics.request(rq.op.name, rec.status, took)
+	e.traffic.count(rq, failure)
 	if rq.accessKey == nil && failure != nil {
 		e.metrics.unauthenticated.WithLabelValues(failure.Code).Inc()
 	}

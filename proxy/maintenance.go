@@ -79,6 +79,9 @@ func (e *Endpoint) Buckets() (names []string) {
 	return names
 }
 
+// IsFrozen reports whether [Endpoint.Freeze] is in effect.
+func (e *Endpoint) IsFrozen() bool { return e.frozen.Load() }
+
 // ifOpen calls do with the store, unless the store is not open, or is being closed.
 func (e *Endpoint) ifOpen(do func(*objects.Store)) {
 	if !e.storeInUse.TryRLock() {

@@ -62,6 +62,7 @@ type Endpoint struct {
 	metrics   *metrics
 	admission *admission
 	usage     usageCache
+	traffic   *trafficCounter
 
 	// unverifiedForms counts the upload forms whose fields are being read.
 	unverifiedForms atomic.Int64
@@ -111,6 +112,7 @@ func New(c Config) (*Endpoint, error) {
 		log:            c.Log,
 		metrics:        newMetrics(c.Metrics),
 		admission:      newAdmission(maxRequests),
+		traffic:        newTrafficCounter(),
 		keepAliveEvery: keepAliveEvery,
 		openWait:       maxOpenWait,
 		openForProbe:   rate.Sometimes{Interval: probeOpenInterval},

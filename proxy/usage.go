@@ -22,6 +22,7 @@ const (
 type usageCache struct {
 	counting singleflight.Group
 	last     atomic.Pointer[usageCount]
+	overdue  atomic.Bool // somebody has waited in vain for the running count, so nobody else does
 }
 
 type usageCount struct {
@@ -36,11 +37,15 @@ type usageCount struct {
 func (e *Endpoint) Usage() map[string]objects.BucketUsage {
 	counted := e.usage.counting.DoChan("", func() (any, error) {
 		e.ifOpen(e.countIfStale)
+		e.usage.overdue.Store(false)
 		return nil, nil
 	})
-	select {
-	case <-counted:
-	case <-time.After(usageWait):
+	if !e.usage.overdue.Load() {
+		select {
+		case <-counted:
+		case <-time.After(usageWait):
+			e.usage.overdue.Store(true)
+		}
 	}
 
 	if last := e.usage.last.Load(); last != nil {

@@ -48,7 +48,9 @@ func connect(ctx context.Context, settings config.S3, bucket string, write bool)
 	if err != nil {
 		return nil, err
 	}
-	transport := newTransport(settings)
+
+	// The mark keeps backups out of the statistics of the key that they borrow.
+	transport := serve.OwnTransport{Base: newTransport(settings)}
 
 	for _, key := range settings.Keys {
 		if write && key.Rights == "read" {
