@@ -24,6 +24,7 @@ type EndpointHealth struct {
 	State     string    `json:"state"`               // "starting", "rebuilding", "working", "standby" or "failing"
 	Error     string    `json:"error,omitempty"`     // why it fails or is on standby
 	LastWrite time.Time `json:"last_write,omitzero"` // when an S3 client last stored something; absent after a restart
+	ReadOnly  bool      `json:"read_only,omitempty"` // it refuses writes while its objects are being moved
 
 	Target  string         `json:"target,omitempty"`  // the target that stores its objects
 	Buckets []BucketStatus `json:"buckets,omitempty"` // sorted by name
@@ -68,4 +69,19 @@ func (h EndpointHealth) String() string {
 		return "works"
 	}
 	return "works, last write " + human.Ago(h.LastWrite, time.Now())
+}
+
+// Traffic describes the requests of S3 clients since the gateway has started. It is kept only in memory.
+type Traffic struct {
+	Since    time.Time
+	Hours    []TrafficHour        // the last 24, which end with the current one
+	LastUsed map[string]time.Time // by access key
+}
+
+// TrafficHour counts the requests of one hour.
+type TrafficHour struct {
+	Start          time.Time
+	Requests       int64
+	Failed         int64 // through no fault of the client
+	Received, Sent int64 // bytes
 }

@@ -206,6 +206,7 @@ func (runner *Runner) state() (*daemon.EndpointHealth, *instance) {
 	}
 
 	s := e.health.status(e.target)
+	s.ReadOnly = e.IsFrozen()
 	cert := e.cert.Load()
 	s.Certificate = cert.status()
 	certFailure := cert.failure(time.Now())

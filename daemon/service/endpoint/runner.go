@@ -17,6 +17,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,7 +62,8 @@ type Runner struct {
 // instance is an S3 gateway and the settings that it was started with.
 type instance struct {
 	*proxy.Endpoint
-	settings config.S3 // without Keys, which may change while the gateway runs
+	settings config.S3         // without Keys, which may change while the gateway runs
+	keys     []proxy.AccessKey // protected by Runner.mu
 	target   *machine.Target
 	owner    *Owner
 	cert     atomic.Pointer[certificate] // nil: plain HTTP
@@ -182,13 +184,21 @@ func NewRunner(s Service, m *machine.Machine, reg prometheus.Registerer) *Runner
 }
 
 // Reload applies the configuration of m. New access keys and certificates take effect without interrupting requests,
-// while other changes restart the gateway. If the configuration is invalid, the gateway keeps running as before.
+// while other changes restart the gateway. If the configuration is invalid, the gateway keeps running as before,
+// except that an access key which has been removed stops working.
 func (runner *Runner) Reload(m *machine.Machine) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 	runner.settingsErr = runner.apply(m)
 	if runner.settingsErr != nil {
 		runner.log.Error("the S3 gateway's settings are invalid; backups continue", zap.Error(runner.settingsErr))
+	}
+
+	if e := runner.active; e != nil {
+		e.keys = slices.DeleteFunc(e.keys, func(old proxy.AccessKey) bool {
+			return !slices.ContainsFunc(m.Settings.S3.Keys, func(k config.S3Key) bool { return k.AccessKey == old.ID })
+		})
+		e.SetAccess(e.keys)
 	}
 }
 
@@ -219,14 +229,14 @@ func (runner *Runner) apply(m *machine.Machine) error {
 	}
 
 	// If only access keys or the certificate differ, the running gateway continues with the new ones.
-	next := &instance{settings: c.S3, target: target}
+	next := &instance{settings: c.S3, keys: keys, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
 	e := runner.active
 	unchanged := e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target.Target == target.Target
 	if unchanged && !e.owner.keyChanged() {
 		e.cert.Store(cert)
-		e.SetAccess(keys)
+		e.keys = keys
 		return nil
 	}
 
@@ -275,6 +285,11 @@ func accessKeys(c *config.Settings) ([]proxy.AccessKey, error) {
 		keys = append(keys, proxy.NewAccessKey(k.AccessKey, key, k.Buckets, k.Rights))
 	}
 	return keys, nil
+}
+
+// MayUse reports whether the gateway accepts k for the given bucket.
+func MayUse(k config.S3Key, bucket string) bool {
+	return (&proxy.AccessKey{Buckets: k.Buckets}).MayUse(bucket)
 }
 
 // Run serves the gateway until ctx is done, switching to a new instance when the configuration changes.

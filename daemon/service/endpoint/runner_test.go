@@ -314,6 +314,22 @@ func TestReloadSecret(t *testing.T) {
 	}
 }
 
+// A key that has been removed stops working even if the other settings cannot be applied.
+func TestRevokeWithInvalidSettings(t *testing.T) {
+	h := startHost(t)
+	file, id := h.Machine().File, h.Machine().Settings.S3.Keys[0].AccessKey
+	broken := config.S3Key{AccessKey: "broken", SecretFile: h.path("missing")}
+	testfiles.Must(t, config.Add(file, &config.Settings{S3: config.S3{Keys: []config.S3Key{broken}}}))
+	testfiles.Must(t, h.Reload())
+	testfiles.Must(t, h.put(testSecret, "cat", "meow"))
+
+	testfiles.Must(t, config.Remove(file, "s3.key", id))
+	testfiles.Must(t, h.Reload())
+	if err := h.put(testSecret, "cat", "meow"); minio.ToErrorResponse(err).Code != "InvalidAccessKeyId" {
+		t.Errorf("with the removed key: %v", err)
+	}
+}
+
 // Without TLS, objects would cross the network unencrypted.
 func TestPlainEndpointRefusesOtherMachines(t *testing.T) {
 	h := startHost(t)

@@ -28,6 +28,21 @@ func (i *instance) addUsage(s *daemon.EndpointHealth, settings *config.Settings)
 	}
 }
 
+// Traffic returns the recent traffic of the gateway, which is zero if the gateway is off.
+func (runner *Runner) Traffic() daemon.Traffic {
+	e, err := runner.current()
+	if err != nil {
+		return daemon.Traffic{}
+	}
+
+	counted := e.Traffic()
+	t := daemon.Traffic{Since: counted.Since, LastUsed: counted.LastUsed}
+	for _, h := range counted.Hours {
+		t.Hours = append(t.Hours, daemon.TrafficHour(h))
+	}
+	return t
+}
+
 // AbortRequest selects unfinished multipart uploads to abort.
 type AbortRequest struct {
 	MinIdle time.Duration `json:"min_idle"` // the least time since an upload has received a part
