@@ -96,15 +96,29 @@ func (s State) hasOutdatedCard(current client.Card) bool {
 	return s.CardChecksum != 0 && (s.CardChecksum != cardChecksum(current) || hasMoved)
 }
 
-// OutdatedCards warns about each backup disk that holds an outdated card (the vault's address and a secret code). The
-// argument is the current card. OutdatedCards reads only local state, and returns nothing if the configuration forbids
-// storing cards on disks.
-func (m *Machine) OutdatedCards(card client.Card) problem.List {
-	var found problem.List
+// CardOnDisk is a copy of the card on a backup disk.
+type CardOnDisk struct {
+	Target   string
+	Outdated bool
+}
+
+// CardsOnDisks lists the backup disks that hold a card (the vault's address and a secret code). The argument is the current
+// card. It reads only local state, and returns nothing if the configuration forbids storing cards on disks.
+func (m *Machine) CardsOnDisks(card client.Card) (all []CardOnDisk) {
 	for _, t := range m.Targets() {
-		if t.URL == "" && t.State().hasOutdatedCard(card) && !m.Settings.Vault.SeparateCard {
-			found.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)),
-				"%q still has the old card", t.Name)
+		if s := t.State(); t.URL == "" && s.CardChecksum != 0 && !m.Settings.Vault.SeparateCard {
+			all = append(all, CardOnDisk{Target: t.Name, Outdated: s.hasOutdatedCard(card)})
+		}
+	}
+	return all
+}
+
+// OutdatedCards warns about each of the [Machine.CardsOnDisks] that is outdated.
+func (m *Machine) OutdatedCards(card client.Card) (found problem.List) {
+	for _, disk := range m.CardsOnDisks(card) {
+		if disk.Outdated {
+			found.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(disk.Target)),
+				"%q still has the old card", disk.Target)
 		}
 	}
 	return found

@@ -27,13 +27,20 @@ func nextPasswordCheck(set, checked time.Time) time.Time {
 // PasswordCheckDue reports whether it is time to ask the owner if they remember their password. It is false unless this
 // machine can check the answer by itself, so that a reminder never costs one of the ten tries. It reads only local state.
 func (m *Machine) PasswordCheckDue() bool {
+	set, checked := m.PasswordDates()
+	return !set.IsZero() && time.Now().After(nextPasswordCheck(set, checked)) && m.VaultClient().KnowsPassword()
+}
+
+// PasswordDates returns when the password was set, and when the owner last entered it on this machine. Each is zero if it is
+// unknown.
+func (m *Machine) PasswordDates() (set, checked time.Time) {
 	for _, method := range m.Ring.Profile().UnlockMethods() {
 		if method.Kind == keyring.MethodPassword {
-			checked, _ := m.lastPasswordCheck().Read() // without it, the reminder only comes early
-			return time.Now().After(nextPasswordCheck(method.Since, checked)) && m.VaultClient().KnowsPassword()
+			checked, _ = m.lastPasswordCheck().Read() // without it, the reminder only comes early
+			return method.Since, checked
 		}
 	}
-	return false
+	return time.Time{}, time.Time{}
 }
 
 // RecordPasswordCheck records that the owner has just entered the right password.

@@ -18,6 +18,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/sheet"
+	"coffer/vault/client"
 )
 
 // The kinds of problems that only this package reports.
@@ -77,7 +78,7 @@ var checks = []check{
 
 	{anonymized: "a bucket's settings need attention", run: buckets, scope: Remote, every: day,
 		timing: problem.Timing{MinReminderInterval: 30 * day}},
-	{anonymized: "the vault needs attention", run: worstVaultProblem, scope: background, every: time.Hour, input: vaultModTime},
+	{anonymized: "the vault needs attention", runVault: worstVaultProblem, scope: background, every: time.Hour, input: vaultModTime},
 }
 
 // ransomware reports each open ransomware alert, which keeps the status bad until the user responds.
@@ -263,9 +264,9 @@ func buckets(ctx context.Context, m *machine.Machine) problem.List {
 // offline.
 const vaultGrace = day
 
-// worstVaultProblem checks the vault, and returns only its worst problem, since one cause often leads to several.
-func worstVaultProblem(ctx context.Context, m *machine.Machine) problem.List {
-	_, found := Vault(ctx, m, vaultGrace)
+// worstVaultProblem checks the vault, and returns the report with only the worst problem, since one cause often leads to several.
+func worstVaultProblem(ctx context.Context, m *machine.Machine) (*client.Report, problem.List) {
+	report, found := Vault(ctx, m, vaultGrace)
 	if err := sheet.RecordReachability(m); err != nil {
 		m.Log.Warn("cannot monitor the addresses on the card", zap.Error(err))
 	}
@@ -273,7 +274,7 @@ func worstVaultProblem(ctx context.Context, m *machine.Machine) problem.List {
 	found = withoutLockout(found)
 	found.Sort()
 	if len(found) == 0 || found[0].Severity > problem.Warning {
-		return nil
+		return report, nil
 	}
-	return found[:1]
+	return report, found[:1]
 }

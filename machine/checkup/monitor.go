@@ -9,6 +9,7 @@ import (
 
 	"coffer/internal/problem"
 	"coffer/machine"
+	"coffer/vault/client"
 )
 
 // Scope says how far a check has to look, and therefore how often it can run.
@@ -25,6 +26,9 @@ const (
 // check is an entry of [checks].
 type check struct {
 	run runner
+
+	// runVault replaces run in the check of the vault, whose report the monitor keeps for [Monitor.Password].
+	runVault func(context.Context, *machine.Machine) (*client.Report, problem.List)
 
 	// anonymized and timing are the defaults for the fields of the same names in the problems that run returns.
 	anonymized string
@@ -58,14 +62,20 @@ func eachTarget(run func(*machine.Target) problem.List) runner {
 	}
 }
 
-// problems runs c and completes its problems with the defaults.
-func (c *check) problems(ctx context.Context, m *machine.Machine) problem.List {
-	found, _ := c.run(ctx, m).Split()
+// perform runs c and completes its problems with the defaults. Only the check of the vault has a report.
+func (c *check) perform(ctx context.Context, m *machine.Machine) (report *client.Report, found problem.List) {
+	if c.runVault != nil {
+		report, found = c.runVault(ctx, m)
+	} else {
+		found = c.run(ctx, m)
+	}
+
+	found, _ = found.Split()
 	for i, p := range found {
 		found[i].Anonymized = cmp.Or(p.Anonymized, c.anonymized)
 		found[i].Timing = cmp.Or(p.Timing, c.timing)
 	}
-	return found
+	return report, found
 }
 
 func (c *check) inputOf(m *machine.Machine) any {
@@ -85,6 +95,7 @@ type Monitor struct {
 // result is the outcome of a check's latest run.
 type result struct {
 	found     problem.List
+	report    *client.Report
 	startedAt time.Time
 	input     any
 }
@@ -136,7 +147,7 @@ func (mon *Monitor) result(c *check) result {
 // run runs c, and stores and returns its result unless it was interrupted.
 func (mon *Monitor) run(ctx context.Context, c *check, m *machine.Machine) problem.List {
 	start, input := time.Now(), c.inputOf(m)
-	found := c.problems(ctx, m)
+	report, found := c.perform(ctx, m)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -160,6 +171,6 @@ func (mon *Monitor) run(ctx context.Context, c *check, m *machine.Machine) probl
 	if mon.results == nil {
 		mon.results = make(map[*check]result)
 	}
-	mon.results[c] = result{found: found, startedAt: start.Round(0), input: input}
+	mon.results[c] = result{found: found, report: report, startedAt: start.Round(0), input: input}
 	return found
 }

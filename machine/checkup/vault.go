@@ -187,8 +187,8 @@ func (f *vaultFindings) passwordGuesses(r *client.Report) {
 	p := r.Password
 	found := describeLockout(f.Machine, p.Guesses, p.NewCard)
 	if len(found) == 0 && p.Guesses > 0 {
-		found.Warn(problem.Vault, advice.Do("Was it you?", action.TryPassword).
-			Do("If not", action.ReplaceCard),
+		// The right password gives an attacker ten new tries too, so that step comes second.
+		found.Warn(problem.Vault, advice.Do("If that was not you", action.ReplaceCard).Do("If it was", action.TryPassword),
 			"someone has tried %d of 10 passwords with your card", p.Guesses)
 	}
 	f.List = append(f.List, found...)

@@ -108,7 +108,8 @@ func TestLockoutLastsUntilCardIsSeen(t *testing.T) {
 		}
 
 		// The service's hourly check records the lockout, and must not report it a second time.
-		wantFindings(t, worstVaultProblem(t.Context(), m))
+		_, found := worstVaultProblem(t.Context(), m)
+		wantFindings(t, found)
 	}
 	want := func(texts ...string) {
 		t.Helper()

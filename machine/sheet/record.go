@@ -108,6 +108,12 @@ func Check(m *machine.Machine) Reasons {
 	return Stale(printed, CurrentPages(m))
 }
 
+// HasCard reports whether the owner has printed or saved the current card. It treats a damaged record as empty.
+func HasCard(m *machine.Machine) bool {
+	printed, _ := recordIn(m.Settings.StateDir).Read()
+	return printed.Card.ID != "" && printed.Card.ID == CurrentPages(m).Card.ID
+}
+
 // printGrace delays the notification about a sheet, because the owner may still be printing it.
 const printGrace = time.Hour
 
