@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"coffer/app/dismiss"
+	"coffer/app/gateway"
 	"coffer/app/install"
 	"coffer/app/keys"
 	"coffer/app/restore"
@@ -16,6 +17,7 @@ import (
 // of them restarts it.
 func Offers(configFile string) []ask.Offer {
 	return slices.Concat(
+		gateway.Offers(configFile),
 		restore.Offers(configFile),
 		dismiss.Offers(configFile),
 		keys.Offers(configFile),

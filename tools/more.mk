@@ -223,7 +223,7 @@ stored-target: need-reader $(TOOLS)/minio ## write testdata/releases/VERSION, on
 pictures: need-full ## save screenshots of the web UI and the wizard in .cache/pictures: wide and narrow, light and dark
 	mkdir -p .cache/pictures
 	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
-		-run 'TestBrowser$$|TestOverviewDuringAttack|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./app/web
+		-run 'TestBrowser$$|TestBucketAndPasswordViews|TestBucketsInChromium|TestPasswordInChromium|TestOverviewDuringAttack|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./app/web
 
 .PHONY: recording
 recording: need-demo ## record docs/images/recovery.svg from a real session

@@ -202,8 +202,11 @@ func portOf(address string) string {
 // s3Env prints the shell variables for the access key id, or for the first key if id is empty.
 func (c *cli) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	s3 := &m.Settings.S3
-	if len(s3.Keys) == 0 {
+	if s3.Listen == "" {
 		return withHint(errors.New("the S3 gateway is off"), "coffer s3 on")
+	}
+	if len(s3.Keys) == 0 {
+		return withHint(errors.New("the S3 gateway has no access key"), "coffer s3 key add")
 	}
 	if id == "" {
 		id = s3.Keys[0].AccessKey

@@ -11,6 +11,7 @@ import (
 	"coffer/app/op"
 	"coffer/app/sources"
 	"coffer/daemon/service"
+	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
@@ -104,6 +105,24 @@ func SetBackup(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 // bucketKey returns the access key that belongs to a bucket.
 func bucketKey(name string) config.S3Key {
 	return config.S3Key{AccessKey: name, Buckets: []string{name}}
+}
+
+// KeysOf returns the access keys that may use a bucket. The best one for an application comes first, which is one that
+// can write to this bucket and no other.
+func KeysOf(s3 *config.S3, bucket string) []config.S3Key {
+	rank := func(k config.S3Key) int {
+		switch {
+		case !slices.Equal(k.Buckets, []string{bucket}):
+			return 2
+		case k.Rights == "read":
+			return 1
+		}
+		return 0
+	}
+
+	keys := slices.DeleteFunc(slices.Clone(s3.Keys), func(k config.S3Key) bool { return !endpoint.MayUse(k, bucket) })
+	slices.SortStableFunc(keys, func(a, b config.S3Key) int { return cmp.Compare(rank(a), rank(b)) })
+	return keys
 }
 
 // hasBucketKey reports whether the bucket has an access key of the same name. Such a key must grant write access to

@@ -77,9 +77,9 @@ func Prepare(ctx context.Context, s *op.Session, m *machine.Machine, listen stri
 // searchTimeout is how long a target may take to say whether it has objects of an S3 gateway.
 const searchTimeout = 30 * time.Second
 
-// findEndpointTarget looks for the target where coffer's S3 server used to store its data. A configuration restored from an
+// findEndpointTarget looks for the target where the gateway used to store its data. A configuration restored from an
 // old backup may lack this setting. The first match is saved in the configuration file and in m. It does nothing if the
-// server is enabled or its target is set explicitly.
+// gateway is enabled or its target is set explicitly.
 func findEndpointTarget(ctx context.Context, s *op.Session, m *machine.Machine) error {
 	s3 := &m.Settings.S3
 	if s3.Listen != "" || len(m.Targets()) == 1 {
@@ -175,7 +175,7 @@ func checkS3Settings(next *config.Settings) error {
 }
 
 // Claim ensures that this machine is the only one serving the stored S3 objects. If another machine serves
-// them, it takes over, which stops that machine's S3 server. It asks the user first unless takeOver is set.
+// them, it takes over, which stops that machine's gateway. It asks the user first unless takeOver is set.
 func Claim(ctx context.Context, s *op.Session, m *machine.Machine, takeOver bool) error {
 	t, err := m.EndpointTarget()
 	if err != nil {
@@ -357,14 +357,9 @@ func SaveAccessKey(s *op.Session, m *machine.Machine, k config.S3Key, secret str
 		k.AccessKey = "COFFER" + rand.Text()[:14]
 	}
 	k.SecretFile = secretFileOf(k.AccessKey)
-	if _, err := findKey(&m.Settings.S3, k.AccessKey); err == nil {
-		return k, errhint.Do(op.Usagef("access key %q already exists", k.AccessKey), "", action.ListAccessKeys)
-	}
 
 	// Check the name before it becomes part of a file name.
-	next := *m.Settings
-	next.S3.Keys = append(slices.Clone(next.S3.Keys), k)
-	if err := checkS3Settings(&next); err != nil {
+	if err := checkNewKey(m.Settings, k); err != nil {
 		return k, err
 	}
 
@@ -375,6 +370,18 @@ func SaveAccessKey(s *op.Session, m *machine.Machine, k config.S3Key, secret str
 		return k, errors.Join(err, os.Remove(filepath.Join(filepath.Dir(s.ConfigFile), k.SecretFile)))
 	}
 	return k, nil
+}
+
+// checkNewKey returns an error if k is invalid, or if its name is in use.
+func checkNewKey(settings *config.Settings, k config.S3Key) error {
+	if _, err := findKey(&settings.S3, k.AccessKey); err == nil {
+		return errhint.Do(op.Usagef("access key %q already exists", k.AccessKey), "", action.ListAccessKeys)
+	}
+
+	k.SecretFile = secretFileOf(k.AccessKey)
+	next := *settings
+	next.S3.Keys = append(slices.Clone(next.S3.Keys), k)
+	return checkS3Settings(&next)
 }
 
 // RemoveAccessKey removes an access key from the settings, and deletes its secret.

@@ -30,9 +30,29 @@ func Offers(configFile string) []ask.Offer {
 			Flow:    op.Flow(configFile, trySheetFlow),
 		},
 		{
-			Actions: []action.Action{action.SetPassword, action.TryPassword, action.PrintCard, action.ReplaceCard},
-			Button:  "Set or check a password",
-			Flow:    op.MachineFlow(configFile, passwordFlow),
+			Actions: []action.Action{action.SetPassword},
+			Button:  "Set a password",
+			Flow:    op.MachineFlow(configFile, setPasswordFlow),
+			Secret:  cardOrPassword,
+		},
+		{
+			ID:      "password try",
+			Actions: []action.Action{action.TryPassword},
+			Button:  "Test my password",
+			Flow:    op.MachineFlow(configFile, tryPasswordFlow),
+		},
+		{
+			ID:      "password card",
+			Actions: []action.Action{action.PrintCard},
+			Button:  "Print or save my card",
+			Flow:    op.MachineFlow(configFile, printCardFlow),
+			Secret:  cardOrPassword,
+		},
+		{
+			ID:      "password new card",
+			Actions: []action.Action{action.ReplaceCard},
+			Button:  "Make a new card",
+			Flow:    op.MachineFlow(configFile, newCardFlow),
 			Secret:  cardOrPassword,
 		},
 		{
@@ -84,6 +104,19 @@ func trySheetFlow(ctx context.Context, s *op.Session) error {
 		return err
 	}
 	return TryPaperKey(ctx, s, m, "")
+}
+
+func setPasswordFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	return new(PasswordDialog).setNewPassword(ctx, s, m)
+}
+
+func tryPasswordFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	const file = ""
+	return TryPassword(ctx, s, m, file)
+}
+
+func printCardFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	return issueCard(ctx, s, m, sameCard)
 }
 
 func replaceFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {

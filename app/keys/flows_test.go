@@ -53,10 +53,10 @@ func TestInvitationLeadsToRecoveryWithPassword(t *testing.T) {
 	}
 
 	tries := func(typed string) apptest.Answers {
-		return apptest.Answers{"Your password": apptest.Pick("Check that I remember"), "Do you remember": apptest.Enter(typed)}
+		return apptest.Answers{"Do you remember": apptest.Enter(typed)}
 	}
-	apptest.CheckHeadline(t, c.Press(nil, tries(password), action.SetPassword), "Correct.")
-	err := c.Offer(action.SetPassword)(t.Context(), &apptest.User{T: t, Answers: tries("wrong")})
+	apptest.CheckHeadline(t, c.Press(nil, tries(password), action.TryPassword), "Correct.")
+	err := c.Offer(action.TryPassword)(t.Context(), &apptest.User{T: t, Answers: tries("wrong")})
 	if cause, _ := op.Explain(err); cause != op.WrongKey {
 		t.Errorf("a wrong password gives %v", err)
 	}

@@ -110,19 +110,25 @@ func TestPasswordFlow(t *testing.T) {
 func TestPasswordErrors(t *testing.T) {
 	need.Slow(t)
 	p := withPassword(t)
+	card := p.Coffer(cli.ExitOK, "password", "--card")
+	p.Flow(clitest.Script{"Make a new card": clitest.Click("No")}, "page", "password new card").WantStatus(t, cli.ExitOK)
+	if p.Coffer(cli.ExitOK, "password", "--card") != card {
+		t.Error("the card was replaced without consent")
+	}
+
 	run := p.Flow(clitest.Script{
-		"Your password":   clitest.InSequence(clitest.Click("new card"), clitest.Click("Change"), clitest.Click("remember")),
-		"Make a new card": clitest.Click("No"),
 		"Choose a password": clitest.InSequence(clitest.Enter("", ""), clitest.Enter("secret", "secret"), clitest.Enter(clitest.Password, "other"),
-			func(clitest.Screen) clitest.Response { return clitest.Response{Back: true} }),
+			clitest.CancelFlow),
+	}, "page", "password").WantStatus(t, cli.ExitInterrupted)
+	tried := p.Flow(clitest.Script{
 		"Do you remember": clitest.InSequence(clitest.Enter(""), clitest.Enter("something else entirely")),
-	}, "page", "password").WantStatus(t, cli.ExitWrongKey)
+	}, "page", "password try").WantStatus(t, cli.ExitWrongKey)
 
 	if s := run.Screens[slices.Index(run.Titles(), "Choose a password")]; s.Grants == "" {
 		t.Errorf("the service would not report %q", s.Title)
 	}
 
-	mistakes := slices.DeleteFunc(run.Screens, func(s clitest.Screen) bool { return s.Mistake == "" })
+	mistakes := slices.DeleteFunc(append(run.Screens, tried.Screens...), func(s clitest.Screen) bool { return s.Mistake == "" })
 	if len(mistakes) != 4 {
 		t.Errorf("want an empty, a weak and a different password, and an empty try: %+v", mistakes)
 	}

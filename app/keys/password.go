@@ -60,42 +60,18 @@ func (p *PasswordDialog) NewCard() *client.Card {
 	return p.renewed
 }
 
-// passwordFlow offers a menu of password operations, in place of the CLI's flags.
-func passwordFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
-	if !m.Ring.Profile().Has(keyring.MethodPassword) {
-		return new(PasswordDialog).setNewPassword(ctx, s, m)
+// newCardFlow replaces the card after a confirmation, and has the user put the new one on paper.
+func newCardFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	sure, err := s.ConfirmRisky(ctx, "Make a new card", "Keep my card", "Make a new card?\n"+
+		"Do this if someone else has your card. The old card stops working immediately.")
+	if err != nil {
+		return err
 	}
-
-	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		chosen, err := s.Pick(ctx, "Your password",
-			"If this computer is lost, your password opens your backups. It works together with your card, "+
-				"a code that coffer keeps on your backup disks and that you can print.",
-			ask.Choice{Value: "try", Name: "Check that I remember it", Icon: "ok", Suggested: true},
-			ask.Choice{Value: "change", Name: "Change the password", Icon: "locked"},
-			ask.Choice{Value: "card", Name: "Print or save my card", Icon: "card"},
-			ask.Choice{Value: "new card", Name: "Make a new card", Detail: "The old card stops working", Rare: true})
-		switch {
-		case err != nil:
-			return err
-		case chosen == "try":
-			return TryPassword(ctx, s, m, "")
-		case chosen == "change":
-			return new(PasswordDialog).setNewPassword(ctx, s, m)
-		case chosen == "card":
-			return issueCard(ctx, s, m, sameCard)
-		}
-
-		sure, err := s.ConfirmRisky(ctx, "Make a new card", "Keep my card", "Make a new card?\n"+
-			"Do this if someone else has your card. The old card stops working immediately.")
-		if err != nil {
-			return err
-		}
-		if !sure {
-			return ask.ErrBack
-		}
-		ask.DisableBack(ctx)
-		return issueCard(ctx, s, m, renewCard)
-	}})
+	if !sure {
+		s.Done("You keep your current card.")
+		return nil
+	}
+	return issueCard(ctx, s, m, renewCard)
 }
 
 // SetPassword protects m's backup key with a new password. The result includes the recovery card, which the user needs
@@ -406,7 +382,7 @@ func passwordReminderFlow(ctx context.Context, s *op.Session) error {
 	q.Text = "This is only practice, so you can try as often as you like."
 	q.Check = func(answer ask.Answer) error {
 		if err := m.VaultClient().ComparePassword(answer[0]); err != nil {
-			return errhint.With(err, "If you have forgotten it, cancel and change it in Settings. You do not need the old one for that.")
+			return errhint.With(err, "If you have forgotten it, cancel and change it under Password. You do not need the old one for that.")
 		}
 		return nil
 	}

@@ -237,9 +237,9 @@ func TestPrintKeyOrCard(t *testing.T) {
 	p.Flow(clitest.Script{"What do you want": clitest.Click("My card"), "": paper.Respond}, "key", "print").WantStatus(t, cli.ExitOK)
 	old := paper.Last
 
-	renews := clitest.Script{"Your password": clitest.Click("new card"), "Make a new card": clitest.Click("Yes"), "": paper.Respond}
+	renews := clitest.Script{"Make a new card": clitest.Click("Yes"), "": paper.Respond}
 	renews["Print the sheet"] = clitest.InSequence(old.Respond, clitest.CancelFlow)
-	run := p.Flow(renews, "page", "password").WantStatus(t, cli.ExitInterrupted)
+	run := p.Flow(renews, "page", "password new card").WantStatus(t, cli.ExitInterrupted)
 	last := run.Screens[len(run.Screens)-1]
 	run.WantNoSecrets(t, clitest.ReadPage(last.Papers[0].PDF).After("Code"))
 	if !strings.Contains(last.Mistake, "another card") {

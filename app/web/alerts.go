@@ -24,11 +24,7 @@ const phoneServer = "https://ntfy.sh/"
 
 // mayChangeAlerts applies the rules for starting a flow to a change that could silence the owner's security alerts.
 func (w *Web) mayChangeAlerts() error {
-	if w.config.User == 0 {
-		return &pageError{http.StatusForbidden, "These are the backups of the whole computer.",
-			advice.Do("Type in a terminal", action.EditSettings.AsRoot())}
-	}
-	return w.checkSession()
+	return w.checkOwner(action.EditSettings)
 }
 
 // alertOwner reports a change through the channels that are still configured, in case someone else has made it.

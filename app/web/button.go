@@ -45,7 +45,7 @@ func (w *Web) buttonFor(a action.Action) button {
 
 	// A service running as root offers no flows, because the browser belongs to an unprivileged user.
 	if b, ok := flowButton(w.config.Flows, a); ok && w.config.User == 0 {
-		return asCommand(a.AsRoot())
+		return button{Text: b.Text, Command: a.AsRoot().String()}
 	} else if ok {
 		return b
 	}
@@ -59,6 +59,10 @@ func linkButton(a action.Action) button {
 	switch {
 	case a.Is(action.ShowStatus), a.Is(action.DismissAlert):
 		return button{Text: "Show the overview", Link: "/"}
+	case a.Is(action.ShowFriends):
+		return button{Text: "Show the servers", Link: "/password"}
+	case a.Is(action.ListAccessKeys):
+		return button{Text: "Show the buckets", Link: "/buckets"}
 	case a.Is(action.ShowHistory):
 		return button{Text: "Show the activity", Link: "/activity"}
 	case a.Is(action.ListUnreadable):

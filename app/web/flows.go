@@ -6,7 +6,11 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"coffer/daemon/service"
@@ -46,6 +50,35 @@ func (w *Web) checkSession() error {
 	return nil
 }
 
+// checkOwner applies the rules for starting a flow to a change that needs no questions. a is the command for that change.
+func (w *Web) checkOwner(a action.Action) error {
+	if w.config.User == 0 {
+		return errOnlyRoot(a)
+	}
+	return w.checkSession()
+}
+
+func errOnlyRoot(a action.Action) error {
+	return &pageError{http.StatusForbidden, "These are the backups of the whole computer.", advice.Do("Type in a terminal", a.AsRoot())}
+}
+
+// origin is the view to which a flow returns. The zero value stands for the overview.
+type origin struct{ Section, Link string }
+
+// originOf returns the view in the form field "from".
+func originOf(r *http.Request) origin {
+	view, err := url.ParseRequestURI(r.PostFormValue("from"))
+	if err != nil || !strings.HasPrefix(view.Path, "/") {
+		return origin{}
+	}
+
+	view = &url.URL{Path: path.Clean(view.Path), RawQuery: view.RawQuery}
+	if i := slices.IndexFunc(sections, func(s section) bool { return s.Has(view) }); i >= 0 {
+		return origin{Section: sections[i].Name, Link: view.String()}
+	}
+	return origin{}
+}
+
 // startFlow starts the flow requested by the form or, if one is already running, shows that instead.
 func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 	offer, err := namedOffer(w.config.Flows, r)
@@ -55,11 +88,10 @@ func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 
 	// The browser belongs to an ordinary user, who must not get root's key.
 	if w.config.User == 0 {
-		hint := advice.Do("Type in a terminal", offer.Actions[0].AsRoot())
-		return &pageError{http.StatusForbidden, "These are the backups of the whole computer.", hint}
+		return errOnlyRoot(offer.Actions[0])
 	}
 
-	if err := w.wizard.start(w.withAlerts(offer)); err != nil {
+	if err := w.wizard.start(w.withAlerts(offer), originOf(r)); err != nil {
 		return err
 	}
 	w.wizard.showNext(rw, r)

@@ -10,6 +10,7 @@ import (
 var icons = map[string]template.HTML{
 	"activity": `<path d="M7.5 5.5h9M7.5 10h9M7.5 14.5h6M3.7 5.5h.2M3.7 10h.2M3.7 14.5h.2"/>`,
 	"back":     `<path d="m12 5-5 5 5 5"/>`,
+	"bucket":   `<ellipse cx="9.6" cy="5" rx="6.8" ry="2.2"/><path d="m2.8 5.2 1.9 10.1c.2 1.1 2.3 1.9 4.9 1.9s4.7-.8 4.9-1.9l1.9-10.1M9.6 10.3c2.6 1.8 6.6 3 7.9 2.3.7-.5.1-1.5-1.8-2.7"/>`,
 	"busy":     `<path d="M16.7 10a6.7 6.7 0 1 1-2-4.8M16 2.6v3.5h-3.5"/>`,
 	"card":     `<rect x="2.5" y="5" width="15" height="10" rx="1.8"/><path d="M5.8 8.8h8.4M5.8 11.7H10"/>`,
 	"close":    `<path d="m5 5 10 10M15 5 5 15"/>`,
@@ -63,6 +64,9 @@ func icon(name string) (template.HTML, error) {
 	}
 	return `<svg class="icon" viewBox="0 0 20 20" aria-hidden="true" focusable="false">` + body + `</svg>`, nil
 }
+
+// shape returns the lines of the named icon, for use inside a larger drawing.
+func shape(name string) template.HTML { return icons[name] }
 
 // anyIcon is like icon but falls back to a neutral one if a flow asks for an unknown name.
 func anyIcon(name string) (template.HTML, error) {

@@ -19,12 +19,16 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.config.Subscribe(r.Context())
 	shown := w.restorer.last()
 	inventory := w.inventory.last()
+	_, vaultChecks := w.vaultChecker.state()
 	w.stream(rw, r, w.config.Stop, minUpdateInterval, maxUpdateInterval, func() (changed bool) {
 		run := w.restorer.last()
 		changed = run != shown
 		shown = run
 		if latest := w.inventory.last(); latest != inventory {
 			changed, inventory = true, latest
+		}
+		if _, finished := w.vaultChecker.state(); finished != vaultChecks {
+			changed, vaultChecks = true, finished
 		}
 		for range len(events) {
 			// The kind Changed only says that a file waits for its backup. The next event or maxUpdateInterval shows that.

@@ -39,6 +39,9 @@ type overviewView struct {
 	Reminders []report.Gap
 	Deletions []change.Deletion // newest first
 
+	Gateway  gatewayView
+	Password passwordView
+
 	PasswordReminder *button // nil unless it is time to practise the password
 
 	Tomorrow time.Duration // until tomorrow morning
@@ -55,6 +58,8 @@ func (w *Web) overview(*http.Request) (page, error) {
 		Attack:    w.attackOf(m.Alerts(), st),
 		Others:    withoutIncidents(st.OtherProblems()),
 		Deletions: m.Deletions(),
+		Gateway:   w.gateway(st),
+		Password:  w.password(st),
 		Tomorrow:  untilMorning(calendar.Now()),
 		CanEject:  canEject,
 	}
@@ -259,11 +264,6 @@ func (o overviewView) TargetProblemLink(t daemon.TargetStatus) string {
 		return ""
 	}
 	return o.problemLink(concerns)
-}
-
-// EndpointProblemLink returns the link to what is wrong with the S3 gateway.
-func (o overviewView) EndpointProblemLink() string {
-	return o.problemLink(func(p problem.Problem) bool { return p.Kind == problem.Endpoint })
 }
 
 // problemLink returns a link to the first matching problem on the overview page. If none matches, it links to the

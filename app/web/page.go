@@ -58,6 +58,8 @@ type section struct {
 var sections = []section{
 	{Name: "Overview", Icon: "home", Paths: []string{"/"}},
 	{Name: "Files", Icon: "folder", Paths: []string{"/files"}},
+	{Name: "Buckets", Icon: "bucket", Paths: []string{"/buckets"}},
+	{Name: "Password", Icon: "locked", Paths: []string{"/password"}},
 	{Name: "Settings", Icon: "settings", Paths: []string{"/settings", "/folders"}},
 	{Name: "Activity", Icon: "activity", Paths: []string{"/activity"}, Minor: true},
 	{Name: "Help", Icon: "help", Paths: []string{"/help"}, Minor: true},
@@ -84,6 +86,7 @@ var banners = map[string]string{
 	"phone":     "Alerts now also go to your phone. A test message was sent.",
 	"told":      "A test message was sent.",
 	"dismissed": "The alert was dismissed.",
+	"revoked":   "The access key no longer works.",
 	"released":  "The reminder was dismissed.",
 }
 
@@ -92,7 +95,7 @@ var frame = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
 		"icon": icon, "link": link, "home": displayPath, "name": displayName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
-		"lost": lostItem, "unreadHint": sources.UnreadableHint,
+		"lost": lostItem, "shape": shape, "shorten": shorten, "unreadHint": sources.UnreadableHint,
 
 		"labelled": labelled, "plain": plainWords, "capital": capitalize, "place": newTargetView, "iconFor": fileIcon, "photo": photoLink,
 		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
@@ -105,11 +108,19 @@ var frame = sync.OnceValue(func() *template.Template {
 		"size": human.Size, "show": human.Printable, "count": count,
 		"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
 		"when": func(t time.Time) string { return human.When(t, time.Now()) },
-	}).ParseFS(files, "templates/frame.html", "templates/browser.html"))
+	}).ParseFS(files, "templates/frame.html", "templates/browser.html", "templates/parts.html"))
 })
 
 // count is [human.Count] for templates, which cannot convert between the types of integers.
 func count(n any, one string) string { return human.Count(reflect.ValueOf(n).Int(), one) }
+
+// shorten cuts text to the given number of characters, for a picture, in which it cannot wrap.
+func shorten(text string, limit int) string {
+	if all := []rune(text); len(all) > limit {
+		return string(all[:limit-1]) + "…"
+	}
+	return text
+}
 
 // homeName is what the web UI calls the home folder.
 const homeName = "Home"
@@ -234,7 +245,7 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 	w.access.render(rw, status, "frame.html", frameData{
 		Page:     p,
 		URL:      r.URL,
-		Sections: w.sections(),
+		Sections: w.sections(r.URL),
 		Status:   w.sidebarStatus(),
 		Host:     w.config.Machine().Settings.Host,
 		Done:     banners[r.URL.Query().Get("done")],

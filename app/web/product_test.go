@@ -408,8 +408,7 @@ func TestPasswordInService(t *testing.T) {
 	u.answerWith(password, password)
 	u.checkText("<h1>Your invitation is accepted", "Your password is ready", "!"+password)
 
-	u.startFlow("password")
-	u.answerWith("card")
+	u.startFlow("password card")
 	u.checkText("Keep a copy of your card")
 	u.answerWith("write")
 	code := u.find(`Code</dt><dd><code>([^<]+)`)
@@ -417,8 +416,7 @@ func TestPasswordInService(t *testing.T) {
 	u.answerWith(code)
 	u.checkText("<h1>Your card is ready", "!"+code)
 
-	u.startFlow("password")
-	u.answerWith("try")
+	u.startFlow("password try")
 	u.answerWith(password)
 	u.checkText("<h1>Correct")
 

@@ -152,7 +152,8 @@ func TestInviteInService(t *testing.T) {
 	c, anna := runningService(t)
 	joins(anna, testvault.New(t, 0).NewServer().Pairing().String())
 
-	anna.waitForText("/settings", "Invite someone")
+	anna.waitForText("/password", "Invite someone")
+	anna.checkText("Your server", "can try to guess it without a limit")
 	anna.startFlow("friends invite")
 	anna.answerWith("Ben")
 	anna.checkText("How does Ben reach your server?")
@@ -170,7 +171,7 @@ func TestInviteInService(t *testing.T) {
 
 	_, ben := runningService(t)
 	joins(ben, invitation)
-	ben.waitForText("/settings", "Test or change")
+	ben.waitForText("/password", "Answered")
 	ben.checkText("!Invite someone")
 	ben.startFlow("friends invite")
 	ben.checkText("Only someone with a coffer server can invite people")

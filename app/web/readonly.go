@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"coffer/internal/notify"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/checkup"
 )
 
 // ReadOnlyAPI returns the [service.API] for a read-only session (see [machine.ReadOnlySession]), in which the web UI
@@ -52,6 +54,9 @@ func (a *readOnlyAPI) Catalog(ctx context.Context, host string) (*catalog.Catalo
 
 func (a *readOnlyAPI) Machine() *machine.Machine                   { return a.machine }
 func (*readOnlyAPI) Status() daemon.Status                         { return daemon.Status{} }
+func (*readOnlyAPI) Traffic() daemon.Traffic                       { return daemon.Traffic{} }
+func (*readOnlyAPI) Password() checkup.Password                    { return checkup.Password{State: checkup.NoPassword} }
+func (*readOnlyAPI) CheckVault(context.Context)                    {}
 func (*readOnlyAPI) Activity() []daemon.Event                      { return nil }
 func (*readOnlyAPI) Subscribe(context.Context) <-chan daemon.Event { return nil }
 func (*readOnlyAPI) Publish(daemon.Event)                          {}
@@ -88,10 +93,14 @@ func (w *Web) filterRoutes(routes map[string]handler) map[string]handler {
 	return routes
 }
 
-// sections returns the entries of the navigation.
-func (w *Web) sections() []section {
-	if !w.isReadOnly() {
-		return sections
-	}
-	return slices.DeleteFunc(slices.Clone(sections), func(s section) bool { return s.Paths[0] != "/files" })
+// sections returns the entries of the navigation for the given view. Buckets is among them only while the S3 gateway is on,
+// or if the view belongs to it.
+func (w *Web) sections(view *url.URL) []section {
+	gatewayIsOff := w.config.Machine().Settings.S3.Listen == ""
+	return slices.DeleteFunc(slices.Clone(sections), func(s section) bool {
+		if w.isReadOnly() {
+			return s.Paths[0] != "/files"
+		}
+		return s.Paths[0] == "/buckets" && gatewayIsOff && !s.Has(view)
+	})
 }

@@ -69,6 +69,7 @@ type fieldView struct {
 type result struct {
 	Title, Text, Icon, Tone string
 	Footnote                string
+	Origin                  string // the section to which the flow returns; "" for the overview
 	Failure                 *ask.Message
 	Warnings, Details       []ask.Message
 	Next                    advice.Hint
@@ -141,6 +142,10 @@ func (w *wizard) addResult(v *screenView, f *frontend) {
 
 	r := resultOf(v.outcome, v.err)
 	r.CanLeave = w.mayLeave(v.screen)
+	r.Origin = w.origin.Section
+	if r.AutoLeave && r.Origin != "" {
+		r.Title = "Done"
+	}
 
 	// The setup UI shuts down when the user leaves it.
 	if r.Tone == "" && w.isStandalone() {

@@ -37,9 +37,9 @@ type settingsView struct {
 	Root     bool // the service runs as root
 
 	// When each unlock method was added. The time is zero if there is no such method.
-	Sheet, Password, Heirs time.Time
+	Sheet, Heirs time.Time
 
-	MayInvite bool // the user is a member of their vault, and not only a guest
+	Password verdict
 
 	Saved string     // the name of the setting that has just been changed
 	Undo  url.Values // the form that reverts this change; nil if there is none
@@ -59,14 +59,12 @@ func (w *Web) settingsPage(name, title string) func(*http.Request) (page, error)
 			switch {
 			case method.Kind == keyring.MethodPaper:
 				v.Sheet = method.Since
-			case method.Kind == keyring.MethodPassword:
-				v.Password = method.Since
 			case method.Kit != nil:
 				v.Heirs = method.Since
 			}
 		}
 
-		v.MayInvite = m.VaultClient().IsMember()
+		v.Password = passwordVerdicts[w.config.Password().State]
 		v.Saved = r.FormValue("saved")
 		if was := r.FormValue("was"); was != "" {
 			v.Undo = url.Values{"name": {v.Saved}, "value": {was}}
@@ -88,9 +86,13 @@ func (v settingsView) Control(name string) toggle {
 }
 
 // Folder returns the status of the named source, which is empty until the service has loaded the settings.
-func (v settingsView) Folder(name string) (f daemon.FolderStatus) {
-	if i := slices.IndexFunc(v.Status.Folders, func(f daemon.FolderStatus) bool { return f.Name == name }); i >= 0 {
-		f = v.Status.Folders[i]
+func (v settingsView) Folder(name string) daemon.FolderStatus {
+	return folderNamed(v.Status, name)
+}
+
+func folderNamed(st daemon.Status, name string) (f daemon.FolderStatus) {
+	if i := slices.IndexFunc(st.Folders, func(f daemon.FolderStatus) bool { return f.Name == name }); i >= 0 {
+		f = st.Folders[i]
 	}
 	return f
 }

@@ -29,6 +29,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/checkup"
 	"coffer/machine/setup"
 	"coffer/seal"
 	"coffer/test/testuser"
@@ -120,7 +121,7 @@ func emptySite(t *testing.T) *site {
 	s.url = s.origin + s.access.root
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)
-	t.Cleanup(func() { stop(); server.Close() })
+	t.Cleanup(func() { stop(); server.Close(); s.Close() })
 	return s
 }
 
@@ -220,12 +221,14 @@ func readBody(t *testing.T, resp *http.Response) string {
 // fakeService is a fake service, in one of the states that [fakeStatus] returns.
 type fakeService struct {
 	machine atomic.Pointer[machine.Machine]
+	vault   atomic.Pointer[checkup.Password]
 
-	mu     sync.Mutex
-	status daemon.Status
-	events []daemon.Event
-	subs   []chan daemon.Event
-	calls  []string
+	mu      sync.Mutex
+	status  daemon.Status
+	traffic daemon.Traffic
+	events  []daemon.Event
+	subs    []chan daemon.Event
+	calls   []string
 
 	ejectErr error
 }
@@ -233,6 +236,7 @@ type fakeService struct {
 func newFakeService() *fakeService {
 	now := time.Now()
 	s := &fakeService{status: fakeStatus("ok", now)}
+	s.vault.Store(&checkup.Password{State: checkup.NoPassword})
 	saved := func(n, sent int64, failed ...report.FileError) *report.Report {
 		return &report.Report{Statistics: report.Statistics{Changed: n, Uploaded: sent}, Failed: failed}
 	}
@@ -334,6 +338,20 @@ func (s *fakeService) Status() daemon.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.status
+}
+
+func (s *fakeService) Traffic() daemon.Traffic {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.traffic
+}
+
+func (s *fakeService) Password() checkup.Password { return *s.vault.Load() }
+
+// CheckVault plays a vault that never answers.
+func (s *fakeService) CheckVault(ctx context.Context) {
+	s.record("check the vault")
+	<-ctx.Done()
 }
 
 func (s *fakeService) Activity() []daemon.Event {

@@ -113,7 +113,7 @@ func (w *wizard) startFollowUp(rw http.ResponseWriter, r *http.Request, offers [
 			return errNoPage
 		}
 		w.firstEnded.CompareAndSwap(nil, &s.endedAt)
-		if err := w.start(followUp(offer, s.outcome)); err != nil {
+		if err := w.start(followUp(offer, s.outcome), origin{}); err != nil {
 			return err
 		}
 	}

@@ -83,8 +83,8 @@ type countPart struct {
 func (p countPart) String() string { return number(p.Files) + " " + p.Kind }
 
 // number formats n with thousands separators.
-func number(n int) string {
-	digits, _, _ := strings.Cut(human.Count(n, "file"), " ")
+func number(n any) string {
+	digits, _, _ := strings.Cut(count(n, "file"), " ")
 	return digits
 }
 

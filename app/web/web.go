@@ -69,6 +69,8 @@ type Web struct {
 	timelines *timelines
 	stopFlows context.CancelFunc
 
+	vaultChecker *vaultChecker
+
 	folders       snapshot.FolderCache
 	folderTimeout time.Duration // of the search for deleted files, for which a page waits
 	searchTimeout time.Duration // of the search by name in all backups
@@ -87,6 +89,7 @@ func New(c Config) *Web {
 	w.folderTimeout, w.searchTimeout = quickSearchTimeout, nameSearchTimeout
 	w.wizard = w.newWizard(ctx)
 	w.inventory = &inventory{ctx: ctx}
+	w.vaultChecker = &vaultChecker{ctx: ctx}
 	w.restorer = &restorer{ctx: ctx}
 	w.timelines = newTimelines(ctx, timelineWait)
 
@@ -108,6 +111,7 @@ func (w *Web) Close() {
 	w.wizard.interrupt()
 	w.restorer.wait()
 	w.inventory.wait()
+	w.vaultChecker.wait()
 }
 
 func (w *Web) routes() http.Handler {
@@ -133,6 +137,12 @@ func (w *Web) routes() http.Handler {
 		"POST /dismiss/rewind":  w.do(w.dismissReminder, "/?done=released"),
 		"POST /dismiss/folder":  w.operate(acceptOmission(false), "Saved", "/?done=saved"),
 		"POST /dismiss/cloud":   w.operate(acceptOmission(true), "Saved", "/?done=saved"),
+		"GET /buckets":          w.show(w.buckets),
+		"GET /buckets/bucket":   w.show(w.bucket),
+		"POST /buckets/bucket":  w.switchBackup,
+		"POST /buckets/revoke":  w.revokeKey,
+		"GET /password":         w.show(w.passwordPage),
+		"POST /password/check":  w.do(w.checkVault, "/password"),
 		"GET /activity":         w.show(w.activity),
 		"GET /activity/changes": w.show(w.changes),
 		"GET /settings":         w.show(w.settingsPage("settings", "Settings")),

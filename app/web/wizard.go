@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"mime"
@@ -56,6 +57,7 @@ type wizard struct {
 
 	mu       sync.Mutex
 	flow     ask.Flow  // the last one that was started
+	origin   origin    // of that flow
 	frontend *frontend // nil before the first flow
 
 	resultShown bool  // a browser has shown the last screen
@@ -64,7 +66,7 @@ type wizard struct {
 
 // start runs flow in the background. If another flow is running, it does nothing and returns nil, so the user sees that
 // flow.
-func (w *wizard) start(flow ask.Flow) error {
+func (w *wizard) start(flow ask.Flow, from origin) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.frontend != nil {
@@ -80,6 +82,7 @@ func (w *wizard) start(flow ask.Flow) error {
 	}
 
 	w.flow = flow
+	w.origin = from
 	w.frontend = startFrontend(w.ctx, flow, w.idle, w.log)
 	w.resultShown = false
 	w.leaveErr = nil
@@ -275,10 +278,10 @@ func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, in
 func (w *wizard) restart(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	if s, _ := f.current(); s.Ended && s.ID == r.PostFormValue("id") {
 		w.mu.Lock()
-		flow := w.flow
+		flow, from := w.flow, w.origin
 		w.mu.Unlock()
 
-		if err := w.start(flow); err != nil {
+		if err := w.start(flow, from); err != nil {
 			return err
 		}
 	}
@@ -299,6 +302,7 @@ func (w *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *fro
 	link, err := w.leave(r.Context())
 	w.mu.Lock()
 	w.leaveErr = err
+	link = cmp.Or(w.origin.Link, link)
 	w.mu.Unlock()
 
 	switch {

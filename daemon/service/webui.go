@@ -18,6 +18,7 @@ import (
 	"coffer/internal/serve"
 	"coffer/machine"
 	"coffer/machine/catalog"
+	"coffer/machine/checkup"
 )
 
 const (
@@ -35,6 +36,9 @@ type API interface {
 	Machine() *machine.Machine                                          // with the current configuration
 	Catalog(ctx context.Context, host string) (*catalog.Catalog, error) // host "" is this machine
 	Status() daemon.Status
+	Traffic() daemon.Traffic        // of the S3 gateway
+	Password() checkup.Password     // does not contact the vault
+	CheckVault(ctx context.Context) // updates what Password returns
 	Activity() []daemon.Event
 	Subscribe(ctx context.Context) <-chan daemon.Event
 	Backup(ctx context.Context, q daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error)
@@ -150,6 +154,15 @@ func (s *service) login(ctx context.Context, uid int) (LoginLinks, error) {
 		}
 	}
 }
+
+// Traffic implements [API].
+func (s *service) Traffic() daemon.Traffic { return s.s3.Traffic() }
+
+// Password implements [API].
+func (s *service) Password() checkup.Password { return s.checks.Password(s.Machine()) }
+
+// CheckVault implements [API].
+func (s *service) CheckVault(ctx context.Context) { s.checks.CheckVault(ctx, s.Machine()) }
 
 // cachedCatalog is the catalog most recently requested by the web UI.
 type cachedCatalog struct {

@@ -76,7 +76,7 @@ func TestWebUI(t *testing.T) {
 	v := p.signIn("Everything is backed up")
 	v.get("/settings", "<b>docs</b>")
 	p.waitForStatus("the gateway", func(st daemonStatus) bool { return st.EndpointHealth.String() == "works" })
-	v.get("/", ", works</small>")
+	v.get("/", "The S3 gateway is working")
 	if strings.Contains(p.program.Log(), "cannot be opened yet") {
 		t.Error("the gateway has needed a second attempt")
 	}

@@ -129,6 +129,8 @@ var (
 	AbortAllUploads  = Action{usage: "coffer s3 abort --all"}
 	AddAccessKey     = Action{usage: "coffer s3 key add"}
 	AddBucketKey     = Action{usage: "coffer s3 key add --bucket NAME"}
+	ShowAccessKey    = Action{usage: "coffer s3 env --key NAME"}
+	RemoveAccessKey  = Action{usage: "coffer s3 key remove NAME"}
 	ListAccessKeys   = Action{usage: "coffer s3 key list"}
 	MoveObjects      = Action{usage: "coffer s3 move [TARGET]"}
 	CancelMove       = Action{usage: "coffer s3 move --cancel"}

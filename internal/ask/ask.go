@@ -68,6 +68,9 @@ type Question struct {
 	Papers []Paper
 	Secret []Line
 
+	// ForPasting marks a Secret that belongs in another program, so the web UI offers to copy each line.
+	ForPasting bool
+
 	// MayHoldPaper reports whether a front end may write a [Paper] to the file at path in order to show it. Questions
 	// with Papers or with a choice that [Choice.Prints] must set it.
 	MayHoldPaper func(path string) bool

@@ -74,6 +74,9 @@ func (s3 *S3) URL() string {
 	return scheme + net.JoinHostPort("127.0.0.1", port)
 }
 
+// OnLoopback reports whether the address of the S3 gateway is reachable only from this machine.
+func (s3 *S3) OnLoopback() bool { return isLoopback(s3.Listen) }
+
 // OnAllInterfaces reports whether the S3 gateway listens on all interfaces, which makes it reachable from containers.
 // Other machines still need TLS or AllowPlain.
 func (s3 *S3) OnAllInterfaces() bool {

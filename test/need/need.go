@@ -67,6 +67,7 @@ var heavy = map[string]string{
 	"/usr/lib/python3/dist-packages/cbor2": "python3-cbor2",
 	"/usr/sbin/mariadbd":                   "mariadb-server",
 	"/usr/share/java/sqlite-jdbc.jar":      "libxerial-sqlite-jdbc-java",
+	"/usr/bin/aws":                         "awscli",
 	"aws":                                  "awscli",
 	"bwrap":                                "bubblewrap",
 	"gocryptfs":                            "gocryptfs",

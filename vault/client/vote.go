@@ -117,13 +117,6 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 	return names, nil
 }
 
-// IsMember reports whether the user is one of the vault's friends, who alone can invite people. It works offline, and is
-// false if this machine has no readable state.
-func (c *Client) IsMember() bool {
-	s, err := c.offlineSession()
-	return err == nil && s.Vault.Membership().Has(protocol.Public(s.friendKey()))
-}
-
 // OldKeyIsMember reports whether the membership still lists one of the user's older keys instead of the newest. It works
 // offline.
 func (c *Client) OldKeyIsMember() (bool, error) {

@@ -53,13 +53,14 @@ const doneLife = 120000;
 async function refresh() {
   const main = document.getElementById("main");
   if (!("live" in document.body.dataset)) return;
-  if (main.querySelector("details[open], input:focus, textarea:focus, select:focus")) return;
+  const inUse = () => main.querySelector("details[open], input:focus, textarea:focus, select:focus");
+  if (inUse()) return;
 
   const address = new URL(location);
   if (performance.now() > doneLife) address.searchParams.delete("done");
   const reply = await ask(address, { headers: { Accept: "text/html" } });
   const page = new DOMParser().parseFromString(policy.createHTML(await reply.text()), "text/html");
-  if (ended) return;
+  if (ended || inUse()) return;
   if (!("live" in page.body.dataset)) return location.reload(); // what the view has waited for has happened
   if (main.querySelector(".choose")) return; // a folder does not change while it waits
   replaceView(main, page.getElementById("main"));
