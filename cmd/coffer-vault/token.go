@@ -159,6 +159,15 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 	if errors.Is(err, keystore.ErrNoIdentity) && errors.Is(ledgerErr, os.ErrNotExist) {
 		store, err = keystore.Create(dir, s)
 	}
+	if err == nil {
+		return store, nil
+	}
+
+	// This comes first, because unreadable keys look as if they were lost.
+	aboutPIN := errors.Is(err, keystore.ErrPINFile) || errors.Is(err, hsm.ErrPIN)
+	if denied := explainAccess(err, s.Module); denied != nil && !aboutPIN {
+		return nil, denied
+	}
 
 	switch {
 	case errors.Is(err, keystore.ErrOtherToken):
@@ -175,8 +184,10 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 		return nil, withHint(err, "only the server may read it: sudo chown coffer-vault "+pin+" && sudo chmod 600 "+pin)
 	case errors.Is(err, hsm.ErrProbe) && s.Wrap:
 		return nil, withHint(err, "most modules work only without --hsm-wrap")
+	case s.Module != "" && dir == defaultDir && sandboxHint(err) != "":
+		return nil, withHint(err, sandboxHint(err))
 	}
-	return store, err
+	return nil, err
 }
 
 // describeKeys returns a sentence that says where the keys of a server are.

@@ -60,6 +60,41 @@ func TestSystemdVault(t *testing.T) {
 	becomes("=inactive")
 }
 
+// TestSystemdPKCS11: an operator prepares a token as root, and does only what each error says until the server runs.
+func TestSystemdPKCS11(t *testing.T) {
+	t.Parallel()
+	const library = "/usr/lib/softhsm/libsofthsm2.so"
+	b := boot(t, "coffer-vault")
+	b.Sh("echo 123456 >/etc/pin; softhsm2-util --init-token --free --label coffer --so-pin 12345678 --pin 123456")
+
+	// Between two attempts, systemd must not restart the server with the old permissions.
+	wantError := func(want string, flags ...string) (command string) {
+		t.Helper()
+		b.WaitForOutput(1, want, "coffer-vault", append([]string{"up"}, flags...)...)
+		_, errOut, _ := b.Run("coffer-vault", "up")
+		b.Must("systemctl", "stop", "coffer-vault")
+		_, command, _ = strings.Cut(lastLine(errOut), "sudo ")
+		return strings.ReplaceAll(command, "sudo ", "")
+	}
+	b.Sh(wantError("lets others read it", "--hsm", library, "--hsm-pin", "/etc/pin"))
+
+	b.Sh("cp " + library + " /srv/vendor.so; cp " + library + " /usr/lib/vendor.so")
+	wantError("cannot load…\nthe service loads only libraries in /usr and /lib…", "--hsm", "/srv/vendor.so", "--hsm-pin", "/etc/pin")
+	wantError("CKR_GENERAL_ERROR\n…SupplementaryGroups=…", "--hsm", "/usr/lib/vendor.so", "--hsm-pin", "/etc/pin")
+
+	b.Sh(wantError("the server needs the group softhsm to read /etc/softhsm", "--hsm", library, "--hsm-pin", "/etc/pin"))
+	b.Sh(wantError("the server may not use /var/lib/softhsm/tokens/"))
+	wantError("add ReadWritePaths=/var/lib/softhsm/tokens under [Service]")
+	b.Write("etc/systemd/system/coffer-vault.service.d/override.conf", "[Service]\nReadWritePaths=/var/lib/softhsm/tokens\n")
+	b.Must("systemctl", "daemon-reload")
+	b.WaitForOutput(0, `The keys are in the HSM "coffer".`, "coffer-vault", "up")
+
+	// Keys that the server may not read are not lost, so it must not advise starting over.
+	b.Sh("systemctl stop coffer-vault; find /var/lib/softhsm/tokens -name '*-*.object' -exec chown root {} +")
+	b.Sh(wantError("hand it over: sudo chown -R coffer-vault /var/lib/softhsm/tokens/"))
+	b.WaitForOutput(0, "This server is ready", "coffer-vault", "up")
+}
+
 // TestSystemdTPM: "up" chooses the TPM of the machine, and SoftHSM if the TPM is unusable. A booted machine has its own
 // /dev, so this test cannot reach a real TPM.
 func TestSystemdTPM(t *testing.T) {
