@@ -25,6 +25,11 @@ func (c *cli) containerCommand() *cobra.Command {
 			_, err := fmt.Fprint(c.out, "# coffer paper key. It opens all backups.\n"+keyring.PaperText(seal.NewKey()))
 			return err
 		},
+	}, &cobra.Command{
+		Use:   "probe",
+		Short: "Exit with status 0 if the container can serve its clients",
+		Args:  argCount(0, 0),
+		RunE:  func(cmd *cobra.Command, _ []string) error { return install.ProbeContainer(cmd.Context(), c.session) },
 	})
 	// Only the image runs this command.
 	cmd.Hidden = true

@@ -117,7 +117,10 @@ func TestImage(t *testing.T) {
 		Layers []string
 	}
 	var config struct {
-		Config struct{ Cmd, Env []string }
+		Config struct {
+			Cmd, Env    []string
+			Healthcheck struct{ Test []string }
+		}
 	}
 	must(t, json.Unmarshal([]byte(m.Must("tar", "-xOf", image, "manifest.json")), &manifest))
 	must(t, json.Unmarshal([]byte(m.Must("tar", "-xOf", image, manifest[0].Config)), &config))
@@ -132,7 +135,11 @@ func TestImage(t *testing.T) {
 		t.Error("the licences or the specification are empty")
 	}
 
+	// Without an S3 gateway, the health check asks the service.
+	probe := config.Config.Healthcheck.Test[1:]
+	m.WaitForOutput(1, "not running", probe[0], probe[1:]...)
 	service := m.Start(config.Config.Cmd[0], config.Config.Cmd[1:]...)
+	m.WaitForOutput(0, "", probe[0], probe[1:]...)
 	service.WaitUntil("the first backup", func() bool { return m.Succeeds("coffer", "history") })
 	m.Must("coffer", "pause") // otherwise, a busy machine may back up the second letter first
 	m.Write("srv/letter", "second")

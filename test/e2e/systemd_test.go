@@ -32,6 +32,7 @@ func TestUnitScores(t *testing.T) {
 func packages(t testing.TB) string {
 	need.Mounts(t)
 	need.Programs(t, "rpm")
+	testuser.Tool(t, "bin/image") // its source is ours, so it may be out of date
 	return testuser.Build(t, "test/packages",
 		`VERSION=1.0.0-rc.1 FORMATS="deb rpm image" RESTORE=linux/amd64 packaging/build.sh "$OUT"`)
 }

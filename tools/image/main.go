@@ -34,7 +34,8 @@ import (
 // service describes what an image runs.
 type service struct {
 	command []string
-	setting string // the environment variable that points the program to its volume
+	probe   []string // the health check; the images have neither a shell nor curl
+	setting string   // the environment variable that points the program to its volume
 	volume  string
 	user    int // owns the volume
 }
@@ -42,11 +43,13 @@ type service struct {
 var services = map[string]service{
 	"coffer": {
 		command: []string{"coffer", "container"},
+		probe:   []string{"coffer", "container", "probe"},
 		setting: "COFFER_CONFIG=/coffer/coffer.toml",
 		volume:  "/coffer",
 	},
 	"coffer-vault": {
 		command: []string{"coffer-vault", "up", "--foreground"},
+		probe:   []string{"coffer-vault", "probe"},
 		setting: "COFFER_VAULT_DIR=/vault",
 		volume:  "/vault",
 		user:    65532,
@@ -173,6 +176,11 @@ func (s service) build(programs, others string, created time.Time) (v1.Image, er
 			Env:     []string{"PATH=/usr/bin", "HOME=" + s.volume, s.setting},
 			Volumes: map[string]struct{}{s.volume: {}},
 			Labels:  map[string]string{"org.opencontainers.image.url": os.Getenv("ADDRESS"), "org.opencontainers.image.version": os.Getenv("VERSION")},
+			Healthcheck: &v1.HealthConfig{
+				Test:        append([]string{"CMD"}, s.probe...),
+				Interval:    30 * time.Second,
+				StartPeriod: 2 * time.Minute,
+			},
 		},
 	}
 	img, err := mutate.ConfigFile(mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON), config)

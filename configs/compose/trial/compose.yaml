@@ -16,6 +16,8 @@ services:
       AWS_SECRET_ACCESS_KEY: trial-storage-secret
       COFFER_PAPER_KEY_FILE: /run/secrets/paper_key
       COFFER_METRICS: 0.0.0.0:9422
+    # The image's own health check, but more often. It sends the S3 gateway's readiness probe.
+    healthcheck: {test: [CMD, coffer, container, probe], interval: 10s}
     secrets: [paper_key]
     volumes:
       - state:/coffer
@@ -40,16 +42,19 @@ services:
     image: coffer-vault
     restart: always
     command: coffer-vault up --foreground --address vault-1
+    healthcheck: &vault-probe {test: [CMD, coffer-vault, probe], interval: 10s}
     volumes: ["vault-1:/vault"]
   vault-2:
     image: coffer-vault
     restart: always
     command: coffer-vault up --foreground --address vault-2
+    healthcheck: *vault-probe
     volumes: ["vault-2:/vault"]
   vault-3:
     image: coffer-vault
     restart: always
     command: coffer-vault up --foreground --address vault-3
+    healthcheck: *vault-probe
     volumes: ["vault-3:/vault"]
 
   # The administrator's computer, which has the operator keys. Only "docker compose run" starts it.

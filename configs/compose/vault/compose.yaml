@@ -4,6 +4,7 @@ services:
     image: coffer-vault
     restart: always
     command: coffer-vault up --foreground --address ${VAULT_ADDRESS:?the name or IP address of this host}
+    # The image's health check runs "coffer-vault probe", whose result "docker compose ps" shows.
     ports: ["8470:8470"]
     # The volume holds the keys. Never back it up, snapshot it or copy it.
     volumes: ["keys:/vault"]
