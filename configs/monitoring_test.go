@@ -25,7 +25,7 @@ func TestMonitoring(t *testing.T) {
 	}
 	run("check", "rules", "coffer.rules.yml", "coffer-vault.rules.yml")
 	run("check", "config", "../vault-cluster/prometheus.yml")
-	run("test", "rules", "coffer.test.yml")
+	run("test", "rules", "coffer.test.yml", "timing.test.yml")
 
 	boards, err := filepath.Glob("monitoring/*.dashboard.json")
 	if err != nil || len(boards) != 2 {

@@ -1,5 +1,5 @@
 # Prometheus alerts for the servers of a vault. List this file in rule_files. A server only has metrics if it was
-# created with "coffer-vault up --metrics HOST:PORT". docs/reference/vault-cluster.md has a runbook entry for each alert.
+# created with "coffer-vault up --metrics HOST:PORT". docs/reference/metrics.md has a runbook entry for each alert.
 groups:
   - name: coffer-vault
     rules:
@@ -9,6 +9,20 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} guesses were answered in an hour"
           action: "tell the owners to look at coffer status or at their app, which shows guesses that they did not make"
+      # The servers of an app see forgotten passwords every day, so raise the threshold there.
+      - alert: VaultAccountLocked
+        expr: max by (job) (increase(coffer_vault_lockouts_total[1d])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "an account has used up its ten guesses in the last day"
+          action: "journalctl -u coffer-vault --grep 'account locked'; its owner should run coffer status"
+      - alert: VaultNotReady
+        expr: coffer_vault_ready == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses guesses and new passwords, because its disk is full"
+          action: "free space in the file system of /var/lib/coffer-vault"
       - alert: VaultNoLeader
         expr: coffer_vault_has_leader == 0 unless coffer_vault_member == 0
         for: 1m

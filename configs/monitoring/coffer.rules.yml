@@ -50,10 +50,40 @@ groups:
         annotations:
           summary: "the new configuration of {{ $labels.instance }} was rejected: the old one is still in use"
           action: "coffer config test"
+      # A laptop may sleep, but the clients of an S3 gateway cannot wait. An instance counts as a gateway if it has been one in
+      # the last week.
+      - alert: CofferGatewayDown
+        expr: up{job="coffer"} == 0 and on (job, instance) last_over_time(coffer_s3_state{state="working"}[1w])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "the S3 gateway {{ $labels.instance }} does not respond"
+          action: "systemctl status coffer; journalctl -u coffer"
+      - alert: CofferGatewayNotWorking
+        expr: coffer_s3_state{state="working"} == 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "the S3 gateway {{ $labels.instance }} is running, but its clients get errors"
+          action: "coffer status"
+      # The service decides when to warn, because that depends on the certificate's lifetime.
+      - alert: CofferCertificateNeedsRenewal
+        expr: coffer_problems{kind="certificate"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the certificate of the S3 gateway {{ $labels.instance }} expires soon, or is unusable"
+          action: "coffer status"
+      - alert: CofferCertificateExpired
+        expr: coffer_s3_certificate_expiry_timestamp_seconds < time()
+        labels: {severity: critical}
+        annotations:
+          summary: "the certificate of the S3 gateway {{ $labels.instance }} has expired"
+          action: "renew the file that tls_cert names; the service loads it by itself"
       - alert: CofferDown
         expr: up{job="coffer"} == 0
         for: 1d
         labels: {severity: warning}
         annotations:
           summary: "cofferd on {{ $labels.instance }} has not responded for a day"
-          action: "systemctl --user status coffer"
+          action: "systemctl status coffer, with --user unless root runs it"

@@ -1,6 +1,6 @@
 # promtool test rules: each alert fires when it should, and is silent when all is well.
 rule_files: [coffer.rules.yml, coffer-vault.rules.yml]
-evaluation_interval: 5m
+evaluation_interval: 30m
 tests:
   - name: all is well
     interval: 5m
@@ -24,24 +24,15 @@ tests:
       - {series: 'coffer_vault_has_leader{instance="former"}', values: '0x1200'}
       - {series: 'coffer_vault_passwords_stranded{instance="former"}', values: '7x1200'}
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+1x1200'}
+      - {series: coffer_vault_lockouts_total, values: '1x1200'}
+      - {series: coffer_vault_ready, values: '1x1200'}
+      - {series: 'coffer_s3_state{job="coffer",state="working"}', values: '1x1200'}
+      - {series: 'coffer_s3_state{job="coffer",state="failing"}', values: '0x1200'}
+      - {series: coffer_s3_certificate_expiry_timestamp_seconds, values: '9000000x1200'}
       - {series: 'up{job="coffer"}', values: '1x1200'}
       - {series: 'up{job="coffer-vault"}', values: '1x1200'}
-    alert_rule_test: &silent
-      - {eval_time: 90h, alertname: CofferNeedsAttention}
-      - {eval_time: 90h, alertname: CofferBackupLate}
-      - {eval_time: 90h, alertname: CofferBackupFailing}
-      - {eval_time: 90h, alertname: CofferPaused}
-      - {eval_time: 90h, alertname: CofferStorageDamaged}
-      - {eval_time: 90h, alertname: CofferWatchLimit}
-      - {eval_time: 90h, alertname: CofferConfigRefused}
-      - {eval_time: 90h, alertname: CofferDown}
-      - {eval_time: 90h, alertname: VaultManyGuesses}
-      - {eval_time: 90h, alertname: VaultNoLeader}
-      - {eval_time: 90h, alertname: VaultServerDown}
-      - {eval_time: 90h, alertname: VaultPasswordsWithoutSpare}
-      - {eval_time: 90h, alertname: VaultPasswordsStranded}
-      - {eval_time: 90h, alertname: VaultAlmostFull}
-      - {eval_time: 90h, alertname: VaultLogAlmostFull}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS[90h])', eval_time: 90h, exp_samples: []}
   - name: everything goes wrong
     interval: 5m
     input_series:
@@ -61,11 +52,16 @@ tests:
       - {series: 'coffer_vault_max_accounts', values: '100x1200'}
       - {series: 'coffer_vault_log_bytes', values: '120000000x1200'}
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+100x1200'}
+      - {series: coffer_vault_lockouts_total, values: '0+1x1200'}
+      - {series: coffer_vault_ready, values: '0x1200'}
+      - {series: 'coffer_s3_state{job="coffer",state="working"}', values: '0x1200'}
+      - {series: 'coffer_problems{kind="certificate"}', values: '1x1200'}
+      - {series: coffer_s3_certificate_expiry_timestamp_seconds, values: '100x1200'}
       - {series: 'up{job="coffer"}', values: '0x1200'}
       - {series: 'up{job="coffer-vault"}', values: '0x1200'}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"}) by (severity)
         eval_time: 90h
         exp_samples:
-          - {labels: '{severity="critical"}', value: 6}
-          - {labels: '{severity="warning"}', value: 9}
+          - {labels: '{severity="critical"}', value: 10}
+          - {labels: '{severity="warning"}', value: 11}

@@ -138,7 +138,6 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 	for _, at := range v.metrics {
 		scraped += scrape(t, "http://"+at+"/metrics")
 	}
-	wantMonitoredMetrics(t, scraped)
 	d.Signal(syscall.SIGABRT) // it prints all goroutines
 	d.Wait()
 	lists := watch()

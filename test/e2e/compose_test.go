@@ -29,6 +29,12 @@ dockerd --data-root $HOME/docker --storage-driver vfs --iptables=false --default
 	m.Wrapper = []string{"nsenter", "--target", first, "--net", "--mount", "--pid", "--wdns=" + m.Home}
 }
 
+// waitUntilHealthy waits until a container passes its health check.
+func (m *machine) waitUntilHealthy(container string) {
+	m.T.Helper()
+	m.WaitForOutput(0, "is healthy", "docker", "inspect", "-f", "is {{.State.Health.Status}}", container)
+}
+
 // TestComposeLosesContainer runs the image with the compose.yaml of the guide. It loses the container with its volume,
 // and later also the disk of the objects. Each time, the paper key brings the objects back.
 func TestComposeLosesContainer(t *testing.T) {
@@ -91,6 +97,7 @@ func TestComposeLosesContainer(t *testing.T) {
 	m.Must("curl", s3("-T", "film", url+"film")...)
 	m.Must("curl", s3("-X", "PUT", "-d", "a kitten", url+"cat")...)
 	m.WaitForOutput(0, "✓", "sh", "-c", coffer+"backup")
+	m.waitUntilHealthy("shop_coffer_1")
 
 	// No backup has these changes.
 	m.Must("curl", s3("-X", "PUT", "-d", "a cat", url+"cat")...)
@@ -151,9 +158,17 @@ func TestComposeGuide(t *testing.T) {
 	for _, block := range composeBlock.FindAllSubmatch(guide, -1) {
 		script += string(block[1])
 	}
-	if out := m.Sh(script); !strings.Contains(out, "✓ Your files are back") || !strings.HasSuffix(out, "Dear Anna,\na cat") {
+	story := regexp.MustCompile(`(?s)9 tries left.*exit status 12\n.*"guesses":1}.*✓ Your files are back.*Dear Anna,\n.*a cat$`)
+	if out := m.Sh("exec 2>&1\n" + script); !story.MatchString(out) {
 		t.Fatalf("the guide's commands print\n%s", out)
 	}
+
+	// The S3 gateway is not ready without its target.
+	m.waitUntilHealthy("coffer-trial_vault-1_1")
+	m.waitUntilHealthy("coffer-trial_coffer_1")
+	m.Must("docker", "stop", "coffer-trial_storage_1")
+	m.WaitForOutput(1, "/-/ready answers 503", "docker", "exec", "coffer-trial_coffer_1", "coffer", "container", "probe")
+	m.Must("docker", "start", "coffer-trial_storage_1")
 
 	// The request comes from another address, and has the host name that another container would use.
 	scrape := []string{"-fsS", "-H", "Host: coffer:9422", "http://127.0.0.1:9422/metrics"}
@@ -182,6 +197,7 @@ func TestComposeGuide(t *testing.T) {
 		chmod -R g+rwX docker/volumes/*_keys/_data # as Kubernetes' fsGroup does
 		docker compose up -d`)
 	m.WaitForOutput(0, "Correct", "coffer", "password", "--try", "--password-file", "password")
+	m.waitUntilHealthy(strings.TrimSpace(m.Must("docker-compose", "ps", "-q")))
 
 	retired := m.Sh("docker-compose run --rm -T vault coffer-vault down --yes && docker-compose down --volumes")
 	if !strings.Contains(retired, "Its keys are destroyed") {

@@ -96,7 +96,8 @@ var guideFixtures = map[string]struct{ before, after, output string }{
 	},
 }
 
-// TestGuides runs the sh blocks of the tutorial and of each how-to guide, in order.
+// TestGuides runs the sh blocks of the tutorial and of each how-to guide, in order. [TestDeployGuide] has the one
+// that needs several machines.
 func TestGuides(t *testing.T) {
 	need.Slow(t)
 	need.Disks(t)
@@ -109,6 +110,9 @@ func TestGuides(t *testing.T) {
 	must(t, err)
 
 	for _, guide := range append(guides, "../../docs/tutorial.md") {
+		if filepath.Base(guide) == deployGuide {
+			continue
+		}
 		text, err := os.ReadFile(guide)
 		must(t, err)
 		var commands string

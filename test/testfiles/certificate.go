@@ -17,6 +17,7 @@ import (
 func Certificate(t testing.TB, from, until time.Time, hosts ...string) (certFile, keyFile string) {
 	t.Helper()
 	template := &x509.Certificate{NotBefore: from, NotAfter: until, IsCA: true, BasicConstraintsValid: true}
+	template.Subject.CommonName = "test" // curl rejects a certificate without an issuer's name
 	for _, host := range hosts {
 		if ip := net.ParseIP(host); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
