@@ -176,16 +176,16 @@ func askBackup(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 	var others []string
 	for _, t := range m.Targets() {
 		if t.Name != home {
-			others = append(others, t.Name)
+			others = append(others, strconv.Quote(t.Name))
 		}
 	}
-	cost := "The bucket takes about twice the space on " + home
+	cost := "The bucket takes about twice the space on " + strconv.Quote(home)
 	if len(others) > 0 {
 		cost += ", and is copied to " + human.And(others) + " too"
 	}
 
 	return s.Pick(ctx, fmt.Sprintf("Back up %s as well?", name),
-		fmt.Sprintf("Its objects will be stored on %s. A backup is a second copy of them.", home),
+		fmt.Sprintf("Its objects will be stored on %q. A backup is a second copy of them.", home),
 		ask.Choice{Value: "yes", Name: "Yes, back it up", Detail: "You can get deleted objects back. " + cost + ".", Icon: "copies", Suggested: true},
 		ask.Choice{Value: "no", Name: "No, keep one copy", Detail: "Right for a cache, or for another program’s backups.", Icon: "bucket"})
 }

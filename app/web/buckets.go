@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"coffer/app/gateway"
@@ -104,7 +105,7 @@ func (v gatewayView) Reason() string {
 	case len(v.Problems) > 0 && !v.PlaceFails:
 		return v.Problems[0].Text
 	}
-	return fmt.Sprintf("It stores its objects on %s, which is not connected.", v.Target)
+	return fmt.Sprintf("It stores its objects on %q, which is not connected.", v.Target)
 }
 
 // CertificateExpired reports whether clients reject the gateway's certificate because of its age.
@@ -142,6 +143,16 @@ func (v gatewayView) Newest() time.Time {
 		}
 	}
 	return newest
+}
+
+// WithoutBackup returns the number of buckets that are not backed up.
+func (v gatewayView) WithoutBackup() (n int) {
+	for _, b := range v.Buckets {
+		if !b.BackedUp {
+			n++
+		}
+	}
+	return n
 }
 
 // BackupBytes returns about how much the backups of all buckets take at one target.
@@ -182,7 +193,7 @@ type bucketPage struct {
 	Gateway gatewayView
 	Keys    []keyView // those that may use it, with the best one for its connection settings first
 	Client  string    // whose settings are shown: "aws", "rclone", or "" for any app
-	Places  []string  // the names of all targets
+	Places  []string  // the quoted names of all targets
 	Root    bool      // the service runs as root
 }
 
@@ -207,7 +218,7 @@ func (w *Web) bucket(r *http.Request) (page, error) {
 
 	v := bucketPage{bucketView: g.Buckets[i], Gateway: g, Client: r.FormValue("client"), Root: w.config.User == 0}
 	for _, t := range st.Targets {
-		v.Places = append(v.Places, t.Name)
+		v.Places = append(v.Places, strconv.Quote(t.Name))
 	}
 	for _, k := range gateway.KeysOf(&g.Settings.S3, v.Name) {
 		v.Keys = append(v.Keys, keyView{k, g.Traffic.LastUsed[k.AccessKey]})

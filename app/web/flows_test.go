@@ -36,6 +36,7 @@ var offers = []ask.Offer{
 	{Actions: only(action.SetPassword), Button: "Password and card"},
 	{Actions: only(action.JoinVault), Button: "Enter an invitation or pairing code"},
 	{Actions: only(action.AddTarget), Button: "Add a target", Flow: askingFlow(yesOrNo("This disk?"))},
+	{Actions: only(action.EnableEndpoint), Button: "Turn on and test"},
 	{Actions: only(action.EditTarget), Button: "Enter a new access key"},
 	{Actions: only(action.RemoveTarget), Button: "Remove the target", ForArg: func(string) ask.Flow { return askingFlow() }},
 }

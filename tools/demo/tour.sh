@@ -221,6 +221,7 @@ use servers
 start vault-1 "${vault[vault-1]}" >/dev/null
 await "the stopped vault server" "coffer-vault cluster status --keys operator"
 use new-laptop
+await "a check that has reached all servers" "coffer friends --json | grep -c '\"online\": true' | grep -x 3"
 (umask 077 && printf '#!/bin/bash\ncd %q && exec %s\n' "$PWD" "${shell[*]@Q}" >../shell)
 chmod u+x ../shell
 step "The system keeps running, with all three vault servers" \
