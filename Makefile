@@ -61,7 +61,7 @@ else
 endif
 
 .PHONY: test
-test: need-test $(TOOLS)/gotestsum $(TOOLS)/minio ## run the short tests (PACKAGES=./backup/...)
+test: need-test $(TOOLS)/gotestsum $(TOOLS)/minio .cache/modules ## run the short tests (PACKAGES=./backup/...)
 	@rm -f .cache/short.json
 	@GOGC=400 $(GOTESTSUM) --jsonfile .cache/test.json -- -short -exec 'env -u GOGC' $(TEST_FLAGS) $(LONGEST_FIRST) $(PACKAGES)
 	@cp .cache/test.json .cache/short.json

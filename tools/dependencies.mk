@@ -16,6 +16,11 @@ need-full: tools $(TOOLS)/weed $(TOOLS)/garage .cache/mysql/bin/mysqld .cache/sd
 .PHONY: tools
 tools: $(addprefix $(TOOLS)/,gotestsum mc minio rclone restic s5cmd) $(PACKAGING) ## download or build MinIO, mc, restic and the other tools that the tests use
 
+# Go would download the modules by itself, but would print a line for each.
+.cache/modules: go.sum
+	@tools/quietly.sh "test: downloading Go modules (once)" go mod download
+	@touch $@
+
 # Most tools take minutes to build, so they come from conda-forge if it has them and micromamba is installed.
 MICROMAMBA := $(shell command -v micromamba)
 
