@@ -15,7 +15,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "an account has used up its ten guesses in the last day"
-          action: "journalctl -u coffer-vault --grep 'account locked'; its owner should run coffer status"
+          action: "journalctl -u coffer-vault --grep 'account locked'; its owner should run coffer friends"
       - alert: VaultNotReady
         expr: coffer_vault_ready == 0
         for: 1m
@@ -23,6 +23,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses guesses and new passwords, because its disk is full"
           action: "free space in the file system of /var/lib/coffer-vault"
+      # A server behind a closed port can remain the leader, so no other alert notices this.
+      - alert: VaultServerUnreachable
+        expr: coffer_vault_reachable == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the other servers cannot connect to {{ $labels.instance }}"
+          action: "check its firewall and its address; coffer-vault cluster status or coffer friends on your own computer"
       - alert: VaultNoLeader
         expr: coffer_vault_has_leader == 0 unless coffer_vault_member == 0
         for: 1m

@@ -26,6 +26,7 @@ tests:
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+1x1200'}
       - {series: coffer_vault_lockouts_total, values: '1x1200'}
       - {series: coffer_vault_ready, values: '1x1200'}
+      - {series: coffer_vault_reachable, values: '1x1200'}
       - {series: 'coffer_s3_state{job="coffer",state="working"}', values: '1x1200'}
       - {series: 'coffer_s3_state{job="coffer",state="failing"}', values: '0x1200'}
       - {series: coffer_s3_certificate_expiry_timestamp_seconds, values: '9000000x1200'}
@@ -54,6 +55,7 @@ tests:
       - {series: 'coffer_vault_requests_total{job="coffer-vault",path="/v1/guess",result="ok"}', values: '0+100x1200'}
       - {series: coffer_vault_lockouts_total, values: '0+1x1200'}
       - {series: coffer_vault_ready, values: '0x1200'}
+      - {series: coffer_vault_reachable, values: '0x1200'}
       - {series: 'coffer_s3_state{job="coffer",state="working"}', values: '0x1200'}
       - {series: 'coffer_problems{kind="certificate"}', values: '1x1200'}
       - {series: coffer_s3_certificate_expiry_timestamp_seconds, values: '100x1200'}
@@ -64,4 +66,4 @@ tests:
         eval_time: 90h
         exp_samples:
           - {labels: '{severity="critical"}', value: 10}
-          - {labels: '{severity="warning"}', value: 11}
+          - {labels: '{severity="warning"}', value: 12}

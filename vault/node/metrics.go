@@ -21,12 +21,20 @@ func (n *Node) registerMetrics() {
 	gauge("log_bytes", "Size of today's log. At 128 MiB, it stops ordering guesses.", func(s *Status) float64 {
 		return float64(s.LogSize)
 	})
-	gauge("has_leader", "1 if the log has a leader.", func(s *Status) float64 {
-		if !s.HasLeader {
+
+	flag := func(name, help string, value func(*Status) bool) {
+		gauge(name, help, func(s *Status) float64 {
+			if value(s) {
+				return 1
+			}
 			return 0
-		}
-		return 1
-	})
+		})
+	}
+	flag("has_leader", "1 if the log has a leader.", func(s *Status) bool { return s.HasLeader })
+	flag("member", "1 if the current membership uses this server.", func(s *Status) bool { return s.Owner != "" })
+	flag("ready", "0 while the server refuses writes, because its disk is full.", func(s *Status) bool { return !s.Full })
+	flag("reachable", "0 if this server reaches the others, but none of them has reached it for three minutes.",
+		func(s *Status) bool { return !s.NoInbound })
 
 	coverage := func(name, help string, value func(protocol.Coverage) uint64) {
 		f.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(value(n.Coverage())) })
@@ -48,18 +56,6 @@ func (n *Node) registerMetrics() {
 		})
 	gauge("max_accounts", "Number of accounts at which the server refuses new users of apps.", func(*Status) float64 {
 		return float64(n.config.MaxAccounts)
-	})
-	gauge("member", "1 if the current membership uses this server.", func(s *Status) float64 {
-		if s.Owner == "" {
-			return 0
-		}
-		return 1
-	})
-	gauge("ready", "0 while the server refuses writes, because its disk is full.", func(s *Status) float64 {
-		if s.Full {
-			return 0
-		}
-		return 1
 	})
 
 	n.lockouts = f.NewCounter(prometheus.CounterOpts{Name: "lockouts_total", Help: "Times that an account's last guess was counted."})
