@@ -74,6 +74,7 @@ var errorCodes = []struct {
 	{keyring.ErrPaper, ErrInput},
 	{strength.ErrWeak, ErrWeakPassword},
 	{keyring.ErrNotSetUp, ErrNoBackup},
+	{client.ErrDailyLimit, ErrOffline},
 	{client.ErrSpent, ErrNoTries},
 	{client.ErrKeyLost, ErrNoTries},
 	{client.ErrUnknownCard, ErrNoTries},

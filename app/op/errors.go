@@ -76,6 +76,7 @@ var causes = []struct {
 	{client.ErrKeyLost, KeyDestroyed,
 		advice.Do("The paper key still opens the backups", action.Recover.With(action.PaperKey("FILE")))},
 	{client.ErrOffline, VaultOffline, advice.Say("Try again later. To open your backups, you can also use the paper key.")},
+	{client.ErrDailyLimit, VaultOffline, advice.Say("No try was counted. The paper key works at any time.")},
 	{client.ErrUnknownCard, WrongKey, advice.Say("Use your newest card, or the paper key. No try was counted.")},
 	{client.ErrOldCard, WrongKey, advice.Say("Use the newer card, or the paper key. No try was counted.")},
 	{client.ErrNoPassword, Failed, advice.Do("", action.SetPassword)},

@@ -116,6 +116,44 @@ func (r *Recovery) countOffline(record *protocol.Record) int {
 	return offline
 }
 
+// checkDailyLimit returns [ErrDailyLimit] if guesses are counted, and too many servers accept no more changes today for a
+// reset to clear them. Each success needs a reset, so a script with the right password would otherwise use up first the
+// day's changes and then the tries. A server at its limit also refuses a part that it already has, which makes asking free.
+func (r *Recovery) checkDailyLimit(ctx context.Context) error {
+	s := r.session
+	if len(s.account.Guesses) == 0 {
+		return nil
+	}
+
+	// Without a ticket, the servers refuse for another reason, which must not keep the owner from their key.
+	ticket, _ := s.ticket(ctx)
+	request := &protocol.PutBatch{Owner: s.account.Owner, Parts: []protocol.AccountPart{s.account.Parts[protocol.KindCard]}, Ticket: ticket}
+	put := func(to server) (*protocol.State, error) {
+		state := new(protocol.State)
+		err := to.Call(ctx, protocol.PathPut, request, state)
+		return state, err
+	}
+
+	membership := s.Vault.Membership()
+	accepted, limited := 0, 0
+	for a := range callAll(s.servers(), put) {
+		if a.err == nil {
+			accepted++
+		}
+		if refusal, refused := errors.AsType[*protocol.Refusal](a.err); refused && *refusal == protocol.DailyLimit {
+			limited++
+		}
+
+		switch {
+		case accepted >= membership.Threshold():
+			return nil
+		case len(membership.Friends)-limited < membership.Threshold():
+			return ErrDailyLimit
+		}
+	}
+	return nil
+}
+
 // probe resends the latest guess that the servers have counted, if any, and returns an error unless enough of them
 // answer it. Resending is free, and finds the failures that reports miss: a server takes minutes to notice that nobody
 // reaches it, and does not report a failing HSM at all. A script that retries during an outage thus loses one try, not ten.

@@ -2,8 +2,10 @@ package client_test
 
 import (
 	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"coffer/test/testvault"
 	"coffer/vault/client"
@@ -97,6 +99,46 @@ func TestUnreportedOutageCostsOneTry(t *testing.T) {
 			w.WantRecovers(w.Anna, w.Card, "right")
 		})
 	}
+}
+
+// A script opens the backups again and again, although each success needs one of the day's changes for its reset.
+func TestDailyLimitCostsOneTry(t *testing.T) {
+	w := worldtest.New(t, 1)
+	w.SetTime(time.Now())
+	guessFile := filepath.Join(t.TempDir(), "tries")
+	run := func() (*client.RecoveryResult, error) {
+		r := w.Find(w.Card)
+		w.Must(r.TrackGuesses(guessFile))
+		return w.Try(r, "right")
+	}
+
+	got, err := run()
+	for err == nil && got.Warning == nil {
+		got, err = run()
+	}
+	if err != nil || !strings.HasSuffix(got.Warning.Error(), "this try may stay counted: 9 tries left.") {
+		t.Errorf("the last success: %+v, %v", got, err)
+	}
+	if _, err := run(); !errors.Is(err, client.ErrDailyLimit) {
+		t.Errorf("the next run: %v", err)
+	}
+	if left := w.Find(w.Card).TriesLeft(); left != 9 {
+		t.Errorf("%d tries are left, want 9", left)
+	}
+
+	// The try that stayed counted must not be taken for an attacker's, which would cost the owner their card.
+	w.SetTime(w.Now().Add(day))
+	if got, err := run(); err != nil || got.Warning != nil || got.ForeignGuesses {
+		t.Errorf("the next day: %+v, %v", got, err)
+	}
+}
+
+// Cleo has no card, and claims that the account has reached its limit.
+func TestMinorityCannotClaimDailyLimit(t *testing.T) {
+	w := worldtest.New(t, 3)
+	w.WantWrongPassword(w.Find(w.Card), "typo")
+	testvault.Refuse(w.Servers[2], protocol.PathPut, protocol.DailyLimit)
+	w.WantRecovers(w.Anna, w.Card, "right")
 }
 
 // A server that has refused a guess can still have it counted later, so the user is promised nothing.

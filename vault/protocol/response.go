@@ -86,7 +86,13 @@ var reasonTexts = map[Reason]string{
 	RateLimited: "the servers cannot reach each other, so they allow one try an hour",
 }
 
+// DailyLimit is the refusal for an account that has used up today's quota of changes or new keys.
+var DailyLimit = Refusal{Reason: Busy, Seconds: 24 * 60 * 60}
+
 func (r *Refusal) Error() string {
+	if *r == DailyLimit {
+		return "the server accepts no more changes to your password until midnight UTC"
+	}
 	if r.Reason == Busy {
 		return fmt.Sprintf("the server is busy for %v", r.RetryAfter())
 	}

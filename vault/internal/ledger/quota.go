@@ -26,7 +26,7 @@ const (
 )
 
 // errDailyLimit means that the account has exhausted today's quota of changes or new keys.
-var errDailyLimit = &protocol.Refusal{Reason: protocol.Busy, Seconds: 24 * 60 * 60}
+var errDailyLimit = &protocol.DailyLimit
 
 // advance clears the counts on a new day.
 func (q *quota) advance(now time.Time) {
