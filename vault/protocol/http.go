@@ -124,6 +124,10 @@ func Send(ctx context.Context, c *http.Client, address, path string, request []b
 
 	switch resp.StatusCode {
 	case http.StatusOK:
+		// A server sends no body if it believes that the client has left.
+		if len(body) == 0 {
+			return nil, fmt.Errorf("%s returned an empty answer", host)
+		}
 		return body, nil
 	case http.StatusConflict:
 		var refusal Refusal

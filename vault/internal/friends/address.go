@@ -126,7 +126,7 @@ func (v *Vault) publicAddress() string {
 func (v *Vault) Fallbacks(id protocol.ServerID) []string { return v.fallbacks(id, false) }
 
 // fallbacks implements [Vault.Fallbacks]. A client also tries the addresses that the user has entered, such as those on
-// the card, and all that the server advertises. A server does not, because strangers can make it send requests.
+// the card, and all that any server advertises. A server does not, because strangers can make it send requests.
 func (v *Vault) fallbacks(id protocol.ServerID, isClient bool) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -135,14 +135,14 @@ func (v *Vault) fallbacks(id protocol.ServerID, isClient bool) []string {
 	var all []string
 	for _, owner := range v.owners(id) {
 		advertised := book.Advertised[owner]
-		if !isClient {
-			advertised = advertised[:min(len(advertised), maxOwnAddresses)]
-		}
-		all = append(all, advertised...)
+		all = append(all, advertised[:min(len(advertised), maxOwnAddresses)]...)
 		all = append(all, book.Observed[owner])
 	}
 	if isClient {
 		all = append(all, book.Manual...)
+		for _, choice := range v.state.Servers {
+			all = append(all, book.Advertised[choice.Signed.By]...)
+		}
 	}
 
 	// Skip the address that has failed, and those at which other servers answer.

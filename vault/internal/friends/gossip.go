@@ -65,7 +65,7 @@ type Peer struct {
 //
 // p.Address may be a malicious friend's relay that drops or delays the requests that matter. If the request fails there
 // or takes [FallbackDelay], a peer from [Vault.Pull] therefore repeats it at the server's other addresses, and uses the
-// first answer. If there is none, the error is that of p.Address.
+// first conclusive answer. If there is none, the error is that of p.Address.
 func (p *Peer) Call(ctx context.Context, path string, request, response any) error {
 	send := p.send
 	if len(p.fallbacks) > 0 {
@@ -109,7 +109,7 @@ func (p *Peer) sendWithFallbacks(ctx context.Context, path string, request []byt
 		select {
 		case r := <-results:
 			running--
-			if _, refused := errors.AsType[*protocol.Refusal](r.err); refused || r.err == nil {
+			if isConclusive(r.err) {
 				return r.answer, r.err
 			}
 			if r.address == p.Address {
@@ -121,6 +121,16 @@ func (p *Peer) sendWithFallbacks(ctx context.Context, path string, request []byt
 		}
 	}
 	return nil, err
+}
+
+// isConclusive reports whether a request that has ended with err would end the same way on any route. A relay can provoke a
+// server's genuine [protocol.Unavailable] or [protocol.Busy] by closing its half of the connection.
+func isConclusive(err error) bool {
+	refusal, refused := errors.AsType[*protocol.Refusal](err)
+	if !refused {
+		return err == nil
+	}
+	return *refusal == protocol.DailyLimit || (refusal.Reason != protocol.Unavailable && refusal.Reason != protocol.Busy)
 }
 
 // send sends an encoded request to p.Address, and returns the encoded answer.

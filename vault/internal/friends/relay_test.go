@@ -1,12 +1,12 @@
 package friends_test
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,7 +23,7 @@ import (
 // relay is a port on Cleo's computer that passes connections on to another server.
 type relay struct {
 	address string
-	sources sync.Map // the addresses from which that server sees these connections
+	sources sync.Map // each connection to that server, by the address from which the server sees it
 }
 
 func newRelay(w *worldtest.World, to *testvault.Server) *relay {
@@ -47,7 +47,7 @@ func newRelay(w *worldtest.World, to *testvault.Server) *relay {
 				in.Close()
 				continue
 			}
-			r.sources.Store(out.LocalAddr().String(), true)
+			r.sources.Store(out.LocalAddr().String(), out)
 			go pipe(out, in)
 			go pipe(in, out)
 		}
@@ -55,10 +55,37 @@ func newRelay(w *worldtest.World, to *testvault.Server) *relay {
 	return r
 }
 
-// hasSent reports whether a request has come through the relay.
-func (r *relay) hasSent(q *http.Request) bool {
-	_, relayed := r.sources.Load(q.RemoteAddr)
-	return relayed
+// sabotage is what a relay does to a request that it has passed on over conn. The request reaches the server's handler only if
+// this returns.
+type sabotage func(t *testing.T, conn *net.TCPConn, q *http.Request)
+
+func drop(*testing.T, *net.TCPConn, *http.Request) { panic(http.ErrAbortHandler) }
+
+func delay(t *testing.T, _ *net.TCPConn, _ *http.Request) {
+	<-t.Context().Done()
+	panic(http.ErrAbortHandler)
+}
+
+// halfClose makes the server believe that the client has left. The server's own refusal or empty answer still gets through.
+func halfClose(t *testing.T, conn *net.TCPConn, q *http.Request) {
+	body, err := io.ReadAll(q.Body)
+	if err != nil || conn.CloseWrite() != nil {
+		drop(t, conn, q)
+	}
+	q.Body = io.NopCloser(bytes.NewReader(body))
+	<-q.Context().Done()
+}
+
+// attack makes the relay sabotage everything but gossip on its way to s. A relay can tell the requests apart by their sizes,
+// which the test imitates at the receiving end.
+func (r *relay) attack(t *testing.T, s *testvault.Server, how sabotage) {
+	fault := func(out http.ResponseWriter, q *http.Request, h http.Handler) {
+		if conn, relayed := r.sources.Load(q.RemoteAddr); relayed && q.URL.Path != protocol.PathGossip {
+			how(t, conn.(*net.TCPConn), q)
+		}
+		h.ServeHTTP(out, q)
+	}
+	s.Fault.Store(&fault)
 }
 
 // public returns a name for a loopback address. Like a router's name, and unlike the address itself, it counts as public.
@@ -120,11 +147,11 @@ func storeAddress(w *worldtest.World, s, other *testvault.Server, address string
 }
 
 // Cleo's relays have got onto the card and into the address books of both honest servers, and her own server takes no
-// part. A relay can tell the requests apart by their sizes, which the test imitates at the receiving end.
+// part.
 func TestRelayCannotBlockRecovery(t *testing.T) {
-	for name, hangs := range map[string]bool{"drops": false, "delays": true} {
+	for name, how := range map[string]sabotage{"drops": drop, "delays": delay, "half-closes": halfClose} {
 		t.Run(name, func(t *testing.T) {
-			if hangs {
+			if name == "delays" {
 				need.Slow(t)
 			}
 			w := worldtest.New(t, 3)
@@ -134,17 +161,6 @@ func TestRelayCannotBlockRecovery(t *testing.T) {
 			for _, s := range w.Servers[:2] {
 				relays = append(relays, newRelay(w, s))
 			}
-			sabotage := func(out http.ResponseWriter, q *http.Request, h http.Handler) {
-				relayed := slices.ContainsFunc(relays, func(r *relay) bool { return r.hasSent(q) })
-				if !relayed || q.URL.Path == protocol.PathGossip {
-					h.ServeHTTP(out, q)
-					return
-				}
-				if hangs {
-					<-t.Context().Done()
-				}
-				panic(http.ErrAbortHandler)
-			}
 
 			// The relays block the log as well, so the guesses need not wait for it.
 			for i, s := range w.Servers[:2] {
@@ -153,13 +169,39 @@ func TestRelayCannotBlockRecovery(t *testing.T) {
 			}
 			card := client.Card{Address: public(relays[0].address) + "," + public(relays[1].address), Code: w.Card.Code}
 			recovery := w.Find(card)
-			for _, s := range w.Servers[:2] {
-				s.Fault.Store(&sabotage)
+			for i, s := range w.Servers[:2] {
+				relays[i].attack(t, s, how)
 			}
 
 			if got, err := recovery.Try(t.Context(), "right"); err != nil || got.Warning != nil {
 				t.Errorf("%+v, %v", got, err)
 			}
 		})
+	}
+}
+
+// Ben's server does not know the address at which others reach it, and the card lacks it too. Cleo's relay has reached the
+// server first, so only Anna's server can tell the client another way.
+func TestClientFallsBackToOtherServersHints(t *testing.T) {
+	w := worldtest.New(t, 3)
+	anna, ben := w.Servers[0], w.Servers[1]
+	w.Servers[2].Stop()
+	hostile := newRelay(w, ben)
+	recoveryCard := client.Card{Address: anna.Address() + "," + public(hostile.address), Code: w.Card.Code}
+
+	hostile.attack(t, ben, drop)
+	testvault.Forge(ben, protocol.PathGossip, func(g *protocol.GossipResponse) { g.Addresses = nil })
+	attacked := *ben.Fault.Load()
+	loseRace := func(out http.ResponseWriter, q *http.Request, h http.Handler) {
+		_, relayed := hostile.sources.Load(q.RemoteAddr)
+		if isClient := len(q.TLS.PeerCertificates) == 0; isClient && !relayed && q.URL.Path == protocol.PathGossip {
+			panic(http.ErrAbortHandler)
+		}
+		attacked(out, q, h)
+	}
+	ben.Fault.Store(&loseRace)
+
+	if got, err := w.Find(recoveryCard).Try(t.Context(), "right"); err != nil || got.Warning != nil {
+		t.Errorf("%+v, %v", got, err)
 	}
 }
