@@ -200,13 +200,15 @@ func (p previewer) comparePath(d previewDir, path string) error {
 
 // compareDir compares the entries of the saved directory e with those of d.
 func (p previewer) compareDir(d previewDir, e *tree.Entry) {
-	if d.isVaultServer() {
-		return
-	}
-
 	entries, err := p.store.Dir(p.ctx, e.Subtree)
 	if err != nil {
 		p.log.Failed(d.path, err)
+		return
+	}
+	if d.isVaultServer() {
+		if len(entries) > 0 {
+			p.log.Failed(d.path, osfs.ErrVaultServer)
+		}
 		return
 	}
 	p.store.Prefetch(p.ctx, store.Subtrees(entries))

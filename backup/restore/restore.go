@@ -496,10 +496,11 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 		return nil
 	}
 
-	// Backups store a vault server's folder empty, but those of 1.0.0-rc.4 and earlier have its files.
+	// Backups store a vault server's folder empty, but those of 1.0.0-rc.4 and earlier have its files. Leaving
+	// them out is a failure, because anyone who owns a folder can mark it, and so can their malware.
 	if d.isVaultServer() {
 		if len(entries) > 0 {
-			r.log.Warn(d.path, osfs.ErrVaultServer)
+			r.log.Failed(d.path, osfs.ErrVaultServer)
 		}
 		return nil
 	}

@@ -13,6 +13,7 @@ import (
 )
 
 // A rewind neither moves a vault server's files away nor brings old ones back, whatever the snapshot has in their place.
+// It reports the files that it leaves out as not restored.
 func TestRestoreLeavesVaultServerAlone(t *testing.T) {
 	f := backuptest.NewFixture(t)
 	f.Write("letter", nil)
@@ -25,14 +26,14 @@ func TestRestoreLeavesVaultServerAlone(t *testing.T) {
 
 	f.Write("lib/vault/ledger", []byte("ten guesses"))
 	must(t, os.RemoveAll(filepath.Join(vault, "keys")))
-	for s, warnings := range map[*snapshot.Snapshot]int{without: 0, withFiles: 1, empty: 0} {
+	for s, failures := range map[*snapshot.Snapshot]int{without: 0, withFiles: 1, empty: 0} {
 		o := restore.Options{To: f.Src, Exact: true}
-		_, err := f.Repo.Preview(t.Context(), s, o, func(d restore.Difference) { t.Errorf("the preview lists %+v", d) })
+		preview, err := f.Repo.Preview(t.Context(), s, o, func(d restore.Difference) { t.Errorf("the preview lists %+v", d) })
 		must(t, err)
 		report, err := f.Repo.Restore(t.Context(), s, o)
 		must(t, err)
-		if len(report.Replaced) > 0 || len(report.Failed) > 0 || len(report.Warnings) != warnings {
-			t.Errorf("got %+v, want %d warnings", report, warnings)
+		if len(report.Replaced) > 0 || len(report.Failed) != failures || len(preview) != failures {
+			t.Errorf("got %+v after the preview %+v, want %d failures", report, preview, failures)
 		}
 
 		ledger, err := os.ReadFile(filepath.Join(vault, "ledger"))
