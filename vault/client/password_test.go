@@ -376,6 +376,17 @@ func TestFailedPasswordReportsNewCard(t *testing.T) {
 	w.WantRecovers(w.Anna, p.Card, "right")
 }
 
+// After a lockout, the owner sets a new password, but leaves before the card is printed.
+func TestNewPasswordLeavesCardUnseen(t *testing.T) {
+	w := worldtest.New(t, 1)
+	countGuesses(w, w.Card, protocol.GuessBudget)
+	w.Check(w.Anna)
+	w.Register(w.Anna, "new")
+	if p := w.Check(w.Anna).Password; !p.NewCard {
+		t.Errorf("%+v", p)
+	}
+}
+
 // Cleo replaces her server again and again, and claims that its key is lost. She answers each guess of an attacker, who
 // tries each other server. The renewals give them no new guesses.
 func TestFriendHelpsAttacker(t *testing.T) {
