@@ -5,6 +5,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"coffer/backup/osfs"
@@ -34,6 +35,23 @@ func TestBackupsRecognizeFolder(t *testing.T) {
 	if !osfs.IsVaultServerAt(dir) {
 		t.Error("a backup would include the folder of a new server")
 	}
+}
+
+// A folder that was made with the umask 002, or opened up for a container, would be backed up unnoticed.
+func TestServerWarnsOfSharedFolder(t *testing.T) {
+	t.Parallel()
+	pi := prepareMachine(t, "Anna")
+	must(t, os.Chmod(pi.dir, 0o775))
+	pi.start()
+
+	want := "Others can write to " + pi.dir + ", so coffer would back up this server's keys."
+	out, errOut, _ := pi.Pipe("", "coffer-vault", "up", "--dir", pi.dir)
+	if osfs.IsVaultServerAt(pi.dir) || !strings.Contains(out, want) || !strings.Contains(pi.Log(), want) {
+		t.Errorf("up prints %s%s, and the server logs %s", out, errOut, pi.Log())
+	}
+
+	must(t, os.Chmod(pi.dir, 0o755))
+	pi.up()
 }
 
 func TestNewerFolderIsNotChanged(t *testing.T) {

@@ -74,6 +74,10 @@ func openAndRun(ctx context.Context, dir string, s *settings) error {
 	log := telemetry.NewLogger(zap.NewAtomicLevel())
 	registry := telemetry.NewRegistry(coffer.Version())
 
+	if warning := sharedFolderWarning(dir); warning != "" {
+		log.Warn(warning)
+	}
+
 	// The PIN file of an external HSM belongs to the operator.
 	if s.HSM.Module == "" {
 		if err := secret.UndoFSGroup(s.HSM.PINPath(dir)); err != nil {
