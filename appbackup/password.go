@@ -213,7 +213,8 @@ func (c *call) syncDriveHalf(ctx context.Context) error {
 //
 // A wrong password uses up one of ten tries and returns [ErrWrongPassword], while the right one resets the count.
 // Once all ten are gone, it returns [ErrNoTries]. A call that fails with [ErrOffline] or [ErrCanceled] may also have
-// used a try, but retrying the same password on this Backup does not cost another. No other error uses a try.
+// used a try, but retrying the same password on this Backup does not cost another. Any other error uses a try
+// only if it says so.
 //
 // It returns [ErrNoBackup] if the drive contains no backup, and [ErrInput] if the backup has no password or belongs
 // to another account.
