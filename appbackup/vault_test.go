@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"coffer/test/need"
 	"coffer/test/testuser"
+	"coffer/test/testvault"
 	"coffer/vault/protocol"
 )
 
@@ -326,4 +328,28 @@ func TestForgottenPasswordIsNoUnlockMethod(t *testing.T) {
 		t.Error("Status does not warn")
 	}
 	wantCode(t, next.RemovePasskey(ctx, "id"), ErrInput, "nothing else")
+}
+
+// Each attempt is a new start of the app, which cannot repeat an earlier guess for free.
+func TestRightPasswordKeepsItsTries(t *testing.T) {
+	need.Slow(t)
+	server := newAppServer(t, 3)
+	server.vault.SetTime(time.Now())
+	_, drive, account := passwordPhone(t, server)
+	unlock := func() error { return newPhone(t, drive, account).UnlockWithPassword(t.Context(), password) }
+
+	server.vault.Servers[2].Stop()
+	testvault.Refuse(server.vault.Servers[1], protocol.PathGuess, protocol.Refusal{Reason: protocol.Full})
+	wantCode(t, unlock(), ErrOffline, "9 tries left")
+	wantCode(t, unlock(), ErrOffline, "No try was counted")
+
+	server.vault.Servers[1].Fault.Store(nil)
+	err := unlock()
+	for err == nil {
+		err = unlock()
+	}
+	wantCode(t, err, ErrOffline, "too often today")
+
+	server.vault.SetTime(server.vault.Now().Add(24 * time.Hour))
+	wantTriesLeft(t, newPhone(t, drive, account), 8)
 }
