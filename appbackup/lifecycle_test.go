@@ -42,11 +42,11 @@ func TestLastTryIsNotLost(t *testing.T) {
 	_, drive, account := passwordPhone(t, newAppServer(t, 1))
 	signOut := func() { drive.setFault(func(int) error { return ErrDenied }) }
 	p := newPhone(t, drive, account)
-	p.config.Account = ticketWatcher{account, signOut}
-	p.restart()
 	for left := 9; left > 0; left-- {
 		wantTriesLeft(t, p, left)
 	}
+	p.config.Account = ticketWatcher{account, signOut}
+	p.restart()
 	must(t, p.UnlockWithPassword(ctx, password))
 
 	drive.setFault(nil)
