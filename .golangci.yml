@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [exhaustive, kernel, lint, pebblegozstd]
+  build-tags: [exhaustive, kernel, kubernetes, lint, pebblegozstd]
   relative-path-mode: cfg
   allow-parallel-runners: true
 

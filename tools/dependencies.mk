@@ -106,6 +106,11 @@ $(TOOLS)/garage:
 	rm -rf .cache/mysql
 	micromamba create -q -y -p $(CURDIR)/.cache/mysql -c conda-forge mysql-server=8 mysql-client=8
 
+.cache/kubernetes/bin/kubelet:
+	$(if $(MICROMAMBA),,$(error Kubernetes comes from conda-forge because Debian has only kubectl: install micromamba))
+	rm -rf .cache/kubernetes
+	micromamba create -q -y -p $(CURDIR)/.cache/kubernetes -c conda-forge etcd $(addsuffix =1.34.3,kubernetes-server kubernetes-node kubernetes-client)
+
 # The AWS SDK for JavaScript and the Kotlin compiler, which need Node.js 20 or newer with npm.
 .cache/%/node_modules/.package-lock.json: tools/%/package.json tools/%/package-lock.json
 	mkdir -p .cache/$*

@@ -24,6 +24,11 @@ test-reader: need-reader all ## check the independent reader against coffer, and
 test-kernel: .cache/guest/root.img ## pull disks, cut the power and hang shares in a guest with a real kernel (ACCEL=kvm)
 	go test -vet=off -tags kernel,pebblegozstd -count=1 -timeout 40m -v ./test/kernel
 
+.PHONY: test-kubernetes
+test-kubernetes: images .cache/kubernetes/bin/kubelet $(TOOLS)/minio $(TOOLS)/mc ## fail the S3 gateway over on a real Kubernetes node; needs root and cgroup v1
+	@.ci/need busybox-static containerd containernetworking-plugins curl iproute2 iptables runc
+	go test -tags kubernetes,pebblegozstd -count=1 -timeout 30m -v -exec $(CURDIR)/test/kubernetes/cluster.sh ./test/kubernetes
+
 # Code that only Linux calls looks unused elsewhere.
 CROSS_LINT := $(TOOLS)/golangci-lint run --disable unused
 

@@ -64,7 +64,7 @@ func (s *Server) NewKey(t testing.TB, name, policy string) *Server {
 	user.Access = name
 	user.Secret = name + "-secret"
 
-	m := testuser.New(t, "MC_HOST_test="+strings.Replace(s.Endpoint, "//", "//"+s.Access+":"+s.Secret+"@", 1))
+	m := s.administrator(t)
 	testfiles.Write(t, m.Home, "policy.json", policy)
 	for _, args := range [][]string{
 		{"user", "add", "test", name, user.Secret},
@@ -77,6 +77,17 @@ func (s *Server) NewKey(t testing.TB, name, policy string) *Server {
 		})
 	}
 	return &user
+}
+
+// RevokeKey deletes an access key that [Server.NewKey] has created.
+func (s *Server) RevokeKey(t testing.TB, name string) {
+	t.Helper()
+	s.administrator(t).Must(testuser.Program(t, "mc"), "admin", "user", "remove", "test", name)
+}
+
+// administrator returns a machine on which mc knows the server as "test".
+func (s *Server) administrator(t testing.TB) *testuser.Machine {
+	return testuser.New(t, "MC_HOST_test="+strings.Replace(s.Endpoint, "//", "//"+s.Access+":"+s.Secret+"@", 1))
 }
 
 // Client returns an S3 client with the key of s.
