@@ -384,7 +384,11 @@ func (t *Target) Explain(err error) error {
 	case errors.Is(err, upstream.ErrDenied):
 		return errhint.Do(upstream.ErrDenied, "Create a new one at your provider, and enter it", action.EditTarget.For(t.Name))
 	case errors.Is(err, s3.ErrNoAccessKey):
-		return errhint.Do(err, "Enter one", action.EditTarget.For(t.Name))
+		if _, statErr := os.Stat(t.AccessKeyFile); t.AccessKeyFile != "" && errors.Is(statErr, fs.ErrNotExist) {
+			err = errhint.Reword(err, fmt.Sprintf("there is no access key for %q", t.Name)) // as after a recovery
+		}
+		return errhint.Advise(err, advice.Do("Enter one", action.EditTarget.For(t.Name)).
+			Do("If the bucket no longer exists", action.RemoveTarget.For(t.Name)))
 	case errors.Is(err, upstream.ErrFull) && t.Kind() == "bucket":
 		return errhint.Advise(err, advice.Do("Raise the storage limit at the provider, or see what you can delete",
 			action.MakeRoom.For(t.Name)))

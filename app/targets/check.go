@@ -100,6 +100,8 @@ func Check(ctx context.Context, s *op.Session, m *machine.Machine, o CheckOption
 		if errors.Is(err, upstream.ErrUnavailable) && t.Unplugged() {
 			err = errhint.Reword(disk.ErrNotMounted,
 				fmt.Sprintf("%q was not checked because it %s", t.Name, op.OfflineReason(t)))
+		} else if errors.Is(err, upstream.ErrNoLogin) {
+			err = t.Explain(err)
 		}
 		if err != nil {
 			all = append(all, CheckTargetResult{Target: t.Name, Error: err.Error()})

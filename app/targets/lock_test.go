@@ -452,7 +452,10 @@ func TestRecoveryKeepsBucketWithoutAccessKey(t *testing.T) {
 	next.WantNoFile("trip")
 	next.WantSheetStatus("")
 	next.WantOutput(enterKey, cli.ExitTemporary, "backup")
-	next.WantOutput(enterKey, cli.ExitFailed, "status")
+	for _, want := range []string{`: there is no access key for "pail".`, enterKey, "no longer exists: coffer target remove pail"} {
+		next.WantOutput(want, cli.ExitFailed, "status")
+	}
+	next.WantOutput(enterKey, cli.ExitIncomplete, "check")
 
 	next.ExtraEnv = server.Env()
 	next.Coffer(cli.ExitOK, "target", "edit", "pail")

@@ -87,8 +87,7 @@ func (cat *Catalog) hiddenSnapshotGaps(s *snapshot.Snapshot, o RestoreOptions) [
 		gap := cat.withHint(choose.Offline(t.name), o)
 		if err := cat.offlineErrors[t.name]; errors.Is(err, upstream.ErrNoLogin) {
 			gap = LoginGap(t.name, err)
-		}
-		if cat.Machine.ReadOnly == nil {
+		} else if cat.Machine.ReadOnly == nil {
 			gap.Hint = gap.Hint.Then(machine.GoneHint(t.name))
 		}
 		gaps = append(gaps, gap)
