@@ -50,6 +50,9 @@ func TestDamagedFilesComeFromOfflineTarget(t *testing.T) {
 	p.Check(os.Rename(p.Path("second"), offline))
 	said := p.Coffer(cli.ExitDamaged, "restore", p.Path("letter"))
 	p.Check(os.Rename(offline, p.Path("second")))
+	if strings.Contains(said, "coffer add") {
+		t.Errorf("the restore says that the letter is not in a backed-up folder:\n%s", said)
+	}
 
 	p.RunHint(said)
 	p.WantFile("letter", "dear")

@@ -18,6 +18,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -400,7 +401,8 @@ func reportRestored(s *op.Session, cat *catalog.Catalog, o catalog.RestoreOption
 		s.Suggest(advice.Do("To list the files that were deleted before that backup", find))
 	}
 
-	if m := cat.Machine; o.To == "" && !r.Time.IsZero() && m.ReadOnly == nil && r.Bucket == nil && !isBackedUp(m.Settings, o.Path) {
+	restoredInPlace := o.To == "" && !r.Time.IsZero() && r.Bucket == nil && disk.Exists(o.Path)
+	if m := cat.Machine; restoredInPlace && m.ReadOnly == nil && !isBackedUp(m.Settings, o.Path) {
 		s.Tell(ask.Warning, "It is not backed up on this computer.",
 			advice.Do("To change this", action.AddFolder.For(config.FolderName(o.Path))))
 	}
