@@ -64,7 +64,7 @@ func Backup(
 		return nil, err
 	}
 
-	result, err := reportBackups(s, results)
+	result, err := reportBackups(s, append(results, failedAfterHooks(ctx, m, folders)...))
 	tellOpenProblems(s, m, folders)
 
 	// Without the service, nothing else notices that a disk was plugged in.
@@ -86,6 +86,27 @@ func RunBackups(
 		return backupInProcess(ctx, s, m, folders, q)
 	}
 	return results, err
+}
+
+// failedAfterHooks returns a failure for each of the folders whose "after" command has failed in the service, which may have
+// left a server stopped. The service runs that command once for all targets, so it is in none of their results.
+func failedAfterHooks(ctx context.Context, m *machine.Machine, folders []config.Folder) (failures []BackupFolderResult) {
+	folders = slices.DeleteFunc(slices.Clone(folders), func(f config.Folder) bool { return f.After == "" })
+	if len(folders) == 0 {
+		return nil
+	}
+
+	status, err := service.NewClient(m.Settings.Control).Status(ctx)
+	if err != nil && !errors.Is(err, service.ErrNotRunning) {
+		return []BackupFolderResult{{Folder: folders[0].Name, Error: err.Error(), Err: err}}
+	}
+	for _, p := range status.Problems {
+		backedUp := slices.ContainsFunc(folders, func(f config.Folder) bool { return f.Name == p.Folder })
+		if p.Kind == problem.CommandFailed && backedUp {
+			failures = append(failures, BackupFolderResult{Folder: p.Folder, Error: p.Text, Err: errhint.Advise(errors.New(p.Text), p.Hint)})
+		}
+	}
+	return failures
 }
 
 // tellOpenProblems shows the machine's problems after a backup of the given folders, for users who never look at the

@@ -134,3 +134,16 @@ func TestCommandsAroundBackup(t *testing.T) {
 		t.Errorf("the output of a failed command was saved: %v", err)
 	}
 }
+
+// A failed "after" command may leave a server stopped, so the backup fails with or without the service.
+func TestFailedAfterHookFailsBackup(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.Write("shop/orders", "many")
+	p.Coffer(cli.ExitOK, "add", p.Path("shop"), "--after", "test -e "+p.Path("fixed"))
+	p.WantOutput("command after the backup", cli.ExitFailed, "backup", p.Path("shop"))
+
+	p.StartService()
+	p.WantOutput("command after the backup", cli.ExitFailed, "backup", p.Path("shop"))
+	p.Write("fixed", "")
+	p.Coffer(cli.ExitOK, "backup", p.Path("shop"))
+}
