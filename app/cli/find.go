@@ -106,6 +106,9 @@ func (c *cli) findPath(ctx context.Context, cat *catalog.Catalog, path string, u
 	if v.Entry.Dir() {
 		return c.listFolder(ctx, cat, path, v, until)
 	}
+	if real := cat.LinkedFolder(ctx, path, v); real != "" {
+		defer c.note("  This is a link. To list the files behind it: coffer find %s%s", op.ShellPath(real), cat.Options())
+	}
 
 	// readErr is the error for backups that could not be searched. The other versions are still listed.
 	versions, readErr := cat.Versions(ctx, path)
@@ -178,6 +181,11 @@ func (c *cli) findWord(ctx context.Context, cat *catalog.Catalog, word string, u
 			from = append(from, action.From(found.From))
 		}
 		fmt.Fprintf(t, "%s%s\t%s\n", op.ShellPath(found.Path), from, state)
+
+		// The user may have meant the folder in the current directory, but a name without a slash is a search word.
+		if found.Dir && found.From == "" && found.Path == op.Absolute(word) {
+			defer c.note("  To list the deleted and current files of %s: coffer find %s%s", word, op.ShellPath(found.Path), cat.Options())
+		}
 	}
 	return errors.Join(t.Flush(), err)
 }

@@ -156,6 +156,22 @@ func TestRestoreOverExistingFolder(t *testing.T) {
 	p.WantTranscript("No file was written, because Cloud has all files from the backup of today …\n"+hint, "restore", "Cloud")
 	p.WantOutput("because Home has all files", cli.ExitOK, "restore", p.Home)
 
+	p.WantOutput("files of Cloud: coffer find ~/Cloud", cli.ExitOK, "find", "Cloud")
+
 	p.Sh("rm -r Cloud")
 	p.WantTranscript("✓ Cloud is back, as of today …", "restore", "Cloud")
+}
+
+// A restore follows no link, so it must not report success for a folder that the user knows by the name of one.
+func TestRestoreOfLinkToFolder(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	p.Sh("mkdir -p disk/photos; echo 1 | tee disk/photos/lost disk/photos/kept; ln -s disk/photos Photos")
+	p.Coffer(cli.ExitOK, "backup")
+	p.Sh("rm Photos/lost")
+
+	p.WantIncomplete("Repeat the command with ~/disk/photos instead.", "restore", "Photos")
+	p.WantOutput("coffer find ~/disk/photos", cli.ExitOK, "find", p.Path("Photos"))
+
+	p.Sh("rm Photos")
+	p.WantTranscript("✓ Photos is back, as of today …", "restore", "Photos")
 }

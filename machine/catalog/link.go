@@ -9,7 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"coffer/backup/report"
 	"coffer/internal/action"
+	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 )
@@ -40,6 +42,39 @@ func (cat *Catalog) checkMoved(ctx context.Context, path string) error {
 		return errhint.Do(err, "Use that path", action.Restore.For(name))
 	}
 	return ctx.Err()
+}
+
+// LinkedFolder returns the path under which the files behind a symlink are backed up, if path is a link to such a folder
+// both on the disk and in the version v. Otherwise, it returns "". To its user, such a link is simply the folder.
+func (cat *Catalog) LinkedFolder(ctx context.Context, path string, v Version) string {
+	if v.Entry.Type != "symlink" || !cat.ofThisMachine() || config.OnShare(path) {
+		return ""
+	}
+	if target, err := os.Readlink(path); err != nil || target != v.Entry.Target {
+		return ""
+	}
+
+	real, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return ""
+	}
+	if folder, err := cat.At(ctx, real, time.Time{}); err != nil || !folder.Entry.Dir() {
+		return ""
+	}
+	return real
+}
+
+// linkGaps warns if the user asks for a folder by the name of a link to it, because a restore follows no link.
+func (cat *Catalog) linkGaps(ctx context.Context, p PlanEntry) []report.Gap {
+	real := cat.LinkedFolder(ctx, p.Path, p.Version)
+	if real == "" {
+		return nil
+	}
+	return []report.Gap{{
+		Kind: report.Skipped,
+		Text: fmt.Sprintf("%s is only a link, so the files behind it are not restored.", config.FolderName(p.Path)),
+		Hint: advice.Sayf("Repeat the command with %s instead.", config.FolderName(real)),
+	}}
 }
 
 // linksToOtherFolder reports whether the path dir passes through a symlink into another of the configured folders. Only

@@ -246,7 +246,7 @@ func (cat *Catalog) Plan(ctx context.Context, o RestoreOptions) (Plan, error) {
 		}
 	}
 
-	var findings []report.Gap
+	findings := cat.linkGaps(ctx, plan.Entries[0])
 	for i := range plan.Entries {
 		p := &plan.Entries[i]
 		p.inspection = cat.inspect(ctx, *p)
