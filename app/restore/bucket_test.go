@@ -84,6 +84,27 @@ func TestBucketRewind(t *testing.T) {
 	p.wantObjects(spoiled)
 }
 
+// The backup that precedes a rewind is the newest one until the next backup, but its garbage comes back only on request.
+func TestBucketRestoreAfterRewind(t *testing.T) {
+	p := newBucketUser(t)
+	p.Coffer(cli.ExitOK, "s3", "add", "app", "--no-backup")
+	p.spoil()
+	p.Coffer(cli.ExitOK, "restore", "/s3/app", "--at", p.good, "--exact")
+
+	p.app.Delete("a")
+	p.WantOutput("choose one with --at", cli.ExitUsage, "restore", "/s3/app/a")
+	p.WantOutput("choose one with --at", cli.ExitUsage, "restore", "/s3/app")
+	p.Coffer(cli.ExitOK, "restore", "/s3/app/a", "--at", p.good)
+	p.wantObjects(goodObjects)
+
+	p.Coffer(cli.ExitOK, "s3", "add", "app", "--backup")
+	p.backUp()
+	p.Coffer(cli.ExitOK, "restore", "/s3/app/note")
+	if got := p.app.Contents()["note"]; got != "pay" {
+		t.Errorf("the object that the rewind has deleted contains %q", got)
+	}
+}
+
 // Without a time, a restore overwrites nothing, and never claims that an object is back which is not.
 func TestBucketRestoreOnlyAdds(t *testing.T) {
 	p := newBucketUser(t)

@@ -143,8 +143,8 @@ func (b *bucketRestore) check() error {
 	case m.Settings.S3.Listen == "":
 		return errhint.Advise(fmt.Errorf("%s is in a bucket, but the S3 gateway is off", name),
 			advice.Do("Add the bucket first", action.AddBucket.For(b.folder.Bucket)).Do("Or write its objects to a folder", toFolder))
-	case o.Exact && !b.cat.namesTime(o) && slices.Contains(b.entry.Snapshot.Tags, machine.BeforeRestoreTag):
-		// Otherwise, repeating an interrupted command would undo it.
+	case !b.cat.namesTime(o) && !b.entry.Deleted && slices.Contains(b.entry.Snapshot.Tags, machine.BeforeRestoreTag):
+		// Otherwise, the objects that the user has just got rid of would come back as the newest ones.
 		err := errhint.Reword(ErrBucketOption, "the newest backup has what the last restore replaced, so choose one with --at")
 		return errhint.Do(err, "List the backups", action.ShowHistory.For(name).With(b.cat.Options()...))
 	}
