@@ -108,6 +108,14 @@ chaos-backup: $(TOOLS)/minio ## machines that back up, prune, delete and forge i
 test-pairs: ## run each writing operation at every storage call of each other one, also with kills (PAIRS='purge/move')
 	go test -count=1 -timeout 0 -v -run '^TestPairs$$/$(PAIRS)' ./test/pairs -args -pairs.all
 
+# The mount namespace hides the soak's disk from other tests, and theirs from the soak.
+.PHONY: soak
+soak: SEED ?= 1
+soak: RUNS ?= 4
+soak: DURATION ?= 30m
+soak: need-test $(TOOLS)/minio $(TOOLS)/rclone $(PACKAGING) ## the whole system as released, under random commands and faults; needs root (RUNS=4 DURATION=30m SEED=n)
+	unshare --mount go test -count=1 -timeout 0 -v ./test/soak -args -soak.runs=$(RUNS) -soak.time=$(DURATION) -soak.seed=$(SEED)
+
 .PHONY: chaos-s3
 chaos-s3: SEED ?= 1
 chaos-s3: OPS ?= 10000

@@ -21,6 +21,8 @@ type Server struct {
 	Secret   string
 	Dir      string // its data folder; tests may read and damage the files
 	Process  *testuser.Process
+
+	machine *testuser.Machine
 }
 
 // Start starts a server that runs until t ends.
@@ -29,11 +31,19 @@ func Start(t testing.TB) *Server {
 	s, address := &Server{Access: "coffer-test", Secret: "coffer-test-secret"}, testuser.FreeAddress(t)
 	m := testuser.New(t, "MINIO_ROOT_USER="+s.Access, "MINIO_ROOT_PASSWORD="+s.Secret, "MINIO_BROWSER=off", "MINIO_UPDATE=off",
 		"MINIO_CALLHOME_ENABLE=off", "MINIO_SCANNER_SPEED=slowest", "MINIO_PROMETHEUS_AUTH_TYPE=public")
-	s.Endpoint, s.Dir = "http://"+address, m.Path("data")
-	s.Process = m.Start(testuser.Program(t, "minio"), "--quiet", "server", "--address", address, s.Dir)
+	s.Endpoint, s.Dir, s.machine = "http://"+address, m.Path("data"), m
+	s.Restart()
+	return s
+}
+
+// Restart starts the server with its old address and data, after its process has ended.
+func (s *Server) Restart() {
+	t := s.machine.T
+	t.Helper()
+	address := strings.TrimPrefix(s.Endpoint, "http://")
+	s.Process = s.machine.Start(testuser.Program(t, "minio"), "--quiet", "server", "--address", address, s.Dir)
 	t.Cleanup(s.Process.Kill) // it is slow to stop
 	s.Process.WaitUntil("MinIO", s.ready)
-	return s
 }
 
 // Env returns the environment variables that give S3 clients the server's credentials.

@@ -63,11 +63,17 @@ func PlugIn(t testing.TB, label string) *Disk {
 // PlugInAnother is like [PlugIn], for a test that has called PlugIn or [LockDisks].
 func PlugInAnother(t testing.TB, label string) *Disk {
 	t.Helper()
+	return PlugInSized(t, label, "64M")
+}
+
+// PlugInSized is like [PlugInAnother], for a disk of a size such as "1G".
+func PlugInSized(t testing.TB, label, size string) *Disk {
+	t.Helper()
 	need.Disks(t)
 	at, err := os.MkdirTemp("/media", "coffer-test-")
 	must(t, err)
 	d := &Disk{Path: filepath.Join(at, label), m: New(t)}
-	d.device = d.m.Loop("64M", "mkfs.ext4 -q -L '"+label+"'")
+	d.device = d.m.Loop(size, "mkfs.ext4 -q -L '"+label+"'")
 	t.Cleanup(func() {
 		d.m.Run("umount", "--lazy", d.Path) // it may be unplugged
 		os.RemoveAll(at)

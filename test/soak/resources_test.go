@@ -1,0 +1,92 @@
+package soak
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"coffer/internal/sleep"
+)
+
+// gauges are the metrics that have to level off, each with the growth that counts as noise.
+var gauges = []struct {
+	name  string
+	noise float64
+}{
+	{"process_resident_memory_bytes", 16 << 20},
+	{"go_goroutines", 10},
+	{"process_open_fds", 10},
+}
+
+// scrape returns the server's current values of the gauges.
+func (v *server) scrape() (values []float64, err error) {
+	response, err := (&http.Client{Timeout: 10 * time.Second}).Get("http://" + v.metrics + "/metrics")
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, g := range gauges {
+		line := regexp.MustCompile(`(?m)^` + g.name + ` (\S+)$`).FindSubmatch(text)
+		if line == nil {
+			return nil, fmt.Errorf("%s has no metric %s", v.name, g.name)
+		}
+		value, err := strconv.ParseFloat(string(line[1]), 64)
+		if err != nil {
+			return nil, err
+		}
+		values = append(values, value)
+	}
+	return values, nil
+}
+
+func (v *server) answers() bool {
+	_, err := v.scrape()
+	return err == nil
+}
+
+// watch samples the server's gauges. The function that it returns stops that, and fails the test if one has kept growing.
+func (s *system) watch(v *server) (judge func()) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	samples := make([][]float64, len(gauges))
+	var group sync.WaitGroup
+	group.Go(func() {
+		for sleep.For(ctx, 2*time.Second) {
+			values, _ := v.scrape() // a busy server may miss a sample, and judge counts them
+			for i, value := range values {
+				samples[i] = append(samples[i], value)
+			}
+		}
+	})
+
+	return func() {
+		cancel()
+		group.Wait()
+		if len(samples[0]) < 12 {
+			s.t.Errorf("%s has answered only %d requests for its metrics", v.name, len(samples[0]))
+			return
+		}
+
+		// The first third is left for caches to fill. Bursts of work do not move a third's median.
+		for i, g := range gauges {
+			third := len(samples[i]) / 3
+			first, middle, last := median(samples[i][:third]), median(samples[i][third:2*third]), median(samples[i][2*third:])
+			s.t.Logf("%s: %s was %.0f, %.0f and %.0f", v.name, g.name, first, middle, last)
+			if last > 1.1*middle+g.noise {
+				s.t.Errorf("%s: %s does not level off", v.name, g.name)
+			}
+		}
+	}
+}
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
