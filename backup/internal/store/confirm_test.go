@@ -201,7 +201,7 @@ func TestOnlyDamageCountsAsLoss(t *testing.T) {
 		if got := report.IsLost(ReadError("object", err)); got != want {
 			t.Errorf("%v: lost is %t", err, got)
 		}
-		if text := ReadError("object", err).Error(); strings.Count(text, "corrupt") > 1 {
+		if text := ReadError("object", err).Error(); strings.Count(text, "object is") > 1 {
 			t.Errorf("the error repeats itself: %s", text)
 		}
 	}

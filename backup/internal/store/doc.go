@@ -215,10 +215,10 @@ func ReadError(name string, err error) error {
 	switch {
 	case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion), errors.Is(err, report.ErrNotExist):
 		return fmt.Errorf("reading %s: %w", name, err)
-	case errors.Is(err, seal.ErrCorrupt):
-		// Both errors have the same text.
+	case errors.Is(err, seal.ErrCorrupt), errors.Is(err, upstream.ErrDamaged):
+		// These already say what ErrCorrupt would.
 		return fmt.Errorf("reading %s: %w", name, errhint.Reword(errors.Join(report.ErrCorrupt, err), err.Error()))
-	case errors.Is(err, seal.ErrKey), errors.Is(err, upstream.ErrDamaged), errors.Is(err, pack.ErrFormat):
+	case errors.Is(err, seal.ErrKey), errors.Is(err, pack.ErrFormat):
 		return fmt.Errorf("reading %s: %w: %w", name, report.ErrCorrupt, err)
 	case errors.Is(err, seal.ErrVersion):
 		return fmt.Errorf("reading %s: %w: %w", name, report.ErrVersion, err)
