@@ -3,6 +3,7 @@ package apptest
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -11,8 +12,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-
-	"math/rand/v2"
 
 	"coffer/app"
 	"coffer/app/op"

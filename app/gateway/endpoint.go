@@ -6,13 +6,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
-
-	"net"
 
 	"coffer/app/op"
 	"coffer/daemon"

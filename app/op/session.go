@@ -2,7 +2,6 @@ package op
 
 import (
 	"io"
-
 	"os"
 	"os/user"
 

@@ -2,7 +2,6 @@ package op
 
 import (
 	"fmt"
-
 	"strings"
 
 	"coffer/backup/report"

@@ -1,12 +1,11 @@
 package targets_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"fmt"
 
 	"coffer/app/apptest"
 	"coffer/app/cli"
