@@ -13,5 +13,8 @@
 //	space    forget, purge and making room
 //	install  setup, recovery, read-only sessions and containers
 //
+// Each feature has a depguard rule in .golangci.yml, which allows only the features that it needs so far. Extend the rule
+// if it needs another one from higher up in this list, and add a rule for a new feature.
+//
 // Package [coffer/app/op] explains how to write an operation, and package app/cli how to give it a command or a flag.
 package app

@@ -6,13 +6,18 @@
 //
 // # Adding a command or a flag
 //
-// Each command, or group of commands, has a file of its name here, and root.go lists them. The operation that it calls is
-// in the package of its feature; see [coffer/app]. For a new flag, add a field to the operation's options there, and bind it to
-// the flag here. Then regenerate the reference, as you must after any change to a help text or a JSON type:
+// root.go lists the commands, most of which are in a file named after the command or its group. The operation that a
+// command calls is in the package of its feature; see [coffer/app]. For a new flag, add a field to the operation's options
+// there, and bind it to the flag here. A command that only prints a list, such as "s3 key list", has no operation, so its
+// flags stay in this package. They must apply to its JSON output as well as to its text.
+//
+// Then regenerate the reference and the frozen surface, in this order because the second is derived from the first, and add
+// a line to CHANGELOG.md:
 //
 //	go test ./app/cli -run 'TestCommandReference|TestSchemas' -update
+//	go test -tags lint,pebblegozstd ./test/lint -run TestSurface -update
 //
-// Test the command beside its operation, with test/clitest.
+// Test the command with test/clitest, beside its operation if it has one.
 package cli
 
 import (

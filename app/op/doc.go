@@ -15,8 +15,10 @@
 //
 // # Messages
 //
-// Messages carry a tone, and leave their presentation to the front end; see [Session.Tell] and its shorthands. Next steps
-// are actions from internal/action, which the CLI prints as commands and the web UI shows as buttons.
+// Messages carry a tone, and leave their presentation to the front end; see [Session.Tell] and its shorthands. Use
+// [Session.Say] for a fact that belongs to the result, and [Session.Note] for a remark on the way, which the CLI prints on
+// standard error and --quiet suppresses. Next steps are actions from internal/action, which the CLI prints as commands and
+// the web UI shows as buttons.
 //
 // # Results and errors
 //

@@ -73,7 +73,8 @@ func usersWithBackups() (names []string) {
 	return names
 }
 
-// OpenCatalog lists the snapshots on m's targets, restricted to the given selection.
+// OpenCatalog lists the snapshots on m's targets, restricted to the given selection. If root runs coffer for another user,
+// it turns off the cache in m's settings.
 func (s *Session) OpenCatalog(ctx context.Context, m *machine.Machine, from catalog.Query) (*catalog.Catalog, error) {
 	if otherOwner(m.Settings.StateDir) != "" {
 		// The cache stays off, because root's files in it would stop the owner's backups.

@@ -23,7 +23,9 @@ import (
 // A Plan is the second stage of a recovery: the old machine's settings, adapted to this one. They come from its latest
 // snapshot under the newest key, on any reachable target or, after a theft, on the first.
 type Plan struct {
-	Machine *machine.Machine // has these settings and the keys
+	// Machine has these settings and the keys. Its targets include offline ones and the UnusedTargets, and start with the
+	// one from which the settings were read.
+	Machine *machine.Machine
 
 	SavedTargets  []config.Target // the targets as the settings in the backup name them
 	UnusedTargets []config.Target // targets that a restore reads, but that get no backups, because the settings lack them
