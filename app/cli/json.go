@@ -16,7 +16,7 @@ import (
 // stopped.
 var withoutJSON = []string{
 	"coffer", "help", "man", "mount", "notify", "service", "s3", "s3 key",
-	"config", "config show", "config edit", "container", "container key",
+	"config", "config show", "config edit", "container", "container key", "container probe",
 }
 
 // commandName returns the words that select cmd, such as "key print".
