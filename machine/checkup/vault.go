@@ -274,7 +274,7 @@ func (f *vaultFindings) passwordRenewal(r *client.Report) {
 
 // passwordServers adds a finding that says whether enough vault servers are available to recover with the password,
 // and how many more could fail. It does not report a shortage while an unreachable server is still within the given
-// grace period.
+// grace period, unless the password would not work with the unreachable servers either.
 func (f *vaultFindings) passwordServers(r *client.Report, grace time.Duration) {
 	p := r.Password
 	waiting := slices.ContainsFunc(r.Friends, func(friend client.Friend) bool {
@@ -283,7 +283,7 @@ func (f *vaultFindings) passwordServers(r *client.Report, grace time.Duration) {
 
 	// spare is the number of servers that may still fail. It is negative if too few work.
 	switch spare := p.Working - p.Needed; {
-	case p.Guesses == protocol.GuessBudget, spare < 0 && waiting:
+	case p.Guesses == protocol.GuessBudget, spare < 0 && waiting && f.mayBeOffline(r):
 		// Either passwordGuesses has reported the failure, or an offline server still has time to return.
 	case spare < 0 && grace > 0 && f.mayBeOffline(r):
 		f.Warn(problem.Vault, advice.Say("If this computer is offline or away from home, that is normal.").Then(SeeFriendsHint),
@@ -292,6 +292,10 @@ func (f *vaultFindings) passwordServers(r *client.Report, grace time.Duration) {
 		fix := SeeFriendsHint
 		if f.hasPaper {
 			fix = advice.Say("The paper key needs no server.").Then(fix)
+		}
+		if p.Known && p.RenewalErr == nil && !f.mayBeOffline(r) {
+			// The servers that answer have lost their shares, for example in a lockout.
+			fix = advice.Say("coffer renews it once all servers work again.").Then(fix)
 		}
 		const text = "your password does not work now: it needs %s but has %d"
 		f.Fail(problem.Vault, fmt.Errorf(text, human.Count(p.Needed, "server"), p.Working), fix)

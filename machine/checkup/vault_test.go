@@ -161,6 +161,33 @@ func TestOfflineVault(t *testing.T) {
 	}
 }
 
+// After a lockout, the password needs a renewal, which waits for an offline server. That server's grace period must not hide it.
+func TestLockoutWithOfflineServer(t *testing.T) {
+	need.Slow(t)
+	v := testvault.New(t, 3)
+	anna := v.Laptops[0]
+	registration, err := anna.Register(t.Context(), "right", client.RequireSpare)
+	testfiles.Must(t, err)
+	recovery, err := client.Find(t.Context(), registration.Card)
+	testfiles.Must(t, err)
+	for i := range protocol.GuessBudget {
+		if _, err := recovery.Try(t.Context(), fmt.Sprint("wrong", i)); !errors.As(err, new(*client.WrongPasswordError)) {
+			t.Fatal(err)
+		}
+	}
+	v.Servers[2].Stop()
+
+	report, err := anna.Check(t.Context())
+	testfiles.Must(t, err)
+	report.Friends[2].OfflineSince = time.Now() // the test's vault has a clock of its own
+	f := &vaultFindings{hasPaper: true}
+	f.passwordServers(report, vaultGrace)
+	wantFindings(t, f.List, "error: Your password does not work now")
+	if len(f.List) == 1 && !strings.Contains(f.List[0].Hint.String(), "coffer renews it once all servers work again") {
+		t.Errorf("the advice is %q", f.List[0].Hint)
+	}
+}
+
 // The only friend of a vault votes for their own new key.
 func TestOnlyFriendConfirmsOwnKey(t *testing.T) {
 	f := new(vaultFindings)
