@@ -119,8 +119,7 @@ func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 
 	fmt.Fprintln(t)
 	for _, x := range s.Targets {
-		state := strings.Trim(x.SpaceText()+", "+x.AvailabilityText(), ", ")
-		fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", human.Line(x.Name), x.Kind, x.LastBackupText(), state)
+		fmt.Fprintf(t, "  %s\t%s\t%s\t%s\n", human.Line(x.Name), x.Kind, x.LastBackupText(), targetState(x))
 		if x.RotationProgress != "" {
 			fmt.Fprintf(t, "  %s\t\t%s\n", human.Line(machine.NewKeyName(x.Name)), human.Line(x.RotationProgress))
 		}
@@ -140,6 +139,16 @@ func (c *cli) printStatus(m *machine.Machine, s app.Status) error {
 	}
 	c.printProblems(t, slices.Concat(s.OtherProblems(), s.Passed))
 	return t.Flush()
+}
+
+// targetState describes the space and the availability of a target. It also mentions a failed backup, which becomes a problem
+// only after an hour. Until then, any other problem displaces it from the headline.
+func targetState(t daemon.TargetStatus) string {
+	parts := []string{t.SpaceText(), t.AvailabilityText()}
+	if t.Online && slices.ContainsFunc(t.Backups, func(b daemon.BackupStatus) bool { return b.Failures > 0 }) {
+		parts = append(parts, "the last backup failed")
+	}
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ", ")
 }
 
 // folderLine describes the last backup of f. While the service runs, the headline says how recent it is.
@@ -170,9 +179,9 @@ func endpointLine(s app.Status, s3 *config.S3) string {
 	case s.EndpointHealth == nil:
 		return ""
 	case s.Endpoint == "":
-		return fmt.Sprintf("The S3 gateway %v.", s.EndpointHealth)
+		return human.Sentence(fmt.Sprintf("The S3 gateway %v", s.EndpointHealth))
 	}
-	return fmt.Sprintf("The S3 gateway at %s %v.", s.Endpoint, s.EndpointHealth)
+	return human.Sentence(fmt.Sprintf("The S3 gateway at %s %v", s.Endpoint, s.EndpointHealth))
 }
 
 // printProblems lists the results of checks below a table.

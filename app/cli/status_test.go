@@ -36,6 +36,23 @@ func TestStatusProblems(t *testing.T) {
 	}
 }
 
+// A provider that refuses the access key is visible while another problem has the headline.
+func TestStatusShowsFailedBackup(t *testing.T) {
+	const refusal = "storage returned AccessDenied: Access Denied."
+	s := app.Status{Running: true}
+	s.Targets = []daemon.TargetStatus{{Name: "backups", Online: true, Backups: []daemon.BackupStatus{{Failures: 1, Error: refusal}}}}
+	s.EndpointHealth = &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: refusal}
+	s.AddProblem(problem.Problem{Text: "Someone has used up all ten tries."})
+
+	var out bytes.Buffer
+	testfiles.Must(t, newCLI(nil, &out, &out).printStatus(&machine.Machine{Settings: new(config.Settings)}, s))
+	for _, want := range []string{"the last backup failed\n", "is not working: " + refusal + "\n"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%q is missing:\n%s", want, &out)
+		}
+	}
+}
+
 // Only an error makes the verdict bad.
 func TestStatusVerdict(t *testing.T) {
 	good := daemon.Headline{State: "ok", Text: "Everything is backed up"}
