@@ -173,6 +173,9 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 	case errors.Is(err, keystore.ErrOtherToken):
 		return nil, withHint(err,
 			"connect the right one, or "+wrongFlagsHint(dir)+". If the keys are lost, "+startOverHint)
+	case errors.Is(err, hsm.ErrNoToken) && hasKeys(dir):
+		return nil, withHint(err, "this server's keys are in that token, so connect it, and check that the service may use its device. "+
+			"Only if it is permanently lost, "+startOverHint)
 	case errors.Is(err, keystore.ErrNoIdentity):
 		return nil, withHint(err, startOverHint)
 	case errors.Is(err, keystore.ErrNoSoftHSM):

@@ -124,6 +124,25 @@ func TestOtherToken(t *testing.T) {
 	}
 }
 
+// A server whose token is unplugged asks for it, and works again once it is back.
+func TestUnpluggedToken(t *testing.T) {
+	need.Slow(t)
+	t.Parallel()
+	m, token := machineWith(t, testtoken.SoftHSM)
+	anna := m.registerOnSingleServer()
+	m.Stop()
+
+	away := filepath.Join(t.TempDir(), "token")
+	must(t, os.Rename(token.Dir, away))
+	must(t, os.Mkdir(token.Dir, 0o700))
+	m.wantOutput(1, "! …no token is labelled \"coffer\"\nthis server's keys are in that token, so connect it…", "up", "--foreground")
+
+	must(t, os.RemoveAll(token.Dir))
+	must(t, os.Rename(away, token.Dir))
+	m.start()
+	anna.wantRecovers()
+}
+
 // A full token refuses a new password, and the old password still works.
 func TestFullToken(t *testing.T) {
 	need.Slow(t)
