@@ -68,6 +68,32 @@ func TestInvitationLeadsToRecoveryWithPassword(t *testing.T) {
 	c.CheckLetter("Dear Anna")
 }
 
+// The machine recognizes the password by itself, which must not pass for proof that a recovery would work.
+func TestPasswordTestWarnsOfTooFewServers(t *testing.T) {
+	need.Slow(t)
+	const password = "correct-horse-and-a-stapler"
+	vault := testvault.New(t, 3)
+	c, _, _ := apptest.SetUp(t)
+	c.Press(nil, apptest.Answers{
+		"Enter your invitation": apptest.Enter(vault.Invite()),
+		"Choose a password":     apptest.Enter(password, password),
+	}, action.JoinVault)
+
+	warns := func() bool {
+		result := c.Press(nil, apptest.Answers{"Do you remember": apptest.Enter(password)}, action.TryPassword)
+		apptest.CheckHeadline(t, result, "Correct.")
+		return result.Offers(action.ShowFriends)
+	}
+	if warns() {
+		t.Error("there is a warning although all servers answer")
+	}
+	vault.Servers[1].Stop()
+	vault.Servers[2].Stop()
+	if !warns() {
+		t.Error("there is no warning although only one of three servers answers")
+	}
+}
+
 // Making the sheets needs an exFAT disk, so TestHeirsFlow tests that part.
 func TestHeirSheetsWorkUntilRemoved(t *testing.T) {
 	c, _, _ := apptest.SetUp(t)

@@ -24,6 +24,7 @@ import (
 	"coffer/machine/sheet"
 	"coffer/seal"
 	"coffer/vault/client"
+	"coffer/vault/protocol"
 )
 
 // PasswordOptions answer the questions about a password and its vault.
@@ -393,8 +394,8 @@ func passwordReminderFlow(ctx context.Context, s *op.Session) error {
 	return m.RecordPasswordCheck()
 }
 
-// TryPassword verifies the password with the vault. A wrong password uses up a guess, and the right one resets the
-// count.
+// TryPassword verifies the password (see [client.Client.VerifyPassword]), and warns if it is correct but a recovery would
+// fail now.
 func TryPassword(ctx context.Context, s *op.Session, m *machine.Machine, file string) error {
 	password, err := passwordToTry(ctx, s, file)
 	if err != nil {
@@ -404,10 +405,20 @@ func TryPassword(ctx context.Context, s *op.Session, m *machine.Machine, file st
 	// Do not allow cancellation, since the servers would count an interrupted attempt as a wrong guess.
 	ask.DisableBack(ctx)
 	s.ShowStatus("Checking the password")
-	if err := m.VaultClient().VerifyPassword(context.WithoutCancel(ctx), password); err != nil {
+	ctx = context.WithoutCancel(ctx)
+	if err := m.VaultClient().VerifyPassword(ctx, password); err != nil {
 		return err
 	}
+
+	// The hash on this machine confirms a password even if no server would.
+	report, err := m.VaultClient().Inspect(ctx)
+	if err != nil {
+		return fmt.Errorf("the password is correct, but the vault cannot be checked: %w", err)
+	}
 	s.Done("Correct.")
+	if p := report.Password; p == nil || p.Working < p.Needed || p.Guesses == protocol.GuessBudget {
+		s.Tell(ask.Warning, "Your password would not open your backup right now.", checkup.SeeFriendsHint)
+	}
 	return m.RecordPasswordCheck()
 }
 
