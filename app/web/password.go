@@ -16,9 +16,11 @@ import (
 	"coffer/machine/checkup"
 )
 
-// vaultCheckTTL is the age at which the Password page has the check of the vault repeated. Otherwise, the page could say
-// that the password works for an hour after the servers have failed.
-const vaultCheckTTL = 5 * time.Minute
+// The ages at which the Password page has the hourly check of the vault repeated.
+const (
+	vaultCheckTTL       = 5 * time.Minute  // while the page stays open
+	vaultCheckTTLOnOpen = 10 * time.Second // when the user opens or reloads it, and so wants to know the current state
+)
 
 // vaultChecker checks the vault in the background, so that no page has to wait for its servers.
 type vaultChecker struct {
@@ -92,9 +94,14 @@ func (w *Web) password(st daemon.Status) passwordView {
 }
 
 // passwordPage shows whether the password would work, its servers and its card.
-func (w *Web) passwordPage(*http.Request) (page, error) {
+func (w *Web) passwordPage(r *http.Request) (page, error) {
+	ttl := vaultCheckTTL
+	if r.Header.Get("Sec-Fetch-Dest") == "document" {
+		ttl = vaultCheckTTLOnOpen
+	}
+
 	v := w.password(w.config.Status())
-	isOld := v.Outdated || time.Since(v.CheckedAt).Abs() > vaultCheckTTL
+	isOld := v.Outdated || time.Since(v.CheckedAt).Abs() > ttl
 	if isOld && !v.Checking && v.HasVault() {
 		w.vaultChecker.start(w.config.API)
 		v.Checking = true

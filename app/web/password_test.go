@@ -3,6 +3,8 @@ package web
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +27,7 @@ func fakePassword(state checkup.PasswordState, n int) checkup.Password {
 		report.Friends = append(report.Friends, client.Friend{Name: name, Address: strings.ToLower(name) + ".example.org:8470", HasKey: true})
 	}
 	p := checkup.Password{
-		State: state, Report: report, CheckedAt: time.Now().Add(-2 * time.Minute),
+		State: state, Report: report, CheckedAt: time.Now(),
 		Disks: []machine.CardOnDisk{{Target: "Backup"}}, HasCopy: true,
 	}
 	stop := func(servers int) {
@@ -100,6 +102,29 @@ func TestPasswordPageDoesNotWait(t *testing.T) {
 	if got := strings.Join(s.calls, ","); got != "check the vault" {
 		t.Errorf("the service was asked to %q", got)
 	}
+}
+
+// A result that is good enough for a page that stays open is too old for a user who has just asked. The overview gives its age.
+func TestOpeningThePasswordPageChecksTheVault(t *testing.T) {
+	s := emptySite(t)
+	_, u := s.serveFlows(t, ordinaryUser)
+	p := fakePassword(checkup.PasswordWorks, 3)
+	p.CheckedAt = time.Now().Add(-2 * time.Minute)
+	s.vault.Store(new(p))
+	u.get("/")
+	if u.find(`All 3 vault servers answered (\d+) minutes ago`) == "" {
+		t.Errorf("the overview does not say how old the check is:\n%s", u.page)
+	}
+	u.get("/password")
+	u.checkText("!Checking…")
+
+	r := httptest.NewRequest(http.MethodGet, "http://localhost:"+u.access.port+u.access.root+"/password", nil)
+	r.Header.Set("Sec-Fetch-Dest", "document")
+	r.AddCookie(u.cookie)
+	answer := httptest.NewRecorder()
+	u.handler.ServeHTTP(answer, r)
+	u.follow(answer)
+	u.checkText("Checking…")
 }
 
 // TestBucketAndPasswordViews is like [TestBrowser], for every state of the Buckets and the Password page.
