@@ -178,6 +178,18 @@ func TestBucketChangesNeedTheOwner(t *testing.T) {
 	})
 }
 
+// A bucket without a key of its own has only the settings of a more powerful one to offer.
+func TestBucketPageWarnsOfSharedKey(t *testing.T) {
+	s := emptySite(t)
+	s.configureGateway()
+	s.setGateway("working")
+	_, u := s.serveFlows(t, ordinaryUser, gateway.Offers(s.Machine().File)...)
+	u.get("/buckets/bucket?name=build-cache")
+	u.checkText("<code>admin</code>", "not limited to this bucket")
+	u.get("/buckets/bucket?name=nextcloud")
+	u.checkText("!not limited to this bucket")
+}
+
 // A flow returns only to a view of the web UI.
 func TestOrigin(t *testing.T) {
 	for from, want := range map[string]string{
