@@ -85,7 +85,9 @@ func TestDemoKeepsRunning(t *testing.T) {
 	if got, err := getObject(t, s3, gateway[3], "march.txt"); !strings.HasPrefix(got, "Ben owes") {
 		t.Errorf("the gateway returned %q: %v", got, err)
 	}
-	newMachine(t).Must(shell, "-c", "coffer password --try --password-file - <<<"+password)
+	if out := newMachine(t).Must(shell, "-c", "coffer password --try --password-file - 2>&1 <<<"+password); !strings.Contains(out, "Correct") {
+		t.Errorf("the demo's command line says %q about the password", out)
+	}
 
 	demo.Interrupt()
 	demo.ExpectExit(0)

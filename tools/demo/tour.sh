@@ -114,13 +114,13 @@ password=walrus-pickle-lantern-orbit
 cat <<END
 
 coffer encrypts data before it leaves your computer. It has three parts: continuous backups, an S3
-gateway for applications, and a vault that returns your key for a password but allows only ten
-guesses. This is Anna's story. Its commands really run, and long output is cut to its main lines.
+gateway for applications, and a vault that gives you the encryption key back for your password, but
+allows only ten guesses. This is Anna's story. Its commands really run, and long output is shortened.
 END
 
 step "1. Start the servers" \
-	"MinIO plays a storage provider that Anna does not trust. The vault is three servers, each with its" \
-	"keys in SoftHSM, a security module in software."
+	"MinIO plays a storage provider that Anna does not trust. The vault is three servers, with SoftHSM in" \
+	"place of security hardware. Their operator connects them with the pairing codes that they print."
 use servers
 next_address
 target=http://$address/backups
@@ -140,8 +140,8 @@ show "coffer-vault cluster create --keys operator < pairing-codes" only '^✓'
 show "coffer-vault cluster invite Anna --keys operator > invitation"
 
 step "2. Backups: the service watches a folder" \
-	"Anna sets a password and gets a card, a code that every guess at the password requires." \
-	"From then on, each change is backed up within seconds."
+	"Anna gets two ways to recover her key: a paper key to print, and a password. The password works only" \
+	"with her card, which has the vault's addresses and a secret code. Changes are backed up in seconds."
 use laptop
 mv ../servers/invitation .
 mkdir Documents
@@ -160,8 +160,8 @@ await "a good status" "coffer status"
 show "coffer status" only '^✓'
 
 step "3. S3 gateway: an application stores an object" \
-	"The same service is an S3 server that encrypts what it passes on to the provider. Here, the" \
-	"application is rclone, which knows these settings as \"gateway:\"."
+	"The same service is an S3 server that encrypts what it passes on to the provider. The application" \
+	"here is rclone, in which \"gateway:\" stands for this server, and \"provider:\" for MinIO."
 next_address
 show "coffer s3 on --listen $address" only '^✓'
 show "coffer s3 add invoices" only '^✓|^  (Endpoint|Access key) '
@@ -175,7 +175,7 @@ await "a backup of the new bucket and its settings" "coffer history | grep /s3/i
 
 step "4. What the provider sees" \
 	"Anna has files and an object. The provider has neither their names nor their contents."
-show "ls -m Documents"
+show "ls -mp Documents"
 show "rclone ls gateway:invoices"
 show "rclone ls provider:backups" samples
 status=1 show "rclone cat provider:backups | grep -c -e 'Dear Ben' -e 'Ben owes' -e letter.txt -e march.txt"
@@ -184,8 +184,8 @@ verify "that the provider can read nothing" \
 	"rclone ls provider:backups >../seen && rclone cat provider:backups >>../seen && ! grep -aoFf ../secrets ../seen"
 
 step "5. Vault: the laptop is lost, and one vault server is down" \
-	"Anna has only her card, her password and her login at the provider. The other two servers count" \
-	"each guess before they answer it. After ten wrong ones, they would destroy their keys."
+	"Anna has only her card, her password and her login at the provider. The two remaining servers count" \
+	"each guess before they answer it. Ten wrong ones would lock the password, leaving only the paper key."
 run "$describe" >../documents
 crash "${pid[service]}"
 use servers
@@ -202,7 +202,8 @@ verify "the recovered files" "($describe) | diff ../documents -"
 show "cat Documents/letter.txt"
 
 step "6. The new laptop takes over" \
-	"All files have their old contents, permissions and times. The application gets its object back, too."
+	"All files have their old contents, permissions and times. The application gets its object back, too." \
+	"Only one gateway may run at a time, and coffer cannot know that the lost laptop's has stopped."
 start service "coffer service"
 await "the service" "coffer web --print"
 show "coffer s3 on --yes" only '^✓|waits'
@@ -222,7 +223,7 @@ start vault-1 "${vault[vault-1]}" >/dev/null
 await "the stopped vault server" "coffer-vault cluster status --keys operator"
 use new-laptop
 await "a check that has reached all servers" "coffer friends --json | grep -c '\"online\": true' | grep -x 3"
-(umask 077 && printf '#!/bin/bash\ncd %q && exec %s\n' "$PWD" "${shell[*]@Q}" >../shell)
+(umask 077 && printf '#!/bin/bash\ncd %q && exec %s "$@"\n' "$PWD" "${shell[*]@Q}" >../shell)
 chmod u+x ../shell
 step "The system keeps running, with all three vault servers" \
 	"  Watched folder   $PWD/Documents" \
@@ -232,4 +233,7 @@ step "The system keeps running, with all three vault servers" \
 	"  Password         $password" \
 	"  Command line     $work/shell" \
 	"                   There, try \"coffer status\" or \"coffer password --try\"."
+if ((EUID == 0)); then
+	echo "For root, the web UI shows commands instead of buttons. Run them in that command line, without sudo."
+fi
 offer_links run "coffer web --print"
