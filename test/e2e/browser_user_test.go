@@ -140,17 +140,21 @@ func (u *browserUser) setUp() []string {
 	return lines
 }
 
-// recoverMachine goes from the welcome screen to the web UI of the recovered machine.
-func (u *browserUser) recoverMachine(lines []string) {
+// recoverMachine goes from the welcome screen to the web UI of the recovered machine. answers are the buttons for the
+// questions that follow the restore.
+func (u *browserUser) recoverMachine(lines []string, answers ...string) {
 	u.t.Helper()
 	u.click("Get my files back")
 	u.enterKey(lines)
 	u.click("Put my files back")
+	for _, answer := range answers {
+		u.click(answer)
+	}
 
 	u.waitFor("Your files are back")
 	u.click("Show my backups")
 	u.waitFor("Where the copies are")
-	u.checkEffort("the recovery", 6, 4)
+	u.checkEffort("the recovery", 6+len(answers), 4)
 }
 
 // enterKey opens the backups with the recovery sheet.

@@ -144,7 +144,7 @@ func TestWindowsService(t *testing.T) {
 	next := newWindows(t, true)
 	next.linux.Must("cp", "-a", filepath.Join(w.disk, "coffer"), next.disk)
 	click = next.doubleClick(user)
-	user.recoverMachine(paper)
+	user.recoverMachine(paper, "Do it later") // the takeover of the S3 gateway
 	next.wantCleanExit(click)
 	if b, err := os.ReadFile(next.home("Post/2025/new.txt")); string(b) != "Dear Anna" {
 		t.Errorf("recovered on Windows: %q, %v", b, err)
