@@ -115,6 +115,7 @@ func backUpAt(ctx context.Context, at string) error {
 	folder := m.Settings.Folders[0]
 	o := m.BackupOptions(folder)
 	o.Tags = strings.Fields(os.Getenv(tagVariable))
+	o.SkipUnchanged = false // as for every named backup
 	if o.Time, err = time.Parse(time.RFC3339, at); err != nil {
 		return err
 	}
