@@ -161,8 +161,9 @@ func TestBucketAsFolder(t *testing.T) {
 	if err == nil {
 		r, err = cat.Restore(t.Context(), catalog.RestoreOptions{Path: "/s3/photos"})
 	}
-	if r.Files != 2 || err != nil {
-		t.Errorf("restored %d objects, want 2; %v", r.Files, err)
+	must(t, err)
+	if r.Bucket.Created != 2 {
+		t.Errorf("restored %d objects, want 2", r.Bucket.Created)
 	}
 	for key, want := range map[string]string{"a": "content of a", "a/b": "newer", "a//c": "content of a//c"} {
 		if got := curl(url + "/photos/" + key); got != want {
