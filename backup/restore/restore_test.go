@@ -37,6 +37,7 @@ import (
 // fixture is a folder and its backup. Restores write to the same folder.
 type fixture struct {
 	*testing.T
+	config  store.Config
 	st      *store.Store
 	backend *slowBackend
 	dir     string
@@ -51,9 +52,18 @@ func newFixture(t *testing.T) *fixture {
 	backend := &slowBackend{Backend: disk}
 	conf := store.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), Format: store.DefaultFormat}
 	conf.Format.ChunksInMemory = 1 // each chunk is a batch
-	st, err := store.Open(conf)
-	must(t, err)
-	return &fixture{T: t, st: st, backend: backend, dir: t.TempDir(), undoLog: filepath.Join(t.TempDir(), "last-restore")}
+	f := &fixture{T: t, config: conf, backend: backend, dir: t.TempDir(), undoLog: filepath.Join(t.TempDir(), "last-restore")}
+	f.openStore()
+	return f
+}
+
+// openStore opens the store as a new process would.
+func (f *fixture) openStore() {
+	f.Helper()
+	var err error
+	f.st, err = store.Open(f.config)
+	must(f.T, err)
+	must(f.T, f.st.Refresh(f.Context()))
 }
 
 // slowBackend is a backend that calls a function before it reads a pack.

@@ -229,6 +229,7 @@ func TestKilledRestore(t *testing.T) {
 			}
 			f.backend.before = nil
 			if again && killed {
+				f.openStore() // the killed restore never finishes its download
 				f.restore(command)
 				if got, err := os.ReadFile(filepath.Join(f.dir, "deep/lost")); string(got) != "saved 4" {
 					t.Errorf("restored %q, %v", got, err)
