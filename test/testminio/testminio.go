@@ -31,7 +31,9 @@ func Start(t testing.TB) *Server {
 	s, address := &Server{Access: "coffer-test", Secret: "coffer-test-secret"}, testuser.FreeAddress(t)
 	m := testuser.New(t, "MINIO_ROOT_USER="+s.Access, "MINIO_ROOT_PASSWORD="+s.Secret, "MINIO_BROWSER=off", "MINIO_UPDATE=off",
 		"MINIO_CALLHOME_ENABLE=off", "MINIO_SCANNER_SPEED=slowest", "MINIO_PROMETHEUS_AUTH_TYPE=public")
-	s.Endpoint, s.Dir, s.machine = "http://"+address, m.Path("data"), m
+	s.Endpoint = "http://" + address
+	s.Dir = m.Path("data")
+	s.machine = m
 	s.Restart()
 	return s
 }
