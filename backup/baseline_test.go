@@ -112,6 +112,30 @@ func TestPartialBackupCostsItsChange(t *testing.T) {
 	}
 }
 
+// A directory of many leaves is compared only where they differ, which must not hide a change.
+func TestChangesInHugeDirectory(t *testing.T) {
+	const files = 6000
+	s := newTracked(t, 0)
+	for i := range files {
+		s.write(fmt.Sprint(i))
+	}
+	root := s.backup().Root
+	if _, leaves, err := store.Decode(root.Subtree, s.repo.Store.CachedNode(root.Subtree), nil); len(leaves) < 4 {
+		t.Fatalf("the directory has only %d leaves: %v", len(leaves), err)
+	}
+
+	deleted := filepath.Join(s.options.Path, "5000")
+	s.must(os.Remove(deleted))
+	changed := []string{s.write("1"), deleted, s.write("new"), s.write("newer")}
+	got := s.backup(changed...).Stats
+	for i := range changed {
+		changed[i] = filepath.ToSlash(changed[i])
+	}
+	if b := s.options.Baseline; !b.Partial || got.Files != files+1 || !slices.Equal(b.Changed, changed) {
+		t.Errorf("got %+v, with the changes %q", got, b.Changed)
+	}
+}
+
 // A partial backup keeps ordinary files whose names look like those of the logs of a database.
 func TestPartialBackupKeepsNamesOfLogs(t *testing.T) {
 	s := newTracked(t, 40)

@@ -3,11 +3,13 @@ package scan
 import (
 	"cmp"
 	"context"
+	"errors"
 	"path"
 	"reflect"
 	"strings"
 
 	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/tree"
@@ -130,9 +132,8 @@ const maxDifferent = 10_000
 // Diff returns the differences between the scanned tree and an older tree. If count is set, it also computes
 // [Difference.Totals] and [Difference.Linked], which requires reading all added and deleted directories.
 func (r *Result) Diff(ctx context.Context, old *tree.Entry, count bool) (Difference, error) {
-	readDir := func(id chunk.ID) ([]tree.Entry, error) { return r.run.store.Dir(ctx, id) }
-	c := &comparison{readDir: readDir, counts: count}
-	err := c.dirs(r.run.options.Path, old.Subtree, r.Root.Subtree)
+	c := &comparison{store: r.run.store, counts: count}
+	err := c.dirs(ctx, r.run.options.Path, old.Subtree, r.Root.Subtree)
 	if len(c.Paths) > maxDifferent {
 		c.Paths = []string{r.run.options.Path}
 	}
@@ -142,40 +143,31 @@ func (r *Result) Diff(ctx context.Context, old *tree.Entry, count bool) (Differe
 // comparison computes a [Difference].
 type comparison struct {
 	Difference
-	readDir func(chunk.ID) ([]tree.Entry, error)
-	counts  bool
-}
-
-// entries returns the entries of a directory. The zero ID stands for an empty one.
-func (c *comparison) entries(dir chunk.ID) ([]tree.Entry, error) {
-	if dir == (chunk.ID{}) {
-		return nil, nil
-	}
-	return c.readDir(dir)
+	store  *store.Store
+	counts bool
 }
 
 // dirs recursively compares two versions of the directory at path and records the differences in c.
-func (c *comparison) dirs(path string, old, fresh chunk.ID) error {
+func (c *comparison) dirs(ctx context.Context, path string, old, fresh chunk.ID) error {
 	knowsEnough := !c.counts && len(c.Paths) > maxDifferent
 	if old == fresh || knowsEnough {
 		return nil
 	}
 
-	olds, err := c.entries(old)
-	if err != nil {
-		return err
-	}
-	news, err := c.entries(fresh)
+	entries, err := c.store.DirVersions(ctx, [2]chunk.ID{old, fresh})
 	if err != nil {
 		return err
 	}
 
-	for before, now := range tree.Pairs(olds, news) {
+	for before, now := range tree.Pairs(entries[0], entries[1]) {
 		switch {
 		case isListed(before) && isListed(now):
-			err = c.dirs(tree.Join(path, now.Name), before.Subtree, now.Subtree)
+			err = c.dirs(ctx, tree.Join(path, now.Name), before.Subtree, now.Subtree)
 		case !reflect.DeepEqual(before, now):
-			err = c.recordChange(path, before, now, olds, news)
+			if len(c.Paths) <= maxDifferent {
+				c.Paths = append(c.Paths, tree.Join(path, cmp.Or(before, now).Name))
+			}
+			err = errors.Join(c.count(ctx, before, old, -1), c.count(ctx, now, fresh, 1))
 		}
 		if err != nil {
 			return err
@@ -187,25 +179,9 @@ func (c *comparison) dirs(path string, old, fresh chunk.ID) error {
 // isListed reports whether e is a directory whose entries are known.
 func isListed(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
 
-// recordChange records that an entry in dir was added, removed or modified. Either version of the entry may be nil. The
-// two slices are the old and new listings of dir, used to recognise SQLite logs.
-func (c *comparison) recordChange(dir string, before, now *tree.Entry, olds, news []tree.Entry) error {
-	if len(c.Paths) <= maxDifferent {
-		c.Paths = append(c.Paths, tree.Join(dir, cmp.Or(before, now).Name))
-	}
-	if !c.counts {
-		return nil
-	}
-
-	if err := c.count(before, olds, -1); err != nil {
-		return err
-	}
-	return c.count(now, news, 1)
-}
-
-// count recursively adds e to the totals, or subtracts it if sign is -1. Like a scan, it ignores SQLite logs.
-func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) error {
-	if e == nil || e.Flags&tree.Missing != 0 {
+// count recursively adds the entry e of dir to the totals, or subtracts it if sign is -1. Like a scan, it ignores SQLite logs.
+func (c *comparison) count(ctx context.Context, e *tree.Entry, dir chunk.ID, sign int64) error {
+	if !c.counts || e == nil || e.Flags&tree.Missing != 0 {
 		return nil
 	}
 	c.Linked = c.Linked || isLinked(e)
@@ -213,30 +189,47 @@ func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) er
 	switch e.Type {
 	case tree.Dir:
 		c.Totals.Dirs += sign
-		entries, err := c.entries(e.Subtree)
-		if err != nil {
+		return c.countEntries(ctx, e.Subtree, sign)
+	case tree.File:
+		isLog, err := c.mayBeLog(ctx, e, dir)
+		if err != nil || isLog {
 			return err
 		}
-		for i := range entries {
-			if err := c.count(&entries[i], entries, sign); err != nil {
-				return err
-			}
-		}
-	case tree.File:
-		if !mayBeLog(e, neighbors) {
-			c.Totals.Files += sign
-			c.Totals.Bytes += sign * e.Size
-		}
+		c.Totals.Files += sign
+		c.Totals.Bytes += sign * e.Size
 	default:
 		c.Totals.Others += sign
 	}
 	return nil
 }
 
+// countEntries calls [comparison.count] for each entry of dir. The zero ID stands for an empty directory.
+func (c *comparison) countEntries(ctx context.Context, dir chunk.ID, sign int64) error {
+	if dir == (chunk.ID{}) {
+		return nil
+	}
+	entries, err := c.store.Dir(ctx, dir)
+	if err != nil {
+		return err
+	}
+	for i := range entries {
+		if err := c.count(ctx, &entries[i], dir, sign); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // mayBeLog reports whether e looks like an SQLite log, such as "x-wal" next to a file "x". Names ending in -shm do not
 // count, because a real database's -shm file is never saved.
-func mayBeLog(e *tree.Entry, neighbors []tree.Entry) bool {
+func (c *comparison) mayBeLog(ctx context.Context, e *tree.Entry, dir chunk.ID) (bool, error) {
 	name, isLog := osfs.DatabaseOf(e.Name)
-	database := find(neighbors, name)
-	return isLog && e.Name != name+osfs.Shm && isFile(database)
+	if !isLog || e.Name == name+osfs.Shm {
+		return false, nil
+	}
+	database, err := c.store.Child(ctx, dir, name)
+	if errors.Is(err, report.ErrNotExist) {
+		return false, nil
+	}
+	return isFile(&database), err
 }

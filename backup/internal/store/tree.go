@@ -90,20 +90,52 @@ func ReadDir[E tree.Entry | *tree.Entry](id chunk.ID, node func(chunk.ID) ([]E, 
 	if len(leaves) == 0 {
 		return entries, err
 	}
+	return readLeaves(id, Leaves(leaves), node)
+}
 
+// readLeaves returns the entries in some leaves of the directory dir.
+func readLeaves[E tree.Entry | *tree.Entry](dir chunk.ID, leaves []chunk.ID, node func(chunk.ID) ([]E, []tree.LeafRef, error)) ([]E, error) {
 	// Appending leaf by leaf would copy a huge directory many times, and leave spare capacity.
 	parts := make([][]E, 0, len(leaves))
-	for _, l := range leaves {
-		more, deeper, err := node(l.ID)
+	for _, id := range leaves {
+		more, deeper, err := node(id)
 		if err != nil {
 			return nil, err
 		}
 		if deeper != nil {
-			return nil, fmt.Errorf("directory %s: branch below a branch: %w", id, report.ErrVersion)
+			return nil, fmt.Errorf("directory %s: branch below a branch: %w", dir, report.ErrVersion)
 		}
 		parts = append(parts, more)
 	}
-	return slices.Concat(parts...), err
+	return slices.Concat(parts...), nil
+}
+
+// DirVersions reads two versions of a directory without the leaves that they share, so that a small change in a huge directory
+// costs little. The zero ID stands for an empty directory.
+func (s *Store) DirVersions(ctx context.Context, dirs [2]chunk.ID) (entries [2][]tree.Entry, err error) {
+	node := func(id chunk.ID) ([]tree.Entry, []tree.LeafRef, error) { return s.node(ctx, id) }
+	var branches [2][]tree.LeafRef
+	for i, id := range dirs {
+		if id == (chunk.ID{}) {
+			continue
+		}
+		if entries[i], branches[i], err = node(id); err != nil {
+			return entries, err
+		}
+	}
+
+	for i, branch := range branches {
+		if branch == nil {
+			continue
+		}
+		others := Leaves(branches[1-i])
+		own := slices.DeleteFunc(Leaves(branch), func(id chunk.ID) bool { return slices.Contains(others, id) })
+		s.Prefetch(ctx, own)
+		if entries[i], err = readLeaves(dirs[i], own, node); err != nil {
+			return entries, err
+		}
+	}
+	return entries, nil
 }
 
 // FileIDs returns the ids of the chunks of a file.
