@@ -152,6 +152,11 @@ func (r *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error
 
 	*b = Baseline{Partial: r.touched != nil, Changed: r.changed}
 
+	// Only folders on disk have partial scans, and remembering another source would keep its listing in memory.
+	if r.options.Files != nil {
+		return
+	}
+
 	// A partial scan inherits the problems of untouched files from these lists, so they must not be truncated.
 	listsAll := max(len(rep.Failed), len(rep.Warnings)) < report.MaxListed
 	if err != nil || !listsAll {

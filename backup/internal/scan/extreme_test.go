@@ -4,6 +4,7 @@ package scan_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -11,9 +12,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"weak"
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
@@ -22,6 +25,7 @@ import (
 	"coffer/backup/tree"
 	"coffer/test/exhaustive"
 	"coffer/test/need"
+	"coffer/test/testuser"
 )
 
 // fakeEntry is a file or directory of a source that reports values which few real file systems allow.
@@ -143,4 +147,21 @@ func TestExtremeDirectories(t *testing.T) {
 		}
 		compare("", top, &s.Root)
 	}
+}
+
+// The service keeps a Baseline between backups, which must not keep the listing of a bucket in memory.
+func TestBaselineReleasesSource(t *testing.T) {
+	baseline, top := new(backup.Baseline), &fakeEntry{Entry: tree.Entry{Type: tree.Dir, Mode: 0o700}}
+	source := weak.Make(top)
+	backuptest.NewFixture(t).Backup(func(o *backup.BackupOptions) { o.Files, o.Path, o.Baseline = top, "/made-up", baseline })
+
+	// The backup's goroutines may still be ending.
+	testuser.Retry(t, "the release of the source", func() error {
+		runtime.GC()
+		if source.Value() != nil {
+			return errors.New("it is still in memory")
+		}
+		return nil
+	})
+	runtime.KeepAlive(baseline)
 }
