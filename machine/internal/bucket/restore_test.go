@@ -17,6 +17,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
+	"coffer/proxy/objects"
 	"coffer/upstream"
 )
 
@@ -42,6 +43,16 @@ func (f *fixture) write(r *Restore, want Result) {
 	if err != nil || len(r.Failed) > 0 || !reflect.DeepEqual(got, want) {
 		f.t.Fatalf("the restore returns %+v, %v, %v; want %+v", got, r.Failed, err, want)
 	}
+}
+
+// usage counts the contents of the bucket. The gateway's own Usage method would give up on a count that takes a while.
+func (f *fixture) usage() objects.BucketUsage {
+	var buckets map[string]objects.BucketUsage
+	must(0, f.gateway.WithStore(f.t.Context(), func(ctx context.Context, s *objects.Store) (err error) {
+		buckets, err = s.Usage(ctx)
+		return err
+	}))
+	return buckets["photos"]
 }
 
 // beforeFirst calls do before the gateway handles the first request with this method and key.
@@ -257,7 +268,7 @@ func TestVersionedBucket(t *testing.T) {
 
 	f.write(f.prepare(s, "/", Exact), Result{Created: 1, Replaced: 1, Deleted: 1})
 	f.wantContents(map[string]string{"gone": "gone", "spoiled": "spoiled"})
-	if old := f.gateway.Usage()["photos"].OldVersions.Count; old != 4 {
+	if old := f.usage().OldVersions.Count; old != 4 {
 		t.Errorf("%d old versions remain, want all 4", old)
 	}
 }
@@ -277,7 +288,7 @@ func TestMultipart(t *testing.T) {
 	f.beforeFirst("POST", "video", func() { f.put("video", "client", nil) })
 	f.write(r, Result{Changed: []string{"/video"}})
 	f.wantContents(map[string]string{"video": "client"})
-	if uploads := f.gateway.Usage()["photos"].Uploads.Count; uploads != 0 {
+	if uploads := f.usage().Uploads.Count; uploads != 0 {
 		t.Errorf("%d uploads are left", uploads)
 	}
 
