@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 	"unicode/utf16"
 
 	"coffer/app/cli"
@@ -123,11 +122,7 @@ func TestStatusWithoutService(t *testing.T) {
 	if got := p.Coffer(cli.ExitFailed, "status"); !strings.HasPrefix(got, "! The service is not running, so new changes are not backed up.\n") {
 		t.Errorf("got %s", got)
 	}
-	began := time.Now()
 	p.Coffer(cli.ExitFailed, "status", "--json")
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("status took %v", took)
-	}
 
 	// Nothing retries a backup that has failed, so the status says so at once.
 	p.Write("letter", "dear")

@@ -82,7 +82,7 @@ func TestEndpointOverTLS(t *testing.T) {
 	get := func(pool *x509.CertPool) (*http.Response, error) {
 		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, ForceAttemptHTTP2: true}
 		defer transport.CloseIdleConnections()
-		resp, err := (&http.Client{Transport: transport, Timeout: 10 * time.Second}).Get(url + "/bucket/big")
+		resp, err := (&http.Client{Transport: transport, Timeout: testuser.Timeout}).Get(url + "/bucket/big")
 		if err == nil {
 			resp.Body.Close()
 		}

@@ -13,6 +13,7 @@ import (
 	"coffer/backup/internal/chunk"
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
+	"coffer/test/testuser"
 )
 
 // A file may change twice within one tick of the clock of its file system. If it was read in between,
@@ -166,7 +167,7 @@ func (d *highLatencyDir) Stat(name string, e *tree.Entry) error {
 	select {
 	case <-d.four:
 		return d.osDir.Stat(name, e)
-	case <-time.After(10 * time.Second):
+	case <-time.After(testuser.Timeout):
 		return errors.New("nobody asks for other names")
 	}
 }
