@@ -7,6 +7,7 @@ import (
 	"path"
 	"reflect"
 	"strings"
+	"sync"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -159,6 +160,7 @@ func (c *comparison) dirs(ctx context.Context, path string, old, fresh chunk.ID)
 		return err
 	}
 
+	oldDir, freshDir := c.listing(ctx, old), c.listing(ctx, fresh)
 	for before, now := range tree.Pairs(entries[0], entries[1]) {
 		switch {
 		case isListed(before) && isListed(now):
@@ -167,7 +169,7 @@ func (c *comparison) dirs(ctx context.Context, path string, old, fresh chunk.ID)
 			if len(c.Paths) <= maxDifferent {
 				c.Paths = append(c.Paths, tree.Join(path, cmp.Or(before, now).Name))
 			}
-			err = errors.Join(c.count(ctx, before, old, -1), c.count(ctx, now, fresh, 1))
+			err = errors.Join(c.count(ctx, before, oldDir, -1), c.count(ctx, now, freshDir, 1))
 		}
 		if err != nil {
 			return err
@@ -176,11 +178,18 @@ func (c *comparison) dirs(ctx context.Context, path string, old, fresh chunk.ID)
 	return nil
 }
 
+// listing returns all entries of a directory, which it reads only once and only on demand.
+type listing func() ([]tree.Entry, error)
+
+func (c *comparison) listing(ctx context.Context, dir chunk.ID) listing {
+	return sync.OnceValues(func() ([]tree.Entry, error) { return c.store.Dir(ctx, dir) })
+}
+
 // isListed reports whether e is a directory whose entries are known.
 func isListed(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
 
 // count recursively adds the entry e of dir to the totals, or subtracts it if sign is -1. Like a scan, it ignores SQLite logs.
-func (c *comparison) count(ctx context.Context, e *tree.Entry, dir chunk.ID, sign int64) error {
+func (c *comparison) count(ctx context.Context, e *tree.Entry, dir listing, sign int64) error {
 	if !c.counts || e == nil || e.Flags&tree.Missing != 0 {
 		return nil
 	}
@@ -191,7 +200,7 @@ func (c *comparison) count(ctx context.Context, e *tree.Entry, dir chunk.ID, sig
 		c.Totals.Dirs += sign
 		return c.countEntries(ctx, e.Subtree, sign)
 	case tree.File:
-		isLog, err := c.mayBeLog(ctx, e, dir)
+		isLog, err := mayBeLog(e, dir)
 		if err != nil || isLog {
 			return err
 		}
@@ -208,12 +217,13 @@ func (c *comparison) countEntries(ctx context.Context, dir chunk.ID, sign int64)
 	if dir == (chunk.ID{}) {
 		return nil
 	}
-	entries, err := c.store.Dir(ctx, dir)
+	all := c.listing(ctx, dir)
+	entries, err := all()
 	if err != nil {
 		return err
 	}
 	for i := range entries {
-		if err := c.count(ctx, &entries[i], dir, sign); err != nil {
+		if err := c.count(ctx, &entries[i], all, sign); err != nil {
 			return err
 		}
 	}
@@ -222,14 +232,11 @@ func (c *comparison) countEntries(ctx context.Context, dir chunk.ID, sign int64)
 
 // mayBeLog reports whether e looks like an SQLite log, such as "x-wal" next to a file "x". Names ending in -shm do not
 // count, because a real database's -shm file is never saved.
-func (c *comparison) mayBeLog(ctx context.Context, e *tree.Entry, dir chunk.ID) (bool, error) {
+func mayBeLog(e *tree.Entry, dir listing) (bool, error) {
 	name, isLog := osfs.DatabaseOf(e.Name)
 	if !isLog || e.Name == name+osfs.Shm {
 		return false, nil
 	}
-	database, err := c.store.Child(ctx, dir, name)
-	if errors.Is(err, report.ErrNotExist) {
-		return false, nil
-	}
-	return isFile(&database), err
+	neighbors, err := dir()
+	return isFile(find(neighbors, name)), err
 }
