@@ -203,7 +203,7 @@ show "cat Documents/letter.txt"
 
 step "6. The new laptop takes over" \
 	"All files have their old contents, permissions and times. The application gets its object back, too." \
-	"Only one gateway may run at a time, and coffer cannot know that the lost laptop's has stopped."
+	"Only one gateway may run at a time. If the lost laptop's were still running, it would notice and stop."
 start service "coffer service"
 await "the service" "coffer web --print"
 show "coffer s3 on --yes" only '^✓|waits'
