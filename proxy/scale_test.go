@@ -50,8 +50,9 @@ func BenchmarkMillionKeys(b *testing.B) {
 		b.Fatal(err)
 	}
 	g.start()
+	firstPage := time.Hour // of the fastest round
+	var allPages time.Duration
 	b.Run("first-page", func(b *testing.B) {
-		best := time.Hour // of the fastest round
 		for range 5 * b.N {
 			g.restart() // nothing is in a cache
 			if _, err := g.store(b.Context()); err != nil {
@@ -61,9 +62,8 @@ func BenchmarkMillionKeys(b *testing.B) {
 			if a := w.must(testRequest{method: "GET", path: "/bucket", query: "list-type=2"}, 200); strings.Count(string(a.body), "<Key>") != 1000 {
 				b.Fatal("a page does not have 1000 keys")
 			}
-			best = min(best, time.Since(start))
+			firstPage = min(firstPage, time.Since(start))
 		}
-		fmt.Printf("ratio list-1M/first-page-ms %.3f\n", best.Seconds()*1000)
 	})
 	b.Run("folders", func(b *testing.B) {
 		for range b.N {
@@ -72,7 +72,7 @@ func BenchmarkMillionKeys(b *testing.B) {
 	})
 	b.Run("all", func(b *testing.B) {
 		start := time.Now()
-		defer func() { fmt.Printf("ratio list-1M/all-pages-s %.3f\n", time.Since(start).Seconds()/float64(b.N)) }()
+		defer func() { allPages = time.Since(start) / time.Duration(b.N) }()
 		for range b.N {
 			count := 0
 			var after, last string
@@ -97,6 +97,15 @@ func BenchmarkMillionKeys(b *testing.B) {
 			}
 		}
 	})
+
+	// The first page after a start must not pay for the size of the bucket.
+	const limit = 2
+	ratio := firstPage.Seconds() / (allPages.Seconds() / (million / 1000))
+	fmt.Printf("ratio list-1M/all-pages-s %.3f\n", allPages.Seconds())
+	fmt.Printf("ratio list-1M/first-page-to-average %.3f want <= %d\n", ratio, limit)
+	if ratio > limit {
+		b.Errorf("the first page takes %v, and all of them %v", firstPage, allPages)
+	}
 }
 
 // BenchmarkRebuild times how an index of 2000 small objects is built from a folder.

@@ -46,7 +46,8 @@ func run(t *testing.T) {
 	rss := bench.Used(large.service).RSS
 	largeSaves := large.saveLetters()
 
-	bench.Note("daemon-start-seconds", large.started)
+	find := bench.Run(large.Machine, "find", "src", "-name", "none").Wall
+	bench.Want("daemon-start-to-find", large.started/find, "<=", 4)
 	bench.Want("daemon-idle-core", core, "<=", 0.05) // loose enough for any machine, unless the service spins
 	bench.Want("daemon-idle-MiB", rss, "<=", 200)
 	bench.Want("daemon-peak-MiB", bench.Used(large.service).Peak, "<=", 200)

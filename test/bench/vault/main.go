@@ -50,13 +50,13 @@ func main() {
 		}
 
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
-		bench.Note("recovery/ms-without-argon2", recovery)
-		guesses := with(t, "memory", func(v *vault) (float64, error) {
+		bench.Want("recovery/time-to-argon2", recovery, "<=", 1.25)
+		guess := with(t, "memory", func(v *vault) (float64, error) {
 			return v.guesses(t.Context(), *accounts, *clients)
 		})
 
 		// Most of the cost of a guess is the three rounds of requests to the other servers.
-		bench.Note("guesses/per-s-of-two-cores", guesses)
+		bench.Want("guess/cpu-to-evaluation", guess/evaluationCPU(t), "<=", 80)
 		if *users > 0 {
 			measureApp(t, *users, *sample, *allKeys)
 		}
@@ -161,14 +161,14 @@ func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, 
 	return owners, list, err
 }
 
-// recoveries returns the median time of a recovery in milliseconds. It subtracts the time of Argon2, which derives the
+// recoveries returns the median time of a recovery without Argon2, as a fraction of the time that Argon2 takes to derive the
 // key of the card.
 func (v *vault) recoveries(ctx context.Context, n int) (float64, error) {
 	r, err := v.laptops[0].Register(ctx, "right", false)
 	if err != nil {
 		return 0, err
 	}
-	var times []float64
+	var times, hashes []float64
 	for len(times) < n {
 		begin := time.Now()
 		protocol.CardKey(r.Card.Code)
@@ -182,12 +182,27 @@ func (v *vault) recoveries(ctx context.Context, n int) (float64, error) {
 			return 0, err
 		}
 		times = append(times, float64((time.Since(begin)-argon).Microseconds())/1000)
+		hashes = append(hashes, float64(argon.Microseconds())/1000)
 	}
 	slices.Sort(times)
-	return times[n/2], nil
+	slices.Sort(hashes)
+	fmt.Printf("a recovery takes %.0f ms, and Argon2 another %.0f ms\n", times[n/2], hashes[n/2])
+	return times[n/2] / hashes[n/2], nil
 }
 
-// guesses returns how many guesses a second the vault could answer on two idle cores.
+// evaluationCPU returns the seconds of CPU time for one evaluation of the OPRF, which is the least that a guess could cost.
+func evaluationCPU(t *testing.T) float64 {
+	const rounds = 5000
+	key, element := ppss.GenerateKey()
+	before := bench.OwnCPU()
+	for range rounds {
+		_, err := ppss.Evaluate(key, element)
+		testfiles.Must(t, err)
+	}
+	return (bench.OwnCPU() - before) / rounds
+}
+
+// guesses returns the seconds of CPU time that a guess costs all servers and its client.
 func (v *vault) guesses(ctx context.Context, accounts, clients int) (float64, error) {
 	owners, list, err := v.admit(ctx, accounts)
 	if err != nil {
@@ -217,7 +232,7 @@ func (v *vault) guesses(ctx context.Context, accounts, clients int) (float64, er
 	perGuess := float64((v.cpu() - cpu).Microseconds()) / n
 	fmt.Printf("%.0f guesses/s; each takes %.0f us of processor time, clients included: %.0f/s on two idle cores\n",
 		n/took.Seconds(), perGuess, 2e6/perGuess)
-	return 2e6 / perGuess, err
+	return perGuess / 1e6, err
 }
 
 // cpu returns the CPU time of the servers and this process. It hardly depends on other programs on the machine.
