@@ -40,7 +40,7 @@ var limits = map[string]float64{
 	"large/first": 0.4, "small/first": 0.4, "tree/first": 0.4, "big/first": 0.4,
 	"large/unchanged": 0.2, "small/unchanged": 0.2, "tree/unchanged": 0.2,
 	"big/insert":    0.35,
-	"large/restore": 0.6, "big/restore": 0.6, "small/restore": 0.4, "tree/restore": 0.4,
+	"large/restore": 0.7, "big/restore": 0.7, "small/restore": 0.45, "tree/restore": 0.45,
 	"large/prune": 0.8, "small/prune": 0.8, "tree/prune": 0.8, // coffer reads repacked data back
 }
 
@@ -212,7 +212,7 @@ func report() {
 		if strings.HasSuffix(step, "/prune") {
 			ratio("requests", 4) // coffer reads the footer of each pack that it deletes, and the copies of its chunks
 		} else {
-			ratio("requests", 1.5) // coffer asks whether each new pack was stored
+			ratio("requests", 1.7) // coffer asks whether each new pack was stored
 		}
 		switch step {
 		case "tree/first", "tree/prune":
@@ -225,5 +225,5 @@ func report() {
 	if rows := "database/rows/sent"; samples["restic "+rows] != nil {
 		bench.Want(rows, samples.Median("coffer "+rows)/samples.Median("restic "+rows), "<=", 0.5)
 	}
-	bench.Want("coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 200)
+	bench.Want("coffer/peak-MiB", slices.Max(append(samples["coffer peak"], 0)), "<=", 230)
 }

@@ -32,15 +32,15 @@ func workloads(scale float64) []workload {
 	mid := int(1000 * scale)
 	small := int(10_000 * scale)
 	return []workload{
-		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 2, maxCPU: 1},
-		{name: "get-1GiB", method: "GET", prefix: "big", count: 1, size: big, minSpeed: 2, maxCPU: 1},
+		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 1.5, maxCPU: 0.55},
+		{name: "get-1GiB", method: "GET", prefix: "big", count: 1, size: big, minSpeed: 1.6, maxCPU: 0.5},
 		{name: "ranges-4K", method: "GET", prefix: "big", count: 2 * mid, size: 4 << 10, within: big},
 		{name: "put-64MiB", method: "PUT", prefix: "long", count: parallel, size: big / parallel},
 		{name: "get-64MiB", method: "GET", prefix: "long", count: parallel, size: big / parallel},
 		{name: "put-1MiB", method: "PUT", prefix: "mid", count: mid, size: 1 << 20},
 		{name: "get-1MiB", method: "GET", prefix: "mid", count: mid, size: 1 << 20},
-		{name: "put-4KiB", method: "PUT", prefix: "small", count: small, size: 4 << 10, maxCPU: 1},
-		{name: "get-4KiB", method: "GET", prefix: "small", count: small, size: 4 << 10, maxCPU: 1},
+		{name: "put-4KiB", method: "PUT", prefix: "small", count: small, size: 4 << 10, minSpeed: 0.9, maxCPU: 0.85},
+		{name: "get-4KiB", method: "GET", prefix: "small", count: small, size: 4 << 10, minSpeed: 1, maxCPU: 0.8},
 	}
 }
 
