@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -252,6 +253,16 @@ func TestUnforgetReportsPrunedData(t *testing.T) {
 	back, err := f.Reopen().Unforget(t.Context(), []string{pruned.ID, intact.ID})
 	if !errors.Is(err, snapshot.ErrConcurrentPrune) || len(back) != 1 || back[0].First != intact.First {
 		t.Errorf("got %d snapshots and %v, want the intact one and ErrConcurrentPrune", len(back), err)
+	}
+
+	// Whatever is left of the other one stays within reach, under the ID in the error.
+	l, listErr := f.Reopen().Listing(t.Context())
+	must(t, listErr)
+	isNamed := func(s *snapshot.Snapshot) bool {
+		return s.First == pruned.First && strings.Contains(err.Error(), "back as "+s.ID[:8])
+	}
+	if !slices.ContainsFunc(l.Live, isNamed) {
+		t.Errorf("the error names none of the %d snapshots: %v", len(l.Live), err)
 	}
 }
 

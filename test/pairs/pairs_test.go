@@ -124,7 +124,14 @@ func (w *world) try(s schedule) bool {
 	first.wait()
 	second.wait()
 
-	faults := w.judge(s, w.survey(), first.status == cli.ExitOK, second.status == cli.ExitOK)
+	// A killed prune may have taken part of a deleted backup. Undeleting it brings back the rest, and says so. Without its
+	// diary, that backup has no name.
+	got := w.survey()
+	if s.kill && second.status == cli.ExitDamaged && strings.Contains(second.String(), "a prune has already deleted some of its data") {
+		maps.DeleteFunc(got.broken, func(f file, _ bool) bool { return f.backup == "deleted" || f.backup == "" })
+	}
+
+	faults := w.judge(s, got, first.status == cli.ExitOK, second.status == cli.ExitOK)
 	if waited && s.second.tag != "" {
 		faults = append(faults, "the backup has waited")
 	}
