@@ -79,8 +79,9 @@ func (s *system) settle() time.Time {
 		// The headline alone would not do, because it tolerates the few seconds for which changes wait.
 		r := s.coffer(s.t.Context(), s.laptop, "status", "--json")
 		var status struct {
-			Text    string
-			Service struct {
+			Text     string
+			Problems []struct{ Cause string }
+			Service  struct {
 				Targets []struct{ Backups []struct{ State string } }
 			}
 		}
@@ -88,6 +89,13 @@ func (s *system) settle() time.Time {
 		for _, t := range status.Service.Targets {
 			for _, b := range t.Backups {
 				good = good && b.State == "idle"
+			}
+		}
+
+		// After repeated failures on a full disk, the service waits for up to an hour. Whoever has made room would not.
+		for _, p := range status.Problems {
+			if p.Cause == "full" {
+				s.coffer(s.t.Context(), s.laptop, "backup")
 			}
 		}
 		if !good {
