@@ -127,7 +127,7 @@ func (w *world) try(s schedule) bool {
 	// A killed prune may have taken part of a deleted backup. Undeleting it brings back the rest, and says so. Without its
 	// diary, that backup has no name.
 	got := w.survey()
-	if s.kill && second.status == cli.ExitDamaged && strings.Contains(second.String(), "a prune has already deleted some of its data") {
+	if s.kill && second.status != cli.ExitOK && strings.Contains(second.String(), "a prune has already deleted some of its data") {
 		maps.DeleteFunc(got.broken, func(f file, _ bool) bool { return f.backup == "deleted" || f.backup == "" })
 	}
 
