@@ -77,13 +77,12 @@ func (s *system) watch(v *server) (judge func()) {
 			return
 		}
 
-		// The first third is left for caches to fill. Bursts of work do not move a third's median, but a long audit lowers it,
-		// since the server is then idle. A leak makes the last third exceed both others.
+		// The first third is left for caches to fill. Bursts of work do not move a third's median.
 		for i, g := range gauges {
 			third := len(samples[i]) / 3
 			first, middle, last := median(samples[i][:third]), median(samples[i][third:2*third]), median(samples[i][2*third:])
 			s.t.Logf("%s: %s was %.0f, %.0f and %.0f", v.name, g.name, first, middle, last)
-			if last > 1.1*max(first, middle)+g.noise {
+			if last > 1.1*middle+g.noise {
 				s.t.Errorf("%s: %s does not level off", v.name, g.name)
 			}
 		}
