@@ -276,9 +276,9 @@ func unforget(ctx context.Context, s *op.Session, t *machine.Target, repo *machi
 	defer lock.Release()
 
 	back, err := lock.Undelete(ctx, repo, ids)
-	if lost, _ := repo.DeletedByOthers(); len(ids) == 0 && len(lost) > 0 {
+	if lost, _ := repo.DeletedByOthers(); err == nil && len(ids) == 0 && len(lost) > 0 {
 		gone := fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup"))
-		err = errhint.Do(errors.Join(gone, err), "To accept the loss", action.AcceptDeletion)
+		err = errhint.Do(gone, "To accept the loss", action.AcceptDeletion)
 	}
 	if len(back) == 0 {
 		return err

@@ -3,6 +3,7 @@ package space_test
 import (
 	"encoding/json"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -93,6 +94,24 @@ func TestForgetReportsOtherTargets(t *testing.T) {
 	if got := p.Coffer(cli.ExitOK, "forget", "--undo", all[0].ID); got != "✓ 1 backup is at \"two\" again.\n" {
 		t.Error(got)
 	}
+}
+
+// An interrupted prune leaves deleted backups without their data.
+func TestUndeleteWithoutData(t *testing.T) {
+	p := clitest.NewSetUpUser(t)
+	for _, text := range []string{"one", "two", "three"} {
+		p.SaveLetter(text)
+	}
+	ids := p.BackupIDs("target")
+	p.Coffer(cli.ExitOK, append([]string{"forget", "--yes"}, ids...)...)
+	packs, err := filepath.Glob(p.Path("target/repo/*/packs/*/*"))
+	p.Check(err)
+	for _, name := range packs {
+		p.Check(os.Remove(name))
+	}
+
+	p.WantOutput("but some or all of its data is gone", cli.ExitDamaged, "forget", "--undo", ids[0])
+	p.WantOutput("2 backups are listed again, but some or all of their data is gone", cli.ExitDamaged, "forget", "--undo", ids[1], ids[2])
 }
 
 // Forget frees the space of a target even if another target is missing.

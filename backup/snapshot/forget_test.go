@@ -251,15 +251,15 @@ func TestUnforgetReportsPrunedData(t *testing.T) {
 	must(t, f.Repo.Drop(t.Context(), pruned, intact))
 
 	back, err := f.Reopen().Unforget(t.Context(), []string{pruned.ID, intact.ID})
-	if !errors.Is(err, snapshot.ErrConcurrentPrune) || len(back) != 1 || back[0].First != intact.First {
-		t.Errorf("got %d snapshots and %v, want the intact one and ErrConcurrentPrune", len(back), err)
+	if !errors.Is(err, report.ErrCorrupt) || len(back) != 1 || back[0].First != intact.First {
+		t.Errorf("got %d snapshots and %v, want the intact one and ErrCorrupt", len(back), err)
 	}
 
 	// Whatever is left of the other one stays within reach, under the ID in the error.
 	l, listErr := f.Reopen().Listing(t.Context())
 	must(t, listErr)
 	isNamed := func(s *snapshot.Snapshot) bool {
-		return s.First == pruned.First && strings.Contains(err.Error(), "back as "+s.ID[:8])
+		return s.First == pruned.First && strings.Contains(err.Error(), "again as "+s.ID[:8])
 	}
 	if !slices.ContainsFunc(l.Live, isNamed) {
 		t.Errorf("the error names none of the %d snapshots: %v", len(l.Live), err)

@@ -124,10 +124,10 @@ func (w *world) try(s schedule) bool {
 	first.wait()
 	second.wait()
 
-	// A killed prune may have taken part of a deleted backup. Undeleting it brings back the rest, and says so. Without its
+	// A killed purge may have pruned part of a deleted backup. Undeleting it brings back the rest, and says so. Without its
 	// diary, that backup has no name.
 	got := w.survey()
-	if s.kill && second.status != cli.ExitOK && strings.Contains(second.String(), "a prune has already deleted some of its data") {
+	if s.kill && s.first.purges != "" && s.second.name == "undelete" && second.status == cli.ExitDamaged {
 		maps.DeleteFunc(got.broken, func(f file, _ bool) bool { return f.backup == "deleted" || f.backup == "" })
 	}
 
