@@ -55,17 +55,24 @@ func (v *server) answers() bool {
 	return err == nil
 }
 
+// restTime is how long a server gets to close idle connections and to return memory.
+const restTime = 5 * time.Minute
+
 // watch samples the server's gauges. The function that it returns stops that, and fails the test if one has kept growing.
 func (s *system) watch(v *server) (judge func()) {
-	ctx, cancel := context.WithCancel(s.t.Context())
 	samples := make([][]float64, len(gauges))
+	sample := func() {
+		values, _ := v.scrape() // a busy server may miss a sample, and judge counts them
+		for i, value := range values {
+			samples[i] = append(samples[i], value)
+		}
+	}
+
+	ctx, cancel := context.WithCancel(s.t.Context())
 	var group sync.WaitGroup
 	group.Go(func() {
 		for sleep.For(ctx, 2*time.Second) {
-			values, _ := v.scrape() // a busy server may miss a sample, and judge counts them
-			for i, value := range values {
-				samples[i] = append(samples[i], value)
-			}
+			sample()
 		}
 	})
 
@@ -77,16 +84,21 @@ func (s *system) watch(v *server) (judge func()) {
 			return
 		}
 
-		// The first third is left for caches to fill. Bursts of work do not move a third's median.
+		// The gauges follow the load, but only a leak raises their minimum. The first third is left for caches to fill.
+		third := len(samples[0]) / 3
+		end := time.Now().Add(restTime)
 		for i, g := range gauges {
-			third := len(samples[i]) / 3
-			first, middle, last := median(samples[i][:third]), median(samples[i][third:2*third]), median(samples[i][2*third:])
-			s.t.Logf("%s: %s was %.0f, %.0f and %.0f", v.name, g.name, first, middle, last)
-			if last > 1.1*middle+g.noise {
+			first, middle := slices.Min(samples[i][:third]), slices.Min(samples[i][third:2*third])
+			last := func() float64 { return slices.Min(samples[i][2*third:]) }
+			limit := 1.1*middle + g.noise
+			for last() > limit && time.Now().Before(end) && sleep.For(s.t.Context(), 2*time.Second) {
+				sample()
+			}
+
+			s.t.Logf("%s: the minimum of %s was %.0f, %.0f and %.0f", v.name, g.name, first, middle, last())
+			if last() > limit {
 				s.t.Errorf("%s: %s does not level off", v.name, g.name)
 			}
 		}
 	}
 }
-
-func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

@@ -22,7 +22,7 @@ import (
 
 var (
 	runs    = flag.Int("soak.runs", 0, "the number of runs")
-	runTime = flag.Duration("soak.time", 30*time.Minute, "the length of a run, including its audits")
+	runTime = flag.Duration("soak.time", 30*time.Minute, "the length of a run, up to its last audit")
 	seed    = flag.Uint64("soak.seed", 1, "the seed for the random choices")
 )
 
@@ -60,7 +60,7 @@ func (s *system) run(random *rand.Rand, spared []*server) {
 	}
 	for end := time.Now().Add(*runTime); time.Now().Before(end); {
 		before := s.packs()
-		s.stress(random, min(stressTime, *runTime), s.faults(spared...))
+		s.stress(random, min(stressTime, time.Until(end)), s.faults(spared...))
 		if s.t.Failed() {
 			s.t.FailNow()
 		}
