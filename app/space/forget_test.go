@@ -112,6 +112,14 @@ func TestUndeleteWithoutData(t *testing.T) {
 
 	p.WantOutput("but some or all of its data is gone", cli.ExitDamaged, "forget", "--undo", ids[0])
 	p.WantOutput("2 backups are listed again, but some or all of their data is gone", cli.ExitDamaged, "forget", "--undo", ids[1], ids[2])
+	p.WantOutput(`Backups on "target" are damaged`, cli.ExitFailed, "status")
+
+	p.Coffer(cli.ExitOK, "check", "--repair", "--give-up")
+	p.SaveLetter("four")
+	p.Coffer(cli.ExitOK, "check")
+	if got := p.Coffer(cli.ExitFailed, "status"); strings.Contains(got, "damaged") {
+		t.Errorf("after the repair:\n%s", got)
+	}
 }
 
 // Forget frees the space of a target even if another target is missing.

@@ -248,9 +248,12 @@ func TestUnforgetReportsPrunedData(t *testing.T) {
 	deleteObjects(t, f, store.PackDir)
 	f.Write("letter", []byte("dear Paul"))
 	intact, _ := f.Backup()
-	must(t, f.Repo.Drop(t.Context(), pruned, intact))
+	must(t, otherMachine(t, f).Drop(t.Context(), pruned, intact))
 
-	back, err := f.Reopen().Unforget(t.Context(), []string{pruned.ID, intact.ID})
+	back, err := f.Repo.Unforget(t.Context(), nil)
+	if deleted, _ := f.Repo.DeletedByOthers(); len(deleted) > 0 {
+		t.Errorf("%d snapshots still count as deleted", len(deleted))
+	}
 	if !errors.Is(err, report.ErrCorrupt) || len(back) != 1 || back[0].First != intact.First {
 		t.Errorf("got %d snapshots and %v, want the intact one and ErrCorrupt", len(back), err)
 	}
