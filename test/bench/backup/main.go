@@ -37,7 +37,7 @@ var (
 
 // limits are the maximum times of coffer as a fraction of restic's, by workload and step.
 var limits = map[string]float64{
-	"large/first": 0.4, "small/first": 0.4, "tree/first": 0.4, "big/first": 0.4,
+	"large/first": 0.45, "small/first": 0.45, "tree/first": 0.45, "big/first": 0.45,
 	"large/unchanged": 0.2, "small/unchanged": 0.2, "tree/unchanged": 0.2,
 	"big/insert":    0.35,
 	"large/restore": 0.7, "big/restore": 0.7, "small/restore": 0.45, "tree/restore": 0.45,

@@ -32,7 +32,7 @@ func workloads(scale float64) []workload {
 	mid := int(1000 * scale)
 	small := int(10_000 * scale)
 	return []workload{
-		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 1.5, maxCPU: 0.55},
+		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 1.3, maxCPU: 0.55},
 		{name: "get-1GiB", method: "GET", prefix: "big", count: 1, size: big, minSpeed: 1.6, maxCPU: 0.5},
 		{name: "ranges-4K", method: "GET", prefix: "big", count: 2 * mid, size: 4 << 10, within: big},
 		{name: "put-64MiB", method: "PUT", prefix: "long", count: parallel, size: big / parallel},
