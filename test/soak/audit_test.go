@@ -51,7 +51,7 @@ func (s *system) restoreAt(m *testuser.Machine, p place, l listed) error {
 // unsavedFiles returns the files that a restore reports as never saved, and whether that is the only reason why it is incomplete.
 func unsavedFiles(r result) (names []string, only bool) {
 	var printed struct {
-		Gaps     []struct{ Kind string }
+		Gaps     []struct{ Kind, Text string }
 		Restored []struct {
 			Path   string
 			Failed []struct{ Path string }
@@ -61,7 +61,8 @@ func unsavedFiles(r result) (names []string, only bool) {
 		return nil, false
 	}
 	for _, gap := range printed.Gaps {
-		if gap.Kind != "never saved" {
+		// If another backup has the file, the gap's kind says that instead.
+		if gap.Kind != "never saved" && !strings.Contains(gap.Text, "did not fit on the full target") {
 			return nil, false
 		}
 	}
