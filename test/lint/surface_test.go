@@ -198,7 +198,7 @@ var metricPrefixes = map[string]string{
 }
 
 var (
-	usesMetrics = regexp.MustCompile(`client_golang/prometheus"|"coffer/internal/metric"`)
+	usesMetrics = regexp.MustCompile(`client_golang/prometheus"|/internal/metric"`)
 
 	// nameAndHelp matches the first two strings in the definition of a metric.
 	nameAndHelp = regexp.MustCompile(`^([a-z][a-z0-9_]+) [A-Z0-9].*\.$`)
