@@ -356,6 +356,13 @@ func inBubble(t *testing.T, fn func(t *testing.T, state string, start time.Time)
 	synctest.Test(t, func(t *testing.T) { fn(t, state, time.Now()) })
 }
 
+// advance moves the bubble's clock forward by d, and lets the service do what is due then. After a plain sleep, the test
+// would race with every timer that fires at the same instant.
+func advance(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
 // TestTargetsAreIndependent: a slow first backup to one target delays neither the other target nor a small folder at the
 // same target.
 func TestTargetsAreIndependent(t *testing.T) {
@@ -366,7 +373,7 @@ func TestTargetsAreIndependent(t *testing.T) {
 			b.disks.plugged = []disk.Disk{usbDisk}
 			b.usb.takes = map[string]time.Duration{"photos": 5 * time.Hour, "films": 5 * time.Hour}
 		}, testFolder("photos"), testFolder("films"), testFolder("letters"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		st := b.Status()
 		for _, f := range st.Targets[0].Backups {
 			if f.Saved.IsZero() {
@@ -379,7 +386,7 @@ func TestTargetsAreIndependent(t *testing.T) {
 		folders := b.current.Load().folders
 		for range 600 {
 			folders[2].changed("/letters/a", written)
-			time.Sleep(2 * time.Minute)
+			advance(2 * time.Minute)
 			if saved := b.Status().Targets[1].Backups[2].Saved; time.Since(saved) > 2*time.Minute {
 				t.Fatalf("letters wait since %v", saved)
 			}
@@ -408,21 +415,21 @@ func TestDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
 		b.usb.set(func() { b.usb.takes["docs"] = time.Minute })
-		time.Sleep(time.Hour)
+		advance(time.Hour)
 		wantRuns(t, b.usb, start)
 		if st := b.Status().Targets[0]; st.Online || st.SafeToRemove || len(b.Status().Problems) > 0 {
 			t.Errorf("unplugged: %+v", b.Status())
 		}
 		wantHeadline(t, b, "waiting", `Changes are waiting for "usb", not plugged in since today 00:01.`) // it was never plugged in
 		b.disks.plug(usbDisk)
-		time.Sleep(9 * time.Second)
+		advance(9 * time.Second)
 		wantRuns(t, b.usb, start, 3600)
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		if st := b.Status().Targets[0]; !st.Online || st.SafeToRemove || !st.Busy {
 			t.Errorf("while it runs: %+v", st)
 		}
 		wantHeadline(t, b, "busy", "Backing up docs.")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		b.disks.mu.Lock()
 		flushed := b.disks.flushed
@@ -430,26 +437,26 @@ func TestDisk(t *testing.T) {
 		if st := b.Status().Targets[0]; !st.SafeToRemove || st.Free != usbDisk.Free || flushed == 0 {
 			t.Errorf("when it is done: %+v, flushed %d times", st, flushed)
 		}
-		time.Sleep(90 * time.Minute) // the next hourly scan is not due yet; otherwise, it would wait for the disk
-		b.notices.want(t)            // told only once until the disk is unplugged
+		advance(90 * time.Minute) // the next hourly scan is not due yet; otherwise, it would wait for the disk
+		b.notices.want(t)         // told only once until the disk is unplugged
 		b.disks.plug()
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
 		for _, path := range []string{"/docs/a", "/docs/b", "/docs/a"} {
 			b.change(path)
 		}
 		wantHeadline(t, b, "waiting", `2 files are waiting for "usb", not plugged in since today 02:31.`)
-		time.Sleep(6 * 24 * time.Hour)
+		advance(6 * 24 * time.Hour)
 		b.notices.want(t)
 		if len(b.Status().Problems) > 0 {
 			t.Errorf("problems: %+v", b.Status().Problems)
 		}
-		time.Sleep(2 * 24 * time.Hour)
+		advance(2 * 24 * time.Hour)
 		b.notices.want(t, "problem: away:usb")
 		b.disks.plug(usbDisk)
-		time.Sleep(time.Second)
+		advance(time.Second)
 		wantHeadline(t, b, "waiting", "A backup is about to start.") // the changes are not saved yet
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`, "solved: away:usb", `news: Done. You can unplug "usb".`)
 	})
 }
@@ -459,16 +466,16 @@ func TestRecentChangeWaitsAfterDiskReturns(t *testing.T) {
 		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
 		b.usb.set(func() { b.usb.takes["docs"] = 3 * time.Second })
 		b.disks.plug(usbDisk)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.disks.plug()
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 
 		b.change("/docs/a")
-		time.Sleep(time.Second)
+		advance(time.Second)
 		b.disks.plug(usbDisk)
-		time.Sleep(time.Second)
+		advance(time.Second)
 		wantHeadline(t, b, "waiting", "A backup is about to start.")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
 	})
 }
@@ -479,16 +486,16 @@ func TestDiskReturnsAfterFailure(t *testing.T) {
 		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
 		b.usb.set(func() { b.usb.failure = errors.New("transport endpoint is not connected") })
 		b.disks.plug(usbDisk)
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		b.disks.plug()
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		if runs := b.usb.runs(); len(runs) != 1 {
 			t.Fatalf("%d attempts before the disk returns, want 1", len(runs))
 		}
 
 		b.usb.set(func() { b.usb.failure = nil })
 		b.disks.plug(usbDisk)
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
 	})
 }
@@ -500,9 +507,9 @@ func TestSecondaryEntry(t *testing.T) {
 			bothTargets(b, c)
 			c.targets = []targetPlan{c.targets[1], {Name: "home", Disk: usbDisk.UUID, Primary: "usb"}}
 		}, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.disks.plug(usbDisk)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if events, err := b.Backup(t.Context(), BackupRequest{}, nil); err != nil || len(events) != 1 {
 			t.Errorf("%+v, %v", events, err)
 		}
@@ -511,7 +518,7 @@ func TestSecondaryEntry(t *testing.T) {
 			t.Errorf("%+v", st)
 		}
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
-		time.Sleep(time.Hour)
+		advance(time.Hour)
 		b.notices.want(t, `news: Done. You can unplug "usb".`)
 	})
 }
@@ -520,16 +527,16 @@ func TestSecondaryEntry(t *testing.T) {
 func TestHeldDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, bothTargets, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.usb.holds.Add(1)
 		b.disks.plug(usbDisk)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		if st := b.Status().Targets[1]; st.SafeToRemove {
 			t.Errorf("during the command: %+v", st)
 		}
 		b.usb.holds.Add(1)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		before := b.disks.flushed
 		b.usb.holds.Add(2) // a command that the service has not seen
@@ -550,11 +557,11 @@ func TestDiskBeforeBackup(t *testing.T) {
 			b.disks.plugged = []disk.Disk{usbDisk}
 			c.shell = func(context.Context, string, string, string) error { time.Sleep(time.Minute); return nil }
 		}, testFolder("docs"))
-		time.Sleep(30 * time.Second)
+		advance(30 * time.Second)
 		if st := b.Status().Targets[1]; st.SafeToRemove || !st.Busy || len(b.usb.runs()) > 0 {
 			t.Errorf("before the backup: %+v", st)
 		}
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if st := b.Status().Targets[1]; !st.SafeToRemove || st.Busy {
 			t.Errorf("after the backup: %+v", st)
 		}
@@ -570,14 +577,14 @@ func TestTaskBeforeUnplugging(t *testing.T) {
 			bothTargets(b, c)
 			c.targets, c.tasks = c.targets[1:], []upkeep.Task{check.task("check", 24*time.Hour)}
 		}, testFolder("docs"))
-		time.Sleep(48*time.Hour + time.Second) // between two polls for tasks
+		advance(48*time.Hour + time.Second) // between two polls for tasks
 		b.disks.plug(usbDisk)
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		if st := b.Status().Targets[0]; st.Saved.IsZero() || st.SafeToRemove {
 			t.Errorf("between the backup and the check: %+v", st)
 		}
-		time.Sleep(pollInterval)
+		advance(pollInterval)
 		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		if st := b.Status().Targets[0]; check.runs() != 1 || !st.SafeToRemove {
 			t.Errorf("after %d checks: %+v", check.runs(), st)
@@ -596,12 +603,12 @@ func TestUnplugWhileTaskWaits(t *testing.T) {
 			c.tasks = []upkeep.Task{task}
 		}, testFolder("docs"))
 
-		time.Sleep(2*time.Hour + time.Second)
+		advance(2*time.Hour + time.Second)
 		b.disks.plug(usbDisk)
-		time.Sleep(5 * time.Second)
+		advance(5 * time.Second)
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 
-		time.Sleep(pollInterval)
+		advance(pollInterval)
 		b.notices.want(t, `news: Done. You can unplug "usb".`)
 		if st := b.Status().Targets[0]; !st.SafeToRemove {
 			t.Errorf("%+v", st)
@@ -615,12 +622,12 @@ func TestNotRestored(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var back atomic.Bool
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.missing = func(string) bool { return !back.Load() } }, testFolder("docs"))
-		time.Sleep(time.Second)
+		advance(time.Second)
 		wantHeadline(t, b, "problem", "docs is missing on this computer.")
-		time.Sleep(5 * 24 * time.Hour)
+		advance(5 * 24 * time.Hour)
 		b.notices.want(t, "problem: missing:docs", "reminder: missing:docs")
 		back.Store(true)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up, just now.")
 	})
 }
@@ -629,7 +636,7 @@ func TestNotRestored(t *testing.T) {
 func TestOtherDisk(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, func(b fixture, c *setup) { bothTargets(b, c); b.disks.plugged = []disk.Disk{usbDisk} }, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.setup.targets[1].Network = true
 		b.Reconfigure(b.Machine())
 		if b.at(1).Saved.IsZero() {
@@ -655,7 +662,7 @@ func TestCommandsOnce(t *testing.T) {
 				b.disks.plugged = []disk.Disk{usbDisk}
 				c.shell = func(context.Context, string, string, string) error { ran.Add(1); return nil }
 			}, wiki)
-			time.Sleep(24 * time.Hour)
+			advance(24 * time.Hour)
 			b.stop()
 		}
 		if n := ran.Load(); n != 11 {
@@ -672,7 +679,7 @@ func TestProblemsHideCommands(t *testing.T) {
 		wiki.After = "start -pcanary"
 		fail := func(context.Context, string, string, string) error { return errors.New("exit status 1") }
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.shell = fail }, wiki)
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 
 		problems := fmt.Sprintf("%+v", b.Status().Problems)
 		namesBoth := strings.Contains(problems, `"before"`) && strings.Contains(problems, `"after"`)
@@ -711,12 +718,12 @@ func TestCommandsAcrossReload(t *testing.T) {
 				return nil
 			}
 		}, wiki)
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 
 		wiki.Quiet *= 2
 		b.setup.folders = []folderPlan{wiki}
 		b.Reconfigure(b.Machine())
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		ran.want(t, "stop", "start", "stop", "start")
 	})
 }
@@ -725,10 +732,10 @@ func TestCommandsAcrossReload(t *testing.T) {
 func TestStuck(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"] = 1000 * time.Hour }, testFolder("docs"))
-		time.Sleep(23 * time.Hour)
+		advance(23 * time.Hour)
 		b.notices.want(t)
 		wantHeadline(t, b, "busy", "Backing up docs.")
-		time.Sleep(3 * time.Hour)
+		advance(3 * time.Hour)
 		b.notices.want(t, "problem: late:home")
 		wantHeadline(t, b, "problem", `"home" is offline.`)
 	})
@@ -740,13 +747,13 @@ func TestMissingFolder(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"))
 		gone := &b.home.missing
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		gone.Store(true)
-		time.Sleep(minProbeInterval)
+		advance(minProbeInterval)
 		wantHeadline(t, b, "waiting", `The folder of "home" is missing.`) // before the next backup
 		gone.Store(false)
-		time.Sleep(pollInterval + 2*time.Second)
+		advance(pollInterval + 2*time.Second)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		gone.Store(true)
 		last, err := b.Backup(t.Context(), BackupRequest{}, nil)
@@ -754,18 +761,18 @@ func TestMissingFolder(t *testing.T) {
 			t.Errorf("backup to a missing folder: %+v, %v", last, err)
 		}
 		b.change("/docs/a")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantHeadline(t, b, "waiting", `The folder of "home" is missing.`)
 		if st := b.Status().Targets[0]; st.Online || st.AvailabilityText() != "folder is missing" || st.Backups[0].Failures > 0 {
 			t.Errorf("while it is gone: %+v", st)
 		}
 		b.notices.want(t)
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		b.notices.want(t, "problem: late:home")
 		wantHeadline(t, b, "problem", `The folder of "home" is missing. Nothing has reached it since today `)
 		gone.Store(false)
 		back := time.Now()
-		time.Sleep(pollInterval + 2*time.Second)
+		advance(pollInterval + 2*time.Second)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		if saved := b.at(0).Saved; saved.Before(back) {
 			t.Errorf("saved %v, back since %v", saved, back)
@@ -777,17 +784,17 @@ func TestMissingFolder(t *testing.T) {
 func TestUnresponsiveShare(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.home.unresponsive.Store(true)
-		time.Sleep(2 * problemCheckInterval)
+		advance(2 * problemCheckInterval)
 		wantHeadline(t, b, "waiting", `"home" is offline`)
 
 		b.change("/docs/a")
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		wantHeadline(t, b, "problem", `"home" is offline. Nothing has reached it since`)
 
 		b.home.unresponsive.Store(false)
-		time.Sleep(2 * problemCheckInterval)
+		advance(2 * problemCheckInterval)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 	})
 }
@@ -796,14 +803,14 @@ func TestUnresponsiveShare(t *testing.T) {
 func TestManualBackupComparesPacks(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 
 		asked := time.Now()
 		if _, err := b.Backup(t.Context(), BackupRequest{}, nil); err != nil {
 			t.Fatal(err)
 		}
 		b.change("/docs/a")
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		b.home.set(func() {
 			if !b.home.lossSuspectedAt.Equal(asked) {
 				t.Errorf("the target is doubted until %v, want %v", b.home.lossSuspectedAt, asked)
@@ -830,7 +837,7 @@ func TestMount(t *testing.T) {
 		synctest.Wait()
 		refusal, device = errors.New("not authorized"), "/dev/sdb1"
 		b.disks.plug()
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantHeadline(t, b, "waiting", `Changes are waiting for "usb", which is not mounted.`)
 		if h := b.Status().Headline; !strings.HasPrefix(h.Hint.String(), "Mount it: ") || !strings.HasSuffix(h.Hint[0].String(), " /dev/sdb1") {
 			t.Errorf("hint %q", h.Hint)
@@ -839,10 +846,10 @@ func TestMount(t *testing.T) {
 		b.disks.plug()
 		refusal, device = nil, "/dev/sdb1"
 		b.disks.plug()
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		b.disks.plug() // unmounted, but not unplugged
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if st := b.Status().Targets[0]; mounts != 2 || st.Online || st.MountCommand != "" {
 			t.Errorf("mounted %d times: %+v", mounts, st)
 		}
@@ -858,11 +865,11 @@ func TestEject(t *testing.T) {
 			b.home.takes["docs"], b.usb.takes["docs"] = time.Hour, time.Hour
 			c.eject = func(context.Context, string) error { return udisks.ErrBusy }
 		}, testFolder("docs"))
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 
 		ejected := make(chan error, 1)
 		go func() { ejected <- b.Eject(t.Context(), "usb") }()
-		time.Sleep(ejectTimeout / 2)
+		advance(ejectTimeout / 2)
 		if home, usb := b.at(0), b.at(1); b.Status().Paused || home.State != "running" || usb.State == "running" {
 			t.Errorf("while ejecting: %+v and %+v", home, usb)
 		}
@@ -870,7 +877,7 @@ func TestEject(t *testing.T) {
 			t.Errorf("got %v, want a busy disk", err)
 		}
 
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		if home, usb := len(b.home.runs()), len(b.usb.runs()); home != 1 || usb != 2 {
 			t.Errorf("%d backups to the folder and %d to the disk, want 1 and 2", home, usb)
 		}
@@ -883,10 +890,10 @@ func TestDiskUnplugged(t *testing.T) {
 	need.Slow(t)
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, bothTargets, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.usb.set(func() { b.usb.takes["docs"] = time.Hour })
 		b.disks.plug(usbDisk)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.disks.plug()
 		synctest.Wait()
 		if s := b.at(1); s.Failures != 0 || s.State != "waiting" || s.Reason != ReasonOffline {
@@ -894,13 +901,13 @@ func TestDiskUnplugged(t *testing.T) {
 		}
 		b.notices.want(t, `news: Backing up to "usb". Keep it plugged in.`)
 		wantHeadline(t, b, "ok", "Everything is backed up, ")
-		time.Sleep(29 * 24 * time.Hour)
+		advance(29 * 24 * time.Hour)
 		b.notices.want(t)
-		time.Sleep(3 * 24 * time.Hour)
+		advance(3 * 24 * time.Hour)
 		b.notices.want(t, "problem: away:usb")
-		time.Sleep(26 * 24 * time.Hour)
+		advance(26 * 24 * time.Hour)
 		b.notices.want(t) // one reminder a month is enough
-		time.Sleep(3 * 24 * time.Hour)
+		advance(3 * 24 * time.Hour)
 		b.notices.want(t, "reminder: away:usb")
 	})
 }
@@ -918,7 +925,7 @@ func TestDiskUnpluggedWithoutEvent(t *testing.T) {
 		b.disks.mu.Lock()
 		b.disks.plugged = nil
 		b.disks.mu.Unlock()
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		wantRuns(t, b.usb, start, 0)
 	})
 }
@@ -931,10 +938,10 @@ func TestFailures(t *testing.T) {
 			c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "bucket"})
 			b.usb.set(func() { b.usb.failure = errors.New("no route to host") })
 		}, testFolder("docs"))
-		time.Sleep(50 * time.Minute)
+		advance(50 * time.Minute)
 		b.notices.want(t)
 		wantHeadline(t, b, "waiting", `docs is waiting for "usb".`)
-		time.Sleep(23 * time.Hour)
+		advance(23 * time.Hour)
 		b.notices.want(t, "problem: failing:usb")
 		wantHeadline(t, b, "problem", `Nothing has reached "usb": no route to host.`)
 		runs := b.usb.runs()
@@ -951,12 +958,12 @@ func TestFailures(t *testing.T) {
 			t.Errorf("the other target: %+v", s)
 		}
 		b.usb.set(func() { b.usb.failure = nil })
-		time.Sleep(80 * time.Minute)
+		advance(80 * time.Minute)
 		b.notices.want(t, "solved: failing:usb")
 		b.usb.set(func() {
 			b.usb.failure = errhint.With(upstream.ErrDenied, "Enter a new one.")
 		})
-		time.Sleep(70 * time.Minute)
+		advance(70 * time.Minute)
 		h := b.Status().Headline
 		if h.State != "problem" || b.Status().Problems[0].Cause != "access" || h.Hint.String() != "Enter a new one." {
 			t.Errorf("a refused key is shown at once: %+v", h)
@@ -970,7 +977,7 @@ func TestFirstFailure(t *testing.T) {
 		b := startFixture(t, state, func(b fixture, _ *setup) {
 			b.home.set(func() { b.home.failure = errors.New("the folder is gone") })
 		}, testFolder("docs"))
-		time.Sleep(20 * time.Minute)
+		advance(20 * time.Minute)
 		if h := b.Status().Headline; h.State != "waiting" || h.Hint.String() != "The last one failed: the folder is gone" {
 			t.Errorf("got %+v", h)
 		}
@@ -981,26 +988,26 @@ func TestFirstFailure(t *testing.T) {
 func TestPause(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"] = time.Hour }, testFolder("docs"))
-		time.Sleep(100 * time.Second)
+		advance(100 * time.Second)
 		b.Pause(2 * time.Hour)
 		synctest.Wait()
 		b.home.set(func() { b.home.takes["docs"] = time.Second })
 		b.change("/docs/a")
-		time.Sleep(100 * time.Second) // 200
+		advance(100 * time.Second) // 200
 		if last, err := b.Backup(t.Context(), BackupRequest{Folders: []string{"docs"}}, nil); err != nil || last[0].Kind != Saved {
 			t.Errorf("got %v, %v", last, err)
 		}
 		b.change("/docs/a") // 201
-		time.Sleep(time.Hour)
+		advance(time.Hour)
 		wantRuns(t, b.home, start, 0, 200)
 		wantHeadline(t, b, "paused", "Paused until "+start.Add(7300*time.Second).Local().Format("15:04")+".")
-		time.Sleep(time.Hour)
+		advance(time.Hour)
 		wantRuns(t, b.home, start, 0, 200, 7300)
 		b.Pause(0)
-		time.Sleep(48 * time.Hour)
+		advance(48 * time.Hour)
 		wantRuns(t, b.home, start, 0, 200, 7300)
 		b.Resume()
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if n := len(b.home.runs()); n != 4 {
 			t.Errorf("%d backups, want 4: it did not catch up", n)
 		}
@@ -1025,14 +1032,14 @@ func TestPauseClockWasAhead(t *testing.T) {
 		b.stop()
 		clock.set(func() { clock.boot, clock.awake, clock.slept = "second", time.Now(), 0 })
 		b = startFixture(t, state, set)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if left := b.pauseLeft(); left != 89*time.Minute || !b.Status().PausedUntil.Equal(time.Now().Add(left)) {
 			t.Errorf("after a restart, %v are left: %+v", left, b.Status())
 		}
 		b.Pause(0)
 		b.stop()
 		b = startFixture(t, state, set)
-		time.Sleep(400 * 24 * time.Hour)
+		advance(400 * 24 * time.Hour)
 		if st := b.Status(); !st.Paused || !st.PausedUntil.IsZero() {
 			t.Errorf("a pause without end: %+v", st)
 		}
@@ -1050,19 +1057,19 @@ func TestHold(t *testing.T) {
 			c.holdReason = func(context.Context, config.Power) string { mu.Lock(); defer mu.Unlock(); return hold }
 			b.usb.set(func() { b.usb.takes["docs"] = time.Hour })
 		}, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		set("on battery, 12 %")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if s := b.at(1); s.Reason != ReasonHeld || s.Failures != 0 {
 			t.Errorf("got %+v", s)
 		}
 		b.change("/docs/a")
-		time.Sleep(3 * time.Hour)
+		advance(3 * time.Hour)
 		if n := len(b.home.runs()); n < 4 {
 			t.Errorf("%d backups to the folder", n)
 		}
 		set("")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if n := len(b.usb.runs()); n != 2 {
 			t.Errorf("%d backups over the network, want 2", n)
 		}
@@ -1074,11 +1081,9 @@ func TestSleep(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		clock := newMachineClock()
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.system.clocks = clock.read }, testFolder("docs"))
-		time.Sleep(10 * time.Minute)
-		synctest.Wait() // watchConditions polls at this very instant, and measures sleep only while it waits
+		advance(10 * time.Minute)
 		clock.set(func() { clock.slept = 8 * time.Hour })
-		time.Sleep(31 * time.Second)
-		synctest.Wait()
+		advance(31 * time.Second)
 		if n := len(b.home.runs()); n != 2 {
 			t.Errorf("%d scans, want 2: at the start and after sleep", n)
 		}
@@ -1089,11 +1094,11 @@ func TestSleep(t *testing.T) {
 func TestState(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		long := strings.Repeat("é", 5<<20) // a hostile server sends this error, which must not make the state unreadable
 		b.home.set(func() { b.home.failure = errors.New("full: " + long) })
 		b.change("/docs/a")
-		time.Sleep(4 * time.Minute)
+		advance(4 * time.Minute)
 		b.Pause(time.Hour)
 		failures := b.at(0).Failures
 		file := filepath.Join(state, "service.json")
@@ -1110,7 +1115,7 @@ func TestState(t *testing.T) {
 		if s := again.at(0); !again.Status().Paused || s.Failures != failures || failures == 0 || !strings.HasPrefix(s.Error, "full") || s.Snapshot != "snapshot-1" {
 			t.Errorf("got %+v", s)
 		}
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		if s := again.at(0); s.Failures != 0 || s.State != "idle" {
 			t.Errorf("it did not catch up: %+v", s)
 		}
@@ -1128,7 +1133,7 @@ func FuzzState(f *testing.F) {
 				t.Fatal(err)
 			}
 			b := startFixture(t, state, nil, testFolder("docs"))
-			time.Sleep(3 * time.Hour)
+			advance(3 * time.Hour)
 			if b.Status(); !b.Status().Paused && len(b.home.runs()) == 0 {
 				t.Error("nothing was backed up")
 			}
@@ -1142,9 +1147,9 @@ func TestBackupNow(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, bothTargets, testFolder("docs"), testFolder("pics"))
 		b.home.set(func() { b.home.takes["docs"] = 10 * time.Second })
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.change("/docs/a") // docs runs from 65 to 75
-		time.Sleep(7 * time.Second)
+		advance(7 * time.Second)
 		var notified []string
 		last, err := b.Backup(t.Context(), BackupRequest{Folders: []string{"docs", "docs"}}, func(e Event) { notified = append(notified, string(e.Kind)) })
 		if err != nil || len(last) != 1 || last[0].Kind != Saved || last[0].Snapshot != "snapshot-4" {
@@ -1169,7 +1174,7 @@ func TestBackupNow(t *testing.T) {
 			t.Error(err)
 		}
 		b.change("/docs/a") // a requested backup does not wait for the delay after a failure
-		time.Sleep(30 * time.Second)
+		advance(30 * time.Second)
 		if st := b.at(0); st.State != "idle" || st.Waiting != 0 {
 			t.Errorf("after a success: %+v", st)
 		}
@@ -1180,7 +1185,7 @@ func TestBackupNow(t *testing.T) {
 func TestRereadRunsToItsEnd(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"), testFolder("pics"), testFolder("films"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.home.set(func() { b.home.takes["docs"], b.home.takes["pics"] = 5*time.Minute, 5*time.Minute })
 		before := len(b.home.runs())
 
@@ -1195,7 +1200,7 @@ func TestRereadRunsToItsEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if got := len(b.home.runs()) - before; got != 3 {
 			t.Errorf("%d backups ran, want one of each folder", got)
 		}
@@ -1206,7 +1211,7 @@ func TestRereadRunsToItsEnd(t *testing.T) {
 func TestReload(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"], b.home.takes["pics"] = time.Minute, time.Minute }, testFolder("docs"), testFolder("pics"))
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		asked := make(chan []Event, 1)
 		go func() {
 			last, _ := b.Backup(t.Context(), BackupRequest{Folders: []string{"pics"}}, nil)
@@ -1222,8 +1227,7 @@ func TestReload(t *testing.T) {
 		if last := <-asked; len(last) != 1 || last[0].Kind != Stopped {
 			t.Errorf("the request for the folder that is gone: %+v", last)
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		advance(time.Minute)
 		if s := b.Status().Targets[0].Backups[1]; !s.Saved.Equal(start) {
 			t.Errorf("docs was disturbed: %+v", s)
 		}
@@ -1237,7 +1241,7 @@ func TestRequestToEndedJob(t *testing.T) {
 		chosen := b.current.Load().jobs[0]
 		b.setup.folders = nil
 		b.Reconfigure(b.Machine())
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 
 		done := make(chan Event, 1)
 		chosen.enqueue(request{done: done})
@@ -1310,7 +1314,7 @@ func TestStateDiskFull(t *testing.T) {
 			t.Errorf("got %+v", p)
 		}
 		rename(t, state+".away", state)
-		time.Sleep(2 * problemCheckInterval)
+		advance(2 * problemCheckInterval)
 		if st := newDaemon(t.Context(), bareSetup(state).Config).Status(); !st.Paused || len(b.Status().Problems) > 0 {
 			t.Errorf("got %+v", st)
 		}
@@ -1343,7 +1347,7 @@ func TestFailedPendingCommandIsProblem(t *testing.T) {
 			if command == "owed" {
 				return errors.New("the server does not start")
 			}
-			time.Sleep(time.Minute)
+			advance(time.Minute)
 			return nil
 		}
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.shell = shell }, docs)
@@ -1351,11 +1355,11 @@ func TestFailedPendingCommandIsProblem(t *testing.T) {
 			return slices.ContainsFunc(b.Status().Problems, func(p problem.Problem) bool { return p.Kind == "command" })
 		}
 
-		time.Sleep(time.Second)
+		advance(time.Second)
 		if !reported() {
 			t.Error("the failure is not reported")
 		}
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		if reported() {
 			t.Error("the problem stays after the command has succeeded")
 		}
@@ -1370,7 +1374,7 @@ func TestStopWaitsForPendingCommand(t *testing.T) {
 		}
 		finished := false
 		shell := func(ctx context.Context, _, _, _ string) error {
-			time.Sleep(time.Minute)
+			advance(time.Minute)
 			finished = ctx.Err() == nil
 			return ctx.Err()
 		}
@@ -1395,7 +1399,7 @@ func TestUnapprovedCommandsDoNotRun(t *testing.T) {
 				return nil
 			}
 		}, docs)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantRuns(t, f.home, time.Now())
 	})
 }
@@ -1404,11 +1408,11 @@ func TestUnapprovedCommandsDoNotRun(t *testing.T) {
 func TestLostPacksCauseNewBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startFixture(t, t.TempDir(), nil, testFolder("docs"), testFolder("photos"))
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		before := len(f.home.runs())
 		f.home.set(func() { f.home.lostPacks = 1 })
 		f.change("/docs/letter")
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 
 		synctest.Wait()
 		if !slices.Contains(f.home.folders[before:], "photos") || !strings.Contains(fmt.Sprint(f.notices.all), "has lost data") {

@@ -50,17 +50,17 @@ func keepBusy(t *testing.T, every time.Duration, change func()) {
 func TestDebounceDelay(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"))
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		for range 4 {
 			b.change("/docs/a")
-			time.Sleep(2 * time.Second)
+			advance(2 * time.Second)
 		}
-		time.Sleep(182 * time.Second)
+		advance(182 * time.Second)
 		for range 20 {
 			b.change("/docs/a")
-			time.Sleep(3500 * time.Millisecond)
+			advance(3500 * time.Millisecond)
 		}
-		time.Sleep(20 * time.Second)
+		advance(20 * time.Second)
 
 		// Quiet after 16 s, MaxWait after 200 s, and twice Quiet after 266.5 s.
 		wantRuns(t, b.home, start, 0, 21, 260, 276.5)
@@ -93,12 +93,12 @@ func TestBusyFilesDelayNothing(t *testing.T) {
 
 				const letters = 30
 				for range letters {
-					time.Sleep(10 * time.Minute)
+					advance(10 * time.Minute)
 					wantHeadline(t, b, "ok", "Everything is backed up")
 
 					saved := time.Now()
 					b.change("/docs/letter")
-					time.Sleep(7 * time.Second)
+					advance(7 * time.Second)
 					backups := slices.Concat(b.home.backupsOf("/docs/letter"), b.home.backupsOf(""))
 					if !slices.ContainsFunc(backups, func(at time.Time) bool { return !at.Before(saved) }) {
 						t.Fatalf("the letter of %v is not saved", saved)
@@ -182,12 +182,12 @@ func TestBusyFileBackoffResets(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"))
 		for range 150 {
-			time.Sleep(10 * time.Second)
+			advance(10 * time.Second)
 			b.change("/docs/a")
 		}
 		for _, wait := range []time.Duration{2 * time.Minute, 5 * time.Second} {
 			want := time.Now().Add(wait)
-			time.Sleep(3 * time.Minute)
+			advance(3 * time.Minute)
 			if got := b.home.backupsOf("/docs/a"); !got[len(got)-1].Equal(want) {
 				t.Errorf("the last backup began at %v, want %v", got[len(got)-1], want)
 			}
@@ -210,9 +210,9 @@ func TestLargeFileWaits(t *testing.T) {
 	}{{large, written, 64}, {large + "-wal", created, 64}, {large, created, 5}} {
 		inBubble(t, func(t *testing.T, state string, start time.Time) {
 			b := startFixture(t, state, nil, testFolder("docs"))
-			time.Sleep(10 * time.Second)
+			advance(10 * time.Second)
 			b.current.Load().folders[0].changed(c.path, c.op)
-			time.Sleep(2 * time.Minute)
+			advance(2 * time.Minute)
 			wantRuns(t, b.home, start, 0, 10+c.wait)
 		})
 	}
@@ -230,13 +230,13 @@ func TestFullScans(t *testing.T) {
 		"failure": func(_ *testing.T, b fixture) {
 			b.usb.set(func() { b.usb.failure = errors.New("full") })
 			b.change("/docs/a")
-			time.Sleep(10 * time.Second)
+			advance(10 * time.Second)
 			b.usb.set(func() { b.usb.failure = nil })
 		},
 		"disk was offline": func(_ *testing.T, b fixture) {
 			b.disks.plug()
 			b.change("/docs/a")
-			time.Sleep(time.Minute)
+			advance(time.Minute)
 			b.disks.plug(usbDisk)
 		},
 		"command": func(t *testing.T, b fixture) {
@@ -252,9 +252,9 @@ func TestFullScans(t *testing.T) {
 					bothTargets(b, c)
 					b.disks.plugged = []disk.Disk{usbDisk}
 				}, testFolder("docs"))
-				time.Sleep(time.Minute)
+				advance(time.Minute)
 				cause(t, b)
-				time.Sleep(5 * time.Minute)
+				advance(5 * time.Minute)
 				if n := len(b.usb.backupsOf("")); n != 2 || b.at(1).State != "idle" {
 					t.Errorf("%d full scans, want 2: %+v", n, b.at(1))
 				}
@@ -271,9 +271,9 @@ func TestTargetsShareChangedPaths(t *testing.T) {
 			b.disks.plugged = []disk.Disk{usbDisk}
 			b.home.differs = []string{"/docs/mapped"}
 		}, testFolder("docs"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.change("/docs/letter")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if got := b.usb.backupsOf(filepath.FromSlash("/docs/mapped")); len(got) != 1 {
 			t.Errorf("the file is in %d backups, want 1", len(got))
 		}
@@ -286,7 +286,7 @@ func twoTargets(t *testing.T, state string) fixture {
 		bothTargets(b, c)
 		b.disks.plugged = []disk.Disk{usbDisk}
 	}, testFolder("docs"))
-	time.Sleep(time.Minute)
+	advance(time.Minute)
 	return b
 }
 
@@ -297,7 +297,7 @@ func TestBusyFileDoesNotGoBack(t *testing.T) {
 		b := twoTargets(t, state)
 		log := filepath.FromSlash("/docs/log")
 		keepBusy(t, time.Second, func() { b.change(log) })
-		time.Sleep(25 * time.Minute)
+		advance(25 * time.Minute)
 
 		for _, r := range []*fakeRepo{b.home, b.usb} {
 			r.set(func() { r.differs = []string{"/docs/log"} })
@@ -305,9 +305,9 @@ func TestBusyFileDoesNotGoBack(t *testing.T) {
 		before := len(b.home.backupsOf(log)) + len(b.usb.backupsOf(log))
 		b.current.Load().jobs[0].scanSoon(0)
 		for range 3 {
-			time.Sleep(10 * time.Second)
+			advance(10 * time.Second)
 			b.change("/docs/letter")
-			time.Sleep(20 * time.Second)
+			advance(20 * time.Second)
 		}
 		if n := len(b.home.backupsOf(log)) + len(b.usb.backupsOf(log)) - before; n != 1 {
 			t.Errorf("the log is in %d partial backups, want 1", n)
@@ -324,9 +324,9 @@ func TestOvertakenScanCausesBackup(t *testing.T) {
 			b.home.differs = []string{"/docs/mapped"}
 		})
 		b.current.Load().jobs[0].scanSoon(0)
-		time.Sleep(time.Second)
+		advance(time.Second)
 		b.change("/docs/letter")
-		time.Sleep(90 * time.Second)
+		advance(90 * time.Second)
 		if got := b.usb.backupsOf(filepath.FromSlash("/docs/mapped")); len(got) != 1 {
 			t.Errorf("the file is in %d backups, want 1", len(got))
 		}
@@ -377,11 +377,11 @@ func TestUnknownChangesNeedScan(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, nil, testFolder("docs"))
 		keepBusy(t, 10*time.Second, func() { b.change(unknownPath) })
-		time.Sleep(10*time.Minute + time.Second)
+		advance(10*time.Minute + time.Second)
 		for range 12 {
 			b.change("/docs/letter")
 			b.change(unknownPath)
-			time.Sleep(17 * time.Second)
+			advance(17 * time.Second)
 		}
 		if got := b.home.backupsOf("/docs/letter"); len(got) > 0 {
 			t.Errorf("partial backups began at %v", got)

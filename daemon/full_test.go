@@ -22,19 +22,19 @@ func TestChangesReachFullTarget(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(20 * time.Minute)
+		advance(20 * time.Minute)
 		wantLast(1, false)
 		wantHeadline(t, b, "problem", `"home" is full`)
 
 		j := b.current.Load().jobs[0]
 		j.changed(dirListingPath(j.folder.config.Path), directory, 0)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantLast(2, true)
 
-		time.Sleep(15 * time.Minute)
+		advance(15 * time.Minute)
 		b.home.set(func() { b.home.failure = nil })
 		j.retry()
-		time.Sleep(11 * time.Minute)
+		advance(11 * time.Minute)
 		wantLast(3, false)
 		wantHeadline(t, b, "ok", "Everything is backed up")
 	})

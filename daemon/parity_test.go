@@ -16,14 +16,14 @@ func TestWhenParityIsWritten(t *testing.T) {
 		b.home.unprotected.Store(1)
 		b.usb.unprotected.Store(1)
 
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.disks.plug(usbDisk)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if len(b.home.runs()) == 0 || !waiting(b.home) || waiting(b.usb) {
 			t.Error("only the backup to the disk that was just plugged in must write parity")
 		}
 
-		time.Sleep(parityInterval)
+		advance(parityInterval)
 		if waiting(b.home) {
 			t.Error("automatic backups have no parity after an hour")
 		}

@@ -165,7 +165,7 @@ func TestHintKeepsActionsAfterRestart(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		denied := func(b fixture, _ *setup) { b.home.failure = errhint.Do(errors.New("denied"), "", action.EditTarget) }
 		b := startFixture(t, state, denied, testFolder("docs"))
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		b.stop()
 
 		b = startFixture(t, state, nil, testFolder("docs"))
@@ -190,17 +190,17 @@ func TestRotatingDisksAreQuiet(t *testing.T) {
 		for day := 0; day < days; day += 2 {
 			atHome := day / 14 % 2
 			b.disks.plug(disks[atHome])
-			time.Sleep(time.Hour)
+			advance(time.Hour)
 			b.disks.plug()
 			b.change("/docs/letter")
-			time.Sleep(47 * time.Hour)
+			advance(47 * time.Hour)
 
 			name := b.setup.targets[atHome].Name
 			b.notices.want(t, fmt.Sprintf("news: Backing up to %q. Keep it plugged in.", name), fmt.Sprintf("news: Done. You can unplug %q.", name))
 		}
 
 		// A week without any backup is reported, but only for the disk at home.
-		time.Sleep(6 * 24 * time.Hour)
+		advance(6 * 24 * time.Hour)
 		b.notices.want(t, "problem: away:home")
 	})
 }
@@ -210,13 +210,13 @@ func TestUnpluggedFolderIsReportedAfter45Days(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		var unplugged atomic.Bool
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.missing = func(string) bool { return unplugged.Load() } }, testFolder("archive"))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		unplugged.Store(true)
 
-		time.Sleep(44 * 24 * time.Hour)
+		advance(44 * 24 * time.Hour)
 		wantHeadline(t, b, "waiting", "The disk of archive is not plugged in")
 		b.notices.want(t)
-		time.Sleep(2 * 24 * time.Hour)
+		advance(2 * 24 * time.Hour)
 		b.notices.want(t, "problem: unplugged:archive")
 	})
 }
@@ -228,10 +228,10 @@ func TestUnpluggedFolderLeavesOthersGood(t *testing.T) {
 		documents := testFolder("documents")
 		missing := func(path string) bool { return unplugged.Load() && path != documents.Path }
 		b := startFixture(t, state, func(_ fixture, c *setup) { c.missing = missing }, testFolder("archive"), documents)
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		unplugged.Store(true)
 
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		wantHeadline(t, b, "ok", "Everything that is plugged in is backed up")
 	})
 }

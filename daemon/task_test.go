@@ -111,12 +111,11 @@ func TestTaskInterval(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		c := new(countingTask)
 		b := startFixture(t, state, withTask(c, newMachineClock(), week))
-		time.Sleep(week/10 + week/20 + time.Hour)
+		advance(week/10 + week/20 + time.Hour)
 		if n := c.runs(); n != 1 {
 			t.Fatalf("%d runs in a day", n)
 		}
-		time.Sleep(15 * 24 * time.Hour)
-		synctest.Wait()
+		advance(15 * 24 * time.Hour)
 		if n := c.runs(); n < 2 || n > 3 {
 			t.Errorf("%d runs in sixteen days", n)
 		}
@@ -144,7 +143,7 @@ func TestTaskClockJumps(t *testing.T) {
 				c, clock := new(countingTask), newMachineClock()
 				b := startFixture(t, state, withTask(c, clock, 24*time.Hour))
 				for step := range 21 {
-					time.Sleep(8 * time.Hour)
+					advance(8 * time.Hour)
 					switch step {
 					case 4, 13:
 						clock.set(func() { clock.wall += jump })
@@ -178,9 +177,9 @@ func TestTaskBrokenClock(t *testing.T) {
 		for day := range 60 {
 			clock := &machineClock{boot: fmt.Sprint("boot ", day), awake: time.Now(), wall: time.Until(start)}
 			b := startFixture(t, state, withTask(c, clock, week))
-			time.Sleep(6 * time.Hour)
+			advance(6 * time.Hour)
 			b.stop()
-			time.Sleep(18 * time.Hour)
+			advance(18 * time.Hour)
 		}
 		if n := c.runs(); n < 2 || n > 4 { // the machine was on for 360 hours
 			t.Errorf("%d runs", n)
@@ -194,26 +193,26 @@ func TestTaskCatchUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		c, clock := new(countingTask), newMachineClock()
 		b := startFixture(t, state, withTask(c, clock, week))
-		time.Sleep(2 * 24 * time.Hour)
+		advance(2 * 24 * time.Hour)
 		b.stop()
-		time.Sleep(5 * week) // off
+		advance(5 * week) // off
 		clock.set(func() { clock.boot, clock.awake = "second", time.Now() })
 		b = startFixture(t, state, withTask(c, clock, week))
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		if n := c.runs(); n != 1 {
 			t.Errorf("%d runs before the backups", n)
 		}
-		time.Sleep(time.Hour)
+		advance(time.Hour)
 		if n := c.runs(); n != 2 {
 			t.Errorf("%d runs after five weeks off", n)
 		}
 		clock.set(func() { clock.slept += 3 * week })
 		b.current.Load().targets[0].delayTasks() // what watchConditions does
-		time.Sleep(time.Hour)
+		advance(time.Hour)
 		if n := c.runs(); n != 3 {
 			t.Errorf("%d runs after three weeks of sleep", n)
 		}
-		time.Sleep(24 * time.Hour)
+		advance(24 * time.Hour)
 		if n := c.runs(); n != 3 {
 			t.Errorf("%d runs, twice in one interval", n)
 		}
@@ -226,15 +225,14 @@ func TestTaskKilled(t *testing.T) {
 		c, clock := new(countingTask), newMachineClock()
 		c.during = func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 		b := startFixture(t, state, withTask(c, clock, week))
-		time.Sleep(2 * 24 * time.Hour)
+		advance(2 * 24 * time.Hour)
 		if st := b.Status().Targets[0].Tasks[0]; !st.Running {
 			t.Errorf("got %+v", st)
 		}
 		b.stop()
 		c.during = nil
 		b = startFixture(t, state, withTask(c, clock, week))
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		advance(time.Hour)
 		if fmt.Sprint(c.rounds) != "[0 0]" || b.Status().Targets[0].Tasks[0].LastOK.IsZero() {
 			t.Errorf("rounds %v, %+v", c.rounds, b.Status().Targets[0].Tasks[0])
 		}
@@ -248,18 +246,18 @@ func TestTaskFailures(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		c := &countingTask{fault: errors.New("no route to host")}
 		b := startFixture(t, state, withTask(c, newMachineClock(), week))
-		time.Sleep(3 * 24 * time.Hour)
+		advance(3 * 24 * time.Hour)
 		if n := c.runs(); n < 30 || n > 90 { // after the first failures, one attempt each hour
 			t.Errorf("%d attempts", n)
 		}
-		time.Sleep(2 * 24 * time.Hour)
+		advance(2 * 24 * time.Hour)
 		b.notices.want(t, "problem: task:home")
 		c.mu.Lock()
 		c.fault = upkeep.DamageError{Err: errhint.With(errors.New("2 objects are damaged"), "coffer check --repair")}
 		c.mu.Unlock()
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		n := c.runs()
-		time.Sleep(5 * 24 * time.Hour)
+		advance(5 * 24 * time.Hour)
 		if c.runs() != n {
 			t.Error("damage was looked for again at once")
 		}
@@ -270,14 +268,14 @@ func TestTaskFailures(t *testing.T) {
 		c.mu.Lock()
 		c.fault = errors.New("no route to host")
 		c.mu.Unlock()
-		time.Sleep(4 * 24 * time.Hour)
+		advance(4 * 24 * time.Hour)
 		if st := b.Status().Targets[0].Tasks[0]; c.runs() == n || !st.foundDamage {
 			t.Errorf("a check that failed has hidden the damage: %+v", st)
 		}
 		c.mu.Lock()
 		c.fault = nil
 		c.mu.Unlock()
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		if st := b.Status().Targets[0].Tasks[0]; st.Error != "" || st.Result != "round 0" {
 			t.Errorf("after it was repaired: %+v", st)
 		}
@@ -304,7 +302,7 @@ func TestTaskSubsets(t *testing.T) {
 			cfg.tasks, cfg.system.clocks = []upkeep.Task{task}, newMachineClock().read
 		})
 		for c.runs() < 8 {
-			time.Sleep(time.Hour)
+			advance(time.Hour)
 			if st := b.Status().Targets[0].Tasks[0]; c.runs() >= 2 &&
 				(!st.foundDamage || st.Error != "damage in part 1") {
 				t.Fatalf("run %d: solved: %+v", c.runs(), st)
@@ -355,14 +353,14 @@ func TestManualCheckEndsDamage(t *testing.T) {
 			cfg.tasks = []upkeep.Task{check.task(upkeep.Check, 10*time.Hour), restoreTest.task("restore_test", 10*time.Hour)}
 			cfg.system.clocks = newMachineClock().read
 		})
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		before := b.Status().Targets[0]
 		if !before.Tasks[0].foundDamage {
 			t.Fatalf("got %+v", before.Tasks)
 		}
 
 		b.MarkIntact(before.Name)
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		if tasks := b.Status().Targets[0].Tasks; tasks[0].foundDamage || !tasks[1].foundDamage || restoreTest.runs() != 2 {
 			t.Errorf("after %d restore tests: %+v", restoreTest.runs(), tasks)
 		}
@@ -391,14 +389,13 @@ func TestTaskWaitsForLock(t *testing.T) {
 			cfg.system.clocks = newMachineClock().read
 		})
 
-		time.Sleep(40 * time.Hour)
+		advance(40 * time.Hour)
 		if prune.runs() != 0 || renewal.runs() != 2 {
 			t.Fatalf("%d prunes and %d renewals while the lock was held", prune.runs(), renewal.runs())
 		}
 
 		held.Release()
-		time.Sleep(2 * pollInterval)
-		synctest.Wait()
+		advance(2 * pollInterval)
 		lock, err := m.TryLockMaintenance("a purge")
 		defer lock.Release()
 		if n := prune.runs(); n != 1 || err != nil {
@@ -416,7 +413,7 @@ func TestTaskFailsWithoutLock(t *testing.T) {
 			cfg.tasks[0].TryLock = func(string) (*machine.MaintenanceLock, error) { return nil, errors.New("no lock") }
 		})
 
-		time.Sleep(6 * time.Hour)
+		advance(6 * time.Hour)
 		if task := b.Status().Targets[0].Tasks[0]; c.runs() != 0 || task.Error != "no lock" {
 			t.Errorf("%d runs, and the status %+v", c.runs(), task)
 		}
@@ -439,7 +436,7 @@ func TestFailedTaskWaitsForBudget(t *testing.T) {
 			cfg.system.clocks = newMachineClock().read
 		})
 
-		time.Sleep(3 * rest)
+		advance(3 * rest)
 		if c.runs() < 2 {
 			t.Fatalf("%d runs", c.runs())
 		}
@@ -455,7 +452,7 @@ func TestTaskFindsNewerFormat(t *testing.T) {
 		c := &countingTask{fault: report.ErrVersion}
 		b := startFixture(t, state, withTask(c, newMachineClock(), week))
 		for c.runs() < 2 {
-			time.Sleep(time.Minute)
+			advance(time.Minute)
 		}
 
 		found := b.Status().Problems

@@ -73,17 +73,17 @@ func TestOneTargetFails(t *testing.T) {
 					c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "folder"})
 					b.usb.takes["docs"] = 3 * time.Second
 				}, testFolder("docs"))
-				time.Sleep(10 * time.Minute)
+				advance(10 * time.Minute)
 				wantLevel(t, b, Good)
 				b.pings.want(t, "docs")
 
 				spoil(b.usb)
 				b.change("/docs/a")
-				time.Sleep(30 * time.Minute)
+				advance(30 * time.Minute)
 				wantLevel(t, b, Pending)
 				b.pings.want(t)
 
-				time.Sleep(32 * time.Minute)
+				advance(32 * time.Minute)
 				wantLevel(t, b, Bad)
 				if got := b.pings.all; len(got) == 0 || got[0] != "docs/fail" {
 					t.Errorf("pings after an hour: %q", got)
@@ -98,7 +98,7 @@ func TestFailedDump(t *testing.T) {
 	for _, failure := range []error{fmt.Errorf("%w, because pg_dump failed", apps.ErrNoOutput), &backup.ShrunkError{Last: new(snapshot.Snapshot)}} {
 		inBubble(t, func(t *testing.T, state string, _ time.Time) {
 			b := startFixture(t, state, func(b fixture, _ *setup) { b.home.takes["docs"] = 2 * time.Second }, nightly("db"), nightly("docs"))
-			time.Sleep(10 * time.Minute)
+			advance(10 * time.Minute)
 			b.pings.want(t, "db", "docs")
 
 			b.home.set(func() { b.home.failure = failure })
@@ -110,7 +110,7 @@ func TestFailedDump(t *testing.T) {
 			b.backUp(t, "docs")
 			b.pings.want(t, "docs")
 
-			time.Sleep(2 * minRetryDelay)
+			advance(2 * minRetryDelay)
 			wantLevel(t, b, Good)
 			b.pings.want(t, "db")
 		})
@@ -121,10 +121,10 @@ func TestFailedDump(t *testing.T) {
 func TestOnlyDumpFails(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.failure = apps.ErrNoOutput }, nightly("db"))
-		time.Sleep(2 * time.Second)
+		advance(2 * time.Second)
 		wantHeadline(t, b, "problem", "db is not backed up: nothing was saved.")
 
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		b.notices.want(t, "problem: failing:db")
 	})
 }
@@ -132,7 +132,7 @@ func TestOnlyDumpFails(t *testing.T) {
 func TestUnreadableFilesAreProblem(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.failed = make([]report.FileError, 2) }, testFolder("docs"))
-		time.Sleep(2 * time.Second)
+		advance(2 * time.Second)
 		wantHeadline(t, b, "problem", "2 files in docs cannot be read.")
 		b.pings.want(t, "docs/fail")
 	})
@@ -150,13 +150,13 @@ func TestOverdueChangesArePending(t *testing.T) {
 				return ""
 			}
 		}, testFolder("docs"))
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		onBattery.Store(true)
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		wantLevel(t, b, Good)
 
 		b.change("/docs/a")
-		time.Sleep(30 * time.Minute)
+		advance(30 * time.Minute)
 		wantLevel(t, b, Pending)
 	})
 }
@@ -171,10 +171,10 @@ func TestHeldScanIsPending(t *testing.T) {
 			c.holdReason = func(context.Context, config.Power) string { return hold.Load().(string) }
 		}
 		b := startFixture(t, state, remote, testFolder("docs"))
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 
 		hold.Store("metered network")
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		wantHeadline(t, b, "waiting", "Backups on hold: metered network.")
 
 		b.stop()
@@ -182,7 +182,7 @@ func TestHeldScanIsPending(t *testing.T) {
 		wantLevel(t, b, Pending)
 
 		hold.Store("")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantLevel(t, b, Good)
 	})
 }
@@ -199,13 +199,13 @@ func TestHeldScanRaisesNoAlarm(t *testing.T) {
 			c.targets[0].Network = true
 			c.holdReason = func(context.Context, config.Power) string { return hold.Load().(string) }
 		}, testFolder("docs"))
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		b.disks.plug()
-		time.Sleep(offlineGrace + 24*time.Hour)
+		advance(offlineGrace + 24*time.Hour)
 		wantLevel(t, b, Good)
 
 		hold.Store("metered network")
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		wantLevel(t, b, Pending)
 	})
 }
@@ -220,18 +220,18 @@ func TestHoldBeforeSchedule(t *testing.T) {
 			c.targets[0].Network = true
 			c.holdReason = func(context.Context, config.Power) string { return hold.Load().(string) }
 		}, nightly("db"))
-		time.Sleep(10 * time.Minute)
-		time.Sleep(time.Until(b.at(0).Next) + 10*time.Minute)
+		advance(10 * time.Minute)
+		advance(time.Until(b.at(0).Next) + 10*time.Minute)
 
 		hold.Store("metered network")
-		time.Sleep(12 * time.Hour)
+		advance(12 * time.Hour)
 		wantLevel(t, b, Good)
 
-		time.Sleep(13 * time.Hour)
+		advance(13 * time.Hour)
 		wantHeadline(t, b, "waiting", "Backups on hold: metered network.")
 
 		hold.Store("")
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		wantLevel(t, b, Good)
 	})
 }
@@ -241,7 +241,7 @@ func TestLockedFilesArePending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		locked := []report.FileError{report.NewFileError("mail.pst", report.ErrInUse)}
 		b := startFixture(t, state, func(b fixture, _ *setup) { b.home.failed = locked }, testFolder("docs"))
-		time.Sleep(2 * time.Second)
+		advance(2 * time.Second)
 		wantHeadline(t, b, "waiting", "Waiting for 1 file in use by other programs.")
 		b.pings.want(t)
 	})
@@ -268,7 +268,7 @@ func TestUrgentProblem(t *testing.T) {
 					}
 				}
 			}, testFolder("docs"))
-			time.Sleep(10 * time.Second)
+			advance(10 * time.Second)
 			b.pings.want(t, "docs")
 
 			open.Store(true)
@@ -277,9 +277,9 @@ func TestUrgentProblem(t *testing.T) {
 			b.pings.want(t, "docs/fail")
 			wantHeadline(t, b, "problem", "Files are gone.")
 
-			time.Sleep(4 * 24 * time.Hour)
+			advance(4 * 24 * time.Hour)
 			open.Store(false)
-			time.Sleep(time.Hour)
+			advance(time.Hour)
 			b.notices.want(t, later...)
 		})
 	}
@@ -312,13 +312,13 @@ func TestBackupLeavesListing(t *testing.T) {
 			repo.fakeRepo = b.home
 			c.stores["home"] = repo
 		}, nightly("docs"))
-		time.Sleep(10 * time.Second)
+		advance(10 * time.Second)
 		wantLevel(t, b, Good)
 
 		repo.set(func() { repo.listed = nil })
 		wantLevel(t, b, Pending)
 
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		wantLevel(t, b, Good)
 		wantRuns(t, b.home, start, 0, 10)
 	})
@@ -339,7 +339,7 @@ func TestUnconfirmedBackupFails(t *testing.T) {
 		}
 		wantLevel(t, b, Pending)
 
-		time.Sleep(2 * time.Hour)
+		advance(2 * time.Hour)
 		wantLevel(t, b, Bad)
 	})
 }
@@ -348,14 +348,14 @@ func TestUnconfirmedBackupFails(t *testing.T) {
 func TestNewMonitor(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
 		b := startFixture(t, state, nil, nightly("docs"))
-		time.Sleep(10 * time.Minute)
+		advance(10 * time.Minute)
 		b.pings.want(t, "docs")
 
 		docs := nightly("docs")
 		docs.PingFile = "new"
 		b.setup.folders = []folderPlan{docs}
 		b.Reconfigure(b.Machine())
-		time.Sleep(time.Minute)
+		advance(time.Minute)
 		b.pings.want(t, "docs")
 	})
 }
