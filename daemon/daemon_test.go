@@ -1115,7 +1115,7 @@ func TestState(t *testing.T) {
 		if s := again.at(0); !again.Status().Paused || s.Failures != failures || failures == 0 || !strings.HasPrefix(s.Error, "full") || s.Snapshot != "snapshot-1" {
 			t.Errorf("got %+v", s)
 		}
-		advance(2 * time.Hour)
+		advance(90 * time.Minute) // after the pause, and before the next scan, whose time is random
 		if s := again.at(0); s.Failures != 0 || s.State != "idle" {
 			t.Errorf("it did not catch up: %+v", s)
 		}
