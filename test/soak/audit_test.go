@@ -26,15 +26,27 @@ func (s *system) listAt(m *testuser.Machine, p place) ([]listed, error) {
 // errNotRestored means that a restore has failed, and has said so.
 var errNotRestored = errors.New("a snapshot does not restore")
 
-// restoreAt restores a snapshot on m, and compares it with the model.
-func (s *system) restoreAt(m *testuser.Machine, p place, l listed) error {
+// stillListed reports whether m finds the snapshot now.
+func (s *system) stillListed(m *testuser.Machine, p place, l listed) (bool, error) {
+	listing, err := s.listAt(m, p)
+	return slices.ContainsFunc(listing, func(other listed) bool { return other.ID == l.ID }), err
+}
+
+// restoreAt restores a snapshot on m, compares it with the model, and returns its files.
+func (s *system) restoreAt(m *testuser.Machine, p place, l listed) (files, error) {
 	dir := m.Path(fmt.Sprint("restored-", serial.Add(1)))
 	defer os.RemoveAll(dir)
 	r := s.coffer(s.t.Context(), m, "restore", l.Folder, "--target", p.target, "--at", l.ID, "--to", dir, "--json")
+	if r.status == statusDamage {
+		// Only a deletion during the restore explains this. If the target is offline now, the next audit will tell.
+		if there, err := s.stillListed(m, p, l); err == nil && there {
+			return nil, fmt.Errorf("a listed snapshot is damaged: %v", r)
+		}
+	}
 	unsaved, onlyUnsaved := unsavedFiles(r)
 	madeOnFullDisk := p.target == "disk" && onlyUnsaved
 	if r.status != 0 && !madeOnFullDisk {
-		return fmt.Errorf("%w: %v", errNotRestored, r)
+		return nil, fmt.Errorf("%w: %v", errNotRestored, r)
 	}
 
 	got, err := readFiles(filepath.Join(dir, filepath.Base(l.Folder)))
@@ -42,10 +54,10 @@ func (s *system) restoreAt(m *testuser.Machine, p place, l listed) error {
 		err = s.ledger.verify(p, l, got, unsaved, r.from)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %v", err, r)
+		return nil, fmt.Errorf("%w: %v", err, r)
 	}
 	s.count("snapshots restored and compared", 1)
-	return nil
+	return got, nil
 }
 
 // unsavedFiles returns the files that a restore reports as never saved, and whether that is the only reason why it is incomplete.
@@ -57,7 +69,7 @@ func unsavedFiles(r result) (names []string, only bool) {
 			Failed []struct{ Path string }
 		}
 	}
-	if r.status != 3 || !r.decode(&printed) || len(printed.Restored) != 1 {
+	if r.status != statusIncomplete || !r.decode(&printed) || len(printed.Gaps) == 0 || len(printed.Restored) != 1 {
 		return nil, false
 	}
 	for _, gap := range printed.Gaps {
@@ -128,31 +140,43 @@ func (s *system) audit(settled time.Time) (snapshotErr, objectErr error) {
 	s.count("recoveries by password", 1)
 
 	for _, p := range s.places {
-		if err := s.auditSnapshots(m, p); err != nil {
+		if err := s.auditSnapshots(m, p, settled); err != nil {
 			snapshotErr = errors.Join(snapshotErr, fmt.Errorf("%s at %s: %w", p.source.path, p.target, err))
 		}
 	}
 	return snapshotErr, s.auditObjects(m, settled)
 }
 
-// auditSnapshots checks that m finds every snapshot that is owed at a place, and can restore each that it finds.
-func (s *system) auditSnapshots(m *testuser.Machine, p place) error {
+// auditSnapshots checks that m finds every snapshot that is owed at a place, and can restore each that it finds. The newest must
+// have the state that the status called backed up.
+func (s *system) auditSnapshots(m *testuser.Machine, p place, settled time.Time) error {
 	listing, err := s.listAt(m, p)
 	if err != nil {
 		return err
 	}
-	gone, lost := s.ledger.missing(p, listing)
-	s.count("snapshots expired or deleted at "+p.target, gone)
+	expired, deleted, lost := s.ledger.missing(p, listing)
+	s.count("snapshots expired at "+p.target, expired)
+	s.count("snapshots deleted at "+p.target, deleted)
 	if len(lost) > 0 {
 		return fmt.Errorf("these snapshots are lost: %s", strings.Join(lost, ", "))
 	}
 
-	for _, l := range listing {
-		err := s.restoreAt(m, p, l)
+	if len(listing) == 0 {
+		return errors.New("there is no snapshot")
+	}
+	newest, err := s.restoreAt(m, p, listing[0])
+	if err != nil {
+		return err
+	}
+	if err := p.source.compare(newest, period{settled, settled}); err != nil {
+		return fmt.Errorf("the status was good, but in the newest snapshot, %w", err)
+	}
+
+	for _, l := range listing[1:] {
+		_, err := s.restoreAt(m, p, l)
 		if errors.Is(err, errNotRestored) {
 			// The service may just have expired it, which the next audit would judge.
-			now, listErr := s.listAt(m, p)
-			if listErr == nil && !slices.ContainsFunc(now, func(other listed) bool { return other.ID == l.ID }) {
+			if there, listErr := s.stillListed(m, p, l); listErr == nil && !there {
 				continue
 			}
 		}

@@ -8,7 +8,8 @@
 //   - In an audit, the faults end, and the status has to turn good by itself. A new machine then recovers by password, restores
 //     every snapshot from each target, and takes the gateway over to read every object.
 //
-// Every second run kills neither the service nor the first vault server, and checks that their use of resources levels off.
+// Every second run kills neither the service nor the first vault server, and checks that their use of resources levels off. That
+// check compares periods of a third of a run, so it overlooks a leak that adds less than a tenth, plus some noise, in that time.
 // Finally, the soak deletes a pack and an object, and fails unless an audit notices both.
 //
 // The logs of all processes and commands are in .cache/soak, along with a copy of all data after a failure.

@@ -236,9 +236,9 @@ func (l *ledger) see(p place, listing []listed) {
 	}
 }
 
-// missing compares a listing with what coffer owes. It returns the number of snapshots that have rightly gone since the last call,
-// and describes those that are lost. No backup may have been acknowledged or listed since the listing began.
-func (l *ledger) missing(p place, listing []listed) (gone int, lost []string) {
+// missing compares a listing with what coffer owes. It counts the snapshots that have expired or that the user has deleted since
+// the last call, and describes those that are lost. No backup may have been acknowledged or listed since the listing began.
+func (l *ledger) missing(p place, listing []listed) (expired, deleted int, lost []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -255,12 +255,14 @@ func (l *ledger) missing(p place, listing []listed) (gone int, lost []string) {
 	}
 
 	for made, s := range l.snapshots[p] {
-		expired := s.name == "" && newest.Sub(made) > keepWithin
 		switch {
 		case times[made]:
-		case expired || l.forgotten[p][s.name]:
+		case s.name == "" && newest.Sub(made) > keepWithin:
 			delete(l.snapshots[p], made)
-			gone++
+			expired++
+		case l.forgotten[p][s.name]:
+			delete(l.snapshots[p], made)
+			deleted++
 		default:
 			lost = append(lost, made.Format(time.RFC3339Nano))
 		}
@@ -270,7 +272,7 @@ func (l *ledger) missing(p place, listing []listed) (gone int, lost []string) {
 			lost = append(lost, name)
 		}
 	}
-	return gone, lost
+	return expired, deleted, lost
 }
 
 // verify returns an error unless got is what a restore of s that started at the given time should have written. unsaved

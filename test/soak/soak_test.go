@@ -26,8 +26,13 @@ var (
 	seed    = flag.Uint64("soak.seed", 1, "the seed for the random choices")
 )
 
-// stressTime is the time between audits.
-const stressTime = 5 * time.Minute
+const (
+	// stressTime is the time between audits.
+	stressTime = 5 * time.Minute
+
+	// serviceTurn is long enough for a service that has just started to prune. The users would otherwise always be faster.
+	serviceTurn = 10 * time.Minute
+)
 
 func TestSoak(t *testing.T) {
 	need.Flag(t, *runs > 0, "soak.runs")
@@ -41,10 +46,12 @@ func TestSoak(t *testing.T) {
 		var spared []*server
 		if run%2 == 1 {
 			spared = []*server{s.service, s.vaults[0]}
+			s.serviceTurnEnds = time.Now().Add(serviceTurn)
 		}
 		s.run(random, spared)
 		t.Logf("run %d has ended", run+1)
 
+		s.markPacks()
 		s.service.Stop()
 		s.dateBack()
 		s.startService()
@@ -77,6 +84,13 @@ func (s *system) run(random *rand.Rand, spared []*server) {
 	}
 }
 
+// markPacks expires the snapshots that have become too old during the last audit, which leaves packs for a later prune to delete.
+func (s *system) markPacks() {
+	testfiles.Must(s.t, s.writeFile("between-runs.txt", content(1<<55+serial.Add(1))))
+	s.laptop.Must("coffer", "backup", s.folder.path)
+	s.laptop.Must("coffer", "forget", "--yes")
+}
+
 // renewQuotas restarts a majority of the vault servers. Each accepts only 25 resets a day, which the users soon use up.
 func (s *system) renewQuotas() {
 	for _, v := range s.vaults[1:] {
@@ -97,7 +111,10 @@ func (s *system) packs() map[string][]string {
 	return all
 }
 
-var taskDone = regexp.MustCompile(`"task done".*"task":"(\w+)","target":"(\w+)"`)
+var (
+	taskDone   = regexp.MustCompile(`"task done".*"task":"(\w+)","target":"(\w+)"`)
+	spaceFreed = regexp.MustCompile(`"task done".*"task":"prune","target":"(\w+)".* [kMG]B freed`)
+)
 
 // requireWork fails the test if something that the soak is meant to exercise has never succeeded.
 func (s *system) requireWork() {
@@ -106,13 +123,18 @@ func (s *system) requireWork() {
 	for _, task := range taskDone.FindAllStringSubmatch(string(log), -1) {
 		s.count("the service's "+task[1]+" at "+task[2], 1)
 	}
+	for _, prune := range spaceFreed.FindAllStringSubmatch(string(log), -1) {
+		s.count("the service has freed space at "+prune[1], 1)
+	}
 
 	required := []string{"S3 writes acknowledged", "S3 reads verified"}
 	for name := range commands {
 		required = append(required, "succeeded: "+name)
 	}
 	for _, target := range []string{"cloud", "disk"} {
-		required = append(required, "snapshots expired or deleted at "+target, "packs deleted at "+target, "the service's prune at "+target)
+		for _, what := range []string{"snapshots expired", "snapshots deleted", "packs deleted", "the service has freed space"} {
+			required = append(required, what+" at "+target)
+		}
 	}
 	for _, what := range required {
 		if s.counts[what] == 0 {

@@ -151,6 +151,9 @@ var commands = map[string]func(*user) bool{
 
 func (u *user) runCommand() {
 	name := pick(u, slices.Sorted(maps.Keys(commands))...)
+	if prunes := name == "forget" || name == "forget ID" || name == "purge"; prunes && time.Now().Before(u.serviceTurnEnds) {
+		return
+	}
 	if commands[name](u) {
 		u.count("succeeded: "+name, 1)
 	}
@@ -170,7 +173,7 @@ func (u *user) run(args ...string) result {
 	switch r.status {
 	case -1:
 		u.count("commands killed", 1)
-	case 16:
+	case statusDamage:
 		u.t.Errorf("damage is reported: %v", r)
 	}
 	return r
@@ -257,7 +260,7 @@ func (u *user) restore() bool {
 	if len(listing) == 0 {
 		return false
 	}
-	err := u.restoreAt(u.laptop, p, pick(u, listing...))
+	_, err := u.restoreAt(u.laptop, p, pick(u, listing...))
 	if err != nil && !errors.Is(err, errNotRestored) {
 		u.t.Error(err)
 	}

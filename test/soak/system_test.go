@@ -52,6 +52,8 @@ type system struct {
 	places          []place
 	ledger          *ledger
 
+	serviceTurnEnds time.Time // until then, the users leave pruning to the service
+
 	mu     sync.Mutex
 	counts map[string]int
 }
@@ -177,6 +179,12 @@ func (s *system) count(what string, n int) {
 	defer s.mu.Unlock()
 	s.counts[what] += n
 }
+
+// Exit statuses of coffer.
+const (
+	statusIncomplete = 3
+	statusDamage     = 16
+)
 
 // result is the outcome of a command.
 type result struct {
