@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -111,12 +112,13 @@ func (t tool) onNewMachine(server *testminio.Server, source string) tool {
 	return t
 }
 
-// reportCloud expects coffer to be no slower than restic. Where the connection is the limit, the two tie.
+// reportCloud expects later backups to be faster than restic's. Elsewhere, the connection is the limit, and the two may tie.
 func reportCloud() {
 	const tie = 1.05
+	limits := map[string]float64{"change": 0.85, "unchanged": 0.7}
 	for _, step := range cloudSteps {
 		if name := "cloud/" + step + "/wall"; samples["restic "+name] != nil {
-			bench.Want(name, samples.Median("coffer "+name)/samples.Median("restic "+name), "<=", tie)
+			bench.Want(name, samples.Median("coffer "+name)/samples.Median("restic "+name), "<=", cmp.Or(limits[step], tie))
 		}
 	}
 }

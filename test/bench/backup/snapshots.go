@@ -50,6 +50,6 @@ func manySnapshots(t *testing.T) {
 	} {
 		cold, warm := seconds("coffer", step.coffer, ".cache"), seconds("coffer", step.coffer)
 		bench.Want("history/"+step.name+"/wall", cold/seconds(restic, step.restic, ".cache"), "<=", 0.5)
-		bench.Want("history/"+step.name+"/warm-wall", warm/seconds(restic, step.restic), "<=", 0.3)
+		bench.Want("history/"+step.name+"/warm-wall", warm/seconds(restic, step.restic), "<=", 0.2)
 	}
 }
