@@ -224,6 +224,17 @@ func (p *Publisher) withdraw(ctx context.Context, s *Snapshot, failure error) {
 	if !lacksData || errors.Is(failure, report.ErrVersion) {
 		return
 	}
+
+	// Drop records its intention only for known snapshots. A concurrent listing could otherwise add a version as needed, and its
+	// deletion would then be blamed on another machine.
+	versions := []*Snapshot{s}
+	for _, name := range s.olderVersions {
+		older := *s
+		older.Name = name
+		versions = append(versions, &older)
+	}
+	_ = p.manager.update(func(m *machineState) { m.noteFound(versions, p.manager.Store.Removed) })
+
 	if err := p.manager.Drop(ctx, s); err != nil {
 		p.manager.Log.Warn("could not remove a partially saved snapshot", zap.Error(err))
 	}

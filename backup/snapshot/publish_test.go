@@ -155,7 +155,8 @@ func TestPackPrunedDuringItsUpload(t *testing.T) {
 }
 
 // Prunes keep marking the packs of a running backup, until the target has no room to store their chunks again. Such a prune
-// may delete the packs without ever seeing the snapshot, so no version of it may stay.
+// may delete the packs without ever seeing the snapshot, so no version of it may stay. Another process that lists it at
+// the last moment must not blame its deletion on someone else.
 func TestSnapshotWithUnrescuedDataIsForgotten(t *testing.T) {
 	for _, versions := range []int{1, 2} {
 		f := backuptest.NewFixture(t)
@@ -164,7 +165,11 @@ func TestSnapshotWithUnrescuedDataIsForgotten(t *testing.T) {
 
 		var full error
 		disk := &hookedBackend{Backend: f.Backend, prefix: store.PackDir, before: func(int) error { return full }}
-		f.Config.Backend = &hookedBackend{Backend: disk, prefix: store.SnapshotDir, after: func(n int) {
+		observed := &hookedBackend{Backend: disk, prefix: store.TombstoneDir, before: func(int) error {
+			_, err := pruner.Snapshots(t.Context())
+			return err
+		}}
+		f.Config.Backend = &hookedBackend{Backend: observed, prefix: store.SnapshotDir, after: func(n int) {
 			packs, err := pruner.Store.ListNames(t.Context(), store.PackDir)
 			must(t, err)
 			must(t, pruner.WriteTombstone(t.Context(), packs, nil))
@@ -179,6 +184,9 @@ func TestSnapshotWithUnrescuedDataIsForgotten(t *testing.T) {
 		}
 		if all, err := pruner.Snapshots(t.Context()); err != nil || len(all) > 0 {
 			t.Errorf("%d versions: got %d snapshots and %v, want none", versions, len(all), err)
+		}
+		if ids, _ := pruner.DeletedByOthers(); len(ids) > 0 {
+			t.Errorf("%d versions: another machine is said to have deleted %v", versions, ids)
 		}
 	}
 }
