@@ -306,6 +306,25 @@ func (m *machineState) forgetRemoved(exists map[fingerprint]bool, removed func(p
 	})
 }
 
+// release records that this machine intends to delete the named snapshots. It fails only if the stored state still needs one of
+// them, so a machine without a usable state folder can delete too.
+func (st *LocalState) release(names []pack.Name) error {
+	needed := func(o KnownSnapshot) bool { return o.Needed && slices.Contains(names, o.Name) }
+	err := st.update(func(m *machineState) {
+		for i, o := range m.Known {
+			if needed(o) {
+				m.Known[i].Needed = false
+			}
+		}
+	})
+	st.view(func(m *machineState) {
+		if !slices.ContainsFunc(m.Known, needed) {
+			err = nil
+		}
+	})
+	return err
+}
+
 // DeletedByOthers returns the IDs of this machine's snapshots that another machine has deleted, and when such a deletion was
 // last noticed. It makes no requests. [Manager.Unforget] and [LocalState.AcceptLoss] clear the list.
 func (st *LocalState) DeletedByOthers() (ids []string, noticed time.Time) {
