@@ -140,13 +140,14 @@ func programFiles(t *testing.T) []goFile {
 
 // variables finds coffer's own environment variables in the source code.
 func variables(t *testing.T) (lines []string) {
-	name := regexp.MustCompile(`"(COFFER_[A-Z0-9_]+)"`)
+	name := regexp.MustCompile(`\b(COFFER_[A-Z0-9_]+)`) // also in help texts, because the code composes some names
 	for _, file := range programFiles(t) {
 		for _, found := range name.FindAllSubmatch(file.source, -1) {
 			lines = append(lines, "variable "+string(found[1]))
 		}
 	}
-	return slices.DeleteFunc(lines, func(line string) bool { return line == "variable COFFER_NO_SYSTEMD" }) // only for tests
+	internal := []string{"variable COFFER_NO_SYSTEMD", "variable COFFER_TOAST"}
+	return slices.DeleteFunc(lines, func(line string) bool { return slices.Contains(internal, line) })
 }
 
 // keys returns the keys that a struct tag gives the fields of a type, each with a prefix.
