@@ -1,8 +1,8 @@
 // Package soak runs the whole system for hours, built as for a release: the service with a changing folder, a disk and a MinIO
 // bucket as targets, S3 clients on the gateway, and three vault servers. Only "make soak" runs it.
 //
-// A soak has several runs on the same data, between which the targets' files are dated back by two days, so that the service's
-// prunes delete what they have marked. A run alternates between two phases:
+// A soak has several runs on the same data, between which the targets' files are dated back, so that the service's prunes
+// have something to delete. A run alternates between two phases:
 //
 //   - Under stress, several users run random commands at once, while processes are killed and the disk is filled or unplugged.
 //   - In an audit, the faults end, and the status has to turn good by itself. A new machine then recovers by password, restores

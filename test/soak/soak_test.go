@@ -2,6 +2,7 @@ package soak
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"flag"
 	"maps"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/internal/sleep"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 )
@@ -51,10 +53,10 @@ func TestSoak(t *testing.T) {
 		s.run(random, spared)
 		t.Logf("run %d has ended", run+1)
 
-		s.markPacks()
-		s.service.Stop()
-		s.dateBack()
-		s.startService()
+		if run%2 == 0 {
+			s.markPacks()
+		}
+		s.passDays()
 	}
 	s.requireWork()
 	s.sabotage()
@@ -84,11 +86,32 @@ func (s *system) run(random *rand.Rand, spared []*server) {
 	}
 }
 
-// markPacks expires the snapshots that have become too old during the last audit, which leaves packs for a later prune to delete.
+// passDays restarts the service with older files at the targets, and with all its maintenance due.
+func (s *system) passDays() {
+	s.service.Stop()
+	s.dateBack()
+	s.startService()
+}
+
+// markPacks leaves packs that the service's next prune has to delete. A prune marks only packs that are a day old, and deletes
+// only those that were marked a day ago.
 func (s *system) markPacks() {
+	// A new snapshot lets those expire that have become too old during the last audit.
 	testfiles.Must(s.t, s.writeFile("between-runs.txt", content(1<<55+serial.Add(1))))
 	s.laptop.Must("coffer", "backup", s.folder.path)
 	s.laptop.Must("coffer", "forget", "--yes")
+
+	before := s.serviceWork()
+	s.passDays()
+	ctx, cancel := context.WithTimeout(s.t.Context(), serviceTurn)
+	defer cancel()
+	for _, prune := range []string{"the service's prune at cloud", "the service's prune at disk"} {
+		for s.serviceWork()[prune] == before[prune] {
+			if !sleep.For(ctx, time.Second) {
+				s.t.Fatalf("%s is overdue", prune)
+			}
+		}
+	}
 }
 
 // renewQuotas restarts a majority of the vault servers. Each accepts only 25 resets a day, which the users soon use up.
@@ -116,16 +139,24 @@ var (
 	spaceFreed = regexp.MustCompile(`"task done".*"task":"prune","target":"(\w+)".* [kMG]B freed`)
 )
 
-// requireWork fails the test if something that the soak is meant to exercise has never succeeded.
-func (s *system) requireWork() {
+// serviceWork counts the tasks in the service's log.
+func (s *system) serviceWork() map[string]int {
 	log, err := os.ReadFile(filepath.Join(s.out, "service.log"))
 	testfiles.Must(s.t, err)
+
+	counts := make(map[string]int)
 	for _, task := range taskDone.FindAllStringSubmatch(string(log), -1) {
-		s.count("the service's "+task[1]+" at "+task[2], 1)
+		counts["the service's "+task[1]+" at "+task[2]]++
 	}
 	for _, prune := range spaceFreed.FindAllStringSubmatch(string(log), -1) {
-		s.count("the service has freed space at "+prune[1], 1)
+		counts["the service has freed space at "+prune[1]]++
 	}
+	return counts
+}
+
+// requireWork fails the test if something that the soak is meant to exercise has never succeeded.
+func (s *system) requireWork() {
+	maps.Copy(s.counts, s.serviceWork())
 
 	required := []string{"S3 writes acknowledged", "S3 reads verified"}
 	for name := range commands {
