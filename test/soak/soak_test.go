@@ -56,7 +56,9 @@ func TestSoak(t *testing.T) {
 		if run%2 == 0 {
 			s.markPacks()
 		}
-		s.passDays()
+		s.service.Stop()
+		s.dateBack()
+		s.startService()
 	}
 	s.requireWork()
 	s.sabotage()
@@ -86,23 +88,23 @@ func (s *system) run(random *rand.Rand, spared []*server) {
 	}
 }
 
-// passDays restarts the service with older files at the targets, and with all its maintenance due.
-func (s *system) passDays() {
-	s.service.Stop()
-	s.dateBack()
-	s.startService()
-}
-
 // markPacks leaves packs that the service's next prune has to delete. A prune marks only packs that are a day old, and deletes
 // only those that were marked a day ago.
 func (s *system) markPacks() {
-	// A new snapshot lets those expire that have become too old during the last audit.
-	testfiles.Must(s.t, s.writeFile("between-runs.txt", content(1<<55+serial.Add(1))))
+	// What has expired is spread too thinly over the packs, so store a large file in only one snapshot, and delete that.
+	s.service.Stop()
+	testfiles.Must(s.t, s.writeFile("ballast.txt", content(1<<55+256*serial.Add(1))))
 	s.laptop.Must("coffer", "backup", s.folder.path)
-	s.laptop.Must("coffer", "forget", "--yes")
+	testfiles.Must(s.t, s.writeFile("ballast.txt", absent))
+	for _, target := range []string{"cloud", "disk"} {
+		listing, err := s.listAt(s.laptop, place{target, s.folder})
+		testfiles.Must(s.t, err)
+		s.laptop.Must("coffer", "forget", "--target", target, "--yes", listing[0].ID)
+	}
 
 	before := s.serviceWork()
-	s.passDays()
+	s.dateBack()
+	s.startService()
 	ctx, cancel := context.WithTimeout(s.t.Context(), serviceTurn)
 	defer cancel()
 	for _, prune := range []string{"the service's prune at cloud", "the service's prune at disk"} {
