@@ -2,7 +2,6 @@ package soak
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"flag"
 	"maps"
@@ -17,7 +16,6 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"coffer/internal/sleep"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 )
@@ -32,8 +30,8 @@ const (
 	// stressTime is the time between audits.
 	stressTime = 5 * time.Minute
 
-	// serviceTurn is long enough for a service that has just started to prune. The users would otherwise always be faster.
-	serviceTurn = 10 * time.Minute
+	// pruneTimeout is long enough for a service that has just started to prune.
+	pruneTimeout = 10 * time.Minute
 )
 
 func TestSoak(t *testing.T) {
@@ -48,15 +46,14 @@ func TestSoak(t *testing.T) {
 		var spared []*server
 		if run%2 == 1 {
 			spared = []*server{s.service, s.vaults[0]}
-			s.serviceTurnEnds = time.Now().Add(serviceTurn)
 		}
 		s.run(random, spared)
 		t.Logf("run %d has ended", run+1)
 
-		if run%2 == 0 {
-			s.markPacks()
-		}
 		s.service.Stop()
+		if run == 0 {
+			s.letServicePrune()
+		}
 		s.dateBack()
 		s.startService()
 	}
@@ -88,11 +85,9 @@ func (s *system) run(random *rand.Rand, spared []*server) {
 	}
 }
 
-// markPacks leaves packs that the service's next prune has to delete. A prune marks only packs that are a day old, and deletes
-// only those that were marked a day ago.
-func (s *system) markPacks() {
+// letServicePrune lets the stopped service delete a pack at each target. Under stress, the users' prunes are nearly always faster.
+func (s *system) letServicePrune() {
 	// What has expired is spread too thinly over the packs, so store a large file in only one snapshot, and delete that.
-	s.service.Stop()
 	testfiles.Must(s.t, s.writeFile("ballast.txt", content(1<<55+256*serial.Add(1))))
 	s.laptop.Must("coffer", "backup", s.folder.path)
 	testfiles.Must(s.t, s.writeFile("ballast.txt", absent))
@@ -102,17 +97,20 @@ func (s *system) markPacks() {
 		s.laptop.Must("coffer", "forget", "--target", target, "--yes", listing[0].ID)
 	}
 
-	before := s.serviceWork()
-	s.dateBack()
-	s.startService()
-	ctx, cancel := context.WithTimeout(s.t.Context(), serviceTurn)
-	defer cancel()
-	for _, prune := range []string{"the service's prune at cloud", "the service's prune at disk"} {
-		for s.serviceWork()[prune] == before[prune] {
-			if !sleep.For(ctx, time.Second) {
-				s.t.Fatalf("%s is overdue", prune)
+	// A prune marks only packs that are a day old, and deletes only those that were marked a day ago.
+	for range 2 {
+		before := s.serviceWork()
+		s.dateBack()
+		s.startService()
+		end := time.Now().Add(pruneTimeout)
+		for _, prune := range []string{"the service's prune at cloud", "the service's prune at disk"} {
+			for ; s.serviceWork()[prune] == before[prune]; time.Sleep(time.Second) {
+				if time.Now().After(end) {
+					s.t.Fatalf("%s is overdue", prune)
+				}
 			}
 		}
+		s.service.Stop()
 	}
 }
 

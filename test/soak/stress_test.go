@@ -151,9 +151,6 @@ var commands = map[string]func(*user) bool{
 
 func (u *user) runCommand() {
 	name := pick(u, slices.Sorted(maps.Keys(commands))...)
-	if prunes := name == "forget" || name == "forget ID" || name == "purge"; prunes && time.Now().Before(u.serviceTurnEnds) {
-		return
-	}
 	if commands[name](u) {
 		u.count("succeeded: "+name, 1)
 	}

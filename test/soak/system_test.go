@@ -52,8 +52,6 @@ type system struct {
 	places          []place
 	ledger          *ledger
 
-	serviceTurnEnds time.Time // until then, the users leave pruning to the service
-
 	mu     sync.Mutex
 	counts map[string]int
 }
