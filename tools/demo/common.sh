@@ -20,7 +20,8 @@ tethered=(setpriv --pdeathsig KILL)
 create_work_folder() {
 	work=
 	trap finish EXIT
-	trap 'echo; exit 0' INT
+	# If Ctrl-C comes while bash is starting a pipeline, the trap's first command returns that pipeline's status.
+	trap 'echo || true; exit 0' INT
 	trap 'exit 1' TERM HUP QUIT PIPE
 	work=$(mktemp -d "$temporary/coffer-demo-XXXXXX")
 }
