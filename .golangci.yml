@@ -34,6 +34,8 @@ linters:
       # Messages, tables whose Flush is checked, and hashes. A command's result goes through printText, printJSON or conclude.
       - {path: '^(app/cli|appbackup/checkdrive|cmd|internal/ask)/', source: 'fmt\.Fprint', linters: [errcheck]}
       - {source: 'fmt\.Fprint\w*\(hash,', linters: [errcheck]}
+      # circl deprecates P-256 for not being quantum-resistant, which the threat model accepts. Stored passwords depend on it.
+      - {path: ^vault/ppss/, linters: [staticcheck], text: 'SA1019: github.com/cloudflare/circl/(oprf|group\.P256) '}
       # Format methods cannot return an error.
       - {source: 'Format\(f fmt\.State', linters: [errcheck]}
 

@@ -73,15 +73,9 @@ INSTALL_TOOL = GOBIN=$(CURDIR)/$(TOOLS) GOTOOLCHAIN=$$(go env GOVERSION) $(COMPI
 $(TOOLS)/gotestsum:
 	@tools/quietly.sh "tools: building gotestsum (once)" env $(INSTALL_TOOL) gotest.tools/gotestsum@v1.13.0
 
-GOLANGCI_VERSION := 2.12.2
-
 $(TOOLS)/golangci-lint:
-ifdef MICROMAMBA
-	$(call from-conda-forge,golangci-lint=$(GOLANGCI_VERSION))
-else
-	@echo "tools: building golangci-lint (once; a few minutes)"
-	@$(INSTALL_TOOL) github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI_VERSION)
-endif
+	@tools/quietly.sh "tools: building golangci-lint (once; a few minutes)" \
+	  env $(INSTALL_TOOL) github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
 # The tests use a current rclone as well as Debian's old one.
 $(TOOLS)/rclone: tools/rclone/go.mod
@@ -111,7 +105,7 @@ $(TOOLS)/garage:
 	rm -rf .cache/kubernetes
 	micromamba create -q -y -p $(CURDIR)/.cache/kubernetes -c conda-forge etcd $(addsuffix =1.34.3,kubernetes-server kubernetes-node kubernetes-client)
 
-# The AWS SDK for JavaScript and the Kotlin compiler, which need Node.js 20 or newer with npm.
+# The AWS SDK for JavaScript and the Kotlin compiler, which need Node.js 26 with npm.
 .cache/%/node_modules/.package-lock.json: tools/%/package.json tools/%/package-lock.json
 	mkdir -p .cache/$*
 	cp $^ .cache/$*

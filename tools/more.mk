@@ -148,17 +148,13 @@ chaos-hsm: ## kill -9 while SoftHSM logs in, evaluates and is provisioned (KILLS
 
 FUZZTIME ?= 60s
 
-# Before Go 1.27, the end of -fuzztime can itself count as a failure (go.dev/issue/75804). That error stands alone on its
-# line, whereas a test's own errors begin with a file name. It can hide a crash that was still being minimized.
 .PHONY: fuzz
 fuzz: ## run each fuzz target for FUZZTIME
 	@grep -rl --include='*_test.go' '^func Fuzz' . | while read -r file; do \
 	  sed -n 's/^func \(Fuzz[A-Za-z0-9_]*\)(.*/\1/p' "$$file" | while read -r name; do \
 	    echo "fuzz: $$(dirname "$$file") $$name"; \
 	    said=$$(go test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s \
-	      "$$(dirname "$$file")" </dev/null 2>&1) || \
-	      { grep -qx '    context deadline exceeded' <<<"$$said" && ! grep -q 'failing input' <<<"$$said"; } || \
-	      { echo "$$said"; exit 1; }; \
+	      "$$(dirname "$$file")" </dev/null 2>&1) || { echo "$$said"; exit 1; }; \
 	    grep 'execs:' <<<"$$said" | tail -n 1 || { echo "$$said"; echo "fuzzing never began: raise FUZZTIME"; exit 1; }; \
 	  done || exit 1; \
 	done

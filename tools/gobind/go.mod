@@ -1,6 +1,6 @@
 module coffer/tools/gobind
 
-go 1.26.0
+go 1.27.0
 
 tool golang.org/x/mobile/cmd/gobind
 
