@@ -141,7 +141,7 @@ func DescribeProtection(r *client.Report) string {
 	switch {
 	case len(names) > 1:
 		return human.And(names) +
-			" protect your password. Without your card, nobody can guess it, not even all of them."
+			" protect your password. Without your card, nobody can guess it, not even these servers together."
 	case r.IsMember:
 		return "Your server protects your password. Anyone with this server plus your card or a backup disk can try to guess it without a limit."
 	}

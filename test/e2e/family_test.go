@@ -183,7 +183,7 @@ func TestFriendsVaultLifecycle(t *testing.T) {
 		t.Helper()
 		for _, h := range homes {
 			h.waitForFriends("✓ " + names + " protect your password. " +
-				"Without your card, nobody can guess it, not even all of them. One server may fail.")
+				"Without your card, nobody can guess it, not even these servers together. One server may fail.")
 		}
 	}
 	// A laptop renews its password by itself once a day, but the test cannot move the clocks.
