@@ -182,6 +182,9 @@ func (s *system) sabotage() {
 	s.laptop.Must("coffer", "backup")
 	settled := s.settle()
 
+	// The service would otherwise notice the loss, and might store the data again before the audit gets there.
+	s.laptop.Must("coffer", "pause")
+
 	added := slices.DeleteFunc(s.packs()["disk"], func(path string) bool { return slices.Contains(before, path) })
 	testfiles.Must(s.t, os.Remove(added[0]))
 	largest := slices.MaxFunc(s.list("s3/"), func(a, b minio.ObjectInfo) int { return cmp.Compare(a.Size, b.Size) })
