@@ -85,7 +85,7 @@ func recordedStatus(ctx context.Context, m *machine.Machine) daemon.Status {
 		Text:       text,
 		Anonymized: "the service is not running",
 		Hint:       advice.Do("Start it", service.Command("enable --now")),
-		Timing:     problem.Timing{Urgent: true},
+		Urgent:     true,
 	}))
 }
 

@@ -76,7 +76,7 @@ func runAndShrink(t *testing.T, server *appServer, steps []string) {
 		return
 	}
 
-	for i := len(steps) - 1; i >= 0; i-- {
+	for i := range slices.Backward(steps) {
 		shorter := slices.Delete(slices.Clone(steps), i, i+1)
 		if again := runStory(t, server, shorter, false); again != nil && again.kind == found.kind {
 			steps = shorter

@@ -94,7 +94,10 @@ func (f *fromRestic) split(
 	ctx context.Context, x *restic.Snapshot, source func(string) string,
 ) (out []*foreignSnapshot, err error) {
 	root := foreignEntry{
-		Entry: tree.Entry{Name: "root", Type: tree.Dir, Mode: 0o755, Mtime: timeOf(x.Time)},
+		Name:  "root",
+		Type:  tree.Dir,
+		Mode:  0o755,
+		Mtime: timeOf(x.Time),
 		key:   x.Tree.String(),
 		from:  resticDir{id: x.Tree},
 	}
@@ -277,7 +280,7 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 		return foreignEntry{}, false
 	}
 
-	e := foreignEntry{Entry: tree.Entry{
+	e := foreignEntry{
 		Name:  n.Name,
 		Type:  kind,
 		Mode:  modeOf(fs.FileMode(n.Mode)),
@@ -286,7 +289,7 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 		Mtime: timeOf(n.ModTime),
 		Ctime: timeOf(n.CTime),
 		Inode: n.Inode,
-	}}
+	}
 	if n.Links > 1 && kind != tree.Dir {
 		e.Flags = tree.Linked
 		e.Device = n.Device

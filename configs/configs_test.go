@@ -89,8 +89,7 @@ func keys(t *testing.T, text string) map[string]bool {
 
 // fields lists the keys of a configuration struct, in the form that the function keys returns.
 func fields(of reflect.Type, table string, into map[string]bool) {
-	for i := range of.NumField() {
-		f := of.Field(i)
+	for f := range of.Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("toml"), ",")
 		if name == "-" || !f.IsExported() {
 			continue

@@ -245,8 +245,8 @@ func (r *recorder) want(t *testing.T, want ...string) {
 }
 
 func testFolder(name string) folderPlan {
-	return folderPlan{Folder: config.Folder{Name: name, Path: "/" + name, ScanOnly: true, Quiet: config.Duration(5 * time.Second),
-		MaxWait: config.Duration(time.Minute), Scan: config.Duration(time.Hour)}}
+	return folderPlan{Name: name, Path: "/" + name, ScanOnly: true, Quiet: config.Duration(5 * time.Second),
+		MaxWait: config.Duration(time.Minute), Scan: config.Duration(time.Hour)}
 }
 
 // setup describes a daemon and its work.
@@ -259,8 +259,8 @@ type setup struct {
 func bareSetup(state string) *setup {
 	u := &config.Settings{StateDir: state, Targets: []config.Target{{URL: "https://"}},
 		Notify: config.Notify{Remind: config.Interval(3 * 24 * time.Hour), Desktop: new(false)}}
-	c := &setup{Config: Config{Machine: &machine.Machine{Settings: u, Log: zap.NewNop()}, Metrics: prometheus.NewRegistry(),
-		Problems: func() problem.List { return nil }, system: realSystem}}
+	c := &setup{Machine: &machine.Machine{Settings: u, Log: zap.NewNop()}, Metrics: prometheus.NewRegistry(),
+		Problems: func() problem.List { return nil }, system: realSystem}
 	c.system.plan = func(*machine.Machine) plan { return c.plan }
 	c.holdReason = func(context.Context, config.Power) string { return "" }
 	return c

@@ -167,7 +167,7 @@ func taskProblems(t *TargetStatus, backupsFail bool) problem.List {
 		Anonymized: "a maintenance task failed",
 		Text:       fmt.Sprintf("The task %q failed on %q: %s.", x.Name, t.Name, x.Error),
 		Hint:       x.Hint.Or(advice.Do("Look for the cause", action.Check)),
-		Timing:     problem.Timing{After: noBackupGrace},
+		After:      noBackupGrace,
 	}}
 }
 
@@ -313,7 +313,7 @@ func missingProblem(f *FolderStatus, now time.Time) problem.Problem {
 			ID:         "unplugged",
 			Kind:       problem.MissingFolder,
 			Folder:     f.Name,
-			Timing:     problem.Timing{After: archiveGrace},
+			After:      archiveGrace,
 			Anonymized: "the disk of a folder has not been plugged in for a long time",
 			Text:       fmt.Sprintf("The disk of %s is not plugged in. Its last backup is from %s.", f.Name, human.When(f.Saved, now)),
 			Hint: plugInSourceHint.Do("If the disk is lost, get its files back", action.Restore.For(f.Path).With(action.To("DIR"))).
@@ -325,7 +325,7 @@ func missingProblem(f *FolderStatus, now time.Time) problem.Problem {
 		Kind:       problem.MissingFolder,
 		Folder:     f.Name,
 		Cause:      problem.CauseMissing,
-		Timing:     problem.Timing{After: failingGrace},
+		After:      failingGrace,
 		Anonymized: "a folder is missing",
 		Text:       human.Folder(f.Name) + " is missing on this computer.",
 		Hint:       machine.MissingSourceHint(f.Path),
@@ -412,7 +412,7 @@ func busyProblem(f *FolderStatus, now time.Time) problem.Problem {
 		Kind:       problem.Busy,
 		Folder:     f.Name,
 		Anonymized: "a database is constantly changing",
-		Timing:     problem.Timing{After: failingGrace},
+		After:      failingGrace,
 		Text:       config.FolderName(f.busy.Path) + " is constantly changing. Its copy in the backup may be damaged.",
 		Hint: advice.Do(`Stop its app for a moment each night. Set "before" and "after" for this folder`,
 			action.EditSettings),

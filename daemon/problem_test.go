@@ -63,7 +63,7 @@ func TestRareReminder(t *testing.T) {
 	s, messages := new(state), 0
 	for n := range 400 {
 		now := time.Duration(n+1) * day
-		news, _ := s.updateProblems(problem.List{{ID: "heirs", Timing: problem.Timing{MinReminderInterval: 365 * day}}}, now,
+		news, _ := s.updateProblems(problem.List{{ID: "heirs", MinReminderInterval: 365 * day}}, now,
 			config.Notify{Remind: config.Interval(3 * day)})
 		messages += len(news)
 	}
@@ -77,7 +77,7 @@ func TestProblemThatReturns(t *testing.T) {
 	policy := config.Notify{After: config.Duration(10 * time.Minute)}
 	for urgent, want := range map[bool]int{true: 2, false: 1} {
 		s := new(state)
-		present := problem.List{{ID: "problem", Timing: problem.Timing{Urgent: urgent}}}
+		present := problem.List{{ID: "problem", Urgent: urgent}}
 
 		messages := 0
 		for i, found := range []problem.List{present, present, present, nil, present, present} {
@@ -97,7 +97,7 @@ func TestProblemThatGrows(t *testing.T) {
 	s := new(state)
 	var notified []int
 	for i, files := range []int{10, 20, 30, 30, 30, 30, 30, 30, 31} {
-		alert := problem.List{{ID: "alert", Files: files, Timing: problem.Timing{Urgent: true}}}
+		alert := problem.List{{ID: "alert", Files: files, Urgent: true}}
 		news, _ := s.updateProblems(alert, time.Duration(i+1)*20*time.Minute, config.Notify{})
 		for _, p := range news[notify.Started] {
 			notified = append(notified, p.Files)
@@ -136,7 +136,7 @@ func TestUnsentMessageSurvivesRestart(t *testing.T) {
 			c.Machine.Settings.Notify.Webhook = webhook
 			c.Machine.Settings.Notify.Ntfy = ntfy
 			c.Problems = func() problem.List {
-				return problem.List{{Kind: "ransomware", Timing: problem.Timing{Urgent: true, Once: true}}}
+				return problem.List{{Kind: "ransomware", Urgent: true, Once: true}}
 			}
 		})
 		defer b.stop()
@@ -237,7 +237,7 @@ func TestUnpluggedFolderLeavesOthersGood(t *testing.T) {
 }
 
 func TestWarningAboutRotatingDiskIsSentOnce(t *testing.T) {
-	warning := problem.Problem{ID: "disk", Target: "Offsite", Severity: problem.Warning, Timing: problem.Timing{Once: true}}
+	warning := problem.Problem{ID: "disk", Target: "Offsite", Severity: problem.Warning, Once: true}
 	var s state
 	sent := 0
 	for day := 1; day <= 365; day++ {

@@ -117,7 +117,7 @@ func newMutator(t *testing.T, seed int) *mutator {
 	keys := seal.NewKey().Keys(seal.NewID())
 	repo, err := backup.Open(backup.Config{Backend: backend, Keys: keys, CacheDir: filepath.Join(own, "cache")})
 	s.must(err)
-	s.repo = &lastBackup{realRepo: realRepo{open: func() (*backup.Repo, error) { return repo, nil }}}
+	s.repo = &lastBackup{open: func() (*backup.Repo, error) { return repo, nil }}
 
 	root := t.TempDir()
 	t.Cleanup(func() {

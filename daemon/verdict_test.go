@@ -263,8 +263,8 @@ func TestUrgentProblem(t *testing.T) {
 						return nil
 					}
 					return problem.List{
-						{Kind: "other", Text: "Something else.", Timing: problem.Timing{After: never}},
-						{Kind: "ransomware", Folder: "docs", Text: "Files are gone.", Timing: problem.Timing{Urgent: true, Once: once}},
+						{Kind: "other", Text: "Something else.", After: never},
+						{Kind: "ransomware", Folder: "docs", Text: "Files are gone.", Urgent: true, Once: once},
 					}
 				}
 			}, testFolder("docs"))

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/test/testfiles"
 	"coffer/vault/client"
@@ -91,7 +90,7 @@ func TestRefreshCard(t *testing.T) {
 
 	// After a theft, the server may be all that is left.
 	testfiles.Must(t, saveCard(t.Context(), target, renewed, 0))
-	m.targets = append(m.targets, &Target{Target: config.Target{Name: "nas", URL: "sftp://nas/backups"}, Machine: m})
+	m.targets = append(m.targets, &Target{Name: "nas", URL: "sftp://nas/backups", Machine: m})
 	if m.DisksSuffice(renewed) {
 		t.Error("the owner is told that they need no copy of the card, although one target lacks it")
 	}

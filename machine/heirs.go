@@ -146,12 +146,12 @@ func (m *Machine) HeirsReminders(now time.Time) problem.List {
 	}
 	if due != nil {
 		found = append(found, problem.Problem{
-			Kind:       problem.Heirs,
-			Severity:   problem.Warning,
-			Text:       fmt.Sprintf("It is time to ask %s about the sheet.", human.And(due)),
-			Anonymized: general,
-			Hint:       advice.Do("Call them, then run", action.TryHeirSheet),
-			Timing:     problem.Timing{MinReminderInterval: 365 * 24 * time.Hour},
+			Kind:                problem.Heirs,
+			Severity:            problem.Warning,
+			Text:                fmt.Sprintf("It is time to ask %s about the sheet.", human.And(due)),
+			Anonymized:          general,
+			Hint:                advice.Do("Call them, then run", action.TryHeirSheet),
+			MinReminderInterval: 365 * 24 * time.Hour,
 		})
 	}
 	return found

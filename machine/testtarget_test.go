@@ -25,7 +25,7 @@ func newTestTarget(t *testing.T) *Target {
 	testfiles.Must(t, keyring.At(dir).Init(keyring.NewProfile(key.Repository(id), "anna", time.Now()), key))
 	ring, err := keyring.Load(dir)
 	m := &Machine{Settings: &config.Settings{StateDir: dir}, Ring: ring, Log: zap.NewNop()}
-	target := &Target{Target: config.Target{Name: "target"}, Machine: m, backend: backend}
+	target := &Target{Name: "target", Machine: m, backend: backend}
 	target.guard = open.NewGuard(dir)
 	target.repos = make(map[seal.ID]*backup.Repo)
 	target.metrics.Registerer = prometheus.NewRegistry()

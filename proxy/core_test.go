@@ -228,7 +228,7 @@ func TestCore(t *testing.T) {
 			bucket = fmt.Sprintf("/list-%d", i)
 			made[l.keys] = bucket
 			w.must(testRequest{method: "PUT", path: bucket}, 200)
-			for _, key := range strings.Split(l.keys, "|") {
+			for key := range strings.SplitSeq(l.keys, "|") {
 				if key != "" {
 					w.must(testRequest{method: "PUT", path: bucket + "/" + escape(key), body: []byte(key)}, 200)
 				}

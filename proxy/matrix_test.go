@@ -204,9 +204,7 @@ func TestDamageOfEveryKind(t *testing.T) {
 		for i := range all {
 			check(&all[i], what+", and no index")
 		}
-		for name, whole := range wholes {
-			l.objects[name] = whole
-		}
+		maps.Copy(l.objects, wholes)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -69,9 +70,7 @@ func (rc *rawClient) request(c testRequest) *http.Request {
 	if err != nil {
 		rc.t.Fatal(err)
 	}
-	for name, values := range c.header {
-		r.Header[name] = values
-	}
+	maps.Copy(r.Header, c.header)
 	if c.payload == "" {
 		sum := sha256.Sum256(c.body)
 		c.payload = hex.EncodeToString(sum[:])
@@ -359,8 +358,8 @@ func TestTrailer(t *testing.T) {
 			t.Errorf("%s with a bad checksum: %d %s", form, a.status, a.code())
 		}
 		a = w.putForms(form, "/bucket/key", "", data, func(b []byte) []byte {
-			at := bytes.Index(b, []byte("x-amz-checksum-crc32:"))
-			return append(b[:at], "\r\n"...)
+			before, _, _ := bytes.Cut(b, []byte("x-amz-checksum-crc32:"))
+			return append(before, "\r\n"...)
 		})
 		if a.code() != "MalformedTrailerError" {
 			t.Errorf("%s without its trailer: %d %s", form, a.status, a.code())

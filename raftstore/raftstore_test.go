@@ -522,7 +522,7 @@ func TestValidate(t *testing.T) {
 		}}
 	}
 	voting := func(id, address string) message {
-		return message{Vote: &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte(id), Addr: []byte(address)}}}
+		return message{Vote: &raft.RequestVoteRequest{ID: []byte(id), Addr: []byte(address)}}
 	}
 	for _, m := range []message{voting("a", "a"), appending(&raft.Log{Index: 2, Term: 3}, &raft.Log{Index: 3, Term: 5})} {
 		if _, err := m.validate("a"); err != nil {

@@ -48,7 +48,7 @@ func TestScrub(t *testing.T) {
 		"damaged tail":      {verify: damaged, repair: damaged, repaired: true},
 		"failed repair":     {stored: damaged, repair: damaged, repaired: true, want: upstream.ErrNotRepaired},
 	} {
-		b := &scriptedParity{parityResults: parityResults{verify: tt.verify, repair: tt.repair}}
+		b := &scriptedParity{verify: tt.verify, repair: tt.repair}
 		err := upstream.Scrub(t.Context(), b, "name", func(ctx context.Context) error {
 			if upstream.RepairEnabled(ctx) {
 				return tt.withParity

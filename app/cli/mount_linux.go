@@ -63,8 +63,7 @@ func prepareMount(dir string) error {
 		return fmt.Errorf("mounting: %w", err)
 	}
 
-	var link *safepath.LinkError
-	if errors.As(safepath.CheckDir(dir), &link) {
+	if link, ok := errors.AsType[*safepath.LinkError](safepath.CheckDir(dir)); ok {
 		return fmt.Errorf("mounting: %w", link)
 	}
 
@@ -142,11 +141,9 @@ func (c *cli) serveFUSE(ctx context.Context, cat *catalog.Catalog, dir string) (
 	// Backups never change, so the kernel may cache their entries for a long time.
 	forever := 24 * time.Hour
 	o := &fs.Options{
-		MountOptions: fuse.MountOptions{
-			FsName: "coffer", Name: "coffer", Options: []string{"ro"}, DirectMount: os.Geteuid() == 0,
-			DirectMountFlags: unix.MS_NOSUID | unix.MS_NODEV | unix.MS_RDONLY,
-			MaxReadAhead:     1 << 20, MaxWrite: 1 << 20, EnableSymlinkCaching: true,
-		},
+		FsName: "coffer", Name: "coffer", Options: []string{"ro"}, DirectMount: os.Geteuid() == 0,
+		DirectMountFlags: unix.MS_NOSUID | unix.MS_NODEV | unix.MS_RDONLY,
+		MaxReadAhead:     1 << 20, MaxWrite: 1 << 20, EnableSymlinkCaching: true,
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
 			for _, b := range backups {

@@ -446,7 +446,7 @@ func recoverContainer(
 		used[i].Name = fmt.Sprintf("%s %d", used[i].Name, i+1)
 	}
 
-	r := &recoveryRun{RecoverOptions: RecoverOptions{From: containerHost, NoFiles: true}}
+	r := &recoveryRun{From: containerHost, NoFiles: true}
 	search, err := r.openTargets(ctx, s, used, []seal.Key{c.key}, time.Time{})
 	if err != nil {
 		return err

@@ -452,7 +452,7 @@ type deletion struct {
 // deletionIn returns the deleted items of f, which is the folder p, except the hidden ones. It returns nil if there are none.
 func (p backupPath) deletionIn(f catalog.Folder) *deletion {
 	d := f.Deletion(func(e catalog.FolderEntry) bool {
-		return !item{backupPath: backupPath{Path: path.Join(p.Path, e.Name)}, Entry: e.Entry}.hidden()
+		return !item{Path: path.Join(p.Path, e.Name), Entry: e.Entry}.hidden()
 	})
 	if d == nil {
 		return nil

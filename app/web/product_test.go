@@ -101,7 +101,7 @@ func (m *testMachine) signIn() *remoteUser {
 	testfiles.Must(m.t, err)
 
 	jar, _ := cookiejar.New(nil)
-	u := &remoteUser{user: user{t: m.t}, client: &http.Client{Jar: jar}, base: "http://127.0.0.1:" + at.Port()}
+	u := &remoteUser{t: m.t, client: &http.Client{Jar: jar}, base: "http://127.0.0.1:" + at.Port()}
 	resp := u.submit("/login", url.Values{"token": {at.Fragment}})
 	u.base = resp.Request.URL.String()[:len(u.base)+len(newAccess(0, nil).root)]
 	return u

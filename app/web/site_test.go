@@ -238,7 +238,7 @@ func newFakeService() *fakeService {
 	s := &fakeService{status: fakeStatus("ok", now)}
 	s.vault.Store(&checkup.Password{State: checkup.NoPassword})
 	saved := func(n, sent int64, failed ...report.FileError) *report.Report {
-		return &report.Report{Statistics: report.Statistics{Changed: n, Uploaded: sent}, Failed: failed}
+		return &report.Report{Changed: n, Uploaded: sent, Failed: failed}
 	}
 	day := 24 * time.Hour
 	s.events = []daemon.Event{

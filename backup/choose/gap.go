@@ -28,7 +28,7 @@ type Gap struct {
 }
 
 func newGap(kind report.GapKind, format string, args ...any) Gap {
-	return Gap{Gap: report.Gap{Kind: kind, Text: fmt.Sprintf(format, args...)}}
+	return Gap{Kind: kind, Text: fmt.Sprintf(format, args...)}
 }
 
 func neverSaved(path string) Gap {

@@ -185,7 +185,7 @@ func (in *Inspection) Encryption() (loss Loss, ok bool) {
 		return Loss{}, false
 	}
 	text := in.Encrypted.Alert(in.name(in.selection.Path)).String()
-	return Loss{Gap: report.Gap{Kind: report.Ransomware, Text: text}, Before: in.Encrypted.Before.Snapshot, Folder: in.selection.Path}, true
+	return Loss{Kind: report.Ransomware, Text: text, Before: in.Encrypted.Before.Snapshot, Folder: in.selection.Path}, true
 }
 
 // Deletion describes the files that found, which is in.Deleted or in.DeletedLastHour, counts as deleted.

@@ -8,7 +8,6 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
-	"coffer/backup/choose"
 	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 )
@@ -67,7 +66,7 @@ func TestOrderOfMachines(t *testing.T) {
 				s, _ := machines[b.machine].Backup(func(o *backup.BackupOptions) { o.Host = b.host })
 				s.Time = start.AddDate(0, 0, b.time)
 				s.SetOrder(start.AddDate(0, 0, b.order))
-				backups = append(backups, policy.Backup{Backup: choose.Backup{Snapshot: s}, KeyAge: b.keyAge})
+				backups = append(backups, policy.Backup{Snapshot: s, KeyAge: b.keyAge})
 			}
 
 			var got []string
@@ -90,7 +89,7 @@ func TestOrderOfMachines(t *testing.T) {
 func savedOn(path string, day, keyAge int) policy.Backup {
 	s := &snapshot.Snapshot{Source: path, Path: path, Time: time.Date(2027, time.January, day, 0, 0, 0, 0, time.UTC)}
 	s.ID = fmt.Sprint(keyAge)
-	return policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: path}, KeyAge: keyAge}
+	return policy.Backup{Snapshot: s, LocalDir: path, KeyAge: keyAge}
 }
 
 // Each case judges a backup with an old key, which an attacker may have.
@@ -154,10 +153,10 @@ func TestWithoutUnfinishedFirst(t *testing.T) {
 	noRoom.NoRoom = true
 
 	newKey := func(s *snapshot.Snapshot) policy.Backup {
-		return policy.Backup{Backup: choose.Backup{Snapshot: s, Repo: f.Repo}}
+		return policy.Backup{Snapshot: s, Repo: f.Repo}
 	}
 	oldKey := func(s *snapshot.Snapshot) policy.Backup {
-		return policy.Backup{Backup: choose.Backup{Snapshot: s, Repo: stranger.Repo}}
+		return policy.Backup{Snapshot: s, Repo: stranger.Repo}
 	}
 	for name, backups := range map[string][]policy.Backup{
 		"complete under both keys": {oldKey(s), newKey(s), newKey(&checkpoint)},

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/hanwen/go-fuse/v2/fs"
-	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"coffer/test/need"
 	"coffer/test/testfiles"
@@ -40,7 +39,7 @@ func TestErrorAtCloseKeepsExistingFile(t *testing.T) {
 	testfiles.Write(t, server, "letter", "later work")
 	root, err := fs.NewLoopbackRoot(server)
 	must(t, err)
-	options := &fs.Options{MountOptions: fuse.MountOptions{DirectMount: os.Geteuid() == 0}}
+	options := &fs.Options{DirectMount: os.Geteuid() == 0}
 	mount, err := fs.Mount(f.dir, &overQuota{root.(*fs.LoopbackNode)}, options)
 	must(t, err)
 	t.Cleanup(func() { must(t, mount.Unmount()) })

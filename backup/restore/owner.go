@@ -116,8 +116,7 @@ func (r *restorer) reportNotApplied(path string, e *tree.Entry, err error) {
 
 	var others []error
 	for _, cause := range causes {
-		var now *osfs.OwnerError
-		if errors.As(cause, &now) {
+		if now, ok := errors.AsType[*osfs.OwnerError](cause); ok {
 			r.owners.users.noteRefused(e.UID, now.UID)
 			r.owners.groups.noteRefused(e.GID, now.GID)
 		} else {

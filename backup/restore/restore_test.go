@@ -494,7 +494,7 @@ func TestSplitPack(t *testing.T) {
 	for n := 1; n < 9; n++ {
 		p := &packWrites{}
 		for i := range 20 {
-			p.list = append(p.list, chunkWrite{ChunkRequest: store.ChunkRequest{Segment: uint32(i * 7 % 20 / 3)}, off: int64(i)})
+			p.list = append(p.list, chunkWrite{Segment: uint32(i * 7 % 20 / 3), off: int64(i)})
 		}
 		seen, segments := make(map[int64]bool), make(map[uint32]int)
 		parts := p.split(n)

@@ -79,7 +79,7 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (dis
 		// outdated.
 		c.needsUpgrade = c.needsUpgrade || (len(all) == 0 && errors.Is(err, report.ErrVersion))
 		for _, s := range snapshots {
-			all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: topDir(s), Repo: repo}, KeyAge: age})
+			all = append(all, policy.Backup{Snapshot: s, LocalDir: topDir(s), Repo: repo, KeyAge: age})
 		}
 	}
 	if len(all) == 0 && c.needsUpgrade {

@@ -15,7 +15,6 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/backuptest"
-	"coffer/backup/choose"
 	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 	"coffer/keyring"
@@ -182,7 +181,7 @@ func TestOlderKeys(t *testing.T) {
 				s := *model
 				s.Time = time.Date(2026, 1, max(day, -day), 0, 0, 0, 0, time.UTC)
 				s.Incomplete = day < 0
-				all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: &s, LocalDir: s.Path, Repo: repo}, KeyAge: age})
+				all = append(all, policy.Backup{Snapshot: &s, LocalDir: s.Path, Repo: repo, KeyAge: age})
 			}
 		}
 
@@ -209,7 +208,7 @@ func TestRenamedMachine(t *testing.T) {
 		testfiles.Write(t, home, "letter", host)
 		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: "~", Path: home, Host: host})
 		testfiles.Must(t, err)
-		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: s.Path, Repo: repo}})
+		all = append(all, policy.Backup{Snapshot: s, LocalDir: s.Path, Repo: repo})
 	}
 
 	var c diskContents
@@ -235,7 +234,7 @@ func TestForgedEnclosingFolder(t *testing.T) {
 	}{{older, 1, home}, {newer, 0, filepath.Join(home, "docs")}} {
 		s, _, err := newer.Backup(t.Context(), backup.BackupOptions{Source: b.path, Path: b.path, Host: "pc"})
 		testfiles.Must(t, err)
-		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, LocalDir: s.Path, Repo: b.repo}, KeyAge: b.keyAge})
+		all = append(all, policy.Backup{Snapshot: s, LocalDir: s.Path, Repo: b.repo, KeyAge: b.keyAge})
 	}
 
 	var c diskContents

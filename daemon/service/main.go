@@ -50,8 +50,7 @@ func Main(args []string, newWebUI NewWebUI) int {
 	}
 
 	fmt.Fprintln(os.Stderr, "cofferd: error:", err)
-	var exitErr *exitError
-	if errors.As(err, &exitErr) {
+	if exitErr, ok := errors.AsType[*exitError](err); ok {
 		if exitErr.hint != "" {
 			fmt.Fprintln(os.Stderr, "cofferd: hint:", exitErr.hint)
 		}

@@ -152,8 +152,7 @@ func TestInvalidSettings(t *testing.T) {
 			if err == nil {
 				err = u.S3.Check()
 			}
-			var e *Error
-			if !errors.As(err, &e) {
+			if _, ok := errors.AsType[*Error](err); !ok {
 				t.Fatalf("got %+v, %v, want an *Error", u, err)
 			}
 			got, found := strings.CutPrefix(err.Error(), file)

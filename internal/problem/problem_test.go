@@ -10,11 +10,11 @@ func TestRanked(t *testing.T) {
 	list := List{
 		{Kind: Share, Severity: Info},
 		{Kind: FillingUp, Severity: Warning, Target: "USB"},
-		{Kind: MassDeletion, Severity: Warning, Timing: Timing{Urgent: true}},
+		{Kind: MassDeletion, Severity: Warning, Urgent: true},
 		{Kind: Failing, Folder: "~"},
 		{Kind: Failing, Folder: "~"},
 		{ID: "away", Kind: Overdue, Target: "USB"},
-		{Kind: Ransomware, Timing: Timing{Urgent: true}},
+		{Kind: Ransomware, Urgent: true},
 	}
 
 	var ids []string

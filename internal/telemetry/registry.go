@@ -43,8 +43,7 @@ func Counters(r prometheus.Registerer) metric.Registry {
 		family := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
 
 		// After any other error, the counter works but is not exported.
-		var twice prometheus.AlreadyRegisteredError
-		if errors.As(r.Register(family), &twice) {
+		if twice, ok := errors.AsType[prometheus.AlreadyRegisteredError](r.Register(family)); ok {
 			family = twice.ExistingCollector.(*prometheus.CounterVec)
 		}
 		return func(labelValues ...string) metric.Counter { return family.WithLabelValues(labelValues...) }

@@ -125,7 +125,7 @@ func TestAskSheets(t *testing.T) {
 	k := newTestTerminal(slices.Concat(one[:5], one[6:7], one[5:], one[:1], replaced, three)...)
 
 	kits := keyring.Kits{{Kit: kit, Since: time.Date(2026, 12, 21, 23, 0, 0, 0, time.UTC)}}
-	d := &Dialog{Frontend: k, Public: keyring.Public{Kits: kits}}
+	d := &Dialog{Frontend: k, Kits: kits}
 	got, err := askInSteps(t.Context(), d)
 	if err != nil || !got[0].Equal(key) || !d.UsedHeirs {
 		t.Errorf("the key is wrong: %v", err)
@@ -140,7 +140,7 @@ func TestKeyFromSheetsIsVerified(t *testing.T) {
 	k := newTestTerminal(slices.Concat(numbersOf(kit.Sheet(key, 1)), numbersOf(kit.Sheet(key, 2)))...)
 	refuse := func(seal.Key) error { return errors.New("another key") }
 
-	d := &Dialog{Frontend: k, Public: keyring.Public{Kits: keyring.Kits{{Kit: kit}}}, Verify: refuse}
+	d := &Dialog{Frontend: k, Kits: keyring.Kits{{Kit: kit}}, Verify: refuse}
 	if _, err := askInSteps(t.Context(), d); !errors.Is(err, io.EOF) {
 		t.Errorf("got %v", err)
 	}
@@ -159,7 +159,7 @@ func TestOnlyNewPasswordsCount(t *testing.T) {
 		card.String(), "a mistake", "",
 		"4", code, address+", 127.0.0.1:1", "a mistake", paper[0], "b",
 		"3", paper[2], "b")
-	_, err := askInSteps(t.Context(), &Dialog{Frontend: k, Public: keyring.Public{Card: &card}})
+	_, err := askInSteps(t.Context(), &Dialog{Frontend: k, Card: &card})
 	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
@@ -300,7 +300,7 @@ func TestSharedDiskUsesChosenCard(t *testing.T) {
 func TestPasswordIsNoAddress(t *testing.T) {
 	k := newTestTerminal("3", goodPassword)
 	card := client.Card{Address: "127.0.0.1:1", Code: protocol.NewCode()}
-	if _, err := askInSteps(t.Context(), &Dialog{Frontend: k, Public: keyring.Public{Card: &card}}); !errors.Is(err, io.EOF) {
+	if _, err := askInSteps(t.Context(), &Dialog{Frontend: k, Card: &card}); !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
 	k.wantOutput(t, "✗ an address looks like")

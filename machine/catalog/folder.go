@@ -84,7 +84,7 @@ func (cat *Catalog) Folder(ctx context.Context, dir string, at time.Time, o Fold
 
 	limited, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	x := folderScan{FolderScan: snapshot.FolderScan{Cache: o.Cache}, cat: cat, f: &f, series: series, thorough: o.Thorough}
+	x := folderScan{Cache: o.Cache, cat: cat, f: &f, series: series, thorough: o.Thorough}
 	f.PrevState = x.nextState(limited, -1)
 	f.NextState = x.nextState(limited, +1)
 	x.findDeleted(limited)

@@ -163,9 +163,9 @@ type versionKey struct{ size, modified int64 }
 func (s *search) hit(path string) *hit {
 	if s.hits[path] == nil {
 		s.hits[path] = &hit{
-			SearchResult: SearchResult{Path: path},
-			countedBy:    make(map[versionKey]*series),
-			lastIn:       make(map[*series]*snapshot.Snapshot),
+			Path:      path,
+			countedBy: make(map[versionKey]*series),
+			lastIn:    make(map[*series]*snapshot.Snapshot),
 		}
 	}
 	return s.hits[path]

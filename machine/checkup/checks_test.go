@@ -399,7 +399,7 @@ func TestSlowChecksRunWhenDue(t *testing.T) {
 		after(time.Hour, 1, 1)
 
 		// An outage must not hide what is known about the target.
-		found = problem.List{{Target: "disk", Timing: problem.Timing{Transient: true}}}
+		found = problem.List{{Target: "disk", Transient: true}}
 		after(day, 2, 2)
 		after(day, 3, 2)
 

@@ -22,7 +22,7 @@ func TestImportSecrets(t *testing.T) {
 	if err := machine.SaveSecret(file, "secrets/typed", "typed"); err != nil {
 		t.Fatal(err)
 	}
-	p := &planner{Search: &Search{file: file, targets: []*candidateTarget{{Target: config.Target{Name: "disk"}}}}, secrets: make(map[string]bool)}
+	p := &planner{Search: &Search{file: file, targets: []*candidateTarget{{Name: "disk"}}}, secrets: make(map[string]bool)}
 	for _, value := range []string{"old", "new"} {
 		if _, err := p.importSettings(t.Context(), []byte(`{"secrets": {"typed": "`+value+`", "saved": "`+value+`"}}`)); err != nil {
 			t.Fatal(err)
@@ -37,7 +37,7 @@ func TestImportSecrets(t *testing.T) {
 
 // The target that a recovery uses keeps its object lock, and the S3 gateway keeps its target.
 func TestImportTargets(t *testing.T) {
-	p := &planner{Search: &Search{file: filepath.Join(t.TempDir(), "coffer.toml"), targets: []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}}}
+	p := &planner{Search: &Search{file: filepath.Join(t.TempDir(), "coffer.toml"), targets: []*candidateTarget{{URL: "https://h/b"}}}}
 	plan, err := p.importSettings(t.Context(), []byte(`{"settings": "s3.listen = ':1'\ntarget = [{name = 'disk', path = '/d'}, `+
 		`{name = 'b', url = 'https://h/b', storage_class = 'COLD', lock = {mode = 'compliance', days = 30}}]"}`))
 	testfiles.Must(t, err)
@@ -63,7 +63,7 @@ func TestImportedCommandsAfterTheft(t *testing.T) {
 		`folder = [{path = '/a', before = 'evil'}, {path = '/b', before = 'evil', unapproved = true}]"}`
 	for _, stolenAt := range []time.Time{{}, time.Now()} {
 		p := &planner{Search: &Search{file: filepath.Join(t.TempDir(), "coffer.toml"), StolenAt: stolenAt}}
-		p.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
+		p.targets = []*candidateTarget{{Name: "disk", Path: "/disk"}}
 		plan, err := p.importSettings(t.Context(), []byte(saved))
 		testfiles.Must(t, err)
 
@@ -84,7 +84,7 @@ func TestDroppedSettingsAreGaps(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		p := &planner{Search: &Search{file: filepath.Join(dir, "coffer.toml")}, prompter: Answers{}, readOnly: true, secrets: make(map[string]bool)}
-		p.targets = []*candidateTarget{{Target: config.Target{Name: "disk", Path: "/disk"}}}
+		p.targets = []*candidateTarget{{Name: "disk", Path: "/disk"}}
 		plan, err := p.importSettings(t.Context(), []byte(`{"secrets": {"webhook": "secret"}, "settings": "`+settings+`"}`))
 		testfiles.Must(t, err)
 
@@ -118,10 +118,10 @@ func TestWhichFailedTargetsAreGaps(t *testing.T) {
 		{"a newer key elsewhere", elsewhere, "laptop", seal.ErrKey, time.Hour, 1},
 		{"another machine's key", elsewhere, "desktop", seal.ErrKey, time.Hour, 0},
 	} {
-		failed := &candidateTarget{Target: config.Target{URL: c.url}, err: c.err}
+		failed := &candidateTarget{URL: c.url, err: c.err}
 		failed.profile = keyring.Profile{Host: c.host, Created: now.Add(-c.keyAge)}
 		s := &Search{failed: []*candidateTarget{failed}}
-		s.targets = []*candidateTarget{{Target: config.Target{URL: "https://h/b"}}}
+		s.targets = []*candidateTarget{{URL: "https://h/b"}}
 		if gaps := s.targetGaps(&Plan{Machine: m, last: last}); len(gaps) != c.gaps {
 			t.Errorf("%s: the gaps are %v", c.name, gaps)
 		}

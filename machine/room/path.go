@@ -63,7 +63,7 @@ func (an *analyzer) largePaths(path string, u *snapshot.Usage) (found []Choice) 
 	if explained || SourceIn(an.target.Machine, path) != "" {
 		return found
 	}
-	return append(found, Choice{Kind: Path, Bytes: u.Bytes, Repo: an.repo, Deletion: Deletion{Path: path}})
+	return append(found, Choice{Kind: Path, Bytes: u.Bytes, Repo: an.repo, Path: path})
 }
 
 // SourceIn returns the name of a folder in the settings that is at or inside path, or "" if there is none.

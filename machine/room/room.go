@@ -177,7 +177,7 @@ func (an *analyzer) offer(ctx context.Context, kind Kind, snapshots []*snapshot.
 	if err != nil || bytes == 0 || (ofOtherMachine && !an.worthwhile(bytes)) {
 		return err
 	}
-	an.choices = append(an.choices, Choice{Kind: kind, Bytes: bytes, Repo: an.repo, Deletion: Deletion{Snapshots: snapshots}})
+	an.choices = append(an.choices, Choice{Kind: kind, Bytes: bytes, Repo: an.repo, Snapshots: snapshots})
 	return nil
 }
 

@@ -52,7 +52,7 @@ func (a *Analysis) addShortfall(ctx context.Context, t *machine.Target) {
 	paths := slices.SortedFunc(maps.Keys(sizes), largestFirst)
 	for _, path := range paths[:min(len(paths), maxExclusions)] {
 		if a.Shortfall > 0 && sizes[path] > a.Shortfall/10 {
-			a.Choices = append(a.Choices, Choice{Kind: Exclude, Bytes: sizes[path], Deletion: Deletion{Path: path}})
+			a.Choices = append(a.Choices, Choice{Kind: Exclude, Bytes: sizes[path], Path: path})
 		}
 	}
 }

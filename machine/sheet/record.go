@@ -121,10 +121,10 @@ const printGrace = time.Hour
 // which the user is notified once. It is an error if the owner has no current recovery secret on paper.
 func Problems(m *machine.Machine) problem.List {
 	p := problem.Problem{
-		ID:     "no sheet",
-		Kind:   problem.Sheet,
-		Hint:   advice.Do("Print it", action.PrintSheet),
-		Timing: problem.Timing{After: printGrace},
+		ID:    "no sheet",
+		Kind:  problem.Sheet,
+		Hint:  advice.Do("Print it", action.PrintSheet),
+		After: printGrace,
 	}
 
 	printed, err := recordIn(m.Settings.StateDir).Read()

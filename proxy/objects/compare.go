@@ -230,7 +230,7 @@ func (c *comparison) markListed(info upstream.Info) (f listedFile, changed bool)
 	h := c.hash(info.Name, fingerprint)
 	verified := c.unlisted[h]
 	delete(c.unlisted, h)
-	return listedFile{name: info.Name, file: file{size: info.Size, fingerprint: fingerprint}}, !verified
+	return listedFile{name: info.Name, size: info.Size, fingerprint: fingerprint}, !verified
 }
 
 // reconcileGroup updates the index from the backend files of a single object version. The file names must differ

@@ -329,7 +329,7 @@ func TestEachFileIsAccountedFor(t *testing.T) {
 func TestSubsetsCoverAllObjects(t *testing.T) {
 	s := newStore(t)
 	s.bucket("bucket", "")
-	for _, key := range strings.Fields("a b c d e f g h") {
+	for key := range strings.FieldsSeq("a b c d e f g h") {
 		s.must(s.put(key, make([]byte, 1000)))
 		_, rot := s.stored(key)
 		rot(500)

@@ -95,7 +95,7 @@ func (s *Store) unidentifiedOf(bucket, key string) ([]listedFile, error) {
 	rows, err := s.index.Unidentified(s.keyPrefix(s.keys.HashName(bucket, key)))
 	var files []listedFile
 	for _, row := range rows {
-		files = append(files, listedFile{name: row.File, file: file{size: row.Size}})
+		files = append(files, listedFile{name: row.File, size: row.Size})
 	}
 	return files, err
 }

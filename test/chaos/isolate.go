@@ -44,8 +44,7 @@ func Isolate() (status int, done bool, err error) {
 	}
 
 	err = cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return exit.ExitCode(), true, nil
 	}
 	return 0, true, err

@@ -45,7 +45,7 @@ func (u *User) Bucket(name string) *Bucket {
 		Creds: credentials.NewStaticV4(access.AccessKey, access.SecretKey, ""), Region: access.Region,
 	})
 	u.Check(err)
-	return &Bucket{Core: minio.Core{Client: client}, Name: name, user: u}
+	return &Bucket{Client: client, Name: name, user: u}
 }
 
 // Put stores an object.

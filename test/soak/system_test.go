@@ -204,7 +204,7 @@ func (s *system) coffer(ctx context.Context, m *testuser.Machine, args ...string
 	var stdout, stderr strings.Builder
 	cmd := m.Command("coffer", args...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	r := result{command: strings.Join(args, " "), status: -1, period: period{from: time.Now()}}
+	r := result{command: strings.Join(args, " "), status: -1, from: time.Now()}
 	if err := cmd.Start(); err != nil {
 		s.t.Error(err)
 		return r

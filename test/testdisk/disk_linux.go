@@ -40,7 +40,7 @@ func Mount(t testing.TB, backing string) *Disk {
 		t.Fatal(err)
 	}
 	root := &node{LoopbackNode: loopback.(*fs.LoopbackNode), disk: d}
-	server, err := fs.Mount(d.Dir, root, &fs.Options{MountOptions: fuse.MountOptions{DirectMount: true}})
+	server, err := fs.Mount(d.Dir, root, &fs.Options{DirectMount: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -136,7 +136,7 @@ func descendants(pid int) (all []int) {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, file := range files {
 		b, _ := os.ReadFile(file) // empty if the process has ended
-		for _, field := range strings.Fields(string(b)) {
+		for field := range strings.FieldsSeq(string(b)) {
 			var child int
 			if _, err := fmt.Sscan(field, &child); err == nil {
 				all = append(append(all, child), descendants(child)...)

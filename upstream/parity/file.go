@@ -209,7 +209,7 @@ func readEntries(file io.ReaderAt, size int64, atEnd bool) ([]Entry, error) {
 	at := tableSize
 	for b := range slices.Chunk(raw[headSize:len(raw)-footSize], entrySize) {
 		number := func(off int) int64 { return int64(binary.LittleEndian.Uint64(b[off:])) }
-		e := Entry{Key: Key{name: [16]byte(b), length: number(16), span: number(24)}, Written: number(32), at: at}
+		e := Entry{name: [16]byte(b), length: number(16), span: number(24), Written: number(32), at: at}
 		if e.length <= 0 || e.length > maxLength || e.span < 0 || e.span >= ceilDiv(e.length, spanSize) {
 			return nil, errTable
 		}

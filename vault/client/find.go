@@ -58,9 +58,10 @@ func find(
 	vault.AddAddresses(slices.Concat(group.Addresses, addresses)...)
 
 	r.session = &session{
-		Client:      Client{Ticket: ticket},
-		clientState: clientState{Vault: vault, Accounts: []*accountState{account}},
-		account:     account,
+		Ticket:   ticket,
+		Vault:    vault,
+		Accounts: []*accountState{account},
+		account:  account,
 	}
 	if err := r.refresh(ctx); err != nil {
 		return nil, err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"testing"
 )
 
@@ -106,8 +107,7 @@ func manyPasswords(t *testing.T, f *vault, secret [32]byte, th int) (candidates 
 	for i := range masked {
 		rand.Read(masked[i][:])
 	}
-	for j := len(echelon) - 1; j >= 0; j-- {
-		e := echelon[j]
+	for _, e := range slices.Backward(echelon) {
 		at := pivot(e)
 		v := e.sum
 		for i := range n {

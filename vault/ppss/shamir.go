@@ -3,6 +3,7 @@ package ppss
 import (
 	"crypto/rand"
 	"fmt"
+	"slices"
 )
 
 // Share is a share of a secret. X is the index of the node plus 1, because the secret is at 0.
@@ -37,9 +38,9 @@ func Split(secret [32]byte, n, t int) ([]Share, error) {
 // coeffs[i] contains the coefficients of x^i.
 func evalPoly(coeffs [][32]byte, x byte) Share {
 	s := Share{X: x}
-	for i := len(coeffs) - 1; i >= 0; i-- {
+	for _, coeff := range slices.Backward(coeffs) {
 		for j := range s.Y {
-			s.Y[j] = gfMul(s.Y[j], x) ^ coeffs[i][j]
+			s.Y[j] = gfMul(s.Y[j], x) ^ coeff[j]
 		}
 	}
 	return s

@@ -77,8 +77,8 @@ func oneOf[T any](r *rand.Rand, values ...T) T { return values[r.IntN(len(values
 
 // randomEntry returns a random directory. If depth is 0, it returns a file.
 func randomEntry(r *rand.Rand, depth int) *fakeEntry {
-	e := &fakeEntry{Entry: tree.Entry{Type: tree.File, Mode: oneOf[uint32](r, 0o700, 0o7777), UID: oneOf[uint32](r, 0, math.MaxUint32-1),
-		Inode: r.Uint64(), Mtime: tree.Time{Sec: oneOf[int64](r, math.MinInt64, -1<<31, -1, 0, 1<<31, 1<<40, math.MaxInt64), Nsec: oneOf[uint32](r, 0, 999_999_999)}}}
+	e := &fakeEntry{Type: tree.File, Mode: oneOf[uint32](r, 0o700, 0o7777), UID: oneOf[uint32](r, 0, math.MaxUint32-1),
+		Inode: r.Uint64(), Mtime: tree.Time{Sec: oneOf[int64](r, math.MinInt64, -1<<31, -1, 0, 1<<31, 1<<40, math.MaxInt64), Nsec: oneOf[uint32](r, 0, 999_999_999)}}
 	attributes := oneOf(r, [2]int{}, [2]int{}, [2]int{3, 0}, [2]int{3, 100}, [2]int{5000, 1}, [2]int{50, 64 << 10}, [2]int{140, 64 << 10}, [2]int{2, 9 << 20})
 	value := make([]byte, attributes[1])
 	for i := range attributes[0] {
@@ -95,7 +95,7 @@ func randomEntry(r *rand.Rand, depth int) *fakeEntry {
 		e.children[name] = randomEntry(r, r.IntN(depth))
 	}
 	for i := range oneOf(r, 0, 0, 0, 0, 0, 2500) { // several leaves
-		e.children[fmt.Sprintf("%0255d", i)] = &fakeEntry{Entry: tree.Entry{Type: tree.File, Mode: 0o600}}
+		e.children[fmt.Sprintf("%0255d", i)] = &fakeEntry{Type: tree.File, Mode: 0o600}
 	}
 	return e
 }
@@ -105,7 +105,7 @@ func TestExtremeDirectories(t *testing.T) {
 	need.Slow(t)
 	for seed := range uint64(exhaustive.Rounds(6, 60)) {
 		f, top := backuptest.NewFixture(t), randomEntry(rand.New(rand.NewPCG(seed, 1)), 3)
-		top.children["impossible"] = &fakeEntry{Entry: tree.Entry{Type: tree.File, Mtime: tree.Time{Nsec: 1e9}}}
+		top.children["impossible"] = &fakeEntry{Type: tree.File, Mtime: tree.Time{Nsec: 1e9}}
 		s, rep := f.Backup(func(o *backup.BackupOptions) { o.Files, o.Path = top, "/made-up" })
 		if len(rep.Failed) != 1 || rep.Failed[0].Path != "/made-up/impossible" || !s.Partial {
 			t.Errorf("seed %d: not saved: %v", seed, rep.Failed)
@@ -151,7 +151,7 @@ func TestExtremeDirectories(t *testing.T) {
 
 // The service keeps a Baseline between backups, which must not keep the listing of a bucket in memory.
 func TestBaselineReleasesSource(t *testing.T) {
-	baseline, top := new(backup.Baseline), &fakeEntry{Entry: tree.Entry{Type: tree.Dir, Mode: 0o700}}
+	baseline, top := new(backup.Baseline), &fakeEntry{Type: tree.Dir, Mode: 0o700}
 	source := weak.Make(top)
 	backuptest.NewFixture(t).Backup(func(o *backup.BackupOptions) { o.Files, o.Path, o.Baseline = top, "/made-up", baseline })
 

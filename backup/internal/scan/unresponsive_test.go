@@ -120,7 +120,7 @@ func (f *fixture) mount(name string) *disk {
 	d.onHang.Store(controlWatchdogs(f.T))
 	d.hangs.Store("")
 	none := time.Duration(0)
-	o := &fs.Options{MountOptions: fuse.MountOptions{DirectMount: os.Geteuid() == 0}, EntryTimeout: &none, AttrTimeout: &none}
+	o := &fs.Options{DirectMount: os.Geteuid() == 0, EntryTimeout: &none, AttrTimeout: &none}
 	server, err := fuse.NewServer(fs.NewNodeFS(&hangingFS{disk: d}, o), dir, &o.MountOptions)
 	must(f.T, err)
 	go server.Serve()

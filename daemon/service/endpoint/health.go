@@ -178,7 +178,7 @@ func (i *instance) storeError() error {
 
 // rebuildProblem is listed while the index is being rebuilt. That ends by itself, so nobody is notified unless it takes long.
 var rebuildProblem = problem.Problem{
-	ID: "rebuild", Kind: problem.Endpoint, Severity: problem.Warning, Timing: problem.Timing{After: time.Hour},
+	ID: "rebuild", Kind: problem.Endpoint, Severity: problem.Warning, After: time.Hour,
 	Anonymized: "the S3 gateway is rebuilding its index",
 	Text:       "The S3 gateway refuses requests until it has rebuilt its index.",
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"coffer/daemon"
-	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/proxy"
 	"coffer/test/testfiles"
@@ -16,7 +15,7 @@ import (
 
 // A failure stays until a request shows that its cause is gone.
 func TestEndpointHealth(t *testing.T) {
-	target := &machine.Target{Target: config.Target{Name: "cloud", URL: "https://s3.example.org/bucket"}}
+	target := &machine.Target{Name: "cloud", URL: "https://s3.example.org/bucket"}
 	h := new(health)
 	h.recordPort(nil)
 

@@ -246,8 +246,8 @@ func TestReadingWithoutClaim(t *testing.T) {
 		"own claim":             {localClaim{First: 3}, 3, true},
 		"other owner":           {localClaim{}, 3, false},
 		"takeover not stored":   {localClaim{First: 3}, 2, false},
-		"unfinished copy":       {localClaim{First: 3, claim: claim{From: seal.NewID()}}, 3, false},
-		"the objects have left": {localClaim{First: 3, claim: claim{Moved: elsewhere}}, 3, false},
+		"unfinished copy":       {localClaim{First: 3, From: seal.NewID()}, 3, false},
+		"the objects have left": {localClaim{First: 3, Moved: elsewhere}, 3, false},
 	} {
 		c := claimState{local: tt.local, stored: claim{Number: tt.stored}}
 		if got := c.allowsReading(); got != tt.want {

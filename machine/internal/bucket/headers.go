@@ -62,10 +62,12 @@ func stateOf(r *http.Response, tags string) state {
 	modified, _ := http.ParseTime(r.Header.Get("Last-Modified"))
 	etag := etagOf(r)
 	return state{
-		version: version{size: r.ContentLength, modified: modified.Unix(), hash: hashOf(etag, tags)},
-		etag:    etag,
-		headers: h,
-		lost:    r.Header.Get(lostHeader) != "",
+		size:     r.ContentLength,
+		modified: modified.Unix(),
+		hash:     hashOf(etag, tags),
+		etag:     etag,
+		headers:  h,
+		lost:     r.Header.Get(lostHeader) != "",
 	}
 }
 

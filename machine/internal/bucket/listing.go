@@ -58,7 +58,7 @@ func (c *client) eachObject(ctx context.Context, prefix string, fn func(object))
 			return fmt.Errorf("listing bucket %q: %w", c.bucket, o.Err)
 		}
 		tags := encodeTags(o.UserTags)
-		fn(object{key: o.Key, tags: tags, version: version{size: o.Size, modified: o.LastModified.Unix(), hash: hashOf(o.ETag, tags)}})
+		fn(object{key: o.Key, tags: tags, size: o.Size, modified: o.LastModified.Unix(), hash: hashOf(o.ETag, tags)})
 	}
 
 	// A listing ends without an error when ctx is done.

@@ -95,8 +95,8 @@ func TestGenerationsIncreaseAcrossRestarts(t *testing.T) {
 
 func TestIntentsSurviveUntilResolved(t *testing.T) {
 	ix := newTestIndex(t)
-	finished := Intent{Name: Name{Bucket: "bucket", Key: "key"}, FileGeneration: 1}
-	interrupted := Intent{Name: Name{Bucket: "bucket", Key: "key", Version: "v"}, FileGeneration: 2}
+	finished := Intent{Bucket: "bucket", Key: "key", FileGeneration: 1}
+	interrupted := Intent{Bucket: "bucket", Key: "key", Version: "v", FileGeneration: 2}
 	testfiles.Must(t, errors.Join(ix.LogIntent(finished), ix.LogIntent(interrupted)))
 	ix.commit(func(c *Batch) { c.Resolve(finished.Name) })
 	unresolved := func() []Name { return ix.AllUnresolved(func(Name) bool { return true }) }

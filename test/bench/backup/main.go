@@ -46,7 +46,7 @@ var limits = map[string]float64{
 
 func main() {
 	bench.Main(os.TempDir(), func(t *testing.T) {
-		for _, workload := range strings.Split(*work, ",") {
+		for workload := range strings.SplitSeq(*work, ",") {
 			if workload == "history" {
 				t.Run(workload, manySnapshots)
 				continue
