@@ -701,13 +701,17 @@ func TestStop(t *testing.T) {
 	r := w.request(testRequest{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
 	r.Body, r.ContentLength = pr, 3<<20
+
+	// Written bytes may still be in a socket buffer, whereas "100 Continue" proves that the gateway is reading the body.
+	var reading atomic.Bool
+	r.Header.Set("Expect", "100-continue")
+	r = r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{Got100Continue: func() { reading.Store(true) }}))
 	done := make(chan testResponse, 1)
 	go func() { done <- w.send(r) }()
 	if _, err := pw.Write(make([]byte, 2<<20)); err != nil {
 		t.Fatal(err)
 	}
-	// The bytes may still be in a socket buffer.
-	testuser.Eventually(t, "the request to arrive", func() bool { return w.endpoint.admission.busy() > 0 })
+	testuser.Eventually(t, "the gateway to read the body", reading.Load)
 	cancel()
 	if _, err := pw.Write(make([]byte, 1<<20)); err != nil {
 		t.Fatal(err)
