@@ -73,7 +73,7 @@ INSTALL_TOOL = GOBIN=$(CURDIR)/$(TOOLS) GOTOOLCHAIN=$$(go env GOVERSION) $(COMPI
 $(TOOLS)/gotestsum:
 	@tools/quietly.sh "tools: building gotestsum (once)" env $(INSTALL_TOOL) gotest.tools/gotestsum@v1.13.0
 
-$(TOOLS)/golangci-lint:
+$(TOOLS)/golangci-lint: tools/dependencies.mk
 	@tools/quietly.sh "tools: building golangci-lint (once; a few minutes)" \
 	  env $(INSTALL_TOOL) github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
