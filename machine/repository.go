@@ -112,6 +112,7 @@ func (rs Repositories) config(keys *seal.Keys) backup.Config {
 	cfg := rs.target.Machine.Settings
 	c := backup.Config{Backend: keyring.Repository(rs.target.backend, keys.RepositoryID()), Keys: keys,
 		StateDir: cfg.StateDir, Log: rs.target.Machine.Log.Named("backup")}
+	c.SaveLock = filepath.Join(cfg.StateDir, "save-"+keys.RepositoryID().String()+".lock")
 	if collector.LowMemory() {
 		c.Format = backup.SmallFormat()
 	}

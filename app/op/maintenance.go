@@ -70,8 +70,7 @@ func (s *Session) awaitBackup(ctx context.Context, t *machine.Target) error {
 		return err
 	}
 
-	done := s.showWait(fmt.Sprintf("Waiting for the backup to %q to finish.", t.Name),
-		advice.Do("If the service is running it, you can stop it", action.Pause))
+	done := s.ShowWaitForBackup(t)
 	defer done()
 	for running {
 		if !sleep.For(ctx, 100*time.Millisecond) {
@@ -80,4 +79,10 @@ func (s *Session) awaitBackup(ctx context.Context, t *machine.Target) error {
 		running, err = machine.BackupRunning(t)
 	}
 	return err
+}
+
+// ShowWaitForBackup tells the user that the operation waits for a backup to t, until done is called.
+func (s *Session) ShowWaitForBackup(t *machine.Target) (done func()) {
+	return s.showWait(fmt.Sprintf("Waiting for the backup to %q to finish.", t.Name),
+		advice.Do("If the service is running it, you can stop it", action.Pause))
 }

@@ -235,6 +235,7 @@ func pruneNow(
 	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, t *machine.Target, repos []*machine.Repository, o maintenance.PruneOptions,
 ) (freed pruneTotals, err error) {
 	o.Immediate = true
+	o.Waiting = func() (done func()) { return s.ShowWaitForBackup(t) }
 	for _, repo := range repos {
 		meter := s.Meter(repo.Name)
 		o.Progress = meter.Update

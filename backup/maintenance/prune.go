@@ -16,6 +16,7 @@ import (
 	"coffer/backup/internal/table"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/sleep"
 	"coffer/upstream"
 )
 
@@ -38,6 +39,10 @@ type PruneOptions struct {
 	// MaxCompaction, unless it is zero, limits the total size in bytes of the partly used packs that are replaced. Entirely
 	// unused packs cost no traffic, and are always removed.
 	MaxCompaction int64
+
+	// Waiting matters if an immediate prune has to wait unusually long for a backup on this machine to save its snapshot. The
+	// prune then calls Waiting, keeps waiting, and finally calls done. If Waiting is nil, it stops with [ErrSaving] instead.
+	Waiting func() (done func())
 }
 
 // NoCompaction is a [PruneOptions.MaxCompaction] that no pack fits into.
@@ -49,6 +54,11 @@ const (
 	maxPasses         = 20  // on a full disk, each pass of a prune makes space for the copies of the next one
 )
 
+const (
+	usualSaveTime    = 2 * time.Second // see [PruneOptions.Waiting]
+	savePollInterval = 20 * time.Millisecond
+)
+
 // ErrListsLate means that a prune cannot delete data immediately, because the backend's listings may not show new
 // snapshots yet.
 var ErrListsLate = errors.New("a cloud drive frees space a day later")
@@ -56,6 +66,9 @@ var ErrListsLate = errors.New("a cloud drive frees space a day later")
 // ErrDeleted means that a prune stopped because it would have made snapshots deleted by another machine
 // unrecoverable.
 var ErrDeleted = errors.New("no space was freed because another computer has deleted backups")
+
+// ErrSaving means that a prune stopped instead of waiting for a backup; see [PruneOptions.Waiting].
+var ErrSaving = errors.New("another backup is still being saved")
 
 // PruneReport is the result of a prune.
 type PruneReport struct {
@@ -157,6 +170,9 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 		p.protectDeleted = o.ProtectDeleted
 		p.maxCompaction = o.MaxCompaction
 		p.erasure = erasure
+		if o.Immediate {
+			p.awaitSaves = func(ctx context.Context) error { return m.awaitSaves(ctx, o.Waiting) }
+		}
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
 		}
@@ -171,6 +187,30 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 
 	if result.Marked+result.Removed == 0 {
 		return full
+	}
+	return nil
+}
+
+// awaitSaves waits until no backup on this machine is saving a snapshot. Any backup that gets there later will see the
+// tombstones that exist now, before it writes its snapshot.
+func (m *Maintainer) awaitSaves(ctx context.Context, waiting func() (done func())) error {
+	briefly, cancel := context.WithTimeoutCause(ctx, usualSaveTime, ErrSaving)
+	defer cancel()
+	if err := m.pollSaves(briefly); !errors.Is(err, ErrSaving) || waiting == nil {
+		return err
+	}
+
+	done := waiting()
+	defer done()
+	return m.pollSaves(ctx)
+}
+
+// pollSaves polls the save lock, because a blocking system call could not be interrupted.
+func (m *Maintainer) pollSaves(ctx context.Context) error {
+	for m.snapshots.Saving() {
+		if !sleep.For(ctx, savePollInterval) {
+			return context.Cause(ctx)
+		}
 	}
 	return nil
 }
@@ -191,6 +231,8 @@ type pruner struct {
 	protectDeleted bool     // see PruneOptions
 	maxCompaction  int64    // see PruneOptions
 	erasure        *erasure // nil without [PruneOptions.Erase]
+
+	awaitSaves func(context.Context) error // does nothing unless the prune is immediate
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
@@ -228,6 +270,7 @@ func (m *Maintainer) newPass(gracePeriod time.Duration, result *PruneReport) *pr
 		clock:       time.Now,
 		minToMerge:  defaultMinToMerge,
 		result:      result,
+		awaitSaves:  func(context.Context) error { return nil },
 		held:        make(map[pack.Name]bool),
 	}
 }
@@ -247,6 +290,7 @@ func (p *pruner) run(ctx context.Context) error {
 
 	steps := []func(context.Context) error{
 		p.readTombstones,
+		p.awaitSaves,
 		p.readSnapshots,
 		p.readIndex,
 		p.repairTorn,

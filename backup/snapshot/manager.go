@@ -38,6 +38,10 @@ type Manager struct {
 	Store *store.Store
 	*LocalState
 
+	// SaveLock is the path of a lock file through which immediate prunes wait for the backups of this machine to save their
+	// snapshots. If it is empty, they do not wait.
+	SaveLock string
+
 	decoded decodedCache
 	losses  atomic.Int64 // missing snapshots and damaged objects at the last backup
 

@@ -146,7 +146,7 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 	p.orderOffset++
 
 	p.manager.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
-	if err := p.Publish(ctx, s); err != nil {
+	if err := p.publishLocked(ctx, s); err != nil {
 		return err
 	}
 

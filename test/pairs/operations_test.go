@@ -28,17 +28,16 @@ type operation struct {
 	needs    trouble
 	full     bool   // the target refuses the first pack as if it were full
 	chooses  string // a part of the choice that the user makes
-	backsUp  bool   // it makes a new backup
-	tag      string // the name that it gives this backup
+	tag      string // the name that it gives a new backup
 	purges   string // the file that it removes from the backups
 	orSimply string // what it may do instead while the maintenance lock is held
 }
 
 var operations = []*operation{
-	{name: "backup", command: "backup --keep first", backsUp: true, tag: "first"},
-	{name: "another backup", command: "backup --keep second", backsUp: true, tag: "second"},
-	{name: "one target", command: "backup", backsUp: true, tag: "third", oneTarget: true},
-	{name: "full target", command: "backup --keep second", backsUp: true, tag: "second", full: true, orSimply: "another backup"},
+	{name: "backup", command: "backup --keep first", tag: "first"},
+	{name: "another backup", command: "backup --keep second", tag: "second"},
+	{name: "one target", command: "backup", tag: "third", oneTarget: true},
+	{name: "full target", command: "backup --keep second", tag: "second", full: true, orSimply: "another backup"},
 	{name: "service prune", command: "task prune"},
 	{name: "service check", command: "task check"},
 	{name: "retention", command: "forget --target disk"},
@@ -53,10 +52,10 @@ var operations = []*operation{
 	{name: "check", command: "check"},
 	{name: "give up", command: "check --repair --give-up", needs: lostPack},
 	{name: "add history", command: "target add cloud --history"},
-	{name: "move", command: "target move disk $HOME/cloud", backsUp: true},
-	{name: "move to copy", command: "target move disk $HOME/copy", backsUp: true, needs: handCopy},
+	{name: "move", command: "target move disk $HOME/cloud"},
+	{name: "move to copy", command: "target move disk $HOME/copy", needs: handCopy},
 	{name: "import", command: "import archive/disk --paper-key archive/key"},
-	{name: "new key", command: "key replace --paper-key new-key", backsUp: true},
+	{name: "new key", command: "key replace --paper-key new-key"},
 }
 
 func operationNamed(name string) *operation {

@@ -167,11 +167,7 @@ func (w *world) judge(s schedule, got outcome, firstOK, secondOK bool) (faults [
 		faults = append(faults, "lost: "+lost)
 	}
 
-	// A backup that is killed before it has confirmed its snapshot cannot withdraw it; see TestKilledBackupIsReported.
-	confirmed := func(f *file) bool {
-		return !s.kill || !s.first.backsUp || (f.backup != s.first.tag && f.backup != incidental)
-	}
-	if broken := without(project(got.broken, confirmed), possible.broken); broken != "" {
+	if broken := without(got.broken, possible.broken); broken != "" {
 		faults = append(faults, "listed, but not restorable: "+broken)
 	}
 
@@ -254,12 +250,18 @@ func TestBackupDuringPurgeIsReported(t *testing.T) {
 	}
 }
 
-// An immediate prune deletes the data of a running backup, which is killed before it can notice. That takes a race and a kill, so
-// the snapshot stays. It blocks all prunes, and the status has to lead to the way out.
+// An immediate prune waits for a backup that is about to write its snapshot. That backup could not withdraw it after a kill.
+func TestKilledBackupIsNotOvertaken(t *testing.T) {
+	newWorld(t, 0).try(schedule{operationNamed("backup"), operationNamed("prune now"), "put snapshots 1", true})
+}
+
+// An immediate prune on another computer deletes the data of a running backup, which is killed before it can notice. That takes a
+// shared key, a race and a kill, so the snapshot stays. It blocks all prunes, and the status has to lead to the way out.
 func TestKilledBackupIsReported(t *testing.T) {
 	w := newWorld(t, 0)
 	backup := w.startOperation(operationNamed("backup"), "put snapshots 1")
 	backup.runUntil(stoppedLine)
+	w.Sh("rm .local/state/coffer/save-*.lock") // another computer would not see it
 	w.must("forget --now")
 	backup.resume(dieWord)
 	backup.wait()

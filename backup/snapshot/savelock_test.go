@@ -1,0 +1,142 @@
+//go:build unix
+
+package snapshot_test
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"coffer/backup/backuptest"
+	"coffer/backup/internal/store"
+	"coffer/backup/maintenance"
+)
+
+// newLockingFixture returns a fixture with a save lock and one file. Each backup runs a check as soon as it has written its
+// snapshot, and so before it could repair or withdraw that snapshot.
+func newLockingFixture(t *testing.T) *backuptest.Fixture {
+	f := backuptest.NewFixture(t)
+	f.Write("letter", []byte("dear"))
+	f.Config.SaveLock = filepath.Join(t.TempDir(), "lock")
+	f.Config.Backend = &hookedBackend{Backend: f.Backend, prefix: store.SnapshotDir, after: func(int) {
+		rep, err := otherMachine(t, f).Check(t.Context(), maintenance.CheckOptions{})
+		if err != nil || len(rep.Problems) > 0 {
+			t.Errorf("a check of the unconfirmed snapshot: %+v, %v", rep.Problems, err)
+		}
+	}}
+	f.Reopen()
+	return f
+}
+
+// An immediate prune deletes everything that a running backup has uploaded.
+func TestOvertakenBackupPublishesNoDamage(t *testing.T) {
+	f := newLockingFixture(t)
+	pruner := f.Repo
+	f.Config.Backend = &hookedBackend{Backend: f.Config.Backend, prefix: store.IndexDir, after: func(n int) {
+		if n > 1 {
+			return
+		}
+		if rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || rep.Removed == 0 {
+			t.Errorf("the prune has deleted %d packs: %v", rep.Removed, err)
+		}
+	}}
+	f.Reopen()
+	f.Backup()
+
+	f.LoseCache()
+	f.VerifyRestore(f.Src)
+}
+
+// A prune marks the packs of a backup just after that has read the tombstones. The next pass has to wait for the snapshot.
+func TestPruneWaitsForSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newLockingFixture(t)
+		checked := f.Config.Backend
+		marking, writing, waiting := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		release := sync.OnceFunc(func() { close(waiting) })
+
+		f.Config.Backend = &hookedBackend{Backend: f.Backend, prefix: store.TombstoneDir, before: func(n int) error {
+			if n == 1 {
+				close(marking)
+				<-writing
+			}
+			return nil
+		}}
+		pruner := f.Reopen()
+
+		var group sync.WaitGroup
+		overtaken := &hookedBackend{Backend: checked, prefix: store.IndexDir, after: func(n int) {
+			if n > 1 {
+				return
+			}
+			group.Go(func() {
+				defer release()
+				o := maintenance.PruneOptions{Immediate: true, Waiting: func() func() {
+					release()
+					return func() {}
+				}}
+				if rep, err := pruner.Prune(t.Context(), o); err != nil || rep.Removed == 0 || len(rep.Lost) > 0 {
+					t.Errorf("prune: %+v, %v", rep, err)
+				}
+			})
+			<-marking
+		}}
+		f.Config.Backend = &hookedBackend{Backend: overtaken, prefix: store.SnapshotDir, before: func(n int) error {
+			if n == 1 {
+				close(writing)
+				<-waiting
+			}
+			return nil
+		}}
+		f.Reopen()
+		f.Backup()
+		group.Wait()
+
+		f.LoseCache()
+		f.VerifyRestore(f.Src)
+	})
+}
+
+// A backup that is suspended while it saves its snapshot holds up only those prunes that delete at once and can say so.
+func TestPruneBesideSuspendedBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newLockingFixture(t)
+		pruner := f.Repo
+		f.Config.Backend = &backuptest.OnPut{Backend: f.Config.Backend, Prefix: store.SnapshotDir, Do: func() {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			interrupt := func() (done func()) {
+				cancel()
+				return func() {}
+			}
+
+			for _, c := range []struct {
+				options maintenance.PruneOptions
+				want    error
+			}{
+				{maintenance.PruneOptions{}, nil},
+				{maintenance.PruneOptions{Immediate: true}, maintenance.ErrSaving},
+				{maintenance.PruneOptions{Immediate: true, Waiting: interrupt}, context.Canceled},
+			} {
+				if _, err := pruner.Prune(ctx, c.options); !errors.Is(err, c.want) {
+					t.Errorf("got %v, want %v", err, c.want)
+				}
+			}
+		}}
+		f.Reopen()
+		f.Backup()
+	})
+}
+
+// A full or unusable state folder must stop neither backups nor the freeing of space.
+func TestUnusableSaveLock(t *testing.T) {
+	f := newLockingFixture(t)
+	f.Config.SaveLock = filepath.Join(f.Config.SaveLock, "missing", "lock")
+	f.Reopen()
+	f.Backup()
+	f.Prune(backuptest.PruneNow)
+	f.VerifyRestore(f.Src)
+}
