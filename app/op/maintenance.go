@@ -70,7 +70,8 @@ func (s *Session) awaitBackup(ctx context.Context, t *machine.Target) error {
 		return err
 	}
 
-	done := s.ShowWaitForBackup(t)
+	done := s.showWait(fmt.Sprintf("Waiting for the backup to %q to finish.", t.Name),
+		advice.Do("If the service is running it, you can stop it", action.Pause))
 	defer done()
 	for running {
 		if !sleep.For(ctx, 100*time.Millisecond) {
@@ -81,8 +82,7 @@ func (s *Session) awaitBackup(ctx context.Context, t *machine.Target) error {
 	return err
 }
 
-// ShowWaitForBackup tells the user that the operation waits for a backup to t, until done is called.
-func (s *Session) ShowWaitForBackup(t *machine.Target) (done func()) {
-	return s.showWait(fmt.Sprintf("Waiting for the backup to %q to finish.", t.Name),
-		advice.Do("If the service is running it, you can stop it", action.Pause))
+// ShowWaitForSave tells the user that a prune waits for a backup to save its snapshot at t, until done is called.
+func (s *Session) ShowWaitForSave(t *machine.Target) (done func()) {
+	return s.showWait(fmt.Sprintf("Waiting for a running backup to save its progress at %q.", t.Name), nil)
 }

@@ -229,13 +229,13 @@ func freeSpace(ctx context.Context, s *op.Session, t *machine.Target, repos []*m
 	return pruneNow(ctx, s, lock, t, repos, maintenance.PruneOptions{})
 }
 
-// pruneNow immediately frees the space of deleted snapshots in repos. It returns the bytes freed, even on error. Of
-// the options, only Erase is used.
+// pruneNow immediately frees the space of deleted snapshots in repos. It returns the bytes freed, even on error. The
+// options say what to erase.
 func pruneNow(
 	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, t *machine.Target, repos []*machine.Repository, o maintenance.PruneOptions,
 ) (freed pruneTotals, err error) {
 	o.Immediate = true
-	o.Waiting = func() (done func()) { return s.ShowWaitForBackup(t) }
+	o.Waiting = func() (done func()) { return s.ShowWaitForSave(t) }
 	for _, repo := range repos {
 		meter := s.Meter(repo.Name)
 		o.Progress = meter.Update

@@ -56,6 +56,7 @@ const (
 
 const (
 	usualSaveTime    = 2 * time.Second // see [PruneOptions.Waiting]
+	slowSaveTime     = time.Minute
 	savePollInterval = 20 * time.Millisecond
 )
 
@@ -171,7 +172,7 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 		p.maxCompaction = o.MaxCompaction
 		p.erasure = erasure
 		if o.Immediate {
-			p.awaitSaves = func(ctx context.Context) error { return m.awaitSaves(ctx, o.Waiting) }
+			p.awaitSaves = func(ctx context.Context) error { return m.awaitSaves(ctx, n, o.Waiting) }
 		}
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
@@ -193,8 +194,14 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 
 // awaitSaves waits until no backup on this machine is saving a snapshot. Any backup that gets there later will see the
 // tombstones that exist now, before it writes its snapshot.
-func (m *Maintainer) awaitSaves(ctx context.Context, waiting func() (done func())) error {
-	briefly, cancel := context.WithTimeoutCause(ctx, usualSaveTime, ErrSaving)
+func (m *Maintainer) awaitSaves(ctx context.Context, pass int, waiting func() (done func())) error {
+	// Giving up after the first pass would leave its copies beside their originals, and so a full target even fuller.
+	patience := usualSaveTime
+	if pass > 1 && waiting == nil {
+		patience = slowSaveTime
+	}
+
+	briefly, cancel := context.WithTimeoutCause(ctx, patience, ErrSaving)
 	defer cancel()
 	if err := m.pollSaves(briefly); !errors.Is(err, ErrSaving) || waiting == nil {
 		return err

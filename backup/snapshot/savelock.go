@@ -61,16 +61,16 @@ func (p *Publisher) storeMarkedChunks(ctx context.Context, s *Snapshot) error {
 	if err := m.RefreshTombstones(ctx); err != nil {
 		return err
 	}
-	if m.Store.LossCount() == p.lossCount {
-		return nil
-	}
 
 	// The prune may have copied the chunks itself.
-	if err := m.Store.Refresh(ctx); err != nil {
-		return err
+	if m.Store.LossCount() != p.lossCount {
+		if err := m.Store.Refresh(ctx); err != nil {
+			return err
+		}
 	}
+
 	missing, err := p.missingChunks(ctx, s)
-	if err != nil {
+	if err != nil || len(missing) == 0 {
 		return err
 	}
 	return m.storeAgain(ctx, missing)

@@ -3,16 +3,24 @@
 package snapshot_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
+	"coffer/backup/snapshot"
+	"coffer/internal/flock"
+	"coffer/upstream"
 )
 
 // newLockingFixture returns a fixture with a save lock and one file. Each backup runs a check as soon as it has written its
@@ -97,6 +105,85 @@ func TestPruneWaitsForSnapshot(t *testing.T) {
 
 		f.LoseCache()
 		f.VerifyRestore(f.Src)
+	})
+}
+
+// A whole prune must not fit between a backup's last look at the tombstones and its snapshot.
+func TestSaveLockCoversListing(t *testing.T) {
+	f := newLockingFixture(t)
+	pruner := f.Repo
+	var uploaded atomic.Bool
+	listed := &onList{Backend: f.Config.Backend, do: func(prefix string) {
+		if prefix == store.TombstoneDir && uploaded.Load() && !pruner.Saving() {
+			t.Error("the backup reads the tombstones without the lock")
+		}
+	}}
+	f.Config.Backend = &hookedBackend{Backend: listed, prefix: store.IndexDir, after: func(int) { uploaded.Store(true) }}
+	f.Reopen()
+	f.Backup()
+}
+
+// onList is a backend that calls a function before each listing.
+type onList struct {
+	upstream.Backend
+	do func(prefix string)
+}
+
+func (b *onList) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	b.do(prefix)
+	return b.Backend.List(ctx, prefix, after, fn)
+}
+
+// A prune moves the data that a stream has reused to another pack. Unlike a folder, a stream cannot be read again.
+func TestStreamFindsRepackedData(t *testing.T) {
+	f := newLockingFixture(t)
+	pruner := f.Repo
+	data := backuptest.Random(1, 1000)
+	f.Write("kept", data)
+	f.Write("deleted", backuptest.Random(2, 20000))
+	first, _ := f.Backup()
+	f.Write("deleted", nil)
+	f.Backup()
+	_, err := pruner.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
+	must(t, err)
+
+	// The stream's own pack is still in memory when the end of the stream is read.
+	body := io.MultiReader(bytes.NewReader(data), atEnd(func() {
+		if rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || rep.Rewritten == 0 {
+			t.Errorf("the prune has rewritten %d packs: %v", rep.Rewritten, err)
+		}
+	}))
+	f.LoseCache()
+	_, _, err = f.Repo.BackupStream(t.Context(), backup.BackupOptions{Source: "dump", Path: "dump"}, body)
+	must(t, err)
+}
+
+// atEnd is an empty reader that calls itself when it is read.
+type atEnd func()
+
+func (do atEnd) Read([]byte) (int, error) {
+	do()
+	return 0, io.EOF
+}
+
+// The clean-up of a full target cannot say that it waits. Once it has made copies, it still has to outlast a slow backup.
+func TestPruneFinishesBesideSlowBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newLockingFixture(t)
+		first, _ := f.Backup()
+		_, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
+		must(t, err)
+
+		f.Config.Backend = &backuptest.OnPut{Backend: f.Backend, Prefix: store.TombstoneDir, Do: func() {
+			unlock, err := flock.LockShared(f.Config.SaveLock)
+			must(t, err)
+			time.AfterFunc(30*time.Second, unlock)
+		}}
+		f.Reopen()
+		started := time.Now()
+		if rep := f.Prune(backuptest.PruneNow); rep.Removed == 0 || time.Since(started) < 30*time.Second {
+			t.Errorf("the prune has deleted %d packs after %v", rep.Removed, time.Since(started))
+		}
 	})
 }
 
