@@ -134,8 +134,8 @@ func (b *onList) List(ctx context.Context, prefix, after string, fn func(upstrea
 	return b.Backend.List(ctx, prefix, after, fn)
 }
 
-// A prune moves the data that a stream has reused to another pack. Unlike a folder, a stream cannot be read again.
-func TestStreamFindsRepackedData(t *testing.T) {
+// A prune moves the data that a running backup has reused to another pack. The target may have no room for a second copy.
+func TestRepackedDataIsNotStoredAgain(t *testing.T) {
 	f := newLockingFixture(t)
 	pruner := f.Repo
 	data := backuptest.Random(1, 1000)
@@ -146,16 +146,20 @@ func TestStreamFindsRepackedData(t *testing.T) {
 	f.Backup()
 	_, err := pruner.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{first.ID}})
 	must(t, err)
+	f.Age(25 * time.Hour)
 
-	// The stream's own pack is still in memory when the end of the stream is read.
 	body := io.MultiReader(bytes.NewReader(data), atEnd(func() {
-		if rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{Immediate: true}); err != nil || rep.Rewritten == 0 {
+		if rep, err := pruner.Prune(t.Context(), maintenance.PruneOptions{}); err != nil || rep.Rewritten == 0 {
 			t.Errorf("the prune has rewritten %d packs: %v", rep.Rewritten, err)
 		}
 	}))
-	f.LoseCache()
-	_, _, err = f.Repo.BackupStream(t.Context(), backup.BackupOptions{Source: "dump", Path: "dump"}, body)
+	packs := &hookedBackend{Backend: f.Config.Backend, prefix: store.PackDir}
+	f.Config.Backend = packs
+	_, _, err = f.Reopen().BackupStream(t.Context(), backup.BackupOptions{Source: "dump"}, body)
 	must(t, err)
+	if n := packs.writes.Load(); n != 1 {
+		t.Errorf("the backup has uploaded %d packs, want only that of its directory", n)
+	}
 }
 
 // atEnd is an empty reader that calls itself when it is read.
