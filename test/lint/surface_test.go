@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"go/types"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -245,6 +246,10 @@ func metrics(t *testing.T) (lines []string) {
 			continue
 		}
 		for node := range ast.Preorder(file.syntax) {
+			for _, label := range labelNames(node) {
+				lines = append(lines, "metric label "+label)
+			}
+
 			found := nameAndHelp.FindStringSubmatch(leadingStrings(node))
 			if found == nil {
 				continue
@@ -263,6 +268,34 @@ func metrics(t *testing.T) (lines []string) {
 		}
 	}
 	return lines
+}
+
+// labelNames returns the names of the labels that node defines: in a prometheus.Labels, in a call of
+// metric.Registry.Family, or in a list that is passed to a function.
+func labelNames(node ast.Node) (names []string) {
+	var values []ast.Expr
+	switch node := node.(type) {
+	case *ast.CompositeLit:
+		if types.ExprString(node.Type) == "prometheus.Labels" {
+			for _, label := range node.Elts {
+				values = append(values, label.(*ast.KeyValueExpr).Key)
+			}
+		}
+	case *ast.CallExpr:
+		if strings.HasSuffix(types.ExprString(node.Fun), ".Family") {
+			values = node.Args[2:]
+		}
+		for _, arg := range node.Args {
+			if list, ok := arg.(*ast.CompositeLit); ok && types.ExprString(list.Type) == "[]string" {
+				values = append(values, list.Elts...)
+			}
+		}
+	}
+
+	for _, value := range values {
+		names = append(names, strings.Trim(types.ExprString(value), `"`))
+	}
+	return names
 }
 
 // leadingStrings joins the first two arguments of a call or fields of a composite literal, if both are string literals.
