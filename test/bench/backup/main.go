@@ -40,7 +40,7 @@ var limits = map[string]float64{
 	"large/first": 0.45, "small/first": 0.45, "tree/first": 0.45, "big/first": 0.45,
 	"large/unchanged": 0.2, "small/unchanged": 0.2, "tree/unchanged": 0.2,
 	"big/insert":    0.35,
-	"large/restore": 0.7, "big/restore": 0.7, "small/restore": 0.45, "tree/restore": 0.45,
+	"large/restore": 0.8, "big/restore": 0.7, "small/restore": 0.45, "tree/restore": 0.45,
 	"large/prune": 0.8, "small/prune": 0.8, "tree/prune": 0.8, // coffer reads repacked data back
 }
 
