@@ -58,6 +58,34 @@ func TestOvertakenBackupPublishesNoDamage(t *testing.T) {
 	f.VerifyRestore(f.Src)
 }
 
+// A checkpoint inherits the directories that its run has not reached, whose packs a prune may have marked before the run began.
+func TestCheckpointIsWalkedBeforeItIsWritten(t *testing.T) {
+	f := newLockingFixture(t)
+	parent, _ := f.Backup()
+	_, err := f.Repo.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{parent.ID}})
+	must(t, err)
+	f.Age(25 * time.Hour)
+	if rep := f.Prune(); rep.Marked == 0 {
+		t.Fatalf("the prune has marked nothing: %+v", rep)
+	}
+
+	snapshots := &hookedBackend{Backend: f.Config.Backend, prefix: store.SnapshotDir}
+	f.Config.Backend = snapshots
+	publisher, err := f.Reopen().NewPublisher(t.Context())
+	must(t, err)
+	checkpoint := &snapshot.Snapshot{Host: parent.Host, Source: parent.Source, Path: parent.Path, Root: parent.Root, Incomplete: true}
+	checkpoint.Time = publisher.Start(time.Now())
+	checkpoint.End = checkpoint.Time
+	must(t, publisher.Save(t.Context(), checkpoint))
+	if n := snapshots.writes.Load(); n != 1 {
+		t.Errorf("the checkpoint was written %d times, so its first version lacked data", n)
+	}
+
+	f.Prune(backuptest.PruneNow)
+	f.LoseCache()
+	f.VerifyRestore(f.Src)
+}
+
 // A prune marks the packs of a backup just after that has read the tombstones. The next pass has to wait for the snapshot.
 func TestPruneWaitsForSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
