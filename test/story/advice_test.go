@@ -113,8 +113,9 @@ type versionID int64
 
 type versionContent struct {
 	data          string
-	damaged       bool // by an attack or an accident
-	userEncrypted bool // the user has encrypted it
+	parent        versionID // the version that it has overwritten, or 0
+	damaged       bool      // by an attack or an accident
+	userEncrypted bool      // the user has encrypted it
 }
 
 // observedSnapshot is a snapshot as the test itself has read it from a disk.
@@ -194,6 +195,9 @@ func (w *world) recordVersion(path string, v versionContent) {
 }
 
 func (w *world) writeVersion(path string, v versionContent) {
+	if _, err := os.Lstat(filepath.Join(w.pc.home, path)); err == nil {
+		v.parent = w.versionOf(path)
+	}
 	w.write(path, v.data)
 	w.recordVersion(path, v)
 }
@@ -440,19 +444,25 @@ func (w *world) loseFolder(n int, damage func(file string) error) {
 func (w *world) recordDamage(paths []string) (added []*damagedFile) {
 	f := w.advice
 	for _, path := range paths {
-		d := &damagedFile{path: path, damagedAt: time.Now()}
-		current := w.versionOf(path)
-		for _, s := range f.snapshots {
-			if v := s.files[path]; !s.gone && v != 0 && v <= current && !f.versions[v].damaged {
-				d.version = max(d.version, v)
-			}
-		}
-		if d.version != 0 {
-			added = append(added, d)
+		if v := f.lastSaved(path, w.versionOf(path)); v != 0 {
+			added = append(added, &damagedFile{path: path, version: v, damagedAt: time.Now()})
 		}
 	}
 	f.damaged = append(f.damaged, added...)
 	return added
+}
+
+// lastSaved returns v or else its closest ancestor that a target has at path, or 0. A later version that a rewind has
+// displaced is not an ancestor. It lives on as another file, in a folder of later work or in Replaced.
+func (a *adviceState) lastSaved(path string, v versionID) versionID {
+	for ; v != 0; v = a.versions[v].parent {
+		for _, s := range a.snapshots {
+			if !s.gone && s.files[path] == v {
+				return v
+			}
+		}
+	}
+	return 0
 }
 
 // readTargetContents updates the list of snapshots from the connected targets. It has its own state and cache, so that
