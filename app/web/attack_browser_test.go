@@ -25,8 +25,6 @@ type browser interface {
 	wait(expression string)
 }
 
-func (tb *tab) click(selector string) { tb.do(chromedp.Click(chromedp.CSS(selector))) }
-
 // navigate ignores errors, because the script of a page may interrupt the navigation. The next wait checks the result.
 func (tb *tab) navigate(address string) { _ = chromedp.Do(tb.ctx, chromedp.Navigate(address)) }
 

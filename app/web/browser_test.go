@@ -189,7 +189,7 @@ func TestBrowserFocus(t *testing.T) {
 	b.enter("Back to Recipes")
 	b.waitForFocus("old")
 	b.do(chromedp.KeyEvent(" "))
-	b.do(chromedp.Click(chromedp.CSS(".chosen [type=reset]")))
+	b.click(".chosen [type=reset]")
 	b.waitForFocus("old")
 
 	b.open("/")

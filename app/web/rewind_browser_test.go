@@ -24,7 +24,7 @@ func (tb *tab) clickOn(label string) {
 		const found = controls.find((e) => e.checkVisibility() && e.innerText.trim().startsWith(%q));
 		return found && (found.dataset.next = "yes");
 	})()`, label))
-	tb.do(chromedp.Click(chromedp.CSS("[data-next]")))
+	tb.click("[data-next]")
 }
 
 // waitForText waits until the page shows a text.

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
-
 	"coffer/internal/config"
 	"coffer/test/need"
 	"coffer/test/testfiles"
@@ -193,9 +191,9 @@ func TestBrowserSettings(t *testing.T) {
 		}
 	}
 
-	b.do(chromedp.Click(chromedp.CSS("#mobile")))
+	b.click("#mobile")
 	switched(true)
-	b.do(chromedp.Click(chromedp.CSS("#undo")))
+	b.click("#undo")
 	switched(false)
 	b.press("#keep-month")
 	b.waitForFocus("Keep fewer old versions?")

@@ -113,11 +113,27 @@ func (tb *tab) wait(expression string) {
 	})
 }
 
+// click clicks the middle of an element once it is visible. [chromedp.Click] fails if the page finishes loading
+// meanwhile, because that invalidates the IDs of all nodes.
+func (tb *tab) click(selector string) {
+	tb.t.Helper()
+	element := fmt.Sprintf("document.querySelector(%q)", selector)
+	scriptsHaveRun := `performance.getEntriesByType("navigation")[0].domContentLoadedEventEnd`
+	tb.wait(scriptsHaveRun + " && " + element + "?.checkVisibility()")
+	middle := eval[[2]float64](tb, `{
+		const element = `+element+`;
+		element.scrollIntoViewIfNeeded();
+		const at = element.getClientRects()[0];
+		[at.x + at.width / 2, at.y + at.height / 2];
+	}`)
+	tb.do(chromedp.MouseClickXY(middle[0], middle[1]))
+}
+
 // press clicks a button of a form, and waits for the page that it leads to.
 func (tb *tab) press(selector string) {
 	tb.t.Helper()
 	eval[bool](tb, "window.before = true")
-	tb.do(chromedp.Click(chromedp.CSS(selector)))
+	tb.click(selector)
 	tb.wait(`!window.before && document.readyState === "complete" && innerWidth > 0`)
 }
 
