@@ -34,7 +34,7 @@ func TestProjectHomeAddress(t *testing.T) {
 		for system in linux darwin windows; do
 			CGO_ENABLED=1 GOOS=$system go list -deps -test -tags exhaustive,kernel ./... >/dev/null
 		done
-		CGO_ENABLED=1 go test -vet=off -timeout 0 -tags lint,pebblegozstd . ./test/lint
+		CGO_ENABLED=1 go test -vet=off -timeout 1h -tags lint,pebblegozstd . ./test/lint
 		if grep -E '[ []coffer/' .golangci.yml; then exit 1; fi
 		go build -ldflags='-s -w' -o "$home/moved" ./cmd/coffer`)
 
