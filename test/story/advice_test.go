@@ -453,7 +453,7 @@ func (w *world) recordDamage(paths []string) (added []*damagedFile) {
 }
 
 // lastSaved returns v or else its closest ancestor that a target has at path, or 0. A later version that a rewind has
-// displaced is not an ancestor. It lives on as another file, in a folder of later work or in Replaced.
+// displaced is not an ancestor, so it is owed only under its new path.
 func (a *adviceState) lastSaved(path string, v versionID) versionID {
 	for ; v != 0; v = a.versions[v].parent {
 		for _, s := range a.snapshots {
