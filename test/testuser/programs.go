@@ -103,25 +103,17 @@ func Program(t testing.TB, name string) string {
 		return Tool(t, "bin/"+name)
 	}
 
-	// Releases of coffer are built without cgo. A short run builds it like the tests instead, because every package that
-	// imports net would otherwise be compiled twice.
-	folder, cgo := "test/bin", "CGO_ENABLED=0"
-	if need.Short(t) {
-		folder, cgo = "test/short", ""
-	}
-	flags := "-trimpath -buildvcs=false -ldflags='-s -w'"
+	// The programs are built like the tests, so that no package is compiled twice.
+	folder, flags := "test/bin", "-trimpath -buildvcs=false -ldflags='-s -w'"
 	if coverDir != "" {
 		folder = "test/cover"
 		flags += " -cover -covermode=atomic -coverpkg=./..."
 	}
 
-	build := " go build " + flags + ` -o "$OUT/" ./cmd/`
-	script := cgo + build + name
-	switch name {
-	case "coffer", "cofferd":
-		script = cgo + build + `coffer; [ -e "$OUT/cofferd" ] || ln -s coffer "$OUT/cofferd"`
-	case "coffer-vault":
-		script = "CGO_ENABLED=1" + build + name
+	build := "go build " + flags + ` -o "$OUT/" ./cmd/`
+	script := build + name
+	if name == "coffer" || name == "cofferd" {
+		script = build + `coffer; [ -e "$OUT/cofferd" ] || ln -s coffer "$OUT/cofferd"`
 	}
 	return filepath.Join(Build(t, folder, script), name)
 }
