@@ -198,13 +198,17 @@ func (ix *Index) openDB() error {
 	return err
 }
 
+// diskFormat is Pebble's format on disk. It is pinned because Pebble converts a database irreversibly when it opens it,
+// so that with FormatNewest, an update of the library could lock the previous release out of the index.
+const diskFormat = pebble.FormatValueSeparation
+
 // options returns the options of the database. Its memtables count towards the cache.
 func (ix *Index) options(lock *pebble.Lock, cache *pebble.Cache) *pebble.Options {
 	return &pebble.Options{
 		Cache:              cache,
 		MemTableSize:       4 << 20,
 		MaxOpenFiles:       256,
-		FormatMajorVersion: pebble.FormatNewest,
+		FormatMajorVersion: diskFormat,
 		Logger:             quietLogger{},
 		Lock:               lock,
 		EventListener: &pebble.EventListener{

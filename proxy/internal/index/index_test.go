@@ -222,3 +222,10 @@ func TestOrderOfWrites(t *testing.T) {
 		}
 	}
 }
+
+// Raising the format is a change to the local state, which an update of Pebble must not make by itself.
+func TestDiskFormat(t *testing.T) {
+	if got := newTestIndex(t).db.FormatMajorVersion(); got != 24 {
+		t.Errorf("the index has Pebble's format %d, want 24", got)
+	}
+}
