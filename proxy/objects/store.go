@@ -239,15 +239,15 @@ func (s *Store) maintainDaily(ctx context.Context) error {
 	}
 
 	compareErr := s.Compare(ctx, nil)
-	err := errors.Join(compareErr, s.sweepUploads(ctx))
+	sweepErr := s.sweepUploads(ctx)
 	s.lastDailyRun = now
 
-	// After an error or an incomplete comparison, try again in an hour, by pretending that the tasks ran 23 hours ago.
-	// A listing is too expensive to repeat every minute.
-	if err != nil || !s.compared.Load() {
+	// After a failed or incomplete comparison, try again in an hour, by pretending that the tasks ran 23 hours ago.
+	// A listing is too expensive to repeat every minute, or for the sake of the sweep, which the access key may forbid.
+	if compareErr != nil || !s.compared.Load() {
 		s.lastDailyRun = now.Add(MaxBackendLag - 24*time.Hour)
 	}
-	return err
+	return errors.Join(compareErr, sweepErr)
 }
 
 // Free space required on the state directory's disk, in bytes, because the index aborts the process if it cannot
