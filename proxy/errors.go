@@ -21,6 +21,8 @@ var (
 		"Free some space on this computer and try again. Nothing was written.")
 	errArchived = &s3.Error{Code: "InvalidObjectState", Status: http.StatusForbidden,
 		Message: "The target's provider has moved this object to archive storage. Restore it there."}
+	errTooLargeForTarget = s3.ErrEntityTooLarge.WithMessage("Once encrypted, this upload exceeds the size that " +
+		"the target's provider accepts. Use parts of at most 4 GiB.")
 	errOtherEndpoint = s3.ErrServiceUnavailable.WithMessage("Another computer's S3 gateway uses this target.")
 )
 
@@ -54,6 +56,7 @@ var errorMappings = []struct {
 	{upstream.ErrArchived, errArchived},
 	{context.DeadlineExceeded, s3.ErrSlowDown},
 	{upstream.ErrFull, s3.ErrFull},
+	{upstream.ErrTooLarge, errTooLargeForTarget},
 	{syscall.ENOSPC, errStateFull},
 	{upstream.ErrExists, s3.ErrPreconditionFailed},
 	{seal.ErrTooLarge, s3.ErrMetadataTooLarge},

@@ -149,6 +149,10 @@ type PutOptions struct {
 	// because no two have the same metadata.
 	Source map[string]string
 
+	// SizeHint is the approximate length of a body whose size is given as -1, or 0 if that is unknown too. Without it,
+	// a bucket cannot choose its parts large enough for more than 156 GiB.
+	SizeHint int64
+
 	// Reserve lets a write to a full disk use the space that a folder has reserved. Set it only for small objects that
 	// must be written before others can be deleted.
 	Reserve bool
@@ -197,6 +201,9 @@ var (
 
 	// ErrFull means that the backend has no space left. Nothing was written.
 	ErrFull = errors.New("storage is full")
+
+	// ErrTooLarge means that an object or a part exceeds the backend's limit for one request. Nothing was written.
+	ErrTooLarge = errors.New("the upload is too large for the storage")
 
 	// ErrRetrievalBlocked means that the provider has the object, but does not return it until its owner acts, for example by
 	// raising a download limit. It says nothing about damage.

@@ -356,6 +356,7 @@ func (s *Store) sendCopy(
 	}
 
 	// Stream large objects, whose encrypted size is known only at the end.
+	options.SizeHint = seal.SealedSize(o.Size)
 	up := startTransfer(func(body io.Reader) error {
 		_, err := s.backend.Put(ctx, name, body, -1, options)
 		return err

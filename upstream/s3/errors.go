@@ -186,6 +186,8 @@ func responseKind(a minio.ErrorResponse) error {
 		return ErrNoBucket
 	case minio.PreconditionFailed, "ConditionalRequestConflict":
 		return upstream.ErrExists
+	case minio.EntityTooLarge:
+		return upstream.ErrTooLarge
 	case "InvalidRange":
 		return errRange
 	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientStorage",

@@ -16,6 +16,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/sync/errgroup"
 
+	"coffer/internal/errhint"
 	"coffer/upstream"
 )
 
@@ -50,9 +51,8 @@ func (b *Backend) PutPart(
 	if err != nil {
 		return "", err
 	}
-	if number < 1 || number > upstream.MaxParts || size < 0 || size > upstream.MaxPut {
-		return "", fmt.Errorf("part %d has %d bytes, want parts 1 to %d with at most %d bytes",
-			number, size, upstream.MaxParts, int64(upstream.MaxPut))
+	if number < 1 || number > upstream.MaxParts || size < 0 {
+		return "", fmt.Errorf("part %d has %d bytes, want parts 1 to %d of known size", number, size, upstream.MaxParts)
 	}
 	src, err := newSource(body, size)
 	if err != nil {
@@ -183,6 +183,9 @@ func (b *Backend) AbortMultipart(ctx context.Context, name, id string) (err erro
 // of an object.
 func (b *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	uploads, err := b.uploads(ctx, prefix)
+	if IsDenied(err) {
+		err = errhint.With(err, "Give the access key the permission s3:ListBucketMultipartUploads.")
+	}
 	if err != nil {
 		return fmt.Errorf("listing uploads: %w", err)
 	}
@@ -260,9 +263,15 @@ func (b *Backend) upload(
 // sendParts sends the parts of the upload id, and returns them with the sum of their sizes.
 type sendParts func(id string) (parts []upstream.Part, size int64, err error)
 
+// partSizeFor returns the size of the parts for a stream of about sizeHint bytes. It leaves a tenth of the part numbers
+// unused, in case the stream is longer.
+func partSizeFor(sizeHint int64) int64 {
+	return max(usualPartSize, sizeHint/(upstream.MaxParts*9/10))
+}
+
 // readPart returns the next partSize bytes of body, or fewer at its end. minio-go's own streaming upload is avoided
 // because it mistakes a truncated body for a complete one.
-func readPart(body io.Reader) ([]byte, error) {
+func readPart(body io.Reader, partSize int64) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(body, partSize))
 	if err != nil {
 		return nil, &bodyError{err}
@@ -275,11 +284,12 @@ func readPart(body io.Reader) ([]byte, error) {
 func (b *Backend) putUnknown(
 	ctx context.Context, name string, body io.Reader, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	first, err := readPart(body)
+	partSize := partSizeFor(o.SizeHint)
+	first, err := readPart(body, partSize)
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	if len(first) < partSize {
+	if int64(len(first)) < partSize {
 		return b.put(ctx, name, bytes.NewReader(first), int64(len(first)), o)
 	}
 
@@ -296,13 +306,15 @@ func (b *Backend) putUnknown(
 }
 
 // sendStream uploads a stream as the parts of the multipart upload with the given ID. data is the first part, which
-// the caller has already read, and body supplies the rest. Up to three parts are sent concurrently while the next is
-// read.
+// the caller has already read, and body supplies the rest in parts of the same size. Up to three parts are sent
+// concurrently while the next is read.
 func (b *Backend) sendStream(
 	ctx context.Context, name, id string, data []byte, body io.Reader,
 ) (_ []upstream.Part, size int64, _ error) {
+	// Send fewer parts at once if they are larger than usual, because they are held in memory.
+	partSize := int64(len(data))
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(3)
+	group.SetLimit(int(max(1, 3*usualPartSize/partSize)))
 
 	// Allow one part too many, which PutPart rejects, so that an oversized body results in an error.
 	parts := make([]upstream.Part, 0, upstream.MaxParts+1)
@@ -317,7 +329,7 @@ func (b *Backend) sendStream(
 			return err
 		})
 
-		data, readErr = readPart(body)
+		data, readErr = readPart(body, partSize)
 	}
 
 	// An upload that has stopped early must not be completed. Wait cancels ctx, so this is checked first.

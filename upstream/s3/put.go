@@ -45,10 +45,6 @@ func (b *Backend) put(
 	if size < 0 {
 		return b.putUnknown(ctx, name, body, o)
 	}
-	if size > upstream.MaxPut {
-		return upstream.Info{}, fmt.Errorf("the object has %d bytes, and one upload can have at most %d",
-			size, int64(upstream.MaxPut))
-	}
 
 	src, err := newSource(body, size)
 	if err != nil {
@@ -176,9 +172,13 @@ type source struct {
 	rewind func() error // nil if the body can be read only once
 }
 
-// newSource wraps an upload body of the given size. If size is 0, it immediately verifies that the body really is
-// empty.
+// newSource wraps the body of one request, which has the given size. If size is 0, it immediately verifies that the
+// body really is empty.
 func newSource(body io.Reader, size int64) (*source, error) {
+	if size > upstream.MaxPut {
+		return nil, fmt.Errorf("%w: %d bytes, want at most %d", upstream.ErrTooLarge, size, int64(upstream.MaxPut))
+	}
+
 	// The library does not read an empty body, so it would not notice one that is longer.
 	if size == 0 {
 		if _, err := upstream.CopyBody(context.Background(), io.Discard, body, 0); err != nil {

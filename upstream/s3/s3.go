@@ -137,8 +137,8 @@ func (b *Backend) createBucket(ctx context.Context) error {
 
 // Limits of S3.
 const (
-	maxCopy  = 5 << 30  // maximum size for a copy with one request
-	partSize = 16 << 20 // for bodies of unknown size
+	maxCopy       = 5 << 30  // maximum size for a copy with one request
+	usualPartSize = 16 << 20 // for bodies of unknown size
 )
 
 // key validates an object name and returns its full S3 key, including the backend's prefix.

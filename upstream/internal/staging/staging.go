@@ -61,16 +61,19 @@ func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 	if err := o.CheckSource(info); err != nil {
 		return upstream.Info{}, err
 	}
-	return b.Put(ctx, dst, body, putSize(info.Size), o)
+	return b.putLarge(ctx, dst, body, info.Size, o)
 }
 
-// putSize returns the size to pass to Put. Large objects are declared as being of unknown size, so that a bucket
+// putLarge is like Put, but accepts any size. Large objects are declared as being of unknown size, so that a bucket
 // backend splits them into parts.
-func putSize(size int64) int64 {
+func (b *Backend) putLarge(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	if size > upstream.MaxPut/2 {
-		return -1
+		o.SizeHint = size
+		return b.Put(ctx, name, body, -1, o)
 	}
-	return size
+	return b.Put(ctx, name, body, size, o)
 }
 
 // StartMultipart implements [upstream.ObjectBackend]. It creates the upload on the local disk, without contacting the
@@ -118,7 +121,7 @@ func (b *Backend) CompleteMultipart(
 
 	err = b.uploads.ReadParts(name, id, parts, func(body *io.SectionReader, meta map[string]string) error {
 		o.Meta = meta
-		info, err = b.Put(ctx, name, body, putSize(body.Size()), o)
+		info, err = b.putLarge(ctx, name, body, body.Size(), o)
 		return err
 	})
 	if err != nil {
