@@ -549,20 +549,6 @@ func (r *recoveryRun) inspectNamedTarget(
 	return public, nil
 }
 
-// waitForNextAttempt waits until the given time, when the vault allows the next password attempt, and tells the user why. It
-// implements [getkey.Dialog.Wait].
-func waitForNextAttempt(ctx context.Context, s *op.Session, until time.Time) error {
-	s.Tell(ask.Commentary,
-		"The servers cannot reach each other, so they allow one try an hour. coffer will retry at "+until.Format("15:04")+".",
-		advice.Say("Leave it running, because restarting can cost a try."))
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(time.Until(until)):
-		return nil
-	}
-}
-
 // getKeys obtains the backup keys for a recovery, from the files named in the options or by prompting. It records how they
 // were obtained, and warns if someone else has tried to guess the password. The caller sets the dialog's Public,
 // FirstAnswer and Verify fields.
@@ -575,7 +561,6 @@ func (r *recoveryRun) getKeys(ctx context.Context, s *op.Session, d *getkey.Dial
 
 	d.Recoveries = r.vaults
 	d.Frontend = s.Frontend
-	d.Wait = func(ctx context.Context, until time.Time) error { return waitForNextAttempt(ctx, s, until) }
 	if !r.connector.ReadOnly {
 		d.TriesFile = filepath.Join(filepath.Dir(s.ConfigFile), "tries")
 	}

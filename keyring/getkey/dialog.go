@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
@@ -40,10 +39,6 @@ type Dialog struct {
 	Password   string     // if not empty, it is tried once, and nobody is asked for another
 	TriesFile  string     // see [client.Recovery.TrackGuesses]; may be empty
 	Recoveries Recoveries // shared by all dialogs of one run; may be nil
-
-	// Wait tells the user when the vault will allow the next try and blocks until then. It is required only with
-	// Password.
-	Wait func(ctx context.Context, until time.Time) error
 
 	Recovery  *client.Recovery       // set by UseCard
 	Recovered *client.RecoveryResult // set if the key came from the vault

@@ -223,41 +223,13 @@ func TestWrongPasswordWhileServerIsOffline(t *testing.T) {
 		"If you are sure of it, enter it here again when Anna's server is back. That will not cost a try.", "Password")
 }
 
-// A guess that the servers refuse for an hour stays valid. So the dialog must not end, or send the person away.
-func TestDialogOutlastsSlowVault(t *testing.T) {
-	v, card := vaultWithPassword(t, 1)
-	server := v.Servers[0]
-
-	script := &Dialog{Frontend: newTestTerminal(), Password: goodPassword, Wait: func(_ context.Context, until time.Time) error {
-		if time.Until(until) < 30*time.Minute {
-			t.Errorf("the dialog waits until %v", until)
-		}
-		server.Fault.Store(nil)
-		return nil
-	}}
-	k := newTestTerminal(goodPassword, goodPassword)
-	k.ShowError = func(err error) {
-		if !strings.Contains(errhint.Of(err).String(), "Leave this program open") {
-			t.Errorf("the hint for %q is %q", err, errhint.Of(err).String())
-		}
-		server.Fault.Store(nil)
-	}
-
-	for _, dialog := range []*Dialog{script, {Frontend: k}} {
-		testvault.Refuse(server, protocol.PathGuess, protocol.Refusal{Reason: protocol.RateLimited, Seconds: 3600})
-		must(t, dialog.UseCard(t.Context(), card))
-		_, err := dialog.AskPassword(t.Context())
-		must(t, err)
-	}
-}
-
 // TestAskPasswordDuringOutage loses the answers to a try. The user types the password again, and it counts once.
 func TestAskPasswordDuringOutage(t *testing.T) {
 	v, card := vaultWithPassword(t, 1)
 	k := newTestTerminal(goodPassword, goodPassword)
 	refused := false
-	k.ShowError = func(error) {
-		refused = true
+	k.ShowError = func(err error) {
+		refused = strings.Contains(errhint.Of(err).String(), "Leave this program open")
 		v.Servers[0].Fault.Store(nil)
 	}
 

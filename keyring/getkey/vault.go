@@ -153,7 +153,7 @@ func cardFromFields(code, addresses string) (client.Card, error) {
 // switches to that unlock method without using up an attempt. Call [Dialog.UseCard] first.
 func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 	if d.Password != "" {
-		return d.tryAndWait(ctx)
+		return d.try(ctx, d.Password)
 	}
 
 	var mistake error
@@ -218,26 +218,6 @@ func (d *Dialog) try(ctx context.Context, password string) ([]seal.Key, error) {
 	ask.DisableBack(ctx)
 	d.Recovered = got
 	return keyring.RecoveredKeys(got), nil
-}
-
-// tryAndWait submits d.Password to the vault, and waits and retries if it is rate limited. Each retry resends the same
-// signed attempt. This is safer than failing: a restarted program would sign a second attempt, and a hostile server
-// could make both count against the limit.
-func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
-	left := d.Recovery.TriesLeft()
-	for waits := 0; ; waits++ {
-		keys, err := d.try(ctx, d.Password)
-		offline, ok := errors.AsType[*client.QuorumError](err)
-		mustWait := ok && !offline.RetryAt.IsZero()
-
-		// Honest servers count a guess after each wait, so more waits than remaining tries cannot help.
-		if !mustWait || waits == left {
-			return keys, err
-		}
-		if err := d.Wait(ctx, offline.RetryAt); err != nil {
-			return nil, err
-		}
-	}
 }
 
 // explainTry converts the error from a password attempt into the message to show with the next prompt. It returns nil

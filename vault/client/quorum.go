@@ -178,5 +178,5 @@ func (r *Recovery) probe(ctx context.Context, record *protocol.Record) error {
 			return nil
 		}
 	}
-	return r.explainFailure(record, outcome, len(outcome.evaluated))
+	return r.explainFailure(record, outcome)
 }

@@ -94,7 +94,7 @@ func exampleMessages() map[string]any {
 		"Evaluation":     &Evaluation{Evaluated: element},
 		"GossipRequest":  gossip,
 		"GossipResponse": &GossipResponse{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
-		"Refusal":        &Refusal{Reason: RateLimited, Seconds: 3600},
+		"Refusal":        &Refusal{Reason: 11, Seconds: 3600},
 		"PairRequest": &PairRequest{
 			Proof:       PairingProof(code, server.ID(), false),
 			Memberships: []SignedMembership{signedMembership}, Owner: Public(anna), Addresses: addresses,

@@ -63,7 +63,7 @@ const (
 	Unavailable                   // the server has not reached a quorum: send the same bytes again
 	Busy                          // too many requests: send it again after Seconds
 	Full                          // the server has no room: on its disk, in its HSM, or for another user of an app
-	RateLimited                   // only from 1.0.0-rc.3, whose log does not work: send it again after Seconds
+	_                             // reserved: 11 had a meaning in 1.0.0-rc.3
 )
 
 // Refusal is the error with which a server rejects a request.
@@ -83,7 +83,6 @@ var reasonTexts = map[Reason]string{
 	ClockAhead:  "this computer's clock is more than a day ahead of the server's",
 	Unavailable: "the server cannot reach enough of the others",
 	Full:        "the server is full (its disk, its key store or its quota of users)",
-	RateLimited: "the servers cannot reach each other, so they allow one try an hour",
 }
 
 // DailyLimit is the refusal for an account that has used up today's quota of changes or new keys.
