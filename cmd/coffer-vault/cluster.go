@@ -156,7 +156,7 @@ Until "coffer-vault down" has destroyed the keys of an old server, replacing it 
 // warnOfEndedInvitations tells the operator who must be invited again.
 func warnOfEndedInvitations(names []string) {
 	fmt.Fprintf(os.Stderr, "! Replacing the operator key ends its invitations for %s.\n"+
-		"  Until they enter a new one, they cannot change their password, and each recovery uses up one of their ten tries.\n"+
+		"  Until they enter a new one, their password keeps working, but they cannot change it or their card, or move it to new servers.\n"+
 		"  Invite each of them again: coffer-vault cluster invite NAME --keys DIR\n", human.And(names))
 }
 

@@ -119,6 +119,7 @@ func (n *Node) gossipOnce(ctx context.Context) (wait time.Duration, pages int) {
 	}
 
 	peers := vault.Pull(ctx, n.caller())
+	n.recordVersions(peers)
 	_ = n.saveGossip(vault) // it logs the error, and the next round tries again
 	vault.Push(ctx, peers, nil, nil)
 	pages = 1 + len(vault.Items())/protocol.MaxItems

@@ -18,14 +18,10 @@ func (n *Node) hasTicket(owner protocol.PublicKey, ticket []byte) bool {
 	})
 }
 
-// putWithTicket stores an app user's account updates and password guesses. The request must carry a ticket, an
+// putWithTicket stores an app user's account updates and password guesses. The caller must have verified the ticket, an
 // authorization signed by the app. Only account deletions are replicated through Raft, because an app's many users
 // would otherwise fill the log.
 func (n *Node) putWithTicket(p *protocol.PutBatch) error {
-	if !n.hasTicket(p.Owner, p.Ticket) {
-		return &protocol.Refusal{Reason: protocol.NotAdmitted}
-	}
-
 	// Without the lock, concurrent requests could exceed the limit.
 	n.admitMu.Lock()
 	defer n.admitMu.Unlock()

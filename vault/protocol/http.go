@@ -13,9 +13,12 @@ import (
 	"strings"
 )
 
-// Version is the highest version number in a server's URL paths. The messages on a path never change, so any new
+// Version is the highest protocol version that this server supports. The messages on a path never change, so any new
 // message, item or part requires a path with the next version.
-const Version = 3
+const Version = 4
+
+// ResetVersion is the first [Version] in which a server accepts a reset from an owner who is no longer admitted.
+const ResetVersion = 4
 
 // QuorumVersion is the first [Version] in which a server answers a guess only after a quorum has counted it.
 const QuorumVersion = 3

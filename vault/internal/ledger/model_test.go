@@ -44,7 +44,8 @@ type scenario struct {
 	byCard          bool     // that reset is a new card
 	changes         bool     // record 1 has a new password, and the reset belongs to that change
 	malicious       string
-	limit           int // of passwords for one reset, or for the new password; 0: the budget
+	outdated        string // servers that refuse the reset, as 1.0.0-rc.5 does if the owner is no longer admitted
+	limit           int    // of passwords for one reset, or for the new password; 0: the budget
 	size            size
 }
 
@@ -84,6 +85,7 @@ var (
 		three, reset, newCard, unrenewed, growth, replacement, onlyServer, twice, growthAndReplacement,
 		newPassword, newPasswordWithLiar,
 		{name: "a renewal", budget: 1, guesses: 2, sets: []string{"abc", "abc"}, renews: true},
+		{name: "a reset that one server refuses", budget: 1, guesses: 3, sets: []string{"abc"}, resets: true, outdated: "c"},
 		{name: "a malicious server", budget: 1, guesses: 3, sets: []string{"abc"}, malicious: "c", limit: 2},
 		{name: "growth, budget 2", budget: 2, guesses: 3, sets: []string{"a", "abc"}, renews: true, size: release},
 		{name: "a replacement, 3 guesses", budget: 1, guesses: 3, sets: []string{"abc", "abd"}, renews: true, size: release},
@@ -392,7 +394,7 @@ func (e *explorer) learn(s *vaultState, server int) {
 	if e.without == syncedLists {
 		e.visit(&forgetful)
 	}
-	if e.resets && s.servers[server].reset == 0 {
+	if e.resets && s.servers[server].reset == 0 && !maskOf(e.outdated).has(server) {
 		forgetful.servers[server].reset = 1
 		e.visit(&forgetful)
 	}
