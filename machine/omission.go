@@ -23,8 +23,8 @@ import (
 type Omission struct {
 	Kind        OmissionKind `json:"kind"`
 	Path        string       `json:"path"`            // the symlink, the mount point, or for CloudOnly the whole folder
-	DataDir     string       `json:"data,omitempty"`  // the directory that holds the data, if it is known
-	FolderToAdd string       `json:"add,omitempty"`   // only for LinkedFolder: the folder that the user should add
+	DataDir     string       `json:"data,omitempty"`  // the directory or linked file that holds the data, if it is known
+	FolderToAdd string       `json:"add,omitempty"`   // only for LinkedFolder: the path that the user should add
 	Files       int64        `json:"files,omitempty"` // only for CloudOnly
 }
 
@@ -33,7 +33,7 @@ type OmissionKind string
 
 // The kinds of omissions.
 const (
-	LinkedFolder    OmissionKind = "link"      // a symlink leads to a directory outside all folders
+	LinkedFolder    OmissionKind = "link"      // a symlink leads to a directory or file outside all folders
 	EncryptedFolder OmissionKind = "encrypted" // the ciphertext of a mount is not known to be backed up
 	CloudOnly       OmissionKind = "cloud"     // reading the files would download them
 )
@@ -121,7 +121,7 @@ func (o Omission) isCoveredBy(f config.Folder) bool {
 
 // AcceptOmissions silences the warnings about data at or below path that is not backed up. It saves this choice in the
 // configuration and returns the names of the affected folders. cloudOnly selects the warnings: true for files stored
-// only in the cloud, false for symlinked directories and encrypted mounts.
+// only in the cloud, false for symlinks and encrypted mounts.
 func (m *Machine) AcceptOmissions(path string, cloudOnly bool) (names []string, err error) {
 	matches := func(o Omission) bool { return (o.Kind == CloudOnly) == cloudOnly && isBelow(path, o.Path) }
 	relative := make(map[string]string)

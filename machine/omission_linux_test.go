@@ -18,6 +18,8 @@ func machineWithFolder(t *testing.T, f config.Folder) *Machine {
 func TestWhichLinksAreOmissions(t *testing.T) {
 	home, other := t.TempDir(), t.TempDir()
 	testfiles.Write(t, other, ".cache/bazel/file", "")
+	testfiles.Write(t, other, "passwords.kdbx", "")
+	testfiles.Write(t, other, "python/bin/python3", "")
 	testfiles.Write(t, home, "Videos/file", "")
 	f := config.Folder{Path: home, Exclude: []string{"/Videos/", "/scratch/"}}
 	m := machineWithFolder(t, f)
@@ -40,6 +42,11 @@ func TestWhichLinksAreOmissions(t *testing.T) {
 		{"Desktop/Videos", "../Videos", 0},
 		{"Desktop/Computer", "/", 0},
 		{"file", other + "/.cache/bazel/file", 0},
+		{"Documents/passwords.kdbx", other + "/passwords.kdbx", 1},
+		{".config/program/passwords.kdbx", other + "/passwords.kdbx", 1},
+		{"Desktop/video", "../Videos/file", 0},
+		{"code/env/bin/python", other + "/python/bin/python3", 0},
+		{".history", "/dev/null", 0},
 		{"dangling", other + "/nothing", 0},
 		{"code/env/include/python", "/usr/lib", 0},
 		{"code/.venv", other, 0},
@@ -60,7 +67,10 @@ func TestWhichLinksAreOmissions(t *testing.T) {
 		}
 	}
 
-	for path, want := range map[string]bool{"/nix/store/x": true, "/etc/ssl/certs": true, "/run/media/anna/disk": false} {
+	for path, want := range map[string]bool{
+		"/nix/store/x": true, "/etc/ssl/certs": true, "/var/lib/docker/image": true,
+		"/run/media/anna/disk": false, "/var/lib/docker/volumes/photos/_data": false,
+	} {
 		if got := m.searchOmissions(f).isSoftware(path); got != want {
 			t.Errorf("isSoftware(%s) is %t", path, got)
 		}
@@ -84,6 +94,28 @@ func TestLinkStaysAnOmission(t *testing.T) {
 		if got := m.Omissions(f); (len(got) == 0) != (removed == link) {
 			t.Errorf("without %s: got %v", removed, got)
 		}
+	}
+}
+
+// A backup has only the link, so the advice must lead to the content.
+func TestLinkedFileNeedsDecision(t *testing.T) {
+	home, other := t.TempDir(), t.TempDir()
+	testfiles.Write(t, other, "passwords.kdbx", "secret")
+	link, file := filepath.Join(home, "passwords.kdbx"), filepath.Join(other, "passwords.kdbx")
+	testfiles.Must(t, os.Symlink(file, link))
+	f := config.Folder{Path: home}
+	m := machineWithFolder(t, f)
+
+	search := m.searchOmissions(f)
+	search.recordSymlink(link, file)
+	search.record(0)
+	if got := m.Omissions(f); len(got) != 1 || got[0].FolderToAdd != file {
+		t.Fatalf("got %v, want the advice to add %s", got, file)
+	}
+
+	m.Settings.Folders = append(m.Settings.Folders, config.Folder{Path: file})
+	if got := m.Omissions(f); len(got) > 0 {
+		t.Errorf("after the file was added: got %v", got)
 	}
 }
 

@@ -34,9 +34,10 @@ var (
 		"/usr", "/var/cache", "/var/lib/containerd", "/var/lib/containers", "/var/lib/docker", "/var/lib/flatpak",
 		"/var/lib/snapd", "/var/log", "/var/tmp", "/Applications", "/Library", "/System",
 	}
-	dataDirs = []string{"/run/media", "/usr/home"}
+	dataDirs = []string{"/run/media", "/usr/home", "/var/lib/containers/storage/volumes", "/var/lib/docker/volumes"}
 
-	// programDirs may hold user data, but a link to them from a hidden directory was most likely made by a program.
+	// programDirs may hold user data, but a link to them was most likely made by a program if it is in a hidden directory
+	// or leads to a single file.
 	programDirs = []string{"/opt", "/tmp"}
 )
 
@@ -70,8 +71,7 @@ func (s *omissionSearch) recordSymlink(link, target string) {
 		target = filepath.Join(filepath.Dir(link), target)
 	}
 	staysInside := s.folder.Path != "/" && isBelow(s.folder.Path, target)
-	leadsTo := func(dir string) bool { return isBelow(dir, target) && !isBelow(dir, link) }
-	madeByProgram := inHiddenDir && slices.ContainsFunc(programDirs, leadsTo)
+	madeByProgram := inHiddenDir && entersProgramDir(link, target)
 	if madeByProgram || staysInside || s.isSoftware(link) {
 		return
 	}
@@ -79,6 +79,11 @@ func (s *omissionSearch) recordSymlink(link, target string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.links[link] = true
+}
+
+// entersProgramDir reports whether a link from outside leads into one of the [programDirs].
+func entersProgramDir(link, target string) bool {
+	return slices.ContainsFunc(programDirs, func(dir string) bool { return isBelow(dir, target) && !isBelow(dir, link) })
 }
 
 // isSoftware reports whether path belongs to the system or is managed by a program.
@@ -163,8 +168,7 @@ func isGone(dir string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// linkedFolders returns an omission for each symlink to a directory of user data that is neither backed up nor
-// deliberately omitted.
+// linkedFolders returns an omission for each symlink to user data that is neither backed up nor deliberately omitted.
 func (s *omissionSearch) linkedFolders(earlier []Omission) (all []Omission) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,11 +182,17 @@ func (s *omissionSearch) linkedFolders(earlier []Omission) (all []Omission) {
 	}
 
 	for _, link := range slices.Sorted(maps.Keys(s.links)) {
-		o := Omission{Kind: LinkedFolder, Path: link, DataDir: s.destination(link, known[link])}
-		if o.DataDir != "" && s.holdsUserData(o.DataDir) && !s.machine.isResolved(s.folder, o) {
-			o.FolderToAdd = s.folderToAdd(o)
-			all = append(all, o)
+		data, isFile := s.destination(link, known[link])
+		isProgram := isFile && (filepath.Base(filepath.Dir(data)) == "bin" || entersProgramDir(link, data))
+		o := Omission{Kind: LinkedFolder, Path: link, DataDir: data, FolderToAdd: data}
+		if data == "" || isProgram || !s.holdsUserData(data) || s.machine.isResolved(s.folder, o) {
+			continue
 		}
+
+		if !isFile {
+			o.FolderToAdd = s.folderToAdd(o)
+		}
+		all = append(all, o)
 		if len(all) == maxLinkedFolders {
 			break
 		}
@@ -209,34 +219,35 @@ func (s *omissionSearch) folderToAdd(o Omission) string {
 	return o.Path
 }
 
-// destination returns the directory that stores the files behind a symlink, or "" if it is not a link to a directory.
+// destination returns the directory or regular file that stores the data behind a symlink, or "" if it leads to neither.
 // For a dangling link, it returns lastKnown.
-func (s *omissionSearch) destination(link, lastKnown string) string {
+func (s *omissionSearch) destination(link, lastKnown string) (data string, isFile bool) {
 	if _, err := os.Readlink(link); err != nil {
-		return ""
+		return "", false
 	}
 
-	// Another share may hang, so the name has to tell whether this is a directory.
+	// Another share may hang, so the name has to tell whether this is a file.
 	own, _ := config.ShareIn(s.shares, filepath.Dir(link))
-	share, dir := config.ShareIn(s.shares, link)
+	share, data := config.ShareIn(s.shares, link)
 	switch {
 	case share.Path == "" || share == own:
 	case share.Ciphertext() != "":
-		return share.Ciphertext()
-	case filepath.Ext(dir) == "":
-		return dir
+		return share.Ciphertext(), false
 	default:
-		return ""
+		return data, filepath.Ext(data) != ""
 	}
 
-	if info, err := os.Stat(link); err == nil && !info.IsDir() {
-		return ""
+	info, err := os.Stat(link)
+	if err == nil {
+		data, err = filepath.EvalSymlinks(link)
 	}
-	dir, err := filepath.EvalSymlinks(link)
-	if err != nil {
-		return lastKnown
+	switch {
+	case err != nil:
+		return lastKnown, false
+	case info.IsDir() || info.Mode().IsRegular():
+		return data, !info.IsDir()
 	}
-	return dir
+	return "", false
 }
 
 // holdsUserData reports whether dir, the destination of a symlink, may contain data that the user wants backed up.
