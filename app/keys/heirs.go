@@ -17,7 +17,6 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
-	"coffer/internal/disk"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -298,21 +297,6 @@ func writeHeirSheets(s *op.Session, m *machine.Machine, dir string, files []ask.
 		return err
 	}
 	dir = filepath.Dir(probe)
-	for _, t := range m.Targets() {
-		if !t.Online() {
-			continue
-		}
-
-		// For a disk, refuse the whole disk, and not only the folder with the backups.
-		top, err := filepath.EvalSymlinks(t.Dir())
-		if d, diskErr := disk.Find(t.Disk); diskErr == nil {
-			top = d.Path
-		}
-		if _, inside := config.Within(top, dir); inside && err == nil && t.Dir() != "" {
-			return errhint.With(op.Usagef("the sheets must not be on %q, because they open it", t.Name),
-				"Choose another folder, for example on a USB stick.")
-		}
-	}
 
 	for _, f := range files {
 		if err := durable.WriteFile(filepath.Join(dir, f.Name+".pdf"), f.PDF, 0o600); err != nil {

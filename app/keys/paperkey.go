@@ -50,9 +50,6 @@ func writePaperKey(s *op.Session, file string, settings *config.Settings, key se
 	if err := durable.WriteFile(file, []byte(text+keyring.PaperText(key)), 0o600); err != nil {
 		return fmt.Errorf("writing the paper key: %w", err)
 	}
-	if target := targetHolding(settings, file); target != "" {
-		s.Warn("The key is now on %q, so anyone who finds it can read your backups.", target)
-	}
 	return sheet.RecordKey(settings.StateDir, sheet.KeyPage(key, settings.Targets))
 }
 
@@ -89,14 +86,6 @@ func askKeyFile(ctx context.Context, s *op.Session, settings *config.Settings, k
 		AccessEvent: "The key was saved in a file",
 		Check: func(answer ask.Answer) error {
 			file = filepath.Join(op.Absolute(answer[0]), name)
-			real, err := PaperKeyPath(settings, file)
-			if err != nil {
-				return err
-			}
-			if target := targetHolding(settings, real); target != "" {
-				return errhint.With(fmt.Errorf("anyone who finds %q could then read your backups", target),
-					"Choose another place, for example a USB stick.")
-			}
 			return writePaperKey(s, file, settings, key)
 		},
 	})
@@ -107,14 +96,22 @@ func askKeyFile(ctx context.Context, s *op.Session, settings *config.Settings, k
 	return nil
 }
 
-// targetHolding returns the name of the target whose folder or external disk contains path, or "". path must be absolute
-// and free of symlinks.
+// targetHolding returns the name of the target whose folder, external disk or network share contains path, or "". path
+// must be absolute and free of symlinks. Shares are not accessed, because they may hang.
 func targetHolding(settings *config.Settings, path string) string {
+	ownShare, _ := config.ShareOf(path)
 	for _, t := range settings.Targets {
 		if t.Disk != "" {
 			t.Path = "."
 		}
 		if t.Dir() == "" {
+			continue
+		}
+
+		if share, _ := config.ShareOf(t.Dir()); share.Path != "" {
+			if share == ownShare {
+				return t.Name
+			}
 			continue
 		}
 
@@ -127,9 +124,11 @@ func targetHolding(settings *config.Settings, path string) string {
 	return ""
 }
 
+const elsewhereHint = "Choose a file in another place, for example on a USB stick."
+
 // PaperKeyPath checks that a paper key may be written to file, and returns the absolute path with symlinks in its
 // directory resolved. It refuses a location that is backed up, because anyone with an older key could then read the
-// new key from the backup.
+// new key from the backup, and a location on a target, where the key would lie next to the backups that it opens.
 func PaperKeyPath(settings *config.Settings, file string) (string, error) {
 	// Resolve only the folder, because the file may not exist yet. The dot makes an empty folder the current one.
 	dir, name := filepath.Split(file)
@@ -154,7 +153,11 @@ func PaperKeyPath(settings *config.Settings, file string) (string, error) {
 	folder := cmp.Or(machine.FolderContaining(settings, real), machine.FolderContaining(settings, op.Absolute(file)))
 	if folder != "" {
 		err := op.Usagef("the paper key must not be in a backup, and %s is in the backups of %s", file, folder)
-		return "", errhint.With(err, "Choose a file in another place, for example on a USB stick.")
+		return "", errhint.With(err, elsewhereHint)
+	}
+	if target := targetHolding(settings, real); target != "" {
+		err := op.Usagef("the paper key must not be on %q, because anyone who gets at it could then read your backups", target)
+		return "", errhint.With(err, elsewhereHint)
 	}
 	return real, nil
 }
@@ -174,7 +177,7 @@ func ReadPaperKey(s *op.Session, file string) (seal.Key, error) {
 	return keyring.ParsePaper(text)
 }
 
-// outsideBackups returns an [ask.Question.MayHoldPaper] that refuses the paths which settings would back up.
+// outsideBackups returns an [ask.Question.MayHoldPaper] that refuses the paths which [PaperKeyPath] refuses.
 func outsideBackups(settings *config.Settings) func(path string) bool {
 	return func(path string) bool {
 		_, err := PaperKeyPath(settings, path)

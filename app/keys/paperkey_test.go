@@ -2,7 +2,11 @@ package keys_test
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"coffer/app/apptest"
@@ -33,4 +37,20 @@ func TestNoPaperInBackups(t *testing.T) {
 		_, err := install.Setup(ctx, s, install.SetupOptions{Target: t.TempDir(), Folders: []string{docs}})
 		return err
 	})
+}
+
+// The storage is not trusted, so a key that is stored there would open the backups to whoever has it.
+func TestNoPaperKeyOnTarget(t *testing.T) {
+	c, target := apptest.NewMachine(t), t.TempDir()
+	testfiles.Write(t, c.Home, "docs/letter", "")
+	file := filepath.Join(target, "key.txt")
+
+	options := install.SetupOptions{Target: target, Folders: []string{filepath.Join(c.Home, "docs")}, PaperKey: file, Yes: true}
+	_, err := install.Setup(t.Context(), c.Unattended(), options)
+	if err == nil || !strings.Contains(err.Error(), "could then read your backups") {
+		t.Errorf("the setup ends with %v", err)
+	}
+	if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the key may be on the target: %v", err)
+	}
 }

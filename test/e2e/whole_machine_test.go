@@ -30,6 +30,7 @@ func newServer(t *testing.T, disk, uid string) *testuser.Machine {
 	m.Write("etc/fstab", "disks of "+uid)
 	m.Write("var/lib/dpkg/status", "packages of "+uid)
 	m.Sh("mkdir -p mnt proc root tmp usr/bin; ln -s usr/bin bin; ln -s boot/" + uid + " vmlinuz")
+	m.Sh("mkdir -p " + disk + "/backup")
 	m.Sh("cp " + testuser.Program(t, "coffer") + " bin/")
 
 	m.Env = []string{"HOME=/root", "PATH=/usr/sbin:/usr/bin:/bin"}
@@ -39,7 +40,7 @@ func newServer(t *testing.T, disk, uid string) *testuser.Machine {
 }
 
 // serverFlags answer the questions of a setup or a recovery on a machine from [newServer].
-var serverFlags = []string{"--yes", "--target", "/mnt", "--paper-key", "/mnt/key"}
+var serverFlags = []string{"--yes", "--target", "/mnt/backup", "--paper-key", "/mnt/key"}
 
 // recoverServer backs up the folders of old, and recovers them on a new server. It returns this server, and the ID of
 // the backup that the last hint names. spared are the folders that the recovery must name as not restored.
