@@ -28,7 +28,8 @@ const stderrLimit = 1000
 var ErrNoOutput = errors.New("nothing was saved")
 
 // ReadOutput runs f's command, with a timeout of one hour, and passes its output to read. The reader returns an error
-// instead of io.EOF if the command fails or its output looks truncated, so a bad dump is never saved.
+// instead of io.EOF if the command fails or its output looks truncated, so a bad dump is never saved. The dump of a
+// database server is followed by the server's settings; see [Server.settingsAppendix].
 func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	out, in := io.Pipe()
@@ -44,6 +45,8 @@ func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 		err := run(ctx, f.User, f.Command, nil, io.MultiWriter(in, &printed))
 		if err = cmp.Or(err, printed.Err()); err != nil {
 			err = fmt.Errorf("%w, because %s failed: %w", ErrNoOutput, f.Command[0], err)
+		} else if s, isServer := ServerOf(f); isServer {
+			_, err = io.WriteString(in, s.settingsAppendix(printed.trailer()))
 		}
 		in.CloseWithError(err)
 	})

@@ -31,10 +31,18 @@ func (o *OutputChecker) Err() error {
 	if len(o.head) == 0 {
 		return errors.New("it printed nothing")
 	}
-	for _, m := range dumpMarkers {
-		if bytes.Contains(o.head, []byte(m.begin)) && !bytes.Contains(o.tail, []byte(m.end)) {
-			return errors.New("its dump is truncated")
-		}
+	if !bytes.Contains(o.tail, []byte(o.trailer())) {
+		return errors.New("its dump is truncated")
 	}
 	return nil
+}
+
+// trailer returns the comment with which a complete dump of this kind ends, or "" if the output is no known dump.
+func (o *OutputChecker) trailer() string {
+	for _, m := range dumpMarkers {
+		if bytes.Contains(o.head, []byte(m.begin)) {
+			return m.end
+		}
+	}
+	return ""
 }
