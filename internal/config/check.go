@@ -17,9 +17,14 @@ type nameSyntax struct {
 	letters  string
 }
 
+func (s nameSyntax) accepts(name string) bool {
+	length := utf8.RuneCountInString(name)
+	return length >= s.min && length <= s.max && regexp.MustCompile(s.pattern).MatchString(name)
+}
+
 var (
 	// fileNameSyntax is for names that are also used in file names.
-	fileNameSyntax = nameSyntax{`^[\pL\pN][\pL\pN ._-]*$`, 1, 64, `letters, digits, spaces, "-", "_" and "."`}
+	fileNameSyntax = nameSyntax{`^[\pL\pN][\pL\pM\pN ._-]*$`, 1, 64, `letters, digits, spaces, "-", "_" and "."`}
 
 	// accessKeySyntax is for access keys.
 	accessKeySyntax = nameSyntax{`^[A-Za-z0-9][A-Za-z0-9._-]*$`, 3, 128, `letters, digits, "-", "_" and "."`}
@@ -45,11 +50,10 @@ func (d *document) checkOneOf(field, v string, allowed ...string) {
 
 // checkUniqueName checks that a name has the right form and is not used twice.
 func (d *document) checkUniqueName(field, name string, syntax nameSyntax, seen map[string]bool) {
-	length := utf8.RuneCountInString(name)
 	switch {
 	case name == "":
 		d.fail(field, "missing")
-	case !regexp.MustCompile(syntax.pattern).MatchString(name) || length < syntax.min || length > syntax.max:
+	case !syntax.accepts(name):
 		d.fail(field, "%q: want %d to %d %s", name, syntax.min, syntax.max, syntax.letters)
 	case seen[name]:
 		d.fail(field, "%q appears twice", name)

@@ -47,12 +47,15 @@ func NewTarget(address string) (config.Target, error) {
 		name := filepath.Base(strings.TrimSuffix(at.Path, "/"))
 		switch {
 		case at.Kind == config.KindS3:
+			if strings.ContainsFunc(at.Bucket, config.IsStray) {
+				return config.Target{}, fmt.Errorf("%q is not the name of a bucket", at.Bucket)
+			}
 			name = at.Bucket
 		case at.HasOptions():
 			// The end of the address may include an option with a password.
 			name = at.Remote()
 		}
-		return config.Target{Name: targetName(name), URL: address}, nil
+		return config.Target{Name: config.TargetName(name), URL: address}, nil
 	}
 	if !filepath.IsAbs(address) {
 		return config.Target{}, errors.New("enter a folder or an address such as https://HOST/BUCKET or sftp://HOST/PATH")
@@ -86,7 +89,7 @@ func folderTarget(path string) (config.Target, error) {
 		path = filepath.Join(path, targetFolder)
 	}
 
-	t := config.Target{Name: targetName(name), Path: path, InSubfolder: inSubfolder}
+	t := config.Target{Name: config.TargetName(name), Path: path, InSubfolder: inSubfolder}
 
 	// An external disk may be mounted elsewhere next time, so store its UUID and a path relative to its root.
 	if diskErr == nil && d.External {
@@ -96,25 +99,10 @@ func folderTarget(path string) (config.Target, error) {
 			return t, err
 		}
 		if d.Path == filepath.Dir(path) || d.Path == path {
-			t.Name = targetName(d.Label)
+			t.Name = config.TargetName(d.Label)
 		}
 	}
 	return t, nil
-}
-
-// targetName converts s to a valid name for a target. It replaces forbidden characters with "-", and removes leading
-// punctuation. An empty result becomes "backups".
-func targetName(s string) string {
-	s = strings.TrimLeft(strings.Map(func(r rune) rune {
-		if r == '/' || r < ' ' || strings.ContainsRune(`'"\:*?`, r) {
-			return '-'
-		}
-		return r
-	}, s), " ._-")
-	if s == "" {
-		return "backups"
-	}
-	return s
 }
 
 // similarPath returns an existing folder that the user may have meant with path, or "". Each name in the path may have up
@@ -230,7 +218,7 @@ func FindOnDisks() (found []config.Target, unreadable []UnreadableFolder, err er
 			case isUnreadable(folder):
 				unreadable = append(unreadable, UnreadableFolder{Disk: d, Folder: folder})
 			case machine.HasBackups(folder):
-				found = append(found, config.Target{Name: targetName(d.Label), Disk: d.UUID, Path: name})
+				found = append(found, config.Target{Name: config.TargetName(d.Label), Disk: d.UUID, Path: name})
 			}
 		}
 	}
