@@ -44,6 +44,9 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 
 	id, err = findTarget(ctx, b, keys)
 	if errors.Is(err, keyring.ErrNotSetUp) {
+		if err := config.CheckNewAddress(t.URL); err != nil {
+			return id, err
+		}
 		id = seal.NewID()
 		err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true})
 		if errors.Is(err, upstream.ErrExists) {
@@ -76,7 +79,8 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 	return id, t.SaveID(id)
 }
 
-// AddTarget initializes a target with this machine's key and adds it to the configuration.
+// AddTarget initializes a target with this machine's key and adds it to the configuration. It refuses another address of an
+// existing target, so a [CopyError] means that the two could not be shown to be the same storage.
 func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	t, err := m.plannedTarget(c)
 	if err != nil {
@@ -86,7 +90,15 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	if err := m.checkNoOverlap(&t.Target); err != nil {
 		return err
 	}
-	if _, err := t.Create(ctx, m.Ring.State().All()...); err != nil {
+	_, err = t.Create(ctx, m.Ring.State().All()...)
+	for _, other := range m.targets {
+		// After a recovery, the ID of a target is unknown until it has been reached.
+		mayBeSame := errors.Is(err, CopyError{Of: other.Name}) || (err == nil && other.State().ID == zeroID)
+		if mayBeSame && other.Overlap(ctx, c) == Same {
+			return other.SameStorageError()
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w", c.Name, err)
 	}
 	if err := t.BackupKeys().Sync(ctx); err != nil {
@@ -168,6 +180,6 @@ func (m *Machine) UniqueName(t *config.Target) {
 		if _, err := m.Target(t.Name); err != nil {
 			return
 		}
-		t.Name = fmt.Sprintf("%s %d", name, n)
+		t.Name = fmt.Sprintf("%s %d", config.TargetName(name), n)
 	}
 }

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -199,10 +200,12 @@ func WithAbsPaths(file string, t config.Target) (config.Target, error) {
 func OwnTarget(
 	ctx context.Context, file string, t config.Target, keys ...seal.Key,
 ) (own config.Target, shared bool, err error) {
-	const create = true
+	// An address with stray text is usable only if it has the user's backups already.
+	strayErr := config.CheckNewAddress(t.URL)
+	create := strayErr == nil
 	all, err := findAt(ctx, file, t, create, time.Time{})
 	if err != nil {
-		return own, false, fmt.Errorf("%s: %w", t.Name, err)
+		return own, false, fmt.Errorf("%s: %w", t.Name, cmp.Or(strayErr, err))
 	}
 
 	for _, found := range all {
@@ -218,6 +221,9 @@ func OwnTarget(
 		// Any other failure of t occurs again, and is reported, when the target is created.
 		ofOtherUser := errors.Is(err, fs.ErrPermission) && targetFolderPattern.MatchString(filepath.Base(found.Path))
 		shared = shared || (found.SameAddress(t) && (errors.Is(err, seal.ErrKey) || ofOtherUser))
+	}
+	if strayErr != nil {
+		return own, false, fmt.Errorf("%s: %w", t.Name, strayErr)
 	}
 	if !shared {
 		t.InSubfolder = false
