@@ -46,6 +46,7 @@ type Config struct {
 	CacheDir string           // private folder for the cache; may be lost or full; empty: no cache
 	StateDir string           // private folder for the local state of all targets; may be lost or full; empty: none
 	SaveLock string           // see [snapshot.Manager.SaveLock]; empty: none
+	OnShare  func() bool      // see [snapshot.Manager.OnShare]; nil: never
 	Log      *zap.Logger      // nil logs nothing
 	Metrics  metric.Registry  // nil registers nothing
 	Format   store.Format     // zero: [store.DefaultFormat]
@@ -97,7 +98,7 @@ func Open(c Config) (*Repo, error) {
 	}
 
 	state := &snapshot.LocalState{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}
-	snapshots := &snapshot.Manager{Store: storage, LocalState: state, SaveLock: c.SaveLock}
+	snapshots := &snapshot.Manager{Store: storage, LocalState: state, SaveLock: c.SaveLock, OnShare: c.OnShare}
 	metrics := newMetrics(c.Metrics)
 	return &Repo{
 		Manager:    snapshots,

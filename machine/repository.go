@@ -113,6 +113,7 @@ func (rs Repositories) config(keys *seal.Keys) backup.Config {
 	c := backup.Config{Backend: keyring.Repository(rs.target.backend, keys.RepositoryID()), Keys: keys,
 		StateDir: cfg.StateDir, Log: rs.target.Machine.Log.Named("backup")}
 	c.SaveLock = filepath.Join(cfg.StateDir, "save-"+keys.RepositoryID().String()+".lock")
+	c.OnShare = rs.target.onShare
 	if collector.LowMemory() {
 		c.Format = backup.SmallFormat()
 	}

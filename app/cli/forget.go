@@ -31,7 +31,8 @@ that use an earlier key.
 --undo without an ID recovers backups that another computer deleted.
 
 The service reclaims the space within three days. Use --now to reclaim it immediately, except on
-cloud drives. If a target is full, "coffer room" shows what else you can delete.`,
+cloud drives and on shares that several computers use with one key. If a target is full,
+"coffer room" shows what else you can delete.`,
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
 		Args:    cobra.ArbitraryArgs,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {

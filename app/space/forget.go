@@ -245,7 +245,7 @@ func pruneNow(
 		t.Parity().Protect(ctx) // for the packs that the prune has written
 		meter.Stop()
 
-		// A cloud drive cannot free space at once. This is not a failure, because the service frees it later.
+		// This is not a failure, because the service frees the space later.
 		if errors.Is(err, maintenance.ErrListsLate) {
 			s.Say("%s: %v.", t.Name, err)
 			break

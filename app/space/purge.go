@@ -393,7 +393,7 @@ func countOccurrences(ctx context.Context, t *machine.Target, path string) (n in
 		if err != nil {
 			return 0, err
 		}
-		if lingers && !repo.ReadOnly && !repo.Store.Backend().EventuallyConsistent() {
+		if lingers && !repo.ReadOnly && !repo.ListsLate() {
 			n = max(n, 1)
 		}
 	}
@@ -473,7 +473,7 @@ func excludePath(ctx context.Context, s *op.Session, m *machine.Machine, path st
 	return s.ReloadService(ctx, m.Settings)
 }
 
-// purgeInTarget removes path from the snapshots on t, and erases its data. Some of that may remain if t is a cloud drive or
+// purgeInTarget removes path from the snapshots on t, and erases its data. Some of that may remain if t lists objects late or
 // has no room to rewrite the packs that it shares with other files.
 func purgeInTarget(
 	ctx context.Context, s *op.Session, lock *machine.MaintenanceLock, t *machine.Target, path string, erase maintenance.PruneOptions,

@@ -62,7 +62,7 @@ const (
 
 // ErrListsLate means that a prune cannot delete data immediately, because the backend's listings may not show new
 // snapshots yet.
-var ErrListsLate = errors.New("a cloud drive frees space a day later")
+var ErrListsLate = errors.New("a cloud drive, or a share that several computers use, frees space a day later")
 
 // ErrDeleted means that a prune stopped because it would have made snapshots deleted by another machine
 // unrecoverable.
@@ -95,7 +95,10 @@ type PruneReport struct {
 // cannot be certain what the snapshots need, it deletes nothing and returns an error.
 func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, error) {
 	var result PruneReport
-	if o.Immediate && m.chunkStore.Backend().EventuallyConsistent() {
+	if err := m.snapshots.DetectLateListings(ctx); err != nil {
+		return result, fmt.Errorf("pruning: %w", err)
+	}
+	if o.Immediate && m.snapshots.ListsLate() {
 		return result, ErrListsLate
 	}
 
@@ -112,7 +115,7 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 		pruneErr = m.chunkStore.PurgeParity(ctx)
 	}
 
-	if pruneErr == nil || errors.Is(pruneErr, ErrDeleted) || errors.Is(pruneErr, report.ErrVersion) {
+	if pruneErr == nil || errors.Is(pruneErr, ErrDeleted) || errors.Is(pruneErr, ErrListsLate) || errors.Is(pruneErr, report.ErrVersion) {
 		return result, pruneErr
 	}
 	return result, fmt.Errorf("pruning: %w", pruneErr)
@@ -121,15 +124,15 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 // Reclaimable estimates how many bytes a prune with [PruneOptions.Immediate] and [PruneOptions.ProtectDeleted] would
 // free. It changes nothing.
 func (m *Maintainer) Reclaimable(ctx context.Context) (bytes int64, err error) {
-	if m.chunkStore.Backend().EventuallyConsistent() {
-		return 0, nil
+	if err := m.snapshots.DetectLateListings(ctx); err != nil || m.snapshots.ListsLate() {
+		return 0, err
 	}
 
 	p := m.newPass(0, new(PruneReport))
 	p.protectDeleted = true
 	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.markUsed} {
 		err := step(upstream.LongTask(ctx))
-		if errors.Is(err, ErrDeleted) {
+		if errors.Is(err, ErrDeleted) || errors.Is(err, ErrListsLate) {
 			return 0, nil
 		}
 		if err != nil {
@@ -391,6 +394,11 @@ func (p *pruner) readSnapshots(ctx context.Context) error {
 	}
 
 	p.forgotten = removed.Live
+
+	// Another machine may have started to use a share since the prune began.
+	if p.gracePeriod == 0 && p.repo.snapshots.ListsLate() {
+		return ErrListsLate
+	}
 
 	// By now, the listing has detected every deletion that this pass could make permanent.
 	if deleted, _ := p.repo.snapshots.DeletedByOthers(); p.protectDeleted && len(deleted) > 0 {

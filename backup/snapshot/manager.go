@@ -42,8 +42,12 @@ type Manager struct {
 	// snapshots. If it is empty, they do not wait.
 	SaveLock string
 
-	decoded decodedCache
-	losses  atomic.Int64 // missing snapshots and damaged objects at the last backup
+	// OnShare, unless it is nil, reports whether the repository is on a mount that may cache listings.
+	OnShare func() bool
+
+	decoded     decodedCache
+	losses      atomic.Int64 // missing snapshots and damaged objects at the last backup
+	sharedShare atomic.Bool  // see [Manager.ListsLate]
 
 	tombstones struct {
 		sync.Mutex
@@ -307,6 +311,7 @@ func (m *Manager) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 			return err
 		}
 	}
+	m.noteOtherMachines(l.Live)
 	return nil
 }
 

@@ -150,7 +150,7 @@ func (m *Manager) RefreshTombstones(ctx context.Context) error {
 // There, the period begins when this machine first read the marker. Its two halves are timed separately, so that a jump
 // of the local clock can shorten only one.
 func (m *Manager) graceStart(name pack.Name, info upstream.Info) time.Time {
-	if !m.Store.Backend().EventuallyConsistent() {
+	if !m.ListsLate() {
 		return info.ModTime
 	}
 
