@@ -137,6 +137,8 @@ func (p *planner) plan(ctx context.Context, old *catalog.Listing) (plan *Plan, e
 	plan.Gaps = append(plan.Gaps, p.targetGaps(plan)...)
 	if stolen {
 		plan.Gaps = slices.Concat(plan.Gaps, p.rewrittenGaps(ctx, plan.last, plan.listings[0]), p.unchosenGaps(ctx, plan))
+	} else {
+		plan.Gaps = append(plan.Gaps, p.movedGaps(ctx, plan)...)
 	}
 	return plan, nil
 }
