@@ -42,6 +42,7 @@ func (c *cli) containerCommand() *cobra.Command {
   COFFER_SECRET_KEY   the secret for that access key
   COFFER_PAPER_KEY    the output of "coffer container key"
   COFFER_METRICS      the address for Prometheus, such as 0.0.0.0:9422
+  COFFER_ALLOW_NTFS   "true" accepts a new target on NTFS, where unplugging can destroy backups
 
 To read the secrets from files, use COFFER_SECRET_KEY_FILE and COFFER_PAPER_KEY_FILE. Without
 COFFER_TARGETS, the service uses the settings stored in the volume.

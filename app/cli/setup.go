@@ -41,6 +41,7 @@ As root, it also asks about the other database servers on this computer.`,
 	fl.BoolVar(&o.Yes, "yes", false, "run without prompting")
 	addLoginFlags(cmd, &o.Login)
 	addLockFlag(cmd, &o.LockDays)
+	addNTFSFlag(cmd, &o.AllowNTFS)
 	addProgramsFlag(cmd, &o.Programs)
 	fl.StringVar(&o.PaperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")
 	addPasswordFlag(cmd, &o.Password)

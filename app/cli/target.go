@@ -32,6 +32,7 @@ AWS_SECRET_ACCESS_KEY. If they are not set, you are prompted for it.`,
 	add.Flags().BoolVar(&o.CopySnapshots, "history", false, "also copy your existing backups")
 	addLoginFlags(add, &o.Login)
 	addLockFlag(add, &o.LockDays)
+	addNTFSFlag(add, &o.AllowNTFS)
 	addProgramsFlag(add, &o.Programs)
 
 	cmd := group("target", "Add, list, move or remove disks, buckets and servers", add,
@@ -85,7 +86,12 @@ If you have already copied the folder yourself, move verifies the copy and conti
 	}
 	cmd.Flags().BoolVar(&o.Force, "force", false, "finish the move even if the copy is incomplete")
 	addLoginFlags(cmd, &o.Login)
+	addNTFSFlag(cmd, &o.AllowNTFS)
 	return cmd
+}
+
+func addNTFSFlag(cmd *cobra.Command, allow *bool) {
+	cmd.Flags().BoolVar(allow, "allow-ntfs", false, "accept a disk with NTFS on Linux, where unplugging it can destroy backups")
 }
 
 func addLoginFlags(cmd *cobra.Command, login *targets.Login) {

@@ -368,6 +368,8 @@ func containerTarget(ctx context.Context, s *op.Session, c ContainerSettings, lo
 	case err == nil && t.URL == "" && inVolume(s, location):
 		err := op.Usagef("the target %s is in the container's volume and would be lost with it", location)
 		return t, errhint.With(err, "Use a folder from the host, or a bucket.")
+	case err == nil && t.URL == "" && !machine.HasBackups(t.Dir()):
+		err = c.checkNewFolder(t)
 	}
 	return t, err
 }

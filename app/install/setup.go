@@ -43,6 +43,8 @@ type SetupOptions struct {
 	Programs bool     // copy the restore programs to the target, even if nobody is asked
 	PaperKey string   // file to write the paper key to
 	Password keys.PasswordOptions
+
+	AllowNTFS bool // use a disk with NTFS without asking
 }
 
 // setupRun is one run of a setup.
@@ -159,7 +161,8 @@ func (r *setupRun) warnInSetup(s *op.Session, found problem.List) {
 // interactive setup also tests the target, so that the user does not print a recovery sheet listing a target that
 // does not work. If the target already has backups, the user may recover them or back up alongside them.
 func (r *setupRun) chooseFirstTarget(ctx context.Context, s *op.Session, plan *setupPlan) error {
-	connector := targets.Connector{Login: r.Login}
+	// The question about NTFS comes last, because a recovery needs none.
+	connector := targets.Connector{Login: r.Login, Settings: &config.Settings{Folders: plan.settings.Folders}, AllowNTFS: true}
 	location := r.Target
 	mayPrompt := !r.Yes && s.Interactive
 	for {
@@ -173,26 +176,39 @@ func (r *setupRun) chooseFirstTarget(ctx context.Context, s *op.Session, plan *s
 			}
 			return tryPlannedTarget(ctx, s, plan)
 		})
-		if err != nil || !shared {
-			return err
-		}
-		if !mayPrompt {
-			targets.NoteSharing(s, plan.settings.Targets[0],
-				advice.Do("If those are from a computer that this one replaces", action.TurnOff).Do("Then", action.Recover))
-			return nil
-		}
-
-		shares, err := r.offerSharing(ctx, s, chosen)
 		if err != nil {
 			return err
 		}
-		if shares {
-			return tryPlannedTarget(ctx, s, plan)
+		if confirmed, err := r.confirmTarget(ctx, s, plan, chosen, shared); confirmed || err != nil {
+			return err
 		}
 
 		// The user wants another target, so ask for it, even after --target.
 		location = ""
 	}
+}
+
+// confirmTarget reports whether the user stays with the chosen target, which may be shared with other backups or use NTFS.
+func (r *setupRun) confirmTarget(ctx context.Context, s *op.Session, plan *setupPlan, chosen config.Target, shared bool) (bool, error) {
+	mayPrompt := !r.Yes && s.Interactive
+	if shared && mayPrompt {
+		if shares, err := r.offerSharing(ctx, s, chosen); !shares || err != nil {
+			return false, err
+		}
+		if err := tryPlannedTarget(ctx, s, plan); err != nil {
+			return false, err
+		}
+	}
+	if !r.AllowNTFS {
+		if confirmed, err := targets.ConfirmNTFS(ctx, s, chosen, mayPrompt); !confirmed {
+			return false, err
+		}
+	}
+	if shared && !mayPrompt {
+		targets.NoteSharing(s, plan.settings.Targets[0],
+			advice.Do("If those are from a computer that this one replaces", action.TurnOff).Do("Then", action.Recover))
+	}
+	return true, nil
 }
 
 // planTarget stores the backup key and the target t in plan. If t already holds someone else's backups, it uses a

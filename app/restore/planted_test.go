@@ -32,7 +32,7 @@ func TestRootFollowsNoPlantedLink(t *testing.T) {
 	p.WantOutput(refusal, cli.ExitFailed, "restore", p.Path("ben/note"), "--to", documents)
 	p.Sh("ln -s ../etc ben/other")
 	p.WantOutput(refusal, cli.ExitFailed, "add", p.Path("ben/other"))
-	p.WantOutput(refusal, cli.ExitFailed, "target", "add", documents)
+	p.WantOutput(refusal, cli.ExitFailed, "target", "add", p.Path("ben/other"))
 	p.WantOutput(refusal, cli.ExitFailed, "key", "print", "--output", documents+"/key.pdf")
 
 	next := clitest.NewUser(t)

@@ -38,8 +38,44 @@ type DiskMenu struct {
 func (m DiskMenu) tooSmall(d disk.Disk) bool { return d.Free < m.BackupSize || d.Size < m.moveSize }
 
 // Choose resolves location to a target and passes that target to the accept callback. If location is empty, it
-// prompts for targets until the callback succeeds, or fails if it cannot prompt or --yes was given.
+// prompts for targets until the callback succeeds, or fails if it cannot prompt or --yes was given. It refuses a
+// backed-up folder, and has the user confirm a disk with NTFS.
 func (c Connector) Choose(
+	ctx context.Context, s *op.Session, location string, lockDays int, yes bool, menu DiskMenu, accept Accept,
+) error {
+	for {
+		// A callback must not ask, so this target is accepted only afterwards.
+		var unconfirmed *config.Target
+		err := c.chooseOnce(ctx, s, location, lockDays, yes, menu, func(t config.Target) error {
+			if slices.ContainsFunc(c.Settings.Targets, t.SameAddress) {
+				return accept(t)
+			}
+			if err := RefuseOwnSource(t, c.Settings.Folders); err != nil {
+				return err
+			}
+			if !c.AllowNTFS && usesNTFS(t) {
+				unconfirmed = &t
+				return nil
+			}
+			return accept(t)
+		})
+		if err != nil || unconfirmed == nil {
+			return err
+		}
+
+		confirmed, err := ConfirmNTFS(ctx, s, *unconfirmed, !yes && s.Interactive)
+		if err != nil {
+			return err
+		}
+		if confirmed {
+			return accept(*unconfirmed)
+		}
+		location = ""
+	}
+}
+
+// chooseOnce is [Connector.Choose] without its checks of c.Settings and the file system.
+func (c Connector) chooseOnce(
 	ctx context.Context, s *op.Session, location string, lockDays int, yes bool, menu DiskMenu, accept Accept,
 ) error {
 	if err := checkLockDays(lockDays); err != nil {
@@ -86,8 +122,23 @@ func (c Connector) Choose(
 	})
 }
 
-// parseTarget returns the target configuration for location, which is a folder or an address.
+// parseTarget returns the target configuration for location, which is a folder or an address. Quotes, spaces
+// and the like around location are ignored, unless it is valid with them, because an existing target may have them.
 func parseTarget(location string) (config.Target, error) {
+	t, err := parseExactly(location)
+	trimmed := config.TrimStray(location)
+	if err != nil && trimmed != location && trimmed != "" {
+		t, err = parseExactly(trimmed)
+	}
+
+	// A list of places is the better explanation.
+	if listErr := config.CheckNewAddress(trimmed); err != nil && listErr != nil {
+		return t, op.UsageError{Err: listErr}
+	}
+	return t, err
+}
+
+func parseExactly(location string) (config.Target, error) {
 	path := nativeAddress(location)
 	if !strings.Contains(location, ":") {
 		path = op.Absolute(location)
@@ -176,7 +227,7 @@ var targetKinds = []targetKind{
 
 func addressField(example string) ask.Field {
 	return ask.Field{Label: "Address", Example: example, Check: func(typed string) error {
-		if _, err := config.ParseURL(nativeAddress(typed)); err != nil {
+		if _, err := config.ParseURL(nativeAddress(config.TrimStray(typed))); err != nil {
 			return errhint.With(err, "An address looks like "+example+".")
 		}
 		return nil
@@ -333,11 +384,12 @@ func (c Connector) acceptAddress(ctx context.Context, s *op.Session, address str
 // ParseTyped is [parseTarget] for interactive input. It rejects rclone options, because they can run arbitrary
 // programs, which the web UI must not allow.
 func ParseTyped(location string) (config.Target, error) {
-	if at, err := config.ParseURL(location); err == nil && at.HasOptions() {
+	t, err := parseTarget(location)
+	if at, _ := t.Location(); err == nil && at.HasOptions() {
 		err := errors.New("the address may only name an rclone remote, without options: rclone:NAME:PATH")
 		return config.Target{}, errhint.With(err, "Give the remote a name first: rclone config")
 	}
-	return parseTarget(location)
+	return t, err
 }
 
 // AskAccessKey prompts for the access key of the bucket t, tests the key, and passes the updated target to the accept

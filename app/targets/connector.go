@@ -15,6 +15,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
+	"coffer/internal/human"
 	"coffer/internal/restic"
 	"coffer/internal/secret"
 	"coffer/keyring"
@@ -36,6 +37,10 @@ type Connector struct {
 	Login    Login
 	ReadOnly bool      // test only reading, and keep credentials in memory
 	AsOf     time.Time // if not zero, versioned buckets are read as they were then
+
+	// These fields are for [Connector.Choose].
+	Settings  *config.Settings // the folders and targets that this machine has; required
+	AllowNTFS bool             // use a disk with NTFS without asking
 }
 
 // applyLogin applies c.Login to the bucket t, which the user has named.
@@ -120,7 +125,7 @@ func (c Connector) Inspect(ctx context.Context, s *op.Session, target config.Tar
 	public, err := setup.ReadPublic(ctx, t, keys...)
 	switch {
 	case t.URL != "":
-		err = suggestAsOf(ctx, t, err)
+		err = suggestAsOf(ctx, t, suggestNeighbour(ctx, t, err))
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, keyring.ErrNotSetUp):
 		err = errhint.With(keyring.ErrNotSetUp,
 			"Plug the disk in. If it is here, choose the folder of the backups itself.")
@@ -128,6 +133,17 @@ func (c Connector) Inspect(ctx context.Context, s *op.Session, target config.Tar
 		err = explainPermission(t.Dir(), err)
 	}
 	return public, err
+}
+
+// suggestNeighbour adds advice to an error which says that t has no backups, if they are at nearly the same address.
+func suggestNeighbour(ctx context.Context, t config.Target, err error) error {
+	if !errors.Is(err, keyring.ErrNotSetUp) && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if address := setup.FindNeighbour(ctx, t); address != "" {
+		return errhint.Advise(err, advice.Sayf("There are backups at a similar address: %s", human.Line(address)))
+	}
+	return err
 }
 
 // suggestAsOf adds advice about --as-of to an error that malware could have caused, since a versioned bucket can

@@ -21,6 +21,10 @@ func Select(m *machine.Machine, name string) ([]*machine.Target, error) {
 
 // At returns the target of m that is at location, or in a folder there. It returns nil if there is none.
 func At(m *machine.Machine, location string) *machine.Target {
+	return cmp.Or(exactlyAt(m, location), exactlyAt(m, config.TrimStray(location)))
+}
+
+func exactlyAt(m *machine.Machine, location string) *machine.Target {
 	for _, t := range m.Targets() {
 		_, inside := config.Within(location, t.Dir())
 		if t.URL == nativeAddress(location) || (t.URL == "" && inside) {

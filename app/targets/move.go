@@ -36,6 +36,8 @@ type MoveOptions struct {
 	Location string // a folder, an address or the name of a target; if it is empty, Move asks
 	Force    bool   // finish the move even if the copy is incomplete
 	Login    Login
+
+	AllowNTFS bool
 }
 
 // move is the plan for moving the backups from one target to another.
@@ -68,7 +70,8 @@ func Move(ctx context.Context, s *op.Session, m *machine.Machine, o MoveOptions)
 				plan.from.Name)
 		}
 		menu := DiskMenu{moveSize: plan.from.State().Trend.Used, excludeUUID: plan.from.Disk}
-		return Connector{Login: o.Login}.Choose(ctx, s, o.Location, 0, false, menu, accept)
+		connector := Connector{Login: o.Login, Settings: m.Settings, AllowNTFS: o.AllowNTFS}
+		return connector.Choose(ctx, s, o.Location, 0, false, menu, accept)
 	}
 	if err := ask.Steps(ctx, ask.Step{Run: chooseOld}, ask.Step{Run: chooseNew}); err != nil {
 		return err
@@ -137,7 +140,13 @@ func planMove(ctx context.Context, s *op.Session, plan *move, chosen config.Targ
 
 // runMove carries out a plan, and reports the outcome.
 func runMove(ctx context.Context, s *op.Session, plan move) error {
+	overlap := plan.from.Overlap(ctx, plan.to)
+	if overlap == machine.Same {
+		return plan.from.SameStorageError()
+	}
+
 	staleBefore := sheet.Check(plan.from.Machine)
+	oldID := plan.from.State().ID
 	replace := copyAndReplace
 	if plan.copied {
 		replace = adoptCopy
@@ -149,6 +158,7 @@ func runMove(ctx context.Context, s *op.Session, plan move) error {
 	if err != nil {
 		return err
 	}
+	leaveMoveNote(ctx, s, plan, cmp.Or(oldID, plan.from.State().ID))
 	if ctx.Err() != nil {
 		s.TellNotices(gaps)
 		return ctx.Err()
@@ -172,13 +182,38 @@ func runMove(ctx context.Context, s *op.Session, plan move) error {
 	gaps = append(gaps, backUpAfterMove(ctx, s, t)...)
 
 	moved := fmt.Sprintf("Your backups have moved to %q", t.Name)
+	incomplete := s.ReportOutcome(moved+", with all old versions.", moved+", but:", gaps, plan.oldTargetAdvice(overlap, len(gaps) == 0)...)
+	return errors.Join(incomplete, dropFromMetadata(ctx, s, plan.from), keys.OfferSheet(ctx, s, staleBefore))
+}
+
+// oldTargetAdvice says what to do with the old target after a move. It mentions erasing only if the move is complete, and the
+// new target is known to be other storage.
+func (plan move) oldTargetAdvice(overlap machine.Overlap, complete bool) advice.Hint {
 	old := fmt.Sprintf("This computer no longer uses %q and has deleted nothing there.", plan.from.Name)
-	if len(gaps) == 0 {
+	switch {
+	case overlap == machine.Inside:
+		return advice.Say(old).Say("Do not erase it, because the new place is a folder in it.")
+	case overlap == machine.MaybeSame:
+		return advice.Say(old).Say("Keep it unless you have made the copy yourself, because coffer cannot tell whether " +
+			"the new place is the same storage under another address.")
+	case complete:
 		old += " If other computers back up to it, move each of them before you erase it."
 	}
-	incomplete := s.ReportOutcome(moved+", with all old versions.", moved+", but:", gaps,
-		advice.Say(old).Say("If you keep it, label it as outdated, because recovering from it gives you the files as of this move.")...)
-	return errors.Join(incomplete, dropFromMetadata(ctx, s, plan.from), keys.OfferSheet(ctx, s, staleBefore))
+	return advice.Say(old).Say("If you keep it, label it as outdated, because recovering from it gives you the files as of this move.")
+}
+
+// noteTimeout is how long a move waits for an old target that may be gone.
+const noteTimeout = 30 * time.Second
+
+// leaveMoveNote tells a later recovery from the old target, which has the given ID, where the backups continue. It does so
+// even after an interruption, because the finished move cannot be repeated.
+func leaveMoveNote(ctx context.Context, s *op.Session, plan move, id seal.ID) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteTimeout)
+	defer cancel()
+	if err := plan.from.LeaveMoveNote(ctx, id, sheet.Describe(plan.to)); err != nil {
+		s.Warn("A recovery from %q will not mention the new place, because coffer cannot write there: %v",
+			plan.from.Name, plan.from.Explain(err))
+	}
 }
 
 // lockMove takes the maintenance lock, and returns plan's old target as it is then.

@@ -35,11 +35,16 @@ type AddOptions struct {
 	LockDays      int    // make the backups in a bucket immutable for this many days
 	CopySnapshots bool   // copy the existing backups there
 	Programs      bool   // copy the restore programs there, even if nobody is asked
+	AllowNTFS     bool
 	Login         Login
 }
 
 // Add adds a target and then offers to print a recovery sheet that lists it.
 func Add(ctx context.Context, s *op.Session, m *machine.Machine, o AddOptions) error {
+	if err := config.CheckTargetName(o.Name); o.Name != "" && err != nil {
+		return op.UsageError{Err: err}
+	}
+
 	s.ShowStatus("Measuring your files")
 	need := sizeOfFolders(ctx, m)
 	staleBefore := sheet.Check(m)
@@ -47,7 +52,7 @@ func Add(ctx context.Context, s *op.Session, m *machine.Machine, o AddOptions) e
 	var t config.Target
 	var shared, isCopy bool
 	var copied machine.CopyError
-	connector := Connector{Login: o.Login}
+	connector := Connector{Login: o.Login, Settings: m.Settings, AllowNTFS: o.AllowNTFS}
 	err := connector.Choose(ctx, s, o.Location, o.LockDays, false, DiskMenu{BackupSize: need}, func(chosen config.Target) (err error) {
 		chosen.Name = cmp.Or(o.Name, chosen.Name)
 		m.UniqueName(&chosen)

@@ -5,6 +5,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"coffer/internal/env"
 )
 
 // mountOf returns the innermost mount that contains path, or the zero value if the mount table cannot be read.
@@ -32,14 +36,29 @@ func WhyNotPortable(path string) string {
 	return ""
 }
 
+// FragileEnv lets tests simulate a disk with NTFS. See package env.
+type FragileEnv interface {
+	IsFragile(path string) bool // see [IsFragile]
+}
+
 // IsFragile reports whether an interrupted write can damage other files on the disk at path. That is the case for
-// NTFS, whose journal only Windows maintains. path is not accessed and must not contain symlinks.
+// NTFS, whose journal only Windows maintains. path need not exist, and must not contain symlinks.
 func IsFragile(path string) bool {
-	m := mountOf(path)
-	if m.kind == "fuseblk" {
-		return udevProperties(m.number)["ID_FS_TYPE"] == "ntfs"
+	if e, simulated := env.As[FragileEnv](); simulated {
+		return e.IsFragile(path)
 	}
-	return m.kind == "ntfs" || m.kind == "ntfs3"
+
+	m := mountOf(path)
+	if m.kind != "fuseblk" {
+		return m.kind == "ntfs" || m.kind == "ntfs3"
+	}
+	if kind := udevProperties(m.number)["ID_FS_TYPE"]; kind != "" {
+		return kind == "ntfs"
+	}
+
+	// A container has no udev, but ntfs-3g gives each file this attribute.
+	_, err := unix.Getxattr(m.path, "system.ntfs_attrib", nil)
+	return err == nil
 }
 
 // Drives returns names for the physical drives that store path, which must not contain symlinks. It returns nil if they

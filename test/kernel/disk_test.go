@@ -52,11 +52,18 @@ func (g *guest) setUp(fs fileSystem) {
 	g.plug(fs.name)
 	g.run("%s%s; udevadm trigger --settle $dev", fs.prelude(), fs.format)
 	g.mount(fs)
+	setup := "coffer setup --yes --folder ~/files --target $dir --paper-key ~/key"
+	if fs.name == ntfs.name {
+		if said := g.run("%smkdir -p files; %s 2>&1 || true", fs.prelude(), setup); !strings.Contains(said, "--allow-ntfs") {
+			g.t.Fatalf("setup must refuse NTFS, but says:\n%s", said)
+		}
+		setup += " --allow-ntfs"
+	}
 	said := g.run(`%s
-		mkdir files
+		mkdir -p files
 		echo letter >files/letter
-		coffer setup --yes --folder ~/files --target $dir --paper-key ~/key 2>&1
-		sync --file-system ~`, fs.prelude())
+		%s 2>&1
+		sync --file-system ~`, fs.prelude(), setup)
 
 	if strings.Contains(said, "can damage older backups") != (fs.name == ntfs.name) {
 		g.t.Errorf("setup must warn of NTFS, and only of NTFS. On %s, it says:\n%s", fs.name, said)
