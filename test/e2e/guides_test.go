@@ -43,7 +43,7 @@ can_restore() { rm ~/Documents/letter.txt; coffer restore ~/Documents/letter.txt
 var guideFixtures = map[string]struct{ before, after, output string }{
 	"tutorial.md": {
 		after:  "coffer backup; coffer restore ~/Documents --to ~/copy",
-		output: "(?s)Dear Anna,.*Your files are back.*Dear Anna,",
+		output: "(?s)Dear Anna,.*Documents is now .*Dear Anna,",
 	},
 	"restore-a-file.md": {
 		before: "write Documents/note kept; set_up; spoil_letter; rm ~/Documents/*",
