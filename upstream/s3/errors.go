@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -135,10 +136,28 @@ func classifyResponse(response minio.ErrorResponse, err error) error {
 	if response.StatusCode == http.StatusRequestEntityTooLarge {
 		return errhint.With(errhint.Reword(err, "the server limits the size of uploads"), upstream.SizeLimitHint)
 	}
+	if slices.Contains(wrongRegionCodes, response.Code) {
+		return errhint.With(err, regionHint(response.Region))
+	}
 	if hint := hints[response.Code]; hint != "" {
 		return errhint.With(err, hint)
 	}
 	return err
+}
+
+var wrongRegionCodes = []string{
+	"PermanentRedirect", "AuthorizationHeaderMalformed", "InvalidRegion", "IllegalLocationConstraintException",
+}
+
+// regionName matches what may be shown of a region that an untrusted service has named.
+var regionName = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
+
+// regionHint is the remedy for a request to the wrong region. actual is the bucket's region, or "" if that is unknown.
+func regionHint(actual string) string {
+	if !regionName.MatchString(actual) {
+		return "the bucket is in another region: check the target's address and region"
+	}
+	return "the bucket is in the region " + actual + ": check the target's address and region"
 }
 
 const quotaHint = "Raise the limit in your account at the provider."
@@ -158,14 +177,12 @@ const NoBucketHint = "Check the address: the bucket belongs in its path, not in 
 
 // hints are remedies by error code.
 var hints = map[string]string{
-	"InvalidAccessKeyId":           "the service does not recognize this access key: check the target's access key",
-	"SignatureDoesNotMatch":        "the secret key does not match this access key: check both of the target's keys",
-	"ExpiredToken":                 "the access key has expired: create a new one",
-	"AllAccessDisabled":            "the service has blocked the bucket: check your account there",
-	"RequestTimeTooSkewed":         "this computer's clock is wrong: correct it",
-	"PermanentRedirect":            "the bucket is in another region: check the target's region",
-	"AuthorizationHeaderMalformed": "the bucket is in another region: check the target's region",
-	"NoSuchBucket":                 NoBucketHint,
+	"InvalidAccessKeyId":    "the service does not recognize this access key: check the target's access key",
+	"SignatureDoesNotMatch": "the secret key does not match this access key: check both of the target's keys",
+	"ExpiredToken":          "the access key has expired: create a new one",
+	"AllAccessDisabled":     "the service has blocked the bucket: check your account there",
+	"RequestTimeTooSkewed":  "this computer's clock is wrong: correct it",
+	"NoSuchBucket":          NoBucketHint,
 
 	"InvalidObjectState": upstream.ArchivedHint,
 	"AccessDenied":       "the access key is missing a permission: allow it to list the bucket and read and write objects",
@@ -177,6 +194,10 @@ type bodyError struct{ err error }
 func (e *bodyError) Error() string { return "reading the body: " + e.err.Error() }
 func (e *bodyError) Unwrap() error { return e.err }
 
+// conditionalConflict is the error code for a conditional write that overlapped with another request for the same key.
+// It does not say whether the condition holds, because the other request may have been a deletion, or have failed.
+const conditionalConflict = "ConditionalRequestConflict"
+
 // responseKind maps an S3 error response to a sentinel error, or returns nil if none applies.
 func responseKind(a minio.ErrorResponse) error {
 	switch a.Code {
@@ -184,8 +205,13 @@ func responseKind(a minio.ErrorResponse) error {
 		return upstream.ErrNotExist
 	case minio.NoSuchBucket:
 		return ErrNoBucket
-	case minio.PreconditionFailed, "ConditionalRequestConflict":
+	case minio.PreconditionFailed:
 		return upstream.ErrExists
+	case conditionalConflict:
+		return upstream.ErrUnavailable
+	case minio.InternalError, "SlowDown", "ServiceUnavailable":
+		// These have the status 200 if they occur after the service has started its response to a completion.
+		return upstream.ErrUnavailable
 	case minio.EntityTooLarge:
 		return upstream.ErrTooLarge
 	case "InvalidRange":
@@ -232,6 +258,16 @@ func responseKind(a minio.ErrorResponse) error {
 	return nil
 }
 
+// isUnsupported reports whether a response may mean that the service lacks an operation, which shows as "not
+// implemented", or as a status 400 without a known reason.
+func isUnsupported(a minio.ErrorResponse) bool {
+	return isNotImplemented(a) || (a.StatusCode == http.StatusBadRequest && responseKind(a) == nil)
+}
+
+func isNotImplemented(a minio.ErrorResponse) bool {
+	return a.StatusCode == http.StatusNotImplemented || a.Code == minio.NotImplemented
+}
+
 // IsDenied reports whether err means that the access key lacks permission for the request.
 func IsDenied(err error) bool {
 	response := responseOf(err)
@@ -266,7 +302,7 @@ func mayNotBeS3(req *http.Request, resp *http.Response) bool {
 		// Google labels its empty responses as HTML.
 		return resp.StatusCode < http.StatusBadRequest && strings.Contains(kind, "html") && resp.ContentLength != 0
 	case req.Method == http.MethodHead:
-		// There is no body to examine; see [Backend.confirmAbsence].
+		// There is no body to examine; see [Backend.explainHead].
 		return !strings.HasPrefix(kind, "application/xml")
 	}
 
@@ -277,10 +313,15 @@ func mayNotBeS3(req *http.Request, resp *http.Response) bool {
 	return err != nil || xml.Unmarshal(text, &response) != nil || response.Code == ""
 }
 
-// confirmAbsence examines the error of a HEAD request. If its response was not recognizably from the service, a GET
-// request for key, whose response has an error document, decides whether the object or the bucket is missing.
-func (b *Backend) confirmAbsence(ctx context.Context, key, version string, headErr error) error {
-	if !errors.Is(headErr, errNotS3) {
+// explainHead examines the error of a HEAD request, whose response has no error document. If the status alone is
+// ambiguous, it returns the error of a GET request for key instead. A 404 that is not recognizably from the service
+// may come from a proxy, a 403 may mean a wrong secret, and a 301 or 400 may mean a wrong region or an expired key.
+func (b *Backend) explainHead(ctx context.Context, key, version string, headErr error) error {
+	status := responseOf(headErr).StatusCode
+	ambiguous := []int{http.StatusMovedPermanently, http.StatusBadRequest, http.StatusForbidden}
+	if errors.Is(headErr, errNotS3) {
+		status = http.StatusNotFound
+	} else if !slices.Contains(ambiguous, status) {
 		return headErr
 	}
 
@@ -290,7 +331,7 @@ func (b *Backend) confirmAbsence(ctx context.Context, key, version string, headE
 	if err == nil {
 		return errors.Join(headErr, r.Close())
 	}
-	if responseOf(err).StatusCode == http.StatusNotFound {
+	if responseOf(err).StatusCode == status {
 		return err
 	}
 	return headErr

@@ -258,8 +258,8 @@ func TestNoRetry(t *testing.T) {
 		t.Errorf("stream: %v after %d requests", err, w.count())
 	}
 	w.reset(func(n int, r *http.Request) (*http.Response, error) { return newResponse(r, 403, "AccessDenied"), nil }, nil)
-	if _, err := b.Head(t.Context(), "cond"); err == nil || errors.Is(err, upstream.ErrUnavailable) || w.count() != 1 {
-		t.Errorf("denied: %v after %d requests", err, w.count())
+	if _, err := b.Head(t.Context(), "cond"); !s3.IsDenied(err) || !slices.Equal(w.sent, []string{"HEAD", "GET"}) {
+		t.Errorf("denied: %v after %q, want one attempt and a request for the reason", err, w.sent)
 	}
 	w.reset(func(n int, r *http.Request) (*http.Response, error) { return nil, errBroken }, nil)
 	if _, err := b.Head(t.Context(), "cond"); !errors.Is(err, upstream.ErrUnavailable) || w.count() != 4 {
@@ -620,7 +620,7 @@ func testErrorResponses(t *testing.T) {
 		code   string
 		want   error
 	}{
-		{404, "NoSuchKey", upstream.ErrNotExist}, {412, "PreconditionFailed", upstream.ErrExists}, {409, "ConditionalRequestConflict", upstream.ErrExists},
+		{404, "NoSuchKey", upstream.ErrNotExist}, {412, "PreconditionFailed", upstream.ErrExists}, {409, "ConditionalRequestConflict", upstream.ErrUnavailable},
 		{503, "SlowDown", upstream.ErrUnavailable}, {500, "InternalError", upstream.ErrUnavailable}, {429, "TooMany", upstream.ErrUnavailable},
 		{507, "XMinioStorageFull", upstream.ErrFull}, {409, "OperationAborted", upstream.ErrUnavailable}, {502, "", upstream.ErrUnavailable},
 	} {

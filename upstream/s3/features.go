@@ -43,14 +43,10 @@ func (b *Backend) negotiate(desired features, canResend bool, send func(use feat
 			return nil
 		}
 
-		// A refused feature shows as "not implemented", or as a status 400 without a known reason.
-		response := responseOf(err)
-		notImplemented := response.StatusCode == http.StatusNotImplemented || response.Code == minio.NotImplemented
-		unexplained := response.StatusCode == http.StatusBadRequest && responseKind(response) == nil
-		switch {
-		case canResend && (notImplemented || unexplained):
+		switch response := responseOf(err); {
+		case canResend && isUnsupported(response):
 			continue
-		case notImplemented && desired != 0:
+		case isNotImplemented(response) && desired != 0:
 			// The body cannot be resent, so disable one feature for the caller's next attempt.
 			b.refused.Or(uint32(cmp.Or(desired&checksums, conditions)))
 			return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)

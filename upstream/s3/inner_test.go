@@ -10,7 +10,7 @@ import (
 	"coffer/upstream"
 )
 
-// Large objects are copied in parts. The test uses a smaller limit than 5 GiB.
+// Large objects are copied in parts. The test uses a smaller limit than maxCopy.
 func TestCopyInParts(t *testing.T) {
 	need.Slow(t)
 	server := testminio.Start(t)
@@ -54,3 +54,16 @@ func FuzzContentRange(f *testing.F) {
 		}
 	})
 }
+
+// A stream of any size that S3 can store fits into the parts, also with a footer.
+func TestPartSizeFor(t *testing.T) {
+	for _, size := range []int64{0, 1 << 30, 157 << 30, 1 << 40, 5 << 40} {
+		part := partSizeFor(size)
+		if part < usualPartSize || part > upstream.MaxPut || part*upstream.MaxParts < size+16<<20 {
+			t.Errorf("%d bytes are sent in parts of %d", size, part)
+		}
+	}
+}
+
+// SetMaxCopy lets external tests copy in parts without objects of gigabytes.
+func (b *Backend) SetMaxCopy(size int64) { b.maxCopy = size }

@@ -1,9 +1,14 @@
 package s3
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/xml"
 	"fmt"
+	"io"
+	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -52,9 +57,9 @@ type Lifecycle struct {
 
 // Lifecycle reads the lifecycle rules. The result is nil if the service or the access key does not allow this.
 func (b *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
-	var config *lifecycle.Configuration
+	var rules []lifecycleRule
 	err := b.do(ctx, func() (err error) {
-		config, err = b.core.GetBucketLifecycle(ctx, b.bucket)
+		rules, err = b.lifecycleRules(ctx)
 		return err
 	})
 	switch {
@@ -67,9 +72,9 @@ func (b *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
 	}
 
 	var l Lifecycle
-	for _, rule := range config.Rules {
+	for _, rule := range rules {
 		// A rule has its prefix in one of three places. coffer's objects have no tags.
-		filter := rule.RuleFilter
+		filter := rule.Filter
 		prefix := rule.Prefix + filter.Prefix + filter.And.Prefix
 		coversAll := strings.HasPrefix(b.prefix, prefix)
 		coversSome := coversAll || strings.HasPrefix(prefix, b.prefix+"repo") || strings.HasPrefix(prefix, b.prefix+"s3/")
@@ -81,15 +86,56 @@ func (b *Backend) Lifecycle(ctx context.Context) (*Lifecycle, error) {
 			l.ExpiresVersions = l.ExpiresVersions || coversAll
 			l.VersionDays = min(days, cmp.Or(l.VersionDays, days))
 		}
-		if isArchive(rule.NoncurrentVersionTransition.StorageClass) {
+		if slices.ContainsFunc(rule.VersionClasses, isArchive) {
 			l.ArchivesVersions = true
 		}
 		if !rule.Expiration.IsDaysNull() || !rule.Expiration.IsDateNull() {
 			l.Deletes = true
 		}
-		if isArchive(rule.Transition.StorageClass) {
-			l.Archive = rule.Transition.StorageClass
+		if i := slices.IndexFunc(rule.Classes, isArchive); i >= 0 {
+			l.Archive = rule.Classes[i]
 		}
 	}
 	return &l, nil
+}
+
+// lifecycleRule is what coffer needs of a rule. minio-go's own type has room for only one transition of each kind.
+type lifecycleRule struct {
+	Status                      string
+	Prefix                      string
+	Filter                      lifecycle.Filter
+	Expiration                  lifecycle.Expiration
+	NoncurrentVersionExpiration lifecycle.NoncurrentVersionExpiration
+	Classes                     []string `xml:"Transition>StorageClass"`
+	VersionClasses              []string `xml:"NoncurrentVersionTransition>StorageClass"`
+}
+
+// lifecycleRules requests the rules once. minio-go does not return the document that it has parsed, so
+// [lifecycleRecorder] takes a copy.
+func (b *Backend) lifecycleRules(ctx context.Context) ([]lifecycleRule, error) {
+	var document bytes.Buffer
+	if _, err := b.core.GetBucketLifecycle(context.WithValue(ctx, lifecycleCopy{}, &document), b.bucket); err != nil {
+		return nil, err
+	}
+
+	var config struct {
+		Rules []lifecycleRule `xml:"Rule"`
+	}
+	err := xml.Unmarshal(document.Bytes(), &config)
+	return config.Rules, err
+}
+
+// lifecycleCopy is the context key for the *bytes.Buffer that [lifecycleRecorder] fills.
+type lifecycleCopy struct{}
+
+// lifecycleRecorder copies the response to a request for the lifecycle rules into the buffer in the request's context.
+type lifecycleRecorder struct{ http.RoundTripper }
+
+func (l lifecycleRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := l.RoundTripper.RoundTrip(req)
+	document, wanted := req.Context().Value(lifecycleCopy{}).(*bytes.Buffer)
+	if err == nil && wanted && req.URL.Query().Has("lifecycle") {
+		resp.Body = body{resp.Body, io.TeeReader(resp.Body, document).Read}
+	}
+	return resp, err
 }

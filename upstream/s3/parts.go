@@ -62,10 +62,15 @@ func (b *Backend) PutPart(
 	var done minio.ObjectPart
 	again := func(error) bool { return src.rewind != nil }
 	err = b.retry.Do(ctx, again, func() error {
-		return classify(ctx, src.send(func(r io.Reader) (err error) {
-			done, err = b.core.PutObjectPart(ctx, b.bucket, key, id, number, r, size, minio.PutObjectPartOptions{})
+		send := func(r io.Reader, options minio.PutObjectPartOptions) (err error) {
+			done, err = b.core.PutObjectPart(ctx, b.bucket, key, id, number, r, size, options)
 			return requireETag(done.ETag, err)
-		}))
+		}
+		if b.needsChecksums(ctx) {
+			return classify(ctx, src.sendPartWithChecksum(send))
+		}
+		err := src.send(func(r io.Reader) error { return send(r, minio.PutObjectPartOptions{}) })
+		return b.noteChecksumDemand(classify(ctx, err))
 	})
 	return unquote(done.ETag), err
 }
@@ -101,8 +106,12 @@ func (b *Backend) complete(
 	}
 
 	responseLost := false
+	var conflict error
 	again := func(err error) bool {
 		responseLost = responseLost || !notExecuted(err)
+		if responseOf(err).Code == conditionalConflict {
+			conflict = err
+		}
 		return true
 	}
 	var done minio.UploadInfo
@@ -124,6 +133,11 @@ func (b *Backend) complete(
 			return info, nil
 		}
 	}
+
+	// Amazon discards an upload whose completion has conflicted, so the caller must start again.
+	if conflict != nil && errors.Is(err, upstream.ErrNotExist) {
+		return upstream.Info{}, conflict
+	}
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -133,7 +147,10 @@ func (b *Backend) complete(
 	if err != nil {
 		return info, err
 	}
-	if info.ETag != unquote(done.ETag) {
+
+	// Some releases of Ceph return an empty ETag, although the object has the usual one.
+	want := cmp.Or(unquote(done.ETag), multipartETag(parts), info.ETag)
+	if info.ETag != want {
 		return info, fmt.Errorf("the object was replaced immediately after the upload: %w", upstream.ErrUnavailable)
 	}
 	return info, nil

@@ -354,6 +354,9 @@ func TestLifecycle(t *testing.T) {
 	moves := func(class string) string {
 		return "<Transition><Days>9</Days><StorageClass>" + class + "</StorageClass></Transition>"
 	}
+	movesVersions := func(class string) string {
+		return "<NoncurrentVersionTransition><NoncurrentDays>9</NoncurrentDays><StorageClass>" + class + "</StorageClass></NoncurrentVersionTransition>"
+	}
 	for rule, want := range map[string]s3.Lifecycle{
 		below("") + versions + "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>": {ExpiresVersions: true, VersionDays: 1},
 
@@ -362,7 +365,11 @@ func TestLifecycle(t *testing.T) {
 		below("anna/repo/") + versions + expires: {Deletes: true, VersionDays: 1},
 		"<Status>Disabled</Status>" + versions:   {},
 		below("") + moves("GLACIER"):             {Archive: "GLACIER"},
-		below("") + "<NoncurrentVersionTransition><NoncurrentDays>9</NoncurrentDays><StorageClass>GLACIER</StorageClass></NoncurrentVersionTransition>": {ArchivesVersions: true},
+		below("") + movesVersions("GLACIER"):     {ArchivesVersions: true},
+
+		below("") + moves("GLACIER") + moves("STANDARD_IA"):                 {Archive: "GLACIER"},
+		below("") + moves("STANDARD_IA") + moves("DEEP_ARCHIVE"):            {Archive: "DEEP_ARCHIVE"},
+		below("") + movesVersions("GLACIER") + movesVersions("STANDARD_IA"): {ArchivesVersions: true},
 
 		below("") + moves("GLACIER_IR"):                                           {},
 		on + "<Filter><Tag><Key>a</Key><Value>b</Value></Tag></Filter>" + expires: {},

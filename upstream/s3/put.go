@@ -51,21 +51,23 @@ func (b *Backend) put(
 		return upstream.Info{}, err
 	}
 
-	// Ask for a CRC32C if the body can be read twice. S3 also demands a checksum for an object with a lock.
-	var desired features
-	lockNeedsChecksum := size > 0 && b.locks(name)
-	if src.canReadTwice() || lockNeedsChecksum {
-		desired = checksums
-	}
-
 	// Retries happen at two levels: retry.Put repeats the write while the service is unavailable, and within each
 	// attempt, write drops any features that the service rejects.
 	return b.retry.Put(ctx, b, name, src.body, func() (upstream.Info, error) {
+		// Ask for a CRC32C if the body can be read twice. S3 also demands a checksum for an object with a lock.
+		var desired features
+		if src.canReadTwice() || b.locks(name) || b.needsChecksums(ctx) {
+			desired = checksums
+		}
+
 		var etag string
 		err := b.write(ctx, name, o, desired, src.rewind != nil, func(enabled features) (err error) {
 			etag, err = b.sendObject(ctx, name, src, o, enabled)
 			return err
 		})
+		if desired == 0 {
+			err = b.noteChecksumDemand(err)
+		}
 		if err != nil {
 			return upstream.Info{}, err
 		}
@@ -300,10 +302,16 @@ func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 		return upstream.Info{}, err
 	}
 
-	if original.Size > b.maxCopy {
-		return b.copyParts(ctx, dst, original, o)
+	if original.Size <= b.maxCopy {
+		return b.copyWhole(ctx, dst, original, "", o)
 	}
-	return b.copyWhole(ctx, dst, original, "", o)
+
+	// Google and Storj cannot copy parts, but copy an object of any size in one request.
+	info, err := b.copyParts(ctx, dst, original, o)
+	if isUnsupported(responseOf(err)) {
+		return b.copyWhole(ctx, dst, original, "", o)
+	}
+	return info, err
 }
 
 // copyIfMatch is the header that makes the service copy only the version whose size is known.

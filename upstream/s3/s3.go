@@ -23,7 +23,8 @@ import (
 //
 // Because encrypted objects are authenticated on every read, uploads use the cheapest safe checksum. A body that can
 // be read twice gets a CRC32C, or an MD5 if the service rejects that. Streams rely on TLS or, over plain HTTP, get a
-// trailing CRC32C if the service verifies it and SHA-256 signed chunks otherwise.
+// trailing CRC32C if the service verifies it and SHA-256 signed chunks otherwise. In a bucket with object lock, every
+// upload and part has a checksum; see [Backend.needsChecksums].
 type Backend struct {
 	core        minio.Core
 	transport   *transport
@@ -37,6 +38,9 @@ type Backend struct {
 	refused     atomic.Uint32 // features; see negotiate
 	echoesCRC   atomic.Bool   // the service has returned the checksum of an upload
 	listsSorted atomic.Bool   // the service has shown that it lists in byte order
+
+	bucketLock       atomic.Pointer[bool] // the answer of mayHaveObjectLock; nil until there is one
+	demandsChecksums atomic.Bool          // the service has refused an upload for lacking a checksum
 }
 
 // New returns the backend for c. It reads no file and sends no request.
@@ -56,7 +60,7 @@ func New(c Config) (_ *Backend, err error) {
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds:      creds,
 		Secure:     u.Scheme == "https",
-		Transport:  regionFallback{transport},
+		Transport:  lifecycleRecorder{regionFallback{transport}},
 		Region:     c.Region,
 		MaxRetries: 1, // this package knows which requests may be repeated
 	})
@@ -96,19 +100,7 @@ func (b *Backend) Close() error { return nil }
 func (b *Backend) check(ctx context.Context, create bool) (err error) {
 	defer upstream.WrapError(&err, "s3 bucket %q at %s", b.bucket, b.core.EndpointURL())
 
-	err = b.do(ctx, func() error {
-		exists, err := b.core.BucketExists(ctx, b.bucket)
-		if err == nil && !exists {
-			return ErrNoBucket
-		}
-
-		// Any key will do, but a missing object says nothing about the bucket.
-		confirmed := b.confirmAbsence(ctx, b.prefix+"coffer.json", "", err)
-		if responseOf(confirmed).Code == minio.NoSuchBucket {
-			return ErrNoBucket
-		}
-		return err
-	})
+	err = b.do(ctx, func() error { return b.probe(ctx) })
 	if errors.Is(err, ErrNoBucket) && create {
 		err = b.createBucket(ctx)
 	}
@@ -125,6 +117,21 @@ func (b *Backend) check(ctx context.Context, create bool) (err error) {
 	return b.checkLock(ctx)
 }
 
+// probe lists one key below the prefix. HeadBucket would not do, because its errors have no body that tells a wrong
+// secret from a missing permission, and because it fails for an access key that is limited to the prefix.
+func (b *Backend) probe(ctx context.Context) error {
+	options := minio.ListObjectsOptions{Prefix: b.prefix, Recursive: true, MaxKeys: 1, FetchOwner: new(bool)}
+	for first := range b.core.ListObjectsIter(ctx, b.bucket, options) {
+		if responseOf(first.Err).Code == minio.NoSuchBucket {
+			return ErrNoBucket
+		}
+		return first.Err
+	}
+
+	// The iterator returns no error when ctx is done.
+	return ctx.Err()
+}
+
 // createBucket creates the bucket, and also succeeds if the same account has just created it.
 func (b *Backend) createBucket(ctx context.Context) error {
 	options := minio.MakeBucketOptions{Region: b.region, ObjectLocking: b.lock.Mode != ""}
@@ -135,10 +142,12 @@ func (b *Backend) createBucket(ctx context.Context) error {
 	return err
 }
 
-// Limits of S3.
 const (
-	maxCopy       = 5 << 30  // maximum size for a copy with one request
-	usualPartSize = 16 << 20 // for bodies of unknown size
+	// maxCopy is the most that one request copies. Amazon allows 5 GiB, but Backblaze only 5 GB.
+	maxCopy = 4 << 30
+
+	// usualPartSize is the size of the parts into which a body of unknown size is split; see partSizeFor.
+	usualPartSize = 16 << 20
 )
 
 // key validates an object name and returns its full S3 key, including the backend's prefix.
@@ -191,7 +200,7 @@ func (b *Backend) stat(ctx context.Context, name, version string) (_ upstream.In
 // headObject sends a HEAD request for a version of the object with the given full key.
 func (b *Backend) headObject(ctx context.Context, key, version string) (minio.ObjectInfo, error) {
 	found, err := b.core.StatObject(ctx, b.bucket, key, minio.StatObjectOptions{VersionID: version})
-	return found, b.confirmAbsence(ctx, key, version, err)
+	return found, b.explainHead(ctx, key, version, err)
 }
 
 // s3Info converts the description of an object. Meta contains only the metadata that coffer has stored.

@@ -54,9 +54,11 @@ func openOnPipes(t *testing.T, limits *limit.Limits, handler http.HandlerFunc) *
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("ETag", `"etag"`)
 		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
-		if r.Method != http.MethodHead || r.URL.Path != "/bucket/" {
-			handler(w, r)
+		if r.URL.Query().Get("max-keys") == "1" {
+			_, _ = io.WriteString(w, "<ListBucketResult></ListBucketResult>")
+			return
 		}
+		handler(w, r)
 	})}
 	go server.Serve(listener)
 	t.Cleanup(func() {
