@@ -10,21 +10,13 @@ import (
 	"coffer/app/apptest"
 	"coffer/app/install"
 	"coffer/app/targets"
-	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/ask"
-	"coffer/internal/disk"
 	"coffer/internal/env"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/test/testfiles"
 )
-
-// system is what apptest simulates.
-type system interface {
-	service.Env
-	disk.Env
-}
 
 // withNTFS is a system on which the folders that are called "windows" use NTFS. test/kernel has a real one.
 type withNTFS struct{ system }
