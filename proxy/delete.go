@@ -4,7 +4,6 @@ import (
 	"net/http"
 
 	"go.uber.org/zap"
-	"golang.org/x/sync/errgroup"
 
 	"coffer/proxy/internal/index"
 	"coffer/proxy/internal/s3"
@@ -12,21 +11,18 @@ import (
 	"coffer/proxy/objects"
 )
 
-const (
-	maxDeletes      = 1000 // keys in one DeleteObjects
-	parallelDeletes = 8
-)
+const maxDeletes = 1000 // keys in one DeleteObjects
 
-// deleteKey deletes the given version of an object in the request's bucket, or the object itself if the version id is
-// empty. It fails if the precondition c is not met.
-func deleteKey(rq *request, key, id string, c s3.WriteCondition) (objects.DeleteResult, error) {
+// newDeletion describes the deletion of the given version of an object in the request's bucket, or of the object itself if
+// the version id is empty. The deletion fails if the precondition c is not met.
+func newDeletion(rq *request, key, id string, c s3.WriteCondition) objects.DeleteRequest {
 	d := objects.DeleteRequest{Bucket: rq.bucket, Key: key, ID: id}
 	if c != (s3.WriteCondition{}) {
 		d.Check = func(o *index.Object) error {
 			return c.Check(&s3.Entity{ETag: o.ETag, Modified: o.ModTime(), Size: o.Size})
 		}
 	}
-	return rq.store.Delete(rq.Context(), d)
+	return d
 }
 
 func (e *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
@@ -35,7 +31,7 @@ func (e *Endpoint) deleteObject(w http.ResponseWriter, rq *request) error {
 		Size:     rq.Header.Get("X-Amz-If-Match-Size"),
 		Modified: rq.Header.Get("X-Amz-If-Match-Last-Modified-Time"),
 	}
-	deleted, err := deleteKey(rq, rq.key, rq.query.Get("versionId"), condition)
+	deleted, err := rq.store.Delete(rq.Context(), newDeletion(rq, rq.key, rq.query.Get("versionId"), condition))
 	if err != nil {
 		return err
 	}
@@ -56,20 +52,12 @@ func (e *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	results := make([]objects.DeleteResult, len(in.Objects))
-	failures := make([]error, len(in.Objects))
-
 	// On a cloud drive, this can take many minutes. The errors are in failures.
+	var results []objects.DeleteResult
+	var failures []error
 	_ = e.keepAlive(rq, func() error {
-		var group errgroup.Group
-		group.SetLimit(parallelDeletes)
-		for i, o := range in.Objects {
-			group.Go(func() error {
-				results[i], failures[i] = deleteEntry(rq, o)
-				return nil
-			})
-		}
-		return group.Wait()
+		results, failures = deleteEntries(rq, in.Objects)
+		return nil
 	})
 
 	var out s3.DeleteResult
@@ -119,12 +107,28 @@ func readDeleteRequest(rq *request) (*s3.DeleteRequest, error) {
 	return &in, nil
 }
 
-// deleteEntry deletes one entry of a DeleteObjects request.
-func deleteEntry(rq *request, o s3.DeleteEntry) (objects.DeleteResult, error) {
-	if o.Key == "" || len(o.Key) > maxKey {
-		return objects.DeleteResult{}, s3.ErrKeyTooLong
+// deleteEntries deletes the entries of a DeleteObjects request, and returns a result and an error for each.
+func deleteEntries(rq *request, entries []s3.DeleteEntry) ([]objects.DeleteResult, []error) {
+	results := make([]objects.DeleteResult, len(entries))
+	failures := make([]error, len(entries))
+
+	var deletions []objects.DeleteRequest
+	var positions []int
+	for i, o := range entries {
+		if o.Key == "" || len(o.Key) > maxKey {
+			failures[i] = s3.ErrKeyTooLong
+			continue
+		}
+		condition := s3.WriteCondition{Match: o.ETag, Size: o.Size, Modified: o.Modified}
+		deletions = append(deletions, newDeletion(rq, o.Key, o.VersionID, condition))
+		positions = append(positions, i)
 	}
-	return deleteKey(rq, o.Key, o.VersionID, s3.WriteCondition{Match: o.ETag, Size: o.Size, Modified: o.Modified})
+
+	deleted, errs := rq.store.DeleteMany(rq.Context(), deletions)
+	for j, i := range positions {
+		results[i], failures[i] = deleted[j], errs[j]
+	}
+	return results, failures
 }
 
 // newDeletedEntry describes the result of a deletion to the client.

@@ -71,7 +71,6 @@ type comparison struct {
 	mu           sync.Mutex // guards the fields below while the listing is reconciled
 	buckets      map[string]*listedBucket
 	unidentified map[string][]listedFile // by the hash of their key
-	visited      map[uint64]bool         // hashes of the locations so far; nil unless the index was empty at first
 }
 
 // listedFile is a file whose location may not be known yet.
@@ -177,10 +176,6 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 //
 // The files of one object version are adjacent in the listing, and are handled as a group.
 func (c *comparison) reconcileListing(ctx context.Context) error {
-	if c.opts.takeover && len(c.unlisted) == 0 {
-		c.visited = make(map[uint64]bool)
-	}
-
 	return c.inParallel(ctx, func(start func(task) error) error {
 		var current string
 		var files []listedFile
@@ -261,11 +256,7 @@ func (c *comparison) reconcileGroup(ctx context.Context, listed []listedFile) er
 		c.addSettings(loc.bucket, files)
 		return nil
 	}
-	return c.withKey(ctx, loc, func() error {
-		opts := c.opts
-		opts.notIndexed = c.isFirstVisit(loc)
-		return c.reconcile(ctx, loc, files, opts)
-	})
+	return c.withKey(ctx, loc, func() error { return c.reconcile(ctx, loc, files, c.opts) })
 }
 
 // withKey is like [Store.locked], but a takeover leaves interrupted writes for later. Resolving one with a stale index would
@@ -288,20 +279,6 @@ func (c *comparison) addSettings(bucket string, files []file) {
 	defer c.mu.Unlock()
 	b := c.bucket(bucket)
 	b.settings = append(b.settings, files...)
-}
-
-// isFirstVisit reports whether an index rebuild is seeing this object version for the first time, and marks it as seen.
-// Outside a rebuild it returns false. The caller must hold the lock of the object's key.
-func (c *comparison) isFirstVisit(loc location) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	h := c.hash(loc.name, "")
-	if c.visited == nil || c.visited[h] {
-		return false
-	}
-	c.visited[h] = true
-	return true
 }
 
 // reconcileUnlisted asks the backend directly for each indexed version that the listing omitted, since an eventually
@@ -516,8 +493,7 @@ func (s *Store) giveUp(ctx context.Context, loc location) error {
 		return nil
 	}
 	if !old.DeleteMarker {
-		_, err := s.deleteVersion(ctx, loc)
-		return err
+		return s.deleteVersion(ctx, loc)
 	}
 
 	// The marker gets a new file but keeps its Generation, and thus its position among the key's versions.

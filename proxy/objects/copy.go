@@ -23,7 +23,7 @@ func (s *Store) Copy(
 
 	release := s.pinBucket(w.Bucket)
 	defer release()
-	unlock, err := s.lockBoth(ctx, src.loc, loc)
+	unlock, err := s.lockKeys(ctx, src.loc, loc)
 	if err != nil {
 		return nil, err
 	}

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"time"
 
@@ -17,6 +18,9 @@ type DeleteRequest struct {
 	// Check, if not nil, can veto the deletion. It is called with the key locked, and only if the version exists.
 	Check func(*index.Object) error
 }
+
+// createsMarker reports whether d adds a delete marker instead of removing a version.
+func (d DeleteRequest) createsMarker(b *index.Bucket) bool { return d.ID == "" && b.Versioning != "" }
 
 // DeleteResult is the result of a deletion.
 type DeleteResult struct {
@@ -61,7 +65,7 @@ func (s *Store) Delete(ctx context.Context, d DeleteRequest) (DeleteResult, erro
 		}
 	}
 
-	if d.ID == "" && bucket.Versioning != "" {
+	if d.createsMarker(bucket) {
 		return s.putMarker(ctx, d, bucket)
 	}
 	return s.deleteByID(ctx, d)
@@ -70,12 +74,8 @@ func (s *Store) Delete(ctx context.Context, d DeleteRequest) (DeleteResult, erro
 // deleteByID deletes the object version d.ID. An empty ID means S3's "null" version. The caller must hold the key's
 // lock.
 func (s *Store) deleteByID(ctx context.Context, d DeleteRequest) (DeleteResult, error) {
-	version := d.ID
-	if version == index.NullVersion {
-		version = ""
-	}
-	if version != "" && !IsVersionID(version) {
-		// No version can have this ID.
+	version, valid := storedVersion(d.ID)
+	if !valid {
 		return DeleteResult{Version: d.ID}, nil
 	}
 
@@ -83,47 +83,24 @@ func (s *Store) deleteByID(ctx context.Context, d DeleteRequest) (DeleteResult, 
 	if err != nil {
 		return DeleteResult{}, err
 	}
-	o, err := s.deleteVersion(ctx, loc)
-	return DeleteResult{Version: d.ID, DeleteMarker: o != nil && o.DeleteMarker}, err
+	removal := &deletion{loc: loc}
+	err = s.deleteVersions(ctx, []*deletion{removal})
+	return removal.result(d.ID), cmp.Or(removal.err, err)
 }
 
-// deleteVersion deletes an object version and returns its former index entry, if any. The deletion also applies to
-// earlier writes that the index does not know about, such as a failed request that reaches the backend late.
-func (s *Store) deleteVersion(ctx context.Context, loc location) (*index.Object, error) {
-	if err := s.resolve(ctx, loc); err != nil {
-		return nil, err
+// storedVersion converts a client's version ID to that of a [location]. It returns false if no version can have the ID.
+func storedVersion(id string) (version string, valid bool) {
+	if id == "" || id == index.NullVersion {
+		return "", true
 	}
-	o, err := s.index.Version(loc.bucket, loc.key, index.VersionID(loc.version))
-	if err != nil {
-		return nil, err
-	}
+	return id, IsVersionID(id)
+}
 
-	// Find all files of the version, including those that the index does not reference.
-	var known uint64
-	if o != nil {
-		known = o.FileGeneration
-	}
-	files, err := s.allFiles(ctx, loc, known, o != nil && o.Lost)
-	if err != nil {
-		return nil, err
-	}
-
-	updateIndex := func(c *index.Batch) {
-		if o != nil {
-			c.DropObject(loc.bucket, loc.key, o)
-		}
-		s.addOwnTombstone(c, loc)
-	}
-
-	// There is nothing to delete, but record a tombstone in case a failed write arrives late.
-	if len(files) == 0 {
-		c := s.index.NewBatch()
-		updateIndex(c)
-		return nil, c.Commit()
-	}
-
-	remove := func(ctx context.Context) error { return s.deleteFiles(ctx, loc, files) }
-	return o, s.write(ctx, loc, noNewFile, remove, updateIndex)
+// deleteVersion is like [Store.deleteVersions], for one version.
+func (s *Store) deleteVersion(ctx context.Context, loc location) error {
+	d := &deletion{loc: loc}
+	err := s.deleteVersions(ctx, []*deletion{d})
+	return cmp.Or(d.err, err)
 }
 
 // putMarker makes a delete marker the newest version. It also stores an empty object for the marker, so that a rebuild

@@ -2,6 +2,7 @@ package objects
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -16,7 +17,7 @@ type keyLock struct {
 	users int           // holders and waiters; guarded by keyLocks.mu
 }
 
-// lock acquires the named lock, or fails when ctx is done. To lock two keys, use [Store.lockBoth].
+// lock acquires the named lock, or fails when ctx is done. To lock several keys, use [Store.lockKeys].
 func (l *keyLocks) lock(ctx context.Context, name string) (unlock func(), err error) {
 	k := l.join(name)
 	select {
@@ -62,37 +63,39 @@ func (l *keyLocks) leave(name string, k *keyLock) {
 
 // lockKey locks a key. The key "" locks the settings of the bucket.
 func (s *Store) lockKey(ctx context.Context, bucket, key string) (unlock func(), err error) {
-	return s.locks.lock(ctx, bucket+"/"+key)
+	return s.locks.lock(ctx, lockName(bucket, key))
 }
 
 func (s *Store) lockUpload(ctx context.Context, id string) (unlock func(), err error) {
 	return s.locks.lock(ctx, "upload "+id)
 }
 
-// lockBoth locks two keys in a fixed order, so that copies in opposite directions cannot deadlock.
-func (s *Store) lockBoth(ctx context.Context, a, b location) (unlock func(), err error) {
-	if a.bucket == b.bucket && a.key == b.key {
-		return s.lockKey(ctx, a.bucket, a.key)
+// lockKeys locks the keys of several locations. It does so in sorted order, so that two callers cannot deadlock.
+func (s *Store) lockKeys(ctx context.Context, locs ...location) (unlock func(), err error) {
+	var names []string
+	for _, loc := range locs {
+		names = append(names, lockName(loc.bucket, loc.key))
 	}
-	if a.bucket+"/"+a.key > b.bucket+"/"+b.key {
-		a, b = b, a
-	}
+	slices.Sort(names)
 
-	unlockFirst, err := s.lockKey(ctx, a.bucket, a.key)
-	if err != nil {
-		return nil, err
+	var held []func()
+	unlockAll := func() {
+		for _, unlock := range held {
+			unlock()
+		}
 	}
-	unlockSecond, err := s.lockKey(ctx, b.bucket, b.key)
-	if err != nil {
-		unlockFirst()
-		return nil, err
+	for _, name := range slices.Compact(names) {
+		unlock, err := s.locks.lock(ctx, name)
+		if err != nil {
+			unlockAll()
+			return nil, err
+		}
+		held = append(held, unlock)
 	}
-
-	return func() {
-		unlockSecond()
-		unlockFirst()
-	}, nil
+	return unlockAll, nil
 }
+
+func lockName(bucket, key string) string { return bucket + "/" + key }
 
 func (s *Store) bucketLock(bucket string) *sync.RWMutex {
 	l, _ := s.buckets.LoadOrStore(bucket, new(sync.RWMutex))

@@ -189,10 +189,7 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 		if wanted, err := s.hasSameVersion(loc, o); err != nil || wanted {
 			return err
 		}
-		return dst.locked(ctx, loc, func() error {
-			_, err := dst.deleteVersion(ctx, loc)
-			return err
-		})
+		return dst.locked(ctx, loc, func() error { return dst.deleteVersion(ctx, loc) })
 	})
 	if err != nil {
 		return err

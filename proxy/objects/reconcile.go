@@ -22,7 +22,6 @@ const maxSmallFile = 128 << 10
 type reconcileOptions struct {
 	triedToDelete bool // this gateway has tried to delete the object
 	takeover      bool // another gateway may have written or deleted it
-	notIndexed    bool // the index is known to lack the version, so adopt need not search it
 
 	verify    Subset            // the versions whose content is verified, too
 	onForeign func(name string) // gets the files that belong to no version; may be nil
@@ -52,7 +51,7 @@ func (s *Store) reconcile(ctx context.Context, loc location, files []file, opts 
 		return err
 	}
 
-	found, err := s.adopt(ctx, loc, files, opts)
+	found, err := s.adopt(ctx, loc, files)
 	if err != nil {
 		return err
 	}
@@ -86,13 +85,10 @@ func (s *Store) reconcileListed(ctx context.Context, loc location) error {
 
 // adopt adds the newest of an object version's backend files to the index, unless the index has a later write or
 // deletion. The result lists the files that are outdated or unreadable. Nothing is deleted.
-func (s *Store) adopt(ctx context.Context, loc location, files []file, opts reconcileOptions) (found survey, err error) {
-	// Skip the lookup where possible, since it is slow for keys with many versions.
-	if !opts.notIndexed {
-		found.indexed, err = s.index.Version(loc.bucket, loc.key, index.VersionID(loc.version))
-		if err != nil {
-			return found, err
-		}
+func (s *Store) adopt(ctx context.Context, loc location, files []file) (found survey, err error) {
+	found.indexed, err = s.index.Version(loc.bucket, loc.key, index.VersionID(loc.version))
+	if err != nil {
+		return found, err
 	}
 	found.deletedUpTo, err = s.index.Tombstone(loc.Name())
 	if err != nil {

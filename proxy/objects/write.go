@@ -157,13 +157,13 @@ func (s *Store) write(
 	}
 
 	if err := s.inEpoch(ctx, do); err != nil {
-		s.resolveFailed(ctx, loc, intent)
+		s.resolveFailed(ctx, intent)
 		return err
 	}
 
 	// If another gateway has taken over during a long write, its index may lack this object.
 	if err := s.CheckEpoch(ctx); err != nil {
-		s.resolveFailed(ctx, loc, intent)
+		s.resolveFailed(ctx, intent)
 		return err
 	}
 
@@ -173,16 +173,23 @@ func (s *Store) write(
 	return c.Commit()
 }
 
-// resolveFailed marks a failed write as unresolved and checks whether it reached the backend anyway. It tries for up
-// to resolveTimeout, even if the client has disconnected.
-func (s *Store) resolveFailed(ctx context.Context, loc location, intent index.Intent) {
-	s.index.MarkUnresolved(intent)
+// resolveFailed marks failed writes as unresolved and checks whether they reached the backend anyway. It tries for up
+// to resolveTimeout, even if the client has disconnected. The caller must hold the locks of their keys.
+func (s *Store) resolveFailed(ctx context.Context, intents ...index.Intent) {
+	for _, intent := range intents {
+		s.index.MarkUnresolved(intent)
+	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
 	defer cancel()
 
-	// If this fails, the write is resolved before the name is used again.
-	_ = s.resolve(ctx, loc)
+	// After an error, the remaining writes are resolved before their names are used again.
+	for _, intent := range intents {
+		loc, err := s.locate(intent.Bucket, intent.Key, intent.Version)
+		if err != nil || s.resolve(ctx, loc) != nil {
+			return
+		}
+	}
 }
 
 // resolve brings the index entry of an object version or bucket up to date before it is used. If a write was

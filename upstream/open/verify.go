@@ -84,6 +84,18 @@ func (v *verified) Delete(ctx context.Context, name string) error {
 	return err
 }
 
+// DeleteBulk implements [upstream.BulkDeleter].
+func (v *verified) DeleteBulk(ctx context.Context, names []string) (deleted map[string]bool) {
+	_, err := v.change(ctx, func() (upstream.Info, error) {
+		deleted = upstream.DeleteBulk(ctx, v.Backend, names)
+		return upstream.Info{}, nil
+	})
+	if err != nil {
+		return nil
+	}
+	return deleted
+}
+
 func (v *verified) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	body, info, err := v.Backend.Get(ctx, name, off, n)
 	return body, info, v.confirmAbsence(ctx, err)

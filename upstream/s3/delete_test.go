@@ -57,3 +57,27 @@ func TestDeleteManyLocked(t *testing.T) {
 		t.Errorf("%d objects are hidden", objects)
 	}
 }
+
+// DeleteEach needs one request. If the service refuses that, it deletes the objects one by one.
+func TestDeleteEach(t *testing.T) {
+	b, w := openFaulty(t, 1)
+	names := append(fill(t, b, "bulk", 5), "absent")
+	w.reset(nil, nil)
+	if err := errors.Join(upstream.DeleteEach(t.Context(), b, names)...); err != nil || w.count() != 1 {
+		t.Errorf("%v after %d requests", err, w.count())
+	}
+
+	names = fill(t, b, "single", 5)
+	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
+		if r.Method == http.MethodPost {
+			return nil, errBroken
+		}
+		return nil, nil
+	}, nil)
+	if err := errors.Join(upstream.DeleteEach(t.Context(), b, names)...); err != nil {
+		t.Error(err)
+	}
+	if left := backendtest.List(t, b, "", ""); len(left) != 0 {
+		t.Errorf("left are %q", left)
+	}
+}

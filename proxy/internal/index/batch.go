@@ -51,6 +51,7 @@ func (b *Batch) ReplaceObject(bucket, key string, old, o *Object, parts []seal.P
 		b.DropObject(bucket, key, old)
 	}
 	b.MarkObject(bucket, key, o, o.Lost, o.Fingerprint)
+	b.set(pointerKey(bucket, key, o.VersionID()), o.Generation)
 	if o.PartCount > 0 {
 		b.set(versionKey(rowPartTable, bucket, key, o.Generation), parts)
 	}
@@ -74,6 +75,7 @@ func (b *Batch) MarkObject(bucket, key string, o *Object, lost bool, fingerprint
 // DropObject removes a version.
 func (b *Batch) DropObject(bucket, key string, o *Object) {
 	b.delete(versionKey(rowObject, bucket, key, o.Generation))
+	b.delete(pointerKey(bucket, key, o.VersionID()))
 	if o.PartCount > 0 {
 		b.delete(versionKey(rowPartTable, bucket, key, o.Generation))
 	}
@@ -148,9 +150,11 @@ func (ix *Index) Commits() uint64 { return ix.commits.Load() }
 
 // LogIntent durably records the intent to write, before the write touches the backend. If the process crashes before
 // [Batch.Resolve] removes the record, [Index.Unresolved] reports the write after the restart.
-func (ix *Index) LogIntent(in Intent) error {
+func (ix *Index) LogIntent(intents ...Intent) error {
 	c := ix.NewBatch()
-	c.set(in.key(rowIntent), in)
+	for _, in := range intents {
+		c.set(in.key(rowIntent), in)
+	}
 	return c.Commit()
 }
 

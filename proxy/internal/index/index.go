@@ -77,6 +77,7 @@ type head struct {
 	Complete     bool     `cbor:"4,keyasint"` // false until the index was compared with the backend
 	Epoch        uint64   `cbor:"5,keyasint"` // the epoch since which no other index has been used
 	Checked      bool     `cbor:"6,keyasint"` // see [Index.CheckOnce]
+	HasPointers  bool     `cbor:"7,keyasint"` // see [Index.addPointers]
 }
 
 var (
@@ -147,7 +148,10 @@ func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 
 	// Load even if the head cannot be written, so that damage is detected and Close deletes the index.
 	writeErr := ix.writeHead()
-	return errors.Join(writeErr, ix.load())
+	if err := errors.Join(writeErr, ix.load()); err != nil {
+		return err
+	}
+	return ix.addPointers()
 }
 
 // readHead loads the index's metadata row into ix.head. If the row is missing or belongs to another repository,

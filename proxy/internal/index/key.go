@@ -11,6 +11,7 @@ const (
 	rowMeta         = 'm' // the head, the last generation, and the last takeover
 	rowBucket       = 'b' // a bucket
 	rowObject       = 'o' // a version of an object
+	rowPointer      = 'v' // the generation of a version, by its ID
 	rowPartTable    = 'd' // the table of parts of a version
 	rowLost         = 'l' // a version that the backend has lost
 	rowTombstone    = 'x' // a version or bucket that was deleted

@@ -45,10 +45,15 @@ type Page struct {
 func (ix *Index) List(bucket string, q Query) (Page, error) {
 	// The first row of a key is its newest version.
 	previous := ""
-	current := func(key string, o *Object) (e Entry, id string, match bool) {
-		match = key != previous && !o.DeleteMarker
+	current := func(key string, o *Object) (Entry, string, rowUse) {
+		if key == previous {
+			return Entry{}, "", skipKey
+		}
 		previous = key
-		return Entry{Key: key, Object: o}, "", match
+		if o.DeleteMarker {
+			return Entry{}, "", skipRow
+		}
+		return Entry{Key: key, Object: o}, "", includeRow
 	}
 	return walk(ix, rowObject, bucket, q, ix.firstRowKey(rowObject, bucket, q), current)
 }
@@ -73,10 +78,10 @@ func (ix *Index) Versions(bucket string, q Query, id string) (Page, error) {
 		}
 	}
 
-	return walk(ix, rowObject, bucket, q, from, func(key string, o *Object) (Entry, string, bool) {
+	return walk(ix, rowObject, bucket, q, from, func(key string, o *Object) (Entry, string, rowUse) {
 		e := Entry{Key: key, Object: o, Latest: key != previous}
 		previous = key
-		return e, o.VersionID(), true
+		return e, o.VersionID(), includeRow
 	})
 }
 
@@ -87,8 +92,8 @@ func (ix *Index) Uploads(bucket string, q Query, id string) (Page, error) {
 	if q.After != "" && id != "" {
 		from = append(uploadKey(bucket, q.After, id), 0)
 	}
-	return walk(ix, rowUpload, bucket, q, from, func(key string, u *Upload) (Entry, string, bool) {
-		return Entry{Key: key, Upload: u}, u.ID, true
+	return walk(ix, rowUpload, bucket, q, from, func(key string, u *Upload) (Entry, string, rowUse) {
+		return Entry{Key: key, Upload: u}, u.ID, includeRow
 	})
 }
 
@@ -105,11 +110,20 @@ func (ix *Index) firstRowKey(kind byte, bucket string, q Query) []byte {
 	return afterKey(kind, bucket, q.After)
 }
 
+// rowUse says what a listing does with a row.
+type rowUse int
+
+const (
+	includeRow rowUse = iota
+	skipRow
+	skipKey // skip the remaining rows of this key without reading them
+)
+
 // walk builds one page of an S3 listing, starting at the given row key. It groups names into common prefixes. For each
-// row, the callback returns the [Entry], an ID for pagination ([Page.LastID]), and whether to include the row.
+// row, the callback returns the [Entry], an ID for pagination ([Page.LastID]), and what to do with the row.
 func walk[T any](
 	ix *Index, kind byte, bucket string, q Query, from []byte,
-	entry func(key string, v *T) (e Entry, id string, match bool),
+	entry func(key string, v *T) (e Entry, id string, use rowUse),
 ) (Page, error) {
 	var page Page
 	add := func(row []byte, v *T) (more bool, err error) {
@@ -117,9 +131,13 @@ func walk[T any](
 		if err != nil {
 			return false, err
 		}
-		e, id, match := entry(key, v)
-		if !match {
+		e, id, use := entry(key, v)
+		switch use {
+		case skipRow:
 			return true, nil
+		case skipKey:
+			from = afterKey(kind, bucket, key)
+			return false, nil
 		}
 		if len(page.Entries)+len(page.Prefixes) == q.Max {
 			page.Truncated = true
@@ -141,7 +159,7 @@ func walk[T any](
 		return true, nil
 	}
 
-	// add sets from again if it stops at a common prefix. Otherwise, one scan completes the page.
+	// add sets from again if it skips a key or a common prefix. Otherwise, one scan completes the page.
 	for from != nil && q.Max > 0 {
 		start := from
 		from = nil

@@ -159,11 +159,6 @@ func (ix *Index) Newest(bucket, key string) (*Object, error) {
 	return ix.Find(bucket, key, func(*Object) bool { return true })
 }
 
-// Version returns one version of a key by the ID that clients see, or nil.
-func (ix *Index) Version(bucket, key, id string) (*Object, error) {
-	return ix.Find(bucket, key, func(o *Object) bool { return o.VersionID() == id })
-}
-
 // Tombstone returns the generation (write sequence number) in the tombstone for n, or 0 if there is no tombstone. All
 // writes to n up to that generation count as deleted. See [Batch.PutTombstone].
 func (ix *Index) Tombstone(n Name) (uint64, error) {

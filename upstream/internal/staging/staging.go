@@ -47,6 +47,11 @@ func New(b upstream.Backend, dir string) *Backend {
 // Close closes the local folder and the backend.
 func (b *Backend) Close() error { return errors.Join(b.uploads.Close(), b.Backend.Close()) }
 
+// DeleteBulk implements [upstream.BulkDeleter], for buckets whose multipart uploads are staged.
+func (b *Backend) DeleteBulk(ctx context.Context, names []string) (deleted map[string]bool) {
+	return upstream.DeleteBulk(ctx, b.Backend, names)
+}
+
 // Copy implements [upstream.ObjectBackend] by streaming a download of src into an upload of dst, without using the
 // local disk.
 func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
