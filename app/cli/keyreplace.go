@@ -18,8 +18,11 @@ func (c *cli) keyReplaceCommand() *cobra.Command {
 continue until the new set is complete. After that they remain readable with either key until
 you delete them with "coffer forget --old-key".
 
-A disk that has no room for a second set keeps using the old key. So does the S3 gateway until
-its objects are re-encrypted by "coffer s3 move", which this command offers to run.`,
+A disk that has no room for a second set keeps using the old key.
+
+The command then re-encrypts the objects of the S3 gateway, whose clients cannot write meanwhile.
+With --paper-key or --password-file, it does so without asking. If that is not possible, the
+gateway keeps the old key, and the status fails until "coffer s3 move" has finished.`,
 		Example: `  coffer key replace
   coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --password-file new.password`,

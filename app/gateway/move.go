@@ -91,19 +91,39 @@ func awaitMove(ctx context.Context, s *op.Session, c *service.Client, status end
 	return status, nil
 }
 
-// OfferMove offers to re-encrypt the S3 gateway's objects with the new key.
-func OfferMove(ctx context.Context, s *op.Session, m *machine.Machine) error {
+// usesOldKey reports whether the gateway is on, and encrypts with a key that has been replaced.
+func usesOldKey(m *machine.Machine) bool {
 	t, err := m.EndpointTarget()
-	if err != nil || m.Settings.S3.Listen == "" || !t.BackupKeys().EndpointUsesOld() {
+	return err == nil && m.Settings.S3.Listen != "" && t.BackupKeys().EndpointUsesOld()
+}
+
+// Reencrypt moves the S3 gateway's objects to the newest key, if they have an older one. It asks first if mayPrompt is set.
+// Without the move, the gateway keeps serving with the old key and the status fails.
+//
+// A failed move is reported as a gap. A stopped service is not, since its gateway encrypts nothing.
+func Reencrypt(ctx context.Context, s *op.Session, m *machine.Machine, mayPrompt bool) error {
+	if !usesOldKey(m) {
 		return nil
 	}
 
 	s.Say("While the S3 gateway's objects are being re-encrypted, clients can read but not write.")
-	now, err := s.Confirm(ctx, "Encrypt them now", "Do it later", "Encrypt them with the new key now?")
-	if err != nil || !now {
-		return err
+	if mayPrompt {
+		now, err := s.Confirm(ctx, "Encrypt them now", "Do it later", "Encrypt them with the new key now?")
+		if err != nil || !now {
+			return err
+		}
 	}
-	return MoveObjects(ctx, s, m, endpoint.MoveRequest{})
+
+	err := MoveObjects(ctx, s, m, endpoint.MoveRequest{})
+	switch {
+	case err == nil, ctx.Err() != nil:
+		return err
+	case errors.Is(err, service.ErrNotRunning):
+		s.Tell(ask.Warning, "The service is not running, so the S3 gateway keeps the old key.",
+			advice.Do("Once it runs", action.ReencryptObjects))
+		return nil
+	}
+	return s.ReportGaps([]report.Gap{op.GapFromError(report.Failed, fmt.Errorf("re-encrypting the S3 objects: %w", err))})
 }
 
 // abandonMoves cancels any planned migration of the S3 objects on t. It runs before this machine takes them over from

@@ -38,7 +38,7 @@ type ReplaceKeyResult struct {
 }
 
 // Replace rotates the backup key after explaining the cost and asking for confirmation. It then reloads the service,
-// shows any new recovery card and offers to re-encrypt the S3 objects. If o names a paper key or password file, it asks
+// shows any new recovery card and re-encrypts the S3 objects. If o names a paper key or password file, it asks
 // no questions.
 func Replace(ctx context.Context, s *op.Session, m *machine.Machine, o ReplaceOptions) (*ReplaceKeyResult, error) {
 	mayPrompt := o.PaperKey == "" && o.Password.File == ""
@@ -50,7 +50,7 @@ func Replace(ctx context.Context, s *op.Session, m *machine.Machine, o ReplaceOp
 		// An earlier run was interrupted after the switch.
 		err := SyncTargets(ctx, s, m,
 			o.PaperKey+" contains the key that is in use. For another new key, choose a new file.")
-		err = errors.Join(err, s.ReloadService(ctx, m.Settings))
+		err = errors.Join(err, s.ReloadService(ctx, m.Settings), gateway.Reencrypt(ctx, s, m, mayPrompt))
 		return &ReplaceKeyResult{Outcome: op.OutcomeFromError(err), Problems: checkup.Keys(m)}, err
 	case o.PaperKey != "":
 		if _, err := PaperKeyPath(m.Settings, o.PaperKey); err != nil {
@@ -92,8 +92,8 @@ func Replace(ctx context.Context, s *op.Session, m *machine.Machine, o ReplaceOp
 
 	err = errors.Join(err, s.ReloadService(ctx, m.Settings))
 	err = errors.Join(err, password.PresentNewCard(ctx, s, m))
-	if mayPrompt && ctx.Err() == nil {
-		err = errors.Join(err, gateway.OfferMove(ctx, s, m))
+	if ctx.Err() == nil {
+		err = errors.Join(err, gateway.Reencrypt(ctx, s, m, mayPrompt))
 	}
 	result := ReplaceKeyResult{Outcome: op.OutcomeFromError(err), Problems: append(checkup.Keys(m), checkup.VaultVote(m)...)}
 	if password.registration != nil {

@@ -133,6 +133,7 @@ var (
 	RemoveAccessKey  = Action{usage: "coffer s3 key remove NAME"}
 	ListAccessKeys   = Action{usage: "coffer s3 key list"}
 	MoveObjects      = Action{usage: "coffer s3 move [TARGET]"}
+	ReencryptObjects = Action{usage: "coffer s3 move", purpose: "new key"}
 	CancelMove       = Action{usage: "coffer s3 move --cancel"}
 )
 

@@ -13,10 +13,15 @@ import (
 	"coffer/seal"
 )
 
-// keyGrace is how long the replacement of a key may take before the user is notified.
-const keyGrace = 3 * day
+const (
+	// keyGrace is how long the replacement of a key may take before the user is notified.
+	keyGrace = 3 * day
 
-// Keys returns warnings about the backup key. They cover an unfinished key rotation, a key that was never printed, and
+	// endpointKeyGrace is the same for starting to re-encrypt the S3 gateway's objects.
+	endpointKeyGrace = time.Hour
+)
+
+// Keys returns problems with the backup key. They cover an unfinished key rotation, a key that was never printed, and
 // reminders about the recovery sheets for the owner's heirs. It does not contact any target.
 func Keys(m *machine.Machine) (found problem.List) {
 	ring := m.Ring.State()
@@ -51,11 +56,24 @@ func Keys(m *machine.Machine) (found problem.List) {
 	}
 
 	if t, err := m.EndpointTarget(); err == nil && m.Settings.S3.Listen != "" && t.BackupKeys().EndpointUsesOld() {
-		found = append(found, keyWarning("endpoint key",
-			"The S3 gateway still has the old key, which also opens its new objects.",
-			advice.Do("Encrypt its objects with the new key", action.MoveObjects)))
+		found = append(found, oldEndpointKey(t))
 	}
 	return append(found, m.HeirsReminders(time.Now())...)
+}
+
+// oldEndpointKey reports that the S3 gateway at t has a replaced key. Unlike a target's backups, it never gets the new one by
+// itself, so the status fails unless a move is under way. The service reports a move that is stuck.
+func oldEndpointKey(t *machine.Target) problem.Problem {
+	p := keyWarning("endpoint key", "The S3 gateway still has the old key, which also opens its new objects.",
+		advice.Do("Encrypt its objects with the new key", action.ReencryptObjects))
+	if t.State().MoveTo == (machine.ObjectLocation{}) {
+		p.Severity = problem.Error
+		p.After = endpointKeyGrace
+	} else {
+		p.Text = "The S3 gateway has the old key until its objects have been re-encrypted."
+		p.Hint = advice.Do("To follow the progress", action.MoveObjects)
+	}
+	return p
 }
 
 // oldKeyWarning explains why t does not use the newest key yet.

@@ -224,7 +224,11 @@ func (c *endpointChaos) move() {
 		must(c.t, os.Mkdir(c.up.address+"/second", 0o700))
 	}
 	c.Must("coffer", "target", "add", c.up.address+"/second", "--name", "second")
+
+	// A running service would re-encrypt the objects at once, at their old target.
+	c.service.Stop()
 	c.Must("coffer", "key", "replace", "--paper-key", c.Path("new key"))
+	c.service, _ = c.serveS3("chaos")
 	moved := func() bool {
 		settings, err := config.Load(c.Path("coffer.toml"))
 		must(c.t, err)

@@ -126,7 +126,8 @@ func TestEndpointRefusesOtherDisk(t *testing.T) {
 	}
 }
 
-// After a theft, a move gives the objects the new key. Then the old key opens none, and the new one is enough.
+// After a theft, even an unattended "key replace" moves the objects to the new key. Then the old key opens none, and the
+// new one is enough.
 func TestMoveToNewKey(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
@@ -137,17 +138,13 @@ func TestMoveToNewKey(t *testing.T) {
 	must(t, putObject(t, c, "photos", "before", "before the theft"))
 	m.Must("coffer", "backup")
 	before := objectFiles(target)
-	warns := func() bool {
-		out, _, _ := m.Run("coffer", "status")
-		return strings.Contains(out, "coffer s3 move")
-	}
 
-	m.wantRun(0, []string{"coffer s3 move"}, "key", "replace", "--paper-key", m.Path("new key"))
-	testuser.Eventually(t, "the status warns of the old key", warns)
-	m.wantRun(0, []string{"with your newest key"}, "s3", "move")
+	m.wantRun(0, []string{"can read but not write", "with your newest key"}, "key", "replace", "--paper-key", m.Path("new key"))
 	expectObject(t, c, "before", "before the theft")
 	must(t, putObject(t, c, "photos", "after", "after the theft"))
-	testuser.Eventually(t, "the status no longer warns", func() bool { return !warns() })
+	if out, _, _ := m.Run("coffer", "status"); strings.Contains(out, "coffer s3 move") {
+		t.Errorf("after the move, the status is\n%s", out)
+	}
 	m.Must("coffer", "backup")
 	service.Kill()
 	for _, file := range before {
@@ -277,7 +274,7 @@ func TestNewTargetDiesAfterMove(t *testing.T) {
 	m.setUpS3(t.TempDir())
 	m.Must("coffer", "target", "add", second, "--name", "second")
 	service, c := m.serveS3("photos")
-	m.Must("coffer", "s3", "add", "photos")
+	m.Must("coffer", "s3", "add", "photos", "--backup")
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 	m.Must("coffer", "backup")
 	m.Must("coffer", "s3", "move", "second")
@@ -289,7 +286,7 @@ func TestNewTargetDiesAfterMove(t *testing.T) {
 	m.wantRun(1, []string{"coffer s3 on --here"}, "s3", "on", "--yes", "--listen", testuser.FreeAddress(t))
 	m.Must("coffer", "s3", "on", "--here", "--listen", testuser.FreeAddress(t))
 	_, c = m.serveS3("photos")
-	m.Must("coffer", "s3", "add", "photos")
+	m.Must("coffer", "s3", "add", "photos", "--backup")
 	m.Must("coffer", "restore", "/s3/photos")
 	expectObject(t, c, "cat", "a cat")
 }
@@ -306,9 +303,10 @@ func TestMoveWithoutSpace(t *testing.T) {
 	_, c := m.serveS3("photos")
 	must(t, putObject(t, c, "photos", "film", strings.Repeat("x", 12<<20)))
 
-	m.Run("coffer", "key", "replace", "--paper-key", m.Path("new key"))
+	m.wantRun(3, []string{"has no room for a copy"}, "key", "replace", "--paper-key", m.Path("new key"))
 	m.wantRun(1, []string{"has no room for a copy"}, "s3", "move")
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
+	m.wantRun(1, []string{"The S3 gateway still has the old key"}, "status")
 }
 
 // loseMachineDuringMove returns a killed machine that has started to move its objects from the folder first to the folder

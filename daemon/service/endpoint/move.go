@@ -587,7 +587,9 @@ func (mv *mover) problems(e *instance) problem.List {
 		p.Anonymized = "the move of the S3 gateway's objects is not finished"
 		p.Text = human.Sentence(p.Anonymized + ": " + status.Error)
 		p.Hint = advice.Do("To continue it", action.MoveObjects)
-		if !e.moved.Load() {
+
+		// Clients can write again, which is harmless unless the key has been replaced.
+		if !e.moved.Load() && !e.target.BackupKeys().EndpointUsesOld() {
 			p.Severity = problem.Warning
 		}
 	default:
