@@ -62,8 +62,8 @@ func (h EndpointHealth) Contents() string {
 	return human.And(parts)
 }
 
-// BackupAdvice says which buckets have no backup, and how to add one. It is empty if there is no such bucket. A missing
-// backup is not a problem, because a bucket may hold a cache or another program's backups.
+// BackupAdvice says which buckets have no backup, and how to add one. It is empty if there is no such bucket. A backup
+// that the user has declined is not a problem, because a bucket may hold a cache or another program's backups.
 func (h EndpointHealth) BackupAdvice() advice.Hint {
 	var names []string
 	for _, b := range h.Buckets {

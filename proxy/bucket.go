@@ -52,6 +52,9 @@ func (e *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	}
 
 	err = rq.store.CreateBucket(rq.Context(), rq.bucket, tags)
+	if err == nil {
+		e.reportBucket(rq)
+	}
 
 	// In us-east-1, S3 lets the owner re-create an existing bucket.
 	if errors.Is(err, objects.ErrBucketExists) && e.config.Region == defaultRegion {
@@ -64,6 +67,19 @@ func (e *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 
 	w.Header().Set("Location", "/"+rq.bucket)
 	return nil
+}
+
+// reportBucket calls [Config].BucketChanged. It looks the bucket up again, so that the last call is right even if a creation
+// and a deletion overtake each other.
+func (e *Endpoint) reportBucket(rq *request) {
+	if e.config.BucketChanged == nil {
+		return
+	}
+
+	e.reportingBucket.Lock()
+	defer e.reportingBucket.Unlock()
+	_, err := rq.store.Bucket(rq.bucket)
+	e.config.BucketChanged(rq.bucket, !errors.Is(err, index.ErrNoBucket))
 }
 
 // checkSameTags returns [objects.ErrBucketExists] if a client re-creates a bucket with different tags. The request
@@ -86,6 +102,9 @@ func (e *Endpoint) headBucket(w http.ResponseWriter, rq *request) error {
 
 func (e *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 	err := rq.store.DeleteBucket(rq.Context(), rq.bucket)
+	if err == nil {
+		e.reportBucket(rq)
+	}
 	if errors.Is(err, objects.ErrNotEmpty) && rq.bucketSettings.Versioning != "" {
 		return s3.ErrBucketNotEmpty.WithMessage(
 			"The bucket you tried to delete is not empty. You must delete all versions in the bucket.")

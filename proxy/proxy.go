@@ -50,6 +50,10 @@ type Config struct {
 
 	Report func(Result) // called after each request that has used the backend, or has failed; may be nil
 
+	// BucketChanged is called with a bucket's current state after a client has created or deleted it, and before that client
+	// gets its response. Calls do not overlap. It may be nil.
+	BucketChanged func(name string, exists bool)
+
 	Log     *zap.Logger           // nil logs nothing
 	Metrics prometheus.Registerer // nil registers nothing
 }
@@ -63,6 +67,8 @@ type Endpoint struct {
 	admission *admission
 	usage     usageCache
 	traffic   *trafficCounter
+
+	reportingBucket sync.Mutex // held during Config.BucketChanged
 
 	// unverifiedForms counts the upload forms whose fields are being read.
 	unverifiedForms atomic.Int64

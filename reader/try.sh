@@ -86,6 +86,7 @@ store_objects() {
 	local address variables
 	address=127.0.0.1:$(py samples.py port)
 	run coffer s3 on --yes --listen "$address"
+	sed -i '/^\[s3\]$/a no_backup = ["*"]' "$COFFER_CONFIG" # the later backups run without the service
 	variables=$(coffer s3 env 2>"$answer")
 	eval "$variables"
 

@@ -30,7 +30,7 @@ that stores the objects. Use --no-backup for a cache, or for another program's b
 
 The service must be running, and the S3 gateway is turned on if necessary. You can run the command
 again to see the settings, or to turn the backup on or off. The bucket, its key and its existing
-backups are kept.`,
+backups are kept. That also works for a bucket that an S3 client has created.`,
 		Example: "  coffer s3 add photos\n  coffer s3 add build-cache --no-backup",
 		Args:    argCount(1, 1),
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, args []string) error {
@@ -61,6 +61,11 @@ func (c *cli) s3Add(ctx context.Context, m *machine.Machine, name string, backup
 	m, err := gateway.AddBucket(ctx, c.session, m, name, backup)
 	if err != nil {
 		return err
+	}
+	if !gateway.HasOwnKey(&m.Settings.S3, name) {
+		c.session.Done("Your choice for the bucket %q is saved.", name)
+		c.describeBucketBackup(m, name)
+		return c.emitJSON(s3AddResult{Bucket: name, BackedUp: m.Settings.BacksUpBucket(name)})
 	}
 	access, err := gateway.AccessOf(ctx, c.session, m, name)
 	if err != nil {

@@ -10,9 +10,11 @@ import (
 
 	"coffer/app/op"
 	"coffer/app/sources"
+	"coffer/daemon"
 	"coffer/daemon/service"
 	"coffer/daemon/service/endpoint"
 	"coffer/internal/action"
+	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/machine"
@@ -23,15 +25,21 @@ type BackupChoice int
 
 // The choices for a bucket's backup.
 const (
-	BackupIfNew BackupChoice = iota // on if the bucket or its access key is new, and otherwise as it is
+	BackupIfNew          BackupChoice = iota // BackupUnlessDeclined if the bucket or its access key is new, and otherwise as it is
+	BackupUnlessDeclined                     // on, unless the user has chosen otherwise before
 	BackupOn
 	BackupOff
 )
 
 // AddBucket creates a bucket, its access key and its backup configuration, skipping whatever already exists so that
 // it can be rerun after an interruption. It returns the machine with the new configuration.
+//
+// If another access key has the name of an existing bucket, it only applies an explicit choice; see [HasOwnKey].
 func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice) (*machine.Machine, error) {
 	hasKey, err := hasBucketKey(&m.Settings.S3, name)
+	if err != nil && backup != BackupIfNew {
+		return chooseWithoutKey(ctx, s, m, name, backup, err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +57,7 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 		if _, err := SaveAccessKey(s, m, bucketKey(name), NewSecret()); err != nil {
 			return nil, err
 		}
-		backup = cmp.Or(backup, BackupOn)
+		backup = cmp.Or(backup, BackupUnlessDeclined)
 	}
 
 	// Read the settings again, because they now contain the gateway and the key.
@@ -66,27 +74,64 @@ func AddBucket(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 	return s.OpenToWrite()
 }
 
+// chooseWithoutKey applies the choice for a bucket that cannot get an access key of its own because of keyErr. It returns
+// that error unless the bucket exists.
+func chooseWithoutKey(
+	ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice, keyErr error,
+) (*machine.Machine, error) {
+	if exists, err := bucketExists(ctx, m, name); err != nil || !exists {
+		return nil, keyErr
+	}
+	if err := SetBackup(ctx, s, m, name, backup != BackupOff); err != nil {
+		return nil, err
+	}
+	return s.OpenToWrite()
+}
+
+// bucketExists asks the service whether its gateway has the named bucket.
+func bucketExists(ctx context.Context, m *machine.Machine, name string) (bool, error) {
+	status, err := service.NewClient(m.Settings.Control).Status(ctx)
+	if err != nil || status.EndpointHealth == nil {
+		return false, err
+	}
+	return slices.ContainsFunc(status.EndpointHealth.Buckets, func(b daemon.BucketStatus) bool { return b.Name == name }), nil
+}
+
 // CreateBucket creates a bucket unless it exists, applies the choice of its backup, and reports whether it is backed up now.
 // It uses the access key of the same name, which proves that the key works.
 func CreateBucket(ctx context.Context, s *op.Session, m *machine.Machine, name string, backup BackupChoice) (bool, error) {
+	// The service starts the backups of a new bucket unless they have been declined before.
+	if backup == BackupOff {
+		if err := SetBackup(ctx, s, m, name, false); err != nil {
+			return false, err
+		}
+	}
+
 	created, err := m.CreateBucket(ctx, name)
 	if err != nil {
 		return false, err
 	}
-
-	on := backup == BackupOn
-	if backup == BackupIfNew {
-		on = created || m.Settings.BacksUpBucket(name)
+	if created {
+		backup = cmp.Or(backup, BackupUnlessDeclined)
 	}
-	return on, SetBackup(ctx, s, m, name, on)
+
+	// The service may have changed the settings.
+	if m, err = s.OpenToWrite(); err != nil {
+		return false, err
+	}
+	if backup == BackupOn || (backup == BackupUnlessDeclined && !m.Settings.DeclinesBucket(name)) {
+		return true, SetBackup(ctx, s, m, name, true)
+	}
+	return m.Settings.BacksUpBucket(name), nil
 }
 
-// SetBackup turns the backup of a bucket on or off. The existing backups are kept in either case.
+// SetBackup records whether a bucket is backed up. The existing backups are kept in either case.
 func SetBackup(ctx context.Context, s *op.Session, m *machine.Machine, name string, on bool) error {
-	if on == m.Settings.BacksUpBucket(name) {
+	backedUp := m.Settings.BacksUpBucket(name)
+	if m.Settings.HasBucketChoice(name) && on == backedUp {
 		return nil
 	}
-	if !on {
+	if backedUp {
 		var err error
 		for _, f := range m.Settings.Folders {
 			if f.Bucket == name {
@@ -96,7 +141,7 @@ func SetBackup(ctx context.Context, s *op.Session, m *machine.Machine, name stri
 		return err
 	}
 
-	if err := config.Add(s.ConfigFile, &config.Settings{Folders: []config.Folder{{Bucket: name}}}); err != nil {
+	if err := config.Edit(s.ConfigFile, func(cfg *config.Settings) { cfg.SetBucketBackup(name, on) }); err != nil {
 		return err
 	}
 	return s.ReloadService(ctx, m.Settings)
@@ -125,6 +170,12 @@ func KeysOf(s3 *config.S3, bucket string) []config.S3Key {
 	return keys
 }
 
+// HasOwnKey reports whether a bucket has the access key that [AddBucket] creates for it.
+func HasOwnKey(s3 *config.S3, bucket string) bool {
+	hasKey, err := hasBucketKey(s3, bucket)
+	return hasKey && err == nil
+}
+
 // hasBucketKey reports whether the bucket has an access key of the same name. Such a key must grant write access to
 // this bucket only. Different permissions or an invalid name are an error.
 func hasBucketKey(s3 *config.S3, name string) (bool, error) {
@@ -138,8 +189,8 @@ func hasBucketKey(s3 *config.S3, name string) (bool, error) {
 	}
 	if k.Rights == "read" || !slices.Equal(k.Buckets, []string{name}) {
 		err := op.Usagef("access key %q already exists with different permissions", name)
-		return false, errhint.With(err, fmt.Sprintf("For a new bucket, choose another name.\n"+
-			"To back up an existing bucket, add these lines with %s:\n[[folder]]\nbucket = %q", action.EditSettings, name))
+		return false, errhint.Advise(err, advice.Say("For a new bucket, choose another name.").
+			Do("To back up an existing bucket", action.BackUpBucket.For(name)))
 	}
 	return true, nil
 }

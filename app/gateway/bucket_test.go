@@ -7,6 +7,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/app/cli"
+	"coffer/internal/config"
 	"coffer/test/clitest"
 )
 
@@ -26,6 +27,57 @@ func TestBackupIsAChoice(t *testing.T) {
 		p.WantOutput(step.want, cli.ExitOK, strings.Fields(step.args)...)
 		if got := p.Settings().BacksUpBucket("app"); got != step.backedUp {
 			t.Errorf("after coffer %s, backed up = %v", step.args, got)
+		}
+	}
+}
+
+// withClientKey returns a user with a gateway, and a client's view of the bucket "films", which does not exist yet. The client's
+// access key has the same name, but may use every bucket.
+func withClientKey(t *testing.T) (*clitest.User, *clitest.Bucket) {
+	p, _ := clitest.WithGateway(t, "--no-backup")
+	p.Coffer(cli.ExitOK, "s3", "key", "add", "films")
+	return p, p.Bucket("films")
+}
+
+// A bucket that a client creates is backed up until the client deletes it, and its history outlives it.
+func TestClientBucketIsBackedUp(t *testing.T) {
+	p, films := withClientKey(t)
+	p.Check(films.MakeBucket(t.Context(), films.Name, minio.MakeBucketOptions{}))
+	films.Put("cat", "a cat")
+	p.Coffer(cli.ExitOK, "backup")
+
+	films.Delete("cat")
+	p.Check(films.RemoveBucket(t.Context(), films.Name))
+	if p.Settings().HasBucketChoice(films.Name) {
+		t.Error("the settings still have the deleted bucket")
+	}
+	p.Coffer(cli.ExitOK, "backup")
+
+	p.Coffer(cli.ExitOK, "restore", "/s3/films")
+	if got := films.Contents()["cat"]; got != "a cat" || !p.Settings().BacksUpBucket(films.Name) {
+		t.Errorf("the restored object contains %q, and the sources are %+v", got, p.Settings().Folders)
+	}
+}
+
+// Settings of 1.0.0-rc.5 do not say why a bucket has no backup, so the status fails until the user has chosen.
+func TestUndecidedBucketFailsStatus(t *testing.T) {
+	p, films := withClientKey(t)
+	p.Check(films.MakeBucket(t.Context(), films.Name, minio.MakeBucketOptions{}))
+	films.Put("cat", "a cat")
+
+	for _, answer := range []string{"--backup", "--no-backup"} {
+		p.Check(config.Edit(p.Open().File, func(s *config.Settings) { s.Folders, s.S3.NoBackup = s.Folders[:1], nil }))
+		p.Coffer(cli.ExitOK, "s3", "on")
+
+		// Some applications create their bucket at each start.
+		p.Check(films.MakeBucket(t.Context(), films.Name, minio.MakeBucketOptions{}))
+		p.WaitForOutput(cli.ExitFailed, "coffer s3 add films "+answer, "coffer", "status")
+
+		// The other bucket is empty, so nobody is asked about it.
+		p.Coffer(cli.ExitOK, "s3", "add", "films", answer)
+		p.WaitForOutput(cli.ExitOK, "Paused", "coffer", "status")
+		if got := p.Settings().BacksUpBucket(films.Name); got != (answer == "--backup") {
+			t.Errorf("after %s, backed up = %v", answer, got)
 		}
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"strconv"
 
 	"coffer/app/op"
-	"coffer/daemon"
 	"coffer/daemon/service"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -43,6 +42,11 @@ func Offers(configFile string) []ask.Offer {
 			Actions: []action.Action{action.DisableEndpoint},
 			Button:  "Turn off…",
 			Flow:    op.MachineFlow(configFile, disableFlow),
+		},
+		{
+			Actions: []action.Action{action.ReencryptObjects},
+			Button:  "Encrypt the objects…",
+			Flow:    op.MachineFlow(configFile, reencryptFlow),
 		},
 		{
 			Actions: []action.Action{action.AddBucket},
@@ -120,6 +124,15 @@ func disableFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
 	return Disable(ctx, s, m, confirmed)
 }
 
+func reencryptFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	if !usesOldKey(m) {
+		s.Say("The S3 gateway does not use an old key.")
+		return nil
+	}
+	const mayPrompt = true
+	return Reencrypt(ctx, s, m, mayPrompt)
+}
+
 // addBucketFlow creates a bucket, and shows its connection settings.
 func addBucketFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
 	var name, backup string
@@ -160,14 +173,11 @@ func checkNewBucket(ctx context.Context, m *machine.Machine, name string) error 
 		return err
 	}
 
-	status, err := service.NewClient(m.Settings.Control).Status(ctx)
-	if err != nil || status.EndpointHealth == nil {
-		return err
-	}
-	if slices.ContainsFunc(status.EndpointHealth.Buckets, func(b daemon.BucketStatus) bool { return b.Name == name }) {
+	exists, err := bucketExists(ctx, m, name)
+	if exists {
 		return fmt.Errorf("the bucket %q already exists", name)
 	}
-	return nil
+	return err
 }
 
 // askBackup asks whether to back up a new bucket, and returns "yes" or "no".

@@ -3,6 +3,7 @@ package web
 import (
 	"errors"
 	"fmt"
+	"html"
 	"net/http"
 	"net/url"
 	"os"
@@ -176,6 +177,26 @@ func TestBucketChangesNeedTheOwner(t *testing.T) {
 		time.Sleep(flowWindow)
 		refuses(u)
 	})
+}
+
+// The overview offers both answers for a bucket whose backup is undecided, and each is stored.
+func TestOverviewAsksAboutBucket(t *testing.T) {
+	for button, on := range map[string]bool{"Back up the bucket": true, "Keep one copy": false} {
+		s := emptySite(t)
+		s.configureGateway()
+		hint := advice.Do("Back it up", action.BackUpBucket.For("films")).Do("Otherwise", action.SkipBucketBackup.For("films"))
+		s.fakeService.status.Problems.Fail(problem.Omission, errors.New("a bucket is not backed up"), hint)
+		s.fakeService.status.Headline = daemon.Verdict(&s.fakeService.status)
+		_, u := s.serveFlows(t, ordinaryUser)
+		u.get("/")
+		u.post(html.UnescapeString(u.find(`formaction="[^"]*(/buckets/bucket[^"]+)">` + button)))
+
+		settings, err := config.Load(s.Machine().File)
+		testfiles.Must(t, err)
+		if settings.BacksUpBucket("films") != on || settings.DeclinesBucket("films") == on {
+			t.Errorf("after %q, the settings are %+v", button, settings)
+		}
+	}
 }
 
 // A bucket without a key of its own has only the settings of a more powerful one to offer.

@@ -103,6 +103,10 @@ func postButton(a action.Action) button {
 		return button{Text: "Do not back it up", Post: "/dismiss/folder", Path: path}
 	case a.Is(action.DismissCloudOnly):
 		return button{Text: "Do not back them up", Post: "/dismiss/cloud", Path: path}
+	case a.Is(action.BackUpBucket) && path != "":
+		return button{Text: "Back up the bucket", Post: link("/buckets/bucket", "name", path, "backup", "yes")}
+	case a.Is(action.SkipBucketBackup) && path != "":
+		return button{Text: "Keep one copy", Post: link("/buckets/bucket", "name", path, "backup", "no")}
 	case a.Is(action.BackUp) && path == "":
 		// Naming a path would also accept a dump that has shrunk, which this button does not.
 		return button{Text: "Back up now", Post: "/backup"}

@@ -62,6 +62,7 @@ func newTestMachine(t *testing.T) *testMachine {
 		S3:      config.S3{Listen: "127.0.0.1:0", Keys: []config.S3Key{{AccessKey: "anna", SecretFile: m.Path("s3.secret")}}},
 		Metrics: config.Metrics{Listen: "127.0.0.1:0"},
 	}
+	m.config.S3.NoBackup = []string{"*"} // a backup would not find the gateway's port in the settings
 	m.writeConfig()
 	profile := keyring.NewProfile(m.key.Repository(seal.NewID()), "laptop", time.Now(), keyring.Method{Kind: keyring.MethodPaper, Since: time.Now()},
 		keyring.Method{Kind: keyring.MethodPassword, Since: time.Now()})

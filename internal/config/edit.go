@@ -144,7 +144,7 @@ func Remove(file, array, name string) error {
 	return Edit(file, func(s *Settings) {
 		switch array {
 		case "folder":
-			s.Folders = slices.DeleteFunc(s.Folders, func(f Folder) bool { return f.Name == name })
+			s.removeFolder(name)
 		case "target":
 			s.Targets = slices.DeleteFunc(s.Targets, func(t Target) bool { return t.Name == name })
 		default:
@@ -169,11 +169,11 @@ func SetAccessKey(file string, t Target) error {
 // yet, it is pinned to the first one, so that reordering the targets is harmless.
 //
 // An empty address turns the gateway off. This removes its settings and access keys, and stops backups of its buckets.
-// The target name is kept, so that the objects can be found again later.
+// The target name is kept, so that the objects can be found again later, and so is the list of declined backups.
 func SetS3Listen(file, listen string) error {
 	return Edit(file, func(s *Settings) {
 		if listen == "" {
-			s.S3 = S3{Target: s.S3.Target}
+			s.S3 = S3{Target: s.S3.Target, NoBackup: s.S3.NoBackup}
 			s.Folders = slices.DeleteFunc(s.Folders, func(f Folder) bool { return f.Bucket != "" })
 			return
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -54,11 +53,6 @@ func (f *Folder) CheckApproved() error {
 	}
 	return errhint.Do(fmt.Errorf("%s is not backed up until you approve its commands", f.Name),
 		`Read them, and if they are yours, delete the line "unapproved = true"`, action.EditSettings)
-}
-
-// BacksUpBucket reports whether the named bucket of the S3 gateway is configured as a backup source.
-func (s *Settings) BacksUpBucket(name string) bool {
-	return slices.ContainsFunc(s.Folders, func(f Folder) bool { return f.Bucket == name })
 }
 
 // FolderName shortens an absolute path in the home folder, for example to "~/Documents". The short form stays the same

@@ -52,6 +52,8 @@ type S3 struct {
 	Domain     string  `toml:"domain,omitempty"`      // host name of the gateway; allows BUCKET.DOMAIN
 	Keys       []S3Key `toml:"key,omitempty"`         // access keys of the clients that may use the S3 gateway
 
+	NoBackup []string `toml:"no_backup,omitempty"` // buckets that are not backed up unless they have a Folder; "*" matches anything
+
 	err error // see Check
 }
 

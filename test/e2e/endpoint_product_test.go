@@ -170,34 +170,6 @@ func TestAddBucket(t *testing.T) {
 	m.wantRun(1, []string{"coffer s3 add photos"}, "restore", "/s3/photos")
 }
 
-// The status names each bucket that a program has created, until the user has followed its advice.
-func TestStatusNamesBucketWithoutBackup(t *testing.T) {
-	need.Slow(t)
-	t.Parallel()
-	m := newMachine(t)
-	m.setUpS3(m.Path("disk"))
-	_, c := m.serveS3("photos")
-	must(t, c.MakeBucket(t.Context(), "films", minio.MakeBucketOptions{}))
-	must(t, putObject(t, c, "photos", "cat", "a cat"))
-
-	m.WaitForOutput(0, `"films" and 1 other are not backed up. To change this: coffer s3 add films`, "coffer", "status")
-	m.Must("coffer", "s3", "add", "films")
-	m.WaitForOutput(0, `The bucket "photos" is not backed up. To change this: coffer s3 add photos`, "coffer", "status")
-
-	// The command must not replace the key of a program.
-	m.Must("coffer", "s3", "key", "add", "photos")
-	m.WaitForOutput(2, `bucket = "photos"`, "coffer", "s3", "add", "photos")
-	m.Must("coffer", "s3", "key", "remove", "photos")
-
-	m.Must("coffer", "s3", "add", "photos")
-	if out := m.Must("coffer", "status"); strings.Contains(out, "coffer s3 add") {
-		t.Errorf("all buckets are backed up, but the status says:\n%s", out)
-	}
-
-	m.Must("coffer", "backup")
-	m.WaitForOutput(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
-}
-
 // The last backup is from before "s3 on". A new machine recovers from another target, and still finds the objects.
 func TestEndpointAfterOldSettings(t *testing.T) {
 	need.Slow(t)
@@ -242,6 +214,7 @@ func TestContainerRefuses(t *testing.T) {
 		{[]string{"COFFER_TARGETS="}, "needs COFFER_TARGETS"},
 		{[]string{"COFFER_TARGETS=" + m.Path("volume/data")}, "would be lost with it"},
 		{[]string{"COFFER_TARGETS=" + m.Path("not-mounted")}, "Mount a folder from the host"},
+		{nil, "coffer container --empty " + m.Path("disk")},
 		{[]string{laptop}, "this key does not open these backups"},
 		{[]string{laptop, "COFFER_PAPER_KEY_FILE=" + m.Path("key")}, "belong to another computer"},
 	} {
@@ -272,6 +245,7 @@ func TestContainerWithUnmountedDisk(t *testing.T) {
 	start := func() *testuser.Process {
 		return m.Start("unshare", "--net", "sh", "-c", "ip link set lo up && exec coffer container")
 	}
+	m.Must("coffer", "container", "--empty", m.Path("objects"), "--empty", m.Path("backup"))
 	container := start()
 	container.WaitUntil("the first backups", func() bool {
 		out, _, _ := m.Run("coffer", "status")
@@ -313,10 +287,12 @@ func TestContainerWithoutBackup(t *testing.T) {
 		container.Stop()
 	}
 
+	m.Must("coffer", "container", "--empty", m.Path("objects"))
 	run("COFFER_NO_BACKUP=true", "It is not backed up", "status")
 	m.Sh("rm -r volume; mkdir volume")
 	run("", "COFFER_NO_BACKUP=true leaves it out", "remove", "/s3/photos")
 	run("", "It is not backed up", "status")
+	run("COFFER_NO_BACKUP=false", "It is not backed up", "status")
 	m.Append("volume/coffer.toml", "\n[[folder]]\nbucket = 'photos'\n")
 	run("COFFER_NO_BACKUP=true", "/s3/photos is no longer backed up", "status")
 }
@@ -331,6 +307,7 @@ func TestContainerWatchesFolder(t *testing.T) {
 	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path("volume/coffer.toml"), "HOME="+m.Path("volume"), "COFFER_METRICS="+metrics,
 		"COFFER_TARGETS="+m.Path("disk"), "COFFER_FOLDERS="+m.Path("files"), "COFFER_PAPER_KEY_FILE="+m.Path("paper.key"))
 
+	m.Must("coffer", "container", "--empty", m.Path("disk"))
 	for _, text := range []string{"first letter", "second letter"} {
 		m.Sh("chmod -R g+rwX volume")
 		m.Write("files/letter", text)

@@ -14,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"coffer/app/gateway"
+	"coffer/internal/config"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -61,9 +62,17 @@ func s3Client(t testing.TB, env string) *minio.Client {
 	return c
 }
 
-// serveS3 starts the service, and waits until its S3 gateway has a bucket.
+// serveS3 starts the service, and waits until its S3 gateway has a bucket. Unless the bucket is backed up already, its backup
+// is declined, so that a test decides who reads the objects, and can back up without the service.
 func (m *machine) serveS3(bucket string) (*testuser.Process, *minio.Client) {
 	m.T.Helper()
+	settings, err := config.Parse(m.Read("coffer.toml"))
+	must(m.T, err)
+	if !settings.HasBucketChoice(bucket) {
+		settings.SetBucketBackup(bucket, false)
+		must(m.T, config.WritePreserving(m.Path("coffer.toml"), m.Read("coffer.toml"), settings))
+	}
+
 	service, c := m.Start("cofferd"), m.s3Client()
 	service.WaitUntil("the S3 gateway", func() bool {
 		exists, err := c.BucketExists(m.T.Context(), bucket)

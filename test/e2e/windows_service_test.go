@@ -94,6 +94,7 @@ func TestWindowsService(t *testing.T) {
 		_ = s3.MakeBucket(t.Context(), "notes", minio.MakeBucketOptions{})
 		return putObject(t, s3, "notes", "a/b", "milk")
 	})
+	w.must("s3", "add", "notes", "--no-backup")
 	if got, err := getObject(t, s3, "notes", "a/b"); got != "milk" {
 		t.Errorf("the S3 gateway returns %q, %v", got, err)
 	}

@@ -97,6 +97,17 @@ func (w *world) moveObjects(n int) {
 	w.checkObjects()
 }
 
+// checkKeyReplacement requires a cause if "key replace" has failed, which includes its move of the objects.
+func (w *world) checkKeyReplacement(r commandResult) {
+	moves := w.serviceRuns && w.settings().S3.Listen != ""
+	w.requireCause(r, w.anyDrive((*drive).isFailing) || (moves && w.explainsEndpointFailure()))
+
+	// See moveObjects.
+	if moves && r.status != cli.ExitOK {
+		w.coffer("s3", "move", "--cancel")
+	}
+}
+
 // useEndpoint starts the service, and turns the gateway on, unless this machine has done so. It reports whether
 // programs can expect their objects.
 func (w *world) useEndpoint() bool {
@@ -113,6 +124,7 @@ func (w *world) useEndpoint() bool {
 	// to its disk, so the user names it.
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) {
 		u.S3.AllowPlain = true
+		u.SetBucketBackup(bucketName, false) // the oracles of backups know only folders
 		for _, t := range u.Targets {
 			if b.disk != nil && t.Disk == b.disk.name {
 				u.S3.Target = t.Name

@@ -297,7 +297,7 @@ func (w *world) usePasswordOnly(int) {
 
 	password := w.newPassword()
 	r := w.runWithPassword(password, "key", "replace")
-	w.requireCause(r, w.anyDrive((*drive).isFailing))
+	w.checkKeyReplacement(r)
 
 	key := keyring.At(w.settings().StateDir).Key()
 	w.paperKeys = append(w.paperKeys, w.secretFile(keyring.PaperText(key)))

@@ -338,7 +338,7 @@ func (w *world) replaceKeyAndPassword(int) {
 	if w.vault.down {
 		return
 	}
-	w.requireCause(r, w.anyDrive((*drive).isFailing))
+	w.checkKeyReplacement(r)
 	w.paperKeys = append(w.paperKeys, paper)
 	w.pc.paperKey = paper
 	w.recordPassword(password, r)

@@ -634,7 +634,7 @@ func (w *world) replaceKey(int) {
 	w.paperKeys = append(w.paperKeys, paper)
 	w.pc.paperKey = paper
 	r := w.coffer("key", "replace", "--paper-key", paper)
-	w.requireCause(r, w.anyDrive((*drive).isFailing))
+	w.checkKeyReplacement(r)
 }
 
 // forgetOldKey deletes the backups that a newer key has replaced.

@@ -27,7 +27,7 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 	secretFile := filepath.Join(t.TempDir(), "secret")
 	testfiles.Must(t, os.WriteFile(secretFile, []byte(secretKey), 0o600))
 	place := newSharedTarget(t)
-	m := place.target(t, "anna", "[s3]", "listen = '127.0.0.1:1'",
+	m := place.target(t, "anna", "[s3]", "listen = '127.0.0.1:1'", "no_backup = ['photos']",
 		"[[s3.key]]", "access_key = 'anna'", fmt.Sprintf("secret_file = %q", secretFile)).Machine
 	testfiles.Must(t, m.Targets()[0].BackupKeys().Sync(t.Context()))
 	g := NewRunner(nil, m, prometheus.NewRegistry())

@@ -3,8 +3,8 @@
 //
 // The objects live at a location, which is one key's repository on one target (keys.go, location.go). An ownership
 // record stored there, the claim, identifies the only process that may write, and an [Owner] acquires and confirms it
-// (owner.go). The [Runner] serves the gateway as configured (runner.go), reports on it (health.go, certificate.go, check.go), and
-// moves the objects to another location on request (move.go).
+// (owner.go). The [Runner] serves the gateway as configured (runner.go), reports on it (health.go, certificate.go, check.go),
+// keeps track of which buckets are backed up (backups.go), and moves the objects to another location on request (move.go).
 package endpoint
 
 import (
@@ -62,7 +62,7 @@ type Runner struct {
 // instance is an S3 gateway and the settings that it was started with.
 type instance struct {
 	*proxy.Endpoint
-	settings config.S3         // without Keys, which may change while the gateway runs
+	settings config.S3         // without Keys and NoBackup, which may change while the gateway runs
 	keys     []proxy.AccessKey // protected by Runner.mu
 	target   *machine.Target
 	owner    *Owner
@@ -231,6 +231,7 @@ func (runner *Runner) apply(m *machine.Machine) error {
 	// If only access keys or the certificate differ, the running gateway continues with the new ones.
 	next := &instance{settings: c.S3, keys: keys, target: target}
 	next.settings.Keys = nil
+	next.settings.NoBackup = nil
 	next.cert.Store(cert)
 	e := runner.active
 	unchanged := e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target.Target == target.Target
@@ -256,7 +257,7 @@ func (runner *Runner) start(
 	e.Endpoint, err = proxy.New(proxy.Config{
 		Backend: target.ObjectBackend(), Keys: e.owner, Epoch: runner.epoch(e), Access: keys, Report: e.health.recordRequest,
 		StateDir: stateDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
-		Log: runner.log, Metrics: &runner.metrics,
+		Log: runner.log, Metrics: &runner.metrics, BucketChanged: runner.followBucket,
 		TakeoverAdvice: fmt.Sprintf("Run %q for details.", action.ShowStatus),
 	})
 	return err

@@ -111,6 +111,7 @@ func (w workload) report(samples bench.Samples) {
 
 func startCoffer(m *testuser.Machine, server *testminio.Server) *target {
 	m.SetUp(server.Bucket(m.T, "coffer"))
+	m.Append("coffer.toml", "\n[s3]\nno_backup = ['*']\n") // the other servers make no backups either
 	o := &target{name: "coffer", process: m.Start("cofferd")}
 	m.WaitForOutput(0, "The S3 gateway is on", "coffer", "s3", "on", "--listen", testuser.FreeAddress(m.T))
 	must(m.T, json.Unmarshal([]byte(m.Must("coffer", "s3", "env", "--json")), o))
