@@ -47,14 +47,17 @@ func (c *cli) containerCommand() *cobra.Command {
 To read the secrets from files, use COFFER_SECRET_KEY_FILE and COFFER_PAPER_KEY_FILE. Without
 COFFER_TARGETS, the service uses the settings stored in the volume.
 
-If the volume is empty and the targets contain backups, the container resumes from them. In that
-case it refuses to start if any target is empty, since its disk may not be mounted.`
+An unmounted disk looks like an empty folder, so the container refuses to use a new folder as a
+target until you have run this command once with --empty.
+
+If the volume is empty and the targets contain backups, the container resumes from them. An empty
+bucket next to them needs --empty too.`
 
 	var login targets.Login
 	addLoginFlags(cmd, &login)
 	var empty []string
 	cmd.Flags().StringArrayVar(&empty, "empty", nil,
-		"confirm that this `TARGET` is lost or new, initialize the volume and exit")
+		"confirm that this `TARGET` is new or lost, set it up and exit (repeatable)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		install.ProtectVolume(c.session)
 		if len(empty) == 0 {

@@ -28,7 +28,6 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
-	"coffer/internal/human"
 	"coffer/internal/secret"
 	"coffer/internal/sleep"
 	"coffer/keyring"
@@ -74,49 +73,11 @@ type ContainerSettings struct {
 	confirmed []string // the locations that the user knows to be empty
 }
 
-// ConfirmEmpty sets up a new container after the user has confirmed that the given backup locations are meant to be
-// empty. Confirmation is needed because an unmounted disk looks empty too. It is a one-time command because an
-// environment variable would stay set and disable the check permanently.
-func ConfirmEmpty(ctx context.Context, s *op.Session, c ContainerSettings, locations []string) error {
-	for _, location := range locations {
-		if !slices.Contains(c.locations, location) {
-			return op.Usagef("%s does not contain %s", TargetsVariable, location)
-		}
-	}
-	if disk.Exists(s.ConfigFile) {
-		return errhint.With(op.Usagef("--empty needs an empty volume"),
-			"Remove the volume first: docker compose down --volumes")
-	}
-
-	c.confirmed = locations
-	if _, err := ApplyContainerSettings(ctx, s, &c); err != nil {
-		return err
-	}
-	s.Say("Now start the container: docker compose up -d")
-	return nil
-}
-
-// checkEmpty returns an error unless the user has confirmed every empty target location with --empty. A location also
-// looks empty when its disk is merely not mounted, and backups would then be written to the file system underneath
-// the mount point.
-func (c ContainerSettings) checkEmpty(empty []string) error {
-	if !slices.ContainsFunc(empty, func(location string) bool { return !slices.Contains(c.confirmed, location) }) {
-		return nil
-	}
-	err := fmt.Errorf("there is nothing at %s, although another target is in use", human.And(empty))
-	confirm := action.FillContainer
-	for _, location := range empty {
-		confirm = confirm.With(action.Empty(location))
-	}
-	return errhint.Advise(err,
-		advice.Say("Mount the disk and start the container again.").Do("If it is lost or new", confirm))
-}
-
-// PrepareBucket creates the container's bucket if necessary, once the service answers. It turns the backup on only for a new
-// bucket, so that a restart keeps the user's choice. It keeps trying while the S3 gateway's target is offline.
+// PrepareBucket creates the container's bucket if necessary, once the service answers. It never turns on a backup that
+// the user has declined. It keeps trying while the S3 gateway's target is offline.
 func PrepareBucket(ctx context.Context, s *op.Session, m *machine.Machine, c ContainerSettings) error {
 	// If a bucket with a backup is gone, an empty one would mislead the clients until it is restored.
-	if c.bucket == "" || (m.Settings.BacksUpBucket(c.bucket) && c.backup != gateway.BackupOff) {
+	if c.bucket == "" || m.Settings.BacksUpBucket(c.bucket) {
 		return nil
 	}
 	if err := awaitService(ctx, m); err != nil {
@@ -172,12 +133,8 @@ func ReadContainerSettings(s *op.Session, login targets.Login) (c ContainerSetti
 		err := op.Usagef("the container needs %s, and %s or %s", TargetsVariable, foldersVariable, bucketVariable)
 		return c, errhint.Do(err, "All variables", action.ExplainContainer)
 	}
-	noBackup, err := strconv.ParseBool(cmp.Or(os.Getenv(noBackupVariable), "false"))
-	if err != nil {
-		return c, op.Usagef(`%s must be "true" or "false"`, noBackupVariable)
-	}
-	if noBackup {
-		c.backup = gateway.BackupOff
+	if c.backup, err = backupChoiceFromEnv(); err != nil {
+		return c, err
 	}
 	if c.secret, err = secretFromEnv(s, secretVariable); err != nil {
 		return c, err
@@ -198,6 +155,21 @@ func ReadContainerSettings(s *op.Session, login targets.Login) (c ContainerSetti
 		return c, fmt.Errorf("%s: %w", paperKeyVariable, err)
 	}
 	return c, nil
+}
+
+// backupChoiceFromEnv returns what the environment says about the bucket's backup.
+func backupChoiceFromEnv() (gateway.BackupChoice, error) {
+	value := os.Getenv(noBackupVariable)
+	noBackup, err := strconv.ParseBool(value)
+	switch {
+	case value == "":
+		return gateway.BackupIfNew, nil
+	case err != nil:
+		return 0, op.Usagef(`%s must be "true" or "false"`, noBackupVariable)
+	case noBackup:
+		return gateway.BackupOff, nil
+	}
+	return gateway.BackupUnlessDeclined, nil
 }
 
 // checkBucket validates the name and the secret of the bucket, if there is one.
@@ -306,9 +278,9 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSett
 		return nil, err
 	}
 	if c.bucket != "" {
-		// A client may create a new bucket before PrepareBucket does, which must not cost it its backup.
+		// As with "s3 add", a bucket counts as new if its access key is.
 		if !slices.ContainsFunc(m.Settings.S3.Keys, func(k config.S3Key) bool { return k.AccessKey == c.bucket }) {
-			c.backup = cmp.Or(c.backup, gateway.BackupOn)
+			c.backup = cmp.Or(c.backup, gateway.BackupUnlessDeclined)
 		}
 		if m, err = gateway.EnableInContainer(s, m, c.bucket, c.secret); err != nil {
 			return nil, err
@@ -331,6 +303,11 @@ func ApplyContainerSettings(ctx context.Context, s *op.Session, c *ContainerSett
 	for _, path := range c.folders {
 		if m, err = addContainerFolder(s, m, op.Absolute(path)); err != nil {
 			return nil, fmt.Errorf("%s: %w", foldersVariable, err)
+		}
+	}
+	if c.bucket != "" && c.backup == gateway.BackupOff {
+		if err := gateway.SetBackup(ctx, s, m, c.bucket, false); err != nil {
+			return nil, fmt.Errorf("%s: %w", noBackupVariable, err)
 		}
 	}
 	if c.metrics != "" && c.metrics != m.Settings.Metrics.Listen {
@@ -390,6 +367,11 @@ func addContainerTarget(
 	if err != nil {
 		return nil, err
 	}
+	if t.URL == "" && !machine.HasBackups(t.Dir()) {
+		if err := c.checkEmpty([]string{location}); err != nil {
+			return nil, err
+		}
+	}
 	m.UniqueName(&t)
 	if err := m.AddTarget(ctx, t); err != nil {
 		return nil, err
@@ -401,7 +383,7 @@ func addContainerTarget(
 // otherwise.
 func setUpContainer(ctx context.Context, s *op.Session, c ContainerSettings) error {
 	var all, used []config.Target
-	var empty []string
+	var empty, emptyFolders []string
 	for _, location := range c.locations {
 		t, err := containerTarget(ctx, s, c, location)
 		if err != nil {
@@ -416,6 +398,9 @@ func setUpContainer(ctx context.Context, s *op.Session, c ContainerSettings) err
 			used = append(used, t)
 		case errors.Is(err, keyring.ErrNotSetUp), errors.Is(err, fs.ErrNotExist):
 			empty = append(empty, location)
+			if t.URL == "" {
+				emptyFolders = append(emptyFolders, location)
+			}
 		default:
 			return fmt.Errorf("%s: %w", location, err)
 		}
@@ -429,6 +414,11 @@ func setUpContainer(ctx context.Context, s *op.Session, c ContainerSettings) err
 		if err := c.checkEmpty(empty); err != nil {
 			return err
 		}
+	}
+
+	// A bucket that answers cannot be an unmounted disk, so a container with only new buckets needs no first step.
+	if err := c.checkEmpty(emptyFolders); err != nil {
+		return err
 	}
 
 	// The setup takes only the first target. The caller adds the others.

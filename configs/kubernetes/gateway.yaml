@@ -36,6 +36,7 @@ spec:
         - name: coffer
           image: registry.example.org/coffer:VERSION
           env:
+            # A new bucket is set up at the first start. A mounted folder needs a step of its own; see the guide.
             - {name: COFFER_TARGETS, value: "https://s3.example.org/backups"}
             - {name: COFFER_BUCKET, value: photos}
             - {name: COFFER_METRICS, value: "0.0.0.0:9422"}

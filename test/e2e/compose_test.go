@@ -92,6 +92,9 @@ func TestComposeLosesContainer(t *testing.T) {
 		}
 	}
 
+	m.Sh("mkdir -p disk1/coffer disk2/coffer")
+	m.WaitForOutput(1, "--empty /objects --empty /backup", "docker-compose", "run", "--rm", "-T", "coffer")
+	m.Sh("docker-compose run --rm -T coffer coffer container --empty /objects --empty /backup")
 	start()
 	m.Write("film", video)
 	m.Must("curl", s3("-T", "film", url+"film")...)
@@ -114,7 +117,7 @@ func TestComposeLosesContainer(t *testing.T) {
 	wantObjects(objects)
 
 	lose()
-	m.Sh("rm -r disk1")
+	m.Sh("rm -r disk1/coffer; mkdir disk1/coffer")
 	m.WaitForOutput(1, "Mount the disk", "docker-compose", "run", "--rm", "-T", "coffer")
 	m.Sh("docker-compose run --rm -T coffer coffer container --empty /objects")
 	m.Sh("docker-compose up -d")

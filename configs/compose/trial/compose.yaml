@@ -21,7 +21,7 @@ services:
     secrets: [paper_key]
     volumes:
       - state:/coffer
-      - ./files:/files
+      - {type: bind, source: ./files, target: /files}
     ports: ["127.0.0.1:9421:9421", "127.0.0.1:9422:9422"]
 
   # The target, which sees only encrypted data.
