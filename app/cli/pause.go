@@ -9,6 +9,8 @@ import (
 
 	"coffer/app/op"
 	"coffer/daemon/service"
+	"coffer/internal/action"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
 )
@@ -35,9 +37,12 @@ func (c *cli) pause(ctx context.Context, m *machine.Machine, args []string) erro
 		return nil
 	}
 
-	d, err := time.ParseDuration(length)
-	if err != nil || d <= 0 {
-		return withHint(op.Usagef("%q is not a duration", length), "Write it as 90m or 8h.")
+	d, err := human.ParseDuration(length)
+	if err != nil {
+		return op.UsageError{Err: err}
+	}
+	if d == 0 {
+		return errhint.Do(op.Usagef("a pause must be longer than %q", length), "To end a pause", action.Resume)
 	}
 	st, err := client.Pause(ctx, d)
 	if err != nil {

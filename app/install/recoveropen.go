@@ -270,13 +270,11 @@ func parseTheftTime(text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
-	at, err := human.ParseUntil(text, time.Now())
+
+	// "Today" ends now, because the attacker may still be making backups.
+	at, err := human.ParsePast(text, time.Now())
 	if err != nil {
 		return at, op.UsageError{Err: err}
-	}
-	if now := time.Now(); at.After(now) {
-		// The attacker may still be making backups.
-		at = now
 	}
 	return at, nil
 }

@@ -357,8 +357,8 @@ func (w *Web) startBackup(ctx context.Context, q daemon.BackupRequest) error {
 }
 
 func (w *Web) pause(r *http.Request) error {
-	length, err := time.ParseDuration(r.FormValue("for"))
-	if err != nil || length < 0 {
+	length, err := human.ParseDuration(r.FormValue("for"))
+	if err != nil {
 		return &pageError{http.StatusBadRequest, "The request has no valid duration.", nil}
 	}
 	w.config.Pause(length)

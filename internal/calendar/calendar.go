@@ -37,16 +37,16 @@ func Parse(texts []string) (Schedule, error) {
 // parse reads a time of day, which may follow a list of weekdays or ranges, as in "Mon,Thu..Sat 06:00".
 func parse(text string) (e Entry, err error) {
 	wrong := fmt.Errorf(`%q is not a time such as "02:30", "Sat 12:00", "Mon..Fri 20:15"`, text)
-	fields := strings.Fields(text)
+	fields := Words(text)
 	if len(fields) == 0 || len(fields) > 2 {
 		return e, wrong
 	}
 
-	at, err := time.Parse("15:04", fields[len(fields)-1])
-	if err != nil {
+	at, ok := ParseClock(fields[len(fields)-1])
+	if !ok || at.Start%time.Minute != 0 {
 		return e, wrong
 	}
-	e.Hour, e.Minute = at.Hour(), at.Minute()
+	e.Hour, e.Minute = int(at.Start/time.Hour), int(at.Start%time.Hour/time.Minute)
 
 	if len(fields) == 1 {
 		e.Days = [7]bool{true, true, true, true, true, true, true}
@@ -55,7 +55,7 @@ func parse(text string) (e Entry, err error) {
 
 	for part := range strings.SplitSeq(fields[0], ",") {
 		from, to, span := strings.Cut(part, "..")
-		first, last := parseWeekday(from), parseWeekday(to)
+		first, last := ParseWeekday(from), ParseWeekday(to)
 		if !span {
 			last = first
 		}
@@ -74,8 +74,8 @@ func parse(text string) (e Entry, err error) {
 	return e, nil
 }
 
-// parseWeekday returns the number of a weekday given its full or abbreviated name, or -1.
-func parseWeekday(name string) int {
+// ParseWeekday returns the number of a weekday given its full or abbreviated name, or -1.
+func ParseWeekday(name string) int {
 	name = strings.ToLower(name)
 	for i, short := range days {
 		if name == short || name == strings.ToLower(time.Weekday(i).String()) {

@@ -3,6 +3,7 @@ package human
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -10,132 +11,193 @@ import (
 	"coffer/internal/calendar"
 )
 
-// ago matches times such as "5 minutes ago", "10m", "2d", "an hour ago" and "last week".
-var ago = regexp.MustCompile(`^(?:(\d{1,4}) ?|an? |last )(?:([mhdwy])|(min|minute|hour|day|week|month|year)s?)(?: ago)?$`)
+// ParseUntil parses a time in the past, and returns the end of that period: for "yesterday", the last instant of the day.
+// It accepts the times that coffer prints, such as "18:40", "Thursday 18:40", "3 December 14:02", "5 minutes ago" and
+// "2026-12-03", and other forms that have only one meaning, such as "yesterday 3pm" and "2026-12-03T15:00". If s omits
+// the year or the day, the most recent match is used. An RFC 3339 time, as in JSON output, is exact.
+//
+// It refuses a day that has not begun, because a wrong year would otherwise select the latest backup.
+func ParseUntil(s string, now time.Time) (time.Time, error) {
+	endOfToday := calendar.At(calendar.Day(now), OneDay, now.Location()).Add(-1)
+	return parseUntil(s, now, endOfToday)
+}
 
-// parseAgo splits a relative time, such as "5 minutes ago", into its number and unit. The unit is "m" (minutes), "h",
-// "d", "w", "month" or "y", or "" if s is not a relative time.
-func parseAgo(s string) (n int, unit string) {
+// ParsePast is like [ParseUntil], but also refuses a later time of today, and never returns a time after now.
+func ParsePast(s string, now time.Time) (time.Time, error) {
+	at, err := parseUntil(s, now, now.Add(time.Minute)) // allow for the clock on the user's wall
+	if at.After(now) {
+		at = now
+	}
+	return at, err
+}
+
+// parseUntil returns the end of the period that s names, which must not start after latest.
+func parseUntil(s string, now, latest time.Time) (time.Time, error) {
+	first, last, ok := parsePeriod(strings.TrimSpace(s), now)
+	switch {
+	case !ok && yearLast.MatchString(s):
+		return time.Time{}, fmt.Errorf("%q could have the day or the month first: write it as in 2026-12-03 or \"3 December\"", s)
+	case !ok:
+		return time.Time{}, fmt.Errorf("%q is not a time such as yesterday, 18:40, \"2 days ago\" or 2026-12-03", s)
+	case first.After(latest):
+		return time.Time{}, fmt.Errorf("%q is in the future: this computer's clock says %s", s, now.Format("2 January 2006 15:04"))
+	}
+	return last, nil
+}
+
+var (
+	// yearLast matches a date in digits that does not start with the year, such as 01/02/2027.
+	yearLast = regexp.MustCompile(`(^|\s)\d\d?[./-]\d\d?[./-]\d\d`)
+
+	// isoSeparator matches the "T" between a date and a time.
+	isoSeparator = regexp.MustCompile(`(?i)(\d)t(\d)`)
+
+	// zoneSuffix matches a time of day that ends with "Z", "UTC" or an offset, and captures the time and the offset.
+	zoneSuffix = regexp.MustCompile(`(?i)(:\d\d(?:\.\d+)?|[ap]m)\s*(?:z|utc|gmt|([+-]\d\d(?::?\d\d)?))$`)
+
+	// ordinal matches the day of a month with a suffix, as in "3rd" and "3.".
+	ordinal = regexp.MustCompile(`\b(\d\d?)(?:st|nd|rd|th|\.)( |$)`)
+
+	// ago matches times such as "5 minutes ago", "10m", "2d", "an hour ago" and "last week".
+	ago = regexp.MustCompile(`^(?:(\d{1,4}) ?|an? |last )([a-z]+)(?: ago)?$`)
+)
+
+// parsePeriod returns the first and the last instant of the period that s names.
+func parsePeriod(s string, now time.Time) (first, last time.Time, ok bool) {
+	if at, err := time.Parse(time.RFC3339, s); err == nil {
+		return at, at, true
+	}
+
+	s, zone := cutZone(isoSeparator.ReplaceAllString(s, "$1 $2"), now.Location())
+	words := calendar.Words(strings.ReplaceAll(s, ",", " "))
+	if n, unit := parseAgo(strings.Join(words, " ")); unit != 0 && unit < OneDay {
+		at := now.Add(-time.Duration(n) * unit)
+		return at, at, true
+	}
+
+	words, clock := cutClock(words)
+	onlyClock := len(words) == 0 && clock != wholeDay
+	day := calendar.Day(now.In(zone))
+	if !onlyClock {
+		if day, ok = parseDay(strings.Join(words, " "), day); !ok {
+			return first, last, false
+		}
+	}
+
+	// In the morning, 18:40 means yesterday.
+	lastInstant := func(day time.Time) time.Time { return calendar.At(day, clock.Start+clock.Precision, zone).Add(-1) }
+	if onlyClock && lastInstant(day).After(now.Add(time.Minute)) {
+		day = day.AddDate(0, 0, -1)
+	}
+	return calendar.At(day, clock.Start, zone), lastInstant(day), true
+}
+
+// cutZone removes the time zone from the end of s. If there is none, it returns the local one.
+func cutZone(s string, local *time.Location) (rest string, zone *time.Location) {
+	m := zoneSuffix.FindStringSubmatch(s)
+	if m == nil {
+		return s, local
+	}
+
+	rest = strings.TrimSuffix(s, m[0]) + m[1]
+	if m[2] == "" {
+		return rest, time.UTC
+	}
+	for _, layout := range []string{"-07:00", "-0700", "-07"} {
+		if at, err := time.ParseInLocation(layout, m[2], time.UTC); err == nil {
+			return rest, at.Location()
+		}
+	}
+	return s, local
+}
+
+// wholeDay is the period of a day without a time.
+var wholeDay = calendar.Clock{Precision: OneDay}
+
+// cutClock removes the time of day from words, along with an "at" before it. If there is none, it returns [wholeDay].
+func cutClock(words []string) (rest []string, clock calendar.Clock) {
+	for i, word := range words {
+		clock, ok := calendar.ParseClock(word)
+		if !ok {
+			continue
+		}
+		before := words[:i]
+		if i > 0 && words[i-1] == "at" {
+			before = words[:i-1]
+		}
+		return slices.Concat(before, words[i+1:]), clock
+	}
+	return words, wholeDay
+}
+
+// parseAgo splits a relative time, such as "5 minutes ago", into its number and unit. The unit is 0 if s is not one.
+func parseAgo(s string) (n int, unit time.Duration) {
 	m := ago.FindStringSubmatch(s)
 	if m == nil {
-		return 0, ""
+		return 0, 0
 	}
 
 	n = 1
 	if m[1] != "" {
 		n, _ = strconv.Atoi(m[1]) // at most four digits
 	}
-
-	// Only one of the two groups matched. Shorten the unit to its first letter, except for "month", since "m" means
-	// minutes.
-	unit = m[2] + m[3]
-	if unit != "month" {
-		unit = unit[:1]
-	}
-	return n, unit
-}
-
-// ParseUntil parses a time as coffer prints it, such as "18:40", "yesterday", "Thursday 18:40", "3 December 14:02",
-// "5 minutes ago" or "2026-12-03", and returns the end of that period: for "yesterday", the last instant of the day.
-// If s omits the year or the day, the most recent match is used. An RFC 3339 time, as in JSON output, is exact.
-func ParseUntil(s string, now time.Time) (time.Time, error) {
-	if at, err := time.Parse(time.RFC3339, s); err == nil {
-		return at, nil
-	}
-
-	words := strings.Fields(strings.ToLower(s))
-	switch n, unit := parseAgo(strings.Join(words, " ")); unit {
-	case "m":
-		return now.Add(-time.Duration(n) * time.Minute), nil
-	case "h":
-		return now.Add(-time.Duration(n) * time.Hour), nil
-	}
-
-	// The period ends at midnight, unless the last word is a time of day.
-	end := 24 * time.Hour
-	hasClock := false
-	if len(words) > 0 {
-		if clockEnd, ok := parseClock(words[len(words)-1]); ok {
-			end = clockEnd
-			hasClock = true
-			words = words[:len(words)-1]
-		}
-	}
-
-	day, err := parseDay(strings.Join(words, " "), calendar.Day(now), hasClock)
-	if err != nil {
-		return day, fmt.Errorf("%q is not a time such as yesterday, 18:40, \"2 days ago\" or 2026-12-03", s)
-	}
-
-	// In the morning, 18:40 means yesterday.
-	lastInstant := func(day time.Time) time.Time { return calendar.At(day, end, now.Location()).Add(-1) }
-	if len(words) == 0 && lastInstant(day).After(now.Add(time.Minute)) {
-		day = day.AddDate(0, 0, -1)
-	}
-	return lastInstant(day), nil
-}
-
-// parseClock parses a time of day, such as "18:40" or "18:40:05". It returns the duration from midnight to the end of
-// the given minute or second, so "18:40" yields 18h41m.
-func parseClock(word string) (end time.Duration, ok bool) {
-	for layout, unit := range map[string]time.Duration{"15:04": time.Minute, "15:04:05": time.Second} {
-		if at, err := time.Parse(layout, word); err == nil {
-			return at.Sub(at.Truncate(24*time.Hour)) + unit, true
-		}
-	}
-	return 0, false
+	return n, parseUnit(m[2])
 }
 
 // parseDay parses a lower-case date, weekday or relative day, such as "yesterday" or "2 weeks ago", into a
-// [calendar.Day]. An empty s means today, but only if the user gave a time of day (hasClock).
-func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
+// [calendar.Day].
+func parseDay(s string, today time.Time) (day time.Time, ok bool) {
 	switch s {
-	case "":
-		if hasClock {
-			return today, nil
-		}
 	case "today", "now", "just now":
-		return today, nil
+		return today, true
 	case "yesterday":
-		return today.AddDate(0, 0, -1), nil
+		return today.AddDate(0, 0, -1), true
 	}
 
 	switch n, unit := parseAgo(s); unit {
-	case "d":
-		return today.AddDate(0, 0, -n), nil
-	case "w":
-		return today.AddDate(0, 0, -7*n), nil
-	case "month":
-		return monthsBefore(today, n), nil
-	case "y":
-		return monthsBefore(today, 12*n), nil
+	case OneDay, OneWeek:
+		return today.AddDate(0, 0, -n*int(unit/OneDay)), true
+	case OneMonth, OneYear:
+		return monthsBefore(today, n*int(unit/OneMonth)), true
 	}
 
 	// On a Monday, "monday" means today, and "last monday" means a week ago.
-	for back := range 8 {
-		day := today.AddDate(0, 0, -back)
-		name := strings.ToLower(day.Weekday().String())
-		if (back < 7 && s == name) || (back > 0 && s == "last "+name) {
-			return day, nil
+	name, last := strings.CutPrefix(s, "last ")
+	if weekday := calendar.ParseWeekday(name); weekday >= 0 {
+		back := (int(today.Weekday()) - weekday + 7) % 7
+		if last && back == 0 {
+			back = 7
 		}
+		return today.AddDate(0, 0, -back), true
 	}
+	return parseDate(ordinal.ReplaceAllString(s, "$1$2"), today)
+}
 
-	for _, layout := range []string{"2006-01-02", "2 January 2006"} {
+// parseDate parses a date that starts with the year or spells out the month.
+func parseDate(s string, today time.Time) (day time.Time, ok bool) {
+	for _, layout := range []string{"2006-1-2", "2006/1/2", "2006.1.2"} {
 		if day, err := time.Parse(layout, s); err == nil {
-			return day, nil
+			return day, true
 		}
 	}
 
-	date, err := time.Parse("2 January", s)
-	if err != nil {
-		return date, err
+	for _, layout := range []string{"2 January", "2 Jan", "January 2", "Jan 2"} {
+		if day, err := time.Parse(layout+" 2006", s); err == nil {
+			return day, true
+		}
+		if date, err := time.Parse(layout, s); err == nil {
+			return mostRecent(date, today), true
+		}
 	}
+	return day, false
+}
 
-	// A date without a year means the last such day. For 29 February, that may be some years ago.
+// mostRecent returns the last day up to today with the month and day of date. For 29 February, that may be years ago.
+func mostRecent(date, today time.Time) time.Time {
 	for year := today.Year(); ; year-- {
 		day := time.Date(year, date.Month(), date.Day(), 0, 0, 0, 0, time.UTC)
 		if day.Day() == date.Day() && !day.After(today) {
-			return day, nil
+			return day
 		}
 	}
 }

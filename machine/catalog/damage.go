@@ -86,7 +86,9 @@ func (cat *Catalog) failedGaps(ctx context.Context, entries []PlanEntry, o Resto
 // given snapshot. The suggested command selects a snapshot by time, since a new machine does not know the offline
 // target's snapshot IDs.
 func (cat *Catalog) offlineHint(target string, o RestoreOptions, failed choose.Backup) advice.Hint {
-	at := failed.Time.Add(sameRunWindow).Local().Format(time.DateTime)
+	// The window must not reach into tomorrow, which the command would refuse.
+	window := min(sameRunWindow, time.Since(failed.Time).Abs())
+	at := failed.Time.Add(window).Local().Format(time.DateTime)
 	command := cat.restoreAction(action.RestoreMissingAt, o, o.Path, at).With(action.Target(target))
 	return advice.Do(fmt.Sprintf("Connect %q, then try its backup", target), command)
 }
