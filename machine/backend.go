@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
+	"coffer/internal/textfile"
 	"coffer/upstream"
 	"coffer/upstream/open"
 	"coffer/upstream/s3"
@@ -57,7 +57,7 @@ func SaveAccessKeys(file string, t *config.Target, access, secret string) error 
 // SaveCA copies the certificates in t.CAFile to [SecretsFolder], from where they enter each snapshot and return with a
 // recovery, and makes t refer to the copy. A private key in the same file is left out.
 func SaveCA(file string, t *config.Target) error {
-	text, err := os.ReadFile(t.CAFile)
+	text, err := textfile.Read(t.CAFile)
 	if err != nil {
 		return err
 	}

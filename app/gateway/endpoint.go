@@ -24,6 +24,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/sleep"
+	"coffer/internal/textfile"
 	"coffer/machine"
 )
 
@@ -86,7 +87,7 @@ func findEndpointTarget(ctx context.Context, s *op.Session, m *machine.Machine) 
 	}
 
 	// m.Settings has the first target as a default. Only the file shows whether the user has named one.
-	text, err := os.ReadFile(s.ConfigFile)
+	text, err := textfile.Read(s.ConfigFile)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
+	"coffer/internal/textfile"
 	"coffer/machine"
 	"coffer/machine/catalog"
 )
@@ -154,10 +155,10 @@ func (s *Session) ReloadService(ctx context.Context, cfg *config.Settings) error
 func (s *Session) WatchSettings() func() {
 	file := Absolute(s.ConfigFile)
 
-	// A missing file counts as empty.
-	before, _ := os.ReadFile(file)
+	// A file that is missing or too large counts as empty.
+	before, _ := textfile.Read(file)
 	return func() {
-		after, _ := os.ReadFile(file)
+		after, _ := textfile.Read(file)
 		if file != config.DefaultFile() && !bytes.Equal(before, after) {
 			s.Note("  Changed %s.", config.FolderName(file))
 		}

@@ -2,13 +2,13 @@
 // configs/coffer.toml. The file never contains secrets, only the names of files that hold them.
 //
 // Loading a [Settings] fills in defaults and expands paths, which may start with "~/" or be relative to the file's
-// directory. Unknown keys and invalid values are reported as an [*Error] with the file, line, column and field.
+// directory. Unknown keys and invalid values are reported as an [*Error] with the file, line, column and field. A value
+// whose unit is unclear does not prevent loading, but is listed in [Settings.Ignored].
 package config
 
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -16,6 +16,8 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
+
+	"coffer/internal/textfile"
 )
 
 // Error describes an error in the configuration.
@@ -56,7 +58,7 @@ type document struct {
 
 // read reads a configuration file. On error, it returns an empty document rather than nil.
 func read(file string) (*document, error) {
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file)
 	if err != nil {
 		return new(document), fmt.Errorf("reading configuration: %w", err)
 	}
@@ -64,7 +66,7 @@ func read(file string) (*document, error) {
 	if err != nil {
 		return new(document), fmt.Errorf("reading configuration: %w", err)
 	}
-	return &document{file: file, text: strings.TrimPrefix(string(text), byteOrderMark), dir: dir}, nil
+	return &document{file: file, text: string(text), dir: dir}, nil
 }
 
 // Load reads a configuration file, applies the defaults and validates the result.
@@ -81,15 +83,19 @@ func Load(file string) (*Settings, error) {
 }
 
 // Parse parses a configuration without applying defaults or validating it.
-func Parse(text string) (*Settings, error) {
-	return (&document{file: "saved settings", text: strings.TrimPrefix(text, byteOrderMark)}).decode()
+func Parse(text string) (*Settings, error) { return savedDocument(text).decode() }
+
+// savedDocument returns the document for settings that do not come from a file.
+func savedDocument(text string) *document {
+	return &document{file: "saved settings", text: strings.TrimPrefix(text, byteOrderMark)}
 }
 
 // ParseSaved is like [Parse] but accepts settings written by a newer version of coffer. It skips unknown settings
 // and returns their names.
 func ParseSaved(text string) (s *Settings, unknown []string, err error) {
+	d := savedDocument(text)
 	s = new(Settings)
-	err = toml.NewDecoder(strings.NewReader(strings.TrimPrefix(text, byteOrderMark))).DisallowUnknownFields().Decode(s)
+	err = toml.NewDecoder(strings.NewReader(d.text)).DisallowUnknownFields().Decode(s)
 	skipped, onlyUnknown := errors.AsType[*toml.StrictMissingError](err)
 	if !onlyUnknown {
 		s, err = Parse(text)
@@ -100,7 +106,7 @@ func ParseSaved(text string) (s *Settings, unknown []string, err error) {
 		unknown = append(unknown, strings.Join(e.Key(), "."))
 	}
 	slices.Sort(unknown)
-	return s, slices.Compact(unknown), nil
+	return s, slices.Compact(unknown), d.ignoreAmbiguous(s)
 }
 
 // Completed returns a validated copy of s with the defaults applied and relative paths resolved against dir.
@@ -140,7 +146,7 @@ func (d *document) decode() (*Settings, error) {
 	s := new(Settings)
 	err := toml.NewDecoder(strings.NewReader(d.text)).DisallowUnknownFields().Decode(s)
 	if err == nil {
-		return s, nil
+		return s, d.ignoreAmbiguous(s)
 	}
 
 	first, ok := errors.AsType[*toml.DecodeError](err)
@@ -151,13 +157,14 @@ func (d *document) decode() (*Settings, error) {
 	// The library's messages mention Go types, so reword them for the user.
 	what := strings.TrimPrefix(first.Error(), "toml: ")
 	key := strings.Join(first.Key(), ".")
+	line, column := first.Position()
 	if _, unknown := errors.AsType[*toml.StrictMissingError](err); unknown {
 		what = "unknown key"
 	} else if _, kind, ok := strings.Cut(what, " of type "); ok {
 		what = "this must be " + describeType(kind, key)
+	} else if toml.Unmarshal([]byte(d.text), new(any)) != nil {
+		what = explainSyntax(what, d.text, line, column)
 	}
-
-	line, column := first.Position()
 	return nil, &Error{File: d.file, Line: line, Column: column, Field: key, Err: errors.New(what)}
 }
 
@@ -190,10 +197,14 @@ func (d *document) complete(s Settings) (*Settings, error) {
 
 // fail records a validation error in field.
 func (d *document) fail(field, format string, args ...any) {
-	at := locate(d.text, field)
-	invalid := &Error{File: d.file, Line: at.Line, Column: at.Column, Field: field, Err: fmt.Errorf(format, args...)}
-	d.errs = append(d.errs, invalid)
+	d.errs = append(d.errs, d.errorIn(field, fmt.Errorf(format, args...)))
 	d.err = d.errs[0]
+}
+
+// errorIn adds the position of field to err.
+func (d *document) errorIn(field string, err error) *Error {
+	at := locate(d.text, field)
+	return &Error{File: d.file, Line: at.Line, Column: at.Column, Field: field, Err: err}
 }
 
 // locate finds a field such as "folder[1].path" in the TOML text and returns its position. It is needed because the

@@ -123,7 +123,7 @@ func TestInvalidSettings(t *testing.T) {
 		{"password", "[[target]]\nname = 'b'\nurl = 'https://me:hunter2@x/b'\n", ":3:1: target[0].url: the address contains a user or a password"},
 		{"no address", "[[target]]\nname = 'b'\nurl = 'me:hunter2@x'\n", ":3:1: target[0].url: not an address"},
 		{"half a key", "[[target]]\nname = 'b'\nurl = 'https://x/b'\naccess_key_file = '/k'\n", ":4:1: target[0].access_key_file: "},
-		{"duration", minimal + "[[folder]]\npath = '/a'\nquiet = '5 s'\n", `:7:9: folder.quiet: "5 s" is not a duration`},
+		{"duration", minimal + "[[folder]]\npath = '/a'\nquiet = '5'\n", `:7:9: folder.quiet: "5" is not a duration`},
 		{"negative", minimal + "[[folder]]\npath = '/a'\nquiet = '-5s'\n", "is not a duration"},
 		{"size", minimal + "[[folder]]\npath = '/a'\nexclude_larger = '5XB'\n", "is not a size"},
 		{"scan", minimal + "[[folder]]\npath = '/a'\nscan = '1s'\n", ":7:1: folder[0].scan: 1s is too short"},
@@ -141,7 +141,7 @@ func TestInvalidSettings(t *testing.T) {
 		{"inline", minimal + "[s3]\nkey = [{access_key = 'abc', secret_file = '/s', rights = 'all'}]\n", ":6:1: s3.key[0].rights: "},
 		{"page for all", minimal + "[web]\nlisten = '0.0.0.0:9921'\n", ":6:1: web.listen: \"0.0.0.0:9921\" is not a loopback address"},
 		{"page by name", minimal + "[web]\nlisten = 'localhost:9921'\n", "is not a loopback address"},
-		{"clock", minimal + "[[limit]]\nfrom = '8 pm'\n", `:6:8: limit.from: "8 pm" is not a time of day`},
+		{"clock", minimal + "[[limit]]\nfrom = '8'\n", `:6:8: limit.from: "8" is not a time of day`},
 		{"bits", minimal + "[[limit]]\nupload = '8Mb/s'\n", "is not a rate"},
 		{"pattern", minimal + "[[folder]]\npath = '/a'\nexclude = ['']\n", ":7:1: folder[0].exclude: "},
 		{"level", minimal + "[log]\nlevel = 'loud'\n", ":6:1: log.level: "},
@@ -183,7 +183,7 @@ func TestDurationAndSize(t *testing.T) {
 			t.Errorf("%v: read again as %v, %v", s, again, err)
 		}
 	}
-	for _, text := range []string{"", "d", "1.5d", "99999999999d", "-1w", "5"} {
+	for _, text := range []string{"", "d", "1,5d", "99999999999d", "-1w", "5"} {
 		if err := new(Duration).UnmarshalText([]byte(text)); err == nil {
 			t.Errorf("duration %q was taken", text)
 		}

@@ -10,12 +10,12 @@ import (
 
 // Keep is the retention policy. A snapshot is kept if it matches any rule or has a name.
 type Keep struct {
-	All     bool     `toml:"all,omitempty"`     // keep every backup
-	Within  Duration `toml:"within,omitempty"`  // all backups that are at most this much older than the newest; default 2d
-	Hourly  *int     `toml:"hourly,omitempty"`  // the newest backup of each hour, for this number of days; see [Keep.HourlyDays]
-	Daily   int      `toml:"daily,omitempty"`   // the newest backup of each day, for this number of days; default 30
-	Weekly  int      `toml:"weekly,omitempty"`  // the same for weeks; default 52
-	Monthly int      `toml:"monthly,omitempty"` // the same for months; default 1200, which means forever
+	All     bool     `toml:"all,omitempty" json:"all"`         // keep every backup
+	Within  Duration `toml:"within,omitempty" json:"within"`   // all backups that are at most this much older than the newest; default 2d
+	Hourly  *int     `toml:"hourly,omitempty" json:"hourly"`   // the newest backup of each hour, for this number of days; see [Keep.HourlyDays]
+	Daily   int      `toml:"daily,omitempty" json:"daily"`     // the newest backup of each day, for this number of days; default 30
+	Weekly  int      `toml:"weekly,omitempty" json:"weekly"`   // the same for weeks; default 52
+	Monthly int      `toml:"monthly,omitempty" json:"monthly"` // the same for months; default 1200, which means forever
 }
 
 // PromisedDays is how long the default policy and all presets keep a file after it was changed or deleted, provided
@@ -37,6 +37,32 @@ func (k Keep) HourlyDays() int {
 
 // KeepsPromise reports whether the retention policy keeps at least one backup per hour for [PromisedDays] days.
 func (k Keep) KeepsPromise() bool { return k.All || k.HourlyDays() >= PromisedDays }
+
+// KeepsLess reports whether any rule of k is shorter than in other, so that k may expire snapshots that other keeps.
+func (k Keep) KeepsLess(other Keep) bool {
+	if k.All || other.All {
+		return !k.All
+	}
+	return k.Within < other.Within || k.HourlyDays() < other.HourlyDays() ||
+		k.Daily < other.Daily || k.Weekly < other.Weekly || k.Monthly < other.Monthly
+}
+
+// Union returns the policy that keeps every snapshot that k or other keeps.
+func (k Keep) Union(other Keep) Keep {
+	switch {
+	case !k.KeepsLess(other):
+		return k
+	case !other.KeepsLess(k):
+		return other
+	}
+	return Keep{
+		Within:  max(k.Within, other.Within),
+		Hourly:  new(max(k.HourlyDays(), other.HourlyDays())),
+		Daily:   max(k.Daily, other.Daily),
+		Weekly:  max(k.Weekly, other.Weekly),
+		Monthly: max(k.Monthly, other.Monthly),
+	}
+}
 
 // complete validates the retention policy, and applies [Keep.OrDefault].
 func (k *Keep) complete(d *document) {
@@ -80,6 +106,14 @@ var KeepPresets = []KeepPreset{
 
 const forever = 1200 // months
 
+// Describe is like [Keep.String], but also says if the history ends.
+func (k Keep) Describe() string {
+	if k.All || k.Monthly >= forever {
+		return k.String()
+	}
+	return k.String() + ", and nothing older"
+}
+
 // String describes the policy, as in "everything for 2 days, then hourly for a month".
 func (k Keep) String() string {
 	if k.All {
@@ -91,9 +125,9 @@ func (k Keep) String() string {
 	case k.Within == 0:
 		return text
 	case text == "":
-		return human.Roughly(time.Duration(k.Within))
+		return "everything for " + human.Period(time.Duration(k.Within))
 	}
-	return "everything for " + human.Roughly(time.Duration(k.Within)) + ", then " + text
+	return "everything for " + human.Period(time.Duration(k.Within)) + ", then " + text
 }
 
 // Longest describes the last period of the policy, such as "monthly for a year".

@@ -36,6 +36,9 @@ type Settings struct {
 	Heirs       Heirs       `toml:"heirs,omitzero"`
 	Log         Log         `toml:"log,omitzero"`
 	Metrics     Metrics     `toml:"metrics,omitzero"`
+
+	// Ignored lists the values in the file whose unit is unclear. The defaults apply in their place.
+	Ignored []*Error `toml:"-"`
 }
 
 // DefaultS3Listen is the default of [S3.Listen].
@@ -153,6 +156,7 @@ func (s *Settings) complete(d *document) {
 		d.fail("schedule", "%w", err)
 	}
 	s.Keep.complete(d)
+	s.Keep.All = s.Keep.All || s.IgnoresKeep()
 	s.completeFolders(d)
 
 	s.Maintenance.complete(d)

@@ -8,46 +8,44 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"coffer/internal/calendar"
+	"coffer/internal/human"
 )
 
-// Duration is a [time.Duration] that can also be written in days or weeks: "5s", "1h30m", "1d" or "2w". It is never
-// negative.
+// Duration is a [time.Duration] that is written as [human.ParseDuration] accepts it. It is never negative.
 type Duration time.Duration
 
 const (
-	day  = 24 * time.Hour
-	week = 7 * day
+	day  = human.OneDay
+	week = human.OneWeek
 )
 
 func (d Duration) String() string {
-	if d > 0 && time.Duration(d)%day == 0 {
-		return fmt.Sprintf("%dd", time.Duration(d)/day)
+	switch d := time.Duration(d); {
+	case d > 0 && d%day == 0:
+		return fmt.Sprintf("%dd", d/day)
+	case d > 0 && d%human.OneMonth == 0:
+		return fmt.Sprintf("%dmo", d/human.OneMonth)
 	}
 
 	// Drop the zeros at the end: "1h0m0s" becomes "1h".
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(time.Duration(d).String())
 }
 
-func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
-
-func (d *Duration) UnmarshalText(text []byte) error {
-	parsed, err := parseDuration(string(text))
-	if err != nil || parsed < 0 {
-		return fmt.Errorf("%q is not a duration such as 5s, 1h30m, 1d", text)
+// MarshalText spells out minutes where they could be taken for months.
+func (d Duration) MarshalText() ([]byte, error) {
+	text := d.String()
+	if mayBeMonths(text) {
+		text += "in"
 	}
-	*d = Duration(parsed)
-	return nil
+	return []byte(text), nil
 }
 
-// parseDuration is like [time.ParseDuration] but also accepts whole days or weeks, which are clamped on overflow.
-func parseDuration(text string) (time.Duration, error) {
-	for suffix, unit := range map[string]time.Duration{"d": day, "w": week} {
-		if digits, ok := strings.CutSuffix(text, suffix); ok {
-			n, err := strconv.ParseUint(digits, 10, 32)
-			return time.Duration(min(n, uint64(math.MaxInt64/unit))) * unit, err
-		}
-	}
-	return time.ParseDuration(text)
+func (d *Duration) UnmarshalText(text []byte) error {
+	parsed, err := human.ParseDuration(string(text))
+	*d = Duration(parsed)
+	return err
 }
 
 // Interval is a [Duration] or "never", which is negative.
@@ -65,7 +63,7 @@ func (i Interval) String() string {
 func (i Interval) MarshalText() ([]byte, error) { return []byte(i.String()), nil }
 
 func (i *Interval) UnmarshalText(text []byte) error {
-	if string(text) == "never" {
+	if strings.EqualFold(strings.TrimSpace(string(text)), "never") {
 		*i = never
 		return nil
 	}
@@ -79,7 +77,7 @@ func (i *Interval) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Size is a number of bytes, such as "512", "16MiB" or "2GB". KiB, MiB, GiB and TiB are powers of
+// Size is a number of bytes, such as "512B", "16MiB" or "2GB". KiB, MiB, GiB and TiB are powers of
 // 1024; KB, MB, GB and TB are powers of 1000.
 type Size int64
 
@@ -91,7 +89,7 @@ func (s Size) String() string {
 			return strings.NewReplacer(".0 ", "", " ", "").Replace(text)
 		}
 	}
-	return strconv.FormatInt(int64(s), 10)
+	return strconv.FormatInt(int64(s), 10) + "B"
 }
 
 func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
@@ -101,7 +99,7 @@ func (s *Size) UnmarshalText(text []byte) error {
 	hasComma := strings.Contains(string(text), ",")
 	n, err := humanize.ParseBytes(string(text))
 	if err != nil || n > math.MaxInt64 || hasComma {
-		return fmt.Errorf("%q is not a size such as 512, 16MiB, 2GB", text)
+		return fmt.Errorf("%q is not a size such as 512B, 16MiB, 2GB", text)
 	}
 	*s = Size(n)
 	return nil
@@ -150,10 +148,10 @@ func (c *Clock) UnmarshalText(text []byte) error {
 		return nil
 	}
 
-	t, err := time.Parse("15:04", string(text))
-	if err != nil {
+	at, ok := calendar.ParseClock(string(text))
+	if !ok || at.Start%time.Minute != 0 {
 		return fmt.Errorf("%q is not a time of day such as 08:00", text)
 	}
-	*c = Clock(time.Duration(t.Hour()*60+t.Minute()) * time.Minute)
+	*c = Clock(at.Start)
 	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/internal/secret"
+	"coffer/internal/textfile"
 )
 
 // maxExpiryWarning is how long before a certificate expires the user is warned. A short-lived one gets a quarter of its
@@ -41,7 +41,7 @@ func readCertificate(c config.S3) (*certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("private key of the gateway's certificate: %w", err)
 	}
-	text, err := os.ReadFile(c.TLSCert)
+	text, err := textfile.Read(c.TLSCert)
 	if err != nil {
 		return nil, fmt.Errorf("certificate of the gateway: %w", err)
 	}
