@@ -20,13 +20,14 @@ import (
 	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/upstream"
 )
 
-// KeyGaps checks that the backup key can be loaded from the configured state directory, as the service requires. It
+// keyGaps checks that the backup key can be loaded from the configured state directory, as the service requires. It
 // returns the problem, or nil. The check runs locally because a changed state directory can also change the socket path
 // used to reach the service.
-func KeyGaps(cfg *config.Settings) []report.Gap {
+func keyGaps(cfg *config.Settings) []report.Gap {
 	_, err := keyring.Load(cfg.StateDir)
 	if err == nil {
 		return nil
@@ -40,9 +41,9 @@ func KeyGaps(cfg *config.Settings) []report.Gap {
 
 // reportSettingsTest shows the outcome of testing a valid configuration, including which test notifications were delivered.
 // The gaps argument lists problems found earlier. It returns an error if there are such problems or a delivery failed.
-func reportSettingsTest(s *op.Session, deliveries []notify.Delivery, gaps []report.Gap) error {
+func reportSettingsTest(s *op.Session, keep config.Keep, deliveries []notify.Delivery, gaps []report.Gap) error {
 	result := config.FolderName(s.ConfigFile) + " is valid."
-	var details advice.Hint
+	details := advice.Say("Its retention policy keeps " + keep.Describe() + ".")
 	for _, d := range deliveries {
 		if d.Error == "" {
 			details = details.Say("A test notification was sent to: " + d.Channel)
@@ -56,7 +57,7 @@ func reportSettingsTest(s *op.Session, deliveries []notify.Delivery, gaps []repo
 	}
 
 	if len(deliveries) == 0 {
-		details = advice.Say("Nobody is notified of problems because [notify] lists no recipient and there is no " +
+		details = details.Say("Nobody is notified of problems because [notify] lists no recipient and there is no " +
 			"desktop.")
 	}
 	return s.ReportOutcome(result, result, gaps, details...)
@@ -68,8 +69,8 @@ func CheckSettings(ctx context.Context, s *op.Session) error {
 	if err != nil {
 		return s.ExplainSettings(err)
 	}
-	if err := cfg.S3.Check(); err != nil {
-		return errhint.Do(err, "Backups continue, but the S3 gateway is not running. Correct it", action.EditSettings)
+	if err := CheckTolerated(cfg); err != nil {
+		return err
 	}
 
 	if err := s.ReloadService(ctx, cfg); err != nil {
@@ -85,7 +86,36 @@ func CheckSettings(ctx context.Context, s *op.Session) error {
 	case err != nil:
 		return err
 	}
-	return reportSettingsTest(s, deliveries, append(settingsGaps(ctx, s, cfg), certificateGaps(s, cfg.S3)...))
+	return reportSettingsTest(s, cfg.Keep, deliveries, append(settingsGaps(ctx, s, cfg), certificateGaps(s, cfg.S3)...))
+}
+
+// CheckTolerated returns the first of the mistakes that [config.Load] tolerates so that backups continue.
+func CheckTolerated(cfg *config.Settings) error {
+	if err := cfg.S3.Check(); err != nil {
+		return errhint.Do(err, "Backups continue, but the S3 gateway is not running. Correct it", action.EditSettings)
+	}
+	if len(cfg.Ignored) > 0 {
+		return errhint.Do(cfg.Ignored[0], "Backups continue without this setting. Correct it", action.EditSettings)
+	}
+	return nil
+}
+
+// ReloadGaps returns the reasons why the service would not follow the valid settings cfg: it lacks the key, or their
+// retention policy is unconfirmed.
+func ReloadGaps(s *op.Session, cfg *config.Settings) []report.Gap {
+	if gaps := keyGaps(cfg); len(gaps) > 0 {
+		return gaps
+	}
+	m, err := s.Open()
+	if err != nil {
+		return []report.Gap{op.GapFromError(report.Failed, err)}
+	}
+
+	var gaps []report.Gap
+	for _, p := range checkup.UnconfirmedKeep(m) {
+		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: p.Text, Hint: p.Hint})
+	}
+	return gaps
 }
 
 // certificateGaps returns the reasons why S3 clients would reject the gateway's certificate. It shows warnings itself.
@@ -100,11 +130,11 @@ func certificateGaps(s *op.Session, s3 config.S3) (gaps []report.Gap) {
 	return gaps
 }
 
-// settingsGaps returns the reasons why backups would fail with the valid settings cfg: a key that cannot be loaded, or a
+// settingsGaps returns the reasons why backups would not follow the valid settings cfg: the [ReloadGaps], or a
 // storage class that a bucket refuses. Only a write tests the latter, because providers have classes of their own.
 func settingsGaps(ctx context.Context, s *op.Session, cfg *config.Settings) []report.Gap {
 	hasClass := func(t config.Target) bool { return t.StorageClass != "" }
-	gaps := KeyGaps(cfg)
+	gaps := ReloadGaps(s, cfg)
 	if len(gaps) > 0 || !slices.ContainsFunc(cfg.Targets, hasClass) {
 		return gaps
 	}
@@ -128,15 +158,6 @@ func settingsGaps(ctx context.Context, s *op.Session, cfg *config.Settings) []re
 		}
 	}
 	return gaps
-}
-
-// KeepsLess reports whether the retention policy next would expire snapshots that the policy current keeps.
-func KeepsLess(next, current config.Keep) bool {
-	if next.All || current.All {
-		return !next.All
-	}
-	return next.Within < current.Within || next.HourlyDays() < current.HourlyDays() ||
-		next.Daily < current.Daily || next.Weekly < current.Weekly || next.Monthly < current.Monthly
 }
 
 // ChangeSettings applies change to the settings file, and makes the service reload it.

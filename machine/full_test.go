@@ -41,6 +41,9 @@ func TestWhenFullTargetExpiresSnapshots(t *testing.T) {
 	wantSnapshots("with keep.all", 2)
 
 	m.Settings.Keep = config.Keep{Monthly: 1, Hourly: new(0)}
+	wantSnapshots("with an unconfirmed policy", 2)
+
+	p.Check(m.ConfirmKeep(m.Settings.Keep))
 	lock := clitest.LockMaintenance(t, m)
 	wantSnapshots("during a prune or check", 2)
 	lock.Release()

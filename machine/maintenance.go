@@ -37,10 +37,19 @@ func (m *Machine) Expired(ctx context.Context, repo *Repository, keep snapshot.R
 	return expired, nil
 }
 
-// Expire applies the machine's retention policy to repo, and returns the snapshots that it has deleted.
+// ExpiredByPolicy is [Machine.Expired] for the policy in force; see [Machine.Retention].
+func (m *Machine) ExpiredByPolicy(ctx context.Context, repo *Repository) ([]*snapshot.Snapshot, error) {
+	keep, err := m.Retention(ctx, repo)
+	if err != nil {
+		return nil, err
+	}
+	return m.Expired(ctx, repo, keep)
+}
+
+// Expire applies the retention policy in force to repo, and returns the snapshots that it has deleted.
 func (l *MaintenanceLock) Expire(ctx context.Context, repo *Repository) ([]*snapshot.Snapshot, error) {
 	l.mustHold()
-	expired, err := l.machine.Expired(ctx, repo, RetentionPolicy(l.machine.Settings.Keep))
+	expired, err := l.machine.ExpiredByPolicy(ctx, repo)
 	if err != nil {
 		return nil, err
 	}

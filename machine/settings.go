@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"coffer/internal/config"
+	"coffer/internal/textfile"
 )
 
 // SecretsFolder is the directory next to the configuration file that holds its secrets, one per file.
@@ -17,12 +18,15 @@ type SavedSettings struct {
 	Settings string            `json:"settings"` // the text of the file
 	Secrets  map[string]string `json:"secrets"`  // the files in SecretsFolder by name, except [Machine.AccessKeyFiles]
 	Targets  map[string]string `json:"targets"`  // IDs of the targets, by name
+
+	// KeepInForce is set while the retention policy in Settings is unconfirmed, so that a recovery does not confirm it.
+	KeepInForce *config.Keep `json:"keep_in_force,omitempty"`
 }
 
 // settingsText returns the contents of the configuration file. If the file is missing or invalid, which would break a
 // recovery, it returns the text that is currently in effect instead.
 func (m *Machine) settingsText() string {
-	text, err := os.ReadFile(m.File)
+	text, err := textfile.Read(m.File)
 	cfg, parseErr := config.Parse(string(text))
 	if parseErr == nil {
 		_, parseErr = cfg.Completed(filepath.Dir(m.File))
@@ -42,6 +46,9 @@ func (m *Machine) exportSettings(withSecrets bool) []byte {
 	}
 
 	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Targets: make(map[string]string)}
+	if m.KeepNeedsConfirmation() {
+		saved.KeepInForce = new(m.KeepInForce())
+	}
 	for _, t := range m.targets {
 		if id := t.State().ID; id != zeroID {
 			saved.Targets[t.Name] = id.String()

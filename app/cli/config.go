@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,7 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/app"
+	"coffer/app/space"
 	"coffer/internal/config"
+	"coffer/machine"
 )
 
 func (c *cli) configCommand() *cobra.Command {
@@ -18,8 +21,26 @@ func (c *cli) configCommand() *cobra.Command {
 		&cobra.Command{Use: "show", Short: "Print all settings as TOML, including defaults", RunE: c.configShow},
 		&cobra.Command{Use: "edit", Short: "Edit the settings file", RunE: c.configEdit},
 		&cobra.Command{Use: "test", Short: "Validate the settings and send a test notification",
-			RunE: func(cmd *cobra.Command, _ []string) error { return app.CheckSettings(cmd.Context(), c.session) }})
+			RunE: func(cmd *cobra.Command, _ []string) error { return app.CheckSettings(cmd.Context(), c.session) }},
+		c.configConfirmCommand())
 	cmd.RunE = c.configShow
+	return cmd
+}
+
+func (c *cli) configConfirmCommand() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "confirm",
+		Short: "Confirm a retention policy that keeps less",
+		Long: `If you change [keep] in the settings so that it keeps less, coffer also keeps what the previous
+policy kept until you confirm the new one. This command shows how many backups it will delete,
+and asks.`,
+		Args: argCount(0, 0),
+		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return space.ConfirmKeep(ctx, c.session, m, yes)
+		}),
+	}
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
 
@@ -32,7 +53,12 @@ func (c *cli) configShow(*cobra.Command, []string) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.out, "# %s, with defaults\n%s", c.session.ConfigFile, text)
+
+	heading := fmt.Sprintf("# %s, with defaults\n", c.session.ConfigFile)
+	for _, e := range cfg.Ignored {
+		heading += fmt.Sprintf("# ignored: %s: %v\n", e.Field, e.Err)
+	}
+	_, err = fmt.Fprint(c.out, heading, text)
 	return err
 }
 
@@ -61,14 +87,14 @@ func (c *cli) configEdit(cmd *cobra.Command, _ []string) error {
 	}
 
 	cfg, err := config.Load(c.session.ConfigFile)
-	if err == nil {
-		err = cfg.S3.Check()
-	}
 	if err != nil {
 		return withHint(err, "Correct it: coffer config edit")
+	}
+	if err := app.CheckTolerated(cfg); err != nil {
+		return err
 	}
 	if err := c.session.ReloadService(ctx, cfg); err != nil {
 		return err
 	}
-	return c.session.ReportGaps(app.KeyGaps(cfg))
+	return c.session.ReportGaps(app.ReloadGaps(c.session, cfg))
 }

@@ -23,7 +23,21 @@ func Offers(configFile string) []ask.Offer {
 			Button:  "Remove from all backups",
 			ForArg:  func(path string) ask.Flow { return purgeFlow(configFile, path) },
 		},
+		{
+			Actions: []action.Action{action.ConfirmKeep},
+			Button:  "Keep fewer old versions",
+			Flow:    op.MachineFlow(configFile, confirmKeepFlow),
+		},
 	}
+}
+
+func confirmKeepFlow(ctx context.Context, s *op.Session, m *machine.Machine) error {
+	err := ConfirmKeep(ctx, s, m, false)
+	if errors.Is(err, op.ErrDeclined) {
+		s.Done("Your old versions are kept.")
+		return nil
+	}
+	return err
 }
 
 // purgeFlow returns the interactive flow that removes path from all snapshots.

@@ -97,6 +97,9 @@ func Forget(ctx context.Context, s *op.Session, m *machine.Machine, ids []string
 
 	if o.Undo {
 		targets.Relink(ctx, s, m)
+	} else if len(ids) == 0 && !o.OldKey {
+		// Say why less has expired than the settings suggest.
+		s.TellProblems(append(checkup.IgnoredSettings(m.Settings), checkup.UnconfirmedKeep(m)...))
 	}
 
 	switch {
@@ -264,8 +267,12 @@ func pruneNow(
 
 // retentionOptions returns the options that select by m's retention policy on the snapshots of host, or on
 // those of m if host is empty. If the Keep field of the result is empty, no snapshot expires.
-func retentionOptions(m *machine.Machine, host string) snapshot.ForgetOptions {
-	return snapshot.ForgetOptions{Keep: machine.RetentionPolicy(m.Settings.Keep), Host: host, Pins: m.Pins()}
+func retentionOptions(ctx context.Context, m *machine.Machine, repo *machine.Repository, host string) (snapshot.ForgetOptions, error) {
+	keep, err := m.Retention(ctx, repo)
+	if err != nil {
+		return snapshot.ForgetOptions{}, repo.Explain(err)
+	}
+	return snapshot.ForgetOptions{Keep: keep, Host: host, Pins: m.Pins()}, nil
 }
 
 // unforget brings back the deleted snapshots with the given IDs, or without IDs those that someone else has deleted.
@@ -307,8 +314,9 @@ func forgetInRepo(
 	// Without IDs, apply the retention policy to the other machine. An empty policy keeps everything.
 	selection := snapshot.ForgetOptions{IDs: ids}
 	if len(ids) == 0 {
-		if selection = retentionOptions(t.Machine, o.From.Host); selection.Keep.Empty() {
-			return nil
+		var err error
+		if selection, err = retentionOptions(ctx, t.Machine, repo, o.From.Host); err != nil || selection.Keep.Empty() {
+			return err
 		}
 	}
 	report, err := repo.Select(ctx, selection)
@@ -363,9 +371,9 @@ func expireInRepo(
 		m = lock.Machine()
 	}
 
-	retention := retentionOptions(m, "")
-	if retention.Keep.Empty() {
-		return nil
+	retention, err := retentionOptions(ctx, m, repo, "")
+	if err != nil || retention.Keep.Empty() {
+		return err
 	}
 	all, err := repo.Select(ctx, retention)
 	if err != nil {
@@ -427,7 +435,7 @@ func filterUnexpired(
 	if len(all) == 0 {
 		return nil, nil
 	}
-	expired, err := m.Expired(ctx, repo, machine.RetentionPolicy(m.Settings.Keep))
+	expired, err := m.ExpiredByPolicy(ctx, repo)
 	return slices.DeleteFunc(slices.Clone(all), func(s *snapshot.Snapshot) bool {
 		return slices.ContainsFunc(expired, func(x *snapshot.Snapshot) bool { return x.ID == s.ID })
 	}), err

@@ -211,6 +211,7 @@ func TestForgetKeepsRemovedFolder(t *testing.T) {
 	before := len(c.Snapshots())
 
 	m := c.Open()
+	testfiles.Must(t, m.ConfirmKeep(config.Keep{Monthly: 1}))
 	for _, folders := range [][]config.Folder{nil, {{Path: m.Settings.Folders[0].Path}}} {
 		testfiles.Must(t, config.Edit(m.File, func(u *config.Settings) {
 			u.Keep = config.Keep{Monthly: 1}

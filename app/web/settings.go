@@ -245,7 +245,8 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	name, value := r.FormValue("name"), r.FormValue("value")
-	if app.KeepsLess(next.Keep, current.Keep) {
+	keepsLess := next.Keep.KeepsLess(current.Keep)
+	if keepsLess {
 		if err := w.checkSession(); err != nil {
 			return err
 		}
@@ -267,6 +268,11 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 	if err := w.reload(err); err != nil {
 		return err
 	}
+	if keepsLess {
+		if err := w.config.Machine().ConfirmKeep(next.Keep); err != nil {
+			return err
+		}
+	}
 	w.redirect(rw, r, link("/settings", "saved", name, "was", undoValue(current, next, name))+"#"+settingSections[name])
 	return nil
 }
@@ -276,7 +282,7 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 func undoValue(current, next *config.Settings, name string) string {
 	was := valueOf(current, name)
 	undone := *next
-	if !setValue(&undone, name, was) || app.KeepsLess(undone.Keep, current.Keep) {
+	if !setValue(&undone, name, was) || undone.Keep.KeepsLess(current.Keep) {
 		return ""
 	}
 	return was
@@ -289,13 +295,15 @@ func (w *Web) confirmKeep(r *http.Request) (page, error) {
 		return page{}, err
 	}
 
-	before, after := erasOf(current.Keep), erasOf(next.Keep)
+	// The policy in the file may itself be unconfirmed.
+	inForce := current.Keep.Union(w.config.Machine().KeepInForce())
+	before, after := erasOf(inForce), erasOf(next.Keep)
 	for i := range min(len(before), len(after)) {
 		after[i].Loses = len(after[i].Bars) < len(before[i].Bars)
 	}
 	return page{Name: "keep", Title: "Keep fewer old versions?", Body: map[string]any{
 		"Name": r.FormValue("name"), "Value": r.FormValue("value"),
-		"Current": current.Keep, "Next": next.Keep, "Before": before, "After": after,
+		"Current": inForce, "Next": next.Keep, "Before": before, "After": after,
 	}}, nil
 }
 

@@ -60,6 +60,7 @@ func TestUndoKeepsNoLess(t *testing.T) {
 
 func TestKeepingLessAsksFirst(t *testing.T) {
 	s := emptySite(t)
+	testfiles.Must(t, s.Machine().ConfirmKeep(s.Machine().Settings.Keep)) // as after the first backup
 	_, u := s.serveFlows(t, ordinaryUser)
 	for _, c := range []struct {
 		name, value string
@@ -79,6 +80,9 @@ func TestKeepingLessAsksFirst(t *testing.T) {
 				t.Errorf("the page suggests %s", got)
 			}
 			u.post("/settings", "name", c.name, "value", c.value, "sure", "1")
+			if m := s.Machine(); m.KeepNeedsConfirmation() {
+				t.Errorf("%+v: %v is still in force", c, m.KeepInForce())
+			}
 		}
 	}
 }

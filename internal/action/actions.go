@@ -12,6 +12,7 @@ var (
 	ShowStatus      = Action{usage: "coffer status"}
 	ShowFullStatus  = Action{usage: "coffer status --full"}
 	EditSettings    = Action{usage: "coffer config edit"}
+	ConfirmKeep     = Action{usage: "coffer config confirm"}
 	AddPing         = Action{usage: "coffer notify ping"}
 	RunService      = Action{usage: "coffer service"}
 	StartService    = Action{usage: "coffer service start"}

@@ -194,6 +194,17 @@ func TestProblemsComeAndGo(t *testing.T) {
 				testfiles.Must(h.t, err)
 			},
 		},
+		"the retention policy keeps less": {KindRetention, problem.Warning,
+			func(h *fixture) { h.change(func(s *config.Settings) { s.Keep.Daily = 7 }) },
+			func(h *fixture) { testfiles.Must(h.t, h.ConfirmKeep(h.Settings.Keep)) },
+		},
+		"a setting has no unit": {problem.Settings, problem.Warning,
+			func(h *fixture) {
+				testuser.Shell(h.t, h.dir, `printf '[notify]\nremind = 3\n' >>coffer.toml`)
+				h.reopen()
+			},
+			func(h *fixture) { h.change(func(s *config.Settings) { s.Notify.Remind = config.Interval(day) }) },
+		},
 		"a command holds the maintenance lock": {KindMaintenance, problem.Info,
 			(*fixture).lockMaintenance,
 			func(h *fixture) { h.lock.Release() },

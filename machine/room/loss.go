@@ -162,11 +162,10 @@ func takeInventory(ctx context.Context, t *machine.Target) (all inventory, err e
 		return nil, err
 	}
 
-	retention := machine.RetentionPolicy(t.Machine.Settings.Keep)
 	for _, repo := range repos {
 		// Damage must not stop the deletion that gets rid of it.
 		snapshots, listErr := repo.Snapshots(ctx)
-		expired, expireErr := t.Machine.Expired(ctx, repo, retention)
+		expired, expireErr := t.Machine.ExpiredByPolicy(ctx, repo)
 		for _, err := range []error{listErr, expireErr, repo.Store.Refresh(ctx)} {
 			if machine.IsInaccessible(err) {
 				return nil, repo.Explain(err)

@@ -184,8 +184,7 @@ func (an *analyzer) offer(ctx context.Context, kind Kind, snapshots []*snapshot.
 // expired suggests applying the retention policy and pruning. That also frees the data of earlier deletions, such as an
 // interrupted purge.
 func (an *analyzer) expired(ctx context.Context) error {
-	m := an.target.Machine
-	expired, err := m.Expired(ctx, an.repo, machine.RetentionPolicy(m.Settings.Keep))
+	expired, err := an.target.Machine.ExpiredByPolicy(ctx, an.repo)
 	if err != nil {
 		return err
 	}
@@ -208,7 +207,7 @@ func (an *analyzer) expired(ctx context.Context) error {
 // byAge suggests deleting the snapshots that would expire under each of two stricter retention policies.
 func (an *analyzer) byAge(ctx context.Context) error {
 	m := an.target.Machine
-	withoutHourly := machine.RetentionPolicy(m.Settings.Keep)
+	withoutHourly := machine.RetentionPolicy(m.KeepInForce())
 	withoutHourly.Hourly = 0
 
 	policies := map[Kind]snapshot.Retention{

@@ -87,6 +87,8 @@ func (u *User) WantAlbum(in string) {
 // KeepOnlyLastBackup sets the harshest retention policy.
 func (u *User) KeepOnlyLastBackup() {
 	u.Check(config.Edit(u.Open().File, func(s *config.Settings) { s.Keep = config.Keep{Monthly: 1} }))
+	m := u.Open()
+	u.Check(m.ConfirmKeep(m.Settings.Keep))
 }
 
 // Contents returns the files of the backed-up folder, without those in Replaced.

@@ -154,6 +154,7 @@ restore_test = "1h"
 [metrics]
 listen = %q
 `, keepWithin, s.service.metrics))
+	m.Must("coffer", "config", "confirm", "--yes")
 	s.start(s.service)
 	s.service.WaitUntil("the service", s.service.answers)
 }

@@ -600,6 +600,7 @@ func (w *world) keepLess(n int) {
 	w.pc.keep = rules
 	w.historyShortened = true
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.Settings) { u.Keep = rules }))
+	w.mustRun("config", "confirm", "--yes")
 	w.sleep(3 * w.sim.SettingsInterval())
 }
 

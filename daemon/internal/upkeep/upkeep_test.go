@@ -131,6 +131,10 @@ func TestPrune(t *testing.T) {
 	repos := []*machine.Repository{{Repo: newFixture(t).repo, Active: true}, {Repo: h.repo}}
 	_, oldKey := forEachRepo(t.Context(), repos, h.c.prune, h.c.prune) // also visits the repository of an old key
 	h.c.Keep = config.Keep{Daily: 2}
+	if got, err := h.run("prune"); err != nil || !strings.HasPrefix(got, "0 old backups forgotten") {
+		t.Errorf("with an unconfirmed policy: %q, %v", got, err)
+	}
+	testfiles.Must(t, h.machine.ConfirmKeep(h.c.Keep))
 	if got, err := h.run("prune"); err != nil || oldKey != nil || !strings.HasPrefix(got, "1 old backup forgotten") {
 		t.Errorf("%q, %v, %v", got, err, oldKey)
 	}

@@ -77,6 +77,7 @@ func newTools(t *testing.T, server *testminio.Server, source string) []tool {
 	coffer.Must("coffer", "setup", "--yes", "--folder", source, "--target", server.Bucket(t, "coffer"), "--paper-key",
 		"key")
 	coffer.Append("coffer.toml", "\n[keep]\ndaily = 1\n")
+	coffer.Must("coffer", "config", "confirm", "--yes")
 	restic := newResticMachine(t, server)
 	restic.Must(testuser.Program(t, "restic"), "init")
 	return []tool{

@@ -44,6 +44,7 @@ func main() {
 		for name, settings := range policies {
 			h.Sh("rm -r target .local .cache coffer.toml src; cp -a saved/. .")
 			h.Append("coffer.toml", settings)
+			h.Must("coffer", "config", "confirm", "--yes")
 			h.measure(name, samples)
 		}
 

@@ -1,0 +1,132 @@
+package space_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"coffer/app/cli"
+	"coffer/machine/checkup"
+	"coffer/test/clitest"
+	"coffer/test/need"
+)
+
+// historyUser has three backups of different months, all of which the default policy keeps.
+type historyUser struct {
+	*clitest.User
+	settings string // without [keep]
+}
+
+const settingsFile = ".config/coffer/coffer.toml"
+
+func withHistory(t *testing.T) historyUser {
+	p := clitest.WithFilesFolder(t)
+	for _, months := range []int{6, 3} {
+		then := time.Now().AddDate(0, -months, 0)
+		p.Write("files/notes", then.String())
+		p.BackUpAt(then)
+	}
+	u := historyUser{p, p.Read(settingsFile)}
+	u.saveChange("today")
+	return u
+}
+
+func (u historyUser) setKeep(rules string) { u.Write(settingsFile, u.settings+"\n[keep]\n"+rules+"\n") }
+
+func (u historyUser) saveChange(text string) {
+	u.Write("files/notes", text)
+	u.Coffer(cli.ExitOK, "backup")
+}
+
+// wantAfterForget applies the policy, and checks whether a backup from months ago is left.
+func (u historyUser) wantAfterForget(history bool) {
+	u.T.Helper()
+	u.Coffer(cli.ExitOK, "forget", "--yes")
+	status := cli.ExitFailed
+	if history {
+		status = cli.ExitOK
+	}
+	u.Coffer(status, "restore", u.Path("files/notes"), "--at", "2 months ago", "--to", "-")
+}
+
+func TestShorterPolicyNeedsConfirmation(t *testing.T) {
+	need.Slow(t)
+	p := withHistory(t)
+	p.setKeep(`within = "1w"`)
+	p.saveChange("with the new policy")
+	p.WantIncomplete("keeps less: everything for 7 days, and nothing older", "config", "test")
+	p.WantOutput("coffer config confirm", cli.ExitOK, "forget")
+	p.wantAfterForget(true)
+
+	// A recovery does not answer the question.
+	next, _ := p.RecoverOnNewMachine(cli.ExitOK)
+	next.Coffer(cli.ExitOK, "backup")
+	if !clitest.HasKind(next.Problems(), checkup.KindRetention) {
+		t.Errorf("after a recovery: %v", next.Problems())
+	}
+
+	p.WantOutput(`2 backups on "target" will be deleted`, cli.ExitUsage, "config", "confirm")
+	p.wantAfterForget(true)
+	p.WantOutput("now keeps everything for 7 days", cli.ExitOK, "config", "confirm", "--yes")
+	p.WantOutput("keeps everything for 7 days, and nothing older.", cli.ExitOK, "config", "test")
+	p.wantAfterForget(false)
+}
+
+// A recovery does not ask again about a policy that has been confirmed.
+func TestConfirmationSurvivesRecovery(t *testing.T) {
+	need.Slow(t)
+	p := withHistory(t)
+	p.KeepOnlyLastBackup()
+	p.saveChange("with the new policy")
+
+	next, _ := p.RecoverOnNewMachine(cli.ExitOK)
+	next.Coffer(cli.ExitOK, "backup")
+	next.WantOutput("nothing to confirm", cli.ExitOK, "config", "confirm")
+}
+
+func TestPreviousPolicyKeepsHistory(t *testing.T) {
+	record := func(p historyUser) string { return filepath.Join(p.Settings().StateDir, "keep.json") }
+	for name, change := range map[string]func(p historyUser){
+		"months that look like minutes": func(p historyUser) {
+			p.setKeep(`within = "12m"`)
+			p.saveChange("backups continue")
+			p.WantOutput("could mean minutes or months", cli.ExitConfig, "config", "test")
+			p.WantOutput("no backups expire", cli.ExitOK, "forget")
+			p.WantOutput("no backups expire", cli.ExitFailed, "config", "confirm", "--yes")
+		},
+		"a longer policy is taken back": func(p historyUser) {
+			p.KeepOnlyLastBackup()
+			p.setKeep("all = true")
+			p.saveChange("with the longer policy")
+			p.setKeep("monthly = 1")
+		},
+		"an upgrade, before which nothing was recorded": func(p historyUser) {
+			p.Check(os.Remove(record(p)))
+			p.setKeep("daily = 1")
+			p.saveChange("with the new policy")
+		},
+		"a damaged record": func(p historyUser) {
+			p.Check(os.WriteFile(record(p), []byte("{"), 0o600))
+			p.setKeep("daily = 1")
+			p.saveChange("with the new policy")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			need.Slow(t)
+			p := withHistory(t)
+			change(p)
+			p.wantAfterForget(true)
+		})
+	}
+}
+
+// An upgrade asks nothing of a user whose short policy is already in use.
+func TestUpgradeKeepsPolicyInUse(t *testing.T) {
+	need.Slow(t)
+	p := withHistory(t)
+	p.KeepOnlyLastBackup()
+	p.saveChange("with the short policy")
+	p.Check(os.Remove(filepath.Join(p.Settings().StateDir, "keep.json")))
+	p.wantAfterForget(false)
+}

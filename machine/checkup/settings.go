@@ -1,0 +1,44 @@
+package checkup
+
+import (
+	"fmt"
+
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/problem"
+	"coffer/machine"
+)
+
+// KindRetention means that a retention policy that keeps less has not been confirmed.
+const KindRetention problem.Kind = "retention"
+
+// IgnoredSettings reports each value in s that is not used because its unit is unclear.
+func IgnoredSettings(s *config.Settings) (found problem.List) {
+	for _, e := range s.Ignored {
+		effect := "the default applies"
+		if config.IsKeepSetting(e.Field) {
+			effect = "no backups expire"
+		}
+		found.Warn(problem.Settings, advice.Do("Correct it", action.EditSettings),
+			"the setting %s in line %d is ignored, so %s: %v", e.Field, e.Line, effect, e.Err)
+		found.SetSubject(e.Field)
+	}
+	return found
+}
+
+func ignoredSettings(m *machine.Machine) problem.List { return IgnoredSettings(m.Settings) }
+
+// UnconfirmedKeep reports a retention policy that does not apply yet, because it keeps less than the previous one.
+func UnconfirmedKeep(m *machine.Machine) problem.List {
+	if !m.KeepNeedsConfirmation() {
+		return nil
+	}
+	return problem.List{{
+		Kind:     KindRetention,
+		Severity: problem.Warning,
+		Text: fmt.Sprintf("The new retention policy keeps less: %s. Until you confirm it, coffer keeps %s.",
+			m.Settings.Keep.Describe(), m.KeepInForce().Describe()),
+		Hint: advice.Do("If that is what you want", action.ConfirmKeep).Do("Otherwise, correct [keep]", action.EditSettings),
+	}}
+}
