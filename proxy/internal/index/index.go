@@ -168,6 +168,7 @@ func (ix *Index) readHead(store seal.ID) error {
 
 	ix.head = head{Format: format, RepositoryID: store}
 	rand.Read(ix.head.Salt[:])
+	defer ix.exitOnDiskPanic()
 	if err := ix.db.DeleteRange([]byte{0}, []byte{0xff}, pebble.NoSync); err != nil {
 		return fmt.Errorf("clearing the index: %w", err)
 	}
@@ -213,7 +214,7 @@ func (ix *Index) options(lock *pebble.Lock, cache *pebble.Cache) *pebble.Options
 		MemTableSize:       4 << 20,
 		MaxOpenFiles:       256,
 		FormatMajorVersion: diskFormat,
-		Logger:             quietLogger{},
+		Logger:             quietLogger{dir: ix.path},
 		Lock:               lock,
 		EventListener: &pebble.EventListener{
 			DataCorruption: func(pebble.DataCorruptionInfo) { ix.damaged.Store(true) },
@@ -257,6 +258,7 @@ func (ix *Index) writeHead() error {
 	if err != nil {
 		return err
 	}
+	defer ix.exitOnDiskPanic()
 	return ix.db.Set(headKey, raw, pebble.Sync)
 }
 
@@ -440,17 +442,4 @@ func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more
 		return fmt.Errorf("reading the gateway's index: %w", err)
 	}
 	return nil
-}
-
-// quietLogger is pebble's logger. It drops all messages except the fatal one, because pebble also returns its errors.
-type quietLogger struct{}
-
-func (quietLogger) Infof(string, ...any)  {}
-func (quietLogger) Errorf(string, ...any) {}
-
-// Fatalf stops the process. pebble calls it after a failed write to its log, because its memory and the disk may then
-// differ. The panic needs its own goroutine, because net/http recovers panics in handlers.
-func (quietLogger) Fatalf(format string, args ...any) {
-	go panic(fmt.Sprintf("endpoint's index: "+format, args...))
-	select {}
 }
