@@ -213,6 +213,12 @@ func TestBucketAlerts(t *testing.T) {
 		p.app.Put(key(i), string(clitest.NoiseOf(uint64(i), 3000)))
 	}
 	p.backUp()
+
+	// Deleting a bucket normally ends its backups, but an attacker must not close the alert that way.
+	for name := range want {
+		p.app.Delete(name)
+	}
+	p.Check(p.app.RemoveBucket(t.Context(), p.app.Name))
 	status := p.Coffer(cli.ExitFailed, "status")
 	if out := p.follow(status, "rewind"); !strings.Contains(status, "access keys") || !strings.Contains(out, "reminder") {
 		t.Errorf("the status is\n%s\nand the rewind prints\n%s", status, out)
