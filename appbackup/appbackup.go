@@ -68,6 +68,9 @@ type Config struct {
 
 	// Retention is how long a snapshot can be restored, unless the drive is full. Zero means a week. The newest
 	// snapshot is always kept. If the phone's clock jumps ahead, the others expire up to two days early.
+	//
+	// If the export shrinks to less than half, the last snapshot from before stays until the export has half of that
+	// size again, or the drive is full.
 	Retention time.Duration
 
 	// Account is required for passwords and optional otherwise. Without it, a restore cannot detect that the drive

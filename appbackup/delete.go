@@ -221,16 +221,19 @@ func (c *call) deletePassword(ctx context.Context) error {
 }
 
 // deleteObjects deletes a repository's objects in an order that is safe to interrupt. Fencing tokens go first, oldest
-// to newest, which stops all phones from writing. Snapshots go next, then their data. The files that describe the
-// repository go last, so that Find can still report what is left.
+// to newest, which stops all phones from writing. Snapshots go next, then the index, and then the data, so that
+// whatever continues in the remains never relies on a deleted pack. The files that describe the repository go last, so
+// that Find can still report what is left.
 func (c *call) deleteObjects(ctx context.Context, repository seal.ID, objects []upstream.Info) error {
-	var tokens, snapshots, data, profiles []string
+	var tokens, snapshots, index, data, profiles []string
 	for _, o := range objects {
 		switch {
 		case strings.HasPrefix(o.Name, tokensFolder):
 			tokens = append(tokens, o.Name)
 		case snapshot.IsObject(o.Name):
 			snapshots = append(snapshots, o.Name)
+		case strings.HasPrefix(o.Name, indexFolder):
+			index = append(index, o.Name)
 		case path.Ext(o.Name) == path.Ext(keyring.ProfileName):
 			profiles = append(profiles, o.Name)
 		default:
@@ -240,7 +243,7 @@ func (c *call) deleteObjects(ctx context.Context, repository seal.ID, objects []
 
 	// The objects of one batch are deleted in parallel.
 	batches := slices.Collect(slices.Chunk(tokens, 1))
-	for _, batch := range append(batches, snapshots, data, profiles) {
+	for _, batch := range append(batches, snapshots, index, data, profiles) {
 		if err := upstream.DeleteAll(ctx, keyring.Repository(c.backend, repository), batch); err != nil {
 			return err
 		}

@@ -36,8 +36,11 @@ const (
 
 	// The phone's clock may jump ahead, so a snapshot must also be old by the drive's clock. That clock is read from the
 	// newest object in the listing, which is normally last night's. driveClockLag allows for one missed night.
-	driveClockLag   = 2 * 24 * time.Hour
-	snapshotsFolder = "snapshots/" // see backup/FORMAT.md
+	driveClockLag = 2 * 24 * time.Hour
+
+	// See backup/FORMAT.md.
+	snapshotsFolder = "snapshots/"
+	indexFolder     = "index/"
 
 	// previousPhoneRetention is how long previous phones' snapshots are kept after this phone's first snapshot.
 	previousPhoneRetention = 30 * 24 * time.Hour
@@ -290,12 +293,17 @@ func (c *call) forget(ctx context.Context, short shortage) error {
 	}
 	var ids []string
 	if mayExpire {
-		if ids, err = c.expired(ctx, own, short); err != nil {
+		held, err := c.beforeSharpDrops(ctx, all)
+		if err != nil {
 			return err
 		}
-	}
-	if mayExpire && tokenAge >= previousPhoneRetention {
-		ids = append(ids, c.expiredOfPreviousPhones(all)...)
+		if ids, err = c.expired(ctx, own, held, short); err != nil {
+			return err
+		}
+		if tokenAge >= previousPhoneRetention {
+			stays := func(s *snapshot.Snapshot) bool { return held[s] && short == noShortage }
+			ids = append(ids, c.expiredOfPreviousPhones(slices.DeleteFunc(slices.Clone(all), stays))...)
+		}
 	}
 	for _, s := range all {
 		if short != noShortage && c.isOwnCheckpoint(s) {
@@ -336,10 +344,12 @@ func (c *call) mayExpire(ctx context.Context, all, own []*snapshot.Snapshot) (bo
 	return err == nil && len(missing) == 0, err
 }
 
-// expired returns the IDs of the snapshots that are older than [Config.Retention], or are not the last of their hour. If
-// files do not fit, it adds the snapshots that have deleted files, and if exports do not fit, all but the newest. The
-// input must be sorted oldest first, and must not be empty.
-func (c *call) expired(ctx context.Context, own []*snapshot.Snapshot, short shortage) (ids []string, err error) {
+// expired returns the IDs of the snapshots that are older than [Config.Retention], or are not the last of their hour,
+// except for those that are held. If files do not fit, it adds the snapshots that have deleted files, and if exports do
+// not fit, all but the newest. The input must be sorted oldest first, and must not be empty.
+func (c *call) expired(
+	ctx context.Context, own []*snapshot.Snapshot, held map[*snapshot.Snapshot]bool, short shortage,
+) (ids []string, err error) {
 	older, newest := own[:len(own)-1], own[len(own)-1]
 	var wasteful map[*snapshot.Snapshot]bool
 	if short == shortOfFiles {
@@ -357,7 +367,8 @@ func (c *call) expired(ctx context.Context, own []*snapshot.Snapshot, short shor
 			return nil, err
 		}
 		tooOld := slices.Contains(oldByPhone, s) && ageByDrive+driveClockLag >= keep.Within
-		if tooOld || !lastOfHour[s] || wasteful[s] || short == shortOfExports {
+		outdated := (tooOld || !lastOfHour[s]) && !held[s]
+		if outdated || wasteful[s] || short == shortOfExports {
 			ids = append(ids, s.ID)
 		}
 	}

@@ -1,8 +1,12 @@
 package appbackup
 
 import (
+	"context"
+	"slices"
 	"testing"
 	"time"
+
+	"coffer/test/need"
 )
 
 func (p *phone) switchTo(drive Drive) {
@@ -122,4 +126,39 @@ func TestSwitchOfDrivesDuringRun(t *testing.T) {
 
 	wantCode(t, p.backUpChat("tuesday"), ErrNoBackup)
 	nextPhone(t, drive, account, key, "monday")
+}
+
+// The system kills the app during Delete, after which Run finds no backup and the app offers Move. What the deletion has
+// left must not make the next backup rely on data that is gone.
+func TestMoveAfterInterruptedDelete(t *testing.T) {
+	need.Slow(t)
+	withFakeClock(t, func(t *testing.T) {
+		for request := 1; ; request++ {
+			drive := newCloud()
+			p, key := firstPhone(t, &packsFirst{drive}, nil)
+			id := p.find().ID
+			drive.setFault(offlineFrom(request))
+			if p.Delete(t.Context(), id) == nil {
+				return
+			}
+
+			drive.setFault(nil)
+			must(t, p.Move(t.Context()))
+			must(t, p.backUpChat("tuesday"))
+			nextPhone(t, drive.copy(), nil, key, "tuesday")
+
+			time.Sleep(day)
+			must(t, p.backUpChat("wednesday"))
+		}
+	})
+}
+
+// packsFirst is a drive on which the deletion of a pack overtakes that of an index object.
+type packsFirst struct{ *cloud }
+
+func (d packsFirst) Delete(ctx context.Context, id string) error {
+	if slices.ContainsFunc(d.named(indexFolder), func(o cloudObject) bool { return o.ID == id }) {
+		time.Sleep(time.Second)
+	}
+	return d.cloud.Delete(ctx, id)
 }

@@ -39,7 +39,7 @@ func (b *Backup) TurnOff(ctx context.Context) error {
 
 // Resume changes the state from [Restoring] to [On] without restoring anything, so that the next [Backup.Run] backs up
 // the data that the app has now. Do not call it if the app has discarded its data since [Backup.TurnOff], as at a
-// logout, because backups of the empty app would replace the earlier ones.
+// logout, because a restore would then return the empty app by default; see [Config.Retention].
 //
 // It returns [ErrNotOwner] unless this phone has turned the backup off and no phone has restored it since. Call
 // [Backup.Restore] in that case.
