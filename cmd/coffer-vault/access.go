@@ -140,16 +140,29 @@ func ownName() string {
 
 // sandboxHint says what the service's sandbox may be withholding from a module that has failed with err. It returns "" if
 // the error has another cause.
-func sandboxHint(err error) string {
-	const grant = "the service sees no devices, has only its own group and writes only to its own folder. Grant what the " +
-		"module needs with BindPaths=, DeviceAllow=, SupplementaryGroups= or ReadWritePaths=: sudo systemctl edit coffer-vault"
+func sandboxHint(err error, module string) string {
 	switch {
 	case errors.Is(err, hsm.ErrLibrary):
 		return "the service loads only libraries in /usr and /lib that the user coffer-vault may read; ldd shows what this one needs"
 	case errors.Is(err, hsm.ErrNoToken):
-		return "check --hsm-token. Also, " + grant
+		return "check --hsm-token. Also, " + accessHint(module)
 	case errors.Is(err, hsm.ErrStart):
-		return grant
+		return accessHint(module)
 	}
 	return ""
+}
+
+// accessHint says how to let the service reach the device behind a module, which it recognizes by its file name. The
+// modules for a YubiHSM and for smart cards open no device themselves, but talk to a daemon.
+func accessHint(module string) string {
+	switch name := filepath.Base(module); {
+	case strings.Contains(name, "yubihsm"):
+		return "the module needs a running yubihsm-connector, and a file in /etc that names it. " +
+			"Add Environment=YUBIHSM_PKCS11_CONF=/etc/yubihsm_pkcs11.conf under [Service]: sudo systemctl edit coffer-vault"
+	case strings.Contains(name, "opensc"), strings.Contains(name, "sc-hsm"):
+		return "a Nitrokey or smart card needs pcscd, which may admit only users who are logged in. Add a polkit rule that " +
+			"allows the user coffer-vault org.debian.pcsc-lite.access_pcsc and org.debian.pcsc-lite.access_card"
+	}
+	return "the service sees no devices, has only its own group and writes only to its own folder. Grant what the " +
+		"module needs with BindPaths=, DeviceAllow=, SupplementaryGroups= or ReadWritePaths=: sudo systemctl edit coffer-vault"
 }

@@ -174,8 +174,8 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 		return nil, withHint(err,
 			"connect the right one, or "+wrongFlagsHint(dir)+". If the keys are lost, "+startOverHint)
 	case errors.Is(err, hsm.ErrNoToken) && hasKeys(dir):
-		return nil, withHint(err, "this server's keys are in that token, so connect it, and check that the service may use its device. "+
-			"Only if it is permanently lost, "+startOverHint)
+		return nil, withHint(err, "this server's keys are in that token, so connect it. Also, "+accessHint(s.Module)+"\n  "+
+			"Only if the token is permanently lost, "+startOverHint)
 	case errors.Is(err, keystore.ErrNoIdentity):
 		return nil, withHint(err, startOverHint)
 	case errors.Is(err, keystore.ErrNoSoftHSM):
@@ -185,10 +185,12 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 	case errors.Is(err, keystore.ErrPINFile):
 		pin := s.PINPath(dir)
 		return nil, withHint(err, "only the server may read it: sudo chown coffer-vault "+pin+" && sudo chmod 600 "+pin)
+	case errors.Is(err, hsm.ErrHiddenResult):
+		return nil, withHint(err, "AWS CloudHSM and a Thales Luna in its default configuration cannot be used. Use another HSM, or the TPM")
 	case errors.Is(err, hsm.ErrProbe) && s.Wrap:
 		return nil, withHint(err, "most modules work only without --hsm-wrap")
-	case s.Module != "" && dir == defaultDir && sandboxHint(err) != "":
-		return nil, withHint(err, sandboxHint(err))
+	case s.Module != "" && dir == defaultDir && sandboxHint(err, s.Module) != "":
+		return nil, withHint(err, sandboxHint(err, s.Module))
 	}
 	return nil, err
 }

@@ -135,7 +135,7 @@ func TestUnpluggedToken(t *testing.T) {
 	away := filepath.Join(t.TempDir(), "token")
 	must(t, os.Rename(token.Dir, away))
 	must(t, os.Mkdir(token.Dir, 0o700))
-	m.wantOutput(1, "! …no token is labelled \"coffer\"\nthis server's keys are in that token, so connect it…", "up", "--foreground")
+	m.wantOutput(1, "! …no token is labelled \"coffer\"\nthis server's keys are in that token, so connect it…\nOnly if the token is permanently lost…", "up", "--foreground")
 
 	must(t, os.RemoveAll(token.Dir))
 	must(t, os.Rename(away, token.Dir))

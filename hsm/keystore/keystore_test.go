@@ -273,6 +273,21 @@ func TestTokenMustDestroyKeys(t *testing.T) {
 	}
 }
 
+// CloudHSM and a Luna in its default configuration keep every derived secret inside the device.
+func TestTokenMustRevealECDH(t *testing.T) {
+	for _, fault := range []testtoken.Fault{testtoken.OnlySensitive, testtoken.MakeSensitive} {
+		token := testtoken.New(t, testtoken.SoftHSM)
+		token.Break(fault)
+		store, err := keystore.Create(t.TempDir(), token.Settings)
+		if err == nil {
+			must(t, store.Close())
+		}
+		if !errors.Is(err, hsm.ErrHiddenResult) {
+			t.Errorf("%s: got %v", fault, err)
+		}
+	}
+}
+
 // A token that is offline for one search neither loses a key nor keeps a destroyed one.
 func TestTokenMissesOneSearch(t *testing.T) {
 	s := newServer(t, testtoken.SoftHSM, testtoken.New(t, testtoken.SoftHSM))

@@ -173,6 +173,9 @@ const (
 	MissOnce   Fault = "miss"       // its next search finds nothing
 	LoseNewKey Fault = "lose"       // it makes keys, but reports an error
 	LoseOnce   Fault = "lose-once"  // like LoseNewKey, but only for the next key
+
+	OnlySensitive Fault = "only-sensitive" // it refuses to derive a secret that can be read
+	MakeSensitive Fault = "make-sensitive" // it derives such a secret, but makes it unreadable
 )
 
 // Break injects a fault into a PKCS#11 token.
