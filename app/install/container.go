@@ -396,6 +396,9 @@ func setUpContainer(ctx context.Context, s *op.Session, c ContainerSettings) err
 		switch {
 		case err == nil:
 			used = append(used, t)
+		case errors.Is(err, targets.ErrSimilarAddress) && !slices.Contains(c.confirmed, location):
+			hint := errhint.Of(err).Do("To use the empty one instead", action.FillContainer.With(action.Empty(location)))
+			return errhint.Advise(fmt.Errorf("%s: %w", location, err), hint)
 		case errors.Is(err, keyring.ErrNotSetUp), errors.Is(err, fs.ErrNotExist):
 			empty = append(empty, location)
 			if t.URL == "" {

@@ -135,12 +135,16 @@ func (c Connector) Inspect(ctx context.Context, s *op.Session, target config.Tar
 	return public, err
 }
 
+// ErrSimilarAddress accompanies an error of [Connector.Inspect] if a target has no backups, but nearly the same address has.
+var ErrSimilarAddress = errors.New("there are backups at a similar address")
+
 // suggestNeighbour adds advice to an error which says that t has no backups, if they are at nearly the same address.
 func suggestNeighbour(ctx context.Context, t config.Target, err error) error {
 	if !errors.Is(err, keyring.ErrNotSetUp) && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if address := setup.FindNeighbour(ctx, t); address != "" {
+		err = errhint.Reword(errors.Join(err, ErrSimilarAddress), err.Error())
 		return errhint.Advise(err, advice.Sayf("There are backups at a similar address: %s", human.Line(address)))
 	}
 	return err

@@ -67,6 +67,17 @@ func TestStrayTextInAddress(t *testing.T) {
 		testfiles.Must(t, recoverFrom(place))
 		m.CheckLetter("final")
 	}
+
+	// A container that has lost its volume does not start over next to its backups.
+	m = apptest.NewMachine(t)
+	t.Setenv(install.TargetsVariable, bucket+"/app")
+	t.Setenv("COFFER_FOLDERS", t.TempDir())
+	t.Setenv("COFFER_PAPER_KEY_FILE", key)
+	c, err := install.ReadContainerSettings(m.Unattended(), targets.Login{})
+	testfiles.Must(t, err)
+	_, err = install.ApplyContainerSettings(t.Context(), m.Unattended(), &c)
+	wantError(t, err, "similar address: "+bucket+"/app%20")
+	testfiles.Must(t, install.ConfirmEmpty(t.Context(), m.Unattended(), c, []string{bucket + "/app"}))
 }
 
 func TestFolderIsNotItsOwnTarget(t *testing.T) {
