@@ -21,7 +21,7 @@ type schedule struct {
 	kill          bool   // first is killed after that call
 }
 
-// shortPairs are those that have lost or broken backups in 1.0.0-rc.4.
+// shortPairs run in short mode too, because they lose or break backups unless the operations take turns.
 var shortPairs = []string{
 	"purge/prune now", "purge/another purge", "add history/purge", "undelete/prune now", "backup/move", "import/prune now",
 	"move/one target",
