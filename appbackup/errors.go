@@ -72,6 +72,7 @@ var errorCodes = []struct {
 	code Code
 }{
 	{keyring.ErrPaper, ErrInput},
+	{strength.ErrOuterSpace, ErrInput},
 	{strength.ErrWeak, ErrWeakPassword},
 	{keyring.ErrNotSetUp, ErrNoBackup},
 	{client.ErrDailyLimit, ErrOffline},

@@ -19,6 +19,7 @@ import (
 
 	"coffer/internal/errhint"
 	"coffer/internal/jsonkeep"
+	"coffer/internal/secret"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -146,7 +147,7 @@ var sixDigits = regexp.MustCompile(`^[0-9]{6}$`)
 // Set parses text as the sheet's nth number, counting from 1, and stores it in s. It detects a wrong digit, two
 // swapped digits and a number from a different position.
 func (s *HeirSheet) Set(n int, text string) error {
-	text = strings.NewReplacer(" ", "", ".", "", ",", "", "-", "").Replace(text)
+	text = strings.NewReplacer(" ", "", ".", "", ",", "", "-", "").Replace(secret.Plain(text))
 	if !sixDigits.MatchString(text) {
 		return fmt.Errorf("number %d needs six digits", n)
 	}

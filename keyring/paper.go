@@ -1,15 +1,18 @@
 package keyring
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/base32"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"coffer/internal/errhint"
+	"coffer/internal/secret"
 	"coffer/seal"
 )
 
@@ -90,28 +93,67 @@ func IsPaperLine(text string) bool {
 	return StartsSheet(text)
 }
 
-// ParsePaper reads a paper key from a file, a QR code or one long line. Lines that start with # are comments.
+// lineLabel matches the number in front of a line of a paper key, as in "Line 1:" or "1.".
+var lineLabel = regexp.MustCompile(`(?i)^(line *)?[1-4][.:) ]`)
+
+// ParsePaper reads a paper key from a file, a QR code or one long line. It finds the key by its checksums, so other text may
+// come before and after it. Lines that start with # are comments.
 func ParsePaper(text string) (seal.Key, error) {
-	var clean string
-	for line := range strings.Lines(text) {
-		line = strings.TrimSpace(line)
-		if !strings.HasPrefix(line, "#") {
-			clean += normalize(strings.TrimPrefix(line, paperMark))
+	const keyChars = PaperLines * lineChars
+	clean := paperCharacters(text)
+
+	var found []byte
+	mistake := ErrPaper
+	for start := 0; start+keyChars <= len(clean); start++ {
+		raw, wrong := parsePaperLines(clean[start:][:keyChars])
+		switch {
+		case len(wrong) == 0 && found != nil && !bytes.Equal(raw, found):
+			return seal.Key{}, errhint.With(errhint.Reword(ErrPaper, "the text contains several paper keys"), "Keep only one of them.")
+		case len(wrong) == 0:
+			found = raw
+
+		// Name a line only if it is clear where the key begins.
+		case len(wrong) == 1, len(clean) == keyChars:
+			mistake = wrong[0]
 		}
 	}
-	if len(clean) != PaperLines*lineChars {
-		return seal.Key{}, ErrPaper
+	if found == nil {
+		return seal.Key{}, mistake
 	}
+	return seal.KeyFromBytes(found)
+}
 
-	var raw []byte
+// paperCharacters returns the normalized letters and digits of text, without comments and line numbers.
+func paperCharacters(text string) string {
+	var clean strings.Builder
+	for line := range strings.Lines(secret.Plain(text)) {
+		line = strings.TrimPrefix(strings.TrimSpace(line), paperMark)
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		if unlabelled := lineLabel.ReplaceAllString(line, ""); len(normalize(unlabelled)) == lineChars {
+			line = unlabelled
+		}
+
+		for _, r := range normalize(line) {
+			if ('0' <= r && r <= '9') || ('A' <= r && r <= 'Z') {
+				clean.WriteRune(r)
+			}
+		}
+	}
+	return clean.String()
+}
+
+// parsePaperLines returns the key in exactly four normalized lines, or an error for each line that is wrong.
+func parsePaperLines(clean string) (raw []byte, wrong []error) {
 	for i := range PaperLines {
 		part, err := ParsePaperLine(i+1, clean[i*lineChars:][:lineChars])
 		if err != nil {
-			return seal.Key{}, err
+			wrong = append(wrong, err)
 		}
 		raw = append(raw, part...)
 	}
-	return seal.KeyFromBytes(raw)
+	return raw, wrong
 }
 
 // paperKeys are keys whose JSON is a list of paper keys.
@@ -150,9 +192,9 @@ func normalize(s string) string {
 			return '0'
 		case 'i', 'I', 'l', 'L':
 			return '1'
-		case ' ', '\t', '\n', '\r', '-', '–', '—', '_', '.', ',':
+		case ' ', '\n', '-', '_', '.', ',':
 			return -1
 		}
 		return r
-	}, strings.ToUpper(s))
+	}, strings.ToUpper(secret.Plain(s)))
 }

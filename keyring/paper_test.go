@@ -5,7 +5,9 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/internal/secret"
 	"coffer/seal"
+	"coffer/test/testtext"
 )
 
 func TestPaper(t *testing.T) {
@@ -59,5 +61,32 @@ func TestPaperTypos(t *testing.T) {
 	}
 	if _, err := ParsePaper(lines[0]); !errors.Is(err, ErrPaper) {
 		t.Errorf("a single line: %v", err)
+	}
+}
+
+func TestPaperAsSavedOrMailed(t *testing.T) {
+	key := seal.NewKey()
+	lines := Paper(key)
+	files := testtext.Mailed(t, lines[:]...)
+	files["numbered"] = "My key\n1. " + lines[0] + "\n2) " + lines[1] + "\n3  " + lines[2] + "\nLine 4: " + lines[3]
+	files["rich text"] = `{\rtf1\ansi \cf0 ` + strings.Join(lines[:], "\\\n") + "}"
+	files["twice"] = PaperText(key) + "\nAgain:\n" + QRText(key)
+	for name, file := range files {
+		text, err := secret.ReadText(strings.NewReader(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := ParsePaper(text); err != nil || !got.Equal(key) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+
+	for want, text := range map[string]string{
+		"several paper keys":          PaperText(key) + "\nThe old one:\n" + PaperText(seal.NewKey()),
+		"line 2 has a typing mistake": "My key\n" + strings.Replace(PaperText(key), lines[1], "U"+lines[1][1:], 1),
+	} {
+		if _, err := ParsePaper(text); !errors.Is(err, ErrPaper) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
 	}
 }

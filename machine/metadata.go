@@ -161,11 +161,25 @@ func metadataTarget(t config.Target) (n keyring.MetadataTarget, err error) {
 	if t.AccessKeyFile == "" {
 		return n, nil
 	}
-	if n.AccessKey, err = secret.Read(t.AccessKeyFile); err != nil {
+	if n.AccessKey, err = readAccessKey(t.AccessKeyFile); err != nil {
 		return n, err
 	}
-	n.SecretKey, err = secret.Read(t.SecretKeyFile)
+	n.SecretKey, err = readAccessKey(t.SecretKeyFile)
 	return n, err
+}
+
+// readAccessKey reads a private file with an access key or a secret key.
+func readAccessKey(file string) (string, error) {
+	text, err := secret.Read(file)
+	if err != nil {
+		return "", err
+	}
+
+	key, err := secret.AccessKey(text)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", file, err)
+	}
+	return key, nil
 }
 
 // rcloneOptions matches an address that configures rclone itself. An option such as "ssh" names a command.

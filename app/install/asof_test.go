@@ -111,7 +111,7 @@ func TestAsOfAsksWhichTargetToTrust(t *testing.T) {
 	clitest.Backdate(t, weak)
 	clitest.Backdate(t, safe)
 
-	const password = "violet-umbrella-forty-two"
+	const password = "violet-umbrella-acorn-cactus-kettle"
 	sc := clitest.Script{
 		"Which backups can you trust?": clitest.Click("safe"),
 		clitest.TitleRestoreNow:        clitest.Click("Yes"),

@@ -152,7 +152,7 @@ func TestRecoverPrefersNewestKey(t *testing.T) {
 
 	old.Coffer(cli.ExitOK, "target", "add", kept)
 	show := clitest.MakeOffline(t, stolen)
-	const password = "violet-umbrella-forty-two"
+	const password = "violet-umbrella-acorn-cactus-kettle"
 	var replaced keys.ReplaceKeyResult
 	out := old.Coffer(cli.ExitOK, "key", "replace", "--json", "--password-file", old.Write("password", password))
 	testfiles.Must(t, json.Unmarshal([]byte(out), &replaced))

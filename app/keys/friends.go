@@ -18,6 +18,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
+	"coffer/internal/secret"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/sheet"
@@ -173,8 +174,8 @@ func (p *PasswordDialog) readInvitation(ctx context.Context, s *op.Session, v *c
 // machine already has a vault, text may instead be just a server's new address.
 func (p *PasswordDialog) useInvitation(ctx context.Context, s *op.Session, v *client.Client, text string) (*client.JoinResult, error) {
 	_, codeErr := protocol.ParseCode(text)
-	text = strings.TrimSpace(text)
-	onlyAddress := text != "" && !strings.Contains(text, " ") && codeErr != nil
+	text = strings.TrimSpace(secret.Plain(text))
+	onlyAddress := len(strings.Fields(text)) == 1 && codeErr != nil
 	if v.Joined() && onlyAddress {
 		if err := v.AddAddress(ctx, text); err != nil {
 			return nil, err

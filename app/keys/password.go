@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sethvargo/go-diceware/diceware"
-
 	"coffer/app/op"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -16,8 +14,8 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/internal/strength"
 	"coffer/keyring"
+	"coffer/keyring/getkey"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/setup"
@@ -132,14 +130,16 @@ func (p *PasswordDialog) protectWithPassword(
 		return method, err
 	}
 
-	// With a threshold of 1, a single server protects the password.
-	singleServer := p.joined != nil && p.joined.Threshold == 1
+	singleServer, err := v.HasSingleServer()
+	if err != nil {
+		return method, err
+	}
 	password, err := readNewPassword(ctx, s, p.File, singleServer, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).ComparePassword(password) == nil {
 			return errhint.With(errors.New("this is the password of your old key"), "Choose another one. "+
 				"Anyone who steals your computer can find out the old one, so change it wherever else you use it.")
 		}
-		return strength.Check(password, client.NormalizePassword, settings.Host, op.UserName())
+		return checkNewPassword(password, singleServer, settings.Host, op.UserName())
 	})
 	if err != nil {
 		return method, err
@@ -314,45 +314,6 @@ func issueCard(ctx context.Context, s *op.Session, m *machine.Machine, renew boo
 	return err
 }
 
-// readNewPassword reads a password from the given file or prompts for it twice, and calls check to validate it. If only a
-// single server will protect the password, the prompt suggests a strong password.
-func readNewPassword(
-	ctx context.Context, s *op.Session, file string, singleServer bool, check func(string) error,
-) (string, error) {
-	if file != "" || !s.Interactive {
-		password, err := s.ReadPassword(ctx, file, "")
-		if err != nil {
-			return "", err
-		}
-		return password, check(password)
-	}
-
-	q := ask.Question{
-		Title: "Choose a password",
-		Text: "If this computer is lost, you need it to get your files back. " +
-			"Four or more random words make a good password.",
-		Fields: []ask.Field{
-			{Label: "New password", Kind: ask.Hidden, Check: check},
-			{Label: "Again", Kind: ask.Hidden},
-		},
-		Button:      "Set the password",
-		AccessEvent: "A new password was chosen",
-		Check: func(answer ask.Answer) error {
-			if answer[0] != answer[1] {
-				return errors.New("the passwords do not match")
-			}
-			return nil
-		},
-	}
-	if singleServer {
-		// Six words of the EFF's list have 77 bits, which is safe even if nothing limits the guesses.
-		q.Text = "Use these six words as your password. Even without a limit on tries, guessing them would take far too long."
-		q.Secret = []ask.Line{{Label: "Six words", Text: strings.Join(diceware.MustGenerate(6), " ")}}
-	}
-	answer, err := s.Ask(ctx, q)
-	return answer.First(), err
-}
-
 // passwordToTry reads a password from file or prompts for it. Empty passwords are rejected because they could waste a
 // guess.
 func passwordToTry(ctx context.Context, s *op.Session, file string) (string, error) {
@@ -401,6 +362,8 @@ func TryPassword(ctx context.Context, s *op.Session, m *machine.Machine, file st
 	if err != nil {
 		return err
 	}
+
+	getkey.WarnOfOuterSpace(s.Frontend, password)
 
 	// Do not allow cancellation, since the servers would count an interrupted attempt as a wrong guess.
 	ask.DisableBack(ctx)

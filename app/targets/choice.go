@@ -184,8 +184,8 @@ func (c Connector) Resolve(ctx context.Context, s *op.Session, location string, 
 // accessKeyFromEnv returns the access key in the environment, and whether there is one to save. A key with a session token is
 // temporary, so it is not saved.
 func accessKeyFromEnv() (access, secret string, ok bool) {
-	access, secret = os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	return access, secret, access != "" && os.Getenv("AWS_SESSION_TOKEN") == ""
+	access, secret, token := s3.KeyFromEnv()
+	return access, secret, access != "" && token == ""
 }
 
 // targetKind is a kind of target that needs an address or a path.
@@ -522,8 +522,8 @@ func AskMissingKey(ctx context.Context, s *op.Session, t config.Target, mayPromp
 
 	// The environment has a key for at most one provider, so a failure is no surprise. The web UI must not use the
 	// environment of the service.
-	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if !mayPrompt && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" && try(access, secret) == nil {
+	access, secret, ok := accessKeyFromEnv()
+	if !mayPrompt && ok && try(access, secret) == nil {
 		return t.Keys, nil
 	}
 	if !mayPrompt {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"coffer/app/keys"
 	"coffer/app/op"
@@ -135,6 +136,11 @@ func ImportRestic(ctx context.Context, s *op.Session, m *machine.Machine, locati
 	password, err := s.ReadPassword(ctx, passwordFile, "Password for the restic repository")
 	if err != nil {
 		return err
+	}
+
+	// Like restic, trim a password from a file, but not a typed one.
+	if passwordFile != "" {
+		password = strings.TrimSpace(password)
 	}
 	from, err := restic.Open(ctx, files, password)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 func TestImportFromRestic(t *testing.T) {
 	restic := testuser.Program(t, "restic")
 	p := clitest.NewSetUpUser(t)
-	p.Write("password", "secret")
+	p.Write("password", "\ufeff secret \r\n") // restic ignores all but the word
 	p.Write("docs/letter", "Dear Anna,")
 	p.Env = append(p.Env, "RESTIC_REPOSITORY=old", "RESTIC_PASSWORD_FILE=password")
 	p.Sh(restic + " init; " + restic + " backup ~/docs; rm docs/letter")

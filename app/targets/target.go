@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"coffer/app/keys"
@@ -26,6 +25,7 @@ import (
 	"coffer/machine/setup"
 	"coffer/machine/sheet"
 	"coffer/seal"
+	"coffer/upstream/s3"
 )
 
 // AddOptions describe a new target.
@@ -190,8 +190,7 @@ func Edit(ctx context.Context, s *op.Session, m *machine.Machine, name string) e
 			return err
 		}
 
-		access := os.Getenv("AWS_ACCESS_KEY_ID")
-		secret := os.Getenv("AWS_SECRET_ACCESS_KEY")
+		access, secret, _ := s3.KeyFromEnv()
 		if name == "" || access == "" || secret == "" {
 			return connector.AskAccessKey(ctx, s, t.Target, keep)
 		}

@@ -31,6 +31,7 @@ import (
 	"coffer/internal/collector"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/secret"
 	"coffer/keyring"
 	"coffer/keyring/getkey"
 	"coffer/seal"
@@ -122,11 +123,11 @@ func (r *restorer) keys(ctx context.Context, b upstream.Backend, public keyring.
 		return r.askKeys(ctx, b, public)
 	}
 
-	text, err := os.ReadFile(file)
+	text, err := secret.ReadTextFile(file)
 	if err != nil {
 		return nil, err
 	}
-	key, err := keyring.ParsePaper(string(text))
+	key, err := keyring.ParsePaper(text)
 	return []seal.Key{key}, err
 }
 

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -17,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/internal/human"
+	"coffer/internal/secret"
 	"coffer/vault/cluster"
 	"coffer/vault/protocol"
 )
@@ -100,22 +100,26 @@ func (a *admin) change(
 // readServers parses one server per line: a name, an address and a pairing code. The list comes from standard input
 // because pairing codes are secret and other users can see command-line arguments.
 func readServers(in io.Reader) (servers []cluster.Server, err error) {
-	lines := bufio.NewScanner(in)
-	for number := 1; lines.Scan(); number++ {
-		fields := strings.Fields(lines.Text())
+	text, err := secret.ReadText(in)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, line := range strings.Split(text, "\n") {
+		fields := strings.Fields(line)
 		if len(fields) == 0 {
 			continue
 		}
 		pairing, err := protocol.ParseCredential(strings.Join(fields[1:], " "))
 		if err != nil || len(fields) < 3 {
-			return nil, fmt.Errorf("line %d is not a name, an address and a pairing code", number)
+			return nil, fmt.Errorf("line %d is not a name, an address and a pairing code", i+1)
 		}
 		servers = append(servers, cluster.Server{Name: fields[0], Pairing: pairing})
 	}
-	if len(servers) == 0 && lines.Err() == nil {
+	if len(servers) == 0 {
 		return nil, errors.New("standard input lists no servers")
 	}
-	return servers, lines.Err()
+	return servers, nil
 }
 
 func (a *admin) replace() *cobra.Command {

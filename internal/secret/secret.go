@@ -1,12 +1,10 @@
-// Package secret reads secrets and CA certificates from files.
+// Package secret reads secrets and CA certificates from files, as people save and paste them.
 package secret
 
 import (
-	"bytes"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -15,9 +13,6 @@ import (
 
 // Credentials is the path prefix of secrets that systemd passes to the service with LoadCredential=.
 const Credentials = "$CREDENTIALS_DIRECTORY/"
-
-// maxSize limits the size of a secret, in bytes.
-const maxSize = 32 << 10
 
 // Read returns the content of file with surrounding whitespace trimmed. It rejects files that other users can read,
 // except for systemd credentials, whose directory is private.
@@ -41,19 +36,16 @@ func Read(file string) (string, error) {
 		return "", fmt.Errorf("%s: mode %v lets others read it", file, info.Mode().Perm())
 	}
 
-	b, err := io.ReadAll(io.LimitReader(f, maxSize+1))
+	text, err := ReadText(f)
 	if err != nil {
-		return "", err
-	}
-	if len(b) > maxSize {
-		return "", fmt.Errorf("%s: more than %d bytes", file, maxSize)
+		return "", fmt.Errorf("%s: %w", file, err)
 	}
 
-	b = bytes.TrimSpace(b)
-	if len(b) == 0 {
+	text = strings.TrimSpace(text)
+	if text == "" {
 		return "", errors.New(file + " is empty")
 	}
-	return string(b), nil
+	return text, nil
 }
 
 // resolve expands a leading "$CREDENTIALS_DIRECTORY/" in the path of a secret file. It also reports whether the file

@@ -12,9 +12,13 @@ import (
 func TestRead(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("CREDENTIALS_DIRECTORY", filepath.Join(dir, "credentials"))
-	for name, mode := range map[string]fs.FileMode{"good": 0o600, "open": 0o640, "empty": 0o600, "large": 0o600, "credentials/key": 0o440} {
+	for name, mode := range map[string]fs.FileMode{"good": 0o600, "notepad": 0o600, "powershell": 0o600, "open": 0o640, "empty": 0o600, "large": 0o600, "credentials/key": 0o440} {
 		text := " secret \n"
 		switch name {
+		case "notepad":
+			text = "\ufeffsecret\r\n"
+		case "powershell":
+			text = "\xff\xfes\x00e\x00c\x00r\x00e\x00t\x00\r\x00\n\x00"
 		case "empty":
 			text = "\n"
 		case "large":
@@ -27,6 +31,8 @@ func TestRead(t *testing.T) {
 	}
 	for _, tt := range []struct{ file, want string }{
 		{filepath.Join(dir, "good"), ""},
+		{filepath.Join(dir, "notepad"), ""},
+		{filepath.Join(dir, "powershell"), ""},
 		{filepath.Join(dir, "credentials/key"), ""},
 		{"$CREDENTIALS_DIRECTORY/key", ""},
 		{"$CREDENTIALS_DIRECTORY/../good", "no such file"}, // a credential is a name

@@ -1,15 +1,17 @@
-// Package strength rejects passwords that are easy to guess.
+// Package strength rejects new passwords that are easy to guess, and generates strong ones.
 package strength
 
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/trustelem/zxcvbn"
 )
 
 // Password requirements, which rule out passwords that can be guessed in ten attempts. The vault's guess limit does
-// not hold against an attacker who has the card and controls most of its servers; only a strong password does.
+// not hold against an attacker who has the card and controls most of its servers; only a strong password does. See
+// [CheckOffline].
 const (
 	minLength = 10 // characters
 	minScore  = 3  // on zxcvbn's scale from 0 to 4: at least 10^8 guesses
@@ -24,12 +26,21 @@ const (
 // ErrWeak means that a password is too easy to guess.
 var ErrWeak = errors.New("the password is too easy to guess")
 
+// ErrOuterSpace means that a new password has a space that its owner cannot see, and would not type again.
+var ErrOuterSpace = errors.New("the password begins or ends with a space")
+
+// HasOuterSpace reports whether password begins or ends with white space.
+func HasOuterSpace(password string) bool { return password != strings.TrimSpace(password) }
+
 // Check returns [ErrWeak] if the password is easy to guess: short, common, or made of common words, patterns or the
 // given personal words, such as the names of the user and the machine. Check first applies the normalize function to
-// the password. That function must match the normalization used by the vault.
+// the password. That function must match the normalization used by the vault. It also refuses [ErrOuterSpace].
 func Check(password string, normalize func(string) (string, error), personal ...string) error {
 	if password == "" {
 		return ErrWeak
+	}
+	if HasOuterSpace(password) {
+		return ErrOuterSpace
 	}
 	password, err := normalize(password)
 	if err != nil {
@@ -49,9 +60,14 @@ func Check(password string, normalize func(string) (string, error), personal ...
 		return ErrWeak
 	}
 
-	scored := string(characters[:min(len(characters), maxScored)])
-	if got := zxcvbn.PasswordStrength(scored, personal).Score; got < minScore {
+	if got := rate(password, personal).Score; got < minScore {
 		return fmt.Errorf("%w: its strength is %d of 4 but must be %d", ErrWeak, got, minScore)
 	}
 	return nil
+}
+
+// rate returns zxcvbn's estimate for the beginning of a password.
+func rate(password string, personal []string) zxcvbn.Result {
+	characters := []rune(password)
+	return zxcvbn.PasswordStrength(string(characters[:min(len(characters), maxScored)]), personal)
 }

@@ -242,6 +242,26 @@ func TestAskPasswordDuringOutage(t *testing.T) {
 	}
 }
 
+// A stray space costs no try, and an old password that has one keeps working.
+func TestPasswordWithOuterSpace(t *testing.T) {
+	v, card := vaultWithPassword(t, 1)
+	open := func(password string, typed ...string) *testTerminal {
+		k := newTestTerminal(typed...)
+		d := Dialog{Frontend: k, Password: password}
+		must(t, d.UseCard(t.Context(), card))
+		_, err := d.AskPassword(t.Context())
+		must(t, err)
+		return k
+	}
+	open("", goodPassword+" ", goodPassword).wantOutput(t, "begins or ends with a space", "10 tries left")
+
+	const old = goodPassword + " "
+	_, err := v.Laptops[0].Register(t.Context(), old, client.RequireSpare)
+	must(t, err)
+	open("", old, old).wantOutput(t, "begins or ends with a space", "10 tries left")
+	open(old).wantOutput(t, "begins or ends with a space")
+}
+
 func numbersOf(s keyring.HeirSheet) (all []string) {
 	for n := range keyring.SheetNumbers {
 		all = append(all, s.Number(n+1))

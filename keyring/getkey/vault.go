@@ -7,9 +7,11 @@ import (
 	"strings"
 
 	"coffer/internal/action"
+	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/strength"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/vault/client"
@@ -153,10 +155,12 @@ func cardFromFields(code, addresses string) (client.Card, error) {
 // switches to that unlock method without using up an attempt. Call [Dialog.UseCard] first.
 func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 	if d.Password != "" {
+		WarnOfOuterSpace(d.Frontend, d.Password)
 		return d.try(ctx, d.Password)
 	}
 
 	var mistake error
+	var questioned string // the last password that was held back because of a space
 	for {
 		label := fmt.Sprintf("Password (%s left)", tries(d.Recovery.TriesLeft()))
 		answer, err := ask.Ask(ctx, d.Frontend, ask.Question{
@@ -173,6 +177,13 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 			return d.askPaper(ctx, answer[0])
 		}
 
+		if strength.HasOuterSpace(answer[0]) && answer[0] != questioned {
+			questioned = answer[0]
+			mistake = errhint.With(strength.ErrOuterSpace,
+				"No try was counted. Type it without the space, or the same way again if the space is part of it.")
+			continue
+		}
+
 		keys, err := d.try(ctx, answer[0])
 		mistake = explainTry(err)
 
@@ -180,6 +191,18 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 		if mistake == nil {
 			return keys, err
 		}
+	}
+}
+
+// WarnOfOuterSpace warns if a password that is about to be tried begins or ends with a space. It is not trimmed, because a
+// password from 1.0.0-rc.5 may have one.
+func WarnOfOuterSpace(to ask.Frontend, password string) {
+	if strength.HasOuterSpace(password) {
+		to.Tell(ask.Message{
+			Tone: ask.Warning,
+			Text: human.Sentence(strength.ErrOuterSpace.Error()),
+			Hint: advice.Say("coffer tries it with the space. If that is not part of your password, remove it."),
+		})
 	}
 }
 

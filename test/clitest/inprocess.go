@@ -18,8 +18,8 @@ import (
 	"coffer/test/testvault"
 )
 
-// Password is the password of all test users.
-const Password = "correct-horse-and-a-stapler"
+// Password is the password of all test users. It is strong enough for a vault with a single server.
+const Password = "walrus-pelican-lantern-otter-zebra"
 
 // InProcessUser is a test user with a home folder, whose commands run in the test's process.
 type InProcessUser struct {

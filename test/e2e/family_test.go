@@ -137,7 +137,7 @@ func (h *home) confirm(name string, person *home, next string) {
 
 const invitationPrompt = "Invitation or code: "
 
-func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
+func (h *home) password() string { return h.name + "-walrus-pelican-lantern-otter-zebra" }
 
 // setUp runs "coffer setup" with a line, and waits for the first backup.
 func (h *home) setUp(line string, says ...string) {

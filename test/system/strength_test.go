@@ -29,7 +29,7 @@ func TestCheckPassword(t *testing.T) {
 
 // zxcvbn would take minutes for a very long password, so only the first 100 characters are scored.
 func TestCheckLongPassword(t *testing.T) {
-	if err := strength.Check(strings.Repeat("correct horse battery ", 45), client.NormalizePassword); err != nil {
+	if err := strength.Check(strings.Repeat("correct horse battery ", 45)+"staple", client.NormalizePassword); err != nil {
 		t.Error(err)
 	}
 

@@ -1,17 +1,19 @@
 package s3
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"gopkg.in/ini.v1"
 
 	"coffer/internal/errhint"
+	"coffer/internal/secret"
 	"coffer/upstream"
 )
 
@@ -26,19 +28,29 @@ func findCredentials(c Config) (*credentials.Credentials, error) {
 		if c.AccessKey == "" || c.SecretKey.Reveal() == "" {
 			return nil, errors.New("set both the access key and the secret key, or neither")
 		}
-		return credentials.NewStaticV4(c.AccessKey, c.SecretKey.Reveal(), c.SessionToken.Reveal()), nil
+		return staticKey(c.AccessKey, c.SecretKey.Reveal(), c.SessionToken.Reveal()), nil
 	case c.AccessKeyFile != "" || c.SecretKeyFile != "":
 		return credentials.New(&keyFiles{access: c.AccessKeyFile, secret: c.SecretKeyFile}), nil
 	}
 	return awsCredentials(), nil
 }
 
+// staticKey returns the credentials for a key that may have been pasted with spaces or a line end.
+func staticKey(access, secretKey, token string) *credentials.Credentials {
+	return credentials.NewStaticV4(secret.Trim(access), secret.Trim(secretKey), secret.Trim(token))
+}
+
+// KeyFromEnv returns the access key in Amazon's variables, without the line end that a Kubernetes secret or a file from
+// Windows may add.
+func KeyFromEnv() (access, secretKey, token string) {
+	get := func(name string) string { return secret.Trim(os.Getenv(name)) }
+	return get("AWS_ACCESS_KEY_ID"), get("AWS_SECRET_ACCESS_KEY"), get("AWS_SESSION_TOKEN")
+}
+
 // awsCredentials returns the access key that Amazon's tools would use: from the environment, or from their file.
 func awsCredentials() *credentials.Credentials {
-	access := os.Getenv("AWS_ACCESS_KEY_ID")
-	secret := os.Getenv("AWS_SECRET_ACCESS_KEY")
-	if access != "" && secret != "" {
-		return credentials.NewStaticV4(access, secret, os.Getenv("AWS_SESSION_TOKEN"))
+	if access, secretKey, token := KeyFromEnv(); access != "" && secretKey != "" {
+		return staticKey(access, secretKey, token)
 	}
 
 	file := os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
@@ -62,6 +74,11 @@ type profile struct{ credentials.FileAWSCredentials }
 
 // RetrieveWithCredContext implements [credentials.Provider].
 func (p *profile) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+	if key, ok := p.writtenKey(); ok {
+		return key, nil
+	}
+
+	// The profile may name a program or a single sign-on instead.
 	key, err := p.FileAWSCredentials.RetrieveWithCredContext(c)
 	if err == nil && key.AccessKeyID != "" {
 		return key, nil
@@ -70,6 +87,28 @@ func (p *profile) RetrieveWithCredContext(c *credentials.CredContext) (credentia
 	// The parser's error is left out, because it may quote a line with a secret.
 	err = fmt.Errorf("%w in the settings or AWS_ACCESS_KEY_ID, and no usable profile in %s", ErrNoAccessKey, p.Filename)
 	return key, errhint.With(err, "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use the role of this cloud server with --iam.")
+}
+
+// writtenKey returns the access key that is written in the profile, if any. Unlike minio-go, it ignores the case of the
+// names, as Amazon's tools do.
+func (p *profile) writtenKey() (key credentials.Value, ok bool) {
+	text, err := secret.ReadTextFile(p.Filename)
+	if err != nil {
+		return key, false
+	}
+	file, err := ini.LoadSources(ini.LoadOptions{InsensitiveKeys: true}, []byte(strings.ReplaceAll(text, "\r", "\n")))
+	if err != nil {
+		return key, false
+	}
+
+	section := file.Section(cmp.Or(os.Getenv("AWS_PROFILE"), "default"))
+	key = credentials.Value{
+		AccessKeyID:     section.Key("aws_access_key_id").String(),
+		SecretAccessKey: section.Key("aws_secret_access_key").String(),
+		SessionToken:    section.Key("aws_session_token").String(),
+		SignerType:      credentials.SignatureV4,
+	}
+	return key, key.AccessKeyID != "" && key.SecretAccessKey != ""
 }
 
 // role is the credentials provider for the role of a cloud server, container or pod.
@@ -108,16 +147,16 @@ func (k *keyFiles) Retrieve() (credentials.Value, error) {
 
 // reload reads both files. After an error, k is unchanged.
 func (k *keyFiles) reload() error {
-	access, err := readLine(k.access)
+	access, err := readKey(k.access)
 	if err != nil {
 		return err
 	}
-	secret, err := readLine(k.secret)
+	secretKey, err := readKey(k.secret)
 	if err != nil {
 		return err
 	}
 
-	k.last = credentials.Value{AccessKeyID: access, SecretAccessKey: secret, SignerType: credentials.SignatureV4}
+	k.last = credentials.Value{AccessKeyID: access, SecretAccessKey: secretKey, SignerType: credentials.SignatureV4}
 	k.read = time.Now()
 	return nil
 }
@@ -130,22 +169,16 @@ func (k *keyFiles) RetrieveWithCredContext(*credentials.CredContext) (credential
 // IsExpired implements [credentials.Provider].
 func (k *keyFiles) IsExpired() bool { return time.Since(k.read) >= keyAge }
 
-// readLine reads a file that contains one short line.
-func readLine(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer f.Close()
-
-	b, err := io.ReadAll(io.LimitReader(f, 4<<10))
+// readKey reads a file that contains an access key or a secret key.
+func readKey(path string) (string, error) {
+	text, err := secret.ReadTextFile(path)
 	if err != nil {
 		return "", err
 	}
 
-	line := strings.TrimSpace(string(b))
-	if line == "" || strings.ContainsAny(line, "\r\n") {
-		return "", fmt.Errorf("%s: want one line", path)
+	key, err := secret.AccessKey(text)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
 	}
-	return line, nil
+	return key, nil
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/crypto/argon2"
+
+	"coffer/internal/secret"
 )
 
 // Code is a secret that people copy by hand: 15 characters with 5 random bits each, and a check character.
@@ -69,7 +71,7 @@ func (c Code) String() string {
 
 // ParseCode reads a code as people type it: in any case, with or without separators, with O for 0, and I or L for 1.
 func ParseCode(s string) (Code, error) {
-	s = strings.NewReplacer("-", "", " ", "", "O", "0", "I", "1", "L", "1").Replace(strings.ToUpper(s))
+	s = strings.NewReplacer("-", "", " ", "", "O", "0", "I", "1", "L", "1").Replace(strings.ToUpper(plainLine(s)))
 	if len(s) != 16 {
 		return "", ErrCode
 	}
@@ -89,6 +91,9 @@ func ParseCode(s string) (Code, error) {
 	return Code(c), nil
 }
 
+// plainLine returns the words of a pasted text, separated by single spaces.
+func plainLine(text string) string { return strings.Join(strings.Fields(secret.Plain(text)), " ") }
+
 // Credential is what a person types to reach a vault: a server's address and a code. Cards, invitations and pairing codes
 // all have this form.
 type Credential struct {
@@ -101,7 +106,7 @@ func (c Credential) String() string { return c.Address + "   " + c.Code.String()
 
 // ParseCredential reads an address and a code, separated by spaces.
 func ParseCredential(text string) (Credential, error) {
-	address, code, found := strings.Cut(strings.TrimSpace(text), " ")
+	address, code, found := strings.Cut(plainLine(text), " ")
 	if !found {
 		return Credential{}, errors.New("expected a server address, a space and a 16-character code")
 	}
