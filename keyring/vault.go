@@ -42,6 +42,12 @@ func SaveCard(ctx context.Context, b upstream.Backend, card client.Card) error {
 	return put(ctx, b, cardName, []byte(text), upstream.PutOptions{})
 }
 
+// HasCard reports whether [SaveCard] has stored a card in a repository.
+func HasCard(ctx context.Context, b upstream.Backend) (bool, error) {
+	text, err := load(ctx, b, cardName, maxObject)
+	return text != nil, err
+}
+
 // DeleteCard deletes the vault address and secret code that [SaveCard] stored in a repository, if any.
 func DeleteCard(ctx context.Context, b upstream.Backend) error { return b.Delete(ctx, cardName) }
 

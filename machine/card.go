@@ -25,8 +25,7 @@ func (m *Machine) VaultClient() *client.Client {
 }
 
 // StoreCard stores the card (the vault's address and a secret code) on each connected backup disk, so that a disk and
-// the password suffice for recovery. The configuration can forbid storing it. StoreCard also calls
-// [Machine.SyncMetadata].
+// the password suffice for recovery; see [Target.MayHoldCard]. StoreCard also calls [Machine.SyncMetadata].
 func (m *Machine) StoreCard(ctx context.Context, card client.Card) error {
 	return m.RefreshCard(ctx, card, 0)
 }
@@ -50,12 +49,12 @@ func cardChecksum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(ca
 // on them. Any other target never gets the card, and may be all that is left after a theft. It uses no network.
 func (m *Machine) DisksSuffice(card client.Card) bool {
 	holds := func(t *Target) bool { return t.State().CardChecksum == cardChecksum(card) }
-	isRemote := func(t *Target) bool { return !holds(t) && !IsLocal(t.Target) }
-	return !m.Settings.Vault.SeparateCard && slices.ContainsFunc(m.Targets(), holds) && !slices.ContainsFunc(m.Targets(), isRemote)
+	needsCopy := func(t *Target) bool { return !t.MayHoldCard() }
+	return slices.ContainsFunc(m.Targets(), holds) && !slices.ContainsFunc(m.Targets(), needsCopy)
 }
 
-// saveCard stores the card (the vault's address and a secret code) on target t, if t is a local disk and the
-// configuration allows it. It skips a disk that was found to be up to date within the given duration.
+// saveCard stores the card (the vault's address and a secret code) on target t, if t may hold it or already
+// has one. It skips a disk that was found to be up to date within the given duration.
 func saveCard(ctx context.Context, t *Target, card client.Card, maxAge time.Duration) error {
 	state := t.State()
 	forbidden := t.URL != "" || t.Machine.Settings.Vault.SeparateCard
@@ -70,13 +69,17 @@ func saveCard(ctx context.Context, t *Target, card client.Card, maxAge time.Dura
 		return err
 	}
 
-	// With the card, whoever runs the server could use up the ten guesses. A disk that has the card may have
-	// become a network share, so remove it, but only once the owner has a paper key to fall back on.
+	// A disk that has the card may have become a network share. It is certain to be uploaded then, so remove it as soon as
+	// the owner has a paper key to fall back on.
 	if !IsLocal(t.Target) && t.Machine.Ring.Profile().Has(keyring.MethodPaper) {
-		if err := keyring.DeleteCard(ctx, repo); err != nil {
+		return deleteCard(ctx, t)
+	}
+
+	// After a recovery, the state does not say whether the folder has a card.
+	if state.CardChecksum == 0 && !t.MayHoldCard() {
+		if has, err := keyring.HasCard(ctx, repo); !has {
 			return err
 		}
-		return t.Update(func(s *State) { s.CardChecksum = 0 })
 	}
 	if err := keyring.SaveCard(ctx, repo, card); err != nil {
 		return err

@@ -16,8 +16,14 @@ import (
 // SetUp answers the questions of the setup on a new machine, and makes a first backup. It returns the folder of the
 // target, and the notepad with the key.
 func SetUp(t *testing.T) (m *Machine, targetDir string, key *Notepad) {
-	m = NewMachine(t)
 	targetDir = t.TempDir()
+	m, key = SetUpAt(t, targetDir)
+	return m, targetDir, key
+}
+
+// SetUpAt is like [SetUp], but uses the given empty folder as the target.
+func SetUpAt(t *testing.T, targetDir string) (m *Machine, key *Notepad) {
+	m = NewMachine(t)
 	key = new(Notepad)
 	testfiles.Write(t, m.Home, "docs/letter", "")
 	answers := key.With(Answers{
@@ -36,7 +42,7 @@ func SetUp(t *testing.T) (m *Machine, targetDir string, key *Notepad) {
 		t.Fatalf("got %+v", result)
 	}
 	m.SaveLetter("Dear Anna")
-	return m, targetDir, key
+	return m, key
 }
 
 // RecoverFrom runs the recovery on a new machine. answers add to those of a user whose machine was not stolen.

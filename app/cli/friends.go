@@ -13,11 +13,12 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/problem"
 	"coffer/machine"
+	"coffer/machine/checkup"
 )
 
 func (c *cli) friendsCommand() *cobra.Command {
 	show := c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
-		return c.listFriends(ctx, m)
+		return c.checkFriends(ctx, m)
 	})
 
 	var address string
@@ -29,7 +30,9 @@ vote, and membership changes require a majority.
 
 Nobody can guess your password without your card. An attacker who has the card gets ten guesses.
 If one of three friends helps the attacker, the limit rises to twenty; if two do, there is no
-limit. Replacing a server can allow more guesses.`,
+limit. Replacing a server can allow more guesses.
+
+The command fails if your password would not open your backups right now.`,
 		RunE: c.withMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if address != "" {
 				if err := m.VaultClient().SetPublicAddress(ctx, address); err != nil {
@@ -37,8 +40,10 @@ limit. Replacing a server can allow more guesses.`,
 				}
 				c.printText("New invitations and cards will use %s. To print your card again: coffer key print",
 					address)
+				_, err := c.listFriends(ctx, m)
+				return err
 			}
-			return c.listFriends(ctx, m)
+			return c.checkFriends(ctx, m)
 		}),
 	}
 	cmd.Flags().StringVar(&address, "address", "", "change your server's public `ADDRESS` in new invitations and cards")
@@ -136,11 +141,20 @@ func (c *cli) emitVault(state *keys.VaultState, err error) error {
 	return errors.Join(err, c.emitJSON(out))
 }
 
-// listFriends checks the vault, and lists the friends and the open invitations.
-func (c *cli) listFriends(ctx context.Context, m *machine.Machine) error {
-	r, err := keys.CheckVault(ctx, m)
+// checkFriends lists the friends, and fails if the password would not work.
+func (c *cli) checkFriends(ctx context.Context, m *machine.Machine) error {
+	state, err := c.listFriends(ctx, m)
 	if err != nil {
 		return err
+	}
+	return checkup.PasswordError(m, state.Report)
+}
+
+// listFriends checks the vault, and lists the friends and the open invitations.
+func (c *cli) listFriends(ctx context.Context, m *machine.Machine) (*keys.VaultState, error) {
+	r, err := keys.CheckVault(ctx, m)
+	if err != nil {
+		return nil, err
 	}
 
 	// The findings are the result here, so even the warnings go to standard output.
@@ -174,5 +188,5 @@ func (c *cli) listFriends(ctx context.Context, m *machine.Machine) error {
 		}
 		fmt.Fprintf(t, "  %s\t\t%s\n", l.Name, state)
 	}
-	return c.emitVault(r, t.Flush())
+	return r, c.emitVault(r, t.Flush())
 }

@@ -26,8 +26,11 @@ func (c *cli) passwordCommand() *cobra.Command {
 		Short: "Set, change or test the password",
 		Long: `Protect this computer's key with a password and a vault, so that you can recover your backups
 with your card and password if the computer is lost. Because the card is also stored on your
-backup disks, a disk and the password are enough. After ten wrong guesses, the vault destroys
-its key.`,
+backup disks, except the one with your home folder, a disk and the password are enough. After
+ten wrong guesses, the vault destroys its key.
+
+If the vault has a single server, use the six words that coffer suggests, or at least 24 random
+characters, because a thief who gets that server and your card can guess without limit.`,
 		Example: `  coffer password
   coffer password --new-card    # if someone else has your card`,
 		RunE: c.withWritableMachine(func(ctx context.Context, m *machine.Machine, _ []string) error {
@@ -54,7 +57,7 @@ its key.`,
 
 	fl := cmd.Flags()
 	fl.BoolVar(&try, "try", false,
-		"check that you remember the password; success resets the count of wrong guesses")
+		"check that you remember the password and that it would work; resets the count of wrong guesses")
 	fl.BoolVar(&card, "card", false, "print the card again")
 	fl.BoolVar(&newCard, "new-card", false, "create a new card and revoke the old one")
 	fl.BoolVar(&renew, "renew", false,

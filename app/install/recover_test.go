@@ -343,10 +343,10 @@ func TestRecoveryAfterTheft(t *testing.T) {
 // After a theft, a person with only a password chooses a new one, and gets a new card.
 func TestRecoveryAfterTheftWithPassword(t *testing.T) {
 	need.Slow(t)
-	w := newPasswordFixture(t, clitest.NewFolder(t, "usb"))
+	w := newPasswordFixture(t, clitest.NewDisk(t, "usb"))
 	clitest.Backdate(t, w.folder)
 
-	const password = "violet-umbrella-forty-two"
+	const password = "violet-umbrella-acorn-cactus-kettle"
 	pad := clitest.NewNotepad(t)
 	sc := clitest.RecoveryScript("My password")
 	sc[clitest.TitlePassword] = clitest.Enter(clitest.Password)

@@ -43,7 +43,12 @@ func TestSharedTarget(t *testing.T) {
 // Nobody's card is tried unless it is chosen, even if it is the only one. A move takes the card along.
 func TestCardOnSharedDisk(t *testing.T) {
 	need.Slow(t)
-	small, big := clitest.UsedDisk(t, "Small"), clitest.UsedDisk(t, "Big")
+	usedDisk := func(name string) string {
+		dir := clitest.NewDisk(t, name)
+		testfiles.Write(t, dir, "holiday.jpg", "")
+		return dir
+	}
+	small, big := usedDisk("Small"), usedDisk("Big")
 	clitest.FamilyAt(t, small, nil, "anna")["anna"].Coffer(cli.ExitOK, "target", "move", big)
 	ben := clitest.NewInProcessUser(t)
 	ben.SetUp(testvault.New(t, 1), small)
@@ -59,7 +64,7 @@ func TestCardOnSharedDisk(t *testing.T) {
 	next.Flow(sc, "recover", "--target", big).WantStatus(t, cli.ExitOK)
 	next.WantFile("Recipes/cake.md", "butter")
 
-	third := clitest.UsedDisk(t, "Third")
+	third := usedDisk("Third")
 	clitest.FamilyAt(t, third, nil, "cleo")
 	next.WantOutput("anyone who shares it can use up", cli.ExitOK, "target", "add", third)
 }

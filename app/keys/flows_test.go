@@ -41,7 +41,8 @@ func TestInvitationLeadsToRecoveryWithPassword(t *testing.T) {
 	need.Slow(t)
 	const password = "correct-horse-and-a-stapler"
 	vault := testvault.New(t, 3)
-	c, targetDir, _ := apptest.SetUp(t)
+	targetDir := testfiles.OtherDisk(t)
+	c, _ := apptest.SetUpAt(t, targetDir)
 
 	// The disk holds the card, so there is nothing to print.
 	c.Press(nil, apptest.Answers{
@@ -69,28 +70,24 @@ func TestInvitationLeadsToRecoveryWithPassword(t *testing.T) {
 }
 
 // The machine recognizes the password by itself, which must not pass for proof that a recovery would work.
-func TestPasswordTestWarnsOfTooFewServers(t *testing.T) {
+func TestPasswordTestFailsWithTooFewServers(t *testing.T) {
 	need.Slow(t)
 	const password = "correct-horse-and-a-stapler"
 	vault := testvault.New(t, 3)
-	c, _, _ := apptest.SetUp(t)
+	c, _ := apptest.SetUpAt(t, testfiles.OtherDisk(t))
 	c.Press(nil, apptest.Answers{
 		"Enter your invitation": apptest.Enter(vault.Invite()),
 		"Choose a password":     apptest.Enter(password, password),
 	}, action.JoinVault)
 
-	warns := func() bool {
-		result := c.Press(nil, apptest.Answers{"Do you remember": apptest.Enter(password)}, action.TryPassword)
-		apptest.CheckHeadline(t, result, "Correct.")
-		return result.Offers(action.ShowFriends)
-	}
-	if warns() {
-		t.Error("there is a warning although all servers answer")
-	}
+	answers := apptest.Answers{"Do you remember": apptest.Enter(password)}
 	vault.Servers[1].Stop()
+	apptest.CheckHeadline(t, c.Press(nil, answers, action.TryPassword), "Correct.")
+
 	vault.Servers[2].Stop()
-	if !warns() {
-		t.Error("there is no warning although only one of three servers answers")
+	err := c.Offer(action.TryPassword)(t.Context(), &apptest.User{T: t, Answers: answers})
+	if cause, hint := op.Explain(err); cause != op.VaultOffline || !hint.Offers(action.ShowFriends) {
+		t.Errorf("with one of three servers: %v", err)
 	}
 }
 

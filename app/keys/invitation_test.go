@@ -1,6 +1,7 @@
 package keys_test
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -45,7 +46,7 @@ func TestSetupWithInvitation(t *testing.T) {
 		sc := invitationScript(testvault.New(t, 1).Invite(), clitest.NewNotepad(t))
 		sc["What should"] = clitest.Click("All my files")
 		sc[clitest.TitleTarget] = clitest.Click("A folder")
-		sc["A folder"] = clitest.Enter(clitest.NewFolder(t, "usb"))
+		sc["A folder"] = clitest.Enter(clitest.NewDisk(t, "usb"))
 
 		end := func(*clitest.FlowRun) string { return p.Summary() + p.WrongTries(clitest.Password) }
 		return clitest.FlowCase{
@@ -64,9 +65,16 @@ func TestSetupWithInvitation(t *testing.T) {
 	}
 }
 
+// withBackupDisk returns a person who is set up with a target that may hold the card.
+func withBackupDisk(t *testing.T) *clitest.User {
+	p := clitest.NewUser(t)
+	p.Coffer(cli.ExitOK, "setup", "--yes", "--target", clitest.NewDisk(t, "target"), "--paper-key", filepath.Join(t.TempDir(), "key"))
+	return p
+}
+
 // withPassword returns a person who is set up, and has a password at a new vault.
 func withPassword(t *testing.T) *clitest.User {
-	p := clitest.NewSetUpUser(t)
+	p := withBackupDisk(t)
 	p.Flow(invitationScript(testvault.New(t, 1).Invite(), clitest.NewNotepad(t)), "page", "password").WantStatus(t, cli.ExitOK)
 	return p
 }
@@ -75,7 +83,7 @@ func withPassword(t *testing.T) *clitest.User {
 func TestJoinFlow(t *testing.T) {
 	need.Slow(t)
 	clitest.RunWithInterruptions(t, func(t *testing.T) clitest.FlowCase {
-		p := clitest.NewSetUpUser(t)
+		p := withBackupDisk(t)
 		args := []string{"page", "friends", "join"}
 		end := func(*clitest.FlowRun) string { return p.Summary() + p.WrongTries(clitest.Password) }
 		sc := invitationScript(testvault.New(t, 0).NewServer().Pairing().String(), clitest.NewNotepad(t))

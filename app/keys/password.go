@@ -22,7 +22,6 @@ import (
 	"coffer/machine/sheet"
 	"coffer/seal"
 	"coffer/vault/client"
-	"coffer/vault/protocol"
 )
 
 // PasswordOptions answer the questions about a password and its vault.
@@ -224,7 +223,7 @@ func (p *PasswordDialog) PresentNewCard(ctx context.Context, s *op.Session, m *m
 		}
 		err = completeSheet(ctx, s, m, p.NewCard())
 	} else if card := p.NewCard(); card != nil {
-		p.reportNewCard(s, m.Settings)
+		p.reportNewCard(s, m)
 		err = sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, *card))
 	}
 
@@ -243,7 +242,7 @@ func (p *PasswordDialog) PresentNewCard(ctx context.Context, s *op.Session, m *m
 
 // reportNewCard prints the new recovery card as text, with advice on storing it. Only the CLI uses this method. The
 // caller must ensure that there is a new card, meaning that p.NewCard returns non-nil.
-func (p *PasswordDialog) reportNewCard(s *op.Session, settings *config.Settings) {
+func (p *PasswordDialog) reportNewCard(s *op.Session, m *machine.Machine) {
 	if p.registration == nil {
 		s.Done("Because of those tries, you have a new card. The old one no longer works:")
 		s.Detail("%s", *p.renewed)
@@ -251,8 +250,7 @@ func (p *PasswordDialog) reportNewCard(s *op.Session, settings *config.Settings)
 	}
 
 	s.Done("Your card:   %s", p.registration.Card)
-	onDisk := func(t config.Target) bool { return machine.IsLocal(t) && !settings.Vault.SeparateCard }
-	if slices.ContainsFunc(settings.Targets, onDisk) {
+	if slices.ContainsFunc(m.Targets(), (*machine.Target).MayHoldCard) {
 		s.Detail("It is stored on your disks too, so a disk and your password are enough. Without the disk, you need the card.")
 	} else {
 		s.Detail("You need it together with your password.")
@@ -295,7 +293,22 @@ func ShowCard(ctx context.Context, s *op.Session, m *machine.Machine, renew bool
 	s.Say("Your card:   %s", card)
 	s.TellProblems(m.OutdatedCards(card))
 
-	return card, sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, card))
+	return card, confirmCardCopy(ctx, s, m, sheet.CardPageOf(m, card))
+}
+
+// confirmCardCopy records that the owner has asked for the current card and has a copy of it. It then removes the card from the
+// folders that kept it only in case there was no other copy.
+func confirmCardCopy(ctx context.Context, s *op.Session, m *machine.Machine, page sheet.Page) error {
+	if err := sheet.RecordCard(m.Settings.StateDir, page); err != nil {
+		return err
+	}
+
+	removed, err := m.RemoveExposedCards(ctx)
+	for _, name := range removed {
+		s.Tell(ask.Warning, fmt.Sprintf("Your card is no longer stored in %q, so keep your copy.", name),
+			advice.Do("If a sync program uploads that folder, its provider has the card. Make a new one", action.ReplaceCard))
+	}
+	return err
 }
 
 // issueCard fetches the user's recovery card and has them put it on paper and verify the copy. If renew is set, it first
@@ -355,8 +368,8 @@ func passwordReminderFlow(ctx context.Context, s *op.Session) error {
 	return m.RecordPasswordCheck()
 }
 
-// TryPassword verifies the password (see [client.Client.VerifyPassword]), and warns if it is correct but a recovery would
-// fail now.
+// TryPassword verifies the password (see [client.Client.VerifyPassword]), and fails if it is correct but a recovery would
+// not work now.
 func TryPassword(ctx context.Context, s *op.Session, m *machine.Machine, file string) error {
 	password, err := passwordToTry(ctx, s, file)
 	if err != nil {
@@ -378,11 +391,14 @@ func TryPassword(ctx context.Context, s *op.Session, m *machine.Machine, file st
 	if err != nil {
 		return fmt.Errorf("the password is correct, but the vault cannot be checked: %w", err)
 	}
-	s.Done("Correct.")
-	if p := report.Password; p == nil || p.Working < p.Needed || p.Guesses == protocol.GuessBudget {
-		s.Tell(ask.Warning, "Your password would not open your backup right now.", checkup.SeeFriendsHint)
+	if err := m.RecordPasswordCheck(); err != nil {
+		return err
 	}
-	return m.RecordPasswordCheck()
+	if err := checkup.PasswordError(m, report); err != nil {
+		return errhint.Advise(fmt.Errorf("correct, but %w", err), errhint.Of(err).Or(checkup.SeeFriendsHint))
+	}
+	s.Done("Correct.")
+	return nil
 }
 
 // RenewPassword re-registers the password with the vault's current servers. It does so even if this weakens the

@@ -28,7 +28,7 @@ import (
 // TestDiskAndPassword recovers from a disk with nothing but the password, because the disk carries its card.
 func TestDiskAndPassword(t *testing.T) {
 	need.Slow(t)
-	v, disk, old := testvault.New(t, 3), t.TempDir(), clitest.NewInProcessUser(t)
+	v, disk, old := testvault.New(t, 3), testfiles.OtherDisk(t), clitest.NewInProcessUser(t)
 	old.SetUp(v, disk)
 	found := clitest.NewInProcessUser(t)
 	wrong := found.Write("wrong", "something else entirely")
@@ -45,7 +45,7 @@ func TestDiskAndPassword(t *testing.T) {
 // The server has another address than the card on the disk, which the owner has never seen.
 func TestPasswordAfterServerMoved(t *testing.T) {
 	need.Slow(t)
-	v, disk := testvault.New(t, 1), t.TempDir()
+	v, disk := testvault.New(t, 1), testfiles.OtherDisk(t)
 	clitest.NewInProcessUser(t).SetUp(v, disk)
 	v.Servers[0].Move()
 	address := v.Servers[0].Address()
@@ -109,7 +109,7 @@ func TestCardAndPassword(t *testing.T) {
 // and mistypes the answers. The old card works until the recovery is complete.
 func TestRecoverAfterWrongPasswords(t *testing.T) {
 	need.Slow(t)
-	v, around := testvault.New(t, 3), t.TempDir()
+	v, around := testvault.New(t, 3), testfiles.OtherDisk(t)
 	disk, moved := filepath.Join(around, "disk"), filepath.Join(around, "moved")
 	if err := os.Mkdir(disk, 0o700); err != nil {
 		t.Fatal(err)
@@ -150,7 +150,7 @@ func TestRecoverAfterWrongPasswords(t *testing.T) {
 // TestOwnServer makes a vault of one server from its address and code.
 func TestOwnServer(t *testing.T) {
 	need.Slow(t)
-	s, disk, c := testvault.New(t, 0).NewServer(), t.TempDir(), clitest.NewInProcessUser(t)
+	s, disk, c := testvault.New(t, 0).NewServer(), testfiles.OtherDisk(t), clitest.NewInProcessUser(t)
 	c.Coffer(cli.ExitOK, "setup", "--target", disk, "--paper-key", filepath.Join(t.TempDir(), "key"))
 	c.Coffer(cli.ExitUsage, "password", "--password-file", c.Write("password", clitest.Password))
 	line := s.Pairing().String()
@@ -168,10 +168,10 @@ func TestOwnServer(t *testing.T) {
 	found := clitest.NewInProcessUser(t)
 	found.Coffer(cli.ExitOK, "recover", "--yes", "--target", disk, "--password-file", found.Write("password", clitest.Password))
 	c.Coffer(cli.ExitFailed, "key", "replace", "--password-file", c.Write("password", clitest.Password))
-	c.Coffer(cli.ExitOK, "key", "replace", "--password-file", c.Write("password", "violet-umbrella-forty-two"))
+	c.Coffer(cli.ExitOK, "key", "replace", "--password-file", c.Write("password", "violet-umbrella-acorn-cactus-kettle"))
 	c.Coffer(cli.ExitOK, "backup")
 	found = clitest.NewInProcessUser(t)
-	found.Coffer(cli.ExitOK, "recover", "--yes", "--target", disk, "--password-file", found.Write("password", "violet-umbrella-forty-two"))
+	found.Coffer(cli.ExitOK, "recover", "--yes", "--target", disk, "--password-file", found.Write("password", "violet-umbrella-acorn-cactus-kettle"))
 	found.Coffer(cli.ExitOK, "friends", "invite", "Ben") // the old key still has the vote
 }
 
@@ -179,13 +179,13 @@ func TestOwnServer(t *testing.T) {
 // Both recoveries have a gap, because no backup has the new key.
 func TestNewCardOpensOldDisk(t *testing.T) {
 	need.Slow(t)
-	v, disk, offline, c := testvault.New(t, 3), t.TempDir(), t.TempDir(), clitest.NewInProcessUser(t)
+	v, disk, offline, c := testvault.New(t, 3), testfiles.OtherDisk(t), t.TempDir(), clitest.NewInProcessUser(t)
 	c.SetUp(v, disk)
 	if err := os.CopyFS(offline, os.DirFS(disk)); err != nil {
 		t.Fatal(err)
 	}
 	var answer keys.ReplaceKeyResult
-	const password = "violet-umbrella-forty-two"
+	const password = "violet-umbrella-acorn-cactus-kettle"
 	if err := json.Unmarshal([]byte(c.Coffer(cli.ExitOK, "key", "replace", "--json", "--password-file", c.Write("password", password))), &answer); err != nil {
 		t.Fatal(err)
 	}
@@ -200,13 +200,13 @@ func TestNewCardOpensOldDisk(t *testing.T) {
 // TestOldCardOnDisk lets an attacker use all tries while the disk is unplugged. The status names the disk until it is back.
 func TestOldCardOnDisk(t *testing.T) {
 	need.Slow(t)
-	v, disk, c, attacker := testvault.New(t, 1), filepath.Join(t.TempDir(), "Travel"), clitest.NewInProcessUser(t), clitest.NewInProcessUser(t)
+	v, disk, c, attacker := testvault.New(t, 1), filepath.Join(testfiles.OtherDisk(t), "Travel"), clitest.NewInProcessUser(t), clitest.NewInProcessUser(t)
 	testfiles.Must(t, os.Mkdir(disk, 0o700))
 	card := attacker.Write("card", c.SetUp(v, disk))
 	testfiles.Must(t, os.Rename(disk, disk+".away"))
-	says := func(want ...string) {
+	says := func(status int, want ...string) {
 		t.Helper()
-		out := c.Coffer(cli.ExitOK, "friends")
+		out := c.Coffer(status, "friends")
 		if strings.Count(out, "!") != len(want) || slices.ContainsFunc(want, func(w string) bool { return !strings.Contains(out, "! "+w) }) {
 			t.Errorf("got:\n%swant %q", out, want)
 		}
@@ -214,11 +214,11 @@ func TestOldCardOnDisk(t *testing.T) {
 	for i := range 9 {
 		attacker.Coffer(cli.ExitWrongKey, "recover", "--yes", "--card", card, "--password-file", attacker.Write("wrong", "something else entirely"))
 		if i == 2 {
-			says("Someone has tried 3 of 10 passwords with your card.")
+			says(cli.ExitOK, "Someone has tried 3 of 10 passwords with your card.")
 		}
 	}
 	attacker.Coffer(cli.ExitKeyDestroyed, "recover", "--yes", "--card", card, "--password-file", attacker.Write("wrong", "something else entirely"))
-	says("Someone has used up all ten tries. You have a new card", `"Travel" still has the old card.`)
+	says(cli.ExitFailed, "Someone has used up all ten tries. You have a new card", `"Travel" still has the old card.`)
 	if out := attacker.Pipe(cli.ExitWrongKey, clitest.Password, "recover", "--yes", "--card", card, "--password-file", "-"); !strings.Contains(out, "has been replaced") ||
 		!strings.Contains(out, "paper key") || strings.Contains(out, "router") {
 		t.Errorf("the old card gets:\n%s", out)
@@ -226,7 +226,7 @@ func TestOldCardOnDisk(t *testing.T) {
 
 	testfiles.Must(t, os.Rename(disk+".away", disk))
 	c.Coffer(cli.ExitOK, "password", "--card")
-	says()
+	says(cli.ExitOK)
 	found := clitest.NewInProcessUser(t)
 	found.Coffer(cli.ExitOK, "recover", "--yes", "--target", disk, "--password-file", found.Write("password", clitest.Password))
 }
@@ -295,7 +295,7 @@ func TestVaultStoresNoKeyOfVersionedBucket(t *testing.T) {
 
 func TestNoCardInSyncedFolder(t *testing.T) {
 	need.Slow(t)
-	c, synced := clitest.NewInProcessUser(t), t.TempDir()
+	c, synced := clitest.NewInProcessUser(t), testfiles.OtherDisk(t)
 	target := filepath.Join(synced, "backups")
 	if err := errors.Join(os.Mkdir(filepath.Join(synced, ".stfolder"), 0o700), os.Mkdir(target, 0o700)); err != nil {
 		t.Fatal(err)
@@ -304,4 +304,74 @@ func TestNoCardInSyncedFolder(t *testing.T) {
 	if cards, _ := filepath.Glob(target + "/repo/*/card.txt*"); len(cards) > 0 {
 		t.Errorf("the folder has %q", cards)
 	}
+}
+
+// A folder on the home folder's disk may be uploaded without any sign of it, so the owner keeps the card instead.
+func TestCardBesideHomeFolder(t *testing.T) {
+	need.Slow(t)
+	p := clitest.NewSetUpUser(t)
+	stored := func() bool {
+		cards, _ := filepath.Glob(p.Path("target/repo/*/card.txt*"))
+		return len(cards) > 0
+	}
+	run := p.Flow(invitationScript(testvault.New(t, 1).Invite(), clitest.NewNotepad(t)), "page", "password").WantStatus(t, cli.ExitOK)
+	if stored() || !slices.Contains(run.Titles(), "Keep a copy of your card") {
+		t.Errorf("the folder holds the card: %t. The questions are %q", stored(), run.Titles())
+	}
+	p.WantSheetStatus("")
+}
+
+// 1.0.0-rc.5 stored the card in such a folder, and told scripts that the folder and the password are enough.
+func TestExistingCardBesideHomeFolder(t *testing.T) {
+	need.Slow(t)
+	c, disk := clitest.NewInProcessUser(t), clitest.NewDisk(t, "OneDrive")
+	c.SetUp(testvault.New(t, 1), disk)
+	folder := filepath.Join(c.Home, "OneDrive")
+	testfiles.Must(t, errors.Join(os.CopyFS(folder, os.DirFS(disk)), os.RemoveAll(disk), os.Symlink(folder, disk)))
+	find := []string{"find", "cake", "--target", folder, "--password-file", c.Write("password", clitest.Password)}
+
+	const exposed = "a sync program could upload it"
+	if out := c.Coffer(cli.ExitOK, "friends"); !strings.Contains(out, exposed) {
+		t.Errorf("got:\n%s", out)
+	}
+	clitest.NewInProcessUser(t).Coffer(cli.ExitOK, find...)
+
+	card := c.Write("card", c.Coffer(cli.ExitOK, "password", "--card"))
+	if out := c.Coffer(cli.ExitOK, "friends"); strings.Contains(out, exposed) {
+		t.Errorf("got:\n%s", out)
+	}
+	clitest.NewInProcessUser(t).Coffer(cli.ExitUsage, find...)
+	clitest.NewInProcessUser(t).Coffer(cli.ExitOK, append(find, "--card", card)...)
+}
+
+// The rule holds for the first password and for a change, and a refusal does not use up the pairing code.
+func TestSingleServerNeedsStrongPassword(t *testing.T) {
+	need.Slow(t)
+	c, server := clitest.NewInProcessUser(t), testvault.New(t, 0).NewServer()
+	setUp := []string{"setup", "--yes", "--target", t.TempDir(), "--paper-key", filepath.Join(t.TempDir(), "key"),
+		"--vault", c.Write("pairing", server.Pairing().String()), "--password-file", "-"}
+	for _, args := range [][]string{setUp, {"password", "--password-file", "-"}} {
+		for password, want := range map[string]string{"Mia loves Rome 2019!": "six words", clitest.Password + " ": "ends with a space"} {
+			if out := c.Pipe(cli.ExitFailed, password, args...); !strings.Contains(out, want) {
+				t.Errorf("%s with %q says:\n%s", args[0], password, out)
+			}
+		}
+		c.Pipe(cli.ExitOK, clitest.Password, args...)
+	}
+}
+
+// Scripts rely on the exit status.
+func TestStatusOfPasswordWithoutVault(t *testing.T) {
+	need.Slow(t)
+	v, c := testvault.New(t, 1), clitest.NewInProcessUser(t)
+	c.SetUp(v, t.TempDir())
+	want := func(status int) {
+		t.Helper()
+		c.Pipe(status, clitest.Password, "password", "--try", "--password-file", "-")
+		c.Coffer(status, "friends")
+		c.Coffer(status, "friends", "list", "--json")
+	}
+	want(cli.ExitOK)
+	v.Servers[0].Stop()
+	want(cli.ExitVaultOffline)
 }

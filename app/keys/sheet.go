@@ -350,7 +350,7 @@ func issueCardPage(
 		return chosen, err
 	}
 
-	if err := sheet.RecordCard(m.Settings.StateDir, page.content); err != nil {
+	if err := confirmCardCopy(ctx, s, m, page.content); err != nil {
 		return "", err
 	}
 

@@ -273,7 +273,7 @@ func TestKeyReplaceFlow(t *testing.T) {
 // A bucket never gets the card, so a move from the only disk must ask for it on paper.
 func TestCardAfterMoveToBucket(t *testing.T) {
 	need.Slow(t)
-	p, s3 := clitest.NewSetUpUser(t), testminio.Start(t)
+	p, s3 := withBackupDisk(t), testminio.Start(t)
 	p.Flow(invitationScript(testvault.New(t, 1).Invite(), nil), "page", "friends", "join").WantStatus(t, cli.ExitOK)
 	p.WantSheetStatus("")
 
@@ -290,7 +290,7 @@ func TestCardAfterMoveToBucket(t *testing.T) {
 // A bucket is added in case the laptop and the disk are stolen together, so the card on the disk no longer suffices.
 func TestCardAfterAddingBucket(t *testing.T) {
 	need.Slow(t)
-	p, s3 := clitest.NewSetUpUser(t), testminio.Start(t)
+	p, s3 := withBackupDisk(t), testminio.Start(t)
 	p.Flow(invitationScript(testvault.New(t, 1).Invite(), nil), "page", "friends", "join").WantStatus(t, cli.ExitOK)
 
 	var paper clitest.Printer
@@ -335,7 +335,7 @@ func TestFoundersCard(t *testing.T) {
 // The only server dies, and the new one has another address. The code stays, but the old card leads nowhere.
 func TestCardOfReplacedServer(t *testing.T) {
 	need.Slow(t)
-	v, p := testvault.New(t, 0), clitest.NewSetUpUser(t)
+	v, p := testvault.New(t, 0), withBackupDisk(t)
 	first, second := v.NewServer(), v.NewServer()
 	p.Flow(invitationScript(first.Pairing().String(), clitest.NewNotepad(t)), "page", "friends", "join").WantStatus(t, cli.ExitOK)
 	p.Coffer(cli.ExitOK, "password", "--card")
@@ -365,12 +365,12 @@ func TestCardOfReplacedServer(t *testing.T) {
 // Scripts get a good sheet. A new machine knows only the page that the owner has used, and that is enough.
 func TestSheetOfScripts(t *testing.T) {
 	need.Slow(t)
-	v, place, old := testvault.New(t, 3), t.TempDir(), clitest.NewInProcessUser(t)
+	v, place, old := testvault.New(t, 3), testfiles.OtherDisk(t), clitest.NewInProcessUser(t)
 	card := old.SetUp(v, place)
 	old.WantSheetStatus("")
 
 	paper := filepath.Join(t.TempDir(), "key")
-	const password = "violet-umbrella-forty-two"
+	const password = "violet-umbrella-acorn-cactus-kettle"
 	other := clitest.NewInProcessUser(t)
 	other.Coffer(cli.ExitOK, "recover", "--yes", "--card", other.Write("card", card),
 		"--password-file", other.Write("password", clitest.Password))
@@ -392,7 +392,7 @@ func TestSheetOfScripts(t *testing.T) {
 // A recovery from a disk does not show that the owner could reach their online storage after a fire.
 func TestRecoveryFromDiskAlone(t *testing.T) {
 	need.Slow(t)
-	s3, v, place, old := testminio.Start(t), testvault.New(t, 1), t.TempDir(), clitest.NewInProcessUser(t)
+	s3, v, place, old := testminio.Start(t), testvault.New(t, 1), testfiles.OtherDisk(t), clitest.NewInProcessUser(t)
 	old.Env = map[string]string{"AWS_ACCESS_KEY_ID": s3.Access, "AWS_SECRET_ACCESS_KEY": s3.Secret}
 	card := old.Write("card", old.SetUp(v, place))
 	old.Coffer(cli.ExitOK, "target", "add", s3.Bucket(t, "online"))

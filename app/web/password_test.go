@@ -189,7 +189,7 @@ func TestPasswordInChromium(t *testing.T) {
 	const password = "walrus-pickle-lantern-orbit"
 	need.Slow(t)
 	servers, invitation := startVault(t)
-	c, _ := runningService(t)
+	c, _ := runningServiceWithDisk(t)
 	b := newTab(t)
 	p := c.signInWithBrowser(b, "vault")
 

@@ -161,10 +161,23 @@ func (u *remoteUser) cancel() { u.submitAndWait("/flow", url.Values{"id": {u.id(
 // runningService returns a user who has signed in at a service with a first backup.
 func runningService(t *testing.T, env ...string) (*testMachine, *remoteUser) {
 	t.Helper()
+	return runningServiceAt(t, "~/first", env...)
+}
+
+// runningServiceWithDisk is like [runningService], but its target may hold the card.
+func runningServiceWithDisk(t *testing.T) (*testMachine, *remoteUser) {
+	t.Helper()
+	disk := testfiles.OtherDisk(t)
+	testfiles.Must(t, os.Chmod(disk, 0o777))
+	return runningServiceAt(t, disk+"/first")
+}
+
+func runningServiceAt(t *testing.T, target string, env ...string) (*testMachine, *remoteUser) {
+	t.Helper()
 	c := newTestMachine(t)
 	c.Env = append(c.Env, env...)
-	c.Sh(`mkdir docs first; echo "Dear Anna" >docs/letter
-		coffer setup --yes --folder docs --target ~/first --paper-key ~/key`)
+	c.Sh(`mkdir docs ` + target + `; echo "Dear Anna" >docs/letter
+		coffer setup --yes --folder docs --target ` + target + ` --paper-key ~/key`)
 	u := c.signIn()
 	u.waitForText("/", "Everything is backed up")
 	return c, u
@@ -401,7 +414,7 @@ func TestCheckAndNewKeyInService(t *testing.T) {
 // An invitation and a try of the password run to their end in the service. The secrets are reported, but not logged.
 func TestPasswordInService(t *testing.T) {
 	need.Slow(t)
-	c, u := runningService(t)
+	c, u := runningServiceWithDisk(t)
 	u.startFlow("friends join")
 	u.answerWith(testvault.New(t, 1).Invite())
 	password := u.find(`Six words</dt><dd><code>([^<]+)`)

@@ -149,7 +149,7 @@ func TestInviteInService(t *testing.T) {
 		u.answerWith(password, password)
 		u.checkText("Your password is ready")
 	}
-	c, anna := runningService(t)
+	c, anna := runningServiceWithDisk(t)
 	joins(anna, testvault.New(t, 0).NewServer().Pairing().String())
 
 	anna.waitForText("/password", "Invite someone")
@@ -169,7 +169,7 @@ func TestInviteInService(t *testing.T) {
 	}
 	c.stopService()
 
-	_, ben := runningService(t)
+	_, ben := runningServiceWithDisk(t)
 	joins(ben, invitation)
 	ben.waitForText("/password", "Answered")
 	ben.checkText("!Invite someone")

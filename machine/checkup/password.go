@@ -3,11 +3,15 @@ package checkup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
+	"coffer/internal/action"
+	"coffer/internal/errhint"
+	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
@@ -65,7 +69,17 @@ func vaultCheck() *check {
 func (mon *Monitor) Password(m *machine.Machine) Password {
 	last := mon.result(vaultCheck())
 	p := Password{Report: last.report, CheckedAt: last.startedAt, Outdated: last.input != vaultModTime(m)}
+	return p.withLocalState(m, last.found)
+}
 
+// PasswordError returns why a recovery by password would fail according to a report that has just been made, or nil if it
+// would work or there is no password.
+func PasswordError(m *machine.Machine, r *client.Report) error {
+	return Password{Report: r, CheckedAt: time.Now()}.withLocalState(m, nil).err()
+}
+
+// withLocalState completes p, which describes a check of the vault. found has the findings of that check.
+func (p Password) withLocalState(m *machine.Machine, found problem.List) Password {
 	v := m.VaultClient()
 	card, _, err := v.KnownCard()
 	var replaced bool
@@ -87,7 +101,7 @@ func (mon *Monitor) Password(m *machine.Machine) Password {
 
 	switch {
 	case p.Report == nil:
-		p.Findings = last.found
+		p.Findings = found
 	case p.Report.Password == nil:
 		// The check is older than the password.
 		p.Report = nil
@@ -131,6 +145,28 @@ func (p Password) judge(replaced bool) PasswordState {
 		return PasswordWeakened
 	}
 	return PasswordWorks
+}
+
+// err returns why the password would not work in its state, or nil.
+func (p Password) err() error {
+	const prefix = "your password would not open your backups right now: "
+	switch p.State {
+	case PasswordLocked:
+		return errhint.Do(errhint.Reword(client.ErrSpent, prefix+"all ten tries are used up"), "Make a new card", action.ReplaceCard)
+	case CardReplaced:
+		return errhint.Do(errors.New(prefix+"your old card was replaced after ten wrong tries"), "Keep the new one", action.PrintCard)
+	case CardMissing:
+		return errhint.Do(errors.New(prefix+"only this computer is known to have your card"), "Keep a copy", action.PrintCard)
+	case VaultUnreachable:
+		return errhint.Reword(client.ErrOffline, prefix+"no vault server responded")
+	case TooFewServers:
+		status := p.Report.Password
+		text := fmt.Sprintf("it needs %s but has %d", human.Count(status.Needed, "server"), status.Working)
+		return errhint.Reword(client.ErrOffline, prefix+text)
+	case CheckFailed, PasswordUnchecked:
+		return errors.New("coffer cannot check whether your password would open your backups")
+	}
+	return nil
 }
 
 // HasOldCard reports whether a disk or the owner needs a new copy of the card.

@@ -50,6 +50,12 @@ func TestJudgePassword(t *testing.T) {
 		if got := p.judge(false); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+
+		p.State = c.want
+		works := c.want == PasswordWorks || c.want == PasswordWeakened || c.want == PasswordGuessed
+		if err := p.err(); (err == nil) != works {
+			t.Errorf("%s: the error is %v", name, err)
+		}
 	}
 }
 

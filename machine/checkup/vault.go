@@ -47,7 +47,7 @@ func Vault(ctx context.Context, m *machine.Machine, grace time.Duration) (*clien
 			err = nil
 		}
 		f.password(r, grace)
-		f.List = append(f.List, m.OutdatedCards(p.Card)...)
+		f.List = slices.Concat(f.List, m.OutdatedCards(p.Card), m.ExposedCards())
 	}
 	if err != nil {
 		f.Warn(problem.Vault, nil, "storing the card and the metadata: %v", err)

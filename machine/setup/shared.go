@@ -254,7 +254,7 @@ func KeepFolderName(old, t config.Target) config.Target {
 // the secret code needed to recover with a password.
 func SharesCard(t *machine.Target) bool {
 	m := t.Machine
-	storesCard := m.Ring.Profile().Has(keyring.MethodPassword) && !m.Settings.Vault.SeparateCard && machine.IsLocal(t.Target)
+	storesCard := m.Ring.Profile().Has(keyring.MethodPassword) && t.MayHoldCard()
 	return storesCard && SharesDisk(t)
 }
 

@@ -235,6 +235,14 @@ func NewFolder(t *testing.T, name string) string {
 	return dir
 }
 
+// NewDisk is like [NewFolder], but the folder is not on the disk of the home folders, so that coffer stores the card there.
+func NewDisk(t *testing.T, name string) string {
+	t.Helper()
+	dir := filepath.Join(testfiles.OtherDisk(t), name)
+	testfiles.Must(t, os.Mkdir(dir, 0o700))
+	return dir
+}
+
 // VideoSize is the size in bytes of the video of [WithOldVideo].
 const VideoSize = 8 << 20
 

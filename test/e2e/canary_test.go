@@ -23,6 +23,7 @@ import (
 
 	"coffer/keyring"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
@@ -51,6 +52,8 @@ func runCanaryScenario(t *testing.T, up testBackend) {
 	v, target, stored, env, level := startVault(t), up.target, up.dir, up.env, "debug"
 	if target == stored {
 		level = "info"
+		target = testfiles.OtherDisk(t) // which holds the card
+		stored = target
 	}
 	var said strings.Builder
 	say := func(m *machine, args ...string) (stdout, stderr string, code int) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
@@ -24,7 +25,7 @@ func TestRecording(t *testing.T) {
 	need.Slow(t)
 	t.Parallel()
 	v := startVault(t)
-	laptop, fresh, disk := newMachine(t), newMachine(t), filepath.Join(t.TempDir(), "usb-disk")
+	laptop, fresh, disk := newMachine(t), newMachine(t), filepath.Join(testfiles.OtherDisk(t), "usb-disk")
 	must(t, errors.Join(os.Mkdir(disk, 0o700), os.CopyFS(laptop.Path("Documents"), os.DirFS("../../docs"))))
 	laptop.Write("Documents/letter.txt", "Dear Anna,\n")
 	var screen strings.Builder

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testtoken"
 	"coffer/test/testuser"
 )
@@ -26,7 +27,7 @@ func TestThreeTokens(t *testing.T) {
 	}
 
 	dora := newMachine(t)
-	target := t.TempDir()
+	target := testfiles.OtherDisk(t)
 	dora.Write("src/letter", "Dear Anna,")
 	dora.Write("invitation", v.invite("Dora"))
 	dora.Write("password", "correct-horse-and-a-stapler")
