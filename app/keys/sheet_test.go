@@ -308,7 +308,7 @@ func TestCardAfterAddingBucket(t *testing.T) {
 		WantStatus(t, cli.ExitOK)
 	p.WantSheetStatus("")
 	p.SaveLetter("dear")
-	testfiles.Must(t, os.RemoveAll(p.Path("target")))
+	testfiles.Must(t, os.RemoveAll(p.Settings().Targets[0].Path))
 
 	testuser.LockDisks(t)
 	found := clitest.NewUser(t).WithSystemd("")
